@@ -105,7 +105,7 @@ func (c *compound) supported() (read, set bitmap) {
 }
 
 // attr returns the attributes of a node.
-func (c *compound) attr(n *node) (a ashlar.Attr, st status) {
+func (c *request) attr(n *node) (a ashlar.Attr, st status) {
 	switch {
 	case n.none():
 		return a, errNoFileHandle

@@ -124,7 +124,7 @@ var statuses = map[ashlar.Kind]status{
 
 // statusOf is what a client is told about err. It is to ask again where that may help: also when data
 // was lost that was only buffered, since it has it still.
-func (c *compound) statusOf(err error) status {
+func (c *request) statusOf(err error) status {
 	kind := ashlar.KindOf(err)
 	st, known := statuses[kind]
 	switch {

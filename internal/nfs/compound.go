@@ -1,12 +1,6 @@
 package nfs
 
-import (
-	"context"
-
-	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/oncrpc"
-	"github.com/ashlarfs/ashlar/internal/xdr"
-)
+import "github.com/ashlarfs/ashlar/internal/oncrpc"
 
 const (
 	// operationsMax is how many operations a call may have.
@@ -18,12 +12,7 @@ const (
 
 // compound is one call: operations that are carried out in order until one fails.
 type compound struct {
-	s       *Server
-	ctx     context.Context
-	call    *oncrpc.Call
-	r       *xdr.Reader
-	w       *xdr.Writer
-	exports *exports
+	request
 
 	minor   uint32
 	start   int // where the answer begins
@@ -32,14 +21,8 @@ type compound struct {
 	slot    *slot
 	replay  bool // the answer is what the slot had
 
-	// known is the export that was last asked for, with what the client may do in it.
-	known struct {
-		export *export
-		rule   *client.ExportRule
-	}
-
-	// The current and the saved file handle, each with a state id (RFC 8881, 16.2.3.1.2).
-	cur, saved           node
+	// The saved file handle, and the state ids of it and of the current one (RFC 8881, 16.2.3.1.2).
+	saved                node
 	curState, savedState stateID
 }
 

@@ -60,7 +60,7 @@ func (c *compound) read() status {
 // mount(8).
 const accessAge = 24 * time.Hour
 
-func (c *compound) accessed(a *ashlar.Attr) {
+func (c *request) accessed(a *ashlar.Attr) {
 	fs := c.cur.export.fs
 	fs.Shown(a)
 	if !c.cur.rule.ReadOnly && (a.Atime <= a.Mtime || a.Atime <= a.Ctime || time.Since(time.Unix(0, a.Atime)) >= accessAge) {
@@ -115,7 +115,7 @@ func (c *compound) write() status {
 
 // dropPrivileges takes away before a change of a file's data what goes with it: capabilities, and of whoever
 // is not root setuid, and setgid of what the group may execute or of a group that he is not in.
-func (c *compound) dropPrivileges(h *file.Handle, off, n uint64) error {
+func (c *request) dropPrivileges(h *file.Handle, off, n uint64) error {
 	if err := h.Own(c.ctx, off, n); err != nil { // so that its mode is known here
 		return err
 	}

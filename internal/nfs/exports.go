@@ -118,7 +118,7 @@ func (n *node) checked() ashlar.Cred {
 }
 
 // rule returns what the client of the call may do in an export, nil if that is nothing.
-func (c *compound) rule(x *export) *client.ExportRule {
+func (c *request) rule(x *export) *client.ExportRule {
 	if x == c.known.export {
 		return c.known.rule
 	}
@@ -139,7 +139,7 @@ func (x *export) lets(from netip.AddrPort) *client.ExportRule {
 const privilegedPorts = 1024
 
 // enter returns what a client finds at a place in the tree above exports.
-func (c *compound) enter(p *above) (node, status) {
+func (c *request) enter(p *above) (node, status) {
 	if c.lets(p) {
 		return c.within(p.export, p.export.root, p.export.gen)
 	}
@@ -150,10 +150,10 @@ func (c *compound) enter(p *above) (node, status) {
 }
 
 // lets tells whether there is an export at a place that the client may use.
-func (c *compound) lets(p *above) bool { return p.export != nil && c.rule(p.export) != nil }
+func (c *request) lets(p *above) bool { return p.export != nil && c.rule(p.export) != nil }
 
 // leads tells whether there is an export below a directory that the client may use.
-func (c *compound) leads(p *above) bool {
+func (c *request) leads(p *above) bool {
 	for _, next := range p.children {
 		if c.lets(next) || c.leads(next) {
 			return true
@@ -164,7 +164,7 @@ func (c *compound) leads(p *above) bool {
 
 // within returns an inode of an export. The nearest export that the client may use decides what it
 // may do.
-func (c *compound) within(x *export, ino ashlar.Inode, gen uint32) (node, status) {
+func (c *request) within(x *export, ino ashlar.Inode, gen uint32) (node, status) {
 	if nearer := c.exports.roots[place{x.volume, ino}]; nearer != nil && c.rule(nearer) != nil {
 		x = nearer
 	}

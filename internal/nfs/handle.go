@@ -69,7 +69,7 @@ func (s *Server) handle(n *node) []byte {
 }
 
 // find returns what a file handle leads to for the client of a call.
-func (c *compound) find(h []byte) (node, status) {
+func (c *request) find(h []byte) (node, status) {
 	if len(h) != handleBytes || h[0] != handleVersion {
 		return node{}, errBadHandle
 	}

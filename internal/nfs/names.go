@@ -75,7 +75,7 @@ func (c *compound) name() (string, status) {
 
 // directory returns the attributes of the current directory, in which the client must be allowed to look
 // names up.
-func (c *compound) directory() (ashlar.Attr, status) {
+func (c *request) directory() (ashlar.Attr, status) {
 	a, st := c.attr(&c.cur)
 	switch {
 	case st != ok:
@@ -121,7 +121,7 @@ func (c *compound) lookup() status {
 
 // mounted returns what clients mount below the current directory, which is one of an export, by a name in it:
 // an export, or what leads to some. It is nil if that is nothing.
-func (c *compound) mounted(name string) *above {
+func (c *request) mounted(name string) *above {
 	if x := c.cur.export; c.cur.ino == x.root {
 		return x.at.children[name]
 	}
@@ -224,7 +224,7 @@ func (c *compound) readDir() status {
 }
 
 // listAbove lists what leads to exports that the client may use.
-func (c *compound) listAbove(cookie uint64, full *bool, add func(uint64, string, *node, *ashlar.Attr) status) status {
+func (c *request) listAbove(cookie uint64, full *bool, add func(uint64, string, *node, *ashlar.Attr) status) status {
 	for i, name := range c.cur.above.names() {
 		at := uint64(i) + firstCookie
 		if at <= cookie {
@@ -246,7 +246,7 @@ func (c *compound) listAbove(cookie uint64, full *bool, add func(uint64, string,
 }
 
 // listIn lists a directory of an export.
-func (c *compound) listIn(cookie uint64, most int, full *bool, add func(uint64, string, *node, *ashlar.Attr) status) status {
+func (c *request) listIn(cookie uint64, most int, full *bool, add func(uint64, string, *node, *ashlar.Attr) status) status {
 	const before = firstCookie - 1
 	fs := c.cur.export.fs
 	m := &wire.Readdir{Inode: c.cur.ino, Cookie: max(cookie, before) - before, Limit: uint32(min(max(most/entryMin/2, 16), 1024)), Plus: true}

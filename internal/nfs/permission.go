@@ -30,7 +30,7 @@ const (
 
 // may checks what the client may do with the current file, given its attributes. The owner of a file that
 // a client has opened already may read and write it whatever its mode has become since.
-func (c *compound) may(a *ashlar.Attr, mask uint16, owner bool) status {
+func (c *request) may(a *ashlar.Attr, mask uint16, owner bool) status {
 	n := &c.cur
 	switch {
 	case mask&mayWrite != 0 && (n.above != nil || n.rule.ReadOnly):
@@ -104,7 +104,7 @@ func (c *compound) access() status {
 }
 
 // changeable tells whether the client may change anything where the current file is.
-func (c *compound) changeable() status {
+func (c *request) changeable() status {
 	if c.cur.above != nil || c.cur.rule.ReadOnly {
 		return errROFS
 	}
@@ -112,7 +112,7 @@ func (c *compound) changeable() status {
 }
 
 // regular returns the attributes of the current file, which must be a regular one.
-func (c *compound) regular() (ashlar.Attr, status) {
+func (c *request) regular() (ashlar.Attr, status) {
 	a, st := c.attr(&c.cur)
 	switch {
 	case st != ok:

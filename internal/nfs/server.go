@@ -186,6 +186,6 @@ func (s *Server) Serve(ctx context.Context, call *oncrpc.Call, args *xdr.Reader,
 	case call.Procedure != procCompound:
 		return oncrpc.NoProcedure
 	}
-	c := compound{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}
+	c := compound{request: request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}}
 	return c.run()
 }

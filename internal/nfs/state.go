@@ -209,7 +209,7 @@ func (c *compound) file(id stateID, write bool) (h *file.Handle, done func(), st
 }
 
 // fileOnce opens the current file for one operation.
-func (c *compound) fileOnce(write bool) (h *file.Handle, done func(), st status) {
+func (c *request) fileOnce(write bool) (h *file.Handle, done func(), st status) {
 	a, st := c.regular()
 	if st != ok {
 		return nil, nil, st

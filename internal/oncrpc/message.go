@@ -42,6 +42,9 @@ const (
 	WrongVersion  Status = 2
 	NoProcedure   Status = 3
 	MalformedArgs Status = 4
+	// HangUp is none of the RFC's: the connection ends without an answer, and the client sends the same
+	// call by another.
+	HangUp Status = 1 << 31
 )
 
 // Call is a call, and who makes it. Of credentials of AuthNone nothing is set.

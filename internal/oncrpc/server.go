@@ -41,14 +41,25 @@ type Handler interface {
 	Serve(ctx context.Context, c *Call, args *xdr.Reader, results *xdr.Writer) Status
 }
 
+// Epocher is a Handler that has to know whether a connection is older than some event.
+type Epocher interface {
+	Epoch() uint64
+}
+
 // Conn is a connection.
 type Conn struct {
 	// Local and Remote are its addresses.
 	Local, Remote netip.AddrPort
 
+	// Epoch is what the handler's Epoch was when the connection was accepted.
+	Epoch uint64
+
 	c  net.Conn
 	mu sync.Mutex // of writing
 }
+
+// Close ends the connection.
+func (c *Conn) Close() { _ = c.c.Close() }
 
 // Server answers calls.
 type Server struct {
@@ -129,6 +140,9 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 		_ = t.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 2 * time.Second, Count: 5})
 	}
 	c := &Conn{c: raw, Local: addrPort(raw.LocalAddr()), Remote: addrPort(raw.RemoteAddr())}
+	if h, ok := s.handler.(Epocher); ok {
+		c.Epoch = h.Epoch()
+	}
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	places := make(chan struct{}, CallsMax)
@@ -197,6 +211,10 @@ func (s *Server) answer(ctx context.Context, call *Call, args xdr.Reader, b *buf
 	at := w.Len()
 	w.Uint32(0)
 	st := s.handler.Serve(ctx, call, &args, &w)
+	if st == HangUp {
+		call.Conn.Close()
+		return
+	}
 	if st != Success && st != WrongVersion {
 		w.Truncate(at + 4)
 	}
