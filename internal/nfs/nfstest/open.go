@@ -1,0 +1,159 @@
+package nfstest
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"sync"
+)
+
+// Share is what an open is for, or denies others.
+type Share uint32
+
+// The shares; they may be combined.
+const (
+	Read Share = 1 << iota
+	Write
+)
+
+// Create says whether an open makes its file.
+type Create int
+
+// The ways to make a file.
+const (
+	Existing  Create = iota // it does not
+	Unchecked               // if there is none
+	Guarded                 // and fails if there is one
+	Exclusive               // likewise, by a verifier: O_EXCL of Linux
+)
+
+// How says how a file is opened. The zero value reads and writes one that is there.
+type How struct {
+	Access, Deny Share
+	Create       Create
+	Mode         uint32 // of one that is made; 0 is 0o644
+}
+
+// stateID is a stateid4.
+type stateID [16]byte
+
+// File is an open file, with an owner of its own for the open and for locks. Reads, and writes that do
+// not overlap, may be concurrent; all else is done one at a time.
+type File struct {
+	// Attr is what was told when it was opened: only the handle, if GETATTR failed.
+	Attr Attr
+
+	c          *Client
+	clientID   uint64
+	owner      uint64
+	open, lock stateID // the second is zero before the first lock
+
+	mu          sync.Mutex
+	uncommitted []written
+}
+
+// takeOwner returns an owner that has nothing. They are used again, since servers keep each for a while.
+func (m *mount) takeOwner() (owner uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if n := len(m.idle); n > 0 {
+		owner, m.idle = m.idle[n-1], m.idle[:n-1]
+		return owner
+	}
+	m.owners++
+	return m.owners
+}
+
+func (m *mount) giveOwner(owner uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.idle = append(m.idle, owner)
+}
+
+func (q *call) owner(owner uint64) {
+	q.Uint64(q.clientID)
+	q.Uint32(8)
+	q.Uint64(owner)
+}
+
+// Open opens a file of a directory or, if name is "", the file whose handle at is.
+func (c *Client) Open(ctx context.Context, at Handle, name string, how How) (*File, error) {
+	const wantNoDelegation, claimNull, claimFH = 0x400, 0, 4
+	f := &File{c: c, owner: c.takeOwner()}
+	var verifier [8]byte
+	if how.Create == Exclusive {
+		rand.Read(verifier[:]) // never fails
+	}
+	err := c.do(ctx, changes, func(q *call) {
+		f.clientID = q.clientID
+		q.at(at).op(opOpen).words(0, uint32(cmp.Or(how.Access, Read|Write))|wantNoDelegation, uint32(how.Deny))
+		q.owner(f.owner)
+		if q.Bool(how.Create != Existing); how.Create != Existing {
+			if q.Uint32([...]uint32{Unchecked: 0, Guarded: 1, Exclusive: 3}[how.Create]); how.Create == Exclusive {
+				q.Fixed(verifier[:])
+			}
+			q.mode(cmp.Or(how.Mode, 0o644))
+		}
+		if name == "" {
+			q.Uint32(claimFH)
+		} else {
+			q.Uint32(claimNull)
+			q.Text(name)
+		}
+		q.op(opGetFH).getAttr()
+	}, func(r *reply) {
+		r.op(opPutFH, opOpen)
+		copy(f.open[:], r.Fixed(len(f.open)))
+		r.Fixed(changeInfoBytes + 4)
+		r.bitmap()
+		r.noDelegation()
+		f.Attr = r.made()
+	})
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// noDelegation reads an open_delegation4.
+func (r *reply) noDelegation() {
+	const none, noneBecause, contention, resource = 0, 3, 1, 2
+	switch r.Uint32() {
+	case none:
+	case noneBecause:
+		if why := r.Uint32(); why == contention || why == resource {
+			r.Bool()
+		}
+	default:
+		r.fail(errors.New("a delegation that was not wanted"))
+	}
+}
+
+// do makes a call of one operation on the file. read is called if that has succeeded.
+func (f *File) do(ctx context.Context, keep bool, op uint32, write func(*call), read func(*reply)) error {
+	lost := false
+	return f.c.do(ctx, keep, func(q *call) {
+		if lost = q.clientID != f.clientID; !lost {
+			write(q.at(f.Attr.Handle).op(op))
+		}
+	}, func(r *reply) {
+		if lost {
+			r.fail(ErrLost)
+		} else if r.op(opPutFH, op) {
+			read(r)
+		}
+	})
+}
+
+// Close commits what was written, gives up locks, and closes the file.
+func (f *File) Close(ctx context.Context) error {
+	err := errors.Join(f.Sync(ctx), f.freeLocks(ctx), f.do(ctx, changes, opClose, func(q *call) {
+		q.Uint32(0)
+		q.Fixed(f.open[:])
+	}, func(*reply) {}))
+	if err == nil {
+		f.c.giveOwner(f.owner)
+	}
+	return err
+}
