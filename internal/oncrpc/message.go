@@ -1,4 +1,4 @@
-// Package oncrpc carries remote procedure calls (RFC 5531) over TCP: records, headers, and
+// Package oncrpc carries remote procedure calls (RFC 5531) over TCP and UDP: records, headers, and
 // who calls by AUTH_SYS. A Server gives calls to a Handler, many of a connection at a time, and
 // bounds what clients can make it keep in memory. It knows no program.
 package oncrpc
@@ -45,6 +45,8 @@ const (
 	// HangUp is none of the RFC's: the connection ends without an answer, and the client sends the same
 	// call by another.
 	HangUp Status = 1 << 31
+	// Silence is none, either: there is no answer, and the connection goes on.
+	Silence = HangUp + 1
 )
 
 // Call is a call, and who makes it. Of credentials of AuthNone nothing is set.

@@ -46,7 +46,7 @@ type Epocher interface {
 	Epoch() uint64
 }
 
-// Conn is a connection.
+// Conn is a connection, or the way back for the answer to one datagram.
 type Conn struct {
 	// Local and Remote are its addresses.
 	Local, Remote netip.AddrPort
@@ -56,10 +56,16 @@ type Conn struct {
 
 	c  net.Conn
 	mu sync.Mutex // of writing
+
+	udp *way // if it is of a datagram
 }
 
 // Close ends the connection.
-func (c *Conn) Close() { _ = c.c.Close() }
+func (c *Conn) Close() {
+	if c.udp == nil {
+		_ = c.c.Close()
+	}
+}
 
 // Server answers calls.
 type Server struct {
@@ -173,11 +179,7 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 			return
 		}
 		if no != nil {
-			w := begin(b.out, call.XID, replyDenied)
-			for _, v := range no.reply[:no.n] {
-				w.Uint32(v)
-			}
-			c.send(w.Bytes())
+			c.refuse(b.out, call.XID, no)
 			continue
 		}
 		if !call.memory.take(work, len(b.in)) {
@@ -203,6 +205,15 @@ func begin(buf []byte, xid, stat uint32) xdr.Writer {
 	return w
 }
 
+// refuse answers a call that is not accepted.
+func (c *Conn) refuse(buf []byte, xid uint32, no *refusal) {
+	w := begin(buf, xid, replyDenied)
+	for _, v := range no.reply[:no.n] {
+		w.Uint32(v)
+	}
+	c.send(w.Bytes())
+}
+
 // answer carries out a call.
 func (s *Server) answer(ctx context.Context, call *Call, args xdr.Reader, b *buffers) {
 	w := begin(b.out, call.XID, replyAccepted)
@@ -213,6 +224,8 @@ func (s *Server) answer(ctx context.Context, call *Call, args xdr.Reader, b *buf
 	st := s.handler.Serve(ctx, call, &args, &w)
 	if st == HangUp {
 		call.Conn.Close()
+	}
+	if st == HangUp || st == Silence {
 		return
 	}
 	if st != Success && st != WrongVersion {
@@ -225,6 +238,10 @@ func (s *Server) answer(ctx context.Context, call *Call, args xdr.Reader, b *buf
 
 // send sends an answer. If that fails the connection ends, and the client asks again by another.
 func (c *Conn) send(b []byte) {
+	if c.udp != nil {
+		c.udp.send(b[4:])
+		return
+	}
 	w := xdr.NewWriter(b)
 	w.SetUint32(0, lastFragment|uint32(len(b)-4))
 	c.mu.Lock()
