@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
@@ -126,6 +127,23 @@ func (c *request) attr(n *node) (a ashlar.Attr, st status) {
 	return a, ok
 }
 
+// space is what df tells.
+type space struct {
+	total, free, available uint64 // bytes
+	files, filesFree       uint64
+}
+
+// space returns how much there is where a node of an export is.
+func (c *request) space(n *node) (space, status) {
+	r, err := n.export.fs.StatFS(c.ctx, n.checked(), n.ino)
+	s := space{total: r.Total, free: r.Free, available: min(r.Free, r.Left), filesFree: min(r.InodesLeft, r.Free/ashlar.BlockSize)}
+	s.files = r.Inodes + s.filesFree
+	if r.Limit > 0 { // as a mount shows a quota
+		s.total, s.free = r.Limit, r.Limit-min(r.Used, r.Limit)
+	}
+	return s, c.statusOf(err)
+}
+
 // types are file types as clients number them.
 var types = map[ashlar.FileType]uint32{
 	ashlar.TypeFile: 1, ashlar.TypeDir: 2, ashlar.TypeBlock: 3, ashlar.TypeChar: 4, ashlar.TypeSymlink: 5, ashlar.TypeSocket: 6, ashlar.TypeFIFO: 7,
@@ -135,11 +153,11 @@ var types = map[ashlar.FileType]uint32{
 func (c *compound) putAttrs(want bitmap, n *node, a *ashlar.Attr) status {
 	read, _ := c.supported()
 	want = want.and(read)
-	var space wire.StatFSReply
+	var space space
 	if want.and(ofSpace) != (bitmap{}) && n.export != nil {
-		var err error
-		if space, err = n.export.fs.StatFS(c.ctx, n.checked(), n.ino); err != nil {
-			return c.statusOf(err)
+		var st status
+		if space, st = c.space(n); st != ok {
+			return st
 		}
 	}
 	want.write(c.w)
@@ -151,7 +169,7 @@ func (c *compound) putAttrs(want bitmap, n *node, a *ashlar.Attr) status {
 }
 
 // putAttr writes one attribute (RFC 8881, 5.8).
-func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *wire.StatFSReply) {
+func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space) {
 	w := c.w
 	switch i {
 	case attrSupported:
@@ -193,9 +211,9 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *wire.StatFSRep
 		}
 		w.Uint64(uint64(a.Inode))
 	case 21, 22:
-		w.Uint64(min(space.InodesLeft, space.Free/ashlar.BlockSize))
+		w.Uint64(space.filesFree)
 	case 23:
-		w.Uint64(space.Inodes + min(space.InodesLeft, space.Free/ashlar.BlockSize))
+		w.Uint64(space.files)
 	case 27:
 		w.Uint64(ashlar.FileSizeMax)
 	case 28:
@@ -216,16 +234,11 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *wire.StatFSRep
 		w.Uint32(unix.Major(uint64(a.Rdev)))
 		w.Uint32(unix.Minor(uint64(a.Rdev)))
 	case 42:
-		w.Uint64(min(space.Free, space.Left))
-	case 43, 44:
-		total, free := space.Total, space.Free
-		if space.Limit > 0 { // as df shows a quota on a mount
-			total, free = space.Limit, space.Limit-min(space.Used, space.Limit)
-		}
-		if i == 43 {
-			total = free
-		}
-		w.Uint64(total)
+		w.Uint64(space.available)
+	case 43:
+		w.Uint64(space.free)
+	case 44:
+		w.Uint64(space.total)
 	case 45:
 		w.Uint64(a.Blocks * 512)
 	case attrAccessed:
@@ -392,15 +405,23 @@ func (c *compound) setAttr() status {
 	if m.which.has(attrModeUmask) {
 		return errInval // it is for what is made
 	}
-	if st := c.change(&m, id); st != ok {
+	var open opener
+	if id = c.actual(id); id != anonymous && id != bypass {
+		open = func(write bool) (*file.Handle, func(), status) { return c.file(id, write) }
+	}
+	if st := c.change(&m, open); st != ok {
 		return st
 	}
 	m.which.write(c.w)
 	return ok
 }
 
-// change sets attributes of the current file. Whoever has it open for writing may change its size.
-func (c *compound) change(m *change, id stateID) status {
+// opener returns the current file, open, if the client may have it so. done must be called.
+type opener func(write bool) (h *file.Handle, done func(), st status)
+
+// change sets attributes of the current file. Whoever gets it for writing from open, if that is not nil, may change
+// its size.
+func (c *request) change(m *change, open opener) status {
 	a, st := c.attr(&c.cur)
 	if st == ok {
 		st = c.changeable()
@@ -422,8 +443,8 @@ func (c *compound) change(m *change, id stateID) status {
 		} else if a.Type != ashlar.TypeFile {
 			return errInval
 		}
-		if id = c.actual(id); id != anonymous && id != bypass {
-			_, done, st := c.file(id, true)
+		if open != nil {
+			_, done, st := open(true)
 			if st != ok {
 				return st
 			}

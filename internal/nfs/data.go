@@ -20,7 +20,7 @@ const (
 	aroundData = 12
 )
 
-// read implements READ. Data is read to where it is sent from.
+// read implements READ.
 func (c *compound) read() status {
 	id, off, n := readStateID(c.r), c.r.Uint64(), int(min(c.r.Uint32(), ioMax))
 	if c.r.Err() != nil {
@@ -35,6 +35,13 @@ func (c *compound) read() status {
 		return st
 	}
 	defer done()
+	_, st = c.readData(h, off, n)
+	return st
+}
+
+// readData answers whether the file ends within n bytes from off, and those: they are read to where they are sent
+// from. It returns how many there were.
+func (c *request) readData(h *file.Handle, off uint64, n int) (int, status) {
 	if off > ashlar.FileSizeMax {
 		off, n = ashlar.FileSizeMax, 0
 	}
@@ -46,14 +53,14 @@ func (c *compound) read() status {
 		return got, err
 	})
 	if err != nil {
-		return c.statusOf(err)
+		return 0, c.statusOf(err)
 	}
 	a := h.Attr()
 	if off+uint64(got) >= a.Size {
 		c.w.SetUint32(at, 1)
 	}
 	c.accessed(&a)
-	return ok
+	return got, ok
 }
 
 // accessAge is how old an access time becomes before a read changes it in any case, as with relatime of
@@ -86,6 +93,11 @@ func (c *compound) write() status {
 		return st
 	}
 	defer done()
+	return c.writeData(h, off, stable, data)
+}
+
+// writeData writes, and answers how much, how durable that is, and the verifier.
+func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []byte) status {
 	if off > ashlar.FileSizeMax || off == ashlar.FileSizeMax && len(data) > 0 {
 		return errFBig
 	}
@@ -152,6 +164,11 @@ func (c *compound) commit() status {
 		return st
 	}
 	defer done()
+	return c.commitData(h)
+}
+
+// commitData makes what was written durable, and answers the verifier.
+func (c *request) commitData(h *file.Handle) status {
 	for {
 		verifier := c.s.verifier()
 		err := h.Sync(c.ctx, false)

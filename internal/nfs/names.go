@@ -1,9 +1,6 @@
 package nfs
 
 import (
-	"bytes"
-	"errors"
-
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
@@ -60,33 +57,10 @@ func (c *compound) restoreFH() status {
 // name reads a name.
 func (c *compound) name() (string, status) {
 	b := c.r.Opaque(messageMax)
-	switch {
-	case c.r.Err() != nil:
+	if c.r.Err() != nil {
 		return "", errBadXDR
-	case len(b) == 0:
-		return "", errInval
-	case len(b) > ashlar.NameMax:
-		return "", errNameTooLong
-	case string(b) == "." || string(b) == ".." || bytes.ContainsAny(b, "/\x00"):
-		return "", errBadName
 	}
-	return string(b), ok
-}
-
-// directory returns the attributes of the current directory, in which the client must be allowed to look
-// names up.
-func (c *request) directory() (ashlar.Attr, status) {
-	a, st := c.attr(&c.cur)
-	switch {
-	case st != ok:
-	case a.Type == ashlar.TypeSymlink:
-		st = errSymlink
-	case a.Type != ashlar.TypeDir:
-		st = errNotDir
-	default:
-		st = c.may(&a, mayExec, false)
-	}
-	return a, st
+	return nameOf(b)
 }
 
 // lookup implements LOOKUP.
@@ -95,73 +69,11 @@ func (c *compound) lookup() status {
 	if st != ok {
 		return st
 	}
-	if _, st := c.directory(); st != ok {
-		return st
-	}
-	if p := c.cur.above; p != nil {
-		next := p.children[name]
-		if next == nil {
-			return errNoEnt
-		}
-		return c.setCurrent(c.enter(next))
-	}
-	next := c.mounted(name)
-	if next != nil && c.lets(next) {
-		return c.setCurrent(c.enter(next))
-	}
-	a, err := c.cur.export.fs.Lookup(c.ctx, c.cur.checked(), c.cur.ino, name)
-	if errors.Is(err, ashlar.NotExist) && next != nil && c.leads(next) {
-		return c.setCurrent(c.enter(next))
-	}
-	if err != nil {
-		return c.statusOf(err)
-	}
-	return c.setCurrent(c.within(c.cur.export, a.Inode, a.Gen))
+	return c.setCurrent(c.child(name))
 }
 
-// mounted returns what clients mount below the current directory, which is one of an export, by a name in it:
-// an export, or what leads to some. It is nil if that is nothing.
-func (c *request) mounted(name string) *above {
-	if x := c.cur.export; c.cur.ino == x.root {
-		return x.at.children[name]
-	}
-	return nil
-}
-
-// lookupParent implements LOOKUPP. From the root of an export it leads to where that is mounted.
-func (c *compound) lookupParent() status {
-	if _, st := c.directory(); st != ok {
-		return st
-	}
-	p := c.cur.above
-	if p == nil && c.cur.ino == c.cur.export.root {
-		p = c.cur.export.at
-	}
-	if p != nil {
-		if p.up == nil {
-			return errNoEnt
-		}
-		return c.setCurrent(c.enter(p.up))
-	}
-	x := c.cur.export
-	a, err := x.fs.Lookup(c.ctx, c.cur.checked(), c.cur.ino, "..")
-	for up := a; err == nil && up.Inode != x.root; { // a mount may have moved the directory out of the export
-		if up.Inode == x.fs.Root() {
-			return errStale
-		}
-		up, err = x.fs.Lookup(c.ctx, c.cur.checked(), up.Inode, "..")
-	}
-	if err != nil {
-		return c.statusOf(err)
-	}
-	return c.setCurrent(c.within(x, a.Inode, a.Gen))
-}
-
-// names of a directory are numbered from here on: clients keep those before for themselves.
-const firstCookie = 3
-
-// entryMin is about the least that a name takes in an answer, in bytes.
-const entryMin = 64
+// lookupParent implements LOOKUPP.
+func (c *compound) lookupParent() status { return c.setCurrent(c.parent()) }
 
 // readDir implements READDIR. Names have the positions that they have at a mount.
 func (c *compound) readDir() status {
@@ -173,14 +85,8 @@ func (c *compound) readDir() status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	a, st := c.attr(&c.cur)
-	switch {
-	case st != ok:
-		return st
-	case a.Type != ashlar.TypeDir:
-		return errNotDir
-	}
-	if st := c.may(&a, mayRead, false); st != ok {
+	_, st := c.listable()
+	if st != ok {
 		return st
 	}
 	if !c.call.Room(c.ctx, most) {
@@ -223,76 +129,11 @@ func (c *compound) readDir() status {
 	return ok
 }
 
-// listAbove lists what leads to exports that the client may use.
-func (c *request) listAbove(cookie uint64, full *bool, add func(uint64, string, *node, *ashlar.Attr) status) status {
-	for i, name := range c.cur.above.names() {
-		at := uint64(i) + firstCookie
-		if at <= cookie {
-			continue
-		}
-		n, st := c.enter(c.cur.above.children[name])
-		if st != ok {
-			continue
-		}
-		a, st := c.attr(&n)
-		if st == ok {
-			st = add(at, name, &n, &a)
-		}
-		if st != ok || *full {
-			return st
-		}
-	}
-	return ok
-}
-
-// listIn lists a directory of an export.
-func (c *request) listIn(cookie uint64, most int, full *bool, add func(uint64, string, *node, *ashlar.Attr) status) status {
-	const before = firstCookie - 1
-	fs := c.cur.export.fs
-	m := &wire.Readdir{Inode: c.cur.ino, Cookie: max(cookie, before) - before, Limit: uint32(min(max(most/entryMin/2, 16), 1024)), Plus: true}
-	for {
-		r, err := fs.Readdir(c.ctx, c.cur.checked(), m)
-		if err != nil {
-			return c.statusOf(err)
-		}
-		for k := range r.Entries {
-			e := &r.Entries[k]
-			m.Cookie = e.Cookie
-			n, st := c.within(c.cur.export, e.Inode, e.Attr.Gen)
-			if p := c.mounted(e.Name); p != nil && c.lets(p) {
-				if n, st = c.enter(p); st == ok {
-					e.Attr, st = c.attr(&n)
-				}
-			} else {
-				fs.Shown(&e.Attr)
-			}
-			if st != ok {
-				return st
-			}
-			if st := add(e.Cookie+before, e.Name, &n, &e.Attr); st != ok || *full {
-				return st
-			}
-		}
-		if r.EOF {
-			return ok
-		}
-	}
-}
-
 // readLink implements READLINK.
 func (c *compound) readLink() status {
-	a, st := c.attr(&c.cur)
-	if st != ok {
-		return st
-	}
-	if a.Type != ashlar.TypeSymlink {
-		return errWrongType
-	}
-	target, err := c.cur.export.fs.Readlink(c.ctx, c.cur.checked(), c.cur.ino)
-	if err == nil {
-		c.w.Text(target)
-	}
-	return c.statusOf(err)
+	target, st := c.target()
+	c.w.Text(target)
+	return st
 }
 
 // changing begins a change of names in the current directory. told writes what clients want to know of it:
@@ -339,29 +180,13 @@ func (c *compound) create() status {
 	case st2 != ok:
 		return st2
 	}
-	if _, st := c.directory(); st != ok {
-		return st
-	}
-	if st := c.changeable(); st != ok {
-		return st
-	}
 	dir := c.cur
-	if (m.Type == ashlar.TypeBlock || m.Type == ashlar.TypeChar) && dir.cred.UID != 0 {
-		return errPerm
-	}
-	m.Parent, m.Name, m.Mode, m.Umask = dir.ino, name, set.Mode, set.umask
-	if m.Type == ashlar.TypeSymlink {
-		m.Mode, m.Umask = ashlar.ModePerm, 0
-	}
 	told, st := c.changing(&dir)
 	if st != ok {
 		return st
 	}
-	a, err := dir.export.fs.Make(c.ctx, dir.cred, m)
-	if err != nil {
-		return c.statusOf(err)
-	}
-	if st := c.setCurrent(c.within(dir.export, a.Inode, a.Gen)); st != ok {
+	m.Name = name
+	if st := c.setCurrent(c.makeName(m, &set)); st != ok {
 		return st
 	}
 	done := c.rest(&set)
@@ -370,42 +195,23 @@ func (c *compound) create() status {
 	return ok
 }
 
-// rest sets what is to be set of something that was just made with its mode, and returns what of it was.
-func (c *compound) rest(m *change) (done bitmap) {
-	done = m.which.and(bitsOf(attrMode, attrModeUmask))
-	if m.Valid &^= wire.SetMode; m.Valid != 0 && c.change(m, anonymous) == ok {
-		return m.which
-	}
-	return done
-}
-
 // remove implements REMOVE.
 func (c *compound) remove() status {
 	name, st := c.name()
 	if st != ok {
 		return st
 	}
-	if _, st := c.directory(); st != ok {
-		return st
-	}
-	if st := c.changeable(); st != ok {
-		return st
-	}
 	told, st := c.changing(&c.cur)
 	if st != ok {
 		return st
 	}
-	fs := c.cur.export.fs
-	for dir := false; ; dir = true {
-		_, err := fs.Remove(c.ctx, c.cur.cred, c.cur.ino, name, dir)
-		if errors.Is(err, ashlar.IsDir) && !dir {
-			continue
-		}
-		if err == nil {
-			told()
-		}
-		return c.statusOf(err)
+	if st = c.removeName(name, false); st == errIsDir {
+		st = c.removeName(name, true)
 	}
+	if st == ok {
+		told()
+	}
+	return st
 }
 
 // rename implements RENAME, from the saved directory to the current one.
@@ -420,50 +226,20 @@ func (c *compound) rename() status {
 	case st2 != ok:
 		return st2
 	}
-	target, st := c.both()
+	toldFrom, st := c.changing(&c.saved)
 	if st != ok {
 		return st
 	}
-	source := c.saved
-	c.cur = source
-	_, st = c.directory()
-	c.cur = target
+	toldTo, st := c.changing(&c.cur)
 	if st != ok {
 		return st
 	}
-	toldFrom, st := c.changing(&source)
-	if st != ok {
+	if st := c.moveName(c.saved, from, to); st != ok {
 		return st
-	}
-	toldTo, st := c.changing(&target)
-	if st != ok {
-		return st
-	}
-	_, _, err := target.export.fs.Rename(c.ctx, target.cred, &wire.Rename{OldParent: source.ino, OldName: from, NewParent: target.ino, NewName: to})
-	if err != nil {
-		return c.statusOf(err)
 	}
 	toldFrom()
 	toldTo()
 	return ok
-}
-
-// both checks that the saved and the current file handle are of one export, in all of which a client is the same
-// user, and that it may change that; the current one must be a directory.
-func (c *compound) both() (target node, st status) {
-	if c.saved.none() || c.cur.none() {
-		return c.cur, errNoFileHandle
-	}
-	if _, st := c.directory(); st != ok {
-		return c.cur, st
-	}
-	if st := c.changeable(); st != ok {
-		return c.cur, st
-	}
-	if c.saved.export != c.cur.export {
-		return c.cur, errXDev
-	}
-	return c.cur, ok
 }
 
 // link implements LINK, which gives the saved file a name in the current directory.
@@ -472,17 +248,13 @@ func (c *compound) link() status {
 	if st != ok {
 		return st
 	}
-	dir, st := c.both()
+	told, st := c.changing(&c.cur)
 	if st != ok {
 		return st
 	}
-	told, st := c.changing(&dir)
-	if st != ok {
+	if st := c.addName(c.saved, name); st != ok {
 		return st
 	}
-	_, err := dir.export.fs.Link(c.ctx, dir.cred, c.saved.ino, dir.ino, name)
-	if err == nil {
-		told()
-	}
-	return c.statusOf(err)
+	told()
+	return ok
 }

@@ -2,13 +2,8 @@ package nfs
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
-	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // How files are opened here: no cache above keeps what is read and written.
@@ -24,8 +19,6 @@ const (
 	wantMask, wantNone, wantCancel = 0xff00, 0x0400, 0x0500
 	wantSignals                    = 0x30000
 
-	createUnchecked, createGuarded, createExclusive, createExclusive41 = 0, 1, 2, 3
-
 	claimNull, claimPrevious, claimDelegateCur, claimDelegatePrev, claimFH, claimDelegCurFH, claimDelegPrevFH = 0, 1, 2, 3, 4, 5, 6
 
 	resultPOSIXLocks                  = 4
@@ -36,12 +29,8 @@ const (
 type opening struct {
 	access, deny uint32
 	owner        string
-	create       bool
-	how          uint32
-	set          change
-	verifier     [2]int64 // as times
 	claim        uint32
-	name         string
+	creation
 }
 
 // readOpen reads the arguments of OPEN.
@@ -53,14 +42,8 @@ func (c *compound) readOpen() (o opening, st status) {
 	o.owner = string(r.Opaque(opaqueMax))
 	if o.create = r.Uint32() == 1; o.create {
 		o.how = r.Uint32()
-		if o.how == createExclusive || o.how == createExclusive41 {
-			b := r.Fixed(verifierBytes)
-			if r.Err() != nil {
-				return o, errBadXDR
-			}
-			for i := range o.verifier { // seconds that every time can say
-				o.verifier[i] = int64(binary.BigEndian.Uint32(b[4*i:])&(1<<31-1)) * int64(time.Second)
-			}
+		if o.exclusive() {
+			o.readVerifier(r)
 		}
 		if o.how != createExclusive {
 			o.set, st = c.readChange()
@@ -174,76 +157,17 @@ func (c *compound) open() status {
 
 // openNamed opens or makes a file in the current directory, and makes it the current one.
 func (c *compound) openNamed(o *opening, flags file.Flags) (h *file.Handle, set bitmap, st status) {
-	dir := c.cur
-	exclusive := o.how == createExclusive || o.how == createExclusive41
-	for {
-		a, err := dir.export.fs.Lookup(c.ctx, dir.checked(), dir.ino, o.name)
-		switch {
-		case err == nil:
-			if o.create && o.how == createGuarded {
-				return nil, set, errExist
-			}
-			// The client may ask anew because it did not hear the answer.
-			mine := exclusive && a.Type == ashlar.TypeFile && a.Mtime == o.verifier[1] && a.Atime == o.verifier[0]
-			if o.create && exclusive && !mine {
-				return nil, set, errExist
-			}
-			if st := c.setCurrent(c.within(dir.export, a.Inode, a.Gen)); st != ok {
-				return nil, set, st
-			}
-			if mine {
-				set = bitsOf(attrAccessed, attrModified)
-			}
-			h, st = c.openCurrent(o, flags, mine)
-			if st == ok && o.create && o.how == createUnchecked && o.set.Valid&wire.SetSize != 0 && o.set.Size == 0 && o.access&shareWrite != 0 {
-				if st = c.changeable(); st == ok {
-					st = c.statusOf(h.Truncate(c.ctx, 0))
-				}
-				if st != ok {
-					_ = h.Release(c.ctx)
-				}
-				set = bitsOf(attrSize)
-			}
-			return h, set, st
-		case !o.create || !errors.Is(err, ashlar.NotExist):
-			return nil, set, c.statusOf(err)
-		}
-		if st := c.changeable(); st != ok {
-			return nil, set, st
-		}
-		h, _, err := dir.export.fs.Create(c.ctx, dir.cred, &wire.Make{
-			Parent: dir.ino, Name: o.name, Mode: o.set.Mode, Umask: o.set.umask, Exclusive: true,
-		}, flags)
-		if errors.Is(err, ashlar.Exist) { // since it was looked up
-			continue
-		}
-		if err != nil {
-			return nil, set, c.statusOf(err)
-		}
-		a = h.Attr()
-		if st := c.setCurrent(c.within(dir.export, a.Inode, a.Gen)); st != ok {
-			_ = h.Release(c.ctx)
-			return nil, set, st
-		}
-		if exclusive {
-			_, err := dir.export.fs.SetAttr(c.ctx, ashlar.Cred{Checked: true}, &wire.SetAttr{
-				Inode: a.Inode, Valid: wire.SetAtime | wire.SetMtime, Atime: o.verifier[0], Mtime: o.verifier[1],
-			})
-			if err != nil {
-				_ = h.Release(c.ctx)
-				return nil, set, c.statusOf(err)
-			}
-			set = bitsOf(attrAccessed, attrModified)
-		}
-		if o.set.Size == 0 {
-			o.set.Valid &^= wire.SetSize // it has none
-		}
-		done := c.rest(&o.set)
-		for i := range set {
-			set[i] |= done[i]
-		}
-		return h, set, ok
+	if h, set, st = c.findOrCreate(&o.creation, flags); st != ok || h != nil {
+		return h, set, st
 	}
+	h, st = c.openCurrent(o, flags, o.exclusive())
+	if st == ok && o.empties() && o.access&shareWrite != 0 {
+		if st = c.statusOf(h.Truncate(c.ctx, 0)); st != ok {
+			_ = h.Release(c.ctx)
+		}
+		set = bitsOf(attrSize)
+	}
+	return h, set, st
 }
 
 // openCurrent opens the current file. trusted says that its owner may whatever the mode says.

@@ -23,6 +23,7 @@ const (
 	accessReadXattrs  = 0x40
 	accessWriteXattrs = 0x80
 	accessListXattrs  = 0x100
+	accessXattrs      = accessReadXattrs | accessWriteXattrs | accessListXattrs
 )
 
 // What is read is looked at here, under leases, so that permission to read it is checked here, too, as
@@ -74,15 +75,25 @@ func (c *compound) access() status {
 	if st != ok {
 		return st
 	}
-	there := uint32(accessRead | accessModify | accessExtend | accessExecute)
+	if c.minor < 2 {
+		want &^= accessXattrs
+	}
+	there, granted, st := c.granted(&a, want)
+	c.w.Uint32(there)
+	c.w.Uint32(granted)
+	return st
+}
+
+// granted returns what of that which ACCESS asks for there is of the current file, and what of it the client may.
+func (c *request) granted(a *ashlar.Attr, want uint32) (there, granted uint32, st status) {
+	there = accessRead | accessModify | accessExtend | accessExecute
 	if a.Type == ashlar.TypeDir {
 		there = accessRead | accessLookup | accessModify | accessExtend | accessDelete
 	}
-	if c.minor >= 2 && (a.Type == ashlar.TypeFile || a.Type == ashlar.TypeDir) {
-		there |= accessReadXattrs | accessWriteXattrs | accessListXattrs
+	if a.Type == ashlar.TypeFile || a.Type == ashlar.TypeDir {
+		there |= accessXattrs
 	}
 	there &= want
-	var granted uint32
 	for _, p := range []struct {
 		bits uint32
 		mask uint16
@@ -90,17 +101,15 @@ func (c *compound) access() status {
 		if there&p.bits == 0 {
 			continue
 		}
-		switch st := c.may(&a, p.mask, false); st {
+		switch st := c.may(a, p.mask, false); st {
 		case ok:
 			granted |= there & p.bits
 		case errAccess, errPerm, errROFS:
 		default:
-			return st
+			return 0, 0, st
 		}
 	}
-	c.w.Uint32(there)
-	c.w.Uint32(granted)
-	return ok
+	return there, granted, ok
 }
 
 // changeable tells whether the client may change anything where the current file is.
