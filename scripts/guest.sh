@@ -14,10 +14,11 @@ cd "$(dirname "$0")/.."
 
 packages=(linux-image-amd64 busybox-static bash coreutils util-linux mount procps kmod udev iproute2
 	open-iscsi multipath-tools kpartx sg3-utils ocfs2-tools lvm2 e2fsprogs xfsprogs fio
-	corosync dlm-controld gfs2-utils attr systemd)
+	corosync dlm-controld gfs2-utils attr systemd
+	nfs-common rpcbind netbase nfs-kernel-server acl nfs4-acl-tools ctdb git make tcc libc6-dev postgresql)
 
-# Dependencies that only maintainers' scripts need, which never run here.
-unneeded='^(dash|perl|libperl|lib[a-z-]+-perl|python3|libpython3|initramfs-tools|klibc-utils|libklibc|debconf|dpkg|linux-base|linux-image-amd64|media-types|ucf|sensible-utils|adduser|passwd|apparmor|xsltproc|libxslt)'
+# Dependencies that only maintainers' scripts need, which never run here, or programs that no test runs.
+unneeded='^(dash|perl|libperl|lib[a-z-]+-perl|python3|libpython3|initramfs-tools|klibc-utils|libklibc|debconf|dpkg|linux-base|linux-image-amd64|media-types|ucf|sensible-utils|adduser|passwd|apparmor|xsltproc|libxslt|libllvm|libz3|locales|samba|sudo|postgresql-(client-)?common)'
 
 # Kernel modules, to which those come that they need. The first ones are loaded
 # before there is a root.
@@ -25,7 +26,7 @@ first=(virtio_pci virtio_blk crc32c_generic ext4 overlay)
 modules=("${first[@]}" virtio_net virtio_console virtio_rng configfs
 	iscsi_tcp sd_mod sg xfs crc32c_intel
 	dm_multipath dm_service_time dm_round_robin scsi_dh_alua
-	ocfs2 ocfs2_stack_o2cb ocfs2_dlmfs gfs2 dlm fuse autofs4 nfsv4)
+	ocfs2 ocfs2_stack_o2cb ocfs2_dlmfs gfs2 dlm fuse autofs4 nfsv3 nfsv4 nfsd loop)
 
 cache=${ASHLAR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/ashlar}
 dir=$cache/guest-$(cat scripts/guest.sh test/guests/machine/* | sha256sum | cut -c1-16)
@@ -65,8 +66,10 @@ fetch >"$tmp/log" 2>&1 || {
 for d in bin sbin lib lib64; do ln -s "usr/$d" "$root/$d"; done
 for deb in "$tmp"/debs/*.deb; do
 	[[ ${deb##*/} =~ $unneeded ]] && continue
+	shared='./usr/share/*'
+	[[ ${deb##*/} =~ ^(postgresql|git_) ]] && shared='./usr/share/[dlm]*' # they need theirs, but for doc, locale and man
 	dpkg-deb --fsys-tarfile "$deb" | tar -x -C "$root" --keep-directory-symlink --no-same-owner \
-		--exclude='./usr/share/*' --exclude='./usr/include' --exclude='./usr/lib/*/gconv' --exclude='./lib/udev/hwdb.d'
+		--exclude="$shared" --exclude='./usr/lib/postgresql/*/bitcode' --exclude='./usr/lib/*/gconv' --exclude='./lib/udev/hwdb.d'
 done
 kernel=$(ls "$root/lib/modules")
 
@@ -91,11 +94,15 @@ inside depmod kmod -b "$root" "$kernel"
 cd - >/dev/null
 
 # 4. What is ours, and what maintainers' scripts would have made.
-mkdir -p "$root"/{proc,sys,dev,run,tmp,root,mnt,var/lock,var/lib/iscsi,etc/iscsi,etc/multipath,etc/ocfs2}
+mkdir -p "$root"/{proc,sys,dev,run,tmp,root,mnt,var/lock,var/lib/iscsi,var/lib/nfs/{sm,sm.bak,v4recovery},usr/share/zoneinfo,etc/iscsi,etc/multipath,etc/ocfs2}
 install -m 755 test/guests/machine/init "$root/sbin/init"
 install -m 755 test/guests/machine/first "$tmp/initrd/init"
 cp "$root/bin/busybox" "$tmp/initrd/bin/"
-echo 'root:x:0:0:root:/root:/bin/bash' >"$root/etc/passwd"
+printf '%s::%s:/bin/bash\n' root:x:0:0 /root _rpc:x:100:65534 / postgres:x:101:65534 /tmp nobody:x:65534:65534 / >"$root/etc/passwd"
+touch "$root"/var/lib/nfs/{etab,rmtab}
+ln -s ../run "$root/var/run"
+ln -s tcc "$root/usr/bin/cc" # gcc takes an emulated processor seconds for a file
+ln -sr "$root"/usr/lib/postgresql/*/bin/* "$root/usr/bin/"
 # A rule of udev that names a group which is not there is left out.
 sed -n 's/.*GROUP="\([a-z]*\)".*/\1/p' "$root"/lib/udev/rules.d/*.rules | sort -u | grep -vx root |
 	awk 'BEGIN {print "root:x:0:"} {print $1 ":x:" NR ":"}' >"$root/etc/group"

@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"net"
+	"os"
 	"strings"
 	"time"
 )
@@ -94,6 +96,27 @@ func (g *Guest) Until(limit time.Duration, command string, args ...any) string {
 	sleep 0.1
 done
 printf %%s "$out"`, c, int(limit.Seconds()), limit).Wait(limit + commandMax)
+}
+
+// Put copies a file of this machine to the guest, where it may be run.
+func (g *Guest) Put(here, there string) {
+	g.t.Helper()
+	b, err := os.ReadFile(here)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	l, err := net.Listen("tcp", Host+":0")
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	defer l.Close()
+	go func() {
+		if c, err := l.Accept(); err == nil {
+			_, _ = c.Write(b) // the guest counts what it gets
+			c.Close()
+		}
+	}()
+	g.Run("cat </dev/tcp/%s/%d >%[3]s && chmod 755 %[3]s && test $(stat -c %%s %[3]s) = %d", Host, l.Addr().(*net.TCPAddr).Port, there, len(b))
 }
 
 // listen takes results from the port until it is closed.
