@@ -51,6 +51,8 @@ type AddressNode struct {
 	Life uint64 `json:"life"` // in which it says so
 	// Has are the addresses that it has.
 	Has map[netip.Addr]AddressClaim `json:"has,omitempty"`
+	// Awaits are those that it is ready to take over, each with the Turn of who has it.
+	Awaits map[netip.Addr]uint64 `json:"awaits,omitempty"`
 	// Failed is why it can have none at all, "" if it can.
 	Failed string `json:"failed,omitempty"`
 	// Unable are those that it can not have, and why.
@@ -101,7 +103,17 @@ func SetAddressClients(ctx context.Context, docs Documents, addr netip.Addr, all
 
 // AddressClients returns who had come by which address a moment ago.
 func AddressClients(ctx context.Context, docs DocumentReader) (map[netip.Addr][]AddressClient, error) {
-	list, _, err := docs.Documents(ctx, addressClients)
+	return readAddressClients(ctx, docs, addressClients)
+}
+
+// ClientsOfAddress is AddressClients for one address.
+func ClientsOfAddress(ctx context.Context, docs DocumentReader, addr netip.Addr) ([]AddressClient, error) {
+	all, err := readAddressClients(ctx, docs, addressClients+addr.String())
+	return all[addr], err
+}
+
+func readAddressClients(ctx context.Context, docs DocumentReader, prefix string) (map[netip.Addr][]AddressClient, error) {
+	list, _, err := docs.Documents(ctx, prefix)
 	out := map[netip.Addr][]AddressClient{}
 	for _, d := range list {
 		addr, aerr := netip.ParseAddr(strings.TrimPrefix(d.Name, addressClients))

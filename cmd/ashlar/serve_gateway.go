@@ -16,6 +16,9 @@ import (
 // gatewayStop is how much of a clean stop the gateway may take.
 const gatewayStop = 4 * time.Second
 
+// nfsStart is how long floating addresses wait for NFS to listen when a gateway starts.
+const nfsStart = 5 * time.Second
+
 // gatewayName begins the names of gateways' sessions.
 const gatewayName = "gateway "
 
@@ -79,20 +82,30 @@ func (r *role) run(ctx context.Context, n *node) error {
 	r.mu.Lock()
 	r.now = g
 	r.mu.Unlock()
+	starting, ready := context.WithTimeout(context.Background(), nfsStart)
+	defer ready()
+	addresses := address.Start(address.Config{
+		Name: n.conf.Name, Cluster: address.Of(c), Grace: n.conf.Timing.Dead - n.conf.Timing.Lease, Logger: n.log, Dir: dir,
+		Gateways: func() (willing, settled []string, ok bool) {
+			willing, settled, ok = g.Willing()
+			return willing, settled, ok && starting.Err() != nil
+		},
+	})
+	nfsConf := nfsConfig(n, conf, c)
+	nfsConf.Network, nfsConf.Ready = addresses, ready
+	nfsCtx, stopNFS := context.WithCancel(context.WithoutCancel(ctx))
 	nfsEnded := make(chan struct{})
 	go func() {
 		defer close(nfsEnded)
-		nfs.Run(ctx, nfsConfig(n, conf, c))
+		nfs.Run(nfsCtx, nfsConf)
 	}()
-	addresses := address.Start(address.Config{
-		Name: n.conf.Name, Cluster: address.Of(c), Gateways: g.Willing, Grace: n.conf.Timing.Dead - n.conf.Timing.Lease, Logger: n.log, Dir: dir,
-	})
 	<-ctx.Done()
 	sctx, stop := context.WithTimeout(context.Background(), gatewayStop)
 	defer stop()
 	if err := addresses.Stop(sctx); err != nil { // who came by them finds another gateway there
 		n.log.Warn("gateway", "err", err)
 	}
+	stopNFS() // only now: nobody is to be refused at an address that is still here
 	if err := g.Stop(sctx); err != nil {
 		n.log.Warn("gateway", "err", err)
 	}

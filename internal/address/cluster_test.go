@@ -220,13 +220,13 @@ func (n *node) others(addr netip.Addr) string {
 	return ""
 }
 
-func (n *node) vacant(a *client.Address) (string, error) {
+func (n *node) vacant(a *client.Address, enough func() bool) (string, error) {
 	n.run()
 	for range probes {
 		n.mu.Lock()
 		who := n.others(a.Net.Addr())
 		n.mu.Unlock()
-		if who != "" {
+		if who != "" || enough() {
 			return who, nil
 		}
 		pause(context.Background(), probeEvery)

@@ -1,6 +1,7 @@
 package address
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,13 +22,18 @@ const (
 	// apart; here the lock does, and what may answer is a kernel that was not told yet.
 	probes     = 3
 	probeEvery = 40 * time.Millisecond
+	// probeLooks is how often between two of them it is looked whether the last owner has spoken.
+	probeLooks = 8
+	// usableWithin is how long an address of IPv6 may take to be of use: the kernel leaves that to
+	// a worker, even if it is not to look for duplicates (addrconf_dad_start).
+	usableWithin = 200 * time.Millisecond
 	// dumps is how often the kernel is asked for a list that changes while it tells it.
 	dumps = 3
 )
 
 // kernel is the machine's, whose network an address becomes part of.
 type kernel struct {
-	guard guard
+	guard *guard
 	log   *slog.Logger
 
 	there  []netlink.Addr // as of the last look
@@ -127,17 +133,19 @@ func unable(a *client.Address, there []netlink.Addr, routes []netlink.Route) str
 }
 
 // vacant implements machine.
-func (k *kernel) vacant(a *client.Address) (other string, err error) {
+func (k *kernel) vacant(a *client.Address, enough func() bool) (other string, err error) {
 	l, err := neighbour.Open(a.Interface, a.Net.Addr())
 	if err != nil {
 		return "", err
 	}
-	defer l.Close()
-	for range probes {
-		if err := l.Ask(); err != nil {
-			return "", err
+	defer discard(l)
+	for i := 0; i == 0 || i < probes*probeLooks && !enough(); i++ {
+		if i%probeLooks == 0 {
+			if err := l.Ask(); err != nil {
+				return "", err
+			}
 		}
-		if who, err := l.Answer(probeEvery); who != nil || err != nil {
+		if who, err := l.Answer(probeEvery / probeLooks); who != nil || err != nil {
 			return who.String(), err
 		}
 	}
@@ -201,6 +209,18 @@ func (k *kernel) announce(a *client.Address) error {
 	if err != nil {
 		return err
 	}
-	defer l.Close()
-	return l.Tell()
+	defer discard(l)
+	var r routes
+	defer r.close()
+	for began := time.Now(); time.Since(began) < usableWithin; pause(context.Background(), time.Millisecond) {
+		if there, err := r.local(a.Net.Addr()); err != nil {
+			return err
+		} else if there {
+			return l.Tell()
+		}
+	}
+	return errors.New("it is not there")
 }
+
+// discard closes a link without waiting the tens of milliseconds that the kernel takes for that.
+func discard(l *neighbour.Link) { go l.Close() }

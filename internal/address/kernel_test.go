@@ -3,7 +3,6 @@ package address
 import (
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math"
 	"net"
@@ -128,12 +127,11 @@ func TestAMachinesOwnAddressDoesNotFloat(t *testing.T) {
 
 // An address that was removed is gone, whether its guard lives or not.
 func TestAnAddressIsDroppedWithoutAGuard(t *testing.T) {
-	r, w := io.Pipe()
-	if err := r.Close(); err != nil {
+	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
+	defer k.close()
+	if err := errors.Join(k.guard.tell(&nowhere, true), k.guard.conn.CloseWrite()); err != nil {
 		t.Fatal(err)
 	}
-	k := &kernel{log: slog.New(slog.DiscardHandler)}
-	k.guard.pipe, k.guard.cmd, k.guard.told = w, new(exec.Cmd), map[netip.Prefix]bool{nowhere.Net: true}
 	if err := k.drop(&nowhere); err != nil {
 		t.Error(err)
 	}
@@ -141,14 +139,14 @@ func TestAnAddressIsDroppedWithoutAGuard(t *testing.T) {
 
 func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 	ns := hosts(t)
-	k := &kernel{log: slog.New(slog.DiscardHandler)}
+	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
 	defer k.close()
 	for _, text := range []string{"198.51.100.100/24", "2001:db8::100/64"} {
 		a := &client.Address{Net: netip.MustParsePrefix(text), Interface: "eth0"}
 		at := net.TCPAddrFromAddrPort(netip.AddrPortFrom(a.Net.Addr(), 3260))
 		vacant := func(want bool) func() error {
 			return func() error {
-				who, err := k.vacant(a)
+				who, err := k.vacant(a, func() bool { return false })
 				if (who == "") != want {
 					err = errors.Join(err, fmt.Errorf("%s: %q answers", text, who))
 				}

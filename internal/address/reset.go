@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"unsafe"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -120,4 +121,14 @@ func destroy(s *netlink.Socket) error {
 		return nil // it has ended
 	}
 	return err
+}
+
+// abandon ends a connection and sends nothing: that is what the kernel does if one that is under repair
+// is disconnected (tcp_disconnect). A reset would get out from an address of IPv6 that was removed.
+// A listener is left as it is.
+func abandon(fd int) {
+	if unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_REPAIR, unix.TCP_REPAIR_ON) == nil {
+		nobody := unix.RawSockaddr{Family: unix.AF_UNSPEC}
+		_, _, _ = unix.Syscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&nobody)), unsafe.Sizeof(nobody)) // or it is reset
+	}
 }

@@ -68,12 +68,12 @@ type fakeMachine struct {
 	drops int
 }
 
-func (m *fakeMachine) unable([]client.Address) map[netip.Addr]string { return nil }
-func (m *fakeMachine) vacant(*client.Address) (string, error)        { return "", nil }
-func (m *fakeMachine) reset(*client.Address) error                   { return nil }
-func (m *fakeMachine) announce(*client.Address) error                { return nil }
-func (m *fakeMachine) close() error                                  { return nil }
-func (m *fakeMachine) prepare() error                                { return nil }
+func (m *fakeMachine) unable([]client.Address) map[netip.Addr]string       { return nil }
+func (m *fakeMachine) vacant(*client.Address, func() bool) (string, error) { return "", nil }
+func (m *fakeMachine) reset(*client.Address) error                         { return nil }
+func (m *fakeMachine) announce(*client.Address) error                      { return nil }
+func (m *fakeMachine) close() error                                        { return nil }
+func (m *fakeMachine) prepare() error                                      { return nil }
 
 func (m *fakeMachine) clients(*client.Address) ([]client.AddressClient, error) { return nil, nil }
 func (m *fakeMachine) tickle(*client.Address, []client.AddressClient) error    { return nil }

@@ -75,17 +75,22 @@ type Config struct {
 type Service struct {
 	conf    Config
 	machine machine
+	guard   guard
+	servers servers
 	checks  checks
 	hooks   string // directory
 	cancel  context.CancelFunc
 	ended   chan struct{}
+	// arrivals has a channel for each address that is here: see came.
+	arrivals sync.Map
 
-	mu      sync.Mutex // guards what follows
-	all     *client.Addresses
-	has     map[netip.Addr]client.AddressClaim
-	refused map[netip.Addr]refusal
-	leaving bool
-	changed chan struct{} // closed when any of it changes
+	mu       sync.Mutex // guards what follows
+	all      *client.Addresses
+	has      map[netip.Addr]client.AddressClaim
+	refused  map[netip.Addr]refusal
+	released map[netip.Addr]time.Time // when its last owner was heard to have removed it
+	leaving  bool
+	changed  chan struct{} // closed when any of it changes
 }
 
 // refusal is why an address could not be taken.
@@ -99,12 +104,13 @@ func Start(conf Config) *Service {
 	s := &Service{
 		conf: conf, machine: conf.machine, ended: make(chan struct{}),
 		has: map[netip.Addr]client.AddressClaim{}, refused: map[netip.Addr]refusal{}, changed: make(chan struct{}),
+		released: map[netip.Addr]time.Time{}, servers: servers{all: map[*server]bool{}, here: map[netip.Addr]context.Context{}},
 	}
 	if conf.Dir != "" {
 		s.checks.dir, s.hooks = filepath.Join(conf.Dir, checksDir), filepath.Join(conf.Dir, hooksDir)
 	}
 	if s.machine == nil {
-		s.machine = &kernel{log: conf.Logger}
+		s.machine = &kernel{guard: &s.guard, log: conf.Logger}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
@@ -117,12 +123,16 @@ func (s *Service) Stop(ctx context.Context) error {
 	s.mu.Lock()
 	s.leaving = true
 	s.mu.Unlock()
-	if v := s.view(); v != nil && len(v.List) > 0 {
-		s.write(ctx, v.Nodes[s.conf.Name]) // or others find out that it is gone
+	say := func() {
+		if v := s.view(); v != nil && len(v.List) > 0 {
+			s.write(ctx, v.Nodes[s.conf.Name]) // or others find out that it is gone
+		}
 	}
+	say()
 	s.cancel()
 	select {
 	case <-s.ended:
+		say() // that they are removed
 		return nil
 	case <-ctx.Done():
 		return ashlar.E("give addresses up", ashlar.Timeout, s.conf.Name, ctx.Err())
@@ -156,6 +166,7 @@ func (s *Service) follow(ctx context.Context) {
 		all, err := client.ReadAddresses(ctx, s.conf.Cluster)
 		if err == nil {
 			s.mu.Lock()
+			s.noteReleases(all)
 			s.all = all
 			s.change()
 			s.mu.Unlock()
@@ -183,9 +194,12 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan c
 	for spoken := false; ; {
 		changed := s.next()
 		if v := s.view(); v != nil {
-			here := v.here(s.conf.Name)
+			plan := v.Plan()
+			here := v.here(s.conf.Name, plan)
 			for a, o := range seats {
-				if !here[a] {
+				if here[a] {
+					o.unwanted = time.Time{}
+				} else if !o.lingers(v, plan[a.Net.Addr()].Node) {
 					o.cancel()
 				}
 			}
@@ -194,7 +208,7 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan c
 					continue
 				}
 				sctx, cancel := context.WithCancel(ctx)
-				o := &seat{s, a, cancel}
+				o := &seat{Service: s, a: a, cancel: cancel}
 				seats[a] = o
 				tasks.Go(func() {
 					o.run(sctx)
@@ -206,7 +220,9 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan c
 			default:
 			}
 			if spoken = spoken || len(v.List) > 0; spoken { // also that it has the last one no more
-				words <- v.Nodes[s.conf.Name]
+				me := v.Nodes[s.conf.Name]
+				me.Awaits = v.awaits(s.conf.Name, plan)
+				words <- me
 			}
 		}
 		look := tick.C
@@ -226,8 +242,8 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan c
 }
 
 // here lists the addresses that a gateway should have, or is to have next.
-func (v *View) here(name string) map[client.Address]bool {
-	out, plan := map[client.Address]bool{}, v.Plan()
+func (v *View) here(name string, plan map[netip.Addr]Place) map[client.Address]bool {
+	out := map[client.Address]bool{}
 	for _, a := range v.List {
 		if p := plan[a.Net.Addr()]; p.Node == name || p.Heir == name {
 			a.Home = "" // it is the same address with another

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +23,10 @@ const (
 type Config struct {
 	// Listen is where, host:port.
 	Listen string
+	// Network is what is listened by; nil for a machine without floating addresses.
+	Network Network
+	// Ready, unless nil, is called whenever what is exported is served as far as it can be.
+	Ready  func()
 	Secret []byte // of the cluster
 	// Documents is where exports are kept.
 	Documents client.Documents
@@ -36,6 +39,9 @@ type Config struct {
 // Run serves what is exported until ctx ends. While that is nothing it does not listen, either.
 func Run(ctx context.Context, conf Config) {
 	r := &service{Config: conf}
+	if r.Network == nil {
+		r.Network = fixed{}
+	}
 	defer r.close()
 	for ctx.Err() == nil {
 		if err := r.follow(ctx); ctx.Err() == nil {
@@ -68,6 +74,9 @@ func (r *service) follow(ctx context.Context) error {
 		}
 		if err := r.serve(ctx, list, revision); err != nil {
 			return err
+		}
+		if r.Ready != nil {
+			r.Ready()
 		}
 		wctx, cancel := ctx, context.CancelFunc(func() {})
 		if len(list) > 0 {
@@ -117,7 +126,7 @@ func (r *service) serve(ctx context.Context, list []client.Export, revision uint
 
 // listen begins to serve. Where that fails another program may be about to end.
 func (r *service) listen(ctx context.Context, exports int) error {
-	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", r.Listen)
+	ln, err := r.Network.Listen(ctx, r.Listen)
 	if err != nil {
 		return err
 	}
@@ -134,6 +143,10 @@ func (r *service) listen(ctx context.Context, exports int) error {
 			r.Logger.Warn("nfs: nobody is served for now", "err", err)
 			r.failed.Store(true)
 		}
+	})
+	r.float(sctx, r.Listen, func(ctx context.Context, addr string) (func() error, error) {
+		ln, err := r.Network.Listen(ctx, addr)
+		return func() error { return r.server.Listen(ctx, ln) }, err
 	})
 	return nil
 }

@@ -34,8 +34,15 @@ type Acceptor struct {
 type Slot struct {
 	a     *Acceptor
 	c     net.Conn
-	heard bool // something was received; guarded by Acceptor.mu, as is state
+	free  func() // of a Holder, or nil
+	heard bool   // something was received; guarded by Acceptor.mu, as is state
 	state slotState
+}
+
+// Holder is a listener that keeps its connections open beyond the end of the process. A peer hears that
+// one was closed when its Slot is released, too.
+type Holder interface {
+	Hold(net.Conn) (free func())
 }
 
 type slotState uint8
@@ -71,7 +78,11 @@ func (a *Acceptor) accept(ctx context.Context, ln net.Listener) (net.Conn, *Slot
 		c, err := ln.Accept()
 		switch {
 		case err == nil:
-			return c, a.Take(c), nil
+			slot := a.Take(c)
+			if h, ok := ln.(Holder); ok {
+				slot.free = h.Hold(c)
+			}
+			return c, slot, nil
 		case ctx.Err() != nil:
 			return nil, nil, err
 		case Short(err):
@@ -187,6 +198,9 @@ func (s *Slot) Admit() bool {
 
 // Release gives the place back: the connection is closed, or will be at once.
 func (s *Slot) Release() {
+	if s.free != nil {
+		s.free()
+	}
 	s.a.mu.Lock()
 	defer s.a.mu.Unlock()
 	switch s.state {

@@ -1,21 +1,18 @@
 package address
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"net"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/ashlarfs/ashlar/internal/address"
 )
 
 // binary is the ashlar that is tested, built once by TestMain.
@@ -39,254 +36,148 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-const (
-	readyTimeout = 60 * time.Second
-	pollEvery    = 10 * time.Millisecond
-	// noticeMax is how long a client that says nothing may take to notice that an address
-	// has moved, from then on.
-	noticeMax = 5 * time.Second
-)
-
-// cluster is three nodes on hosts of their own.
-type cluster struct {
-	*network
-	t *testing.T
+// scene is a floating address, who looks at it, and two clients of NFS: a busy one and a silent one.
+type scene struct {
+	*cluster
+	addr    netip.Addr
+	watcher *watcher
+	busy    *caller
 }
 
-func start(t *testing.T) *cluster {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		if os.Getenv("ASHLAR_E2E") == "required" {
-			t.Fatal("needs root, to make hosts")
-		}
-		t.Skip("needs root, to make hosts")
-	}
-	n, err := newNetwork(t.TempDir(), binary, 3)
-	if n != nil {
-		t.Cleanup(func() {
-			if err := n.close(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &cluster{n, t}
-	for _, h := range n.hosts {
-		if err := n.start(h); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Cleanup(func() {
-		if !t.Failed() {
-			return
-		}
-		out, err := c.run("address", "list")
-		t.Logf("%s%v", out, err)
-		for _, h := range n.hosts {
-			log, _ := os.ReadFile(filepath.Join(h.dir, "log")) // "" says enough
-			var said []string
-			for l := range strings.Lines(string(log)) {
-				if strings.Contains(l, "address") || strings.Contains(l, "session") || strings.Contains(l, "answers=") {
-					said = append(said, l)
-				}
-			}
-			t.Logf("%s:\n%s", h.name, strings.Join(said, ""))
-		}
-	})
-	c.whole()
-	return c
-}
-
-// run runs a command on the client's host.
-func (c *cluster) run(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), readyTimeout)
-	defer cancel()
-	args = append([]string{"netns", "exec", c.client.ns, c.bin, "--cluster", c.clientFile()}, args...)
-	out, err := exec.CommandContext(ctx, "ip", args...).CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("%v: %w: %s", args[3:], err, out)
-	}
-	return string(out), err
-}
-
-func (c *cluster) must(args ...string) string {
+// float adds an address, which is removed when f has returned. It must never have had two owners.
+func (c *cluster) float(a netip.Prefix, f func(*scene)) {
 	c.t.Helper()
-	out, err := c.run(args...)
+	c.must("address", "add", a.String(), "--interface", "eth0")
+	w, err := c.watch(a.Addr())
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return out
+	s := &scene{c, a.Addr(), w, c.call(a.Addr())}
+	defer func() {
+		if _, err := w.end(); err != nil {
+			c.t.Error(err)
+		}
+	}()
+	f(s)
+	s.busy.stop()
+	c.must("address", "remove", a.Addr().String())
 }
 
-func (c *cluster) wait(what string, ok func() error) {
-	c.t.Helper()
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for end := time.Now().Add(readyTimeout); ; <-tick.C {
-		err := ok()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			c.t.Fatalf("after %v still not: %s: %v", readyTimeout, what, err)
-		}
-	}
-}
-
-// list returns where an address is.
-func (c *cluster) list(addr netip.Addr) (address.Status, error) {
-	out, err := c.run("address", "list", "-json")
-	if err != nil {
-		return address.Status{}, err
-	}
-	var all []address.Status
-	if err := json.Unmarshal([]byte(out), &all); err != nil {
-		return address.Status{}, err
-	}
-	for _, s := range all {
-		if s.Address.Addr() == addr {
-			return s, nil
-		}
-	}
-	return address.Status{}, errors.New("it is not in the list: " + out)
-}
-
-// at returns the host that has an address.
-func (c *cluster) at(addr netip.Addr) *host {
-	c.t.Helper()
-	s, err := c.list(addr)
-	for _, h := range c.hosts {
-		if err == nil && h.name == s.Gateway {
-			return h
-		}
-	}
-	c.t.Fatalf("%s is at no host: %+v, %v", addr, s, err)
-	return nil
-}
-
-// moved waits until another machine than that one answers for an address, and returns it.
-func (c *cluster) moved(w *watcher, from string) (to string) {
-	c.t.Helper()
-	c.wait("another answers", func() error {
-		if to = w.now(); to == "" || to == from {
-			return fmt.Errorf("%q answers", to)
-		}
-		return nil
-	})
-	return to
-}
-
-// whole waits until all gateways serve.
-func (c *cluster) whole() {
-	c.t.Helper()
-	c.wait("three gateways serve", func() error {
-		out, err := c.run("gateway", "list")
-		if err == nil && strings.Count(out, "serves") < 3 {
-			err = errors.New(out)
-		}
-		return err
-	})
-}
-
-// connect connects the client to an address, and returns when its gateway has told the others.
-func (c *cluster) connect(addr netip.Addr) (conn net.Conn) {
-	c.t.Helper()
+// connect connects a client that says nothing, and returns when its gateway has told the others.
+func (s *scene) connect() net.Conn {
+	s.t.Helper()
 	known := func(want int) func() error {
 		return func() error {
-			s, err := c.list(addr)
-			if err == nil && s.Connections != want {
-				err = fmt.Errorf("%d connections", s.Connections)
+			now, err := s.list(s.addr)
+			if err == nil && now.Connections != want {
+				err = fmt.Errorf("%d connections", now.Connections)
 			}
 			return err
 		}
 	}
-	c.wait("the last connection is forgotten", known(0))
-	err := c.client.inside(func() (err error) {
-		conn, err = net.DialTCP("tcp", nil, net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr, 3260)))
-		return err
-	})
+	s.wait("the last connection is forgotten", known(1))
+	conn, err := s.dial(s.addr, nfsPort)
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
-	c.wait("the connection is known", known(1))
+	s.wait("the connection is known", known(2))
 	return conn
 }
 
-// ended waits until a client that says nothing notices that its connection is over.
-func (c *cluster) ended(conn net.Conn) {
-	c.t.Helper()
-	if err := conn.SetReadDeadline(time.Now().Add(noticeMax)); err != nil {
-		c.t.Fatal(err)
+// suffer does something to the host that has the address, waits until clients are served by another and
+// returns the first, and the longest that the busy one waited.
+func (s *scene) suffer(what string, do func(*cluster, *host) error) (*host, time.Duration) {
+	s.t.Helper()
+	silent := s.connect()
+	defer silent.Close()
+	who, h, before := s.moved(s.watcher, ""), s.at(s.addr), s.busy.look(true)
+	if err := do(s.cluster, h); err != nil {
+		s.t.Fatal(err)
 	}
-	if _, err := conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		c.t.Errorf("a client of the last owner reads %v", err)
+	s.moved(s.watcher, who)
+	if err := silent.SetReadDeadline(time.Now().Add(noticeMax)); err != nil {
+		s.t.Fatal(err)
 	}
-	_ = conn.Close() // it is over
+	if _, err := silent.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		s.t.Errorf("%s, %s: a silent client reads %v", s.addr, what, err)
+	}
+	s.wait("the busy client goes on", func() error {
+		if now := s.busy.look(false); now.connections == before.connections {
+			return fmt.Errorf("%+v", now)
+		}
+		return nil
+	})
+	after := s.busy.look(false)
+	if after.err != nil {
+		s.t.Errorf("%s, %s: %v", s.addr, what, after.err)
+	}
+	return h, after.stall.Round(time.Millisecond)
 }
 
-// deaths are what may become of a host that has an address, and how it comes back.
-var deaths = []struct {
-	name        string
-	begin, mend func(c *cluster, h *host) error
-}{
-	{"kill -9", func(_ *cluster, h *host) error { return h.signal(syscall.SIGKILL) }, func(c *cluster, h *host) error {
-		<-h.gone
-		return c.network.start(h)
-	}},
-	{"stopped in order", func(_ *cluster, h *host) error { return h.signal(syscall.SIGTERM) }, func(c *cluster, h *host) error {
-		<-h.gone
-		return c.network.start(h)
-	}},
-	{"SIGSTOP", func(_ *cluster, h *host) error { return h.signal(syscall.SIGSTOP) },
-		func(_ *cluster, h *host) error { return h.signal(syscall.SIGCONT) }},
-	{"no link to the nodes", func(c *cluster, h *host) error { return c.cable(h, "prv", "down") },
-		func(c *cluster, h *host) error { return c.cable(h, "prv", "up") }},
-	{"no link to clients", func(c *cluster, h *host) error { return c.cable(h, "pub", "down") },
-		func(c *cluster, h *host) error { return c.cable(h, "pub", "up") }},
+// exporting starts a cluster that serves NFS.
+func exporting(t *testing.T) *cluster {
+	t.Helper()
+	c := start(t, binary)
+	c.wait("there is a volume", func() error {
+		_, err := c.run("volume", "create", "main")
+		return err
+	})
+	c.must("export", "add", "main:/", "--to", public+"0/24")
+	for i := range c.hosts {
+		c.wait("NFS is served", func() error {
+			conn, err := c.dial(floating(public, i+1), nfsPort)
+			if err != nil {
+				return err
+			}
+			return conn.Close()
+		})
+	}
+	return c
 }
 
-// An address is answered for by one machine at any moment, whatever becomes of that.
+var families = []netip.Prefix{netip.PrefixFrom(floating(public, 100), 24), netip.PrefixFrom(floating(public6, 100), 64)}
+
+// An address is answered for by one machine at any moment, whatever becomes of that, and a client
+// that connects again is served at its first attempt.
 func TestAnAddressHasOneOwnerWhateverDies(t *testing.T) {
-	c := start(t)
-	four, six := netip.PrefixFrom(floating(public, 100), 24), netip.PrefixFrom(floating(public6, 100), 64)
-	for _, a := range []netip.Prefix{four, six} {
-		c.must("address", "add", a.String(), "--interface", "eth0")
-		w, err := c.watch(a.Addr())
-		if err != nil {
-			t.Fatal(err)
-		}
-		who := c.moved(w, "")
-		for _, d := range deaths {
-			conn := c.connect(a.Addr())
-			h, began := c.at(a.Addr()), time.Now()
-			if err := d.begin(c, h); err != nil {
-				t.Fatal(err)
+	c := exporting(t)
+	for _, a := range families {
+		c.float(a, func(s *scene) {
+			for _, d := range deaths {
+				h, stall := s.suffer(d.name, d.begin)
+				t.Logf("%s, %s: a client waited for %v", s.addr, d.name, stall)
+				if err := d.mend(c, h); err != nil {
+					t.Fatal(err)
+				}
+				c.whole()
 			}
-			who = c.moved(w, who)
-			moved := time.Since(began)
-			c.ended(conn)
-			t.Logf("%s, %s: after %v at another, a client noticed after %v", a.Addr(), d.name, moved.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
-			if err := d.mend(c, h); err != nil {
-				t.Fatal(err)
-			}
-			c.whole()
+		})
+	}
+}
+
+var moves = flag.Int("moves", 3, "how often each address is moved, and its gateway drained")
+
+func TestNobodyIsRefusedWhileAnAddressIsMoved(t *testing.T) {
+	c := exporting(t)
+	move := func(s *scene, what string, command func(*host) []string) {
+		var stalls []time.Duration
+		for range *moves {
+			h, stall := s.suffer(what, func(c *cluster, h *host) error {
+				_, err := c.run(command(h)...)
+				return err
+			})
+			stalls = append(stalls, stall)
+			c.must("gateway", "undrain", h.name)
 		}
-		to, began := c.hosts[0], time.Now()
-		if to == c.at(a.Addr()) {
-			to = c.hosts[1]
-		}
-		c.must("address", "move", a.Addr().String(), to.name)
-		c.moved(w, who)
-		t.Logf("%s, moved: after %v", a.Addr(), time.Since(began).Round(time.Millisecond))
-		c.must("address", "remove", a.Addr().String())
-		terms, err := w.end()
-		if err != nil {
-			t.Error(err)
-		}
-		for i := 1; i < len(terms); i++ {
-			t.Logf("%s: nobody answered for %v", a.Addr(), terms[i].first.Sub(terms[i-1].last).Round(time.Millisecond))
-		}
+		slices.Sort(stalls)
+		t.Logf("%s, %s: a client waited for %v in the middle, %v at most", s.addr, what, stalls[len(stalls)/2], slices.Max(stalls))
+	}
+	for _, a := range families {
+		c.float(a, func(s *scene) {
+			move(s, "drained", func(h *host) []string { return []string{"gateway", "drain", h.name} })
+			move(s, "moved", func(h *host) []string {
+				return []string{"address", "move", s.addr.String(), c.hosts[(slices.Index(c.hosts, h)+1)%len(c.hosts)].name}
+			})
+		})
 	}
 }

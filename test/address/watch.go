@@ -88,18 +88,19 @@ func (w *watcher) now() string {
 	return ""
 }
 
-// quietLeast is for how long nobody answers for an address that changes hands: who takes it
-// has asked for as long.
-const quietLeast = 50 * time.Millisecond
+// termLeast is less than an address takes to go to another machine and come back. Two that have it at
+// once answer by turns, much faster.
+const termLeast = 50 * time.Millisecond
 
 // end stops asking and returns the terms, and an error if two machines had the address at once.
 func (w *watcher) end() ([]term, error) {
 	close(w.stop)
 	w.done.Wait()
 	err := errors.Join(w.err, w.link.Close())
-	for i := 1; i < len(w.terms); i++ {
-		if quiet := w.terms[i].first.Sub(w.terms[i-1].last); quiet < quietLeast {
-			err = errors.Join(err, fmt.Errorf("%s answered %v after %s", w.terms[i].who, quiet, w.terms[i-1].who))
+	for i := 2; i < len(w.terms); i++ {
+		a, b, c := w.terms[i-2], w.terms[i-1], w.terms[i]
+		if d := c.first.Sub(a.last); a.who == c.who && d < termLeast {
+			err = errors.Join(err, fmt.Errorf("%s answered between two answers of %s that were %v apart", b.who, a.who, d))
 		}
 	}
 	return w.terms, err

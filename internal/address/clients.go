@@ -1,0 +1,92 @@
+package address
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+const (
+	// listEvery is how often the kernel is asked for the connections of an address. Of those that
+	// come by Service.Listen it is asked at once, but listApart after the last time.
+	listEvery = time.Second
+	listApart = 50 * time.Millisecond
+)
+
+// roll is the list of connections that the owner of an address keeps for the next, who has them reset:
+// a client that waits for an answer sends nothing by which it would find out.
+type roll struct {
+	*seat
+	said []client.AddressClient // what the masters have
+}
+
+// read returns the connections that the last owner had.
+func (r *roll) read(ctx context.Context) []client.AddressClient {
+	for ctx.Err() == nil {
+		last, err := client.ClientsOfAddress(ctx, r.conf.Cluster, r.a.Net.Addr())
+		if err == nil {
+			r.said = last
+			break
+		}
+		r.complain(ctx, err)
+		pause(ctx, againAfter)
+	}
+	return r.said
+}
+
+// keep writes the list whenever it has changed, until ctx ends.
+func (r *roll) keep(ctx context.Context) {
+	came, addr := make(chan struct{}, 1), r.a.Net.Addr()
+	r.arrivals.Store(addr, came)
+	defer r.arrivals.Delete(addr)
+	tick := time.NewTicker(listEvery)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		if now, err := r.machine.clients(&r.a); err != nil {
+			r.complain(ctx, err)
+		} else {
+			r.write(ctx, now)
+		}
+		pause(ctx, listApart)
+		select {
+		case <-came:
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// came is called when a client has connected to an address.
+func (s *Service) came(addr netip.Addr) {
+	if c, ok := s.arrivals.Load(addr); ok {
+		nudge(c.(chan struct{}))
+	}
+}
+
+// write writes the list, if it is new.
+func (r *roll) write(ctx context.Context, now []client.AddressClient) {
+	if slices.Equal(now, r.said) {
+		return
+	}
+	err := client.SetAddressClients(ctx, r.conf.Cluster, r.a.Net.Addr(), now)
+	if r.complain(ctx, err); err == nil {
+		r.said = now
+	}
+}
+
+func (r *roll) complain(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
+		r.conf.Logger.Warn("who comes by an address may notice late that it moves", "address", r.a.Net, "err", err)
+	}
+}
+
+// nudge wakes who waits for a channel with room for one, now or when he comes to it.
+func nudge(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,67 @@
+package address
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+const (
+	// awaitMax is how long an address that should be elsewhere stays for want of a word from there. A
+	// gateway that has died is known for that by then, and those of earlier releases do not say it.
+	awaitMax = 2 * time.Second
+	// releasedFor is how long it counts that the last owner has said that an address is removed.
+	releasedFor = time.Second
+)
+
+// awaits returns the addresses that a gateway should have and another has, with the turns of those.
+func (v *View) awaits(name string, plan map[netip.Addr]Place) map[netip.Addr]uint64 {
+	out := map[netip.Addr]uint64{}
+	for addr, p := range plan {
+		if _, has := v.Nodes[name].Has[addr]; !has && p.Node == name && v.Turn(addr) > 0 {
+			out[addr] = v.Turn(addr)
+		}
+	}
+	return out
+}
+
+// lingers tells whether a seat keeps an address for now that should be at another gateway: clients
+// are better served here until that waits for the lock.
+func (s *seat) lingers(v *View, to string) bool {
+	addr, me := s.a.Net.Addr(), v.Nodes[s.conf.Name]
+	if !s.locked.Load() || to == "" || to == s.conf.Name || whyNot(&me, addr) != "" {
+		return false
+	}
+	if s.unwanted.IsZero() {
+		s.unwanted = time.Now()
+	}
+	claim, has := me.Has[addr]
+	return (!has || v.Nodes[to].Awaits[addr] != claim.Turn) && time.Since(s.unwanted) < awaitMax
+}
+
+// noteReleases notes which addresses their owners have removed since s.all. mu must be held.
+func (s *Service) noteReleases(now *client.Addresses) {
+	if s.all == nil {
+		return
+	}
+	for addr, at := range s.released {
+		if time.Since(at) > releasedFor || now.Turn(addr) > s.all.Turn(addr) {
+			delete(s.released, addr)
+		}
+	}
+	for name, n := range s.all.Nodes {
+		for addr, claim := range n.Has {
+			if now.Nodes[name].Life == n.Life && claim.Turn == s.all.Turn(addr) && now.Turn(addr) < claim.Turn {
+				s.released[addr] = time.Now()
+			}
+		}
+	}
+}
+
+// wasReleased tells whether the last owner of an address has just said that it has removed it.
+func (s *Service) wasReleased(addr netip.Addr) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.released[addr]) < releasedFor
+}

@@ -1,0 +1,162 @@
+package address
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+const (
+	// An address is announced several times, announceApart from each other, since machines
+	// pass over what follows another too soon, and again every announceEvery: a switch may
+	// have forgotten it.
+	announcements = 3
+	announceApart = 1100 * time.Millisecond
+	announceEvery = time.Minute
+)
+
+// keeper has the kernel keep an address no longer than this gateway surely has it.
+type keeper struct {
+	*seat
+	lock  Lock
+	roll  roll
+	heard bool // the last owner's clients have been told
+	until time.Time
+}
+
+// run keeps the address until ctx ends.
+func (k *keeper) run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	tick := time.NewTicker(renewEvery)
+	defer tick.Stop()
+	adds, tasks := make(chan struct{}, 1), sync.WaitGroup{}
+	defer tasks.Wait()
+	defer cancel()
+	announced := make(chan struct{}, 1)
+	tasks.Go(func() { k.announce(ctx, adds, announced) })
+	tasks.Go(func() { k.tickle(ctx, &tasks, announced) })
+	for taken := false; ; {
+		added, err := k.extend()
+		if err != nil {
+			return err
+		}
+		if added {
+			nudge(adds)
+			k.set(&k.a, true)
+			k.conf.Logger.Info("address is here", "address", k.a.Net, "interface", k.a.Interface)
+		}
+		if added && !taken {
+			taken = true
+			tasks.Go(func() {
+				if err := k.hook(ctx, "taken", &k.a); err != nil && ctx.Err() == nil {
+					k.conf.Logger.Warn("a program was told that an address is taken", "err", err)
+				}
+			})
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// announce tells everybody that the address is here, anew each time it was added.
+func (k *keeper) announce(ctx context.Context, added <-chan struct{}, announced chan<- struct{}) {
+	t := time.NewTimer(announceEvery)
+	defer t.Stop()
+	for n := 0; ; n++ {
+		select {
+		case <-added:
+			n = 0
+		case <-t.C:
+		case <-ctx.Done():
+			return
+		}
+		if k.lock.LeaseLeft() <= 0 { // a process that wakes would call clients away from the next owner
+			t.Reset(announceApart)
+			continue
+		}
+		if err := k.machine.announce(&k.a); err != nil {
+			k.conf.Logger.Warn("address is not announced", "address", k.a.Net, "err", err)
+		}
+		nudge(announced)
+		next := announceApart
+		if n >= announcements-1 {
+			next = announceEvery
+		}
+		t.Reset(next)
+	}
+}
+
+// tickle has those reset who came by the address to its last owner: after each of the first
+// announcements, since until one arrives they answer to that. From the first on the list is this one's.
+func (k *keeper) tickle(ctx context.Context, tasks *sync.WaitGroup, announced <-chan struct{}) {
+	last := k.roll.read(ctx)
+	for range announcements {
+		select {
+		case <-announced:
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		k.roll.complain(ctx, k.machine.tickle(&k.a, last))
+		if !k.heard {
+			k.heard = true
+			tasks.Go(func() { k.roll.keep(ctx) })
+		}
+	}
+}
+
+// release removes the address and ends its connections. Their clients are to hear of that from the next
+// owner, if there is to be one: they would connect again at once, and wait for a second after nobody
+// has answered (RFC 6298 §2.1), or for three after they were refused (Linux, call_connect_status).
+func (k *keeper) release() {
+	addr := k.a.Net.Addr()
+	ctx, cancel := context.WithTimeout(context.Background(), giveTimeout)
+	defer cancel()
+	moves := k.floats(addr)
+	if !moves {
+		k.roll.complain(ctx, k.machine.reset(&k.a))
+	}
+	if err := k.machine.drop(&k.a); err != nil {
+		k.conf.Logger.Warn("address is removed by its lifetime", "address", k.a.Net, "err", err)
+		pause(context.Background(), time.Until(k.until)+removedAfter)
+	}
+	now, err := k.machine.clients(&k.a)
+	k.guard.abandon(addr)
+	k.roll.complain(ctx, errors.Join(err, k.machine.reset(&k.a)))
+	// A server may have closed some since the address went, and that did not get out.
+	now = slices.DeleteFunc(now, func(c client.AddressClient) bool { return slices.Contains(k.roll.said, c) })
+	if now = append(now, k.roll.said...); moves && k.heard && k.lock.LeaseLeft() > 0 {
+		k.roll.write(ctx, now[:min(len(now), client.AddressClientsMax)])
+	}
+}
+
+// extend has the address live longer, if it may, and tells whether it was not there. The
+// process may have been stopped between the look at the lease and the call, which adds an
+// address that is gone by then: it is removed if what the kernel was told would not be right
+// any more.
+func (k *keeper) extend() (added bool, err error) {
+	now := time.Now()
+	seconds := lifetime(k.lock.LeaseLeft()-renewEvery, k.conf.Grace)
+	until := now.Add(time.Duration(seconds) * time.Second)
+	if seconds == 0 || until.Sub(k.until) < renewEvery {
+		return false, nil
+	}
+	if err := k.machine.keep(&k.a, seconds); err != nil {
+		return false, err
+	}
+	if lifetime(k.lock.LeaseLeft(), k.conf.Grace) < seconds {
+		k.until = time.Time{}
+		return false, k.machine.drop(&k.a)
+	}
+	added = !now.Before(k.until)
+	k.until = until
+	return added, nil
+}

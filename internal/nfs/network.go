@@ -1,0 +1,55 @@
+package nfs
+
+import (
+	"context"
+	"net"
+	"net/netip"
+)
+
+// Network is that of a machine to which floating addresses come. Addresses are host:port.
+type Network interface {
+	Listen(ctx context.Context, addr string) (net.Listener, error)
+	ListenPacket(ctx context.Context, addr string) (net.PacketConn, error)
+	// At calls listen for each floating address before it comes, with a context that ends when it
+	// has gone.
+	At(ctx context.Context, listen func(context.Context, netip.Addr))
+}
+
+// fixed is a Network to which none comes.
+type fixed struct{}
+
+// Listen implements Network.
+func (fixed) Listen(ctx context.Context, addr string) (net.Listener, error) {
+	return new(net.ListenConfig).Listen(ctx, "tcp", addr)
+}
+
+// ListenPacket implements Network.
+func (fixed) ListenPacket(ctx context.Context, addr string) (net.PacketConn, error) {
+	return new(net.ListenConfig).ListenPacket(ctx, "udp", addr)
+}
+
+// At implements Network.
+func (fixed) At(context.Context, func(context.Context, netip.Addr)) {}
+
+// float has what is served at own be served at that port of floating addresses too, until ctx ends.
+func (r *service) float(ctx context.Context, own string, listen func(ctx context.Context, addr string) (serve func() error, err error)) {
+	host, port, _ := net.SplitHostPort(own) // it is listened at
+	at, _ := netip.ParseAddr(host)          // or it is a name
+	if host == "" || at.IsUnspecified() {
+		return
+	}
+	r.Network.At(ctx, func(ctx context.Context, addr netip.Addr) {
+		if addr == at {
+			return
+		}
+		serve, err := listen(ctx, net.JoinHostPort(addr.String(), port))
+		r.tasks.Go(func() {
+			if err == nil {
+				err = serve()
+			}
+			if err != nil {
+				r.Logger.Warn("nfs: nobody is served at a floating address", "address", addr, "err", err)
+			}
+		})
+	})
+}
