@@ -6,13 +6,14 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/acl"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // flagOf says by what attributes tell that there is such an extended one: the
 // kernel asks for them at nearly every look at a file, and nearly none has any.
 var flagOf = map[string]uint8{
-	"system.posix_acl_access": ashlar.HasACL, "system.posix_acl_default": ashlar.HasDefaultACL,
+	acl.Access: ashlar.HasACL, acl.Default: ashlar.HasDefaultACL,
 	"security.capability": ashlar.HasCapability,
 }
 

@@ -25,6 +25,7 @@ type place struct {
 // the root. A package that is not listed fails the test: it needs a floor.
 var places = map[string]place{
 	".":                    {0, shared},
+	"internal/acl":         {1, shared},
 	"internal/wire":        {1, shared},
 	"internal/rpc":         {1, shared},
 	"internal/socket":      {1, shared},
@@ -98,7 +99,7 @@ var sideways = map[string]string{
 // pureMayImport is what floor 2 of the servers may import of this module:
 // decision 0001.
 var pureMayImport = map[string]bool{
-	".": true, "internal/wire": true, "internal/invariant": true, "internal/meta/key": true,
+	".": true, "internal/wire": true, "internal/acl": true, "internal/invariant": true, "internal/meta/key": true,
 }
 
 // family returns the entry of places that a package belongs to.

@@ -2,7 +2,6 @@ package namespace
 
 import (
 	"bytes"
-	"slices"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -62,27 +61,4 @@ func TestAUsageWithoutLimitsIsRead(t *testing.T) {
 	if err := key.Decode(append([]byte{1}, b[17:]...), got); err != nil || *got != *u {
 		t.Errorf("%+v, %v", got, err)
 	}
-}
-
-// FuzzACL: a list that is taken can be kept, read again, and asked.
-func FuzzACL(f *testing.F) {
-	f.Add([]byte{2, 0, 0, 0})
-	f.Add(acl{{tagOwner, 7, aclNoID}, {tagUser, 6, 5}, {tagGroup, 5, aclNoID}, {tagMask, 7, aclNoID}, {tagOther, 0, aclNoID}}.encode())
-	f.Fuzz(func(t *testing.T, b []byte) {
-		l, err := parseACL(b)
-		if err != nil || len(l) == 0 {
-			return
-		}
-		again, err := parseACL(l.encode())
-		if err != nil || !slices.Equal(l, again) {
-			t.Fatalf("%v becomes %v, %v", l, again, err)
-		}
-		if l.allows(&ashlar.Cred{UID: 5, GID: 5}, 5, 8) {
-			t.Fatal("more than there is is allowed")
-		}
-		mode := l.inherit(0o640)
-		if mode&^0o640 != 0 || l.mode() != mode {
-			t.Fatalf("%o granted of 640, the list says %o", mode, l.mode())
-		}
-	})
 }

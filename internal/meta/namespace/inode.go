@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/acl"
 	"github.com/ashlarfs/ashlar/internal/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -197,11 +198,11 @@ func (o *op) check(i *Inode, mask uint16) error {
 	if a, c := &i.Attr, o.cred; a.Flags&ashlar.HasACL == 0 || a.Mode&0o070 == 0 || c.UID == 0 || c.UID == a.UID {
 		ok = allowed(c, a, mask)
 	} else {
-		l, err := o.aclOf(i, accessACL)
+		l, err := o.aclOf(i, acl.Access)
 		if err != nil {
 			return err
 		}
-		ok = l.allows(c, a.GID, mask)
+		ok = l.Allows(c, a.GID, mask)
 	}
 	if !ok {
 		return o.fail(ashlar.Permission, "")
