@@ -121,7 +121,7 @@ func (i *inode) restore(ctx context.Context, t *term, k *kept) (errs uint64, ok 
 	if i.fs.term.Load() != t {
 		return errs, false
 	}
-	i.unsaved.wrote(k.end, i.fs.Now()) // some of it may have been in the object before
+	i.unsaved.wrote(k.end, i.stamp()) // some of it may have been in the object before
 	i.unsaved.set = k.set
 	return errs, true
 }

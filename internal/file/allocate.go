@@ -137,7 +137,7 @@ func (i *inode) changedTo(ctx context.Context, t *term, end uint64, keep bool) e
 		i.mu.Unlock()
 		return names.ErrSessionLost
 	}
-	i.unsaved.wrote(end, i.fs.Now())
+	i.unsaved.wrote(end, i.stamp())
 	i.unsaved.there = max(i.unsaved.there, end)
 	i.mu.Unlock()
 	return i.commit(ctx)
@@ -193,7 +193,7 @@ func (h *Handle) CopyFrom(ctx context.Context, src *Handle, srcOff, off, n uint6
 	if err := src.i.patched(ctx); err != nil {
 		return 0, err
 	}
-	t, done, err := h.useBoth(ctx, src)
+	t, done, err := h.useBoth(ctx, src, ashlar.LeaseShared)
 	if err != nil {
 		return 0, err
 	}
@@ -230,14 +230,14 @@ func (h *Handle) CopyFrom(ctx context.Context, src *Handle, srcOff, off, n uint6
 }
 
 // useBoth gets the leases for a copy: of the lower inode first, as everybody
-// does.
-func (h *Handle) useBoth(ctx context.Context, src *Handle) (t *term, end func(), err error) {
+// does. mode is that of the source.
+func (h *Handle) useBoth(ctx context.Context, src *Handle, mode ashlar.LeaseMode) (t *term, end func(), err error) {
 	if src.i == h.i {
 		return h.change(ctx)
 	}
 	var first, second func()
 	if src.i.id < h.i.id {
-		if first, err = src.use(ctx, ashlar.LeaseShared, 0, 0); err != nil {
+		if first, err = src.use(ctx, mode, 0, 0); err != nil {
 			return nil, nil, err
 		}
 		t, second, err = h.change(ctx)
@@ -245,7 +245,7 @@ func (h *Handle) useBoth(ctx context.Context, src *Handle) (t *term, end func(),
 		if t, first, err = h.change(ctx); err != nil {
 			return nil, nil, err
 		}
-		second, err = src.use(ctx, ashlar.LeaseShared, 0, 0)
+		second, err = src.use(ctx, mode, 0, 0)
 	}
 	if err != nil {
 		first()

@@ -38,7 +38,8 @@
 //
 // # Lock order
 //
-//	inode.io            writers share it, truncation holds it
+//	inode.io            writers share it, truncation holds it; of two files the lower inode's first
+//	 inode.cloning      readers share it
 //	  inode.commitMu    one Commit of a file at a time
 //	    files.mu        the table of open files, who has them open, releases
 //	      leases.mu     of package names: what is known under leases

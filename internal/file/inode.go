@@ -27,6 +27,7 @@ type inode struct {
 
 	appending sync.Mutex   // one Append at a time
 	io        sync.RWMutex // shared by writers, held by truncation
+	cloning   sync.RWMutex // shared by readers, held by a clone into the file
 	commitMu  sync.Mutex
 
 	mu      sync.Mutex // guards what follows
@@ -171,6 +172,14 @@ func (i *inode) view() ashlar.Attr {
 	a := i.known.attr
 	i.unsaved.show(&a)
 	return a
+}
+
+// stamp returns the time of a write. It is after that of the change before, whose clock may have been
+// ahead: clients of NFS tell by it that there was one. mu must be held.
+func (i *inode) stamp() int64 {
+	a := i.known.attr
+	i.unsaved.show(&a)
+	return max(i.fs.Now(), a.Ctime+1)
 }
 
 // size is the file's size as seen here. mu must be held.

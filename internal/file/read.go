@@ -44,8 +44,10 @@ func (h *Handle) reading(ctx context.Context, off, n uint64, f func() error) err
 		if err != nil {
 			return err
 		}
+		i.cloning.RLock()
 		from := i.source(t)
 		err = f()
+		i.cloning.RUnlock()
 		end()
 		if i.source(i.fs.term.Load()) == from {
 			return err

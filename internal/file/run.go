@@ -62,7 +62,7 @@ func (i *inode) buffer(ctx context.Context, t *term, p []byte, off uint64) error
 	before := i.dirty.bytes
 	e := i.dirty.put(p, off)
 	spare := n - (i.dirty.bytes - before)
-	i.unsaved.wrote(off+uint64(n), i.fs.Now())
+	i.unsaved.wrote(off+uint64(n), i.stamp())
 	switch {
 	case e.end()%PieceSize == 0 && len(e.data) >= sealPartMin:
 		i.seal(e, false)

@@ -62,7 +62,7 @@ func (fs *FS) keepSize(cred *ashlar.Cred, i *inode, m *wire.SetAttr) bool {
 	if fs.term.Load() != t || i.size() != m.Size || i.unsaved.torn || privileged {
 		return false
 	}
-	i.unsaved.wrote(0, i.fs.Now())
+	i.unsaved.wrote(0, i.stamp())
 	i.age()
 	return true
 }

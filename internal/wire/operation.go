@@ -129,7 +129,7 @@ func (m *Operation) Fields(c *Codec) {
 func Changes(m Message) bool {
 	switch m := m.(type) {
 	case *SetAttr, *Make, *Link, *Remove, *Rename, *SetXattr, *RemoveXattr, *Reserve, *Commit, *Commits, *Grow, *Accessed,
-		*Journal, *ReserveInodes, *Clone, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *SetQuota,
+		*Journal, *ReserveInodes, *Clone, *CloneInto, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *SetQuota,
 		*PutDocuments:
 		return true
 	case *Open:

@@ -6,10 +6,12 @@ const (
 	kindClone      Kind = 77
 	kindMerge      Kind = 145
 	kindMergeReply Kind = 146
+	kindCloneInto  Kind = 237
 )
 
 var (
 	_ = register[Clone]()
+	_ = register[CloneInto]()
 	_ = register[Merge]()
 	_ = register[MergeReply]()
 )
@@ -58,6 +60,21 @@ func (m *Clone) Fields(c *Codec) {
 	U64(c, &m.Parent)
 	Text(c, &m.Name, nameMax)
 	Bool(c, &m.Replace)
+}
+
+// CloneInto is Clone with Replace of a file that is known by its number, and may
+// have no name. Answer: Entry of Target.
+type CloneInto struct {
+	Source, Target ashlar.Inode
+}
+
+// Kind implements Message.
+func (*CloneInto) Kind() Kind { return kindCloneInto }
+
+// Fields implements Message.
+func (m *CloneInto) Fields(c *Codec) {
+	U64(c, &m.Source)
+	U64(c, &m.Target)
 }
 
 // Steps of Merge.

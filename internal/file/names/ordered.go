@@ -146,6 +146,8 @@ func touched(body wire.Message) (inos []ashlar.Inode, names []place) {
 		return nil, []place{{m.Parent, m.Name}}
 	case *wire.Link:
 		return []ashlar.Inode{m.Inode}, []place{{m.Parent, m.Name}}
+	case *wire.CloneInto:
+		return []ashlar.Inode{m.Source, m.Target}, nil
 	case *wire.Clone:
 		return []ashlar.Inode{m.Source}, []place{{m.Parent, m.Name}}
 	case *wire.Remove:

@@ -41,8 +41,23 @@ func (o *op) clone(m *wire.Clone) (wire.Message, error) {
 		return o.cloneNew(m, src, dir)
 	case !m.Replace:
 		return nil, o.fail(ashlar.Exist, m.Name)
+	case d.Type == ashlar.TypeDir:
+		return nil, o.fail(ashlar.IsDir, m.Name)
 	}
-	return o.cloneOver(m, src, &d)
+	return o.cloneOver(src, d.Inode)
+}
+
+// cloneInto evaluates wire.CloneInto.
+func (o *op) cloneInto(m *wire.CloneInto) (wire.Message, error) {
+	o.name = "clone"
+	src, err := o.file(m.Source)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.may(src, mayRead); err != nil {
+		return nil, err
+	}
+	return o.cloneOver(src, m.Target)
 }
 
 // cloneNew makes a file with the source's data.
@@ -78,11 +93,8 @@ func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
 }
 
 // cloneOver gives a file the source's data in place of its own.
-func (o *op) cloneOver(m *wire.Clone, src *Inode, d *Dentry) (wire.Message, error) {
-	if d.Type == ashlar.TypeDir {
-		return nil, o.fail(ashlar.IsDir, m.Name)
-	}
-	i, err := o.writable(d.Inode)
+func (o *op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
+	i, err := o.writable(ino)
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +102,8 @@ func (o *op) cloneOver(m *wire.Clone, src *Inode, d *Dentry) (wire.Message, erro
 		return nil, err
 	}
 	switch {
+	case i.Volume != src.Volume:
+		return nil, o.fail(ashlar.CrossVolume, "")
 	case i.Attr.Inode == src.Attr.Inode:
 		return nil, o.fail(ashlar.Invalid, "a file in place of itself")
 	case o.env.Opens.OpenElsewhere(i.Attr.Inode, o.session):
@@ -109,7 +123,7 @@ func (o *op) cloneOver(m *wire.Clone, src *Inode, d *Dentry) (wire.Message, erro
 	o.dropPrivileges(i)
 	o.touch(i)
 	o.put(i)
-	o.say("clone").sayInode(m.Source).say("over").sayInode(i.Attr.Inode)
+	o.say("clone").sayInode(src.Attr.Inode).say("over").sayInode(i.Attr.Inode)
 	return o.named(i), nil
 }
 

@@ -151,6 +151,8 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 		reply, err = o.link(m)
 	case *wire.Clone:
 		reply, err = o.clone(m)
+	case *wire.CloneInto:
+		reply, err = o.cloneInto(m)
 	case *wire.Remove:
 		reply, err = o.remove(m)
 	case *wire.Rename:
