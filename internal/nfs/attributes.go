@@ -2,7 +2,6 @@ package nfs
 
 import (
 	"bytes"
-	"math"
 	"math/bits"
 	"strconv"
 	"time"
@@ -10,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/file"
-	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/internal/nfs/ace"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
 
@@ -67,6 +65,9 @@ func (b bitmap) each(f func(n int)) {
 const (
 	attrSize        = 4
 	attrSupported   = 0
+	attrChange      = 3
+	attrACL         = 12
+	attrCreated     = 50
 	attrMode        = 33
 	attrOwner       = 36
 	attrGroup       = 37
@@ -81,11 +82,11 @@ const (
 
 // Sets of attributes.
 var (
-	readable = bitsOf(attrSupported, 1, 2, 3, attrSize, 5, 6, 7, 8, 9, 10, 11, 15, 16, 17, 18, 19, 20, 21, 22, 23, 26, 27, 28, 29, 30, 31, attrMode, 34, 35,
-		attrOwner, attrGroup, 41, 42, 43, 44, 45, attrAccessed, 50, 51, 52, attrModified, 55, attrExclusive)
-	writable = bitsOf(attrSize, attrMode, attrOwner, attrGroup, attrSetAccessed, attrSetModified, attrModeMask)
+	readable = bitsOf(attrSupported, 1, 2, attrChange, attrSize, 5, 6, 7, 8, 9, 10, 11, attrACL, 13, 15, 16, 17, 18, 19, 20, 21, 22, 23, 26, 27, 28, 29, 30, 31, attrMode, 34, 35,
+		attrOwner, attrGroup, 41, 42, 43, 44, 45, attrAccessed, attrCreated, 51, 52, attrModified, 55, attrExclusive)
+	writable = bitsOf(attrSize, attrACL, attrCreated, attrMode, attrOwner, attrGroup, attrSetAccessed, attrSetModified, attrModeMask)
 	// Those of minor version 2.
-	readable2 = bitsOf(79, 82)
+	readable2 = bitsOf(77, 79, 82)
 	writable2 = bitsOf(attrModeUmask)
 	// ofSpace are those that the masters count for.
 	ofSpace = bitsOf(21, 22, 23, 42, 43, 44)
@@ -127,23 +128,6 @@ func (c *request) attr(n *node) (a ashlar.Attr, st status) {
 	return a, ok
 }
 
-// space is what df tells.
-type space struct {
-	total, free, available uint64 // bytes
-	files, filesFree       uint64
-}
-
-// space returns how much there is where a node of an export is.
-func (c *request) space(n *node) (space, status) {
-	r, err := n.export.fs.StatFS(c.ctx, n.checked(), n.ino)
-	s := space{total: r.Total, free: r.Free, available: min(r.Free, r.Left), filesFree: min(r.InodesLeft, r.Free/ashlar.BlockSize)}
-	s.files = r.Inodes + s.filesFree
-	if r.Limit > 0 { // as a mount shows a quota
-		s.total, s.free = r.Limit, r.Limit-min(r.Used, r.Limit)
-	}
-	return s, c.statusOf(err)
-}
-
 // types are file types as clients number them.
 var types = map[ashlar.FileType]uint32{
 	ashlar.TypeFile: 1, ashlar.TypeDir: 2, ashlar.TypeBlock: 3, ashlar.TypeChar: 4, ashlar.TypeSymlink: 5, ashlar.TypeSocket: 6, ashlar.TypeFIFO: 7,
@@ -151,25 +135,37 @@ var types = map[ashlar.FileType]uint32{
 
 // putAttrs writes the attributes of a node that are wanted and that there are.
 func (c *compound) putAttrs(want bitmap, n *node, a *ashlar.Attr) status {
-	read, _ := c.supported()
+	read, set := c.supported()
+	if want.and(set.without(read)) != (bitmap{}) { // RFC 8881, 5.5
+		return errInval
+	}
 	want = want.and(read)
 	var space space
-	if want.and(ofSpace) != (bitmap{}) && n.export != nil {
-		var st status
-		if space, st = c.space(n); st != ok {
-			return st
-		}
+	var list ace.List
+	st := ok
+	switch {
+	case want.and(ofSpace) == (bitmap{}) || n.export == nil:
+	case want.has(attrChange):
+		space, st = c.spaceBeside(n, a)
+	default:
+		space, st = c.space(n)
+	}
+	if st == ok && want.has(attrACL) {
+		list, st = c.aclOf(n, a)
+	}
+	if st != ok {
+		return st
 	}
 	want.write(c.w)
 	at := c.w.Len()
 	c.w.Uint32(0)
-	want.each(func(i int) { c.putAttr(i, n, a, &space) })
+	want.each(func(i int) { c.putAttr(i, n, a, &space, list) })
 	c.w.SetUint32(at, uint32(c.w.Len()-at-4))
 	return ok
 }
 
 // putAttr writes one attribute (RFC 8881, 5.8).
-func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space) {
+func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space, list ace.List) {
 	w := c.w
 	switch i {
 	case attrSupported:
@@ -182,7 +178,7 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space) {
 		w.Uint32(types[a.Type])
 	case 2, 11: // handles that last, and no error
 		w.Uint32(0)
-	case 3: // a change of anything changes the time of that
+	case attrChange: // a change of anything changes the time of that
 		w.Uint64(uint64(a.Ctime))
 	case attrSize:
 		w.Uint64(a.Size)
@@ -200,6 +196,10 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space) {
 		w.Uint64(uint64(n.export.volume))
 	case 10:
 		w.Uint32(uint32(leaseTime / time.Second))
+	case attrACL:
+		list.Write(w)
+	case 13:
+		w.Uint32(ace.Supported)
 	case 19:
 		w.Opaque(c.s.handle(n))
 	case 20:
@@ -243,7 +243,7 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space) {
 		w.Uint64(a.Blocks * 512)
 	case attrAccessed:
 		putTime(w, a.Atime)
-	case 50:
+	case attrCreated:
 		putTime(w, a.Btime)
 	case 51:
 		putTime(w, 1)
@@ -254,6 +254,8 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space) {
 	case attrExclusive:
 		_, set := c.supported()
 		set.without(byVerifier).write(w)
+	case 77:
+		w.Uint32(cloneBlock)
 	case 79:
 		w.Uint32(3) // NFS4_CHANGE_TYPE_IS_TIME_METADATA
 	}
@@ -263,85 +265,6 @@ func putTime(w *xdr.Writer, ns int64) {
 	t := time.Unix(0, ns)
 	w.Uint64(uint64(t.Unix()))
 	w.Uint32(uint32(t.Nanosecond()))
-}
-
-// readTime reads a time: one beyond what nanoseconds can say is the nearest that they can.
-func readTime(r *xdr.Reader) int64 {
-	const last = math.MaxInt64 / int64(time.Second)
-	sec, ns := int64(r.Uint64()), int64(r.Uint32())
-	if ns >= int64(time.Second) {
-		r.Fail()
-	}
-	if sec >= last || sec <= -last {
-		return min(max(sec, -last), last) * int64(time.Second)
-	}
-	return sec*int64(time.Second) + ns
-}
-
-// change is attributes that a client sets.
-type change struct {
-	wire.SetAttr
-	umask uint16
-	which bitmap
-	// mask is which bits of the mode are set, if that are not all.
-	mask uint32
-}
-
-// readChange reads attributes that are to be set.
-func (c *compound) readChange() (m change, st status) {
-	which, more := readBitmap(c.r)
-	r := xdr.NewReader(c.r.Opaque(messageMax))
-	_, set := c.supported()
-	switch read, _ := c.supported(); {
-	case c.r.Err() != nil:
-		return m, errBadXDR
-	case which.and(read.without(set)) != (bitmap{}):
-		return m, errInval
-	case more || which.without(set) != (bitmap{}):
-		return m, errAttrNotSupp
-	}
-	m.which = which
-	which.each(func(i int) {
-		switch i {
-		case attrSize:
-			m.Valid, m.Size = m.Valid|wire.SetSize, r.Uint64()
-		case attrMode:
-			m.Valid, m.Mode = m.Valid|wire.SetMode, uint16(r.Uint32()&ashlar.ModeMask)
-		case attrModeUmask:
-			m.Valid, m.Mode, m.umask = m.Valid|wire.SetMode, uint16(r.Uint32()&ashlar.ModeMask), uint16(r.Uint32()&ashlar.ModePerm)
-		case attrModeMask:
-			m.Valid, m.Mode, m.mask = m.Valid|wire.SetMode, uint16(r.Uint32()&ashlar.ModeMask), r.Uint32()&ashlar.ModeMask
-		case attrOwner, attrGroup:
-			id, err := strconv.ParseUint(string(r.Opaque(opaqueMax)), 10, 32)
-			if err != nil && r.Err() == nil && st == ok {
-				st = errBadOwner
-			}
-			if i == attrOwner {
-				m.Valid, m.UID = m.Valid|wire.SetUID, uint32(id)
-			} else {
-				m.Valid, m.GID = m.Valid|wire.SetGID, uint32(id)
-			}
-		case attrSetAccessed:
-			if r.Uint32() == 0 {
-				m.Valid |= wire.SetAtimeNow
-			} else {
-				m.Valid, m.Atime = m.Valid|wire.SetAtime, readTime(&r)
-			}
-		case attrSetModified:
-			if r.Uint32() == 0 {
-				m.Valid |= wire.SetMtimeNow
-			} else {
-				m.Valid, m.Mtime = m.Valid|wire.SetMtime, readTime(&r)
-			}
-		}
-	})
-	if r.Err() != nil || len(r.Left()) > 0 {
-		return m, errBadXDR
-	}
-	if m.Valid&wire.SetSize != 0 && m.Size > ashlar.FileSizeMax {
-		return m, errFBig
-	}
-	return m, st
 }
 
 // getAttr implements GETATTR.
@@ -390,74 +313,4 @@ func (c *compound) verify(same bool) status {
 		return errNotSame
 	}
 	return ok
-}
-
-// setAttr implements SETATTR.
-func (c *compound) setAttr() status {
-	id := readStateID(c.r)
-	m, st := c.readChange()
-	if c.r.Err() != nil {
-		return errBadXDR
-	}
-	if st != ok {
-		return st
-	}
-	if m.which.has(attrModeUmask) {
-		return errInval // it is for what is made
-	}
-	var open opener
-	if id = c.actual(id); id != anonymous && id != bypass {
-		open = func(write bool) (*file.Handle, func(), status) { return c.file(id, write) }
-	}
-	if st := c.change(&m, open); st != ok {
-		return st
-	}
-	m.which.write(c.w)
-	return ok
-}
-
-// opener returns the current file, open, if the client may have it so. done must be called.
-type opener func(write bool) (h *file.Handle, done func(), st status)
-
-// change sets attributes of the current file. Whoever gets it for writing from open, if that is not nil, may change
-// its size.
-func (c *request) change(m *change, open opener) status {
-	a, st := c.attr(&c.cur)
-	if st == ok {
-		st = c.changeable()
-	}
-	if st != ok || m.Valid == 0 {
-		return st
-	}
-	if m.mask != 0 {
-		m.Mode = a.Mode&^uint16(m.mask) | m.Mode&uint16(m.mask)
-	}
-	fs := c.cur.export.fs
-	m.Inode = c.cur.ino
-	if m.Valid&(wire.SetAtime|wire.SetAtimeNow) != 0 {
-		fs.Unread(m.Inode)
-	}
-	if m.Valid&wire.SetSize != 0 {
-		if a.Type == ashlar.TypeDir {
-			return errIsDir
-		} else if a.Type != ashlar.TypeFile {
-			return errInval
-		}
-		if open != nil {
-			_, done, st := open(true)
-			if st != ok {
-				return st
-			}
-			defer done()
-			if _, err := fs.SetAttr(c.ctx, c.cur.checked(), &wire.SetAttr{Inode: m.Inode, Valid: wire.SetSize | wire.SetKill, Size: m.Size}); err != nil {
-				return c.statusOf(err)
-			}
-			m.Valid &^= wire.SetSize
-		}
-	}
-	if m.Valid == 0 {
-		return ok
-	}
-	_, err := fs.SetAttr(c.ctx, c.cur.cred, &m.SetAttr)
-	return c.statusOf(err)
 }

@@ -90,6 +90,7 @@ const (
 	errEncrAlgUnsupp   status = 10079
 	errNotOnlyOp       status = 10081
 	errWrongType       status = 10083
+	errUnionNotSupp    status = 10090
 	errNoXattr         status = 10095
 	errXattrTooBig     status = 10096
 )

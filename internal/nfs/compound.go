@@ -107,7 +107,7 @@ var operations = [...]operation{
 	68: {minor: 2}, // READ_PLUS
 	69: {do: (*compound).seek, minor: 2},
 	70: {minor: 2}, // WRITE_SAME
-	71: {minor: 2}, // CLONE
+	71: {do: (*compound).clone, minor: 2, changes: true},
 	72: {do: (*compound).getXattr, minor: 2},
 	73: {do: (*compound).setXattr, minor: 2, changes: true},
 	74: {do: (*compound).listXattrs, minor: 2},

@@ -108,8 +108,10 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 		return c.statusOf(err)
 	}
 	data = data[:room]
-	if err := c.dropPrivileges(h, off, room); err != nil {
-		return c.statusOf(err)
+	if room > 0 { // to write nothing changes nothing
+		if err := c.dropPrivileges(h, off, room); err != nil {
+			return c.statusOf(err)
+		}
 	}
 	if err := h.WriteAt(c.ctx, data, off); err != nil {
 		return c.statusOf(err)
@@ -217,6 +219,9 @@ func (c *compound) changeRange(do func(h *file.Handle, off, n uint64) error) sta
 	case off > ashlar.FileSizeMax:
 		return errFBig
 	}
+	if _, st := c.ordinary(&c.cur); st != ok {
+		return st
+	}
 	if st := c.changeable(); st != ok {
 		return st
 	}
@@ -253,103 +258,25 @@ func (c *compound) seek() status {
 	case c.r.Err() != nil:
 		return errBadXDR
 	case what > 1:
-		return errInval
+		return errUnionNotSupp
 	}
 	h, done, st := c.file(id, false)
 	if st != ok {
 		return st
 	}
 	defer done()
-	if off >= h.Attr().Size {
-		return errNXIO
-	}
 	at, found, err := h.Seek(c.ctx, off, what == 1)
 	if err != nil {
 		return c.statusOf(err)
 	}
-	size := h.Attr().Size
+	size := h.Attr().Size // only now is it known what others have done
+	if off >= size {
+		return errNXIO
+	}
 	if !found {
 		at = size
 	}
 	c.w.Bool(at >= size)
 	c.w.Uint64(at)
 	return ok
-}
-
-// copyMax is how much one COPY copies: the client goes on from there.
-const copyMax = 256 << 20
-
-// copy implements COPY within the cluster, from the saved file to the current one. It is done when it is
-// answered.
-func (c *compound) copy() status {
-	from, to := readStateID(c.r), readStateID(c.r)
-	fromOff, off, n := c.r.Uint64(), c.r.Uint64(), c.r.Uint64()
-	c.r.Bool()
-	c.r.Bool()
-	servers := c.r.Count(4)
-	switch {
-	case c.r.Err() != nil:
-		return errBadXDR
-	case servers > 0: // from another server
-		return errNotSupp
-	case c.saved.none() || c.cur.none():
-		return errNoFileHandle
-	case c.saved.above != nil || c.cur.above != nil:
-		return errIsDir
-	case c.saved.export.volume != c.cur.export.volume:
-		return errXDev
-	}
-	if st := c.changeable(); st != ok {
-		return st
-	}
-	target, source := c.cur, c.saved
-	from, to = c.actualSaved(from), c.actual(to)
-	c.cur = source
-	src, srcDone, st := c.file(from, false)
-	c.cur = target
-	if st != ok {
-		return st
-	}
-	defer srcDone()
-	dst, dstDone, st := c.file(to, true)
-	if st != ok {
-		return st
-	}
-	defer dstDone()
-	size := src.Attr().Size
-	if fromOff > size || n > size-fromOff {
-		return errInval
-	}
-	if n == 0 {
-		n = size - fromOff
-	}
-	if err := c.dropPrivileges(dst, off, 0); err != nil {
-		return c.statusOf(err)
-	}
-	verifier, done := c.s.verifier(), uint64(0)
-	for done < min(n, copyMax) {
-		got, err := dst.CopyFrom(c.ctx, src, fromOff+done, off+done, min(n, copyMax)-done)
-		if err != nil && done == 0 {
-			return c.statusOf(err)
-		}
-		if err != nil || got == 0 {
-			break
-		}
-		done += got
-	}
-	c.w.Uint32(0) // it is done
-	c.w.Uint64(done)
-	c.w.Uint32(unstable)
-	c.w.Fixed(verifier[:])
-	c.w.Bool(true) // from its beginning on
-	c.w.Bool(true) // before the answer
-	return ok
-}
-
-// actualSaved is actual for the saved file.
-func (c *compound) actualSaved(id stateID) stateID {
-	if id == currentState {
-		return c.savedState
-	}
-	return id
 }

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -23,6 +24,7 @@ type export struct {
 	root   ashlar.Inode
 	gen    uint32 // of the root
 	at     *above // where clients mount it
+	space  atomic.Pointer[recentSpace]
 }
 
 // above is a directory of the tree that leads to exports. Clients see of it what leads to those that

@@ -44,7 +44,7 @@ func (c *request) makeName(m *wire.Make, set *change) (node, status) {
 // rest sets what is to be set of the current file, which was just made with its mode, and returns what of it was.
 func (c *request) rest(m *change) (done bitmap) {
 	done = m.which.and(bitsOf(attrMode, attrModeUmask))
-	if m.Valid &^= wire.SetMode; m.Valid != 0 && c.change(m, nil) == ok {
+	if m.Valid &^= wire.SetMode; (m.Valid != 0 || m.which.has(attrACL)) && c.change(m, nil) == ok {
 		return m.which
 	}
 	return done

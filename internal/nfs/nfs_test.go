@@ -85,7 +85,7 @@ func TestACallThatIsSentAgainTakesEffectOnce(t *testing.T) {
 	p.ask(exchange("x", "x", 0), root).want(42, errNotOnlyOp)
 	p.do(p.sequence(2, 1, false)).want(opSequence, errSequencePos)
 	p.do(simple(4711)).want(opIllegal, errOpIllegal)
-	p.do(simple(71)).want(71, errNotSupp)
+	p.do(simple(70)).want(70, errNotSupp)
 	if p.minor = 1; p.do(simple(71)).want(opIllegal, errOpIllegal).status != errOpIllegal {
 		t.Error("the call does not fail")
 	}
@@ -172,7 +172,7 @@ func read(t *testing.T, fs *file.FS, name string) string {
 		t.Fatal(err)
 	}
 	defer h.Close(t.Context())
-	b := make([]byte, 1000)
+	b := make([]byte, a.Size+1)
 	n, err := h.ReadAt(t.Context(), b, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -301,7 +301,7 @@ func TestAttributesAreSetAndCompared(t *testing.T) {
 	}
 	p.do(putFH(f), set(anonymous, bitsOf(attrOwner), func(w *xdr.Writer) { w.Text("anna@example.com") })).want(22, ok).want(34, errBadOwner)
 	p.do(putFH(f), set(anonymous, bitsOf(1), func(w *xdr.Writer) { w.Uint32(1) })).want(22, ok).want(34, errInval)
-	p.do(putFH(f), set(anonymous, bitsOf(12), func(w *xdr.Writer) { w.Uint32(0) })).want(22, ok).want(34, errAttrNotSupp)
+	p.do(putFH(f), set(anonymous, bitsOf(14), func(w *xdr.Writer) { w.Uint32(0) })).want(22, ok).want(34, errAttrNotSupp)
 	compare := func(n uint32, size uint64) op {
 		return func(w *xdr.Writer) { w.Uint32(n); bitsOf(attrSize).write(w); w.Uint32(8); w.Uint64(size) }
 	}

@@ -109,6 +109,9 @@ func (c *request) granted(a *ashlar.Attr, want uint32) (there, granted uint32, s
 			return 0, 0, st
 		}
 	}
+	if ofNames := uint32(accessModify | accessExtend | accessDelete); a.Type == ashlar.TypeDir && granted&ofNames != 0 && granted&accessLookup == 0 && c.may(a, mayExec, false) == errAccess {
+		granted &^= ofNames // who can not look a name up can not change it
+	}
 	return there, granted, ok
 }
 
@@ -130,6 +133,15 @@ func (c *request) regular() (ashlar.Attr, status) {
 	case a.Type == ashlar.TypeSymlink:
 		st = errSymlink
 	case a.Type != ashlar.TypeFile:
+		st = errWrongType
+	}
+	return a, st
+}
+
+// ordinary is regular as the operations of RFC 7862 have it that change data: they do not tell other types apart.
+func (c *request) ordinary(n *node) (ashlar.Attr, status) {
+	a, st := c.attr(n)
+	if st == ok && a.Type != ashlar.TypeFile {
 		st = errWrongType
 	}
 	return a, st

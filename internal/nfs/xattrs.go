@@ -18,7 +18,7 @@ func (c *compound) xattrName() (string, status) {
 	switch {
 	case c.r.Err() != nil:
 		return "", errBadXDR
-	case len(b) == 0:
+	case len(b) == 0 || slices.Contains(b, 0):
 		return "", errInval
 	case len(userXattrs)+len(b) > ashlar.XattrNameMax:
 		return "", errNameTooLong
@@ -102,12 +102,16 @@ func (c *compound) listXattrs() status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	if st := c.xattrsOf(mayRead); st != ok {
+	var all []string
+	switch st := c.xattrsOf(mayRead); st {
+	case errNoXattr: // what leads to exports has none
+	case ok:
+		var err error
+		if all, err = c.cur.export.fs.ListXattr(c.ctx, c.cur.checked(), c.cur.ino); err != nil {
+			return c.statusOf(err)
+		}
+	default:
 		return st
-	}
-	all, err := c.cur.export.fs.ListXattr(c.ctx, c.cur.checked(), c.cur.ino)
-	if err != nil {
-		return c.statusOf(err)
 	}
 	all = slices.DeleteFunc(slices.Clone(all), func(s string) bool { return !strings.HasPrefix(s, userXattrs) })
 	slices.Sort(all)
@@ -125,7 +129,7 @@ func (c *compound) listXattrs() status {
 		}
 		n++
 	}
-	if n == 0 && cookie < uint64(len(all)) {
+	if most < around || n == 0 && cookie < uint64(len(all)) {
 		return errTooSmall
 	}
 	c.w.Uint64(cookie + uint64(n))

@@ -1,0 +1,55 @@
+package nfs
+
+import (
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/acl"
+	"github.com/ashlarfs/ashlar/internal/nfs/ace"
+)
+
+// aclStatuses is what clients are told of a list that can not be kept.
+var aclStatuses = map[error]status{nil: ok, ace.ErrUnsupported: errAttrNotSupp, ace.ErrWho: errBadOwner, ace.ErrTooMany: errFBig}
+
+// aclOf returns the access control list of a node that has the attributes a. Anybody may read it.
+func (c *request) aclOf(n *node, a *ashlar.Attr) (ace.List, status) {
+	load := func(name string, flag uint8, otherwise acl.List) (acl.List, error) {
+		if a.Flags&flag == 0 {
+			return otherwise, nil
+		}
+		b, err := n.export.fs.GetXattr(c.ctx, n.checked(), n.ino, name)
+		if errors.Is(err, ashlar.NoAttr) { // since a was looked at
+			return otherwise, nil
+		} else if err != nil {
+			return nil, err
+		}
+		return acl.Parse(b)
+	}
+	access, err := load(acl.Access, ashlar.HasACL, acl.FromMode(a.Mode))
+	if err != nil {
+		return nil, c.statusOf(err)
+	}
+	deflt, err := load(acl.Default, ashlar.HasDefaultACL, nil)
+	return ace.FromPOSIX(access, deflt, a.Type == ashlar.TypeDir), c.statusOf(err)
+}
+
+// changeWithACL is change where an access control list is among the attributes. That comes last, and so decides
+// the mode (RFC 8881, 6.4.1.3).
+func (c *request) changeWithACL(m *change, a *ashlar.Attr, open opener) status {
+	access, deflt, err := m.acl.POSIX(a.Type == ashlar.TypeDir)
+	switch {
+	case err != nil:
+		return aclStatuses[err]
+	case a.Type == ashlar.TypeSymlink:
+		return errAttrNotSupp
+	}
+	if st := c.changeInode(m, a, open); st != ok {
+		return st
+	}
+	n := &c.cur
+	err = n.export.fs.SetXattr(c.ctx, n.cred, n.ino, acl.Access, access.Encode(), 0)
+	if err == nil && (len(deflt) > 0 || a.Flags&ashlar.HasDefaultACL != 0) {
+		err = n.export.fs.SetXattr(c.ctx, n.cred, n.ino, acl.Default, deflt.Encode(), 0)
+	}
+	return c.statusOf(err)
+}
