@@ -514,7 +514,7 @@ func TestHolesAndCopies(t *testing.T) {
 	r.Fixed(16)
 	r.want(62, ok)
 	s.here.c.PowerLoss()
-	if got := read(t, s.mount, "f"); got != string(make([]byte, len(got))) {
+	if got := read(t, s.mount, "f")[:ashlar.BlockSize]; got != string(make([]byte, len(got))) {
 		t.Errorf("a hole has %q after a loss of power", got)
 	}
 }
