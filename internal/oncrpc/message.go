@@ -108,6 +108,12 @@ func (c *Call) decode(r *xdr.Reader) error {
 	return nil
 }
 
+// hasRecord tells whether a record can be read without waiting.
+func hasRecord(r *bufio.Reader) bool {
+	b, _ := r.Peek(r.Buffered())
+	return len(b) >= 4 && binary.BigEndian.Uint32(b)^lastFragment <= uint32(len(b)-4)
+}
+
 // recordStep is how much of a record is believed to come before it does, in bytes.
 const recordStep = 64 << 10
 

@@ -54,8 +54,8 @@ type Conn struct {
 	// Epoch is what the handler's Epoch was when the connection was accepted.
 	Epoch uint64
 
-	c  net.Conn
-	mu sync.Mutex // of writing
+	c   net.Conn
+	out sender
 
 	udp *way // if it is of a datagram
 }
@@ -107,7 +107,11 @@ func (m *share) take(ctx context.Context, n int) bool {
 	return true
 }
 
-func (m *share) release() { m.all.Release(m.held) }
+func (m *share) release() {
+	if m.held > 0 {
+		m.all.Release(m.held)
+	}
+}
 
 // Room takes n bytes of the server's memory for results, until they are sent. It is false if there
 // are none: the client is to ask again.
@@ -121,10 +125,12 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	work, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
 	var clients sync.WaitGroup
+	crew := newCrew()
+	defer crew.dismiss()
 	err := s.acceptor.Serve(ctx, ln, func(c net.Conn, slot *socket.Slot) {
 		clients.Go(func() {
 			defer slot.Release()
-			s.converse(ctx, work, c, slot)
+			s.converse(ctx, work, c, slot, crew)
 		})
 	})
 	if ctx.Err() != nil {
@@ -137,7 +143,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 
 // converse is the life of a connection. Its calls are carried out under work, which outlives ctx for
 // a while.
-func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.Slot) {
+func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.Slot, crew *crew) {
 	defer func() { _ = raw.Close() }()
 	defer context.AfterFunc(work, func() { _ = raw.Close() })()
 	// The end of ctx ends reading, and nothing else.
@@ -152,13 +158,17 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	places := make(chan struct{}, CallsMax)
-	r := bufio.NewReaderSize(raw, 8<<10)
+	c.out.init(raw, func() bool { return len(places) > 1 })
+	r := bufio.NewReaderSize(socket.NewReader(raw, nil), 8<<10)
 	admitted := false
 	for ctx.Err() == nil {
 		if _, err := r.Peek(1); err != nil { // however long it is silent
 			return
 		}
-		_ = raw.SetReadDeadline(time.Now().Add(slowMax))
+		waits := !hasRecord(r)
+		if waits {
+			_ = raw.SetReadDeadline(time.Now().Add(slowMax))
+		}
 		b := s.buffers.Get().(*buffers)
 		var err error
 		b.in, err = readRecord(r, b.in, s.recordMax)
@@ -174,7 +184,9 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 			}
 			return
 		}
-		_ = raw.SetReadDeadline(time.Time{})
+		if waits {
+			_ = raw.SetReadDeadline(time.Time{})
+		}
 		if admitted = admitted || slot.Admit(); !admitted {
 			return
 		}
@@ -186,7 +198,9 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 			return
 		}
 		places <- struct{}{}
-		calls.Go(func() {
+		calls.Add(1)
+		crew.do(func() {
+			defer calls.Done()
 			defer func() { <-places }()
 			defer call.memory.release()
 			s.answer(work, call, args, b)
@@ -234,22 +248,6 @@ func (s *Server) answer(ctx context.Context, call *Call, args xdr.Reader, b *buf
 	w.SetUint32(at, uint32(st))
 	call.Conn.send(w.Bytes())
 	b.out = w.Bytes()
-}
-
-// send sends an answer. If that fails the connection ends, and the client asks again by another.
-func (c *Conn) send(b []byte) {
-	if c.udp != nil {
-		c.udp.send(b[4:])
-		return
-	}
-	w := xdr.NewWriter(b)
-	w.SetUint32(0, lastFragment|uint32(len(b)-4))
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_ = c.c.SetWriteDeadline(time.Now().Add(slowMax))
-	if _, err := c.c.Write(b); err != nil {
-		_ = c.c.Close()
-	}
 }
 
 func addrPort(a net.Addr) netip.AddrPort {

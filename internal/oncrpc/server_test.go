@@ -134,3 +134,26 @@ func FuzzCall(f *testing.F) {
 		}
 	})
 }
+
+func TestAnswersThatAreSentTogetherAreWhole(t *testing.T) {
+	const calls = 2000
+	c := listen(t)
+	data := func(xid uint32) []byte { return bytes.Repeat(words(xid), 1<<(xid%14)) }
+	go func() {
+		for xid := range uint32(calls) {
+			_, _ = c.Write(record(words(xid, 0, 2, 7, 1, 0), sys, data(xid))) // or its answer is missed
+		}
+	}()
+	r, seen := bufio.NewReader(c), map[uint32]bool{}
+	for range calls {
+		got, err := readRecord(r, nil, 1<<20)
+		if err != nil {
+			t.Fatal(err)
+		}
+		xid := binary.BigEndian.Uint32(got)
+		if seen[xid] || !bytes.Equal(got, slices.Concat(words(xid, 1, 0, 0, 0, 0, 5, 2), data(xid))) {
+			t.Fatalf("call %d is answered twice, or wrongly", xid)
+		}
+		seen[xid] = true
+	}
+}
