@@ -49,6 +49,9 @@ const (
 	// NoXattrs says that there are no extended attributes at all, so that nobody
 	// has to ask for any.
 	NoXattrs = 1 << 4
+	// Denied says that a client of a gateway may have the file open in a way that denies
+	// others something.
+	Denied = 1 << 5
 )
 
 // Attr is what stat(2) tells of an inode. Times are nanoseconds since 1970.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar/internal/file/names"
+	"github.com/ashlarfs/ashlar/internal/masterconn"
 )
 
 // term is the time of one session. What was begun under a lease is only done
@@ -27,6 +28,10 @@ func (fs *FS) useIn(ctx context.Context, i *inode, a names.Demand) (t *term, end
 	for {
 		t = fs.term.Load() // before the session's lease is looked at
 		end, err = i.use(ctx, a)
+		if a := masterconn.ActingIn(ctx); err == nil && a != nil && a.Host != fs.o.Meta.Session() {
+			end()
+			return nil, nil, names.ErrSessionLost // the tenant may have gone on elsewhere
+		}
 		if err != nil || fs.term.Load() == t {
 			return t, end, err
 		}

@@ -116,6 +116,7 @@ func (l *lead) chore(yields *yielding) {
 func (l *lead) driveReaping() {
 	ticker := l.m.clk.NewTicker(l.m.cfg.Tick)
 	defer ticker.Stop()
+	var tenants unhosted
 	for {
 		select {
 		case <-l.ctx.Done():
@@ -131,6 +132,7 @@ func (l *lead) driveReaping() {
 		if l.untidy.Swap(false) {
 			l.reapTrees()
 			l.recount()
+			l.expireTenants(&tenants)
 		}
 	}
 }
@@ -339,7 +341,7 @@ func (l *lead) reapOrphans() {
 		var due []ashlar.Inode
 		for _, ino := range orphans {
 			from = ino + 1
-			if !l.leasing.OpenFiles().IsOpen(ino) {
+			if !l.leasing.OpenFiles().IsOpen(ino) && !namespace.Shared(tx, ino) {
 				due = append(due, ino)
 			}
 		}

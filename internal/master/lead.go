@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/kv"
 	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/master/wanted"
 	"github.com/ashlarfs/ashlar/internal/meta"
 	"github.com/ashlarfs/ashlar/internal/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -58,6 +59,7 @@ type lead struct {
 	leasing   leasing.Tables // the two of them
 
 	allowances allowances
+	wanted     wanted.Table
 
 	documents documents
 

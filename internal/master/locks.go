@@ -209,9 +209,8 @@ func (l *lead) recallLocks(ctx context.Context) {
 	if n == nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := l.atMost(ctx, l.m.cfg.Lease/4)
 	defer cancel()
-	defer l.m.clk.AfterFunc(l.m.cfg.Lease/4, cancel)()
 	if end, err := l.awaitLeases(ctx, 0, n); err == nil {
 		end()
 	}
@@ -250,22 +249,33 @@ func (l *lead) releaseEnded(ctx context.Context) {
 	}
 	l.sessMu.Unlock()
 	for _, s := range ended {
-		for more := true; more; {
-			_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (reply wire.Message, note string, err error) {
-				l.locks.end(s)
-				if more, note, err = meta.ReleaseLocks(tx, env, s, releaseMax); err != nil {
-					tx.Rollback()
-					env.Locks.Discard()
-				}
-				return nil, note, err
-			}))
-			if err != nil {
-				l.logged("releasing locks", err)
-				return
-			}
+		err := l.releasing(ctx, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
+			l.locks.end(s)
+			return meta.ReleaseLocks(tx, env, s, releaseMax)
+		})
+		if err != nil {
+			l.logged("releasing locks", err)
+			return
 		}
 		l.sessMu.Lock()
 		delete(l.ended, s)
 		l.sessMu.Unlock()
 	}
+}
+
+// releasing has a step that gives up locks evaluated until no more are left.
+func (l *lead) releasing(ctx context.Context, step func(meta.Tx, *meta.Env) (more bool, note string, err error)) error {
+	for more := true; more; {
+		_, err := l.do(ctx, newRequest(func(tx *layered, env *meta.Env) (reply wire.Message, note string, err error) {
+			if more, note, err = step(tx, env); err != nil {
+				tx.Rollback()
+				env.Locks.Discard()
+			}
+			return nil, note, err
+		}))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

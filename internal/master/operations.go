@@ -60,6 +60,12 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.watchName(ctx, o, body)
 	case *wire.WatchDocuments:
 		return l.watchDocuments(ctx, body)
+	case *wire.FindTenant:
+		if body.Want {
+			return l.wantTenant(ctx, o)
+		}
+	case *wire.WatchTenants:
+		return l.watchTenants(ctx, o, body)
 	case *wire.ListLocks:
 		return l.allLocks(ctx, body)
 	case *wire.Open, *wire.TestLock:
@@ -175,6 +181,10 @@ func (l *lead) after(o *wire.Operation, err error) {
 		l.kickBackground()
 	case *wire.DeleteVolume, *wire.SetQuota:
 		l.tidy()
+	case *wire.LeaveTenant, *wire.ClearTenant:
+		l.wanted.Left(o.Session, o.For.ID)
+	case *wire.PutNotes:
+		l.kickReaping()
 	}
 }
 

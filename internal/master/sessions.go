@@ -351,6 +351,7 @@ func (l *lead) forgetSession(id ashlar.SessionID) {
 	l.sessMu.Unlock()
 	l.opens.end(id)
 	l.leases.End(id)
+	l.wanted.Left(id, 0)
 	l.kickBackground()
 	l.kickReaping()
 }

@@ -44,6 +44,9 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 	o := operation{c: c, changes: wire.Changes(body)}
 	defer o.settle()
 	m := &wire.Operation{Cred: cred, Leases: c.cfg.Leases != nil, Body: body}
+	if a := ActingIn(ctx); a != nil && wire.OfTenant(body) {
+		in, m.For = a.Host, a.Tenancy
+	}
 	var b backoff
 	for {
 		s, v, err := c.ready(ctx)

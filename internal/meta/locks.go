@@ -72,7 +72,7 @@ func evaluateLock(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note 
 			return nil, "", true, err
 		}
 	}
-	reply, note, handled, err = lock.Evaluate(tx, lockEnv(tx, env), &lock.Call{Session: o.Session, Body: o.Body})
+	reply, note, handled, err = lock.Evaluate(tx, lockEnv(tx, env), &lock.Call{Session: o.Session, Tenant: o.For.ID, Body: o.Body})
 	if !handled || err != nil {
 		return nil, "", handled, err
 	}
@@ -100,13 +100,15 @@ func waits(body wire.Message) bool {
 // clientShown is how much of a session's name is shown, in bytes.
 const clientShown = 256
 
-// clientOf returns the name that a session gave itself.
+// clientOf returns the name that a session gave itself, or a tenant's label.
 func clientOf(tx Tx, id ashlar.SessionID) string {
-	s, err := session.Get(tx, id)
-	if err != nil || s == nil {
-		return ""
+	name := ""
+	if s, err := session.Get(tx, id); err == nil && s != nil {
+		name = s.Name
+	} else if x, err := Tenants(tx).Get(id); err == nil {
+		name = x.Label
 	}
-	return s.Name[:min(len(s.Name), clientShown)]
+	return name[:min(len(name), clientShown)]
 }
 
 // describeLocks adds paths and clients to a list.

@@ -13,6 +13,7 @@
 //	meta/namespace  volumes, inodes, names, attributes, layouts of files
 //	meta/session    sessions, kept results, fences
 //	meta/lock       locks of files: who holds, who waits
+//	meta/tenant     clients of gateways: their hosts, notes and open files
 //	meta/placement  pools, disks, placement groups
 //	meta/document   small versioned records by name
 //
@@ -122,6 +123,13 @@ func vanished(tx Tx, body, reply wire.Message) bool {
 }
 
 func evaluate(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) {
+	if o.For.ID != 0 {
+		return evaluateFor(tx, env, o)
+	}
+	return evaluateBody(tx, env, o)
+}
+
+func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) {
 	ns := namespace.Env{Now: env.Now, Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together}
 	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body}
 	reply, note, handled, err := namespace.Evaluate(tx, &ns, &call)
@@ -132,6 +140,9 @@ func evaluate(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) 
 		return reply, note, err
 	}
 	if reply, note, handled, err = document.Evaluate(tx, o.Body); handled {
+		return reply, note, err
+	}
+	if reply, note, handled, err = evaluateTenants(tx, o); handled {
 		return reply, note, err
 	}
 	if env.Cluster == nil {

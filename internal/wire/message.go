@@ -3,7 +3,7 @@
 // servers with the masters), operation.go (changes and reads of the
 // namespace), lock.go and lockname.go (locks), data.go (clients with chunkservers), replica.go (chunkservers
 // among themselves), cluster.go (chunkservers with masters and back),
-// document.go (small versioned records),
+// document.go (small versioned records), tenant.go (clients of gateways),
 // admin.go (status and administration), raft.go (masters among themselves).
 // It checks bounds and does nothing else: what a message means is documented
 // at its type and in docs/protocol.

@@ -99,7 +99,9 @@ type Operation struct {
 	Cred       ashlar.Cred
 	// Leases asks for leases on the inodes that the answer shows.
 	Leases bool
-	Body   Message
+	// For is the tenant that it is done for, if any.
+	For  Tenancy
+	Body Message
 }
 
 // Kind implements Message.
@@ -116,6 +118,7 @@ func (m *Operation) Fields(c *Codec) {
 	U32s(c, &m.Cred.Groups, ashlar.GroupsMax)
 	Bool(c, &m.Cred.Checked)
 	Bool(c, &m.Leases)
+	codeTenancy(c, &m.For)
 	if _, nested := m.Body.(*Operation); nested {
 		c.Fail("operation within an operation")
 		return
@@ -130,7 +133,7 @@ func Changes(m Message) bool {
 	switch m := m.(type) {
 	case *SetAttr, *Make, *Link, *Remove, *Rename, *SetXattr, *RemoveXattr, *Reserve, *Commit, *Commits, *Grow, *Accessed,
 		*Journal, *ReserveInodes, *Clone, *CloneInto, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *SetQuota,
-		*PutDocuments:
+		*TakeTenant, *LeaveTenant, *ClearTenant, *PutNotes, *PutDocuments:
 		return true
 	case *Open:
 		return m.Truncate

@@ -80,6 +80,7 @@ var sideways = map[string]string{
 	"internal/socket -> internal/vfs":           "what an errno means is decided in one table",
 	"internal/meta -> internal/meta/session":    "the entry point joins its parts",
 	"internal/meta -> internal/meta/namespace":  "the entry point joins its parts",
+	"internal/meta -> internal/meta/tenant":     "the entry point joins its parts",
 	"internal/meta -> internal/meta/lock":       "the entry point joins its parts",
 	"internal/meta -> internal/meta/placement":  "the entry point joins its parts",
 	"internal/meta -> internal/meta/document":   "the entry point joins its parts",

@@ -9,10 +9,13 @@ import (
 	"reflect"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/master/wanted"
+	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/meta"
 	"github.com/ashlarfs/ashlar/internal/meta/key"
 	"github.com/ashlarfs/ashlar/internal/meta/lock"
@@ -27,6 +30,7 @@ type Cluster struct {
 	volume  wire.VolumeReply
 	leases  *lease.Table
 	leasing leasing.Tables
+	wanted  wanted.Table
 
 	mu      sync.Mutex
 	tx      tx
@@ -143,9 +147,11 @@ type Client struct {
 	hang   atomic.Pointer[chan struct{}]
 	copies atomic.Int64
 	// shown is the session, 0 while one is lost and its holder not told.
-	shown atomic.Uint64
+	shown  atomic.Uint64
+	losing sync.Mutex // held meanwhile
 
 	session ashlar.SessionID // guarded by Cluster.mu, as all below
+	lost    chan struct{}    // closed when it is
 	holder  Holder
 	heard   uint64 // of recalls
 }
@@ -168,7 +174,7 @@ func (cl *Client) begin() {
 		panic(err)
 	}
 	cl.c.tx.Commit()
-	cl.session, cl.heard = s.ID, 0
+	cl.session, cl.heard, cl.lost = s.ID, 0, make(chan struct{})
 }
 
 // Attach makes h the holder of the session's leases. Without one it gets none.
@@ -192,12 +198,19 @@ func (cl *Client) Hang() (resume func()) {
 // Lose ends the session, as when it was fenced: its leases go, what holds them is
 // told, and then there is another session.
 func (cl *Client) Lose() {
+	cl.losing.Lock()
+	defer cl.losing.Unlock()
 	c := cl.c
 	c.mu.Lock()
 	cl.shown.Store(0)
+	close(cl.lost)
 	if _, err := session.Lose(&c.tx, cl.session, c.tick()); err != nil {
 		panic(err)
 	}
+	if err := session.FenceDone(&c.tx, cl.session); err != nil {
+		panic(err)
+	}
+	c.wanted.Left(cl.session, 0)
 	for ino := range c.opens {
 		c.opens.Close(ino, cl.session)
 	}
@@ -214,6 +227,16 @@ func (cl *Client) Lose() {
 
 // Session implements file.Meta.
 func (cl *Client) Session() ashlar.SessionID { return ashlar.SessionID(cl.shown.Load()) }
+
+// WaitSession returns the session, and a channel that is closed when it is lost.
+func (cl *Client) WaitSession(context.Context) (ashlar.SessionID, <-chan struct{}, error) {
+	cl.losing.Lock()
+	defer cl.losing.Unlock()
+	return cl.session, cl.lost, nil
+}
+
+// LeaseLeft is how long the session surely holds.
+func (cl *Client) LeaseLeft() time.Duration { return time.Minute }
 
 // Do implements file.Meta.
 func (cl *Client) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
@@ -246,6 +269,9 @@ func (cl *Client) do(ctx context.Context, in *ashlar.SessionID, cred ashlar.Cred
 	c := cl.c
 	c.mu.Lock()
 	o := &wire.Operation{Session: cl.session, Cred: cred, Body: body, Leases: cl.holder != nil}
+	if a := masterconn.ActingIn(ctx); a != nil && wire.OfTenant(body) {
+		in, o.For = &a.Host, a.Tenancy
+	}
 	if in != nil && (*in == 0 || *in != cl.Session()) {
 		c.mu.Unlock()
 		return e(ashlar.NoSession, name)

@@ -55,6 +55,15 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 		if !m.Cancel {
 			return c.waitLock(ctx, o, m)
 		}
+	case *wire.FindTenant:
+		if m.Want {
+			return c.wanted.Await(ctx, o.Session, func() (wire.Message, error) { return c.evaluate(o) })
+		}
+	case *wire.WatchTenants:
+		return c.wanted.Watch(ctx, o.Session, m.Known.Turns), nil
+	case *wire.LeaveTenant, *wire.ClearTenant, *wire.PutNotes:
+		defer c.wanted.Left(o.Session, o.For.ID)
+		defer func() { _ = c.back(o.Session, nil, nil) }() // for files that were closed
 	case *wire.RaiseLeases:
 		r := &wire.RaiseLeasesReply{}
 		for _, ino := range m.Inodes {
@@ -195,7 +204,7 @@ func (c *Cluster) unknown(body wire.Message) error {
 		return nil
 	}
 	switch m := body.(type) {
-	case *wire.GetAllowance, *wire.DelegateLocks, *wire.ReturnLocks, *wire.GetJournalKinds:
+	case *wire.GetAllowance, *wire.DelegateLocks, *wire.ReturnLocks, *wire.GetJournalKinds, *wire.FindTenant:
 		return e(ashlar.Corrupt, "unknown message")
 	case *wire.Journal:
 		for k := range m.List {

@@ -88,6 +88,9 @@ func (t *Tree) Recall(ino ashlar.Inode, keep ashlar.LeaseMode) wire.HeldLease {
 // open1 notes in a returned lease that the file is open here, which the leader
 // knows from then on.
 func (t *Tree) open1(h wire.HeldLease) wire.HeldLease {
+	if f := t.onReturn.Load(); f != nil && h.Mode == ashlar.LeaseNone {
+		(*f)(h.Inode)
+	}
 	h.Open = t.files.Registers(h.Inode)
 	return h
 }

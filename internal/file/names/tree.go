@@ -48,15 +48,16 @@ type Options struct {
 
 // Tree is the names and attributes of a volume, as one client has them.
 type Tree struct {
-	o      Options
-	files  Files
-	work   *background.Work
-	leader Meta         // Options.Meta, which is asked in order after the journal
-	skew   atomic.Int64 // leader's clock minus ours, when they are far apart
-	leases leases
-	drops  drops
-	read   accesses
-	onMove atomic.Pointer[func(wire.Moving)]
+	o        Options
+	files    Files
+	work     *background.Work
+	leader   Meta         // Options.Meta, which is asked in order after the journal
+	skew     atomic.Int64 // leader's clock minus ours, when they are far apart
+	leases   leases
+	drops    drops
+	read     accesses
+	onMove   atomic.Pointer[func(wire.Moving)]
+	onReturn atomic.Pointer[func(ashlar.Inode)]
 }
 
 // New returns one of which nothing is known yet.

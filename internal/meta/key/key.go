@@ -56,6 +56,9 @@ const (
 	KindResult       Kind = 0x12 // kept result of an operation (I-3)
 	KindFence        Kind = 0x13 // a lost session by fence revision (I-7)
 	KindSessionEnd   Kind = 0x14 // sessions to be swept away
+	KindTenant       Kind = 0x15 // a client of gateways
+	KindTenantName   Kind = 0x16 // address and name -> tenant
+	KindNote         Kind = 0x17 // tenant, key -> what its host keeps
 	KindPool         Kind = 0x20
 	KindPoolName     Kind = 0x21 // name -> pool
 	KindNode         Kind = 0x22
@@ -95,6 +98,7 @@ const (
 	KindMerge    Kind = 0x4d // frozen layer that shows in one other alone
 	KindLock     Kind = 0x50 // inode, class, session, owner -> locked ranges
 	KindLocker   Kind = 0x51 // session, inode: the session holds a lock there
+	KindShare    Kind = 0x52 // inode -> how tenants have it open
 )
 
 // The counters. Each is the next id to give out.
@@ -176,6 +180,22 @@ func Fence(revision uint64) []byte {
 
 // SessionEnd marks a session to be swept away.
 func SessionEnd(id ashlar.SessionID) []byte { return u64key(KindSessionEnd, id, 0) }
+
+// Tenant is a tenant's record.
+func Tenant(id ashlar.SessionID) []byte { return u64key(KindTenant, id, 0) }
+
+// TenantName finds a tenant by the address that it uses, and its name there.
+func TenantName(at, name string) []byte {
+	return append(make0(KindTenantName, len(at)+1+len(name)), at+"/"+name...)
+}
+
+// Note is a note of a tenant.
+func Note(id ashlar.SessionID, k uint64) []byte {
+	return binary.BigEndian.AppendUint64(u64key(KindNote, id, 8), k)
+}
+
+// Share is there while tenants have an inode open.
+func Share(ino ashlar.Inode) []byte { return u64key(KindShare, ino, 0) }
 
 // Pool is a pool's record.
 func Pool(id uint32) []byte { return u32key(KindPool, id) }

@@ -26,6 +26,7 @@ var shapes = map[Kind]shape{
 	KindReaping: {"reaping", "8"}, KindLock: {"lock", "8188"}, KindLocker: {"locker", "88"},
 	KindQuota: {"quota", "4"}, KindRecount: {"recount", "8"}, KindLayer: {"layer", "8"}, KindMerge: {"merge", "8"},
 	KindName: {"name", "s"}, KindNamer: {"namer", "8s"},
+	KindTenant: {"tenant", "8"}, KindTenantName: {"tenant-name", "s"}, KindNote: {"note", "88"}, KindShare: {"share", "8"},
 	KindDocument: {"document", "s"}, KindDocuments: {"documents", ""},
 }
 
@@ -48,7 +49,7 @@ func String(k []byte) string {
 		switch {
 		case p == '8' && len(rest) >= 8:
 			n := binary.BigEndian.Uint64(rest)
-			if kind != KindMaster && kind != KindSessionNonce && (kind != KindLock || len(rest) > 8) {
+			if kind != KindMaster && kind != KindSessionNonce && kind != KindNote && (kind != KindLock || len(rest) > 8) {
 				n &= partitionMask
 			}
 			out, rest = append(out, strconv.FormatUint(n, 10)), rest[8:]

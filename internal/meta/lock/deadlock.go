@@ -34,7 +34,7 @@ func (o *op) deadlock(who owner, in []*holder) bool {
 			if err != nil {
 				return false // it will be reported by whoever needs the record
 			}
-			blocking, _ := t.conflicts(w.Session, w.Lock)
+			blocking, _ := t.conflicts(w.holder(), w.Lock)
 			add(blocking)
 		}
 	}
@@ -50,8 +50,8 @@ func (o *op) breakCycles(t *table) {
 		if w.Lock.Class != wire.LockPOSIX || q.ended(w) {
 			continue
 		}
-		in, _ := t.conflicts(w.Session, w.Lock)
-		if o.deadlock(owner{w.Session, w.Lock.Owner}, in) {
+		in, _ := t.conflicts(w.holder(), w.Lock)
+		if o.deadlock(owner{w.holder(), w.Lock.Owner}, in) {
 			q.outcomes = append(q.outcomes, Outcome{Waiter: w, Err: ashlar.E("lock", ashlar.Deadlock, "", nil)})
 		}
 	}

@@ -177,8 +177,8 @@ func (o *op) set(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 }
 
 // wait evaluates wire.WaitLock. A reply of nil: it waits.
-func (o *op) wait(s ashlar.SessionID, m *wire.WaitLock) (wire.Message, error) {
-	q, id, l := o.env.Queue, WaitID{s, m.ID}, whole(&m.Lock)
+func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
+	q, s, id, l := o.env.Queue, call.holder(), WaitID{call.Session, m.ID}, whole(&m.Lock)
 	if l.Type == wire.Unlocked {
 		return nil, ashlar.E("lock", ashlar.Invalid, "", errors.New("nobody waits to unlock"))
 	}
@@ -199,10 +199,10 @@ func (o *op) wait(s ashlar.SessionID, m *wire.WaitLock) (wire.Message, error) {
 		if l.Class == wire.LockPOSIX && o.deadlock(owner{s, l.Owner}, in) {
 			return nil, ashlar.E("lock", ashlar.Deadlock, "", nil)
 		}
-		if q.all[id] == nil && !q.room(s, l.Inode) {
+		if q.all[id] == nil && !q.room(id.Session, l.Inode) {
 			return nil, ashlar.E("lock", ashlar.NoLocks, "", errors.New("too many wait"))
 		}
-		q.parked = &Waiter{WaitID: id, Lock: l, Since: o.env.Now}
+		q.parked = &Waiter{WaitID: id, Tenant: call.Tenant, Lock: l, Since: o.env.Now}
 	}
 	if _, err = o.try(t, s, l); err != nil || q.parked != nil {
 		return nil, err
@@ -225,10 +225,10 @@ func (o *op) regrant(t *table) error {
 				q.outcomes = append(q.outcomes, Outcome{Waiter: w, Err: ashlar.E("lock", ashlar.NoSession, "", nil)})
 				continue
 			}
-			if in, _ := t.conflicts(w.Session, w.Lock); len(in) > 0 {
+			if in, _ := t.conflicts(w.holder(), w.Lock); len(in) > 0 {
 				continue
 			}
-			if err := o.put(t, w.Session, w.Lock); err != nil {
+			if err := o.put(t, w.holder(), w.Lock); err != nil {
 				if ashlar.KindOf(err) != ashlar.NoLocks {
 					return err
 				}
@@ -259,4 +259,20 @@ func (o *op) test(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 		}
 	}
 	return r, nil
+}
+
+// Holds tells whether an owner holds POSIX locks of a file.
+func Holds(tx key.Tx, s ashlar.SessionID, ino ashlar.Inode, owner uint64) bool {
+	_, ok := tx.Get(key.Lock(ino, uint8(wire.LockPOSIX), s, owner))
+	return ok
+}
+
+// Files returns of how many files a session holds locks (L-3).
+func Files(tx key.Tx, s ashlar.SessionID) (n uint32) {
+	lo, hi := key.Lockers(key.VolumePartition, s)
+	tx.Scan(lo, hi, func(_, _ []byte) bool {
+		n++
+		return true
+	})
+	return n
 }

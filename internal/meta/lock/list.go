@@ -150,7 +150,7 @@ func (o *op) listWaiters(p *page, after []byte) error {
 		if order(w.WaitID, from) < 0 {
 			continue
 		}
-		s := wire.LockStatus{Waiting: true, Session: w.Session, Since: w.Since}
+		s := wire.LockStatus{Waiting: true, Session: w.holder(), Since: w.Since}
 		if w.Name != nil {
 			s.Name, s.Mode, s.Holder = w.Name.Name, w.Name.Mode, w.Name.Holder
 		} else {

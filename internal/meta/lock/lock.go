@@ -1,6 +1,6 @@
 // Package lock is the masters' lock manager: who has locked what, who waits,
 // and who is next. Locks that are held are in the state, so they survive every
-// master, and belong to a session. Who waits is in a Queue, which the leader
+// master, and belong to a session or a tenant. Who waits is in a Queue, which the leader
 // keeps in memory and gives to every evaluation; after a change of leader
 // clients ask again.
 //
@@ -31,6 +31,7 @@
 package lock
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
@@ -65,8 +66,12 @@ type Env struct {
 // Call is one operation to evaluate.
 type Call struct {
 	Session ashlar.SessionID
-	Body    wire.Message
+	// Tenant is whose locks of files are meant, 0 for those of the session.
+	Tenant ashlar.SessionID
+	Body   wire.Message
 }
+
+func (c *Call) holder() ashlar.SessionID { return cmp.Or(c.Tenant, c.Session) }
 
 type op struct {
 	tx     key.Tx
@@ -85,13 +90,13 @@ func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string,
 	o := &op{tx: tx, env: env}
 	switch m := call.Body.(type) {
 	case *wire.SetLock:
-		reply, err = o.set(call.Session, &m.Lock)
+		reply, err = o.set(call.holder(), &m.Lock)
 	case *wire.WaitLock:
-		if reply, err = o.wait(call.Session, m); err != nil {
+		if reply, err = o.wait(call, m); err != nil {
 			env.Queue.end(WaitID{call.Session, m.ID})
 		}
 	case *wire.TestLock:
-		reply, err = o.test(call.Session, &m.Lock)
+		reply, err = o.test(call.holder(), &m.Lock)
 	case *wire.SetName:
 		reply, err = o.setName(call.Session, m)
 	case *wire.WaitName:

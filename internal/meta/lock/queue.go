@@ -22,10 +22,13 @@ type WaitID struct {
 // Waiter is a request that waits.
 type Waiter struct {
 	WaitID
-	Lock  *wire.Lock    // of a file,
-	Name  *wire.SetName // or of a name
-	Since int64         // operation time since when
+	Tenant ashlar.SessionID // as in Call
+	Lock   *wire.Lock       // of a file,
+	Name   *wire.SetName    // or of a name
+	Since  int64            // operation time since when
 }
+
+func (w *Waiter) holder() ashlar.SessionID { return cmp.Or(w.Tenant, w.Session) }
 
 // owner is who may be in a deadlock: owners of POSIX locks.
 type owner struct {
@@ -141,7 +144,7 @@ func (q *Queue) remove(id WaitID) {
 	if w.Lock != nil {
 		drop(q.inodes, w.Lock.Inode, w)
 		if w.Lock.Class == wire.LockPOSIX {
-			drop(q.owners, owner{id.Session, w.Lock.Owner}, w)
+			drop(q.owners, owner{w.holder(), w.Lock.Owner}, w)
 		}
 	}
 }
@@ -205,7 +208,7 @@ func (q *Queue) add(w *Waiter) {
 	}
 	q.inodes[w.Lock.Inode] = append(q.inodes[w.Lock.Inode], w)
 	if w.Lock.Class == wire.LockPOSIX {
-		o := owner{w.Session, w.Lock.Owner}
+		o := owner{w.holder(), w.Lock.Owner}
 		q.owners[o] = append(q.owners[o], w)
 	}
 }

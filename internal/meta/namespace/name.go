@@ -133,7 +133,7 @@ func (o *op) unlink(i *Inode, dir ashlar.Inode, cookie uint64) {
 			o.followHome(i)
 		}
 		o.put(i)
-	case o.env.Opens.IsOpen(i.Attr.Inode):
+	case o.env.Opens.IsOpen(i.Attr.Inode) || i.Attr.Type == ashlar.TypeFile && Shared(o.tx, i.Attr.Inode):
 		key.StoreMark(o.tx, key.Orphan(i.Attr.Inode))
 		o.put(i)
 	default:

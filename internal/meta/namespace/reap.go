@@ -35,7 +35,7 @@ func inPartition[T ~uint64](from T) T {
 // the inode is not one.
 func Reap(tx key.Tx, ino ashlar.Inode) error {
 	o := &op{tx: tx, name: "reap"}
-	if _, ok := tx.Get(key.Orphan(ino)); !ok {
+	if _, ok := tx.Get(key.Orphan(ino)); !ok || Shared(tx, ino) {
 		return nil
 	}
 	i, err := o.inode(ino)
