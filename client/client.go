@@ -91,8 +91,8 @@ type Client struct {
 	conn  *masterconn.Conn
 	store *object.Store
 	meta  file.Meta
-	locks sessions      // conn, for named locks and the owners of images
-	data  blockdev.Data // store, for images
+	locks masterconn.Sessions // conn, for named locks and the owners of images
+	data  blockdev.Data       // store, for images
 
 	mu     sync.Mutex
 	fss    []*file.FS
@@ -201,6 +201,9 @@ func (c *Client) Close(ctx context.Context) error {
 
 // Session returns the number of the session, 0 while it is being replaced.
 func (c *Client) Session() ashlar.SessionID { return c.conn.Session() }
+
+// Masters returns the session with them, for front ends that keep something there.
+func (c *Client) Masters() masterconn.Sessions { return c.locks }
 
 // OpenFS finds a volume and returns its inode-level view, for front ends such
 // as a kernel mount. drop makes them drop what they have cached of an inode, or

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -33,14 +34,6 @@ const LockValueMax = wire.LockValueMax
 // LockStatus is a lock in a list.
 type LockStatus = wire.LockStatus
 
-// sessions is what named locks and open images need of the session with the masters.
-type sessions interface {
-	Session() ashlar.SessionID
-	DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error
-	WaitSession(ctx context.Context) (ashlar.SessionID, <-chan struct{}, error)
-	LeaseLeft() time.Duration
-}
-
 var (
 	errLockLost  = errors.New("the lock was lost with the client's session")
 	errLockGiven = errors.New("the lock was given up")
@@ -50,7 +43,7 @@ var (
 // goes when that ends: Lost tells. A change of the masters' leader does not
 // touch it. What is done to one Lock is done in turn.
 type Lock struct {
-	c       sessions
+	c       masterconn.Sessions
 	name    string
 	holder  uint64 // tells it from other locks of the session
 	session ashlar.SessionID
@@ -79,7 +72,7 @@ func (c *Client) TryLock(ctx context.Context, name string, mode LockMode) (*Lock
 	return tryAcquire(ctx, c.locks, name, mode)
 }
 
-func acquire(ctx context.Context, c sessions, name string, mode LockMode) (*Lock, error) {
+func acquire(ctx context.Context, c masterconn.Sessions, name string, mode LockMode) (*Lock, error) {
 	for {
 		l, err := newLock(ctx, c, name)
 		if err != nil {
@@ -99,7 +92,7 @@ func acquire(ctx context.Context, c sessions, name string, mode LockMode) (*Lock
 	}
 }
 
-func tryAcquire(ctx context.Context, c sessions, name string, mode LockMode) (*Lock, error) {
+func tryAcquire(ctx context.Context, c masterconn.Sessions, name string, mode LockMode) (*Lock, error) {
 	for {
 		l, err := newLock(ctx, c, name)
 		if err != nil {
@@ -121,7 +114,7 @@ func tryAcquire(ctx context.Context, c sessions, name string, mode LockMode) (*L
 }
 
 // newLock makes a lock of the present session that holds nothing yet.
-func newLock(ctx context.Context, c sessions, name string) (*Lock, error) {
+func newLock(ctx context.Context, c masterconn.Sessions, name string) (*Lock, error) {
 	id, ended, err := c.WaitSession(ctx)
 	if err != nil {
 		return nil, err

@@ -123,7 +123,7 @@ const nfsName = "nfs "
 func nfsConfig(n *node, conf client.Config, c *client.Client) nfs.Config {
 	conf.Name = nfsName + n.conf.Name
 	return nfs.Config{
-		Listen: n.conf.Gateway.NFS, Secret: conf.Secret, Documents: c, Logger: n.log,
+		Listen: n.conf.Gateway.NFS, Secret: conf.Secret, Documents: c, Logger: n.log, Local: address.Local,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			c, err := client.DialConfig(ctx, conf)
 			if err != nil {

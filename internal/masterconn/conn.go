@@ -65,6 +65,14 @@ func newSession(id ashlar.SessionID, inc ashlar.Incarnation) *session {
 	return &session{id: id, incarnation: inc, lost: lost, operations: NewWindow(ashlar.SessionWindow, lost)}
 }
 
+// Sessions is a Conn as they need it who hold something in one session: each in turn.
+type Sessions interface {
+	Session() ashlar.SessionID
+	DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error
+	WaitSession(ctx context.Context) (ashlar.SessionID, <-chan struct{}, error)
+	LeaseLeft() time.Duration
+}
+
 // Conn is a client session with the masters.
 type Conn struct {
 	cfg    Config

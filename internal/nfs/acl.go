@@ -46,10 +46,14 @@ func (c *request) changeWithACL(m *change, a *ashlar.Attr, open opener) status {
 	if st := c.changeInode(m, a, open); st != ok {
 		return st
 	}
-	n := &c.cur
-	err = n.export.fs.SetXattr(c.ctx, n.cred, n.ino, acl.Access, access.Encode(), 0)
-	if err == nil && (len(deflt) > 0 || a.Flags&ashlar.HasDefaultACL != 0) {
-		err = n.export.fs.SetXattr(c.ctx, n.cred, n.ino, acl.Default, deflt.Encode(), 0)
+	st := c.setACL(stepXattr, acl.Access, access)
+	if st == ok && (len(deflt) > 0 || a.Flags&ashlar.HasDefaultACL != 0) {
+		st = c.setACL(stepDefaultACL, acl.Default, deflt)
 	}
-	return c.statusOf(err)
+	return st
+}
+
+func (c *request) setACL(s step, name string, l acl.List) status {
+	n := &c.cur
+	return c.once(s, func() status { return c.statusOf(n.export.fs.SetXattr(c.ctx, n.cred, n.ino, name, l.Encode(), 0)) })
 }

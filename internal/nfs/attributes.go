@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/nfs/ace"
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
 
@@ -195,7 +196,7 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space, list ac
 		w.Uint64(c.s.fsid)
 		w.Uint64(uint64(n.export.volume))
 	case 10:
-		w.Uint32(uint32(leaseTime / time.Second))
+		w.Uint32(uint32(host.Lease / time.Second))
 	case attrACL:
 		list.Write(w)
 	case 13:

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
@@ -60,6 +61,8 @@ func newVolume(t testing.TB, c *filetest.Cluster, v wire.VolumeReply) *memory {
 }
 
 func (m *memory) Cluster() ashlar.ClusterID { return ashlar.ClusterID{1} }
+
+func (m *memory) Masters() masterconn.Sessions { return m.Client }
 
 func (m *memory) VolumeID(ctx context.Context, name string) (ashlar.VolumeID, error) {
 	var r wire.VolumeReply
@@ -140,6 +143,7 @@ type peer struct {
 	uid      uint32
 	minor    uint32
 	clientID uint64
+	sessions uint32 // the sequence of the last that was made
 	session  []byte
 	seq      [4]uint32
 }
@@ -168,8 +172,8 @@ func (p *peer) begin(name, life string) {
 	r := p.ask(exchange(name, life, 0))
 	r.want(42, ok)
 	p.clientID = r.Uint64()
-	seq := r.Uint32()
-	r = p.ask(createSession(p.clientID, seq))
+	p.sessions = r.Uint32()
+	r = p.ask(createSession(p.clientID, p.sessions))
 	r.want(43, ok)
 	p.session, p.seq = r.Fixed(16), [4]uint32{}
 }
@@ -273,7 +277,7 @@ func openFH(claim, access uint32) op {
 	}
 }
 
-func (id stateID) put(w *xdr.Writer) { w.Uint32(id.seq); w.Uint32(id.life); w.Uint64(id.number) }
+func (id stateID) put(w *xdr.Writer) { w.Uint32(id.seq); w.Uint32(id.mark); w.Uint64(id.number) }
 
 func closeOp(id stateID) op { return func(w *xdr.Writer) { w.Uint32(4); w.Uint32(0); id.put(w) } }
 

@@ -2,192 +2,149 @@ package nfs
 
 import (
 	"context"
-	"maps"
-	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 )
 
 const (
-	// clientsMax is how many clients are known at a time.
-	clientsMax = 4096
-	// flagRevoked tells a client that locks of its are lost: SEQ4_STATUS_ADMIN_STATE_REVOKED.
-	flagRevoked = 0x20
+	// tenantOf4 begins the names of tenants that speak NFS 4.
+	tenantOf4 = "4/"
+	// A client id is the tenant's number, then so many bits for its life.
+	lifeBits = 20
 )
 
-// owner is who a client says it is, at one of the addresses that are served.
-type owner struct {
-	at   netip.Addr
-	name string
+// lives is a client at one of the addresses that are served. It implements host.Guest.
+type lives struct {
+	tenant *host.Tenant
+	now    atomic.Pointer[caller] // nil before a CREATE_SESSION has confirmed one
+
+	mu   sync.Mutex // held while it is decided who it is; guards next, and the identity of each
+	next *caller    // that none has confirmed. The masters do not know it.
 }
 
-// caller is a client, in one of its lives.
-type caller struct {
+// identity is who a client says it is, in one of its lives.
+type identity struct {
 	id       uint64
-	owner    owner
 	verifier [verifierBytes]byte // tells its lives apart
 	uid      uint32
+	seq      uint32 // of the last CREATE_SESSION
+	created  []byte // its answer
+}
 
-	idle atomic.Int32 // ticks since it was heard
-	lost atomic.Bool  // it has locks that are lost
+// caller is a client in one of its lives.
+type caller struct {
+	identity
+	tenant *host.Tenant
 
-	// Guarded by clients.mu.
-	confirmed bool
-	seq       uint32 // of the last CREATE_SESSION
-	created   []byte // its answer
-	sessions  int
+	busy  sync.RWMutex // is shared during each operation, and taken to end the life
+	ended context.Context
+	end   context.CancelFunc
+
+	mu        sync.Mutex
 	reclaimed bool
-
-	mu     sync.Mutex
-	gone   bool
-	states map[uint64]state
-	opens  map[opened]*open
+	sessions  [sessionsMax]*session
+	former    [sessionsMax]*session // of earlier hosts, as far as calls of them were sent again
+	states    map[uint64]state
+	opens     map[opened]*open
+	closed    map[uint64]bool // opens of earlier hosts
 }
 
-// flags are what SEQUENCE tells a client besides.
-func (x *caller) flags() uint32 {
-	if x.lost.Load() {
-		return flagRevoked
-	}
-	return 0
-}
-
-// clients are those that a server knows.
-type clients struct {
-	mu       sync.RWMutex
-	last     uint64
-	byID     map[uint64]*caller
-	known    map[owner]*caller // confirmed by a CREATE_SESSION
-	sessions map[sessionID]*session
-}
-
-func (t *clients) init(life uint32) {
-	t.last = uint64(life) << 32
-	t.byID, t.known, t.sessions = map[uint64]*caller{}, map[owner]*caller{}, map[sessionID]*session{}
-}
-
-// session returns a session, nil if it is not known.
-func (t *clients) session(id sessionID) *session {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.sessions[id]
-}
-
-// add makes a client known that no CREATE_SESSION has confirmed, in the place of another such with the
-// same owner. mu must be held.
-func (t *clients) add(o owner, verifier [verifierBytes]byte, uid uint32) *caller {
-	for id, x := range t.byID {
-		if x.owner == o && !x.confirmed {
-			delete(t.byID, id)
-		}
-	}
-	if len(t.byID) >= clientsMax {
-		return nil
-	}
-	t.last++
-	x := &caller{id: t.last, owner: o, verifier: verifier, uid: uid, states: map[uint64]state{}, opens: map[opened]*open{}}
-	t.byID[x.id] = x
+func newCaller(t *host.Tenant, who identity) *caller {
+	x := &caller{identity: who, tenant: t, states: map[uint64]state{}, opens: map[opened]*open{}, closed: map[uint64]bool{}}
+	x.ended, x.end = context.WithCancel(context.Background())
 	return x
 }
 
-// remove forgets a client; drop is to follow, without mu. mu must be held.
-func (t *clients) remove(x *caller) {
-	delete(t.byID, x.id)
-	if t.known[x.owner] == x {
-		delete(t.known, x.owner)
-	}
-	for id, s := range t.sessions {
-		if s.caller == x {
-			delete(t.sessions, id)
-		}
-	}
+// whose returns the tenant that a client id stands for.
+func whose(clientID uint64) host.Who {
+	return host.Who{ID: ashlar.SessionID(max(clientID>>lifeBits, 1)), Name: tenantOf4, Load: loadLives}
 }
 
-// drop takes from a client that is gone what it had; it is to be released.
-func (x *caller) drop() (had []func(context.Context)) {
+// with calls f for a client that an operation names, which need not be that of the call's session.
+func (c *compound) with(who host.Who, f func(*lives) status) status {
+	t, st := c.visit(who)
+	if st != ok {
+		return st
+	}
+	l := t.Guest.(*lives)
+	l.mu.Lock()
+	st = f(l)
+	l.mu.Unlock()
+	if !c.answerable() {
+		t.Abandon()
+	}
+	c.unsure = !t.Exit() || c.unsure
+	return st
+}
+
+// confirmed returns the present life if it has an id, or nil.
+func (l *lives) confirmed(id uint64) *caller {
+	if x := l.now.Load(); x != nil && x.id == id {
+		return x
+	}
+	return nil
+}
+
+// bury ends the present life, and gives up what it had, or what is left of one. mu must be held.
+func (l *lives) bury(ctx context.Context) error {
+	if x := l.now.Swap(nil); x != nil {
+		x.end()
+		x.busy.Lock() // what it is writing comes before others get its locks
+		defer x.busy.Unlock()
+	}
+	return l.tenant.Clear(ctx)
+}
+
+// Parting implements host.Guest.
+func (l *lives) Parting() (answers []host.Answer) {
+	x := l.now.Load()
+	if x == nil {
+		return nil
+	}
+	for _, s := range append(x.former[:], x.sessions[:]...) {
+		if s != nil {
+			answers = s.answers(answers)
+		}
+	}
+	return answers
+}
+
+// hasState tells whether the client has files open.
+func (x *caller) hasState() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.gone = true
-	for _, o := range x.opens {
-		had = append(had, x.take(o))
-	}
-	return had
+	return len(x.states) > 0
 }
 
-// release closes what was taken from clients, each file by itself: one whose chunkservers are away holds up no
-// other. Those that take longer than closeMax, or than ctx, are waited for no more, and closed nevertheless.
-func release(ctx context.Context, had []func(context.Context)) {
-	ctx, cancel := context.WithTimeout(ctx, closeMax)
-	defer cancel()
-	var closing sync.WaitGroup
-	for _, f := range had {
-		closing.Go(func() { f(context.WithoutCancel(ctx)) })
+// closeUnexported closes what a client has open in exports that it may not use any more: it can not, as their handles
+// are refused.
+func (l *lives) closeUnexported(ctx context.Context, now *exports) error {
+	x := l.now.Load()
+	if x == nil {
+		return nil
 	}
-	closed := make(chan struct{})
-	go func() {
-		closing.Wait()
-		close(closed)
-	}()
-	select {
-	case <-closed:
-	case <-ctx.Done():
-	}
-}
-
-// leave closes what clients have open in exports that they may not use any more: they can not, as its handles are
-// refused.
-func (t *clients) leave(ctx context.Context, now *exports) {
-	t.mu.RLock()
-	all := slices.Collect(maps.Values(t.byID))
-	t.mu.RUnlock()
-	var had []func(context.Context)
-	for _, x := range all {
-		x.mu.Lock()
-		for _, o := range x.opens {
+	x.busy.RLock()
+	defer x.busy.RUnlock()
+	var refused []*open
+	x.mu.Lock()
+	for _, s := range x.states {
+		if o, isOpen := s.(*open); isOpen && x.ended.Err() == nil {
 			if e := now.roots[o.below]; e == nil || e.lets(o.from) == nil {
-				had = append(had, x.take(o))
+				refused = append(refused, o)
 			}
 		}
-		x.mu.Unlock()
 	}
-	release(ctx, had)
-}
-
-// tick gives up clients that were silent for a lease, and looks who has lost locks.
-func (t *clients) tick(ctx context.Context) {
-	var late, rest []*caller
-	t.mu.Lock()
-	for _, x := range t.byID {
-		if x.idle.Add(1) > ticks {
-			late = append(late, x)
-		} else {
-			rest = append(rest, x)
+	x.mu.Unlock()
+	for _, o := range refused {
+		o.mu.Lock()
+		err := x.close(ctx, o)
+		o.mu.Unlock()
+		if err != nil {
+			return err
 		}
 	}
-	for _, x := range late {
-		t.remove(x)
-	}
-	t.mu.Unlock()
-	for _, x := range rest {
-		x.lookForLost()
-	}
-	var had []func(context.Context)
-	for _, x := range late {
-		had = append(had, x.drop()...)
-	}
-	release(ctx, had)
-}
-
-// close gives up what all clients had.
-func (t *clients) close(ctx context.Context) {
-	t.mu.Lock()
-	all := t.byID
-	t.byID, t.known, t.sessions = map[uint64]*caller{}, map[owner]*caller{}, map[sessionID]*session{}
-	t.mu.Unlock()
-	var had []func(context.Context)
-	for _, x := range all {
-		had = append(had, x.drop()...)
-	}
-	release(ctx, had)
+	return nil
 }

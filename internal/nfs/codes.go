@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file/names"
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 )
 
 // What clients call.
@@ -53,6 +54,7 @@ const (
 	errDelay           status = 10008
 	errSame            status = 10009
 	errDenied          status = 10010
+	errLocked          status = 10012
 	errShareDenied     status = 10015
 	errClidInUse       status = 10017
 	errNoFileHandle    status = 10020
@@ -79,6 +81,7 @@ const (
 	errCompleteAlready status = 10054
 	errSeqMisordered   status = 10063
 	errSequencePos     status = 10064
+	errReqTooBig       status = 10065
 	errRepTooBig       status = 10066
 	errRepTooBigCache  status = 10067
 	errRetryUncached   status = 10068
@@ -120,17 +123,23 @@ var statuses = map[ashlar.Kind]status{
 	ashlar.ReadOnly:        errROFS,
 	ashlar.Deadlock:        errDeadlock,
 	ashlar.NoLocks:         errNoSpc,
-	ashlar.NoSession:       errDelay,
 }
 
 // statusOf is what a client is told about err. It is to ask again where that may help: also when data
 // was lost that was only buffered, since it has it still.
 func (c *request) statusOf(err error) status {
+	if err == nil {
+		return ok
+	}
 	kind := ashlar.KindOf(err)
 	st, known := statuses[kind]
+	if c.tenant != nil && (!known || kind == ashlar.NoSpace || kind == ashlar.Quota) {
+		c.tenant.Unwritten() // it may be the error of an earlier write, which is told once
+	}
 	switch {
-	case err == nil:
-		return ok
+	case host.Unsure(err):
+		c.unsure = true
+		return errDelay
 	case errors.Is(err, names.ErrSessionLost), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), kind.Retryable():
 		return errDelay
 	case known:

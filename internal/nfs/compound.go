@@ -20,6 +20,7 @@ type compound struct {
 	session *session // once SEQUENCE was carried out
 	slot    *slot
 	replay  bool // the answer is what the slot had
+	changed bool // an operation that changes was carried out
 
 	// The saved file handle, and the state ids of it and of the current one (RFC 8881, 16.2.3.1.2).
 	saved                node
@@ -35,6 +36,8 @@ type operation struct {
 	// changes says that the operation changes something: its answer is short, and sent however
 	// long the whole is.
 	changes bool
+	// untraced says that the masters note nothing by which the next gateway knows that it was done.
+	untraced bool
 }
 
 // The operations, by number. Those of minor version 0 that are no part of later ones are refused.
@@ -74,7 +77,7 @@ var operations = [...]operation{
 	35: {minor: 1}, // SETCLIENTID
 	36: {minor: 1}, // SETCLIENTID_CONFIRM
 	37: {do: func(c *compound) status { return c.verify(true) }, minor: 1},
-	38: {do: (*compound).write, minor: 1, changes: true},
+	38: {do: (*compound).write, minor: 1, changes: true, untraced: true},
 	39: {minor: 1}, // RELEASE_LOCKOWNER
 	40: {minor: 1}, // BACKCHANNEL_CTL
 	41: {do: (*compound).bindConn, minor: 1, alone: true},
@@ -95,10 +98,10 @@ var operations = [...]operation{
 	56: {minor: 1}, // WANT_DELEGATION
 	57: {do: (*compound).destroyClientID, minor: 1, alone: true, changes: true},
 	58: {do: (*compound).reclaimComplete, minor: 1, changes: true},
-	59: {do: (*compound).allocate, minor: 2, changes: true},
-	60: {do: (*compound).copy, minor: 2, changes: true},
+	59: {do: (*compound).allocate, minor: 2, changes: true, untraced: true},
+	60: {do: (*compound).copy, minor: 2, changes: true, untraced: true},
 	61: {minor: 2}, // COPY_NOTIFY
-	62: {do: (*compound).deallocate, minor: 2, changes: true},
+	62: {do: (*compound).deallocate, minor: 2, changes: true, untraced: true},
 	63: {minor: 2}, // IO_ADVISE
 	64: {minor: 2}, // LAYOUTERROR
 	65: {minor: 2}, // LAYOUTSTATS
@@ -123,7 +126,7 @@ const (
 func (c *compound) run() oncrpc.Status {
 	tag := c.r.Opaque(tagMax)
 	c.minor = c.r.Uint32()
-	args := c.r.Left() // tells calls apart
+	size := len(tag) + len(c.r.Left())
 	n := c.r.Uint32()
 	if c.r.Err() != nil {
 		return oncrpc.MalformedArgs
@@ -141,22 +144,22 @@ func (c *compound) run() oncrpc.Status {
 		st = errTooManyOps
 	}
 	for ; st == ok && done < n && !c.replay; done++ {
-		c.left = n - done
-		st = c.next(done == 0, args)
+		c.left, c.operation = n-done, uint8(done)
+		st = c.next(done == 0, size)
 	}
 	if c.replay {
-		return oncrpc.Success
+		return c.leave()
 	}
 	c.w.SetUint32(c.start, uint32(st))
 	c.w.SetUint32(count, done)
-	if c.slot != nil {
-		c.session.answered(c.slot, c.w.Bytes()[c.start:])
+	if c.slot != nil && c.answerable() {
+		c.session.answered(c.slot, c.w.Bytes()[c.start:], c.changed)
 	}
-	return oncrpc.Success
+	return c.leave()
 }
 
 // next carries out one operation.
-func (c *compound) next(first bool, args []byte) status {
+func (c *compound) next(first bool, size int) status {
 	op := c.r.Uint32()
 	var o *operation
 	if op < uint32(len(operations)) && operations[op].minor > 0 && operations[op].minor <= c.minor {
@@ -180,9 +183,11 @@ func (c *compound) next(first bool, args []byte) status {
 	case o.do == nil:
 		st = errNotSupp
 	case op == opSequence:
-		st = c.begin(args)
-	default:
+		st = c.begin(size)
+	case o.alone:
 		st = o.do(c)
+	default:
+		st = c.during(o)
 	}
 	if c.replay {
 		return ok
@@ -201,6 +206,21 @@ func (c *compound) next(first bool, args []byte) status {
 	}
 	c.w.SetUint32(at, uint32(st))
 	return st
+}
+
+// during carries out an operation within the life of the session's client.
+func (c *compound) during(o *operation) status {
+	x := c.session.caller
+	x.busy.RLock()
+	defer x.busy.RUnlock()
+	switch {
+	case x.ended.Err() != nil:
+		return errBadSession
+	case o.untraced && c.overtaken(): // it would come after what followed it
+		return errRetryUncached
+	}
+	c.changed = c.changed || o.changes
+	return o.do(c)
 }
 
 // mayBe tells whether an operation may be where it is.

@@ -79,7 +79,7 @@ func (c *compound) copy() status {
 			return errInval
 		}
 		n := min(cmp.Or(t.n, left), copyMax)
-		verifier, done := c.s.verifier(), uint64(0)
+		verifier, done := c.tenant.Verifier(), uint64(0)
 		for done < n {
 			got, err := dst.CopyFrom(c.ctx, src, t.fromOff+done, t.off+done, n-done)
 			if err != nil && done == 0 {
@@ -112,8 +112,8 @@ func (c *compound) clone() status {
 		if (t.fromOff|t.off)%cloneBlock != 0 || n%cloneBlock != 0 && (n != left || t.off+n < dst.Attr().Size) {
 			return errInval
 		}
-		if err := dst.CloneFrom(c.ctx, src, t.fromOff, t.off, t.n); err != nil {
-			return c.statusOf(err)
+		if st := c.once(stepClone, func() status { return c.statusOf(dst.CloneFrom(c.ctx, src, t.fromOff, t.off, t.n)) }); st != ok {
+			return st
 		}
 		return c.statusOf(dst.Sync(c.ctx, false))
 	})

@@ -1,7 +1,6 @@
 package nfs
 
 import (
-	"context"
 	"errors"
 	"time"
 
@@ -102,7 +101,7 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 		return errFBig
 	}
 	data = data[:min(uint64(len(data)), ashlar.FileSizeMax-off)]
-	verifier := c.s.verifier() // before: if the session ends meanwhile, the client is to send it again
+	verifier := c.tenant.Verifier() // before: if the session ends meanwhile, the client is to send it again
 	room, err := h.Room(c.ctx, off, uint64(len(data)))
 	if err != nil {
 		return c.statusOf(err)
@@ -161,7 +160,7 @@ func (c *compound) commit() status {
 	if _, st := c.regular(); st != ok {
 		return st
 	}
-	h, done, st := c.anyFile()
+	h, done, st := c.opened(false)
 	if st != ok {
 		return st
 	}
@@ -172,7 +171,7 @@ func (c *compound) commit() status {
 // commitData makes what was written durable, and answers the verifier.
 func (c *request) commitData(h *file.Handle) status {
 	for {
-		verifier := c.s.verifier()
+		verifier := c.tenant.Verifier()
 		err := h.Sync(c.ctx, false)
 		if errors.Is(err, names.ErrSessionLost) && c.ctx.Err() == nil { // told once
 			continue
@@ -183,27 +182,6 @@ func (c *request) commitData(h *file.Handle) status {
 		c.w.Fixed(verifier[:])
 		return ok
 	}
-}
-
-// anyFile returns the current file as the client has it open, however that is.
-func (c *compound) anyFile() (*file.Handle, func(), status) {
-	x := c.session.caller
-	x.mu.Lock()
-	var found *open
-	for _, s := range x.states {
-		if o, isOpen := s.(*open); isOpen && o.key.ino == c.cur.ino && o.key.volume == c.cur.export.volume && (found == nil || o.access&shareWrite != 0) {
-			found = o
-		}
-	}
-	x.mu.Unlock()
-	if found != nil && found.use.TryRLock() { // otherwise it is being closed
-		if h := found.pick(false); h != nil {
-			return h, found.use.RUnlock, ok
-		}
-		found.use.RUnlock()
-	}
-	h, err := c.cur.export.fs.Open(c.ctx, c.cur.checked(), c.cur.ino, readFlags)
-	return h, func() { _ = h.Release(context.WithoutCancel(c.ctx)) }, c.statusOf(err)
 }
 
 // changeRange reads a state id and a range, and calls do for the file.

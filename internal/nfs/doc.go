@@ -7,9 +7,11 @@
 //	exports     the tree that clients see, and what a client may do where
 //	handle      file handles, the same from every gateway
 //	compound    carries out the operations of a call, one after the other
-//	clients     who there is; a client that falls silent for a lease loses what it had
+//	tenant      a call is that of a tenant (package host), and makes each change once
+//	clients     who there is, and in which life
 //	session     each call once: slots keep answers
-//	state       open files and locks, and the state ids that stand for them
+//	state       the state ids that stand for open files (share) and locks (lock)
+//	notes       what the masters keep of all that
 //
 // The operations are in files by what they are about: names, attributes, open, data, lock.
 //
@@ -20,8 +22,8 @@
 // before that it is buffered here, and the verifier tells clients to send it again if this process,
 // or its session with the masters, has been lost since.
 //
-// What clients have (sessions, opens, locks) is kept in memory. Who loses it with a gateway opens
-// its files again at another; no lock can be reclaimed, as somebody else may have had it since.
+// What clients have, opens and locks, is in the masters' log and outlives this process. Sessions do
+// not, but for their last changes. Nothing is ever reclaimed, and so there is no grace period.
 //
 // # Several addresses
 //
@@ -30,9 +32,10 @@
 //
 // # Lock order
 //
-//	clients.mu
-//	    caller.mu
-//	session.mu
-//
-// open.use and locking.mu are held while files are used, and come before all of them.
+//	lives.mu
+//	    caller.busy
+//	        open.mu
+//	            locking.mu
+//	                caller.mu
+//	                    session.mu
 package nfs

@@ -1,6 +1,12 @@
 package nfs
 
 import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
 
@@ -13,13 +19,16 @@ const (
 	flagConfirmed = 0x80000000 // EXCHGID4_FLAG_CONFIRMED_R
 	flagNoPNFS    = 0x00010000 // EXCHGID4_FLAG_USE_NON_PNFS
 	flagsOfClient = flagUpdate | 0x00070107
+
+	flagPersist    = 1 // CREATE_SESSION4_FLAG_PERSIST
+	flagsOfSession = 7
 )
 
 // exchangeID implements EXCHANGE_ID: a client says who it is (RFC 8881, 18.35.4).
 func (c *compound) exchangeID() status {
 	var verifier [verifierBytes]byte
 	copy(verifier[:], c.r.Fixed(verifierBytes))
-	o := owner{c.call.Conn.Local.Addr(), string(c.r.Opaque(opaqueMax))}
+	name := string(c.r.Opaque(opaqueMax))
 	flags, protect := c.r.Uint32(), c.r.Uint32()
 	switch {
 	case c.r.Err() != nil:
@@ -30,56 +39,82 @@ func (c *compound) exchangeID() status {
 		return errEncrAlgUnsupp
 	case protect != protectNone: // by a credential of its machine, which AUTH_SYS has not
 		return errInval
-	case !c.leads(&above{children: map[string]*above{"": c.exports.top}}): // nothing is kept for strangers
+	case c.stranger():
 		return errAccess
 	}
-	t := &c.s.clients
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	x := t.known[o]
-	if flags&flagUpdate != 0 {
-		switch {
-		case x == nil:
-			return errNoEnt
-		case x.verifier != verifier:
-			return errNotSame
-		case x.uid != c.call.UID:
-			return errPerm
-		}
-	} else if x != nil && x.uid != c.call.UID {
-		x.mu.Lock()
-		used := len(x.states) > 0
-		x.mu.Unlock()
-		if used {
-			return errClidInUse
-		}
-		x = nil
-	} else if x != nil && x.verifier != verifier {
-		x = nil // it was started anew; what it had goes when it confirms that
+	if passImplementation(c.r); c.r.Err() != nil {
+		return errBadXDR
 	}
-	if x == nil {
-		if x = t.add(o, verifier, c.call.UID); x == nil {
-			return errDelay
+	who := host.Who{Name: tenantOf4 + name, Label: "nfs4 " + c.call.Conn.Remote.Addr().String(), Load: loadLives}
+	return c.with(who, func(l *lives) status {
+		x, st := l.exchange(identity{verifier: verifier, uid: c.call.UID}, flags&flagUpdate != 0)
+		if st != ok {
+			return st
 		}
+		c.w.Uint64(x.id)
+		c.w.Uint32(x.seq + 1)
+		if x == l.next {
+			c.w.Uint32(flagNoPNFS)
+		} else {
+			c.w.Uint32(flagNoPNFS | flagConfirmed)
+		}
+		c.w.Uint32(protectNone)
+		c.w.Uint64(0)                                                 // minor id of the server
+		c.w.Text(c.s.scope + "/" + c.call.Conn.Local.Addr().String()) // major id
+		c.w.Text(c.s.scope)
+		c.w.Uint32(0) // nothing of who has made it
+		return ok
+	})
+}
+
+// passImplementation passes over who has made a client.
+func passImplementation(r *xdr.Reader) {
+	if n := r.Count(4); n > 1 {
+		r.Fail()
+	} else if n == 1 {
+		r.Opaque(opaqueMax)
+		r.Opaque(opaqueMax)
+		r.Fixed(12)
 	}
-	x.idle.Store(0)
-	c.w.Uint64(x.id)
-	c.w.Uint32(x.seq + 1)
-	if x.confirmed {
-		c.w.Uint32(flagNoPNFS | flagConfirmed)
-	} else {
-		c.w.Uint32(flagNoPNFS)
+}
+
+// exchange returns the life that a client says it has. What an earlier one had goes when that is confirmed.
+func (l *lives) exchange(who identity, update bool) (*caller, status) {
+	x := l.now.Load()
+	switch {
+	case x != nil && x.verifier == who.verifier && x.uid == who.uid:
+		return x, ok
+	case update && x == nil:
+		return nil, errNoEnt
+	case update && x.verifier != who.verifier:
+		return nil, errNotSame
+	case update:
+		return nil, errPerm
+	case x != nil && x.uid != who.uid && x.hasState():
+		return nil, errClidInUse
 	}
-	c.w.Uint32(protectNone)
-	c.w.Uint64(0)                             // minor id of the server
-	c.w.Text(c.s.scope + "/" + o.at.String()) // major id
-	c.w.Text(c.s.scope)
-	c.w.Uint32(0) // nothing of who has made it
-	return ok
+	for who.id == 0 || l.life(who.id) != nil {
+		var life [8]byte
+		rand.Read(life[:]) // never fails
+		who.id = uint64(l.tenant.ID())<<lifeBits | binary.BigEndian.Uint64(life[:])>>(64-lifeBits)
+	}
+	l.next = newCaller(l.tenant, who)
+	return l.next, ok
+}
+
+// life returns the one that has an id, confirmed or not; nil if none has.
+func (l *lives) life(id uint64) *caller {
+	if l.next != nil && l.next.id == id {
+		return l.next
+	}
+	return l.confirmed(id)
 }
 
 // channel is what the calls of a session may be, in one direction.
 type channel struct{ pad, request, answer, cached, operations, slots uint32 }
+
+// widest is the most that is agreed to.
+var widest = channel{0, messageMax, messageMax, keptMax, operationsMax, slotsMax}
 
 func (ch *channel) read(r *xdr.Reader) {
 	ch.pad, ch.request, ch.answer, ch.cached, ch.operations, ch.slots = r.Uint32(), r.Uint32(), r.Uint32(), r.Uint32(), r.Uint32(), r.Uint32()
@@ -98,7 +133,7 @@ func (ch *channel) write(w *xdr.Writer) {
 
 // createSession implements CREATE_SESSION (RFC 8881, 18.36).
 func (c *compound) createSession() status {
-	id, seq, _ := c.r.Uint64(), c.r.Uint32(), c.r.Uint32()
+	id, seq, flags := c.r.Uint64(), c.r.Uint32(), c.r.Uint32()
 	var fore, back channel
 	fore.read(c.r)
 	back.read(c.r)
@@ -112,51 +147,70 @@ func (c *compound) createSession() status {
 	if fore.request < messageMin || fore.answer < messageMin || fore.operations == 0 || fore.slots == 0 {
 		return errTooSmall
 	}
-	t := &c.s.clients
-	t.mu.Lock()
-	x := t.byID[id]
-	switch {
-	case x == nil:
-		t.mu.Unlock()
-		return errStaleClientID
-	case seq == x.seq && x.created != nil:
-		c.w.Raw(x.created)
-		t.mu.Unlock()
-		return ok
-	case seq != x.seq+1:
-		t.mu.Unlock()
-		return errSeqMisordered
-	case x.sessions >= sessionsMax:
-		t.mu.Unlock()
-		return errNoSpc
+	if flags&^flagsOfSession != 0 {
+		return errInval
 	}
-	old := t.known[x.owner]
-	if old == x {
-		old = nil
-	} else if old != nil {
-		t.remove(old)
+	fore = channel{0, min(fore.request, widest.request), min(fore.answer, widest.answer), min(fore.cached, widest.cached), min(fore.operations, widest.operations), min(fore.slots, widest.slots)}
+	return c.with(whose(id), func(l *lives) status {
+		x := l.life(id)
+		switch {
+		case x == nil:
+			return errStaleClientID
+		case seq == x.seq && x.created != nil:
+			c.w.Raw(x.created)
+			return ok
+		case seq != x.seq+1:
+			return errSeqMisordered
+		case x == l.next && x.uid != c.call.UID:
+			return errClidInUse
+		}
+		sid, room := x.nextSession(seq)
+		if !room {
+			return errNoSpc
+		}
+		at := c.w.Len()
+		sid.write(c.w)
+		c.w.Uint32(seq)
+		c.w.Uint32(flags & flagPersist) // and no callbacks
+		fore.write(c.w)
+		back.write(c.w)
+		return c.statusOf(l.confirm(c.ctx, newSession(x, sid, fore), slices.Clone(c.w.Bytes()[at:])))
+	})
+}
+
+// nextSession returns the id of one more. Places are had in turn, so that what is noted of the last one's calls stays.
+func (x *caller) nextSession(seq uint32) (id sessionID, room bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for i := range uint32(sessionsMax) {
+		if at := (seq + i) % sessionsMax; x.sessions[at] == nil {
+			return sessionID{x.id, x.tenant.Number()*sessionsMax + uint64(at)}, true
+		}
 	}
-	fore = channel{0, min(fore.request, messageMax), min(fore.answer, messageMax), min(fore.cached, keptMax), min(fore.operations, operationsMax), min(fore.slots, slotsMax)}
-	s := &session{
-		id: newSessionID(id), caller: x, slots: make([]slot, fore.slots),
-		requestMax: fore.request, answerMax: fore.answer, cachedMax: fore.cached, operationsMax: fore.operations,
+	return id, false
+}
+
+// confirm adds a session, whose life is the present one from then on.
+func (l *lives) confirm(ctx context.Context, s *session, answer []byte) error {
+	x := s.caller
+	if x == l.next {
+		if err := l.bury(ctx); err != nil {
+			return err
+		}
 	}
-	t.sessions[s.id], t.known[x.owner] = s, x
-	x.sessions++
-	x.confirmed, x.seq = true, seq
-	x.idle.Store(0)
-	at := c.w.Len()
-	c.w.Fixed(s.id[:])
-	c.w.Uint32(seq)
-	c.w.Uint32(0) // neither persistent nor with callbacks
-	fore.write(c.w)
-	back.write(c.w)
-	x.created = append([]byte(nil), c.w.Bytes()[at:]...)
-	t.mu.Unlock()
-	if old != nil { // the client was started anew
-		release(c.ctx, old.drop())
+	who := x.identity
+	who.seq, who.created = x.seq+1, answer
+	if err := l.tenant.Put(ctx, who.note()); err != nil {
+		return err
 	}
-	return ok
+	if x.seq, x.created = who.seq, answer; x == l.next {
+		l.next = nil
+		l.now.Store(x)
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.sessions[s.id.place()] = s
+	return nil
 }
 
 // readCallbackCredentials passes over a callback_sec_parms4: nobody is called back.
@@ -177,22 +231,36 @@ func readCallbackCredentials(r *xdr.Reader) {
 	}
 }
 
-// destroySession implements DESTROY_SESSION.
-func (c *compound) destroySession() status {
-	id := sessionID(pad16(c.r.Fixed(16)))
+// withSession calls f, with caller.mu held, for the client of a session that an operation names.
+func (c *compound) withSession(id sessionID, f func(*caller) status) status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	t := &c.s.clients
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	s := t.sessions[id]
-	if s == nil {
-		return errBadSession
+	return noSession(c.with(whose(id.client), func(l *lives) status {
+		x := l.confirmed(id.client)
+		if x == nil {
+			return errBadSession
+		}
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		return f(x)
+	}))
+}
+
+// destroySession implements DESTROY_SESSION.
+func (c *compound) destroySession() status {
+	id := readSessionID(c.r)
+	if c.session != nil && c.session.id == id && c.left > 1 {
+		return errNotOnlyOp
 	}
-	delete(t.sessions, id)
-	s.caller.sessions--
-	return ok
+	return c.withSession(id, func(x *caller) status {
+		if x.session(id) != nil {
+			x.sessions[id.place()] = nil
+		} else if !x.tenant.Inherited(id.number / sessionsMax) {
+			return errBadSession
+		}
+		return ok
+	})
 }
 
 // destroyClientID implements DESTROY_CLIENTID.
@@ -201,38 +269,36 @@ func (c *compound) destroyClientID() status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	t := &c.s.clients
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	x := t.byID[id]
-	if x == nil {
-		return errStaleClientID
-	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.sessions > 0 || len(x.states) > 0 {
-		return errClientIDBusy
-	}
-	t.remove(x)
-	return ok
+	return c.with(whose(id), func(l *lives) status {
+		x := l.life(id)
+		switch {
+		case x == nil:
+			return errStaleClientID
+		case x == l.next:
+			l.next = nil
+			return ok
+		case x.sessions != [sessionsMax]*session{} || x.hasState():
+			return errClientIDBusy
+		}
+		return c.statusOf(l.bury(c.ctx))
+	})
 }
 
 // bindConn implements BIND_CONN_TO_SESSION: every connection may be used for every session, and none
 // for callbacks.
 func (c *compound) bindConn() status {
-	id := sessionID(pad16(c.r.Fixed(16)))
+	id := readSessionID(c.r)
 	c.r.Uint32()
 	c.r.Bool()
-	if c.r.Err() != nil {
-		return errBadXDR
-	}
-	if c.s.clients.session(id) == nil {
-		return errBadSession
-	}
-	c.w.Fixed(id[:])
-	c.w.Uint32(1) // CDFS4_FORE
-	c.w.Bool(false)
-	return ok
+	return c.withSession(id, func(x *caller) status {
+		if x.session(id) == nil {
+			return errBadSession
+		}
+		id.write(c.w)
+		c.w.Uint32(1) // CDFS4_FORE
+		c.w.Bool(false)
+		return ok
+	})
 }
 
 // reclaimComplete implements RECLAIM_COMPLETE. There is nothing to reclaim.
@@ -241,9 +307,9 @@ func (c *compound) reclaimComplete() status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	t, x := &c.s.clients, c.session.caller
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	x := c.session.caller
+	x.mu.Lock()
+	defer x.mu.Unlock()
 	if x.reclaimed && !oneFS {
 		return errCompleteAlready
 	}

@@ -5,7 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -18,58 +19,66 @@ const (
 	readLock, writeLock, readLockWait, writeLockWait = 1, 2, 3, 4
 )
 
-// locking is the locks that one owner has of a file. They are set through a handle of their own, so that
-// nothing else is lost with them. The masters know the owner by number.
+// locking stands for the locks that one owner has of a file.
 type locking struct {
 	number uint64
-	owner  string
+	owner  uint64 // by host.Owner
 	open   *open
-	h      *file.Handle
+	seq    uint32 // 0 until one was granted; guarded by caller.mu
 
-	seq  uint32 // guarded by caller.mu, as is held
-	held ranges
-
-	mu     sync.RWMutex // held while it is used, and taken to close it
-	ended  context.Context
-	end    context.CancelFunc
-	closed bool
+	mu    sync.RWMutex    // held while it is used, and taken to drop it
+	ended context.Context // ends when it is to be dropped
+	end   context.CancelFunc
 }
 
-func (l *locking) sequence() *uint32 { return &l.seq }
+func (l *locking) id(x *caller) stateID { return x.stateID(l.open.key, l.number, l.seq) }
 
-// close gives the locks up.
-func (l *locking) close(ctx context.Context) {
+// addLocking adds a state for an owner. mu must be held.
+func (x *caller) addLocking(o *open, owner, number uint64) *locking {
+	l := &locking{number: number, owner: owner, open: o}
+	l.ended, l.end = context.WithCancel(x.ended)
+	if o.locks == nil {
+		o.locks = map[uint64]*locking{}
+	}
+	o.locks[owner], x.states[number] = l, l
+	return l
+}
+
+// dropLocking removes one that has no locks and is not in use. mu must be held.
+func (x *caller) dropLocking(l *locking) {
+	if l.end(); x.states[l.number] != nil {
+		delete(x.states, l.number)
+		delete(l.open.locks, l.owner)
+		x.tenant.Drop(l.number)
+	}
+}
+
+// dropUngranted removes a state of which the client was never told, unless it is in use.
+func (x *caller) dropUngranted(l *locking) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if l.seq == 0 && l.mu.TryLock() {
+		defer l.mu.Unlock()
+		x.dropLocking(l)
+	}
+}
+
+// unlockAll gives up a state with its locks.
+func (x *caller) unlockAll(ctx context.Context, l *locking) error {
 	l.end()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.closed {
-		l.closed = true
-		_ = l.h.Release(ctx)
+	if _, err := x.tenant.SetLock(ctx, span{0, wire.LockEnd}.lock(l.open.key.ino, l.owner, wire.Unlocked), wire.Note{}); err != nil {
+		return err
 	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.dropLocking(l)
+	return nil
 }
 
 // span is bytes, the last included.
 type span struct{ start, end uint64 }
-
-// ranges is which bytes are locked, in order.
-type ranges []span
-
-// without returns the ranges but for some bytes.
-func (r ranges) without(s span) (out ranges) {
-	for _, o := range r {
-		if o.end < s.start || o.start > s.end {
-			out = append(out, o)
-			continue
-		}
-		if o.start < s.start {
-			out = append(out, span{o.start, s.start - 1})
-		}
-		if o.end > s.end {
-			out = append(out, span{s.end + 1, o.end})
-		}
-	}
-	return out
-}
 
 // spanOf converts an offset and a length, where all ones are the end of every file.
 func spanOf(off, n uint64) (span, status) {
@@ -86,12 +95,15 @@ func spanOf(off, n uint64) (span, status) {
 	return span{off, min(end, wire.LockEnd)}, ok
 }
 
-func lockOf(kind uint32, s span, owner uint64) wire.Lock {
-	l := wire.Lock{Class: wire.LockPOSIX, Type: wire.Shared, Owner: owner, Start: s.start, End: s.end}
+func (s span) lock(ino ashlar.Inode, owner uint64, t wire.LockType) wire.Lock {
+	return wire.Lock{Inode: ino, Class: wire.LockPOSIX, Type: t, Owner: owner, Start: s.start, End: s.end}
+}
+
+func lockType(kind uint32) wire.LockType {
 	if kind == writeLock || kind == writeLockWait {
-		l.Type = wire.Exclusive
+		return wire.Exclusive
 	}
-	return l
+	return wire.Shared
 }
 
 // lock implements LOCK.
@@ -100,13 +112,13 @@ func (c *compound) lock() status {
 	off, n := c.r.Uint64(), c.r.Uint64()
 	first := c.r.Bool()
 	var id stateID
-	var owner string
+	var owner uint64
 	if first {
 		c.r.Uint32()
 		id = readStateID(c.r)
 		c.r.Uint32()
 		c.r.Uint64()
-		owner = string(c.r.Opaque(opaqueMax))
+		owner = host.Owner(c.r.Opaque(opaqueMax))
 	} else {
 		id = readStateID(c.r)
 		c.r.Uint32()
@@ -121,101 +133,107 @@ func (c *compound) lock() status {
 	case reclaim:
 		return errNoGrace
 	}
-	l, st := c.lockingOf(id, first, owner)
+	l, st := c.lockingOf(id, owner)
 	if st != ok {
 		return st
 	}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if l.closed {
-		return errBadStateID
+	st = c.setLock(l, s.lock(c.cur.ino, l.owner, lockType(kind)), kind >= readLockWait)
+	if l.mu.RUnlock(); st != ok && c.answerable() {
+		c.session.caller.dropUngranted(l)
 	}
-	want := lockOf(kind, s, l.number)
-	if want.Type == wire.Exclusive && !l.open.writes(c.session.caller) {
+	return st
+}
+
+// setLock sets or clears a lock, and answers the state id, or what is in the way.
+func (c *compound) setLock(l *locking, want wire.Lock, wait bool) status {
+	x := c.session.caller
+	x.mu.Lock()
+	first, access := l.seq == 0, l.open.access
+	x.mu.Unlock()
+	if want.Type == wire.Exclusive && access&wire.ShareWrite == 0 {
 		return errOpenMode
 	}
-	granted, err := l.h.SetLock(c.ctx, want)
-	if err == nil && !granted && kind >= readLockWait {
-		if over, yes := c.session.mayWait(); yes {
-			granted, err = c.await(l, want)
-			over()
+	var note wire.Note
+	if first {
+		if err := x.tenant.Log(c.ctx, l.open.number); err != nil {
+			return c.statusOf(err)
 		}
+		note = l.note()
+	}
+	granted, err := x.tenant.SetLock(c.ctx, want, note)
+	if err == nil && !granted && wait {
+		granted, err = c.await(l, want)
 	}
 	switch {
-	case l.h.LostLocks():
-		return errAdminRevoked
 	case err != nil:
 		return c.statusOf(err)
 	case !granted:
-		return c.denied(l.h, want)
+		if st := c.denied(want); st != ok {
+			return st
+		}
+		return c.inTheWay(&wire.TestLockReply{Lock: want}) // it was
 	}
-	x := c.session.caller
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	l.held = append(l.held.without(s), s)
-	c.writeStateID(c.advance(l, l.number))
+	l.seq = following(l.seq)
+	c.writeStateID(l.id(x))
 	return ok
 }
 
 // await waits for a lock for a while.
 func (c *compound) await(l *locking, want wire.Lock) (granted bool, err error) {
-	ctx, cancel := context.WithTimeout(c.ctx, lockWait)
-	defer cancel()
-	defer context.AfterFunc(l.ended, cancel)()
-	err = l.h.WaitLock(ctx, want)
-	if err != nil && ctx.Err() != nil && c.ctx.Err() == nil {
+	over, yes := c.session.mayWait()
+	if !yes {
 		return false, nil
 	}
-	return err == nil, err
+	defer over()
+	patience, cancel := context.WithTimeout(l.ended, lockWait)
+	defer cancel()
+	return c.tenant.WaitLock(c.ctx, patience, want)
 }
 
-// lockingOf returns what keeps the locks of an owner: of one that has none yet it is made, and id stands for the
-// open file.
-func (c *compound) lockingOf(id stateID, first bool, owner string) (*locking, status) {
-	o, l, st := c.stateOf(id)
-	switch {
-	case st != ok:
-		return nil, st
-	case first == (l != nil):
-		return nil, errBadStateID
-	case !first:
-		return l, ok
+// lockingOf returns, with its mu shared, the state that an id stands for. With an owner the id is that of the open file,
+// and the state is made if need be.
+func (c *compound) lockingOf(id stateID, owner uint64) (*locking, status) {
+	for x := c.session.caller; x.ended.Err() == nil; {
+		o, l, st := c.stateOf(id)
+		if st != ok {
+			return nil, st
+		}
+		x.mu.Lock()
+		switch {
+		case o.closed || (owner == 0) == (l == nil):
+			st = errBadStateID
+		case l != nil:
+		case o.locks[owner] != nil:
+			l = o.locks[owner]
+		case len(x.states) >= statesMax:
+			st = errDelay
+		default:
+			l = x.addLocking(o, owner, x.tenant.Number()<<accessBits)
+		}
+		x.mu.Unlock()
+		if st != ok {
+			return nil, st
+		}
+		if l.mu.RLock(); l.ended.Err() == nil {
+			return l, ok
+		}
+		l.mu.RUnlock() // it was dropped meanwhile
 	}
-	x := c.session.caller
-	x.mu.Lock()
-	l = o.locks[owner]
-	x.mu.Unlock()
-	if l != nil {
-		return l, ok
-	}
-	h, err := o.fs.Open(c.ctx, c.cur.checked(), c.cur.ino, readFlags)
-	if err != nil {
-		return nil, c.statusOf(err)
-	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if l = o.locks[owner]; l == nil && o.locks != nil && len(x.states) < statesMax {
-		l = &locking{number: c.s.number(), owner: owner, open: o, h: h}
-		l.ended, l.end = context.WithCancel(context.Background())
-		o.locks[owner], x.states[l.number] = l, l
-		return l, ok
-	}
-	defer func() { _ = h.Release(context.WithoutCancel(c.ctx)) }()
-	if l == nil { // the file was closed meanwhile, or there are too many
-		return nil, errBadStateID
-	}
-	return l, ok
+	return nil, errBadStateID
 }
 
-// denied tells what is in the way of a lock.
-func (c *compound) denied(h *file.Handle, want wire.Lock) status {
-	r, err := h.TestLock(c.ctx, want)
-	if err != nil {
+// denied tells what is in the way of a lock, if anything is.
+func (c *compound) denied(want wire.Lock) status {
+	r, err := c.tenant.TestLock(c.ctx, want)
+	if err != nil || !r.Found {
 		return c.statusOf(err)
 	}
-	if !r.Found { // not any more
-		r.Lock = want
-	}
+	return c.inTheWay(r)
+}
+
+func (c *compound) inTheWay(r *wire.TestLockReply) status {
 	length := r.Lock.End - r.Lock.Start + 1
 	if r.Lock.End == wire.LockEnd {
 		length = ^uint64(0)
@@ -237,7 +255,7 @@ func (c *compound) testLock() status {
 	kind := c.r.Uint32()
 	off, n := c.r.Uint64(), c.r.Uint64()
 	c.r.Uint64()
-	owner := string(c.r.Opaque(opaqueMax))
+	owner := host.Owner(c.r.Opaque(opaqueMax))
 	if c.r.Err() != nil || kind < readLock || kind > writeLockWait {
 		return errBadXDR
 	}
@@ -248,26 +266,7 @@ func (c *compound) testLock() status {
 	if _, st := c.regular(); st != ok {
 		return st
 	}
-	x := c.session.caller
-	number := uint64(0) // of an owner that has no locks here
-	x.mu.Lock()
-	for _, s := range x.states {
-		if l, isLock := s.(*locking); isLock && l.owner == owner && l.open.key.ino == c.cur.ino {
-			number = l.number
-		}
-	}
-	x.mu.Unlock()
-	h, done, st := c.anyFile()
-	if st != ok {
-		return st
-	}
-	defer done()
-	want := lockOf(kind, s, number)
-	r, err := h.TestLock(c.ctx, want)
-	if err != nil || !r.Found {
-		return c.statusOf(err)
-	}
-	return c.denied(h, want)
+	return c.denied(s.lock(c.cur.ino, owner, lockType(kind)))
 }
 
 // unlock implements LOCKU.
@@ -283,27 +282,10 @@ func (c *compound) unlock() status {
 	if st != ok {
 		return st
 	}
-	_, l, st := c.stateOf(id)
-	switch {
-	case st != ok:
+	l, st := c.lockingOf(id, 0)
+	if st != ok {
 		return st
-	case l == nil:
-		return errBadStateID
 	}
-	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if l.closed {
-		return errBadStateID
-	}
-	want := lockOf(readLock, s, l.number)
-	want.Type = wire.Unlocked
-	if _, err := l.h.SetLock(c.ctx, want); err != nil && !l.h.LostLocks() {
-		return c.statusOf(err)
-	}
-	x := c.session.caller
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	l.held = l.held.without(s)
-	c.writeStateID(c.advance(l, l.number))
-	return ok
+	return c.setLock(l, s.lock(c.cur.ino, l.owner, wire.Unlocked), false)
 }

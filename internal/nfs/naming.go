@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
@@ -15,7 +15,7 @@ import (
 
 // nameable tells whether the current file is a directory in which the client may try to change names.
 func (c *request) nameable() status {
-	if _, st := c.directory(); st != ok {
+	if _, st := c.directory(); st != ok && (c.cur.none() || !c.begun()) {
 		return st
 	}
 	return c.changeable()
@@ -34,11 +34,14 @@ func (c *request) makeName(m *wire.Make, set *change) (node, status) {
 	if m.Type == ashlar.TypeSymlink {
 		m.Mode, m.Umask = ashlar.ModePerm, 0
 	}
-	a, err := dir.export.fs.Make(c.ctx, dir.cred, m)
-	if err != nil {
-		return node{}, c.statusOf(err)
+	made, st := c.onceOf(stepName, func() (ashlar.Attr, status) {
+		a, err := dir.export.fs.Make(c.ctx, dir.cred, m)
+		return a, c.statusOf(err)
+	})
+	if st != ok {
+		return node{}, st
 	}
-	return c.within(dir.export, a.Inode, a.Gen)
+	return c.within(dir.export, made.Inode, made.Gen)
 }
 
 // rest sets what is to be set of the current file, which was just made with its mode, and returns what of it was.
@@ -78,46 +81,40 @@ func (o *creation) readVerifier(r *xdr.Reader) {
 }
 
 // findOrCreate makes what has a name the current file, and returns which attributes it has as they were asked for.
-// If it had to be made it is open, too; otherwise h is nil, and it may be of any type.
-func (c *request) findOrCreate(o *creation, flags file.Flags) (h *file.Handle, set bitmap, st status) {
+// If it did not have to be made it may be of any type.
+func (c *request) findOrCreate(o *creation) (made bool, set bitmap, st status) {
 	dir := c.cur
 	if o.exclusive() {
 		set = bitsOf(attrAccessed, attrModified)
 	}
-	for h == nil {
+	f, made := c.done(stepName)
+	for !made {
 		a, err := dir.export.fs.Lookup(c.ctx, dir.checked(), dir.ino, o.name)
 		switch {
 		case err == nil:
 			// The client may ask anew because it did not hear the answer.
 			mine := o.exclusive() && a.Type == ashlar.TypeFile && a.Mtime == o.verifier[1] && a.Atime == o.verifier[0]
 			if o.how != createUnchecked && !mine {
-				return nil, set, errExist
+				return false, set, errExist
 			}
 			c.cur, st = c.within(dir.export, a.Inode, a.Gen)
-			return nil, set, st
+			return false, set, st
 		case !o.create || !errors.Is(err, ashlar.NotExist):
-			return nil, set, c.statusOf(err)
+			return false, set, c.statusOf(err)
 		}
-		if st := c.changeable(); st != ok {
-			return nil, set, st
-		}
-		h, _, err = dir.export.fs.Create(c.ctx, dir.cred, &wire.Make{
-			Parent: dir.ino, Name: o.name, Mode: o.set.Mode, Umask: o.set.umask, Exclusive: true,
-		}, flags)
-		if err != nil && !errors.Is(err, ashlar.Exist) { // otherwise it was made since it was looked up
-			return nil, set, c.statusOf(err)
+		f, st = c.onceOf(stepName, func() (ashlar.Attr, status) { return c.makeFile(o) })
+		if made = st == ok; !made && st != errExist { // otherwise it was made since it was looked up
+			return false, set, st
 		}
 	}
-	a := h.Attr()
-	if c.cur, st = c.within(dir.export, a.Inode, a.Gen); st == ok && o.exclusive() {
-		_, err := dir.export.fs.SetAttr(c.ctx, ashlar.Cred{Checked: true}, &wire.SetAttr{
-			Inode: a.Inode, Valid: wire.SetAtime | wire.SetMtime, Atime: o.verifier[0], Mtime: o.verifier[1],
-		})
-		st = c.statusOf(err)
+	if c.cur, st = c.within(dir.export, f.Inode, f.Gen); st == ok && o.exclusive() {
+		times := &wire.SetAttr{Valid: wire.SetAtime | wire.SetMtime, Atime: o.verifier[0], Mtime: o.verifier[1]}
+		if st = c.setOnce(stepVerifier, ashlar.Cred{Checked: true}, times); st == errStale { // it was made, and removed
+			st = ok
+		}
 	}
 	if st != ok {
-		_ = h.Release(c.ctx)
-		return nil, set, st
+		return false, set, st
 	}
 	if o.set.Size == 0 {
 		o.set.Valid &^= wire.SetSize // it has none
@@ -125,7 +122,21 @@ func (c *request) findOrCreate(o *creation, flags file.Flags) (h *file.Handle, s
 	for i, done := range c.rest(&o.set) {
 		set[i] |= done
 	}
-	return h, set, ok
+	return true, set, ok
+}
+
+// makeFile makes a regular file, of which the tenant keeps the handle: it is about to be written.
+func (c *request) makeFile(o *creation) (ashlar.Attr, status) {
+	if st := c.changeable(); st != ok {
+		return ashlar.Attr{}, st
+	}
+	m := &wire.Make{Parent: c.cur.ino, Name: o.name, Mode: o.set.Mode, Umask: o.set.umask, Exclusive: true}
+	h, _, err := c.cur.export.fs.Create(c.ctx, c.cur.cred, m, host.WriteFlags)
+	if err != nil {
+		return ashlar.Attr{}, c.statusOf(err)
+	}
+	defer c.tenant.Made(c.ctx, h)
+	return h.Attr(), ok
 }
 
 // removeName takes away the name of a directory, or of anything else.
@@ -133,8 +144,10 @@ func (c *request) removeName(name string, dir bool) status {
 	if st := c.nameable(); st != ok {
 		return st
 	}
-	_, err := c.cur.export.fs.Remove(c.ctx, c.cur.cred, c.cur.ino, name, dir)
-	return c.statusOf(err)
+	return c.once(stepName, func() status {
+		_, err := c.cur.export.fs.Remove(c.ctx, c.cur.cred, c.cur.ino, name, dir)
+		return c.statusOf(err)
+	})
 }
 
 // beside is nameable for a change that is about another file, too: that must be of the same export, in all of which a
@@ -161,11 +174,13 @@ func (c *request) moveName(source node, from, to string) status {
 	c.cur = source
 	_, st := c.directory()
 	c.cur = target
-	if st != ok {
+	if st != ok && !c.begun() {
 		return st
 	}
-	_, _, err := target.export.fs.Rename(c.ctx, target.cred, &wire.Rename{OldParent: source.ino, OldName: from, NewParent: target.ino, NewName: to})
-	return c.statusOf(err)
+	return c.once(stepName, func() status {
+		_, _, err := target.export.fs.Rename(c.ctx, target.cred, &wire.Rename{OldParent: source.ino, OldName: from, NewParent: target.ino, NewName: to})
+		return c.statusOf(err)
+	})
 }
 
 // addName gives a file one more name.
@@ -173,6 +188,8 @@ func (c *request) addName(of node, name string) status {
 	if st := c.beside(&of); st != ok {
 		return st
 	}
-	_, err := c.cur.export.fs.Link(c.ctx, c.cur.cred, of.ino, c.cur.ino, name)
-	return c.statusOf(err)
+	return c.once(stepName, func() status {
+		_, err := c.cur.export.fs.Link(c.ctx, c.cur.cred, of.ino, c.cur.ino, name)
+		return c.statusOf(err)
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/xdr"
@@ -75,8 +77,12 @@ func TestACallThatIsSentAgainTakesEffectOnce(t *testing.T) {
 	p.ask(p.sequence(4, 1, true)).want(opSequence, errBadSlot)
 
 	make2 := []op{p.sequence(1, 2, false), putFH(dir), mkdir("f", 0o755)}
-	p.ask(make2...)
-	r := p.ask(make2...)
+	if first, again := p.ask(make2...), p.ask(make2...); !bytes.Equal(again.raw, first.raw) {
+		t.Error("the answer to a change is kept only if the client asks for that")
+	}
+	look := []op{p.sequence(1, 3, false), putFH(dir), lookup("f")}
+	p.ask(look...)
+	r := p.ask(look...)
 	r.want(opSequence, ok)
 	r.Fixed(36)
 	r.want(22, errRetryUncached)
@@ -358,14 +364,9 @@ func TestExportsSayWhoMayDoWhat(t *testing.T) {
 	p.do(putFH(f), lockOp(id, "process", writeLock, 0, 1)).want(22, ok).want(12, ok)
 	s.export()
 	p.do(putFH(h)).want(22, errStale)
-	p.do(func(w *xdr.Writer) { w.Uint32(55); w.Uint32(1); id.put(w) }).want(55, ok).Uint32()
-	s.server.clients.mu.Lock()
-	for _, x := range s.server.clients.byID {
-		if len(x.states) > 0 {
-			t.Errorf("%d files and locks are left", len(x.states))
-		}
+	if x := s.tenants()[0]; x.Opens+x.Locked > 0 {
+		t.Errorf("%d files and %d locks are left", x.Opens, x.Locked)
 	}
-	s.server.clients.mu.Unlock()
 
 	rule := everybody
 	rule.AnyPort = false
@@ -437,47 +438,14 @@ func TestLocksExcludeMounts(t *testing.T) {
 
 	// A client that falls silent loses what it had.
 	p.do(putFH(f), lockOp(id, "second", writeLock, 20, 1)).want(22, ok).want(12, ok)
-	for range ticks {
-		s.server.clients.tick(t.Context())
+	for range host.Ticks {
+		s.server.host.Tick()
 	}
 	p.do(root).want(24, ok)
-	for range ticks + 1 {
-		s.server.clients.tick(t.Context())
-	}
+	s.expire()
 	p.ask(p.sequence(0, 99, false)).want(opSequence, errBadSession)
 	if got, err := h.SetLock(t.Context(), mine(0, wire.LockEnd, wire.Exclusive)); !got || err != nil {
 		t.Errorf("locks outlive their client: %v", err)
-	}
-}
-
-// What was only buffered is written again by the client; what was locked is lost, and the client is told.
-func TestALostSessionIsNoticed(t *testing.T) {
-	s := newSetting(t)
-	p := s.client("one", 0)
-	id, f := p.open(p.at(), "f", "o")
-	r := p.do(putFH(f), lockOp(id, "process", writeLock, 0, 1), writeOp(id, 0, unstable, "data")).want(22, ok).want(12, ok)
-	lock := r.stateID()
-	r.want(38, ok).Fixed(8)
-	written := r.Fixed(8)
-	s.here.Lose()
-	r = p.do(putFH(f), commitOp).want(22, ok).want(5, ok)
-	if bytes.Equal(r.Fixed(8), written) {
-		t.Error("the client does not learn that what it wrote is lost")
-	}
-	p.do(putFH(f), writeOp(lock, 0, fileSync, "data")).want(22, ok).want(38, errAdminRevoked)
-	s.server.clients.tick(t.Context())
-	p.seq[0]++
-	r = p.ask(p.sequence(0, p.seq[0], false), func(w *xdr.Writer) { w.Uint32(55); w.Uint32(2); id.put(w); lock.put(w) }).want(opSequence, ok)
-	if r.Fixed(32); r.Uint32() != flagRevoked {
-		t.Error("the client is not told that it lost a lock")
-	}
-	if r.want(55, ok); r.Uint32() != 2 || r.Uint32() != 0 || status(r.Uint32()) != errAdminRevoked {
-		t.Error("it is not told which")
-	}
-	p.do(func(w *xdr.Writer) { w.Uint32(45); lock.put(w) }).want(45, ok)
-	p.do(putFH(f), writeOp(id, 0, fileSync, "data"), lockOp(id, "process", writeLock, 0, 1)).want(22, ok).want(38, ok).Fixed(16)
-	if got := read(t, s.mount, "f"); got != "data" {
-		t.Errorf("the file has %q", got)
 	}
 }
 
@@ -605,54 +573,28 @@ func FuzzCompound(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer s.Close(context.Background())
-		s.clients.mu.Lock()
-		x := s.clients.add(owner{name: "fuzz"}, [8]byte{}, 0)
-		id := sessionID{1}
-		s.clients.sessions[id] = &session{id: id, caller: x, slots: make([]slot, 4), answerMax: messageMax, cachedMax: keptMax, operationsMax: 16}
-		s.clients.mu.Unlock()
-		p := &peer{session: id[:]}
-		for _, seq := range []uint32{1, 1, 2} {
+		ask := func(n uint32, first op, rest []byte) *answer {
 			var args, results xdr.Writer
 			args.Text("")
 			args.Uint32(2)
-			args.Uint32(n%16 + 1)
-			p.sequence(0, seq, true)(&args)
-			args.Raw(ops)
+			args.Uint32(n)
+			first(&args)
+			args.Raw(rest)
 			r := xdr.NewReader(args.Bytes())
-			call := &oncrpc.Call{Program: program, Version: version, Procedure: procCompound, Flavor: authSys, Conn: &oncrpc.Conn{}}
+			at := netip.MustParseAddrPort("192.0.2.1:700")
+			call := &oncrpc.Call{Program: program, Version: version, Procedure: procCompound, Flavor: authSys, Conn: &oncrpc.Conn{Local: at, Remote: at}}
 			if st := s.Serve(t.Context(), call, &r, &results); st != oncrpc.Success {
 				t.Fatalf("status %d", st)
 			}
 			if results.Len()%4 != 0 || results.Len() < 12 {
 				t.Fatalf("an answer of %d bytes", results.Len())
 			}
+			return &answer{Reader: xdr.NewReader(results.Bytes()[12:]), t: t}
+		}
+		id := ask(1, exchange("fuzz", "life", 0), nil).want(42, ok).Uint64()
+		p := &peer{session: ask(1, createSession(id, 1), nil).want(43, ok).Fixed(16)}
+		for _, seq := range []uint32{1, 1, 2} {
+			ask(n%16+1, p.sequence(0, seq, true), ops)
 		}
 	})
-}
-
-// Another gateway, or the same one started anew, knows handles, and nothing else: the client opens its files
-// again, and can reclaim no lock.
-func TestFilesAreOpenedAgainAtAnotherGateway(t *testing.T) {
-	s := newSetting(t)
-	p := s.client("one", 0)
-	_, f := p.open(p.at(), "f", "o")
-	other := &setting{t: t, here: s.here}
-	var err error
-	if other.server, err = NewServer(s.here, []byte("secret"), slog.New(slog.DiscardHandler)); err != nil {
-		t.Fatal(err)
-	}
-	other.listen()
-	other.export(client.Export{Volume: "main", Path: "/", Mount: "/main", Rules: []client.ExportRule{everybody}})
-	q := other.dial(0)
-	q.ask(p.sequence(0, p.seq[0]+1, true)).want(opSequence, errBadSession)
-	q.ask(createSession(p.clientID, 2)).want(43, errStaleClientID)
-	q.begin("one", "first life")
-	if q.clientID == p.clientID {
-		t.Error("two servers give the same client id")
-	}
-	q.do(putFH(f), openFH(claimPrevious, 3)).want(22, ok).want(18, errNoGrace)
-	q.do(putFH(f), openFH(claimFH, 3), writeOp(currentState, 0, fileSync, "data")).want(22, ok).want(18, ok)
-	if got := read(t, s.mount, "f"); got != "data" {
-		t.Errorf("the file has %q", got)
-	}
 }

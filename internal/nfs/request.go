@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
@@ -17,6 +18,11 @@ type request struct {
 	w       *xdr.Writer
 	exports *exports
 	cur     node // the file that it is about
+
+	tenant    *host.Tenant // once it is admitted
+	trace     host.Trace   // which call it is, and what was done for it, here or elsewhere
+	operation uint8        // which of its operations is carried out
+	unsure    bool         // it is not known what became of it
 
 	// known is the export that was last asked for, with what the client may do in it.
 	known struct {

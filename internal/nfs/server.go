@@ -2,18 +2,18 @@ package nfs
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"log/slog"
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar/internal/masterconn"
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/socket"
 	"github.com/ashlarfs/ashlar/internal/xdr"
@@ -22,9 +22,8 @@ import (
 // Cluster is where files are: a client.Client, or a stand-in for tests.
 type Cluster interface {
 	Cluster() ashlar.ClusterID
-	// Session numbers the session with the masters, 0 while there is none. What was buffered in
-	// one is lost with it.
-	Session() ashlar.SessionID
+	// Masters returns the session in which volumes are used.
+	Masters() masterconn.Sessions
 	// VolumeID returns which volume has a name now.
 	VolumeID(ctx context.Context, name string) (ashlar.VolumeID, error)
 	// OpenFS returns the view of a volume.
@@ -36,10 +35,6 @@ const (
 	ioMax = 1 << 20
 	// messageMax is the largest call and answer: a WRITE with what goes around it.
 	messageMax = ioMax + 16<<10
-	// leaseTime is how long a client may be silent.
-	leaseTime = 60 * time.Second
-	// ticks is how often in that time it is looked who has been.
-	ticks = 12
 )
 
 // Server answers NFS clients. It implements oncrpc.Handler.
@@ -51,10 +46,8 @@ type Server struct {
 	seals   sealer
 	scope   string
 	fsid    uint64 // of all volumes, with the number of each
-	life    uint32 // tells one life of a server from others
 	exports atomic.Pointer[exports]
-	clients clients
-	numbers atomic.Uint64 // of states, and of owners of locks
+	host    *host.Host
 
 	mu      sync.Mutex
 	volumes map[ashlar.VolumeID]*file.FS
@@ -66,15 +59,12 @@ func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error
 	if err != nil {
 		return nil, err
 	}
-	var life [4]byte
-	rand.Read(life[:]) // never fails
 	s := &Server{
 		cluster: cluster, log: socket.NewLog(log), slog: log, seals: seals, scope: cluster.Cluster().String(),
-		life: binary.BigEndian.Uint32(life[:]), volumes: map[ashlar.VolumeID]*file.FS{},
+		host: host.New(cluster.Masters(), log), volumes: map[ashlar.VolumeID]*file.FS{},
 	}
 	id := cluster.Cluster()
 	s.fsid = binary.BigEndian.Uint64(id[:]) | 1 // 0 is what leads to exports
-	s.clients.init(s.life)
 	s.exports.Store(newExports(0, nil))
 	s.rpc = oncrpc.NewServer(s, messageMax, log)
 	return s, nil
@@ -109,7 +99,12 @@ func (s *Server) Export(ctx context.Context, list []client.Export, revision uint
 	}
 	now := newExports(revision, found)
 	s.exports.Store(now)
-	s.clients.leave(ctx, now)
+	for _, t := range s.host.Tenants() {
+		if l, is := t.Guest.(*lives); is && t.Join() {
+			errs = append(errs, l.closeUnexported(ctx, now))
+			t.Part()
+		}
+	}
 	return errors.Join(errs...)
 }
 
@@ -135,6 +130,7 @@ func (s *Server) volume(ctx context.Context, name string) (*file.FS, error) {
 	}
 	if id = fs.Volume().ID; s.volumes[id] == nil { // otherwise the name has passed to another meanwhile
 		s.volumes[id] = fs
+		s.host.Attach(fs)
 	}
 	return s.volumes[id], nil
 }
@@ -142,35 +138,15 @@ func (s *Server) volume(ctx context.Context, name string) (*file.FS, error) {
 // Listen serves clients of a listener until ctx ends, and closes it.
 func (s *Server) Listen(ctx context.Context, ln net.Listener) error { return s.rpc.Serve(ctx, ln) }
 
-// Watch gives up, until ctx ends, what clients had that have fallen silent. A time in which this
-// process did not run does not count.
-func (s *Server) Watch(ctx context.Context) {
-	t := time.NewTicker(leaseTime / ticks)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			s.clients.tick(ctx)
-		case <-ctx.Done():
-			return
-		}
-	}
+// Close leaves all clients to other gateways.
+func (s *Server) Close(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, closeMax)
+	defer cancel()
+	s.host.Close(ctx)
 }
 
-// Close gives up what all clients had.
-func (s *Server) Close(ctx context.Context) { s.clients.close(ctx) }
-
-// verifier tells clients whether what they wrote may have been lost since. While there is no session each is
-// another: nobody knows how many are lost until the next.
-func (s *Server) verifier() (v [verifierBytes]byte) {
-	session := uint32(s.cluster.Session())
-	if session == 0 {
-		session = ^uint32(s.number())
-	}
-	binary.BigEndian.PutUint32(v[:], s.life)
-	binary.BigEndian.PutUint32(v[4:], session)
-	return v
-}
+// Epoch implements oncrpc.Epocher.
+func (s *Server) Epoch() uint64 { return s.host.Epoch() }
 
 // Serve implements oncrpc.Handler.
 func (s *Server) Serve(ctx context.Context, call *oncrpc.Call, args *xdr.Reader, results *xdr.Writer) oncrpc.Status {

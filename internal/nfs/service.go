@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +16,7 @@ const (
 	// lookAgain is how often it is looked whether exported directories are still where they were, and
 	// whether it can be listened at an address that was not to be had.
 	lookAgain = 10 * time.Second
-	// closeMax is how long it is waited for that what clients had is closed.
+	// closeMax is how long it is waited for that clients are left to other gateways.
 	closeMax = 2 * time.Second
 )
 
@@ -25,6 +26,8 @@ type Config struct {
 	Listen string
 	// Network is what is listened by; nil for a machine without floating addresses.
 	Network Network
+	// Local tells whether an address is this machine's now; nil if all are that it is called at.
+	Local func(netip.Addr) bool
 	// Ready, unless nil, is called whenever what is exported is served as far as it can be.
 	Ready  func()
 	Secret []byte // of the cluster
@@ -100,7 +103,6 @@ func (r *service) serve(ctx context.Context, list []client.Export, revision uint
 			if err := r.server.Export(ctx, nil, revision); err != nil {
 				return err
 			}
-			r.server.Close(ctx)
 			r.Logger.Info("nfs: nothing is exported any more")
 		}
 		return nil
@@ -113,6 +115,9 @@ func (r *service) serve(ctx context.Context, list []client.Export, revision uint
 		if r.server, err = NewServer(c, r.Secret, r.Logger); err != nil {
 			done()
 			return err
+		}
+		if r.Local != nil {
+			r.server.host.Local = r.Local
 		}
 		r.done = done
 	}
@@ -137,7 +142,6 @@ func (r *service) listen(ctx context.Context, exports int) error {
 	}
 	r.stop = stop
 	r.failed.Store(false)
-	r.tasks.Go(func() { r.server.Watch(sctx) })
 	r.tasks.Go(func() {
 		if err := r.server.Listen(sctx, ln); err != nil {
 			r.Logger.Warn("nfs: nobody is served for now", "err", err)

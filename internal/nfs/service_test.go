@@ -19,7 +19,7 @@ func TestAnAddressThatIsTakenIsToldOnce(t *testing.T) {
 	defer taken.Close()
 	var log bytes.Buffer
 	r := &service{Config: Config{
-		Listen: taken.Addr().String(), Secret: []byte("secret"), Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Network: fixed{}, Listen: taken.Addr().String(), Secret: []byte("secret"), Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Dial: func(context.Context) (Cluster, func(), error) { return newMemory(t, filetest.New()), func() {}, nil },
 	}}
 	defer r.close()

@@ -1,11 +1,11 @@
 package nfs
 
 import (
-	"crypto/rand"
-	"encoding/binary"
 	"hash/crc32"
+	"slices"
 	"sync"
 
+	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
 
@@ -13,22 +13,41 @@ const (
 	// slotsMax is how many calls of a session are carried out at a time.
 	slotsMax = 64
 	// keptMax is the longest answer that a slot keeps, in bytes.
-	keptMax = 4 << 10
+	keptMax = host.AnswerMax
 	// sessionsMax is how many sessions a client may have.
 	sessionsMax = 4
 	// messageMin is what calls and answers have to have room for, in bytes.
-	messageMin = 512
-	// comparedMax is how much of a call is compared with the one before it in its slot.
+	messageMin = 256
+	// comparedMax is how much of a call after SEQUENCE is compared with the one before it in its slot.
 	comparedMax = 1 << 10
 )
 
-type sessionID [16]byte
+// sessionID is the client's id, then a number of its tenant times sessionsMax plus the session's place among the client's.
+type sessionID struct{ client, number uint64 }
+
+func readSessionID(r *xdr.Reader) sessionID { return sessionID{r.Uint64(), r.Uint64()} }
+
+func (id sessionID) write(w *xdr.Writer) {
+	w.Uint64(id.client)
+	w.Uint64(id.number)
+}
+
+func (id sessionID) place() uint64 { return id.number % sessionsMax }
+
+// attempt names a call for every gateway.
+func (id sessionID) attempt(slot, seq, sum uint32) host.Attempt {
+	const spread = 0x9e3779b97f4a7c15 // odd: no two numbers become the same
+	return host.Attempt{Slot: uint32(id.place())*slotsMax + slot, Call: id.number*spread ^ uint64(seq)<<32 ^ uint64(sum)}
+}
 
 // session is what calls of a client belong to. Each has a slot, in which no other is carried out
 // meanwhile, and a number: the one that is sent again finds the answer of the first.
 type session struct {
 	id     sessionID
 	caller *caller
+	// former says that it is one of an earlier host, of which only calls are answered that have changed something
+	// (RFC 8881, 2.10.6.5). For the rest the client makes another, and keeps all that it has.
+	former bool
 
 	requestMax, answerMax, cachedMax, operationsMax uint32
 
@@ -42,15 +61,81 @@ type slot struct {
 	seq    uint32
 	busy   bool
 	keep   bool // the client wants the answer kept
+	change bool // it may have made one
 	sum    uint32
 	answer []byte
+	left   *host.Trace // of a former session: the one call that is answered
 }
 
-// newSessionID returns one that is never given again.
-func newSessionID(clientID uint64) (id sessionID) {
-	binary.BigEndian.PutUint64(id[:], clientID)
-	rand.Read(id[8:]) // never fails
-	return id
+// session returns one of this host, nil if there is none. mu must be held.
+func (x *caller) session(id sessionID) *session {
+	if s := x.sessions[id.place()]; s != nil && s.id == id {
+		return s
+	}
+	return nil
+}
+
+// sessionOf admits a call, and returns its session.
+func (c *compound) sessionOf(id sessionID, at, seq, sum uint32) (*session, status) {
+	if st := c.admit(whose(id.client)); st != ok {
+		return nil, noSession(st)
+	}
+	x := c.tenant.Guest.(*lives).confirmed(id.client)
+	if x == nil {
+		return nil, errBadSession
+	}
+	c.trace.Attempt = id.attempt(at, seq, sum)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if s := x.session(id); s != nil {
+		return s, ok
+	}
+	if at >= slotsMax || !x.tenant.Inherited(id.number/sessionsMax) {
+		return nil, errBadSession
+	}
+	return c.formerSession(x, id, at, seq, sum)
+}
+
+// noSession is what a client is told that names a session of a client that is not known.
+func noSession(st status) status {
+	if st == errStaleClientID {
+		return errBadSession
+	}
+	return st
+}
+
+// formerSession returns a session of an earlier host if that has done something for the call, with the call's slot as it
+// was left. caller.mu must be held.
+func (c *compound) formerSession(x *caller, id sessionID, at, seq, sum uint32) (*session, status) {
+	s := x.former[id.place()]
+	if s == nil || s.id != id {
+		s = newSession(x, id, widest)
+		s.former = true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := &s.slots[at]
+	if k.left == nil {
+		trace, found := x.tenant.Trace(c.trace.Attempt)
+		if !found && !x.changedBy(trace.Call) {
+			return nil, errBadSession
+		}
+		if *k = (slot{seq: seq, sum: sum, answer: trace.Bytes, left: &trace}); k.answer == nil {
+			k.seq-- // it goes on from its last step
+		}
+	}
+	if k.left.Attempt != c.trace.Attempt {
+		return nil, errBadSession
+	}
+	c.trace.Steps, x.former[id.place()] = slices.Clip(k.left.Steps), s
+	return s, ok
+}
+
+func newSession(x *caller, id sessionID, ch channel) *session {
+	return &session{
+		id: id, caller: x, slots: make([]slot, ch.slots),
+		requestMax: ch.request, answerMax: ch.answer, cachedMax: ch.cached, operationsMax: ch.operations,
+	}
 }
 
 // sequence is carried out by begin.
@@ -58,18 +143,21 @@ func (c *compound) sequence() status { return errSequencePos }
 
 // begin carries out SEQUENCE: it finds the session of the call, and whether it was made before
 // (RFC 8881, 2.10.6.1 and 18.46).
-func (c *compound) begin(args []byte) status {
-	id := sessionID(pad16(c.r.Fixed(16)))
+func (c *compound) begin(size int) status {
+	id := readSessionID(c.r)
 	seq, at, highest := c.r.Uint32(), c.r.Uint32(), c.r.Uint32()
 	keep := c.r.Bool()
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	s := c.s.clients.session(id)
-	if s == nil {
-		return errBadSession
-	}
+	rest := c.r.Left() // Linux writes SEQUENCE anew when it sends a call again
+	sum := crc32.ChecksumIEEE(rest[:min(len(rest), comparedMax)])
+	s, st := c.sessionOf(id, at, seq, sum)
 	switch {
+	case st != ok:
+		return st
+	case size > int(s.requestMax):
+		return errReqTooBig
 	case at >= uint32(len(s.slots)):
 		return errBadSlot
 	case highest >= uint32(len(s.slots)):
@@ -77,19 +165,17 @@ func (c *compound) begin(args []byte) status {
 	case c.left > s.operationsMax:
 		return errTooManyOps
 	}
-	s.caller.idle.Store(0)
 	answer := func(w *xdr.Writer) {
-		w.Fixed(id[:])
+		id.write(w)
 		w.Uint32(seq)
 		w.Uint32(at)
 		w.Uint32(uint32(len(s.slots) - 1))
 		w.Uint32(uint32(len(s.slots) - 1))
-		w.Uint32(s.caller.flags())
+		w.Uint32(0) // nothing is amiss
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := &s.slots[at]
-	sum := crc32.ChecksumIEEE(args[:min(len(args), comparedMax)])
 	switch {
 	case seq == x.seq+1 && !x.busy:
 		x.seq, x.busy, x.keep, x.sum = seq, true, keep, sum
@@ -114,7 +200,6 @@ func (c *compound) begin(args []byte) status {
 	op := c.r.Uint32()
 	answer(c.w)
 	n := uint32(1)
-	st := ok
 	if c.left > 1 {
 		n, st = 2, errRetryUncached
 		c.w.Uint32(op)
@@ -130,20 +215,24 @@ func (c *compound) begin(args []byte) status {
 	return ok
 }
 
-func pad16(b []byte) [16]byte {
-	var out [16]byte
-	copy(out[:], b)
-	return out
-}
-
-// answered keeps an answer if the client wants it, and gives its slot back.
-func (s *session) answered(x *slot, answer []byte) {
+// answered keeps an answer if the client wants it or it is that of a change, and gives its slot back.
+func (s *session) answered(x *slot, answer []byte, change bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x.keep && len(answer) <= keptMax {
+	if (x.keep || change) && len(answer) <= keptMax {
 		x.answer = append(x.answer[:0], answer...)
 	}
-	x.busy = false
+	x.busy, x.change = false, change
+}
+
+// answers appends what the next host is to answer if calls are sent again.
+func (s *session) answers(list []host.Answer) []host.Answer {
+	for at, x := range s.slots {
+		if x.change && len(x.answer) > 0 {
+			list = append(list, host.Answer{Attempt: s.id.attempt(uint32(at), x.seq, x.sum), Bytes: x.answer})
+		}
+	}
+	return list
 }
 
 // fits tells whether an answer that has so many bytes by now may be sent.

@@ -165,10 +165,8 @@ func (c *request) change(m *change, open opener) status {
 // changeInode is change of all but the access control list of a file that has the attributes a.
 func (c *request) changeInode(m *change, a *ashlar.Attr, open opener) status {
 	m.Mode |= a.Mode & m.keep
-	fs := c.cur.export.fs
-	m.Inode = c.cur.ino
 	if m.Valid&(wire.SetAtime|wire.SetAtimeNow) != 0 {
-		fs.Unread(m.Inode)
+		c.cur.export.fs.Unread(c.cur.ino)
 	}
 	if m.Valid&wire.SetSize != 0 {
 		if a.Type == ashlar.TypeDir {
@@ -182,15 +180,16 @@ func (c *request) changeInode(m *change, a *ashlar.Attr, open opener) status {
 				return st
 			}
 			defer done()
-			if _, err := fs.SetAttr(c.ctx, c.cur.checked(), &wire.SetAttr{Inode: m.Inode, Valid: wire.SetSize, Size: m.Size}); err != nil {
-				return c.statusOf(err)
+			if st := c.setOnce(stepSize, c.cur.checked(), &wire.SetAttr{Valid: wire.SetSize, Size: m.Size}); st != ok {
+				return st
 			}
 			m.Valid &^= wire.SetSize | wire.SetMtimeNow // which a new size does
+		} else if st := c.undenied(wire.ShareWrite); st != ok {
+			return st
 		}
 	}
 	if m.Valid == 0 {
 		return ok
 	}
-	_, err := fs.SetAttr(c.ctx, c.cur.cred, &m.SetAttr)
-	return c.statusOf(err)
+	return c.setOnce(stepAttrs, c.cur.cred, &m.SetAttr)
 }

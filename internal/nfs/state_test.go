@@ -1,12 +1,8 @@
 package nfs
 
 import (
-	"log/slog"
-	"runtime"
 	"testing"
-	"time"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/file/filetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -29,16 +25,14 @@ func (s *setting) wantUnlocked(name string) {
 	}
 }
 
-// opens returns what clients have open.
-func (s *setting) opens() (all []*open) {
-	s.server.clients.mu.Lock()
-	defer s.server.clients.mu.Unlock()
-	for _, x := range s.server.clients.byID {
-		for _, o := range x.opens {
-			all = append(all, o)
-		}
+// tenants returns what the masters know of clients.
+func (s *setting) tenants() []wire.TenantStatus {
+	s.t.Helper()
+	var r wire.TenantList
+	if err := s.here.Do(s.t.Context(), admin, &wire.ListTenants{}, &r); err != nil {
+		s.t.Fatal(err)
 	}
-	return all
+	return r.List
 }
 
 // Linux opens by its handle what it has looked up.
@@ -51,7 +45,7 @@ func TestTheModeOfAFileIsKeptToWhenItIsOpened(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := s.client("one", 5)
-	p.do(putFH(f), openFH(claimFH, shareWrite)).want(22, ok).want(18, errAccess)
+	p.do(putFH(f), openFH(claimFH, 2)).want(22, ok).want(18, errAccess)
 	p.do(putFH(f), openFH(claimFH, 1)).want(22, ok).want(18, ok)
 }
 
@@ -63,8 +57,8 @@ func TestAFileThatIsAlwaysOpenTakesNoMore(t *testing.T) {
 	for range 5 {
 		id, _ = p.open(dir, "f", "o")
 	}
-	if n := len(s.opens()[0].files.all); n != 1 {
-		t.Errorf("it has %d handles", n)
+	if n := s.tenants()[0].Opens; n != 1 {
+		t.Errorf("it has %d notes", n)
 	}
 	p.do(putFH(f), writeOp(id, 0, fileSync, "data")).want(22, ok).want(38, ok)
 }
@@ -86,48 +80,32 @@ func TestAFileThatCanNotBeClosedHoldsUpNoOther(t *testing.T) {
 	p.do(putFH(f), writeOp(id, 0, unstable, "data")).want(22, ok).want(38, ok)
 	id, g := p.open(dir, "g", "o")
 	p.do(putFH(g), lockOp(id, "process", writeLock, 0, 1)).want(22, ok).want(12, ok)
-	expired := make(chan struct{})
-	go func() {
-		defer close(expired)
-		for range ticks + 1 {
-			s.server.clients.tick(t.Context())
-		}
-	}()
-	select {
-	case <-expired:
-	case <-time.After(time.Minute):
-		t.Fatal("no client is given up any more")
-	}
+	s.expire()
 	s.wantUnlocked("g")
 }
 
-// COPY uses a file twice: it would wait for a CLOSE that waits for it.
-func TestNobodyWaitsForAFileThatIsBeingClosed(t *testing.T) {
+// The masters learn of it later, and then it takes nothing here but its state.
+func TestAFileThatStaysOpenIsNoted(t *testing.T) {
 	s := newSetting(t)
 	p := s.client("one", 0)
 	id, f := p.open(p.at(), "f", "o")
-	o := s.opens()[0]
-	o.use.RLock()
-	defer o.use.RUnlock()
-	go o.close(t.Context())
-	for o.use.TryRLock() { // until it waits
-		o.use.RUnlock()
-		runtime.Gosched()
+	written := p.on(f, writeOp(id, 0, unstable, "data"), ok).Fixed(16)[8:]
+	s.eventually("it is noted, and its handle closed", func() bool { return s.tenants()[0].Opens == 1 && !s.here.fs.IsOpen(s.here.c.Inode("f")) })
+	if string(p.on(f, commitOp, ok).Fixed(8)) != string(written) {
+		t.Error("the client is to write again what is not lost")
 	}
-	p.do(putFH(f), readOp(id, 0, 1)).want(22, ok).want(25, errBadStateID)
+	if s.here.c.PowerLoss(); read(t, s.mount, "f") != "data" {
+		t.Error("what was committed is not durable")
+	}
 }
 
-// between is a cluster without a session.
-type between struct{ *memory }
-
-func (between) Session() ashlar.SessionID { return 0 }
-
-func TestVerifiersBetweenSessionsDiffer(t *testing.T) {
-	s, err := NewServer(between{newMemory(t, filetest.New())}, []byte("secret"), slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if one, next := s.verifier(), s.verifier(); one == next {
-		t.Error("two losses can hide one another")
+func TestAWriteThatFailedUnheardIsAskedForAgain(t *testing.T) {
+	s := newSetting(t)
+	p := s.client("one", 0)
+	id, f := p.open(p.at(), "f", "o")
+	written := p.on(f, writeOp(id, smallMax, unstable, "data"), ok).Fixed(16)[8:]
+	p.on(f, closeOp(id), ok)
+	if r := p.do(putFH(f), commitOp); r.status == ok && string(r.want(22, ok).want(5, ok).Fixed(8)) == string(written) {
+		t.Error("it counts as committed")
 	}
 }

@@ -89,11 +89,10 @@ func (c *compound) changeXattr(do func() error) status {
 	if st != ok {
 		return st
 	}
-	err := do()
-	if err == nil {
+	if st = c.once(stepXattr, func() status { return c.statusOf(do()) }); st == ok {
 		told()
 	}
-	return c.statusOf(err)
+	return st
 }
 
 // listXattrs implements LISTXATTRS.

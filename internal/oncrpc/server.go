@@ -62,6 +62,9 @@ type Conn struct {
 
 // Close ends the connection.
 func (c *Conn) Close() {
+	if t, ok := c.c.(*net.TCPConn); ok {
+		_ = t.SetLinger(0) // after an orderly end Linux waits 3 s before it connects again (net/sunrpc/xprtsock.c)
+	}
 	if c.udp == nil {
 		_ = c.c.Close()
 	}
@@ -84,6 +87,13 @@ func NewServer(h Handler, recordMax int, log *slog.Logger) *Server {
 		handler: h, recordMax: recordMax, log: l, acceptor: socket.NewAcceptor(connectionsMax, halfOpenMax, l),
 		memory: semaphore.NewWeighted(MemoryMax), buffers: sync.Pool{New: func() any { return new(buffers) }},
 	}
+}
+
+func (s *Server) epoch() uint64 {
+	if h, ok := s.handler.(Epocher); ok {
+		return h.Epoch()
+	}
+	return 0
 }
 
 // buffers are what a call and its answer lie in.
@@ -151,10 +161,7 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 	if t, ok := raw.(*net.TCPConn); ok {
 		_ = t.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 2 * time.Second, Count: 5})
 	}
-	c := &Conn{c: raw, Local: addrPort(raw.LocalAddr()), Remote: addrPort(raw.RemoteAddr())}
-	if h, ok := s.handler.(Epocher); ok {
-		c.Epoch = h.Epoch()
-	}
+	c := &Conn{c: raw, Local: addrPort(raw.LocalAddr()), Remote: addrPort(raw.RemoteAddr()), Epoch: s.epoch()}
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	places := make(chan struct{}, CallsMax)

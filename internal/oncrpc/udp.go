@@ -111,7 +111,7 @@ func (s *Server) receive(ctx, work context.Context, socket *net.UDPConn, calls *
 		local, from := destination(control[:told])
 		c := &Conn{
 			Local: netip.AddrPortFrom(local, port), Remote: netip.AddrPortFrom(sender.Addr().Unmap().WithZone(""), sender.Port()),
-			udp: &way{socket, sender, from},
+			Epoch: s.epoch(), udp: &way{socket, sender, from},
 		}
 		b := s.buffers.Get().(*buffers)
 		b.in = append(b.in[:0], in[:n]...)

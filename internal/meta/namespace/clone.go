@@ -43,6 +43,8 @@ func (o *op) clone(m *wire.Clone) (wire.Message, error) {
 		return nil, o.fail(ashlar.Exist, m.Name)
 	case d.Type == ashlar.TypeDir:
 		return nil, o.fail(ashlar.IsDir, m.Name)
+	case Shared(o.tx, d.Inode):
+		return nil, o.fail(ashlar.Busy, "it is open")
 	}
 	return o.cloneOver(src, d.Inode)
 }
