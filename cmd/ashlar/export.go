@@ -27,7 +27,8 @@ administrators you trust with all files below the directory.`,
 		`  ashlar export add main:/projects --to 10.0.0.0/24
   mount -t nfs -o vers=4.2 10.0.0.1:/main/projects /mnt      # on a client
   ashlar export list`,
-		newExportAddCmd(g), newExportListCmd(g), newExportRemoveCmd(g), newExportImportCmd(g))
+		newExportAddCmd(g), newExportListCmd(g), newExportRemoveCmd(g), newExportImportCmd(g),
+		newExportClientsCmd(g), newExportEvictCmd(g))
 }
 
 type exportOptions struct {
@@ -133,6 +134,9 @@ func mountLine(ctx context.Context, c *client.Client, e *client.Export) string {
 				break
 			}
 		}
+	}
+	if floating, err := client.ReadAddresses(ctx, c); err == nil && len(floating.List) > 0 { // which outlive gateways
+		host = floating.List[0].Net.Addr().String()
 	}
 	if strings.Contains(host, ":") {
 		host = "[" + host + "]"

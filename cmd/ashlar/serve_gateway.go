@@ -116,12 +116,9 @@ func (r *role) run(ctx context.Context, n *node) error {
 	return nil
 }
 
-// nfsName begins the names of the sessions by which gateways serve NFS.
-const nfsName = "nfs "
-
 // nfsConfig is how a gateway with the session c serves NFS.
 func nfsConfig(n *node, conf client.Config, c *client.Client) nfs.Config {
-	conf.Name = nfsName + n.conf.Name
+	conf.Name = client.ExportSessions + n.conf.Name
 	return nfs.Config{
 		Listen: n.conf.Gateway.NFS, Secret: conf.Secret, Documents: c, Logger: n.log, Local: address.Local,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
