@@ -3,8 +3,6 @@ package oncrpc
 import (
 	"bufio"
 	"context"
-	"errors"
-	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -162,58 +160,14 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 		_ = t.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 2 * time.Second, Count: 5})
 	}
 	c := &Conn{c: raw, Local: addrPort(raw.LocalAddr()), Remote: addrPort(raw.RemoteAddr()), Epoch: s.epoch()}
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	places := make(chan struct{}, CallsMax)
-	c.out.init(raw, func() bool { return len(places) > 1 })
-	r := bufio.NewReaderSize(socket.NewReader(raw, nil), 8<<10)
-	admitted := false
-	for ctx.Err() == nil {
-		if _, err := r.Peek(1); err != nil { // however long it is silent
-			return
-		}
-		waits := !hasRecord(r)
-		if waits {
-			_ = raw.SetReadDeadline(time.Now().Add(slowMax))
-		}
-		b := s.buffers.Get().(*buffers)
-		var err error
-		b.in, err = readRecord(r, b.in, s.recordMax)
-		call := &Call{Conn: c, memory: &share{all: s.memory}}
-		args := xdr.NewReader(b.in)
-		var no *refusal
-		if err == nil {
-			err = call.decode(&args)
-		}
-		if err != nil && !errors.As(err, &no) {
-			if !errors.Is(err, io.EOF) && ctx.Err() == nil && !slot.Evicted() {
-				s.log.Info("rpc: connection closed", "client", c.Remote, "err", err)
-			}
-			return
-		}
-		if waits {
-			_ = raw.SetReadDeadline(time.Time{})
-		}
-		if admitted = admitted || slot.Admit(); !admitted {
-			return
-		}
-		if no != nil {
-			c.refuse(b.out, call.XID, no)
-			continue
-		}
-		if !call.memory.take(work, len(b.in)) {
-			return
-		}
-		places <- struct{}{}
-		calls.Add(1)
-		crew.do(func() {
-			defer calls.Done()
-			defer func() { <-places }()
-			defer call.memory.release()
-			s.answer(work, call, args, b)
-			s.buffers.Put(b)
-		})
+	r := &reader{
+		s: s, c: c, ctx: ctx, work: work, slot: slot, crew: crew,
+		in: bufio.NewReaderSize(socket.NewReader(raw, nil), 8<<10), places: make(chan struct{}, CallsMax),
 	}
+	c.out.init(raw, func() bool { return len(r.places) > 1 })
+	r.running.Add(1)
+	r.read()
+	r.running.Wait()
 }
 
 // begin begins an answer, with room for its length before it.
@@ -235,19 +189,21 @@ func (c *Conn) refuse(buf []byte, xid uint32, no *refusal) {
 	c.send(w.Bytes())
 }
 
-// answer carries out a call.
-func (s *Server) answer(ctx context.Context, call *Call, args xdr.Reader, b *buffers) {
+// answer carries out a call, and returns how long the handler took.
+func (s *Server) answer(ctx context.Context, call *Call, args xdr.Reader, b *buffers) (took time.Duration) {
 	w := begin(b.out, call.XID, replyAccepted)
 	w.Uint32(AuthNone)
 	w.Uint32(0) // bytes of the verifier
 	at := w.Len()
 	w.Uint32(0)
+	began := time.Now()
 	st := s.handler.Serve(ctx, call, &args, &w)
+	took = time.Since(began)
 	if st == HangUp {
 		call.Conn.Close()
 	}
 	if st == HangUp || st == Silence {
-		return
+		return took
 	}
 	if st != Success && st != WrongVersion {
 		w.Truncate(at + 4)
@@ -255,6 +211,7 @@ func (s *Server) answer(ctx context.Context, call *Call, args xdr.Reader, b *buf
 	w.SetUint32(at, uint32(st))
 	call.Conn.send(w.Bytes())
 	b.out = w.Bytes()
+	return took
 }
 
 func addrPort(a net.Addr) netip.AddrPort {

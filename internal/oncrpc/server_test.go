@@ -53,13 +53,18 @@ func record(parts ...[]byte) []byte {
 
 func listen(t *testing.T) net.Conn {
 	t.Helper()
+	return listenWith(t, echo{})
+}
+
+func listenWith(t *testing.T, h Handler) net.Conn {
+	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	s := NewServer(echo{}, 1<<20, slog.New(slog.DiscardHandler))
+	s := NewServer(h, 1<<20, slog.New(slog.DiscardHandler))
 	go func() { ended <- s.Serve(ctx, ln) }()
 	c, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
@@ -155,5 +160,42 @@ func TestAnswersThatAreSentTogetherAreWhole(t *testing.T) {
 			t.Fatalf("call %d is answered twice, or wrongly", xid)
 		}
 		seen[xid] = true
+	}
+}
+
+// gate has calls of procedure 1 say that they wait, and wait, for one of procedure 2.
+type gate struct{ waits, open chan struct{} }
+
+func (g gate) Serve(_ context.Context, c *Call, _ *xdr.Reader, _ *xdr.Writer) Status {
+	switch c.Procedure {
+	case 1:
+		g.waits <- struct{}{}
+		<-g.open
+	case 2:
+		g.open <- struct{}{}
+	}
+	return Success
+}
+
+func TestACallThatWaitsAfterShortOnesHoldsNoOtherUp(t *testing.T) {
+	g := gate{make(chan struct{}), make(chan struct{})}
+	c := listenWith(t, g)
+	r := bufio.NewReader(c)
+	call := func(procedure uint32, answers int) {
+		_, err := c.Write(record(words(9, 0, 2, 7, 1, procedure), sys))
+		for ; err == nil && answers > 0; answers-- {
+			_, err = readRecord(r, nil, 1<<20)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range 20 {
+		for range 2 * shortRun {
+			call(0, 1)
+		}
+		call(1, 0)
+		<-g.waits
+		call(2, 2)
 	}
 }

@@ -1,0 +1,134 @@
+package oncrpc
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/socket"
+	"github.com/ashlarfs/ashlar/internal/xdr"
+)
+
+// To hand a call to another goroutine wakes a thread, which takes longer than to tell what is known under a
+// lease. So while a client makes such calls one at a time, who reads them carries them out.
+const (
+	// shortMax is how long such a call takes, and shortRun how many in a row are seen first.
+	shortMax = 100 * time.Microsecond
+	shortRun = 8
+	// relieveEvery is how often it is looked whether one takes long all the same. Then another goroutine reads on.
+	relieveEvery = 2 * time.Millisecond
+)
+
+// reader reads the calls of a connection, until ctx ends, and has them carried out under work.
+type reader struct {
+	s         *Server
+	c         *Conn
+	ctx, work context.Context
+	crew      *crew
+	places    chan struct{}  // one for each call that is being carried out
+	running   sync.WaitGroup // those, and the reading
+
+	// Of the goroutine that reads.
+	in       *bufio.Reader
+	slot     *socket.Slot
+	admitted bool
+
+	short   atomic.Uint32 // calls in a row that were
+	turn    atomic.Uint64 // odd while who reads carries a call out; whoever raises it then reads on
+	watched atomic.Bool
+}
+
+// read returns when there are no more calls, or another goroutine reads them.
+func (r *reader) read() {
+	for {
+		do := r.next()
+		if do == nil {
+			r.running.Done()
+			return
+		}
+		r.places <- struct{}{}
+		r.running.Add(1)
+		if len(r.places) > 1 || r.in.Buffered() > 0 || r.short.Load() < shortRun || r.c.out.now == nil {
+			r.crew.do(do)
+			continue
+		}
+		turn := r.turn.Add(1)
+		r.watch(turn)
+		if do(); !r.turn.CompareAndSwap(turn, turn+1) {
+			return
+		}
+	}
+}
+
+// watch reads on if a turn lasts. A timer for each call would wake a thread, too.
+func (r *reader) watch(turn uint64) {
+	if r.watched.Swap(true) {
+		return
+	}
+	time.AfterFunc(relieveEvery, func() {
+		r.watched.Store(false)
+		if r.turn.CompareAndSwap(turn, turn+1) {
+			r.read()
+		} else if now := r.turn.Load(); now%2 == 1 {
+			r.watch(now)
+		}
+	})
+}
+
+// next reads a call and returns what carries it out, nil at the end of the connection.
+func (r *reader) next() (do func()) {
+	s := r.s
+	for r.ctx.Err() == nil {
+		if _, err := r.in.Peek(1); err != nil { // however long it is silent
+			return nil
+		}
+		b := s.buffers.Get().(*buffers)
+		err := r.record(b)
+		call, args := &Call{Conn: r.c, memory: &share{all: s.memory}}, xdr.NewReader(b.in)
+		if err == nil {
+			err = call.decode(&args)
+		}
+		no, refused := errors.AsType[*refusal](err)
+		if err != nil && !refused {
+			if !errors.Is(err, io.EOF) && r.ctx.Err() == nil && !r.slot.Evicted() {
+				s.log.Info("rpc: connection closed", "client", r.c.Remote, "err", err)
+			}
+			return nil
+		}
+		switch r.admitted = r.admitted || r.slot.Admit(); {
+		case r.admitted && refused:
+			r.c.refuse(b.out, call.XID, no)
+		case r.admitted && call.memory.take(r.work, len(b.in)):
+			return func() { r.carryOut(call, args, b) }
+		default:
+			return nil
+		}
+	}
+	return nil
+}
+
+// record reads one that has begun.
+func (r *reader) record(b *buffers) (err error) {
+	if !hasRecord(r.in) {
+		_ = r.c.c.SetReadDeadline(time.Now().Add(slowMax))
+		defer func() { _ = r.c.c.SetReadDeadline(time.Time{}) }()
+	}
+	b.in, err = readRecord(r.in, b.in, r.s.recordMax)
+	return err
+}
+
+func (r *reader) carryOut(call *Call, args xdr.Reader, b *buffers) {
+	defer r.running.Done()
+	if took := r.s.answer(r.work, call, args, b); took > shortMax || call.memory.held > 0 {
+		r.short.Store(0)
+	} else {
+		r.short.Add(1)
+	}
+	r.s.buffers.Put(b)
+	call.memory.release()
+	<-r.places
+}
