@@ -1,6 +1,10 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"encoding/binary"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 // Lookup finds a name in a directory, "." and ".." included. Answer: Entry.
 type Lookup struct {
@@ -87,7 +91,7 @@ type Make struct {
 	Type      ashlar.FileType
 	Mode      uint16
 	Rdev      uint32
-	Target    string // of a symbolic link
+	Target    string // of a symbolic link; of a regular file see SetTimes
 	Exclusive bool
 	Open      bool
 	Umask     uint16
@@ -109,6 +113,21 @@ func (m *Make) Fields(c *Codec) {
 	Bool(c, &m.Open)
 	U16(c, &m.Umask)
 	Bool(c, &m.Unnamed)
+}
+
+// SetTimes has a regular file be made with these times in place of now. They stand in Target, which
+// masters of earlier releases pass over: the answer tells whether the file has them.
+func (m *Make) SetTimes(atime, mtime int64) {
+	m.Target = string(binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, uint64(atime)), uint64(mtime)))
+}
+
+// Times returns what SetTimes has set.
+func (m *Make) Times() (atime, mtime int64, ok bool) {
+	b := []byte(m.Target)
+	if m.Type != ashlar.TypeFile || len(b) != 16 {
+		return 0, 0, false
+	}
+	return int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint64(b[8:])), true
 }
 
 // Link gives an inode another name. Answer: Entry.

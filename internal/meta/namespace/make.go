@@ -177,6 +177,9 @@ func (o *op) newInode(m *wire.Make, dir *Inode, vol *Volume) (*Inode, error) {
 		a.Nlink, a.Size, i.NextCookie = 2, ashlar.DirectorySize, CookieFirst
 	case ashlar.TypeFile:
 		i.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id+1), vol)
+		if atime, mtime, ok := m.Times(); ok {
+			a.Atime, a.Mtime = atime, mtime
+		}
 	case ashlar.TypeSymlink:
 		a.Mode, a.Size, i.Target = 0o777, uint64(len(m.Target)), m.Target
 	case ashlar.TypeChar, ashlar.TypeBlock:
