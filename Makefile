@@ -18,7 +18,7 @@ PROGRAMS ?= .*
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo development)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 
-.PHONY: help build run test unit script e2e coherence released posix applications initiator guests guests-long faults sim chaos chaos-disks chaos-iscsi race lint bench bench-iscsi scale stall soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test unit script e2e coherence released posix applications initiator guests guests-long faults sim chaos chaos-disks chaos-iscsi race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
@@ -70,6 +70,14 @@ bench: deps build ## measure mounted volumes against a local directory and peers
 bench-iscsi: deps build ## measure LUNs against those of tgt: a table of ratios; fails when a bar is missed
 	scripts/deps.sh peers
 	$(GO) run ./test/benchiscsi -bin $(ASHLAR) $(BENCH)
+
+bench-nfs: deps build ## measure NFS against Ganesha and knfsd over a mount, and its memory; fails when a bar is missed
+	scripts/deps.sh peers
+	$(GO) run ./test/benchnfs -bin $(ASHLAR) $(BENCH)
+
+bench-nfs-guest: deps ## the same against knfsd within an emulated machine, where this kernel has none
+	scripts/deps.sh guests
+	ASHLAR_E2E=required $(GO) test -run '^$$' -bench Knfsd -benchtime 1x ./test/guests
 
 scale: build ## measure what must hold at 10 million inodes and 64 clients at once; fails when a bar is missed
 	$(GO) run ./test/scale -bin $(ASHLAR)

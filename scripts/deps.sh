@@ -10,8 +10,8 @@
 #   scripts/deps.sh applications  also the programs that test/applications runs, of which
 #                            none is started
 #   scripts/deps.sh packages  also what make packages tries packages with
-#   scripts/deps.sh peers    also what make bench and make bench-iscsi compare with
-#                            (MooseFS 3, GlusterFS, tgt); on a machine with systemd, stop and
+#   scripts/deps.sh peers    also what make bench, bench-iscsi and bench-nfs compare with
+#                            (MooseFS 3, GlusterFS, tgt, NFS-Ganesha); on a machine with systemd, stop and
 #                            mask their services afterwards: the benchmark runs
 #                            its own
 set -euo pipefail
@@ -52,6 +52,7 @@ peers)
 	command -v mfsmount >/dev/null || need+=(moosefs-client)
 	command -v glusterd >/dev/null || need+=(glusterfs-server)
 	command -v glusterfs >/dev/null || need+=(glusterfs-client)
+	command -v ganesha.nfsd >/dev/null || need+=(nfs-ganesha nfs-ganesha-vfs)
 	command -v tgtd >/dev/null || need+=(tgt)
 	command -v cc >/dev/null || need+=(gcc libc6-dev)
 	[ -e /usr/include/iscsi/iscsi.h ] || need+=(libiscsi-dev)
