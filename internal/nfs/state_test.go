@@ -65,17 +65,18 @@ func TestAFileThatIsAlwaysOpenTakesNoMore(t *testing.T) {
 
 // A file whose chunkservers are away holds up neither what else its client had, nor other clients.
 func TestAFileThatCanNotBeClosedHoldsUpNoOther(t *testing.T) {
-	s := newSetting(t)
-	p := s.client("one", 0)
-	dir := p.at()
 	away := make(chan struct{})
 	defer close(away)
-	s.here.Fault = func(op string) error {
-		if op == "write" {
-			<-away
+	s := newSetting(t).another(func(s *setting) {
+		s.here.Fault = func(op string) error {
+			if op == "write" {
+				<-away
+			}
+			return nil
 		}
-		return nil
-	}
+	})
+	p := s.client("one", 0)
+	dir := p.at()
 	id, f := p.open(dir, "f", "o")
 	p.do(putFH(f), writeOp(id, 0, unstable, "data")).want(22, ok).want(38, ok)
 	id, g := p.open(dir, "g", "o")

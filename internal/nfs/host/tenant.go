@@ -150,8 +150,8 @@ func (t *Tenant) clear(ctx context.Context, forget bool) error {
 	if !t.logging.enter(ctx) {
 		return ErrMoved
 	}
-	defer t.logging.leave()
 	t.forgetUnlogged()
+	t.logging.leave() // what follows may wait for leases, and who returns one for this
 	for r := new(wire.TenantAnswer); !r.Yes; {
 		if err := t.ask(ctx, &wire.ClearTenant{Forget: forget}, r); err != nil {
 			return err
