@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -24,30 +23,18 @@ const (
 	datagramRoom = 4 << 20
 )
 
-// ListenUDP returns a socket for ServeUDP: one that tells to which of the machine's addresses each datagram was
-// sent.
-func ListenUDP(ctx context.Context, conf net.ListenConfig, address string) (*net.UDPConn, error) {
-	control := conf.Control
-	conf.Control = func(network, address string, raw syscall.RawConn) (err error) {
-		if control != nil {
-			if err := control(network, address, raw); err != nil {
-				return err
-			}
-		}
-		level, option := unix.IPPROTO_IP, unix.IP_PKTINFO
-		if network == "udp6" { // it tells of IPv4, too
-			level, option = unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO
-		}
-		failed := raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, option, 1) })
-		return errors.Join(failed, err)
-	}
-	c, err := conf.ListenPacket(ctx, "udp", address)
+// tellDestinations has a socket tell to which of the machine's addresses each datagram was sent.
+func tellDestinations(socket *net.UDPConn) error {
+	raw, err := socket.SyscallConn()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	u := c.(*net.UDPConn)
-	_ = u.SetReadBuffer(datagramRoom)
-	return u, nil
+	level, option := unix.IPPROTO_IP, unix.IP_PKTINFO
+	if socket.LocalAddr().(*net.UDPAddr).IP.To4() == nil { // it tells of IPv4, too
+		level, option = unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO
+	}
+	failed := raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, option, 1) })
+	return errors.Join(failed, err)
 }
 
 // way is how a datagram is answered: from the address that it was sent to, as clients take no other answer.
@@ -63,6 +50,14 @@ func (w *way) send(b []byte) { _, _, _ = w.socket.WriteMsgUDPAddrPort(b, w.from,
 // who it says.
 func (c *Conn) Datagram() bool { return c.udp != nil }
 
+// Network returns "tcp" or "udp".
+func (c *Conn) Network() string {
+	if c.Datagram() {
+		return "udp"
+	}
+	return "tcp"
+}
+
 // destination returns where a datagram was sent by its control message (ip(7), ipv6(7)), and the one that has an
 // answer come from there.
 func destination(control []byte) (netip.Addr, []byte) {
@@ -73,7 +68,7 @@ func destination(control []byte) (netip.Addr, []byte) {
 	switch {
 	case err != nil:
 	case h.Type == unix.IP_PKTINFO && len(data) >= unix.SizeofInet4Pktinfo:
-		a := [4]byte(data[4:])
+		a := [4]byte(data[8:])
 		return netip.AddrFrom4(a), unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: a})
 	case h.Type == unix.IPV6_PKTINFO && len(data) >= unix.SizeofInet6Pktinfo:
 		a := [16]byte(data)
@@ -82,7 +77,7 @@ func destination(control []byte) (netip.Addr, []byte) {
 	return netip.Addr{}, nil
 }
 
-// ServeUDP is Serve for a socket of ListenUDP.
+// ServeUDP is Serve for datagrams.
 func (s *Server) ServeUDP(ctx context.Context, socket *net.UDPConn) error {
 	defer func() { _ = socket.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = socket.SetReadDeadline(time.Unix(1, 0)) })()
@@ -100,6 +95,10 @@ func (s *Server) ServeUDP(ctx context.Context, socket *net.UDPConn) error {
 
 // receive has calls be carried out under work until ctx ends.
 func (s *Server) receive(ctx, work context.Context, socket *net.UDPConn, calls *sync.WaitGroup) error {
+	if err := tellDestinations(socket); err != nil {
+		return err
+	}
+	_ = socket.SetReadBuffer(datagramRoom)
 	port := socket.LocalAddr().(*net.UDPAddr).AddrPort().Port()
 	places := make(chan struct{}, datagramsMax)
 	in, control := make([]byte, DatagramMax), make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))
