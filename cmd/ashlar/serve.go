@@ -72,6 +72,7 @@ flags override it. A wrong or unknown setting is refused by line.
   announce = []                     what initiators are told of, if not that
   connections = 1  recovery = 0     most of an iSCSI session, highest level
   nfs      = ":2049"                where NFS is served while something is exported
+  nfs3     = true                   NFS 3, too: also over UDP, and with portmap at port 111
 
   [timing]                          the same on every node
   lease = "3s"  renew = "500ms"  dead = "3.5s"  election = "800ms"

@@ -120,7 +120,7 @@ func (r *role) run(ctx context.Context, n *node) error {
 func nfsConfig(n *node, conf client.Config, c *client.Client) nfs.Config {
 	conf.Name = client.ExportSessions + n.conf.Name
 	return nfs.Config{
-		Listen: n.conf.Gateway.NFS, Secret: conf.Secret, Documents: c, Logger: n.log, Local: address.Local,
+		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: conf.Secret, Documents: c, Logger: n.log, Local: address.Local,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			c, err := client.DialConfig(ctx, conf)
 			if err != nil {

@@ -74,6 +74,7 @@ type Gateway struct {
 	Portals  []string // host:port to listen at
 	Announce []string // host:port that initiators are told of; none: by which they came
 	NFS      string   // host:port to listen at while something is exported
+	NoNFS3   bool     // only NFS 4 is served: no UDP, no portmap
 	// Connections and Recovery are the most that is agreed to: TCP connections of
 	// an iSCSI session, and the error recovery level.
 	Connections int
@@ -118,6 +119,7 @@ type serveFile struct {
 		Portals  []string `toml:"portals"`
 		Announce []string `toml:"announce"`
 		NFS      string   `toml:"nfs"`
+		NFS3     *bool    `toml:"nfs3"`
 
 		Connections *int `toml:"connections"`
 		Recovery    int  `toml:"recovery"`
@@ -367,7 +369,7 @@ func (f *serveFile) addresses(c *Serve, src *source, a *all) {
 // gateway reads where targets are served.
 func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	if c.Gateway == nil {
-		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS)+g.Recovery > 0 || g.Connections != nil {
+		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS)+g.Recovery > 0 || g.Connections != nil || g.NFS3 != nil {
 			a.addf(src.at("gateway"), "gateway", "add gateway to roles, or take the table away", "portals on a node that is no gateway")
 		}
 		return
@@ -385,6 +387,7 @@ func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	if len(c.Gateway.Portals) == 0 {
 		c.Gateway.Portals = []string{DefaultPortal}
 	}
+	c.Gateway.NoNFS3 = f.Gateway.NFS3 != nil && !*f.Gateway.NFS3
 	c.Gateway.NFS = cmp.Or(f.Gateway.NFS, nfsBeside(c.Gateway.Portals))
 	if _, err := checkAddr(c.Gateway.NFS, true); err != nil {
 		a.addf(src.at("gateway.nfs"), "gateway.nfs", `want host:port, such as ":2049"`, "%v", err)

@@ -59,6 +59,9 @@ func ServeText(s *Serve, secretFile string) []byte {
 		if g.NFS != "" && g.NFS != nfsBeside(g.Portals) {
 			line("nfs      = %q # where directories are served: `ashlar export`", g.NFS)
 		}
+		if g.NoNFS3 {
+			line("nfs3     = false # only NFS 4")
+		}
 		if g.Connections > 1 {
 			line("connections = %d # of an iSCSI session", g.Connections)
 		}

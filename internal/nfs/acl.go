@@ -13,6 +13,15 @@ var aclStatuses = map[error]status{nil: ok, ace.ErrUnsupported: errAttrNotSupp, 
 
 // aclOf returns the access control list of a node that has the attributes a. Anybody may read it.
 func (c *request) aclOf(n *node, a *ashlar.Attr) (ace.List, status) {
+	access, deflt, st := c.listsOf(n, a)
+	if st != ok {
+		return nil, st
+	}
+	return ace.FromPOSIX(access, deflt, a.Type == ashlar.TypeDir), ok
+}
+
+// listsOf returns its POSIX lists. The default one may be empty.
+func (c *request) listsOf(n *node, a *ashlar.Attr) (access, deflt acl.List, st status) {
 	load := func(name string, flag uint8, otherwise acl.List) (acl.List, error) {
 		if a.Flags&flag == 0 {
 			return otherwise, nil
@@ -26,11 +35,10 @@ func (c *request) aclOf(n *node, a *ashlar.Attr) (ace.List, status) {
 		return acl.Parse(b)
 	}
 	access, err := load(acl.Access, ashlar.HasACL, acl.FromMode(a.Mode))
-	if err != nil {
-		return nil, c.statusOf(err)
+	if err == nil {
+		deflt, err = load(acl.Default, ashlar.HasDefaultACL, nil)
 	}
-	deflt, err := load(acl.Default, ashlar.HasDefaultACL, nil)
-	return ace.FromPOSIX(access, deflt, a.Type == ashlar.TypeDir), c.statusOf(err)
+	return access, deflt, c.statusOf(err)
 }
 
 // changeWithACL is change where an access control list is among the attributes. That comes last, and so decides

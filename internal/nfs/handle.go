@@ -68,6 +68,9 @@ func (s *Server) handle(n *node) []byte {
 	return h
 }
 
+// inodeOf returns the inode of a file handle that is one.
+func inodeOf(h []byte) ashlar.Inode { return ashlar.Inode(binary.BigEndian.Uint64(h[16:])) }
+
 // find returns what a file handle leads to for the client of a call.
 func (c *request) find(h []byte) (node, status) {
 	if len(h) != handleBytes || h[0] != handleVersion {
@@ -76,9 +79,9 @@ func (c *request) find(h []byte) (node, status) {
 	if seal := c.s.seals.seal(h); subtle.ConstantTimeCompare(seal[:], h[handleSealed:]) != 1 {
 		return node{}, errBadHandle
 	}
-	ino := binary.BigEndian.Uint64(h[16:])
+	ino := inodeOf(h)
 	if h[1] == kindAbove {
-		p := c.exports.above[ino]
+		p := c.exports.above[uint64(ino)]
 		if p == nil {
 			return node{}, errStale
 		}
@@ -88,5 +91,5 @@ func (c *request) find(h []byte) (node, status) {
 	if x == nil {
 		return node{}, errStale
 	}
-	return c.within(x, ashlar.Inode(ino), binary.BigEndian.Uint32(h[24:]))
+	return c.within(x, ino, binary.BigEndian.Uint32(h[24:]))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
+	"github.com/ashlarfs/ashlar/internal/oncrpc/portmap"
 	"github.com/ashlarfs/ashlar/internal/socket"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
@@ -48,6 +49,7 @@ type Server struct {
 	fsid    uint64 // of all volumes, with the number of each
 	exports atomic.Pointer[exports]
 	host    *host.Host
+	v3      *server3
 
 	mu      sync.Mutex
 	volumes map[ashlar.VolumeID]*file.FS
@@ -61,7 +63,7 @@ func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error
 	}
 	s := &Server{
 		cluster: cluster, log: socket.NewLog(log), slog: log, seals: seals, scope: cluster.Cluster().String(),
-		host: host.New(cluster.Masters(), log), volumes: map[ashlar.VolumeID]*file.FS{},
+		host: host.New(cluster.Masters(), log), v3: newServer3(), volumes: map[ashlar.VolumeID]*file.FS{},
 	}
 	id := cluster.Cluster()
 	s.fsid = binary.BigEndian.Uint64(id[:]) | 1 // 0 is what leads to exports
@@ -143,6 +145,7 @@ func (s *Server) Close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeMax)
 	defer cancel()
 	s.host.Close(ctx)
+	s.v3.callbacks.close()
 }
 
 // Epoch implements oncrpc.Epocher.
@@ -150,15 +153,12 @@ func (s *Server) Epoch() uint64 { return s.host.Epoch() }
 
 // Serve implements oncrpc.Handler.
 func (s *Server) Serve(ctx context.Context, call *oncrpc.Call, args *xdr.Reader, results *xdr.Writer) oncrpc.Status {
+	if st := portmap.Match(s.programs(), call, results); st != oncrpc.Success || call.Procedure == procNull {
+		return st
+	}
 	switch {
-	case call.Program != program:
-		return oncrpc.NoProgram
-	case call.Version != version:
-		results.Uint32(version)
-		results.Uint32(version)
-		return oncrpc.WrongVersion
-	case call.Procedure == procNull:
-		return oncrpc.Success
+	case call.Program != program || call.Version != version:
+		return (&request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}).serve3()
 	case call.Procedure != procCompound:
 		return oncrpc.NoProcedure
 	}

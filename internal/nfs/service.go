@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,8 @@ const (
 type Config struct {
 	// Listen is where, host:port.
 	Listen string
+	// Version3 has NFS 3 served, too: also over UDP, and with portmap.
+	Version3 bool
 	// Network is what is listened by; nil for a machine without floating addresses.
 	Network Network
 	// Local tells whether an address is this machine's now; nil if all are that it is called at.
@@ -65,7 +68,8 @@ type service struct {
 	stop   context.CancelFunc // of what listens, nil if nothing does
 	failed atomic.Bool        // it does not any more
 	tasks  sync.WaitGroup
-	said   string // the last complaint
+	tasks3 sync.WaitGroup // of listen3
+	said   string         // the last complaint
 }
 
 // follow serves what there is, from one change to the next.
@@ -119,6 +123,7 @@ func (r *service) serve(ctx context.Context, list []client.Export, revision uint
 		if r.Local != nil {
 			r.server.host.Local = r.Local
 		}
+		r.server.v3.off = !r.Version3
 		r.done = done
 	}
 	err := r.server.Export(ctx, list, revision)
@@ -152,6 +157,9 @@ func (r *service) listen(ctx context.Context, exports int) error {
 		ln, err := r.Network.Listen(ctx, addr)
 		return func() error { return r.server.Listen(ctx, ln) }, err
 	})
+	if r.Version3 {
+		r.listen3(sctx, ln.Addr().(*net.TCPAddr))
+	}
 	return nil
 }
 
@@ -171,6 +179,7 @@ func (r *service) close() {
 	if r.stop != nil {
 		r.stop()
 	}
+	r.tasks3.Wait()
 	r.tasks.Wait()
 	if r.server == nil {
 		return

@@ -172,6 +172,9 @@ func (c *request) mayOpen(access wire.Share, trusted bool) status {
 
 // undenied checks that no open of the current file denies an access (RFC 8881, 9.1.2).
 func (c *request) undenied(access wire.Share) status {
+	if v, is := c.tenant.Guest.(*visitor); is && v.shares.reserved(c.cur.ino, access) {
+		return ok
+	}
 	denied, err := c.tenant.Denied(c.ctx, c.cur.export.fs, c.cur.ino, access)
 	if denied {
 		return errLocked

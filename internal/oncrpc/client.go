@@ -26,6 +26,7 @@ var ErrRefused = errors.New("the call is refused")
 // StatusError is a status other than Success.
 type StatusError struct{ Status Status }
 
+// Error implements error.
 func (e StatusError) Error() string { return fmt.Sprintf("the call has status %d", e.Status) }
 
 // Client makes calls, one at a time. After an error other than ErrRefused or a StatusError it is to be closed.

@@ -95,6 +95,7 @@ var sideways = map[string]string{
 	"internal/gateway -> internal/iscsi":        "a gateway tells the transport which targets there are",
 
 	"internal/file/names -> internal/meta/namespace": "a mount changes what it has leased by the masters' rules",
+	"internal/oncrpc/portmap -> internal/xdr":        "calls are written in XDR",
 }
 
 // pureMayImport is what floor 2 of the servers may import of this module:

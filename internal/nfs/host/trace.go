@@ -90,6 +90,20 @@ func (t *Tenant) Trace(a Attempt) (Trace, bool) {
 	return r, true
 }
 
+// TraceOf is Trace for a call that does not say its slot.
+func (t *Tenant) TraceOf(call uint64) (furthest Trace) {
+	t.h.mu.Lock()
+	defer t.h.mu.Unlock()
+	for slot, r := range t.traces {
+		if r.Call == call {
+			if delete(t.traces, slot); len(r.Steps) > len(furthest.Steps) {
+				furthest = r
+			}
+		}
+	}
+	return furthest
+}
+
 // Stepping returns a context under which a change is noted as the next step of a call.
 func (t *Tenant) Stepping(ctx context.Context, r Trace, name uint16) context.Context {
 	r.Steps = append(slices.Clip(r.Steps), Step{Name: name})
