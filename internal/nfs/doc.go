@@ -1,4 +1,4 @@
-// Package nfs serves directories of volumes over NFS 4.1 and 4.2 (RFC 8881, RFC 7862). It turns
+// Package nfs serves directories of volumes over NFS 3, 4.1 and 4.2 (RFC 1813, 8881, 7862). It turns
 // operations into calls of package file, as package fusefs does for the kernel of this machine,
 // and so is coherent with every mount: names, attributes and data come from what is leased here,
 // and byte-range locks are those of the masters.
@@ -13,7 +13,9 @@
 //	state       the state ids that stand for open files (share) and locks (lock)
 //	notes       what the masters keep of all that
 //
-// The operations are in files by what they are about: names, attributes, open, data, lock.
+// The operations are in files by what they are about: names, attributes, open, data, lock. Version 3
+// is in those that begin with v3, with mount, and nlm for its locks. Rules that hold in every version
+// are methods of request.
 //
 // # What an answer promises
 //

@@ -50,7 +50,7 @@ func shortName(machine string) string {
 // asLocker calls do as a call of the tenant that has the locks of a machine.
 func (c *request) asLocker(machine string, do func(*locker) status) status {
 	name := c.call.Conn.Remote.Addr().String() + " " + shortName(machine)
-	who := host.Who{Name: lockerPrefix + name, Label: lockerPrefix + name, Keep: true, Load: c.s.loadLocker(c.call.Conn.Local.Addr())}
+	who := host.Who{Name: lockerPrefix + name, Label: c.visitorName(), Keep: true, Load: c.s.loadLocker(c.call.Conn.Local.Addr())}
 	return c.as(who, func() status { return do(c.tenant.Guest.(*locker)) })
 }
 

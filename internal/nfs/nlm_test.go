@@ -170,7 +170,7 @@ func TestNLMLocksAreThoseOfMountsAndVersion4(t *testing.T) {
 	d.want(nlmGranted, procLock, false, false, d.bytes(1, 10, 5), false, d.life)
 	d.want(nlmGranted, procTest, true, d.bytes(1, 0, 0)).rest()
 	d.want(nlmGranted, procTest, false, d.bytes(2, 0, 0)).rest()
-	d.want(nlmDenied, procTest, true, d.bytes(2, 14, ^uint64(0))).rest(false, 1, "nlm 127.0.0.1 one", uint64(10), uint64(5))
+	d.want(nlmDenied, procTest, true, d.bytes(2, 14, ^uint64(0))).rest(false, 1, "nfs3 127.0.0.1", uint64(10), uint64(5))
 	if mount(wire.Exclusive) {
 		t.Error("a mount gets the lock")
 	}
@@ -220,7 +220,7 @@ func TestNLMWhoWaitsIsCalledBack(t *testing.T) {
 		d.unlock(1)
 		d.answer(s, d.granted(3), nlmGranted)
 		d.want(nlmDenied, procCancel, true, true, d.bytes(3, 0, 0))
-		d.want(nlmDenied, procTest, false, d.bytes(1, 0, 1)).rest(true, 3, "nlm 127.0.0.1 one", uint64(0), uint64(0))
+		d.want(nlmDenied, procTest, false, d.bytes(1, 0, 1)).rest(true, 3, "nfs3 127.0.0.1", uint64(0), uint64(0))
 	}
 }
 

@@ -38,6 +38,7 @@ func TestV3ProgramsTellTheirVersions(t *testing.T) {
 	}
 	refused(p, 2, 3, 4)
 	refused(s.dial3("udp"), 4, 3, 3)
+	refused(s.another(func(s *setting) { s.server.v3.off = true }).dial3("tcp"), 3, 4, 4)
 }
 
 // 5.2

@@ -51,9 +51,12 @@ func (c *request) as(who host.Who, do func() status) status {
 	return st
 }
 
+// visitorName is also the label of all tenants of the client, by which they are listed and evicted.
+func (c *request) visitorName() string { return visitorPrefix + c.call.Conn.Remote.Addr().String() }
+
 // asVisitor calls do as a call of the tenant that reads and changes files for the client.
 func (c *request) asVisitor(do func(*visitor) status) status {
-	name := visitorPrefix + c.call.Conn.Remote.Addr().String()
+	name := c.visitorName()
 	return c.as(host.Who{Name: name, Label: name, Keep: true, Load: loadVisitor}, func() status { return do(c.tenant.Guest.(*visitor)) })
 }
 
