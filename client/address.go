@@ -41,6 +41,15 @@ type Address struct {
 	Home string `json:"home,omitempty"`
 	// Group is the portal group tag of those who come by it to whichever gateway.
 	Group uint16 `json:"group"`
+	// Pool names addresses that are shared out together, and that a Zone can answer with.
+	Pool string `json:"pool,omitempty"`
+	// NoFailback: it leaves a gateway that can have it only if it is moved.
+	NoFailback bool `json:"no_failback,omitempty"`
+	// Moving: it was moved to its home in spite of NoFailback, and is not there yet.
+	Moving bool `json:"moving,omitempty"`
+	// Routed: a cloud or a router brings packets to who has it. It need be in no network of the
+	// interface, and who answers for it there says nothing.
+	Routed bool `json:"routed,omitempty"`
 }
 
 // Lock names the lock of whoever has the address.
@@ -55,6 +64,11 @@ type AddressNode struct {
 	Awaits map[netip.Addr]uint64 `json:"awaits,omitempty"`
 	// Failed is why it can have none at all, "" if it can.
 	Failed string `json:"failed,omitempty"`
+	// Ailing is which of its services does not work: it has an address only if no other can
+	// whose all do.
+	Ailing string `json:"ailing,omitempty"`
+	// Spare are those that it would rather give away than others: fewer clients use them.
+	Spare []netip.Addr `json:"spare,omitempty"`
 	// Unable are those that it can not have, and why.
 	Unable map[netip.Addr]string `json:"unable,omitempty"`
 }
@@ -81,49 +95,6 @@ func (a *Addresses) Find(addr netip.Addr) *Address {
 		return nil
 	}
 	return &a.List[i]
-}
-
-// addressClients begins the names of the documents that say who has come by an address. Others
-// change often, so it does not begin as theirs do.
-const addressClients = "clients/"
-
-// AddressClientsMax is how many connections are remembered of an address, in one document.
-const AddressClientsMax = 900
-
-// AddressClient is a TCP connection that came by a floating address.
-type AddressClient struct {
-	Port uint16         `json:"port"` // of the address
-	From netip.AddrPort `json:"from"`
-}
-
-// SetAddressClients says who has come by an address, for whoever has it next.
-func SetAddressClients(ctx context.Context, docs Documents, addr netip.Addr, all []AddressClient) error {
-	return changeDocument(ctx, docs, addressClients+addr.String(), func(d *[]AddressClient) { *d = all })
-}
-
-// AddressClients returns who had come by which address a moment ago.
-func AddressClients(ctx context.Context, docs DocumentReader) (map[netip.Addr][]AddressClient, error) {
-	return readAddressClients(ctx, docs, addressClients)
-}
-
-// ClientsOfAddress is AddressClients for one address.
-func ClientsOfAddress(ctx context.Context, docs DocumentReader, addr netip.Addr) ([]AddressClient, error) {
-	all, err := readAddressClients(ctx, docs, addressClients+addr.String())
-	return all[addr], err
-}
-
-func readAddressClients(ctx context.Context, docs DocumentReader, prefix string) (map[netip.Addr][]AddressClient, error) {
-	list, _, err := docs.Documents(ctx, prefix)
-	out := map[netip.Addr][]AddressClient{}
-	for _, d := range list {
-		addr, aerr := netip.ParseAddr(strings.TrimPrefix(d.Name, addressClients))
-		var all []AddressClient
-		if jerr := json.Unmarshal(d.Value, &all); aerr != nil || jerr != nil {
-			return nil, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, errors.Join(aerr, jerr))
-		}
-		out[addr] = all
-	}
-	return out, err
 }
 
 // Turn returns the highest of an address.
@@ -164,6 +135,7 @@ func (c *Client) AddAddress(ctx context.Context, a Address) error {
 	if err := c.checkHome(ctx, a.Home); err != nil {
 		return err
 	}
+	a.Moving = a.NoFailback && a.Home != "" // another gateway may be the first to hear of it
 	for {
 		all, err := ReadAddresses(ctx, c)
 		if err != nil {
@@ -197,19 +169,28 @@ func (c *Client) MoveAddress(ctx context.Context, addr netip.Addr, home string) 
 	if err := c.checkHome(ctx, home); err != nil {
 		return err
 	}
-	all, err := ReadAddresses(ctx, c)
-	if err != nil {
-		return err
-	}
-	a := all.Find(addr)
-	if a == nil {
-		return ashlar.E("move address", ashlar.NotExist, addr.String(), nil)
-	}
-	return changeDocument(ctx, c, a.Lock(), func(d *Address) {
-		if d.Net.IsValid() { // it was not removed meanwhile
-			d.Home = home
+	return changeAddress(ctx, c, "move address", addr, func(a *Address) { a.Home, a.Moving = home, a.NoFailback && home != "" })
+}
+
+// ChangeAddress changes what is wanted of an address, but for Net and Group. It fails with
+// ashlar.NotExist.
+func ChangeAddress(ctx context.Context, docs Documents, addr netip.Addr, change func(*Address)) error {
+	return changeAddress(ctx, docs, "change address", addr, change)
+}
+
+func changeAddress(ctx context.Context, docs Documents, op string, addr netip.Addr, change func(*Address)) error {
+	there := false
+	err := changeDocument(ctx, docs, addressPrefix+addr.String(), func(a *Address) {
+		was := *a
+		if there = a.Net.IsValid(); there {
+			change(a)
+			a.Net, a.Group = was.Net, was.Group
 		}
 	})
+	if err == nil && !there {
+		err = ashlar.E(op, ashlar.NotExist, addr.String(), nil)
+	}
+	return err
 }
 
 func (c *Client) checkHome(ctx context.Context, home string) error {
@@ -231,12 +212,10 @@ func (c *Client) RemoveAddress(ctx context.Context, addr netip.Addr) error {
 		return ashlar.E("remove address", ashlar.NotExist, addr.String(), nil)
 	}
 	d.Value = nil
-	gone := []Document{d}
-	if known, err := c.Document(ctx, addressClients+addr.String()); err == nil && known.Version != 0 {
-		known.Value = nil
-		gone = append(gone, known)
+	if err := c.PutDocuments(ctx, d); err != nil {
+		return err
 	}
-	return c.PutDocuments(ctx, gone...)
+	return SetAddressClients(ctx, c, addr, nil)
 }
 
 // PutAddressNode writes what a gateway says of floating addresses.

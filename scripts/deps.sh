@@ -63,6 +63,7 @@ peers)
 	;;
 esac
 command -v fusermount3 >/dev/null || need+=(fuse3)
+command -v dig >/dev/null || need+=(bind9-dnsutils)
 command -v ip >/dev/null || need+=(iproute2)
 command -v iptables >/dev/null || need+=(iptables)
 command -v iscsi-test-cu >/dev/null || need+=(libiscsi-bin)

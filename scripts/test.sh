@@ -125,7 +125,7 @@ run() {
 		fi
 		;;
 	address)
-		ASHLAR_E2E=required stage address 90 -v ./test/address
+		ASHLAR_E2E=required stage address 150 -v ./test/address
 		;;
 	faults)
 		stage faults 180 -v ./test/chaos

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -21,7 +22,7 @@ func newAddressCmd(g *global) *cobra.Command {
 whoever uses it needs to know no other. It serves what the gateway does that has it.`,
 		`  ashlar address add 192.0.2.100/24 --interface eth0
   ashlar address list`,
-		newAddressListCmd(g), newAddressAddCmd(g), newAddressMoveCmd(g), newAddressRemoveCmd(g), newAddressImportCmd(g))
+		newAddressListCmd(g), newAddressAddCmd(g), newAddressSetCmd(g), newAddressMoveCmd(g), newAddressRemoveCmd(g), newAddressImportCmd(g))
 }
 
 func newAddressListCmd(g *global) *cobra.Command {
@@ -46,9 +47,9 @@ func newAddressListCmd(g *global) *cobra.Command {
 					if s.Since != nil {
 						since = s.Since.Local().Format(time.DateTime)
 					}
-					rows = append(rows, table.Row{s.Address, s.Interface, s.Gateway, since, s.Connections, s.Why})
+					rows = append(rows, table.Row{s.Address, s.Interface, s.Gateway, since, s.Connections, s.Pool, s.Why})
 				}
-				printTable(g.Out, table.Row{"address", "interface", "gateway", "since", "connections", "why"}, rows)
+				printTable(g.Out, table.Row{"address", "interface", "gateway", "since", "connections", "pool", "why"}, rows)
 				return nil
 			})
 		},
@@ -57,6 +58,7 @@ func newAddressListCmd(g *global) *cobra.Command {
 
 func newAddressAddCmd(g *global) *cobra.Command {
 	var a client.Address
+	var o sharing
 	c := &cobra.Command{
 		Use: "add ADDRESS/LENGTH", Short: "have an address always be at one of the gateways",
 		Long: `Adds a floating address, of IPv4 or IPv6. LENGTH is that of its network's prefix. Every
@@ -64,7 +66,11 @@ gateway that has the interface, with a link and an address of that network, can 
 no machine may have it in its own configuration. Returns when a gateway has it.
 
 With --home it is at that gateway whenever that can. Otherwise it stays where it is until
-it has to go, or another gateway has two fewer of that network.
+it has to go, or another gateway has two fewer of its pool and network. With --failback
+never it goes only when it has to, or is moved.
+
+With --routed a cloud or a router brings its packets, told by a program in address.d: it
+need be in no network of the interface, and nobody there is asked whether he has it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar address add 192.0.2.100/24 --interface eth0
@@ -77,11 +83,17 @@ it has to go, or another gateway has two fewer of that network.
 			if !address.InterfaceRE.MatchString(a.Interface) {
 				return usagef("--interface %q: name the interface that gateways have it on, as `ip link` shows it", a.Interface)
 			}
+			if err := o.check(); err != nil {
+				return err
+			}
+			o.apply(c, &a)
 			return g.session(c.Context(), func(s *client.Client) error { return runAddressAdd(c.Context(), g, s, a) })
 		},
 	}
 	c.Flags().StringVar(&a.Interface, "interface", "", "interface of the gateways that it is on")
 	c.Flags().StringVar(&a.Home, "home", "", "gateway that has it whenever it can")
+	c.Flags().BoolVar(&a.Routed, "routed", false, "a cloud or a router says where it is, not ARP")
+	o.flags(g, c)
 	_ = c.RegisterFlagCompletionFunc("home", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return g.gatewayNames(c.Context()), cobra.ShellCompDirectiveNoFileComp
 	})
@@ -194,13 +206,9 @@ that answers has them.
 		Example: "  ashlar address remove 192.0.2.100\n  ashlar address remove 192.0.2.100 2001:db8::100",
 		Args:    args(1, -1), ValidArgsFunction: g.completeAddresses,
 		RunE: func(c *cobra.Command, a []string) error {
-			var all []netip.Addr
-			for _, s := range a {
-				addr, err := address.ParseAddr(s)
-				if err != nil {
-					return exitError{exitUsage, err}
-				}
-				all = append(all, addr)
+			all, err := parseAddrs(a)
+			if err != nil {
+				return err
 			}
 			return g.session(c.Context(), func(s *client.Client) error {
 				for _, addr := range all {
@@ -215,7 +223,24 @@ that answers has them.
 	}
 }
 
+// parseAddrs reads arguments that are addresses, each once.
+func parseAddrs(words []string) (out []netip.Addr, err error) {
+	for _, s := range words {
+		addr, err := address.ParseAddr(s)
+		if err != nil {
+			return nil, exitError{exitUsage, err}
+		}
+		if !slices.Contains(out, addr) {
+			out = append(out, addr)
+		}
+	}
+	return out, nil
+}
+
 func removeAddress(ctx context.Context, s *client.Client, addr netip.Addr) error {
+	if err := notAsked(ctx, s, addr); err != nil {
+		return err
+	}
 	if err := s.RemoveAddress(ctx, addr); err != nil {
 		return addressHint(err)
 	}
@@ -234,6 +259,14 @@ func (g *global) completeAddresses(c *cobra.Command, a []string, _ string) ([]st
 	if len(a) > 0 && c.Name() == "move" {
 		return g.gatewayNames(c.Context()), cobra.ShellCompDirectiveNoFileComp
 	}
+	return g.offerOfAddresses(c, func(a *client.Address) string { return a.Net.Addr().String() })
+}
+
+func (g *global) completeAddressPools(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+	return g.offerOfAddresses(c, func(a *client.Address) string { return a.Pool })
+}
+
+func (g *global) offerOfAddresses(c *cobra.Command, word func(*client.Address) string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
 	var out []string
@@ -241,7 +274,9 @@ func (g *global) completeAddresses(c *cobra.Command, a []string, _ string) ([]st
 		all, err := client.ReadAddresses(ctx, a)
 		if err == nil {
 			for _, o := range all.List {
-				out = append(out, o.Net.Addr().String())
+				if w := word(&o); w != "" && !slices.Contains(out, w) {
+					out = append(out, w)
+				}
 			}
 		}
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,24 +24,38 @@ import (
 // who know it and scripts that read it.
 func newCtdbCmd(g *global) *cobra.Command {
 	none := args(0, 0)
-	return newNoun("ctdb", "gateways and floating addresses, in the words of ctdb",
+	c := newNoun("ctdb", "gateways and floating addresses, in the words of ctdb",
 		`Says of gateways what ctdb says of its nodes, as ctdb prints it. The number of a node (PNN) is
-one below that of the gateway's port group, and stays the same. No real CTDB is asked.`,
+one below that of the gateway's port group, and stays the same. No real CTDB is asked.
+Without -n a command is for the node on this machine; ip and ping are for all.`,
 		`  ashlar ctdb status
   ashlar ctdb ip`,
 		ctdbCmd(g, "status", "show the state of the nodes", "ashlar ctdb status", none, ctdbStatus),
+		ctdbCmd(g, "nodestatus [all|PNN,...]", "show the state of some nodes, and exit with the sum of their flags", "ashlar ctdb nodestatus all", args(0, 1), ctdbNodeStatus),
+		ctdbCmd(g, "pnn", "show the number of this node", "ashlar ctdb pnn", none, ctdbPNN),
 		ctdbCmd(g, "ip [all]", "show which node has which address", "ashlar ctdb ip all", args(0, 1), ctdbIP),
 		ctdbCmd(g, "listnodes", "show the nodes' own addresses", "ashlar ctdb listnodes", none, ctdbListNodes),
 		ctdbCmd(g, "ping", "ask every node for an answer", "ashlar ctdb ping", none, ctdbPing),
 		ctdbCmd(g, "moveip ADDRESS PNN", "have an address be at a node", "ashlar ctdb moveip 192.0.2.100 1", args(2, 2), ctdbMoveIP),
-		ctdbCmd(g, "disable PNN", "have a node serve nobody", "ashlar ctdb disable 1", args(1, 1), ctdbDisable(true)),
-		ctdbCmd(g, "enable PNN", "have a node serve again", "ashlar ctdb enable 1", args(1, 1), ctdbDisable(false)))
+		ctdbCmd(g, "disable [PNN]", "have a node serve nobody", "ashlar ctdb disable -n 1", args(0, 1), ctdbDisable(true)),
+		ctdbCmd(g, "enable [PNN]", "have a node serve again", "ashlar ctdb enable -n 1", args(0, 1), ctdbDisable(false)))
+	f := c.PersistentFlags()
+	f.StringP("node", "n", "", "number of the node that is meant")
+	f.BoolP("machine-parsable", "X", false, "print fields between |")
+	f.BoolP("machine-readable", "Y", false, "print fields between :")
+	f.StringP("separator", "x", "", "print fields between these")
+	f.BoolP("verbose", "v", false, "show the interfaces of addresses")
+	return c
 }
 
 // ctdbNodes are the gateways by their numbers.
 type ctdbNodes struct {
 	*client.Client
 	all []client.GatewayInfo
+
+	node      string // that -n names
+	separator string // of fields; "" is for people
+	verbose   bool
 }
 
 // ctdbCmd makes a command that is given the nodes.
@@ -56,7 +71,14 @@ func ctdbCmd(g *global, use, short, example string, count cobra.PositionalArgs, 
 					return err
 				}
 				slices.SortFunc(all, func(a, b client.GatewayInfo) int { return pnn(&a) - pnn(&b) })
-				return f(c.Context(), g, &ctdbNodes{s, all}, a)
+				flag := func(name string) string { return c.Flag(name).Value.String() }
+				n := &ctdbNodes{s, all, flag("node"), flag("separator"), flag("verbose") == "true"}
+				if flag("machine-parsable") == "true" {
+					n.separator = "|"
+				} else if flag("machine-readable") == "true" {
+					n.separator = cmp.Or(n.separator, ":")
+				}
+				return f(c.Context(), g, n, a)
 			})
 		},
 	}
@@ -64,14 +86,55 @@ func ctdbCmd(g *global, use, short, example string, count cobra.PositionalArgs, 
 
 func pnn(o *client.GatewayInfo) int { return int(o.Port) - 1 }
 
-// find returns the node of a number.
+// find returns the node of a number; for "" that of -n, or else of this machine.
 func (n *ctdbNodes) find(number string) (*client.GatewayInfo, error) {
+	number = cmp.Or(number, n.node)
 	for i := range n.all {
-		if strconv.Itoa(pnn(&n.all[i])) == number {
-			return &n.all[i], nil
+		if o := &n.all[i]; strconv.Itoa(pnn(o)) == number || number == "" && here(o) {
+			return o, nil
 		}
 	}
+	if number == "" {
+		return nil, usagef("this machine is no gateway: name one by -n PNN")
+	}
 	return nil, hintf(ashlar.E("node", ashlar.NotExist, number, nil), "`ashlar ctdb status` shows the numbers there are")
+}
+
+// some returns the nodes of a list as find takes them, or of the word all.
+func (n *ctdbNodes) some(list string) (out []client.GatewayInfo, err error) {
+	if list = cmp.Or(list, n.node); list == "all" {
+		return n.all, nil
+	}
+	for number := range strings.SplitSeq(list, ",") {
+		o, err := n.find(number)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, *o)
+	}
+	return out, nil
+}
+
+// number returns that of a gateway, -1 for none.
+func (n *ctdbNodes) number(name string) int {
+	if i := slices.IndexFunc(n.all, func(o client.GatewayInfo) bool { return o.Name == name }); i >= 0 {
+		return pnn(&n.all[i])
+	}
+	return -1
+}
+
+// row prints fields for programs.
+func (n *ctdbNodes) row(g *global, fields ...any) {
+	for _, f := range fields {
+		fmt.Fprintf(g.Out, "%s%v", n.separator, f)
+	}
+	g.sayf("%s", n.separator)
+}
+
+// here tells whether a node is on this machine.
+func here(o *client.GatewayInfo) bool {
+	own, _ := net.InterfaceAddrs() // without them none is
+	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), host(o)+"/") })
 }
 
 // host returns the address that other nodes reach a node at.
@@ -83,48 +146,6 @@ func host(o *client.GatewayInfo) string {
 	return h
 }
 
-func ctdbStatus(_ context.Context, g *global, n *ctdbNodes, _ []string) error {
-	if g.json {
-		return printJSON(g.Out, n.all)
-	}
-	own, _ := net.InterfaceAddrs() // without them no node is this one
-	g.sayf("Number of nodes:%d", len(n.all))
-	for i := range n.all {
-		o, this := &n.all[i], ""
-		if slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), host(o)+"/") }) {
-			this = " (THIS NODE)"
-		}
-		flags := map[string]string{"serves": "OK", "drained": "DISABLED"}[o.State()]
-		if flags == "" {
-			flags = "DISCONNECTED|UNHEALTHY|INACTIVE"
-		}
-		g.sayf("pnn:%d %-16s %s%s", pnn(o), host(o), flags, this)
-	}
-	g.sayf("Recovery mode:NORMAL (0)")
-	return nil
-}
-
-func ctdbIP(ctx context.Context, g *global, n *ctdbNodes, _ []string) error {
-	all, err := address.List(ctx, n)
-	if err != nil {
-		return err
-	}
-	if g.json {
-		return printJSON(g.Out, all)
-	}
-	g.sayf("Public IPs on ALL nodes")
-	for _, a := range all {
-		at := -1 // nobody
-		for i := range n.all {
-			if n.all[i].Name == a.Gateway {
-				at = pnn(&n.all[i])
-			}
-		}
-		g.sayf("%s %d", a.Address.Addr(), at)
-	}
-	return nil
-}
-
 func ctdbListNodes(_ context.Context, g *global, n *ctdbNodes, _ []string) error {
 	out := []string{}
 	for i := range n.all {
@@ -133,16 +154,24 @@ func ctdbListNodes(_ context.Context, g *global, n *ctdbNodes, _ []string) error
 	if g.json {
 		return printJSON(g.Out, out)
 	}
-	for _, h := range out {
-		g.sayf("%s", h)
+	for i, h := range out {
+		if n.separator != "" {
+			n.row(g, pnn(&n.all[i]), h)
+		} else {
+			g.sayf("%s", h)
+		}
 	}
 	return nil
 }
 
 func ctdbPing(ctx context.Context, g *global, n *ctdbNodes, _ []string) error {
+	nodes, err := n.some(cmp.Or(n.node, "all"))
+	if err != nil {
+		return err
+	}
 	silent := 0
-	for i := range n.all {
-		o, began := &n.all[i], time.Now()
+	for i := range nodes {
+		o, began := &nodes[i], time.Now()
 		actx, cancel := context.WithTimeout(ctx, time.Second)
 		var r wire.TargetSessions
 		err := n.Ask(actx, o.Addr, &wire.ListTargetSessions{}, &r)
@@ -192,7 +221,7 @@ func hasAddress(all *client.Addresses, gateway string) bool {
 // ctdbDisable has a node have no address, and returns when that is so.
 func ctdbDisable(disabled bool) func(context.Context, *global, *ctdbNodes, []string) error {
 	return func(ctx context.Context, _ *global, n *ctdbNodes, a []string) error {
-		o, err := n.find(a[0])
+		o, err := n.find(strings.Join(a, ""))
 		if err != nil {
 			return err
 		}

@@ -116,8 +116,8 @@ func gatewayInfo(ctx context.Context, s *client.Client, name string) (*client.Ga
 func newGatewayDrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "drain GATEWAY", Short: "have a gateway serve nobody, before its node is stopped",
-		Long: `Gives the images of a gateway to others, closes its portals and asks initiators to
-log out, which multipath follows to another gateway without an error. Who has one path
+		Long: `Gives the images and floating addresses of a gateway to others, closes its portals and asks
+initiators to log out, which multipath follows to another gateway without an error. Who has one path
 only is sent on if the target is set to --spread. Returns when nobody is left. It stays
 drained, also when it is started again, until undrain.
 
@@ -149,7 +149,11 @@ func drainGateway(ctx context.Context, g *global, s *client.Client, name string,
 		if err != nil {
 			return err
 		}
-		if !o.Answers || len(o.Images) == 0 && len(o.Sessions) == 0 {
+		addresses, err := client.ReadAddresses(ctx, s)
+		if err != nil {
+			return err
+		}
+		if !o.Answers || len(o.Images) == 0 && len(o.Sessions) == 0 && !hasAddress(addresses, name) {
 			g.sayf("gateway %s is drained", name)
 			return nil
 		}
@@ -178,7 +182,7 @@ func ofNode(ctx context.Context, g *global, name string, f func(*client.Client) 
 func newGatewayUndrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain GATEWAY", Short: "have a gateway serve again",
-		Long:    "Opens the portals of a gateway again. Images come back to it by themselves.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long:    "Opens the portals of a gateway again. Images and addresses come back to it by themselves.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar gateway undrain n2\n  ashlar gateway list",
 		Args:    args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {

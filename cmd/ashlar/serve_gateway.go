@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/address"
+	"github.com/ashlarfs/ashlar/internal/dns"
 	"github.com/ashlarfs/ashlar/internal/gateway"
 	"github.com/ashlarfs/ashlar/internal/nfs"
 	"github.com/ashlarfs/ashlar/internal/rpc"
@@ -82,21 +85,18 @@ func (r *role) run(ctx context.Context, n *node) error {
 	r.mu.Lock()
 	r.now = g
 	r.mu.Unlock()
-	starting, ready := context.WithTimeout(context.Background(), nfsStart)
-	defer ready()
-	addresses := address.Start(address.Config{
-		Name: n.conf.Name, Cluster: address.Of(c), Grace: n.conf.Timing.Dead - n.conf.Timing.Lease, Logger: n.log, Dir: dir,
-		Gateways: func() (willing, settled []string, ok bool) {
-			willing, settled, ok = g.Willing()
-			return willing, settled, ok && starting.Err() != nil
-		},
-	})
+	addresses, ready := startAddresses(n, c, g, dir)
 	nfsConf := nfsConfig(n, conf, c)
 	nfsConf.Network, nfsConf.Ready = addresses, ready
 	nfsCtx, stopNFS := context.WithCancel(context.WithoutCancel(ctx))
 	nfsEnded := make(chan struct{})
 	go func() {
 		defer close(nfsEnded)
+		var names sync.WaitGroup
+		defer names.Wait()
+		names.Go(func() {
+			dns.Run(nfsCtx, dns.Config{Name: n.conf.Name, Documents: c, Addresses: addresses, Logger: n.log})
+		})
 		nfs.Run(nfsCtx, nfsConf)
 	}()
 	<-ctx.Done()
@@ -114,6 +114,25 @@ func (r *role) run(ctx context.Context, n *node) error {
 	case <-sctx.Done():
 	}
 	return nil
+}
+
+// startAddresses has floating addresses come to a gateway, once NFS has said by ready that it serves.
+func startAddresses(n *node, c *client.Client, g *gateway.Gateway, dir string) (s *address.Service, ready func(check func(context.Context) error)) {
+	var checkNFS atomic.Pointer[func(context.Context) error]
+	began := time.Now()
+	return address.Start(address.Config{
+		Name: n.conf.Name, Cluster: address.Of(c), Grace: n.conf.Timing.Dead - n.conf.Timing.Lease, Logger: n.log, Dir: dir,
+		Gateways: func() (willing, settled []string, ok bool) {
+			willing, settled, ok = g.Willing()
+			return willing, settled, ok && (checkNFS.Load() != nil || time.Since(began) > nfsStart)
+		},
+		Services: map[string]address.Check{"iSCSI": g.Check, "NFS": func(ctx context.Context) error {
+			if check := checkNFS.Load(); check != nil {
+				return (*check)(ctx)
+			}
+			return errors.New("it has not begun")
+		}},
+	}), func(check func(context.Context) error) { checkNFS.Store(&check) }
 }
 
 // nfsConfig is how a gateway with the session c serves NFS.

@@ -11,7 +11,8 @@ import (
 
 const (
 	// listEvery is how often the kernel is asked for the connections of an address. Of those that
-	// come by Service.Listen it is asked at once, but listApart after the last time.
+	// come by Service.Listen it is asked at once, but listApart after the last time for each
+	// document that the list fills.
 	listEvery = time.Second
 	listApart = 50 * time.Millisecond
 )
@@ -45,12 +46,15 @@ func (r *roll) keep(ctx context.Context) {
 	tick := time.NewTicker(listEvery)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		if now, err := r.machine.clients(&r.a); err != nil {
+		if now, err := r.machine.Clients(&r.a); err != nil {
 			r.complain(ctx, err)
 		} else {
+			r.mu.Lock()
+			r.connections[addr] = len(now)
+			r.mu.Unlock()
 			r.write(ctx, now)
 		}
-		pause(ctx, listApart)
+		pause(ctx, listApart*time.Duration(1+len(r.said)/client.AddressClientsMax))
 		select {
 		case <-came:
 		case <-tick.C:

@@ -198,7 +198,7 @@ func (h *held) Unlock(context.Context) error {
 
 // What follows is the machine of a node.
 
-func (n *node) unable(all []client.Address) map[netip.Addr]string {
+func (n *node) Unable(all []client.Address) map[netip.Addr]string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	out := map[netip.Addr]string{}
@@ -220,7 +220,7 @@ func (n *node) others(addr netip.Addr) string {
 	return ""
 }
 
-func (n *node) vacant(a *client.Address, enough func() bool) (string, error) {
+func (n *node) Vacant(a *client.Address, enough func() bool) (string, error) {
 	n.run()
 	for range probes {
 		n.mu.Lock()
@@ -234,7 +234,7 @@ func (n *node) vacant(a *client.Address, enough func() bool) (string, error) {
 	return "", nil
 }
 
-func (n *node) keep(a *client.Address, seconds int) error {
+func (n *node) Keep(a *client.Address, seconds int) error {
 	n.run()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -246,7 +246,7 @@ func (n *node) keep(a *client.Address, seconds int) error {
 	return nil
 }
 
-func (n *node) drop(a *client.Address) error {
+func (n *node) Drop(a *client.Address) error {
 	n.run()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -254,18 +254,18 @@ func (n *node) drop(a *client.Address) error {
 	return nil
 }
 
-func (n *node) reset(*client.Address) error    { return nil }
-func (n *node) announce(*client.Address) error { return nil }
-func (n *node) close() error                   { return nil }
-func (n *node) prepare() error                 { return nil }
+func (n *node) Reset(*client.Address) error    { return nil }
+func (n *node) Announce(*client.Address) error { return nil }
+func (n *node) Close() error                   { return nil }
+func (n *node) Prepare() error                 { return nil }
 
-func (n *node) clients(*client.Address) ([]client.AddressClient, error) { return nil, nil }
-func (n *node) tickle(*client.Address, []client.AddressClient) error    { return nil }
+func (n *node) Clients(*client.Address) ([]client.AddressClient, error) { return nil, nil }
+func (n *node) Tickle(*client.Address, []client.AddressClient) error    { return nil }
 
 // start starts the service of a node.
 func (n *node) start() {
 	n.service = Start(Config{
-		Name: n.name, Cluster: n, Grace: graceTime, Logger: slog.New(slog.DiscardHandler), machine: n,
+		Name: n.name, Cluster: n, Grace: graceTime, Logger: slog.New(slog.DiscardHandler), Machine: n,
 		Gateways: func() (willing, settled []string, ok bool) {
 			n.mu.Lock()
 			defer n.mu.Unlock()

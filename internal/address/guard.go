@@ -152,13 +152,13 @@ func (g *guard) pass(number uint64) {
 	})
 }
 
-// abandon ends the connections that are held of an address, without a word to their clients.
-func (g *guard) abandon(addr netip.Addr) {
+// each calls f for the connections that are held of an address.
+func (g *guard) each(addr netip.Addr, f func(fd int)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, s := range g.sockets {
 		if s.by == addr {
-			_ = s.Control(func(fd uintptr) { abandon(int(fd)) }) // or it is closed
+			_ = s.Control(func(fd uintptr) { f(int(fd)) }) // or it is closed
 		}
 	}
 }

@@ -1,7 +1,10 @@
 package address
 
 import (
+	"context"
+	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
@@ -13,6 +16,8 @@ const (
 	awaitMax = 2 * time.Second
 	// releasedFor is how long it counts that the last owner has said that an address is removed.
 	releasedFor = time.Second
+	// sparesMax is of how many pools a gateway says which address it can spare.
+	sparesMax = 16
 )
 
 // awaits returns the addresses that a gateway should have and another has, with the turns of those.
@@ -64,4 +69,34 @@ func (s *Service) wasReleased(addr netip.Addr) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Since(s.released[addr]) < releasedFor
+}
+
+// spare returns, of each pool, the address here that has the fewest connections. mu must be held.
+func (s *Service) spare() []netip.Addr {
+	least := map[pool]netip.Addr{}
+	for _, a := range s.all.List {
+		addr, p := a.Net.Addr(), poolOf(&a)
+		if _, has := s.has[addr]; !has || !shared(&a) {
+			continue
+		}
+		if other, known := least[p]; !known && len(least) < sparesMax || known && s.connections[addr] < s.connections[other] {
+			least[p] = addr
+		}
+	}
+	return slices.SortedFunc(maps.Values(least), netip.Addr.Compare)
+}
+
+// arrive writes of addresses that were moved here that they have come.
+func (s *Service) arrive(ctx context.Context, all *client.Addresses) error {
+	v := View{Addresses: all, Willing: []string{s.conf.Name}}
+	for _, a := range all.List {
+		if !a.Moving || a.Home != s.conf.Name || v.Owner(a.Net.Addr()) != a.Home {
+			continue
+		}
+		err := client.ChangeAddress(ctx, s.conf.Cluster, a.Net.Addr(), func(now *client.Address) { now.Moving = now.Moving && now.Home != a.Home })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

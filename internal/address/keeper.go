@@ -49,6 +49,9 @@ func (k *keeper) run(ctx context.Context) error {
 			k.set(&k.a, true)
 			k.conf.Logger.Info("address is here", "address", k.a.Net, "interface", k.a.Interface)
 		}
+		if added && taken { // calls that came while it was not Local may never be answered
+			k.guard.each(k.a.Net.Addr(), disconnect)
+		}
 		if added && !taken {
 			taken = true
 			tasks.Go(func() {
@@ -81,7 +84,7 @@ func (k *keeper) announce(ctx context.Context, added <-chan struct{}, announced 
 			t.Reset(announceApart)
 			continue
 		}
-		if err := k.machine.announce(&k.a); err != nil {
+		if err := k.machine.Announce(&k.a); err != nil {
 			k.conf.Logger.Warn("address is not announced", "address", k.a.Net, "err", err)
 		}
 		nudge(announced)
@@ -105,7 +108,7 @@ func (k *keeper) tickle(ctx context.Context, tasks *sync.WaitGroup, announced <-
 		if ctx.Err() != nil {
 			return
 		}
-		k.roll.complain(ctx, k.machine.tickle(&k.a, last))
+		k.roll.complain(ctx, k.machine.Tickle(&k.a, last))
 		if !k.heard {
 			k.heard = true
 			tasks.Go(func() { k.roll.keep(ctx) })
@@ -122,19 +125,23 @@ func (k *keeper) release() {
 	defer cancel()
 	moves := k.floats(addr)
 	if !moves {
-		k.roll.complain(ctx, k.machine.reset(&k.a))
+		k.roll.complain(ctx, k.machine.Reset(&k.a))
 	}
-	if err := k.machine.drop(&k.a); err != nil {
+	if err := k.machine.Drop(&k.a); err != nil {
 		k.conf.Logger.Warn("address is removed by its lifetime", "address", k.a.Net, "err", err)
 		pause(context.Background(), time.Until(k.until)+removedAfter)
 	}
-	now, err := k.machine.clients(&k.a)
-	k.guard.abandon(addr)
-	k.roll.complain(ctx, errors.Join(err, k.machine.reset(&k.a)))
+	now, err := k.machine.Clients(&k.a)
+	k.guard.each(addr, abandon)
+	k.roll.complain(ctx, errors.Join(err, k.machine.Reset(&k.a)))
 	// A server may have closed some since the address went, and that did not get out.
-	now = slices.DeleteFunc(now, func(c client.AddressClient) bool { return slices.Contains(k.roll.said, c) })
+	said := map[client.AddressClient]bool{}
+	for _, c := range k.roll.said {
+		said[c] = true
+	}
+	now = slices.DeleteFunc(now, func(c client.AddressClient) bool { return said[c] })
 	if now = append(now, k.roll.said...); moves && k.heard && k.lock.LeaseLeft() > 0 {
-		k.roll.write(ctx, now[:min(len(now), client.AddressClientsMax)])
+		k.roll.write(ctx, now)
 	}
 }
 
@@ -149,12 +156,12 @@ func (k *keeper) extend() (added bool, err error) {
 	if seconds == 0 || until.Sub(k.until) < renewEvery {
 		return false, nil
 	}
-	if err := k.machine.keep(&k.a, seconds); err != nil {
+	if err := k.machine.Keep(&k.a, seconds); err != nil {
 		return false, err
 	}
 	if lifetime(k.lock.LeaseLeft(), k.conf.Grace) < seconds {
 		k.until = time.Time{}
-		return false, k.machine.drop(&k.a)
+		return false, k.machine.Drop(&k.a)
 	}
 	added = !now.Before(k.until)
 	k.until = until

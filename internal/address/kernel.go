@@ -58,8 +58,8 @@ func family(a netip.Addr) int {
 	return netlink.FAMILY_V4
 }
 
-// unable implements machine.
-func (k *kernel) unable(all []client.Address) map[netip.Addr]string {
+// Unable implements Machine.
+func (k *kernel) Unable(all []client.Address) map[netip.Addr]string {
 	out := map[netip.Addr]string{}
 	if len(all) == 0 {
 		return out
@@ -122,6 +122,9 @@ func unable(a *client.Address, there []netlink.Addr, routes []netlink.Route) str
 			return a.Net.Addr().String() + " is part of its own configuration: take it out of that"
 		}
 	}
+	if a.Routed {
+		return ""
+	}
 	for _, r := range routes {
 		if r.LinkIndex == i.Index && r.Gw == nil && r.Dst != nil && r.Dst.Contains(addr) {
 			if ones, bits := r.Dst.Mask.Size(); ones > 0 && ones < bits {
@@ -132,8 +135,8 @@ func unable(a *client.Address, there []netlink.Addr, routes []netlink.Route) str
 	return fmt.Sprintf("%s has no address of %s", a.Interface, a.Net.Masked())
 }
 
-// vacant implements machine.
-func (k *kernel) vacant(a *client.Address, enough func() bool) (other string, err error) {
+// Vacant implements Machine.
+func (k *kernel) Vacant(a *client.Address, enough func() bool) (other string, err error) {
 	l, err := neighbour.Open(a.Interface, a.Net.Addr())
 	if err != nil {
 		return "", err
@@ -152,8 +155,8 @@ func (k *kernel) vacant(a *client.Address, enough func() bool) (other string, er
 	return "", nil
 }
 
-// keep implements machine.
-func (k *kernel) keep(a *client.Address, seconds int) error {
+// Keep implements Machine.
+func (k *kernel) Keep(a *client.Address, seconds int) error {
 	if err := k.guard.tell(a, true); err != nil {
 		k.log.Warn("an address stays for seconds if this process is killed", "address", a.Net, "err", err)
 	}
@@ -166,8 +169,8 @@ func (k *kernel) keep(a *client.Address, seconds int) error {
 	return netlink.AddrReplace(l, n)
 }
 
-// drop implements machine.
-func (k *kernel) drop(a *client.Address) error {
+// Drop implements Machine.
+func (k *kernel) Drop(a *client.Address) error {
 	if err := remove(a); err != nil {
 		return err
 	}
@@ -177,15 +180,15 @@ func (k *kernel) drop(a *client.Address) error {
 	return nil
 }
 
-// prepare implements machine.
-func (k *kernel) prepare() error {
+// Prepare implements Machine.
+func (k *kernel) Prepare() error {
 	k.guard.mu.Lock()
 	defer k.guard.mu.Unlock()
 	return k.guard.start()
 }
 
-// close ends the guard.
-func (k *kernel) close() error { return k.guard.stop() }
+// Close ends the guard.
+func (k *kernel) Close() error { return k.guard.stop() }
 
 // remove removes an address from the kernel, if it is there.
 func remove(a *client.Address) error {
@@ -203,8 +206,8 @@ func remove(a *client.Address) error {
 	return err
 }
 
-// announce implements machine.
-func (k *kernel) announce(a *client.Address) error {
+// Announce implements Machine.
+func (k *kernel) Announce(a *client.Address) error {
 	l, err := neighbour.Open(a.Interface, a.Net.Addr())
 	if err != nil {
 		return err

@@ -128,11 +128,11 @@ func TestAMachinesOwnAddressDoesNotFloat(t *testing.T) {
 // An address that was removed is gone, whether its guard lives or not.
 func TestAnAddressIsDroppedWithoutAGuard(t *testing.T) {
 	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
-	defer k.close()
+	defer k.Close()
 	if err := errors.Join(k.guard.tell(&nowhere, true), k.guard.conn.CloseWrite()); err != nil {
 		t.Fatal(err)
 	}
-	if err := k.drop(&nowhere); err != nil {
+	if err := k.Drop(&nowhere); err != nil {
 		t.Error(err)
 	}
 }
@@ -140,13 +140,13 @@ func TestAnAddressIsDroppedWithoutAGuard(t *testing.T) {
 func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 	ns := hosts(t)
 	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
-	defer k.close()
+	defer k.Close()
 	for _, text := range []string{"198.51.100.100/24", "2001:db8::100/64"} {
 		a := &client.Address{Net: netip.MustParsePrefix(text), Interface: "eth0"}
 		at := net.TCPAddrFromAddrPort(netip.AddrPortFrom(a.Net.Addr(), 3260))
 		vacant := func(want bool) func() error {
 			return func() error {
-				who, err := k.vacant(a, func() bool { return false })
+				who, err := k.Vacant(a, func() bool { return false })
 				if (who == "") != want {
 					err = errors.Join(err, fmt.Errorf("%s: %q answers", text, who))
 				}
@@ -174,10 +174,10 @@ func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 			_ = c.Close() // it is over
 		}
 		inside(t, ns[0], func() (err error) {
-			if why := k.unable([]client.Address{*a}); len(why) > 0 {
+			if why := k.Unable([]client.Address{*a}); len(why) > 0 {
 				return fmt.Errorf("it can not have it: %v", why)
 			}
-			if err = errors.Join(vacant(true)(), k.keep(a, 60)); err == nil {
+			if err = errors.Join(vacant(true)(), k.Keep(a, 60)); err == nil {
 				listener, err = net.Listen("tcp", ":3260")
 			}
 			return err
@@ -185,22 +185,22 @@ func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 		inside(t, ns[1], vacant(false))
 
 		c := connect()
-		inside(t, ns[0], func() error { return k.reset(a) })
+		inside(t, ns[0], func() error { return k.Reset(a) })
 		wantReset(c)
 
 		// The first machine hangs with a connection; the second has that reset.
 		c = connect()
 		inside(t, ns[0], func() (err error) {
-			if known, err = k.clients(a); len(known) != 1 {
+			if known, err = k.Clients(a); len(known) != 1 {
 				return fmt.Errorf("%s: clients are %v, %w", text, known, err)
 			}
-			return k.drop(a)
+			return k.Drop(a)
 		})
 		inside(t, ns[1], func() error {
-			return errors.Join(vacant(true)(), k.keep(a, 60), k.announce(a), k.tickle(a, known))
+			return errors.Join(vacant(true)(), k.Keep(a, 60), k.Announce(a), k.Tickle(a, known))
 		})
 		wantReset(c)
-		inside(t, ns[1], func() error { return errors.Join(k.drop(a), k.drop(a), listener.Close()) })
+		inside(t, ns[1], func() error { return errors.Join(k.Drop(a), k.Drop(a), listener.Close()) })
 	}
 	for text, want := range map[string]string{
 		"198.51.100.1/24 eth0": "part of its own configuration", "203.0.113.1/24 eth0": "eth0 has no address of 203.0.113.0/24",
@@ -209,10 +209,31 @@ func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 		addr, on, _ := strings.Cut(text, " ")
 		a := client.Address{Net: netip.MustParsePrefix(addr), Interface: on}
 		inside(t, ns[0], func() error {
-			if why := k.unable([]client.Address{a})[a.Net.Addr()]; !strings.Contains(why, want) {
+			if why := k.Unable([]client.Address{a})[a.Net.Addr()]; !strings.Contains(why, want) {
 				return fmt.Errorf("%s: %q, want %q", text, why, want)
 			}
 			return nil
+		})
+	}
+}
+
+func TestAnAddressIsLocalWhileItIsThere(t *testing.T) {
+	ns := hosts(t)
+	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
+	defer k.Close()
+	var r routes
+	defer r.close()
+	for _, text := range []string{"198.51.100.100/24", "2001:db8::100/64", "203.0.113.1/32"} {
+		a := &client.Address{Net: netip.MustParsePrefix(text), Interface: "eth0"}
+		is := func(want bool) error {
+			got, err := r.local(a.Net.Addr())
+			if got != want {
+				t.Errorf("%s is local: %v", text, got)
+			}
+			return err
+		}
+		inside(t, ns[0], func() error {
+			return errors.Join(is(false), k.Keep(a, 60), k.Announce(a), is(true), k.Drop(a), is(false))
 		})
 	}
 }

@@ -63,7 +63,9 @@ func (v *View) share(gone string) map[netip.Addr]Place {
 		able, owner := v.able(addr, gone), v.Owner(addr)
 		p := Place{}
 		switch {
-		case a.Home != "" && slices.Contains(able, a.Home) && (owner == a.Home || owner == "" || slices.Contains(v.Settled, a.Home)):
+		case a.NoFailback && !a.Moving && owner != a.Home && slices.Contains(able, owner):
+			p = Place{Node: owner, Why: "it is never given back"}
+		case a.Home != "" && slices.Contains(able, a.Home) && (owner == a.Home || !slices.Contains(able, owner) || slices.Contains(v.Settled, a.Home)):
 			p = Place{Node: a.Home, Why: "its home"}
 		case slices.Contains(able, owner):
 			p = Place{Node: owner, Why: "it stays where it is"}
@@ -86,12 +88,15 @@ func (v *View) share(gone string) map[netip.Addr]Place {
 	return out
 }
 
-// level moves one address to a gateway that has too few.
+// level moves one address to a gateway that has too few: one that its owner can spare, if there is one.
 func (v *View) level(out map[netip.Addr]Place, n counts, gone string) {
-	for _, a := range v.List {
+	spare := slices.DeleteFunc(slices.Clone(v.List), func(a client.Address) bool {
+		return !slices.Contains(v.Nodes[out[a.Net.Addr()].Node].Spare, a.Net.Addr())
+	})
+	for _, a := range append(spare, v.List...) {
 		addr := a.Net.Addr()
 		p := out[addr]
-		if p.Node == "" || a.Home != "" || p.Node != v.Owner(addr) {
+		if p.Node == "" || !shared(&a) || p.Node != v.Owner(addr) {
 			continue
 		}
 		able := slices.DeleteFunc(v.able(addr, gone), func(name string) bool { return !slices.Contains(v.Settled, name) })
@@ -105,36 +110,54 @@ func (v *View) level(out map[netip.Addr]Place, n counts, gone string) {
 	}
 }
 
+// shared tells whether an address may be moved so that all gateways have as many.
+func shared(a *client.Address) bool { return a.Home == "" && !a.NoFailback }
+
 // whyNot tells why a gateway can not have an address, "" if it has not said that.
 func whyNot(n *client.AddressNode, addr netip.Addr) string { return cmp.Or(n.Failed, n.Unable[addr]) }
 
-// able lists the gateways that can have an address.
+// able lists the gateways that can have an address: those whose services work, if there are any.
 func (v *View) able(addr netip.Addr, gone string) (out []string) {
 	for _, name := range v.Willing {
 		if n, known := v.Nodes[name]; known && whyNot(&n, addr) == "" && name != gone {
 			out = append(out, name)
 		}
 	}
+	if slices.ContainsFunc(out, func(name string) bool { return v.Nodes[name].Ailing == "" }) {
+		out = slices.DeleteFunc(out, func(name string) bool { return v.Nodes[name].Ailing != "" })
+	}
 	return out
 }
 
-// counts are how many addresses of a network gateways have, and of all networks under the
-// zero one.
-type counts map[netip.Prefix]map[string]int
+// pool is addresses that are shared out together: those of one name and network.
+type pool struct {
+	name string
+	net  netip.Prefix
+}
+
+func poolOf(a *client.Address) pool {
+	if a.Net.IsSingleIP() { // it says nothing of a network
+		return pool{a.Pool, netip.PrefixFrom(a.Net.Addr(), 0).Masked()}
+	}
+	return pool{a.Pool, a.Net.Masked()}
+}
+
+// counts are how many addresses of a pool gateways have, and of all pools under the zero one.
+type counts map[pool]map[string]int
 
 func (n counts) add(a *client.Address, node string) {
-	for _, net := range []netip.Prefix{a.Net.Masked(), {}} {
-		if n[net] == nil {
-			n[net] = map[string]int{}
+	for _, p := range []pool{poolOf(a), {}} {
+		if n[p] == nil {
+			n[p] = map[string]int{}
 		}
-		n[net][node]++
+		n[p][node]++
 	}
 }
 
-// of returns how many addresses of an address's network a gateway has.
-func (n counts) of(a *client.Address, node string) int { return n[a.Net.Masked()][node] }
+// of returns how many addresses of an address's pool a gateway has.
+func (n counts) of(a *client.Address, node string) int { return n[poolOf(a)][node] }
 
-// fewest returns the gateway that has the fewest addresses of an address's network, then of
+// fewest returns the gateway that has the fewest addresses of an address's pool, then of
 // all; of several a hash decides.
 func (n counts) fewest(able []string, a *client.Address) string {
 	hash := func(name string) uint32 {
@@ -142,18 +165,26 @@ func (n counts) fewest(able []string, a *client.Address) string {
 		_, _ = h.Write([]byte(name + " " + a.Net.Addr().String())) // never fails
 		return h.Sum32()
 	}
-	all := n[netip.Prefix{}]
+	all := n[pool{}]
 	return slices.MinFunc(able, func(x, y string) int {
 		return cmp.Or(cmp.Compare(n.of(a, x), n.of(a, y)), cmp.Compare(all[x], all[y]), cmp.Compare(hash(x), hash(y)), strings.Compare(x, y))
 	})
+}
+
+// whyNotAt tells why a gateway is not among those that are able.
+func (v *View) whyNotAt(name string, addr netip.Addr) string {
+	if !slices.Contains(v.Willing, name) {
+		return "it does not serve"
+	}
+	n := v.Nodes[name]
+	return cmp.Or(whyNot(&n, addr), n.Ailing, "it has not said yet that it can")
 }
 
 // whyNobody tells why no gateway can have an address.
 func (v *View) whyNobody(addr netip.Addr) string {
 	var out []string
 	for _, name := range slices.Sorted(slices.Values(v.Willing)) {
-		n := v.Nodes[name]
-		out = append(out, name+": "+cmp.Or(whyNot(&n, addr), "it has not said yet that it can"))
+		out = append(out, name+": "+v.whyNotAt(name, addr))
 	}
 	if len(out) == 0 {
 		return "no gateway serves"

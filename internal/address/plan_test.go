@@ -153,3 +153,76 @@ func TestAddressesComeToRest(t *testing.T) {
 		}
 	})
 }
+
+func TestEachPoolIsSharedOut(t *testing.T) {
+	v := world(4, "n1", "n2")
+	for i := range v.List {
+		v.List[i].Pool = v.Willing[i/2]
+		v.Nodes[v.Willing[i/2]].Has[v.List[i].Net.Addr()] = client.AddressClaim{Turn: 1}
+	}
+	v.settle(t)
+	for i := 0; i < len(v.List); i += 2 {
+		if at := v.Owner(v.List[i].Net.Addr()); at == v.Owner(v.List[i+1].Net.Addr()) {
+			t.Errorf("%s has a whole pool", at)
+		}
+	}
+}
+
+// crowded has three addresses at n1 when n2 comes back.
+func crowded() *View {
+	v := world(3, "n1", "n2")
+	for _, a := range v.List {
+		v.Nodes["n1"].Has[a.Net.Addr()] = client.AddressClaim{Turn: 1}
+	}
+	return v
+}
+
+func TestWhatHasTheFewestConnectionsIsGivenBack(t *testing.T) {
+	v := crowded()
+	n, idle := v.Nodes["n1"], v.List[1].Net.Addr()
+	s := Service{all: v.Addresses, has: n.Has, connections: map[netip.Addr]int{idle.Prev(): 5, idle: 1, idle.Next(): 2}}
+	n.Spare = s.spare()
+	v.Nodes["n1"] = n
+	if v.settle(t); v.Owner(idle) != "n2" || len(n.Has) != 2 {
+		t.Errorf("%+v", v.Nodes)
+	}
+}
+
+func TestWithoutFailbackAnAddressGoesOnlyIfItIsMoved(t *testing.T) {
+	v := crowded()
+	for i := range v.List {
+		v.List[i].NoFailback = true
+	}
+	if v.List[0].Home = "n2"; v.follow() {
+		t.Errorf("one has moved: %+v", v.Nodes)
+	}
+	v.List[0].Moving = true
+	if v.settle(t); v.Owner(v.List[0].Net.Addr()) != "n2" {
+		t.Errorf("it has not moved: %+v", v.Nodes)
+	}
+}
+
+func TestAServiceThatFailsEverywhereTakesNoAddressAway(t *testing.T) {
+	v := crowded()
+	for i, want := range []int{0, 1} {
+		n := v.Nodes[v.Willing[i]]
+		n.Ailing = "NFS: no answer"
+		v.Nodes[v.Willing[i]] = n
+		if v.settle(t); len(v.Nodes["n1"].Has) != want || len(v.Nodes["n2"].Has) != 3-want {
+			t.Errorf("with %d that ail: %+v", i+1, v.Nodes)
+		}
+	}
+}
+
+// A home that has died is taken for willing a little longer, and must not have its heir let go.
+func TestAnAddressStaysUntilItIsAwaited(t *testing.T) {
+	v := crowded()
+	v.List[0].Home = "n2"
+	s := seat{Service: &Service{conf: Config{Name: "n1"}}, a: v.List[0]}
+	if s.locked.Store(true); !s.lingers(v, "n2") {
+		t.Error("it goes to who has said nothing")
+	}
+	if v.Nodes["n2"] = (client.AddressNode{Awaits: v.awaits("n2", v.Plan())}); s.lingers(v, "n2") {
+		t.Error("it stays though it is awaited")
+	}
+}

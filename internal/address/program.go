@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -25,11 +24,12 @@ const (
 )
 
 const (
-	checkEvery = 5 * time.Second
 	// programMax is how long a program may take.
 	programMax = 5 * time.Second
-	// checkFalls is how often in a row a check fails until that counts.
-	checkFalls = 3
+	// routeMax is how long one may take to bring an address here that is routed: clouds are slow.
+	routeMax = time.Minute
+	// lineMax is how many bytes are passed on of why a program, or a check, has failed.
+	lineMax = 200
 	// headMax is how many bytes are kept of what a program says.
 	headMax = 4 << 10
 )
@@ -37,6 +37,9 @@ const (
 // programs lists the programs of a directory, in order. One that others may change is an
 // error: it would run as this process does.
 func programs(dir string) ([]string, error) {
+	if dir == "" {
+		return nil, nil
+	}
 	all, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -88,8 +91,8 @@ func (h *head) Write(b []byte) (int, error) {
 
 // runProgram runs a program and returns what it said if it fails. One that leaves others running
 // does not.
-func runProgram(ctx context.Context, name string, args ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, programMax)
+func runProgram(ctx context.Context, limit time.Duration, name string, args ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	c := exec.CommandContext(ctx, name, args...)
 	var out head
@@ -104,71 +107,20 @@ func runProgram(ctx context.Context, name string, args ...string) error {
 		err = ctx.Err()
 	}
 	line, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
-	const lineMax = 200
 	return fmt.Errorf("%s: %w: %s", filepath.Base(name), err, ashlar.Escaped(line[:min(len(line), lineMax)]))
-}
-
-// checks knows whether this machine serves as it should.
-type checks struct {
-	dir string
-
-	mu  sync.Mutex
-	why string
-}
-
-// failed returns why this machine should have no address, "" if it may.
-func (c *checks) failed() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.why
-}
-
-// run checks again and again until ctx ends, as long as that is needed.
-func (c *checks) run(ctx context.Context, needed func() bool) {
-	falls := map[string]int{}
-	for ctx.Err() == nil {
-		why := ""
-		if needed() {
-			why = c.look(ctx, falls)
-		}
-		if ctx.Err() == nil {
-			c.mu.Lock()
-			c.why = why
-			c.mu.Unlock()
-		}
-		pause(ctx, checkEvery)
-	}
-}
-
-// look runs all checks once. falls counts how often each has failed in a row.
-func (c *checks) look(ctx context.Context, falls map[string]int) (why string) {
-	all, err := programs(c.dir)
-	if err != nil {
-		return strings.ReplaceAll(err.Error(), "\n", ", ")
-	}
-	errs := make([]error, len(all))
-	var running sync.WaitGroup
-	for i, name := range all {
-		running.Go(func() { errs[i] = runProgram(ctx, name) })
-	}
-	running.Wait()
-	for i, name := range all {
-		if errs[i] == nil {
-			delete(falls, name)
-		} else if falls[name]++; falls[name] >= checkFalls && why == "" {
-			why = errs[i].Error()
-		}
-	}
-	return why
 }
 
 // hook tells the administrator's programs that an address is to be taken, or was released.
 // One that fails is the last that is told.
 func (s *Service) hook(ctx context.Context, what string, a *client.Address) error {
+	limit := programMax
+	if a.Routed && what == "take" {
+		limit = routeMax
+	}
 	all, err := programs(s.hooks)
 	for _, name := range all {
 		if err == nil {
-			err = runProgram(ctx, name, what, a.Net.String(), a.Interface, s.conf.Name)
+			err = runProgram(ctx, limit, name, what, a.Net.String(), a.Interface, s.conf.Name)
 		}
 	}
 	return err

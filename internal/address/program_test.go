@@ -77,7 +77,7 @@ func TestNoProgramIsALink(t *testing.T) {
 
 // A program has succeeded when it says so, whatever it leaves running with its output.
 func TestAProgramMayLeaveOthersRunning(t *testing.T) {
-	if err := runProgram(t.Context(), program(t, t.TempDir(), "starts", "sleep 3 &", 0o755)); err != nil {
+	if err := runProgram(t.Context(), programMax, program(t, t.TempDir(), "starts", "sleep 3 &", 0o755)); err != nil {
 		t.Error(err)
 	}
 }
@@ -101,7 +101,7 @@ func TestChecksRunWhileThereAreAddresses(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			c := checks{dir: dir}
-			go c.run(ctx, func() bool { return needed })
+			go c.run(ctx, checkEvery, func() bool { return needed })
 			synctest.Wait()
 			if why := c.failed(); (why != "") != needed {
 				t.Errorf("needed %v: it says %q", needed, why)

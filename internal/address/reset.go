@@ -1,6 +1,7 @@
 package address
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"net/netip"
@@ -31,26 +32,28 @@ func each(addr netip.Addr, f func(*netlink.Socket) error) error {
 	return errors.Join(errs...)
 }
 
-// reset implements machine.
-func (k *kernel) reset(a *client.Address) error { return each(a.Net.Addr(), destroy) }
+// Reset implements Machine.
+func (k *kernel) Reset(a *client.Address) error { return each(a.Net.Addr(), destroy) }
 
-// clients implements machine.
-func (k *kernel) clients(a *client.Address) (out []client.AddressClient, err error) {
+// Clients implements Machine.
+func (k *kernel) Clients(a *client.Address) (out []client.AddressClient, err error) {
 	err = each(a.Net.Addr(), func(s *netlink.Socket) error {
 		from, _ := netip.AddrFromSlice(s.ID.Destination)
-		if s.State == netlink.TCP_ESTABLISHED && len(out) < client.AddressClientsMax {
+		if s.State == netlink.TCP_ESTABLISHED {
 			out = append(out, client.AddressClient{Port: s.ID.SourcePort, From: netip.AddrPortFrom(from.Unmap(), s.ID.DestinationPort)})
 		}
 		return nil
 	})
-	slices.SortFunc(out, func(a, b client.AddressClient) int { return a.From.Compare(b.From) })
+	slices.SortFunc(out, func(a, b client.AddressClient) int {
+		return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Port, b.Port))
+	})
 	return out, err
 }
 
-// tickle implements machine. It sends an acknowledgement of nothing by each connection that the
+// Tickle implements Machine. It sends an acknowledgement of nothing by each connection that the
 // last owner had. Who is at the other end answers with what it expects, and the kernel, which
 // knows of no such connection, with a reset that is right.
-func (k *kernel) tickle(a *client.Address, all []client.AddressClient) error {
+func (k *kernel) Tickle(a *client.Address, all []client.AddressClient) error {
 	addr := a.Net.Addr()
 	family := unix.AF_INET
 	if addr.Is6() {
@@ -64,13 +67,16 @@ func (k *kernel) tickle(a *client.Address, all []client.AddressClient) error {
 	if err := unix.Bind(fd, sockaddr(addr)); err != nil {
 		return os.NewSyscallError("bind", err)
 	}
+	// What is sent to a client that does not answer ARP takes up room for seconds: others are not to wait for that.
+	const room = client.AddressConnectionsMax << 10
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, room) // or there is the usual
 	var errs []error
 	for _, c := range all {
 		if c.From.Addr().Is4() == addr.Is4() {
-			errs = append(errs, unix.Sendto(fd, acknowledge(addr, c), 0, sockaddr(c.From.Addr())))
+			errs = append(errs, unix.Sendto(fd, acknowledge(addr, c), unix.MSG_DONTWAIT, sockaddr(c.From.Addr())))
 		}
 	}
-	return errors.Join(errs...)
+	return cmp.Or(errs...)
 }
 
 func sockaddr(a netip.Addr) unix.Sockaddr {
@@ -128,7 +134,12 @@ func destroy(s *netlink.Socket) error {
 // A listener is left as it is.
 func abandon(fd int) {
 	if unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_REPAIR, unix.TCP_REPAIR_ON) == nil {
-		nobody := unix.RawSockaddr{Family: unix.AF_UNSPEC}
-		_, _, _ = unix.Syscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&nobody)), unsafe.Sizeof(nobody)) // or it is reset
+		disconnect(fd)
 	}
+}
+
+// disconnect resets a connection, whoever else has it open (connect(2)).
+func disconnect(fd int) {
+	nobody := unix.RawSockaddr{Family: unix.AF_UNSPEC}
+	_, _, _ = unix.Syscall(unix.SYS_CONNECT, uintptr(fd), uintptr(unsafe.Pointer(&nobody)), unsafe.Sizeof(nobody)) // or it has ended
 }

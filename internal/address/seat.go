@@ -19,30 +19,30 @@ const (
 	giveTimeout = time.Second
 )
 
-// machine is what an address is part of: kernel, or a stand-in for tests.
-type machine interface {
-	// prepare does what would take time when an address is to be had.
-	prepare() error
-	// unable tells which addresses the machine can not have, and why. It is called by one at
+// Machine is what an address is part of: kernel, or a stand-in for tests.
+type Machine interface {
+	// Prepare does what would take time when an address is to be had.
+	Prepare() error
+	// Unable tells which addresses the machine can not have, and why. It is called by one at
 	// a time.
-	unable(all []client.Address) map[netip.Addr]string
-	// vacant tells who else answers for an address, "" if nobody does. It asks once, and
+	Unable(all []client.Address) map[netip.Addr]string
+	// Vacant tells who else answers for an address, "" if nobody does. It asks once, and
 	// goes on for a while unless enough says so.
-	vacant(a *client.Address, enough func() bool) (other string, err error)
-	// keep has an address be there for some seconds from now.
-	keep(a *client.Address, seconds int) error
-	// drop removes an address, if it is there.
-	drop(a *client.Address) error
-	// reset ends the connections that came by an address: while that is there, who is at their
+	Vacant(a *client.Address, enough func() bool) (other string, err error)
+	// Keep has an address be there for some seconds from now.
+	Keep(a *client.Address, seconds int) error
+	// Drop removes an address, if it is there.
+	Drop(a *client.Address) error
+	// Reset ends the connections that came by an address: while that is there, who is at their
 	// other ends notices at once.
-	reset(a *client.Address) error
-	// clients tells who has come by an address, and tickle has those reset who came by it
+	Reset(a *client.Address) error
+	// Clients tells who has come by an address, and Tickle has those reset who came by it
 	// to another machine.
-	clients(a *client.Address) ([]client.AddressClient, error)
-	tickle(a *client.Address, all []client.AddressClient) error
-	// announce tells everybody that an address is here.
-	announce(a *client.Address) error
-	close() error
+	Clients(a *client.Address) ([]client.AddressClient, error)
+	Tickle(a *client.Address, all []client.AddressClient) error
+	// Announce tells everybody that an address is here.
+	Announce(a *client.Address) error
+	Close() error
 }
 
 // seat is this gateway's turn at an address: it waits for the lock, and has the address as
@@ -58,7 +58,7 @@ type seat struct {
 
 // run goes on until ctx ends.
 func (s *seat) run(ctx context.Context) {
-	if err := s.machine.prepare(); err != nil {
+	if err := s.machine.Prepare(); err != nil {
 		s.conf.Logger.Warn("addresses stay for seconds if this process is killed", "err", err)
 	}
 	for ctx.Err() == nil {
@@ -94,7 +94,7 @@ func (s *seat) have(ctx context.Context, l Lock) {
 		case <-ctx.Done():
 		}
 	}()
-	if !s.vacate(ctx) {
+	if !s.a.Routed && !s.vacate(ctx) {
 		return
 	}
 	log := s.conf.Logger.With("address", s.a.Net, "interface", s.a.Interface)
@@ -122,7 +122,7 @@ func (s *seat) have(ctx context.Context, l Lock) {
 // vacate waits until nobody answers for the address any more.
 func (s *seat) vacate(ctx context.Context) bool {
 	for began := time.Now(); ctx.Err() == nil; pause(ctx, probeEvery) {
-		who, err := s.machine.vacant(&s.a, func() bool { return s.wasReleased(s.a.Net.Addr()) })
+		who, err := s.machine.Vacant(&s.a, func() bool { return s.wasReleased(s.a.Net.Addr()) })
 		switch {
 		case err != nil:
 			s.refuse(&s.a, err.Error())

@@ -68,17 +68,17 @@ type fakeMachine struct {
 	drops int
 }
 
-func (m *fakeMachine) unable([]client.Address) map[netip.Addr]string       { return nil }
-func (m *fakeMachine) vacant(*client.Address, func() bool) (string, error) { return "", nil }
-func (m *fakeMachine) reset(*client.Address) error                         { return nil }
-func (m *fakeMachine) announce(*client.Address) error                      { return nil }
-func (m *fakeMachine) close() error                                        { return nil }
-func (m *fakeMachine) prepare() error                                      { return nil }
+func (m *fakeMachine) Unable([]client.Address) map[netip.Addr]string       { return nil }
+func (m *fakeMachine) Vacant(*client.Address, func() bool) (string, error) { return "", nil }
+func (m *fakeMachine) Reset(*client.Address) error                         { return nil }
+func (m *fakeMachine) Announce(*client.Address) error                      { return nil }
+func (m *fakeMachine) Close() error                                        { return nil }
+func (m *fakeMachine) Prepare() error                                      { return nil }
 
-func (m *fakeMachine) clients(*client.Address) ([]client.AddressClient, error) { return nil, nil }
-func (m *fakeMachine) tickle(*client.Address, []client.AddressClient) error    { return nil }
+func (m *fakeMachine) Clients(*client.Address) ([]client.AddressClient, error) { return nil, nil }
+func (m *fakeMachine) Tickle(*client.Address, []client.AddressClient) error    { return nil }
 
-func (m *fakeMachine) keep(_ *client.Address, seconds int) error {
+func (m *fakeMachine) Keep(_ *client.Address, seconds int) error {
 	m.mu.Lock()
 	sleep := m.sleep
 	m.sleep = 0
@@ -90,7 +90,7 @@ func (m *fakeMachine) keep(_ *client.Address, seconds int) error {
 	return nil
 }
 
-func (m *fakeMachine) drop(*client.Address) error {
+func (m *fakeMachine) Drop(*client.Address) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.until = time.Time{}
@@ -114,7 +114,7 @@ func begin(t *testing.T) (*Service, *fakeCluster, *fakeMachine) {
 	}
 	me := []string{"n1"}
 	s := Start(Config{
-		Name: "n1", Cluster: c, Grace: graceTime, Logger: slog.New(slog.DiscardHandler), machine: m,
+		Name: "n1", Cluster: c, Grace: graceTime, Logger: slog.New(slog.DiscardHandler), Machine: m,
 		Gateways: func() (willing, settled []string, ok bool) { return me, me, true },
 	})
 	for m.there().IsZero() {

@@ -67,30 +67,34 @@ type Config struct {
 	Logger *slog.Logger
 	// Dir is where directories with the administrator's programs are; "": there are none.
 	Dir string
-
-	machine machine // instead of the kernel, for tests
+	// Services tell, by name, whether what the gateway serves works.
+	Services map[string]Check
+	// Machine stands in for the kernel, unless it is nil.
+	Machine Machine
 }
 
 // Service has floating addresses be at this gateway when it is its turn.
 type Service struct {
-	conf    Config
-	machine machine
-	guard   guard
-	servers servers
-	checks  checks
-	hooks   string // directory
-	cancel  context.CancelFunc
-	ended   chan struct{}
+	conf     Config
+	machine  Machine
+	guard    guard
+	servers  servers
+	checks   checks // of the administrator
+	services checks // of Config.Services
+	hooks    string // directory
+	cancel   context.CancelFunc
+	ended    chan struct{}
 	// arrivals has a channel for each address that is here: see came.
 	arrivals sync.Map
 
-	mu       sync.Mutex // guards what follows
-	all      *client.Addresses
-	has      map[netip.Addr]client.AddressClaim
-	refused  map[netip.Addr]refusal
-	released map[netip.Addr]time.Time // when its last owner was heard to have removed it
-	leaving  bool
-	changed  chan struct{} // closed when any of it changes
+	mu          sync.Mutex // guards what follows
+	all         *client.Addresses
+	has         map[netip.Addr]client.AddressClaim
+	refused     map[netip.Addr]refusal
+	released    map[netip.Addr]time.Time // when its last owner was heard to have removed it
+	connections map[netip.Addr]int       // how many those have that are here
+	leaving     bool
+	changed     chan struct{} // closed when any of it changes
 }
 
 // refusal is why an address could not be taken.
@@ -102,8 +106,9 @@ type refusal struct {
 // Start starts the service.
 func Start(conf Config) *Service {
 	s := &Service{
-		conf: conf, machine: conf.machine, ended: make(chan struct{}),
+		conf: conf, machine: conf.Machine, ended: make(chan struct{}),
 		has: map[netip.Addr]client.AddressClaim{}, refused: map[netip.Addr]refusal{}, changed: make(chan struct{}),
+		connections: map[netip.Addr]int{}, services: checks{own: conf.Services},
 		released: map[netip.Addr]time.Time{}, servers: servers{all: map[*server]bool{}, here: map[netip.Addr]context.Context{}},
 	}
 	if conf.Dir != "" {
@@ -143,12 +148,13 @@ func (s *Service) run(ctx context.Context) {
 	defer close(s.ended)
 	var tasks sync.WaitGroup
 	words := make(chan client.AddressNode, 1)
-	tasks.Go(func() { s.checks.run(ctx, s.needed) })
+	tasks.Go(func() { s.checks.run(ctx, checkEvery, s.needed) })
+	tasks.Go(func() { s.services.run(ctx, serviceEvery, s.needed) })
 	tasks.Go(func() { s.follow(ctx) })
 	tasks.Go(func() { s.speak(ctx, words) })
 	s.serve(ctx, &tasks, words)
 	tasks.Wait()
-	if err := s.machine.close(); err != nil {
+	if err := s.machine.Close(); err != nil {
 		s.conf.Logger.Warn("guard of addresses", "err", err)
 	}
 }
@@ -170,6 +176,9 @@ func (s *Service) follow(ctx context.Context) {
 			s.all = all
 			s.change()
 			s.mu.Unlock()
+			err = s.arrive(ctx, all)
+		}
+		if err == nil {
 			revision, err = s.conf.Cluster.WatchDocuments(ctx, client.AddressDocuments, all.Revision)
 		}
 		if err != nil && ctx.Err() == nil {
@@ -246,8 +255,7 @@ func (v *View) here(name string, plan map[netip.Addr]Place) map[client.Address]b
 	out := map[client.Address]bool{}
 	for _, a := range v.List {
 		if p := plan[a.Net.Addr()]; p.Node == name || p.Heir == name {
-			a.Home = "" // it is the same address with another
-			out[a] = true
+			out[client.Address{Net: a.Net, Interface: a.Interface, Routed: a.Routed}] = true // the rest says where, not what
 		}
 	}
 	return out
@@ -262,10 +270,11 @@ func (s *Service) view() *View {
 		return nil
 	}
 	me := client.AddressNode{Life: uint64(s.conf.Cluster.Session()), Has: maps.Clone(s.has), Unable: map[netip.Addr]string{}}
+	me.Ailing, me.Spare = s.services.failed(), s.spare()
 	if me.Failed = s.checks.failed(); s.leaving {
 		me.Failed = "it stops"
 	}
-	unable, room := s.machine.unable(s.all.List), reasonsMax
+	unable, room := s.machine.Unable(s.all.List), reasonsMax
 	for _, a := range s.all.List {
 		addr := a.Net.Addr()
 		why := unable[addr]
@@ -347,6 +356,7 @@ func (s *Service) set(a *client.Address, has bool) {
 		s.has[a.Net.Addr()] = client.AddressClaim{Turn: s.all.Turn(a.Net.Addr()) + 1, Since: time.Now().Unix()}
 	} else {
 		delete(s.has, a.Net.Addr())
+		delete(s.connections, a.Net.Addr())
 	}
 	s.change()
 }

@@ -3,21 +3,28 @@ package address
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 )
 
 // Status is where an address is, and why.
 type Status struct {
-	Address   netip.Prefix `json:"address"`
-	Interface string       `json:"interface"`
-	Home      string       `json:"home,omitempty"`
-	Gateway   string       `json:"gateway"` // "" if nobody has it
-	Since     *time.Time   `json:"since,omitempty"`
-	// Connections is how many TCP connections clients have by it, client.AddressClientsMax at most.
+	Address    netip.Prefix `json:"address"`
+	Interface  string       `json:"interface"`
+	Home       string       `json:"home,omitempty"`
+	Pool       string       `json:"pool,omitempty"`
+	NoFailback bool         `json:"no_failback,omitempty"`
+	Routed     bool         `json:"routed,omitempty"`
+	Gateway    string       `json:"gateway"` // "" if nobody has it
+	Since      *time.Time   `json:"since,omitempty"`
+	// Connections is how many TCP connections clients have by it, client.AddressConnectionsMax at most.
 	Connections int    `json:"connections"`
 	Why         string `json:"why"`
+	// Ailing is which service of its gateway does not work.
+	Ailing string `json:"ailing,omitempty"`
 	// Stuck: no gateway can have it, and each has said why.
 	Stuck bool `json:"-"`
 }
@@ -28,33 +35,54 @@ func List(ctx context.Context, c client.Asker) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := []Status{}
 	if len(all.List) == 0 {
-		return out, nil
+		return []Status{}, nil
 	}
 	gateways, err := client.DescribeGateways(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	v := View{Addresses: all}
+	return ViewOf(all, gateways).Describe(ctx, c)
+}
+
+// List tells where all addresses are as far as this gateway knows.
+func (s *Service) List(ctx context.Context) ([]Status, error) {
+	v := s.view()
+	if v == nil {
+		return nil, ashlar.E("list addresses", ashlar.NotReady, s.conf.Name, nil)
+	}
+	return v.Describe(ctx, s.conf.Cluster)
+}
+
+// ViewOf returns what an administrator knows.
+func ViewOf(all *client.Addresses, gateways []client.GatewayInfo) *View {
+	v := &View{Addresses: all}
 	for i := range gateways {
 		if g := &gateways[i]; g.Answers && !g.Drained && !g.Away {
 			v.Willing = append(v.Willing, g.Name)
 		}
 	}
 	v.Settled = v.Willing
-	plan := v.Plan()
+	return v
+}
+
+// Describe tells where all addresses are.
+func (v *View) Describe(ctx context.Context, c client.DocumentReader) ([]Status, error) {
+	out, plan := []Status{}, v.Plan()
 	clients, err := client.AddressClients(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	for _, a := range all.List {
+	for _, a := range v.List {
 		addr := a.Net.Addr()
 		p := plan[addr]
-		s := Status{Address: a.Net, Interface: a.Interface, Home: a.Home, Gateway: v.Owner(addr), Why: p.Why}
+		s := Status{
+			Address: a.Net, Interface: a.Interface, Home: a.Home, Pool: a.Pool, NoFailback: a.NoFailback, Routed: a.Routed,
+			Gateway: v.Owner(addr), Why: p.Why,
+		}
 		if s.Gateway != "" {
 			at := time.Unix(v.Nodes[s.Gateway].Has[addr].Since, 0).UTC()
-			s.Since, s.Connections = &at, len(clients[addr])
+			s.Since, s.Connections, s.Ailing = &at, len(clients[addr]), v.Nodes[s.Gateway].Ailing
 		}
 		s.Stuck = p.Node == "" && len(v.Willing) > 0
 		for _, name := range v.Willing {
@@ -63,6 +91,12 @@ func List(ctx context.Context, c client.Asker) ([]Status, error) {
 		}
 		if p.Node != "" && p.Node != s.Gateway {
 			s.Why = "it goes to " + p.Node + ": " + p.Why
+		}
+		if p.Node != "" && a.Home != "" && !slices.Contains(v.able(addr, ""), a.Home) {
+			s.Why += "; its home " + a.Home + ": " + v.whyNotAt(a.Home, addr)
+		}
+		if s.Ailing != "" {
+			s.Why += "; " + s.Gateway + ": " + s.Ailing
 		}
 		out = append(out, s)
 	}

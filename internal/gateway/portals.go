@@ -2,8 +2,10 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 
@@ -150,4 +152,23 @@ func (p *portals) lacking() bool {
 		}
 	}
 	return false
+}
+
+// Check tells whether initiators find the gateway at the portals of its configuration, if there are
+// targets and it is to serve.
+func (g *Gateway) Check(context.Context) error {
+	s, all, err := directory{g}.config()
+	if err != nil || len(all.List) == 0 || s.fleet.closed() {
+		return err
+	}
+	open := g.currentPortals().open()
+	for _, addr := range g.conf.Portals {
+		if at, err := netip.ParseAddrPort(addr); err == nil && s.fleet.tag(at.Addr(), 0) != 0 {
+			continue // it floats, and may be elsewhere
+		}
+		if !slices.Contains(open, addr) {
+			return errors.New("it can not listen at " + addr)
+		}
+	}
+	return nil
 }

@@ -32,7 +32,8 @@ type Config struct {
 	// Local tells whether an address is this machine's now; nil if all are that it is called at.
 	Local func(netip.Addr) bool
 	// Ready, unless nil, is called whenever what is exported is served as far as it can be.
-	Ready  func()
+	// check tells from then on whether clients are.
+	Ready  func(check func(context.Context) error)
 	Secret []byte // of the cluster
 	// Documents is where exports are kept.
 	Documents client.Documents
@@ -83,7 +84,7 @@ func (r *service) follow(ctx context.Context) error {
 			return err
 		}
 		if r.Ready != nil {
-			r.Ready()
+			r.Ready(r.check(len(list)))
 		}
 		wctx, cancel := ctx, context.CancelFunc(func() {})
 		if len(list) > 0 {

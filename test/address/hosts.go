@@ -19,6 +19,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/faults"
 )
 
 // Every host has number i in both networks; the client is clientNumber.
@@ -157,6 +158,9 @@ func (n *network) start(h *host) error {
 	// ip becomes the node: the process started is the one to kill.
 	h.cmd = exec.Command("ip", "netns", "exec", h.ns, n.bin, "serve", "--config", filepath.Join(h.dir, "ashlar.toml"))
 	h.cmd.Stdout, h.cmd.Stderr = log, log
+	if _, err := os.Stat(h.rules()); err == nil {
+		h.cmd.Env = append(os.Environ(), faults.Env+"="+h.rules())
+	}
 	h.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a thread that ends is not the end of this process
 	if err := h.cmd.Start(); err != nil {
 		return err
@@ -168,6 +172,9 @@ func (n *network) start(h *host) error {
 	}(h.cmd, h.gone)
 	return nil
 }
+
+// rules names the file by which a node's disks fail, if it is there when the node starts.
+func (h *host) rules() string { return filepath.Join(h.dir, "faults") }
 
 // signal sends a signal to a node.
 func (h *host) signal(s syscall.Signal) error { return h.cmd.Process.Signal(s) }

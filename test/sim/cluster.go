@@ -71,6 +71,7 @@ type Cluster struct {
 	image      image
 	reserved   reservation
 	takeovers  takeovers
+	lan        lan
 	afresh     atomic.Int64 // reads of names answered by a leader new to the client
 }
 

@@ -147,10 +147,11 @@ func (g *gatewayRole) run(ctx context.Context, m *Machine, conf sdk.Config) erro
 		Name: m.name, Addr: m.addr, Portals: []string{net.JoinHostPort(ipOf(m.name).String(), strconv.Itoa(sdk.ISCSIPort))},
 		Cluster: watched{gateway.Of(k), m}, Store: store, Logger: conf.Logger, Clock: m.clock, Listen: m.listen,
 	}))
+	addresses := g.float(m, k)
 	<-ctx.Done()
 	sctx, stop := context.WithTimeout(context.Background(), gatewayStop)
 	defer stop()
-	return errors.Join(g.now.Load().Stop(sctx), k.Close(sctx))
+	return errors.Join(addresses.Stop(sctx), g.now.Load().Stop(sctx), k.Close(sctx))
 }
 
 // stopGateway ends the role in order, while the process serves.
@@ -197,7 +198,7 @@ func (r *run) makeDisk(ctx context.Context) error {
 			return err
 		})
 	}
-	if err = errors.Join(err, k.Close(ctx)); err != nil {
+	if err = errors.Join(err, addAddresses(ctx, k), k.Close(ctx)); err != nil {
 		return fmt.Errorf("make the disk: %w", err)
 	}
 	return nil

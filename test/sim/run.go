@@ -77,7 +77,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 		err = r.endFiles()
 	}
 	if err == nil {
-		err = r.readDisk()
+		err = errors.Join(r.readDisk(), r.endAddresses())
 	}
 	if err == nil {
 		err = r.readAll()

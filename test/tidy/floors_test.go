@@ -57,6 +57,7 @@ var places = map[string]place{
 	"internal/nfs":         {5, clients},
 	"internal/gateway":     {5, clients},
 	"internal/address":     {5, clients},
+	"internal/dns":         {5, clients},
 	"internal/tgtadm":      {5, clients},
 	"internal/faults":      {6, top},
 	"internal/devcluster":  {6, top},
@@ -90,6 +91,7 @@ var sideways = map[string]string{
 	"internal/inspect -> internal/master":       "a file is read by the decoder of the package that owns its format",
 	"internal/inspect -> internal/chunkserver":  "a file is read by the decoder of the package that owns its format",
 	"internal/consensus -> internal/consensus/": "a package and its own parts",
+	"internal/dns -> internal/address":          "names stand for floating addresses",
 	"internal/iscsi -> internal/scsi":           "iSCSI carries SCSI commands",
 	"internal/gateway -> internal/scsi":         "a gateway puts images behind logical units",
 	"internal/gateway -> internal/iscsi":        "a gateway tells the transport which targets there are",
@@ -191,6 +193,7 @@ var engines = map[string][]string{
 	"github.com/jedib0t/go-pretty":      {"cmd/ashlar"},
 	"github.com/pelletier/go-toml":      {"internal/config"},
 	"github.com/anishathalye/porcupine": {"test"},
+	"github.com/miekg/dns":              {"internal/dns"},
 	"github.com/vishvananda/netlink":    {"internal/address"},
 }
 

@@ -1,0 +1,35 @@
+package dns
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+const (
+	// ServerLabel, before the name of a zone, is that of its servers.
+	ServerLabel = "ns."
+	// mailLabel is likewise who to write to (RFC 2142 §7).
+	mailLabel = "hostmaster."
+	// nameMax leaves room for either in the longest name (RFC 1035 §2.3.4).
+	nameMax = 253 - len(mailLabel)
+)
+
+// labelRE is a part of the name of a host (RFC 1123 §2.1).
+var labelRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+
+// ParseName reads the name of a zone as people write it.
+func ParseName(s string) (string, error) {
+	name := strings.ToLower(strings.TrimSuffix(strings.TrimSpace(s), "."))
+	labels := strings.Split(name, ".")
+	ok := len(name) <= nameMax && strings.Trim(labels[len(labels)-1], "0123456789") != "" // or it is an address
+	for _, l := range labels {
+		ok = ok && labelRE.MatchString(l)
+	}
+	if !ok {
+		return "", ashlar.E("zone", ashlar.Invalid, s, errors.New("want a name such as nas.example.com: ASCII letters, digits and hyphens, 63 between dots and 242 in all"))
+	}
+	return name, nil
+}
