@@ -1,9 +1,13 @@
 package nfs
 
 import (
+	"bytes"
+	"errors"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
 )
 
@@ -109,4 +113,32 @@ func TestSeekAndCopyKnowWhatAMountHasAppended(t *testing.T) {
 	if got := read(t, s.mount, "g"); got != "moremore" {
 		t.Errorf("the copy is %q", got)
 	}
+}
+
+// Two gateways clone two files into each other, and write them. Nobody waits for ever, or reads a part of a clone.
+func TestClonesAreAtomic(t *testing.T) {
+	const size = 512 << 10
+	s := newSetting(t)
+	s.write("f", strings.Repeat("f", size))
+	s.write("g", strings.Repeat("g", size))
+	inos, ctx := []ashlar.Inode{s.inode("f"), s.inode("g")}, t.Context()
+	var all sync.WaitGroup
+	for k, fs := range []*file.FS{s.here.fs, s.here.fs, s.mount, s.mount} {
+		all.Go(func() {
+			p := make([]byte, size)
+			for range 10 {
+				src, err := fs.Open(ctx, admin, inos[k%2], file.Read|file.Write)
+				dst, err2 := fs.Open(ctx, admin, inos[1-k%2], file.Read|file.Write)
+				if err = errors.Join(err, err2); err == nil {
+					err = errors.Join(src.WriteAt(ctx, bytes.Repeat([]byte{byte(1 + k)}, size), 0), dst.CloneFrom(ctx, src, 0, 0, 0))
+					_, err2 = src.ReadAt(ctx, p, 0)
+					err = errors.Join(err, err2, src.Close(ctx), dst.Close(ctx))
+				}
+				if same := bytes.Count(p, p[:1]); err != nil || p[0] == 0 || same != size {
+					t.Errorf("%d bytes are %d, %v", same, p[0], err)
+				}
+			}
+		})
+	}
+	all.Wait()
 }

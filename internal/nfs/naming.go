@@ -107,13 +107,7 @@ func (c *request) findOrCreate(o *creation) (made bool, set bitmap, st status) {
 			return false, set, st
 		}
 	}
-	if c.cur, st = c.within(dir.export, f.Inode, f.Gen); st == ok && o.exclusive() {
-		times := &wire.SetAttr{Valid: wire.SetAtime | wire.SetMtime, Atime: o.verifier[0], Mtime: o.verifier[1]}
-		if st = c.setOnce(stepVerifier, ashlar.Cred{Checked: true}, times); st == errStale { // it was made, and removed
-			st = ok
-		}
-	}
-	if st != ok {
+	if c.cur, st = c.within(dir.export, f.Inode, f.Gen); st != ok {
 		return false, set, st
 	}
 	if o.set.Size == 0 {
@@ -131,6 +125,9 @@ func (c *request) makeFile(o *creation) (ashlar.Attr, status) {
 		return ashlar.Attr{}, st
 	}
 	m := &wire.Make{Parent: c.cur.ino, Name: o.name, Mode: o.set.Mode, Umask: o.set.umask, Exclusive: true}
+	if o.exclusive() {
+		m.SetTimes(o.verifier[0], o.verifier[1])
+	}
 	h, _, err := c.cur.export.fs.Create(c.ctx, c.cur.cred, m, host.WriteFlags)
 	if err != nil {
 		return ashlar.Attr{}, c.statusOf(err)

@@ -74,7 +74,6 @@ type step uint8
 
 const (
 	stepName       step = 1
-	stepVerifier   step = 2
 	stepSize       step = 3
 	stepAttrs      step = 4
 	stepXattr      step = 5

@@ -61,6 +61,16 @@ func (s *server) cpu() (sum float64) {
 	return sum
 }
 
+// settle waits, for some time, until what was left to do in the background is done.
+func (s *server) settle(ctx context.Context) {
+	was := -1.0
+	_ = devup.Await(ctx, "rest", 2*time.Second, func() bool {
+		before := was
+		was = s.cpu()
+		return was == before
+	})
+}
+
 // startCluster starts three nodes, of which the first is a gateway, too. It is to be stopped also after an error.
 func startCluster(ctx context.Context, bin, dir string) (*devup.Cluster, *server, error) {
 	c, err := devup.Start(ctx, bin, dir, "main", "--gateways", "1")

@@ -78,6 +78,9 @@ func (w *work) do(ctx context.Context, p part) error {
 	// The first open waits for the end of a grace period.
 	warm := step{n: 1, do: func(int, int) error { return w.create(ctx, "first", nfstest.Unchecked, w.piece(0, small)) }}
 	for _, s := range append([]step{warm}, p.steps(w, ctx)...) {
+		if s.figure != "" {
+			w.settle(ctx)
+		}
 		if err := w.measure(s); err != nil {
 			return fmt.Errorf("%s: %w", s.figure, err)
 		}
@@ -158,7 +161,7 @@ func (w *work) evict(_, k int) error {
 	return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 }
 
-// large writes and commits one file, and reads it twice. It stays: to delete it would be work for the next.
+// large writes and commits one file, and reads it again and again.
 func (w *work) large(ctx context.Context) []step {
 	var f *nfstest.File
 	open := func(int, int) (err error) {
@@ -173,6 +176,7 @@ func (w *work) large(ctx context.Context) []step {
 		{n: 1, do: w.evict},
 		{"read_1m", ofData, w.mib, read, nil},
 		{"reread_1m", ofData, passes * w.mib, read, func() error { return f.Close(ctx) }},
+		{n: 1, do: func(int, int) error { return w.client.Remove(ctx, w.in, fileName(0)) }},
 	}
 }
 

@@ -17,6 +17,19 @@ const (
 // closeAfter is how long handles stay that are not used. It is the note of an open that keeps its file.
 const closeAfter = 2 * time.Second
 
+// filesMany is of how many files a host keeps handles that long. They take more memory than all else of an open.
+const filesMany = 4096
+
+// unusedFor returns how long handles stay now.
+func (t *Tenant) unusedFor() time.Duration {
+	t.h.mu.Lock()
+	defer t.h.mu.Unlock()
+	if t.term.files > filesMany {
+		return closeAfter / 20
+	}
+	return closeAfter
+}
+
 // handles is a file that a tenant has used lately.
 type handles struct {
 	ino ashlar.Inode
@@ -62,6 +75,7 @@ func (t *Tenant) use(ino ashlar.Inode) *handles {
 	if f == nil {
 		f = &handles{ino: ino, turn: make(gate, 1)}
 		t.files[ino] = f
+		t.term.files++
 		t.schedule()
 	}
 	f.users++
@@ -120,6 +134,7 @@ func (t *Tenant) release(ctx context.Context, f *handles) {
 	defer t.h.mu.Unlock()
 	if f.closing = false; !used && f.users == 0 && t.files[f.ino] == f {
 		delete(t.files, f.ino)
+		t.term.files--
 	}
 }
 

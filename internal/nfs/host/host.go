@@ -86,6 +86,7 @@ type term struct {
 
 	unlogged map[ashlar.Inode]map[*Tenant]int // who has opens that the masters do not know
 	denying  map[ashlar.Inode]int             // opens that deny and are on their way to them
+	files    int                              // of which tenants have handles
 }
 
 // name is who a tenant is.

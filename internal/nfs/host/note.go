@@ -264,7 +264,7 @@ func (t *Tenant) doChores() {
 	if err := t.logSome(t.term.ctx, func(u *unlogged) bool { return now.Sub(u.since) >= logAfter }); err != nil {
 		t.Abandon()
 	}
-	t.closeUnused(now.Add(-closeAfter))
+	t.closeUnused(now.Add(-t.unusedFor()))
 	t.h.mu.Lock()
 	defer t.h.mu.Unlock()
 	if t.chores = nil; len(t.files)+len(t.dropped) > 0 {
