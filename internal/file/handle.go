@@ -257,7 +257,7 @@ func (h *Handle) writeAt(ctx context.Context, p []byte, off uint64, cached bool)
 // hadRoom fails if something that was written before had no room: whoever writes on is told
 // at once, as by NFS (fs/nfs/file.c, nfs_file_write), and not when all is written.
 func (h *Handle) hadRoom(ctx context.Context) error {
-	i, told := h.i, h.told()
+	i, told := h.i, h.Told()
 	i.mu.Lock()
 	full := i.unsaved.torn && i.failed.n != told && errors.Is(i.failed.last, ashlar.NoSpace)
 	i.mu.Unlock()
@@ -291,7 +291,7 @@ func (h *Handle) write(ctx context.Context, t *term, p []byte, off uint64) error
 
 // put is write while io is shared.
 func (h *Handle) put(ctx context.Context, t *term, p []byte, off uint64) error {
-	i, told := h.i, h.told()
+	i, told := h.i, h.Told()
 	i.mu.Lock()
 	errs := i.failed.n
 	i.unsaved.torn = i.unsaved.torn && told != errs
@@ -476,15 +476,15 @@ func (h *Handle) close(ctx context.Context, heard bool) error {
 		err = lerr
 	}
 	if h.flags&Write != 0 && h.i.pending() {
-		h.i.letGoLater(h.flags, h.told())
+		h.i.letGoLater(h.flags, h.Told())
 	} else {
 		h.i.letGo(h.flags)
 	}
 	return err
 }
 
-// told returns how many failures of the inode it has reported.
-func (h *Handle) told() uint64 {
+// Told returns how many failures of the inode it has reported.
+func (h *Handle) Told() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.errs

@@ -79,7 +79,7 @@ func (c *compound) copy() status {
 			return errInval
 		}
 		n := min(cmp.Or(t.n, left), copyMax)
-		verifier, done := c.tenant.Verifier(), uint64(0)
+		verifier, done := c.tenant.Verifier(dst), uint64(0)
 		for done < n {
 			got, err := dst.CopyFrom(c.ctx, src, t.fromOff+done, t.off+done, n-done)
 			if err != nil && done == 0 {

@@ -101,7 +101,7 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 		return errFBig
 	}
 	data = data[:min(uint64(len(data)), ashlar.FileSizeMax-off)]
-	verifier := c.tenant.Verifier() // before: if the session ends meanwhile, the client is to send it again
+	verifier, told := c.tenant.Verifier(h), h.Told() // before: if the session ends meanwhile, the client is to send it again
 	room, err := h.Room(c.ctx, off, uint64(len(data)))
 	if err != nil {
 		return c.statusOf(err)
@@ -118,6 +118,9 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 	if stable != unstable {
 		if err := h.Sync(c.ctx, stable == dataSync); err != nil {
 			return c.statusOf(err)
+		}
+		if h.Told() != told { // another call has heard of a failure, which may be this one's
+			return errDelay
 		}
 	}
 	c.w.Uint32(uint32(len(data)))
@@ -171,7 +174,6 @@ func (c *compound) commit() status {
 // commitData makes what was written durable, and answers the verifier.
 func (c *request) commitData(h *file.Handle) status {
 	for {
-		verifier := c.tenant.Verifier()
 		err := h.Sync(c.ctx, false)
 		if errors.Is(err, names.ErrSessionLost) && c.ctx.Err() == nil { // told once
 			continue
@@ -179,6 +181,7 @@ func (c *request) commitData(h *file.Handle) status {
 		if err != nil {
 			return c.statusOf(err)
 		}
+		verifier := c.tenant.Verifier(h) // after: another call may have heard of a failure meanwhile
 		c.w.Fixed(verifier[:])
 		return ok
 	}

@@ -1,6 +1,8 @@
 package nfs
 
 import (
+	"bytes"
+	"sync/atomic"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/file"
@@ -107,6 +109,36 @@ func TestAWriteThatFailedUnheardIsAskedForAgain(t *testing.T) {
 	written := p.on(f, writeOp(id, smallMax, unstable, "data"), ok).Fixed(16)[8:]
 	p.on(f, closeOp(id), ok)
 	if r := p.do(putFH(f), commitOp); r.status == ok && string(r.want(22, ok).want(5, ok).Fixed(8)) == string(written) {
+		t.Error("it counts as committed")
+	}
+}
+
+// A failure is told once, and a client has many calls under way.
+func TestAWriteWhoseFailureAnotherCallHeardIsNotCommitted(t *testing.T) {
+	var hold atomic.Bool
+	held, resume := make(chan struct{}), make(chan struct{})
+	s := newSetting(t).another(func(s *setting) {
+		s.here.Fault = func(op string) error {
+			if op == "sync" && hold.Swap(false) {
+				close(held)
+				<-resume
+			}
+			return nil
+		}
+	})
+	s.write("f", "data")
+	p := s.client("one", 0)
+	id, f := p.open(p.at(), "f", "o")
+	written := p.on(f, writeOp(id, smallMax, unstable, "lost"), ok).Fixed(16)[8:]
+	read(t, s.mount, "f") // which has it be sent
+	first := *p
+	first.c = s.dial(0).c
+	hold.Store(true)
+	first.send(p.sequence(1, 1, true), putFH(f), commitOp)
+	<-held
+	p.on(f, commitOp, errNoSpc)
+	close(resume)
+	if r := first.hear(); r.status == ok && bytes.HasSuffix(r.raw, written) {
 		t.Error("it counts as committed")
 	}
 }

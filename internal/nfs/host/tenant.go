@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math/bits"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/file/background"
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -113,9 +115,10 @@ func (t *Tenant) Inherited(number uint64) bool {
 	return turn != t.turn() && turn < min(uint64(t.acting.Number), 1<<turnBits)
 }
 
-// Verifier is another whenever something may be lost that the tenant wrote and did not have made durable.
-func (t *Tenant) Verifier() (v [8]byte) {
-	binary.BigEndian.PutUint32(v[:], uint32(t.term.session))
+// Verifier is another whenever something may be lost that the tenant wrote through a handle and did not have made
+// durable: from the moment in which that tells a failure to any call.
+func (t *Tenant) Verifier(h *file.Handle) (v [8]byte) {
+	binary.BigEndian.PutUint32(v[:], uint32(t.term.session)^bits.Reverse32(uint32(h.Told())))
 	binary.BigEndian.PutUint32(v[4:], t.verifier.Load())
 	return v
 }
