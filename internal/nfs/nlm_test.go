@@ -47,7 +47,10 @@ func (d *lockd) Serve(_ context.Context, c *oncrpc.Call, args *xdr.Reader, _ *xd
 }
 
 func (d *lockd) mount(s *setting) *lockd {
-	s.server.v3.callbacks.portmap = d.portmap
+	b := &s.server.v3.callbacks
+	b.mu.Lock()
+	b.portmap = d.portmap
+	b.mu.Unlock()
 	d.peer3 = s.mount3(d.network)
 	return d
 }

@@ -141,7 +141,7 @@ func TestV3FilesAreCreatedInThreeWays(t *testing.T) {
 	}
 }
 
-// 3.3.3, 3.3.5, 3.3.9 to 3.3.15
+// 3.3.3, 3.3.5, 3.3.9 to 3.3.15.
 func TestV3NamesChange(t *testing.T) {
 	p := newSetting(t).mount3("tcp")
 	// alone checks that a client can tell that only it has changed the root.
