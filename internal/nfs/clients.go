@@ -49,11 +49,12 @@ type caller struct {
 	former    [sessionsMax]*session // of earlier hosts, as far as calls of them were sent again
 	states    map[uint64]state
 	opens     map[opened]*open
+	lockers   map[opened]int  // through how many opens an owner of locks has a state of a file
 	closed    map[uint64]bool // opens of earlier hosts
 }
 
 func newCaller(t *host.Tenant, who identity) *caller {
-	x := &caller{identity: who, tenant: t, states: map[uint64]state{}, opens: map[opened]*open{}, closed: map[uint64]bool{}}
+	x := &caller{identity: who, tenant: t, states: map[uint64]state{}, opens: map[opened]*open{}, lockers: map[opened]int{}, closed: map[uint64]bool{}}
 	x.ended, x.end = context.WithCancel(context.Background())
 	return x
 }

@@ -33,6 +33,8 @@ type locking struct {
 
 func (l *locking) id(x *caller) stateID { return x.stateID(l.open.key, l.number, l.seq) }
 
+func (l *locking) key() opened { return opened{l.open.key.ino, l.owner} }
+
 // addLocking adds a state for an owner. mu must be held.
 func (x *caller) addLocking(o *open, owner, number uint64) *locking {
 	l := &locking{number: number, owner: owner, open: o}
@@ -41,6 +43,7 @@ func (x *caller) addLocking(o *open, owner, number uint64) *locking {
 		o.locks = map[uint64]*locking{}
 	}
 	o.locks[owner], x.states[number] = l, l
+	x.lockers[l.key()]++
 	return l
 }
 
@@ -49,6 +52,9 @@ func (x *caller) dropLocking(l *locking) {
 	if l.end(); x.states[l.number] != nil {
 		delete(x.states, l.number)
 		delete(l.open.locks, l.owner)
+		if x.lockers[l.key()]--; x.lockers[l.key()] == 0 {
+			delete(x.lockers, l.key())
+		}
 		x.tenant.Drop(l.number)
 	}
 }
@@ -63,18 +69,31 @@ func (x *caller) dropUngranted(l *locking) {
 	}
 }
 
-// unlockAll gives up a state with its locks.
+// unlockAll gives up a state, and with the last that its owner has of the file the locks: they are one set.
 func (x *caller) unlockAll(ctx context.Context, l *locking) error {
 	l.end()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	held, err := x.tenant.Holds(ctx, l.open.key.ino, l.owner) // first: who has locked by then is counted
+	if err != nil || x.dropUnlessLast(l, held) {
+		return err
+	}
 	if _, err := x.tenant.SetLock(ctx, span{0, wire.LockEnd}.lock(l.open.key.ino, l.owner, wire.Unlocked), wire.Note{}); err != nil {
 		return err
 	}
+	x.dropUnlessLast(l, false)
+	return nil
+}
+
+// dropUnlessLast removes a state unless it alone stands for locks that are held.
+func (x *caller) dropUnlessLast(l *locking, held bool) (dropped bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if held && x.states[l.number] != nil && x.lockers[l.key()] == 1 {
+		return false
+	}
 	x.dropLocking(l)
-	return nil
+	return true
 }
 
 // span is bytes, the last included.

@@ -142,3 +142,18 @@ func TestAWriteWhoseFailureAnotherCallHeardIsNotCommitted(t *testing.T) {
 		t.Error("it counts as committed")
 	}
 }
+
+// Linux gives the name of an owner that has unlocked to the next process, of whichever user, without waiting for
+// FREE_STATEID.
+func TestAnOwnerKeepsItsLocksUntilItsLastOpenIsClosed(t *testing.T) {
+	s := newSetting(t)
+	p := s.client("one", 0)
+	first, f := p.open(p.at(), "f", "first user")
+	second, _ := p.open(p.at(), "f", "second user")
+	p.on(f, unlockOp(p.on(f, lockOp(first, "process", writeLock, 0, 1), ok).stateID(), 0, 1), ok)
+	p.on(f, lockOp(second, "process", writeLock, 0, 1), ok)
+	p.on(f, closeOp(first), ok)
+	p.on(f, lockOp(second, "other", writeLock, 0, 1), errDenied)
+	p.on(f, closeOp(second), ok)
+	s.wantUnlocked("f")
+}
