@@ -135,6 +135,9 @@ func (c *Client) AddAddress(ctx context.Context, a Address) error {
 	if err := c.checkHome(ctx, a.Home); err != nil {
 		return err
 	}
+	if err := c.checkFloats(ctx, a.Net.Addr()); err != nil {
+		return err
+	}
 	a.Moving = a.NoFailback && a.Home != "" // another gateway may be the first to hear of it
 	for {
 		all, err := ReadAddresses(ctx, c)
@@ -189,6 +192,17 @@ func changeAddress(ctx context.Context, docs Documents, op string, addr netip.Ad
 	})
 	if err == nil && !there {
 		err = ashlar.E(op, ashlar.NotExist, addr.String(), nil)
+	}
+	return err
+}
+
+// checkFloats refuses the address of a gateway's node: another would take it while that is away.
+func (c *Client) checkFloats(ctx context.Context, addr netip.Addr) error {
+	all, err := Gateways(ctx, c)
+	for _, g := range all {
+		if own, _ := netip.ParseAddrPort(g.Addr); own.Addr() == addr { // or it is a name
+			return ashlar.E("add address", ashlar.Invalid, addr.String(), errors.New("gateway "+g.Name+" is reached by it: take one that no machine has"))
+		}
 	}
 	return err
 }

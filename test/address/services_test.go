@@ -204,3 +204,14 @@ func (c *cluster) initiate(url string) (step func(when string)) {
 		c.t.Logf("%s: 16 MiB are read and written in %v", when, time.Since(began).Round(time.Millisecond))
 	}
 }
+
+// Another gateway would take it as soon as its machine is away.
+func TestAGatewaysOwnAddressDoesNotFloat(t *testing.T) {
+	c := start(t, binary)
+	if out, _ := c.run("address", "add", private+"2/24", "--interface", "eth1"); !strings.Contains(out, "gateway n2 is reached by it") {
+		t.Error(out)
+	}
+	if _, err := c.list(floating(private, 2)); err == nil {
+		t.Error("it is added")
+	}
+}
