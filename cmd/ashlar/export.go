@@ -19,7 +19,7 @@ const exportUsage = "name a directory: VOLUME:/PATH, or a path on a mounted volu
 
 func newExportCmd(g *global) *cobra.Command {
 	return newNoun("export", "serve directories over NFS",
-		`An exported directory is served by every gateway, over NFS 4.1 and 4.2, to the clients
+		`An exported directory is served by every gateway, over NFS 3, 4.1 and 4.2, to the clients
 that its rules name. Of several rules that match, the one for the fewest addresses holds.
 
 Clients say by themselves who their users are: export only to machines whose
