@@ -37,8 +37,9 @@ import (
 )
 
 const (
-	// Lease is how long a tenant may be silent, and Ticks how often in that time it is looked who has been.
+	// Lease is how long a tenant may be silent.
 	Lease = 60 * time.Second
+	// Ticks is how often in that time it is looked who has been.
 	Ticks = 12
 	// TenantsMax is how many a host has at a time.
 	TenantsMax = 4096
