@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"path"
 	"slices"
-	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -126,7 +126,7 @@ func (e *Export) check() error {
 }
 
 // rooted is a path in its one form.
-func rooted(p string) string { return "/" + strings.TrimPrefix(Clean(p), ".") }
+func rooted(p string) string { return path.Join("/", p) }
 
 // ReadExports lists the exports by Source, with a revision to watch ExportDocuments from.
 func ReadExports(ctx context.Context, docs DocumentReader) ([]Export, uint64, error) {
