@@ -1,14 +1,14 @@
 package client
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"io/fs"
 	"path"
+	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -30,9 +30,6 @@ const (
 // SnapshotLeftovers. dst must not exist. made, if not nil, is called with each
 // name that is made, by several goroutines.
 func (v *Volume) Snapshot(src, dst string, made func(name string)) error {
-	if made == nil {
-		made = func(string) {}
-	}
 	a, err := v.find(v.ctx, src, false)
 	if err != nil {
 		return pathError("snapshot", src, err)
@@ -41,23 +38,23 @@ func (v *Volume) Snapshot(src, dst string, made func(name string)) error {
 	if err != nil {
 		return pathError("snapshot", dst, err)
 	}
-	s := &snapshot{v: v, made: made, links: map[ashlar.Inode]*linked{}}
+	s, to := v.newSnapshot(made), entry{dir, base}
 	if a.Type != ashlar.TypeDir {
-		return s.leaf(&a, src, dst)
+		_, err := s.leaf(&a, src, to)
+		return pathError("snapshot", dst, err)
 	}
 	if _, err := v.find(v.ctx, dst, false); err == nil {
 		return pathError("snapshot", dst, refuse(ashlar.Exist))
 	}
-	var tag [4]byte
-	_, _ = rand.Read(tag[:])
-	hidden := path.Join(path.Dir(dst), snapshotPrefix+hex.EncodeToString(tag[:]))
+	hidden := entry{dir, snapshotPrefix + newTag()}
 	if err = s.tree(&a, src, hidden); err == nil {
-		m := &wire.Rename{OldParent: dir, OldName: path.Base(hidden), NewParent: dir, NewName: base, Flags: wire.RenameNoReplace}
-		_, _, err = v.fs.Rename(v.ctx, v.cred, m)
-		err = pathError("snapshot", dst, err)
+		err = s.finish()
+	}
+	if err == nil {
+		err = pathError("snapshot", dst, v.move(hidden, to))
 	}
 	if err != nil && v.ctx.Err() == nil {
-		err = errors.Join(err, v.RemoveAll(hidden))
+		err = errors.Join(err, v.removeTree(hidden, path.Join(path.Dir(dst), hidden.name)))
 	}
 	return err
 }
@@ -74,160 +71,230 @@ func (v *Volume) SnapshotLeftovers(dir string) (names []string, err error) {
 	return names, err
 }
 
-// snapshot is a tree being made.
+// newTag returns a word that nobody else has.
+func newTag() string {
+	var tag [8]byte
+	rand.Read(tag[:]) // never fails
+	return hex.EncodeToString(tag[:])
+}
+
+// entry is a name in a directory.
+type entry struct {
+	dir  ashlar.Inode
+	name string
+}
+
+// move gives an entry a name that is free.
+func (v *Volume) move(from, to entry) error {
+	m := &wire.Rename{OldParent: from.dir, OldName: from.name, NewParent: to.dir, NewName: to.name, Flags: wire.RenameNoReplace}
+	_, _, err := v.fs.Rename(v.ctx, v.cred, m)
+	return err
+}
+
+func (v *Volume) makeDir(at entry, mode uint16) (ashlar.Attr, error) {
+	return v.fs.Make(v.ctx, v.cred, &wire.Make{Parent: at.dir, Name: at.name, Type: ashlar.TypeDir, Mode: mode, Exclusive: true})
+}
+
+// snapshot is a tree being made. It goes by inodes, not paths: what is renamed meanwhile, or
+// replaced by a symbolic link, does not lead it astray.
 type snapshot struct {
 	v    *Volume
 	made func(string)
-	top  ashlar.Inode // of what is made: src may lie around it
+	skip ashlar.Inode // is, or has, what is made: the source may lie around it
 	dirs []fromTo
 
 	mu    sync.Mutex
 	links map[ashlar.Inode]*linked // files with several names
 }
 
+func (v *Volume) newSnapshot(made func(string)) *snapshot {
+	if made == nil {
+		made = func(string) {}
+	}
+	return &snapshot{v: v, made: made, links: map[ashlar.Inode]*linked{}}
+}
+
 type fromTo struct {
-	a        ashlar.Attr
-	src, dst string
+	src string
+	a   ashlar.Attr
+	dst ashlar.Inode
 }
 
-// linked is the first name that was made of a file with several.
+// linked is what was made for the first name of a file with several.
 type linked struct {
-	once sync.Once
-	name string
-	err  error
+	once  sync.Once
+	inode ashlar.Inode
+	err   error
 }
 
-// tree makes a directory with all below it; the attributes of directories come
-// last, because making what is in them changes those.
-func (s *snapshot) tree(a *ashlar.Attr, src, dst string) error {
+// tree makes a directory with all below it, for finish to finish.
+func (s *snapshot) tree(a *ashlar.Attr, src string, dst entry) error {
 	g, ctx := errgroup.WithContext(s.v.ctx)
 	g.SetLimit(snapshotsAtOnce)
 	outer := s.v
 	s.v = outer.WithContext(ctx)
 	err := s.dir(g, a, src, dst)
-	if werr := g.Wait(); werr != nil {
-		err = werr
-	}
+	err = cmp.Or(g.Wait(), err)
 	s.v = outer
-	for i := len(s.dirs) - 1; i >= 0 && err == nil; i-- {
-		d := &s.dirs[i]
-		if err = s.xattrs(d.src, d.dst); err == nil {
-			err = s.attributes(&d.a, d.dst)
-		}
-	}
 	return err
 }
 
-func (s *snapshot) dir(g *errgroup.Group, a *ashlar.Attr, src, dst string) error {
-	v := s.v
-	if err := v.Mkdir(dst, 0o700); err != nil {
-		return err
-	}
-	if s.top == 0 {
-		top, err := v.find(v.ctx, dst, false)
-		if err != nil {
-			return err
+// finish gives directories their attributes. They come last, because making what is in them changes
+// those, and the inner ones first: nobody gets in before.
+func (s *snapshot) finish() error {
+	for _, d := range slices.Backward(s.dirs) {
+		err := s.xattrs(d.a.Inode, d.dst)
+		if isGone(err) { // and with it the list that says who may enter: it stays closed
+			continue
 		}
-		s.top = top.Inode
+		if err == nil {
+			err = s.attributes(&d.a, d.dst)
+		}
+		if err != nil {
+			return pathError("snapshot", d.src, err)
+		}
 	}
-	s.dirs = append(s.dirs, fromTo{*a, src, dst})
-	list, err := v.ReadDir(src)
+	return nil
+}
+
+// emptyDir makes a directory without what is in it.
+func (s *snapshot) emptyDir(a *ashlar.Attr, src string, dst entry) (ashlar.Inode, error) {
+	made, err := s.v.makeDir(dst, 0o700)
+	if err != nil {
+		return 0, pathError("snapshot", src, err)
+	}
+	s.skip = cmp.Or(s.skip, made.Inode)
+	s.dirs = append(s.dirs, fromTo{src, *a, made.Inode})
+	return made.Inode, nil
+}
+
+func (s *snapshot) dir(g *errgroup.Group, a *ashlar.Attr, src string, dst entry) error {
+	v := s.v
+	list, err := v.list(a.Inode)
+	if err != nil {
+		return pathError("snapshot", src, err)
+	}
+	into, err := s.emptyDir(a, src, dst)
 	if err != nil {
 		return err
 	}
 	for _, d := range list {
-		from, to := path.Join(src, d.Name()), path.Join(dst, d.Name())
-		child, err := v.find(v.ctx, from, false)
+		from, to := path.Join(src, d.Name()), entry{into, d.Name()}
+		child, err := v.fs.Lookup(v.ctx, v.cred, a.Inode, d.Name())
 		switch {
-		case errors.Is(err, ashlar.NotExist): // removed meanwhile
-		case err != nil:
-			return pathError("snapshot", from, err)
-		case child.Inode == s.top:
+		case err != nil || child.Inode == s.skip:
 		case child.Type == ashlar.TypeDir:
-			if err := s.dir(g, &child, from, to); err != nil {
-				return err
-			}
+			err = s.dir(g, &child, from, to)
 		default:
-			g.Go(func() error { return s.file(&child, from, to) })
+			g.Go(func() error { return pathError("snapshot", from, s.latest(a.Inode, child, from, to)) })
+		}
+		if err != nil && !isGone(err) {
+			return pathError("snapshot", from, err)
 		}
 	}
 	s.made(src)
 	return v.ctx.Err()
 }
 
+// isGone tells whether an error says that something was removed before its turn came.
+func isGone(err error) bool { return errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.Stale) }
+
+// latest is file for one in dir that may have been removed meanwhile, or replaced, as editors save.
+func (s *snapshot) latest(dir ashlar.Inode, a ashlar.Attr, src string, dst entry) error {
+	for range changeTries {
+		if err := s.file(&a, src, dst); !isGone(err) {
+			return err
+		}
+		now, err := s.v.fs.Lookup(s.v.ctx, s.v.cred, dir, dst.name)
+		if err != nil && !isGone(err) {
+			return err
+		}
+		if err != nil || now.Inode == a.Inode || now.Type == ashlar.TypeDir {
+			break
+		}
+		a = now
+	}
+	return nil
+}
+
 // file makes what is no directory; names of one file are names of one again.
-func (s *snapshot) file(a *ashlar.Attr, src, dst string) error {
+func (s *snapshot) file(a *ashlar.Attr, src string, dst entry) error {
 	if a.Nlink <= 1 {
-		return s.gone(s.leaf(a, src, dst))
+		_, err := s.leaf(a, src, dst)
+		return err
 	}
 	s.mu.Lock()
 	l := s.links[a.Inode]
 	if l == nil {
-		l = &linked{name: dst}
+		l = new(linked)
 		s.links[a.Inode] = l
 	}
 	s.mu.Unlock()
-	l.once.Do(func() { l.err = s.leaf(a, src, dst) })
-	if l.err != nil || l.name == dst {
-		return s.gone(l.err)
+	first := false
+	l.once.Do(func() {
+		first = true
+		l.inode, l.err = s.leaf(a, src, dst)
+	})
+	if l.err != nil || first {
+		return l.err
 	}
-	return s.v.Link(l.name, dst)
-}
-
-// gone forgives that a name was removed before its turn came.
-func (s *snapshot) gone(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	_, err := s.v.fs.Link(s.v.ctx, s.v.cred, l.inode, dst.dir, dst.name)
 	return err
 }
 
-func (s *snapshot) leaf(a *ashlar.Attr, src, dst string) (err error) {
+func (s *snapshot) leaf(a *ashlar.Attr, src string, dst entry) (_ ashlar.Inode, err error) {
 	v := s.v
+	var made ashlar.Attr
+	m := &wire.Make{Parent: dst.dir, Name: dst.name, Type: a.Type, Mode: a.Mode, Rdev: a.Rdev, Exclusive: true}
 	switch a.Type {
 	case ashlar.TypeFile:
-		err = v.clone("snapshot", src, dst, false)
+		made, err = v.fs.Clone(v.ctx, v.cred, &wire.Clone{Source: a.Inode, Parent: dst.dir, Name: dst.name})
 	case ashlar.TypeSymlink:
-		var target string
-		if target, err = v.ReadLink(src); err == nil {
-			err = v.Symlink(target, dst)
+		if m.Target, err = v.fs.Readlink(v.ctx, v.cred, a.Inode); err == nil {
+			made, err = v.fs.Make(v.ctx, v.cred, m)
 		}
 	default:
-		err = v.make("snapshot", dst, &wire.Make{Type: a.Type, Mode: a.Mode, Rdev: a.Rdev})
+		made, err = v.fs.Make(v.ctx, v.cred, m)
 	}
 	if err == nil && a.Type != ashlar.TypeFile {
-		err = s.attributes(a, dst)
+		err = s.attributes(a, made.Inode)
 	}
 	if err == nil {
 		s.made(src)
 	}
+	return made.Inode, err
+}
+
+// unlessRefused forgives what the caller may not do.
+func unlessRefused(err error) error {
+	if errors.Is(err, ashlar.Permission) || errors.Is(err, ashlar.NotOwner) {
+		return nil
+	}
 	return err
 }
 
-// attributes gives a name owner, mode and times, as far as the caller may.
-func (s *snapshot) attributes(a *ashlar.Attr, dst string) error {
+// attributes gives an inode owner, mode and times, as far as the caller may.
+func (s *snapshot) attributes(a *ashlar.Attr, dst ashlar.Inode) error {
 	v := s.v
-	if err := v.Lchown(dst, int(a.UID), int(a.GID)); err != nil && !errors.Is(err, fs.ErrPermission) {
+	_, err := v.fs.SetAttr(v.ctx, v.cred, &wire.SetAttr{Inode: dst, Valid: wire.SetUID | wire.SetGID, UID: a.UID, GID: a.GID})
+	if err = unlessRefused(err); err != nil || a.Type == ashlar.TypeSymlink {
 		return err
 	}
-	if a.Type == ashlar.TypeSymlink {
-		return nil
-	}
-	if err := v.Chmod(dst, mode(a)); err != nil {
-		return err
-	}
-	return v.Chtimes(dst, time.Unix(0, a.Atime), time.Unix(0, a.Mtime))
+	m := &wire.SetAttr{Inode: dst, Valid: wire.SetMode | wire.SetAtime | wire.SetMtime, Mode: a.Mode, Atime: a.Atime, Mtime: a.Mtime}
+	_, err = v.fs.SetAttr(v.ctx, v.cred, m)
+	return err
 }
 
-// xattrs copies the attributes of a directory that the caller may set.
-func (s *snapshot) xattrs(src, dst string) error {
-	names, err := s.v.ListXattr(src)
+// xattrs copies the attributes of a directory that the caller may read and set.
+func (s *snapshot) xattrs(src, dst ashlar.Inode) error {
+	v := s.v
+	names, err := v.fs.ListXattr(v.ctx, v.cred, src)
 	for _, n := range names {
-		value, gerr := s.v.GetXattr(src, n)
-		if gerr != nil {
-			continue // removed meanwhile, or not for this caller
+		value, err := v.fs.GetXattr(v.ctx, v.cred, src, n)
+		if err == nil {
+			err = v.fs.SetXattr(v.ctx, v.cred, dst, n, value, 0)
 		}
-		if err := s.v.SetXattr(dst, n, value, 0); err != nil && !errors.Is(err, fs.ErrPermission) {
+		if unlessRefused(err) != nil && !errors.Is(err, ashlar.NoAttr) {
 			return err
 		}
 	}

@@ -153,3 +153,37 @@ func TestASnapshotOfATreeThatIsBrokenOffIsNotThere(t *testing.T) {
 		}
 	}
 }
+
+func TestASnapshotGoesOnWhileItsTreeIsChanged(t *testing.T) {
+	c := filetest.New()
+	v, cl := newVolume(c), c.Client()
+	ok(t, v.MkdirAll("src/deep/gone", 0o755))
+	ok(t, v.WriteFile("src/deep/saved", []byte("old"), 0o640))
+	ok(t, v.WriteFile("new", []byte("new"), 0o640))
+	change := sync.OnceValue(func() error {
+		return errors.Join(v.Rename("new", "src/deep/saved"), v.Remove("src/deep/gone"), v.Rename("src/deep", "src/moved"))
+	})
+	cl.Fault = func(op string) error {
+		if op == "Clone" {
+			return change()
+		}
+		return nil
+	}
+	ok(t, openVolume(c, cl).Snapshot("src", "dst", nil))
+	if _, err := v.ReadFile("dst/deep/saved"); err != nil {
+		t.Errorf("a file that was there all the time: %v", err)
+	}
+}
+
+func TestTreesWithNamesThatAreNoTextAreSnapshottedAndRemoved(t *testing.T) {
+	v := newVolume(filetest.New())
+	src, err := v.makeDir(entry{v.root, "src"}, 0o755)
+	ok(t, err)
+	_, err = v.makeDir(entry{src.Inode, "caf\xe9"}, 0o755)
+	ok(t, err)
+	ok(t, v.Snapshot("src", "dst", nil))
+	if l, err := v.ReadDir("dst"); err != nil || len(l) != 1 || l[0].Name() != "caf\xe9" {
+		t.Errorf("%v: %v", l, err)
+	}
+	ok(t, v.RemoveAll("dst"))
+}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -8,6 +9,8 @@ import (
 	"os"
 	"sort"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
@@ -276,27 +279,51 @@ func (v *Volume) Remove(name string) error {
 // RemoveAll removes a name and everything below it; one that is not there is
 // no error.
 func (v *Volume) RemoveAll(name string) error {
-	a, err := v.find(v.ctx, name, false)
-	switch {
-	case ashlar.KindOf(err) == ashlar.NotExist:
-		return nil
-	case err != nil:
-		return pathError("remove", name, err)
-	case a.Type == ashlar.TypeDir:
-		entries, err := v.list(a.Inode)
+	dir, base, err := v.parent(v.ctx, name)
+	if err != nil {
+		return removeError(name, err)
+	}
+	return v.removeTree(entry{dir, base}, name)
+}
+
+// removesAtOnce is how many files of a directory are removed at a time.
+const removesAtOnce = 16
+
+// removeTree is RemoveAll by inodes, which no symbolic link leads astray; name is for errors.
+func (v *Volume) removeTree(at entry, name string) error {
+	a, err := v.fs.Lookup(v.ctx, v.cred, at.dir, at.name)
+	if err == nil && a.Type == ashlar.TypeDir {
+		err = v.removeBelow(a.Inode, name)
+	}
+	if err == nil {
+		_, err = v.fs.Remove(v.ctx, v.cred, at.dir, at.name, a.Type == ashlar.TypeDir)
+	}
+	return removeError(name, err)
+}
+
+func (v *Volume) removeBelow(dir ashlar.Inode, name string) error {
+	var g errgroup.Group
+	g.SetLimit(removesAtOnce)
+	list, err := v.list(dir)
+	for _, d := range list {
 		if err != nil {
-			return pathError("remove", name, err)
+			break
 		}
-		for _, e := range entries {
-			if err := v.RemoveAll(name + "/" + e.Name()); err != nil {
-				return err
-			}
+		remove := func() error { return v.removeTree(entry{dir, d.Name()}, name+"/"+d.Name()) }
+		if d.IsDir() {
+			err = remove()
+		} else {
+			g.Go(remove)
 		}
 	}
-	if err := v.Remove(name); !errors.Is(err, fs.ErrNotExist) {
-		return err
+	return cmp.Or(g.Wait(), err)
+}
+
+func removeError(name string, err error) error {
+	if isGone(err) {
+		return nil
 	}
-	return nil
+	return pathError("remove", name, err)
 }
 
 // Rename moves a name, replacing what is at the new one.
