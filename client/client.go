@@ -214,7 +214,7 @@ func (c *Client) OpenFS(ctx context.Context, name string, drop func(ino ashlar.I
 		return nil, err
 	}
 	f := file.New(file.Options{
-		Meta: c.meta, Data: c.store, Volume: r, Logger: c.conf.Logger, Timeout: c.conf.Timeout, Lease: c.conn.LeaseLeft, Drop: drop,
+		Meta: c.meta, Data: c.store, Volume: r, Logger: c.conf.Logger, Timeout: c.conf.Timeout, Lease: c.locks.LeaseLeft, Drop: drop,
 		WriteBehind: drop != nil, SyncNames: c.conf.SyncNames, Clock: c.conf.Clock,
 	})
 	c.mu.Lock()

@@ -24,7 +24,12 @@ type CreateImage struct {
 // changeImages has f change images of a pool, nobody else doing so: what f asks for is
 // refused when the turn went to another with the session.
 func (c *Client) changeImages(ctx context.Context, pool string, f func(ctx context.Context) error) error {
-	l, err := c.Lock(ctx, "images/"+pool, EX)
+	return c.inTurn(ctx, "images/"+pool, func(ctx context.Context, _ *Lock) error { return f(ctx) })
+}
+
+// inTurn calls f under a named lock, with a context that ends when that is lost.
+func (c *Client) inTurn(ctx context.Context, name string, f func(context.Context, *Lock) error) error {
+	l, err := c.Lock(ctx, name, EX)
 	if err != nil {
 		return err
 	}
@@ -37,7 +42,7 @@ func (c *Client) changeImages(ctx context.Context, pool string, f func(ctx conte
 		case <-ctx.Done():
 		}
 	}()
-	err = f(ctx)
+	err = f(ctx, l)
 	if uerr := unlock(l); err != nil || !errors.Is(uerr, ashlar.NoSession) { // all is done if the turn was over only then
 		err = errors.Join(err, uerr)
 	}

@@ -122,7 +122,7 @@ func (m *mastering) DoIn(_ context.Context, in ashlar.SessionID, cred ashlar.Cre
 			return ashlar.NoSession
 		}
 		r, err := m.evaluate(cred, body)
-		if err != nil {
+		if err != nil || reply == nil {
 			return err
 		}
 		b, err := wire.Encode(nil, r)

@@ -45,6 +45,8 @@ type ImageSnapshot struct {
 	Inode   ashlar.Inode `json:"inode"`
 	// Origin is the UUID of the snapshot that it was imported from.
 	Origin string `json:"origin,omitempty"`
+	// Schedule is the ID of the Schedule that took it, and will delete it.
+	Schedule string `json:"schedule,omitempty"`
 }
 
 // Path returns "POOL/NAME".

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,15 +44,20 @@ func (c *Client) cloneImageFile(ctx context.Context, pool string, from ashlar.In
 // name "[POOL/]NAME@SNAPSHOT". The image may be in use: what was answered before is
 // in it, what is asked afterwards is not.
 func (c *Client) SnapshotImage(ctx context.Context, name string) error {
+	return c.snapshotImage(ctx, name, "", func() error { return nil })
+}
+
+// snapshotImage is SnapshotImage for a schedule, unless wanted fails when the turn has come.
+func (c *Client) snapshotImage(ctx context.Context, name, schedule string, wanted func() error) error {
 	n, err := parseSnapshot(name)
 	if err != nil {
 		return err
 	}
 	return c.changeImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
-		if err := r.takesSnapshot("snapshot image", n.snapshot); err != nil {
+		if err := cmp.Or(wanted(), r.takesSnapshot("snapshot image", n.snapshot)); err != nil {
 			return err
 		}
-		s := ImageSnapshot{Name: n.snapshot, UUID: newUUID(), Size: r.Size, Created: time.Now().UTC()}
+		s := ImageSnapshot{Name: n.snapshot, UUID: newUUID(), Size: r.Size, Created: time.Now().UTC(), Schedule: schedule}
 		a, err := c.cloneImageFile(ctx, n.pool, r.Inode, imageFileName(n.name+"@"+n.snapshot, s.UUID))
 		if err != nil {
 			return err
@@ -76,13 +82,18 @@ func (r *imageRecord) takesSnapshot(op, name string) error {
 // DeleteImageSnapshot removes a snapshot that is behind no logical unit. Clones of it
 // stay.
 func (c *Client) DeleteImageSnapshot(ctx context.Context, name string) error {
+	return c.deleteImageSnapshot(ctx, name, "")
+}
+
+// deleteImageSnapshot sees only the snapshots of a schedule, if one is named.
+func (c *Client) deleteImageSnapshot(ctx context.Context, name, schedule string) error {
 	n, err := parseSnapshot(name)
 	if err != nil {
 		return err
 	}
 	return c.changeImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
 		i := slices.IndexFunc(r.Snapshots, func(s ImageSnapshot) bool { return s.Name == n.snapshot })
-		if i < 0 {
+		if i < 0 || schedule != "" && r.Snapshots[i].Schedule != schedule {
 			return ashlar.E("delete snapshot", ashlar.NotExist, n.String(), nil)
 		}
 		if err := c.notServed(ctx, "delete snapshot", n); err != nil {

@@ -132,7 +132,7 @@ ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 	root.AddCommand(
 		newServeCmd(g), newMountCmd(g), newDevCmd(g), newInstallCmd(g),
 		newStatusCmd(g), newWhyCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
-		newFSCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
+		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
 	return root

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/config"
@@ -173,6 +174,7 @@ func (n *node) run(ctx context.Context) error {
 	}
 	n.log.Info("serving", "listen", n.conf.Listen, "advertise", n.conf.Advertise, "master", n.conf.Master,
 		"chunkserver", n.conf.Chunkserver, "gateway", n.conf.Gateway != nil, "disks", len(n.conf.Disks), "cluster", n.conf.Cluster, "version", thisVersion().Version)
+	stopSchedules := n.startSchedules(ctx)
 	served := make(chan error, 1)
 	go func() { served <- n.server.Serve(ln) }()
 	select {
@@ -181,6 +183,7 @@ func (n *node) run(ctx context.Context) error {
 	case err = <-served:
 	case err = <-n.fatal:
 	}
+	stopSchedules()
 	err = errors.Join(err, n.stop())
 	n.log.Info("stopped", "err", err)
 	return err
@@ -223,6 +226,15 @@ func (n *node) wire() {
 	if n.conf.Gateway != nil {
 		n.gateway.handle(n.server)
 	}
+}
+
+// clientConfig is for a session of this process; prefix begins its name.
+func (n *node) clientConfig(prefix string) client.Config {
+	conf := client.Config{Cluster: n.conf.Cluster, Secret: n.conf.Secret, Name: prefix + n.conf.Name, Logger: n.log, Local: n.local, Process: n.process}
+	for _, m := range n.conf.Masters {
+		conf.Masters = append(conf.Masters, m.Addr)
+	}
+	return conf
 }
 
 func (n *node) start(ctx context.Context) error {

@@ -58,10 +58,7 @@ func (r *role) start(n *node) {
 // run serves as a client of the cluster that has a session of its own: when that
 // is lost, nothing else of the node is.
 func (r *role) run(ctx context.Context, n *node) error {
-	conf := client.Config{Cluster: n.conf.Cluster, Secret: n.conf.Secret, Name: gatewayName + n.conf.Name, Logger: n.log, Local: n.local, Process: n.process}
-	for _, m := range n.conf.Masters {
-		conf.Masters = append(conf.Masters, m.Addr)
-	}
+	conf := n.clientConfig(gatewayName)
 	c, err := client.DialConfig(ctx, conf)
 	if err != nil {
 		return err

@@ -62,6 +62,7 @@ func runStatus(ctx context.Context, g *global, o statusOptions) error {
 		if err != nil {
 			return err
 		}
+		st.Problems = append(st.Problems, statusSchedules(ctx, a)...)
 		all := statusGateways(ctx, a)
 		st.Problems = append(st.Problems, gatewayRisks(all)...)
 		st.Problems = append(st.Problems, statusAddresses(ctx, a, all)...)

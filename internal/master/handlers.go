@@ -62,6 +62,9 @@ func (m *Master) handle(s registry) {
 	})
 	led(&wire.ListLocks{}, (*lead).listLocks)
 	led(&wire.ListDocuments{}, (*lead).listDocuments)
+	led(&wire.WatchDocuments{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
+		return l.watchDocuments(ctx, r.Msg.(*wire.WatchDocuments))
+	})
 	led(&wire.AddMaster{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		return &wire.Empty{}, m.addMaster(ctx, l, r.Msg.(*wire.AddMaster))
 	})

@@ -58,6 +58,7 @@ var places = map[string]place{
 	"internal/gateway":     {5, clients},
 	"internal/address":     {5, clients},
 	"internal/dns":         {5, clients},
+	"internal/schedule":    {5, clients},
 	"internal/tgtadm":      {5, clients},
 	"internal/faults":      {6, top},
 	"internal/devcluster":  {6, top},

@@ -1,0 +1,285 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// scheduling is a cluster with an image and a volume, at the beginning of the year 2000.
+type scheduling struct {
+	*mastering
+	t *testing.T
+	c *Client
+	v *Volume
+}
+
+var (
+	hourlyTree  = Schedule{Name: "hourly", Volume: "main", Path: "/a/tree", Every: hourSeconds, Keep: 2 * hourSeconds}
+	hourlyImage = Schedule{Name: "hourly", Image: "disk", Every: hourSeconds, Keep: 2 * hourSeconds}
+)
+
+// wholeTree is what a snapshot by hourlyTree has.
+const wholeTree = ".:755 a:750 a/tree:750 a/tree/deep:750 a/tree/deep/two:640 a/tree/one:640"
+
+func withSchedule(t *testing.T, s Schedule, f func(*testing.T, *scheduling)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		x := &scheduling{mastering: newMastering(t), t: t}
+		x.c, _ = x.another()
+		ok(t, x.c.do(t.Context(), &wire.SetVolume{Name: "main", Pool: "default", Policy: ashlar.DefaultPolicy, Mode: 0o755}, &wire.VolumeReply{}))
+		_, err := x.c.CreateImage(t.Context(), "disk", CreateImage{Size: 1 << 20})
+		ok(t, err)
+		x.v, err = x.c.Volume(t.Context(), "main")
+		ok(t, err)
+		ok(t, x.v.MkdirAll("a/tree/deep", 0o750))
+		for _, name := range []string{"a/other", "a/tree/one", "a/tree/deep/two"} {
+			ok(t, x.v.make("create", name, &wire.Make{Type: ashlar.TypeFile, Mode: 0o640}))
+		}
+		x.add(s)
+		f(t, x)
+	})
+}
+
+func (x *scheduling) another() (*Client, *fakeConn) {
+	c, conn := x.client()
+	c.conf.Cred = &ashlar.Cred{}
+	conn.renewed(keepMax * time.Second)
+	x.t.Cleanup(func() {
+		for _, f := range c.volumes() {
+			ok(x.t, f.Close(context.WithoutCancel(x.t.Context())))
+		}
+	})
+	return c, conn
+}
+
+func (x *scheduling) add(s Schedule) {
+	x.t.Helper()
+	_, err := x.c.AddSchedule(x.t.Context(), s, false)
+	ok(x.t, err)
+}
+
+// runAfter runs the schedule after each of some pauses.
+func (x *scheduling) runAfter(pauses ...time.Duration) {
+	x.t.Helper()
+	for _, d := range pauses {
+		<-time.After(d)
+		ok(x.t, x.c.RunSchedule(x.t.Context(), "hourly"))
+	}
+}
+
+// has checks the times of the schedule's snapshots.
+func (x *scheduling) has(times string) Schedule {
+	x.t.Helper()
+	s, err := x.c.Schedule(x.t.Context(), "hourly")
+	ok(x.t, err)
+	have, err := x.c.ScheduledSnapshots(x.t.Context(), s)
+	ok(x.t, err)
+	var got []string
+	for _, h := range have {
+		got = append(got, h.Taken.Format("15:04"))
+	}
+	if strings.Join(got, " ") != times || s.Kept != len(got) {
+		x.t.Fatalf("it has %v and counts %d; want %s", got, s.Kept, times)
+	}
+	return s
+}
+
+// versions returns the names and modes in each directory of SnapshotsDir that matches a pattern.
+func (x *scheduling) versions(pattern string) (out []string) {
+	tops, err := fs.Glob(x.v, path.Join(SnapshotsDir, pattern))
+	ok(x.t, err)
+	for _, top := range tops {
+		sub, err := x.v.Sub(top)
+		ok(x.t, err)
+		var names []string
+		ok(x.t, fs.WalkDir(sub, ".", func(name string, _ fs.DirEntry, err error) error {
+			ok(x.t, err)
+			i, err := fs.Stat(sub, name)
+			ok(x.t, err)
+			names = append(names, fmt.Sprintf("%s:%o", name, i.Mode().Perm()))
+			return nil
+		}))
+		out = append(out, strings.Join(names, " "))
+	}
+	return out
+}
+
+func (x *scheduling) allWhole(pattern string) {
+	x.t.Helper()
+	for _, got := range x.versions(pattern) {
+		if got != wholeTree {
+			x.t.Fatalf("a snapshot has %s", got)
+		}
+	}
+}
+
+func TestAScheduleTakesOneSnapshotATimeAndKeepsItAsLongAsItSays(t *testing.T) {
+	for _, s := range []Schedule{hourlyTree, hourlyImage} {
+		withSchedule(t, s, func(_ *testing.T, x *scheduling) {
+			x.runAfter(50*time.Minute, 0, 9*time.Minute)
+			x.has("00:50")
+			x.runAfter(time.Minute, time.Hour)
+			x.has("00:50 01:00 02:00")
+			x.runAfter(time.Hour)
+			x.has("02:00 03:00")
+			x.runAfter(10*time.Hour+time.Minute, 0) // the cluster was down
+			x.has("03:00 13:01")
+			x.allWhole("*")
+		})
+	}
+}
+
+// Whoever runs a schedule dies before or after each of its requests, or pauses there while another
+// takes over, and then goes on.
+func TestAScheduleThatIsBrokenOffAnywhereTakesOneWholeSnapshot(t *testing.T) {
+	for _, s := range []Schedule{hourlyTree, hourlyImage} {
+		for _, how := range []string{"before", "after", "paused"} {
+			n := 0
+			for hit := true; hit && !t.Failed(); {
+				n++
+				withSchedule(t, s, func(_ *testing.T, x *scheduling) { hit = x.breakOff(how, n) })
+			}
+			if n < 10 {
+				t.Errorf("%s, %s: it ended at request %d", s.Source(), how, n)
+			}
+		}
+	}
+}
+
+// breakOff tells whether a run that takes one snapshot and removes one got to its nth request.
+func (x *scheduling) breakOff(how string, n int) (hit bool) {
+	x.runAfter(0, time.Hour)
+	<-time.After(time.Hour)
+	c, conn := x.another()
+	x.left, x.last = n, how == "after"
+	if how == "paused" {
+		x.meanwhile = func() {
+			hit = true
+			conn.lose()
+			// It may trip over requests of the other that are under way, and is tried again below.
+			_ = x.c.RunSchedule(x.t.Context(), "hourly")
+		}
+	}
+	hit = c.RunSchedule(x.t.Context(), "hourly") != nil && x.left <= 0 || hit
+	x.meanwhile = nil
+	x.gone(false)
+	x.allWhole("@*")
+	x.runAfter(5 * time.Second)
+	x.allWhole("*")
+	if s := x.has("01:00 02:00"); s.Error != "" || s.Image != "" && x.files(x.t) != 3 {
+		x.t.Errorf("%s request %d: %q, and %d files of images", how, n, s.Error, x.files(x.t))
+	}
+	return hit
+}
+
+func TestAScheduleRemovesOnlyItsOwnTrees(t *testing.T) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
+		const first = SnapshotsDir + "/@GMT-2000.01.01-00.00.00"
+		x.runAfter(0)
+		ok(t, x.c.RemoveSchedule(t.Context(), "hourly", false))
+		x.add(hourlyTree)
+		x.runAfter(0, time.Hour)
+		const own = SnapshotsDir + "/@GMT-2000.01.01-00.00.01"
+		ok(t, x.v.Rename(own, own+"-good"))
+		ok(t, x.v.Snapshot(own+"-good", own, nil)) // with its mark
+		x.runAfter(time.Hour, time.Hour, time.Hour)
+		x.has("03:00 04:00")
+		ok(t, x.c.RemoveSchedule(t.Context(), "hourly", true))
+		left, err := fs.Glob(x.v, SnapshotsDir+"/*")
+		if ok(t, err); fmt.Sprint(left) != fmt.Sprint([]string{first, own, own + "-good"}) {
+			t.Errorf("left: %v", left)
+		}
+		x.allWhole("*")
+		want(t, "a run", x.c.RunSchedule(t.Context(), "hourly"), ashlar.NotExist)
+	})
+}
+
+func TestAScheduleRemovesOnlyItsOwnSnapshotsOfAnImage(t *testing.T) {
+	withSchedule(t, hourlyImage, func(t *testing.T, x *scheduling) {
+		const first = "hourly-20000101T000000Z"
+		x.runAfter(0)
+		ok(t, x.c.DeleteImageSnapshot(t.Context(), "disk@"+first))
+		ok(t, x.c.SnapshotImage(t.Context(), "disk@"+first))
+		x.runAfter(0, time.Hour, time.Hour, time.Hour)
+		ok(t, x.c.RemoveSchedule(t.Context(), "hourly", true))
+		i, err := x.c.Image(t.Context(), "disk")
+		if ok(t, err); len(i.Snapshots) != 1 || i.Snapshots[0].Name != first {
+			t.Errorf("left: %v", i.Snapshots)
+		}
+	})
+}
+
+func TestAScheduleThatFailsSaysWhyAndLosesNothing(t *testing.T) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
+		x.runAfter(0, time.Hour)
+		ok(t, x.v.Rename("a", "b"))
+		for range 5 {
+			<-time.After(time.Hour)
+			want(t, "a run", x.c.RunSchedule(t.Context(), "hourly"), ashlar.NotExist)
+		}
+		if s := x.has("00:00 01:00"); !strings.Contains(s.Error, "main:/a/tree") || s.Failing.Hour() != 2 {
+			t.Errorf("%+v", s)
+		}
+		ok(t, x.v.Rename("b", "a"))
+		x.runAfter(0)
+		if s := x.has("01:00 06:00"); s.Error != "" || !s.Failing.IsZero() {
+			t.Errorf("%+v", s)
+		}
+		ok(t, x.v.Chmod(SnapshotsDir, 0o777))
+		want(t, "where all may write", x.c.RunSchedule(t.Context(), "hourly"), ashlar.NotOwner)
+		ok(t, x.c.RemoveSchedule(t.Context(), "hourly", false))
+	})
+}
+
+func TestSchedulesTakeFilesAndWholeVolumes(t *testing.T) {
+	for p, has := range map[string]string{"/a/other": ".:755 a:750 a/other:640", "/": strings.Replace(wholeTree, "a:750", "a:750 a/other:640", 1)} {
+		s := hourlyTree
+		s.Path = p
+		withSchedule(t, s, func(t *testing.T, x *scheduling) {
+			x.runAfter(0, time.Hour)
+			if got := x.versions("*"); len(got) != 2 || got[1] != has {
+				t.Errorf("%s: %q", p, got)
+			}
+		})
+	}
+}
+
+func TestTheTimesOfSchedules(t *testing.T) {
+	const berlin, layout = "Europe/Berlin", "2006-01-02T15:04"
+	for _, c := range []struct {
+		every, offset int64
+		zone, times   string // in UTC; each follows the one before
+	}{
+		{900, 300, "UTC", "2026-12-31T23:49 2026-12-31T23:50 2027-01-01T00:05"},
+		{7 * daySeconds, 6*daySeconds + 60, "UTC", "2026-12-25T00:00 2026-12-27T00:01 2027-01-03T00:01"},
+		{hourSeconds, 0, "Asia/Kolkata", "2026-01-01T00:00 2026-01-01T00:30 2026-01-01T01:30"},
+		{hourSeconds, 0, berlin, "2026-10-24T23:00 2026-10-25T00:00 2026-10-25T01:00 2026-10-25T02:00"},
+		// 02:30 is left out in March, and there twice in October.
+		{daySeconds, 9000, berlin, "2026-03-28T01:30 2026-03-29T01:30 2026-03-30T00:30"},
+		{daySeconds, 9000, berlin, "2026-10-24T00:30 2026-10-25T01:30 2026-10-26T01:30"},
+	} {
+		s, times := Schedule{Every: c.every, Offset: c.offset, TimeZone: c.zone}, strings.Fields(c.times)
+		for i, next := range times[1:] {
+			from, err := time.Parse(layout, times[i])
+			if ok(t, err); s.After(from).Format(layout) != next {
+				t.Errorf("%v: after %v comes %v", c, from, s.After(from))
+			}
+		}
+	}
+	s, now := hourlyTree, time.Date(2026, 1, 1, 11, 59, 0, 0, time.UTC)
+	if s.Last = now.Add(time.Minute); s.Due(now).Hour() != 13 {
+		t.Errorf("by a clock that is a little behind it is due at %v", s.Due(now))
+	}
+	if s.Last = now.AddDate(10, 0, 0); s.Due(now).After(now) {
+		t.Errorf("after a wrong clock it is due at %v", s.Due(now))
+	}
+}

@@ -1,0 +1,189 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// scheduleErrorMax is how many bytes of an error's text a schedule keeps.
+const scheduleErrorMax = 1024
+
+// ScheduledSnapshot is a snapshot that a schedule has taken.
+type ScheduledSnapshot struct {
+	// Name is VOLUME:/path, or POOL/NAME@SNAPSHOT.
+	Name  string    `json:"name"`
+	Taken time.Time `json:"taken"`
+
+	top string // its name in SnapshotsDir
+}
+
+// series is the snapshots of one schedule. Each is marked as the schedule's before it can be seen, so
+// they themselves tell who comes after a failure what was done.
+type series interface {
+	// usable says why no snapshot could be taken.
+	usable(ctx context.Context) error
+	// settle removes what is half done. Who had the turn before adds no snapshot afterwards.
+	settle(ctx context.Context) error
+	list(ctx context.Context) ([]ScheduledSnapshot, error)
+	// take adds one. It calls held, which fails if the turn is over, when the next settle would stop it.
+	take(ctx context.Context, now time.Time, held func() error) error
+	remove(ctx context.Context, s ScheduledSnapshot) error
+}
+
+func (c *Client) series(ctx context.Context, s *Schedule) (series, error) {
+	if s.Image != "" {
+		return imageSeries{c, s}, nil
+	}
+	v, err := c.Volume(ctx, s.Volume)
+	if err != nil {
+		return nil, err
+	}
+	return treeSeries{v.WithCred(ashlar.Cred{}), s}, nil
+}
+
+// ScheduledSnapshots lists the snapshots that a schedule has, oldest first.
+func (c *Client) ScheduledSnapshots(ctx context.Context, s Schedule) ([]ScheduledSnapshot, error) {
+	of, err := c.series(ctx, &s)
+	if err != nil {
+		return nil, err
+	}
+	return oldestFirst(ctx, of)
+}
+
+func oldestFirst(ctx context.Context, of series) ([]ScheduledSnapshot, error) {
+	have, err := of.list(ctx)
+	slices.SortStableFunc(have, func(a, b ScheduledSnapshot) int { return a.Taken.Compare(b.Taken) })
+	return have, err
+}
+
+// takeOver begins a turn with a schedule's snapshots.
+func (c *Client) takeOver(ctx context.Context, s *Schedule) (of series, have []ScheduledSnapshot, err error) {
+	if of, err = c.series(ctx, s); err == nil {
+		err = of.settle(ctx)
+	}
+	if err == nil {
+		have, err = oldestFirst(ctx, of)
+	}
+	return of, have, err
+}
+
+// RunSchedule takes a schedule's snapshot if one is due, removes those whose time is over, and notes
+// how that went. The cluster calls it by itself. However many do, and wherever they break off, there is
+// one snapshot for a time, and it is whole.
+func (c *Client) RunSchedule(ctx context.Context, name string) error {
+	return c.inTurn(ctx, ScheduleDocuments+name, func(ctx context.Context, l *Lock) error {
+		s, err := c.Schedule(ctx, name)
+		if err != nil {
+			return err
+		}
+		of, have, err := c.takeOver(ctx, &s)
+		if err == nil {
+			err = s.run(ctx, of, have, func() error {
+				if l.LeaseLeft() <= 0 {
+					return l.wasLost()
+				}
+				return nil
+			})
+		}
+		if ctx.Err() != nil { // no failure of the schedule: another goes on
+			return ctx.Err()
+		}
+		return cmp.Or(err, changeDocument(ctx, c, ScheduleDocuments+name, func(d *Schedule) {
+			if d.ID == s.ID {
+				d.Last, d.Kept = s.Last, s.Kept
+				d.noteError(err)
+			}
+		}))
+	})
+}
+
+func (s *ScheduleState) noteError(err error) {
+	if err == nil {
+		s.Error, s.Failing = "", time.Time{}
+		return
+	}
+	if s.Error == "" {
+		s.Failing = time.Now().UTC()
+	}
+	if s.Error = err.Error(); len(s.Error) > scheduleErrorMax { // a long path: the reason is at the end
+		s.Error = "..." + s.Error[len(s.Error)-scheduleErrorMax:]
+	}
+}
+
+// run does what is due, and sets Last and Kept.
+func (s *Schedule) run(ctx context.Context, of series, have []ScheduledSnapshot, held func() error) (err error) {
+	now := time.Now().UTC()
+	if s.Last.Sub(now) > clocksApart {
+		s.Last = time.Time{}
+	}
+	for _, h := range have {
+		if h.Taken.After(s.Last) && h.Taken.Sub(now) <= clocksApart {
+			s.Last = h.Taken
+		}
+	}
+	if !s.Due(now).After(now) {
+		if err = of.take(ctx, now, held); err == nil {
+			s.Last, have = now, append(have, ScheduledSnapshot{Taken: now})
+		}
+	}
+	removed, rerr := removeEach(ctx, of, s.expired(have, now))
+	s.Kept = len(have) - removed
+	return cmp.Or(err, rerr)
+}
+
+// removeEach removes the snapshots that it can, and returns the first reason why not all.
+func removeEach(ctx context.Context, of series, all []ScheduledSnapshot) (removed int, first error) {
+	for _, s := range all {
+		if err := of.remove(ctx, s); err == nil || errors.Is(err, ashlar.NotExist) {
+			removed++
+		} else if first == nil {
+			first = err
+		}
+	}
+	return removed, first
+}
+
+// imageSeries is snapshots of an image, IMAGE@SCHEDULE-TIME. Each comes and goes by one commit.
+type imageSeries struct {
+	c *Client
+	s *Schedule
+}
+
+func (i imageSeries) usable(ctx context.Context) error {
+	_, err := i.c.Image(ctx, i.s.Image)
+	return err
+}
+
+func (i imageSeries) settle(ctx context.Context) error {
+	n, err := parseWhole(i.s.Image)
+	if err != nil {
+		return err
+	}
+	return i.c.changeImage(ctx, n, func(ctx context.Context, _ *imageRecord) error { return i.c.sweepImages(ctx, n.pool) })
+}
+
+func (i imageSeries) list(ctx context.Context) (out []ScheduledSnapshot, err error) {
+	info, err := i.c.Image(ctx, i.s.Image)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range info.Snapshots {
+		if s.Schedule == i.s.ID {
+			out = append(out, ScheduledSnapshot{Name: info.Path() + "@" + s.Name, Taken: s.Created})
+		}
+	}
+	return out, nil
+}
+
+func (i imageSeries) take(ctx context.Context, now time.Time, held func() error) error {
+	return i.c.snapshotImage(ctx, i.s.Image+"@"+i.s.Name+"-"+now.Format("20060102T150405Z"), i.s.ID, held)
+}
+
+func (i imageSeries) remove(ctx context.Context, s ScheduledSnapshot) error {
+	return i.c.deleteImageSnapshot(ctx, s.Name, i.s.ID)
+}

@@ -1,0 +1,240 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"path"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/acl"
+)
+
+// SnapshotsDir is the directory in a volume's root that has the snapshots which schedules take of its
+// files and trees. Each is a directory that is named for its time and stands for the volume's root, with
+// nothing in it but the way to the file or tree. That is where Samba's vfs_shadow_copy2(8) looks by
+// default (shadow_copy2_do_convert), whichever directory is shared.
+const SnapshotsDir = ".snapshots"
+
+const (
+	// versionLayout is the name of such a directory: an @GMT token of [MS-SMB] 2.2.1.1.1.
+	versionLayout = "@GMT-2006.01.02-15.04.05"
+	// markXattr is its attribute that has a mark. Only root sees and sets it.
+	markXattr = "trusted.ashlar.schedule"
+)
+
+// mark says whose a snapshot is.
+type mark struct {
+	Schedule string       `json:"schedule"` // its ID
+	Taken    time.Time    `json:"taken"`
+	Inode    ashlar.Inode `json:"inode"` // of the directory: a copy of that is nobody's
+}
+
+// treeSeries is snapshots of a file or tree. They are made, and taken apart, in a directory of the
+// schedule's in SnapshotsDir that only root may enter, the yard, and come and go by one rename.
+type treeSeries struct {
+	v *Volume
+	s *Schedule
+}
+
+func (t treeSeries) yardName() string { return snapshotPrefix + t.s.ID }
+
+// way returns what is passed from the volume's root to the source, both included, and the names between.
+func (t treeSeries) way(v *Volume) (way []ashlar.Attr, names []string, err error) {
+	way = make([]ashlar.Attr, 1)
+	if names, err = split(Clean(t.s.Path)); err == nil {
+		way[0], err = v.fs.GetAttr(v.ctx, v.cred, v.root)
+	}
+	for i := 0; i < len(names) && err == nil; i++ {
+		var a ashlar.Attr
+		if a, err = v.fs.Lookup(v.ctx, v.cred, way[i].Inode, names[i]); err == nil && a.Type == ashlar.TypeSymlink {
+			err = ashlar.E("", ashlar.Invalid, names[i], errors.New("it is a symbolic link: name what it leads to"))
+		}
+		way = append(way, a)
+	}
+	return way, names, pathError("snapshot", t.s.Source(), err)
+}
+
+// home finds SnapshotsDir. One in which others could put their own trees in place of snapshots is
+// refused as ashlar.NotOwner.
+func (t treeSeries) home(v *Volume) (ashlar.Inode, error) {
+	a, err := v.fs.Lookup(v.ctx, v.cred, v.root, SnapshotsDir)
+	if err == nil && (a.Type != ashlar.TypeDir || a.UID != 0 || a.Mode&0o022 != 0) {
+		err = ashlar.E("", ashlar.NotOwner, "", errors.New("it has to be a directory that only root may write to: change or rename it"))
+	}
+	return a.Inode, pathError("snapshots in", t.s.Volume+":/"+SnapshotsDir, err)
+}
+
+// plainDir makes a directory if there is none, and has it pass on no access control list.
+func (v *Volume) plainDir(at entry, mode uint16) (ashlar.Inode, error) {
+	a, err := v.makeDir(at, mode)
+	if errors.Is(err, ashlar.Exist) {
+		a, err = v.fs.Lookup(v.ctx, v.cred, at.dir, at.name)
+	}
+	if err == nil {
+		err = v.fs.RemoveXattr(v.ctx, v.cred, a.Inode, acl.Default)
+	}
+	if errors.Is(err, ashlar.NoAttr) {
+		err = nil
+	}
+	return a.Inode, pathError("mkdir", at.name, err)
+}
+
+// inYard calls f with SnapshotsDir and a free name in the yard, and removes what it leaves there.
+func (t treeSeries) inYard(v *Volume, f func(home ashlar.Inode, at entry) error) error {
+	home, err := t.home(v)
+	if isGone(err) {
+		if _, err = v.plainDir(entry{v.root, SnapshotsDir}, 0o755); err == nil {
+			home, err = t.home(v)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	yard, err := v.plainDir(entry{home, t.yardName()}, 0o700)
+	if err != nil {
+		return err
+	}
+	err = f(home, entry{yard, newTag()})
+	return cmp.Or(err, t.settle(v.ctx))
+}
+
+func (t treeSeries) usable(ctx context.Context) error {
+	v := t.v.WithContext(ctx)
+	if _, err := t.home(v); err != nil && !isGone(err) {
+		return err
+	}
+	_, _, err := t.way(v)
+	return err
+}
+
+func (t treeSeries) settle(ctx context.Context) error {
+	v, name := t.v.WithContext(ctx), path.Join(SnapshotsDir, t.yardName())
+	home, err := t.home(v)
+	if err != nil {
+		return removeError(name, err)
+	}
+	yard, err := v.fs.Lookup(ctx, v.cred, home, t.yardName())
+	if err != nil {
+		return removeError(name, err)
+	}
+	list, err := v.list(yard.Inode)
+	if err != nil {
+		return removeError(name, err)
+	}
+	for _, d := range list {
+		// Its maker may only have been paused. Under another name it can not show what is left of it.
+		doomed := entry{yard.Inode, newTag()}
+		if err = v.move(entry{yard.Inode, d.Name()}, doomed); err == nil {
+			err = v.removeTree(doomed, path.Join(name, doomed.name))
+		}
+		if err := removeError(name, err); err != nil {
+			return err
+		}
+	}
+	_, err = v.fs.Remove(ctx, v.cred, home, t.yardName(), true)
+	return removeError(name, err)
+}
+
+func (t treeSeries) list(ctx context.Context) (out []ScheduledSnapshot, err error) {
+	v := t.v.WithContext(ctx)
+	home, err := t.home(v)
+	if isGone(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	list, err := v.list(home)
+	for _, d := range list {
+		m, err := t.own(v, entry{home, d.Name()})
+		if err != nil {
+			return nil, err
+		}
+		if m != nil {
+			name := t.s.Volume + ":" + path.Join("/", SnapshotsDir, d.Name(), t.s.Path)
+			out = append(out, ScheduledSnapshot{Name: name, Taken: m.Taken, top: d.Name()})
+		}
+	}
+	return out, err
+}
+
+// own returns the mark of one of the schedule's snapshots, nil for anything else. One that was given
+// another kind of name is not the schedule's any more.
+func (t treeSeries) own(v *Volume, at entry) (*mark, error) {
+	if when, _ := time.Parse(versionLayout, at.name); when.Format(versionLayout) != at.name {
+		return nil, nil
+	}
+	var value []byte
+	a, err := v.fs.Lookup(v.ctx, v.cred, at.dir, at.name)
+	if err == nil {
+		value, err = v.fs.GetXattr(v.ctx, v.cred, a.Inode, markXattr)
+	}
+	if err != nil && !isGone(err) && !errors.Is(err, ashlar.NoAttr) {
+		return nil, err
+	}
+	if m := new(mark); json.Unmarshal(value, m) == nil && m.Schedule == t.s.ID && m.Inode == a.Inode {
+		return m, nil
+	}
+	return nil, nil
+}
+
+func (t treeSeries) take(ctx context.Context, now time.Time, held func() error) error {
+	v := t.v.WithContext(ctx)
+	return t.inYard(v, func(home ashlar.Inode, at entry) error {
+		top, err := t.build(v, home, at)
+		if err != nil {
+			return err
+		}
+		value, err := json.Marshal(mark{t.s.ID, now, top})
+		if err != nil {
+			return err
+		}
+		if err := cmp.Or(v.fs.SetXattr(ctx, v.cred, top, markXattr, value, 0), held()); err != nil {
+			return err
+		}
+		for named := now; ; named = named.Add(time.Second) { // other schedules have the same times
+			if err := v.move(at, entry{home, named.Format(versionLayout)}); !errors.Is(err, ashlar.Exist) {
+				return err
+			}
+		}
+	})
+}
+
+// build makes a snapshot of the source, without home, and the directories that lead to it: they keep
+// out whom the real ones do. It returns the outermost.
+func (t treeSeries) build(v *Volume, home ashlar.Inode, at entry) (ashlar.Inode, error) {
+	way, names, err := t.way(v)
+	if err != nil {
+		return 0, err
+	}
+	s, src := v.newSnapshot(nil), t.s.Source()
+	s.skip = home
+	for i, name := range names {
+		dir, err := s.emptyDir(&way[i], src, at)
+		if err != nil {
+			return 0, err
+		}
+		at = entry{dir, name}
+	}
+	if a := &way[len(names)]; a.Type == ashlar.TypeDir {
+		err = s.tree(a, src, at)
+	} else {
+		_, err = s.leaf(a, src, at)
+	}
+	if err != nil {
+		return 0, pathError("snapshot", src, err)
+	}
+	return s.dirs[0].dst, s.finish()
+}
+
+func (t treeSeries) remove(ctx context.Context, s ScheduledSnapshot) error {
+	v := t.v.WithContext(ctx)
+	return t.inYard(v, func(home ashlar.Inode, at entry) error {
+		if m, err := t.own(v, entry{home, s.top}); m == nil { // it may be long since it was listed
+			return err
+		}
+		return pathError("remove", s.Name, v.move(entry{home, s.top}, at))
+	})
+}
