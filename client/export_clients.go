@@ -33,7 +33,9 @@ func (c *Client) ExportClients(ctx context.Context) ([]ExportClient, error) {
 	out := []ExportClient{}
 	for from := ashlar.SessionID(0); ; {
 		var r wire.TenantList
-		if err := c.meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.ListTenants{From: from}, &r); err != nil {
+		if err := c.meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.ListTenants{From: from, Count: true}, &r); masterconn.OldLeader(err) {
+			return nil, masterconn.ErrOldLeader
+		} else if err != nil {
 			return nil, err
 		}
 		if len(r.List) == 0 {

@@ -135,8 +135,10 @@ func mountLine(ctx context.Context, c *client.Client, e *client.Export) string {
 			}
 		}
 	}
-	if floating, err := client.ReadAddresses(ctx, c); err == nil && len(floating.List) > 0 { // which outlive gateways
-		host = floating.List[0].Net.Addr().String()
+	if floating, err := client.ReadAddresses(ctx, c); err == nil { // which outlive gateways
+		if i := slices.IndexFunc(floating.List, func(a client.Address) bool { return floating.Turn(a.Net.Addr()) > 0 }); i >= 0 {
+			host = floating.List[i].Net.Addr().String()
+		}
 	}
 	if strings.Contains(host, ":") {
 		host = "[" + host + "]"

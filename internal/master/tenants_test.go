@@ -158,7 +158,7 @@ func TestTenantsThatNobodyTakesGo(t *testing.T) {
 	look()
 	ended(t, "the waiter", waiting)
 	var left wire.TenantList
-	c.do(conn, &wire.ListTenants{}, &left)
+	c.do(conn, &wire.ListTenants{Count: true}, &left)
 	if x := left.List; there() || len(x) != 2 || x[0].HostName != "host" || x[1].Name != "kept" || x[1].Locked != 1 {
 		t.Errorf("the file is there, or left are %+v", x)
 	}

@@ -4,11 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
+
+// ErrOldLeader is what people are told of an error that is OldLeader.
+var ErrOldLeader error = ashlar.E("", ashlar.Version, "", errors.New("the leader of the masters is of an older release: upgrade it"))
+
+// OldLeader tells whether an error is that of a leader whose release does not know an operation.
+func OldLeader(err error) bool {
+	return errors.Is(err, ashlar.Corrupt) && strings.Contains(err.Error(), "unknown message")
+}
 
 // operation is one call of Do.
 type operation struct {

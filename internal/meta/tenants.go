@@ -81,7 +81,7 @@ func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string,
 			reply, note = x, fmt.Sprintf("tenant %d taken, turn %d: %q", uint64(x.ID), x.Number, x.Label)
 		}
 	case *wire.ListTenants:
-		reply, err = listTenants(t, m.From)
+		reply, err = listTenants(t, m)
 	case *wire.TestShare:
 		r := new(wire.TenantAnswer)
 		r.Yes, err = t.Denies(m.Inode, m.Access)
@@ -104,11 +104,13 @@ func someNotes(t tenant.Table, id ashlar.SessionID, from uint64) (list []wire.No
 	return list, err
 }
 
-func listTenants(t tenant.Table, from ashlar.SessionID) (*wire.TenantList, error) {
-	all, err := t.List(from, wire.TenantsMax)
+func listTenants(t tenant.Table, m *wire.ListTenants) (*wire.TenantList, error) {
+	all, err := t.List(m.From, wire.TenantsMax)
 	r := &wire.TenantList{List: make([]wire.TenantStatus, len(all))}
 	for i := 0; i < len(all) && err == nil; i++ {
-		r.List[i], err = tenantStatus(t, all[i])
+		if r.List[i].Tenant = *all[i]; m.Count {
+			r.List[i], err = tenantStatus(t, all[i])
+		}
 	}
 	return r, err
 }

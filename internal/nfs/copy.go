@@ -80,7 +80,7 @@ func (c *compound) copy() status {
 		}
 		n := min(cmp.Or(t.n, left), copyMax)
 		verifier, done := c.tenant.Verifier(dst), uint64(0)
-		for done < n {
+		for done < n && (done == 0 || c.tenant.Staying().Err() == nil) { // the next host waits meanwhile
 			got, err := dst.CopyFrom(c.ctx, src, t.fromOff+done, t.off+done, n-done)
 			if err != nil && done == 0 {
 				return c.statusOf(err)

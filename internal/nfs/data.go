@@ -1,6 +1,7 @@
 package nfs
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -46,12 +47,16 @@ func (c *request) readData(h *file.Handle, off uint64, n int) (int, status) {
 	}
 	at := c.w.Len()
 	c.w.Bool(false)
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	defer context.AfterFunc(c.tenant.Staying(), cancel)() // the next host would wait for it
 	got := 0
 	err := c.w.Fill(n, func(p []byte) (_ int, err error) {
-		got, err = h.ReadAt(c.ctx, p, off)
+		got, err = h.ReadAt(ctx, p, off)
 		return got, err
 	})
 	if err != nil {
+		c.unsure = c.unsure || ctx.Err() != nil
 		return 0, c.statusOf(err)
 	}
 	a := h.Attr()

@@ -48,6 +48,16 @@ type exports struct {
 	top      *above
 	above    map[uint64]*above
 	roots    map[place]*export
+	// partial says that some could not be looked up yet. Their clients may come from another gateway.
+	partial bool
+}
+
+// missing is what a client is told whose handle is of none.
+func (t *exports) missing() status {
+	if t.partial {
+		return errDelay
+	}
+	return errStale
 }
 
 // newExports makes the tree of exports, all of which have been found.

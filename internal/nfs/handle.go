@@ -83,13 +83,13 @@ func (c *request) find(h []byte) (node, status) {
 	if h[1] == kindAbove {
 		p := c.exports.above[uint64(ino)]
 		if p == nil {
-			return node{}, errStale
+			return node{}, c.exports.missing()
 		}
 		return c.enter(p)
 	}
 	x := c.exports.roots[place{ashlar.VolumeID(binary.BigEndian.Uint32(h[4:])), ashlar.Inode(binary.BigEndian.Uint64(h[8:]))}]
 	if x == nil {
-		return node{}, errStale
+		return node{}, c.exports.missing()
 	}
 	return c.within(x, ino, binary.BigEndian.Uint32(h[24:]))
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -377,6 +378,66 @@ func TestAClientThatWasStartedAnewHasNothingAtTheNextGateway(t *testing.T) {
 
 func TestClientsWaitForALeaderThatKnowsTenants(t *testing.T) {
 	s := newSetting(t)
-	s.here.c.Downgrade()
+	if err := s.server.host.Check(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if s.here.c.Downgrade(); !errors.Is(s.server.host.Check(t.Context()), ashlar.Version) {
+		t.Error("the gateway would take addresses")
+	}
 	s.dial(0).ask(exchange("one", "first life", 0)).want(42, errDelay)
+}
+
+func TestAReadThatWaitsHoldsUpNoMove(t *testing.T) {
+	s := newSetting(t)
+	p := s.client("one", 0)
+	id, f := p.open(p.at(), "f", "o")
+	away := make(chan struct{})
+	defer close(away)
+	writing := make(chan struct{}, 1)
+	slow := newMemory(t, s.here.c)
+	slow.Fault = func(op string) error {
+		if op == "write" {
+			writing <- struct{}{}
+			<-away
+		}
+		return nil
+	}
+	h, err := slow.fs.Open(t.Context(), admin, s.here.c.Inode("f"), file.Write)
+	if err == nil {
+		err = h.WriteAt(t.Context(), []byte("data"), 0)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.send(p.sequence(1, 1, true), putFH(f), readOp(id, 0, 4))
+	<-writing // as its lease is recalled
+	old := *p
+	p.follow(s.another())
+	old.wantHangUp()
+}
+
+func TestClientsWaitForAnExportThatCouldNotBeLookedUp(t *testing.T) {
+	s := newSetting(t)
+	p := s.client("one", 0)
+	id, f := p.open(p.at(), "f", "o")
+	lock := p.on(f, lockOp(id, "process", writeLock, 0, 1), ok).stateID()
+	var broken atomic.Bool
+	next := s.another(func(s *setting) {
+		s.here.Fault = func(op string) error {
+			if op == "FindVolume" && broken.Load() {
+				return ashlar.IO
+			}
+			return nil
+		}
+	})
+	next.export()
+	p.follow(next)
+	all := client.Export{Volume: "main", Path: "/", Mount: "/main", Rules: []client.ExportRule{everybody}}
+	if broken.Store(true); next.server.Export(t.Context(), []client.Export{all}, 8) == nil {
+		t.Fatal("it is found")
+	}
+	p.do(putFH(f)).want(22, errDelay)
+	broken.Store(false)
+	next.export(all)
+	p.on(f, freeOp(lock), errLocksHeld)
 }

@@ -79,6 +79,7 @@ func (s *Server) Export(ctx context.Context, list []client.Export, revision uint
 	was := s.exports.Load()
 	var found []*export
 	var errs []error
+	partial := false
 	volumes := map[string]*file.FS{} // by the names that they have now
 	for _, e := range list {
 		fs, err := volumes[e.Volume], error(nil)
@@ -94,15 +95,18 @@ func (s *Server) Export(ctx context.Context, list []client.Export, revision uint
 			errs = append(errs, ashlar.E("export", ashlar.KindOf(err), e.Source(), err))
 			if old := was.find(e.Source()); old != nil && !gone(err) {
 				found = append(found, &export{Export: e, fs: old.fs, volume: old.volume, root: old.root, gen: old.gen})
+			} else if !gone(err) {
+				partial = true
 			}
 			continue
 		}
 		found = append(found, &export{Export: e, fs: fs, volume: fs.Volume().ID, root: a.Inode, gen: a.Gen})
 	}
 	now := newExports(revision, found)
+	now.partial = partial
 	s.exports.Store(now)
 	for _, t := range s.host.Tenants() {
-		if l, is := t.Guest.(*lives); is && t.Join() {
+		if l, is := t.Guest.(*lives); is && !partial && t.Join() {
 			errs = append(errs, l.closeUnexported(ctx, now))
 			t.Part()
 		}

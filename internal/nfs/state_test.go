@@ -31,7 +31,7 @@ func (s *setting) wantUnlocked(name string) {
 func (s *setting) tenants() []wire.TenantStatus {
 	s.t.Helper()
 	var r wire.TenantList
-	if err := s.here.Do(s.t.Context(), admin, &wire.ListTenants{}, &r); err != nil {
+	if err := s.here.Do(s.t.Context(), admin, &wire.ListTenants{Count: true}, &r); err != nil {
 		s.t.Fatal(err)
 	}
 	return r.List

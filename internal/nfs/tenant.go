@@ -7,6 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -26,8 +27,8 @@ func (c *request) visit(who host.Who) (*host.Tenant, status) {
 	switch {
 	case errors.Is(err, ashlar.NotExist):
 		return nil, errStaleClientID
-	case host.OldLeader(err):
-		c.s.log.Warn("nfs: clients wait until the leader of the masters is of this release: upgrade it")
+	case masterconn.OldLeader(err):
+		c.s.log.Warn("nfs: clients wait", "err", masterconn.ErrOldLeader)
 		return nil, errDelay
 	}
 	return t, c.statusOf(err)

@@ -234,13 +234,20 @@ func (*WatchTenants) Kind() Kind { return kindWatchTenants }
 func (m *WatchTenants) Fields(c *Codec) { m.Known.Fields(c) }
 
 // ListTenants asks for tenants from an ID on. Answer: TenantList, which is empty at the end.
-type ListTenants struct{ From ashlar.SessionID }
+type ListTenants struct {
+	From ashlar.SessionID
+	// Count asks for what each has, too: that is to read all of it.
+	Count bool
+}
 
 // Kind implements Message.
 func (*ListTenants) Kind() Kind { return kindListTenants }
 
 // Fields implements Message.
-func (m *ListTenants) Fields(c *Codec) { U64(c, &m.From) }
+func (m *ListTenants) Fields(c *Codec) {
+	U64(c, &m.From)
+	Bool(c, &m.Count)
+}
 
 // TenantStatus is a tenant with the name of its host, and how many files it has open and has locks of.
 type TenantStatus struct {

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"math/bits"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -138,12 +137,7 @@ func Unsure(err error) bool {
 	case ashlar.NoSession, ashlar.OutcomeUnknown, ashlar.Fenced:
 		return true
 	}
-	return errors.Is(err, ErrMoved) || OldLeader(err)
-}
-
-// OldLeader tells whether an error is that of a leader whose release knows no tenants.
-func OldLeader(err error) bool {
-	return errors.Is(err, ashlar.Corrupt) && strings.Contains(err.Error(), "unknown message")
+	return errors.Is(err, ErrMoved) || masterconn.OldLeader(err)
 }
 
 // Clear gives up all that the tenant has: its client was started anew. No other call may be using any of it.
