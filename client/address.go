@@ -196,15 +196,32 @@ func changeAddress(ctx context.Context, docs Documents, op string, addr netip.Ad
 	return err
 }
 
-// checkFloats refuses the address of a gateway's node: another would take it while that is away.
+// checkFloats refuses the address of a node: a gateway would take it while that is away.
 func (c *Client) checkFloats(ctx context.Context, addr netip.Addr) error {
 	all, err := Gateways(ctx, c)
+	if err != nil {
+		return err
+	}
+	st, err := c.Status(ctx)
+	if err != nil {
+		return err
+	}
+	who := map[string]string{}
+	for _, m := range st.Masters {
+		who[m.Addr] = "master " + m.Name
+	}
+	for _, n := range st.Nodes {
+		who[n.Addr] = "node " + n.Name
+	}
 	for _, g := range all {
-		if own, _ := netip.ParseAddrPort(g.Addr); own.Addr() == addr { // or it is a name
-			return ashlar.E("add address", ashlar.Invalid, addr.String(), errors.New("gateway "+g.Name+" is reached by it: take one that no machine has"))
+		who[g.Addr] = "gateway " + g.Name
+	}
+	for at, name := range who {
+		if own, _ := netip.ParseAddrPort(at); own.Addr() == addr { // or it is a name
+			return ashlar.E("add address", ashlar.Invalid, addr.String(), errors.New(name+" is reached by it: take one that no machine has"))
 		}
 	}
-	return err
+	return nil
 }
 
 func (c *Client) checkHome(ctx context.Context, home string) error {

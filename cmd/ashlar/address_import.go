@@ -21,8 +21,8 @@ func newAddressImportCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "import FILE", Short: "take over the addresses of CTDB or keepalived",
 		Long: `Reads CTDB's public_addresses or a keepalived.conf (- is standard input), and adds the
-addresses in it that are not there yet. What keepalived runs by vrrp_script, notify_master and
-notify_backup becomes programs below --programs, which every gateway needs; those that are
+addresses in it that are not there yet. What keepalived runs by vrrp_script, notify and
+notify_* becomes programs below --programs, which every gateway needs; those that are
 there stay. What else the file says is named, and left.
 
 No gateway takes an address as long as CTDB or keepalived has it somewhere: stop that, or

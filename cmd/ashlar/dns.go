@@ -66,7 +66,7 @@ records by which your DNS delegates it. Of a name that is there, what is given c
 		},
 	}
 	f := c.Flags()
-	f.StringSliceVar(&at, "at", nil, "floating address that is asked; may be repeated (default the first that is answered with)")
+	f.StringSliceVar(&at, "at", nil, "floating address that is asked; may be repeated (default the first of the pool that a gateway has)")
 	f.StringVar(&z.Pool, "pool", "", "answer with the addresses of this pool (default all)")
 	f.StringVar((*string)(&z.Policy), "policy", policies[0], "which address a client is told: "+strings.Join(policies, " or "))
 	f.Uint32Var(&z.TTL, "ttl", 0, "seconds for which an answer may be remembered")
@@ -116,12 +116,15 @@ func placeZone(ctx context.Context, s *client.Client, z *client.Zone) error {
 	if err != nil {
 		return err
 	}
-	first := slices.IndexFunc(all.List, func(a client.Address) bool { return z.Pool == "" || a.Pool == z.Pool })
+	pooled := func(a client.Address) bool { return z.Pool == "" || a.Pool == z.Pool }
+	first := slices.IndexFunc(all.List, pooled)
 	if first < 0 {
 		return hintf(ashlar.E("add zone", ashlar.NotExist, z.Name, errors.New("there is no floating address to answer with")),
 			"`ashlar address add` adds one; `ashlar address list` shows their pools")
 	}
 	if len(z.Servers) == 0 {
+		had := func(a client.Address) bool { return pooled(a) && all.Turn(a.Net.Addr()) > 0 }
+		first = max(first, slices.IndexFunc(all.List, had))
 		z.Servers = []netip.Addr{all.List[first].Net.Addr()}
 	}
 	for _, addr := range z.Servers {

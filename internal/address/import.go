@@ -130,16 +130,13 @@ func tokens(text string) (out []token) {
 	return out
 }
 
-// program has a command of keepalived's be a program here.
-func (in *Imported) program(w token, name, when string) {
+// program has a command of keepalived's be a program here, in dir. It stands for the %s of form.
+func (in *Imported) program(w token, dir, form string) {
 	if strings.ContainsFunc(w.text, unicode.IsControl) {
 		in.leave(w, fmt.Sprintf("%q", w.text))
 		return
 	}
-	text := "exec " + w.text
-	if when != "" { // what it returns means nothing to keepalived
-		text = fmt.Sprintf("[ \"$1\" != %s ] || %s || :", when, w.text)
-	}
+	name, text := filepath.Join(dir, fmt.Sprintf("keepalived-%d", w.line)), fmt.Sprintf(form, w.text)
 	in.Programs = append(in.Programs, Program{name, fmt.Sprintf("#!/bin/sh\n# As line %d of keepalived.conf has it.\n%s\n", w.line, text)})
 }
 
@@ -159,7 +156,7 @@ func (in *Imported) runAs(user token, since int) {
 
 // ownWords are the words of a vrrp_instance that say nothing here, or are read.
 var ownWords = regexp.MustCompile(`^(state|interface|priority|version|accept|debug|authentication|advert_int|strict_mode|dont_track_primary|` +
-	`(no)?preempt.*|virtual_(router_id|ipaddress.*)|(mcast|unicast|garp|use_vmac|vmac|linkbeat).*|notify_(master|backup))$`)
+	`(no)?preempt.*|virtual_(router_id|ipaddress.*)|(mcast|unicast|garp|use_vmac|vmac|linkbeat).*|notify(_master|_backup|_fault|_stop)?)$`)
 
 // strange tells whether a word that begins a line in these blocks is to be named.
 func strange(blocks []string, word string) bool {
@@ -172,8 +169,27 @@ func strange(blocks []string, word string) bool {
 	return len(blocks) == 1 && blocks[0] == "vrrp_instance" && !ownWords.MatchString(word)
 }
 
-// notifies are the commands of a vrrp_instance, and when they are called here.
-var notifies = map[string]string{"notify_master": "taken", "notify_backup": "release"}
+// notifies are the commands of a vrrp_instance, and how they are called here. What they return means
+// nothing to keepalived. The last argument of notify is a priority: all gateways have the default.
+var notifies = map[string]string{
+	"notify_master": `[ "$1" != taken ] || %s || :`,
+	"notify_backup": `[ "$1" != release ] || %s || :`,
+	"notify_fault":  `[ "$5" != fault ] || %s || :`,
+	"notify_stop":   `[ "$5" != stop ] || %s || :`,
+	"notify": `case $1,$5 in taken,) state=MASTER ;; *,fault) state=FAULT ;; *,stop) state=STOP ;; release,*) state=BACKUP ;; *) exit 0 ;; esac
+%s WHO $state 100 || :`,
+}
+
+// notified returns the first arguments of notify in a block that begins so, for a form of a shell's line.
+func notified(head []token) string {
+	kind, name := "INSTANCE", ""
+	if len(head) > 1 {
+		if name = head[1].text; head[0].text == "vrrp_sync_group" {
+			kind = "GROUP"
+		}
+	}
+	return kind + " '" + strings.NewReplacer("'", `'\''`, "%", "%%").Replace(ashlar.Printable(name)) + "'"
+}
 
 // keepalived reads the addresses of every vrrp_instance.
 func (in *Imported) keepalived(text string) error {
@@ -187,7 +203,7 @@ func (in *Imported) keepalived(text string) error {
 	var scriptUser, user token // of all programs, and of those of the present vrrp_script
 	block, notify := 0, 0      // how many programs there were before it, and before the last notify
 	words := tokens(text)
-	var line []token // the present one, as far as it was read
+	var line, head []token // the present one, as far as it was read, and the first of the outermost block
 	for i, w := range words {
 		if w.first && w.text != "{" { // which may stand on a line of its own
 			line = nil
@@ -200,7 +216,7 @@ func (in *Imported) keepalived(text string) error {
 				name = line[0].text
 			}
 			if len(blocks) == 0 {
-				block, user = len(in.Programs), token{}
+				block, user, head = len(in.Programs), token{}, line
 			}
 			blocks, line = append(blocks, name), nil
 			continue
@@ -230,7 +246,7 @@ func (in *Imported) keepalived(text string) error {
 			device = w.text
 		case len(line) == 1 && notifies[line[0].text] != "" && len(blocks) == 1:
 			notify = len(in.Programs)
-			in.program(w, filepath.Join(hooksDir, fmt.Sprintf("keepalived-%d", w.line)), notifies[line[0].text])
+			in.program(w, hooksDir, strings.Replace(notifies[line[0].text], "WHO", notified(head), 1))
 		case len(line) == 2 && notifies[line[0].text] != "" && len(blocks) == 1:
 			in.runAs(w, notify)
 		case len(line) == 1 && line[0].text == "script_user":
@@ -240,7 +256,7 @@ func (in *Imported) keepalived(text string) error {
 		case i > 0 && len(blocks) == 1 && blocks[0] == "vrrp_script":
 			switch words[i-1].text {
 			case "script":
-				in.program(w, filepath.Join(checksDir, fmt.Sprintf("keepalived-%d", w.line)), "")
+				in.program(w, checksDir, "exec %s")
 			case "user":
 				user = w
 			case "weight":

@@ -66,14 +66,15 @@ func TestAddressesOfOthersAreImported(t *testing.T) {
 	for text, want := range map[string]string{
 		publicAddresses: "192.0.2.100/24 eth0, 2001:db8::100/64 eth0; line 4: 2001:db8::100/64 is on eth0, not on eth1",
 		keepalivedConf: "192.0.2.61/24 ens192, 192.0.2.62/24 ens224, 192.0.2.63/32 ens192; " +
-			"line 19: notify_fault, checks.d/keepalived-5 exec /usr/local/bin/check -q, " +
-			"address.d/keepalived-18 [ \"$1\" != taken ] || /etc/keepalived/master.sh || :",
+			"checks.d/keepalived-5 exec /usr/local/bin/check -q, " +
+			"address.d/keepalived-18 [ \"$1\" != taken ] || /etc/keepalived/master.sh || :, " +
+			"address.d/keepalived-19 [ \"$5\" != fault ] || /etc/keepalived/fault.sh || :",
 		keepalivedUsers: "192.0.2.61/24 eth0; line 4: programs that run as nobody are not written, " +
 			"line 9: weight -20: a check that fails keeps addresses away, line 11: static_ipaddress, " +
 			"line 16: track_script, line 19: virtual_routes, line 25: programs that run as nobody are not written, " +
 			"checks.d/keepalived-8 exec /bin/b, address.d/keepalived-26 [ \"$1\" != release ] || /bin/n || :",
 		"global_defs {\nscript_user nobody\n}\n" + keepalivedConf: "192.0.2.61/24 ens192, 192.0.2.62/24 ens224, 192.0.2.63/32 ens192; " +
-			"line 22: notify_fault, line 2: programs that run as nobody are not written",
+			"line 2: programs that run as nobody are not written",
 		"192.0.2.100/24":                        "! want ADDRESS/LENGTH INTERFACE",
 		"\n192.0.2.300/24 eth0":                 "! line 2",
 		"# nothing":                             "! no address is in it",

@@ -112,7 +112,8 @@ func runProgram(ctx context.Context, limit time.Duration, name string, args ...s
 
 // hook tells the administrator's programs that an address is to be taken, or was released.
 // One that fails is the last that is told.
-func (s *Service) hook(ctx context.Context, what string, a *client.Address) error {
+func (s *Service) hook(ctx context.Context, what string, a *client.Address, more ...string) error {
+	args := append([]string{what, a.Net.String(), a.Interface, s.conf.Name}, more...)
 	limit := programMax
 	if a.Routed && what == "take" {
 		limit = routeMax
@@ -120,7 +121,7 @@ func (s *Service) hook(ctx context.Context, what string, a *client.Address) erro
 	all, err := programs(s.hooks)
 	for _, name := range all {
 		if err == nil {
-			err = runProgram(ctx, limit, name, what, a.Net.String(), a.Interface, s.conf.Name)
+			err = runProgram(ctx, limit, name, args...)
 		}
 	}
 	return err

@@ -52,6 +52,7 @@ type seat struct {
 	a      client.Address
 	cancel context.CancelFunc
 	locked atomic.Bool // it has the lock, and the address or is about to
+	faulty atomic.Bool // the gateway can not have the address, or fails a check
 	// unwanted is since when the address should be elsewhere. Service.serve has it to itself.
 	unwanted time.Time
 }
@@ -102,7 +103,7 @@ func (s *seat) have(ctx context.Context, l Lock) {
 		if ctx.Err() == nil { // or it is to be elsewhere, and the program was ended
 			s.refuse(&s.a, err.Error())
 		}
-		_ = s.hook(context.Background(), "release", &s.a) // some were told; the first that fails said why
+		_ = s.hook(context.Background(), "release", &s.a, s.cause(l)) // some were told; the first that fails said why
 		return
 	}
 	gone := s.servers.open(s.a.Net.Addr())
@@ -112,11 +113,25 @@ func (s *seat) have(ctx context.Context, l Lock) {
 	}
 	k.release()
 	gone()
-	if err := s.hook(context.Background(), "release", &s.a); err != nil {
+	if err := s.hook(context.Background(), "release", &s.a, s.cause(l)); err != nil {
 		log.Warn("a program was told that an address is released", "err", err)
 	}
 	s.set(&s.a, false)
 	log.Info("address is given up")
+}
+
+// cause is what programs are told of why the address is released.
+func (s *seat) cause(l Lock) string {
+	s.mu.Lock()
+	leaving := s.leaving
+	s.mu.Unlock()
+	switch {
+	case leaving:
+		return "stop"
+	case s.faulty.Load() || l.LeaseLeft() <= 0:
+		return "fault"
+	}
+	return "move"
 }
 
 // vacate waits until nobody answers for the address any more.

@@ -205,7 +205,9 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan c
 		if v := s.view(); v != nil {
 			plan := v.Plan()
 			here := v.here(s.conf.Name, plan)
+			me := v.Nodes[s.conf.Name]
 			for a, o := range seats {
+				o.faulty.Store(whyNot(&me, a.Net.Addr()) != "" || me.Ailing != "")
 				if here[a] {
 					o.unwanted = time.Time{}
 				} else if !o.lingers(v, plan[a.Net.Addr()].Node) {
@@ -229,7 +231,6 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan c
 			default:
 			}
 			if spoken = spoken || len(v.List) > 0; spoken { // also that it has the last one no more
-				me := v.Nodes[s.conf.Name]
 				me.Awaits = v.awaits(s.conf.Name, plan)
 				words <- me
 			}
