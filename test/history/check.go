@@ -25,7 +25,7 @@ const (
 // neither right nor wrong.
 var ErrUndecided = errors.New("undecided in time")
 
-// Part is a part of a history that is true or not by itself: a block, or a
+// Part is a part of a history that is true or not by itself: a block, a lock, or a
 // tree of names.
 type Part struct {
 	Key     string
@@ -74,6 +74,8 @@ func Divide(ops []Op) ([]*Part, error) {
 		k := "names " + o.Key
 		if o.Kind.block() {
 			k = "block " + o.Key
+		} else if o.Kind == Hold {
+			k = "lock " + o.Key
 		}
 		if byKey[k] == nil {
 			byKey[k] = &Part{Key: o.Key}
@@ -94,6 +96,9 @@ func Divide(ops []Op) ([]*Part, error) {
 // choose gives a part its model.
 func (p *Part) choose(dark []Op) error {
 	switch {
+	case p.Ops[0].Kind == Hold:
+		p.model = lockModel
+		return nil
 	case !p.Ops[0].Kind.block():
 		n, err := newNumbers(p.Ops)
 		if err != nil {
@@ -106,7 +111,7 @@ func (p *Part) choose(dark []Op) error {
 	default:
 		p.model = powerBlockModel
 	}
-	p.Ops = append(boundWrites(p.Ops), dark...)
+	p.Ops = append(lastTries(boundWrites(p.Ops)), dark...)
 	return nil
 }
 
@@ -201,6 +206,21 @@ func bound(ops []Op, follows func(given, later *Op) bool) []Op {
 // boundWrites is bound for the writes of one block.
 func boundWrites(ops []Op) []Op {
 	return bound(ops, func(_, _ *Op) bool { return true })
+}
+
+// lastTries leaves out the reads of one block that may have seen an earlier try of a write that was
+// sent again. What is left is true if that write took effect once, with its last try.
+func lastTries(ops []Op) []Op {
+	again := map[uint64]Op{}
+	for _, o := range ops {
+		if o.Again {
+			again[o.Value] = o
+		}
+	}
+	return slices.DeleteFunc(ops, func(o Op) bool {
+		w, ok := again[o.Value]
+		return ok && o.Kind == BlockRead && o.Call <= w.Return && o.Return >= w.Call
+	})
 }
 
 // boundNames is bound for changes of names, in whatever tree: a session's later

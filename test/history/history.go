@@ -7,7 +7,7 @@
 // without effect is not recorded, except where the refusal itself is checked
 // (a name that exists already).
 //
-// Check divides a history by key, block or tree of names, and asks porcupine
+// Check divides a history by key, a block, lock or tree of names, and asks porcupine
 // whether each part is linearizable. A durable system's history goes on after
 // a crash: reads of the end, recorded as any other, show what was lost.
 //
@@ -39,7 +39,7 @@ const LineMax = 1 << 20
 // Kind is what an operation does.
 type Kind string
 
-// The kinds. The first five are of blocks, the others of names.
+// The kinds. The first five are of blocks, the last is of locks, the others are of names.
 const (
 	BlockRead  Kind = "read"
 	BlockWrite Kind = "write"
@@ -50,6 +50,7 @@ const (
 	Mkdir      Kind = "mkdir"
 	Unlink     Kind = "unlink"
 	Rmdir      Kind = "rmdir"
+	Remove     Kind = "remove"     // either of the two, as NFS has it
 	Rename     Kind = "rename"     // replaces what is there
 	RenameNew  Kind = "rename-new" // refuses to
 	Exchange   Kind = "exchange"
@@ -60,12 +61,13 @@ const (
 	NamesSync  Kind = "sync-names" // of what was changed in the tree before
 	ClientLoss Kind = "client"     // of the one client that changes the tree, with what it had not synced
 	Fence      Kind = "fence"      // of Process, whatever the key: what it was not answered took effect before this returned, or never
+	Hold       Kind = "hold"       // the client was sure to have the lock Key from Return to Until
 )
 
 // kinds tells of each kind whether it changes something.
 var kinds = map[Kind]bool{
 	BlockRead: false, BlockWrite: true, BlockSync: false, BlockSwap: true, PowerLoss: true, Create: true, Mkdir: true, Unlink: true, Rmdir: true, Rename: true, RenameNew: true,
-	Exchange: true, Link: true, Lookup: false, Stat: false, List: false, NamesSync: false, ClientLoss: true, Fence: false,
+	Exchange: true, Link: true, Lookup: false, Stat: false, List: false, NamesSync: false, ClientLoss: true, Fence: false, Remove: true, Hold: false,
 }
 
 // Changes tells whether an operation of the kind may change something.
@@ -100,6 +102,12 @@ type Op struct {
 	// what was removed or moved, 0 if that is not known.
 	Value uint64 `json:"value,omitempty"`
 	Sync  bool   `json:"sync,omitempty"` // of a write: synced before it was answered
+	// Again says of a write that it may have been sent several times, as NFS has it. Until it returns it
+	// may be seen, be lost or overwritten, and be seen again; never after.
+	Again bool `json:"again,omitempty"`
+	// Until and Shared are of a hold.
+	Until  int64 `json:"until,omitempty"`
+	Shared bool  `json:"shared,omitempty"`
 	// Old is what a swap wants to find; Differs, that it found something else.
 	Old     uint64 `json:"old,omitempty"`
 	Differs bool   `json:"differs,omitempty"`
@@ -110,12 +118,13 @@ type Op struct {
 	// Errno is "" for success, or a word of Errno. An operation that returns
 	// Never has none.
 	Errno string `json:"errno,omitempty"`
-	// Links is the link count afterwards: of a look-up and a stat always, of a
+	// Links is the link count afterwards: of a stat always, of a look-up unless NoLinks, of a
 	// change 0 if it is not known (of one that removes: if Value is not).
-	Links  uint32   `json:"links,omitempty"`
-	IsDir  bool     `json:"is_dir,omitempty"` // of a look-up and a stat
-	Names  []string `json:"names,omitempty"`  // of a list, sorted
-	Values []uint64 `json:"values,omitempty"` // of a list: whose they are, if that is known
+	Links   uint32   `json:"links,omitempty"`
+	NoLinks bool     `json:"no_links,omitempty"`
+	IsDir   bool     `json:"is_dir,omitempty"` // of a look-up and a stat
+	Names   []string `json:"names,omitempty"`  // of a list, sorted
+	Values  []uint64 `json:"values,omitempty"` // of a list: whose they are, if that is known
 }
 
 // Unknown tells that the operation was not answered.
@@ -178,6 +187,12 @@ func (o *Op) String() string {
 	}
 	if o.Sync {
 		s += " synced"
+	}
+	if o.Again {
+		s += " sent again"
+	}
+	if o.Kind == Hold {
+		s += fmt.Sprintf(" until %d, shared %v", o.Until, o.Shared)
 	}
 	if o.Links != 0 {
 		s += fmt.Sprintf(" links %d", o.Links)

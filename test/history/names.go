@@ -139,6 +139,9 @@ func (n *numbers) step(t tree, o *Op) (tree, refusal) {
 		return n.link(t, n.nodes[o.ToDir], n.name(o.To), node)
 	case Unlink, Rmdir:
 		return n.remove(t, dir, nm, o.Kind == Rmdir)
+	case Remove:
+		there, _ := t.get(dir, nm)
+		return n.remove(t, dir, nm, n.dirs[there])
 	case Rename, RenameNew, Exchange:
 		return n.rename(t, o)
 	case Lookup:
@@ -277,14 +280,14 @@ func (n *numbers) told(before, t tree, o *Op) bool {
 				return dir != 0
 			}
 		}
-		return ok && at == node && n.dirs[node] == o.IsDir && n.links(t, node) == o.Links
+		return ok && at == node && n.dirs[node] == o.IsDir && (o.NoLinks || n.links(t, node) == o.Links)
 	case Stat:
 		return n.dirs[node] == o.IsDir && n.links(t, node) == o.Links
 	case List:
 		list := t.list(n.nodes[o.Dir])
 		return slices.EqualFunc(list, o.Names, func(e name, s string) bool { return n.names[e.name] == s }) &&
 			(o.Values == nil || slices.EqualFunc(list, o.Values, func(e name, id uint64) bool { return n.ids[e.node] == id }))
-	case Unlink, Rmdir:
+	case Unlink, Rmdir, Remove:
 		was, _ := before.get(n.nodes[o.Dir], n.name(o.Name))
 		return o.Value == 0 || was == node && n.links(t, node) == o.Links
 	case Rename, RenameNew, Exchange:

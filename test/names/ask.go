@@ -35,7 +35,7 @@ func (w *Worker) make(ctx context.Context, k *known, o *history.Op, dir node, t 
 	o.Dir, o.Name, o.Value = dir.id, w.name(), w.NewID()
 	var e wire.Entry
 	_ = w.ask(ctx, k, o, ashlar.Cred{UID: uint32(o.Value), Checked: true}, // noted
-		&wire.Make{Parent: dir.inode, Name: o.Name, Type: t, Mode: 0o755, Exclusive: true}, &e, func() {
+		&wire.Make{Parent: dir.inode, Name: o.Name, Type: t, Mode: 0o777, Exclusive: true}, &e, func() {
 			o.Links = e.Attr.Nlink
 			k.meet(o.Value, e.Attr.Inode, t == ashlar.TypeDir)
 		}, dir)
@@ -58,7 +58,9 @@ func (w *Worker) rename(ctx context.Context, k *known, o *history.Op, dir, to no
 	_ = w.ask(ctx, k, o, root, // noted
 		&wire.Rename{OldParent: dir.inode, OldName: o.Name, NewParent: to.inode, NewName: o.To, Flags: flags}, &e, func() {
 			o.Value, o.Links = uint64(e.Attr.UID), e.Attr.Nlink
-			k.meet(o.Value, e.Attr.Inode, e.Attr.Type == ashlar.TypeDir)
+			if o.Value != 0 { // NFS does not tell what was moved
+				k.meet(o.Value, e.Attr.Inode, e.Attr.Type == ashlar.TypeDir)
+			}
 		}, dir, to)
 }
 
