@@ -132,19 +132,29 @@ func (k *client) run() {
 		all = append(all, (*worker).useFiles, (*worker).useNames, (*worker).useOwn, (*worker).useDocument, (*worker).lockFiles)
 	}
 	for i, work := range all {
-		w := &worker{client: k, id: k.number() + i, rng: rand.New(rand.NewPCG(k.c.conf.Seed, uint64(2000+k.number()+i)))}
-		k.workers = append(k.workers, w)
-		k.done.Go(func() {
-			for {
-				select {
-				case <-k.stop:
-					return
-				case <-time.After(time.Duration(w.rng.Int64N(int64(thinkMax)))):
-				}
-				work(w)
-			}
-		})
+		k.newWorker(i).repeat(work)
 	}
+}
+
+// newWorker makes the client's i-th worker.
+func (k *client) newWorker(i int) *worker {
+	w := &worker{client: k, id: k.number() + i, rng: rand.New(rand.NewPCG(k.c.conf.Seed, uint64(2000+k.number()+i)))}
+	k.workers = append(k.workers, w)
+	return w
+}
+
+// repeat has the worker work until finish is called.
+func (w *worker) repeat(work func(*worker)) {
+	w.done.Go(func() {
+		for {
+			select {
+			case <-w.stop:
+				return
+			case <-time.After(time.Duration(w.rng.Int64N(int64(thinkMax)))):
+			}
+			work(w)
+		}
+	})
 }
 
 // finish stops the workers; they end what they are asking.
@@ -321,7 +331,7 @@ func (x *torn) judge(ops []history.Op, dark bool) error {
 			continue
 		}
 		known[o.Value] = true
-		if o.Unknown() || !o.Sync {
+		if o.Unknown() || !o.Sync || o.Again {
 			unanswered++
 		}
 	}

@@ -29,6 +29,7 @@ type Config struct {
 	Gateways     int  // of an image that initiators use
 	Apart        bool // they are machines of their own
 	Initiators   int
+	Mounters     int // clients of NFS
 	Replicas     int
 	LogBytes     int64 // at which masters cut their logs
 	RepairAfter  time.Duration
@@ -49,6 +50,7 @@ type Cluster struct {
 	net    *Network
 
 	machines []*Machine // masters first
+	servers  []*serverAddress
 	byName   map[string]*Machine
 
 	mu    sync.Mutex
@@ -109,6 +111,7 @@ func newCluster(conf Config) *Cluster {
 		c.machines = append(c.machines, m)
 		c.byName[m.name] = m
 	}
+	c.makeServers()
 	return c
 }
 

@@ -2,11 +2,11 @@ package sim
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/nfswork"
 )
 
 // What clients do with locks of files as programs on a mount do: through the view that
@@ -47,7 +47,7 @@ func (w *worker) lockByte(h *file.Handle, f int, at uint64) bool {
 	if w.rng.IntN(3) == 0 {
 		l.Type, mode = wire.Shared, wire.PR
 	}
-	key := fmt.Sprintf("byte %d of shared%d", at, f)
+	key := nfswork.LockKey(sharedName(f), at)
 	granted := true
 	if w.rng.IntN(2) == 0 {
 		granted, err = h.SetLock(ctx, l)

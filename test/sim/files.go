@@ -61,11 +61,13 @@ func (k *client) openFiles(ctx context.Context) error {
 	return nil
 }
 
-// makeShared makes the files that clients cache, and gives them views.
+func sharedName(f int) string { return fmt.Sprintf("shared%d", f) }
+
+// makeShared makes the files that clients share, and gives them views if they are to cache.
 func (r *run) makeShared(ctx context.Context) error {
 	for i := range sharedFiles + 1 {
 		var e wire.Entry
-		m := &wire.Make{Parent: r.c.volume.Root, Name: fmt.Sprintf("shared%d", i), Type: ashlar.TypeFile, Mode: 0o666}
+		m := &wire.Make{Parent: r.c.volume.Root, Name: sharedName(i), Type: ashlar.TypeFile, Mode: 0o666}
 		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &e); err != nil {
 			return fmt.Errorf("make file: %w", err)
 		}
@@ -78,6 +80,9 @@ func (r *run) makeShared(ctx context.Context) error {
 		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, size, &e); err != nil {
 			return fmt.Errorf("make file: %w", err)
 		}
+	}
+	if !r.c.conf.leases() {
+		return nil
 	}
 	for _, k := range r.clients {
 		if err := k.openFiles(ctx); err != nil {

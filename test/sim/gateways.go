@@ -148,6 +148,9 @@ func (g *gatewayRole) run(ctx context.Context, m *Machine, conf sdk.Config) erro
 		Cluster: watched{gateway.Of(k), m}, Store: store, Logger: conf.Logger, Clock: m.clock, Listen: m.listen,
 	}))
 	addresses := g.float(m, k)
+	if m.c.conf.Mounters > 0 {
+		m.serveNFS(ctx, conf, k)
+	}
 	<-ctx.Done()
 	sctx, stop := context.WithTimeout(context.Background(), gatewayStop)
 	defer stop()

@@ -337,9 +337,12 @@ func senseKey(r *iscsitest.Result) byte {
 	return r.Sense[2] & 0xf
 }
 
-// everyInitiator calls f for all of them.
-func (r *run) everyInitiator(f func(*client)) {
+// everyOutsider calls f for all who use gateways: initiators and clients of NFS.
+func (r *run) everyOutsider(f func(*client)) {
 	for _, i := range r.initiators {
 		f(i.client)
+	}
+	for _, k := range r.mounters {
+		f(k.client)
 	}
 }

@@ -39,6 +39,10 @@ func (r *run) inject(f Fault) {
 // begin begins a fault and returns what ends it, nil if nothing does. It and
 // what it returns are called with r.mu held.
 func (r *run) begin(f Fault) (end func()) {
+	if a := r.c.serverNamed(f.Who); a != nil {
+		r.onHead(a, f)
+		return nil
+	}
 	m := r.c.byName[f.Who]
 	switch f.Kind {
 	case kill:
@@ -122,7 +126,7 @@ func (r *run) hosts() []string {
 	for _, k := range r.clients {
 		out = append(out, k.name)
 	}
-	r.everyInitiator(func(k *client) { out = append(out, k.name) })
+	r.everyOutsider(func(k *client) { out = append(out, k.name) })
 	return out
 }
 

@@ -140,6 +140,22 @@ func (n *Network) Reset(a, b string) {
 	}
 }
 
+// Break resets ends of connections, and tells the other ends nothing.
+func (n *Network) Break(ends ...*endpoint) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, e := range ends {
+		e.fail(syscall.ECONNRESET)
+	}
+}
+
+// Joins tells whether two machines hear each other.
+func (n *Network) Joins(a, b string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return !n.link(a, b).cut && !n.link(b, a).cut
+}
+
 // Kill is the end of a machine's process: its kernel closes what was open.
 func (n *Network) Kill(name string) {
 	n.mu.Lock()

@@ -61,10 +61,10 @@ func lostPaths(conf Config, length time.Duration) (out Schedule) {
 	return out
 }
 
-// sides returns the names of all initiators, and of all that a gateway needs of the
+// sides returns the names of all who use gateways, and of all that a gateway needs of the
 // cluster.
 func (r *run) sides() (initiators, cluster []string) {
-	r.everyInitiator(func(k *client) { initiators = append(initiators, k.name) })
+	r.everyOutsider(func(k *client) { initiators = append(initiators, k.name) })
 	for _, m := range r.c.machines {
 		cluster = append(cluster, m.name)
 	}

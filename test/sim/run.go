@@ -30,10 +30,11 @@ const (
 type Result struct {
 	Hash     uint64
 	Events   int
-	Answered int           // operations with an answer
-	Ops      int           // operations
-	Afresh   int           // reads of names answered by a leader new to the client
-	Paths    Paths         // what came to pass with gateways
+	Answered int   // operations with an answer
+	Ops      int   // operations
+	Afresh   int   // reads of names answered by a leader new to the client
+	Paths    Paths // what came to pass with gateways
+	NFS      Recoveries
 	Took     time.Duration // virtual
 	Repaired time.Duration // virtual, from the last fault to full redundancy
 }
@@ -47,6 +48,7 @@ type run struct {
 	admin    *client
 
 	initiators []*initiator
+	mounters   []*mounter
 
 	mu   sync.Mutex // guards the machines while faults begin and end
 	ends sync.WaitGroup
@@ -75,6 +77,9 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	}
 	if err == nil {
 		err = r.endFiles()
+	}
+	if err == nil {
+		err = r.endMounts(&res.NFS)
 	}
 	if err == nil {
 		err = errors.Join(r.readDisk(), r.endAddresses())
@@ -140,7 +145,7 @@ func (r *run) setup() error {
 	if err := eventually(setupTimeout, r.redundant); err != nil {
 		return fmt.Errorf("before any fault: %w", err)
 	}
-	return errors.Join(r.make(ctx), r.makeDisk(ctx))
+	return errors.Join(r.make(ctx), r.makeDisk(ctx), r.makeExport(ctx))
 }
 
 // make makes a volume with files and directories.
@@ -173,7 +178,7 @@ func (r *run) make(ctx context.Context) error {
 			k.refs = append(k.refs, ref)
 		}
 	}
-	if r.c.conf.leases() {
+	if r.c.conf.leases() || r.c.conf.Mounters > 0 {
 		if err := r.makeShared(ctx); err != nil {
 			return err
 		}
@@ -197,6 +202,10 @@ func (r *run) disturb() error {
 		close(k.ready)
 	}
 	r.startInitiators()
+	for _, k := range r.mounters {
+		k.run(r.schedule)
+	}
+	r.watchHeads()
 	start := time.Now()
 	for _, f := range r.schedule {
 		if f.Kind == lose || f.Kind == rot {
@@ -212,7 +221,7 @@ func (r *run) disturb() error {
 	for _, k := range r.clients {
 		k.pause(false)
 	}
-	r.everyInitiator(func(k *client) { k.pause(false) })
+	r.everyOutsider(func(k *client) { k.pause(false) })
 	r.restart() // or whoever waits for as long as it takes would do so for ever
 	for _, k := range r.clients {
 		if <-k.ready; k.err != nil {
@@ -222,7 +231,7 @@ func (r *run) disturb() error {
 	for _, k := range r.clients {
 		k.finish()
 	}
-	r.everyInitiator((*client).finish)
+	r.everyOutsider((*client).finish)
 	return nil
 }
 

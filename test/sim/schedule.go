@@ -17,7 +17,7 @@ import (
 //	7s disk n2 1 stall 3s
 //
 // Who is a machine, a client, or "leader": the machine that leads when the
-// time comes.
+// time comes. An address of NFS, a1, stands for the gateway that has it then.
 type Fault struct {
 	At   time.Duration
 	Kind string
@@ -45,9 +45,11 @@ const (
 	drain   = "drain"    // a chunkserver, taken back after
 	lose    = "lose"     // what is on a disk, for ever; at most one in a run
 	rot     = "rot"      // a bit of a chunk at rest; after all else
-	unseen  = "unseen"   // a machine from all initiators
+	unseen  = "unseen"   // a machine from all initiators and clients of NFS
 	adrift  = "adrift"   // a machine from all others: initiators and clients reach it
 	caught  = "caught"   // a gateway, paused as soon as it has a change to make
+	move    = "move"     // an address of NFS, to the next gateway
+	bounce  = "bounce"   // likewise, and back after
 )
 
 // stuck is what a disk does that answers nothing for so long that it is given up, and
@@ -102,6 +104,7 @@ func (s Schedule) Write(w io.Writer) error {
 // words is how many words follow the kind, before the duration.
 var words = map[string]int{
 	kill: 1, pause: 1, power: 1, dark: 0, cut: 2, deaf: 2, isolate: 1, alone: 1, slow: 1, lossy: 0, reset: 2, onDisk: 3, setting: 1, drain: 1, lose: 1, rot: 1, unseen: 1, adrift: 1, caught: 1,
+	move: 1, bounce: 1,
 }
 
 // ReadSchedule reads what Write wrote; empty lines and those that begin with
@@ -170,7 +173,7 @@ func Shape(seed uint64) Config {
 	if rng = rand.New(rand.NewPCG(seed, 6)); !conf.Durable && rng.IntN(2) == 0 {
 		conf.Mixed, conf.Lone = true, rng.IntN(3) == 0
 	}
-	return withGateways(conf)
+	return withMounters(withGateways(conf))
 }
 
 // draw makes the faults of a seed for a cluster.
@@ -240,6 +243,7 @@ func draw(conf Config, length time.Duration) Schedule {
 	out = append(out, speechless(conf, length)...)
 	out = append(out, killed(conf, length)...)
 	out = append(out, lostPaths(conf, length)...)
+	out = append(out, lostHeads(conf, length)...)
 	slices.SortStableFunc(out, func(a, b Fault) int { return int(a.At - b.At) })
 	return append(out, after(conf, rng, length)...)
 }

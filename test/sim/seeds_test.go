@@ -67,6 +67,9 @@ var surely = map[string]struct {
 	"takeovers": {20, "a gateway took an image over"},
 	"late":      {100, "a gateway woke with a write that its initiator had sent again by another path"},
 	"kept":      {100, "a reservation outlived a takeover and kept another's write away"},
+	"resent":    {40, "a client of NFS sent a call again by another connection"},
+	"rewritten": {40, "a client of NFS wrote again what was not committed"},
+	"outlived":  {40, "a lock of a client of NFS outlived its session"},
 }
 
 var countWords = regexp.MustCompile(` ([a-z]+) ([1-9]\d*)\b`)

@@ -1,0 +1,170 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	sdk "github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/nfswork"
+)
+
+const (
+	// firstMounter is the number of the first, among clients.
+	firstMounter = 60
+	leisure      = 400 * time.Millisecond
+)
+
+// mounter is a client of NFS: f1 and so on. It works on the files, names and locks of other clients.
+type mounter struct {
+	*client
+	server *serverAddress
+	mount  *nfswork.Mount
+	jobs   []*nfswork.Worker
+}
+
+// Recoveries is what came to pass in a run with clients of NFS.
+type Recoveries struct {
+	Retransmitted, Rewritten int64 // as in nfstest.Counts
+	Outlived                 int   // locks and denying opens that were held from one session to another
+}
+
+// makeExport exports the volume, and has clients mount it.
+func (r *run) makeExport(ctx context.Context) error {
+	if r.c.conf.Mounters == 0 {
+		return nil
+	}
+	work := nfswork.Work{Blocks: sharedBlocks, Bytes: lockedBytes, Denied: "denied"}
+	for f := range sharedFiles {
+		work.Files = append(work.Files, sharedName(f))
+	}
+	work.Trees = []nfswork.Tree{{Path: "d0", Key: r.clients[0].trees[0].Key}}
+	for _, t := range r.c.leased {
+		work.Trees = append(work.Trees, nfswork.Tree{Path: t.Key, Key: t.Key})
+	}
+	if err := r.export(ctx, work.Denied); err != nil {
+		return fmt.Errorf("export: %w", err)
+	}
+	for n := range r.c.conf.Mounters {
+		k := &mounter{client: r.c.newClient(firstMounter+n, r.rec), server: r.c.servers[n%len(r.c.servers)]}
+		k.name, k.stop = fmt.Sprintf("f%d", n+1), make(chan struct{})
+		k.server.clients = append(k.server.clients, k.name)
+		r.mounters = append(r.mounters, k)
+		if err := k.open(ctx, work); err != nil {
+			return fmt.Errorf("%s: %w", k.name, err)
+		}
+	}
+	return nil
+}
+
+// export exports the volume, with one more file.
+func (r *run) export(ctx context.Context, file string) error {
+	defer setNode(setNode(r.admin.node))
+	k, err := sdk.DialConfig(ctx, r.c.session("administrator", r.admin.name, r.admin.clock))
+	if err != nil {
+		return err
+	}
+	rule := sdk.ExportRule{To: sdk.AllAddresses, Squash: sdk.SquashNone, AnyPort: true}
+	m := &wire.Make{Parent: r.c.volume.Root, Name: file, Type: ashlar.TypeFile, Mode: 0o666}
+	return errors.Join(r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &wire.Entry{}),
+		sdk.AddExports(ctx, k, sdk.Export{Volume: "v", Rules: []sdk.ExportRule{rule}}), k.Close(ctx))
+}
+
+// open mounts. Some clients soon give up a connection that is silent, and so send again what is under way.
+func (k *mounter) open(ctx context.Context, work nfswork.Work) (err error) {
+	defer setNode(setNode(k.node))
+	k.mount, err = nfswork.NewMount(ctx, nfstest.Config{
+		Name: k.name, Path: "/v", Timeout: []time.Duration{time.Second, 30 * time.Second}[k.rng.IntN(2)],
+		Dial: func(ctx context.Context) (net.Conn, error) { return k.server.dial(ctx, k.name) },
+	}, work)
+	return err
+}
+
+// run starts the workers. They are busy around faults of addresses, and otherwise take their time.
+func (k *mounter) run(schedule Schedule) {
+	defer setNode(setNode(k.node))
+	start := time.Now()
+	near := func(f Fault) bool { return k.c.serverNamed(f.Who) != nil && (time.Since(start)-f.At).Abs() < leisure }
+	for i, job := range nfswork.Jobs {
+		w := k.newWorker(i)
+		n := &nfswork.Worker{Mount: k.mount, Notes: nfsNotes{w}, Rand: w.rng, NewID: w.value}
+		k.jobs = append(k.jobs, n)
+		w.repeat(func(*worker) {
+			if !slices.ContainsFunc(schedule, near) {
+				time.Sleep(leisure)
+			}
+			n.Do(job)
+		})
+	}
+}
+
+// endMounts has every client of NFS read everything once more, and then all unmount.
+func (r *run) endMounts(sum *Recoveries) (err error) {
+	for _, k := range r.mounters {
+		k.jobs[0].Do((*nfswork.Worker).Last)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), readTimeout)
+	defer cancel()
+	for _, k := range r.mounters {
+		if uerr := k.mount.Unmount(ctx); uerr != nil {
+			err = errors.Join(err, fmt.Errorf("unmount %s: %w", k.name, uerr))
+		}
+		n := k.mount.Counts()
+		sum.Retransmitted += n.Retransmitted
+		sum.Rewritten += n.Rewritten
+		for _, w := range k.jobs {
+			sum.Outlived += w.Outlived
+		}
+	}
+	return err
+}
+
+// nfsNotes is how a worker of a mounter takes notes.
+type nfsNotes struct{ *worker }
+
+// Now implements nfswork.Notes.
+func (n nfsNotes) Now() int64 { return n.now() }
+
+// Begin implements nfswork.Notes.
+func (n nfsNotes) Begin(o *history.Op) { o.Client, o.Process, o.Call = n.id, n.process(), n.now() }
+
+// Record implements nfswork.Notes.
+func (n nfsNotes) Record(o *history.Op) {
+	n.c.trace.add("answer %s", o)
+	n.c.unanswered.add(o)
+	n.rec.Add(*o)
+}
+
+// Read implements nfswork.Notes.
+func (n nfsNotes) Read(o *history.Op, block []byte) { n.answerRead(o, block, nil) }
+
+// Hold implements nfswork.Notes.
+func (n nfsNotes) Hold(key string, shared bool) func() {
+	h := &held{name: n.name, mode: wire.EX, since: n.c.trace.Now()}
+	if shared {
+		h.mode = wire.PR
+	}
+	n.c.trace.add("client %d holds %s in %v", n.id, key, h.mode)
+	n.take(key, h)
+	return func() { n.c.holders.gone(key, h) }
+}
+
+// Wrong implements nfswork.Notes.
+func (n nfsNotes) Wrong(err error) { n.wrong("%s at %v: %w", n.name, n.c.trace.Now(), err) }
+
+// withMounters adds clients of NFS to runs with gateways: to all in which other clients cache files, and to a
+// third of the rest.
+func withMounters(conf Config) Config {
+	if conf.Gateways > 0 && (conf.leases() || rand.New(rand.NewPCG(conf.Seed, 30)).IntN(3) == 0) {
+		conf.Mounters = serverAddresses + 1
+	}
+	return conf
+}
