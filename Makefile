@@ -18,7 +18,7 @@ PROGRAMS ?= .*
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo development)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 
-.PHONY: help build run test unit script e2e coherence released posix applications initiator guests guests-long faults sim chaos chaos-disks chaos-iscsi race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test unit script e2e coherence released posix applications initiator guests guests-long faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
@@ -47,9 +47,10 @@ crash: ## cut the power before every step of disks, logs and stores: ASHLAR_CRAS
 sim: ## simulate clusters under faults: SEED=first RUNS=how many, or FOR=5m
 	scripts/sim.sh -from $(SEED) -runs $(RUNS) -for $(FOR)
 
-chaos: deps build ## real processes under faults of every sort for DURATION=20m, or SCHEDULES=100 short ones, then 12 of chaos-disks; CHAOS="-seed 7 -rounds 1" for one round
+chaos: deps build ## real processes under faults of every sort for DURATION=20m, or SCHEDULES=100 short ones, then 12 each of chaos-disks and chaos-nfs; CHAOS="-seed 7 -rounds 1" for one round
 	$(GO) run ./test/chaos -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 	$(if $(CHAOS),,$(DISKS) -rounds 12)
+	$(if $(CHAOS),,$(GO) run ./test/chaos -nfs -bin $(ASHLAR) -short -rounds 12)
 
 DISKS = $(GO) run ./test/chaos -disks -short -clusters 4 -bin $(ASHLAR)
 chaos-disks: deps build ## the same with every node on ext4, XFS and btrfs of disks that fail, hang and lose power: SCHEDULES=200, and a table at the end
@@ -57,6 +58,9 @@ chaos-disks: deps build ## the same with every node on ext4, XFS and btrfs of di
 
 chaos-iscsi: deps build ## the same with initiators at three gateways that share an image
 	$(GO) run ./test/chaos -iscsi -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
+
+chaos-nfs: deps build ## the same with clients of NFS whose addresses move between three gateways
+	$(GO) run ./test/chaos -nfs -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 
 race: ## run unit tests and stories under the race detector
 	$(GO) test -race -timeout 15m $$($(GO) list ./... | grep -v -e /test/e2e -e /test/chaos)

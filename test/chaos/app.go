@@ -34,7 +34,7 @@ const (
 )
 
 // app is one application on a mounted volume: it does one thing after the
-// other, with system calls, and nobody else has its files. So what it is told
+// other, with system calls, and no other application writes its files. So what it is told
 // can be judged although a mount buffers: a write counts as asked for until the
 // file was synced or closed.
 type app struct {
@@ -45,6 +45,7 @@ type app struct {
 	errsMu *sync.Mutex
 	id     int
 	file   string // its own
+	shares bool   // some applications use a file with clients of NFS
 	rng    *rand.Rand
 	count  uint64
 }
@@ -70,6 +71,7 @@ func appMain(args []string) int {
 	f.StringVar(&a.key, "name", "", "name of the mount")
 	f.StringVar(&historyFile, "history", "", "where operations are noted")
 	f.StringVar(&errorsFile, "errors", "", "where errors are noted")
+	f.BoolVar(&a.shares, "share", false, "also use the file that clients of NFS use")
 	f.IntVar(&proc, "proc", 0, "number of the process, different for all of a round")
 	f.Uint64Var(&seed, "seed", 0, "seed")
 	_ = f.Parse(args) // ends the process
@@ -95,16 +97,19 @@ func runApps(common app, historyFile, errorsFile string, proc int, seed uint64) 
 	}()
 	common.notes, common.errs, common.errsMu = &notes{out: out[0]}, json.NewEncoder(out[1]), &sync.Mutex{}
 	var done sync.WaitGroup
-	for i := range appFiles + 1 {
+	steps := append(slices.Repeat([]func(*app) error{(*app).step}, appFiles), (*app).changeNames)
+	if common.shares {
+		steps = append(steps, (*app).share, (*app).lock)
+	}
+	for i, step := range steps {
 		a := common
 		a.id, a.file = workersMax*proc+i, appFile(i)
 		a.rng = rand.New(rand.NewPCG(seed, uint64(a.id)))
-		step := a.step
-		if i == appFiles {
-			step = a.changeNames
+		if i > appFiles {
+			a.file = sharedFile
 		}
 		done.Go(func() {
-			a.until(stop, step)
+			a.until(stop, func() error { return step(&a) })
 			if i < appFiles {
 				a.readAll()
 			}

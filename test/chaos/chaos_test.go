@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -36,6 +37,15 @@ func TestAnImageIsLinearizableThroughAllGateways(t *testing.T) {
 		if strings.Contains(line, " owner ") && strings.Contains(line, "nothing happens") {
 			t.Errorf("a fault missed the gateway that has the image: %s", line)
 		}
+	}
+}
+
+// Clients of NFS share files, names and locks with a mount and other clients while their address moves in
+// each way there is. `make chaos-nfs` draws faults.
+func TestNFSIsLinearizableWhileItsAddressMoves(t *testing.T) {
+	out := oneRound(t, "-nfs", "-schedule", "testdata/heads")
+	if !regexp.MustCompile(`(?m)over: \S+ move n\d \S+$`).MatchString(out) {
+		t.Error("the address was never moved")
 	}
 }
 
@@ -73,6 +83,9 @@ func TestAScheduleIsReadAsItWasWritten(t *testing.T) {
 		s := draw(seed, 3, 45*time.Second, gateways)
 		if len(s) == 0 || !reflect.DeepEqual(s, draw(seed, 3, 45*time.Second, gateways)) {
 			t.Fatalf("seed %d draws %d faults, and others the next time", seed, len(s))
+		}
+		if gateways {
+			s = withMoves(s, seed, 45*time.Second)
 		}
 		s = append(drawDisks(seed), s...)
 		var text strings.Builder

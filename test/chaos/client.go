@@ -34,6 +34,8 @@ type work struct {
 	// First is the first block of the image that this round uses: nobody has written
 	// it before.
 	First int
+	// NFS says that clients use it, too.
+	NFS bool
 }
 
 // clientMain works until its input ends, or it is killed.
@@ -98,9 +100,16 @@ func runClient(cluster, workFile, historyFile, name string, proc int, seed uint6
 	if len(w.Portals) > 0 {
 		steps = append(slices.Repeat([]func(*worker){(*worker).disk}, initiatorsEach), (*worker).changeNames)
 	}
-	for i, step := range steps {
-		last = &worker{session: s, work: &w, sdk: sdk, notes: notes, id: workersMax*proc + i,
+	newWorker := func(i int) *worker {
+		return &worker{session: s, work: &w, sdk: sdk, notes: notes, id: workersMax*proc + i,
 			rng: rand.New(rand.NewPCG(seed, uint64(workersMax*proc+i))), cluster: cluster, log: log}
+	}
+	if w.NFS {
+		steps = steps[1:] // so that there are no more than workersMax
+		done.Go(func() { notes.wrong(w.useNFS(name, stop, func(i int) *worker { return newWorker(len(steps) + i) })) })
+	}
+	for i, step := range steps {
+		last = newWorker(i)
 		k := last
 		done.Go(func() { k.until(stop, step) })
 	}

@@ -140,6 +140,7 @@ type cluster struct {
 	proofs   int                 // deaths that masters took as proven
 	rounds   int                 // that have begun
 	gateways bool                // every node is one
+	owned    string              // begins the name of the lock that the "owner" has
 }
 
 // command runs a line of a command that must succeed.
@@ -167,7 +168,7 @@ func newCluster(ctx context.Context, o *options, name string) (*cluster, error) 
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{bin: bin, dir: filepath.Join(o.dir, name), lives: map[string]*process{}, gateways: o.iscsi}
+	c := &cluster{bin: bin, dir: filepath.Join(o.dir, name), lives: map[string]*process{}, gateways: o.gateways(), owned: imageLock}
 	_, _ = rand.Read(c.id[:]) // never fails
 	c.id[6], c.id[8] = c.id[6]&0x0f|0x40, c.id[8]&0x3f|0x80
 	if err := c.build(o); err != nil {
@@ -183,6 +184,10 @@ func newCluster(ctx context.Context, o *options, name string) (*cluster, error) 
 	err = c.begin(ctx)
 	if err == nil && o.iscsi {
 		err = c.makeDisk(ctx)
+	}
+	if err == nil && o.nfs {
+		c.owned = addressLock + floating[0]
+		err = c.makeExport(ctx)
 	}
 	if err != nil {
 		logs := c.logs()
@@ -260,6 +265,16 @@ func (n *node) connect() error {
 }
 
 func (c *cluster) client() string { return filepath.Join(c.dir, "client.toml") }
+
+// ashlar runs a command as the administrator.
+func (c *cluster) ashlar(ctx context.Context, args ...string) error {
+	cmd := exec.CommandContext(ctx, c.bin, args...)
+	cmd.Env = append(os.Environ(), "ASHLAR_CLUSTER="+c.client())
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%v: %w: %s", args, err, out)
+	}
+	return nil
+}
 
 // start starts a node that does not run.
 func (c *cluster) start(n *node) (err error) {

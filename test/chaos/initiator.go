@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"time"
@@ -39,7 +37,7 @@ func (n *node) portal() string { return net.JoinHostPort(n.ip, strconv.Itoa(clie
 
 // gatewayOf is the configuration of a node's gateway, nil without.
 func (n *node) gatewayOf(o *options) *config.Gateway {
-	if !o.iscsi {
+	if !o.gateways() {
 		return nil
 	}
 	return &config.Gateway{Portals: []string{n.portal()}}
@@ -47,17 +45,10 @@ func (n *node) gatewayOf(o *options) *config.Gateway {
 
 // makeDisk makes the image and its target.
 func (c *cluster) makeDisk(ctx context.Context) error {
-	for _, args := range [][]string{
-		{"image", "create", diskImage, "--size", strconv.Itoa(diskAll * history.BlockSize)},
-		{"target", "create", diskTarget, "--lun", diskImage, "--allow", "ALL"},
-	} {
-		cmd := exec.CommandContext(ctx, c.bin, args...)
-		cmd.Env = append(os.Environ(), "ASHLAR_CLUSTER="+c.client())
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%v: %w: %s", args, err, out)
-		}
+	if err := c.ashlar(ctx, "image", "create", diskImage, "--size", strconv.Itoa(diskAll*history.BlockSize)); err != nil {
+		return err
 	}
-	return nil
+	return c.ashlar(ctx, "target", "create", diskTarget, "--lun", diskImage, "--allow", "ALL")
 }
 
 // gatewayName begins the names of gateways' sessions, and imageLock those of the locks
@@ -67,7 +58,7 @@ const (
 	imageLock   = "image/"
 )
 
-// owner returns the node whose gateway has the image: one that runs, so that whatever
+// owner returns the node whose gateway has the image, or the address: one that runs, so that whatever
 // is done to it hits who is at work.
 func (c *cluster) owner(ctx context.Context) (*node, error) {
 	ctx, cancel := context.WithTimeout(ctx, askShort)
@@ -75,17 +66,17 @@ func (c *cluster) owner(ctx context.Context) (*node, error) {
 	for m := (&wire.ListLocks{Limit: 100}); ; {
 		var r wire.ListLocksReply
 		if err := c.admin.do(ctx, m, &r); err != nil {
-			return nil, nothing("nobody says who has the image")
+			return nil, nothing("nobody says who is the owner")
 		}
 		for _, l := range r.Locks {
 			for _, n := range c.nodes {
-				if strings.HasPrefix(l.Name, imageLock) && !l.Waiting && l.Client == gatewayName+n.name && !n.proc.paused && !n.proc.isGone() {
+				if strings.HasPrefix(l.Name, c.owned) && !l.Waiting && l.Client == gatewayName+n.name && !n.proc.paused && !n.proc.isGone() {
 					return n, nil
 				}
 			}
 		}
 		if m.After = r.Next; m.After == nil {
-			return nil, nothing("no gateway that runs has the image")
+			return nil, nothing("no gateway that runs is the owner")
 		}
 	}
 }

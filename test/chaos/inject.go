@@ -181,6 +181,8 @@ func (r *round) begin(ctx context.Context, f *Fault) (*effect, error) {
 			return &effect{end: end}, nil
 		}
 		return nil, nothing(n.name + " is down or stopped")
+	case "move":
+		return r.move(ctx, n)
 	case "device":
 		return r.onDevice(n, f)
 	case "disk", "setclock":

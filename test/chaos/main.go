@@ -7,6 +7,7 @@
 //	chaos -bin bin/ashlar -seed 7 -rounds 1    one round
 //	chaos -bin bin/ashlar -schedule FILE       the faults in a file, once
 //	chaos -bin bin/ashlar -iscsi               initiators at three gateways (make chaos-iscsi)
+//	chaos -bin bin/ashlar -nfs                 clients of NFS at addresses that move (make chaos-nfs)
 //	chaos -bin bin/ashlar -disks -clusters 4   disks that fail, under several clusters (make chaos-disks)
 //
 // Three nodes, each master and chunkserver in one process, run in network
@@ -64,6 +65,7 @@ type options struct {
 	clients  int
 	short    bool
 	iscsi    bool
+	nfs      bool
 	disks    bool
 	clusters int
 	// number of this process, from 0, among the clusters that run side by side.
@@ -95,6 +97,7 @@ func main() {
 	flag.IntVar(&o.clients, "clients", 3, "client processes")
 	flag.BoolVar(&o.short, "short", false, fmt.Sprintf("many schedules: faults begin for %v in a round, which prints one line; a failed one does not end the run", shortFaults))
 	flag.BoolVar(&o.iscsi, "iscsi", false, "every node is a gateway, and clients are initiators that share an image through all of them")
+	flag.BoolVar(&o.nfs, "nfs", false, "every node is a gateway, and clients also use NFS at floating addresses")
 	flag.BoolVar(&o.disks, "disks", false, "every node has file systems of its own, on disks that fail, hang and lose power, in turn")
 	flag.IntVar(&o.clusters, "clusters", 1, "clusters that run side by side, and share the rounds")
 	flag.Parse()
@@ -125,11 +128,17 @@ func (o *options) sort() (flags string) {
 	if o.iscsi {
 		flags += " -iscsi"
 	}
+	if o.nfs {
+		flags += " -nfs"
+	}
 	if o.disks {
 		flags += " -disks"
 	}
 	return flags
 }
+
+// gateways tells whether every node is one.
+func (o *options) gateways() bool { return o.iscsi || o.nfs }
 
 // shorten sets what the short form has by itself and was not asked for
 // otherwise.

@@ -128,7 +128,7 @@ func (r *round) startApps() (err error) {
 	r.procs++
 	k := &clientProc{name: "applications on " + mountName}
 	cmd := exec.Command("/proc/self/exe", appVerb, "-dir", filepath.Join(r.c.mount.dir, r.work.Dir, mountName), "-name", mountName,
-		"-history", r.file(fmt.Sprintf("history-%d", r.procs)), "-errors", r.file("errors"),
+		"-history", r.file(fmt.Sprintf("history-%d", r.procs)), "-errors", r.file("errors"), "-share="+strconv.FormatBool(r.o.nfs),
 		"-proc", strconv.Itoa(r.procs), "-seed", strconv.FormatUint(r.seed, 10))
 	if k.stdin, err = cmd.StdinPipe(); err != nil {
 		return err
@@ -155,7 +155,7 @@ func (r *round) makeApps(ctx context.Context, top ashlar.Inode) error {
 			return err
 		}
 	}
-	return nil
+	return r.makeShared(ctx, dir.Attr.Inode)
 }
 
 // readApps reads what applications wrote, by another way than the mount, which
@@ -178,7 +178,7 @@ func (r *round) readApps(ctx context.Context, k *worker) error {
 			return err
 		}
 	}
-	o := history.Op{Client: k.id, Kind: history.List, Key: mountName + "/" + namesDir, Call: now(), Names: []string{}}
+	o := history.Op{Client: k.id, Kind: history.List, Key: mountNames, Call: now(), Names: []string{}}
 	var rep wire.ReaddirReply
 	if err := r.c.admin.do(ctx, &wire.Readdir{Inode: r.appNames, Limit: 100}, &rep); err != nil {
 		return fmt.Errorf("list of %s at the end: %w", o.Key, err)
@@ -198,7 +198,7 @@ func (r *round) readApps(ctx context.Context, k *worker) error {
 func (r *round) mountsLost() (out []history.Op) {
 	for _, w := range r.windows {
 		if w.Kind == "kill" && w.Args[0] == mountName {
-			out = append(out, history.Op{Kind: history.ClientLoss, Key: mountName + "/" + namesDir, Process: -1,
+			out = append(out, history.Op{Kind: history.ClientLoss, Key: mountNames, Process: -1,
 				Call: w.from, Return: r.c.mount.mounted(w.to)})
 		}
 	}

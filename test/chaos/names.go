@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"log/slog"
+	"strconv"
 
 	"github.com/ashlarfs/ashlar/test/history"
 	"github.com/ashlarfs/ashlar/test/names"
@@ -14,6 +15,8 @@ const (
 	// readOf: names are read once in so many looks at who leads.
 	readOf = 4
 )
+
+func treeName(i int) string { return "t" + strconv.Itoa(i) }
 
 // newNames returns what a worker does with names, through a session.
 func (w *worker) newNames(ask names.Asker) *names.Worker {

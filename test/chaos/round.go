@@ -70,7 +70,10 @@ type round struct {
 func newRound(c *cluster, o *options, seed uint64, given Schedule) (r *round, err error) {
 	r = &round{c: c, o: o, seed: seed, dir: filepath.Join(o.dir, fmt.Sprintf("seed-%d", seed)), out: os.Stdout, schedule: given, began: time.Now()}
 	if given == nil {
-		r.schedule = draw(seed, o.clients, o.faults, o.iscsi)
+		r.schedule = draw(seed, o.clients, o.faults, o.gateways())
+		if o.nfs {
+			r.schedule = withMoves(r.schedule, seed, o.faults)
+		}
 		if o.disks {
 			r.schedule = drawDisks(seed)
 		}
@@ -194,6 +197,7 @@ func (r *round) finish(ctx context.Context) error {
 	k := &worker{session: r.c.admin, work: &r.work, notes: &notes{out: out}, rng: rand.New(rand.NewPCG(r.seed, 0))}
 	for _, step := range []func() error{
 		func() error { return r.readAll(ctx, k) },
+		func() error { return r.readNFS(k) },
 		func() error { return r.scrub(ctx) },
 		func() error { return r.readAll(ctx, k) },
 		func() error { return r.quietAfter(ctx) },
@@ -242,6 +246,7 @@ func (r *round) makeWork(ctx context.Context) error {
 	}
 	r.work.Dir = fmt.Sprintf("seed-%d", r.seed)
 	r.work.First = r.c.rounds * diskBlocks % diskAll
+	r.work.NFS = r.o.nfs
 	r.c.rounds++
 	for _, n := range r.c.nodes {
 		if r.o.iscsi {
@@ -264,7 +269,7 @@ func (r *round) makeWork(ctx context.Context) error {
 		r.work.Refs = append(r.work.Refs, object.Ref{Object: e.Object, Owner: e.Attr.Inode, Hint: name})
 	}
 	for i := range trees {
-		e, err := a.make(ctx, &wire.Make{Parent: top.Attr.Inode, Name: fmt.Sprintf("t%d", i), Type: ashlar.TypeDir, Mode: 0o777})
+		e, err := a.make(ctx, &wire.Make{Parent: top.Attr.Inode, Name: treeName(i), Type: ashlar.TypeDir, Mode: 0o777})
 		if err != nil {
 			return err
 		}

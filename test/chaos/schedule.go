@@ -32,13 +32,15 @@ import (
 //	10s narrow n2 256KiB 2s        no more than that goes to n2, or from it, in a second
 //	12s disk n1 chunks full 3s     of chunks or data: a word of diskFaults
 //	13s setclock n1 1h 5s          its time of day
+//	14s move n1 1s                 with -nfs: the first address, to the node after n1
 //
 // and with -disks, where they come in turn:
 //
 //	2s device n1 chunks hangs 1s   the disk with chunks or data: a word of diskTroubles
 //
 // Who is a node, "leader": the node that leads when the time comes, "owner": the
-// one whose gateway has the image then, or for some a client. A process that is down
+// one whose gateway has the image or the first address then, or for some a client.
+// A process that is down
 // or stopped is not killed or stopped again.
 type Fault struct {
 	At   time.Duration
@@ -82,7 +84,7 @@ var diskFaults = map[string]diskFault{
 // what looks at each word, nil for nodes and clients, which are looked at when
 // the time comes.
 var words = map[string][]func(string) error{
-	"kill": {nil}, "pause": {nil}, "killall": {},
+	"kill": {nil}, "pause": {nil}, "killall": {}, "move": {nil},
 	"cut": {nil, nil}, "deaf": {nil, nil}, "isolate": {nil}, "mute": {nil}, "lossy": {nil},
 	"slow": {nil, delay}, "far": {nil, nil, delay}, "narrow": {nil, rate},
 	"refuse":   {nil, oneOf(refusals)},
