@@ -44,6 +44,7 @@ type fileLocks struct {
 	held   map[locker]wire.LockRanges // none of them empty
 	ranges int                        // in held
 	asked  int                        // requests that the masters are to answer
+	owed   int                        // releases that go on behind
 	moving chan struct{}              // closed when it is settled who grants them; nil if it is
 	notYet clock.Time                 // until then the masters do
 	used   bool                       // since it was looked last
@@ -96,6 +97,8 @@ func (g *grants) answer(ctx context.Context, l *wire.Lock, here func(*fileLocks)
 		wait, pause := f.moving, time.Duration(-1)
 		switch {
 		case wait != nil:
+		case f.owed > 0 && l.Type != wire.Unlocked:
+			pause = names.LeasePause
 		case f.here && l.Type != wire.Unlocked && g.fs.Accepted() == 0:
 			pause = names.LeasePause // it is renewed, or the session is lost
 		case f.here:
@@ -123,6 +126,20 @@ func (g *grants) answer(ctx context.Context, l *wire.Lock, here func(*fileLocks)
 			return err
 		}
 	}
+}
+
+// owe has locks of a file released behind. None is set meanwhile: it might go with them.
+func (g *grants) owe(ino ashlar.Inode, release func(context.Context)) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f := g.of(ino)
+	f.owed++
+	g.fs.work.Go(func() {
+		release(g.fs.work.Base)
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		f.owed--
+	})
 }
 
 // of returns a file's locks. grants.mu must be held.
@@ -296,7 +313,7 @@ func (g *grants) sweep() {
 	var idle []ashlar.Inode
 	for ino, f := range g.files {
 		switch {
-		case f.used || f.asked > 0 || f.moving != nil || len(f.held) > 0:
+		case f.used || f.asked > 0 || f.owed > 0 || f.moving != nil || len(f.held) > 0:
 		case f.here:
 			idle = append(idle, ino)
 		default:
@@ -344,7 +361,7 @@ func (g *grants) here(ino ashlar.Inode) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	f := g.files[ino]
-	return f != nil && f.here && f.moving == nil && g.fs.Accepted() > 0
+	return f != nil && f.here && f.moving == nil && f.owed == 0 && g.fs.Accepted() > 0
 }
 
 // conflict returns the first lock of others that keeps an owner from getting one.

@@ -210,6 +210,11 @@ func (h *Handle) show(ctx context.Context, l *wire.Lock) error {
 	if !gives {
 		return nil
 	}
+	return h.showAll(ctx, alone)
+}
+
+// showAll is show where one is given up.
+func (h *Handle) showAll(ctx context.Context, alone bool) error {
 	if err := h.i.patched(ctx); err != nil && ctx.Err() != nil {
 		return err
 	}
@@ -252,9 +257,11 @@ func (h *Handle) ReleaseOwner(ctx context.Context, owner uint64) error {
 	return h.release(ctx, locker{wire.LockPOSIX, owner})
 }
 
+// release clears an owner's locks. If ctx ends first that goes on behind: nobody will ask again.
 func (h *Handle) release(ctx context.Context, o locker) error {
 	l := wire.Lock{Inode: h.i.id, Class: o.class, Owner: o.owner, End: wire.LockEnd}
-	if err := h.show(ctx, &l); err != nil {
+	err := h.show(ctx, &l)
+	if err != nil && ctx.Err() == nil {
 		return err
 	}
 	h.i.mu.Lock()
@@ -262,9 +269,19 @@ func (h *Handle) release(ctx context.Context, o locker) error {
 	delete(h.i.lockers, o)
 	h.i.mu.Unlock()
 	if !held {
-		return nil
+		return err
 	}
-	return h.unlock(ctx, l)
+	if err == nil {
+		err = h.unlock(ctx, l)
+	}
+	if err != nil && ctx.Err() != nil {
+		h.i.fs.grants.owe(l.Inode, func(ctx context.Context) {
+			if h.showAll(ctx, false) == nil {
+				_ = h.unlock(ctx, l) // or they have gone with the session
+			}
+		})
+	}
+	return err
 }
 
 // releaseAll clears what is left of locks made through the handle.

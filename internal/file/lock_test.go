@@ -50,3 +50,24 @@ func TestALongWaitForALockIsAskedAgain(t *testing.T) {
 	}
 	ok(t, h.Close(ctx))
 }
+
+func TestLocksGoThoughCloseGaveUp(t *testing.T) {
+	c := filetest.New()
+	cl := c.Client()
+	fs := file.New(file.Options{Meta: cl, Data: cl, Volume: c.Volume()})
+	h := create(t, fs, "f")
+	other, err := fs.Open(ctx, ashlar.Cred{Checked: true}, h.Inode(), file.Read|file.Write)
+	ok(t, err)
+	l := wire.Lock{Class: wire.LockOFD, Type: wire.Exclusive, Owner: 1, End: wire.LockEnd}
+	ok(t, h.WaitLock(ctx, l))
+	over, cancel := context.WithCancel(ctx)
+	cancel()
+	if h.Close(over) == nil {
+		t.Fatal("the masters were reached")
+	}
+	l.Owner++
+	if granted, err := other.SetLock(ctx, l); !granted {
+		t.Errorf("the lock of a closed file stays: %v", err)
+	}
+	ok(t, other.Close(ctx))
+}
