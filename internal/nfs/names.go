@@ -209,8 +209,10 @@ func (c *compound) remove() status {
 	if st != ok {
 		return st
 	}
-	if st = c.removeName(name, false); st == errIsDir {
-		st = c.removeName(name, true)
+	for st = c.removeName(name, false); st == errIsDir; {
+		if st = c.removeName(name, true); st == errNotDir { // the name has passed to a file meanwhile
+			st = c.removeName(name, false)
+		}
 	}
 	if st == ok {
 		told()

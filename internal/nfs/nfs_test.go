@@ -598,3 +598,25 @@ func FuzzCompound(f *testing.F) {
 		}
 	})
 }
+
+func TestANameIsRemovedThatPassesFromADirectoryToAFile(t *testing.T) {
+	tries := 0
+	s := newSetting(t).another(func(s *setting) {
+		s.here.Fault = func(op string) (err error) {
+			if op != "Remove" {
+				return nil
+			}
+			if tries++; tries == 2 {
+				_, _, err = s.mount.Rename(t.Context(), admin, &wire.Rename{
+					OldParent: filetest.Root, OldName: "a", NewParent: filetest.Root, NewName: "b", Flags: wire.RenameExchange,
+				})
+			}
+			return err
+		}
+	})
+	s.mkdir(filetest.Root, "a")
+	s.write("b", "")
+	p := s.client("c", 0)
+	p.do(putFH(p.at()), remove("a")).want(22, ok).want(28, ok)
+	p.do(putFH(p.at("b")), lookup("a")).want(22, ok).want(15, errNoEnt) // which is a directory now
+}
