@@ -128,7 +128,7 @@ run() {
 		ASHLAR_E2E=required stage address 150 -v ./test/address
 		;;
 	faults)
-		stage faults 180 -v ./test/chaos
+		stage faults 210 -v ./test/chaos
 		;;
 	beside)
 		beside

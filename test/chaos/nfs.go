@@ -46,7 +46,7 @@ func (c *cluster) makeExport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return poll(ctx, readyTimeout, func() error { _, err := c.owner(ctx); return err })
+	return c.ashlar(ctx, "address", "move", floating[0], c.nodes[1].name) // which waits until gateways have settled
 }
 
 // move has the first address go to the node after n, and leaves it to the gateways again in the end. It has met

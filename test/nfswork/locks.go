@@ -11,7 +11,7 @@ import (
 
 const (
 	locksMax = 3 // that are taken while a file is open
-	holdMax  = 400 * time.Millisecond
+	holdMax  = 300 * time.Millisecond
 )
 
 // Opens that exclude each other as locks do.

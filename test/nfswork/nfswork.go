@@ -146,8 +146,14 @@ func (w *Worker) with(ctx context.Context, path string, how nfstest.How, use fun
 
 func (w *Worker) anyFile() string { return w.Mount.work.Files[w.Rand.IntN(len(w.Mount.work.Files))] }
 
-// linger lets some time pass.
-func (w *Worker) linger(most time.Duration) { <-time.After(time.Duration(w.Rand.Int64N(int64(most)))) }
+// linger lets some time pass, and once in a while many times as much: gateways put off things for what is had briefly.
+func (w *Worker) linger(most time.Duration) {
+	const many = 16
+	if w.Rand.IntN(many) == 0 {
+		most *= many
+	}
+	<-time.After(time.Duration(w.Rand.Int64N(int64(most))))
+}
 
 // failed says of an error, if it is one, what has failed.
 func failed(what string, err error) error {

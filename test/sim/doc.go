@@ -33,7 +33,8 @@
 // acknowledged is there at the end; all redundancy is back; members are equal;
 // the cluster stops in order and leaves no goroutine. What initiators read, write and
 // compare and write through several gateways is part of the history (I-9), and nobody
-// writes to a logical unit while another is sure to have it reserved.
+// writes to a logical unit while another is sure to have it reserved. Clients of NFS share
+// histories and locks with all others, while their addresses move (package nfswork).
 //
 // Lock order: Network.mu and Disk.mu are leaves. Nobody waits while holding
 // one.
