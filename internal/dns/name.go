@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// ServerLabel, before the name of a zone, is that of its servers.
+	// ServerLabel goes before the name of a zone to make that of its servers.
 	ServerLabel = "ns."
 	// mailLabel is likewise who to write to (RFC 2142 §7).
 	mailLabel = "hostmaster."
