@@ -55,8 +55,9 @@ Be sure that the machine is down. If it is not, its programs that held locks get
 (NFS 4), or go on as if they had them still (NFS 3).
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar export evict 10.0.0.9`,
-		Args:    args(1, 1), ValidArgsFunction: g.completeExportClients,
+		Example: `  ashlar export evict 10.0.0.9
+  ashlar export evict 17       # only at one of the addresses that it has mounted`,
+		Args: args(1, 1), ValidArgsFunction: g.completeExportClients,
 		RunE: func(c *cobra.Command, a []string) error { return runExportEvict(c.Context(), g, a[0]) },
 	}
 }
