@@ -95,11 +95,11 @@ func (l *locker) hear(ctx context.Context, life uint32) error {
 	return l.begin(ctx, life, l.life != 0)
 }
 
-// restarted gives up all that the machine had, unless it is known to be in that life already.
+// restarted gives up all that the machine had, unless it is known to be in that life already, or a later one.
 func (l *locker) restarted(ctx context.Context, life uint32) error {
 	l.living.Lock()
 	defer l.living.Unlock()
-	if life != 0 && life == l.life {
+	if life != 0 && life <= l.life {
 		return nil
 	}
 	return l.begin(ctx, life, true)

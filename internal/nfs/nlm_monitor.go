@@ -1,6 +1,8 @@
 package nfs
 
 import (
+	"slices"
+
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
 )
 
@@ -32,7 +34,7 @@ func (c *request) restarted(counted bool) oncrpc.Status {
 	if !counted {
 		life = 0
 	}
-	if c.stranger() {
+	if c.stranger() || slices.ContainsFunc(c.shown(), c.refusesPort) {
 		return oncrpc.Success
 	}
 	return c.single(id, true, func() status {
@@ -43,4 +45,9 @@ func (c *request) restarted(counted bool) oncrpc.Status {
 		c.unsure = st != ok // there is no way to say so
 		return st
 	})
+}
+
+// refusesPort tells whether an export is for the client's machine, but not for whoever calls from it.
+func (c *request) refusesPort(x *export) bool {
+	return x.Rule(c.call.Conn.Remote.Addr()) != nil && c.rule(x) == nil
 }

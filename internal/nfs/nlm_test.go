@@ -293,10 +293,22 @@ func TestNLMLocksGoWhenTheirMachineIsStartedAnew(t *testing.T) {
 	d.life = 7
 	d.lock(nlmGranted, 4)
 	d.call(nsmProgram, procNotify, "one", 7)
+	d.call(nsmProgram, procNotify, "one", 5)
 	d.lock(nlmDenied, 5)
 	d.call(nlmProgram, procFreeAll, "one", 7)
 	d.want(nlmGranted, procUnmonitoredLock, true, true, d.bytes(5, 0, 0), false, 0)
 	d.want(nlmDenied, procUnmonitoredLock, true, true, d.bytes(6, 0, 0), false, 0)
+}
+
+func TestNLMLocksAreFreedOnlyFromAPortThatAllExportsTake(t *testing.T) {
+	s := newSetting(t)
+	d := s.lockd("udp")
+	d.lock(nlmGranted, 1)
+	s.mkdir(s.mount.Root(), "d")
+	s.export(exportOf("main", "/", "/main"), client.Export{Volume: "main", Path: "/d", Mount: "/d", Rules: []client.ExportRule{{To: client.AllAddresses}}})
+	d.call(nsmProgram, procNotify, d.name, d.life+2)
+	d.call(nlmProgram, procFreeAll, d.name, 0)
+	d.lock(nlmDenied, 2)
 }
 
 func TestNLMLocksAndWaitersOutliveTheirGateway(t *testing.T) {

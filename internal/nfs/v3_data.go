@@ -27,6 +27,8 @@ func (c *call3) read() status {
 		return st
 	}
 	defer done()
+	c.accessed(&c.subject.was) // the attributes stand before the data, and are to tell of this read
+	c.cur.export.fs.Shown(&c.subject.was)
 	c.unchanged()
 	at := c.w.Len()
 	c.w.Uint32(0)

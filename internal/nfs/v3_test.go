@@ -74,6 +74,9 @@ func TestV3AttributesAreSetIfTheGuardHolds(t *testing.T) {
 	if a := p.stat(f); a.Mode != 0o600 || a.UID != 5 || a.GID != 0 || a.Size != 9 || a.Atime != 1<<32|2 || a.Mtime != 3<<32|4 {
 		t.Errorf("%+v", a)
 	}
+	if a := p.do(ok, read3, f, uint64(0), 1).postOp(); a.Atime <= a.Mtime {
+		t.Errorf("a read tells the access time from before it: %+v", a)
+	}
 	p.do(errInval, setattr3, f, false, false, false, false, timeKept, timeOfClient, 1, 1_000_000_000, false)
 	p.do(errFBig, setattr3, f, size3(1<<63), false)
 	p.do(errIsDir, setattr3, p.root, size3(0), false)
