@@ -7,7 +7,7 @@
 // listings while names come and go, the largest file.
 //
 // The families in testdata are tables of cases that read like the manual
-// pages.
+// pages. test/guests runs them over NFS, too, without the calls in notOverNFS.
 //
 //	go test ./test/posix                            a cluster of its own
 //	ASHLAR_POSIX_DIR=/mnt/main go test ./test/posix a mount that is there

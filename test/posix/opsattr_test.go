@@ -3,6 +3,7 @@ package posix
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -119,6 +120,7 @@ func listxattr(_ *worker, a []string) (string, error) {
 	b := make([]byte, 65536)
 	n, err := unix.Llistxattr(a[0], b)
 	names := strings.Split(string(b[:max(n, 0)]), "\x00")
+	names = slices.DeleteFunc(names, func(s string) bool { return s == "system.nfs4_acl" }) // every file has it there
 	sort.Strings(names)
 	return strings.Join(names, " "), err
 }

@@ -198,11 +198,9 @@ func mapWrite(w *worker, a []string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	defer unix.Munmap(b) // also after SIGBUS
 	copy(b, content(a[3]))
-	if err := unix.Msync(b, unix.MS_SYNC); err != nil {
-		return "", err
-	}
-	return "", unix.Munmap(b)
+	return "", unix.Msync(b, unix.MS_SYNC)
 }
 
 // sum PATH: all that is in a file.

@@ -150,7 +150,7 @@ func newPair(t testing.TB) *pair {
 		}
 		t.Cleanup(func() {
 			w.close()
-			if err := os.RemoveAll(dir); err != nil {
+			if err := removeTree(dir); err != nil {
 				t.Error(err)
 			}
 		})
