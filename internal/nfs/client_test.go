@@ -176,7 +176,10 @@ func (p *peer) begin(name, life string) {
 	r = p.ask(createSession(p.clientID, p.sessions))
 	r.want(43, ok)
 	p.session, p.seq = r.Fixed(16), [4]uint32{}
+	p.in(3, reclaimComplete)
 }
+
+func reclaimComplete(w *xdr.Writer) { w.Uint32(58); w.Bool(false) }
 
 // op is an operation with its arguments.
 type op func(*xdr.Writer)

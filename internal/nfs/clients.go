@@ -43,14 +43,16 @@ type caller struct {
 	ended context.Context
 	end   context.CancelFunc
 
-	mu        sync.Mutex
-	reclaimed bool
-	sessions  [sessionsMax]*session
-	former    [sessionsMax]*session // of earlier hosts, as far as calls of them were sent again
-	states    map[uint64]state
-	opens     map[opened]*open
-	lockers   map[opened]int  // through how many opens an owner of locks has a state of a file
-	closed    map[uint64]bool // opens of earlier hosts
+	mu sync.Mutex
+	// It is known to be before, or after, RECLAIM_COMPLETE. Of one from an earlier host neither is.
+	reclaiming, reclaimed bool
+
+	sessions [sessionsMax]*session
+	former   [sessionsMax]*session // of earlier hosts, as far as calls of them were sent again
+	states   map[uint64]state
+	opens    map[opened]*open
+	lockers  map[opened]int  // through how many opens an owner of locks has a state of a file
+	closed   map[uint64]bool // opens of earlier hosts
 }
 
 func newCaller(t *host.Tenant, who identity) *caller {

@@ -55,6 +55,7 @@ const (
 	errSame            status = 10009
 	errDenied          status = 10010
 	errLocked          status = 10012
+	errGrace           status = 10013
 	errShareDenied     status = 10015
 	errClidInUse       status = 10017
 	errNoFileHandle    status = 10020

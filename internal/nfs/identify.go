@@ -51,6 +51,14 @@ func (c *compound) exchangeID() status {
 		if st != ok {
 			return st
 		}
+		if was := l.now.Load(); was != nil && was.uid != x.uid { // another has the name, and nothing was open by it
+			if c.session != nil && c.session.caller == was {
+				return errClidInUse
+			}
+			if err := l.bury(c.ctx); err != nil {
+				return c.statusOf(err)
+			}
+		}
 		c.w.Uint64(x.id)
 		c.w.Uint32(x.seq + 1)
 		if x == l.next {
@@ -99,6 +107,7 @@ func (l *lives) exchange(who identity, update bool) (*caller, status) {
 		who.id = uint64(l.tenant.ID())<<lifeBits | binary.BigEndian.Uint64(life[:])>>(64-lifeBits)
 	}
 	l.next = newCaller(l.tenant, who)
+	l.next.reclaiming = true
 	return l.next, ok
 }
 
@@ -145,6 +154,9 @@ func (c *compound) createSession() status {
 		return errBadXDR
 	}
 	if fore.request < messageMin || fore.answer < messageMin || fore.operations == 0 || fore.slots == 0 {
+		return errTooSmall
+	}
+	if back.request > 0 && back.request < callMin { // who wants no callbacks may say nothing of them
 		return errTooSmall
 	}
 	if flags&^flagsOfSession != 0 {
@@ -310,11 +322,23 @@ func (c *compound) reclaimComplete() status {
 	x := c.session.caller
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.reclaimed && !oneFS {
+	switch {
+	case oneFS && c.cur.none():
+		return errNoFileHandle
+	case oneFS:
+	case x.reclaimed:
 		return errCompleteAlready
+	default:
+		x.reclaiming, x.reclaimed = false, true
 	}
-	x.reclaimed = x.reclaimed || !oneFS
 	return ok
+}
+
+// early tells whether a client may not open files yet (RFC 8881, 18.51.3). It waits for nobody but itself.
+func (x *caller) early() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.reclaiming
 }
 
 // secInfo implements SECINFO.
@@ -329,12 +353,16 @@ func (c *compound) secInfo() status {
 
 // secInfoNoName implements SECINFO_NO_NAME.
 func (c *compound) secInfoNoName() status {
-	c.r.Uint32()
+	ofParent := c.r.Bool()
 	switch {
 	case c.r.Err() != nil:
 		return errBadXDR
 	case c.cur.none():
 		return errNoFileHandle
+	case ofParent:
+		if _, st := c.parent(); st != ok {
+			return st
+		}
 	}
 	return c.tellFlavors()
 }

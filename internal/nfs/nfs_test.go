@@ -593,6 +593,7 @@ func FuzzCompound(f *testing.F) {
 		}
 		id := ask(1, exchange("fuzz", "life", 0), nil).want(42, ok).Uint64()
 		p := &peer{session: ask(1, createSession(id, 1), nil).want(43, ok).Fixed(16)}
+		ask(2, func(w *xdr.Writer) { p.sequence(3, 1, false)(w); reclaimComplete(w) }, nil)
 		for _, seq := range []uint32{1, 1, 2} {
 			ask(n%16+1, p.sequence(0, seq, true), ops)
 		}

@@ -83,6 +83,9 @@ func (c *compound) open() status {
 	if st != ok {
 		return st
 	}
+	if c.session.caller.early() {
+		return errGrace
+	}
 	dir := c.cur
 	told := func() { // by its handle: nothing is known of a directory
 		c.w.Bool(false)

@@ -18,6 +18,8 @@ const (
 	sessionsMax = 4
 	// messageMin is what calls and answers have to have room for, in bytes.
 	messageMin = 256
+	// callMin is the length of a call of RPC without credentials or arguments.
+	callMin = 40
 	// comparedMax is how much of a call after SEQUENCE is compared with the one before it in its slot.
 	comparedMax = 1 << 10
 )

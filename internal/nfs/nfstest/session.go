@@ -214,6 +214,7 @@ func (m *mount) introduce(ctx context.Context) error {
 	}
 	err = (&Client{mount: m}).doIn(ctx, s, changes, func(q *call) { q.op(opReclaimComplete).Bool(false) }, func(r *reply) { r.op(opReclaimComplete) })
 	if err != nil && !errors.Is(err, errCompleteAlready) {
+		m.id = 0 // which is stale: the next try begins anew
 		return err
 	}
 	m.session.Store(s)
