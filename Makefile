@@ -12,13 +12,14 @@ FOR    ?= 5m
 DURATION ?= 20m
 SOAK ?= 30m
 ENTRIES ?= 1000000
+MOVES ?= 200
 SCHEDULES ?=
 PROGRAMS ?= .*
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo development)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 
-.PHONY: help build run test unit script e2e coherence released posix applications initiator guests guests-long faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test unit script e2e coherence released posix applications initiator guests guests-long faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
@@ -36,9 +37,10 @@ test: deps ## run every test: unit, stories, end to end
 unit script e2e coherence released posix initiator guests address faults: deps ## run one stage of the tests
 	scripts/test.sh $@
 
-guests-long: deps ## the longer tests with real kernels: multipath under every fault, SCSI through two gateways, OCFS2, LVM, systemd
+guests-long: deps ## the longer tests with real kernels: multipath under every fault, SCSI through two gateways, OCFS2, LVM, systemd, NFS under every fault
 	scripts/deps.sh guests
-	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run 'Two|Systemd' ./test/guests
+	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run 'Two|Systemd|ProgramsOverNFS' ./test/guests
+	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run OverNFS ./test/guests -vers 3
 
 crash: ## cut the power before every step of disks, logs and stores: ASHLAR_CRASH_SEEDS=how many workloads
 	ASHLAR_CRASH_SEEDS=$${ASHLAR_CRASH_SEEDS:-50} $(GO) test -timeout 30m -count 1 -run 'PowerMay|PowerLoss|NeverBegunTwice|OldOrNew|Power|Torn' \
@@ -88,6 +90,10 @@ scale: build ## measure what must hold at 10 million inodes and 64 clients at on
 
 stall: deps build ## measure how long applications wait when a node is killed, paused or silent; fails when a bar is missed
 	$(GO) run ./test/stall -bin $(ASHLAR)
+
+stall-nfs: deps ## the same for a kernel's NFS client that holds a lock, over MOVES=200 of its address; STALL="-vers 3 -sorts kill"
+	scripts/deps.sh guests
+	ASHLAR_E2E=required $(GO) test -count 1 -timeout 0 -v -run StallsOfNFS ./test/guests -moves $(MOVES) $(STALL)
 
 soak: deps build ## everything a file system can do, on one tree through two mounts, for SOAK=30m; fails on an error, a difference or a leak
 	$(GO) run ./test/soak -bin $(ASHLAR) -for $(SOAK)

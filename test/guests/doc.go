@@ -1,6 +1,8 @@
 // Package guests boots virtual machines with Debian's own kernel, for what only
-// a real kernel can show: its iSCSI initiator, multipath and cluster file
-// systems. Emulation is all it needs: a machine is up in some five seconds, and
+// a real kernel can show: its iSCSI initiator, multipath, cluster file
+// systems and NFS client.
+//
+// Emulation is all it needs: a machine is up in some five seconds, and
 // any number of them share one image, which scripts/guest.sh builds.
 //
 // A test enters a network namespace of its own (Main), in which guests and the

@@ -37,6 +37,7 @@ type Options struct {
 type Guest struct {
 	Name    string
 	Address string
+	number  int // the last part of Address
 	t       testing.TB
 	qemu    *exec.Cmd
 	ended   chan struct{} // closed when qemu has
@@ -73,7 +74,7 @@ func Boot(t testing.TB, name string, o Options) *Guest {
 		t.Fatalf("building the machine: %v", err)
 	}
 	n := int(machines.Add(1))
-	g := &Guest{Name: name, Address: fmt.Sprint(network, 100+n), t: t, ended: make(chan struct{}), jobs: map[int]*Job{}}
+	g := &Guest{Name: name, Address: fmt.Sprint(network, 100+n), number: 100 + n, t: t, ended: make(chan struct{}), jobs: map[int]*Job{}}
 	dir := t.TempDir()
 	if o.Units != "" {
 		own := filepath.Join(dir, "own")

@@ -105,18 +105,34 @@ func (g *Guest) Put(here, there string) {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", Host+":0")
+	job, conn := g.Converse("head -c %d >%s && chmod 755 %[2]s", len(b), there)
+	if err = conn.SetDeadline(time.Now().Add(commandMax)); err == nil {
+		_, err = conn.Write(b)
+	}
+	if job.Wait(commandMax); err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+// Converse starts a command whose standard input and output are a connection, until the test ends. That
+// takes a guest far less time than a command for each question.
+func (g *Guest) Converse(command string, args ...any) (*Job, net.Conn) {
+	g.t.Helper()
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(Host)})
 	if err != nil {
 		g.t.Fatal(err)
 	}
 	defer l.Close()
-	go func() {
-		if c, err := l.Accept(); err == nil {
-			_, _ = c.Write(b) // the guest counts what it gets
-			c.Close()
-		}
-	}()
-	g.Run("cat </dev/tcp/%s/%d >%[3]s && chmod 755 %[3]s && test $(stat -c %%s %[3]s) = %d", Host, l.Addr().(*net.TCPAddr).Port, there, len(b))
+	job := g.Start("exec <>/dev/tcp/%s/%d >&0\n%s", Host, l.Addr().(*net.TCPAddr).Port, fmt.Sprintf(command, args...))
+	if err := l.SetDeadline(time.Now().Add(commandMax)); err != nil {
+		g.t.Fatal(err)
+	}
+	conn, err := l.Accept()
+	if err != nil {
+		g.t.Fatalf("%s: %s: %v", g.Name, job.command, err)
+	}
+	g.t.Cleanup(func() { conn.Close() })
+	return job, conn
 }
 
 // listen takes results from the port until it is closed.

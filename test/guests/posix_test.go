@@ -35,13 +35,6 @@ func TestCallsOverNFSAreLikeLocalOnes(t *testing.T) {
 	g.Run(`cd /tmp && tar xf tables && mkdir local && truncate -s 400M disk && mkfs.ext4 -q -b 4096 -I 256 disk &&
 modprobe loop && mount -o loop disk local`)
 	g.Run("date -s @%d", time.Now().Unix()) // so that no file is older than its case
-	versions := []string{"4.2"}
-	for _, v := range versions {
-		g.Until(slow, "mount -t nfs -o vers=%s %s:/main /mnt", v, at)
-		status, out := g.Start("cd /tmp && ASHLAR_POSIX_DIR=/mnt ASHLAR_POSIX_REF=/tmp/local ./posix -test.run EveryCall").Status(5 * time.Minute)
-		if status != 0 {
-			t.Errorf("vers=%s:\n%s", v, out)
-		}
-		g.Run("umount /mnt")
-	}
+	g.mountMain(at)
+	g.Start("cd /tmp && ASHLAR_POSIX_DIR=/mnt ASHLAR_POSIX_REF=/tmp/local ./posix -test.run EveryCall").Wait(scriptMax)
 }

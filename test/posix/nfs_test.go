@@ -16,7 +16,7 @@ var notOverNFS = []struct {
 	pattern string
 	why     string
 }{
-	{"nfs nfs4", `^acl/`, "POSIX access control lists are no part of the protocol"},
+	{"nfs4", `^acl/`, "version 4 has access control lists of its own kind"},
 	{"nfs nfs4", `^atime/(the first read|a time that is set|what is copied)`, "the server does not see a read out of the client's cache"},
 	{"nfs nfs4", `^atime/a directory`, "nor a listing; and it is not told of O_NOATIME, with which trees are compared"},
 	{"nfs nfs4", `: btime `, "Linux 6.1 does not ask for the time of birth"},
