@@ -26,7 +26,7 @@ var notOverNFS = []struct {
 	{"nfs nfs4", `^truncate/setuid.*mapwrite`, "the server can not tell a mapped write from another"},
 	{"nfs nfs4", `u1 utimens f now omit`, "the server can not tell it from what a writer may do"},
 	{"nfs nfs4", `fallocate \w+ (keep|zero)`, "no operation makes room beyond the end, or zeros that take room"},
-	{"nfs nfs4", `^open/a file without a name`, "no operation makes one"},
+	{"nfs nfs4", `^open/a file without a name|: tmpfile `, "no operation makes a file without a name"},
 	{"nfs nfs4", `rename .*(noreplace|exchange|whiteout)`, "RENAME has no flags"},
 	{"nfs nfs4", `lives while it is open: (unlink|rename) `, "the client renames an open file to .nfsXXXX instead of removing it"},
 	{"nfs nfs4", `^unlink/.* gone but `, "the server does not know that a directory is open"},
@@ -34,6 +34,7 @@ var notOverNFS = []struct {
 	{"nfs4", `u1 listxattr`, "RFC 8276 has a permission to list them, which goes with that to read"},
 	{"nfs4", `punch,keep 1000000`, "not NFS: ext4 of the guests' Linux 6.1 moves no time for a hole beyond the end, later ones do"},
 	{"nfs", `xattr |fallocate |seek `, "version 3 has neither extended attributes nor holes"},
+	{"nfs", `^utimens/before 1970`, "its times are those from 1970 to 2106"},
 }
 
 const unsent = "the client does not send what changes neither owner nor size"
