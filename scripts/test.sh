@@ -16,7 +16,7 @@
 # posix   every call compared with the local file system
 # applications  some of the programs of make applications, compared likewise
 # initiator  the conformance suite of libiscsi against two gateways, while a third is killed
-# guests  a real kernel's initiator and multipath, in virtual machines; make guests-long has more
+# guests  a real kernel's initiator, multipath and NFS client, in virtual machines; make guests-long has more
 # address  who answers for floating addresses, on hosts that are network namespaces
 # faults  real processes in network namespaces suffer; histories are checked
 set -uo pipefail
@@ -119,7 +119,7 @@ run() {
 	guests)
 		# The machine is built outside the budget: it is fetched once.
 		if scripts/deps.sh guests && scripts/guest.sh >/dev/null; then
-			ASHLAR_E2E=required stage guests 160 -v ./test/guests
+			ASHLAR_E2E=required stage guests 330 -v ./test/guests
 		else
 			failed+=(guests)
 		fi
