@@ -108,12 +108,26 @@ func (k *keeper) tickle(ctx context.Context, tasks *sync.WaitGroup, announced <-
 		if ctx.Err() != nil {
 			return
 		}
+		if k.heard {
+			last = k.absent(last)
+		}
 		k.roll.complain(ctx, k.machine.Tickle(&k.a, last))
 		if !k.heard {
 			k.heard = true
 			tasks.Go(func() { k.roll.keep(ctx) })
 		}
 	}
+}
+
+// absent returns those of a list that are not connected here. A client of NFS 3 comes back from the port that it
+// had, and Linux answers one tickle in half a second (tcp_invalid_ratelimit): that is for the next owner's.
+func (k *keeper) absent(all []client.AddressClient) []client.AddressClient {
+	now, _ := k.machine.Clients(&k.a) // otherwise all are tickled
+	here := map[client.AddressClient]bool{}
+	for _, c := range now {
+		here[c] = true
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(c client.AddressClient) bool { return here[c] })
 }
 
 // release removes the address and ends its connections. Their clients are to hear of that from the next
