@@ -2,7 +2,10 @@ package client
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -87,4 +90,28 @@ func (c *Client) WatchDocuments(ctx context.Context, prefix string, revision uin
 			return r.Revision, err
 		}
 	}
+}
+
+// readAll decodes the documents whose names begin with prefix.
+func readAll[T any](ctx context.Context, docs DocumentReader, prefix string) ([]T, error) {
+	list, _, err := docs.Documents(ctx, prefix)
+	out := make([]T, len(list))
+	for i, d := range list {
+		if err := json.Unmarshal(d.Value, &out[i]); err != nil {
+			return nil, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+		}
+	}
+	return out, err
+}
+
+// removeNamed removes one of the documents that begin with prefix. It fails with ashlar.NotExist.
+func removeNamed(ctx context.Context, docs Documents, op, prefix, name string) error {
+	list, _, err := docs.Documents(ctx, prefix+name)
+	if err != nil {
+		return err
+	}
+	if len(list) == 0 || list[0].Name != prefix+name {
+		return ashlar.E(op, ashlar.NotExist, name, errors.New("there is none of that name"))
+	}
+	return docs.PutDocuments(ctx, Document{Name: list[0].Name, Version: list[0].Version})
 }

@@ -70,14 +70,7 @@ func PutZone(ctx context.Context, docs Documents, z Zone) error {
 
 // RemoveZone removes a zone. It fails with ashlar.NotExist.
 func RemoveZone(ctx context.Context, docs Documents, name string) error {
-	list, _, err := docs.Documents(ctx, ZoneDocuments+name)
-	if err != nil {
-		return err
-	}
-	if len(list) == 0 || list[0].Name != ZoneDocuments+name {
-		return ashlar.E("remove zone", ashlar.NotExist, name, errors.New("there is none of that name"))
-	}
-	return docs.PutDocuments(ctx, Document{Name: list[0].Name, Version: list[0].Version})
+	return removeNamed(ctx, docs, "remove zone", ZoneDocuments, name)
 }
 
 // SetGatewayLoad says how busy the processors of a gateway are, in percent.

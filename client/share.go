@@ -1,0 +1,170 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// Limits of shares.
+const (
+	// SharesMax is how many there may be.
+	SharesMax = 1024
+	// ShareNameMax is how many characters a name may have ([MS-FSCC] 2.1.6).
+	ShareNameMax = 80
+)
+
+// Share is a directory that gateways serve over SMB.
+type Share struct {
+	Name     string `json:"name"` // case does not tell two apart
+	Volume   string `json:"volume"`
+	Path     string `json:"path"` // in the volume, rooted
+	Comment  string `json:"comment"`
+	ReadOnly bool   `json:"read_only"`
+	Guest    bool   `json:"guest"`  // no password is needed
+	Hidden   bool   `json:"hidden"` // from who browses
+	// Users may connect, and the members of those that begin with @. Without any, all may.
+	Users []string  `json:"users"`
+	Mode  ShareMode `json:"mode"`
+	// Options are further parameters of smb.conf(5): those that ShareOption knows.
+	Options map[string]string `json:"options"`
+}
+
+// ShareMode says which of two things a share has, of which Samba allows one.
+type ShareMode string
+
+// The values of ShareMode.
+const (
+	// ShareLocks has locks of byte ranges hold against NFS and mounts too. It is the default.
+	ShareLocks ShareMode = "shared-locks"
+	// ShareDurable keeps files open for a client that has lost its connection.
+	ShareDurable ShareMode = "durable-handles"
+)
+
+// shareOptions neither run a program, nor name a file of the gateway, nor undo what the cluster needs.
+var shareOptions = []string{
+	"access based share enum", "acl allow execute always", "admin users", "case sensitive", "create mask", "default case",
+	"delete veto files", "directory mask", "dos filemode", "force create mode", "force directory mode", "force group", "force user",
+	"guest only", "hide dot files", "hide files", "hide unreadable", "hosts allow", "hosts deny", "inherit acls", "inherit owner",
+	"inherit permissions", "invalid users", "level2 oplocks", "map acl inherit", "max connections", "oplocks", "preserve case",
+	"read list", "server smb encrypt", "short preserve case", "veto files", "write list",
+}
+
+// ShareOptions lists the parameters that Share.Options may have.
+func ShareOptions() []string { return slices.Clone(shareOptions) }
+
+// ShareOption returns the one form of a parameter's name, in which neither case nor blanks count,
+// and whether a share may have it.
+func ShareOption(name string) (string, bool) {
+	bare := func(s string) string { return strings.ToLower(strings.Join(strings.Fields(s), "")) }
+	for _, o := range shareOptions {
+		if bare(o) == bare(name) {
+			return o, true
+		}
+	}
+	return name, false
+}
+
+// Source is the shared directory as VOLUME:/path.
+func (s *Share) Source() string { return s.Volume + ":" + s.Path }
+
+// confValue tells whether smb.conf can have a text as a value, and read it as it is.
+func confValue(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl) && !strings.HasSuffix(s, `\`) && s == strings.TrimSpace(s)
+}
+
+// Check brings a share into its one form, or says what is wrong with it.
+func (s *Share) Check() error {
+	fail := func(format string, a ...any) error {
+		return ashlar.E("share", ashlar.Invalid, s.Name, fmt.Errorf(format, a...))
+	}
+	const notInNames = `"\/[]:|<>+=;,*?%`
+	s.Path, s.Mode, s.Comment = rooted(s.Path), cmp.Or(s.Mode, ShareLocks), strings.TrimSpace(s.Comment)
+	switch {
+	case s.Name == "" || utf8.RuneCountInString(s.Name) > ShareNameMax || !confValue(s.Name) || strings.ContainsAny(s.Name, notInNames) || strings.Contains(s.Name, "  "):
+		return fail("a name has 1 to %d characters, single blanks, and none of %s", ShareNameMax, notInNames)
+	case slices.Contains([]string{"global", "globals", "homes", "printers", "ipc$"}, shareKey(s.Name)):
+		return fail("that name means something else to Samba")
+	case s.Volume == "" || strings.Contains(s.Volume, "/") || strings.Trim(s.Volume, ".") == "":
+		return fail("no volume is named")
+	case !confValue(s.Source()) || strings.ContainsAny(s.Source(), `%"`) || strings.Contains(s.Path, "  "):
+		return fail(`Samba would misread %q: it has %%, ", two blanks in a row, or ends with one`, s.Source())
+	case !confValue(s.Comment):
+		return fail(`a comment is one line that does not end with \`)
+	case s.Mode != ShareLocks && s.Mode != ShareDurable:
+		return fail("mode %q: want %s or %s", s.Mode, ShareLocks, ShareDurable)
+	}
+	for _, u := range s.Users {
+		if u == "" || !confValue(u) || strings.Contains(u, `"`) {
+			return fail("%q is neither a user nor a @group", u)
+		}
+	}
+	options := map[string]string{}
+	for name, value := range s.Options {
+		name, known := ShareOption(name)
+		if !known {
+			return fail("it can not have the option %q; there are: %s", name, strings.Join(shareOptions, ", "))
+		}
+		if options[name] = strings.TrimSpace(value); !confValue(options[name]) {
+			return fail(`%s: a value is one line that does not end with \`, name)
+		}
+	}
+	s.Users, s.Options = append([]string{}, s.Users...), options
+	return nil
+}
+
+// shareKey is the same for names that Samba takes for the same.
+func shareKey(name string) string { return strings.ToLower(strings.ReplaceAll(name, " ", "")) }
+
+// AddShares has gateways share directories, all of them or, with an error, none. Each takes the place
+// of a share of its name.
+func AddShares(ctx context.Context, docs Documents, add ...Share) error {
+	list, _, err := docs.Documents(ctx, sharePrefix)
+	if err != nil {
+		return err
+	}
+	versions := map[string]uint64{}
+	for _, d := range list {
+		versions[d.Name] = d.Version
+	}
+	var put []Document
+	for _, s := range add {
+		if err := s.Check(); err != nil {
+			return err
+		}
+		d := Document{Name: sharePrefix + shareKey(s.Name)}
+		if slices.ContainsFunc(put, func(o Document) bool { return o.Name == d.Name }) {
+			return ashlar.E("share", ashlar.Exist, s.Name, errors.New("two have that name"))
+		}
+		if d.Value, err = json.Marshal(s); err != nil {
+			return err
+		}
+		d.Version = versions[d.Name]
+		if versions[d.Name] = d.Version; len(versions) > SharesMax {
+			return ashlar.E("share", ashlar.TooBig, s.Name, fmt.Errorf("at most %d shares", SharesMax))
+		}
+		put = append(put, d)
+	}
+	if len(put) == 0 {
+		return nil
+	}
+	return docs.PutDocuments(ctx, put...)
+}
+
+// ReadShares lists the shares by name.
+func ReadShares(ctx context.Context, docs DocumentReader) ([]Share, error) {
+	return readAll[Share](ctx, docs, sharePrefix)
+}
+
+// RemoveShare has a directory be shared no more. It fails with ashlar.NotExist.
+func RemoveShare(ctx context.Context, docs Documents, name string) error {
+	return removeNamed(ctx, docs, "remove share", sharePrefix, shareKey(name))
+}
