@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -49,23 +51,33 @@ const (
 	ShareDurable ShareMode = "durable-handles"
 )
 
+// What values match. Samba refuses its whole configuration for one that it can not read.
+const (
+	confBool = "yes|no|true|false|on|off|1|0"
+	confMode = "[0-7]{1,5}"
+	confText = ".*"
+)
+
 // shareOptions neither run a program, nor name a file of the gateway, nor undo what the cluster needs.
-var shareOptions = []string{
-	"access based share enum", "acl allow execute always", "admin users", "case sensitive", "create mask", "default case",
-	"delete veto files", "directory mask", "dos filemode", "force create mode", "force directory mode", "force group", "force user",
-	"guest only", "hide dot files", "hide files", "hide unreadable", "hosts allow", "hosts deny", "inherit acls", "inherit owner",
-	"inherit permissions", "invalid users", "level2 oplocks", "map acl inherit", "max connections", "oplocks", "preserve case",
-	"read list", "server smb encrypt", "short preserve case", "veto files", "write list",
+var shareOptions = map[string]string{
+	"access based share enum": confBool, "acl allow execute always": confBool, "delete veto files": confBool, "dos filemode": confBool,
+	"guest only": confBool, "hide dot files": confBool, "hide unreadable": confBool, "inherit acls": confBool, "inherit permissions": confBool,
+	"level2 oplocks": confBool, "map acl inherit": confBool, "oplocks": confBool, "preserve case": confBool, "short preserve case": confBool,
+	"create mask": confMode, "directory mask": confMode, "force create mode": confMode, "force directory mode": confMode,
+	"admin users": confText, "force group": confText, "force user": confText, "hide files": confText, "hosts allow": confText,
+	"hosts deny": confText, "invalid users": confText, "read list": confText, "veto files": confText, "write list": confText,
+	"case sensitive": "auto|" + confBool, "default case": "lower|upper", "inherit owner": "no|yes|windows and unix|unix only",
+	"max connections": "[0-9]{1,9}", "server smb encrypt": "default|if_required|desired|required|mandatory|auto|enabled|disabled|" + confBool,
 }
 
 // ShareOptions lists the parameters that Share.Options may have.
-func ShareOptions() []string { return slices.Clone(shareOptions) }
+func ShareOptions() []string { return slices.Sorted(maps.Keys(shareOptions)) }
 
 // ShareOption returns the one form of a parameter's name, in which neither case nor blanks count,
 // and whether a share may have it.
 func ShareOption(name string) (string, bool) {
 	bare := func(s string) string { return strings.ToLower(strings.Join(strings.Fields(s), "")) }
-	for _, o := range shareOptions {
+	for o := range shareOptions {
 		if bare(o) == bare(name) {
 			return o, true
 		}
@@ -111,10 +123,13 @@ func (s *Share) Check() error {
 	for name, value := range s.Options {
 		name, known := ShareOption(name)
 		if !known {
-			return fail("it can not have the option %q; there are: %s", name, strings.Join(shareOptions, ", "))
+			return fail("it can not have the option %q; there are: %s", name, strings.Join(ShareOptions(), ", "))
 		}
 		if options[name] = strings.TrimSpace(value); !confValue(options[name]) {
 			return fail(`%s: a value is one line that does not end with \`, name)
+		}
+		if !regexp.MustCompile("(?i)^(" + shareOptions[name] + ")$").MatchString(options[name]) {
+			return fail("%s = %s: want %s", name, options[name], shareOptions[name])
 		}
 	}
 	s.Users, s.Options = append([]string{}, s.Users...), options

@@ -43,8 +43,8 @@ func (a Account) String() string { return a.Name }
 // vault seals secrets with a key that whoever has the cluster's secret has.
 type vault struct{ aead cipher.AEAD }
 
-func newVault(secret []byte) (vault, error) {
-	key, err := hkdf.Key(sha256.New, secret, nil, vaultLabel, 32)
+func newVault(secret []byte, label string) (vault, error) {
+	key, err := hkdf.Key(sha256.New, secret, nil, label, 32)
 	if err != nil {
 		return vault{}, err
 	}

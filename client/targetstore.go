@@ -55,7 +55,7 @@ type TargetStore struct {
 // NewTargetStore returns the configuration that is in docs. secret is the
 // cluster's.
 func NewTargetStore(docs Documents, secret []byte) (*TargetStore, error) {
-	v, err := newVault(secret)
+	v, err := newVault(secret, vaultLabel)
 	return &TargetStore{docs: docs, vault: v}, err
 }
 

@@ -134,7 +134,7 @@ ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 		newStatusCmd(g), newWhyCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
 		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
-	root.AddCommand(newTargetCmd(g), newExportCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
+	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
 	return root
 }
 

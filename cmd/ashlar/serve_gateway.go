@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway"
 	"github.com/ashlarfs/ashlar/internal/nfs"
 	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/smb"
 )
 
 // gatewayStop is how much of a clean stop the gateway may take.
@@ -82,7 +83,8 @@ func (r *role) run(ctx context.Context, n *node) error {
 	r.mu.Lock()
 	r.now = g
 	r.mu.Unlock()
-	addresses, ready := startAddresses(n, c, g, dir)
+	samba := smb.Start(n.conf, c, n.log)
+	addresses, ready := startAddresses(n, c, g, samba, dir)
 	nfsConf := nfsConfig(n, conf, c)
 	nfsConf.Network, nfsConf.Ready = addresses, ready
 	nfsCtx, stopNFS := context.WithCancel(context.WithoutCancel(ctx))
@@ -103,6 +105,8 @@ func (r *role) run(ctx context.Context, n *node) error {
 		n.log.Warn("gateway", "err", err)
 	}
 	stopNFS() // only now: nobody is to be refused at an address that is still here
+	samba.Stop()
+	defer samba.Wait(sctx)
 	if err := g.Stop(sctx); err != nil {
 		n.log.Warn("gateway", "err", err)
 	}
@@ -114,15 +118,16 @@ func (r *role) run(ctx context.Context, n *node) error {
 }
 
 // startAddresses has floating addresses come to a gateway, once NFS has said by ready that it serves.
-func startAddresses(n *node, c *client.Client, g *gateway.Gateway, dir string) (s *address.Service, ready func(check func(context.Context) error)) {
+func startAddresses(n *node, c *client.Client, g *gateway.Gateway, samba *smb.Service, dir string) (s *address.Service, ready func(check func(context.Context) error)) {
 	var checkNFS atomic.Pointer[func(context.Context) error]
 	began := time.Now()
 	return address.Start(address.Config{
 		Name: n.conf.Name, Cluster: address.Of(c), Grace: n.conf.Timing.Dead - n.conf.Timing.Lease, Logger: n.log, Dir: dir,
 		Gateways: func() (willing, settled []string, ok bool) {
 			willing, settled, ok = g.Willing()
-			return willing, settled, ok && (checkNFS.Load() != nil || time.Since(began) > nfsStart)
+			return willing, settled, ok && samba.Known() && (checkNFS.Load() != nil || time.Since(began) > nfsStart)
 		},
+		Ailing: samba.Ailing,
 		Services: map[string]address.Check{"iSCSI": g.Check, "NFS": func(ctx context.Context) error {
 			if check := checkNFS.Load(); check != nil {
 				return (*check)(ctx)

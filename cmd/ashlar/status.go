@@ -66,6 +66,7 @@ func runStatus(ctx context.Context, g *global, o statusOptions) error {
 		all := statusGateways(ctx, a)
 		st.Problems = append(st.Problems, gatewayRisks(all)...)
 		st.Problems = append(st.Problems, statusAddresses(ctx, a, all)...)
+		st.Problems = append(st.Problems, statusSMB(ctx, a, all)...)
 		if g.json {
 			err = printJSON(g.Out, struct {
 				*wire.Status

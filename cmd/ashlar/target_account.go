@@ -54,13 +54,13 @@ func (g *global) warnOfReaders(file string) {
 
 // readSecret reads a secret from a file, the environment, a terminal without
 // showing it, or standard input.
-func (g *global) readSecret(file, prompt string) ([]byte, error) {
+func (g *global) readSecret(file, env, prompt string) ([]byte, error) {
 	if file != "" {
 		g.warnOfReaders(file)
 		b, err := os.ReadFile(file)
 		return bytes.TrimRight(b, "\r\n"), err
 	}
-	if s, ok := os.LookupEnv(secretEnv); ok {
+	if s, ok := os.LookupEnv(env); ok {
 		return []byte(s), nil
 	}
 	if f, ok := g.In.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
@@ -88,7 +88,7 @@ login that was overheard, and some initiators take no more.
 		Example: "  ashlar target account " + verb + " host1 --secret-file /root/host1.secret\n  openssl rand -hex 8 | tee host1.secret | ashlar target account " + verb + " host1",
 		Args:    args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			secret, err := g.readSecret(file, "secret of "+a[0])
+			secret, err := g.readSecret(file, secretEnv, "secret of "+a[0])
 			if err != nil {
 				return err
 			}

@@ -69,6 +69,8 @@ type Config struct {
 	Dir string
 	// Services tell, by name, whether what the gateway serves works.
 	Services map[string]Check
+	// Ailing, unless it is nil, returns what is wrong with a service that watches itself. That counts at once.
+	Ailing func() string
 	// Machine stands in for the kernel, unless it is nil.
 	Machine Machine
 }
@@ -272,6 +274,9 @@ func (s *Service) view() *View {
 	}
 	me := client.AddressNode{Life: uint64(s.conf.Cluster.Session()), Has: maps.Clone(s.has), Unable: map[netip.Addr]string{}}
 	me.Ailing, me.Spare = s.services.failed(), s.spare()
+	if me.Ailing == "" && s.conf.Ailing != nil {
+		me.Ailing = s.conf.Ailing()
+	}
 	if me.Failed = s.checks.failed(); s.leaving {
 		me.Failed = "it stops"
 	}

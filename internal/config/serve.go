@@ -75,6 +75,7 @@ type Gateway struct {
 	Announce []string // host:port that initiators are told of; none: by which they came
 	NFS      string   // host:port to listen at while something is exported
 	NoNFS3   bool     // only NFS 4 is served: no UDP, no portmap
+	SMB      *bool    // whether it serves SMB; nil: as `ashlar smb enable` says
 	// Connections and Recovery are the most that is agreed to: TCP connections of
 	// an iSCSI session, and the error recovery level.
 	Connections int
@@ -124,6 +125,9 @@ type serveFile struct {
 		Connections *int `toml:"connections"`
 		Recovery    int  `toml:"recovery"`
 	} `toml:"gateway"`
+	SMB *struct {
+		Enabled *bool `toml:"enabled"`
+	} `toml:"smb"`
 	Timing struct {
 		Lease    string `toml:"lease"`
 		Renew    string `toml:"renew"`
@@ -372,7 +376,13 @@ func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS)+g.Recovery > 0 || g.Connections != nil || g.NFS3 != nil {
 			a.addf(src.at("gateway"), "gateway", "add gateway to roles, or take the table away", "portals on a node that is no gateway")
 		}
+		if f.SMB != nil {
+			a.addf(src.at("smb"), "smb", "add gateway to roles, or take the table away", "SMB on a node that is no gateway")
+		}
 		return
+	}
+	if f.SMB != nil {
+		c.Gateway.SMB = cmp.Or(f.SMB.Enabled, new(true))
 	}
 	c.Gateway.Portals, c.Gateway.Announce, c.Gateway.Connections = f.Gateway.Portals, f.Gateway.Announce, 1
 	if n := f.Gateway.Connections; n != nil {

@@ -68,6 +68,9 @@ func ServeText(s *Serve, secretFile string) []byte {
 		if g.Recovery > 0 {
 			line("recovery = %d # highest error recovery level", g.Recovery)
 		}
+		if g.SMB != nil {
+			line("\n[smb]\nenabled = %t # whatever `ashlar smb enable` says", *g.SMB)
+		}
 	}
 	if t := s.Timing; t != (Timing{}) && t != defaultTiming {
 		line("")

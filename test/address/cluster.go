@@ -31,7 +31,7 @@ type cluster struct {
 	t *testing.T
 }
 
-func start(t *testing.T, binary string) *cluster {
+func start(t *testing.T, binary string, prepare ...func(*network)) *cluster {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		if os.Getenv("ASHLAR_E2E") == "required" {
@@ -51,6 +51,9 @@ func start(t *testing.T, binary string) *cluster {
 		t.Fatal(err)
 	}
 	c := &cluster{n, t}
+	for _, f := range prepare {
+		f(n)
+	}
 	for _, h := range n.hosts {
 		if err := n.start(h); err != nil {
 			t.Fatal(err)

@@ -4,6 +4,7 @@
 package address
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -11,7 +12,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -67,13 +67,7 @@ func sweep() error {
 		if _, gone := os.Stat("/proc/" + pid); gone == nil {
 			continue
 		}
-		inside, perr := exec.Command("ip", "netns", "pids", name).Output()
-		for _, p := range strings.Fields(string(inside)) {
-			if n, nerr := strconv.Atoi(p); nerr == nil {
-				_ = syscall.Kill(n, syscall.SIGKILL) // it may have ended
-			}
-		}
-		err = errors.Join(err, perr, commands("ip netns del "+name))
+		err = errors.Join(err, signalAll(name, "", syscall.SIGKILL), commands("ip netns del "+name))
 	}
 	return err
 }
@@ -84,7 +78,7 @@ func newNetwork(dir, bin string, nodes int) (*network, error) {
 		return nil, err
 	}
 	unique := fmt.Sprintf("%s%d-", namespaces, os.Getpid())
-	n := &network{dir: dir, bin: bin, hub: unique + "hub", client: &host{name: "client", ns: unique + "client"}}
+	n := &network{dir: dir, bin: bin, hub: unique + "hub", client: &host{name: "client", ns: unique + "client", dir: filepath.Join(dir, "client")}}
 	in := "ip -n " + n.hub + " link "
 	err := commands("ip netns add "+n.hub, in+"add prv type bridge", in+"add pub type bridge", in+"set prv up", in+"set pub up")
 	if err != nil {
@@ -156,7 +150,7 @@ func (n *network) start(h *host) error {
 	}
 	defer log.Close()
 	// ip becomes the node: the process started is the one to kill.
-	h.cmd = exec.Command("ip", "netns", "exec", h.ns, n.bin, "serve", "--config", filepath.Join(h.dir, "ashlar.toml"))
+	h.cmd = h.command(context.Background(), n.bin, "serve", "--config", filepath.Join(h.dir, "ashlar.toml"))
 	h.cmd.Stdout, h.cmd.Stderr = log, log
 	if _, err := os.Stat(h.rules()); err == nil {
 		h.cmd.Env = append(os.Environ(), faults.Env+"="+h.rules())
@@ -187,7 +181,7 @@ func (n *network) close() error {
 			_ = h.cmd.Process.Kill() // it may have ended
 			<-h.gone
 		}
-		errs = append(errs, commands("ip netns del "+h.ns))
+		errs = append(errs, signalAll(h.ns, "", syscall.SIGKILL), commands("ip netns del "+h.ns))
 	}
 	return errors.Join(append(errs, commands("ip netns del "+n.hub))...)
 }

@@ -59,6 +59,7 @@ var places = map[string]place{
 	"internal/address":     {5, clients},
 	"internal/dns":         {5, clients},
 	"internal/schedule":    {5, clients},
+	"internal/smb":         {5, clients},
 	"internal/tgtadm":      {5, clients},
 	"internal/faults":      {6, top},
 	"internal/devcluster":  {6, top},
@@ -194,6 +195,7 @@ var engines = map[string][]string{
 	"github.com/jedib0t/go-pretty":      {"cmd/ashlar"},
 	"github.com/pelletier/go-toml":      {"internal/config"},
 	"github.com/anishathalye/porcupine": {"test"},
+	"golang.org/x/crypto":               {"client"},
 	"github.com/miekg/dns":              {"internal/dns"},
 	"github.com/vishvananda/netlink":    {"internal/address"},
 }

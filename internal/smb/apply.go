@@ -1,0 +1,162 @@
+package smb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+)
+
+// write replaces a file that has another text.
+func (h *head) write(name, text string, mode fs.FileMode) error {
+	if h.files[name] == text {
+		return nil
+	}
+	err := config.WriteFile(name, []byte(text), mode)
+	if err == nil {
+		h.files[name] = text
+	}
+	return err
+}
+
+// apply puts users and shares in force as far as it can, and returns what is lacking.
+func (h *head) apply(ctx context.Context) error {
+	all := h.wanted.Load()
+	h.edition = all.Edition
+	shares, err := h.mountShares(ctx, all.Shares)
+	return errors.Join(err, h.applyUsers(ctx, all.Users), h.applyShares(ctx, shares))
+}
+
+// applyUsers writes smbpasswd(5), which smbd reads at each login.
+func (h *head) applyUsers(ctx context.Context, users []client.SMBUser) error {
+	found, lacks := accounts(ctx, users)
+	if lacks == nil {
+		h.accounts = found
+	}
+	var b strings.Builder
+	for _, u := range users {
+		hash, err := u.Hash(h.node.Secret)
+		if uid, known := h.accounts[u.Name]; known && err == nil {
+			fmt.Fprintf(&b, "%s:%d:%s:%X:[UX         ]:LCT-00000001:\n", u.Name, uid, strings.Repeat("X", 32), hash)
+		}
+		lacks = errors.Join(lacks, err)
+	}
+	return errors.Join(lacks, h.write(usersFile, written+b.String(), 0o600))
+}
+
+// mountShares returns those shares that can be served.
+func (h *head) mountShares(ctx context.Context, all []client.Share) (shares []client.Share, lacks error) {
+	failed := map[string]error{}
+	for _, s := range all {
+		err := s.Check() // a later release may have written it
+		if err == nil && h.mounts[s.Volume] == nil && failed[s.Volume] == nil {
+			var m *mount
+			if m, failed[s.Volume] = mountVolume(ctx, s.Volume); m != nil {
+				h.mounts[s.Volume] = m
+			}
+		}
+		if err = errors.Join(err, failed[s.Volume]); err != nil {
+			lacks = errors.Join(lacks, fmt.Errorf("share %s is left out: %w", s.Name, err))
+			continue
+		}
+		shares = append(shares, s)
+	}
+	return shares, lacks
+}
+
+// applyShares writes smb.conf, and takes away what is shared no more.
+func (h *head) applyShares(ctx context.Context, shares []client.Share) error {
+	extra, err := h.extra()
+	if err != nil {
+		return err
+	}
+	if text := smbConf(h.server, shares, extra); text != h.files[confFile] {
+		if err := h.reload(ctx, text); err != nil {
+			return err
+		}
+	}
+	for _, was := range h.shares {
+		if !slices.ContainsFunc(shares, func(s client.Share) bool { return strings.EqualFold(s.Name, was.Name) && s.Source() == was.Source() }) {
+			if err := h.control(ctx, "close-share", was.Name); err != nil {
+				return err
+			}
+		}
+	}
+	h.shares = shares
+	for volume, m := range h.mounts {
+		if !slices.ContainsFunc(shares, func(s client.Share) bool { return s.Volume == volume }) {
+			m.stop()
+			delete(h.mounts, volume)
+		}
+	}
+	return nil
+}
+
+// extra returns the administrator's parameters.
+func (h *head) extra() (string, error) {
+	if h.node.File == "" {
+		return "", nil
+	}
+	text, err := os.ReadFile(filepath.Join(filepath.Dir(h.node.File), extraName))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return string(text), err
+}
+
+// reload gives Samba a configuration, if it can read it.
+func (h *head) reload(ctx context.Context, text string) error {
+	const next = confFile + ".next"
+	if err := h.write(next, text, 0o600); err != nil {
+		return err
+	}
+	if _, err := tool(ctx, "testparm", "--suppress-prompt", "--skip-logic-checks", next); err != nil {
+		return fmt.Errorf("no change is in force, look at %s: %w", extraName, err)
+	}
+	if err := h.write(confFile, text, 0o644); err != nil || h.daemons[len(h.daemons)-1].name != "smbd" {
+		return err
+	}
+	err := h.control(ctx, "reload-config")
+	if err != nil {
+		h.files[confFile] = "" // so it is tried again
+	}
+	return err
+}
+
+// control sends a message to smbd and its children.
+func (h *head) control(ctx context.Context, message ...string) error {
+	_, err := tool(ctx, append([]string{"smbcontrol", "-s", confFile, "--", "smbd"}, message...)...)
+	return err
+}
+
+func (h *head) writeNodes(nodes []netip.Addr) error {
+	var b strings.Builder
+	for _, addr := range nodes {
+		fmt.Fprintln(&b, addr)
+	}
+	return h.write(ctdbDir+"/nodes", b.String(), 0o600)
+}
+
+// applyNodes tells a running CTDB of new nodes. That fails until all heads have written the same list.
+func (h *head) applyNodes(ctx context.Context) error {
+	nodes := h.wanted.Load().Nodes
+	if len(nodes) == h.nodes {
+		return nil
+	}
+	if err := h.writeNodes(nodes); err != nil {
+		return err
+	}
+	_, err := tool(ctx, "ctdb", "reloadnodes")
+	if err == nil {
+		h.nodes = len(nodes)
+	}
+	return err
+}

@@ -1,0 +1,57 @@
+package smb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// Administrator is who may add computers to a domain.
+type Administrator struct{ User, Password string }
+
+// Here tells whether this process can act for the head of a cluster, as Join and Leave do.
+func Here(secret []byte) error {
+	if own, err := client.LoadConfig(clientFile); err != nil || string(own.Secret) != string(secret) {
+		return ashlar.E("domain", ashlar.Invalid, "", errors.New("this is for root, on a gateway that serves SMB: see `ashlar smb status`"))
+	}
+	return installed(true)
+}
+
+// Join gives a server an account in its realm, and returns the domain's short name. CTDB takes the account's
+// password to all heads. The DNS is left alone: it would be told the addresses of this machine.
+func Join(ctx context.Context, server client.SMBServer, by Administrator) (workgroup string, err error) {
+	out, err := by.ads(ctx, server, "workgroup")
+	_, after, found := strings.Cut(out, "Workgroup: ")
+	if err != nil || !found {
+		return "", errors.Join(fmt.Errorf("no controller of %s is found; /etc/resolv.conf has to name a server that knows the domain", server.Realm), err)
+	}
+	server.Workgroup, _, _ = strings.Cut(after, "\n")
+	if err := server.Check(); err != nil {
+		return "", err
+	}
+	_, err = by.ads(ctx, server, "join", "--no-dns-updates")
+	return server.Workgroup, err
+}
+
+// Leave removes that account.
+func Leave(ctx context.Context, server client.SMBServer, by Administrator) error {
+	_, err := by.ads(ctx, server, "leave")
+	return err
+}
+
+// ads runs net(8) with the head's configuration, as another server.
+func (a Administrator) ads(ctx context.Context, server client.SMBServer, args ...string) (string, error) {
+	conf := fmt.Sprintf("%s.%d", confFile, os.Getpid())
+	if err := os.WriteFile(conf, []byte("[global]\ninclude = "+confFile+"\n"+identity(server)), 0o600); err != nil {
+		return "", err
+	}
+	defer os.Remove(conf)
+	c := command(ctx, append([]string{"net", "-s", conf, "--user=" + a.User, "ads"}, args...)...)
+	c.Env = append(c.Env, "PASSWD="+a.Password)
+	return output(c)
+}

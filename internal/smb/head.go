@@ -1,0 +1,234 @@
+package smb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+)
+
+const (
+	// startMax is how long a daemon may take to answer for the first time.
+	startMax = 45 * time.Second
+	// probeEvery is how often children are asked, and silentMax how long they may fail until they are ended.
+	probeEvery = time.Second
+	silentMax  = 15 * time.Second
+	// applyEvery is how often it is looked at what no document tells: accounts, volumes, extraName.
+	applyEvery = 5 * time.Second
+)
+
+// errOutdated ends a head that was started for something else than is wanted now.
+var errOutdated = errors.New("the documents have changed")
+
+// head is one life of Samba at a gateway. One goroutine uses it.
+type head struct {
+	*Service
+	session ashlar.SessionID
+	server  client.SMBServer
+	claim   *os.File
+	daemons []*child // in the order of their start
+	probes  []func(context.Context) error
+	mounts  map[string]*mount // by volume
+
+	// What is in force.
+	files    map[string]string
+	nodes    int
+	shares   []client.Share
+	accounts map[string]uint32
+	edition  string
+}
+
+func newHead(s *Service) *head {
+	return &head{Service: s, session: s.cluster.Session(), server: s.wanted.Load().Server, mounts: map[string]*mount{}, files: map[string]string{}}
+}
+
+// run serves, and returns why it does no more.
+func (h *head) run(ctx context.Context) (err error) {
+	if h.claim, err = claimMachine(ctx, h.server.Realm != ""); err != nil {
+		return err
+	}
+	if err := h.prepare(ctx); err != nil {
+		return err
+	}
+	// ctdbd reads nothing but /etc/ctdb, which stays the administrator's.
+	err = h.start(ctx, "ctdbd", ctdbAnswers, "unshare", "--mount", "--propagation=slave",
+		"sh", "-c", "mount -n --bind "+ctdbDir+" /etc/ctdb && exec ctdbd --interactive")
+	if err != nil {
+		return err
+	}
+	if err := h.apply(ctx); h.files[confFile] == "" || h.files[usersFile] == "" {
+		return err // what else is lacking, watch tells
+	}
+	if _, err := tool(ctx, "net", "-s", confFile, "setlocalsid", serverSID(h.node.Cluster)); err != nil {
+		return err
+	}
+	if h.server.Realm != "" {
+		if err := h.startSamba(ctx, "winbindd", winbindAnswers); err != nil {
+			return err
+		}
+	}
+	if err := h.startSamba(ctx, "smbd", smbdAnswers); err != nil {
+		return err
+	}
+	return h.watch(ctx)
+}
+
+// prepare makes the gateway one of CTDB's nodes, and writes what the daemons read.
+func (h *head) prepare(ctx context.Context) error {
+	addr, err := h.enrol(ctx)
+	if err != nil {
+		return err
+	}
+	state, err := filepath.Abs(filepath.Join(h.node.Data, "smb"))
+	if err != nil {
+		return err
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	for _, old := range []string{selfLink, ctdbDir, runDir + "/cache"} {
+		err = errors.Join(err, os.RemoveAll(old))
+	}
+	for _, dir := range []string{state + "/persistent", ctdbDir + "/volatile", ctdbDir + "/state", ctdbDir + "/events/legacy", runDir + "/private"} {
+		err = errors.Join(err, os.MkdirAll(dir, 0o700))
+	}
+	nodes := h.wanted.Load().Nodes
+	h.nodes = len(nodes)
+	return cmp.Or(err, os.Symlink(self, selfLink),
+		openDirs(filepath.Dir(ctdbSocket), filepath.Dir(winbindSocket), runDir+"/lock", runDir+"/cache", runDir+"/state"),
+		h.write(runDir+"/secret", string(h.node.Secret), 0o600),
+		h.write(clientFile, string(config.ClientText(h.node.Cluster, h.node.Masters, "secret", "")), 0o600),
+		h.write(ctdbDir+"/ctdb.conf", ctdbConf(addr, state), 0o600),
+		h.write(ctdbDir+"/ctdb.tunables", tunables, 0o600),
+		os.Symlink("/bin/true", ctdbDir+"/notify.sh"),
+		h.writeNodes(nodes))
+}
+
+// enrol returns the node's address when that is in CTDB's list.
+func (h *head) enrol(ctx context.Context) (netip.Addr, error) {
+	ctx, cancel := context.WithTimeout(ctx, startMax)
+	defer cancel()
+	own, err := net.ResolveTCPAddr("tcp", h.node.Advertise)
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	addr := own.AddrPort().Addr().Unmap()
+	return addr, await(ctx, h.over, func(ctx context.Context) error {
+		if slices.Contains(h.wanted.Load().Nodes, addr) {
+			return nil
+		}
+		return cmp.Or(client.AddSMBNode(ctx, h.cluster, addr), errOutdated)
+	})
+}
+
+// start starts a daemon and waits until it answers.
+func (h *head) start(ctx context.Context, name string, answers func(context.Context) error, args ...string) error {
+	c, err := spawn(name, syscall.SIGKILL, args...)
+	if err != nil {
+		return err
+	}
+	h.daemons, h.probes = append(h.daemons, c), append(h.probes, answers)
+	ctx, cancel := context.WithTimeout(ctx, startMax)
+	defer cancel()
+	return await(ctx, func() error {
+		if len(h.wanted.Load().Nodes) != h.nodes {
+			return errOutdated
+		}
+		return h.over()
+	}, answers)
+}
+
+func (h *head) startSamba(ctx context.Context, name string, answers func(context.Context) error) error {
+	return h.start(ctx, name, answers, name, "--foreground", "--no-process-group", "--debug-stdout", "--configfile="+confFile)
+}
+
+// over returns why the head has to end, nil if it has not.
+func (h *head) over() (err error) {
+	now := h.wanted.Load().Server
+	if now.Enabled = h.server.Enabled; now != h.server || !h.enabled() {
+		return errOutdated
+	}
+	if h.cluster.Session() != h.session {
+		return errors.New("it was cut off from the masters, and starts again")
+	}
+	for _, c := range h.daemons {
+		err = cmp.Or(err, c.ended())
+	}
+	for _, m := range h.mounts {
+		err = cmp.Or(err, m.ended())
+	}
+	return err
+}
+
+// watch keeps what is wanted in force, and says whether all answer.
+func (h *head) watch(ctx context.Context) error {
+	var lacks error
+	var applied time.Time
+	for answered := time.Now(); ctx.Err() == nil; {
+		if err := h.over(); err != nil {
+			return err
+		}
+		if h.wanted.Load().Edition != h.edition || time.Since(applied) > applyEvery {
+			lacks, applied = errors.Join(h.apply(ctx), h.applyNodes(ctx)), time.Now()
+		}
+		err := h.probe(ctx)
+		if err == nil {
+			answered = time.Now()
+		} else if ctx.Err() != nil || time.Since(answered) > silentMax {
+			return err
+		}
+		useless := len(h.shares) == 0 && lacks != nil
+		h.say(client.SMBHead{Serves: err == nil && !useless, Accounts: h.accounts, Edition: h.edition}, cmp.Or(err, lacks))
+		select {
+		case <-time.After(probeEvery):
+		case <-h.changed:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+func (h *head) probe(ctx context.Context) error {
+	all := slices.Clone(h.probes)
+	for _, m := range h.mounts {
+		all = append(all, m.answers)
+	}
+	for _, answers := range all {
+		ctx, cancel := context.WithTimeout(ctx, probeMax)
+		err := answers(ctx)
+		if cancel(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stop ends all children, each before those that it needs.
+func (h *head) stop() {
+	for _, c := range slices.Backward(h.daemons) {
+		c.stop()
+	}
+	var mounts sync.WaitGroup
+	for _, m := range h.mounts {
+		mounts.Go(m.stop)
+	}
+	mounts.Wait()
+	if h.claim != nil {
+		for name := range h.files {
+			_ = os.Remove(name) // or the next head replaces it
+		}
+		_ = h.claim.Close() // nothing was written
+	}
+}

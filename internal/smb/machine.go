@@ -1,0 +1,109 @@
+package smb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// claimMachine makes sure that the machine has Samba and that nobody else runs it, until the file is closed.
+func claimMachine(ctx context.Context, domain bool) (*os.File, error) {
+	if os.Geteuid() != 0 {
+		return nil, errors.New("the node has to run as root")
+	}
+	if err := installed(domain); err != nil {
+		return nil, err
+	}
+	if err := openDirs(filepath.Dir(runDir), runDir, volumesDir); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(runDir+"/claim", os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err = errors.New("another gateway of this machine serves SMB"); unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+		err = alone(ctx, domain)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// openDirs makes directories that all may pass, whatever the umask.
+func openDirs(dirs ...string) (err error) {
+	for _, d := range dirs {
+		err = errors.Join(err, os.MkdirAll(d, 0o755), os.Chmod(d, 0o755))
+	}
+	return err
+}
+
+func installed(domain bool) error {
+	programs, packages := []string{"smbd", "ctdbd", "ctdb", "net", "smbcontrol"}, "samba samba-vfs-modules ctdb"
+	if domain {
+		programs, packages = append(programs, "winbindd", "wbinfo"), packages+" winbind libnss-winbind"
+	}
+	for _, p := range programs {
+		if _, err := exec.LookPath(p); err != nil {
+			return fmt.Errorf("there is no %s: install the packages %s", p, packages)
+		}
+	}
+	return nil
+}
+
+// alone refuses a machine on which the distribution's own services run.
+func alone(ctx context.Context, domain bool) error {
+	const advice = "the machine runs its own %[1]s: `systemctl mask --now %[1]s`"
+	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", ":445")
+	if errors.Is(err, unix.EADDRINUSE) {
+		return fmt.Errorf("port 445 is taken, as when "+advice, "smbd")
+	}
+	if err != nil {
+		return err
+	}
+	defer ln.Close()
+	sockets := map[string]string{"ctdb": ctdbSocket}
+	if domain {
+		sockets["winbind"] = winbindSocket
+	}
+	for unit, socket := range sockets {
+		if conn, err := new(net.Dialer).DialContext(ctx, "unix", socket); err == nil {
+			return errors.Join(fmt.Errorf(advice, unit), conn.Close())
+		}
+	}
+	return nil
+}
+
+// accounts returns the numbers of those users that the machine knows, by whatever nsswitch.conf names.
+func accounts(ctx context.Context, users []client.SMBUser) (map[string]uint32, error) {
+	const someUnknown = 2 // getent(1)
+	found, args := map[string]uint32{}, []string{"getent", "passwd", "--"}
+	if len(users) == 0 {
+		return found, nil
+	}
+	for _, u := range users {
+		args = append(args, u.Name)
+	}
+	out, err := tool(ctx, args...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == someUnknown {
+		err = nil
+	}
+	for line := range strings.Lines(out) {
+		if f := strings.Split(line, ":"); len(f) > 2 {
+			if uid, err := strconv.ParseUint(f[2], 10, 32); err == nil {
+				found[f[0]] = uint32(uid)
+			}
+		}
+	}
+	return found, err
+}

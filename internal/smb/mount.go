@@ -1,0 +1,72 @@
+package smb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"golang.org/x/sync/singleflight"
+	"golang.org/x/sys/unix"
+)
+
+// mount is a volume as smbd sees it.
+type mount struct {
+	*child
+	dir    string
+	asking singleflight.Group
+}
+
+// mountVolume returns when a volume is mounted. Its name is the same at all heads, as fileid needs it. With
+// dirsync a change of names that a client was told of outlives the head.
+func mountVolume(ctx context.Context, volume string) (*mount, error) {
+	m := &mount{dir: filepath.Join(volumesDir, volume)}
+	m.detach()
+	err := os.MkdirAll(m.dir, 0)
+	if err != nil {
+		return nil, err
+	}
+	m.child, err = spawn("the mount of volume "+volume, syscall.SIGTERM,
+		selfLink, "mount", "--foreground", "-o", "dirsync,nosuid,nodev,fsname=ashlar:"+volume, clientFile+":"+volume, m.dir)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, toolMax)
+	defer cancel()
+	if err := await(ctx, m.ended, m.answers); err != nil {
+		m.stop()
+		return nil, err
+	}
+	return m, nil
+}
+
+// answers asks what a mount answers even while the cluster is away.
+func (m *mount) answers(ctx context.Context) error {
+	select {
+	case r := <-m.asking.DoChan("", func() (any, error) {
+		var st unix.Statfs_t
+		if err := unix.Statfs(m.dir, &st); err != nil || st.Type == unix.FUSE_SUPER_MAGIC {
+			return nil, err
+		}
+		return nil, errors.New("it is not there")
+	}):
+		if r.Err != nil {
+			return fmt.Errorf("%s: %w", m.name, r.Err)
+		}
+		return nil
+	case <-ctx.Done():
+		return errors.New(m.name + " does not answer")
+	}
+}
+
+func (m *mount) stop() {
+	m.child.stop()
+	m.detach()
+}
+
+// detach takes away what a mount that was killed has left.
+func (m *mount) detach() {
+	_ = unix.Unmount(m.dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // mostly nothing
+}

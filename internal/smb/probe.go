@@ -1,0 +1,71 @@
+package smb
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+)
+
+const (
+	// probeMax is how long an answer may take: longer than CTDB stands still when a node is lost.
+	probeMax = 6 * time.Second
+	// awaitEvery is how often a child that starts is asked.
+	awaitEvery = 200 * time.Millisecond
+)
+
+// await asks until there is an answer, or a reason to give up.
+func await(ctx context.Context, hopeless func() error, answers func(context.Context) error) error {
+	for {
+		if err := hopeless(); err != nil {
+			return err
+		}
+		err := answers(ctx)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(awaitEvery):
+		}
+	}
+}
+
+// ctdbAnswers tells whether this node takes part in CTDB's cluster.
+func ctdbAnswers(ctx context.Context) error {
+	if _, err := tool(ctx, "ctdb", "nodestatus"); err != nil {
+		return fmt.Errorf("ctdbd is not in order (gateways reach each other at TCP port 4379?): %w", err)
+	}
+	return nil
+}
+
+func winbindAnswers(ctx context.Context) error {
+	_, err := tool(ctx, "wbinfo", "--ping")
+	return err
+}
+
+// smbdAnswers sends NEGOTIATE ([MS-SMB2] 2.2.3). A refusal is an answer too.
+func smbdAnswers(ctx context.Context) error {
+	const magic, header, body = "\xfeSMB", 64, 36
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", "127.0.0.1:445")
+	if err != nil {
+		return errors.New("smbd does not listen")
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // which ends the wait
+	m := make([]byte, header+body)
+	copy(m, magic)
+	m[4], m[header], m[header+2] = header, body, 1 // two sizes, and how many dialects
+	m = binary.LittleEndian.AppendUint16(m, 0x0302)
+	if _, err = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(m))), m...)); err == nil {
+		_, err = io.ReadFull(conn, m[:8])
+	}
+	if err != nil || string(m[4:8]) != magic {
+		return errors.New("smbd does not answer")
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+package smb
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// Status is how SMB is served.
+type Status struct {
+	client.SMBServer
+	Gateways []GatewayStatus `json:"gateways"`
+}
+
+// GatewayStatus is of a gateway that is to serve SMB.
+type GatewayStatus struct {
+	Name string `json:"name"`
+	// State is one of the constants here, or "stopped" or "silent" as the whole gateway is.
+	State   string `json:"state"`
+	Problem string `json:"problem"`
+}
+
+// States of a gateway's SMB.
+const (
+	Serves = "serves"
+	Behind = "behind" // it serves, but the last change is not in force yet
+	Starts = "starts"
+	Fails  = "fails"
+)
+
+// ReadStatus asks the masters what gateways have said.
+func ReadStatus(ctx context.Context, docs client.DocumentReader, gateways []client.GatewayInfo) (*Status, error) {
+	heads, err := client.ReadSMBHeads(ctx, docs)
+	if err != nil {
+		return nil, err
+	}
+	all, err := client.ReadSMB(ctx, docs)
+	if err != nil {
+		return nil, err
+	}
+	st, numbers := &Status{all.Server, []GatewayStatus{}}, map[string]uint32{}
+	for _, h := range heads {
+		i := slices.IndexFunc(gateways, func(g client.GatewayInfo) bool { return g.Name == h.Gateway })
+		g := GatewayStatus{h.Gateway, Serves, h.Problem}
+		switch {
+		case i < 0:
+			continue
+		case gateways[i].Away || !gateways[i].Answers:
+			g.State, g.Problem = gateways[i].State(), ""
+		case !h.Serves && h.Problem == "":
+			g.State = Starts
+		case !h.Serves:
+			g.State = Fails
+		case h.Edition != all.Edition:
+			g.State = Behind
+		case h.Problem == "":
+			g.Problem = accountProblem(all.Users, h.Accounts, numbers)
+		}
+		st.Gateways = append(st.Gateways, g)
+	}
+	return st, nil
+}
+
+// accountProblem compares the accounts of a machine with those of others, and adds them to these.
+func accountProblem(users []client.SMBUser, own, others map[string]uint32) string {
+	for _, u := range users {
+		uid, has := own[u.Name]
+		if !has {
+			return fmt.Sprintf("its machine has no account %s: `useradd --uid NUMBER %[1]s`, alike on all gateways", u.Name)
+		}
+		if other, known := others[u.Name]; known && other != uid {
+			return fmt.Sprintf("the account %s has the number %d here and %d at another gateway: `usermod --uid`", u.Name, uid, other)
+		}
+		others[u.Name] = uid
+	}
+	return ""
+}
+
+// Count returns how many gateways are in one of some states.
+func (s *Status) Count(states ...string) (n int) {
+	for _, g := range s.Gateways {
+		if slices.Contains(states, g.State) {
+			n++
+		}
+	}
+	return n
+}

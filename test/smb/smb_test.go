@@ -1,0 +1,120 @@
+package smb
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestAllHeadsAreOneServer(t *testing.T) {
+	s := start(t)
+	s.has(s.on(s.Nodes[1], "ctdb status"), "Number of nodes:3", "OK (THIS NODE)")
+	s.run("who may", whoMay)
+	s.run("an open document", openDocument)
+	s.run("locks of a mount", locksOfAMount)
+	s.run("what Windows and Macs keep with a file", keptWithAFile)
+	s.run("names", names)
+	s.run("leases and durable handles", func(s *site) {
+		s.has(s.sh(fmt.Sprintf("smbtorture //127.0.0.1/durable -p %d smb2.lease.breaking1 smb2.oplock.exclusive2 smb2.durable-open.reopen2", s.inTurn())),
+			"success: breaking1", "success: exclusive2", "success: reopen2")
+	})
+	s.run("power loss", func(s *site) {
+		s.says("", "ashlar address move $A n1")
+		s.copyThrough(&failures[0], s.Nodes[0])
+	})
+}
+
+func whoMay(s *site) {
+	s.sh(`echo text >f; smbclient //$N1/locks -c 'put f'
+		ashlar share add 'Für Bob' main:/locks --users bob --hidden; ashlar share add pub main:/locks --guest --read-only`)
+	for _, c := range [][2]string{
+		{`"//$N2/für bob" -U bob -c 'get f -'`, "text"},
+		{`"//$N2/für bob" -c ls`, "ACCESS_DENIED"},
+		{`//$N3/locks -U alice%wrong -c ls`, "LOGON_FAILURE"},
+		{`//$N3/locks -U stranger -c ls`, "ACCESS_DENIED"},
+		{`//$N3/pub -U stranger -c 'get f -'`, "text"},
+		{`//$N3/pub -c 'put f g'`, "ACCESS_DENIED"},
+		{`-L $A -g | grep -c Disk`, "3"},
+	} {
+		s.has(s.sh("smbclient "+c[0]+" || true"), c[1])
+	}
+	s.has(s.sh("ashlar share remove PUB; ! smbclient //$N1/pub -c ls"), "BAD_NETWORK_NAME")
+	s.has(s.sh("ashlar smb user remove bob; ! smbclient //$N1/locks -U bob -c ls"), "LOGON_FAILURE")
+	s.has(s.sh(`for u in bob carol; do echo "$PASSWD" | ashlar smb user add $u; done`), "has no account carol")
+	s.sh("ashlar smb user remove carol")
+}
+
+// python begins a program that has Samba's client library. Debian's samba depends on both.
+const python = `exec /usr/bin/python3 -uc '
+import os, sys, time
+from samba import credentials
+from samba.samba3 import libsmb_samba_internal as smb, param
+lp, who = param.get_context(), credentials.Credentials()
+lp.load("/etc/samba/smb.conf")
+who.guess(lp)
+def connect(host, share): return smb.Conn(os.environ.get(host, host), share, lp, who)
+`
+
+// hold opens a file at a head as an editor does, for nobody else, until release.
+func (s *site) hold(head, name string) (release func()) {
+	c := s.script(s.Client, python+fmt.Sprintf(`c = connect(%q, "locks")
+f = c.create(%q, DesiredAccess=3, ShareAccess=0, CreateDisposition=3)
+c.write(f, b"draft", 0); print("open"); sys.stdin.read(); c.close(f)'`, head, name))
+	c.Stderr = os.Stderr
+	in, err := c.StdinPipe()
+	s.check(err)
+	out, err := c.StdoutPipe()
+	s.check(err)
+	s.check(c.Start())
+	s.Cleanup(func() { _ = c.Wait() }) // it is killed, or was waited for
+	_, err = bufio.NewReader(out).ReadString('\n')
+	s.check(err)
+	return func() {
+		s.check(in.Close())
+		s.check(c.Wait())
+	}
+}
+
+func openDocument(s *site) {
+	release := s.hold("N1", "report.docx")
+	s.has(s.sh("! smbclient //$N2/locks -U bob -c 'get report.docx -'"), "SHARING_VIOLATION")
+	s.has(s.on(s.Nodes[2], "smbstatus -s /run/ashlar/smb/smb.conf"), "report.docx")
+	release()
+	s.has(s.sh("smbclient //$N2/locks -U bob -c 'get report.docx -'"), "draft")
+}
+
+func locksOfAMount(s *site) {
+	for share, want := range map[string]string{"locks": "FILE_LOCK_CONFLICT", "durable": "record"} {
+		s.has(s.withMount(fmt.Sprintf(`echo record >%[1]s/db; /usr/bin/python3 -c '
+import fcntl, subprocess, sys
+f = open("%[1]s/db", "r+"); fcntl.lockf(f, fcntl.LOCK_EX); subprocess.run(sys.argv[1:])' smbclient //$N1/%[1]s -c 'get db -'`, share)), want)
+	}
+}
+
+func keptWithAFile(s *site) {
+	s.sh(`echo text >f; head -c 60000 /dev/urandom >stream; head -c 1000000 /dev/urandom >fork
+		{ printf 'AFP\0\0\0\1\0\0\0\0\0\200\0\0\0TEXTttxt'; head -c 36 /dev/zero; } >finder
+		smbclient //$N1/locks -c 'put f kept; put stream kept:com.apple.quarantine; put finder kept:AFP_AfpInfo; put fork kept:AFP_Resource; setmode kept +h'
+		smbcacls //$N1/locks kept --add 'ACL:MYSERVER\bob:DENIED/0/R'
+		smbclient //$N2/locks -c 'get kept:com.apple.quarantine stream2; get kept:AFP_AfpInfo finder2; get kept:AFP_Resource fork2'
+		for f in stream finder fork; do cmp $f ${f}2; done`)
+	s.has(s.sh("smbcacls //$N2/locks kept; smbclient //$N2/locks -c 'allinfo kept'; ! smbclient //$N3/locks -U bob -c 'get kept -'"),
+		`MYSERVER\bob:DENIED`, "attributes: H", "ACCESS_DENIED")
+}
+
+func names(s *site) {
+	dir := filepath.Join(s.Client.Dir, "names")
+	s.check(os.Mkdir(dir, 0o755))
+	for _, name := range []string{
+		"caf\u00e9", "cafe\u0301", "Straße", "Привет", "Ελλάδα", "日本語のファイル", "한글", "\u1112\u1161\u11ab", "مرحبا", "שלום", "हिन्दी", "ไทย", "🙂𝔘",
+		"a  b", ".dot", "100% [x] #1; 'y'", "mac\uf022colon", fmt.Sprintf("%0250d", 1),
+	} {
+		s.check(os.WriteFile(filepath.Join(dir, name), []byte(name), 0o644))
+	}
+	s.has(s.sh(`smbclient //$N1/locks -c 'prompt; recurse; mput names'; mkdir back; cd back
+		smbclient //$N2/locks -c 'prompt; recurse; mget names'; diff -r names ../names
+		smbclient //$N3/locks -c 'get NAMES/пРИВЕТ found'; echo "found $(cat found)"`), "found Привет")
+	s.withMount("diff -r locks/names " + dir)
+}
