@@ -7,14 +7,14 @@ func TestUsersOfADomainLogInAtEveryHead(t *testing.T) {
 	s := start(long(t))
 	s.sh(`rm /etc/samba/smb.conf; mkdir -p /run/samba
 		samba-tool domain provision --realm AD.TEST --domain OFFICE --host-name dc --adminpass "$PASSWD" \
-			--option 'interfaces=lo eth0' --option 'bind interfaces only=yes'
+			--option 'interfaces=lo eth0' --option 'bind interfaces only=yes' --option 'tls enabled=no'
 		sed -i '/dns forwarder/d' /etc/samba/smb.conf
 		samba-tool user create dora "$PASSWD"; samba-tool group add 'Head Office'; samba-tool group addmembers 'Head Office' dora
 		samba --daemon`)
-	s.says("", "samba-tool dns add 127.0.0.1 ad.test myserver A $A -U Administrator --password \"$PASSWD\"")
+	s.says("", "ss -ltn | grep -q :389; samba-tool dns add 127.0.0.1 ad.test myserver A $A -U Administrator --password \"$PASSWD\"")
 	s.has(s.sh("! ashlar smb join ad.test"), "on a gateway")
 	s.has(s.on(s.Nodes[0], "! echo x | ashlar smb join other.ad.test"), "no controller")
-	s.Log(s.on(s.Nodes[0], "! echo wrong | ashlar smb join ad.test"))
+	s.has(s.on(s.Nodes[0], "! echo wrong | ashlar smb join ad.test"), "logon is invalid")
 	s.on(s.Nodes[0], `echo "$PASSWD" | ashlar smb join ad.test`)
 	s.whole()
 	s.has(s.sh(`ashlar smb status; ashlar share add office main:/locks --users '@OFFICE\Head Office'; echo text >f

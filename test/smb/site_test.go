@@ -90,7 +90,7 @@ func configure(t *testing.T) *site {
 func (s *site) logs() {
 	for _, n := range s.Nodes {
 		if s.Failed() {
-			out, _ := exec.Command("sh", "-c", `grep -av 'INFO.*group' "$0"/log | tail -n 40`, n.Dir).Output() // "" says enough
+			out, _ := exec.Command("sh", "-c", `grep -av 'INFO.*group' "$0"/log | tail -n 25`, n.Dir).Output() // "" says enough
 			s.Logf("%s:\n%s", n.Name, out)
 		}
 	}
