@@ -19,7 +19,7 @@ func newShareCmd(g *global) *cobra.Command {
 		`A shared directory is served by every gateway that serves SMB: see "ashlar smb".`,
 		`  ashlar share add projects main:/projects --users @staff
   ashlar share list`,
-		newShareAddCmd(g), newShareListCmd(g), newShareRemoveCmd(g))
+		newShareAddCmd(g), newShareListCmd(g), newShareRemoveCmd(g), newShareImportCmd(g))
 }
 
 func newShareAddCmd(g *global) *cobra.Command {

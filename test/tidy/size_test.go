@@ -77,7 +77,7 @@ func TestEveryDecoderPackageHasAFuzzTarget(t *testing.T) {
 var decoders = []string{
 	"internal/wire", "internal/rpc", "internal/config", "internal/vfs/header", "internal/consensus/wal", "internal/chunkstore",
 	"internal/nbd", "internal/xdr", "internal/oncrpc", "internal/nfs", "internal/nfs/exportfs", "internal/scsi", "internal/iscsi", "internal/iscsi/pdu", "internal/tgtadm",
-	"internal/address", "internal/address/neighbour", "internal/dns", "internal/smb",
+	"internal/address", "internal/address/neighbour", "internal/dns", "internal/smb", "internal/smb/smbconf",
 }
 
 func TestFilesEndInOneNewline(t *testing.T) {

@@ -1,0 +1,121 @@
+package smbconf
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+func sample(t testing.TB, name string) string {
+	t.Helper()
+	b, err := os.ReadFile("testdata/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+func has(t *testing.T, text string, want ...Entry) File {
+	t.Helper()
+	f, err := Read(strings.NewReader(text))
+	if d := cmp.Diff(want, f.Entries, cmpopts.EquateEmpty(), cmpopts.IgnoreFields(Entry{}, "Line")); err != nil || d != "" {
+		t.Errorf("%v\n%s", err, d)
+	}
+	return f
+}
+
+func TestTheFileOfAClusterWithCTDBIsTakenOver(t *testing.T) {
+	f := has(t, sample(t, "ctdb.conf"),
+		Entry{Dir: "/gluster/share", Share: client.Share{Name: "resource", Guest: true, Users: []string{"centostest"}, Mode: client.ShareLocks}})
+	if f.Name != "MYSERVER" || f.Workgroup != "MYGROUP" || len(f.Notes) != 9 || !strings.HasPrefix(f.Notes[7], "line 14: [homes] is left out") {
+		t.Errorf("%+v", f)
+	}
+}
+
+func syntaxEntries() []Entry {
+	team := client.Share{
+		Name: "Team Files", Comment: "Größe ; is no comment", Users: []string{"ann", "bob", "c d", `@DOM\e f`, "+g"},
+		Mode: client.ShareLocks, Options: map[string]string{"create mask": "0640", "hosts allow": "10."},
+	}
+	twin := team
+	twin.Name, twin.Hidden = "twin", true
+	pub := client.Share{Name: "pub", ReadOnly: true, Guest: true, Mode: client.ShareDurable, Options: map[string]string{"create mask": "0640", "force group": "staff"}}
+	return []Entry{{Dir: "/srv/team files", Share: team}, {Dir: "/srv/twin", Share: twin}, {Dir: "/srv/pub", Share: pub}}
+}
+
+func TestAFileIsReadHoweverItWasSaved(t *testing.T) {
+	text := sample(t, "syntax.conf")
+	dos := strings.ReplaceAll(text, "\n", " \r\n")
+	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(dos)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, saved := range []string{text, strings.TrimSpace(text), "\ufeff" + dos + "\x1a", wide, strings.ReplaceAll(text, "\n", "\r")} {
+		has(t, saved, syntaxEntries()...)
+	}
+}
+
+// What testparm prints has no synonyms, and each section once with all that differs from [global].
+func TestSambaReadsTheSame(t *testing.T) {
+	if _, err := exec.LookPath("testparm"); err != nil {
+		t.Skip("Samba is not installed")
+	}
+	out, err := exec.CommandContext(t.Context(), "testparm", "-s", "testdata/syntax.conf").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	has(t, strings.ReplaceAll(string(out), "copy =", "; copy ="), syntaxEntries()...)
+}
+
+func TestWhatCanNotBeTakenOverIsRefusedByLine(t *testing.T) {
+	var many strings.Builder
+	for i := range client.SharesMax + 1 {
+		fmt.Fprintf(&many, "[s%d]\n", i)
+	}
+	const share = "[a]\npath=/a\n"
+	for _, c := range [][2]string{
+		{"[a", "line 1: a ] is missing"},
+		{"[a]\npath=/srv/%U", "line 2: path: want one directory"},
+		{"[a]\npath=srv", "line 2: path: want one directory"},
+		{share + "writable = no ; for now", "line 3: writable = no ; for now: want yes or no"},
+		{share + "include = users.conf", "line 3: include"},
+		{share + "copy = b", "line 3: there is no [b]"},
+		{share + "root preexec close = yes", "line 3: root preexec close keeps clients out"},
+		{share + "[global]\nhosts deny = 10.", "line 4: hosts deny holds for [a]"},
+		{"[global]\nsmb encrypt = required\n" + share + "smb encrypt = off", "line 2: smb encrypt holds for [a]"},
+		{"[\x00a\x00]\x00", "no text"},
+		{many.String(), "there may be 1024 shares"},
+		{strings.Repeat("a\\\n", lineMax+1), "line 1: a line has at most"},
+		{strings.Repeat("\n", fileMax+1), "too large"},
+	} {
+		if _, err := Read(strings.NewReader(c[0])); err == nil || !strings.Contains(err.Error(), c[1]) {
+			t.Errorf("%.60q: %v; want %s", c[0], err, c[1])
+		}
+	}
+}
+
+func FuzzRead(f *testing.F) {
+	f.Add(sample(f, "ctdb.conf"))
+	f.Add(sample(f, "syntax.conf"))
+	f.Add("[a]\ncopy=a\n[global]\ncopy=a\n=\n\\")
+	f.Fuzz(func(t *testing.T, text string) {
+		file, err := Read(strings.NewReader(text))
+		if notes := strings.Join(file.Notes, ""); strings.ContainsAny(notes, "\n\x1b") {
+			t.Errorf("notes that are no plain lines: %q", notes)
+		}
+		for _, e := range file.Entries {
+			if err == nil && (!path.IsAbs(e.Dir) || e.Line < 1) {
+				t.Errorf("%+v", e)
+			}
+		}
+	})
+}
