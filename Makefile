@@ -19,7 +19,7 @@ PROGRAMS ?= .*
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo development)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 
-.PHONY: help build run test unit script e2e coherence released posix applications initiator guests guests-long faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test unit script e2e coherence released posix applications initiator guests guests-long smb smb-long bench-smb faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
@@ -34,7 +34,7 @@ run: deps build ## start a three-node cluster under ./run, mounted at ./run/mnt,
 test: deps ## run every test: unit, stories, end to end
 	scripts/test.sh
 
-unit script e2e coherence released posix initiator guests address faults: deps ## run one stage of the tests
+unit script e2e coherence released posix initiator guests address smb faults: deps ## run one stage of the tests
 	scripts/test.sh $@
 
 guests-long: deps ## the longer tests with real kernels: multipath under every fault, SCSI through two gateways, OCFS2, LVM, systemd, NFS under every fault
@@ -80,6 +80,13 @@ bench-iscsi: deps build ## measure LUNs against those of tgt: a table of ratios;
 bench-nfs: deps build ## measure NFS against Ganesha and knfsd over a mount, and its memory; fails when a bar is missed
 	scripts/deps.sh peers
 	$(GO) run ./test/benchnfs -bin $(ASHLAR) $(BENCH)
+
+smb-long: deps ## SMB: smbtorture beside the local disk, every failure of a head, a domain
+	scripts/deps.sh domain
+	ASHLAR_E2E=required $(GO) test -count 1 -v -timeout 1h -parallel 6 -skip 'Speed|HundredThousand' ./test/smb
+
+bench-smb: deps ## measure SMB against Samba on the local disk, and its failover; fails when a bar is missed
+	ASHLAR_E2E=required $(GO) test -count 1 -v -timeout 1h -run 'Speed|HundredThousand|ACopy/power|ACopy/drained' ./test/smb -bars
 
 bench-nfs-guest: deps ## the same against knfsd within an emulated machine, where this kernel has none
 	scripts/deps.sh guests

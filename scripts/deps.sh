@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what building, testing and mounting need from the system: fuse3
-# (fusermount3), ip and iptables for faults in network namespaces, ping_pong of
-# ctdb, clients of NBD, libiscsi's tools and QEMU's for iSCSI, the file systems that
+# (fusermount3), ip and iptables for faults in network namespaces, Samba and
+# CTDB (whose services are masked if they are new here), clients of NBD, libiscsi's tools and QEMU's for iSCSI, the file systems that
 # test/device makes, and git and make where they are missing. It does nothing, at once, when all of it is there.
 #
 #   scripts/deps.sh          what make test needs
@@ -9,6 +9,7 @@
 #                            scripts/guest.sh builds its machine with
 #   scripts/deps.sh applications  also the programs that test/applications runs, of which
 #                            none is started
+#   scripts/deps.sh domain   also winbind and a domain controller, for make smb-long
 #   scripts/deps.sh packages  also what make packages tries packages with
 #   scripts/deps.sh peers    also what make bench, bench-iscsi and bench-nfs compare with
 #                            (MooseFS 3, GlusterFS, tgt, NFS-Ganesha); on a machine with systemd, stop and
@@ -18,6 +19,7 @@ set -euo pipefail
 
 need=()
 unpack=() # PACKAGE:PROGRAM: programs of packages that are services, without the service
+masked=() # services of packages that are needed whole
 case ${1:-} in
 "") ;;
 guests)
@@ -35,9 +37,12 @@ applications)
 	command -v ccache >/dev/null || need+=(ccache)
 	command -v npm >/dev/null || need+=(npm)
 	command -v curl >/dev/null || need+=(curl)
-	command -v smbclient >/dev/null || need+=(smbclient)
-	command -v smbd >/dev/null || need+=(samba-libs libcups2) unpack+=(samba:usr/sbin/smbd)
 	command -v nginx >/dev/null || need+=(libpcre2-8-0) unpack+=(nginx:usr/sbin/nginx)
+	;;
+domain)
+	[ -x /usr/sbin/winbindd ] || need+=(winbind) masked+=(winbind)
+	compgen -G '/lib/*/libnss_winbind.so.2' >/dev/null || need+=(libnss-winbind)
+	[ -d /usr/share/samba/setup ] || need+=(samba-ad-provision samba-dsdb-modules)
 	;;
 packages)
 	command -v debootstrap >/dev/null || need+=(debootstrap debian-archive-keyring)
@@ -58,7 +63,7 @@ peers)
 	[ -e /usr/include/iscsi/iscsi.h ] || need+=(libiscsi-dev)
 	;;
 *)
-	echo "deps: no set of packages $1; there are guests, applications, packages and peers" >&2
+	echo "deps: no set of packages $1; there are guests, applications, domain, packages and peers" >&2
 	exit 2
 	;;
 esac
@@ -81,7 +86,11 @@ command -v rsync >/dev/null || need+=(rsync)
 command -v setfattr >/dev/null || need+=(attr)
 command -v setfacl >/dev/null || need+=(acl)
 command -v make >/dev/null || need+=(make)
-command -v ping_pong >/dev/null || unpack+=(ctdb:usr/bin/ping_pong)
+[ -x /usr/sbin/ctdbd ] || need+=(ctdb) masked+=(ctdb)
+[ -x /usr/sbin/smbd ] || need+=(samba python3-samba) masked+=(smbd nmbd samba-ad-dc)
+compgen -G '/usr/lib*/*/samba/vfs/fruit.so' >/dev/null || need+=(samba-vfs-modules)
+command -v smbclient >/dev/null || need+=(smbclient)
+command -v smbtorture >/dev/null || need+=(samba-testsuite)
 [ ${#need[@]} -eq 0 ] && [ ${#unpack[@]} -eq 0 ] && exit 0
 
 if ! command -v apt-get >/dev/null; then
@@ -97,6 +106,13 @@ conf=/etc/postgresql-common/createcluster.conf
 if [[ " ${need[*]} " == *" postgresql "* ]] && [ ! -e $conf ]; then # no database of its own, which a service would run
 	$sudo mkdir -p "${conf%/*}"
 	echo "create_main_cluster = false" | $sudo tee $conf >/dev/null
+fi
+if [ ${#masked[@]} -gt 0 ]; then
+	if [ -d /run/systemd/system ]; then
+		$sudo systemctl mask "${masked[@]}"
+	else
+		sudo="$sudo env RUNLEVEL=1" # in which invoke-rc.d starts none
+	fi
 fi
 [ ${#need[@]} -eq 0 ] || $sudo apt-get install -y -qq --no-install-recommends "${need[@]}" >/dev/null
 if [ ${#unpack[@]} -gt 0 ]; then

@@ -18,6 +18,7 @@
 # initiator  the conformance suite of libiscsi against two gateways, while a third is killed
 # guests  a real kernel's initiator, multipath and NFS client, in virtual machines; make guests-long has more
 # address  who answers for floating addresses, on hosts that are network namespaces
+# smb      Samba and CTDB at three gateways on such hosts
 # faults  real processes in network namespaces suffer; histories are checked
 set -uo pipefail
 cd "$(dirname "$0")/.."
@@ -90,7 +91,7 @@ run() {
 	case $1 in
 	unit)
 		# Two packages at a time: those that take longest wait most of it.
-		stage unit 210 -p 2 $(go list ./... | grep -v -E "^$module/(test/(address|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
+		stage unit 210 -p 2 $(go list ./... | grep -v -E "^$module/(test/(address|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
 		;;
 	sim)
 		simulate 170 # make sim tries other seeds
@@ -124,6 +125,9 @@ run() {
 			failed+=(guests)
 		fi
 		;;
+	smb)
+		ASHLAR_E2E=required stage smb 90 -v -short ./test/smb
+		;;
 	address)
 		ASHLAR_E2E=required stage address 150 -v ./test/address
 		;;
@@ -134,13 +138,13 @@ run() {
 		beside
 		;;
 	*)
-		echo "test.sh: no stage $1; there are unit, sim, beside, script, e2e, coherence, released, posix, applications, initiator, guests, address and faults" >&2
+		echo "test.sh: no stage $1; there are unit, sim, beside, script, e2e, coherence, released, posix, applications, initiator, guests, address, smb and faults" >&2
 		exit 2
 		;;
 	esac
 }
 
-[ $# -gt 0 ] || set -- unit beside script e2e coherence released posix applications initiator guests address faults
+[ $# -gt 0 ] || set -- unit beside script e2e coherence released posix applications initiator guests address smb faults
 
 echo "=== building"
 go build ./... && go vet ./... || exit 1

@@ -104,6 +104,7 @@ Options for -o, separated by commas:
                     in a day (default), none, all, or none of directories
   sync, dirsync     what changes a name or attributes is durable when it returns;
                     otherwise 50 ms later, or after an fsync
+  closesync         what was written to a file is durable when close returns
   nodev, nosuid, noexec, nosymfollow
                     device files, setuid programs and file capabilities, programs,
                     or symbolic links have no effect. nodev and nosuid always hold

@@ -78,6 +78,8 @@ func (o *mountOptions) finish() error {
 			o.fuse.EntryTimeout, err = seconds(value)
 		case "noallow_other":
 			o.fuse.OwnerOnly = true
+		case "closesync":
+			o.fuse.CloseSync = true
 		case "noatime":
 			noatime = true
 		case "atime":

@@ -75,6 +75,9 @@ flags override it. A wrong or unknown setting is refused by line.
   nfs      = ":2049"                where NFS is served while something is exported
   nfs3     = true                   NFS 3, too: also over UDP, and with portmap at port 111
 
+  [smb]                             without it: as "ashlar smb enable" says
+  enabled = true                    whether this gateway runs Samba
+
   [timing]                          the same on every node
   lease = "3s"  renew = "500ms"  dead = "3.5s"  election = "800ms"
   witness = true                    take a process for dead as soon as that is

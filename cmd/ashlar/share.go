@@ -133,7 +133,7 @@ func newShareRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "share a directory no more",
 		Long:    "Takes a share away, also from who is connected. Files stay.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: "  ashlar share remove projects",
+		Example: "  ashlar share remove projects\n  ashlar share remove 'Old Scans'",
 		Args:    args(1, 1),
 		ValidArgsFunction: g.completeSMB(func(all *client.SMB) (names []string) {
 			for _, s := range all.Shares {

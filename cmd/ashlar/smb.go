@@ -28,7 +28,7 @@ func newSMBEnableCmd(g *global) *cobra.Command {
 Another name or workgroup starts Samba anew everywhere, which closes all files.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar smb enable --name MYSERVER",
+		Example: "  ashlar smb enable\n  ashlar smb enable --name MYSERVER --workgroup OFFICE",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.changeSMBServer(c.Context(), "gateways start Samba; `ashlar smb status --wait` tells when they serve", func(s *client.SMBServer) {
@@ -46,7 +46,7 @@ func newSMBDisableCmd(g *global) *cobra.Command {
 		Use: "disable", Short: "have them stop",
 		Long: "Has gateways stop Samba, but those whose configuration has [smb]. Shares and users are kept.\n\n" +
 			exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar smb disable",
+		Example: "  ashlar smb disable\n  ashlar --cluster ./try/client.toml smb disable",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.changeSMBServer(c.Context(), "gateways stop Samba", func(s *client.SMBServer) { s.Enabled = false })

@@ -46,7 +46,7 @@ everywhere, with winbindd. Each gateway needs the packages winbind and libnss-wi
 resolver that knows the domain. The server's name is not put into the DNS.
 
 ` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar smb join ad.example.com --user Administrator",
+		Example: "  ashlar smb join ad.example.com --user Administrator\n  ashlar smb join ad.example.com --password-file /root/domain.password",
 		Args:    args(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	read := administratorFlags(g, c)

@@ -69,7 +69,7 @@ func newSMBUserListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list users",
 		Long:    "Lists who has a password. Those of a domain are not among them.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
-		Example: "  ashlar smb user list",
+		Example: "  ashlar smb user list\n  ashlar smb user list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.session(c.Context(), func(s *client.Client) error {
@@ -95,7 +95,7 @@ func newSMBUserRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "let a user log in no more",
 		Long:    "Forgets a password. Who is logged in stays so; account and files stay.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: "  ashlar smb user remove alice",
+		Example: "  ashlar smb user remove alice\n  ashlar --cluster ./try/client.toml smb user remove bob",
 		Args:    args(1, 1), ValidArgsFunction: g.completeSMB(smbUserNames),
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.session(c.Context(), func(s *client.Client) error {

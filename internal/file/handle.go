@@ -366,6 +366,9 @@ func (h *Handle) Shadowed() bool {
 // Bypasses tells whether the handle was opened with Direct.
 func (h *Handle) Bypasses() bool { return h.flags&Direct != 0 }
 
+// IsWrite tells whether the handle was opened with Write.
+func (h *Handle) IsWrite() bool { return h.flags&Write != 0 }
+
 // IsAppend tells whether the handle was opened with Append.
 func (h *Handle) IsAppend() bool { return h.flags&Append != 0 }
 

@@ -285,7 +285,13 @@ func (f *filesystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	if h.hidden && !h.read.Load() && f.accessed(h.Attr(), 0) {
 		f.dropAttr(h.Inode())
 	}
-	err := h.Flush(ctx)
+	var err error
+	if f.o.CloseSync && h.IsWrite() {
+		err = h.Sync(ctx, false)
+	}
+	if ferr := h.Flush(ctx); err == nil {
+		err = ferr
+	}
 	if lerr := h.ReleaseOwner(ctx, in.LockOwner); err == nil {
 		err = lerr
 	}

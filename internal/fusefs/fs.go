@@ -30,6 +30,8 @@ type Options struct {
 	AccessTimes AccessTimes
 	// OwnerOnly refuses users other than the one who mounts.
 	OwnerOnly bool
+	// CloseSync has close(2) of what is open for writing do what fsync(2) does.
+	CloseSync bool
 	// Extra are mount options for the kernel, such as noexec. Of two that exclude each
 	// other the later one holds.
 	Extra  []string

@@ -45,7 +45,7 @@ RecoveryBanPeriod=5
 
 func ctdbConf(addr netip.Addr, state string) string {
 	return fmt.Sprintf(written+`[logging]
-	log level = WARNING
+	log level = ERROR
 [cluster]
 	node address = %[1]s
 	cluster lock = !%[2]s --cluster %[3]s lock ctdb smb/leader
@@ -64,8 +64,7 @@ func ctdbConf(addr netip.Addr, state string) string {
 // common is what all servers and shares have.
 //
 // Channels would tie a client to addresses that part. A password that a client changed would be so at one
-// head. fileid has a file be the same at all heads, whose device numbers differ. commit syncs a file
-// when it is closed: the client outlives the head, and takes it for saved.
+// head. fileid has a file be the same at all heads, whose device numbers differ.
 const common = `	clustering = yes
 	ctdbd socket = ` + ctdbSocket + `
 	lock directory = ` + runDir + `/lock
@@ -90,7 +89,6 @@ const common = `	clustering = yes
 	map acl inherit = yes
 	map archive = no
 	fileid:algorithm = fsname
-	commit:dthresh = 1G
 	fruit:metadata = stream
 	fruit:nfs_aces = no
 	fruit:veto_appledouble = no
@@ -98,7 +96,7 @@ const common = `	clustering = yes
 	shadow:sort = desc
 `
 
-const modules = "fruit streams_xattr acl_xattr shadow_copy2 commit fileid"
+const modules = "fruit streams_xattr acl_xattr shadow_copy2 fileid"
 
 // identity says who the server is. Numbers of a domain's users follow from their RIDs: no database has them.
 func identity(s client.SMBServer) string {

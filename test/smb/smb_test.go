@@ -15,6 +15,10 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("an open document", openDocument)
 	s.run("locks of a mount", locksOfAMount)
 	s.run("what Windows and Macs keep with a file", keptWithAFile)
+	s.run("a full quota", func(s *site) {
+		s.has(s.sh(`smbclient //$N1/locks -c 'mkdir tight'; ashlar quota set main:/locks/tight --bytes 1MiB
+			head -c 3M /dev/urandom >big; smbclient //$N2/locks -c 'put big tight/big' || true`), "DISK_FULL")
+	})
 	s.run("names", names)
 	s.run("leases and durable handles", func(s *site) {
 		s.has(s.sh(fmt.Sprintf("smbtorture //127.0.0.1/durable -p %d smb2.lease.breaking1 smb2.oplock.exclusive2 smb2.durable-open.reopen2", s.inTurn())),

@@ -18,6 +18,9 @@ func (s *site) timed(text string) time.Duration {
 func TestSpeedBesideTheLocalDisk(t *testing.T) {
 	s := start(long(t))
 	s.local()
+	s.sh(`cd /run/ashlar/smb; printf '[synced]\ncopy = locks\nvfs objects = fruit streams_xattr acl_xattr commit\ncommit:dthresh = 1G\n' >>smb.conf
+		smbcontrol -s smb.conf smbd reload-config`)
+	s.says("", "smbclient //127.0.0.1/synced -c ls")
 	s.sh("head -c 512M /dev/urandom >large; mkdir small; head -c 2000K large | split -b 4K - small/; sync -f .")
 	for _, w := range []struct {
 		unit, commands string
@@ -29,7 +32,7 @@ func TestSpeedBesideTheLocalDisk(t *testing.T) {
 	} {
 		var rates [3][]float64
 		for round := range 3 {
-			for i, share := range []string{"$N1/locks", "127.0.0.1/locks", "127.0.0.1/plain"} {
+			for i, share := range []string{"$N1/locks", "127.0.0.1/synced", "127.0.0.1/plain"} {
 				took := s.timed(fmt.Sprintf("smbclient //%s -c '%s' &>said; ! grep NT_STATUS said", share, fmt.Sprintf(w.commands, round)))
 				rates[i] = append(rates[i], w.amount/took.Seconds())
 				slices.Sort(rates[i])
@@ -37,7 +40,7 @@ func TestSpeedBesideTheLocalDisk(t *testing.T) {
 			}
 		}
 		ours, alike, plain := rates[0][1], rates[1][1], rates[2][1]
-		s.Logf("%s a second: %.0f; on the local disk %.0f (%.2f), with Samba's defaults %.0f (%.2f)", w.unit, ours, alike, ours/alike, plain, ours/plain)
+		s.Logf("%s a second: %.0f; on the local disk, synced at close, %.0f (%.2f), with Samba's defaults %.0f (%.2f)", w.unit, ours, alike, ours/alike, plain, ours/plain)
 		if *bars && ours/plain < w.bar {
 			s.Errorf("the bar is %v", w.bar)
 		}

@@ -1,0 +1,86 @@
+package smb
+
+import (
+	"encoding/hex"
+	"strings"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/client/documenttest"
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Access control lists on volumes have it.
+func TestTheSIDOfAClusterStays(t *testing.T) {
+	id, err := ashlar.ParseClusterID("00000001-0000-4000-8000-000000000003")
+	check(t, err)
+	if got := serverSID(id); got != "S-1-5-21-1-16384-3" {
+		t.Error(got)
+	}
+}
+
+func TestAPasswordIsKeptAsItsHashUnderTheSecret(t *testing.T) {
+	docs, secret := new(documenttest.Memory), []byte("secret")
+	check(t, client.PutSMBUser(t.Context(), docs, secret, "User", "Password"))
+	all, err := client.ReadSMB(t.Context(), docs)
+	check(t, err)
+	if hash, err := all.Users[0].Hash(secret); hex.EncodeToString(hash) != "a4f49c406510bdcab6824ee7c30fd852" { // [MS-NLMP] 4.2.2.1.2
+		t.Errorf("%x, %v", hash, err)
+	}
+	if _, err := all.Users[0].Hash([]byte("another")); err == nil {
+		t.Error("another secret opens it")
+	}
+}
+
+func TestStatusTellsWhatEachHeadLacks(t *testing.T) {
+	ctx, docs := t.Context(), new(documenttest.Memory)
+	check(t, client.PutSMBUser(ctx, docs, []byte("secret"), "alice", "password"))
+	all, err := client.ReadSMB(ctx, docs)
+	check(t, err)
+	cases := []struct {
+		head client.SMBHead
+		want string
+	}{
+		{client.SMBHead{Gateway: "a", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 1}}, "serves: ."},
+		{client.SMBHead{Gateway: "b", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 2}}, "2 here and 1 at another"},
+		{client.SMBHead{Gateway: "c", Serves: true, Edition: all.Edition}, "no account alice"},
+		{client.SMBHead{Gateway: "d", Serves: true}, "behind: ."},
+		{client.SMBHead{Gateway: "e"}, "starts: ."},
+		{client.SMBHead{Gateway: "f", Problem: "why"}, "fails: why."},
+		{client.SMBHead{Gateway: "gone", Serves: true, Problem: "old"}, "silent: ."},
+	}
+	var gateways []client.GatewayInfo
+	for _, c := range cases {
+		check(t, client.PutSMBHead(ctx, docs, c.head))
+		gateways = append(gateways, client.GatewayInfo{Gateway: client.Gateway{Name: c.head.Gateway}, Answers: c.head.Gateway != "gone"})
+	}
+	st, err := ReadStatus(ctx, docs, gateways)
+	check(t, err)
+	for i, c := range cases {
+		if g := st.Gateways[i]; !strings.Contains(g.State+": "+g.Problem+".", c.want) {
+			t.Errorf("%+v, want %q", g, c.want)
+		}
+	}
+}
+
+func FuzzAShareIsOneSection(f *testing.F) {
+	f.Add("pub", "/a b", "text", "@staff", "/*.tmp/")
+	f.Add("a]", "/a\n[b]", `c\`, `"`, "\r")
+	f.Fuzz(func(t *testing.T, name, path, comment, user, value string) {
+		s := client.Share{Name: name, Volume: "v", Path: path, Comment: comment, Users: []string{user}, Options: map[string]string{"hide files": value}}
+		if s.Check() != nil {
+			return
+		}
+		text := smbConf(client.SMBServer{}, []client.Share{s}, "")
+		if strings.Count(text, "\n[") != 2 || strings.Contains(text, "\\\n") || !strings.Contains(text, "path = "+volumesDir+"/v") {
+			t.Error(text)
+		}
+	})
+}
