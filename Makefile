@@ -65,7 +65,7 @@ chaos-nfs: deps build ## the same with clients of NFS whose addresses move betwe
 	$(GO) run ./test/chaos -nfs -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 
 race: ## run unit tests and stories under the race detector
-	$(GO) test -race -timeout 15m $$($(GO) list ./... | grep -v -e /test/e2e -e /test/chaos)
+	$(GO) test -race -timeout 15m $$($(GO) list ./... | grep -v -e /test/e2e -e /test/chaos -e /test/smb)
 
 lint: ## run golangci-lint, installed into bin/ the first time
 	scripts/lint.sh

@@ -107,12 +107,8 @@ if [[ " ${need[*]} " == *" postgresql "* ]] && [ ! -e $conf ]; then # no databas
 	$sudo mkdir -p "${conf%/*}"
 	echo "create_main_cluster = false" | $sudo tee $conf >/dev/null
 fi
-if [ ${#masked[@]} -gt 0 ]; then
-	if [ -d /run/systemd/system ]; then
-		$sudo systemctl mask "${masked[@]}"
-	else
-		sudo="$sudo env RUNLEVEL=1" # in which invoke-rc.d starts none
-	fi
+if [ ${#masked[@]} -gt 0 ] && [ -d /run/systemd/system ]; then
+	$sudo systemctl mask "${masked[@]}"
 fi
 [ ${#need[@]} -eq 0 ] || $sudo apt-get install -y -qq --no-install-recommends "${need[@]}" >/dev/null
 if [ ${#unpack[@]} -gt 0 ]; then
