@@ -22,6 +22,7 @@ const (
 	selfLink   = runDir + "/ashlar" // CTDB splits the command of its lock at blanks
 	ctdbDir    = runDir + "/ctdb"
 	volumesDir = runDir + "/volumes"
+	viewsDir   = runDir + "/views" // the volumes once more, read-only
 )
 
 // Sockets are where Samba has them by itself, so that ctdb(1) and libnss_winbind find them.
@@ -92,7 +93,6 @@ const common = `	clustering = yes
 	fruit:metadata = stream
 	fruit:nfs_aces = no
 	fruit:veto_appledouble = no
-	shadow:snapdir = .snapshots
 	shadow:sort = desc
 `
 
@@ -127,6 +127,7 @@ func smbConf(server client.SMBServer, shares []client.Share, extra string) strin
 		set("path", filepath.Join(volumesDir, s.Volume, s.Path))
 		set("vfs objects", modules)
 		set("shadow:mountpoint", filepath.Join(volumesDir, s.Volume))
+		set("shadow:snapdir", filepath.Join(viewsDir, s.Volume, client.SnapshotsDir))
 		set("comment", s.Comment)
 		set("read only", s.ReadOnly)
 		set("guest ok", s.Guest)

@@ -16,15 +16,17 @@ import (
 type mount struct {
 	*child
 	dir    string
+	view   string
 	asking singleflight.Group
 }
 
 // mountVolume returns when a volume is mounted. Its name is the same at all heads, as fileid needs it. With
 // dirsync and closesync what a client takes for saved outlives the head. (Samba's module commit hides errors.)
 func mountVolume(ctx context.Context, volume string) (*mount, error) {
-	m := &mount{dir: filepath.Join(volumesDir, volume)}
-	m.detach()
-	err := os.MkdirAll(m.dir, 0)
+	m := &mount{dir: filepath.Join(volumesDir, volume), view: filepath.Join(viewsDir, volume)}
+	detach(m.view)
+	detach(m.dir)
+	err := errors.Join(os.MkdirAll(m.dir, 0), os.MkdirAll(m.view, 0))
 	if err != nil {
 		return nil, err
 	}
@@ -35,11 +37,24 @@ func mountVolume(ctx context.Context, volume string) (*mount, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, toolMax)
 	defer cancel()
-	if err := await(ctx, m.ended, m.answers); err != nil {
+	if err = await(ctx, m.ended, m.answers); err == nil {
+		err = m.bindView()
+	}
+	if err != nil {
 		m.stop()
 		return nil, err
 	}
 	return m, nil
+}
+
+// bindView shows the volume read-only, for previous versions: Samba 4.17 leaves it to the file system to
+// refuse writes to them.
+func (m *mount) bindView() error {
+	err := unix.Mount(m.dir, m.view, "", unix.MS_BIND, "")
+	if err == nil {
+		err = unix.Mount("", m.view, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY|unix.MS_NOSUID|unix.MS_NODEV, "")
+	}
+	return os.NewSyscallError("mount "+m.view, err)
 }
 
 // answers asks what a mount answers even while the cluster is away.
@@ -62,11 +77,12 @@ func (m *mount) answers(ctx context.Context) error {
 }
 
 func (m *mount) stop() {
+	detach(m.view) // it would keep the file system in use
 	m.child.stop()
-	m.detach()
+	detach(m.dir)
 }
 
-// detach takes away what a mount that was killed has left.
-func (m *mount) detach() {
-	_ = unix.Unmount(m.dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // mostly nothing
+// detach takes away what is mounted at a directory, as by a mount that was killed.
+func detach(dir string) {
+	_ = unix.Unmount(dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // mostly nothing
 }
