@@ -33,7 +33,8 @@ and modes of files hold too. Who is connected may keep what was allowed before.
 Samba lets a share have one of two things, --mode:
 
   shared-locks     locks of byte ranges hold against NFS and mounts too
-  durable-handles  files stay open when their address is moved or the network fails for a moment
+  durable-handles  files stay open when their address is moved or the network fails for a moment,
+                   but not when their gateway dies
 
 ` + text.WrapSoft("--option takes these parameters of smb.conf(5): "+strings.Join(client.ShareOptions(), ", ")+".", 90) + `
 

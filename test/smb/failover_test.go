@@ -90,11 +90,11 @@ func (s *site) leader() (i int) {
 	return i
 }
 
-// copyThrough has smbclient copy files to the address a, and begin again with the first that it was not told to be
+// copyThrough has smbclient copy a tree to the address a, and begin again with the first that it was not told to be
 // there, while the head fails. All must be there in the end.
 func (s *site) copyThrough(f *failure, head address.Machine) {
 	c := &copier{site: s, dir: rand.Text(), copied: make(chan time.Time, 1<<16), stop: make(chan struct{})}
-	s.sh("mkdir " + c.dir + "; smbclient //$A/locks -c 'mkdir " + c.dir + "'")
+	s.sh("mkdir -p " + c.dir + "/{0,1,2}/{0,1}; smbclient //$A/locks -c 'prompt; recurse; mput " + c.dir + "'")
 	ended := make(chan error, 1)
 	go func() {
 		defer close(c.copied)
@@ -160,7 +160,7 @@ func (c *copier) connection() error {
 	}
 	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }() // what it said counts
 	for lines := bufio.NewScanner(out); ; c.next++ {
-		name := fmt.Sprint(c.dir, "/", c.next)
+		name := fmt.Sprint(c.dir, "/", c.next%3, "/", c.next%2, "/", c.next)
 		if _, err := os.Stat(filepath.Join(c.Client.Dir, name)); err != nil && c.stopped() {
 			return nil
 		}
@@ -186,7 +186,8 @@ func (c *copier) stopped() bool {
 	}
 }
 
-// n1 serves by its own configuration, n2 joins it later, and n3 when the machine's own Samba is gone.
+// n1 serves by its own configuration, n2 joins it later, and n3 when the machine's own Samba is gone,
+// while n2 is away.
 func TestHeadsComeOneByOne(t *testing.T) {
 	s := configure(long(t))
 	n1, n3 := s.Nodes[0], s.Nodes[2]
@@ -199,7 +200,12 @@ func TestHeadsComeOneByOne(t *testing.T) {
 	s.on(n3, "mkdir /run/samba; smbd --daemon; until ss -ltn | grep -q :445; do :; done")
 	s.sh("ashlar smb enable")
 	s.says("systemctl mask --now smbd", "ashlar status || true")
+	s.says("", "smbclient //$N2/locks -c ls")
+	s.check(s.Nodes[1].Signal("ashlar serve", syscall.SIGTERM))
+	s.says("stopped", "ashlar smb status")
 	s.check(n3.Signal("smbd ", syscall.SIGKILL))
+	s.says("", "smbclient //$N3/locks -c ls")
+	boot(s, s.Nodes[1])
 	s.whole()
 	s.has(s.sh("! smbclient //$N3/locks -c 'get report.docx -'"), "SHARING_VIOLATION")
 

@@ -3,6 +3,7 @@ package smb
 import (
 	"bufio"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"testing"
@@ -15,14 +16,17 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("an open document", openDocument)
 	s.run("locks of a mount", locksOfAMount)
 	s.run("what Windows and Macs keep with a file", keptWithAFile)
-	s.run("a full quota", func(s *site) {
-		s.has(s.sh(`smbclient //$N1/locks -c 'mkdir tight'; ashlar quota set main:/locks/tight --bytes 1MiB
-			head -c 3M /dev/urandom >big; smbclient //$N2/locks -c 'put big tight/big' || true`), "DISK_FULL")
-	})
+	s.run("what can not be kept", notKept)
 	s.run("names", names)
-	s.run("leases and durable handles", func(s *site) {
-		s.has(s.sh(fmt.Sprintf("smbtorture //127.0.0.1/durable -p %d smb2.lease.breaking1 smb2.oplock.exclusive2 smb2.durable-open.reopen2", s.inTurn())),
-			"success: breaking1", "success: exclusive2", "success: reopen2")
+	s.run("leases", func(s *site) {
+		s.has(s.sh(fmt.Sprintf("smbtorture //127.0.0.1/durable -p %d smb2.lease.breaking1 smb2.oplock.exclusive2", s.inTurn())),
+			"success: breaking1", "success: exclusive2")
+	})
+	s.run("a durable handle moves with its address", func(s *site) {
+		port := s.relay(false, func(i int) (netip.Addr, error) {
+			return s.a, s.script(s.Client, "ashlar address move $A "+s.Nodes[i%2].Name).Run()
+		})
+		s.has(s.sh(fmt.Sprintf("smbtorture //127.0.0.1/durable -p %d smb2.durable-v2-open.reopen2", port)), "success: reopen2")
 	})
 	s.run("power loss", func(s *site) {
 		s.says("", "ashlar address move $A n1")
@@ -87,6 +91,16 @@ func openDocument(s *site) {
 	s.has(s.on(s.Nodes[2], "smbstatus -s /run/ashlar/smb/smb.conf"), "report.docx")
 	release()
 	s.has(s.sh("smbclient //$N2/locks -U bob -c 'get report.docx -'"), "draft")
+}
+
+// The quota shrinks under an open file, which the mount finds out when that is closed.
+func notKept(s *site) {
+	s.sh("smbclient //$N1/locks -c 'mkdir tight'; ashlar quota set main:/locks/tight --bytes 1GiB")
+	s.has(s.sh(python+`c = connect("N1", "locks")
+f = c.create("tight\\f", DesiredAccess=3, CreateDisposition=3)
+c.write(f, b"a", 0); os.system("ashlar quota set main:/locks/tight --bytes 1KiB")
+try: c.write(f, b"x" * 500000, 0); c.close(f)
+except Exception as e: print(hex(e.args[0]))'`), "0xc000007f") // STATUS_DISK_FULL
 }
 
 func locksOfAMount(s *site) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"regexp"
 	"strings"
 	"testing"
@@ -11,6 +12,12 @@ import (
 
 // inTurn returns a port of the client's own at which connections lead to n1 and n2 in turn.
 func (s *site) inTurn() int {
+	return s.relay(true, func(i int) (netip.Addr, error) { return s.Nodes[i%2].Addr, nil })
+}
+
+// relay returns a port of the client's own whose connections lead where route says. Only with hangUp do
+// heads hear of their end.
+func (s *site) relay(hangUp bool, route func(i int) (netip.Addr, error)) int {
 	var ln net.Listener
 	s.check(s.Client.Inside(func() (err error) {
 		ln, err = net.Listen("tcp", "127.0.0.1:0")
@@ -18,7 +25,9 @@ func (s *site) inTurn() int {
 	}))
 	s.Cleanup(func() { s.check(ln.Close()) })
 	pass := func(to, from net.Conn) {
-		defer to.Close()
+		if hangUp {
+			defer to.Close()
+		}
 		_, _ = io.Copy(to, from) // the client tells
 	}
 	go func() {
@@ -28,7 +37,11 @@ func (s *site) inTurn() int {
 				if err != nil {
 					return err
 				}
-				to, err := net.Dial("tcp", s.Nodes[i%2].Addr.String()+":445")
+				head, err := route(i)
+				if err != nil {
+					return from.Close()
+				}
+				to, err := net.Dial("tcp", head.String()+":445")
 				if err != nil {
 					return from.Close()
 				}
@@ -57,14 +70,13 @@ const suites = `acls compound compound_find connect create delete-on-close-perms
 	ioctl lease lock mkdir notify openattr oplock read rename rw setinfo sharemode streams timestamps winattr`
 
 func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
-	s := start(long(t))
-	for suite := range strings.FieldsSeq(suites) { // they leave things behind
-		mode := "shared-locks"
-		if strings.HasPrefix(suite, "durable") {
-			mode = "durable-handles"
-		}
-		s.withMount(fmt.Sprintf("for d in %s-{1,2}; do mkdir -m 777 $d; ashlar share add $d main:/$d --mode %s & done; wait", suite, mode))
-	}
+	s := configure(long(t))
+	// Each has shares of its own, as they leave things behind.
+	s.withMount("mkdir -m 777 {" + strings.Join(strings.Fields(suites), ",") + `}-{1,2}; sync .; for d in *-[12]; do
+		case $d in durable*) mode=durable-handles ;; *) mode=shared-locks ;; esac
+		ashlar share add $d main:/$d --mode $mode; done`)
+	s.sh("ashlar smb enable")
+	s.whole()
 	s.local()
 	for suite := range strings.FieldsSeq(suites) {
 		s.run(suite, func(s *site) {
