@@ -23,6 +23,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -147,6 +148,7 @@ type node struct {
 	clock  clock.Clock
 	log    *slog.Logger
 	files  descriptors
+	ring   *trust.Ring
 	server *rpc.Server
 	client *rpc.Client
 	local  *rpc.Local // the servers of this process, for its clients
@@ -211,9 +213,10 @@ func (n *node) wire() {
 	n.files = descriptorsOf(n.conf, n.log)
 	n.process = newIncarnation()
 	n.log.Info("starting", "process", n.process)
+	n.ring = trust.NewRing(n.conf.Secret, nil)
 	id := rpc.Identity{
 		Cluster: n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
-		Incarnation: n.process, Secret: n.conf.Secret,
+		Incarnation: n.process, Secret: n.conf.Secret, Ring: n.ring,
 	}
 	n.local = rpc.NewLocal()
 	n.server = rpc.NewServer(id, rpc.ServerOptions{
@@ -284,7 +287,7 @@ const electionTicks = 16
 func (n *node) startMaster() (err error) {
 	c := n.conf
 	conf := master.Config{
-		Name: c.Name, Addr: c.Advertise, Cluster: c.Cluster, Secret: c.Secret,
+		Name: c.Name, Addr: c.Advertise, Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring,
 		Dir: filepath.Join(c.Data, "master"), Tables: n.files.tables, FS: n.fs, Server: n.server, RPC: n.client, Clock: n.clock, Logger: n.log,
 		Lease: c.Timing.Lease, Dead: c.Timing.Dead, Renew: c.Timing.Renew,
 		Replicas: c.Pool.Replicas, RepairAfter: c.Pool.RepairAfter, NoWitness: c.Timing.NoWitness,
@@ -314,7 +317,7 @@ func (n *node) startChunkserver(ctx context.Context) (err error) {
 	c := n.conf
 	conf := chunkserver.Config{
 		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, DataDir: filepath.Join(c.Data, "chunkserver"),
-		Cluster: c.Cluster, Secret: c.Secret, FS: n.fs, Server: n.server, RPC: n.client,
+		Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring, FS: n.fs, Server: n.server, RPC: n.client,
 		Leader:  &skewWatch{Leader: supervised{n.leader, n.supervisor}, clock: n.clock, log: n.log},
 		Process: n.process, Handles: n.files.chunks,
 		Clock: n.clock, Logger: n.log,

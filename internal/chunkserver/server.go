@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -84,7 +85,8 @@ type Config struct {
 	DataDir string // its identity, and which disks it had
 	Disks   []DiskConfig
 	Cluster ashlar.ClusterID
-	Secret  []byte // that tickets are signed with
+	Secret  []byte      // that tickets are signed with
+	Ring    *trust.Ring // the node's
 	// Process is the incarnation by which the masters' witness connections
 	// know this process; 0 if there are none.
 	Process ashlar.Incarnation

@@ -46,6 +46,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/kv"
 	"github.com/ashlarfs/ashlar/internal/meta/key"
 	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -69,6 +70,7 @@ type Config struct {
 	Addr    string // where its Server is reached
 	Cluster ashlar.ClusterID
 	Secret  []byte
+	Ring    *trust.Ring // the node's; nil for one of Secret alone
 	Dir     string
 	FS      vfs.FS // vfs.OS if nil
 	// Masters are the masters of a new cluster, this one among them, and where
@@ -117,6 +119,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Ring == nil {
+		c.Ring = trust.NewRing(c.Secret, nil)
 	}
 	if c.Lease == 0 {
 		c.Lease = LeaseDefault

@@ -36,6 +36,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -103,6 +104,8 @@ type Identity struct {
 	Name        string
 	Incarnation ashlar.Incarnation
 	Secret      []byte
+	Ring        *trust.Ring // nil for one of Secret alone
+	Command     string      // what the process was started for, for the event log
 	Features    uint64
 }
 
@@ -119,6 +122,8 @@ type Peer struct {
 	Version     uint16
 	Features    uint64 // that both sides have
 	Addr        string
+	Holder      wire.Holder
+	Command     string
 	Local       bool // in this process
 }
 

@@ -4,6 +4,7 @@
 // namespace), lock.go and lockname.go (locks), data.go (clients with chunkservers), replica.go (chunkservers
 // among themselves), cluster.go (chunkservers with masters and back),
 // document.go (small versioned records), tenant.go (clients of gateways),
+// holder.go and trust.go (certificates, keys and tokens),
 // admin.go (status and administration), raft.go (masters among themselves).
 // It checks bounds and does nothing else: what a message means is documented
 // at its type and in docs/protocol.

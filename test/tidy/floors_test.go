@@ -28,6 +28,7 @@ var places = map[string]place{
 	"internal/acl":         {1, shared},
 	"internal/wire":        {1, shared},
 	"internal/rpc":         {1, shared},
+	"internal/trust":       {1, shared},
 	"internal/socket":      {1, shared},
 	"internal/xdr":         {1, shared},
 	"internal/oncrpc":      {1, shared},
@@ -72,6 +73,9 @@ var places = map[string]place{
 var sideways = map[string]string{
 	"internal/rpc -> internal/wire":             "rpc carries messages",
 	"internal/rpc -> internal/clock":            "deadlines and backoff run on the clock seam",
+	"internal/trust -> internal/wire":           "certificates and tokens hold messages",
+	"internal/rpc -> internal/trust":            "connections begin with its handshake",
+	"internal/config -> internal/trust":         "client files hold keys",
 	"internal/rpc -> internal/socket":           "rpc runs over sockets",
 	"internal/oncrpc -> internal/socket":        "oncrpc runs over sockets",
 	"internal/oncrpc -> internal/xdr":           "calls are written in XDR",

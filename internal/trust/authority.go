@@ -1,0 +1,200 @@
+package trust
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"net"
+	"net/url"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Dates are for clients of other protocols, which look at them. Those of the authority and
+// of keys hold whatever a clock said when they were made; a node's certificate ends after
+// nodeLife, and is renewed when a third of that is left.
+var (
+	beginning = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+	never     = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC) // RFC 5280 §4.1.2.5
+)
+
+const nodeLife = 365 * 24 * time.Hour
+
+// holderScheme is that of the URI, among the alternative names of a certificate, that is its
+// wire.Holder in base 64.
+const holderScheme = "ashlar-holder-1"
+
+// IDOf returns the ID of a public key in the form of PKIX. It is never 0.
+func IDOf(publicKey []byte) wire.KeyID {
+	sum := sha256.Sum256(publicKey)
+	return wire.KeyID(max(binary.BigEndian.Uint64(sum[:]), 1))
+}
+
+// KeyPair is a private key, and its public key in the form of PKIX.
+type KeyPair struct {
+	private *ecdsa.PrivateKey
+	Public  []byte
+}
+
+// NewKeyPair makes a key pair of P-256, which every TLS 1.3 has (RFC 8446 §9.1).
+func NewKeyPair() (*KeyPair, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	return keyPairOf(key)
+}
+
+func keyPairOf(key *ecdsa.PrivateKey) (*KeyPair, error) {
+	public, err := x509.MarshalPKIXPublicKey(key.Public())
+	return &KeyPair{private: key, Public: public}, err
+}
+
+// parseKeyPair reads a private key in the form of PKCS #8.
+func parseKeyPair(der []byte) (*KeyPair, error) {
+	parsed, _ := x509.ParsePKCS8PrivateKey(der)
+	key, ok := parsed.(*ecdsa.PrivateKey)
+	if !ok {
+		return nil, errors.New("the private key is damaged")
+	}
+	return keyPairOf(key)
+}
+
+// Authority signs the certificates of a cluster.
+type Authority struct {
+	certificate *x509.Certificate
+	key         *KeyPair
+}
+
+// NewAuthority makes the authority of a cluster.
+func NewAuthority(cluster ashlar.ClusterID) (*Authority, error) {
+	key, err := NewKeyPair()
+	if err != nil {
+		return nil, err
+	}
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "Ashlar cluster " + cluster.String()}, NotBefore: beginning, NotAfter: never,
+		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.private.Public(), key.private)
+	if err != nil {
+		return nil, err
+	}
+	certificate, err := x509.ParseCertificate(der)
+	return &Authority{certificate: certificate, key: key}, err
+}
+
+// Certificate returns the authority's own certificate, DER.
+func (a *Authority) Certificate() []byte { return a.certificate.Raw }
+
+// GrantKey returns wire.Trust.GrantKey, which follows from the authority's key.
+func (a *Authority) GrantKey() ([]byte, error) {
+	b, err := a.key.private.Bytes()
+	return derive(b, "ashlar grant key 1"), err
+}
+
+func sealer(secret []byte) (cipher.AEAD, error) {
+	block, err := aes.NewCipher(derive(secret, "ashlar authority seal 1"))
+	if err != nil {
+		return nil, err
+	}
+	return cipher.NewGCMWithRandomNonce(block)
+}
+
+// Seal returns the authority's key, encrypted under the cluster's secret.
+func (a *Authority) Seal(secret []byte) ([]byte, error) {
+	aead, err := sealer(secret)
+	if err != nil {
+		return nil, err
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(a.key.private)
+	return aead.Seal(nil, nil, der, a.certificate.Raw), err
+}
+
+// OpenAuthority is the reverse of Seal.
+func OpenAuthority(certificate, sealed, secret []byte) (*Authority, error) {
+	aead, err := sealer(secret)
+	if err != nil {
+		return nil, err
+	}
+	der, err := aead.Open(nil, nil, sealed, certificate)
+	if err != nil {
+		return nil, ashlar.E("open the authority's key", ashlar.Auth, "", errors.New("it was sealed under another secret than this master's"))
+	}
+	a := new(Authority)
+	if a.certificate, err = x509.ParseCertificate(certificate); err != nil {
+		return nil, err
+	}
+	a.key, err = parseKeyPair(der)
+	return a, err
+}
+
+// Issue signs the certificate that is asked for, and returns it as DER.
+func (a *Authority) Issue(m *wire.Certify, now time.Time) ([]byte, error) {
+	invalid := func(err error) error { return ashlar.E("certify", ashlar.Invalid, m.Holder.String(), err) }
+	parsed, _ := x509.ParsePKIXPublicKey(m.PublicKey)
+	public, ok := parsed.(*ecdsa.PublicKey)
+	if !ok || public.Curve != elliptic.P256() {
+		return nil, invalid(errors.New("the public key is none of P-256"))
+	}
+	h, c := m.Holder, wire.Encoder(nil)
+	h.ID = IDOf(m.PublicKey)
+	if h.Fields(c); c.Err() != nil {
+		return nil, invalid(c.Err())
+	}
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: h.String()}, NotBefore: beginning, NotAfter: never,
+		URIs:     []*url.URL{{Scheme: holderScheme, Opaque: base64.RawURLEncoding.EncodeToString(c.Bytes())}},
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, BasicConstraintsValid: true,
+	}
+	if h.Kind == wire.HolderNode {
+		template.NotBefore, template.NotAfter = now.Add(-24*time.Hour), now.Add(nodeLife)
+		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
+		for _, host := range m.Hosts {
+			if ip := net.ParseIP(host); ip != nil {
+				template.IPAddresses = append(template.IPAddresses, ip)
+			} else {
+				template.DNSNames = append(template.DNSNames, host)
+			}
+		}
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, public, a.key.private)
+	if err != nil {
+		return nil, invalid(err)
+	}
+	return der, nil
+}
+
+func parseCertificate(der []byte, authority *x509.Certificate) (*x509.Certificate, wire.Holder, error) {
+	c, err := x509.ParseCertificate(der)
+	if err != nil {
+		return nil, wire.Holder{}, refused("the certificate is damaged: %w", err)
+	}
+	h, err := holderOf(c, authority)
+	return c, h, err
+}
+
+// holderOf returns whom an authority has given a certificate.
+func holderOf(c, authority *x509.Certificate) (h wire.Holder, err error) {
+	if c.CheckSignatureFrom(authority) != nil {
+		return h, refused("the certificate is not of this cluster's authority")
+	}
+	if len(c.URIs) == 1 && c.URIs[0].Scheme == holderScheme {
+		b, err := base64.RawURLEncoding.DecodeString(c.URIs[0].Opaque)
+		d := wire.Decoder(b)
+		if h.Fields(d); err == nil && d.Finish() == nil && (h.Kind == wire.HolderNode || h.Kind == wire.HolderKey) {
+			return h, nil
+		}
+	}
+	return h, refused("the certificate names neither a node nor a key")
+}

@@ -1,0 +1,56 @@
+package trust
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Credential is a key pair with its certificate and that of the authority. It never changes.
+type Credential struct {
+	Holder wire.Holder
+	Key    *KeyPair
+	realm
+	authority *x509.Certificate
+}
+
+// NewCredential puts together what belongs together. Certificates are DER.
+func NewCredential(key *KeyPair, certificate, authority []byte) (*Credential, error) {
+	root, err := x509.ParseCertificate(authority)
+	if err != nil {
+		return nil, errors.New("the authority's certificate is damaged")
+	}
+	leaf, h, err := parseCertificate(certificate, root)
+	if err != nil {
+		return nil, errors.New("the certificate is damaged, or not of the authority that stands beside it")
+	}
+	if !key.private.PublicKey.Equal(leaf.PublicKey) {
+		return nil, errors.New("the certificate is of another private key")
+	}
+	return &Credential{Holder: h, Key: key, authority: root, realm: realm{
+		protocol:    protocolAuthority + IDOf(root.RawSubjectPublicKeyInfo).String(),
+		certificate: tls.Certificate{Certificate: [][]byte{certificate}, PrivateKey: key.private, Leaf: leaf},
+		holder:      func(c *x509.Certificate) (wire.Holder, error) { return holderOf(c, root) },
+	}}, nil
+}
+
+// Of tells whether the credential is of an authority, whose certificate is DER.
+func (c *Credential) Of(authority []byte) bool { return bytes.Equal(c.authority.Raw, authority) }
+
+// Serves tells whether a node's certificate needs no renewal: it is of now, will be for
+// months, and names all hosts.
+func (c *Credential) Serves(now time.Time, hosts []string) bool {
+	leaf := c.certificate.Leaf
+	if now.Before(leaf.NotBefore) || now.After(leaf.NotAfter.Add(-nodeLife/3)) {
+		return false
+	}
+	return !slices.ContainsFunc(hosts, func(host string) bool {
+		return !slices.Contains(leaf.DNSNames, host) && !slices.ContainsFunc(leaf.IPAddresses, net.ParseIP(host).Equal)
+	})
+}

@@ -1,0 +1,168 @@
+package trust
+
+import (
+	"crypto/ed25519"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"math/big"
+	"net"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Application protocols (RFC 7301) say by what two sides know each other. Who connects
+// offers all that it has, and the two by which a server says that it has none of them.
+const (
+	protocolAuthority = "ashlar/authority/" // and its KeyID
+	protocolToken     = "ashlar/token/"     // and its KeyID
+	protocolSecret    = "ashlar/secret"
+	protocolNotYet    = "ashlar/not-yet"
+	protocolUnknown   = "ashlar/unknown"
+)
+
+// realm is one way for two sides to know each other.
+type realm struct {
+	protocol    string
+	certificate tls.Certificate
+	// holder tells who has shown a certificate.
+	holder func(*x509.Certificate) (wire.Holder, error)
+}
+
+// derive returns the key for one use of a secret.
+func derive(secret []byte, use string) []byte {
+	key, err := hkdf.Key(sha256.New, secret, nil, use, sha256.Size)
+	if err != nil {
+		panic("trust: no key of the size of its hash: " + err.Error())
+	}
+	return key
+}
+
+// sharedRealm is that of those who know a secret: all have the key pair that follows from it.
+func sharedRealm(protocol string, secret []byte, h wire.Holder) *realm {
+	key := ed25519.NewKeyFromSeed(derive(secret, "ashlar tls key 1"))
+	public := key.Public().(ed25519.PublicKey)
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: beginning, NotAfter: never}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
+	if err != nil {
+		panic("trust: a constant is not signed: " + err.Error())
+	}
+	return &realm{
+		protocol:    protocol,
+		certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key},
+		holder: func(c *x509.Certificate) (wire.Holder, error) {
+			if !public.Equal(c.PublicKey) {
+				return h, refused("the other side does not have this side's cluster %v", h)
+			}
+			return h, nil
+		},
+	}
+}
+
+// realms returns those that the ring can show something in, the best first.
+func (r *Ring) realms(withShared bool) (out []*realm) {
+	if c := r.Credential(); c != nil {
+		out = append(out, &c.realm)
+	}
+	if r.shared != nil && withShared {
+		out = append(out, r.shared)
+	}
+	return out
+}
+
+func newConfig() *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
+		// Both sides have a VerifyConnection in place of the usual one, which reads the clock.
+		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert,
+	}
+}
+
+// Client does the connecting side's handshake on c, and returns who the server is. One that
+// does not speak TLS gives a tls.RecordHeaderError, or the connection's error.
+func (r *Ring) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
+	if r.find != nil {
+		r.find()
+	}
+	var (
+		realms = r.realms(!r.Trust().SecretRetired)
+		chosen *realm
+		server wire.Holder
+	)
+	if len(realms) == 0 {
+		return nil, server, refused("neither a key nor a cluster secret is configured")
+	}
+	conf := newConfig()
+	for _, m := range realms {
+		conf.NextProtos = append(conf.NextProtos, m.protocol)
+	}
+	conf.NextProtos = append(conf.NextProtos, protocolNotYet, protocolUnknown)
+	conf.VerifyConnection = func(s tls.ConnectionState) (err error) {
+		i := slices.IndexFunc(realms, func(m *realm) bool { return m.protocol == s.NegotiatedProtocol })
+		switch {
+		case i < 0 && r.Credential() == nil:
+			return errToken
+		case i < 0 && s.NegotiatedProtocol == protocolNotYet:
+			return errNoCertificate
+		case i < 0:
+			return refused("this side's key is of another cluster than the server")
+		}
+		chosen = realms[i]
+		if server, err = chosen.holder(s.PeerCertificates[0]); err == nil && server.Kind == wire.HolderKey {
+			return refused("the server is no node: it has shown key %s", server.Name)
+		}
+		return err
+	}
+	// A client's certificate follows the server's Finished (RFC 8446 §4.4).
+	conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &chosen.certificate, nil }
+	t := tls.Client(c, conf)
+	if err := t.Handshake(); err != nil {
+		return nil, wire.Holder{}, err
+	}
+	return t, server, nil
+}
+
+// Server does the accepting side's handshake on c, and returns who has connected. That
+// includes those whom Admits refuses, so that they can be told why.
+func (r *Ring) Server(c net.Conn) (*tls.Conn, wire.Holder, error) {
+	var client wire.Holder
+	outer := newConfig()
+	outer.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		m := r.choose(hello.SupportedProtos)
+		conf := newConfig()
+		conf.NextProtos, conf.Certificates = []string{m.protocol}, []tls.Certificate{m.certificate}
+		conf.VerifyConnection = func(s tls.ConnectionState) (err error) {
+			client, err = m.holder(s.PeerCertificates[0])
+			return err
+		}
+		return conf, nil
+	}
+	t := tls.Server(c, outer)
+	if err := t.Handshake(); err != nil {
+		return nil, wire.Holder{}, err
+	}
+	return t, client, nil
+}
+
+// choose returns the best of the realms that were offered, or else one that lets nobody in.
+func (r *Ring) choose(offered []string) *realm {
+	for _, m := range r.realms(true) {
+		if slices.Contains(offered, m.protocol) {
+			return m
+		}
+	}
+	if m := r.token(offered); m != nil {
+		return m
+	}
+	m := sharedRealm(protocolUnknown, make([]byte, sha256.Size), wire.Holder{})
+	m.holder = func(*x509.Certificate) (wire.Holder, error) {
+		return wire.Holder{}, refused("the connecting side has nothing that this cluster knows")
+	}
+	if r.Credential() == nil {
+		m.protocol = protocolNotYet
+	}
+	return m
+}

@@ -1,0 +1,146 @@
+// Package trust decides who the other side of a connection is. It has the masters'
+// authority, the certificates of nodes and keys, tokens, and the TLS handshake in which two
+// processes show one of these, or the cluster's secret, to each other. What a holder may ask
+// for is decided by whoever is asked.
+//
+// No date of a certificate is looked at, since a clock may be wrong by any amount: a
+// certificate is good until it is revoked. docs/protocol/trust.md has the rest.
+//
+// Ring.mu is taken last. Nothing here survives a crash.
+package trust
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Ring is what a process can show, and what it knows of whom to believe.
+type Ring struct {
+	shared     *realm // of the secret, or of a token; may be nil
+	credential atomic.Pointer[Credential]
+	trust      atomic.Pointer[wire.Trust]
+	find       func() // sets the two anew; may be nil
+
+	mu       sync.Mutex
+	tokens   map[string]*realm // by protocol
+	watchers []*func()
+}
+
+// NewRing returns the ring of who has the cluster's secret, a credential, or both.
+func NewRing(secret []byte, c *Credential) *Ring {
+	r := &Ring{tokens: map[string]*realm{}}
+	if len(secret) > 0 {
+		r.shared = sharedRealm(protocolSecret, secret, wire.Holder{})
+	}
+	r.credential.Store(c)
+	r.trust.Store(&wire.Trust{})
+	return r
+}
+
+// Credential returns the ring's credential, nil if it has none.
+func (r *Ring) Credential() *Credential { return r.credential.Load() }
+
+// SetCredential replaces the ring's credential.
+func (r *Ring) SetCredential(c *Credential) {
+	r.credential.Store(c)
+	r.changed()
+}
+
+// Certificate returns the ring's certificate for other protocols, nil if it has none.
+func (r *Ring) Certificate() *tls.Certificate {
+	if c := r.Credential(); c != nil {
+		return &c.certificate
+	}
+	return nil
+}
+
+// Trust returns what was last heard from the masters. It must not be changed.
+func (r *Ring) Trust() *wire.Trust { return r.trust.Load() }
+
+// SetTrust takes in what the masters say, unless something later was heard.
+func (r *Ring) SetTrust(t *wire.Trust) {
+	for {
+		old := r.trust.Load()
+		if t.Version == 0 || t.Version <= old.Version && bytes.Equal(t.Authority, old.Authority) {
+			return
+		}
+		if r.trust.CompareAndSwap(old, t) {
+			r.changed()
+			return
+		}
+	}
+}
+
+// OnChange has f called after every change of Trust or Credential, until stop is. f must
+// not wait.
+func (r *Ring) OnChange(f func()) (stop func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.watchers = append(r.watchers, &f)
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.watchers = slices.DeleteFunc(r.watchers, func(w *func()) bool { return w == &f })
+	}
+}
+
+func (r *Ring) changed() {
+	r.mu.Lock()
+	watchers := slices.Clone(r.watchers)
+	r.mu.Unlock()
+	for _, f := range watchers {
+		(*f)()
+	}
+}
+
+// Holder returns whose certificate is the first of a chain, if the cluster's authority
+// has signed it.
+func (r *Ring) Holder(chain [][]byte) (wire.Holder, error) {
+	c := r.Credential()
+	if c == nil {
+		return wire.Holder{}, errNoCertificate
+	}
+	if len(chain) == 0 {
+		return wire.Holder{}, refused("no certificate was shown")
+	}
+	_, h, err := parseCertificate(chain[0], c.authority)
+	return h, err
+}
+
+// Admits tells whether a holder may be at the other end of a connection with addr,
+// host:port, and otherwise why not, as an ashlar.Auth.
+func (r *Ring) Admits(h *wire.Holder, addr string) error {
+	t := r.Trust()
+	_, revoked := slices.BinarySearch(t.Revoked, h.ID)
+	switch {
+	case h.Kind == wire.HolderSecret && t.SecretRetired:
+		return refused("the cluster's secret was retired: a client needs a key of `ashlar key create`, a node a token of `ashlar node token`")
+	case revoked && h.Kind == wire.HolderNode:
+		return refused("the certificate of node %s was revoked: `ashlar node join TOKEN` gets another", h.Name)
+	case revoked:
+		return refused("key %s was revoked", h.Name)
+	case len(h.From) == 0:
+		return nil
+	}
+	from, _ := netip.ParseAddrPort(addr) // what is no address is in no range
+	host := from.Addr().Unmap().WithZone("")
+	if !slices.ContainsFunc(h.From, func(p netip.Prefix) bool { return p.Contains(host) }) {
+		return refused("key %s may be used from %v, not from %v", h.Name, h.From, host)
+	}
+	return nil
+}
+
+var errNoCertificate = ashlar.E("handshake", ashlar.NotReady, "", errors.New("the node has no certificate yet"))
+
+func refused(format string, args ...any) error {
+	return ashlar.E("handshake", ashlar.Auth, "", fmt.Errorf(format, args...))
+}
