@@ -41,6 +41,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/object"
 	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -50,7 +51,7 @@ type Config struct {
 	Cluster ashlar.ClusterID
 	// Masters are addresses host:port; one that works is enough.
 	Masters []string
-	Secret  []byte
+	Secret  []byte // the cluster's; not needed with a Key
 	// Name is shown in the list of sessions; the host and process by default.
 	Name   string
 	Logger *slog.Logger
@@ -71,6 +72,13 @@ type Config struct {
 	// SyncNames has every change of a name or of attributes be durable when it
 	// returns, for a mount too.
 	SyncNames bool
+	// Key is the text of a key, as in a client file of `ashlar key create`.
+	Key []byte
+	// NodeFile has the certificate of this machine's node, which is shown if it can be read and
+	// there is no Key. LoadConfig finds it.
+	NodeFile string
+	// Ring takes the place of these two in a node. It is for Ashlar's own programs.
+	Ring *trust.Ring
 }
 
 // LoadConfig finds a cluster as the command line does: cluster is a client
@@ -81,7 +89,7 @@ func LoadConfig(cluster string) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
-	return Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret}, nil
+	return Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile}, nil
 }
 
 // Client is a session with a cluster.
@@ -124,9 +132,15 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	if conf.Logger == nil {
 		conf.Logger = slog.New(slog.DiscardHandler)
 	}
+	if conf.Ring == nil {
+		var err error
+		if conf.Ring, err = trust.OpenRing(conf.Secret, conf.Key, conf.NodeFile); err != nil {
+			return nil, err
+		}
+	}
 	c := &Client{conf: conf}
 	c.rpc = rpc.NewClient(rpc.Identity{
-		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Incarnation: newIncarnation(),
+		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Ring: conf.Ring, Incarnation: newIncarnation(),
 	}, rpc.ClientOptions{Local: conf.Local, Clock: conf.Clock, Logger: conf.Logger, Dial: conf.Dial})
 	conn, err := masterconn.Dial(ctx, masterconn.Config{
 		RPC: c.rpc, Masters: conf.Masters, Name: conf.Name, Process: conf.Process, Clock: conf.Clock, Logger: conf.Logger,
@@ -201,6 +215,17 @@ func (c *Client) Close(ctx context.Context) error {
 
 // Session returns the number of the session, 0 while it is being replaced.
 func (c *Client) Session() ashlar.SessionID { return c.conn.Session() }
+
+// Secret returns the cluster's secret, under which accounts and passwords are sealed. A key that
+// administers gets it from the masters; any other key has none.
+func (c *Client) Secret(ctx context.Context) ([]byte, error) {
+	if len(c.conf.Secret) > 0 || c.conf.Ring == nil || !c.conf.Ring.Credential().Holder.Administers() {
+		return c.conf.Secret, nil
+	}
+	var r wire.Secret
+	err := masterconn.NewLeader(c.rpc, c.conf.Masters, c.conf.Clock, nil).Call(ctx, &wire.GetSecret{}, &r)
+	return r.Secret, err
+}
 
 // Masters returns the session with them, for front ends that keep something there.
 func (c *Client) Masters() masterconn.Sessions { return c.locks }

@@ -187,8 +187,19 @@ func askGateway(ctx context.Context, c Asker, g *Gateway, m, reply wire.Message)
 	return c.Ask(ctx, g.Addr, m, reply)
 }
 
+// secretTimeout is how long the masters may take to tell the secret, an election included.
+const secretTimeout = 15 * time.Second
+
 // TargetStore returns the cluster's configuration of targets.
-func (c *Client) TargetStore() (*TargetStore, error) { return NewTargetStore(c, c.conf.Secret) }
+func (c *Client) TargetStore() (*TargetStore, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), secretTimeout)
+	defer cancel()
+	secret, err := c.Secret(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return NewTargetStore(c, secret)
+}
 
 // Cluster returns which cluster it is.
 func (c *Client) Cluster() ashlar.ClusterID {

@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -40,14 +41,18 @@ func (g *global) connect() (*admin, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newAdmin(c), nil
+	return newAdmin(c)
 }
 
-func newAdmin(c *config.Client) *admin {
+func newAdmin(c *config.Client) (*admin, error) {
+	ring, err := trust.OpenRing(c.Secret, c.Key, c.NodeFile)
+	if err != nil {
+		return nil, err
+	}
 	client := rpc.NewClient(rpc.Identity{
-		Cluster: c.Cluster, Role: wire.RoleClient, Name: commandName(), Incarnation: newIncarnation(), Secret: c.Secret,
+		Cluster: c.Cluster, Role: wire.RoleClient, Name: commandName(), Incarnation: newIncarnation(), Secret: c.Secret, Ring: ring,
 	}, rpc.ClientOptions{})
-	return &admin{conf: c, rpc: client, leader: masterconn.NewLeader(client, c.Masters, clock.Real, slog.New(slog.DiscardHandler))}
+	return &admin{conf: c, rpc: client, leader: masterconn.NewLeader(client, c.Masters, clock.Real, slog.New(slog.DiscardHandler))}, nil
 }
 
 // Close ends the session and the connections.

@@ -58,7 +58,7 @@ func devCluster(g *global, dir string) (*devcluster.Cluster, error) {
 			if err != nil {
 				return nil, err
 			}
-			return newAdmin(c), nil
+			return newAdmin(c)
 		},
 		Logf: func(format string, a ...any) { fmt.Fprintf(g.Err, "dev: "+format+"\n", a...) },
 	}, nil

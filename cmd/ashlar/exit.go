@@ -114,7 +114,7 @@ func next(err error) string {
 	case ashlar.Unreachable, ashlar.Timeout, ashlar.NotLeader, ashlar.NotReady:
 		return "is a majority of the masters running? `ashlar status` shows which answer. A local cluster: `ashlar dev status --dir DIR`; a service: `systemctl status ashlar` on each"
 	case ashlar.Auth:
-		return "the secret is not this cluster's: copy secret and client.toml from one of its nodes"
+		return "on a node `ashlar key list` shows what each key may do, and `ashlar key create` writes a client file with a new one"
 	case ashlar.WrongCluster:
 		return "another cluster answers at these addresses: check masters in the client file"
 	case ashlar.Quota:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/enrol"
+	"github.com/ashlarfs/ashlar/internal/trust"
 )
 
 type installOptions struct {
@@ -28,6 +31,7 @@ type installOptions struct {
 	portals  []string
 	cluster  string
 	volume   string
+	guest    *enrol.Guest // if cluster is a token
 }
 
 // unitFile is there if ashlar was installed as a package.
@@ -38,29 +42,31 @@ func newInstallCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "install --name NAME --masters NAME=HOST:PORT,... --disk DIR",
 		Short: "write the configuration of a node",
-		Long: `Writes ashlar.toml, client.toml and, on the first node, the cluster's secret
-into a directory. Nothing is started and nothing that is there is overwritten.
+		Long: `Writes ashlar.toml, client.toml and the cluster's secret into a directory.
+Nothing is started and no configuration that is there is overwritten.
 
-The first node makes the cluster: a new UUID and a new secret. On every other
-node give --join with the client.toml copied from the first, and its secret
-beside it:
+The first node makes the cluster. Start it; every other node joins by a token:
 
   n1# ashlar install --name n1 --masters n1=10.0.0.1:9500,n2=10.0.0.2:9500,n3=10.0.0.3:9500 --disk /srv/ashlar
-  n1# scp /etc/ashlar/{client.toml,secret} root@10.0.0.2:/etc/ashlar/
-  n2# ashlar install --name n2 --join /etc/ashlar/client.toml --disk /srv/ashlar
+  n1# systemctl enable --now --no-block ashlar
+  n1# ashlar node token
+  n2# ashlar install --name n2 --disk /srv/ashlar --join ashlar1-...
+
+Until the secret is retired, --join also takes a copy of a node's client.toml
+with the secret beside it. No node has to run for that.
 
 ` + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar install --name n1 --masters n1=10.0.0.1:9500 --disk /srv/ashlar
-  ashlar install --name g1 --join /etc/ashlar/client.toml --addr 10.0.0.9:9500 --gateway
-  ashlar install --name n4 --join /etc/ashlar/client.toml --addr 10.0.0.4:9500 --disk /srv/d1 --disk /srv/d2`,
+  ashlar install --name g1 --join ashlar1-... --addr 10.0.0.9:9500 --gateway
+  ashlar install --name n4 --join ashlar1-... --addr 10.0.0.4:9500 --disk /srv/d1 --disk /srv/d2`,
 		Args: args(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error { return runInstall(g, o) },
+		RunE: func(c *cobra.Command, _ []string) error { return runInstall(c.Context(), g, o) },
 	}
 	f := c.Flags()
 	f.StringVar(&o.name, "name", "", "name of this node")
 	f.StringVar(&o.addr, "addr", "", "host:port others reach this node at (a master: as in --masters)")
 	f.StringSliceVar(&o.masters, "masters", nil, "every master, name=host:port")
-	f.StringVar(&o.cluster, "join", "", "client.toml of the cluster to join, its secret beside it")
+	f.StringVar(&o.cluster, "join", "", "token of the cluster to join, - to read it; or a node's client.toml")
 	f.StringVar(&o.dir, "dir", filepath.Dir(config.DefaultServeFile), "where to write")
 	f.StringVar(&o.data, "data", "/var/lib/ashlar", "directory of the node's identity and metadata")
 	f.StringArrayVar(&o.disks, "disk", nil, "directory on a disk; repeat for more")
@@ -72,10 +78,15 @@ beside it:
 	return c
 }
 
-func runInstall(g *global, o installOptions) error {
+func runInstall(ctx context.Context, g *global, o installOptions) error {
 	dir, err := filepath.Abs(o.dir)
 	if err != nil {
 		return err
+	}
+	if _, err := os.Stat(o.cluster); err != nil && (o.cluster == "-" || trust.IsToken(o.cluster)) {
+		if o.guest, err = g.guest(ctx, o.cluster); err != nil {
+			return err
+		}
 	}
 	s, secret, err := o.serve()
 	if err != nil {
@@ -87,6 +98,11 @@ func runInstall(g *global, o installOptions) error {
 	serveFile, clientFile, secretFile := filepath.Join(dir, "ashlar.toml"), filepath.Join(dir, "client.toml"), filepath.Join(dir, "secret")
 	if _, err := os.Stat(serveFile); !errors.Is(err, fs.ErrNotExist) {
 		return hintf(ashlar.E("install", ashlar.Exist, serveFile, nil), "edit it, or remove it first to begin anew")
+	}
+	if o.guest != nil { // as late as can be: the token is used up
+		if secret, err = o.guest.Join(ctx, s.Name, config.TrustFile(s.Data)); err != nil {
+			return anotherToken(err)
+		}
 	}
 	if err := writeNew(secretFile, append(slices.Clone(secret), '\n'), 0o600, secret); err != nil {
 		return err
@@ -112,8 +128,10 @@ func runInstall(g *global, o installOptions) error {
 	if _, err := os.Stat(unitFile); err == nil && serveFile == config.DefaultServeFile {
 		start = "systemctl enable --now --no-block ashlar"
 	}
-	g.sayf("cluster %s\nwritten: %s, %s and %s\nnext: copy %s and the secret to the other machines, then on each: %s",
-		s.Cluster, serveFile, clientFile, secretFile, clientFile, start)
+	g.sayf("cluster %s\nwritten: %s, %s and %s\nnext: %s", s.Cluster, serveFile, clientFile, secretFile, start)
+	if o.cluster == "" {
+		g.sayf("then, for each other machine: `ashlar node token` here, and `ashlar install --join TOKEN` there")
+	}
 	return nil
 }
 
@@ -174,6 +192,9 @@ func (o *installOptions) serve() (*config.Serve, []byte, error) {
 	if !s.Master && !s.Chunkserver && s.Gateway == nil {
 		return nil, nil, usagef("%s would have no role: name it in --masters, or give it a --disk or --gateway", o.name)
 	}
+	if _, err := config.ParseMaster(o.name + "=" + s.Advertise); err != nil {
+		return nil, nil, usagef("--addr: %v", err)
+	}
 	s.Listen = s.Advertise
 	for _, d := range o.disks {
 		p, err := filepath.Abs(d)
@@ -185,7 +206,8 @@ func (o *installOptions) serve() (*config.Serve, []byte, error) {
 	return s, secret, nil
 }
 
-// join fills in the cluster: a new one, or that of a client file.
+// join fills in the cluster: a new one, that of a token, whose secret comes later, or that of a
+// client file.
 func (o *installOptions) join(s *config.Serve) (secret []byte, err error) {
 	if o.cluster == "" {
 		for _, m := range o.masters {
@@ -202,16 +224,23 @@ func (o *installOptions) join(s *config.Serve) (secret []byte, err error) {
 		s.Cluster[6], s.Cluster[8] = s.Cluster[6]&0x0f|0x40, s.Cluster[8]&0x3f|0x80
 		return config.NewSecret(), nil
 	}
+	if s.Pool.Replicas == 0 {
+		s.Pool.Replicas = config.DefaultReplicas
+	}
+	if o.guest != nil {
+		s.Cluster, s.Masters = o.guest.Cluster, o.guest.Masters
+		return nil, nil
+	}
 	c, err := config.LoadClient(o.cluster, "")
 	if err != nil {
 		return nil, err
+	}
+	if c.Key != nil {
+		return nil, hintf(usagef("%s is the key of a client", o.cluster), "a node joins by a token of `ashlar node token`")
 	}
 	if c.Cluster.IsZero() || len(c.Named) == 0 {
 		return nil, fmt.Errorf("%s does not name cluster and masters as name=host:port; take the one that the first node's install wrote", o.cluster)
 	}
 	s.Cluster, s.Masters = c.Cluster, c.Named
-	if s.Pool.Replicas == 0 {
-		s.Pool.Replicas = config.DefaultReplicas
-	}
 	return c.Secret, nil
 }

@@ -106,9 +106,9 @@ func newRootCmd(g *global) *cobra.Command {
 		Short: "highly available files on ordinary machines",
 		Long: `Ashlar turns a few Linux machines into one highly available store.
 
-A cluster is named by --cluster: a client file that "ashlar dev up" or "ashlar
-install" wrote, or a list of master addresses host:port,host:port. Without it,
-ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
+A cluster is named by --cluster: a client file that "ashlar dev up", "ashlar
+install" or "ashlar key create" wrote, or master addresses host:port,host:port.
+Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable, exitAtRisk, exitDamaged, exitLockLost),
 		Example: `  ashlar dev up --dir ./try --mount ./try/mnt
@@ -135,6 +135,7 @@ ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
+	root.AddCommand(newKeyCmd(g), newTrustCmd(g))
 	return root
 }
 

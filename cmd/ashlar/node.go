@@ -25,7 +25,7 @@ gateway, or several of them. Chunkservers and gateways join by being started; a 
 added here first.`,
 		`  ashlar node list
   ashlar node drain n3 --wait`,
-		newNodeListCmd(g), newNodeInfoCmd(g), newNodeAddCmd(g), newNodeRemoveCmd(g), newNodeDrainCmd(g), newNodeUndrainCmd(g))
+		newNodeListCmd(g), newNodeInfoCmd(g), newNodeTokenCmd(g), newNodeJoinCmd(g), newNodeAddCmd(g), newNodeRemoveCmd(g), newNodeDrainCmd(g), newNodeUndrainCmd(g))
 }
 
 func newNodeListCmd(g *global) *cobra.Command {
@@ -238,7 +238,8 @@ func newNodeRemoveCmd(g *global) *cobra.Command {
 		Use: "remove NODE", Short: "take a node out of the cluster",
 		Long: `Takes a node out, as a chunkserver and as a master. As a chunkserver it must be
 empty and stopped: drain it, stop its process, then remove it. What is only a
-master is removed while it runs.
+master is removed while it runs. It can come back until "ashlar key revoke
+node:NODE".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node drain n3 --wait    # then stop n3

@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/enrol"
 	"github.com/ashlarfs/ashlar/internal/faults"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/masterconn"
@@ -58,7 +59,7 @@ flags override it. A wrong or unknown setting is refused by line.
   name        = "n1"
   listen      = "0.0.0.0:9500"
   advertise   = "10.0.0.1:9500"     default: this node's address in masters
-  data        = "/var/lib/ashlar"   identity and metadata
+  data        = "/var/lib/ashlar"   identity, certificate and metadata
   rack        = ""                  for pools with failure domain rack
   roles       = ["master", "chunkserver", "gateway"]
   masters     = ["n1=10.0.0.1:9500", "n2=10.0.0.2:9500", "n3=10.0.0.3:9500"]
@@ -149,6 +150,7 @@ type node struct {
 	log    *slog.Logger
 	files  descriptors
 	ring   *trust.Ring
+	keeper *enrol.Keeper
 	server *rpc.Server
 	client *rpc.Client
 	local  *rpc.Local // the servers of this process, for its clients
@@ -173,12 +175,16 @@ func (n *node) run(ctx context.Context) error {
 	if err := n.profile(ctx); err != nil {
 		return errors.Join(err, ln.Close())
 	}
+	if err := n.openRing(); err != nil {
+		return errors.Join(err, ln.Close())
+	}
 	n.wire()
 	if err := n.start(ctx); err != nil {
 		return errors.Join(err, n.stop(), ln.Close())
 	}
 	n.log.Info("serving", "listen", n.conf.Listen, "advertise", n.conf.Advertise, "master", n.conf.Master,
 		"chunkserver", n.conf.Chunkserver, "gateway", n.conf.Gateway != nil, "disks", len(n.conf.Disks), "cluster", n.conf.Cluster, "version", thisVersion().Version)
+	n.keepRing(ctx)
 	stopSchedules := n.startSchedules(ctx)
 	served := make(chan error, 1)
 	go func() { served <- n.server.Serve(ln) }()
@@ -213,7 +219,6 @@ func (n *node) wire() {
 	n.files = descriptorsOf(n.conf, n.log)
 	n.process = newIncarnation()
 	n.log.Info("starting", "process", n.process)
-	n.ring = trust.NewRing(n.conf.Secret, nil)
 	id := rpc.Identity{
 		Cluster: n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
 		Incarnation: n.process, Secret: n.conf.Secret, Ring: n.ring,
@@ -228,6 +233,7 @@ func (n *node) wire() {
 		addrs = append(addrs, m.Addr)
 	}
 	n.leader = masterconn.NewLeader(n.client, addrs, n.clock, n.log)
+	enrol.Invite(n.server, n.conf, n.ring, n.leader)
 	n.supervisor = supervisorOf(n.log)
 	if n.conf.Gateway != nil {
 		n.gateway.handle(n.server)
@@ -236,7 +242,7 @@ func (n *node) wire() {
 
 // clientConfig is for a session of this process; prefix begins its name.
 func (n *node) clientConfig(prefix string) client.Config {
-	conf := client.Config{Cluster: n.conf.Cluster, Secret: n.conf.Secret, Name: prefix + n.conf.Name, Logger: n.log, Local: n.local, Process: n.process}
+	conf := client.Config{Cluster: n.conf.Cluster, Secret: n.conf.Secret, Ring: n.ring, Name: prefix + n.conf.Name, Logger: n.log, Local: n.local, Process: n.process}
 	for _, m := range n.conf.Masters {
 		conf.Masters = append(conf.Masters, m.Addr)
 	}

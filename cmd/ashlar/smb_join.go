@@ -15,7 +15,7 @@ import (
 func administratorFlags(g *global, c *cobra.Command) (read func(*files) (smb.Administrator, error)) {
 	user, password := c.Flags().String("user", "Administrator", "who may add and remove computers in the domain"), passwordFlag(g, c)
 	return func(f *files) (by smb.Administrator, err error) {
-		if by.User, err = *user, smb.Here(f.conf.Secret); err == nil {
+		if by.User, err = *user, smb.Here(f.c.Cluster()); err == nil {
 			by.Password, err = password(by.User)
 		}
 		return by, err

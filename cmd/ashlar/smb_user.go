@@ -48,7 +48,11 @@ func newSMBUserAddCmd(g *global) *cobra.Command {
 			return err
 		}
 		return g.files(c.Context(), func(f *files) error {
-			if err := client.PutSMBUser(c.Context(), f.c, f.conf.Secret, a[0], password); err != nil {
+			secret, err := f.c.Secret(c.Context())
+			if err != nil {
+				return err
+			}
+			if err := client.PutSMBUser(c.Context(), f.c, secret, a[0], password); err != nil {
 				return err
 			}
 			g.sayf("the password of %s is kept", a[0])

@@ -1,12 +1,14 @@
 package config
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/trust"
 )
 
 // DefaultClientFile is where an installed machine keeps its client file.
@@ -20,12 +22,14 @@ const (
 
 // Client is what one needs to use a cluster.
 type Client struct {
-	File    string           // where it came from, "" for a list of addresses
-	Cluster ashlar.ClusterID // zero matches any cluster that knows the secret
-	Masters []string         // host:port of each
-	Named   []Master         // the same with their names, if all have one
-	Secret  []byte
-	Volume  string // the default volume, "" for none
+	File     string           // where it came from, "" for a list of addresses
+	Cluster  ashlar.ClusterID // zero matches any cluster that knows the secret
+	Masters  []string         // host:port of each
+	Named    []Master         // the same with their names, if all have one
+	Secret   []byte           // nil with a Key
+	Key      []byte           // the text of one
+	NodeFile string           // TrustFile of the node that the client may act as, "" for none
+	Volume   string           // the default volume, "" for none
 }
 
 type clientFile struct {
@@ -33,6 +37,8 @@ type clientFile struct {
 	Masters    []string `toml:"masters"`
 	SecretFile string   `toml:"secret_file"`
 	Secret     string   `toml:"secret"`
+	Key        string   `toml:"key"`
+	NodeData   string   `toml:"node_data"`
 	Volume     string   `toml:"volume"`
 }
 
@@ -134,11 +140,45 @@ func (f *clientFile) validate(src *source, secretFile string) (*Client, error) {
 	if f.Volume != "" && !ValidName(f.Volume) {
 		a.addf(src.at("volume"), "volume", NameRule, "%q", f.Volume)
 	}
-	f.secret(c, src, secretFile, &a)
+	if f.Key != "" {
+		f.key(c, src, &a)
+	} else {
+		f.secret(c, src, secretFile, &a)
+		c.NodeFile = f.nodeFile(src, c.Secret)
+	}
 	if err := a.err(); err != nil {
 		return nil, err
 	}
 	return c, nil
+}
+
+func (f *clientFile) key(c *Client, src *source, a *all) {
+	if fi, err := os.Stat(src.file); err == nil {
+		a.add(Private(src.file, fi))
+	}
+	c.Key = []byte(f.Key)
+	if _, _, err := trust.Parse(c.Key); err != nil {
+		a.addf(src.at("key"), "key", "copy the file that `ashlar key create` wrote again", "%v", err)
+	}
+	if f.Secret != "" || f.SecretFile != "" {
+		a.addf(src.at("key"), "key", "take secret and secret_file out", "it stands beside the secret, which may do more")
+	}
+}
+
+// TrustFile returns where a node with a data directory keeps its certificate.
+func TrustFile(data string) string { return filepath.Join(data, "trust") }
+
+// nodeFile returns the TrustFile of the node that the file names, or else of one with the same
+// secret whose configuration lies beside it: root on a node needs no key.
+func (f *clientFile) nodeFile(src *source, secret []byte) string {
+	if f.NodeData != "" {
+		return TrustFile(src.resolve(f.NodeData))
+	}
+	node, err := LoadServe(src.resolve(filepath.Base(DefaultServeFile)))
+	if err != nil || !bytes.Equal(node.Secret, secret) {
+		return ""
+	}
+	return TrustFile(node.Data)
 }
 
 func (f *clientFile) secret(c *Client, src *source, override string, a *all) {
@@ -162,7 +202,7 @@ func (f *clientFile) secret(c *Client, src *source, override string, a *all) {
 		}
 		c.Secret = []byte(f.Secret)
 	default:
-		a.addf(src.at("secret_file"), "secret_file", "give the file with the cluster secret, copied from a node", "missing")
+		a.addf(src.at("secret_file"), "secret_file", "take a file of `ashlar key create`, or name the file with the cluster secret", "missing")
 	}
 }
 

@@ -37,7 +37,7 @@ func ServeText(s *Serve, secretFile string) []byte {
 	line("roles       = %s", list(roles))
 	line("")
 	line("# Every master of the cluster, the same on every node.")
-	line("masters     = %s", list(masterTexts(s.Masters)))
+	line("masters     = %s", list(MasterTexts(s.Masters)))
 	for _, d := range s.Disks {
 		line("")
 		line("[[disk]]")
@@ -108,15 +108,28 @@ func ClientText(cluster ashlar.ClusterID, masters []Master, secretFile, volume s
 	var b strings.Builder
 	fmt.Fprintln(&b, "# How to reach an Ashlar cluster: ashlar --cluster THIS-FILE ...")
 	fmt.Fprintf(&b, "cluster     = %q\n", cluster)
-	fmt.Fprintf(&b, "masters     = %s\n", list(masterTexts(masters)))
-	fmt.Fprintf(&b, "secret_file = %q\n", secretFile)
+	fmt.Fprintf(&b, "masters     = %s\n", list(MasterTexts(masters)))
+	if secretFile != "" {
+		fmt.Fprintf(&b, "secret_file = %q\n", secretFile)
+	}
 	if volume != "" {
 		fmt.Fprintf(&b, "volume      = %q\n", volume)
 	}
 	return []byte(b.String())
 }
 
-func masterTexts(ms []Master) []string {
+// KeyText writes a client file with the text of a key in it.
+func KeyText(cluster ashlar.ClusterID, masters []Master, volume string, key []byte) []byte {
+	return fmt.Appendf(ClientText(cluster, masters, "", volume), "\n# Whoever can read this is let in, until `ashlar key revoke`.\nkey = '''\n%s'''\n", key)
+}
+
+// NodeClientText writes a client file for programs that act as the node with a data directory.
+func NodeClientText(cluster ashlar.ClusterID, masters []Master, secretFile, volume, data string) []byte {
+	return fmt.Appendf(ClientText(cluster, masters, secretFile, volume), "node_data   = %q\n", data)
+}
+
+// MasterTexts returns masters as ParseMaster reads them.
+func MasterTexts(ms []Master) []string {
 	out := make([]string, len(ms))
 	for i, m := range ms {
 		out[i] = m.Name + "=" + m.Addr

@@ -65,6 +65,12 @@ func (m *Master) handle(s registry) {
 	led(&wire.WatchDocuments{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		return l.watchDocuments(ctx, r.Msg.(*wire.WatchDocuments))
 	})
+	led(&wire.WatchTrust{}, (*lead).watchTrust)
+	led(&wire.SetTrust{}, (*lead).setTrust)
+	led(&wire.Certify{}, (*lead).certify)
+	led(&wire.Revoke{}, (*lead).revoke)
+	led(&wire.ListKeys{}, (*lead).listKeys)
+	led(&wire.GetSecret{}, (*lead).getSecret)
 	led(&wire.AddMaster{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		return &wire.Empty{}, m.addMaster(ctx, l, r.Msg.(*wire.AddMaster))
 	})

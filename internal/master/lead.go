@@ -62,6 +62,7 @@ type lead struct {
 	wanted     wanted.Table
 
 	documents documents
+	trusted   atomic.Pointer[trusted]
 
 	viewMu   sync.Mutex
 	view     *placement.View
@@ -103,6 +104,9 @@ func newLead(m *Master, term uint64) (*lead, error) {
 	}
 	l.now, l.nowAt, l.began = last, m.clk.Now(), m.clk.Now()
 	if err := l.documents.init(tx); err != nil {
+		return nil, err
+	}
+	if err := l.loadTrust(tx); err != nil {
 		return nil, err
 	}
 	if err := l.loadSessions(tx); err != nil {

@@ -25,6 +25,7 @@ type applier struct {
 	ops      []kv.Op
 	accepted []bool
 	document bool // one is among ops
+	trust    bool // the authority's record is
 }
 
 // Apply implements consensus.StateMachine. A batch that was evaluated for
@@ -32,7 +33,7 @@ type applier struct {
 func (a *machine) Apply(entries []consensus.Entry) error {
 	m := (*Master)(a)
 	s := &m.replays
-	s.ops, s.accepted, s.document = s.ops[:0], s.accepted[:0], false
+	s.ops, s.accepted, s.document, s.trust = s.ops[:0], s.accepted[:0], false, false
 	var now int64
 	var touched uint64
 	for _, e := range entries {
@@ -77,6 +78,12 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 				return err
 			}
 		}
+		if s.trust {
+			tx := &plain{store: m.store}
+			if err := errors.Join(l.loadTrust(tx), tx.err); err != nil {
+				return err
+			}
+		}
 		l.applied(entries, s.accepted)
 	}
 	return nil
@@ -97,6 +104,8 @@ func (m *Master) concerns(ops []kv.Op) bool {
 			m.initialised.Store(true)
 		case key.Kind(k[2]) == key.KindDocuments:
 			m.replays.document = true
+		case key.Kind(k[2]) == key.KindAuthority:
+			m.replays.trust = true
 		}
 	}
 	return hit

@@ -15,8 +15,8 @@ import (
 type Administrator struct{ User, Password string }
 
 // Here tells whether this process can act for the head of a cluster, as Join and Leave do.
-func Here(secret []byte) error {
-	if own, err := client.LoadConfig(clientFile); err != nil || string(own.Secret) != string(secret) {
+func Here(cluster ashlar.ClusterID) error {
+	if own, err := client.LoadConfig(clientFile); err != nil || own.Cluster != cluster {
 		return ashlar.E("domain", ashlar.Invalid, "", errors.New("this is for root, on a gateway that serves SMB: see `ashlar smb status`"))
 	}
 	return installed(true)

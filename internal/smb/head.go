@@ -109,7 +109,7 @@ func (h *head) prepare(ctx context.Context) error {
 	return cmp.Or(err, os.Symlink(self, selfLink),
 		openDirs(filepath.Dir(ctdbSocket), filepath.Dir(winbindSocket), runDir+"/lock", runDir+"/cache", runDir+"/state"),
 		h.write(runDir+"/secret", string(h.node.Secret), 0o600),
-		h.write(clientFile, string(config.ClientText(h.node.Cluster, h.node.Masters, "secret", "")), 0o600),
+		h.write(clientFile, string(config.NodeClientText(h.node.Cluster, h.node.Masters, "secret", "", h.node.Data)), 0o600),
 		h.write(ctdbDir+"/ctdb.conf", ctdbConf(addr, state), 0o600),
 		h.write(ctdbDir+"/ctdb.tunables", tunables, 0o600),
 		os.Symlink("/bin/true", ctdbDir+"/notify.sh"),

@@ -76,6 +76,8 @@ type Authority struct {
 	key         *KeyPair
 }
 
+func authorityName(cluster ashlar.ClusterID) string { return "Ashlar cluster " + cluster.String() }
+
 // NewAuthority makes the authority of a cluster.
 func NewAuthority(cluster ashlar.ClusterID) (*Authority, error) {
 	key, err := NewKeyPair()
@@ -83,7 +85,7 @@ func NewAuthority(cluster ashlar.ClusterID) (*Authority, error) {
 		return nil, err
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "Ashlar cluster " + cluster.String()}, NotBefore: beginning, NotAfter: never,
+		Subject: pkix.Name{CommonName: authorityName(cluster)}, NotBefore: beginning, NotAfter: never,
 		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.private.Public(), key.private)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -42,6 +43,11 @@ func NewCredential(key *KeyPair, certificate, authority []byte) (*Credential, er
 
 // Of tells whether the credential is of an authority, whose certificate is DER.
 func (c *Credential) Of(authority []byte) bool { return bytes.Equal(c.authority.Raw, authority) }
+
+// OfCluster tells whether the credential is of a cluster.
+func (c *Credential) OfCluster(id ashlar.ClusterID) bool {
+	return c.authority.Subject.CommonName == authorityName(id)
+}
 
 // Serves tells whether a node's certificate needs no renewal: it is of now, will be for
 // months, and names all hosts.

@@ -118,8 +118,10 @@ func (r *Ring) Holder(chain [][]byte) (wire.Holder, error) {
 
 // Admits tells whether a holder may be at the other end of a connection with addr,
 // host:port, and otherwise why not, as an ashlar.Auth.
-func (r *Ring) Admits(h *wire.Holder, addr string) error {
-	t := r.Trust()
+func (r *Ring) Admits(h *wire.Holder, addr string) error { return Admits(r.Trust(), h, addr) }
+
+// Admits is Ring.Admits of a ring that knows t.
+func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 	_, revoked := slices.BinarySearch(t.Revoked, h.ID)
 	switch {
 	case h.Kind == wire.HolderSecret && t.SecretRetired:

@@ -14,7 +14,7 @@ const tokenPrefix = "ashlar1-"
 
 var (
 	tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
-	errToken      = refused("the token was used, or is over, or the node that made it has restarted")
+	errToken      = refused("the token is over, or the node that made it has restarted")
 )
 
 // FormatToken returns the text of a token.

@@ -46,6 +46,7 @@ var places = map[string]place{
 	"internal/chunkstore":  {3, servers},
 	"internal/master":      {4, servers},
 	"internal/chunkserver": {4, servers},
+	"internal/enrol":       {4, servers},
 	"internal/inspect":     {4, servers},
 	"internal/object":      {2, clients},
 	"internal/file":        {3, clients},

@@ -74,10 +74,13 @@ const (
 	KindPlacement    Kind = 0x2c // placement's own scalars, by number
 	KindVolume       Kind = 0x30
 	KindVolumeName   Kind = 0x31 // name -> volume
+	KindHolderName   Kind = 0x37 // name -> key of a client
 	KindName         Kind = 0x38 // name of a lock -> who holds it, value block
 	KindNamer        Kind = 0x39 // session, name of a lock: the session holds it
 	KindDocument     Kind = 0x3a // name -> version, value
 	KindDocuments    Kind = 0x3b // revision and number of documents
+	KindAuthority    Kind = 0x3c // the authority and its switches
+	KindHolder       Kind = 0x3d // key of a client or node
 )
 
 // Kinds in a volume's partition.
@@ -368,6 +371,15 @@ func DocumentRange(prefix string) (lo, hi []byte) {
 
 // Documents is what the masters keep of all documents together.
 func Documents() []byte { return make0(KindDocuments, 0) }
+
+// Authority is the masters' authority, and whom it no longer lets in.
+func Authority() []byte { return make0(KindAuthority, 0) }
+
+// Holder is the key of a client or a node.
+func Holder(id uint64) []byte { return u64key(KindHolder, id, 0) }
+
+// HolderName finds the key of a client that is not revoked.
+func HolderName(name string) []byte { return append(make0(KindHolderName, len(name)), name...) }
 
 // Range returns the bounds of all keys of a kind in a partition, for Scan.
 func Range(p ashlar.Partition, kind Kind) (lo, hi []byte) {

@@ -26,6 +26,7 @@ var shapes = map[Kind]shape{
 	KindReaping: {"reaping", "8"}, KindLock: {"lock", "8188"}, KindLocker: {"locker", "88"},
 	KindQuota: {"quota", "4"}, KindRecount: {"recount", "8"}, KindLayer: {"layer", "8"}, KindMerge: {"merge", "8"},
 	KindName: {"name", "s"}, KindNamer: {"namer", "8s"},
+	KindAuthority: {"authority", ""}, KindHolder: {"holder", "8"}, KindHolderName: {"holder-name", "s"},
 	KindTenant: {"tenant", "8"}, KindTenantName: {"tenant-name", "s"}, KindNote: {"note", "88"}, KindShare: {"share", "8"},
 	KindDocument: {"document", "s"}, KindDocuments: {"documents", ""},
 }
