@@ -99,12 +99,17 @@ func await(ctx context.Context, out io.Reader) (string, error) {
 // Mount serves a volume at a directory, which it makes, by a process that the caller ends.
 // Its messages are in a file beside that, NAME.log. Flags are more of `ashlar mount`.
 func (c *Cluster) Mount(ctx context.Context, bin, volume, dir string, flags ...string) (*exec.Cmd, error) {
+	return Mount(ctx, bin, c.ClientFile()+":"+volume, dir, flags...)
+}
+
+// Mount is Cluster.Mount of CLUSTER:VOLUME.
+func Mount(ctx context.Context, bin, source, dir string, flags ...string) (*exec.Cmd, error) {
 	log, err := os.Create(dir + ".log")
 	if err = errors.Join(err, os.MkdirAll(dir, 0o755)); err != nil {
 		return nil, err
 	}
 	defer log.Close()
-	m := exec.Command(bin, append(append([]string{"mount", "--foreground"}, flags...), c.ClientFile()+":"+volume, dir)...)
+	m := exec.Command(bin, append(append([]string{"mount", "--foreground"}, flags...), source, dir)...)
 	m.Stdout, m.Stderr = log, log
 	m.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := m.Start(); err != nil {
