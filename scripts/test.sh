@@ -19,6 +19,7 @@
 # guests  a real kernel's initiator, multipath and NFS client, in virtual machines; make guests-long has more
 # address  who answers for floating addresses, on hosts that are network namespaces
 # smb      Samba and CTDB at three gateways on such hosts
+# console  the console in a real browser, metrics and alerts, while things break
 # faults  real processes in network namespaces suffer; histories are checked
 set -uo pipefail
 cd "$(dirname "$0")/.."
@@ -91,7 +92,7 @@ run() {
 	case $1 in
 	unit)
 		# Two packages at a time: those that take longest wait most of it.
-		stage unit 210 -p 2 $(go list ./... | grep -v -E "^$module/(test/(address|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
+		stage unit 210 -p 2 $(go list ./... | grep -v -E "^$module/(test/(address|console|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
 		;;
 	sim)
 		simulate 170 # make sim tries other seeds
@@ -128,6 +129,9 @@ run() {
 	smb)
 		ASHLAR_E2E=required stage smb 90 -v -short ./test/smb
 		;;
+	console)
+		ASHLAR_E2E=required stage console 120 -v ./test/console
+		;;
 	address)
 		ASHLAR_E2E=required stage address 150 -v ./test/address
 		;;
@@ -138,13 +142,13 @@ run() {
 		beside
 		;;
 	*)
-		echo "test.sh: no stage $1; there are unit, sim, beside, script, e2e, coherence, released, posix, applications, initiator, guests, address, smb and faults" >&2
+		echo "test.sh: no stage $1; there are unit, sim, beside, script, e2e, coherence, released, posix, applications, initiator, guests, address, console, smb and faults" >&2
 		exit 2
 		;;
 	esac
 }
 
-[ $# -gt 0 ] || set -- unit beside script e2e coherence released posix applications initiator guests address smb faults
+[ $# -gt 0 ] || set -- unit beside script e2e coherence released posix applications initiator guests address console smb faults
 
 echo "=== building"
 go build ./... && go vet ./... || exit 1

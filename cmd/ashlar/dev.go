@@ -103,6 +103,7 @@ and serves it to this machine, as target=iscsi://... says.
 	f.IntVar(&o.Replicas, "replicas", 0, fmt.Sprintf("copies in a new cluster (default %d)", config.DefaultReplicas))
 	f.IntVar(&o.Gateways, "gateways", 0, "nodes of a new cluster that serve iSCSI")
 	f.StringSliceVar(&o.Portals, "portal", nil, "address host:port at which one of the gateways serves iSCSI; may be repeated")
+	f.StringVar(&o.Console, "console", "", "address host:port of the console of n1 (default: a free port)")
 	f.BoolVar(&o.target, "target", false, "serve a small image over iSCSI")
 	f.StringVar(&o.Volume, "volume", "", fmt.Sprintf("volume, made if missing (default %q)", devcluster.VolumeDefault))
 	f.StringVar(&o.mount, "mount", "", "directory to mount the volume at")

@@ -80,6 +80,11 @@ flags override it. A wrong or unknown setting is refused by line.
   [smb]                             without it: as "ashlar smb enable" says
   enabled = true                    whether this gateway runs Samba
 
+  [console]                         in a browser, and metrics: "ashlar console"
+  listen    = ":9425"               or "off"; default: beside listen and portals
+  read_only = false                 nothing is changed through this node
+  certificate = ""  key = ""        PEM files; default: the node's certificate
+
   [timing]                          the same on every node
   lease = "3s"  renew = "500ms"  dead = "3.5s"  election = "800ms"
   witness = true                    take a process for dead as soon as that is
@@ -186,6 +191,7 @@ func (n *node) run(ctx context.Context) error {
 		"chunkserver", n.conf.Chunkserver, "gateway", n.conf.Gateway != nil, "disks", len(n.conf.Disks), "cluster", n.conf.Cluster, "version", thisVersion().Version)
 	n.keepRing(ctx)
 	stopSchedules := n.startSchedules(ctx)
+	stopConsole := n.startConsole(ctx)
 	served := make(chan error, 1)
 	go func() { served <- n.server.Serve(ln) }()
 	select {
@@ -194,6 +200,7 @@ func (n *node) run(ctx context.Context) error {
 	case err = <-served:
 	case err = <-n.fatal:
 	}
+	stopConsole()
 	stopSchedules()
 	err = errors.Join(err, n.stop())
 	n.log.Info("stopped", "err", err)

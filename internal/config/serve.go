@@ -52,6 +52,7 @@ type Serve struct {
 	Disks       []Disk
 	Timing      Timing
 	Pool        Pool
+	Console     Console
 	Pprof       string // address of the profiling endpoint, "" for none
 }
 
@@ -139,6 +140,7 @@ type serveFile struct {
 		Replicas    *int   `toml:"replicas"`
 		RepairAfter string `toml:"repair_after"`
 	} `toml:"pool"`
+	Console consoleFile `toml:"console"`
 }
 
 // Override is a value given outside the file.
@@ -161,6 +163,7 @@ var Settable = []struct{ Key, Help string }{
 	{"roles", "of master, chunkserver and gateway, separated by commas"},
 	{"masters", "name=host:port of each master, separated by commas"},
 	{"disk", "directory of a disk, or several separated by commas; replaces those of the file"},
+	{"console", "host:port of the console and of metrics, or off"},
 	{"pprof", "host:port of the profiling endpoint"},
 }
 
@@ -229,6 +232,8 @@ func (f *serveFile) set(src *source, o Override) error {
 		f.Roles = split(o.Value)
 	case "masters":
 		f.Masters = split(o.Value)
+	case "console":
+		f.Console.Listen, o.Key = o.Value, "console.listen"
 	case "pprof":
 		f.Pprof = o.Value
 	case "disk":
@@ -277,6 +282,7 @@ func (f *serveFile) validate(src *source) (*Serve, error) {
 	f.roles(c, src, &a)
 	f.addresses(c, src, &a)
 	f.gateway(c, src, &a)
+	f.Console.validate(c, src, &a)
 	f.disks(c, src, &a)
 	f.timing(c, src, &a)
 	f.pool(c, src, &a)

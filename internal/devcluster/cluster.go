@@ -45,7 +45,16 @@ func (c *Cluster) startNode(name string, ended func(error)) error {
 		if err != nil || p.PID != 0 {
 			return err
 		}
-		_, err = start(c.Exe, []string{"serve", "--config", c.nodeFile(name, "ashlar.toml")},
+		s, err := Load(c.Dir)
+		if err != nil {
+			return err
+		}
+		n, err := s.Find(name)
+		if err != nil {
+			return err
+		}
+		env := []string{"ASHLAR_CONSOLE=" + n.Console} // not in its file, which older releases would refuse
+		_, err = start(c.Exe, []string{"serve", "--config", c.nodeFile(name, "ashlar.toml")}, env,
 			c.nodeFile(name, "log"), c.nodeFile(name, "pid"), ended)
 		return err
 	})
@@ -144,15 +153,11 @@ func (c *Cluster) Add(ctx context.Context, master bool) (Node, error) {
 		if master && len(s.Masters()) >= VotersMax {
 			return ashlar.E("dev", ashlar.TooBig, "", fmt.Errorf("%d masters; more make nothing safer, add the node without --master", len(s.Masters())))
 		}
-		taken := map[string]bool{}
-		for _, o := range s.Nodes {
-			taken[o.Addr] = true
-		}
-		addrs, err := kept.choose(1, 0, taken)
+		addrs, err := kept.choose(2, 0, s.taken())
 		if err != nil {
 			return err
 		}
-		n = Node{Name: nodeName(len(s.Nodes)), Addr: addrs[0], Master: master}
+		n = Node{Name: nodeName(len(s.Nodes)), Addr: addrs[0], Master: master, Console: addrs[1]}
 		s.Nodes = append(s.Nodes, n)
 		if master {
 			if err := c.addMaster(ctx, n); err != nil {

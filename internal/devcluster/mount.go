@@ -30,7 +30,7 @@ func (c *Cluster) startMount(s *State, ended func(error)) error {
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		return ashlar.E("dev", ashlar.Unsupported, s.Mount, fmt.Errorf("no FUSE here (%w); leave --mount out and use `ashlar fs`", err))
 	}
-	_, err := start(c.Exe, []string{"mount", "--foreground", c.ClientFile() + ":" + s.Volume, s.Mount},
+	_, err := start(c.Exe, []string{"mount", "--foreground", c.ClientFile() + ":" + s.Volume, s.Mount}, nil,
 		filepath.Join(c.Dir, "mount.log"), filepath.Join(c.Dir, "mount.pid"), ended)
 	return err
 }

@@ -37,18 +37,18 @@ type process struct {
 	Start uint64 `json:"start"` // clock ticks after boot
 }
 
-// start re-executes this binary with args, its output appended to logFile,
+// start re-executes this binary with args and more of an environment, its output appended to logFile,
 // in a session of its own so that an interrupt at the terminal reaches only
 // the supervisor, and notes it in pidFile. ended, if not nil, is called when
 // the process has ended.
-func start(exe string, args []string, logFile, pidFile string, ended func(error)) (process, error) {
+func start(exe string, args, env []string, logFile, pidFile string, ended func(error)) (process, error) {
 	out, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return process{}, err
 	}
 	defer out.Close()
 	c := exec.Command(exe, args...)
-	c.Stdout, c.Stderr = out, out
+	c.Env, c.Stdout, c.Stderr = append(os.Environ(), env...), out, out
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := c.Start(); err != nil {
 		return process{}, err

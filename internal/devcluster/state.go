@@ -47,6 +47,8 @@ type Node struct {
 	Master bool   `json:"master"`
 	// Portal is where it serves iSCSI; "" if it does not.
 	Portal string `json:"portal,omitempty"`
+	// Console is where it serves its console and metrics.
+	Console string `json:"console,omitempty"`
 }
 
 // Masters returns the nodes that are masters.

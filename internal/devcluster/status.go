@@ -22,15 +22,16 @@ type Status struct {
 
 // NodeStatus is one node as its process and the masters show it.
 type NodeStatus struct {
-	Name   string   `json:"name"`
-	PID    int      `json:"pid"` // 0 if it does not run
-	Addr   string   `json:"addr"`
-	Roles  []string `json:"roles"`
-	Portal string   `json:"portal,omitempty"` // of iSCSI
-	State  string   `json:"state"`            // "running", "paused", "stopped"
-	Leader bool     `json:"leader"`
-	Dir    string   `json:"dir"`
-	Log    string   `json:"log"`
+	Name    string   `json:"name"`
+	PID     int      `json:"pid"` // 0 if it does not run
+	Addr    string   `json:"addr"`
+	Roles   []string `json:"roles"`
+	Portal  string   `json:"portal,omitempty"`  // of iSCSI
+	Console string   `json:"console,omitempty"` // and of metrics
+	State   string   `json:"state"`             // "running", "paused", "stopped"
+	Leader  bool     `json:"leader"`
+	Dir     string   `json:"dir"`
+	Log     string   `json:"log"`
 }
 
 // statusTimeout is how long the masters may take to say who leads.
@@ -54,7 +55,7 @@ func (c *Cluster) Status(ctx context.Context) (*Status, error) {
 	st.Up, st.MountID = up.PID, mp.PID
 	running := 0
 	for _, n := range s.Nodes {
-		ns := NodeStatus{Name: n.Name, Addr: n.Addr, State: "stopped", Roles: []string{"chunkserver"},
+		ns := NodeStatus{Name: n.Name, Addr: n.Addr, Console: n.Console, State: "stopped", Roles: []string{"chunkserver"},
 			Dir: filepath.Join(c.Dir, n.Name), Log: c.nodeFile(n.Name, "log")}
 		if n.Master {
 			ns.Roles = []string{"master", "chunkserver"}

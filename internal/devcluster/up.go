@@ -30,6 +30,7 @@ type Options struct {
 	// Portals are addresses, host:port, at each of which one of the gateways serves;
 	// the others have ports of the loopback.
 	Portals []string
+	Console string // host:port of the first node's console
 	Volume  string
 	Mount   string
 	// Timeout is how long the cluster may take to be ready.
@@ -89,6 +90,7 @@ func (c *Cluster) prepare(o Options, kept ports) (s *State, err error) {
 		}
 		for _, n := range s.Nodes {
 			_ = kept.keep(n.Addr) // or the node runs, or says who has its port
+			_ = kept.keep(n.Console)
 			if n.Portal != "" {
 				_ = kept.keep(n.Portal)
 			}
@@ -140,10 +142,6 @@ func (s *State) addGateways(n int, portals []string, kept ports) error {
 	if n = max(n, len(s.Portals())+len(portals)); n < 0 || n > len(s.Nodes) {
 		return ashlar.E("dev up", ashlar.Invalid, "", fmt.Errorf("%d gateways on %d nodes", n, len(s.Nodes)))
 	}
-	taken := map[string]bool{}
-	for _, o := range s.Nodes {
-		taken[o.Addr], taken[o.Portal] = true, true
-	}
 	for i := range s.Nodes {
 		if len(s.Portals()) >= n {
 			break
@@ -155,11 +153,37 @@ func (s *State) addGateways(n int, portals []string, kept ports) error {
 			s.Nodes[i].Portal, portals = portals[0], portals[1:]
 			continue
 		}
-		p, err := kept.choose(1, 0, taken)
+		p, err := kept.choose(1, 0, s.taken())
 		if err != nil {
 			return err
 		}
 		s.Nodes[i].Portal = p[0]
+	}
+	return nil
+}
+
+// taken returns the addresses that nodes have.
+func (s *State) taken() map[string]bool {
+	taken := map[string]bool{}
+	for _, n := range s.Nodes {
+		taken[n.Addr], taken[n.Portal], taken[n.Console] = true, true, true
+	}
+	return taken
+}
+
+// addConsoles gives every node an address for its console: the first node first, unless that is "".
+func (s *State) addConsoles(first string, kept ports) error {
+	for i := range s.Nodes {
+		switch n := &s.Nodes[i]; {
+		case i == 0 && first != "":
+			n.Console = first
+		case n.Console == "":
+			addrs, err := kept.choose(1, 0, s.taken())
+			if err != nil {
+				return err
+			}
+			n.Console = addrs[0]
+		}
 	}
 	return nil
 }
@@ -186,7 +210,7 @@ func (s *State) merge(dir string, o Options, kept ports) error {
 		s.Volume = o.Volume
 	}
 	s.Mount = o.Mount
-	return nil
+	return s.addConsoles(o.Console, kept)
 }
 
 // ending is a process that ended under Up.

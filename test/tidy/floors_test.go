@@ -64,6 +64,7 @@ var places = map[string]place{
 	"internal/smb":         {5, clients},
 	"internal/tgtadm":      {5, clients},
 	"internal/faults":      {6, top},
+	"internal/console":     {6, top},
 	"internal/devcluster":  {6, top},
 	"cmd/ashlar":           {7, top},
 	"test":                 {8, top},

@@ -1,0 +1,2 @@
+// Package console is what a node serves at its HTTP port.
+package console
