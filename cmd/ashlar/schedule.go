@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path"
 	"strings"
 	"time"
@@ -13,7 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/internal/schedule"
 )
 
 func newSnapshotCmd(g *global) *cobra.Command {
@@ -105,7 +104,7 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 		case err != nil:
 			return err
 		case g.json:
-			return printJSON(g.Out, describeSchedule(s, time.Now()))
+			return printJSON(g.Out, schedule.Describe(s, time.Now()))
 		}
 		g.sayf("a snapshot of %s is taken every %s and kept for %s; `ashlar snapshot schedule list %s` shows them",
 			s.Source(), timesText(&s), spanText(s.Keep), s.Name)
@@ -113,72 +112,11 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 	})
 }
 
-// scheduleInfo is what is printed of a schedule.
-type scheduleInfo struct {
-	client.Schedule
-	Next      time.Time                  `json:"next"`
-	State     string                     `json:"state"`
-	Snapshots []client.ScheduledSnapshot `json:"snapshots,omitzero"`
-}
-
-// describeSchedule finds the state of a schedule. It is late when a snapshot has been due for as long as
-// its times are apart, but for a minute at least and six hours at most.
-func describeSchedule(s client.Schedule, now time.Time) scheduleInfo {
-	i := scheduleInfo{Schedule: s, Next: s.Due(now).UTC(), State: "ok"}
-	patience := min(max(time.Duration(s.Every)*time.Second, time.Minute), 6*time.Hour)
-	switch {
-	case s.Error != "":
-		i.State = "failed"
-	case now.Sub(i.Next) > patience && now.Sub(s.Changed) > patience:
-		i.State = "late"
-	case !i.Next.After(now):
-		i.State = "due"
-	}
-	return i
-}
-
-// trouble says what is wrong with a schedule, "" if nothing is.
-func (i *scheduleInfo) trouble() string {
-	switch i.State {
-	case "failed":
-		return fmt.Sprintf("snapshot schedule %s has failed since %s: %s", i.Name, localTime(i.Failing), ashlar.Printable(i.Error))
-	case "late":
-		return fmt.Sprintf("snapshot schedule %s is not done with what was due at %s", i.Name, localTime(i.Next))
-	}
-	return ""
-}
-
 func localTime(t time.Time) string {
 	if t.IsZero() {
 		return "never"
 	}
 	return t.Local().Format(time.DateTime)
-}
-
-// schedules describes all there are.
-func (a *admin) schedules(ctx context.Context) ([]scheduleInfo, error) {
-	all, _, err := client.ReadSchedules(ctx, a)
-	out := []scheduleInfo{}
-	for _, s := range all {
-		out = append(out, describeSchedule(s, time.Now()))
-	}
-	return out, err
-}
-
-// statusSchedules warns of snapshots that are not taken, as far as the masters answer.
-func statusSchedules(ctx context.Context, a *admin) (out []wire.Risk) {
-	ctx, cancel := context.WithTimeout(ctx, gatewaysTimeout)
-	defer cancel()
-	all, err := a.schedules(ctx)
-	if errors.Is(err, ashlar.Corrupt) {
-		return []wire.Risk{{Severity: "warning", What: "no snapshot schedule runs: " + err.Error()}}
-	}
-	for _, i := range all {
-		if what := i.trouble(); what != "" {
-			out = append(out, wire.Risk{Severity: "warning", What: what, Next: "it goes on by itself when it can: ashlar snapshot schedule list " + i.Name})
-		}
-	}
-	return out
 }
 
 func newScheduleListCmd(g *global) *cobra.Command {
@@ -196,7 +134,7 @@ snapshot is being taken), "late" (that takes too long) or "failed" (it is tried 
 				return g.session(c.Context(), func(cl *client.Client) error { return listSchedule(c.Context(), g, cl, a[0]) })
 			}
 			return g.admin(func(a *admin) error {
-				all, err := a.schedules(c.Context())
+				all, err := schedule.List(c.Context(), a)
 				if err != nil {
 					return err
 				}
@@ -215,12 +153,12 @@ func listSchedule(ctx context.Context, g *global, c *client.Client, name string)
 	if err != nil && !errors.Is(err, ashlar.NotExist) { // they went with their volume or image
 		return err
 	}
-	i := describeSchedule(s, time.Now())
+	i := schedule.Describe(s, time.Now())
 	i.Kept, i.Snapshots = len(have), append([]client.ScheduledSnapshot{}, have...)
-	return printSchedules(g, []scheduleInfo{i})
+	return printSchedules(g, []schedule.Info{i})
 }
 
-func printSchedules(g *global, all []scheduleInfo) error {
+func printSchedules(g *global, all []schedule.Info) error {
 	if g.json {
 		return printJSON(g.Out, all)
 	}
@@ -233,7 +171,7 @@ func printSchedules(g *global, all []scheduleInfo) error {
 	}
 	printTable(g.Out, table.Row{"name", "of", "every", "keep", "kept", "last", "next", "state"}, rows)
 	for _, i := range all {
-		if what := i.trouble(); what != "" {
+		if what := i.Trouble(); what != "" {
 			g.sayf("%s", what)
 		}
 	}
@@ -285,7 +223,7 @@ func (g *global) completeSchedules(c *cobra.Command, a []string, _ string) (name
 	defer cancel()
 	if len(a) == 0 {
 		_ = g.admin(func(a *admin) error { // without an answer there is nothing to offer
-			all, err := a.schedules(ctx)
+			all, err := schedule.List(ctx, a)
 			for _, s := range all {
 				names = append(names, s.Name)
 			}

@@ -11,9 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/smb"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // How long commands wait for gateways to start Samba, and to put a change in force.
@@ -76,7 +74,7 @@ func sayIfNoSMB(g *global, st *smb.Status) {
 func (g *global) awaitSMB(ctx context.Context, patience time.Duration, done func(*smb.Status) bool) (st *smb.Status, err error) {
 	err = g.admin(func(a *admin) error {
 		for end := time.Now().Add(patience); ; {
-			if st, err = smb.ReadStatus(ctx, a, statusGateways(ctx, a)); err != nil || done(st) || time.Now().After(end) {
+			if st, err = smb.ReadStatus(ctx, a, a.health().Gateways(ctx)); err != nil || done(st) || time.Now().After(end) {
 				return err
 			}
 			select {
@@ -102,20 +100,4 @@ func (g *global) smbInForce(ctx context.Context) error {
 	}
 	sayIfNoSMB(g, st)
 	return nil
-}
-
-// statusSMB is what clients of SMB lack, as far as the masters answer. No data is at risk: these are warnings.
-func statusSMB(ctx context.Context, a *admin, gateways []client.GatewayInfo) (out []wire.Risk) {
-	ctx, cancel := context.WithTimeout(ctx, gatewaysTimeout)
-	defer cancel()
-	st, err := smb.ReadStatus(ctx, a, gateways)
-	if err != nil {
-		return nil
-	}
-	for _, o := range st.Gateways {
-		if o.Problem != "" {
-			out = append(out, wire.Risk{Severity: "warning", What: fmt.Sprintf("SMB at gateway %s: %s", o.Name, o.Problem), Next: "ashlar smb status"})
-		}
-	}
-	return out
 }

@@ -13,8 +13,13 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/health"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
+
+// statusTimeout is how long status waits for a leader: an election, and
+// another if the first fails.
+const statusTimeout = 8 * time.Second
 
 type statusOptions struct {
 	wait    bool
@@ -53,6 +58,8 @@ has all its copies, and every disk with one is alive. The time to go is an estim
 	return c
 }
 
+func (a *admin) health() health.Cluster { return health.Cluster{Leader: a.leader, RPC: a.rpc} }
+
 func runStatus(ctx context.Context, g *global, o statusOptions) error {
 	return g.admin(func(a *admin) error {
 		st, err := statusOrWait(ctx, g, a, o)
@@ -62,18 +69,10 @@ func runStatus(ctx context.Context, g *global, o statusOptions) error {
 		if err != nil {
 			return err
 		}
-		st.Problems = append(st.Problems, statusSchedules(ctx, a)...)
-		all := statusGateways(ctx, a)
-		st.Problems = append(st.Problems, gatewayRisks(all)...)
-		st.Problems = append(st.Problems, statusAddresses(ctx, a, all)...)
-		st.Problems = append(st.Problems, statusSMB(ctx, a, all)...)
-		if g.json {
-			err = printJSON(g.Out, struct {
-				*wire.Status
-				Gateways []client.GatewayInfo `json:"gateways,omitempty"`
-			}{st, all})
+		if r := a.health().Complete(ctx, st); g.json {
+			err = printJSON(g.Out, r)
 		} else {
-			printStatus(g, st, all, o.groups)
+			printStatus(g, r.Status, r.Gateways, o.groups)
 		}
 		if err == nil && (st.Health == "at risk" || st.Health == "unavailable") {
 			return exitError{exitAtRisk, errors.New("")}
@@ -145,37 +144,31 @@ func toSync(st *wire.Status) (left uint64, groups int) {
 	return left, groups
 }
 
-// gatewaysTimeout is how long status waits for gateways that do not answer.
-const gatewaysTimeout = time.Second
-
-// statusGateways describes the gateways as far as they answer.
-func statusGateways(ctx context.Context, a *admin) []client.GatewayInfo {
-	ctx, cancel := context.WithTimeout(ctx, gatewaysTimeout)
-	defer cancel()
-	all, _ := client.DescribeGateways(ctx, a) // who does not answer is shown as silent
-	return all
-}
-
-// gatewayRisks are what initiators lack. No data is at risk: these are warnings.
-func gatewayRisks(all []client.GatewayInfo) (out []wire.Risk) {
-	var serve []string
-	for i := range all {
-		switch o := &all[i]; o.State() {
-		case "serves":
-			serve = append(serve, o.Name)
-		case "silent":
-			out = append(out, wire.Risk{Severity: "warning", What: fmt.Sprintf("gateway %s does not answer", o.Name),
-				Next: "start its node; if it is no more: ashlar node remove " + o.Name})
+// leaderless says what can be said without a leader, and fails with the exit
+// status of an unreachable cluster.
+func leaderless(ctx context.Context, g *global, a *admin, cause error) error {
+	s := a.health().WithoutLeader(ctx, cause).Leaderless
+	if g.json {
+		if err := printJSON(g.Out, s); err != nil {
+			return err
 		}
+		return exitError{exitUnavailable, errors.New("")}
 	}
-	switch {
-	case len(all) > 0 && len(serve) == 0:
-		out = append(out, wire.Risk{Severity: "warning", What: "no gateway serves: initiators reach no target", Next: "ashlar gateway list"})
-	case len(all) > 1 && len(serve) == 1:
-		out = append(out, wire.Risk{Severity: "warning", What: fmt.Sprintf("of %d gateways only %s serves: without it initiators reach no target", len(all), serve[0]),
-			Next: "start the others, or undrain them: ashlar gateway list"})
+	g.sayf("health: %s", s.Health)
+	for _, p := range s.Problems {
+		g.sayf("  %s: %s\n    %s", p.Severity, p.What, p.Next)
 	}
-	return out
+	g.sayf("\nMasters")
+	var rows []table.Row
+	for _, m := range s.Masters {
+		state, leader := "no answer: "+m.Error, ""
+		if m.Answers {
+			state, leader = fmt.Sprintf("answers, term %d", m.Term), orWord(m.Leader, "nobody")
+		}
+		rows = append(rows, table.Row{orWord(m.Name, "?"), m.Addr, leader, state})
+	}
+	printTable(g.Out, table.Row{"name", "address", "follows", "state"}, rows)
+	return exitError{exitUnavailable, errors.New("")}
 }
 
 func printStatus(g *global, st *wire.Status, gateways []client.GatewayInfo, groups bool) {

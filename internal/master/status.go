@@ -120,13 +120,20 @@ func (m *Master) whyStopped(ctx context.Context, members []consensus.MemberStatu
 	return out
 }
 
-func (r *report) risk(severity, what, next string) {
-	r.s.Problems = append(r.s.Problems, wire.Risk{Severity: severity, What: what, Next: next})
+// topic is what a Risk is about.
+type topic struct{ kind, subject, node string }
+
+func ofNode(kind, name string) topic { return topic{kind, name, name} }
+
+func ofDisk(kind string, d *wire.DiskStatus) topic { return topic{kind, fmt.Sprint(d.ID), d.Node} }
+
+func (r *report) risk(t topic, severity, what, next string) {
+	r.s.Problems = append(r.s.Problems, wire.Risk{Severity: severity, What: what, Next: next, Kind: t.kind, Subject: t.subject, Node: t.node})
 }
 
 func (r *report) masters() {
 	if ahead := time.Duration(r.now - r.l.m.clk.Wall()); ahead > wire.ClockSkewMax {
-		r.risk(warning, fmt.Sprintf("new files get times that are %s ahead: a node led whose clock was", ahead.Round(time.Second)),
+		r.risk(topic{kind: wire.RiskTimeAhead}, warning, fmt.Sprintf("new files get times that are %s ahead: a node led whose clock was", ahead.Round(time.Second)),
 			"the cluster's time does not go back, but more slowly until the clock has come up with it")
 	}
 	voters, alive := 0, 0
@@ -140,14 +147,14 @@ func (r *report) masters() {
 			}
 		}
 		if why := r.stopped[m.ID]; !up && why != "" {
-			r.risk(warning, fmt.Sprintf("node %s is no master for now: %s", m.Name, why),
+			r.risk(ofNode(wire.RiskMasterStopped, m.Name), warning, fmt.Sprintf("node %s is no master for now: %s", m.Name, why),
 				fmt.Sprintf("it tries again by itself: make room where its data directory is, or mend the disk; or empty the directory and give it a new id: "+
 					"ashlar node remove %s; ashlar node add %s %s", m.Name, m.Name, m.Addr))
 		} else if !up {
-			r.risk(warning, fmt.Sprintf("master %s does not answer", m.Name),
+			r.risk(ofNode(wire.RiskMasterDown, m.Name), warning, fmt.Sprintf("master %s does not answer", m.Name),
 				"start it, or replace it: ashlar node remove "+m.Name)
 		} else if m.Stuck {
-			r.risk(warning, fmt.Sprintf("master %s answers, but stores nothing that it is sent", m.Name),
+			r.risk(ofNode(wire.RiskMasterStuck, m.Name), warning, fmt.Sprintf("master %s answers, but stores nothing that it is sent", m.Name),
 				"it is being sent a whole checkpoint, or the disk with its data directory does not answer: look for errors in the kernel's log")
 		}
 		r.s.Masters = append(r.s.Masters, wire.MasterStatus{
@@ -156,11 +163,11 @@ func (r *report) masters() {
 	}
 	switch {
 	case voters > 2 && alive == voters/2+1:
-		r.risk(atRisk, fmt.Sprintf("%d of %d masters are up: one more lost stops the cluster", alive, voters), "start the others")
+		r.risk(topic{kind: wire.RiskMastersNoSpare}, atRisk, fmt.Sprintf("%d of %d masters are up: one more lost stops the cluster", alive, voters), "start the others")
 	case voters == 1:
-		r.risk(warning, "there is one master: without it the cluster stands still", "add two: ashlar node add")
+		r.risk(topic{kind: wire.RiskMastersCount}, warning, "there is one master: without it the cluster stands still", "add two: ashlar node add")
 	case voters%2 == 0:
-		r.risk(warning, fmt.Sprintf("there are %d masters: an even number survives no more losses than one less", voters), "ashlar node add")
+		r.risk(topic{kind: wire.RiskMastersCount}, warning, fmt.Sprintf("there are %d masters: an even number survives no more losses than one less", voters), "ashlar node add")
 	}
 }
 
@@ -173,14 +180,14 @@ func (r *report) pools() {
 			}
 		}
 		if n == 0 && len(r.v.Disks) > 0 {
-			r.risk(warning, fmt.Sprintf("pool %s has no placement groups yet", p.Name), "it needs disks with its labels, on enough nodes")
+			r.risk(topic{kind: wire.RiskPoolEmpty, subject: p.Name}, warning, fmt.Sprintf("pool %s has no placement groups yet", p.Name), "it needs disks with its labels, on enough nodes")
 		}
 		r.s.Pools = append(r.s.Pools, wire.PoolStatus{
 			ID: p.ID, Name: p.Name, Replicas: int(p.Replicas), WriteMin: int(p.WriteMin),
 			Domain: p.Domain.String(), Labels: p.Labels, Groups: n, Repair: r.rules(p),
 		})
 		if p.Paused {
-			r.risk(warning, fmt.Sprintf("repair of pool %s is paused: lost copies are not made anew", p.Name), "ashlar repair resume "+p.Name)
+			r.risk(topic{kind: wire.RiskRepairPaused, subject: p.Name}, warning, fmt.Sprintf("repair of pool %s is paused: lost copies are not made anew", p.Name), "ashlar repair resume "+p.Name)
 		}
 	}
 }
@@ -221,7 +228,7 @@ func (r *report) sessions() {
 			ID: uint64(id), Name: s.name, Silent: now.Sub(s.renewed).Seconds(), Opens: l.opens.count(id),
 		})
 		if s.losing {
-			r.risk(warning, fmt.Sprintf("client %s is lost and being fenced", s.name), "it returns by itself under a new session")
+			r.risk(topic{kind: wire.RiskClientLost, subject: s.name}, warning, fmt.Sprintf("client %s is lost and being fenced", s.name), "it returns by itself under a new session")
 		}
 	}
 	slices.SortFunc(r.s.Sessions, func(a, b wire.SessionState) int { return int(int64(a.ID) - int64(b.ID)) })

@@ -24,11 +24,11 @@ type tally struct {
 }
 
 // groupNotes are how the states that are bad are told.
-var groupNotes = []struct{ state, severity, what string }{
-	{unavailable, unavailable, "have no copy that can be reached"},
-	{readOnly, unavailable, "take no writes: they have fewer copies than their pool's write-min"},
-	{atRisk, atRisk, "have one copy left"},
-	{degraded, degraded, "lack a copy"},
+var groupNotes = []struct{ kind, state, severity, what string }{
+	{wire.RiskGroupsUnavailable, unavailable, unavailable, "have no copy that can be reached"},
+	{wire.RiskGroupsReadOnly, readOnly, unavailable, "take no writes: they have fewer copies than their pool's write-min"},
+	{wire.RiskGroupsOneCopy, atRisk, atRisk, "have one copy left"},
+	{wire.RiskGroupsDegraded, degraded, degraded, "lack a copy"},
 }
 
 func (r *report) groups() {
@@ -61,12 +61,12 @@ func (r *report) groups() {
 		r.s.Groups = append(r.s.Groups, st)
 	}
 	for _, name := range slices.Sorted(maps.Keys(apart)) {
-		r.risk(warning, fmt.Sprintf("node %s is up, but not reached by %s", name, nodesShown(apart[name])),
+		r.risk(ofNode(wire.RiskNodeUnreached, name), warning, fmt.Sprintf("node %s is up, but not reached by %s", name, nodesShown(apart[name])),
 			"look at the network between them, firewalls and the MTU too; what it holds: ashlar why node "+name)
 	}
 	for _, n := range groupNotes {
 		if t := bad[n.state]; t != nil {
-			r.risk(n.severity, fmt.Sprintf("%d of %d placement groups %s", t.groups, len(r.v.Groups), n.what),
+			r.risk(topic{kind: n.kind}, n.severity, fmt.Sprintf("%d of %d placement groups %s", t.groups, len(r.v.Groups), n.what),
 				fmt.Sprintf("%s; for instance: ashlar why pg %d", r.nextFor(n.state, t), t.first))
 		}
 	}

@@ -112,7 +112,7 @@ func (r *report) nodes() {
 			r.room(n.Name, r.hearing[id].room)
 		} else {
 			st.State, st.Silent = nodeDown, time.Duration(r.now-n.Since).Seconds()
-			r.risk(warning, fmt.Sprintf("node %s is down for %s", n.Name, r.ago(n.Since)),
+			r.risk(ofNode(wire.RiskNodeDown, n.Name), warning, fmt.Sprintf("node %s is down for %s", n.Name, r.ago(n.Since)),
 				fmt.Sprintf("start it; %s; what it holds: ashlar why node %s", r.replaced(n), n.Name))
 		}
 		r.s.Nodes = append(r.s.Nodes, st)
@@ -128,7 +128,7 @@ func (r *report) clock(node string, ahead time.Duration) {
 	if ahead < 0 {
 		where = "behind"
 	}
-	r.risk(warning, fmt.Sprintf("the clock of node %s is %s %s that of %s, which leads", node, ahead.Abs().Round(time.Second), where, r.l.m.cfg.Name),
+	r.risk(ofNode(wire.RiskClockSkew, node), warning, fmt.Sprintf("the clock of node %s is %s %s that of %s, which leads", node, ahead.Abs().Round(time.Second), where, r.l.m.cfg.Name),
 		"data is safe, but times of files may be wrong: is each synchronised? `timedatectl`, `chronyc tracking`")
 }
 
@@ -139,7 +139,7 @@ const roomLow = 512 << 20
 // room tells of a node whose data directory will soon have no room.
 func (r *report) room(node string, u placement.Usage) {
 	if u.Free < min(roomLow, u.Total/10) {
-		r.risk(warning, fmt.Sprintf("node %s has %d MiB left for its data directory", node, u.Free>>20),
+		r.risk(ofNode(wire.RiskNodeRoom, node), warning, fmt.Sprintf("node %s has %d MiB left for its data directory", node, u.Free>>20),
 			"make room there: without it a node is no master, and all masters need the same")
 	}
 }
@@ -153,7 +153,7 @@ func (r *report) doubt(n *placement.Node, why string) {
 		h := r.hearing[n.ID]
 		r.s.Redundant = r.s.Redundant && !h.closed && !h.never
 	}
-	r.risk(severity, fmt.Sprintf("node %s %s: its copies may be out of reach", n.Name, why),
+	r.risk(ofNode(wire.RiskNodeSilent, n.Name), severity, fmt.Sprintf("node %s %s: its copies may be out of reach", n.Name, why),
 		fmt.Sprintf("it counts as down if it is not heard of for %s", r.l.m.cfg.Dead))
 }
 
@@ -257,21 +257,21 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 	why := fmt.Sprintf("; what it holds: ashlar why disk %d", d.ID)
 	switch st.State {
 	case diskFailed:
-		r.risk(warning, fmt.Sprintf("%s failed: %s", name, st.Error),
+		r.risk(ofDisk(wire.RiskDiskFailed, st), warning, fmt.Sprintf("%s failed: %s", name, st.Error),
 			fmt.Sprintf("look for its errors in the kernel's log; if it is good: mend its file system, mount it and restart the node; "+
 				"if not: replace it, then: ashlar disk remove %d%s", d.ID, why))
 	case diskStalled:
-		r.risk(warning, fmt.Sprintf("%s %s", name, st.Error),
+		r.risk(ofDisk(wire.RiskDiskStalled, st), warning, fmt.Sprintf("%s %s", name, st.Error),
 			fmt.Sprintf("it is taken back when it answers; if it does not: look for its errors in the kernel's log, replace it, then: ashlar disk remove %d%s", d.ID, why))
 	case diskOffline:
 		if n := r.v.Nodes[d.Node]; n != nil && n.Up { // otherwise the node is what is said
-			r.risk(warning, name+" is not attached, though its node is up", "its log says why; it joins when it can be read"+why)
+			r.risk(ofDisk(wire.RiskDiskOffline, st), warning, name+" is not attached, though its node is up", "its log says why; it joins when it can be read"+why)
 		}
 	case diskFull:
-		r.risk(degraded, name+" is full", "delete files or add a disk"+why)
+		r.risk(ofDisk(wire.RiskDiskFull, st), degraded, name+" is full", "delete files or add a disk"+why)
 	case diskDraining:
 		if d.Why != "" {
-			r.risk(warning, fmt.Sprintf("%s is being emptied: %s", name, d.Why),
+			r.risk(ofDisk(wire.RiskDiskDraining, st), warning, fmt.Sprintf("%s is being emptied: %s", name, d.Why),
 				fmt.Sprintf("replace it when it is empty; if it is good: ashlar disk undrain %d%s", d.ID, why))
 		}
 	case diskDrained:
@@ -280,12 +280,12 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 			text += ", because " + d.Why
 			next += fmt.Sprintf(", and replace it; if it is good: ashlar disk undrain %d", d.ID)
 		}
-		r.risk(warning, text, next)
+		r.risk(ofDisk(wire.RiskDiskDrained, st), warning, text, next)
 	}
 	own := st.Damaged - min(st.Repaired, st.Damaged)
 	if lost := min(st.Inherited, own); lost > 0 { // no fault of this disk's
 		own -= lost
-		r.risk(degraded, fmt.Sprintf("%s has %s that no copy has whole: reading them fails", name, blocks(lost)),
+		r.risk(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s that no copy has whole: reading them fails", name, blocks(lost)),
 			"write them anew or delete their files, which the logs of nodes name (\"no member has a good copy\")"+why)
 	}
 	if own > 0 {
@@ -293,7 +293,7 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 		if d.Drain {
 			next = "it is being emptied already" + why
 		}
-		r.risk(degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), next)
+		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), next)
 	}
 }
 

@@ -141,13 +141,6 @@ type Status struct {
 	Synced uint64 `json:"bytes_synced"`
 }
 
-// Risk is one thing wrong, worst first, with what will happen or what to do.
-type Risk struct {
-	Severity string `json:"severity"` // "unavailable", "at risk", "degraded", "warning"
-	What     string `json:"what"`
-	Next     string `json:"next"` // until when, or the command that helps
-}
-
 // MasterStatus is one member of the consensus group.
 type MasterStatus struct {
 	ID      uint64 `json:"id"`

@@ -1,6 +1,7 @@
-package main
+package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,22 +10,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
-
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-const (
-	// statusTimeout is how long status waits for a leader: an election, and
-	// another if the first fails.
-	statusTimeout = 8 * time.Second
-	// probeTimeout is how long one master may take to say whom it follows.
-	probeTimeout = 2 * time.Second
-)
+// probeTimeout is how long one master may take to say whom it follows.
+const probeTimeout = 2 * time.Second
 
-// masterWord is what one master says when there is no leader that answers.
-type masterWord struct {
+// MasterWord is what one master says when there is no leader that answers.
+type MasterWord struct {
 	Name    string `json:"name,omitempty"`
 	Addr    string `json:"addr"`
 	Answers bool   `json:"alive"`
@@ -35,64 +29,47 @@ type masterWord struct {
 	stopped bool // its node answers, and is no master for now
 }
 
-// leaderlessStatus is what status prints as JSON when no leader answers. It
+// Leaderless is what can be said when no leader answers. It
 // has the fields of a Status that can be told, so that whoever reads a Status
 // can read it.
-type leaderlessStatus struct {
+type Leaderless struct {
 	Health   string       `json:"health"`
 	Problems []wire.Risk  `json:"problems"`
 	Leader   string       `json:"leader"` // empty: nobody who is followed answers
-	Masters  []masterWord `json:"masters"`
+	Masters  []MasterWord `json:"masters"`
 	Needed   int          `json:"masters_needed"`
 }
 
-// leaderless says what can be said without a leader, and fails with the exit
-// status of an unreachable cluster.
-func leaderless(ctx context.Context, g *global, a *admin, cause error) error {
-	s := judge(a.probe(ctx), cause)
-	if g.json {
-		if err := printJSON(g.Out, s); err != nil {
-			return err
-		}
-		return exitError{exitUnavailable, errors.New("")}
+// WithoutLeader says what can be said when no leader answers. cause may be nil.
+func (c Cluster) WithoutLeader(ctx context.Context, cause error) *Report {
+	l := judge(c.probe(ctx), cause)
+	st := &wire.Status{Health: l.Health, Problems: l.Problems}
+	for _, m := range l.Masters {
+		st.Masters = append(st.Masters, wire.MasterStatus{Name: m.Name, Addr: m.Addr, Learner: m.learner, Alive: m.Answers})
 	}
-	g.sayf("health: %s", s.Health)
-	for _, p := range s.Problems {
-		g.sayf("  %s: %s\n    %s", p.Severity, p.What, p.Next)
-	}
-	g.sayf("\nMasters")
-	var rows []table.Row
-	for _, m := range s.Masters {
-		state, leader := "no answer: "+m.Error, ""
-		if m.Answers {
-			state, leader = fmt.Sprintf("answers, term %d", m.Term), orWord(m.Leader, "nobody")
-		}
-		rows = append(rows, table.Row{orWord(m.Name, "?"), m.Addr, leader, state})
-	}
-	printTable(g.Out, table.Row{"name", "address", "follows", "state"}, rows)
-	return exitError{exitUnavailable, errors.New("")}
+	return &Report{Status: st, Leaderless: l, Partial: true}
 }
 
 // probe asks every master that is known whom it follows, and those that they
 // name, at once.
-func (a *admin) probe(ctx context.Context) []masterWord {
+func (c Cluster) probe(ctx context.Context) []MasterWord {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	var words []*masterWord
+	var words []*MasterWord
 	var ask func(addr, name string, learner bool) // mu must be held
 	ask = func(addr, name string, learner bool) {
-		i := slices.IndexFunc(words, func(w *masterWord) bool { return w.Addr == addr })
+		i := slices.IndexFunc(words, func(w *MasterWord) bool { return w.Addr == addr })
 		if i >= 0 {
-			words[i].Name, words[i].learner = orWord(name, words[i].Name), words[i].learner || learner
+			words[i].Name, words[i].learner = cmp.Or(name, words[i].Name), words[i].learner || learner
 			return
 		}
-		w := &masterWord{Addr: addr, Name: name, learner: learner}
+		w := &MasterWord{Addr: addr, Name: name, learner: learner}
 		words = append(words, w)
 		wg.Go(func() {
 			var r wire.FindLeaderReply
-			err := a.rpc.Call(ctx, addr, &wire.FindLeader{}, &r)
+			err := c.RPC.Call(ctx, addr, &wire.FindLeader{}, &r)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -106,16 +83,16 @@ func (a *admin) probe(ctx context.Context) []masterWord {
 		})
 	}
 	mu.Lock()
-	for _, addr := range a.leader.Masters() {
+	for _, addr := range c.Leader.Masters() {
 		ask(addr, "", false)
 	}
 	mu.Unlock()
 	wg.Wait()
-	out := make([]masterWord, len(words))
+	out := make([]MasterWord, len(words))
 	for i, w := range words {
 		out[i] = *w
 	}
-	slices.SortFunc(out, func(a, b masterWord) int { return strings.Compare(a.Addr, b.Addr) })
+	slices.SortFunc(out, func(a, b MasterWord) int { return strings.Compare(a.Addr, b.Addr) })
 	return out
 }
 
@@ -128,8 +105,8 @@ func plainCause(err error) string {
 }
 
 // judge draws from what masters say what is wrong and what to do.
-func judge(masters []masterWord, cause error) *leaderlessStatus {
-	s := &leaderlessStatus{Health: "unknown", Masters: masters}
+func judge(masters []MasterWord, cause error) *Leaderless {
+	s := &Leaderless{Health: "unknown", Masters: masters}
 	voters, answer := 0, 0
 	var missing, leaders []string
 	for _, m := range masters {
@@ -144,12 +121,12 @@ func judge(masters []masterWord, cause error) *leaderlessStatus {
 		case m.Answers:
 			answer++
 		case !m.stopped:
-			missing = append(missing, orWord(m.Name, m.Addr))
+			missing = append(missing, cmp.Or(m.Name, m.Addr))
 		}
 	}
 	s.Needed = voters/2 + 1
 	risk := func(what, next string) {
-		s.Problems = append(s.Problems, wire.Risk{Severity: "unavailable", What: what, Next: next})
+		s.Problems = append(s.Problems, wire.Risk{Severity: "unavailable", What: what, Next: next, Kind: wire.RiskNoLeader})
 	}
 	switch {
 	case len(missing) == voters:
@@ -171,12 +148,15 @@ func judge(masters []masterWord, cause error) *leaderlessStatus {
 	}
 	for _, m := range masters {
 		if m.stopped {
-			risk(fmt.Sprintf("node %s is no master for now: %s", orWord(m.Name, m.Addr), m.Error),
-				"it tries again by itself: make room where its data directory is, or mend the disk; its kernel's log says what is wrong")
+			name := cmp.Or(m.Name, m.Addr)
+			s.Problems = append(s.Problems, wire.Risk{Severity: "unavailable", Kind: wire.RiskMasterStopped, Subject: name, Node: name,
+				What: fmt.Sprintf("node %s is no master for now: %s", name, m.Error),
+				Next: "it tries again by itself: make room where its data directory is, or mend the disk; its kernel's log says what is wrong"})
 		}
 	}
 	if cause != nil {
 		s.Problems[0].What += " (" + cause.Error() + ")"
 	}
+	label(s.Problems)
 	return s
 }

@@ -1,0 +1,69 @@
+package health
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// DocsURL is where the pages under docs/ are published.
+const DocsURL = "https://github.com/ashlarfs/ashlar/blob/main/docs/"
+
+// runbooks has the page under docs/ for each kind of problem.
+var runbooks = map[string]string{
+	wire.RiskNoLeader:          "operations/lose-quorum.md",
+	wire.RiskMasterDown:        "operations/node-away.md",
+	wire.RiskMasterStopped:     "operations/lose-a-node.md",
+	wire.RiskMasterStuck:       "operations/lose-a-node.md",
+	wire.RiskMastersNoSpare:    "operations/lose-quorum.md",
+	wire.RiskMastersCount:      "operations/install.md",
+	wire.RiskNodeDown:          "operations/node-away.md",
+	wire.RiskNodeSilent:        "operations/node-away.md",
+	wire.RiskNodeUnreached:     "operations/node-away.md",
+	wire.RiskNodeRoom:          "operations/README.md#what-to-watch",
+	wire.RiskClockSkew:         "failure-model.md",
+	wire.RiskTimeAhead:         "failure-model.md",
+	wire.RiskDiskFailed:        "operations/disks.md#a-disk-fails",
+	wire.RiskDiskStalled:       "operations/disks.md#a-disk-does-not-answer",
+	wire.RiskDiskOffline:       "operations/disks.md#a-disk-fails",
+	wire.RiskDiskFull:          "operations/disks.md#add-a-disk",
+	wire.RiskDiskDraining:      "operations/disks.md#take-a-disk-out",
+	wire.RiskDiskDrained:       "operations/disks.md#take-a-disk-out",
+	wire.RiskDiskDamaged:       "operations/disks.md#damage",
+	wire.RiskBlocksLost:        "operations/disks.md#damage",
+	wire.RiskGroupsUnavailable: "operations/lose-a-node.md",
+	wire.RiskGroupsReadOnly:    "operations/node-away.md",
+	wire.RiskGroupsOneCopy:     "operations/node-away.md",
+	wire.RiskGroupsDegraded:    "operations/node-away.md",
+	wire.RiskPoolEmpty:         "operations/disks.md#add-a-disk",
+	wire.RiskRepairPaused:      "operations/node-away.md",
+	wire.RiskClientLost:        "failure-model.md",
+	wire.RiskSchedule:          "operations/snapshots.md",
+	wire.RiskGatewaySilent:     "operations/gateways.md#when-something-is-wrong",
+	wire.RiskGatewaysNone:      "operations/gateways.md#when-something-is-wrong",
+	wire.RiskGatewaysNoSpare:   "operations/gateways.md",
+	wire.RiskGatewayCheck:      "operations/addresses.md#your-own-checks-and-programs-that-are-told",
+	wire.RiskAddressHomeless:   "operations/addresses.md#who-gets-which",
+	wire.RiskSMB:               "smb.md",
+	wire.RiskAlertUndelivered:  "operations/README.md#what-to-watch",
+	wire.RiskOther:             "operations/README.md#what-to-watch",
+}
+
+// Kinds lists the kinds of problems, by name.
+func Kinds() []string { return slices.Sorted(maps.Keys(runbooks)) }
+
+func runbook(kind string) string { return cmp.Or(runbooks[kind], runbooks[wire.RiskOther]) }
+
+// RunbookURL is where to read about a kind of problem.
+func RunbookURL(kind string) string { return DocsURL + runbook(kind) }
+
+// label gives each problem a kind and its runbook.
+func label(problems []wire.Risk) {
+	for i := range problems {
+		p := &problems[i]
+		p.Kind = cmp.Or(p.Kind, wire.RiskOther)
+		p.Runbook = runbook(p.Kind)
+	}
+}

@@ -1,0 +1,45 @@
+package health
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func TestWithoutALeaderStatusSaysWhatMastersSay(t *testing.T) {
+	up := func(name, leader string) MasterWord {
+		return MasterWord{Name: name, Addr: name + ":1", Answers: true, Leader: leader, Term: 4}
+	}
+	down := func(name string) MasterWord { return MasterWord{Name: name, Addr: name + ":1", Error: "refused"} }
+	learner := MasterWord{Name: "l", Addr: "l:1", Answers: true, learner: true}
+	stopped := MasterWord{Name: "s", Addr: "s:1", Error: "input/output error", stopped: true}
+	for _, c := range []struct {
+		masters    []MasterWord
+		what, next string
+	}{
+		{[]MasterWord{down("a"), down("b"), down("c")}, "none of the 3 masters that are known answers", "systemctl status ashlar"},
+		{[]MasterWord{up("a", ""), down("b"), down("c"), learner}, "there is no leader: 1 of 3 masters answer, 2 are needed", "start b, c"},
+		{[]MasterWord{up("a", ""), down("b"), stopped}, "there is no leader: 1 of 3 masters answer, 2 are needed", "start b;"},
+		{[]MasterWord{stopped}, "there is no leader: 0 of 1 masters answer, 1 are needed", "see what they say"},
+		{[]MasterWord{up("a", "c:1"), up("b", "c:1"), down("c")}, "masters follow c:1, which does not answer in time", "elect another"},
+		{[]MasterWord{up("a", ""), up("b", ""), up("c", "")}, "3 of 3 masters answer, and none knows a leader", "elect one within seconds"},
+	} {
+		s := judge(c.masters, context.DeadlineExceeded)
+		if s.Health != "unknown" || len(s.Problems) == 0 || !strings.HasPrefix(s.Problems[0].What, c.what) || !strings.Contains(s.Problems[0].Next, c.next) {
+			t.Errorf("%+v: %+v", c.masters, s)
+		}
+		last := s.Problems[len(s.Problems)-1].What
+		if slices.Contains(c.masters, stopped) != (last == "node s is no master for now: input/output error") {
+			t.Errorf("%+v: %+v", c.masters, s)
+		}
+		b, err := json.Marshal(s)
+		var st wire.Status
+		if err != nil || json.Unmarshal(b, &st) != nil || st.Health != "unknown" || len(st.Masters) != len(c.masters) || st.Redundant {
+			t.Errorf("no reader of a status can read %s", b)
+		}
+	}
+}

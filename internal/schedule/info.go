@@ -1,0 +1,55 @@
+package schedule
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// Info is what is shown of a schedule.
+type Info struct {
+	client.Schedule
+	Next      time.Time                  `json:"next"`
+	State     string                     `json:"state"`
+	Snapshots []client.ScheduledSnapshot `json:"snapshots,omitzero"`
+}
+
+// Describe finds the state of a schedule. It is late when a snapshot has been due for as long as
+// its times are apart, but for a minute at least and six hours at most.
+func Describe(s client.Schedule, now time.Time) Info {
+	i := Info{Schedule: s, Next: s.Due(now).UTC(), State: "ok"}
+	patience := min(max(time.Duration(s.Every)*time.Second, time.Minute), 6*time.Hour)
+	switch {
+	case s.Error != "":
+		i.State = "failed"
+	case now.Sub(i.Next) > patience && now.Sub(s.Changed) > patience:
+		i.State = "late"
+	case !i.Next.After(now):
+		i.State = "due"
+	}
+	return i
+}
+
+// Trouble says what is wrong with a schedule, "" if nothing is.
+func (i *Info) Trouble() string {
+	switch i.State {
+	case "failed":
+		return fmt.Sprintf("snapshot schedule %s has failed since %s: %s", i.Name, i.Failing.Local().Format(time.DateTime), ashlar.Printable(i.Error))
+	case "late":
+		return fmt.Sprintf("snapshot schedule %s is not done with what was due at %s", i.Name, i.Next.Local().Format(time.DateTime))
+	}
+	return ""
+}
+
+// List describes all schedules.
+func List(ctx context.Context, docs client.DocumentReader) ([]Info, error) {
+	all, _, err := client.ReadSchedules(ctx, docs)
+	out := []Info{}
+	for _, s := range all {
+		out = append(out, Describe(s, time.Now()))
+	}
+	return out, err
+}
