@@ -68,6 +68,19 @@ func (a *admin) Token(ctx context.Context, valid time.Duration) (string, error) 
 	}
 }
 
+// Enrol implements devcluster.Admin.
+func (a *admin) Enrol(ctx context.Context, name, file string) error {
+	token, err := a.Token(ctx, time.Minute)
+	if err != nil {
+		return err
+	}
+	guest, err := enrol.NewGuest(ctx, token)
+	if err == nil {
+		_, err = guest.Join(ctx, name, file)
+	}
+	return err
+}
+
 // tokenTextMax is the most that is read of a token.
 const tokenTextMax = 16 << 10
 

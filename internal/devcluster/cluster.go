@@ -20,6 +20,8 @@ type Admin interface {
 	// EnsureVolume makes a volume unless it is there.
 	EnsureVolume(ctx context.Context, name string) error
 	AddMaster(ctx context.Context, name, addr string) error
+	// Enrol writes the certificate of a new node to a file.
+	Enrol(ctx context.Context, name, file string) error
 	Close()
 }
 
@@ -157,7 +159,10 @@ func (c *Cluster) Add(ctx context.Context, master bool) (Node, error) {
 		if err != nil {
 			return err
 		}
-		n = Node{Name: nodeName(len(s.Nodes)), Addr: addrs[0], Master: master, Console: addrs[1]}
+		n = Node{Name: nodeName(len(s.Nodes)), Addr: addrs[0], Master: master}
+		if err := c.enrol(ctx, s, n); err != nil {
+			return err
+		}
 		s.Nodes = append(s.Nodes, n)
 		if master {
 			if err := c.addMaster(ctx, n); err != nil {
@@ -177,7 +182,7 @@ func (c *Cluster) Add(ctx context.Context, master bool) (Node, error) {
 }
 
 func (c *Cluster) addMaster(ctx context.Context, n Node) error {
-	a, err := c.Connect(c.ClientFile())
+	a, err := c.connect()
 	if err != nil {
 		return err
 	}

@@ -192,7 +192,7 @@ func (s *State) writeFiles(dir string) error {
 			}
 		}
 	}
-	return config.WriteFile(filepath.Join(dir, "client.toml"), config.ClientText(id, s.Masters(), "secret", s.Volume), 0o644)
+	return s.writeClientFile(dir)
 }
 
 // keepOrWrite writes a node's configuration unless the user has changed what

@@ -87,7 +87,7 @@ func (c *Cluster) Status(ctx context.Context) (*Status, error) {
 func (c *Cluster) askLeader(ctx context.Context, st *Status) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	a, err := c.Connect(c.ClientFile())
+	a, err := c.connect()
 	if err != nil {
 		return
 	}

@@ -45,15 +45,17 @@ func (c *Credential) Text(t *wire.Trust) ([]byte, error) {
 // between blocks. Trust is the zero one if the text has none.
 func Parse(text []byte) (*Credential, *wire.Trust, error) {
 	var rest []byte
+	begun := bytes.Count(text, []byte("-----BEGIN "))
 	for line := range bytes.Lines(bytes.TrimPrefix(text, []byte("\ufeff"))) {
 		rest = append(append(rest, bytes.TrimSpace(line)...), '\n')
 	}
 	blocks := map[string][][]byte{}
 	for b, rest := pem.Decode(rest); b != nil; b, rest = pem.Decode(rest) {
 		blocks[b.Type] = append(blocks[b.Type], b.Bytes)
+		begun-- // pem passes over a block that is damaged
 	}
 	certificates := blocks[blockCertificate]
-	if len(certificates) != 2 || len(blocks[blockKey]) != 1 {
+	if begun != 0 || len(certificates) != 2 || len(blocks[blockKey]) != 1 {
 		return nil, nil, errors.New("it is not whole: a key has two certificates and a private key")
 	}
 	key, err := parseKeyPair(blocks[blockKey][0])

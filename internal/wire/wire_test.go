@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"net/netip"
 	"reflect"
 	"testing"
 
@@ -11,6 +12,10 @@ import (
 // fill sets every settable field of v to something that is not its zero.
 func fill(v reflect.Value, n *uint64, depth int) {
 	*n++
+	if v.Type() == reflect.TypeFor[netip.Prefix]() {
+		v.Set(reflect.ValueOf(netip.MustParsePrefix("10.0.0.0/8")))
+		return
+	}
 	switch v.Kind() {
 	case reflect.Pointer:
 		fill(v.Elem(), n, depth)
