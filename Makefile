@@ -19,7 +19,7 @@ PROGRAMS ?= .*
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo development)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 
-.PHONY: help build run test unit script e2e console coherence released posix applications initiator guests guests-long smb smb-long bench-smb faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test unit script e2e trust console coherence released posix applications initiator guests guests-long smb smb-long bench-smb faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
@@ -34,7 +34,7 @@ run: deps build ## start a three-node cluster under ./run, mounted at ./run/mnt,
 test: deps ## run every test: unit, stories, end to end
 	scripts/test.sh
 
-unit script e2e coherence released posix initiator guests address console smb faults: deps ## run one stage of the tests
+unit script e2e coherence released posix initiator guests address trust console smb faults: deps ## run one stage of the tests
 	scripts/test.sh $@
 
 guests-long: deps ## the longer tests with real kernels: multipath under every fault, SCSI through two gateways, OCFS2, LVM, systemd, NFS under every fault

@@ -19,6 +19,7 @@
 # guests  a real kernel's initiator, multipath and NFS client, in virtual machines; make guests-long has more
 # address  who answers for floating addresses, on hosts that are network namespaces
 # smb      Samba and CTDB at three gateways on such hosts
+# trust   who may do what, keys and tokens, and what can be read on the wire
 # console  the console in a real browser, metrics and alerts, while things break
 # faults  real processes in network namespaces suffer; histories are checked
 set -uo pipefail
@@ -92,7 +93,7 @@ run() {
 	case $1 in
 	unit)
 		# Two packages at a time: those that take longest wait most of it.
-		stage unit 210 -p 2 $(go list ./... | grep -v -E "^$module/(test/(address|console|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
+		stage unit 210 -p 2 $(go list ./... | grep -v -E "^$module/(test/(address|trust|console|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
 		;;
 	sim)
 		simulate 170 # make sim tries other seeds
@@ -129,6 +130,9 @@ run() {
 	smb)
 		ASHLAR_E2E=required stage smb 90 -v -short ./test/smb
 		;;
+	trust)
+		ASHLAR_E2E=required stage trust 150 -v ./test/trust
+		;;
 	console)
 		ASHLAR_E2E=required stage console 120 -v ./test/console
 		;;
@@ -142,13 +146,13 @@ run() {
 		beside
 		;;
 	*)
-		echo "test.sh: no stage $1; there are unit, sim, beside, script, e2e, coherence, released, posix, applications, initiator, guests, address, console, smb and faults" >&2
+		echo "test.sh: no stage $1; there are unit, sim, beside, script, e2e, coherence, released, posix, applications, initiator, guests, address, trust, console, smb and faults" >&2
 		exit 2
 		;;
 	esac
 }
 
-[ $# -gt 0 ] || set -- unit beside script e2e coherence released posix applications initiator guests address console smb faults
+[ $# -gt 0 ] || set -- unit beside script e2e coherence released posix applications initiator guests address trust console smb faults
 
 echo "=== building"
 go build ./... && go vet ./... || exit 1
