@@ -23,6 +23,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/faults"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/masterconn"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/vfs"
@@ -154,6 +155,7 @@ type node struct {
 	clock  clock.Clock
 	log    *slog.Logger
 	files  descriptors
+	meter  meter.Node
 	ring   *trust.Ring
 	keeper *enrol.Keeper
 	server *rpc.Server
@@ -189,6 +191,7 @@ func (n *node) run(ctx context.Context) error {
 	}
 	n.log.Info("serving", "listen", n.conf.Listen, "advertise", n.conf.Advertise, "master", n.conf.Master,
 		"chunkserver", n.conf.Chunkserver, "gateway", n.conf.Gateway != nil, "disks", len(n.conf.Disks), "cluster", n.conf.Cluster, "version", thisVersion().Version)
+	n.record(ctx)
 	n.keepRing(ctx)
 	stopSchedules := n.startSchedules(ctx)
 	stopConsole := n.startConsole(ctx)
@@ -232,7 +235,7 @@ func (n *node) wire() {
 	}
 	n.local = rpc.NewLocal()
 	n.server = rpc.NewServer(id, rpc.ServerOptions{
-		Local: n.local, Addrs: []string{n.conf.Advertise}, Logger: n.log, ConnectionsMax: n.files.connections, HalfOpenMax: n.files.halfOpen,
+		Local: n.local, Addrs: []string{n.conf.Advertise}, Logger: n.log, Meter: &n.meter, ConnectionsMax: n.files.connections, HalfOpenMax: n.files.halfOpen,
 	})
 	n.client = rpc.NewClient(id, rpc.ClientOptions{Local: n.local, Logger: n.log})
 	var addrs []string
@@ -302,7 +305,7 @@ func (n *node) startMaster() (err error) {
 	conf := master.Config{
 		Name: c.Name, Addr: c.Advertise, Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring,
 		Dir: filepath.Join(c.Data, "master"), Tables: n.files.tables, FS: n.fs, Server: n.server, RPC: n.client, Clock: n.clock, Logger: n.log,
-		Lease: c.Timing.Lease, Dead: c.Timing.Dead, Renew: c.Timing.Renew,
+		Lease: c.Timing.Lease, Dead: c.Timing.Dead, Renew: c.Timing.Renew, Meter: &n.meter,
 		Replicas: c.Pool.Replicas, RepairAfter: c.Pool.RepairAfter, NoWitness: c.Timing.NoWitness,
 		ConsensusTick: c.Timing.Election / electionTicks, ElectionTicks: electionTicks,
 		Fatal: func(err error) {
@@ -331,8 +334,8 @@ func (n *node) startChunkserver(ctx context.Context) (err error) {
 	conf := chunkserver.Config{
 		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, DataDir: filepath.Join(c.Data, "chunkserver"),
 		Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring, FS: n.fs, Server: n.server, RPC: n.client,
-		Leader:  &skewWatch{Leader: supervised{n.leader, n.supervisor}, clock: n.clock, log: n.log},
-		Process: n.process, Handles: n.files.chunks,
+		Leader:  &skewWatch{Leader: supervised{n.leader, n.supervisor}, clock: n.clock, log: n.log, ahead: &n.meter.Skew},
+		Process: n.process, Handles: n.files.chunks, Meter: &n.meter,
 		Clock: n.clock, Logger: n.log,
 	}
 	boot, err := os.ReadFile(bootIDFile)

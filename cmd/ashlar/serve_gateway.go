@@ -78,7 +78,7 @@ func (r *role) run(ctx context.Context, n *node) error {
 	g := gateway.Start(gateway.Config{
 		Name: n.conf.Name, Addr: n.conf.Advertise, Portals: n.conf.Gateway.Portals, Announce: n.conf.Gateway.Announce,
 		Connections: n.conf.Gateway.Connections, Recovery: n.conf.Gateway.Recovery,
-		Sessions: n.files.sessions, Cluster: gateway.Of(c), Store: store, Logger: n.log,
+		Sessions: n.files.sessions, Cluster: gateway.Of(c), Store: store, Meter: &n.meter, Logger: n.log,
 	})
 	r.mu.Lock()
 	r.now = g
@@ -141,7 +141,7 @@ func startAddresses(n *node, c *client.Client, g *gateway.Gateway, samba *smb.Se
 func nfsConfig(n *node, conf client.Config, c *client.Client) nfs.Config {
 	conf.Name = client.ExportSessions + n.conf.Name
 	return nfs.Config{
-		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: conf.Secret, Documents: c, Logger: n.log, Local: address.Local,
+		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: conf.Secret, Documents: c, Logger: n.log, Local: address.Local, Meter: &n.meter,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			c, err := client.DialConfig(ctx, conf)
 			if err != nil {

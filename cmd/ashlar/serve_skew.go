@@ -18,7 +18,8 @@ type skewWatch struct {
 	chunkserver.Leader
 	clock clock.Clock
 	log   *slog.Logger
-	off   atomic.Bool // the clock was off at the last look
+	ahead *atomic.Int64 // is told by how many nanoseconds
+	off   atomic.Bool   // the clock was off at the last look
 }
 
 // Call implements chunkserver.Leader.
@@ -39,6 +40,7 @@ func (s *skewWatch) Call(ctx context.Context, req, reply wire.Message) error {
 // look warns when the clock goes off, and says when it is right again.
 func (s *skewWatch) look(masters int64) {
 	skew := time.Duration(s.clock.Wall() - masters)
+	s.ahead.Store(int64(skew))
 	off := skew.Abs() > wire.ClockSkewMax
 	if s.off.Swap(off) == off {
 		return

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,7 +24,7 @@ func (f *fakeLeader) Call(_ context.Context, _, reply wire.Message) error {
 func TestAClockAnHourOffIsToldOnceAndWhenItIsRight(t *testing.T) {
 	var out bytes.Buffer
 	l := &fakeLeader{}
-	s := &skewWatch{Leader: l, clock: clock.Real, log: slog.New(slog.NewTextHandler(&out, nil))}
+	s := &skewWatch{Leader: l, ahead: new(atomic.Int64), clock: clock.Real, log: slog.New(slog.NewTextHandler(&out, nil))}
 	for _, off := range []time.Duration{0, time.Hour, time.Hour, 0} {
 		l.time = clock.Real.Wall() - int64(off)
 		if err := s.Call(t.Context(), &wire.ServerRenew{}, &wire.ServerRenewReply{}); err != nil {

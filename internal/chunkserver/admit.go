@@ -27,6 +27,7 @@ func (s *Server) handlers() {
 	s.cfg.Server.HandleDirect((*wire.Write)(nil).Kind(), s.directWrite)
 	s.cfg.Server.HandleHere((*wire.Write)(nil).Kind(), func(m wire.Message) bool { return small(m.(*wire.Write)) })
 	h((*wire.ReadBeside)(nil).Kind(), s.handleReadBeside)
+	h((*wire.ReportReads)(nil).Kind(), rpc.CountReads)
 	h((*wire.Sync)(nil).Kind(), s.handleSync)
 	h((*wire.Runs)(nil).Kind(), s.handleRuns)
 	h((*wire.CopyRange)(nil).Kind(), s.handleCopyRange)

@@ -49,6 +49,10 @@ func (d *disk) look(store *chunkstore.Disk) {
 	f := &figures{chunks: store.Chunks(), life: store.Life()}
 	f.total, f.free = store.Usage()
 	d.size.Store(f)
+	if m := d.s.cfg.Meter.Disk(d.path); m != nil {
+		m.Total.Store(f.total)
+		m.Free.Store(f.free)
+	}
 }
 
 // lookNow does so before a registration, and numbers that: it must not wait for a disk

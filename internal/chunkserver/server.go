@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/vfs"
@@ -102,6 +103,7 @@ type Config struct {
 	FS     vfs.FS
 	Clock  clock.Clock
 	Logger *slog.Logger
+	Meter  *meter.Node // nil: nothing is counted
 
 	// aging is how often the number of a disk's registration is raised while that
 	// lasts, 0 for agingDefault.

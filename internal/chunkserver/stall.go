@@ -60,6 +60,7 @@ type watch struct {
 // watched begins to watch the disk, which is about to be opened.
 func (d *disk) watched() *watch {
 	w := &watch{d: d, fs: watchfs.Wrap(d.s.cfg.FS), since: d.s.clk.Now(), stalled: make(chan struct{})}
+	w.fs.Meter = d.s.cfg.Meter.Disk(d.path)
 	w.over, w.end = context.WithCancel(context.Background())
 	d.s.keepers.Go(w.run)
 	return w

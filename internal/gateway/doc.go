@@ -56,6 +56,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/scsi"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -127,6 +128,7 @@ type Config struct {
 	Cluster               Cluster
 	Store                 *client.TargetStore
 	Logger                *slog.Logger
+	Meter                 *meter.Node // nil: nothing is counted
 	// Clock and Listen are the machine's clock and network in a simulated cluster, nil
 	// in any other.
 	Clock  clock.Clock

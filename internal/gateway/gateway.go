@@ -122,7 +122,7 @@ func (g *Gateway) live(ctx context.Context) error {
 	}
 	f := newFleet(&g.conf, g.conf.Cluster.Life(), port)
 	server := iscsi.NewServer(directory{g}, iscsi.Options{
-		Log: g.conf.Logger, Valid: f.valid, PingEvery: pingEvery, Handles: port, SessionsMax: g.conf.Sessions,
+		Log: g.conf.Logger, Meter: g.conf.Meter, Valid: f.valid, PingEvery: pingEvery, Handles: port, SessionsMax: g.conf.Sessions,
 		MaxConnections: uint32(g.conf.Connections), ErrorRecoveryLevel: uint32(g.conf.Recovery),
 	})
 	s := newServing(ctx, g.conf, server, f)

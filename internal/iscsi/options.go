@@ -3,12 +3,15 @@ package iscsi
 import (
 	"log/slog"
 	"time"
+
+	"github.com/ashlarfs/ashlar/internal/meter"
 )
 
 // Options are the settings and limits of a Server; zero values mean the
 // defaults.
 type Options struct {
-	Log *slog.Logger
+	Log   *slog.Logger
+	Meter *meter.Node // nil: nothing is counted
 	// Valid tells whether this process may still serve. Once it says no, nothing
 	// that arrives is acted upon, and every connection is closed. It is asked
 	// whenever something arrived. nil: always.

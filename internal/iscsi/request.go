@@ -1,7 +1,6 @@
 package iscsi
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"sync"
@@ -277,7 +276,7 @@ func (r *request) execute() *conn {
 	if f := r.transfer.spoiled; f != 0 {
 		r.res = f.result()
 	} else {
-		r.res, ok = r.task.Run(context.Background())
+		r.res, ok = r.runTask()
 	}
 	to := s.complete(r)
 	if !ok {

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/iscsi/pdu"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/scsi"
 )
 
 // session is an iSCSI session: the nexus of one initiator port and one target
 // port, or a discovery session, which has none.
 type session struct {
+	tab      meter.Tab
 	server   *Server
 	who      Initiator
 	isid     [6]byte

@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/meta"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -344,7 +345,7 @@ func (e *evaluator) attach(index uint64, w waiter) bool {
 // place; if earlier batches were dropped, everything goes.
 func (e *evaluator) propose(now int64) {
 	p := e.p
-	p.ops = e.tx.batch()
+	p.ops, p.began = e.tx.batch(), meter.Now()
 	b := batch{Term: e.term, Time: now, Note: e.notes.String(), Ops: p.ops}
 	for {
 		b.Index, p.index = e.next, e.next

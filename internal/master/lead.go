@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/wanted"
 	"github.com/ashlarfs/ashlar/internal/meta"
 	"github.com/ashlarfs/ashlar/internal/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -179,6 +180,7 @@ type proposal struct {
 	index   uint64
 	ops     []kv.Op
 	waiters []waiter
+	began   meter.Instant
 }
 
 // waiter is a request whose answer is known and may not be given before its
@@ -215,6 +217,7 @@ func (l *lead) applied(entries []consensusEntry, accepted []bool) {
 	}
 	l.mu.Unlock()
 	for _, p := range done {
+		l.countCommit(p)
 		for _, w := range p.waiters {
 			w.r.finish(w.a)
 		}

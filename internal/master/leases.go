@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -26,6 +27,7 @@ func (l *lead) raiseLeases(o *wire.Operation, m *wire.RaiseLeases) (wire.Message
 // awaitLeases returns when others' leases do not stand against an operation any
 // more. End must be called when it was evaluated again.
 func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.Recall) (end func(), err error) {
+	defer l.countRecall(meter.Now())
 	defer l.leases.Moving(n.Moving)()
 	w := l.leasing.Recall(s, n)
 	for {

@@ -45,6 +45,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/consensus"
 	"github.com/ashlarfs/ashlar/internal/kv"
 	"github.com/ashlarfs/ashlar/internal/meta/key"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/vfs"
@@ -80,6 +81,7 @@ type Config struct {
 	RPC     *rpc.Client
 	Clock   clock.Clock // clock.Real if nil
 	Logger  *slog.Logger
+	Meter   *meter.Node // nil: nothing is counted
 
 	Lease time.Duration // of sessions; 0 means LeaseDefault
 	Dead  time.Duration // when a silent session is lost; 0 means DeadDefault

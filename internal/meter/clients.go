@@ -112,13 +112,18 @@ type Request struct {
 }
 
 // Add counts a request for its service and for its client, who is the same at each call.
-func (t *Tab) Add(n *Node, who *Who, r Request) {
+func (t *Tab) Add(n *Node, who *Who, r Request) { n.add(t.client(n, who), r) }
+
+// Add is Tab.Add for who has no place to keep a Tab.
+func (n *Node) Add(who Who, r Request) { n.add(n.client(who), r) }
+
+func (n *Node) add(c *client, r Request) {
 	took := Since(r.Began)
 	n.Services[r.Service][r.Op].Add(r.Bytes, took, r.Failed)
 	if r.Service == Metadata {
 		r.Op = Other
 	}
-	t.client(n, who).traffic[r.Op].Add(r.Bytes, took, r.Failed)
+	c.traffic[r.Op].Add(r.Bytes, took, r.Failed)
 }
 
 // AddReads counts reads of Data that a client has done by itself.

@@ -152,6 +152,7 @@ func (c *compound) run() oncrpc.Status {
 	}
 	c.w.SetUint32(c.start, uint32(st))
 	c.w.SetUint32(count, done)
+	c.did.Failed = st != ok
 	if c.slot != nil && c.answerable() {
 		c.session.answered(c.slot, c.w.Bytes()[c.start:], c.changed)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/file/names"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -55,6 +56,7 @@ func (c *request) readData(h *file.Handle, off uint64, n int) (int, status) {
 		got, err = h.ReadAt(ctx, p, off)
 		return got, err
 	})
+	c.does(meter.Read, got)
 	if err != nil {
 		c.unsure = c.unsure || ctx.Err() != nil
 		return 0, c.statusOf(err)
@@ -112,6 +114,7 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 		return c.statusOf(err)
 	}
 	data = data[:room]
+	c.does(meter.Write, len(data))
 	if room > 0 { // to write nothing changes nothing
 		if err := c.dropPrivileges(h, off, room); err != nil {
 			return c.statusOf(err)
@@ -178,6 +181,7 @@ func (c *compound) commit() status {
 
 // commitData makes what was written durable, and answers the verifier.
 func (c *request) commitData(h *file.Handle) status {
+	c.does(meter.Sync, 0)
 	for {
 		err := h.Sync(c.ctx, false)
 		if errors.Is(err, names.ErrSessionLost) && c.ctx.Err() == nil { // told once

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/xdr"
@@ -23,6 +24,8 @@ type request struct {
 	trace     host.Trace   // which call it is, and what was done for it, here or elsewhere
 	operation uint8        // which of its operations is carried out
 	unsure    bool         // it is not known what became of it
+
+	did meter.Request
 
 	// known is the export that was last asked for, with what the client may do in it.
 	known struct {

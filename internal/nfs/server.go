@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/masterconn"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/oncrpc/portmap"
@@ -43,6 +44,7 @@ type Server struct {
 	cluster Cluster
 	log     *socket.Log
 	slog    *slog.Logger
+	meter   *meter.Node
 	rpc     *oncrpc.Server
 	seals   sealer
 	scope   string
@@ -162,10 +164,11 @@ func (s *Server) Serve(ctx context.Context, call *oncrpc.Call, args *xdr.Reader,
 	}
 	switch {
 	case call.Program != program || call.Version != version:
-		return (&request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}).serve3()
+		c := &request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}
+		return c.counted(c.serve3)
 	case call.Procedure != procCompound:
 		return oncrpc.NoProcedure
 	}
 	c := compound{request: request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}}
-	return c.run()
+	return c.counted(c.run)
 }

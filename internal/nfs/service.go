@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/meter"
 )
 
 const (
@@ -41,6 +42,7 @@ type Config struct {
 	// once there is something to serve; close ends it.
 	Dial   func(ctx context.Context) (c Cluster, close func(), err error)
 	Logger *slog.Logger
+	Meter  *meter.Node // nil: nothing is counted
 }
 
 // Run serves what is exported until ctx ends. While that is nothing it does not listen, either.
@@ -125,6 +127,7 @@ func (r *service) serve(ctx context.Context, list []client.Export, revision uint
 			r.server.host.Local = r.Local
 		}
 		r.server.v3.off = !r.Version3
+		r.server.meter = r.Meter
 		r.done = done
 	}
 	err := r.server.Export(ctx, list, revision)

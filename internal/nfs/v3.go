@@ -166,6 +166,7 @@ func (c *call3) answer(p *procedure3) status {
 			return do()
 		})
 	}
+	c.did.Failed = st != ok
 	if st != ok && c.answerable() {
 		c.w.Truncate(start)
 		c.w.Uint32(uint32(status3(st)))

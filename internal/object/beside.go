@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/localread"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -61,6 +62,8 @@ type besidePage struct {
 	*localread.Guest
 	users int
 	slow  atomic.Int64 // the clock.Time until when only what is in memory is read
+
+	unreported unreported
 }
 
 // beside is one chunk.
@@ -143,8 +146,12 @@ func (b *beside) read(a *wire.Address, p []byte, off uint32, clk clock.Clock) (n
 	if opening = b.page.Begin(&b.permit); opening == 0 {
 		return 0, 0
 	}
+	began := meter.Now()
 	if n = b.file.Read(opening, p, off, false); !b.holds(opening, clk) {
 		return 0, 0
+	}
+	if n == len(p) {
+		b.page.unreported.add(n, began)
 	}
 	b.idle.Store(0)
 	return n, opening
@@ -191,6 +198,7 @@ func (r *besideDisk) start(p []byte, then func(done bool)) {
 	go func() {
 		buf := rpc.GetBuffer(len(p) - r.have)
 		defer rpc.PutBuffer(buf)
+		began := meter.Now()
 		ok := r.read(buf)
 		if !told.CompareAndSwap(false, true) {
 			return
@@ -198,6 +206,7 @@ func (r *besideDisk) start(p []byte, then func(done bool)) {
 		late()
 		if ok {
 			copy(p[r.have:], buf)
+			r.page.unreported.add(len(p), began)
 		}
 		then(ok)
 	}()
@@ -260,7 +269,7 @@ func (s *Store) askBeside(b *beside, addr string, a wire.Address) (asked bool) {
 			b.reads.Store(0)
 			return
 		}
-		if err != nil || r.Process == 0 || !s.openBeside(b, a, r) {
+		if err != nil || r.Process == 0 || !s.openBeside(b, addr, a, r) {
 			x.mu.Lock()
 			x.far[addr] = s.clock.Now().Add(besideFar)
 			x.mu.Unlock()
@@ -270,9 +279,9 @@ func (s *Store) askBeside(b *beside, addr string, a wire.Address) (asked bool) {
 }
 
 // openBeside opens the file that a primary told of; false if it is of another machine.
-func (s *Store) openBeside(b *beside, a wire.Address, r *wire.FilesBeside) bool {
+func (s *Store) openBeside(b *beside, addr string, a wire.Address, r *wire.FilesBeside) bool {
 	x := &s.besides
-	page := x.visit(r)
+	page := x.visit(addr, r)
 	if page == nil {
 		return false
 	}
@@ -309,7 +318,7 @@ func (b *beside) close(x *besides) {
 }
 
 // visit returns the page of a primary, nil if it can not be had.
-func (x *besides) visit(r *wire.FilesBeside) *besidePage {
+func (x *besides) visit(addr string, r *wire.FilesBeside) *besidePage {
 	if r.Slot >= localread.SlotsMax {
 		return nil
 	}
@@ -321,7 +330,7 @@ func (x *besides) visit(r *wire.FilesBeside) *besidePage {
 		if err != nil {
 			return nil
 		}
-		p = &besidePage{Guest: g}
+		p = &besidePage{Guest: g, unreported: unreported{addr: addr}}
 		x.pages[r.Token] = p
 	}
 	p.users++
@@ -340,6 +349,7 @@ func (x *besides) leave(t localread.Token, p *besidePage) {
 // sweepBesides closes files that are not read any more. What was deleted takes room until nobody
 // has it open.
 func (s *Store) sweepBesides() {
+	s.reportBesides()
 	over := s.ctx.Err() != nil
 	if s.besides.sweep(over) {
 		s.clock.AfterFunc(besideSweep, s.sweepBesides)

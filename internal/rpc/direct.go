@@ -48,8 +48,11 @@ func (c *Client) direct(addr string, req, reply wire.Message) (answered bool, er
 	r := directPool.Get().(*Request)
 	r.Peer, r.Conn, r.Msg = sc.peer, sc, req
 	r.into, _ = reply.(wire.Payloader)
+	r.arrived()
 	m, err, what := q(r, false)
-	answered = what == Answered
+	if answered = what == Answered; answered {
+		r.count(err)
+	}
 	if answered && err == nil && reply != nil {
 		answered = m.Kind() == reply.Kind() && adopt(reply, m)
 	}

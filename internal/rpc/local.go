@@ -196,6 +196,7 @@ func (c *ServerConn) begin(r *Request, addr string) error {
 		r.frameGoneUncounted()
 		return notSent(addr, errServerClosed)
 	}
+	r.arrived()
 	s.hand(r)
 	return nil
 }
@@ -230,6 +231,7 @@ func (r *Request) frameGoneUncounted() {
 }
 
 func (r *Request) answerLocal(m wire.Message, err error) {
+	r.count(err)
 	r.local <- localReply{msg: m, err: err, release: r.frameGone}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -19,7 +20,8 @@ type Request struct {
 
 	id       uint64
 	deadline time.Time
-	held     int // bytes of payload counted in Conn
+	began    meter.Instant // 0 if it is not counted
+	held     int           // bytes of payload counted in Conn
 	pooled   []byte
 	buffers  [][]byte
 	buffered int // bytes of buffers counted in Conn
@@ -129,6 +131,7 @@ func (r *Request) answer(m wire.Message, err error) {
 
 // reply returns the frame that answers the request, nil if none does.
 func (r *Request) reply(m wire.Message, err error) *frame {
+	r.count(err)
 	if r.id == 0 { // one-way
 		r.frameGone()
 		return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/socket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -47,6 +48,7 @@ type ServerOptions struct {
 	Addrs  []string // further addresses to be known by in Local
 	Clock  clock.Clock
 	Logger *slog.Logger
+	Meter  *meter.Node // nil: nothing is counted
 	// ConnectionsMax and HalfOpenMax are how many connections there may be at once, 0 for
 	// the constants of these names.
 	ConnectionsMax, HalfOpenMax int

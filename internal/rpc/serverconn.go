@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/socket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -28,6 +29,7 @@ type ServerConn struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	value  atomic.Value
+	tab    meter.Tab
 	clean  atomic.Bool // the peer ended it between two requests
 
 	mu       sync.Mutex
@@ -228,6 +230,7 @@ func (c *ServerConn) readRequest() error {
 		r.frameGone()
 		return err
 	}
+	r.arrived()
 	if h.deadline > 0 {
 		r.deadline = time.Now().Add(time.Duration(h.deadline) * time.Millisecond)
 	}

@@ -81,6 +81,8 @@ var sideways = map[string]string{
 	"internal/trust -> internal/wire":           "certificates and tokens hold messages",
 	"internal/rpc -> internal/trust":            "connections begin with its handshake",
 	"internal/config -> internal/trust":         "client files hold keys",
+	"internal/rpc -> internal/meter":            "requests are counted where they are answered",
+	"internal/vfs/watchfs -> internal/meter":    "what is watched is counted",
 	"internal/rpc -> internal/socket":           "rpc runs over sockets",
 	"internal/oncrpc -> internal/socket":        "oncrpc runs over sockets",
 	"internal/oncrpc -> internal/xdr":           "calls are written in XDR",

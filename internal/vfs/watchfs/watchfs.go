@@ -19,6 +19,7 @@ import (
 	"io/fs"
 	"sync/atomic"
 
+	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/vfs"
 )
 
@@ -31,6 +32,9 @@ const ring = AgeMax + 2
 
 // FS is a watched FS.
 type FS struct {
+	// Meter counts reads, writes and syncs, if it is set before the first.
+	Meter *meter.Disk
+
 	inner vfs.FS
 	now   atomic.Uint64         // the number of this period
 	under [ring]atomic.Int64    // operations under way, by the period they began in
@@ -86,12 +90,20 @@ func (w *FS) SyncError() error {
 // sync does a sync.
 func (w *FS) sync(f func() error) error {
 	return w.do(func() error {
+		began := meter.Now()
 		err := f()
+		w.count(meter.Sync, 0, began, err)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			w.lost.CompareAndSwap(nil, &err)
 		}
 		return err
 	})
+}
+
+func (w *FS) count(op meter.Op, bytes int, began meter.Instant, err error) {
+	if w.Meter != nil {
+		w.Meter.Traffic[op].Add(bytes, meter.Since(began), err != nil && vfs.OfDisk(err) && vfs.Judge(err) == vfs.Failed)
+	}
 }
 
 // begin counts an operation in; end must follow if there is no error. It is
@@ -217,7 +229,10 @@ func (f *file) ReadAt(p []byte, off int64) (int, error) {
 		return 0, err
 	}
 	defer period.Add(-1)
-	return f.File.ReadAt(p, off)
+	began := meter.Now()
+	n, err := f.File.ReadAt(p, off)
+	f.w.count(meter.Read, n, began, err)
+	return n, err
 }
 
 func (f *file) WriteAt(p []byte, off int64) (int, error) {
@@ -226,7 +241,10 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 		return 0, err
 	}
 	defer period.Add(-1)
-	return f.File.WriteAt(p, off)
+	began := meter.Now()
+	n, err := f.File.WriteAt(p, off)
+	f.w.count(meter.Write, n, began, err)
+	return n, err
 }
 
 func (f *file) Descriptor() (int, bool) { return vfs.Descriptor(f.File) }
