@@ -121,7 +121,8 @@ func (w *witnesses) lost(p *process, clean bool) {
 	if p.open > 0 || p.dead || p.proving || w.closed {
 		return
 	}
-	if !clean {
+	// Nobody signs a FIN or a refusal. Where data is encrypted the network is not believed.
+	if !clean || w.m.cfg.Ring.Trust().EncryptData {
 		w.forget(p)
 		return
 	}

@@ -213,6 +213,21 @@ func TestProofOfDeathCanBeSwitchedOff(t *testing.T) {
 	conn.Close()
 }
 
+func TestWhereDataIsEncryptedTheNetworkProvesNoDeath(t *testing.T) {
+	c := newCluster(t, 1, patient)
+	c.startAll()
+	c.leader()
+	s, m := c.witnessed("aa", 101, 1), c.nodes["m1"].master
+	next := *m.cfg.Ring.Trust()
+	next.Version, next.EncryptData = next.Version+100, true
+	m.cfg.Ring.SetTrust(&next)
+	s.die()
+	eventually(t, "its end is seen", func() bool { return m.witnesses.standing(101) == 0 && !m.witnesses.undecided() })
+	if m.witnesses.isDead(101) {
+		t.Error("it was taken for proof")
+	}
+}
+
 func TestALeaderWhoseEndIsProvenIsFollowedAtOnce(t *testing.T) {
 	c := newCluster(t, 3, func(cfg *Config) { cfg.ElectionTicks, cfg.Dead = 1000, time.Hour }) // 20 seconds
 	c.startAll()

@@ -110,7 +110,7 @@ func (w *Witnesses) keep() {
 }
 
 // open dials every master that has no connection, or none that says what there
-// is to say now.
+// is to say now, or only an outdated one.
 func (w *Witnesses) open(tried *sync.WaitGroup) {
 	m := w.message("")
 	w.mu.Lock()
@@ -123,7 +123,7 @@ func (w *Witnesses) open(tried *sync.WaitGroup) {
 		}
 		said := t.said
 		said.From = ""
-		if w.closed || t.dialing || t.local || len(t.conns) > 0 && said == *m {
+		if w.closed || t.dialing || t.local || len(t.conns) > 0 && said == *m && !t.conns[len(t.conns)-1].Outdated() {
 			continue
 		}
 		t.dialing = true
@@ -166,6 +166,11 @@ func (w *Witnesses) dial(addr string, t *witness) {
 	if w.closed {
 		go c.Close()
 		return
+	}
+	for _, old := range t.conns {
+		if old.Outdated() {
+			old.Reset()
+		}
 	}
 	t.said = said
 	t.conns = append(t.conns, c)

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -21,12 +22,15 @@ type ClientOptions struct {
 	Clock  clock.Clock
 	Logger *slog.Logger
 	Dial   func(ctx context.Context, addr string) (net.Conn, error) // nil for TCP
+	// Mislay, if it is not nil, returns what is sent in place of a message of Send or TrySend.
+	// A simulation loses, repeats and reorders them by it, as its network can not within TLS.
+	Mislay func(addr string, msg wire.Message) []wire.Message
 }
 
 // Client calls servers. It keeps a few connections to every address it was
 // asked to call, made when first needed: control traffic apart from data.
 type Client struct {
-	id     atomic.Pointer[Identity]
+	id     Identity
 	o      ClientOptions
 	log    *socket.Log
 	ctx    context.Context
@@ -61,15 +65,11 @@ func NewClient(id Identity, o ClientOptions) *Client {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		}
 	}
-	c := &Client{o: o, log: socket.NewLog(o.Logger), targets: map[string]*target{}, locals: map[localKey]*ServerConn{}}
-	c.id.Store(&id)
+	c := &Client{id: id.withRing(), o: o, log: socket.NewLog(o.Logger), targets: map[string]*target{}, locals: map[localKey]*ServerConn{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.tasks.Go(c.watch)
 	return c
 }
-
-// SetIdentity changes what the client says of itself in later handshakes.
-func (c *Client) SetIdentity(id Identity) { c.id.Store(&id) }
 
 // OnConnect adds a hook for data connections made from now on.
 func (c *Client) OnConnect(h Hook) {
@@ -117,18 +117,27 @@ func (c *Client) Send(ctx context.Context, addr string, msg wire.Message) error 
 	if err != nil {
 		return err
 	}
-	f, err := newFrame(header{}, msg)
-	if err != nil {
-		return err
+	return c.post(conn, msg)
+}
+
+// post queues a message that is not answered.
+func (c *Client) post(conn *clientConn, msg wire.Message) error {
+	msgs := []wire.Message{msg}
+	if c.o.Mislay != nil {
+		msgs = c.o.Mislay(conn.addr, msg)
 	}
-	switch err := conn.w.send(f, true, SendQueueMax); {
-	case err == nil:
-		return nil
-	case errors.Is(err, errQueueFull):
-		return ashlar.E("send", ashlar.Overloaded, addr, err)
-	default:
-		return notSent(addr, err)
+	for _, m := range msgs {
+		f, err := newFrame(header{}, m)
+		if err != nil {
+			return err
+		}
+		if err := conn.w.send(f, true, SendQueueMax); errors.Is(err, errQueueFull) {
+			return ashlar.E("send", ashlar.Overloaded, conn.addr, err)
+		} else if err != nil {
+			return notSent(conn.addr, err)
+		}
 	}
+	return nil
 }
 
 // TrySend is Send if a connection is there; otherwise, or when too much is
@@ -144,11 +153,7 @@ func (c *Client) TrySend(addr string, msg wire.Message) bool {
 		return false
 	}
 	conn := t.first(classOf(msg.Kind()))
-	if conn == nil {
-		return false
-	}
-	f, err := newFrame(header{}, msg)
-	return err == nil && conn.w.send(f, true, SendQueueMax) == nil
+	return conn != nil && c.post(conn, msg) == nil
 }
 
 // Reattach runs the hooks again on every data connection there is, after what
@@ -173,7 +178,9 @@ func (c *Client) Reattach(ctx context.Context) error {
 	errs := make([]error, len(conns))
 	for i, conn := range conns {
 		wg.Go(func() {
-			if errs[i] = conn.attach(ctx, hooks); errs[i] != nil {
+			if errs[i] = conn.attach(ctx, hooks); errors.Is(errs[i], errStale) {
+				errs[i] = nil // the next is attached when it is made
+			} else if errs[i] != nil {
 				conn.close(errs[i])
 			}
 		})
@@ -239,28 +246,39 @@ func (c *Client) target(addr string) (*target, error) {
 	return t, nil
 }
 
-// watch closes connections that say nothing although calls wait.
+// watch closes connections that say nothing although calls wait, and holds all to what the
+// ring says.
 func (c *Client) watch() {
 	const every = time.Second
 	t := c.o.Clock.NewTicker(every)
 	defer t.Stop()
+	changed, stop := changes(c.id.Ring)
+	defer stop()
 	for {
+		tick := false
 		select {
 		case <-c.ctx.Done():
 			return
+		case <-changed:
 		case <-t.C():
+			tick = true
 		}
 		c.mu.Lock()
+		targets := slices.Collect(maps.Values(c.targets))
+		c.mu.Unlock()
 		var conns []*clientConn
-		for _, t := range c.targets {
+		for _, t := range targets {
+			t.renew()
 			for k := range classes {
 				conns = append(conns, t.live(k)...)
 			}
 		}
-		c.mu.Unlock()
 		for _, conn := range conns {
-			conn.checkSilence(every)
-			conn.checkOwed(time.Now())
+			conn.review()
+			if tick {
+				conn.checkSilence(every)
+				conn.checkOwed(time.Now())
+			}
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/socket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -25,12 +26,17 @@ type clientConn struct {
 	addr    string
 	peer    *Peer
 	conn    net.Conn
+	link    *link
 	w       *writer
 	slots   chan struct{} // one for every call waiting
 	waiting atomic.Int32
-	heard   atomic.Bool // since the last tick of Client.watch
+	heard   uint64 // bytes, at the last tick of Client.watch
 	silence time.Duration
 	owes    socket.Debt // of Client.watch
+
+	made      clock.Time
+	certified bool       // this side had a certificate then
+	replaced  clock.Time // set before it is in target.replaced
 
 	mu     sync.Mutex
 	err    error // set once, by close
@@ -51,12 +57,12 @@ type call struct {
 
 var callPool = sync.Pool{New: func() any { return &call{done: make(chan error, 1)} }}
 
-func newClientConn(c *Client, addr string, p *Peer, nc net.Conn) *clientConn {
+func newClientConn(c *Client, addr string, p *Peer, l *link) *clientConn {
 	conn := &clientConn{
-		client: c, addr: addr, peer: p, conn: nc,
+		client: c, addr: addr, peer: p, conn: l.conn, link: l, made: c.o.Clock.Now(),
 		slots: make(chan struct{}, InflightMax), calls: map[uint64]*call{},
 	}
-	conn.w = newWriter(nc, conn.close)
+	conn.w = newWriter(l, conn.close)
 	return conn
 }
 
@@ -73,9 +79,19 @@ func (c *clientConn) start(onEnd func()) {
 }
 
 // close fails every call waiting.
-func (c *clientConn) close(err error) {
+func (c *clientConn) close(err error) { c.closeIf(err, func() bool { return true }) }
+
+// review closes the connection if the ring does not admit its server any more.
+func (c *clientConn) review() {
+	if err := admits(c.client.id.Ring, c.peer); err != nil {
+		c.close(err)
+	}
+}
+
+// closeIf is close if cond holds, which is asked while no call can begin.
+func (c *clientConn) closeIf(err error, cond func() bool) {
 	c.mu.Lock()
-	if c.err != nil {
+	if c.err != nil || !cond() {
 		c.mu.Unlock()
 		return
 	}
@@ -167,8 +183,8 @@ func (c *clientConn) checkSilence(every time.Duration) {
 	c.mu.Lock()
 	n := len(c.calls)
 	c.mu.Unlock()
-	if c.heard.Swap(false) || n == 0 {
-		c.silence = 0
+	if got := c.link.received.Load(); got != c.heard || n == 0 {
+		c.heard, c.silence = got, 0
 		return
 	}
 	if c.silence += every; c.silence >= silentMax {
@@ -178,11 +194,11 @@ func (c *clientConn) checkSilence(every time.Duration) {
 
 // readLoop receives answers until the connection fails.
 func (c *clientConn) readLoop() {
-	r := &replyReader{c: c, br: bufio.NewReaderSize(socket.NewReader(c.conn, nil), readBuffer)}
+	r := &replyReader{c: c, br: bufio.NewReaderSize(c.link.in, readBuffer)}
 	for {
 		if err := r.next(); err != nil {
 			c.close(err)
-			if kindOf(err) == ashlar.Corrupt {
+			if garbled(err) {
 				c.client.log.Warn("connection closed", "addr", c.addr, "err", err)
 			}
 			return
@@ -207,9 +223,6 @@ func (r *replyReader) full(p []byte) (n int, err error) {
 	for n < len(p) {
 		k, err := r.br.Read(p[n:])
 		n += k
-		if k > 0 {
-			r.c.heard.Store(true)
-		}
 		if err == nil {
 			continue
 		}

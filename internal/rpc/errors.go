@@ -66,6 +66,9 @@ func kindOf(err error) ashlar.Kind {
 	return ashlar.Other
 }
 
+// garbled tells whether a connection has ended because of what came over it.
+func garbled(err error) bool { return kindOf(err) == ashlar.Corrupt || errors.Is(err, errForged) }
+
 func cut(s string, n int) string {
 	if len(s) > n {
 		return strings.ToValidUTF8(s[:n], "")

@@ -1,11 +1,8 @@
 package rpc
 
 import (
-	"bytes"
-	"crypto/hmac"
-	"crypto/rand"
 	"crypto/sha256"
-	"encoding/binary"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -16,70 +13,169 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// transcript is what both proofs cover: everything both sides said. The
-// bodies are hashed with their lengths, the preface is a constant.
-type transcript struct {
-	hello []byte // body of Hello
-	reply []byte // body of HelloReply without its proof
+// startTLS does one side's handshake of TLS, in which the link goes on.
+func (l *link) startTLS(shake func(net.Conn) (*tls.Conn, wire.Holder, error)) (*tls.Conn, wire.Holder, error) {
+	under := &tlsSocket{Conn: l.conn, link: l}
+	t, h, err := shake(under)
+	if err != nil {
+		return nil, h, err
+	}
+	under.shaken = true
+	s := &tlsStream{tls: t, under: under}
+	l.in, l.out = s, s
+	return t, h, nil
 }
 
-func (t *transcript) proof(secret []byte, label string) (out [wire.ProofSize]byte) {
-	h := hmac.New(sha256.New, deriveKey(secret, labelHandshake))
-	for _, b := range [][]byte{[]byte(label), t.hello, t.reply} {
-		var n [8]byte
-		binary.LittleEndian.PutUint64(n[:], uint64(len(b)))
-		h.Write(n[:])
-		h.Write(b)
+// establish ends the handshake of a link in TLS. With p, it goes on in records.
+func (l *link) establish(t *tls.Conn, p *privacy, connecting bool) error {
+	if p == nil {
+		l.widen(tlsBuffer)
+		return nil
 	}
-	h.Sum(out[:0])
-	return out
+	state := t.ConnectionState()
+	b, err := state.ExportKeyingMaterial(labelRecords, nil, 2*sha256.Size)
+	if err != nil {
+		return err
+	}
+	in, out := b[:sha256.Size], b[sha256.Size:]
+	if connecting {
+		in, out = out, in
+	}
+	l.useRecords(in, out, p)
+	return nil
 }
 
-// connect does the connecting side's handshake on c within d.
-func connect(c net.Conn, id *Identity, d time.Duration) (*Peer, error) {
-	if len(id.Secret) == 0 {
-		return nil, ashlar.E("handshake", ashlar.Auth, "", errors.New("no cluster secret is configured"))
-	}
-	if err := c.SetDeadline(time.Now().Add(d)); err != nil {
+// distrusted tells whether the other side has refused this side's certificate.
+func distrusted(err error) bool {
+	const badCertificate = tls.AlertError(42) // RFC 8446 §6
+	return alert(err, "remote error") == badCertificate.Error()
+}
+
+// connect does the connecting side's handshake.
+func connect(l *link, id *Identity, k class) (*Peer, error) {
+	t, h, err := l.startTLS(id.Ring.Client)
+	if err != nil {
 		return nil, err
 	}
-	hello := wire.Hello{
+	if err := admits(id.Ring, &Peer{Holder: h}); err != nil {
+		return nil, refuse(l, err)
+	}
+	greeting := wire.Greeting{Hello: id.hello(), Command: cut(id.Command, wire.CommandLineMax), Records: k.bulk()}
+	if err := sendHandshake(l, nil, &greeting); err != nil {
+		return nil, err
+	}
+	var welcome wire.Welcome
+	if _, err := receiveHandshake(l, &welcome); distrusted(err) {
+		return nil, denied("the server does not accept this side's certificate")
+	} else if err != nil {
+		return nil, err
+	}
+	if err := checkReply(id, &welcome.Reply); err != nil {
+		return nil, err
+	}
+	var p *privacy
+	if greeting.Records {
+		p = &privacy{ring: id.Ring, always: id.encrypts()}
+		p.asked.Store(welcome.Encrypt)
+	}
+	return l.server(&welcome.Reply, h), l.establish(t, p, true)
+}
+
+// accept does the accepting side's handshake, of the protocol that the first byte is of.
+// enter is asked last whether there is room.
+func accept(l *link, id *Identity, enter func(*Peer) error) (*Peer, error) {
+	if err := l.conn.SetDeadline(time.Now().Add(HandshakeTimeout)); err != nil {
+		return nil, err
+	}
+	first, err := l.raw.Peek(1)
+	if err != nil {
+		return nil, err
+	}
+	var peer *Peer
+	if first[0] == tlsHandshake {
+		t, h, terr := l.startTLS(id.Ring.Server)
+		if distrusted(terr) {
+			return nil, denied("the connecting side does not have this cluster's secret, nor a key or a token that is known here")
+		} else if terr != nil {
+			return nil, terr
+		}
+		peer, err = welcome(l, id, t, h, enter)
+	} else if peer, err = acceptPlain(l, id); err == nil {
+		err = enter(peer)
+	}
+	if err != nil {
+		return nil, refuse(l, err)
+	}
+	return peer, l.conn.SetDeadline(time.Time{})
+}
+
+// welcome does what follows the accepting side's handshake of TLS.
+func welcome(l *link, id *Identity, t *tls.Conn, h wire.Holder, enter func(*Peer) error) (*Peer, error) {
+	var greeting wire.Greeting
+	if _, err := receiveHandshake(l, &greeting); err != nil {
+		return nil, err
+	}
+	peer, reply, err := l.client(id, &greeting.Hello, h)
+	if err != nil {
+		return nil, err
+	}
+	peer.Command = greeting.Command
+	if err := enter(peer); err != nil {
+		return nil, err
+	}
+	var p *privacy
+	if greeting.Records {
+		p = &privacy{ring: id.Ring, always: h.Encrypt}
+	}
+	if err := sendHandshake(l, nil, &wire.Welcome{Reply: *reply, Encrypt: p != nil && p.tell()}); err != nil {
+		return nil, err
+	}
+	return peer, l.establish(t, p, false)
+}
+
+func (id *Identity) hello() wire.Hello {
+	return wire.Hello{
 		Cluster: id.Cluster, History: id.History, VersionMin: wire.VersionMin, VersionMax: wire.VersionMax,
 		Features: id.Features, Role: id.Role, Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
 	}
-	_, _ = rand.Read(hello.Nonce[:]) // never fails
-	if err := sendHandshake(c, []byte(wire.Preface), &hello); err != nil {
-		return nil, err
-	}
-	var reply wire.HelloReply
-	body, err := receiveHandshake(c, &reply)
-	if err != nil {
-		return nil, err
-	}
-	helloBody, err := wire.Encode(nil, &hello)
-	if err != nil {
-		return nil, err
-	}
-	t := transcript{hello: helloBody, reply: body[:len(body)-wire.ProofSize]}
-	if err := checkReply(id, &hello, &reply, &t); err != nil {
-		refuse(c, err)
-		return nil, err
-	}
-	if err := sendHandshake(c, nil, &wire.HelloProof{Proof: t.proof(id.Secret, labelDialing)}); err != nil {
-		return nil, err
-	}
-	return &Peer{
-		Cluster: reply.Cluster, History: reply.History, Role: wire.RoleNode, Node: reply.Node, Name: reply.Name,
-		Incarnation: reply.Incarnation, Version: reply.Version, Features: reply.Features, Addr: c.RemoteAddr().String(),
-	}, c.SetDeadline(time.Time{})
 }
 
-func checkReply(id *Identity, hello *wire.Hello, reply *wire.HelloReply, t *transcript) error {
-	want := t.proof(id.Secret, labelAccepting)
-	if !hmac.Equal(want[:], reply.Proof[:]) {
-		return ashlar.E("handshake", ashlar.Auth, "", errors.New("the server does not have this side's cluster secret"))
+// server returns who has answered a Hello.
+func (l *link) server(reply *wire.HelloReply, h wire.Holder) *Peer {
+	return &Peer{
+		Cluster: reply.Cluster, History: reply.History, Role: wire.RoleNode, Node: reply.Node, Name: reply.Name,
+		Incarnation: reply.Incarnation, Version: reply.Version, Features: reply.Features, Addr: l.conn.RemoteAddr().String(), Holder: h,
 	}
-	if reply.Version < hello.VersionMin || reply.Version > hello.VersionMax {
+}
+
+// client returns who has sent a Hello and the answer to it, or why they are refused.
+func (l *link) client(id *Identity, hello *wire.Hello, h wire.Holder) (*Peer, *wire.HelloReply, error) {
+	version, err := checkHello(id, hello)
+	if err != nil {
+		return nil, nil, err
+	}
+	p := &Peer{
+		Cluster: hello.Cluster, History: hello.History, Role: hello.Role, Node: hello.Node, Name: hello.Name,
+		Incarnation: hello.Incarnation, Version: version, Features: id.Features & hello.Features, Addr: l.conn.RemoteAddr().String(), Holder: h,
+	}
+	if err := id.Ring.Admits(&h, p.Addr); err != nil {
+		return nil, nil, err
+	}
+	if p.Role == wire.RoleNode && h.Kind != wire.HolderSecret && (h.Kind != wire.HolderNode || h.Name != p.Name) {
+		return nil, nil, denied("%v may not speak as node %q: a node gets its certificate by `ashlar node token`", &h, p.Name)
+	}
+	return p, &wire.HelloReply{
+		Cluster: id.Cluster, History: id.History, Version: version, Features: p.Features,
+		Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
+	}, nil
+}
+
+func denied(format string, args ...any) error {
+	return ashlar.E("handshake", ashlar.Auth, "", fmt.Errorf(format, args...))
+}
+
+func checkReply(id *Identity, reply *wire.HelloReply) error {
+	if reply.Version < wire.VersionMin || reply.Version > wire.VersionMax {
 		return ashlar.E("handshake", ashlar.Version, "", fmt.Errorf("the server chose protocol version %d", reply.Version))
 	}
 	if !id.Cluster.IsZero() && reply.Cluster != id.Cluster {
@@ -97,67 +193,7 @@ func checkHistory(mine, theirs ashlar.History) error {
 	return nil
 }
 
-// accept does the accepting side's handshake on c within d.
-func accept(c net.Conn, id *Identity, d time.Duration) (*Peer, error) {
-	if err := c.SetDeadline(time.Now().Add(d)); err != nil {
-		return nil, err
-	}
-	p, err := acceptHello(c, id)
-	if err != nil {
-		refuse(c, err)
-		return nil, err
-	}
-	return p, c.SetDeadline(time.Time{})
-}
-
-func acceptHello(c net.Conn, id *Identity) (*Peer, error) {
-	var preface [len(wire.Preface)]byte
-	if _, err := io.ReadFull(c, preface[:]); err != nil {
-		return nil, err
-	}
-	if string(preface[:]) != wire.Preface {
-		return nil, ashlar.E("handshake", ashlar.Version, "", errors.New("this port speaks the Ashlar protocol and nothing else"))
-	}
-	var hello wire.Hello
-	body, err := receiveHandshake(c, &hello)
-	if err != nil {
-		return nil, err
-	}
-	reply := wire.HelloReply{
-		Cluster: id.Cluster, History: id.History, Features: id.Features & hello.Features,
-		Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
-	}
-	if reply.Version, err = checkHello(id, &hello); err != nil {
-		return nil, err
-	}
-	_, _ = rand.Read(reply.Nonce[:]) // never fails
-	b, err := wire.Encode(nil, &reply)
-	if err != nil {
-		return nil, err
-	}
-	t := transcript{hello: bytes.Clone(body), reply: b[:len(b)-wire.ProofSize]}
-	reply.Proof = t.proof(id.Secret, labelAccepting)
-	if err := sendHandshake(c, nil, &reply); err != nil {
-		return nil, err
-	}
-	var proof wire.HelloProof
-	if _, err := receiveHandshake(c, &proof); err != nil {
-		return nil, err
-	}
-	want := t.proof(id.Secret, labelDialing)
-	if !hmac.Equal(want[:], proof.Proof[:]) {
-		return nil, ashlar.E("handshake", ashlar.Auth, "", errors.New("the connecting side does not have this cluster's secret"))
-	}
-	return &Peer{
-		Cluster: hello.Cluster, History: hello.History, Role: hello.Role, Node: hello.Node, Name: hello.Name,
-		Incarnation: hello.Incarnation, Version: reply.Version, Features: reply.Features, Addr: c.RemoteAddr().String(),
-	}, nil
-}
-
 func checkHello(id *Identity, hello *wire.Hello) (version uint16, err error) {
-	if len(id.Secret) == 0 {
-		return 0, ashlar.E("handshake", ashlar.Auth, "", errors.New("the server has no cluster secret"))
-	}
 	version = min(hello.VersionMax, wire.VersionMax)
 	if version < hello.VersionMin || version < wire.VersionMin {
 		return 0, ashlar.E("handshake", ashlar.Version, "", fmt.Errorf("the connecting side speaks protocol versions %d to %d, the server %d to %d",
@@ -173,20 +209,19 @@ func checkHello(id *Identity, hello *wire.Hello) (version uint16, err error) {
 	return version, checkHistory(id.History, hello.History)
 }
 
-// refuse tells the other side why, as well as it goes.
-func refuse(c net.Conn, err error) {
+// refuse tells the other side why, as well as it goes, and returns err.
+func refuse(c io.Writer, err error) error {
 	if kindOf(err) == ashlar.Other { // the connection failed: nobody listens
-		return
+		return err
 	}
-	f, ferr := newFrame(header{flags: wire.FlagResponse | wire.FlagError}, errorMessage(err))
-	if ferr != nil {
-		return
+	if f, ferr := newFrame(header{flags: wire.FlagResponse | wire.FlagError}, errorMessage(err)); ferr == nil {
+		_, _ = c.Write(f.head) // the connection is closed next either way
+		f.recycle()
 	}
-	_, _ = c.Write(f.head) // the connection is closed next either way
-	f.recycle()
+	return err
 }
 
-func sendHandshake(c net.Conn, before []byte, m wire.Message) error {
+func sendHandshake(c io.Writer, before []byte, m wire.Message) error {
 	f, err := newFrame(header{}, m)
 	if err != nil {
 		return err

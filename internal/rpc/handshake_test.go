@@ -47,24 +47,38 @@ func TestAHandshakeIsRefusedWithAReasonOnBothSides(t *testing.T) {
 		"history": {func(id *Identity) { id.History = 2 }, ashlar.WrongCluster, "history"},
 		"role":    {func(id *Identity) { id.Role = 9 }, ashlar.Invalid, "role 9"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			f, refused := refusals(t)
-			id := testID
-			c.change(&id)
-			nc, err := net.Dial("tcp", f.addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = nc.Close() }()
-			if _, err := connect(nc, &id, time.Second); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("client: %v", err)
-			}
-			waitFor(t, func() bool { return refused() != nil })
-			if err := refused(); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("server: %v", err)
-			}
-		})
+		for protocol, connect := range protocols {
+			t.Run(name+"/"+protocol, func(t *testing.T) {
+				f, refused := refusals(t)
+				id := testID
+				c.change(&id)
+				if _, err := connect(dialLink(t, f.addr), new(id.withRing())); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
+					t.Errorf("client: %v", err)
+				}
+				waitFor(t, func() bool { return refused() != nil })
+				if err := refused(); !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
+					t.Errorf("server: %v", err)
+				}
+			})
+		}
 	}
+}
+
+var protocols = map[string]func(*link, *Identity) (*Peer, error){
+	"plain": connectPlain,
+	"tls":   func(l *link, id *Identity) (*Peer, error) { return connect(l, id, classControl) },
+}
+
+func anybody(*Peer) error { return nil }
+
+func dialLink(t *testing.T, addr string) *link {
+	nc, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = nc.Close() })
+	_ = nc.SetDeadline(time.Now().Add(time.Minute))
+	return newLink(nc)
 }
 
 func TestACallToARefusingServerSaysWhy(t *testing.T) {
@@ -97,13 +111,17 @@ func TestAVersionThatNobodySpeaksIsRefused(t *testing.T) {
 	if v, err := checkHello(&testID, &h); err != nil || v != wire.VersionMax {
 		t.Errorf("%d %v", v, err)
 	}
-	nothing := testID
-	nothing.Secret = nil
-	if _, err := checkHello(&nothing, &h); !errors.Is(err, ashlar.Auth) {
-		t.Errorf("a server without a secret: %v", err)
-	}
-	if _, err := connect(nil, &nothing, time.Second); !errors.Is(err, ashlar.Auth) {
-		t.Errorf("a client without a secret: %v", err)
+}
+
+func TestNoSecretIsNotASecret(t *testing.T) {
+	nothing := Identity{Role: wire.RoleClient}.withRing()
+	f := &fixture{srv: NewServer(nothing, ServerOptions{})}
+	f.listen(t, "127.0.0.1:0")
+	defer f.srv.Close()
+	for name, connect := range protocols {
+		if _, err := connect(dialLink(t, f.addr), &nothing); !errors.Is(err, ashlar.Auth) {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }
 
@@ -237,6 +255,16 @@ func (f feed) SetReadDeadline(time.Time) error  { return nil }
 func (f feed) SetWriteDeadline(time.Time) error { return nil }
 func (f feed) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
 
+func fed(in []byte) *link { return newLink(feed{r: bytes.NewReader(in)}) }
+
+// recorded is a feed that keeps what is written.
+type recorded struct {
+	feed
+	w io.Writer
+}
+
+func (r recorded) Write(p []byte) (int, error) { return r.w.Write(p) }
+
 func FuzzHandshake(f *testing.F) {
 	hello, _ := newFrame(header{}, &wire.Hello{Role: wire.RoleClient, VersionMin: 1, VersionMax: 1})
 	reply, _ := newFrame(header{}, &wire.HelloReply{Version: 1, Name: "x"})
@@ -245,12 +273,20 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(append([]byte(wire.Preface), no.head...))
 	f.Add(reply.head)
 	f.Add(no.head)
+	id := testID.withRing()
+	var first, second bytes.Buffer // flights of TLS
+	_, _ = connect(newLink(recorded{feed{r: &second}, &first}), &id, classData)
+	f.Add(bytes.Clone(first.Bytes()))
+	_, _ = accept(newLink(recorded{feed{r: &first}, &second}), &id, anybody)
+	f.Add(second.Bytes())
 	f.Fuzz(func(t *testing.T, in []byte) {
-		if _, err := accept(feed{r: bytes.NewReader(in)}, &testID, time.Second); err == nil {
+		if _, err := accept(fed(in), &id, anybody); err == nil {
 			t.Error("let in without knowing the nonce")
 		}
-		if _, err := connect(feed{r: bytes.NewReader(in)}, &testID, time.Second); err == nil {
-			t.Error("trusted without knowing the nonce")
+		for _, connect := range protocols {
+			if _, err := connect(fed(in), &id); err == nil {
+				t.Error("trusted without knowing the nonce")
+			}
 		}
 	})
 }
@@ -273,11 +309,11 @@ func FuzzServerAndClientFrames(f *testing.F) {
 	cli := NewClient(testID, ClientOptions{})
 	f.Cleanup(cli.Close)
 	f.Fuzz(func(t *testing.T, in []byte) {
-		sc := newServerConn(srv, &Peer{}, feed{r: bytes.NewReader(in)})
+		sc := newServerConn(srv, &Peer{}, fed(in))
 		var tasks sync.WaitGroup
 		tasks.Go(sc.w.run)
 		sc.readLoop()
-		cc := newClientConn(cli, "x", &Peer{}, feed{r: bytes.NewReader(in)})
+		cc := newClientConn(cli, "x", &Peer{}, fed(in))
 		k := &call{reply: new(wire.ReadReply), done: make(chan error, 1)}
 		cc.calls[1] = k
 		tasks.Go(cc.w.run)

@@ -98,7 +98,7 @@ func (c *ServerConn) serves(r *Request) bool {
 	if short(r.Msg) && c.lasts.short() {
 		return true
 	}
-	if c.br.Buffered() > 0 || !c.crowd.met(socket.Waited(c.in)) {
+	if !c.drained() || !c.crowd.met(socket.Waited(c.link.socket)) {
 		return false
 	}
 	if c.held > 0 {

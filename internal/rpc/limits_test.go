@@ -41,12 +41,12 @@ func TestACallEndsAtItsDeadlineAndTheServerKnows(t *testing.T) {
 }
 
 // stuck is a server that does the handshake and then reads when told to.
-func stuck(t *testing.T) (addr string, conns <-chan net.Conn) {
+func stuck(t *testing.T) (addr string, conns <-chan *link) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	ch := make(chan net.Conn, 8)
+	ch := make(chan *link, 8)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {
@@ -55,8 +55,9 @@ func stuck(t *testing.T) (addr string, conns <-chan net.Conn) {
 				return
 			}
 			t.Cleanup(func() { _ = c.Close() })
-			if _, err := accept(c, &testID, time.Second); err == nil { // a client may end during it
-				ch <- c
+			l := newLink(c)
+			if _, err := accept(l, new(testID.withRing()), anybody); err == nil { // a client may end during it
+				ch <- l
 			}
 		}
 	})
@@ -84,7 +85,7 @@ func TestACanceledCallDoesNotReadItsPayloadAnyMore(t *testing.T) {
 	}
 	c := <-conns
 	next := func(wait time.Duration) error {
-		_ = c.SetReadDeadline(time.Now().Add(wait))
+		_ = c.conn.SetReadDeadline(time.Now().Add(wait))
 		body, err := readFrame(c)
 		if err != nil {
 			return err
@@ -106,7 +107,7 @@ func TestACanceledCallDoesNotReadItsPayloadAnyMore(t *testing.T) {
 }
 
 // readFrame reads one frame and returns its body and payload.
-func readFrame(c net.Conn) ([]byte, error) {
+func readFrame(c io.Reader) ([]byte, error) {
 	var hb [wire.HeaderSize]byte
 	if _, err := io.ReadFull(c, hb[:]); err != nil {
 		return nil, err
@@ -133,7 +134,9 @@ func TestACanceledCallDoesNotTouchItsReplyAnyMore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	half := len(f.payload) / 2
+	bufs, _ := new(output).fill(c.out, []*frame{f})
+	sealed := bytes.Join(bufs, nil)
+	half := len(sealed) / 2
 	calls := func() int {
 		cc := cli.targets[addr].first(classData)
 		if cc == nil { // its handshake has not ended here
@@ -144,7 +147,7 @@ func TestACanceledCallDoesNotTouchItsReplyAnyMore(t *testing.T) {
 		return len(cc.calls)
 	}
 	waitFor(t, func() bool { return calls() == 1 })
-	if _, err := c.Write(append(f.head, f.payload[:half]...)); err != nil {
+	if _, err := c.conn.Write(sealed[:half]); err != nil {
 		t.Fatal(err)
 	}
 	waitFor(t, func() bool { return calls() == 0 }) // the reader is inside the payload
@@ -153,7 +156,7 @@ func TestACanceledCallDoesNotTouchItsReplyAnyMore(t *testing.T) {
 		t.Error(err)
 	}
 	clear(mine)
-	if _, err := c.Write(f.payload[half:]); err != nil {
+	if _, err := c.conn.Write(sealed[half:]); err != nil {
 		t.Fatal(err)
 	}
 	// The connection goes on behind the abandoned payload.
@@ -240,11 +243,12 @@ func TestAConnectionThatFallsSilentIsClosed(t *testing.T) {
 		return len(l) == 1 && l[0].waiting.Load() == 1
 	})
 	conn := target.live(classControl)[0]
+	before := conn.link.received.Load()
 	alive, _ := newFrame(header{kind: kindAlive, flags: wire.FlagResponse}, nil)
 	if _, err := c.Write(alive.head); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, conn.heard.Load)
+	waitFor(t, func() bool { return conn.link.received.Load() > before })
 	for range silentMax/time.Second + 1 { // the first tick sees the sign of life
 		select {
 		case err := <-done:
@@ -270,9 +274,9 @@ func TestAWorkingServerSaysThatItIsAlive(t *testing.T) {
 	}
 	f.srv.mu.Unlock()
 	cc := f.cli.targets[f.addr].live(classData)[0]
-	cc.heard.Store(false)
+	before := cc.link.received.Load()
 	sc.alive()
-	waitFor(t, cc.heard.Load)
+	waitFor(t, func() bool { return cc.link.received.Load() > before })
 	close(f.gate)
 	if err := <-done; err != nil {
 		t.Error(err)

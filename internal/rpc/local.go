@@ -84,10 +84,14 @@ func (c *Client) local(ctx context.Context, addr string, s *Server, k class) (*S
 	}
 	hooks := c.hooks
 	c.mu.Unlock()
-	id := c.id.Load()
+	id := &c.id
+	holder := wire.Holder{Kind: wire.HolderNode, Name: s.id.Name} // whose process this is
+	if have := id.Ring.Credential(); have != nil {
+		holder = have.Holder
+	}
 	sc := newServerConn(s, &Peer{
 		Cluster: id.Cluster, History: id.History, Role: id.Role, Node: id.Node, Name: id.Name, Incarnation: id.Incarnation,
-		Version: wire.VersionMax, Features: id.Features & s.id.Load().Features, Addr: "local", Local: true,
+		Version: wire.VersionMax, Features: id.Features & s.id.Features, Addr: "local", Local: true, Holder: holder, Command: id.Command,
 	}, nil)
 	if k == classData {
 		if err := c.attachLocal(ctx, key, sc, hooks); err != nil {
@@ -190,6 +194,11 @@ func (c *ServerConn) begin(r *Request, addr string) error {
 		s.running.Done()
 		r.frameGoneUncounted()
 		return ashlar.E("request", ashlar.Unsupported, fmt.Sprintf("kind %d", r.Msg.Kind()), nil)
+	}
+	if err := s.vet(r); err != nil {
+		s.running.Done()
+		r.frameGoneUncounted()
+		return err
 	}
 	if !c.take(r.held) {
 		s.running.Done()

@@ -163,8 +163,8 @@ func TestAnAnswerDoesNotWaitForRoomForTheNextRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	id := testID
-	if _, err := connect(nc, &id, HandshakeTimeout); err != nil {
+	l := newLink(nc)
+	if _, err := connect(l, new(testID.withRing()), classControl); err != nil {
 		t.Fatal(err)
 	}
 	var b []byte
@@ -178,14 +178,14 @@ func TestAnAnswerDoesNotWaitForRoomForTheNextRequest(t *testing.T) {
 	for id := range uint64(InflightMax - 1) {
 		add(id+2, new(wire.Sync)) // waits for the gate
 	}
-	if _, err := nc.Write(b); err != nil {
+	if _, err := l.Write(b); err != nil {
 		t.Fatal(err)
 	}
 	waitFor(t, func() bool { return f.runs.Load() == InflightMax-1 })
 	b = nil
 	add(1, &wire.Read{Len: 1})
 	add(InflightMax+1, new(wire.Sync))
-	if _, err := nc.Write(b); err != nil {
+	if _, err := l.Write(b); err != nil {
 		t.Fatal(err)
 	}
 	if err := nc.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
@@ -193,13 +193,13 @@ func TestAnAnswerDoesNotWaitForRoomForTheNextRequest(t *testing.T) {
 	}
 	for h := (header{}); h.id != 1; {
 		hb := make([]byte, wire.HeaderSize)
-		if _, err := io.ReadFull(nc, hb); err != nil {
+		if _, err := io.ReadFull(l, hb); err != nil {
 			t.Fatal(err)
 		}
 		if err := h.parse(hb); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := io.CopyN(io.Discard, nc, int64(h.body)+int64(h.payload)); err != nil {
+		if _, err := io.CopyN(io.Discard, l, int64(h.body)+int64(h.payload)); err != nil {
 			t.Fatal(err)
 		}
 	}

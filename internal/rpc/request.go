@@ -24,7 +24,8 @@ type Request struct {
 	held     int           // bytes of payload counted in Conn
 	pooled   []byte
 	buffers  [][]byte
-	buffered int // bytes of buffers counted in Conn
+	buffered int        // bytes of buffers counted in Conn
+	charged  [sides]int // bytes counted in the ledger
 	onSent   []func()
 	local    chan localReply // not nil for a local request
 	into     wire.Payloader  // of Client.Direct: the answer's payload goes there
@@ -39,6 +40,13 @@ func (r *Request) Buffer(n int) []byte {
 	for len(r.buffers) == 0 && !c.ended && c.full(n) {
 		c.room.Wait()
 	}
+	c.buffers += n
+	c.mu.Unlock()
+	if len(r.buffers) == 0 {
+		r.charge(answers, n, await)
+	} else {
+		r.overdraw(n)
+	}
 	return r.buffer(n)
 }
 
@@ -48,17 +56,24 @@ func (r *Request) BufferNow(n int) []byte {
 		return r.into.PayloadBuffer(n)
 	}
 	r.Conn.mu.Lock()
-	if r.Conn.full(n) {
+	if r.Conn.full(n) || !r.charge(answers, n, decline) {
 		r.Conn.mu.Unlock()
 		return nil
 	}
+	r.Conn.buffers += n
+	r.Conn.mu.Unlock()
 	return r.buffer(n)
 }
 
-// buffer counts and returns a buffer. Conn.mu must be held, and is given up.
+// overdraw counts bytes of an answer that can not wait for room.
+func (r *Request) overdraw(n int) {
+	if !r.charge(answers, n, overdraw) {
+		r.Conn.close(ashlar.E("serve", ashlar.Overloaded, r.Peer.Addr, errors.New("too many answers are not taken")))
+	}
+}
+
+// buffer returns a buffer that was counted.
 func (r *Request) buffer(n int) []byte {
-	r.Conn.buffers += n
-	r.Conn.mu.Unlock()
 	b := GetBuffer(n)
 	r.buffers = append(r.buffers, b)
 	r.buffered += n
@@ -152,6 +167,9 @@ func (r *Request) reply(m wire.Message, err error) *frame {
 			return nil
 		}
 	}
+	if n := f.size() - r.buffered; n > requestBytes {
+		r.overdraw(n)
+	}
 	f.owner = r
 	return f
 }
@@ -167,6 +185,7 @@ func (r *Request) frameGone() {
 	if r.pooled != nil {
 		PutBuffer(r.pooled)
 	}
+	r.Conn.tab.give(r.charged)
 	r.Conn.give(r.held, r.buffered)
 	r.onSent, r.buffers, r.pooled = nil, nil, nil
 }

@@ -1,9 +1,9 @@
 // Package rpc carries messages of package wire between processes: one TCP
-// port per node, connections authenticated by the cluster secret in both
-// directions, requests pipelined and answered in any order, with deadlines,
+// port per node, connections on which both sides show who they are by TLS,
+// requests pipelined and answered in any order, with deadlines,
 // bounded queues and bulk data that is neither parsed nor copied. It knows no
 // message's meaning and no placement, session or leader; who may ask what is
-// decided by handlers, from Request.Peer and Request.Conn.
+// decided by Server.Allow and by handlers, from Request.Peer and Request.Conn.
 //
 // docs/protocol/framing.md describes what is on the wire.
 //
@@ -28,6 +28,7 @@
 //	Server.mu
 //	    ServerConn.mu
 //	        writer.mu
+//	        ledger.mu
 //
 // Nothing here survives a crash.
 package rpc
@@ -84,6 +85,8 @@ const (
 	// heldMax is how many answers that were found at once leave together, if the
 	// requests came together.
 	heldMax = 8
+	// batchMax is how many bytes of frames are sealed at a time, unless one is larger.
+	batchMax = 1 << 20
 	// readBuffer is the size of a connection's read buffer.
 	readBuffer = 64 << 10
 )
@@ -93,7 +96,7 @@ const (
 const kindAlive wire.Kind = 0
 
 // Identity is what a process says of itself in handshakes. Secret is the
-// cluster's shared secret and must not be empty. Cluster may be zero for a
+// cluster's shared secret, if it has that. Cluster may be zero for a
 // client that knows only addresses, History zero for whoever does not know
 // it yet.
 type Identity struct {
@@ -109,8 +112,22 @@ type Identity struct {
 	Features    uint64
 }
 
-// Peer is what the other side said of itself in the handshake. It knows the
-// cluster secret; beyond that it is taken at its word. Addr is where the
+// withRing returns an identity that has a ring.
+func (id Identity) withRing() Identity {
+	if id.Ring == nil {
+		id.Ring = trust.NewRing(id.Secret, nil)
+	}
+	return id
+}
+
+// encrypts tells whether the process has a key whose data is always encrypted.
+func (id *Identity) encrypts() bool {
+	c := id.Ring.Credential()
+	return c != nil && c.Holder.Encrypt
+}
+
+// Peer is the other side of a connection. Holder is proven, and that it may have its Role,
+// as a node under its Name; for the rest it is taken at its word. Addr is where the
 // connection comes from.
 type Peer struct {
 	Cluster     ashlar.ClusterID
@@ -143,6 +160,9 @@ const (
 
 // classWidth is how many connections each class has to one address.
 var classWidth = [classes]int{classControl: 1, classData: 2, classReplica: 2, classRaft: 1, classTransfer: 1, classForward: 2}
+
+// bulk tells whether the payloads of a class are the contents of files and images.
+func (k class) bulk() bool { return k == classData || k == classReplica || k == classForward }
 
 func classOf(k wire.Kind) class {
 	switch {

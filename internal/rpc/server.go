@@ -59,7 +59,7 @@ type ServerOptions struct {
 
 // Server answers requests.
 type Server struct {
-	id       atomic.Pointer[Identity]
+	id       Identity
 	o        ServerOptions
 	log      *socket.Log
 	acceptor *socket.Acceptor
@@ -67,8 +67,11 @@ type Server struct {
 	quick    map[wire.Kind]Quick
 	direct   map[wire.Kind]Quick
 	here     map[wire.Kind]func(wire.Message) bool
+	allowed  map[wire.Kind]func(*Request) error
+	ledger   *ledger
 	ctx      context.Context
 	cancel   context.CancelFunc
+	unwatch  func() // the ring
 	running  sync.WaitGroup
 	work     chan *Request // to workers that wait
 	idle     atomic.Int32  // how many of them there are
@@ -99,18 +102,19 @@ func NewServer(id Identity, o ServerOptions) *Server {
 	s := &Server{
 		o: o, handlers: map[wire.Kind]Handler{}, quick: map[wire.Kind]Quick{}, direct: map[wire.Kind]Quick{}, here: map[wire.Kind]func(wire.Message) bool{}, listeners: map[net.Listener]string{},
 		conns: map[uint64]*ServerConn{}, shaking: map[uint64]net.Conn{}, work: make(chan *Request),
+		id: id.withRing(), allowed: map[wire.Kind]func(*Request) error{}, ledger: newLedger(o.ConnectionsMax),
 	}
 	s.log = socket.NewLog(o.Logger)
 	s.acceptor = socket.NewAcceptor(o.ConnectionsMax, o.HalfOpenMax, s.log)
-	s.id.Store(&id)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.unwatch = s.id.Ring.OnChange(func() {
+		for _, c := range s.standing() {
+			c.review()
+		}
+	})
 	s.running.Go(s.watch)
 	return s
 }
-
-// SetIdentity changes what the server says of itself in later handshakes,
-// once it knows its node number or the cluster's history.
-func (s *Server) SetIdentity(id Identity) { s.id.Store(&id) }
 
 // Handle sets the handler for requests of a kind: (*wire.Read)(nil).Kind().
 // It must not be called once Serve was.
@@ -164,16 +168,26 @@ func (s *Server) begin(c net.Conn, slot *socket.Slot) {
 
 var errServerClosed = ashlar.E("serve", ashlar.Canceled, "", errors.New("server is closed"))
 
+// errNoRoom has no kind, and is not told: such a server is as one that is down.
+var errNoRoom = errors.New("too many connections")
+
 func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 	tune(c)
 	giveUp(c)
-	id := s.id.Load()
-	peer, err := accept(c, id, HandshakeTimeout)
-	in := err == nil && slot.Admit()
+	l := newLink(c)
+	var tab *tab
+	peer, err := accept(l, &s.id, func(p *Peer) (err error) {
+		if !slot.Admit() {
+			return errNoRoom
+		}
+		tab, err = s.ledger.open(p)
+		return err
+	})
 	s.mu.Lock()
 	delete(s.shaking, number)
-	if !in || s.closed {
+	if err != nil || s.closed {
 		s.mu.Unlock()
+		tab.close()
 		_ = c.Close()
 		if err != nil && !slot.Evicted() {
 			s.garbage(c.RemoteAddr().String(), "connection refused", err)
@@ -181,11 +195,12 @@ func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 		slot.Release()
 		return
 	}
-	sc := newServerConn(s, peer, c)
-	sc.number, sc.slot = number, slot
+	sc := newServerConn(s, peer, l)
+	sc.number, sc.slot, sc.tab = number, slot, tab
 	s.conns[number] = sc
 	s.mu.Unlock()
 	s.running.Go(sc.w.run)
+	sc.review() // the ring may have changed since the handshake
 	s.read(sc)
 }
 
@@ -219,13 +234,17 @@ func (s *Server) watch() {
 			return
 		case <-t.C():
 		}
-		s.mu.Lock()
-		conns := inOrder(s.conns)
-		s.mu.Unlock()
-		for _, c := range conns {
+		for _, c := range s.standing() {
 			c.alive()
 		}
 	}
+}
+
+// standing returns the connections whose handshake is over.
+func (s *Server) standing() []*ServerConn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return inOrder(s.conns)
 }
 
 // inOrder returns connections as they were accepted: in the order of a map it
@@ -279,6 +298,7 @@ func (s *Server) handler(k wire.Kind) Handler { return s.handlers[k] }
 // Close stops accepting, closes every connection and waits until all handlers
 // have returned.
 func (s *Server) Close() {
+	s.unwatch()
 	s.mu.Lock()
 	s.closed = true
 	conns := inOrder(s.conns)

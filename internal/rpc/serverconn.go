@@ -25,6 +25,8 @@ type ServerConn struct {
 	slot   *socket.Slot
 	peer   *Peer
 	conn   net.Conn // nil for a local one
+	link   *link
+	tab    *tab
 	w      *writer
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -40,7 +42,6 @@ type ServerConn struct {
 	ended    bool
 
 	// Of the reader: here.go says who that is.
-	in      io.Reader
 	br      *bufio.Reader
 	scratch []byte
 	held    int // answers that are queued and not flushed
@@ -54,14 +55,14 @@ type ServerConn struct {
 	wroteSeen uint64 // of Server.watch
 }
 
-func newServerConn(s *Server, p *Peer, c net.Conn) *ServerConn {
-	sc := &ServerConn{server: s, peer: p, conn: c}
+func newServerConn(s *Server, p *Peer, l *link) *ServerConn {
+	sc := &ServerConn{server: s, peer: p, link: l}
 	sc.room.L = &sc.mu
 	sc.ctx, sc.cancel = context.WithCancel(s.ctx)
-	if c != nil {
-		sc.w = newWriter(c, sc.close)
-		sc.in = socket.NewReader(c, nil)
-		sc.br = bufio.NewReaderSize(sc.in, readBuffer)
+	if l != nil {
+		sc.conn = l.conn
+		sc.w = newWriter(l, sc.close)
+		sc.br = bufio.NewReaderSize(l.in, readBuffer)
 	}
 	return sc
 }
@@ -86,6 +87,7 @@ func (c *ServerConn) close(err error) {
 	c.ended = true
 	c.room.Broadcast()
 	c.mu.Unlock()
+	c.tab.close()
 	if c.conn != nil {
 		c.w.fail(err)
 		_ = c.conn.Close()
@@ -97,10 +99,8 @@ func (c *ServerConn) alive() {
 	c.mu.Lock()
 	working := c.inflight > 0
 	c.mu.Unlock()
-	if working {
-		if f, err := newFrame(header{kind: kindAlive, flags: wire.FlagResponse}, nil); err == nil {
-			_ = c.w.send(f, false, 0) // a failed connection is being closed already
-		}
+	if working || c.link.privacy.untold() {
+		c.sayAlive()
 	}
 	_, busy := c.w.queued()
 	if n := c.w.wrote.Load(); n != c.wroteSeen || !busy {
@@ -109,6 +109,15 @@ func (c *ServerConn) alive() {
 		c.close(ashlar.E("serve", ashlar.Timeout, c.peer.Addr, errors.New("the peer takes no answers")))
 	}
 }
+
+func (c *ServerConn) sayAlive() {
+	if f, err := newFrame(header{kind: kindAlive, flags: wire.FlagResponse}, nil); err == nil {
+		_ = c.w.send(f, false, 0) // a failed connection is being closed already
+	}
+}
+
+// drained tells whether the reader has read all that was received.
+func (c *ServerConn) drained() bool { return c.br.Buffered() == 0 && c.link.raw.Buffered() == 0 }
 
 // take waits until one more request with a payload of n bytes may be held.
 func (c *ServerConn) take(n int) bool {
@@ -161,7 +170,7 @@ func (c *ServerConn) readLoop() bool {
 			c.clean.Store(true) // before anybody hears that it is closed
 		}
 		c.close(err)
-		if kindOf(err) == ashlar.Corrupt {
+		if garbled(err) {
 			c.server.garbage(c.peer.Addr, "connection closed", err)
 		}
 		return true
@@ -199,14 +208,15 @@ func (c *ServerConn) readRequest() error {
 	if _, err := br.Discard(wire.HeaderSize); err != nil {
 		return err
 	}
-	body, err := readBody(br, int(h.body), &c.scratch)
-	if err != nil {
-		return err
-	}
-	if !c.take(int(h.payload)) {
+	r := c.admit(&h)
+	if r == nil {
 		return net.ErrClosed
 	}
-	r := &Request{Peer: c.peer, Conn: c, id: h.id, held: int(h.payload)}
+	body, err := readBody(br, int(h.body), &c.scratch)
+	if err != nil {
+		r.frameGone()
+		return err
+	}
 	if r.Msg = wire.New(h.kind); r.Msg == nil || c.server.handler(h.kind) == nil {
 		err = ashlar.E("request", ashlar.Unsupported, fmt.Sprintf("kind %d", h.kind), nil)
 	} else {
@@ -234,8 +244,33 @@ func (c *ServerConn) readRequest() error {
 	if h.deadline > 0 {
 		r.deadline = time.Now().Add(time.Duration(h.deadline) * time.Millisecond)
 	}
-	if q := c.server.quick[h.kind]; q != nil && r.pooled == nil {
-		switch m, err, what := q(r, br.Buffered() == 0); what {
+	return c.dispatch(r)
+}
+
+// admit waits until there is room for a request; nil if the connection ends first.
+func (c *ServerConn) admit(h *header) *Request {
+	if !c.take(int(h.payload)) {
+		return nil
+	}
+	r := &Request{Peer: c.peer, Conn: c, id: h.id, held: int(h.payload)}
+	if n := requestBytes + int(h.body+h.payload); !r.charge(requests, n, decline) {
+		c.flush()
+		if r.charge(requests, n, await); c.ctx.Err() != nil {
+			r.frameGone()
+			return nil
+		}
+	}
+	return r
+}
+
+// dispatch has a request served that was read.
+func (c *ServerConn) dispatch(r *Request) error {
+	if err := c.server.vet(r); err != nil {
+		c.hold(r, nil, err)
+		return nil
+	}
+	if q := c.server.quick[r.Msg.Kind()]; q != nil && r.pooled == nil {
+		switch m, err, what := q(r, c.drained()); what {
 		case Answered:
 			c.hold(r, m, err)
 			return nil

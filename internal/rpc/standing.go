@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -47,23 +48,21 @@ func (c *Client) Stand(ctx context.Context, addr string, request func(local net.
 	if c.o.Local.find(addr) != nil {
 		return nil, ErrLocal
 	}
-	nc, err := c.o.Dial(ctx, addr)
+	conn, err := c.dial(ctx, addr, classControl)
 	if err != nil {
-		return nil, notSent(addr, err)
+		return nil, ashlar.E("stand", cmp.Or(ashlar.KindOf(err), ashlar.Unreachable), addr, &unsent{err})
 	}
-	tune(nc)
+	nc := conn.conn
 	giveUp(nc)
-	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
-	peer, err := connect(nc, c.id.Load(), HandshakeTimeout)
-	if err != nil || !stop() {
-		_ = nc.Close()
-		return nil, ashlar.E("stand", ashlar.KindOf(err), addr, errors.Join(err, ctx.Err()))
-	}
-	s := &Standing{raw: nc, conn: newClientConn(c, addr, peer, abortConn{nc}), ended: make(chan struct{})}
-	go s.conn.w.run()
+	conn.conn = abortConn{nc}
+	s := &Standing{raw: nc, conn: conn, ended: make(chan struct{})}
+	stop := c.id.Ring.OnChange(conn.review)
+	conn.review()
+	go conn.w.run()
 	go func() {
 		defer close(s.ended)
-		s.conn.readLoop()
+		defer stop()
+		conn.readLoop()
 	}()
 	if err := s.conn.call(ctx, request(nc.LocalAddr()), nil); err != nil {
 		s.conn.close(err)
@@ -83,6 +82,13 @@ func (c *Client) Refused(ctx context.Context, addr string) bool {
 	}
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
+
+// Outdated tells whether another connection should take the place of this one, which rests
+// on the secret.
+func (s *Standing) Outdated() bool { return s.conn.outdated() }
+
+// Reset gives the connection up in a way that says nothing of the process.
+func (s *Standing) Reset() { s.conn.close(errReplaced) }
 
 // Ended is closed when the connection has failed or was closed.
 func (s *Standing) Ended() <-chan struct{} { return s.ended }

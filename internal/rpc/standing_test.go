@@ -104,7 +104,7 @@ func TestAConnectionStandsUntilItsPeerIsGone(t *testing.T) {
 	}
 	srv := NewServer(testID, ServerOptions{})
 	defer srv.Close()
-	c := newServerConn(srv, &Peer{}, nc) // nobody reads it
+	c := newServerConn(srv, &Peer{}, newLink(nc)) // nobody reads it
 	defer c.close(nil)
 	if _, err := peer.Write([]byte("a request")); err != nil || !c.Stands() {
 		t.Fatalf("it does not stand, %v", err)

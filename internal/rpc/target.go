@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -21,6 +22,8 @@ type target struct {
 	conns   [classes][2]*clientConn
 	dials   [classes][2]*dialing
 	trouble [classes]trouble
+	// replaced are those that have lost their slot, and wait for answers.
+	replaced [classes][]*clientConn
 }
 
 // trouble is the backoff of a class: the ticket of data connections may be
@@ -42,7 +45,7 @@ type dialing struct {
 func (t *target) live(k class) []*clientConn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var out []*clientConn
+	out := slices.Clone(t.replaced[k])
 	for _, c := range t.conns[k] {
 		if c != nil {
 			out = append(out, c)
@@ -111,6 +114,10 @@ func (t *target) dial(k class, slot int) *dialing {
 			d.err = t.failed(k, err)
 		} else {
 			t.trouble[k] = trouble{}
+			if old := t.conns[k][slot]; old != nil {
+				old.replaced = c.o.Clock.Now()
+				t.replaced[k] = append(t.replaced[k], old)
+			}
 			t.conns[k][slot] = conn
 			d.conn = conn
 		}
@@ -162,29 +169,20 @@ func (t *target) remove(k class, slot int, conn *clientConn) {
 	if t.conns[k][slot] == conn {
 		t.conns[k][slot] = nil
 	}
+	t.replaced[k] = slices.DeleteFunc(t.replaced[k], func(c *clientConn) bool { return c == conn })
 	t.mu.Unlock()
 }
 
 // connect makes one connection and runs the hooks on it.
 func (t *target) connect(k class) (*clientConn, error) {
 	c := t.client
-	ctx, cancel := context.WithTimeout(c.ctx, DialTimeout)
-	defer cancel()
-	nc, err := c.o.Dial(ctx, t.addr)
+	conn, err := c.dial(c.ctx, t.addr, k)
 	if err != nil {
-		return nil, err
-	}
-	tune(nc)
-	stop := context.AfterFunc(c.ctx, func() { _ = nc.Close() })
-	peer, err := connect(nc, c.id.Load(), HandshakeTimeout)
-	if err != nil || !stop() {
-		_ = nc.Close()
-		if k := kindOf(err); err != nil && k != ashlar.Other {
+		if ashlar.KindOf(err) != ashlar.Other {
 			c.log.Warn("connection refused", "addr", t.addr, "err", err)
 		}
-		return nil, errors.Join(err, c.ctx.Err())
+		return nil, err
 	}
-	conn := newClientConn(c, t.addr, peer, nc)
 	c.tasks.Go(conn.w.run)
 	c.tasks.Go(conn.readLoop)
 	if k != classData {

@@ -19,6 +19,7 @@ import (
 // socket does not take at once is left to the writer's goroutine.
 type writer struct {
 	conn   net.Conn
+	sealer sealer         // used only by whoever set busy
 	direct *socket.Writer // nil if conn is no socket; used only by whoever set busy
 	failed func(error)    // told once of a write error; without mu
 	wake   chan struct{}  // buffered 1
@@ -37,15 +38,14 @@ type writer struct {
 	// Used only by whoever set busy.
 	one   [1]*frame
 	spare []*frame
-	iov   net.Buffers
-	small []byte // heads gathered
+	out   *output // of active
 }
 
 var errQueueFull = errors.New("send queue is full")
 
 // newWriter returns a writer whose run method must be running.
-func newWriter(c net.Conn, failed func(error)) *writer {
-	return &writer{conn: c, direct: socket.NewWriter(c), failed: failed, wake: make(chan struct{}, 1), stop: make(chan struct{})}
+func newWriter(l *link, failed func(error)) *writer {
+	return &writer{conn: l.conn, sealer: l.out, direct: socket.NewWriter(l.conn), failed: failed, wake: make(chan struct{}, 1), stop: make(chan struct{})}
 }
 
 // send queues f, or writes it here if direct is asked for and nobody else is
@@ -118,40 +118,53 @@ func (w *writer) flush() {
 		w.wakeUp()
 		return
 	}
-	w.active, w.queue, w.spare = w.queue, w.spare, nil
-	w.bytes = 0
-	for _, f := range w.active {
-		f.state = frameWriting
-	}
+	w.activate()
 	w.mu.Unlock()
 	w.writeNow()
+}
+
+// activate takes the frames from the queue that are written next. mu must be held.
+func (w *writer) activate() {
+	n, size := 0, 0
+	for _, f := range w.queue {
+		if n > 0 && size+f.size() > batchMax {
+			break
+		}
+		f.state = frameWriting
+		n, size = n+1, size+f.size()
+	}
+	all := w.queue
+	w.active, w.queue, w.spare = all[:n], append(w.spare, all[n:]...), nil
+	clear(all[n:])
+	w.bytes -= size
+}
+
+// seal returns what is to be written of the active frames. If they can not be sealed that is
+// nothing, and the reader finds the connection closed.
+func (w *writer) seal() net.Buffers {
+	w.out = outputPool.Get().(*output)
+	bufs, err := w.out.fill(w.sealer, w.active)
+	if err != nil {
+		_ = abortConn{w.conn}.Close()
+	}
+	return bufs
 }
 
 // writeNow writes the active frames, at most heldMax, as far as that does not
 // block; run takes it from there, and meets the error if there is one. busy was
 // set.
 func (w *writer) writeNow() {
-	bufs, size := w.iov[:0], 0
-	for _, f := range w.active {
-		bufs = append(bufs, f.head)
-		if len(f.payload) > 0 {
-			bufs = append(bufs, f.payload)
-		}
-		size += f.size()
-	}
-	w.iov = bufs
+	bufs := w.seal()
 	n := w.direct.Write(bufs)
 	w.wrote.Add(uint64(n))
 	w.mu.Lock()
-	if n < size && w.err == nil {
-		rest := socket.Beyond(bufs, n)
+	if rest := socket.Beyond(bufs, n); len(rest) > 0 && w.err == nil {
 		w.takeOver(&rest)
 		w.rest = rest
 		w.mu.Unlock()
 		w.wakeUp()
 		return
 	}
-	clear(bufs)
 	var done [heldMax]*frame
 	batch := w.retire()
 	k := copy(done[:], batch)
@@ -181,7 +194,8 @@ func (w *writer) retire() []*frame {
 			f.free = nil
 		}
 	}
-	w.active = nil
+	w.out.recycle()
+	w.active, w.out = nil, nil
 	return batch
 }
 
@@ -217,7 +231,7 @@ func (w *writer) run() {
 	}
 }
 
-// batch writes everything queued; false means there was nothing.
+// batch writes what is queued, up to batchMax; false means there was nothing.
 func (w *writer) batch() bool {
 	w.mu.Lock()
 	if bufs := w.rest; bufs != nil {
@@ -233,26 +247,9 @@ func (w *writer) batch() bool {
 		w.mu.Unlock()
 		return false
 	}
-	w.active, w.queue, w.spare = w.queue, w.spare, nil
-	w.bytes = 0
-	iov, small, start := w.iov[:0], w.small[:0], 0
-	for _, f := range w.active {
-		f.state = frameWriting
-		small = append(small, f.head...)
-		if len(f.payload) > 0 {
-			iov = append(iov, small[start:], f.payload)
-			start = len(small)
-		}
-	}
-	if start < len(small) {
-		iov = append(iov, small[start:])
-	}
+	w.activate()
 	w.mu.Unlock()
-	w.iov = iov
-	if w.small = small; cap(small) > 4*headKept {
-		w.small = nil
-	}
-	return w.writeOut(iov)
+	return w.writeOut(w.seal())
 }
 
 // writeOut writes bufs and retires the active frames. A write deadline in the
@@ -291,7 +288,6 @@ func (w *writer) writeOut(bufs net.Buffers) bool {
 	if len(batch) > 0 && &batch[0] != &w.one[0] { // the array of one is not the queue's to grow into
 		w.spare = batch[:0]
 	}
-	clear(w.iov[:cap(w.iov)])
 	if failure != nil {
 		w.fail(failure)
 		w.failed(failure)

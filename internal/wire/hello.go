@@ -27,6 +27,8 @@ const (
 	kindHelloReply Kind = 3
 	kindHelloProof Kind = 4
 	kindEmpty      Kind = 5
+	kindGreeting   Kind = 320
+	kindWelcome    Kind = 321
 )
 
 var (
@@ -34,9 +36,50 @@ var (
 	_ = register[HelloReply]()
 	_ = register[HelloProof]()
 	_ = register[Empty]()
+	_ = register[Greeting]()
+	_ = register[Welcome]()
 )
 
-// Hello opens a connection. The handshake is
+// FeatureTLS is in a Hello outside of TLS whose sender has tried that first.
+const FeatureTLS = 1 << 63
+
+// CommandLineMax is the longest Greeting.Command, in bytes.
+const CommandLineMax = 1024
+
+// Greeting opens a connection after the handshake of TLS, which makes nonces and proofs
+// needless: they are zero. Answer: Welcome.
+type Greeting struct {
+	Hello   Hello
+	Command string // what the process was started for
+	Records bool   // after Welcome, frames travel in records and not in TLS
+}
+
+// Kind implements Message.
+func (*Greeting) Kind() Kind { return kindGreeting }
+
+// Fields implements Message.
+func (m *Greeting) Fields(c *Codec) {
+	m.Hello.Fields(c)
+	Text(c, &m.Command, CommandLineMax)
+	Bool(c, &m.Records)
+}
+
+// Welcome answers a Greeting.
+type Welcome struct {
+	Reply   HelloReply
+	Encrypt bool // the server wants payloads in records to be encrypted
+}
+
+// Kind implements Message.
+func (*Welcome) Kind() Kind { return kindWelcome }
+
+// Fields implements Message.
+func (m *Welcome) Fields(c *Codec) {
+	m.Reply.Fields(c)
+	Bool(c, &m.Encrypt)
+}
+
+// Hello says who connects. Without TLS the handshake is
 //
 //	connecting            accepting
 //	Preface, Hello  --->

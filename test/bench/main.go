@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -23,6 +24,7 @@ import (
 
 type options struct {
 	bin     string
+	before  string
 	dir     string
 	reps    int
 	size    int64
@@ -44,6 +46,7 @@ func main() {
 	}
 	var o options
 	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
+	flag.StringVar(&o.before, "before", "bin/ashlar-before", "the binary of the target before: one that knows no TLS")
 	flag.StringVar(&o.dir, "dir", "", "where everything is kept (default: a new temporary directory)")
 	flag.IntVar(&o.reps, "reps", 3, "repetitions of each target, interleaved")
 	flag.Int64Var(&o.size, "size", 1<<30, "bytes of the data file")
@@ -93,8 +96,10 @@ func run(ctx context.Context, o options) error {
 			targets = append(targets, &local{root})
 		case passthroughWord:
 			targets = append(targets, &passthrough{root: root})
-		case self:
-			targets = append(targets, &ashlarTarget{bin: bin, root: root})
+		case before:
+			targets = append(targets, &ashlarTarget{column: n, bin: o.before, root: root})
+		case self, encrypted:
+			targets = append(targets, &ashlarTarget{column: n, bin: bin, root: root})
 		case "moosefs":
 			if !installed("MooseFS", moosefsPrograms) {
 				continue
@@ -106,7 +111,7 @@ func run(ctx context.Context, o options) error {
 			}
 			targets = append(targets, &gluster{root: root})
 		default:
-			return fmt.Errorf("unknown target %q; there are local, passthrough, ashlar, moosefs and gluster", n)
+			return fmt.Errorf("unknown target %q; there are local, passthrough, ashlar, encrypted, before, moosefs and gluster", n)
 		}
 		names = append(names, n)
 	}
@@ -138,7 +143,9 @@ func run(ctx context.Context, o options) error {
 	}
 	var pairs []figures.Pair
 	for _, n := range names {
-		if n != self {
+		if n == encrypted && slices.Contains(names, before) {
+			pairs = append(pairs, figures.Pair{Subject: n, Other: before})
+		} else if n != self {
 			pairs = append(pairs, figures.Pair{Subject: self, Other: n})
 		}
 	}

@@ -42,6 +42,7 @@ const memoryBar = 256
 func missed(r *figures.Results) []string {
 	var all []figures.Bar
 	for _, b := range bars {
+		all = append(all, trustBars(b.figure)...)
 		for peer, least := range map[string]float64{"moosefs": b.moosefs, "gluster": b.gluster, passthroughWord: b.fuse, "local": b.local} {
 			if least > 0 {
 				all = append(all, figures.Bar{Figure: b.figure, Pair: figures.Pair{Subject: self, Other: peer}, Least: least})

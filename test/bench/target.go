@@ -74,13 +74,14 @@ func (l *local) stop()                         {}
 
 // ashlarTarget is a cluster of three nodes on this machine.
 type ashlarTarget struct {
-	bin   string
-	root  string
-	up    *devup.Cluster
-	mount *exec.Cmd
+	column string
+	bin    string
+	root   string
+	up     *devup.Cluster
+	mount  *exec.Cmd
 }
 
-func (a *ashlarTarget) name() string { return self }
+func (a *ashlarTarget) name() string { return a.column }
 func (a *ashlarTarget) mnt() string  { return filepath.Join(a.root, "mnt") }
 func (a *ashlarTarget) dir() string  { return filepath.Join(a.mnt(), "w") }
 
@@ -91,6 +92,11 @@ func (a *ashlarTarget) start(ctx context.Context) error {
 	var err error
 	if a.up, err = devup.Start(ctx, a.bin, a.root, "bench"); err != nil {
 		return err
+	}
+	if a.column == encrypted {
+		if err := a.encrypt(ctx); err != nil {
+			return err
+		}
 	}
 	return a.remount(ctx)
 }

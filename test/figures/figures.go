@@ -136,7 +136,7 @@ func (r *Results) Missed(bars []Bar) []string {
 	var out []miss
 	for _, b := range bars {
 		if got, ok := r.Ratio(b.Figure, b.Subject, b.Other); ok && got < b.Least {
-			out = append(out, miss{fmt.Sprintf("%s: %s is %.2f times %s, want %.1f", b.Figure, b.Subject, got, b.Other, b.Least), got / b.Least})
+			out = append(out, miss{fmt.Sprintf("%s: %s is %.2f times %s, want %.3g", b.Figure, b.Subject, got, b.Other, b.Least), got / b.Least})
 		}
 	}
 	slices.SortFunc(out, func(a, b miss) int { return cmp.Compare(a.by, b.by) })

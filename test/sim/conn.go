@@ -16,8 +16,6 @@ type endpoint struct {
 	remote          string // the other machine
 	local, far      string // addresses
 	peer            *endpoint
-	dialing         bool // this end connected
-	frames          frames
 	readBy, writeBy deadline
 
 	// What this end sends: segments on their way, in order.
@@ -25,7 +23,6 @@ type endpoint struct {
 	flying  int       // bytes sent and not read at the other end
 	last    time.Time // when the newest segment arrives
 	blocked uint64    // counts the times that the way was blocked
-	held    *segment  // a consensus packet that is overtaken
 
 	// What it has received.
 	buffer []byte
@@ -70,7 +67,7 @@ func (e *endpoint) gone() {
 	if e.err == nil {
 		e.err = syscall.ECONNRESET
 	}
-	e.queue, e.held = nil, nil
+	e.queue = nil
 	e.signal()
 }
 
@@ -208,10 +205,6 @@ func (e *endpoint) closeLocked() {
 	}
 	e.closed = true
 	if e.err == nil && e.peer != nil {
-		if e.held != nil {
-			e.send(e.held)
-			e.held = nil
-		}
 		e.send(&segment{fin: len(e.buffer) == 0, reset: len(e.buffer) > 0})
 	}
 	if len(e.queue) == 0 {
@@ -274,44 +267,10 @@ func (e *endpoint) Write(p []byte) (int, error) {
 		case e.writeBy.over():
 			return 0, e.opError("write", os.ErrDeadlineExceeded)
 		case e.flying < windowBytes:
-			e.packets(p)
+			e.send(&segment{data: slices.Clone(p)})
 			return len(p), nil
 		}
 		e.wait(&e.writeBy)
-	}
-}
-
-// packets sends bytes, and does to consensus packets what a lossy link does.
-func (e *endpoint) packets(p []byte) {
-	e.frames.first = e.dialing
-	for _, f := range e.frames.cut(p) {
-		if !f.raft || !e.n.link(e.host.name, e.remote).lossy {
-			e.flush(f.data)
-			continue
-		}
-		switch e.n.rng.IntN(10) {
-		case 0: // lost
-		case 1: // twice
-			e.flush(f.data)
-			e.send(&segment{data: slices.Clone(f.data)})
-		case 2: // overtaken by the next
-			if e.held == nil {
-				e.held = &segment{data: slices.Clone(f.data)}
-				continue
-			}
-			e.flush(f.data)
-		default:
-			e.flush(f.data)
-		}
-	}
-}
-
-// flush sends bytes and what they overtook.
-func (e *endpoint) flush(b []byte) {
-	e.send(&segment{data: slices.Clone(b)})
-	if e.held != nil && e.frames.whole() {
-		e.send(e.held)
-		e.held = nil
 	}
 }
 

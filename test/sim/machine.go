@@ -79,7 +79,7 @@ func (p *process) start() error {
 	}
 	local := rpc.NewLocal()
 	p.server = rpc.NewServer(id, rpc.ServerOptions{Local: local, Addrs: []string{m.addr}, Clock: m.clock, Logger: log})
-	p.client = rpc.NewClient(id, rpc.ClientOptions{Local: local, Clock: m.clock, Logger: log, Dial: c.net.Dialer(m.name)})
+	p.client = rpc.NewClient(id, rpc.ClientOptions{Local: local, Clock: m.clock, Logger: log, Dial: c.net.Dialer(m.name), Mislay: c.net.Mislayer(m.name)})
 	ln, err := c.net.Listen(m.name, m.addr)
 	if err != nil {
 		return err

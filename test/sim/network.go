@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Times and limits of the network, as a kernel has them.
@@ -201,6 +203,35 @@ func (n *Network) Dialer(from string) func(context.Context, string) (net.Conn, e
 	return func(ctx context.Context, addr string) (net.Conn, error) { return n.dial(ctx, from, addr) }
 }
 
+// Mislayer returns what does to the consensus packets of a process what a lossy link does.
+// They are the only messages that are sent without an answer to wait for; TCP keeps the order
+// of all others.
+func (n *Network) Mislayer(from string) func(string, wire.Message) []wire.Message {
+	held := map[string][]wire.Message{} // by address: one that is overtaken
+	return func(addr string, m wire.Message) []wire.Message {
+		out := []wire.Message{m}
+		if _, ok := m.(*wire.Raft); !ok {
+			return out
+		}
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if to, _, _ := net.SplitHostPort(addr); n.link(from, to).lossy {
+			switch fate := n.rng.IntN(10); {
+			case fate == 0: // lost
+				return nil
+			case fate == 1: // twice
+				out = append(out, m)
+			case fate == 2 && held[addr] == nil:
+				held[addr] = out
+				return nil
+			}
+		}
+		out = append(out, held[addr]...)
+		delete(held, addr)
+		return out
+	}
+}
+
 func dialError(addr string, err error) error {
 	return &net.OpError{Op: "dial", Net: "tcp", Addr: address(addr), Err: os.NewSyscallError("connect", err)}
 }
@@ -250,7 +281,6 @@ func (n *Network) connect(from, to, addr string) (net.Conn, error) {
 	a := newEndpoint(n, src, to, local, addr)
 	b := newEndpoint(n, dst, from, addr, local)
 	a.peer, b.peer = b, a
-	a.dialing = true
 	ln.backlog = append(ln.backlog, b)
 	ln.signal()
 	n.trace.add("connect %s %s", local, addr)

@@ -5,8 +5,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestASchedulesTextIsReadAsItWasWritten(t *testing.T) {
@@ -34,38 +32,6 @@ func TestABadScheduleIsRefusedByLine(t *testing.T) {
 	} {
 		if _, err := ReadSchedule(strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", text, err)
-		}
-	}
-}
-
-func TestFramesAreFoundHoweverTheStreamIsCut(t *testing.T) {
-	frame := func(kind wire.Kind, body int) []byte {
-		b := make([]byte, wire.HeaderSize+body)
-		b[0], b[8], b[9] = byte(body), byte(kind), byte(kind>>8)
-		return b
-	}
-	var stream []byte
-	stream = append(stream, wire.Preface...)
-	for i, k := range []wire.Kind{1, raftKind, 90, raftKind, raftKind} {
-		stream = append(stream, frame(k, 10*i+1)...)
-	}
-	for size := 1; size <= len(stream); size++ {
-		f := frames{first: true}
-		var got []byte
-		rafts := 0
-		for at := 0; at < len(stream); at += size {
-			for _, p := range f.cut(stream[at:min(at+size, len(stream))]) {
-				got = append(got, p.data...)
-				if p.raft {
-					rafts++
-				}
-			}
-		}
-		if !bytes.Equal(got, stream) || !f.whole() {
-			t.Fatalf("pieces of %d: bytes differ or a frame is open", size)
-		}
-		if size == len(stream) && rafts != 3 {
-			t.Errorf("%d consensus packets found in one piece, want 3", rafts)
 		}
 	}
 }

@@ -1,0 +1,64 @@
+package rpc
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Allow lets keys that do not administer send requests of a kind; all others are refused to
+// them. vet, unless it is nil, sees each of theirs before any handler does, and its error is
+// the answer. It may change Request.Msg, and must not block. Allow must not be called once
+// Serve was.
+func (s *Server) Allow(k wire.Kind, vet func(*Request) error) {
+	if vet == nil {
+		vet = func(*Request) error { return nil }
+	}
+	s.allowed[k] = vet
+}
+
+// vet tells why a request must not be served.
+func (s *Server) vet(r *Request) error {
+	h := &r.Peer.Holder
+	if h.Administers() {
+		return nil
+	}
+	if h.Kind == wire.HolderToken {
+		if _, ok := r.Msg.(*wire.Join); ok {
+			return nil
+		}
+		return ashlar.E("request", ashlar.Auth, "", errors.New("a token is good for joining and nothing else"))
+	}
+	if vet := s.allowed[r.Msg.Kind()]; vet != nil {
+		return vet(r)
+	}
+	return ashlar.E("request", ashlar.Auth, strings.TrimPrefix(fmt.Sprintf("%T", r.Msg), "*wire."),
+		fmt.Errorf("key %s may not administer: that takes one of `ashlar key create --admin`", h.Name))
+}
+
+// Peers returns who is at the other end of each connection, but for those by the secret of a
+// process that has shown a certificate too: they are being replaced.
+func (s *Server) Peers() []*Peer {
+	var peers []*Peer
+	certified := map[ashlar.Incarnation]bool{}
+	for _, c := range s.standing() {
+		peers = append(peers, c.peer)
+		if c.peer.Holder.Kind != wire.HolderSecret && c.peer.Incarnation != 0 {
+			certified[c.peer.Incarnation] = true
+		}
+	}
+	return slices.DeleteFunc(peers, func(p *Peer) bool { return p.Holder.Kind == wire.HolderSecret && certified[p.Incarnation] })
+}
+
+// review holds a connection to what the ring says now.
+func (c *ServerConn) review() {
+	if err := c.server.id.Ring.Admits(&c.peer.Holder, c.peer.Addr); err != nil {
+		c.close(err) // it is told why when it dials again
+	} else if c.link.privacy.untold() {
+		c.sayAlive()
+	}
+}
