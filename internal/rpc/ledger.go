@@ -50,8 +50,8 @@ type account struct {
 	conns, connsMax int
 }
 
-// tab is what one connection has. A nil *tab counts nothing.
-type tab struct {
+// share is what one connection has. A nil *share counts nothing.
+type share struct {
 	ledger  *ledger
 	account *account
 	key     wire.KeyID
@@ -72,13 +72,13 @@ func newLedger(conns int) *ledger {
 }
 
 // open counts a connection.
-func (l *ledger) open(p *Peer) (*tab, error) {
+func (l *ledger) open(p *Peer) (*share, error) {
 	if p.Role == wire.RoleNode {
 		return nil, nil
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := &tab{ledger: l, account: &l.others}
+	t := &share{ledger: l, account: &l.others}
 	if !p.Holder.Administers() {
 		t.key = p.Holder.ID
 		if t.account = l.byKey[t.key]; t.account == nil {
@@ -100,7 +100,7 @@ func (l *ledger) open(p *Peer) (*tab, error) {
 }
 
 // close ends all waiting. The connection counts until the last of its bytes is given back.
-func (t *tab) close() {
+func (t *share) close() {
 	if t == nil {
 		return
 	}
@@ -111,7 +111,7 @@ func (t *tab) close() {
 }
 
 // settle follows whatever makes room. ledger.mu must be held.
-func (t *tab) settle() {
+func (t *share) settle() {
 	t.ledger.room.Broadcast()
 	if !t.closed || t.account == nil || t.bytes != [sides]int{} {
 		return
@@ -136,7 +136,7 @@ const (
 
 // take counts n bytes, and tells whether it has. An account takes any number while it is not
 // full, so that small ones do not pass large ones for ever.
-func (t *tab) take(s side, n int, u urge) bool {
+func (t *share) take(s side, n int, u urge) bool {
 	if t == nil {
 		return true
 	}
@@ -155,7 +155,7 @@ func (t *tab) take(s side, n int, u urge) bool {
 	return true
 }
 
-func (t *tab) full(s side, u urge) bool {
+func (t *share) full(s side, u urge) bool {
 	for a := t.account; a != nil; a = a.within {
 		if a.bytes[s] >= 2*a.bytesMax || a.bytes[s] >= a.bytesMax && u != overdraw {
 			return true
@@ -164,7 +164,7 @@ func (t *tab) full(s side, u urge) bool {
 	return false
 }
 
-func (t *tab) add(s side, n int) {
+func (t *share) add(s side, n int) {
 	counts := max(t.bytes[s]+n, freeBytes) - max(t.bytes[s], freeBytes)
 	t.bytes[s] += n
 	for a := t.account; a != nil; a = a.within {
@@ -173,7 +173,7 @@ func (t *tab) add(s side, n int) {
 }
 
 // give gives back what was taken.
-func (t *tab) give(bytes [sides]int) {
+func (t *share) give(bytes [sides]int) {
 	if t == nil {
 		return
 	}
@@ -185,9 +185,9 @@ func (t *tab) give(bytes [sides]int) {
 	t.settle()
 }
 
-// charge is tab.take for bytes that are kept until the request is over.
+// charge is share.take for bytes that are kept until the request is over.
 func (r *Request) charge(s side, n int, u urge) bool {
-	ok := r.Conn.tab.take(s, n, u)
+	ok := r.Conn.share.take(s, n, u)
 	if ok {
 		r.charged[s] += n
 	}

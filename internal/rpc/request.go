@@ -185,7 +185,7 @@ func (r *Request) frameGone() {
 	if r.pooled != nil {
 		PutBuffer(r.pooled)
 	}
-	r.Conn.tab.give(r.charged)
+	r.Conn.share.give(r.charged)
 	r.Conn.give(r.held, r.buffered)
 	r.onSent, r.buffers, r.pooled = nil, nil, nil
 }

@@ -175,19 +175,19 @@ func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 	tune(c)
 	giveUp(c)
 	l := newLink(c)
-	var tab *tab
+	var share *share
 	peer, err := accept(l, &s.id, func(p *Peer) (err error) {
 		if !slot.Admit() {
 			return errNoRoom
 		}
-		tab, err = s.ledger.open(p)
+		share, err = s.ledger.open(p)
 		return err
 	})
 	s.mu.Lock()
 	delete(s.shaking, number)
 	if err != nil || s.closed {
 		s.mu.Unlock()
-		tab.close()
+		share.close()
 		_ = c.Close()
 		if err != nil && !slot.Evicted() {
 			s.garbage(c.RemoteAddr().String(), "connection refused", err)
@@ -196,7 +196,7 @@ func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 		return
 	}
 	sc := newServerConn(s, peer, l)
-	sc.number, sc.slot, sc.tab = number, slot, tab
+	sc.number, sc.slot, sc.share = number, slot, share
 	s.conns[number] = sc
 	s.mu.Unlock()
 	s.running.Go(sc.w.run)

@@ -26,7 +26,7 @@ type ServerConn struct {
 	peer   *Peer
 	conn   net.Conn // nil for a local one
 	link   *link
-	tab    *tab
+	share  *share
 	w      *writer
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -87,7 +87,7 @@ func (c *ServerConn) close(err error) {
 	c.ended = true
 	c.room.Broadcast()
 	c.mu.Unlock()
-	c.tab.close()
+	c.share.close()
 	if c.conn != nil {
 		c.w.fail(err)
 		_ = c.conn.Close()
