@@ -44,7 +44,7 @@ func (s *session) add(c *conn, cid uint16) error {
 		return refuse(pdu.TooManyConnections, "%d connections", n)
 	}
 	c.sess, c.cid = s, cid
-	s.conns[cid] = c
+	s.conns[cid], s.connected = c, true
 	s.mu.Unlock()
 	if old != nil {
 		old.closing.Store(true)

@@ -78,6 +78,8 @@ const (
 	// idleWorkers is how many goroutines wait for the next command instead of
 	// ending: their stacks have grown to what commands need.
 	idleWorkers = 32
+	// droppedWait is how long a login waits for the end of what its initiator has dropped.
+	droppedWait = 4 * time.Second
 	// closeWait is how long a connection that was told goodbye may take to go.
 	closeWait = 2 * time.Second
 )

@@ -1,6 +1,7 @@
 package iscsi
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/iscsi/pdu"
 	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/scsi"
+	"github.com/ashlarfs/ashlar/internal/socket"
 )
 
 // session is an iSCSI session: the nexus of one initiator port and one target
@@ -41,6 +43,7 @@ type session struct {
 	halting   atomic.Int32 // task management that waits for moved
 
 	mu        sync.Mutex
+	connected bool // it has had a connection
 	ending    bool
 	conns     map[uint16]*conn
 	tasks     map[uint32]*request // by initiator task tag, from arrival until they are answered
@@ -78,6 +81,7 @@ func (l *login) establish(h *pdu.Header) error {
 	if l.access != nil {
 		s.group, s.admit, s.offers, limit = l.access.Group, l.access.Admit, l.access.Offers, l.access.SessionsMax
 	}
+	c.server.awaitDropped(l.ctx, s)
 	older, err := c.server.enter(s, limit)
 	if err != nil {
 		return err
@@ -104,6 +108,46 @@ func (l *login) establish(h *pdu.Header) error {
 	}
 	l.tsih = s.tsih
 	return s.add(c, l.cid)
+}
+
+// awaitDropped waits for the end of the iSCSI sessions with a target that the initiator of n
+// has dropped. It may come back under another ISID before their readers have noticed, and
+// counts on it that what those nexuses reserved or kept from removal is free (SAM-5 §6.3.4).
+func (s *Server) awaitDropped(ctx context.Context, n *session) {
+	var others []*session
+	s.mu.Lock()
+	for _, o := range s.sessions {
+		if o.target == n.target && o.who.Name == n.who.Name && o.isid != n.isid {
+			others = append(others, o)
+		}
+	}
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, droppedWait)
+	defer cancel()
+	for _, o := range others {
+		if o.dropped() {
+			select {
+			case <-o.ended:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// dropped tells whether the iSCSI session is ending, or will when its readers see what the
+// kernel knows already.
+func (s *session) dropped() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ending || s.p.errorRecovery == 2 || s.nexus == nil {
+		return s.ending
+	}
+	for _, c := range s.conns {
+		if !socket.HungUp(c.nc) {
+			return false
+		}
+	}
+	return s.connected
 }
 
 // enter gives an iSCSI session its handle and returns those whose place it takes.

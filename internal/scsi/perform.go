@@ -145,7 +145,11 @@ func (t *Task) perform() *fault {
 
 // execute does what the command asks for, here or where the device is.
 func (t *Task) execute(o *operation) *fault {
-	if r := t.unit.remote.Load(); r != nil && o.flags&here == 0 {
+	r := t.unit.remote.Load()
+	if o.flags&keeps != 0 || r != nil && t.path.conflicts(o.access) {
+		t.unit.settle(t.ctx) // only this gateway knows which of its nexuses are lost
+	}
+	if r != nil && o.flags&here == 0 {
 		if o.flags&beside != 0 && t.readBeside(*r) {
 			return nil
 		}

@@ -238,10 +238,6 @@ func (t *Task) reserve() *fault {
 	if set := t.cmd.CDB[1]; set != 0 { // 3RDPTY, LONGID, EXTENT
 		return invalidBits(1, set)
 	}
-	s := t.unit.state.Load()
-	if s.Reserved.Initiator != "" && s.Reserved != t.nexus.id {
-		t.unit.settle(t.ctx)
-	}
 	return t.unit.change(t.ctx, func(s *State) *fault { return s.reserveUnit(t.nexus.id) })
 }
 

@@ -34,6 +34,17 @@ func TestTheMediumStaysWhileAnybodyWantsIt(t *testing.T) {
 	want(t, do(b, "00 00 00 00 00 00"), "28/00")
 }
 
+func TestANexusThatWentWhileTheKeeperFailedKeepsNoMedium(t *testing.T) {
+	k := new(lossyKeeper)
+	f := setup(t, Config{Removable: true, Keeper: k}, 512)
+	a, b := f.nexus("a", 1), f.nexus("b", 1)
+	want(t, do(a, prevent), "good")
+	k.err = ashlar.E("keep", ashlar.Unreachable, "", nil)
+	a.Close()
+	k.err = nil
+	want(t, do(b, eject), "good")
+}
+
 // nexus2 opens a nexus where there may be no medium.
 func (f *fixture) nexus2(name string) *Nexus {
 	f.t.Helper()

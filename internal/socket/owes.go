@@ -29,6 +29,23 @@ func Owes(c net.Conn) (owes bool, last time.Duration) {
 	return owes, last
 }
 
+// HungUp tells whether a connection is closed, here or by its peer, be there something left to
+// read or not. Of what is no socket it is not known: false.
+func HungUp(c net.Conn) (yes bool) {
+	sc, ok := c.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := sc.SyscallConn()
+	if err == nil {
+		err = raw.Control(func(fd uintptr) {
+			n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+			yes = n > 0
+		})
+	}
+	return yes || err != nil
+}
+
 // Debt is since when the kernel of a connection's peer has acknowledged nothing of what it
 // should; zero if it has all.
 type Debt struct{ time.Time }
