@@ -28,6 +28,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -72,6 +73,9 @@ type Config struct {
 	// SyncNames has every change of a name or of attributes be durable when it
 	// returns, for a mount too.
 	SyncNames bool
+	// Command is shown in the event log beside what the client changes: by default the name of
+	// the program, without its arguments, which may hold secrets.
+	Command string
 	// Key is the text of a key, as in a client file of `ashlar key create`.
 	Key []byte
 	// NodeFile has the certificate of this machine's node, which is shown if it can be read and
@@ -129,6 +133,9 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 		host, _ := os.Hostname() // "" is good enough
 		conf.Name = fmt.Sprintf("%s:%d", host, os.Getpid())
 	}
+	if conf.Command == "" && conf.Dial == nil && len(os.Args) > 0 { // a simulation repeats under any name
+		conf.Command = filepath.Base(os.Args[0])
+	}
 	if conf.Logger == nil {
 		conf.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -141,6 +148,7 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	c := &Client{conf: conf}
 	c.rpc = rpc.NewClient(rpc.Identity{
 		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Ring: conf.Ring, Incarnation: newIncarnation(),
+		Command: wire.Clip(conf.Command, wire.EventTextMax),
 	}, rpc.ClientOptions{Local: conf.Local, Clock: conf.Clock, Logger: conf.Logger, Dial: conf.Dial})
 	conn, err := masterconn.Dial(ctx, masterconn.Config{
 		RPC: c.rpc, Masters: conf.Masters, Name: conf.Name, Process: conf.Process, Clock: conf.Clock, Logger: conf.Logger,

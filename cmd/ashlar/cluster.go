@@ -41,16 +41,17 @@ func (g *global) connect() (*admin, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newAdmin(c)
+	return newAdmin(c, g.command)
 }
 
-func newAdmin(c *config.Client) (*admin, error) {
+func newAdmin(c *config.Client, command string) (*admin, error) {
 	ring, err := trust.OpenRing(c.Secret, c.Key, c.NodeFile)
 	if err != nil {
 		return nil, err
 	}
 	client := rpc.NewClient(rpc.Identity{
 		Cluster: c.Cluster, Role: wire.RoleClient, Name: commandName(), Incarnation: newIncarnation(), Secret: c.Secret, Ring: ring,
+		Command: command,
 	}, rpc.ClientOptions{})
 	return &admin{conf: c, rpc: client, leader: masterconn.NewLeader(client, c.Masters, clock.Real, slog.New(slog.DiscardHandler))}, nil
 }

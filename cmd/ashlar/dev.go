@@ -58,7 +58,7 @@ func devCluster(g *global, dir string) (*devcluster.Cluster, error) {
 			if err != nil {
 				return nil, err
 			}
-			return newAdmin(c)
+			return newAdmin(c, "ashlar dev")
 		},
 		Logf: func(format string, a ...any) { fmt.Fprintf(g.Err, "dev: "+format+"\n", a...) },
 	}, nil

@@ -94,7 +94,7 @@ func (g *global) files(ctx context.Context, fn func(*files) error) (err error) {
 	}
 	dctx, cancel := context.WithTimeout(ctx, fileTimeout)
 	defer cancel()
-	c, err := client.DialConfig(dctx, client.Config{Cluster: conf.Cluster, Masters: conf.Masters, Secret: conf.Secret, Key: conf.Key, NodeFile: conf.NodeFile, Name: commandName()})
+	c, err := client.DialConfig(dctx, client.Config{Cluster: conf.Cluster, Masters: conf.Masters, Secret: conf.Secret, Key: conf.Key, NodeFile: conf.NodeFile, Name: commandName(), Command: g.command})
 	if err != nil {
 		return err
 	}

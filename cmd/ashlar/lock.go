@@ -144,6 +144,7 @@ func (g *global) dialClient(ctx context.Context) (*client.Client, error) {
 	conf.Name = commandName()
 	dctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	conf.Command = g.command
 	return client.DialConfig(dctx, conf)
 }
 

@@ -62,6 +62,7 @@ type global struct {
 	stdio
 	cluster string // --cluster
 	json    bool   // --json
+	command string // as the event log is to have it
 }
 
 // Main runs one command line and returns its exit status. A context that is
@@ -118,6 +119,7 @@ Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 		Args:          noCommand,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
+	root.PersistentPreRun = func(c *cobra.Command, a []string) { g.command = loggedCommand(c, a) }
 	root.SetIn(g.In)
 	root.SetOut(g.Out)
 	root.SetErr(g.Err)
@@ -131,7 +133,7 @@ Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 	root.PersistentFlags().BoolVar(&g.json, "json", false, "print JSON (-json does too)")
 	root.AddCommand(
 		newServeCmd(g), newMountCmd(g), newDevCmd(g), newInstallCmd(g),
-		newStatusCmd(g), newWhyCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
+		newStatusCmd(g), newWhyCmd(g), newEventsCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
 		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/nfs"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/smb"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // gatewayStop is how much of a clean stop the gateway may take.
@@ -79,6 +80,7 @@ func (r *role) run(ctx context.Context, n *node) error {
 		Name: n.conf.Name, Addr: n.conf.Advertise, Portals: n.conf.Gateway.Portals, Announce: n.conf.Gateway.Announce,
 		Connections: n.conf.Gateway.Connections, Recovery: n.conf.Gateway.Recovery,
 		Sessions: n.files.sessions, Cluster: gateway.Of(c), Store: store, Meter: &n.meter, Logger: n.log,
+		Report: n.reportEvent,
 	})
 	r.mu.Lock()
 	r.now = g
@@ -115,6 +117,18 @@ func (r *role) run(ctx context.Context, n *node) error {
 	case <-sctx.Done():
 	}
 	return nil
+}
+
+// reportEvent adds an event to the log, if the masters answer in time. It does not wait.
+func (n *node) reportEvent(ctx context.Context, e wire.Event) {
+	e.Clip()
+	go func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+		defer cancel()
+		if err := n.leader.Call(ctx, &wire.ReportEvent{Nonce: uint64(newIncarnation()), Event: e}, &wire.Empty{}); err != nil {
+			n.log.Warn("not in the event log", "subject", e.Subject, "what", e.What, "key", e.By.Key, "addr", e.By.Addr, "err", err)
+		}
+	}()
 }
 
 // startAddresses has floating addresses come to a gateway, once NFS has said by ready that it serves.

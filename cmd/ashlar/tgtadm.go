@@ -76,6 +76,11 @@ var tgtNames = map[string]func(context.Context, []string, tgtadm.Stdio, func(con
 // runTgt runs a command line of tgt and returns its exit status.
 func runTgt(ctx context.Context, g *global, name string, args []string) int {
 	std := tgtadm.Stdio{In: g.In, Out: g.Out, Err: g.Err, Secret: func(prompt string) ([]byte, error) { return g.readSecret("", secretEnv, prompt) }}
+	words := args
+	if name == "tgtadm" { // tgt-admin has its secrets from files
+		words = tgtadm.WithoutPassword(args, withheld)
+	}
+	g.command = commandText(append([]string{name}, words...))
 	var c *client.Client
 	defer func() {
 		if c != nil {

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 
@@ -28,6 +29,7 @@ type scrubber struct {
 	running bool
 
 	passes, chunks, total, bytes, skipped atomic.Uint64
+	reports                               atomic.Uint64 // to the event log
 	tally
 }
 
@@ -51,8 +53,16 @@ func (s *Server) handleScrub(_ context.Context, r *rpc.Request) (wire.Message, e
 		for _, c := range []*atomic.Uint64{&b.chunks, &b.total, &b.bytes, &b.damaged, &b.repaired, &b.skipped} {
 			c.Store(0)
 		}
+		what := "of all disks"
+		if m.Disk != 0 {
+			what = fmt.Sprintf("of disk %d", m.Disk)
+		}
+		l.reportScrub(r.Peer.Actor(), what+" begun")
 		started := l.spawn(func() {
 			l.scrub(m.Disk)
+			if n := b.damaged.Load(); n > 0 {
+				l.reportScrub(wire.Actor{}, fmt.Sprintf("%s found %d damaged blocks and mended %d", what, n, b.repaired.Load()))
+			}
 			b.mu.Lock()
 			b.running = false
 			b.mu.Unlock()
@@ -65,6 +75,16 @@ func (s *Server) handleScrub(_ context.Context, r *rpc.Request) (wire.Message, e
 		Running: b.running, Passes: b.passes.Load(), Chunks: b.chunks.Load(), Total: b.total.Load(),
 		Bytes: b.bytes.Load(), Damaged: b.damaged.Load(), Repaired: b.repaired.Load(), Skipped: b.skipped.Load(),
 	}, nil
+}
+
+// reportScrub tells the event log of a pass, which does not wait for that.
+func (l *life) reportScrub(by wire.Actor, what string) {
+	m := &wire.ReportEvent{
+		Nonce: uint64(l.session)<<32 + l.s.scrub.reports.Add(1),
+		Event: wire.Event{Kind: wire.EventScrub, Subject: l.s.cfg.Name, What: what, By: by},
+	}
+	m.Event.Clip()
+	l.spawn(func() { _ = l.s.cfg.Leader.Call(l.ctx, m, nil) }) // a leader of an older release has no log
 }
 
 // scrub is one pass, over one disk if it is not 0.

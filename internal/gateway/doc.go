@@ -129,6 +129,8 @@ type Config struct {
 	Store                 *client.TargetStore
 	Logger                *slog.Logger
 	Meter                 *meter.Node // nil: nothing is counted
+	// Report, if not nil, adds to the event log what an administrator has had this gateway do.
+	Report func(context.Context, wire.Event)
 	// Clock and Listen are the machine's clock and network in a simulated cluster, nil
 	// in any other.
 	Clock  clock.Clock

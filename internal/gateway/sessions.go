@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 
 	"github.com/ashlarfs/ashlar"
@@ -29,12 +30,20 @@ func Handle(s *rpc.Server, get func() *Gateway) {
 		}
 		return i.list(r.Msg.(*wire.ListTargetSessions).After), nil
 	})
-	s.Handle((*wire.EndTargetSession)(nil).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	s.Handle((*wire.EndTargetSession)(nil).Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		i, err := serves()
 		if err != nil {
 			return nil, err
 		}
-		return nil, end(i.server, r.Msg.(*wire.EndTargetSession))
+		m := r.Msg.(*wire.EndTargetSession)
+		if err = end(i.server, m); err == nil && i.conf.Report != nil {
+			what := fmt.Sprintf("session %d at %s closed", m.ID, i.conf.Name)
+			if !m.All {
+				what = fmt.Sprintf("connection %d of %s", m.Connection, what)
+			}
+			i.conf.Report(ctx, wire.Event{Kind: wire.EventTarget, Subject: m.Target, What: what, By: r.Peer.Actor()})
+		}
+		return nil, err
 	})
 	s.Handle((*wire.AwaitTargets)(nil).Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		i, err := serves()

@@ -109,6 +109,7 @@ func (l *lead) chore(yields *yielding) {
 	l.placement(yields)
 	l.rebuildTable()
 	l.driveCuts()
+	l.keepEvents()
 }
 
 // driveReaping is the goroutine that removes what nobody can reach any more, and counts

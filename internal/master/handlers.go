@@ -50,6 +50,8 @@ func (m *Master) handle(s registry) {
 	led(&wire.ReportSynced{}, (*lead).reportSynced)
 	led(&wire.ReportDisk{}, (*lead).reportDisk)
 	led(&wire.ReportReserve{}, (*lead).reportReserve)
+	led(&wire.ReportEvent{}, (*lead).reportEvent)
+	led(&wire.ListEvents{}, (*lead).listEvents)
 	led(&wire.Origins{}, (*lead).origins)
 	led(&wire.GetStatus{}, func(l *lead, ctx context.Context, _ *rpc.Request) (wire.Message, error) {
 		return l.getStatus(ctx)
@@ -72,13 +74,13 @@ func (m *Master) handle(s registry) {
 	led(&wire.ListKeys{}, (*lead).listKeys)
 	led(&wire.GetSecret{}, (*lead).getSecret)
 	led(&wire.AddMaster{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		return &wire.Empty{}, m.addMaster(ctx, l, r.Msg.(*wire.AddMaster))
+		return &wire.Empty{}, m.addMaster(ctx, l, r.Peer, r.Msg.(*wire.AddMaster))
 	})
-	led(&wire.RemoveMaster{}, func(_ *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		return &wire.Empty{}, m.removeMaster(ctx, r.Msg.(*wire.RemoveMaster))
+	led(&wire.RemoveMaster{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
+		return &wire.Empty{}, m.removeMaster(ctx, l, r.Peer, r.Msg.(*wire.RemoveMaster))
 	})
-	led(&wire.TransferLeader{}, func(_ *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
-		return &wire.Empty{}, m.transferLeader(ctx, r.Msg.(*wire.TransferLeader))
+	led(&wire.TransferLeader{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
+		return &wire.Empty{}, m.transferLeader(ctx, l, r.Peer, r.Msg.(*wire.TransferLeader))
 	})
 }
 

@@ -61,6 +61,7 @@ type lead struct {
 
 	allowances allowances
 	wanted     wanted.Table
+	eventLog   eventLog
 
 	documents documents
 	trusted   atomic.Pointer[trusted]
@@ -117,10 +118,12 @@ func newLead(m *Master, term uint64) (*lead, error) {
 		return nil, tx.err
 	}
 	l.ctx, l.cancel = context.WithCancel(m.ctx)
+	l.queue <- newRequest(l.announce)
 	return l, nil
 }
 
 func (l *lead) start() {
+	l.eventLog.aged = l.began
 	l.deathProven() // while it followed, perhaps
 	l.wg.Go(l.evaluate)
 	l.wg.Go(l.lookout)

@@ -23,6 +23,7 @@ var _ consensus.StateMachine = (*machine)(nil)
 // applier is scratch space of the apply goroutine.
 type applier struct {
 	ops      []kv.Op
+	event    bool // one is among ops
 	accepted []bool
 	document bool // one is among ops
 	trust    bool // the authority's record is
@@ -36,6 +37,7 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 	s.ops, s.accepted, s.document, s.trust = s.ops[:0], s.accepted[:0], false, false
 	var now int64
 	var touched uint64
+	s.event = false
 	for _, e := range entries {
 		s.accepted = append(s.accepted, false)
 		if e.Data == nil {
@@ -71,6 +73,9 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 		m.touch(touched)
 	}
 	if l := m.lead.Load(); l != nil {
+		if s.event {
+			l.eventLog.applied()
+		}
 		l.dead.note(s.ops)
 		if s.document {
 			tx := &plain{store: m.store}
@@ -100,6 +105,8 @@ func (m *Master) concerns(ops []kv.Op) bool {
 		switch {
 		case placement.Concerns(k), key.Kind(k[2]) == key.KindFence:
 			hit = true
+		case key.Kind(k[2]) == key.KindEvents:
+			m.replays.event = true
 		case key.Kind(k[2]) == key.KindCluster:
 			m.initialised.Store(true)
 		case key.Kind(k[2]) == key.KindDocuments:

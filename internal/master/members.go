@@ -238,7 +238,7 @@ func (m *Master) findLeader(ctx context.Context, r *rpc.Request) (wire.Message, 
 
 // addMaster makes a member of a master that is yet to be started. It gets its
 // vote from careForMembers once it has caught up.
-func (m *Master) addMaster(ctx context.Context, l *lead, q *wire.AddMaster) error {
+func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.AddMaster) error {
 	if q.Name == "" || q.Addr == "" {
 		return ashlar.E("add master", ashlar.Invalid, q.Name, errors.New("name and address are needed"))
 	}
@@ -257,7 +257,7 @@ func (m *Master) addMaster(ctx context.Context, l *lead, q *wire.AddMaster) erro
 	id := memberID(m.cfg.Cluster, q.Name, l.opTime())
 	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
 		key.Store(tx, key.Master(ashlar.MemberID(id)), &masterRecord{Name: q.Name, Vote: !q.Learner})
-		return "add master " + q.Name, nil
+		return "add master " + q.Name, l.masterEvent(tx, by, q.Name, "is to be added at "+q.Addr)
 	})
 	if err != nil {
 		return err
@@ -267,7 +267,7 @@ func (m *Master) addMaster(ctx context.Context, l *lead, q *wire.AddMaster) erro
 
 // removeMaster takes a master out of the group, unless those who are left
 // could agree on nothing.
-func (m *Master) removeMaster(ctx context.Context, q *wire.RemoveMaster) error {
+func (m *Master) removeMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.RemoveMaster) error {
 	mem, ok := m.memberNamed(q.Name)
 	if !ok {
 		return ashlar.E("remove master", ashlar.NotExist, q.Name, nil)
@@ -278,7 +278,16 @@ func (m *Master) removeMaster(ctx context.Context, q *wire.RemoveMaster) error {
 			return err
 		}
 		voters, active := votersWithout(st.Members, mem.ID)
-		if voters == 0 || active > voters/2 { // of the last one the group knows itself
+		if voters == 0 { // of the last one the group knows itself
+			return m.node.Load().RemoveMember(ctx, mem.ID)
+		}
+		if active > voters/2 {
+			err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+				return "remove master " + q.Name, l.masterEvent(tx, by, q.Name, "is to be removed")
+			})
+			if err != nil {
+				return err
+			}
 			return m.node.Load().RemoveMember(ctx, mem.ID)
 		}
 		if !m.clk.Now().Before(deadline) {
@@ -309,7 +318,7 @@ func votersWithout(members []consensus.MemberStatus, id uint64) (voters, active 
 	return voters, active
 }
 
-func (m *Master) transferLeader(ctx context.Context, q *wire.TransferLeader) error {
+func (m *Master) transferLeader(ctx context.Context, l *lead, by *rpc.Peer, q *wire.TransferLeader) error {
 	if q.Name == m.cfg.Name {
 		return nil
 	}
@@ -319,6 +328,12 @@ func (m *Master) transferLeader(ctx context.Context, q *wire.TransferLeader) err
 		}
 		return ashlar.E("transfer leadership", ashlar.Unsupported, q.Name,
 			errors.New("leadership goes to the master that is furthest; name none"))
+	}
+	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+		return "transfer leadership", l.masterEvent(tx, by, m.cfg.Name, fmt.Sprintf("is to hand on the lead of term %d", l.term))
+	})
+	if err != nil {
+		return err
 	}
 	return m.node.Load().TransferLeadership(ctx)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/master/audit"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/meta"
 	"github.com/ashlarfs/ashlar/internal/meta/placement"
@@ -33,11 +34,11 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 	case *wire.Explain:
 		return l.explain(ctx, body)
 	case *wire.AddMaster:
-		return &wire.Empty{}, l.m.addMaster(ctx, l, body)
+		return &wire.Empty{}, l.m.addMaster(ctx, l, r.Peer, body)
 	case *wire.RemoveMaster:
-		return &wire.Empty{}, l.m.removeMaster(ctx, body)
+		return &wire.Empty{}, l.m.removeMaster(ctx, l, r.Peer, body)
 	case *wire.TransferLeader:
-		return &wire.Empty{}, l.m.transferLeader(ctx, body)
+		return &wire.Empty{}, l.m.transferLeader(ctx, l, r.Peer, body)
 	case *wire.Release:
 		return l.release(o, body)
 	case *wire.WaitLock:
@@ -70,6 +71,9 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.allLocks(ctx, body)
 	case *wire.Open, *wire.TestLock:
 		return l.evaluated(ctx, o)
+	}
+	if audit.Concerns(o.Body) {
+		return l.evaluatedAs(ctx, o, func(o *wire.Operation) *request { return l.audited(l.request(o), r.Peer, o) })
 	}
 	if wire.Changes(o.Body) || o.Leases && leasable(o.Body) {
 		return l.evaluated(ctx, o)
@@ -121,8 +125,13 @@ func (l *lead) release(o *wire.Operation, m *wire.Release) (wire.Message, error)
 // a cut, that is made first, and the operation evaluated again (I-10); so it is
 // when it had to wait for leases.
 func (l *lead) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, error) {
+	return l.evaluatedAs(ctx, o, l.request)
+}
+
+// evaluatedAs is evaluated with the requests that as makes.
+func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire.Operation) *request) (wire.Message, error) {
 	for begun := false; ; begun = true {
-		reply, err := l.do(ctx, l.request(o))
+		reply, err := l.do(ctx, as(o))
 		if n := leasing.AsRecall(err); n != nil {
 			end, err := l.awaitLeases(ctx, o.Session, n)
 			if err != nil {

@@ -7,7 +7,9 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/master/audit"
 	"github.com/ashlarfs/ashlar/internal/meta"
+	"github.com/ashlarfs/ashlar/internal/meta/event"
 	"github.com/ashlarfs/ashlar/internal/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/meta/session"
 	"github.com/ashlarfs/ashlar/internal/rpc"
@@ -122,6 +124,9 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 		}
 		if err == nil {
 			err = fencedAtStart(tx, got)
+		}
+		if err == nil {
+			err = l.events(tx, nil).Add(audit.Registration(q, got)...)
 		}
 		if err != nil {
 			tx.Rollback()
@@ -425,11 +430,13 @@ func (l *lead) reportDisk(ctx context.Context, r *rpc.Request) (wire.Message, er
 func (l *lead) loseServers() {
 	now := l.m.clk.Now()
 	var lost []placement.Lost
+	causes := map[ashlar.SessionID]string{}
 	l.sessMu.Lock()
 	for id, s := range l.servers {
 		silent := now.Sub(later(s.renewed, l.steady)) > l.m.cfg.Dead
 		if s.losing = s.losing || silent || l.m.witnesses.isDead(s.process); s.losing {
 			lost = append(lost, placement.Lost{Node: id, Session: s.session})
+			causes[s.session] = l.whyLost(s.process, s.renewed)
 		}
 	}
 	l.sessMu.Unlock()
@@ -438,6 +445,9 @@ func (l *lead) loseServers() {
 	}
 	l.m.log.Warn("chunkservers lost", "nodes", fmt.Sprint(lost))
 	err := l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
+		if err := l.addLosses(tx, event.Cluster, wire.EventNode, "is down", causes); err != nil {
+			return "", err
+		}
 		for _, d := range lost {
 			if err := session.Close(tx, d.Session); err != nil {
 				return "", err

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/meta"
+	"github.com/ashlarfs/ashlar/internal/meta/event"
 	"github.com/ashlarfs/ashlar/internal/meta/session"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -382,6 +383,7 @@ func (l *lead) longPast() (at int64, ok bool) {
 func (l *lead) loseSilent() {
 	now := l.m.clk.Now()
 	var lost []ashlar.SessionID
+	causes := map[ashlar.SessionID]string{}
 	l.sessMu.Lock()
 	most := l.fencesMax
 	for id, s := range l.sessions {
@@ -390,7 +392,7 @@ func (l *lead) loseSilent() {
 			l.m.log.Warn("session lost", "session", uint64(id), "name", s.name)
 		}
 		if s.losing && s.fence == 0 {
-			lost = append(lost, id)
+			lost, causes[id] = append(lost, id), l.whyLost(s.process, s.renewed)
 		}
 	}
 	l.sessMu.Unlock()
@@ -410,7 +412,13 @@ func (l *lead) loseSilent() {
 		}
 		if room := max(most-len(fences), 0); room < len(lost) {
 			l.m.log.Warn("the list of fences is full; lost sessions wait for it", "fences", len(fences), "waiting", len(lost)-room)
+			for _, id := range lost[room:] {
+				delete(causes, id)
+			}
 			lost = lost[:room]
+		}
+		if err := l.addLosses(tx, event.Programs, wire.EventClient, "has lost its session and locks", causes); err != nil {
+			return "", err
 		}
 		for i, id := range lost {
 			rev, err := session.Lose(tx, id, now+int64(TicketTime))

@@ -81,6 +81,23 @@ func getopt(opts []option, args []string, single bool) ([]given, []string, error
 	return out, rest, nil
 }
 
+// WithoutPassword returns the options of a command line of tgtadm by their long names, with
+// instead for the password; none if they can not be read.
+func WithoutPassword(args []string, instead string) (out []string) {
+	all, _, _ := getopt(options, args, false)
+	for _, g := range all {
+		o := options[slices.IndexFunc(options, func(o option) bool { return o.short == g.short })]
+		out = append(out, "--"+o.long)
+		if o.long == "password" {
+			g.value = instead
+		}
+		if o.value {
+			out = append(out, g.value)
+		}
+	}
+	return out
+}
+
 // longBehindOneDash tells -show from options of one letter that stand together.
 func longBehindOneDash(opts []option, a string) bool {
 	name, _, _ := strings.Cut(a, "=")

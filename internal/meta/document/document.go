@@ -65,6 +65,13 @@ func Revision(tx key.Tx) (uint64, error) {
 	return a.Revision, err
 }
 
+// Value returns that of a document, and whether there is one.
+func Value(tx key.Tx, name string) (value []byte, there bool, err error) {
+	var r record
+	there, err = key.Load(tx, key.Document(name), &r)
+	return r.Value, there, err
+}
+
 // Evaluate evaluates an operation if it is one on documents. It writes nothing
 // when it fails.
 func Evaluate(tx key.Tx, body wire.Message) (reply wire.Message, note string, handled bool, err error) {

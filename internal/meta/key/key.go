@@ -74,6 +74,11 @@ const (
 	KindPlacement    Kind = 0x2c // placement's own scalars, by number
 	KindVolume       Kind = 0x30
 	KindVolumeName   Kind = 0x31 // name -> volume
+	KindCondition    Kind = 0x32 // name -> what the event log has last said of it
+	KindEvents       Kind = 0x33 // last number and age of the event log
+	KindEvent        Kind = 0x34
+	KindSource       Kind = 0x35 // source -> what its events take
+	KindSourceEvent  Kind = 0x36 // source, event
 	KindHolderName   Kind = 0x37 // name -> key of a client
 	KindName         Kind = 0x38 // name of a lock -> who holds it, value block
 	KindNamer        Kind = 0x39 // session, name of a lock: the session holds it

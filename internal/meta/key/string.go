@@ -25,6 +25,8 @@ var shapes = map[Kind]shape{
 	KindOrphan: {"orphan", "8"}, KindDeletion: {"deletion", "8"}, KindCut: {"cut", "8"},
 	KindReaping: {"reaping", "8"}, KindLock: {"lock", "8188"}, KindLocker: {"locker", "88"},
 	KindQuota: {"quota", "4"}, KindRecount: {"recount", "8"}, KindLayer: {"layer", "8"}, KindMerge: {"merge", "8"},
+	KindEvents: {"events", ""}, KindEvent: {"event", "8"}, KindSource: {"source", "8"},
+	KindSourceEvent: {"source-event", "88"}, KindCondition: {"condition", "s"},
 	KindName: {"name", "s"}, KindNamer: {"namer", "8s"},
 	KindAuthority: {"authority", ""}, KindHolder: {"holder", "8"}, KindHolderName: {"holder-name", "s"},
 	KindTenant: {"tenant", "8"}, KindTenantName: {"tenant-name", "s"}, KindNote: {"note", "88"}, KindShare: {"share", "8"},

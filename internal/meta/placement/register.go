@@ -18,6 +18,9 @@ type Registered struct {
 	// Replaced is the session of the incarnation before, 0 if there was none
 	// or it is known to be over.
 	Replaced ashlar.SessionID
+	// First: the node was not known. Again: this registration was made before.
+	First, Again bool
+	Added        []*Disk // that were not known
 }
 
 // Register takes a new incarnation of a chunkserver under a session of its
@@ -39,7 +42,8 @@ func Register(tx Tx, now int64, open func(ashlar.NodeID) (ashlar.SessionID, erro
 	if err != nil {
 		return nil, err
 	}
-	if n == nil {
+	first, known := n == nil, v.DiskIDs()
+	if first {
 		id, err := issue(tx, key.CounterNode)
 		if err != nil {
 			return nil, err
@@ -48,8 +52,8 @@ func Register(tx Tx, now int64, open func(ashlar.NodeID) (ashlar.SessionID, erro
 		v.Nodes[n.ID] = n
 		key.StoreNumber(tx, key.NodeName(n.Name), uint64(n.ID))
 	}
-	out := &Registered{Node: n.ID}
 	again := n.Up && n.Incarnation == m.Incarnation
+	out := &Registered{Node: n.ID, First: first, Again: again}
 	if n.Up && !again {
 		out.Replaced = n.Session
 	}
@@ -69,6 +73,9 @@ func Register(tx Tx, now int64, open func(ashlar.NodeID) (ashlar.SessionID, erro
 	}
 	for _, id := range out.Disks {
 		out.Lives = append(out.Lives, v.Disks[id].Life)
+		if !slices.Contains(known, id) {
+			out.Added = append(out.Added, v.Disks[id])
+		}
 	}
 	if !again {
 		v.restarted(tx, now, n.ID, old)

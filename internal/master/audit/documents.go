@@ -1,0 +1,239 @@
+package audit
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/meta"
+	"github.com/ashlarfs/ashlar/internal/meta/document"
+	"github.com/ashlarfs/ashlar/internal/meta/event"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// family is the documents whose names begin alike (docs/protocol/documents.md).
+type family struct {
+	prefix string
+	kind   string   // "" if they are no configuration
+	label  string   // begins the subject; the rest of the name follows
+	quiet  []string // fields that say nothing to people
+	secret bool     // no value is shown
+	// shared: what nodes write to them by themselves is no change of configuration.
+	shared bool
+}
+
+// families has all documents that Ashlar writes. Of others only the names are logged.
+var families = []family{
+	{prefix: "account/", kind: wire.EventAccount, secret: true},
+	{prefix: addressPrefix, kind: wire.EventAddress, quiet: []string{"group", "moving"}, shared: true},
+	{prefix: addressNodePrefix},
+	{prefix: "alert/", kind: wire.EventAlert, secret: true},
+	{prefix: "alerted/"},
+	{prefix: "clients/"},
+	{prefix: "clients-more/"},
+	{prefix: "console/", kind: wire.EventConsole, secret: true},
+	{prefix: "export/", kind: wire.EventExport},
+	{prefix: gatewayPrefix, kind: wire.EventGateway, shared: true},
+	{prefix: "gateway-ports"},
+	{prefix: imagePrefix, kind: wire.EventImage, quiet: []string{"format", "pool", "name", "uuid", "created", "inode", "snapshots"}, shared: true},
+	{prefix: iscsiSettings, kind: wire.EventTarget, label: "discovery", quiet: []string{"changes"}},
+	{prefix: "load/"},
+	{prefix: "lun/"},
+	{prefix: ownerPrefix, kind: wire.EventImage, shared: true},
+	{prefix: "portal/", kind: wire.EventTarget, label: "portal ", quiet: []string{"addr", "made"}},
+	{prefix: schedulePrefix, kind: wire.EventSchedule, quiet: []string{"name", "id", "changed", "last", "kept", "error", "failing_since"}, shared: true},
+	{prefix: "smb/nodes"},
+	{prefix: "smb/server", kind: wire.EventSMB, label: "server"},
+	{prefix: "smb/share/", kind: wire.EventShare, quiet: []string{"name"}},
+	{prefix: "smb/user/", kind: wire.EventSMB, label: "user ", secret: true},
+	{prefix: "smbhead/"},
+	{prefix: "target/", kind: wire.EventTarget, quiet: []string{"name"}},
+	{prefix: "zone/", kind: wire.EventDNS, quiet: []string{"name"}},
+}
+
+// The families that have rules of their own.
+const (
+	addressPrefix     = "address/"
+	addressNodePrefix = "address-node/"
+	gatewayPrefix     = "gateway/"
+	imagePrefix       = "image/"
+	iscsiSettings     = "iscsi"
+	ownerPrefix       = "owner/"
+	schedulePrefix    = "schedule/"
+)
+
+func familyOf(name string) family {
+	for _, f := range families {
+		if name == f.prefix || strings.HasSuffix(f.prefix, "/") && strings.HasPrefix(name, f.prefix) {
+			return f
+		}
+	}
+	return family{kind: wire.EventDocument, secret: true}
+}
+
+// change is that of one document.
+type change struct {
+	family
+	subject  string
+	verb     string
+	was, now []byte
+}
+
+// changesOf returns what would differ after m.
+func changesOf(tx meta.Tx, m *wire.PutDocuments) (out []change, err error) {
+	for _, d := range m.Documents {
+		c := change{family: familyOf(d.Name), now: d.Value}
+		if c.kind == "" && c.prefix != addressNodePrefix {
+			continue
+		}
+		var there bool
+		if c.was, there, err = document.Value(tx, d.Name); err != nil {
+			return nil, err
+		}
+		c.subject, c.verb = c.label+d.Name[len(c.prefix):], verb(!there && c.prefix != iscsiSettings, created)
+		if d.Delete {
+			c.verb, c.now = deleted, nil
+		}
+		if there == d.Delete || !bytes.Equal(c.was, c.now) {
+			out = append(out, c)
+		}
+	}
+	return out, nil
+}
+
+// documents adds the events of one commit of documents; own says that a node made it by itself.
+func documents(log event.Log, changes []change, own bool) error {
+	var events []wire.Event
+	for i := range changes {
+		c := &changes[i]
+		if c.prefix == addressPrefix && c.verb == deleted {
+			if _, err := event.Swap(log.Tx, addressPrefix+c.subject, ""); err != nil {
+				return err
+			}
+		}
+		switch {
+		case own && (c.shared || c.kind == ""):
+			if err := c.happened(log); err != nil {
+				return err
+			}
+		case c.kind != "":
+			events = append(events, c.events()...)
+		}
+	}
+	if log.Source == event.Administrators && !slices.ContainsFunc(events, func(e wire.Event) bool { return e.Kind != wire.EventDocument }) {
+		log.Source = event.Programs
+	}
+	return log.Add(events...)
+}
+
+// decode reads both sides of a change. The masters take any bytes for a document: what is
+// not as expected is zero.
+func decode[T any](c *change) (was, now T) {
+	_, _ = json.Unmarshal(c.was, &was), json.Unmarshal(c.now, &now)
+	return was, now
+}
+
+// events words a change of configuration.
+func (c *change) events() (out []wire.Event) {
+	if c.prefix == ownerPrefix {
+		return c.owner()
+	}
+	var d details
+	if c.secret || c.verb == deleted || !json.Valid(c.now) {
+		return []wire.Event{d.event(c.kind, c.subject, c.verb)}
+	}
+	was, now := decode[map[string]json.RawMessage](c)
+	names := slices.AppendSeq(slices.Collect(maps.Keys(was)), maps.Keys(now))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if !slices.Contains(c.quiet, name) {
+			d.field(name, was[name], now[name])
+		}
+	}
+	if c.prefix == imagePrefix && c.verb == changed {
+		d.addf(!bytes.Equal(was["inode"], now["inode"]), "its data is replaced")
+		out = c.snapshots()
+	}
+	if len(d) > 0 || c.verb == created {
+		out = append(out, d.event(c.kind, c.subject, c.verb))
+	}
+	return out
+}
+
+// valueMax is how much of one value is shown, in bytes.
+const valueMax = 256
+
+const none = "none"
+
+func show(v json.RawMessage) string {
+	s := string(v)
+	switch s {
+	case "", "null", `""`, "[]", "{}", "0", "false":
+		return none
+	}
+	_ = json.Unmarshal(v, &s) // what is no string is shown as it is
+	return s
+}
+
+// field says how a field differs: of a list, which elements do.
+func (d *details) field(name string, was, now json.RawMessage) {
+	from, to := show(was), show(now)
+	if from == to {
+		return
+	}
+	before := len(*d)
+	a, b := decode[[]json.RawMessage](&change{was: was, now: now})
+	for _, e := range missing(b, a, show) {
+		d.addf(true, "%s + %s", name, wire.Clip(show(e), valueMax))
+	}
+	for _, e := range missing(a, b, show) {
+		d.addf(true, "%s - %s", name, wire.Clip(show(e), valueMax))
+	}
+	switch {
+	case len(*d) > before:
+	case from == none:
+		d.addf(true, "%s %s", name, wire.Clip(to, valueMax))
+	case from == "true" && to == none:
+		d.addf(true, "%s false", name)
+	default:
+		d.addf(true, "%s %s (was %s)", name, wire.Clip(to, valueMax), wire.Clip(from, valueMax))
+	}
+}
+
+// missing returns the elements of a that b has not.
+func missing[T any](a, b []T, id func(T) string) []T {
+	has := make(map[string]bool, len(b))
+	for _, e := range b {
+		has[id(e)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(a), func(e T) bool { return has[id(e)] })
+}
+
+// snapshots words those that an image has gained and lost.
+func (c *change) snapshots() (out []wire.Event) {
+	type snapshot struct{ Name, UUID string }
+	id := func(s snapshot) string { return s.UUID + s.Name }
+	was, now := decode[struct{ Snapshots []snapshot }](c)
+	for _, s := range missing(was.Snapshots, now.Snapshots, id) {
+		out = append(out, wire.Event{Kind: wire.EventSnapshot, Subject: c.subject + "@" + s.Name, What: deleted})
+	}
+	for _, s := range missing(now.Snapshots, was.Snapshots, id) {
+		out = append(out, wire.Event{Kind: wire.EventSnapshot, Subject: c.subject + "@" + s.Name, What: created})
+	}
+	return out
+}
+
+// owner words which gateway an administrator wants to have an image.
+func (c *change) owner() []wire.Event {
+	was, now := decode[struct {
+		Source, Wanted string
+		Followed       bool
+	}](c)
+	if c.verb == deleted || was.Wanted == now.Wanted && was.Followed == now.Followed {
+		return nil
+	}
+	return []wire.Event{{Kind: c.kind, Subject: now.Source, What: changed + ": to be owned by " + cmp.Or(now.Wanted, "any gateway")}}
+}
