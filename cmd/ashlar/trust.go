@@ -152,6 +152,10 @@ func newTrustEncryptCmd(g *global) *cobra.Command {
 encrypted. It is authenticated either way, and all else is always encrypted.
 Programs of a release without TLS do neither, until the secret is retired.
 
+On says that the network is not to be believed. A closed connection then no
+longer proves a process dead, so clients wait as long for one that was killed as
+for a machine that fell silent: some seconds.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trust encrypt on
   ashlar trust encrypt off`,

@@ -158,9 +158,16 @@ func (l *lead) revoke(ctx context.Context, r *rpc.Request) (wire.Message, error)
 
 // listKeys serves wire.ListKeys.
 func (l *lead) listKeys(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	var users []wire.SecretUser
+	seen := map[ashlar.Incarnation]bool{r.Peer.Incarnation: true}
+	for _, p := range l.m.cfg.Server.Peers() {
+		if p.Holder.Kind == wire.HolderSecret && !seen[p.Incarnation] && len(users) < wire.KeysPageMax {
+			users, seen[p.Incarnation] = append(users, wire.SecretUser{Name: p.Name, Addr: p.Addr}), true
+		}
+	}
 	return l.do(ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
 		page, err := authority.List(tx, r.Msg.(*wire.ListKeys).After)
-		page.Caller = r.Peer.Holder
+		page.Caller, page.BySecret = r.Peer.Holder, users
 		return page, "", err
 	}))
 }

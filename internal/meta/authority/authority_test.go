@@ -84,12 +84,12 @@ func TestALateSwitchDoesNotUndoALaterOne(t *testing.T) {
 func TestKeysAreListedInPages(t *testing.T) {
 	tx := founded(t)
 	for id := range wire.KeyID(wire.KeysPageMax + 1) {
-		if _, err := Add(tx, &wire.Key{Holder: wire.Holder{Kind: wire.HolderNode, ID: id + 1, Name: fmt.Sprint(id)}}); err != nil {
+		if _, err := Add(tx, &wire.Key{Holder: wire.Holder{Kind: wire.HolderNode, ID: (id + 1) << 53, Name: fmt.Sprint(id)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for after, want := range map[wire.KeyID]int{0: wire.KeysPageMax, 1: wire.KeysPageMax, wire.KeysPageMax: 1} {
-		if page, err := List(tx, after); err != nil || len(page.Keys) != want || page.More != (after == 0) || page.Keys[0].Holder.ID != after+1 {
+		if page, err := List(tx, after<<53); err != nil || len(page.Keys) != want || page.More != (after == 0) || page.Keys[0].Holder.ID != (after+1)<<53 {
 			t.Errorf("after %d: %d keys, more %v, %v", after, len(page.Keys), page.More, err)
 		}
 	}

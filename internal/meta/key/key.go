@@ -381,7 +381,7 @@ func Documents() []byte { return make0(KindDocuments, 0) }
 func Authority() []byte { return make0(KindAuthority, 0) }
 
 // Holder is the key of a client or a node.
-func Holder(id uint64) []byte { return u64key(KindHolder, id, 0) }
+func Holder(id uint64) []byte { return binary.BigEndian.AppendUint64(make0(KindHolder, 8), id) }
 
 // HolderName finds the key of a client that is not revoked.
 func HolderName(name string) []byte { return append(make0(KindHolderName, len(name)), name...) }
