@@ -1,5 +1,7 @@
 package ashlar
 
+import "cmp"
+
 // FileType is the kind of an inode; the values are those of d_type.
 type FileType uint8
 
@@ -85,6 +87,22 @@ type Cred struct {
 	// kernel, for a mount with default_permissions): the masters skip mode
 	// checks but still use UID and GID as the owner of what is created.
 	Checked bool
+}
+
+// Nobody is the user and the group that root is squashed to.
+const Nobody = 65534
+
+// Squashed returns the credential with Nobody for user 0 and group 0. What was checked for
+// either does not hold for it.
+func (c *Cred) Squashed() Cred {
+	if c.UID != 0 && !c.Has(0) {
+		return *c
+	}
+	out := Cred{UID: cmp.Or(c.UID, Nobody), GID: cmp.Or(c.GID, Nobody)}
+	for _, g := range c.Groups {
+		out.Groups = append(out.Groups, cmp.Or(g, Nobody))
+	}
+	return out
 }
 
 // Has tells whether the credential is in group gid.

@@ -248,12 +248,20 @@ func (c *Client) OpenFS(ctx context.Context, name string, drop func(ino ashlar.I
 	}
 	f := file.New(file.Options{
 		Meta: c.meta, Data: c.store, Volume: r, Logger: c.conf.Logger, Timeout: c.conf.Timeout, Lease: c.locks.LeaseLeft, Drop: drop,
-		WriteBehind: drop != nil, SyncNames: c.conf.SyncNames, Clock: c.conf.Clock,
+		WriteBehind: drop != nil, SyncNames: c.conf.SyncNames, Clock: c.conf.Clock, Rights: c.rights(),
 	})
 	c.mu.Lock()
 	c.fss = append(c.fss, f)
 	c.mu.Unlock()
 	return f, nil
+}
+
+// rights returns those of the client's key; without one nothing confines it.
+func (c *Client) rights() wire.Rights {
+	if c.conf.Ring == nil || c.conf.Ring.Credential() == nil {
+		return wire.Rights{}
+	}
+	return c.conf.Ring.Credential().Holder.Rights
 }
 
 // VolumeID returns which volume has a name now: it may be renamed, and another take its name.

@@ -60,7 +60,7 @@ const (
 )
 
 // Nobody is whom users are taken for that are not believed, unless a rule says otherwise.
-const Nobody = 65534
+const Nobody = ashlar.Nobody
 
 // Source is the exported directory as VOLUME:/path.
 func (e *Export) Source() string { return e.Volume + ":" + e.Path }

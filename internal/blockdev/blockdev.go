@@ -66,7 +66,7 @@ type Data interface {
 	Zero(ctx context.Context, ref *object.Ref, off, n uint64) error
 	Seek(ctx context.Context, ref *object.Ref, off, size uint64, hole bool) (uint64, error)
 	Data(ctx context.Context, ref *object.Ref, off, n uint64) ([][2]uint64, error)
-	Changed(ctx context.Context, ref *object.Ref, than ashlar.LayerID, off, n uint64) ([][2]uint64, error)
+	Changed(ctx context.Context, ref, than *object.Ref, off, n uint64) ([][2]uint64, error)
 }
 
 // Options are what a Device is made of.

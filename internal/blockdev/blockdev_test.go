@@ -119,7 +119,7 @@ func (d *disk) Data(ctx context.Context, ref *object.Ref, off, n uint64) (runs [
 }
 
 // Changed implements Data: everything may be.
-func (d *disk) Changed(_ context.Context, ref *object.Ref, _ ashlar.LayerID, off, n uint64) (runs [][2]uint64, err error) {
+func (d *disk) Changed(_ context.Context, ref, _ *object.Ref, off, n uint64) (runs [][2]uint64, err error) {
 	return [][2]uint64{{off, off + n}}, d.do(ref, func() {})
 }
 

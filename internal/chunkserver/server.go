@@ -68,6 +68,7 @@ type Handlers interface {
 	Handle(k wire.Kind, h rpc.Handler)
 	HandleQuick(k wire.Kind, q rpc.Quick)
 	HandleDirect(k wire.Kind, q rpc.Quick)
+	Allow(k wire.Kind, vet func(*rpc.Request) error)
 	HandleHere(k wire.Kind, short func(wire.Message) bool)
 }
 
@@ -191,6 +192,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		s.openMu.Unlock()
 	}
 	s.handlers()
+	s.allowKeys()
 	s.keepers.Go(s.roomLoop)
 	s.tasks.Go(s.run)
 	return s, nil

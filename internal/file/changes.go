@@ -48,7 +48,9 @@ func (fs *FS) SetAttr(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (a
 			return ashlar.Attr{}, err
 		}
 	}
-	if i != nil && m.Valid&data != 0 {
+	// Where root is squashed a commit that came later would take these bits away.
+	setid := fs.o.Rights.Squash && m.Valid&wire.SetMode != 0 && m.Mode&(ashlar.ModeSetuid|ashlar.ModeSetgid) != 0
+	if i != nil && (m.Valid&data != 0 || setid) {
 		if m.Valid&wire.SetSize != 0 {
 			if err := i.truncate(ctx, m.Size, set); err != nil {
 				return ashlar.Attr{}, err

@@ -139,6 +139,7 @@ func (i *inode) cloneIn(ctx context.Context, t *term, src *inode, srcOff, off, n
 		switch err := i.share(ctx, src); ashlar.KindOf(err) {
 		case ashlar.Busy, ashlar.TooManyLinks: // it is open elsewhere, or the source was cloned too often
 		case ashlar.Invalid, ashlar.Unsupported: // an earlier release leads
+		case ashlar.Permission: // masters that squash root go by the modes of now
 		default:
 			return err
 		}
@@ -161,7 +162,7 @@ func (i *inode) share(ctx context.Context, src *inode) error {
 		return err
 	}
 	var e wire.Entry
-	err := i.fs.DoIn(ctx, in, ashlar.Cred{Checked: true}, &wire.CloneInto{Source: src.id, Target: i.id}, &e)
+	err := i.fs.DoIn(ctx, in, i.asOpen(), &wire.CloneInto{Source: src.id, Target: i.id}, &e)
 	if err == nil {
 		i.merge(&e, true)
 		i.mu.Lock()

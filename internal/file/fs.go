@@ -71,6 +71,8 @@ type Options struct {
 	WriteBehind bool
 	// SyncNames has the leader make every change of a name nevertheless.
 	SyncNames bool
+	// Rights are those of the client's key, to which the masters hold it.
+	Rights wire.Rights
 	// Drop has caches above drop n bytes of data from off on, or with 0 all they
 	// hold of an inode, names in it included, and returns when they have. Of inode
 	// 0 it is every name, those in answers on their way to them included. It is
@@ -102,6 +104,7 @@ func New(o Options) *FS {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	o.WriteBehind = o.WriteBehind && !o.Rights.Squash && !o.Rights.ReadOnly // it would be refused afterwards
 	fs := &FS{o: o, work: background.New(o.Clock, o.Timeout), dirty: semaphore.NewWeighted(DirtyMax)}
 	fs.files = files{fs: fs, m: map[ashlar.Inode]*inode{}, untold: map[ashlar.Inode]error{}}
 	fs.releases = releases{fs: fs, telling: map[ashlar.Inode]chan struct{}{}}

@@ -448,7 +448,7 @@ func (h *Handle) Truncate(ctx context.Context, size uint64) error {
 	if err := h.writable(size, 0); err != nil {
 		return err
 	}
-	_, err := h.i.fs.SetAttr(ctx, ashlar.Cred{Checked: true}, &wire.SetAttr{Inode: h.i.id, Valid: wire.SetSize, Size: size})
+	_, err := h.i.fs.SetAttr(ctx, h.i.asOpen(), &wire.SetAttr{Inode: h.i.id, Valid: wire.SetSize, Size: size})
 	return err
 }
 

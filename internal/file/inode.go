@@ -60,7 +60,9 @@ func (n *known) setObject(ino ashlar.Inode, o *wire.Object) (cut bool) {
 	switch {
 	case o.Layer < r.Layer: // a file's next layer has a higher number
 		return false
-	case o.Layer == r.Layer && (o.Gen < r.Gen || o.Gen == r.Gen && coverage(o) <= coverage(&r.Object)):
+	case o.Layer == r.Layer && (o.Gen < r.Gen || o.Gen == r.Gen && coverage(o) < coverage(&r.Object)):
+		return false
+	case o.Layer == r.Layer && o.Gen == r.Gen && coverage(o) == coverage(&r.Object) && o.Grant == r.Grant:
 		return false
 	}
 	n.ref = &Ref{Object: *o, Owner: ino, Hint: r.Hint}

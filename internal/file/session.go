@@ -57,10 +57,23 @@ func (i *inode) reopen(ctx context.Context) {
 		return
 	}
 	var e wire.Entry
-	err := fs.openAtLeader(ctx, i, ashlar.Cred{Checked: true}, &wire.Open{Inode: i.id, Write: write}, &e)
+	err := fs.openAtLeader(ctx, i, i.asOpen(), &wire.Open{Inode: i.id, Write: write}, &e)
 	if err != nil {
 		fs.o.Logger.Error("file lost with the session", "inode", i.id, "err", err)
 		return
 	}
 	i.merge(&e, false)
+}
+
+// Rights returns those of the client's key.
+func (fs *FS) Rights() *wire.Rights { return &fs.o.Rights }
+
+// asOpen is for whom a file is used that was opened before. Masters that squash root believe that
+// of its owner; if that is root they judge by its group.
+func (i *inode) asOpen() ashlar.Cred {
+	if !i.fs.o.Rights.Squash {
+		return ashlar.Cred{Checked: true}
+	}
+	a := i.view()
+	return ashlar.Cred{UID: a.UID, GID: a.GID, Checked: true}
 }

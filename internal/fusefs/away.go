@@ -52,7 +52,7 @@ func (f *filesystem) getAttr(h *fuse.InHeader) (ashlar.Attr, error) {
 	defer cancel()
 	if ino != f.fs.Root() {
 		last := f.dropped.last(ino)
-		a, err := f.fs.GetAttr(ctx, cred(h), ino)
+		a, err := f.fs.GetAttr(ctx, f.cred(h), ino)
 		if err == nil {
 			f.settleSize(h, &a, last)
 		}
@@ -60,7 +60,7 @@ func (f *filesystem) getAttr(h *fuse.InHeader) (ashlar.Attr, error) {
 	}
 	ctx, cancel = f.unlessAway(ctx)
 	defer cancel()
-	a, err := f.fs.GetAttr(ctx, cred(h), ino)
+	a, err := f.fs.GetAttr(ctx, f.cred(h), ino)
 	l := &f.lately
 	l.mu.Lock()
 	defer l.mu.Unlock()

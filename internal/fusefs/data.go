@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
@@ -74,7 +75,13 @@ func (f *filesystem) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut)
 	if flags&file.Write == 0 && f.fs.Bypassed(ino) {
 		flags |= file.Direct
 	}
-	h, err := f.fs.Open(ctx, credFor(&in.InHeader, in.Flags&syscall.O_TRUNC != 0), ino, flags)
+	by := f.credFor(&in.InHeader, in.Flags&syscall.O_TRUNC != 0)
+	if !by.Checked && in.Flags&syscall.O_ACCMODE == syscall.O_RDWR { // the masters are told only that it writes
+		if err := f.fs.Access(ctx, by, ino, unix.R_OK); err != nil {
+			return f.refused(&in.InHeader, "open", err)
+		}
+	}
+	h, err := f.fs.Open(ctx, by, ino, flags)
 	if err != nil {
 		return f.refused(&in.InHeader, "open", err)
 	}
@@ -88,7 +95,7 @@ func (f *filesystem) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, o
 	defer cancel()
 	dir := f.inode(in.NodeId)
 	defer f.shown.change(dir)()
-	h, _, err := f.fs.Create(ctx, cred(&in.InHeader), &wire.Make{
+	h, _, err := f.fs.Create(ctx, f.cred(&in.InHeader), &wire.Make{
 		Parent: dir, Name: name, Mode: uint16(in.Mode & ashlar.ModeMask),
 		Umask: uint16(in.Umask), Exclusive: in.Flags&syscall.O_EXCL != 0,
 	}, openFlags(in.Flags))
@@ -104,7 +111,7 @@ func (f *filesystem) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, o
 func (f *filesystem) Tmpfile(_ <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
-	h, _, err := f.fs.Create(ctx, cred(&in.InHeader), &wire.Make{
+	h, _, err := f.fs.Create(ctx, f.cred(&in.InHeader), &wire.Make{
 		Parent: f.inode(in.NodeId), Mode: uint16(in.Mode & ashlar.ModeMask), Umask: uint16(in.Umask),
 		Exclusive: in.Flags&syscall.O_EXCL != 0, Unnamed: true,
 	}, openFlags(in.Flags))
@@ -235,7 +242,11 @@ func (f *filesystem) killPrivileges(ctx context.Context, h *openFile, by *fuse.I
 	if a.Flags&ashlar.HasCapability != 0 {
 		m.Valid |= wire.SetKill
 	}
-	_, err = f.fs.SetAttr(ctx, ashlar.Cred{Checked: true}, m)
+	cred := ashlar.Cred{Checked: true}
+	if f.fs.Rights().Squash { // only its owner may set a mode
+		cred, m.Valid = f.cred(by), wire.SetKill
+	}
+	_, err = f.fs.SetAttr(ctx, cred, m)
 	if err == nil {
 		f.dropAttr(h.Inode())
 	}
@@ -266,9 +277,9 @@ func groups(h *fuse.InHeader) (out []uint32) {
 
 // credFor is cred for a change that may take setgid away from a file of a
 // group that the caller is not in.
-func credFor(h *fuse.InHeader, change bool) ashlar.Cred {
-	c := cred(h)
-	if change && h.Uid != 0 {
+func (f *filesystem) credFor(h *fuse.InHeader, change bool) ashlar.Cred {
+	c := f.cred(h)
+	if change && h.Uid != 0 && !f.fs.Rights().Squash {
 		c.Groups = groups(h)
 	}
 	return c

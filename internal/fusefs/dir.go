@@ -89,7 +89,7 @@ func (f *filesystem) readdir(in *fuse.ReadIn, plus bool, add func(d *wire.DirEnt
 			after = pos - dots
 		}
 		if d.reply == nil || plus && !d.plus || !d.covers(after) {
-			r, err := f.fs.ReadOn(ctx, cred(&in.InHeader), &d.Listing, &wire.Readdir{
+			r, err := f.fs.ReadOn(ctx, f.cred(&in.InHeader), &d.Listing, &wire.Readdir{
 				Inode: f.inode(in.NodeId), Cookie: after, Limit: readdirBatch, Plus: plus,
 			})
 			if errors.Is(err, ashlar.Stale) { // it was removed, and is empty, as on a local file system

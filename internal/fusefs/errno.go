@@ -39,6 +39,7 @@ var errnos = map[ashlar.Kind]syscall.Errno{
 	ashlar.ReadOnly:        syscall.EROFS,
 	ashlar.Deadlock:        syscall.EDEADLK,
 	ashlar.NoLocks:         syscall.ENOLCK,
+	ashlar.Auth:            syscall.EKEYREJECTED,
 }
 
 // status is what the kernel is told about err. An error that stands for a

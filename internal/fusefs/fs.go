@@ -118,6 +118,12 @@ func (f *filesystem) context() (context.Context, context.CancelFunc) {
 }
 
 // cred is on whose behalf a request is. The kernel has checked permissions.
-func cred(h *fuse.InHeader) ashlar.Cred {
-	return ashlar.Cred{UID: h.Uid, GID: h.Gid, Checked: true}
+// Masters that squash root do so again, for which they need all groups.
+func (f *filesystem) cred(h *fuse.InHeader) ashlar.Cred {
+	c := ashlar.Cred{UID: h.Uid, GID: h.Gid, Checked: true}
+	if !f.fs.Rights().Squash {
+		return c
+	}
+	c.Groups = groups(h)
+	return c.Squashed()
 }

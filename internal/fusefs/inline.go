@@ -93,6 +93,9 @@ func (t *turn) watch(ended <-chan struct{}, next func()) {
 func (d *requests) known(r *request) bool {
 	f, h := d.f, r.header()
 	ino := f.inode(h.NodeId)
+	if f.fs.Rights().Squash { // the masters may have to be asked whatever is known
+		return h.Opcode == opForget || h.Opcode == opBatchForget
+	}
 	switch h.Opcode {
 	case opForget, opBatchForget, opAccess, opOpenDir, opReleaseDir:
 		return true

@@ -51,6 +51,7 @@ func (n *Filesystem) Drop(ino ashlar.Inode, off, length uint64) { n.f.drop(ino, 
 func (n *Filesystem) Mount(fs *file.FS) (*Mount, error) {
 	f := n.f
 	f.fs = fs
+	f.o.ReadOnly = f.o.ReadOnly || fs.Rights().ReadOnly
 	dir, err := filepath.Abs(f.o.Dir)
 	if err != nil {
 		return nil, err

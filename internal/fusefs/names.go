@@ -53,7 +53,7 @@ func (f *filesystem) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, ou
 	ctx, cancel := f.context()
 	defer cancel()
 	if dir, ok := f.moving.leads(h.Pid, place{f.inode(h.NodeId), name}); ok {
-		a, err := f.fs.GetAttr(ctx, cred(h), dir)
+		a, err := f.fs.GetAttr(ctx, f.cred(h), dir)
 		status := f.entry(h, "lookup", f.inode(h.NodeId), name, out, a, err)
 		out.SetEntryTimeout(0)
 		out.SetAttrTimeout(0)
@@ -63,11 +63,11 @@ func (f *filesystem) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, ou
 	var err error
 	switch {
 	case name == ".": // a file handle being opened, of a file too
-		a, err = f.fs.GetAttr(ctx, cred(h), f.inode(h.NodeId))
+		a, err = f.fs.GetAttr(ctx, f.cred(h), f.inode(h.NodeId))
 	case f.again.walks(h.Pid):
-		a, err = f.lookupAgain(ctx, cred(h), f.inode(h.NodeId), name)
+		a, err = f.lookupAgain(ctx, f.cred(h), f.inode(h.NodeId), name)
 	default:
-		a, err = f.fs.Lookup(ctx, cred(h), f.inode(h.NodeId), name)
+		a, err = f.fs.Lookup(ctx, f.cred(h), f.inode(h.NodeId), name)
 	}
 	if d := f.keepAbsent(f.inode(h.NodeId), name, err); d > 0 {
 		*out = fuse.EntryOut{} // without a node
@@ -140,7 +140,7 @@ func (f *filesystem) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.At
 	}
 	ctx, cancel := f.context()
 	defer cancel()
-	a, err := f.fs.SetAttr(ctx, credFor(&in.InHeader, m.Valid&(wire.SetSize|wire.SetUID|wire.SetGID|wire.SetKill) != 0), m)
+	a, err := f.fs.SetAttr(ctx, f.credFor(&in.InHeader, m.Valid&(wire.SetSize|wire.SetUID|wire.SetGID|wire.SetKill) != 0), m)
 	a, err = f.gone.change(m, a, err)
 	status := f.attr(&in.InHeader, "setattr", out, a, err)
 	out.SetTimeout(0) // the kernel takes it in even if it was told to drop it meanwhile
@@ -167,7 +167,7 @@ func (f *filesystem) make(op string, h *fuse.InHeader, m *wire.Make, out *fuse.E
 	ctx, cancel := f.context()
 	defer cancel()
 	defer f.shown.change(m.Parent)()
-	a, err := f.fs.Make(ctx, cred(h), m)
+	a, err := f.fs.Make(ctx, f.cred(h), m)
 	return f.entry(h, op, m.Parent, m.Name, out, a, err)
 }
 
@@ -198,7 +198,7 @@ func (f *filesystem) Symlink(_ <-chan struct{}, h *fuse.InHeader, target, name s
 func (f *filesystem) Readlink(_ <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.Status) {
 	ctx, cancel := f.context()
 	defer cancel()
-	target, err := f.fs.Readlink(ctx, cred(h), f.inode(h.NodeId))
+	target, err := f.fs.Readlink(ctx, f.cred(h), f.inode(h.NodeId))
 	if a, ok := f.fs.Known(f.inode(h.NodeId)); ok && err == nil {
 		f.accessed(a, 0)
 	}
@@ -214,7 +214,7 @@ func (f *filesystem) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *
 	defer cancel()
 	dir := f.inode(in.NodeId)
 	defer f.shown.change(dir)()
-	a, err := f.fs.Link(ctx, cred(&in.InHeader), f.inode(in.Oldnodeid), dir, name)
+	a, err := f.fs.Link(ctx, f.cred(&in.InHeader), f.inode(in.Oldnodeid), dir, name)
 	status := f.entry(&in.InHeader, "link", dir, name, out, a, err)
 	out.SetAttrTimeout(0) // as with SetAttr
 	return status
@@ -225,7 +225,7 @@ func (f *filesystem) remove(op string, h *fuse.InHeader, name string, dir bool) 
 	defer cancel()
 	defer f.shown.change(f.inode(h.NodeId))()
 	defer f.gone.dig()()
-	a, err := f.fs.Remove(ctx, cred(h), f.inode(h.NodeId), name, dir)
+	a, err := f.fs.Remove(ctx, f.cred(h), f.inode(h.NodeId), name, dir)
 	f.gone.bury(&a)
 	return f.unnamed(h, op, err)
 }
@@ -248,7 +248,7 @@ func (f *filesystem) Rename(_ <-chan struct{}, in *fuse.RenameIn, old, name stri
 	defer f.shown.change(from)()
 	defer f.shown.change(to)()
 	defer f.gone.dig()()
-	a, replaced, err := f.fs.Rename(ctx, cred(&in.InHeader), &wire.Rename{
+	a, replaced, err := f.fs.Rename(ctx, f.cred(&in.InHeader), &wire.Rename{
 		OldParent: from, OldName: old, NewParent: to, NewName: name, Flags: in.Flags,
 	})
 	f.gone.bury(&replaced)
@@ -264,7 +264,7 @@ func (f *filesystem) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { retur
 // StatFs implements fuse.RawFileSystem. Under a quota it tells of that, as ext4 and
 // XFS do in a directory with a project quota.
 func (f *filesystem) StatFs(_ <-chan struct{}, h *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
-	s, err := f.room(cred(h), f.inode(h.NodeId))
+	s, err := f.room(f.cred(h), f.inode(h.NodeId))
 	if err != nil {
 		return f.refused(h, "statfs", err)
 	}

@@ -36,7 +36,7 @@ func (f *filesystem) GetXAttr(_ <-chan struct{}, h *fuse.InHeader, name string, 
 	}
 	ctx, cancel := f.context()
 	defer cancel()
-	v, err := f.fs.GetXattr(ctx, cred(h), f.inode(h.NodeId), name)
+	v, err := f.fs.GetXattr(ctx, f.cred(h), f.inode(h.NodeId), name)
 	if err != nil {
 		return 0, f.refused(h, "getxattr", err)
 	}
@@ -58,7 +58,7 @@ func (f *filesystem) ListXAttr(_ <-chan struct{}, h *fuse.InHeader, dest []byte)
 	}
 	ctx, cancel := f.context()
 	defer cancel()
-	names, err := f.fs.ListXattr(ctx, cred(h), f.inode(h.NodeId))
+	names, err := f.fs.ListXattr(ctx, f.cred(h), f.inode(h.NodeId))
 	if err != nil {
 		return 0, f.refused(h, "listxattr", err)
 	}
@@ -78,12 +78,12 @@ func (f *filesystem) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name strin
 	if in.SetXAttrFlags&fuse.SETXATTR_ACL_KILL_SGID != 0 {
 		flags |= wire.XattrKillSetgid
 	}
-	return f.refused(&in.InHeader, "setxattr", f.fs.SetXattr(ctx, cred(&in.InHeader), f.inode(in.NodeId), name, value, flags))
+	return f.refused(&in.InHeader, "setxattr", f.fs.SetXattr(ctx, f.cred(&in.InHeader), f.inode(in.NodeId), name, value, flags))
 }
 
 // RemoveXAttr implements fuse.RawFileSystem.
 func (f *filesystem) RemoveXAttr(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
-	return f.refused(h, "removexattr", f.fs.RemoveXattr(ctx, cred(h), f.inode(h.NodeId), name))
+	return f.refused(h, "removexattr", f.fs.RemoveXattr(ctx, f.cred(h), f.inode(h.NodeId), name))
 }

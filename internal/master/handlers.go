@@ -30,8 +30,7 @@ func (m *Master) handle(s registry) {
 			if !m.initialised.Load() {
 				return nil, ashlar.E("", ashlar.NotReady, "", errors.New("the cluster is being made"))
 			}
-			reply, err := h(l, ctx, r)
-			return reply, m.wrap(err)
+			return l.serve(ctx, r, h)
 		})
 	}
 	led(&wire.SessionOpen{}, (*lead).sessionOpen)

@@ -60,6 +60,7 @@ type lead struct {
 	leasing   leasing.Tables // the two of them
 
 	allowances allowances
+	totals     totals
 	wanted     wanted.Table
 	eventLog   eventLog
 

@@ -163,6 +163,9 @@ func (l *lead) request(o *wire.Operation) *request {
 		if err := l.hear(o); err != nil {
 			return nil, "", err
 		}
+		if err := permitted(tx, o); err != nil {
+			return nil, "", err
+		}
 		env.Together = l.together(o)
 		reply, note, err := l.leasing.Evaluate(tx, env, o)
 		fresh = !wire.Changes(o.Body) || len(tx.Touched()) > 0
@@ -241,7 +244,10 @@ func (l *lead) readOnce(o *wire.Operation) (wire.Message, error) {
 	}
 	defer snap.Close()
 	tx := &plain{store: snap}
-	reply, _, err := meta.Evaluate(tx, l.env(), o)
+	var reply wire.Message
+	if err = permitted(tx, o); err == nil {
+		reply, _, err = meta.Evaluate(tx, l.env(), o)
+	}
 	if tx.err != nil {
 		return nil, l.unreadable("read", tx.err)
 	}

@@ -30,7 +30,7 @@ func (m *Master) quickOperation(r *rpc.Request, alone bool) (wire.Message, error
 	o := r.Msg.(*wire.Operation)
 	switch o.Body.(type) {
 	case *wire.Lookup, *wire.GetAttr, *wire.GetXattr, *wire.Readlink, *wire.Access:
-		if l.admit(o) != nil {
+		if l.admit(o) != nil || l.permit(r) != nil {
 			return nil, nil, rpc.Declined
 		}
 		if o.Leases && leasable(o.Body) {
@@ -47,10 +47,11 @@ func (m *Master) quickOperation(r *rpc.Request, alone bool) (wire.Message, error
 		if !l.confirmed() || slices.ContainsFunc(leasing.Shown(reply), func(ino ashlar.Inode) bool { return !slices.Contains(named, ino) }) {
 			return nil, nil, rpc.Declined // what was read may be old: read it again (I-2)
 		}
-		return reply, m.wrap(err), rpc.Answered
+		reply, err = l.show(r, reply, err)
+		return reply, err, rpc.Answered
 	case *wire.Open, *wire.Make, *wire.Remove, *wire.Rename, *wire.Link, *wire.SetAttr, *wire.Commit, *wire.Commits, *wire.SetLock, *wire.SetName,
 		*wire.DelegateLocks, *wire.ReturnLocks:
-		if l.admit(o) == nil && l.changeNow(r, o) {
+		if l.admit(o) == nil && l.permit(r) == nil && l.changeNow(r, o) {
 			return nil, nil, rpc.Later
 		}
 	}
@@ -65,12 +66,12 @@ func (l *lead) changeNow(r *rpc.Request, o *wire.Operation) bool {
 	q := l.request(o)
 	q.then = func(a answer) {
 		if meta.AsNeedCut(a.err) == nil && leasing.AsRecall(a.err) == nil && (!a.bare || l.confirmed()) {
-			r.Answer(a.reply, l.m.wrap(a.err))
+			r.Answer(l.show(r, a.reply, a.err))
 			return
 		}
 		again := l.spawn(func() { // nothing was written: evaluated again it is the same
 			reply, err := l.evaluated(l.ctx, o)
-			r.Answer(reply, l.m.wrap(err))
+			r.Answer(l.show(r, reply, err))
 		})
 		if !again {
 			r.Answer(nil, l.m.notLeader())

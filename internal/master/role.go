@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/master/rights"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -192,6 +193,9 @@ func (r *Role) handle() {
 			}
 			return t.handlers[k].usual(ctx, q)
 		})
+		if rights.Open(k) {
+			r.cfg.Server.Allow(k, nil) // lead.permit looks at the rest
+		}
 		if h.quick == nil {
 			continue
 		}

@@ -3,7 +3,6 @@ package master
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -25,6 +24,7 @@ type clientSession struct {
 	name        string
 	incarnation ashlar.Incarnation
 	process     ashlar.Incarnation // that it ends with, 0 for none
+	key         wire.KeyID         // that it was opened with, 0 for none
 	renewed     clock.Time
 	hello       bool // it has told this leader what it holds
 	generation  uint64
@@ -35,116 +35,6 @@ type clientSession struct {
 	expires     int64        // when that one does, in operation time
 	losing      bool         // it is lost, or about to be: nothing of it is taken
 	fence       uint64       // revision, once the loss is logged
-}
-
-// openTable is who has which file open: the leader's memory, told by opens and
-// hellos. While a session's hello is awaited it answers that everything is
-// open.
-type openTable struct {
-	mu      sync.Mutex
-	by      map[ashlar.SessionID]map[ashlar.Inode]struct{}
-	of      map[ashlar.Inode]map[ashlar.SessionID]struct{}
-	awaited map[ashlar.SessionID]bool
-}
-
-func (t *openTable) init() {
-	t.by = map[ashlar.SessionID]map[ashlar.Inode]struct{}{}
-	t.of = map[ashlar.Inode]map[ashlar.SessionID]struct{}{}
-	t.awaited = map[ashlar.SessionID]bool{}
-}
-
-// IsOpen implements meta.OpenTable.
-func (t *openTable) IsOpen(ino ashlar.Inode) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.awaited) > 0 || len(t.of[ino]) > 0
-}
-
-// OpenElsewhere implements meta.OpenTable.
-func (t *openTable) OpenElsewhere(ino ashlar.Inode, by ashlar.SessionID) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.awaited) > 0 {
-		return true
-	}
-	n := len(t.of[ino])
-	if _, own := t.of[ino][by]; own {
-		n--
-	}
-	return n > 0
-}
-
-func (t *openTable) complete() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.awaited) == 0
-}
-
-func (t *openTable) await(s ashlar.SessionID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.awaited[s] = true
-}
-
-func (t *openTable) add(s ashlar.SessionID, ino ashlar.Inode) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.addLocked(s, ino)
-}
-
-func (t *openTable) addLocked(s ashlar.SessionID, ino ashlar.Inode) {
-	if t.by[s] == nil {
-		t.by[s] = map[ashlar.Inode]struct{}{}
-	}
-	if t.of[ino] == nil {
-		t.of[ino] = map[ashlar.SessionID]struct{}{}
-	}
-	t.by[s][ino] = struct{}{}
-	t.of[ino][s] = struct{}{}
-}
-
-// told is a session's hello: what it names is open, beside what it has opened
-// under this leader already.
-func (t *openTable) told(s ashlar.SessionID, inodes []ashlar.Inode) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, ino := range inodes {
-		t.addLocked(s, ino)
-	}
-	delete(t.awaited, s)
-}
-
-func (t *openTable) release(s ashlar.SessionID, inodes []ashlar.Inode) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, ino := range inodes {
-		t.releaseLocked(s, ino)
-	}
-}
-
-func (t *openTable) releaseLocked(s ashlar.SessionID, ino ashlar.Inode) {
-	delete(t.by[s], ino)
-	delete(t.of[ino], s)
-	if len(t.of[ino]) == 0 {
-		delete(t.of, ino)
-	}
-}
-
-// end forgets a session and all that it had open.
-func (t *openTable) end(s ashlar.SessionID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for ino := range t.by[s] {
-		t.releaseLocked(s, ino)
-	}
-	delete(t.by, s)
-	delete(t.awaited, s)
-}
-
-func (t *openTable) count(s ashlar.SessionID) int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.by[s])
 }
 
 // loadSessions makes the table of a new leader: every live session counts as
@@ -165,6 +55,9 @@ func (l *lead) loadSessions(tx meta.Tx) error {
 			continue
 		}
 		cs := &clientSession{id: s.ID, name: s.Name, incarnation: s.Incarnation, process: s.Process, renewed: now}
+		if cs.key, err = session.KeyOf(tx, s.ID); err != nil {
+			return err
+		}
 		cs.losing, cs.fence = s.State == session.Lost, s.Fence
 		l.opens.await(s.ID) // until its hello, or until it is lost and fenced
 		if s.Leases {
@@ -207,10 +100,13 @@ func (l *lead) hear(o *wire.Operation) error {
 }
 
 func (l *lead) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	q := r.Msg.(*wire.SessionOpen)
+	q, key := r.Msg.(*wire.SessionOpen), sessionKey(&r.Peer.Holder)
 	var made *session.Session
 	req := newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
-		s, existed, err := session.Make(tx, env.Now, &session.Request{Name: q.Name, Incarnation: q.Incarnation, Nonce: q.Nonce, Leases: q.Leases, Process: q.Process})
+		s, existed, err := session.Make(tx, env.Now, &session.Request{Name: q.Name, Incarnation: q.Incarnation, Nonce: q.Nonce, Leases: q.Leases, Process: q.Process, Key: key})
+		if err == nil {
+			err = roomForSession(tx, &r.Peer.Holder)
+		}
 		if err != nil {
 			tx.Rollback()
 			return nil, "", err
@@ -226,9 +122,9 @@ func (l *lead) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, e
 		l.sessMu.Lock()
 		defer l.sessMu.Unlock()
 		// Another of this number was never made: its batch lost its place.
-		if s := l.sessions[made.ID]; s == nil || s.incarnation != made.Incarnation {
+		if s := l.sessions[made.ID]; s == nil || s.incarnation != made.Incarnation || s.key != key {
 			l.sessions[made.ID] = &clientSession{
-				id: made.ID, name: made.Name, incarnation: made.Incarnation, process: made.Process, renewed: l.m.clk.Now(), hello: true,
+				id: made.ID, name: made.Name, incarnation: made.Incarnation, process: made.Process, key: key, renewed: l.m.clk.Now(), hello: true,
 			}
 		}
 	}
@@ -264,8 +160,15 @@ func (l *lead) mayRenew() error {
 
 // freshTicket signs a ticket for a session. sessMu must be held.
 func (l *lead) freshTicket(s *clientSession) []byte {
+	secret := l.m.cfg.Secret
+	if s.key != 0 {
+		var err error
+		if secret, err = l.m.cfg.Ring.TicketSecret(s.key); err != nil {
+			return nil // with the next renewal, then
+		}
+	}
 	s.ticket, s.expires = l.m.clk.Now(), l.opTime()+int64(TicketTime)
-	return rpc.SignTicket(l.m.cfg.Secret, &wire.Ticket{
+	return rpc.SignTicket(secret, &wire.Ticket{
 		Cluster: l.m.cfg.Cluster, History: l.m.history(), Session: s.id, Incarnation: s.incarnation,
 		Expires: s.expires,
 	})
@@ -273,6 +176,9 @@ func (l *lead) freshTicket(s *clientSession) []byte {
 
 // renew renews a session's lease and makes the answer. sessMu must be held.
 func (l *lead) renew(s *clientSession) *wire.SessionRenewReply {
+	if s.key != 0 && !s.hello { // clients of all volumes wait for that: a key does not put it off
+		return &wire.SessionRenewReply{Term: l.term, NeedHello: true}
+	}
 	s.renewed = l.m.clk.Now()
 	reply := &wire.SessionRenewReply{LeaseMs: ms(l.m.cfg.Lease), Term: l.term, NeedHello: !s.hello}
 	// The time of day may have jumped.
@@ -379,7 +285,8 @@ func (l *lead) longPast() (at int64, ok bool) {
 }
 
 // loseSilent declares sessions lost that have not renewed for the dead
-// threshold, or whose process is proven dead, and logs it with their fences (I-7).
+// threshold, whose process is proven dead or whose key was revoked, and logs it
+// with their fences (I-7).
 func (l *lead) loseSilent() {
 	now := l.m.clk.Now()
 	var lost []ashlar.SessionID
@@ -387,7 +294,7 @@ func (l *lead) loseSilent() {
 	l.sessMu.Lock()
 	most := l.fencesMax
 	for id, s := range l.sessions {
-		if !s.losing && (now.Sub(later(s.renewed, l.steady)) > l.m.cfg.Dead || l.m.witnesses.isDead(s.process)) {
+		if !s.losing && (now.Sub(later(s.renewed, l.steady)) > l.m.cfg.Dead || l.m.witnesses.isDead(s.process) || l.revoked(s)) {
 			s.losing = true
 			l.m.log.Warn("session lost", "session", uint64(id), "name", s.name)
 		}

@@ -42,6 +42,7 @@ func (l *lead) loadTrust(tx meta.Tx) error {
 		}
 	}
 	l.m.cfg.Ring.SetTrust(&t.trust)
+	l.deathProven() // sessions of a key that was revoked are lost at once
 	if old := l.trusted.Swap(t); old != nil {
 		close(old.replaced)
 	}

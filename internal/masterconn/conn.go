@@ -89,6 +89,7 @@ type Conn struct {
 	closed   bool
 	now      *session      // nil between a loss and the next session
 	changed  chan struct{} // closed when something Do may wait for changed
+	refused  error         // why there will be no next session
 	ticket   []byte
 	lease    clock.Time // answers from caches may be given until then (I-6)
 	every    time.Duration
@@ -160,11 +161,13 @@ func (c *Conn) Session() ashlar.SessionID {
 func (c *Conn) WaitSession(ctx context.Context) (ashlar.SessionID, <-chan struct{}, error) {
 	for {
 		c.mu.Lock()
-		s, closed, changed := c.now, c.closed, c.changed
+		s, closed, refused, changed := c.now, c.closed, c.refused, c.changed
 		c.mu.Unlock()
 		switch {
 		case closed:
 			return 0, nil, errClosed
+		case refused != nil:
+			return 0, nil, refused
 		case s != nil:
 			return s.id, s.lost, nil
 		}
@@ -279,7 +282,7 @@ func (c *Conn) open(ctx context.Context) error {
 			c.renewed(nil, sent, reply.LeaseMs, reply.Ticket)
 			if err = c.hello(ctx, v, s); err == nil {
 				c.mu.Lock()
-				c.now = s
+				c.now, c.refused = s, nil
 				c.change()
 				c.mu.Unlock()
 				return nil

@@ -44,6 +44,11 @@ func (c *Conn) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Messag
 // sent anything.
 func (c *Conn) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	if in == 0 {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.refused != nil {
+			return c.refused
+		}
 		return ashlar.E("session", ashlar.NoSession, "", nil)
 	}
 	return c.doIn(ctx, in, cred, body, reply)
@@ -96,12 +101,14 @@ func (c *Conn) ready(ctx context.Context) (*session, *view, error) {
 	for {
 		c.mu.Lock()
 		v := c.leader.view()
-		s, closed, changed := c.now, c.closed, c.changed
+		s, closed, refused, changed := c.now, c.closed, c.refused, c.changed
 		said := s != nil && v != nil && s.helloAt == v.number && !s.needHello
 		c.mu.Unlock()
 		switch {
 		case closed:
 			return nil, nil, errClosed
+		case refused != nil:
+			return nil, nil, refused
 		case said:
 			return s, v, nil
 		}

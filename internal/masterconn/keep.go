@@ -43,6 +43,11 @@ func (c *Conn) keep(ctx context.Context) {
 				another = nil
 				break // Close follows
 			}
+			if errors.As(err, new(shutOut)) {
+				c.refuse(err)
+			} else if v != nil && errors.Is(err, ashlar.Auth) {
+				c.leader.drop(v) // to hear what the others say
+			}
 			c.log.Debug("session not renewed", "err", err)
 			if !b.wait(ctx, c.clock, c.leader.after(v)) {
 				return
@@ -93,5 +98,21 @@ func (c *Conn) step(ctx context.Context, renew bool) (*view, error) {
 	default:
 		c.leader.again(ctx, v, err)
 		return v, err
+	}
+}
+
+// refuse gives the session up because the masters do not let this process in. Until they do
+// again nobody waits for the next.
+func (c *Conn) refuse(why error) {
+	c.mu.Lock()
+	s, first := c.now, c.refused == nil
+	c.refused = why
+	c.change()
+	c.mu.Unlock()
+	if first {
+		c.log.Error("the masters refuse this client", "err", why)
+	}
+	if s != nil {
+		c.lose(s)
 	}
 }

@@ -266,11 +266,14 @@ func (l *Leader) search(ctx context.Context) error {
 		return ashlar.E("find leader", ashlar.Invalid, "", errors.New("no master's address is known"))
 	}
 	var refusal, failure error
-	answered := false
+	answered, shut := false, 0
 	var stale *told
 	for range n {
 		a := <-answers
 		if a.err != nil {
+			if ashlar.KindOf(a.err) == ashlar.Auth {
+				shut++
+			}
 			if k := ashlar.KindOf(a.err); k == ashlar.Auth || k == ashlar.Version || k == ashlar.WrongCluster {
 				refusal = a.err
 			} else {
@@ -294,11 +297,20 @@ func (l *Leader) search(ctx context.Context) error {
 		return ashlar.E("find leader", ashlar.Unreachable, stale.reply.Leader, errors.New("did not answer"))
 	case answered:
 		return ashlar.E("find leader", ashlar.NotReady, "", errors.New("the masters have no leader"))
+	case shut > n/2:
+		return shutOut{refusal}
 	case refusal != nil:
 		return refusal
 	}
 	return ashlar.E("find leader", ashlar.Unreachable, "", fmt.Errorf("no master answers: %w", failure))
 }
+
+// shutOut is the refusal of most masters to let this process in, while none does: its key was
+// revoked, or the secret retired.
+type shutOut struct{ error }
+
+// Unwrap returns what a master has said.
+func (s shutOut) Unwrap() error { return s.error }
 
 // believable tells whether an answer is more than the memory of a leader that
 // just failed: it names another one, or comes from the leader itself.

@@ -11,10 +11,12 @@ import (
 // watchLeases waits for recalls, of one session after the other, until ctx
 // ends.
 func (c *Conn) watchLeases(ctx context.Context) {
+	var b backoff
 	for ctx.Err() == nil {
 		id, lost, err := c.WaitSession(ctx)
-		if err != nil {
-			return
+		if err != nil { // masters that refuse this process may take it again
+			b.wait(ctx, c.clock, nil)
+			continue
 		}
 		sctx, cancel := context.WithCancel(ctx)
 		stop := make(chan struct{})

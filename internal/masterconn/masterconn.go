@@ -12,7 +12,8 @@
 // refused for that reason only makes Conn ask). OnLost is called, a new
 // session is opened, and operations go on under it: those that were certainly
 // never evaluated get a new sequence, the others end with OutcomeUnknown,
-// because an operation is never retried under another session.
+// because an operation is never retried under another session. While the masters
+// do not let the process in at all, everything fails at once with their reason.
 //
 // # Lock order
 //

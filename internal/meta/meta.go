@@ -133,7 +133,7 @@ func evaluate(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) 
 
 func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) {
 	ns := namespace.Env{Now: env.Now, Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together}
-	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body}
+	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By}
 	reply, note, handled, err := namespace.Evaluate(tx, &ns, &call)
 	if handled {
 		return reply, note, err

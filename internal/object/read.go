@@ -112,6 +112,6 @@ func (r *readRequest) done() error {
 
 func address(ref *Ref, k *known, session ashlar.SessionID, chunk uint32) wire.Address {
 	return wire.Address{
-		Group: k.group.ID, Epoch: k.group.Epoch, Session: session, Layer: ref.Layer, Gen: ref.Gen, Chunk: chunk,
+		Group: k.group.ID, Epoch: k.group.Epoch, Session: session, Layer: ref.Layer, Gen: ref.Gen, Chunk: chunk, Grant: ref.Grant,
 	}
 }

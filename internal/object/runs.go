@@ -14,7 +14,7 @@ import (
 // is told by whole blocks. It fails as ReadAt does; what the layout does not
 // cover is a hole.
 func (s *Store) Seek(ctx context.Context, ref *Ref, off, size uint64, hole bool) (uint64, error) {
-	return s.chunkMap(ref, 0).find(ctx, off, size, hole)
+	return s.chunkMap(ref, nil).find(ctx, off, size, hole)
 }
 
 // find is Seek with what was learned before.
@@ -71,13 +71,13 @@ func (m *chunkMap) nothingBefore(chunk uint32) uint64 {
 // Data returns the runs of data in [off, off+n), in order: start and end of
 // each, in whole blocks but cut to the range.
 func (s *Store) Data(ctx context.Context, ref *Ref, off, n uint64) (runs [][2]uint64, err error) {
-	return s.chunkMap(ref, 0).all(ctx, off, off+n)
+	return s.chunkMap(ref, nil).all(ctx, off, off+n)
 }
 
 // Changed returns where in [off, off+n) the object may differ from another that it
 // was cloned from or together with, as Data does: where one of them was written
-// since. The other is given by its layer, and has the same layout.
-func (s *Store) Changed(ctx context.Context, ref *Ref, than ashlar.LayerID, off, n uint64) (runs [][2]uint64, err error) {
+// since. The other has the same layout.
+func (s *Store) Changed(ctx context.Context, ref, than *Ref, off, n uint64) (runs [][2]uint64, err error) {
 	return s.chunkMap(ref, than).all(ctx, off, off+n)
 }
 
@@ -103,12 +103,12 @@ type span struct{ after, next uint32 }
 type chunkMap struct {
 	store *Store
 	ref   *Ref
-	than  ashlar.LayerID             // of Changed
+	than  *Ref                       // of Changed
 	runs  map[uint32]*wire.RunsReply // of chunks with data
 	empty map[ashlar.PGID]span       // chunks that a group has nothing of
 }
 
-func (s *Store) chunkMap(ref *Ref, than ashlar.LayerID) *chunkMap {
+func (s *Store) chunkMap(ref, than *Ref) *chunkMap {
 	return &chunkMap{store: s, ref: ref, than: than, runs: map[uint32]*wire.RunsReply{}, empty: map[ashlar.PGID]span{}}
 }
 
@@ -163,7 +163,7 @@ type runsRequest struct {
 	ref   *Ref
 	chunk uint32
 	len   uint32
-	than  ashlar.LayerID
+	than  *Ref
 	reply wire.RunsReply
 }
 
@@ -173,7 +173,11 @@ func (r *runsRequest) prepare(ctx context.Context, k *known) (wire.Message, wire
 		return nil, nil, err
 	}
 	r.reply = wire.RunsReply{}
-	return &wire.Runs{Address: address(r.ref, k, session, r.chunk), Len: r.len, Than: r.than}, &r.reply, nil
+	m := &wire.Runs{Address: address(r.ref, k, session, r.chunk), Len: r.len}
+	if r.than != nil {
+		m.Than, m.ThanGrant = r.than.Layer, r.than.Grant
+	}
+	return m, &r.reply, nil
 }
 
 func (r *runsRequest) failed(error) {}

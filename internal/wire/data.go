@@ -51,6 +51,7 @@ type Address struct {
 	Layer   ashlar.LayerID
 	Gen     ashlar.Generation
 	Chunk   uint32
+	Grant   Grant
 }
 
 func (a *Address) fields(c *Codec) {

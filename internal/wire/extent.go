@@ -14,6 +14,8 @@ type Runs struct {
 	Off  uint32
 	Len  uint32
 	Than ashlar.LayerID
+	// ThanGrant is the grant for Than.
+	ThanGrant Grant
 }
 
 // Kind implements Message.

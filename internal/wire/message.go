@@ -78,6 +78,7 @@ type Payloader interface {
 func Encode(b []byte, m Message) ([]byte, error) {
 	c := Codec{b: b}
 	m.Fields(&c)
+	codeGrants(&c, m)
 	return c.b, c.err
 }
 
@@ -85,6 +86,7 @@ func Encode(b []byte, m Message) ([]byte, error) {
 func Decode(b []byte, m Message) error {
 	c := Codec{b: b, reading: true}
 	m.Fields(&c)
+	codeGrants(&c, m)
 	return c.Finish()
 }
 

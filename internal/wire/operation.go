@@ -102,6 +102,8 @@ type Operation struct {
 	// For is the tenant that it is done for, if any.
 	For  Tenancy
 	Body Message
+	// By is not sent. The leader notes here the key that has asked, unless that administers.
+	By *Holder
 }
 
 // Kind implements Message.
@@ -213,6 +215,7 @@ type Object struct {
 	Layer  ashlar.LayerID
 	Gen    ashlar.Generation
 	Layout ashlar.Layout
+	Grant  Grant
 }
 
 // CodeObject codes an object.

@@ -229,7 +229,7 @@ func (m *SessionClose) Fields(c *Codec) {
 
 // Ticket proves to a chunkserver that the masters know a session. MAC is the
 // HMAC-SHA256 of the encoded fields before it under the ticket key, which is
-// derived from the cluster secret. Expires is in the masters' time, which
+// derived from the cluster secret, for a key's session from Trust.GrantKey. Expires is in the masters' time, which
 // chunkservers learn with every renewal.
 type Ticket struct {
 	Cluster     ashlar.ClusterID

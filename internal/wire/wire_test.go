@@ -36,7 +36,9 @@ func fill(v reflect.Value, n *uint64, depth int) {
 	case reflect.Bool:
 		v.SetBool(true)
 	case reflect.String:
-		v.SetString("s")
+		if v.Type() != reflect.TypeFor[Grant]() { // a message is whole without
+			v.SetString("s")
+		}
 	case reflect.Int64:
 		v.SetInt(int64(*n))
 	case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:

@@ -118,8 +118,10 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	if err != nil {
 		return nil, "", err
 	}
-	if r, ok := reply.(*wire.DelegatedLocks); ok && r.Granted {
-		t.Leases.Delegated(lease.Locks{Inode: o.Body.(*wire.DelegateLocks).Inode, Session: o.Session})
+	// A client that uses a sequence twice is given the answer to another question.
+	r, _ := reply.(*wire.DelegatedLocks)
+	if m, ok := o.Body.(*wire.DelegateLocks); ok && r != nil && r.Granted {
+		t.Leases.Delegated(lease.Locks{Inode: m.Inode, Session: o.Session})
 	}
 	if ino := barred(o.Body, reply); ino != 0 {
 		if err := t.Undelegated(tx, ino); err != nil {
@@ -179,7 +181,7 @@ func (t *Tables) Recall(s ashlar.SessionID, r *Recall) *lease.Wait {
 func barred(body, reply wire.Message) ashlar.Inode {
 	switch m := body.(type) {
 	case *wire.SetLock:
-		if !reply.(*wire.LockReply).Granted {
+		if r, ok := reply.(*wire.LockReply); ok && !r.Granted {
 			return m.Lock.Inode
 		}
 	case *wire.WaitLock:

@@ -59,6 +59,7 @@ const (
 	KindTenant       Kind = 0x15 // a client of gateways
 	KindTenantName   Kind = 0x16 // address and name -> tenant
 	KindNote         Kind = 0x17 // tenant, key -> what its host keeps
+	KindSessionKey   Kind = 0x18 // session -> the key that it was opened with
 	KindPool         Kind = 0x20
 	KindPoolName     Kind = 0x21 // name -> pool
 	KindNode         Kind = 0x22
@@ -107,6 +108,7 @@ const (
 	KindLock     Kind = 0x50 // inode, class, session, owner -> locked ranges
 	KindLocker   Kind = 0x51 // session, inode: the session holds a lock there
 	KindShare    Kind = 0x52 // inode -> how tenants have it open
+	KindReserved Kind = 0x53 // key, last of the numbers that it was given -> the first
 )
 
 // The counters. Each is the next id to give out.
@@ -188,6 +190,9 @@ func Fence(revision uint64) []byte {
 
 // SessionEnd marks a session to be swept away.
 func SessionEnd(id ashlar.SessionID) []byte { return u64key(KindSessionEnd, id, 0) }
+
+// SessionKey is the key that a session was opened with.
+func SessionKey(id ashlar.SessionID) []byte { return u64key(KindSessionKey, id, 0) }
 
 // Tenant is a tenant's record.
 func Tenant(id ashlar.SessionID) []byte { return u64key(KindTenant, id, 0) }
@@ -345,6 +350,17 @@ func Locker(s ashlar.SessionID, ino ashlar.Inode) []byte {
 func Lockers(p ashlar.Partition, s ashlar.SessionID) (lo, hi []byte) {
 	lo = binary.BigEndian.AppendUint64(makeIn(p, KindLocker, 8), uint64(s))
 	return lo, after(lo)
+}
+
+// Reserved is numbers of inodes that a client's key was given, by the last of them.
+func Reserved(by uint64, last ashlar.Inode) []byte {
+	k := binary.BigEndian.AppendUint64(makeIn(ashlar.PartitionOf(last), KindReserved, 16), by)
+	return binary.BigEndian.AppendUint64(k, uint64(last))
+}
+
+// ReservedFrom returns the bounds of those that end with an inode or later.
+func ReservedFrom(by uint64, ino ashlar.Inode) (lo, hi []byte) {
+	return Reserved(by, ino), after(Reserved(by, ino)[:head+8])
 }
 
 // Name is a named lock.

@@ -8,7 +8,7 @@ import (
 )
 
 // shape tells how the parts of a kind's keys are written: 8 and 4 are
-// integers of as many bytes, 1 a byte, u a uuid, s the rest as a string.
+// integers of as many bytes, 1 a byte, x the ID of a key, u a uuid, s the rest as a string.
 type shape struct{ name, parts string }
 
 var shapes = map[Kind]shape{
@@ -27,7 +27,7 @@ var shapes = map[Kind]shape{
 	KindQuota: {"quota", "4"}, KindRecount: {"recount", "8"}, KindLayer: {"layer", "8"}, KindMerge: {"merge", "8"},
 	KindEvents: {"events", ""}, KindEvent: {"event", "8"}, KindSource: {"source", "8"},
 	KindSourceEvent: {"source-event", "88"}, KindCondition: {"condition", "s"},
-	KindName: {"name", "s"}, KindNamer: {"namer", "8s"},
+	KindName: {"name", "s"}, KindNamer: {"namer", "8s"}, KindSessionKey: {"session-key", "8"}, KindReserved: {"reserved", "x8"},
 	KindAuthority: {"authority", ""}, KindHolder: {"holder", "8"}, KindHolderName: {"holder-name", "s"},
 	KindTenant: {"tenant", "8"}, KindTenantName: {"tenant-name", "s"}, KindNote: {"note", "88"}, KindShare: {"share", "8"},
 	KindDocument: {"document", "s"}, KindDocuments: {"documents", ""},
@@ -56,6 +56,8 @@ func String(k []byte) string {
 				n &= partitionMask
 			}
 			out, rest = append(out, strconv.FormatUint(n, 10)), rest[8:]
+		case p == 'x' && len(rest) >= 8:
+			out, rest = append(out, hex.EncodeToString(rest[:8])), rest[8:]
 		case p == '4' && len(rest) >= 4:
 			out, rest = append(out, strconv.FormatUint(uint64(binary.BigEndian.Uint32(rest)), 10)), rest[4:]
 		case p == '1' && len(rest) >= 1:

@@ -86,3 +86,11 @@ func (o *op) names(s ashlar.SessionID, limit int, more *bool) (out []string) {
 	})
 	return out
 }
+
+// Count returns of how many files and names a session holds locks.
+func Count(tx key.Tx, s ashlar.SessionID) (n int) {
+	count := func(lo, hi []byte) { tx.Scan(lo, hi, func(_, _ []byte) bool { n++; return true }) }
+	count(key.Lockers(key.VolumePartition, s))
+	count(key.Range64(key.KindNamer, s))
+	return n
+}

@@ -62,6 +62,9 @@ func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 		if there || m.Open || m.Unnamed || !m.Exclusive {
 			return nil, o.fail(ashlar.Invalid, "made twice, open, without a name, or found")
 		}
+		if err := o.mayNumber(j.Inode); err != nil {
+			return nil, err
+		}
 		o.given = j.Inode
 		reply, err = o.make(m)
 		o.given = 0
@@ -157,6 +160,9 @@ func (o *op) reserveInodes(m *wire.ReserveInodes) (wire.Message, error) {
 		return nil, err
 	}
 	first := ashlar.InPartition[ashlar.Inode](p, id)
+	if o.by != nil {
+		key.StoreNumber(o.tx, key.Reserved(uint64(o.by.ID), first+ashlar.Inode(m.N-1)), first)
+	}
 	o.say("reserve inodes").sayInode(first).say("and on:").sayNumber(uint64(m.N))
 	return &wire.ReserveInodesReply{First: first}, nil
 }

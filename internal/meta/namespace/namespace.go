@@ -94,6 +94,7 @@ type Call struct {
 	Session ashlar.SessionID
 	Cred    *ashlar.Cred
 	Body    wire.Message
+	By      *wire.Holder // the key that asks, nil for who administers
 	// Given is the number of the inode to be made, 0 for the next one.
 	Given ashlar.Inode
 }
@@ -111,6 +112,9 @@ type op struct {
 	given   ashlar.Inode // number of the inode to be made, 0 for the next one
 	done    bool         // its client has done it already: no limit refuses it
 
+	by       *wire.Holder // as in Call
+	reserved Reserved     // of its numbers, those looked at last
+
 	// What is counted towards quotas and the volume, written once at the end.
 	volume    ashlar.VolumeID
 	partition ashlar.Partition
@@ -123,7 +127,7 @@ type op struct {
 // Evaluate evaluates a call. handled is false, and nothing was done, for a
 // body that is not namespace's. note is empty when nothing was changed.
 func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
-	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred}
+	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By}
 	reply, handled, err = o.dispatch(call.Body)
 	if !handled || err != nil {
 		return nil, "", handled, err

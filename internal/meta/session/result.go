@@ -68,13 +68,21 @@ func Outcome(tx key.Tx, m *wire.Outcome) (*wire.OutcomeReply, error) {
 	case s == nil || m.Seq < s.Floor:
 		return nil, ashlar.E("outcome", ashlar.OutcomeUnknown, "", nil)
 	}
-	var r result
-	ok, err := key.Load(tx, key.Result(m.Session, m.Seq), &r)
-	if err != nil || !ok {
+	kept, err := Kept(tx, m.Session, m.Seq)
+	if kept == nil {
 		return &wire.OutcomeReply{}, err
 	}
-	b, err := wire.Encode(nil, r.Reply)
+	b, err := wire.Encode(nil, kept)
 	return &wire.OutcomeReply{Done: true, Result: b}, err
+}
+
+// Kept returns the result of a change, nil if none is kept.
+func Kept(tx key.Tx, id ashlar.SessionID, seq uint64) (wire.Message, error) {
+	var r result
+	if _, err := key.Load(tx, key.Result(id, seq), &r); err != nil {
+		return nil, err
+	}
+	return r.Reply, nil
 }
 
 // IsResult tells whether an error is the result of an operation, to be kept

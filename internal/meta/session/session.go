@@ -124,6 +124,7 @@ type Request struct {
 	Node        ashlar.NodeID // for a chunkserver's session
 	Leases      bool          // it may hold leases
 	Process     ashlar.Incarnation
+	Key         wire.KeyID // 0 for none
 }
 
 // Make makes a session. A retry, told by incarnation and nonce, returns the
@@ -142,7 +143,11 @@ func Make(tx key.Tx, now int64, r *Request) (s *Session, existed bool, err error
 			if err != nil {
 				return nil, false, err
 			}
-			if s != nil && s.State == Open {
+			of, err := KeyOf(tx, ashlar.SessionID(id))
+			if err != nil {
+				return nil, false, err
+			}
+			if s != nil && s.State == Open && of == r.Key {
 				return s, true, nil
 			}
 		}
@@ -156,6 +161,9 @@ func Make(tx key.Tx, now int64, r *Request) (s *Session, existed bool, err error
 		Nonce: r.Nonce, Node: r.Node, State: Open, Opened: now, Floor: 1, Leases: r.Leases, Process: r.Process,
 	}
 	key.Store(tx, key.Session(s.ID), s)
+	if r.Key != 0 {
+		key.StoreNumber(tx, key.SessionKey(s.ID), r.Key)
+	}
 	if r.Nonce != 0 {
 		key.StoreNumber(tx, key.SessionNonce(r.Incarnation, r.Nonce), s.ID)
 	}
@@ -338,6 +346,9 @@ func forget(tx key.Tx, id ashlar.SessionID) error {
 		return nil
 	}
 	tx.Delete(key.Session(id))
+	if _, ok := tx.Get(key.SessionKey(id)); ok {
+		tx.Delete(key.SessionKey(id))
+	}
 	if s.Fence != 0 {
 		tx.Delete(key.Fence(s.Fence))
 	}

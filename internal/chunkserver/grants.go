@@ -1,0 +1,69 @@
+package chunkserver
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// allowKeys opens the requests of clients to keys that do not administer.
+func (s *Server) allowKeys() {
+	for _, m := range []wire.Message{
+		&wire.Attach{}, &wire.Read{}, &wire.ReadBeside{}, &wire.Runs{}, &wire.Sync{}, &wire.Write{}, &wire.CopyRange{},
+	} {
+		s.cfg.Server.Allow(m.Kind(), s.granted)
+	}
+}
+
+// granted refuses a key's request unless it has a grant for every layer that it names. What lies
+// under a layer shows through it without one: a stack is of one volume.
+func (s *Server) granted(r *rpc.Request) error {
+	const read, write = false, true
+	h := &r.Peer.Holder
+	switch m := r.Msg.(type) {
+	case *wire.Attach:
+		return nil
+	case *wire.Read:
+		return s.takeGrant(h, &m.Address, read)
+	case *wire.ReadBeside:
+		return s.takeGrant(h, &m.Address, read)
+	case *wire.Sync:
+		return s.takeGrant(h, &m.Address, read)
+	case *wire.Runs:
+		if err := s.takeGrant(h, &m.Address, read); err != nil || m.Than == 0 {
+			return err
+		}
+		return s.takeGrant(h, &wire.Address{Layer: m.Than, Grant: m.ThanGrant}, read)
+	case *wire.Write:
+		return s.takeGrant(h, &m.Address, write)
+	case *wire.CopyRange:
+		return cmp.Or(s.takeGrant(h, &m.Address, write), s.takeGrant(h, &m.Source, read))
+	}
+	return ashlar.Permission
+}
+
+// takeGrant judges the grant of an address and takes it out: other nodes need none, and those of
+// an earlier release know none.
+func (s *Server) takeGrant(h *wire.Holder, a *wire.Address, write bool) error {
+	t, ok := s.cfg.Ring.Granted(h.ID, a.Layer, a.Grant)
+	a.Grant = ""
+	if !ok || a.Gen > t.Gen || write && !t.Write {
+		return ashlar.E("request", ashlar.Permission, fmt.Sprintf("layer %x", uint64(a.Layer)), fmt.Errorf("key %s has no grant for this", h.Name))
+	}
+	return nil
+}
+
+// openTicket opens the ticket that a holder shows.
+func (s *Server) openTicket(h *wire.Holder, ticket []byte) (*wire.Ticket, error) {
+	if h.Kind == wire.HolderSecret || h.Kind == wire.HolderNode {
+		return rpc.OpenTicket(s.cfg.Secret, ticket)
+	}
+	secret, err := s.cfg.Ring.TicketSecret(h.ID)
+	if err != nil {
+		return nil, err
+	}
+	return rpc.OpenTicket(secret, ticket)
+}

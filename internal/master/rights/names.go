@@ -1,0 +1,81 @@
+package rights
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/meta/document"
+	"github.com/ashlarfs/ashlar/internal/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// images begins the names of the documents of images, image/POOL/NAME, and those of their owners'
+// locks, image/UUID (docs/format/image.md).
+const images = "image/"
+
+// hasImage tells whether a document is of an image in a pool whose images the key has.
+func (c *check) hasImage(name string) bool {
+	rest, image := strings.CutPrefix(name, images)
+	end := strings.LastIndexByte(rest, '/')
+	return image && end >= 0 && (len(c.key.Volumes) == 0 || c.hasNamed(ashlar.ImageVolume(rest[:end])))
+}
+
+// documents refuses to read any but those of the key's images. None are written: gateways do what
+// they say, with all rights.
+func (c *check) documents(prefix string) {
+	switch {
+	case !strings.HasPrefix(prefix, images):
+		c.forAdministrators()
+	case prefix != images && !c.hasImage(prefix):
+		c.refuse(ashlar.Permission, "is not for the images of that pool")
+	}
+}
+
+// locks refuses named locks but those called VOLUME:NAME after a volume of the key, and those of
+// its images. The name of no lock of the cluster's own begins like the former.
+func (c *check) locks(name string, mode wire.LockMode) {
+	if mode == wire.CW || mode >= wire.PW {
+		c.changes()
+	}
+	if _, held := c.tx.Get(key.Namer(c.op.Session, name)); held { // its volume may have another name by now
+		return
+	}
+	if uuid, ok := strings.CutPrefix(name, images); ok {
+		if c.changes(); c.key.Squash || !c.hasUUID(uuid) {
+			c.refuse(ashlar.Permission, "may not own that image")
+		}
+		return
+	}
+	if volume, _, ok := strings.Cut(name, ":"); !ok || !c.hasNamed(volume) {
+		c.refuse(ashlar.Permission, "may not administer, and takes only locks called VOLUME:NAME after a volume that it is for")
+	}
+}
+
+// hasUUID tells whether one of the key's images has a UUID.
+func (c *check) hasUUID(uuid string) bool {
+	quoted := []byte(`"uuid":"` + uuid + `"`)
+	for after := ""; ; {
+		page := c.page(images, after)
+		for _, d := range page.Documents {
+			var image struct{ UUID string }
+			if bytes.Contains(d.Value, quoted) && json.Unmarshal(d.Value, &image) == nil && image.UUID == uuid {
+				return c.hasImage(d.Name)
+			}
+			after = d.Name
+		}
+		if !page.More {
+			return false
+		}
+	}
+}
+
+// page lists documents, whoever's they are.
+func (c *check) page(prefix, after string) *wire.DocumentsPage {
+	reply, _, _, err := document.Evaluate(c.tx, &wire.ListDocuments{Prefix: prefix, After: after})
+	if c.fail(err); err != nil {
+		return &wire.DocumentsPage{}
+	}
+	return reply.(*wire.DocumentsPage)
+}

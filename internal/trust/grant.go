@@ -1,0 +1,74 @@
+package trust
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A grant is
+//
+//	+-----+-------+------------------------------------------------------------+
+//	| gen | write | HMAC-SHA256(GrantKey, 'g', key, layer, gen, write), its    |
+//	| u64 | u8    | first 16 bytes                                             |
+//	+-----+-------+------------------------------------------------------------+
+const (
+	grantTerms = 8 + 1
+	grantSize  = grantTerms + 16
+)
+
+// What is signed under Trust.GrantKey begins with one of these.
+const (
+	signsGrant   = 'g'
+	signsTickets = 't'
+)
+
+// Terms are what a grant says of a layer.
+type Terms struct {
+	// Gen is the latest generation that requests may name: a chunkserver takes that for the
+	// masters' word that a cut is done (I-10).
+	Gen   ashlar.Generation
+	Write bool
+}
+
+// Grant returns a grant for a key, "" while the masters have not been heard of.
+func (r *Ring) Grant(to wire.KeyID, layer ashlar.LayerID, t Terms) wire.Grant {
+	b := binary.LittleEndian.AppendUint64(make([]byte, 0, 8+grantSize), uint64(layer))
+	b = append(binary.LittleEndian.AppendUint64(b, uint64(t.Gen)), 0)
+	if t.Write {
+		b[len(b)-1] = 1
+	}
+	mac, err := r.sign(signsGrant, to, b)
+	if err != nil {
+		return ""
+	}
+	return wire.Grant(append(b[8:], mac[:grantSize-grantTerms]...))
+}
+
+// Granted returns the terms of a grant, and whether it is one for this key and layer.
+func (r *Ring) Granted(to wire.KeyID, layer ashlar.LayerID, g wire.Grant) (Terms, bool) {
+	if len(g) != grantSize {
+		return Terms{}, false
+	}
+	t := Terms{Gen: ashlar.Generation(binary.LittleEndian.Uint64([]byte(g))), Write: g[8] == 1}
+	return t, hmac.Equal([]byte(g), []byte(r.Grant(to, layer, t)))
+}
+
+// TicketSecret returns what the tickets of a key's sessions are signed with, in place of the
+// cluster's secret: they are of no use to another key, and the secret makes none.
+func (r *Ring) TicketSecret(of wire.KeyID) ([]byte, error) { return r.sign(signsTickets, of, nil) }
+
+func (r *Ring) sign(what byte, id wire.KeyID, b []byte) ([]byte, error) {
+	secret := r.Trust().GrantKey
+	if len(secret) == 0 {
+		return nil, ashlar.E("grant", ashlar.NotReady, "", errors.New("the node has not heard from the masters yet"))
+	}
+	h := hmac.New(sha256.New, secret)
+	h.Write(binary.LittleEndian.AppendUint64([]byte{what}, uint64(id)))
+	h.Write(b)
+	return h.Sum(nil), nil
+}
