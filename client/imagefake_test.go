@@ -369,7 +369,7 @@ func (d *layers) Data(_ context.Context, ref *object.Ref, off, n uint64) (runs [
 // Changed implements blockdev.Data.
 func (d *layers) Changed(_ context.Context, ref, than *object.Ref, off, n uint64) (runs [][2]uint64, err error) {
 	err = d.m.request(func() error {
-		a, b := d.stack(ref.Layer), d.stack(than)
+		a, b := d.stack(ref.Layer), d.stack(than.Layer)
 		runs = d.where(off, n, func(k uint64) bool { return !bytes.Equal(d.block(a, k), d.block(b, k)) }, a, b)
 		return nil
 	})

@@ -1,0 +1,272 @@
+package rights
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/meta/key"
+	"github.com/ashlarfs/ashlar/internal/meta/session"
+	"github.com/ashlarfs/ashlar/internal/trust/trusttest"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func TestEveryKindIsDecided(t *testing.T) {
+	const both = " GetGroups GetStatus ListDocuments WatchDocuments "
+	requests := strings.Fields(both + "FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchLeases WatchRecalls")
+	reads := strings.Fields(both + `Outcome FindVolume Lookup GetAttr Readlink Readdir GetXattr ListXattr StatFS GetQuotas Access Open
+		Release GetJournalKinds AcquireLease ReturnLeases TestLock SetLock WaitLock SetName WaitName WatchName`)
+	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal
+		GetAllowance Reserve Grow Commit Commits RaiseLeases DelegateLocks ReturnLocks`)
+	w := newWorld(t)
+	for _, k := range wire.Kinds() {
+		m := wire.New(k)
+		name := reflect.TypeOf(m).Elem().Name()
+		if name == "Operation" {
+			continue
+		}
+		w.harmless(m)
+		for _, c := range []struct {
+			who  *wire.Holder
+			m    wire.Message
+			want []string
+		}{
+			{w.key(wire.Rights{}), m, requests},
+			{w.key(wire.Rights{}), &wire.Operation{Body: m}, slices.Concat(reads, changes)},
+			{w.key(wire.Rights{ReadOnly: true}), &wire.Operation{Body: m}, reads},
+			{w.key(wire.Rights{}), &wire.Operation{Body: m, For: wire.Tenancy{ID: 1}}, nil},
+			{&wire.Holder{Kind: wire.HolderToken}, m, nil},
+		} {
+			if err := Check(w, c.who, c.m); (err == nil) != slices.Contains(c.want, name) {
+				t.Errorf("%s in %T with %+v: %v", name, c.m, c.who.Rights, err)
+			}
+		}
+		if Open(k) != slices.Contains(requests, name) {
+			t.Errorf("%s is open: %v", name, Open(k))
+		}
+	}
+}
+
+// walk calls f for every value in v, before those within it.
+func walk(v reflect.Value, f func(reflect.Value)) {
+	if v.CanSet() {
+		f(v)
+	}
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		walk(v.Elem(), f)
+	case reflect.Struct:
+		for i := range v.NumField() {
+			walk(v.Field(i), f)
+		}
+	case reflect.Slice:
+		for i := range v.Len() {
+			walk(v.Index(i), f)
+		}
+	}
+}
+
+// harmless has a message name only what is ours, and returns where it names inodes.
+func (w *world) harmless(m wire.Message) (inos []*ashlar.Inode) {
+	name := "ours:lock"
+	switch m.(type) {
+	case *wire.FindVolume:
+		name = "ours"
+	case *wire.ListDocuments, *wire.WatchDocuments:
+		name = images
+	}
+	walk(reflect.ValueOf(m), func(v reflect.Value) {
+		switch p := v.Addr().Interface().(type) {
+		case *ashlar.Inode:
+			*p, inos = w.ours.file, append(inos, p)
+		case *string:
+			*p = name
+		case *wire.Message:
+			if *p == nil {
+				*p = new(wire.Make)
+			}
+		}
+		if v.Kind() == reflect.Slice && v.Len() == 0 {
+			v.Set(reflect.MakeSlice(v.Type(), 2, 2))
+		}
+	})
+	return inos
+}
+
+func journaled() []wire.Message {
+	return []wire.Message{&wire.Make{}, &wire.Remove{}, &wire.Rename{}, &wire.SetAttr{}, &wire.Link{}, &wire.SetXattr{}, &wire.RemoveXattr{}}
+}
+
+func TestEveryInodeThatAnOperationNamesIsLookedAt(t *testing.T) {
+	w := newWorld(t)
+	var all []wire.Message
+	for k := range rules {
+		all = append(all, wire.New(k))
+	}
+	for _, body := range journaled() {
+		all = append(all, &wire.Journal{List: []wire.Journaled{{Body: body}}})
+	}
+	for _, m := range all {
+		switch m.(type) {
+		case *wire.Release, *wire.RaiseLeases, *wire.ReturnLeases, *wire.SessionHello: // of what the session holds
+			continue
+		}
+		for i, ino := range w.harmless(m) {
+			ours := Check(w, w.key(wire.Rights{}), &wire.Operation{Body: m})
+			*ino = w.theirs.file
+			if theirs := Check(w, w.key(wire.Rights{}), &wire.Operation{Body: m}); ours != nil || !errors.Is(theirs, ashlar.Permission) {
+				t.Errorf("inode %d of %T: ours %v, theirs %v", i, m, ours, theirs)
+			}
+			*ino = w.ours.file
+		}
+	}
+}
+
+func (w *world) reserve(h *wire.Holder) ashlar.Inode {
+	return w.must(h, &wire.ReserveInodes{Inode: w.ours.Root, N: 5}).(*wire.ReserveInodesReply).First
+}
+
+func TestASessionClaimsOnlyWhatItCanHaveHad(t *testing.T) {
+	w := newWorld(t)
+	h := w.key(wire.Rights{})
+	unmade := w.reserve(h)
+	for ino, kept := range map[ashlar.Inode]bool{w.ours.file: true, unmade: true, w.theirs.file: false, unmade + 100: false} {
+		hello := &wire.SessionHello{Opens: []ashlar.Inode{ino}, Leases: []wire.HeldLease{{Inode: ino, Mode: ashlar.LeaseExclusive}}}
+		back := &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: ino, Open: true}}}
+		err := errors.Join(Check(w, h, hello), Check(w, h, &wire.Operation{Body: back}))
+		if err != nil || (len(hello.Opens) == 1) != kept || (len(hello.Leases) == 1) != kept || back.Leases[0].Open != kept {
+			t.Errorf("inode %x: %+v, %+v, %v", ino, hello, back, err)
+		}
+		if Check(w, w.key(wire.Rights{ReadOnly: true}), hello); len(hello.Leases) > 0 {
+			t.Errorf("a reader has %+v", hello.Leases)
+		}
+	}
+}
+
+func (w *world) journal(h *wire.Holder, ino ashlar.Inode) ashlar.Kind {
+	m := &wire.Make{Parent: w.ours.Root, Name: fmt.Sprint(ino), Type: ashlar.TypeFile, Exclusive: true}
+	return w.must(h, &wire.Journal{List: []wire.Journaled{{Inode: ino, Body: m}}}).(*wire.JournalReply).Results[0].What
+}
+
+func TestAJournalUsesOnlyTheNumbersOfItsKey(t *testing.T) {
+	w := newWorld(t)
+	h, other := w.key(wire.Rights{}), w.key(wire.Rights{})
+	other.ID++
+	before, ours, after := w.reserve(nil), w.reserve(h), w.reserve(other)
+	for ino := before; ino < after+5; ino++ {
+		if what := w.journal(h, ino); (what == ashlar.Other) != (ino == ours || ino == ours+2) {
+			t.Errorf("number %d from the first of its five: %v", int64(ino-ours), what)
+		}
+	}
+}
+
+func TestTheOutcomeOfAJournalComesWithGrants(t *testing.T) {
+	w := newWorld(t)
+	h, ring := w.key(wire.Rights{}), trusttest.New(t, nil).Node("n1")
+	w.journal(h, w.reserve(h))
+	session.Lose(w, w.session, 0)
+	m := &wire.Outcome{Session: w.session, Seq: w.seq}
+	reply, _ := session.Outcome(w, m)
+	var r wire.JournalReply
+	if err := Show(w, ring, h, m, reply); err != nil || wire.Decode(reply.Result, &r) != nil {
+		t.Fatal(reply, err)
+	}
+	if terms, ok := ring.Granted(h.ID, r.Results[0].Object.Layer, r.Results[0].Object.Grant); !ok || !terms.Write {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestAKeyFindsItsImagesBehindPagesOfOthers(t *testing.T) {
+	w := newWorld(t)
+	h := w.key(wire.Rights{Volumes: []ashlar.VolumeID{w.volume(ashlar.ImageVolume("default")).ID}})
+	put := func(name, value string) {
+		w.must(nil, &wire.PutDocuments{Documents: []wire.Document{{Name: name, Value: []byte(value)}}})
+	}
+	for i := range 40 {
+		put(fmt.Sprint("image/a/", i), fmt.Sprintf(`{"uuid":"%d"}%*s`, i, 60<<10, ""))
+	}
+	put("image/default/disk", `{"uuid":"ours"}`)
+	m := &wire.ListDocuments{Prefix: images}
+	page := w.must(h, m).(*wire.DocumentsPage)
+	if err := Show(w, nil, h, m, page); err != nil || page.More || len(page.Documents) != 1 || page.Documents[0].Name != "image/default/disk" {
+		t.Errorf("%d documents, more %v: %v", len(page.Documents), page.More, err)
+	}
+	for name, want := range map[string]bool{
+		"image/ours": true, "ours:x": true, "image/3": false, "image/none": false, "images/default": false,
+		"theirs:x": false, "ours": false, "gateways": false, "address/fd00::1": false,
+	} {
+		if _, err := w.do(h, &wire.SetName{Name: name, Mode: wire.EX}); (err == nil) != want {
+			t.Errorf("lock %s: %v", name, err)
+		}
+	}
+}
+
+// anything returns an operation that decodes, of values that are likely to mean something.
+func anything(rng *rand.Rand, kinds []wire.Kind) wire.Message {
+	for {
+		m := wire.New(kinds[rng.IntN(len(kinds))])
+		walk(reflect.ValueOf(m), func(v reflect.Value) {
+			switch p := v.Addr().Interface().(type) {
+			case *ashlar.Inode, *ashlar.LayerID:
+				v.SetUint(ashlar.InPartition[uint64](key.VolumePartition, 1+rng.Uint64N(1+rng.Uint64N(16))))
+			case *ashlar.FileType:
+				*p = []ashlar.FileType{ashlar.TypeFile, ashlar.TypeDir, ashlar.TypeSymlink, 0}[rng.IntN(4)]
+			case *string:
+				*p = []string{"a", "b", "c", "..", "", "user.a", "system.posix_acl_access", "ours:a", strings.Repeat("n", ashlar.PathMax)}[rng.IntN(9)]
+			case *bool:
+				*p = rng.IntN(2) == 0
+			case *wire.Message:
+				*p = journaled()[rng.IntN(7)]
+			default:
+				if n := rng.IntN(4); v.Kind() == reflect.Slice {
+					v.Set(reflect.MakeSlice(v.Type(), n, n))
+				} else if v.CanUint() {
+					v.SetUint([]uint64{0, 1, 1, 2, rng.Uint64N(8), 1 << rng.IntN(12), 1<<64 - 1}[rng.IntN(7)])
+				}
+			}
+		})
+		if b, err := wire.Encode(nil, m); err == nil && wire.Decode(b, m) == nil {
+			return m
+		}
+	}
+}
+
+func FuzzAKeyThatSendsAnythingStaysWithinItsRights(f *testing.F) {
+	for seed := range uint64(24) {
+		f.Add(seed)
+	}
+	kinds := slices.Sorted(maps.Keys(rules))
+	f.Fuzz(func(t *testing.T, seed uint64) {
+		w, rng := newWorld(t), rand.New(rand.NewPCG(seed, 0))
+		h := w.key(wire.Rights{ReadOnly: seed%4 == 0, Squash: seed%4 == 1})
+		theirs := func(ino ashlar.Inode) bool { return ino == w.theirs.Root || ino == w.theirs.file }
+		w.reserve(w.key(wire.Rights{}))
+		for range 1000 {
+			m, last := anything(rng, kinds), w.seq
+			if rng.IntN(8) == 0 {
+				w.seq-- // it is used again
+			}
+			reply, _ := w.do(h, m)
+			w.seq = last + 1
+			if touched := w.Touched(); slices.ContainsFunc(touched, theirs) || h.ReadOnly && len(touched) > 0 {
+				t.Fatalf("%T%+v has changed %x", m, m, touched)
+			}
+			wire.EachObject(reply, func(o *wire.Object, a *ashlar.Attr) {
+				if o.Layer == ashlar.LayerID(w.theirs.file+1) || a != nil && theirs(a.Inode) {
+					t.Fatalf("%T%+v shows %+v", m, m, reply)
+				}
+			})
+		}
+		if h.Squash {
+			if a := w.must(nil, &wire.Lookup{Parent: w.ours.Root, Name: "a"}).(*wire.Entry).Attr; a.UID != 0 || a.Mode != 0o600 || a.Version != 1 {
+				t.Fatalf("the file of root has become %+v", a)
+			}
+		}
+	})
+}
