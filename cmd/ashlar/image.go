@@ -170,7 +170,9 @@ func imageInfoOf(ctx context.Context, cl *client.Client, name string) (*imageInf
 		i.Used += r[1] - r[0]
 	}
 	if err == nil {
-		i.Owner, err = cl.ImageOwner(ctx, i.UUID)
+		if i.Owner, err = cl.ImageOwner(ctx, i.UUID); errors.Is(err, ashlar.Permission) {
+			i.Owner, err = "(shown to administrators)", nil
+		}
 	}
 	if err == nil && i.Parent != "" {
 		var now string

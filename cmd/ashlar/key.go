@@ -69,6 +69,9 @@ type keyInfo struct {
 	Revoked  time.Time      `json:"revoked,omitzero"`
 }
 
+// imagesOf is how the images of a pool are shown among the volumes of a key.
+func imagesOf(pool string) string { return "images:" + pool }
+
 func describeKey(k *wire.Key, volumes map[ashlar.VolumeID]string) keyInfo {
 	h := &k.Holder
 	i := keyInfo{
@@ -133,6 +136,9 @@ func runKeyList(ctx context.Context, g *global, a *admin, all bool) error {
 	volumes := map[ashlar.VolumeID]string{}
 	for _, v := range st.Volumes {
 		volumes[ashlar.VolumeID(v.ID)] = v.Name
+	}
+	for _, i := range st.Images {
+		volumes[ashlar.VolumeID(i.Volume)] = imagesOf(i.Pool)
 	}
 	infos, rows := []keyInfo{}, []table.Row(nil)
 	for _, k := range keys.Keys {

@@ -20,9 +20,9 @@ import (
 )
 
 type keyOptions struct {
-	rights        wire.Rights
-	volumes, from []string
-	output        string
+	rights                wire.Rights
+	volumes, images, from []string
+	output                string
 }
 
 func newKeyCreateCmd(g *global) *cobra.Command {
@@ -33,7 +33,8 @@ func newKeyCreateCmd(g *global) *cobra.Command {
 cluster. Its private key is made here, and is nowhere else. Copy it to that
 machine as /etc/ashlar/client.toml, mode 0600, or name it by --cluster.
 
-Without options a key reads and writes all volumes and does not administer.
+Without options a key reads and writes all volumes and images, and does not
+administer. With --volume or --images it has only what those name.
 What it may do never changes: make another, and revoke this one.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -41,7 +42,7 @@ What it may do never changes: make another, and revoke this one.
   ashlar key create ops --admin --output ~/ashlar.toml`,
 		Args: args(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, names []string) error {
-			for flag, values := range map[string][]string{"volume": o.volumes, "from": o.from} {
+			for flag, values := range map[string][]string{"volume": o.volumes, "images": o.images, "from": o.from} {
 				if c.Flags().Changed(flag) && len(values) == 0 { // by a variable that is not set: none would mean all
 					return usagef("--%s is empty", flag)
 				}
@@ -54,12 +55,14 @@ What it may do never changes: make another, and revoke this one.
 	}
 	f := c.Flags()
 	f.StringSliceVar(&o.volumes, "volume", nil, "a volume that it may use; repeat for more (default all)")
+	f.StringSliceVar(&o.images, "images", nil, "a pool whose images it may use, but not make or remove; repeat for more")
 	f.BoolVar(&o.rights.ReadOnly, "read-only", false, "it changes nothing")
 	f.BoolVar(&o.rights.Squash, "squash", false, "its root is nobody, and the masters check modes")
 	f.StringSliceVar(&o.from, "from", nil, "an address or network that it may come from; repeat for more (default any)")
 	f.BoolVar(&o.rights.Admin, "admin", false, "it may administer, and so do everything")
 	f.BoolVar(&o.rights.Encrypt, "encrypt", false, "its data is encrypted on the wire, whatever the cluster's switch says")
 	f.StringVarP(&o.output, "output", "o", "", "file to write, - for standard output (default NAME.toml)")
+	_ = c.RegisterFlagCompletionFunc("images", g.completeImagePools)
 	_ = c.RegisterFlagCompletionFunc("volume", g.completeVolumeNames)
 	return c
 }
@@ -69,7 +72,10 @@ func (o *keyOptions) check(name string) error {
 	if !config.ValidName(name) {
 		return usagef("key %q: %s", name, config.NameRule)
 	}
-	if len(o.volumes) > wire.KeyVolumesMax || len(o.from) > wire.KeyRangesMax {
+	if len(o.images) > 0 && o.rights.Squash {
+		return usagef("--images does not go with --squash: images are root's")
+	}
+	if len(o.volumes)+len(o.images) > wire.KeyVolumesMax || len(o.from) > wire.KeyRangesMax {
 		return usagef("a key names at most %d volumes and %d address ranges", wire.KeyVolumesMax, wire.KeyRangesMax)
 	}
 	for _, s := range o.from {
@@ -140,6 +146,13 @@ func (a *admin) createKey(ctx context.Context, name string, o *keyOptions) (info
 		}
 		names[ashlar.VolumeID(st.Volumes[i].ID)] = volume
 	}
+	for _, pool := range o.images {
+		i := slices.IndexFunc(st.Images, func(i wire.ImagesStatus) bool { return i.Pool == strings.TrimSpace(pool) })
+		if i < 0 {
+			return info, nil, hintf(ashlar.E("images of pool", ashlar.NotExist, pool, nil), "make the first one with `ashlar image create`")
+		}
+		names[ashlar.VolumeID(st.Images[i].Volume)] = imagesOf(st.Images[i].Pool)
+	}
 	h.Volumes = slices.Sorted(maps.Keys(names))
 	cluster, err := ashlar.ParseClusterID(st.Cluster)
 	if err != nil {
@@ -184,4 +197,16 @@ func (g *global) completeVolumeNames(c *cobra.Command, _ []string, _ string) (na
 		return nil
 	})
 	return names, cobra.ShellCompDirectiveNoFileComp
+}
+
+func (g *global) completeImagePools(c *cobra.Command, _ []string, _ string) (pools []string, _ cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+	defer cancel()
+	_ = g.withStatus(ctx, func(st *wire.Status) error { // nothing is offered then
+		for _, i := range st.Images {
+			pools = append(pools, i.Pool)
+		}
+		return nil
+	})
+	return pools, cobra.ShellCompDirectiveNoFileComp
 }

@@ -201,7 +201,7 @@ func (r *report) volumes() error {
 	for _, v := range list {
 		if pool, ok := ashlar.ImagePool(v.Name); ok {
 			r.s.Images = append(r.s.Images, wire.ImagesStatus{
-				Pool: pool, Count: document.Count(tx, ashlar.ImageDocument(pool, "")), Bytes: v.Bytes,
+				Pool: pool, Count: document.Count(tx, ashlar.ImageDocument(pool, "")), Bytes: v.Bytes, Volume: uint32(v.ID),
 			})
 			continue
 		}

@@ -255,6 +255,8 @@ type ImagesStatus struct {
 	Pool  string `json:"pool"`
 	Count int    `json:"count"`
 	Bytes uint64 `json:"bytes"`
+	// Volume is the hidden one that holds them, by which keys name them.
+	Volume uint32 `json:"volume_id,omitempty"`
 }
 
 // SessionState is one client session.

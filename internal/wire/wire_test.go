@@ -18,7 +18,9 @@ func fill(v reflect.Value, n *uint64, depth int) {
 	}
 	switch v.Kind() {
 	case reflect.Pointer:
-		fill(v.Elem(), n, depth)
+		if !v.IsNil() { // Operation.By is not sent
+			fill(v.Elem(), n, depth)
+		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			fill(v.Field(i), n, depth)

@@ -40,7 +40,7 @@ func TestEveryKindIsDecided(t *testing.T) {
 			{w.key(wire.Rights{}), m, requests},
 			{w.key(wire.Rights{}), &wire.Operation{Body: m}, slices.Concat(reads, changes)},
 			{w.key(wire.Rights{ReadOnly: true}), &wire.Operation{Body: m}, reads},
-			{w.key(wire.Rights{}), &wire.Operation{Body: m, For: wire.Tenancy{ID: 1}}, nil},
+			{w.key(wire.Rights{}), &wire.Operation{Body: m, For: wire.Tenancy{Turn: wire.Turn{ID: 1}}}, nil},
 			{&wire.Holder{Kind: wire.HolderToken}, m, nil},
 		} {
 			if err := Check(w, c.who, c.m); (err == nil) != slices.Contains(c.want, name) {

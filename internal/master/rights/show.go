@@ -73,7 +73,7 @@ func (c *check) showStatus(r *wire.StatusReply) {
 		Leader: s.Leader, Term: s.Term, Committed: s.Committed, Total: s.Total, Free: s.Free,
 		Masters: s.Masters, Nodes: s.Nodes, Disks: s.Disks, Pools: s.Pools, Groups: s.Groups,
 		Volumes: slices.DeleteFunc(s.Volumes, func(v wire.VolumeStatus) bool { return !c.hasVolume(ashlar.VolumeID(v.ID)) }),
-		Images:  slices.DeleteFunc(s.Images, func(i wire.ImagesStatus) bool { return !c.hasNamed(ashlar.ImageVolume(i.Pool)) }),
+		Images:  slices.DeleteFunc(s.Images, func(i wire.ImagesStatus) bool { return !c.hasVolume(ashlar.VolumeID(i.Volume)) }),
 		Sessions: slices.DeleteFunc(s.Sessions, func(x wire.SessionState) bool {
 			of, err := session.KeyOf(c.tx, ashlar.SessionID(x.ID))
 			c.fail(err)
