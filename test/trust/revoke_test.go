@@ -30,7 +30,7 @@ func TestALockPassesOnWhenItsKeyIsRevoked(t *testing.T) {
 			was, err := heir.Status(ctx)
 			c.check(err)
 			c.await("another leads", func() bool {
-				admin.Leader().Call(ctx, &wire.TransferLeader{Name: map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}[was.Leader]}, nil)
+				admin.Leader().Call(ctx, &wire.TransferLeader{}, nil)
 				st, err := heir.Status(ctx)
 				return err == nil && st.Leader != was.Leader
 			})
