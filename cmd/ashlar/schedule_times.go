@@ -20,6 +20,8 @@ var spanUnits = []struct {
 	seconds int64
 }{{"y", 365 * daySeconds}, {"w", weekSeconds}, {"d", daySeconds}, {"h", 3600}, {"m", 60}, {"s", 1}}
 
+const spanWanted = "a whole number with s, m (minutes), h, d, w or y, such as 15m or 30d"
+
 // parseSpan reads a number with a unit as seconds. Capitals are refused: 6M is months to many.
 func parseSpan(flag, text string) (int64, error) {
 	for _, u := range spanUnits {
@@ -29,7 +31,7 @@ func parseSpan(flag, text string) (int64, error) {
 			}
 		}
 	}
-	return 0, usagef("--%s %q: want a whole number with s, m (minutes), h, d, w or y, such as 15m or 30d", flag, text)
+	return 0, usagef("--%s %q: want %s", flag, text, spanWanted)
 }
 
 // spanText writes seconds as parseSpan reads them.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/alert"
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/config"
@@ -170,6 +171,7 @@ type node struct {
 	master      *master.Role
 	chunkserver *chunkserver.Server
 	gateway     role
+	alerts      *alert.Service
 	supervisor  *supervisor
 	fatal       chan error // a role ended by itself
 }
@@ -194,6 +196,7 @@ func (n *node) run(ctx context.Context) error {
 	n.record(ctx)
 	n.keepRing(ctx)
 	stopSchedules := n.startSchedules(ctx)
+	stopAlerts := n.startAlerts(ctx)
 	stopConsole := n.startConsole(ctx)
 	served := make(chan error, 1)
 	go func() { served <- n.server.Serve(ln) }()
@@ -204,6 +207,7 @@ func (n *node) run(ctx context.Context) error {
 	case err = <-n.fatal:
 	}
 	stopConsole()
+	stopAlerts()
 	stopSchedules()
 	err = errors.Join(err, n.stop())
 	n.log.Info("stopped", "err", err)
@@ -244,6 +248,7 @@ func (n *node) wire() {
 	}
 	n.leader = masterconn.NewLeader(n.client, addrs, n.clock, n.log)
 	enrol.Invite(n.server, n.conf, n.ring, n.leader)
+	n.wireAlerts()
 	n.supervisor = supervisorOf(n.log)
 	if n.conf.Gateway != nil {
 		n.gateway.handle(n.server)

@@ -49,9 +49,14 @@ func (m ownMaster) Documents(ctx context.Context, prefix string) ([]client.Docum
 
 // WatchDocuments implements schedule.Master.
 func (m ownMaster) WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error) {
+	return watchDocuments(ctx, prefix, revision, m.call)
+}
+
+// watchDocuments is client.Client.WatchDocuments without a session.
+func watchDocuments(ctx context.Context, prefix string, revision uint64, call func(ctx context.Context, q, reply wire.Message) error) (uint64, error) {
 	for {
 		var r wire.DocumentsReply
-		if err := m.call(ctx, &wire.WatchDocuments{Prefix: prefix, Revision: revision}, &r); err != nil || r.Revision != revision {
+		if err := call(ctx, &wire.WatchDocuments{Prefix: prefix, Revision: revision}, &r); err != nil || r.Revision != revision {
 			return r.Revision, err
 		}
 	}

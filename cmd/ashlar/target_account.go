@@ -52,6 +52,9 @@ func (g *global) warnOfReaders(file string) {
 	}
 }
 
+// secretLineMax is above the limit of every secret, so that one that is cut short is refused.
+const secretLineMax = 8 << 10
+
 // readSecret reads a secret from a file, the environment, a terminal without
 // showing it, or standard input.
 func (g *global) readSecret(file, env, prompt string) ([]byte, error) {
@@ -69,7 +72,7 @@ func (g *global) readSecret(file, env, prompt string) ([]byte, error) {
 		fmt.Fprintln(g.Err)
 		return b, err
 	}
-	line, err := bufio.NewReader(io.LimitReader(g.In, client.AccountSecretMax+2)).ReadString('\n')
+	line, err := bufio.NewReader(io.LimitReader(g.In, secretLineMax)).ReadString('\n')
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}

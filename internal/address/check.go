@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/ashlarfs/ashlar/internal/program"
 )
 
 const (
@@ -58,7 +60,7 @@ func (c *checks) run(ctx context.Context, every time.Duration, needed func() boo
 
 // look runs all checks once. falls counts how often each has failed in a row.
 func (c *checks) look(ctx context.Context, falls map[string]int) (why string) {
-	all, err := programs(c.dir)
+	all, err := program.List(c.dir)
 	if err != nil {
 		return strings.ReplaceAll(err.Error(), "\n", ", ")
 	}
@@ -83,12 +85,12 @@ func (c *checks) look(ctx context.Context, falls map[string]int) (why string) {
 func (c *checks) check(ctx context.Context, name string) error {
 	check := c.own[name]
 	if check == nil {
-		return runProgram(ctx, programMax, name)
+		return program.Run(ctx, programMax, nil, name)
 	}
 	ctx, cancel := context.WithTimeout(ctx, serviceMax)
 	defer cancel()
 	if err := check(ctx); err != nil {
-		return fmt.Errorf("%s: %.*s", name, lineMax, strings.ReplaceAll(err.Error(), "\n", ", "))
+		return fmt.Errorf("%s: %.*s", name, program.LineMax, strings.ReplaceAll(err.Error(), "\n", ", "))
 	}
 	return nil
 }

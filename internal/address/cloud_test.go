@@ -28,7 +28,7 @@ func TestTheExamplesTellTheirClouds(t *testing.T) {
 			}
 		}
 		run := func(what, answers string) (string, error) {
-			program(t, dir, c.tool, `echo "$*" >>"$PATH/calls"; `+answers, 0o755)
+			writeProgram(t, dir, c.tool, `echo "$*" >>"$PATH/calls"; `+answers, 0o755)
 			cmd := exec.Command("../../docs/operations/clouds/"+c.example+".sh", what, "192.0.2.1/24", "lo", "n2")
 			cmd.Env = []string{"PATH=" + dir}
 			err := cmd.Run()

@@ -251,6 +251,8 @@ func (in *Imported) keepalived(text string) error {
 			in.runAs(w, notify)
 		case len(line) == 1 && line[0].text == "script_user":
 			scriptUser = w
+		case len(line) == 0 && w.text == "smtp_alert":
+			in.leave(w, "smtp_alert: `ashlar alert import` takes over mail")
 		case len(line) == 0 && strange(blocks, w.text):
 			in.leave(w, w.text)
 		case i > 0 && len(blocks) == 1 && blocks[0] == "vrrp_script":

@@ -10,10 +10,12 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+
+	"github.com/ashlarfs/ashlar/internal/program"
 )
 
-// program writes a program of the administrator's.
-func program(t *testing.T, dir, name, text string, mode os.FileMode) string {
+// writeProgram writes a program of the administrator's.
+func writeProgram(t *testing.T, dir, name, text string, mode os.FileMode) string {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -34,15 +36,15 @@ func TestACheckCountsWhenItHasFailedThreeTimes(t *testing.T) {
 	if why := c.look(t.Context(), falls); why != "" {
 		t.Errorf("without a check: %s", why)
 	}
-	program(t, c.dir, "readme", "exit 1", 0o644) // is no program
-	http := program(t, c.dir, "http", "echo no answer >&2; exit 7", 0o755)
+	writeProgram(t, c.dir, "readme", "exit 1", 0o644) // is no program
+	http := writeProgram(t, c.dir, "http", "echo no answer >&2; exit 7", 0o755)
 	for n := 1; n <= checkFalls; n++ {
 		why := c.look(t.Context(), falls)
 		if want := "http: exit status 7: no answer"; (why == want) != (n == checkFalls) {
 			t.Errorf("after %d times: %q", n, why)
 		}
 	}
-	program(t, c.dir, "http", "exit 0", 0o755)
+	writeProgram(t, c.dir, "http", "exit 0", 0o755)
 	if why := c.look(t.Context(), falls); why != "" {
 		t.Errorf("it is well again, but: %s", why)
 	}
@@ -58,11 +60,11 @@ func TestACheckCountsWhenItHasFailedThreeTimes(t *testing.T) {
 func TestNoProgramIsALink(t *testing.T) {
 	dir := t.TempDir()
 	checks := filepath.Join(dir, checksDir)
-	program(t, checks, "own", "exit 0", 0o755)
-	if err := os.Symlink(program(t, filepath.Join(dir, "theirs"), "http", "exit 0", 0o755), filepath.Join(checks, "http")); err != nil {
+	writeProgram(t, checks, "own", "exit 0", 0o755)
+	if err := os.Symlink(writeProgram(t, filepath.Join(dir, "theirs"), "http", "exit 0", 0o755), filepath.Join(checks, "http")); err != nil {
 		t.Fatal(err)
 	}
-	all, err := programs(checks)
+	all, err := program.List(checks)
 	if len(all) != 1 || err == nil || !strings.Contains(err.Error(), "symbolic link") {
 		t.Errorf("%v are run: %v", all, err)
 	}
@@ -70,33 +72,21 @@ func TestNoProgramIsALink(t *testing.T) {
 	if err := os.Symlink(filepath.Join(dir, "theirs"), link); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := programs(link); err == nil {
+	if _, err := program.List(link); err == nil {
 		t.Error("what is in a directory that is a link is run")
 	}
 }
 
 // A program has succeeded when it says so, whatever it leaves running with its output.
 func TestAProgramMayLeaveOthersRunning(t *testing.T) {
-	if err := runProgram(t.Context(), programMax, program(t, t.TempDir(), "starts", "sleep 3 &", 0o755)); err != nil {
+	if err := program.Run(t.Context(), programMax, nil, writeProgram(t, t.TempDir(), "starts", "sleep 3 &", 0o755)); err != nil {
 		t.Error(err)
-	}
-}
-
-func TestOnlyTheBeginningOfWhatAProgramSaysIsKept(t *testing.T) {
-	var h head
-	for range 3 {
-		if n, err := h.Write(make([]byte, headMax-1)); n != headMax-1 || err != nil {
-			t.Error(n, err)
-		}
-	}
-	if len(h) != headMax {
-		t.Errorf("%d bytes are kept, want %d", len(h), headMax)
 	}
 }
 
 func TestChecksRunWhileThereAreAddresses(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), checksDir)
-	program(t, dir, "theirs", "exit 0", 0o777) // fails at once
+	writeProgram(t, dir, "theirs", "exit 0", 0o777) // fails at once
 	for _, needed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -122,7 +112,7 @@ func TestATakeThatIsEndedBarsNobody(t *testing.T) {
 		conf: Config{Name: "n1", Logger: slog.New(slog.DiscardHandler)}, machine: new(fakeMachine),
 		hooks: filepath.Join(dir, hooksDir), refused: map[netip.Addr]refusal{}, changed: make(chan struct{}),
 	}
-	program(t, s.hooks, "slow", "[ $1 = take ] || exit 0; echo >"+told+"; exec sleep 60", 0o755)
+	writeProgram(t, s.hooks, "slow", "[ $1 = take ] || exit 0; echo >"+told+"; exec sleep 60", 0o755)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -143,9 +133,9 @@ func TestProgramsAreToldOfAddresses(t *testing.T) {
 	dir := t.TempDir()
 	told := filepath.Join(dir, "told")
 	s := &Service{conf: Config{Name: "n1"}, hooks: filepath.Join(dir, hooksDir)}
-	program(t, s.hooks, "10-first", "echo 1 $* >>"+told, 0o755)
-	program(t, s.hooks, "20-second", "echo 2 $* >>"+told+"; [ $1 = release ]", 0o755)
-	program(t, s.hooks, "30-third", "echo 3 $* >>"+told, 0o755)
+	writeProgram(t, s.hooks, "10-first", "echo 1 $* >>"+told, 0o755)
+	writeProgram(t, s.hooks, "20-second", "echo 2 $* >>"+told+"; [ $1 = release ]", 0o755)
+	writeProgram(t, s.hooks, "30-third", "echo 3 $* >>"+told, 0o755)
 	if err := s.hook(t.Context(), "take", &nowhere); err == nil || !strings.Contains(err.Error(), "20-second") {
 		t.Errorf("a program refuses the address: %v", err)
 	}

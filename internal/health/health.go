@@ -71,7 +71,7 @@ func (c Cluster) Look(ctx context.Context, patience time.Duration) (*Report, err
 // Complete adds to a leader's status what the leader does not know, as far as there are answers.
 func (c Cluster) Complete(ctx context.Context, st *wire.Status) *Report {
 	r := &Report{Status: st}
-	for _, part := range []func(context.Context, *Report) ([]wire.Risk, error){c.schedules, c.gateways, c.addresses, c.smb} {
+	for _, part := range []func(context.Context, *Report) ([]wire.Risk, error){c.schedules, c.gateways, c.addresses, c.smb, c.alerts} {
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
 		risks, err := part(ctx, r)
 		cancel()

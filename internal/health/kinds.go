@@ -47,7 +47,7 @@ var runbooks = map[string]string{
 	wire.RiskGatewayCheck:      "operations/addresses.md#your-own-checks-and-programs-that-are-told",
 	wire.RiskAddressHomeless:   "operations/addresses.md#who-gets-which",
 	wire.RiskSMB:               "smb.md",
-	wire.RiskAlertUndelivered:  "operations/README.md#what-to-watch",
+	wire.RiskAlertUndelivered:  "operations/alerts.md#delivery",
 	wire.RiskOther:             "operations/README.md#what-to-watch",
 }
 

@@ -1,0 +1,178 @@
+package alert
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// level is how urgent something is. An alert is told again when it rises.
+type level int
+
+const (
+	warning level = iota + 1
+	critical
+	unavailable
+)
+
+func (l level) String() string {
+	if l >= critical {
+		return "critical"
+	}
+	return "warning"
+}
+
+// urgent are the kinds that are critical though no copy is at risk by them.
+var urgent = []string{wire.RiskDiskFailed, wire.RiskBlocksLost, wire.RiskAddressHomeless, wire.RiskGatewaysNone}
+
+func levelOf(p wire.Risk) level {
+	switch {
+	case p.Severity == "unavailable":
+		return unavailable
+	case p.Severity == "at risk" || slices.Contains(urgent, p.Kind):
+		return critical
+	}
+	return warning
+}
+
+// The kinds of a family are ways to see one thing, the most telling first.
+var (
+	nodeAway = []string{wire.RiskNodeDown, wire.RiskMasterDown, wire.RiskNodeSilent, wire.RiskGatewaySilent}
+	diskAway = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskOffline}
+	copies   = []string{wire.RiskGroupsUnavailable, wire.RiskGroupsReadOnly, wire.RiskGroupsOneCopy, wire.RiskGroupsDegraded}
+	families = map[string][]string{"node": nodeAway, "disk": diskAway, "groups": copies}
+)
+
+// familyOf returns the family of a kind, which may be the kind alone, and its place there.
+func familyOf(kind string) (name string, place int) {
+	for name, kinds := range families {
+		if i := slices.Index(kinds, kind); i >= 0 {
+			return name, i
+		}
+	}
+	return kind, 0
+}
+
+// causes has, for each family that follows from something else, the families that it follows from.
+var causes = map[string][]string{
+	"groups":                 {"node", "disk", wire.RiskNodeUnreached},
+	wire.RiskMastersNoSpare:  {"node", wire.RiskMasterStopped, wire.RiskMasterStuck},
+	wire.RiskGatewaysNoSpare: {"node"},
+	wire.RiskGatewaysNone:    {"node"},
+	wire.RiskAddressHomeless: {"node", wire.RiskGatewayCheck},
+}
+
+// familyMax is how many alerts a family has of their own. Further problems share one.
+const familyMax = 20
+
+func keyOf(family, subject string) string { return strings.TrimSuffix(family+"/"+clip(subject), "/") }
+
+func (a *alert) family() string {
+	name, _, _ := strings.Cut(a.Key, "/")
+	return name
+}
+
+// group gives each problem to an alert: causes to their own, effects to that of their cause.
+func (s *state) group(problems []wire.Risk) {
+	for _, a := range s.Alerts {
+		a.own, a.effects = nil, nil
+	}
+	var effects []wire.Risk
+	for _, p := range problems {
+		p.What, p.Next = clip(p.What), clip(p.Next)
+		if family, _ := familyOf(p.Kind); causes[family] != nil {
+			effects = append(effects, p)
+		} else {
+			s.own(p)
+		}
+	}
+	for _, p := range effects {
+		all := s.causesOf(p)
+		for _, a := range all {
+			a.effects = append(a.effects, p)
+		}
+		if len(all) == 0 {
+			s.own(p)
+		}
+	}
+	for _, a := range s.Alerts {
+		slices.SortStableFunc(a.own, func(p, q wire.Risk) int {
+			_, i := familyOf(p.Kind)
+			_, j := familyOf(q.Kind)
+			return cmp.Compare(i, j)
+		})
+	}
+}
+
+func (s *state) find(key string) *alert {
+	if i := slices.IndexFunc(s.Alerts, func(a *alert) bool { return a.Key == key }); i >= 0 {
+		return s.Alerts[i]
+	}
+	return nil
+}
+
+// own gives a problem to the alert that is about it. One that begins goes last.
+func (s *state) own(p wire.Risk) {
+	family, _ := familyOf(p.Kind)
+	key := keyOf(family, p.Subject)
+	if !s.find(key).live() && s.crowded(family) {
+		key = keyOf(family, "*")
+	}
+	a := cmp.Or(s.find(key), &alert{Key: key})
+	if !a.live() {
+		s.Alerts = append(slices.DeleteFunc(s.Alerts, func(o *alert) bool { return o == a }), a)
+	}
+	a.own = append(a.own, p)
+}
+
+func (s *state) crowded(family string) bool {
+	n := 0
+	for _, a := range s.Alerts {
+		if a.live() && a.family() == family {
+			n++
+		}
+	}
+	rest := s.find(keyOf(family, "*"))
+	return n >= familyMax || rest != nil && len(rest.Told) > 0
+}
+
+// causesOf returns the alerts that an effect is part of: the first that has it already, until the effect
+// is over, and later causes while they stand. A new effect is that of the latest cause.
+func (s *state) causesOf(p wire.Risk) (all []*alert) {
+	family, _ := familyOf(p.Kind)
+	if a := s.find(family); a.live() && a.Cause.Kind == p.Kind {
+		return nil // it was there before any cause
+	}
+	var latest []*alert
+	for _, a := range s.Alerts {
+		if !a.Present && !a.seen() || !slices.Contains(causes[family], a.family()) {
+			continue
+		}
+		if latest = []*alert{a}; all == nil && slices.Contains(a.Effects, p.Kind) || all != nil && len(a.own) > 0 {
+			all = append(all, a)
+		}
+	}
+	if all == nil {
+		return latest
+	}
+	return all
+}
+
+// level is that of the worst problem that is not silenced, 0 if there is none. The silence of a
+// cause is that of its effects too, as long as everything is served.
+func (a *alert) level(silent map[string]bool) (l level) {
+	if silent[All] {
+		return 0
+	}
+	hushed := func(p wire.Risk) bool { return silent[p.Kind] || silent[p.Node] }
+	cause := !strings.HasSuffix(a.Key, "/*") && hushed(a.Cause)
+	for _, p := range slices.Concat(a.own, a.effects) {
+		unserved := levelOf(p) == unavailable || p.Kind == wire.RiskGatewaysNone || p.Kind == wire.RiskAddressHomeless
+		if !hushed(p) && (!cause || unserved) {
+			l = max(l, levelOf(p))
+		}
+	}
+	return l
+}

@@ -1,0 +1,154 @@
+package alert
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// Kinds of receivers.
+const (
+	Mail      = "mail"
+	Webhook   = "webhook"
+	Program   = "program"
+	Heartbeat = "heartbeat" // is told nothing but that alerts work
+)
+
+// ProgramsDir has the programs that may be receivers. It is beside a node's configuration.
+const ProgramsDir = "alert.d"
+
+const (
+	// sealLabel derives the key of credentials. It is part of the format.
+	sealLabel = "ashlar alert receiver 1"
+	// CredentialMax is the most bytes of a URL, password or token.
+	CredentialMax = 4096
+	// authoritiesMax is the most bytes of certificates that a receiver's is checked by.
+	authoritiesMax = 16 << 10
+)
+
+// Receiver is where messages go.
+type Receiver struct {
+	ID   uint64 `json:"-"` // the version of its document
+	Name string `json:"name"`
+	Kind string `json:"kind"`
+	// Critical: it is told no warnings. Moves: it is told of floating addresses that move, even if nothing is wrong.
+	Critical bool `json:"critical,omitempty"`
+	Moves    bool `json:"moves,omitempty"`
+
+	// Server is host:port for mail, and scheme://host of a URL, whose rest is secret.
+	Server string `json:"server,omitempty"`
+	// Authorities are certificates in PEM that stand for the machine's own.
+	Authorities string `json:"authorities,omitempty"`
+	// Sealed is Credentials in JSON, by client.Seal, bound to Server.
+	Sealed []byte `json:"sealed,omitempty"`
+
+	To    []string `json:"to,omitempty"`
+	From  string   `json:"from,omitempty"`  // "": ashlar at the host that sends
+	Hello string   `json:"hello,omitempty"` // "": the host that sends
+	TLS   string   `json:"tls,omitempty"`   // one of MailTLS
+	User  string   `json:"user,omitempty"`
+
+	Format  string  `json:"format,omitempty"`        // of a webhook: one of Formats
+	Program string  `json:"program,omitempty"`       // a name in ProgramsDir
+	Every   Seconds `json:"every_seconds,omitempty"` // of a heartbeat
+}
+
+// Credentials are what nothing shows of a receiver.
+type Credentials struct {
+	URL      string `json:"url,omitempty"`
+	Password string `json:"password,omitempty"` // of User, or a bearer token for URL
+}
+
+// Where says for people where messages go.
+func (r *Receiver) Where() string {
+	switch r.Kind {
+	case Mail:
+		return strings.Join(r.To, ", ") + " by " + r.Server
+	case Program:
+		return ProgramsDir + "/" + r.Program
+	}
+	return r.Server + "/..."
+}
+
+var nameSyntax = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+
+// check is run by who adds a receiver, and again by the node that delivers to it.
+func (r *Receiver) check() error {
+	if !nameSyntax.MatchString(r.Name) {
+		return fmt.Errorf("name %q: want at most 63 letters, digits, dots, dashes and underscores", r.Name)
+	}
+	if len(r.Authorities) > authoritiesMax || strings.Contains(r.Authorities, "PRIVATE KEY") ||
+		r.Authorities != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(r.Authorities)) {
+		return fmt.Errorf("authorities are certificates in PEM, of at most %d KiB and without a key", authoritiesMax>>10)
+	}
+	switch r.Kind {
+	case Mail:
+		return r.checkMail()
+	case Webhook:
+		if !slices.Contains(Formats, r.Format) {
+			return fmt.Errorf("format %q: want one of %s", r.Format, strings.Join(Formats, ", "))
+		}
+	case Program:
+		if !nameSyntax.MatchString(r.Program) {
+			return fmt.Errorf("program %q: want the name of a file in %s beside each node's configuration, without a directory", r.Program, ProgramsDir)
+		}
+	case Heartbeat:
+		if r.Every < 1 || r.Every > spanMax {
+			return errors.New("heartbeats are from a second to a year apart")
+		}
+	default:
+		return fmt.Errorf("this release knows no receiver of kind %q", r.Kind)
+	}
+	return nil
+}
+
+// seal checks r, and gives it its credentials. No error shows them.
+func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
+	if max(len(cred.URL), len(cred.Password)) > CredentialMax || strings.ContainsFunc(cred.URL+cred.Password, unicode.IsControl) {
+		return fmt.Errorf("a URL, password or token is one line of at most %d bytes", CredentialMax)
+	}
+	if r.Kind == Webhook || r.Kind == Heartbeat {
+		u, err := url.Parse(cred.URL)
+		if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" {
+			return errors.New("want a URL such as https://example.com/path")
+		}
+		r.Server = u.Scheme + "://" + u.Host
+	}
+	if r.User != "" && cred.Password == "" {
+		return errors.New("the password is empty")
+	}
+	if err := r.check(); err != nil || cred == (Credentials{}) {
+		return err
+	}
+	r.Sealed, err = client.Seal(secret, sealLabel, r.Server, encode(cred))
+	return err
+}
+
+func (r *Receiver) unseal(secret []byte) (cred Credentials, err error) {
+	if r.Sealed == nil {
+		return cred, nil
+	}
+	b, err := client.Unseal(secret, sealLabel, r.Server, r.Sealed)
+	if err != nil || json.Unmarshal(b, &cred) != nil {
+		return cred, errors.New("its credentials were sealed under another secret, or for another server: remove it and add it anew")
+	}
+	return cred, nil
+}
+
+func (r *Receiver) tlsConfig(host string) *tls.Config {
+	c := &tls.Config{ServerName: host}
+	if r.Authorities != "" {
+		c.RootCAs = x509.NewCertPool()
+		c.RootCAs.AppendCertsFromPEM([]byte(r.Authorities))
+	}
+	return c
+}

@@ -1,0 +1,194 @@
+package alert
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The documents that the leader's node writes, all in one commit.
+const (
+	storedPrefix = "alerted/"
+	summaryName  = "alerted/summary"
+	piecePrefix  = "alerted/state/" // and a digit: the state in JSON, cut into pieces
+)
+
+const (
+	pieceMax = 64 << 10
+	// stateMax leaves room for the summary in a commit.
+	stateMax = 7 * pieceMax
+)
+
+// parseState returns a new state for one that can not be read: to repeat is better than to fall silent.
+func parseState(b []byte) *state {
+	s := new(state)
+	if json.Unmarshal(b, s) != nil || slices.ContainsFunc(s.Alerts, (*alert).malformed) {
+		return new(state)
+	}
+	s.stored = s.Clock
+	return s
+}
+
+func (a *alert) malformed() bool {
+	if a == nil {
+		return true
+	}
+	for _, l := range a.Told {
+		if l < warning {
+			return true
+		}
+	}
+	return false
+}
+
+func readState(ctx context.Context, from client.DocumentReader) (*state, []client.Document, error) {
+	docs, _, err := from.Documents(ctx, storedPrefix)
+	var b []byte
+	for _, d := range docs {
+		if strings.HasPrefix(d.Name, piecePrefix) {
+			b = append(b, d.Value...)
+		}
+	}
+	return parseState(b), docs, err
+}
+
+func readSummary(ctx context.Context, from client.DocumentReader) (s summary, err error) {
+	docs, _, err := from.Documents(ctx, summaryName)
+	if len(docs) > 0 && json.Unmarshal(docs[0].Value, &s) != nil {
+		s = summary{}
+	}
+	return s, err
+}
+
+// documents returns what replaces old. Of two who do so, one fails.
+func (s *state) documents(old []client.Document) []client.Document {
+	b := encode(s)
+	for len(b) > stateMax && s.shrink() {
+		b = encode(s)
+	}
+	docs := []client.Document{{Name: summaryName, Value: encode(s.summary)}}
+	for piece := range slices.Chunk(b, pieceMax) {
+		docs = append(docs, client.Document{Name: fmt.Sprint(piecePrefix, len(docs)), Value: piece})
+	}
+	for i := range docs {
+		docs[i].Version = versionOf(old, docs[i].Name)
+	}
+	for _, d := range old {
+		if strings.HasPrefix(d.Name, piecePrefix) && versionOf(docs, d.Name) == 0 {
+			docs = append(docs, client.Document{Name: d.Name, Version: d.Version})
+		}
+	}
+	return docs
+}
+
+// shrink gives up the oldest message that is not its receiver's last, or else halves all. It tells
+// whether there was anything to give up.
+func (s *state) shrink() (shrunk bool) {
+	if i := slices.IndexFunc(s.Outbox, func(l letter) bool { return s.waiting(l.To) > 1 }); i >= 0 {
+		s.drop(i)
+		return true
+	}
+	for i := range s.Outbox {
+		if m := &s.Outbox[i].Message; len(m.Alerts) > 1 {
+			keep := len(m.Alerts) / 2
+			m.Alerts, m.Omitted, shrunk = m.Alerts[:keep], m.Omitted+len(m.Alerts)-keep, true
+			m.shorten(0)
+		}
+	}
+	return shrunk
+}
+
+// Risks warn of receivers that messages do not reach.
+func Risks(ctx context.Context, from client.DocumentReader) (out []wire.Risk, err error) {
+	s, err := readSummary(ctx, from)
+	if err != nil || len(s.Failing) == 0 {
+		return nil, err
+	}
+	c, err := ReadConfig(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range c.Receivers {
+		if why := s.Failing[r.ID]; why != "" {
+			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskAlertUndelivered, Subject: r.Name,
+				What: fmt.Sprintf("alerts do not reach receiver %s: %s", r.Name, why), Next: "mend it, or remove it; to try: ashlar alert test " + r.Name})
+		}
+	}
+	return out, nil
+}
+
+// Overview is what is shown of alerts. It has no credentials, not even sealed.
+type Overview struct {
+	Settings  Settings         `json:"settings"`
+	Receivers []ReceiverStatus `json:"receivers"`
+	Silences  []Silence        `json:"silences"` // with about the time that is left
+	Alerts    []Status         `json:"alerts"`
+}
+
+// ReceiverStatus is a receiver, and how it does.
+type ReceiverStatus struct {
+	Receiver
+	Waiting int    `json:"waiting"` // messages
+	Problem string `json:"problem,omitempty"`
+}
+
+// Status is an alert that is not over, as it was last stored.
+type Status struct {
+	Key   string   `json:"key"`
+	State string   `json:"state"` // "pending", "silenced", "told", "flapping" or "ending"
+	Kind  string   `json:"kind"`
+	What  string   `json:"what"`
+	Told  []string `json:"told"` // receivers
+}
+
+// Describe asks the masters for an overview.
+func Describe(ctx context.Context, from client.DocumentReader) (*Overview, error) {
+	c, err := ReadConfig(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	s, _, err := readState(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	o := &Overview{c.Settings, []ReceiverStatus{}, []Silence{}, []Status{}}
+	for _, r := range c.Receivers {
+		r.Sealed = nil
+		o.Receivers = append(o.Receivers, ReceiverStatus{r, s.waiting(r.ID), s.Failing[r.ID]})
+	}
+	for _, q := range c.Silences {
+		if q.For = seconds(s.left(q) + time.Second - 1); q.For > 0 {
+			o.Silences = append(o.Silences, q)
+		}
+	}
+	for _, a := range s.Alerts {
+		if a.live() && len(c.Receivers) > 0 { // without any, nobody looks
+			o.Alerts = append(o.Alerts, a.status(c))
+		}
+	}
+	return o, nil
+}
+
+func (a *alert) status(c *Config) Status {
+	st := Status{Key: a.Key, State: "pending", Kind: a.Cause.Kind, What: a.Cause.What, Told: []string{}}
+	for _, r := range c.Receivers {
+		if a.Told[r.ID] > 0 {
+			st.State, st.Told = "told", append(st.Told, r.Name)
+		}
+	}
+	switch {
+	case a.Times > 0:
+		st.State = "flapping"
+	case !a.Present:
+		st.State = "ending"
+	case len(a.Since) == 0:
+		st.State = "silenced"
+	}
+	return st
+}
