@@ -247,7 +247,7 @@ func (n *node) wire() {
 		addrs = append(addrs, m.Addr)
 	}
 	n.leader = masterconn.NewLeader(n.client, addrs, n.clock, n.log)
-	enrol.Invite(n.server, n.conf, n.ring, n.leader)
+	enrol.Invite(n.server, n.conf, n.ring, n.leader, n.reportEvent)
 	n.wireAlerts()
 	n.supervisor = supervisorOf(n.log)
 	if n.conf.Gateway != nil {

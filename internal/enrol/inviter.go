@@ -29,6 +29,7 @@ type inviter struct {
 	node   *config.Serve
 	ring   *trust.Ring
 	leader Leader
+	report func(context.Context, wire.Event)
 
 	mu     sync.Mutex
 	tokens map[wire.KeyID]*invitation
@@ -39,14 +40,14 @@ type invitation struct {
 	used *wire.Join // for which; inviter.mu
 }
 
-// Invite has a node's server answer wire.MakeToken and wire.Join.
-func Invite(s *rpc.Server, node *config.Serve, ring *trust.Ring, leader Leader) {
-	i := &inviter{node: node, ring: ring, leader: leader, tokens: map[wire.KeyID]*invitation{}}
+// Invite has a node's server answer wire.MakeToken and wire.Join. report tells the event log.
+func Invite(s *rpc.Server, node *config.Serve, ring *trust.Ring, leader Leader, report func(context.Context, wire.Event)) {
+	i := &inviter{node: node, ring: ring, leader: leader, report: report, tokens: map[wire.KeyID]*invitation{}}
 	s.Handle((*wire.MakeToken)(nil).Kind(), i.makeToken)
 	s.Handle((*wire.Join)(nil).Kind(), i.join)
 }
 
-func (i *inviter) makeToken(_ context.Context, r *rpc.Request) (wire.Message, error) {
+func (i *inviter) makeToken(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	valid := time.Duration(r.Msg.(*wire.MakeToken).Valid)
 	if valid <= 0 || valid > ValidMax {
 		return nil, ashlar.E("token", ashlar.Invalid, valid.String(), fmt.Errorf("one is good for a time above 0 and up to %v", ValidMax))
@@ -66,6 +67,7 @@ func (i *inviter) makeToken(_ context.Context, r *rpc.Request) (wire.Message, er
 		defer i.mu.Unlock()
 		delete(i.tokens, id)
 	})
+	i.report(ctx, wire.Event{Kind: wire.EventKey, Subject: "token", What: fmt.Sprintf("created for %v, ID %v", valid, id), By: r.Peer.Actor()})
 	return t, nil
 }
 
@@ -113,6 +115,7 @@ func (i *inviter) join(ctx context.Context, r *rpc.Request) (wire.Message, error
 			return nil, err
 		}
 	}
+	i.report(ctx, wire.Event{Kind: wire.EventKey, Subject: "token", What: fmt.Sprintf("used for node %s, ID %v", m.Name, r.Peer.Holder.ID), By: r.Peer.Actor()})
 	out.Secret = i.node.Secret
 	return out, nil
 }

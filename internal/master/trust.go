@@ -84,12 +84,12 @@ func (l *lead) watchTrust(ctx context.Context, r *rpc.Request) (wire.Message, er
 }
 
 // changeTrust has a change evaluated, unless whoever asks was shut out by one before it. eval
-// returns what it did, "" for nothing.
-func (l *lead) changeTrust(ctx context.Context, r *rpc.Request, eval func(tx meta.Tx, now int64) (string, error)) error {
+// returns what it did, nil for nothing.
+func (l *lead) changeTrust(ctx context.Context, r *rpc.Request, eval func(meta.Tx) (*wire.Event, error)) error {
 	if err := l.found(ctx); err != nil {
 		return err
 	}
-	return l.change(ctx, func(tx meta.Tx, now int64) (string, error) {
+	return l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
 		s, err := authority.Load(tx)
 		if err == nil && !r.Peer.Local {
 			err = trust.Admits(&s.Trust, &r.Peer.Holder, r.Peer.Addr)
@@ -97,23 +97,29 @@ func (l *lead) changeTrust(ctx context.Context, r *rpc.Request, eval func(tx met
 		if err != nil {
 			return "", err
 		}
-		return eval(tx, now)
+		e, err := eval(tx)
+		if e == nil {
+			return "", err
+		}
+		return e.Subject + " " + e.What, l.events(tx, r.Peer).Add(*e)
 	})
 }
 
-// trustChanges are the words for changes.
-var trustChanges = map[wire.TrustChange]string{
-	wire.EncryptData: "data is encrypted", wire.AuthenticateData: "data is not encrypted", wire.RetireSecret: "secret retired",
+// trustEvents are the events of changes.
+var trustEvents = map[wire.TrustChange]*wire.Event{
+	wire.EncryptData:      {Kind: wire.EventTrust, Subject: "data", What: "encrypted"},
+	wire.AuthenticateData: {Kind: wire.EventTrust, Subject: "data", What: "not encrypted"},
+	wire.RetireSecret:     {Kind: wire.EventTrust, Subject: "secret", What: "retired"},
 }
 
 // setTrust serves wire.SetTrust.
 func (l *lead) setTrust(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.SetTrust)
-	return nil, l.changeTrust(ctx, r, func(tx meta.Tx, now int64) (string, error) {
-		if changed, err := authority.Set(tx, now, m); !changed {
-			return "", err
+	return nil, l.changeTrust(ctx, r, func(tx meta.Tx) (*wire.Event, error) {
+		if changed, err := authority.Set(tx, l.m.clk.Wall(), m); !changed {
+			return nil, err
 		}
-		return trustChanges[m.Change], nil
+		return trustEvents[m.Change], nil
 	})
 }
 
@@ -137,23 +143,27 @@ func (l *lead) certify(ctx context.Context, r *rpc.Request) (wire.Message, error
 	if r.Peer.Role == wire.RoleNode {
 		k.By = cmp.Or(m.Inviter, k.By)
 	}
-	err = l.changeTrust(ctx, r, func(tx meta.Tx, _ int64) (string, error) {
+	err = l.changeTrust(ctx, r, func(tx meta.Tx) (*wire.Event, error) {
 		if changed, err := authority.Add(tx, &k); !changed {
-			return "", err
+			return nil, err
 		}
-		return "key " + k.Holder.String() + " created", nil
+		return keyEvent(&k.Holder, "created"), nil
 	})
 	return &wire.Certified{Certificate: certificate, Trust: l.trusted.Load().trust}, err
 }
 
+func keyEvent(h *wire.Holder, what string) *wire.Event {
+	return &wire.Event{Kind: wire.EventKey, Subject: h.String(), What: what + ", ID " + h.ID.String()}
+}
+
 // revoke serves wire.Revoke.
 func (l *lead) revoke(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return nil, l.changeTrust(ctx, r, func(tx meta.Tx, _ int64) (string, error) {
+	return nil, l.changeTrust(ctx, r, func(tx meta.Tx) (*wire.Event, error) {
 		h, err := authority.Revoke(tx, l.m.clk.Wall(), r.Msg.(*wire.Revoke).ID)
 		if h == nil {
-			return "", err
+			return nil, err
 		}
-		return "key " + h.String() + " revoked", nil
+		return keyEvent(h, "revoked"), nil
 	})
 }
 

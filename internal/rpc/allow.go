@@ -44,7 +44,7 @@ func (s *Server) vet(r *Request) error {
 // process that has shown a certificate too: they are being replaced.
 func (s *Server) Peers() []*Peer {
 	var peers []*Peer
-	certified := map[ashlar.Incarnation]bool{}
+	certified := map[ashlar.Incarnation]bool{s.id.Incarnation: s.id.Ring.Credential() != nil} // it may have dialed itself before it served
 	for _, c := range s.standing() {
 		peers = append(peers, c.peer)
 		if c.peer.Holder.Kind != wire.HolderSecret && c.peer.Incarnation != 0 {
