@@ -1,5 +1,6 @@
 // Package oncrpc carries remote procedure calls (RFC 5531) over TCP and UDP: records, headers, and
-// who calls by AUTH_SYS. A Server gives calls to a Handler, many of a connection at a time, and
+// who calls by AUTH_SYS or Kerberos (RFC 2203), in TLS if the client asks for it (RFC 9289).
+// A Server gives calls to a Handler, many of a connection at a time, and
 // bounds what clients can make it keep in memory. It knows no program.
 package oncrpc
 
@@ -10,6 +11,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/ashlarfs/ashlar/internal/oncrpc/krb5"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
 
@@ -17,6 +19,8 @@ import (
 const (
 	AuthNone = 0
 	AuthSys  = 1
+	AuthGSS  = 6
+	authTLS  = 7
 )
 
 // What messages are, as the RFC numbers it.
@@ -25,11 +29,19 @@ const (
 	replyAccepted, replyDenied  = 0, 1
 	rpcVersion                  = 2
 	deniedVersion, deniedByAuth = 0, 1
-	badCredentials              = 1
 	lastFragment                = 1 << 31
 	authBytesMax                = 400
 	machineNameMax              = 255
 	groupsMax                   = 16
+)
+
+// Why credentials are refused. After the last two a client makes a new context.
+const (
+	badCredentials    = 1
+	badVerifier       = 3
+	tooWeak           = 5
+	credentialProblem = 13
+	contextProblem    = 14
 )
 
 // Status is what becomes of a call that was accepted.
@@ -47,18 +59,23 @@ const (
 	HangUp Status = 1 << 31
 	// Silence is none, either: there is no answer, and the connection goes on.
 	Silence = HangUp + 1
+	// Denied has the call be refused after all, for who makes it.
+	Denied = HangUp + 2
 )
 
-// Call is a call, and who makes it. Of credentials of AuthNone nothing is set.
+// Call is a call, and who makes it. Only what its flavor has is set.
 type Call struct {
 	XID                         uint32
 	Program, Version, Procedure uint32
 	Flavor                      uint32
 	UID, GID                    uint32
 	Groups                      []uint32
+	Principal                   krb5.Principal
+	Service                     Service
 
 	Conn   *Conn
 	memory *share
+	gss    *gssCall
 }
 
 // refusal is a call that is not accepted; it is answered with reply.
@@ -70,8 +87,13 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.why }
 
+func denied(why uint32) *refusal {
+	return &refusal{"the credentials are refused", [3]uint32{deniedByAuth, why}, 2}
+}
+
 // decode reads the header of a call.
 func (c *Call) decode(r *xdr.Reader) error {
+	header := r.Left()
 	c.XID = r.Uint32()
 	kind := r.Uint32()
 	version := r.Uint32()
@@ -84,13 +106,15 @@ func (c *Call) decode(r *xdr.Reader) error {
 	}
 	c.Flavor = r.Uint32()
 	cred := xdr.NewReader(r.Opaque(authBytesMax))
-	r.Uint32() // the verifier says nothing in either flavor
-	r.Opaque(authBytesMax)
+	header = header[:len(header)-len(r.Left())]
+	verifierFlavor, verifier := r.Uint32(), r.Opaque(authBytesMax)
 	if r.Err() != nil {
 		return r.Err()
 	}
 	c.UID, c.GID, c.Groups = 0, 0, nil
-	if c.Flavor == AuthSys {
+	switch c.Flavor {
+	case AuthNone:
+	case AuthSys:
 		cred.Uint32() // a stamp
 		cred.Opaque(machineNameMax)
 		c.UID, c.GID = cred.Uint32(), cred.Uint32()
@@ -101,9 +125,20 @@ func (c *Call) decode(r *xdr.Reader) error {
 		for range min(n, groupsMax) {
 			c.Groups = append(c.Groups, cred.Uint32())
 		}
+	case AuthGSS:
+		c.gss = &gssCall{header: header, verifier: verifier}
+		c.gss.decode(&cred, c.Procedure)
+	case authTLS:
+		if c.Procedure != 0 || len(cred.Left()) > 0 {
+			cred.Fail()
+		} else if verifierFlavor != AuthNone || len(verifier) > 0 {
+			return denied(badVerifier)
+		}
+	default:
+		cred.Fail()
 	}
-	if cred.Err() != nil || c.Flavor > AuthSys {
-		return &refusal{fmt.Sprintf("credentials of flavor %d", c.Flavor), [3]uint32{deniedByAuth, badCredentials}, 2}
+	if cred.Err() != nil {
+		return denied(badCredentials)
 	}
 	return nil
 }

@@ -3,13 +3,13 @@ package oncrpc
 import (
 	"bufio"
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/socket"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
 
@@ -32,10 +32,7 @@ type reader struct {
 	places    chan struct{}  // one for each call that is being carried out
 	running   sync.WaitGroup // those, and the reading
 
-	// Of the goroutine that reads.
-	in       *bufio.Reader
-	slot     *socket.Slot
-	admitted bool
+	in *bufio.Reader // of the goroutine that reads
 
 	short   atomic.Uint32 // calls in a row that were
 	turn    atomic.Uint64 // odd while who reads carries a call out; whoever raises it then reads on
@@ -81,34 +78,61 @@ func (r *reader) watch(turn uint64) {
 
 // next reads a call and returns what carries it out, nil at the end of the connection.
 func (r *reader) next() (do func()) {
-	s := r.s
-	for r.ctx.Err() == nil {
-		if _, err := r.in.Peek(1); err != nil { // however long it is silent
+	for do == nil && r.ctx.Err() == nil {
+		if _, err := r.in.Peek(4); err != nil { // however long it is silent
 			return nil
 		}
-		b := s.buffers.Get().(*buffers)
-		err := r.record(b)
-		call, args := &Call{Conn: r.c, memory: &share{all: s.memory}}, xdr.NewReader(b.in)
-		if err == nil {
-			err = call.decode(&args)
+		turn := r.c.admission.turn(r.ctx, r.s.calls)
+		if turn == nil {
+			return nil
 		}
-		no, refused := errors.AsType[*refusal](err)
-		if err != nil && !refused {
-			if !errors.Is(err, io.EOF) && r.ctx.Err() == nil && !r.slot.Evicted() {
-				s.log.Info("rpc: connection closed", "client", r.c.Remote, "err", err)
+		var err error
+		if do, err = r.receive(turn); do == nil {
+			turn.leave()
+		}
+		if err != nil {
+			if !errors.Is(err, io.EOF) && r.ctx.Err() == nil && !r.c.admission.slot.Evicted() {
+				r.s.log.Info("rpc: connection closed", "client", r.c.Remote, "err", err)
 			}
 			return nil
 		}
-		switch r.admitted = r.admitted || r.slot.Admit(); {
-		case r.admitted && refused:
-			r.c.refuse(b.out, call.XID, no)
-		case r.admitted && call.memory.take(r.work, len(b.in)):
-			return func() { r.carryOut(call, args, b) }
-		default:
-			return nil
+	}
+	return do
+}
+
+// receive reads a call whose first four bytes have come. It returns what carries it out and leaves turn, nil if
+// it is answered already.
+func (r *reader) receive(turn gate) (do func(), err error) {
+	s := r.s
+	if head, _ := r.in.Peek(4); binary.BigEndian.Uint32(head)^lastFragment >= recordStep && r.c.admission.in.Load() {
+		select {
+		case s.arriving <- struct{}{}:
+			defer s.arriving.leave()
+		case <-r.ctx.Done():
+			return nil, r.ctx.Err()
 		}
 	}
-	return nil
+	b := s.buffers.Get().(*buffers)
+	if err := r.record(b); err != nil {
+		return nil, err
+	}
+	call, args := &Call{Conn: r.c, memory: &share{all: s.memory, of: r.c.admission}}, xdr.NewReader(b.in)
+	err = call.decode(&args)
+	switch no, refused := errors.AsType[*refusal](err); {
+	case refused:
+		r.c.refuse(b.out, call.XID, no)
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case call.Flavor == authTLS:
+		return nil, r.startTLS(call, b.out)
+	case !call.memory.take(r.work, len(b.in)):
+		return nil, r.work.Err()
+	}
+	return func() {
+		r.carryOut(call, args, b)
+		turn.leave()
+	}, nil
 }
 
 // record reads one that has begun.

@@ -3,14 +3,17 @@ package oncrpc
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/ashlarfs/ashlar/internal/oncrpc/krb5"
 	"github.com/ashlarfs/ashlar/internal/socket"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
@@ -23,8 +26,6 @@ const (
 	// do not count.
 	MemoryMax = 256 << 20
 
-	connectionsMax = 8192
-	halfOpenMax    = 128
 	// slowMax is how long a client may take to send a record that it has begun, or to
 	// take an answer.
 	slowMax = time.Minute
@@ -44,6 +45,16 @@ type Epocher interface {
 	Epoch() uint64
 }
 
+// Securer is a Handler whose clients may use TLS and Kerberos.
+type Securer interface {
+	// Certificate returns the server's, nil if there is none now.
+	Certificate() *tls.Certificate
+	// Identify returns the Peer of a connection whose client shows certificates. An error ends the handshake.
+	Identify(chain [][]byte) (any, error)
+	// Keytab returns the server's, nil if there is none now. Contexts end when it is another.
+	Keytab() *krb5.Keytab
+}
+
 // Conn is a connection, or the way back for the answer to one datagram.
 type Conn struct {
 	// Local and Remote are its addresses.
@@ -52,8 +63,16 @@ type Conn struct {
 	// Epoch is what the handler's Epoch was when the connection was accepted.
 	Epoch uint64
 
-	c   net.Conn
-	out sender
+	// Number tells the connections of a server apart.
+	Number uint64
+
+	// TLS says that it is encrypted. Peer is who the client has shown to be then, nil if nobody.
+	TLS  bool
+	Peer any
+
+	admission *admission // nil of a datagram
+	c         net.Conn
+	out       sender
 
 	udp *way // if it is of a datagram
 }
@@ -70,12 +89,16 @@ func (c *Conn) Close() {
 
 // Server answers calls.
 type Server struct {
-	handler   Handler
-	recordMax int
-	log       *socket.Log
-	acceptor  *socket.Acceptor
-	memory    *semaphore.Weighted
-	buffers   sync.Pool
+	handler         Handler
+	recordMax       int
+	log             *socket.Log
+	acceptor        *socket.Acceptor
+	memory          *semaphore.Weighted
+	buffers         sync.Pool
+	calls, arriving gate
+	machines        machines
+	contexts        contexts
+	numbers         atomic.Uint64
 }
 
 // NewServer returns a server that takes records of at most so many bytes.
@@ -84,6 +107,7 @@ func NewServer(h Handler, recordMax int, log *slog.Logger) *Server {
 	return &Server{
 		handler: h, recordMax: recordMax, log: l, acceptor: socket.NewAcceptor(connectionsMax, halfOpenMax, l),
 		memory: semaphore.NewWeighted(MemoryMax), buffers: sync.Pool{New: func() any { return new(buffers) }},
+		calls: make(gate, sharedCallsMax), arriving: make(gate, arrivingMax), machines: machines{in: map[netip.Addr]int{}},
 	}
 }
 
@@ -101,11 +125,12 @@ type buffers struct{ in, out []byte }
 type share struct {
 	all  *semaphore.Weighted
 	held int64
+	of   *admission
 }
 
 // take waits for memory if the call has none yet: whoever has some waits for nobody.
 func (m *share) take(ctx context.Context, n int) bool {
-	if m == nil || n < recordStep { // nil: of no connection
+	if m == nil || n < recordStep || !m.of.in.Load() { // nil: of no connection
 		return true
 	}
 	if m.held > 0 && !m.all.TryAcquire(int64(n)) || m.held == 0 && m.all.Acquire(ctx, int64(n)) != nil {
@@ -159,15 +184,19 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 	if t, ok := raw.(*net.TCPConn); ok {
 		_ = t.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 2 * time.Second, Count: 5})
 	}
-	c := &Conn{c: raw, Local: addrPort(raw.LocalAddr()), Remote: addrPort(raw.RemoteAddr()), Epoch: s.epoch()}
+	c := &Conn{c: raw, Local: addrPort(raw.LocalAddr()), Remote: addrPort(raw.RemoteAddr()), Epoch: s.epoch(), Number: s.numbers.Add(1)}
+	c.admission = &admission{slot: slot, own: make(gate, 1), entered: make(chan struct{})}
 	r := &reader{
-		s: s, c: c, ctx: ctx, work: work, slot: slot, crew: crew,
+		s: s, c: c, ctx: ctx, work: work, crew: crew,
 		in: bufio.NewReaderSize(socket.NewReader(raw, nil), 8<<10), places: make(chan struct{}, CallsMax),
 	}
 	c.out.init(raw, func() bool { return len(r.places) > 1 })
 	r.running.Add(1)
 	r.read()
 	r.running.Wait()
+	if c.admission.in.Load() {
+		s.machines.add(c.Remote.Addr(), -1)
+	}
 }
 
 // begin begins an answer, with room for its length before it.
@@ -180,6 +209,15 @@ func begin(buf []byte, xid, stat uint32) xdr.Writer {
 	return w
 }
 
+// accepted begins the answer to a call that is, up to its status: Success.
+func accepted(buf []byte, xid, flavor uint32, verifier []byte) xdr.Writer {
+	w := begin(buf, xid, replyAccepted)
+	w.Uint32(flavor)
+	w.Opaque(verifier)
+	w.Uint32(uint32(Success))
+	return w
+}
+
 // refuse answers a call that is not accepted.
 func (c *Conn) refuse(buf []byte, xid uint32, no *refusal) {
 	w := begin(buf, xid, replyDenied)
@@ -189,23 +227,38 @@ func (c *Conn) refuse(buf []byte, xid uint32, no *refusal) {
 	c.send(w.Bytes())
 }
 
-// answer carries out a call, and returns how long the handler took.
+// answer carries out a call, and returns how long that took.
 func (s *Server) answer(ctx context.Context, call *Call, args xdr.Reader, b *buffers) (took time.Duration) {
-	w := begin(b.out, call.XID, replyAccepted)
-	w.Uint32(AuthNone)
-	w.Uint32(0) // bytes of the verifier
-	at := w.Len()
-	w.Uint32(0)
 	began := time.Now()
-	st := s.handler.Serve(ctx, call, &args, &w)
+	flavor, verifier := uint32(AuthNone), []byte(nil)
+	if g := call.gss; g != nil {
+		if !s.authenticate(call, &args, b.out) {
+			return time.Since(began)
+		}
+		flavor, verifier = AuthGSS, signNumber(g.context.Context, g.seq)
+	}
+	s.admit(call)
+	w := accepted(b.out, call.XID, flavor, verifier)
+	at := w.Len() - 4
+	serve := func() Status { return s.handler.Serve(ctx, call, &args, &w) }
+	var st Status
+	if call.gss != nil {
+		st = s.serveGSS(call.gss, &args, &w, serve)
+	} else {
+		st = serve()
+	}
 	took = time.Since(began)
-	if st == HangUp {
+	switch st {
+	case HangUp:
 		call.Conn.Close()
-	}
-	if st == HangUp || st == Silence {
 		return took
-	}
-	if st != Success && st != WrongVersion {
+	case Silence:
+		return took
+	case Denied:
+		call.Conn.refuse(b.out, call.XID, denied(tooWeak))
+		return took
+	case Success, WrongVersion:
+	default:
 		w.Truncate(at + 4)
 	}
 	w.SetUint32(at, uint32(st))

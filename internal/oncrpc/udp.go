@@ -115,7 +115,10 @@ func (s *Server) receive(ctx, work context.Context, socket *net.UDPConn, calls *
 		b := s.buffers.Get().(*buffers)
 		b.in = append(b.in[:0], in[:n]...)
 		call, args := &Call{Conn: c}, xdr.NewReader(b.in)
-		if err := call.decode(&args); err != nil {
+		if err = call.decode(&args); err == nil && call.Flavor == authTLS { // there is no DTLS
+			err = denied(badCredentials)
+		}
+		if err != nil {
 			if no, is := errors.AsType[*refusal](err); is {
 				c.refuse(b.out, call.XID, no)
 			}

@@ -205,3 +205,6 @@ func listAddresses(w *xdr.Writer, all []binding, want binding) {
 	}
 	w.Bool(false)
 }
+
+// Welcomes implements oncrpc.Welcomer. Anybody may ask, and nobody needs to stay.
+func (m Map) Welcomes(*oncrpc.Call) bool { return false }
