@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -47,6 +46,10 @@ type ExportRule struct {
 	// AnyPort lets in programs of others than root, whose ports are above 1023: they may say
 	// that they are anybody.
 	AnyPort bool `json:"any_port"`
+	// Sec lists how users may say who they are, the preferred way first, as exports(5) does: "krb5p:krb5i". "" is SecSys.
+	Sec string `json:"sec,omitempty"`
+	// Xprtsec lists likewise what connections may be. "" is any.
+	Xprtsec string `json:"xprtsec,omitempty"`
 }
 
 // Squash says which users are not believed.
@@ -117,6 +120,9 @@ func (e *Export) check() error {
 		if r.Squash = cmp.Or(r.Squash, SquashRoot); r.Squash != SquashRoot && r.Squash != SquashAll && r.Squash != SquashNone {
 			return fail(ashlar.Invalid, fmt.Sprintf("squash %q: want root, all or none", r.Squash))
 		}
+		if err := r.SetSecurity(r.Sec, r.Xprtsec); err != nil {
+			return fail(ashlar.Invalid, err.Error())
+		}
 		if seen[r.To] {
 			return fail(ashlar.Exist, "two rules for "+r.To)
 		}
@@ -136,8 +142,8 @@ func ReadExports(ctx context.Context, docs DocumentReader) ([]Export, uint64, er
 	}
 	out := make([]Export, len(list))
 	for i, d := range list {
-		if err := json.Unmarshal(d.Value, &out[i]); err != nil {
-			return nil, 0, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+		if err := decodeExport(d, &out[i]); err != nil {
+			return nil, 0, err
 		}
 	}
 	return out, revision, nil
@@ -221,8 +227,8 @@ func changeExports(ctx context.Context, docs Documents, edit func(map[string]*Ex
 		all, was := map[string]*Export{}, map[string]Document{}
 		for _, d := range list {
 			e := new(Export)
-			if err := json.Unmarshal(d.Value, e); err != nil {
-				return ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+			if err := decodeExport(d, e); err != nil {
+				return err
 			}
 			all[e.Source()], was[e.Source()] = e, d
 		}
@@ -231,7 +237,7 @@ func changeExports(ctx context.Context, docs Documents, edit func(map[string]*Ex
 		}
 		var put []Document
 		for key, e := range all {
-			value, err := json.Marshal(e)
+			value, err := encodeExport(*e)
 			if err != nil {
 				return err
 			}

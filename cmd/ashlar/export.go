@@ -22,13 +22,13 @@ func newExportCmd(g *global) *cobra.Command {
 		`An exported directory is served by every gateway, over NFS 3, 4.1 and 4.2, to the clients
 that its rules name. Of several rules that match, the one for the fewest addresses holds.
 
-Clients say by themselves who their users are: export only to machines whose
-administrators you trust with all files below the directory.`,
+Without Kerberos clients say by themselves who their users are: export only to machines
+whose administrators you trust with all files below the directory.`,
 		`  ashlar export add main:/projects --to 10.0.0.0/24
   mount -t nfs -o vers=4.2 10.0.0.1:/main/projects /mnt      # on a client
   ashlar export list`,
 		newExportAddCmd(g), newExportListCmd(g), newExportRemoveCmd(g), newExportImportCmd(g),
-		newExportClientsCmd(g), newExportEvictCmd(g))
+		newExportClientsCmd(g), newExportEvictCmd(g), newKeytabCmd(g), newPrincipalCmd(g), newExportTLSCmd(g))
 }
 
 type exportOptions struct {
@@ -36,6 +36,8 @@ type exportOptions struct {
 	rule   client.ExportRule
 	squash string
 	mount  string
+
+	sec, xprtsec []string
 }
 
 func newExportAddCmd(g *global) *cobra.Command {
@@ -49,9 +51,16 @@ others stay. It is in force at once, also for who has mounted the directory.
 --squash says whose users are not believed: root's (the default), all, or none's. They
 are taken for --uid and --gid.
 
+--sec lists how users say who they are, the preferred way first: sys (their machine says
+it), krb5 (Kerberos does), krb5i (calls are signed, too), krb5p (and encrypted).
+--xprtsec lists what connections may be: none, tls, or mtls (with a key of the cluster,
+whose rules hold besides).
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export add main:/projects --to 10.0.0.0/24
   ashlar export add main:/projects --to 10.0.0.9 --squash none
+  ashlar export add homes:/ --to ALL --sec krb5p:krb5i
+  ashlar export add main:/web --to 10.0.0.0/8 --xprtsec mtls
   ashlar export add /mnt/main/pub --to ALL --read-only --squash all --mount /pub`,
 		Args: args(1, 1), ValidArgsFunction: g.completeExports,
 		RunE: func(c *cobra.Command, a []string) error { return runExportAdd(c.Context(), g, &o, a[0]) },
@@ -64,12 +73,22 @@ are taken for --uid and --gid.
 	f.Uint32Var(&o.rule.GID, "gid", client.Nobody, "and their group")
 	f.BoolVar(&o.rule.AnyPort, "any-port", false, "let in programs of others than root, which may say that they are anybody")
 	f.StringVar(&o.mount, "mount", "", "path by which clients mount it (default /VOLUME/PATH)")
+	f.StringSliceVar(&o.sec, "sec", nil, "some of sys:krb5:krb5i:krb5p (default sys)")
+	f.StringSliceVar(&o.xprtsec, "xprtsec", nil, "some of none:tls:mtls (default all)")
+	for flag, words := range map[string][]string{
+		"sec": {client.SecSys, client.SecKrb5, client.SecKrb5i, client.SecKrb5p}, "xprtsec": {client.XprtsecNone, client.XprtsecTLS, client.XprtsecMTLS},
+	} {
+		_ = c.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	}
 	return c
 }
 
 func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) error {
 	if len(o.to) == 0 {
 		return usagef("--to is missing: to whom? an address, a range such as 10.0.0.0/24, or ALL")
+	}
+	if err := o.rule.SetSecurity(strings.Join(o.sec, ":"), strings.Join(o.xprtsec, ":")); err != nil {
+		return usagef("--%v", err)
 	}
 	text, err := g.locate(arg, exportUsage)
 	if err != nil {
@@ -98,9 +117,10 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 		}
 		for _, now := range all {
 			if now.Volume == r.volume && client.Clean(now.Path) == r.name {
-				g.sayf("%s is exported to %s; `%s` mounts it", now.Source(), strings.Join(o.to, ", "), mountLine(ctx, f.c, &now))
+				g.sayf("%s is exported to %s; `%s` mounts it", now.Source(), strings.Join(o.to, ", "), mountLine(ctx, f.c, &now, &o.rule))
 			}
 		}
+		g.warnOfNoKeytab(ctx, f, e)
 		return nil
 	})
 }
@@ -121,8 +141,8 @@ func exportable(ctx context.Context, f *files, r remote) error {
 	return err
 }
 
-// mountLine is how a client mounts an export.
-func mountLine(ctx context.Context, c *client.Client, e *client.Export) string {
+// mountLine is how a client with a rule mounts an export.
+func mountLine(ctx context.Context, c *client.Client, e *client.Export, r *client.ExportRule) string {
 	host := "GATEWAY"
 	all, err := client.Gateways(ctx, c) // without an answer the reader knows one
 	all = slices.DeleteFunc(all, func(o client.Gateway) bool { return o.Away || o.Drained })
@@ -143,7 +163,14 @@ func mountLine(ctx context.Context, c *client.Client, e *client.Export) string {
 	if strings.Contains(host, ":") {
 		host = "[" + host + "]"
 	}
-	return "mount -t nfs -o vers=4.2 " + host + ":" + e.Mount + " /mnt"
+	options := "vers=4.2"
+	if !r.TakesSec(client.SecSys) {
+		options, host = options+",sec="+r.Flavors()[0], "HOST" // of the principal nfs/HOST
+	}
+	if first, _, _ := strings.Cut(r.Xprtsec, ":"); !r.TakesXprtsec(client.XprtsecNone) {
+		options += ",xprtsec=" + first
+	}
+	return "mount -t nfs -o " + options + " " + host + ":" + e.Mount + " /mnt"
 }
 
 func newExportListCmd(g *global) *cobra.Command {
@@ -179,6 +206,12 @@ func printExports(g *global, all []client.Export) {
 			}
 			if r.AnyPort {
 				access += ", any port"
+			}
+			if r.Sec != "" {
+				access += ", sec=" + r.Sec
+			}
+			if r.Xprtsec != "" {
+				access += ", xprtsec=" + r.Xprtsec
 			}
 			rows = append(rows, table.Row{all[i].Source(), all[i].Mount, r.To, access, r.Squash})
 		}

@@ -71,11 +71,12 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 		if err := client.AddExports(ctx, f.c, all...); err != nil {
 			return err
 		}
+		g.warnOfNoKeytab(ctx, f, all...)
 		if g.json {
 			return printJSON(g.Out, all)
 		}
 		for i := range all {
-			g.sayf("%s is exported; `%s` mounts it", all[i].Source(), mountLine(ctx, f.c, &all[i]))
+			g.sayf("%s is exported; `%s` mounts it", all[i].Source(), mountLine(ctx, f.c, &all[i], &all[i].Rules[0]))
 		}
 		return nil
 	})

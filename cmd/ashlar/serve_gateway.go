@@ -156,6 +156,7 @@ func nfsConfig(n *node, conf client.Config, c *client.Client) nfs.Config {
 	conf.Name = client.ExportSessions + n.conf.Name
 	return nfs.Config{
 		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: conf.Secret, Documents: c, Logger: n.log, Local: address.Local, Meter: &n.meter,
+		TLS: nfs.TLS{Ring: n.ring, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey},
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			c, err := client.DialConfig(ctx, conf)
 			if err != nil {

@@ -172,7 +172,7 @@ func TestWhatIsWrittenReadsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Rack, c.Timing.Dead, c.Pool.RepairAfter = "r", 5*time.Second, time.Minute
-	c.Gateway = &Gateway{Portals: []string{":3260", "10.0.0.1:3261"}, Announce: []string{"10.0.0.1:3260"}, NFS: "10.0.0.1:2050", NoNFS3: true, Connections: 4, Recovery: 2}
+	c.Gateway = &Gateway{Portals: []string{":3260", "10.0.0.1:3261"}, Announce: []string{"10.0.0.1:3260"}, NFS: "10.0.0.1:2050", NoNFS3: true, NFSCertificate: "/etc/nfs.pem", NFSKey: "/etc/nfs.key", Connections: 4, Recovery: 2}
 	write(t, file, string(ServeText(c, "secret")), 0o644)
 	got, err := LoadServe(file)
 	if err != nil {

@@ -77,6 +77,8 @@ type Gateway struct {
 	NFS      string   // host:port to listen at while something is exported
 	NoNFS3   bool     // only NFS 4 is served: no UDP, no portmap
 	SMB      *bool    // whether it serves SMB; nil: as `ashlar smb enable` says
+	// NFSCertificate and NFSKey are files that clients of NFS over TLS are shown; "" for the node's own.
+	NFSCertificate, NFSKey string
 	// Connections and Recovery are the most that is agreed to: TCP connections of
 	// an iSCSI session, and the error recovery level.
 	Connections int
@@ -122,6 +124,9 @@ type serveFile struct {
 		Announce []string `toml:"announce"`
 		NFS      string   `toml:"nfs"`
 		NFS3     *bool    `toml:"nfs3"`
+
+		NFSCertificate string `toml:"nfs_certificate"`
+		NFSKey         string `toml:"nfs_key"`
 
 		Connections *int `toml:"connections"`
 		Recovery    int  `toml:"recovery"`
@@ -379,7 +384,7 @@ func (f *serveFile) addresses(c *Serve, src *source, a *all) {
 // gateway reads where targets are served.
 func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	if c.Gateway == nil {
-		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS)+g.Recovery > 0 || g.Connections != nil || g.NFS3 != nil {
+		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS+g.NFSCertificate+g.NFSKey)+g.Recovery > 0 || g.Connections != nil || g.NFS3 != nil {
 			a.addf(src.at("gateway"), "gateway", "add gateway to roles, or take the table away", "portals on a node that is no gateway")
 		}
 		if f.SMB != nil {
@@ -407,6 +412,11 @@ func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	c.Gateway.NFS = cmp.Or(f.Gateway.NFS, nfsBeside(c.Gateway.Portals))
 	if _, err := checkAddr(c.Gateway.NFS, true); err != nil {
 		a.addf(src.at("gateway.nfs"), "gateway.nfs", `want host:port, such as ":2049"`, "%v", err)
+	}
+	if g := f.Gateway; g.NFSCertificate != "" {
+		c.Gateway.NFSCertificate, c.Gateway.NFSKey = src.resolve(g.NFSCertificate), src.resolve(cmp.Or(g.NFSKey, g.NFSCertificate))
+	} else if g.NFSKey != "" {
+		a.addf(src.at("gateway.nfs_key"), "gateway.nfs_key", "name its file by nfs_certificate", "a key without a certificate")
 	}
 	for _, p := range c.Gateway.Portals {
 		if _, err := checkAddr(p, true); err != nil {

@@ -59,6 +59,10 @@ func ServeText(s *Serve, secretFile string) []byte {
 		if g.NFS != "" && g.NFS != nfsBeside(g.Portals) {
 			line("nfs      = %q # where directories are served: `ashlar export`", g.NFS)
 		}
+		if g.NFSCertificate != "" {
+			line("nfs_certificate = %q # for NFS over TLS", g.NFSCertificate)
+			line("nfs_key = %q", g.NFSKey)
+		}
 		if g.NoNFS3 {
 			line("nfs3     = false # only NFS 4")
 		}

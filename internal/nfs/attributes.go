@@ -278,6 +278,9 @@ func (c *compound) getAttr() status {
 	if st != ok {
 		return st
 	}
+	if c.cur.barred {
+		want = want.and(ofServer)
+	}
 	return c.putAttrs(want, &c.cur, &a)
 }
 

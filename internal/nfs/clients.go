@@ -9,12 +9,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
 )
 
-const (
-	// tenantOf4 begins the names of tenants that speak NFS 4.
-	tenantOf4 = "4/"
-	// A client id is the tenant's number, then so many bits for its life.
-	lifeBits = 20
-)
+// A client id is the tenant's number, then so many bits for its life.
+const lifeBits = 20
 
 // lives is a client at one of the addresses that are served. It implements host.Guest.
 type lives struct {
@@ -29,9 +25,10 @@ type lives struct {
 type identity struct {
 	id       uint64
 	verifier [verifierBytes]byte // tells its lives apart
-	uid      uint32
-	seq      uint32 // of the last CREATE_SESSION
-	created  []byte // its answer
+	principal
+	protected bool   // by SP4_MACH_CRED
+	seq       uint32 // of the last CREATE_SESSION
+	created   []byte // its answer
 }
 
 // caller is a client in one of its lives.
@@ -61,9 +58,12 @@ func newCaller(t *host.Tenant, who identity) *caller {
 	return x
 }
 
+// tenantPrefix begins the names of tenants that speak NFS 4 by the call's transport.
+func (c *compound) tenantPrefix() string { return "4" + c.transport() + "/" }
+
 // whose returns the tenant that a client id stands for.
-func whose(clientID uint64) host.Who {
-	return host.Who{ID: ashlar.SessionID(max(clientID>>lifeBits, 1)), Name: tenantOf4, Load: loadLives}
+func (c *compound) whose(clientID uint64) host.Who {
+	return host.Who{ID: ashlar.SessionID(max(clientID>>lifeBits, 1)), Name: c.tenantPrefix(), Load: loadLives}
 }
 
 // with calls f for a client that an operation names, which need not be that of the call's session.

@@ -57,6 +57,7 @@ const (
 	errLocked          status = 10012
 	errGrace           status = 10013
 	errShareDenied     status = 10015
+	errWrongSec        status = 10016
 	errClidInUse       status = 10017
 	errNoFileHandle    status = 10020
 	errMinorVersion    status = 10021
@@ -80,6 +81,7 @@ const (
 	errBadSession      status = 10052
 	errBadSlot         status = 10053
 	errCompleteAlready status = 10054
+	errConnNotBound    status = 10055
 	errSeqMisordered   status = 10063
 	errSequencePos     status = 10064
 	errReqTooBig       status = 10065
@@ -93,6 +95,7 @@ const (
 	errBadHighSlot     status = 10077
 	errEncrAlgUnsupp   status = 10079
 	errNotOnlyOp       status = 10081
+	errWrongCred       status = 10082
 	errWrongType       status = 10083
 	errUnionNotSupp    status = 10090
 	errNoXattr         status = 10095

@@ -118,8 +118,18 @@ var operations = [...]operation{
 }
 
 const (
-	opSetAttr  = 34
-	opSequence = 53
+	opGetAttr       = 9
+	opLookup        = 15
+	opLookupParent  = 16
+	opOpen          = 18
+	opPutFH         = 22
+	opPutPubFH      = 23
+	opPutRootFH     = 24
+	opRestoreFH     = 31
+	opSecInfo       = 33
+	opSetAttr       = 34
+	opSecInfoNoName = 52
+	opSequence      = 53
 )
 
 // run carries the call out.
@@ -187,6 +197,8 @@ func (c *compound) next(first bool, size int) status {
 		st = c.begin(size)
 	case o.alone:
 		st = o.do(c)
+	case c.cur.barred && !c.passes(op, *c.r):
+		st = errWrongSec
 	default:
 		st = c.during(o)
 	}

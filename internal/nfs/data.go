@@ -147,13 +147,13 @@ func (c *request) dropPrivileges(h *file.Handle, off, n uint64) error {
 	if err != nil {
 		return err
 	}
-	cred := c.cur.checked()
+	cred := c.cur.cred
 	setid := cred.UID != 0 && (a.Mode&ashlar.ModeSetuid != 0 || a.Mode&ashlar.ModeSetgid != 0 && (a.Mode&0o010 != 0 || !cred.Has(a.GID)))
 	if !setid && a.Flags&ashlar.HasCapability == 0 {
 		return nil
 	}
 	m := &wire.SetAttr{Inode: h.Inode(), Valid: wire.SetKill}
-	if !setid {
+	if cred.UID == 0 {
 		m.Valid, m.Mode = m.Valid|wire.SetMode, a.Mode
 	}
 	_, err = c.cur.export.fs.SetAttr(c.ctx, cred, m)

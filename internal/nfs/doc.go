@@ -5,6 +5,7 @@
 //
 //	service     which directories there are, to whom; listens while there are any
 //	exports     the tree that clients see, and what a client may do where
+//	flavors     how calls have to be protected there: by kerberos, by tls; protect is that for a client's state
 //	handle      file handles, the same from every gateway
 //	compound    carries out the operations of a call, one after the other
 //	tenant      a call is that of a tenant (package host), and makes each change once

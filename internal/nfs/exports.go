@@ -116,8 +116,12 @@ type node struct {
 	rule   *client.ExportRule
 	ino    ashlar.Inode
 	gen    uint32
-	// cred is who asks, as the rule has it.
-	cred ashlar.Cred
+	// cred is who asks, as the rule and the client's key have it; squashed, that this is another than who calls.
+	cred     ashlar.Cred
+	squashed bool
+	readOnly bool
+	// barred says that the call is not protected as the rule wants. Such a node comes with a status other than ok.
+	barred bool
 }
 
 func (n *node) none() bool { return n.above == nil && n.export == nil }
@@ -141,7 +145,7 @@ func (c *request) rule(x *export) *client.ExportRule {
 // lets returns what a client may do, nil if that is nothing.
 func (x *export) lets(from netip.AddrPort) *client.ExportRule {
 	r := x.Rule(from.Addr())
-	if r != nil && !r.AnyPort && from.Port() >= privilegedPorts {
+	if r != nil && !r.AnyPort && from.Port() >= privilegedPorts && r.TakesSec(client.SecSys) {
 		return nil
 	}
 	return r
@@ -184,22 +188,42 @@ func (c *request) within(x *export, ino ashlar.Inode, gen uint32) (node, status)
 	if r == nil {
 		return node{}, errAccess
 	}
-	n := node{export: x, rule: r, ino: ino, gen: gen, cred: ashlar.Cred{UID: c.call.UID, GID: c.call.GID, Groups: c.call.Groups}}
-	switch {
-	case r.Squash == client.SquashAll || c.call.Flavor != authSys:
-		n.cred = ashlar.Cred{UID: r.UID, GID: r.GID}
-	case r.Squash == client.SquashRoot:
-		if n.cred.UID == 0 {
-			n.cred.UID = r.UID
-		}
-		if n.cred.GID == 0 {
-			n.cred.GID = r.GID
-		}
-		if slices.Contains(n.cred.Groups, 0) {
-			n.cred.Groups = slices.DeleteFunc(slices.Clone(n.cred.Groups), func(g uint32) bool { return g == 0 })
+	n := node{export: x, rule: r, ino: ino, gen: gen, cred: ashlar.Cred{UID: client.Nobody, GID: client.Nobody}, readOnly: true, barred: true}
+	if !c.carries(x, r) { // SECINFO could not tell what would do
+		return n, errAccess
+	}
+	if !r.TakesSec(flavors[c.call.Service]) {
+		return n, errWrongSec
+	}
+	user, st := c.user()
+	if st != ok {
+		return node{}, st
+	}
+	n.readOnly, n.barred = r.ReadOnly, false
+	if user == nil || r.Squash == client.SquashAll {
+		n.cred, n.squashed = ashlar.Cred{UID: r.UID, GID: r.GID}, true
+	} else if n.cred = *user; r.Squash == client.SquashRoot {
+		n.squashRoot(r.UID, r.GID)
+	}
+	if key := c.key(); key != nil {
+		if n.readOnly = n.readOnly || key.ReadOnly; key.Squash {
+			n.squashRoot(client.Nobody, client.Nobody)
 		}
 	}
 	return n, ok
+}
+
+// squashRoot takes root and its group for others.
+func (n *node) squashRoot(uid, gid uint32) {
+	if n.cred.UID == 0 {
+		n.cred.UID, n.squashed = uid, true
+	}
+	if n.cred.GID == 0 {
+		n.cred.GID, n.squashed = gid, true
+	}
+	if slices.Contains(n.cred.Groups, 0) {
+		n.cred.Groups, n.squashed = slices.DeleteFunc(slices.Clone(n.cred.Groups), func(g uint32) bool { return g == 0 }), true
+	}
 }
 
 // findRoot returns the directory that an export is of. Symbolic links do not lead there.

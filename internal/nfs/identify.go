@@ -7,13 +7,15 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
 
 // What clients say of themselves and are told, as the RFC numbers it.
 const (
-	protectNone = 0
-	protectSSV  = 2
+	protectNone    = 0
+	protectMachine = 1
+	protectSSV     = 2
 
 	flagUpdate    = 0x40000000 // EXCHGID4_FLAG_UPD_CONFIRMED_REC_A
 	flagConfirmed = 0x80000000 // EXCHGID4_FLAG_CONFIRMED_R
@@ -30,6 +32,11 @@ func (c *compound) exchangeID() status {
 	copy(verifier[:], c.r.Fixed(verifierBytes))
 	name := string(c.r.Opaque(opaqueMax))
 	flags, protect := c.r.Uint32(), c.r.Uint32()
+	var allow bitmap
+	if protect == protectMachine {
+		readBitmap(c.r)
+		allow, _ = readBitmap(c.r)
+	}
 	switch {
 	case c.r.Err() != nil:
 		return errBadXDR
@@ -37,7 +44,7 @@ func (c *compound) exchangeID() status {
 		return errInval
 	case protect == protectSSV:
 		return errEncrAlgUnsupp
-	case protect != protectNone: // by a credential of its machine, which AUTH_SYS has not
+	case protect > protectSSV, protect == protectMachine && !c.signed():
 		return errInval
 	case c.stranger():
 		return errAccess
@@ -45,13 +52,19 @@ func (c *compound) exchangeID() status {
 	if passImplementation(c.r); c.r.Err() != nil {
 		return errBadXDR
 	}
-	who := host.Who{Name: tenantOf4 + name, Label: "nfs4 " + c.call.Conn.Remote.Addr().String(), Load: loadLives}
+	who := host.Who{Name: c.tenantPrefix() + name, Label: "nfs4 " + c.call.Conn.Remote.Addr().String(), Load: loadLives}
 	return c.with(who, func(l *lives) status {
-		x, st := l.exchange(identity{verifier: verifier, uid: c.call.UID}, flags&flagUpdate != 0)
+		if was := l.now.Load(); was != nil && !c.speaksFor(was) {
+			if flags&flagUpdate != 0 {
+				return errPerm
+			}
+			return errClidInUse
+		}
+		x, st := l.exchange(identity{verifier: verifier, principal: c.principal(), protected: protect == protectMachine}, flags&flagUpdate != 0)
 		if st != ok {
 			return st
 		}
-		if was := l.now.Load(); was != nil && was.uid != x.uid { // another has the name, and nothing was open by it
+		if was := l.now.Load(); was != nil && was.principal != x.principal { // another has the name, and nothing was open by it
 			if c.session != nil && c.session.caller == was {
 				return errClidInUse
 			}
@@ -66,9 +79,15 @@ func (c *compound) exchangeID() status {
 		} else {
 			c.w.Uint32(flagNoPNFS | flagConfirmed)
 		}
-		c.w.Uint32(protectNone)
-		c.w.Uint64(0)                                                 // minor id of the server
-		c.w.Text(c.s.scope + "/" + c.call.Conn.Local.Addr().String()) // major id
+		if x.protected {
+			c.w.Uint32(protectMachine)
+			machineOnly.write(c.w)
+			allow.and(machineToo).write(c.w)
+		} else {
+			c.w.Uint32(protectNone)
+		}
+		c.w.Uint64(0)                                                                 // minor id of the server
+		c.w.Text(c.s.scope + "/" + c.call.Conn.Local.Addr().String() + c.transport()) // major id
 		c.w.Text(c.s.scope)
 		c.w.Uint32(0) // nothing of who has made it
 		return ok
@@ -90,7 +109,7 @@ func passImplementation(r *xdr.Reader) {
 func (l *lives) exchange(who identity, update bool) (*caller, status) {
 	x := l.now.Load()
 	switch {
-	case x != nil && x.verifier == who.verifier && x.uid == who.uid:
+	case x != nil && x.verifier == who.verifier && x.principal == who.principal:
 		return x, ok
 	case update && x == nil:
 		return nil, errNoEnt
@@ -98,7 +117,7 @@ func (l *lives) exchange(who identity, update bool) (*caller, status) {
 		return nil, errNotSame
 	case update:
 		return nil, errPerm
-	case x != nil && x.uid != who.uid && x.hasState():
+	case x != nil && x.principal != who.principal && x.hasState():
 		return nil, errClidInUse
 	}
 	for who.id == 0 || l.life(who.id) != nil {
@@ -163,17 +182,19 @@ func (c *compound) createSession() status {
 		return errInval
 	}
 	fore = channel{0, min(fore.request, widest.request), min(fore.answer, widest.answer), min(fore.cached, widest.cached), min(fore.operations, widest.operations), min(fore.slots, widest.slots)}
-	return c.with(whose(id), func(l *lives) status {
+	return c.with(c.whose(id), func(l *lives) status {
 		x := l.life(id)
 		switch {
 		case x == nil:
 			return errStaleClientID
+		case !c.speaksFor(x):
+			return errWrongCred
 		case seq == x.seq && x.created != nil:
 			c.w.Raw(x.created)
 			return ok
 		case seq != x.seq+1:
 			return errSeqMisordered
-		case x == l.next && x.uid != c.call.UID:
+		case x == l.next && x.principal != c.principal():
 			return errClidInUse
 		}
 		sid, room := x.nextSession(seq)
@@ -186,7 +207,9 @@ func (c *compound) createSession() status {
 		c.w.Uint32(flags & flagPersist) // and no callbacks
 		fore.write(c.w)
 		back.write(c.w)
-		return c.statusOf(l.confirm(c.ctx, newSession(x, sid, fore), slices.Clone(c.w.Bytes()[at:])))
+		s := newSession(x, sid, fore)
+		s.bind(c.call.Conn)
+		return c.statusOf(l.confirm(c.ctx, s, slices.Clone(c.w.Bytes()[at:])))
 	})
 }
 
@@ -234,7 +257,7 @@ func readCallbackCredentials(r *xdr.Reader) {
 		r.Opaque(opaqueMax)
 		r.Uint64()
 		r.Fixed(4 * r.Count(4))
-	case 6: // RPCSEC_GSS
+	case oncrpc.AuthGSS:
 		r.Uint32()
 		r.Opaque(opaqueMax)
 		r.Opaque(opaqueMax)
@@ -248,10 +271,13 @@ func (c *compound) withSession(id sessionID, f func(*caller) status) status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	return noSession(c.with(whose(id.client), func(l *lives) status {
+	return noSession(c.with(c.whose(id.client), func(l *lives) status {
 		x := l.confirmed(id.client)
 		if x == nil {
 			return errBadSession
+		}
+		if !c.speaksFor(x) {
+			return errWrongCred
 		}
 		x.mu.Lock()
 		defer x.mu.Unlock()
@@ -281,11 +307,13 @@ func (c *compound) destroyClientID() status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	return c.with(whose(id), func(l *lives) status {
+	return c.with(c.whose(id), func(l *lives) status {
 		x := l.life(id)
 		switch {
 		case x == nil:
 			return errStaleClientID
+		case !c.speaksFor(x):
+			return errWrongCred
 		case x == l.next:
 			l.next = nil
 			return ok
@@ -296,16 +324,17 @@ func (c *compound) destroyClientID() status {
 	})
 }
 
-// bindConn implements BIND_CONN_TO_SESSION: every connection may be used for every session, and none
-// for callbacks.
+// bindConn implements BIND_CONN_TO_SESSION. No connection is used for callbacks.
 func (c *compound) bindConn() status {
 	id := readSessionID(c.r)
 	c.r.Uint32()
 	c.r.Bool()
 	return c.withSession(id, func(x *caller) status {
-		if x.session(id) == nil {
+		s := x.session(id)
+		if s == nil {
 			return errBadSession
 		}
+		s.bind(c.call.Conn)
 		id.write(c.w)
 		c.w.Uint32(1) // CDFS4_FORE
 		c.w.Bool(false)
@@ -339,38 +368,4 @@ func (x *caller) early() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.reclaiming
-}
-
-// secInfo implements SECINFO.
-func (c *compound) secInfo() status {
-	dir := c.cur
-	if st := c.lookup(); st != ok {
-		c.cur = dir
-		return st
-	}
-	return c.tellFlavors()
-}
-
-// secInfoNoName implements SECINFO_NO_NAME.
-func (c *compound) secInfoNoName() status {
-	ofParent := c.r.Bool()
-	switch {
-	case c.r.Err() != nil:
-		return errBadXDR
-	case c.cur.none():
-		return errNoFileHandle
-	case ofParent:
-		if _, st := c.parent(); st != ok {
-			return st
-		}
-	}
-	return c.tellFlavors()
-}
-
-// tellFlavors lists the credentials that there are; the current file handle is used up.
-func (c *compound) tellFlavors() status {
-	c.cur = node{}
-	c.w.Uint32(1)
-	c.w.Uint32(authSys)
-	return ok
 }

@@ -226,7 +226,7 @@ func (c *compound) lockingOf(id stateID, owner uint64) (*locking, status) {
 		case l != nil:
 		case o.locks[owner] != nil:
 			l = o.locks[owner]
-		case len(x.states) >= statesMax:
+		case !c.s.roomFor(len(x.states), statesMax):
 			st = errDelay
 		default:
 			l = x.addLocking(o, owner, x.tenant.Number()<<accessBits)

@@ -41,6 +41,12 @@ func (c *request) directory() (ashlar.Attr, status) {
 
 // child returns what has a name in the current directory.
 func (c *request) child(name string) (node, status) {
+	if c.cur.barred { // it does not even tell which names it has
+		if next := c.mounted(name); next != nil && (c.lets(next) || c.leads(next)) {
+			return c.enter(next)
+		}
+		return c.cur, errWrongSec
+	}
 	if _, st := c.directory(); st != ok {
 		return node{}, st
 	}
@@ -77,8 +83,12 @@ func (c *request) mounted(name string) *above {
 // parent returns the directory that the current one is in. From the root of an export it leads to where that is
 // mounted.
 func (c *request) parent() (node, status) {
-	if _, st := c.directory(); st != ok {
-		return node{}, st
+	if !c.cur.barred {
+		if _, st := c.directory(); st != ok {
+			return node{}, st
+		}
+	} else if c.cur.ino != c.cur.export.root {
+		return c.cur, errWrongSec
 	}
 	p := c.cur.above
 	if p == nil && c.cur.ino == c.cur.export.root {
@@ -130,7 +140,9 @@ func (c *request) listAbove(cookie uint64, full *bool, add func(uint64, string, 
 			continue
 		}
 		n, st := c.enter(c.cur.above.children[name])
-		if st != ok {
+		if st == errDelay {
+			return st
+		} else if st != ok && st != errWrongSec {
 			continue
 		}
 		a, st := c.attr(&n)
@@ -159,13 +171,15 @@ func (c *request) listIn(cookie uint64, most int, full *bool, add func(uint64, s
 			m.Cookie = e.Cookie
 			n, st := c.within(c.cur.export, e.Inode, e.Attr.Gen)
 			if p := c.mounted(e.Name); p != nil && c.lets(p) {
-				if n, st = c.enter(p); st == ok {
+				if n, st = c.enter(p); st == ok || st == errWrongSec {
 					e.Attr, st = c.attr(&n)
 				}
 			} else {
 				fs.Shown(&e.Attr)
 			}
-			if st != ok {
+			if n.barred && st == errAccess {
+				continue
+			} else if st != ok && st != errWrongSec {
 				return st
 			}
 			if st := add(e.Cookie+before, e.Name, &n, &e.Attr); st != ok || *full {

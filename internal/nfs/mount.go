@@ -90,8 +90,11 @@ func (c *request) mount(x mounting) oncrpc.Status {
 		c.s.v3.mounts.add(x)
 		c.w.Uint32(uint32(ok))
 		c.w.Opaque(c.s.handle(&c.cur))
-		c.w.Uint32(1) // flavor
-		c.w.Uint32(authSys)
+		list := c.cur.rule.Flavors()
+		c.w.Uint32(uint32(len(list)))
+		for _, name := range list {
+			c.w.Uint32(pseudoFlavors[name])
+		}
 	case errDelay:
 		return oncrpc.HangUp
 	case errStale:
@@ -107,15 +110,23 @@ func (c *request) mount(x mounting) oncrpc.Status {
 }
 
 // walk makes an export, or a directory in one, the current file. The path leads where it does in version 4.
+// Clients protect no call of MOUNT: of an export that wants that they get the root, and nothing below.
 func (c *request) walk(path string) (st status) {
 	c.cur, st = c.enter(c.exports.top)
 	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' }) {
-		if st == ok {
-			_, st = nameOf([]byte(name))
+		if st != ok && !c.cur.barred {
+			return st
 		}
-		if st == ok {
-			c.cur, st = c.child(name)
+		if _, st = nameOf([]byte(name)); st != ok {
+			return st
 		}
+		dir := c.cur
+		if c.cur, st = c.child(name); dir.barred && c.cur.export == dir.export {
+			return errAccess
+		}
+	}
+	if c.cur.barred {
+		return ok
 	}
 	if st != ok {
 		return st

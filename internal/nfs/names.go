@@ -21,11 +21,11 @@ func (c *compound) putFH() status {
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	return c.setCurrent(c.find(h))
+	return c.put(c.find(h))
 }
 
 // putRootFH implements PUTROOTFH and PUTPUBFH.
-func (c *compound) putRootFH() status { return c.setCurrent(c.enter(c.exports.top)) }
+func (c *compound) putRootFH() status { return c.put(c.enter(c.exports.top)) }
 
 // getFH implements GETFH.
 func (c *compound) getFH() status {

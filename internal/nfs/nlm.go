@@ -268,7 +268,7 @@ func (c *nlmCall) set(l *locker, want wire.Lock) status {
 		return c.statusOf(err)
 	case !c.block:
 		return errDenied
-	case l.waiters.Load() >= waitersMax:
+	case !c.s.roomFor(l.kept(), waitersMax):
 		return errNoSpc
 	}
 	c.waiter = p.wait(c.nlmLock, c.route())

@@ -39,7 +39,7 @@ func (c *nlmCall) share(v *visitor, ino ashlar.Inode) status {
 	v.shares.changing.Lock()
 	defer v.shares.changing.Unlock()
 	if c.procedure == procShare {
-		if len(v.shares.notes) >= statesMax {
+		if !c.s.roomFor(len(v.shares.notes), statesMax) {
 			return errNoSpc
 		}
 		n.Access, n.Deny, n.Value = wire.Share(c.access), wire.Share(c.deny), []byte(sharer(c.machine))

@@ -34,6 +34,10 @@ func (x *identity) fields(c *wire.Codec) {
 	wire.U32(c, &x.uid)
 	wire.U32(c, &x.seq)
 	wire.Blob(c, &x.created, opaqueMax)
+	if c.Reading() && len(c.Bytes()) > 0 || x.principal != (principal{uid: x.uid}) { // it uses Kerberos
+		wire.Fixed(c, x.name[:])
+		wire.Bool(c, &x.protected)
+	}
 }
 
 func (x *identity) note() wire.Note { return wire.Note{Value: encodeNote(noteClient, x.fields)} }

@@ -159,7 +159,7 @@ func (c *compound) openCurrent(m *opening, empty bool) (st status) {
 		}
 	}
 	if empty {
-		st = c.setOnce(stepSize, c.cur.checked(), &wire.SetAttr{Valid: wire.SetSize})
+		st = c.resize(0)
 	}
 	switch {
 	case st == ok:

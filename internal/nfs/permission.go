@@ -34,7 +34,7 @@ const (
 func (c *request) may(a *ashlar.Attr, mask uint16, owner bool) status {
 	n := &c.cur
 	switch {
-	case mask&mayWrite != 0 && (n.above != nil || n.rule.ReadOnly):
+	case mask&mayWrite != 0 && (n.above != nil || n.readOnly):
 		return errROFS
 	case n.above != nil:
 		return ok
@@ -117,7 +117,7 @@ func (c *request) granted(a *ashlar.Attr, want uint32) (there, granted uint32, s
 
 // changeable tells whether the client may change anything where the current file is.
 func (c *request) changeable() status {
-	if c.cur.above != nil || c.cur.rule.ReadOnly {
+	if c.cur.above != nil || c.cur.readOnly {
 		return errROFS
 	}
 	return ok

@@ -3,6 +3,7 @@ package nfs
 import (
 	"context"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
@@ -18,7 +19,8 @@ type request struct {
 	r       *xdr.Reader
 	w       *xdr.Writer
 	exports *exports
-	cur     node // the file that it is about
+	cur     node        // the file that it is about
+	claimed ashlar.Cred // by AUTH_SYS
 
 	tenant    *host.Tenant // once it is admitted
 	trace     host.Trace   // which call it is, and what was done for it, here or elsewhere

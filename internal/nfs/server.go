@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/nfs/idmap"
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/oncrpc/portmap"
 	"github.com/ashlarfs/ashlar/internal/socket"
@@ -52,6 +53,11 @@ type Server struct {
 	exports atomic.Pointer[exports]
 	host    *host.Host
 	v3      *server3
+	census  census
+
+	tls      TLS
+	kerberos atomic.Pointer[kerberos]
+	accounts *idmap.Map
 
 	mu      sync.Mutex
 	volumes map[ashlar.VolumeID]*file.FS
@@ -66,10 +72,12 @@ func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error
 	s := &Server{
 		cluster: cluster, log: socket.NewLog(log), slog: log, seals: seals, scope: cluster.Cluster().String(),
 		host: host.New(cluster.Masters(), log), v3: newServer3(), volumes: map[ashlar.VolumeID]*file.FS{},
+		census: census{most: allStatesMax}, accounts: idmap.New(),
 	}
 	id := cluster.Cluster()
 	s.fsid = binary.BigEndian.Uint64(id[:]) | 1 // 0 is what leads to exports
 	s.exports.Store(newExports(0, nil))
+	s.kerberos.Store(new(kerberos))
 	s.rpc = oncrpc.NewServer(s, messageMax, log)
 	return s, nil
 }
@@ -162,13 +170,14 @@ func (s *Server) Serve(ctx context.Context, call *oncrpc.Call, args *xdr.Reader,
 	if st := portmap.Match(s.programs(), call, results); st != oncrpc.Success || call.Procedure == procNull {
 		return st
 	}
+	c := compound{request: request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}}
 	switch {
+	case c.keyRefused():
+		return oncrpc.Denied
 	case call.Program != program || call.Version != version:
-		c := &request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}
 		return c.counted(c.serve3)
 	case call.Procedure != procCompound:
 		return oncrpc.NoProcedure
 	}
-	c := compound{request: request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}}
 	return c.counted(c.run)
 }

@@ -36,6 +36,7 @@ type Config struct {
 	// check tells from then on whether clients are.
 	Ready  func(check func(context.Context) error)
 	Secret []byte // of the cluster
+	TLS    TLS
 	// Documents is where exports are kept.
 	Documents client.Documents
 	// Dial opens a session of its own: what is leased and locked in it is for nothing but NFS. It is called
@@ -92,7 +93,7 @@ func (r *service) follow(ctx context.Context) error {
 		if len(list) > 0 {
 			wctx, cancel = context.WithTimeout(ctx, lookAgain)
 		}
-		_, err = r.Documents.WatchDocuments(wctx, client.ExportDocuments, revision)
+		_, err = r.Documents.WatchDocuments(wctx, client.NFSDocuments, revision)
 		late := wctx.Err() != nil && ctx.Err() == nil
 		cancel()
 		if err != nil && !late {
@@ -126,11 +127,15 @@ func (r *service) serve(ctx context.Context, list []client.Export, revision uint
 		if r.Local != nil {
 			r.server.host.Local = r.Local
 		}
-		r.server.v3.off = !r.Version3
+		r.server.v3.off, r.server.tls = !r.Version3, r.TLS
 		r.server.meter = r.Meter
 		r.done = done
 	}
-	err := r.server.Export(ctx, list, revision)
+	amiss, err := r.readKerberos(ctx)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(amiss, r.server.Export(ctx, list, revision))
 	if r.stop == nil || r.failed.Load() {
 		err = errors.Join(err, r.listen(ctx, len(list)))
 	}

@@ -1,7 +1,6 @@
 package nfs
 
 import (
-	"hash/crc32"
 	"slices"
 	"sync"
 
@@ -55,7 +54,8 @@ type session struct {
 
 	mu      sync.Mutex
 	slots   []slot
-	waiting int // locks that are waited for
+	waiting int      // locks that are waited for
+	bound   []uint64 // the numbers of its connections, if its client is protected
 }
 
 // slot is the last call of one place. session.mu guards it.
@@ -79,7 +79,7 @@ func (x *caller) session(id sessionID) *session {
 
 // sessionOf admits a call, and returns its session.
 func (c *compound) sessionOf(id sessionID, at, seq, sum uint32) (*session, status) {
-	if st := c.admit(whose(id.client)); st != ok {
+	if st := c.admit(c.whose(id.client)); st != ok {
 		return nil, noSession(st)
 	}
 	x := c.tenant.Guest.(*lives).confirmed(id.client)
@@ -153,7 +153,7 @@ func (c *compound) begin(size int) status {
 		return errBadXDR
 	}
 	rest := c.r.Left() // Linux writes SEQUENCE anew when it sends a call again
-	sum := crc32.ChecksumIEEE(rest[:min(len(rest), comparedMax)])
+	sum := c.sum(rest[:min(len(rest), comparedMax)])
 	s, st := c.sessionOf(id, at, seq, sum)
 	switch {
 	case st != ok:
@@ -179,6 +179,8 @@ func (c *compound) begin(size int) status {
 	defer s.mu.Unlock()
 	x := &s.slots[at]
 	switch {
+	case !s.takes(c.call.Conn) && (seq != x.seq || sum != x.sum): // after an error Linux would not send it again as it was
+		return errConnNotBound
 	case seq == x.seq+1 && !x.busy:
 		x.seq, x.busy, x.keep, x.sum = seq, true, keep, sum
 		x.answer = x.answer[:0]

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/nfs/ace"
+	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
@@ -35,7 +36,7 @@ func (c *compound) readChange() (m change, st status) {
 		return m, errAttrNotSupp
 	}
 	m.which = which.without(bitsOf(attrCreated))
-	which.each(func(i int) { st = cmp.Or(st, m.read(&r, i)) })
+	which.each(func(i int) { st = cmp.Or(st, m.read(&c.request, &r, i)) })
 	if r.Err() != nil || len(r.Left()) > 0 {
 		return m, errBadXDR
 	}
@@ -43,7 +44,7 @@ func (c *compound) readChange() (m change, st status) {
 }
 
 // read reads one attribute.
-func (m *change) read(r *xdr.Reader, i int) (st status) {
+func (m *change) read(c *request, r *xdr.Reader, i int) (st status) {
 	switch i {
 	case attrSize:
 		if m.Valid, m.Size = m.Valid|wire.SetSize, r.Uint64(); m.Size > ashlar.FileSizeMax {
@@ -67,10 +68,10 @@ func (m *change) read(r *xdr.Reader, i int) (st status) {
 		}
 	case attrOwner:
 		m.Valid |= wire.SetUID
-		m.UID, st = readID(r)
+		m.UID, st = c.readID(r, false)
 	case attrGroup:
 		m.Valid |= wire.SetGID
-		m.GID, st = readID(r)
+		m.GID, st = c.readID(r, true)
 	case attrSetAccessed:
 		m.Atime, st = m.readSetTime(r, wire.SetAtime, wire.SetAtimeNow)
 	case attrSetModified:
@@ -84,12 +85,14 @@ func (m *change) read(r *xdr.Reader, i int) (st status) {
 }
 
 // readID reads a user or a group, which is a number where clients say by numbers who they are (RFC 8881, 5.9).
-func readID(r *xdr.Reader) (uint32, status) {
+func (c *request) readID(r *xdr.Reader, group bool) (uint32, status) {
 	name := r.Opaque(opaqueMax)
 	id, err := strconv.ParseUint(string(name), 10, 32)
 	switch {
 	case len(name) == 0:
 		return 0, errInval
+	case err != nil && c.call.Flavor == oncrpc.AuthGSS:
+		return c.namedID(string(name), group)
 	case err != nil || id == math.MaxUint32:
 		return 0, errBadOwner
 	}
@@ -180,7 +183,7 @@ func (c *request) changeInode(m *change, a *ashlar.Attr, open opener) status {
 				return st
 			}
 			defer done()
-			if st := c.setOnce(stepSize, c.cur.checked(), &wire.SetAttr{Valid: wire.SetSize, Size: m.Size}); st != ok {
+			if st := c.resize(m.Size); st != ok {
 				return st
 			}
 			m.Valid &^= wire.SetSize | wire.SetMtimeNow // which a new size does
@@ -192,4 +195,18 @@ func (c *request) changeInode(m *change, a *ashlar.Attr, open opener) status {
 		return ok
 	}
 	return c.setOnce(stepAttrs, c.cur.cred, &m.SetAttr)
+}
+
+// resize sets the size of the current file, which the client has open for writing.
+func (c *request) resize(size uint64) status {
+	cred := c.cur.checked()
+	if c.cur.squashed {
+		a, st := c.attr(&c.cur)
+		if st != ok {
+			return st
+		}
+		// The masters check it themselves, but for an owner whom only the mode is against: he may have made the file so.
+		cred.Checked = a.UID == cred.UID && a.Mode&0o200 == 0
+	}
+	return c.setOnce(stepSize, cred, &wire.SetAttr{Valid: wire.SetSize, Size: size})
 }

@@ -57,7 +57,7 @@ func (x *caller) sharingOf(o *open) sharing {
 // addOpen adds the current file, not yet open and with its mu held; nil if there are too many. caller.mu must be held.
 func (c *compound) addOpen(owner, number uint64) *open {
 	x := c.session.caller
-	if len(x.states) >= statesMax {
+	if !c.s.roomFor(len(x.states), statesMax) {
 		return nil
 	}
 	o := &open{number: number, key: opened{c.cur.ino, owner}, below: place{c.cur.export.volume, c.cur.export.root}, from: c.call.Conn.Remote}

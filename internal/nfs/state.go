@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
@@ -153,6 +154,9 @@ func (c *compound) file(id stateID, write bool) (h *file.Handle, done func(), st
 		st = errOpenMode
 	case !write && (how.access|how.deny)&wire.ShareRead == 0: // who may write may read what is around that (RFC 8881, 9.1.2)
 		st = c.undenied(wire.ShareRead)
+	}
+	if st == ok && c.call.Flavor == oncrpc.AuthGSS { // a state id is the machine's, and no proof of a user's rights
+		st = c.mayOpen(accessFor(write), true)
 	}
 	if st != ok {
 		return nil, nil, st

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
@@ -67,8 +68,10 @@ func (c *request) leave() oncrpc.Status {
 	return oncrpc.HangUp
 }
 
-// stranger tells whether nothing is exported to the client. Nothing is kept for such a one.
-func (c *request) stranger() bool { return !c.lets(c.exports.top) && !c.leads(c.exports.top) }
+// stranger tells whether nothing is exported to the client by its connection. Nothing is kept for such a one.
+func (c *request) stranger() bool {
+	return !c.anyBelow(c.exports.top, func(*client.ExportRule) bool { return true })
+}
 
 // step tells the changes of one operation apart. The numbers are in tenants' notes.
 type step uint8
@@ -142,10 +145,7 @@ func (c *request) opened(write bool) (h *file.Handle, done func(), st status) {
 
 // fileOnce is opened for a client that does not have the file open.
 func (c *request) fileOnce(write bool) (h *file.Handle, done func(), st status) {
-	access := wire.ShareRead
-	if write {
-		access = wire.ShareWrite
-	}
+	access := accessFor(write)
 	if st := c.mayOpen(access, true); st != ok {
 		return nil, nil, st
 	}
@@ -153,6 +153,13 @@ func (c *request) fileOnce(write bool) (h *file.Handle, done func(), st status) 
 		return nil, nil, st
 	}
 	return c.opened(write)
+}
+
+func accessFor(write bool) wire.Share {
+	if write {
+		return wire.ShareWrite
+	}
+	return wire.ShareRead
 }
 
 // mayOpen checks that the current file is a regular one that the client may open. trusted says that its owner may

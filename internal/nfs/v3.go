@@ -155,6 +155,9 @@ func (c *call3) answer(p *procedure3) status {
 		return p.do(c)
 	}
 	st := c.readHandle()
+	if st == errWrongSec && c.mounts() {
+		st = ok
+	}
 	if st == ok && c.cur.above != nil && c.stranger() {
 		st = errAccess
 	}
@@ -175,6 +178,12 @@ func (c *call3) answer(p *procedure3) status {
 		}
 	}
 	return st
+}
+
+// mounts tells whether the call is one that a machine makes to mount, when it may have no ticket (RFC 2623, 2.3.2).
+func (c *call3) mounts() bool {
+	const getAttr, fsInfo = 1, 19
+	return c.call.Program == program && c.cur.ino == c.cur.export.root && (c.call.Procedure == getAttr || c.call.Procedure == fsInfo)
 }
 
 // outcome returns what becomes of a call whose results were written.
@@ -223,7 +232,7 @@ func status3(st status) status {
 		return errNotDir
 	case errWrongType:
 		return errInval
-	case errBadName, errFileOpen, errLocked:
+	case errBadName, errFileOpen, errLocked, errWrongSec:
 		return errAccess
 	}
 	if st > errDelay {

@@ -33,6 +33,7 @@ func (c *request) identify(xid uint32) callID {
 		w.Uint32(v)
 	}
 	w.Raw(args[:min(len(args), summedMax)])
+	c.protection(&w)
 	sum := sha256.Sum256(w.Bytes())
 	return callID(sum[:])
 }

@@ -161,9 +161,8 @@ func (p *parser) line(n int, line string) {
 			continue
 		}
 		r := client.ExportRule{To: to, ReadOnly: true, Squash: client.SquashRoot, UID: client.Nobody, GID: client.Nobody}
-		for _, o := range strings.Split(defaults+","+strings.TrimSuffix(options, ")"), ",") {
-			p.option(n, e.Path, strings.TrimSpace(o), &r)
-		}
+		p.options(n, e.Path, defaults, &r)
+		p.options(n, e.Path, strings.TrimSuffix(options, ")"), &r)
 		if slices.ContainsFunc(e.Rules, func(o client.ExportRule) bool { return o.To == r.To }) {
 			p.fail(n, "%s has options twice", r.To)
 			continue
@@ -204,6 +203,29 @@ func address(host string) (string, error) {
 	return to, nil
 }
 
+// options applies a list. What follows a sec= in it is for those flavors alone, and a rule here is the same for all.
+func (p *parser) options(line int, dir, list string, r *client.ExportRule) {
+	var flavors []string
+	var earlier []client.ExportRule
+	for o := range strings.SplitSeq(list, ",") {
+		o = strings.TrimSpace(o)
+		if value, is := strings.CutPrefix(o, "sec="); is {
+			if flavors != nil {
+				earlier = append(earlier, *r)
+			}
+			flavors = append(flavors, strings.Split(value, ":")...)
+			if slices.Contains(flavors, client.SecSys) { // which lets in who says nothing of himself, too
+				flavors = slices.DeleteFunc(flavors, func(f string) bool { return f == "none" })
+			}
+			o = "sec=" + strings.Join(flavors, ":")
+		}
+		p.option(line, dir, o, r)
+	}
+	if slices.ContainsFunc(earlier, func(e client.ExportRule) bool { return e.ReadOnly != r.ReadOnly || e.Squash != r.Squash }) {
+		p.fail(line, "%s: flavors have options of their own: give all the same, or leave some out", list)
+	}
+}
+
 // option applies one option.
 func (p *parser) option(line int, dir, o string, r *client.ExportRule) {
 	name, value, _ := strings.Cut(o, "=")
@@ -234,9 +256,15 @@ func (p *parser) option(line int, dir, o string, r *client.ExportRule) {
 		r.AnyPort = true
 	case "secure":
 		r.AnyPort = false
-	case "sec":
-		if !slices.Contains(strings.Split(value, ":"), "sys") {
-			p.fail(line, "%s: only sec=sys is there: who may mount could say that he is anybody", o)
+	case "sec", "xprtsec":
+		sec, xprtsec := value, r.Xprtsec
+		if name == "xprtsec" {
+			sec, xprtsec = r.Sec, value
+		}
+		if value == "" {
+			p.fail(line, "%s: a list is missing", o)
+		} else if err := r.SetSecurity(sec, xprtsec); err != nil {
+			p.fail(line, "%v", err)
 		}
 	case "fsid":
 		if value == "0" || value == "root" {

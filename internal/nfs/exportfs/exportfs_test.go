@@ -13,7 +13,7 @@ const kept = "\ufeff# of the old server\r\n" +
 	"/srv/nfs 10.0.0.0/24(rw,sync,no_subtree_check,fsid=0) \\\r\n  10.1.0.0/255.255.0.0(ro,all_squash,anonuid=1000,anongid=-2)\r\n" +
 	"\r\n" +
 	"\"/srv/nfs/two words\"\t-rw,async 10.0.0.7 fd00::/8(no_root_squash,insecure) # two\r\n" +
-	"/srv/with\\040blank *(sec=sys:krb5)\r\n" +
+	"/srv/with\\040blank *(sec=krb5p,ro,sec=sys:none:krb5,xprtsec=tls:mtls)\r\n" +
 	"/pub"
 
 func TestAnExportsFileIsReadAsPeopleKeepIt(t *testing.T) {
@@ -28,10 +28,12 @@ func TestAnExportsFileIsReadAsPeopleKeepIt(t *testing.T) {
 	all.UID, all.GID = 1000, 1<<32-2
 	none := rule("fd00::/8", false, client.SquashNone)
 	none.AnyPort = true
+	guarded := rule("ALL", true, client.SquashRoot)
+	guarded.Sec, guarded.Xprtsec = "krb5p:sys:krb5", "tls:mtls"
 	want := []Entry{
 		{2, "/srv/nfs", "/", []client.ExportRule{rule("10.0.0.0/24", false, client.SquashRoot), all}},
 		{5, "/srv/nfs/two words", "/two words", []client.ExportRule{rule("10.0.0.7", false, client.SquashRoot), none}},
-		{6, "/srv/with blank", "/srv/with blank", []client.ExportRule{rule("ALL", true, client.SquashRoot)}},
+		{6, "/srv/with blank", "/srv/with blank", []client.ExportRule{guarded}},
 		{7, "/pub", "/pub", []client.ExportRule{rule("ALL", true, client.SquashRoot)}},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -47,7 +49,10 @@ func TestWhatCanNotBeTakenOverIsNamed(t *testing.T) {
 		"/a host.example.com(rw)":   `line 1: invalid argument: "host.example.com" is a name: give the address`,
 		"/a @group(rw)":             "is a name",
 		"/a 10.0.0.1(rw,frobnicat)": `option "frobnicat" is not there`,
-		"/a 10.0.0.1(sec=krb5p)":    "only sec=sys is there",
+		"/a *(sec=lkey)":            "want some of sys:krb5:krb5i:krb5p",
+		"/a *(xprtsec=ssl)":         "want some of none:tls:mtls",
+		"/a *(xprtsec=)":            "a list is missing",
+		"/a *(sec=sys,sec=krb5,rw)": "flavors have options of their own",
 		"\n\"/a 10.0.0.1":           "line 2: invalid argument: a quotation mark is missing",
 		"a 10.0.0.1":                "is no path from the root",
 		"/a *(ro)\n/a/ *(rw)":       "/a is exported by line 1 already",

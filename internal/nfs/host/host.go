@@ -43,6 +43,8 @@ const (
 	Ticks = 12
 	// TenantsMax is how many a host has at a time.
 	TenantsMax = 4096
+	// machineMax is how many of them one machine may make: it names them itself.
+	machineMax = TenantsMax / 4
 	// movesMax is how many tenants are taken at a time, and how many left.
 	movesMax = 128
 	// pause is how long it is waited before something is looked at again that tells nobody when it changes, and

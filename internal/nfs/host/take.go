@@ -105,7 +105,7 @@ func (h *Host) enter(ctx context.Context, m *term, who *Who) (*Tenant, error) {
 	case t != nil:
 		a = &arrival{over: t.gone}
 	case a != nil:
-	case len(m.byName)+len(m.coming) >= TenantsMax:
+	case len(m.byName)+len(m.coming) >= TenantsMax, m.hasAll(who.Label):
 		return nil, errFull
 	default:
 		a, mine = h.arrive(m, *who), true
@@ -119,6 +119,20 @@ func (h *Host) enter(ctx context.Context, m *term, who *Who) (*Tenant, error) {
 		return nil, nil
 	}
 	return nil, a.err
+}
+
+// hasAll tells whether the machine with a label has as many tenants as it may. Host.mu must be held.
+func (m *term) hasAll(label string) bool {
+	if label == "" || len(m.byID) < machineMax {
+		return false
+	}
+	n := 0
+	for _, t := range m.byID {
+		if t.label == label {
+			n++
+		}
+	}
+	return n >= machineMax
 }
 
 // arrive has a tenant be taken, whatever becomes of the call that wants it: the masters must not count one as this

@@ -22,6 +22,7 @@ type Tenant struct {
 	h        *Host
 	term     *term
 	name     name
+	label    string // "" if it was taken by its ID
 	keep     bool
 	acting   masterconn.Acting
 	numbers  atomic.Uint64
@@ -45,7 +46,7 @@ type Tenant struct {
 
 func newTenant(h *Host, m *term, who *Who, turn wire.Turn) *Tenant {
 	t := &Tenant{
-		h: h, term: m, name: name{who.At, who.Name}, keep: who.Keep, acting: masterconn.Acting{Host: m.session, Tenancy: wire.Tenancy{Turn: turn}},
+		h: h, term: m, name: name{who.At, who.Name}, label: who.Label, keep: who.Keep, acting: masterconn.Acting{Host: m.session, Tenancy: wire.Tenancy{Turn: turn}},
 		logging: make(gate, 1), drained: make(chan struct{}), gone: make(chan struct{}),
 		traces: map[uint32]Trace{}, files: map[ashlar.Inode]*handles{}, unlogged: map[uint64]*unlogged{},
 	}
