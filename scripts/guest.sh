@@ -8,6 +8,8 @@
 #   initrd  what reaches the root
 #   root    an ext4 image that guests only read, any number of them at once
 #
+# With the argument "newer" it is a client of NFS from Debian 13, whose kernel has NFS over TLS.
+#
 # ASHLAR_CACHE is where it is kept, otherwise ~/.cache/ashlar.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -15,7 +17,7 @@ cd "$(dirname "$0")/.."
 packages=(linux-image-amd64 busybox-static bash coreutils util-linux mount procps kmod udev iproute2
 	open-iscsi multipath-tools kpartx sg3-utils ocfs2-tools lvm2 e2fsprogs xfsprogs fio
 	corosync dlm-controld gfs2-utils attr systemd
-	nfs-common rpcbind netbase nfs-kernel-server acl nfs4-acl-tools ctdb git make tcc libc6-dev postgresql)
+	nfs-common rpcbind netbase nfs-kernel-server acl nfs4-acl-tools ctdb git make tcc libc6-dev postgresql krb5-kdc krb5-admin-server)
 
 # Dependencies that only maintainers' scripts need, which never run here, or programs that no test runs.
 unneeded='^(dash|perl|libperl|lib[a-z-]+-perl|python3|libpython3|initramfs-tools|klibc-utils|libklibc|debconf|dpkg|linux-base|linux-image-amd64|media-types|ucf|sensible-utils|adduser|passwd|apparmor|xsltproc|libxslt|libllvm|libz3|locales|samba|sudo|postgresql-(client-)?common)'
@@ -26,10 +28,19 @@ first=(virtio_pci virtio_blk crc32c_generic ext4 overlay)
 modules=("${first[@]}" virtio_net virtio_console virtio_rng configfs
 	iscsi_tcp sd_mod sg xfs crc32c_intel
 	dm_multipath dm_service_time dm_round_robin scsi_dh_alua
-	ocfs2 ocfs2_stack_o2cb ocfs2_dlmfs gfs2 dlm fuse autofs4 nfsv3 nfsv4 nfsd loop)
+	ocfs2 ocfs2_stack_o2cb ocfs2_dlmfs gfs2 dlm fuse autofs4 nfsv3 nfsv4 nfsd loop
+	rpcsec_gss_krb5 cts cbc ecb)
+
+release=bookworm newer=${1:-}
+if [ "$newer" ]; then
+	release=trixie
+	packages=(linux-image-amd64 busybox-static bash coreutils util-linux mount kmod udev iproute2
+		nfs-common netbase ktls-utils krb5-kdc krb5-admin-server)
+	modules+=(tls gcm ctr ghash_generic sha512_generic)
+fi
 
 cache=${ASHLAR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/ashlar}
-dir=$cache/guest-$(cat scripts/guest.sh test/guests/machine/* | sha256sum | cut -c1-16)
+dir=$cache/guest-$newer$(cat scripts/guest.sh test/guests/machine/* | sha256sum | cut -c1-16)
 mkdir -p "$cache"
 exec 9>"$cache/guest.lock"
 flock 9
@@ -51,9 +62,16 @@ apt=(apt-get -y -qq --no-install-recommends --download-only -o Dir::State::statu
 	-o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= -o Debug::NoLocking=1 -o APT::Sandbox::User=root install "${packages[@]}")
 fetch() {
 	if [ "$(. /etc/os-release && echo "$ID")" = debian ]; then
-		"${apt[@]}" || { apt-get update -qq && "${apt[@]}"; }
+		local from=()
+		if [ "$newer" ]; then # by lists of its own, from where this machine has its packages
+			mkdir -p "$tmp/lists/partial"
+			apt-get indextargets --format "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] \$(REPO_URI) $release main" \
+				'Label: Debian' | sed -n 1p >"$tmp/sources.list"
+			from=(-o "Dir::Etc::SourceList=$tmp/sources.list" -o Dir::Etc::SourceParts=/dev/null -o "Dir::State::Lists=$tmp/lists" -o "Dir::Cache=$tmp")
+		fi
+		"${apt[@]}" "${from[@]}" || { apt-get "${from[@]}" update -qq && "${apt[@]}" "${from[@]}"; }
 	else # Ubuntu's apt, say, does not know them
-		debootstrap --download-only --variant=minbase --include="$(IFS=, && echo "${packages[*]}")" bookworm "$tmp/debian" &&
+		debootstrap --download-only --variant=minbase --include="$(IFS=, && echo "${packages[*]}")" "$release" "$tmp/debian" &&
 			mv "$tmp"/debian/var/cache/apt/archives/*.deb "$tmp/debs/"
 	fi
 }
@@ -81,7 +99,7 @@ inside depmod kmod -b "$root" "$kernel"
 cd "$root/lib/modules/$kernel"
 needs() { # the files of modules, what they depend on before them
 	for m; do
-		grep -E "/${m//_/[-_]}\.ko(\.[a-z]+)?:" modules.dep | tr -d : | tr ' ' '\n' | tac
+		grep -E "/${m//_/[-_]}\.ko(\.[a-z]+)?:" modules.dep | tr -d : | tr ' ' '\n' | tac || true # it is built in
 	done | awk '!seen[$0]++'
 }
 needs "${modules[@]}" | sort >"$tmp/keep"
@@ -102,7 +120,7 @@ printf '%s::%s:/bin/bash\n' root:x:0:0 /root _rpc:x:100:65534 / postgres:x:101:6
 touch "$root"/var/lib/nfs/{etab,rmtab}
 ln -s ../run "$root/var/run"
 ln -s tcc "$root/usr/bin/cc" # gcc takes an emulated processor seconds for a file
-ln -sr "$root"/usr/lib/postgresql/*/bin/* "$root/usr/bin/"
+[ "$newer" ] || ln -sr "$root"/usr/lib/postgresql/*/bin/* "$root/usr/bin/"
 # A rule of udev that names a group which is not there is left out.
 sed -n 's/.*GROUP="\([a-z]*\)".*/\1/p' "$root"/lib/udev/rules.d/*.rules | sort -u | grep -vx root |
 	awk 'BEGIN {print "root:x:0:"} {print $1 ":x:" NR ":"}' >"$root/etc/group"
@@ -124,8 +142,12 @@ for tool in $("$root/bin/busybox" --list); do ln -s /bin/busybox "$root/usr/lib/
 
 # 5. The three files.
 packed=$root/boot/vmlinuz-$kernel
-at=$(LC_ALL=C grep -abo -m 1 -P '\xfd7zXZ\x00' "$packed" | head -1 | cut -d: -f1)
-xz -dc --single-stream < <(tail -c +$((at + 1)) "$packed") >"$tmp/out/kernel" # it stops before the end
+if [ "$newer" ]; then # it is packed otherwise
+	cp "$packed" "$tmp/out/kernel"
+else
+	at=$(LC_ALL=C grep -abo -m 1 -P '\xfd7zXZ\x00' "$packed" | head -1 | cut -d: -f1)
+	xz -dc --single-stream < <(tail -c +$((at + 1)) "$packed") >"$tmp/out/kernel" # it stops before the end
+fi
 rm -rf "$root/boot"
 (cd "$tmp/initrd" && find . | cpio -o -H newc --quiet) >"$tmp/out/initrd"
 mib=$(($(du -sm --apparent-size "$root" | cut -f1) * 5 / 4 + 32))

@@ -76,7 +76,7 @@ const accessAge = 24 * time.Hour
 func (c *request) accessed(a *ashlar.Attr) {
 	fs := c.cur.export.fs
 	fs.Shown(a)
-	if !c.cur.rule.ReadOnly && (a.Atime <= a.Mtime || a.Atime <= a.Ctime || time.Since(time.Unix(0, a.Atime)) >= accessAge) {
+	if !c.cur.readOnly && (a.Atime <= a.Mtime || a.Atime <= a.Ctime || time.Since(time.Unix(0, a.Atime)) >= accessAge) {
 		fs.Accessed(a)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/file/filetest"
 )
 
@@ -19,7 +20,8 @@ func TestAnAddressThatIsTakenIsToldOnce(t *testing.T) {
 	defer taken.Close()
 	var log bytes.Buffer
 	r := &service{Config: Config{
-		Network: fixed{}, Listen: taken.Addr().String(), Secret: []byte("secret"), Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Documents: new(documenttest.Memory),
+		Network:   fixed{}, Listen: taken.Addr().String(), Secret: []byte("secret"), Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Dial: func(context.Context) (Cluster, func(), error) { return newMemory(t, filetest.New()), func() {}, nil },
 	}}
 	defer r.close()

@@ -27,10 +27,10 @@ type Welcomer interface {
 	Welcomes(*Call) bool
 }
 
-// gate lets so many pass at a time as it has room for.
-type gate chan struct{}
+// turnstile lets so many pass at a time as it has room for.
+type turnstile chan struct{}
 
-func (g gate) leave() { <-g }
+func (g turnstile) leave() { <-g }
 
 // machines counts the connections that were let in, by their addresses.
 type machines struct {
@@ -54,7 +54,7 @@ func (m *machines) add(a netip.Addr, by int) bool {
 // admission is whether a connection was let in.
 type admission struct {
 	slot    *socket.Slot
-	own     gate // for one call
+	own     turnstile // for one call
 	in      atomic.Bool
 	entered chan struct{} // is closed after that is set
 }
@@ -77,7 +77,7 @@ func (s *Server) admit(call *Call) {
 }
 
 // turn waits until the connection may have one more call, and returns what that has to leave; nil if ctx ends first.
-func (a *admission) turn(ctx context.Context, shared gate) gate {
+func (a *admission) turn(ctx context.Context, shared turnstile) turnstile {
 	select {
 	case a.own <- struct{}{}:
 		return a.own

@@ -102,7 +102,7 @@ func (r *reader) next() (do func()) {
 
 // receive reads a call whose first four bytes have come. It returns what carries it out and leaves turn, nil if
 // it is answered already.
-func (r *reader) receive(turn gate) (do func(), err error) {
+func (r *reader) receive(turn turnstile) (do func(), err error) {
 	s := r.s
 	if head, _ := r.in.Peek(4); binary.BigEndian.Uint32(head)^lastFragment >= recordStep && r.c.admission.in.Load() {
 		select {

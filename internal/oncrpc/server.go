@@ -95,7 +95,7 @@ type Server struct {
 	acceptor        *socket.Acceptor
 	memory          *semaphore.Weighted
 	buffers         sync.Pool
-	calls, arriving gate
+	calls, arriving turnstile
 	machines        machines
 	contexts        contexts
 	numbers         atomic.Uint64
@@ -107,7 +107,7 @@ func NewServer(h Handler, recordMax int, log *slog.Logger) *Server {
 	return &Server{
 		handler: h, recordMax: recordMax, log: l, acceptor: socket.NewAcceptor(connectionsMax, halfOpenMax, l),
 		memory: semaphore.NewWeighted(MemoryMax), buffers: sync.Pool{New: func() any { return new(buffers) }},
-		calls: make(gate, sharedCallsMax), arriving: make(gate, arrivingMax), machines: machines{in: map[netip.Addr]int{}},
+		calls: make(turnstile, sharedCallsMax), arriving: make(turnstile, arrivingMax), machines: machines{in: map[netip.Addr]int{}},
 	}
 }
 
@@ -185,7 +185,7 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 		_ = t.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 2 * time.Second, Count: 5})
 	}
 	c := &Conn{c: raw, Local: addrPort(raw.LocalAddr()), Remote: addrPort(raw.RemoteAddr()), Epoch: s.epoch(), Number: s.numbers.Add(1)}
-	c.admission = &admission{slot: slot, own: make(gate, 1), entered: make(chan struct{})}
+	c.admission = &admission{slot: slot, own: make(turnstile, 1), entered: make(chan struct{})}
 	r := &reader{
 		s: s, c: c, ctx: ctx, work: work, crew: crew,
 		in: bufio.NewReaderSize(socket.NewReader(raw, nil), 8<<10), places: make(chan struct{}, CallsMax),

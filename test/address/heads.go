@@ -55,6 +55,12 @@ func (h *Heads) check(err error) {
 	}
 }
 
+// Ashlar runs a command of the administrator that must succeed, and returns what it prints.
+func (h *Heads) Ashlar(args ...string) string {
+	h.c.t.Helper()
+	return h.c.must(args...)
+}
+
 // Client returns an address for a client, by a number from 101 to 253.
 func (h *Heads) Client(number int) netip.Prefix {
 	return netip.PrefixFrom(floating(public, number), 24)

@@ -31,6 +31,8 @@ type Options struct {
 	// Units is a directory with what this guest has in its root above what all have. Then
 	// systemd is the first process, and not only a program of ours.
 	Units string
+	// Newer has it be of the next release of Debian, and nothing but a client of NFS. Only long tests have such.
+	Newer bool
 }
 
 // Guest is a machine that runs.
@@ -53,7 +55,7 @@ type Guest struct {
 var machines atomic.Int32
 
 // image builds the machine, unless that was done before, and returns where it is.
-var image = sync.OnceValues(func() (string, error) {
+func image(newer bool) (string, error) {
 	dir, err := os.Getwd()
 	for ; err == nil && dir != "/"; dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
@@ -61,15 +63,18 @@ var image = sync.OnceValues(func() (string, error) {
 		}
 	}
 	c := exec.Command(filepath.Join(dir, "scripts/guest.sh"))
+	if newer {
+		c.Args = append(c.Args, "newer")
+	}
 	c.Stderr = os.Stderr
 	out, err := c.Output()
 	return strings.TrimSpace(string(out)), err
-})
+}
 
 // Boot starts a machine and waits until it is ready. It ends with the test.
 func Boot(t testing.TB, name string, o Options) *Guest {
 	t.Helper()
-	img, err := image()
+	img, err := image(o.Newer)
 	if err != nil {
 		t.Fatalf("building the machine: %v", err)
 	}

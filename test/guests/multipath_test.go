@@ -10,10 +10,6 @@ import (
 	"time"
 )
 
-// long tells that there is time for the longer tests, on a machine that does nothing
-// else: make guests-long.
-var long = os.Getenv("ASHLAR_GUESTS_LONG") != ""
-
 // fault is what happens to the gateway that has an image while it is used.
 type fault struct {
 	what string

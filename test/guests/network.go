@@ -21,6 +21,9 @@ const (
 	insideEnv = "ASHLAR_GUESTS_INSIDE"
 )
 
+// long says that the tests run which make test has no time for.
+var long = os.Getenv("ASHLAR_GUESTS_LONG") != ""
+
 // Inside tells whether this process is in the namespace, where tests run.
 func Inside() bool { return os.Getenv(insideEnv) != "" }
 
@@ -42,7 +45,11 @@ func Main(m *testing.M) int {
 		}
 		return 0
 	}
-	if _, err := image(); err != nil { // from inside no packages can be had
+	_, err := image(false) // from inside no packages can be had
+	if err == nil && long {
+		_, err = image(true)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "guests: building the machine:", err)
 		return 1
 	}
@@ -50,7 +57,7 @@ func Main(m *testing.M) int {
 	c.Env = append(os.Environ(), insideEnv+"=1")
 	c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	err := c.Run()
+	err = c.Run()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
 		return exit.ExitCode()

@@ -57,9 +57,9 @@ func (k *Keytab) Bytes() ([]byte, error) { return k.table.Marshal() }
 
 // Key is what may be shown of a key.
 type Key struct {
-	Principal  string
-	Version    uint32
-	Encryption string
+	Principal  string `json:"principal"`
+	Version    uint32 `json:"version"`
+	Encryption string `json:"encryption"`
 }
 
 // Keys lists the keys.
