@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"encoding/json"
 	"errors"
 	"net/netip"
 	"testing"
@@ -48,5 +49,43 @@ func TestExportsAreKept(t *testing.T) {
 	}
 	if all, _, err := client.ReadExports(ctx, docs); err != nil || len(all) != 0 {
 		t.Errorf("left: %+v, %v", all, err)
+	}
+}
+
+func TestOlderReleasesNeitherServeNorUndoAProtectedExport(t *testing.T) {
+	ctx, docs := t.Context(), new(documenttest.Memory)
+	rules := []client.ExportRule{{To: "10.0.0.9", Sec: "KRB5P,krb5i", Xprtsec: "mtls"}, {To: "ALL", Sec: "sys", Xprtsec: "none:tls"}}
+	if err := client.AddExports(ctx, docs, client.Export{Volume: "main", Rules: rules}); err != nil {
+		t.Fatal(err)
+	}
+	list, _, _ := docs.Documents(ctx, client.ExportDocuments)
+	var old client.Export // as they read it, and write it again
+	from := netip.MustParseAddr("10.0.0.9")
+	if err := json.Unmarshal(list[0].Value, &old); err != nil || old.Rule(from) != nil || old.Rules[0].Sec+old.Rules[0].Xprtsec != "" {
+		t.Errorf("%s: %v", list[0].Value, err)
+	}
+	all, _, err := client.ReadExports(ctx, docs)
+	if err != nil || all[0].Rule(from).Sec != "krb5p:krb5i" || all[0].Rule(from).Xprtsec != "mtls" {
+		t.Fatalf("%+v, %v", all, err)
+	}
+	if err := client.RemoveExport(ctx, docs, "main", "/", "10.0.0.9"); err != nil {
+		t.Fatal(err)
+	}
+	list, _, _ = docs.Documents(ctx, client.ExportDocuments)
+	if err := json.Unmarshal(list[0].Value, &old); err != nil || old.Rule(from) == nil {
+		t.Errorf("what asks for nothing any more is %s: %v", list[0].Value, err)
+	}
+}
+
+func TestTheKeytabIsKeptUnderTheSecret(t *testing.T) {
+	ctx, docs := t.Context(), new(documenttest.Memory)
+	if err := client.SetKeytab(ctx, docs, []byte("secret"), []byte("keys")); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := client.ReadKeytab(ctx, docs, []byte("secret")); string(got) != "keys" {
+		t.Errorf("%q, %v", got, err)
+	}
+	if _, err := client.ReadKeytab(ctx, docs, []byte("another")); !errors.Is(err, ashlar.Auth) {
+		t.Error(err)
 	}
 }

@@ -46,7 +46,7 @@ func (c *request) speaksFor(x *caller) bool {
 // cleansUp tells whether an operation is one that the machine does for its users, by whichever flavor.
 func (c *compound) cleansUp(op uint32) bool {
 	x := c.session.caller
-	return x.protected && op < uint32(len(operations)) && machineToo.has(int(op)) && c.speaksFor(x)
+	return x.protected && op < 32*uint32(len(machineToo)) && machineToo.has(int(op)) && c.speaksFor(x)
 }
 
 // bind lets a connection be used for the session.

@@ -58,13 +58,17 @@ func listen(t *testing.T) net.Conn {
 
 func listenWith(t *testing.T, h Handler) net.Conn {
 	t.Helper()
+	return connect(t, NewServer(h, 1<<20, slog.New(slog.DiscardHandler)))
+}
+
+func connect(t *testing.T, s *Server) net.Conn {
+	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	s := NewServer(h, 1<<20, slog.New(slog.DiscardHandler))
 	go func() { ended <- s.Serve(ctx, ln) }()
 	c, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
@@ -76,7 +80,7 @@ func listenWith(t *testing.T, h Handler) net.Conn {
 			t.Error(err)
 		}
 		_ = c.Close()
-		if !s.memory.TryAcquire(MemoryMax) {
+		if !s.memory.TryAcquire(MemoryMax) || len(s.arriving)+len(s.machines.in)+len(s.calls)%sharedCallsMax > 0 {
 			t.Error("memory was not given back")
 		}
 	})
@@ -124,6 +128,8 @@ func TestWhoSendsNoCallsIsHungUpOn(t *testing.T) {
 func FuzzCall(f *testing.F) {
 	f.Add(record(words(9, 0, 2, 7, 1, 0), sys))
 	f.Add(slices.Concat(words(4, 9), record(words(0, 2, 7, 1, 0, AuthNone, 0, 0, 0))))
+	f.Add(probe)
+	f.Add(initCall([]byte("token")))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := readRecord(bufio.NewReader(bytes.NewReader(b)), nil, 4096)
 		if len(got) > 4096 || cap(got) > 2*recordStep {

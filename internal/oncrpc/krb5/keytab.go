@@ -3,6 +3,7 @@
 package krb5
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -13,6 +14,9 @@ import (
 
 // KeytabMax is the longest keytab that is read, in bytes.
 const KeytabMax = 1 << 20
+
+// keytabMagic begins files of the format that every KDC writes.
+const keytabMagic = "\x05\x02"
 
 // encryptions are the types that are taken. Those before them are broken (RFC 6649, 8429).
 var encryptions = map[int32]struct {
@@ -38,7 +42,7 @@ type Keytab struct{ table *keytab.Keytab }
 // ParseKeytab returns the keys of AES that a file has for a service, such as "nfs", of any host.
 func ParseKeytab(file []byte, service string) (*Keytab, error) {
 	all, own := keytab.New(), keytab.New()
-	if len(file) > KeytabMax || all.Unmarshal(file) != nil { // its errors quote the keys
+	if len(file) > KeytabMax || !bytes.HasPrefix(file, []byte(keytabMagic)) || all.Unmarshal(file) != nil { // its errors quote the keys
 		return nil, errors.New("it is no keytab, or a damaged one")
 	}
 	for _, e := range all.Entries {
