@@ -36,6 +36,8 @@ var families = []family{
 	{prefix: "clients-more/"},
 	{prefix: "console/", kind: wire.EventConsole, secret: true},
 	{prefix: "export/", kind: wire.EventExport},
+	{prefix: "export-keytab", kind: wire.EventExport, label: "keytab", secret: true},
+	{prefix: "export-principal/", kind: wire.EventExport, label: "principal ", quiet: []string{"name"}},
 	{prefix: gatewayPrefix, kind: wire.EventGateway, shared: true},
 	{prefix: "gateway-ports"},
 	{prefix: imagePrefix, kind: wire.EventImage, quiet: []string{"format", "pool", "name", "uuid", "created", "inode", "snapshots"}, shared: true},
