@@ -22,7 +22,7 @@ const nfsProgram, authTLS = 100003, 7
 
 // nfsDialer returns what connects to a gateway as tlshd would, by the files of a new key.
 func (c *cluster) nfsDialer(at, name string, flags ...string) func(context.Context) (net.Conn, error) {
-	dir := c.t.TempDir()
+	dir := c.TempDir()
 	c.run("export", "tls-files", c.key(name, flags...), dir)
 	pair, err := tls.LoadX509KeyPair(dir+"/certificate.pem", dir+"/key.pem")
 	c.check(err)
