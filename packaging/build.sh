@@ -28,6 +28,8 @@ git ls-files -z README.md CHANGELOG.md SECURITY.md docs | xargs -0 cp --parents 
 install -m 755 "$binary" "$parts/ashlar"
 bin/ashlar man "$parts/man" >/dev/null
 gzip -n9 "$parts"/man/*
+bin/ashlar monitoring print rules >"$parts/ashlar-rules.yml"
+bin/ashlar monitoring print grafana >"$parts/grafana.json"
 for shell in bash zsh fish; do
 	bin/ashlar completion $shell >"$parts/completion.$shell"
 done

@@ -133,7 +133,7 @@ Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 	root.PersistentFlags().BoolVar(&g.json, "json", false, "print JSON (-json does too)")
 	root.AddCommand(
 		newServeCmd(g), newMountCmd(g), newDevCmd(g), newInstallCmd(g),
-		newStatusCmd(g), newAlertCmd(g), newWhyCmd(g), newEventsCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
+		newStatusCmd(g), newTopCmd(g), newMonitoringCmd(g), newAlertCmd(g), newWhyCmd(g), newEventsCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
 		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))

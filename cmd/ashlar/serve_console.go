@@ -18,6 +18,9 @@ func (n *node) startConsole(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	mux := http.NewServeMux()
+	metrics := n.metrics()
+	mux.Handle("/metrics", metrics)
+	mux.Handle("/metrics/", metrics)
 
 	port := &console.Port{
 		Addr: n.conf.Console.Listen, Handler: mux, Certificate: n.consoleCertificate(),

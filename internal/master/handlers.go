@@ -61,6 +61,7 @@ func (m *Master) handle(s registry) {
 	led(&wire.GetGroups{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		return l.getGroups(ctx, r.Msg.(*wire.GetGroups))
 	})
+	led(&wire.GetQuotas{}, (*lead).getQuotas)
 	led(&wire.ListLocks{}, (*lead).listLocks)
 	led(&wire.ListDocuments{}, (*lead).listDocuments)
 	led(&wire.WatchDocuments{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {

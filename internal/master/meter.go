@@ -3,8 +3,10 @@ package master
 import (
 	"context"
 
-	"github.com/ashlarfs/ashlar/internal/consensus"
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/meter"
+	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // countCommit counts a proposal that was applied.
@@ -21,13 +23,20 @@ func (l *lead) countRecall(began meter.Instant) {
 	}
 }
 
-// Consensus returns how far this master's log is; ok is false while it is no member.
-func (r *Role) Consensus(ctx context.Context) (st consensus.Status, ok bool) {
-	if m := r.now.Load().master; m != nil {
-		if n := m.node.Load(); n != nil {
-			st, err := n.Status(ctx)
-			return st, err == nil
-		}
+// Log returns how long this master's log is, zeros if that is not known before ctx ends.
+func (r *Role) Log(ctx context.Context) (entries, bytes uint64) {
+	m := r.now.Load().master
+	if m == nil || m.node.Load() == nil {
+		return 0, 0
 	}
-	return st, false
+	st, err := m.node.Load().Status(ctx)
+	if err != nil {
+		return 0, 0
+	}
+	return max(st.Last+1, st.First) - st.First, uint64(st.LogBytes)
+}
+
+// getQuotas serves wire.GetQuotas without a session, which a scrape would have to write to the log.
+func (l *lead) getQuotas(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	return l.read(ctx, &wire.Operation{Cred: ashlar.Cred{Checked: true}, Body: r.Msg})
 }

@@ -28,6 +28,7 @@ func (c *cluster) watch() *watchers {
 func (w *watchers) see(kind, key string) {
 	w.t.Helper()
 	w.key = key
+	w.poll("a metric shows "+kind, func() bool { return w.hasSeries(`ashlar_problem{kind="` + kind + `"`) })
 	w.poll("a mail tells of "+kind, func() bool { return len(w.mails(": ")) > 0 })
 }
 
@@ -45,6 +46,7 @@ func (w *watchers) mails(then string) (subjects []string) {
 func (w *watchers) well() {
 	w.t.Helper()
 	w.cluster.well()
+	w.poll("the metrics show that all is well", func() bool { return w.hasSeries(`ashlar_health{state="ok"} 1`) })
 	w.poll("the end of "+w.key+" is told, and nothing is left to tell", func() bool {
 		if len(w.mails(" is resolved")) == 0 {
 			return false

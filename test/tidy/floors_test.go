@@ -68,6 +68,8 @@ var places = map[string]place{
 	"internal/schedule":    {5, clients},
 	"internal/smb":         {5, clients},
 	"internal/tgtadm":      {5, clients},
+	"internal/metrics":     {6, top},
+	"internal/top":         {6, top},
 	"internal/faults":      {6, top},
 	"internal/console":     {6, top},
 	"internal/devcluster":  {6, top},

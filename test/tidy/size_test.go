@@ -75,7 +75,7 @@ func TestEveryDecoderPackageHasAFuzzTarget(t *testing.T) {
 
 // decoders are the packages that read what others wrote: files and messages.
 var decoders = []string{
-	"internal/wire", "internal/rpc", "internal/config", "internal/vfs/header", "internal/consensus/wal", "internal/chunkstore",
+	"internal/wire", "internal/rpc", "internal/config", "internal/vfs/header", "internal/consensus/wal", "internal/chunkstore", "internal/activity/history",
 	"internal/nbd", "internal/xdr", "internal/oncrpc", "internal/oncrpc/krb5", "internal/nfs", "internal/nfs/exportfs", "internal/scsi", "internal/iscsi", "internal/iscsi/pdu", "internal/tgtadm",
 	"internal/address", "internal/address/neighbour", "internal/dns", "internal/smb", "internal/smb/smbconf",
 }
