@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -63,6 +64,9 @@ var causes = map[string][]string{
 	wire.RiskGatewaysNone:    {"node"},
 	wire.RiskAddressHomeless: {"node", wire.RiskGatewayCheck},
 }
+
+// causeLag is how much later than its effects a cause may be seen: primaries miss a node before the leader does.
+const causeLag = 30 * time.Second
 
 // familyMax is how many alerts a family has of their own. Further problems share one.
 const familyMax = 20
@@ -142,12 +146,14 @@ func (s *state) crowded(family string) bool {
 // is over, and later causes while they stand. A new effect is that of the latest cause.
 func (s *state) causesOf(p wire.Risk) (all []*alert) {
 	family, _ := familyOf(p.Kind)
-	if a := s.find(family); a.live() && a.Cause.Kind == p.Kind {
+	if a := s.find(family); a.live() && a.Cause.Kind == p.Kind && (len(a.Told) > 0 || s.Clock-a.Began > causeLag) {
 		return nil // it was there before any cause
 	}
 	var latest []*alert
 	for _, a := range s.Alerts {
-		if !a.Present && !a.seen() || !slices.Contains(causes[family], a.family()) {
+		// After an election all nodes are silent for a moment: that leaves nothing behind.
+		lingers := a.Present && a.Cause.Kind != wire.RiskNodeSilent && a.Cause.Kind != wire.RiskGatewaySilent
+		if len(a.own) == 0 && !lingers || !slices.Contains(causes[family], a.family()) {
 			continue
 		}
 		if latest = []*alert{a}; all == nil && slices.Contains(a.Effects, p.Kind) || all != nil && len(a.own) > 0 {

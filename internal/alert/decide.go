@@ -153,7 +153,7 @@ func (s *state) follow(a *alert, set *Settings, partial bool, silent map[string]
 		return
 	}
 	begins := !a.Present && len(a.Told) == 0
-	if len(a.own) > 0 {
+	if len(a.own) > 0 && (a.Key != wire.RiskNoLeader || len(a.Told) == 0) { // whose last words are of an election
 		_, was := familyOf(a.Cause.Kind)
 		if _, is := familyOf(a.own[0].Kind); begins || is <= was || causes[a.family()] != nil {
 			a.Cause = a.own[0]

@@ -57,6 +57,7 @@ type Move struct {
 	To      string `json:"to"`
 }
 
+// String says it in one line.
 func (m Move) String() string {
 	return fmt.Sprintf("%s: address %s taken over from %s", m.To, m.Address, m.From)
 }

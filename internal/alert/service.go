@@ -122,7 +122,7 @@ func (s *Service) watch(ctx context.Context) {
 			continue
 		}
 		select {
-		case <-time.After(Defaults.lookEvery()):
+		case <-time.After(time.Second):
 		case <-ctx.Done():
 		}
 	}

@@ -34,6 +34,19 @@ func TestOneEventIsOneMessageAndASecondWhenItIsOver(t *testing.T) {
 	})
 }
 
+func TestAnEffectThatIsSeenFirstFindsItsCause(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.wrong(oneCopy)
+		w.pass(5 * second)
+		w.wrong(append(lost("n3"), risk("degraded", wire.RiskNodeSilent, "n2", "n2"))...)
+		w.pass(5 * second)
+		w.wrong(lost("n3")...)
+		w.within(minute, "node/n3 begins")
+		w.wrong()
+		w.within(minute, "node/n3 over")
+	})
+}
+
 func TestWhatIsShortIsNotTold(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.wrong(lost("n2")...)
