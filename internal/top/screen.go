@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/text"
+	"github.com/mattn/go-runewidth"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/activity"
@@ -80,7 +80,7 @@ func (s *Screen) fit(f *Frame, width, height int) []line {
 	}
 	for i := range lines {
 		if lines[i].text = cut(lines[i].text, width); lines[i].style == inverse {
-			lines[i].text = text.Pad(lines[i].text, width, ' ')
+			lines[i].text = runewidth.FillRight(lines[i].text, width)
 		}
 	}
 	return lines
@@ -146,11 +146,12 @@ func (s *Screen) sections(f *Frame, width int) []section {
 func problems(f *Frame, width int) section {
 	out := section{view: "problems", heading: line{inverse, "PROBLEMS"}}
 	add := func(style, indent, words string) {
-		if words = ashlar.Printable(words); len(indent)+len(words) > width {
-			words = text.WrapSoft(words, max(width-2, 1))
-		}
-		for l := range strings.SplitSeq(words, "\n") {
-			out.rows, indent = append(out.rows, line{style, indent + strings.TrimRight(l, " ")}), "  "
+		for rest := ashlar.Printable(words); rest != ""; indent = "  " {
+			l := cut(rest, max(width-len(indent), 2)) // the widest character fits
+			if i := strings.LastIndex(l, " "); i > 0 && l != rest {
+				l = l[:i]
+			}
+			out.rows, rest = append(out.rows, line{style, indent + l}), strings.TrimLeft(rest[len(l):], " ")
 		}
 	}
 	for _, p := range f.Problems {

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/jedib0t/go-pretty/v6/text"
+	"github.com/mattn/go-runewidth"
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/activity"
@@ -40,7 +40,7 @@ func TestAFrameFitsEveryTerminalAndNamesStayText(t *testing.T) {
 			for _, height := range []int{1, 2, 8, 11, 24, 100} {
 				lines := (&Screen{View: view, scrolled: 1000}).fit(f, width, height)
 				for _, l := range lines {
-					if len(lines) != height || text.StringWidth(l.text) > width || strings.ContainsFunc(l.text, unicode.IsControl) {
+					if len(lines) != height || runewidth.StringWidth(l.text) > width || strings.ContainsFunc(l.text, unicode.IsControl) {
 						t.Fatalf("%s at %dx%d has %d lines, and %q", view, width, height, len(lines), l.text)
 					}
 				}

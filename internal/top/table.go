@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/text"
+	"github.com/mattn/go-runewidth"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/activity"
@@ -58,7 +58,7 @@ func (t *table) section(order string, width int) section {
 	for i, heading := range t.names {
 		widths[i] = len(heading) + 2
 		for _, r := range t.rows {
-			widths[i] = max(widths[i], text.StringWidth(ashlar.Printable(r.names[i]))+2)
+			widths[i] = max(widths[i], runewidth.StringWidth(ashlar.Printable(r.names[i]))+2)
 		}
 		total += widths[i]
 	}
@@ -68,7 +68,7 @@ func (t *table) section(order string, width int) section {
 	lay := func(style string, names, figures []string) line {
 		var b strings.Builder
 		for i, name := range names {
-			b.WriteString(text.Pad(shorten(ashlar.Printable(name), widths[i]-2), widths[i], ' '))
+			b.WriteString(runewidth.FillRight(shorten(ashlar.Printable(name), widths[i]-2), widths[i]))
 		}
 		for _, f := range figures {
 			fmt.Fprintf(&b, "%*s", figureWidth, f)
@@ -89,7 +89,7 @@ func (t *table) section(order string, width int) section {
 // cut returns as much of the beginning of s as fits in so many columns.
 func cut(s string, width int) string {
 	for i, r := range s {
-		if width -= text.RuneWidth(r); width < 0 {
+		if width -= runewidth.RuneWidth(r); width < 0 {
 			return s[:i]
 		}
 	}
@@ -98,7 +98,7 @@ func cut(s string, width int) string {
 
 // shorten takes the middle out of a name that is too wide: paths and iSCSI names differ at their ends.
 func shorten(s string, width int) string {
-	over := text.StringWidth(s) - width
+	over := runewidth.StringWidth(s) - width
 	if over <= 0 {
 		return s
 	}
@@ -107,7 +107,7 @@ func shorten(s string, width int) string {
 		if over < 0 {
 			return head + "~" + s[len(head)+i:]
 		}
-		over -= text.RuneWidth(r)
+		over -= runewidth.RuneWidth(r)
 	}
 	return head + "~"
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"os"
 	"os/exec"
@@ -13,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/test/devup"
 )
 
@@ -81,7 +83,7 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 		t.Errorf("for the cluster's own hosts:\n%s", got)
 	}
 	c.ashlar("quota", "set", "main:/", "--bytes", "1GiB", "--inodes", "100")
-	c.ashlar("address", "add", "192.0.2.100/24", "--interface", "nowhere0")
+	c.ok(c.client.AddAddress(t.Context(), client.Address{Net: netip.MustParsePrefix("192.0.2.100/24"), Interface: "nowhere0"}))
 	want(`sum(up) == 9`)
 	c.native("a")
 	c.overISCSI()

@@ -212,6 +212,7 @@ var engines = map[string][]string{
 	"github.com/hanwen/go-fuse":         {"internal/fusefs", "test/bench", "test/device"},
 	"github.com/spf13/cobra":            {"cmd/ashlar"},
 	"github.com/jedib0t/go-pretty":      {"cmd/ashlar"},
+	"github.com/prometheus":             {"internal/metrics"},
 	"github.com/pelletier/go-toml":      {"internal/config"},
 	"github.com/anishathalye/porcupine": {"test"},
 	"golang.org/x/crypto":               {"client"},
