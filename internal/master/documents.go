@@ -103,18 +103,26 @@ func (l *lead) watchDocuments(ctx context.Context, m *wire.WatchDocuments) (wire
 
 // listDocuments serves wire.ListDocuments without a session.
 func (l *lead) listDocuments(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	return l.readConfirmed(ctx, "list documents", func(tx *plain) (wire.Message, error) {
+		reply, _, _, err := document.Evaluate(tx, r.Msg)
+		return reply, err
+	})
+}
+
+// readConfirmed answers from committed state (I-2).
+func (l *lead) readConfirmed(ctx context.Context, op string, read func(*plain) (wire.Message, error)) (wire.Message, error) {
 	if err := l.confirm(ctx); err != nil { // what was acknowledged before is in the state
 		return nil, err
 	}
 	snap, err := l.m.store.Snapshot()
 	if err != nil {
-		return nil, ashlar.E("list documents", ashlar.NotReady, "", err)
+		return nil, ashlar.E(op, ashlar.NotReady, "", err)
 	}
 	defer snap.Close()
 	tx := &plain{store: snap}
-	reply, _, _, err := document.Evaluate(tx, r.Msg)
+	reply, err := read(tx)
 	if tx.err != nil {
-		return nil, l.unreadable("list documents", tx.err)
+		return nil, l.unreadable(op, tx.err)
 	}
 	if cerr := l.confirm(ctx); cerr != nil {
 		return nil, cerr

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -38,5 +39,8 @@ func (r *Role) Log(ctx context.Context) (entries, bytes uint64) {
 
 // getQuotas serves wire.GetQuotas without a session, which a scrape would have to write to the log.
 func (l *lead) getQuotas(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return l.read(ctx, &wire.Operation{Cred: ashlar.Cred{Checked: true}, Body: r.Msg})
+	return l.readConfirmed(ctx, "get quotas", func(tx *plain) (wire.Message, error) {
+		reply, _, _, err := namespace.Evaluate(tx, &namespace.Env{}, &namespace.Call{Cred: &ashlar.Cred{Checked: true}, Body: r.Msg})
+		return reply, err
+	})
 }

@@ -90,6 +90,8 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 	v, err := c.client.Volume(t.Context(), "main")
 	c.ok(err)
 	c.ok(v.WriteFile("f", make([]byte, 5000), 0o644))
+	c.ok(v.Mkdir("d", 0o755))
+	c.ashlar("quota", "set", "main:/d", "--inodes", "7")
 	for _, path := range []string{"/metrics", "/metrics/cluster", "/metrics/clients"} {
 		body, _ := c.get("n1", path)
 		promtool(t, body, "check", "metrics")
@@ -126,4 +128,5 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 		want(`ALERTS{cluster="berlin", alertname=` + alert + `}`)
 	}
 	want(`ashlar_quota_used_bytes{volume="main", path="/"} == 5000`)
+	want(`ashlar_quota_limit_inodes{path="/d"} == 7`)
 }
