@@ -37,7 +37,8 @@ type view struct {
 	number uint64 // rises with every view
 	ctx    context.Context
 	end    context.CancelFunc
-	doubts bool // somebody is asking; guarded by Leader.mu
+	doubts bool       // somebody is asking; guarded by Leader.mu
+	holds  clock.Time // until then nobody asks again; likewise
 }
 
 // NewLeader returns a Leader that asks the given masters first.
@@ -336,21 +337,25 @@ func (l *Leader) learn(r *wire.FindLeaderReply) {
 }
 
 // doubt asks the masters, as long as ctx lives, whether v holds. One caller
-// does it for all that share the view.
+// does it for all that share the view: an idle node has several that watch something.
 func (l *Leader) doubt(ctx context.Context, v *view) {
 	for ctx.Err() == nil && v.ctx.Err() == nil {
 		l.mu.Lock()
-		mine := !v.doubts
-		v.doubts = true
+		pause := v.holds.Sub(l.clock.Now())
+		mine := !v.doubts && pause <= 0
+		v.doubts = v.doubts || mine
 		l.mu.Unlock()
 		if mine {
 			l.check(v)
 			l.mu.Lock()
-			v.doubts = false
+			v.doubts, v.holds = false, l.clock.Now().Add(doubtAfter)
 			l.mu.Unlock()
 		}
+		if pause <= 0 {
+			pause = doubtAfter
+		}
 		timer := make(chan struct{})
-		stop := l.clock.AfterFunc(doubtAfter, func() { close(timer) })
+		stop := l.clock.AfterFunc(pause, func() { close(timer) })
 		select {
 		case <-timer:
 		case <-ctx.Done():
