@@ -109,9 +109,9 @@ func testDeb(t *testing.T, dir string) {
 		}
 	}
 	n1.sh("ashlar install --name n1 --disk /srv/ashlar --masters n1=10.0.0.1:9500,n2=10.0.0.2:9500,n3=10.0.0.3:9500")
-	n2.join(n1)
-	n3.join(n1)
-	for _, m := range all {
+	n1.start()
+	for _, m := range all[1:] {
+		m.join(n1)
 		m.start()
 	}
 	n1.sh("ashlar status --wait --timeout 60s; ashlar volume create main; ashlar fs cp /etc/debian_version main:/")
@@ -212,12 +212,7 @@ func (m *machine) upgrade(file string) {
 // join makes a machine part of the cluster that the first one made.
 func (m *machine) join(first *machine) {
 	m.t.Helper()
-	for _, name := range []string{"client.toml", "secret"} {
-		b, err := os.ReadFile(first.root + "/etc/ashlar/" + name)
-		m.must(err)
-		m.must(os.WriteFile(m.root+"/etc/ashlar/"+name, b, 0o600))
-	}
-	m.sh("ashlar install --name " + m.name + " --disk /srv/ashlar --join /etc/ashlar/client.toml")
+	m.sh("ashlar install --name " + m.name + " --disk /srv/ashlar --join " + first.sh("ashlar node token"))
 }
 
 // besides are what a machine has that its packages are not to blame for.

@@ -18,9 +18,9 @@ import (
 )
 
 // TestUpgradeNodeByNodeAndBack opens a stored cluster with the ashlar that made it, replaces that
-// by the present one, node by node as docs/operations/upgrade.md says, and goes back. A
-// program reads and writes meanwhile, through a mount of the released ashlar, and everything
-// else stays as it was.
+// by the present one, node by node as docs/operations/upgrade.md says, goes back when the nodes have
+// certificates, and forward again to retire the secret. A program reads and writes meanwhile, through a
+// mount of the released ashlar as long as that is let in, and everything else stays as it was.
 func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 	old, present := first(t), present(t)
 	if !apart(t) {
@@ -43,13 +43,32 @@ func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 		c.change(t, to)
 		same(t, before, list(t, c))
 		if to == present {
+			c.awaitCertificates(t)
 			program(t, c)
 		}
 	}
+	c.change(t, present)
+	same(t, before, c.retire(t, old))
 }
 
 // change has every node run another ashlar, the leader last, while a program writes.
 func (c *Cluster) change(t *testing.T, binary string) {
+	t.Helper()
+	c.underLoad(t, func() {
+		for _, name := range c.leaderLast(t) {
+			c.Binary = binary
+			began := time.Now()
+			if err := c.restart(t.Context(), name); err != nil {
+				t.Error(err)
+				break
+			}
+			t.Logf("%s was changed after %v", name, time.Since(began).Round(time.Millisecond))
+		}
+	})
+}
+
+// underLoad calls f while a program writes, which must not fail.
+func (c *Cluster) underLoad(t *testing.T, f func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
@@ -61,15 +80,7 @@ func (c *Cluster) change(t *testing.T, binary string) {
 		}
 		ended <- err
 	}()
-	for _, name := range c.leaderLast(t) {
-		c.Binary = binary
-		began := time.Now()
-		if err := c.restart(t.Context(), name); err != nil {
-			t.Error(err)
-			break
-		}
-		t.Logf("%s was changed after %v", name, time.Since(began).Round(time.Millisecond))
-	}
+	f()
 	stop()
 	if err := <-ended; err != nil || rounds < 2 {
 		t.Fatalf("after %d rounds the program failed: %v", rounds, err)
