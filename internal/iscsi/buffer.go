@@ -3,6 +3,7 @@ package iscsi
 import (
 	"math/bits"
 	"sync"
+	"sync/atomic"
 )
 
 // Buffers for the data of requests go by powers of two; larger ones are not kept.
@@ -43,17 +44,26 @@ func (b *buffer) release() {
 // sessionShare is which part of Options.MemoryMax one iSCSI session may take.
 const sessionShare = 4
 
+// pool returns what the iSCSI session takes its memory from. Anybody may have one for
+// discovery, and takes nothing by that from who has logged in to a target.
+func (s *session) pool() (taken *atomic.Int64, most int64) {
+	if s.target == "" {
+		return &s.server.discoveryMemory, discoveryMemoryMax
+	}
+	return &s.server.memory, s.server.o.MemoryMax
+}
+
 // reserve takes n bytes of data that the request holds, here or in the device
 // server, into account until it is dropped; false if that is too much.
 func (r *request) reserve(n int) bool {
 	s, size := r.sess, int64(max(n, 1<<bufferMinBits))
-	most := s.server.o.MemoryMax
+	all, most := s.pool()
 	if s.memory.Add(size) > most/sessionShare {
 		s.memory.Add(-size)
 		return false
 	}
-	if s.server.memory.Add(size) > most {
-		s.server.memory.Add(-size)
+	if all.Add(size) > most {
+		all.Add(-size)
 		s.memory.Add(-size)
 		return false
 	}
@@ -65,7 +75,8 @@ func (r *request) reserve(n int) bool {
 func (r *request) unreserve() {
 	if r.reserved > 0 {
 		r.sess.memory.Add(-r.reserved)
-		r.sess.server.memory.Add(-r.reserved)
+		all, _ := r.sess.pool()
+		all.Add(-r.reserved)
 		r.reserved = 0
 	}
 }

@@ -88,8 +88,12 @@ func (s *security) handle(ctx context.Context, pairs []pdu.Pair, out *[]byte) (r
 	case s.challenge == nil:
 		err = s.ask(chap["CHAP_A"], out)
 	default:
-		if err = s.server.guesses.turn(ctx, s.from); err == nil {
-			err = s.check(chap, out)
+		right, ok := s.server.guesses.Turn(ctx, s.from)
+		if !ok {
+			return nil, refuse(pdu.Unavailable, "too many wrong secrets from this address")
+		}
+		if err = s.check(chap, out); s.proven {
+			right()
 		}
 	}
 	return rest, err
@@ -153,7 +157,6 @@ func (s *security) check(chap map[string]string, out *[]byte) error {
 		return refuse(pdu.AuthFailure, "wrong name or secret")
 	}
 	s.proven = true
-	s.server.guesses.right(s.from)
 	if chap["CHAP_C"] == "" && chap["CHAP_I"] == "" {
 		return nil
 	}

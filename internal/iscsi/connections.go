@@ -77,7 +77,7 @@ func (s *session) leave(c *conn, err error) {
 		default:
 			s.disown(c)
 		}
-	case s.p.errorRecovery < 2:
+	case s.p.errorRecovery < 2, s.target == "":
 		s.end(err) // one lost connection ends them all (RFC 7143 §7.1.4.4)
 	default:
 		s.disown(c)

@@ -239,6 +239,7 @@ func (l *login) begin(_ *pdu.Header, pairs []pdu.Pair) error {
 		return refuse(pdu.MissingParameter, "no valid InitiatorName")
 	}
 	if l.discovery {
+		l.target = "" // whichever it names, it has shown no right to that
 		in, out, err := l.c.server.dir.DiscoveryAccounts(l.ctx)
 		if err != nil {
 			return refuse(statusOf(err), "%v", err)

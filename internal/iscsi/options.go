@@ -55,6 +55,8 @@ const (
 
 	// discoveryMax is how long a discovery session lasts.
 	discoveryMax = time.Minute
+	// discoveryMemoryMax is the bytes of data of all discovery sessions.
+	discoveryMemoryMax = 64 << 20
 	// transferMax is the most data of one command.
 	transferMax = 16 << 20
 	// segmentMax is the most data of a PDU to this target, declared as

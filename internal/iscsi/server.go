@@ -23,13 +23,13 @@ type Server struct {
 	acceptor *socket.Acceptor
 	jobs     chan job
 	idle     atomic.Int32
-	// memory is what the data of all requests takes.
-	memory atomic.Int64
+	// memory is what the data of all requests takes, but for those of discovery sessions.
+	memory, discoveryMemory atomic.Int64
 	// lastTag is the last target transfer tag.
 	lastTag atomic.Uint32
 	// challenges are those that logins wait to see answered.
 	challenges sync.Map
-	guesses    guesses
+	guesses    socket.Guesses
 
 	done    chan struct{} // closed by Close
 	running sync.WaitGroup

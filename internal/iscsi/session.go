@@ -158,8 +158,11 @@ func (s *Server) enter(n *session, limit int) (older []*session, err error) {
 	if s.closed {
 		return nil, refuse(pdu.Unavailable, "the server is closed")
 	}
-	others := 0
+	all, others := 0, 0
 	for _, o := range s.sessions {
+		if o.target != "" {
+			all++
+		}
 		if o.target == n.target {
 			others++
 		}
@@ -167,8 +170,8 @@ func (s *Server) enter(n *session, limit int) (older []*session, err error) {
 			older = append(older, o)
 		}
 	}
-	if n.target != "" && len(older) == 0 && (len(s.sessions) >= s.o.SessionsMax || limit > 0 && others >= limit) {
-		return nil, refuse(pdu.OutOfResources, "%d iSCSI sessions, %d of them with this target", len(s.sessions), others)
+	if n.target != "" && len(older) == 0 && (all >= s.o.SessionsMax || limit > 0 && others >= limit) {
+		return nil, refuse(pdu.OutOfResources, "%d iSCSI sessions, %d of them with this target", all, others)
 	}
 	for n.tsih == 0 || s.sessions[n.tsih] != nil {
 		s.lastTSIH++

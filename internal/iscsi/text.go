@@ -3,6 +3,7 @@ package iscsi
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,10 @@ func (c *conn) converse(r *request) {
 		return
 	}
 	flags, why := c.exchange(r)
+	n := min(len(x.out), int(c.segment.Load()))
+	if why == 0 && !r.reserve(n) {
+		why = pdu.LongOperation // out of resources (RFC 7143 §11.17.1)
+	}
 	if why != 0 {
 		x.in, x.out, x.tag = nil, nil, 0
 		x.busy.Store(false)
@@ -40,8 +45,7 @@ func (c *conn) converse(r *request) {
 		r.free()
 		return
 	}
-	n := min(len(x.out), int(c.segment.Load()))
-	part := x.out[:n:n]
+	part := slices.Clone(x.out[:n]) // or it would keep all of the answer while it waits
 	x.out = x.out[n:]
 	tag := uint32(pdu.NoTag)
 	if len(x.out) > 0 {
@@ -94,9 +98,10 @@ func (c *conn) exchange(r *request) (flags byte, why pdu.Reason) {
 	n := negotiation{o: &c.server.o, offers: c.sess.offers, full: true, told: true, seen: map[string]bool{}}
 	for _, p := range pairs {
 		if p.Key == "SendTargets" {
-			if err := c.sendTargets(p.Value, &x.out); err != nil {
+			if n.seen[p.Key] || c.sendTargets(p.Value, &x.out) != nil { // once: RFC 7143 Appendix C
 				return 0, pdu.ProtocolError
 			}
+			n.seen[p.Key] = true
 			continue
 		}
 		if p.Key == "InitiatorAlias" { // which may be declared at any time (RFC 7143 §13.7)

@@ -130,7 +130,7 @@ func (c *conn) next() (*task, error) {
 	t.request, t.code = r, code
 	if r.cmd == cmdWrite {
 		if code == 0 {
-			_, err = io.ReadFull(c.r, t.data(int(r.n)))
+			err = c.receive(t.data(int(r.n)))
 		} else {
 			_, err = c.r.Discard(int(r.n))
 		}
@@ -141,6 +141,19 @@ func (c *conn) next() (*task, error) {
 	}
 	return t, nil
 }
+
+// receive reads the data of a write. Who takes long over it is given up, if that is so much that
+// others could have to wait for the memory.
+func (c *conn) receive(p []byte) error {
+	if len(p) > memoryMax/connectionsMax/2 {
+		defer time.AfterFunc(timeFor(len(p)), func() { _ = c.net.SetReadDeadline(time.Unix(1, 0)) }).Stop()
+	}
+	_, err := io.ReadFull(c.r, p)
+	return err
+}
+
+// timeFor is how long so many bytes may take.
+func timeFor(bytes int) time.Duration { return stallMax + time.Duration(bytes>>20)*time.Second }
 
 // answer sends a reply, or leaves that to whoever is sending.
 func (c *conn) answer(t *task) {
@@ -196,8 +209,7 @@ func (c *conn) wait() error {
 	for _, b := range c.left {
 		bytes += len(b)
 	}
-	patience := stallMax + time.Duration(bytes>>20)*time.Second
-	if err := c.net.SetWriteDeadline(time.Now().Add(patience)); err != nil {
+	if err := c.net.SetWriteDeadline(time.Now().Add(timeFor(bytes))); err != nil {
 		return err
 	}
 	if _, err := c.left.WriteTo(c.net); err != nil {

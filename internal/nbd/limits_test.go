@@ -144,6 +144,27 @@ func TestAClientThatReadsNothingIsGivenUp(t *testing.T) {
 	})
 }
 
+func TestWritesWhoseDataNeverComesDoNotKeepAllMemory(t *testing.T) {
+	bubble(t, newFile(t, 64<<20), func(l *pipes) {
+		open := func() *peer {
+			p := l.dial(t)
+			p.read(18)
+			p.send(uint32(3))
+			p.agree("disk")
+			return p
+		}
+		for range memoryMax / payloadMax {
+			open().request(cmdWrite, 0, 1, 0, payloadMax)
+		}
+		synctest.Wait()
+		began := time.Now()
+		open().must(cmdRead, 0, 0, 4096)
+		if d := time.Since(began); d != timeFor(payloadMax) {
+			t.Errorf("a read got memory after %v", d)
+		}
+	})
+}
+
 func TestStoppingAnswersWhatWasRead(t *testing.T) {
 	d := newFile(t, 1<<20)
 	d.before = func(command, uint64) error { <-time.After(3 * time.Second); return nil }

@@ -103,9 +103,9 @@ const (
 	// all, and connRequestsMax how many requests it may have unanswered.
 	connMemoryMax   = 64 << 20
 	connRequestsMax = 128
-	// stallMax is how long a client may take nothing of its replies. Beyond
-	// that, its connection is closed; slow links have a second more for each
-	// MiB of a reply.
+	// stallMax is how long a client may take over its replies, or the data of a
+	// write. Beyond that, its connection is closed; slow links have a second more
+	// for each MiB.
 	stallMax = 60 * time.Second
 	// stopMax is how long requests in flight may take to finish when the server
 	// stops.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"syscall"
@@ -20,22 +21,26 @@ const acceptPause = 10 * time.Millisecond
 // Acceptor accepts the connections of a server, from any number of listeners. A
 // connection is half-open until its server has let it in: whoever has yet to say who
 // they are keeps nobody out. If there are too many of them, or no descriptors, one
-// goes for each that comes: the oldest of which nothing was heard, or else the oldest.
+// goes for each that comes: of the address that has most, the oldest of which nothing was
+// heard, or else the oldest.
 type Acceptor struct {
 	max, halfMax int
 	log          *Log
 
 	mu   sync.Mutex
-	in   int     // that were let in
-	half []*Slot // in the order in which they came
+	in   int                // that were let in
+	half []*Slot            // in the order in which they came
+	from map[netip.Addr]int // how many of half
 }
 
 // Slot is the place that a connection has at its Acceptor until Release.
 type Slot struct {
 	a     *Acceptor
 	c     net.Conn
+	from  netip.Addr
 	free  func() // of a Holder, or nil
-	heard bool   // something was received; guarded by Acceptor.mu, as is state
+	heard bool   // something was received; guarded by Acceptor.mu, as is what follows
+	idle  bool   // all that was heard is answered
 	state slotState
 }
 
@@ -57,7 +62,7 @@ const (
 // NewAcceptor returns an Acceptor that lets in at most so many connections at once, any
 // number for 0, and has at most halfMax half-open ones.
 func NewAcceptor(most, halfMax int, log *Log) *Acceptor {
-	return &Acceptor{max: most, halfMax: max(halfMax, 1), log: log}
+	return &Acceptor{max: most, halfMax: max(halfMax, 1), log: log, from: map[netip.Addr]int{}}
 }
 
 // Serve hands connections to begin until ctx ends or the listener fails. begin must not
@@ -123,9 +128,11 @@ func ofConnection(err error) bool {
 // Take gives a connection a place among the half-open ones.
 func (a *Acceptor) Take(c net.Conn) *Slot {
 	s := &Slot{a: a, c: c}
+	if t, ok := c.RemoteAddr().(*net.TCPAddr); ok {
+		s.from = t.AddrPort().Addr().Unmap()
+	}
 	a.mu.Lock()
-	n := a.makeRoom(a.halfMax - 1)
-	a.half = append(a.half, s)
+	n := s.queue()
 	a.mu.Unlock()
 	if n > 0 {
 		a.log.Warn("connections that had yet to say who they are made room for newer ones", "limit", a.halfMax, "closed", n, "addr", c.RemoteAddr())
@@ -133,18 +140,51 @@ func (a *Acceptor) Take(c net.Conn) *Slot {
 	return s
 }
 
+// queue makes a connection the newest half-open one, and returns how many made room for it.
+// mu must be held.
+func (s *Slot) queue() (closed int) {
+	a := s.a
+	a.from[s.from]++
+	closed = a.makeRoom(a.halfMax - 1)
+	a.half, s.state = append(a.half, s), halfOpen
+	return closed
+}
+
+// rest makes a connection half-open again that was let in, and has nothing to do.
+func (s *Slot) rest() {
+	s.a.mu.Lock()
+	defer s.a.mu.Unlock()
+	if s.state == admitted {
+		s.a.in--
+		s.idle = true
+		s.queue()
+	}
+}
+
+// victim returns the half-open connection that is to go first. mu must be held.
+func (a *Acceptor) victim() (oldest *Slot) {
+	most := 0
+	for _, s := range a.half {
+		if n := a.from[s.from]; n > most {
+			most, oldest = n, s
+		}
+	}
+	for _, s := range a.half {
+		if a.from[s.from] < most {
+			continue
+		}
+		if s.heard = s.heard || heard(s.c); !s.heard || s.idle {
+			return s
+		}
+	}
+	return oldest
+}
+
 // makeRoom closes half-open connections until there are no more than limit, and returns
 // how many. mu must be held.
 func (a *Acceptor) makeRoom(limit int) (closed int) {
 	for len(a.half) > max(limit, 0) {
-		i := 0
-		for j, s := range a.half {
-			if s.heard = s.heard || heard(s.c); !s.heard {
-				i = j
-				break
-			}
-		}
-		s := a.half[i]
+		s := a.victim()
 		s.become(evicted)
 		_ = s.c.Close()
 		closed++
@@ -175,6 +215,9 @@ func (s *Slot) become(state slotState) {
 	a := s.a
 	i := slices.Index(a.half, s)
 	a.half = slices.Delete(a.half, i, i+1)
+	if a.from[s.from]--; a.from[s.from] == 0 {
+		delete(a.from, s.from)
+	}
 	s.state = state
 }
 

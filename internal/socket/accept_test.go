@@ -105,6 +105,22 @@ func TestSilentConnectionsKeepNobodyOut(t *testing.T) {
 	}
 }
 
+func TestAHostThatBeginsManyConnectionsMakesRoomItself(t *testing.T) {
+	addr := listen(t, socket.NewAcceptor(0, 4, quiet))
+	other, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	for range 50 {
+		dial(t, addr, "x")
+	}
+	answered(dial(t, addr, "end\n")) // all have been accepted
+	if _, err := io.WriteString(other, "yes\n"); err != nil || answered(other) != "yes" {
+		t.Errorf("the oldest, and the only silent one, was of another host and had to go: %v", err)
+	}
+}
+
 // script is a listener that returns what it is told to.
 type script struct {
 	net.Listener
@@ -168,6 +184,13 @@ func TestHTTPClientsThatAskNothingKeepNobodyOut(t *testing.T) {
 			t.Fatalf("%v, %v", r, err)
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
+	}
+	for idle, end := 0, time.Now().Add(time.Minute); idle < 10; {
+		if answered(dial(t, addr, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")) == "HTT" {
+			idle++
+		} else if <-time.After(100 * time.Millisecond); time.Now().After(end) {
+			t.Fatalf("%d that ask nothing more keep the next out", idle)
+		}
 	}
 	_ = s.Close()
 	if err := <-served; !errors.Is(err, http.ErrServerClosed) {

@@ -6,7 +6,8 @@ import (
 	"net/http"
 )
 
-// ServeHTTP has s serve the connections of ln. One is let in with its first request.
+// ServeHTTP has s serve the connections of ln. One is let in for each request: between two
+// it makes room like any that is half-open.
 func (a *Acceptor) ServeHTTP(ctx context.Context, ln net.Listener, s *http.Server) error {
 	s.ConnState = func(c net.Conn, state http.ConnState) {
 		slot := c.(*httpConn).slot
@@ -15,6 +16,8 @@ func (a *Acceptor) ServeHTTP(ctx context.Context, ln net.Listener, s *http.Serve
 			if !slot.Admit() {
 				_ = c.Close()
 			}
+		case http.StateIdle:
+			slot.rest()
 		case http.StateClosed, http.StateHijacked:
 			slot.Release()
 		}
