@@ -45,10 +45,24 @@ func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 		if to == present {
 			c.awaitCertificates(t)
 			program(t, c)
+			logged(t, c, old)
 		}
 	}
 	c.change(t, present)
 	same(t, before, c.retire(t, old))
+}
+
+// logged checks that what a released ashlar changes is in the event log.
+func logged(t *testing.T, c *Cluster, old string) {
+	t.Helper()
+	for _, verb := range []string{"create", "delete"} {
+		if out, err := exec.CommandContext(t.Context(), old, "--cluster", c.ClientFile(), "volume", verb, "brief").CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+	}
+	if out, err := c.Ashlar(t.Context(), "events", "--key", "secret"); err != nil || strings.Count(out, "volume brief") != 2 {
+		t.Errorf("events: %v\n%s", err, out)
+	}
 }
 
 // change has every node run another ashlar, the leader last, while a program writes.

@@ -1,0 +1,174 @@
+package audit
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/meta"
+	"github.com/ashlarfs/ashlar/internal/meta/document"
+	"github.com/ashlarfs/ashlar/internal/meta/event"
+	"github.com/ashlarfs/ashlar/internal/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/meta/session"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+type state struct {
+	*testing.T
+	tx       metatest.Mem
+	holder   wire.Holder
+	versions map[string]uint64
+	seen     uint64
+}
+
+func newState(t *testing.T) *state { return &state{T: t, versions: map[string]uint64{}} }
+
+func (s *state) check(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+func (s *state) log(host string) event.Log { return event.Log{Tx: &s.tx, By: wire.Actor{Host: host}} }
+
+// put has a host write a document, or with nil delete it.
+func (s *state) put(host, name string, value any) {
+	s.Helper()
+	b, raw := value.([]byte)
+	if !raw {
+		b, _ = json.Marshal(value)
+	}
+	m := &wire.PutDocuments{Documents: []wire.Document{{Name: name, Version: s.versions[name], Value: b, Delete: value == nil}}}
+	after := Before(s.log(host), &s.holder, &wire.Operation{Body: m})
+	reply, _, _, err := document.Evaluate(&s.tx, m)
+	s.check(err)
+	s.versions[name] = reply.(*wire.DocumentsReply).Revision
+	s.check(after(reply))
+}
+
+// want compares the events since it was last called.
+func (s *state) want(want string) {
+	s.Helper()
+	p, err := event.List(&s.tx, &wire.ListEvents{After: s.seen})
+	s.check(err)
+	var got []string
+	for _, e := range p.Events {
+		got = append(got, strings.TrimSuffix(e.Kind+" "+e.Subject+" "+e.What+": "+e.Cause, ": "))
+	}
+	if s.seen = p.Last; strings.Join(got, "; ") != want {
+		s.Errorf("got  %s\nwant %s", strings.Join(got, "; "), want)
+	}
+}
+
+func TestWhatDocumentsSay(t *testing.T) {
+	s := newState(t)
+	live, _, err := session.Make(&s.tx, 1, &session.Request{Name: "gateway n1", Incarnation: 1})
+	s.check(err)
+	net := netip.MustParsePrefix("192.0.2.1/24")
+	has := func(life ashlar.SessionID, turn uint64) client.AddressNode {
+		return client.AddressNode{Life: uint64(life), Has: map[netip.Addr]client.AddressClaim{net.Addr(): {Turn: turn}}}
+	}
+	image := func(snapshots ...client.ImageSnapshot) client.ImageInfo {
+		return client.ImageInfo{Size: 512, Snapshots: snapshots}
+	}
+	for _, x := range []struct {
+		host, name string
+		value      any
+		want       string
+	}{
+		{"", "account/a", client.Account{Sealed: []byte("one")}, "account a created"},
+		{"", "account/a", client.Account{Sealed: []byte("two")}, "account a changed"},
+		{"", "account/a", client.Account{Sealed: []byte("two")}, ""},
+		{"", "account/a", nil, "account a deleted"},
+		{"", "account/never", nil, ""},
+		{"", "mine", []byte(`{"password":"x"}`), "document mine created"},
+		{"", "target/t", client.Target{Offline: true, Accounts: []string{"a"}}, "target t created: accounts + a, offline true"},
+		{"", "target/t", client.Target{Accounts: []string{"b"}}, "target t changed: accounts + b, accounts - a, offline false"},
+		{"", "image/p/i", image(), "image p/i created: size 512"},
+		{"schedule s n1", "image/p/i", image(client.ImageSnapshot{Name: "hourly"}), ""},
+		{"", "image/p/i", image(client.ImageSnapshot{Name: "mine"}), "snapshot p/i@hourly deleted; snapshot p/i@mine created"},
+		{"schedule s n1", "schedule/s", client.ScheduleState{Error: "full"}, "schedule s fails: full"},
+		{"schedule s n1", "schedule/s", client.ScheduleState{Error: "fuller"}, ""},
+		{"schedule s n1", "schedule/s", client.ScheduleState{Kept: 1}, "schedule s works again"},
+		{"gateway n1", "owner/u", client.ImageOwner{Wanted: "n1", Followed: true}, ""},
+		{"", "owner/u", client.ImageOwner{Source: "p/i", Wanted: "n2"}, "image p/i changed: to be owned by n2"},
+		{"gateway n1", "load/n1", 50, ""},
+		{"gateway n1", "gateway/n1", client.Gateway{}, "gateway n1 started"},
+		{"", "gateway/n1", client.Gateway{Drained: true}, "gateway n1 changed: drained true"},
+		{"", "address/192.0.2.1", client.Address{Net: net, Home: "n1"}, "address 192.0.2.1 created: address 192.0.2.1/24, home n1"},
+		{"gateway n1", "address-node/n1", has(live.ID, 1), "address 192.0.2.1 is at n1"},
+		{"gateway n1", "address-node/n1", client.AddressNode{Ailing: "NFS"}, "gateway n1 is unfit for addresses: NFS"},
+		{"gateway n2", "address-node/n2", has(99, 2), "address 192.0.2.1 is at n2: n1 gave it up"},
+		{"gateway n3", "address-node/n3", has(98, 3), "address 192.0.2.1 is at n3: n2 had it and is gone"},
+	} {
+		s.put(cmp.Or(x.host, "desk:1"), x.name, x.value)
+		s.want(x.want)
+	}
+	s.holder.Kind = wire.HolderKey // hides behind no name
+	s.put("schedule s n1", "image/p/i", image())
+	s.want("snapshot p/i@mine deleted")
+}
+
+func TestAClientThatLeavesIsNotEvicted(t *testing.T) {
+	s := newState(t)
+	x, err := meta.Tenants(&s.tx).Take(1, &wire.TakeTenant{At: "192.0.2.1", Name: "c", Label: "NFSv4 desk"})
+	s.check(err)
+	o := &wire.Operation{For: wire.Tenancy{Turn: x.Turn}, Body: &wire.ClearTenant{Forget: true}}
+	for _, host := range []string{client.ExportSessions + "n1", "desk:1"} {
+		for _, gone := range []bool{false, true} {
+			s.check(Before(s.log(host), &s.holder, o)(&wire.TenantAnswer{Yes: gone}))
+		}
+	}
+	s.want("client NFSv4 desk evicted from 192.0.2.1: its locks are broken")
+}
+
+func TestOneHappeningIsOneEventForAllGroups(t *testing.T) {
+	s := newState(t)
+	v := &placement.View{
+		Pools: []*placement.Pool{{Name: "p", Replicas: 2}},
+		Nodes: map[ashlar.NodeID]*placement.Node{0: {Name: "n", Up: true}},
+		Disks: map[ashlar.DiskID]*placement.Disk{1: {ID: 1, Attached: true}, 2: {ID: 2, Path: "/d", Attached: true}},
+	}
+	for range 10 {
+		members := []ashlar.Member{{Disk: 1, State: ashlar.InSync}, {Disk: 2, State: ashlar.InSync}}
+		v.Groups = append(v.Groups, &placement.Group{Group: ashlar.Group{Members: members}, Seats: make([]placement.Seat, 2)})
+	}
+	each := func(to ashlar.MemberState, want string) {
+		t.Helper()
+		for _, g := range v.Groups {
+			g.Members[1].State = to
+			s.check(Placement(s.log(""), v))
+		}
+		s.want(want)
+	}
+	each(ashlar.InSync, "")
+	v.Disks[2].Failed = "EIO"
+	each(ashlar.Offline, "disk 2 has failed (n:/d): EIO; pool p lacks copies (10 of 10 groups): disk 2 is out of service")
+	v.Disks[2].Failed = ""
+	each(ashlar.Syncing, "disk 2 is in order again (n:/d); pool p is being repaired (10 of 10 groups): disk 2 is behind")
+	each(ashlar.InSync, "pool p has all copies in their places")
+}
+
+// No value of a document fails its commit.
+func FuzzDocuments(f *testing.F) {
+	f.Add([]byte(`{"snapshots":[{"name":"a"},7],"has":{"x":{"turn":1}}}`), []byte(`{"snapshots":{},"has":{"x":null},"life":-1}`))
+	f.Add([]byte(`[`), []byte(`null`))
+	f.Fuzz(func(t *testing.T, was, now []byte) {
+		if len(was)+len(now) > wire.DocumentMax {
+			return
+		}
+		s := newState(t)
+		for _, family := range families {
+			for _, host := range []string{"desk:1", "gateway n1"} {
+				s.put(host, family.prefix, was)
+				s.put(host, family.prefix, now)
+			}
+		}
+	})
+}
