@@ -14,8 +14,8 @@ license: Apache-2.0
 section: admin
 priority: optional
 recommends: [fuse3]
-# Not recommended: apt would install them, and start a file server, on every node and client.
-suggests: [samba, samba-vfs-modules, ctdb, winbind, libnss-winbind]
+# Not recommended: apt would install Samba on every node and client.
+suggests: [ashlar-smb]
 contents:
   - {src: ashlar, dst: /usr/bin/ashlar}
   - {src: /usr/bin/ashlar, dst: /usr/sbin/mount.ashlar, type: symlink}

@@ -34,8 +34,8 @@ for shell in bash zsh fish; do
 	bin/ashlar completion $shell >"$parts/completion.$shell"
 done
 
-rm -f "$dist"/ashlar{,-compat}[-_][0-9]*.{deb,rpm}
-for package in ashlar ashlar-compat; do
+rm -f "$dist"/ashlar{,-compat,-smb}[-_][0-9]*.{deb,rpm}
+for package in ashlar ashlar-compat ashlar-smb; do
 	for format in deb rpm; do
 		(cd "$parts" && "$OLDPWD/bin/nfpm" package -f $package.yaml -p $format -t "$dist") >/dev/null
 	done

@@ -8,7 +8,4 @@ if [ -d /run/systemd/system ]; then
 		echo "ashlar: the node goes on with what it was started with, until: systemctl restart ashlar"
 		echo "ashlar: one node at a time, when \`ashlar status\` says ok"
 	fi
-	if systemctl --quiet is-active smbd.service ctdb.service; then
-		echo "ashlar: a gateway runs Samba by itself; before \`ashlar smb enable\`: systemctl mask --now smbd nmbd ctdb winbind"
-	fi
 fi

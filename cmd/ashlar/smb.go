@@ -13,7 +13,7 @@ func newSMBCmd(g *global) *cobra.Command {
 	return newNoun("smb", "have gateways run Samba; its users and its domain",
 		`Gateways are one server of SMB together. Each runs the Samba and CTDB of its machine, and
 leaves floating addresses to others while they do not answer. What is served: "ashlar share".`,
-		`  apt install samba samba-vfs-modules ctdb && systemctl mask --now smbd nmbd ctdb   # on each gateway
+		`  apt install ./ashlar-smb_*.deb   # on each gateway
   ashlar smb enable --name MYSERVER
   ashlar smb user add alice
   ashlar smb status --wait`,

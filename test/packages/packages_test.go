@@ -133,6 +133,9 @@ func testDeb(t *testing.T, dir string) {
 	n1.install(one(t, dist(t), "ashlar-compat_*.deb"))
 	n1.sh("tgtadm --lld iscsi --mode target --op show; tgt-admin --dump; test -s /usr/share/man/man8/tgtadm.8.gz; test -s /usr/share/man/man8/tgt-admin.8.gz")
 
+	n1.must(exec.Command("cp", one(t, dist(t), "ashlar-smb_*.deb"), n1.root+"/tmp/smb.deb").Run())
+	n1.sh("dpkg --force-depends --install /tmp/smb.deb; grep -x 'mask smbd.service' /run/asked; dpkg --purge ashlar-smb; grep -x 'unmask smbd.service' /run/asked")
+
 	n3.stop()
 	n3.sh("apt-get remove -y ashlar; ls /etc/ashlar/secret")
 	if asked := n3.asked(); !strings.Contains(asked, "stop ashlar.service") {
@@ -161,7 +164,9 @@ func testRPM(t *testing.T, dir string) {
 	m.joined()
 	m.sh("tgtadm --lld iscsi --mode target --op show")
 	m.stop()
-	m.rpm("--erase", "ashlar-compat", "ashlar")
+	m.install(one(t, dist(t), "ashlar-smb-*.rpm"))
+	m.rpm("--erase", "ashlar-smb", "ashlar-compat", "ashlar")
+	m.sh("grep -x 'mask smb.service' /run/asked; grep -x 'unmask smb.service' /run/asked")
 	if asked := m.asked(); !strings.Contains(asked, "stop ashlar.service") {
 		t.Errorf("removal leaves a node behind: %s", asked)
 	}

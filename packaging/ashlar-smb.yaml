@@ -1,0 +1,27 @@
+name: ashlar-smb
+arch: all
+version: ${VERSION}
+version_schema: none
+release: "1"
+maintainer: Ashlar maintainers <ashlarfs@users.noreply.github.com>
+description: |
+  Samba and CTDB for a gateway of Ashlar
+  What a gateway needs to serve SMB. It runs Samba, CTDB and winbind by itself,
+  so their own services are stopped and masked while this is installed.
+homepage: https://github.com/ashlarfs/ashlar
+license: Apache-2.0
+section: admin
+priority: optional
+contents:
+  - {dst: /usr/share/doc/ashlar-smb, type: dir, file_info: {mode: 0755}}
+  - {src: LICENSE, dst: /usr/share/doc/ashlar-smb/copyright, file_info: {mode: 0644}}
+overrides:
+  deb:
+    depends: [ashlar, samba, samba-vfs-modules, ctdb]
+    recommends: [winbind, libnss-winbind]
+  rpm:
+    depends: [ashlar, samba, ctdb]
+    recommends: [samba-winbind, samba-winbind-clients]
+scripts:
+  postinstall: smb-units.sh
+  postremove: smb-units.sh
