@@ -67,6 +67,8 @@ type AddressNode struct {
 	// Ailing is which of its services does not work: it has an address only if no other can
 	// whose all do.
 	Ailing string `json:"ailing,omitempty"`
+	// SMB is whether it is to serve SMB. While one that is can have an address, others have it only as its home.
+	SMB bool `json:"smb,omitempty"`
 	// Spare are those that it would rather give away than others: fewer clients use them.
 	Spare []netip.Addr `json:"spare,omitempty"`
 	// Unable are those that it can not have, and why.

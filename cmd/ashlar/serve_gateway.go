@@ -141,7 +141,7 @@ func startAddresses(n *node, c *client.Client, g *gateway.Gateway, samba *smb.Se
 			willing, settled, ok = g.Willing()
 			return willing, settled, ok && samba.Known() && (checkNFS.Load() != nil || time.Since(began) > nfsStart)
 		},
-		Ailing: samba.Ailing,
+		SMB: samba.State,
 		Services: map[string]address.Check{"iSCSI": g.Check, "NFS": func(ctx context.Context) error {
 			if check := checkNFS.Load(); check != nil {
 				return (*check)(ctx)

@@ -116,7 +116,8 @@ func shared(a *client.Address) bool { return a.Home == "" && !a.NoFailback }
 // whyNot tells why a gateway can not have an address, "" if it has not said that.
 func whyNot(n *client.AddressNode, addr netip.Addr) string { return cmp.Or(n.Failed, n.Unable[addr]) }
 
-// able lists the gateways that can have an address: those whose services work, if there are any.
+// able lists the gateways that can have an address: those whose services work, if there are any, and
+// of these its home and those that serve SMB, if any does.
 func (v *View) able(addr netip.Addr, gone string) (out []string) {
 	for _, name := range v.Willing {
 		if n, known := v.Nodes[name]; known && whyNot(&n, addr) == "" && name != gone {
@@ -125,6 +126,9 @@ func (v *View) able(addr netip.Addr, gone string) (out []string) {
 	}
 	if slices.ContainsFunc(out, func(name string) bool { return v.Nodes[name].Ailing == "" }) {
 		out = slices.DeleteFunc(out, func(name string) bool { return v.Nodes[name].Ailing != "" })
+	}
+	if slices.ContainsFunc(out, func(name string) bool { return v.Nodes[name].SMB }) {
+		out = slices.DeleteFunc(out, func(name string) bool { return !v.Nodes[name].SMB && name != v.Find(addr).Home })
 	}
 	return out
 }

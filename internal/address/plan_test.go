@@ -214,6 +214,22 @@ func TestAServiceThatFailsEverywhereTakesNoAddressAway(t *testing.T) {
 	}
 }
 
+func TestAddressesGoToWhoServesSMBOrHome(t *testing.T) {
+	v := crowded()
+	v.List[0].Home = "n1"
+	for _, c := range []struct {
+		ailing string
+		want   int
+	}{{"", 2}, {"it does not serve SMB", 0}} {
+		n := v.Nodes["n2"]
+		n.SMB, n.Ailing = true, c.ailing
+		v.Nodes["n2"] = n
+		if v.settle(t); len(v.Nodes["n2"].Has) != c.want || len(v.Nodes["n1"].Has) != 3-c.want {
+			t.Errorf("%+v: %+v", c, v.Nodes)
+		}
+	}
+}
+
 // A home that has died is taken for willing a little longer, and must not have its heir let go.
 func TestAnAddressStaysUntilItIsAwaited(t *testing.T) {
 	v := crowded()

@@ -1,6 +1,7 @@
 package address
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -69,8 +70,8 @@ type Config struct {
 	Dir string
 	// Services tell, by name, whether what the gateway serves works.
 	Services map[string]Check
-	// Ailing, unless it is nil, returns what is wrong with a service that watches itself. That counts at once.
-	Ailing func() string
+	// SMB, unless it is nil, tells whether the gateway is to serve that, and whether it does. That counts at once.
+	SMB func() (enabled, serves bool)
 	// Machine stands in for the kernel, unless it is nil.
 	Machine Machine
 }
@@ -274,8 +275,11 @@ func (s *Service) view() *View {
 	}
 	me := client.AddressNode{Life: uint64(s.conf.Cluster.Session()), Has: maps.Clone(s.has), Unable: map[netip.Addr]string{}}
 	me.Ailing, me.Spare = s.services.failed(), s.spare()
-	if me.Ailing == "" && s.conf.Ailing != nil {
-		me.Ailing = s.conf.Ailing()
+	if s.conf.SMB != nil {
+		var serves bool
+		if me.SMB, serves = s.conf.SMB(); me.SMB && !serves {
+			me.Ailing = cmp.Or(me.Ailing, "it does not serve SMB")
+		}
 	}
 	if me.Failed = s.checks.failed(); s.leaving {
 		me.Failed = "it stops"

@@ -6,7 +6,7 @@
 //	child       one of those processes
 //
 // CTDB only carries Samba's databases from head to head: who has what open. Its cluster lock is
-// a named lock, and floating addresses are package address's, which Service.Ailing tells when to leave.
+// a named lock, and floating addresses are package address's, which Service.State tells when to leave.
 //
 // A head ends as a whole: when a child ends or stays silent, and when the gateway has lost its session, for
 // then other heads may have forgotten what is open here.

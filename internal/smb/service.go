@@ -72,15 +72,13 @@ func (s *Service) Wait(ctx context.Context) {
 	}
 }
 
-// Known tells whether Ailing can be gone by yet.
+// Known tells whether State can be gone by yet.
 func (s *Service) Known() bool { return s.wanted.Load() != nil }
 
-// Ailing says if the gateway is to serve SMB and does not; otherwise it returns "".
-func (s *Service) Ailing() string {
-	if h := s.state.Load(); s.enabled() && (h == nil || !h.Serves) {
-		return "it does not serve SMB"
-	}
-	return ""
+// State tells whether the gateway is to serve SMB, and whether it does.
+func (s *Service) State() (enabled, serves bool) {
+	h := s.state.Load()
+	return s.enabled(), h != nil && h.Serves
 }
 
 func (s *Service) enabled() bool {
