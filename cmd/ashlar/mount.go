@@ -105,6 +105,8 @@ Options for -o, separated by commas:
   sync, dirsync     what changes a name or attributes is durable when it returns;
                     otherwise 50 ms later, or after an fsync
   closesync         what was written to a file is durable when close returns
+  namesync          as dirsync, but with closesync the attributes that a program
+                    gives a file that it makes are durable when it closes that
   nodev, nosuid, noexec, nosymfollow
                     device files, setuid programs and file capabilities, programs,
                     or symbolic links have no effect. nodev and nosuid always hold

@@ -80,6 +80,8 @@ func (o *mountOptions) finish() error {
 			o.fuse.OwnerOnly = true
 		case "closesync":
 			o.fuse.CloseSync = true
+		case "namesync":
+			o.fuse.NameSync = true
 		case "noatime":
 			noatime = true
 		case "atime":

@@ -102,6 +102,13 @@ func (f *filesystem) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, o
 	if err != nil {
 		return f.unnamed(&in.InHeader, "create", err)
 	}
+	if err := f.named(ctx, &in.InHeader, nil); err != nil {
+		_ = h.Release(ctx) // nothing was written
+		return f.unnamed(&in.InHeader, "create", err)
+	}
+	if f.o.NameSync && f.o.CloseSync && h.IsWrite() && in.Pid != 0 {
+		f.makers.Store(h.Inode(), in.Pid)
+	}
 	f.opened(h, openFlags(in.Flags), in.Flags, &out.OpenOut)
 	return f.entry(&in.InHeader, "create", dir, name, &out.EntryOut, h.Attr(), nil)
 }
@@ -298,6 +305,7 @@ func (f *filesystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	var err error
 	if f.o.CloseSync && h.IsWrite() {
+		f.makers.Delete(h.Inode())
 		err = h.Sync(ctx, false)
 	}
 	if ferr := h.Flush(ctx); err == nil {

@@ -3,6 +3,7 @@ package fusefs
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,6 +33,9 @@ type Options struct {
 	OwnerOnly bool
 	// CloseSync has close(2) of what is open for writing do what fsync(2) does.
 	CloseSync bool
+	// NameSync has a change of a name or of attributes be durable when it returns. With CloseSync the
+	// attributes that a thread gives a file that it has just made are so when that is closed.
+	NameSync bool
 	// Extra are mount options for the kernel, such as noexec. Of two that exclude each
 	// other the later one holds.
 	Extra  []string
@@ -74,6 +78,7 @@ type filesystem struct {
 	lately  lately
 	ended   chan struct{} // closed when the kernel asks nothing any more
 	again   again
+	makers  sync.Map // by inode, the thread that has made a file that was never closed
 }
 
 // String names the file system in the kernel's list of mounts.

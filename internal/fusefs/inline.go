@@ -8,6 +8,8 @@ import (
 	"unsafe"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/ashlarfs/ashlar"
 )
 
 // Most of what the kernel asks is known here, or is this mount's to change. The
@@ -107,19 +109,19 @@ func (d *requests) known(r *request) bool {
 		return ok && f.dropped.last(ino) == 0
 	case opGetXAttr:
 		a, ok := f.fs.Known(ino)
-		return ok && hasNot(&a, r.name(unsafe.Sizeof(fuse.GetXAttrIn{})))
+		return ok && (hasNot(&a, r.name(unsafe.Sizeof(fuse.GetXAttrIn{}))) || f.fs.KnowsXattrs(ino))
 	case opOpen:
 		_, ok := f.fs.Known(ino)
 		return ok && (*fuse.OpenIn)(unsafe.Pointer(h)).Flags&(syscall.O_TRUNC|syscall.O_ACCMODE) == syscall.O_RDONLY
 	case opCreate:
-		return f.fs.Changes(ino, r.name(unsafe.Sizeof(fuse.CreateIn{})))
+		return f.changes(ino, r.name(unsafe.Sizeof(fuse.CreateIn{})))
 	case opMkdir:
-		return f.fs.Changes(ino, r.name(unsafe.Sizeof(fuse.MkdirIn{})))
+		return f.changes(ino, r.name(unsafe.Sizeof(fuse.MkdirIn{})))
 	case opUnlink, opRmdir:
-		return f.fs.Changes(ino, r.name(unsafe.Sizeof(*h)))
+		return f.changes(ino, r.name(unsafe.Sizeof(*h)))
 	case opSetAttr:
 		in := (*fuse.SetAttrIn)(unsafe.Pointer(h))
-		return in.Valid&fuse.FATTR_SIZE == 0 && f.fs.Changes(ino, "") && !f.fs.Pending(ino)
+		return in.Valid&fuse.FATTR_SIZE == 0 && f.changes(ino, "") && !f.fs.Pending(ino)
 	case opWrite:
 		in := (*fuse.WriteIn)(unsafe.Pointer(h))
 		o, ok := f.files.get(in.Fh)
@@ -130,12 +132,17 @@ func (d *requests) known(r *request) bool {
 		return status.Ok() && o.LocksAtOnce(&l)
 	case opFlush:
 		o, ok := f.files.get((*fuse.FlushIn)(unsafe.Pointer(h)).Fh)
-		return ok && o.Settled()
+		return ok && (!f.o.CloseSync || !o.IsWrite()) && o.Settled()
 	case opRelease:
 		o, ok := f.files.get((*fuse.ReleaseIn)(unsafe.Pointer(h)).Fh)
 		return ok && o.Settled()
 	}
 	return false
+}
+
+// changes tells whether a change is made and answered without the masters.
+func (f *filesystem) changes(ino ashlar.Inode, name string) bool {
+	return !f.o.NameSync && f.fs.Changes(ino, name)
 }
 
 // name returns the name that follows the fixed part of a request.

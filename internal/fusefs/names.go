@@ -141,7 +141,7 @@ func (f *filesystem) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.At
 	ctx, cancel := f.context()
 	defer cancel()
 	a, err := f.fs.SetAttr(ctx, f.credFor(&in.InHeader, m.Valid&(wire.SetSize|wire.SetUID|wire.SetGID|wire.SetKill) != 0), m)
-	a, err = f.gone.change(m, a, err)
+	a, err = f.gone.change(m, a, f.altered(ctx, &in.InHeader, err))
 	status := f.attr(&in.InHeader, "setattr", out, a, err)
 	out.SetTimeout(0) // the kernel takes it in even if it was told to drop it meanwhile
 	return status
@@ -168,7 +168,7 @@ func (f *filesystem) make(op string, h *fuse.InHeader, m *wire.Make, out *fuse.E
 	defer cancel()
 	defer f.shown.change(m.Parent)()
 	a, err := f.fs.Make(ctx, f.cred(h), m)
-	return f.entry(h, op, m.Parent, m.Name, out, a, err)
+	return f.entry(h, op, m.Parent, m.Name, out, a, f.named(ctx, h, err))
 }
 
 // Mknod implements fuse.RawFileSystem.
@@ -215,7 +215,7 @@ func (f *filesystem) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *
 	dir := f.inode(in.NodeId)
 	defer f.shown.change(dir)()
 	a, err := f.fs.Link(ctx, f.cred(&in.InHeader), f.inode(in.Oldnodeid), dir, name)
-	status := f.entry(&in.InHeader, "link", dir, name, out, a, err)
+	status := f.entry(&in.InHeader, "link", dir, name, out, a, f.named(ctx, &in.InHeader, err))
 	out.SetAttrTimeout(0) // as with SetAttr
 	return status
 }
@@ -227,7 +227,7 @@ func (f *filesystem) remove(op string, h *fuse.InHeader, name string, dir bool) 
 	defer f.gone.dig()()
 	a, err := f.fs.Remove(ctx, f.cred(h), f.inode(h.NodeId), name, dir)
 	f.gone.bury(&a)
-	return f.unnamed(h, op, err)
+	return f.unnamed(h, op, f.named(ctx, h, err))
 }
 
 // Unlink implements fuse.RawFileSystem.
@@ -255,7 +255,7 @@ func (f *filesystem) Rename(_ <-chan struct{}, in *fuse.RenameIn, old, name stri
 	if err == nil {
 		f.moved(&a, place{from, old}, place{to, name}, in.Flags&wire.RenameExchange != 0)
 	}
-	return f.unnamed(&in.InHeader, "rename", err)
+	return f.unnamed(&in.InHeader, "rename", f.named(ctx, &in.InHeader, err))
 }
 
 // Access implements fuse.RawFileSystem: the kernel has checked.

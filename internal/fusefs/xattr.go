@@ -1,12 +1,11 @@
 package fusefs
 
 import (
-	"strings"
-
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/acl"
+	"github.com/ashlarfs/ashlar/internal/file/names"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -23,8 +22,7 @@ func hasNot(a *ashlar.Attr, name string) bool {
 	if flag := flagOf[name]; flag != 0 {
 		return a.Flags&flag == 0
 	}
-	space, rest, _ := strings.Cut(name, ".")
-	return a.Flags&ashlar.NoXattrs != 0 && rest != "" && (space == "security" || space == "user" || space == "trusted")
+	return a.Flags&ashlar.NoXattrs != 0 && names.IsXattr(name)
 }
 
 // GetXAttr implements fuse.RawFileSystem. A dest too short gets ERANGE and the
@@ -78,12 +76,13 @@ func (f *filesystem) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name strin
 	if in.SetXAttrFlags&fuse.SETXATTR_ACL_KILL_SGID != 0 {
 		flags |= wire.XattrKillSetgid
 	}
-	return f.refused(&in.InHeader, "setxattr", f.fs.SetXattr(ctx, f.cred(&in.InHeader), f.inode(in.NodeId), name, value, flags))
+	err := f.fs.SetXattr(ctx, f.cred(&in.InHeader), f.inode(in.NodeId), name, value, flags)
+	return f.refused(&in.InHeader, "setxattr", f.altered(ctx, &in.InHeader, err))
 }
 
 // RemoveXAttr implements fuse.RawFileSystem.
 func (f *filesystem) RemoveXAttr(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
-	return f.refused(h, "removexattr", f.fs.RemoveXattr(ctx, f.cred(h), f.inode(h.NodeId), name))
+	return f.refused(h, "removexattr", f.altered(ctx, h, f.fs.RemoveXattr(ctx, f.cred(h), f.inode(h.NodeId), name)))
 }

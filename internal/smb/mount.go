@@ -21,7 +21,7 @@ type mount struct {
 }
 
 // mountVolume returns when a volume is mounted. Its name is the same at all heads, as fileid needs it. With
-// dirsync and closesync what a client takes for saved outlives the head. (Samba's module commit hides errors.)
+// namesync and closesync what a client takes for saved outlives the head. (Samba's module commit hides errors.)
 func mountVolume(ctx context.Context, volume string) (*mount, error) {
 	m := &mount{dir: filepath.Join(volumesDir, volume), view: filepath.Join(viewsDir, volume)}
 	detach(m.view)
@@ -31,7 +31,7 @@ func mountVolume(ctx context.Context, volume string) (*mount, error) {
 		return nil, err
 	}
 	m.child, err = spawn("the mount of volume "+volume, syscall.SIGTERM,
-		selfLink, "mount", "--foreground", "-o", "dirsync,closesync,nosuid,nodev,fsname=ashlar:"+volume, clientFile+":"+volume, m.dir)
+		selfLink, "mount", "--foreground", "-o", "namesync,closesync,nosuid,nodev,fsname=ashlar:"+volume, clientFile+":"+volume, m.dir)
 	if err != nil {
 		return nil, err
 	}

@@ -85,6 +85,8 @@ type record struct {
 	// xattrs is all extended attributes, nil if they are not known or attr says that there
 	// are none.
 	xattrs map[string][]byte
+	// xattrAsks is how often the leader was asked for one since all were fetched.
+	xattrAsks int
 }
 
 // giving is a lease being given back.
@@ -372,7 +374,9 @@ func (t *Tree) orphaned(a *ashlar.Attr) {
 	t.work.Go(func() { t.GiveBack([]ashlar.Inode{a.Inode}) })
 }
 
-func (x *Lease) forget(asks uint64) { x.known, x.unknown, x.home, x.xattrs = false, asks, 0, nil }
+func (x *Lease) forget(asks uint64) {
+	x.known, x.unknown, x.home, x.xattrs, x.xattrAsks = false, asks, 0, nil, 0
+}
 
 // forget makes an inode's attributes unknown: something that does not answer
 // with them changes them.

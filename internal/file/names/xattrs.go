@@ -11,10 +11,14 @@ import (
 )
 
 // Extended attributes are known of what had none when it was leased: those that were set
-// here since.
+// here since. Those of a directory are fetched if they are asked for again and again, as Samba does.
 
-// xattrMax is how long the value of one that is kept here may be, in bytes.
-const xattrMax = 1 << 10
+const (
+	// xattrMax is how long the value of one that is kept here may be, in bytes.
+	xattrMax = 1 << 10
+	// xattrsFetched is how many are fetched at most, and after how many questions.
+	xattrsFetched = 8
+)
 
 // Capability is what the kernel asks for before it writes to a file, to take
 // it away.
@@ -54,6 +58,51 @@ func (t *Tree) xattrs(cred *ashlar.Cred, ino ashlar.Inode, f func(map[string][]b
 	return true
 }
 
+// KnowsXattrs tells whether an inode's extended attributes can be read without the leader.
+func (t *Tree) KnowsXattrs(ino ashlar.Inode) bool {
+	return t.xattrs(&ashlar.Cred{Checked: true}, ino, func(map[string][]byte) {})
+}
+
+// IsXattr tells whether any inode may be asked for an extended attribute of a name.
+func IsXattr(name string) bool {
+	space, rest, _ := strings.Cut(name, ".")
+	return rest != "" && len(name) <= ashlar.XattrNameMax && !strings.Contains(name, "\x00") &&
+		(space == "security" || space == "user" || space == "trusted")
+}
+
+// fetchXattrs counts a question for one of a directory, and after enough of them learns all.
+func (t *Tree) fetchXattrs(ctx context.Context, ino ashlar.Inode) {
+	l := &t.leases
+	asked := l.ask()
+	l.mu.Lock()
+	x := l.steady(ino)
+	if x == nil || x.attr.Type != ashlar.TypeDir || x.knowsXattrs() {
+		l.mu.Unlock()
+		return
+	}
+	x.xattrAsks++
+	was, due := x.attr, x.xattrAsks == xattrsFetched
+	l.mu.Unlock()
+	root := ashlar.Cred{Checked: true}
+	var list wire.ListXattrReply
+	if !due || t.o.Meta.Do(ctx, root, &wire.ListXattr{Inode: ino}, &list) != nil || len(list.Names) > xattrsFetched {
+		return
+	}
+	all := map[string][]byte{}
+	for _, name := range list.Names {
+		var r wire.XattrReply
+		if t.o.Meta.Do(ctx, root, &wire.GetXattr{Inode: ino, Name: name}, &r) != nil || len(r.Value) > xattrMax {
+			return
+		}
+		all[name] = r.Value
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if x.xattrAsks = 0; l.steady(ino) == x && x.unknown < asked && SameButAtime(&was, &x.attr) {
+		x.xattrs = all
+	}
+}
+
 // GetXattr reads an extended attribute.
 func (t *Tree) GetXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode, name string) ([]byte, error) {
 	if name == Capability {
@@ -63,8 +112,13 @@ func (t *Tree) GetXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode,
 	}
 	var r wire.XattrReply
 	there := false
-	if t.xattrs(&cred, ino, func(all map[string][]byte) { r.Value, there = all[name] }) && there {
+	switch known := t.xattrs(&cred, ino, func(all map[string][]byte) { r.Value, there = all[name] }); {
+	case there:
 		return r.Value, nil
+	case known && IsXattr(name):
+		return nil, ashlar.E("getxattr", ashlar.NoAttr, name, nil)
+	case cred.Checked:
+		t.fetchXattrs(ctx, ino)
 	}
 	err := t.o.Meta.Do(ctx, cred, &wire.GetXattr{Inode: ino, Name: name}, &r)
 	return r.Value, err
