@@ -86,7 +86,7 @@ smb-long: deps ## SMB: smbtorture beside the local disk, every failure of a head
 	ASHLAR_E2E=required $(GO) test -count 1 -v -timeout 1h -parallel 6 -skip 'Speed|HundredThousand' ./test/smb
 
 bench-smb: deps ## measure SMB against Samba on the local disk, and its failover; fails when a bar is missed
-	ASHLAR_E2E=required $(GO) test -count 1 -v -timeout 1h -run 'Speed|HundredThousand|ACopy/power|ACopy/drained' ./test/smb -bars
+	ASHLAR_E2E=required $(GO) test -count 1 -v -timeout 1h -run 'Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained' ./test/smb -bars
 
 bench-nfs-guest: deps ## the same against knfsd within an emulated machine, where this kernel has none
 	scripts/deps.sh guests

@@ -98,7 +98,7 @@ func newSMBUserListCmd(g *global) *cobra.Command {
 func newSMBUserRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "let a user log in no more",
-		Long:    "Forgets a password. Who is logged in stays so; account and files stay.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long:    "Forgets a password and ends the connections of its user. Account and files stay.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar smb user remove alice\n  ashlar --cluster ./try/client.toml smb user remove bob",
 		Args:    args(1, 1), ValidArgsFunction: g.completeSMB(smbUserNames),
 		RunE: func(c *cobra.Command, a []string) error {

@@ -1,6 +1,7 @@
 package smb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
@@ -32,7 +35,7 @@ func (h *head) apply(ctx context.Context) error {
 	all := h.wanted.Load()
 	h.edition = all.Edition
 	shares, err := h.mountShares(ctx, all.Shares)
-	return errors.Join(err, h.applyUsers(ctx, all.Users), h.applyShares(ctx, shares))
+	return errors.Join(err, h.applyUsers(ctx, all.Users), h.applyShares(ctx, shares), h.findDirs(shares))
 }
 
 // applyUsers writes smbpasswd(5), which smbd reads at each login.
@@ -49,7 +52,11 @@ func (h *head) applyUsers(ctx context.Context, users []client.SMBUser) error {
 		}
 		lacks = errors.Join(lacks, err)
 	}
-	return errors.Join(lacks, h.write(usersFile, written+b.String(), 0o600))
+	err := h.write(usersFile, written+b.String(), 0o600)
+	if err == nil {
+		err = h.logOut(ctx, users)
+	}
+	return errors.Join(lacks, err)
 }
 
 // mountShares returns those shares that can be served.
@@ -72,7 +79,25 @@ func (h *head) mountShares(ctx context.Context, all []client.Share) (shares []cl
 	return shares, lacks
 }
 
-// applyShares writes smb.conf, and takes away what is shared no more.
+// findDirs says which shares lack their directory. They stay, and work again when it is back.
+func (h *head) findDirs(shares []client.Share) error {
+	select {
+	case r := <-h.finding.DoChan("", func() (_ any, lacks error) {
+		for _, s := range shares {
+			info, err := os.Stat(sharePath(&s))
+			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ESTALE) || err == nil && !info.IsDir() {
+				lacks = errors.Join(lacks, fmt.Errorf("share %s has no directory %s: make it, or `ashlar share remove`", s.Name, s.Source()))
+			}
+		}
+		return nil, lacks
+	}):
+		return r.Err
+	case <-time.After(probeEvery): // a mount waits for the masters, and a head does not
+		return nil
+	}
+}
+
+// applyShares writes smb.conf, and takes from clients what they may have no more.
 func (h *head) applyShares(ctx context.Context, shares []client.Share) error {
 	extra, err := h.extra()
 	if err != nil {
@@ -84,8 +109,8 @@ func (h *head) applyShares(ctx context.Context, shares []client.Share) error {
 		}
 	}
 	for _, was := range h.shares {
-		if !slices.ContainsFunc(shares, func(s client.Share) bool { return strings.EqualFold(s.Name, was.Name) && s.Source() == was.Source() }) {
-			if err := h.control(ctx, "close-share", was.Name); err != nil {
+		if message := closing(&was, shares); message != "" {
+			if err := h.control(ctx, message, was.Name); err != nil {
 				return err
 			}
 		}
@@ -118,14 +143,14 @@ func (h *head) reload(ctx context.Context, text string) error {
 	if err := h.write(next, text, 0o600); err != nil {
 		return err
 	}
-	if _, err := tool(ctx, "testparm", "--suppress-prompt", "--skip-logic-checks", next); err != nil {
+	read, err := tool(ctx, "testparm", "--suppress-prompt", "--skip-logic-checks", next)
+	if err = cmp.Or(err, checkGlobals(read)); err != nil {
 		return fmt.Errorf("no change is in force, look at %s: %w", extraName, err)
 	}
 	if err := h.write(confFile, text, 0o644); err != nil || h.daemons[len(h.daemons)-1].name != "smbd" {
 		return err
 	}
-	err := h.control(ctx, "reload-config")
-	if err != nil {
+	if err = h.control(ctx, "reload-config"); err != nil {
 		h.files[confFile] = "" // so it is tried again
 	}
 	return err

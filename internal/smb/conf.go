@@ -2,6 +2,7 @@ package smb
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -124,7 +125,7 @@ func smbConf(server client.SMBServer, shares []client.Share, extra string) strin
 	b.WriteString(strings.TrimPrefix(extra, "\ufeff") + "\n")
 	for _, s := range shares {
 		fmt.Fprintf(&b, "\n[%s]\n", s.Name)
-		set("path", filepath.Join(volumesDir, s.Volume, s.Path))
+		set("path", sharePath(&s))
 		set("vfs objects", modules)
 		set("shadow:mountpoint", filepath.Join(volumesDir, s.Volume))
 		set("shadow:snapdir", filepath.Join(viewsDir, s.Volume, client.SnapshotsDir))
@@ -145,6 +146,19 @@ func smbConf(server client.SMBServer, shares []client.Share, extra string) strin
 		}
 	}
 	return b.String()
+}
+
+func sharePath(s *client.Share) string { return filepath.Join(volumesDir, s.Volume, s.Path) }
+
+// checkGlobals refuses, in what testparm(1) prints, what a head can not work with.
+func checkGlobals(read string) error {
+	switch {
+	case strings.Contains(read, "\tbind interfaces only = Yes\n"):
+		return errors.New("with `bind interfaces only` smbd would not answer at floating addresses: use `hosts allow` or a firewall")
+	case !strings.Contains(read, "\tclustering = Yes\n"):
+		return errors.New("without `clustering` heads would not know of each other's open files")
+	}
+	return nil
 }
 
 // serverSID begins the identifiers of users in access control lists, so it is part of what is stored. It

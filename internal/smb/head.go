@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
@@ -23,7 +25,7 @@ const (
 	startMax = 45 * time.Second
 	// probeEvery is how often children are asked, and silentMax how long they may fail until they are ended.
 	probeEvery = time.Second
-	silentMax  = 15 * time.Second
+	silentMax  = 10 * time.Second
 	// applyEvery is how often it is looked at what no document tells: accounts, volumes, extraName.
 	applyEvery = 5 * time.Second
 )
@@ -40,17 +42,22 @@ type head struct {
 	daemons []*child // in the order of their start
 	probes  []func(context.Context) error
 	mounts  map[string]*mount // by volume
+	finding singleflight.Group
 
 	// What is in force.
 	files    map[string]string
 	nodes    int
 	shares   []client.Share
 	accounts map[string]uint32
+	admitted map[string]uint32 // accounts that may have sessions
 	edition  string
 }
 
 func newHead(s *Service) *head {
-	return &head{Service: s, session: s.cluster.Session(), server: s.wanted.Load().Server, mounts: map[string]*mount{}, files: map[string]string{}}
+	return &head{
+		Service: s, session: s.cluster.Session(), server: s.wanted.Load().Server,
+		mounts: map[string]*mount{}, files: map[string]string{}, admitted: map[string]uint32{},
+	}
 }
 
 // run serves, and returns why it does no more.
@@ -176,17 +183,18 @@ func (h *head) over() (err error) {
 func (h *head) watch(ctx context.Context) error {
 	var lacks error
 	var applied time.Time
-	for answered := time.Now(); ctx.Err() == nil; {
+	for silent := time.Duration(0); ctx.Err() == nil; {
 		if err := h.over(); err != nil {
 			return err
 		}
 		if h.wanted.Load().Edition != h.edition || time.Since(applied) > applyEvery {
 			lacks, applied = errors.Join(h.apply(ctx), h.applyNodes(ctx)), time.Now()
 		}
-		err := h.probe(ctx)
-		if err == nil {
-			answered = time.Now()
-		} else if ctx.Err() != nil || time.Since(answered) > silentMax {
+		asked := time.Now()
+		err := h.probe(ctx, min(probeMax, max(againMax, silentMax-silent)))
+		if silent += time.Since(asked) + probeEvery; err == nil {
+			silent = 0
+		} else if ctx.Err() != nil || errors.Is(err, errHangs) || silent > silentMax {
 			return err
 		}
 		useless := len(h.shares) == 0 && lacks != nil
@@ -200,13 +208,13 @@ func (h *head) watch(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (h *head) probe(ctx context.Context) error {
+func (h *head) probe(ctx context.Context, patience time.Duration) error {
 	all := slices.Clone(h.probes)
 	for _, m := range h.mounts {
 		all = append(all, m.answers)
 	}
 	for _, answers := range all {
-		ctx, cancel := context.WithTimeout(ctx, probeMax)
+		ctx, cancel := context.WithTimeout(ctx, patience)
 		err := answers(ctx)
 		if cancel(); err != nil {
 			return err

@@ -49,13 +49,13 @@ func openDirs(dirs ...string) (err error) {
 }
 
 func installed(domain bool) error {
-	programs, packages := []string{"smbd", "ctdbd", "ctdb", "net", "smbcontrol"}, "samba samba-vfs-modules ctdb"
+	programs, packages := []string{"smbd", "ctdbd", "ctdb", "net", "smbcontrol", "smbstatus", "testparm"}, "samba samba-vfs-modules ctdb"
 	if domain {
 		programs, packages = append(programs, "winbindd", "wbinfo"), packages+" winbind libnss-winbind"
 	}
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
-			return fmt.Errorf("there is no %s: install the packages %s", p, packages)
+			return fmt.Errorf("there is no %s: install ashlar-smb, or the packages %s", p, packages)
 		}
 	}
 	return nil

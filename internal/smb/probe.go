@@ -13,6 +13,8 @@ import (
 const (
 	// probeMax is how long an answer may take: longer than CTDB stands still when a node is lost.
 	probeMax = 6 * time.Second
+	// againMax is how long a child that has been silent so long may take to answer one more question.
+	againMax = 2 * time.Second
 	// awaitEvery is how often a child that starts is asked.
 	awaitEvery = 200 * time.Millisecond
 )
@@ -35,9 +37,20 @@ func await(ctx context.Context, hopeless func() error, answers func(context.Cont
 	}
 }
 
+// errHangs ends a head at once: other heads wait for what its ctdbd holds.
+var errHangs = errors.New("ctdbd does not answer")
+
 // ctdbAnswers tells whether this node takes part in CTDB's cluster.
 func ctdbAnswers(ctx context.Context) error {
-	if _, err := tool(ctx, "ctdb", "nodestatus"); err != nil {
+	_, err := tool(ctx, "ctdb", "nodestatus")
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) && err != nil { // it may have waited for another node
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), againMax)
+		defer cancel()
+		if _, err := tool(ctx, "ctdb", "pnn"); err != nil {
+			return errHangs
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("ctdbd is not in order (gateways reach each other at TCP port 4379?): %w", err)
 	}
 	return nil

@@ -52,6 +52,9 @@ var failures = []failure{
 	{"power loss", 7 * time.Second, func(s *site, m address.Machine) {
 		s.check(errors.Join(m.Signal("", syscall.SIGSTOP), m.Cables("down"), m.Signal("", syscall.SIGKILL)))
 	}, boot},
+	{"address moved", time.Second, func(s *site, m address.Machine) {
+		s.sh("ashlar address move $A " + map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}[m.Name])
+	}, byItself},
 	{"drained", time.Second, command("ashlar gateway drain %s"), command("ashlar gateway undrain %s")},
 	{"stopped in order", 0, signal("ashlar serve", syscall.SIGTERM), boot},
 	{"killed", 0, signal("ashlar serve", syscall.SIGKILL), boot},
@@ -196,6 +199,7 @@ func TestHeadsComeOneByOne(t *testing.T) {
 	boot(s, n1)
 	s.sh("ashlar smb status --wait")
 	release := s.hold("N1", "report.docx")
+	s.says("", "[ $(ashlar address list | grep -c 'eth0 *n1') = 2 ]")
 
 	s.on(n3, "mkdir /run/samba; smbd --daemon; until ss -ltn | grep -q :445; do :; done")
 	s.sh("ashlar smb enable")
@@ -211,6 +215,8 @@ func TestHeadsComeOneByOne(t *testing.T) {
 
 	s.on(n1, "echo 'getwd cache = perhaps' >smb-extra.conf")
 	s.says("look at smb-extra.conf", "ashlar smb status")
+	s.on(n1, "echo 'bind interfaces only = yes' >smb-extra.conf")
+	s.says("would not answer at floating addresses", "ashlar smb status")
 	s.on(n1, `printf '\357\273\277server string = Attic\r\n' >smb-extra.conf`)
 	s.says("Attic", "smbclient -L $N1")
 

@@ -13,6 +13,7 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s := start(t)
 	s.has(s.on(s.Nodes[1], "ctdb status"), "Number of nodes:3", "OK (THIS NODE)")
 	s.run("who may", whoMay)
+	s.run("who may no more", whoMayNoMore)
 	s.run("an open document", openDocument)
 	s.run("locks of a mount", locksOfAMount)
 	s.run("what Windows and Macs keep with a file", keptWithAFile)
@@ -52,6 +53,31 @@ func whoMay(s *site) {
 	s.has(s.sh("ashlar smb user remove bob; ! smbclient //$N1/locks -U bob -c ls"), "LOGON_FAILURE")
 	s.has(s.sh(`for u in bob carol; do echo "$PASSWD" | ashlar smb user add $u; done`), "has no account carol")
 	s.sh("ashlar smb user remove carol")
+}
+
+func whoMayNoMore(s *site) {
+	s.sh("smbclient //$N1/locks -c 'mkdir narrow'")
+	for _, c := range [][2]string{
+		{"share add narrow main:/locks/narrow --users alice", "alice"},
+		{"share add narrow main:/locks/narrow --read-only", ""},
+		{"smb user remove bob", "alice"},
+	} {
+		s.sh("ashlar share add narrow main:/locks/narrow")
+		s.sh(python + fmt.Sprintf(`held = {}
+for name in "alice", "bob":
+	who.set_username(name); c = connect("N2", "narrow")
+	held[name] = c, c.create(name, DesiredAccess=3, ShareAccess=7, CreateDisposition=3)
+def writes(c, f):
+	try: return c.write(f, b"a", 0)
+	except Exception: return False
+assert all(writes(*h) for h in held.values()) and os.system("ashlar %s") == 0
+end = time.time() + 30
+while (left := [n for n in held if writes(*held[n])]) != %q.split(): assert time.time() < end, left'`, c[0], c[1]))
+	}
+	s.withMount("rm -r locks/narrow")
+	s.sh(`echo "$PASSWD" | ashlar smb user add bob`)
+	s.says("share narrow has no directory main:/locks/narrow", "ashlar status || true")
+	s.sh("ashlar share remove narrow")
 }
 
 // python begins a program that has Samba's client library. Debian's samba depends on both.
@@ -120,6 +146,7 @@ func keptWithAFile(s *site) {
 		for f in stream finder fork; do cmp $f ${f}2; done`)
 	s.has(s.sh("smbcacls //$N2/locks kept; smbclient //$N2/locks -c 'allinfo kept'; ! smbclient //$N3/locks -U bob -c 'get kept -'"),
 		`MYSERVER\bob:DENIED`, "attributes: H", "ACCESS_DENIED")
+	s.has(s.sh("! smbclient //$N1/locks -c 'put fork kept:long'"), "NT_STATUS") // and is not cut short unseen
 }
 
 func names(s *site) {

@@ -1,0 +1,50 @@
+package smb
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// Samba looks at who may do what when a client connects. Who may do less than before has to connect again.
+
+// closing returns the message of smbcontrol(1) for the clients of a share as it was, "" if they may all stay.
+func closing(was *client.Share, shares []client.Share) string {
+	i := slices.IndexFunc(shares, func(s client.Share) bool { return strings.EqualFold(s.Name, was.Name) })
+	if i < 0 {
+		return "close-share"
+	}
+	switch s := &shares[i]; {
+	case s.Source() != was.Source(), s.Mode != was.Mode, was.Guest && !s.Guest, !maps.Equal(s.Options, was.Options):
+		return "close-share"
+	case s.ReadOnly != was.ReadOnly, !slices.Equal(s.Users, was.Users):
+		return "close-denied-share" // those for whom it makes a difference
+	}
+	return ""
+}
+
+// logOut ends the connections of those who are users no more.
+func (h *head) logOut(ctx context.Context, users []client.SMBUser) error {
+	maps.Copy(h.admitted, h.accounts)
+	gone := maps.Clone(h.admitted)
+	for _, u := range users {
+		delete(gone, u.Name)
+	}
+	for name, uid := range gone {
+		sessions, err := tool(ctx, "smbstatus", "-s", confFile, "--processes", "--numeric")
+		if err != nil {
+			return err
+		}
+		for line := range strings.Lines(sessions) {
+			if f := strings.Fields(line); len(f) > 2 && f[1] == strconv.Itoa(int(uid)) {
+				_, _ = tool(ctx, "smbcontrol", "-s", confFile, "--", f[0], "shutdown") // or another head has ended it
+			}
+		}
+		delete(h.admitted, name)
+	}
+	return nil
+}
