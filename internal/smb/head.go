@@ -158,7 +158,9 @@ func (h *head) start(ctx context.Context, name string, answers func(context.Cont
 }
 
 func (h *head) startSamba(ctx context.Context, name string, answers func(context.Context) error) error {
-	return h.start(ctx, name, answers, name, "--foreground", "--no-process-group", "--debug-stdout", "--configfile="+confFile)
+	// When memory runs out these are to go before the node, which is protected.
+	return h.start(ctx, name, answers, "sh", "-c", `echo 0 >/proc/self/oom_score_adj; exec "$0" "$@"`,
+		name, "--foreground", "--no-process-group", "--debug-stdout", "--configfile="+confFile)
 }
 
 // over returns why the head has to end, nil if it has not.

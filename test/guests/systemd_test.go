@@ -18,28 +18,7 @@ const fstab = "/etc/ashlar/client.toml:main /mnt/main ashlar _netdev,nofail,x-sy
 // TestSystemdHasANodeAndAMount boots a machine with the package's files and lines of fstab,
 // makes it a node as the README says, and shuts it down.
 func TestSystemdHasANodeAndAMount(t *testing.T) {
-	if !long {
-		t.Skip("takes a minute: make guests-long")
-	}
-	c := &cluster{t: t, dir: t.TempDir()}
-	c.ashlar("install", "--name", "n1", "--masters", "n1="+Host+":9500", "--replicas", "2",
-		"--disk", filepath.Join(c.dir, "disk"), "--data", filepath.Join(c.dir, "data"), "--dir", c.dir)
-	n1 := exec.Command(binary, "serve", "--config", filepath.Join(c.dir, "ashlar.toml"))
-	var log bytes.Buffer
-	n1.Stderr, n1.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := n1.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = n1.Process.Kill()
-		_ = n1.Wait()
-		if t.Failed() {
-			t.Logf("n1 said:\n%s", log.Bytes())
-		}
-	})
-	c.ashlar("status", "--wait", "--timeout", "60s")
-	c.ashlar("volume", "create", "main")
-
+	c := firstNode(t)
 	g := Boot(t, "n2", Options{MemoryMiB: 1024, Units: c.installed()})
 	t.Log(g.Run("systemctl is-system-running --wait; systemd-analyze; systemctl --failed --no-legend"))
 
@@ -75,6 +54,32 @@ func TestSystemdHasANodeAndAMount(t *testing.T) {
 	if out, err := sha.Output(); err != nil || string(bytes.TrimSpace(out)) != sum {
 		t.Errorf("what was written last is %s, and was %s: %v", out, sum, err)
 	}
+}
+
+// firstNode starts a cluster of one node, with the volume main, for a guest to join.
+func firstNode(t *testing.T) *cluster {
+	if !long {
+		t.Skip("takes a minute: make guests-long")
+	}
+	c := &cluster{t: t, dir: t.TempDir()}
+	c.ashlar("install", "--name", "n1", "--masters", "n1="+Host+":9500", "--replicas", "2",
+		"--disk", filepath.Join(c.dir, "disk"), "--data", filepath.Join(c.dir, "data"), "--dir", c.dir)
+	n1 := exec.Command(binary, "serve", "--config", filepath.Join(c.dir, "ashlar.toml"))
+	var log bytes.Buffer
+	n1.Stderr, n1.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := n1.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = n1.Process.Kill()
+		_ = n1.Wait()
+		if t.Failed() {
+			t.Logf("n1 said:\n%s", log.Bytes())
+		}
+	})
+	c.ashlar("status", "--wait", "--timeout", "60s")
+	c.ashlar("volume", "create", "main")
+	return c
 }
 
 // installed makes a directory with the files of package ashlar that systemd and mount(8)

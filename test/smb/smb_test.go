@@ -16,6 +16,7 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("who may no more", whoMayNoMore)
 	s.run("an open document", openDocument)
 	s.run("locks of a mount", locksOfAMount)
+	s.run("locks of NFS", locksOfNFS)
 	s.run("what Windows and Macs keep with a file", keptWithAFile)
 	s.run("what can not be kept", notKept)
 	s.run("names", names)
@@ -56,7 +57,7 @@ func whoMay(s *site) {
 }
 
 func whoMayNoMore(s *site) {
-	s.sh("smbclient //$N1/locks -c 'mkdir narrow'")
+	s.withMount("mkdir -m 777 locks/narrow")
 	for _, c := range [][2]string{
 		{"share add narrow main:/locks/narrow --users alice", "alice"},
 		{"share add narrow main:/locks/narrow --read-only", ""},
