@@ -23,11 +23,14 @@ const (
 	volume = "/run/main"
 )
 
-// binary is the ashlar that is tested, built once by TestMain.
-var binary string
+// binary is the ashlar that is tested, built once by TestMain unless it is named.
+var binary = os.Getenv("ASHLAR_BINARY")
 
 func TestMain(m *testing.M) {
 	os.Exit(func() int {
+		if binary != "" {
+			return m.Run()
+		}
 		dir, err := os.MkdirTemp("", "ashlar-smb-bin-")
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -1,11 +1,15 @@
 package smb
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/netip"
+	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -64,7 +68,7 @@ func (s *site) local() {
 	s.says("", "smbclient //127.0.0.1/plain -c ls")
 }
 
-var verdict = regexp.MustCompile(`(?m)^(success|failure|error|skip): (\S+)(?: \[\n.*)?`)
+var verdict = regexp.MustCompile(`(?m)^(success|failure|error|skip): (.+?)(?: \[\n.*)?$`)
 
 const suites = `acls compound compound_find connect create delete-on-close-perms dir dosmode durable-open durable-v2-open fileid getinfo
 	ioctl lease lock mkdir notify openattr oplock read rename rw setinfo sharemode streams timestamps winattr`
@@ -78,38 +82,84 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 	s.sh("ashlar smb enable")
 	s.whole()
 	s.local()
+	s.diskAtHeads()
 	for suite := range strings.FieldsSeq(suites) {
 		s.run(suite, func(s *site) {
 			s.Parallel() // most of it is waiting
-			s.sh(fmt.Sprintf(`mkdir -m 777 /run/ashlar/smb/volumes/main/%[1]s-1
-				smbtorture //127.0.0.1/%[1]s-1 smb2.%[1]s &>%[1]s.local &
-				smbtorture //$N1/%[1]s-1 smb2.%[1]s &>%[1]s.one &
-				smbtorture //127.0.0.1/%[1]s-2 -p %d smb2.%[1]s &>%[1]s.two & wait`, suite, s.inTurn()))
-			local, passed := s.verdicts(suite + ".local")
+			s.sh("mkdir -m 777 /run/ashlar/smb/volumes/main/" + suite + "-1")
+			local := s.torture("127.0.0.1/"+suite+"-1", suite)
 			if len(local) == 0 {
-				s.Fatal(s.sh("cat " + suite + ".local"))
+				s.Fatal("no test has ended")
 			}
-			counts := []any{len(local), passed}
-			for _, heads := range []string{"one", "two"} {
-				got, passed := s.verdicts(suite + "." + heads)
-				counts = append(counts, passed)
-				for test, said := range local {
-					if strings.HasPrefix(said, "success") && got[test] != said {
-						s.Errorf("%s through %s: %s", test, heads, got[test])
+			good := slices.DeleteFunc(slices.Sorted(maps.Keys(local)), func(test string) bool { return !passes(local[test]) })
+			one := s.failing("$N1/"+suite+"-1", suite, good)
+			two := s.failing(fmt.Sprintf("127.0.0.1/%s-2 -p %d", suite, s.inTurn()), suite, good)
+			samba := s.failing(fmt.Sprintf("127.0.0.1/disk -p %d", s.inTurn()), suite, slices.Sorted(maps.Keys(two)))
+			s.Logf("%s: of %d tests %d pass on the local disk; of those %d fail through one head, %d through two; so do on the local disk through two: %v",
+				suite, len(local), len(good), len(one), len(two), slices.Sorted(maps.Keys(samba)))
+			for test := range samba {
+				delete(two, test)
+			}
+			for heads, failed := range map[string]map[string]string{"one": one, "two": two} {
+				for test, said := range failed {
+					if !slices.Contains(after2262, test) {
+						s.Errorf("%s through %s: %s", test, heads, said)
 					}
 				}
 			}
-			s.Logf("of %d tests %d pass on the local disk, %d through one head, %d through two", counts...)
 		})
 	}
 }
 
-func (s *site) verdicts(file string) (all map[string]string, passed int) {
-	all = map[string]string{}
-	for _, m := range verdict.FindAllStringSubmatch(s.sh("cat "+file), -1) {
-		if all[m[2]] = m[0]; m[1] == "success" {
-			passed++
+// after2262 set times that a volume does not have, and ext4 has (docs/posix.md).
+var after2262 = []string{"time_t_10000000000", "time_t_15032385535"}
+
+// diskAtHeads has two heads share one directory of the local disk, which tells what is due to Samba's own clustering.
+func (s *site) diskAtHeads() {
+	dir, err := os.MkdirTemp("", "ashlar-smb-disk-") // which users can reach
+	s.check(err)
+	s.Cleanup(func() { s.check(os.RemoveAll(dir)) })
+	s.check(os.Chmod(dir, 0o777))
+	for _, n := range s.Nodes[:2] {
+		s.on(n, `printf '[disk]\npath = %s\nread only = no\nvfs objects = fruit streams_xattr acl_xattr\n' `+dir+` >smb-extra.conf`)
+	}
+	s.says("", "smbclient //$N1/disk -c ls; smbclient //$N2/disk -c ls")
+}
+
+func passes(verdict string) bool { return strings.HasPrefix(verdict, "success") }
+
+// failing returns those tests that fail, and twice more by themselves: many wait for a break for less than a
+// busy machine takes, and one that crashes smbtorture takes the rest with it.
+func (s *site) failing(share, suite string, tests []string) map[string]string {
+	said, failed := map[string]string{}, map[string]string{}
+	if len(tests) > 0 && suite != "notify" { // those wait for ever for what they have missed
+		said = s.torture(share, suite, tests...)
+	}
+	for _, test := range tests {
+		for range 2 {
+			if !passes(said[test]) {
+				maps.Copy(said, s.torture(share, suite, test))
+			}
+		}
+		if !passes(said[test]) {
+			failed[test] = cmp.Or(said[test], "it does not end")
 		}
 	}
-	return all, passed
+	return failed
+}
+
+// torture runs some tests of a suite, or all, and returns their verdicts.
+func (s *site) torture(share, suite string, tests ...string) map[string]string {
+	names, limit := "smb2."+suite, 4*patience
+	if len(tests) > 0 && !slices.Equal(tests, []string{suite}) {
+		names += ".'" + strings.Join(tests, "' "+names+".'") + "'"
+	}
+	if len(tests) == 1 && suite == "notify" {
+		limit = patience / 4
+	}
+	all := map[string]string{}
+	for _, m := range verdict.FindAllStringSubmatch(s.sh(fmt.Sprintf("timeout %v smbtorture //%s %s || true", limit.Seconds(), share, names)), -1) {
+		all[m[2]] = m[0]
+	}
+	return all
 }
