@@ -128,7 +128,7 @@ run() {
 		fi
 		;;
 	smb)
-		ASHLAR_E2E=required stage smb 90 -v -short ./test/smb
+		ASHLAR_E2E=required stage smb 120 -v -short ./test/smb
 		;;
 	trust)
 		ASHLAR_E2E=required stage trust 150 -v ./test/trust

@@ -28,8 +28,8 @@ func newShareAddCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "add NAME PATH", Short: "share a directory, or otherwise",
 		Long: `Shares a directory with all that is below it, in the place of a share of that name. Owners
-and modes of files hold too. Who is connected and may now do more or less has the share closed,
-with the files in it; after a change of directory, mode or options everybody has.
+and modes of files hold too. Who may connect no more has the share closed, with the files in
+it; everybody has if it becomes read-only, or gets another directory, mode or options.
 
 Samba lets a share have one of two things, --mode:
 

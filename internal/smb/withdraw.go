@@ -19,10 +19,10 @@ func closing(was *client.Share, shares []client.Share) string {
 		return "close-share"
 	}
 	switch s := &shares[i]; {
-	case s.Source() != was.Source(), s.Mode != was.Mode, was.Guest && !s.Guest, !maps.Equal(s.Options, was.Options):
+	case s.Source() != was.Source(), s.Mode != was.Mode, s.ReadOnly && !was.ReadOnly, was.Guest && !s.Guest, !maps.Equal(s.Options, was.Options):
 		return "close-share"
-	case s.ReadOnly != was.ReadOnly, !slices.Equal(s.Users, was.Users):
-		return "close-denied-share" // those for whom it makes a difference
+	case !slices.Equal(s.Users, was.Users):
+		return "close-denied-share" // those who may connect no more
 	}
 	return ""
 }
