@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -24,6 +26,7 @@ func newShareCmd(g *global) *cobra.Command {
 
 func newShareAddCmd(g *global) *cobra.Command {
 	var s client.Share
+	var rule client.ShareRule
 	var options []string
 	c := &cobra.Command{
 		Use: "add NAME PATH", Short: "share a directory, or otherwise",
@@ -41,7 +44,7 @@ Samba lets a share have one of two things, --mode:
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share add projects main:/projects --users @staff --mode durable-handles
-  ashlar share add pub /mnt/main/pub --guest --read-only --option 'hosts allow=10.0.0.0/24'`,
+  ashlar share add pub /mnt/main/pub --guest --read-only --to 10.0.0.0/24`,
 		Args: args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error {
 			s.Name, s.Options = a[0], map[string]string{}
@@ -53,12 +56,15 @@ Samba lets a share have one of two things, --mode:
 				name, _ = client.ShareOption(name)
 				s.Options[name] = value
 			}
-			return runShareAdd(c.Context(), g, &s, a[1])
+			return runShareAdd(c.Context(), g, &s, rule, a[1])
 		},
 	}
 	f := c.Flags()
 	f.StringSliceVar(&s.Users, "users", nil, "only these users and @groups may connect")
 	f.BoolVar(&s.ReadOnly, "read-only", false, "refuse every change")
+	f.StringSliceVar(&rule.To, "to", nil, "only from this address or range; may be repeated (default ALL)")
+	f.StringVar((*string)(&rule.Squash), "squash", string(client.SquashNone), "root: keep root out; all: everybody acts as nobody; or none")
+	f.BoolVar(&rule.Encrypt, "encrypt", false, "encrypt names and contents, and refuse clients that can not")
 	f.BoolVar(&s.Guest, "guest", false, "let in who has no account, as nobody")
 	f.BoolVar(&s.Hidden, "hidden", false, "do not show it to who browses")
 	f.StringVar(&s.Comment, "comment", "", "what who browses is told")
@@ -66,10 +72,12 @@ Samba lets a share have one of two things, --mode:
 	f.StringArrayVar(&options, "option", nil, "`NAME=VALUE` of smb.conf; may be repeated")
 	modes := []string{string(client.ShareLocks), string(client.ShareDurable)}
 	_ = c.RegisterFlagCompletionFunc("mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	squashes := []string{string(client.SquashRoot), string(client.SquashAll), string(client.SquashNone)}
+	_ = c.RegisterFlagCompletionFunc("squash", cobra.FixedCompletions(squashes, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	return c
 }
 
-func runShareAdd(ctx context.Context, g *global, s *client.Share, arg string) error {
+func runShareAdd(ctx context.Context, g *global, s *client.Share, rule client.ShareRule, arg string) error {
 	where, err := g.locate(arg, exportUsage)
 	if err != nil {
 		return err
@@ -79,7 +87,7 @@ func runShareAdd(ctx context.Context, g *global, s *client.Share, arg string) er
 		return err
 	}
 	s.Volume, s.Path = r.volume, r.name
-	if err := s.Check(); err != nil {
+	if err := s.Confine(rule); err != nil {
 		return err
 	}
 	return g.files(ctx, func(f *files) error {
@@ -97,7 +105,7 @@ func runShareAdd(ctx context.Context, g *global, s *client.Share, arg string) er
 func newShareListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list shared directories",
-		Long:    "Lists the shares; with -json, their options too.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Long:    "Lists the shares. --to, --squash and --encrypt of `share add` show as the options that they set.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar share list\n  ashlar share list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -126,9 +134,13 @@ func printShares(g *global, all []client.Share) {
 		if s.Guest {
 			everybody = "all, and guests"
 		}
-		rows = append(rows, table.Row{s.Name, s.Source(), cmp.Or(strings.Join(s.Users, ", "), everybody), access, s.Mode, s.Comment})
+		var options []string
+		for _, name := range slices.Sorted(maps.Keys(s.Options)) {
+			options = append(options, name+" = "+s.Options[name])
+		}
+		rows = append(rows, table.Row{s.Name, s.Source(), cmp.Or(strings.Join(s.Users, ", "), everybody), access, s.Mode, s.Comment, strings.Join(options, "; ")})
 	}
-	printTable(g.Out, table.Row{"name", "directory", "users", "access", "mode", "comment"}, rows)
+	printTable(g.Out, table.Row{"name", "directory", "users", "access", "mode", "comment", "options"}, rows)
 }
 
 func newShareRemoveCmd(g *global) *cobra.Command {

@@ -3,6 +3,7 @@ package smb
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"runtime"
@@ -20,7 +21,7 @@ const (
 	toolMax = 10 * time.Second
 )
 
-// child is a process and those that it starts. It logs where the gateway does.
+// child is a process and those that it starts.
 type child struct {
 	name    string
 	process *os.Process
@@ -51,9 +52,9 @@ func output(c *exec.Cmd) (string, error) {
 }
 
 // spawn starts a child, which gets the signal orphaned should the gateway be killed.
-func spawn(name string, orphaned syscall.Signal, args ...string) (*child, error) {
+func spawn(name string, orphaned syscall.Signal, log io.Writer, args ...string) (*child, error) {
 	cmd := command(context.Background(), args...)
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: orphaned}
 	c, started := &child{name: name, gone: make(chan struct{})}, make(chan error)
 	go func() {

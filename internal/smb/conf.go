@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -23,7 +24,8 @@ const (
 	selfLink   = runDir + "/ashlar" // CTDB splits the command of its lock at blanks
 	ctdbDir    = runDir + "/ctdb"
 	volumesDir = runDir + "/volumes"
-	viewsDir   = runDir + "/views" // the volumes once more, read-only
+	barredDir  = runDir + "/barred" // see guesses
+	viewsDir   = runDir + "/views"  // the volumes once more, read-only
 )
 
 // Sockets are where Samba has them by itself, so that ctdb(1) and libnss_winbind find them.
@@ -114,7 +116,9 @@ func identity(s client.SMBServer) string {
 `, s.Realm, s.Workgroup)
 }
 
-// smbConf is smb.conf(5). extra has the last word in [global].
+var logLevel = regexp.MustCompile(`(?im)^\s*(?:log|debug) *level\s*=(.*)`)
+
+// smbConf is smb.conf(5). extra has the last word in [global], but for what guesses needs.
 func smbConf(server client.SMBServer, shares []client.Share, extra string) string {
 	var b strings.Builder
 	set := func(name string, value any) { fmt.Fprintf(&b, "\t%s = %v\n", name, value) }
@@ -122,7 +126,13 @@ func smbConf(server client.SMBServer, shares []client.Share, extra string) strin
 	if slices.ContainsFunc(shares, func(s client.Share) bool { return s.Guest }) {
 		set("map to guest", "bad user")
 	}
-	b.WriteString(strings.TrimPrefix(extra, "\ufeff") + "\n")
+	extra, level := strings.TrimPrefix(extra, "\ufeff"), "0"
+	for _, m := range logLevel.FindAllStringSubmatch(extra, -1) {
+		level = strings.TrimSpace(m[1])
+	}
+	b.WriteString(extra + "\n\n[global]\n")
+	set("log level", level+" auth_json_audit:2")
+	set("include", barredDir+"/%I")
 	for _, s := range shares {
 		fmt.Fprintf(&b, "\n[%s]\n", s.Name)
 		set("path", sharePath(&s))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -105,7 +106,7 @@ func (h *head) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, old := range []string{selfLink, ctdbDir, runDir + "/cache"} {
+	for _, old := range []string{selfLink, ctdbDir, barredDir, runDir + "/cache"} {
 		err = errors.Join(err, os.RemoveAll(old))
 	}
 	for _, dir := range []string{state + "/persistent", ctdbDir + "/volatile", ctdbDir + "/state", ctdbDir + "/events/legacy", runDir + "/private"} {
@@ -114,7 +115,7 @@ func (h *head) prepare(ctx context.Context) error {
 	nodes := h.wanted.Load().Nodes
 	h.nodes = len(nodes)
 	return cmp.Or(err, os.Symlink(self, selfLink),
-		openDirs(filepath.Dir(ctdbSocket), filepath.Dir(winbindSocket), runDir+"/lock", runDir+"/cache", runDir+"/state"),
+		openDirs(filepath.Dir(ctdbSocket), filepath.Dir(winbindSocket), barredDir, runDir+"/lock", runDir+"/cache", runDir+"/state"),
 		h.write(runDir+"/secret", string(h.node.Secret), 0o600),
 		h.write(clientFile, string(config.NodeClientText(h.node.Cluster, h.node.Masters, "secret", "", h.node.Data)), 0o600),
 		h.write(ctdbDir+"/ctdb.conf", ctdbConf(addr, state), 0o600),
@@ -142,7 +143,11 @@ func (h *head) enrol(ctx context.Context) (netip.Addr, error) {
 
 // start starts a daemon and waits until it answers.
 func (h *head) start(ctx context.Context, name string, answers func(context.Context) error, args ...string) error {
-	c, err := spawn(name, syscall.SIGKILL, args...)
+	var log io.Writer = os.Stderr
+	if name == "smbd" {
+		log = &guesses{dir: barredDir, out: log, log: h.log, by: map[netip.Addr]*guesser{}}
+	}
+	c, err := spawn(name, syscall.SIGKILL, log, args...)
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func mountVolume(ctx context.Context, volume string) (*mount, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.child, err = spawn("the mount of volume "+volume, syscall.SIGTERM,
+	m.child, err = spawn("the mount of volume "+volume, syscall.SIGTERM, os.Stderr,
 		selfLink, "mount", "--foreground", "-o", "namesync,closesync,nosuid,nodev,fsname=ashlar:"+volume, clientFile+":"+volume, m.dir)
 	if err != nil {
 		return nil, err

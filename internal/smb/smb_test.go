@@ -79,7 +79,7 @@ func FuzzAShareIsOneSection(f *testing.F) {
 			return
 		}
 		text := smbConf(client.SMBServer{}, []client.Share{s}, "")
-		if strings.Count(text, "\n[") != 2 || strings.Contains(text, "\\\n") || !strings.Contains(text, "path = "+volumesDir+"/v") {
+		if strings.Count(text, "\n[") != 3 || strings.Contains(text, "\\\n") || !strings.Contains(text, "path = "+volumesDir+"/v") {
 			t.Error(text)
 		}
 	})

@@ -14,6 +14,8 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.has(s.on(s.Nodes[1], "ctdb status"), "Number of nodes:3", "OK (THIS NODE)")
 	s.run("who may", whoMay)
 	s.run("who may no more", whoMayNoMore)
+	s.run("rules", rules)
+	s.run("wrong passwords", wrongPasswords)
 	s.run("an open document", openDocument)
 	s.run("locks of a mount", locksOfAMount)
 	s.run("locks of NFS", locksOfNFS)
