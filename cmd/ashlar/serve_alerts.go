@@ -71,19 +71,5 @@ func (c alerted) PutDocuments(ctx context.Context, docs ...client.Document) erro
 }
 
 func (c alerted) WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error) {
-	return watchDocuments(ctx, prefix, revision, c.poll)
-}
-
-// pollMax is longer than a leader lets a watcher wait.
-const pollMax = 35 * time.Second
-
-// poll waits for the present leader's answer. Leader.Call would ask all masters each second meanwhile
-// whether it still leads, which is most of what an idle node would spend on alerts.
-func (c alerted) poll(ctx context.Context, q, reply wire.Message) error {
-	ctx, cancel := context.WithTimeout(ctx, pollMax)
-	defer cancel()
-	if addr := c.Leader.Addr(); addr != "" && c.RPC.Call(ctx, addr, q, reply) == nil {
-		return nil
-	}
-	return c.Leader.Call(ctx, q, reply)
+	return watchDocuments(ctx, prefix, revision, c.Leader.Call)
 }
