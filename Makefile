@@ -29,7 +29,7 @@ build: ## build bin/ashlar
 
 run: deps build ## start a three-node cluster under ./run, mounted at ./run/mnt, with an iSCSI target
 	@echo "starting $(NODES) nodes under ./$(RUN); Ctrl-C stops them, data stays; try: make run, then ls $(RUN)/mnt, or iscsi-inq with what follows target="
-	exec $(ASHLAR) dev up --dir $(RUN) --nodes $(NODES) --mount $(RUN)/mnt --target
+	exec $(ASHLAR) dev up --dir $(RUN) --nodes $(NODES) --mount $(RUN)/mnt --target --console 127.0.0.1:9425
 
 test: deps ## run every test: unit, stories, end to end
 	scripts/test.sh

@@ -29,7 +29,7 @@ layer=$(blob application/vnd.oci.image.layer.v1.tar+gzip "$work/layer.gz")
 
 cat >"$work/config" <<END
 {"created":"$time","architecture":"$ARCH","os":"linux",
-"config":{"Entrypoint":["/usr/bin/ashlar"],"Cmd":["serve"],"ExposedPorts":{"9500/tcp":{},"3260/tcp":{}},
+"config":{"Entrypoint":["/usr/bin/ashlar"],"Cmd":["serve"],"ExposedPorts":{"9500/tcp":{},"3260/tcp":{},"9425/tcp":{}},
 "Labels":{"org.opencontainers.image.version":"$VERSION","org.opencontainers.image.licenses":"Apache-2.0"}},
 "rootfs":{"type":"layers","diff_ids":["sha256:$diff"]}}
 END

@@ -94,7 +94,7 @@ need be in no network of the interface, and nobody there is asked whether he has
 	c.Flags().StringVar(&a.Home, "home", "", "gateway that has it whenever it can")
 	c.Flags().BoolVar(&a.Routed, "routed", false, "a cloud or a router says where it is, not ARP")
 	o.flags(g, c)
-	_ = c.RegisterFlagCompletionFunc("home", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+	g.completeFlag(c, "home", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return g.gatewayNames(c.Context()), cobra.ShellCompDirectiveNoFileComp
 	})
 	return c

@@ -16,8 +16,8 @@ type sharing struct{ pool, failback string }
 func (o *sharing) flags(g *global, c *cobra.Command) {
 	c.Flags().StringVar(&o.pool, "pool", "", "name of addresses that are shared out together")
 	c.Flags().StringVar(&o.failback, "failback", "auto", "whether it goes to a gateway that has come back: auto or never")
-	_ = c.RegisterFlagCompletionFunc("pool", g.completeAddressPools)
-	_ = c.RegisterFlagCompletionFunc("failback", cobra.FixedCompletions([]string{"auto", "never"}, cobra.ShellCompDirectiveNoFileComp))
+	g.completeFlag(c, "pool", g.completeAddressPools)
+	g.completeFlag(c, "failback", cobra.FixedCompletions([]string{"auto", "never"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
 func (o *sharing) check() error {

@@ -88,9 +88,9 @@ func (g *global) readCredential(file, env, prompt string) (string, error) {
 	return strings.TrimPrefix(string(b), "\ufeff"), err
 }
 
-func (o *receiverOptions) tlsFlag(c *cobra.Command, usage string) {
+func (o *receiverOptions) tlsFlag(g *global, c *cobra.Command, usage string) {
 	c.Flags().StringVar(&o.TLS, "tls", o.TLS, usage)
-	_ = c.RegisterFlagCompletionFunc("tls", cobra.FixedCompletions(alert.MailTLS, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	g.completeFlag(c, "tls", cobra.FixedCompletions(alert.MailTLS, cobra.ShellCompDirectiveNoFileComp))
 }
 
 func newAlertMailCmd(g *global) *cobra.Command {
@@ -130,7 +130,7 @@ encrypted, and nothing shows it again.`,
 	f.StringVar(&o.Hello, "helo", "", "the name that nodes greet the server with (default: that of the host)")
 	f.StringVar(&o.User, "user", "", "who logs in to the server")
 	f.StringVar(&o.secretFile, "password-file", "", "file that has the password")
-	o.tlsFlag(c, "starttls, implicit or none (default: implicit at port 465, else starttls)")
+	o.tlsFlag(g, c, "starttls, implicit or none (default: implicit at port 465, else starttls)")
 	return c
 }
 
@@ -160,7 +160,7 @@ Alertmanager posts, for services that take that).`,
   ashlar alert add webhook - --name pager --critical --format alertmanager < pager.url`,
 	})
 	c.Flags().StringVar(&o.Format, "format", alert.Formats[0], strings.Join(alert.Formats, ", "))
-	_ = c.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(alert.Formats, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	g.completeFlag(c, "format", cobra.FixedCompletions(alert.Formats, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
@@ -220,7 +220,7 @@ of each floating address that moves.`,
 		return nil
 	})
 	c.ValidArgsFunction = nil
-	o.tlsFlag(c, "starttls, implicit or none")
+	o.tlsFlag(g, c, "starttls, implicit or none")
 	return c
 }
 

@@ -33,10 +33,17 @@ type admin struct {
 	rpc    *rpc.Client
 	leader *masterconn.Leader
 	conn   *masterconn.Conn // a session, for changes; nil until one is made
+	name   string           // of that
+
+	borrowed bool         // rpc is a node's
+	status   *wire.Status // that it has already, or nil
 }
 
 // connect reads the client file and prepares; nothing is dialed yet.
 func (g *global) connect() (*admin, error) {
+	if g.hosted != nil {
+		return g.hosted.admin(g.command), nil
+	}
 	c, err := config.FindClient(g.cluster, os.LookupEnv)
 	if err != nil {
 		return nil, err
@@ -49,11 +56,15 @@ func newAdmin(c *config.Client, command string) (*admin, error) {
 	if err != nil {
 		return nil, err
 	}
+	return adminAs(c, ring, commandName(), command), nil
+}
+
+func adminAs(c *config.Client, ring *trust.Ring, name, command string) *admin {
 	client := rpc.NewClient(rpc.Identity{
-		Cluster: c.Cluster, Role: wire.RoleClient, Name: commandName(), Incarnation: newIncarnation(), Secret: c.Secret, Ring: ring,
+		Cluster: c.Cluster, Role: wire.RoleClient, Name: name, Incarnation: newIncarnation(), Secret: c.Secret, Ring: ring,
 		Command: command,
 	}, rpc.ClientOptions{})
-	return &admin{conf: c, rpc: client, leader: masterconn.NewLeader(client, c.Masters, clock.Real, slog.New(slog.DiscardHandler))}, nil
+	return &admin{conf: c, name: name, rpc: client, leader: masterconn.NewLeader(client, c.Masters, clock.Real, slog.New(slog.DiscardHandler))}
 }
 
 // Close ends the session and the connections.
@@ -63,7 +74,21 @@ func (a *admin) Close() {
 		defer cancel()
 		_ = a.conn.Close(ctx, false) // otherwise the masters notice by themselves
 	}
-	a.rpc.Close()
+	if !a.borrowed {
+		a.rpc.Close()
+	}
+}
+
+// clientConfig is for the session of a command; volume is the one that the client file names.
+func (g *global) clientConfig() (conf client.Config, volume string, err error) {
+	if g.hosted != nil {
+		return g.hosted.clientConfig(g.command), "", nil
+	}
+	c, err := config.FindClient(g.cluster, os.LookupEnv)
+	if err != nil {
+		return conf, "", err
+	}
+	return client.Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, Name: commandName(), Command: g.command}, c.Volume, nil
 }
 
 // commandName is what the cluster shows for this process.
@@ -94,7 +119,7 @@ func (a *admin) call(ctx context.Context, req, reply wire.Message) error {
 	}
 	if a.conn == nil {
 		conn, err := masterconn.Dial(ctx, masterconn.Config{
-			RPC: a.rpc, Masters: a.conf.Masters, Name: commandName(), Clock: clock.Real, Logger: slog.New(slog.DiscardHandler),
+			RPC: a.rpc, Masters: a.conf.Masters, Name: a.name, Clock: clock.Real, Logger: slog.New(slog.DiscardHandler),
 			Opens: func() []ashlar.Inode { return nil },
 		})
 		if err != nil {
@@ -107,6 +132,9 @@ func (a *admin) call(ctx context.Context, req, reply wire.Message) error {
 
 // Status asks for the state of the cluster.
 func (a *admin) Status(ctx context.Context) (*wire.Status, error) {
+	if a.status != nil {
+		return a.status, nil
+	}
 	var r wire.StatusReply
 	if err := a.call(ctx, &wire.GetStatus{}, &r); err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/console/access"
 	"github.com/ashlarfs/ashlar/internal/devcluster"
 )
 
@@ -78,7 +79,7 @@ func newDevUpCmd(g *global, dir *string) *cobra.Command {
 in the foreground. It writes DIR/client.toml and prints one line beginning with
 "ready" when the volume is usable: all disks registered, all copies there, a
 leader, the volume made and, with --mount, the mount answering. Started again
-on the same DIR it finds its data.
+on the same DIR it finds its data. On standard error it prints a link to the console.
 
 On an interrupt it unmounts, then stops the nodes. It never starts a node again
 that ended by itself or was killed: "dev start" does.
@@ -145,8 +146,25 @@ func runDevUp(ctx context.Context, g *global, o devUpOptions, dir string) error 
 				line += fmt.Sprintf(" target=iscsi://%s/%s/1", s.Portals()[0], tryTarget)
 			}
 		}
+		sayConsole(ctx, g, c.ClientFile())
 		fmt.Fprintln(g.Out, line)
 	})
+}
+
+// sayConsole tells where a local cluster has its console.
+func sayConsole(ctx context.Context, g *global, cluster string) {
+	to := *g
+	to.cluster = cluster
+	err := to.admin(func(a *admin) error {
+		link, err := a.consoleLink(ctx, a.conf.Masters, access.Admin)
+		if err == nil {
+			fmt.Fprintf(g.Err, "dev: console: %s\ndev: that link signs in once; another: ashlar --cluster %s console login\n", link, cluster)
+		}
+		return err
+	})
+	if err != nil {
+		fmt.Fprintf(g.Err, "dev: no console: %v\n", err)
+	}
 }
 
 // newDevNodeCmd makes a command that does one thing to one node.

@@ -70,9 +70,9 @@ records by which your DNS delegates it. Of a name that is there, what is given c
 	f.StringVar(&z.Pool, "pool", "", "answer with the addresses of this pool (default all)")
 	f.StringVar((*string)(&z.Policy), "policy", policies[0], "which address a client is told: "+strings.Join(policies, " or "))
 	f.Uint32Var(&z.TTL, "ttl", 0, "seconds for which an answer may be remembered")
-	_ = c.RegisterFlagCompletionFunc("at", g.completeAddresses)
-	_ = c.RegisterFlagCompletionFunc("pool", g.completeAddressPools)
-	_ = c.RegisterFlagCompletionFunc("policy", cobra.FixedCompletions(policies, cobra.ShellCompDirectiveNoFileComp))
+	g.completeFlag(c, "at", g.completeAddresses)
+	g.completeFlag(c, "pool", g.completeAddressPools)
+	g.completeFlag(c, "policy", cobra.FixedCompletions(policies, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 

@@ -43,8 +43,8 @@ With -json it prints a list; with --follow too, one event a line.
 	f.StringVar(&o.Key, "key", "", "only what was done by a key: its name or id, node:NAME, or secret")
 	f.StringSliceVar(&o.Kinds, "kind", nil, "only of these kinds, such as volume,image,node")
 	f.BoolVarP(&o.Follow, "follow", "f", false, "go on with events as they come")
-	_ = c.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(client.EventKinds(), cobra.ShellCompDirectiveNoFileComp))
-	_ = c.RegisterFlagCompletionFunc("key", g.completeKeys)
+	g.completeFlag(c, "kind", cobra.FixedCompletions(client.EventKinds(), cobra.ShellCompDirectiveNoFileComp))
+	g.completeFlag(c, "key", g.completeKeys)
 	return c
 }
 

@@ -78,7 +78,7 @@ whose rules hold besides).
 	for flag, words := range map[string][]string{
 		"sec": {client.SecSys, client.SecKrb5, client.SecKrb5i, client.SecKrb5p}, "xprtsec": {client.XprtsecNone, client.XprtsecTLS, client.XprtsecMTLS},
 	} {
-		_ = c.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+		g.completeFlag(c, flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	}
 	return c
 }
@@ -181,8 +181,8 @@ func newExportListCmd(g *global) *cobra.Command {
   ashlar export list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
-				all, _, err := client.ReadExports(c.Context(), s)
+			return g.admin(func(a *admin) error {
+				all, _, err := client.ReadExports(c.Context(), a)
 				if err != nil {
 					return err
 				}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"strings"
 	"time"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/fusefs"
 )
 
@@ -58,6 +56,10 @@ func (g *global) locate(arg, usage string) (string, error) {
 	if _, ok := parseRemote(arg); ok {
 		return arg, nil
 	}
+	if g.hosted != nil {
+		_, err := needRemote(arg)
+		return "", err
+	}
 	source, inside, ok, err := fusefs.Where(arg)
 	if err != nil {
 		return "", err
@@ -78,7 +80,7 @@ func (g *global) locate(arg, usage string) (string, error) {
 // files opens volumes for one command.
 type files struct {
 	c       *client.Client
-	conf    *config.Client
+	usual   string // the volume of paths that name none
 	volumes map[string]*client.Volume
 }
 
@@ -88,13 +90,13 @@ const fileTimeout = 15 * time.Second
 // files runs fn with a session. The session ends when fn is done, and what is
 // buffered is written.
 func (g *global) files(ctx context.Context, fn func(*files) error) (err error) {
-	conf, err := config.FindClient(g.cluster, os.LookupEnv)
+	conf, usual, err := g.clientConfig()
 	if err != nil {
 		return err
 	}
 	dctx, cancel := context.WithTimeout(ctx, fileTimeout)
 	defer cancel()
-	c, err := client.DialConfig(dctx, client.Config{Cluster: conf.Cluster, Masters: conf.Masters, Secret: conf.Secret, Key: conf.Key, NodeFile: conf.NodeFile, Name: commandName(), Command: g.command})
+	c, err := client.DialConfig(dctx, conf)
 	if err != nil {
 		return err
 	}
@@ -105,14 +107,14 @@ func (g *global) files(ctx context.Context, fn func(*files) error) (err error) {
 			err = cerr
 		}
 	}()
-	return fn(&files{c: c, conf: conf, volumes: map[string]*client.Volume{}})
+	return fn(&files{c: c, usual: usual, volumes: map[string]*client.Volume{}})
 }
 
 // volume opens the volume of a path.
 func (f *files) volume(ctx context.Context, r remote) (*client.Volume, error) {
 	name := r.volume
 	if name == "" {
-		name = f.conf.Volume
+		name = f.usual
 	}
 	if name == "" {
 		return nil, usagef("%q names no volume, and neither does the client file", r.text)

@@ -62,8 +62,8 @@ What it may do never changes: make another, and revoke this one.
 	f.BoolVar(&o.rights.Admin, "admin", false, "it may administer, and so do everything")
 	f.BoolVar(&o.rights.Encrypt, "encrypt", false, "its data is encrypted on the wire, whatever the cluster's switch says")
 	f.StringVarP(&o.output, "output", "o", "", "file to write, - for standard output (default NAME.toml)")
-	_ = c.RegisterFlagCompletionFunc("images", g.completeImagePools)
-	_ = c.RegisterFlagCompletionFunc("volume", g.completeVolumeNames)
+	g.completeFlag(c, "images", g.completeImagePools)
+	g.completeFlag(c, "volume", g.completeVolumeNames)
 	return c
 }
 

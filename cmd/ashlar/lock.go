@@ -44,10 +44,10 @@ type lockOptions struct {
 	timeout string
 }
 
-func (o *lockOptions) addFlags(c *cobra.Command) {
+func (o *lockOptions) addFlags(g *global, c *cobra.Command) {
 	c.Flags().StringVar(&o.mode, "mode", "EX", "NL, CR, CW, PR, PW or EX")
 	c.Flags().StringVar(&o.timeout, "timeout", "", "how long to wait for the lock, such as 30s; 0 does not wait (default: as long as it takes)")
-	_ = c.RegisterFlagCompletionFunc("mode", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	g.completeFlag(c, "mode", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		var out []string
 		for m := client.NL; m <= client.EX; m++ {
 			out = append(out, m.String())
@@ -137,14 +137,12 @@ func heldByOthers(ctx context.Context, c *client.Client, name string) error {
 
 // dialClient opens a session for one command.
 func (g *global) dialClient(ctx context.Context) (*client.Client, error) {
-	conf, err := client.LoadConfig(g.cluster)
+	conf, _, err := g.clientConfig()
 	if err != nil {
 		return nil, err
 	}
-	conf.Name = commandName()
 	dctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	conf.Command = g.command
 	return client.DialConfig(dctx, conf)
 }
 
@@ -154,7 +152,11 @@ func (g *global) session(ctx context.Context, fn func(*client.Client) error) err
 	if err != nil {
 		return err
 	}
-	defer closeClient(c)
+	if g.hosted != nil && g.hosted.call.By == "" { // a page does not wait for the commit that ends it
+		defer func() { go closeClient(c) }()
+	} else {
+		defer closeClient(c)
+	}
 	return fn(c)
 }
 

@@ -47,7 +47,7 @@ and prints a line for what happens:
 		ValidArgsFunction: g.completeLocks(true),
 		RunE:              func(c *cobra.Command, a []string) error { return runLockHold(c.Context(), g, o, a[0]) },
 	}
-	o.addFlags(c)
+	o.addFlags(g, c)
 	return c
 }
 

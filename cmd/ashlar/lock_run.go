@@ -57,7 +57,7 @@ where they go to the command alone.
 		ValidArgsFunction: g.completeLocks(true),
 		RunE:              func(c *cobra.Command, a []string) error { return runLockRun(c.Context(), g, o, a[0], a[1:]) },
 	}
-	o.addFlags(c)
+	o.addFlags(g, c)
 	c.Flags().DurationVar(&o.grace, "grace", 400*time.Millisecond, "from SIGTERM to SIGKILL when the lock is lost")
 	return c
 }

@@ -60,9 +60,10 @@ func (s stdio) terminal() bool {
 // global is what every command has besides its own options.
 type global struct {
 	stdio
-	cluster string // --cluster
-	json    bool   // --json
-	command string // as the event log is to have it
+	cluster string  // --cluster
+	json    bool    // --json
+	command string  // as the event log is to have it
+	hosted  *hosted // nil but in the console
 }
 
 // Main runs one command line and returns its exit status. A context that is
@@ -137,7 +138,7 @@ Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
-	root.AddCommand(newKeyCmd(g), newTrustCmd(g))
+	root.AddCommand(newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
 	return root
 }
 

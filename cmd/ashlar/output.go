@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/console"
 	"github.com/jedib0t/go-pretty/v6/progress"
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
@@ -23,6 +24,14 @@ func printJSON(w io.Writer, v any) error {
 
 // printTable prints rows under a header, without lines around.
 func printTable(w io.Writer, header table.Row, rows []table.Row) {
+	if page, ok := w.(*console.Output); ok {
+		values := make([][]string, len(rows))
+		for i, r := range rows {
+			values[i] = cells(r)
+		}
+		page.Table(cells(header), values)
+		return
+	}
 	t := table.NewWriter()
 	s := table.StyleLight
 	s.Options = table.OptionsNoBordersAndSeparators
@@ -37,6 +46,14 @@ func printTable(w io.Writer, header table.Row, rows []table.Row) {
 	for line := range strings.Lines(t.Render() + "\n") {
 		fmt.Fprintln(w, strings.TrimRight(line, " \n")) // the last column is padded too
 	}
+}
+
+func cells(r table.Row) []string {
+	out := make([]string, len(r))
+	for i, v := range r {
+		out[i] = fmt.Sprint(v)
+	}
+	return out
 }
 
 func size(n uint64) string { return config.FormatSize(n) }

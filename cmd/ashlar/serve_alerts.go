@@ -62,7 +62,12 @@ func (c alerted) Leaderless(ctx context.Context) wire.Risk {
 }
 
 func (c alerted) PutDocuments(ctx context.Context, docs ...client.Document) error {
-	s, err := client.DialConfig(ctx, c.n.clientConfig("alerts "))
+	return c.n.putDocuments(ctx, "alerts ", docs)
+}
+
+// putDocuments writes under a session that is opened for that; prefix begins its name.
+func (n *node) putDocuments(ctx context.Context, prefix string, docs []client.Document) error {
+	s, err := client.DialConfig(ctx, n.clientConfig(prefix))
 	if err != nil {
 		return err
 	}

@@ -71,9 +71,9 @@ Samba lets a share have one of two things, --mode:
 	f.StringVar((*string)(&s.Mode), "mode", string(client.ShareLocks), "shared-locks or durable-handles")
 	f.StringArrayVar(&options, "option", nil, "`NAME=VALUE` of smb.conf; may be repeated")
 	modes := []string{string(client.ShareLocks), string(client.ShareDurable)}
-	_ = c.RegisterFlagCompletionFunc("mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	g.completeFlag(c, "mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
 	squashes := []string{string(client.SquashRoot), string(client.SquashAll), string(client.SquashNone)}
-	_ = c.RegisterFlagCompletionFunc("squash", cobra.FixedCompletions(squashes, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	g.completeFlag(c, "squash", cobra.FixedCompletions(squashes, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
@@ -109,8 +109,8 @@ func newShareListCmd(g *global) *cobra.Command {
 		Example: "  ashlar share list\n  ashlar share list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
-				all, err := client.ReadShares(c.Context(), s)
+			return g.admin(func(a *admin) error {
+				all, err := client.ReadShares(c.Context(), a)
 				if err != nil {
 					return err
 				}

@@ -76,8 +76,8 @@ func newSMBUserListCmd(g *global) *cobra.Command {
 		Example: "  ashlar smb user list\n  ashlar smb user list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
-				all, err := client.ReadSMB(c.Context(), s)
+			return g.admin(func(a *admin) error {
+				all, err := client.ReadSMB(c.Context(), a)
 				if err != nil {
 					return err
 				}

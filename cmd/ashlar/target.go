@@ -51,18 +51,15 @@ func (c configured) Change(ctx context.Context, edit func(*client.Targets) error
 
 // onTargets runs fn with the configuration of the named cluster.
 func (g *global) onTargets(ctx context.Context, fn func(context.Context, configured) error) error {
-	c, err := g.dialClient(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeClient(c)
-	s, err := c.TargetStore()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	return targetHint(fn(ctx, configured{c, s}))
+	return g.session(ctx, func(c *client.Client) error {
+		s, err := c.TargetStore()
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		return targetHint(fn(ctx, configured{c, s}))
+	})
 }
 
 // changeTargets changes the configuration and says so.

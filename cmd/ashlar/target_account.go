@@ -58,6 +58,9 @@ const secretLineMax = 8 << 10
 // readSecret reads a secret from a file, the environment, a terminal without
 // showing it, or standard input.
 func (g *global) readSecret(file, env, prompt string) ([]byte, error) {
+	if g.hosted != nil {
+		return []byte(g.hosted.call.Secret), nil
+	}
 	if file != "" {
 		g.warnOfReaders(file)
 		b, err := os.ReadFile(file)

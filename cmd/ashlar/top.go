@@ -60,7 +60,7 @@ shown for them and for it. With NO_COLOR set there are no colours.
 	c.Flags().StringVar(&o.screen.Order, "sort", top.Orders[0], "by "+strings.Join(top.Orders, ", "))
 	c.Flags().DurationVar(&o.interval, "interval", activity.Window, "how often the cluster is asked")
 	c.Flags().BoolVar(&o.once, "once", false, "print once, on a terminal too")
-	_ = c.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions(top.Orders, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	g.completeFlag(c, "sort", cobra.FixedCompletions(top.Orders, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 

@@ -59,6 +59,7 @@ func TestAGoodFileFillsInDefaultsAndResolvesPaths(t *testing.T) {
 		Disks:   []Disk{{Path: d + "/d1", Labels: []string{"ssd"}, Reserve: 64 << 20}},
 		Timing:  defaultTiming,
 		Pool:    Pool{Replicas: 2, RepairAfter: 10 * time.Minute},
+		Console: Console{Listen: "127.0.0.1:9425"},
 	}
 	if diff := cmp.Diff(want, c); diff != "" {
 		t.Error(diff)
@@ -173,6 +174,7 @@ func TestWhatIsWrittenReadsBack(t *testing.T) {
 	}
 	c.Rack, c.Timing.Dead, c.Pool.RepairAfter = "r", 5*time.Second, time.Minute
 	c.Gateway = &Gateway{Portals: []string{":3260", "10.0.0.1:3261"}, Announce: []string{"10.0.0.1:3260"}, NFS: "10.0.0.1:2050", NoNFS3: true, NFSCertificate: "/etc/nfs.pem", NFSKey: "/etc/nfs.key", Connections: 4, Recovery: 2}
+	c.Console.Listen = ":9425" // beside the portals
 	write(t, file, string(ServeText(c, "secret")), 0o644)
 	got, err := LoadServe(file)
 	if err != nil {

@@ -1,2 +1,11 @@
-// Package console is what a node serves at its HTTP port.
+// Package console is the cluster in a browser, at every node (docs/console.md).
+//
+// It has no idea of its own of a cluster. What is wrong comes from package health, what is going
+// on from package activity, and the rest from commands of the command line, which the program
+// hands in as Commands: a page shows the tables that they print, and a form has their flags.
+// pages.go says which page has which.
+//
+// Pages are whole HTML, charts included, and all text goes through html/template. The one script
+// fetches the page again and changes what differs. Nothing is asked of the cluster for a page while
+// nobody looks, and those who look at the same share the answers.
 package console

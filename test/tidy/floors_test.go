@@ -216,6 +216,7 @@ var engines = map[string][]string{
 	"github.com/pelletier/go-toml":      {"internal/config"},
 	"github.com/anishathalye/porcupine": {"test"},
 	"golang.org/x/crypto":               {"client"},
+	"github.com/chromedp":               {"test/browser"},
 	"github.com/miekg/dns":              {"internal/dns"},
 	"github.com/vishvananda/netlink":    {"internal/address"},
 }

@@ -78,6 +78,7 @@ var decoders = []string{
 	"internal/wire", "internal/rpc", "internal/config", "internal/vfs/header", "internal/consensus/wal", "internal/chunkstore", "internal/activity/history",
 	"internal/nbd", "internal/xdr", "internal/oncrpc", "internal/oncrpc/krb5", "internal/nfs", "internal/nfs/exportfs", "internal/scsi", "internal/iscsi", "internal/iscsi/pdu", "internal/tgtadm",
 	"internal/address", "internal/address/neighbour", "internal/dns", "internal/smb", "internal/smb/smbconf",
+	"internal/console", "internal/console/access",
 }
 
 func TestFilesEndInOneNewline(t *testing.T) {

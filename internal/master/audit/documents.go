@@ -34,6 +34,7 @@ var families = []family{
 	{prefix: "alerted/"},
 	{prefix: "clients/"},
 	{prefix: "clients-more/"},
+	{prefix: "console/login/"},
 	{prefix: "console/", kind: wire.EventConsole, secret: true},
 	{prefix: "export/", kind: wire.EventExport},
 	{prefix: "export-keytab", kind: wire.EventExport, label: "keytab", secret: true},

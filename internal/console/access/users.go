@@ -1,0 +1,252 @@
+// Package access says who may use the console: users with passwords and roles, links that sign
+// in once, and the logins that come of both. All but links are documents of the cluster, of which
+// each node's Gate has a copy: a login holds at every node, and while there is no leader.
+package access
+
+import (
+	"context"
+	"crypto/pbkdf2"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The documents: docs/protocol/documents.md.
+const (
+	prefix       = "console/"
+	userPrefix   = prefix + "user/"
+	loginPrefix  = prefix + "login/"
+	readOnlyName = prefix + "read-only"
+)
+
+// The length of a password, in characters and in bytes.
+const (
+	PasswordMin = 8
+	PasswordMax = 128
+)
+
+// rounds is how often PBKDF2 applies HMAC-SHA-256, as OWASP's Password Storage Cheat Sheet has it.
+const rounds = 600_000
+
+// Role is what somebody may do.
+type Role string
+
+// The roles. Each may do what those before it may.
+const (
+	Viewer   Role = "viewer"   // looks
+	Operator Role = "operator" // does what loses nothing
+	Admin    Role = "admin"
+)
+
+var roles = []Role{Viewer, Operator, Admin}
+
+// ParseRole reads the name of a role.
+func ParseRole(s string) (Role, error) {
+	if r := Role(strings.ToLower(s)); slices.Contains(roles, r) {
+		return r, nil
+	}
+	return "", ashlar.E("role", ashlar.Invalid, s, errors.New("want viewer, operator or admin"))
+}
+
+// Includes tells whether r may do what another role may.
+func (r Role) Includes(other Role) bool {
+	i := slices.Index(roles, other)
+	return i >= 0 && slices.Index(roles, r) >= i
+}
+
+// User is somebody who has a password.
+type User struct {
+	Role Role   `json:"role"`
+	Salt string `json:"salt"`
+	Hash []byte `json:"pbkdf2_sha256"`
+}
+
+func (u User) derive(password string) ([]byte, error) {
+	return pbkdf2.Key(sha256.New, password, []byte(u.Salt), rounds, sha256.Size)
+}
+
+// Login is somebody who has signed in.
+type Login struct {
+	Name  string    `json:"name"`
+	Role  Role      `json:"role"`
+	From  string    `json:"from"`
+	Until time.Time `json:"until"`
+	// Salt is that of the password by which a user came: the login ends with it. Who came by a
+	// link has none, and stays as long as the Key that asked for the link; 0 is the secret.
+	Salt string     `json:"salt,omitempty"`
+	Key  wire.KeyID `json:"key,omitempty"`
+}
+
+// Store is where the documents are kept.
+type Store interface {
+	client.DocumentReader
+	PutDocuments(ctx context.Context, docs ...client.Document) error
+}
+
+// State is what the documents say.
+type State struct {
+	Users    map[string]User  // by name
+	Logins   map[string]Login // by the digest of their tokens
+	ReadOnly bool
+
+	versions map[string]uint64
+	revision uint64
+}
+
+// Read reads the documents. One that makes no sense lets nobody in.
+func Read(ctx context.Context, from client.DocumentReader) (*State, error) {
+	docs, revision, err := from.Documents(ctx, prefix)
+	if err != nil {
+		return nil, err
+	}
+	s := &State{Users: decode[User](docs, userPrefix), Logins: decode[Login](docs, loginPrefix), versions: map[string]uint64{}, revision: revision}
+	for _, d := range docs {
+		s.versions[d.Name] = d.Version
+	}
+	_, s.ReadOnly = s.versions[readOnlyName]
+	return s, nil
+}
+
+func decode[T any](docs []client.Document, prefix string) map[string]T {
+	out := map[string]T{}
+	for _, d := range docs {
+		var v T
+		if name, ok := strings.CutPrefix(d.Name, prefix); ok && json.Unmarshal(d.Value, &v) == nil {
+			out[name] = v
+		}
+	}
+	return out
+}
+
+// Current returns a login with the role that it has now, and whether it still holds.
+func (s *State) Current(l Login) (Login, bool) {
+	if l.Salt != "" {
+		u := s.Users[l.Name]
+		if u.Salt != l.Salt {
+			return l, false
+		}
+		l.Role = u.Role
+	}
+	return l, l.Role.Includes(Viewer) && time.Now().Before(l.Until)
+}
+
+// edits are the new values of documents; nil deletes one.
+type edits map[string]any
+
+// change writes what edit makes of the state, again if another was faster.
+func change(ctx context.Context, store Store, edit func(*State, edits) error) error {
+	for {
+		s, err := Read(ctx, store)
+		if err != nil {
+			return err
+		}
+		e := edits{}
+		if err := edit(s, e); err != nil {
+			return err
+		}
+		var docs []client.Document
+		for name, v := range e {
+			d := client.Document{Name: name, Version: s.versions[name]}
+			if v != nil {
+				if d.Value, err = json.Marshal(v); err != nil {
+					return err
+				}
+			}
+			if v != nil || d.Version != 0 {
+				docs = append(docs, d)
+			}
+		}
+		if len(docs) == 0 {
+			return nil
+		}
+		if err := store.PutDocuments(ctx, docs...); !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
+			return err
+		}
+	}
+}
+
+// PutUser makes a user, or gives one another password. Without a role a user keeps theirs, and a new one is a Viewer.
+func PutUser(ctx context.Context, store Store, name string, role Role, password string) (Role, error) {
+	if !config.ValidName(name) {
+		return "", ashlar.E("user", ashlar.Invalid, name, errors.New(config.NameRule))
+	}
+	if utf8.RuneCountInString(password) < PasswordMin || len(password) > PasswordMax || !utf8.ValidString(password) || strings.ContainsAny(password, "\r\n\x00") {
+		return "", ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("a password is one line of UTF-8, from %d characters to %d bytes", PasswordMin, PasswordMax))
+	}
+	u := User{Role: Viewer, Salt: rand.Text()}
+	var err error
+	if u.Hash, err = u.derive(password); err != nil {
+		return "", err
+	}
+	err = change(ctx, store, func(s *State, e edits) error {
+		if role != "" {
+			u.Role = role
+		} else if old, ok := s.Users[name]; ok {
+			u.Role = old.Role
+		}
+		e[userPrefix+name] = u
+		return nil
+	})
+	return u.Role, err
+}
+
+// SetRole gives a user another role, also where they are signed in.
+func SetRole(ctx context.Context, store Store, name string, role Role) error {
+	return changeUser(ctx, store, name, func(u User) any {
+		u.Role = role
+		return u
+	})
+}
+
+// RemoveUser removes a user, who is signed out by that.
+func RemoveUser(ctx context.Context, store Store, name string) error {
+	return changeUser(ctx, store, name, func(User) any { return nil })
+}
+
+func changeUser(ctx context.Context, store Store, name string, to func(User) any) error {
+	return change(ctx, store, func(s *State, e edits) error {
+		u, ok := s.Users[name]
+		if !ok {
+			return ashlar.E("user", ashlar.NotExist, name, errors.New("the console has none of that name"))
+		}
+		e[userPrefix+name] = to(u)
+		return nil
+	})
+}
+
+// SetReadOnly says whether the consoles of all nodes refuse changes.
+func SetReadOnly(ctx context.Context, store Store, on bool) error {
+	return change(ctx, store, func(_ *State, e edits) error {
+		e[readOnlyName] = nil
+		if on {
+			e[readOnlyName] = struct{}{}
+		}
+		return nil
+	})
+}
+
+// Logout ends the logins of a name.
+func Logout(ctx context.Context, store Store, name string) error {
+	return change(ctx, store, func(s *State, e edits) error {
+		for id, l := range s.Logins {
+			if l.Name == name {
+				e[loginPrefix+id] = nil
+			}
+		}
+		if len(e) == 0 {
+			return ashlar.E("logout", ashlar.NotExist, name, errors.New("nobody of that name is signed in"))
+		}
+		return nil
+	})
+}

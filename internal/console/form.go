@@ -1,0 +1,251 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+)
+
+// confirmTimeout is how long the masters may take to confirm that somebody may change something.
+const confirmTimeout = 8 * time.Second
+
+// denial says why the visitor may not run a command, "" if they may.
+func (v *visit) denial(c *Command) string {
+	switch {
+	case !v.who.Role.Includes(c.Role):
+		return fmt.Sprintf("That takes the role %s, and yours is %s.", c.Role, v.who.Role)
+	case c.Effect != Reads && v.conf.ReadOnly:
+		return "The console of this node is read-only, by read_only in its configuration."
+	case c.Effect != Reads && v.readOnly():
+		return "The console is read-only until somebody runs: ashlar console read-only off"
+	}
+	return ""
+}
+
+func formPath(command string) string { return "/run/" + strings.ReplaceAll(command, " ", "/") }
+
+// In a form, arguments go by number and flags by name.
+func argKey(i int) string        { return fmt.Sprint("arg", i+1) }
+func flagKey(name string) string { return "--" + name }
+
+// actions returns links to the forms of those that the visitor may take.
+func (v *visit) actions(list []action, value func(string) string) (out []link) {
+	for _, a := range list {
+		call := parseCall(a.command, value)
+		c := v.conf.Commands.List()[call.Name]
+		if v.denial(c) != "" {
+			continue
+		}
+		q := url.Values{"back": {v.r.URL.RequestURI()}}
+		for i, arg := range call.Args {
+			q.Set(argKey(i), arg)
+		}
+		for name, values := range call.Flags {
+			q[flagKey(name)] = values
+		}
+		out = append(out, link{
+			Text: a.label, Label: strings.Join(append([]string{a.label}, call.Args...), " "),
+			URL: formPath(c.Name) + "?" + q.Encode(), Danger: c.Effect == Destroys,
+		})
+	}
+	return out
+}
+
+// family is the commands that begin with one word.
+type family struct {
+	Name  string
+	Links []link
+}
+
+// families lists all commands that the visitor may run.
+func (v *visit) families() any {
+	var out []family
+	all := v.conf.Commands.List()
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		c := all[name]
+		if v.denial(c) != "" {
+			continue
+		}
+		noun, verb, _ := strings.Cut(name, " ")
+		if len(out) == 0 || out[len(out)-1].Name != noun {
+			out = append(out, family{Name: noun})
+		}
+		f := &out[len(out)-1]
+		f.Links = append(f.Links, link{Text: cmp.Or(verb, noun), Label: c.Short, URL: formPath(name) + "?back=/commands", Danger: c.Effect == Destroys})
+	}
+	return out
+}
+
+// form is a command with what was filled in.
+type form struct {
+	*Command
+	Path, Back  string
+	Inputs      []input
+	Text, Error string
+	call        Call
+	missing     error
+}
+
+// Destroys tells whether the form has to be confirmed.
+func (f *form) Destroys() bool { return f.Effect == Destroys }
+
+// Help returns the paragraphs of the command's help.
+func (f *form) Help() (out []part) {
+	for p := range strings.SplitSeq(f.Long, "\n\n") {
+		if strings.Contains("\n"+p, "\n  ") {
+			out = append(out, part{Text: p})
+		} else {
+			out = append(out, part{Prose: p})
+		}
+	}
+	return out
+}
+
+type input struct {
+	Field
+	Key, Label, Value string
+	Known             []string // values that there are
+}
+
+// values returns what was filled in: of a list, a value a line.
+func (in *input) values() (out []string) {
+	if !in.List && in.Value != "" {
+		return []string{in.Value}
+	}
+	return strings.FieldsFunc(in.Value, func(r rune) bool { return r == '\r' || r == '\n' })
+}
+
+// form returns that of the address, or refuses the visit. Nothing but its fields gets into the call.
+func (v *visit) form(values url.Values) *form {
+	c := v.conf.Commands.List()[strings.ReplaceAll(v.r.PathValue("command"), "/", " ")]
+	if c == nil {
+		v.refuse(http.StatusNotFound, "The console has no such command. Those that use the files or programs of a machine are for its terminal.")
+		return nil
+	}
+	if why := v.denial(c); why != "" {
+		v.refuse(http.StatusForbidden, why)
+		return nil
+	}
+	f := &form{Command: c, Path: formPath(c.Name), Back: within(values.Get("back"))}
+	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: actor(v.who, v.r), Secret: values.Get("secret")}
+	for i, field := range slices.Concat(c.Args, c.Flags) {
+		in := input{Field: field, Key: flagKey(field.Name), Label: strings.ReplaceAll(strings.ToLower(field.Name), "|", " or ")}
+		if i < len(c.Args) {
+			in.Key = argKey(i)
+		}
+		in.Value = values.Get(in.Key)
+		switch given := in.values(); {
+		case len(given) == 0 && in.Required:
+			f.missing = cmp.Or(f.missing, errors.New(in.Label+" is missing"))
+		case i < len(c.Args):
+			f.call.Args = append(f.call.Args, given...)
+		case len(given) > 0:
+			f.call.Flags[in.Name] = given
+		}
+		f.Inputs = append(f.Inputs, in)
+	}
+	var err error
+	if f.Text, err = v.conf.Commands.Text(f.call); err != nil {
+		f.Error = err.Error()
+	}
+	return f
+}
+
+// namesOf returns what a field of a command can name, as far as the status tells.
+func (v *visit) namesOf(command, field string) (names []string) {
+	switch strings.ToLower(field) {
+	case "node", "if-lost":
+		for _, n := range v.report.Nodes {
+			names = append(names, n.Name)
+		}
+	case "gateway", "home":
+		for _, g := range v.report.Gateways {
+			names = append(names, g.Name)
+		}
+	case "path", "volume:/path":
+		for _, o := range v.report.Volumes {
+			names = append(names, o.Name+":/")
+		}
+	case "pool":
+		for _, p := range v.report.Pools {
+			if !strings.HasPrefix(command, "address ") && !strings.HasPrefix(command, "dns ") { // theirs are of addresses
+				names = append(names, p.Name)
+			}
+		}
+	}
+	return names
+}
+
+func (v *visit) present(status int, f *form) {
+	v.look()
+	for i := range f.Inputs {
+		f.Inputs[i].Known = v.namesOf(f.Name, f.Inputs[i].Name)
+	}
+	v.show(status, "form", frame{Title: f.Name, Under: pageAt(f.Back), Detail: true, Body: f})
+}
+
+func (v *visit) showForm() {
+	if f := v.form(v.query); f != nil {
+		v.present(http.StatusOK, f)
+	}
+}
+
+func (v *visit) submit() {
+	if err := v.r.ParseForm(); err != nil {
+		v.refuse(http.StatusBadRequest, fmt.Sprintf("The form cannot be read, or is larger than %d KiB.", formMax>>10))
+		return
+	}
+	f := v.form(v.r.PostForm)
+	switch {
+	case f == nil:
+	case v.r.PostForm.Has("preview"):
+		v.present(http.StatusOK, f)
+	default:
+		if id, err := v.run(f); err != nil {
+			f.Error = err.Error()
+			v.present(http.StatusUnprocessableEntity, f)
+		} else {
+			http.Redirect(v.w, v.r, "/result/"+id, http.StatusSeeOther)
+		}
+	}
+}
+
+func (v *visit) run(f *form) (id string, err error) {
+	if f.missing != nil {
+		return "", f.missing
+	}
+	if f.Destroys() && !v.r.PostForm.Has("sure") {
+		return "", errors.New("nothing was done: confirm that this cannot be undone")
+	}
+	if f.Effect != Reads {
+		if err := v.confirm(f.Command); err != nil {
+			return "", fmt.Errorf("nothing was done: %w", err)
+		}
+	}
+	return v.start(f)
+}
+
+// confirm asks the masters whether the visitor still may: this node may not have heard the latest.
+func (v *visit) confirm(c *Command) error {
+	ctx, cancel := context.WithTimeout(v.r.Context(), confirmTimeout)
+	defer cancel()
+	if err := v.conf.Gate.Refresh(ctx); err != nil {
+		return fmt.Errorf("no leader answers: %w", err)
+	}
+	who, ok := v.conf.Gate.Who(v.token(v.r))
+	if !ok {
+		return errors.New("you were signed out")
+	}
+	v.who = who
+	if why := v.denial(c); why != "" {
+		return errors.New(why)
+	}
+	return nil
+}

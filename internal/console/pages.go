@@ -1,0 +1,163 @@
+package console
+
+// ofAddresses are the links of tables whose pools are not of disks.
+var ofAddresses = map[string]string{"pool": ""}
+
+// pages is all of them, in the order of the menu.
+var pages = []*page{
+	{Path: "/", Title: "Overview", template: "overview", body: (*visit).overview, charts: []string{"throughput", "requests", "latency"}},
+	{Path: "/charts", Title: "Charts", charts: allCharts},
+	{Path: "/events", Title: "Events", actions: []action{{"Search all 90 days", "events"}}, panels: []panel{
+		{title: "Latest events", make: (*visit).listEvents, empty: "Nothing has happened yet."},
+	}},
+
+	{Heading: "Storage", Path: "/nodes", Title: "Nodes", actions: []action{{"Invite a node", "node token"}}, panels: []panel{
+		{title: "Nodes", command: "node list", links: map[string]string{"name": "node"}},
+		{title: "Load", make: (*visit).listLoads},
+		{title: "Masters", make: (*visit).listMasters, actions: []action{{"Add a master", "node add"}}},
+		{title: "Gateways", command: "gateway list", every: seldom, empty: "No node has the role gateway."},
+	}},
+	{
+		Path: "/node", Title: "Node", under: "/nodes", charts: []string{"throughput", "latency", "disks", "syncs", "cpu", "memory"},
+		actions: []action{{"Drain", "node drain: {}"}, {"Undrain", "node undrain: {}"}, {"Remove", "node remove: {}"}},
+		panels: []panel{
+			{title: "Roles and disks", command: "node info: {}"},
+			{title: "How it stands", command: "why: node {}", every: often, actions: []action{{"What if it is lost?", "why: --if-lost={}"}}},
+		},
+	},
+	{
+		Path: "/gateway", Title: "Gateway", under: "/nodes", charts: []string{"iscsi", "nfs", "gateways"},
+		actions: []action{{"Drain", "gateway drain: {}"}, {"Undrain", "gateway undrain: {}"}},
+		panels:  []panel{{title: "What it serves", command: "gateway info: {}", every: seldom}},
+	},
+	{Path: "/disks", Title: "Disks", actions: []action{{"Scrub all", "disk scrub"}}, panels: []panel{
+		{title: "Disks", command: "disk list", empty: "No node has a disk yet."},
+		{title: "Load", make: (*visit).listDiskLoads},
+	}},
+	{
+		Path: "/disk", Title: "Disk", under: "/disks",
+		actions: []action{
+			{"Scrub", "disk scrub: {}"}, {"Drain", "disk drain: {}"}, {"Undrain", "disk undrain: {}"}, {"Label", "disk set: {}"},
+			{"Accept", "disk accept: {}"}, {"Remove", "disk remove: {}"},
+		},
+		panels: []panel{
+			{title: "How it stands", command: "why: disk {}", every: often, actions: []action{{"What if it is lost?", "why: --if-lost={}"}}},
+			{title: "What it holds", command: "disk info: {}"},
+		},
+	},
+	{Path: "/pools", Title: "Pools and groups", actions: []action{{"New pool", "pool create"}}, panels: []panel{
+		{title: "Pools", command: "pool list", each: []action{{"Change", "pool set: {pool}"}}},
+		{title: "Repair", command: "repair status", each: []action{{"Pause", "repair pause: {pool}"}, {"Resume", "repair resume: {pool}"}}},
+		{title: "Placement groups", make: (*visit).listGroups},
+	}},
+	{Path: "/pool", Title: "Pool", under: "/pools", actions: []action{{"Change", "pool set: {}"}, {"Delete", "pool delete: {}"}}, panels: []panel{
+		{title: "Policy and groups", command: "pool info: {}"},
+	}},
+	{Path: "/group", Title: "Placement group", under: "/pools", panels: []panel{
+		{title: "How it stands", command: "why: pg {}", every: often},
+	}},
+
+	{Heading: "Data", Path: "/volumes", Title: "Volumes", actions: []action{{"New volume", "volume create"}}, panels: []panel{
+		{title: "Volumes", command: "volume list", empty: "No volume yet. A volume is a tree of files that clients mount."},
+		{
+			title: "Snapshot schedules", command: "snapshot schedule list", every: seldom, empty: "No snapshots are taken by the clock.",
+			links: map[string]string{"name": "schedule"}, actions: []action{{"New schedule", "snapshot schedule add"}},
+		},
+	}},
+	{
+		Path: "/volume", Title: "Volume", under: "/volumes",
+		actions: []action{
+			{"Snapshot", "fs snapshot: {}:/"}, {"Export", "export add: {}:/"}, {"Share", "share add: {} {}:/"}, {"Change", "volume set: {}"}, {"Delete", "volume delete: {}"},
+		},
+		panels: []panel{
+			{title: "Size and layout", command: "volume info: {}"},
+			{title: "Quotas", command: "quota list: {}", every: seldom, actions: []action{{"Set a quota", "quota set: {}:/"}}},
+		},
+	},
+	{Path: "/schedule", Title: "Schedule", under: "/volumes", actions: []action{{"Remove", "snapshot schedule remove: {}"}}, panels: []panel{
+		{title: "Times and snapshots", command: "snapshot schedule list: {}", every: seldom},
+	}},
+	{Path: "/quotas", Title: "Quotas", actions: []action{{"Set a quota", "quota set"}}, panels: []panel{{
+		title: "Quotas", command: "quota list", every: seldom, empty: "No directory has a quota.",
+		each: []action{{"Change", "quota set: {path}"}, {"Remove", "quota remove: {path}"}},
+	}}},
+	{Path: "/images", Title: "Images", actions: []action{{"New image", "image create"}}, panels: []panel{
+		{title: "Images", command: "image list", every: seldom, empty: "No image yet. An image is a virtual disk, served by iSCSI or NBD."},
+	}},
+	{
+		Path: "/image", Title: "Image", under: "/images",
+		actions: []action{
+			{"Resize", "image resize: {}"}, {"Clone", "image clone: {}"}, {"Rename", "image rename: {}"}, {"Flatten", "image flatten: {}"},
+			{"Move", "image own: {}"}, {"Delete", "image delete: {}"},
+		},
+		panels: []panel{
+			{title: "Size and origin", command: "image info: {}", every: seldom},
+			{
+				title: "Snapshots", command: "image snapshot list: {}", every: seldom, actions: []action{{"New snapshot", "image snapshot create: {}@"}},
+				each: []action{{"Clone", "image clone: {snapshot}"}, {"Roll back", "image snapshot rollback: {snapshot}"}, {"Delete", "image snapshot delete: {snapshot}"}},
+			},
+		},
+	},
+
+	{Heading: "Serving", Path: "/targets", Title: "iSCSI targets", actions: []action{{"New target", "target create"}}, panels: []panel{
+		{title: "Targets", command: "target list", every: seldom, empty: "No target yet. A target serves images to initiators."},
+		{
+			title: "CHAP accounts", command: "target account list", every: seldom, actions: []action{{"New account", "target account add"}},
+			each: []action{{"Bind", "target account bind: {account}"}, {"Unbind", "target account unbind: {account}"}, {"Delete", "target account delete: {account}"}},
+		},
+	}},
+	{
+		Path: "/target", Title: "Target", under: "/targets",
+		actions: []action{{"Allow", "target acl allow: {}"}, {"Deny", "target acl deny: {}"}, {"Change", "target set: {}"}, {"Delete", "target delete: {}"}},
+		panels: []panel{{
+			title: "Logical units and sessions", command: "target info: {}", every: seldom,
+			actions: []action{{"Add a logical unit", "target lun add: {}"}, {"Settings for initiators", "target client-config: {}"}},
+			each:    []action{{"Change", "target lun set: {} {lun}"}, {"Remove", "target lun remove: {} {lun}"}},
+		}},
+	},
+	{Path: "/shares", Title: "Exports and shares", panels: []panel{
+		{
+			title: "NFS exports", command: "export list", every: seldom, empty: "Nothing is exported.",
+			actions: []action{{"New export", "export add"}}, each: []action{{"Remove", "export remove: {directory} --to={to}"}},
+		},
+		{
+			title: "SMB shares", command: "share list", every: seldom, empty: "Nothing is shared.",
+			actions: []action{{"New share", "share add"}}, each: []action{{"Remove", "share remove: {name}"}},
+		},
+		{title: "SMB server", command: "smb status", every: seldom, actions: []action{{"Enable", "smb enable"}, {"Disable", "smb disable"}}},
+		{title: "SMB users", command: "smb user list", every: seldom, actions: []action{{"New user", "smb user add"}}, each: []action{{"Remove", "smb user remove: {name}"}}},
+	}},
+	{Path: "/addresses", Title: "Addresses", actions: []action{{"New address", "address add"}}, panels: []panel{
+		{
+			title: "Floating addresses", command: "address list", every: often, links: ofAddresses, empty: "No address floats between gateways.",
+			each: []action{{"Move", "address move: {address}"}, {"Change", "address set: {address}"}, {"Remove", "address remove: {address}"}},
+		},
+		{title: "Names", command: "dns list", every: seldom, links: ofAddresses, actions: []action{{"New name", "dns add"}}, each: []action{{"Remove", "dns remove: {name}"}}},
+	}},
+	{Path: "/clients", Title: "Clients", panels: []panel{
+		{title: "What they do", make: (*visit).listClients, empty: "No client has read or written for ten minutes."},
+		{title: "Mounts and programs", make: (*visit).listSessions},
+		{title: "iSCSI sessions", command: "target session list", every: seldom, each: []action{{"Close", "target session close: {target} {session}"}}},
+		{title: "NFS clients", command: "export clients", every: seldom, each: []action{{"Evict", "export evict: {id}"}}},
+	}},
+	{Path: "/locks", Title: "Locks", panels: []panel{
+		{title: "Held and waited for", command: "lock list", every: seldom},
+	}},
+
+	{Heading: "Settings", Path: "/alerts", Title: "Alerts", actions: []action{{"Silence", "alert silence"}}, panels: []panel{{
+		title: "Receivers, alerts and silences", command: "alert list", every: often,
+		actions: []action{{"Add mail", "alert add mail"}, {"Add a webhook", "alert add webhook"}, {"Add a heartbeat", "alert add heartbeat"}, {"Timing", "alert set"}},
+		each:    []action{{"Test", "alert test: {receiver}"}, {"Remove", "alert remove: {receiver}"}, {"End", "alert unsilence: {silenced}"}},
+	}}},
+	{Path: "/access", Title: "Access", actions: []action{{"New user", "console user add"}}, panels: []panel{
+		{
+			title: "Users of the console", command: "console user list", every: often, empty: "Nobody has a password: one signs in by a link.",
+			actions: []action{{"Make the console read-only", "console read-only: on"}},
+			each:    []action{{"Role", "console user set: {user}"}, {"Password", "console user add: {user}"}, {"Remove", "console user remove: {user}"}},
+		},
+		{title: "Signed in", command: "console status", every: often, each: []action{{"Sign out", "console logout: {name}"}}},
+		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}}, each: []action{{"Revoke", "key revoke: {id}"}}},
+		{title: "Trust", command: "trust status", every: seldom, actions: []action{{"Encryption", "trust encrypt"}, {"Retire the secret", "trust retire-secret"}}},
+	}},
+	{Path: "/commands", Title: "All commands", template: "commands", body: (*visit).families},
+}

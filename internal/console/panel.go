@@ -1,0 +1,219 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// page is an entry of the menu, or the page of one thing under such an entry.
+type page struct {
+	Path, Title string
+	Heading     string // of the menu, before this entry
+	under       string
+	template    string           // "" for panels alone
+	body        func(*visit) any // for the template
+	actions     []action
+	charts      []string // by name; allCharts
+	panels      []panel
+}
+
+// Icon names the picture of a page in icons.svg.
+func (p *page) Icon() string { return cmp.Or(p.Path[1:], "overview") }
+
+// panel is a part of a page: the output of a command, or what is made like one.
+type panel struct {
+	title   string
+	command string // for parseCall; {} is what the page is about
+	every   time.Duration
+	make    func(*visit) (*Output, time.Time, error)
+	empty   string            // is said for a table without rows
+	links   map[string]string // by column, the kind of things in it; "" for none
+	actions []action
+	each    []action // for the rows of tables that have the {column} that it names
+}
+
+// How often an open page runs a command again.
+const (
+	ofStatus time.Duration = 0 // always: it needs nothing but the status
+	often                  = time.Second
+	seldom                 = 5 * time.Second // it opens a session, or little changes
+)
+
+// action leads to the form of a command.
+type action struct{ label, command string }
+
+// section is a panel as it is shown.
+type section struct {
+	ID, Title string
+	Command   string
+	Actions   []link
+	Parts     []part
+	Error     string
+	Note      string
+}
+
+// part has one of its fields.
+type part struct {
+	Text  string // whose lines and spaces matter
+	Prose string
+	Empty string
+	Table *table
+}
+
+// textPart keeps the spaces of what is indented or aligned, and of what is to be copied.
+func textPart(s string) part {
+	if strings.Contains(s, "  ") || strings.ContainsAny(s, "\t=") || strings.Contains(s, "-----") {
+		return part{Text: s}
+	}
+	return part{Prose: s}
+}
+
+// content is the Body of a page.
+type content struct {
+	Own      any
+	Charts   *charts
+	Sections []*section
+}
+
+func (v *visit) subject(string) string { return v.query.Get("name") }
+
+func (v *visit) showPage(p *page) {
+	f := frame{Title: p.Title, Under: p, Actions: v.actions(p.actions, v.subject), Live: true}
+	if p.under != "" {
+		if v.subject("") == "" {
+			http.Redirect(v.w, v.r, p.under, http.StatusSeeOther)
+			return
+		}
+		f.Title, f.Under, f.Detail = p.Title+" "+v.subject(""), pageAt(p.under), true
+	}
+	v.look()
+	c := &content{Sections: make([]*section, len(p.panels))}
+	f.Filters, f.Filter = !f.Detail && len(p.panels) > 0, v.query.Get("q")
+	jobs := []func(){}
+	if p.body != nil {
+		jobs = append(jobs, func() { c.Own = p.body(v) })
+	}
+	if p.charts != nil {
+		jobs = append(jobs, func() { c.Charts = v.charts(p.charts) })
+	}
+	for i := range p.panels {
+		jobs = append(jobs, func() { c.Sections[i] = v.section(&p.panels[i]) })
+	}
+	if err := together(jobs...); err != nil {
+		v.refuse(http.StatusInternalServerError, err.Error())
+		return
+	}
+	c.Sections = slices.DeleteFunc(c.Sections, func(s *section) bool { return s == nil })
+	f.Body = c
+	v.show(http.StatusOK, cmp.Or(p.template, "panels"), f)
+}
+
+// together runs functions at the same time, each contained.
+func together(fs ...func()) error {
+	errs := make([]error, len(fs))
+	var wg sync.WaitGroup
+	for i, f := range fs {
+		wg.Go(func() { errs[i] = contain(func() error { f(); return nil }) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// pageAt returns the entry of the menu that an address belongs to, nil if none.
+func pageAt(address string) *page {
+	path, _, _ := strings.Cut(address, "?")
+	for _, p := range pages {
+		if p.Path == path && p.under != "" {
+			return pageAt(p.under)
+		} else if p.Path == path {
+			return p
+		}
+	}
+	return nil
+}
+
+// section returns nil for what the visitor may not see.
+func (v *visit) section(p *panel) *section {
+	s := &section{ID: strings.ReplaceAll(strings.ToLower(p.title), " ", "-"), Title: p.title, Actions: v.actions(p.actions, v.subject)}
+	source := p.make
+	if p.command != "" {
+		call := parseCall(p.command, v.subject)
+		if v.denial(v.conf.Commands.List()[call.Name]) != "" {
+			return nil
+		}
+		s.Command = call.words()
+		source = func(v *visit) (*Output, time.Time, error) { return v.read(call, p.every) }
+	}
+	out, at, err := source(v)
+	switch {
+	case err != nil && !v.led():
+		s.Parts = []part{{Empty: "Not known while no leader answers."}}
+	case errors.Is(err, errNoAnswer):
+		s.Parts = []part{{Empty: "Waiting for the cluster to answer."}}
+	case err != nil:
+		s.Error = err.Error()
+	default:
+		if time.Since(at) > staleAfter || !v.led() && !at.After(v.knownAt.Add(fresh)) {
+			s.Note = "As last known, at " + at.Format(time.DateTime) + "."
+		}
+		v.fill(s, p, out)
+	}
+	return s
+}
+
+// words is a call of pages.go, for people.
+func (c Call) words() string {
+	words := append([]string{"ashlar", c.Name}, c.Args...)
+	for flag, values := range c.Flags {
+		words = append(words, "--"+flag, values[0])
+	}
+	return strings.Join(words, " ")
+}
+
+// read runs a command for a page.
+func (v *visit) read(call Call, every time.Duration) (*Output, time.Time, error) {
+	if v.known == nil {
+		return nil, time.Time{}, errNoAnswer
+	}
+	call.Status = v.known.Status
+	run := func(ctx context.Context) (*Output, error) {
+		out := &Output{}
+		return out, v.conf.Commands.Run(ctx, call, out)
+	}
+	if every == ofStatus {
+		out, err := run(v.r.Context())
+		return out, v.knownAt, err
+	}
+	return recall(v, fmt.Sprintf("%s %q %q", call.Name, call.Args, call.Flags), v.needsLeader(every), run)
+}
+
+func (v *visit) fill(s *section, p *panel, out *Output) {
+	tables := 0
+	for _, b := range out.blocks {
+		if b.columns == nil {
+			if text := strings.Trim(string(b.text), "\n"); text != "" {
+				s.Parts = append(s.Parts, textPart(text))
+			}
+			continue
+		}
+		tables++
+		switch t := v.table(p, fmt.Sprint(s.ID, tables), b); {
+		case len(b.rows) == 0:
+			s.Parts = append(s.Parts, part{Empty: cmp.Or(p.empty, "None.")})
+		case t.Total == 0:
+			s.Parts = append(s.Parts, part{Empty: "Nothing here passes the filter."})
+		default:
+			s.Parts = append(s.Parts, part{Table: t})
+		}
+	}
+	if out.cut {
+		s.Note = "This is only the beginning: the command shows all of it."
+	}
+}

@@ -1,0 +1,147 @@
+package console
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"html"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// visitor uses the console of a node as a browser without scripts does.
+type visitor struct {
+	*cluster
+	http *http.Client
+	base string
+}
+
+func (c *cluster) visitor(node string) *visitor {
+	jar, _ := cookiejar.New(nil)
+	return &visitor{c, &http.Client{Jar: jar, Timeout: patience}, c.url(node)}
+}
+
+// link signs in by a link. Arguments are more of `ashlar console login`.
+func (v *visitor) link(args ...string) (token string) {
+	v.t.Helper()
+	_, token, _ = strings.Cut(strings.TrimSpace(v.ashlar(append([]string{"console", "login"}, args...)...)), "link=")
+	v.send("/sign-in", http.StatusOK, "Sign out", "link", token)
+	return token
+}
+
+var tags = regexp.MustCompile(`<[^>]*>`)
+
+func textOf(page string) string { return html.UnescapeString(tags.ReplaceAllString(page, "")) }
+
+// expect waits until a page has some texts, and returns its text.
+func (v *visitor) expect(path string, wants ...string) (text string) {
+	v.t.Helper()
+	for _, want := range wants {
+		v.poll(path+" has "+want, func() bool {
+			page, _ := read(v.http.Get(v.base + path))
+			text = textOf(page)
+			return strings.Contains(text, want)
+		})
+	}
+	return text
+}
+
+// send posts a form, of names and values in turn, and returns the text of what comes of it.
+func (v *visitor) send(path string, status int, want string, fields ...string) string {
+	v.t.Helper()
+	form := url.Values{}
+	for i := 0; i < len(fields); i += 2 {
+		form.Add(fields[i], fields[i+1])
+	}
+	r, err := v.http.PostForm(v.base+path, form)
+	page, got := read(r, err)
+	if strings.Contains(page, ">Running<") { // the machine is slow
+		return v.expect(r.Request.URL.Path, want)
+	}
+	text := textOf(page)
+	if got != status || !strings.Contains(text, want) {
+		v.t.Fatalf("%s %q: want %d and %q, got %d: %s", path, fields, status, want, got, strings.Join(strings.Fields(text), " "))
+	}
+	return text
+}
+
+func (v *visitor) run(command string, fields ...string) string {
+	v.t.Helper()
+	return v.send("/run/"+strings.ReplaceAll(command, " ", "/"), http.StatusOK, "Done", fields...)
+}
+
+func (c *cluster) logged(pattern string) {
+	c.t.Helper()
+	c.poll("an event is like "+pattern, func() bool { return regexp.MustCompile(pattern).MatchString(c.ashlar("events")) })
+}
+
+func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
+	const password = "correct horse"
+	c := start(t)
+	root, alice := c.visitor("n1"), c.visitor("n1")
+	alice.send("/run/volume/create", http.StatusOK, "No password?", "arg1", "never")
+	alice.send("/sign-in", http.StatusForbidden, "link was used", "link", root.link("n1"))
+
+	root.run("console user add", "arg1", "alice", "secret", password)
+	root.run("volume create", "arg1", "scratch")
+	alice.send("/sign-in", http.StatusForbidden, "is wrong", "name", "alice", "password", "battery staple")
+	alice.send("/sign-in", http.StatusOK, "alice, viewer", "name", "alice", "password", password)
+	alice.base = c.url("n2") // as when a floating address has moved
+	if text := alice.expect("/volumes", "scratch") + alice.expect("/access", "Trust"); regexp.MustCompile("New volume|Users of").MatchString(text) {
+		t.Errorf("a viewer is shown %s", text)
+	}
+	alice.send("/run/repair/pause", http.StatusForbidden, "takes the role operator")
+
+	c.ashlar("console", "user", "set", "alice", "--role", "operator")
+	alice.expect("/", "alice, operator")
+	alice.run("repair pause", "arg1", "default")
+	c.logged(`node:n2.* pool default .*\[console alice from 127.0.0.1 ashlar repair pause default\]`)
+	alice.expect("/", "Making copies in pool default: paused")
+	alice.send("/run/volume/delete", http.StatusForbidden, "takes the role admin", "arg1", "scratch", "sure", "on")
+
+	root.send("/run/volume/delete", http.StatusUnprocessableEntity, "confirm", "arg1", "scratch")
+	root.run("volume delete", "arg1", "scratch", "sure", "on")
+	if out := c.ashlar("volume", "list"); strings.Contains(out, "scratch") || strings.Contains(out, "never") {
+		t.Errorf("the volumes are\n%s", out)
+	}
+	root.run("image create", "arg1", "vm", "--size", "1GiB")
+	root.run("target create", "arg1", target, "--lun", "vm", "--allow", "127.0.0.1\r\n127.0.0.2\r\n")
+	c.logged(`\[console \S+@\S+ from 127.0.0.1 ashlar target create \S+ --allow 127.0.0.1 --allow 127.0.0.2 --lun vm\]`)
+	c.ashlar("fs", "cp", "doc.go", "main:/file")
+	root.run("fs rm", "arg1", "main:/file", "sure", "on")
+	c.logged(`ashlar fs rm main:/file`)
+
+	// A key is shown, and is in no file of the node.
+	file := filepath.Join(t.TempDir(), "laptop.toml")
+	text := root.run("key create", "arg1", "laptop", "--admin", "true", "--output", file)
+	if _, err := os.Stat(file); err == nil {
+		t.Error("the node has written", file)
+	}
+	check(t, os.WriteFile(file, []byte(regexp.MustCompile(`(?s)# How to reach.*'''`).FindString(text)), 0o600))
+	guest := c.visitor("n3")
+	guest.link("n3", "--cluster", file)
+	c.ashlar("key", "revoke", "laptop")
+	guest.expect("/", "No password?")
+
+	root.run("console read-only", "arg1", "on")
+	root.expect("/", "· read-only")
+	root.send("/run/console/read-only", http.StatusForbidden, "is read-only", "arg1", "off")
+	root.run("why", "--if-lost", "n2")
+	c.ashlar("console", "user", "remove", "alice")
+	alice.expect("/", "No password?")
+	if log, _ := os.ReadFile(filepath.Join(c.Dir, "n1", "log")); strings.Contains(c.ashlar("events")+string(log), password) {
+		t.Error("a log has the password")
+	}
+
+	authority := x509.NewCertPool()
+	authority.AppendCertsFromPEM([]byte(c.ashlar("trust", "authority")))
+	secure := c.visitor("n3")
+	secure.base, secure.http.Transport = strings.Replace(secure.base, "http", "https", 1), &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authority}}
+	secure.expect("/", "No password?")
+	secure.link("n3", "--role", "viewer")
+}
