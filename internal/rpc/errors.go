@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"syscall"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -68,6 +69,12 @@ func kindOf(err error) ashlar.Kind {
 
 // garbled tells whether a connection has ended because of what came over it.
 func garbled(err error) bool { return kindOf(err) == ashlar.Corrupt || errors.Is(err, errForged) }
+
+// hungUp tells whether the peer has gone. A command that has its answer from one master does not
+// wait for its handshakes with the others.
+func hungUp(err error) bool {
+	return errors.Is(cutShort(err), errCutShort) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}
 
 func cut(s string, n int) string {
 	if len(s) > n {

@@ -189,7 +189,7 @@ func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 		s.mu.Unlock()
 		share.close()
 		_ = c.Close()
-		if err != nil && !slot.Evicted() {
+		if err != nil && !slot.Evicted() && !hungUp(err) {
 			s.garbage(c.RemoteAddr().String(), "connection refused", err)
 		}
 		slot.Release()
