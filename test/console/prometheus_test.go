@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/test/devup"
@@ -108,6 +109,7 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 		t.Fatal("the board is empty")
 	}
 	variables := strings.NewReplacer("$cluster", "berlin", "$__rate_interval", "5m")
+	want(fmt.Sprint(`min(timestamp(ashlar_build_info)) * 1000 > `, time.Now().UnixMilli())) // n3 may have done all the work
 	c.dev("kill", "n3")
 	for _, p := range board.Panels {
 		for _, q := range p.Targets {
