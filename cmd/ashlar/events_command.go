@@ -36,7 +36,9 @@ func loggedCommand(c *cobra.Command, args []string) string {
 	c.Flags().Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
-			values = list.GetSlice()
+			if values = list.GetSlice(); len(values) == 0 {
+				values = []string{""}
+			}
 		}
 		for _, v := range values {
 			switch {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -173,6 +174,9 @@ func (s *State) taken() map[string]bool {
 
 // addConsoles gives every node an address for its console: the first node first, unless that is "".
 func (s *State) addConsoles(first string, kept ports) error {
+	if a, err := netip.ParseAddrPort(first); first != "" && (err != nil || a.Port() == 0) {
+		return ashlar.E("dev up", ashlar.Invalid, first, errors.New("--console wants an address and a port, such as 127.0.0.1:9425"))
+	}
 	for i := range s.Nodes {
 		switch n := &s.Nodes[i]; {
 		case i == 0 && first != "":

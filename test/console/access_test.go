@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"html"
+	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
@@ -144,4 +145,38 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	secure.base, secure.http.Transport = strings.Replace(secure.base, "http", "https", 1), &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authority}}
 	secure.expect("/", "No password?")
 	secure.link("n3", "--role", "viewer")
+}
+
+func TestANodeWaitsForItsPortAndThenDoesADaysWork(t *testing.T) {
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	c := start(t, "--console", other.Addr().String(), "--gateways", "2")
+	if _, err := c.try("", "console", "login", "n1"); err == nil || !strings.Contains(err.Error(), "in use") {
+		t.Errorf("a link to another's port: %v", err)
+	}
+	other.Close()
+	v := c.visitor("n1")
+	v.expect("/", "No password?")
+	v.link("n1")
+	for _, step := range []struct{ command, fields, page, want string }{
+		{"pool create", "arg1 fast --replicas 3", "/pools", "fast"},
+		{"disk set", "arg1 1 --labels nvme", "/disks", "nvme"},
+		{"disk set", `arg1 1 --labels ""`, "/events", "ashlar disk set 1 --labels ''"},
+		{"disk scrub", "", "/events", "ashlar disk scrub"},
+		{"gateway drain", "arg1 n2", "/nodes", "drained"},
+		{"image create", "arg1 vm --size 1GiB", "/images", "default/vm"},
+		{"image snapshot create", "arg1 default/vm@one", "/image?name=vm", "vm@one"},
+		{"image clone", "arg1 default/vm@one arg2 copy", "/images", "default/copy"},
+		{"target create", "arg1 " + target + " --lun copy", "/targets", target},
+		{"target lun set", "arg1 " + target + " arg2 1 --read-only true", "/target?name=" + target, "read-only"},
+		{"target account add", "arg1 host1 secret twelve-letters", "/targets", "host1"},
+		{"snapshot schedule add", "arg1 nightly arg2 main:/ --every 1d --keep 7d", "/volumes", "nightly"},
+		{"share add", "arg1 projects arg2 main:/", "/shares", "projects"},
+		{"alert silence", "arg1 n3 arg2 2h", "/alerts", "silenced"},
+		{"node token", "--valid 1m", "/events", "ashlar node token"},
+	} {
+		v.run(step.command, strings.Fields(step.fields)...)
+		v.expect(step.page, step.want)
+	}
+	v.send("/run/events", http.StatusOK, "pool fast created", "--kind", "pool")
 }

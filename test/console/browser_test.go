@@ -7,6 +7,7 @@ import (
 	"image/png"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -114,6 +115,9 @@ var tour = [][2]string{
 	{"alerts", "nobody is told"}, {"access", "127.0.0.1"}, {"commands", "undrain"}, {"run/export/add", "ashlar export add"}, {"sign-in", "Password"},
 }
 
+// samples have between them the parts that pages are made of. Inspecting one takes a second.
+var samples = []string{"", "node", "quotas", "target", "run/export/add", "sign-in"}
+
 func TestEveryPageInABrowser(t *testing.T) {
 	c := furnished(t)
 	b := c.browse("n1")
@@ -123,8 +127,9 @@ func TestEveryPageInABrowser(t *testing.T) {
 		if got := b.Eval(`document.querySelector("#markup, .error")?.outerHTML ?? ""`); got != "" {
 			t.Errorf("/%s has %s", stop[0], got)
 		}
-		name, _, _ := strings.Cut(stop[0], "?")
-		inspect(t, b, "page/"+name, screens[i%2])
+		if name, _, _ := strings.Cut(stop[0], "?"); *pictures != "" || slices.Contains(samples, name) {
+			inspect(t, b, "page/"+name, screens[i%2])
+		}
 	}
 	b.Eval(`document.querySelector("label").remove()`)
 	if len(b.Barriers()) == 0 {
