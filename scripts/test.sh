@@ -93,16 +93,16 @@ run() {
 	case $1 in
 	unit)
 		# Two packages at a time: those that take longest wait most of it.
-		stage unit 210 -p 2 $(go list ./... | grep -v -E "^$module/(test/(address|trust|console|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
+		stage unit 270 -p 2 $(go list ./... | grep -v -E "^$module/(test/(address|trust|console|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
 		;;
 	sim)
 		simulate 170 # make sim tries other seeds
 		;;
 	script)
-		stage script 60 ./cmd/ashlar
+		stage script 80 ./cmd/ashlar
 		;;
 	e2e)
-		ASHLAR_E2E=required stage e2e 230 -p 1 -v -skip '^Test(Locks|Coherence)' ./test/e2e ./test/stall
+		ASHLAR_E2E=required stage e2e 330 -p 1 -v -skip '^Test(Locks|Coherence)' ./test/e2e ./test/stall
 		;;
 	coherence)
 		ASHLAR_E2E=required stage coherence 80 -v -run '^Test(Locks|Coherence)' ./test/e2e

@@ -114,7 +114,10 @@ func next(err error) string {
 	case ashlar.Unreachable, ashlar.Timeout, ashlar.NotLeader, ashlar.NotReady:
 		return "is a majority of the masters running? `ashlar status` shows which answer. A local cluster: `ashlar dev status --dir DIR`; a service: `systemctl status ashlar` on each"
 	case ashlar.Auth:
-		return "on a node `ashlar key list` shows what each key may do, and `ashlar key create` writes a client file with a new one"
+		if said := err.Error(); strings.Contains(said, "key ") || strings.Contains(said, "certificate") { // a refusal comes as text
+			return "on a node `ashlar key list` shows what each key may do, and `ashlar key create` writes a client file with a new one"
+		}
+		return "the secret is not this cluster's: `ashlar key create` on one of its nodes writes a client file"
 	case ashlar.WrongCluster:
 		return "another cluster answers at these addresses: check masters in the client file"
 	case ashlar.Quota:
