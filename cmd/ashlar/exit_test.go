@@ -46,7 +46,7 @@ func TestEveryErrorHasItsExitStatus(t *testing.T) {
 func TestErrorsSayWhatToDoNext(t *testing.T) {
 	for kind, want := range map[ashlar.Kind]string{
 		ashlar.Unreachable:  "dev status",
-		ashlar.Auth:         "copy secret",
+		ashlar.Auth:         "ashlar key create",
 		ashlar.WrongCluster: "check masters",
 		ashlar.NoSpace:      "add a disk",
 	} {
