@@ -26,6 +26,7 @@ type offer struct {
 	fixed  map[string]string // flags that it is always given
 	args   string            // in place of those of its usage
 	secret string            // what it reads by readSecret
+	noFile bool              // it would take VOLUME:/PATH, and tell who is no admin of any file
 	silent bool              // the masters make no event of it, so the console does
 }
 
@@ -102,21 +103,21 @@ var offers = map[string]offer{
 	"image create":            {grant: changes, flags: "size block-size"},
 	"image delete":            {grant: destroys, flags: "force"},
 	"image flatten":           {grant: changes},
-	"image info":              {grant: shows},
+	"image info":              {grant: shows, noFile: true},
 	"image list":              {grant: shows},
 	"image own":               {grant: operates, flags: "auto"},
 	"image rename":            {grant: changes},
 	"image resize":            {grant: changes, flags: "shrink"},
-	"image snapshot create":   {grant: operates},
+	"image snapshot create":   {grant: operates, noFile: true},
 	"image snapshot delete":   {grant: destroys},
-	"image snapshot list":     {grant: shows},
+	"image snapshot list":     {grant: shows, noFile: true},
 	"image snapshot rollback": {grant: destroys},
 
 	"key create": {grant: changes, flags: "volume images read-only squash from admin encrypt", fixed: map[string]string{"output": "-"}},
 	"key list":   {grant: confides, flags: "all"},
 	"key revoke": {grant: destroys, flags: "force"},
 
-	"lock list": {grant: shows, args: "[LOCK]..."},
+	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
 
 	"node add":     {grant: changes, flags: "learner"},
 	"node drain":   {grant: operates},
@@ -190,5 +191,5 @@ var offers = map[string]offer{
 	"volume list":   {grant: shows},
 	"volume set":    {grant: changes, flags: "rename " + layoutFlagNames},
 
-	"why": {grant: shows, args: "[node|disk|pg|image] [NAME]", flags: "if-lost groups"},
+	"why": {grant: shows, noFile: true, args: "[node|disk|pg|image] [NAME]", flags: "if-lost groups"},
 }

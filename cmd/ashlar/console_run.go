@@ -131,6 +131,9 @@ func (cc consoleCommands) prepare(call console.Call, out io.Writer) (*global, *c
 	if i := slices.IndexFunc(call.Args, func(a string) bool { return strings.HasPrefix(a, "-") }); i >= 0 {
 		err = usagef("%q begins with a dash: the command line would take it for a flag", call.Args[i])
 	}
+	if o.noFile && strings.Contains(strings.Join(call.Args, ""), ":") {
+		err = usagef("the console tells nothing of files in volumes: run `ashlar %s` on a terminal", call.Name)
+	}
 	g.command = loggedCommand(c, call.Args)
 	return g, c, err
 }

@@ -85,7 +85,7 @@ func TestConsoleHasEveryCommandOrSaysWhyNot(t *testing.T) {
 	}
 }
 
-func TestConsoleCommandsLeaveTheNodesFilesAlone(t *testing.T) {
+func TestConsoleCommandsLeaveFilesAlone(t *testing.T) {
 	dir := t.TempDir()
 	for _, c := range []struct {
 		call console.Call
@@ -97,6 +97,8 @@ func TestConsoleCommandsLeaveTheNodesFilesAlone(t *testing.T) {
 		{console.Call{Name: "quota get", Args: []string{dir}}, "write VOLUME:/path"},
 		{console.Call{Name: "quota get", Args: []string{dir + "/missing"}}, "write VOLUME:/path"},
 		{console.Call{Name: "why", Args: []string{dir}}, "say what"},
+		{console.Call{Name: "why", Args: []string{"image", "main:/private"}}, "nothing of files"},
+		{console.Call{Name: "image info", Args: []string{"main:/private"}}, "nothing of files"},
 	} {
 		if err := (consoleCommands{}).Run(t.Context(), c.call, &console.Output{}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v, want %q", c.call, err, c.want)

@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/activity"
 	"github.com/ashlarfs/ashlar/internal/console/access"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestWhoIsLetIn(t *testing.T) {
@@ -135,4 +136,20 @@ func TestPagesShareAnswersAndOutwaitNone(t *testing.T) {
 			t.Error(a.err)
 		}
 	})
+}
+
+func TestTheEndOfALongLogIsFoundByFewQuestions(t *testing.T) {
+	const looked = 1000 // by the leader, for one answer
+	for _, last := range []uint64{0, 1, looked, looked + 1, 196_608, 50_000_000} {
+		asked := 0
+		got, err := lastEvent(t.Context(), func(_ context.Context, q, reply wire.Message) error {
+			after := q.(*wire.ListEvents).After
+			*reply.(*wire.EventsPage) = wire.EventsPage{Last: max(after, min(after+looked, last)), More: after+looked < last}
+			asked++
+			return nil
+		})
+		if got != last || err != nil || asked > 33 {
+			t.Errorf("%d for %d, after %d questions: %v", got, last, asked, err)
+		}
+	}
 }

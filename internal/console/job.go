@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	jobsMax    = 8  // that run at once, of one name
-	resultsMax = 64 // that are kept
-	resultKept = 10 * time.Minute
+	jobsMax     = 8  // that run at once, of one name
+	resultsMax  = 64 // that are kept
+	resultKept  = 10 * time.Minute
+	readTimeout = time.Minute // of a command that changes nothing
 	// jobWait is how long a form waits for its command, to show a failure where it can be mended.
 	jobWait = 5 * time.Second
 )
@@ -87,6 +88,9 @@ func (v *visit) start(f *form) (string, error) {
 		defer close(j.done)
 		ctx, cancel := context.WithCancel(c.ctx)
 		defer cancel()
+		if f.Effect == Reads {
+			defer time.AfterFunc(readTimeout, cancel).Stop()
+		}
 		j.err = contain(func() error { return c.conf.Commands.Run(ctx, f.call, &j.out) })
 		if f.Effect != Reads {
 			c.conf.Logger.Info("a command was run", "by", f.call.By, "command", j.text, "failed", j.err != nil)

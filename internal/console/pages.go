@@ -7,7 +7,7 @@ var ofAddresses = map[string]string{"pool": ""}
 var pages = []*page{
 	{Path: "/", Title: "Overview", template: "overview", body: (*visit).overview, charts: []string{"throughput", "requests", "latency"}},
 	{Path: "/charts", Title: "Charts", charts: allCharts},
-	{Path: "/events", Title: "Events", actions: []action{{"Search all 90 days", "events"}}, panels: []panel{
+	{Path: "/events", Title: "Events", actions: []action{{"Search older ones", "events: --since=7d"}}, panels: []panel{
 		{title: "Latest events", make: (*visit).listEvents, empty: "Nothing has happened yet."},
 	}},
 

@@ -72,7 +72,7 @@ func (p *Port) serve(ctx context.Context, ln net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	begun := &begun{Listener: ln, conns: make(chan net.Conn), done: ctx.Done()}
 	s := &http.Server{
-		Handler: p.Handler, ReadTimeout: requestTimeout, WriteTimeout: replyTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerMax,
+		Handler: http.HandlerFunc(p.handle), ReadTimeout: requestTimeout, WriteTimeout: replyTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerMax,
 		ErrorLog:    slog.NewLogLogger(p.Logger.Handler(), slog.LevelDebug), // of every browser that doubts the certificate
 		BaseContext: func(net.Listener) context.Context { return ctx },
 		ConnContext: withSlot,
@@ -88,6 +88,14 @@ func (p *Port) serve(ctx context.Context, ln net.Listener) error {
 	return socket.NewAcceptor(p.Connections, p.Connections, socket.NewLog(p.Logger)).Serve(ctx, ln, func(c net.Conn, slot *socket.Slot) {
 		wg.Go(func() { begun.await(ctx, &conn{Conn: c, r: bufio.NewReaderSize(c, 1), slot: slot}, secure) })
 	})
+}
+
+// handle keeps a fault of the handler from being lost among what the server logs of its clients.
+func (p *Port) handle(w http.ResponseWriter, r *http.Request) {
+	if err := contain(func() error { p.Handler.ServeHTTP(w, r); return nil }); err != nil {
+		p.Logger.Error("a request failed", "path", r.URL.Path, "err", err)
+		panic(http.ErrAbortHandler)
+	}
 }
 
 // begun is a listener of connections whose first byte has come.

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -119,6 +120,13 @@ func (v *visit) latestEvents() ([]client.Event, time.Time, error) {
 		v.eventsMu.Lock()
 		defer v.eventsMu.Unlock()
 		t := &v.events
+		if t.after == 0 {
+			last, err := lastEvent(ctx, v.conf.Cluster.Call)
+			if err != nil {
+				return nil, err
+			}
+			t.after = last - min(last, eventsKept)
+		}
 		for e, err := range client.ReadEvents(ctx, client.EventQuery{After: t.after}, v.conf.Cluster.Call) {
 			if err != nil {
 				return nil, err
@@ -129,4 +137,23 @@ func (v *visit) latestEvents() ([]client.Event, time.Time, error) {
 		slices.Reverse(out)
 		return out, nil
 	})
+}
+
+// lastEvent finds the number of the newest event by halving: the log is read only forwards, and may be long.
+func lastEvent(ctx context.Context, call func(ctx context.Context, q, reply wire.Message) error) (uint64, error) {
+	low, high := uint64(0), uint64(math.MaxUint32)
+	for after := low; low < high; after = low + (high-low)/2 {
+		var page wire.EventsPage
+		switch err := call(ctx, &wire.ListEvents{After: after, Since: math.MaxInt64}, &page); {
+		case err != nil:
+			return 0, err
+		case page.Last <= after:
+			high = after
+		case !page.More:
+			return page.Last, nil
+		default:
+			low = page.Last
+		}
+	}
+	return low, nil
 }
