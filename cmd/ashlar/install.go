@@ -100,8 +100,8 @@ func runInstall(ctx context.Context, g *global, o installOptions) error {
 		return hintf(ashlar.E("install", ashlar.Exist, serveFile, nil), "edit it, or remove it first to begin anew")
 	}
 	if o.guest != nil { // as late as can be: the token is used up
-		if secret, err = o.guest.Join(ctx, s.Name, config.TrustFile(s.Data)); err != nil {
-			return anotherToken(err)
+		if secret, err = o.useToken(ctx, s); err != nil {
+			return err
 		}
 	}
 	if err := writeNew(secretFile, append(slices.Clone(secret), '\n'), 0o600, secret); err != nil {
@@ -116,10 +116,8 @@ func runInstall(ctx context.Context, g *global, o installOptions) error {
 	if _, err := config.LoadServe(serveFile); err != nil {
 		return errors.Join(err, os.Remove(serveFile))
 	}
-	for _, d := range append(o.disks, o.data) {
-		if err := os.MkdirAll(d, 0o755); err != nil {
-			return err
-		}
+	if err := o.makeDirs(); err != nil {
+		return err
 	}
 	if g.json {
 		return printJSON(g.Out, map[string]string{"config": serveFile, "client": clientFile, "secret": secretFile, "cluster": s.Cluster.String()})
@@ -131,6 +129,28 @@ func runInstall(ctx context.Context, g *global, o installOptions) error {
 	g.sayf("cluster %s\nwritten: %s, %s and %s\nnext: %s", s.Cluster, serveFile, clientFile, secretFile, start)
 	if o.cluster == "" {
 		g.sayf("then, for each other machine: `ashlar node token` here, and `ashlar install --join TOKEN` there")
+	}
+	return nil
+}
+
+// useToken gets the node's certificate and the secret, unless its directories are of no use.
+func (o *installOptions) useToken(ctx context.Context, s *config.Serve) (secret []byte, err error) {
+	file := config.TrustFile(s.Data)
+	if _, err := enrol.Open(file, s.Cluster, s.Name, nil); errors.Is(err, ashlar.WrongCluster) {
+		return nil, hintf(err, "a node of another cluster has this directory: name another by --data")
+	}
+	if err := o.makeDirs(); err != nil {
+		return nil, err
+	}
+	secret, err = o.guest.Join(ctx, s.Name, file)
+	return secret, anotherToken(err)
+}
+
+func (o *installOptions) makeDirs() error {
+	for _, d := range append(o.disks, o.data) {
+		if err := os.MkdirAll(d, 0o755); err != nil {
+			return err
+		}
 	}
 	return nil
 }

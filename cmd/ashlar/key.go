@@ -168,7 +168,7 @@ name is free for a new key.
 
 node:NAME withdraws the keys of a node, whose machine or disk has left your
 hands. A node that is still part of the cluster takes --force: to the others
-it is then as if it had died.
+it is then as if it had died. A master that the majority needs is refused.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key revoke laptop
@@ -199,6 +199,10 @@ func runKeyRevoke(ctx context.Context, g *global, a *admin, name string, force b
 	h := named[len(named)-1].Holder
 	if slices.ContainsFunc(named, func(k wire.Key) bool { return k.Holder.ID == t.keys.Caller.ID }) {
 		return hintf(usagef("%v is the key of this command", h), "revoke it with another that administers, or as root on another node")
+	}
+	if h.Kind == wire.HolderNode && !t.majorityWithout(h.Name) {
+		return hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New(noMajority)),
+			"first bring back the masters that are away, or add others by `ashlar node add`")
 	}
 	if h.Kind == wire.HolderNode && slices.Contains(t.nodes, h.Name) && !force {
 		return hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New("the node is part of the cluster")),

@@ -132,6 +132,9 @@ A new machine joins by "ashlar install --join TOKEN".
 			if _, err := guest.Join(c.Context(), s.Name, config.TrustFile(s.Data)); err != nil {
 				return anotherToken(err)
 			}
+			if g.json {
+				return printJSON(g.Out, map[string]string{"name": s.Name, "cluster": s.Cluster.String()})
+			}
 			g.sayf("%s is let in from its next start", s.Name)
 			return nil
 		},

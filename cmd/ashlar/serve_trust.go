@@ -21,7 +21,7 @@ import (
 func (n *node) openRing() (err error) {
 	n.ring, err = enrol.Open(config.TrustFile(n.conf.Data), n.conf.Cluster, n.conf.Name, n.conf.Secret)
 	if errors.Is(err, ashlar.Corrupt) {
-		return hintf(err, "run `ashlar node token` on another node, and `ashlar node join TOKEN` here")
+		return hintf(err, "run `ashlar node token` on another node, and `ashlar node join TOKEN` here; on a cluster's only master remove the file")
 	}
 	if err != nil {
 		return explainStart(err, n.conf.Data)

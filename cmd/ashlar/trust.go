@@ -196,12 +196,31 @@ their secret file: what the masters store is sealed under it.
 	return c
 }
 
+// noMajority is what no --force overrides: it takes a leader to let a node in again.
+const noMajority = "too few masters would be left to have a leader, or to let the others in again"
+
+// majorityWithout tells whether most masters are up, have a certificate, and are not that node.
+func (t *trustInfo) majorityWithout(node string) bool {
+	var voters, left int
+	for _, m := range t.status.Masters {
+		if m.Learner {
+			continue
+		}
+		if voters++; m.Alive && m.Name != node && !slices.Contains(t.Uncertified, m.Name) {
+			left++
+		}
+	}
+	return left > voters/2
+}
+
 // mayRetire says whom retiring the secret would shut out.
 func (t *trustInfo) mayRetire(force bool) error {
 	busy := func(why string) error { return ashlar.E("retire secret", ashlar.Busy, "", errors.New(why)) }
 	switch {
 	case t.keys.Caller.Kind == wire.HolderSecret:
 		return hintf(busy("this command has come in by it"), "run `ashlar key create ops --admin`, and this again with --cluster ops.toml")
+	case !t.SecretRetired && !t.majorityWithout(""):
+		return hintf(busy(noMajority), "upgrade and start the masters first: `ashlar trust status` shows who has no certificate")
 	case force || t.SecretRetired:
 		return nil
 	case len(t.Uncertified) > 0:

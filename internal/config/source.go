@@ -60,6 +60,10 @@ func decode(file string, dst any) (*source, error) {
 }
 
 func decodeBytes(file string, b []byte, dst any) (*source, error) {
+	if bytes.HasPrefix(b, []byte("\xff\xfe")) || bytes.HasPrefix(b, []byte("\xfe\xff")) {
+		return nil, &Error{Where: file, What: "is UTF-16", Want: "save it as UTF-8"}
+	}
+	b = bytes.TrimPrefix(b, []byte("\ufeff"))
 	d := toml.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(dst); err != nil {

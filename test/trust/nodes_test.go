@@ -15,12 +15,15 @@ func TestATokenLetsOneNodeIn(t *testing.T) {
 	n1, _, _ := found(t)
 	n4, n5 := newMachine(t, "n4"), newMachine(t, "n5")
 	ops := n1.keyFor("ops", "--admin")
+	ops.sh(`sed -i '1s/^/\xef\xbb\xbf/; s/$/\r/' etc/client.toml`) // as Notepad saves it
+	ops.fails(`printf '\377\376#\0' >wide.toml; ashlar key list --cluster wide.toml`, "save it as UTF-8")
 	n1.keyFor("web", "").fails("ashlar node token", "administer")
 	n1.until("ashlar trust retire-secret")
 
 	token, spare := ops.sh("ashlar node token"), ops.sh("ashlar node token")
 	n4.fails(n4.install("--join "+token[:len(token)-3]), "cut short or mistyped")
 	n4.fails(n4.install("--addr nowhere --join "+token), "--addr") // which does not use it up
+	n4.fails(n4.install("--disk faults/disk --join "+token), "not a directory")
 	n4.sh("printf '%s\\r\\n' " + strings.ToUpper(token) + " | " + n4.install("--join -"))
 	n4.start()
 	n4.serves()
@@ -35,6 +38,32 @@ func TestATokenLetsOneNodeIn(t *testing.T) {
 	n1.until(`ashlar events --key ops | grep 'token.*created.*ashlar node token'; ashlar events --key token | grep 'used for node n4'
 		ashlar events --key node:n1 | grep 'ops.*revoked.*ashlar key revoke ops'; ashlar events --kind trust | grep 'secret.*retired'`)
 	n5.sh(`test -z "$(ls etc)"`)
+}
+
+func TestTheMajorityOfMastersIsNotRevoked(t *testing.T) {
+	n1, _, _ := found(t)
+	n1.until("ashlar key revoke node:n3 --force")
+	n1.until("ashlar key revoke node:n2 --force 2>&1 | grep 'too few masters'")
+	n1.until("ashlar key list | grep ^node:n2")
+}
+
+func TestANodeKeepsOrRegainsItsCertificate(t *testing.T) {
+	ours, theirs := newMachine(t, "ours"), newMachine(t, "theirs")
+	for _, m := range []*machine{ours, theirs} {
+		m.sh(m.install("--masters " + m.name + "=" + m.addr))
+		m.start()
+		m.serves()
+	}
+	ours.until("ashlar trust retire-secret")
+	ours.fails(ours.install("--dir other --join "+theirs.sh("ashlar node token")), "name another by --data")
+	ours.sh("ashlar node token | ashlar node join --config etc/ashlar.toml -json - | grep '\"name\"'")
+
+	ours.stop(syscall.SIGTERM)
+	ours.fails("echo damaged >data/trust; ashlar serve --config etc/ashlar.toml", "only master remove the file")
+	ours.sh("rm data/trust")
+	ours.start()
+	ours.serves()
+	ours.until("ashlar volume list")
 }
 
 func TestARetiredSecretOpensNothing(t *testing.T) {
