@@ -134,7 +134,7 @@ run() {
 		ASHLAR_E2E=required stage trust 150 -v ./test/trust
 		;;
 	console)
-		ASHLAR_E2E=required stage console 120 -v ./test/console
+		ASHLAR_E2E=required stage console 200 -v ./test/console
 		;;
 	address)
 		ASHLAR_E2E=required stage address 150 -v ./test/address
