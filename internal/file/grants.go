@@ -54,7 +54,7 @@ type fileLocks struct {
 // set sets, changes or clears a lock, or says that somebody is in the way.
 func (g *grants) set(ctx context.Context, l *wire.Lock) (*wire.LockReply, error) {
 	r := new(wire.LockReply)
-	return r, g.answer(ctx, l, func(f *fileLocks) (room bool) {
+	return r, g.answer(ctx, l, true, func(f *fileLocks) (room bool) {
 		r.Granted, room = f.set(l, g.fs.Now())
 		return room
 	}, func() error {
@@ -66,7 +66,7 @@ func (g *grants) set(ctx context.Context, l *wire.Lock) (*wire.LockReply, error)
 // they see who waits for whom.
 func (g *grants) wait(ctx, lost context.Context, l *wire.Lock) (r *wire.LockReply, err error) {
 	r = new(wire.LockReply)
-	err = g.answer(ctx, l, func(f *fileLocks) bool {
+	err = g.answer(ctx, l, true, func(f *fileLocks) bool {
 		r.Granted, _ = f.set(l, g.fs.Now())
 		return r.Granted
 	}, func() (err error) {
@@ -79,7 +79,10 @@ func (g *grants) wait(ctx, lost context.Context, l *wire.Lock) (r *wire.LockRepl
 // test tells what is in the way of a lock. Of one that was granted here it names no client.
 func (g *grants) test(ctx context.Context, l *wire.Lock) (*wire.TestLockReply, error) {
 	r := new(wire.TestLockReply)
-	return r, g.answer(ctx, l, func(f *fileLocks) bool {
+	g.mu.Lock()
+	again := g.files[l.Inode] != nil // Samba asks once for each small file, which is not worth two commits
+	g.mu.Unlock()
+	return r, g.answer(ctx, l, again, func(f *fileLocks) bool {
 		r.Lock, r.Found = f.conflict(l)
 		return true
 	}, func() error {
@@ -88,8 +91,8 @@ func (g *grants) test(ctx context.Context, l *wire.Lock) (*wire.TestLockReply, e
 }
 
 // answer has a request for a lock answered: by here, which tells whether it can be, or by the
-// masters.
-func (g *grants) answer(ctx context.Context, l *wire.Lock, here func(*fileLocks) bool, there func() error) error {
+// masters. With fetch they are asked first to leave the file's locks to this client.
+func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func(*fileLocks) bool, there func() error) error {
 	for {
 		g.mu.Lock()
 		f := g.of(l.Inode)
@@ -109,7 +112,7 @@ func (g *grants) answer(ctx context.Context, l *wire.Lock, here func(*fileLocks)
 			}
 			g.giveBack(g.fs.work.Base, l.Inode, names.ContendedFor)
 			continue
-		case l.Type != wire.Unlocked && f.asked == 0 && g.mayHave(l.Inode, f):
+		case fetch && l.Type != wire.Unlocked && f.asked == 0 && g.mayHave(l.Inode, f):
 			wait = f.move()
 			g.fs.work.Go(func() { g.ask(l.Inode, f) })
 		default:

@@ -66,3 +66,16 @@ func TestAListingThatIsKeptUpIsAsTheMastersHaveIt(t *testing.T) {
 		}
 	}
 }
+
+func TestLocksAreFetchedAtTheSecondLookForOne(t *testing.T) {
+	c := filetest.New()
+	fs, _ := journaling(t, c)
+	h := create(t, fs, "f")
+	for want := range 2 {
+		_, err := h.TestLock(ctx, wire.Lock{Class: wire.LockOFD, Type: wire.Exclusive, Owner: 1, End: 1})
+		if ok(t, err); c.Count("DelegateLocks") != want {
+			t.Errorf("%d times at look %d", c.Count("DelegateLocks"), want+1)
+		}
+	}
+	ok(t, h.Close(ctx))
+}

@@ -87,11 +87,11 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 		s.run(suite, func(s *site) {
 			s.Parallel() // most of it is waiting
 			s.sh("mkdir -m 777 /run/ashlar/smb/volumes/main/" + suite + "-1")
-			local := s.torture("127.0.0.1/"+suite+"-1", suite)
+			order, local := s.torture("127.0.0.1/"+suite+"-1", suite)
 			if len(local) == 0 {
 				s.Fatal("no test has ended")
 			}
-			good := slices.DeleteFunc(slices.Sorted(maps.Keys(local)), func(test string) bool { return !passes(local[test]) })
+			good := slices.DeleteFunc(order, func(test string) bool { return !passes(local[test]) })
 			one := s.failing("$N1/"+suite+"-1", suite, good)
 			two := s.failing(fmt.Sprintf("127.0.0.1/%s-2 -p %d", suite, s.inTurn()), suite, good)
 			samba := s.failing(fmt.Sprintf("127.0.0.1/disk -p %d", s.inTurn()), suite, slices.Sorted(maps.Keys(two)))
@@ -133,12 +133,13 @@ func passes(verdict string) bool { return strings.HasPrefix(verdict, "success") 
 func (s *site) failing(share, suite string, tests []string) map[string]string {
 	said, failed := map[string]string{}, map[string]string{}
 	if len(tests) > 0 && suite != "notify" { // those wait for ever for what they have missed
-		said = s.torture(share, suite, tests...)
+		_, said = s.torture(share, suite, tests...)
 	}
 	for _, test := range tests {
 		for range 2 {
 			if !passes(said[test]) {
-				maps.Copy(said, s.torture(share, suite, test))
+				_, again := s.torture(share, suite, test)
+				said[test] = again[test]
 			}
 		}
 		if !passes(said[test]) {
@@ -148,8 +149,8 @@ func (s *site) failing(share, suite string, tests []string) map[string]string {
 	return failed
 }
 
-// torture runs some tests of a suite, or all, and returns their verdicts.
-func (s *site) torture(share, suite string, tests ...string) map[string]string {
+// torture runs some tests of a suite, or all, and returns their order, on which some depend, and their verdicts.
+func (s *site) torture(share, suite string, tests ...string) (order []string, all map[string]string) {
 	names, limit := "smb2."+suite, 4*patience
 	if len(tests) > 0 && !slices.Equal(tests, []string{suite}) {
 		names += ".'" + strings.Join(tests, "' "+names+".'") + "'"
@@ -157,9 +158,9 @@ func (s *site) torture(share, suite string, tests ...string) map[string]string {
 	if len(tests) == 1 && suite == "notify" {
 		limit = patience / 4
 	}
-	all := map[string]string{}
+	all = map[string]string{}
 	for _, m := range verdict.FindAllStringSubmatch(s.sh(fmt.Sprintf("timeout %v smbtorture //%s %s || true", limit.Seconds(), share, names)), -1) {
-		all[m[2]] = m[0]
+		order, all[m[2]] = append(order, m[2]), m[0]
 	}
-	return all
+	return order, all
 }
