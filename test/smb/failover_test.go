@@ -131,6 +131,7 @@ type copier struct {
 	*site
 	dir         string
 	next, tries int
+	last, broke time.Time // a file was copied, a connection
 	copied      chan time.Time
 	stop        chan struct{}
 }
@@ -147,6 +148,8 @@ func (c *copier) run() (err error) {
 			<-time.After(20 * time.Millisecond)
 		} else if err = c.connection(); err == nil {
 			break
+		} else {
+			c.broke = time.Now()
 		}
 	}
 	return err
@@ -155,6 +158,7 @@ func (c *copier) run() (err error) {
 // connection copies until it is to stop, or there is an error. smbclient tells the speed when a file is closed.
 func (c *copier) connection() error {
 	c.tries++
+	reached := time.Now()
 	cmd := c.script(c.Client, "exec stdbuf -o0 smbclient //$A/locks 2>&1")
 	in, err := cmd.StdinPipe()
 	out, oerr := cmd.StdoutPipe()
@@ -176,7 +180,12 @@ func (c *copier) connection() error {
 				return fmt.Errorf("smbclient says %q", lines.Text())
 			}
 		}
-		c.copied <- time.Now()
+		if c.broke.After(c.last) {
+			c.Logf("%.2f s until the connection broke, %.2f until the address answered, %.2f to log in and copy a file",
+				c.broke.Sub(c.last).Seconds(), reached.Sub(c.broke).Seconds(), time.Since(reached).Seconds())
+		}
+		c.last = time.Now()
+		c.copied <- c.last
 	}
 }
 

@@ -21,6 +21,10 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("locks of NFS", locksOfNFS)
 	s.run("what Windows and Macs keep with a file", keptWithAFile)
 	s.run("what can not be kept", notKept)
+	s.run("a change is told at another head", func(s *site) {
+		s.sh(`smbclient //$N1/locks -c 'mkdir watched'; stdbuf -o0 smbclient //$N1/locks -c 'notify watched' &>told & trap "kill $!" EXIT
+			until grep -q news told; do smbclient //$N2/locks -c 'mkdir watched/news; rmdir watched/news'; done`)
+	})
 	s.run("names", names)
 	s.run("leases", func(s *site) {
 		s.has(s.sh(fmt.Sprintf("smbtorture //127.0.0.1/durable -p %d smb2.lease.breaking1 smb2.oplock.exclusive2", s.inTurn())),

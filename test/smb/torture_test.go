@@ -79,10 +79,11 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 	s.withMount("mkdir -m 777 {" + strings.Join(strings.Fields(suites), ",") + `}-{1,2}; sync .; for d in *-[12]; do
 		case $d in durable*) mode=durable-handles ;; *) mode=shared-locks ;; esac
 		ashlar share add $d main:/$d --mode $mode; done`)
+	s.diskAtHeads()
 	s.sh("ashlar smb enable")
 	s.whole()
 	s.local()
-	s.diskAtHeads()
+	s.sh("smbclient //$N1/disk -c ls; smbclient //$N2/disk -c ls")
 	for suite := range strings.FieldsSeq(suites) {
 		s.run(suite, func(s *site) {
 			s.Parallel() // most of it is waiting
@@ -115,15 +116,15 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 var after2262 = []string{"time_t_10000000000", "time_t_15032385535"}
 
 // diskAtHeads has two heads share one directory of the local disk, which tells what is due to Samba's own clustering.
+// Their one kernel is not to tell each of the other's changes.
 func (s *site) diskAtHeads() {
 	dir, err := os.MkdirTemp("", "ashlar-smb-disk-") // which users can reach
 	s.check(err)
 	s.Cleanup(func() { s.check(os.RemoveAll(dir)) })
 	s.check(os.Chmod(dir, 0o777))
 	for _, n := range s.Nodes[:2] {
-		s.on(n, `printf '[disk]\npath = %s\nread only = no\nvfs objects = fruit streams_xattr acl_xattr\n' `+dir+` >smb-extra.conf`)
+		s.on(n, `printf 'kernel change notify = no\n[disk]\npath = %s\nread only = no\nvfs objects = fruit streams_xattr acl_xattr\n' `+dir+` >smb-extra.conf`)
 	}
-	s.says("", "smbclient //$N1/disk -c ls; smbclient //$N2/disk -c ls")
 }
 
 func passes(verdict string) bool { return strings.HasPrefix(verdict, "success") }
