@@ -78,7 +78,7 @@ func (h *head) run(ctx context.Context) (err error) {
 	if err := h.apply(ctx); h.files[confFile] == "" || h.files[usersFile] == "" {
 		return err // what else is lacking, watch tells
 	}
-	if _, err := tool(ctx, "net", "-s", confFile, "setlocalsid", serverSID(h.node.Cluster)); err != nil {
+	if err := h.setSID(ctx); err != nil {
 		return err
 	}
 	if h.server.Realm != "" {
@@ -90,6 +90,14 @@ func (h *head) run(ctx context.Context) (err error) {
 		return err
 	}
 	return h.watch(ctx)
+}
+
+// setSID is patient: it waits for CTDB's recoveries, and a head that gave up would cause the next for the others.
+func (h *head) setSID(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startMax)
+	defer cancel()
+	_, err := output(command(ctx, "net", "-s", confFile, "setlocalsid", serverSID(h.node.Cluster)))
+	return err
 }
 
 // prepare makes the gateway one of CTDB's nodes, and writes what the daemons read.
