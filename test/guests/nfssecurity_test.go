@@ -87,7 +87,7 @@ kdb5_util create -s -P master
 add() { printf 'addprinc -randkey %%s\nktadd -k %%s %%s\n' $1 $2 $1; }
 { add nfs/nas.example.test /tmp/nas; add host/one /etc/krb5.keytab; add alice /tmp/users; add bob /tmp/users; } | kadmin.local
 krb5kdc
-for u in alice:2001 bob:2002; do kinit -kt /tmp/users -c /tmp/krb5cc_${u#*:} ${u%%:*}; chown ${u#*:} /tmp/krb5cc_${u#*:}; done
+for u in alice:2001 bob:2002; do /usr/bin/kinit* -kt /tmp/users -c /tmp/krb5cc_${u#*:} ${u%%:*}; chown ${u#*:} /tmp/krb5cc_${u#*:}; done
 modprobe -a nfsv4 rpcsec_gss_krb5; mount -t rpc_pipefs pipes /run/rpc_pipefs; rpc.gssd -p /run/rpc_pipefs`, encryption)
 	b, err := base64.StdEncoding.DecodeString(g.Run("base64 /tmp/nas"))
 	keytab = filepath.Join(g.t.TempDir(), "keytab")
