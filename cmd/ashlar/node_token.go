@@ -43,7 +43,7 @@ others. A token is over when that master restarts.
 			})
 		},
 	}
-	c.Flags().DurationVar(&valid, "valid", time.Hour, "how long it is good, up to a week")
+	c.Flags().DurationVar(&valid, "valid", time.Hour, "how long it is good, up to 168h")
 	return c
 }
 

@@ -216,6 +216,11 @@ func (t *trustInfo) majorityWithout(node string) bool {
 // mayRetire says whom retiring the secret would shut out.
 func (t *trustInfo) mayRetire(force bool) error {
 	busy := func(why string) error { return ashlar.E("retire secret", ashlar.Busy, "", errors.New(why)) }
+	for _, u := range t.keys.BySecret {
+		if slices.Contains(t.nodes, u.Name) && !slices.Contains(t.Uncertified, u.Name) { // it has gone back to an older release
+			t.Uncertified = append(t.Uncertified, u.Name)
+		}
+	}
 	switch {
 	case t.keys.Caller.Kind == wire.HolderSecret:
 		return hintf(busy("this command has come in by it"), "run `ashlar key create ops --admin`, and this again with --cluster ops.toml")

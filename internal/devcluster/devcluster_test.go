@@ -77,8 +77,8 @@ func (f *fakeAdmin) Status(context.Context) (*wire.Status, error) {
 	return st, nil
 }
 
-func (f *fakeAdmin) EnsureVolume(context.Context, string) error { return nil }
-func (f *fakeAdmin) Close()                                     {}
+func (f *fakeAdmin) EnsureVolume(context.Context, string) error  { return nil }
+func (f *fakeAdmin) Close()                                      {}
 func (f *fakeAdmin) Enrol(context.Context, string, string) error { return ashlar.Unsupported }
 
 func (f *fakeAdmin) AddMaster(_ context.Context, name, _ string) error {

@@ -112,6 +112,9 @@ func (i *inviter) join(ctx context.Context, r *rpc.Request) (wire.Message, error
 	if certified {
 		q := &wire.Certify{Holder: wire.Holder{Kind: wire.HolderNode, Name: m.Name}, PublicKey: m.PublicKey, Inviter: v.by.Holder.String()}
 		if err := i.leader.Call(ctx, q, &out.Certified); err != nil {
+			i.mu.Lock()
+			defer i.mu.Unlock()
+			v.used = nil // nothing was given for it
 			return nil, err
 		}
 	}

@@ -151,6 +151,9 @@ func (t *target) failed(k class, err error) error {
 	default:
 		kind = ashlar.Unreachable
 	}
+	if e, ok := errors.AsType[*ashlar.Error](err); ok && kind == ashlar.Auth && e.Op == "handshake" && e.Err != nil {
+		err = e.Err // the kind is said once
+	}
 	tr.err = ashlar.E("connect", kind, t.addr, &unsent{err})
 	return tr.err
 }

@@ -57,7 +57,10 @@ func Start(t testing.TB) *Browser {
 	}
 	said := chromedp.Console(ctx)
 	wg.Go(func() {
-		for m := range said {
+		for m, err := range said {
+			if err != nil { // the browser has ended
+				return
+			}
 			if m.Type == chromedp.ConsoleException || strings.Contains(m.Text, "Content Security Policy") {
 				t.Errorf("the browser says: %s", m.Text)
 			}
