@@ -30,6 +30,8 @@ contents:
   - {src: completion.fish, dst: /usr/share/fish/vendor_completions.d/ashlar.fish, file_info: {mode: 0644}}
   - {src: completion.zsh, dst: /usr/share/zsh/vendor-completions/_ashlar, packager: deb, file_info: {mode: 0644}}
   - {src: completion.zsh, dst: /usr/share/zsh/site-functions/_ashlar, packager: rpm, file_info: {mode: 0644}}
+  - {dst: /usr/share/ashlar, type: dir, file_info: {mode: 0755}}
+  - {dst: /usr/share/ashlar/monitoring, type: dir, file_info: {mode: 0755}}
   - {src: ashlar-rules.yml, dst: /usr/share/ashlar/monitoring/ashlar-rules.yml, file_info: {mode: 0644}}
   - {src: grafana.json, dst: /usr/share/ashlar/monitoring/grafana.json, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/ashlar/copyright, file_info: {mode: 0644}}

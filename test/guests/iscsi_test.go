@@ -107,7 +107,9 @@ func useFileSystem(t *testing.T, g *Guest, c *cluster, fs, disk string) {
 		" --verify=crc32c --do_verify=1 --verify_fatal=1").Wait(slow)
 	g.Start("cp -a /usr/sbin /mnt/tree && dd if=/dev/urandom of=/mnt/big bs=1M count=32 status=none && sync").Wait(slow)
 	full := c.stored("default/disk")
-	g.Start("umount /mnt && mount %s /mnt && diff -r --no-dereference /usr/sbin /mnt/tree && rm /mnt/big && sync && fstrim /mnt && umount /mnt", disk).Wait(slow)
+	// Not by diff: that of BusyBox follows links, and some lead out of the tree.
+	g.Start("umount /mnt && mount %s /mnt && (cd /usr/sbin && find . -type f | xargs md5sum) | (cd /mnt/tree && md5sum -c)"+
+		" && rm /mnt/big && sync && fstrim /mnt && umount /mnt", disk).Wait(slow)
 	if left := c.stored("default/disk"); left > full-30*mib {
 		t.Errorf("%s: %d MiB are stored after trimming 32 MiB of %d MiB", fs, left/mib, full/mib)
 	}

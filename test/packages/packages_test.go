@@ -109,9 +109,9 @@ func testDeb(t *testing.T, dir string) {
 		}
 	}
 	n1.sh("ashlar install --name n1 --disk /srv/ashlar --masters n1=10.0.0.1:9500,n2=10.0.0.2:9500,n3=10.0.0.3:9500")
-	n1.start()
-	for _, m := range all[1:] {
-		m.join(n1)
+	n2.join(n1)
+	n3.join(n1)
+	for _, m := range all {
 		m.start()
 	}
 	n1.sh("ashlar status --wait --timeout 60s; ashlar volume create main; ashlar fs cp /etc/debian_version main:/")
@@ -144,7 +144,7 @@ func testDeb(t *testing.T, dir string) {
 	n3.sh("apt-get purge -y ashlar")
 	n3.leaves("/srv/ashlar", "/var/lib/ashlar")
 	n3.install(latest)
-	n3.join(n1)
+	n3.sh("ashlar install --name n3 --disk /srv/ashlar --join " + n1.sh("ashlar node token"))
 	n3.start()
 	n3.joined() // with the data that it had
 	n3.sh("ashlar status --wait --timeout 60s; ashlar fs cat main:/debian_version | cmp - /etc/debian_version")
@@ -214,10 +214,15 @@ func (m *machine) upgrade(file string) {
 	}
 }
 
-// join makes a machine part of the cluster that the first one made.
+// join makes a machine part of the cluster that the first one made, as a release without tokens does.
 func (m *machine) join(first *machine) {
 	m.t.Helper()
-	m.sh("ashlar install --name " + m.name + " --disk /srv/ashlar --join " + first.sh("ashlar node token"))
+	for _, name := range []string{"client.toml", "secret"} {
+		b, err := os.ReadFile(first.root + "/etc/ashlar/" + name)
+		m.must(err)
+		m.must(os.WriteFile(m.root+"/etc/ashlar/"+name, b, 0o600))
+	}
+	m.sh("ashlar install --name " + m.name + " --disk /srv/ashlar --join /etc/ashlar/client.toml")
 }
 
 // besides are what a machine has that its packages are not to blame for.
