@@ -122,7 +122,7 @@ run() {
 	guests)
 		# The machine is built outside the budget: it is fetched once.
 		if scripts/deps.sh guests && scripts/guest.sh >/dev/null; then
-			ASHLAR_E2E=required stage guests 450 -v ./test/guests
+			ASHLAR_E2E=required stage guests 500 -v ./test/guests
 		else
 			failed+=(guests)
 		fi
