@@ -122,7 +122,7 @@ func exporting(t *testing.T) *cluster {
 		_, err := c.run("volume", "create", "main")
 		return err
 	})
-	c.must("export", "add", "main:/", "--to", public+"0/24")
+	c.must("export", "add", "main:/", "--to", public+"0/24", "--any-port") // or the callers of tests are strangers
 	for i := range c.hosts {
 		c.wait("NFS is served", func() error {
 			conn, err := c.dial(floating(public, i+1), nfsPort)
