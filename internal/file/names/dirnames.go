@@ -202,7 +202,7 @@ func (t *Tree) learnDir(asked uint64, m *wire.Readdir, r *wire.ReaddirReply) {
 func (l *leases) list(x *Lease, after uint64, r *wire.ReaddirReply) {
 	version := r.Dir.Attr.Version
 	switch {
-	case after == 0 && (!x.whole || x.version != version || x.home == 0):
+	case after == 0:
 		l.unlist(x)
 		x.version = version
 	case x.version != version || x.next != after || x.whole:
@@ -221,37 +221,6 @@ func (l *leases) list(x *Lease, after uint64, r *wire.ReaddirReply) {
 	if r.EOF {
 		x.whole, x.home = true, r.Parent
 		x.full = x.full || x.floor <= version
-	}
-}
-
-// grown tells whether names were only added to a directory since it was listed. leases.mu must be held.
-func (x *Lease) grown() bool {
-	return x.full && x.whole && x.next > 0 && x.version != x.attr.Version && x.live-len(x.listed) < wire.ReaddirMax &&
-		!slices.ContainsFunc(x.listed, func(e listedName) bool { return x.names[e.name].ino != e.ino })
-}
-
-// listAdded brings the last listing of such a directory up to date. Samba lists one for every file that it
-// makes there, to know that no name differs only by case.
-func (t *Tree) listAdded(ctx context.Context, dir ashlar.Inode) {
-	l := &t.leases
-	l.mu.Lock()
-	x := l.steady(dir)
-	if x == nil || !x.grown() {
-		l.mu.Unlock()
-		return
-	}
-	m, from, to := &wire.Readdir{Inode: dir, Cookie: x.next, Limit: wire.ReaddirMax}, x.version, x.attr.Version
-	l.mu.Unlock()
-	r := new(wire.ReaddirReply)
-	if t.Do(ctx, ashlar.Cred{Checked: true}, m, r) != nil || !r.EOF || r.Dir.Attr.Version != to {
-		return
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	// A name that went and came again would be there twice.
-	if l.steady(dir) == x && x.whole && x.version == from && x.attr.Version == to && len(x.listed)+len(r.Entries) == x.live {
-		x.version, x.whole = to, false
-		l.list(x, m.Cookie, r)
 	}
 }
 

@@ -167,9 +167,6 @@ func (t *Tree) Readlink(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode)
 
 // Readdir lists entries of a directory after a cookie.
 func (t *Tree) Readdir(ctx context.Context, cred ashlar.Cred, m *wire.Readdir) (*wire.ReaddirReply, error) {
-	if cred.Checked && m.Cookie == 0 {
-		t.listAdded(ctx, m.Inode)
-	}
 	r, known := t.cachedDir(m)
 	if known = known && cred.Checked; !known {
 		r = new(wire.ReaddirReply)
