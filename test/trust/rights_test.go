@@ -78,6 +78,7 @@ func (o office) commands() {
 		{"image info disk", "boss all guests"},
 		{"image export disk " + local + ".KEY", "boss all guests"},
 		{"image create KEY --size 1MiB", "boss"},
+		{"fs cp " + local + " .images.default:/KEY", "boss"},
 		{"volume create KEY", "boss"},
 		{"node undrain n1", "boss"},
 		{"node token", "boss"},
@@ -130,6 +131,18 @@ func (o office) sdk() {
 	o.check(disk.WriteAt(ctx, block, 0, true))
 	o.run("image", "snapshot", "create", "disk@then")
 	o.check(errors.Join(disk.WriteAt(ctx, block, 4<<20, true), disk.ReadAt(ctx, got, 0)))
+	hidden := o.asRoot(o.keys["guests"], ashlar.ImageVolume("default"))
+	files, err := hidden.ReadDir(".")
+	if o.check(err); len(files) < 2 {
+		o.Errorf("an image and its snapshot are %d files", len(files))
+	}
+	for _, f := range files {
+		for _, err := range []error{hidden.WriteFile(f.Name(), block, 0o600), hidden.Remove(f.Name())} {
+			if !errors.Is(err, ashlar.Permission) {
+				o.Errorf("a key for images changes %s: %v", f.Name(), err)
+			}
+		}
+	}
 	then, err := guests.OpenImage(ctx, "disk@then", client.OpenImage{ReadOnly: true})
 	o.check(err)
 	if runs, err := disk.Changed(ctx, then, 0, 8<<20); err != nil || len(runs) != 1 || !bytes.Equal(got, block) {

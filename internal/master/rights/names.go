@@ -1,8 +1,6 @@
 package rights
 
 import (
-	"bytes"
-	"encoding/json"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -10,17 +8,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// images begins the names of the documents of images, image/POOL/NAME, and those of their owners'
-// locks, image/UUID (docs/format/image.md).
-const images = "image/"
-
-// hasImage tells whether a document is of an image in a pool whose images the key has.
-func (c *check) hasImage(name string) bool {
-	rest, image := strings.CutPrefix(name, images)
-	end := strings.LastIndexByte(rest, '/')
-	return image && end >= 0 && (len(c.key.Volumes) == 0 || c.hasNamed(ashlar.ImageVolume(rest[:end])))
-}
 
 // documents refuses to read any but those of the key's images. None are written: gateways do what
 // they say, with all rights.
@@ -50,24 +37,6 @@ func (c *check) locks(name string, mode wire.LockMode) {
 	}
 	if volume, _, ok := strings.Cut(name, ":"); !ok || !c.hasNamed(volume) {
 		c.refuse(ashlar.Permission, "may not administer, and takes only locks called VOLUME:NAME after a volume that it is for")
-	}
-}
-
-// hasUUID tells whether one of the key's images has a UUID.
-func (c *check) hasUUID(uuid string) bool {
-	quoted := []byte(`"uuid":"` + uuid + `"`)
-	for after := ""; ; {
-		page := c.page(images, after)
-		for _, d := range page.Documents {
-			var image struct{ UUID string }
-			if bytes.Contains(d.Value, quoted) && json.Unmarshal(d.Value, &image) == nil && image.UUID == uuid {
-				return c.hasImage(d.Name)
-			}
-			after = d.Name
-		}
-		if !page.More {
-			return false
-		}
 	}
 }
 

@@ -52,6 +52,9 @@ type check struct {
 	err error
 
 	loaded *namespace.Inode // the last: a journal names one directory again and again
+
+	volume     ashlar.VolumeID // the last, likewise
+	volumeName string
 }
 
 func (c *check) fail(err error) { c.err = cmp.Or(c.err, err) }
@@ -115,6 +118,11 @@ func (c *check) sees(inos ...ashlar.Inode) {
 func (c *check) changes(inos ...ashlar.Inode) {
 	if c.sees(inos...); c.key.ReadOnly {
 		c.refuse(ashlar.ReadOnly, "may only read")
+	}
+	for _, ino := range inos {
+		if _, hidden := c.imagePool(ino); hidden {
+			c.refuse(ashlar.Permission, "may not administer, and changes no file of images: it writes to an image as its owner")
+		}
 	}
 }
 

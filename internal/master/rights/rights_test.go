@@ -207,6 +207,69 @@ func TestAKeyFindsItsImagesBehindPagesOfOthers(t *testing.T) {
 	}
 }
 
+func TestAKeyWritesToTheImageThatItOwnsAndToNoSnapshot(t *testing.T) {
+	for _, all := range []bool{false, true} {
+		w, ring := newWorld(t), trusttest.New(t, nil).Node("n1")
+		v := w.volume(ashlar.ImageVolume("default"))
+		h := w.key(wire.Rights{Volumes: []ashlar.VolumeID{v.ID}})
+		if all {
+			h.Volumes = nil
+		}
+		snapshot := w.must(nil, &wire.Make{Parent: v.Root, Name: "a@s", Type: ashlar.TypeFile}).(*wire.Entry).Attr.Inode
+		value := fmt.Appendf(nil, `{"uuid":"u","inode":%d,"snapshots":[{"uuid":"s","inode":%d}]}`, v.file, snapshot)
+		w.must(nil, &wire.PutDocuments{Documents: []wire.Document{{Name: "image/default/a", Value: value}}})
+		writable := func(m wire.Message) (n int) {
+			reply, err := w.do(h, m)
+			if errors.Is(err, ashlar.Permission) {
+				return 0
+			}
+			if err != nil || Show(w, ring, h, &wire.Operation{Session: w.session, Body: m}, reply) != nil {
+				t.Fatalf("%T: %v", m, err)
+			}
+			wire.EachObject(reply, func(o *wire.Object, _ *ashlar.Attr) {
+				if terms, ok := ring.Granted(h.ID, o.Layer, o.Grant); !ok {
+					t.Errorf("%T%+v gives no grant", m, m)
+				} else if terms.Write {
+					n++
+				}
+			})
+			return n
+		}
+		for owned := range 2 {
+			for m, want := range map[wire.Message]int{
+				&wire.Open{Inode: v.file, Write: true}: owned, &wire.GetAttr{Inode: v.file}: owned,
+				&wire.Open{Inode: snapshot, Write: true}: 0, &wire.GetAttr{Inode: snapshot}: 0, &wire.Lookup{Parent: v.Root, Name: "a@s"}: 0,
+				&wire.Readdir{Inode: v.Root, Plus: true, Limit: 9}: 0, &wire.Readdir{Inode: w.ours.Root, Plus: true, Limit: 9}: 1,
+			} {
+				if got := writable(m); got != want {
+					t.Errorf("%d images owned: %T%+v gives %d grants to write", owned, m, m, got)
+				}
+			}
+			w.must(h, &wire.SetName{Name: "image/u", Mode: wire.EX})
+		}
+
+		// What a key that only reads is refused is a change.
+		reader := w.key(wire.Rights{ReadOnly: true})
+		changes := []wire.Message{&wire.Open{Truncate: true, Write: true}, &wire.AcquireLease{Mode: ashlar.LeaseExclusive}}
+		for k := range rules {
+			changes = append(changes, wire.New(k))
+		}
+		for _, m := range changes {
+			o := &wire.Operation{Session: w.session, Body: m}
+			inos := w.harmless(m)
+			if _, times := m.(*wire.Accessed); times || len(inos) == 0 || !errors.Is(Check(w, reader, o), ashlar.ReadOnly) {
+				continue
+			}
+			for _, ino := range inos {
+				*ino = v.file
+			}
+			if _, own := m.(*wire.RaiseLeases); !own && !errors.Is(Check(w, h, o), ashlar.Permission) {
+				t.Errorf("%T of an image is not refused", m)
+			}
+		}
+	}
+}
+
 // anything returns an operation that decodes, of values that are likely to mean something.
 func anything(rng *rand.Rand, kinds []wire.Kind) wire.Message {
 	for {

@@ -55,7 +55,7 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.StatFS) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.GetQuotas) { c.sees(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.Access) { c.uses(m.Inode, m.Mask&mayWrite != 0) }),
-	allow(inSession, func(c *check, m *wire.Open) { c.uses(m.Inode, m.Write || m.Truncate) }),
+	allow(inSession, (*check).opens),
 	allow(inSession, always[*wire.Release]),
 
 	// Changes of names and attributes.

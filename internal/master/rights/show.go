@@ -15,7 +15,7 @@ import (
 func Show(tx key.Tx, ring *trust.Ring, h *wire.Holder, request, reply wire.Message) error {
 	c := &check{tx: tx, key: h}
 	if o, ok := request.(*wire.Operation); ok {
-		request = o.Body
+		c.op, request = o, o.Body
 	}
 	switch m := request.(type) {
 	case *wire.GetStatus:
@@ -34,7 +34,7 @@ func Show(tx key.Tx, ring *trust.Ring, h *wire.Holder, request, reply wire.Messa
 func (c *check) grant(ring *trust.Ring, reply wire.Message) {
 	wire.EachObject(reply, func(o *wire.Object, a *ashlar.Attr) {
 		if may := reach(c.key, a); o.Layer != 0 && may != 0 {
-			o.Grant = ring.Grant(c.key.ID, o.Layer, trust.Terms{Gen: o.Gen, Write: may&mayWrite != 0})
+			o.Grant = ring.Grant(c.key.ID, o.Layer, trust.Terms{Gen: o.Gen, Write: may&mayWrite != 0 && !c.shielded(reply, a)})
 		}
 	})
 }
