@@ -172,6 +172,9 @@ func (l *lead) reportEvent(ctx context.Context, r *rpc.Request) (wire.Message, e
 	return &wire.Empty{}, l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
 		log := l.events(tx, r.Peer)
 		log.By, log.Nonce = q.Event.By, q.Nonce
+		if q.Event.Kind == wire.EventConsole { // somebody has signed in, which a viewer can do at any rate
+			log.Source = event.Programs
+		}
 		return "event", log.Add(q.Event)
 	})
 }

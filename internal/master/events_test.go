@@ -10,6 +10,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/meta"
 	"github.com/ashlarfs/ashlar/internal/meta/event"
+	"github.com/ashlarfs/ashlar/internal/meta/key"
+	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -104,5 +106,24 @@ func TestTheLargestCommitOfDocumentsHasRoomForItsEvents(t *testing.T) {
 	c.do(c.dial("desk:1"), m, &wire.DocumentsReply{})
 	if got := eventsOf(c.asker(), wire.EventTarget); len(got) == 0 || !strings.Contains(got[len(got)-1].What, "more events") {
 		t.Errorf("%d events, and no word of the rest", len(got))
+	}
+}
+
+func TestSigningInTakesNoRoomOfAdministrators(t *testing.T) {
+	c := newCluster(t, 1, lasting)
+	c.startAll()
+	node := rpc.NewClient(rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "n9", Incarnation: 7, Secret: testSecret}, rpc.ClientOptions{})
+	defer node.Close()
+	m := &wire.ReportEvent{Nonce: 1, Event: wire.Event{Kind: wire.EventConsole, Subject: "alice", What: "signed in as viewer"}}
+	if err := masterconn.NewLeader(node, c.addrs(), clock.Real, testLogger("n9")).Call(c.ctx(), m, &wire.Empty{}); err != nil {
+		t.Fatal(err)
+	}
+	got := eventsOf(c.asker(), wire.EventConsole)
+	if len(got) != 1 {
+		t.Fatalf("%+v", got)
+	}
+	tx := &plain{store: c.leader().master.store}
+	if _, there := tx.Get(key.SourceEvent(uint64(event.Programs), got[0].Number)); !there {
+		t.Error("it is not among those that anybody can cause")
 	}
 }

@@ -67,6 +67,15 @@ func whoChangedWhat(c *cluster) {
 		{"share add s main:/", "share s created"},
 		{"smb user add alice --password-file " + file, "smb user alice created"},
 		{"snapshot schedule add weekly default/i --every 1w --keep 1y", "schedule weekly created"},
+		{"snapshot schedule remove weekly", "schedule weekly deleted"},
+		{"target acl allow 1 192.0.2.0/24", "target iqn.2026-01.com.example:t changed: acl"},
+		{"target portal add 127.0.0.1:3299", "target portal 127.0.0.1:3299 created"},
+		{"export principal add a@EXAMPLE.TEST 5:5", "export principal a@EXAMPLE.TEST created"},
+		{"alert silence n2 2h", "alert silence/n2 created"},
+		{"console user add alice --password-file " + file, "console user/alice created"},
+		{"console read-only on", "console read-only created"},
+		{"repair pause", "pool default changed: repair paused"},
+		{"repair resume", "pool default changed: repair resumed"},
 		{"disk scrub 1", "scrub n"},
 	}
 	for _, s := range steps {

@@ -87,6 +87,8 @@ func TestWhatDocumentsSay(t *testing.T) {
 		{"", "account/a", client.Account{Sealed: []byte("two")}, ""},
 		{"", "account/a", nil, "account a deleted"},
 		{"", "account/never", nil, ""},
+		{"console n1", "console/login/x", []byte(`{"name":"alice"}`), ""},
+		{"", "console/login/x", nil, "console alice signed out"},
 		{"", "mine", []byte(`{"password":"x"}`), "document mine created"},
 		{"", "target/t", client.Target{Offline: true, Accounts: []string{"a"}}, "target t created: accounts + a, offline true"},
 		{"", "target/t", client.Target{Accounts: []string{"b"}}, "target t changed: accounts + b, accounts - a, offline false"},

@@ -34,7 +34,7 @@ var families = []family{
 	{prefix: "alerted/"},
 	{prefix: "clients/"},
 	{prefix: "clients-more/"},
-	{prefix: "console/login/"},
+	{prefix: loginPrefix, kind: wire.EventConsole},
 	{prefix: "console/", kind: wire.EventConsole, secret: true},
 	{prefix: "export/", kind: wire.EventExport},
 	{prefix: "export-keytab", kind: wire.EventExport, label: "keytab", secret: true},
@@ -64,6 +64,7 @@ const (
 	gatewayPrefix     = "gateway/"
 	imagePrefix       = "image/"
 	iscsiSettings     = "iscsi"
+	loginPrefix       = "console/login/"
 	ownerPrefix       = "owner/"
 	schedulePrefix    = "schedule/"
 )
@@ -118,6 +119,7 @@ func documents(log event.Log, changes []change, own bool) error {
 			}
 		}
 		switch {
+		case c.prefix == loginPrefix: // see below
 		case own && (c.shared || c.kind == ""):
 			if err := c.happened(log); err != nil {
 				return err
@@ -126,9 +128,30 @@ func documents(log event.Log, changes []change, own bool) error {
 			events = append(events, c.events()...)
 		}
 	}
+	if err := signedOut(log, changes); err != nil {
+		return err
+	}
 	if log.Source == event.Administrators && !slices.ContainsFunc(events, func(e wire.Event) bool { return e.Kind != wire.EventDocument }) {
 		log.Source = event.Programs
 	}
+	return log.Add(events...)
+}
+
+// signedOut adds an event for each login at the console that a commit ends. One that begins a login
+// only clears old ones away, and its node tells who has come.
+func signedOut(log event.Log, changes []change) error {
+	var events []wire.Event
+	for i := range changes {
+		switch c := &changes[i]; {
+		case c.prefix != loginPrefix:
+		case c.verb != deleted:
+			return nil
+		default:
+			was, _ := decode[struct{ Name string }](c)
+			events = append(events, wire.Event{Kind: c.kind, Subject: was.Name, What: "signed out"})
+		}
+	}
+	log.Source = event.Programs // a viewer can cause them
 	return log.Add(events...)
 }
 

@@ -41,7 +41,7 @@ type Source uint64
 const (
 	Cluster        Source = iota
 	Administrators        // the secret, nodes, and keys that administer
-	Programs              // what any client can cause at any rate: lost sessions, documents of its own
+	Programs              // what any client can cause at any rate: lost sessions, documents of its own, logins
 )
 
 func (s Source) room() uint64 {
