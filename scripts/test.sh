@@ -108,7 +108,7 @@ run() {
 		ASHLAR_E2E=required stage coherence 80 -v -run '^Test(Locks|Coherence)' ./test/e2e
 		;;
 	released)
-		ASHLAR_E2E=required stage released 100 ./test/released
+		ASHLAR_E2E=required stage released 120 ./test/released
 		;;
 	posix)
 		ASHLAR_E2E=required stage posix 70 ./test/posix

@@ -15,21 +15,23 @@ import (
 // api are the packages that programs outside of this repository import.
 var api = []string{"github.com/ashlarfs/ashlar", "github.com/ashlarfs/ashlar/client"}
 
-// TestProgramsStillCompile compares what packages export with what they exported at the first
-// release, by the rules of golang.org/x/exp/apidiff.
+// TestProgramsStillCompile compares what packages export with what they exported at each stored
+// commit, by the rules of golang.org/x/exp/apidiff.
 func TestProgramsStillCompile(t *testing.T) {
-	dir := t.TempDir()
-	if err := Source(t.Context(), First, dir); err != nil {
-		withoutHistory(t, err)
-	}
-	old, now := load(t, dir), load(t, ".")
-	for i, p := range api {
-		for _, c := range apidiff.Changes(old[i], now[i]).Changes {
-			if !c.Compatible {
-				t.Errorf("%s: %s", p, c.Message)
+	now := load(t, ".")
+	eachStored(t, func(t *testing.T, commit string) {
+		dir := t.TempDir()
+		if err := Source(t.Context(), commit, dir); err != nil {
+			withoutHistory(t, err)
+		}
+		for i, old := range load(t, dir) {
+			for _, c := range apidiff.Changes(old, now[i]).Changes {
+				if !c.Compatible {
+					t.Errorf("%s: %s", api[i], c.Message)
+				}
 			}
 		}
-	}
+	})
 }
 
 // load returns the types of the packages of api as a directory's module has them.
@@ -57,11 +59,13 @@ func TestCommandsStillWork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(read(t, "testdata/"+First+"/commands.txt")) {
-		if line = strings.TrimSuffix(line, "\n"); !slices.Contains(now, line) {
-			t.Errorf("gone: %s", line)
+	eachStored(t, func(t *testing.T, commit string) {
+		for line := range strings.Lines(read(t, "testdata/"+commit+"/commands.txt")) {
+			if line = strings.TrimSuffix(line, "\n"); !slices.Contains(now, line) {
+				t.Errorf("gone: %s", line)
+			}
 		}
-	}
+	})
 }
 
 // withoutHistory skips a test in a shallow clone, or fails it if the environment demands it.

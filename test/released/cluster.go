@@ -36,7 +36,7 @@ func Open(ctx context.Context, binary, dir string, flags ...string) (*Cluster, e
 // Ashlar runs a command and returns what it prints.
 func (c *Cluster) Ashlar(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, c.Binary, args...)
-	cmd.Env = append(os.Environ(), "ASHLAR_CLUSTER="+c.ClientFile())
+	cmd.Env = append(os.Environ(), "ASHLAR_CLUSTER="+c.ClientFile(), "TZ=UTC")
 	out, err := cmd.Output()
 	var e *exec.ExitError
 	if errors.As(err, &e) {

@@ -31,10 +31,13 @@ var going = []string{
 }
 
 // leftOut are fields of those that are there only at times.
-var leftOut = []string{"ashlar status .problems", "ashlar why main:/tree/text .placement_groups[].bytes"}
+var leftOut = []string{
+	"ashlar status .problems", "ashlar why main:/tree/text .placement_groups[].bytes", "ashlar trust status .connected_by_secret",
+	"ashlar lock list [].inode", "ashlar lock list [].start", "ashlar lock list [].end",
+}
 
 // passing are the fields of that JSON which tell what is going on, and not what is stored.
-var passing = []string{"owner", "gateway", "repair"}
+var passing = []string{"owner", "gateway", "repair", "alerts", "waiting", "next"}
 
 // exported are the images whose bytes are part of a list.
 var exported = []string{"disk1", "disk1@one", "disk1@two", "disk2", "disk3"}
@@ -63,7 +66,7 @@ func List(ctx context.Context, binary, dir string) (string, error) {
 }
 
 // List describes all that a cluster has, a line for each thing: files of its volumes, contents
-// of images, reservations, and what commands answer, which begins with "ashlar".
+// of images, reservations, what keys may do, and what commands answer, which begins with "ashlar".
 func (c *Cluster) List(ctx context.Context) (string, error) {
 	if _, err := c.Ashlar(ctx, "status", "--wait"); err != nil {
 		return "", err
@@ -72,7 +75,7 @@ func (c *Cluster) List(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, describe := range []func(context.Context) ([]string, error){c.contents, c.reservations, c.answers} {
+	for _, describe := range []func(context.Context) ([]string, error){c.contents, c.reservations, c.rights, c.answers} {
 		more, err := describe(ctx)
 		if err != nil {
 			return "", err
@@ -107,6 +110,10 @@ func (c *Cluster) contents(ctx context.Context) (lines []string, err error) {
 
 // answers has a line for each value in the JSON of commands, or for its kind.
 func (c *Cluster) answers(ctx context.Context) (lines []string, err error) {
+	asked, going := asked, going
+	if c.HasKeys() {
+		asked, going = slices.Concat(asked, askedWithKeys), slices.Concat(going, goingWithKeys)
+	}
 	for _, a := range asked {
 		v, err := c.ask(ctx, a)
 		if err != nil {

@@ -8,21 +8,29 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 // TestWhatWasStoredOpensWhole opens a copy of the directories that released commits have
 // left, killed in the middle of writes, and compares everything in them with what those
 // commits showed themselves.
 func TestWhatWasStoredOpensWhole(t *testing.T) {
-	stored, err := filepath.Glob("testdata/*/cluster.tar.xz")
-	if err != nil || len(stored) == 0 {
-		t.Fatalf("nothing is stored: %v", err)
-	}
 	if !apart(t) {
 		return
 	}
-	for _, archive := range stored {
-		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) { opens(t, archive) })
+	eachStored(t, func(t *testing.T, commit string) { opens(t, filepath.Join("testdata", commit, "cluster.tar.xz")) })
+}
+
+// eachStored runs a test for each commit that has testdata.
+func eachStored(t *testing.T, test func(t *testing.T, commit string)) {
+	t.Helper()
+	stored, err := os.ReadDir("testdata")
+	if err != nil || len(stored) == 0 {
+		t.Fatalf("nothing is stored: %v", err)
+	}
+	for _, dir := range stored {
+		t.Run(dir.Name(), func(t *testing.T) { test(t, dir.Name()) })
 	}
 }
 
@@ -36,6 +44,9 @@ func opens(t *testing.T, archive string) {
 		t.Fatal(err)
 	}
 	defer c.Stop()
+	if c.HasKeys() { // first: a client of NFS is waited for a minute
+		stillLocked(t, filepath.Join(c.Mount, Locked))
+	}
 	list, err := c.List(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -47,6 +58,20 @@ func opens(t *testing.T, archive string) {
 	inFlight(t, c.Mount, filepath.Join(filepath.Dir(archive), "acknowledged.txt"))
 	if _, err := c.Ashlar(t.Context(), "lock", "run", "stored", "--timeout", "30s", "--", "true"); err != nil {
 		t.Errorf("the lock of a holder that died with the cluster: %v", err)
+	}
+}
+
+// stillLocked checks that a client of NFS has the lock that it had when the cluster died.
+func stillLocked(t *testing.T, name string) {
+	t.Helper()
+	f, err := os.Open(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	l := unix.Flock_t{Type: unix.F_RDLCK}
+	if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &l); err != nil || l.Type != unix.F_WRLCK || l.Start != LockedAt || l.Len != 1 {
+		t.Errorf("the lock of a client of NFS: %+v, %v", l, err)
 	}
 }
 

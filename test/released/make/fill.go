@@ -40,7 +40,7 @@ func (c *making) commands(ctx context.Context, lines ...string) error {
 // fill makes a cluster in dir and kills it while it is written to. It returns how far
 // the file that was being written was acknowledged.
 func fill(ctx context.Context, binary, dir string) ([]byte, error) {
-	up, err := released.Open(ctx, binary, dir, "--base-port", "9500", "--gateways", "2")
+	up, err := released.Open(ctx, binary, dir, "--base-port", "9500", "--portal", "127.0.0.1:3260", "--portal", "127.0.0.2:3260")
 	if err != nil {
 		return nil, err
 	}
@@ -58,6 +58,9 @@ func fill(ctx context.Context, binary, dir string) ([]byte, error) {
 		return nil, err
 	}
 	if err := c.images(ctx); err != nil {
+		return nil, err
+	}
+	if err := c.services(ctx); err != nil {
 		return nil, err
 	}
 	c.Stop()
@@ -86,6 +89,13 @@ func (c *making) die(ctx context.Context) ([]byte, error) {
 		return err == nil && strings.Contains(out, "held")
 	}); err != nil {
 		return nil, err
+	}
+	if c.HasKeys() {
+		tenant, err := c.tenant(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer tenant.Abandon()
 	}
 	var acked [released.Writers]atomic.Int64
 	var writers sync.WaitGroup

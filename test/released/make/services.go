@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/test/devup"
+	"github.com/ashlarfs/ashlar/test/released"
+)
+
+// services makes keys, and by one of them all else that the first release had not.
+func (c *making) services(ctx context.Context) error {
+	if _, err := c.Ashlar(ctx, "key", "list"); err != nil {
+		return nil //nolint:nilerr // the commit has none
+	}
+	pass := filepath.Join(c.dir, "pass")
+	if err := os.Mkdir(filepath.Dir(c.Key("ops")), 0o700); err != nil {
+		return err
+	}
+	lines := []string{"key create ops --admin --output " + c.Key("ops")}
+	for _, l := range []string{
+		"key create reader --volume small --read-only --squash --encrypt --from 127.0.0.0/8 --output " + c.Key("reader"),
+		"key create writer --volume small --images default --output " + c.Key("writer"),
+		"key create far --from 192.0.2.0/24 --output " + c.Key("far"),
+		"key create lost --output " + c.Key("lost"),
+		"key revoke lost",
+		"export add main:/ --to 127.0.0.0/8 --any-port --squash none",
+		"export add small:/ --to 192.0.2.0/24 --read-only --xprtsec mtls",
+		"export principal add alice@EXAMPLE.TEST 2001:100,27",
+		"share add team small:/ --users alice --squash root --encrypt --to 192.0.2.0/24",
+		"smb user add alice --password-file " + pass,
+		"alert add webhook http://127.0.0.1:9/KEY --name hook --critical",
+		"alert set --name stored --after 1h",
+		"console user add alice --role operator --password-file " + pass,
+		"snapshot schedule add rarely default/disk2 --every 100y --keep 100y",
+	} {
+		lines = append(lines, "--cluster "+c.Key("ops")+" "+l)
+	}
+	return c.commands(ctx, lines...)
+}
+
+// tenant returns a client of NFS that has a file open and locked.
+func (c *making) tenant(ctx context.Context) (m *nfstest.Client, err error) {
+	dial := func(ctx context.Context) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", "127.0.0.1:2049")
+	}
+	if late := devup.Await(ctx, "the export is mounted", time.Minute, func() bool {
+		m, err = nfstest.Mount(ctx, nfstest.Config{Name: "stored", Path: "/main", Dial: dial})
+		return err == nil
+	}); late != nil {
+		return nil, errors.Join(late, err)
+	}
+	f, err := m.Open(ctx, m.Root(), released.Locked, nfstest.How{Create: nfstest.Guarded})
+	if err == nil {
+		err = f.TryLock(ctx, nfstest.WriteLock, released.LockedAt, 1)
+	}
+	return m, err
+}
