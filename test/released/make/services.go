@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/nfs/nfstest"
@@ -15,8 +16,8 @@ import (
 
 // services makes keys, and by one of them all else that the first release had not.
 func (c *making) services(ctx context.Context) error {
-	if _, err := c.Ashlar(ctx, "key", "list"); err != nil {
-		return nil //nolint:nilerr // the commit has none
+	if has, err := released.Commands(ctx, c.Binary); err != nil || !slices.Contains(has, "key create") {
+		return err
 	}
 	pass := filepath.Join(c.dir, "pass")
 	if err := os.Mkdir(filepath.Dir(c.Key("ops")), 0o700); err != nil {
