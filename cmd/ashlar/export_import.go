@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/nfs/exportfs"
 )
@@ -36,14 +38,7 @@ Clients are addresses and networks; names of machines and netgroups are refused.
 }
 
 func runExportImport(ctx context.Context, g *global, file string, places []string) error {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	entries, notes, err := exportfs.Parse(text)
-	for _, n := range notes {
-		fmt.Fprintln(g.Err, n)
-	}
+	entries, err := g.readExports(file)
 	if err != nil {
 		return err
 	}
@@ -80,6 +75,27 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 		}
 		return nil
 	})
+}
+
+// readExports reads a file, and says what there is to know of it.
+func (g *global) readExports(file string) ([]exportfs.Entry, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	text, err := io.ReadAll(io.LimitReader(f, exportfs.FileMax+1))
+	if err != nil {
+		return nil, err
+	}
+	entries, notes, err := exportfs.Parse(text)
+	if err == nil && len(entries) == 0 {
+		notes = append(notes, ashlar.Printable(file)+" exports nothing; a server also reads the files in /etc/exports.d")
+	}
+	for _, n := range notes {
+		fmt.Fprintln(g.Err, n)
+	}
+	return entries, err
 }
 
 // place finds where a directory of another server is: by the longest of the places that leads to it, or on

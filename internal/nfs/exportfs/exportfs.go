@@ -3,6 +3,7 @@
 package exportfs
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -26,41 +27,34 @@ type Entry struct {
 	Rules []client.ExportRule
 }
 
-// fileMax is the longest file that is read, in bytes.
-const fileMax = 1 << 20
-
-// idle are options that change nothing here, and why.
-var idle = map[string]string{
-	"sync": "", "rw": "", "ro": "", "secure": "", "no_all_squash": "", "root_squash": "", // defaults, or looked at
-	"async":         "what clients are told is durable is durable",
-	"wdelay":        "writes do not wait for others",
-	"no_wdelay":     "writes do not wait for others",
-	"subtree_check": "file handles say by which export they were given", "no_subtree_check": "file handles say by which export they were given",
-	"hide": "exports within others are seen", "nohide": "exports within others are seen", "crossmnt": "exports within others are seen",
-	"acl": "NFS 4.1 clients have no POSIX lists", "no_acl": "NFS 4.1 clients have no POSIX lists",
-	"auth_nlm": "there are no locks of NFS 3", "no_auth_nlm": "there are no locks of NFS 3", "secure_locks": "there are no locks of NFS 3", "insecure_locks": "there are no locks of NFS 3",
-	"pnfs": "there are no layouts", "no_pnfs": "there are no layouts",
-	"mountpoint": "a volume is there or not", "mp": "a volume is there or not",
-	"fsid": "volumes have numbers of their own", "uuid": "volumes have numbers of their own",
-}
+// FileMax is the longest file that is read, in bytes.
+const FileMax = 1 << 20
 
 // Parse reads a file. notes names the options that mean nothing here; the error names all that can not be
 // taken over.
 func Parse(text []byte) (entries []Entry, notes []string, err error) {
-	if len(text) > fileMax {
-		return nil, nil, ashlar.E("read", ashlar.TooBig, "", fmt.Errorf("an exports file of %d bytes", len(text)))
+	if len(text) > FileMax {
+		return nil, nil, ashlar.E("exports", ashlar.TooBig, "", fmt.Errorf("a file has %d bytes at most", FileMax))
 	}
-	p := &parser{noted: map[string]bool{}}
+	if bytes.IndexByte(text, 0) >= 0 {
+		return nil, nil, ashlar.E("exports", ashlar.Invalid, "", errors.New("it is no text, or in UTF-16: save it as UTF-8"))
+	}
+	p := &parser{noted: map[string]bool{}, byPath: map[string]int{}}
 	s := strings.TrimPrefix(string(text), "\ufeff")
 	s = strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\r", "\n")
-	lines := strings.Split(s, "\n")
-	for i := 0; i < len(lines); i++ {
-		first, line := i+1, lines[i]
-		for strings.HasSuffix(line, `\`) && i+1 < len(lines) {
-			i++
-			line = strings.TrimSuffix(line, `\`) + lines[i]
+	var all []string
+	n, first := 0, 1
+	for line := range strings.SplitSeq(s+"\n", "\n") { // the last is empty, and so goes on in none
+		n++
+		more, goesOn, err := words(line)
+		if all = append(all, more...); err != nil {
+			p.fail(n, "%v", err)
+			all = nil
 		}
-		p.line(first, line)
+		if !goesOn {
+			p.entry(first, all)
+			all, first = nil, n+1
+		}
 	}
 	p.relative()
 	return p.entries, p.notes, errors.Join(p.errs...)
@@ -68,26 +62,30 @@ func Parse(text []byte) (entries []Entry, notes []string, err error) {
 
 type parser struct {
 	entries []Entry
+	byPath  map[string]int
 	notes   []string
 	noted   map[string]bool
 	errs    []error
 	top     string // the directory that clients of NFS 4 see as the root, "" for none
+	topLine int
 }
 
 func (p *parser) fail(line int, format string, a ...any) {
 	p.errs = append(p.errs, ashlar.E("exports", ashlar.Invalid, fmt.Sprint("line ", line), fmt.Errorf(format, ashlar.PrintableArgs(a)...)))
 }
 
-func (p *parser) note(line int, what, why string) {
-	if !p.noted[what] {
-		p.noted[what] = true
-		p.notes = append(p.notes, fmt.Sprintf("line %d: %s means nothing here: %s", line, ashlar.Printable(what), why))
+// note says something once.
+func (p *parser) note(line int, format string, a ...any) {
+	if text := fmt.Sprintf(format, ashlar.PrintableArgs(a)...); !p.noted[text] {
+		p.noted[text] = true
+		p.notes = append(p.notes, fmt.Sprintf("line %d: %s", line, text))
 	}
 }
 
 // words splits a line at blanks. A word may be quoted, as a whole or in part, and hold octal escapes; a
-// comment begins with # where a word could.
-func words(line string) (out []string, err error) {
+// comment begins with # where a word could. A backslash that ends a line, and no comment, has the entry go on in the next.
+func words(line string) (out []string, goesOn bool, err error) {
+	line, goesOn = strings.CutSuffix(strings.TrimRight(line, " \t"), `\`)
 	var word strings.Builder
 	in, quoted := false, false
 	for i := 0; i < len(line); i++ {
@@ -101,7 +99,7 @@ func words(line string) (out []string, err error) {
 				in = false
 			}
 		case !quoted && !in && c == '#':
-			return out, nil
+			return out, false, nil
 		case c == '\\' && i+3 < len(line):
 			if n, err := strconv.ParseUint(line[i+1:i+4], 8, 8); err == nil {
 				c, i = byte(n), i+3
@@ -114,64 +112,86 @@ func words(line string) (out []string, err error) {
 		}
 	}
 	if quoted {
-		return nil, errors.New("a quotation mark is missing")
+		return nil, false, errors.New("a quotation mark is missing")
 	}
 	if in {
 		out = append(out, word.String())
 	}
-	return out, nil
+	return out, goesOn, nil
 }
 
-// line reads one entry: a directory, and clients with their options.
-func (p *parser) line(n int, line string) {
-	all, err := words(line)
-	if err != nil {
-		p.fail(n, "%v", err)
-	}
+// entry reads a directory, and clients with their options.
+func (p *parser) entry(line int, all []string) {
 	if len(all) == 0 {
 		return
 	}
-	e := Entry{Line: n, Path: path.Clean(all[0])}
-	if !path.IsAbs(e.Path) || strings.ContainsAny(e.Path, "\x00\n") {
-		p.fail(n, "%q is no path from the root", all[0])
+	dir, clients := path.Clean(all[0]), all[1:]
+	if !path.IsAbs(dir) || strings.ContainsAny(dir, "\x00\n") {
+		p.fail(line, "%q is no path from the root", all[0])
 		return
 	}
-	e.Mount = e.Path
-	if i := slices.IndexFunc(p.entries, func(o Entry) bool { return o.Path == e.Path }); i >= 0 {
-		p.fail(n, "%s is exported by line %d already; put the clients there", e.Path, p.entries[i].Line)
-		return
+	if !slices.ContainsFunc(clients, func(c string) bool { return !strings.HasPrefix(c, "-") }) {
+		p.note(line, "%s names no client, and so is for everybody", dir)
+		clients = append(slices.Clone(clients), "*")
 	}
-	defaults := ""
-	clients := all[1:]
-	if len(clients) == 0 || len(clients) == 1 && strings.HasPrefix(clients[0], "-") {
-		clients = append(slices.Clone(clients), "*") // everybody
-	}
+	defaults := usual
 	for _, c := range clients {
-		if options, ok := strings.CutPrefix(c, "-"); ok {
-			defaults = options
+		if list, ok := strings.CutPrefix(c, "-"); ok {
+			p.options(line, dir, list, &defaults)
 			continue
 		}
-		host, options, _ := strings.Cut(c, "(")
+		host, list, opened := strings.Cut(c, "(")
+		list, closed := strings.CutSuffix(list, ")")
+		if opened && !closed {
+			p.fail(line, "%s: options end with ), and have no blanks between them", c)
+			return
+		}
 		if host == "" {
-			p.notes = append(p.notes, fmt.Sprintf("line %d: %s, with a blank before it, is for everybody", n, ashlar.Printable(c)))
+			p.note(line, "%s, with a blank before it, is for everybody", c)
 		}
 		to, err := address(host)
 		if err != nil {
-			p.fail(n, "%v", err)
+			p.fail(line, "%v", err)
 			continue
 		}
-		r := client.ExportRule{To: to, ReadOnly: true, Squash: client.SquashRoot, UID: client.Nobody, GID: client.Nobody}
-		p.options(n, e.Path, defaults, &r)
-		p.options(n, e.Path, strings.TrimSuffix(options, ")"), &r)
-		if slices.ContainsFunc(e.Rules, func(o client.ExportRule) bool { return o.To == r.To }) {
-			p.fail(n, "%s has options twice", r.To)
-			continue
+		t := defaults
+		p.options(line, dir, list, &t)
+		p.add(line, dir, t.rule(to))
+	}
+}
+
+// add adds a rule to those that a directory has from this line and earlier ones.
+func (p *parser) add(line int, dir string, r client.ExportRule) {
+	at, there := p.byPath[dir]
+	if !there {
+		at, p.byPath[dir] = len(p.entries), len(p.entries)
+		p.entries = append(p.entries, Entry{Line: line, Path: dir, Mount: dir})
+	}
+	e := &p.entries[at]
+	for _, o := range e.Rules {
+		switch {
+		case o == r:
+			return
+		case o.To == r.To:
+			p.fail(line, "%s has options twice", r.To)
+			return
+		case within(r.To, o.To): // here the narrower would hold
+			p.note(line, "%s is left out of %s: it is within %s, and of two networks the first held", r.To, dir, o.To)
+			return
 		}
-		e.Rules = append(e.Rules, r)
 	}
-	if len(e.Rules) > 0 {
-		p.entries = append(p.entries, e)
+	if len(e.Rules) == client.ExportRulesMax {
+		p.fail(line, "%s has more than %d clients: give their networks", dir, client.ExportRulesMax)
+		return
 	}
+	e.Rules = append(e.Rules, r)
+}
+
+// within tells whether both are networks, and the first is a part of the second.
+func within(inner, outer string) bool {
+	i, _ := netip.ParsePrefix(inner)
+	o, _ := netip.ParsePrefix(outer)
+	return o.Contains(i.Addr()) && i.Bits() >= o.Bits()
 }
 
 // address converts who may mount. Names are not asked for: they would have to mean the same on every gateway
@@ -194,92 +214,18 @@ func address(host string) (string, error) {
 		host = fmt.Sprint(a, "/", length)
 	}
 	to, err := client.ParseAddressRule(host)
-	if err != nil {
+	switch {
+	case strings.HasPrefix(host, "gss/"):
+		return "", fmt.Errorf("%q is the old way to ask for Kerberos: give *(sec=%s)", host, strings.TrimPrefix(host, "gss/"))
+	case err != nil && (strings.Trim(host, "0123456789.*?") == "" || strings.ContainsAny(host, "/:")):
+		return "", fmt.Errorf("%q is no address, and no network such as 10.0.0.0/24", host)
+	case err != nil || to == client.AllAddresses:
 		return "", fmt.Errorf("%q is a name: give the address of that machine, or its network", host)
 	}
 	if n, err := netip.ParsePrefix(to); err == nil {
 		to = n.Masked().String()
 	}
 	return to, nil
-}
-
-// options applies a list. What follows a sec= in it is for those flavors alone, and a rule here is the same for all.
-func (p *parser) options(line int, dir, list string, r *client.ExportRule) {
-	var flavors []string
-	var earlier []client.ExportRule
-	for o := range strings.SplitSeq(list, ",") {
-		o = strings.TrimSpace(o)
-		if value, is := strings.CutPrefix(o, "sec="); is {
-			if flavors != nil {
-				earlier = append(earlier, *r)
-			}
-			flavors = append(flavors, strings.Split(value, ":")...)
-			if slices.Contains(flavors, client.SecSys) { // which lets in who says nothing of himself, too
-				flavors = slices.DeleteFunc(flavors, func(f string) bool { return f == "none" })
-			}
-			o = "sec=" + strings.Join(flavors, ":")
-		}
-		p.option(line, dir, o, r)
-	}
-	if slices.ContainsFunc(earlier, func(e client.ExportRule) bool { return e.ReadOnly != r.ReadOnly || e.Squash != r.Squash }) {
-		p.fail(line, "%s: flavors have options of their own: give all the same, or leave some out", list)
-	}
-}
-
-// option applies one option.
-func (p *parser) option(line int, dir, o string, r *client.ExportRule) {
-	name, value, _ := strings.Cut(o, "=")
-	id := func(to *uint32) {
-		n, err := strconv.ParseInt(value, 10, 64) // -2 is nobody, too
-		if err != nil || n < -1<<31 || n >= 1<<32 {
-			p.fail(line, "%s: want a number", o)
-		}
-		*to = uint32(n)
-	}
-	switch name {
-	case "":
-	case "rw":
-		r.ReadOnly = false
-	case "ro":
-		r.ReadOnly = true
-	case "root_squash":
-		r.Squash = client.SquashRoot
-	case "no_root_squash":
-		r.Squash = client.SquashNone
-	case "all_squash":
-		r.Squash = client.SquashAll
-	case "anonuid":
-		id(&r.UID)
-	case "anongid":
-		id(&r.GID)
-	case "insecure":
-		r.AnyPort = true
-	case "secure":
-		r.AnyPort = false
-	case "sec", "xprtsec":
-		sec, xprtsec := value, r.Xprtsec
-		if name == "xprtsec" {
-			sec, xprtsec = r.Sec, value
-		}
-		if value == "" {
-			p.fail(line, "%s: a list is missing", o)
-		} else if err := r.SetSecurity(sec, xprtsec); err != nil {
-			p.fail(line, "%v", err)
-		}
-	case "fsid":
-		if value == "0" || value == "root" {
-			p.top = dir
-			return
-		}
-		p.note(line, "fsid", idle["fsid"])
-	default:
-		why, known := idle[name]
-		if !known {
-			p.fail(line, "option %q is not there", o)
-		} else if why != "" {
-			p.note(line, name, why)
-		}
-	}
 }
 
 // relative has clients find exports by the paths that they know, if these begin at an export with fsid=0.
@@ -292,5 +238,9 @@ func (p *parser) relative() {
 		if rest, below := strings.CutPrefix(e.Path, strings.TrimSuffix(p.top, "/")); below && (rest == "" || rest[0] == '/') {
 			e.Mount = "/" + strings.TrimPrefix(rest, "/")
 		}
+	}
+	if p.top != "/" {
+		p.note(p.topLine, "by fsid=0 clients mount %s as /, and what is below it from there: now also those of NFS 3, which gave the whole path. "+
+			"To keep that for all, take fsid=0 out", p.top)
 	}
 }

@@ -39,26 +39,64 @@ func TestAnExportsFileIsReadAsPeopleKeepIt(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if s := strings.Join(notes, "\n"); len(notes) != 2 || !strings.Contains(s, "line 2: no_subtree_check means nothing here") || !strings.Contains(s, "line 5: async") {
+	if s := strings.Join(notes, "\n"); len(notes) != 4 || !strings.Contains(s, "line 2: no_subtree_check means nothing here") || !strings.Contains(s, "line 5: async") ||
+		!strings.Contains(s, "line 7: /pub names no client") || !strings.Contains(s, "line 2: by fsid=0 clients mount /srv/nfs as /") {
 		t.Errorf("notes:\n%s", s)
+	}
+}
+
+// exports(5), and how nfs-utils reads it (support/nfs/exports.c and xio.c).
+func TestClientsMayDoWhatTheyMightAtTheOldServer(t *testing.T) {
+	for text, want := range map[string]string{
+		"/a *(rw,all_squash,no_root_squash)":                 "/a ALL rw all",
+		"/a *(all_squash,root_squash)":                       "/a ALL ro all",
+		"/a -all_squash ::1(no_all_squash) ::2":              "/a ::1 ro root, ::2 ro all",
+		"/a -all_squash ::1 -rw ::2":                         "/a ::1 ro all, ::2 rw all",
+		"/a 10.0.0.0/8(ro) 10.1.0.0/16(rw) 10.1.0.1(rw)":     "/a 10.0.0.0/8 ro root, 10.1.0.1 rw root",
+		"/a *(ro) 10.1.0.0/16(rw) 10.0.0.0/8(ro)":            "/a ALL ro root, 10.1.0.0/16 rw root, 10.0.0.0/8 ro root",
+		"/a ::1(rw)\n/b ::1\n/a/ ::2\n/a ::1(rw)":            "/a ::1 rw root, ::2 ro root; /b ::1 ro root",
+		"/a\\\n::1(rw)\\ \n::2\\":                            "/a ::1 rw root, ::2 ro root",
+		"#/old ::1 \\\n/a ::1 # ::2 \\\n/b ::1":              "/a ::1 ro root; /b ::1 ro root",
+		"/a ::1(nocrossmnt,nordirplus,security_label,mp=/a)": "/a ::1 ro root",
+	} {
+		entries, _, err := Parse([]byte(text))
+		var all []string
+		for _, e := range entries {
+			var rules []string
+			for _, r := range e.Rules {
+				rules = append(rules, r.To+map[bool]string{true: " ro ", false: " rw "}[r.ReadOnly]+string(r.Squash))
+			}
+			all = append(all, e.Path+" "+strings.Join(rules, ", "))
+		}
+		if got := strings.Join(all, "; "); err != nil || got != want {
+			t.Errorf("%q: %s, %v; want %s", text, got, err, want)
+		}
 	}
 }
 
 func TestWhatCanNotBeTakenOverIsNamed(t *testing.T) {
 	for text, want := range map[string]string{
-		"/a host.example.com(rw)":   `line 1: invalid argument: "host.example.com" is a name: give the address`,
-		"/a @group(rw)":             "is a name",
-		"/a 10.0.0.1(rw,frobnicat)": `option "frobnicat" is not there`,
-		"/a *(sec=lkey)":            "want some of sys:krb5:krb5i:krb5p",
-		"/a *(xprtsec=ssl)":         "want some of none:tls:mtls",
-		"/a *(xprtsec=)":            "a list is missing",
-		"/a *(sec=sys,sec=krb5,rw)": "flavors have options of their own",
-		"\n\"/a 10.0.0.1":           "line 2: invalid argument: a quotation mark is missing",
-		"a 10.0.0.1":                "is no path from the root",
-		"/a *(ro)\n/a/ *(rw)":       "/a is exported by line 1 already",
-		"/a 10.0.0.1(anonuid=me)":   "want a number",
-		"/a 10.0.0.0/255.0.255.0":   "is no network",
-		"/a 10.0.0.1 10.0.0.1(rw)":  "options twice",
+		"/a host.example.com(rw)":    `line 1: invalid argument: "host.example.com" is a name: give the address`,
+		"/a @group(rw)":              "is a name",
+		"/a 10.0.0.1(rw,frobnicat)":  `option "frobnicat" is not there`,
+		"/a *(sec=lkey)":             "want some of sys:krb5:krb5i:krb5p",
+		"/a *(xprtsec=ssl)":          "want some of none:tls:mtls",
+		"/a *(xprtsec=)":             "a list is missing",
+		"/a *(sec=sys,sec=krb5,rw)":  "flavors have options of their own",
+		"\n\"/a 10.0.0.1":            "line 2: invalid argument: a quotation mark is missing",
+		"a 10.0.0.1":                 "is no path from the root",
+		"/a *(ro)\n/a/ *(rw)":        "line 2: invalid argument: ALL has options twice",
+		"/a *(fsid=0)\n/b *(fsid=0)": "/a has fsid=0 by line 1 already",
+		"/a 10.0.0.1(rw, sync)":      "have no blanks between them",
+		"/a 192.168.1.*(rw)":         "no network such as",
+		"/a 10.0.0.0/33":             "no network such as",
+		"/a all(rw)":                 "is a name",
+		"/a gss/krb5i(rw)":           "give *(sec=krb5i)",
+		"/a *(refer=/b@10.0.0.1)":    "is not there",
+		"\xff\xfe/\x00a\x00":         "UTF-16",
+		"/a 10.0.0.1(anonuid=me)":    "want a number",
+		"/a 10.0.0.0/255.0.255.0":    "is no network",
+		"/a 10.0.0.1 10.0.0.1(rw)":   "options twice",
 	} {
 		if _, _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)

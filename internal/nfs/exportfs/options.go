@@ -1,0 +1,141 @@
+package exportfs
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// idle are options that change nothing here, by why.
+var idle = map[string][]string{
+	"what clients are told is durable is durable":      {"async"},
+	"writes do not wait for others":                    {"wdelay", "no_wdelay"},
+	"file handles say by which export they were given": {"subtree_check", "no_subtree_check"},
+	"exports within others are seen":                   {"hide", "nohide", "crossmnt", "nocrossmnt"},
+	"access control lists are always shown":            {"acl", "no_acl"},
+	"who may lock does not depend on it":               {"auth_nlm", "no_auth_nlm", "secure_locks", "insecure_locks"},
+	"READDIRPLUS is always answered":                   {"nordirplus"},
+	"there are no labels":                              {"security_label"},
+	"there are no layouts":                             {"pnfs", "no_pnfs"},
+	"a volume is there or not":                         {"mountpoint", "mp"},
+	"volumes have numbers of their own":                {"fsid", "uuid", "reexport"},
+}
+
+// terms is what options have said so far. To squash root and to squash all are two things, in whichever order they
+// are said.
+type terms struct {
+	client.ExportRule
+	squashRoot, squashAll bool
+}
+
+// usual is what holds unless they say otherwise.
+var usual = terms{ExportRule: client.ExportRule{ReadOnly: true, UID: client.Nobody, GID: client.Nobody}, squashRoot: true}
+
+func (t terms) rule(to string) client.ExportRule {
+	r := t.ExportRule
+	switch r.To = to; {
+	case t.squashAll:
+		r.Squash = client.SquashAll
+	case t.squashRoot:
+		r.Squash = client.SquashRoot
+	default:
+		r.Squash = client.SquashNone
+	}
+	return r
+}
+
+// listMax is the longest list of options, in bytes.
+const listMax = 1 << 10
+
+// options applies a list. What follows a sec= in it is for those flavors alone, and a rule here is the same for all.
+func (p *parser) options(line int, dir, list string, t *terms) {
+	if len(list) > listMax {
+		p.fail(line, "options have %d bytes at most", listMax)
+		return
+	}
+	var flavors []string
+	var earlier []client.ExportRule
+	for o := range strings.SplitSeq(list, ",") {
+		o = strings.TrimSpace(o)
+		if value, is := strings.CutPrefix(o, "sec="); is {
+			if flavors != nil {
+				earlier = append(earlier, t.rule(""))
+			}
+			flavors = append(flavors, strings.Split(value, ":")...)
+			if slices.Contains(flavors, client.SecSys) { // which lets in who says nothing of himself, too
+				flavors = slices.DeleteFunc(flavors, func(f string) bool { return f == "none" })
+			}
+			o = "sec=" + strings.Join(flavors, ":")
+		}
+		p.option(line, dir, o, t)
+	}
+	r := t.rule("")
+	if slices.ContainsFunc(earlier, func(e client.ExportRule) bool { return e.ReadOnly != r.ReadOnly || e.Squash != r.Squash }) {
+		p.fail(line, "%s: flavors have options of their own: give all the same, or leave some out", list)
+	}
+}
+
+// option applies one option.
+func (p *parser) option(line int, dir, o string, t *terms) {
+	name, value, _ := strings.Cut(o, "=")
+	id := func(to *uint32) {
+		n, err := strconv.ParseInt(value, 10, 64) // -2 is nobody, too
+		if err != nil || n < -1<<31 || n >= 1<<32 {
+			p.fail(line, "%s: want a number", o)
+		}
+		*to = uint32(n)
+	}
+	switch name {
+	case "", "sync":
+	case "ro", "rw":
+		t.ReadOnly = name == "ro"
+	case "root_squash", "no_root_squash":
+		t.squashRoot = name == "root_squash"
+	case "all_squash", "no_all_squash":
+		t.squashAll = name == "all_squash"
+	case "insecure", "secure":
+		t.AnyPort = name == "insecure"
+	case "anonuid":
+		id(&t.UID)
+	case "anongid":
+		id(&t.GID)
+	case "sec", "xprtsec":
+		sec, xprtsec := value, t.Xprtsec
+		if name == "xprtsec" {
+			sec, xprtsec = t.Sec, value
+		}
+		if value == "" {
+			p.fail(line, "%s: a list is missing", o)
+		} else if err := t.SetSecurity(sec, xprtsec); err != nil {
+			p.fail(line, "%v", err)
+		}
+	default:
+		if name == "fsid" && (value == "0" || value == "root") {
+			p.root(line, dir)
+		} else {
+			p.pass(line, name, o)
+		}
+	}
+}
+
+// root has a directory be what clients of NFS 4 see as the root.
+func (p *parser) root(line int, dir string) {
+	if p.top == "" {
+		p.top, p.topLine = dir, line
+	} else if p.top != dir {
+		p.fail(line, "%s has fsid=0 by line %d already, and all clients have one root here: take one out", p.top, p.topLine)
+	}
+}
+
+// pass passes over an option that is idle, and refuses any other.
+func (p *parser) pass(line int, name, whole string) {
+	for why, names := range idle {
+		if slices.Contains(names, name) {
+			p.note(line, "%s means nothing here: %s", name, why)
+			return
+		}
+	}
+	p.fail(line, "option %q is not there", whole)
+}
