@@ -66,7 +66,12 @@ func (b bitmap) each(f func(n int)) {
 const (
 	attrSize        = 4
 	attrSupported   = 0
+	attrType        = 1
 	attrChange      = 3
+	attrError       = 11
+	attrHandle      = 19
+	attrFileID      = 20
+	attrMountedOn   = 55
 	attrACL         = 12
 	attrCreated     = 50
 	attrMode        = 33
@@ -83,14 +88,16 @@ const (
 
 // Sets of attributes.
 var (
-	readable = bitsOf(attrSupported, 1, 2, attrChange, attrSize, 5, 6, 7, 8, 9, 10, 11, attrACL, 13, 15, 16, 17, 18, 19, 20, 21, 22, 23, 26, 27, 28, 29, 30, 31, attrMode, 34, 35,
-		attrOwner, attrGroup, 41, 42, 43, 44, 45, attrAccessed, attrCreated, 51, 52, attrModified, 55, attrExclusive)
+	readable = bitsOf(attrSupported, attrType, 2, attrChange, attrSize, 5, 6, 7, 8, 9, 10, attrError, attrACL, 13, 15, 16, 17, 18, attrHandle, attrFileID, 21, 22, 23,
+		26, 27, 28, 29, 30, 31, attrMode, 34, 35, attrOwner, attrGroup, 41, 42, 43, 44, 45, attrAccessed, attrCreated, 51, 52, attrModified, attrMountedOn, attrExclusive)
 	writable = bitsOf(attrSize, attrACL, attrCreated, attrMode, attrOwner, attrGroup, attrSetAccessed, attrSetModified, attrModeMask)
 	// Those of minor version 2.
 	readable2 = bitsOf(77, 79, 82)
 	writable2 = bitsOf(attrModeUmask)
 	// ofSpace are those that the masters count for.
 	ofSpace = bitsOf(21, 22, 23, 42, 43, 44)
+	// ofEntry are those that a directory has with a name.
+	ofEntry = bitsOf(attrType, attrError, attrFileID, attrMountedOn)
 	// byVerifier are those in which an exclusive create keeps its verifier.
 	byVerifier = bitsOf(attrSetAccessed, attrSetModified)
 )
@@ -157,12 +164,36 @@ func (c *compound) putAttrs(want bitmap, n *node, a *ashlar.Attr) status {
 	if st != ok {
 		return st
 	}
-	want.write(c.w)
+	c.putValues(want, func(i int) { c.putAttr(i, n, a, &space, list) })
+	return ok
+}
+
+// putListed is putAttrs for a name in a list. searched is the status of looking it up: who may not learns no more than
+// the directory has, and why if he asks for that (RFC 8881, 18.23.3).
+func (c *compound) putListed(want bitmap, n *node, a *ashlar.Attr, searched status) status {
+	switch {
+	case searched == ok || want.without(ofEntry) == (bitmap{}):
+		return c.putAttrs(want, n, a)
+	case !want.has(attrError):
+		return searched
+	}
+	c.putValues(want.and(ofEntry), func(i int) {
+		if i == attrError {
+			c.w.Uint32(uint32(searched))
+		} else {
+			c.putAttr(i, n, a, nil, nil)
+		}
+	})
+	return ok
+}
+
+// putValues writes a fattr4.
+func (c *compound) putValues(which bitmap, put func(i int)) {
+	which.write(c.w)
 	at := c.w.Len()
 	c.w.Uint32(0)
-	want.each(func(i int) { c.putAttr(i, n, a, &space, list) })
+	which.each(put)
 	c.w.SetUint32(at, uint32(c.w.Len()-at-4))
-	return ok
 }
 
 // putAttr writes one attribute (RFC 8881, 5.8).
@@ -175,9 +206,9 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space, list ac
 			read[k] |= set[k]
 		}
 		read.write(w)
-	case 1:
+	case attrType:
 		w.Uint32(types[a.Type])
-	case 2, 11: // handles that last, and no error
+	case 2, attrError: // handles that last, and no error
 		w.Uint32(0)
 	case attrChange: // a change of anything changes the time of that
 		w.Uint64(uint64(a.Ctime))
@@ -201,11 +232,11 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space, list ac
 		list.Write(w)
 	case 13:
 		w.Uint32(ace.Supported)
-	case 19:
+	case attrHandle:
 		w.Opaque(c.s.handle(n))
-	case 20:
+	case attrFileID:
 		w.Uint64(uint64(a.Inode))
-	case 55: // what was there before something was mounted
+	case attrMountedOn: // what was there before something was mounted
 		if n.export != nil && n.ino == n.export.root {
 			w.Uint64(n.export.at.id)
 			return
@@ -293,7 +324,7 @@ func (c *compound) verify(same bool) status {
 	switch {
 	case c.r.Err() != nil:
 		return errBadXDR
-	case want.and(set.without(read)) != (bitmap{}) || want.has(11):
+	case want.and(set.without(read)) != (bitmap{}) || want.has(attrError):
 		return errInval
 	case more || want.without(read) != (bitmap{}):
 		return errAttrNotSupp

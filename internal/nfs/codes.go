@@ -66,7 +66,6 @@ const (
 	errBadStateID      status = 10025
 	errNotSame         status = 10027
 	errSymlink         status = 10029
-	errRestoreFH       status = 10030
 	errAttrNotSupp     status = 10032
 	errNoGrace         status = 10033
 	errBadXDR          status = 10036

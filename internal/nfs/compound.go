@@ -79,7 +79,7 @@ var operations = [...]operation{
 	37: {do: func(c *compound) status { return c.verify(true) }, minor: 1},
 	38: {do: (*compound).write, minor: 1, changes: true, untraced: true},
 	39: {minor: 1}, // RELEASE_LOCKOWNER
-	40: {minor: 1}, // BACKCHANNEL_CTL
+	40: {do: (*compound).backChannel, minor: 1},
 	41: {do: (*compound).bindConn, minor: 1, alone: true},
 	42: {do: (*compound).exchangeID, minor: 1, alone: true, changes: true},
 	43: {do: (*compound).createSession, minor: 1, alone: true, changes: true},
@@ -128,6 +128,7 @@ const (
 	opRestoreFH     = 31
 	opSecInfo       = 33
 	opSetAttr       = 34
+	opBindConn      = 41
 	opSecInfoNoName = 52
 	opSequence      = 53
 )
@@ -241,6 +242,8 @@ func (c *compound) mayBe(op uint32, o *operation, first bool) status {
 	switch {
 	case op == opSequence && !first:
 		return errSequencePos
+	case op == opBindConn && !first:
+		return errNotOnlyOp
 	case op == opSequence || c.session != nil:
 		return ok
 	case !o.alone:

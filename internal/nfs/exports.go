@@ -154,6 +154,17 @@ func (x *export) lets(from netip.AddrPort) *client.ExportRule {
 // privilegedPorts are those that only root may use.
 const privilegedPorts = 1024
 
+// tellOfPort is called for a client that is refused. It logs that if the port may be why: the client only learns that it is.
+func (c *request) tellOfPort() {
+	from := c.call.Conn.Remote
+	for _, x := range c.exports.roots {
+		if x.Rule(from.Addr()) != nil && x.lets(from) == nil {
+			c.s.log.Info("nfs: a mount from a port above 1023 is refused", "client", from, "next", "mount with -o resvport, or export with --any-port")
+			return
+		}
+	}
+}
+
 // enter returns what a client finds at a place in the tree above exports.
 func (c *request) enter(p *above) (node, status) {
 	if c.lets(p) {

@@ -20,7 +20,8 @@ const (
 	flagUpdate    = 0x40000000 // EXCHGID4_FLAG_UPD_CONFIRMED_REC_A
 	flagConfirmed = 0x80000000 // EXCHGID4_FLAG_CONFIRMED_R
 	flagNoPNFS    = 0x00010000 // EXCHGID4_FLAG_USE_NON_PNFS
-	flagsOfClient = flagUpdate | 0x00070107
+	flagFencing   = 0x00000004 // EXCHGID4_FLAG_SUPP_FENCE_OPS, of minor version 2
+	flagsOfClient = flagUpdate | flagFencing | 0x00070103
 
 	flagPersist    = 1 // CREATE_SESSION4_FLAG_PERSIST
 	flagsOfSession = 7
@@ -40,13 +41,14 @@ func (c *compound) exchangeID() status {
 	switch {
 	case c.r.Err() != nil:
 		return errBadXDR
-	case flags&^flagsOfClient != 0:
+	case flags&^flagsOfClient != 0, flags&flagFencing != 0 && c.minor < 2:
 		return errInval
 	case protect == protectSSV:
 		return errEncrAlgUnsupp
 	case protect > protectSSV, protect == protectMachine && !c.signed():
 		return errInval
 	case c.stranger():
+		c.tellOfPort()
 		return errAccess
 	}
 	if passImplementation(c.r); c.r.Err() != nil {
@@ -165,10 +167,7 @@ func (c *compound) createSession() status {
 	var fore, back channel
 	fore.read(c.r)
 	back.read(c.r)
-	c.r.Uint32() // the program of callbacks, and credentials for them
-	for range c.r.Count(4) {
-		readCallbackCredentials(c.r)
-	}
+	passCallbacks(c.r)
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
@@ -248,8 +247,21 @@ func (l *lives) confirm(ctx context.Context, s *session, answer []byte) error {
 	return nil
 }
 
-// readCallbackCredentials passes over a callback_sec_parms4: nobody is called back.
-func readCallbackCredentials(r *xdr.Reader) {
+// backChannel implements BACKCHANNEL_CTL.
+func (c *compound) backChannel() status {
+	passCallbacks(c.r)
+	return ok
+}
+
+// passCallbacks passes over the program of callbacks, and credentials for them: nobody is called back.
+func passCallbacks(r *xdr.Reader) {
+	r.Uint32()
+	for range r.Count(4) {
+		passCallbackCredentials(r)
+	}
+}
+
+func passCallbackCredentials(r *xdr.Reader) {
 	switch r.Uint32() {
 	case 0:
 	case authSys:
@@ -324,19 +336,29 @@ func (c *compound) destroyClientID() status {
 	})
 }
 
-// bindConn implements BIND_CONN_TO_SESSION. No connection is used for callbacks.
+// bindConn implements BIND_CONN_TO_SESSION. One that is bound for callbacks gets none.
 func (c *compound) bindConn() status {
-	id := readSessionID(c.r)
-	c.r.Uint32()
+	const fore, back, foreOrBoth, backOrBoth = 1, 2, 3, 7
+	id, direction := readSessionID(c.r), c.r.Uint32()
 	c.r.Bool()
+	switch direction {
+	case fore, foreOrBoth:
+		direction = fore
+	case back, backOrBoth:
+		direction = back
+	default:
+		return errBadXDR
+	}
 	return c.withSession(id, func(x *caller) status {
 		s := x.session(id)
 		if s == nil {
 			return errBadSession
 		}
-		s.bind(c.call.Conn)
+		if direction == fore {
+			s.bind(c.call.Conn)
+		}
 		id.write(c.w)
-		c.w.Uint32(1) // CDFS4_FORE
+		c.w.Uint32(direction)
 		c.w.Bool(false)
 		return ok
 	})

@@ -53,6 +53,7 @@ func TestASessionKeepsToWhatWasAgreed(t *testing.T) {
 	p.ask(p.sequence(0, 1, false), root, lookup(strings.Repeat("n", 400))).want(opSequence, errReqTooBig)
 	p.ask(p.sequence(0, 1, false), root, root, root, root, root, root, root, root).want(opSequence, errTooManyOps)
 	p.ask(p.sequence(1, 1, true)).want(opSequence, errRepTooBigCache)
+	p.ask(p.sequence(1, 1, false), root).want(opSequence, ok) // its slot is as it was
 	long := attributes(9, attrSupported, attrSize, 19)
 	if st := p.ask(p.sequence(0, 1, false), root, long, long, long, long, long).status; st != errRepTooBig {
 		t.Errorf("an answer that is too long has status %d", st)

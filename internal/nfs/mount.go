@@ -100,9 +100,8 @@ func (c *request) mount(x mounting) oncrpc.Status {
 	case errStale:
 		c.w.Uint32(uint32(errNoEnt))
 	default:
-		if from := c.call.Conn.Remote; st == errAccess && from.Port() >= privilegedPorts && len(c.shown()) > 0 {
-			c.s.log.Info("nfs: a mount from a port above 1023 is refused", "client", from, "path", x.path,
-				"next", "mount with -o resvport, or export with --any-port")
+		if st == errAccess {
+			c.tellOfPort()
 		}
 		c.w.Uint32(uint32(st))
 	}

@@ -48,7 +48,7 @@ func (c *compound) saveFH() status {
 // restoreFH implements RESTOREFH.
 func (c *compound) restoreFH() status {
 	if c.saved.none() {
-		return errRestoreFH
+		return errNoFileHandle
 	}
 	c.cur, c.curState = c.saved, c.savedState
 	return ok
@@ -80,12 +80,12 @@ func (c *compound) readDir() status {
 	cookie := c.r.Uint64()
 	c.r.Fixed(verifierBytes)
 	c.r.Uint32() // a hint for names alone
-	most := int(min(c.r.Uint32(), ioMax))
+	most := min(int(min(c.r.Uint32(), ioMax)), c.session.room(c.slot)-(c.w.Len()-c.start))
 	want, _ := readBitmap(c.r)
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
-	_, st := c.listable()
+	dir, st := c.listable()
 	if st != ok {
 		return st
 	}
@@ -94,6 +94,10 @@ func (c *compound) readDir() status {
 	}
 	if cookie > 0 && cookie < firstCookie {
 		return errBadCookie
+	}
+	searched := c.may(&dir, mayExec, false)
+	if searched != ok && searched != errAccess {
+		return searched
 	}
 	start := c.w.Len()
 	c.w.Fixed(make([]byte, verifierBytes))
@@ -104,7 +108,7 @@ func (c *compound) readDir() status {
 		c.w.Bool(true)
 		c.w.Uint64(cookie)
 		c.w.Text(name)
-		if st := c.putAttrs(want, n, a); st != ok {
+		if st := c.putListed(want, n, a, searched); st != ok {
 			return st
 		}
 		if full = c.w.Len()+8-start > most; full {
@@ -121,7 +125,7 @@ func (c *compound) readDir() status {
 	if st != ok {
 		return st
 	}
-	if full && !any {
+	if full && !any || c.w.Len()+8-start > most {
 		return errTooSmall
 	}
 	c.w.Bool(false)
@@ -258,7 +262,12 @@ func (c *compound) link() status {
 	if st != ok {
 		return st
 	}
-	if st := c.addName(c.saved, name); st != ok {
+	if st = c.addName(c.saved, name); st == errPerm {
+		if a, _ := c.attr(&c.saved); a.Type == ashlar.TypeDir {
+			return errIsDir
+		}
+	}
+	if st != ok {
 		return st
 	}
 	told()

@@ -88,6 +88,11 @@ func (c *request) findOrCreate(o *creation) (made bool, set bitmap, st status) {
 		set = bitsOf(attrAccessed, attrModified)
 	}
 	f, made := c.done(stepName)
+	if !made && (dir.above != nil || c.mounted(o.name) != nil) {
+		if is, st := c.findMounted(o); is {
+			return false, set, st
+		}
+	}
 	for !made {
 		a, err := dir.export.fs.Lookup(c.ctx, dir.checked(), dir.ino, o.name)
 		switch {
@@ -117,6 +122,25 @@ func (c *request) findOrCreate(o *creation) (made bool, set bitmap, st status) {
 		set[i] |= done
 	}
 	return true, set, ok
+}
+
+// findMounted is findOrCreate where a name may be that of an export, or lead to one. is tells whether that has decided.
+func (c *request) findMounted(o *creation) (is bool, st status) {
+	n, st := c.child(o.name)
+	switch {
+	case st == errNoEnt && o.create && c.cur.above != nil:
+		return true, errROFS
+	case st == errNoEnt:
+		return !o.create, st
+	case st != ok:
+		return true, st
+	case n.export == c.cur.export && n.above == nil: // not for this client
+		return false, ok
+	case o.how != createUnchecked:
+		return true, errExist
+	}
+	c.cur = n
+	return true, ok
 }
 
 // makeFile makes a regular file, of which the tenant keeps the handle: it is about to be written.

@@ -206,7 +206,6 @@ func TestFilesAreMadeOnce(t *testing.T) {
 		t.Errorf("it holds %q", got)
 	}
 	p.do(putFH(dir), openOp("no", "o", 1, -1)).want(22, ok).want(18, errNoEnt)
-	p.do(root, openOp("main", "o", 1, -1)).want(24, ok).want(18, errROFS)
 	p.do(putFH(dir), mkdir("d", 0o700), putFH(dir), openOp("d", "o", 1, -1)).want(22, ok).want(6, ok)
 }
 

@@ -69,6 +69,8 @@ func (c *compound) readOpen() (o opening, st status) {
 		return o, named
 	case o.access&shareBoth == 0, o.access&^(shareBoth|wantMask|wantSignals) != 0, o.deny > shareBoth:
 		return o, errInval
+	case o.exclusive() && o.set.which.and(byVerifier) != (bitmap{}):
+		return o, errInval
 	case o.claim == claimPrevious:
 		return o, errNoGrace
 	case o.claim != claimNull && o.claim != claimFH:
@@ -96,9 +98,6 @@ func (c *compound) open() status {
 	if o.claim == claimNull {
 		if _, st := c.directory(); st != ok && !c.begun() {
 			return st
-		}
-		if c.cur.above != nil {
-			return errROFS
 		}
 		if told, st = c.changing(&dir); st == ok {
 			made, set, st = c.findOrCreate(&o.creation)
@@ -133,8 +132,7 @@ func (c *compound) open() status {
 		case wantCancel:
 			c.w.Uint32(7) // WND4_CANCELLED
 		default:
-			c.w.Uint32(2) // WND4_RESOURCE
-			c.w.Bool(false)
+			c.w.Uint32(3) // WND4_NOT_SUPP_FTYPE
 		}
 	}
 	return ok

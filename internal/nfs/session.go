@@ -182,10 +182,12 @@ func (c *compound) begin(size int) status {
 	case !s.takes(c.call.Conn) && (seq != x.seq || sum != x.sum): // after an error Linux would not send it again as it was
 		return errConnNotBound
 	case seq == x.seq+1 && !x.busy:
+		if answer(c.w); keep && c.w.Len()-c.start > int(s.cachedMax) { // before the slot changes
+			return errRepTooBigCache
+		}
 		x.seq, x.busy, x.keep, x.sum = seq, true, keep, sum
 		x.answer = x.answer[:0]
 		c.session, c.slot = s, x
-		answer(c.w)
 		return ok
 	case seq != x.seq || seq == 0:
 		return errSeqMisordered
@@ -237,6 +239,14 @@ func (s *session) answers(list []host.Answer) []host.Answer {
 		}
 	}
 	return list
+}
+
+// room returns how long the answer to the call in a slot may be, in bytes.
+func (s *session) room(x *slot) int {
+	if x.keep {
+		return int(min(s.answerMax, s.cachedMax))
+	}
+	return int(s.answerMax)
 }
 
 // fits tells whether an answer that has so many bytes by now may be sent.

@@ -49,9 +49,14 @@ cp -a /etc /lib/udev/rules.d /mnt/ && (all /etc) >/tmp/was && (all /mnt/etc) >/t
 getfattr -d b | grep 'user.colour="red"' && setfattr -x user.colour b && ! getfattr -n user.colour b`)
 	try(`cd /mnt && mkdir d && echo one >d/f && mv d/f d/g && echo two >>d/g && ln d/g d/h && ln -s g d/l && test "$(cat d/l)" = "$(printf 'one\ntwo')" &&
 exec 3<d/g && rm d/g d/h && ! test -e d/g && test "$(head -1 <&3)" = one && exec 3<&- && rm d/l && rmdir d`)
+	try(`cd /mnt && mkdir -m 744 listed-only && echo x >listed-only/f && as() { setpriv --reuid 7 --regid 7 --clear-groups "$@"; } &&
+test "$(as ls listed-only)" = f && ! as cat listed-only/f && test "$(cat listed-only/*)" = x`)
 	tryClones(t, g, here)
 	tryACLs(t, g, here)
 	g.Run(`cd /mnt && head -c 8000000 /dev/urandom >big && cp big copy && cd / && umount /mnt`)
+	g.Until(slow, "mount -i -t nfs4 -o vers=4.2,addr=%s,clientaddr=%s %s:/ /mnt", at, g.Address, at)
+	try("cat /mnt/none 2>&1 | grep 'No such file' && cat /mnt/main 2>&1 | grep 'Is a directory' && test -e /mnt/main/big")
+	g.Run("umount -R /mnt")
 	g.Until(slow, "mount -i -t nfs4 -o vers=4.1,addr=%s,clientaddr=%s %s:/main /mnt", at, g.Address, at)
 	try("cmp /mnt/big /mnt/copy && truncate -s 100M /mnt/sparse && test $(stat -c %s /mnt/sparse) = 104857600 && df /mnt")
 
