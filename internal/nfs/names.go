@@ -213,15 +213,25 @@ func (c *compound) remove() status {
 	if st != ok {
 		return st
 	}
-	for st = c.removeName(name, false); st == errIsDir; {
-		if st = c.removeName(name, true); st == errNotDir { // the name has passed to a file meanwhile
-			st = c.removeName(name, false)
+	for dir := c.knownDirectory(name); ; dir = !dir { // the name may pass from one sort to the other meanwhile
+		if st = c.removeName(name, dir); dir && st != errNotDir || !dir && st != errIsDir {
+			break
 		}
 	}
 	if st == ok {
 		told()
 	}
 	return st
+}
+
+// knownDirectory tells whether a name is that of a directory, if the masters need not be asked.
+func (c *compound) knownDirectory(name string) bool {
+	if c.cur.export == nil {
+		return false
+	}
+	ino, _ := c.cur.export.fs.CachedName(c.cur.ino, name)
+	a, known := c.cur.export.fs.Known(ino)
+	return known && a.Type == ashlar.TypeDir
 }
 
 // rename implements RENAME, from the saved directory to the current one.
