@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/netip"
 	"os"
 	"path"
 	"strings"
@@ -18,6 +20,7 @@ import (
 
 func newExportImportCmd(g *global) *cobra.Command {
 	var places []string
+	var resolve bool
 	c := &cobra.Command{
 		Use: "import FILE", Short: "export what another NFS server did, by its /etc/exports",
 		Long: `Reads the exports(5) of a server and exports the same directories to the same clients,
@@ -25,20 +28,28 @@ which go on to mount them by the paths that they know. The files have to be in a
 already: a directory that is not on a mounted one is found by --map. All of the file is
 taken over, or nothing. Options that mean nothing here are named.
 
-Clients are addresses and networks; names of machines and netgroups are refused.
+Clients are addresses and networks; with --resolve the name of a machine stands for the
+addresses that it has now. Netgroups and names with * are refused.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export import /etc/exports --map /srv/nfs=main:/nfs
   ashlar export import old-server.exports --map /home=homes:/ --map /srv=main:/srv`,
 		Args: args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error { return runExportImport(c.Context(), g, a[0], places) },
+		RunE: func(c *cobra.Command, a []string) error {
+			return runExportImport(c.Context(), g, a[0], places, resolve)
+		},
 	}
 	c.Flags().StringSliceVar(&places, "map", nil, "DIRECTORY=VOLUME:/PATH: where the files of a directory of that server are; may be repeated")
+	c.Flags().BoolVar(&resolve, "resolve", false, "look names of machines up, once, and export to their addresses")
 	return c
 }
 
-func runExportImport(ctx context.Context, g *global, file string, places []string) error {
-	entries, err := g.readExports(file)
+func runExportImport(ctx context.Context, g *global, file string, places []string, resolve bool) error {
+	var resolver exportfs.Resolver
+	if resolve {
+		resolver = func(name string) ([]netip.Addr, error) { return net.DefaultResolver.LookupNetIP(ctx, "ip", name) }
+	}
+	entries, err := g.readExports(file, resolver)
 	if err != nil {
 		return err
 	}
@@ -78,7 +89,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 }
 
 // readExports reads a file, and says what there is to know of it.
-func (g *global) readExports(file string) ([]exportfs.Entry, error) {
+func (g *global) readExports(file string, resolve exportfs.Resolver) ([]exportfs.Entry, error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, err
@@ -88,7 +99,7 @@ func (g *global) readExports(file string) ([]exportfs.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	entries, notes, err := exportfs.Parse(text)
+	entries, notes, err := exportfs.Parse(text, resolve)
 	if err == nil && len(entries) == 0 {
 		notes = append(notes, ashlar.Printable(file)+" exports nothing; a server also reads the files in /etc/exports.d")
 	}

@@ -4,10 +4,8 @@ package exportfs
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/bits"
 	"net/netip"
 	"path"
 	"slices"
@@ -31,15 +29,15 @@ type Entry struct {
 const FileMax = 1 << 20
 
 // Parse reads a file. notes names the options that mean nothing here; the error names all that can not be
-// taken over.
-func Parse(text []byte) (entries []Entry, notes []string, err error) {
+// taken over. Without resolve that is names of machines, too.
+func Parse(text []byte, resolve Resolver) (entries []Entry, notes []string, err error) {
 	if len(text) > FileMax {
 		return nil, nil, ashlar.E("exports", ashlar.TooBig, "", fmt.Errorf("a file has %d bytes at most", FileMax))
 	}
 	if bytes.IndexByte(text, 0) >= 0 {
 		return nil, nil, ashlar.E("exports", ashlar.Invalid, "", errors.New("it is no text, or in UTF-16: save it as UTF-8"))
 	}
-	p := &parser{noted: map[string]bool{}, byPath: map[string]int{}}
+	p := &parser{resolve: resolve, noted: map[string]bool{}, byPath: map[string]int{}}
 	s := strings.TrimPrefix(string(text), "\ufeff")
 	s = strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\r", "\n")
 	var all []string
@@ -61,6 +59,7 @@ func Parse(text []byte) (entries []Entry, notes []string, err error) {
 }
 
 type parser struct {
+	resolve Resolver
 	entries []Entry
 	byPath  map[string]int
 	notes   []string
@@ -149,14 +148,16 @@ func (p *parser) entry(line int, all []string) {
 		if host == "" {
 			p.note(line, "%s, with a blank before it, is for everybody", c)
 		}
-		to, err := address(host)
+		whom, err := p.addresses(line, host)
 		if err != nil {
 			p.fail(line, "%v", err)
 			continue
 		}
 		t := defaults
 		p.options(line, dir, list, &t)
-		p.add(line, dir, t.rule(to))
+		for _, to := range whom {
+			p.add(line, dir, t.rule(to))
+		}
 	}
 }
 
@@ -192,40 +193,6 @@ func within(inner, outer string) bool {
 	i, _ := netip.ParsePrefix(inner)
 	o, _ := netip.ParsePrefix(outer)
 	return o.Contains(i.Addr()) && i.Bits() >= o.Bits()
-}
-
-// address converts who may mount. Names are not asked for: they would have to mean the same on every gateway
-// for ever.
-func address(host string) (string, error) {
-	if host == "" || host == "*" {
-		return client.AllAddresses, nil
-	}
-	if a, mask, ok := strings.Cut(host, "/"); ok && strings.Contains(mask, ".") { // 10.0.0.0/255.0.0.0
-		m, err := netip.ParseAddr(mask)
-		if err != nil || !m.Is4() {
-			return "", fmt.Errorf("%q is no network", host)
-		}
-		b := m.As4()
-		ones := binary.BigEndian.Uint32(b[:])
-		length := bits.LeadingZeros32(^ones)
-		if ones<<length != 0 {
-			return "", fmt.Errorf("%q is no network", host)
-		}
-		host = fmt.Sprint(a, "/", length)
-	}
-	to, err := client.ParseAddressRule(host)
-	switch {
-	case strings.HasPrefix(host, "gss/"):
-		return "", fmt.Errorf("%q is the old way to ask for Kerberos: give *(sec=%s)", host, strings.TrimPrefix(host, "gss/"))
-	case err != nil && (strings.Trim(host, "0123456789.*?") == "" || strings.ContainsAny(host, "/:")):
-		return "", fmt.Errorf("%q is no address, and no network such as 10.0.0.0/24", host)
-	case err != nil || to == client.AllAddresses:
-		return "", fmt.Errorf("%q is a name: give the address of that machine, or its network", host)
-	}
-	if n, err := netip.ParsePrefix(to); err == nil {
-		to = n.Masked().String()
-	}
-	return to, nil
 }
 
 // relative has clients find exports by the paths that they know, if these begin at an export with fsid=0.

@@ -1,6 +1,8 @@
 package exportfs
 
 import (
+	"errors"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -17,7 +19,7 @@ const kept = "\ufeff# of the old server\r\n" +
 	"/pub"
 
 func TestAnExportsFileIsReadAsPeopleKeepIt(t *testing.T) {
-	got, notes, err := Parse([]byte(kept))
+	got, notes, err := Parse([]byte(kept), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,12 +47,29 @@ func TestAnExportsFileIsReadAsPeopleKeepIt(t *testing.T) {
 	}
 }
 
+// known is the Resolver of one machine.
+func known(name string) ([]netip.Addr, error) {
+	if name != "web" {
+		return nil, errors.New("no such host")
+	}
+	return []netip.Addr{netip.MustParseAddr("::ffff:10.0.0.1"), netip.IPv6Loopback()}, nil
+}
+
+func TestOnlyNamesOfSingleMachinesAreResolved(t *testing.T) {
+	for text, want := range map[string]string{"/a gone": "no such host", "/a @web": "many machines", "/a web*": "many machines"} {
+		if _, _, err := Parse([]byte(text), known); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", text, err, want)
+		}
+	}
+}
+
 // exports(5), and how nfs-utils reads it (support/nfs/exports.c and xio.c).
 func TestClientsMayDoWhatTheyMightAtTheOldServer(t *testing.T) {
 	for text, want := range map[string]string{
 		"/a *(rw,all_squash,no_root_squash)":                 "/a ALL rw all",
 		"/a *(all_squash,root_squash)":                       "/a ALL ro all",
 		"/a -all_squash ::1(no_all_squash) ::2":              "/a ::1 ro root, ::2 ro all",
+		"/a web(rw) ::1(rw) ::2":                             "/a 10.0.0.1 rw root, ::1 rw root, ::2 ro root",
 		"/a -all_squash ::1 -rw ::2":                         "/a ::1 ro all, ::2 rw all",
 		"/a 10.0.0.0/8(ro) 10.1.0.0/16(rw) 10.1.0.1(rw)":     "/a 10.0.0.0/8 ro root, 10.1.0.1 rw root",
 		"/a *(ro) 10.1.0.0/16(rw) 10.0.0.0/8(ro)":            "/a ALL ro root, 10.1.0.0/16 rw root, 10.0.0.0/8 ro root",
@@ -59,7 +78,7 @@ func TestClientsMayDoWhatTheyMightAtTheOldServer(t *testing.T) {
 		"#/old ::1 \\\n/a ::1 # ::2 \\\n/b ::1":              "/a ::1 ro root; /b ::1 ro root",
 		"/a ::1(nocrossmnt,nordirplus,security_label,mp=/a)": "/a ::1 ro root",
 	} {
-		entries, _, err := Parse([]byte(text))
+		entries, _, err := Parse([]byte(text), known)
 		var all []string
 		for _, e := range entries {
 			var rules []string
@@ -98,7 +117,7 @@ func TestWhatCanNotBeTakenOverIsNamed(t *testing.T) {
 		"/a 10.0.0.0/255.0.255.0":    "is no network",
 		"/a 10.0.0.1 10.0.0.1(rw)":   "options twice",
 	} {
-		if _, _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := Parse([]byte(text), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
@@ -110,7 +129,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte("/a\\"))
 	f.Add([]byte("/a (ro)\n/b -ro\n/c \\0400\\777"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		all, _, _ := Parse(b)
+		all, _, _ := Parse(b, known)
 		for _, e := range all {
 			if e.Path[0] != '/' || e.Mount[0] != '/' || len(e.Rules) == 0 {
 				t.Errorf("%+v", e)
