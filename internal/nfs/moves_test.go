@@ -220,6 +220,33 @@ func TestAWriteIsNotRepeatedAfterAHandOver(t *testing.T) {
 	}
 }
 
+// Data leaves no trace. What is made again is so under the client's lock, and once.
+func TestAWriteIsRepeatedAfterADeathOnlyUntilItIsAnswered(t *testing.T) {
+	s := newSetting(t)
+	p := s.client("one", 0)
+	id, f := p.open(p.at(), "f", "o")
+	p.on(f, lockOp(id, "process", writeLock, 0, 5), ok)
+	write := writeOp(id, 0, fileSync, "first")
+	p.on(f, write, ok)
+	s.here.Lose()
+	next := s.another()
+	p.c = next.dial(0).c
+	p.ask(p.sequence(0, p.seq[0], true), putFH(f), write).want(opSequence, errBadSession)
+	q := next.client("two", 0)
+	theirs, _ := q.open(q.at(), "f", "o")
+	q.on(f, lockOp(theirs, "process", writeLock, 0, 5), errDenied)
+	var was xdr.Writer
+	p.sequence(0, p.seq[0], true)(&was)
+	p.follow(next)
+	p.on(f, write, ok)
+	s.write("f", "later")
+	p.ask(func(w *xdr.Writer) { w.Raw(was.Bytes()) }, putFH(f), write).want(opSequence, errBadSession)
+	p.seq[0]--
+	if p.on(f, write, ok); read(t, s.mount, "f") != "later" {
+		t.Error("it was written once more")
+	}
+}
+
 func TestFilesStayOpenThroughAMove(t *testing.T) {
 	eachMove(t, func(t *testing.T, s *setting, move func() *setting) {
 		s.write("removed", "data")
