@@ -54,6 +54,7 @@ func TestAnOpenFindsWhatALookupDoes(t *testing.T) {
 	s.export(exportOf("main", "/", "/main"), exportOf("home", "/", "/main/home"))
 	p := s.client("one", 0)
 	top, dir := p.do(root, getFH).want(24, ok).want(10, ok).Opaque(128), p.at()
+	p.try("a pipe", errSymlink, dir, opOf(6, 7, "pipe", bitmap{}, ""), putFH(dir), openOp("pipe", "o", 3, createUnchecked))
 	p.try("an export", errIsDir, top, openOp("main", "o", 1, -1))
 	p.try("nothing", errNoEnt, top, openOp("f", "o", 1, -1))
 	p.try("a new file above exports", errROFS, top, openOp("f", "o", 3, createUnchecked))

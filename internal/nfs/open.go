@@ -108,6 +108,9 @@ func (c *compound) open() status {
 	if st == ok && !made { // also by its handle: Linux leaves the check to the server
 		st = c.mayOpen(wire.Share(o.access&shareBoth), o.exclusive())
 	}
+	if st == errWrongType { // Linux makes EIO of that. After this it looks the name up, and opens a device or a pipe by itself.
+		st = errSymlink
+	}
 	empties := !made && o.empties() && wire.Share(o.access)&wire.ShareWrite != 0
 	if st == ok {
 		st = c.openCurrent(&o, empties)

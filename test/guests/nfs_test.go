@@ -68,6 +68,8 @@ test "$(as ls listed-only)" = f && ! as cat listed-only/f && test "$(cat listed-
 	if b, err := os.ReadFile(filepath.Join(here, "from-there")); err != nil || string(b) != "second\n" {
 		t.Errorf("a mount reads %q, %v", b, err)
 	}
+	shell(t, here, "mkfifo pipe; mknod null c 1 3")
+	try("exec 3<>/mnt/pipe && echo x >/mnt/null") // which it has not looked up before
 	reads := g.Start("exec 3</mnt/from-here; touch /mnt/opened; until [ -e /mnt/removed ]; do sleep 0.1; done; cat <&3")
 	g.Until(slow, "test -e /mnt/opened")
 	if err := os.Remove(filepath.Join(here, "from-here")); err != nil {
