@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ashlarfs/ashlar/internal/file/filetest"
 	"github.com/ashlarfs/ashlar/internal/socket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/xdr"
@@ -60,6 +61,18 @@ func TestAnOpenFindsWhatALookupDoes(t *testing.T) {
 	p.try("a new file above exports", errROFS, top, openOp("f", "o", 3, createUnchecked))
 	p.try("an export in another", errIsDir, dir, openOp("home", "o", 1, -1))
 	p.try("a new file in its place", errExist, dir, openOp("home", "o", 3, createGuarded))
+}
+
+func TestAFileWithoutANameIsUsedButNotOpenedAnew(t *testing.T) {
+	s := newSetting(t)
+	p, q := s.client("one", 0), s.client("two", 0)
+	id, f := p.open(p.at(), "f", "o")
+	if _, err := s.mount.Remove(t.Context(), admin, filetest.Root, "f", false); err != nil {
+		t.Fatal(err)
+	}
+	q.try("another client", errStale, f, openFH(claimFH, 3))
+	p.try("who has it open", errStale, f, openFH(claimFH, 3))
+	p.try("by what it has", ok, f, writeOp(id, 0, fileSync, "x"), closeOp(id))
 }
 
 // RFC 8881, 18.16.3: to say that resources are short would have the client hope for one later.

@@ -104,6 +104,8 @@ func (c *compound) open() status {
 		}
 	} else if o.create {
 		return errInval
+	} else if !c.session.former { // otherwise it has been opened
+		st = c.named()
 	}
 	if st == ok && !made { // also by its handle: Linux leaves the check to the server
 		st = c.mayOpen(wire.Share(o.access&shareBoth), o.exclusive())
@@ -139,6 +141,16 @@ func (c *compound) open() status {
 		}
 	}
 	return ok
+}
+
+// named checks that the current file has a name. Linux opens a name by the handle that it had, and looks it up anew only
+// if that is stale (fs/nfs/nfs4file.c, nfs4_file_open): it is not to get what was replaced because another has that open.
+func (c *compound) named() status {
+	a, st := c.attr(&c.cur)
+	if st == ok && a.Nlink == 0 {
+		return errStale
+	}
+	return st
 }
 
 // openCurrent opens the current file, and answers what stands for that. It is emptied only once nobody denies that.

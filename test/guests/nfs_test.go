@@ -68,6 +68,16 @@ test "$(as ls listed-only)" = f && ! as cat listed-only/f && test "$(cat listed-
 	if b, err := os.ReadFile(filepath.Join(here, "from-there")); err != nil || string(b) != "second\n" {
 		t.Errorf("a mount reads %q, %v", b, err)
 	}
+	old, err := os.Open(filepath.Join(here, "from-there"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	try("cat /mnt/from-there")
+	shell(t, here, "echo third >next; mv next from-there")
+	try("test $(cat /mnt/from-there) = third") // though what had the name is still there
+	if err := old.Close(); err != nil {
+		t.Error(err)
+	}
 	shell(t, here, "mkfifo pipe; mknod null c 1 3")
 	try("exec 3<>/mnt/pipe && echo x >/mnt/null") // which it has not looked up before
 	reads := g.Start("exec 3</mnt/from-here; touch /mnt/opened; until [ -e /mnt/removed ]; do sleep 0.1; done; cat <&3")
