@@ -375,9 +375,13 @@ func (h *Handle) IsAppend() bool { return h.flags&Append != 0 }
 // Sync puts all acknowledged data of the file on stable storage, and its size
 // and mtime; with dataOnly an mtime alone is left out.
 func (h *Handle) Sync(ctx context.Context, dataOnly bool) error {
-	if err := h.i.fs.SyncNamesOf(ctx, h.i.id); err != nil { // its own, and those of the directories above it
-		return err
-	}
+	named := h.i.fs.StartSyncNames(h.i.id) // its own, and those of the directories above it
+	err := h.syncData(ctx, dataOnly)
+	return cmp.Or(named(ctx), err)
+}
+
+// syncData is Sync but for names.
+func (h *Handle) syncData(ctx context.Context, dataOnly bool) error {
 	if err := h.i.patched(ctx); err != nil && !errors.Is(err, ashlar.Stale) {
 		return err
 	}

@@ -328,17 +328,27 @@ func (t *Tree) SyncNames(ctx context.Context) error { return t.SyncNamesOf(ctx, 
 // SyncNamesOf is SyncNames for who relies on an inode: if a change that concerned it was
 // refused that is told here, too, whoever else was told before.
 func (t *Tree) SyncNamesOf(ctx context.Context, ino ashlar.Inode) error {
+	return t.StartSyncNames(ino)(ctx)
+}
+
+// StartSyncNames begins SyncNamesOf, for who has data to write meanwhile; wait ends it.
+func (t *Tree) StartSyncNames(ino ashlar.Inode) (wait func(context.Context) error) {
 	l := &t.leases
 	l.mu.Lock()
 	made := l.journal.made
+	if l.journal.done < made {
+		l.journal.kick()
+	}
 	l.mu.Unlock()
-	if err := t.settled(ctx, made); err != nil {
+	return func(ctx context.Context) error {
+		if err := t.settled(ctx, made); err != nil {
+			return err
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		err := cmp.Or(l.journal.lost[ino], l.journal.err)
+		delete(l.journal.lost, ino)
+		l.journal.err = nil
 		return err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	err := cmp.Or(l.journal.lost[ino], l.journal.err)
-	delete(l.journal.lost, ino)
-	l.journal.err = nil
-	return err
 }
