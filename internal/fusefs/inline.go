@@ -110,6 +110,8 @@ func (d *requests) known(r *request) bool {
 	case opGetXAttr:
 		a, ok := f.fs.Known(ino)
 		return ok && (hasNot(&a, r.name(unsafe.Sizeof(fuse.GetXAttrIn{}))) || f.fs.KnowsXattrs(ino))
+	case opListXAttr:
+		return f.fs.KnowsXattrs(ino)
 	case opOpen:
 		_, ok := f.fs.Known(ino)
 		return ok && (*fuse.OpenIn)(unsafe.Pointer(h)).Flags&(syscall.O_TRUNC|syscall.O_ACCMODE) == syscall.O_RDONLY

@@ -88,7 +88,8 @@ func (c *Cluster) SetQuota(bytes uint64) {
 	c.must(&wire.SetQuota{Inode: Root, Set: wire.QuotaBytes, Bytes: bytes}, nil)
 }
 
-// Count returns how many operations of a type were served, such as "Commit".
+// Count returns how many operations of a type were served, such as "Commit"; by "DirEntry",
+// how many names were listed.
 func (c *Cluster) Count(name string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -279,6 +280,11 @@ func (cl *Client) do(ctx context.Context, in *ashlar.SessionID, cred ashlar.Cred
 	c.count[name]++
 	c.mu.Unlock()
 	r, err := c.operation(ctx, o)
+	if list, ok := r.(*wire.ReaddirReply); ok {
+		c.mu.Lock()
+		c.count["DirEntry"] += len(list.Entries)
+		c.mu.Unlock()
+	}
 	if err == nil && reply != nil {
 		reflect.ValueOf(reply).Elem().Set(reflect.ValueOf(r).Elem())
 	}

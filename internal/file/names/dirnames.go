@@ -202,7 +202,7 @@ func (t *Tree) learnDir(asked uint64, m *wire.Readdir, r *wire.ReaddirReply) {
 func (l *leases) list(x *Lease, after uint64, r *wire.ReaddirReply) {
 	version := r.Dir.Attr.Version
 	switch {
-	case after == 0:
+	case after == 0 && !x.listedWhole(version):
 		l.unlist(x)
 		x.version = version
 	case x.version != version || x.next != after || x.whole:
@@ -224,6 +224,50 @@ func (l *leases) list(x *Lease, after uint64, r *wire.ReaddirReply) {
 	}
 }
 
+// listedWhole tells whether the last listing is all that a directory has at a version.
+// leases.mu must be held.
+func (x *Lease) listedWhole(version uint64) bool { return x.whole && x.version == version && x.home != 0 }
+
+// listAdded brings the last listing of a directory up to date, if names were only added since.
+// Samba lists one for every file that it makes there, to know that no name differs only by case.
+//
+// Every change of a name raises the directory's version, and only one that adds a name gives
+// a new cookie: if there are as many of those as the version has risen, nothing else was done.
+func (t *Tree) listAdded(ctx context.Context, dir ashlar.Inode) {
+	l := &t.leases
+	l.mu.Lock()
+	x := l.steady(dir)
+	if x == nil || !x.full || !x.whole || x.next == 0 {
+		l.mu.Unlock()
+		return
+	}
+	m, from, added := &wire.Readdir{Inode: dir, Cookie: x.next, Limit: wire.ReaddirMax}, x.version, x.live-len(x.listed)
+	likely := added > 0 && added < wire.ReaddirMax && x.attr.Version == from+uint64(added)
+	l.mu.Unlock()
+	r := new(wire.ReaddirReply)
+	if !likely || t.Do(ctx, ashlar.Cred{Checked: true}, m, r) != nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if to := r.Dir.Attr.Version; l.firm(dir) == x && x.listedWhole(from) && r.EOF && to == from+uint64(len(r.Entries)) {
+		x.version, x.whole = to, false
+		l.list(x, m.Cookie, r)
+	}
+}
+
+// lastListed returns the cookie that a directory ends with, if it is listed whole as it is now.
+func (t *Tree) lastListed(dir ashlar.Inode) (cookie uint64, ok bool) {
+	l := &t.leases
+	left := t.left()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if x := l.firm(dir); left > 0 && x != nil && x.known && x.listedWhole(x.attr.Version) {
+		return x.next, true
+	}
+	return 0, false
+}
+
 // cachedDir answers a part of a listing if all of it is known under leases.
 func (t *Tree) cachedDir(m *wire.Readdir) (*wire.ReaddirReply, bool) {
 	if t.left() == 0 {
@@ -233,7 +277,7 @@ func (t *Tree) cachedDir(m *wire.Readdir) (*wire.ReaddirReply, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.firm(m.Inode)
-	if x == nil || !x.known || !x.whole || x.version != x.attr.Version || x.home == 0 {
+	if x == nil || !x.known || !x.listedWhole(x.attr.Version) {
 		return nil, false
 	}
 	x.used = true

@@ -41,6 +41,8 @@ type order struct {
 	head  bool         // it was listed before all others
 	row   int          // how many before it were read one after the other
 	at    uint64       // which one it would be of the files that are read
+	// xattrRow is of how many files extended attributes are fetched when its own are asked for.
+	xattrRow int
 }
 
 // follower is a file that is read before it is asked for. leases.mu guards it.

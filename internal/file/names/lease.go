@@ -47,6 +47,7 @@ type leases struct {
 	journal  journal
 	records  records
 	follow   following
+	fetched  fetched
 }
 
 // Lease is a lease and what is known under it. leases.mu guards it.
@@ -85,8 +86,8 @@ type record struct {
 	// xattrs is all extended attributes, nil if they are not known or attr says that there
 	// are none.
 	xattrs map[string][]byte
-	// xattrAsks is how often the leader was asked for one since all were fetched.
-	xattrAsks int
+	// manyXattrs says that they are too large to be fetched.
+	manyXattrs bool
 }
 
 // giving is a lease being given back.
@@ -375,7 +376,7 @@ func (t *Tree) orphaned(a *ashlar.Attr) {
 }
 
 func (x *Lease) forget(asks uint64) {
-	x.known, x.unknown, x.home, x.xattrs, x.xattrAsks = false, asks, 0, nil, 0
+	x.known, x.unknown, x.home, x.xattrs = false, asks, 0, nil
 }
 
 // forget makes an inode's attributes unknown: something that does not answer

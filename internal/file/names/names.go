@@ -167,6 +167,9 @@ func (t *Tree) Readlink(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode)
 
 // Readdir lists entries of a directory after a cookie.
 func (t *Tree) Readdir(ctx context.Context, cred ashlar.Cred, m *wire.Readdir) (*wire.ReaddirReply, error) {
+	if cred.Checked && m.Cookie == 0 {
+		t.listAdded(ctx, m.Inode)
+	}
 	r, known := t.cachedDir(m)
 	if known = known && cred.Checked; !known {
 		r = new(wire.ReaddirReply)
@@ -213,6 +216,9 @@ func (t *Tree) ReadOn(ctx context.Context, cred ashlar.Cred, l *Listing, m *wire
 
 // lastCookie returns the cookie that a directory gave last, 0 if that can not be told.
 func (t *Tree) lastCookie(ctx context.Context, cred ashlar.Cred, dir ashlar.Inode) (uint64, error) {
+	if last, ok := t.lastListed(dir); ok {
+		return last, nil
+	}
 	var r wire.ReaddirReply
 	err := t.o.Meta.Do(ctx, cred, &wire.Readdir{Inode: dir, Cookie: wire.CookieLast, Limit: 1}, &r)
 	if err != nil || len(r.Entries) == 0 {

@@ -71,6 +71,16 @@ func (j *journal) neededFor(body wire.Message) uint64 {
 			last = max(last, j.inodes[m.List[k].Inode].last)
 		}
 		return last
+	case *wire.GetXattrs:
+		last := uint64(0)
+		for _, ino := range m.Inodes {
+			last = max(last, j.inodes[ino].last)
+		}
+		return last
+	case *wire.TestLock: // the file has to be there, whatever its attributes are
+		if !j.inodes[m.Lock.Inode].made {
+			return 0
+		}
 	case *wire.Release, *wire.ReturnLeases, *wire.ReserveInodes, *wire.RaiseLeases, *wire.GetAllowance, *wire.ReturnLocks:
 		return 0
 	}

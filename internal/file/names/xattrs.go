@@ -10,15 +10,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Extended attributes are known of what had none when it was leased: those that were set
-// here since. Those of a directory are fetched if they are asked for again and again, as Samba does.
+// Extended attributes are known of what had none when it was leased, or whose were fetched
+// (xattrfetch.go), with those that were set here since.
 
-const (
-	// xattrMax is how long the value of one that is kept here may be, in bytes.
-	xattrMax = 1 << 10
-	// xattrsFetched is how many are fetched at most, and after how many questions.
-	xattrsFetched = 8
-)
+// xattrMax is how long the value of one that is set here may be, in bytes.
+const xattrMax = 1 << 10
 
 // Capability is what the kernel asks for before it writes to a file, to take
 // it away.
@@ -70,37 +66,13 @@ func IsXattr(name string) bool {
 		(space == "security" || space == "user" || space == "trusted")
 }
 
-// fetchXattrs counts a question for one of a directory, and after enough of them learns all.
-func (t *Tree) fetchXattrs(ctx context.Context, ino ashlar.Inode) {
-	l := &t.leases
-	asked := l.ask()
-	l.mu.Lock()
-	x := l.steady(ino)
-	if x == nil || x.attr.Type != ashlar.TypeDir || x.knowsXattrs() {
-		l.mu.Unlock()
-		return
+// fetchedXattrs is xattrs, after they were fetched if need be.
+func (t *Tree) fetchedXattrs(ctx context.Context, cred *ashlar.Cred, ino ashlar.Inode, f func(map[string][]byte)) bool {
+	if known := t.xattrs(cred, ino, f); known || !cred.Checked {
+		return known
 	}
-	x.xattrAsks++
-	was, due := x.attr, x.xattrAsks == xattrsFetched
-	l.mu.Unlock()
-	root := ashlar.Cred{Checked: true}
-	var list wire.ListXattrReply
-	if !due || t.o.Meta.Do(ctx, root, &wire.ListXattr{Inode: ino}, &list) != nil || len(list.Names) > xattrsFetched {
-		return
-	}
-	all := map[string][]byte{}
-	for _, name := range list.Names {
-		var r wire.XattrReply
-		if t.o.Meta.Do(ctx, root, &wire.GetXattr{Inode: ino, Name: name}, &r) != nil || len(r.Value) > xattrMax {
-			return
-		}
-		all[name] = r.Value
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if x.xattrAsks = 0; l.steady(ino) == x && x.unknown < asked && SameButAtime(&was, &x.attr) {
-		x.xattrs = all
-	}
+	t.fetchXattrs(ctx, ino)
+	return t.xattrs(cred, ino, f)
 }
 
 // GetXattr reads an extended attribute.
@@ -112,13 +84,11 @@ func (t *Tree) GetXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode,
 	}
 	var r wire.XattrReply
 	there := false
-	switch known := t.xattrs(&cred, ino, func(all map[string][]byte) { r.Value, there = all[name] }); {
+	switch known := t.fetchedXattrs(ctx, &cred, ino, func(all map[string][]byte) { r.Value, there = all[name] }); {
 	case there:
 		return r.Value, nil
 	case known && IsXattr(name):
 		return nil, ashlar.E("getxattr", ashlar.NoAttr, name, nil)
-	case cred.Checked:
-		t.fetchXattrs(ctx, ino)
 	}
 	err := t.o.Meta.Do(ctx, cred, &wire.GetXattr{Inode: ino, Name: name}, &r)
 	return r.Value, err
@@ -127,7 +97,7 @@ func (t *Tree) GetXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode,
 // ListXattr lists the names of extended attributes.
 func (t *Tree) ListXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode) ([]string, error) {
 	var r wire.ListXattrReply
-	if t.xattrs(&cred, ino, func(all map[string][]byte) { r.Names = slices.Sorted(maps.Keys(all)) }) {
+	if t.fetchedXattrs(ctx, &cred, ino, func(all map[string][]byte) { r.Names = slices.Sorted(maps.Keys(all)) }) {
 		return slices.DeleteFunc(r.Names, func(s string) bool { return cred.UID != 0 && strings.HasPrefix(s, "trusted.") }), nil
 	}
 	err := t.o.Meta.Do(ctx, cred, &wire.ListXattr{Inode: ino}, &r)

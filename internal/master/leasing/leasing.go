@@ -238,6 +238,8 @@ func AsksOf(body wire.Message) (inos []ashlar.Inode, keep ashlar.LeaseMode) {
 		return []ashlar.Inode{m.Inode}, ashlar.LeaseShared
 	case *wire.ListXattr:
 		return []ashlar.Inode{m.Inode}, ashlar.LeaseShared
+	case *wire.GetXattrs:
+		return m.Inodes, ashlar.LeaseShared
 	case *wire.Open:
 		return []ashlar.Inode{m.Inode}, ashlar.LeaseShared
 	case *wire.Make:

@@ -210,6 +210,8 @@ func (o *op) read(body wire.Message) (reply wire.Message, ok bool, err error) {
 		reply, err = o.getXattr(m)
 	case *wire.ListXattr:
 		reply, err = o.listXattr(m)
+	case *wire.GetXattrs:
+		reply, err = o.getXattrs(m)
 	case *wire.StatFS:
 		reply, err = o.statFS(m)
 	case *wire.GetAllowance:

@@ -2,6 +2,7 @@ package namespace
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
@@ -188,6 +189,46 @@ func (o *op) listXattr(m *wire.ListXattr) (wire.Message, error) {
 		return true
 	})
 	return r, nil
+}
+
+// getXattrs evaluates wire.GetXattrs.
+func (o *op) getXattrs(m *wire.GetXattrs) (wire.Message, error) {
+	o.name = "getxattr"
+	if !o.cred.Checked {
+		return nil, o.fail(ashlar.Permission, "")
+	}
+	r := &wire.XattrsReply{}
+	for _, ino := range m.Inodes {
+		if _, err := o.inode(ino); errors.Is(err, ashlar.Stale) {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		all, size, err := o.allXattrs(ino)
+		if err != nil {
+			return nil, err
+		}
+		if size <= wire.XattrsBytesMax {
+			r.List = append(r.List, wire.Xattrs{Inode: ino, List: all})
+		}
+	}
+	return r, nil
+}
+
+// allXattrs reads an inode's attributes, until they have more than wire.XattrsBytesMax.
+func (o *op) allXattrs(ino ashlar.Inode) (all []wire.Xattr, size int, err error) {
+	lo, hi := key.Range64(key.KindXattr, ino)
+	o.tx.Scan(lo, hi, func(k, v []byte) bool {
+		var x Xattr
+		if err = key.Decode(v, &x); err != nil {
+			err = ashlar.E(o.name, ashlar.Corrupt, key.String(k), err)
+			return false
+		}
+		name := string(k[len(lo):])
+		all, size = append(all, wire.Xattr{Name: name, Value: x.Value}), size+len(name)+len(x.Value)
+		return size <= wire.XattrsBytesMax
+	})
+	return all, size, err
 }
 
 // removeXattr evaluates wire.RemoveXattr.
