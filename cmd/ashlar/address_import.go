@@ -21,7 +21,7 @@ func newAddressImportCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "import FILE", Short: "take over the addresses of CTDB or keepalived",
 		Long: `Reads CTDB's public_addresses or a keepalived.conf (- is standard input), and adds the
-addresses in it that are not there yet. What keepalived runs by vrrp_script, notify and
+addresses in it that are not there yet. What keepalived runs by track_script, notify and
 notify_* becomes programs below --programs, which every gateway needs; those that are
 there stay. What else the file says is named, and left.
 
@@ -41,10 +41,12 @@ take the address out of its configuration, on all machines.
 			if err != nil {
 				return exitError{exitUsage, fmt.Errorf("%s: %w", a[0], err)}
 			}
-			if err := writePrograms(g, dir, in.Programs); err != nil {
-				return err
-			}
-			return g.session(c.Context(), func(s *client.Client) error { return runAddressImport(c.Context(), g, s, in) })
+			return g.session(c.Context(), func(s *client.Client) error {
+				if err := writePrograms(g, dir, in.Programs); err != nil {
+					return err
+				}
+				return runAddressImport(c.Context(), g, s, in)
+			})
 		},
 	}
 	c.Flags().StringVar(&dir, "programs", dir, "directory of the gateway's configuration, for checks.d and address.d")
@@ -60,6 +62,9 @@ func writePrograms(g *global, dir string, all []address.Program) error {
 		}
 		f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o755)
 		if errors.Is(err, os.ErrExist) {
+			if there, _ := os.ReadFile(file); string(there) != p.Text {
+				fmt.Fprintln(g.Err, "left:", ashlar.Printable(file), "is another program: rename or remove it, and import again")
+			}
 			continue
 		}
 		if err != nil {
@@ -74,13 +79,18 @@ func writePrograms(g *global, dir string, all []address.Program) error {
 	return nil
 }
 
-// readText reads a file, or standard input.
+// readText reads a file to import, or standard input: of one that is too large, enough to tell that.
 func readText(g *global, file string) (string, error) {
-	if file == "-" {
-		b, err := io.ReadAll(g.In)
-		return string(b), err
+	in := g.In
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return "", err
+		}
+		defer f.Close()
+		in = f
 	}
-	b, err := os.ReadFile(file)
+	b, err := io.ReadAll(io.LimitReader(in, address.ImportMax+1))
 	return string(b), err
 }
 

@@ -2,10 +2,13 @@ package address
 
 import (
 	"errors"
+	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
 )
 
 const publicAddresses = "\ufeff# of the office\r\n\r\n192.0.2.100/24 eth0\r\n  2001:DB8::100/64\teth0,eth1 # both\r\n"
@@ -29,6 +32,7 @@ vrrp_instance VI_1
     }
     notify_master "/etc/keepalived/master.sh"
     notify_fault "/etc/keepalived/fault.sh"
+    track_script { chk_http }
 }
 `
 
@@ -50,6 +54,7 @@ vrrp_instance VI_1 {
     interface eth0
     track_script {
         chk_a
+        chk_b
     }
     virtual_routes {
         198.51.100.0/24 via 192.0.2.1
@@ -62,19 +67,47 @@ vrrp_instance VI_1 {
 }
 `
 
+// keepalivedMachines is one for several machines, of which not all is in the file.
+const keepalivedMachines = `$DIR=/opt
+include checks.conf
+vrrp_script unused { script "/bin/false" }
+vrrp_instance VI_6 {
+    interface eth0
+@a  priority 200
+    virtual_ipaddress {
+        fe80::1/64
+        2001:db8::1/64
+    }
+    notify ${DIR}/notify.sh
+    track_script { elsewhere }
+}
+`
+
 func TestAddressesOfOthersAreImported(t *testing.T) {
+	var many strings.Builder
+	for i := range client.AddressesMax + 1 {
+		fmt.Fprintf(&many, "2001:db8::1:%x/64 eth0\n", i)
+	}
 	for text, want := range map[string]string{
 		publicAddresses: "192.0.2.100/24 eth0, 2001:db8::100/64 eth0; line 4: 2001:db8::100/64 is on eth0, not on eth1",
 		keepalivedConf: "192.0.2.61/24 ens192, 192.0.2.62/24 ens224, 192.0.2.63/32 ens192; " +
-			"checks.d/keepalived-5 exec /usr/local/bin/check -q, " +
-			"address.d/keepalived-18 [ \"$1\" != taken ] || /etc/keepalived/master.sh || :, " +
-			"address.d/keepalived-19 [ \"$5\" != fault ] || /etc/keepalived/fault.sh || :",
-		keepalivedUsers: "192.0.2.61/24 eth0; line 4: programs that run as nobody are not written, " +
-			"line 9: weight -20: a check that fails keeps addresses away, line 11: static_ipaddress, " +
-			"line 16: track_script, line 19: virtual_routes, line 25: programs that run as nobody are not written, " +
-			"checks.d/keepalived-8 exec /bin/b, address.d/keepalived-26 [ \"$1\" != release ] || /bin/n || :",
+			"address.d/keepalived-18 sh -c '/etc/keepalived/master.sh' || :, address.d/keepalived-19 sh -c '/etc/keepalived/fault.sh' || :, " +
+			"checks.d/keepalived-5 exec sh -c '/usr/local/bin/check -q'",
+		keepalivedUsers: "192.0.2.61/24 eth0; line 11: static_ipaddress, line 20: virtual_routes, " +
+			"line 26: a program that runs as nobody is not written, line 3: a program that runs as nobody is not written, " +
+			"line 9: weight -20: a check that fails keeps addresses away, also if it fails everywhere, " +
+			"address.d/keepalived-27 sh -c '/bin/n' || :, checks.d/keepalived-8 exec sh -c '/bin/b'",
 		"global_defs {\nscript_user nobody\n}\n" + keepalivedConf: "192.0.2.61/24 ens192, 192.0.2.62/24 ens224, 192.0.2.63/32 ens192; " +
-			"line 2: programs that run as nobody are not written",
+			"line 21: a program that runs as nobody is not written, line 22: a program that runs as nobody is not written, " +
+			"line 8: a program that runs as nobody is not written",
+		keepalivedMachines: "2001:db8::1/64 eth0; line 2: include: import those files, too, line 6: @a: what is for some machines only is not read, " +
+			"line 8: fe80::1: an address of one link does not float, line 1: $DIR=/opt, line 11: a program with a parameter of keepalived's is not written, " +
+			"line 3: vrrp_script unused: no track_script of this file names it, line 12: elsewhere",
+		"# {site}\r192.0.2.1/24 eth0\r192.0.2.1/24 eth1\r\x1a":                                 "192.0.2.1/24 eth0; line 3: 192.0.2.1/24 on eth1: an earlier line has it as 192.0.2.1/24 on eth0",
+		"\xff\xfe" + strings.Join(strings.Split("192.0.2.1/24 eth0\r\n", ""), "\x00") + "\x00": "192.0.2.1/24 eth0; ",
+		many.String():                           "! there may be 800",
+		"include /etc/keepalived/conf.d/*.conf": "! import the files that it includes",
+		"$I= \\\nvrrp_instance a { \\\n}":       "! a parameter of several lines",
 		"192.0.2.100/24":                        "! want ADDRESS/LENGTH INTERFACE",
 		"\n192.0.2.300/24 eth0":                 "! line 2",
 		"# nothing":                             "! no address is in it",
@@ -107,10 +140,67 @@ func TestAddressesOfOthersAreImported(t *testing.T) {
 	}
 }
 
+// ran imports a configuration that has one program, and runs that.
+func ran(t *testing.T, conf string, args ...string) (string, error) {
+	t.Helper()
+	in, err := Import(conf)
+	if err != nil || len(in.Programs) != 1 {
+		t.Fatalf("%q is %+v: %v", conf, in, err)
+	}
+	out, err := exec.Command("sh", append([]string{"-c", in.Programs[0].Text, "program"}, args...)...).CombinedOutput()
+	return strings.TrimSpace(string(out)), err
+}
+
+// One that fails for how it was written would take all addresses from all gateways.
+func TestAnImportedCheckFailsWhenKeepalivedsDid(t *testing.T) {
+	for script, healthy := range map[string]bool{
+		`/bin/true`:                               true,
+		`"true && false"`:                         false,
+		`'test 1 = 1'`:                            true,
+		`"sh -c \"exit 3\""`:                      false,
+		`"sh -c \"exit 0\"" # quoted`:             true,
+		`"[[ -f /nowhere ]] && exit 1 || exit 0"`: true,
+		"\"exit 1\"\nweight 0 reverse":            true,
+	} {
+		conf := "vrrp_script c {\nscript " + script + "\n}\nvrrp_instance a {\ninterface eth0\nvirtual_ipaddress { 192.0.2.1 }\ntrack_script { c } }"
+		if out, err := ran(t, conf); (err == nil) != healthy || out != "" {
+			t.Errorf("%s says %q: %v", script, out, err)
+		}
+	}
+}
+
+// What makes a machine the master, such as mounting a disk, is done on one.
+func TestAnImportedProgramIsToldOfOneAddress(t *testing.T) {
+	const instances = "vrrp_instance a {\ninterface eth0\nvirtual_ipaddress { 192.0.2.1/24 } }\n" +
+		"vrrp_instance b {\ninterface eth0\nvirtual_ipaddress { 192.0.2.2/24\n192.0.2.3/24 }\n"
+	for rest, want := range map[string]string{
+		`notify_master "echo one; echo two" }`:                 "taken 2 one\ntwo",
+		`notify_backup "echo gone; exit 1" }`:                  "release 2 gone",
+		"}\nvrrp_sync_group g {\ngroup { b a }\nnotify echo }": "taken 2 GROUP g MASTER 100release 2 GROUP g BACKUP 100",
+	} {
+		got := ""
+		for _, what := range []string{"take", "taken", "release"} {
+			for i := 1; i <= 3; i++ {
+				out, err := ran(t, instances+rest, what, fmt.Sprintf("192.0.2.%d/24", i), "eth0", "n1")
+				if err != nil {
+					t.Errorf("%s: %s: %v", rest, what, err)
+				}
+				if out != "" {
+					got += fmt.Sprint(what, " ", i, " ", out)
+				}
+			}
+		}
+		if got != want {
+			t.Errorf("%s says %q, want %q", rest, got, want)
+		}
+	}
+}
+
 func FuzzImport(f *testing.F) {
 	f.Add(publicAddresses)
 	f.Add(keepalivedConf)
 	f.Add(keepalivedUsers)
+	f.Add(keepalivedMachines)
 	f.Fuzz(func(t *testing.T, text string) {
 		in, err := Import(text)
 		if err != nil {
