@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -27,15 +28,16 @@ func newCtdbCmd(g *global) *cobra.Command {
 	c := newNoun("ctdb", "gateways and floating addresses, in the words of ctdb",
 		`Says of gateways what ctdb says of its nodes, as ctdb prints it. The number of a node (PNN) is
 one below that of the gateway's port group, and stays the same. No real CTDB is asked.
-Without -n a command is for the node on this machine; ip and ping are for all.`,
+Without -n a command is for the node on this machine; on other machines ip and ping are for all.`,
 		`  ashlar ctdb status
   ashlar ctdb ip`,
 		ctdbCmd(g, "status", "show the state of the nodes", "ashlar ctdb status", none, ctdbStatus),
 		ctdbCmd(g, "nodestatus [all|PNN,...]", "show the state of some nodes, and exit with the sum of their flags", "ashlar ctdb nodestatus all", args(0, 1), ctdbNodeStatus),
 		ctdbCmd(g, "pnn", "show the number of this node", "ashlar ctdb pnn", none, ctdbPNN),
+		ctdbCmd(g, "leader", "show the number of the node that leads", "ashlar ctdb leader", none, ctdbLeader),
 		ctdbCmd(g, "ip [all]", "show which node has which address", "ashlar ctdb ip all", args(0, 1), ctdbIP),
 		ctdbCmd(g, "listnodes", "show the nodes' own addresses", "ashlar ctdb listnodes", none, ctdbListNodes),
-		ctdbCmd(g, "ping", "ask every node for an answer", "ashlar ctdb ping", none, ctdbPing),
+		ctdbCmd(g, "ping", "ask a node for an answer", "ashlar ctdb ping -n all", none, ctdbPing),
 		ctdbCmd(g, "moveip ADDRESS PNN", "have an address be at a node", "ashlar ctdb moveip 192.0.2.100 1", args(2, 2), ctdbMoveIP),
 		ctdbCmd(g, "disable [PNN]", "have a node serve nobody", "ashlar ctdb disable -n 1", args(0, 1), ctdbDisable(true)),
 		ctdbCmd(g, "enable [PNN]", "have a node serve again", "ashlar ctdb enable -n 1", args(0, 1), ctdbDisable(false)))
@@ -45,6 +47,9 @@ Without -n a command is for the node on this machine; ip and ping are for all.`,
 	f.BoolP("machine-readable", "Y", false, "print fields between :")
 	f.StringP("separator", "x", "", "print fields between these")
 	f.BoolP("verbose", "v", false, "show the interfaces of addresses")
+	f.UintP("timelimit", "t", 0, "fail after so many seconds")
+	f.UintP("maxruntime", "T", 0, "the same")
+	f.StringP("debug", "d", "", "has no effect")
 	return c
 }
 
@@ -53,7 +58,7 @@ type ctdbNodes struct {
 	*client.Client
 	all []client.GatewayInfo
 
-	node      string // that -n names
+	node      string // that -n names, or else that of this machine; "" if it is none
 	separator string // of fields; "" is for people
 	verbose   bool
 }
@@ -65,8 +70,16 @@ func ctdbCmd(g *global, use, short, example string, count cobra.PositionalArgs, 
 		Long:    strings.ToUpper(short[:1]) + short[1:] + ", as ctdb does.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  " + example + "\n  ashlar gateway list",
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
-				all, err := s.GatewayInfos(c.Context())
+			ctx := c.Context()
+			for _, name := range []string{"timelimit", "maxruntime"} {
+				if seconds, _ := c.Flags().GetUint(name); seconds > 0 {
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, time.Duration(min(seconds, math.MaxInt32))*time.Second)
+					defer cancel()
+				}
+			}
+			return g.session(ctx, func(s *client.Client) error {
+				all, err := s.GatewayInfos(ctx)
 				if err != nil {
 					return err
 				}
@@ -78,7 +91,10 @@ func ctdbCmd(g *global, use, short, example string, count cobra.PositionalArgs, 
 				} else if flag("machine-readable") == "true" {
 					n.separator = cmp.Or(n.separator, ":")
 				}
-				return f(c.Context(), g, n, a)
+				if n.node == "" {
+					n.node = n.own(ctx)
+				}
+				return f(ctx, g, n, a)
 			})
 		},
 	}
@@ -86,11 +102,11 @@ func ctdbCmd(g *global, use, short, example string, count cobra.PositionalArgs, 
 
 func pnn(o *client.GatewayInfo) int { return int(o.Port) - 1 }
 
-// find returns the node of a number; for "" that of -n, or else of this machine.
+// find returns the node of a number; for "" that which is meant.
 func (n *ctdbNodes) find(number string) (*client.GatewayInfo, error) {
 	number = cmp.Or(number, n.node)
 	for i := range n.all {
-		if o := &n.all[i]; strconv.Itoa(pnn(o)) == number || number == "" && here(o) {
+		if o := &n.all[i]; strconv.Itoa(pnn(o)) == number {
 			return o, nil
 		}
 	}
@@ -131,10 +147,18 @@ func (n *ctdbNodes) row(g *global, fields ...any) {
 	g.sayf("%s", n.separator)
 }
 
-// here tells whether a node is on this machine.
-func here(o *client.GatewayInfo) bool {
+// own returns the number of the first node on this machine, "" if there is none.
+func (n *ctdbNodes) own(ctx context.Context) string {
 	own, _ := net.InterfaceAddrs() // without them none is
-	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), host(o)+"/") })
+	for i := range n.all {
+		addrs, _ := net.DefaultResolver.LookupHost(ctx, host(&n.all[i])) // likewise
+		for _, addr := range addrs {
+			if slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), addr+"/") }) {
+				return strconv.Itoa(pnn(&n.all[i]))
+			}
+		}
+	}
+	return ""
 }
 
 // host returns the address that other nodes reach a node at.
@@ -220,10 +244,13 @@ func hasAddress(all *client.Addresses, gateway string) bool {
 
 // ctdbDisable has a node have no address, and returns when that is so.
 func ctdbDisable(disabled bool) func(context.Context, *global, *ctdbNodes, []string) error {
-	return func(ctx context.Context, _ *global, n *ctdbNodes, a []string) error {
+	return func(ctx context.Context, g *global, n *ctdbNodes, a []string) error {
 		o, err := n.find(strings.Join(a, ""))
 		if err != nil {
 			return err
+		}
+		if o.Drained == disabled {
+			fmt.Fprintf(g.Err, "Node %d is %s disabled\n", pnn(o), map[bool]string{true: "already", false: "not"}[disabled])
 		}
 		if err := n.DrainGateway(ctx, o.Name, disabled); err != nil || !disabled {
 			return err

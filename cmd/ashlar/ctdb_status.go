@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/ashlarfs/ashlar/client"
@@ -56,7 +57,7 @@ func (n *ctdbNodes) print(ctx context.Context, g *global, nodes []client.Gateway
 	}
 	for i := range nodes {
 		o, says, this, yes := &nodes[i], all.Nodes[nodes[i].Name], "", "N"
-		if here(o) {
+		if strconv.Itoa(pnn(o)) == n.node {
 			this, yes = " (THIS NODE)", "Y"
 		}
 		flags, text := ctdbFlags(o, &says)
@@ -72,8 +73,24 @@ func (n *ctdbNodes) print(ctx context.Context, g *global, nodes []client.Gateway
 	return sum, err
 }
 
-// ctdbStatus has the masters' term for the generation, and their leader for CTDB's if it is a gateway, or
-// else the first that is active: scripts choose by it the one node that does a job.
+// active returns the nodes that answer.
+func (n *ctdbNodes) active() []client.GatewayInfo {
+	return slices.DeleteFunc(slices.Clone(n.all), func(o client.GatewayInfo) bool { return o.Away || !o.Answers })
+}
+
+// leader has that of the masters for CTDB's if it is a gateway, or else the first that is active: scripts
+// choose by it the one node that does a job.
+func (n *ctdbNodes) leader(master string) (leader any) {
+	leader = "UNKNOWN"
+	for i, o := range n.active() {
+		if i == 0 || o.Name == master {
+			leader = pnn(&o)
+		}
+	}
+	return leader
+}
+
+// ctdbStatus has the masters' term for the generation.
 func ctdbStatus(ctx context.Context, g *global, n *ctdbNodes, _ []string) error {
 	if _, err := n.print(ctx, g, n.all, true); err != nil || g.json || n.separator != "" {
 		return err
@@ -82,16 +99,29 @@ func ctdbStatus(ctx context.Context, g *global, n *ctdbNodes, _ []string) error 
 	if err != nil {
 		return err
 	}
-	active := slices.DeleteFunc(slices.Clone(n.all), func(o client.GatewayInfo) bool { return o.Away || !o.Answers })
+	active := n.active()
 	g.sayf("Generation:%d\nSize:%d", st.Term, len(active))
-	var leader any = "UNKNOWN"
 	for i := range active {
 		g.sayf("hash:%d lmaster:%d", i, pnn(&active[i]))
-		if i == 0 || active[i].Name == st.Leader {
-			leader = pnn(&active[i])
-		}
 	}
-	g.sayf("Recovery mode:NORMAL (0)\nLeader:%v", leader)
+	g.sayf("Recovery mode:NORMAL (0)\nLeader:%v", n.leader(st.Leader))
+	return nil
+}
+
+func ctdbLeader(ctx context.Context, g *global, n *ctdbNodes, _ []string) error {
+	st, err := n.Status(ctx)
+	if err != nil {
+		return err
+	}
+	return ctdbWord(g, n.leader(st.Leader))
+}
+
+// ctdbWord prints an answer of one word.
+func ctdbWord(g *global, word any) error {
+	if g.json {
+		return printJSON(g.Out, word)
+	}
+	g.sayf("%v", word)
 	return nil
 }
 
@@ -109,13 +139,16 @@ func ctdbNodeStatus(ctx context.Context, g *global, n *ctdbNodes, a []string) er
 
 func ctdbPNN(_ context.Context, g *global, n *ctdbNodes, _ []string) error {
 	o, err := n.find("")
-	if err == nil {
-		g.sayf("%d", pnn(o)) // which is JSON, too
+	if err != nil {
+		return err
 	}
-	return err
+	return ctdbWord(g, pnn(o))
 }
 
 func ctdbIP(ctx context.Context, g *global, n *ctdbNodes, a []string) error {
+	if len(a) > 0 && a[0] != "all" {
+		return usagef("%q: want all, or nothing", a[0])
+	}
 	all, err := address.List(ctx, n)
 	if err != nil {
 		return err
