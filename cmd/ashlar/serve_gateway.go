@@ -146,6 +146,9 @@ func startAddresses(n *node, c *client.Client, g *gateway.Gateway, samba *smb.Se
 			if check := checkNFS.Load(); check != nil {
 				return (*check)(ctx)
 			}
+			if time.Since(began) < nfsStart { // no address comes meanwhile
+				return nil
+			}
 			return errors.New("it has not begun")
 		}},
 	}), func(check func(context.Context) error) { checkNFS.Store(&check) }

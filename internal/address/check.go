@@ -41,21 +41,35 @@ func (c *checks) failed() string {
 	return c.why
 }
 
-// run checks again and again until ctx ends, as long as that is needed.
-func (c *checks) run(ctx context.Context, every time.Duration, needed func() bool) {
+// run checks again and again until ctx ends, as long as that is needed. next is closed when it may have become so.
+func (c *checks) run(ctx context.Context, every time.Duration, needed func() bool, next func() <-chan struct{}) {
 	falls := map[string]int{}
-	for ctx.Err() == nil {
-		why, wait := "", checkEvery
-		if needed() {
-			why, wait = c.look(ctx, falls), every
-		}
-		if ctx.Err() == nil {
-			c.mu.Lock()
-			c.why = why
-			c.mu.Unlock()
-		}
-		pause(ctx, wait)
+	// A gateway that starts is not given the benefit of the doubt: it would have addresses before the third look.
+	programs, _ := program.List(c.dir) // look says what is wrong
+	for _, name := range programs {
+		falls[name] = checkFalls - 1
 	}
+	for ctx.Err() == nil {
+		changed := next()
+		if needed() {
+			if why := c.look(ctx, falls); ctx.Err() == nil {
+				c.say(why)
+			}
+			pause(ctx, every)
+			continue
+		}
+		c.say("")
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (c *checks) say(why string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.why = why
 }
 
 // look runs all checks once. falls counts how often each has failed in a row.

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/program"
 )
 
@@ -91,7 +92,7 @@ func TestChecksRunWhileThereAreAddresses(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			c := checks{dir: dir}
-			go c.run(ctx, checkEvery, func() bool { return needed })
+			go c.run(ctx, checkEvery, func() bool { return needed }, func() <-chan struct{} { return nil })
 			synctest.Wait()
 			if why := c.failed(); (why != "") != needed {
 				t.Errorf("needed %v: it says %q", needed, why)
@@ -99,6 +100,31 @@ func TestChecksRunWhileThereAreAddresses(t *testing.T) {
 			cancel()
 		})
 	}
+}
+
+// A gateway that starts knows of no address at first. Others give it some after 5 s.
+func TestAGatewayThatStartsBrokenSaysSoAtOnce(t *testing.T) {
+	dir := t.TempDir()
+	writeProgram(t, filepath.Join(dir, checksDir), "http", "exit 7", 0o755)
+	synctest.Test(t, func(t *testing.T) {
+		n := &node{masters: new(masters), name: "n1"}
+		s := Start(Config{
+			Name: n.name, Cluster: n, Logger: slog.New(slog.DiscardHandler), Machine: n, Dir: dir,
+			Gateways: func() (willing, settled []string, ok bool) { return nil, nil, false },
+			Services: map[string]Check{"NFS": func(context.Context) error { return errCut }},
+		})
+		synctest.Wait()
+		if err := n.PutDocuments(t.Context(), client.Document{Name: "address/192.0.2.1", Value: []byte(`{"address":"192.0.2.1/24"}`)}); err != nil {
+			t.Error(err)
+		}
+		pause(t.Context(), checkFalls*serviceEvery)
+		if s.checks.failed() == "" || s.services.failed() == "" {
+			t.Errorf("its programs say %q, its services %q", s.checks.failed(), s.services.failed())
+		}
+		if err := s.Stop(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // An address that is to be elsewhere while a program is told of it was not refused.
