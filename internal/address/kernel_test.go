@@ -3,6 +3,7 @@ package address
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math"
 	"net"
@@ -20,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/address/neighbour"
 )
 
 // hosts are three network namespaces on a switch: two machines and a client, .1 to .3.
@@ -134,6 +136,42 @@ func TestAnAddressIsDroppedWithoutAGuard(t *testing.T) {
 	}
 	if err := k.Drop(&nowhere); err != nil {
 		t.Error(err)
+	}
+}
+
+// A gateway that takes an address serves others meanwhile, and may not get to read at once.
+func TestAnOwnerIsHeardOnABusyLink(t *testing.T) {
+	ns := hosts(t)
+	owner, asker := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2")
+	var l *neighbour.Link
+	var server net.Listener
+	var from net.Conn
+	inside(t, ns[1], func() (err error) {
+		if l, err = neighbour.Open("eth0", owner); err == nil {
+			server, err = net.Listen("tcp", netip.AddrPortFrom(asker, 2049).String())
+		}
+		return err
+	})
+	defer l.Close()
+	defer server.Close()
+	inside(t, ns[2], func() (err error) {
+		from, err = net.DialTCP("tcp", nil, server.Addr().(*net.TCPAddr))
+		return err
+	})
+	go func() {
+		_, _ = from.Write(make([]byte, 32<<20)) // the other end tells
+		_ = from.Close()
+	}()
+	to, err := server.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = io.Copy(io.Discard, to)
+	if err := errors.Join(err, to.Close(), l.Ask()); err != nil {
+		t.Fatal(err)
+	}
+	if who, err := l.Answer(10 * time.Second); who == nil {
+		t.Errorf("nobody has answered: %v", err)
 	}
 }
 

@@ -102,6 +102,17 @@ func has(packet []byte, addr netip.Addr) (who net.HardwareAddr, yes bool) {
 	return packet[6:12], p[0] == icmpAdver && about == addr
 }
 
+// advertisements is a filter (socket(7)) that passes nothing else of IPv6. What clients and the machine
+// send each other would fill the socket, and an answer that finds it full is lost.
+var advertisements = []unix.SockFilter{
+	{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: etherHeader + 6},
+	{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.IPPROTO_ICMPV6, Jf: 3},
+	{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: etherHeader + ipv6Header},
+	{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: icmpAdver, Jf: 1},
+	{Code: unix.BPF_RET | unix.BPF_K, K: ndSize},
+	{Code: unix.BPF_RET | unix.BPF_K},
+}
+
 // Link is an interface, and what is asked and told there of one address.
 type Link struct {
 	f    *os.File
@@ -126,6 +137,12 @@ func Open(name string, addr netip.Addr) (*Link, error) {
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
+	}
+	if addr.Is6() {
+		program := unix.SockFprog{Len: uint16(len(advertisements)), Filter: &advertisements[0]}
+		if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program); err != nil {
+			return nil, errors.Join(os.NewSyscallError("setsockopt", err), unix.Close(fd))
+		}
 	}
 	if err := unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: kind, Ifindex: i.Index}); err != nil {
 		return nil, errors.Join(os.NewSyscallError("bind", err), unix.Close(fd))
