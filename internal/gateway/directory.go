@@ -52,7 +52,8 @@ func (d directory) Discover(_ context.Context, who *iscsi.Initiator) ([]iscsi.Li
 func (g *Gateway) portalsFor(f *fleet, to netip.AddrPort) (out []iscsi.Portal) {
 	came := netip.AddrPortFrom(to.Addr().Unmap(), to.Port()).String()
 	addrs := []string{came}
-	if len(g.conf.Announce) > 0 { // it may have come by an address that only some reach
+	// It may have come by an address that only some reach. A floating one is what it is to come back by.
+	if len(g.conf.Announce) > 0 && f.tag(to.Addr(), 0) == 0 {
 		addrs = nil
 	}
 	for _, a := range g.listening() {
@@ -69,8 +70,9 @@ func (g *Gateway) portalsFor(f *fleet, to netip.AddrPort) (out []iscsi.Portal) {
 	}
 	for _, o := range f.others() {
 		for _, a := range o.Portals {
-			if !slices.Contains(addrs, a) {
-				out = append(out, portal(a, o.Port))
+			// All that have had a floating one listen there.
+			if p := portal(a, o.Port); !slices.Contains(addrs, a) && !slices.Contains(out, p) {
+				out = append(out, p)
 			}
 		}
 	}
