@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/client"
 )
 
 func (c *cluster) check(err error) {
@@ -144,7 +146,7 @@ func TestAGatewayWhoseServiceFailsLeavesAddressesToOthers(t *testing.T) {
 	c.must("address", "move", stays.String(), h.name)
 }
 
-// An initiator with one path finds what it wrote and gets no error, while its address is moved, loses its
+// An initiator with one path, of either family, finds what it wrote and gets no error, while its address is moved, loses its
 // gateway, and is at a machine whose disks hang. A gateway needs none, so there it may stay.
 func TestAnInitiatorGoesOnThroughMovesAndHungDisks(t *testing.T) {
 	const target = "iqn.2026-01.com.example:disk"
@@ -152,11 +154,20 @@ func TestAnInitiatorGoesOnThroughMovesAndHungDisks(t *testing.T) {
 	c.must("status", "--wait")
 	c.must("image", "create", "default/disk", "--size", "64MiB")
 	c.must("target", "create", target, "--lun", "default/disk", "--allow", "ALL")
-	c.float(families[0], func(s *scene) {
-		c.must("address", "move", s.addr.String(), "n1")
-		step, h := c.initiate(fmt.Sprintf("iscsi://%s/%s/1", s.addr, target)), c.hosts[1]
+	c.floatBoth(func(both []*scene) {
+		c.gather(both, c.hosts[0])
+		var steps []func(string)
+		for i, s := range both {
+			steps = append(steps, c.initiate(fmt.Sprintf("iscsi://%s/%s/1", netip.AddrPortFrom(s.addr, client.ISCSIPort), target), i))
+		}
+		step, h := func(when string) {
+			t.Helper()
+			for _, step := range steps {
+				step(when)
+			}
+		}, c.hosts[1]
 		step("at first")
-		c.must("address", "move", s.addr.String(), h.name)
+		c.gather(both, h)
 		step("moved")
 		c.check(deaths[0].begin(c, h))
 		step(deaths[0].name)
@@ -164,23 +175,25 @@ func TestAnInitiatorGoesOnThroughMovesAndHungDisks(t *testing.T) {
 		c.check(os.WriteFile(h.rules(), nil, 0o644))
 		c.check(deaths[0].mend(c, h))
 		c.must("status", "--wait")
-		c.must("address", "move", s.addr.String(), h.name)
+		c.gather(both, h)
 		c.check(os.WriteFile(h.rules(), []byte("disk "+h.dir+" any stall 1m\n"), 0o644))
 		for log := []byte(nil); !strings.Contains(string(log), "an injected fault strikes"); {
 			step("disks begin to hang")
 			log, _ = os.ReadFile(filepath.Join(h.dir, "log")) // or next time
 		}
 		step("disks hang")
-		c.must("address", "move", s.addr.String(), "n3")
+		c.gather(both, c.hosts[2])
 		step("moved from there")
-		if err := s.busy.look(false).err; err != nil {
-			t.Error(err)
+		for _, s := range both {
+			if err := s.busy.look(false).err; err != nil {
+				t.Errorf("%s: %v", s.addr, err)
+			}
 		}
 	})
 }
 
-// initiate logs QEMU's initiator in. A step reads what the last wrote, and writes something else.
-func (c *cluster) initiate(url string) (step func(when string)) {
+// initiate logs QEMU's initiator in. A step reads what the last wrote to a part of the disk, and writes something else.
+func (c *cluster) initiate(url string, part int) (step func(when string)) {
 	c.wait("the target is served", func() error { return c.program("qemu-io", "-f", "raw", "-c", "length", url).Run() })
 	cmd := c.program("qemu-io", "-f", "raw", url)
 	in, err := cmd.StdinPipe()
@@ -194,7 +207,7 @@ func (c *cluster) initiate(url string) (step func(when string)) {
 		c.t.Helper()
 		began := time.Now()
 		for _, command := range []string{fmt.Sprint("read -P ", pattern), fmt.Sprint("write -f -P ", pattern+1)} {
-			_, err := fmt.Fprintln(in, command, "0 16M")
+			_, err := fmt.Fprintln(in, command, part<<24, "16M")
 			c.check(err)
 			if !lines.Scan() || !strings.Contains(lines.Text(), "16777216/16777216 bytes") || !lines.Scan() {
 				c.t.Fatalf("%s: %s: %q", when, command, lines.Text())
