@@ -39,7 +39,7 @@ unit script e2e coherence released posix initiator guests address trust console 
 
 guests-long: deps ## the longer tests with real kernels: multipath under every fault, SCSI through two gateways, OCFS2, LVM, systemd, NFS under every fault and over TLS
 	scripts/deps.sh guests
-	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run 'Two|Systemd|ProgramsOverNFS|Newer' ./test/guests
+	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run 'Two|FloatingPortal|Systemd|ProgramsOverNFS|Newer' ./test/guests
 	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run OverNFS ./test/guests -vers 3
 
 crash: ## cut the power before every step of disks, logs and stores: ASHLAR_CRASH_SEEDS=how many workloads
