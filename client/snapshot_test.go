@@ -97,12 +97,12 @@ func TestASnapshotOfATreeIsThereWholeOrNotAtAll(t *testing.T) {
 	}
 	cl := c.Client()
 	broken := openVolume(c, cl)
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "Clone" {
 			return ashlar.Quota
 		}
 		return nil
-	}
+	})
 	if err := broken.Snapshot("src", "other", nil); !errors.Is(err, ashlar.Quota) {
 		t.Errorf("it breaks off with %v", err)
 	}
@@ -130,12 +130,12 @@ func TestASnapshotOfATreeThatIsBrokenOffIsNotThere(t *testing.T) {
 		}
 		left := atomic.Int64{}
 		left.Store(int64(n))
-		cl.Fault = func(string) error {
+		cl.SetFault(func(string) error {
 			if left.Add(-1) < 0 {
 				return ashlar.Canceled
 			}
 			return nil
-		}
+		})
 		err := openVolume(c, cl).Snapshot("src", "dst", nil)
 		if _, serr := v.Stat("dst"); (serr == nil) != (err == nil) {
 			t.Fatalf("gone at request %d: the snapshot ended with %v, and %v", n, err, serr)
@@ -163,12 +163,12 @@ func TestASnapshotGoesOnWhileItsTreeIsChanged(t *testing.T) {
 	change := sync.OnceValue(func() error {
 		return errors.Join(v.Rename("new", "src/deep/saved"), v.Remove("src/deep/gone"), v.Rename("src/deep", "src/moved"))
 	})
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "Clone" {
 			return change()
 		}
 		return nil
-	}
+	})
 	ok(t, openVolume(c, cl).Snapshot("src", "dst", nil))
 	if _, err := v.ReadFile("dst/deep/saved"); err != nil {
 		t.Errorf("a file that was there all the time: %v", err)

@@ -214,12 +214,12 @@ func TestANameThatIsReplacedCanBeOpened(t *testing.T) {
 	v := &Volume{fs: f, root: f.Root(), ctx: context.Background()}
 	ok(t, newVolume(c).WriteFile("f", []byte("new"), 0o644))
 	replaced := 0
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if replaced++; op == "Open" && replaced < 5 {
 			return refuse(ashlar.Stale)
 		}
 		return nil
-	}
+	})
 	h, err := v.OpenFile("f", os.O_RDWR, 0)
 	ok(t, err)
 	ok(t, h.Close())

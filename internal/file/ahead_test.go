@@ -25,12 +25,12 @@ func TestAStreamWithGapsIsReadAheadAndCoherent(t *testing.T) {
 	ok(t, h.Close(ctx))
 
 	var reads atomic.Int32
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "read" {
 			reads.Add(1)
 		}
 		return nil
-	}
+	})
 	read := func(h *file.Handle, k int) {
 		t.Helper()
 		p := make([]byte, part)
@@ -78,12 +78,12 @@ func TestWhatWasReadAheadUnderAnotherLeaseIsNotUsed(t *testing.T) {
 	ok(t, h.Close(ctx))
 
 	var reads atomic.Int32
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "read" {
 			reads.Add(1)
 		}
 		return nil
-	}
+	})
 	read := func(h *file.Handle, k int) byte {
 		t.Helper()
 		p := make([]byte, part)
@@ -97,12 +97,12 @@ func TestWhatWasReadAheadUnderAnotherLeaseIsNotUsed(t *testing.T) {
 	}
 	waitFor(t, "reads ahead", func() bool { return reads.Load() == 18 })
 
-	away.Fault = func(op string) error {
+	away.SetFault(func(op string) error {
 		if op == "Commit" {
 			return ashlar.E("commit", ashlar.Timeout, "", nil)
 		}
 		return nil
-	}
+	})
 	other := open(t, two, "a", rw)
 	ok(t, other.WriteAt(ctx, bytes.Repeat([]byte{2}, part), 10*step))
 	if err := other.Flush(ctx); !errors.Is(err, ashlar.Timeout) {

@@ -28,12 +28,12 @@ func TestWhatWasClosedHasRoom(t *testing.T) {
 	c.SetQuota(1 << 40)
 	a, cl := newBehind(c)
 	gate := make(chan struct{})
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" {
 			<-gate
 		}
 		return nil
-	}
+	})
 	for k := range 5 {
 		ok(t, small(t, a, fmt.Sprint("f", k)))
 	}
@@ -65,13 +65,13 @@ func TestClosesBeyondTheAllowanceWait(t *testing.T) {
 		a, cl := newBehind(c)
 		gate := make(chan struct{})
 		wrote := make(chan string, 10)
-		cl.Fault = func(op string) error {
+		cl.SetFault(func(op string) error {
 			if op == "write" {
 				wrote <- op
 				<-gate
 			}
 			return nil
-		}
+		})
 		for k := range want {
 			ok(t, small(t, a, fmt.Sprint("f", k)))
 		}
@@ -158,12 +158,12 @@ func TestWhatWasClosedIsCommittedByAnEarlierRelease(t *testing.T) {
 	c := filetest.New()
 	a, cl := newBehind(c)
 	gate := make(chan struct{})
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" {
 			<-gate
 		}
 		return nil
-	}
+	})
 	for k := range 3 {
 		ok(t, small(t, a, fmt.Sprint("f", k)))
 	}

@@ -28,12 +28,12 @@ func TestNewSmallFilesAreWrittenBehindTheirClose(t *testing.T) {
 	gate := make(chan struct{})
 	var held atomic.Bool
 	held.Store(true)
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" && held.Load() {
 			<-gate
 		}
 		return nil
-	}
+	})
 	for k := range 10 {
 		h := create(t, a, fmt.Sprint("f", k))
 		ok(t, h.WriteAt(ctx, []byte("contents"), 0))
@@ -172,13 +172,13 @@ func TestAnErrorBehindACloseIsTold(t *testing.T) {
 	var full atomic.Bool
 	full.Store(true)
 	var refused atomic.Int32
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" && full.Load() {
 			refused.Add(1)
 			return ashlar.E("write", ashlar.NoSpace, "", nil)
 		}
 		return nil
-	}
+	})
 	h := create(t, a, "f")
 	keep := open(t, a, "f", file.Read) // its state stays
 	ok(t, h.WriteAt(ctx, []byte("contents"), 0))

@@ -45,13 +45,13 @@ func BenchmarkUnderLeases(b *testing.B) {
 			c := filetest.New()
 			fs, cl := journaling(b, c)
 			var sending sync.Mutex // held while it is measured what the changes cost here
-			cl.Fault = func(op string) error {
+			cl.SetFault(func(op string) error {
 				if op == "Journal" {
 					sending.Lock()
 					defer sending.Unlock()
 				}
 				return nil
-			}
+			})
 			b.ReportAllocs()
 			b.ResetTimer()
 			for n := 0; n < b.N; n += batch {

@@ -72,12 +72,12 @@ func ok(t tb, err error) {
 // onceAt has f called by the first operation of a client of that name, before it is done.
 func onceAt(cl *filetest.Client, op string, f func()) {
 	var once sync.Once
-	cl.Fault = func(now string) error {
+	cl.SetFault(func(now string) error {
 		if now == op {
 			once.Do(f)
 		}
 		return nil
-	}
+	})
 }
 
 func contents(t tb, h *file.Handle) []byte {
@@ -402,12 +402,12 @@ func TestAFailedWriteIsReportedOnceToEveryHandle(t *testing.T) {
 	h1, h2 := create(t, fs, "f"), open(t, fs, "f", rw)
 	var full atomic.Bool
 	full.Store(true)
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" && full.Load() {
 			return ashlar.E("write", ashlar.NoSpace, "", nil)
 		}
 		return nil
-	}
+	})
 	ok(t, h1.WriteAt(ctx, []byte("x"), 0))
 	for _, h := range []*file.Handle{h1, h2} {
 		if err := h.Sync(ctx, false); !errors.Is(err, ashlar.NoSpace) {
@@ -426,12 +426,12 @@ func TestOverlappingWritesReachTheObjectInOrder(t *testing.T) {
 	fs, cl := newFS(c)
 	var slow atomic.Int32
 	gate := make(chan struct{})
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" && slow.Add(1) == 1 {
 			<-gate // the first write is held up
 		}
 		return nil
-	}
+	})
 	h := create(t, fs, "f")
 	ok(t, h.WriteAt(ctx, bytes.Repeat([]byte{1}, 1<<20), 0)) // sent at once
 	waitFor(t, "the first write is in flight", func() bool { return slow.Load() == 1 })
@@ -453,12 +453,12 @@ func TestOverlappingWritesReachTheObjectInOrder(t *testing.T) {
 // holdWrites keeps what a client writes from being answered until gate is closed.
 func holdWrites(cl *filetest.Client) (gate chan struct{}) {
 	gate = make(chan struct{})
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" {
 			<-gate
 		}
 		return nil
-	}
+	})
 	return gate
 }
 

@@ -51,12 +51,12 @@ func TestAnFsyncThatCanNotAskForWhatOthersWroteFails(t *testing.T) {
 	h := open(t, a, "f", rw)
 	other := open(t, b, "f", rw)
 	ok(t, other.WriteAt(ctx, []byte("other"), 0)) // and not flushed
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "AcquireLease" {
 			return ashlar.E("lease", ashlar.Timeout, "", nil)
 		}
 		return nil
-	}
+	})
 	if err := h.Sync(ctx, false); !errors.Is(err, ashlar.Timeout) {
 		t.Errorf("got %v, want the reason", err)
 	}
@@ -91,12 +91,12 @@ func TestAnFsyncCoversWhatALostClientWrote(t *testing.T) {
 	h := create(t, a, "f")
 	ok(t, h.WriteAt(ctx, []byte("first"), 0))
 	ok(t, h.Sync(ctx, false))
-	away.Fault = func(op string) error {
+	away.SetFault(func(op string) error {
 		if op == "Commit" {
 			return ashlar.E("commit", ashlar.Timeout, "", nil)
 		}
 		return nil
-	}
+	})
 	other := open(t, b, "f", rw)
 	ok(t, other.WriteAt(ctx, []byte("other"), 0))
 	if err := other.Flush(ctx); !errors.Is(err, ashlar.Timeout) {

@@ -46,13 +46,13 @@ func TestAWriteUnderWayWhenTheSessionIsLostIsNotSentUnderTheNext(t *testing.T) {
 	h := create(t, fs, "f")
 	var tries atomic.Int32
 	gate := make(chan struct{})
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" && tries.Add(1) == 1 {
 			<-gate
 			return ashlar.E("write", ashlar.OutcomeUnknown, "", nil)
 		}
 		return nil
-	}
+	})
 	ok(t, h.WriteAt(ctx, bytes.Repeat([]byte{1}, file.PieceSize), 0))
 	waitFor(t, "the write is under way", func() bool { return tries.Load() == 1 })
 	fs.SessionLost()
@@ -79,12 +79,12 @@ func TestDataThatCanNotBeCommittedWhenOthersWantTheFileIsLostWithAnError(t *test
 	ok(t, h.Flush(ctx))
 	var hold atomic.Bool
 	hold.Store(true)
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "Commit" && hold.Load() {
 			return ashlar.E("commit", ashlar.Timeout, "", nil)
 		}
 		return nil
-	}
+	})
 	ok(t, h.WriteAt(ctx, bytes.Repeat([]byte{2}, 10000), 10000))
 	if err := h.Flush(ctx); !errors.Is(err, ashlar.Timeout) {
 		t.Fatal(err)
@@ -108,12 +108,12 @@ func TestAFileClosedBeforeItsDataIsWrittenIsOpenedWithIt(t *testing.T) {
 	h := create(t, fs, "f")
 	var tries atomic.Int32
 	gate := make(chan struct{})
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" && tries.Add(1) == 1 {
 			<-gate
 		}
 		return nil
-	}
+	})
 	ok(t, h.WriteAt(ctx, bytes.Repeat([]byte{1}, file.PieceSize), 0))
 	waitFor(t, "the write is under way", func() bool { return tries.Load() == 1 })
 	gone, cancel := context.WithCancel(ctx)
@@ -174,13 +174,13 @@ func TestAWriteThatWaitsForRoomWhenTheSessionIsLostIsRefused(t *testing.T) {
 	h := create(t, a, "f")
 	gate := make(chan struct{})
 	var tries atomic.Int32
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" {
 			tries.Add(1)
 			<-gate
 		}
 		return nil
-	}
+	})
 	done := make(chan error)
 	go func() { done <- h.WriteAt(ctx, make([]byte, file.FileDirtyMax+file.PieceSize), 0) }()
 	waitFor(t, "much is in flight", func() bool { return tries.Load() >= file.FileFlightMax/file.PieceSize })
@@ -212,12 +212,12 @@ func TestZeroingAndCopyingEndWithTheSession(t *testing.T) {
 		ok(t, src.Sync(ctx, false))
 		waits, gate := make(chan struct{}), make(chan struct{})
 		var once sync.Once
-		cl.Fault = func(op string) error {
+		cl.SetFault(func(op string) error {
 			if op == "write" {
 				once.Do(func() { close(waits); <-gate })
 			}
 			return nil
-		}
+		})
 		done := make(chan error)
 		go func() { done <- change(h, src) }()
 		<-waits
@@ -273,12 +273,12 @@ func TestAReadOfAFileThatIsWrittenAnewMeanwhileIsDoneAgain(t *testing.T) {
 			ok(t, h.Sync(ctx, false))
 			waits, gate := make(chan struct{}), make(chan struct{})
 			var once sync.Once
-			cl.Fault = func(op string) error {
+			cl.SetFault(func(op string) error {
 				if op == "read" || op == "seek" {
 					once.Do(func() { close(waits); <-gate })
 				}
 				return nil
-			}
+			})
 			got := make(chan []byte)
 			go func() { got <- read(h) }()
 			<-waits
@@ -406,12 +406,12 @@ func TestWhatWasNeverCommittedDoesNotComeBack(t *testing.T) {
 		h := create(t, a, "f")
 		ok(t, h.WriteAt(ctx, []byte("first"), 0))
 		ok(t, h.Sync(ctx, false))
-		cl.Fault = func(op string) error {
+		cl.SetFault(func(op string) error {
 			if op == "Commit" {
 				return ashlar.E("commit", ashlar.Timeout, "", nil)
 			}
 			return nil
-		}
+		})
 		ok(t, h.WriteAt(ctx, bytes.Repeat([]byte{1}, 9000), 5))
 		if err := h.Flush(ctx); !errors.Is(err, ashlar.Timeout) {
 			t.Fatal(err)
@@ -432,7 +432,7 @@ func TestATruncationThatFailsLosesNothing(t *testing.T) {
 		fs, cl := newFS(c)
 		h := create(t, fs, "f")
 		short, cancel := context.WithCancel(ctx)
-		cl.Fault = func(op string) error {
+		cl.SetFault(func(op string) error {
 			if op != at || short.Err() != nil {
 				return nil
 			}
@@ -440,7 +440,7 @@ func TestATruncationThatFailsLosesNothing(t *testing.T) {
 				return nil
 			}
 			return short.Err()
-		}
+		})
 		want := make([]byte, 5100)
 		copy(want, "first")
 		copy(want[5000:], "second")
@@ -467,7 +467,7 @@ func TestAnAppendDuringATruncationGoesToTheNewEnd(t *testing.T) {
 	ok(t, h.WriteAt(ctx, []byte("old"), 0))
 	ok(t, h.Flush(ctx))
 	done := make(chan error, 1)
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "SetAttr" {
 			go func() {
 				_, err := h.Append(ctx, []byte("new"), 0)
@@ -476,7 +476,7 @@ func TestAnAppendDuringATruncationGoesToTheNewEnd(t *testing.T) {
 			waitFor(t, "the append waits", func() bool { return waits("sync.RWMutex.RLock", "(*Handle).Append") })
 		}
 		return nil
-	}
+	})
 	ok(t, h.Truncate(ctx, 0))
 	ok(t, <-done)
 	if got := contents(t, h); string(got) != "new" {

@@ -52,7 +52,7 @@ func TestWhatIsChangedUnderLeasesIsAsTheMastersHaveIt(t *testing.T) {
 			clients, w.fss = append(clients, m), append(w.fss, fs)
 		}
 		turn := 20 * len(clients) * len(clients) // two have to get their leases from each other first
-		for n := range 15 * turn {
+		for n := range 21 * turn {
 			w.fs = w.fss[n/turn%len(w.fss)]
 			w.step()
 			if w.rand.IntN(turn) == 0 {

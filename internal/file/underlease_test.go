@@ -115,13 +115,13 @@ func TestLinksAreMadeByAnEarlierLeader(t *testing.T) {
 		}
 		fs, cl := journaling(t, c)
 		var sending sync.Mutex
-		cl.Fault = func(op string) error {
+		cl.SetFault(func(op string) error {
 			if op == "Journal" {
 				sending.Lock()
 				defer sending.Unlock()
 			}
 			return nil
-		}
+		})
 		f, err := fs.Make(ctx, root, &wire.Make{Parent: fs.Root(), Name: "f", Type: ashlar.TypeFile, Mode: 0o600, Exclusive: true})
 		ok(t, err)
 		ok(t, fs.SyncNames(ctx))
@@ -184,7 +184,7 @@ func TestDirectoriesThatTwoMoveMakeNoLoop(t *testing.T) {
 	}
 	var once sync.Once
 	moved := make(chan error, 1)
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "Journal" {
 			once.Do(func() {
 				go func() {
@@ -199,7 +199,7 @@ func TestDirectoriesThatTwoMoveMakeNoLoop(t *testing.T) {
 			})
 		}
 		return nil
-	}
+	})
 	_, _, err = fs.Rename(ctx, root, &wire.Rename{OldParent: own.Inode, OldName: "a", NewParent: b.Inode, NewName: "a"})
 	ok(t, err)
 	if c.Count("Rename") > 0 {

@@ -19,13 +19,13 @@ func refusing(c *filetest.Cluster, op string) (a *file.FS, full *atomic.Bool, re
 	a, cl := newBehind(c)
 	full, refused = new(atomic.Bool), new(atomic.Int32)
 	full.Store(true)
-	cl.Fault = func(o string) error {
+	cl.SetFault(func(o string) error {
 		if o == op && full.Load() {
 			refused.Add(1)
 			return ashlar.E(op, ashlar.NoSpace, "", nil)
 		}
 		return nil
-	}
+	})
 	return a, full, refused
 }
 
@@ -120,7 +120,7 @@ func TestAFileThatWasJustRefusedReplacesNothing(t *testing.T) {
 	}
 	var tries atomic.Int32
 	gate := make(chan struct{})
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op != "write" {
 			return nil
 		}
@@ -129,7 +129,7 @@ func TestAFileThatWasJustRefusedReplacesNothing(t *testing.T) {
 		}
 		<-gate
 		return nil
-	}
+	})
 	for _, name := range names {
 		h := create(t, a, "new "+name)
 		ok(t, h.WriteAt(ctx, []byte("contents"), 0))
@@ -156,7 +156,7 @@ func TestARenameOfWhatIsNotKnownByNameWaitsForItsData(t *testing.T) {
 	ok(t, create(t, a, "f").Close(ctx))
 	gate, waits := make(chan struct{}), make(chan struct{}, 8)
 	early := false
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		switch op {
 		case "write":
 			waits <- struct{}{}
@@ -166,7 +166,7 @@ func TestARenameOfWhatIsNotKnownByNameWaitsForItsData(t *testing.T) {
 			early = n == 0
 		}
 		return nil
-	}
+	})
 	h := create(t, a, "new")
 	ok(t, h.WriteAt(ctx, []byte("contents"), 0))
 	ok(t, h.Close(ctx))
@@ -193,12 +193,12 @@ func TestAClosedFileIsWrittenAgainUnderTheNextSession(t *testing.T) {
 		b, _ := newFS(c)
 		gate := make(chan struct{})
 		var tries atomic.Int32
-		cl.Fault = func(op string) error {
+		cl.SetFault(func(op string) error {
 			if op == "write" && tries.Add(1) == 1 {
 				<-gate
 			}
 			return nil
-		}
+		})
 		h := create(t, a, "f")
 		ok(t, h.WriteAt(ctx, []byte("contents"), 0))
 		ok(t, h.WriteAt(ctx, []byte("more"), 100))
@@ -242,7 +242,7 @@ func TestAClosedFileIsWrittenAgainBeforeItIsUsed(t *testing.T) {
 		ok(t, h.Close(ctx))
 		begun, gate, used := make(chan struct{}), make(chan struct{}), make(chan struct{})
 		var write, lease sync.Once
-		cl.Fault = func(op string) error {
+		cl.SetFault(func(op string) error {
 			switch op {
 			case "write":
 				write.Do(func() { close(begun); <-gate })
@@ -255,7 +255,7 @@ func TestAClosedFileIsWrittenAgainBeforeItIsUsed(t *testing.T) {
 				})
 			}
 			return nil
-		}
+		})
 		h = create(t, a, "new")
 		ok(t, h.WriteAt(ctx, []byte("contents"), 0))
 		ok(t, h.Close(ctx))

@@ -35,13 +35,13 @@ func TestWhatIsMountedInADirectoryStaysWhenAnotherMountChangesIt(t *testing.T) {
 	held, making := make(chan struct{}), make(chan struct{})
 	var hold atomic.Bool
 	cl := c.Client()
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "Make" && hold.CompareAndSwap(true, false) {
 			close(making)
 			<-held
 		}
 		return nil
-	}
+	})
 	a, b := mountAs(t, c, cl, nil), mount(t, c)
 	d := filepath.Join(a, "d")
 	ok(t, os.MkdirAll(filepath.Join(d, "sub", "below"), 0o755))

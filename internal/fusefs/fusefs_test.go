@@ -347,12 +347,12 @@ func TestMain(m *testing.M) {
 func beFaulty(dir string) error {
 	c := filetest.New()
 	cl := c.Client()
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "Make" {
 			panic("a fault")
 		}
 		return nil
-	}
+	})
 	n := fusefs.New(fusefs.Options{Source: "test:main", Dir: dir})
 	m, err := n.Mount(file.New(file.Options{Meta: cl, Data: cl, Volume: c.Volume(), Drop: n.Drop}))
 	if err == nil {

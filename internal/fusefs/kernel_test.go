@@ -43,13 +43,13 @@ func TestNamesChangeElsewhereWhileOneIsBeingMade(t *testing.T) {
 	held, making := make(chan struct{}), make(chan struct{})
 	var hold atomic.Bool
 	cl := c.Client()
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "Make" && hold.CompareAndSwap(true, false) {
 			close(making)
 			<-held
 		}
 		return nil
-	}
+	})
 	limit := &wire.SetQuota{Inode: filetest.Root, Set: wire.QuotaInodes, Inodes: 100} // so the leader makes them
 	ok(t, cl.Do(t.Context(), ashlar.Cred{Checked: true}, limit, nil))
 	a, b := mountAs(t, c, cl, nil), mount(t, c)
@@ -111,13 +111,13 @@ func TestAPageThatIsReadAgainDuringAWriteIsNotKept(t *testing.T) {
 	held, waiting := make(chan struct{}), make(chan struct{})
 	var hold atomic.Bool
 	cl := c.Client()
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "AcquireLease" && hold.CompareAndSwap(true, false) {
 			close(waiting)
 			<-held
 		}
 		return nil
-	}
+	})
 	a, b := mountAs(t, c, cl, nil), mount(t, c)
 	ok(t, os.WriteFile(filepath.Join(a, "f"), make([]byte, 4096), 0o644))
 	open := func(dir string) *os.File {

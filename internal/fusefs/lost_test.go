@@ -25,12 +25,12 @@ func TestWhatWasLostIsNotInTheCacheAnyMore(t *testing.T) {
 	ok(t, err)
 	defer f.Close()
 	ok(t, f.Sync())
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "write" {
 			return ashlar.E("write", ashlar.NoSpace, "", nil)
 		}
 		return nil
-	}
+	})
 	_, err = f.WriteAt([]byte(after), 0)
 	ok(t, err)
 	if err := f.Sync(); !errors.Is(err, unix.ENOSPC) {

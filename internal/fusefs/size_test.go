@@ -33,7 +33,7 @@ func TestAFileIsAsLongAsItWasSaidToBe(t *testing.T) {
 	ok(t, lstat(b, "f"))
 	grow(2)
 	var once sync.Once
-	cl.Fault = func(op string) error {
+	cl.SetFault(func(op string) error {
 		if op == "GetAttr" {
 			once.Do(func() {
 				ok(t, lstat(b, "f")) // it has a share of the lease again
@@ -41,7 +41,7 @@ func TestAFileIsAsLongAsItWasSaidToBe(t *testing.T) {
 			})
 		}
 		return nil
-	}
+	})
 	st, err := fb.Stat()
 	ok(t, err)
 	once.Do(func() { t.Error("the leader was not asked") })

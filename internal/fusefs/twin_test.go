@@ -61,12 +61,12 @@ func TestWhatAnotherMountRenamedMeanwhileIsNotRenamed(t *testing.T) {
 				ok(t, lstat(a, name))
 			}
 			var once sync.Once
-			cl.Fault = func(op string) error {
+			cl.SetFault(func(op string) error {
 				if op == "Lookup" { // for the new name
 					once.Do(func() { ok(t, move(b, c.old, c.new)) })
 				}
 				return nil
-			}
+			})
 			err := unix.Renameat2(unix.AT_FDCWD, filepath.Join(a, c.old), unix.AT_FDCWD, filepath.Join(a, c.new), c.flags)
 			if !errors.Is(err, unix.ENOENT) {
 				t.Errorf("both have renamed it: %v", err)

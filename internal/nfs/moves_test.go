@@ -326,12 +326,12 @@ func TestAWriteThatWasHeldUpDoesNotLand(t *testing.T) {
 	hold := sync.OnceFunc(func() { close(held); <-resume })
 	next := newSetting(t)
 	s := next.another(func(s *setting) {
-		s.here.Fault = func(op string) error {
+		s.here.SetFault(func(op string) error {
 			if op == "AcquireLease" {
 				hold()
 			}
 			return nil
-		}
+		})
 	})
 	p := s.client("one", 0)
 	id, f := p.open(p.at(), "f", "o")
@@ -422,13 +422,13 @@ func TestAReadThatWaitsHoldsUpNoMove(t *testing.T) {
 	defer close(away)
 	writing := make(chan struct{}, 1)
 	slow := newMemory(t, s.here.c)
-	slow.Fault = func(op string) error {
+	slow.SetFault(func(op string) error {
 		if op == "write" {
 			writing <- struct{}{}
 			<-away
 		}
 		return nil
-	}
+	})
 	h, err := slow.fs.Open(t.Context(), admin, s.here.c.Inode("f"), file.Write)
 	if err == nil {
 		err = h.WriteAt(t.Context(), []byte("data"), 0)
@@ -450,12 +450,12 @@ func TestClientsWaitForAnExportThatCouldNotBeLookedUp(t *testing.T) {
 	lock := p.on(f, lockOp(id, "process", writeLock, 0, 1), ok).stateID()
 	var broken atomic.Bool
 	next := s.another(func(s *setting) {
-		s.here.Fault = func(op string) error {
+		s.here.SetFault(func(op string) error {
 			if op == "FindVolume" && broken.Load() {
 				return ashlar.IO
 			}
 			return nil
-		}
+		})
 	})
 	next.export()
 	p.follow(next)

@@ -602,7 +602,7 @@ func FuzzCompound(f *testing.F) {
 func TestANameIsRemovedThatPassesFromADirectoryToAFile(t *testing.T) {
 	tries := 0
 	s := newSetting(t).another(func(s *setting) {
-		s.here.Fault = func(op string) (err error) {
+		s.here.SetFault(func(op string) (err error) {
 			if op != "Remove" {
 				return nil
 			}
@@ -612,7 +612,7 @@ func TestANameIsRemovedThatPassesFromADirectoryToAFile(t *testing.T) {
 				})
 			}
 			return err
-		}
+		})
 	})
 	s.mkdir(filetest.Root, "a")
 	s.write("b", "")

@@ -70,12 +70,12 @@ func TestAFileThatCanNotBeClosedHoldsUpNoOther(t *testing.T) {
 	away := make(chan struct{})
 	defer close(away)
 	s := newSetting(t).another(func(s *setting) {
-		s.here.Fault = func(op string) error {
+		s.here.SetFault(func(op string) error {
 			if op == "write" {
 				<-away
 			}
 			return nil
-		}
+		})
 	})
 	p := s.client("one", 0)
 	dir := p.at()
@@ -118,13 +118,13 @@ func TestAWriteWhoseFailureAnotherCallHeardIsNotCommitted(t *testing.T) {
 	var hold atomic.Bool
 	held, resume := make(chan struct{}), make(chan struct{})
 	s := newSetting(t).another(func(s *setting) {
-		s.here.Fault = func(op string) error {
+		s.here.SetFault(func(op string) error {
 			if op == "sync" && hold.Swap(false) {
 				close(held)
 				<-resume
 			}
 			return nil
-		}
+		})
 	})
 	s.write("f", "data")
 	p := s.client("one", 0)

@@ -139,10 +139,8 @@ type Holder interface {
 
 // Client is one session of a Cluster. It serves as file.Meta and file.Data.
 type Client struct {
-	c *Cluster
-	// Fault, if set, is asked before every data request ("read", "write",
-	// "sync") and operation; an error is returned in its place.
-	Fault func(op string) error
+	c      *Cluster
+	faults atomic.Pointer[func(op string) error]
 	// Synced, if set, is called when an object is synced and that not yet answered.
 	Synced func()
 	hang   atomic.Pointer[chan struct{}]
@@ -226,6 +224,17 @@ func (cl *Client) Lose() {
 	cl.shown.Store(uint64(next))
 }
 
+// SetFault has f asked before every data request ("read", "write", "sync") and operation; an
+// error is returned in its place.
+func (cl *Client) SetFault(f func(op string) error) { cl.faults.Store(&f) }
+
+func (cl *Client) faulty(op string) error {
+	if f := cl.faults.Load(); f != nil {
+		return (*f)(op)
+	}
+	return nil
+}
+
 // Session implements file.Meta.
 func (cl *Client) Session() ashlar.SessionID { return ashlar.SessionID(cl.shown.Load()) }
 
@@ -262,10 +271,8 @@ func (cl *Client) do(ctx context.Context, in *ashlar.SessionID, cred ashlar.Cred
 		}
 	}
 	name := reflect.TypeOf(body).Elem().Name()
-	if cl.Fault != nil {
-		if err := cl.Fault(name); err != nil {
-			return err
-		}
+	if err := cl.faulty(name); err != nil {
+		return err
 	}
 	c := cl.c
 	c.mu.Lock()

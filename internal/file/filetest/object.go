@@ -66,10 +66,8 @@ func (c *Cluster) find(ref *file.Ref, off, n uint64) (*object, error) {
 }
 
 func (cl *Client) fault(ctx context.Context, op string) error {
-	if cl.Fault != nil {
-		if err := cl.Fault(op); err != nil {
-			return err
-		}
+	if err := cl.faulty(op); err != nil {
+		return err
 	}
 	return ctx.Err()
 }

@@ -226,7 +226,9 @@ func (l *leases) list(x *Lease, after uint64, r *wire.ReaddirReply) {
 
 // listedWhole tells whether the last listing is all that a directory has at a version.
 // leases.mu must be held.
-func (x *Lease) listedWhole(version uint64) bool { return x.whole && x.version == version && x.home != 0 }
+func (x *Lease) listedWhole(version uint64) bool {
+	return x.whole && x.version == version && x.home != 0
+}
 
 // listAdded brings the last listing of a directory up to date, if names were only added since.
 // Samba lists one for every file that it makes there, to know that no name differs only by case.
