@@ -31,7 +31,7 @@ linters:
             - pkg: github.com
               desc: the vocabulary needs only the standard library
         foundations:
-          files: ["**/internal/wire/*.go", "**/internal/acl/*.go", "**/internal/rpc/*.go", "**/internal/socket/*.go", "**/internal/trust/*.go", "**/internal/rate/*.go", "**/internal/meter/*.go", "**/internal/masterconn/*.go", "**/internal/vfs/**/*.go", "**/internal/clock/*.go", "**/internal/checksum/*.go", "**/internal/config/*.go", "!**/*_test.go"]
+          files: ["**/internal/wire/*.go", "**/internal/acl/*.go", "**/internal/rpc/*.go", "**/internal/socket/*.go", "**/internal/socket/diag/*.go", "**/internal/trust/*.go", "**/internal/rate/*.go", "**/internal/meter/*.go", "**/internal/masterconn/*.go", "**/internal/vfs/**/*.go", "**/internal/clock/*.go", "**/internal/checksum/*.go", "**/internal/config/*.go", "!**/*_test.go"]
           deny: &above_one
             - pkg: github.com/ashlarfs/ashlar/internal/meta
               desc: floor 1 is shared by servers and clients and knows neither

@@ -9,41 +9,35 @@ import (
 	"slices"
 	"unsafe"
 
-	"github.com/vishvananda/netlink"
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/address/neighbour"
+	"github.com/ashlarfs/ashlar/internal/socket/diag"
 )
 
-// each calls f for every connection that came by an address.
-func each(addr netip.Addr, f func(*netlink.Socket) error) error {
-	var errs []error
-	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} { // who listens for both has those of IPv4 in the second
-		all, err := netlink.SocketDiagTCP(family)
-		errs = append(errs, err)
-		for _, s := range all {
-			if from, _ := netip.AddrFromSlice(s.ID.Source); from.Unmap() == addr && s.State != netlink.TCP_LISTEN {
-				errs = append(errs, f(s))
-			}
-		}
-	}
-	return errors.Join(errs...)
+// connections returns those that came by an address.
+func connections(a *client.Address) ([]diag.Conn, error) {
+	return diag.Connections(func(local netip.AddrPort) bool { return local.Addr() == a.Net.Addr() })
 }
 
 // Reset implements Machine.
-func (k *kernel) Reset(a *client.Address) error { return each(a.Net.Addr(), destroy) }
+func (k *kernel) Reset(a *client.Address) error {
+	all, err := connections(a)
+	for _, c := range all {
+		err = errors.Join(err, c.Destroy())
+	}
+	return err
+}
 
 // Clients implements Machine.
 func (k *kernel) Clients(a *client.Address) (out []client.AddressClient, err error) {
-	err = each(a.Net.Addr(), func(s *netlink.Socket) error {
-		from, _ := netip.AddrFromSlice(s.ID.Destination)
-		if s.State == netlink.TCP_ESTABLISHED {
-			out = append(out, client.AddressClient{Port: s.ID.SourcePort, From: netip.AddrPortFrom(from.Unmap(), s.ID.DestinationPort)})
+	all, err := connections(a)
+	for _, c := range all {
+		if c.Established {
+			out = append(out, client.AddressClient{Port: c.Local.Port(), From: c.Remote})
 		}
-		return nil
-	})
+	}
 	slices.SortFunc(out, func(a, b client.AddressClient) int {
 		return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Port, b.Port))
 	})
@@ -97,36 +91,6 @@ func acknowledge(from netip.Addr, c client.AddressClient) []byte {
 	b = append(b, 0, 0, 0, 0)
 	binary.BigEndian.PutUint16(b[16:], neighbour.Checksum(from, c.From.Addr(), unix.IPPROTO_TCP, b))
 	return b
-}
-
-// destroy ends a connection, with a reset to the other end (sock_diag(7)).
-func destroy(s *netlink.Socket) error {
-	id := &s.ID
-	from, _ := netip.AddrFromSlice(id.Source)
-	to, _ := netip.AddrFromSlice(id.Destination)
-	from, to = from.Unmap(), to.Unmap()
-	const headerSize, addrSize = 8, 16
-	b := make([]byte, headerSize, headerSize+4+2*addrSize+12)
-	b[0], b[1] = unix.AF_INET6, unix.IPPROTO_TCP
-	if from.Is4() {
-		b[0] = unix.AF_INET
-	}
-	b = binary.BigEndian.AppendUint16(b, id.SourcePort)
-	b = binary.BigEndian.AppendUint16(b, id.DestinationPort)
-	for _, a := range []netip.Addr{from, to} {
-		b = append(append(b, a.AsSlice()...), make([]byte, addrSize-a.BitLen()/8)...)
-	}
-	b = append(b, 0, 0, 0, 0)     // any interface
-	for _, c := range id.Cookie { // or who listens is taken for a connection that has ended meanwhile
-		b = binary.NativeEndian.AppendUint32(b, c)
-	}
-	r := nl.NewNetlinkRequest(nl.SOCK_DESTROY, unix.NLM_F_ACK)
-	r.AddRawData(b)
-	_, err := r.Execute(unix.NETLINK_INET_DIAG, 0)
-	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ESTALE) {
-		return nil // it has ended
-	}
-	return err
 }
 
 // abandon ends a connection and sends nothing: that is what the kernel does if one that is under repair

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 )
@@ -66,11 +65,9 @@ func (g *guesses) read(line []byte) {
 		_, _ = g.out.Write(line) // there is nobody to tell
 		return
 	}
-	_, peer, _ := strings.Cut(login.RemoteAddress, ":") // ipv6:fd00::1:49152
-	addr, err := netip.ParseAddr(peer[:max(0, strings.LastIndex(peer, ":"))])
 	// A name that is not known is a guest's.
-	if err == nil && !strings.Contains(addr.Zone(), "/") && login.Status == "NT_STATUS_WRONG_PASSWORD" {
-		g.log.Warn("wrong password of SMB", "from", addr, "user", login.ClientAccount, "barred", g.count(addr.Unmap()))
+	if peer, ok := parsePeer(login.RemoteAddress); ok && login.Status == "NT_STATUS_WRONG_PASSWORD" {
+		g.log.Warn("wrong password of SMB", "from", peer.Addr(), "user", login.ClientAccount, "barred", g.count(peer.Addr()))
 	}
 }
 

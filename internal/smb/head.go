@@ -89,6 +89,11 @@ func (h *head) run(ctx context.Context) (err error) {
 	if err := h.startSamba(ctx, "smbd", smbdAnswers); err != nil {
 		return err
 	}
+	var room sync.WaitGroup
+	defer room.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	room.Go(func() { h.watchStrangers(ctx) })
 	return h.watch(ctx)
 }
 

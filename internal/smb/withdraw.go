@@ -35,13 +35,13 @@ func (h *head) logOut(ctx context.Context, users []client.SMBUser) error {
 		delete(gone, u.Name)
 	}
 	for name, uid := range gone {
-		sessions, err := tool(ctx, "smbstatus", "-s", confFile, "--processes", "--numeric")
+		all, err := sessions(ctx)
 		if err != nil {
 			return err
 		}
-		for line := range strings.Lines(sessions) {
-			if f := strings.Fields(line); len(f) > 2 && f[1] == strconv.Itoa(int(uid)) {
-				_, _ = tool(ctx, "smbcontrol", "-s", confFile, "--", f[0], "shutdown") // or another head has ended it
+		for _, s := range all {
+			if s.uid == strconv.Itoa(int(uid)) {
+				_, _ = tool(ctx, "smbcontrol", "-s", confFile, "--", s.process, "shutdown") // or another head has ended it
 			}
 		}
 		delete(h.admitted, name)

@@ -31,3 +31,16 @@ held.list("")'`)
 	s.sh("smbclient //$N2/locks -c ls")
 	s.wait(func() error { return s.script(s.Nodes[2], "smbclient //$N2/locks -c ls").Run() })
 }
+
+// Who has logged in stays, by either sort of address, however many connect after them and say nothing.
+func strangers(s *site) {
+	s.on(s.Nodes[0], python+`import select, socket
+held = [connect(host, "locks") for host in ("N1", "::1")]
+idle = []
+while len(idle) < 300:
+	try: idle.append(socket.create_connection((os.environ["N1"], 445), 0.2))
+	except OSError: pass # its queue is full
+end = time.time() + 30
+while len(select.select(idle, [], [], 0)[0]) < 300 - 256: assert time.time() < end
+for c in held + [connect("N1", "locks")]: c.list("")'`)
+}

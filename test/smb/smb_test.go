@@ -16,6 +16,7 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("who may no more", whoMayNoMore)
 	s.run("rules", rules)
 	s.run("wrong passwords", wrongPasswords)
+	s.run("strangers", strangers)
 	s.run("an open document", openDocument)
 	s.run("locks of a mount", locksOfAMount)
 	s.run("locks of NFS", locksOfNFS)

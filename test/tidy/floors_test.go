@@ -218,7 +218,7 @@ var engines = map[string][]string{
 	"golang.org/x/crypto":               {"client"},
 	"github.com/chromedp":               {"test/browser"},
 	"github.com/miekg/dns":              {"internal/dns"},
-	"github.com/vishvananda/netlink":    {"internal/address"},
+	"github.com/vishvananda/netlink":    {"internal/address", "internal/socket/diag"},
 }
 
 func TestLibrariesAreNamedInOnePlace(t *testing.T) {
