@@ -69,7 +69,7 @@ func TestANodeThatRunsForYearsRenewsItsCertificateInTime(t *testing.T) {
 		first := ring.Credential().Holder.ID
 		for days := range 3 * 365 {
 			l.away.Store(days >= 240 && days < 270) // when the first renewal is due
-			time.Sleep(day)
+			<-time.After(day)
 			synctest.Wait()
 			if left := time.Until(ring.Certificate().Leaf.NotAfter); left < 90*day {
 				t.Fatalf("after %d days the certificate has %v left", days, left)

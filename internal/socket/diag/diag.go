@@ -52,7 +52,7 @@ func (c Conn) Destroy() error {
 	for _, a := range []netip.Addr{c.Local.Addr(), c.Remote.Addr()} {
 		b = append(append(b, a.AsSlice()...), make([]byte, addrSize-a.BitLen()/8)...)
 	}
-	b = append(b, 0, 0, 0, 0)     // any interface
+	b = append(b, 0, 0, 0, 0)       // any interface
 	for _, word := range c.cookie { // or who listens is taken for a connection that has ended meanwhile
 		b = binary.NativeEndian.AppendUint32(b, word)
 	}
