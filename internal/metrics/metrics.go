@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/health"
 	"github.com/ashlarfs/ashlar/internal/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -114,11 +115,11 @@ type series struct {
 	values [4]string // of the labels
 }
 
-// of names a series. Users choose names, and Prometheus takes only UTF-8.
+// of names a series. Users choose names, Prometheus takes only UTF-8, and labels end up in people's messages.
 func (f *family) of(labels []string) series {
 	s := series{family: f}
 	for i, l := range labels {
-		s.values[i] = strings.ToValidUTF8(l, "\uFFFD")
+		s.values[i] = ashlar.Printable(l)
 	}
 	return s
 }

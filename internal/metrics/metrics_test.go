@@ -108,7 +108,7 @@ func TestSeriesSayWhatTheReportSays(t *testing.T) {
 		`ashlar_problem{kind="client_lost",runbook="",severity="at_risk",subject="twin"} 2`, `ashlar_master_lag_entries{node="n1"} 2`,
 		`ashlar_pool_free_bytes{pool="all"} 3`, `ashlar_pool_free_bytes{pool="fast"} 1`, `ashlar_groups{pool="all",state="read_only"} 1`,
 		`ashlar_quota_limit_bytes{path="/1",volume="v"} 8`, `ashlar_address_held{address="192.0.2.1",node="n1"} 1`)
-	wantSeries(t, c, ClientsPath, `ashlar_client_bytes_total{client="\"a\n`+"\uFFFD"+`",operation="read",protocol="ashlar",uses=""} 10`)
+	wantSeries(t, c, ClientsPath, `ashlar_client_bytes_total{client="\"\\\"a\\n\\xfe\"",operation="read",protocol="ashlar",uses=""} 5`)
 }
 
 func TestWhatIsNotKnownIsNotShownAsWell(t *testing.T) {
