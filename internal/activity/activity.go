@@ -148,6 +148,9 @@ type Client struct {
 	Written uint64 `json:"bytes_written"`
 }
 
+// Idle tells whether it does nothing and has moved no data, as a command that has ended.
+func (c *Client) Idle() bool { return c.Requests() == 0 && c.Read+c.Written == 0 }
+
 func busiestFirst(a, b Client) int {
 	return cmp.Or(cmp.Compare(b.Bytes(), a.Bytes()), cmp.Compare(b.Requests(), a.Requests()), cmp.Compare(b.Read+b.Written, a.Read+a.Written),
 		cmp.Compare(a.Name, b.Name), cmp.Compare(a.Uses, b.Uses))

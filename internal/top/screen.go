@@ -208,7 +208,9 @@ func disks(f *Frame) *table {
 func clients(f *Frame) *table {
 	t := &table{view: "clients", names: []string{"CLIENT", "BY", "USES"}}
 	for _, c := range f.Clients {
-		t.rows = append(t.rows, row{names: []string{c.Name, c.Protocol, c.Uses}, rates: &c.Rates})
+		if !c.Idle() {
+			t.rows = append(t.rows, row{names: []string{c.Name, c.Protocol, c.Uses}, rates: &c.Rates})
+		}
 	}
 	return t
 }

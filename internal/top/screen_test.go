@@ -73,6 +73,14 @@ func TestKeysChooseSortAndScroll(t *testing.T) {
 	}
 }
 
+func TestCommandsThatHaveEndedAreNoClients(t *testing.T) {
+	f := busy(t, "n2")
+	f.Clients = append(f.Clients, activity.Client{Name: "ended"}, activity.Client{Name: "rests", Written: 1})
+	if got := (&Screen{View: "clients"}).Text(f); strings.Contains(got, "ended") || !strings.Contains(got, "rests") {
+		t.Error(got)
+	}
+}
+
 func TestBarsAndShortNames(t *testing.T) {
 	if got := spark([]float64{math.NaN(), 0, 1, 700}); got != " ▁▂█" {
 		t.Error(got)
