@@ -1,12 +1,14 @@
 package main
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -64,9 +66,26 @@ func loggedCommand(c *cobra.Command, args []string) string {
 func commandText(words []string) string {
 	out := make([]string, len(words))
 	for i, w := range words {
-		if out[i] = anyURL.ReplaceAllString(w, "${1}"+withheld); !shellWord.MatchString(out[i]) {
-			out[i] = "'" + strings.ReplaceAll(out[i], "'", `'\''`) + "'"
-		}
+		out[i] = shellQuoted(anyURL.ReplaceAllString(w, "${1}"+withheld))
 	}
 	return wire.Clip(strings.Join(out, " "), wire.EventTextMax)
+}
+
+// shellQuoted writes one word. What is no text in it is escaped, as bash, zsh and POSIX.1-2024 read it.
+func shellQuoted(w string) string {
+	if shellWord.MatchString(w) {
+		return w
+	}
+	if ashlar.Printable(w) == w {
+		return "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
+	}
+	b := []byte("$'")
+	for _, c := range []byte(w) {
+		if c < ' ' || c > '~' || c == '\'' || c == '\\' {
+			b = fmt.Appendf(b, `\%03o`, c)
+		} else {
+			b = append(b, c)
+		}
+	}
+	return string(b) + "'"
 }

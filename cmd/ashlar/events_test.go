@@ -1,10 +1,12 @@
 package main
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/tgtadm"
 )
 
@@ -29,6 +31,15 @@ func TestNoSecretIsInALoggedCommand(t *testing.T) {
 		if got := commandText(tgtadm.WithoutPassword(strings.Fields(line), withheld)); got != "--outgoing --password ***" {
 			t.Errorf("tgtadm %s: %s", line, got)
 		}
+	}
+}
+
+func TestAShellReadsALoggedCommandAsItWas(t *testing.T) {
+	words := []string{"it's", "", "a b", "$(id)", "a\n7'\\\x1b[31m\u202e\xff"}
+	text := commandText(words)
+	got, err := exec.Command("bash", "-c", `printf '%s\0' `+text).Output()
+	if err != nil || string(got) != strings.Join(words, "\x00")+"\x00" || ashlar.Printable(text) != text {
+		t.Errorf("%q is read as %q: %v", text, got, err)
 	}
 }
 
