@@ -57,17 +57,20 @@ type line struct {
 
 // charts are of the node that the page is about, or else of the cluster.
 func (v *visit) charts(names []string) *charts {
-	s, node := spans[1], v.subject("")
-	if i := slices.IndexFunc(spans, func(s span) bool { return s.name == v.query.Get("span") }); i >= 0 {
-		s = spans[i]
+	s := spans[1]
+	chosen := slices.IndexFunc(spans, func(s span) bool { return s.name == v.query.Get("span") })
+	if chosen >= 0 {
+		s = spans[chosen]
+	}
+	past, err := v.history(s)
+	if err == nil && chosen < 0 && !reachesBack(past, spans[0].length) { // or a new cluster's lines would be dots
+		s = spans[0]
+		past, err = v.history(s)
 	}
 	out := &charts{}
 	for _, o := range spans {
 		out.Spans = append(out.Spans, link{Text: o.name, URL: v.with("span", o.name), Current: o == s})
 	}
-	past, _, err := recall(v, "history "+s.name+" "+node, v.needs(min(s.length/chartPeriods, 10*time.Second)), func(ctx context.Context) (*activity.Past, error) {
-		return activity.History(ctx, v.conf.Cluster, v.peers(node), s.length, chartPeriods), nil
-	})
 	if err != nil {
 		out.Note = capital(err.Error()) + "."
 		return out
@@ -83,6 +86,20 @@ func (v *visit) charts(names []string) *charts {
 	}
 	out.Times, out.Axis, out.Note = strings.Join(times, "|"), [3]string{times[0], times[len(times)/2], "now"}, without(past.Silent)
 	return out
+}
+
+func (v *visit) history(s span) (*activity.Past, error) {
+	node := v.subject("")
+	past, _, err := recall(v, "history "+s.name+" "+node, v.needs(min(s.length/chartPeriods, 10*time.Second)), func(ctx context.Context) (*activity.Past, error) {
+		return activity.History(ctx, v.conf.Cluster, v.peers(node), s.length, chartPeriods), nil
+	})
+	return past, err
+}
+
+// reachesBack tells whether anything is known of the time before the last d.
+func reachesBack(past *activity.Past, d time.Duration) bool {
+	values := past.Charts[0].Lines[0].Values
+	return !math.IsNaN(peak(values[:max(0, len(values)-int(d/past.Step))]))
 }
 
 func draw(c activity.Chart) chart {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -82,6 +83,29 @@ func FuzzTheWayBackStaysInTheConsole(f *testing.F) {
 			t.Errorf("%q leads to %v: %v", s, u, err)
 		}
 	})
+}
+
+func FuzzAFieldHoldsAnyValue(f *testing.F) {
+	for _, s := range []string{"main:/a", "a\r\nb", `"a"`, `"a\nb"`, `""`, `'a'`, "\xff\u202e\u00a0"} {
+		f.Add(s, true)
+		f.Add(s, false)
+	}
+	f.Fuzz(func(t *testing.T, value string, list bool) {
+		in, field := input{Field: Field{List: list}}, quoted(value)
+		if got := in.fill(field); value != "" && !slices.Equal(got, []string{value}) || in.Value != field || string(visible([]byte(field))) != field {
+			t.Errorf("%q is shown as %s, read as %q, and shown again as %s", value, field, got, in.Value)
+		}
+	})
+}
+
+func TestOnlyAChartThatBeginsEarlierReachesBack(t *testing.T) {
+	for known, want := range []bool{true, true, false, false} {
+		values := slices.Repeat([]float64{math.NaN()}, 4)
+		values[known] = 0
+		if got := reachesBack(&activity.Past{Step: time.Minute, Charts: []activity.Chart{{Lines: []activity.Line{{Values: values}}}}}, 2*time.Minute); got != want {
+			t.Errorf("%v: %v", values, got)
+		}
+	}
 }
 
 func TestTablesAreSortedAndFilteredByTheAddress(t *testing.T) {

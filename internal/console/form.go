@@ -11,6 +11,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // confirmTimeout is how long the masters may take to confirm that somebody may change something.
@@ -40,22 +43,46 @@ func (v *visit) actions(list []action, value func(string) string) (out []link) {
 	for _, a := range list {
 		call := parseCall(a.command, value)
 		c := v.conf.Commands.List()[call.Name]
-		if v.denial(c) != "" {
+		if v.denial(c) != "" || v.pointless(call) {
 			continue
 		}
-		q := url.Values{"back": {v.r.URL.RequestURI()}}
-		for i, arg := range call.Args {
-			q.Set(argKey(i), arg)
-		}
-		for name, values := range call.Flags {
-			q[flagKey(name)] = values
-		}
 		out = append(out, link{
-			Text: a.label, Label: strings.Join(append([]string{a.label}, call.Args...), " "),
-			URL: formPath(c.Name) + "?" + q.Encode(), Danger: c.Effect == Destroys,
+			Text: a.label, Label: strings.Join(append([]string{a.label}, call.Args...), " "), URL: v.formOf(call), Danger: c.Effect == Destroys,
 		})
 	}
 	return out
+}
+
+// pointless tells whether the status shows that a call would change nothing, as to resume what is not paused.
+func (v *visit) pointless(call Call) bool {
+	if len(call.Args) != 1 {
+		return false
+	}
+	r, name := v.report, call.Args[0]
+	_, verb, _ := strings.Cut(call.Name, " ")
+	switch call.Name {
+	case "node drain", "node undrain":
+		return slices.ContainsFunc(r.Nodes, func(n wire.NodeStatus) bool { return n.Name == name && n.Drain == (verb == "drain") })
+	case "gateway drain", "gateway undrain":
+		return slices.ContainsFunc(r.Gateways, func(g client.GatewayInfo) bool { return g.Name == name && g.Drained == (verb == "drain") })
+	case "repair pause", "repair resume":
+		return slices.ContainsFunc(r.Pools, func(p wire.PoolStatus) bool { return p.Name == name && p.Repair.Paused == (verb == "pause") })
+	case "disk undrain", "disk accept":
+		return slices.ContainsFunc(r.Disks, func(d wire.DiskStatus) bool { return fmt.Sprint(d.ID) == name && d.State == "ok" })
+	}
+	return false
+}
+
+// formOf returns the address of a form that is filled in with a call, and leads back here.
+func (v *visit) formOf(call Call) string {
+	q := url.Values{"back": {v.r.URL.RequestURI()}}
+	for i, arg := range call.Args {
+		q.Set(argKey(i), quoted(arg))
+	}
+	for name, values := range call.Flags {
+		q.Set(flagKey(name), quoted(values[0]))
+	}
+	return formPath(call.Name) + "?" + q.Encode()
 }
 
 // family is the commands that begin with one word.
@@ -114,12 +141,15 @@ type input struct {
 	Known             []string // values that there are
 }
 
-// values returns what was filled in: of a list, a value a line.
-func (in *input) values() (out []string) {
-	if !in.List && in.Value != "" {
-		return []string{in.Value}
+// fill takes what was typed, and returns its values: of a list, one a line.
+func (in *input) fill(typed string) (values []string) {
+	lines := strings.FieldsFunc(typed, func(r rune) bool { return in.List && (r == '\r' || r == '\n') })
+	for i, line := range lines {
+		values = append(values, unquoted(line))
+		lines[i] = quoted(values[i])
 	}
-	return strings.FieldsFunc(in.Value, func(r rune) bool { return r == '\r' || r == '\n' })
+	in.Value = strings.Join(lines, "\n")
+	return values
 }
 
 // form returns that of the address, or refuses the visit. Nothing but its fields gets into the call.
@@ -140,8 +170,7 @@ func (v *visit) form(values url.Values) *form {
 		if i < len(c.Args) {
 			in.Key = argKey(i)
 		}
-		in.Value = values.Get(in.Key)
-		switch given := in.values(); {
+		switch given := in.fill(values.Get(in.Key)); {
 		case len(given) == 0 && in.Required:
 			f.missing = cmp.Or(f.missing, errors.New(in.Label+" is missing"))
 		case i < len(c.Args):

@@ -43,7 +43,8 @@ type overview struct {
 
 type problem struct {
 	wire.Risk
-	URL string // of what it is about, or ""
+	URL    string // of what it is about, or ""
+	Advice []phrase
 }
 
 type repair struct {
@@ -88,7 +89,7 @@ func (v *visit) overview() any {
 	}
 	o := &overview{State: state, Verdict: verdicts[state]}
 	for _, p := range v.report.Problems {
-		o.Problems = append(o.Problems, problem{p, pageOf(p)})
+		o.Problems = append(o.Problems, problem{p, pageOf(p), v.advice(p.Next)})
 	}
 	if len(o.Problems) > problemsShown {
 		o.Problems, o.More = o.Problems[:problemsShown], o.Problems[problemsShown:]

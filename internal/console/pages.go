@@ -3,6 +3,8 @@ package console
 // ofAddresses are the links of tables whose pools are not of disks.
 var ofAddresses = map[string]string{"pool": ""}
 
+const noQuota = "No directory has a quota."
+
 // pages is all of them, in the order of the menu.
 var pages = []*page{
 	{Path: "/", Title: "Overview", template: "overview", body: (*visit).overview, charts: []string{"throughput", "requests", "latency"}},
@@ -71,14 +73,14 @@ var pages = []*page{
 		},
 		panels: []panel{
 			{title: "Size and layout", command: "volume info: {}"},
-			{title: "Quotas", command: "quota list: {}", every: seldom, actions: []action{{"Set a quota", "quota set: {}:/"}}},
+			{title: "Quotas", command: "quota list: {}", every: seldom, empty: noQuota, actions: []action{{"Set a quota", "quota set: {}:/"}}},
 		},
 	},
 	{Path: "/schedule", Title: "Schedule", under: "/volumes", actions: []action{{"Remove", "snapshot schedule remove: {}"}}, panels: []panel{
 		{title: "Times and snapshots", command: "snapshot schedule list: {}", every: seldom},
 	}},
 	{Path: "/quotas", Title: "Quotas", actions: []action{{"Set a quota", "quota set"}}, panels: []panel{{
-		title: "Quotas", command: "quota list", every: seldom, empty: "No directory has a quota.",
+		title: "Quotas", command: "quota list", every: seldom, empty: noQuota,
 		each: []action{{"Change", "quota set: {path}"}, {"Remove", "quota remove: {path}"}},
 	}}},
 	{Path: "/images", Title: "Images", actions: []action{{"New image", "image create"}}, panels: []panel{
@@ -93,8 +95,9 @@ var pages = []*page{
 		panels: []panel{
 			{title: "Size and origin", command: "image info: {}", every: seldom},
 			{
-				title: "Snapshots", command: "image snapshot list: {}", every: seldom, actions: []action{{"New snapshot", "image snapshot create: {}@"}},
-				each: []action{{"Clone", "image clone: {snapshot}"}, {"Roll back", "image snapshot rollback: {snapshot}"}, {"Delete", "image snapshot delete: {snapshot}"}},
+				title: "Snapshots", command: "image snapshot list: {}", every: seldom, empty: "No snapshot yet. One is made at once, also while the image is in use.",
+				actions: []action{{"New snapshot", "image snapshot create: {}@"}},
+				each:    []action{{"Clone", "image clone: {snapshot}"}, {"Roll back", "image snapshot rollback: {snapshot}"}, {"Delete", "image snapshot delete: {snapshot}"}},
 			},
 		},
 	},
@@ -102,8 +105,9 @@ var pages = []*page{
 	{Heading: "Serving", Path: "/targets", Title: "iSCSI targets", actions: []action{{"New target", "target create"}}, panels: []panel{
 		{title: "Targets", command: "target list", every: seldom, empty: "No target yet. A target serves images to initiators."},
 		{
-			title: "CHAP accounts", command: "target account list", every: seldom, actions: []action{{"New account", "target account add"}},
-			each: []action{{"Bind", "target account bind: {account}"}, {"Unbind", "target account unbind: {account}"}, {"Delete", "target account delete: {account}"}},
+			title: "CHAP accounts", command: "target account list", every: seldom, empty: "No account yet. Initiators have to prove who they are to a target that one is bound to.",
+			actions: []action{{"New account", "target account add"}},
+			each:    []action{{"Bind", "target account bind: {account}"}, {"Unbind", "target account unbind: {account}"}, {"Delete", "target account delete: {account}"}},
 		},
 	}},
 	{
@@ -117,36 +121,42 @@ var pages = []*page{
 	},
 	{Path: "/shares", Title: "Exports and shares", panels: []panel{
 		{
-			title: "NFS exports", command: "export list", every: seldom, empty: "Nothing is exported.",
+			title: "NFS exports", command: "export list", every: seldom, empty: "Nothing is exported. An export lets other machines mount a directory by NFS.",
 			actions: []action{{"New export", "export add"}}, each: []action{{"Remove", "export remove: {directory} --to={to}"}},
 		},
 		{
-			title: "SMB shares", command: "share list", every: seldom, empty: "Nothing is shared.",
+			title: "SMB shares", command: "share list", every: seldom, empty: "Nothing is shared. A share serves a directory to Windows and Macs.",
 			actions: []action{{"New share", "share add"}}, each: []action{{"Remove", "share remove: {name}"}},
 		},
 		{title: "SMB server", command: "smb status", every: seldom, actions: []action{{"Enable", "smb enable"}, {"Disable", "smb disable"}}},
-		{title: "SMB users", command: "smb user list", every: seldom, actions: []action{{"New user", "smb user add"}}, each: []action{{"Remove", "smb user remove: {name}"}}},
+		{
+			title: "SMB users", command: "smb user list", every: seldom, empty: "Nobody has a password for SMB. Users of a domain need none here.",
+			actions: []action{{"New user", "smb user add"}}, each: []action{{"Remove", "smb user remove: {name}"}},
+		},
 	}},
 	{Path: "/addresses", Title: "Addresses", actions: []action{{"New address", "address add"}}, panels: []panel{
 		{
-			title: "Floating addresses", command: "address list", every: often, links: ofAddresses, empty: "No address floats between gateways.",
+			title: "Floating addresses", command: "address list", every: often, links: ofAddresses, empty: "No address floats between gateways. Clients that come by one go on when a gateway dies.",
 			each: []action{{"Move", "address move: {address}"}, {"Change", "address set: {address}"}, {"Remove", "address remove: {address}"}},
 		},
-		{title: "Names", command: "dns list", every: seldom, links: ofAddresses, actions: []action{{"New name", "dns add"}}, each: []action{{"Remove", "dns remove: {name}"}}},
+		{
+			title: "Names", command: "dns list", every: seldom, links: ofAddresses, empty: "No name yet. Gateways can answer for one in the DNS, with their floating addresses.",
+			actions: []action{{"New name", "dns add"}}, each: []action{{"Remove", "dns remove: {name}"}},
+		},
 	}},
 	{Path: "/clients", Title: "Clients", panels: []panel{
 		{title: "What they do", make: (*visit).listClients, empty: "No client has read or written for ten minutes."},
-		{title: "Mounts and programs", make: (*visit).listSessions},
-		{title: "iSCSI sessions", command: "target session list", every: seldom, each: []action{{"Close", "target session close: {target} {session}"}}},
-		{title: "NFS clients", command: "export clients", every: seldom, each: []action{{"Evict", "export evict: {id}"}}},
+		{title: "Mounts and programs", make: (*visit).listSessions, empty: "Nothing is mounted, and no program is connected."},
+		{title: "iSCSI sessions", command: "target session list", every: seldom, empty: "No initiator is logged in.", each: []action{{"Close", "target session close: {target} {session}"}}},
+		{title: "NFS clients", command: "export clients", every: seldom, empty: "No gateway has a client of NFS.", each: []action{{"Evict", "export evict: {id}"}}},
 	}},
 	{Path: "/locks", Title: "Locks", panels: []panel{
-		{title: "Held and waited for", command: "lock list", every: seldom},
+		{title: "Held and waited for", command: "lock list", every: seldom, empty: "Nobody holds a lock, or waits for one."},
 	}},
 
-	{Heading: "Settings", Path: "/alerts", Title: "Alerts", actions: []action{{"Silence", "alert silence"}}, panels: []panel{{
+	{Heading: "Settings", Path: "/alerts", Title: "Alerts", actions: []action{{"Add mail", "alert add mail"}}, panels: []panel{{
 		title: "Receivers, alerts and silences", command: "alert list", every: often,
-		actions: []action{{"Add mail", "alert add mail"}, {"Add a webhook", "alert add webhook"}, {"Add a heartbeat", "alert add heartbeat"}, {"Timing", "alert set"}},
+		actions: []action{{"Add a webhook", "alert add webhook"}, {"Add a heartbeat", "alert add heartbeat"}, {"Silence", "alert silence"}, {"Timing", "alert set"}},
 		each:    []action{{"Test", "alert test: {receiver}"}, {"Remove", "alert remove: {receiver}"}, {"End", "alert unsilence: {silenced}"}},
 	}}},
 	{Path: "/access", Title: "Access", actions: []action{{"New user", "console user add"}}, panels: []panel{

@@ -85,7 +85,7 @@ type content struct {
 func (v *visit) subject(string) string { return v.query.Get("name") }
 
 func (v *visit) showPage(p *page) {
-	f := frame{Title: p.Title, Under: p, Actions: v.actions(p.actions, v.subject), Live: true}
+	f := frame{Title: p.Title, Under: p, Live: true}
 	if p.under != "" {
 		if v.subject("") == "" {
 			http.Redirect(v.w, v.r, p.under, http.StatusSeeOther)
@@ -94,6 +94,7 @@ func (v *visit) showPage(p *page) {
 		f.Title, f.Under, f.Detail = p.Title+" "+v.subject(""), pageAt(p.under), true
 	}
 	v.look()
+	f.Actions = v.actions(p.actions, v.subject)
 	c := &content{Sections: make([]*section, len(p.panels))}
 	f.Filters, f.Filter = !f.Detail && len(p.panels) > 0, v.query.Get("q")
 	jobs := []func(){}

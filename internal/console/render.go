@@ -29,6 +29,7 @@ var files embed.FS
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"capital": capital, "escaped": ashlar.Escaped, "size": config.FormatSize, "tone": toneOf, "runbook": health.RunbookURL, "about": about,
+		"phrases": func(s string) []phrase { return phrases(s, inProse) },
 	}).ParseFS(files, "templates/*.html"))
 })
 
@@ -59,9 +60,9 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, status int, nam
 		http.Error(w, "This page cannot be made; the node's log says why.", http.StatusInternalServerError)
 		return
 	}
-	h := w.Header()
+	h, page := w.Header(), visible(b.Bytes())
 	h.Set("Content-Type", "text/html; charset=utf-8")
-	h.Set("ETag", entityTag(b.Bytes()))
+	h.Set("ETag", entityTag(page))
 	switch {
 	case status == http.StatusOK && r.Header.Get("If-None-Match") == h.Get("ETag"):
 		w.WriteHeader(http.StatusNotModified)
@@ -71,11 +72,11 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, status int, nam
 		z := compressors.Get().(*gzip.Writer)
 		defer compressors.Put(z)
 		z.Reset(w)
-		_, _ = b.WriteTo(z) // or the browser has left
+		_, _ = z.Write(page) // or the browser has left
 		_ = z.Close()
 	default:
 		w.WriteHeader(status)
-		_, _ = b.WriteTo(w)
+		_, _ = w.Write(page)
 	}
 }
 

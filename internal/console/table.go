@@ -83,6 +83,7 @@ type row struct {
 
 type cell struct {
 	Text, URL    string
+	Label        string // where a phone has no columns; "" if it speaks for itself
 	Number, Long bool
 	Tone         tone
 	Meter        *meter
@@ -112,7 +113,7 @@ func percent(part, all uint64) int {
 }
 
 // longText is from how many bytes on a cell may take several lines.
-const longText = 44
+const longText = 36
 
 var share = regexp.MustCompile(`(\d+)%\)?$`)
 
@@ -169,11 +170,11 @@ func (v *visit) table(p *panel, id string, b block) *table {
 }
 
 func (c *column) cell(s string) cell {
-	out := cell{Text: ashlar.Printable(s), Number: c.Number, Long: len(s) > longText}
+	out := cell{Text: ashlar.Printable(s), Label: c.Name, Number: c.Number, Long: len(s) > longText}
 	switch {
 	case s == "" || s == "-":
 	case c.Name == "state":
-		out.Tone = toneOf(s)
+		out.Tone, out.Label = toneOf(s), ""
 	case c.kind != "":
 		out.URL = about(c.kind, s)
 	case c.Name == "used" || c.Name == "limit":
@@ -235,10 +236,10 @@ func amount(s string) float64 {
 	return -1
 }
 
-// numeric tells whether a column begins with amounts, and nothing else that says much.
+// numeric tells whether a column begins with amounts or signs that there is none, and nothing else that says much.
 func numeric(rows [][]string, column int) (yes bool) {
 	for _, r := range rows[:min(len(rows), rowsFirst)] {
-		if s := r[column]; amount(s) >= 0 {
+		if s := r[column]; amount(s) >= 0 || s == "-" || s == "?" {
 			yes = true
 		} else if len(s) > 1 && s != "none" {
 			return false

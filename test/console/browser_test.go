@@ -147,6 +147,22 @@ func TestEveryPageInABrowser(t *testing.T) {
 	b.Press("#arg1", "vm\t1GiB")
 	b.Sees("#text", "ashlar image create vm --size 1GiB")
 
+	// A button is for the thing in its row, also if a field can not hold its name as it is.
+	const odd = "main:/two\nlines\u202e"
+	c.ashlar("fs", "snapshot", "main:/"+markup, odd)
+	c.ashlar("quota", "set", odd, "--inodes", "77")
+	b.Screen(360, 780, "light")
+	b.Open(c.url("n1") + "/quotas?q=lines")
+	b.Await(`document.querySelector(".actions a:last-child").getBoundingClientRect().right < innerWidth`)
+	b.Follow(`td [aria-label^="Remove"]`)
+	b.Follow("#run")
+	b.Sees("#result", "Done")
+	if out := c.ashlar("quota", "list"); strings.Contains(out, "lines") {
+		t.Errorf("the quotas are\n%s", out)
+	}
+	b.Screen(1366, 650, "light")
+	b.Await(`document.querySelector(".side nav a:last-child").getBoundingClientRect().bottom < innerHeight`)
+
 	// The rest is done without JavaScript.
 	b.NoScripts()
 	b.Open(c.url("n1") + "/quotas")
