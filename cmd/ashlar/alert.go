@@ -70,10 +70,21 @@ func newAlertListCmd(g *global) *cobra.Command {
 	}
 }
 
-func listAlerts(ctx context.Context, g *global, from client.DocumentReader) error {
+// alertSource is an admin or a client.
+type alertSource interface {
+	client.DocumentReader
+	Status(context.Context) (*client.Status, error)
+}
+
+func listAlerts(ctx context.Context, g *global, from alertSource) error {
 	o, err := alert.Describe(ctx, from)
 	if err != nil {
 		return err
+	}
+	if len(o.Alerts) > 0 {
+		if st, err := from.Status(ctx); err == nil { // or the stored words do
+			o.Freshen(st.Problems)
+		}
 	}
 	if g.json {
 		return printJSON(g.Out, o)

@@ -30,6 +30,8 @@ type offer struct {
 	silent bool              // the masters make no event of it, so the console does
 }
 
+const bearerToken = "bearer token, if it asks for one"
+
 const (
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
 	layoutFlagNames = "chunk-size stripe-unit stripe-width"
@@ -38,8 +40,8 @@ const (
 )
 
 // offers has the commands and flags that the console runs, in a node's process and with its rights.
-// None may read or write a file of the node or run a program. What is left out is in
-// TestConsoleHasEveryCommandOrSaysWhyNot.
+// None may read or write a file of the node, or run a program that its owner has not put there for
+// that. What is left out is in TestConsoleHasEveryCommandOrSaysWhyNot.
 var offers = map[string]offer{
 	"address add":    {grant: changes, flags: "interface home pool failback routed"},
 	"address list":   {grant: shows},
@@ -47,9 +49,10 @@ var offers = map[string]offer{
 	"address remove": {grant: changes},
 	"address set":    {grant: changes, flags: "pool failback"},
 
-	"alert add heartbeat": {grant: changes, flags: "name every"},
+	"alert add heartbeat": {grant: changes, flags: "name every", secret: bearerToken},
 	"alert add mail":      {grant: changes, flags: "smtp tls from helo name critical moves user", secret: "password"},
-	"alert add webhook":   {grant: changes, flags: "name format critical moves"},
+	"alert add program":   {grant: changes, flags: "name critical moves"},
+	"alert add webhook":   {grant: changes, flags: "name format critical moves", secret: bearerToken},
 	"alert list":          {grant: shows},
 	"alert remove":        {grant: changes},
 	"alert set":           {grant: changes, flags: "name after warn-after leaderless-after repeat flapping"},

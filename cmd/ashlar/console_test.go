@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -30,7 +31,7 @@ import (
 // notOffered has, by the reason, the commands (with all below them) and flags that the console has not.
 var notOffered = map[string][]string{
 	"uses the files, devices or programs of a machine": {
-		"serve", "mount", "dev", "install", "inspect", "man", "nbd", "node join", "smb join", "smb leave", "alert add program", "alert import",
+		"serve", "mount", "dev", "install", "inspect", "man", "nbd", "node join", "smb join", "smb leave", "alert import",
 		"address import", "export import", "share import", "target import", "target apply", "image import", "image export", "fs cp",
 		"export keytab set", "export tls-files", "--password-file", "--secret-file", "--token-file", "--ca-file",
 	},
@@ -193,8 +194,8 @@ func (m *madeUp) open(t testing.TB) func(path string) string {
 }
 
 func TestConsoleKeepsTextTextOnEveryPage(t *testing.T) {
-	get := makeUp(3, 3, `x"y'z</textarea></title><u>`).open(t)
-	links, raw := regexp.MustCompile(`<a [^>]*href="((/[^"?]*)[^"]*)"`), regexp.MustCompile(`x"y|y'z|z</textarea></title>|<u>`)
+	get := makeUp(3, 3, `x"y'z</textarea></title><u>`+"\x1b[2J\u202e\xff").open(t)
+	links, raw := regexp.MustCompile(`<a [^>]*href="((/[^"?]*)[^"]*)"`), regexp.MustCompile(`x"y|y'z|z</textarea></title>|<u>|[\x1b\x{202e}]`)
 	seen := map[string]bool{}
 	for next := []string{"/"}; len(next) > 0; next = next[1:] {
 		page := get(next[0])
@@ -212,6 +213,25 @@ func TestConsoleKeepsTextTextOnEveryPage(t *testing.T) {
 	}
 	if len(seen) < len(offers)+25 {
 		t.Errorf("links lead to only %d pages", len(seen))
+	}
+}
+
+func TestConsoleOffersWhatCanBeDoneAboutIt(t *testing.T) {
+	m := makeUp(3, 3, "a")
+	m.status = bytes.Replace(m.status, []byte(`"next":"a"`), []byte(`"next":"see /srv/ashlar on it; then: ashlar disk remove 2; or: ashlar pool set a --replicas N"`), 1)
+	get := m.open(t)
+	for _, x := range []struct{ path, has, lacks string }{
+		{"/", `href="/run/disk/remove?arg1=2&amp;back=%2F"><code>ashlar disk remove 2</code></a>; or: <code>ashlar pool set`, "<code>ashlar on"},
+		{"/pools", ">Pause<", ">Resume<"},
+		{"/node?name=n1a", ">Drain<", ">Undrain<"},
+		{"/gateway?name=a", ">Drain<", ">Undrain<"},
+		{"/disk?name=1", ">Drain<", ">Accept<"},
+		{"/charts", `aria-current="true">10m<`, `aria-current="true">1h<`},
+		{"/charts?span=1h", `aria-current="true">1h<`, `aria-current="true">10m<`},
+	} {
+		if page := get(x.path); !strings.Contains(page, x.has) || strings.Contains(page, x.lacks) {
+			t.Errorf("%s should have %s and not %s:\n%s", x.path, x.has, x.lacks, page)
+		}
 	}
 }
 

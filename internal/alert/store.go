@@ -175,6 +175,16 @@ func Describe(ctx context.Context, from client.DocumentReader) (*Overview, error
 	return o, nil
 }
 
+// Freshen puts the present words for what a problem is in place of those that were stored, as "down for 5s".
+func (o *Overview) Freshen(problems []wire.Risk) {
+	for _, p := range problems {
+		family, _ := familyOf(p.Kind)
+		if i := slices.IndexFunc(o.Alerts, func(a Status) bool { return a.Kind == p.Kind && a.Key == keyOf(family, p.Subject) }); i >= 0 {
+			o.Alerts[i].What = clip(p.What)
+		}
+	}
+}
+
 func (a *alert) status(c *Config) Status {
 	st := Status{Key: a.Key, State: "pending", Kind: a.Cause.Kind, What: a.Cause.What, Told: []string{}}
 	for _, r := range c.Receivers {

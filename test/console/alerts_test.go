@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -51,6 +52,9 @@ func TestAlertsComeWhenTheyAreDue(t *testing.T) {
 	if took := m.At.Sub(killed); took < after/2 || took > after+20*time.Second || !strings.HasPrefix(m.Subject, "[ashlar main] critical: ") {
 		t.Errorf("after %v: %s", took, m.Subject)
 	}
+	downFor := regexp.MustCompile(`is down for \S+`)
+	first := downFor.FindString(c.ashlar("alert", "list"))
+	c.poll("the list does not stay at "+first, func() bool { return downFor.FindString(c.ashlar("alert", "list")) != first })
 	c.dev("start", others[0])
 	c.oneMail(mail, "node/"+others[0]+" is resolved")
 }
@@ -111,6 +115,21 @@ func TestAlertsOutliveTheirLeader(t *testing.T) {
 	shown := events + c.ashlar("alert", "list", "-json") + c.fileOf(others[0], "log") + c.fileOf(others[1], "log") + c.fileOf(leader, "log")
 	if strings.Contains(shown, key) {
 		t.Errorf("the URL is shown:\n%s", shown)
+	}
+}
+
+func TestAWebhookOfTheConsoleHasItsToken(t *testing.T) {
+	var got atomic.Value
+	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got.Store(r.Header.Get("Authorization")) }))
+	t.Cleanup(hook.Close)
+	v := start(t).visitor("n1")
+	v.link("n1")
+	for token, want := range map[string]string{"t0ken": "Bearer t0ken", "": ""} {
+		v.run("alert add webhook", "arg1", hook.URL, "secret", token)
+		if v.run("alert test"); got.Load() != want {
+			t.Errorf("the webhook is shown %q, want %q", got.Load(), want)
+		}
+		v.run("alert remove", "arg1", "webhook")
 	}
 }
 
