@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // rotMax is how many chunks rot: fewer than what makes a disk be drained.
@@ -47,6 +49,7 @@ func (c *cluster) rot(node string, most int) (flipped int) {
 func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 	t.Parallel()
 	c, fault := startFaulty(t)
+	w := c.watch()
 	for _, f := range []string{"readonly", "any error"} {
 		step(t, "a disk fails: "+f, func() {
 			victim, disk, path := c.holder()
@@ -58,10 +61,11 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 			// nobody's promise.
 			c.says(anyStatus, "disk "+disk+" ("+path+" on "+victim+") failed: ", "ashlar disk remove "+disk)
 			c.why("failed and is not used any more", "disk", disk)
+			w.see(wire.RiskDiskFailed, "disk/"+disk)
 			fault()
 			c.dev("kill", victim)
 			c.dev("start", victim)
-			c.well()
+			w.well()
 		})
 	}
 	step(t, "a disk does not answer", func() {
@@ -69,8 +73,9 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 		fault("disk " + path + " any stall 10m") // or until the rule is lifted
 		c.says(anyStatus, "disk "+disk+" ("+path+" on "+victim+") stalled: ", "it is taken back when it answers")
 		c.why("does not answer, and is taken back when it does", "disk", disk)
+		w.see(wire.RiskDiskStalled, "disk/"+disk)
 		fault()
-		c.well()
+		w.well()
 	})
 	step(t, "writes take two copies, and there is one", func() {
 		victim, disk, _ := c.holder()
@@ -78,8 +83,9 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 		c.dev("kill", victim)
 		c.says(5, "health: unavailable", "take no writes: they have fewer copies than their pool's write-min", " read-only", "--write-min 1")
 		c.why("fewer than write-min 2: reads are served, writes wait", "disk", disk)
+		w.see(wire.RiskGroupsReadOnly, "node/"+victim)
 		c.dev("start", victim)
-		c.well()
+		w.well()
 		c.ashlar("pool", "set", "default", "--write-min", "1")
 	})
 	step(t, "repair is paused while a node returns", func() {
@@ -91,8 +97,9 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 		c.dev("start", victim)
 		c.says(5, "repair of pool default is paused", "repair is paused: ashlar repair resume")
 		c.why("waiting (paused)", "node", victim)
+		w.see(wire.RiskRepairPaused, "repair_paused/default")
 		c.ashlar("repair", "resume", "default")
-		c.well()
+		w.well()
 	})
 	step(t, "bits rot", func() {
 		victim, disk, _ := c.holder()
@@ -115,7 +122,8 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 		victim, disk, path := c.holder()
 		c.ashlar("disk", "drain", disk)
 		c.says(0, "disk "+disk+" ("+path+" on "+victim+") is empty", "drained", "ashlar disk remove "+disk)
+		w.see(wire.RiskDiskDrained, "disk_drained/"+disk)
 		c.ashlar("disk", "undrain", disk)
-		c.well()
+		w.well()
 	})
 }
