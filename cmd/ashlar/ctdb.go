@@ -89,10 +89,12 @@ func ctdbCmd(g *global, use, short, example string, count cobra.PositionalArgs, 
 				if flag("machine-parsable") == "true" {
 					n.separator = "|"
 				} else if flag("machine-readable") == "true" {
-					n.separator = cmp.Or(n.separator, ":")
+					n.separator = cmp.Or(n.separator, ":") // as ctdb(1) says; ctdb 4.17 prints |
 				}
 				if n.node == "" {
 					n.node = n.own(ctx)
+				} else if _, err := n.some(""); err != nil {
+					return err
 				}
 				return f(ctx, g, n, a)
 			})

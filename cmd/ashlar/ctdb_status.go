@@ -155,9 +155,6 @@ func ctdbIP(ctx context.Context, g *global, n *ctdbNodes, a []string) error {
 	}
 	on, head := "ALL nodes", []any{"Public IP", "Node"}
 	if len(a) == 0 && n.node != "" && n.node != "all" {
-		if _, err := n.find(""); err != nil {
-			return err
-		}
 		on = "node " + n.node // which knows of all
 	}
 	if n.verbose {
