@@ -62,7 +62,7 @@ const (
 var shareOptions = map[string]string{
 	"access based share enum": confBool, "acl allow execute always": confBool, "delete veto files": confBool, "dos filemode": confBool,
 	"guest only": confBool, "hide dot files": confBool, "hide unreadable": confBool, "inherit acls": confBool, "inherit permissions": confBool,
-	"level2 oplocks": confBool, "map acl inherit": confBool, "oplocks": confBool, "preserve case": confBool, "short preserve case": confBool,
+	"follow symlinks": confBool, "level2 oplocks": confBool, "map acl inherit": confBool, "oplocks": confBool, "preserve case": confBool, "short preserve case": confBool,
 	"create mask": confMode, "directory mask": confMode, "force create mode": confMode, "force directory mode": confMode,
 	"admin users": confText, "force group": confText, "force user": confText, "hide files": confText, "hosts allow": confText,
 	"hosts deny": confText, "invalid users": confText, "read list": confText, "veto files": confText, "write list": confText,

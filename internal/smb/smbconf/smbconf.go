@@ -38,7 +38,8 @@ var known = func() map[string]bool {
 	m := map[string]bool{}
 	for _, name := range append(client.ShareOptions(),
 		"netbios name", "workgroup", "map to guest", "path", "comment", "read only", "guest ok", "browseable", "valid users", "available", "-valid",
-		"printable", "posix locking", "durable handles", "dont descend", "preexec close", "root preexec close", "msdfs proxy") {
+		"printable", "posix locking", "durable handles", "dont descend", "preexec close", "root preexec close", "msdfs proxy",
+		"server signing") {
 		m[keyOf(name)] = true
 	}
 	return m
@@ -211,6 +212,9 @@ func (p *parser) access(s *section, share *client.Share) {
 		if binds && all.value != "" && !strings.EqualFold(all.value, s.get(key).value) {
 			p.fail(all.line, "%s holds for [%s] besides its own: say in each share what holds for it, and remove this line", all.name, s.name)
 		}
+	}
+	if v := p.global.get("serversigning"); bare(v.value) == "mandatory" || bare(v.value) == "required" || bare(v.value) == "forced" {
+		p.fail(v.line, "%s keeps clients out, and a share can not have it: move the line to smb-extra.conf on each gateway", v.name)
 	}
 	if how := bare(p.global.get("maptoguest").value); share.Guest && len(share.Users) == 0 && how != "baduser" && how != "badpassword" {
 		p.note(s.line, "[%s] lets guests in, and here everybody who gives an unknown name is one", s.name)

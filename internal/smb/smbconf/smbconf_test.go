@@ -41,6 +41,12 @@ func TestTheFileOfAClusterWithCTDBIsTakenOver(t *testing.T) {
 	}
 }
 
+func TestLinksThatWereNotFollowedAreNot(t *testing.T) {
+	has(t, "[global]\nfollow symlinks = no\n[a]\npath = /a", Entry{Dir: "/a", Share: client.Share{
+		Name: "a", ReadOnly: true, Mode: client.ShareLocks, Options: map[string]string{"follow symlinks": "no"},
+	}})
+}
+
 func syntaxEntries() []Entry {
 	team := client.Share{
 		Name: "Team Files", Comment: "Größe ; is no comment", Users: []string{"ann", "bob", "c d", `@DOM\e f`, "+g"},
@@ -90,6 +96,7 @@ func TestWhatCanNotBeTakenOverIsRefusedByLine(t *testing.T) {
 		{share + "include = users.conf", "line 3: include"},
 		{share + "copy = b", "line 3: there is no [b]"},
 		{share + "root preexec close = yes", "line 3: root preexec close keeps clients out"},
+		{share + "[global]\nServer Signing = Mandatory", "line 4: Server Signing keeps clients out"},
 		{share + "[global]\nhosts deny = 10.", "line 4: hosts deny holds for [a]"},
 		{"[global]\nsmb encrypt = required\n" + share + "smb encrypt = off", "line 2: smb encrypt holds for [a]"},
 		{"[\x00a\x00]\x00", "no text"},
