@@ -24,6 +24,7 @@ jobs:
           - { run: make chaos-disks DURATION=40m, minutes: 90 }
           - { run: make chaos-iscsi DURATION=40m, minutes: 90 }
           - { run: make chaos-nfs DURATION=40m, minutes: 90 }
+          - { run: make smb-long, minutes: 90 }
           - { run: make soak SOAK=1h, minutes: 100 }
           - { run: make fuzz FUZZ=1m, minutes: 150 }
     steps:

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -83,7 +84,7 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 	s.sh("ashlar smb enable")
 	s.whole()
 	s.local()
-	s.sh("smbclient //$N1/disk -c ls; smbclient //$N2/disk -c ls")
+	s.sh("smbclient //$N1/acls-disk -c ls; smbclient //$N2/acls-disk -c ls")
 	for suite := range strings.FieldsSeq(suites) {
 		s.run(suite, func(s *site) {
 			s.Parallel() // most of it is waiting
@@ -95,7 +96,7 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 			good := slices.DeleteFunc(order, func(test string) bool { return !passes(local[test]) })
 			one := s.failing("$N1/"+suite+"-1", suite, good)
 			two := s.failing(fmt.Sprintf("127.0.0.1/%s-2 -p %d", suite, s.inTurn()), suite, good)
-			samba := s.failing(fmt.Sprintf("127.0.0.1/disk -p %d", s.inTurn()), suite, slices.Sorted(maps.Keys(two)))
+			samba := s.failing(fmt.Sprintf("127.0.0.1/%s-disk -p %d", suite, s.inTurn()), suite, slices.Sorted(maps.Keys(two)))
 			s.Logf("%s: of %d tests %d pass on the local disk; of those %d fail through one head, %d through two; so do on the local disk through two: %v",
 				suite, len(local), len(good), len(one), len(two), slices.Sorted(maps.Keys(samba)))
 			for test := range samba {
@@ -115,15 +116,22 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 // after2262 set times that a volume does not have, and ext4 has (docs/posix.md).
 var after2262 = []string{"time_t_10000000000", "time_t_15032385535"}
 
-// diskAtHeads has two heads share one directory of the local disk, which tells what is due to Samba's own clustering.
-// Their one kernel is not to tell each of the other's changes.
+// diskAtHeads has two heads share a directory of the local disk for each suite, as its others are shared. That
+// tells what is due to Samba's own clustering. Their one kernel is not to tell each of the other's changes.
 func (s *site) diskAtHeads() {
 	dir, err := os.MkdirTemp("", "ashlar-smb-disk-") // which users can reach
 	s.check(err)
 	s.Cleanup(func() { s.check(os.RemoveAll(dir)) })
-	s.check(os.Chmod(dir, 0o777))
+	s.check(os.Chmod(dir, 0o755))
+	conf := "kernel change notify = no\n"
+	for suite := range strings.FieldsSeq(suites) {
+		s.sh("mkdir -m 777 " + dir + "/" + suite)
+		durable := strings.HasPrefix(suite, "durable")
+		conf += fmt.Sprintf("[%s-disk]\npath = %s/%[1]s\nread only = no\nvfs objects = fruit streams_xattr acl_xattr\n", suite, dir) +
+			fmt.Sprintf("posix locking = %v\ndurable handles = %v\n", !durable, durable)
+	}
 	for _, n := range s.Nodes[:2] {
-		s.on(n, `printf 'kernel change notify = no\n[disk]\npath = %s\nread only = no\nvfs objects = fruit streams_xattr acl_xattr\n' `+dir+` >smb-extra.conf`)
+		s.check(os.WriteFile(filepath.Join(n.Dir, "smb-extra.conf"), []byte(conf), 0o644))
 	}
 }
 
@@ -157,7 +165,9 @@ func (s *site) torture(share, suite string, tests ...string) (order []string, al
 		names += ".'" + strings.Join(tests, "' "+names+".'") + "'"
 	}
 	if len(tests) == 1 && suite == "notify" {
-		limit = patience / 4
+		if limit = patience / 4; tests[0] == "mask" { // which waits for each bit of each mask
+			limit = 2 * patience
+		}
 	}
 	all = map[string]string{}
 	for _, m := range verdict.FindAllStringSubmatch(s.sh(fmt.Sprintf("timeout %v smbtorture //%s %s || true", limit.Seconds(), share, names)), -1) {
