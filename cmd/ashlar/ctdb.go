@@ -28,7 +28,7 @@ func newCtdbCmd(g *global) *cobra.Command {
 	c := newNoun("ctdb", "gateways and floating addresses, in the words of ctdb",
 		`Says of gateways what ctdb says of its nodes, as ctdb prints it. The number of a node (PNN) is
 one below that of the gateway's port group, and stays the same. No real CTDB is asked.
-Without -n a command is for the node on this machine; on other machines ip and ping are for all.`,
+Without -n a command is for the node on this machine; ip and ping are for all.`,
 		`  ashlar ctdb status
   ashlar ctdb ip`,
 		ctdbCmd(g, "status", "show the state of the nodes", "ashlar ctdb status", none, ctdbStatus),
@@ -37,7 +37,7 @@ Without -n a command is for the node on this machine; on other machines ip and p
 		ctdbCmd(g, "leader", "show the number of the node that leads", "ashlar ctdb leader", none, ctdbLeader),
 		ctdbCmd(g, "ip [all]", "show which node has which address", "ashlar ctdb ip all", args(0, 1), ctdbIP),
 		ctdbCmd(g, "listnodes", "show the nodes' own addresses", "ashlar ctdb listnodes", none, ctdbListNodes),
-		ctdbCmd(g, "ping", "ask a node for an answer", "ashlar ctdb ping -n all", none, ctdbPing),
+		ctdbCmd(g, "ping", "ask every node for an answer", "ashlar ctdb ping", none, ctdbPing),
 		ctdbCmd(g, "moveip ADDRESS PNN", "have an address be at a node", "ashlar ctdb moveip 192.0.2.100 1", args(2, 2), ctdbMoveIP),
 		ctdbCmd(g, "disable [PNN]", "have a node serve nobody", "ashlar ctdb disable -n 1", args(0, 1), ctdbDisable(true)),
 		ctdbCmd(g, "enable [PNN]", "have a node serve again", "ashlar ctdb enable -n 1", args(0, 1), ctdbDisable(false)))
@@ -59,6 +59,7 @@ type ctdbNodes struct {
 	all []client.GatewayInfo
 
 	node      string // that -n names, or else that of this machine; "" if it is none
+	named     string // that -n names, "" if it is not given
 	separator string // of fields; "" is for people
 	verbose   bool
 }
@@ -85,13 +86,13 @@ func ctdbCmd(g *global, use, short, example string, count cobra.PositionalArgs, 
 				}
 				slices.SortFunc(all, func(a, b client.GatewayInfo) int { return pnn(&a) - pnn(&b) })
 				flag := func(name string) string { return c.Flag(name).Value.String() }
-				n := &ctdbNodes{s, all, flag("node"), flag("separator"), flag("verbose") == "true"}
+				n := &ctdbNodes{Client: s, all: all, node: flag("node"), separator: flag("separator"), verbose: flag("verbose") == "true"}
 				if flag("machine-parsable") == "true" {
 					n.separator = "|"
 				} else if flag("machine-readable") == "true" {
 					n.separator = cmp.Or(n.separator, ":") // as ctdb(1) says; ctdb 4.17 prints |
 				}
-				if n.node == "" {
+				if n.named = n.node; n.node == "" {
 					n.node = n.own(ctx)
 				} else if _, err := n.some(""); err != nil {
 					return err
@@ -191,7 +192,7 @@ func ctdbListNodes(_ context.Context, g *global, n *ctdbNodes, _ []string) error
 }
 
 func ctdbPing(ctx context.Context, g *global, n *ctdbNodes, _ []string) error {
-	nodes, err := n.some(cmp.Or(n.node, "all"))
+	nodes, err := n.some(cmp.Or(n.named, "all"))
 	if err != nil {
 		return err
 	}

@@ -154,8 +154,8 @@ func ctdbIP(ctx context.Context, g *global, n *ctdbNodes, a []string) error {
 		return err
 	}
 	on, head := "ALL nodes", []any{"Public IP", "Node"}
-	if len(a) == 0 && n.node != "" && n.node != "all" {
-		on = "node " + n.node // which knows of all
+	if len(a) == 0 && n.named != "" && n.named != "all" {
+		on = "node " + n.named // which knows of all
 	}
 	if n.verbose {
 		head = append(head, "ActiveInterfaces", "AvailableInterfaces", "ConfiguredInterfaces")
