@@ -68,7 +68,8 @@ func ctdbConf(addr netip.Addr, state string) string {
 // common is what all servers and shares have.
 //
 // Channels would tie a client to addresses that part. A password that a client changed would be so at one
-// head. fileid has a file be the same at all heads, whose device numbers differ.
+// head. fileid has a file be the same at all heads, whose device numbers differ. The kernel knows only of changes
+// by this head's smbd, and would tell of those a second time, and as other ones.
 const common = `	clustering = yes
 	ctdbd socket = ` + ctdbSocket + `
 	lock directory = ` + runDir + `/lock
@@ -88,6 +89,7 @@ const common = `	clustering = yes
 	printcap name = /dev/null
 	disable spoolss = yes
 	usershare max shares = 0
+	kernel change notify = no
 	kernel oplocks = no
 	kernel share modes = no
 	map acl inherit = yes

@@ -117,13 +117,13 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 var after2262 = []string{"time_t_10000000000", "time_t_15032385535"}
 
 // diskAtHeads has two heads share a directory of the local disk for each suite, as its others are shared. That
-// tells what is due to Samba's own clustering. Their one kernel is not to tell each of the other's changes.
+// tells what is due to Samba's own clustering.
 func (s *site) diskAtHeads() {
 	dir, err := os.MkdirTemp("", "ashlar-smb-disk-") // which users can reach
 	s.check(err)
 	s.Cleanup(func() { s.check(os.RemoveAll(dir)) })
 	s.check(os.Chmod(dir, 0o755))
-	conf := "kernel change notify = no\n"
+	conf := ""
 	for suite := range strings.FieldsSeq(suites) {
 		s.sh("mkdir -m 777 " + dir + "/" + suite)
 		durable := strings.HasPrefix(suite, "durable")
