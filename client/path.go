@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"errors"
 	"io/fs"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -44,6 +46,8 @@ type place struct {
 // split takes a valid name apart.
 func split(name string) ([]string, error) {
 	switch {
+	case !utf8.ValidString(name):
+		return nil, ashlar.E("", ashlar.Invalid, "", errors.New("the name is not UTF-8, and only a mount takes such names"))
 	case !fs.ValidPath(name) || strings.ContainsRune(name, 0):
 		return nil, refuse(ashlar.Invalid)
 	case len(name) > ashlar.PathMax:

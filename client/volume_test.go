@@ -73,6 +73,14 @@ func TestErrorsAnswerToThoseOfIOFS(t *testing.T) {
 	}
 }
 
+func TestANameThatIsNotUTF8IsRefusedAsSuch(t *testing.T) {
+	v := newVolume(filetest.New())
+	ok(t, v.WriteFile("f", nil, 0o644))
+	if err := v.Snapshot("f", "caf\xe9", nil); !errors.Is(err, fs.ErrInvalid) || !strings.Contains(err.Error(), "not UTF-8") {
+		t.Error(err)
+	}
+}
+
 func TestSymbolicLinksAreFollowedWithinTheVolume(t *testing.T) {
 	v := newVolume(filetest.New())
 	ok(t, v.MkdirAll("a/b", 0o755))
