@@ -47,9 +47,9 @@ func newAddressListCmd(g *global) *cobra.Command {
 					if s.Since != nil {
 						since = s.Since.Local().Format(time.DateTime)
 					}
-					rows = append(rows, table.Row{s.Address, s.Interface, s.Gateway, since, s.Connections, s.Pool, s.Why})
+					rows = append(rows, table.Row{s.Address, s.Interface, s.Gateway, since, s.Connections, s.Pool, !s.NoFailback, s.Why})
 				}
-				printTable(g.Out, table.Row{"address", "interface", "gateway", "since", "connections", "pool", "why"}, rows)
+				printTable(g.Out, table.Row{"address", "interface", "gateway", "since", "connections", "pool", "failback", "why"}, rows)
 				return nil
 			})
 		},

@@ -56,6 +56,10 @@ take the address out of its configuration, on all machines.
 // writePrograms writes the programs that are not there yet.
 func writePrograms(g *global, dir string, all []address.Program) error {
 	for _, p := range all {
+		if g.hosted != nil {
+			fmt.Fprintln(g.Err, "left:", p.Name, "is a program, which the console does not write: run `ashlar address import` on a terminal of each gateway")
+			continue
+		}
 		file := filepath.Join(dir, p.Name)
 		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 			return err
@@ -83,7 +87,7 @@ func writePrograms(g *global, dir string, all []address.Program) error {
 func readText(g *global, file string) (string, error) {
 	in := g.In
 	if file != "-" {
-		f, err := os.Open(file)
+		f, err := g.open(file)
 		if err != nil {
 			return "", err
 		}

@@ -131,6 +131,7 @@ func receiverGets(r *alert.Receiver) string {
 func sayAlertSettings(g *global, s alert.Settings) {
 	g.sayf("critical after %v, warnings after %v, no leader after %v; repeat: %v",
 		spanFlag{to: &s.After}, spanFlag{to: &s.WarnAfter}, spanFlag{to: &s.LeaderlessAfter}, spanFlag{to: &s.Repeat})
+	g.sayf("flapping: %d changes in an hour; messages call the cluster %s", s.Flapping, orWord(s.Name, "by its UUID"))
 }
 
 func newAlertRemoveCmd(g *global) *cobra.Command {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -27,6 +26,9 @@ func newAlertAddCmd(g *global) *cobra.Command {
 		"  ashlar alert add mail ops@example.com --smtp smtp.example.com:587\n  ashlar alert add webhook https://chat.example.com/hooks/KEY --format slack",
 		newAlertMailCmd(g), newAlertWebhookCmd(g), newAlertProgramCmd(g), newAlertHeartbeatCmd(g))
 }
+
+// caFileMax is above what a receiver may have of certificates, so that a file that is cut short is refused.
+const caFileMax = 1 << 20
 
 // receiverOptions is a receiver in the making.
 type receiverOptions struct {
@@ -60,7 +62,7 @@ func (o *receiverOptions) command(g *global, kind string, c *cobra.Command, comp
 
 func (o *receiverOptions) add(ctx context.Context, g *global) error {
 	if o.caFile != "" {
-		b, err := os.ReadFile(o.caFile)
+		b, err := g.readFile(o.caFile, caFileMax)
 		if err != nil {
 			return err
 		}

@@ -41,18 +41,21 @@ const (
 
 // offers has the commands and flags that the console runs, in a node's process and with its rights.
 // None may read or write a file of the node, or run a program that its owner has not put there for
-// that. What is left out is in TestConsoleHasEveryCommandOrSaysWhyNot.
+// that: a FILE, and --ca-file, come from the browser by global.open.
+// What is left out is in TestConsoleHasEveryCommandOrSaysWhyNot.
 var offers = map[string]offer{
 	"address add":    {grant: changes, flags: "interface home pool failback routed"},
+	"address import": {grant: changes},
 	"address list":   {grant: shows},
 	"address move":   {grant: operates, flags: "auto"},
 	"address remove": {grant: changes},
 	"address set":    {grant: changes, flags: "pool failback"},
 
-	"alert add heartbeat": {grant: changes, flags: "name every", secret: bearerToken},
-	"alert add mail":      {grant: changes, flags: "smtp tls from helo name critical moves user", secret: "password"},
+	"alert add heartbeat": {grant: changes, flags: "name every ca-file", secret: bearerToken},
+	"alert add mail":      {grant: changes, flags: "smtp tls from helo name critical moves user ca-file", secret: "password"},
 	"alert add program":   {grant: changes, flags: "name critical moves"},
-	"alert add webhook":   {grant: changes, flags: "name format critical moves", secret: bearerToken},
+	"alert add webhook":   {grant: changes, flags: "name format critical moves ca-file", secret: bearerToken},
+	"alert import":        {grant: changes, flags: "tls name critical moves ca-file"},
 	"alert list":          {grant: shows},
 	"alert remove":        {grant: changes},
 	"alert set":           {grant: changes, flags: "name after warn-after leaderless-after repeat flapping"},
@@ -86,8 +89,10 @@ var offers = map[string]offer{
 	"export add":              {grant: changes, flags: "to mount read-only squash uid gid any-port sec xprtsec"},
 	"export clients":          {grant: shows},
 	"export evict":            {grant: destroys},
+	"export import":           {grant: changes, flags: "map resolve"},
 	"export keytab list":      {grant: shows},
 	"export keytab remove":    {grant: destroys},
+	"export keytab set":       {grant: changes},
 	"export list":             {grant: shows},
 	"export principal add":    {grant: changes},
 	"export principal list":   {grant: shows},
@@ -146,6 +151,7 @@ var offers = map[string]offer{
 	"repair status": {grant: shows},
 
 	"share add":    {grant: changes, flags: "comment users to squash encrypt read-only guest hidden mode option"},
+	"share import": {grant: changes, flags: "map"},
 	"share list":   {grant: shows},
 	"share remove": {grant: changes},
 
@@ -168,9 +174,11 @@ var offers = map[string]offer{
 	"target account unbind": {grant: changes, flags: "outgoing"},
 	"target acl allow":      {grant: changes},
 	"target acl deny":       {grant: changes},
+	"target apply":          {grant: changes},
 	"target client-config":  {grant: shows},
 	"target create":         {grant: changes, flags: "lun allow id " + targetFlagNames},
 	"target delete":         {grant: destroys, flags: "force"},
+	"target import":         {grant: changes},
 	"target info":           {grant: shows},
 	"target list":           {grant: shows},
 	"target lun add":        {grant: changes, flags: "lun " + lunFlagNames},

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -68,7 +68,25 @@ func describeOffers() map[string]*console.Command {
 		}
 		all[name] = d
 	}
+	for _, d := range all {
+		d.ShownBy = shownBy(d, all)
+	}
 	return all
+}
+
+// shownBy names the command that shows what another changes: the list of its noun, or all of a target.
+func shownBy(c *console.Command, all map[string]*console.Command) string {
+	noun, verb := path.Split(strings.ReplaceAll(c.Name, " ", "/"))
+	list := all[strings.ReplaceAll(noun, "/", " ")+"list"]
+	switch {
+	case c.Effect == console.Reads || c.TakesFiles() || verb == "create" || len(c.Args) == 0 && verb != "set":
+		return ""
+	case len(c.Args) > 0 && c.Args[0].Name == "TARGET":
+		return "target info"
+	case verb == "add" || list == nil || len(list.Args) > 0 && list.Args[0].Required:
+		return ""
+	}
+	return list.Name
 }
 
 // argField describes a word of a command's usage: NAME, [NAME], NAME... or on|off.
@@ -81,6 +99,7 @@ func argField(word string) console.Field {
 	if f.Name == strings.ToLower(f.Name) {
 		f.Choices = strings.Split(f.Name, "|")
 	}
+	f.File = f.Name == "FILE"
 	if f.Name == "PATH" {
 		f.Default = "VOLUME:/PATH"
 	}
@@ -88,7 +107,7 @@ func argField(word string) console.Field {
 }
 
 func flagField(c *cobra.Command, flag *pflag.Flag) console.Field {
-	f := console.Field{Name: flag.Name, Required: strings.Contains(c.Use, " --"+flag.Name+" ")}
+	f := console.Field{Name: flag.Name, Required: strings.Contains(c.Use, " --"+flag.Name+" "), File: strings.HasSuffix(flag.Name, "-file")}
 	_, f.Help = pflag.UnquoteUsage(flag)
 	_, f.List = flag.Value.(pflag.SliceValue)
 	switch set := c.Name() == "set"; { // which leaves as it is what it is not told
@@ -165,13 +184,14 @@ func (cc consoleCommands) Run(ctx context.Context, call console.Call, out *conso
 		}
 		cc.n.consoleCluster().Record(call.By, e)
 	}
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case next(err) != "":
-		return fmt.Errorf("%s\nNext: %s", printableError(err), next(err))
 	}
-	return errors.New(printableError(err))
+	said := printableError(err)
+	if next(err) != "" {
+		said += "\nNext: " + next(err)
+	}
+	return errors.New(withoutSecrets(said, call.Files))
 }
 
 // completeFlag says what the shell offers for a flag. Cobra keeps that for good, and with it the

@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -31,9 +33,9 @@ import (
 // notOffered has, by the reason, the commands (with all below them) and flags that the console has not.
 var notOffered = map[string][]string{
 	"uses the files, devices or programs of a machine": {
-		"serve", "mount", "dev", "install", "inspect", "man", "nbd", "node join", "smb join", "smb leave", "alert import",
-		"address import", "export import", "share import", "target import", "target apply", "image import", "image export", "fs cp",
-		"export keytab set", "export tls-files", "--password-file", "--secret-file", "--token-file", "--ca-file",
+		"serve", "mount", "dev", "install", "inspect", "man", "nbd", "node join", "smb join", "smb leave",
+		"image import", "image export", "fs cp", "export tls-files", "address import --programs", "target import --pool",
+		"--password-file", "--secret-file", "--token-file",
 	},
 	"is about the machine that runs it":       {"version", "dns test", "image bench", "lock run", "lock hold", "lock ctdb"},
 	"is another's language for the same":      {"ctdb", "tgtadm", "tgt-admin", "target dump", "monitoring"},
@@ -80,8 +82,11 @@ func TestConsoleHasEveryCommandOrSaysWhyNot(t *testing.T) {
 		t.Errorf("%d of %d offers are commands", found, len(offers))
 	}
 	for name, c := range offered() {
-		if slices.ContainsFunc(c.Args, func(f console.Field) bool { return f.Name == "FILE" || f.Name == "DIR" }) {
-			t.Errorf("%q takes a file", name)
+		if slices.ContainsFunc(c.Args, func(f console.Field) bool { return f.Name == "DIR" }) {
+			t.Errorf("%q takes a directory", name)
+		}
+		if c.TakesFiles() && c.Role != access.Admin {
+			t.Errorf("%q takes files of a %s", name, c.Role)
 		}
 	}
 }
@@ -103,6 +108,38 @@ func TestConsoleCommandsLeaveFilesAlone(t *testing.T) {
 	} {
 		if err := (consoleCommands{}).Run(t.Context(), c.call, &console.Output{}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v, want %q", c.call, err, c.want)
+		}
+	}
+}
+
+func TestConsoleReadsOnlyWhatCameWithTheForm(t *testing.T) {
+	const secret = "twelve-letters"
+	own := filepath.Join(t.TempDir(), "own.conf")
+	if err := os.WriteFile(own, []byte("of-the-node yes\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	refused := func(call console.Call, want string) {
+		t.Helper()
+		err := (consoleCommands{}).Run(t.Context(), call, &console.Output{})
+		if said := fmt.Sprint(err); !strings.Contains(said, want) || strings.Contains(said, "of-the-node") || strings.Contains(said, secret) {
+			t.Errorf("%s %q: %v, want %q", call.Name, call.Files, err, want)
+		}
+	}
+	for name, c := range offered() {
+		if len(c.Args) > 0 && c.Args[0].File {
+			refused(console.Call{Name: name, Args: []string{own}}, "has not come with the form")
+		}
+	}
+	refused(console.Call{Name: "alert add webhook", Args: []string{"https://127.0.0.1/"}, Flags: map[string][]string{"ca-file": {own}}}, "has not come with the form")
+	for _, name := range []string{"target apply", "target import"} {
+		for text, want := range map[string]string{
+			"include " + own:         "on a terminal",
+			"IncludeOptional " + own: "on a terminal",
+			"<target iqn.2026-01.test:a>\nbacking-store " + own + "\n</target>":        "on a terminal",
+			"<target iqn.2026-01.test:a>\nincominguser bob\n" + secret + "\n</target>": "t.conf:3: option ***",
+			"<target iqn.2026-01.test:a> incominguser bob " + secret + "\n</target>":   "incominguser bob ***",
+		} {
+			refused(console.Call{Name: name, Args: []string{"t.conf"}, Files: map[string][]byte{"t.conf": []byte(text)}}, want)
 		}
 	}
 }

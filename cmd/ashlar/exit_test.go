@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -70,21 +71,27 @@ func TestNodesAreJoinedByNameAndInOrder(t *testing.T) {
 		},
 		Disks: []wire.DiskStatus{{ID: 1, Node: "n2"}, {ID: 2, Node: "n2", Groups: 1}, {ID: 3, Node: "out"}},
 	}
+	all := nodes(st, []client.GatewayInfo{
+		{Gateway: client.Gateway{Name: "n10", Away: true}}, {Gateway: client.Gateway{Name: "door1"}, Answers: true},
+		{Gateway: client.Gateway{Name: "door2"}}, {Gateway: client.Gateway{Name: "retired", Away: true}},
+	})
 	var got []string
-	for _, n := range nodes(st) {
+	for _, n := range all {
 		got = append(got, fmt.Sprintf("%s: %s, %s, %d disks", n.Name, n.roles(), n.state(), len(n.Disks)))
 	}
 	want := []string{
+		"door1: gateway, up, 0 disks",
+		"door2: gateway, silent, 0 disks",
 		"gone: chunkserver, DOWN, 0 disks",
 		"n2: master, chunkserver, master DOWN, draining, 2 disks",
-		"n10: leader, up, 0 disks",
+		"n10: leader, gateway, up, 0 disks",
 		"out: chunkserver, up, drained, 1 disks",
 		"store: chunkserver, silent, 0 disks",
 	}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	if _, err := findNode(st, "n3"); !errors.Is(err, ashlar.NotExist) {
+	if _, err := findNode(all, "n3"); !errors.Is(err, ashlar.NotExist) {
 		t.Errorf("findNode of nothing: %v", err)
 	}
 }

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
-	"os"
 	"path"
 	"strings"
 
@@ -90,12 +88,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 
 // readExports reads a file, and says what there is to know of it.
 func (g *global) readExports(file string, resolve exportfs.Resolver) ([]exportfs.Entry, error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	text, err := io.ReadAll(io.LimitReader(f, exportfs.FileMax+1))
+	text, err := g.readFile(file, exportfs.FileMax)
 	if err != nil {
 		return nil, err
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -69,12 +67,7 @@ change keys leave the old ones in it until the tickets for them are over.
 }
 
 func runKeytabSet(ctx context.Context, g *global, file string) error {
-	f, err := os.Open(file)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, krb5.KeytabMax+1))
+	b, err := g.readFile(file, krb5.KeytabMax)
 	if err != nil {
 		return err
 	}

@@ -36,11 +36,11 @@ func newNodeListCmd(g *global) *cobra.Command {
   ashlar node list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.withStatus(c.Context(), func(st *wire.Status) error {
+			return g.withNodes(c.Context(), func(all []nodeInfo) error {
 				if g.json {
-					return printJSON(g.Out, nodes(st))
+					return printJSON(g.Out, all)
 				}
-				printNodes(g, st)
+				printNodes(g, all)
 				return nil
 			})
 		},
@@ -58,13 +58,30 @@ func (g *global) withStatus(ctx context.Context, fn func(*wire.Status) error) er
 	})
 }
 
+// withNodes runs fn on all nodes.
+func (g *global) withNodes(ctx context.Context, fn func([]nodeInfo) error) error {
+	return g.admin(func(a *admin) error {
+		st, err := a.Status(ctx)
+		if err != nil {
+			return err
+		}
+		if a.status != nil {
+			return fn(nodes(st, g.hosted.call.Gateways))
+		}
+		return fn(nodes(st, a.health().Gateways(ctx)))
+	})
+}
+
 // nodeInfo is a node with what its roles say of it.
 type nodeInfo struct {
 	Name        string             `json:"name"`
 	Addr        string             `json:"addr"`
 	Master      *wire.MasterStatus `json:"master,omitempty"`
 	Chunkserver *wire.NodeStatus   `json:"chunkserver,omitempty"`
+	Gateway     *client.Gateway    `json:"gateway,omitempty"`
 	Disks       []wire.DiskStatus  `json:"disks,omitempty"`
+
+	answers bool // as a gateway
 }
 
 func (n *nodeInfo) roles() string {
@@ -81,6 +98,9 @@ func (n *nodeInfo) roles() string {
 	if n.Chunkserver != nil {
 		out = append(out, "chunkserver")
 	}
+	if n.Gateway != nil {
+		out = append(out, "gateway")
+	}
 	return strings.Join(out, ", ")
 }
 
@@ -90,6 +110,8 @@ func (n *nodeInfo) state() string {
 	m, c := n.Master, n.Chunkserver
 	out := "up"
 	switch {
+	case m == nil && c == nil && n.Gateway != nil && !n.answers:
+		out = "silent"
 	case m != nil && !m.Alive && (c == nil || c.State == "down"):
 		out = "DOWN"
 	case m != nil && !m.Alive && c.State == "silent":
@@ -113,8 +135,9 @@ func (n *nodeInfo) state() string {
 	return out
 }
 
-// nodes joins masters and chunkservers by name.
-func nodes(st *wire.Status) []nodeInfo {
+// nodes joins masters, chunkservers and gateways by name. A gateway is never forgotten: one that
+// was stopped or drained, and is gone, makes no node by itself.
+func nodes(st *wire.Status, gateways []client.GatewayInfo) []nodeInfo {
 	var out []nodeInfo
 	at := func(name, addr string) *nodeInfo {
 		i := slices.IndexFunc(out, func(n nodeInfo) bool { return n.Name == name })
@@ -134,6 +157,12 @@ func nodes(st *wire.Status) []nodeInfo {
 		n := at(d.Node, "")
 		n.Disks = append(n.Disks, d)
 	}
+	for _, o := range gateways {
+		if o.Answers || !o.Away && !o.Drained || slices.ContainsFunc(out, func(n nodeInfo) bool { return n.Name == o.Name }) {
+			n := at(o.Name, o.Addr)
+			n.Gateway, n.answers = &o.Gateway, o.Answers
+		}
+	}
 	slices.SortFunc(out, func(a, b nodeInfo) int { return natural(a.Name, b.Name) })
 	return out
 }
@@ -146,9 +175,9 @@ func natural(a, b string) int {
 	return strings.Compare(a, b)
 }
 
-func printNodes(g *global, st *wire.Status) {
+func printNodes(g *global, all []nodeInfo) {
 	var rows []table.Row
-	for _, n := range nodes(st) {
+	for _, n := range all {
 		rack, silent := "", ""
 		if c := n.Chunkserver; c != nil {
 			rack = c.Rack
@@ -161,8 +190,8 @@ func printNodes(g *global, st *wire.Status) {
 	printTable(g.Out, table.Row{"name", "address", "roles", "state", "silent", "rack", "disks"}, rows)
 }
 
-func findNode(st *wire.Status, name string) (*nodeInfo, error) {
-	for _, n := range nodes(st) {
+func findNode(all []nodeInfo, name string) (*nodeInfo, error) {
+	for _, n := range all {
 		if n.Name == name {
 			return &n, nil
 		}
@@ -178,8 +207,8 @@ func newNodeInfoCmd(g *global) *cobra.Command {
   ashlar node info n1 -json`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.withStatus(c.Context(), func(st *wire.Status) error {
-				n, err := findNode(st, a[0])
+			return g.withNodes(c.Context(), func(all []nodeInfo) error {
+				n, err := findNode(all, a[0])
 				if err != nil {
 					return err
 				}
@@ -255,7 +284,7 @@ func runNodeRemove(ctx context.Context, g *global, name string) error {
 		if err != nil {
 			return err
 		}
-		n, err := findNode(st, name)
+		n, err := findNode(nodes(st, nil), name)
 		if err != nil {
 			if ferr := forgetGateway(ctx, g, name, &err); ferr != nil {
 				return ferr

@@ -46,9 +46,12 @@ func newPoolListCmd(g *global) *cobra.Command {
 func printPools(g *global, ps []wire.PoolStatus) {
 	var rows []table.Row
 	for _, p := range ps {
-		rows = append(rows, table.Row{p.Name, p.Replicas, p.WriteMin, p.Domain, strings.Join(p.Labels, ","), p.Groups})
+		rows = append(rows, table.Row{
+			p.Name, p.Replicas, p.WriteMin, p.Domain, strings.Join(p.Labels, ","), p.Groups,
+			time.Duration(p.Repair.After * float64(time.Second)), size(p.Repair.Limit) + "/s",
+		})
 	}
-	printTable(g.Out, table.Row{"pool", "copies", "write-min", "domain", "labels", "groups"}, rows)
+	printTable(g.Out, table.Row{"pool", "copies", "write-min", "domain", "labels", "groups", "repair-after", "repair-bandwidth"}, rows)
 }
 
 func newPoolInfoCmd(g *global) *cobra.Command {

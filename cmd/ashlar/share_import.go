@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -38,7 +37,7 @@ Passwords are not in that file: see "ashlar smb user add".
 }
 
 func runShareImport(ctx context.Context, g *global, file string, places []string) error {
-	in, err := os.Open(file)
+	in, err := g.open(file)
 	if err != nil {
 		return err
 	}

@@ -183,7 +183,7 @@ func printStatus(g *global, st *wire.Status, gateways []client.GatewayInfo, grou
 	g.sayf("\nMasters")
 	printMasters(g, st)
 	g.sayf("\nNodes")
-	printNodes(g, st)
+	printNodes(g, nodes(st, gateways))
 	g.sayf("\nDisks")
 	printDisks(g, st.Disks)
 	g.sayf("\nPlacement groups: %s", summary(st.Groups))

@@ -35,6 +35,19 @@ those that accounts have.
 	}
 }
 
+// readTargets reads a targets.conf: in the console without what it includes.
+func (g *global) readTargets(file string) (*tgtadm.Config, error) {
+	if g.hosted == nil {
+		return tgtadm.ReadConfig(file, g.In)
+	}
+	f, err := g.open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return tgtadm.ReadAlone(file, f)
+}
+
 func newTargetApplyCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "apply FILE", Short: "make targets be as a targets.conf says",
@@ -48,7 +61,7 @@ knows is an error here; ` + "`ashlar tgt-admin`" + ` passes over it, as tgt does
   ashlar target dump | sed s/10.0.0.0/10.1.0.0/ | ashlar target apply -`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			conf, err := tgtadm.ReadConfig(a[0], g.In)
+			conf, err := g.readTargets(a[0])
 			if err == nil {
 				err = conf.Unknown()
 			}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -44,8 +45,21 @@ VOLUME:/path is served as it is.
 	return c
 }
 
+// readHost reads the targets.conf of this machine. The console has only the file, and refuses disks.
+func (g *global) readHost(file, pool string) (*tgtadm.Config, error) {
+	if g.hosted == nil {
+		return tgtadm.ReadHost(file, g.In, pool)
+	}
+	conf, err := g.readTargets(file)
+	if err != nil {
+		return nil, err
+	}
+	conf.AsTgt = true
+	return conf, nil
+}
+
 func runTargetImport(ctx context.Context, g *global, file, pool string) error {
-	conf, err := tgtadm.ReadHost(file, g.In, pool)
+	conf, err := g.readHost(file, pool)
 	if err != nil {
 		return exitError{exitUsage, err}
 	}
@@ -120,11 +134,11 @@ func importDisks(ctx context.Context, g *global, disks []tgtadm.Disk) error {
 
 // unused refuses disks that somebody may write to while they are copied.
 func unused(all []*tgtadm.Config) error {
-	by := writers()
+	by := sync.OnceValue(writers)
 	var errs []error
 	for _, one := range all {
 		for _, d := range one.Disks() {
-			errs = append(errs, checkUnused(d.Path, by))
+			errs = append(errs, checkUnused(d.Path, by()))
 		}
 	}
 	return errors.Join(errs...)

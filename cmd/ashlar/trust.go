@@ -61,7 +61,7 @@ func (a *admin) trust(ctx context.Context) (*trustInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, n := range nodes(t.status) {
+	for _, n := range nodes(t.status, nil) {
 		t.nodes = append(t.nodes, n.Name)
 	}
 	for _, n := range gateways {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/console/access"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -38,6 +39,7 @@ type Command struct {
 	Effect      Effect
 	Args, Flags []Field
 	Secret      string // what it reads from its input, such as "password"; "" if nothing
+	ShownBy     string // the command that shows what it changes; "" if none does
 }
 
 // Field is an argument or a flag.
@@ -48,6 +50,7 @@ type Field struct {
 	Required bool
 	List     bool // it may be repeated
 	Switch   bool
+	File     bool // it names one, which the browser sends
 	Choices  []string
 }
 
@@ -57,9 +60,11 @@ type Call struct {
 	Args   []string
 	Flags  map[string][]string
 	Secret string
-	By     string // who wants it, for the event log; "" for what a page shows
-	// Status, if not nil, is taken for the leader's.
-	Status *wire.Status
+	Files  map[string][]byte // by the names that Args and Flags have
+	By     string            // who wants it, for the event log; "" for what a page shows
+	// Status, if not nil, is taken for the leader's, and Gateways for what they answer.
+	Status   *wire.Status
+	Gateways []client.GatewayInfo
 }
 
 // What is kept of the output of a command.

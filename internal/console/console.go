@@ -73,7 +73,7 @@ func New(ctx context.Context, conf Config) *Console {
 	mux.Handle("POST /run/{command...}", c.signedIn((*visit).submit))
 	mux.Handle("GET /result/{id}", c.signedIn((*visit).showResult))
 	mux.Handle("GET /", c.signedIn(func(v *visit) { v.refuse(http.StatusNotFound, "There is no such page.") }))
-	c.handler = http.NewCrossOriginProtection().Handler(http.MaxBytesHandler(mux, formMax))
+	c.handler = http.NewCrossOriginProtection().Handler(mux)
 	return c
 }
 
@@ -93,7 +93,11 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("Cache-Control", "no-store")
-	c.handler.ServeHTTP(w, r)
+	limit := int64(formMax)
+	if uploads(r) {
+		limit = uploadMax
+	}
+	http.MaxBytesHandler(c.handler, limit).ServeHTTP(w, r)
 }
 
 func (c *Console) readOnly() bool { return c.conf.ReadOnly || c.conf.Gate.State().ReadOnly }

@@ -116,7 +116,9 @@ type form struct {
 	Path, Back  string
 	Inputs      []input
 	Text, Error string
+	Now         *current
 	call        Call
+	sure        bool
 	missing     error
 }
 
@@ -152,19 +154,24 @@ func (in *input) fill(typed string) (values []string) {
 	return values
 }
 
-// form returns that of the address, or refuses the visit. Nothing but its fields gets into the call.
-func (v *visit) form(values url.Values) *form {
+// command returns that of the address, or refuses the visit.
+func (v *visit) command() *Command {
 	c := v.conf.Commands.List()[strings.ReplaceAll(v.r.PathValue("command"), "/", " ")]
 	if c == nil {
-		v.refuse(http.StatusNotFound, "The console has no such command. Those that use the files or programs of a machine are for its terminal.")
+		v.refuse(http.StatusNotFound, "The console has no such command. Those that are about the machine they are typed on are for its terminal.")
 		return nil
 	}
 	if why := v.denial(c); why != "" {
 		v.refuse(http.StatusForbidden, why)
 		return nil
 	}
-	f := &form{Command: c, Path: formPath(c.Name), Back: within(values.Get("back"))}
-	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: actor(v.who, v.r), Secret: values.Get("secret")}
+	return c
+}
+
+// form fills in that of a command. Nothing but its fields gets into the call.
+func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *form {
+	f := &form{Command: c, Path: formPath(c.Name), Back: within(values.Get("back")), sure: values.Has("sure")}
+	f.call = Call{Name: c.Name, Flags: map[string][]string{}, By: actor(v.who, v.r), Secret: values.Get("secret"), Files: files}
 	for i, field := range slices.Concat(c.Args, c.Flags) {
 		in := input{Field: field, Key: flagKey(field.Name), Label: strings.ReplaceAll(strings.ToLower(field.Name), "|", " or ")}
 		if i < len(c.Args) {
@@ -217,24 +224,29 @@ func (v *visit) present(status int, f *form) {
 	for i := range f.Inputs {
 		f.Inputs[i].Known = v.namesOf(f.Name, f.Inputs[i].Name)
 	}
+	f.Now = v.current(f)
 	v.show(status, "form", frame{Title: f.Name, Under: pageAt(f.Back), Detail: true, Body: f})
 }
 
 func (v *visit) showForm() {
-	if f := v.form(v.query); f != nil {
-		v.present(http.StatusOK, f)
+	if c := v.command(); c != nil {
+		v.present(http.StatusOK, v.form(c, v.query, nil))
 	}
 }
 
 func (v *visit) submit() {
-	if err := v.r.ParseForm(); err != nil {
-		v.refuse(http.StatusBadRequest, fmt.Sprintf("The form cannot be read, or is larger than %d KiB.", formMax>>10))
+	c := v.command()
+	if c == nil {
 		return
 	}
-	f := v.form(v.r.PostForm)
+	values, files, err := posted(v.r)
+	if err != nil {
+		v.refuse(http.StatusBadRequest, "Nothing was done: "+err.Error()+".")
+		return
+	}
+	f := v.form(c, values, files)
 	switch {
-	case f == nil:
-	case v.r.PostForm.Has("preview"):
+	case values.Has("preview"):
 		v.present(http.StatusOK, f)
 	default:
 		if id, err := v.run(f); err != nil {
@@ -250,7 +262,7 @@ func (v *visit) run(f *form) (id string, err error) {
 	if f.missing != nil {
 		return "", f.missing
 	}
-	if f.Destroys() && !v.r.PostForm.Has("sure") {
+	if f.Destroys() && !f.sure {
 		return "", errors.New("nothing was done: confirm that this cannot be undone")
 	}
 	if f.Effect != Reads {

@@ -102,7 +102,7 @@ var pages = []*page{
 		},
 	},
 
-	{Heading: "Serving", Path: "/targets", Title: "iSCSI targets", actions: []action{{"New target", "target create"}}, panels: []panel{
+	{Heading: "Serving", Path: "/targets", Title: "iSCSI targets", actions: []action{{"New target", "target create"}, {"Apply a targets.conf", "target apply"}}, panels: []panel{
 		{title: "Targets", command: "target list", every: seldom, empty: "No target yet. A target serves images to initiators."},
 		{
 			title: "CHAP accounts", command: "target account list", every: seldom, empty: "No account yet. Initiators have to prove who they are to a target that one is bound to.",
@@ -122,11 +122,11 @@ var pages = []*page{
 	{Path: "/shares", Title: "Exports and shares", panels: []panel{
 		{
 			title: "NFS exports", command: "export list", every: seldom, empty: "Nothing is exported. An export lets other machines mount a directory by NFS.",
-			actions: []action{{"New export", "export add"}}, each: []action{{"Remove", "export remove: {directory} --to={to}"}},
+			actions: []action{{"New export", "export add"}, {"Import", "export import"}}, each: []action{{"Remove", "export remove: {directory} --to={to}"}},
 		},
 		{
 			title: "SMB shares", command: "share list", every: seldom, empty: "Nothing is shared. A share serves a directory to Windows and Macs.",
-			actions: []action{{"New share", "share add"}}, each: []action{{"Remove", "share remove: {name}"}},
+			actions: []action{{"New share", "share add"}, {"Import", "share import"}}, each: []action{{"Remove", "share remove: {name}"}},
 		},
 		{title: "SMB server", command: "smb status", every: seldom, actions: []action{{"Enable", "smb enable"}, {"Disable", "smb disable"}}},
 		{
@@ -134,7 +134,7 @@ var pages = []*page{
 			actions: []action{{"New user", "smb user add"}}, each: []action{{"Remove", "smb user remove: {name}"}},
 		},
 	}},
-	{Path: "/addresses", Title: "Addresses", actions: []action{{"New address", "address add"}}, panels: []panel{
+	{Path: "/addresses", Title: "Addresses", actions: []action{{"New address", "address add"}, {"Import", "address import"}}, panels: []panel{
 		{
 			title: "Floating addresses", command: "address list", every: often, links: ofAddresses, empty: "No address floats between gateways. Clients that come by one go on when a gateway dies.",
 			each: []action{{"Move", "address move: {address}"}, {"Change", "address set: {address}"}, {"Remove", "address remove: {address}"}},

@@ -183,7 +183,7 @@ func (v *visit) read(call Call, every time.Duration) (*Output, time.Time, error)
 	if v.known == nil {
 		return nil, time.Time{}, errNoAnswer
 	}
-	call.Status = v.known.Status
+	call.Status, call.Gateways = v.known.Status, v.known.Gateways
 	run := func(ctx context.Context) (*Output, error) {
 		out := &Output{}
 		return out, v.conf.Commands.Run(ctx, call, out)

@@ -97,6 +97,15 @@ func (disk) Glob(pattern string) ([]string, error) {
 	}), nil
 }
 
+// alone is one file of another machine.
+type alone struct{ in io.Reader }
+
+var errAlone = errors.New("what this includes has not come with it: give each file by itself, or run the command on a terminal of the machine that has them")
+
+func (a alone) ReadFile(string) ([]byte, error) { return disk(a).ReadFile("-") }
+
+func (alone) Glob(string) ([]string, error) { return nil, errAlone }
+
 // hidden tells whether a part of a name begins with a dot where its pattern does not, which
 // patterns of a shell pass over.
 func hidden(pattern, name string) bool {
@@ -278,6 +287,10 @@ func (p *parser) include(in *entry, at, pattern, file string, optional bool, dep
 	}
 	names, err := p.files.Glob(pattern)
 	if errors.Is(err, fs.ErrNotExist) && optional {
+		return
+	}
+	if errors.Is(err, errAlone) {
+		p.failf(at, "%v", err)
 		return
 	}
 	if err != nil {

@@ -78,6 +78,9 @@ const nobody = "none"
 // is returned all at once, each with its file and line.
 func ReadConfig(file string, in io.Reader) (*Config, error) { return readConfig(disk{in}, file) }
 
+// ReadAlone is ReadConfig for a file of another machine. It reads nothing of this one.
+func ReadAlone(file string, in io.Reader) (*Config, error) { return readConfig(alone{in}, file) }
+
 func readConfig(f files, file string) (*Config, error) { return readHost(f, file, "") }
 
 // readHost has images of a pool in the place of a host's disks, or refuses these without one.
@@ -357,7 +360,7 @@ func (r *reader) unit(t *confTarget, e *entry, common []*entry) {
 	u.Source = e.value
 	if strings.HasPrefix(e.value, "/") {
 		if r.pool == "" {
-			r.failf(e.at, "source %q is of one machine, which others could not serve: `ashlar target import` copies it there into an image, with all that this file names", e.value)
+			r.failf(e.at, "source %q is of one machine, which others could not serve: `ashlar target import` copies it there into an image, with all that this file names, on a terminal of that machine", e.value)
 			return
 		}
 		u.disk, u.direct = e.value, e.key == "direct-store"

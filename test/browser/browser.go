@@ -13,6 +13,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -125,6 +126,14 @@ func (b *Browser) Press(selector, keys string) {
 	b.t.Helper()
 	b.Await(fmt.Sprintf(`(e => (e.focus(), e === document.activeElement))(document.querySelector(%q))`, selector))
 	run(b, chromedp.KeyEvent(keys))
+}
+
+// Choose gives a field for files one with a name and a content.
+func (b *Browser) Choose(selector, name string, content []byte) {
+	b.t.Helper()
+	file := filepath.Join(b.t.TempDir(), name)
+	b.check(os.WriteFile(file, content, 0o600))
+	run(b, chromedp.SetUploadFiles(selector, []string{file}))
 }
 
 // Follow presses Enter on a link or button, and waits for the next page.

@@ -83,11 +83,13 @@ whileTyping($('[role=search]'), form => {
 let previews = 0;
 $('[name=preview]')?.remove();
 whileTyping($('#command'), async form => {
-  const body = new URLSearchParams(new FormData(form)), mine = ++previews;
+  const body = new URLSearchParams([...new FormData(form)].map(([key, value]) => [key, value.name ?? value])), mine = ++previews;
   body.delete('secret');
   body.set('preview', '');
   const { page } = await ask(form.action, { method: 'POST', body });
-  if (page && mine === previews) $('#text').textContent = page.querySelector('.error, #text, .empty').textContent;
+  if (!page || mine !== previews) return;
+  $('#text').textContent = page.querySelector('.error, #text, .empty').textContent;
+  if (page.querySelector('#now')) morph($('#now'), page.querySelector('#now'));
 });
 
 const reading = document.body.appendChild(Object.assign(document.createElement('div'), { id: 'reading', hidden: true }));

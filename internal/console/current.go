@@ -1,0 +1,65 @@
+package console
+
+import (
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// current is what a form is about to change, as it is now.
+type current struct {
+	section
+	Rows [][]fact
+}
+
+// fact is a cell of a table with its heading.
+type fact struct{ Name, Value string }
+
+// current runs the command that shows what a form changes. Of a list it keeps the rows of what the
+// form names, or the sentences if the form names nothing. It returns nil if nothing is left.
+func (v *visit) current(f *form) *current {
+	c := v.conf.Commands.List()[f.ShownBy]
+	if c == nil || v.denial(c) != "" || len(f.Args) > 0 && len(f.call.Args) == 0 {
+		return nil
+	}
+	call := Call{Name: c.Name}
+	whole := len(c.Args) > 0 && c.Args[0].Required
+	if whole {
+		call.Args = f.call.Args[:1]
+	}
+	out, _, err := v.read(call, often)
+	if err != nil || !v.led() { // running the form says what is wrong
+		return nil
+	}
+	now, kept := &current{section: section{ID: "now", Command: call.words()}}, &Output{}
+	for _, b := range out.blocks {
+		if whole || len(f.Args) == 0 && b.columns == nil {
+			kept.blocks = append(kept.blocks, b)
+		} else if len(f.Args) > 0 {
+			now.Rows = append(now.Rows, rowsOf(b, f.call.Args[0])...)
+		}
+	}
+	if v.fill(&now.section, &panel{title: "Now"}, kept); len(now.Parts)+len(now.Rows) == 0 {
+		return nil
+	}
+	return now
+}
+
+// rowsOf returns the rows that begin with a name. That may lack the pool of an
+// image, or the network of an address.
+func rowsOf(b block, name string) (out [][]fact) {
+	for _, r := range b.rows {
+		before, after, _ := strings.Cut(r[0], "/")
+		if r[0] != name && before != name && after != name {
+			continue
+		}
+		var facts []fact
+		for i, value := range r {
+			if value != "" {
+				facts = append(facts, fact{b.columns[i], ashlar.Printable(value)})
+			}
+		}
+		out = append(out, facts)
+	}
+	return out
+}
