@@ -519,7 +519,16 @@ func TestExtendedAttributesAreThoseOfMounts(t *testing.T) {
 	list := func(cookie uint64, most uint32) op {
 		return func(w *xdr.Writer) { w.Uint32(74); w.Uint64(cookie); w.Uint32(most) }
 	}
-	p.do(putFH(f), set(0, "colour", "red")).want(22, ok).want(73, ok)
+	for _, step := range []struct {
+		value   string
+		changes bool
+	}{{"green", true}, {"green", false}, {"red", true}} {
+		r := p.do(putFH(f), set(0, "colour", step.value)).want(22, ok).want(73, ok)
+		r.Bool()
+		if before, after := r.Uint64(), r.Uint64(); (before != after) != step.changes {
+			t.Errorf("%+v: the change attribute was %d and is %d", step, before, after)
+		}
+	}
 	p.do(putFH(f), set(1, "colour", "blue")).want(22, ok).want(73, errExist)
 	p.do(putFH(f), set(2, "size", "big")).want(22, ok).want(73, errNoXattr)
 	a, err := s.mount.Lookup(t.Context(), admin, filetest.Root, "f")
