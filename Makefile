@@ -19,7 +19,7 @@ PROGRAMS ?= .*
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo development)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 
-.PHONY: help build run test unit script e2e trust console coherence released posix applications initiator guests guests-long smb smb-long bench-smb faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test unit script e2e trust console coherence released posix applications initiator guests guests-long nfstest smb smb-long bench-smb faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
@@ -41,6 +41,10 @@ guests-long: deps ## the longer tests with real kernels: multipath under every f
 	scripts/deps.sh guests
 	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run 'Two|FloatingPortal|Systemd|ProgramsOverNFS|Newer' ./test/guests
 	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run OverNFS ./test/guests -vers 3
+
+nfstest: deps ## NetApp's suite against a gateway, from a virtual machine; ONLY=lock chooses runs
+	scripts/deps.sh guests
+	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 1h -v -run 'TestNFStest/($(ONLY))' ./test/guests
 
 crash: ## cut the power before every step of disks, logs and stores: ASHLAR_CRASH_SEEDS=how many workloads
 	ASHLAR_CRASH_SEEDS=$${ASHLAR_CRASH_SEEDS:-50} $(GO) test -timeout 30m -count 1 -run 'PowerMay|PowerLoss|NeverBegunTwice|OldOrNew|Power|Torn' \

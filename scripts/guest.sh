@@ -8,7 +8,8 @@
 #   initrd  what reaches the root
 #   root    an ext4 image that guests only read, any number of them at once
 #
-# With the argument "newer" it is a client of NFS from Debian 13, whose kernel has NFS over TLS.
+# With the argument "newer" it is a client of NFS from Debian 13, whose kernel has NFS over TLS,
+# with the suite nfstest.
 #
 # ASHLAR_CACHE is where it is kept, otherwise ~/.cache/ashlar.
 set -euo pipefail
@@ -35,7 +36,8 @@ release=bookworm newer=${1:-}
 if [ "$newer" ]; then
 	release=trixie
 	packages=(linux-image-amd64 busybox-static bash coreutils util-linux mount kmod udev iproute2
-		nfs-common netbase ktls-utils krb5-kdc krb5-admin-server)
+		nfs-common netbase ktls-utils krb5-kdc krb5-admin-server rpcbind nfstest python3 tcpdump)
+	unneeded=${unneeded/python3|libpython3|/}
 	modules+=(tls gcm ctr ghash_generic sha512_generic)
 fi
 
