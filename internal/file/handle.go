@@ -376,8 +376,10 @@ func (h *Handle) IsAppend() bool { return h.flags&Append != 0 }
 // and mtime; with dataOnly an mtime alone is left out.
 func (h *Handle) Sync(ctx context.Context, dataOnly bool) error {
 	named := h.i.fs.StartSyncNames(h.i.id) // its own, and those of the directories above it
-	err := h.syncData(ctx, dataOnly)
-	return cmp.Or(named(ctx), err)
+	if err := h.syncData(ctx, dataOnly); err != nil {
+		return err // each is told once: that of names is left for the next
+	}
+	return named(ctx)
 }
 
 // syncData is Sync but for names.

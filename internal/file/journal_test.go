@@ -1,6 +1,7 @@
 package file_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -181,5 +182,34 @@ func TestChangesUnderLeasesWaitForTheMastersInTheEnd(t *testing.T) {
 	resume()
 	if n := <-made; n > names.JournalWaiting+1 {
 		t.Errorf("%d changes were made while nobody knew, at most %d should", n, names.JournalWaiting)
+	}
+}
+
+func TestALostWriteIsToldThoughNamesAreNotSyncedInTime(t *testing.T) {
+	fs, cl := journaling(t, filetest.New())
+	h := create(t, fs, "f")
+	_, err := fs.Make(ctx, root, dirNamed(fs.Root(), "first"))
+	ok(t, err)
+	ok(t, h.Sync(ctx, false))
+	held, resume := context.WithCancel(ctx)
+	defer resume()
+	soon, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	cl.SetFault(func(op string) error {
+		switch op {
+		case "write":
+			return ashlar.E(op, ashlar.IO, "", nil)
+		case "Journal":
+			<-held.Done()
+		}
+		return nil
+	})
+	waitFor(t, "a name is changed here", func() bool { return fs.Changes(fs.Root(), "d") })
+	_, err = fs.Make(ctx, root, dirNamed(fs.Root(), "d"))
+	ok(t, err)
+	ok(t, h.WriteAt(ctx, []byte("lost"), 0))
+	defer time.AfterFunc(10*time.Second, giveUp).Stop()
+	if err := h.Sync(soon, false); !errors.Is(err, ashlar.IO) {
+		t.Errorf("synced: %v", err)
 	}
 }
