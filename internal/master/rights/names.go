@@ -26,6 +26,9 @@ func (c *check) locks(name string, mode wire.LockMode) {
 	if mode == wire.CW || mode >= wire.PW {
 		c.changes()
 	}
+	if strings.HasPrefix(name, images) && mode != wire.EX && mode != wire.NoLock { // who holds it at all is its owner
+		c.refuse(ashlar.Permission, "has the lock of an image alone, or not at all")
+	}
 	if _, held := c.tx.Get(key.Namer(c.op.Session, name)); held { // its volume may have another name by now
 		return
 	}

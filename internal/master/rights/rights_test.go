@@ -245,6 +245,11 @@ func TestAKeyWritesToTheImageThatItOwnsAndToNoSnapshot(t *testing.T) {
 					t.Errorf("%d images owned: %T%+v gives %d grants to write", owned, m, m, got)
 				}
 			}
+			for _, mode := range []wire.LockMode{wire.NL, wire.CR, wire.PW} { // which others could have beside it
+				if _, err := w.do(h, &wire.SetName{Name: "image/u", Mode: mode}); !errors.Is(err, ashlar.Permission) {
+					t.Errorf("%d images owned: the lock in mode %v: %v", owned, mode, err)
+				}
+			}
 			w.must(h, &wire.SetName{Name: "image/u", Mode: wire.EX})
 		}
 
