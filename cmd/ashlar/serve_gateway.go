@@ -21,7 +21,7 @@ import (
 // gatewayStop is how much of a clean stop the gateway may take.
 const gatewayStop = 4 * time.Second
 
-// nfsStart is how long floating addresses wait for NFS to listen when a gateway starts.
+// nfsStart is how long NFS may take to listen when a gateway starts. Floating addresses wait for that.
 const nfsStart = 5 * time.Second
 
 // gatewayName begins the names of gateways' sessions.
@@ -139,7 +139,7 @@ func startAddresses(n *node, c *client.Client, g *gateway.Gateway, samba *smb.Se
 		Name: n.conf.Name, Cluster: address.Of(c), Grace: n.conf.Timing.Dead - n.conf.Timing.Lease, Logger: n.log, Dir: dir,
 		Gateways: func() (willing, settled []string, ok bool) {
 			willing, settled, ok = g.Willing()
-			return willing, settled, ok && samba.Known() && (checkNFS.Load() != nil || time.Since(began) > nfsStart)
+			return willing, settled, ok && samba.Known() && (checkNFS.Load() != nil || time.Since(began) > 2*nfsStart) // by then its check has counted
 		},
 		SMB: samba.State,
 		Services: map[string]address.Check{"iSCSI": g.Check, "NFS": func(ctx context.Context) error {
