@@ -47,8 +47,14 @@ func TestNothingAcknowledgedIsLostAndNoLeaseReadIsStale(t *testing.T) {
 				default:
 				}
 				n, m := member(id)
-				if n == nil || !ackOne(n, m, fmt.Sprintf("%d/%d %0200d", id, i, i), &acked, &top, stop) {
+				data := fmt.Sprintf("%d/%d %0200d", id, i, i)
+				index := commitOne(n, m, data, stop)
+				if now, _ := member(id); index == 0 || now != n { // who is killed acknowledges nothing
 					pause(stop)
+					continue
+				}
+				acked.Store(index, data)
+				for old := top.Load(); old < index && !top.CompareAndSwap(old, index); old = top.Load() {
 				}
 			}
 		})
@@ -61,7 +67,7 @@ func TestNothingAcknowledgedIsLostAndNoLeaseReadIsStale(t *testing.T) {
 				}
 				n, m := member(id)
 				before := top.Load()
-				if n == nil {
+				if n == nil || !n.LeaseValid() { // only a leader begins to read
 					pause(stop)
 					continue
 				}
@@ -126,27 +132,28 @@ func TestNothingAcknowledgedIsLostAndNoLeaseReadIsStale(t *testing.T) {
 	}
 }
 
-// ackOne proposes once and waits until it is applied in its place.
-func ackOne(n *Node, m *machine, data string, acked *sync.Map, top *atomic.Uint64, stop chan struct{}) bool {
+// commitOne proposes once and waits until it is applied. It returns in which place, 0 if not in its own.
+func commitOne(n *Node, m *machine, data string, stop chan struct{}) uint64 {
+	if n == nil {
+		return 0
+	}
 	term, index, ready := n.NextIndex()
 	if !ready || n.Propose(term, index, []byte(data)) != nil {
-		return false
+		return 0
 	}
 	for {
 		if e, there := m.at(index); there {
-			if e.Term == term && string(e.Data) == data {
-				acked.Store(index, data)
-				for old := top.Load(); old < index && !top.CompareAndSwap(old, index); old = top.Load() {
-				}
+			if e.Term != term || string(e.Data) != data {
+				return 0
 			}
-			return true
+			return index
 		}
 		if _, now, ready := n.NextIndex(); !ready || now <= index {
-			return false
+			return 0
 		}
 		select {
 		case <-stop:
-			return false
+			return 0
 		default:
 			pause(stop)
 		}

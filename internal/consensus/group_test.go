@@ -53,12 +53,13 @@ type network struct {
 	mu    sync.Mutex
 	nodes map[uint64]*Node
 	cut   map[[2]uint64]bool
+	dead  map[uint64]bool // were killed: nothing gets out while they are put away
 	links map[[2]uint64]chan []byte
 	ctx   context.Context
 }
 
 func newNetwork(t testing.TB) *network {
-	return &network{nodes: map[uint64]*Node{}, cut: map[[2]uint64]bool{}, links: map[[2]uint64]chan []byte{}, ctx: t.Context()}
+	return &network{nodes: map[uint64]*Node{}, cut: map[[2]uint64]bool{}, dead: map[uint64]bool{}, links: map[[2]uint64]chan []byte{}, ctx: t.Context()}
 }
 
 func (w *network) node(from, to uint64) *Node {
@@ -108,7 +109,16 @@ type port struct {
 	from uint64
 }
 
+func (p port) dead() bool {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	return p.w.dead[p.from]
+}
+
 func (p port) Send(to uint64, packet []byte) {
+	if p.dead() {
+		return
+	}
 	select {
 	case p.w.link(p.from, to) <- packet:
 	default:
@@ -117,7 +127,7 @@ func (p port) Send(to uint64, packet []byte) {
 
 func (p port) SendCheckpoint(ctx context.Context, to uint64, r io.Reader) error {
 	n := p.w.node(p.from, to)
-	if n == nil {
+	if n == nil || p.dead() {
 		return ashlar.E("send", ashlar.Unreachable, "", nil)
 	}
 	return n.ReceiveCheckpoint(ctx, p.from, r)
@@ -292,11 +302,28 @@ func newGroup(t testing.TB, size int, adjust func(*Config)) *group {
 		g.start(m.ID, members)
 	}
 	t.Cleanup(func() {
+		if t.Failed() {
+			g.describe()
+		}
 		for id := range g.nodes {
 			g.kill(id)
 		}
 	})
 	return g
+}
+
+// describe logs how far each member is, or why it has stopped.
+func (g *group) describe() {
+	for id, n := range g.nodes {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		status := make(chan string, 1)
+		if err := n.do(ctx, func() { status <- fmt.Sprint(n.rn.Status(), ", log up to ", n.lastIndex) }); err != nil {
+			g.t.Logf("member %d: %v: %v", id, err, n.Err())
+		} else {
+			g.t.Logf("member %d has applied %d: %s", id, n.applied.Load(), <-status)
+		}
+		cancel()
+	}
 }
 
 func testMember(id uint64) Member {
@@ -333,16 +360,20 @@ func (g *group) start(id uint64, bootstrap []Member) {
 }
 
 // kill stops a member as kill -9 does: what it did until now is on its disk, and
-// nothing that it does while it is put away.
+// nothing that it does while it is put away is, or is heard of.
 func (g *group) kill(id uint64) {
 	g.t.Helper()
 	g.net.mu.Lock()
 	delete(g.net.nodes, id)
+	g.net.dead[id] = true
 	g.net.mu.Unlock()
 	g.disks[id] = g.disks[id].KillClone()
 	if err := g.nodes[id].Kill(); err != nil {
 		g.t.Errorf("member %d: %v", id, err)
 	}
+	g.net.mu.Lock()
+	delete(g.net.dead, id)
+	g.net.mu.Unlock()
 	delete(g.nodes, id)
 	if g.adjustKill != nil {
 		g.adjustKill(id)
