@@ -193,8 +193,20 @@ func (h *host) inside(f func() error) error {
 	return <-done
 }
 
+// enter gives its thread back as it was. One that ends takes the processes with it that it has ever started
+// with a Pdeathsig, such as virtual machines (prctl(2)).
 func (h *host) enter(f func() error) error {
-	runtime.LockOSThread() // and never unlocks it: the thread ends with the goroutine
+	runtime.LockOSThread()
+	home, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		return err
+	}
+	defer home.Close()
+	defer func() {
+		if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
+			runtime.UnlockOSThread()
+		}
+	}()
 	ns, err := os.Open(filepath.Join("/run/netns", h.ns))
 	if err != nil {
 		return err
