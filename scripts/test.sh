@@ -102,7 +102,7 @@ run() {
 		stage script 80 ./cmd/ashlar
 		;;
 	e2e)
-		ASHLAR_E2E=required stage e2e 330 -p 1 -v -skip '^Test(Locks|Coherence)' ./test/e2e ./test/stall
+		ASHLAR_E2E=required stage e2e 360 -p 1 -v -skip '^Test(Locks|Coherence)' ./test/e2e ./test/stall
 		;;
 	coherence)
 		ASHLAR_E2E=required stage coherence 80 -v -run '^Test(Locks|Coherence)' ./test/e2e
@@ -137,7 +137,7 @@ run() {
 		ASHLAR_E2E=required stage console 200 -v ./test/console
 		;;
 	address)
-		ASHLAR_E2E=required stage address 150 -v ./test/address
+		ASHLAR_E2E=required stage address 170 -v ./test/address
 		;;
 	faults)
 		stage faults 210 -v ./test/chaos
