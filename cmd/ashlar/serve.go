@@ -181,6 +181,7 @@ func (n *node) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	go boundGarbage(ctx)
 	if err := n.profile(ctx); err != nil {
 		return errors.Join(err, ln.Close())
 	}
