@@ -279,7 +279,7 @@ func BenchmarkConsole(b *testing.B) {
 	for _, p := range []struct {
 		name, path, each string
 		want             int
-	}{{"overview", "/", "<title>disk ", 1000}, {"nodes", "/nodes", "chunkserver", 100}, {"disks", "/disks?all=1", `"/disk?name=`, 1000}, {"groups", "/pools?all=1", `"/group?name=`, 2000}} {
+	}{{"overview", "/", "<title>disk ", 1000}, {"nodes", "/nodes?all=1", "chunkserver", 100}, {"disks", "/disks?all=1", `"/disk?name=`, 1000}, {"groups", "/pools?all=1", `"/group?name=`, 2000}} {
 		b.Run(p.name, func(b *testing.B) {
 			for b.Loop() {
 				if n := strings.Count(m.open(b)(p.path), p.each); n != p.want {
