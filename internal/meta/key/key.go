@@ -73,6 +73,8 @@ const (
 	KindNodeUUID     Kind = 0x2a // uuid of a data directory -> node
 	KindNodeDisk     Kind = 0x2b // node, disk
 	KindPlacement    Kind = 0x2c // placement's own scalars, by number
+	KindUpToDate     Kind = 0x2d // group -> members outside the in-sync set that missed no change
+	KindTracking     Kind = 0x2e // node -> its incarnations that report changes
 	KindVolume       Kind = 0x30
 	KindVolumeName   Kind = 0x31 // name -> volume
 	KindCondition    Kind = 0x32 // name -> what the event log has last said of it
@@ -236,6 +238,12 @@ func DiskUUID(uuid [16]byte) []byte { return append(make0(KindDiskUUID, 16), uui
 
 // Group is a placement group's record.
 func Group(id ashlar.PGID) []byte { return u32key(KindGroup, id) }
+
+// UpToDate lists the members of a group that are not in-sync and missed no change.
+func UpToDate(id ashlar.PGID) []byte { return u32key(KindUpToDate, id) }
+
+// Tracking lists the incarnations of a chunkserver that report changes.
+func Tracking(id ashlar.NodeID) []byte { return u32key(KindTracking, id) }
 
 // DiskGroup says that a group has a member on a disk.
 func DiskGroup(d ashlar.DiskID, g ashlar.PGID) []byte { return pair32(KindDiskGroup, d, g) }

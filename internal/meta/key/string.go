@@ -30,6 +30,7 @@ var shapes = map[Kind]shape{
 	KindName: {"name", "s"}, KindNamer: {"namer", "8s"}, KindSessionKey: {"session-key", "8"}, KindReserved: {"reserved", "x8"},
 	KindAuthority: {"authority", ""}, KindHolder: {"holder", "x"}, KindHolderName: {"holder-name", "s"},
 	KindTenant: {"tenant", "8"}, KindTenantName: {"tenant-name", "s"}, KindNote: {"note", "88"}, KindShare: {"share", "8"},
+	KindUpToDate: {"up-to-date", "4"}, KindTracking: {"tracking", "4"},
 	KindDocument: {"document", "s"}, KindDocuments: {"documents", ""},
 }
 
