@@ -20,6 +20,12 @@ import (
 func journaling(t testing.TB, c *filetest.Cluster) (*file.FS, *filetest.Client) {
 	t.Helper()
 	fs, cl := newBehind(c)
+	warmJournal(t, c, fs)
+	return fs, cl
+}
+
+func warmJournal(t testing.TB, c *filetest.Cluster, fs *file.FS) {
+	t.Helper()
 	t.Cleanup(func() { _ = fs.Close(ctx) })
 	for n, made := 0, -1; made != c.Count("Make"); n++ {
 		if n == 10_000 {
@@ -37,7 +43,6 @@ func journaling(t testing.TB, c *filetest.Cluster) (*file.FS, *filetest.Client) 
 		ok(t, err)
 		ok(t, fs.SyncNames(ctx))
 	}
-	return fs, cl
 }
 
 func dirNamed(parent ashlar.Inode, name string) *wire.Make {

@@ -24,8 +24,15 @@ type journaled struct {
 }
 
 func (j *journaled) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
-	err := j.Client.Do(ctx, cred, body, reply)
-	if m, ok := body.(*wire.Journal); ok && err == nil {
+	return j.count(body, reply, j.Client.Do(ctx, cred, body, reply))
+}
+
+func (j *journaled) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
+	return j.count(body, reply, j.Client.DoIn(ctx, in, cred, body, reply))
+}
+
+func (j *journaled) count(body, reply wire.Message, err error) error {
+	if m := wire.JournalOf(body); m != nil && err == nil {
 		j.changes += len(m.List)
 		for k, r := range reply.(*wire.JournalReply).Results {
 			if r.What != ashlar.Other {
@@ -55,6 +62,9 @@ func TestWhatIsChangedUnderLeasesIsAsTheMastersHaveIt(t *testing.T) {
 		for n := range 21 * turn {
 			w.fs = w.fss[n/turn%len(w.fss)]
 			w.step()
+			if seed%3 == 0 && len(clients) == 1 && n%(5*turn) == 5*turn-1 {
+				clients[0].Lose() // no precondition of a replay may fail without another client
+			}
 			if w.rand.IntN(turn) == 0 {
 				w.compare(t, seed, clients)
 			}

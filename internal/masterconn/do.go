@@ -41,7 +41,8 @@ func (c *Conn) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Messag
 
 // DoIn is Do for what makes sense in one session only, such as changing what
 // that holds: when it is over the error is NoSession, and no other session has
-// sent anything.
+// sent anything. For a change that outlives its session, NoSession also means that
+// the change was not applied.
 func (c *Conn) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	if in == 0 {
 		c.mu.Lock()
@@ -67,13 +68,13 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 		if err != nil {
 			return err
 		}
-		if in != 0 && s.id != in {
-			return ashlar.E("session", ashlar.NoSession, fmt.Sprint(uint64(in)), nil)
-		}
 		if o.maybe && o.s != s && wire.Outlives(body) {
 			if done, err := o.find(ctx, reply); done || err != nil {
 				return err
 			}
+		}
+		if in != 0 && s.id != in {
+			return ashlar.E("session", ashlar.NoSession, fmt.Sprint(uint64(in)), nil)
 		}
 		if ok, err := o.number(ctx, s); err != nil {
 			return err

@@ -134,7 +134,7 @@ func (m *Operation) Fields(c *Codec) {
 func Changes(m Message) bool {
 	switch m := m.(type) {
 	case *SetAttr, *Make, *Link, *Remove, *Rename, *SetXattr, *RemoveXattr, *Reserve, *Commit, *Commits, *Grow, *Accessed,
-		*Journal, *ReserveInodes, *Clone, *CloneInto, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *SetQuota,
+		*Journal, *Replay, *ReserveInodes, *Clone, *CloneInto, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *SetQuota,
 		*TakeTenant, *LeaveTenant, *ClearTenant, *PutNotes, *PutDocuments:
 		return true
 	case *Open:
@@ -143,12 +143,9 @@ func Changes(m Message) bool {
 	return false
 }
 
-// Outlives tells whether a change is to be made whatever becomes of the session that
-// it was asked in: whoever wanted it has been told that it is.
-func Outlives(m Message) bool {
-	_, ok := m.(*Journal)
-	return ok
-}
+// Outlives tells whether the outcome of a change must be found out after its session is lost:
+// the application has been told that the change is made.
+func Outlives(m Message) bool { return JournalOf(m) != nil }
 
 // CodeAttr codes an attribute record.
 func CodeAttr(c *Codec, a *ashlar.Attr) {

@@ -89,6 +89,8 @@ func normal(m Message) {
 		}
 	case *Journal:
 		m.List[0].Body = &Remove{Parent: 7, Name: "n"}
+	case *Replay:
+		m.List[0].Body = &Remove{Parent: 7, Name: "n"}
 	case *JournalReply:
 		m.Results[0].Object.Layout.Segments = nil
 	case *SetLock:

@@ -56,19 +56,19 @@ func (t *Tree) goApart(part []*entry, err error) bool {
 }
 
 // sendApart is send with an operation for each change. Only what is made needs its number,
-// and is a journal of its own.
-func (t *Tree) sendApart(part []*entry) *wire.JournalReply {
+// and is a journal of its own. Changes that are left when the session is lost are refused.
+func (t *Tree) sendApart(in ashlar.SessionID, part []*entry) *wire.JournalReply {
 	all := &wire.JournalReply{Results: make([]wire.JournalResult, len(part))}
 	for k, e := range part {
 		e.apart = true
 		var err error
 		if _, ok := e.Body.(*wire.Make); ok {
 			r := new(wire.JournalReply)
-			if err = t.leader.Do(t.work.Base, ashlar.Cred{Checked: true}, &wire.Journal{List: []wire.Journaled{e.Journaled}}, r); err == nil {
+			if err = t.leader.DoIn(t.work.Base, in, ashlar.Cred{Checked: true}, &wire.Journal{List: []wire.Journaled{e.Journaled}}, r); err == nil {
 				all.Results[k] = r.Results[0]
 			}
 		} else {
-			err = t.leader.Do(t.work.Base, ashlar.Cred{UID: e.UID, GID: e.GID, Checked: true}, e.Body, nil)
+			err = t.leader.DoIn(t.work.Base, in, ashlar.Cred{UID: e.UID, GID: e.GID, Checked: true}, e.Body, nil)
 		}
 		if err != nil {
 			all.Results[k].What = cmp.Or(ashlar.KindOf(err), ashlar.IO)

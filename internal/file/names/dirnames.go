@@ -99,7 +99,7 @@ func (t *Tree) learnNames(m wire.Message, e *wire.Entry) {
 // moved forgets where an inode has a name. mu must be held.
 func (l *leases) moved(ino ashlar.Inode) {
 	if x := l.m[ino]; x != nil {
-		x.home = 0
+		x.home, x.entry = 0, place{}
 	}
 }
 
@@ -129,7 +129,7 @@ func (l *leases) name(dir ashlar.Inode, s string, ino ashlar.Inode, version uint
 	if ino != 0 {
 		x.live++
 		if y := l.m[ino]; y != nil {
-			y.home = dir
+			y.home, y.entry = dir, place{dir, s}
 		}
 	}
 }

@@ -335,6 +335,7 @@ func (t *Tree) LoseLeases() {
 	}
 	l.allVoid = l.asks
 	clear(l.voids)
+	l.journal.replay.upTo = l.journal.made
 	l.mu.Unlock()
 	t.work.Go(func() {
 		t.Drop(everyName)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/file/background"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -28,8 +29,9 @@ const (
 	// reserveInodes is how many numbers for inodes are asked for at a time, when
 	// less than half as many are left.
 	reserveInodes = 8 << 10
-	// lostMax is how many inodes are remembered of which a change was refused.
-	lostMax = 4096
+	// lostMax is how many inodes may have a refused change that no fsync has reported. None is
+	// forgotten: at this limit the leader makes every change.
+	lostMax = 64 << 10
 )
 
 // journal is what was changed here and the leader does not know. leases.mu guards
@@ -47,6 +49,7 @@ type journal struct {
 	reserving  bool
 	changing   map[ashlar.Inode]int // by operations under way that the leader makes
 	takes      taken
+	replay     replay
 	apart      uint64                 // changes up to this one are sent as operations of their own
 	err        error                  // of a change that was refused, of which nobody was told
 	lost       map[ashlar.Inode]error // likewise, by what it concerned
@@ -61,6 +64,10 @@ type entry struct {
 	places   []place
 	inodesOf [4]ashlar.Inode // most have no more
 	placesOf [2]place
+
+	expected       wire.Expected // for a replay
+	expectedNames  [2]wire.ExpectedName
+	expectedInodes [2]wire.ExpectedInode
 }
 
 // noted is the last change of an inode, and whether it is made by one.
@@ -155,27 +162,58 @@ func (j *journal) batch() int {
 	return len(j.waiting)
 }
 
-// send has the leader make some changes, for as long as that takes.
+// send has the leader make some changes, for as long as that takes. They go as a journal only in
+// the session under whose leases they were made.
 func (t *Tree) send(part []*entry) *wire.JournalReply {
-	if t.goApart(part, nil) {
-		return t.sendApart(part)
+	unsure := false
+	for pause := background.PauseMin; ; {
+		in := t.leader.Session() // first: the journal learns of a loss before there is a next session
+		t.leases.mu.Lock()
+		state := t.leases.journal.replay
+		t.leases.mu.Unlock()
+		var r *wire.JournalReply
+		var err error
+		if part[0].number <= state.upTo {
+			r, err = t.sendReplay(part, state, unsure)
+		} else {
+			r, err = t.sendJournal(in, part)
+		}
+		switch {
+		case err == nil && len(r.Results) == len(part):
+			return r
+		case errors.Is(err, ashlar.OutcomeUnknown) && !unsure && t.leader.Session() != in:
+			unsure = true
+			continue
+		case errors.Is(err, ashlar.NoSession) && t.work.Pause(t.work.Base, &pause) == nil:
+			continue
+		}
+		r = &wire.JournalReply{Results: make([]wire.JournalResult, len(part))}
+		for k := range r.Results {
+			r.Results[k].What = cmp.Or(ashlar.KindOf(err), ashlar.IO)
+		}
+		return r
 	}
-	m, r := &wire.Journal{List: make([]wire.Journaled, len(part))}, new(wire.JournalReply)
+}
+
+// sendJournal sends changes in the session that holds their leases.
+func (t *Tree) sendJournal(in ashlar.SessionID, part []*entry) (*wire.JournalReply, error) {
+	if t.goApart(part, nil) {
+		return t.sendApart(in, part), nil
+	}
+	m, r := journalOf(part), new(wire.JournalReply)
+	err := t.leader.DoIn(t.work.Base, in, ashlar.Cred{Checked: true}, &m, r)
+	if t.goApart(part, err) {
+		return t.sendApart(in, part), nil
+	}
+	return r, err
+}
+
+func journalOf(part []*entry) wire.Journal {
+	m := wire.Journal{List: make([]wire.Journaled, len(part))}
 	for k, e := range part {
 		m.List[k] = e.Journaled
 	}
-	err := t.leader.Do(t.work.Base, ashlar.Cred{Checked: true}, m, r)
-	if err == nil && len(r.Results) == len(part) {
-		return r
-	}
-	if t.goApart(part, err) {
-		return t.sendApart(part)
-	}
-	r.Results = make([]wire.JournalResult, len(part))
-	for k := range r.Results {
-		r.Results[k].What = cmp.Or(ashlar.KindOf(err), ashlar.IO)
-	}
-	return r
+	return m
 }
 
 // journaled takes in what became of the first changes that wait, and returns how many
@@ -243,23 +281,6 @@ func (t *Tree) journaled(part []*entry, r *wire.JournalReply) int {
 	close(j.told)
 	j.told = make(chan struct{})
 	return len(j.waiting)
-}
-
-// refused notes that a change was not made: others have been there since the
-// session was lost under which it was, or there is no room for it. leases.mu must
-// be held.
-func (j *journal) refused(t *Tree, e *entry, what ashlar.Kind) {
-	j.err = ashlar.E("change", what, "", errors.New("a change of a name or of attributes is lost"))
-	for _, ino := range e.inodes {
-		if len(j.lost) >= lostMax {
-			for other := range j.lost { // any
-				delete(j.lost, other)
-				break
-			}
-		}
-		j.lost[ino] = j.err
-	}
-	t.o.Logger.Error("a change of a name or of attributes is lost", "inode", e.Inode, "why", what)
 }
 
 // placed has an open file know where its data is.

@@ -83,6 +83,8 @@ type record struct {
 	// home is the directory that it has a name in, 0 if that is not known; of a directory
 	// the only one.
 	home ashlar.Inode
+	// entry is a name that it has; the zero value if none is known.
+	entry place
 	// xattrs is all extended attributes, nil if they are not known or attr says that there
 	// are none.
 	xattrs map[string][]byte
@@ -376,7 +378,7 @@ func (t *Tree) orphaned(a *ashlar.Attr) {
 }
 
 func (x *Lease) forget(asks uint64) {
-	x.known, x.unknown, x.home, x.xattrs = false, asks, 0, nil
+	x.known, x.unknown, x.home, x.entry, x.xattrs = false, asks, 0, place{}, nil
 }
 
 // forget makes an inode's attributes unknown: something that does not answer

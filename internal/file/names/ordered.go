@@ -28,10 +28,16 @@ func (m *ordered) after(ctx context.Context, body, reply wire.Message, ask func(
 	l := &m.t.leases
 	l.mu.Lock()
 	need := l.journal.neededFor(body)
+	if l.journal.replaying() && !independent(body) {
+		need = l.journal.made
+	}
 	l.mu.Unlock()
 	for {
 		if err := m.t.settled(ctx, need); err != nil {
 			return err
+		}
+		if m.t.followsDropped(body, need) {
+			return ashlar.E("change", ashlar.IO, "", errChangeLost)
 		}
 		err := ask()
 		if err != nil || wire.Changes(body) {
@@ -47,10 +53,31 @@ func (m *ordered) after(ctx context.Context, body, reply wire.Message, ask func(
 	}
 }
 
+// independent reports whether an operation depends on no change in the journal.
+func independent(body wire.Message) bool {
+	switch body.(type) {
+	case *wire.Release, *wire.ReturnLeases, *wire.ReserveInodes, *wire.RaiseLeases, *wire.GetAllowance, *wire.ReturnLocks:
+		return true
+	}
+	return false
+}
+
+// followsDropped reports whether an operation changes names and has waited for a change that a
+// replay dropped. The unlink that completes a move must not be applied without its link.
+func (t *Tree) followsDropped(body wire.Message, need uint64) bool {
+	if need == 0 {
+		return false
+	}
+	t.leases.mu.Lock()
+	defer t.leases.mu.Unlock()
+	_, names := touched(body)
+	return len(names) > 0 && t.leases.journal.replay.dropped(need)
+}
+
 // neededFor returns the last change that an operation depends on, 0 for none. mu
 // must be held.
 func (j *journal) neededFor(body wire.Message) uint64 {
-	if j.done == j.made {
+	if j.done == j.made || independent(body) {
 		return 0
 	}
 	switch m := body.(type) {
@@ -81,8 +108,6 @@ func (j *journal) neededFor(body wire.Message) uint64 {
 		if !j.inodes[m.Lock.Inode].made {
 			return 0
 		}
-	case *wire.Release, *wire.ReturnLeases, *wire.ReserveInodes, *wire.RaiseLeases, *wire.GetAllowance, *wire.ReturnLocks:
-		return 0
 	}
 	if ino := inodeOf(body); ino != 0 {
 		return j.inodes[ino].last

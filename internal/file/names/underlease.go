@@ -25,7 +25,7 @@ func (t *Tree) maker(cred *ashlar.Cred) *leases {
 	l.mu.Lock()
 	j := &l.journal
 	stuck := len(j.waiting) > wire.JournalMax && t.o.Clock.Now().Sub(j.since) > journalStuck
-	if stuck || len(j.waiting) >= JournalWaiting || len(l.m) >= LeasesMax+8*evictBatch {
+	if stuck || j.replaying() || len(j.lost) >= lostMax || len(j.waiting) >= JournalWaiting || len(l.m) >= LeasesMax+8*evictBatch {
 		l.mu.Unlock()
 		return nil
 	}
@@ -158,6 +158,7 @@ func (t *Tree) noteChange(j *wire.Journaled) {
 	for _, x := range r.seen {
 		e.inodes = append(e.inodes, x.ino)
 	}
+	r.expect(e)
 	r.take()
 	for k := range r.inodes {
 		if x := r.inodes[k].x; x.attr.Nlink == 0 && !t.files.IsOpen(x.ino) {

@@ -37,7 +37,7 @@ func (t *Tables) Grant(o *wire.Operation, reply wire.Message) {
 	}
 	switch r := reply.(type) {
 	case *wire.JournalReply:
-		t.grantMade(o.Session, o.Body.(*wire.Journal), r)
+		t.grantMade(o.Session, wire.JournalOf(o.Body), r)
 	case *wire.Entry:
 		a := r.Attr
 		if _, ok := o.Body.(*wire.AcquireLease); ok {

@@ -101,8 +101,7 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 			return nil, "", &Recall{Inodes: old, Keep: ashlar.LeaseNone}
 		}
 	}
-	_, journal := o.Body.(*wire.Journal)
-	env.Opens = &openFiles{Tables: t, by: o.Session, closed: closedBy(o.Body), leased: journal}
+	env.Opens = &openFiles{Tables: t, by: o.Session, closed: closedBy(o.Body), leased: wire.JournalOf(o.Body) != nil}
 	mode := ashlar.LeaseShared
 	if a, ok := o.Body.(*wire.AcquireLease); ok {
 		mode = a.Mode
@@ -266,21 +265,20 @@ func AsksOf(body wire.Message) (inos []ashlar.Inode, keep ashlar.LeaseMode) {
 
 // closedBy returns the files that whoever asks for a change has not open.
 func closedBy(body wire.Message) map[ashlar.Inode]bool {
-	switch m := body.(type) {
-	case *wire.Remove:
-		if m.Closed != 0 {
-			return map[ashlar.Inode]bool{m.Closed: true}
-		}
-	case *wire.Journal:
-		closed := map[ashlar.Inode]bool{}
-		for k := range m.List {
-			if ino := m.List[k].Closed; ino != 0 {
-				closed[ino] = true
-			}
-		}
-		return closed
+	if m, ok := body.(*wire.Remove); ok && m.Closed != 0 {
+		return map[ashlar.Inode]bool{m.Closed: true}
 	}
-	return nil
+	m := wire.JournalOf(body)
+	if m == nil {
+		return nil
+	}
+	closed := map[ashlar.Inode]bool{}
+	for k := range m.List {
+		if ino := m.List[k].Closed; ino != 0 {
+			closed[ino] = true
+		}
+	}
+	return closed
 }
 
 // Shown returns the files and directories whose attributes an answer tells: those

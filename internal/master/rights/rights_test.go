@@ -22,7 +22,7 @@ func TestEveryKindIsDecided(t *testing.T) {
 	requests := strings.Fields(both + "FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchLeases WatchRecalls")
 	reads := strings.Fields(both + `Outcome FindVolume Lookup GetAttr Readlink Readdir GetXattr GetXattrs ListXattr StatFS GetQuotas Access Open
 		Release GetJournalKinds AcquireLease ReturnLeases TestLock SetLock WaitLock SetName WaitName WatchName`)
-	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal
+	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal Replay
 		GetAllowance Reserve Grow Commit Commits RaiseLeases DelegateLocks ReturnLocks`)
 	w := newWorld(t)
 	for _, k := range wire.Kinds() {

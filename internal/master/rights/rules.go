@@ -79,13 +79,8 @@ var _ = []bool{
 	// The same under leases. Which numbers a journal may give to inodes is for package namespace.
 	allow(inSession, always[*wire.GetJournalKinds]),
 	allow(inSession, func(c *check, m *wire.ReserveInodes) { c.journals(m.Inode) }),
-	allow(inSession, func(c *check, m *wire.Journal) {
-		c.journals()
-		for _, j := range m.List {
-			c.sees(j.Inode, j.Closed)
-			rules[j.Body.Kind()].check(c, j.Body)
-		}
-	}),
+	allow(inSession, (*check).journal),
+	allow(inSession, (*check).replay),
 
 	// Changes of data.
 	allow(inSession, func(c *check, m *wire.GetAllowance) { c.changes(m.Inode) }),
@@ -115,4 +110,26 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.SetName) { c.locks(m.Name, m.Mode) }),
 	allow(inSession, func(c *check, m *wire.WaitName) { c.locks(m.Want.Name, m.Want.Mode) }),
 	allow(inSession, func(c *check, m *wire.WatchName) { c.locks(m.Name, wire.NoLock) }),
+}
+
+// journal checks each change as the operation that it is.
+func (c *check) journal(m *wire.Journal) {
+	c.journals()
+	for _, j := range m.List {
+		c.sees(j.Inode, j.Closed)
+		rules[j.Body.Kind()].check(c, j.Body)
+	}
+}
+
+// replay also keeps a key from probing other volumes with preconditions.
+func (c *check) replay(m *wire.Replay) {
+	c.journal(&m.Journal)
+	for _, x := range m.Expect {
+		for _, n := range x.Names {
+			c.sees(n.Parent, n.Inode)
+		}
+		for _, i := range x.Inodes {
+			c.sees(i.Inode)
+		}
+	}
 }

@@ -8,10 +8,15 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// journal evaluates wire.Journal: one change after the other, each as of its own
-// time and maker. What one is refused is its result. Only a damaged record is an
-// error of all; the caller then takes back what was written.
+// journal evaluates wire.Journal. A refused change does not stop the next one.
 func (o *op) journal(m *wire.Journal) (wire.Message, error) {
+	return o.applyChanges(m, func(k int) (*wire.Entry, error) { return o.journaled(&m.List[k]) })
+}
+
+// applyChanges calls apply for each change in turn, with the time and the user of that change. A
+// refusal is the result of its change. Only a damaged record fails the whole operation, and the
+// caller then takes back what was written.
+func (o *op) applyChanges(m *wire.Journal, apply func(k int) (*wire.Entry, error)) (wire.Message, error) {
 	r := &wire.JournalReply{Results: make([]wire.JournalResult, len(m.List))}
 	env, cred := *o.env, ashlar.Cred{Checked: true}
 	o.env, o.cred, o.done = &env, &cred, true
@@ -22,7 +27,7 @@ func (o *op) journal(m *wire.Journal) (wire.Message, error) {
 		if len(o.note) > 0 {
 			o.note = append(o.note, '\n')
 		}
-		e, err := o.journaled(j)
+		e, err := apply(k)
 		switch kind := ashlar.KindOf(err); {
 		case err == nil:
 		case kind == ashlar.Corrupt || kind == ashlar.IO || kind == ashlar.Other:
@@ -51,9 +56,8 @@ func (o *op) journal(m *wire.Journal) (wire.Message, error) {
 	return r, nil
 }
 
-// journaled evaluates one change of a journal. Since it was made, its maker may
-// have lost its session and others have been there: ashlar.Stale says that it would
-// be made over what they did.
+// journaled evaluates one change of a journal. Clients of releases without wire.Replay also send
+// the changes of a lost session this way, so it checks the few preconditions that a Journal has.
 func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 	var reply wire.Message
 	switch m := j.Body.(type) {

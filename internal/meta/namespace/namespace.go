@@ -177,6 +177,8 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 		reply, err = o.accessed(m)
 	case *wire.Journal:
 		reply, err = o.journal(m)
+	case *wire.Replay:
+		reply, err = o.replay(m)
 	case *wire.ReserveInodes:
 		reply, err = o.reserveInodes(m)
 	case *wire.SetVolume:
