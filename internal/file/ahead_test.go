@@ -97,12 +97,7 @@ func TestWhatWasReadAheadUnderAnotherLeaseIsNotUsed(t *testing.T) {
 	}
 	waitFor(t, "reads ahead", func() bool { return reads.Load() == 18 })
 
-	away.SetFault(func(op string) error {
-		if op == "Commit" {
-			return ashlar.E("commit", ashlar.Timeout, "", nil)
-		}
-		return nil
-	})
+	failCommitsAfterAWrite(away)
 	other := open(t, two, "a", rw)
 	ok(t, other.WriteAt(ctx, bytes.Repeat([]byte{2}, part), 10*step))
 	if err := other.Flush(ctx); !errors.Is(err, ashlar.Timeout) {

@@ -106,6 +106,9 @@ func (i *inode) zero(ctx context.Context, off, n uint64) error {
 			if err != nil {
 				return err
 			}
+			if err := i.announce(ctx, ref); err != nil {
+				return err
+			}
 			if err := i.fs.o.Data.Zero(ctx, ref, start, stop-start); err != nil {
 				return err
 			}
@@ -257,7 +260,7 @@ func (h *Handle) useBoth(ctx context.Context, src *Handle, mode ashlar.LeaseMode
 // copyRange copies through the servers, and what can not be had that way
 // through here. io must be held.
 func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64) error {
-	err := i.withObject(ctx, off, n, true, func(to *Ref) error {
+	err := i.changeObject(ctx, off, n, true, func(to *Ref) error {
 		src.mu.Lock()
 		from := src.known.ref // as it is now: it may have grown with to
 		src.mu.Unlock()
@@ -278,7 +281,7 @@ func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64
 		if err := src.readObject(ctx, p, srcOff); err != nil {
 			return err
 		}
-		err := i.withObject(ctx, off, k, true, func(to *Ref) error { return i.fs.o.Data.WriteAt(ctx, to, p, off, 0) })
+		err := i.changeObject(ctx, off, k, true, func(to *Ref) error { return i.fs.o.Data.WriteAt(ctx, to, p, off, 0) })
 		if err != nil {
 			return err
 		}

@@ -83,7 +83,7 @@ func TestACopyDuringASyncIsSyncedByTheNext(t *testing.T) {
 	}
 }
 
-// Who wrote was lost before his commit, and others have read it: the version is what it was.
+// Who wrote was lost before his commit, and others have read it.
 func TestAnFsyncCoversWhatALostClientWrote(t *testing.T) {
 	c := filetest.New()
 	a, _ := newFS(c)
@@ -91,12 +91,7 @@ func TestAnFsyncCoversWhatALostClientWrote(t *testing.T) {
 	h := create(t, a, "f")
 	ok(t, h.WriteAt(ctx, []byte("first"), 0))
 	ok(t, h.Sync(ctx, false))
-	away.SetFault(func(op string) error {
-		if op == "Commit" {
-			return ashlar.E("commit", ashlar.Timeout, "", nil)
-		}
-		return nil
-	})
+	failCommitsAfterAWrite(away)
 	other := open(t, b, "f", rw)
 	ok(t, other.WriteAt(ctx, []byte("other"), 0))
 	if err := other.Flush(ctx); !errors.Is(err, ashlar.Timeout) {

@@ -220,7 +220,7 @@ func (i *inode) send(ctx context.Context, r *run) {
 	}
 	var err error
 	for try := 1; ; try++ {
-		err = i.withObject(ctx, r.off, uint64(len(r.data)), true, func(ref *Ref) error {
+		err = i.changeObject(ctx, r.off, uint64(len(r.data)), true, func(ref *Ref) error {
 			return i.fs.o.Data.WriteAt(ctx, ref, r.data, r.off, flags)
 		})
 		i.mu.Lock()

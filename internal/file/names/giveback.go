@@ -133,7 +133,7 @@ func (t *Tree) shed(x *Lease, g *giving) {
 			return
 		}
 		if calm && x.begun == begun && !dirty || t.work.Base.Err() != nil {
-			x.mode, g.done = min(x.mode, g.keep), true
+			x.mode, x.announced, g.done = min(x.mode, g.keep), false, true
 			if x.mode == ashlar.LeaseNone {
 				x.forget(l.asks)
 				l.clearNames(x)
@@ -330,7 +330,7 @@ func (t *Tree) LoseLeases() {
 		if g := x.giving; g != nil {
 			close(g.over)
 		}
-		x.mode = ashlar.LeaseNone
+		x.mode, x.announced = ashlar.LeaseNone, false
 		x.giving = &giving{over: make(chan struct{}), lost: end}
 	}
 	l.allVoid = l.asks

@@ -60,6 +60,8 @@ type Lease struct {
 	uses
 	giving *giving // nothing is learnt of the lease meanwhile
 	going  bool    // the file may be being removed: an open asks the leader
+	// announced says that this client has raised the file's version under this exclusive lease.
+	announced bool
 
 	ahead listedAhead
 	order
@@ -206,6 +208,7 @@ func (t *Tree) answered(ctx context.Context, asked uint64, m, reply wire.Message
 	case *wire.Entry:
 		t.learnEntry(asked, r)
 		t.learnNames(m, r)
+		t.leases.learnAnnounced(asked, m, r)
 	case *wire.ReserveReply:
 		t.learnEntry(asked, &r.Entry)
 	case *wire.ReaddirReply:
