@@ -51,6 +51,7 @@ const (
 	KindCounter      Kind = 0x02 // next id of a sort; in every partition
 	KindTime         Kind = 0x03 // last operation time
 	KindMaster       Kind = 0x04 // a master's name and vote by member id
+	KindTerm         Kind = 0x05 // term of a leader -> its first index and nonce
 	KindSession      Kind = 0x10 // a session
 	KindSessionNonce Kind = 0x11 // incarnation and nonce of an open -> session
 	KindResult       Kind = 0x12 // kept result of an operation (I-3)
@@ -170,6 +171,9 @@ func Time() []byte { return make0(KindTime, 0) }
 func Master(id ashlar.MemberID) []byte {
 	return binary.BigEndian.AppendUint64(make0(KindMaster, 8), uint64(id))
 }
+
+// Term is the record that a leader writes when its term begins.
+func Term(term uint64) []byte { return binary.BigEndian.AppendUint64(make0(KindTerm, 8), term) }
 
 // Session is a session's record.
 func Session(id ashlar.SessionID) []byte { return u64key(KindSession, id, 0) }
