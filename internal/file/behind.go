@@ -66,7 +66,7 @@ func (i *inode) mayWait(flags Flags) bool {
 	project := i.known.attr.Project
 	ok := i.known.bare && i.known.attr.Size == 0 && i.unsaved.end <= min(BehindSize, uint64(i.known.ref.Layout.ChunkSize)) && i.known.attr.Nlink > 0
 	i.mu.Unlock()
-	ok = ok && fs.rooms.ample(project)
+	ok = ok && !i.syncsAtClose() && fs.rooms.ample(project)
 	b := &fs.behind
 	b.mu.Lock()
 	defer b.mu.Unlock()

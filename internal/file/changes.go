@@ -102,6 +102,7 @@ func (fs *FS) Remove(ctx context.Context, cred ashlar.Cred, parent ashlar.Inode,
 	a, err := fs.Tree.Remove(ctx, cred, parent, name, dir)
 	if err == nil && a.Nlink == 0 {
 		fs.rooms.gone()
+		fs.unsynced.drop(a.Inode)
 		_ = fs.files.tell(a.Inode) // nobody will open it
 	}
 	return a, err
@@ -126,8 +127,9 @@ func (fs *FS) Rename(ctx context.Context, cred ashlar.Cred, m *wire.Rename) (mov
 			return moved, gone, err
 		}
 	}
-	moved, gone, err = fs.Tree.Rename(ctx, cred, m)
+	moved, gone, err = fs.renameAfterSync(ctx, cred, m)
 	if gone.Inode != 0 {
+		fs.unsynced.drop(gone.Inode)
 		fs.rooms.gone()
 	}
 	return moved, gone, err

@@ -13,22 +13,28 @@ import (
 
 // Clone makes a file that has the data of another as of now; see wire.Clone. What
 // was written here before is in it, and nothing is written here meanwhile: of two
-// writes, one after the other, it never has only the second.
+// writes, one after the other, it never has only the second. The clone is on stable storage
+// when Clone returns.
 func (fs *FS) Clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone) (ashlar.Attr, error) {
-	a, err := fs.clone(ctx, cred, m)
-	if i := fs.files.state(m.Source); err == nil && i != nil {
+	var e wire.Entry
+	if err := fs.clone(ctx, cred, m, &e); err != nil {
+		return ashlar.Attr{}, err
+	}
+	a := fs.files.Take(&e, false)
+	if i := fs.files.state(m.Source); i != nil {
 		// It has another layer now. Its first use would tell, but that may come after servers
 		// have forgotten that there was one before.
 		_ = i.refresh(ctx)
 	}
-	return a, err
+	// Chunkservers of earlier releases freeze a layer without syncing it.
+	return a, fs.unlessNoGrant(fs.syncRef(ctx, &Ref{Object: e.Object, Owner: a.Inode}, a.Size))
 }
 
-func (fs *FS) clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone) (ashlar.Attr, error) {
+func (fs *FS) clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone, e *wire.Entry) error {
 	if m.Replace {
 		a, err := fs.replaced(ctx, cred, m)
 		if err != nil {
-			return ashlar.Attr{}, err
+			return err
 		}
 		if a.Inode != 0 {
 			defer fs.Doubt(a.Inode)
@@ -36,20 +42,20 @@ func (fs *FS) clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone) (ashla
 	}
 	i := fs.files.state(m.Source)
 	if i == nil {
-		return fs.DoEntry(ctx, cred, m)
+		return fs.Do(ctx, cred, m, e)
 	}
 	if err := i.writtenAgain(ctx); err != nil {
-		return ashlar.Attr{}, err
+		return err
 	}
 	if err := i.patched(ctx); err != nil {
-		return ashlar.Attr{}, err
+		return err
 	}
 	i.io.Lock()
 	defer i.io.Unlock()
 	if err := i.writeOut(ctx); err != nil {
-		return ashlar.Attr{}, err
+		return err
 	}
-	return fs.DoEntry(ctx, cred, m)
+	return fs.Do(ctx, cred, m, e)
 }
 
 // replaced returns the file whose data a clone takes the place of, if there is one.

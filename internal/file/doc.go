@@ -36,6 +36,9 @@
 // its session: the same, and every file that had such data reports EIO.
 // Nothing for which Sync returned.
 //
+// With the power of the chunkservers: data that was not synced. FS.Sync and Close sync every
+// file that was written here (syncall.go). Replacing a file syncs its new content (replace.go).
+//
 // # Lock order
 //
 //	inode.io            writers share it, truncation holds it; of two files the lower inode's first

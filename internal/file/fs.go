@@ -1,6 +1,7 @@
 package file
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -71,6 +72,8 @@ type Options struct {
 	WriteBehind bool
 	// SyncNames has the leader make every change of a name nevertheless.
 	SyncNames bool
+	// UnsyncedMax replaces the constant of that name if it is not 0.
+	UnsyncedMax int
 	// Rights are those of the client's key, to which the masters hold it.
 	Rights wire.Rights
 	// Drop has caches above drop n bytes of data from off on, or with 0 all they
@@ -93,6 +96,8 @@ type FS struct {
 	rooms  rooms
 	grants grants
 
+	unsynced unsyncedFiles
+
 	releases releases // guarded by files.mu
 }
 
@@ -105,10 +110,12 @@ func New(o Options) *FS {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	o.WriteBehind = o.WriteBehind && !o.Rights.Squash && !o.Rights.ReadOnly // it would be refused afterwards
+	o.UnsyncedMax = cmp.Or(o.UnsyncedMax, UnsyncedMax)
 	fs := &FS{o: o, work: background.New(o.Clock, o.Timeout), dirty: semaphore.NewWeighted(DirtyMax)}
 	fs.files = files{fs: fs, m: map[ashlar.Inode]*inode{}, untold: map[ashlar.Inode]error{}}
 	fs.releases = releases{fs: fs, telling: map[ashlar.Inode]chan struct{}{}}
 	fs.behind.fs, fs.grants.fs = fs, fs
+	fs.unsynced = unsyncedFiles{fs: fs, m: map[ashlar.Inode]*unsyncedFile{}}
 	fs.nextTerm()
 	t := names.Options{
 		Meta: o.Meta, Data: o.Data, Files: &fs.files, Work: fs.work, Volume: o.Volume, Clock: o.Clock, Logger: o.Logger,
@@ -156,10 +163,10 @@ func (fs *FS) FlushAll(ctx context.Context) error {
 	return first
 }
 
-// Close flushes everything, releases what is open and ends background work.
+// Close syncs everything, releases what is open and ends background work.
 // When ctx ends first, what is left is dropped.
 func (fs *FS) Close(ctx context.Context) error {
-	err := fs.FlushAll(ctx)
+	err := fs.Sync(ctx)
 	fs.grants.giveBackAll(ctx, fs.grants.granted())
 	fs.files.mu.Lock()
 	for ino := range fs.files.m {

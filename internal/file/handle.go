@@ -420,9 +420,7 @@ func (h *Handle) flush(ctx context.Context) (kept, err error) {
 		return h.report(), err
 	}
 	if h.flags&Write != 0 && !h.i.later(ctx, h.flags) {
-		if err = h.i.flush(ctx, false); err == nil {
-			err = h.i.commit(ctx)
-		}
+		err = h.i.writeOutAtClose(ctx)
 	}
 	return h.report(), err
 }
@@ -504,7 +502,7 @@ func (h *Handle) Settled() bool {
 	h.i.mu.Lock()
 	locked := len(h.i.lockers) > 0
 	h.i.mu.Unlock()
-	if locked || h.i.patches.any() {
+	if locked || h.i.patches.any() || h.flags&Write != 0 && h.i.syncsAtClose() {
 		return false
 	}
 	if h.flags&Write == 0 || !h.i.pending() {

@@ -90,6 +90,7 @@ func (i *inode) letGo(flags Flags) {
 	delete(fs.files.m, i.id)
 	i.mu.Lock()
 	i.free()
+	fs.unsynced.keep(i)
 	i.mu.Unlock()
 	fs.files.keepUntold(i)
 	if i.opens.registered {

@@ -242,6 +242,10 @@ func (i *inode) truncate(ctx context.Context, size uint64, set func() (*wire.Ent
 			return err
 		}
 	}
+	was := uint64(ashlar.FileSizeMax) // unless it is known
+	if a, ok := i.fs.Known(i.id); ok {
+		was = a.Size
+	}
 	i.commitMu.Lock()
 	defer i.commitMu.Unlock()
 	e, err := set()
@@ -249,6 +253,7 @@ func (i *inode) truncate(ctx context.Context, size uint64, set func() (*wire.Ent
 		return err
 	}
 	end(true)
+	i.truncated(was, size)
 	i.merge(e, true)
 	return nil
 }

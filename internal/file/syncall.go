@@ -1,0 +1,185 @@
+package file
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/file/background"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const (
+	// UnsyncedMax is the default number of closed files with unsynced data at which the
+	// older half of them is synced in the background. At twice that number a close syncs its own file.
+	UnsyncedMax = 32 << 10
+	// syncsAtOnce is how many files are synced in parallel. The file systems of the
+	// chunkservers commit parallel syncs together.
+	syncsAtOnce = 64
+)
+
+// unsyncedFiles is the closed files whose data this client wrote and did not sync. A file
+// leaves the table when it is synced or deleted, or when its sync fails. Sync reports that failure.
+type unsyncedFiles struct {
+	fs *FS
+
+	mu       sync.Mutex // a leaf; guards what follows
+	m        map[ashlar.Inode]*unsyncedFile
+	added    uint64
+	trimming bool  // the older half is being synced
+	err      error // data was lost or not synced, and Sync has not reported it
+}
+
+// unsyncedFile is an immutable entry of unsyncedFiles.
+type unsyncedFile struct {
+	ref   *Ref
+	size  uint64
+	order uint64
+}
+
+// Sync puts everything that was written or changed through this FS on stable storage, as
+// syncfs(2) does. It reports, once, a failed write that no close or fsync could report.
+func (fs *FS) Sync(ctx context.Context) error {
+	err := fs.FlushAll(ctx)
+	var g errgroup.Group
+	g.SetLimit(syncsAtOnce)
+	for _, i := range fs.files.all() { // first: a file that is closed meanwhile moves to the table
+		g.Go(func() error { return i.syncOwnWrites(ctx) })
+	}
+	return cmp.Or(err, g.Wait(), fs.unsynced.sync(ctx, fs.unsynced.oldestFirst()), fs.unsynced.takeError())
+}
+
+// syncOwnWrites syncs the object if it has unsynced writes of this client.
+func (i *inode) syncOwnWrites(ctx context.Context) error {
+	i.mu.Lock()
+	ref, size, plain := i.known.ref, i.size(), i.stored.plain
+	clean := i.stored.synced == plain
+	i.mu.Unlock()
+	if clean {
+		return nil
+	}
+	if err := i.fs.syncRef(ctx, ref, size); err != nil {
+		return err
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.stored.synced = max(i.stored.synced, plain)
+	return nil
+}
+
+// syncRef syncs the data of a file that need not be open. A deleted file has none.
+func (fs *FS) syncRef(ctx context.Context, ref *Ref, size uint64) error {
+	for pause := background.PauseMin; size > 0; {
+		err := fs.o.Data.Sync(ctx, ref, size)
+		if !errors.Is(err, ashlar.WrongGeneration) {
+			return err
+		}
+		var e wire.Entry // it was truncated or cloned since
+		err = fs.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetAttr{Inode: ref.Owner}, &e)
+		if errors.Is(err, ashlar.Stale) {
+			return nil
+		}
+		if err == nil && e.Object.Layer == ref.Layer && e.Object.Gen == ref.Gen { // that is still in progress
+			err = fs.work.Pause(ctx, &pause)
+		}
+		if err != nil {
+			return err
+		}
+		ref, size = &Ref{Object: e.Object, Owner: ref.Owner}, max(size, e.Attr.Size)
+	}
+	return nil
+}
+
+// keep takes over the unsynced writes of a file whose last handle goes. files.mu and
+// inode.mu must be held.
+func (u *unsyncedFiles) keep(i *inode) {
+	if !i.failed.untold && i.stored.synced == i.stored.plain {
+		return
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if i.failed.untold {
+		u.err = fmt.Errorf("cannot write inode %d after it was closed: %w", i.id, i.failed.last)
+	}
+	if i.stored.synced == i.stored.plain || i.known.attr.Nlink == 0 {
+		return
+	}
+	u.added++
+	u.m[i.id] = &unsyncedFile{ref: i.known.ref, size: i.size(), order: u.added}
+	if len(u.m) > u.fs.o.UnsyncedMax && !u.trimming && u.fs.work.Base.Err() == nil {
+		u.trimming = true
+		u.fs.work.Go(u.trim)
+	}
+}
+
+// drop forgets a file that has lost its last name.
+func (u *unsyncedFiles) drop(ino ashlar.Inode) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	delete(u.m, ino)
+}
+
+// full tells whether files are closed faster than the background syncs them.
+func (u *unsyncedFiles) full() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return len(u.m) >= 2*u.fs.o.UnsyncedMax
+}
+
+// trim syncs the older half. The chunkservers have usually written it back already.
+func (u *unsyncedFiles) trim() {
+	all := u.oldestFirst()
+	_ = u.sync(u.fs.work.Base, all[:(len(all)+1)/2]) // fails only when the FS is closed
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.trimming = false
+}
+
+func (u *unsyncedFiles) oldestFirst() []*unsyncedFile {
+	u.mu.Lock()
+	all := slices.Collect(maps.Values(u.m))
+	u.mu.Unlock()
+	slices.SortFunc(all, func(a, b *unsyncedFile) int { return cmp.Compare(a.order, b.order) })
+	return all
+}
+
+// sync syncs files and removes them from the table. It fails only when ctx ends, and then
+// leaves the remaining files in the table. Other failures are kept for takeError.
+func (u *unsyncedFiles) sync(ctx context.Context, files []*unsyncedFile) error {
+	var g errgroup.Group
+	g.SetLimit(syncsAtOnce)
+	for _, f := range files {
+		g.Go(func() error {
+			ino := f.ref.Owner
+			err := u.fs.syncRef(ctx, f.ref, f.size)
+			if err != nil && ctx.Err() != nil {
+				return fmt.Errorf("cannot sync inode %d: %w", ino, err)
+			}
+			u.mu.Lock()
+			defer u.mu.Unlock()
+			if err != nil {
+				u.err = fmt.Errorf("cannot sync inode %d: %w", ino, err)
+			}
+			if u.m[ino] == f { // otherwise it was written again meanwhile
+				delete(u.m, ino)
+			}
+			return nil
+		})
+	}
+	return g.Wait()
+}
+
+func (u *unsyncedFiles) takeError() error {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	err := u.err
+	u.err = nil
+	return err
+}
