@@ -54,6 +54,7 @@ type device interface {
 	CompareAndWrite(ctx context.Context, old, new []byte, off uint64) (equal bool, err error)
 	Zero(ctx context.Context, off, n uint64) error
 	Sync(ctx context.Context) error
+	SyncOwnWrites(ctx context.Context) error
 	Data(ctx context.Context, off, n uint64) ([][2]uint64, error)
 	Ended() <-chan struct{}
 
@@ -334,7 +335,7 @@ func (i *Image) Object() uint64 {
 	return uint64(i.inode)
 }
 
-// Close waits for writes under way and gives the image up. When ctx ends first it is this
+// Close syncs what was written, waits for writes under way and gives the image up. When ctx ends first it is this
 // client's still: it is given up as soon as they have ended and a master answers, since the
 // session may go on, and Close can be called again to hear of it.
 func (i *Image) Close(ctx context.Context) error {
@@ -342,7 +343,8 @@ func (i *Image) Close(ctx context.Context) error {
 		i.closed = make(chan struct{})
 		go func() {
 			defer close(i.closed)
-			i.outcome = i.close(context.WithoutCancel(ctx))
+			synced := i.d.SyncOwnWrites(ctx) // an image that cannot be synced is still given up
+			i.outcome = errors.Join(synced, i.close(context.WithoutCancel(ctx)))
 		}()
 	})
 	select {
