@@ -199,8 +199,9 @@ func (c *Client) lost() {
 	}
 }
 
-// Close flushes what is buffered and ends the session. When ctx ends first,
-// the rest is lost.
+// Close puts everything that was written through the client on stable storage, and ends the
+// session. When ctx ends first, it fails: data that is still buffered is lost, and data that
+// has reached the chunkservers is left to their write-back.
 func (c *Client) Close(ctx context.Context) error {
 	var first error
 	for _, i := range c.openImages() {

@@ -39,6 +39,10 @@ var (
 // Name returns the volume's name.
 func (v *Volume) Name() string { return v.fs.Volume().Name }
 
+// Sync puts everything that was written to the volume through v on stable storage, whether the
+// files are open or closed, as syncfs(2) does. Client.Close does that for all volumes.
+func (v *Volume) Sync() error { return pathError("sync", v.Name(), v.fs.Sync(v.ctx)) }
+
 // WithContext returns the same volume with calls that end with ctx.
 func (v *Volume) WithContext(ctx context.Context) *Volume {
 	w := *v

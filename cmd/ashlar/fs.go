@@ -87,8 +87,8 @@ type files struct {
 // fileTimeout is how long the cluster may take to be found.
 const fileTimeout = 15 * time.Second
 
-// files runs fn with a session. The session ends when fn is done, and what is
-// buffered is written.
+// files runs fn with a session. When fn is done, the data that it wrote is synced and the
+// session ends.
 func (g *global) files(ctx context.Context, fn func(*files) error) (err error) {
 	conf, usual, err := g.clientConfig()
 	if err != nil {
@@ -107,7 +107,14 @@ func (g *global) files(ctx context.Context, fn func(*files) error) (err error) {
 			err = cerr
 		}
 	}()
-	return fn(&files{c: c, usual: usual, volumes: map[string]*client.Volume{}})
+	f := &files{c: c, usual: usual, volumes: map[string]*client.Volume{}}
+	err = fn(f)
+	for _, v := range f.volumes {
+		if err == nil { // this may take longer than Close waits
+			err = v.WithContext(ctx).Sync()
+		}
+	}
+	return err
 }
 
 // volume opens the volume of a path.

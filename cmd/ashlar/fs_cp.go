@@ -35,6 +35,7 @@ volume is VOLUME:/path. With more than one FROM, or if TO is a directory, what
 is copied goes into it.
 
 Modes are kept; -a also keeps owners, times and symbolic links and implies -r.
+Copies in a volume are on stable storage when the command succeeds.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs cp ./report.pdf main:/docs/

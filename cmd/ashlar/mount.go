@@ -67,14 +67,14 @@ func newMountCmd(g *global) *cobra.Command {
 addresses; without it (":VOLUME", or "VOLUME") the usual cluster is meant. The
 command returns when the volume is mounted, and a process in the background
 serves it until it is unmounted (umount DIR) or gets SIGTERM or SIGINT: then it
-flushes, unmounts and ends; a second signal ends it at once.
+unmounts, syncs and ends; a second signal ends it at once.
 
 A mount waits for a cluster that is away for as long as it takes; with soft,
 requests fail after the time-out (ETIMEDOUT, or EIO for buffered data). df tells
 what it told last.
 
-After umount DIR the process goes on by itself until all that was written and closed is on
-the cluster. To end it before that loses it, but nothing that was synced. umount -c DIR
+After umount DIR the process continues until everything that was written is on stable
+storage. Killing it before then may lose data that was not synced. umount -c DIR
 waits for the end of the process, as systemd does when it unmounts, and umount DIR of what
 was mounted with _netdev. If programs wait for the cluster, umount says that the mount is
 busy; umount -f DIR gives up what they wait for: they get an error, and what they had not
@@ -252,7 +252,7 @@ func serveMount(ctx context.Context, g *global, o *mountOptions, conf client.Con
 		log.Warn("unmounted; what was written last waits for the cluster, and is lost if this process is killed, or gets SIGTERM twice", "pid", os.Getpid())
 	})
 	defer late.Stop()
-	err = fs.FlushAll(context.Background()) // for as long as it takes
+	err = fs.Sync(context.Background()) // for as long as it takes
 	last, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	return errors.Join(err, c.Close(last))

@@ -107,6 +107,7 @@ func (f *filesystem) mountOptions() *fuse.MountOptions {
 		ExtraCapabilities: fuse.CAP_ATOMIC_O_TRUNC | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_ASYNC_DIO |
 			fuse.CAP_READDIRPLUS_AUTO | fuse.CAP_DIRECT_IO_ALLOW_MMAP |
 			fuse.CAP_HANDLE_KILLPRIV_V2 | // without it every write asks for a file capability first
+			capSyncFS |
 			fuse.CAP_DONT_MASK | fuse.CAP_SETXATTR_EXT, // lists of directories, not the umask, make modes
 		EnableAcl:         true,
 		DirectMountStrict: f.direct,

@@ -78,6 +78,7 @@ const (
 	opInterrupt   = 36
 	opBatchForget = 42
 	opReadDirPlus = 44
+	opSyncFS      = 50
 	opStatx       = 52
 )
 
@@ -267,6 +268,9 @@ func (d *requests) answer(r *request) {
 		in := (*fuse.ReadIn)(unsafe.Pointer(h))
 		n, status := d.f.read(in, r.payload(in.Size))
 		d.reply(r, n, status)
+		return
+	case opSyncFS: // the library has no handler for it
+		d.reply(r, 0, d.f.syncFS())
 		return
 	case opReadDir, opReadDirPlus:
 		size = (*fuse.ReadIn)(unsafe.Pointer(h)).Size

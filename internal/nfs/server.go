@@ -154,12 +154,22 @@ func (s *Server) volume(ctx context.Context, name string) (*file.FS, error) {
 // Listen serves clients of a listener until ctx ends, and closes it.
 func (s *Server) Listen(ctx context.Context, ln net.Listener) error { return s.rpc.Serve(ctx, ln) }
 
-// Close leaves all clients to other gateways.
+// Close leaves all clients to other gateways, and syncs the data that they have not committed.
 func (s *Server) Close(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, closeMax)
+	leaving, cancel := context.WithTimeout(ctx, closeMax)
 	defer cancel()
-	s.host.Close(ctx)
+	s.host.Close(leaving)
 	s.v3.callbacks.close()
+
+	syncing, cancel := context.WithTimeout(ctx, syncMax)
+	defer cancel()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, fs := range s.volumes {
+		if err := fs.Sync(syncing); err != nil {
+			s.slog.Warn("cannot sync uncommitted NFS writes before stopping; clients will send them again", "volume", fs.Volume().Name, "err", err)
+		}
+	}
 }
 
 // Epoch implements oncrpc.Epocher.

@@ -20,6 +20,8 @@ const (
 	lookAgain = 10 * time.Second
 	// closeMax is how long it is waited for that clients are left to other gateways.
 	closeMax = 2 * time.Second
+	// syncMax is how long a gateway that stops waits for the sync of uncommitted writes.
+	syncMax = 3 * time.Second
 )
 
 // Config is what a gateway serves NFS by.
