@@ -258,12 +258,24 @@ func (d *Device) on(ctx context.Context, f func(*object.Ref) error) error {
 	return err
 }
 
+// outcomeRetries is how often a write with an unknown outcome is repeated.
+const outcomeRetries = 3
+
 // repeat goes on with a request that has failed: if the object's generation was
-// raised, with the object as it is now (I-10).
+// raised, with the object as it is now (I-10). It also repeats a write whose outcome
+// the chunkservers cannot tell, as after a power loss. The write was not acknowledged
+// yet and the device still owns the image, so writing it again is safe.
 func (d *Device) repeat(ctx context.Context, err error, do func(*object.Ref) error) error {
-	for {
+	for unknown := 0; ; {
 		if d.ctx.Err() != nil {
 			return context.Cause(d.ctx)
+		}
+		if errors.Is(err, ashlar.OutcomeUnknown) && unknown < outcomeRetries {
+			unknown++
+			if err = do(d.ref.Load()); err == nil {
+				return nil
+			}
+			continue
 		}
 		if !errors.Is(err, ashlar.WrongGeneration) {
 			return err

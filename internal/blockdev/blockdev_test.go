@@ -471,3 +471,32 @@ func TestAWriteThatWaitsForItsLeaseIsToldThatTheImageIsLost(t *testing.T) {
 		}
 	}
 }
+
+// unsure is chunkservers that cannot tell the outcome of some writes.
+type unsure struct {
+	*disk
+	refusals int
+}
+
+func (u *unsure) WriteAt(ctx context.Context, ref *object.Ref, p []byte, off uint64, flags uint32) error {
+	if u.refusals > 0 {
+		u.refusals--
+		return ashlar.OutcomeUnknown
+	}
+	return u.disk.WriteAt(ctx, ref, p, off, flags)
+}
+
+// After a power loss, chunkservers refuse the first retried write of an older session.
+func TestAWriteWithAnUnknownOutcomeIsRepeated(t *testing.T) {
+	u := &unsure{disk: newDisk(1 << 20), refusals: outcomeRetries}
+	v := u.device(Options{})
+	v.o.Data = u
+	want := bytes.Repeat([]byte{1}, 512)
+	if err := v.WriteAt(t.Context(), want, 0, true); err != nil || !bytes.HasPrefix(u.data, want) {
+		t.Errorf("the write was not repeated: %v", err)
+	}
+	u.refusals = outcomeRetries + 1
+	if err := v.WriteAt(t.Context(), want, 0, true); !errors.Is(err, ashlar.OutcomeUnknown) {
+		t.Errorf("got %v, want the error after the last retry", err)
+	}
+}
