@@ -97,6 +97,8 @@ type Config struct {
 	// SnapshotThresholdBytes is the size of the log at which it is cut; 0
 	// means consensus's default.
 	SnapshotThresholdBytes int64
+	// SegmentBytes is the size of a log segment; 0 means consensus's default.
+	SegmentBytes int64
 	// CacheBytes bounds the store's cache; 0 means kv.CacheDefault.
 	CacheBytes int64
 	// Tables is how many files of the store are kept open; 0 means kv.TablesDefault.
@@ -252,7 +254,7 @@ func (m *Master) boot(id *identity) error {
 		TickInterval: m.cfg.ConsensusTick, ElectionTicks: m.cfg.ElectionTicks,
 		Bootstrap: id.First, Transport: m.trans, Machine: (*machine)(m),
 		MembersChanged: m.membersChanged, Dropped: m.dropped,
-		SnapshotThresholdBytes: m.cfg.SnapshotThresholdBytes, Logger: m.log,
+		SnapshotThresholdBytes: m.cfg.SnapshotThresholdBytes, SegmentBytes: m.cfg.SegmentBytes, Logger: m.log,
 	})
 	if err != nil {
 		return err
