@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net"
+	"path"
 	"slices"
 	"strings"
 
@@ -125,20 +127,27 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 	})
 }
 
-// exportable refuses what is no directory.
+// exportable refuses a path that is not a directory, or that leads through a symbolic link.
 func exportable(ctx context.Context, f *files, r remote) error {
 	v, err := f.volume(ctx, r)
 	if err != nil {
 		return err
 	}
-	fi, err := v.Lstat(r.name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return hintf(err, "make it first: `mkdir` on a mount of volume %s", r.volume)
+	dir := "."
+	for name := range strings.SplitSeq(r.name, "/") {
+		dir = path.Join(dir, name)
+		switch fi, err := v.Lstat(dir); {
+		case errors.Is(err, fs.ErrNotExist):
+			return hintf(err, "make it first: `mkdir` on a mount of volume %s", r.volume)
+		case err != nil:
+			return err
+		case fi.Mode().Type() == fs.ModeSymlink:
+			return hintf(ashlar.E("export", ashlar.NotDir, r.text, fmt.Errorf("%s:/%s is a symbolic link", r.volume, dir)), "give the path that the link points to")
+		case !fi.IsDir():
+			return ashlar.E("export", ashlar.NotDir, r.text, nil)
+		}
 	}
-	if err == nil && !fi.IsDir() {
-		err = ashlar.E("export", ashlar.NotDir, r.text, nil)
-	}
-	return err
+	return nil
 }
 
 // mountLine is how a client with a rule mounts an export.

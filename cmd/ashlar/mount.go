@@ -111,6 +111,8 @@ Options for -o, separated by commas:
                     device files, setuid programs and file capabilities, programs,
                     or symbolic links have no effect. nodev and nosuid always hold
                     if it is not root who mounts
+  denylinks=FILE    refuse symbolic links whose names match a line of FILE, which
+                    holds shell patterns and may change; SMB gateways use this
   nofail            a cluster or volume that is not there is no failure
   remount           change the options ro to nosymfollow of a mount, but for sync
                     and dirsync of names; what else is given stays as it was

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -78,6 +80,10 @@ func (o *mountOptions) finish() error {
 			o.fuse.EntryTimeout, err = seconds(value)
 		case "noallow_other":
 			o.fuse.OwnerOnly = true
+		case "denylinks":
+			if o.fuse.DenyLinks = value; !filepath.IsAbs(value) {
+				err = errors.New("want the absolute path of a file")
+			}
 		case "closesync":
 			o.fuse.CloseSync = true
 		case "namesync":

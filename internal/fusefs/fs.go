@@ -31,6 +31,9 @@ type Options struct {
 	AccessTimes AccessTimes
 	// OwnerOnly refuses users other than the one who mounts.
 	OwnerOnly bool
+	// DenyLinks names a local file with one pattern of path.Match per line, or is empty. Looking up a
+	// symbolic link whose name matches a pattern fails with EACCES.
+	DenyLinks string
 	// CloseSync has close(2) of what is open for writing do what fsync(2) does.
 	CloseSync bool
 	// NameSync has a change of a name or of attributes be durable when it returns. With CloseSync the

@@ -35,12 +35,19 @@ func (f *filesystem) entry(by *fuse.InHeader, op string, dir ashlar.Inode, name 
 	if err != nil {
 		return f.unnamed(by, op, err)
 	}
+	checked := a.Type == ashlar.TypeSymlink && f.o.DenyLinks != ""
+	if checked && op == "lookup" && f.deniesLink(name) {
+		return fuse.EACCES
+	}
 	f.fs.Shown(&a)
 	out.NodeId, out.Generation = f.node(a.Inode), uint64(a.Gen)
 	fill(&out.Attr, &a)
 	v := f.fs.View()
 	out.SetAttrTimeout(f.keepNewAttr(v, &a))
-	d := f.keepName(v, dir, name, &a)
+	var d time.Duration
+	if !checked { // otherwise every path walk has to look the link up again
+		d = f.keepName(v, dir, name, &a)
+	}
 	if d == 0 {
 		f.former.note(a.Inode, place{dir, name})
 	}

@@ -85,7 +85,9 @@ func (h *head) findDirs(shares []client.Share) error {
 	case r := <-h.finding.DoChan("", func() (_ any, lacks error) {
 		for _, s := range shares {
 			info, err := os.Stat(sharePath(&s))
-			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ESTALE) || err == nil && !info.IsDir() {
+			if errors.Is(err, syscall.EACCES) { // root is refused nothing but a denied link
+				lacks = errors.Join(lacks, fmt.Errorf("share %s is closed because %s or one of its parents is a symbolic link: restore the directory, or `ashlar share remove`", s.Name, s.Source()))
+			} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ESTALE) || err == nil && !info.IsDir() {
 				lacks = errors.Join(lacks, fmt.Errorf("share %s has no directory %s: make it, or `ashlar share remove`", s.Name, s.Source()))
 			}
 		}
@@ -103,6 +105,9 @@ func (h *head) applyShares(ctx context.Context, shares []client.Share) error {
 	if err != nil {
 		return err
 	}
+	if err := h.denyLinks(shares); err != nil {
+		return err
+	}
 	if text := smbConf(h.server, shares, extra); text != h.files[confFile] {
 		if err := h.reload(ctx, text); err != nil {
 			return err
@@ -116,6 +121,10 @@ func (h *head) applyShares(ctx context.Context, shares []client.Share) error {
 		}
 	}
 	h.shares = shares
+	clear(h.protected) // the next call of denyLinks drops the paths of closed shares
+	for _, s := range shares {
+		h.protected[s.Source()] = s
+	}
 	for volume, m := range h.mounts {
 		if !slices.ContainsFunc(shares, func(s client.Share) bool { return s.Volume == volume }) {
 			m.stop()

@@ -26,6 +26,8 @@ const (
 	volumesDir = runDir + "/volumes"
 	barredDir  = runDir + "/barred" // see guesses
 	viewsDir   = runDir + "/views"  // the volumes once more, read-only
+
+	deniedLinksDir = runDir + "/denied-links" // see denyLinks
 )
 
 // Sockets are where Samba has them by itself, so that ctdb(1) and libnss_winbind find them.

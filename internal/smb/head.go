@@ -52,12 +52,14 @@ type head struct {
 	accounts map[string]uint32
 	admitted map[string]uint32 // accounts that may have sessions
 	edition  string
+	// protected has the shares in whose paths symbolic links are denied, by source.
+	protected map[string]client.Share
 }
 
 func newHead(s *Service) *head {
 	return &head{
 		Service: s, session: s.cluster.Session(), server: s.wanted.Load().Server,
-		mounts: map[string]*mount{}, files: map[string]string{}, admitted: map[string]uint32{},
+		mounts: map[string]*mount{}, files: map[string]string{}, admitted: map[string]uint32{}, protected: map[string]client.Share{},
 	}
 }
 

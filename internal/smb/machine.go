@@ -24,7 +24,7 @@ func claimMachine(ctx context.Context, domain bool) (*os.File, error) {
 	if err := installed(domain); err != nil {
 		return nil, err
 	}
-	if err := openDirs(filepath.Dir(runDir), runDir, volumesDir, viewsDir); err != nil {
+	if err := openDirs(filepath.Dir(runDir), runDir, volumesDir, viewsDir, deniedLinksDir); err != nil {
 		return nil, err
 	}
 	f, err := os.OpenFile(runDir+"/claim", os.O_CREATE|os.O_RDWR, 0o600)

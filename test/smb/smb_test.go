@@ -15,6 +15,7 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("who may", whoMay)
 	s.run("who may no more", whoMayNoMore)
 	s.run("rules", rules)
+	s.run("symbolic links", symbolicLinks)
 	s.run("wrong passwords", wrongPasswords)
 	s.run("strangers", strangers)
 	s.run("an open document", openDocument)

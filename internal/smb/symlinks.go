@@ -1,0 +1,51 @@
+package smb
+
+import (
+	"errors"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// Samba trusts the path of a share. It resolves symbolic links in that path when a client connects, and the
+// kernel resolves them again for later requests and for previous versions. Users of a volume can replace any
+// directory of the path with a link at any moment, so no check ahead of time is enough.
+//
+// The gateway's mount therefore refuses to look up a link that has the name of one of these directories. The
+// rule ignores where the link is: a rule by location could be evaded by renaming a parent during a path walk.
+
+// deniedLinksFile is the value of the mount option denylinks for a volume.
+func deniedLinksFile(volume string) string { return filepath.Join(deniedLinksDir, volume) }
+
+// denyLinks protects the paths of shares, in addition to the paths that Samba may still be serving.
+func (h *head) denyLinks(shares []client.Share) (err error) {
+	for _, s := range shares {
+		h.protected[s.Source()] = s
+	}
+	for volume, patterns := range deniedLinks(slices.Collect(maps.Values(h.protected))) {
+		err = errors.Join(err, h.write(deniedLinksFile(volume), patterns, 0o600))
+	}
+	return err
+}
+
+var quotePattern = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+
+// deniedLinks returns the content of deniedLinksFile for each volume that has a share.
+func deniedLinks(shares []client.Share) map[string]string {
+	patterns := map[string][]string{}
+	for _, s := range shares {
+		patterns[s.Volume] = append(patterns[s.Volume], client.SnapshotsDir, "@GMT-*")
+		for name := range strings.FieldsFuncSeq(s.Path, func(r rune) bool { return r == '/' }) {
+			patterns[s.Volume] = append(patterns[s.Volume], quotePattern.Replace(name))
+		}
+	}
+	files := map[string]string{}
+	for volume, list := range patterns {
+		slices.Sort(list)
+		files[volume] = strings.Join(slices.Compact(list), "\n") + "\n"
+	}
+	return files
+}
