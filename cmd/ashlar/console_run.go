@@ -115,7 +115,7 @@ func flagField(c *cobra.Command, flag *pflag.Flag) console.Field {
 		f.Choices = []string{"true", "false"}
 	case flag.Value.Type() == "bool":
 		f.Switch = true
-	case !set && !slices.Contains([]string{"0", "0s", "-1", "[]"}, flag.DefValue):
+	case !set && !slices.Contains([]string{"0", "0s", "-1"}, flag.DefValue):
 		f.Default = flag.DefValue
 	}
 	return f

@@ -42,11 +42,6 @@ What it may do never changes: make another, and revoke this one.
   ashlar key create ops --admin --output ~/ashlar.toml`,
 		Args: args(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, names []string) error {
-			for flag, values := range map[string][]string{"volume": o.volumes, "images": o.images, "from": o.from} {
-				if c.Flags().Changed(flag) && len(values) == 0 { // by a variable that is not set: none would mean all
-					return usagef("--%s is empty", flag)
-				}
-			}
 			if err := o.check(names[0]); err != nil {
 				return err
 			}

@@ -139,6 +139,7 @@ Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 	)
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
 	root.AddCommand(newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
+	checkFlagValues(root)
 	return root
 }
 

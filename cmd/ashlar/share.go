@@ -53,6 +53,9 @@ Samba lets a share have one of two things, --mode:
 				if !ok {
 					return usagef("--option %q: want NAME=VALUE", o)
 				}
+				if strings.Trim(value, " \t,;\"") == "" { // Samba reads each of these as an empty list
+					return usagef("--option %q: the value is empty (is a shell variable unset?)", o)
+				}
 				name, _ = client.ShareOption(name)
 				s.Options[name] = value
 			}

@@ -50,7 +50,7 @@ func (o *lunOptions) addFlags(c *cobra.Command) {
 	f.Uint64Var(&o.PerInitiator.IOPS, "initiator-iops", 0, "commands a second of each initiator")
 	f.StringVar(&o.eachBandwidth, "initiator-bandwidth", "", "bytes a second of each initiator")
 	f.DurationVar(&o.eachBurst, "initiator-burst", 0, "how long's worth of each may go through at once after a rest")
-	f.StringSliceVar(&o.allow, "allow", nil, "only for these of those who may use the target; as in target acl")
+	f.StringSliceVar(&o.allow, "allow", nil, "only for these of those who may use the target, as in target acl; ALL lifts the restriction")
 	f.StringArrayVar(&o.params, "param", nil, "KEY=VALUE, a parameter by tgt's name, as optimal_xfer_len=128; repeat for more")
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -131,7 +132,11 @@ that is called ` + name + ` does the same.
 		Example:            strings.TrimRight(examples, "\n"),
 		DisableFlagParsing: true,
 		RunE: func(c *cobra.Command, a []string) error {
-			if code := runTgt(c.Context(), g, name, g.takeCluster(a)); code != 0 {
+			a, err := takeCluster(c.Root().PersistentFlags(), a)
+			if err != nil {
+				return usagef("%v", err)
+			}
+			if code := runTgt(c.Context(), g, name, a); code != 0 {
 				return exitError{code, errSaid}
 			}
 			return nil
@@ -141,17 +146,17 @@ that is called ` + name + ` does the same.
 
 // takeCluster takes --cluster from the front of arguments: cobra leaves also what stands
 // before its name to a command that reads its options itself.
-func (g *global) takeCluster(a []string) []string {
-	for len(a) > 0 {
+func takeCluster(flags *pflag.FlagSet, a []string) (rest []string, err error) {
+	for len(a) > 0 && err == nil {
 		value, ok := strings.CutPrefix(a[0], "--cluster=")
 		switch {
 		case ok:
-			g.cluster, a = value, a[1:]
+			err, a = flags.Set("cluster", value), a[1:]
 		case a[0] == "--cluster" && len(a) > 1:
-			g.cluster, a = a[1], a[2:]
+			err, a = flags.Set("cluster", a[1]), a[2:]
 		default:
-			return a
+			return a, nil
 		}
 	}
-	return a
+	return a, err
 }

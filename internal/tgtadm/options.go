@@ -241,6 +241,10 @@ func (r *request) take(g given) error {
 		return number(g, &r.sid)
 	case 'c':
 		return number(g, &r.cid)
+	case 'I', 'Q', 'u', 'p', 'P': // these can restrict access
+		if strings.TrimSpace(g.value) == "" || strings.ContainsAny(g.value, "\r\n") {
+			return usage{text: fmt.Sprintf("option '-%c' has an empty value or a line break in its value", g.short), code: einval}
+		}
 	case 'C', 'H', 'B', 'y':
 		return number(g, new(int64))
 	case 'F':
