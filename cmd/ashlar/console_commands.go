@@ -113,7 +113,7 @@ var offers = map[string]offer{
 	"image flatten":           {grant: changes},
 	"image info":              {grant: shows, noFile: true},
 	"image list":              {grant: shows},
-	"image own":               {grant: operates, flags: "auto"},
+	"image own":               {grant: operates, noFile: true, flags: "auto"},
 	"image rename":            {grant: changes},
 	"image resize":            {grant: changes, flags: "shrink"},
 	"image snapshot create":   {grant: operates, noFile: true},

@@ -104,6 +104,7 @@ func TestConsoleCommandsLeaveFilesAlone(t *testing.T) {
 		{console.Call{Name: "quota get", Args: []string{dir + "/missing"}}, "write VOLUME:/path"},
 		{console.Call{Name: "why", Args: []string{dir}}, "say what"},
 		{console.Call{Name: "why", Args: []string{"image", "main:/private"}}, "nothing of files"},
+		{console.Call{Name: "image own", Args: []string{"main:/private", "n1"}}, "nothing of files"},
 		{console.Call{Name: "image info", Args: []string{"main:/private"}}, "nothing of files"},
 	} {
 		if err := (consoleCommands{}).Run(t.Context(), c.call, &console.Output{}); err == nil || !strings.Contains(err.Error(), c.want) {
