@@ -31,9 +31,9 @@ func (g *global) readFile(file string, limit int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, limit+1))
 }
 
-// fileSecret finds the secrets of a targets.conf or keepalived.conf, also in lines that are broken.
+// fileSecret finds the secrets of a keepalived.conf, also in lines that are broken.
 // Shorter ones would be found in any message.
-var fileSecret = regexp.MustCompile(`(?i)(?:(?:incoming|outgoing)(?:discovery)?user[\s="]+\S+|auth_pass)[\s\\"]+([^\s"<]{4,})`)
+var fileSecret = regexp.MustCompile(`(?i)auth_pass[\s\\"]+([^\s"<]{4,})`)
 
 // withoutSecrets takes those of files out of an error, which may quote a line that it cannot read.
 func withoutSecrets(said string, files map[string][]byte) string {

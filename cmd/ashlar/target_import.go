@@ -33,7 +33,8 @@ before anything is copied. Each target is served as soon as its disks are there.
 command is broken off, the same one goes on; targets that are there are left alone.
 
 An image is called for its target and LUN. A backing-store that is POOL/IMAGE or
-VOLUME:/path is served as it is.
+VOLUME:/path is served as it is. An unknown option is an error, because it may be a
+misspelled restriction.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  systemctl disable --now tgt && ashlar target import /etc/tgt/targets.conf
@@ -60,6 +61,9 @@ func (g *global) readHost(file, pool string) (*tgtadm.Config, error) {
 
 func runTargetImport(ctx context.Context, g *global, file, pool string) error {
 	conf, err := g.readHost(file, pool)
+	if err == nil {
+		err = conf.Unknown()
+	}
 	if err != nil {
 		return exitError{exitUsage, err}
 	}

@@ -123,8 +123,9 @@ type parser struct {
 	files files
 	read  int             // bytes so far
 	seen  map[string]bool // files so far
-	errs  []error
+	errs  []confError
 	warnings
+	secrets secrets
 }
 
 // warnings are what a reader should know of, and what stops nobody.
@@ -136,13 +137,12 @@ func (w *warnings) warnf(at, format string, a ...any) {
 	}
 }
 
-// parseConf reads a file and what it includes. All errors are returned at once,
-// each with its line.
-func parseConf(f files, name string) ([]*entry, warnings, error) {
+// parseConf reads a file and what it includes. The parser has all errors, each with its line.
+func parseConf(f files, name string) ([]*entry, *parser) {
 	p := &parser{files: f, seen: map[string]bool{}}
 	top := &entry{}
 	p.file(top, name, 0)
-	return top.entries, p.warnings, errors.Join(p.errs...)
+	return top.entries, p
 }
 
 func (p *parser) failf(at, format string, a ...any) {
@@ -173,6 +173,7 @@ func (p *parser) file(into *entry, name string, depth int) {
 		p.failf(name, "%v", err)
 		return
 	}
+	p.secrets.collect(text)
 	open := []*entry{into}
 	for _, l := range p.lines(name, text) {
 		at := fmt.Sprintf("%s:%d", name, l.number)
@@ -265,7 +266,7 @@ func (p *parser) line(in *entry, at, text, file string, depth int) {
 	e := newEntry(at, name, value)
 	optional := e.key == confIncludeKey+"optional"
 	switch {
-	case value == "":
+	case value == "", strings.HasPrefix(e.key, "initiator-") && strings.Trim(value, " \t,") == "": // no rule admits everybody
 		p.failf(at, "option %s has a missing value", name)
 	case strings.HasPrefix(value, "<<"):
 		p.failf(at, "the value of %s stands on its own line here, not in those that follow", name)

@@ -26,14 +26,14 @@ type Config struct {
 	// the same on every host. Otherwise it has names that no other disk has.
 	AsTgt bool
 
-	unknown []error // options and blocks that tgt does not know either
+	unknown error // options and blocks that tgt does not know either
 
 	warnings
 	warned int // of them: what was found by reading
 }
 
 // Unknown is the error of whoever wants no option passed over: a misspelt rule lets everybody in.
-func (f *Config) Unknown() error { return errors.Join(f.unknown...) }
+func (f *Config) Unknown() error { return f.unknown }
 
 // Warnings are what is passed over, or means something else than people may think; each begins
 // with its file and line. Apply may add to them.
@@ -85,15 +85,17 @@ func readConfig(f files, file string) (*Config, error) { return readHost(f, file
 
 // readHost has images of a pool in the place of a host's disks, or refuses these without one.
 func readHost(f files, file, pool string) (*Config, error) {
-	entries, warned, err := parseConf(f, file)
-	r := &reader{pool: pool, conf: &Config{accounts: map[string]confAccount{}}, warnings: warned, places: map[string]string{}}
-	if err != nil {
-		r.errs = append(r.errs, err)
-	}
+	entries, p := parseConf(f, file)
+	r := &reader{pool: pool, conf: &Config{accounts: map[string]confAccount{}}, errs: p.errs, warnings: p.warnings, places: map[string]string{}}
 	r.global(entries)
-	r.conf.warnings, r.conf.warned = r.warnings, len(r.warnings)
+	hide := p.secrets.redactor()
+	for _, w := range r.warnings {
+		at, what, _ := strings.Cut(w, ": ")
+		r.conf.warnings = append(r.conf.warnings, at+": "+hide.Replace(what))
+	}
+	r.conf.warned, r.conf.unknown = len(r.warnings), redact(hide, r.unknowns)
 	r.conf.numberAsTgt()
-	return r.conf, errors.Join(r.errs...)
+	return r.conf, redact(hide, r.errs)
 }
 
 // reader gives entries their meaning.
@@ -101,8 +103,9 @@ type reader struct {
 	conf   *Config
 	pool   string            // of images that take the place of disks, or ""
 	places map[string]string // of targets, by name
-	errs   []error
+	errs   []confError
 	warnings
+	unknowns []confError
 }
 
 func (r *reader) fail(at string, err error) {
@@ -147,7 +150,11 @@ func (r *reader) global(entries []*entry) {
 			if on, err := parseSwitch(e.value); on || err != nil {
 				r.warnf(e.at, "no iSNS server is told of targets")
 			}
-		case strings.HasPrefix(e.key, "isns") || slices.Contains(passedOver, e.key):
+		case e.key == "isnsaccesscontrol":
+			if on, err := parseSwitch(e.value); on || err != nil {
+				r.failf(e.at, "%s restricts access, and Ashlar does not use iSNS: give each target initiator-name lines, and remove this line", e.name)
+			}
+		case e.key == "isnsserverip" || e.key == "isnsserverport" || slices.Contains(passedOver, e.key):
 		default:
 			r.unknown(e, "there is no option %s outside of <target NAME>", globalOptions)
 		}
@@ -159,7 +166,7 @@ func (r *reader) global(entries []*entry) {
 func (r *reader) unknown(e *entry, what string, there []string) {
 	why, other := fmt.Sprintf(what, e.name), meant(e.key, there)
 	r.warnf(e.at, "%s: it is passed over%s", why, other)
-	r.conf.unknown = append(r.conf.unknown, confError{e.at, why + other})
+	r.unknowns = append(r.unknowns, confError{e.at, why + other})
 }
 
 // optionLenMax is the longest name that another may be meant by.
