@@ -13,6 +13,10 @@ import (
 // space now, which is not set aside. The file grows to hold the range unless
 // keep is set.
 func (h *Handle) Allocate(ctx context.Context, off, n uint64, keep bool) error {
+	return h.retrying(ctx, func() error { return h.allocate(ctx, off, n, keep) })
+}
+
+func (h *Handle) allocate(ctx context.Context, off, n uint64, keep bool) error {
 	if err := h.changes(ctx, off, n, keep); err != nil {
 		return err
 	}
@@ -41,6 +45,10 @@ func (h *Handle) Allocate(ctx context.Context, off, n uint64, keep bool) error {
 // Zero makes [off, off+n) zeros and gives its room back. The file grows to
 // hold the range unless keep is set.
 func (h *Handle) Zero(ctx context.Context, off, n uint64, keep bool) error {
+	return h.retrying(ctx, func() error { return h.zero(ctx, off, n, keep) })
+}
+
+func (h *Handle) zero(ctx context.Context, off, n uint64, keep bool) error {
 	if err := h.changes(ctx, off, n, keep); err != nil {
 		return err
 	}
@@ -136,7 +144,7 @@ func (i *inode) changedTo(ctx context.Context, t *term, end uint64, keep bool) e
 		end = 0
 	}
 	i.mu.Lock()
-	if i.fs.term.Load() != t {
+	if !i.continues(t) {
 		i.mu.Unlock()
 		return names.ErrSessionLost
 	}
@@ -182,7 +190,15 @@ const copyMax = 64 << 20
 // CopyFrom copies up to n bytes at srcOff of another file to off, without
 // their coming here if that can be, and returns how many; 0 at the end of the
 // other file. Like WriteAt it may leave parts done when it fails.
-func (h *Handle) CopyFrom(ctx context.Context, src *Handle, srcOff, off, n uint64) (uint64, error) {
+func (h *Handle) CopyFrom(ctx context.Context, src *Handle, srcOff, off, n uint64) (copied uint64, err error) {
+	err = h.retrying(ctx, func() (err error) {
+		copied, err = h.copyFrom(ctx, src, srcOff, off, n)
+		return err
+	})
+	return copied, err
+}
+
+func (h *Handle) copyFrom(ctx context.Context, src *Handle, srcOff, off, n uint64) (uint64, error) {
 	if src.flags&Read == 0 {
 		return 0, ashlar.E("copy", ashlar.Invalid, "", errors.New("not open for reading"))
 	}

@@ -54,6 +54,7 @@ func (i *inode) announceOnce(ctx context.Context, ref *Ref) error {
 	if !i.unsaved.changed || m.Mtime <= i.known.attr.Ctime {
 		m.Mtime = i.stamp()
 	}
+	i.sending(m)
 	i.mu.Unlock()
 	var e wire.Entry
 	if err := fs.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, &e); err != nil {

@@ -159,15 +159,11 @@ func (i *inode) wroteOut(ctx context.Context, errs uint64) {
 	if err == nil && i.failures() == errs {
 		err = i.commit(ctx)
 	}
-	if i.writeAgain(ctx) {
-		err, errs = nil, i.failures()
-	}
 	fs.files.mu.Lock()
 	defer fs.files.mu.Unlock()
 	i.opens.closing--
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.again.due = false
 	if err == nil && i.failed.n == errs || fs.work.Base.Err() != nil {
 		return
 	}
@@ -214,9 +210,6 @@ func (fs *FS) settle(ctx context.Context, cred ashlar.Cred, parent ashlar.Inode,
 	i := fs.files.state(ino)
 	if i == nil {
 		return fs.files.tell(ino)
-	}
-	if err := i.writtenAgain(ctx); err != nil {
-		return err
 	}
 	fs.files.mu.Lock()
 	i.mu.Lock()

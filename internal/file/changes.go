@@ -33,7 +33,7 @@ func (fs *FS) SetAttr(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (a
 		}
 	}
 	if i != nil {
-		if err := i.writtenAgain(ctx); err != nil {
+		if err := i.resumed(ctx); err != nil {
 			return ashlar.Attr{}, err
 		}
 		if done, err := fs.setBehind(ctx, i, m); done || err != nil {
@@ -89,14 +89,6 @@ func (fs *FS) Make(ctx context.Context, cred ashlar.Cred, m *wire.Make) (ashlar.
 	return a, err
 }
 
-// Link gives an inode another name.
-func (fs *FS) Link(ctx context.Context, cred ashlar.Cred, ino, parent ashlar.Inode, name string) (ashlar.Attr, error) {
-	if err := fs.writtenAgain(ctx, ino); err != nil {
-		return ashlar.Attr{}, err
-	}
-	return fs.Tree.Link(ctx, cred, ino, parent, name)
-}
-
 // Remove takes a name away: unlink, or rmdir with dir.
 func (fs *FS) Remove(ctx context.Context, cred ashlar.Cred, parent ashlar.Inode, name string, dir bool) (ashlar.Attr, error) {
 	a, err := fs.Tree.Remove(ctx, cred, parent, name, dir)
@@ -111,10 +103,6 @@ func (fs *FS) Remove(ctx context.Context, cred ashlar.Cred, parent ashlar.Inode,
 // Rename moves a name. It returns what has it, and what has lost its last name for that.
 func (fs *FS) Rename(ctx context.Context, cred ashlar.Cred, m *wire.Rename) (moved, gone ashlar.Attr, err error) {
 	if ino, known := fs.CachedName(m.NewParent, m.NewName); known && ino == 0 { // it replaces nothing
-		old, _ := fs.CachedName(m.OldParent, m.OldName)
-		if err := fs.writtenAgain(ctx, old); err != nil {
-			return moved, gone, err
-		}
 		if a, ok := fs.ChangeHere(&cred, m); ok {
 			return a, gone, nil
 		}
@@ -140,9 +128,6 @@ func (fs *FS) SetXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode, 
 	if len(value) > ashlar.XattrValueMax {
 		return ashlar.E("setxattr", ashlar.TooBig, name, nil)
 	}
-	if err := fs.writtenAgain(ctx, ino); err != nil {
-		return err
-	}
 	if i := fs.files.state(ino); i != nil && name == names.Capability {
 		i.notBare()
 	}
@@ -154,14 +139,6 @@ func (fs *FS) SetXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode, 
 		i.notBare()
 	}
 	return fs.Alter(ctx, cred, ino, m)
-}
-
-// RemoveXattr removes an extended attribute.
-func (fs *FS) RemoveXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode, name string) error {
-	if err := fs.writtenAgain(ctx, ino); err != nil {
-		return err
-	}
-	return fs.Tree.RemoveXattr(ctx, cred, ino, name)
 }
 
 // notBare notes that an extended attribute was set that is not known here.

@@ -44,9 +44,6 @@ func (fs *FS) clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone, e *wir
 	if i == nil {
 		return fs.Do(ctx, cred, m, e)
 	}
-	if err := i.writtenAgain(ctx); err != nil {
-		return err
-	}
 	if err := i.patched(ctx); err != nil {
 		return err
 	}

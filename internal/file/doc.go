@@ -33,7 +33,8 @@
 //
 // With this process: everything not yet flushed, and the changes of names that the
 // leader was not told yet, as with a page cache. With
-// its session: the same, and every file that had such data reports EIO.
+// its session: only buffered changes that conflict with those of other clients, and writes made
+// under a lock (resume.go, names/replay.go). Each such loss is reported.
 // Nothing for which Sync returned.
 //
 // With the power of the chunkservers: data that was not synced. FS.Sync and Close sync every
@@ -41,6 +42,7 @@
 //
 // # Lock order
 //
+//	FS.losing           a lost session, or the end of a suspension; before files.mu
 //	inode.io            writers share it, truncation holds it; of two files the lower inode's first
 //	 inode.cloning      readers share it
 //	  inode.commitMu    one Commit of a file at a time

@@ -558,29 +558,6 @@ func TestReopeningRacesWithReleasingAndStaysRegistered(t *testing.T) {
 	}
 }
 
-func TestALostSessionLosesBufferedDataWithAnError(t *testing.T) {
-	c := filetest.New()
-	fs, _ := newFS(c)
-	h := create(t, fs, "f")
-	ok(t, h.WriteAt(ctx, []byte("kept"), 0))
-	ok(t, h.Flush(ctx))
-	quiet := create(t, fs, "g")
-	ok(t, h.WriteAt(ctx, []byte("lost"), 0))
-	fs.SessionLost()
-	if err := h.Sync(ctx, false); !errors.Is(err, ashlar.IO) {
-		t.Fatalf("got %v, want an I/O error", err)
-	}
-	if got := contents(t, h); string(got) != "kept" {
-		t.Fatalf("got %q", got)
-	}
-	ok(t, quiet.Sync(ctx, false))
-	ok(t, h.WriteAt(ctx, []byte("more"), 4))
-	ok(t, h.Close(ctx))
-	if got := contents(t, open(t, fs, "f", file.Read)); string(got) != "keptmore" {
-		t.Fatalf("got %q", got)
-	}
-}
-
 func TestTimesSetWhileDataIsBufferedStay(t *testing.T) {
 	c := filetest.New()
 	fs, _ := newFS(c)

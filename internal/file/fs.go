@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -89,6 +90,7 @@ type FS struct {
 	o      Options
 	work   *background.Work
 	term   atomic.Pointer[term] // of the present session, or the next
+	losing sync.Mutex           // held while a session is lost, and while a suspension ends
 	dirty  *semaphore.Weighted  // DirtyMax
 	early  atomic.Int64         // bytes of reads made ahead
 	files  files
@@ -184,7 +186,7 @@ func (fs *FS) Close(ctx context.Context) error {
 // does not know of.
 func (fs *FS) Pending(ino ashlar.Inode) bool {
 	i := fs.files.state(ino)
-	return i != nil && (i.pending() || i.isKept())
+	return i != nil && i.pending()
 }
 
 // Leases returns the leases held, for the session's hello to a new leader: no

@@ -27,12 +27,17 @@ const (
 	// Direct says that no cache above keeps what is read and written through the
 	// handle.
 	Direct
+	// Resent says that the writer keeps its data until a Sync succeeds, and writes it again after
+	// a failure, as an NFS client does. A lost session discards the buffered writes, and the handle
+	// reports that once.
+	Resent
 )
 
 // Handle is an open file. Its methods may be called concurrently.
 type Handle struct {
-	i     *inode
-	flags Flags
+	i      *inode
+	flags  Flags
+	opened uint64 // failures of the inode before it was opened
 
 	broken atomic.Bool // locks held through it are lost
 	stream stream
@@ -59,7 +64,7 @@ func (fs *FS) Open(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode, flag
 
 // open registers the inode as open, and empties it with Truncate.
 func (i *inode) open(ctx context.Context, cred ashlar.Cred, flags Flags) error {
-	if err := i.writtenAgain(ctx); err != nil {
+	if err := i.resumed(ctx); err != nil {
 		return err
 	}
 	if flags&Truncate == 0 && cred.Checked {
@@ -124,7 +129,7 @@ func (fs *FS) Create(ctx context.Context, cred ashlar.Cred, m *wire.Make, flags 
 func (fs *FS) handle(i *inode, flags Flags) *Handle {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return &Handle{i: i, flags: flags, errs: i.failed.told()}
+	return &Handle{i: i, flags: flags, opened: i.failed.n, errs: i.failed.told()}
 }
 
 // Inode returns the number of the open file.
@@ -184,7 +189,14 @@ func (h *Handle) demand(mode ashlar.LeaseMode, off, n uint64) names.Demand {
 
 // change is use for a change of data that is none of a cache above.
 func (h *Handle) change(ctx context.Context) (t *term, end func(), err error) {
-	return h.i.fs.useIn(ctx, h.i, names.Demand{Mode: ashlar.LeaseExclusive})
+	if t, end, err = h.i.fs.useIn(ctx, h.i, names.Demand{Mode: ashlar.LeaseExclusive}); err != nil {
+		return nil, nil, err
+	}
+	if err := h.usable(); err != nil { // it may have waited for the end of a suspension
+		end()
+		return nil, nil, err
+	}
+	return t, end, nil
 }
 
 // Own gets the lease that a write of n bytes at off needs, which another may
@@ -200,7 +212,7 @@ func (h *Handle) Own(ctx context.Context, off, n uint64) error {
 // WriteAt writes p at off. It returns when the data is buffered, or with
 // Through when it is in the object.
 func (h *Handle) WriteAt(ctx context.Context, p []byte, off uint64) error {
-	return h.writeAt(ctx, p, off, false)
+	return h.retrying(ctx, func() error { return h.writeAt(ctx, p, off) })
 }
 
 // WritesAtOnce tells whether n bytes can, as it seems, be written without waiting for anybody.
@@ -217,9 +229,21 @@ func (h *Handle) WritesAtOnce(n int) bool {
 // WriteBack is WriteAt of what a cache above held, and may be waiting to get rid
 // of.
 func (h *Handle) WriteBack(ctx context.Context, p []byte, off uint64) error {
-	if err := h.writable(off, len(p)); err != nil {
+	if err := h.writable(off, len(p)); err != nil || len(p) == 0 {
 		return err
 	}
+	i, discards := h.i, h.i.discards()
+	err := h.retrying(ctx, func() error { return h.writeBack(ctx, p, off, discards) })
+	if errors.Is(err, names.ErrSessionLost) {
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		i.failHandles(err)
+	}
+	return err
+}
+
+// writeBack writes pages that were dirty when the file's lease had been lost so often.
+func (h *Handle) writeBack(ctx context.Context, p []byte, off, discards uint64) error {
 	taken, err := h.patch(ctx, p, off)
 	switch {
 	case err != nil:
@@ -227,26 +251,26 @@ func (h *Handle) WriteBack(ctx context.Context, p []byte, off uint64) error {
 	case taken:
 		return h.i.waitPatched(ctx)
 	}
-	return h.writeAt(ctx, p, off, true)
+	a := names.Demand{Mode: ashlar.LeaseExclusive, Span: names.Span{Off: off, End: off + uint64(len(p))}, Paged: true, Cached: true}
+	t, end, err := h.i.fs.useIn(ctx, h.i, a)
+	if err != nil {
+		return err
+	}
+	defer end()
+	if h.i.discards() != discards {
+		return names.ErrSessionLost
+	}
+	return h.write(ctx, t, p, off)
 }
 
-// cachedDemand is what is needed to write what a cache above held.
-func cachedDemand(p []byte, off uint64) names.Demand {
-	return names.Demand{Mode: ashlar.LeaseExclusive, Span: names.Span{Off: off, End: off + uint64(len(p))}, Paged: true, Cached: true}
-}
-
-func (h *Handle) writeAt(ctx context.Context, p []byte, off uint64, cached bool) error {
+func (h *Handle) writeAt(ctx context.Context, p []byte, off uint64) error {
 	if err := h.writable(off, len(p)); err != nil || len(p) == 0 {
 		return err
 	}
-	a := cachedDemand(p, off)
-	if !cached {
-		if err := h.hadRoom(ctx); err != nil {
-			return err
-		}
-		a = h.demand(ashlar.LeaseExclusive, off, uint64(len(p)))
+	if err := h.hadRoom(ctx); err != nil {
+		return err
 	}
-	t, end, err := h.i.fs.useIn(ctx, h.i, a)
+	t, end, err := h.i.fs.useIn(ctx, h.i, h.demand(ashlar.LeaseExclusive, off, uint64(len(p))))
 	if err != nil {
 		return err
 	}
@@ -277,10 +301,13 @@ func (h *Handle) writable(off uint64, n int) error {
 	if off > ashlar.FileSizeMax || uint64(n) > ashlar.FileSizeMax-off {
 		return ashlar.E("write", ashlar.TooBig, "", fmt.Errorf("a file has at most %d bytes", uint64(ashlar.FileSizeMax)))
 	}
-	return h.intact()
+	return h.usable()
 }
 
 func (h *Handle) write(ctx context.Context, t *term, p []byte, off uint64) error {
+	if err := h.usable(); err != nil { // it may have waited for the end of a suspension
+		return err
+	}
 	if err := h.i.clearTo(ctx, t, off); err != nil {
 		return err
 	}
@@ -390,19 +417,17 @@ func (h *Handle) syncData(ctx context.Context, dataOnly bool) error {
 	// What others have written is in the object once they have no lease to
 	// buffer any, and the version tells that it is there.
 	end, err := h.use(ctx, ashlar.LeaseShared, 0, 0)
-	foreign := h.i.changesByOthers() // those that are in the object by now
-	switch {
-	case err == nil:
-		end()
-	case !errors.Is(err, ashlar.Stale): // otherwise nobody has the file any more
+	if err != nil {
 		return err
 	}
+	foreign := h.i.changesByOthers() // those that are in the object by now
+	end()
 	err = h.i.sync(ctx, dataOnly, foreign)
 	if kept := h.report(); kept != nil {
 		return kept
 	}
 	if err == nil {
-		err = h.intact()
+		err = h.usable()
 	}
 	return err
 }
@@ -411,7 +436,7 @@ func (h *Handle) syncData(ctx context.Context, dataOnly bool) error {
 // it returns, unless the file may be written behind. Errors of earlier writes are reported here, once.
 func (h *Handle) Flush(ctx context.Context) error {
 	kept, err := h.flush(ctx)
-	return cmp.Or(kept, err, h.intact())
+	return cmp.Or(kept, err, h.usable())
 }
 
 // flush returns an error of earlier writes, and of its own.
@@ -478,7 +503,7 @@ func (h *Handle) close(ctx context.Context, heard bool) error {
 		h.i.failed.untold = true
 		h.i.mu.Unlock()
 	}
-	err = cmp.Or(kept, err, h.intact())
+	err = cmp.Or(kept, err, h.usable())
 	if lerr := h.releaseAll(ctx); err == nil {
 		err = lerr
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
 
@@ -24,22 +25,23 @@ type inode struct {
 	room   *semaphore.Weighted // FileDirtyMax
 	opens  opens               // guarded by files.mu
 	caches caches
+	fatal  atomic.Uint64 // failed.n at the last failure that write handles report for good
 
 	appending sync.Mutex   // one Append at a time
 	io        sync.RWMutex // shared by writers, held by truncation
 	cloning   sync.RWMutex // shared by readers, held by a clone into the file
 	commitMu  sync.Mutex
 
-	mu      sync.Mutex // guards what follows
-	known   known
-	unsaved unsaved
-	dirty   extents
-	runs    runs
-	stored  stored
-	patches patches
-	failed  failed
-	again   again
-	lockers lockers
+	mu       sync.Mutex // guards what follows
+	known    known
+	unsaved  unsaved
+	dirty    extents
+	runs     runs
+	stored   stored
+	patches  patches
+	failed   failed
+	recovery recovery
+	lockers  lockers
 }
 
 // known is what the leader has told of a file. inode.mu guards it.
@@ -138,6 +140,9 @@ func (i *inode) merge(e *wire.Entry, own bool) {
 			i.stored.whole = false
 			i.stored.foreign++
 		}
+		if r := &i.recovery; own && r.suspended != nil && e.Attr.Version == r.base.version+1 {
+			r.base = contentOf(&e.Attr)
+		}
 		i.known.attr, i.known.valid = e.Attr, true
 		i.place(&e.Object, e.Hint)
 	}
@@ -157,6 +162,9 @@ func (i *inode) place(o *wire.Object, hint string) {
 // somebody cut it: what the new size does not tell of them is gone. Those not
 // written yet will be. mu must be held.
 func (i *inode) wasCut() {
+	if i.recovery.suspended != nil && i.unsaved.changed && i.unsaved.there > i.known.attr.Size {
+		i.recovery.moved = true
+	}
 	i.unsaved.end, i.unsaved.there = 0, 0
 	for _, list := range i.runs.m {
 		for _, r := range list {

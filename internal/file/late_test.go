@@ -55,16 +55,12 @@ func TestAWriteUnderWayWhenTheSessionIsLostIsNotSentUnderTheNext(t *testing.T) {
 	})
 	ok(t, h.WriteAt(ctx, bytes.Repeat([]byte{1}, file.PieceSize), 0))
 	waitFor(t, "the write is under way", func() bool { return tries.Load() == 1 })
-	fs.SessionLost()
+	b, _ := newFS(c)
+	cl.LoseWhile(overwrite(t, b, "next"))
 	close(gate)
 	if err := h.Sync(ctx, false); !errors.Is(err, ashlar.IO) {
 		t.Fatalf("got %v, want an I/O error", err)
 	}
-	if n, _ := c.Requests(); n != 0 {
-		t.Fatal("it was written under the next session")
-	}
-	ok(t, h.WriteAt(ctx, []byte("next"), 0))
-	ok(t, h.Close(ctx))
 	if got := contents(t, open(t, fs, "f", file.Read)); string(got) != "next" {
 		t.Fatalf("got %d bytes", len(got))
 	}
@@ -147,87 +143,53 @@ func TestACommitUnderWayWhenTheSessionIsLostIsNotMadeInTheNext(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- h.Flush(ctx) }()
 	<-waits
-	cl.Lose()
+	cl.LoseWhile(overwrite(t, b, "next"))
 	close(gate)
 	if err := <-done; !errors.Is(err, ashlar.IO) {
 		t.Errorf("got %v, want an I/O error", err)
 	}
-	other := open(t, b, "f", rw)
-	if _, err := other.Append(ctx, []byte("next"), 0); err != nil {
-		t.Fatal(err)
-	}
-	ok(t, other.Close(ctx))
-	if at, err := b.GetAttr(ctx, root, h.Inode()); err != nil || at.Size != 4 {
-		t.Errorf("size %d: %v", at.Size, err)
-	}
-	ok(t, h.WriteAt(ctx, []byte("later"), 4)) // the file goes on under the next session
-	ok(t, h.Close(ctx))
-	if got := contents(t, open(t, b, "f", file.Read)); string(got) != "nextlater" {
+	if got := contents(t, open(t, b, "f", file.Read)); string(got) != "next" {
 		t.Errorf("got %q", got)
 	}
 }
 
-// I-7, for what had its lease and was not even in the buffers.
-func TestAWriteThatWaitsForRoomWhenTheSessionIsLostIsRefused(t *testing.T) {
-	c := filetest.New()
-	a, cl := newFS(c)
-	h := create(t, a, "f")
-	gate := make(chan struct{})
-	var tries atomic.Int32
-	cl.SetFault(func(op string) error {
-		if op == "write" {
-			tries.Add(1)
-			<-gate
-		}
-		return nil
-	})
-	done := make(chan error)
-	go func() { done <- h.WriteAt(ctx, make([]byte, file.FileDirtyMax+file.PieceSize), 0) }()
-	waitFor(t, "much is in flight", func() bool { return tries.Load() >= file.FileFlightMax/file.PieceSize })
-	cl.Lose()
-	close(gate)
-	if err := <-done; !errors.Is(err, ashlar.IO) {
-		t.Errorf("got %v, want an I/O error", err)
-	}
-	_ = h.Sync(ctx, false)
-	if n, _ := c.Requests(); n != 0 {
-		t.Errorf("%d pieces were written under the next session", n)
-	}
-}
-
-// I-7, for what changes the object at once.
-func TestZeroingAndCopyingEndWithTheSession(t *testing.T) {
-	for name, change := range map[string]func(h, src *file.Handle) error{
-		"zero": func(h, _ *file.Handle) error { return h.Zero(ctx, 0, 5000, false) },
-		"copy": func(h, src *file.Handle) error { _, err := h.CopyFrom(ctx, src, 0, 0, 5000); return err },
+// I-7, for changes that are in progress and not in the buffers. They continue if the file is unchanged.
+func TestAChangeInProgressEndsWithItsSessionIfAnotherClientWrote(t *testing.T) {
+	const large = file.FileDirtyMax + file.PieceSize // its writer waits for buffer space
+	for name, x := range map[string]struct {
+		change func(h, src *file.Handle) error
+		want   []byte
+	}{
+		"write": {func(h, _ *file.Handle) error { return h.WriteAt(ctx, make([]byte, large), 0) }, make([]byte, large)},
+		"zero":  {func(h, _ *file.Handle) error { return h.Zero(ctx, 0, 4, false) }, make([]byte, 4)},
+		"copy":  {func(h, src *file.Handle) error { _, err := h.CopyFrom(ctx, src, 0, 0, 4); return err }, []byte("2222")},
 	} {
-		c := filetest.New()
-		a, cl := newFS(c)
-		b, _ := newFS(c)
-		h, src := create(t, a, "f"), create(t, a, "src")
-		want := bytes.Repeat([]byte{1}, 5000)
-		ok(t, h.WriteAt(ctx, want, 0))
-		ok(t, h.Sync(ctx, false))
-		ok(t, src.WriteAt(ctx, bytes.Repeat([]byte{2}, 5000), 0))
-		ok(t, src.Sync(ctx, false))
-		waits, gate := make(chan struct{}), make(chan struct{})
-		var once sync.Once
-		cl.SetFault(func(op string) error {
-			if op == "write" {
-				once.Do(func() { close(waits); <-gate })
+		for _, written := range []bool{false, true} {
+			c := filetest.New()
+			a, cl := newFS(c)
+			b, _ := newFS(c)
+			h, src := create(t, a, "f"), create(t, a, "src")
+			ok(t, h.WriteAt(ctx, []byte("1111"), 0))
+			ok(t, h.Sync(ctx, false))
+			ok(t, src.WriteAt(ctx, []byte("2222"), 0))
+			ok(t, src.Sync(ctx, false))
+			begun, gate := make(chan struct{}), make(chan struct{})
+			onceAt(cl, "write", func() { close(begun); <-gate })
+			done := make(chan error)
+			go func() { done <- x.change(h, src) }()
+			<-begun
+			want, meanwhile := x.want, func() {}
+			if written {
+				want, meanwhile = []byte("next"), overwrite(t, b, "next")
 			}
-			return nil
-		})
-		done := make(chan error)
-		go func() { done <- change(h, src) }()
-		<-waits
-		cl.Lose()
-		close(gate)
-		if err := <-done; !errors.Is(err, ashlar.IO) {
-			t.Errorf("%s: got %v, want an I/O error", name, err)
-		}
-		if got := contents(t, open(t, b, "f", file.Read)); !bytes.Equal(got, want) {
-			t.Errorf("%s: it was done under the next session", name)
+			cl.LoseWhile(meanwhile)
+			close(gate)
+			if err := <-done; written && !errors.Is(err, ashlar.IO) || !written && err != nil {
+				t.Errorf("%s, written %v: %v", name, written, err)
+			}
+			if got := contents(t, open(t, b, "f", file.Read)); !bytes.Equal(got, want) {
+				t.Errorf("%s, written %v: %d bytes, %.8q", name, written, len(got), got)
+			}
 		}
 	}
 }
@@ -314,17 +276,6 @@ func TestWhoClonesAnOpenFileKnowsWhereItsDataIs(t *testing.T) {
 	}
 }
 
-// fencedFirst has something happen between the end of a session and its client's knowing.
-type fencedFirst struct {
-	*file.FS
-	then func()
-}
-
-func (f fencedFirst) SessionLost() {
-	f.then()
-	f.FS.SessionLost()
-}
-
 // I-7, for what was stored through a mapping: the kernel writes it when it is told to drop it.
 func TestWhatAMappingHeldWhenTheSessionWasLostIsNotWritten(t *testing.T) {
 	c := filetest.New()
@@ -340,21 +291,19 @@ func TestWhatAMappingHeldWhenTheSessionWasLostIsNotWritten(t *testing.T) {
 	h = create(t, a, "f")
 	ok(t, h.WriteAt(ctx, []byte("..."), 0))
 	ok(t, h.Sync(ctx, false))
-	cl.Attach(fencedFirst{a, func() {
-		other := open(t, b, "f", rw)
-		ok(t, other.WriteAt(ctx, []byte("new"), 0))
-		ok(t, other.Close(ctx))
+	cl.LoseWhile(func() {
+		overwrite(t, b, "new")()
 		lost.Store(true)
-	}})
-	cl.Lose()
+	})
 	if err := <-result; !errors.Is(err, ashlar.IO) {
 		t.Errorf("got %v, want an I/O error", err)
 	}
 	if got := contents(t, open(t, b, "f", file.Read)); string(got) != "new" {
 		t.Errorf("read %q, after others have written", got)
 	}
-	ok(t, h.WriteAt(ctx, []byte("next"), 0)) // the file goes on under the next session
-	ok(t, h.Close(ctx))
+	if err := h.Close(ctx); !errors.Is(err, ashlar.IO) {
+		t.Errorf("close: %v", err)
+	}
 }
 
 // A size tells of what is in the object only: who writes may be lost before the rest is.
@@ -367,10 +316,11 @@ func TestASizeIsNotCommittedBeforeItsData(t *testing.T) {
 	onceAt(cl, "write", func() { ok(t, h.WriteAt(ctx, []byte("second"), 5)) })
 	ok(t, h.WriteAt(ctx, []byte("first"), 0))
 	ok(t, h.Sync(ctx, false))
-	cl.Lose()
-	if got := contents(t, open(t, other, "log", file.Read)); string(got) != "first" {
-		t.Errorf("read %q, want what was synced", got)
-	}
+	cl.LoseWhile(func() {
+		if got := contents(t, open(t, other, "log", file.Read)); string(got) != "first" {
+			t.Errorf("read %q, want what was synced", got)
+		}
+	})
 }
 
 // What a client wrote that was lost before the leader knew of it is in the object, beyond
@@ -416,8 +366,7 @@ func TestWhatWasNeverCommittedDoesNotComeBack(t *testing.T) {
 		if err := h.Flush(ctx); !errors.Is(err, ashlar.Timeout) {
 			t.Fatal(err)
 		}
-		cl.Lose()
-		ok(t, grow(b, h.Inode()))
+		cl.LoseWhile(func() { ok(t, grow(b, h.Inode())) })
 		want := append([]byte("first"), make([]byte, 9995)...)
 		if got := contents(t, open(t, b, "f", file.Read)); !bytes.Equal(got, want) {
 			t.Errorf("%s: %d bytes, %q in place of zeros", name, len(got), got[:min(8, len(got))])

@@ -15,6 +15,7 @@ type opens struct {
 	paged      int  // of those, those that pages of a cache above may be written through
 	cached     int  // handles through which a cache above may read
 	registered bool // the leader knows that it is open
+	resent     bool // it was opened with Resent
 
 	closing int    // of n, closed and waiting to be written
 	heard   uint64 // failures that all who closed it were told of, while closing
@@ -23,6 +24,7 @@ type opens struct {
 // count counts a handle by what it is for.
 func (o *opens) count(flags Flags, n int) {
 	o.n += n
+	o.resent = o.resent || flags&Resent != 0
 	if flags&Direct == 0 {
 		o.cached += n
 	}
@@ -100,6 +102,13 @@ func (i *inode) letGo(flags Flags) {
 	if nameless {
 		fs.work.Go(func() { fs.GiveBack([]ashlar.Inode{i.id}) })
 	}
+}
+
+// isClosed tells whether all handles of a file are closed and wait for its data.
+func (i *inode) isClosed() bool {
+	i.fs.files.mu.Lock()
+	defer i.fs.files.mu.Unlock()
+	return i.opens.closing > 0 && i.opens.closing == i.opens.n
 }
 
 // nameless tells whether the file is known to have lost its last name.

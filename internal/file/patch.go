@@ -57,7 +57,7 @@ func (h *Handle) patch(ctx context.Context, p []byte, off uint64) (taken bool, e
 	}
 	x.after = bytes.Clone(p[:n])
 	i.mu.Lock()
-	if fs.term.Load() != t {
+	if !i.continues(t) {
 		i.mu.Unlock()
 		return false, names.ErrSessionLost
 	}

@@ -54,7 +54,7 @@ func (i *inode) buffer(ctx context.Context, t *term, p []byte, off uint64) error
 		return err
 	}
 	i.mu.Lock()
-	if i.fs.term.Load() != t {
+	if !i.continues(t) {
 		i.mu.Unlock()
 		i.unreserve(n)
 		return names.ErrSessionLost
@@ -184,9 +184,9 @@ func (i *inode) startButOne() *run {
 }
 
 // take returns a run that is ready, counted as in flight; nil if there is
-// none, or too much is in flight. mu must be held.
+// none, too much is in flight, or the file is suspended. mu must be held.
 func (i *inode) take() *run {
-	for i.runs.flying < FileRunsMax && i.runs.flyingBytes < FileFlightMax && len(i.runs.queue) > 0 {
+	for i.recovery.suspended == nil && i.runs.flying < FileRunsMax && i.runs.flyingBytes < FileFlightMax && len(i.runs.queue) > 0 {
 		r := i.runs.queue[0]
 		i.runs.queue = i.runs.queue[1:]
 		if r.n <= i.runs.lost {
@@ -208,11 +208,11 @@ func (i *inode) take() *run {
 // the run still is the newest of its range, so writing it again is right.
 const outcomeTries = 3
 
-// send writes a run to the object, until the session is over that ctx belongs
-// to: under the next one it would be a late write (I-7).
-func (i *inode) send(ctx context.Context, r *run) {
+// send writes a run to the object, until session ends.
+// The run then waits for the end of the suspension: it may be a late write (I-7).
+func (i *inode) send(session context.Context, r *run) {
 	defer i.fs.work.Done()
-	ctx, cancel := i.fs.work.Bounded(ctx)
+	ctx, cancel := i.fs.work.Bounded(session)
 	defer cancel()
 	var flags uint32
 	if r.sync {
@@ -236,7 +236,11 @@ func (i *inode) send(ctx context.Context, r *run) {
 	}
 	i.runs.flying--
 	i.runs.flyingBytes -= len(r.data)
-	i.finish(r, err)
+	if session.Err() != nil && i.fs.work.Base.Err() == nil && r.n > i.runs.lost {
+		i.runs.queue = append(i.runs.queue, r)
+	} else {
+		i.finish(r, err)
+	}
 	i.start()
 	i.mu.Unlock()
 }

@@ -2,24 +2,34 @@ package file
 
 import (
 	"context"
+	"errors"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file/names"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// SessionLost is called when the session is gone and another takes its place
-// (I-7): data not yet written is dropped and reported as an error by the files
-// it belonged to, caches are dropped, and what is open is opened again.
+// SessionLost is called when the session is gone, before another takes its place (I-7). Locks and
+// caches are dropped, files with buffered writes are suspended (resume.go), and open files are
+// opened again.
 func (fs *FS) SessionLost() {
+	fs.losing.Lock()
+	defer fs.losing.Unlock()
 	fs.nextTerm()
+	var suspended []ashlar.Inode
 	for _, i := range fs.files.all() {
-		i.lose()
+		is, begins := i.suspendOrDiscard()
+		if is {
+			suspended = append(suspended, i.id)
+		}
+		if begins {
+			defer fs.work.Go(i.resume) // after LoseLeases
+		}
 		i.leftToOthers()
 		i.loseLocks()
 	}
 	fs.grants.lose()
-	fs.LoseLeases()
+	fs.LoseLeases(suspended...)
 	fs.work.Go(func() {
 		ctx, cancel := fs.work.Context()
 		defer cancel()
@@ -27,24 +37,6 @@ func (fs *FS) SessionLost() {
 			i.reopen(ctx)
 		}
 	})
-}
-
-// lose drops what is not written.
-func (i *inode) lose() {
-	alone := i.isClosed()
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if !i.unsaved.changed && i.runs.left == 0 && i.dirty.bytes == 0 && len(i.patches.list) == 0 {
-		return
-	}
-	i.patches.set(nil)
-	i.keep(alone)
-	i.dirty.cutting = false
-	i.sealAll(false)
-	i.runs.lose()
-	i.start()
-	i.fail(names.ErrSessionLost)
-	i.unsaved.forget()
 }
 
 // reopen registers the file under the new session.
@@ -60,6 +52,11 @@ func (i *inode) reopen(ctx context.Context) {
 	err := fs.openAtLeader(ctx, i, i.asOpen(), &wire.Open{Inode: i.id, Write: write}, &e)
 	if err != nil {
 		fs.o.Logger.Error("file lost with the session", "inode", i.id, "err", err)
+		if write && errors.Is(err, ashlar.Stale) {
+			i.mu.Lock()
+			i.failHandles(names.ErrSessionLost)
+			i.mu.Unlock()
+		}
 		return
 	}
 	i.merge(&e, false)

@@ -15,13 +15,33 @@ import (
 
 // commit reports size and mtime to the leader if data was written since the
 // last time. All that is to be seen by others must be in the object; data that
-// is not is reported again by a later commit. What was written under a session
-// that is over is not told under the next (I-7): it was lost with that.
+// is not is reported again by a later commit. A suspended file is not committed: its writes
+// may be late (I-7).
 func (i *inode) commit(ctx context.Context) error {
+	for {
+		if err := i.commitActive(ctx); !errors.Is(err, errSuspended) {
+			return err
+		}
+		if err := i.resumed(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+var errSuspended = errors.New("the file is suspended")
+
+// commitActive is commit, but fails with errSuspended instead of waiting.
+func (i *inode) commitActive(ctx context.Context) error {
 	i.commitMu.Lock()
 	defer i.commitMu.Unlock()
 	for pause := background.PauseMin; ; {
 		in := i.fs.o.Meta.Session() // before it is looked at what is to be told
+		if !i.pending() {
+			return nil
+		}
+		if i.suspension() != nil {
+			return errSuspended
+		}
 		m, committed := i.uncommitted()
 		if m == nil {
 			return nil
@@ -33,7 +53,7 @@ func (i *inode) commit(ctx context.Context) error {
 			m.Set.Valid &^= wire.CommitClosed
 			err = i.fs.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, &e)
 		}
-		if errors.Is(err, ashlar.NoSession) {
+		if errors.Is(err, ashlar.NoSession) || errors.Is(err, ashlar.OutcomeUnknown) {
 			if err := i.fs.work.Pause(ctx, &pause); err != nil {
 				return err
 			}
@@ -101,6 +121,7 @@ func (i *inode) uncommitted() (m *wire.Commit, committed func()) {
 	if i.unsaved.aside > 0 {
 		m.Set.Valid |= wire.CommitClosed
 	}
+	i.sending(m)
 	return m, func() {
 		i.mu.Lock()
 		defer i.mu.Unlock()
@@ -124,6 +145,9 @@ func (fs *FS) commitAll(ctx context.Context, all []*inode) {
 	for _, i := range all {
 		i.commitMu.Lock()
 		defer i.commitMu.Unlock()
+		if i.suspension() != nil {
+			continue
+		}
 		if c, done := i.uncommitted(); c != nil {
 			m.List = append(m.List, *c)
 			files, committed = append(files, i), append(committed, done)

@@ -8,17 +8,22 @@ import (
 )
 
 // term is the time of one session. What was begun under a lease is only done
-// while it lasts: under the next session it would be a late write (I-7).
+// while it lasts, unless the lease is reclaimed (resume.go): it would be a late write (I-7).
 type term struct {
-	ctx context.Context // ends with the session, before there is another
-	end context.CancelFunc
+	number uint64
+	ctx    context.Context // ends with the session, before there is another
+	end    context.CancelFunc
 }
 
 // nextTerm ends the present term.
 func (fs *FS) nextTerm() {
 	t := new(term)
 	t.ctx, t.end = context.WithCancel(fs.work.Base)
-	if old := fs.term.Swap(t); old != nil {
+	old := fs.term.Load()
+	if old != nil {
+		t.number = old.number + 1
+	}
+	if fs.term.Store(t); old != nil {
 		old.end()
 	}
 }

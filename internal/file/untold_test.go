@@ -291,7 +291,8 @@ func TestAFileThatIsLostWhileItIsCommittedReplacesNothing(t *testing.T) {
 	ok(t, h.WriteAt(ctx, []byte("old"), 0))
 	ok(t, h.Sync(ctx, false))
 	ok(t, h.Close(ctx))
-	onceAt(cl, "Commit", cl.Lose)
+	b, _ := newFS(c)
+	onceAt(cl, "Commit", func() { cl.LoseWhile(func() { ok(t, open(t, b, "new", rw).Truncate(ctx, 0)) }) })
 	ok(t, create(t, a, "new").WriteAt(ctx, []byte("contents"), 0))
 	if err := replace(a, "new", "f"); !errors.Is(err, ashlar.IO) {
 		t.Errorf("renamed: %v", err)

@@ -43,3 +43,41 @@ func TestWhatWasLostIsNotInTheCacheAnyMore(t *testing.T) {
 		t.Errorf("%q is read", got[:1])
 	}
 }
+
+func TestStoresToAMappingSurviveALostSessionUnlessAnotherClientWrote(t *testing.T) {
+	for _, written := range []bool{false, true} {
+		c := filetest.New()
+		dir, cl := mountClient(t, c, nil)
+		other := filepath.Join(mount(t, c), "f")
+		f, err := os.Create(filepath.Join(dir, "f"))
+		ok(t, err)
+		defer f.Close()
+		_, err = f.WriteString("before")
+		ok(t, errors.Join(err, f.Sync()))
+		m, err := unix.Mmap(int(f.Fd()), 0, 6, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+		ok(t, err)
+		defer unix.Munmap(m)
+		// The kernel stores: a page fault in Go code could block the runtime that serves it.
+		r, w, err := os.Pipe()
+		ok(t, err)
+		_, err = w.WriteString("stored")
+		ok(t, errors.Join(err, w.Close()))
+		_, err = r.Read(m)
+		ok(t, errors.Join(err, r.Close()))
+		want := "stored"
+		cl.LoseWhile(func() {
+			if written {
+				want = "theirs"
+				ok(t, os.WriteFile(other, []byte(want), 0o644))
+			}
+		})
+		for range 2 {
+			if err := f.Sync(); errors.Is(err, unix.EIO) != written {
+				t.Errorf("written %v: fsync: %v", written, err)
+			}
+		}
+		if got, err := os.ReadFile(other); string(got) != want {
+			t.Errorf("written %v: the file has %q: %v", written, got, err)
+		}
+	}
+}

@@ -196,7 +196,10 @@ func (cl *Client) Hang() (resume func()) {
 
 // Lose ends the session, as when it was fenced: its leases go, what holds them is
 // told, and then there is another session.
-func (cl *Client) Lose() {
+func (cl *Client) Lose() { cl.LoseWhile(func() {}) }
+
+// LoseWhile is Lose of a paused client: meanwhile runs before the client learns of the loss.
+func (cl *Client) LoseWhile(meanwhile func()) {
 	cl.losing.Lock()
 	defer cl.losing.Unlock()
 	c := cl.c
@@ -218,6 +221,7 @@ func (cl *Client) Lose() {
 	cl.begin()
 	next, holder := cl.session, cl.holder
 	c.mu.Unlock()
+	meanwhile()
 	if h, ok := holder.(interface{ SessionLost() }); ok {
 		h.SessionLost()
 	}

@@ -224,7 +224,7 @@ func (t *Tree) WaitReturned(ctx context.Context, inos []ashlar.Inode) {
 // remove forgets a lease. mu must be held.
 func (l *leases) remove(x *Lease) {
 	l.clearNames(x)
-	if l.m[x.ino] == x {
+	if l.m[x.ino] == x && x.suspended == nil {
 		delete(l.m, x.ino)
 	}
 }
@@ -318,20 +318,19 @@ func (t *Tree) evict() {
 }
 
 // LoseLeases drops all that is known under leases: their session is gone. What
-// is used meanwhile waits until caches above are dropped too.
-func (t *Tree) LoseLeases() {
+// is used meanwhile waits until caches above are dropped too. The files in suspended keep their
+// caches until Reclaim or Forfeit.
+func (t *Tree) LoseLeases(suspended ...ashlar.Inode) {
 	l := &t.leases
 	l.mu.Lock()
+	for _, ino := range suspended {
+		l.suspend(ino)
+	}
 	lost, end := make([]*Lease, 0, len(l.m)), make(chan struct{})
 	for _, x := range l.m {
-		lost = append(lost, x)
-		x.forget(l.asks)
-		l.clearNames(x)
-		if g := x.giving; g != nil {
-			close(g.over)
+		if l.lose(x, end); x.suspended == nil {
+			lost = append(lost, x)
 		}
-		x.mode, x.announced = ashlar.LeaseNone, false
-		x.giving = &giving{over: make(chan struct{}), lost: end}
 	}
 	l.allVoid = l.asks
 	clear(l.voids)
@@ -339,17 +338,34 @@ func (t *Tree) LoseLeases() {
 	l.mu.Unlock()
 	t.work.Go(func() {
 		t.Drop(everyName)
-		t.each(lost, func(x *Lease) {
-			if t.Drop(x.ino) {
-				l.forgotten(x, end)
-				return
-			}
-			t.work.Go(func() { // what it waits for may be the drop of another
-				for !t.Drop(x.ino) && t.work.Base.Err() == nil && l.loses(x, end) {
-				}
-				l.forgotten(x, end)
-			})
-		})
+		t.each(lost, func(x *Lease) { t.dropLost(x, end) })
+	})
+}
+
+// lose ends a lease with its session. mu must be held.
+func (l *leases) lose(x *Lease, end chan struct{}) {
+	x.forget(l.asks)
+	l.clearNames(x)
+	if g := x.giving; g != nil {
+		close(g.over)
+	}
+	x.mode, x.announced, x.giving = ashlar.LeaseNone, false, nil
+	if x.suspended == nil {
+		x.giving = &giving{over: make(chan struct{}), lost: end}
+	}
+}
+
+// dropLost has caches above drop an inode whose lease was lost.
+func (t *Tree) dropLost(x *Lease, end chan struct{}) {
+	l := &t.leases
+	if t.Drop(x.ino) {
+		l.forgotten(x, end)
+		return
+	}
+	t.work.Go(func() { // what it waits for may be the drop of another
+		for !t.Drop(x.ino) && t.work.Base.Err() == nil && l.loses(x, end) {
+		}
+		l.forgotten(x, end)
 	})
 }
 

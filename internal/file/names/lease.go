@@ -62,6 +62,8 @@ type Lease struct {
 	going  bool    // the file may be being removed: an open asks the leader
 	// announced says that this client has raised the file's version under this exclusive lease.
 	announced bool
+	// suspended is closed when a suspension ends (reclaim.go); nil if there is none.
+	suspended chan struct{}
 
 	ahead listedAhead
 	order
@@ -310,7 +312,7 @@ func (t *Tree) learn(asked uint64, a *ashlar.Attr, o *wire.Object, mode ashlar.L
 			x = &Lease{ino: a.Inode}
 			l.m[a.Inode] = x
 		}
-		if x.giving == nil && mode > x.mode {
+		if x.giving == nil && x.suspended == nil && mode > x.mode {
 			if x.mode == ashlar.LeaseNone {
 				x.floor = max(x.floor, a.Version) // what was before is of no use
 			}

@@ -77,6 +77,8 @@ func (t *Tree) Use(ctx context.Context, ino ashlar.Inode, a Demand) (end func(),
 		enough := x != nil && x.mode >= a.Mode
 		if x != nil && x.giving != nil {
 			over = x.giving.over
+		} else if x != nil && x.suspended != nil {
+			over = x.suspended
 		}
 		leave := l.wait(ino, &a)
 		l.mu.Unlock()

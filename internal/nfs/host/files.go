@@ -11,7 +11,7 @@ import (
 // How files are opened here: no cache above keeps what is read and written.
 const (
 	ReadFlags  = file.Read | file.Direct
-	WriteFlags = file.Read | file.Write | file.Direct
+	WriteFlags = file.Read | file.Write | file.Direct | file.Resent
 )
 
 // closeAfter is how long handles stay that are not used. It is the note of an open that keeps its file.
