@@ -263,6 +263,7 @@ func (d *Disk) DeleteGroup(g ashlar.PGID) error {
 		suspects = append(suspects, Key{g, k.Layer, k.Index})
 	}
 	d.ClearSuspect(suspects...)
+	d.SetVerified(g)
 	err = d.fs.RemoveAll(d.groupDir(g))
 	if err == nil {
 		err = d.fs.SyncDir(d.chunksDir)

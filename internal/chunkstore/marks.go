@@ -239,6 +239,9 @@ func (d *Disk) openMarks(boot string) error {
 	for k := range loaded.suspects {
 		m.addSuspect(k)
 	}
+	if d.bootChanged && (!d.table.saved || len(loaded.ranges) > 0) {
+		d.markUnverified()
+	}
 	for _, k := range dirty {
 		if remembered {
 			d.unsynced.add(k)
@@ -456,7 +459,9 @@ func (d *Disk) Suspect(g ashlar.PGID) []wire.ChunkKey {
 	defer d.marks.suspectMu.RUnlock()
 	out := make([]wire.ChunkKey, 0, len(d.marks.suspects[g]))
 	for k := range d.marks.suspects[g] {
-		out = append(out, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
+		if k != unverifiedKey(g) {
+			out = append(out, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
+		}
 	}
 	slices.SortFunc(out, compareChunkKeys)
 	return out

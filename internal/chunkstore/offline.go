@@ -68,7 +68,9 @@ func ReadMarksFile(b []byte, name string) (*MarksFile, error) {
 		out.Ranges = append(out.Ranges, [2]ashlar.LayerID{r.first, r.last})
 	}
 	for k := range l.suspects {
-		out.Suspects = append(out.Suspects, k)
+		if k != unverifiedKey(k.Group) {
+			out.Suspects = append(out.Suspects, k)
+		}
 	}
 	slices.SortFunc(out.Suspects, compareKeys)
 	return out, nil

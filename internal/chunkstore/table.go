@@ -27,6 +27,7 @@ import (
 type table struct {
 	region vfs.Region
 	b      []byte // all of it
+	saved  bool   // it was read from the file that a clean stop leaves
 
 	mu sync.Mutex
 }
@@ -53,6 +54,7 @@ func (d *Disk) openTable() error {
 	}
 	if left != nil { // it is newer than what is in memory
 		copy(d.table.b, left)
+		d.table.saved = d.table.name() != ""
 	}
 	want := header.Header{Magic: inflightMagic, Version: inflightVersion, Cluster: d.id.cluster}
 	_, err = header.Decode(d.table.b, want, inflightName)

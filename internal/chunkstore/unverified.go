@@ -1,0 +1,27 @@
+package chunkstore
+
+import "github.com/ashlarfs/ashlar"
+
+// A disk is unclean when it is opened after a power loss, after a failed write, or as a
+// snapshot that was taken while it was open. Each of its groups may then lack acknowledged
+// writes, also in chunks that are gone without a trace. Such a group is unverified until a
+// catch-up ends or the masters make it the only in-sync replica.
+//
+// The state is stored as a suspect mark of layer 0, which no object has. An earlier release
+// treats it as a suspect chunk without a file and clears it at the same two points.
+
+func unverifiedKey(g ashlar.PGID) Key { return Key{Group: g} }
+
+// markUnverified marks every group of a disk that is being opened.
+func (d *Disk) markUnverified() {
+	for _, r := range d.Groups() {
+		d.marks.addSuspect(unverifiedKey(r.Config.ID))
+	}
+}
+
+// Unverified tells whether the disk was opened unclean since SetVerified was last called for
+// a group. The answer survives restarts.
+func (d *Disk) Unverified(g ashlar.PGID) bool { return d.IsSuspect(unverifiedKey(g)) }
+
+// SetVerified records that a group is no longer unverified. The record becomes durable in time.
+func (d *Disk) SetVerified(g ashlar.PGID) { d.ClearSuspect(unverifiedKey(g)) }
