@@ -55,6 +55,7 @@ func (s *Server) handlers() {
 	node((*wire.Cut)(nil).Kind(), s.handleCut)
 	node((*wire.DeleteLayers)(nil).Kind(), s.handleDeleteLayers)
 	node((*wire.Merge)(nil).Kind(), s.handleMerge)
+	node((*wire.CheckReplica)(nil).Kind(), s.handleCheckReplica)
 	node((*wire.Yield)(nil).Kind(), s.handleYield)
 }
 

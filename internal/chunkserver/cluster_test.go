@@ -47,6 +47,10 @@ type fakeLeader struct {
 	lives    []wire.Life               // of the disks that were registered
 	last     map[ashlar.DiskID]wire.Life
 
+	released bool                // it is of a release that does not track changes
+	refuse   bool                // reports of changes fail
+	changes  []wire.ReportChange // that were received
+
 	rules   []wire.PoolRule
 	origins map[ashlar.Inode]wire.Origin
 }
@@ -131,6 +135,9 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	if m, ok := req.(*wire.Register); ok {
 		return f.register(m, reply.(*wire.RegisterReply))
 	}
+	if _, ok := req.(*wire.TrackChanges); ok {
+		return f.trackChanges()
+	}
 	n := f.byName[c.name]
 	if f.deaf[c.name] {
 		f.mu.Unlock()
@@ -153,6 +160,8 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	case *wire.ReportSynced:
 		session = m.Session
 	case *wire.ReportDisk:
+		session = m.Session
+	case *wire.ReportChange:
 		session = m.Session
 	case *wire.Fenced:
 		session = m.Session
@@ -216,6 +225,8 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 			f.out(g, m.Disk, ashlar.Offline)
 		}
 		f.bump()
+	case *wire.ReportChange:
+		return f.reportChange(m)
 	case *wire.Fenced:
 		f.fenced[session] = m.Revision
 	case *wire.Origins:

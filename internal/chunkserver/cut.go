@@ -235,6 +235,9 @@ func (l *life) ordered(ctx context.Context, g ashlar.PGID, e ashlar.Epoch, term 
 // all these changes may be repeated. It does nothing if done, asked once
 // everything is drained, says so.
 func (t *seat) onAll(ctx context.Context, e ashlar.Epoch, spans []*replication.Span, done func() bool, local func() error, remote func(ashlar.DiskID) wire.Message) error {
+	if err := t.announce(ctx, e); err != nil {
+		return err
+	}
 	if err := t.lockAll(ctx, e, spans); err != nil {
 		return err
 	}

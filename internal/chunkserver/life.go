@@ -55,6 +55,9 @@ type life struct {
 
 	reserveTold uint64 // the leader's term that knows the disks' reserves; renewLoop's
 
+	promised     atomic.Bool // to report changes to the masters; see uptodate.go
+	promisedTerm uint64      // the leader's term that knows it; renewLoop's
+
 	estimates estimates // of catch-ups of groups led here
 	silences  silences  // of their members
 	sizes     sizes
@@ -82,6 +85,9 @@ func (s *Server) register() (*life, error) {
 		looks.Go(d.lookNow)
 	}
 	looks.Wait()
+	if err := l.introduce(); err != nil {
+		return nil, err
+	}
 	req := &wire.Register{
 		Name: s.cfg.Name, UUID: s.id.uuid, Addr: s.cfg.Addr, Rack: s.cfg.Rack, Incarnation: l.inc, Process: s.cfg.Process,
 		Disks: infos(l.present),
@@ -285,6 +291,7 @@ func (l *life) renew() bool {
 	l.s.heardTerm(rep.Term)
 	l.renewed(sent, rep.LeaseMs, rep.Time)
 	l.reportReserve(ctx, rep.Term)
+	l.renewPromise(ctx, rep.Term)
 	return false
 }
 

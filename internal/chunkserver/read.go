@@ -183,7 +183,11 @@ func (t *seat) sync(ctx context.Context, a *wire.Address) error {
 		if err != nil {
 			return err
 		}
-		if err = t.syncOnce(e, members, a); err == nil {
+		// A member that misses a sync could lose synced data with its power.
+		if err = t.announce(ctx, e); err == nil {
+			err = t.syncOnce(e, members, a)
+		}
+		if err == nil {
 			return nil
 		}
 		if t.d.failed() != nil {

@@ -234,6 +234,9 @@ func (t *seat) compare(m *wire.ChunkList, rep *wire.ChunkListReply) error {
 				delete(want, k)
 				continue
 			}
+			if err := t.announceCatchup(m.Epoch); err != nil {
+				return err
+			}
 			if err := t.d.store.Delete(chunkstore.Key{Group: m.Group, Layer: k.Layer, Index: k.Index}); err != nil {
 				return err
 			}
@@ -263,6 +266,11 @@ func (s *Server) handleCopy(_ context.Context, r *rpc.Request) (wire.Message, er
 	return nil, t.inPass(m.Epoch, m.Pass, func() error {
 		if len(m.States) == 0 && !m.Replace {
 			return t.d.store.SetOrigin(k, &m.Origin)
+		}
+		if m.Pass != 0 {
+			if err := t.announceCatchup(m.Epoch); err != nil {
+				return err
+			}
 		}
 		if m.ChunkSize == 0 && !m.Replace {
 			err := t.d.store.Forsake(k, m.Epoch)
@@ -348,6 +356,7 @@ func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Messa
 		for _, ck := range t.d.store.Suspect(m.Group) {
 			t.d.store.ClearSuspect(chunkstore.Key{Group: m.Group, Layer: ck.Layer, Index: ck.Index})
 		}
+		t.d.store.SetVerified(m.Group)
 		t.reached(m.Epoch, lastChunk, 0)
 		t.mu.Lock()
 		t.vetted = true

@@ -33,8 +33,7 @@ type seat struct {
 	noRoom  clock.Time   // until when a member is taken to be full, 0 if none was found so; guarded by mu
 	asking  sync.Mutex   // whether it still is; one write asks, and others wait
 	closing bool
-	told    uint64 // the commit number members were told last
-	seen    uint64 // the commit number at the last idle tick
+	notices commitNotices
 
 	// pass is that of the last Catchup in its epoch; copying counts what is
 	// being changed for one.
@@ -98,11 +97,11 @@ func newSeat(l *life, d *disk, k seatKey) *seat {
 	t := &seat{
 		l: l, d: d, group: k.group, made: l.s.clk.Now(), news: make(chan struct{}), jobs: map[ashlar.DiskID]*job{},
 		equalising: make(chan struct{}, equaliseParallel),
-		vetted:     len(d.store.Suspect(k.group)) == 0,
+		vetted:     len(d.store.Suspect(k.group)) == 0 && !d.store.Unverified(k.group),
 	}
 	rec, _ := d.store.Group(k.group)
 	t.before = rec.LastInSync
-	o := replication.Options{Slots: d.slots.of(k.group), Gate: t.gate, Restored: d.slots.restore(k.group)}
+	o := replication.Options{Slots: d.slots.of(k.group), Gate: t.gate, Announces: l.promised.Load, Restored: d.slots.restore(k.group)}
 	o.Horizons, o.Amnesia = d.slots.forgotten()
 	if d.store.BootChanged() {
 		o.Amnesia = max(o.Amnesia, ashlar.SessionID(l.s.firstSession.Load()))
@@ -234,6 +233,8 @@ func (t *seat) perform(a *replication.Action) {
 		run(func() { t.l.queue.add(t, &act) })
 	case replication.ActReport:
 		run(func() { t.report(&act) })
+	case replication.ActAnnounce:
+		run(func() { t.reportChange(act.Epoch) })
 	case replication.ActStop:
 	}
 }
@@ -507,30 +508,6 @@ func (t *seat) fence(id ashlar.SessionID) bool {
 		if t.l.ctx.Err() != nil {
 			return false
 		}
-	}
-}
-
-// commitIdle tells members what is committed if nothing was written since the
-// last call.
-func (t *seat) commitIdle() {
-	t.mu.Lock()
-	g := t.sm
-	n := g.Committed()
-	due := g.Phase() == replication.Serving && g.Idle() && n == t.seen && n != t.told
-	t.seen = n
-	e, members := g.Epoch(), []ashlar.DiskID(nil)
-	if due {
-		t.told = n
-		members = g.Members()
-	}
-	t.mu.Unlock()
-	for _, m := range members {
-		t.l.spawn(func() {
-			ctx, cancel := context.WithTimeout(t.job(m, e), memberTimeout)
-			defer cancel()
-			// Lost, it is told by the next write.
-			_ = t.l.s.cfg.RPC.Call(ctx, t.addr(m), &wire.ReplicaCommit{Disk: m, Group: t.group, Epoch: e, Committed: n}, nil)
-		})
 	}
 }
 

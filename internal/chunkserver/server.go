@@ -38,7 +38,7 @@ const (
 	reopenEvery = 2 * time.Second
 	// commitIdle is how long after the last write members are told that it
 	// is committed.
-	commitIdle = time.Second
+	commitIdle = 100 * time.Millisecond
 	// catchupParallel is how many groups are caught up at a time.
 	catchupParallel = 4
 	// equaliseParallel is how many ranges of a group are made equal at a time.
@@ -201,6 +201,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 // Stop ends service, makes everything durable and closes the disks. One that stalls
 // holds up no other, but Stop, until ctx ends.
 func (s *Server) Stop(ctx context.Context) error {
+	s.awaitCommits(ctx)
 	s.cancel()
 	if !within(ctx, &s.tasks) {
 		return ashlar.E("stop chunkserver", ashlar.Timeout, s.cfg.Name, ctx.Err())

@@ -192,6 +192,7 @@ func TestABlockIsMendedByWhatWasMerged(t *testing.T) {
 	c.remove(11)
 	c.nodes[0].spoilData(t) // a block of the first chunk
 	c.lead(0)
+	c.mustRead(1, 10, 1, 0, want) // the other member has recorded the epoch
 	g := c.groupNow(1)
 	step := &wire.Merge{Disk: g.Members[1].Disk, Group: 1, Epoch: g.Epoch, Layer: 5, Into: 10, Step: wire.MergeTake, Until: 1, Term: 1}
 	if err := c.asMaster(t.Context(), g.Members[1].Addr, step, nil); err != nil {

@@ -38,6 +38,10 @@ func (t *seat) vet(e ashlar.Epoch) {
 			t.l.s.log.Warn("chunks not verified yet", "group", t.group, "err", err)
 			t.l.s.sleep(t.l.ctx, pause)
 		}
+		if t.l.ctx.Err() != nil {
+			return
+		}
+		t.d.store.SetVerified(t.group)
 		t.mu.Lock()
 		t.vetted = true
 		t.mu.Unlock()
@@ -49,6 +53,10 @@ func (t *seat) vet(e ashlar.Epoch) {
 // can not be asked yet.
 func (t *seat) vetAll(e ashlar.Epoch, patient bool) error {
 	ctx := t.job(t.d.number(), e)
+	// Clients will read what is left here, so a member that kept more no longer equals it.
+	if err := t.announce(ctx, e); err != nil {
+		return err
+	}
 	for _, ck := range t.d.store.Suspect(t.group) {
 		if ctx.Err() != nil {
 			return ctx.Err()

@@ -106,6 +106,7 @@ func (l *lead) ensureCluster() {
 
 // chore does what is not urgent.
 func (l *lead) chore(yields *yielding) {
+	l.drivePromotions()
 	l.placement(yields)
 	l.rebuildTable()
 	l.driveCuts()

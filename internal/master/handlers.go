@@ -47,6 +47,8 @@ func (m *Master) handle(s registry) {
 	led(&wire.Fenced{}, (*lead).fenced)
 	led(&wire.ReportMember{}, (*lead).reportMember)
 	led(&wire.ReportSynced{}, (*lead).reportSynced)
+	led(&wire.TrackChanges{}, (*lead).trackChanges)
+	led(&wire.ReportChange{}, (*lead).reportChange)
 	led(&wire.ReportDisk{}, (*lead).reportDisk)
 	led(&wire.ReportReserve{}, (*lead).reportReserve)
 	led(&wire.ReportEvent{}, (*lead).reportEvent)

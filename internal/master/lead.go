@@ -73,6 +73,8 @@ type lead struct {
 	table    atomic.Pointer[placement.Table]
 	tableRev uint64
 
+	promotions promotions
+
 	cuts    cuts
 	dead    deletions
 	kick    chan struct{} // background work may be due

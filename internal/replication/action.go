@@ -37,12 +37,16 @@ const (
 	ActStop
 	// ActReport: tell the masters that Disk failed; Err says how.
 	ActReport
+	// ActAnnounce: tell the masters that the group is changed in Epoch, until they
+	// answer or the epoch is over; then Announced.
+	ActAnnounce
 )
 
 var actionText = map[ActionKind]string{
 	ActApply: "apply", ActSend: "send", ActFinish: "finish", ActGrant: "grant",
 	ActRecord: "record", ActAdopt: "adopt", ActEqualise: "equalise", ActResolve: "resolve",
 	ActServe: "serve", ActCatchup: "catchup", ActStop: "stop", ActReport: "report",
+	ActAnnounce: "announce",
 }
 
 // String names the action.

@@ -38,6 +38,8 @@
 //     after the primary counted it as committed.
 //   - L-4 Everything started in epoch e and not committed is either sent again
 //     under e' > e, stamping its regions with e', or made equal under e'.
+//   - L-5 While a member is outside the in-sync set, no write completes and no
+//     range counts as equal before the masters know that the epoch has changes.
 //
 // A Group is not safe for concurrent use; the caller holds one mutex around
 // every call.

@@ -57,6 +57,9 @@ type Group struct {
 	targets []target
 	selfBit uint64
 
+	announces    func() bool
+	announcement announcement
+
 	line spanList
 	mem  memory
 
@@ -91,6 +94,9 @@ type Options struct {
 	// Gate is asked about a write after its span was granted and before it is
 	// started; it refuses lower generations (I-10) and fenced sessions (I-7).
 	Gate func(*Op) error
+	// Announces is asked at the start of each epoch whether changes have to be announced
+	// to the masters (L-5). Nil means never.
+	Announces func() bool
 	// Restored are the writes noted before the process died, with their slots.
 	Restored []Restored
 	// Horizons tell what was forgotten before.
@@ -108,7 +114,7 @@ type Restored struct {
 
 // New returns the seat of disk me, which knows no configuration yet.
 func New(me ashlar.DiskID, o Options) *Group {
-	g := &Group{me: me, gate: o.Gate, mem: newMemory(o.Slots), notes: map[uint64]*Note{}, amnesia: o.Amnesia}
+	g := &Group{me: me, gate: o.Gate, announces: o.Announces, mem: newMemory(o.Slots), notes: map[uint64]*Note{}, amnesia: o.Amnesia}
 	for i := range o.Restored {
 		f := o.Restored[i]
 		s := g.mem.of(f.Session)
@@ -209,7 +215,7 @@ func (g *Group) Configure(cfg ashlar.Group) {
 	g.cfg = cfg
 	g.phase = Recording
 	g.changes++
-	g.yielded, g.broken = false, nil
+	g.yielded, g.broken, g.announcement = false, nil, announced
 	g.targets = g.targets[:0]
 	g.emit(Action{Kind: ActStop, Epoch: cfg.Epoch})
 	g.drained()
@@ -284,6 +290,9 @@ func (g *Group) Recorded(e ashlar.Epoch) {
 	}
 	g.next, g.committed, g.ranges = 0, 0, 0
 	clear(g.notes)
+	if g.announces != nil && g.announces() && g.cfg.Count(ashlar.InSync) < len(g.cfg.Members) {
+		g.announcement = unannounced
+	}
 	if !g.Primary() {
 		g.phase = Following
 		g.abandon(ashlar.WrongEpoch)
@@ -382,6 +391,7 @@ func (g *Group) adopted() {
 }
 
 func (g *Group) equalise(f wire.Inflight) {
+	g.Announce()
 	g.ranges++
 	g.applying++
 	g.emit(Action{Kind: ActEqualise, Epoch: g.cfg.Epoch, Range: f})
@@ -409,7 +419,7 @@ func (g *Group) Equalised(e ashlar.Epoch, f *wire.Inflight) {
 }
 
 func (g *Group) equal() {
-	if g.ranges > 0 {
+	if g.ranges > 0 || g.announcement == announcing {
 		return
 	}
 	g.phase = Resolving

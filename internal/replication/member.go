@@ -114,6 +114,10 @@ func (g *Group) Busy() bool {
 	return false
 }
 
+// AllCommitted tells whether every write that this member received in its epoch is known
+// to be on every member.
+func (g *Group) AllCommitted() bool { return len(g.notes) == 0 }
+
 // Quiet tells whether nothing is being written to the local disk.
 func (g *Group) Quiet() bool { return g.applying == 0 }
 

@@ -126,6 +126,9 @@ func (g *Group) start(op *Op) {
 func (g *Group) launch(op *Op) {
 	g.next++
 	op.epoch, op.num, op.pending, op.parked = g.cfg.Epoch, g.next, g.selfBit, false
+	if !g.Announce() {
+		op.pending |= mastersBit
+	}
 	if op.prev = g.newest; op.prev != nil {
 		op.prev.next = op
 	} else {
@@ -314,14 +317,14 @@ func (g *Group) TryLine(s *Span) bool {
 }
 
 // Free tells whether a write that covers a span would begin at once, and whether it would be
-// over as soon as it is on the local disk: no other member has to have it.
+// over as soon as it is on the local disk: neither another member nor the masters are waited for.
 func (g *Group) Free(s *Span) (free, alone bool) {
 	for t := g.line.head; t != nil; t = t.next {
 		if t.conflicts(s) {
 			return false, false
 		}
 	}
-	return true, len(g.targets) == 0
+	return true, len(g.targets) == 0 && g.IsAnnounced()
 }
 
 // Unline gives a span up, granted or not.

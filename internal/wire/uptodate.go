@@ -39,7 +39,8 @@ func (m *TrackChanges) Fields(c *Codec) {
 }
 
 // ReportChange says that a primary is making the first change of an epoch in
-// which some member is not in-sync. The change completes only after the answer.
+// which some member is not in-sync, or that a catch-up is about to modify the
+// sender's replica. The change completes only after the answer.
 // Answer: Empty, or WrongEpoch if the group has a later epoch.
 type ReportChange struct {
 	Session ashlar.SessionID

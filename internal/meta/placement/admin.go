@@ -121,6 +121,7 @@ func DeletePool(tx Tx, name string) error {
 	for _, g := range groups {
 		if g.Pool == p.ID {
 			tx.Delete(key.Group(g.ID))
+			dropUpToDate(tx, g.ID)
 		}
 	}
 	tx.Delete(key.Pool(p.ID))
@@ -162,8 +163,9 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 	return v.removeDisk(tx, now, d, m.Force)
 }
 
-// removeDisk forgets a disk. With force its seats are dropped too, but never
-// the last in-sync one of a group.
+// removeDisk forgets a disk. With force its seats are dropped too. The last in-sync
+// seat of a group is dropped only for an up-to-date member that serves. That member is not
+// asked: the operator accepts that it may have lost unsynced writes with its power.
 func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 	subject := fmt.Sprintf("disk %d", d.ID)
 	if v.Serves(d.ID) && !v.Draining(d.ID) {
@@ -177,13 +179,16 @@ func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("pg %d has a seat on it", g.ID))
 		case v.Serves(d.ID) && g.Group.Primary() == i:
 			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("it is the live primary of pg %d", g.ID))
-		case g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyMember):
+		case g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyMember) && v.successor(g, v.serving) < 0:
 			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("it has the last copy of pg %d", g.ID))
 		}
 	}
 	for _, g := range v.Groups {
 		if i := g.Index(d.ID); i >= 0 {
 			c := edit(g, now)
+			if g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyMember) {
+				c.promote(v.successor(g, v.serving))
+			}
 			c.drop(i)
 			c.save(tx)
 		}
@@ -257,6 +262,7 @@ func SetNode(tx Tx, m *wire.SetNode) error {
 			return fail("remove node", ashlar.Busy, m.Name, "it is running; stop it first")
 		}
 		tx.Delete(key.Node(id))
+		tx.Delete(key.Tracking(id))
 		tx.Delete(key.NodeName(n.Name))
 		return nil
 	}

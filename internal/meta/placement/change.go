@@ -10,6 +10,10 @@ type change struct {
 	g   *Group
 	now int64
 	hit bool
+	// left are the members that this change takes out of the in-sync set.
+	left []ashlar.DiskID
+	// old are disks that were rolled back, and so are not up to date.
+	old outdated
 }
 
 func edit(g *Group, now int64) *change { return &change{g: g, now: now} }
@@ -18,6 +22,9 @@ func edit(g *Group, now int64) *change { return &change{g: g, now: now} }
 func (c *change) set(i int, s ashlar.MemberState) {
 	if c.g.Members[i].State == s {
 		return
+	}
+	if c.g.Members[i].State == ashlar.InSync {
+		c.left = append(c.left, c.g.Members[i].Disk)
 	}
 	c.g.Members[i].State = s
 	c.g.Seats[i].Since = c.now
@@ -62,6 +69,7 @@ func (c *change) save(tx Tx) bool {
 	}
 	c.g.Epoch++
 	putGroup(tx, c.g)
+	c.carryUpToDate(tx)
 	return true
 }
 

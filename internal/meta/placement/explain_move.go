@@ -36,6 +36,11 @@ func (e *Explainer) Why(g *Group, i int) string {
 func (e *Explainer) move(p *Pool, g *Group, i int) *wire.MoveWhy {
 	v, m := e.t.v, &g.Members[i]
 	switch {
+	case v.mayPromote(g, m.Disk):
+		return &wire.MoveWhy{What: moveWaiting, Why: "lost", Text: fmt.Sprintf(
+			"it missed no write and takes over automatically, unless it lost power or had a write in flight; "+
+				"in that case, to continue without disk %[1]d and possibly lose unsynced writes: ashlar disk remove --force %[1]d",
+			g.Members[g.Primary()].Disk)}
 	case m.State == ashlar.Offline:
 		return e.away(p, g, i)
 	case m.State == ashlar.Syncing && p.Paused:

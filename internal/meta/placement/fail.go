@@ -51,7 +51,7 @@ func NodesDown(tx Tx, now int64, lost []Lost) error {
 // only while an in-sync one does; otherwise the in-sync seats wait as they
 // are.
 func (v *View) dropDead(tx Tx, g *Group, now int64) {
-	alive := otherInSync(g, -1, func(m *ashlar.Member) bool { return v.Serves(m.Disk) })
+	alive := otherInSync(g, -1, v.serving)
 	c := edit(g, now)
 	for i := range g.Members {
 		m := &g.Members[i]
@@ -77,7 +77,7 @@ func MemberFailed(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoc
 	}
 	if i == p {
 		v, err := Load(tx)
-		if err != nil || !otherInSync(g, p, func(m *ashlar.Member) bool { return v.Serves(m.Disk) }) {
+		if err != nil || !otherInSync(g, p, v.serving) {
 			return false, err
 		}
 	}

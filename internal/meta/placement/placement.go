@@ -14,6 +14,8 @@
 //     called only when the lease of those nodes is surely over (I-6).
 //   - A new incarnation of a chunkserver leaves every in-sync set, unless it is
 //     the last that has the data; then the group is marked LastCopy.
+//   - A member outside the in-sync set joins it without a catch-up only if it is
+//     up to date: the group was not changed since it left (uptodate.go).
 //   - Ids of nodes, disks and groups are never reused.
 //
 // # Locks and crashes

@@ -189,7 +189,7 @@ func insteadOf(d ashlar.DiskID) string {
 // would never be sent what is here instead.
 func (v *View) lastOn(old outdated) error {
 	for _, g := range v.Groups {
-		if otherInSync(g, -1, old.not) {
+		if otherInSync(g, -1, old.not) || v.successor(g, old.not) >= 0 {
 			continue
 		}
 		p := g.Group.Primary()
@@ -281,11 +281,17 @@ func (v *View) moveDisk(tx Tx, d *Disk, to ashlar.NodeID) {
 // in-sync sets. The seat stays in-sync, and the group is marked, if nobody
 // else that could be primary has the data; a seat whose disk did not come
 // back goes offline. One whose disk is older than it was leaves for others that
-// are down, too: they have what it lacks.
+// are down or only up to date, too: they have what it lacks.
 func (v *View) restarted(tx Tx, now int64, node ashlar.NodeID, old outdated) {
 	up := func(m *ashlar.Member) bool { return v.Serves(m.Disk) && m.Node != node }
 	for _, g := range v.Groups {
 		c := edit(g, now)
+		c.old = old
+		if !otherInSync(g, -1, old.not) {
+			if i := v.successor(g, old.not); i >= 0 {
+				c.promote(i)
+			}
+		}
 		for i := range g.Members {
 			m := &g.Members[i]
 			if m.Node != node {
@@ -298,12 +304,7 @@ func (v *View) restarted(tx Tx, now int64, node ashlar.NodeID, old outdated) {
 			case m.State == ashlar.InSync && serves && otherInSync(g, i, anyMember):
 				// The others in-sync are down: all hold the same (I-5), and this
 				// one is here. It goes on alone.
-				for j := range g.Members {
-					if j != i && g.Members[j].State == ashlar.InSync {
-						c.set(j, ashlar.Offline)
-					}
-				}
-				g.LastCopy, c.hit = true, true
+				c.promote(i)
 			case m.State == ashlar.InSync && serves:
 				g.LastCopy, c.hit = true, true
 			case m.State != ashlar.InSync:

@@ -18,6 +18,8 @@ type View struct {
 
 	seats map[ashlar.DiskID]int // seats not about to be left
 	heads map[ashlar.DiskID]int // seats that are primary
+
+	upToDate map[ashlar.PGID][]ashlar.DiskID // as of Load
 }
 
 // Load reads the state. Damage of it is an error of kind Corrupt.
@@ -27,6 +29,8 @@ func Load(tx Tx) (*View, error) {
 		Disks: map[ashlar.DiskID]*Disk{},
 		seats: map[ashlar.DiskID]int{},
 		heads: map[ashlar.DiskID]int{},
+
+		upToDate: map[ashlar.PGID][]ashlar.DiskID{},
 	}
 	var err error
 	if v.Pools, err = loadAll[Pool](tx, key.KindPool); err != nil {
@@ -51,6 +55,9 @@ func Load(tx Tx) (*View, error) {
 	}
 	for _, g := range v.Groups {
 		v.count(g, 1)
+	}
+	if err := v.loadUpToDate(tx); err != nil {
+		return nil, err
 	}
 	return v, nil
 }

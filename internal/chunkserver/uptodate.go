@@ -1,0 +1,127 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/replication"
+	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file is the chunkserver's part in keeping replicas up to date while they are outside
+// the in-sync set. See docs/protocol/cluster.md, "Up-to-date replicas".
+
+// introduceWait bounds one attempt at introduce. The leader may delay its answer.
+const introduceWait = 10 * time.Second
+
+// introduce promises, before the life registers, that it reports changes, and names its
+// unclean disks.
+func (l *life) introduce() error {
+	m := &wire.TrackChanges{Node: l.s.id.uuid, Incarnation: l.inc}
+	for _, d := range l.present {
+		unverified := func(r chunkstore.GroupRecord) bool { return d.store.Unverified(r.Config.ID) }
+		if d.failed() == nil && slices.ContainsFunc(d.store.Groups(), unverified) {
+			m.Unclean = append(m.Unclean, d.store.UUID())
+		}
+	}
+	ctx, cancel := context.WithTimeout(l.s.ctx, introduceWait)
+	defer cancel()
+	return l.promise(ctx, m)
+}
+
+// renewPromise repeats the promise once to each leader. The node may have been unknown
+// before it registered, or the leader may have been of an earlier release.
+func (l *life) renewPromise(ctx context.Context, term uint64) {
+	if term != l.promisedTerm && l.promise(ctx, &wire.TrackChanges{Node: l.s.id.uuid, Incarnation: l.inc}) == nil {
+		l.promisedTerm = term
+	}
+}
+
+// promise sends m unless the leader is of a release that does not know it. The life is bound
+// as soon as m is sent, because an error does not prove that no leader logged it. The empty
+// message before it keeps a life from being bound in a cluster with old masters.
+func (l *life) promise(ctx context.Context, m *wire.TrackChanges) error {
+	err := l.s.cfg.Leader.Call(ctx, &wire.TrackChanges{}, nil)
+	if err == nil {
+		l.promised.Store(true)
+		err = l.s.cfg.Leader.Call(ctx, m, nil)
+	}
+	if errors.Is(err, ashlar.Unsupported) {
+		return nil
+	}
+	return err
+}
+
+// reportChange tells the masters that the group is changed in an epoch, until they have
+// logged it or the epoch is over.
+func (t *seat) reportChange(e ashlar.Epoch) {
+	l, ctx := t.l, t.job(t.d.number(), e)
+	for pause := retryMin; ctx.Err() == nil; pause = min(2*pause, retryMax) {
+		err := l.s.cfg.Leader.Call(ctx, &wire.ReportChange{Session: l.session, Group: t.group, Epoch: e}, nil)
+		switch {
+		case err == nil:
+			t.step(nil, func(g *replication.Group) { g.Announced(e) })
+			t.changed()
+			return
+		case errors.Is(err, ashlar.Unsupported):
+			// The promise cannot be kept with this leader. A new registration raises the
+			// epochs, which voids the lists that a later leader would rely on.
+			l.cancel(fmt.Errorf("the leader is now of an earlier release: %w", err))
+			return
+		case errors.Is(err, ashlar.WrongEpoch), l.lost(err):
+			return
+		}
+		l.s.sleep(ctx, pause)
+	}
+}
+
+// announce returns when a change that is not a write may be made in an epoch.
+func (t *seat) announce(ctx context.Context, e ashlar.Epoch) error {
+	done := false
+	t.step(nil, func(g *replication.Group) { done = g.Epoch() == e && g.Announce() })
+	if done {
+		return nil
+	}
+	return t.until(ctx, func(g *replication.Group) (bool, error) {
+		if g.Epoch() != e {
+			return false, ashlar.WrongEpoch
+		}
+		return g.IsAnnounced(), nil
+	})
+}
+
+// announceCatchup returns when a catch-up may modify this replica. A catch-up deletes before
+// it copies, for example after half a merge, so the replica must stop counting as up to date.
+func (t *seat) announceCatchup(e ashlar.Epoch) error { return t.announce(t.job(t.d.number(), e), e) }
+
+// handleCheckReplica confirms that a member still holds exactly what it held when it left
+// the in-sync set.
+func (s *Server) handleCheckReplica(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.CheckReplica)
+	l, t, err := s.asMember(m.Disk, m.Group)
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	if err := t.of(m.Epoch); err != nil {
+		return nil, err
+	}
+	t.mu.Lock()
+	inFlight := len(t.sm.Flying()) > 0 || !t.sm.AllCommitted()
+	t.mu.Unlock()
+	switch {
+	case t.d.store.Unverified(m.Group):
+		err = errors.New("its disk was not shut down cleanly and may have lost unsynced writes")
+	case inFlight: // the others may have served reads without that write
+		err = errors.New("it had a write in flight when it left the in-sync set")
+	default:
+		return nil, t.d.store.Failed()
+	}
+	return nil, ashlar.E("check replica", ashlar.Stale, t.subject(), err)
+}
