@@ -331,45 +331,6 @@ func (l *lead) rebuildTable() {
 	l.table.Store(placement.NewTable(v, l.facts()))
 }
 
-// reapOrphans removes inodes without names that nobody has open any more.
-func (l *lead) reapOrphans() {
-	if !l.opens.complete() {
-		return
-	}
-	var from ashlar.Inode
-	for l.ctx.Err() == nil {
-		tx := &plain{store: l.m.store}
-		orphans := namespace.Orphans(tx, from, reapMax)
-		var due []ashlar.Inode
-		for _, ino := range orphans {
-			from = ino + 1
-			if !l.leasing.OpenFiles().IsOpen(ino) && !namespace.Shared(tx, ino) {
-				due = append(due, ino)
-			}
-		}
-		if len(due) > 0 {
-			err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
-				for _, ino := range due {
-					if l.leasing.OpenFiles().IsOpen(ino) {
-						continue
-					}
-					if err := namespace.Reap(tx, ino); err != nil {
-						return "", err
-					}
-				}
-				return "orphans removed", nil
-			})
-			if err != nil {
-				l.logged("removing orphans", err)
-				return
-			}
-		}
-		if len(orphans) < reapMax {
-			return
-		}
-	}
-}
-
 // reapTrees empties volumes that were deleted by force, a little at a time.
 func (l *lead) reapTrees() {
 	if !l.opens.complete() {

@@ -58,6 +58,8 @@ const (
 	DeadDefault     = 3500 * time.Millisecond
 	RenewDefault    = 500 * time.Millisecond
 	ReplicasDefault = 2
+
+	OrphanGraceDefault = 10 * time.Minute
 )
 
 // Peer is a master as the configuration names it.
@@ -86,6 +88,9 @@ type Config struct {
 	Lease time.Duration // of sessions; 0 means LeaseDefault
 	Dead  time.Duration // when a silent session is lost; 0 means DeadDefault
 	Renew time.Duration // how often sessions renew; 0 means RenewDefault
+	// OrphanGrace is how long open files without a name outlive a lost session; 0 means
+	// OrphanGraceDefault.
+	OrphanGrace time.Duration
 
 	Replicas    int           // of the default pool of a new cluster; 0 means ReplicasDefault
 	RepairAfter time.Duration // 0 means placement.RepairAfterDefault
@@ -132,6 +137,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Dead == 0 {
 		c.Dead = DeadDefault
+	}
+	if c.OrphanGrace == 0 {
+		c.OrphanGrace = OrphanGraceDefault
 	}
 	if c.Renew == 0 {
 		c.Renew = RenewDefault

@@ -43,6 +43,24 @@ func (t *openTable) OpenElsewhere(ino ashlar.Inode, by ashlar.SessionID) bool {
 	return n > 0
 }
 
+// has reports whether a session has registered an inode as open.
+func (t *openTable) has(s ashlar.SessionID, ino ashlar.Inode) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, ok := t.of[ino][s]
+	return ok
+}
+
+// newest returns the newest session that has registered an inode as open, 0 if none has.
+func (t *openTable) newest(ino ashlar.Inode) (newest ashlar.SessionID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for s := range t.of[ino] {
+		newest = max(newest, s)
+	}
+	return newest
+}
+
 func (t *openTable) complete() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -33,6 +33,7 @@ type clientSession struct {
 	written     ashlar.Inode // the last of those
 	ticket      clock.Time   // when the last was given, 0 for never
 	expires     int64        // when that one does, in operation time
+	mayReturn   bool         // its client keeps files open across a lost session, and has not closed it
 	losing      bool         // it is lost, or about to be: nothing of it is taken
 	fence       uint64       // revision, once the loss is logged
 }
@@ -54,7 +55,7 @@ func (l *lead) loadSessions(tx meta.Tx) error {
 		if s.Node != 0 || s.State == session.Closed || s.State == session.Fenced {
 			continue
 		}
-		cs := &clientSession{id: s.ID, name: s.Name, incarnation: s.Incarnation, process: s.Process, renewed: now}
+		cs := &clientSession{id: s.ID, name: s.Name, incarnation: s.Incarnation, process: s.Process, renewed: now, mayReturn: s.Leases}
 		if cs.key, err = session.KeyOf(tx, s.ID); err != nil {
 			return err
 		}
@@ -125,6 +126,7 @@ func (l *lead) sessionOpen(ctx context.Context, r *rpc.Request) (wire.Message, e
 		if s := l.sessions[made.ID]; s == nil || s.incarnation != made.Incarnation || s.key != key {
 			l.sessions[made.ID] = &clientSession{
 				id: made.ID, name: made.Name, incarnation: made.Incarnation, process: made.Process, key: key, renewed: l.m.clk.Now(), hello: true,
+				mayReturn: made.Leases,
 			}
 		}
 	}
@@ -234,7 +236,7 @@ func (l *lead) sessionClose(ctx context.Context, r *rpc.Request) (wire.Message, 
 	if q.Unsure {
 		l.sessMu.Lock()
 		if s := l.sessions[q.Session]; s != nil {
-			s.losing = true
+			s.losing, s.mayReturn = true, false
 		}
 		l.sessMu.Unlock()
 		l.deathProven() // so that it is lost at once
@@ -393,6 +395,12 @@ func (l *lead) finishFences() {
 	for id, fence := range fences {
 		if fence > acked {
 			continue
+		}
+		if err := l.retainOrphans(id); err != nil {
+			l.logged("retaining the orphans of a lost session", err)
+			if !errors.Is(err, ashlar.Corrupt) { // a damaged record must not keep the locks for ever
+				return
+			}
 		}
 		err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
 			return "session fenced", session.FenceDone(tx, id)

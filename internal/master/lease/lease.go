@@ -495,6 +495,14 @@ func (t *Table) Holds(ino ashlar.Inode) bool {
 	return len(t.awaited) > 0 || i != nil && len(i.held) > 0
 }
 
+// HeldBy tells whether a session has a lease on an inode.
+func (t *Table) HeldBy(ino ashlar.Inode, s ashlar.SessionID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	i := t.inodes[ino]
+	return i != nil && slices.ContainsFunc(i.held, func(h hold) bool { return h.session == s })
+}
+
 // HeldElsewhere is Holds for sessions other than by.
 func (t *Table) HeldElsewhere(ino ashlar.Inode, by ashlar.SessionID) bool {
 	t.mu.Lock()

@@ -1,0 +1,83 @@
+package master
+
+import (
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/meta"
+	"github.com/ashlarfs/ashlar/internal/meta/namespace"
+)
+
+// changeOrphans calls change for each orphan that due selects, in batches. due sees the committed
+// state, so change has to check again.
+func (l *lead) changeOrphans(note string, due func(meta.Tx, ashlar.Inode) bool, change func(tx meta.Tx, now int64, ino ashlar.Inode) error) error {
+	for from := ashlar.Inode(0); l.ctx.Err() == nil; {
+		tx := &plain{store: l.m.store}
+		orphans := namespace.Orphans(tx, from, reapMax)
+		batch := slices.DeleteFunc(slices.Clone(orphans), func(ino ashlar.Inode) bool { return !due(tx, ino) })
+		if tx.err != nil {
+			return tx.err
+		}
+		if len(batch) > 0 {
+			err := l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
+				for _, ino := range batch {
+					if err := change(tx, now, ino); err != nil {
+						return "", err
+					}
+				}
+				return note, nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+		if len(orphans) < reapMax {
+			return nil
+		}
+		from = orphans[len(orphans)-1] + 1
+	}
+	return l.ctx.Err()
+}
+
+// reapOrphans removes inodes without names that nobody has open any more. It also ends the retention
+// of those whose client has come back, so that their space is free as soon as they are closed.
+func (l *lead) reapOrphans() {
+	if !l.opens.complete() {
+		return
+	}
+	isOpen := l.leasing.OpenFiles().IsOpen
+	err := l.changeOrphans("orphans removed", func(tx meta.Tx, ino ashlar.Inode) bool {
+		r, _, err := namespace.RetentionOf(tx, ino)
+		if isOpen(ino) {
+			return r.Reclaimed(l.opens.newest(ino))
+		}
+		return err != nil || r.Until <= l.opTime() && !namespace.Shared(tx, ino)
+	}, func(tx meta.Tx, now int64, ino ashlar.Inode) error {
+		if isOpen(ino) {
+			return namespace.EndRetention(tx, ino, l.opens.newest(ino))
+		}
+		if r, _, err := namespace.RetentionOf(tx, ino); err != nil || r.Until > now {
+			return err
+		}
+		return namespace.Reap(tx, ino)
+	})
+	l.logged("removing orphans", err)
+}
+
+// retainOrphans keeps the orphans of a lost session for Config.OrphanGrace if its client may come
+// back. It is called before the session's open files and leases are released.
+func (l *lead) retainOrphans(id ashlar.SessionID) error {
+	l.sessMu.Lock()
+	s := l.sessions[id]
+	mayReturn := s != nil && s.mayReturn && !l.m.witnesses.isDead(s.process) && !l.revoked(s)
+	known := mayReturn && s.hello // otherwise any orphan may be one of its files
+	l.sessMu.Unlock()
+	if !mayReturn {
+		return nil
+	}
+	return l.changeOrphans("orphans of a lost session retained", func(_ meta.Tx, ino ashlar.Inode) bool {
+		return !known || l.opens.has(id, ino) || l.leases.HeldBy(ino, id)
+	}, func(tx meta.Tx, now int64, ino ashlar.Inode) error {
+		return namespace.Retain(tx, ino, id, now+int64(l.m.cfg.OrphanGrace))
+	})
+}
