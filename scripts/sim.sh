@@ -7,6 +7,8 @@
 #   scripts/sim.sh -same               20 seeds twice: every run repeats
 #   scripts/sim.sh -seed 7 [-log F] [-events F] [-schedule F]
 #                                      one run, with its logs, events, faults
+#   scripts/sim.sh -runs 20 -with files,dark -without gateways,nfs
+#                                      force features and faults; also with -seed
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -20,15 +22,16 @@ CGO_ENABLED=0 go test -c -tags simruntime -overlay "$overlay" -o "$out/sim.test"
 
 case " $* " in
 *" -seed "*) # as test/sim runs it among others, down to the number of arguments
-	declare -A o=([seed]='' [dir]='' [schedule]='' [log]='' [events]='')
+	declare -A o=([seed]='' [dir]='' [schedule]='' [log]='' [events]='' [with]='' [without]='')
 	while [ $# -gt 0 ]; do
 		name=${1#-}
-		[ -v "o[$name]" ] && [ $# -gt 1 ] || { echo "sim.sh: with -seed there are -log, -events, -schedule and -dir, each with a name" >&2; exit 2; }
+		[ -v "o[$name]" ] && [ $# -gt 1 ] || { echo "sim.sh: with -seed there are -log, -events, -schedule, -dir, -with and -without, each with a value" >&2; exit 2; }
 		o[$name]=$2
 		shift 2
 	done
 	exec env -i GOMAXPROCS=1 GODEBUG=profstackdepth=0 "$out/sim.test" '-test.run=^TestOneSeed$' \
-		"-seed=${o[seed]}" "-dir=${o[dir]}" "-schedule=${o[schedule]}" "-log=${o[log]}" "-events=${o[events]}"
+		"-seed=${o[seed]}" "-dir=${o[dir]}" "-schedule=${o[schedule]}" "-log=${o[log]}" "-events=${o[events]}" \
+		"-with=${o[with]}" "-without=${o[without]}"
 	;;
 *" -same "*) exec "$out/sim.test" -test.v -test.timeout 0 -test.run '^TestTheSameSeedIsTheSameRun$' ;;
 *) exec "$out/sim.test" -test.v -test.timeout 0 -test.run '^TestSeeds$' "$@" ;;

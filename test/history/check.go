@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -53,8 +54,8 @@ func Check(ops []Op, timeout time.Duration, dir string) error {
 }
 
 // Divide divides a history by key and kind of object, in the order of the
-// keys. A loss of power is part of every block's, and then, only then, syncs
-// are.
+// keys. A loss of power is part of the history of every block whose key begins
+// with its own. Syncs count only if power was lost.
 func Divide(ops []Op) ([]*Part, error) {
 	ops = boundFenced(ops)
 	var dark []Op
@@ -85,7 +86,8 @@ func Divide(ops []Op) ([]*Part, error) {
 	parts := make([]*Part, 0, len(byKey))
 	for _, k := range slices.Sorted(maps.Keys(byKey)) {
 		p := byKey[k]
-		if err := p.choose(dark); err != nil {
+		spares := func(loss Op) bool { return !strings.HasPrefix(p.Key, loss.Key) }
+		if err := p.choose(slices.DeleteFunc(slices.Clone(dark), spares)); err != nil {
 			return nil, err
 		}
 		parts = append(parts, p)
@@ -106,7 +108,7 @@ func (p *Part) choose(dark []Op) error {
 		}
 		p.model = namesModel(n, slices.ContainsFunc(p.Ops, func(o Op) bool { return o.Kind == ClientLoss }))
 		return nil
-	case dark == nil:
+	case len(dark) == 0:
 		p.model = blockModel
 	default:
 		p.model = powerBlockModel

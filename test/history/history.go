@@ -45,7 +45,7 @@ const (
 	BlockWrite Kind = "write"
 	BlockSync  Kind = "sync"   // of what was written to the block before
 	BlockSwap  Kind = "swap"   // writes Value if the block holds Old
-	PowerLoss  Kind = "power"  // of machines, whatever the key
+	PowerLoss  Kind = "power"  // of machines; it concerns the blocks whose keys begin with Key
 	Create     Kind = "create" // exclusive
 	Mkdir      Kind = "mkdir"
 	Unlink     Kind = "unlink"

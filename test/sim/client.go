@@ -27,6 +27,9 @@ const (
 	trees        = 3               // of names
 	askTimeout   = 4 * time.Second // of one operation
 	thinkMax     = 40 * time.Millisecond
+	fullLoad     = 4  // workloads that a run has at most before clients think longer
+	slowFactor   = 10 // by which clients think longer while the run only waits
+	workersMax   = 20 // of a process
 	unansweredIn = 12 // operations without an answer, by part of the history: above it nobody asks any more
 )
 
@@ -51,7 +54,7 @@ type client struct {
 	rpc     *rpc.Client
 	conn    *masterconn.Conn
 	store   *object.Store
-	files   *view                      // nil where power fails
+	files   *view                      // nil for clients that only use gateways
 	owned   atomic.Pointer[ownedImage] // the last that it had
 	locked  []*hostLock
 	keeps   sync.WaitGroup // of these
@@ -72,8 +75,8 @@ func (c *Cluster) newClient(id int, rec *history.Recorder) *client {
 	return k
 }
 
-// number is that of the client's first worker: there are up to ten of each process.
-func (k *client) number() int { return 100*k.life + 10*k.id }
+// number is that of the client's first worker: the others follow.
+func (k *client) number() int { return workersMax * (100*k.life + k.id) }
 
 // newRPC returns what a session has its connections from.
 func (k *client) newRPC() *rpc.Client {
@@ -113,7 +116,7 @@ func (k *client) close() error {
 	defer cancel()
 	var err error
 	if k.files != nil {
-		err = k.files.close(ctx)
+		err = k.files.client.Close(ctx)
 	}
 	k.store.Close()
 	err = errors.Join(err, k.conn.Close(ctx, k.store.Unsure()))
@@ -122,17 +125,37 @@ func (k *client) close() error {
 	return err
 }
 
-// run starts the client's workers: one on blocks, one that changes names, one
-// that reads them, one that takes locks, one on an image, and one each on files, on
-// names and on locks that it caches, and on names and a document that only its host changes.
+// workloads lists the workers of a client, each with the feature that a run needs for it.
+var workloads = []struct {
+	feature string
+	work    func(*worker)
+}{
+	{"blocks", (*worker).blocks},
+	{"names", (*worker).changeNames},
+	{"names", (*worker).readNames},
+	{"locks", (*worker).locks},
+	{"image", (*worker).useImage},
+	{"files", (*worker).useFiles},
+	{"clones", (*worker).clone},
+	{"leased", (*worker).useNames},
+	{"own", (*worker).useOwn},
+	{"documents", (*worker).useDocument},
+	{"file-locks", (*worker).lockFiles},
+	{"unmount", (*worker).copyAndUnmount},
+	{"trees", (*worker).snapshotTree},
+	{"idle-image", (*worker).useIdleImage},
+	{"standby", (*worker).serve},
+	{"private", (*worker).usePrivate},
+	{"", (*worker).audit},
+}
+
+// run starts the client's workers.
 func (k *client) run() {
 	defer setNode(setNode(k.node))
-	all := []func(*worker){(*worker).blocks, (*worker).changeNames, (*worker).readNames, (*worker).locks, (*worker).useImage}
-	if k.files != nil {
-		all = append(all, (*worker).useFiles, (*worker).useNames, (*worker).useOwn, (*worker).useDocument, (*worker).lockFiles)
-	}
-	for i, work := range all {
-		k.newWorker(i).repeat(work)
+	for i, l := range workloads {
+		if l.feature == "" || k.c.conf.has(l.feature) {
+			k.newWorker(i).repeat(l.work)
+		}
 	}
 }
 
@@ -149,12 +172,23 @@ func (w *worker) repeat(work func(*worker)) {
 		for {
 			select {
 			case <-w.stop:
+				if w.view != nil {
+					disconnect(w.view.client)
+				}
 				return
-			case <-time.After(time.Duration(w.rng.Int64N(int64(thinkMax)))):
+			case <-time.After(w.c.think(w.rng)):
 			}
 			work(w)
 		}
 	})
+}
+
+// linger waits for a random time up to most, or until the worker is to finish.
+func (w *worker) linger(most time.Duration) {
+	select {
+	case <-w.stop:
+	case <-time.After(time.Duration(w.rng.Int64N(int64(most)))):
+	}
 }
 
 // finish stops the workers; they end what they are asking.
@@ -185,6 +219,7 @@ type worker struct {
 
 	owed   []*asked // locks that are to be given up
 	image  *ownedImage
+	view   *view // see ownMount
 	names  *names.Worker
 	leader string // that the client followed when names were last looked at
 }
@@ -236,13 +271,13 @@ func (w *worker) blocks() {
 		w.answerRead(&o, b, w.store.ReadAt(ctx, ref, b, off))
 		return
 	}
-	if w.c.conf.Mixed && w.rng.IntN(8) == 0 {
+	if !w.c.conf.has(withDurable) && w.rng.IntN(16) == 0 {
 		w.sync(ctx, ref)
 		return
 	}
 	o.Kind, o.Value = history.BlockWrite, w.value()
 	history.Fill(b, o.Value)
-	o.Sync = w.c.conf.Durable || w.c.conf.Mixed && w.rng.IntN(3) == 0
+	o.Sync = w.c.conf.syncs(w.rng)
 	var flags uint32
 	if o.Sync {
 		flags = wire.WriteSync
@@ -262,22 +297,29 @@ func (w *worker) sync(ctx context.Context, ref *object.Ref) {
 	}
 }
 
-// answerRead notes a read. A block that nobody wrote whole is looked at when
-// all is known.
+// answerRead notes a read that has just ended.
 func (w *worker) answerRead(o *history.Op, b []byte, err error) {
-	if err == nil {
-		if o.Value, err = history.Value(b); err != nil {
-			w.c.mu.Lock()
-			w.c.torn = append(w.c.torn, torn{key: o.Key, values: history.Values(b), err: fmt.Errorf("%s: %w", o, err)})
-			w.c.mu.Unlock()
-		}
-	}
 	if err != nil {
 		w.c.trace.add("answer %s %v", o, err)
 		return
 	}
-	w.answer(o, nil)
-	w.rec.Add(*o)
+	o.Return = w.now()
+	w.recordRead(o, b)
+}
+
+// recordRead records a read that returned a block. A torn block is judged at the end of the run.
+func (w *worker) recordRead(o *history.Op, b []byte) {
+	var err error
+	o.Process = cmp.Or(o.Process, w.process())
+	o.Value, err = history.Value(b)
+	w.c.trace.add("answer %s %v", o, err)
+	if err == nil {
+		w.rec.Add(*o)
+		return
+	}
+	w.c.mu.Lock()
+	defer w.c.mu.Unlock()
+	w.c.torn = append(w.c.torn, torn{key: o.Key, values: history.Values(b), err: fmt.Errorf("%s: %w", o, err)})
 }
 
 // unanswered counts changes without an answer, by part of the history, which

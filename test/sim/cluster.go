@@ -16,6 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/names"
+	"github.com/ashlarfs/ashlar/test/sim/limits"
 )
 
 // Config is the shape of a cluster. Everything is drawn from the seed by
@@ -33,10 +34,9 @@ type Config struct {
 	Replicas     int
 	LogBytes     int64 // at which masters cut their logs
 	RepairAfter  time.Duration
-	NoWitness    bool // no proof of death
-	Durable      bool // every write is synced before it is answered
-	Mixed        bool // some are, and power fails
-	Lone         bool // the power of one machine fails, once, and nothing else
+	NoWitness    bool     // no proof of death
+	Swarm        []string // the features and kinds of fault, sorted
+	Limits       limits.Values
 	Log          io.Writer
 	Events       io.Writer // every event of the trace
 }
@@ -65,9 +65,9 @@ type Cluster struct {
 	volume     wire.VolumeReply
 	before     map[string][]int // processes that had a lock, until it is granted to another
 	deaths     []death
-	shared     []ashlar.Inode // files that clients cache
-	leased     []names.Tree   // directories likewise
-	own        []names.Tree   // of these, that only one host changes
+	shared     []*item      // files that clients cache
+	leased     []names.Tree // directories likewise
+	own        []names.Tree // of these, that only one host changes
 	documents  []*document
 	journal    journal
 	image      image
@@ -75,6 +75,21 @@ type Cluster struct {
 	takeovers  takeovers
 	lan        lan
 	afresh     atomic.Int64 // reads of names answered by a leader new to the client
+
+	items        []*item                 // of the oracle
+	archive      ashlar.Inode            // the directory of stored files and snapshots
+	private      map[string]ashlar.Inode // a directory for each host
+	idleImage    *item
+	home         home
+	service      service
+	replicaReads int // blocks that were read from one replica alone
+
+	origin      time.Time // from which the times of faults count; it moves while a fault waits
+	load        int       // how many workloads the run has
+	slow        bool      // the run only waits for the cluster, so clients work less
+	lastOutage  int64     // when power last failed, in a run in which that may lose unsynced data
+	disksFailed bool      // some disk has returned errors, or had no free space
+	damages     []string  // where stored data was damaged
 }
 
 // newCluster makes the machines of a configuration; nothing runs yet.
@@ -82,8 +97,14 @@ func newCluster(conf Config) *Cluster {
 	c := &Cluster{
 		conf: conf, id: ashlar.ClusterID{0x51, byte(conf.Seed)}, secret: []byte("the secret of a simulated cluster"),
 		trace: newTrace(conf.Events), rng: rand.New(rand.NewPCG(conf.Seed, 1)), byName: map[string]*Machine{},
-		before: map[string][]int{},
+		before: map[string][]int{}, private: map[string]ashlar.Inode{},
 	}
+	for _, l := range workloads {
+		if conf.has(l.feature) {
+			c.load++
+		}
+	}
+	c.load += conf.Initiators + conf.Mounters
 	c.net = newNetwork(rand.New(rand.NewPCG(conf.Seed, 2)), c.trace)
 	n := max(conf.Masters, conf.Chunkservers)
 	for i := range n + conf.apart() {
@@ -115,9 +136,15 @@ func newCluster(conf Config) *Cluster {
 	return c
 }
 
-// leases tells whether clients cache files and names under leases. Where power fails
-// what is not synced may be lost.
-func (c *Config) leases() bool { return !c.Durable && !c.Mixed }
+// think returns the pause of a client between two operations. It is longer in runs with many
+// workloads, so that all runs cost about the same.
+func (c *Cluster) think(rng *rand.Rand) time.Duration {
+	d := time.Duration(rng.Int64N(int64(thinkMax))) * time.Duration(max(c.load, fullLoad)) / fullLoad
+	if c.slow {
+		return slowFactor * d
+	}
+	return d
+}
 
 // newNode returns a number for a process's goroutines.
 func (c *Cluster) newNode() uint32 {

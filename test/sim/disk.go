@@ -1,8 +1,6 @@
 package sim
 
 import (
-	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"math/rand/v2"
@@ -33,6 +31,7 @@ type Disk struct {
 	rng     *rand.Rand
 	mem     *vfs.Mem
 	trouble Trouble
+	damaged bool // it has returned errors or wrong bytes, or lost data
 }
 
 // Trouble is what is wrong with a disk. Rates are of a thousand operations.
@@ -82,6 +81,7 @@ func (d *Disk) SetTrouble(t Trouble) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.trouble = t
+	d.damaged = d.damaged || t.ReadErr+t.WriteErr+t.SyncErr+t.FlipRead > 0
 }
 
 func (d *Disk) stuck() bool {
@@ -141,70 +141,6 @@ func (d *Disk) inject(op errfs.Op) error {
 		return syscall.EIO
 	case op.Kind&errfs.Read != 0 && once(t.FlipRead):
 		return errfs.Flip
-	}
-	return nil
-}
-
-// Rot flips one bit in a file at rest, in a place that decide picks among the
-// files below a directory; it returns where, "" if there is none.
-func (d *Disk) Rot(match func(name string) bool) (string, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	var names []string
-	if err := d.walk(d.path, func(name string) {
-		if match(name) {
-			names = append(names, name)
-		}
-	}); err != nil || len(names) == 0 {
-		return "", err
-	}
-	name := names[d.rng.IntN(len(names))]
-	f, err := d.mem.Open(name)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	size, err := f.Size()
-	if err != nil || size == 0 {
-		return "", err
-	}
-	var b [1]byte
-	for range 64 { // not in a hole
-		off := d.rng.Int64N(size)
-		if _, err := f.ReadAt(b[:], off); err != nil && !errors.Is(err, io.EOF) {
-			return "", err
-		}
-		if b[0] == 0 {
-			continue
-		}
-		b[0] ^= 1 << d.rng.IntN(8)
-		_, err := f.WriteAt(b[:], off)
-		return fmt.Sprintf("%s at %d", name, off), err
-	}
-	return "", nil
-}
-
-func (d *Disk) walk(dir string, f func(string)) error {
-	names, err := d.mem.List(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	for _, n := range names {
-		p := dir + "/" + n
-		info, err := d.mem.Stat(p)
-		if err != nil {
-			return err
-		}
-		if info.IsDir() {
-			if err := d.walk(p, f); err != nil {
-				return err
-			}
-			continue
-		}
-		f(p)
 	}
 	return nil
 }

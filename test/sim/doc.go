@@ -15,6 +15,11 @@
 // overlay that makes it so is test/sim/runtime. docs/testing.md says more, and
 // docs/decisions/0004 why.
 //
+// # What a seed draws
+//
+// Each seed draws a random subset of all features and all kinds of fault (swarm testing,
+// swarm.go), and may shrink the product's tables and timeouts (package limits).
+//
 // # What fails
 //
 // A schedule is a list of faults with times (Schedule). Processes are killed
@@ -23,7 +28,8 @@
 // sector); links are cut one way or both, slowed, or lose, repeat and reorder
 // consensus packets; connections are reset; disks err, stall, fill up and flip
 // bits, and what a sync failed to write is not written by the next; clocks of the
-// day jump, and lease clocks run at different rates.
+// day jump, and lease clocks run at different rates. Machines stop cleanly, in turn or
+// all together. Stored data is damaged, removed or rolled back on one disk at a time (damage.go).
 //
 // # What is checked
 //
@@ -35,6 +41,9 @@
 // compare and write through several gateways is part of the history (I-9), and nobody
 // writes to a logical unit while another is sure to have it reserved. Clients of NFS share
 // histories and locks with all others, while their addresses move (package nfswork).
+//
+// One oracle knows every file, image and snapshot (oracle.go). A snapshot never changes. At the
+// end each replica alone has the right data, and no healthy disk is drained.
 //
 // Lock order: Network.mu and Disk.mu are leaves. Nobody waits while holding
 // one.

@@ -20,20 +20,21 @@ type document struct {
 	name string
 	now  []uint64 // the values that it may have: more than one if nobody knows what became of a rename
 	kept []uint64 // those that it may have once the process is killed: since its names were synced
+	// exposed are the values whose data power may have taken before their rename synced it.
+	exposed []uint64
 }
 
 // makeDocuments makes a directory with an empty document for every client.
 func (r *run) makeDocuments(ctx context.Context) error {
 	for _, k := range r.clients {
-		var e wire.Entry
-		m := &wire.Make{Parent: r.c.volume.Root, Name: "documents-" + k.name, Type: ashlar.TypeDir, Mode: 0o777}
-		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &e); err != nil {
-			return fmt.Errorf("make directory: %w", err)
+		dir, err := r.makeDir(ctx, r.c.volume.Root, "documents-"+k.name)
+		if err != nil {
+			return err
 		}
-		k.doc = &document{dir: e.Attr.Inode, name: "document", now: []uint64{0}, kept: []uint64{0}}
+		k.doc = &document{dir: dir, name: "document", now: []uint64{0}, kept: []uint64{0}}
 		r.c.documents = append(r.c.documents, k.doc)
-		m = &wire.Make{Parent: k.doc.dir, Name: k.doc.name, Type: ashlar.TypeFile, Mode: 0o666}
-		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &e); err != nil {
+		m := &wire.Make{Parent: k.doc.dir, Name: k.doc.name, Type: ashlar.TypeFile, Mode: 0o666}
+		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &wire.Entry{}); err != nil {
 			return fmt.Errorf("make file: %w", err)
 		}
 	}
@@ -57,9 +58,10 @@ func (w *worker) useDocument() {
 }
 
 // replaceDocument writes a new document and puts it in the place of the old one. Its data
-// is not synced: the rename waits until it is in the object.
+// is not synced: the rename does that.
 func (w *worker) replaceDocument(ctx context.Context) {
-	d, fs, cred, v := w.doc, w.files.fs.Load(), ashlar.Cred{Checked: true}, w.value()
+	d, fs, cred, v := w.doc, w.files.fs, ashlar.Cred{Checked: true}, w.value()
+	began := w.now()
 	m := &wire.Make{Parent: d.dir, Name: fmt.Sprintf("new%d", v), Mode: 0o666, Exclusive: true}
 	h, _, err := fs.Create(ctx, cred, m, file.Write)
 	if err != nil {
@@ -73,6 +75,9 @@ func (w *worker) replaceDocument(ctx context.Context) {
 	}
 	d.kept = append(d.kept, v)
 	_, _, err = fs.Rename(ctx, cred, &wire.Rename{OldParent: d.dir, OldName: m.Name, NewParent: d.dir, NewName: d.name})
+	if w.c.outageSince(began) {
+		d.exposed = append(d.exposed, v)
+	}
 	if err != nil {
 		d.now = append(d.now, v)
 	} else {
@@ -84,7 +89,7 @@ func (w *worker) replaceDocument(ctx context.Context) {
 // readDocument reads a document, which is one that it may be. It returns an error if it
 // could not.
 func (w *worker) readDocument(ctx context.Context, d *document) error {
-	fs := w.files.fs.Load()
+	fs := w.files.fs
 	a, err := fs.Lookup(ctx, ashlar.Cred{Checked: true}, d.dir, d.name)
 	if err != nil {
 		return err
@@ -104,6 +109,9 @@ func (w *worker) readDocument(ctx context.Context, d *document) error {
 		v, err = history.Value(p[:n])
 	}
 	w.c.trace.add("client %d reads %d bytes of a document, %d: %v", w.id, n, v, err)
+	if (err != nil || v == 0) && slices.ContainsFunc(d.now, func(v uint64) bool { return slices.Contains(d.exposed, v) }) {
+		return nil
+	}
 	if err != nil || !slices.Contains(d.now, v) || v != 0 && n != history.BlockSize {
 		w.wrong("client %d reads %d bytes, value %d, of a document that may be %v: %v", w.id, n, v, d.now, err)
 	}

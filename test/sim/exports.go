@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"time"
@@ -91,14 +90,15 @@ func (k *mounter) open(ctx context.Context, work nfswork.Work) (err error) {
 // run starts the workers. They are busy around faults of addresses, and otherwise take their time.
 func (k *mounter) run(schedule Schedule) {
 	defer setNode(setNode(k.node))
-	start := time.Now()
-	near := func(f Fault) bool { return k.c.serverNamed(f.Who) != nil && (time.Since(start)-f.At).Abs() < leisure }
+	near := func(f Fault) bool {
+		return k.c.serverNamed(f.Who) != nil && (time.Since(k.c.origin)-f.At).Abs() < leisure
+	}
 	for i, job := range nfswork.Jobs {
 		w := k.newWorker(i)
 		n := &nfswork.Worker{Mount: k.mount, Notes: nfsNotes{w}, Rand: w.rng, NewID: w.value}
 		k.jobs = append(k.jobs, n)
 		w.repeat(func(*worker) {
-			if !slices.ContainsFunc(schedule, near) {
+			if k.c.slow || !slices.ContainsFunc(schedule, near) {
 				time.Sleep(leisure)
 			}
 			n.Do(job)
@@ -159,12 +159,3 @@ func (n nfsNotes) Hold(key string, shared bool) func() {
 
 // Wrong implements nfswork.Notes.
 func (n nfsNotes) Wrong(err error) { n.wrong("%s at %v: %w", n.name, n.c.trace.Now(), err) }
-
-// withMounters adds clients of NFS to runs with gateways: to all in which other clients cache files, and to a
-// third of the rest.
-func withMounters(conf Config) Config {
-	if conf.Gateways > 0 && (conf.leases() || rand.New(rand.NewPCG(conf.Seed, 30)).IntN(3) == 0) {
-		conf.Mounters = serverAddresses + 1
-	}
-	return conf
-}

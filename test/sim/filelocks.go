@@ -21,7 +21,7 @@ func (w *worker) lockFiles() {
 	f := w.rng.IntN(sharedFiles)
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
-	h, err := w.open(ctx, w.c.shared[f], file.Read|file.Write)
+	h, err := w.open(ctx, w.c.shared[f].inode, file.Read|file.Write)
 	if err != nil {
 		return
 	}

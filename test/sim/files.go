@@ -2,27 +2,22 @@ package sim
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
-	"github.com/ashlarfs/ashlar/internal/masterconn"
-	"github.com/ashlarfs/ashlar/internal/object"
-	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/history"
 	"github.com/ashlarfs/ashlar/test/names"
 )
 
-// What clients do with files that they cache under leases. Power does not fail in
-// the runs that have them: what is not synced may then be lost.
+// What clients do with files that they cache under leases.
 const (
+	sharedPrefix = "shared" // of their names, and of their keys in the history
 	sharedFiles  = 2
 	sharedBlocks = 3 // of each, next to one another
 	recordSize   = 64
@@ -30,40 +25,21 @@ const (
 	bufferedMax  = 1500 * time.Millisecond // between a write and its fsync
 )
 
-// view is a client's view of the volume as a mount has it, in a session of its own:
-// names, attributes and data are cached, and writes buffered.
-type view struct {
-	rpc   *rpc.Client
-	conn  *masterconn.Conn
-	store *object.Store
-	fs    atomic.Pointer[file.FS]
-}
-
-// openFiles gives a client a view of the volume.
+// openFiles gives a client the mount that most of its workers share.
 func (k *client) openFiles(ctx context.Context) error {
 	defer setNode(setNode(k.node))
-	v, log := &view{rpc: k.newRPC()}, k.c.logger(k.name+"-files")
-	conn, err := masterconn.Dial(ctx, masterconn.Config{
-		RPC: v.rpc, Masters: k.c.masterAddrs(), Name: k.name + "-files", Clock: k.clock, Logger: log,
-		Opens: v.opens, Leases: v.leases, OnLost: v.lost, OnRecall: v.recall,
-	})
+	v, err := k.mount(ctx, "files")
 	if err != nil {
-		v.rpc.Close()
 		return err
 	}
-	v.conn = conn
-	v.store = object.New(conn, v.rpc, object.Options{Clock: k.clock, Logger: log})
-	v.fs.Store(file.New(file.Options{
-		Meta: conn, Data: v.store, Volume: k.c.volume, Clock: k.clock, Logger: log, Lease: conn.LeaseLeft, WriteBehind: true,
-	}))
 	k.files = v
-	k.keepLock(k.name+"-files", conn)
+	k.keepLock(k.name+"-files", v.conn)
 	return nil
 }
 
-func sharedName(f int) string { return fmt.Sprintf("shared%d", f) }
+func sharedName(f int) string { return fmt.Sprint(sharedPrefix, f) }
 
-// makeShared makes the files that clients share, and gives them views if they are to cache.
+// makeShared makes the files that clients share, and mounts the volume.
 func (r *run) makeShared(ctx context.Context) error {
 	for i := range sharedFiles + 1 {
 		var e wire.Entry
@@ -75,56 +51,18 @@ func (r *run) makeShared(ctx context.Context) error {
 			r.c.journal.ino = e.Attr.Inode
 			break
 		}
-		r.c.shared = append(r.c.shared, e.Attr.Inode)
+		r.c.shared = append(r.c.shared, r.c.expect(&item{name: m.Name, inode: e.Attr.Inode, offsets: spaced(sharedBlocks, history.BlockSize), key: m.Name}))
 		size := &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: sharedBlocks * history.BlockSize}
 		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, size, &e); err != nil {
 			return fmt.Errorf("make file: %w", err)
 		}
-	}
-	if !r.c.conf.leases() {
-		return nil
 	}
 	for _, k := range r.clients {
 		if err := k.openFiles(ctx); err != nil {
 			return fmt.Errorf("open client %d: %w", k.id, err)
 		}
 	}
-	return errors.Join(r.makeLeased(ctx), r.makeDocuments(ctx))
-}
-
-func (v *view) close(ctx context.Context) error {
-	err := v.fs.Load().Close(ctx)
-	v.store.Close()
-	err = errors.Join(err, v.conn.Close(ctx, v.store.Unsure()))
-	v.rpc.Close()
-	return err
-}
-
-func (v *view) opens() []ashlar.Inode {
-	if fs := v.fs.Load(); fs != nil {
-		return fs.Opens()
-	}
 	return nil
-}
-
-func (v *view) leases() []wire.HeldLease {
-	if fs := v.fs.Load(); fs != nil {
-		return fs.Leases()
-	}
-	return nil
-}
-
-func (v *view) lost() {
-	if fs := v.fs.Load(); fs != nil {
-		fs.SessionLost()
-	}
-}
-
-func (v *view) recall(r wire.Recall) {
-	fs, in := v.fs.Load(), v.conn.Session()
-	m := &wire.ReturnLeases{Leases: []wire.HeldLease{fs.Recall(r.Inode, r.Keep)}}
-	_ = v.conn.DoIn(context.Background(), in, ashlar.Cred{Checked: true}, m, nil) // otherwise the session is over
-	fs.Returned([]ashlar.Inode{r.Inode})
 }
 
 // journal is a file that clients append records to, and what is known of it.
@@ -150,11 +88,9 @@ func (j *journal) saw(size uint64) {
 	j.end = max(j.end, size)
 }
 
-// useFiles reads, writes, clones, appends to or looks at a file.
+// useFiles reads, writes, appends to or looks at a file.
 func (w *worker) useFiles() {
-	switch w.rng.IntN(9) {
-	case 8:
-		w.clone()
+	switch w.rng.IntN(8) {
 	case 0:
 		w.append()
 	case 1:
@@ -177,7 +113,7 @@ func (k *client) wrong(format string, args ...any) {
 
 // open opens a shared file.
 func (w *worker) open(ctx context.Context, ino ashlar.Inode, flags file.Flags) (*file.Handle, error) {
-	return w.files.fs.Load().Open(ctx, ashlar.Cred{Checked: true}, ino, flags)
+	return w.files.fs.Open(ctx, ashlar.Cred{Checked: true}, ino, flags)
 }
 
 // leave closes a file; what was lost of it has been told to whoever synced it.
@@ -198,7 +134,7 @@ func (w *worker) op(kind history.Kind, f, b int) history.Op {
 
 func (w *worker) readShared(ctx context.Context, f, b int) error {
 	o := w.op(history.BlockRead, f, b)
-	h, err := w.open(ctx, w.c.shared[f], file.Read)
+	h, err := w.open(ctx, w.c.shared[f].inode, file.Read)
 	if err != nil {
 		return err
 	}
@@ -224,7 +160,7 @@ func (w *worker) writeShared() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
-	h, err := w.open(ctx, w.c.shared[f], file.Read|file.Write)
+	h, err := w.open(ctx, w.c.shared[f].inode, file.Read|file.Write)
 	if err != nil {
 		return
 	}
@@ -237,6 +173,7 @@ func (w *worker) writeShared() {
 	synced := err == nil && w.rng.IntN(3) > 0
 	if synced {
 		err = w.syncLater(h)
+		o.Sync = err == nil && !w.c.outageSince(o.Call)
 	}
 	if cerr := shut(h); err == nil && !synced {
 		err = cerr
@@ -271,11 +208,12 @@ func (w *worker) append() {
 	j.mu.Lock()
 	j.records = append(j.records, r)
 	j.mu.Unlock()
+	began := w.now()
 	off, err := h.Append(ctx, p, 0)
 	if r.off = off; err == nil {
 		err = w.syncLater(h)
 	}
-	r.synced = err == nil
+	r.synced = err == nil && !w.c.outageSince(began)
 	w.c.trace.add("client %d appends %d at %d: %v", w.id, r.value, r.off, err)
 	if r.synced {
 		j.saw(off + recordSize)
@@ -284,7 +222,7 @@ func (w *worker) append() {
 
 // look looks at the journal's size, which is never smaller than it was.
 func (w *worker) look() {
-	j, fs := &w.c.journal, w.files.fs.Load()
+	j, fs := &w.c.journal, w.files.fs
 	j.mu.Lock()
 	end := j.end
 	j.mu.Unlock()
@@ -307,9 +245,6 @@ func (w *worker) look() {
 // endFiles has every client read all shared files once more.
 func (r *run) endFiles() error {
 	for _, k := range r.clients {
-		if k.files == nil {
-			continue
-		}
 		if err := k.endFiles(); err != nil {
 			return fmt.Errorf("files at the end, through %s: %w", k.name, err)
 		}
@@ -334,7 +269,7 @@ func (k *client) endFiles() error {
 			}
 		}
 	}
-	all := &names.Worker{Ask: asker{k.files.fs.Load()}, Notes: w, Trees: slices.Concat(k.c.leased, k.c.own), Rand: w.rng, NewID: w.value}
+	all := &names.Worker{Ask: asker{k.files.fs}, Notes: w, Trees: slices.Concat(k.c.leased, k.c.own), Rand: w.rng, NewID: w.value}
 	if err := all.ReadAll(ctx); err != nil {
 		return fmt.Errorf("names: %w", err)
 	}
@@ -343,7 +278,7 @@ func (k *client) endFiles() error {
 		return err
 	}
 	defer leave(h)
-	a, err := k.files.fs.Load().GetAttr(ctx, ashlar.Cred{Checked: true}, k.c.journal.ino)
+	a, err := k.files.fs.GetAttr(ctx, ashlar.Cred{Checked: true}, k.c.journal.ino)
 	if err != nil {
 		return err
 	}

@@ -157,12 +157,8 @@ func (g *gatewayRole) run(ctx context.Context, m *Machine, conf sdk.Config) erro
 	return errors.Join(addresses.Stop(sctx), g.now.Load().Stop(sctx), k.Close(sctx))
 }
 
-// stopGateway ends the role in order, while the process serves.
-func (m *Machine) stopGateway() error {
-	p := m.proc
-	if p == nil {
-		return nil
-	}
+// stopGateway ends the role cleanly, while the process serves.
+func (p *process) stopGateway() error {
 	if <-p.ready; p.gateway == nil {
 		return nil
 	}
@@ -170,7 +166,7 @@ func (m *Machine) stopGateway() error {
 	p.gateway.cancel()
 	setNode(old)
 	if err := <-p.gateway.ended; err != nil {
-		return fmt.Errorf("stop the gateway of %s: %w", m.name, err)
+		return fmt.Errorf("stop the gateway of %s: %w", p.m.name, err)
 	}
 	return nil
 }
@@ -189,8 +185,12 @@ func (r *run) makeDisk(ctx context.Context) error {
 	var luns []sdk.LUN
 	for n, size := range []uint64{diskBlocks, 1} {
 		l := sdk.LUN{Number: uint8(n + 1), Source: diskSources[n]}
+		var info *sdk.ImageInfo
 		if luns = append(luns, l); err == nil {
-			_, err = k.CreateImage(ctx, l.Source, sdk.CreateImage{Size: size * ashlar.ChunkSizeImage})
+			info, err = k.CreateImage(ctx, l.Source, sdk.CreateImage{Size: size * ashlar.ChunkSizeImage})
+		}
+		if err == nil && n == 0 {
+			r.c.expect(&item{name: l.Source, inode: info.Inode, offsets: spaced(diskBlocks, ashlar.ChunkSizeImage), key: "disk"})
 		}
 	}
 	if err == nil {
@@ -211,7 +211,9 @@ func (r *run) makeDisk(ctx context.Context) error {
 func (r *run) stopGateways() error {
 	var errs []error
 	for _, m := range r.c.machines {
-		errs = append(errs, m.stopGateway())
+		if m.proc != nil {
+			errs = append(errs, m.proc.stopGateway())
+		}
 	}
 	return errors.Join(errs...)
 }

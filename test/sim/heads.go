@@ -99,7 +99,7 @@ func (r *run) watchHeads() {
 	for n, a := range r.c.servers {
 		rng := rand.New(rand.NewPCG(r.c.conf.Seed, uint64(32+n)))
 		r.ends.Go(func() {
-			for range faultsFor / lookEvery {
+			for !r.injected {
 				time.Sleep(lookEvery)
 				if !a.fit(a.head) && rng.IntN(leaveOf) == 0 {
 					a.moveTo(a.next())
@@ -118,7 +118,7 @@ func (r *run) onHead(a *serverAddress, f Fault) {
 			c.deafUntil = time.Now().Add(time.Duration(rng.Int64N(int64(2*f.For + 1))))
 		}
 	}
-	r.ends.Go(func() {
+	r.during(f, func() {
 		time.Sleep(time.Duration(rng.Int64N(int64(lastMoments))))
 		from := a.head
 		if f.Kind == move || f.Kind == bounce {
@@ -143,7 +143,7 @@ func lostHeads(conf Config, length time.Duration) (out Schedule) {
 	}
 	rng := rand.New(rand.NewPCG(conf.Seed, 31))
 	kinds := []string{move, move, move, bounce, bounce, bounce, kill, kill, pause, adrift}
-	if conf.Durable {
+	if conf.has(power) {
 		kinds = append(kinds, power)
 	}
 	var f Fault

@@ -16,13 +16,13 @@ import (
 // and others take snapshots of it.
 const (
 	imageOps       = 40 // about, before the owner gives it up
-	imageSnapshots = 4  // in a run
+	imageSnapshots = 12 // in a run
 	imageLock      = "image"
 )
 
 // image is a block device that one client owns at a time.
 type image struct {
-	root      ashlar.Inode // of its volume
+	item      *item
 	ref       *object.Ref
 	snapshots atomic.Int64
 }
@@ -39,7 +39,7 @@ func (w *worker) useImage() {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	switch {
-	case w.image == nil && w.rng.IntN(20) == 0:
+	case w.image == nil && w.rng.IntN(4) == 0:
 		w.snapshotImage(ctx)
 	case w.image == nil:
 		w.takeImage(ctx)
@@ -117,7 +117,7 @@ func (w *worker) imageBlock(ctx context.Context) {
 	} else {
 		o.Kind, o.Process, o.Value = history.BlockWrite, w.image.process, w.value()
 		history.Fill(b, o.Value)
-		o.Sync = w.c.conf.Durable || w.c.conf.Mixed && w.rng.IntN(3) == 0
+		o.Sync = w.c.conf.syncs(w.rng)
 		w.begin(&o)
 		w.answer(&o, w.image.dev.WriteAt(ctx, b, off, o.Sync))
 		w.end(&o)
@@ -135,7 +135,11 @@ func (w *worker) snapshotImage(ctx context.Context) {
 	if n > imageSnapshots {
 		return
 	}
-	m := &wire.Clone{Source: w.c.image.ref.Owner, Parent: w.c.image.root, Name: fmt.Sprintf("snapshot%d", n)}
-	err := w.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &wire.Entry{})
+	var e wire.Entry
+	call, m := w.now(), &wire.Clone{Source: w.c.image.ref.Owner, Parent: w.c.archive, Name: fmt.Sprintf("snapshot%d", n)}
+	err := w.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &e)
 	w.c.trace.add("snapshot %d of the image: %v", n, err)
+	if err == nil {
+		w.useSnapshot(ctx, w.c.expectSnapshot(w.c.image.item, m.Parent, m.Name, e.Attr.Inode, call))
+	}
 }

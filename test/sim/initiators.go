@@ -80,7 +80,7 @@ func (i *initiator) use() {
 			select {
 			case <-i.stop:
 				return
-			case <-time.After(time.Duration(i.rng.Int64N(int64(thinkMax)))):
+			case <-time.After(i.c.think(i.rng)):
 			}
 			switch n := i.rng.IntN(200); {
 			case i.c.reserved.owes(i):
@@ -180,7 +180,7 @@ func (i *initiator) prepare(kind history.Kind, block int, value uint64) *asking 
 		history.Fill(data[:history.BlockSize], a.Old)
 		cdb[0], a.cmd.Out = opCompareAndWrite, data
 	}
-	if a.Sync = i.c.conf.Durable || i.c.conf.Mixed && i.rng.IntN(3) == 0; a.Sync {
+	if a.Sync = i.c.conf.syncs(i.rng); a.Sync {
 		cdb[1] = forceUnitAccess
 	}
 	return a

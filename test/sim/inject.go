@@ -13,20 +13,11 @@ import (
 // inject carries out a fault and arranges its end. It runs as nobody: the
 // driver is never held.
 func (r *run) inject(f Fault) {
-	for _, who := range []*string{&f.Who, &f.Arg} {
-		if *who != "leader" {
-			continue
-		}
-		m := r.c.Leader()
-		if m == nil {
-			r.c.trace.add("fault %v: nobody leads", f)
-			return
-		}
-		*who = m.name
+	if r.resolve(&f); f.Who == leader || f.Arg == leader {
+		return // no master leads
 	}
-	r.c.trace.add("fault %v", f)
 	if end := r.begin(f); end != nil {
-		r.ends.Go(func() {
+		r.during(f, func() {
 			time.Sleep(f.For)
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -68,6 +59,17 @@ func (r *run) begin(f Fault) (end func()) {
 			k.pause(true)
 			return func() { k.pause(false) }
 		}
+	case stop:
+		if m != nil {
+			r.during(f, func() { r.restartInTurn([]*Machine{m}, f.For) })
+		}
+	case rolling:
+		r.during(f, func() { r.restartInTurn(r.shuffled(f), f.For) })
+	case shutdown:
+		r.during(f, func() {
+			r.shutDown(r.shuffled(f), f.For)
+			startAll(r.c.machines)
+		})
 	case caught:
 		if m != nil {
 			r.catch(m, f)
@@ -104,6 +106,13 @@ func (r *run) begin(f Fault) (end func()) {
 // synced may be lost then, unless this is the only failure of the run.
 func (r *run) powerless(ms ...*Machine) func() {
 	o := history.Op{Kind: history.PowerLoss, Call: int64(r.c.trace.Now())}
+	if r.c.conf.has(withDurable) {
+		o.Key = sharedPrefix // only mounts write without a sync
+	}
+	lone := r.c.conf.has(withLone)
+	if !lone {
+		r.c.lastOutage = o.Call
+	}
 	for _, m := range ms {
 		m.power(false)
 	}
@@ -111,7 +120,7 @@ func (r *run) powerless(ms ...*Machine) func() {
 		for _, m := range ms {
 			m.power(true)
 		}
-		if o.Return = int64(r.c.trace.Now()); r.c.conf.Mixed && !r.c.conf.Lone {
+		if o.Return = int64(r.c.trace.Now()); !lone {
 			r.rec.Add(o)
 		}
 	}
@@ -194,6 +203,7 @@ func (r *run) links(f Fault) func() {
 func (r *run) onDisk(m *Machine, f Fault) func() {
 	d := m.disks[f.Disk%len(m.disks)]
 	d.SetTrouble(diskFaults[f.Arg])
+	r.c.disksFailed = r.c.disksFailed || f.Arg != "stall" && f.Arg != "hang" && f.Arg != stuck
 	return func() {
 		d.SetTrouble(Trouble{})
 		if f.Arg != "stall" && f.Arg != "flip" && f.Arg != stuck && m.roles.chunkserver {

@@ -80,7 +80,7 @@ func (w *worker) useNames() {
 		return
 	}
 	if w.names == nil {
-		w.names = &names.Worker{Ask: asker{w.files.fs.Load()}, Notes: pending{w}, Trees: w.c.leased, Rand: w.rng, NewID: w.value}
+		w.names = &names.Worker{Ask: asker{w.files.fs}, Notes: pending{w}, Trees: w.c.leased, Rand: w.rng, NewID: w.value}
 	}
 	for range 1 + w.rng.IntN(leasedMost) {
 		w.names.Step(ctx)
@@ -119,7 +119,7 @@ func (l lasting) End(o *history.Op, err error) {
 // process is killed, the names are as they were at some time since.
 func (w *worker) useOwn() {
 	if w.names == nil {
-		w.names = &names.Worker{Ask: asker{w.files.fs.Load()}, Notes: lasting{pending{w}}, Trees: []names.Tree{w.own}, Rand: w.rng, NewID: w.value}
+		w.names = &names.Worker{Ask: asker{w.files.fs}, Notes: lasting{pending{w}}, Trees: []names.Tree{w.own}, Rand: w.rng, NewID: w.value}
 	}
 	if w.rng.IntN(leasedMost) > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
@@ -155,7 +155,7 @@ func forget(o *history.Op) bool {
 func (w *worker) syncNames() error {
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
-		err := w.files.fs.Load().SyncNames(ctx)
+		err := w.files.fs.SyncNames(ctx)
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) {
 			return err
@@ -184,12 +184,10 @@ func (r *run) makeLeased(ctx context.Context) error {
 
 // makeTree makes an empty directory for names, which the administrator reads in the end.
 func (r *run) makeTree(ctx context.Context, name string) (t names.Tree, err error) {
-	var e wire.Entry
-	m := &wire.Make{Parent: r.c.volume.Root, Name: name, Type: ashlar.TypeDir, Mode: 0o777}
-	if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &e); err != nil {
-		return t, fmt.Errorf("make directory: %w", err)
+	t.Key = name
+	if t.Top, err = r.makeDir(ctx, r.c.volume.Root, name); err != nil {
+		return t, err
 	}
-	t = names.Tree{Key: name, Top: e.Attr.Inode}
 	r.admin.trees = append(r.admin.trees, t)
 	return t, nil
 }

@@ -26,7 +26,7 @@ import (
 type hostLock struct {
 	k    *client
 	name string
-	conn *masterconn.Conn
+	conn masterconn.Sessions
 	now  *held // nil while it is not granted
 }
 
@@ -38,7 +38,7 @@ func (k *client) process() int { return 2 * int(k.node) }
 func (k *client) filesProcess() int { return k.process() + 1 }
 
 // keepLock has a session wait for its host's lock and hold it until it ends.
-func (k *client) keepLock(name string, conn *masterconn.Conn) {
+func (k *client) keepLock(name string, conn masterconn.Sessions) {
 	l := &hostLock{k: k, name: name, conn: conn}
 	k.locked = append(k.locked, l)
 	k.keeps.Go(func() {
@@ -158,14 +158,14 @@ func (k *client) successor() *client {
 }
 
 // start has the process come up by itself, as soon as masters take its sessions.
-func (k *client) start(files bool) {
+func (k *client) start() {
 	k.c.trace.add("start %s", k.name)
 	defer setNode(setNode(k.node))
 	go func() {
 		defer close(k.ready)
 		ctx, cancel := context.WithTimeout(context.Background(), repairTimeout)
 		defer cancel()
-		if k.err = k.open(ctx); k.err == nil && files {
+		if k.err = k.open(ctx); k.err == nil {
 			k.err = k.openFiles(ctx)
 		}
 		if k.err == nil {
@@ -177,7 +177,7 @@ func (k *client) start(files bool) {
 // revive starts the next process on the host of a client that was killed.
 func (r *run) revive(i int) {
 	r.clients[i] = r.clients[i].successor()
-	r.clients[i].start(r.c.conf.leases())
+	r.clients[i].start()
 }
 
 // locked says which living client has not been granted its host's lock: what the

@@ -20,8 +20,8 @@ const (
 
 // held is a lock that a client holds, or takes for held.
 type held struct {
-	name  string           // the holder's
-	conn  *masterconn.Conn // nil of a client of NFS, whose lease outlasts all faults
+	name  string              // the holder's
+	conn  masterconn.Sessions // nil of a client of NFS, whose lease outlasts all faults
 	mode  wire.LockMode
 	since time.Duration
 	ended <-chan struct{} // closed when the session is over that it is held in

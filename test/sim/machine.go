@@ -18,13 +18,14 @@ import (
 // Machine is one computer: a clock, disks, a place in the network, and a
 // process of Ashlar that runs on it or does not.
 type Machine struct {
-	c     *Cluster
-	name  string
-	addr  string
-	roles roles
-	clock *hostClock
-	disks []*Disk // the first holds the data directory
-	boots int
+	c       *Cluster
+	name    string
+	addr    string
+	roles   roles
+	clock   *hostClock
+	disks   []*Disk // the first holds the data directory
+	boots   int
+	crashes int // how often the process ended itself
 
 	proc   *process // nil while none runs
 	paused bool
@@ -45,6 +46,8 @@ type process struct {
 	server *rpc.Server
 	client *rpc.Client
 	served chan struct{}
+
+	stopping, stopped bool // a clean stop has begun, or is complete
 
 	master      *master.Role
 	chunkserver *chunkserver.Server
@@ -108,7 +111,7 @@ func (p *process) start() error {
 	if m.roles.chunkserver {
 		conf := chunkserver.Config{
 			Name: m.name, Addr: m.addr, DataDir: m.disks[0].path + "/chunkserver", Cluster: c.id, Secret: c.secret,
-			BootID: fmt.Sprintf("boot-%s-%d", m.name, m.boots), Server: p.server, RPC: p.client,
+			BootID: m.bootID(), Server: p.server, RPC: p.client,
 			Leader: leader, FS: fsys, Clock: m.clock, Logger: log,
 		}
 		if !c.conf.NoWitness {
@@ -131,6 +134,8 @@ func (p *process) start() error {
 	return nil
 }
 
+func (m *Machine) bootID() string { return fmt.Sprintf("boot-%s-%d", m.name, m.boots) }
+
 // kill ends the process at once, wherever it is: nothing of it runs again.
 func (m *Machine) kill() {
 	if m.proc == nil {
@@ -148,6 +153,7 @@ func (m *Machine) kill() {
 // crash ends the process from within, and does not return.
 func (m *Machine) crash() {
 	p := m.proc
+	m.crashes++
 	old := setNode(0)
 	go func() {
 		m.c.trace.add("crash %s", m.name)

@@ -6,19 +6,6 @@ import (
 	"time"
 )
 
-// gatewaysIn is in how many runs there are gateways and initiators.
-const gatewaysIn = 2
-
-// withGateways adds to a configuration, in some runs, gateways and initiators.
-func withGateways(conf Config) Config {
-	rng := rand.New(rand.NewPCG(conf.Seed, 18))
-	if rng.IntN(gatewaysIn) > 0 {
-		return conf
-	}
-	conf.Gateways, conf.Initiators, conf.Apart = 2+rng.IntN(2), 2, rng.IntN(2) == 0
-	return conf
-}
-
 // gatewayName is what the machine of a gateway is called.
 func gatewayName(conf *Config, n int) string {
 	if conf.Apart {
@@ -31,7 +18,7 @@ func gatewayName(conf *Config, n int) string {
 // another takes over or the leader changes. Half of them are over before the gateway's
 // lease is: what it had then goes on.
 func lostPaths(conf Config, length time.Duration) (out Schedule) {
-	if conf.Gateways == 0 || conf.Lone {
+	if conf.Initiators == 0 {
 		return nil
 	}
 	rng := rand.New(rand.NewPCG(conf.Seed, 19))

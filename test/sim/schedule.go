@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -43,14 +42,48 @@ const (
 	onDisk  = "disk"     // of a machine
 	setting = "setclock" // the time of day of a machine
 	drain   = "drain"    // a chunkserver, taken back after
-	lose    = "lose"     // what is on a disk, for ever; at most one in a run
-	rot     = "rot"      // a bit of a chunk at rest; after all else
 	unseen  = "unseen"   // a machine from all initiators and clients of NFS
 	adrift  = "adrift"   // a machine from all others: initiators and clients reach it
 	caught  = "caught"   // a gateway, paused as soon as it has a change to make
 	move    = "move"     // an address of NFS, to the next gateway
 	bounce  = "bounce"   // likewise, and back after
+
+	stop     = "stop"     // a process, cleanly; started again after
+	rolling  = "rolling"  // the same for all machines in turn
+	shutdown = "shutdown" // all machines stop cleanly, one after the other, and then start
 )
+
+// The kinds of fault that destroy data on one disk (damage.go). Disk 0 stands for the
+// master's directory. Arg is the state of the machine: one of damageStates.
+const (
+	rot       = "rot"       // one bit flips
+	zero      = "zero"      // one sector is zeroed
+	misdirect = "misdirect" // one sector gets the content of another
+	stale     = "stale"     // one sector gets the content that it had For earlier
+	vanish    = "vanish"    // one, some or all files are removed
+	lose      = "lose"      // everything is gone
+	rollback  = "rollback"  // everything is as it was For earlier
+)
+
+// The kinds of fault that come when clients have finished.
+const (
+	absent  = "absent"  // after a clean shutdown one machine does not start
+	restore = "restore" // all masters are restored from a backup
+	refound = "refound" // a majority of the masters start with empty directories
+)
+
+// leader stands for the machine that leads when a fault begins.
+const leader = "leader"
+
+// destroys reports whether the fault destroys data on one disk.
+func (f Fault) destroys() bool {
+	return slices.Contains([]string{rot, zero, misdirect, stale, vanish, lose, rollback}, f.Kind)
+}
+
+// final reports whether the fault comes when clients have finished, whatever its time.
+func (f Fault) final() bool {
+	return f.Kind == absent || f.Kind == restore || f.Kind == refound || f.destroys() && f.Arg == whileAllDown
+}
 
 // stuck is what a disk does that answers nothing for so long that it is given up, and
 // then answers.
@@ -70,16 +103,13 @@ var diskFaults = map[string]Trouble{
 	stuck:    {Stuck: true},
 }
 
-// drawnDiskFaults are those that draw takes: all but stuck, which has its own place.
-var drawnDiskFaults = slices.DeleteFunc(sortedKeys(diskFaults), func(w string) bool { return w == stuck })
-
 // String is the fault as a line of a schedule.
 func (f Fault) String() string {
 	s := fmt.Sprintf("%v %s", f.At, f.Kind)
 	if f.Who != "" {
 		s += " " + f.Who
 	}
-	if f.Kind == onDisk {
+	if f.Kind == onDisk || f.destroys() {
 		s += fmt.Sprintf(" %d", f.Disk)
 	}
 	if f.Arg != "" {
@@ -103,8 +133,9 @@ func (s Schedule) Write(w io.Writer) error {
 
 // words is how many words follow the kind, before the duration.
 var words = map[string]int{
-	kill: 1, pause: 1, power: 1, dark: 0, cut: 2, deaf: 2, isolate: 1, alone: 1, slow: 1, lossy: 0, reset: 2, onDisk: 3, setting: 1, drain: 1, lose: 1, rot: 1, unseen: 1, adrift: 1, caught: 1,
-	move: 1, bounce: 1,
+	kill: 1, pause: 1, power: 1, dark: 0, cut: 2, deaf: 2, isolate: 1, alone: 1, slow: 1, lossy: 0, reset: 2, onDisk: 3, setting: 1, drain: 1, unseen: 1, adrift: 1, caught: 1,
+	move: 1, bounce: 1, stop: 1, rolling: 0, shutdown: 0, absent: 1, restore: 0, refound: 0,
+	rot: 3, zero: 3, misdirect: 3, stale: 3, vanish: 3, lose: 3, rollback: 3,
 }
 
 // ReadSchedule reads what Write wrote; empty lines and those that begin with
@@ -147,197 +178,20 @@ func parseFault(w []string) (f Fault, err error) {
 	if n > 0 {
 		f.Who = w[2]
 	}
-	switch f.Kind {
-	case cut, deaf, reset:
-		f.Arg = w[3]
-	case onDisk:
-		if _, err := fmt.Sscanf(w[3], "%d", &f.Disk); err != nil {
-			return f, fmt.Errorf("disk %q: want a number", w[3])
-		}
-		f.Arg = w[4]
-		if _, ok := diskFaults[f.Arg]; !ok {
-			return f, fmt.Errorf("a disk does not do %q; there are %s", f.Arg, strings.Join(sortedKeys(diskFaults), ", "))
-		}
+	if n > 1 {
+		f.Arg = w[n+1]
+	}
+	if n < 3 {
+		return f, nil
+	}
+	if _, err := fmt.Sscanf(w[3], "%d", &f.Disk); err != nil || f.Disk < 0 {
+		return f, fmt.Errorf("disk %q: want a number", w[3])
+	}
+	if f.destroys() && !slices.Contains(damageStates, f.Arg) {
+		return f, fmt.Errorf("a machine is not %q; it is %s", f.Arg, strings.Join(damageStates, ", "))
+	}
+	if _, ok := diskFaults[f.Arg]; !ok && f.Kind == onDisk {
+		return f, fmt.Errorf("a disk does not do %q; there are %s", f.Arg, strings.Join(sortedKeys(diskFaults), ", "))
 	}
 	return f, nil
-}
-
-// Shape draws the configuration of a seed.
-func Shape(seed uint64) Config {
-	rng := rand.New(rand.NewPCG(seed, 3))
-	conf := Config{
-		Seed: seed, Masters: 3 + 2*(rng.IntN(5)/4), Chunkservers: 3 + rng.IntN(4), DisksEach: 1 + rng.IntN(4)/3, Clients: 2 + rng.IntN(2),
-		Replicas: 2 + rng.IntN(4)/3, LogBytes: []int64{16 << 10, 256 << 10, 64 << 20}[rng.IntN(3)],
-		RepairAfter: []time.Duration{5 * time.Second, time.Hour}[rng.IntN(2)], Durable: rng.IntN(2) == 0, NoWitness: rng.IntN(5) == 0,
-	}
-	if rng = rand.New(rand.NewPCG(seed, 6)); !conf.Durable && rng.IntN(2) == 0 {
-		conf.Mixed, conf.Lone = true, rng.IntN(3) == 0
-	}
-	return withMounters(withGateways(conf))
-}
-
-// draw makes the faults of a seed for a cluster.
-func draw(conf Config, length time.Duration) Schedule {
-	rng := rand.New(rand.NewPCG(conf.Seed, 4))
-	machine := func() string {
-		if rng.IntN(3) == 0 {
-			return "leader"
-		}
-		return fmt.Sprintf("n%d", 1+rng.IntN(max(conf.Masters, conf.Chunkservers)))
-	}
-	client := func() string { return fmt.Sprintf("c%d", 1+rng.IntN(conf.Clients)) }
-	// What is likely differs from run to run, so that some see much of one.
-	weights := map[string]int{
-		kill: 6, pause: 6, cut: 3, deaf: 3, isolate: 4, slow: 1, lossy: 1, reset: 2, onDisk: 3, setting: 1, drain: 2,
-	}
-	if conf.Durable {
-		weights[power], weights[dark] = 6, 1
-	}
-	if conf.Mixed {
-		weights[power], weights[dark] = 4, 3
-	}
-	for _, k := range sortedKeys(weights) {
-		weights[k] *= []int{0, 1, 1, 3}[rng.IntN(4)]
-	}
-	var kinds []string
-	for _, k := range sortedKeys(weights) {
-		for range weights[k] {
-			kinds = append(kinds, k)
-		}
-	}
-	if len(kinds) == 0 {
-		kinds = []string{kill}
-	}
-	var out Schedule
-	for range 2 + rng.IntN(12) {
-		f := Fault{
-			At:   time.Duration(rng.Int64N(int64(length))).Round(time.Millisecond),
-			For:  time.Duration(float64(50*time.Millisecond) * float64(uint64(1)<<rng.IntN(8)) * (1 + rng.Float64())).Round(time.Millisecond),
-			Kind: kinds[rng.IntN(len(kinds))], Who: machine(),
-		}
-		if conf.Lone {
-			f.Kind = power
-			return Schedule{f}
-		}
-		switch f.Kind {
-		case pause, reset:
-			if rng.IntN(3) == 0 {
-				f.Who = client()
-			}
-		case dark, lossy:
-			f.Who = ""
-		case onDisk:
-			f.Disk = rng.IntN(2)
-			f.Arg = drawnDiskFaults[rng.IntN(len(drawnDiskFaults))]
-		}
-		switch f.Kind {
-		case cut, deaf, reset:
-			if f.Arg = machine(); rng.IntN(4) == 0 {
-				f.Arg = client()
-			}
-		}
-		out = append(out, f)
-	}
-	out = append(out, deposed(conf, length)...)
-	out = append(out, silent(conf, length)...)
-	out = append(out, speechless(conf, length)...)
-	out = append(out, killed(conf, length)...)
-	out = append(out, lostPaths(conf, length)...)
-	out = append(out, lostHeads(conf, length)...)
-	slices.SortStableFunc(out, func(a, b Fault) int { return int(a.At - b.At) })
-	return append(out, after(conf, rng, length)...)
-}
-
-// deposed draws leaders that are cut off from the other masters and not from
-// clients, in a third of all runs: such a one learns last that another leads.
-func deposed(conf Config, length time.Duration) (out Schedule) {
-	rng := rand.New(rand.NewPCG(conf.Seed, 5))
-	if rng.IntN(3) > 0 {
-		return nil
-	}
-	for range 1 + rng.IntN(3) {
-		out = append(out, Fault{
-			At:   time.Duration(rng.Int64N(int64(length))).Round(time.Millisecond),
-			For:  (500*time.Millisecond + time.Duration(rng.Int64N(int64(4*time.Second)))).Round(time.Millisecond),
-			Kind: alone, Who: "leader",
-		})
-	}
-	return out
-}
-
-// silent draws a disk of chunks that stalls, in a fifth of all runs.
-func silent(conf Config, length time.Duration) Schedule {
-	rng := rand.New(rand.NewPCG(conf.Seed, 7))
-	if rng.IntN(5) > 0 {
-		return nil
-	}
-	return Schedule{{
-		At:   time.Duration(rng.Int64N(int64(length))).Round(time.Millisecond),
-		For:  (8*time.Second + time.Duration(rng.Int64N(int64(20*time.Second)))).Round(time.Millisecond),
-		Kind: onDisk, Who: storing(conf, rng), Disk: 1, Arg: stuck,
-	}}
-}
-
-// speechless draws a leader whose own disk stalls, in a fifth of all runs: it is heard, and
-// can store nothing.
-func speechless(conf Config, length time.Duration) Schedule {
-	rng := rand.New(rand.NewPCG(conf.Seed, 8))
-	if rng.IntN(5) > 0 {
-		return nil
-	}
-	return Schedule{{
-		At:   time.Duration(rng.Int64N(int64(length))).Round(time.Millisecond),
-		For:  (3*time.Second + time.Duration(rng.Int64N(int64(12*time.Second)))).Round(time.Millisecond),
-		Kind: onDisk, Who: "leader", Disk: 0, Arg: stuck,
-	}}
-}
-
-// killed draws clients that are killed, in half of all runs, and more of those in which
-// clients have leases. Half of them have just been cut off from a machine, mostly for
-// longer than their sessions last: what they had sent it arrives when others have what was
-// theirs.
-func killed(conf Config, length time.Duration) (out Schedule) {
-	rng := rand.New(rand.NewPCG(conf.Seed, 10))
-	if rng.IntN(4) == 0 || !conf.leases() && rng.IntN(2) == 0 {
-		return nil
-	}
-	for range 1 + rng.IntN(3) {
-		f := Fault{
-			At:   (cutBefore + time.Duration(rng.Int64N(int64(length-cutBefore)))).Round(time.Millisecond),
-			For:  (200*time.Millisecond + time.Duration(rng.Int64N(int64(6*time.Second)))).Round(time.Millisecond),
-			Kind: kill, Who: fmt.Sprintf("c%d", 1+rng.IntN(conf.Clients)),
-		}
-		if rng.IntN(2) == 0 {
-			out = append(out, Fault{
-				At:   f.At - time.Duration(rng.Int64N(int64(cutBefore))).Round(time.Millisecond),
-				For:  (3*time.Second + time.Duration(rng.Int64N(int64(6*time.Second)))).Round(time.Millisecond),
-				Kind: cut, Who: f.Who, Arg: fmt.Sprintf("n%d", 1+rng.IntN(max(conf.Masters, conf.Chunkservers))),
-			})
-		}
-		out = append(out, f)
-	}
-	return out
-}
-
-// cutBefore is how long before its end a client that is killed may be cut off.
-const cutBefore = 200 * time.Millisecond
-
-// storing draws a machine that is a chunkserver.
-func storing(conf Config, rng *rand.Rand) string {
-	first := max(0, conf.Masters-conf.Chunkservers)
-	return fmt.Sprintf("n%d", first+1+rng.IntN(conf.Chunkservers))
-}
-
-// after draws what is tried once all is well again: the loss of a whole disk,
-// and a bit that rots. They are the single failure of a run, because a copy
-// that is lost or damaged is one less.
-func after(conf Config, rng *rand.Rand, length time.Duration) (out Schedule) {
-	who := func() string { return storing(conf, rng) }
-	if rng.IntN(4) == 0 {
-		out = append(out, Fault{At: length, Kind: lose, Who: who()})
-	}
-	if rng.IntN(3) == 0 {
-		out = append(out, Fault{At: length + time.Second, Kind: rot, Who: who()})
-	}
-	return out
 }

@@ -19,10 +19,11 @@ import (
 )
 
 var (
-	fromFlag = flag.Uint64("from", 1, "first seed")
-	runsFlag = flag.Uint64("runs", 0, "how many seeds; 0 for as many as the time allows")
-	timeFlag = flag.Duration("for", time.Minute, "how long to go on without -runs")
-	jobsFlag = flag.Int("jobs", 2, "runs at a time")
+	fromFlag    = flag.Uint64("from", 1, "first seed")
+	runsFlag    = flag.Uint64("runs", 0, "how many seeds; 0 for as many as the time allows")
+	timeFlag    = flag.Duration("for", time.Minute, "how long to go on without -runs")
+	shortenFlag = flag.Bool("shorten", true, "look for fewer faults with which a seed still fails")
+	jobsFlag    = flag.Int("jobs", 2, "runs at a time")
 )
 
 // TestMain switches the collector off, which does not know the memory that
@@ -48,7 +49,8 @@ func child(seed uint64, dir, schedule string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), childTimeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestOneSeed$", fmt.Sprintf("-seed=%d", seed),
-		"-dir="+filepath.Join(dir, fmt.Sprint(seed)), "-schedule="+schedule, "-log=", "-events=")
+		"-dir="+filepath.Join(dir, fmt.Sprint(seed)), "-schedule="+schedule, "-log=", "-events=",
+		"-with="+*withFlag, "-without="+*withoutFlag)
 	c.Env = []string{"GOMAXPROCS=1", "GODEBUG=profstackdepth=0"}
 	out, err := c.CombinedOutput()
 	if ctx.Err() != nil {
@@ -63,8 +65,10 @@ var surely = map[string]struct {
 	in   int
 	what string
 }{
+	"locks":     {20, "a lock was granted"},
+	"replicas":  {1, "each replica was read alone"},
 	"afresh":    {20, "names were read under a leader that was new to the client"},
-	"takeovers": {20, "a gateway took an image over"},
+	"takeovers": {30, "a gateway took an image over"},
 	"late":      {100, "a gateway woke with a write that its initiator had sent again by another path"},
 	"kept":      {100, "a reservation outlived a takeover and kept another's write away"},
 	"resent":    {40, "a client of NFS sent a call again by another connection"},
@@ -105,7 +109,7 @@ func TestSeeds(t *testing.T) {
 				}
 				mu.Unlock()
 				if err != nil {
-					t.Errorf("seed %d: %v\n%s\nagain: scripts/sim.sh -seed %d\n%s", seed, err, tail(out), seed, shorten(seed, dir, out))
+					t.Errorf("seed %d: %v\n%s\nagain: %s\n%s", seed, err, tail(out), command(seed), shorten(seed, dir, out))
 				}
 			}
 		})
@@ -118,10 +122,22 @@ func TestSeeds(t *testing.T) {
 	for _, word := range sortedKeys(surely) {
 		s := surely[word]
 		fmt.Printf("in %d %s\n", seen[word], s.what)
-		if done >= s.in && seen[word] == 0 {
+		if done >= s.in && seen[word] == 0 && *withFlag+*withoutFlag == "" {
 			t.Errorf("in none of %d runs %s: the workload is not what it should be", done, s.what)
 		}
 	}
+}
+
+// command returns the command that runs a seed alone.
+func command(seed uint64) string {
+	s := fmt.Sprintf("scripts/sim.sh -seed %d", seed)
+	if *withFlag != "" {
+		s += " -with " + *withFlag
+	}
+	if *withoutFlag != "" {
+		s += " -without " + *withoutFlag
+	}
+	return s
 }
 
 // lastLine returns what a run came to.
@@ -159,6 +175,9 @@ func tail(out string) string {
 // shorten looks for fewer faults with which a seed still fails: it leaves out
 // one after the other, from the last. It returns what is left.
 func shorten(seed uint64, dir, out string) string {
+	if !*shortenFlag {
+		return ""
+	}
 	_, text, ok := strings.Cut(out, "schedule:\n")
 	if !ok {
 		return "it did not come to its end; the schedule is the seed's"
@@ -186,7 +205,7 @@ func shorten(seed uint64, dir, out string) string {
 	}
 	var b strings.Builder
 	_ = schedule.Write(&b) // a Builder takes everything
-	return fmt.Sprintf("it fails with these faults alone: scripts/sim.sh -seed %d -schedule %s\n%s", seed, name, b.String())
+	return fmt.Sprintf("it fails with these faults alone: %s -schedule %s\n%s", command(seed), name, b.String())
 }
 
 func writeSchedule(name string, s Schedule) error {

@@ -19,6 +19,8 @@ import (
 var (
 	seedFlag     = flag.Uint64("seed", 0, "run this seed alone, in this process")
 	scheduleFlag = flag.String("schedule", "", "faults from this file, instead of the seed's")
+	withFlag     = flag.String("with", "", "features and faults that every run has, separated by commas")
+	withoutFlag  = flag.String("without", "", "features and faults that no run has; all: those that -with does not name")
 	dirFlag      = flag.String("dir", "", "write what is wrong below this directory")
 	logFlag      = flag.String("log", "", "write the logs of all processes to this file")
 	eventsFlag   = flag.String("events", "", "write every event to this file")
@@ -30,9 +32,11 @@ func TestOneSeed(t *testing.T) {
 	if *seedFlag == 0 {
 		t.Skip("run by TestSeeds, once for each seed")
 	}
-	conf := Shape(*seedFlag)
-	schedule := draw(conf, faultsFor)
-	var err error
+	conf, err := Shape(*seedFlag, Force{*withFlag, *withoutFlag})
+	if err != nil {
+		t.Fatal(err)
+	}
+	schedule := draw(conf)
 	if *scheduleFlag != "" {
 		f, ferr := os.ReadFile(*scheduleFlag)
 		if ferr != nil {
@@ -67,8 +71,8 @@ func output(t *testing.T, name string) *sink {
 
 // end prints what a run came to and ends the process.
 func end(conf Config, schedule Schedule, res *Result, err error) {
-	fmt.Printf("seed %d: hash %016x events %d ops %d answered %d afresh %d takeovers %d late %d kept %d resent %d rewritten %d outlived %d virtual %v repaired %v\n",
-		conf.Seed, res.Hash, res.Events, res.Ops, res.Answered, res.Afresh,
+	fmt.Printf("seed %d: hash %016x events %d ops %d answered %d locks %d replicas %d afresh %d takeovers %d late %d kept %d resent %d rewritten %d outlived %d virtual %v repaired %v\n",
+		conf.Seed, res.Hash, res.Events, res.Ops, res.Answered, res.Locks, res.Replicas, res.Afresh,
 		res.Paths.Takeovers, res.Paths.Late, res.Paths.Kept, res.NFS.Retransmitted, res.NFS.Rewritten, res.NFS.Outlived, res.Took, res.Repaired)
 	if err == nil {
 		os.Exit(0)

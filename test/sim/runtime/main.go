@@ -16,6 +16,9 @@
 //     is that of whoever set it), and the goroutines of a node can be held:
 //     as SIGSTOP does for a while, as kill -9 does for ever.
 //
+// The overlay also turns the product's constants that test/sim/limits lists into
+// variables. For that the command runs at the top of the repository.
+//
 // It refuses a Go release whose runtime does not have the places that it
 // changes.
 package main
@@ -68,6 +71,21 @@ func write(out string) (string, error) {
 			return "", err
 		}
 		overlay.Replace[filepath.Join(dir, name)] = to
+	}
+	product, err := variableLimits(".")
+	if err != nil {
+		return "", err
+	}
+	for name, text := range product {
+		from, err := filepath.Abs(name)
+		if err != nil {
+			return "", err
+		}
+		to := filepath.Join(out, strings.ReplaceAll(name, string(filepath.Separator), "_"))
+		if err := os.WriteFile(to, []byte(text), 0o644); err != nil {
+			return "", err
+		}
+		overlay.Replace[from] = to
 	}
 	b, err := json.MarshalIndent(overlay, "", "\t")
 	if err != nil {

@@ -1,0 +1,225 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Faults that destroy stored data stay within the promise for a single failure. Each waits
+// for full redundancy, and faults of other servers wait until it is repaired. Clients work,
+// and suffer their own faults, all the time.
+
+// The state of the machine when its data is destroyed.
+const (
+	whileRunning = "running"
+	whileStopped = "stopped"
+	whileKilled  = "killed"
+	whileAllDown = "shutdown" // the whole idle cluster was shut down cleanly
+)
+
+var damageStates = []string{whileRunning, whileStopped, whileKilled, whileAllDown}
+
+// operatorDelay is how long the administrator waits before replacing a disk or a master.
+const operatorDelay = 8 * time.Second
+
+// masterDir is the master's part of the machine's data directory.
+func (m *Machine) masterDir() string { return m.disks[0].path + "/master" }
+
+// destroy carries out a fault that destroys data, and returns when the data is repaired.
+func (r *run) destroy(f Fault, m *Machine) (err error) {
+	if f.Disk == 0 && !m.roles.master || f.Disk > 0 && f.Disk >= len(m.disks) {
+		return nil
+	}
+	d := m.disks[f.Disk]
+	var earlier *vfs.Mem
+	if f.Kind == stale || f.Kind == rollback {
+		if earlier, err = d.Image(); err != nil {
+			return err
+		}
+		if time.Sleep(f.For); f.final() {
+			if err := r.storeFiles(2); err != nil { // nobody else writes any more
+				return err
+			}
+		}
+	}
+	switch {
+	case f.Arg == whileAllDown:
+		r.shutDown(r.shuffled(f), f.For)
+	case f.Arg == whileStopped:
+		r.terminate(m)
+	case f.Arg == whileKilled || f.Kind == lose || f.Kind == rollback:
+		m.kill()
+	}
+	d.damaged = true
+	unusable, err := r.damageDisk(f, m, earlier)
+	if err != nil {
+		return fmt.Errorf("%v: %w", f, err)
+	}
+	crashes := m.crashes
+	startAll(r.c.machines)
+	time.Sleep(f.For) // clients meet the damage before a scrub does
+	r.c.slow = true
+	if f.Disk == 0 {
+		err = r.repairMaster(m, f.Kind == lose)
+	} else {
+		err = r.repairDisk(m, d, unusable)
+	}
+	r.c.slow = false
+	if m.crashes > crashes {
+		err = errors.Join(err, errors.New("the whole node crashed"))
+	}
+	if err != nil {
+		return fmt.Errorf("after %v: %w", f, err)
+	}
+	return nil
+}
+
+// damageDisk changes the disk. It reports whether the disk may be unusable as a whole.
+func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) (unusable bool, err error) {
+	d := m.disks[f.Disk]
+	switch whole := f.Kind == lose || f.Kind == rollback; {
+	case whole && f.Disk == 0:
+		return false, d.restoreTree(m.masterDir(), earlier)
+	case f.Kind == lose:
+		return true, m.replaceDisk(d)
+	case f.Kind == rollback:
+		d.mem = earlier
+		return false, nil
+	}
+	dir, keep := d.path+"/chunks", func(string) bool { return true }
+	switch {
+	case f.Disk == 0:
+		dir = m.masterDir()
+		if d.rng.IntN(2) == 0 {
+			keep = func(name string) bool { return strings.Contains(name, "/store/") }
+		}
+	case d.rng.IntN(6) == 0: // the disk's identity and journals
+		dir, unusable = d.path, true
+		keep = func(name string) bool { return !strings.Contains(name, "/chunks/") }
+	}
+	var names []string
+	if err := walkFiles(d.mem, dir, func(name string) error {
+		if keep(name) {
+			names = append(names, name)
+		}
+		return nil
+	}); err != nil {
+		return false, err
+	}
+	where, err := d.Damage(f.Kind, names, earlier)
+	r.c.trace.add("damage on %s: %s %s", m.name, f.Kind, where)
+	r.c.damages = append(r.c.damages, fmt.Sprintf("at %v on %s: %s %.500s", r.c.trace.Now(), m.name, f.Kind, where))
+	return unusable, err
+}
+
+// replaceDisk puts an empty disk in the place of another, as docs/operations/disks.md says.
+// The process must not run.
+func (m *Machine) replaceDisk(d *Disk) error {
+	d.Replace()
+	return errors.Join(d.mem.MkdirAll(d.path), d.mem.SyncDir("/"), m.disks[0].mem.Remove(m.disks[0].path+"/chunkserver/disks"))
+}
+
+// repairDisk does what an administrator does after damage: scrub, and replace a disk that has
+// become unusable. Damaged chunks never make a disk unusable.
+func (r *run) repairDisk(m *Machine, d *Disk, unusable bool) error {
+	if unusable {
+		time.Sleep(operatorDelay)
+		if err := eventually(repairTimeout, func() error { return r.replaceBroken(m, d) }); err != nil {
+			return fmt.Errorf("replace the disk: %w", err)
+		}
+	}
+	if newRand(r.c.conf.Seed, r.c.trace.Now().String()).IntN(2) == 0 {
+		_ = r.readItems() // wrong data is noted, and reads may fail while the node starts
+	}
+	if err := eventually(repairTimeout, r.redundant); err != nil {
+		return err
+	}
+	if err := r.scrubUntilClean(); err != nil {
+		return err
+	}
+	return eventually(repairTimeout, r.redundant)
+}
+
+// replaceBroken replaces the disk if it does not serve, and removes its predecessor from the
+// cluster. It returns nil when nothing is left to do.
+func (r *run) replaceBroken(m *Machine, d *Disk) error {
+	st, err := r.status()
+	if err != nil {
+		return err
+	}
+	var broken []wire.DiskStatus
+	replaced := false
+	for _, s := range st.Disks {
+		switch {
+		case s.Node != m.name || s.Path != d.path || s.State == "removed":
+		case s.State == "offline" || s.State == "failed" || s.State == "silent":
+			broken = append(broken, s)
+		default:
+			replaced = true
+		}
+	}
+	if len(broken) == 0 {
+		return nil
+	}
+	if !replaced {
+		m.kill()
+		if err := m.replaceDisk(d); err != nil {
+			return err
+		}
+		m.start()
+		time.Sleep(operatorDelay)
+	}
+	err = r.administer(&wire.SetDisk{Disk: ashlar.DiskID(broken[0].ID), Remove: true, Force: true})
+	return errors.Join(err, fmt.Errorf("disk %d is %s", broken[0].ID, broken[0].State))
+}
+
+// scrubUntilClean scrubs until a pass finds no damage. A pass can miss a group whose primary
+// changes meanwhile, so such a pass does not count.
+func (r *run) scrubUntilClean() error {
+	epochs := func() (out []uint64, err error) {
+		st, err := r.status()
+		if err == nil {
+			for _, g := range st.Groups {
+				out = append(out, g.Epoch)
+			}
+		}
+		return out, err
+	}
+	return eventually(repairTimeout, func() error {
+		before, err := epochs()
+		if err == nil {
+			err = r.scrub()
+		}
+		if err != nil {
+			time.Sleep(time.Second)
+			return err
+		}
+		after, err := epochs()
+		if err == nil && !slices.Equal(before, after) {
+			err = errors.New("groups changed their primary during the scrub")
+		}
+		return err
+	})
+}
+
+// noHealthyDiskDrained fails if the masters drain a disk that never returned wrong bytes or errors.
+func (r *run) noHealthyDiskDrained() error {
+	st, err := r.status()
+	if err != nil {
+		return err
+	}
+	for _, s := range st.Disks {
+		healthy := func(d *Disk) bool { return d.path == s.Path && !d.damaged }
+		if s.Drained != "" && slices.ContainsFunc(r.c.byName[s.Node].disks, healthy) {
+			return fmt.Errorf("healthy disk %s of %s is %s: %s", s.Path, s.Node, s.State, s.Drained)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,182 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// disturb lets the clients work while faults come and go.
+func (r *run) disturb() error {
+	for _, k := range r.clients {
+		k.run()
+		close(k.ready)
+	}
+	r.c.origin = time.Now()
+	r.startInitiators()
+	for _, k := range r.mounters {
+		k.run(r.schedule)
+	}
+	r.watchHeads()
+	if err := r.injectAll(); err != nil {
+		return err
+	}
+	r.injected = true
+	r.c.slow = true // long faults may outlast the schedule
+	r.ends.Wait()
+	for _, k := range r.clients {
+		k.pause(false)
+	}
+	r.everyOutsider(func(k *client) { k.pause(false) })
+	r.restart() // or whoever waits for as long as it takes would do so for ever
+	for _, k := range r.clients {
+		if <-k.ready; k.err != nil {
+			return fmt.Errorf("open %s again: %w", k.name, k.err)
+		}
+	}
+	for _, k := range r.clients {
+		k.finish()
+	}
+	r.everyOutsider((*client).finish)
+	return nil
+}
+
+// injectAll begins each fault at its time. While a fault waits for a repair, the rest of the
+// schedule waits too.
+func (r *run) injectAll() error {
+	repaired := func() error { return nil }
+	for _, f := range r.schedule {
+		if f.final() {
+			continue
+		}
+		time.Sleep(time.Until(r.c.origin.Add(f.At)))
+		var err error
+		if r.hitsServer(f) {
+			err = repaired()
+		}
+		if err == nil && f.destroys() {
+			err = r.awaitRedundancy(f.String())
+		}
+		if err != nil {
+			return err
+		}
+		r.c.origin = time.Now().Add(-f.At)
+		if !f.destroys() {
+			r.mu.Lock()
+			r.inject(f)
+			r.mu.Unlock()
+		} else if m := r.resolve(&f); m != nil {
+			done := make(chan struct{})
+			var outcome error
+			go func() {
+				defer close(done)
+				outcome = r.destroy(f, m)
+			}()
+			repaired = func() error { <-done; return outcome }
+		}
+	}
+	time.Sleep(time.Until(r.c.origin.Add(faultsFor)))
+	return repaired()
+}
+
+// hitsServer reports whether a fault may take a master or a chunkserver away.
+func (r *run) hitsServer(f Fault) bool {
+	server := func(name string) bool {
+		m := r.c.byName[name]
+		return name == "" || name == leader || m != nil && (m.roles.master || m.roles.chunkserver)
+	}
+	switch f.Kind {
+	case move, bounce, unseen, setting:
+		return false
+	case cut, deaf, reset:
+		return server(f.Who) && server(f.Arg)
+	}
+	return server(f.Who) || r.c.serverNamed(f.Who) != nil && !r.c.conf.Apart
+}
+
+// awaitRedundancy waits until the faults of servers are over and the cluster has recovered.
+func (r *run) awaitRedundancy(before string) error {
+	r.c.slow = true
+	defer func() { r.c.slow = false }()
+	// The masters may not know yet of a process that ended with the last fault.
+	for r.serverFaults > 0 || time.Since(r.lastServerFault) < noticeTime {
+		if time.Sleep(100 * time.Millisecond); r.serverFaults == 0 {
+			r.restart()
+		}
+	}
+	if err := eventually(repairTimeout, func() error { return errors.Join(r.mastersCurrent(), r.redundant()) }); err != nil {
+		return fmt.Errorf("before %s: %w", before, err)
+	}
+	return nil
+}
+
+// during runs a part of a fault in the background.
+func (r *run) during(f Fault, part func()) {
+	server := r.hitsServer(f)
+	if server {
+		r.serverFaults++
+	}
+	r.ends.Go(func() {
+		if part(); server {
+			r.serverFaults--
+			r.lastServerFault = time.Now()
+		}
+	})
+}
+
+// resolve replaces "leader" in a fault by a name, notes the fault, and returns its machine.
+// It returns nil if the fault names no machine.
+func (r *run) resolve(f *Fault) *Machine {
+	if m := r.c.Leader(); m != nil {
+		for _, who := range []*string{&f.Who, &f.Arg} {
+			if *who == leader {
+				*who = m.name
+			}
+		}
+	}
+	r.c.trace.add("fault %v", *f)
+	return r.c.byName[f.Who]
+}
+
+// finalFaults carries out the faults that need an idle cluster.
+func (r *run) finalFaults() error {
+	for _, f := range r.schedule {
+		if !f.final() {
+			continue
+		}
+		if err := errors.Join(r.awaitRedundancy(f.String()), eventually(repairTimeout, r.merged)); err != nil {
+			return err
+		}
+		var err error
+		switch m := r.resolve(&f); {
+		case f.Kind == restore:
+			err = r.restoreAllMasters(f)
+		case f.Kind == refound:
+			err = r.emptyMostMasters(f)
+		case m == nil:
+		case f.Kind == absent:
+			err = r.withoutOne(f, m)
+		default:
+			err = r.destroy(f, m)
+		}
+		if err != nil {
+			return err
+		}
+		r.lastServerFault = time.Now()
+	}
+	return nil
+}
+
+// restart has every machine run.
+func (r *run) restart() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range r.c.machines {
+		m.pause(false)
+		m.power(true)
+		if p := m.proc; p != nil && p.failed() {
+			m.kill()
+		}
+		m.start()
+	}
+}

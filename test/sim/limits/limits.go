@@ -1,0 +1,99 @@
+package limits
+
+import (
+	"fmt"
+	"hash/fnv"
+	"math/rand/v2"
+	"time"
+)
+
+// Limit is a constant of the product and the range of small values for it.
+type Limit struct {
+	Package     string // directory below internal/
+	Name        string
+	Type        string // of the variable that replaces the constant
+	Least, Most int64
+}
+
+const (
+	duration = "time.Duration"
+	second   = int64(time.Second)
+)
+
+// All lists the limits. The product must be correct with any value in each range.
+var All = []Limit{
+	{"blockdev", "askAfter", duration, second, 20 * second},
+	{"chunkserver", "agingDefault", duration, 2 * second, 20 * second},
+	{"chunkserver", "cutsMax", "int", 1, 4},
+	{"chunkserver", "deletedMax", "int", 1, 4},
+	{"chunkserver", "listPage", "int", 2, 8},
+	{"chunkserver", "stallCalm", duration, second, 20 * second},
+	{"chunkserver", "syncEvery", "int", 4 << 10, 64 << 10},
+	{"chunkstore", "HandlesDefault", "int", 2, 16},
+	{"chunkstore", "groupsLogMax", "int64", 1 << 10, 8 << 10},
+	{"chunkstore", "marksLogMax", "int64", 1 << 10, 8 << 10},
+	{"chunkstore", "mergedMax", "int", 1, 2},
+	{"chunkstore", "metaPagesMax", "int64", 2, 16},
+	{"chunkstore", "rotMax", "int64", 1, 8},
+	{"chunkstore", "unsyncedMax", "int", 1, 16},
+	{"consensus/wal", "SegmentDefault", "int64", 64 << 10, 256 << 10},
+	{"file", "BehindMax", "int", 1, 4},
+	{"file", "UntoldMax", "int", 1, 4},
+	{"file/names", "LeasesMax", "int", 8, 64},
+	{"file/names", "NamesMax", "int", 8, 64},
+	{"file/names", "lostMax", "int", 1, 4},
+	{"file/names", "voidsMax", "int", 1, 8},
+	{"master", "TicketTime", duration, 10 * second, 20 * second},
+	{"master", "batchMax", "int", 1, 4},
+	{"master", "deletesMax", "int", 1, 4},
+	{"master", "deletesNoted", "int", 1, 4},
+	{"master", "documentsNews", "int", 1, 4},
+	{"master", "reapMax", "int", 1, 4},
+	{"master", "releaseMax", "int", 1, 4},
+	{"master", "witnessedMax", "int", 1, 4},
+	{"meta/lock", "doneMax", "int", 1, 8},
+	{"meta/placement", "CalmTime", duration, second, 10 * second},
+	{"meta/placement", "DamagedMax", "uint64", 1, 2},
+	{"meta/placement", "HoldTime", duration, 2 * second, 20 * second},
+	{"replication", "KeptMax", "int", 4, 64},
+}
+
+// String returns the package and name.
+func (l Limit) String() string { return l.Package + "." + l.Name }
+
+// setters holds, by Limit.String, the functions that set the variables.
+var setters = map[string]func(int64){}
+
+// Bind registers the variable of a limit. The overlay calls it during initialization.
+func Bind[T ~int | ~int64 | ~uint64](name string, v *T) {
+	setters[name] = func(n int64) { *v = T(n) }
+}
+
+// Values maps Limit.String to a small value.
+type Values map[string]int64
+
+// Draw picks about half of the limits and a value for each. Adding a limit to All does
+// not change the draw of the others.
+func Draw(seed uint64) Values {
+	out := Values{}
+	for _, l := range All {
+		h := fnv.New64a()
+		_, _ = h.Write([]byte(l.String())) // a hash never fails
+		if rng := rand.New(rand.NewPCG(seed, h.Sum64())); rng.IntN(2) == 0 {
+			out[l.String()] = l.Least + rng.Int64N(l.Most-l.Least+1)
+		}
+	}
+	return out
+}
+
+// Set changes the product's variables. It must be called before any of the product runs.
+func (v Values) Set() error {
+	for name, n := range v {
+		set := setters[name]
+		if set == nil {
+			return fmt.Errorf("cannot shrink %s: build with scripts/sim.sh, which makes it a variable", name)
+		}
+		set(n)
+	}
+	return nil
+}

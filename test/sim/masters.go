@@ -1,0 +1,163 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	sdk "github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/history"
+)
+
+// filesAfterBackup is how many files are stored between the backup of the masters and its restore.
+const filesAfterBackup = 8
+
+// mastersCurrent says which master does not vote or lacks part of the log.
+func (r *run) mastersCurrent() error {
+	before, err := r.status()
+	if err != nil {
+		return fmt.Errorf("status: %w", err)
+	}
+	time.Sleep(200 * time.Millisecond)
+	st, err := r.status()
+	if err != nil {
+		return fmt.Errorf("status: %w", err)
+	}
+	if len(st.Masters) != r.c.conf.Masters {
+		return fmt.Errorf("there are %d of %d masters", len(st.Masters), r.c.conf.Masters)
+	}
+	for _, m := range st.Masters {
+		if !m.Alive || m.Learner || m.Match < before.Committed {
+			return fmt.Errorf("a master is not current at index %d: %+v", before.Committed, m)
+		}
+	}
+	return nil
+}
+
+// repairMaster waits until a damaged master has rebuilt itself. If its directory was emptied,
+// the administrator removes it and adds it again.
+func (r *run) repairMaster(m *Machine, emptied bool) error {
+	time.Sleep(noticeTime)
+	if p := m.proc; p != nil && p.failed() {
+		return fmt.Errorf("the whole node does not start: %w", p.err)
+	}
+	if emptied && eventually(operatorDelay, r.mastersCurrent) != nil {
+		for _, change := range []wire.Message{&wire.RemoveMaster{Name: m.name}, &wire.AddMaster{Name: m.name, Addr: m.addr}} {
+			if err := eventually(readTimeout, func() error { return r.administer(change) }); err != nil {
+				return fmt.Errorf("%T: %w", change, err)
+			}
+		}
+	}
+	return eventually(repairTimeout, func() error { return errors.Join(r.mastersCurrent(), r.redundant()) })
+}
+
+func (c *Cluster) masters() []*Machine { return c.machines[:c.conf.Masters] }
+
+// backUpMasters returns an image of each machine's data disk.
+func backUpMasters(ms []*Machine) (images []*vfs.Mem, err error) {
+	for _, m := range ms {
+		image, ierr := m.disks[0].Image()
+		images, err = append(images, image), errors.Join(err, ierr)
+	}
+	return images, err
+}
+
+// restoreMasters kills every process and gives the masters the directories of the images.
+// A nil image leaves a master without a directory.
+func (r *run) restoreMasters(ms []*Machine, images []*vfs.Mem) (err error) {
+	for _, m := range r.c.machines {
+		m.kill()
+	}
+	for i, m := range ms {
+		err = errors.Join(err, m.disks[0].restoreTree(m.masterDir(), images[i]))
+	}
+	return err
+}
+
+// withWrongMasters runs check while some masters have the directories of images. That is
+// more than a single failure, so the cluster may refuse to serve. It must not destroy
+// anything: the masters get their own directories back, and the remaining checks need all data.
+func (r *run) withWrongMasters(ms []*Machine, images []*vfs.Mem, check func() error) error {
+	own, err := backUpMasters(ms)
+	if err = errors.Join(err, r.restoreMasters(ms, images)); err != nil {
+		return err
+	}
+	r.admin.pause(true)
+	err = errors.Join(check(), r.restoreMasters(ms, own))
+	r.admin.pause(false)
+	startAll(r.c.machines)
+	return err
+}
+
+// restoreAllMasters restores all masters from a backup that is older than the chunk disks.
+// If they serve, a new file must not show the bytes of a file that they have forgotten.
+func (r *run) restoreAllMasters(f Fault) error {
+	backup, err := backUpMasters(r.c.masters())
+	if err = errors.Join(err, r.storeFiles(filesAfterBackup)); err != nil {
+		return err
+	}
+	return r.withWrongMasters(r.c.masters(), backup, func() (wrong error) {
+		startAll(r.c.machines)
+		time.Sleep(noticeTime)
+		err := r.command(f.For, func(_ context.Context, _ *sdk.Client, v *sdk.Volume) error {
+			for i := range filesAfterBackup {
+				hole, err := readHole(v, fmt.Sprintf("after-restore%d", i))
+				if err != nil {
+					return err
+				}
+				if !bytes.Equal(hole, zeros[:len(hole)]) {
+					wrong = fmt.Errorf("masters serve from a backup, and the hole of a new file holds the values %v", history.Values(hole))
+				}
+			}
+			return nil
+		})
+		r.c.trace.add("restored masters: %v", err)
+		return wrong
+	})
+}
+
+// readHole makes a file that begins with a hole, and returns what the hole reads as.
+func readHole(v *sdk.Volume, name string) ([]byte, error) {
+	f, err := v.Create(name)
+	if err != nil {
+		return nil, err
+	}
+	_, err = f.WriteAt([]byte("end"), history.BlockSize)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return nil, err
+	}
+	b, err := v.ReadFile(name)
+	return b[:min(len(b), history.BlockSize)], err
+}
+
+// emptyMostMasters starts a majority of the masters with empty directories, before the others.
+// They must not found a new cluster.
+func (r *run) emptyMostMasters(f Fault) error {
+	// A master without chunk disks cannot know that there was a cluster, so those that
+	// are emptied are the last: they are also chunkservers.
+	ms := r.c.masters()[r.c.conf.Masters/2:]
+	return r.withWrongMasters(ms, make([]*vfs.Mem, len(ms)), func() (wrong error) {
+		startAll(ms)
+		time.Sleep(f.For)
+		r.restartInTurn(ms, time.Second)
+		startAll(r.c.machines)
+		time.Sleep(f.For)
+		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+		defer cancel()
+		k, err := r.admin.dial(ctx, "command")
+		if err != nil {
+			return nil // no master serves
+		}
+		defer disconnect(k)
+		volumes, err := k.Volumes(ctx)
+		if err == nil && !slices.ContainsFunc(volumes, func(v sdk.VolumeStatus) bool { return v.Name == volumeName }) {
+			return errors.New("empty masters have founded a new cluster")
+		}
+		return nil
+	})
+}

@@ -1,0 +1,85 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// absentTimeout is how long data may be unavailable after a start without one machine.
+const absentTimeout = time.Minute
+
+// terminate stops the process as a service manager does: it asks for a clean stop, and kills
+// the process if that takes too long. Other faults may hit the process meanwhile.
+func (r *run) terminate(m *Machine) {
+	p := m.proc
+	if p == nil {
+		return
+	}
+	if !p.stopping {
+		p.stopping = true
+		r.c.trace.add("terminate %s", m.name)
+		old := setNode(p.node)
+		go func() {
+			if <-p.ready; p.err == nil {
+				r.c.trace.add("stopped %s: %v %v", m.name, p.stopGateway(), p.stop())
+			}
+			p.stopped = true
+		}()
+		setNode(old)
+	}
+	for end := time.Now().Add(stopTimeout + gatewayStop); m.proc == p && !p.stopped && time.Now().Before(end); {
+		time.Sleep(10 * time.Millisecond)
+	}
+	if m.proc == p {
+		m.kill()
+	}
+}
+
+// shuffled returns the machines in an order that follows from a fault.
+func (r *run) shuffled(f Fault) []*Machine {
+	ms := slices.Clone(r.c.machines)
+	newRand(r.c.conf.Seed, f.String()).Shuffle(len(ms), func(i, j int) { ms[i], ms[j] = ms[j], ms[i] })
+	return ms
+}
+
+// restartInTurn stops and starts one machine after the other.
+func (r *run) restartInTurn(ms []*Machine, down time.Duration) {
+	for _, m := range ms {
+		r.terminate(m)
+		time.Sleep(down)
+		m.start()
+		time.Sleep(down)
+	}
+}
+
+// shutDown stops the machines one after the other.
+func (r *run) shutDown(ms []*Machine, gap time.Duration) {
+	for _, m := range ms {
+		r.terminate(m)
+		time.Sleep(gap)
+	}
+}
+
+func startAll(ms []*Machine) {
+	for _, m := range ms {
+		m.start()
+	}
+}
+
+// withoutOne shuts the idle cluster down and starts all machines but one. All data must be
+// readable without that machine. Only then does it return, for the remaining checks.
+func (r *run) withoutOne(f Fault, gone *Machine) error {
+	ms := r.shuffled(f)
+	others := slices.DeleteFunc(slices.Clone(ms), func(m *Machine) bool { return m == gone })
+	if newRand(r.c.conf.Seed, absent).IntN(2) == 0 {
+		ms = append(slices.Clone(others), gone) // the machine that stops last is the hardest to miss
+	}
+	r.shutDown(ms, f.For)
+	startAll(others)
+	if err := eventually(absentTimeout, r.readItems); err != nil {
+		return fmt.Errorf("after a clean shutdown, without %s: %w", gone.name, err)
+	}
+	gone.start()
+	return nil
+}

@@ -1,0 +1,110 @@
+package sim
+
+import (
+	"fmt"
+	"hash/fnv"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar/test/sim/limits"
+)
+
+// Swarm testing: each seed draws every feature and every kind of fault independently. Any
+// few of them meet in some runs, and none crowds out the others in all runs.
+
+// Features that are not workloads of clients. The workloads are listed in client.go.
+const (
+	withDurable  = "durable"  // every block write is synced before it is acknowledged
+	withGateways = "gateways" // iSCSI gateways, initiators and floating addresses
+	withNFS      = "nfs"      // NFS clients, and gateways for them
+	withLimits   = "limits"   // small tables and short timeouts (package limits)
+	withLone     = "lone"     // the only fault is one power failure of one machine
+)
+
+// Groups of faults that are drawn together.
+const (
+	clientKills   = "client-kill"
+	clientPauses  = "client-pause" // longer than a session lasts
+	stuckDisks    = "stuck"
+	masterDamage  = "master-damage"
+	masterLoss    = "master-lose"
+	masterRestore = "master-rollback"
+)
+
+// percent is the share of runs that have each feature or fault.
+var percent = map[string]int{
+	withDurable: 35, withGateways: 35, withNFS: 25, withLimits: 50, withLone: 5,
+
+	"blocks": 50, "names": 50, "locks": 50, "image": 50, "files": 50, "clones": 50, "leased": 35, "own": 35, "documents": 50,
+	"file-locks": 35, "unmount": 50, "trees": 35, "idle-image": 50, "standby": 50, "private": 50,
+
+	kill: 60, pause: 50, power: 35, dark: 30, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
+	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, stuckDisks: 25,
+
+	rot: 15, zero: 20, misdirect: 15, stale: 15, vanish: 20, lose: 12, rollback: 15, masterDamage: 20, masterLoss: 8, masterRestore: 8,
+	absent: 15, restore: 10, refound: 10,
+}
+
+// Force overrides the draw of a seed. Both fields are lists of features and faults, separated
+// by commas. Without may be "all": everything that With does not name.
+type Force struct{ With, Without string }
+
+// newRand returns a generator that depends on a seed and a purpose, and on no other draw.
+func newRand(seed uint64, purpose string) *rand.Rand {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(purpose)) // a hash never fails
+	return rand.New(rand.NewPCG(seed, h.Sum64()))
+}
+
+// drawSwarm returns the sorted features and faults of a seed.
+func drawSwarm(seed uint64, force Force) (out []string, err error) {
+	comma := func(r rune) bool { return r == ',' }
+	with, without := strings.FieldsFunc(force.With, comma), strings.FieldsFunc(force.Without, comma)
+	all := sortedKeys(percent)
+	if force.Without == "all" {
+		without = all
+	}
+	for _, name := range slices.Concat(with, without) {
+		if !slices.Contains(all, name) {
+			return nil, fmt.Errorf("no feature or fault %q; there are %s", name, strings.Join(all, ", "))
+		}
+	}
+	for _, name := range all {
+		if slices.Contains(with, name) || !slices.Contains(without, name) && newRand(seed, name).IntN(100) < percent[name] {
+			out = append(out, name)
+		}
+	}
+	return out, nil
+}
+
+// Shape draws the configuration of a seed.
+func Shape(seed uint64, force Force) (Config, error) {
+	swarm, err := drawSwarm(seed, force)
+	rng := newRand(seed, "shape")
+	conf := Config{
+		Seed: seed, Swarm: swarm, Masters: 3 + 2*(rng.IntN(5)/4), Chunkservers: 3 + rng.IntN(4), DisksEach: 1 + rng.IntN(4)/3,
+		Clients: 2 + rng.IntN(2), Replicas: 2 + rng.IntN(4)/3, LogBytes: []int64{16 << 10, 256 << 10, 64 << 20}[rng.IntN(3)],
+		RepairAfter: []time.Duration{5 * time.Second, time.Hour}[rng.IntN(2)], NoWitness: rng.IntN(5) == 0,
+	}
+	if conf.has(withGateways) || conf.has(withNFS) {
+		conf.Gateways, conf.Apart = 2+rng.IntN(2), rng.IntN(2) == 0
+	}
+	if conf.has(withGateways) {
+		conf.Initiators = 2
+	}
+	if conf.has(withNFS) {
+		conf.Mounters = serverAddresses + 1
+	}
+	if conf.has(withLimits) {
+		conf.Limits = limits.Draw(seed)
+	}
+	return conf, err
+}
+
+// has reports whether the run has a feature or kind of fault.
+func (conf *Config) has(name string) bool { return slices.Contains(conf.Swarm, name) }
+
+// syncs decides whether a block write is synced before it is acknowledged.
+func (conf *Config) syncs(rng *rand.Rand) bool { return conf.has(withDurable) || rng.IntN(4) == 0 }
