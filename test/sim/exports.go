@@ -64,7 +64,7 @@ func (r *run) makeExport(ctx context.Context) error {
 	return nil
 }
 
-// export exports the volume, with one more file.
+// export exports the volume, with the files that only NFS clients use.
 func (r *run) export(ctx context.Context, file string) error {
 	defer setNode(setNode(r.admin.node))
 	k, err := sdk.DialConfig(ctx, r.c.session("administrator", r.admin.name, r.admin.clock))
@@ -73,7 +73,9 @@ func (r *run) export(ctx context.Context, file string) error {
 	}
 	rule := sdk.ExportRule{To: sdk.AllAddresses, Squash: sdk.SquashNone, AnyPort: true}
 	m := &wire.Make{Parent: r.c.volume.Root, Name: file, Type: ashlar.TypeFile, Mode: 0o666}
-	return errors.Join(r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &wire.Entry{}),
+	busy, err := r.makeDir(ctx, r.c.volume.Root, busyDir)
+	existing := &wire.Make{Parent: busy, Name: busyFile, Type: ashlar.TypeFile, Mode: 0o666}
+	return errors.Join(err, r.administer(m), r.administer(existing),
 		sdk.AddExports(ctx, k, sdk.Export{Volume: "v", Rules: []sdk.ExportRule{rule}}), k.Close(ctx))
 }
 
@@ -93,8 +95,7 @@ func (k *mounter) run(schedule Schedule) {
 	near := func(f Fault) bool {
 		return k.c.serverNamed(f.Who) != nil && (time.Since(k.c.origin)-f.At).Abs() < leisure
 	}
-	for i, job := range nfswork.Jobs {
-		w := k.newWorker(i)
+	start := func(w *worker, job nfswork.Job) {
 		n := &nfswork.Worker{Mount: k.mount, Notes: nfsNotes{w}, Rand: w.rng, NewID: w.value}
 		k.jobs = append(k.jobs, n)
 		w.repeat(func(*worker) {
@@ -103,6 +104,15 @@ func (k *mounter) run(schedule Schedule) {
 			}
 			n.Do(job)
 		})
+	}
+	for i, job := range nfswork.Jobs {
+		start(k.newWorker(i), job)
+	}
+	if k.c.conf.has(withNFSCache) {
+		w := k.newWorker(len(k.workers))
+		start(w, k.revalidate(w))
+		w = k.newWorker(len(k.workers))
+		start(w, k.reopen(w))
 	}
 }
 

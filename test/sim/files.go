@@ -22,6 +22,7 @@ const (
 	sharedBlocks = 3 // of each, next to one another
 	recordSize   = 64
 	syncTimeout  = 15 * time.Second
+	openMax      = 300 * time.Millisecond  // between an fsync and the close
 	bufferedMax  = 1500 * time.Millisecond // between a write and its fsync
 )
 
@@ -174,6 +175,7 @@ func (w *worker) writeShared() {
 	if synced {
 		err = w.syncLater(h)
 		o.Sync = err == nil && !w.c.outageSince(o.Call)
+		w.linger(openMax)
 	}
 	if cerr := shut(h); err == nil && !synced {
 		err = cerr
@@ -190,7 +192,7 @@ func (w *worker) syncLater(h *file.Handle) error {
 	<-time.After(time.Duration(w.rng.Int64N(int64(bufferedMax))))
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
 	defer cancel()
-	return h.Sync(ctx, false)
+	return h.Sync(ctx, w.rng.IntN(2) == 0)
 }
 
 // append appends a record to the journal.

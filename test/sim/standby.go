@@ -22,7 +22,7 @@ const (
 	// failoverTime is how long the active host may make no progress.
 	failoverTime = time.Second
 	// statePause is the longest time between a change of the state and the next read.
-	statePause = 80 * time.Millisecond
+	statePause = 150 * time.Millisecond
 )
 
 // service is the application's directory and what was done to the state file.

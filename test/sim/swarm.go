@@ -16,11 +16,12 @@ import (
 
 // Features that are not workloads of clients. The workloads are listed in client.go.
 const (
-	withDurable  = "durable"  // every block write is synced before it is acknowledged
-	withGateways = "gateways" // iSCSI gateways, initiators and floating addresses
-	withNFS      = "nfs"      // NFS clients, and gateways for them
-	withLimits   = "limits"   // small tables and short timeouts (package limits)
-	withLone     = "lone"     // the only fault is one power failure of one machine
+	withDurable  = "durable"   // every block write is synced before it is acknowledged
+	withGateways = "gateways"  // iSCSI gateways, initiators and floating addresses
+	withNFS      = "nfs"       // NFS clients, and gateways for them
+	withNFSCache = "nfs-cache" // these also check what their caches would rely on
+	withLimits   = "limits"    // small tables and short timeouts (package limits)
+	withLone     = "lone"      // the only fault is one power failure of one machine
 )
 
 // Groups of faults that are drawn together.
@@ -35,10 +36,10 @@ const (
 
 // percent is the share of runs that have each feature or fault.
 var percent = map[string]int{
-	withDurable: 35, withGateways: 35, withNFS: 25, withLimits: 50, withLone: 5,
+	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 60, withLimits: 50, withLone: 5,
 
-	"blocks": 50, "names": 50, "locks": 50, "image": 50, "files": 50, "clones": 50, "leased": 35, "own": 35, "documents": 50,
-	"file-locks": 35, "unmount": 50, "trees": 35, "idle-image": 50, "standby": 50, "private": 50,
+	"blocks": 50, "names": 35, "locks": 30, "image": 40, "files": 55, "clones": 50, "leased": 30, "own": 25, "documents": 35,
+	"file-locks": 25, "unmount": 40, "trees": 30, "idle-image": 40, "standby": 40, "private": 35,
 
 	kill: 60, pause: 50, power: 35, dark: 30, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
 	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, stuckDisks: 25,
@@ -85,7 +86,7 @@ func Shape(seed uint64, force Force) (Config, error) {
 	rng := newRand(seed, "shape")
 	conf := Config{
 		Seed: seed, Swarm: swarm, Masters: 3 + 2*(rng.IntN(5)/4), Chunkservers: 3 + rng.IntN(4), DisksEach: 1 + rng.IntN(4)/3,
-		Clients: 2 + rng.IntN(2), Replicas: 2 + rng.IntN(4)/3, LogBytes: []int64{16 << 10, 256 << 10, 64 << 20}[rng.IntN(3)],
+		Clients: 2 + rng.IntN(2), Replicas: 2 + rng.IntN(4)/3, LogBytes: []int64{48 << 10, 256 << 10, 64 << 20}[rng.IntN(3)],
 		RepairAfter: []time.Duration{5 * time.Second, time.Hour}[rng.IntN(2)], NoWitness: rng.IntN(5) == 0,
 	}
 	if conf.has(withGateways) || conf.has(withNFS) {

@@ -35,6 +35,12 @@ type How struct {
 	Mode         uint32 // of one that is made; 0 is 0o644
 }
 
+// ChangeInfo is a change_info4: a directory's change attribute before and after an operation.
+type ChangeInfo struct {
+	Atomic        bool // nothing else changed the directory in between
+	Before, After uint64
+}
+
 // stateID is a stateid4.
 type stateID [16]byte
 
@@ -43,6 +49,8 @@ type stateID [16]byte
 type File struct {
 	// Attr is what was told when it was opened: only the handle, if GETATTR failed.
 	Attr Attr
+	// Dir is what the OPEN reported about the directory.
+	Dir ChangeInfo
 
 	c          *Client
 	clientID   uint64
@@ -105,7 +113,8 @@ func (c *Client) Open(ctx context.Context, at Handle, name string, how How) (*Fi
 	}, func(r *reply) {
 		r.op(opPutFH, opOpen)
 		copy(f.open[:], r.Fixed(len(f.open)))
-		r.Fixed(changeInfoBytes + 4)
+		f.Dir = ChangeInfo{r.Bool(), r.Uint64(), r.Uint64()}
+		r.Uint32() // flags
 		r.bitmap()
 		r.noDelegation()
 		f.Attr = r.made()
