@@ -48,6 +48,8 @@ type leases struct {
 	records  records
 	follow   following
 	fetched  fetched
+	counts   changeCounts
+	holds    []*Hold
 }
 
 // Lease is a lease and what is known under it. leases.mu guards it.
@@ -70,6 +72,8 @@ type Lease struct {
 	follower *follower // its data, if that is read before it is asked for
 	tried    bool      // it was, once
 
+	// changes counts the metadata operations on the inode that this client has begun.
+	changes uint64
 	// counted tells, of a directory, whether a limit counts what is made in it.
 	counted counted
 	// contended is when it could not be made exclusive.
@@ -109,6 +113,7 @@ func (l *leases) init() {
 	l.m, l.voids = map[ashlar.Inode]*Lease{}, map[ashlar.Inode]uint64{}
 	l.waiting = map[ashlar.Inode][]*Demand{}
 	l.changing = map[place]int{}
+	l.counts.running = map[ashlar.Inode]int{}
 	l.journal.init()
 }
 
@@ -168,6 +173,11 @@ func (t *Tree) Accepted() time.Duration {
 
 // Do has the leader do an operation and takes in what its answer tells.
 func (t *Tree) Do(ctx context.Context, cred ashlar.Cred, m, reply wire.Message) error {
+	end, err := t.beginChange(ctx, m)
+	if err != nil {
+		return err
+	}
+	defer end()
 	defer t.leases.leaves(m)()
 	asked := t.leases.ask()
 	return t.answered(ctx, asked, m, reply, t.o.Meta.Do(ctx, cred, m, reply))
