@@ -25,7 +25,10 @@ const (
 
 // Snapshot makes dst what src is now, without copying data. A file is that of
 // one moment. Of a tree each file is, but not the tree as a whole: what is
-// changed meanwhile may be in it or not. It is made under a hidden name beside
+// changed meanwhile may be in it or not. A file that is in the tree throughout the
+// call is in the snapshot, even if it is renamed or moved. To that end changes of names
+// in a busy tree are delayed while it is listed. Snapshot fails with ashlar.Busy if that
+// does not suffice. The snapshot is on stable storage when Snapshot returns. It is made under a hidden name beside
 // dst and gets its own at the end, so that it is there whole or not at all; see
 // SnapshotLeftovers. dst must not exist. made, if not nil, is called with each
 // name that is made, by several goroutines.
@@ -100,7 +103,7 @@ func (v *Volume) makeDir(at entry, mode uint16) (ashlar.Attr, error) {
 type snapshot struct {
 	v    *Volume
 	made func(string)
-	skip ashlar.Inode // is, or has, what is made: the source may lie around it
+	skip ashlar.Inode // a directory of the source that is left out, or 0
 	dirs []fromTo
 
 	mu    sync.Mutex
@@ -129,11 +132,15 @@ type linked struct {
 
 // tree makes a directory with all below it, for finish to finish.
 func (s *snapshot) tree(a *ashlar.Attr, src string, dst entry) error {
+	listing, err := s.v.listTree(a.Inode, src, s.skip)
+	if err != nil {
+		return err
+	}
 	g, ctx := errgroup.WithContext(s.v.ctx)
 	g.SetLimit(snapshotsAtOnce)
 	outer := s.v
 	s.v = outer.WithContext(ctx)
-	err := s.dir(g, a, src, dst)
+	err = s.dir(g, listing, a.Inode, src, dst)
 	err = cmp.Or(g.Wait(), err)
 	s.v = outer
 	return err
@@ -163,58 +170,57 @@ func (s *snapshot) emptyDir(a *ashlar.Attr, src string, dst entry) (ashlar.Inode
 	if err != nil {
 		return 0, pathError("snapshot", src, err)
 	}
-	s.skip = cmp.Or(s.skip, made.Inode)
 	s.dirs = append(s.dirs, fromTo{src, *a, made.Inode})
 	return made.Inode, nil
 }
 
-func (s *snapshot) dir(g *errgroup.Group, a *ashlar.Attr, src string, dst entry) error {
-	v := s.v
-	list, err := v.list(a.Inode)
-	if err != nil {
-		return pathError("snapshot", src, err)
-	}
-	into, err := s.emptyDir(a, src, dst)
+// dir makes a directory with the names that the listing has for it.
+func (s *snapshot) dir(g *errgroup.Group, listing *treeListing, dir ashlar.Inode, src string, dst entry) error {
+	d := listing.dirs[dir]
+	into, err := s.emptyDir(&d.attr, src, dst)
 	if err != nil {
 		return err
 	}
-	for _, d := range list {
-		from, to := path.Join(src, d.Name()), entry{into, d.Name()}
-		child, err := v.fs.Lookup(v.ctx, v.cred, a.Inode, d.Name())
-		switch {
-		case err != nil || child.Inode == s.skip:
-		case child.Type == ashlar.TypeDir:
-			err = s.dir(g, &child, from, to)
-		default:
-			g.Go(func() error { return pathError("snapshot", from, s.latest(a.Inode, child, from, to)) })
+	for _, e := range d.entries {
+		from, to := path.Join(src, e.name), entry{into, e.name}
+		if err = s.v.ctx.Err(); err == nil && e.isDir {
+			err = s.dir(g, listing, e.inode, from, to)
+		} else if err == nil {
+			g.Go(func() error { return pathError("snapshot", from, s.latest(dir, e.inode, from, to)) })
 		}
-		if err != nil && !isGone(err) {
+		if err != nil {
 			return pathError("snapshot", from, err)
 		}
 	}
 	s.made(src)
-	return v.ctx.Err()
+	return s.v.ctx.Err()
 }
 
 // isGone tells whether an error says that something was removed before its turn came.
 func isGone(err error) bool { return errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.Stale) }
 
-// latest is file for one in dir that may have been removed meanwhile, or replaced, as editors save.
-func (s *snapshot) latest(dir ashlar.Inode, a ashlar.Attr, src string, dst entry) error {
+// latest is file for one that was listed in dir. If it has been replaced since, as editors save,
+// its successor is taken. It is left out only if it has been deleted.
+func (s *snapshot) latest(dir, ino ashlar.Inode, src string, dst entry) error {
+	v := s.v
 	for range changeTries {
-		if err := s.file(&a, src, dst); !isGone(err) {
+		a, err := v.fs.GetAttr(v.ctx, v.cred, ino)
+		if err == nil {
+			err = s.file(&a, src, dst)
+		}
+		if !isGone(err) {
 			return err
 		}
-		now, err := s.v.fs.Lookup(s.v.ctx, s.v.cred, dir, dst.name)
-		if err != nil && !isGone(err) {
-			return err
+		if e, serr := v.fs.Entry(v.ctx, v.cred, ino); !isGone(serr) && (serr != nil || e.Attr.Nlink > 0) {
+			return cmp.Or(serr, err) // it is the snapshot that somebody removes
 		}
-		if err != nil || now.Inode == a.Inode || now.Type == ashlar.TypeDir {
-			break
+		now, err := v.fs.Lookup(v.ctx, v.cred, dir, dst.name)
+		if err != nil || now.Type == ashlar.TypeDir {
+			return unlessGone(err)
 		}
-		a = now
+		ino = now.Inode
 	}
-	return nil
+	return ashlar.E("", ashlar.Busy, "", errors.New("it is replaced faster than it can be cloned; try again"))
 }
 
 // file makes what is no directory; names of one file are names of one again.
