@@ -144,16 +144,16 @@ func (c *compound) readLink() status {
 // the directory before and after, and whether nothing else changed it meanwhile.
 func (c *compound) changing(dir *node) (told func(), st status) {
 	before, st := c.attr(dir)
-	again := c.begun() // then this is not what it was before
-	if again && st == errStale {
+	if st == errStale && c.begun() {
 		st = ok
 	}
+	w := c.watch(dir, &before)
 	return func() {
 		after, st := c.attr(dir)
 		if st != ok { // it is not there any more
 			after = before
 		}
-		c.w.Bool(st == ok && !again && after.Version == before.Version+1)
+		c.w.Bool(st == ok && alone(&w, &before, &after))
 		c.w.Uint64(uint64(before.Ctime))
 		c.w.Uint64(uint64(after.Ctime))
 	}, st

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/oncrpc/portmap"
 )
@@ -82,8 +83,8 @@ type call3 struct {
 type seen struct {
 	node
 	was ashlar.Attr
-	// changes is by how much the call has raised its Version.
-	changes uint64
+	// watch is set for a call that changes metadata.
+	watch file.Watch
 }
 
 // procedure3 is what is known of one.
@@ -151,6 +152,9 @@ func (c *call3) answer(p *procedure3) status {
 	do := func() status {
 		if st := c.see(&c.subject); st != ok {
 			return st
+		}
+		if p.effect == changes {
+			c.subject.watch = c.watch(&c.cur, &c.subject.was)
 		}
 		return p.do(c)
 	}
@@ -222,7 +226,11 @@ func (c *call3) readOther() status {
 	if st := c.readHandle(); st != ok {
 		return st
 	}
-	return c.see(&c.other)
+	st := c.see(&c.other)
+	if st == ok {
+		c.other.watch = c.watch(&c.cur, &c.other.was)
+	}
+	return st
 }
 
 // status3 returns the nfsstat3 that is nearest to a status. Most have the same number.

@@ -64,8 +64,8 @@ func (c *call3) putPresent(n *node) {
 // if anybody else has changed the file meanwhile.
 func (c *call3) putChange(s *seen) {
 	a, st := c.attr(&s.node)
-	alone := st == ok && a.Version == s.was.Version+s.changes
-	if c.w.Bool(alone); alone {
+	atomic := st == ok && alone(&s.watch, &s.was, &a)
+	if c.w.Bool(atomic); atomic {
 		c.w.Uint64(s.was.Size)
 		putTime3(c.w, s.was.Mtime)
 		putTime3(c.w, s.was.Ctime)

@@ -154,7 +154,6 @@ func (c *call3) create() (st status) {
 		return st
 	}
 	if made {
-		c.subject.changes++
 		return c.made()
 	}
 	switch a, st := c.attr(&c.cur); {
@@ -219,7 +218,6 @@ func (c *call3) make(t ashlar.FileType, name string, named status) status {
 	if c.cur, st = c.makeName(m, &set); st != ok {
 		return st
 	}
-	c.subject.changes++
 	set.Valid &^= wire.SetSize // it has none
 	c.rest(&set)
 	return c.made()
@@ -232,7 +230,6 @@ func (c *call3) remove(dir bool) status {
 		st = c.removeName(name, dir)
 	}
 	if st == ok {
-		c.subject.changes++
 		c.changed()
 	}
 	return st
@@ -247,10 +244,6 @@ func (c *call3) rename() status {
 		st = c.moveName(c.subject.node, from, to)
 	}
 	if st == ok {
-		c.subject.changes, c.other.changes = 1, 1
-		if c.subject.ino == c.other.ino { // a name has gone, and one has come
-			c.subject.changes, c.other.changes = 2, 2
-		}
 		c.renamed()
 	}
 	return st
@@ -269,7 +262,6 @@ func (c *call3) link() status {
 		st = c.addName(c.subject.node, name)
 	}
 	if st == ok {
-		c.other.changes++
 		c.linked()
 	}
 	return st
