@@ -35,7 +35,9 @@ volume is VOLUME:/path. With more than one FROM, or if TO is a directory, what
 is copied goes into it.
 
 Modes are kept; -a also keeps owners, times and symbolic links and implies -r.
-Copies in a volume are on stable storage when the command succeeds.
+Copies in a volume are on stable storage when the command succeeds. The command
+fails if it misses a file that is moved within FROM meanwhile. Copy a snapshot
+of a tree that is in use.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs cp ./report.pdf main:/docs/
@@ -131,13 +133,13 @@ func runCp(ctx context.Context, g *global, o cpOptions, from []string, to string
 		if len(from) > 1 && !into {
 			return usagef("%s is not a directory, and there is more than one thing to copy", to)
 		}
-		c := &copier{ctx: ctx, o: o}
+		c := &copier{ctx: ctx, o: o, left: map[fileID]bool{}}
 		for _, a := range from {
 			src, err := f.spot(ctx, a)
 			if err != nil {
 				return err
 			}
-			if err := c.measure(src, true); err != nil {
+			if err := c.measure(src); err != nil {
 				return err
 			}
 		}
@@ -154,6 +156,7 @@ type copier struct {
 	o     cpOptions
 	bar   *bar
 	total uint64
+	left  map[fileID]bool // measured and not yet copied
 }
 
 func (c *copier) all(f *files, from []string, dst spot, into bool) error {
@@ -170,6 +173,15 @@ func (c *copier) all(f *files, from []string, dst spot, into bool) error {
 			return err
 		}
 	}
+	for _, a := range from {
+		src, err := f.spot(c.ctx, a)
+		if err == nil {
+			err = c.checkComplete(src)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -181,33 +193,6 @@ func (c *copier) stat(s spot) (fs.FileInfo, error) {
 	return s.tree.Stat(s.name)
 }
 
-// measure adds up what is to be copied, and refuses a directory without -r.
-func (c *copier) measure(s spot, top bool) error {
-	fi, err := c.stat(s)
-	if err != nil {
-		return err
-	}
-	if !fi.IsDir() {
-		if fi.Mode().IsRegular() {
-			c.total += uint64(fi.Size())
-		}
-		return nil
-	}
-	if top && !c.o.recursive && !c.o.archive {
-		return hintf(ashlar.E("cp", ashlar.IsDir, s.text, nil), "copy it with all that is in it: ashlar fs cp -r")
-	}
-	ds, err := s.tree.ReadDir(s.name)
-	if err != nil {
-		return err
-	}
-	for _, d := range ds {
-		if err := c.measure(s.join(d.Name()), false); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // copy copies one name and what is below it.
 func (c *copier) copy(src, dst spot) error {
 	if err := c.ctx.Err(); err != nil {
@@ -217,6 +202,7 @@ func (c *copier) copy(src, dst spot) error {
 	if err != nil {
 		return err
 	}
+	delete(c.left, idOf(fi))
 	switch {
 	case fi.IsDir():
 		err = c.dir(src, dst, fi)

@@ -27,7 +27,9 @@ it. Both are in one volume. Quotas and df count a copy with its full size.
 
 A file is that of one moment, whoever writes to it. Of a tree each file is, but
 not the tree as a whole: what is changed while it is being made may be in it or
-not. It gets its name when it is complete. One that was interrupted leaves a
+not. A file that stays in the tree is always in the snapshot, even if it is
+renamed or moved; otherwise the command fails. The snapshot gets its name when it
+is complete and on stable storage. One that was interrupted leaves a
 directory .ashlar-snapshot-... beside it, which --leftovers lists and
 ` + "`ashlar fs rm -r`" + ` removes.
 
