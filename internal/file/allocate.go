@@ -149,7 +149,7 @@ func (i *inode) changedTo(ctx context.Context, t *term, end uint64, keep bool) e
 		return names.ErrSessionLost
 	}
 	i.unsaved.wrote(end, i.stamp())
-	i.unsaved.there = max(i.unsaved.there, end)
+	i.unsaved.there, i.unsaved.flushed = max(i.unsaved.there, end), max(i.unsaved.flushed, end)
 	i.mu.Unlock()
 	return i.commit(ctx)
 }

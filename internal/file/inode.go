@@ -165,7 +165,7 @@ func (i *inode) wasCut() {
 	if i.recovery.suspended != nil && i.unsaved.changed && i.unsaved.there > i.known.attr.Size {
 		i.recovery.moved = true
 	}
-	i.unsaved.end, i.unsaved.there = 0, 0
+	i.unsaved.resetEnd()
 	for _, list := range i.runs.m {
 		for _, r := range list {
 			i.unsaved.end = max(i.unsaved.end, r.end())

@@ -323,6 +323,38 @@ func TestASizeIsNotCommittedBeforeItsData(t *testing.T) {
 	})
 }
 
+// Pieces reach the object in any order. A size over a missing one would show zeros after a crash.
+func TestASizeIsNotCommittedOverAPieceInFlight(t *testing.T) {
+	c := filetest.New()
+	fs, cl := newFS(c)
+	h := create(t, fs, "log")
+	piece := bytes.Repeat([]byte{1}, file.PieceSize)
+	var writes atomic.Int32
+	held, release := context.WithCancel(ctx)
+	defer release()
+	cl.SetFault(func(op string) error {
+		if op != "write" {
+			return nil
+		}
+		switch writes.Add(1) {
+		case 1: // the flush below has decided what it waits for
+			ok(t, h.WriteAt(ctx, piece[5:], 5))
+			waitFor(t, "the first piece is in flight", func() bool { return writes.Load() == 2 })
+			ok(t, h.WriteAt(ctx, piece, file.PieceSize))
+			waitFor(t, "the second piece is written", func() bool { n, _ := c.Requests(); return n == 1 })
+		case 2:
+			<-held.Done()
+		}
+		return nil
+	})
+	ok(t, h.WriteAt(ctx, []byte("first"), 0))
+	ok(t, h.Flush(ctx))
+	var e wire.Entry
+	if err := cl.Do(ctx, root, &wire.GetAttr{Inode: h.Inode()}, &e); err != nil || e.Attr.Size != 5 {
+		t.Errorf("the committed size is %d, want 5: %v", e.Attr.Size, err)
+	}
+}
+
 // What a client wrote that was lost before the leader knew of it is in the object, beyond
 // the end of the file. It does not come back when the file grows over it.
 func TestWhatWasNeverCommittedDoesNotComeBack(t *testing.T) {

@@ -280,7 +280,9 @@ func (i *inode) flush(ctx context.Context, sync bool) error {
 	} else {
 		i.start()
 	}
+	end := i.unsaved.end
 	if i.runs.left == 0 {
+		i.unsaved.flushed = end
 		i.mu.Unlock()
 		return nil
 	}
@@ -292,6 +294,9 @@ func (i *inode) flush(ctx context.Context, sync bool) error {
 	}
 	select {
 	case <-w.done:
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		i.unsaved.flushed = max(i.unsaved.flushed, end)
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

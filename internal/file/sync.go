@@ -94,7 +94,8 @@ func (i *inode) overQuota(m *wire.Commit, closed bool, err error) (again bool) {
 	}
 	i.fs.o.Logger.Error("write lost: there is no room under a quota", "inode", i.id, "size", i.known.attr.Size, "lost", m.Size-i.known.attr.Size)
 	i.fail(err)
-	i.unsaved.end, i.unsaved.there, i.stored.bounded = 0, 0, false
+	i.unsaved.resetEnd()
+	i.stored.bounded = false
 	return false
 }
 
@@ -112,7 +113,7 @@ func (i *inode) uncommitted() (m *wire.Commit, committed func()) {
 	// lost, others would find zeros there.
 	all, end := i.runs.left == 0 && i.dirty.bytes == 0, i.unsaved.end
 	if !all {
-		end = min(end, i.unsaved.there)
+		end = min(end, i.unsaved.there, i.unsaved.flushed) // runs finish in any order
 	}
 	if i.unsaved.torn {
 		end = min(end, i.unsaved.tornAt)

@@ -10,6 +10,7 @@ type unsaved struct {
 	changed bool
 	end     uint64      // of the furthest write
 	there   uint64      // end of the furthest in the object
+	flushed uint64      // end at the start of the last finished flush: no earlier write is missing below it
 	mtime   int64       // of the last
 	seq     uint64      // counts writes
 	set     wire.Behind // times set here
@@ -26,12 +27,16 @@ type unsaved struct {
 func (u *unsaved) wrote(end uint64, now int64) {
 	u.seq++
 	if !u.changed {
-		u.changed, u.end, u.there = true, 0, 0
+		u.changed = true
+		u.resetEnd()
 	}
 	u.end = max(u.end, end)
 	u.mtime = now
 	u.set.Valid &^= wire.SetMtime
 }
+
+// resetEnd forgets how far writes reached.
+func (u *unsaved) resetEnd() { u.end, u.there, u.flushed = 0, 0, 0 }
 
 // forget notes that it is committed, or lost.
 func (u *unsaved) forget() { u.changed, u.end, u.set.Valid = false, 0, 0 }
@@ -47,7 +52,8 @@ func (u *unsaved) tear(off uint64) {
 // setTimes takes in times of a file that the leader knows as was.
 func (u *unsaved) setTimes(m *wire.SetAttr, was *ashlar.Attr, now int64) {
 	if !u.changed {
-		u.changed, u.end, u.there, u.mtime = true, 0, 0, was.Mtime
+		u.changed, u.mtime = true, was.Mtime
+		u.resetEnd()
 	}
 	u.seq++
 	s := &u.set
