@@ -31,9 +31,10 @@ const (
 	// behindPause is how long nothing is written behind after it failed: a close
 	// is to report that there is no room.
 	behindPause = 10 * time.Second
-	// UntoldMax is how many files are remembered that are not open and have an
-	// error that nobody was told.
-	UntoldMax = 4096
+	// UntoldMax is how many closed files may have an error that nobody was told before every
+	// close waits for its data. No error is forgotten: at untoldLimit, opening for writing fails.
+	UntoldMax   = 4096
+	untoldLimit = 2 * UntoldMax
 )
 
 // behind is closed files that are to be written. mu guards it.
@@ -66,7 +67,7 @@ func (i *inode) mayWait(flags Flags) bool {
 	project := i.known.attr.Project
 	ok := i.known.bare && i.known.attr.Size == 0 && i.unsaved.end <= min(BehindSize, uint64(i.known.ref.Layout.ChunkSize)) && i.known.attr.Nlink > 0
 	i.mu.Unlock()
-	ok = ok && !i.syncsAtClose() && fs.rooms.ample(project)
+	ok = ok && !i.syncsAtClose() && fs.rooms.ample(project) && fs.files.untoldErrors() < UntoldMax
 	b := &fs.behind
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -181,9 +182,7 @@ func (i *inode) wroteOut(ctx context.Context, errs uint64) {
 // owes tells whether there may be closed files that are not written, or could
 // not be.
 func (fs *FS) owes() bool {
-	fs.files.mu.Lock()
-	untold := len(fs.files.untold)
-	fs.files.mu.Unlock()
+	untold := fs.files.untoldErrors()
 	fs.behind.mu.Lock()
 	defer fs.behind.mu.Unlock()
 	return fs.behind.n > 0 || untold > 0

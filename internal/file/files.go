@@ -1,6 +1,7 @@
 package file
 
 import (
+	"fmt"
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
@@ -211,16 +212,25 @@ func (i *inode) abandon(err error) {
 func (t *files) keepUntold(i *inode) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if !i.failed.untold {
-		return
+	if i.failed.untold {
+		t.untold[i.id] = i.failed.last
 	}
-	if len(t.untold) >= UntoldMax {
-		for ino := range t.untold { // any
-			delete(t.untold, ino)
-			break
-		}
+}
+
+// untoldErrors returns how many closed files have an error that nobody was told.
+func (t *files) untoldErrors() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.untold)
+}
+
+// mayOpen refuses to open a file for writing while there is no room to remember its errors.
+func (t *files) mayOpen(flags Flags) error {
+	if flags&Write == 0 || t.untoldErrors() < untoldLimit {
+		return nil
 	}
-	t.untold[i.id] = i.failed.last
+	err := fmt.Errorf("%d closed files have unreported write errors: read or remove the files that the log names, or mount again", untoldLimit)
+	return ashlar.E("open", ashlar.IO, "", err)
 }
 
 // tell returns, once, the error of a file that is not open.

@@ -51,6 +51,9 @@ type Handle struct {
 // under a lease and the caller's permission was checked; it learns of the open
 // when that lease is returned.
 func (fs *FS) Open(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode, flags Flags) (*Handle, error) {
+	if err := fs.files.mayOpen(flags); err != nil {
+		return nil, err
+	}
 	i, err := fs.hold(ctx, ino, flags)
 	if err != nil {
 		return nil, err
@@ -100,6 +103,9 @@ func (fs *FS) openAtLeader(ctx context.Context, i *inode, cred ashlar.Cred, m *w
 // Create makes a regular file and opens it, or without m.Exclusive opens the
 // one that is there. created tells which.
 func (fs *FS) Create(ctx context.Context, cred ashlar.Cred, m *wire.Make, flags Flags) (h *Handle, created bool, err error) {
+	if err := fs.files.mayOpen(flags); err != nil {
+		return nil, false, err
+	}
 	m.Type, m.Open = ashlar.TypeFile, true
 	e, here := fs.MakeHere(&cred, m)
 	if !here {

@@ -2,6 +2,7 @@ package file_test
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -300,4 +301,34 @@ func TestAFileThatIsLostWhileItIsCommittedReplacesNothing(t *testing.T) {
 	if got := contents(t, open(t, a, "f", file.Read)); string(got) != "old" {
 		t.Errorf("the old file has %q", got)
 	}
+}
+
+func TestNoUnreportedWriteErrorIsForgotten(t *testing.T) {
+	fs, cl := newFS(filetest.New())
+	cl.SetFault(func(op string) error {
+		if op == "write" {
+			return ashlar.E(op, ashlar.IO, "", nil)
+		}
+		return nil
+	})
+	var failed []ashlar.Inode
+	for {
+		h, _, err := fs.Create(ctx, root, &wire.Make{Parent: fs.Root(), Name: fmt.Sprint(len(failed)), Mode: 0o644}, rw)
+		if errors.Is(err, ashlar.IO) {
+			break
+		}
+		if ok(t, err); len(failed) > 2*file.UntoldMax {
+			t.Fatal("the table of errors has no bound")
+		}
+		ok(t, h.WriteAt(ctx, []byte("lost"), 0))
+		_ = h.Release(ctx) // as the kernel does
+		failed = append(failed, h.Inode())
+	}
+	for _, ino := range failed {
+		h, err := fs.Open(ctx, root, ino, file.Read)
+		if ok(t, err); h.Close(ctx) == nil {
+			t.Fatalf("the error of inode %d is forgotten", ino)
+		}
+	}
+	ok(t, create(t, fs, "next").Close(ctx))
 }
