@@ -79,7 +79,7 @@ func (i *inode) zeroIn(ctx context.Context, t *term, off, n uint64, keep bool) e
 	// zeros all over is given back.
 	end := min(off+n, size+(ashlar.BlockSize-size%ashlar.BlockSize)%ashlar.BlockSize)
 	if off < end {
-		if err := i.zero(ctx, off, end-off); err != nil {
+		if _, err := i.zero(ctx, off, end-off); err != nil {
 			return err
 		}
 	}
@@ -98,9 +98,10 @@ func (h *Handle) changes(ctx context.Context, off, n uint64, keep bool) error {
 	return h.enough(ctx, off, n)
 }
 
-// zero makes what there is of a range in the object zeros. io must be held.
-func (i *inode) zero(ctx context.Context, off, n uint64) error {
-	err := i.withObject(ctx, off, n, false, func(ref *Ref) error {
+// zero makes what there is of a range in the object zeros, and reports whether it found data.
+// io must be held.
+func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error) {
+	err = i.withObject(ctx, off, n, false, func(ref *Ref) error {
 		for at, end := off, off+n; at < end; {
 			// What is a hole already stays one, and takes no chunk.
 			start, err := i.fs.o.Data.Seek(ctx, ref, at, end, false)
@@ -120,12 +121,12 @@ func (i *inode) zero(ctx context.Context, off, n uint64) error {
 			if err := i.fs.o.Data.Zero(ctx, ref, start, stop-start); err != nil {
 				return err
 			}
-			at = stop
+			at, found = stop, true
 		}
 		return nil
 	})
 	i.changedInPlace()
-	return err
+	return found, err
 }
 
 // changedInPlace notes that data in the object was changed otherwise than by runs, once

@@ -23,9 +23,11 @@ func (fs *FS) SetAttr(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (a
 			i.caches.sizing.Add(1)
 			defer i.caches.sizing.Add(-1)
 		}
-		if err := fs.lengthen(ctx, cred, m); err != nil {
+		done, err := fs.lengthen(ctx, cred, m)
+		if err != nil {
 			return ashlar.Attr{}, err
 		}
+		defer done()
 	}
 	if i == nil {
 		if a, ok := fs.SetAttrHere(&cred, m); ok {

@@ -42,28 +42,48 @@ func (i *inode) clearTo(ctx context.Context, t *term, end uint64) error {
 		if end <= size {
 			return nil
 		}
-		return i.zero(ctx, size, end-size)
+		found, err := i.zero(ctx, size, end-size)
+		if err != nil || !found {
+			return err
+		}
+		// The new size is durable at once. A power loss must not bring the old bytes back below it.
+		return i.withObject(ctx, 0, 0, false, func(ref *Ref) error { return i.fs.o.Data.Sync(ctx, ref, end) })
 	})
 }
 
-// lengthen is clearTo for a file whose size is about to be set, which may not be open.
-func (fs *FS) lengthen(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) error {
+// lengthen is clearTo for a file whose size is about to be set, which may not be open. The caller
+// calls done when the size is set. Until then no other client can write beyond the old end.
+func (fs *FS) lengthen(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (done func(), err error) {
 	if i := fs.files.state(m.Inode); i != nil && i.isBounded() {
-		return nil
+		if x := fs.UseNow(m.Inode, ashlar.LeaseExclusive); x != nil {
+			return func() { fs.EndUse(x) }, nil
+		}
 	}
 	a, err := fs.GetAttr(ctx, cred, m.Inode)
 	if err != nil || a.Type != ashlar.TypeFile || a.Size >= m.Size {
-		return nil // the leader says what is wrong
+		return func() {}, nil // the leader says what is wrong
 	}
 	h, err := fs.Open(ctx, cred, m.Inode, Write)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	t, end, err := h.change(ctx)
-	if err == nil {
-		err = h.i.clearTo(ctx, t, m.Size)
-		end()
+	err = h.retrying(ctx, func() error {
+		t, end, err := h.change(ctx)
+		if err != nil {
+			return err
+		}
+		if err := h.i.clearTo(ctx, t, m.Size); err != nil {
+			end()
+			return err
+		}
+		done = func() {
+			end()
+			h.i.letGo(h.flags)
+		}
+		return nil
+	})
+	if err != nil {
+		h.i.letGo(h.flags)
 	}
-	h.i.letGo(h.flags)
-	return err
+	return done, err
 }

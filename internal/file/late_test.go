@@ -398,7 +398,9 @@ func TestWhatWasNeverCommittedDoesNotComeBack(t *testing.T) {
 		if err := h.Flush(ctx); !errors.Is(err, ashlar.Timeout) {
 			t.Fatal(err)
 		}
+		ok(t, cl.Sync(ctx, &file.Ref{Object: h.Object()}, 9005)) // the chunkservers write it back
 		cl.LoseWhile(func() { ok(t, grow(b, h.Inode())) })
+		c.PowerLoss()
 		want := append([]byte("first"), make([]byte, 9995)...)
 		if got := contents(t, open(t, b, "f", file.Read)); !bytes.Equal(got, want) {
 			t.Errorf("%s: %d bytes, %q in place of zeros", name, len(got), got[:min(8, len(got))])
