@@ -107,11 +107,12 @@ func (d *Disk) SetStacks(g ashlar.PGID, list []wire.Stacked) error {
 	return d.groups.put(entries...)
 }
 
-// Freeze puts layers over another, which nobody writes to any more, and then
-// records its generation. A layer that lies over something already stays where
-// it is: the request is an old one that came again.
+// Freeze syncs a layer that is not written any more, puts layers over it, and then
+// records its generation. The sync comes first because a snapshot must not change at a
+// power loss. A layer that lies over something already stays where it is: the
+// request is an old one that came again.
 func (d *Disk) Freeze(g ashlar.PGID, l ashlar.LayerID, gen ashlar.Generation, heads []ashlar.LayerID) error {
-	if err := d.Failed(); err != nil {
+	if err := d.SyncLayer(g, l); err != nil {
 		return err
 	}
 	entries := make([]groupEntry, 0, len(heads)+1)
