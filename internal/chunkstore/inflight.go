@@ -487,6 +487,19 @@ func (t *Inflight) each(f func(Key)) {
 	}
 }
 
+// unapplied returns the ranges of a chunk whose writes were begun and not finished here.
+func (t *Inflight) unapplied(k Key) (out []Region) {
+	if t == nil { // the disk is being opened
+		return nil
+	}
+	for _, e := range t.List(k.Group) {
+		if e.Layer == k.Layer && e.Chunk == k.Index && !e.Applied {
+			out = append(out, Region{e.Off, e.Len})
+		}
+	}
+	return out
+}
+
 // Room is how many more writes fit without forgetting results.
 func (t *Inflight) Room() int {
 	t.mu.Lock()

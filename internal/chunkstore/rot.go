@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -29,10 +30,29 @@ type rot struct {
 }
 
 // spoilt counts damaged blocks of a chunk that were not known, and returns how many.
+// Torn blocks are no fault of the disk and do not count. A block that is still damaged
+// after the chunk was recovered counts when it is read again.
 func (d *Disk) spoilt(c *chunk, regions ...Region) uint64 {
-	n := d.rot.found(c, regions)
+	n := d.rot.found(c, d.withoutTorn(c.key, regions))
 	d.damaged.Add(n)
 	return n
+}
+
+// withoutTorn returns the bad blocks that no interrupted write explains. A power loss can
+// tear any block of a suspect chunk. A killed process tears only the write that it was applying.
+func (d *Disk) withoutTorn(k Key, bad []Region) (out []Region) {
+	if len(bad) == 0 || d.IsSuspect(k) {
+		return nil
+	}
+	writes := d.inflight.unapplied(k)
+	for _, r := range bad {
+		for off := r.Off; off < r.Off+r.Len; off += block {
+			if !slices.ContainsFunc(writes, func(w Region) bool { return w.Off < off+block && off < w.Off+w.Len }) {
+				out = addRegion(out, off, block)
+			}
+		}
+	}
+	return out
 }
 
 // sound counts those of the blocks [b0, b1) as healed that had been found
