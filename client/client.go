@@ -70,6 +70,9 @@ type Config struct {
 	// any other. They are for Ashlar's own tests.
 	Clock clock.Clock
 	Dial  func(ctx context.Context, addr string) (net.Conn, error)
+	// ObjectLifetime shortens how long the location of a file's data is used before the masters
+	// are asked again. It is for Ashlar's own tests.
+	ObjectLifetime time.Duration
 	// SyncNames has every change of a name or of attributes be durable when it
 	// returns, for a mount too.
 	SyncNames bool
@@ -249,7 +252,7 @@ func (c *Client) OpenFS(ctx context.Context, name string, drop func(ino ashlar.I
 	}
 	f := file.New(file.Options{
 		Meta: c.meta, Data: c.store, Volume: r, Logger: c.conf.Logger, Timeout: c.conf.Timeout, Lease: c.locks.LeaseLeft, Drop: drop,
-		WriteBehind: drop != nil, SyncNames: c.conf.SyncNames, Clock: c.conf.Clock, Rights: c.rights(),
+		WriteBehind: drop != nil, SyncNames: c.conf.SyncNames, Clock: c.conf.Clock, Rights: c.rights(), ObjectLifetime: c.conf.ObjectLifetime,
 	})
 	c.mu.Lock()
 	c.fss = append(c.fss, f)

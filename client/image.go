@@ -179,6 +179,7 @@ func (i *Image) open(ctx context.Context, n imageName, readOnly bool) error {
 	}
 	i.d = blockdev.New(blockdev.Options{
 		Data: c.data, Size: size, BlockSize: r.BlockSize, ReadOnly: readOnly, Lease: c.locks.LeaseLeft, Clock: c.conf.Clock,
+		ObjectLifetime: c.conf.ObjectLifetime,
 		Ref: &object.Ref{
 			Object: e.Object, Owner: e.Attr.Inode, UID: e.Attr.UID, GID: e.Attr.GID, Mode: e.Attr.Mode, Hint: e.Hint,
 		},

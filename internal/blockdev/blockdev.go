@@ -18,7 +18,8 @@
 //     caller's context, so that none lands after Close.
 //
 // When the object's generation was raised, by a snapshot or a change of size, the
-// object is looked up again and the request repeated (I-10).
+// object is looked up again and the request repeated (I-10). The same happens when the
+// object reference has expired.
 //
 // # Lock order
 //
@@ -30,6 +31,7 @@
 package blockdev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,10 +51,6 @@ const (
 	// lookupPause is the pause before the object is looked up again while its
 	// generation is being raised.
 	lookupPause = 10 * time.Millisecond
-	// askAfter is how long a device may be left alone and use what it knows of the object. The
-	// layer that it names may be merged and deleted meanwhile, and servers do not remember
-	// that for ever.
-	askAfter = time.Hour
 	// zeroWhole is up to how many bytes are made zeros without looking first where
 	// there is data.
 	zeroWhole = 64 << 20
@@ -84,6 +82,8 @@ type Options struct {
 	// larger. It may be smaller, where a cut was broken off, and grows by Resized alone.
 	Lookup func(ctx context.Context) (wire.Object, uint64, error)
 	Clock  clock.Clock // nil for the real one
+	// ObjectLifetime is how long Ref and an answer of Lookup are used; 0 for wire.ObjectLifetime.
+	ObjectLifetime time.Duration
 }
 
 // Device is an open block device. Its methods may be called concurrently.
@@ -91,7 +91,6 @@ type Device struct {
 	o    Options
 	size atomic.Uint64
 	ref  atomic.Pointer[object.Ref]
-	used atomic.Int64 // the clock.Time when somebody used ref
 	// ctx is what is written under. It ends with the ownership.
 	ctx context.Context
 	end context.CancelCauseFunc
@@ -116,10 +115,12 @@ func New(o Options) *Device {
 	if o.Clock == nil {
 		o.Clock = clock.Real
 	}
+	o.ObjectLifetime = cmp.Or(o.ObjectLifetime, wire.ObjectLifetime)
 	d := &Device{o: o, syncing: make(chan struct{}, 1)}
 	d.size.Store(o.Size)
-	d.ref.Store(o.Ref)
-	d.used.Store(int64(o.Clock.Now()))
+	ref := *o.Ref
+	ref.Expires = o.Clock.Now().Add(o.ObjectLifetime)
+	d.ref.Store(&ref)
 	d.ctx, d.end = context.WithCancelCause(context.Background())
 	return d
 }
@@ -234,16 +235,13 @@ func (d *Device) pause(ctx context.Context, t time.Duration) error {
 	}
 }
 
-// object returns where the data is, and asks if the device was left alone for long.
-func (d *Device) object(ctx context.Context) (ref *object.Ref, err error) {
-	ref, now := d.ref.Load(), d.o.Clock.Now()
-	if now.Sub(clock.Time(d.used.Load())) >= askAfter {
-		ref, err = d.lookup(ctx, ref)
+// object returns where the data is, and asks the masters if that knowledge has expired.
+func (d *Device) object(ctx context.Context) (*object.Ref, error) {
+	ref := d.ref.Load()
+	if ref.Expired(d.o.Clock.Now()) {
+		return d.lookup(ctx, ref)
 	}
-	if err == nil {
-		d.used.Store(int64(now))
-	}
-	return ref, err
+	return ref, nil
 }
 
 // on has f use the object, again if its generation was raised.
@@ -304,17 +302,18 @@ func (d *Device) lookup(ctx context.Context, was *object.Ref) (*object.Ref, erro
 	if now := d.ref.Load(); now != was {
 		return now, nil
 	}
+	asked := d.o.Clock.Now()
 	o, size, err := d.o.Lookup(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for now := d.size.Load(); size < now && !d.size.CompareAndSwap(now, size); now = d.size.Load() {
 	}
-	if o.Layer == was.Layer && o.Gen == was.Gen {
+	if o.Layer == was.Layer && o.Gen == was.Gen && !was.Expired(asked) {
 		return was, nil
 	}
 	ref := *was
-	ref.Object = o
+	ref.Object, ref.Expires = o, asked.Add(d.o.ObjectLifetime)
 	d.ref.Store(&ref)
 	return &ref, nil
 }

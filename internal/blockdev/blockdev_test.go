@@ -265,7 +265,7 @@ func TestADeviceThatWasLeftAloneAsksWhereItsDataIs(t *testing.T) {
 			t.Fatalf("layer %d: other bytes, %v", f.layer.Load(), err)
 		}
 		f.layer.Add(1) // snapshots are taken and removed
-		c.late.Add(int64(askAfter))
+		c.late.Add(int64(wire.ObjectLifetime))
 	}
 }
 

@@ -299,6 +299,8 @@ type node struct {
 	patience time.Duration // with damaged blocks, 0 for the default
 	aging    time.Duration // of its disks, 0 for the default
 
+	limits Limits
+
 	shown vfs.FS      // what it sees of fs, nil for all
 	clk   clock.Clock // nil for the machine's
 	disks []DiskConfig
@@ -379,7 +381,7 @@ func (n *node) start() {
 	conf := Config{
 		Name: n.name, Addr: n.addr, DataDir: n.dir + "node", Disks: n.disks, Cluster: testCluster, Secret: testSecret,
 		BootID: n.boot, Reserve: testReserve, Budget: n.budget, Server: n.srv, RPC: n.cli, Leader: client{n.c.leader, n.name}, FS: n.shown, Clock: n.clk, Logger: n.logger(),
-		patience: n.patience, aging: n.aging,
+		patience: n.patience, aging: n.aging, Limits: n.limits,
 	}
 	if conf.FS == nil {
 		conf.FS = n.fs

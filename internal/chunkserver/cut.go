@@ -99,10 +99,6 @@ func (t *seat) cut(m *wire.Cut) error {
 	return t.d.store.SetGeneration(m.Group, m.Layer, m.Gen)
 }
 
-// cutsMax is the most objects of which a primary remembers in an epoch that
-// they were cut.
-const cutsMax = 1 << 16
-
 // cutDone tells whether the cut that raised an object to a generation is known
 // to be made on all members. A request for it that comes again, from a leader
 // that was cut off say, must not cut what was written since (I-10). t.mu must
@@ -112,53 +108,17 @@ func (t *seat) cutDone(layer ashlar.LayerID, gen ashlar.Generation) bool {
 }
 
 // noteCut notes that a cut is made everywhere: here just now, or because a
-// client was told of the generation. t.mu must be held.
+// client was told of the generation. Forgetting it would let a late request cut newer
+// data, so the entry stays until the layer is deleted. There is at most one for each
+// generation that the disk records. t.mu must be held.
 func (t *seat) noteCut(layer ashlar.LayerID, gen ashlar.Generation) {
-	if gen <= 1 || t.cutDone(layer, gen) {
+	if gen <= 1 || t.cutDone(layer, gen) || t.d.store.Generation(t.group, layer) <= 1 {
 		return
 	}
 	if e := t.sm.Epoch(); t.cutsEpoch != e || t.cuts == nil {
 		t.cutsEpoch, t.cuts = e, map[ashlar.LayerID]ashlar.Generation{}
 	}
-	if len(t.cuts) >= cutsMax {
-		for l := range t.cuts { // any one
-			delete(t.cuts, l)
-			break
-		}
-	}
 	t.cuts[layer] = gen
-}
-
-// deletedMax is the most layers of which a primary remembers in an epoch that
-// they were deleted; the oldest make room.
-const deletedMax = 1 << 16
-
-// noteDeleted notes layers that are deleted: their writes are kept out now, and
-// one that its client gave up on and that comes only then would make a chunk
-// that nobody ever deletes. It can come to this primary in this epoch alone
-// (I-4), so it need not be known longer.
-func (t *seat) noteDeleted(layers []ashlar.LayerID) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if e := t.sm.Epoch(); t.deletedEpoch != e || t.deleted == nil {
-		t.deletedEpoch, t.deleted, t.deletedOrder = e, map[ashlar.LayerID]struct{}{}, nil
-	}
-	for _, l := range layers {
-		if _, ok := t.deleted[l]; !ok {
-			t.deleted[l] = struct{}{}
-			t.deletedOrder = append(t.deletedOrder, l)
-		}
-	}
-	for len(t.deletedOrder) > deletedMax {
-		delete(t.deleted, t.deletedOrder[0])
-		t.deletedOrder = t.deletedOrder[1:]
-	}
-}
-
-// isDeleted tells whether a layer is known to be deleted. t.mu must be held.
-func (t *seat) isDeleted(l ashlar.LayerID) bool {
-	_, ok := t.deleted[l]
-	return ok && t.deletedEpoch == t.sm.Epoch()
 }
 
 // handleDeleteLayers removes layers for good.
@@ -166,6 +126,9 @@ func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.M
 	m := r.Msg.(*wire.DeleteLayers)
 	remove := func(t *seat) error { return t.d.store.DeleteLayers(m.Group, m.Layers) }
 	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, remove, func(ctx context.Context, t *seat) (wire.Message, error) {
+		if err := t.roomForDeleted(); err != nil {
+			return nil, err
+		}
 		local := func() error {
 			t.noteDeleted(m.Layers)
 			return remove(t)

@@ -44,6 +44,9 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 		// goes from a layer before it to one behind it.
 		return nil, ashlar.E("merge", ashlar.NotReady, t.subject(), errors.New("a member is being brought up to date"))
 	}
+	if t.expireTombstones() >= s.cfg.Limits.TombstonesMax {
+		return nil, ashlar.E("merge", ashlar.Overloaded, t.subject(), errors.New("too many recent merges must still be remembered"))
+	}
 	if err := t.mergesAway(ctx, m); err != nil {
 		return nil, err
 	}
@@ -65,6 +68,13 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 		}
 	}
 	return &at, nil
+}
+
+// expireTombstones forgets the merged layers that no client can name any more, and returns how
+// many are left.
+func (t *seat) expireTombstones() int {
+	l := &t.l.s.cfg.Limits
+	return t.d.store.ExpireTombstones(t.group, l.TombstonesKept, l.TombstoneAge)
 }
 
 // mergesAway sees to it that nothing is merged into a layer any more which is merged itself, and
@@ -204,5 +214,6 @@ func (t *seat) merge(m *wire.Merge) error {
 	if err := d.Take(m.Group, m.Layer, m.Into, m.Chunk, m.Until, m.Epoch+1, origin); err != nil {
 		return err
 	}
+	t.expireTombstones()
 	return d.Unstack(m.Group, m.Layer, m.Into)
 }

@@ -52,7 +52,7 @@ type seat struct {
 	cutsEpoch ashlar.Epoch
 	// deleted are layers that were deleted in deletedEpoch, in their order.
 	deleted      map[ashlar.LayerID]struct{}
-	deletedOrder []ashlar.LayerID
+	deletedOrder []deletedLayer
 	deletedEpoch ashlar.Epoch
 
 	refilling map[chunkstore.Key]bool // to be made whole on all members
@@ -102,6 +102,7 @@ func newSeat(l *life, d *disk, k seatKey) *seat {
 	rec, _ := d.store.Group(k.group)
 	t.before = rec.LastInSync
 	o := replication.Options{Slots: d.slots.of(k.group), Gate: t.gate, Announces: l.promised.Load, Restored: d.slots.restore(k.group)}
+	o.Results, o.Sessions = l.s.cfg.Limits.Results, l.s.cfg.Limits.Sessions
 	o.Horizons, o.Amnesia = d.slots.forgotten()
 	if d.store.BootChanged() {
 		o.Amnesia = max(o.Amnesia, ashlar.SessionID(l.s.firstSession.Load()))

@@ -97,6 +97,7 @@ type Config struct {
 	Reserve uint64 // bytes that new data leaves free on each disk, 0 for the default
 	Budget  uint64 // bytes a second for catch-ups, 0 for the default
 	Handles int    // chunks that are kept open on each disk, 0 for the default
+	Limits  Limits
 
 	Server Handlers
 	RPC    Caller
@@ -162,6 +163,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if c.Budget == 0 {
 		c.Budget = budgetDefault
 	}
+	c.Limits.setDefaults()
 	if c.aging == 0 {
 		c.aging = agingDefault
 	}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/vfs/header"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -42,15 +43,6 @@ const (
 )
 
 var groupsMagic = header.Magic([]byte("ASHLGRPS"))
-
-// merged is the generation of a layer that was merged into the one over it. It stays when the
-// layer is deleted: whoever knows the file from before asks where its data is now, instead of
-// being told that there is none (I-10).
-const merged = ^ashlar.Generation(0)
-
-// mergedMax is how many of them are known of a group, some 40 bytes each. Of more the oldest
-// are forgotten; who has not read or written an image or file for long asks for its place first.
-const mergedMax = 4096
 
 // GroupRecord is what a disk durably knows of a placement group it is a
 // member of.
@@ -113,7 +105,8 @@ func decodeGroupEntry(b []byte) (groupEntry, error) {
 
 // groups is the log of group records and what it adds up to.
 type groups struct {
-	j *journal
+	j   *journal
+	clk clock.Clock
 
 	// order is held by whoever changes anything, also while the log is written
 	// anew: who only reads does not wait for the disk.
@@ -126,15 +119,16 @@ type groups struct {
 	mu      sync.Mutex
 	recs    map[ashlar.PGID]GroupRecord
 	gens    map[ashlar.PGID]map[ashlar.LayerID]ashlar.Generation
-	merged  map[ashlar.PGID][]ashlar.LayerID // those of generation merged, oldest first
+	merged  map[ashlar.PGID][]tombstone // those of generation merged, oldest first
 	stacks  stacks
 	over    map[layerKey][]ashlar.LayerID // what lies right over a layer
 	stacked atomic.Bool                   // there are any: without, reading needs no lock
 }
 
-func newGroups() *groups {
+func newGroups(clk clock.Clock) *groups {
 	return &groups{
-		recs: map[ashlar.PGID]GroupRecord{}, gens: map[ashlar.PGID]map[ashlar.LayerID]ashlar.Generation{}, merged: map[ashlar.PGID][]ashlar.LayerID{}, stacks: stacks{},
+		clk:  clk,
+		recs: map[ashlar.PGID]GroupRecord{}, gens: map[ashlar.PGID]map[ashlar.LayerID]ashlar.Generation{}, merged: map[ashlar.PGID][]tombstone{}, stacks: stacks{},
 		over: map[layerKey][]ashlar.LayerID{},
 	}
 }
@@ -157,7 +151,7 @@ func (s *groups) apply(e groupEntry) {
 			s.gens[e.group] = map[ashlar.LayerID]ashlar.Generation{}
 		}
 		if e.gen == merged && s.gens[e.group][e.layer] != merged {
-			s.noteMerged(e.group, e.layer)
+			s.merged[e.group] = append(s.merged[e.group], tombstone{e.layer, s.clk.Now()})
 		}
 		s.gens[e.group][e.layer] = max(e.gen, s.gens[e.group][e.layer])
 	case groupNoGen:
@@ -171,18 +165,8 @@ func (s *groups) apply(e groupEntry) {
 	}
 }
 
-// noteMerged makes room for one more layer that was merged.
-func (s *groups) noteMerged(g ashlar.PGID, l ashlar.LayerID) {
-	list := append(s.merged[g], l)
-	if len(list) > mergedMax {
-		delete(s.gens[g], list[0])
-		list = list[1:]
-	}
-	s.merged[g] = list
-}
-
 func (d *Disk) openGroups() error {
-	s := newGroups()
+	s := newGroups(d.clk)
 	d.groups = s
 	s.j = newJournal(d.fs, path.Join(d.dir, groupsName), groupsHeader(d.id.cluster), d.lose)
 	bodies, damaged, err := s.j.read()
@@ -233,8 +217,8 @@ func (s *groups) rewrite() error {
 				return err
 			}
 		}
-		for _, l := range s.merged[g] { // in their order
-			if err := add(groupEntry{kind: groupGen, group: g, layer: l, gen: merged}); err != nil {
+		for _, t := range s.merged[g] { // in their order
+			if err := add(groupEntry{kind: groupGen, group: g, layer: t.layer, gen: merged}); err != nil {
 				return err
 			}
 		}

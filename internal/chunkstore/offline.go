@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/checksum"
+	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/vfs/header"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -100,7 +101,7 @@ func ReadGroupsFile(b []byte, name string) (*GroupsFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := newGroups()
+	s := newGroups(clock.Real)
 	for i, body := range bodies {
 		e, err := decodeGroupEntry(body)
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkstore"
@@ -206,33 +207,27 @@ func TestADiskWithoutStacksHasNoNewFeature(t *testing.T) {
 	}
 }
 
-// Layers that were merged are known when they are deleted, the latest of them.
+// A merged layer is forgotten only when it is old enough, however many follow it.
 func TestMergedLayersAreRemembered(t *testing.T) {
-	const most, more = 4096, 10
+	const many, keep = 4096 + 10, 10
 	p := chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}
 	d := p.Format(t)
-	for l := ashlar.LayerID(1); l <= most+more; l++ {
+	for l := ashlar.LayerID(1); l <= many; l++ {
 		upper := l + 1<<20
 		err := errors.Join(d.Freeze(1, l, 2, []ashlar.LayerID{upper}), d.Unstack(1, l, upper), d.DeleteLayer(1, l), d.DeleteLayer(1, upper))
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	for range 2 {
-		for l, known := range map[ashlar.LayerID]bool{1: false, more: false, more + 1: true, most + more: true, 1<<20 + most: false} {
-			if got := d.Generation(1, l) > 1; got != known {
-				t.Errorf("layer %d is known: %v", l, got)
-			}
-		}
-		if err := d.Close(); err != nil {
-			t.Fatal(err)
-		}
-		var err error
-		if d, err = chunkstore.Open(p.Config()); err != nil {
-			t.Fatal(err)
-		}
-	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
+	}
+	d = chunkstoretest.Open(t, p.Config())
+	known := func(l ashlar.LayerID) bool { return d.Generation(1, l) > 1 }
+	if left := d.ExpireTombstones(1, keep, time.Hour); left != many || !known(1) || known(1<<20+many) {
+		t.Errorf("%d of %d recent merges are known, the first: %v", left, many, known(1))
+	}
+	if left := d.ExpireTombstones(1, keep, 0); left != keep || known(many-keep) || !known(many-keep+1) {
+		t.Errorf("%d old merges are known, want the last %d", left, keep)
 	}
 }

@@ -22,9 +22,7 @@ func (fs *FS) Clone(ctx context.Context, cred ashlar.Cred, m *wire.Clone) (ashla
 	}
 	a := fs.files.Take(&e, false)
 	if i := fs.files.state(m.Source); i != nil {
-		// It has another layer now. Its first use would tell, but that may come after servers
-		// have forgotten that there was one before.
-		_ = i.refresh(ctx)
+		_ = i.refresh(ctx) // it has another layer now; if this fails, its first use finds out
 	}
 	// Chunkservers of earlier releases freeze a layer without syncing it.
 	return a, fs.unlessNoGrant(fs.syncRef(ctx, &Ref{Object: e.Object, Owner: a.Inode}, a.Size))

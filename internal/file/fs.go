@@ -65,6 +65,9 @@ type Options struct {
 	Logger *slog.Logger
 	// Timeout bounds background writes (a soft mount); 0 waits for ever.
 	Timeout time.Duration
+	// ObjectLifetime is how long the location of an open file is used before the leader is
+	// asked again; 0 for wire.ObjectLifetime.
+	ObjectLifetime time.Duration
 	// Lease tells how long the session's lease surely holds. Without it nothing
 	// is answered from what is known here, and nothing can be read or written.
 	Lease func() time.Duration
@@ -110,6 +113,9 @@ func New(o Options) *FS {
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.ObjectLifetime == 0 {
+		o.ObjectLifetime = wire.ObjectLifetime
 	}
 	o.WriteBehind = o.WriteBehind && !o.Rights.Squash && !o.Rights.ReadOnly // it would be refused afterwards
 	o.UnsyncedMax = cmp.Or(o.UnsyncedMax, UnsyncedMax)

@@ -152,8 +152,12 @@ func (i *inode) merge(e *wire.Entry, own bool) {
 // place takes in where the data is, and the name that new chunks note if that is known. mu
 // must be held.
 func (i *inode) place(o *wire.Object, hint string) {
+	before := i.known.ref
 	if i.known.setObject(i.id, o) {
 		i.wasCut()
+	}
+	if ref := i.known.ref; ref != before { // nobody else has it yet
+		ref.Expires = i.fs.o.Clock.Now().Add(i.fs.o.ObjectLifetime)
 	}
 	i.known.setOrigin(hint)
 }
@@ -221,10 +225,19 @@ func (i *inode) failures() uint64 {
 // refresh asks the leader for the inode's present state.
 func (i *inode) refresh(ctx context.Context) error {
 	var e wire.Entry
+	asked := i.fs.o.Clock.Now()
 	if err := i.fs.Do(ctx, ashlar.Cred{Checked: true}, &wire.GetAttr{Inode: i.id}, &e); err != nil {
 		return err
 	}
 	i.merge(&e, false)
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.known.ref.Expired(asked) {
+		i.place(&e.Object, e.Hint) // merge skips it if the attributes here are newer
+		ref := *i.known.ref
+		ref.Expires = asked.Add(i.fs.o.ObjectLifetime)
+		i.known.ref = &ref
+	}
 	return nil
 }
 

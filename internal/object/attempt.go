@@ -35,8 +35,8 @@ type try struct {
 	disk    int
 }
 
-// run does a request in a group until it succeeds, fails for good or ctx ends.
-func (s *Store) run(ctx context.Context, id ashlar.PGID, r request) error {
+// run does a request for an object in a group until it succeeds, fails for good or ctx ends.
+func (s *Store) run(ctx context.Context, ref *Ref, id ashlar.PGID, r request) error {
 	p := s.place(id)
 	var t try
 	for {
@@ -52,6 +52,9 @@ func (s *Store) run(ctx context.Context, id ashlar.PGID, r request) error {
 			}
 			if ctx.Err() != nil { // nothing is sent any more: not under a newer session either (I-7)
 				return ended(ctx, errGivenUp)
+			}
+			if ref.Expired(s.clock.Now()) {
+				return errExpired
 			}
 			if err = s.attempt(ctx, p, k, req, reply); err == nil {
 				err = r.done()

@@ -37,11 +37,14 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 	return parallel(pieces, func(x *copyPiece) error {
 		q := &copyRequest{sequence: sequence{store: s}, copyPiece: *x, from: from, to: to}
 		defer q.settle()
-		return s.run(ctx, x.dst.Group, q)
+		return s.run(ctx, to, x.dst.Group, q)
 	})
 }
 
-var errSourceEnds = errors.New("its layout ends before what is to be copied")
+var (
+	errSourceEnds    = errors.New("its layout ends before what is to be copied")
+	errSourceExpired = errors.New("its location must be looked up again")
+)
 
 // copyPiece is what one message copies.
 type copyPiece struct{ src, dst ashlar.Extent }
@@ -64,6 +67,9 @@ func (q *copyRequest) prepare(ctx context.Context, k *known) (wire.Message, wire
 	}
 	if err := q.take(ctx); err != nil {
 		return nil, nil, err
+	}
+	if q.from.Expired(q.store.clock.Now()) {
+		return nil, nil, ashlar.E("copy", ashlar.Unsupported, "the source", errSourceExpired)
 	}
 	session := q.under.session
 	q.msg = wire.CopyRange{

@@ -27,6 +27,7 @@ package object
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -76,7 +77,16 @@ type Ref struct {
 	UID, GID uint32
 	Mode     uint16
 	Hint     string
+	// Expires is when the masters must confirm the object again, 0 for never. Chunkservers
+	// remember merged layers for a limited time, and would take a forgotten one for an empty
+	// one. A request with an expired Ref is therefore not sent. It fails with WrongGeneration.
+	Expires clock.Time
 }
+
+// Expired tells whether the masters must confirm the object before it is used.
+func (r *Ref) Expired(now clock.Time) bool { return r.Expires != 0 && !now.Before(r.Expires) }
+
+var errExpired = ashlar.E("data", ashlar.WrongGeneration, "", errors.New("the location of the object must be looked up again"))
 
 // origin is what a chunk of the object notes.
 func (r *Ref) origin(chunk uint32) wire.Origin {

@@ -16,6 +16,9 @@ import (
 // ashlar.ErrBeyondLayout, WrongGeneration (I-10), Corrupt (no copy has the
 // data as it was written), or Timeout or Canceled when ctx ended.
 func (s *Store) ReadAt(ctx context.Context, ref *Ref, p []byte, off uint64) error {
+	if ref.Expired(s.clock.Now()) {
+		return errExpired
+	}
 	if s.readDirect(ref, p, off) {
 		return nil
 	}
@@ -51,12 +54,12 @@ func (s *Store) read(ctx context.Context, ref *Ref, x *piece) error {
 		if done, disk := s.readBeside(ref, k, x.Chunk, r.buf, start); done || disk.fill(r.buf) {
 			return nil
 		}
-		return s.run(ctx, x.Group, r)
+		return s.run(ctx, ref, x.Group, r)
 	}
 	r.buf = rpc.GetBuffer(int(r.len))
 	defer rpc.PutBuffer(r.buf)
 	if done, disk := s.readBeside(ref, k, x.Chunk, r.buf, start); !done && !disk.fill(r.buf) {
-		if err := s.run(ctx, x.Group, r); err != nil {
+		if err := s.run(ctx, ref, x.Group, r); err != nil {
 			return err
 		}
 	}

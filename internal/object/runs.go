@@ -128,7 +128,7 @@ func (m *chunkMap) seek(ctx context.Context, e *ashlar.Extent, hole bool) (uint3
 	r := m.runs[e.Chunk]
 	if r == nil {
 		q := &runsRequest{store: m.store, ref: m.ref, chunk: e.Chunk, len: m.ref.Layout.ChunkSize, than: m.than}
-		if err := m.store.run(ctx, e.Group, q); err != nil {
+		if err := m.store.run(ctx, m.ref, e.Group, q); err != nil {
 			return 0, err
 		}
 		if r = &q.reply; len(r.Starts) == 0 {

@@ -36,7 +36,7 @@ func (s *Store) StartRead(ref *Ref, p []byte, off uint64, then func(error)) bool
 		return false
 	}
 	k := s.place(e.Group).known()
-	if k == nil || k.addr == "" {
+	if k == nil || k.addr == "" || ref.Expired(s.clock.Now()) {
 		return false
 	}
 	switch done, disk := s.readBeside(ref, k, e.Chunk, p, e.Off); {

@@ -21,7 +21,7 @@ func (s *Store) SyncGroups(ctx context.Context, ref *Ref, groups []ashlar.PGID) 
 		pieces = append(pieces, piece{Extent: ashlar.Extent{Group: g}})
 	}
 	return parallel(pieces, func(x *piece) error {
-		return s.run(ctx, x.Group, &syncRequest{store: s, ref: ref})
+		return s.run(ctx, ref, x.Group, &syncRequest{store: s, ref: ref})
 	})
 }
 

@@ -104,6 +104,8 @@ type Options struct {
 	// Amnesia says that notes of sessions with lower ids may be missing
 	// because power was lost; 0 that none are.
 	Amnesia ashlar.SessionID
+	// Results and Sessions lower the bounds of what is kept for retries; 0 leaves them.
+	Results, Sessions int
 }
 
 // Restored is a note found in the table at start.
@@ -114,7 +116,7 @@ type Restored struct {
 
 // New returns the seat of disk me, which knows no configuration yet.
 func New(me ashlar.DiskID, o Options) *Group {
-	g := &Group{me: me, gate: o.Gate, announces: o.Announces, mem: newMemory(o.Slots), notes: map[uint64]*Note{}, amnesia: o.Amnesia}
+	g := &Group{me: me, gate: o.Gate, announces: o.Announces, mem: newMemory(&o), notes: map[uint64]*Note{}, amnesia: o.Amnesia}
 	for i := range o.Restored {
 		f := o.Restored[i]
 		s := g.mem.of(f.Session)

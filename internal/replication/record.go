@@ -57,7 +57,10 @@ type session struct {
 // memory is every record of a group, the finished ones by age, and the
 // sessions by last use.
 type memory struct {
-	slots    Slots
+	slots Slots
+	// resultsMax and sessionsMax bound kept and sessions.
+	resultsMax, sessionsMax int
+
 	sessions map[ashlar.SessionID]*session
 	// floor is the highest session that was dropped to make room, here or by
 	// somebody whose memory this was merged with.
@@ -70,15 +73,18 @@ type memory struct {
 	torn                   int
 }
 
-func newMemory(slots Slots) memory {
-	return memory{slots: slots, sessions: map[ashlar.SessionID]*session{}}
+func newMemory(o *Options) memory {
+	return memory{
+		slots: o.Slots, resultsMax: cmp.Or(o.Results, KeptMax), sessionsMax: cmp.Or(o.Sessions, sessionsMax),
+		sessions: map[ashlar.SessionID]*session{},
+	}
 }
 
 // of returns the entry of a session, making it if need be, as the last used.
 func (m *memory) of(id ashlar.SessionID) *session {
 	s := m.sessions[id]
 	if s == nil {
-		if len(m.sessions) >= sessionsMax {
+		if len(m.sessions) >= m.sessionsMax {
 			m.forgetIdle()
 		}
 		s = &session{id: id, blank: id <= m.floor, recs: map[uint64]*record{}}
@@ -259,7 +265,7 @@ func (m *memory) finish(r *record) {
 		m.keptOldest = r
 	}
 	m.keptNewest = r
-	if m.kept++; m.kept > KeptMax {
+	if m.kept++; m.kept > m.resultsMax {
 		old := m.keptOldest
 		old.session.horizon = max(old.session.horizon, old.rec.Seq)
 		m.drop(old)

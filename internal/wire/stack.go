@@ -1,6 +1,14 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
+import (
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// ObjectLifetime is how long a client may use an Object before it asks the masters again.
+// Chunkservers remember a merged layer for twice as long.
+const ObjectLifetime = time.Hour
 
 const (
 	kindClone      Kind = 77

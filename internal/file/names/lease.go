@@ -216,6 +216,9 @@ func (t *Tree) answered(ctx context.Context, asked uint64, m, reply wire.Message
 		}
 		return err
 	}
+	if m, ok := m.(*wire.Clone); ok {
+		t.forget(m.Source) // it has another layer now
+	}
 	switch r := reply.(type) {
 	case *wire.Entry:
 		t.learnEntry(asked, r)
