@@ -169,7 +169,7 @@ func (c *crashCloner) clone(n *memNode, used *uint64) *memNode {
 			page = c.mix(old, page)
 			unwritten = (old == nil || unwritten) && !bytes.Equal(page, now)
 		}
-		if page == nil || i*memPage >= out.size {
+		if len(page) == 0 || i*memPage >= out.size {
 			continue
 		}
 		page = bytes.Clone(page)
