@@ -210,7 +210,8 @@ func TestAnObjectStoreReadsBesideThePrimary(t *testing.T) {
 		err := reader.ReadAt(ctx, ref, p, 100)
 		return binary.LittleEndian.Uint64(p[4096-100:]), err
 	}
-	if err := write(1); err != nil {
+	// The primary is asked about holes, so there is none around the block.
+	if err := errors.Join(writer.WriteAt(t.Context(), ref, make([]byte, 3*4096), 0, 0), write(1)); err != nil {
 		t.Fatal(err)
 	}
 	c.eventually("the primary is not asked", func() bool {

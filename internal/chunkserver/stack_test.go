@@ -321,6 +321,7 @@ func TestAMergeHidesNoDataFromWhoLooksForIt(t *testing.T) {
 		c.eventually("the merge is done, or waits", func() bool {
 			select {
 			case <-merged:
+				t.Error("the merge did not wait for the search")
 				return true
 			default:
 			}
@@ -333,7 +334,7 @@ func TestAMergeHidesNoDataFromWhoLooksForIt(t *testing.T) {
 	}
 	c = newTestbedWith(t, 1, func(n *node) {
 		n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
-			if op.Kind == errfs.List && strings.HasSuffix(op.Path, "/00") && armed.CompareAndSwap(true, false) {
+			if op.Kind == errfs.Open && strings.Contains(op.Path, "/00/") && armed.CompareAndSwap(true, false) {
 				meanwhile()
 			}
 			return nil

@@ -3,6 +3,7 @@ package chunkstore
 import (
 	"errors"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -24,7 +25,7 @@ func (d *Disk) Beside(k Key, to *wire.FilesBeside) bool {
 		return false
 	}
 	fd, ok := vfs.Descriptor(c.f)
-	if !ok {
+	if !ok || !d.recordsWhole(c) {
 		return false
 	}
 	// The descriptor may be another file's when somebody comes.
@@ -32,6 +33,13 @@ func (d *Disk) Beside(k Key, to *wire.FilesBeside) bool {
 		to.File, to.ChunkSize, to.Salt = uint32(fd), c.hdr.size, c.salt
 	}
 	return ok
+}
+
+// recordsWhole reports whether no record of a chunk is lost. Another process cannot check
+// records against the inventory.
+func (d *Disk) recordsWhole(c *chunk) bool {
+	regs, err := d.everyRecord(c)
+	return err == nil && !slices.ContainsFunc(regs, func(r region) bool { return r.states == allLost })
 }
 
 func identityOf(fd int) (device, node uint64, ok bool) {
@@ -131,30 +139,19 @@ func (r *Reader) records(opening uint64, first, last int, out []region, read fun
 	return out, true
 }
 
-// readAll fills p with the blocks of the view, of which no other layer shows any, up to one that is
-// damaged or can not be read.
+// readAll fills p with the blocks of the view, up to the first that has no data, is damaged or
+// cannot be read. A zeroed or stale record looks like a hole, so holes are for the chunkserver to answer.
 func (v *view) readAll(p []byte, read func(b int, p []byte) bool) (n int) {
-	for b := v.b0; b < v.b1; {
-		state, end := v.state(b), b+1
-		for end < v.b1 && v.state(end) == state {
-			end++
+	end := v.b0
+	for end < v.b1 && v.state(end) == Data {
+		end++
+	}
+	for size := (end - v.b0) * block; n < size; {
+		part := p[n:min(n+nowStep, size)]
+		if b := v.b0 + n/block; !read(b, part) || len(v.check(b, part, nil)) > 0 {
+			break
 		}
-		run := p[(b-v.b0)*block : (end-v.b0)*block]
-		switch state {
-		case Data:
-			for at := 0; at < len(run); at += nowStep {
-				part := run[at:min(at+nowStep, len(run))]
-				if !read(b+at/block, part) || len(v.check(b+at/block, part, nil)) > 0 {
-					return n + at
-				}
-			}
-		case Lost:
-			return n
-		default:
-			clear(run)
-		}
-		n += len(run)
-		b = end
+		n += len(part)
 	}
 	return n
 }

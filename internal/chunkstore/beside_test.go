@@ -33,13 +33,10 @@ func TestWhoReadsAFileBesideTheDiskSeesWhatTheDiskReads(t *testing.T) {
 	put(t, d, k, string(bytes.Repeat([]byte("0123456789abcdef"), 5000)))
 	r := besides(t, d, k)
 	for opening := range uint64(3) {
-		for _, at := range []struct{ off, n uint32 }{{0, block}, {block, 64 << 10}, {16 * block, 4 * block}, {512 << 10, block}, {(1 << 20) - block, block}} {
+		for _, at := range []struct{ off, n uint32 }{{0, block}, {block, 64 << 10}, {16 * block, 4 * block}} {
 			want, got := make([]byte, at.n), bytes.Repeat([]byte("x"), int(at.n))
-			_, zero, err := d.Read(k, at.off, at.n, want)
+			_, _, err := d.Read(k, at.off, at.n, want)
 			must(t, err)
-			if zero {
-				clear(want)
-			}
 			if r.Read(opening+1, got, at.off, true) != len(got) || !bytes.Equal(got, want) {
 				t.Errorf("opening %d: %d bytes at %d are not what the disk reads", opening, at.n, at.off)
 			}
@@ -50,6 +47,9 @@ func TestWhoReadsAFileBesideTheDiskSeesWhatTheDiskReads(t *testing.T) {
 		put(t, d, k, string(rune('A'+opening)))
 	}
 	buf := make([]byte, block)
+	if r.Read(9, buf, 512<<10, true) > 0 {
+		t.Error("a hole was read, which a zeroed record would look like")
+	}
 	if r.Read(9, buf, 1<<20, true)+r.Read(9, buf, 100, true)+r.Read(9, buf[:100], 0, true) > 0 {
 		t.Error("read beyond the end, or a part of a block")
 	}

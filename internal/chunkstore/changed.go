@@ -97,13 +97,10 @@ func (d *Disk) NextChanged(g ashlar.PGID, l, than ashlar.LayerID, after uint32) 
 	// The highest index shows what is hidden of any.
 	layers, _ := d.apart(g, l, than, wire.HiddenNone-1)
 	for _, l := range layers {
-		err = d.names(g, slotOf(l), func(k Key) {
-			if k.Layer == l && k.Index >= after+1 && (!ok || k.Index < index) {
+		for _, k := range d.layerKeys(g, l) {
+			if k.Index >= after+1 && (!ok || k.Index < index) {
 				index, ok = k.Index, true
 			}
-		})
-		if err != nil {
-			return 0, false, ashlar.E("list chunks", ashlar.IO, d.dir, err)
 		}
 	}
 	return index, ok, nil

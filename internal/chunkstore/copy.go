@@ -18,6 +18,15 @@ import (
 // chunk must not be served. What is Lost there is Lost here, and no damage of this
 // disk's.
 func (d *Disk) Import(k Key, in *wire.Copy, epoch ashlar.Epoch) error {
+	return d.importCopy(k, in, epoch, false)
+}
+
+// Repair is Import of blocks that are damaged here. It does not raise the ContentEpoch.
+func (d *Disk) Repair(k Key, in *wire.Copy, epoch ashlar.Epoch) error {
+	return d.importCopy(k, in, epoch, true)
+}
+
+func (d *Disk) importCopy(k Key, in *wire.Copy, epoch ashlar.Epoch, repair bool) error {
 	if err := checkCopy(k, in); err != nil {
 		return err
 	}
@@ -42,7 +51,7 @@ func (d *Disk) Import(k Key, in *wire.Copy, epoch ashlar.Epoch) error {
 		d.unlock(c)
 		return ashlar.E("import chunk", ashlar.Invalid, k.String(), fmt.Errorf("chunk size %d, it has %d", in.ChunkSize, c.hdr.size))
 	}
-	err = d.importBlocks(c, in, epoch)
+	err = d.importBlocks(c, in, epoch, repair)
 	lo, n := int64(0), int64(0)
 	if err == nil && len(in.Data) > 0 { // or a whole group is left for the sync at its end
 		lo, n = c.written(in.Off, uint32(len(in.Data)))
@@ -81,13 +90,13 @@ func checkCopy(k Key, in *wire.Copy) error {
 }
 
 // importBlocks stores what checkCopy passed. c.wmu must be held.
-func (d *Disk) importBlocks(c *chunk, in *wire.Copy, epoch ashlar.Epoch) error {
+func (d *Disk) importBlocks(c *chunk, in *wire.Copy, epoch ashlar.Epoch, repair bool) error {
 	e, err := d.edit(c, in.Off, uint32(len(in.States))*block, epoch)
 	if err != nil {
 		return err
 	}
 	defer e.s.put()
-	e.how, e.end = imported, uint64(in.End)
+	e.how, e.end, e.repair = imported, uint64(in.End), repair
 	if err := d.space.take(e.missing()*block, Repair); err != nil {
 		return err
 	}

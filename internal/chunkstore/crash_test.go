@@ -430,8 +430,8 @@ func TestADamagedHeaderIsWrittenAnewAndNothingIsTakenForAbsent(t *testing.T) {
 		if harm.kept && (err != nil || !bytes.Equal(got, data[:block])) || !harm.kept && !errors.Is(err, ashlar.Corrupt) {
 			t.Fatalf("%s: read beside it: %v", name, err)
 		}
-		if _, err := chunkstoretest.Read(d, k, 100*block, block); !errors.Is(err, ashlar.Corrupt) {
-			t.Fatalf("%s: read of what never was written: %v, want damage: nobody knows that it was not", name, err)
+		if got, err := chunkstoretest.Read(d, k, 100*block, block); err != nil || !bytes.Equal(got, make([]byte, block)) {
+			t.Fatalf("%s: the inventory proves that a block was never written, and it reads as %.8q, %v", name, got, err)
 		}
 		if err := d.Delete(k); err != nil {
 			t.Fatal(err)

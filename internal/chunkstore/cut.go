@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -112,7 +113,7 @@ func (d *Disk) remove(k Key) error {
 	defer d.handles.release(c)
 	c.wmu.Lock()
 	defer c.wmu.Unlock()
-	if c.state.Load() == absent && c.f == nil {
+	if c.state.Load() == absent && c.f == nil && !d.Has(k) {
 		// Known not to exist, but perhaps not durably.
 		return nil
 	}
@@ -123,6 +124,20 @@ func (d *Disk) remove(k Key) error {
 	d.healed.Add(d.rot.gone(k))
 	d.unsynced.drop(k.Group, k.Layer, func(i uint32) bool { return i != k.Index })
 	d.ClearSuspect(k)
+	return nil
+}
+
+// removeAll unlinks chunks; durable after syncDir.
+func (d *Disk) removeAll(keys []Key) error {
+	if err := d.inventory.release(keys...); err != nil {
+		return err
+	}
+	slices.SortFunc(keys, compareKeys)
+	for _, k := range keys {
+		if err := d.remove(k); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -140,7 +155,7 @@ func (d *Disk) DeleteLayer(g ashlar.PGID, l ashlar.LayerID) error {
 	return d.DeleteLayers(g, []ashlar.LayerID{l})
 }
 
-// DeleteLayers is DeleteLayer of many objects; each directory is read and
+// DeleteLayers is DeleteLayer of many objects; each directory is
 // synced once.
 func (d *Disk) DeleteLayers(g ashlar.PGID, layers []ashlar.LayerID) error {
 	if err := d.Failed(); err != nil {
@@ -158,21 +173,12 @@ func (d *Disk) DeleteLayers(g ashlar.PGID, layers []ashlar.LayerID) error {
 			gens = append(gens, groupEntry{kind: groupNoGen, group: g, layer: l})
 		}
 	}
+	var keys []Key
 	for s, set := range bySlot {
-		var keys []Key
-		err := d.names(g, s, func(k Key) {
-			if set[k.Layer] {
-				keys = append(keys, k)
-			}
-		})
-		if err != nil {
-			return d.lose(err)
-		}
-		for _, k := range keys {
-			if err := d.remove(k); err != nil {
-				return err
-			}
-		}
+		keys = append(keys, slices.DeleteFunc(d.inventory.keys(slotKey{g, s}), func(k Key) bool { return !set[k.Layer] })...)
+	}
+	if err := d.removeAll(keys); err != nil {
+		return err
 	}
 	if err := d.settle(g, layers); err != nil {
 		return err
@@ -213,22 +219,18 @@ func (d *Disk) Cut(g ashlar.PGID, l ashlar.LayerID, from uint32, cuts []wire.Chu
 	if err := d.hide(g, l, from); err != nil {
 		return err
 	}
-	var keys []Key
 	for _, c := range cuts {
-		keys = append(keys, Key{g, l, c.Chunk})
-	}
-	err := d.names(g, slotOf(l), func(k Key) {
-		if _, cut := lens[k.Index]; k.Layer == l && !cut && k.Index >= from {
-			keys = append(keys, k)
-		}
-	})
-	if err != nil {
-		return d.lose(err)
-	}
-	for _, k := range keys {
-		if err := d.truncate(k, lens[k.Index], epoch); err != nil {
+		if err := d.truncate(Key{g, l, c.Chunk}, lens[c.Chunk], epoch); err != nil {
 			return err
 		}
+	}
+	// The layer below is hidden there, so nothing has to cover it.
+	past := slices.DeleteFunc(d.layerKeys(g, l), func(k Key) bool {
+		_, cut := lens[k.Index]
+		return cut || k.Index < from
+	})
+	if err := d.removeAll(past); err != nil {
+		return err
 	}
 	return d.settle(g, []ashlar.LayerID{l})
 }
@@ -243,20 +245,8 @@ func (d *Disk) DeleteGroup(g ashlar.PGID) error {
 		return err
 	}
 	d.inflight.dropGroup(g)
-	slots, err := d.slots(g)
-	if err != nil {
-		return d.lose(err)
-	}
-	for _, s := range slots {
-		var keys []Key
-		if err := d.names(g, s, func(k Key) { keys = append(keys, k) }); err != nil {
-			return d.lose(err)
-		}
-		for _, k := range keys {
-			if err := d.remove(k); err != nil {
-				return err
-			}
-		}
+	if err := d.removeAll(slices.Collect(d.groupKeys(g))); err != nil {
+		return err
 	}
 	var suspects []Key
 	for _, k := range d.Suspect(g) {
@@ -264,7 +254,7 @@ func (d *Disk) DeleteGroup(g ashlar.PGID) error {
 	}
 	d.ClearSuspect(suspects...)
 	d.SetVerified(g)
-	err = d.fs.RemoveAll(d.groupDir(g))
+	err := d.fs.RemoveAll(d.groupDir(g))
 	if err == nil {
 		err = d.fs.SyncDir(d.chunksDir)
 	}

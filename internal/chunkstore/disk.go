@@ -96,6 +96,7 @@ type Disk struct {
 	marks       *marks
 	groups      *groups
 	table       *table
+	inventory   *inventory
 	inflight    *Inflight
 	unsynced    unsynced
 	dirs        dirs
@@ -165,8 +166,15 @@ func (d *Disk) start(c *Config) error {
 	if err == nil {
 		err = d.openTable()
 	}
+	var reading *inventoryReading
+	if err == nil {
+		reading, err = d.readInventory()
+	}
 	if err == nil {
 		err = d.openMarks(c.BootID)
+	}
+	if err == nil {
+		err = d.startInventory(reading)
 	}
 	return err
 }
@@ -377,7 +385,7 @@ func (d *Disk) background() {
 }
 
 // maintain bounds what is unsynced in number and, at a tick, in age, and
-// shortens the log of marks.
+// maintains the inventory and the log of marks.
 func (d *Disk) maintain(tick bool) {
 	if d.Failed() != nil {
 		return
@@ -391,7 +399,8 @@ func (d *Disk) maintain(tick bool) {
 	if tick || d.unsynced.count() > unsyncedMax {
 		_ = d.syncLayers(d.unsynced.older(age, d.unsynced.count() > unsyncedMax))
 	}
-	if d.marks.droppable() && d.Failed() == nil {
+	// A chunk stays marked until the inventory has its last sync.
+	if compact := d.marks.droppable(); (tick || compact) && d.inventory.maintain() == nil && compact {
 		_ = d.marks.compact()
 	}
 }
@@ -408,7 +417,7 @@ func (d *Disk) Close() error {
 		err = d.syncLayers(d.unsynced.layers(nil))
 	}
 	if err == nil {
-		err = d.missAll()
+		err = d.inventory.maintain()
 	}
 	if err == nil {
 		d.marks.mu.Lock()
@@ -446,6 +455,9 @@ func (d *Disk) release(saved bool) error {
 	}
 	if d.groups != nil {
 		errs = append(errs, d.groups.j.close())
+	}
+	if d.inventory != nil {
+		errs = append(errs, d.inventory.log.close())
 	}
 	if d.inflight != nil {
 		d.inflight.close()

@@ -9,6 +9,7 @@
 //	<dir>/lock        held while the disk is open
 //	<dir>/marks       log of dirty marks             marks.go
 //	<dir>/groups      log of group records           groups.go
+//	<dir>/inventory   log of the chunks it must have  inventory.go
 //	<dir>/inflight    table of writes, while the disk is not open   table.go
 //	<dir>/chunks/<group>/<XX>/<layer>.<index>        names.go, format.go
 //
@@ -38,6 +39,7 @@
 //	    unsynced.mu
 //	    journal.mu
 //	    marks.suspectMu, groups.mu   never held while the disk is waited for
+//	  inventoryLog.syncMu, inventoryLog.mu
 //	  chunk.mu          cached header and records
-//	  handles.mu, dirs.mu, Inflight.mu, space.mu   leaves
+//	  handles.mu, dirs.mu, inventory.mu, Inflight.mu, space.mu   leaves
 package chunkstore

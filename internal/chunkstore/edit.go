@@ -41,6 +41,8 @@ type edit struct {
 	how    change
 	end    uint64 // of what is written, or where it is cut, in the chunk
 	s      *scratch
+	// repair says that the edit restores damaged blocks, and does not change the content.
+	repair bool
 	// below is the chunk that shows where this one is absent, if stacked.
 	below   Key
 	stacked bool
@@ -130,7 +132,7 @@ func (d *Disk) prepare(c *chunk, size uint32, origin *wire.Origin, epoch ashlar.
 		return err
 	}
 	if c.f == nil {
-		c.f, err = d.createFile(c.key)
+		c.f, c.entry, err = d.createFile(c.key)
 	} else { // left without a header by a crash: begin again
 		err = c.f.Truncate(0)
 	}
@@ -177,10 +179,14 @@ func (d *Disk) commit(e *edit) error {
 	for i := range e.regs {
 		e.regs[i].epoch = e.epoch
 		e.regs[i].end = e.regionEnd(i)
+		e.regs[i].version = max(1, e.regs[i].version+1)
 	}
 	end := e.r0 + len(e.regs)
 	from := e.r0
 	d.fillPages(c, e.r0, end)
+	if err := d.storeLost(c, e.r0, end); err != nil {
+		return err
+	}
 	hdr := c.hdr
 	fresh := c.headless || c.restated || hdr.changed < e.epoch
 	hdr.changed = max(hdr.changed, e.epoch)
@@ -189,7 +195,7 @@ func (d *Disk) commit(e *edit) error {
 	case fresh && e.r0 < firstPage:
 		b = e.s.bytes(int(recordOff(end)))
 		hdr.encode(b)
-		c.encodeFirst(b[recordsOff:], e.r0)
+		c.pages[0].encode(b[recordsOff:recordOff(e.r0)], c.salt, 0)
 		from = 0
 	case fresh:
 		b = e.s.bytes(recordsOff)
@@ -220,7 +226,7 @@ func (d *Disk) commit(e *edit) error {
 	if e.how != kept {
 		d.sound(c.key, e.b0, e.b1)
 	}
-	return nil
+	return d.noteWritten(e)
 }
 
 // fillPages makes the pages of records [first, end) cached, before they are
@@ -236,18 +242,6 @@ func (d *Disk) fillPages(c *chunk, first, end int) {
 			c.pages[p] = &metaPage{}
 			d.handles.pages.Add(1)
 		}
-	}
-}
-
-// encodeFirst encodes the first n regions as they are. c.wmu must be held.
-func (c *chunk) encodeFirst(b []byte, n int) {
-	for i := range n {
-		r := &c.pages[0].regions[i]
-		if r.states == 0 && r.epoch == 0 {
-			clear(b[i*recordSize : (i+1)*recordSize])
-			continue
-		}
-		r.encode(b[i*recordSize:], c.salt, i)
 	}
 }
 

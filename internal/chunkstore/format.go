@@ -42,7 +42,8 @@ import (
 // costs one page besides its data. Everything that changes together lies in
 // one 512-byte sector.
 //
-// A region record; the region's all-zero record means 16 absent blocks:
+// A region record; a blank (all-zero) record means 16 absent blocks, unless the inventory
+// says that it was written:
 //
 //	  0  sums      16 x u32, CRC-32C of each block, padded with zeros to 4 KiB
 //	 64  states    u32, two bits a block, block 0 lowest: see State
@@ -50,7 +51,9 @@ import (
 //	 72  epoch     u64, of the region's last change
 //	 80  end       u32, of the last byte written in the region
 //	 84  fresh     u16, a bit a block, block 0 lowest: see fresh.go
-//	 86  reserved  38 bytes, zero
+//	 86  reserved  u16, zero
+//	 88  version   u32, raised by every change of the region; 0 is read as 1
+//	 92  reserved  32 bytes, zero
 //	124  crc       u32, CRC-32C of bytes 0-123, begun with s xor 2654435761 r,
 //	               where s is the CRC-32C of group u32, layer u64, index u32
 //	               and r the region's number
@@ -204,6 +207,13 @@ type region struct {
 	epoch  ashlar.Epoch
 	end    uint32 // of the last byte written, as far as is known
 	fresh  uint16 // blocks that may have no data yet, a bit each
+	// version counts the changes of the record on this disk. It is 0 only if the record is blank.
+	version uint32
+}
+
+// lostRegion stands for a damaged record. Its epoch makes it count as changed.
+func lostRegion(version uint32) region {
+	return region{states: allLost, epoch: ^ashlar.Epoch(0), version: version}
 }
 
 // blocksEnd returns where the last block that is not absent ends.
@@ -254,6 +264,7 @@ func (r *region) encode(b []byte, salt uint32, index int) {
 	le.PutUint32(b[80:], r.end)
 	le.PutUint16(b[84:], r.fresh)
 	clear(b[86:124])
+	le.PutUint32(b[88:], r.version)
 	le.PutUint32(b[124:], recordSum(salt, index, b))
 }
 
@@ -265,8 +276,7 @@ func (r *region) decode(b []byte, salt uint32, index int) bool {
 	}
 	le := binary.LittleEndian
 	if recordSum(salt, index, b) != le.Uint32(b[124:]) {
-		r.states = allLost
-		r.epoch = ^ashlar.Epoch(0)
+		*r = lostRegion(1)
 		return false
 	}
 	for i := range r.sums {
@@ -276,6 +286,7 @@ func (r *region) decode(b []byte, salt uint32, index int) bool {
 	r.epoch = ashlar.Epoch(le.Uint64(b[72:]))
 	r.end = min(le.Uint32(b[80:]), r.blocksEnd())
 	r.fresh = le.Uint16(b[84:])
+	r.version = max(1, le.Uint32(b[88:]))
 	return true
 }
 

@@ -50,7 +50,7 @@ func TestAChunkHeaderReadsBack(t *testing.T) {
 }
 
 func TestARecordIsBelievedOnlyInItsPlace(t *testing.T) {
-	r := region{states: 0x12345678, epoch: 5}
+	r := region{states: 0x12345678, epoch: 5, version: 7}
 	for i := range r.sums {
 		r.sums[i] = uint32(i * 1000)
 	}

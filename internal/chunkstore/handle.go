@@ -1,7 +1,6 @@
 package chunkstore
 
 import (
-	"bytes"
 	"container/list"
 	"errors"
 	"fmt"
@@ -34,6 +33,7 @@ type chunk struct {
 
 	wmu      sync.Mutex // one writer at a time
 	f        vfs.File   // set before state becomes opened
+	entry    *entry     // in the inventory; set with f
 	dirty    bool       // wmu: in unsynced, and marked
 	headless bool       // wmu: its file has no header yet
 	restated bool       // wmu: what hdr says of the file is not in its file yet
@@ -47,9 +47,6 @@ type chunk struct {
 	hdr   chunkHeader
 	pages []*metaPage // by page of the file, nil if not read
 }
-
-// metaPage is a page of region records.
-type metaPage struct{ regions [perPage]region }
 
 // handles is the table of chunks in use and recently used, with a limit. It
 // holds chunks that have no file too, so that reading holes costs nothing.
@@ -206,6 +203,15 @@ func (h *handles) remove(c *chunk) {
 	}
 }
 
+// evictIfSole takes a chunk out of the table if the caller is its only user.
+func (h *handles) evictIfSole(c *chunk) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if c.refs == 1 {
+		h.remove(c)
+	}
+}
+
 // forget takes a removed chunk out of the table; whoever waits for its wmu
 // gets it again. c.wmu must be held.
 func (h *handles) forget(c *chunk) {
@@ -286,7 +292,7 @@ func (d *Disk) open(c *chunk) error {
 	}
 	name := d.chunkPath(c.key)
 	f, err := d.fs.Open(name)
-	if errors.Is(err, fs.ErrNotExist) && d.missing(c.key) {
+	if errors.Is(err, fs.ErrNotExist) && d.inventory.absent(c.key) {
 		return d.vanished(c, err)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -296,6 +302,7 @@ func (d *Disk) open(c *chunk) error {
 	if err != nil {
 		return d.ioErr("open", c.key, err)
 	}
+	entry := d.inventory.present(c.key, false)
 	b := make([]byte, pageSize)
 	n, err := f.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -308,7 +315,7 @@ func (d *Disk) open(c *chunk) error {
 	}
 	if err != nil {
 		if isZero(b[:min(n, fixedEnd)]) && !hadHeader(f) && d.isUnborn(c.key) {
-			c.f = f
+			c.f, c.entry = f, entry
 			c.state.Store(absent)
 			return nil
 		}
@@ -319,9 +326,13 @@ func (d *Disk) open(c *chunk) error {
 		return d.headerDamage(c, err)
 	}
 	d.sound(c.key, headerBlock, headerBlock+1)
-	c.f, c.hdr, c.salt = f, hdr, recordSalt(hdr.key)
+	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
+	if d.inventory.isPartial(entry) {
+		_ = d.survey(c) // whoever needs an unreadable page is told
+	}
 	c.pages = make([]*metaPage, c.pageCount())
-	c.pages[0] = d.decodePage(c, 0, b)
+	c.pages[0] = d.decodePage(c, 0, b, d.inventory.about(c.key).bounds)
+	d.noteDamage(c, c.pages[0])
 	if d.IsSuspect(c.key) {
 		if err := d.clearGaps(c); err != nil {
 			c.f = nil
@@ -344,6 +355,9 @@ func hadHeader(f vfs.File) bool {
 // isUnborn tells whether a chunk without a header was cut short at birth: no write to it was
 // ever complete, and so it was not synced since. Of any other the header is damaged.
 func (d *Disk) isUnborn(k Key) bool {
+	if len(d.inventory.about(k).bounds) > 0 {
+		return false
+	}
 	if _, known := d.unborn.Load(k); !known && !d.unsynced.has(k) && !d.IsSuspect(k) {
 		return false
 	}
@@ -379,135 +393,6 @@ func (d *Disk) eachUnborn(f func(Key)) {
 		f(k.(Key))
 		return true
 	})
-}
-
-func (c *chunk) regions() int { return int(c.hdr.size / ashlar.RegionSize) }
-
-func (c *chunk) pageCount() int {
-	p, _ := metaPageOf(c.regions() - 1)
-	return p + 1
-}
-
-// decodePage reads the records in a page of the file.
-func (d *Disk) decodePage(c *chunk, page int, b []byte) *metaPage {
-	p := &metaPage{}
-	p.decode(b, page, c.regions(), c.salt)
-	return p
-}
-
-// decode reads the records in a page of the file of a chunk with so many regions, and tells whether
-// all are sound.
-func (p *metaPage) decode(b []byte, page, regions int, salt uint32) (sound bool) {
-	first, n, at := pageRegions(page)
-	sound = true
-	for i := range min(n, regions-first) {
-		sound = p.regions[i].decode(b[at+i*recordSize:], salt, first+i) && sound
-	}
-	return sound
-}
-
-// page returns a page of records, reading it if it is not cached.
-func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
-	c.mu.RLock()
-	p := c.pages[page]
-	c.mu.RUnlock()
-	if p != nil {
-		return p, nil
-	}
-	b := make([]byte, pageSize)
-	if _, err := c.f.ReadAt(b, int64(page)*pageSize); err != nil && !errors.Is(err, io.EOF) {
-		first, n, _ := pageRegions(page)
-		d.spoilt(c, Region{uint32(first) * ashlar.RegionSize, block}) // it is one block of the disk
-		return nil, ashlar.E("read records of", ashlar.Corrupt, c.key.String(),
-			&Damage{Key: c.key, Regions: []Region{{uint32(first) * ashlar.RegionSize, uint32(n) * ashlar.RegionSize}}, Err: err})
-	}
-	p = d.decodePage(c, page, b)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	// A writer may have read the page and changed it meanwhile: then what was
-	// read here is old, or torn.
-	if c.pages[page] == nil {
-		c.pages[page] = p
-		d.handles.pages.Add(1)
-	}
-	return c.pages[page], nil
-}
-
-// hasRecords tells whether the records of regions [first, last] are cached.
-func (c *chunk) hasRecords(first, last int) bool {
-	lo, _ := metaPageOf(first)
-	hi, _ := metaPageOf(last)
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	for p := lo; p <= hi; p++ {
-		if c.pages[p] == nil {
-			return false
-		}
-	}
-	return true
-}
-
-// records copies the records of regions [first, last] to out.
-func (d *Disk) records(c *chunk, first, last int, out []region) ([]region, error) {
-	for r := first; r <= last; {
-		page, slot := metaPageOf(r)
-		p, err := d.page(c, page)
-		if err != nil {
-			return nil, err
-		}
-		n := perPage
-		if page == 0 {
-			n = firstPage
-		}
-		n = min(n-slot, last-r+1)
-		c.mu.RLock()
-		out = append(out, p.regions[slot:slot+n]...)
-		c.mu.RUnlock()
-		r += n
-	}
-	return out, nil
-}
-
-// everyRecord returns the records of all regions. It reads the pages at one go
-// and keeps none: most pages of a small file's chunk are a hole.
-func (d *Disk) everyRecord(c *chunk) ([]region, error) {
-	pages := c.pageCount()
-	s := scratches.Get().(*scratch)
-	defer s.put()
-	b := s.bytes(pages * pageSize)
-	got, err := c.f.ReadAt(b, 0)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return d.records(c, 0, c.regions()-1, nil) // says which page it is
-	}
-	clear(b[got:])
-	out := make([]region, c.regions())
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	for page := range pages {
-		first, n, at := pageRegions(page)
-		n = min(n, c.regions()-first)
-		raw := b[page*pageSize : (page+1)*pageSize]
-		switch p := c.pages[page]; {
-		case p != nil: // what was read may be torn by a writer, who keeps the page
-			copy(out[first:first+n], p.regions[:n])
-		case !bytes.Equal(raw, emptyPage[:]):
-			for i := range n {
-				out[first+i].decode(raw[at+i*recordSize:], c.salt, first+i)
-			}
-		}
-	}
-	return out, nil
-}
-
-var emptyPage [pageSize]byte
-
-// pageRegions returns the first region of a page, how many fit, and where in
-// the page their records begin.
-func pageRegions(page int) (first, n, at int) {
-	if page == 0 {
-		return 0, firstPage, recordsOff
-	}
-	return firstPage + (page-1)*perPage, perPage, 0
 }
 
 // ioErr turns an error of the file system into one of the disk: no space is

@@ -14,9 +14,9 @@ import (
 
 // RestoreHeader writes the header of a chunk anew if it is damaged, by what
 // another member says of the chunk. Its records and data stay. A record that
-// is damaged too makes its blocks Lost, as ever, and so does one that is all
-// zeros: whatever zeroed the header may have zeroed that. Of a chunk whose file is
-// gone all blocks are Lost. The chunk counts as changed in epoch. It may be done at
+// is damaged too makes its blocks Lost, as ever, and so does a blank one
+// that may have been written. Of a chunk whose file is gone all blocks that may have been
+// written are Lost. The chunk counts as changed in epoch. It may be done at
 // any time: writes to the chunk fail until then.
 func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashlar.Epoch) error {
 	if !validChunkSize(size) {
@@ -62,16 +62,16 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 	return nil
 }
 
-// loseZeros makes the blocks Lost whose records are all zeros, durably: the
+// loseZeros makes the blocks Lost whose records may have been zeroed, durably: the
 // header must not be there before. c.wmu must be held.
 func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) error {
 	b := make([]byte, recordSize*int(size/ashlar.RegionSize))
 	if _, err := f.ReadAt(b, recordsOff); err != nil && !errors.Is(err, io.EOF) {
 		return d.ioErr("read records of", c.key, err)
 	}
-	lost := region{states: allLost, epoch: epoch}
+	lost, known := region{states: allLost, epoch: epoch}, d.inventory.about(c.key)
 	for i := 0; i < len(b); i += recordSize {
-		if isZero(b[i : i+recordSize]) {
+		if isZero(b[i:i+recordSize]) && known.mayHave(i/recordSize) {
 			lost.encode(b[i:], c.salt, i/recordSize)
 		}
 	}
@@ -91,9 +91,6 @@ func (d *Disk) vanished(c *chunk, err error) error {
 	if _, serr := d.fs.Stat(path.Join(d.dir, identityName)); errors.Is(serr, fs.ErrNotExist) {
 		return d.lose(fmt.Errorf("its files are gone: %w", err))
 	}
-	if merr := d.miss(c.key); merr != nil {
-		d.log.Warn("the file of a chunk is gone, and after a restart nobody will know", "chunk", c.key.String(), "err", merr)
-	}
 	return d.headerDamage(c, err)
 }
 
@@ -111,10 +108,14 @@ func (d *Disk) remake(c *chunk, h *chunkHeader) error {
 	for i := range lost.sums {
 		lost.sums[i] = noData
 	}
+	known, end := d.inventory.about(c.key), 0
 	for i := range regions {
-		lost.encode(b[recordOff(i):], c.salt, i)
+		if known.mayHave(i) {
+			lost.encode(b[recordOff(i):], c.salt, i)
+			end = i + 1
+		}
 	}
-	err := d.place(c.key, b)
+	err := d.place(c.key, b[:recordOff(end)])
 	if err == nil {
 		d.rot.emptied(c.key)
 	}
@@ -163,7 +164,6 @@ func (d *Disk) setAside(c *chunk) error {
 		return d.ioErr("set aside", c.key, err)
 	}
 	nd.changes++
-	nd.drop(c.key)
 	d.healed.Add(d.rot.gone(c.key))
 	d.log.Warn("a copy of a chunk that nobody else has was set aside: it may be old", "chunk", c.key.String(), "file", name+asideSuffix)
 	return nil
@@ -183,14 +183,11 @@ func (d *Disk) place(k Key, b []byte) error {
 	if err == nil {
 		err = d.fs.Rename(name+remadeSuffix, name)
 	}
-	if err == nil {
-		err = d.found(nd, k)
-	}
 	if err != nil {
 		return d.ioErr("make the file anew of", k, err)
 	}
 	nd.changes++
-	nd.add(k)
+	d.inventory.present(k, false)
 	d.unborn.Delete(k)
 	return nil
 }

@@ -27,7 +27,8 @@ import (
 //	88  owner        u64, how often the disk was opened
 //	96  life         u32 number and u32 nonce of its last registration, wire.Life
 //	104 known        u8, 1 if the masters answered that
-//	105 reserved     15 bytes, zero
+//	105 inventory    u8, 1 if the last opening maintained the inventory; older releases write 0
+//	106 reserved     14 bytes, zero
 //	120 crc          u32, CRC-32C of bytes 64-119
 //	124 reserved     u32, zero
 const (
@@ -47,6 +48,8 @@ type identity struct {
 	owner   uint64
 	life    wire.Life
 	known   bool
+
+	inventory bool
 }
 
 func (id *identity) encode() []byte {
@@ -59,6 +62,9 @@ func (id *identity) encode() []byte {
 	binary.LittleEndian.PutUint32(b[100:], id.life.Nonce)
 	if id.known {
 		b[104] = 1
+	}
+	if id.inventory {
+		b[105] = 1
 	}
 	binary.LittleEndian.PutUint32(b[120:], checksum.Of(b[64:120]))
 	return b
@@ -80,7 +86,7 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (identity, 
 	id.history = ashlar.History(binary.LittleEndian.Uint32(b[80:]))
 	id.owner = binary.LittleEndian.Uint64(b[88:])
 	id.life = wire.Life{N: binary.LittleEndian.Uint32(b[96:]), Nonce: binary.LittleEndian.Uint32(b[100:])}
-	id.known = b[104] == 1
+	id.known, id.inventory = b[104] == 1, b[105] == 1
 	return id, nil
 }
 
@@ -101,7 +107,7 @@ func Format(fsys vfs.FS, dir string, cluster ashlar.ClusterID) error {
 			return ashlar.E("format disk", ashlar.IO, dir, err)
 		}
 	}
-	id := identity{cluster: cluster}
+	id := identity{cluster: cluster, inventory: true}
 	_, _ = rand.Read(id.uuid[:])
 	// The identity comes last: a directory without one is not a disk.
 	err := vfs.MakeDir(fsys, dir)

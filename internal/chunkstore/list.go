@@ -58,19 +58,10 @@ func (d *Disk) Keys(g ashlar.PGID, from wire.ChunkKey, limit int) ([]wire.ChunkK
 	if limit <= 0 {
 		return nil, nil
 	}
-	slots, err := d.slots(g)
-	if err != nil {
-		return nil, ashlar.E("list chunks", ashlar.IO, d.dir, err)
-	}
 	l := &lowest{limit: limit}
-	for _, s := range slots {
-		err := d.names(g, s, func(k Key) {
-			if ck := (wire.ChunkKey{Layer: k.Layer, Index: k.Index}); compareChunkKeys(ck, from) >= 0 {
-				l.add(ck)
-			}
-		})
-		if err != nil {
-			return nil, ashlar.E("list chunks", ashlar.IO, d.dir, err)
+	for k := range d.groupKeys(g) {
+		if compareChunkKeys(k.inGroup(), from) >= 0 {
+			l.add(k.inGroup())
 		}
 	}
 	slices.SortFunc(l.keys, compareChunkKeys)

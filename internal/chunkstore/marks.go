@@ -232,10 +232,7 @@ func (d *Disk) openMarks(boot string) error {
 	}
 	remembered = remembered && now == memory
 	d.bootChanged = !remembered && d.id.owner > 1
-	dirty, err := d.expand(loaded)
-	if err != nil {
-		return err
-	}
+	dirty := d.expand(loaded)
 	for k := range loaded.suspects {
 		m.addSuspect(k)
 	}
@@ -276,19 +273,18 @@ func (m *marks) addSuspect(k Key) {
 
 // expand returns the chunks that the dirty marks cover: those named, whether
 // or not they have a file, and those that have one in the layers named.
-func (d *Disk) expand(l *loadedMarks) ([]Key, error) {
+func (d *Disk) expand(l *loadedMarks) []Key {
 	seen := map[Key]bool{}
 	for _, k := range l.chunks {
 		seen[k] = true
 	}
-	if len(l.ranges) > 0 {
-		groups, err := d.groupDirs()
-		if err != nil {
-			return nil, err
+	for _, dir := range d.inventory.directories() {
+		if !slices.ContainsFunc(l.ranges, func(r layerRange) bool { return r.meetsSlot(dir.slot) }) {
+			continue
 		}
-		for _, g := range groups {
-			if err := d.expandGroup(g, l.ranges, seen); err != nil {
-				return nil, err
+		for _, k := range d.inventory.keys(dir) {
+			if slices.ContainsFunc(l.ranges, func(r layerRange) bool { return r.has(k.Layer) }) {
+				seen[k] = true
 			}
 		}
 	}
@@ -296,28 +292,7 @@ func (d *Disk) expand(l *loadedMarks) ([]Key, error) {
 	for k := range seen {
 		out = append(out, k)
 	}
-	return out, nil
-}
-
-func (d *Disk) expandGroup(g ashlar.PGID, ranges []layerRange, seen map[Key]bool) error {
-	slots, err := d.slots(g)
-	if err != nil {
-		return err
-	}
-	for _, s := range slots {
-		if !slices.ContainsFunc(ranges, func(r layerRange) bool { return r.meetsSlot(s) }) {
-			continue
-		}
-		err := d.names(g, s, func(k Key) {
-			if slices.ContainsFunc(ranges, func(r layerRange) bool { return r.has(k.Layer) }) {
-				seen[k] = true
-			}
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return out
 }
 
 // meetsSlot tells whether any layer of the range lies in a directory.

@@ -74,7 +74,7 @@ func TestAFailedWriteBackThatOneOpeningWasToldOfIsKnownToAll(t *testing.T) {
 	m.FailWriteback()
 	told := false
 	c := chunkstoretest.Place{Dir: "/disk", FS: errfs.Wrap(m, func(op errfs.Op) error {
-		if told && op.Kind&errfs.List != 0 {
+		if told && op.Kind&errfs.Mutation != 0 {
 			return syscall.EIO
 		}
 		told = told || op.Kind&errfs.SyncAll != 0

@@ -24,13 +24,10 @@ func (d *Disk) ChunksOf(g ashlar.PGID, l ashlar.LayerID, from uint32, limit int)
 		return nil, err
 	}
 	var out []uint32
-	err := d.names(g, slotOf(l), func(k Key) {
-		if k.Layer == l && k.Index >= from {
+	for _, k := range d.layerKeys(g, l) {
+		if k.Index >= from {
 			out = append(out, k.Index)
 		}
-	})
-	if err != nil {
-		return nil, ashlar.E("list chunks", ashlar.IO, d.dir, err)
 	}
 	slices.Sort(out)
 	return out[:min(len(out), limit)], nil
@@ -153,15 +150,26 @@ func (d *Disk) Take(g ashlar.PGID, from, into ashlar.LayerID, lo, hi uint32, epo
 	if err := d.syncOne(g, from); err != nil {
 		return err
 	}
+	var lower, upper []Key
 	for _, i := range moving {
-		if err := d.renameChunk(Key{g, from, i}, Key{g, into, i}); err != nil {
+		lower, upper = append(lower, Key{g, from, i}), append(upper, Key{g, into, i})
+	}
+	if err := d.inventory.release(lower...); err != nil {
+		return err
+	}
+	for i := range moving {
+		if err := d.renameChunk(lower[i], upper[i]); err != nil {
 			return err
 		}
 	}
+	renamed := d.inventory.entries(upper)
 	if err := d.syncDir(g, slotOf(into)); err != nil {
 		return err
 	}
-	return d.syncDir(g, slotOf(from))
+	if err := d.syncDir(g, slotOf(from)); err != nil {
+		return err
+	}
+	return d.inventory.syncedNames(renamed)
 }
 
 // prepareTake fills the upper chunk if there is one, and otherwise tells that the

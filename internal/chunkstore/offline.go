@@ -117,6 +117,29 @@ func ReadGroupsFile(b []byte, name string) (*GroupsFile, error) {
 	return out, nil
 }
 
+// InventoryFile is the content of the inventory.
+type InventoryFile struct {
+	Records int
+	Chunks  []Key
+	// Damaged tells that parts of the file were skipped.
+	Damaged bool
+}
+
+// ReadInventoryFile reads the file "inventory".
+func ReadInventoryFile(b []byte, name string) (*InventoryFile, error) {
+	v := newInventory()
+	r, err := v.replay(b, ashlar.ClusterID{}, name)
+	if err != nil {
+		return nil, err
+	}
+	out := &InventoryFile{Records: r.records, Damaged: r.damaged}
+	for _, dir := range v.directories() {
+		out.Chunks = append(out.Chunks, v.keys(dir)...)
+	}
+	slices.SortFunc(out.Chunks, compareKeys)
+	return out, nil
+}
+
 // InflightFile is the content of the table of writes in flight.
 type InflightFile struct {
 	Entries  []InflightEntry
@@ -291,18 +314,20 @@ func ParseChunkPath(group, slot, name string) (Key, bool) {
 
 // The names of a disk's files.
 const (
-	IdentityName = identityName
-	MarksName    = marksName
-	GroupsName   = groupsName
-	InflightName = inflightName
-	ChunksName   = chunksName
+	IdentityName  = identityName
+	MarksName     = marksName
+	GroupsName    = groupsName
+	InflightName  = inflightName
+	InventoryName = inventoryName
+	ChunksName    = chunksName
 )
 
 // The magics of a disk's files.
 var (
-	DiskMagic     = diskMagic
-	MarksMagic    = marksMagic
-	GroupsMagic   = groupsMagic
-	InflightMagic = inflightMagic
-	ChunkMagic    = chunkMagic
+	DiskMagic      = diskMagic
+	MarksMagic     = marksMagic
+	GroupsMagic    = groupsMagic
+	InflightMagic  = inflightMagic
+	InventoryMagic = inventoryMagic
+	ChunkMagic     = chunkMagic
 )

@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -124,6 +125,15 @@ func (v *view) hasData() bool {
 	return false
 }
 
+func (v *view) hasLost() bool {
+	for b := v.b0; b < v.b1; b++ {
+		if v.state(b) == Lost {
+			return true
+		}
+	}
+	return false
+}
+
 func (v *view) allSums() []uint32 {
 	sums := make([]uint32, 0, v.b1-v.b0)
 	for b := v.b0; b < v.b1; b++ {
@@ -182,7 +192,7 @@ func (d *Disk) view(c *chunk, off, n uint32, dst []byte, s *scratch) (*view, err
 	own, came := v.whose(bad)
 	d.spoilt(c, own...)
 	d.inherited.Add(d.spoilt(c, came...))
-	return v, ashlar.E("read chunk", ashlar.Corrupt, c.key.String(), &Damage{Key: c.key, Regions: bad})
+	return v, ashlar.E("read chunk", ashlar.Corrupt, c.key.String(), &Damage{Key: c.key, Regions: bad, Records: v.hasLost()})
 }
 
 // whose tells damaged blocks of this disk from those that came so from another.
@@ -369,6 +379,47 @@ func (d *Disk) Sums(k Key) (states []byte, sums []uint32, err error) {
 	return states[:end], sums[:end], nil
 }
 
+// Digest returns a checksum of the states and checksums of a chunk's blocks, without reading
+// the data. Replicas with the same content have the same digest. whole is false if the header
+// or a record is damaged.
+func (d *Disk) Digest(k Key) (digest uint32, whole bool, err error) {
+	regs, err := d.allRecords(k)
+	if ashlar.KindOf(err) == ashlar.Corrupt {
+		return 0, false, nil
+	}
+	var b []byte
+	for i := range regs {
+		r := &regs[i]
+		if r.states&(r.states>>1)&0x55555555 != 0 { // a block is Lost
+			return 0, false, nil
+		}
+		if r.states == 0 {
+			continue
+		}
+		b = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(b[:0], uint32(i)), r.states)
+		for _, sum := range r.sums {
+			b = binary.LittleEndian.AppendUint32(b, sum)
+		}
+		digest = checksum.Update(digest, b)
+	}
+	return digest, err == nil, err
+}
+
+// Unrecorded returns the ranges of a chunk that have no region record. They read as holes, but
+// no checksum vouches for that.
+func (d *Disk) Unrecorded(k Key) (out []Region, err error) {
+	regs, err := d.allRecords(k)
+	if err != nil {
+		return nil, err
+	}
+	for i := range regionsMost {
+		if i >= len(regs) || regs[i].version == 0 {
+			out = addRegion(out, uint32(i)*ashlar.RegionSize, ashlar.RegionSize)
+		}
+	}
+	return out, nil
+}
+
 // allRecords returns the records of a chunk, none if it is not there.
 func (d *Disk) allRecords(k Key) ([]region, error) {
 	c, err := d.get(k)
@@ -405,6 +456,9 @@ const verifyStep = 1 << 20
 // Verify reads all data of a chunk, for scrubbing. It returns how many bytes
 // that were, and the blocks whose checksum differs or that can not be read.
 func (d *Disk) Verify(k Key) (n uint64, bad []Region, err error) {
+	if err := d.recheck(k); err != nil {
+		return 0, nil, err
+	}
 	c, err := d.get(k)
 	if err != nil {
 		return 0, nil, err

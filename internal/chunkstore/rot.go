@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const (
@@ -24,7 +25,7 @@ type rot struct {
 	known atomic.Int64 // of blocks, so that good reads of a good disk take no lock
 	mu    sync.Mutex
 	at    map[Key]map[uint32]struct{}
-	// hollow are chunks whose file was gone and made anew. Until Verify finds nothing
+	// hollow are chunks that lost their file or region records. Until Verify finds nothing
 	// wrong with one it counts as one damaged block, its header.
 	hollow map[Key]struct{}
 }
@@ -132,7 +133,7 @@ func (r *rot) sound(k Key, b0, b1 int) (mended uint64) {
 	return mended
 }
 
-// emptied notes that a chunk's file was made anew, of which nothing is known.
+// emptied notes that a chunk is hollow.
 func (r *rot) emptied(k Key) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -155,4 +156,16 @@ func (r *rot) filled(k Key) uint64 {
 		return 0
 	}
 	return r.gone(k)
+}
+
+// hollowIn returns the hollow chunks of a group.
+func (r *rot) hollowIn(g ashlar.PGID) (out []wire.ChunkKey) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for k := range r.hollow {
+		if k.Group == g {
+			out = append(out, k.inGroup())
+		}
+	}
+	return out
 }

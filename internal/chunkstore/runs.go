@@ -74,13 +74,10 @@ func (d *Disk) NextChunk(g ashlar.PGID, layer ashlar.LayerID, after uint32) (ind
 		return 0, false, err
 	}
 	for hidden := uint32(wire.HiddenNone); layer != 0; {
-		err = d.names(g, slotOf(layer), func(k Key) {
-			if k.Layer == layer && k.Index > after && k.Index < hidden && (!ok || k.Index < index) {
+		for _, k := range d.layerKeys(g, layer) {
+			if k.Index > after && k.Index < hidden && (!ok || k.Index < index) {
 				index, ok = k.Index, true
 			}
-		})
-		if err != nil {
-			return 0, false, ashlar.E("list chunks", ashlar.IO, d.dir, err)
 		}
 		e, _ := d.Stacked(g, layer)
 		layer, hidden = e.Parent, min(hidden, e.Hidden)

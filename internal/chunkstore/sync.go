@@ -225,25 +225,35 @@ func (d *Disk) syncOne(g ashlar.PGID, l ashlar.LayerID) error {
 	return run.err
 }
 
-// syncChunks syncs the files of chunks and then their directory.
+// syncChunks syncs the files of chunks and then their directory, and logs that in the inventory.
 func (d *Disk) syncChunks(g ashlar.PGID, l ashlar.LayerID, indexes map[uint32]struct{}) error {
-	if len(indexes) == 1 {
-		for i := range indexes {
-			if err := d.syncChunk(Key{g, l, i}); err != nil {
-				return err
-			}
-		}
-		return d.syncDir(g, slotOf(l))
+	keys := make([]Key, 0, len(indexes))
+	for i := range indexes {
+		keys = append(keys, Key{g, l, i})
+	}
+	if len(keys) == 0 {
+		return nil
+	}
+	if err := d.syncFiles(keys); err != nil {
+		return err
+	}
+	named := d.inventory.entries(keys)
+	if err := d.syncDir(g, slotOf(l)); err != nil {
+		return err
+	}
+	return d.inventory.syncedNames(named)
+}
+
+func (d *Disk) syncFiles(keys []Key) error {
+	if len(keys) == 1 {
+		return d.syncChunk(keys[0])
 	}
 	var eg errgroup.Group
 	eg.SetLimit(syncParallel)
-	for i := range indexes {
-		eg.Go(func() error { return d.syncChunk(Key{g, l, i}) })
+	for _, k := range keys {
+		eg.Go(func() error { return d.syncChunk(k) })
 	}
-	if err := eg.Wait(); err != nil || len(indexes) == 0 {
-		return err
-	}
-	return d.syncDir(g, slotOf(l))
+	return eg.Wait()
 }
 
 func (d *Disk) syncChunk(k Key) error {
@@ -260,7 +270,8 @@ func (d *Disk) syncChunk(k Key) error {
 	if c.headless { // its first write failed
 		d.unborn.Store(k, true)
 	}
-	f := c.f
+	f, entry := c.f, c.entry
+	bounds := d.inventory.unsyncedBounds(entry)
 	c.unbacked, c.fresh = nil, nil
 	c.wmu.Unlock()
 	if f == nil {
@@ -269,6 +280,7 @@ func (d *Disk) syncChunk(k Key) error {
 	if err := f.Sync(); err != nil {
 		return d.lose(err)
 	}
+	d.inventory.syncedFile(k, entry, bounds)
 	return nil
 }
 
@@ -276,7 +288,7 @@ func (d *Disk) syncChunk(k Key) error {
 // nothing to sync: it counts as damaged, and other members sync theirs.
 func (d *Disk) syncRaw(k Key) error {
 	f, err := d.fs.Open(d.chunkPath(k))
-	if errors.Is(err, fs.ErrNotExist) && d.missing(k) {
+	if errors.Is(err, fs.ErrNotExist) && d.Has(k) {
 		return nil
 	}
 	if err == nil {

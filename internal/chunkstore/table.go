@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"io"
@@ -32,10 +33,11 @@ type table struct {
 	mu sync.Mutex
 }
 
-// Where the name is.
+// Where the name is, and the number of the last frame that was written to the inventory.
 const (
-	tableNameOff = header.Size
-	tableNameEnd = tableNameOff + 16
+	tableNameOff  = header.Size
+	tableNameEnd  = tableNameOff + 16
+	tableFrameOff = tableNameEnd
 )
 
 // openTable finds the table that the disk had, or makes an empty one.
@@ -100,6 +102,22 @@ func (t *table) forget() {
 	if t.b != nil {
 		clear(t.b[tableNameOff:tableNameEnd])
 	}
+}
+
+// setInventoryFrame notes the number of the last frame that was written to the inventory.
+func (t *table) setInventoryFrame(number uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.b != nil {
+		binary.LittleEndian.PutUint32(t.b[tableFrameOff:], number)
+	}
+}
+
+// isAheadOf reports whether the table has seen a later frame of the inventory than this one. Then
+// the disk has lost writes, or was restored from a copy.
+func (t *table) isAheadOf(frame uint32) bool {
+	seen := binary.LittleEndian.Uint32(t.b[tableFrameOff:])
+	return seen != 0 && int32(seen-frame) > 0
 }
 
 // save leaves the table in the disk's file.

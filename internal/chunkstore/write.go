@@ -48,7 +48,9 @@ type Damage struct {
 	// Header says that the chunk's header is damaged, and so all of it, until
 	// RestoreHeader or an Import.
 	Header bool
-	Err    error // what was found, if more is known
+	// Records says that region records are lost, so that more blocks than these may be damaged.
+	Records bool
+	Err     error // what was found, if more is known
 }
 
 // Error implements error.

@@ -1,0 +1,224 @@
+package chunkstore
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// metaPage is a page of region records.
+type metaPage struct {
+	regions [perPage]region
+	// damaged says that records were unusable when the page was read. stale says that the
+	// file still has records that look valid, and are Lost here. chunk.wmu guards stale.
+	damaged, stale bool
+}
+
+func (c *chunk) regions() int { return int(c.hdr.size / ashlar.RegionSize) }
+
+func (c *chunk) pageCount() int {
+	p, _ := metaPageOf(c.regions() - 1)
+	return p + 1
+}
+
+// decodePage reads the records in a page of the file, and checks them against the bounds
+// that the inventory had before the page was read.
+func (d *Disk) decodePage(c *chunk, page int, b []byte, bounds []tally) *metaPage {
+	p := &metaPage{}
+	sound := p.decode(b, page, c.regions(), c.salt)
+	p.damaged = !p.enforce(boundOf(bounds, page), sound) || !sound
+	return p
+}
+
+// noteDamage counts a damaged page as one damaged block, however many blocks it describes.
+func (d *Disk) noteDamage(c *chunk, p *metaPage) {
+	if p.damaged {
+		d.spoilt(c, Region{headerBlock * block, block})
+		d.rot.emptied(c.key)
+	}
+}
+
+// encode fills b with the first records of a page that begins at region first.
+func (p *metaPage) encode(b []byte, salt uint32, first int) {
+	clear(b)
+	for i := range len(b) / recordSize {
+		if r := &p.regions[i]; r.version != 0 {
+			r.encode(b[i*recordSize:], salt, first+i)
+		}
+	}
+}
+
+// decode reads the records in a page of the file of a chunk with so many regions, and tells whether
+// all are sound.
+func (p *metaPage) decode(b []byte, page, regions int, salt uint32) (sound bool) {
+	first, n, at := pageRegions(page)
+	sound = true
+	for i := range min(n, regions-first) {
+		sound = p.regions[i].decode(b[at+i*recordSize:], salt, first+i) && sound
+	}
+	return sound
+}
+
+// page returns a page of records, reading it if it is not cached.
+func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
+	c.mu.RLock()
+	p := c.pages[page]
+	c.mu.RUnlock()
+	if p != nil {
+		return p, nil
+	}
+	bounds := d.inventory.about(c.key).bounds
+	b := make([]byte, pageSize)
+	if _, err := c.f.ReadAt(b, int64(page)*pageSize); err != nil && !errors.Is(err, io.EOF) {
+		first, n, _ := pageRegions(page)
+		d.spoilt(c, Region{uint32(first) * ashlar.RegionSize, block}) // it is one block of the disk
+		return nil, ashlar.E("read records of", ashlar.Corrupt, c.key.String(),
+			&Damage{Key: c.key, Regions: []Region{{uint32(first) * ashlar.RegionSize, uint32(n) * ashlar.RegionSize}}, Err: err})
+	}
+	p = d.decodePage(c, page, b, bounds)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// A writer may have read the page and changed it meanwhile: then what was
+	// read here is old, or torn.
+	if c.pages[page] == nil {
+		c.pages[page] = p
+		d.handles.pages.Add(1)
+		d.noteDamage(c, p)
+	}
+	return c.pages[page], nil
+}
+
+// hasRecords tells whether the records of regions [first, last] are cached.
+func (c *chunk) hasRecords(first, last int) bool {
+	lo, _ := metaPageOf(first)
+	hi, _ := metaPageOf(last)
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for p := lo; p <= hi; p++ {
+		if c.pages[p] == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// records copies the records of regions [first, last] to out.
+func (d *Disk) records(c *chunk, first, last int, out []region) ([]region, error) {
+	for r := first; r <= last; {
+		page, slot := metaPageOf(r)
+		p, err := d.page(c, page)
+		if err != nil {
+			return nil, err
+		}
+		n := perPage
+		if page == 0 {
+			n = firstPage
+		}
+		n = min(n-slot, last-r+1)
+		c.mu.RLock()
+		out = append(out, p.regions[slot:slot+n]...)
+		c.mu.RUnlock()
+		r += n
+	}
+	return out, nil
+}
+
+// everyRecord returns the records of all regions. It reads the pages at one go
+// and keeps none: most pages of a small file's chunk are a hole.
+func (d *Disk) everyRecord(c *chunk) ([]region, error) {
+	bounds := d.inventory.about(c.key).bounds
+	s := scratches.Get().(*scratch)
+	defer s.put()
+	b, err := readPages(c.f, s.bytes(c.pageCount()*pageSize))
+	if err != nil {
+		return d.records(c, 0, c.regions()-1, nil) // says which page it is
+	}
+	out := make([]region, c.regions())
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for page, p := range c.pages { // what was read may be torn by a writer, who keeps the page
+		if p == nil {
+			raw := b[page*pageSize : (page+1)*pageSize]
+			if boundOf(bounds, page).written != 0 || !bytes.Equal(raw, emptyPage[:]) {
+				p = d.decodePage(c, page, raw, bounds)
+				d.noteDamage(c, p)
+			}
+		}
+		if first, n, _ := pageRegions(page); p != nil {
+			copy(out[first:], p.regions[:n])
+		}
+	}
+	return out, nil
+}
+
+var emptyPage [pageSize]byte
+
+// pageRegions returns the first region of a page, how many fit, and where in
+// the page their records begin.
+func pageRegions(page int) (first, n, at int) {
+	if page == 0 {
+		return 0, firstPage, recordsOff
+	}
+	return firstPage + (page-1)*perPage, perPage, 0
+}
+
+// recheck closes a chunk whose file differs from the header and records in memory, so that the
+// next use finds the damage. Otherwise a scrub would miss damage to a chunk that stays open.
+func (d *Disk) recheck(k Key) error {
+	c := d.handles.acquireNow(k)
+	if c == nil {
+		return nil
+	}
+	defer d.handles.release(c)
+	c.wmu.Lock()
+	defer c.wmu.Unlock()
+	if c.state.Load() != opened || c.headless || d.matchesFile(c) {
+		return nil
+	}
+	if c.dirty { // as before every closing: handles.leave
+		if err := c.f.Flush(); err != nil {
+			return d.lose(err)
+		}
+	}
+	d.handles.evictIfSole(c)
+	return nil
+}
+
+// matchesFile reports whether the file with a chunk's name has its header and its cached records.
+// c.wmu must be held.
+func (d *Disk) matchesFile(c *chunk) bool {
+	f, err := d.fs.Open(d.chunkPath(c.key))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	c.mu.RLock()
+	pages := slices.Clone(c.pages)
+	c.mu.RUnlock()
+	b := make([]byte, pageSize)
+	for page, cached := range pages {
+		if cached == nil {
+			continue
+		}
+		clear(b)
+		if _, err := f.ReadAt(b, int64(page)*pageSize); err != nil && !errors.Is(err, io.EOF) {
+			return false
+		}
+		if page == 0 {
+			if _, err := decodeChunkHeader(b, d.id.cluster, ""); err != nil {
+				return false
+			}
+		}
+		var stored metaPage
+		stored.decode(b, page, c.regions(), c.salt)
+		for i, r := range cached.regions {
+			if r.states != allLost && r != stored.regions[i] {
+				return false
+			}
+		}
+	}
+	return true
+}

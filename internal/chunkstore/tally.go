@@ -1,0 +1,175 @@
+package chunkstore
+
+import (
+	"bytes"
+	"errors"
+	"io"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// tally summarizes one page of region records. Both fields only grow while the chunk exists, so
+// the tally of any earlier moment is a lower bound for the page.
+type tally struct {
+	written  uint32 // a bit for each record that is not blank
+	versions uint32 // sum of the records' versions, modulo 2^32
+}
+
+// shortfall returns how many writes of records t lacks to reach a bound.
+func (t tally) shortfall(bound tally) uint32 {
+	if n := bound.versions - t.versions; bound.written != 0 && int32(n) > 0 {
+		return n
+	}
+	return 0
+}
+
+// raised raises the bounds of the pages from first on, and returns all bounds.
+func raised(bounds []tally, first int, pages []tally) []tally {
+	for i, t := range pages {
+		if t.written == 0 {
+			continue
+		}
+		if n := first + i + 1 - len(bounds); n > 0 {
+			bounds = append(bounds, make([]tally, n)...)
+		}
+		b := &bounds[first+i]
+		*b = tally{written: b.written | t.written, versions: t.versions + t.shortfall(*b)}
+	}
+	return bounds
+}
+
+// boundOf returns the bound of a page.
+func boundOf(bounds []tally, page int) tally {
+	if page < len(bounds) {
+		return bounds[page]
+	}
+	return tally{}
+}
+
+func (p *metaPage) tally() (t tally) {
+	for i := range p.regions {
+		if v := p.regions[i].version; v != 0 {
+			t.written |= 1 << i
+			t.versions += v
+		}
+	}
+	return t
+}
+
+// enforce compares a page that was just read with its bound, and reports whether it meets it.
+// sound says that every record matched its checksum.
+//
+// A record with a wrong checksum explains a shortfall, and is Lost already. Otherwise a sector
+// was zeroed or is stale. The bound does not tell which records are old, so all become Lost.
+func (p *metaPage) enforce(bound tally, sound bool) bool {
+	found := p.tally()
+	if bound.written&^found.written != 0 || sound && found.shortfall(bound) > 0 {
+		p.stale = true
+		for i := range p.regions {
+			if r := &p.regions[i]; (bound.written|found.written)>>i&1 != 0 && r.states != allLost {
+				*r = lostRegion(max(1, r.version))
+			}
+		}
+	}
+	// The page must meet its bound once the lost records are written again.
+	for i := range p.regions {
+		if r := &p.regions[i]; r.states == allLost {
+			r.version += p.tally().shortfall(bound)
+			break
+		}
+	}
+	return !p.stale
+}
+
+// storeLost writes the stale pages among those of regions [first, end), with their records as
+// Lost. Later writes raise the page above its bound, and its old records must not become
+// valid then. c.wmu must be held.
+func (d *Disk) storeLost(c *chunk, first, end int) error {
+	lo, _ := metaPageOf(first)
+	hi, _ := metaPageOf(end - 1)
+	for page := lo; page <= hi; page++ {
+		p := c.pages[page]
+		if !p.stale {
+			continue
+		}
+		start, n, _ := pageRegions(page)
+		b := make([]byte, min(n, c.regions()-start)*recordSize)
+		p.encode(b, c.salt, start)
+		if _, err := c.f.WriteAt(b, recordOff(start)); err != nil {
+			return d.ioErr("write records of", c.key, err)
+		}
+		p.stale = false
+	}
+	return nil
+}
+
+// noteWritten raises the bounds of the pages that an edit has written. c.wmu must be held.
+func (d *Disk) noteWritten(e *edit) error {
+	lo, _ := metaPageOf(e.r0)
+	hi, _ := metaPageOf(e.r0 + len(e.regs) - 1)
+	var buf [2]tally
+	pages := buf[:0]
+	for page := lo; page <= hi; page++ {
+		pages = append(pages, e.c.pages[page].tally())
+	}
+	epoch := e.epoch
+	if e.repair {
+		epoch = 0
+	}
+	if d.inventory.wrote(e.c, lo, pages, epoch) {
+		return d.inventory.flush()
+	}
+	return nil
+}
+
+// survey takes the bounds of a chunk from its file. It is for chunks that were written by an
+// older release, or just before a crash. c.wmu must be held.
+func (d *Disk) survey(c *chunk) error {
+	size, err := c.f.Size()
+	if err != nil {
+		return err
+	}
+	s := scratches.Get().(*scratch)
+	defer s.put()
+	raw, err := readPages(c.f, s.bytes(c.pageCount()*pageSize))
+	if err != nil {
+		return err
+	}
+	clean := !d.unsynced.has(c.key) && !d.IsSuspect(c.key)
+	pages := make([]tally, c.pageCount())
+	for page := range pages {
+		var p metaPage
+		p.decode(raw[page*pageSize:], page, c.regions(), c.salt)
+		pages[page] = p.tally()
+		first, n, _ := pageRegions(page)
+		for i := range min(n, c.regions()-first) {
+			// Without a crash, data is never left under a blank record: the record was zeroed.
+			if at := c.at((first + i) * perRegion); clean && at < size && p.regions[i].version == 0 && c.hasDataAt(at) {
+				pages[page].written |= 1 << i
+			}
+		}
+	}
+	d.inventory.surveyed(c, pages, clean)
+	return nil
+}
+
+var emptyRegion [ashlar.RegionSize]byte
+
+// hasDataAt reports whether the region at an offset of the file holds anything but zeros.
+func (c *chunk) hasDataAt(at int64) bool {
+	s := scratches.Get().(*scratch)
+	defer s.put()
+	b := s.bytes(ashlar.RegionSize)
+	n, _ := c.f.ReadAt(b, at) // an unreadable region is no evidence of data
+	return !bytes.Equal(b[:n], emptyRegion[:n])
+}
+
+// readPages fills b from the start of a chunk's file, with zeros past its end.
+func readPages(f io.ReaderAt, b []byte) ([]byte, error) {
+	n, err := f.ReadAt(b, 0)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	clear(b[n:])
+	return b, nil
+}
