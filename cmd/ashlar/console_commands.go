@@ -89,7 +89,7 @@ var offers = map[string]offer{
 	"export add":              {grant: changes, flags: "to mount read-only squash uid gid any-port sec xprtsec"},
 	"export clients":          {grant: shows},
 	"export evict":            {grant: destroys},
-	"export import":           {grant: changes, flags: "map resolve"},
+	"export import":           {grant: changes, flags: "map resolve allow-nested"},
 	"export keytab list":      {grant: shows},
 	"export keytab remove":    {grant: destroys},
 	"export keytab set":       {grant: changes},

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"path"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +17,7 @@ import (
 
 func newExportImportCmd(g *global) *cobra.Command {
 	var places []string
-	var resolve bool
+	var resolve, allowNested bool
 	c := &cobra.Command{
 		Use: "import FILE", Short: "export what another NFS server did, by its /etc/exports",
 		Long: `Reads the exports(5) of a server and exports the same directories to the same clients,
@@ -29,20 +28,26 @@ taken over, or nothing. Options that mean nothing here are named.
 Clients are addresses and networks; with --resolve the name of a machine stands for the
 addresses that it has now. Netgroups and names with * are refused.
 
+An export includes all directories below it, also those that the old server hid because they
+were other file systems. The import therefore fails if clients of one export would reach a
+nested export that does not admit them. Use --map to put the nested directory elsewhere, or
+--allow-nested if those clients may reach it.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export import /etc/exports --map /srv/nfs=main:/nfs
   ashlar export import old-server.exports --map /home=homes:/ --map /srv=main:/srv`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return runExportImport(c.Context(), g, a[0], places, resolve)
+			return runExportImport(c.Context(), g, a[0], places, resolve, allowNested)
 		},
 	}
 	c.Flags().StringSliceVar(&places, "map", nil, "DIRECTORY=VOLUME:/PATH: where the files of a directory of that server are; may be repeated")
 	c.Flags().BoolVar(&resolve, "resolve", false, "look names of machines up, once, and export to their addresses")
+	c.Flags().BoolVar(&allowNested, "allow-nested", false, "let the clients of an export reach nested exports that do not admit them")
 	return c
 }
 
-func runExportImport(ctx context.Context, g *global, file string, places []string, resolve bool) error {
+func runExportImport(ctx context.Context, g *global, file string, places []string, resolve, allowNested bool) error {
 	var resolver exportfs.Resolver
 	if resolve {
 		resolver = func(name string) ([]netip.Addr, error) { return net.DefaultResolver.LookupNetIP(ctx, "ip", name) }
@@ -54,7 +59,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 	var errs []error
 	all, dirs := []client.Export{}, []remote{}
 	for _, e := range entries {
-		r, err := g.place(e.Path, places)
+		r, err := g.place("", e.Path, places)
 		if err != nil {
 			errs = append(errs, err)
 			continue
@@ -70,6 +75,17 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 			errs = append(errs, exportable(ctx, f, r))
 		}
 		if err := errors.Join(errs...); err != nil {
+			return err
+		}
+		existing, _, err := client.ReadExports(ctx, f.c)
+		if err != nil {
+			return err
+		}
+		notes, err := exportfs.CheckOverlaps(entries, all, existing, allowNested)
+		for _, n := range notes {
+			fmt.Fprintln(g.Err, n)
+		}
+		if err != nil {
 			return err
 		}
 		if err := client.AddExports(ctx, f.c, all...); err != nil {
@@ -100,31 +116,4 @@ func (g *global) readExports(file string, resolve exportfs.Resolver) ([]exportfs
 		fmt.Fprintln(g.Err, n)
 	}
 	return entries, err
-}
-
-// place finds where a directory of another server is: by the longest of the places that leads to it, or on
-// a mounted volume.
-func (g *global) place(dir string, places []string) (r remote, err error) {
-	best := ""
-	for _, p := range places {
-		from, to, ok := strings.Cut(p, "=")
-		at, isRemote := parseRemote(to)
-		if !ok || !path.IsAbs(from) || !isRemote {
-			return r, usagef("--map %q: want DIRECTORY=VOLUME:/PATH", p)
-		}
-		from = path.Clean(from)
-		rest, below := strings.CutPrefix(dir, strings.TrimSuffix(from, "/"))
-		if below && (rest == "" || rest[0] == '/') && len(from) > len(best) {
-			best = from
-			r, _ = parseRemote(at.volume + ":" + path.Join("/", at.name, rest))
-		}
-	}
-	if best != "" {
-		return r, nil
-	}
-	text, err := g.locate(dir, "give --map "+dir+"=VOLUME:/PATH")
-	if err != nil {
-		return r, err
-	}
-	return needRemote(text)
 }

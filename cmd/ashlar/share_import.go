@@ -22,8 +22,15 @@ place of shares of those names. The files have to be in a volume already: a dire
 not on a mounted one is found by --map. All shares are taken over, or none. The cluster gets
 the server's netbios name and workgroup, unless it has joined a domain.
 
-What is left out is named: [homes], printers, and parameters that a share can not have
-("ashlar share add --help"). A share with "posix locking = no" gets durable handles.
+The import fails if a share would admit more than the old server did: if the file has a
+parameter or module that may restrict access and that a share cannot have ("ashlar share add
+--help"), or an unknown parameter. The error says what to do with each line. [homes], printers
+and harmless parameters are left out and listed.
+
+The path of a share with the module glusterfs or ceph is in a volume of that system. Map each
+such volume by its name: --map staff:/=main:/staff.
+
+A share with "posix locking = no" gets durable handles.
 Passwords are not in that file: see "ashlar smb user add".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -84,7 +91,7 @@ func runShareImport(ctx context.Context, g *global, file string, places []string
 func (g *global) placeShares(entries []smbconf.Entry, places []string) (all []client.Share, dirs []remote, _ error) {
 	var lost, wrong []error
 	for _, e := range entries {
-		r, err := g.place(e.Dir, places)
+		r, err := g.place(e.Volume, e.Dir, places)
 		if err != nil {
 			lost = append(lost, err)
 			continue
@@ -98,7 +105,35 @@ func (g *global) placeShares(entries []smbconf.Entry, places []string) (all []cl
 	if len(lost) > 0 {
 		return nil, nil, hintf(exitError{exitUsage, errors.Join(lost...)}, "copy the files into a volume, and say where: --map /srv=main:/srv")
 	}
-	return all, dirs, errors.Join(wrong...)
+	if len(wrong) > 0 {
+		return nil, nil, errors.Join(wrong...)
+	}
+	return all, dirs, g.checkSharesStayApart(entries, all)
+}
+
+// checkSharesStayApart fails if a share would show files of another share that it did not show on the old server.
+// placed has the share of each entry.
+func (g *global) checkSharesStayApart(entries []smbconf.Entry, placed []client.Share) error {
+	for i, outer := range entries {
+		for k, inner := range entries {
+			sameVolume := outer.Volume == inner.Volume && outer.Cluster == inner.Cluster
+			_, was := cutDir(inner.Dir, outer.Dir)
+			rest, is := cutDir(placed[k].Path, placed[i].Path)
+			switch {
+			case !is || placed[i].Volume != placed[k].Volume || sameVolume && was:
+			case sameVolume && rest == "": // only two --map flags with one destination do this
+				fmt.Fprintf(g.Err, "line %d: by --map, [%s] shows the same directory as [%s]\n", outer.Line, outer.Share.Name, inner.Share.Name)
+			default:
+				from := inner.Dir
+				if inner.Volume != "" {
+					from = inner.Volume + ":" + from
+				}
+				return usagef("[%s] would show the files of [%s] at %s, which it did not on the old server: give them separate directories with --map %s=VOLUME:/PATH",
+					outer.Share.Name, inner.Share.Name, placed[k].Source(), from)
+			}
+		}
+	}
+	return nil
 }
 
 // importServer gives the cluster the names that a file has.

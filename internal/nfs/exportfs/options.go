@@ -23,6 +23,9 @@ var idle = map[string][]string{
 	"volumes have numbers of their own":                {"fsid", "uuid", "reexport"},
 }
 
+// takeValues are the options that may have the form NAME=VALUE.
+var takeValues = []string{"anonuid", "anongid", "sec", "xprtsec", "fsid", "uuid", "reexport", "mountpoint", "mp"}
+
 // terms is what options have said so far. To squash root and to squash all are two things, in whichever order they
 // are said.
 type terms struct {
@@ -72,14 +75,20 @@ func (p *parser) options(line int, dir, list string, t *terms) {
 		p.option(line, dir, o, t)
 	}
 	r := t.rule("")
-	if slices.ContainsFunc(earlier, func(e client.ExportRule) bool { return e.ReadOnly != r.ReadOnly || e.Squash != r.Squash }) {
+	if slices.ContainsFunc(earlier, func(e client.ExportRule) bool {
+		return e.ReadOnly != r.ReadOnly || e.Squash != r.Squash || e.AnyPort != r.AnyPort
+	}) {
 		p.fail(line, "%s: flavors have options of their own: give all the same, or leave some out", list)
 	}
 }
 
 // option applies one option.
 func (p *parser) option(line int, dir, o string, t *terms) {
-	name, value, _ := strings.Cut(o, "=")
+	name, value, hasValue := strings.Cut(o, "=")
+	if hasValue && !slices.Contains(takeValues, name) { // such as rw=HOST of other systems, which is a restriction
+		p.fail(line, "option %q is not there", o)
+		return
+	}
 	id := func(to *uint32) {
 		n, err := strconv.ParseInt(value, 10, 64) // -2 is nobody, too
 		if err != nil || n < -1<<31 || n >= 1<<32 {

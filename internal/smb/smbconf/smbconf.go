@@ -1,5 +1,5 @@
-// Package smbconf reads the smb.conf(5) of a server, as people keep it, and says what of it is not
-// taken over. It knows of no cluster.
+// Package smbconf reads the smb.conf(5) of a server, as people keep it, and reports what cannot be
+// imported. It refuses a file whose shares would admit more than the server did. It knows of no cluster.
 package smbconf
 
 import (
@@ -10,6 +10,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -25,36 +26,16 @@ type File struct {
 
 // Entry is a share of the server.
 type Entry struct {
-	Line  int
-	Dir   string       // on the server
-	Share client.Share // without Volume and Path, and not checked
+	Line int
+	Dir  string // on the server, or in Volume
+	// Volume is the GlusterFS or CephFS volume that has Dir, and Cluster says how Samba reached it. Both are
+	// empty for a directory of the server itself.
+	Volume, Cluster string
+	Share           client.Share // without Volume and Path, and not checked
 }
 
 // fileMax is the longest file that is read, in bytes.
 const fileMax = 1 << 20
-
-// known has the keys of the parameters that are looked at.
-var known = func() map[string]bool {
-	m := map[string]bool{}
-	for _, name := range append(client.ShareOptions(),
-		"netbios name", "workgroup", "map to guest", "path", "comment", "read only", "guest ok", "browseable", "valid users", "available", "-valid",
-		"printable", "posix locking", "durable handles", "dont descend", "preexec close", "root preexec close", "msdfs proxy",
-		"server signing") {
-		m[keyOf(name)] = true
-	}
-	return m
-}()
-
-// reasons say why parameters are not taken over, by how their keys begin.
-var reasons = []struct{ keys, why string }{
-	{"clustering ctdb privatedir lockdir statedir cachedir piddir fileid: kernel easupport storedos", "gateways see to that"},
-	{"idmap winbind realm security serverrole passdb", "users come by `ashlar smb user add` or `ashlar smb join`"},
-	{"logfile logging maxlogsize syslog", "gateways keep Samba's log"},
-	{"cups print loadprinters", "there are no printers"},
-	{"interfaces bindinterfaces", "clients come by floating addresses: `ashlar address add`"},
-	{"vfsobjects", "all shares have the modules for access control lists, streams, Macs and previous versions, and no others"},
-	{"shadow:", "previous versions come by `ashlar snapshot schedule add`"},
-}
 
 // remark is something to say of a line.
 type remark struct {
@@ -67,6 +48,7 @@ type parser struct {
 	sections    []*section
 	byName      map[string]*section
 	notes, errs []remark
+	malformed   []int // lines that are neither a section nor a parameter
 }
 
 func (p *parser) note(line int, format string, a ...any) {
@@ -109,26 +91,17 @@ func Read(r io.Reader) (f File, err error) {
 			f.Entries = append(f.Entries, p.entry(s))
 		}
 	}
+	if len(p.sections) > 0 { // otherwise this is no smb.conf at all
+		for _, line := range p.malformed {
+			p.fail(line, "want [SECTION] or NAME = VALUE; a comment begins with # or ;")
+		}
+	}
 	f.Notes = byLine(p.notes)
 	var errs []error
 	for _, text := range byLine(p.errs) {
 		errs = append(errs, ashlar.E("", ashlar.Invalid, "", errors.New(text)))
 	}
 	return f, errors.Join(errs...)
-}
-
-// passOver notes a parameter that is not looked at.
-func (p *parser) passOver(in *section, v parameter) {
-	key, why := keyOf(v.name), "a share can not have it"
-	if in == p.global {
-		why = "if it is needed, put it in smb-extra.conf on each gateway"
-	}
-	for _, r := range reasons {
-		if slices.ContainsFunc(strings.Fields(r.keys), func(k string) bool { return strings.HasPrefix(key, k) }) {
-			why = r.why
-		}
-	}
-	p.note(v.line, "%s is left out: %s", v.name, why)
 }
 
 func (p *parser) serverName(key string) string {
@@ -165,6 +138,7 @@ func (p *parser) leftOut(s *section) string {
 	case name == "printers" || name == "print$" || p.flag(s, "printable", false):
 		return "there are no printers"
 	case name == "ipc$":
+		p.checkIPC(s)
 		return "Samba has it by itself"
 	case !p.flag(s, "available", true) || !p.flag(s, "-valid", true):
 		return "it is not available"
@@ -194,29 +168,28 @@ func (p *parser) entry(s *section) Entry {
 			e.Share.Options[name] = v.value
 		}
 	}
-	p.access(s, &e.Share)
+	for _, params := range []map[string]parameter{s.inherited, s.own} {
+		for key := range params {
+			if v := s.get(key); imported.has(key) && !utf8.ValidString(v.value) {
+				p.fail(v.line, "%s is not in UTF-8: convert the file, for example with `iconv -f ISO-8859-1 -t UTF-8`", v.name)
+			}
+		}
+	}
+	e.Volume, e.Cluster = p.volume(s)
+	p.checkAccess(s, &e.Share)
 	return e
 }
 
-// access looks for ways in which a share would let in more than the server did.
-func (p *parser) access(s *section, share *client.Share) {
-	for _, key := range []string{"dontdescend", "preexecclose", "rootpreexecclose"} {
-		if v := s.get(key); v.value != "" && (key == "dontdescend" || p.flag(s, key, false)) {
-			p.fail(v.line, "%s keeps clients out, and a share can not have it: remove the line if they may come in", v.name)
+// volume finds the GlusterFS or CephFS volume that Samba reached without mounting it.
+func (p *parser) volume(s *section) (name, cluster string) {
+	value := func(key string) string { return unquoted(cmp.Or(s.get(key).value, p.global.get(key).value)) }
+	for _, module := range modules(s.get("vfsobjects")) {
+		switch module {
+		case "glusterfs":
+			return cmp.Or(strings.ReplaceAll(value("glusterfs:volume"), "%S", s.name), s.name), value("glusterfs:volfile_server")
+		case "ceph", "ceph_new":
+			return cmp.Or(value(module+":filesystem"), "cephfs"), value(module + ":config_file")
 		}
 	}
-	// In [global] these hold for connections, whatever a share says.
-	for _, key := range []string{"hostsallow", "hostsdeny", "serversmbencrypt"} {
-		all := p.global.get(key)
-		binds := key != "serversmbencrypt" || bare(all.value) == "required" || bare(all.value) == "mandatory"
-		if binds && all.value != "" && !strings.EqualFold(all.value, s.get(key).value) {
-			p.fail(all.line, "%s holds for [%s] besides its own: say in each share what holds for it, and remove this line", all.name, s.name)
-		}
-	}
-	if v := p.global.get("serversigning"); bare(v.value) == "mandatory" || bare(v.value) == "required" || bare(v.value) == "forced" {
-		p.fail(v.line, "%s keeps clients out, and a share can not have it: move the line to smb-extra.conf on each gateway", v.name)
-	}
-	if how := bare(p.global.get("maptoguest").value); share.Guest && len(share.Users) == 0 && how != "baduser" && how != "badpassword" {
-		p.note(s.line, "[%s] lets guests in, and here everybody who gives an unknown name is one", s.name)
-	}
+	return "", ""
 }

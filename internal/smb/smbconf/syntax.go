@@ -37,6 +37,8 @@ var synonyms = map[string]string{
 	"allowhosts": "hostsallow", "denyhosts": "hostsdeny", "browsable": "browseable", "casesignames": "casesensitive",
 	"createmode": "createmask", "directorymode": "directorymask", "directory": "path", "group": "forcegroup",
 	"public": "guestok", "onlyguest": "guestonly", "printok": "printable", "smbencrypt": "serversmbencrypt", "vfsobject": "vfsobjects",
+	"exec": "preexec", "root": "rootdirectory", "rootdir": "rootdirectory", "default": "defaultservice", "preload": "autoservices",
+	"minprotocol": "serverminprotocol", "maxprotocol": "servermaxprotocol", "protocol": "servermaxprotocol",
 	"writeable": "readonly", "writable": "readonly", "writeok": "readonly", // the other way round: see flag
 }
 
@@ -59,7 +61,7 @@ func keyOf(name string) string {
 // decode returns the text of a file, whatever editor saved it.
 func decode(b []byte) (string, error) {
 	b, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n", "\x1a", "").Replace(string(b)), err
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n", "\x1a", "", "\ufeff", "").Replace(string(b)), err
 }
 
 // lines yields the lines that mean something, by their numbers. As in Samba's lib/util/tini.c, only whole
@@ -89,6 +91,9 @@ func lines(text string) iter.Seq2[int, string] {
 // lineMax is the longest line with those that continue it, in bytes.
 const lineMax = 16 << 10
 
+// parametersMax bounds the parameters of a section that are kept, which later sections may copy.
+const parametersMax = 300
+
 // read cuts a text into sections.
 func (p *parser) read(text string) {
 	in := p.global
@@ -97,7 +102,7 @@ func (p *parser) read(text string) {
 			p.fail(n, "a line has at most %d bytes", lineMax)
 			return
 		}
-		if rest, ok := strings.CutPrefix(line, "["); ok {
+		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "["); ok {
 			name, _, closed := strings.Cut(rest, "]")
 			if !closed {
 				p.fail(n, "a ] is missing")
@@ -109,7 +114,7 @@ func (p *parser) read(text string) {
 		} else if name, value, ok := strings.Cut(line, "="); ok && name != "" {
 			p.set(in, parameter{n, squeeze(name), squeeze(value)})
 		} else {
-			p.note(n, "it is neither [SECTION] nor NAME = VALUE, and is passed over")
+			p.malformed = append(p.malformed, n)
 		}
 	}
 }
@@ -129,6 +134,7 @@ func (p *parser) begin(line int, name string) *section {
 
 func (p *parser) set(in *section, v parameter) {
 	switch key := keyOf(v.name); {
+	case v.value == "" && (key == "include" || key == "configfile" || key == "copy"): // as `testparm -v` prints them
 	case key == "include" || key == "configfile" || key == "configbackend" && bare(v.value) != "file":
 		p.fail(v.line, "%s = %s: put what that has in the place of this line (`net conf list` prints the registry)", v.name, v.value)
 	case key == "copy":
@@ -139,10 +145,15 @@ func (p *parser) set(in *section, v parameter) {
 		}
 		in.inherited = maps.Clone(from.inherited)
 		maps.Copy(in.inherited, from.own)
-	case known[key]:
-		in.own[key] = v
+	case whyHarmless(key) != "":
+		p.note(v.line, "%s is left out: %s", v.name, whyHarmless(key))
+	case len(in.own)+len(in.inherited) > parametersMax:
+		p.fail(in.line, "a section has at most %d parameters", parametersMax)
 	default:
-		p.passOver(in, v)
+		if key == "serversmbencrypt" && nameList("required, mandatory, force, forced, enforced").has(bare(v.value)) {
+			v.value = "required"
+		}
+		in.own[key] = v
 	}
 }
 
