@@ -1,13 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/diskimage"
 	"github.com/ashlarfs/ashlar/internal/vfs"
 )
 
@@ -29,25 +31,16 @@ const rawName = ".ashlar-raw"
 // all of it is there.
 const halfName = ".ashlar-half"
 
-// pipe is standard input or output, for changes. Whole copies are verified and go on
-// where they were broken off, which needs a file.
+// pipe is standard input or output.
 const pipe = "-"
 
-// checkFile refuses a pipe.
-func checkFile(name, instead string) error {
-	if name != pipe {
-		return nil
-	}
-	return hintf(usagef("the copy is verified, which needs a file and not a pipe"), "%s", instead)
-}
-
-// checkFormat refuses formats that are not known, and qcow2 without qemu-img.
-func checkFormat(format string) error {
+// checkExportFormat refuses formats that are not known, and qcow2 without qemu-img.
+func checkExportFormat(format string) error {
 	switch format {
 	case "raw", "diff":
 		return nil
 	case "qcow2":
-		if _, err := exec.LookPath("qemu-img"); err != nil {
+		if !diskimage.CanConvert() {
 			return hintf(usagef("qcow2 needs qemu-img, which is not here"), "install qemu-utils (Debian) or qemu-img (RHEL), or use --format raw")
 		}
 		return nil
@@ -55,23 +48,12 @@ func checkFormat(format string) error {
 	return usagef("--format %q: want raw, qcow2 or diff", format)
 }
 
-// convert has qemu-img convert a file. The other one is there after a power loss, too,
-// and nobody else's to read.
-func convert(ctx context.Context, fromFormat, from, toFormat, to string) error {
-	f, err := os.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	out, err := exec.CommandContext(ctx, "qemu-img", "convert", "-f", fromFormat, "-O", toFormat, from, to).CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("qemu-img convert: %w: %s", err, strings.TrimSpace(string(out)))
-	} else {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return errors.Join(err, os.Remove(to)) // half of it is good for nothing
-	}
-	return nil
+// convert has qemu-img convert a file, with a progress bar.
+func convert(ctx context.Context, g *global, fromFormat, from, toFormat, to string) error {
+	b := newBar(g, "converting", 100, false)
+	err := diskimage.Convert(ctx, fromFormat, from, toFormat, to, func(percent uint64) { b.set(percent, 100) })
+	b.done(err)
+	return err
 }
 
 // publish gives a file that is whole its name, which nothing else has got meanwhile.
@@ -95,8 +77,8 @@ func publish(file string) error {
 }
 
 // convertExport makes a file of its raw copy, which is kept until all of it is there.
-func convertExport(ctx context.Context, raw, format, file string) error {
-	if err := convert(ctx, "raw", raw, format, file+halfName); err != nil {
+func convertExport(ctx context.Context, g *global, raw, format, file string) error {
+	if err := convert(ctx, g, "raw", raw, format, file+halfName); err != nil {
 		return err
 	}
 	if err := publish(file); err != nil {
@@ -166,7 +148,7 @@ It is imported where that snapshot is. FILE may be - then, for standard output.
 			if since != "" && !c.Flags().Changed("format") {
 				format = "diff"
 			}
-			if err := checkFormat(format); err != nil {
+			if err := checkExportFormat(format); err != nil {
 				return err
 			}
 			if (format == "diff") != (since != "") {
@@ -178,8 +160,9 @@ It is imported where that snapshot is. FILE may be - then, for standard output.
 			if format == "diff" {
 				return exportDiff(c.Context(), g, since, a[0], a[1])
 			}
-			if err := checkFile(a[1], "`ashlar nbd serve IMAGE --read-only --socket S`, and nbdcopy 'nbd+unix:///IMAGE?socket=S' - writes to a pipe"); err != nil {
-				return err
+			if a[1] == pipe {
+				return hintf(usagef("the copy is verified, which needs a file and not a pipe"),
+					"`ashlar nbd serve IMAGE --read-only --socket S`, and nbdcopy 'nbd+unix:///IMAGE?socket=S' - writes to a pipe")
 			}
 			return runImageExport(c.Context(), g, format, a[0], a[1], overwrite)
 		},
@@ -232,7 +215,7 @@ func exportFile(ctx context.Context, g *global, format, name, file string) error
 	case err != nil:
 		return errors.Join(err, removeEmpty(half))
 	case raw != half:
-		return convertExport(ctx, raw, format, file)
+		return convertExport(ctx, g, raw, format, file)
 	}
 	if err := publish(file); err != nil {
 		return err
@@ -286,62 +269,69 @@ func newImageImportCmd(g *global) *cobra.Command {
 	var block uint32
 	c := &cobra.Command{
 		Use: "import FILE IMAGE", Short: "make an image of a file",
-		Long: `Makes an image with the content of a file or block device. Holes take no room.
-What was written is read again and compared by checksum. If the copy is broken off,
-the same command goes on with it: FILE` + transferState + ` notes what is done. Where
-that can not be made, as on a read-only disk, the copy has to begin anew.
+		Long: `Creates an image from a file, a block device, or standard input (-). Holes take no
+space. The image is read back and compared by checksum. It is called IMAGE.incoming
+until it is complete. Do not write to FILE during the import.
 
-Nobody may write to FILE until all of it is copied. qcow2 takes room for a raw copy
-beside FILE meanwhile. A file that was exported with
---since (format diff) is imported into an image that has the older snapshot and was
-not written to after it; that goes on, too, if it is broken off and given again.
+The format is detected. Files compressed with gzip, xz, zstd or bzip2 are decompressed.
+qcow2, qcow, qed, vmdk, vhdx, vhd and vdi are converted, which needs qemu-img.
+Archives, and images that refer to other files, are refused with the command to run.
+--format raw imports any bytes unchanged: use it for a disk that a guest has written.
 
-The image has its name when all of it is there; until then it is IMAGE.incoming.
+Decompressing and converting need space for the disk's data next to FILE. For a pipe, a
+device or a read-only directory that space is in TMPDIR, or in /var/tmp.
+
+To continue an interrupted import, run the same command again: FILE` + transferState + `
+records the progress. An import from a pipe or a read-only directory must start over.
+
+A file that was exported with --since (--format diff) is imported into an image that has
+the older snapshot and has not been written to since. That can be continued, too.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image import debian.raw disk1
-  ashlar image import debian.qcow2 fast/disk1 --format qcow2
+  ashlar image import debian.qcow2 fast/disk1
+  curl -fsS https://example.com/disk.raw.xz | ashlar image import - disk1
   ashlar image import tuesday.diff copy/disk1 --format diff`,
 		Args: args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error {
 			return runImageImport(c.Context(), g, format, block, a[0], a[1])
 		},
 	}
-	c.Flags().StringVar(&format, "format", "raw", "raw, qcow2 or diff")
+	c.Flags().StringVar(&format, "format", "auto", "auto, raw, diff, or the format that FILE must have, such as qcow2")
 	c.Flags().Uint32Var(&block, "block-size", 512, "size of a logical block in bytes, 512 or 4096")
 	return c
 }
 
 func runImageImport(ctx context.Context, g *global, format string, block uint32, file, name string) error {
-	if err := checkFormat(format); err != nil {
-		return err
-	}
 	if format == "diff" {
 		return importDiff(ctx, g, file, name)
 	}
-	if err := checkFile(file, "`ashlar image create IMAGE --size SIZE`, `ashlar nbd serve IMAGE --socket S`, and nbdcopy - 'nbd+unix:///IMAGE?socket=S' reads from a pipe"); err != nil {
+	if format != "auto" && format != "raw" && !slices.Contains(diskimage.Containers, format) {
+		return usagef("--format %q: want auto, raw, diff, %s", format, strings.Join(diskimage.Containers, ", "))
+	}
+	// Decompressing and converting take long, so a wrong name has to fail first.
+	if err := g.images(ctx, func(cl *client.Client) error { return checkImageAbsent(ctx, cl, name) }); err != nil {
 		return err
 	}
-	raw := file
-	if format != "raw" {
-		raw += rawName
-		l, err := lockConverted(raw)
-		if err != nil {
-			return err
-		}
-		defer l.Close()
-		if !converted(file, raw) {
-			if err := convert(ctx, format, file, "raw", raw); err != nil {
-				return err
-			}
-		}
-	}
-	err := g.images(ctx, func(cl *client.Client) error { return importRaw(ctx, g, cl, block, raw, name) })
-	if err == nil && raw != file {
-		err = os.Remove(raw)
-	}
+	source := &importSource{g: g, file: file, format: format}
+	raw, err := source.prepare(ctx)
 	if err == nil {
-		g.sayf("%s is in image %s", file, name)
+		err = g.images(ctx, func(cl *client.Client) error { return importRaw(ctx, g, cl, block, raw, name) })
+	}
+	if cleanErr := source.cleanUp(); err != nil || cleanErr != nil {
+		return cmp.Or(err, cleanErr)
+	}
+	g.sayf("%s is in image %s", file, name)
+	return nil
+}
+
+func checkImageAbsent(ctx context.Context, cl *client.Client, name string) error {
+	_, err := cl.Image(ctx, name)
+	switch {
+	case err == nil:
+		return ashlar.E("import", ashlar.Exist, name, nil)
+	case errors.Is(err, ashlar.NotExist):
+		return nil
 	}
 	return err
 }
@@ -387,10 +377,7 @@ func copyIn(ctx context.Context, g *global, cl *client.Client, block uint32, fil
 		return nil, err
 	}
 	n := (uint64(total) + uint64(block) - 1) / uint64(max(block, 1)) * uint64(block)
-	if _, err := cl.Image(ctx, name); !errors.Is(err, ashlar.NotExist) {
-		if err == nil {
-			err = ashlar.E("import", ashlar.Exist, name, nil)
-		}
+	if err := checkImageAbsent(ctx, cl, name); err != nil {
 		return nil, err
 	}
 	state := stateBeside(file)

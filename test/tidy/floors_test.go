@@ -38,6 +38,7 @@ var places = map[string]place{
 	"internal/vfs":         {1, shared},
 	"internal/clock":       {1, shared},
 	"internal/program":     {1, shared},
+	"internal/diskimage":   {1, shared},
 	"internal/checksum":    {1, shared},
 	"internal/localread":   {1, shared},
 	"internal/config":      {1, shared},

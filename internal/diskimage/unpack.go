@@ -1,0 +1,143 @@
+package diskimage
+
+import (
+	"bufio"
+	"bytes"
+	"compress/bzip2"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+	"github.com/ulikunitz/xz"
+)
+
+const (
+	// layersMax is how many times a file may have been compressed.
+	layersMax = 4
+	// holeSize is the size of the runs of zeros that become holes.
+	holeSize = 64 << 10
+	// zstdWindowMax is the window of `zstd --long=31`.
+	zstdWindowMax = 2 << 30
+)
+
+// Stream is the content of a file that may be compressed.
+type Stream struct {
+	io.Reader
+	// Format is that of the content, as far as its beginning tells.
+	Format Format
+	zstd   []*zstd.Decoder
+}
+
+// Unpack returns what remains of a file when all compression is removed. The caller must close it.
+func Unpack(r io.Reader) (*Stream, error) {
+	s := new(Stream)
+	for range layersMax + 1 {
+		buffered := bufio.NewReaderSize(r, holeSize)
+		head, err := buffered.Peek(headSize)
+		if err != nil && err != io.EOF { //nolint:errorlint // only io.EOF itself is a clean end
+			s.Close()
+			return nil, err
+		}
+		if s.Reader, s.Format = buffered, detectHead(head); s.Format.Kind != Compressed {
+			return s, nil
+		}
+		if r, err = s.decompress(buffered); err != nil {
+			s.Close()
+			return nil, decompressionError(s.Format.Name, err)
+		}
+		r = decompressor{r, s.Format.Name}
+	}
+	s.Close()
+	return nil, fmt.Errorf("the file is compressed more than %d times", layersMax)
+}
+
+func (s *Stream) decompress(r io.Reader) (io.Reader, error) {
+	switch s.Format.Name {
+	case "gzip":
+		return gzip.NewReader(r)
+	case "xz":
+		return xz.NewReader(bufio.NewReader(&xzFooterCheck{r: r}))
+	case "bzip2":
+		return bzip2.NewReader(r), nil
+	}
+	d, err := zstd.NewReader(r, zstd.WithDecoderMaxWindow(zstdWindowMax), zstd.WithDecoderConcurrency(1))
+	if err == nil {
+		s.zstd = append(s.zstd, d)
+	}
+	return d, err
+}
+
+// xzFooterCheck fails at the end of a file that lacks the footer of an xz stream. The decoder alone accepts a
+// file that is truncated between two blocks.
+type xzFooterCheck struct {
+	r    io.Reader
+	last [2]byte // the last bytes so far that are not zero: zeros may pad a stream
+}
+
+// Read implements io.Reader.
+func (c *xzFooterCheck) Read(p []byte) (int, error) {
+	n, err := c.r.Read(p)
+	data := bytes.TrimRight(p[:n], "\x00")
+	for _, b := range data[max(0, len(data)-len(c.last)):] {
+		c.last = [2]byte{c.last[1], b}
+	}
+	if errors.Is(err, io.EOF) && string(c.last[:]) != "YZ" {
+		err = errors.New("the footer is missing")
+	}
+	return n, err
+}
+
+// Close releases the decoders.
+func (s *Stream) Close() {
+	for _, d := range s.zstd {
+		d.Close()
+	}
+}
+
+// decompressor names the format in errors. That also keeps a truncated file from looking like a short read.
+type decompressor struct {
+	r      io.Reader
+	format string
+}
+
+// Read implements io.Reader.
+func (d decompressor) Read(p []byte) (int, error) {
+	n, err := d.r.Read(p)
+	if err != nil && err != io.EOF { //nolint:errorlint // only io.EOF itself is a clean end
+		err = decompressionError(d.format, err)
+	}
+	return n, err
+}
+
+func decompressionError(format string, err error) error {
+	return fmt.Errorf("cannot decompress %s data, which may be incomplete or damaged: %w", format, err)
+}
+
+// WriteSparse copies a stream to a new private file with holes for zeros, and syncs the file.
+func WriteSparse(ctx context.Context, name string, r io.Reader) (err error) {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	var block bytes.Buffer
+	zeros := make([]byte, holeSize)
+	for offset := int64(0); ctx.Err() == nil; offset += holeSize {
+		block.Reset()
+		n, err := block.ReadFrom(io.LimitReader(r, holeSize))
+		if err == nil && !bytes.Equal(block.Bytes(), zeros[:n]) {
+			_, err = f.WriteAt(block.Bytes(), offset)
+		}
+		if err != nil {
+			return err
+		}
+		if n < holeSize {
+			return errors.Join(f.Truncate(offset+n), f.Sync())
+		}
+	}
+	return ctx.Err()
+}
