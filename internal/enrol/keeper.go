@@ -8,16 +8,12 @@ package enrol
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -28,42 +24,6 @@ const retryEvery = 500 * time.Millisecond
 // Leader is whoever leads the masters.
 type Leader interface {
 	Call(ctx context.Context, req, reply wire.Message) error
-}
-
-// Open returns the ring of a node, with what its file has if that is there.
-func Open(file string, cluster ashlar.ClusterID, name string, secret []byte) (*trust.Ring, error) {
-	ring := trust.NewRing(secret, nil)
-	text, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return ring, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	c, t, err := trust.Parse(text)
-	if err != nil {
-		return nil, ashlar.E("read", ashlar.Corrupt, file, err)
-	}
-	if !c.OfCluster(cluster) {
-		return nil, ashlar.E("read", ashlar.WrongCluster, file, nil)
-	}
-	ring.SetTrust(t)
-	if c.Holder.Name == name { // a node that was renamed needs another
-		ring.SetCredential(c)
-	}
-	return ring, nil
-}
-
-// Save writes a node's file.
-func Save(file string, c *trust.Credential, t *wire.Trust) error {
-	text, err := c.Text(t)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		return err
-	}
-	return config.WriteFile(file, text, 0o600)
 }
 
 // KeeperConfig says whose ring is kept, and where.
@@ -91,7 +51,11 @@ type Keeper struct {
 
 // NewKeeper returns a keeper of a ring as Open returned it.
 func NewKeeper(c KeeperConfig) *Keeper {
-	return &Keeper{conf: c, look: make(chan struct{}, 1), saved: c.Ring.Credential(), savedTrust: c.Ring.Trust()}
+	k := &Keeper{conf: c, look: make(chan struct{}, 1)}
+	if mirrored(c.File) { // otherwise the first renewal rewrites both files
+		k.saved, k.savedTrust = c.Ring.Credential(), c.Ring.Trust()
+	}
+	return k
 }
 
 // Look has the keeper see whether the certificate still names all hosts.

@@ -59,7 +59,7 @@ func TestANodeKeepsOrRegainsItsCertificate(t *testing.T) {
 	ours.sh("ashlar node token | ashlar node join --config etc/ashlar.toml -json - | grep '\"name\"'")
 
 	ours.stop(syscall.SIGTERM)
-	ours.fails("echo damaged >data/trust; ashlar serve --config etc/ashlar.toml", "only master remove the file")
+	ours.fails("echo damaged | tee data/trust >data/trust.mirror; ashlar serve --config etc/ashlar.toml", "only master remove the file")
 	ours.sh("rm data/trust")
 	ours.start()
 	ours.serves()
