@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -182,6 +183,10 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 		FS: fsys, Dir: c.Path, Cluster: cfg.Cluster, BootID: cfg.BootID, Reserve: cmp.Or(c.Reserve, cfg.Reserve),
 		Handles: cfg.Handles, Clock: d.s.clk, Logger: d.s.log, Labels: c.Labels, OnFail: d.onFail,
 	})
+	if errors.Is(err, ashlar.Corrupt) {
+		return nil, fmt.Errorf("%w; other disks take over its replicas. When `ashlar status` shows full redundancy, "+
+			"run `ashlar disk remove` for it, empty %s, remove its line from %s and restart the node", err, c.Path, d.s.known.name)
+	}
 	if err != nil {
 		return nil, err
 	}

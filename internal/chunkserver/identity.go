@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"log/slog"
 	"path"
 
 	"github.com/ashlarfs/ashlar"
@@ -36,8 +37,9 @@ type identity struct {
 }
 
 // openIdentity locks the data directory and reads its identity, making one if
-// there is none.
-func openIdentity(fsys vfs.FS, dir string, cluster ashlar.ClusterID) (*identity, error) {
+// there is none or it is damaged. The masters accept a new identity once the old
+// process is known to be down, and they recognize the disks by their own UUIDs.
+func openIdentity(fsys vfs.FS, dir string, cluster ashlar.ClusterID, log *slog.Logger) (*identity, error) {
 	if err := vfs.MakeDir(fsys, dir); err != nil {
 		return nil, err
 	}
@@ -49,7 +51,12 @@ func openIdentity(fsys vfs.FS, dir string, cluster ashlar.ClusterID) (*identity,
 		return nil, err
 	}
 	id := &identity{lock: lock}
-	if err := errors.Join(id.load(fsys, dir, cluster), fsys.SyncDir(dir)); err != nil {
+	err = id.load(fsys, dir, cluster)
+	if errors.Is(err, ashlar.Corrupt) {
+		log.Warn("the chunkserver's identity file is damaged: a new identity replaces it", "err", err)
+		err = id.create(fsys, dir, cluster)
+	}
+	if err := errors.Join(err, fsys.SyncDir(dir)); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return id, nil

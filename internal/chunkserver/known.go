@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"path"
@@ -42,9 +43,13 @@ type known struct {
 
 	mu    sync.Mutex        // held while the file is written
 	disks map[string]string // UUIDs by path
+	// damage is why the file could not be parsed. Then any directory may have had a line, so
+	// none is formatted, and the file is left as it is until the awaited directories are open.
+	damage  error
+	awaited map[string]bool
 }
 
-func openKnown(fsys vfs.FS, dir string) (*known, error) {
+func openKnown(fsys vfs.FS, dir string, disks []DiskConfig) (*known, error) {
 	k := &known{fs: fsys, name: path.Join(dir, knownName), disks: map[string]string{}}
 	f, err := fsys.Open(k.name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -53,21 +58,18 @@ func openKnown(fsys vfs.FS, dir string) (*known, error) {
 	if err != nil {
 		return nil, err
 	}
-	size, err := f.Size()
-	if size > knownMax {
-		err = ashlar.E("read list of disks", ashlar.Invalid, k.name, fmt.Errorf("%d bytes, want at most %d", size, knownMax))
-	}
-	var b []byte
-	if err == nil {
-		b = make([]byte, size)
-		_, err = f.ReadAt(b, 0)
-	}
-	if err := errors.Join(eofIsNil(err), f.Close()); err != nil {
+	b, err := io.ReadAll(io.NewSectionReader(f, 0, knownMax))
+	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
-	k.disks, err = parseKnown(string(b))
-	if err != nil {
-		return nil, ashlar.E("read list of disks", ashlar.Invalid, k.name, err)
+	listed, err := parseKnown(string(b))
+	if err == nil {
+		k.disks = listed
+		return k, nil
+	}
+	k.damage, k.awaited = ashlar.E("read list of disks", ashlar.Corrupt, k.name, err), map[string]bool{}
+	for _, d := range disks {
+		k.awaited[d.Path] = true
 	}
 	return k, nil
 }
@@ -85,7 +87,7 @@ func parseKnown(text string) (map[string]string, error) {
 		uuid, quoted, _ := strings.Cut(line, " ")
 		p, err := strconv.Unquote(strings.TrimSpace(quoted))
 		if err != nil || p == "" || uuid == "" {
-			return nil, fmt.Errorf("line %d: %q: want a UUID and a path in double quotes", n, line)
+			return nil, fmt.Errorf("line %d: %.100q: want a UUID and a path in double quotes", n, line)
 		}
 		out[p] = uuid
 	}
@@ -101,6 +103,10 @@ func (k *known) note(dir string, d *chunkstore.Disk) error {
 		return nil
 	}
 	k.disks[dir] = uuid
+	if delete(k.awaited, dir); len(k.awaited) > 0 {
+		return nil
+	}
+	k.damage = nil
 	text := knownIntro
 	for _, p := range slices.Sorted(maps.Keys(k.disks)) {
 		text += fmt.Sprintf("%s %q\n", k.disks[p], p)
@@ -112,8 +118,13 @@ func (k *known) note(dir string, d *chunkstore.Disk) error {
 // has none.
 func (k *known) missing(dir string) error {
 	k.mu.Lock()
-	uuid := k.disks[dir]
+	uuid, damage := k.disks[dir], k.damage
 	k.mu.Unlock()
+	if damage != nil {
+		return ashlar.E("open disk", ashlar.NotExist, dir, fmt.Errorf(
+			"the directory is empty, and its disk may not be mounted; mount it, or, to begin a new disk there, correct or remove %s and restart the node: %v",
+			k.name, damage))
+	}
 	if uuid == "" {
 		return nil
 	}

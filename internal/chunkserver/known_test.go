@@ -2,6 +2,7 @@ package chunkserver
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"strings"
 	"sync/atomic"
@@ -111,7 +112,7 @@ func TestTheListOfDisksIsReadAsItWasWritten(t *testing.T) {
 	if err := vfs.MakeDir(fs, "node"); err != nil {
 		t.Fatal(err)
 	}
-	k, err := openKnown(fs, "node")
+	k, err := openKnown(fs, "node", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +124,7 @@ func TestTheListOfDisksIsReadAsItWasWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	again, err := openKnown(fs, "node")
+	again, err := openKnown(fs, "node", nil)
 	if err != nil || !maps.Equal(again.disks, k.disks) || len(again.disks) != 3 {
 		t.Errorf("read %v (%v), wrote %v", again.disks, err, k.disks)
 	}
@@ -170,4 +171,39 @@ func TestADiskThatWasMadeReadOnlyIsLeftOut(t *testing.T) {
 		l := n.cs.life.Load()
 		return l != nil && len(l.present) == 1
 	})
+}
+
+func TestDamageInTheDataDirectoryDoesNotStopAChunkserver(t *testing.T) {
+	for _, name := range []string{"node/chunkserver", "node/disks"} {
+		c := newTestbed(t, 1)
+		n := c.nodes[0]
+		n.stop()
+		if err := vfs.ReplaceFile(n.fs, name, make([]byte, identitySize)); err != nil {
+			t.Fatal(err)
+		}
+		n.start()
+		if err := n.cs.disks[0].failed(); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		if k, err := openKnown(n.fs, "node", nil); err != nil || k.damage != nil || len(k.disks) != 1 {
+			t.Errorf("%s: the list of disks is %+v, %v", name, k, err)
+		}
+	}
+}
+
+// The damaged line may be that of a disk which is not mounted.
+func TestNoDiskIsFormattedWhileTheListOfDisksIsDamaged(t *testing.T) {
+	c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "second"}} })
+	n := c.nodes[0]
+	n.stop()
+	if err := errors.Join(n.fs.Rename("second", "away"), vfs.ReplaceFile(n.fs, "node/disks", make([]byte, 512))); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		n.start()
+		n.stop()
+		if _, err := n.fs.Stat("second"); err == nil {
+			t.Fatal("a disk was made where none is mounted")
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
@@ -29,5 +30,8 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (uuid wire.
 		return uuid, of, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("%d bytes, want %d", len(b), identitySize))
 	}
 	copy(uuid[:], b[header.Size:])
+	if uuid == (wire.UUID{}) {
+		return uuid, of, ashlar.E("read", ashlar.Corrupt, name, errors.New("its UUID is all zeros"))
+	}
 	return uuid, h.Cluster, nil
 }

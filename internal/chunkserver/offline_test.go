@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"log/slog"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -15,7 +16,7 @@ func TestAnIdentityOnceMadeStays(t *testing.T) {
 	for seed := range crashtest.Seeds(t, 4) {
 		var made wire.UUID
 		fs := crashtest.New(vfs.NewMem(), seed, func(clone *vfs.Mem, at string) {
-			id, err := openIdentity(clone, "/data/cs", testCluster)
+			id, err := openIdentity(clone, "/data/cs", testCluster, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Errorf("%s: %v", at, err)
 				return
@@ -26,7 +27,7 @@ func TestAnIdentityOnceMadeStays(t *testing.T) {
 			_ = id.lock.Close()
 		})
 		for range 2 {
-			id, err := openIdentity(fs, "/data/cs", testCluster)
+			id, err := openIdentity(fs, "/data/cs", testCluster, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -40,7 +41,7 @@ func TestAnIdentityOnceMadeStays(t *testing.T) {
 
 func FuzzReadIdentityFile(f *testing.F) {
 	m := vfs.NewMem()
-	id, err := openIdentity(m, "/d", ashlar.ClusterID{1})
+	id, err := openIdentity(m, "/d", ashlar.ClusterID{1}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		f.Fatal(err)
 	}

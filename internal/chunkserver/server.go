@@ -173,13 +173,16 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if len(c.Disks) == 0 || len(c.Disks) > wire.DisksMax {
 		return nil, ashlar.E("start chunkserver", ashlar.Invalid, c.Name, fmt.Errorf("%d disks: want 1 to %d", len(c.Disks), wire.DisksMax))
 	}
-	id, err := openIdentity(c.FS, c.DataDir, c.Cluster)
+	id, err := openIdentity(c.FS, c.DataDir, c.Cluster, c.Logger)
 	if err != nil {
 		return nil, err
 	}
-	known, err := openKnown(c.FS, c.DataDir)
+	known, err := openKnown(c.FS, c.DataDir, c.Disks)
 	if err != nil {
 		return nil, errors.Join(err, id.lock.Close())
+	}
+	if known.damage != nil {
+		c.Logger.Warn("the list of disks is damaged: it is rewritten when all disks are open", "err", known.damage)
 	}
 	s := &Server{cfg: c, clk: c.Clock, log: c.Logger, id: id, known: known, joins: make(chan struct{}, 1), budget: newBudget(c.Clock, c.Budget)}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
