@@ -199,6 +199,9 @@ func TestADiskThatDoesNotOpenIsLeftOutAndTriedAgain(t *testing.T) {
 	c.mustWrite(1, 5, 0, 0, want)
 	n := c.nodes[1]
 	n.kill()
+	if err := n.fs.Remove("disk/disk.mirror"); err != nil { // or it would replace the damaged file
+		t.Fatal(err)
+	}
 	flip := func() {
 		f, err := n.fs.Open("disk/disk")
 		if err != nil {

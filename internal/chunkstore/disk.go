@@ -427,7 +427,7 @@ func (d *Disk) Close() error {
 	saved := false
 	if err == nil {
 		d.inflight.close()
-		err = d.table.save(d.fs, d.dir)
+		err = d.table.save(d.fs, d.dir, d.id.owner)
 		saved = err == nil
 		if isNoSpace(err) {
 			err = nil // it stays in memory

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -168,7 +167,7 @@ func (s *groups) apply(e groupEntry) {
 func (d *Disk) openGroups() error {
 	s := newGroups(d.clk)
 	d.groups = s
-	s.j = newJournal(d.fs, path.Join(d.dir, groupsName), groupsHeader(d.id.cluster), d.lose)
+	s.j = d.mirroredJournal(groupsName, groupsHeader(d.id.cluster), mirrorSynced)
 	bodies, damaged, err := s.j.read()
 	if err != nil && (!errors.Is(err, fs.ErrNotExist) || d.id.owner > 1 && d.hasChunks()) {
 		return fmt.Errorf("group records: %w", err)

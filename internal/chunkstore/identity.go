@@ -34,6 +34,7 @@ import (
 const (
 	identityVersion = 2
 	identitySize    = 128
+	identityMax     = 64 << 10 // of any version
 	identityName    = "disk"
 	lockName        = "lock"
 	chunksName      = "chunks"
@@ -90,8 +91,16 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (identity, 
 	return id, nil
 }
 
+// write replaces the identity file and then its mirror. Without free space it removes the mirror.
 func (id *identity) write(fsys vfs.FS, dir string) error {
-	return vfs.ReplaceFile(fsys, path.Join(dir, identityName), id.encode())
+	name, b := path.Join(dir, identityName), id.encode()
+	if err := vfs.ReplaceFile(fsys, name, b); err != nil {
+		return err
+	}
+	if err := vfs.ReplaceFile(fsys, name+MirrorSuffix, b); !isNoSpace(err) {
+		return err
+	}
+	return removeMirror(fsys, name+MirrorSuffix)
 }
 
 // Format makes dir a disk of a cluster, with a new UUID. It refuses, with
@@ -100,7 +109,7 @@ func Format(fsys vfs.FS, dir string, cluster ashlar.ClusterID) error {
 	if cluster.IsZero() {
 		return ashlar.E("format disk", ashlar.Invalid, dir, errors.New("no cluster id"))
 	}
-	for _, name := range []string{identityName, chunksName} {
+	for _, name := range []string{identityName, identityName + MirrorSuffix, chunksName} {
 		if _, err := fsys.Stat(path.Join(dir, name)); err == nil {
 			return ashlar.E("format disk", ashlar.Exist, dir, fmt.Errorf("it has %q already", name))
 		} else if !errors.Is(err, fs.ErrNotExist) {
@@ -123,6 +132,9 @@ func Format(fsys vfs.FS, dir string, cluster ashlar.ClusterID) error {
 // Formatted tells whether dir is a disk, of whatever cluster.
 func Formatted(fsys vfs.FS, dir string) (bool, error) {
 	_, err := fsys.Stat(path.Join(dir, identityName))
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err = fsys.Stat(path.Join(dir, identityName+MirrorSuffix))
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -167,19 +179,36 @@ func claim(c *Config) (identity, io.Closer, error) {
 	return id, lock, nil
 }
 
+// readIdentity reads the identity file, or its mirror if the file is missing, damaged or older.
 func readIdentity(c *Config) (identity, error) {
-	name := path.Join(c.Dir, identityName)
-	f, err := c.FS.Open(name)
+	id, err := readIdentityFile(c, identityName)
+	second, secondErr := readIdentityFile(c, identityName+MirrorSuffix)
+	var restore bool
+	switch kind := ashlar.KindOf(err); {
+	case secondErr != nil, kind == ashlar.Version, kind == ashlar.WrongCluster:
+	case err != nil:
+		restore = true
+	case second.uuid != id.uuid: // one of them was written to the wrong disk
+		b, _ := readWhole(c.FS, path.Join(c.Dir, groupsName), journalMax) // without it the main file wins
+		s, _ := decodeStamp(b)
+		restore = s.disk == second.uuid
+	default:
+		restore = second.owner > id.owner || second.owner == id.owner && second.life.N > id.life.N
+	}
+	if !restore {
+		return id, err
+	}
+	c.Logger.Warn("the disk's identity file is damaged or out of date: it is restored from its mirror", "disk", c.Dir, "err", err)
+	return second, nil
+}
+
+func readIdentityFile(c *Config, name string) (identity, error) {
+	name = path.Join(c.Dir, name)
+	b, err := readWhole(c.FS, name, identityMax)
 	if err != nil {
 		return identity{}, err
 	}
-	defer f.Close()
-	b := make([]byte, identitySize)
-	n, err := f.ReadAt(b, 0)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return identity{}, err
-	}
-	return decodeIdentity(b[:n], c.Cluster, name)
+	return decodeIdentity(b, c.Cluster, name)
 }
 
 // FormatUUID writes a disk's UUID as 8-4-4-4-12 hexadecimal digits.

@@ -22,6 +22,7 @@ import (
 //	 64  nonce        u32, random
 //	 68  born         u32, how many frames the file was made with
 //	 72  crc          u32, CRC-32C of bytes 64-71
+//	 80  stamp        36 bytes, see mirror.go
 //	512  frames       each: length u32, crc u32, nonce u32, number u32,
 //	                  records, zeros up to a multiple of 8
 //	     zeros
@@ -55,6 +56,7 @@ type journal struct {
 	path    string
 	head    header.Header
 	fail    func(error) error
+	mirror  *mirror // nil for none
 	mu      sync.Mutex
 	idle    *sync.Cond // signalled when flushing ends
 	f       vfs.File
@@ -77,23 +79,42 @@ func newJournal(fsys vfs.FS, name string, head header.Header, fail func(error) e
 // read returns the bodies in the file; damaged tells that acknowledged ones
 // are missing. A file that does not exist is fs.ErrNotExist.
 func (j *journal) read() (bodies [][]byte, damaged bool, err error) {
-	f, err := j.fs.Open(j.path)
+	f := j.readFile(j.path)
+	if j.mirror != nil {
+		f = j.mirror.choose(j.path, f, j.readFile(j.mirror.path))
+	}
+	return f.bodies, f.damaged, f.err
+}
+
+func (j *journal) readFile(name string) (f journalFile) {
+	b, err := readWhole(j.fs, name, journalMax)
 	if err != nil {
-		return nil, false, err
+		return journalFile{err: err}
+	}
+	f.bodies, f.damaged, f.err = decodeJournal(b, j.head, name)
+	f.stamp, _ = decodeStamp(b) // decodeJournal has checked it
+	return f
+}
+
+// readWhole reads a file of at most limit bytes.
+func readWhole(fsys vfs.FS, name string, limit int64) ([]byte, error) {
+	f, err := fsys.Open(name)
+	if err != nil {
+		return nil, err
 	}
 	defer f.Close()
 	size, err := f.Size()
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	if size > journalMax {
-		return nil, false, ashlar.E("read", ashlar.Corrupt, j.path, fmt.Errorf("%d bytes, limit %d", size, journalMax))
+	if size > limit {
+		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("%d bytes, limit %d", size, limit))
 	}
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, 0); err != nil && !(errors.Is(err, io.EOF) && n == len(b)) {
-		return nil, false, err
+		return nil, err
 	}
-	return decodeJournal(b, j.head, j.path)
+	return b, nil
 }
 
 func decodeJournal(b []byte, want header.Header, name string) (bodies [][]byte, damaged bool, err error) {
@@ -102,6 +123,9 @@ func decodeJournal(b []byte, want header.Header, name string) (bodies [][]byte, 
 	}
 	if len(b) < journalStart || checksum.Of(b[64:72]) != binary.LittleEndian.Uint32(b[72:]) {
 		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("no nonce"))
+	}
+	if _, ok := decodeStamp(b); !ok {
+		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("the checksum of its stamp differs"))
 	}
 	nonce, born := binary.LittleEndian.Uint32(b[64:]), binary.LittleEndian.Uint32(b[68:])
 	last, at := uint32(0), journalStart
@@ -230,6 +254,9 @@ func (j *journal) flush() {
 	if err == nil {
 		err = f.Sync()
 	}
+	if err == nil {
+		err = j.mirror.append(b, off)
+	}
 	if err != nil {
 		err = j.fail(err)
 	}
@@ -271,6 +298,10 @@ func (j *journal) rewrite(bodies [][]byte) error {
 		b, bodies = appendFrame(b, bodies, binary.LittleEndian.Uint32(nonce[:]), number, frameTarget)
 	}
 	sealJournal(b, binary.LittleEndian.Uint32(nonce[:]), number)
+	if m := j.mirror; m != nil {
+		m.stamp.rewrite++
+		m.stamp.encode(b)
+	}
 	f, err := vfs.Replace(j.fs, j.path, b, journalPrealloc)
 	if err != nil && isNoSpace(err) && j.f != nil {
 		return ashlar.E("rewrite log", ashlar.NoSpace, j.path, err)
@@ -284,6 +315,10 @@ func (j *journal) rewrite(bodies [][]byte) error {
 		j.f.Close() // replaced and unlinked: nothing in it matters
 	}
 	j.f, j.off, j.number = f, int64(len(b)), number
+	if err := j.mirror.replace(j.fs, b); err != nil {
+		j.err = j.fail(err)
+		return j.err
+	}
 	j.pending, j.durable, j.ticket = nil, j.ticket, j.ticket+1
 	j.idle.Broadcast()
 	return nil
@@ -305,7 +340,7 @@ func (j *journal) close() error {
 	if j.f == nil {
 		return nil
 	}
-	err := j.f.Close()
+	err := errors.Join(j.f.Close(), j.mirror.close())
 	j.f = nil
 	if j.err == nil {
 		j.err = fs.ErrClosed

@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"math"
-	"path"
 	"slices"
 	"sync"
 
@@ -207,13 +206,13 @@ func (d *Disk) openMarks(boot string) error {
 	}
 	m := &marks{d: d, chunks: map[Key]uint64{}, grains: map[ashlar.LayerID]*grainMark{}, suspects: map[ashlar.PGID]map[Key]bool{}}
 	d.marks = m
-	m.j = newJournal(d.fs, path.Join(d.dir, marksName), header.Header{Magic: marksMagic, Version: journalVersion, Cluster: d.id.cluster}, d.lose)
+	m.j = d.mirroredJournal(marksName, header.Header{Magic: marksMagic, Version: journalVersion, Cluster: d.id.cluster}, mirrorUnsynced)
 	var loaded *loadedMarks
 	bodies, damaged, err := m.j.read()
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && d.id.owner == 1:
 		loaded = &loadedMarks{}
-	case errors.Is(err, fs.ErrNotExist), ashlar.KindOf(err) == ashlar.Corrupt:
+	case damaged, errors.Is(err, fs.ErrNotExist), ashlar.KindOf(err) == ashlar.Corrupt:
 		damaged = true
 		d.log.Warn("dirty marks are missing or damaged: every chunk counts as dirty", slog.Any("err", err))
 		fallthrough
@@ -225,7 +224,7 @@ func (d *Disk) openMarks(boot string) error {
 	default:
 		return err
 	}
-	remembered := d.remembers(loaded, memory)
+	remembered := !damaged && d.remembers(loaded, memory) // lost marks may have named suspects
 	now, err := d.memory(boot, d.table.name()) // another disk of the file system may have been told instead
 	if err != nil {
 		return err

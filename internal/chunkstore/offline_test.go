@@ -32,7 +32,7 @@ func diskFiles(t testing.TB) (files map[string][]byte, chunk []byte) {
 	must(d.Write(Key{1, 9, 2}, w))
 	_, err = d.Inflight().Begin(1, 7, 1, &wire.Inflight{Session: 5, Seq: 6, Layer: 9, Gen: 1, Len: 10})
 	must(err)
-	must(d.table.save(m, "/d"))
+	must(d.table.save(m, "/d", d.id.owner))
 	must(d.Abandon())
 	files = map[string][]byte{}
 	read := func(name string) []byte {

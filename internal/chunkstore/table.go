@@ -5,12 +5,12 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"io"
 	"io/fs"
 	"path"
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/checksum"
 	"github.com/ashlarfs/ashlar/internal/vfs"
 	"github.com/ashlarfs/ashlar/internal/vfs/header"
 )
@@ -40,6 +40,14 @@ const (
 	tableFrameOff = tableNameEnd
 )
 
+// The file also has the number of the opening that saved it (u64), and a CRC-32C of all other
+// bytes. In memory these are zeros.
+const (
+	tableOpeningOff = 128
+	tableSumOff     = tableOpeningOff + 8
+	tableSumEnd     = tableSumOff + 4
+)
+
 // openTable finds the table that the disk had, or makes an empty one.
 func (d *Disk) openTable() error {
 	r, err := d.fs.Region(path.Join(d.dir, inflightName+"-"+FormatUUID(d.id.uuid)), inflightSize)
@@ -50,13 +58,18 @@ func (d *Disk) openTable() error {
 		d.log.Warn("no memory outlives this process: if it is killed, the disk is compared with others before it serves. Give the node a tmpfs at /dev/shm", "err", err)
 	}
 	d.table = &table{region: r, b: r.Bytes()}
-	left, err := readInflight(d.fs, d.dir)
-	if err != nil {
+	left, err := readWhole(d.fs, path.Join(d.dir, inflightName), inflightSize)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil && ashlar.KindOf(err) != ashlar.Corrupt:
 		return err
-	}
-	if left != nil { // it is newer than what is in memory
-		copy(d.table.b, left)
+	case savedBy(left, d.id.owner-1): // it is newer than what is in memory
+		d.table.restore(left)
 		d.table.saved = d.table.name() != ""
+	case d.table.name() == "":
+		d.log.Warn("the table of writes in flight is damaged or out of date: the disk is treated as after a power loss", "file", inflightName)
+		d.table.restore(left)
+		d.table.forget()
 	}
 	want := header.Header{Magic: inflightMagic, Version: inflightVersion, Cluster: d.id.cluster}
 	_, err = header.Decode(d.table.b, want, inflightName)
@@ -70,20 +83,25 @@ func (d *Disk) openTable() error {
 	return nil
 }
 
-// readInflight returns what is in the file "inflight", nil if there is none.
-func readInflight(fsys vfs.FS, dir string) ([]byte, error) {
-	f, err := fsys.Open(path.Join(dir, inflightName))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+// savedBy reports whether b is the undamaged table that an opening of the disk saved. Older
+// releases saved no checksum, so only the size of their table can be checked.
+func savedBy(b []byte, opening uint64) bool {
+	if len(b) != inflightSize {
+		return false
 	}
-	if err != nil {
-		return nil, err
-	}
-	b := make([]byte, inflightSize)
-	if _, err := f.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
-		return nil, errors.Join(err, f.Close())
-	}
-	return b, f.Close()
+	return isZero(b[tableOpeningOff:tableSumEnd]) ||
+		binary.LittleEndian.Uint64(b[tableOpeningOff:]) == opening && binary.LittleEndian.Uint32(b[tableSumOff:]) == tableSum(b)
+}
+
+// tableSum is the checksum of a table, without the field that holds it.
+func tableSum(b []byte) uint32 {
+	return checksum.Update(checksum.Of(b[:tableSumOff]), b[tableSumEnd:])
+}
+
+// restore replaces the table by the content of its file.
+func (t *table) restore(saved []byte) {
+	clear(t.b[copy(t.b, saved):])
+	clear(t.b[tableOpeningOff:tableSumEnd])
 }
 
 // name returns the name of the table, "" if it has none.
@@ -121,10 +139,12 @@ func (t *table) isAheadOf(frame uint32) bool {
 }
 
 // save leaves the table in the disk's file.
-func (t *table) save(fsys vfs.FS, dir string) error {
+func (t *table) save(fsys vfs.FS, dir string, opening uint64) error {
 	t.mu.Lock()
 	b := bytes.Clone(t.b)
 	t.mu.Unlock()
+	binary.LittleEndian.PutUint64(b[tableOpeningOff:], opening)
+	binary.LittleEndian.PutUint32(b[tableSumOff:], tableSum(b))
 	return vfs.ReplaceFile(fsys, path.Join(dir, inflightName), b)
 }
 

@@ -107,7 +107,7 @@ func TestTheTableOfAnEarlierReleaseIsReadOnce(t *testing.T) {
 	d := memDisk(t, m)
 	note(t, d)
 	d.table.forget()
-	must(t, d.table.save(m, "/d"))
+	must(t, vfs.ReplaceFile(m, "/d/inflight", d.table.b))
 	d.marks.memory = "b" // as it named the time
 	must(t, d.marks.compact())
 	must(t, d.Abandon())
@@ -167,5 +167,25 @@ func TestADiskThatFailedIsNotBelievedByTheNextProcess(t *testing.T) {
 		b := make([]byte, block)
 		_, _, err := d.Read(k, 0, block, b)
 		t.Errorf("a chunk whose sync failed is served: %q, %v", bytes.TrimRight(b, "\x00"), err)
+	}
+}
+
+// A table that silently lacks a result would let a retried write take effect twice. I-7.
+func TestASavedTableThatLostAResultIsNotTrusted(t *testing.T) {
+	m := vfs.NewMem()
+	must(t, memDisk(t, m).Close())
+	previous := contentOf(t, m, "/d/inflight")
+	d := openIn(t, m, "/d")
+	note(t, d)
+	must(t, d.Close())
+	now := contentOf(t, m, "/d/inflight")
+	zeroed := bytes.Clone(now)
+	clear(zeroed[slotsOff:][:512])
+	for what, b := range map[string][]byte{"zeroed slots": zeroed, "truncated": now[:slotsOff], "stale": previous} {
+		d := openIn(t, withContent(t, m, "/d/inflight", b), "/d")
+		if !d.BootChanged() {
+			t.Errorf("%s: the table is trusted", what)
+		}
+		must(t, d.Close())
 	}
 }

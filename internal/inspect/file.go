@@ -54,7 +54,7 @@ var kinds = []kind{
 // expected is what a file with a name must be.
 func expected(name string) string {
 	base := path.Base(name)
-	switch base {
+	switch strings.TrimSuffix(base, chunkstore.MirrorSuffix) {
 	case chunkstore.IdentityName:
 		return "disk identity"
 	case chunkstore.MarksName:
