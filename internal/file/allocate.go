@@ -101,6 +101,7 @@ func (h *Handle) changes(ctx context.Context, off, n uint64, keep bool) error {
 // zero makes what there is of a range in the object zeros, and reports whether it found data.
 // io must be held.
 func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error) {
+	defer i.changingInPlace()()
 	err = i.withObject(ctx, off, n, false, func(ref *Ref) error {
 		for at, end := off, off+n; at < end; {
 			// What is a hole already stays one, and takes no chunk.
@@ -115,7 +116,7 @@ func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error)
 			if err != nil {
 				return err
 			}
-			if err := i.announce(ctx, ref); err != nil {
+			if err := i.announce(ctx, ref, start); err != nil {
 				return err
 			}
 			if err := i.fs.o.Data.Zero(ctx, ref, start, stop-start); err != nil {
@@ -277,6 +278,7 @@ func (h *Handle) useBoth(ctx context.Context, src *Handle, mode ashlar.LeaseMode
 // copyRange copies through the servers, and what can not be had that way
 // through here. io must be held.
 func (i *inode) copyRange(ctx context.Context, src *inode, srcOff, off, n uint64) error {
+	defer i.changingInPlace()()
 	err := i.changeObject(ctx, off, n, true, func(to *Ref) error {
 		src.mu.Lock()
 		from := src.known.ref // as it is now: it may have grown with to

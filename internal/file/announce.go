@@ -17,18 +17,21 @@ import (
 // changeObject is withObject for a change of the data.
 func (i *inode) changeObject(ctx context.Context, off, n uint64, grow bool, f func(*Ref) error) error {
 	return i.withObject(ctx, off, n, grow, func(ref *Ref) error {
-		if err := i.announce(ctx, ref); err != nil {
+		if err := i.announce(ctx, ref, off); err != nil {
 			return err
 		}
 		return f(ref)
 	})
 }
 
-// announce raises the file's version, unless this client has done so under its present lease. ctx
-// must end with the session that holds the lease.
-func (i *inode) announce(ctx context.Context, ref *Ref) error {
-	for pause := background.PauseMin; !i.fs.Announced(i.id); {
-		if err := i.announceOnce(ctx, ref); !errors.Is(err, ashlar.NoSession) {
+// announced tells whether a change at an offset needs no announcement.
+func (i *inode) announced(off uint64) bool { return i.timeAllowsChange(off) && i.fs.Announced(i.id) }
+
+// announce raises the file's version before a change at an offset, unless this client has done so
+// under its present lease. ctx must end with the session that holds the lease.
+func (i *inode) announce(ctx context.Context, ref *Ref, off uint64) error {
+	for pause := background.PauseMin; !i.announced(off); {
+		if err := i.announceOnce(ctx, ref, off); !errors.Is(err, ashlar.NoSession) {
 			return err
 		}
 		if err := i.fs.work.Pause(ctx, &pause); err != nil {
@@ -38,11 +41,11 @@ func (i *inode) announce(ctx context.Context, ref *Ref) error {
 	return nil
 }
 
-func (i *inode) announceOnce(ctx context.Context, ref *Ref) error {
+func (i *inode) announceOnce(ctx context.Context, ref *Ref, off uint64) error {
 	fs := i.fs
 	i.commitMu.Lock()
 	defer i.commitMu.Unlock()
-	if fs.Announced(i.id) {
+	if i.announced(off) {
 		return nil
 	}
 	in := fs.o.Meta.Session()
@@ -54,6 +57,7 @@ func (i *inode) announceOnce(ctx context.Context, ref *Ref) error {
 	if !i.unsaved.changed || m.Mtime <= i.known.attr.Ctime {
 		m.Mtime = i.stamp()
 	}
+	accepted := i.announceProvisionally(m)
 	i.sending(m)
 	i.mu.Unlock()
 	var e wire.Entry
@@ -61,5 +65,8 @@ func (i *inode) announceOnce(ctx context.Context, ref *Ref) error {
 		return err
 	}
 	i.merge(&e, true)
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	accepted()
 	return nil
 }

@@ -101,7 +101,8 @@ type FS struct {
 	rooms  rooms
 	grants grants
 
-	unsynced unsyncedFiles
+	unsynced   unsyncedFiles
+	showsTimes atomic.Bool // see ShowTimesRemotely
 
 	releases releases // guarded by files.mu
 }

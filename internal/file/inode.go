@@ -143,7 +143,12 @@ func (i *inode) merge(e *wire.Entry, own bool) {
 		if r := &i.recovery; own && r.suspended != nil && e.Attr.Version == r.base.version+1 {
 			r.base = contentOf(&e.Attr)
 		}
+		// A change of metadata must move the ctime that is shown, even if this clock is ahead of the leader's.
+		hidden := e.Attr.Version == old && e.Attr.Ctime > i.known.attr.Ctime && e.Attr.Ctime <= i.unsaved.mtime
 		i.known.attr, i.known.valid = e.Attr, true
+		if hidden {
+			i.advanceShownTime()
+		}
 		i.place(&e.Object, e.Hint)
 	}
 	i.mu.Unlock()
@@ -195,7 +200,7 @@ func (i *inode) view() ashlar.Attr {
 func (i *inode) stamp() int64 {
 	a := i.known.attr
 	i.unsaved.show(&a)
-	return max(i.fs.Now(), a.Ctime+1)
+	return max(i.fs.Now(), a.Ctime+2) // leaves room for a provisional ctime
 }
 
 // size is the file's size as seen here. mu must be held.

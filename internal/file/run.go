@@ -252,6 +252,7 @@ func (i *inode) finish(r *run, err error) {
 		i.fs.o.Logger.Error("write lost", "inode", i.id, "offset", r.off, "bytes", len(r.data), "err", err)
 		i.fail(err)
 		i.stored.bounded = false // some of it may be there
+		i.advanceShownTime()     // readers have seen it in the buffer
 		if r.n > i.runs.lost && r.end() > i.known.attr.Size {
 			i.unsaved.tear(max(r.off, i.known.attr.Size))
 		}

@@ -17,9 +17,12 @@ import (
 // last time. All that is to be seen by others must be in the object; data that
 // is not is reported again by a later commit. A suspended file is not committed: its writes
 // may be late (I-7).
-func (i *inode) commit(ctx context.Context) error {
+func (i *inode) commit(ctx context.Context) error { return i.commitFor(ctx, false) }
+
+// commitFor is commit. That of a sync may be provisional.
+func (i *inode) commitFor(ctx context.Context, ofSync bool) error {
 	for {
-		if err := i.commitActive(ctx); !errors.Is(err, errSuspended) {
+		if err := i.commitActive(ctx, ofSync); !errors.Is(err, errSuspended) {
 			return err
 		}
 		if err := i.resumed(ctx); err != nil {
@@ -31,7 +34,7 @@ func (i *inode) commit(ctx context.Context) error {
 var errSuspended = errors.New("the file is suspended")
 
 // commitActive is commit, but fails with errSuspended instead of waiting.
-func (i *inode) commitActive(ctx context.Context) error {
+func (i *inode) commitActive(ctx context.Context, ofSync bool) error {
 	i.commitMu.Lock()
 	defer i.commitMu.Unlock()
 	for pause := background.PauseMin; ; {
@@ -42,7 +45,7 @@ func (i *inode) commitActive(ctx context.Context) error {
 		if i.suspension() != nil {
 			return errSuspended
 		}
-		m, committed := i.uncommitted()
+		m, committed := i.uncommitted(ofSync)
 		if m == nil {
 			return nil
 		}
@@ -101,10 +104,10 @@ func (i *inode) overQuota(m *wire.Commit, closed bool, err error) (again bool) {
 
 // uncommitted returns what is to be reported to the leader, nil if nothing is,
 // and what to call when it was. commitMu must be held.
-func (i *inode) uncommitted() (m *wire.Commit, committed func()) {
+func (i *inode) uncommitted(ofSync bool) (m *wire.Commit, committed func()) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if !i.unsaved.changed {
+	if !i.unsaved.changed || ofSync && i.unsaved.seq == i.unsaved.provisional.seq {
 		return nil, nil
 	}
 	seq := i.unsaved.seq
@@ -122,11 +125,14 @@ func (i *inode) uncommitted() (m *wire.Commit, committed func()) {
 	if i.unsaved.aside > 0 {
 		m.Set.Valid |= wire.CommitClosed
 	}
+	provisional := i.commitProvisionally(m, all, ofSync)
 	i.sending(m)
 	return m, func() {
 		i.mu.Lock()
 		defer i.mu.Unlock()
-		if i.unsaved.seq == seq && all { // otherwise the next one tells the times again, too
+		if provisional {
+			i.committedProvisionally(m, all, seq)
+		} else if i.unsaved.seq == seq && all { // otherwise the next one tells the times again, too
 			i.unsaved.forget()
 			i.free()
 		}
@@ -149,7 +155,7 @@ func (fs *FS) commitAll(ctx context.Context, all []*inode) {
 		if i.suspension() != nil {
 			continue
 		}
-		if c, done := i.uncommitted(); c != nil {
+		if c, done := i.uncommitted(false); c != nil {
 			m.List = append(m.List, *c)
 			files, committed = append(files, i), append(committed, done)
 		}
@@ -202,11 +208,11 @@ func (i *inode) sync(ctx context.Context, dataOnly bool, foreign uint64) error {
 	case !needCommit:
 		return i.syncObject(ctx, size, plain, foreign)
 	case !needSync:
-		return i.commit(ctx)
+		return i.commitFor(ctx, true)
 	}
 	var g errgroup.Group
 	g.Go(func() error { return i.syncObject(ctx, size, plain, foreign) })
-	g.Go(func() error { return i.commit(ctx) })
+	g.Go(func() error { return i.commitFor(ctx, true) })
 	return g.Wait()
 }
 

@@ -21,6 +21,8 @@ type unsaved struct {
 	// committed does not go beyond, until somebody who was told writes on.
 	torn   bool
 	tornAt uint64
+
+	provisional provisional
 }
 
 // wrote notes a write that ends at end.

@@ -145,6 +145,7 @@ func (s *Server) volume(ctx context.Context, name string) (*file.FS, error) {
 		return nil, err
 	}
 	if id = fs.Volume().ID; s.volumes[id] == nil { // otherwise the name has passed to another meanwhile
+		fs.ShowTimesRemotely()
 		s.volumes[id] = fs
 		s.host.Attach(fs)
 	}
