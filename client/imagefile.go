@@ -34,7 +34,7 @@ func (c *Client) openFileImage(ctx context.Context, volume, path string, o OpenI
 		return nil, err
 	}
 	name := volume + ":/" + Clean(path)
-	a, err := v.find(ctx, Clean(path), true)
+	a, err := v.findImageFile(ctx, Clean(path))
 	if err != nil {
 		return nil, pathError("open image", name, err)
 	}
@@ -74,6 +74,22 @@ func (c *Client) openFileImage(ctx context.Context, volume, path string, o OpenI
 		return nil, err
 	}
 	return i, nil
+}
+
+// findImageFile resolves the path of a file that is used as an image. It follows only the symbolic links of root
+// and of the caller. Gateways open the path again and again as root, so another user's link could make them
+// serve any file of the volume.
+func (v *Volume) findImageFile(ctx context.Context, name string) (ashlar.Attr, error) {
+	p, err := v.resolveChecked(ctx, name, true, func(name string, link *ashlar.Attr) error {
+		if link.UID == 0 || link.UID == v.cred.UID {
+			return nil
+		}
+		return ashlar.E("", ashlar.Invalid, name, fmt.Errorf("it is a symbolic link of user %d: give the path that it points to", link.UID))
+	})
+	if err == nil && !p.exists {
+		err = refuse(ashlar.NotExist)
+	}
+	return p.attr, err
 }
 
 // fileBlock is the size of a logical block of a file used as an image.

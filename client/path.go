@@ -61,6 +61,11 @@ func split(name string) ([]string, error) {
 // resolve walks a path from the volume's root. A symbolic link at its end is
 // followed with follow.
 func (v *Volume) resolve(ctx context.Context, name string, follow bool) (place, error) {
+	return v.resolveChecked(ctx, name, follow, func(string, *ashlar.Attr) error { return nil })
+}
+
+// resolveChecked is resolve with a check of each symbolic link before it is followed.
+func (v *Volume) resolveChecked(ctx context.Context, name string, follow bool, check func(name string, link *ashlar.Attr) error) (place, error) {
 	left, err := split(name)
 	if err != nil {
 		return place{}, err
@@ -85,6 +90,9 @@ func (v *Volume) resolve(ctx context.Context, name string, follow bool) (place, 
 		if err == nil && a.Type == ashlar.TypeSymlink && (len(left) > 0 || follow) {
 			if links++; links > symlinksMax {
 				return place{}, refuse(ashlar.TooManySymlinks)
+			}
+			if err := check(part, &a); err != nil {
+				return place{}, err
 			}
 			target, err := v.fs.Readlink(ctx, v.cred, a.Inode)
 			if err != nil {
