@@ -85,6 +85,9 @@ func (k *keepalived) strange(s *statement) {
 
 // addresses adds those of a vrrp_instance.
 func (k *keepalived) addresses(instance *statement) error {
+	if all := named(instance.block, "no_accept"); len(all) > 0 {
+		return badLine(all[0].line(), errors.New("no_accept keeps clients away from these addresses, and gateways would serve at them: remove the line if they may"))
+	}
 	device := after("interface", named(instance.block, "interface")...).text
 	for _, s := range within(instance.block, "virtual_ipaddress", "virtual_ipaddress_excluded") {
 		if includes(s.words[0]) || conditional(s.words[0]) {

@@ -110,6 +110,7 @@ func TestAddressesOfOthersAreImported(t *testing.T) {
 		"$I= \\\nvrrp_instance a { \\\n}":       "! a parameter of several lines",
 		"192.0.2.100/24":                        "! want ADDRESS/LENGTH INTERFACE",
 		"\n192.0.2.300/24 eth0":                 "! line 2",
+		"vrrp_instance a {\nno_accept\n}":       "! no_accept keeps clients away",
 		"# nothing":                             "! no address is in it",
 		"vrrp_instance a { virtual_ipaddress {": "! a { is not closed",
 		"}":                                     "! } without {",
