@@ -232,43 +232,6 @@ func (h *Handle) WritesAtOnce(n int) bool {
 	return i.dirty.bytes+int64(n) <= FileDirtyMax/4 && !i.unsaved.torn && !i.dirty.cutting
 }
 
-// WriteBack is WriteAt of what a cache above held, and may be waiting to get rid
-// of.
-func (h *Handle) WriteBack(ctx context.Context, p []byte, off uint64) error {
-	if err := h.writable(off, len(p)); err != nil || len(p) == 0 {
-		return err
-	}
-	i, discards := h.i, h.i.discards()
-	err := h.retrying(ctx, func() error { return h.writeBack(ctx, p, off, discards) })
-	if errors.Is(err, names.ErrSessionLost) {
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		i.failHandles(err)
-	}
-	return err
-}
-
-// writeBack writes pages that were dirty when the file's lease had been lost so often.
-func (h *Handle) writeBack(ctx context.Context, p []byte, off, discards uint64) error {
-	taken, err := h.patch(ctx, p, off)
-	switch {
-	case err != nil:
-		return err
-	case taken:
-		return h.i.waitPatched(ctx)
-	}
-	a := names.Demand{Mode: ashlar.LeaseExclusive, Span: names.Span{Off: off, End: off + uint64(len(p))}, Paged: true, Cached: true}
-	t, end, err := h.i.fs.useIn(ctx, h.i, a)
-	if err != nil {
-		return err
-	}
-	defer end()
-	if h.i.discards() != discards {
-		return names.ErrSessionLost
-	}
-	return h.write(ctx, t, p, off)
-}
-
 func (h *Handle) writeAt(ctx context.Context, p []byte, off uint64) error {
 	if err := h.writable(off, len(p)); err != nil || len(p) == 0 {
 		return err

@@ -37,6 +37,43 @@ type patch struct {
 	changed []names.Span // parts of the file in which they differ
 }
 
+// WriteBack is WriteAt of what a cache above held, and may be waiting to get rid
+// of.
+func (h *Handle) WriteBack(ctx context.Context, p []byte, off uint64) error {
+	if err := h.writable(off, len(p)); err != nil || len(p) == 0 {
+		return err
+	}
+	i, discards := h.i, h.i.discards()
+	err := h.retrying(ctx, func() error { return h.writeBack(ctx, p, off, discards) })
+	if errors.Is(err, names.ErrSessionLost) {
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		i.failHandles(err)
+	}
+	return err
+}
+
+// writeBack refuses the pages if the file's lease was lost for good since the count was discards.
+func (h *Handle) writeBack(ctx context.Context, p []byte, off, discards uint64) error {
+	taken, err := h.patch(ctx, p, off)
+	switch {
+	case err != nil:
+		return err
+	case taken:
+		return h.i.waitPatched(ctx)
+	}
+	a := names.Demand{Mode: ashlar.LeaseExclusive, Span: names.Span{Off: off, End: off + uint64(len(p))}, Paged: true, Cached: true}
+	t, end, err := h.i.fs.useIn(ctx, h.i, a)
+	if err != nil {
+		return err
+	}
+	defer end()
+	if h.i.discards() != discards {
+		return names.ErrSessionLost
+	}
+	return h.write(ctx, t, p, off)
+}
+
 // patch takes in pages that a cache above has written, if the file's lease is shared.
 func (h *Handle) patch(ctx context.Context, p []byte, off uint64) (taken bool, err error) {
 	i, fs := h.i, h.i.fs

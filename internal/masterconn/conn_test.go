@@ -230,6 +230,25 @@ func TestAJournalIsMadeOnceWhateverBecomesOfItsSession(t *testing.T) {
 	}
 }
 
+// The caller replays a journal after NoSession, so that must mean that it was not applied.
+func TestAJournalThatWasAppliedInALostSessionIsAnswered(t *testing.T) {
+	f := newFakes(t, 1)
+	f.elect(0)
+	c, m := f.dial(t, nil), f.nodes[0]
+	m.mute.Store(true)
+	errs, in := make(chan error, 1), c.Session()
+	var r wire.JournalReply
+	go func() { errs <- c.DoIn(t.Context(), in, ashlar.Cred{}, &wire.Journal{}, &r) }()
+	waitFor(t, func() bool { return m.ops.Load() == 1 })
+	f.get(func() { clear(f.sessions) })
+	m.srv.Close()
+	m.mute.Store(false)
+	m.start(m.addr)
+	if err := <-errs; err != nil || len(r.Results) != 1 {
+		t.Errorf("%v, %+v", err, r)
+	}
+}
+
 func TestALeaseEndsOnTheLeaseClock(t *testing.T) { // I-6
 	f := newFakes(t, 1)
 	f.elect(0)

@@ -103,6 +103,8 @@ func (j *journal) refused(t *Tree, e *entry, what ashlar.Kind) {
 		switch {
 		case e.number > r.dropFrom:
 			why = "an earlier change of the expired session was dropped"
+		case what == ashlar.Corrupt:
+			why = "the session expired, and the leader cannot check the change: upgrade the masters if they are of an older release"
 		case what == ashlar.Stale:
 			why = "the session expired, and another client has changed what it depends on"
 		}
