@@ -120,6 +120,9 @@ func (t *Task) persistent() *fault {
 	return t.unit.change(t.ctx, func(s *State) *fault { return s.persistent(t.nexus.id, o) })
 }
 
+// isReserveOut tells whether a task is a PERSISTENT RESERVE OUT.
+func (t *Task) isReserveOut() bool { return len(t.cmd.CDB) > 0 && t.cmd.CDB[0] == 0x5f }
+
 // Flags of the parameter list of PERSISTENT RESERVE OUT.
 const (
 	flagSpecified = 0x08 // SPEC_I_PT

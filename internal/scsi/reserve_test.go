@@ -269,3 +269,25 @@ func (s *story) state() string {
 	}
 	return strings.Join(out, ", ")
 }
+
+// One PREEMPT AND ABORT can make more events than a State keeps.
+func TestEveryPreemptedNexusIsAbortedAndNotified(t *testing.T) {
+	f := setup(t, Config{}, 512)
+	s, winner := &story{fixture: f}, f.nexus("winner", 1)
+	var losers []*Nexus
+	for i := range eventsMax + 2 {
+		losers = append(losers, f.nexus(fmt.Sprint("loser", i), 1))
+		want(t, s.persistent(losers[i], []string{"register", "0", "1"}), "good")
+	}
+	want(t, s.persistent(winner, []string{"register", "0", "2"}), "good")
+	queued := losers[0].Begin(write1(1, 0))
+	want(t, s.persistent(winner, []string{"abort", "2", "1", "WE"}), "good")
+	if r, _ := queued.Run(t.Context()); r.Status != TaskAborted {
+		t.Errorf("a write of a preempted nexus ended with %v", r.Status)
+	}
+	for i, n := range losers {
+		if got := f.ready(n); got != "2a/05" {
+			t.Errorf("nexus %d was told %q", i, got)
+		}
+	}
+}

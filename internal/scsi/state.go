@@ -67,8 +67,8 @@ const (
 	ModeWriteProtect
 )
 
-// Limits of a State: what does not fit is refused, or, of events, forgotten;
-// a nexus that missed so many has lost its connection long ago.
+// Limits of a State. A registration that does not fit is refused. The oldest events are
+// forgotten, which State.forgot tells.
 const (
 	registrationsMax = 1024
 	eventsMax        = 128
@@ -215,10 +215,16 @@ func (s *State) tell(e Event) {
 	}
 }
 
+// forgot tells whether events after a revision may be missing from the list. One command can
+// cause that, because it makes an event for each registration.
+func (s *State) forgot(after uint64) bool {
+	return len(s.Events) == eventsMax && s.Events[0].Seq > after
+}
+
 // Aborts tells whether what happened after a revision aborts the commands of a nexus, or may.
 func (s *State) Aborts(id NexusID, after uint64) bool {
-	if len(s.Events) == eventsMax && s.Events[0].Seq > after {
-		return true // there may have been more
+	if s.forgot(after) {
+		return true
 	}
 	return slices.ContainsFunc(s.Events, func(e Event) bool { return e.Abort && e.Seq > after && (e.Nexus == id) != e.Others })
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -332,6 +333,10 @@ func (u *Unit) adopt(s *State) (wait []<-chan struct{}) {
 			}
 		}
 	}
+	unnotified := u.unnotified(old, s)
+	for _, p := range unnotified {
+		p.attention(codeRegistrationsPreempted)
+	}
 	// A command that goes by the new State has seen the attentions, and none goes by the
 	// old one after the others are aborted.
 	each(func(p *path, e *Event) { p.attention(code(e.Code)) })
@@ -342,8 +347,27 @@ func (u *Unit) adopt(s *State) (wait []<-chan struct{}) {
 				wait = append(wait, p.abort(func(*Task) bool { return true }, abortedByOther)...)
 			}
 		})
+		for _, p := range unnotified { // the command that makes this change must not wait for itself
+			wait = append(wait, p.abort(func(t *Task) bool { return !t.isReserveOut() }, abortedByOther)...)
+		}
 	}
 	return wait
+}
+
+// unnotified returns the paths whose nexus lost its registration and whose event may be
+// forgotten. They count as preempted with abort, the strictest possibility. u.mu must be held.
+func (u *Unit) unnotified(old, s *State) (out []*path) {
+	if !s.forgot(old.Revision) {
+		return nil
+	}
+	for p := range u.paths {
+		_, was := old.key(p.nexus.id)
+		_, is := s.key(p.nexus.id)
+		if was && !is && !slices.ContainsFunc(s.Events, func(e Event) bool { return e.Nexus == p.nexus.id && !e.Others }) {
+			out = append(out, p)
+		}
+	}
+	return out
 }
 
 // attend establishes a unit attention for every nexus but one.
