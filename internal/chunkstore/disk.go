@@ -47,10 +47,6 @@ const (
 	unsyncedMax = 65536
 	// syncParallel is how many files one call syncs at a time.
 	syncParallel = 8
-	// tickEvery is how often the background work looks around; chunks left
-	// unsynced for syncTicks ticks are synced, as the kernel would write them.
-	tickEvery = 5 * time.Second
-	syncTicks = 6
 )
 
 // Config says which disk to open and how.
@@ -365,22 +361,6 @@ func (d *Disk) kick() {
 	select {
 	case d.kicks <- struct{}{}:
 	default:
-	}
-}
-
-func (d *Disk) background() {
-	defer close(d.done)
-	ticks := d.clk.NewTicker(tickEvery)
-	defer ticks.Stop()
-	for {
-		select {
-		case <-d.stop:
-			return
-		case <-d.kicks:
-			d.maintain(false)
-		case <-ticks.C():
-			d.maintain(true)
-		}
 	}
 }
 

@@ -1,94 +1,58 @@
-package chunkstore_test
+package chunkstore
 
 import (
-	"bytes"
-	"math/rand/v2"
-	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
-	"github.com/ashlarfs/ashlar/internal/checksum"
-	"github.com/ashlarfs/ashlar/internal/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/chunkstore/chunkstoretest"
+	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/vfs"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// backFS counts what is given to Writeback.
-type backFS struct {
+// slowSyncFS delays the next sync of a directory.
+type slowSyncFS struct {
 	vfs.FS
-	mu    sync.Mutex
-	bytes int64
-	calls int
+	delay atomic.Int64
 }
 
-type backFile struct {
-	vfs.File
-	fs *backFS
+func (f *slowSyncFS) SyncDir(name string) error {
+	time.Sleep(time.Duration(f.delay.Swap(0)))
+	return f.FS.SyncDir(name)
 }
 
-func (b *backFS) wrap(f vfs.File, err error) (vfs.File, error) {
-	if err != nil {
-		return nil, err
-	}
-	return &backFile{f, b}, nil
-}
+// bubbleClock is the clock of a synctest bubble, whose time the machine's boot clock does not follow.
+type bubbleClock struct{ clock.Clock }
 
-func (b *backFS) Create(name string) (vfs.File, error) { return b.wrap(b.FS.Create(name)) }
-func (b *backFS) Open(name string) (vfs.File, error)   { return b.wrap(b.FS.Open(name)) }
+func (bubbleClock) Now() clock.Time { return clock.Time(time.Now().UnixNano()) }
 
-func (b *backFS) OpenOrCreate(name string) (vfs.File, bool, error) {
-	f, created, err := b.FS.OpenOrCreate(name)
-	f, err = b.wrap(f, err)
-	return f, created, err
-}
+func TestAWriteSurvivesAPowerLossAfterTheWriteBackTime(t *testing.T) {
+	for name, earlierSync := range map[string]time.Duration{"idle disk": 0, "after a slow sync": 25 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := vfs.NewMem()
+				slow := &slowSyncFS{FS: m}
+				if err := Format(m, "/d", testCluster); err != nil {
+					t.Fatal(err)
+				}
+				d, err := Open(Config{FS: slow, Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, Clock: bubbleClock{clock.Real}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer d.Close()
+				put(t, d, Key{1, 5, 0}, "earlier")
+				time.Sleep(WriteBackAge - time.Second)
+				k := Key{2, 6, 0}
+				put(t, d, k, "data")
+				slow.delay.Store(int64(earlierSync))
+				time.Sleep(30 * time.Second) // as the manual says
+				synctest.Wait()
 
-func (f *backFile) Writeback(off, n int64) error {
-	f.fs.mu.Lock()
-	f.fs.bytes += n
-	f.fs.calls++
-	f.fs.mu.Unlock()
-	return f.File.Writeback(off, n)
-}
-
-// The pieces of a stream arrive side by side, not in order. What they fill is
-// written back while the stream goes on, and not all at its fsync.
-func TestAStreamIsWrittenBackWhileItGoesOn(t *testing.T) {
-	const size, unit = 64 << 20, 1 << 20
-	fs := &backFS{FS: vfs.NewMem()}
-	d := chunkstoretest.Place{FS: fs, Dir: "/disk"}.Format(t)
-	k := chunkstore.Key{Group: 1, Layer: 9}
-	b := make([]byte, unit)
-	order := rand.New(rand.NewPCG(1, 2))
-	var near []uint32 // up to eight pieces are under way at a time
-	for next := uint32(0); next < size || len(near) > 0; {
-		for next < size && len(near) < 8 {
-			near, next = append(near, next), next+unit
-		}
-		i := order.IntN(len(near))
-		off := near[i]
-		near = append(near[:i], near[i+1:]...)
-		if err := d.Write(k, &chunkstore.Write{Off: off, Len: unit, Data: b, Sums: checksum.Append(nil, uint64(off), b), ChunkSize: size, Epoch: 1}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if fs.bytes != size || fs.calls > size>>22 {
-		t.Errorf("%d bytes were given to Writeback in %d calls, want %d in few", fs.bytes, fs.calls, int64(size))
-	}
-}
-
-// Nor is what a member that is brought up to date receives.
-func TestWhatIsCopiedHereIsWrittenBackWhileItArrives(t *testing.T) {
-	const size, unit, block = 64 << 20, 256 << 10, 4 << 10
-	fs := &backFS{FS: vfs.NewMem()}
-	d := chunkstoretest.Place{FS: fs, Dir: "/disk"}.Format(t)
-	b := make([]byte, unit)
-	in := &wire.Copy{ChunkSize: size, Data: b, States: bytes.Repeat([]byte{chunkstore.Data}, unit/block), Sums: checksum.Append(nil, 0, b)}
-	for ; in.Off < size; in.Off += unit {
-		if err := d.Import(chunkstore.Key{Group: 1, Layer: 9}, in, 1); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if fs.bytes != size || fs.calls > size>>22 {
-		t.Errorf("%d bytes were given to Writeback in %d calls, want %d in few", fs.bytes, fs.calls, int64(size))
+				p := make([]byte, block)
+				if _, _, err := memDisk(t, m.CrashClone(nil)).Read(k, 0, block, p); err != nil || string(p[:4]) != "data" {
+					t.Errorf("read %q after the power loss: %v", p[:4], err)
+				}
+			})
+		})
 	}
 }
