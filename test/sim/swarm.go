@@ -36,16 +36,16 @@ const (
 
 // percent is the share of runs that have each feature or fault.
 var percent = map[string]int{
-	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 0, withLimits: 0, withLone: 5,
+	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 60, withLimits: 50, withLone: 5,
 
 	"blocks": 50, "names": 35, "locks": 30, "image": 40, "files": 55, "clones": 50, "leased": 30, "own": 25, "documents": 35,
-	"file-locks": 25, "unmount": 40, "trees": 0, "idle-image": 40, "standby": 0, "private": 0,
+	"file-locks": 25, "unmount": 40, "trees": 30, "idle-image": 40, "standby": 40, "private": 35,
 
-	kill: 60, pause: 50, power: 0, dark: 0, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
+	kill: 60, pause: 50, power: 35, dark: 30, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
 	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, stuckDisks: 25,
 
-	rot: 15, zero: 0, misdirect: 0, stale: 0, vanish: 0, lose: 0, rollback: 0, masterDamage: 0, masterLoss: 0, masterRestore: 0,
-	absent: 0, restore: 0, refound: 0,
+	rot: 15, zero: 20, misdirect: 15, stale: 15, vanish: 20, lose: 12, rollback: 15, masterDamage: 20, masterLoss: 8, masterRestore: 8,
+	absent: 15, restore: 10, refound: 10,
 }
 
 // Force overrides the draw of a seed. Both fields are lists of features and faults, separated
