@@ -271,7 +271,7 @@ func (w *worker) blocks() {
 		w.answerRead(&o, b, w.store.ReadAt(ctx, ref, b, off))
 		return
 	}
-	if !w.c.conf.has(withDurable) && w.rng.IntN(16) == 0 {
+	if !w.c.conf.has(withDurable) && w.rng.IntN(4*w.c.conf.SyncOneIn) == 0 {
 		w.sync(ctx, ref)
 		return
 	}

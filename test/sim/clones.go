@@ -33,7 +33,7 @@ func (w *worker) useSnapshot(ctx context.Context, it *item) {
 	if n == 0 {
 		return
 	}
-	if _, err := w.readItem(ctx, it); err == nil && n > 1 {
+	if _, err := w.readItem(ctx, it); err == nil && n > 2 {
 		w.removeItem(ctx, it)
 	}
 }

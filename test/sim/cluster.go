@@ -32,6 +32,7 @@ type Config struct {
 	Initiators   int
 	Mounters     int // clients of NFS
 	Replicas     int
+	SyncOneIn    int   // how rarely a write is synced, unless all are
 	LogBytes     int64 // at which masters cut their logs
 	RepairAfter  time.Duration
 	NoWitness    bool     // no proof of death

@@ -44,14 +44,14 @@ func (r *run) destroy(f Fault, m *Machine) (err error) {
 			return err
 		}
 		if time.Sleep(f.For); f.final() {
-			if err := r.storeFiles(2); err != nil { // nobody else writes any more
+			if err := r.storeFiles(storedFiles); err != nil { // nobody else writes any more
 				return err
 			}
 		}
 	}
 	switch {
 	case f.Arg == whileAllDown:
-		r.shutDown(r.shuffled(f), f.For)
+		r.shutDown(r.shutdownOrder(f, m), f.For)
 	case f.Arg == whileStopped:
 		r.terminate(m)
 	case f.Arg == whileKilled || f.Kind == lose || f.Kind == rollback:

@@ -4,12 +4,16 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/history"
 )
+
+// documentPause is the longest pause between two uses of a document.
+const documentPause = 200 * time.Millisecond
 
 // document is a file that its host replaces by whole new ones, as editors do: written
 // under another name, closed, and renamed. Nobody else changes it. Whatever happens it is
@@ -43,6 +47,7 @@ func (r *run) makeDocuments(ctx context.Context) error {
 
 // useDocument replaces the host's document, reads it, or has its name synced.
 func (w *worker) useDocument() {
+	w.linger(documentPause)
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	switch w.rng.IntN(6) {

@@ -63,7 +63,7 @@ var drawers = map[string]struct {
 	kill: {4, ofMachine}, power: {3, ofMachine}, isolate: {3, ofMachine}, slow: {1, ofMachine}, setting: {1, ofMachine},
 	drain: {2, ofMachine}, stop: {2, ofMachine}, pause: {4, ofAnyProcess},
 	cut: {3, ofLink}, deaf: {3, ofLink}, reset: {2, ofLink},
-	dark: {2, ofAll}, lossy: {1, ofAll}, rolling: {1, ofAllInTurn}, shutdown: {1, ofAllInTurn},
+	dark: {2, ofAll}, darkAfter: {2, ofAll}, lossy: {1, ofAll}, rolling: {1, ofAllInTurn}, shutdown: {1, ofAllInTurn},
 	onDisk: {3, ofDisk}, stuckDisks: {1, stuckDisk}, alone: {3, deposedLeader},
 	clientKills: {3, killedClient}, clientPauses: {3, pausedClient},
 
@@ -165,7 +165,7 @@ func ofMaster(d dice, name string) Schedule {
 }
 
 func (d dice) damage(kind, who string, disk int) Fault {
-	f := Fault{At: d.at(), Kind: kind, Who: who, Disk: disk, Arg: d.oneOf(damageStates...), For: d.between(100*time.Millisecond, 3*time.Second)}
+	f := Fault{At: d.at(), Kind: kind, Who: who, Disk: disk, Arg: d.oneOf(append(damageStates, whileAllDown)...), For: d.between(100*time.Millisecond, 3*time.Second)}
 	if f.final() {
 		f.At = faultsFor
 	}

@@ -22,7 +22,7 @@ const (
 	sharedBlocks = 3 // of each, next to one another
 	recordSize   = 64
 	syncTimeout  = 15 * time.Second
-	openMax      = 300 * time.Millisecond  // between an fsync and the close
+	openMax      = 300 * time.Millisecond  // between a write or fsync and the close
 	bufferedMax  = 1500 * time.Millisecond // between a write and its fsync
 )
 
@@ -171,7 +171,10 @@ func (w *worker) writeShared() {
 	history.Fill(p, o.Value)
 	err = h.WriteAt(ctx, p, uint64(b)*history.BlockSize)
 	o.Return = w.now()
-	synced := err == nil && w.rng.IntN(3) > 0
+	synced := err == nil && (w.c.conf.syncs(w.rng) || w.c.conf.syncs(w.rng))
+	if err == nil && !synced {
+		w.linger(openMax)
+	}
 	if synced {
 		err = w.syncLater(h)
 		o.Sync = err == nil && !w.c.outageSince(o.Call)

@@ -48,8 +48,9 @@ func (w *worker) useIdleImage() {
 		}
 		process := int(w.value())
 		w.touchImage(image, process)
-		for range 1 + w.rng.IntN(4) {
-			w.backUpImage()
+		backups := 1 + w.rng.IntN(4)
+		for range backups {
+			w.backUpImage(backups == 1 || w.rng.IntN(6) == 0)
 			w.linger(backupPause)
 		}
 		w.linger(idlePause)
@@ -77,8 +78,8 @@ func (w *worker) touchImage(image *sdk.Image, process int) {
 	}
 }
 
-// backUpImage takes a snapshot in another session and reads it. Mostly it then deletes it.
-func (w *worker) backUpImage() {
+// backUpImage takes a snapshot in another session and reads it. Unless it is to keep it, it then deletes it.
+func (w *worker) backUpImage(keep bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	tag := fmt.Sprintf("backup%d", w.value())
@@ -93,7 +94,7 @@ func (w *worker) backUpImage() {
 			return err
 		}
 		it := w.c.expectSnapshot(w.c.idleImage, 0, name, info.Snapshot(tag).Inode, call)
-		if _, err := w.readItem(ctx, it); err != nil || w.rng.IntN(4) == 0 {
+		if _, err := w.readItem(ctx, it); err != nil || keep {
 			return err
 		}
 		it.removed = true

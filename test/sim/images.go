@@ -3,7 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/blockdev"
@@ -15,16 +15,16 @@ import (
 // What clients do with the image: whoever has its lock owns it, for some requests,
 // and others take snapshots of it.
 const (
-	imageOps       = 40 // about, before the owner gives it up
-	imageSnapshots = 12 // in a run
-	imageLock      = "image"
+	imageOps      = 40          // about, before the owner gives it up
+	snapshotEvery = time.Second // at most
+	imageLock     = "image"
 )
 
 // image is a block device that one client owns at a time.
 type image struct {
-	item      *item
-	ref       *object.Ref
-	snapshots atomic.Int64
+	item     *item
+	ref      *object.Ref
+	snapshot time.Time // when the last one began
 }
 
 // ownedImage is the image as a client has it, nil for most.
@@ -131,10 +131,11 @@ func (w *worker) imageBlock(ctx context.Context) {
 
 // snapshotImage clones the image as it is: its owner goes on with another layer.
 func (w *worker) snapshotImage(ctx context.Context) {
-	n := w.c.image.snapshots.Add(1)
-	if n > imageSnapshots {
+	if time.Since(w.c.image.snapshot) < snapshotEvery {
 		return
 	}
+	w.c.image.snapshot = time.Now()
+	n := w.value()
 	var e wire.Entry
 	call, m := w.now(), &wire.Clone{Source: w.c.image.ref.Owner, Parent: w.c.archive, Name: fmt.Sprintf("snapshot%d", n)}
 	err := w.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &e)

@@ -59,6 +59,8 @@ func (r *run) begin(f Fault) (end func()) {
 			k.pause(true)
 			return func() { k.pause(false) }
 		}
+	case darkAfter:
+		r.during(f, func() { r.darkAfterNextItem(f) })
 	case stop:
 		if m != nil {
 			r.during(f, func() { r.restartInTurn([]*Machine{m}, f.For) })
@@ -124,6 +126,20 @@ func (r *run) powerless(ms ...*Machine) func() {
 			r.rec.Add(o)
 		}
 	}
+}
+
+// darkAfterNextItem cuts the power of all machines when the oracle has got another item, before
+// a later sync can hide that the item is not durable.
+func (r *run) darkAfterNextItem(f Fault) {
+	const look = 20 * time.Millisecond
+	for n, end := len(r.c.items), time.Now().Add(noticeTime); len(r.c.items) == n && time.Now().Before(end); {
+		time.Sleep(look)
+	}
+	time.Sleep(look) // for its first read
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f.Kind = dark
+	r.inject(f)
 }
 
 // hosts returns the names of all machines and clients.

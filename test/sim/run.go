@@ -93,7 +93,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	for i := range r.c.torn {
 		x := &r.c.torn[i]
 		outage := func(o history.Op) bool { return o.Kind == history.PowerLoss && strings.HasPrefix(x.key, o.Key) }
-		allDark := func(f Fault) bool { return f.Kind == dark }
+		allDark := func(f Fault) bool { return f.Kind == dark || f.Kind == darkAfter }
 		if terr := x.judge(ops, slices.ContainsFunc(ops, outage) || slices.ContainsFunc(schedule, allDark)); terr != nil {
 			r.c.errs = append(r.c.errs, terr)
 		}

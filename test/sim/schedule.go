@@ -48,9 +48,10 @@ const (
 	move    = "move"     // an address of NFS, to the next gateway
 	bounce  = "bounce"   // likewise, and back after
 
-	stop     = "stop"     // a process, cleanly; started again after
-	rolling  = "rolling"  // the same for all machines in turn
-	shutdown = "shutdown" // all machines stop cleanly, one after the other, and then start
+	darkAfter = "dark-after" // like dark, just after the next snapshot or unmount is acknowledged
+	stop      = "stop"       // a process, cleanly; started again after
+	rolling   = "rolling"    // the same for all machines in turn
+	shutdown  = "shutdown"   // all machines stop cleanly, one after the other, and then start
 )
 
 // The kinds of fault that destroy data on one disk (damage.go). Disk 0 stands for the
@@ -134,7 +135,7 @@ func (s Schedule) Write(w io.Writer) error {
 // words is how many words follow the kind, before the duration.
 var words = map[string]int{
 	kill: 1, pause: 1, power: 1, dark: 0, cut: 2, deaf: 2, isolate: 1, alone: 1, slow: 1, lossy: 0, reset: 2, onDisk: 3, setting: 1, drain: 1, unseen: 1, adrift: 1, caught: 1,
-	move: 1, bounce: 1, stop: 1, rolling: 0, shutdown: 0, absent: 1, restore: 0, refound: 0,
+	move: 1, bounce: 1, darkAfter: 0, stop: 1, rolling: 0, shutdown: 0, absent: 1, restore: 0, refound: 0,
 	rot: 3, zero: 3, misdirect: 3, stale: 3, vanish: 3, lose: 3, rollback: 3,
 }
 

@@ -43,6 +43,21 @@ func (r *run) shuffled(f Fault) []*Machine {
 	return ms
 }
 
+// others returns all machines but one.
+func (r *run) others(but *Machine) []*Machine {
+	return slices.DeleteFunc(slices.Clone(r.c.machines), func(m *Machine) bool { return m == but })
+}
+
+// shutdownOrder is like shuffled, but mostly the victim stops last. The others then depend on it most.
+func (r *run) shutdownOrder(f Fault, victim *Machine) []*Machine {
+	ms := r.shuffled(f)
+	if newRand(r.c.conf.Seed, f.Kind).IntN(3) > 0 {
+		i, last := slices.Index(ms, victim), len(ms)-1
+		ms[i], ms[last] = ms[last], ms[i]
+	}
+	return ms
+}
+
 // restartInTurn stops and starts one machine after the other.
 func (r *run) restartInTurn(ms []*Machine, down time.Duration) {
 	for _, m := range ms {
@@ -70,13 +85,8 @@ func startAll(ms []*Machine) {
 // withoutOne shuts the idle cluster down and starts all machines but one. All data must be
 // readable without that machine. Only then does it return, for the remaining checks.
 func (r *run) withoutOne(f Fault, gone *Machine) error {
-	ms := r.shuffled(f)
-	others := slices.DeleteFunc(slices.Clone(ms), func(m *Machine) bool { return m == gone })
-	if newRand(r.c.conf.Seed, absent).IntN(2) == 0 {
-		ms = append(slices.Clone(others), gone) // the machine that stops last is the hardest to miss
-	}
-	r.shutDown(ms, f.For)
-	startAll(others)
+	r.shutDown(r.shutdownOrder(f, gone), f.For)
+	startAll(r.others(gone))
 	if err := eventually(absentTimeout, r.readItems); err != nil {
 		return fmt.Errorf("after a clean shutdown, without %s: %w", gone.name, err)
 	}

@@ -41,10 +41,10 @@ var percent = map[string]int{
 	"blocks": 50, "names": 35, "locks": 30, "image": 40, "files": 55, "clones": 50, "leased": 30, "own": 25, "documents": 35,
 	"file-locks": 25, "unmount": 40, "trees": 30, "idle-image": 40, "standby": 40, "private": 35,
 
-	kill: 60, pause: 50, power: 35, dark: 30, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
+	kill: 60, pause: 50, power: 35, dark: 20, darkAfter: 20, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
 	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, stuckDisks: 25,
 
-	rot: 15, zero: 20, misdirect: 15, stale: 15, vanish: 20, lose: 12, rollback: 15, masterDamage: 20, masterLoss: 8, masterRestore: 8,
+	rot: 15, zero: 20, misdirect: 15, stale: 15, vanish: 20, lose: 12, rollback: 20, masterDamage: 20, masterLoss: 8, masterRestore: 8,
 	absent: 15, restore: 10, refound: 10,
 }
 
@@ -88,6 +88,7 @@ func Shape(seed uint64, force Force) (Config, error) {
 		Seed: seed, Swarm: swarm, Masters: 3 + 2*(rng.IntN(5)/4), Chunkservers: 3 + rng.IntN(4), DisksEach: 1 + rng.IntN(4)/3,
 		Clients: 2 + rng.IntN(2), Replicas: 2 + rng.IntN(4)/3, LogBytes: []int64{48 << 10, 256 << 10, 64 << 20}[rng.IntN(3)],
 		RepairAfter: []time.Duration{5 * time.Second, time.Hour}[rng.IntN(2)], NoWitness: rng.IntN(5) == 0,
+		SyncOneIn: []int{3, 12, 60}[rng.IntN(3)],
 	}
 	if conf.has(withGateways) || conf.has(withNFS) {
 		conf.Gateways, conf.Apart = 2+rng.IntN(2), rng.IntN(2) == 0
@@ -108,4 +109,6 @@ func Shape(seed uint64, force Force) (Config, error) {
 func (conf *Config) has(name string) bool { return slices.Contains(conf.Swarm, name) }
 
 // syncs decides whether a block write is synced before it is acknowledged.
-func (conf *Config) syncs(rng *rand.Rand) bool { return conf.has(withDurable) || rng.IntN(4) == 0 }
+func (conf *Config) syncs(rng *rand.Rand) bool {
+	return conf.has(withDurable) || rng.IntN(conf.SyncOneIn) == 0
+}
