@@ -48,21 +48,22 @@ type client struct {
 	doc   *document  // likewise
 	refs  []*object.Ref
 
-	node    uint32        // of its goroutines
-	ready   chan struct{} // closed when it works
-	err     error         // why it does not, once ready is closed
-	rpc     *rpc.Client
-	conn    *masterconn.Conn
-	store   *object.Store
-	files   *view                      // nil for clients that only use gateways
-	owned   atomic.Pointer[ownedImage] // the last that it had
-	locked  []*hostLock
-	keeps   sync.WaitGroup // of these
-	workers []*worker
-	stop    chan struct{}
-	done    sync.WaitGroup
-	paused  bool
-	dead    bool
+	node      uint32        // of its goroutines
+	ready     chan struct{} // closed when it works
+	err       error         // why it does not, once ready is closed
+	rpc       *rpc.Client
+	conn      *masterconn.Conn
+	store     *object.Store
+	files     *view                      // nil for clients that only use gateways
+	contended *view                      // for names that all hosts change; nil in runs without those
+	owned     atomic.Pointer[ownedImage] // the last that it had
+	locked    []*hostLock
+	keeps     sync.WaitGroup // of these
+	workers   []*worker
+	stop      chan struct{}
+	done      sync.WaitGroup
+	paused    bool
+	dead      bool
 }
 
 // newClient makes a client; open connects it.
@@ -105,7 +106,7 @@ func (k *client) open(ctx context.Context) error {
 	})
 	k.store = object.New(conn, k.rpc, object.Options{Clock: k.clock, Logger: log})
 	k.stop = make(chan struct{})
-	k.keepLock(k.name, conn)
+	k.keepLock(k.name, conn, k.process())
 	return nil
 }
 
@@ -117,6 +118,9 @@ func (k *client) close() error {
 	var err error
 	if k.files != nil {
 		err = k.files.client.Close(ctx)
+	}
+	if k.contended != nil {
+		disconnect(k.contended.client) // it may have refused changes to report
 	}
 	k.store.Close()
 	err = errors.Join(err, k.conn.Close(ctx, k.store.Unsure()))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/names"
@@ -37,9 +38,12 @@ type Config struct {
 	RepairAfter  time.Duration
 	NoWitness    bool     // no proof of death
 	Swarm        []string // the features and kinds of fault, sorted
-	Limits       limits.Values
-	Log          io.Writer
-	Events       io.Writer // every event of the trace
+	// Tables and ObjectLifetime are the limits that the product lets its callers set.
+	Tables         chunkserver.Limits
+	ObjectLifetime time.Duration
+	Limits         limits.Values
+	Log            io.Writer
+	Events         io.Writer // every event of the trace
 }
 
 // Cluster is machines and the network between them.

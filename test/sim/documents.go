@@ -52,7 +52,7 @@ func (w *worker) useDocument() {
 	defer cancel()
 	switch w.rng.IntN(6) {
 	case 0:
-		if w.syncNames() == nil {
+		if w.files.syncNames() == nil {
 			w.doc.kept = slices.Clone(w.doc.now)
 		}
 	case 1, 2:

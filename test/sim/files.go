@@ -34,8 +34,16 @@ func (k *client) openFiles(ctx context.Context) error {
 		return err
 	}
 	k.files = v
-	k.keepLock(k.name+"-files", v.conn)
-	return nil
+	k.keepLock(k.name+"-files", v.conn, k.filesProcess())
+	if !k.c.conf.has("leased") {
+		return nil
+	}
+	// After a lost session one refused change of names drops all later ones of its mount. So
+	// the names that hosts compete for have a mount of their own.
+	if k.contended, err = k.mount(ctx, "names"); err == nil {
+		k.keepLock(k.name+"-names", k.contended.conn, k.namesProcess())
+	}
+	return err
 }
 
 func sharedName(f int) string { return fmt.Sprint(sharedPrefix, f) }
@@ -152,7 +160,8 @@ func (w *worker) readShared(ctx context.Context, f, b int) error {
 // writeShared writes a block and syncs it some time later, or closes the file at once:
 // either keeps it if the process is killed. The write counts from when it returned, if
 // nothing was lost until then; and in any case others must see it from there on, or never
-// have seen it.
+// have seen it. If the session ended meanwhile, the next one may have sent it: then it counts
+// from the fsync or close.
 func (w *worker) writeShared() {
 	f, b := w.rng.IntN(sharedFiles), w.rng.IntN(sharedBlocks)
 	o := w.op(history.BlockWrite, f, b)
@@ -165,6 +174,7 @@ func (w *worker) writeShared() {
 	if err != nil {
 		return
 	}
+	session := w.files.conn.Session()
 	o.Value = w.value()
 	w.begin(&o)
 	p := make([]byte, history.BlockSize)
@@ -185,6 +195,8 @@ func (w *worker) writeShared() {
 	}
 	if err != nil {
 		o.Return, o.GaveUp = history.Never, w.now()
+	} else if session == 0 || w.files.conn.Session() != session {
+		o.Return = w.now()
 	}
 	w.c.trace.add("answer %s %v", &o, err)
 	w.end(&o)

@@ -131,6 +131,7 @@ func (p *process) startGateway(local *rpc.Local, process ashlar.Incarnation) {
 func (c *Cluster) session(name, host string, clk *hostClock) sdk.Config {
 	return sdk.Config{
 		Cluster: c.id, Masters: c.masterAddrs(), Secret: c.secret, Name: name, Logger: c.logger(host), Clock: clk, Dial: c.net.Dialer(host),
+		ObjectLifetime: c.conf.ObjectLifetime,
 	}
 }
 

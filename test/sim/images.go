@@ -86,6 +86,7 @@ func (w *worker) takeImage(ctx context.Context) {
 	ref.Object = o
 	i.dev = blockdev.New(blockdev.Options{
 		Data: w.store, Ref: &ref, Size: size, BlockSize: history.BlockSize, Lease: w.conn.LeaseLeft, Lookup: lookup, Clock: w.clock,
+		ObjectLifetime: w.c.conf.ObjectLifetime,
 	})
 	w.owned.Store(i)
 	select {

@@ -55,11 +55,14 @@ func (a asker) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Messag
 // pending notes operations of which it is not known yet whether they stay: what is
 // changed under leases may be lost with the session, and what was read after that with
 // it.
-type pending struct{ *worker }
+type pending struct {
+	*worker
+	session int // its process in the history
+}
 
 // Begin implements names.Notes.
 func (p pending) Begin(o *history.Op) {
-	o.Process = p.filesProcess()
+	o.Process = p.session
 	p.begin(o)
 }
 
@@ -75,18 +78,18 @@ func (p pending) End(o *history.Op, err error) {
 func (w *worker) useNames() {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
-	_, ended, err := w.files.conn.WaitSession(ctx)
+	_, ended, err := w.contended.conn.WaitSession(ctx)
 	if err != nil {
 		return
 	}
 	if w.names == nil {
-		w.names = &names.Worker{Ask: asker{w.files.fs}, Notes: pending{w}, Trees: w.c.leased, Rand: w.rng, NewID: w.value}
+		w.names = &names.Worker{Ask: asker{w.contended.fs}, Notes: pending{w, w.namesProcess()}, Trees: w.c.leased, Rand: w.rng, NewID: w.value}
 	}
 	for range 1 + w.rng.IntN(leasedMost) {
 		w.names.Step(ctx)
 	}
 	<-time.After(time.Duration(w.rng.Int64N(int64(bufferedMax))))
-	err = w.syncNames()
+	err = w.contended.syncNames()
 	lost := err != nil
 	select {
 	case <-ended:
@@ -119,7 +122,7 @@ func (l lasting) End(o *history.Op, err error) {
 // process is killed, the names are as they were at some time since.
 func (w *worker) useOwn() {
 	if w.names == nil {
-		w.names = &names.Worker{Ask: asker{w.files.fs}, Notes: lasting{pending{w}}, Trees: []names.Tree{w.own}, Rand: w.rng, NewID: w.value}
+		w.names = &names.Worker{Ask: asker{w.files.fs}, Notes: lasting{pending{w, w.filesProcess()}}, Trees: []names.Tree{w.own}, Rand: w.rng, NewID: w.value}
 	}
 	if w.rng.IntN(leasedMost) > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
@@ -128,7 +131,7 @@ func (w *worker) useOwn() {
 		return
 	}
 	o := history.Op{Client: w.id, Process: w.filesProcess(), Kind: history.NamesSync, Key: w.own.Key, Call: w.now()}
-	if err := w.syncNames(); err != nil {
+	if err := w.files.syncNames(); err != nil {
 		w.wrong("%s: names that nobody else changes: %w", o.Key, err)
 		return
 	}
@@ -152,10 +155,10 @@ func forget(o *history.Op) bool {
 }
 
 // syncNames returns when it is known of every change what became of it.
-func (w *worker) syncNames() error {
+func (v *view) syncNames() error {
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
-		err := w.files.fs.SyncNames(ctx)
+		err := v.fs.SyncNames(ctx)
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) {
 			return err

@@ -24,22 +24,26 @@ import (
 // hostLock is the lock of a client's host as one of its sessions has it. Like the
 // history it is looked at by others when the process is dead.
 type hostLock struct {
-	k    *client
-	name string
-	conn masterconn.Sessions
-	now  *held // nil while it is not granted
+	k       *client
+	name    string
+	conn    masterconn.Sessions
+	process int   // of the session, in histories
+	now     *held // nil while it is not granted
 }
 
 // process tells histories whose operations those of a session are: nobody else's, of no
 // other process of the host either.
-func (k *client) process() int { return 2 * int(k.node) }
+func (k *client) process() int { return 3 * int(k.node) }
 
 // filesProcess is process for the session that the client's files have.
 func (k *client) filesProcess() int { return k.process() + 1 }
 
+// namesProcess is process for the session of the mount for contended names.
+func (k *client) namesProcess() int { return k.process() + 2 }
+
 // keepLock has a session wait for its host's lock and hold it until it ends.
-func (k *client) keepLock(name string, conn masterconn.Sessions) {
-	l := &hostLock{k: k, name: name, conn: conn}
+func (k *client) keepLock(name string, conn masterconn.Sessions, process int) {
+	l := &hostLock{k: k, name: name, conn: conn, process: process}
 	k.locked = append(k.locked, l)
 	k.keeps.Go(func() {
 		for l.hold() {
@@ -124,11 +128,7 @@ func (k *client) kill() {
 		if l.now == nil || isClosed(l.now.ended) {
 			continue
 		}
-		process := k.process()
-		if k.files != nil && l.conn == k.files.conn {
-			process = k.filesProcess()
-		}
-		k.c.before[l.name] = append(k.c.before[l.name], process)
+		k.c.before[l.name] = append(k.c.before[l.name], l.process)
 	}
 	if k.files != nil {
 		k.c.deaths = append(k.c.deaths, death{k.filesProcess(), now})

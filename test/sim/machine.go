@@ -112,7 +112,7 @@ func (p *process) start() error {
 		conf := chunkserver.Config{
 			Name: m.name, Addr: m.addr, DataDir: m.disks[0].path + "/chunkserver", Cluster: c.id, Secret: c.secret,
 			BootID: m.bootID(), Server: p.server, RPC: p.client,
-			Leader: leader, FS: fsys, Clock: m.clock, Logger: log,
+			Leader: leader, FS: fsys, Clock: m.clock, Logger: log, Limits: c.conf.Tables,
 		}
 		if !c.conf.NoWitness {
 			conf.Process = id.Incarnation

@@ -100,9 +100,25 @@ func Shape(seed uint64, force Force) (Config, error) {
 		conf.Mounters = serverAddresses + 1
 	}
 	if conf.has(withLimits) {
-		conf.Limits = limits.Draw(seed)
+		conf.shrink(newRand(seed, withLimits+" values"))
 	}
 	return conf, err
+}
+
+// shrink draws small limits.
+func (conf *Config) shrink(rng *rand.Rand) {
+	const delayMax = 20 * time.Second // of a request on its way
+	conf.Limits = limits.Draw(conf.Seed)
+	if rng.IntN(4) > 0 {
+		conf.ObjectLifetime = time.Second << rng.IntN(4)
+		conf.Tables.TombstoneAge, conf.Tables.TombstonesKept, conf.Tables.TombstonesMax = conf.ObjectLifetime+delayMax, 1, 8<<rng.IntN(3)
+	}
+	if rng.IntN(2) == 0 {
+		conf.Tables.DeletedAge, conf.Tables.DeletedMax = delayMax, 8<<rng.IntN(3)
+	}
+	if rng.IntN(2) == 0 {
+		conf.Tables.Results, conf.Tables.Sessions = 4<<rng.IntN(4), 4<<rng.IntN(3)
+	}
 }
 
 // has reports whether the run has a feature or kind of fault.

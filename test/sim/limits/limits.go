@@ -22,27 +22,27 @@ const (
 
 // All lists the limits. The product must be correct with any value in each range.
 var All = []Limit{
-	{"blockdev", "askAfter", duration, second, 20 * second},
 	{"chunkserver", "agingDefault", duration, 2 * second, 20 * second},
-	{"chunkserver", "cutsMax", "int", 1, 4},
-	{"chunkserver", "deletedMax", "int", 1, 4},
 	{"chunkserver", "listPage", "int", 2, 8},
 	{"chunkserver", "stallCalm", duration, second, 20 * second},
 	{"chunkserver", "syncEvery", "int", 4 << 10, 64 << 10},
 	{"chunkstore", "HandlesDefault", "int", 2, 16},
 	{"chunkstore", "groupsLogMax", "int64", 1 << 10, 8 << 10},
+	{"chunkstore", "inventoryLogMax", "int64", 1 << 10, 8 << 10},
 	{"chunkstore", "marksLogMax", "int64", 1 << 10, 8 << 10},
-	{"chunkstore", "mergedMax", "int", 1, 2},
 	{"chunkstore", "metaPagesMax", "int64", 2, 16},
 	{"chunkstore", "rotMax", "int64", 1, 8},
 	{"chunkstore", "unsyncedMax", "int", 1, 16},
 	{"consensus/wal", "SegmentDefault", "int64", 64 << 10, 256 << 10},
 	{"file", "BehindMax", "int", 1, 4},
+	{"file", "UnsyncedMax", "int", 1, 4},
 	{"file", "UntoldMax", "int", 1, 4},
+	{"file", "untoldLimit", "int", 8, 16},
 	{"file/names", "LeasesMax", "int", 8, 64},
 	{"file/names", "NamesMax", "int", 8, 64},
 	{"file/names", "lostMax", "int", 1, 4},
 	{"file/names", "voidsMax", "int", 1, 8},
+	{"master", "OrphanGraceDefault", duration, 2 * second, 20 * second},
 	{"master", "TicketTime", duration, 10 * second, 20 * second},
 	{"master", "batchMax", "int", 1, 4},
 	{"master", "deletesMax", "int", 1, 4},
@@ -55,7 +55,6 @@ var All = []Limit{
 	{"meta/placement", "CalmTime", duration, second, 10 * second},
 	{"meta/placement", "DamagedMax", "uint64", 1, 2},
 	{"meta/placement", "HoldTime", duration, 2 * second, 20 * second},
-	{"replication", "KeptMax", "int", 4, 64},
 }
 
 // String returns the package and name.

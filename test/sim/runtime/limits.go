@@ -56,7 +56,7 @@ func makeVariable(dir string, l limits.Limit, changed map[string]string) error {
 		// Every line keeps its number, so stack traces match the repository.
 		at := set.File(f.Pos()).Offset
 		value := text[at(spec.Values[0].Pos()):at(spec.Values[0].End())]
-		text = text[:at(spec.Names[0].Pos())] + "_" + text[at(spec.Names[0].End()):]
+		text = text[:at(spec.Names[0].Pos())] + "_ = 0" + text[at(spec.End()):]
 		if !again {
 			text = text[:at(f.Name.End())] + limitsImport + text[at(f.Name.End()):]
 		}
