@@ -2,6 +2,6 @@
 // timeouts, so that a run of seconds reaches their edges.
 //
 // In the product they are constants. The build overlay of the simulation
-// (test/sim/runtime) turns each constant of All into a variable and passes it to
+// (test/sim/runtime) has their functions use a variable instead, and passes it to
 // Bind. The product has no code for this.
 package limits

@@ -7,12 +7,16 @@ import (
 	"go/token"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/ashlarfs/ashlar/test/sim/limits"
 )
 
-const limitsImport = `; import simlimits "github.com/ashlarfs/ashlar/test/sim/limits"`
+const (
+	limitsImport   = `; import simlimits "github.com/ashlarfs/ashlar/test/sim/limits"`
+	variablePrefix = "sim_"
+)
 
 // variableLimits returns, by file name, the product's source files in which the constants
 // of limits.All are variables. root is the top of the repository.
@@ -26,15 +30,18 @@ func variableLimits(root string) (map[string]string, error) {
 	return changed, nil
 }
 
-// makeVariable finds the file of a package that declares a limit and adds its new text to changed.
+// makeVariable adds to changed the files of a package in which a variable stands in for a
+// limit. The constant stays, because other constants may depend on it. Every line keeps its
+// number, so stack traces match the repository.
 func makeVariable(dir string, l limits.Limit, changed map[string]string) error {
 	names, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	if err != nil {
 		return err
 	}
+	declared, used := false, false
 	for _, name := range names {
-		text, again := changed[name]
-		if !again {
+		text, ok := changed[name]
+		if !ok {
 			b, err := os.ReadFile(name)
 			if err != nil {
 				return err
@@ -49,35 +56,57 @@ func makeVariable(dir string, l limits.Limit, changed map[string]string) error {
 		if err != nil {
 			return err
 		}
-		spec := findConstant(f, l.Name)
-		if spec == nil {
-			continue
+		insert := func(at token.Pos, s string) {
+			i := set.File(at).Offset(at)
+			text = text[:i] + s + text[i:]
 		}
-		// Every line keeps its number, so stack traces match the repository.
-		at := set.File(f.Pos()).Offset
-		value := text[at(spec.Values[0].Pos()):at(spec.Values[0].End())]
-		text = text[:at(spec.Names[0].Pos())] + "_ = 0" + text[at(spec.End()):]
-		if !again {
-			text = text[:at(f.Name.End())] + limitsImport + text[at(f.Name.End()):]
+		for _, use := range slices.Backward(usesInFunctions(f, l.Name)) {
+			insert(use, variablePrefix)
+			used = true
 		}
-		changed[name] = text + fmt.Sprintf("\nvar %s %s = %s\n\nfunc init() { simlimits.Bind(%q, &%[1]s) }\n", l.Name, l.Type, value, l.String())
-		return nil
-	}
-	return fmt.Errorf("internal/%s has no constant %s: update test/sim/limits", l.Package, l.Name)
-}
-
-// findConstant returns the declaration of a package-level constant, or nil.
-func findConstant(f *ast.File, name string) *ast.ValueSpec {
-	for _, d := range f.Decls {
-		g, ok := d.(*ast.GenDecl)
-		if !ok || g.Tok != token.CONST {
-			continue
-		}
-		for _, s := range g.Specs {
-			if v := s.(*ast.ValueSpec); len(v.Values) == 1 && v.Names[0].Name == name {
-				return v
+		if declaresConstant(f, l.Name) {
+			if !strings.Contains(text, limitsImport) {
+				insert(f.Name.End(), limitsImport)
 			}
+			text += fmt.Sprintf("\nvar %s %s = %s\n\nfunc init() { simlimits.Bind(%q, &%[1]s) }\n", variablePrefix+l.Name, l.Type, l.Name, l.String())
+			declared = true
 		}
+		changed[name] = text
+	}
+	if !declared || !used {
+		return fmt.Errorf("no function of internal/%s uses a constant %s: update test/sim/limits", l.Package, l.Name)
 	}
 	return nil
+}
+
+// usesInFunctions returns the positions of an identifier in the bodies of functions, in order.
+func usesInFunctions(f *ast.File, name string) (out []token.Pos) {
+	var visit func(ast.Node) bool
+	visit = func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.SelectorExpr: // a field, or a name of another package
+			ast.Inspect(n.X, visit)
+			return false
+		case *ast.Ident:
+			if n.Name == name {
+				out = append(out, n.Pos())
+			}
+		}
+		return true
+	}
+	for _, d := range f.Decls {
+		if fn, ok := d.(*ast.FuncDecl); ok && fn.Body != nil {
+			ast.Inspect(fn.Body, visit)
+		}
+	}
+	return out
+}
+
+// declaresConstant reports whether a file declares a package-level constant.
+func declaresConstant(f *ast.File, name string) bool {
+	return slices.ContainsFunc(f.Decls, func(d ast.Decl) bool {
+		g, ok := d.(*ast.GenDecl)
+		return ok && g.Tok == token.CONST &&
+			slices.ContainsFunc(g.Specs, func(s ast.Spec) bool { return s.(*ast.ValueSpec).Names[0].Name == name })
+	})
 }
