@@ -30,6 +30,7 @@ func (w *worker) usePrivate() {
 	w.c.trace.add("client %d reads back %s: %v", w.id, name, err)
 	switch {
 	case w.c.outageSince(began):
+	case want == nil && errors.Is(err, ashlar.OutcomeUnknown): // the create was with the masters when the session ended
 	case err == nil && !bytes.Equal(got, want):
 		w.wrong("%s has %d bytes at %v that differ from the %d written, and no call reported an error", name, len(got), w.c.trace.Now(), len(want))
 	case err != nil && !w.c.disksFailed:
@@ -55,11 +56,11 @@ func (w *worker) writeAndReadBack(ctx context.Context, fs *file.FS, dir ashlar.I
 		}
 	}
 	if err = errors.Join(err, h.Close(ctx)); err != nil {
-		return nil, nil, fmt.Errorf("write: %w", err)
+		return want, nil, fmt.Errorf("write: %w", err)
 	}
 	reader, err := fs.Open(ctx, cred, h.Inode(), file.Read)
 	if err != nil {
-		return nil, nil, fmt.Errorf("open after close: %w", err)
+		return want, nil, fmt.Errorf("open after close: %w", err)
 	}
 	w.linger(privatePause)
 	got = make([]byte, len(want)+1)

@@ -75,6 +75,7 @@ func end(conf Config, schedule Schedule, res *Result, err error) {
 		conf.Seed, res.Hash, res.Events, res.Ops, res.Answered, res.Locks, res.Replicas, res.Afresh,
 		res.Paths.Takeovers, res.Paths.Late, res.Paths.Kept, res.NFS.Retransmitted, res.NFS.Rewritten, res.NFS.Outlived, res.Took, res.Repaired)
 	if err == nil {
+		fmt.Printf("\twith %s\n", strings.Join(conf.Swarm, ","))
 		os.Exit(0)
 	}
 	conf.Log, conf.Events = nil, nil
