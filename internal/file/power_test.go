@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -105,6 +106,27 @@ func TestAFullTableOfUnsyncedFilesForgetsNone(t *testing.T) {
 	}
 	ok(t, fs.Sync(ctx))
 	wantAfterPowerLoss(t, c, want)
+}
+
+func TestAnIdleClientNeedsNoChunkserverToClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := filetest.New()
+		fs, cl := newFS(c)
+		writeClosed(t, fs, "first", "data")
+		time.Sleep(time.Second)
+		writeClosed(t, fs, "second", "data")
+		time.Sleep(2 * file.SyncClosedAfter)
+		cl.SetFault(func(op string) error {
+			if op == "sync" {
+				return ashlar.IO
+			}
+			return nil
+		})
+		ok(t, fs.Close(ctx))
+		if _, syncs := c.Requests(); syncs != 2 {
+			t.Errorf("%d files were synced, want 2", syncs)
+		}
+	})
 }
 
 func TestSyncReportsAFileThatCannotBeSynced(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -23,6 +24,12 @@ const (
 	// syncsAtOnce is how many files are synced in parallel. The file systems of the
 	// chunkservers commit parallel syncs together.
 	syncsAtOnce = 64
+	// agedSyncsAtOnce is that number for syncs that nobody waits for.
+	agedSyncsAtOnce = 2
+	// SyncClosedAfter is how long a closed file stays in the table at least, and half of the longest time.
+	// The chunkservers have written it back by then, so its sync is cheap. An idle client
+	// then needs no chunkserver to close.
+	SyncClosedAfter = time.Minute
 )
 
 // unsyncedFiles is the closed files whose data this client wrote and did not sync. A file
@@ -33,6 +40,7 @@ type unsyncedFiles struct {
 	mu       sync.Mutex // a leaf; guards what follows
 	m        map[ashlar.Inode]*unsyncedFile
 	added    uint64
+	aging    bool  // the timer of SyncClosedAfter is set
 	trimming bool  // the older half is being synced
 	err      error // data was lost or not synced, and Sync has not reported it
 }
@@ -51,9 +59,13 @@ func (fs *FS) Sync(ctx context.Context) error {
 	var g errgroup.Group
 	g.SetLimit(syncsAtOnce)
 	for _, i := range fs.files.all() { // first: a file that is closed meanwhile moves to the table
-		g.Go(func() error { return i.syncOwnWrites(ctx) })
+		g.Go(func() error {
+			ctx, cancel := fs.work.Bounded(ctx)
+			defer cancel()
+			return i.syncOwnWrites(ctx)
+		})
 	}
-	return cmp.Or(err, g.Wait(), fs.unsynced.sync(ctx, fs.unsynced.oldestFirst()), fs.unsynced.takeError())
+	return cmp.Or(err, g.Wait(), fs.unsynced.sync(ctx, fs.unsynced.oldestFirst(), syncsAtOnce), fs.unsynced.takeError())
 }
 
 // syncOwnWrites syncs the object if it has unsynced writes of this client.
@@ -113,10 +125,28 @@ func (u *unsyncedFiles) keep(i *inode) {
 	}
 	u.added++
 	u.m[i.id] = &unsyncedFile{ref: i.known.ref, size: i.size(), order: u.added}
+	u.age()
 	if len(u.m) > u.fs.o.UnsyncedMax && !u.trimming && u.fs.work.Base.Err() == nil {
 		u.trimming = true
 		u.fs.work.Go(u.trim)
 	}
+}
+
+// age has the files that are in the table now synced after SyncClosedAfter. mu must be held.
+func (u *unsyncedFiles) age() {
+	if u.aging || len(u.m) == 0 || u.fs.work.Base.Err() != nil {
+		return
+	}
+	u.aging = true
+	last := u.added
+	u.fs.o.Clock.AfterFunc(SyncClosedAfter, func() {
+		old := slices.DeleteFunc(u.oldestFirst(), func(f *unsyncedFile) bool { return f.order > last })
+		_ = u.sync(u.fs.work.Base, old, agedSyncsAtOnce) // the next round tries again
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		u.aging = false
+		u.age()
+	})
 }
 
 // drop forgets a file that has lost its last name.
@@ -136,7 +166,7 @@ func (u *unsyncedFiles) full() bool {
 // trim syncs the older half. The chunkservers have usually written it back already.
 func (u *unsyncedFiles) trim() {
 	all := u.oldestFirst()
-	_ = u.sync(u.fs.work.Base, all[:(len(all)+1)/2]) // fails only when the FS is closed
+	_ = u.sync(u.fs.work.Base, all[:(len(all)+1)/2], syncsAtOnce) // the next close tries again
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.trimming = false
@@ -150,13 +180,15 @@ func (u *unsyncedFiles) oldestFirst() []*unsyncedFile {
 	return all
 }
 
-// sync syncs files and removes them from the table. It fails only when ctx ends, and then
-// leaves the remaining files in the table. Other failures are kept for takeError.
-func (u *unsyncedFiles) sync(ctx context.Context, files []*unsyncedFile) error {
-	var g errgroup.Group
-	g.SetLimit(syncsAtOnce)
+// sync syncs files and removes them from the table. It fails only when ctx ends or a soft mount
+// times out, and then leaves the remaining files in the table. Other failures are kept for takeError.
+func (u *unsyncedFiles) sync(ctx context.Context, files []*unsyncedFile, atOnce int) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(atOnce)
 	for _, f := range files {
 		g.Go(func() error {
+			ctx, cancel := u.fs.work.Bounded(ctx)
+			defer cancel()
 			ino := f.ref.Owner
 			err := u.fs.syncRef(ctx, f.ref, f.size)
 			if err != nil && ctx.Err() != nil {
