@@ -20,11 +20,11 @@ func TestWhatWasLostIsNotInTheCacheAnyMore(t *testing.T) {
 	dir, cl := mountClient(t, c, nil)
 	name := filepath.Join(dir, "f")
 	before, after := strings.Repeat("a", 8192), strings.Repeat("b", 8192)
-	ok(t, os.WriteFile(name, []byte(before), 0o644))
-	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	f, err := os.Create(name)
 	ok(t, err)
 	defer f.Close()
-	ok(t, f.Sync())
+	_, err = f.WriteString(before)
+	ok(t, errors.Join(err, f.Sync()))
 	cl.SetFault(func(op string) error {
 		if op == "write" {
 			return ashlar.E("write", ashlar.NoSpace, "", nil)
