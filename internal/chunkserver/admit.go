@@ -52,6 +52,8 @@ func (s *Server) handlers() {
 	node((*wire.CatchupEnd)(nil).Kind(), s.handleCatchupEnd)
 	node((*wire.Fetch)(nil).Kind(), s.handleFetch)
 	node((*wire.ChunkSums)(nil).Kind(), s.handleChunkSums)
+	node((*wire.ChunkDigests)(nil).Kind(), s.handleChunkDigests)
+	node((*wire.ChunkKeys)(nil).Kind(), s.handleChunkKeys)
 	node((*wire.Cut)(nil).Kind(), s.handleCut)
 	node((*wire.DeleteLayers)(nil).Kind(), s.handleDeleteLayers)
 	node((*wire.Merge)(nil).Kind(), s.handleMerge)

@@ -261,6 +261,9 @@ func (c *catchup) chunks(rep *wire.CatchupReply) error {
 		k := wire.ChunkKey{Layer: f.Layer, Index: f.Chunk}
 		ranges[k] = append(ranges[k], chunkstore.Region{Off: f.Off, Len: f.Len})
 	}
+	if err := c.rescue(need, ranges); err != nil {
+		return err
+	}
 	from := c.from
 	if keyLess(from, need.mark.At) {
 		from = need.mark.At // what changed before it is little
@@ -270,11 +273,18 @@ func (c *catchup) chunks(rep *wire.CatchupReply) error {
 		return err
 	}
 	c.t.l.estimates.measured(seatKey{c.member, c.t.group}, bytes)
+	compare, err := c.mustCompare(need)
+	if err != nil {
+		return err
+	}
 	for more := true; more; {
 		var keys []wire.ChunkKey
 		var missing map[wire.ChunkKey]bool
 		var err error
 		keys, missing, more, err = c.list(c.from)
+		if err == nil && compare {
+			err = c.compareChunks(keys, missing, need)
+		}
 		if err != nil {
 			return err
 		}
@@ -333,7 +343,7 @@ func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region
 		return err
 	}
 	if c.t.d.store.IsSuspect(k) { // it could not be verified, and may lack what the member has
-		need = &lacks{behind: lack{whole: true}, missing: need.missing}
+		need = &lacks{behind: lack{whole: true}, missing: need.missing, repeated: need.repeated}
 	}
 	if info.Damaged {
 		err := c.t.guarded(c.epoch, func() error { return c.t.mendHeader(c.ctx, k, c.epoch) })
@@ -347,6 +357,9 @@ func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region
 		}
 		if err != nil {
 			return err
+		}
+		if !c.t.d.store.Has(k) { // it had been removed
+			return c.chunk(ck, need, extra)
 		}
 	}
 	if !info.Damaged && need.nothing(info.ChangedEpoch) && len(extra) == 0 {
@@ -383,9 +396,9 @@ func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region
 				done = off + n
 			}
 			refused, err := c.copyRange(k, off, n, done)
-			if all := (lacks{behind: lack{whole: true}}); refused && *need != all { // its header was damaged
+			if refused && !need.repeated { // its header was damaged
 				c.copied = 0
-				return c.chunk(ck, &all, nil)
+				return c.chunk(ck, &lacks{behind: lack{whole: true}, repeated: true}, nil)
 			}
 			if err != nil {
 				return err

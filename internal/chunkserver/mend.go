@@ -32,14 +32,15 @@ func (t *seat) mended(ctx context.Context, e ashlar.Epoch, do func() error) erro
 			return err
 		}
 		if d.Header {
-			if err = t.mendHeader(ctx, d.Key, e); err == nil && errors.Is(d.Err, fs.ErrNotExist) {
-				t.refill(d.Key, e)
-			}
+			err = t.mendHeader(ctx, d.Key, e)
 		} else {
 			err = t.mend(ctx, d.Key, d.Regions, e)
 		}
 		if err != nil {
 			return err
+		}
+		if d.Records || errors.Is(d.Err, fs.ErrNotExist) {
+			t.refill(d.Key, e)
 		}
 		err = do()
 	}
@@ -51,11 +52,35 @@ func (t *seat) mended(ctx context.Context, e ashlar.Epoch, do func() error) erro
 type source struct {
 	members []ashlar.DiskID
 	since   ashlar.Epoch
+	// strict says that a member without the chunk has no copy. Otherwise it has absent blocks.
+	strict bool
 }
 
-// mend replaces damaged ranges of a chunk by another in-sync member's. That may have made a
-// step of a merge which was not made here: then it has them in the layer above.
+// fromReturning runs a repair that has failed with err again, from the members that are being
+// brought up to date. Those that were in sync when the chunk last changed have its content.
+func (t *seat) fromReturning(k chunkstore.Key, e ashlar.Epoch, err error, repair func(*source) error) error {
+	from := &source{members: t.others(e, ashlar.Syncing), since: t.d.store.ContentEpoch(k), strict: true}
+	if !errors.Is(err, ashlar.Corrupt) || len(from.members) == 0 || from.since == 0 {
+		return err
+	}
+	t.mu.Lock()
+	starting := t.l.s.clk.Now().Sub(t.made) < vetPatience
+	t.mu.Unlock()
+	// A member that does not answer is waited for only just after a start.
+	if again := repair(from); again == nil || starting && errors.Is(again, ashlar.NotReady) {
+		return again
+	}
+	return err
+}
+
+// mend replaces damaged ranges of a chunk by those of another member with the same content.
 func (t *seat) mend(ctx context.Context, k chunkstore.Key, bad []chunkstore.Region, e ashlar.Epoch) error {
+	return t.fromReturning(k, e, t.mendFromPeers(ctx, k, bad, e), func(from *source) error { return t.mendFrom(ctx, from, k, bad, e) })
+}
+
+// mendFromPeers is mend from an in-sync member. That may have made a step of a merge which was
+// not made here: then it has the blocks in the layer above.
+func (t *seat) mendFromPeers(ctx context.Context, k chunkstore.Key, bad []chunkstore.Region, e ashlar.Epoch) error {
 	from := &source{members: t.peers(e)}
 	err := t.mendFrom(ctx, from, k, bad, e)
 	over := t.d.store.Over(t.group, k.Layer)
@@ -83,7 +108,7 @@ func (t *seat) mendFrom(ctx context.Context, from *source, k chunkstore.Key, bad
 					ChunkSize: rep.ChunkSize, Origin: rep.Origin,
 					Off: off, End: rep.End, States: rep.States, Sums: rep.Sums, Data: rep.Data,
 				}
-				if c.ChunkSize == 0 && len(t.d.store.Over(t.group, k.Layer)) > 1 {
+				if c.ChunkSize == 0 && (from.strict || len(t.d.store.Over(t.group, k.Layer)) > 1) {
 					return errNoCopy // it had, perhaps, and has merged it
 				}
 				if c.ChunkSize == 0 { // it has none: absent blocks of the size here
@@ -91,7 +116,7 @@ func (t *seat) mendFrom(ctx context.Context, from *source, k chunkstore.Key, bad
 						return err
 					}
 				}
-				return t.d.store.Import(k, c, e)
+				return t.d.store.Repair(k, c, e)
 			})
 			if err != nil {
 				return err
@@ -125,7 +150,31 @@ func (t *seat) mendEach(ctx context.Context, k chunkstore.Key, r chunkstore.Regi
 // member says of the chunk. No write is kept out for it: none can be made to
 // the chunk before, and it changes no block.
 func (t *seat) mendHeader(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) error {
-	return t.mendHeaderFrom(ctx, &source{members: t.peers(e)}, k, e)
+	err := t.mendHeaderFrom(ctx, &source{members: t.peers(e)}, k, e)
+	if errors.Is(err, ashlar.Corrupt) && t.removedEverywhere(ctx, k, e) {
+		return t.d.store.ForgetMissing(k)
+	}
+	return t.fromReturning(k, e, err, func(from *source) error { return t.mendHeaderFrom(ctx, from, k, e) })
+}
+
+// removedEverywhere reports whether a chunk has no file here and is unknown to every other
+// in-sync member. Then it was removed, and the inventory here has lost the record of that.
+func (t *seat) removedEverywhere(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) bool {
+	peers := t.peers(e)
+	if _, _, err := t.d.store.Sums(k); !chunkstore.FileGone(err) || len(t.d.store.Over(t.group, k.Layer)) > 1 {
+		return false
+	}
+	for _, m := range peers {
+		known := true
+		_ = t.fetch(ctx, &source{members: []ashlar.DiskID{m}}, k, 0, ashlar.BlockSize, e, func(rep *wire.FetchReply) error {
+			known = rep.ChunkSize != 0
+			return nil
+		})
+		if known { // or it did not answer
+			return false
+		}
+	}
+	return len(peers) > 0
 }
 
 // mendHeaderFrom writes a damaged header anew by what a source says of the chunk.
@@ -234,7 +283,7 @@ func (t *seat) findBlock(ctx context.Context, from *source, in, k chunkstore.Key
 		if len(rep.States) != 1 || rep.States[0] != chunkstore.Data || len(rep.Sums) != 1 || rep.Sums[0] != sum {
 			return errNoCopy
 		}
-		return t.d.store.Import(k, &wire.Copy{
+		return t.d.store.Repair(k, &wire.Copy{
 			ChunkSize: rep.ChunkSize, Origin: rep.Origin, Off: off, End: rep.End, States: rep.States, Sums: rep.Sums, Data: rep.Data,
 		}, e)
 	})

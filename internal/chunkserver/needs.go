@@ -21,18 +21,21 @@ type lacks struct {
 	before, behind lack
 	split          uint32
 	missing        bool // it has not even the chunk
+	repeated       bool // it has refused a part of the chunk, and is sent all of it
 }
 
 // needs is what a member's answer says of every chunk.
 type needs struct {
 	since ashlar.Epoch
 	whole map[wire.ChunkKey]bool
-	cut   map[ashlar.LayerID]bool // and whether the cut came after the mark
-	mark  wire.CatchupMark
+	// differs are chunks that may also lack changes of the epoch since itself.
+	differs map[wire.ChunkKey]bool
+	cut     map[ashlar.LayerID]bool // and whether the cut came after the mark
+	mark    wire.CatchupMark
 }
 
 func newNeeds(rep *wire.CatchupReply) *needs {
-	n := &needs{since: rep.Since, mark: rep.Mark, whole: map[wire.ChunkKey]bool{}, cut: map[ashlar.LayerID]bool{}}
+	n := &needs{since: rep.Since, mark: rep.Mark, whole: map[wire.ChunkKey]bool{}, differs: map[wire.ChunkKey]bool{}, cut: map[ashlar.LayerID]bool{}}
 	for _, k := range rep.Whole {
 		n.whole[k] = true
 	}
@@ -50,6 +53,9 @@ func newNeeds(rep *wire.CatchupReply) *needs {
 func (n *needs) of(k wire.ChunkKey) (out lacks) {
 	missed, cut := n.cut[k.Layer]
 	out.behind = lack{n.since, n.whole[k] || cut}
+	if n.differs[k] {
+		out.behind.since--
+	}
 	if n.mark.Epoch == 0 || keyLess(n.mark.At, k) {
 		return out
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkstore"
@@ -156,6 +157,7 @@ func (s *Server) handleCatchup(ctx context.Context, r *rpc.Request) (wire.Messag
 			if rep.Whole, err = t.d.store.Unborn(m.Group); err != nil {
 				return err
 			}
+			rep.Whole = append(rep.Whole, t.d.store.Incomplete(m.Group)...)
 		}
 		t.step(nil, func(g *replication.Group) {
 			rep.Ranges = g.Flying()
@@ -284,6 +286,11 @@ func (s *Server) handleCopy(_ context.Context, r *rpc.Request) (wire.Message, er
 				return err
 			}
 		}
+		if slices.Contains(m.States, chunkstore.Lost) {
+			if err := t.d.store.Preserve(k, m); err != nil {
+				return err
+			}
+		}
 		err := t.d.store.Import(k, m, m.Epoch)
 		if err == nil && m.Pass != 0 {
 			t.reached(m.Epoch, wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}, m.Done)
@@ -357,6 +364,8 @@ func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Messa
 			t.d.store.ClearSuspect(chunkstore.Key{Group: m.Group, Layer: ck.Layer, Index: ck.Index})
 		}
 		t.d.store.SetVerified(m.Group)
+		t.d.store.ConfirmInventory(m.Group)
+		t.verifyIncomplete()
 		t.reached(m.Epoch, lastChunk, 0)
 		t.mu.Lock()
 		t.vetted = true

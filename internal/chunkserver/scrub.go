@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -115,19 +116,36 @@ func (l *life) scrub(only ashlar.DiskID) {
 			}
 			from = keys[len(keys)-1]
 			from.Index++
-			for try := 1; len(keys) > 0 && l.ctx.Err() == nil; try++ {
-				if keys = t.scrubChunks(keys); len(keys) > 0 && try == scrubTries {
-					l.s.scrub.skipped.Add(uint64(len(keys)))
-					break
-				}
-				if len(keys) > 0 {
-					l.s.sleep(l.ctx, retryMax)
-				}
-			}
+			t.scrubPage(keys)
+		}
+		keys, err := t.onlyElsewhere()
+		for try := 1; err != nil && try < scrubTries && l.ctx.Err() == nil; try++ {
+			l.s.sleep(l.ctx, retryMax)
+			keys, err = t.onlyElsewhere()
+		}
+		if err != nil {
+			l.s.log.Warn("cannot compare the chunk lists of a group", "group", t.group, "err", err)
+			l.s.scrub.skipped.Add(1)
+		}
+		l.s.scrub.total.Add(uint64(len(keys)))
+		for page := range slices.Chunk(keys, listPage) {
+			t.scrubPage(page)
 		}
 	}
 	if l.ctx.Err() == nil {
 		l.s.scrub.passes.Add(1)
+	}
+}
+
+// scrubPage scrubs chunks, and tries those again that could not be compared.
+func (t *seat) scrubPage(keys []wire.ChunkKey) {
+	l := t.l
+	for try := 1; l.ctx.Err() == nil; try++ {
+		if keys = t.scrubChunks(keys); len(keys) == 0 || try == scrubTries {
+			l.s.scrub.skipped.Add(uint64(len(keys)))
+			return
+		}
+		l.s.sleep(l.ctx, retryMax)
 	}
 }
 
@@ -231,22 +249,25 @@ func (t *seat) refill(k chunkstore.Key, e ashlar.Epoch) {
 	if soon {
 		return
 	}
-	t.l.spawn(func() {
-		ctx := t.job(t.d.number(), e)
-		s := &replication.Span{Layer: k.Layer, Chunk: k.Index, End: ashlar.ChunkSizeMax}
-		err := t.lock(ctx, e, s)
-		t.mu.Lock()
-		delete(t.refilling, k)
-		t.mu.Unlock()
-		if err != nil {
-			return // a scrub finds it, under the next primary
-		}
-		defer t.unlock(s)
-		err = t.guarded(e, func() error { return t.repair(ctx, k, e, &tally{}) })
-		if err != nil && ctx.Err() == nil {
-			t.l.s.log.Error("chunk not repaired", "chunk", k.String(), "err", err)
-		}
-	})
+	t.l.spawn(func() { t.repairLocked(k, e) })
+}
+
+// repairLocked repairs a chunk on all members, with writes kept out.
+func (t *seat) repairLocked(k chunkstore.Key, e ashlar.Epoch) {
+	ctx := t.job(t.d.number(), e)
+	s := &replication.Span{Layer: k.Layer, Chunk: k.Index, End: ashlar.ChunkSizeMax}
+	err := t.lock(ctx, e, s)
+	t.mu.Lock()
+	delete(t.refilling, k)
+	t.mu.Unlock()
+	if err != nil {
+		return // a scrub finds it, under the next primary
+	}
+	defer t.unlock(s)
+	err = t.guarded(e, func() error { return t.repair(ctx, k, e, &tally{}) })
+	if err != nil && ctx.Err() == nil {
+		t.l.s.log.Error("chunk not repaired", "chunk", k.String(), "err", err)
+	}
 }
 
 // repair mends a chunk here from a member and then every member from here, and counts
@@ -276,6 +297,15 @@ func (t *seat) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, b *
 	}
 	if len(bad) > 0 { // the disk is to know that nothing is wrong any more
 		if _, _, err := t.d.store.Verify(k); err != nil {
+			return err
+		}
+	}
+	blank, err := t.d.store.Unrecorded(k)
+	if err != nil {
+		return err
+	}
+	for _, m := range t.peers(e) {
+		if err := t.restoreUnrecorded(ctx, k, m, e, blank, b); err != nil {
 			return err
 		}
 	}

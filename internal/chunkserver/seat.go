@@ -230,6 +230,7 @@ func (t *seat) perform(a *replication.Action) {
 	case replication.ActServe:
 		t.l.s.log.Info("serving", "group", t.group, "epoch", act.Epoch, "disk", t.d.path)
 		t.vet(act.Epoch)
+		t.restoreIncomplete(act.Epoch)
 	case replication.ActCatchup:
 		run(func() { t.l.queue.add(t, &act) })
 	case replication.ActReport:

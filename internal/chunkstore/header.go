@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -94,6 +95,23 @@ func (d *Disk) vanished(c *chunk, err error) error {
 	return d.headerDamage(c, err)
 }
 
+// ForgetMissing takes a chunk whose file is gone out of the inventory, so that it is absent. It
+// does nothing if the chunk has a file.
+func (d *Disk) ForgetMissing(k Key) error {
+	c := d.handles.acquire(k)
+	defer d.handles.release(c)
+	c.wmu.Lock()
+	defer c.wmu.Unlock()
+	if _, err := d.fs.Stat(d.chunkPath(k)); !errors.Is(err, fs.ErrNotExist) || c.state.Load() != unopened {
+		return nil
+	}
+	if err := d.removeFile(k); err != nil {
+		return d.ioErr("remove", k, err)
+	}
+	d.healed.Add(d.rot.gone(k))
+	return nil
+}
+
 // remadeSuffix is of the name of a chunk's file that is being made anew.
 const remadeSuffix = ".new"
 
@@ -167,6 +185,59 @@ func (d *Disk) setAside(c *chunk) error {
 	d.healed.Add(d.rot.gone(c.key))
 	d.log.Warn("a copy of a chunk that nobody else has was set aside: it may be old", "chunk", c.key.String(), "file", name+asideSuffix)
 	return nil
+}
+
+// Preserve sets a copy of a chunk aside if an import is about to replace blocks that have data here
+// by Lost ones. The data may be old, but it is all that is left. A copy that exists is kept.
+func (d *Disk) Preserve(k Key, in *wire.Copy) error {
+	states, _, err := d.Sums(k)
+	if err != nil {
+		return nil // nothing here can be read either
+	}
+	first, loses := int(in.Off/block), false
+	for i, s := range in.States {
+		loses = loses || s == Lost && first+i < len(states) && states[first+i] == Data
+	}
+	name := d.chunkPath(k)
+	if _, err := d.fs.Stat(name + asideSuffix); !loses || err == nil {
+		return nil
+	}
+	err = d.copyFile(name, name+remadeSuffix)
+	if err == nil {
+		err = d.fs.Rename(name+remadeSuffix, name+asideSuffix)
+	}
+	if err == nil {
+		err = d.fs.SyncDir(path.Dir(name))
+	}
+	if err != nil {
+		return d.ioErr("set aside", k, err)
+	}
+	d.log.Warn("blocks are lost on every in-sync replica: an older copy of their chunk was set aside", "chunk", k.String(), "file", name+asideSuffix)
+	return nil
+}
+
+// copyFile makes a sparse copy of a file durable, but for its name. Unreadable parts become zeros.
+func (d *Disk) copyFile(from, to string) error {
+	src, err := d.fs.Open(from)
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	dst, err := d.fs.Create(to)
+	if err != nil {
+		return err
+	}
+	size, err := src.Size()
+	b := make([]byte, ashlar.RegionSize)
+	for off := int64(0); off < size && err == nil; off += int64(len(b)) {
+		if n, _ := src.ReadAt(b, off); !bytes.Equal(b[:n], emptyRegion[:n]) {
+			_, err = dst.WriteAt(b[:n], off)
+		}
+	}
+	if err == nil {
+		err = dst.Sync()
+	}
+	return errors.Join(err, dst.Close())
 }
 
 // place makes the file of a chunk, which has its name once it is whole.

@@ -56,13 +56,15 @@ type inventory struct {
 	count  int
 	latest map[*entry][]tally // bounds that include unsynced writes
 	queue  []keyedEntry       // changed since they were last logged
+	// rebuilt are the groups whose entries come from a listing of their files at this opening.
+	rebuilt map[ashlar.PGID]bool
 	// memory is the Disk.memory of this opening. memoryQueued says that it is not logged yet.
 	memory       string
 	memoryQueued bool
 }
 
 func newInventory() *inventory {
-	return &inventory{dirs: map[slotKey]map[wire.ChunkKey]*entry{}, latest: map[*entry][]tally{}}
+	return &inventory{dirs: map[slotKey]map[wire.ChunkKey]*entry{}, latest: map[*entry][]tally{}, rebuilt: map[ashlar.PGID]bool{}}
 }
 
 func (k Key) dir() slotKey           { return slotKey{k.Group, slotOf(k.Layer)} }
@@ -360,4 +362,19 @@ func (d *Disk) Incomplete(g ashlar.PGID) []wire.ChunkKey {
 	out := append(d.inventory.missingIn(g), d.rot.hollowIn(g)...)
 	slices.SortFunc(out, compareChunkKeys)
 	return slices.Compact(out)
+}
+
+// InventoryRebuilt reports whether a group's inventory was made from its files when the disk was
+// opened, after an upgrade or a loss of the inventory. Then a file may be missing unnoticed.
+func (d *Disk) InventoryRebuilt(g ashlar.PGID) bool {
+	d.inventory.mu.Lock()
+	defer d.inventory.mu.Unlock()
+	return d.inventory.rebuilt[g]
+}
+
+// ConfirmInventory ends InventoryRebuilt, once the group's chunks were compared with another replica's.
+func (d *Disk) ConfirmInventory(g ashlar.PGID) {
+	d.inventory.mu.Lock()
+	defer d.inventory.mu.Unlock()
+	delete(d.inventory.rebuilt, g)
 }

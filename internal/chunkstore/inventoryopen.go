@@ -139,6 +139,9 @@ func (d *Disk) startInventory(r *inventoryReading) error {
 	l := &v.log
 	l.file.nonce, l.file.number, l.file.off, l.records = r.nonce, r.last, r.size, r.records
 	l.absent = r.lost || r.records == 0
+	for _, g := range d.Groups() {
+		v.rebuilt[g.Config.ID] = l.absent
+	}
 	if err := v.maintain(); err != nil {
 		return err
 	}

@@ -98,9 +98,6 @@ func (r *rot) found(c *chunk, regions []Region) (fresh uint64) {
 // gone forgets a chunk that was removed, after its handle says so, and returns
 // how many of its blocks had been found damaged.
 func (r *rot) gone(k Key) uint64 {
-	if r.known.Load() == 0 {
-		return 0
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := len(r.at[k])
@@ -146,9 +143,6 @@ func (r *rot) emptied(k Key) {
 // filled notes that nothing is wrong with a chunk, and returns how many of its blocks
 // had been counted as damaged since its file was gone.
 func (r *rot) filled(k Key) uint64 {
-	if r.known.Load() == 0 {
-		return 0
-	}
 	r.mu.Lock()
 	_, hollow := r.hollow[k]
 	r.mu.Unlock()

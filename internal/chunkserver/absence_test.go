@@ -1,0 +1,224 @@
+package chunkserver
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/checksum"
+	"github.com/ashlarfs/ashlar/internal/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/vfs"
+)
+
+const sectorBytes = 512
+
+// overwrite changes a stopped node's only chunk file.
+func (n *node) overwrite(t *testing.T, off int64, b []byte) {
+	t.Helper()
+	f, err := n.fs.Open(chunkFiles(t, n.fs, "disk/chunks")[0])
+	if err == nil {
+		_, err = f.WriteAt(b, off)
+		err = errors.Join(err, f.Sync(), f.Close())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (n *node) remove(t *testing.T, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		if err := n.fs.Remove(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// losses are ways in which a stopped node loses data of chunk 0 without any wrong checksum.
+var losses = map[string]func(t *testing.T, n *node){
+	"zeroed sector": func(t *testing.T, n *node) { n.overwrite(t, 3*sectorBytes, make([]byte, sectorBytes)) },
+	"vanished file": func(t *testing.T, n *node) { n.remove(t, chunkFiles(t, n.fs, "disk/chunks")[0]) },
+}
+
+// wantAlone reads chunk 0 of layer 5 from one member after the other has died.
+func (c *testbed) wantAlone(node int, want []byte) {
+	c.nodes[1-node].kill()
+	c.dead(1 - node)
+	c.mustRead(1, 5, 0, 0, want)
+}
+
+// The last in-sync member loses data while it is stopped. The other member missed writes, but
+// none to that chunk: its replica repairs the primary's, and is not overwritten. I-11.
+func TestAReturningMemberRestoresWhatThePrimaryLost(t *testing.T) {
+	for name, lose := range losses {
+		for alone := range 2 {
+			t.Run(fmt.Sprintf("%s, read from member %d", name, alone), func(t *testing.T) {
+				c := newTestbed(t, 2)
+				c.makeGroup(1, 0, 1)
+				want := pattern(512<<10, 1)
+				c.mustWrite(1, 5, 0, 0, want)
+				last, away := c.nodes[0], c.nodes[1]
+				away.stop()
+				c.dead(1)
+				c.mustWrite(1, 5, 1, 0, pattern(4096, 2))
+				last.stop()
+				lose(t, last)
+				last.start()
+				if _, err := c.read(1, 5, 0, 0, uint32(len(want))); !errors.Is(err, ashlar.Corrupt) {
+					t.Fatalf("read without a good replica: %v", err)
+				}
+				away.start()
+				c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+				c.wantAlone(alone, want)
+			})
+		}
+	}
+}
+
+// The returning member missed a write to the chunk. Its old data is neither served nor destroyed.
+func TestAnOutdatedReplicaIsSetAsideWhenThePrimaryLostItsOwn(t *testing.T) {
+	for name, lose := range losses {
+		t.Run(name, func(t *testing.T) {
+			c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
+			c.makeGroup(1, 0, 1)
+			old := pattern(512<<10, 1)
+			c.mustWrite(1, 5, 0, 0, old)
+			last, away := c.nodes[0], c.nodes[1]
+			away.stop()
+			c.dead(1)
+			c.mustWrite(1, 5, 0, 256<<10, pattern(4096, 2))
+			last.stop()
+			lose(t, last)
+			last.start()
+			away.start()
+			c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+			if _, err := c.read(1, 5, 0, 256<<10, 4096); !errors.Is(err, ashlar.Corrupt) {
+				t.Errorf("read of a lost write: %v", err)
+			}
+			files := chunkFiles(t, away.fs, "disk/chunks")
+			i := slices.IndexFunc(files, func(name string) bool { return strings.HasSuffix(name, ".old") })
+			if i < 0 || !bytes.Contains(wholeFile(t, away.fs, files[i]), old) {
+				t.Errorf("the old data is in none of %v", files)
+			}
+		})
+	}
+}
+
+func wholeFile(t *testing.T, fsys vfs.FS, name string) []byte {
+	t.Helper()
+	f, err := fsys.Open(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	size, err := f.Size()
+	b := make([]byte, size)
+	if err == nil {
+		_, err = f.ReadAt(b, 0)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// A member that comes back without a file gets it with its catch-up, and needs no scrub.
+func TestACatchupRestoresAVanishedFile(t *testing.T) {
+	c := newTestbed(t, 2)
+	c.makeGroup(1, 0, 1)
+	want := pattern(8192, 1)
+	c.mustWrite(1, 5, 0, 0, want)
+	n := c.nodes[1]
+	n.stop()
+	c.dead(1)
+	losses["vanished file"](t, n)
+	n.start()
+	c.eventually("in sync and repaired", func() bool {
+		i := n.cs.disks[0].info()
+		return c.inSync(1) == 2 && i.Damaged == 1 && i.Repaired == 1
+	})
+	c.wantAlone(1, want)
+}
+
+// The last in-sync member loses a file and its inventory, as before an upgrade from a release
+// without one. The returning member's file is copied, and not deleted. I-11.
+func TestAListOfFilesProvesNoDeletion(t *testing.T) {
+	for alone := range 2 {
+		t.Run(fmt.Sprintf("read from member %d", alone), func(t *testing.T) {
+			c := newTestbed(t, 2)
+			c.makeGroup(1, 0, 1)
+			want := pattern(512<<10, 1)
+			c.mustWrite(1, 5, 0, 0, want)
+			c.awaitCommits()
+			last, away := c.nodes[0], c.nodes[1]
+			away.stop()
+			c.dead(1)
+			last.stop()
+			losses["vanished file"](t, last)
+			last.remove(t, "disk/inventory")
+			last.start()
+			away.start()
+			c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+			c.wantAlone(alone, want)
+		})
+	}
+}
+
+// An in-sync member has data of which the primary has no record. A scrub copies the data, and
+// not the primary's hole. I-11.
+func TestAScrubNeverCopiesAnUnprovenHole(t *testing.T) {
+	c := newTestbed(t, 2)
+	c.makeGroup(1, 0, 1)
+	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+	c.mustRead(1, 5, 1, 0, make([]byte, 4096))
+	data := pattern(4096, 2)
+	for chunk := range uint32(2) { // a region of a chunk that the primary has, and a whole chunk
+		w := &chunkstore.Write{Off: 128 << 10, Len: 4096, Data: data, Sums: checksum.Append(nil, 0, data), ChunkSize: testChunk, Epoch: 1}
+		if err := c.nodes[1].cs.disks[0].store.Write(chunkstore.Key{Group: 1, Layer: 5, Index: chunk}, w); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if damaged, repaired := c.scrub(t); damaged != 2 || repaired != 2 {
+		t.Errorf("%d damaged, %d repaired, want 2", damaged, repaired)
+	}
+	for chunk := range uint32(2) {
+		c.mustRead(1, 5, chunk, 128<<10, data)
+	}
+	c.wantEqual(t)
+}
+
+// A disk is restored from a snapshot that was taken a moment ago, in the same epoch and
+// registration. It is sent the writes that it lacks. I-11.
+func TestADiskRolledBackByOneWriteGetsThatWrite(t *testing.T) {
+	c := newTestbed(t, 2)
+	c.makeGroup(1, 0, 1)
+	want := pattern(512<<10, 1)
+	c.mustWrite(1, 5, 0, 0, want)
+	c.mustWrite(1, 5, 1, 0, want)
+	n := c.nodes[1]
+	n.stop() // which leaves no chunk marked dirty
+	c.dead(1)
+	n.start()
+	c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+	c.mustRead(1, 5, 0, 0, want)
+	snapshot := n.fs.CrashClone(nil)
+	copy(want[8192:], pattern(4096, 2))
+	c.mustWrite(1, 5, 0, 8192, want[8192:][:4096])
+	c.lead(0) // the write is not in flight any more
+	c.mustRead(1, 5, 0, 0, want)
+	n.kill()
+	c.dead(1)
+	n.fs = snapshot
+	before := c.sent(0)
+	n.start()
+	c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+	if sent := c.sent(0) - before; sent != ashlar.RegionSize {
+		t.Errorf("%d bytes were sent, want the region that differs", sent)
+	}
+	c.wantAlone(1, want)
+}

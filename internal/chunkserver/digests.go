@@ -1,0 +1,98 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A catch-up copies what changed after the member's last in-sync epoch. A disk that was restored
+// from a snapshot also lacks writes of that epoch itself, and looks as if it had only lost power.
+// So for an unverified member the chunks of that epoch are compared by their digests (I-11).
+
+// handleChunkDigests returns the digests of chunks.
+func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ChunkDigests)
+	l, t, err := s.asMember(m.Disk, m.Group)
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	if err := t.of(m.Epoch); err != nil {
+		return nil, err
+	}
+	rep := &wire.ChunkDigestsReply{Unverified: t.d.store.Unverified(m.Group)}
+	for _, k := range m.Chunks {
+		sum, whole, err := t.d.store.Digest(t.key(k))
+		if err != nil {
+			return nil, err
+		}
+		rep.Digests = append(rep.Digests, wire.ChunkDigest{Sum: sum, Damaged: !whole})
+	}
+	return rep, nil
+}
+
+func (t *seat) key(k wire.ChunkKey) chunkstore.Key {
+	return chunkstore.Key{Group: t.group, Layer: k.Layer, Index: k.Index}
+}
+
+func (c *catchup) digests(keys []wire.ChunkKey) (*wire.ChunkDigestsReply, error) {
+	rep := &wire.ChunkDigestsReply{}
+	err := c.call(&wire.ChunkDigests{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Chunks: keys}, rep)
+	if err == nil && len(rep.Digests) != len(keys) {
+		err = ashlar.E("compare chunks", ashlar.Invalid, c.t.subject(), fmt.Errorf("%d digests for %d chunks", len(rep.Digests), len(keys)))
+	}
+	return rep, err
+}
+
+// mustCompare reports whether the member may lack writes of its last in-sync epoch.
+func (c *catchup) mustCompare(need *needs) (bool, error) {
+	if need.since == 0 { // it is sent everything
+		return false, nil
+	}
+	rep, err := c.digests(nil)
+	if errors.Is(err, ashlar.Unsupported) { // an older release
+		return false, nil
+	}
+	return rep.Unverified, err
+}
+
+// compareChunks adds to need the chunks of a page that differ on the member. A write in progress
+// can make a chunk differ, which only costs a copy.
+func (c *catchup) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
+	store := c.t.d.store
+	var doubtful []wire.ChunkKey
+	for _, k := range keys {
+		info, ok, err := store.Info(c.t.key(k))
+		if err != nil {
+			return err
+		}
+		if ok && !missing[k] && !need.whole[k] && info.ChangedEpoch >= need.since {
+			doubtful = append(doubtful, k)
+		}
+	}
+	for batch := range slices.Chunk(doubtful, wire.DigestsMax) {
+		rep, err := c.digests(batch)
+		if err != nil {
+			return err
+		}
+		for i, k := range batch {
+			sum, whole, err := store.Digest(c.t.key(k))
+			switch theirs := rep.Digests[i]; {
+			case err != nil:
+				return err
+			case theirs.Damaged:
+				need.whole[k] = true
+			case !whole || sum != theirs.Sum:
+				need.differs[k] = true
+			}
+		}
+	}
+	return nil
+}
