@@ -200,6 +200,7 @@ func TestWhatOnlyOneWhoReturnsHasIsSetAside(t *testing.T) {
 	c.mustWrite(1, 5, 0, 0, old)
 	c.nodes[1].kill()
 	c.dead(1)
+	c.mustWrite(1, 5, 0, 0, pattern(4096, 3)) // which the other misses
 	c.nodes[0].unlink(t)
 	want := pattern(64<<10, 2)
 	c.mustWrite(1, 5, 1, 0, want)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // close has a node close the files of all its chunks.
@@ -90,12 +89,6 @@ func TestAMemberThatReturnsKeepsWhatIsGoneElsewhere(t *testing.T) {
 		t.Fatalf("what nobody has now is read: %v", err)
 	}
 	away.start()
-	c.eventually("its catch-up has been tried", func() bool {
-		l := c.nodes[0].cs.life.Load()
-		return l != nil && l.passes.Load() > 1
-	})
-	k := chunkstore.Key{Group: 1, Layer: 5}
-	if keys, err := away.cs.disks[0].store.Keys(1, wire.ChunkKey{}, 10); err != nil || len(keys) != 1 {
-		t.Errorf("%v is left of %v: %v", keys, k, err)
-	}
+	c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+	c.wantAlone(1, pattern(4096, 1))
 }
