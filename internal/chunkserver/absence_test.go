@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/checksum"
 	"github.com/ashlarfs/ashlar/internal/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const sectorBytes = 512
@@ -58,7 +59,7 @@ func TestAReturningMemberRestoresWhatThePrimaryLost(t *testing.T) {
 	for name, lose := range losses {
 		for alone := range 2 {
 			t.Run(fmt.Sprintf("%s, read from member %d", name, alone), func(t *testing.T) {
-				c := newTestbed(t, 2)
+				c := newTestbedWith(t, 2, func(n *node) { n.patience = 500 * time.Millisecond })
 				c.makeGroup(1, 0, 1)
 				want := pattern(512<<10, 1)
 				c.mustWrite(1, 5, 0, 0, want)
@@ -165,6 +166,39 @@ func TestAListOfFilesProvesNoDeletion(t *testing.T) {
 			away.start()
 			c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
 			c.wantAlone(alone, want)
+		})
+	}
+}
+
+// All members lose power before the inventory has the last sync, and the next primary loses
+// synced data as well. It gets the data from the other member before it serves. I-11.
+func TestALossJustBeforeAPowerFailureIsRecovered(t *testing.T) {
+	for name, lose := range losses {
+		t.Run(name, func(t *testing.T) {
+			c := newTestbed(t, 2)
+			c.makeGroup(1, 0, 1)
+			c.mustRead(1, 5, 0, 0, make([]byte, 4096))
+			inventory := wholeFile(t, c.nodes[0].fs, "disk/inventory")
+			want := pattern(512<<10, 1)
+			c.mustWrite(1, 5, 0, 0, want)
+			g := c.groupNow(1)
+			if err := c.once(1, &wire.Sync{Address: c.address(&g, 5, 0)}, nil); err != nil {
+				t.Fatal(err)
+			}
+			for _, n := range c.nodes {
+				n.kill()
+				n.fs, n.boot = n.fs.CrashClone(nil), "boot 2"
+			}
+			c.dead(1)
+			lose(t, c.nodes[0])
+			if err := vfs.ReplaceFile(c.nodes[0].fs, "disk/inventory", inventory); err != nil {
+				t.Fatal(err)
+			}
+			c.nodes[0].start()
+			c.nodes[1].start()
+			c.mustRead(1, 5, 0, 0, want)
+			c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+			c.wantAlone(1, want)
 		})
 	}
 }

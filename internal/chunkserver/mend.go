@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -56,19 +57,31 @@ type source struct {
 	strict bool
 }
 
-// fromReturning runs a repair that has failed with err again, from the members that are being
-// brought up to date. Those that were in sync when the chunk last changed have its content.
+// current returns the syncing members as a source for a chunk. Those that were in sync when the
+// chunk last changed have its content.
+func (t *seat) current(k chunkstore.Key, e ashlar.Epoch) *source {
+	since := cmp.Or(t.d.store.ContentEpoch(k), t.before)
+	if since == 0 {
+		return &source{}
+	}
+	return &source{members: t.others(e, ashlar.Syncing), since: since, strict: true}
+}
+
+// fromReturning runs a repair that has failed with err again, from the syncing members. Just
+// after a start it fails with NotReady while a member that may have the chunk cannot be asked.
 func (t *seat) fromReturning(k chunkstore.Key, e ashlar.Epoch, err error, repair func(*source) error) error {
-	from := &source{members: t.others(e, ashlar.Syncing), since: t.d.store.ContentEpoch(k), strict: true}
-	if !errors.Is(err, ashlar.Corrupt) || len(from.members) == 0 || from.since == 0 {
+	if !errors.Is(err, ashlar.Corrupt) {
 		return err
 	}
+	again := repair(t.current(k, e))
+	if again == nil {
+		return nil
+	}
 	t.mu.Lock()
-	starting := t.l.s.clk.Now().Sub(t.made) < vetPatience
+	starting := t.l.s.clk.Now().Sub(t.made) < t.l.s.cfg.patience
 	t.mu.Unlock()
-	// A member that does not answer is waited for only just after a start.
-	if again := repair(from); again == nil || starting && errors.Is(again, ashlar.NotReady) {
-		return again
+	if starting && (errors.Is(again, ashlar.NotReady) || len(t.others(e, ashlar.Offline)) > 0) {
+		return ashlar.E("mend", ashlar.NotReady, k.String(), errors.New("another member may be starting"))
 	}
 	return err
 }
@@ -157,24 +170,27 @@ func (t *seat) mendHeader(ctx context.Context, k chunkstore.Key, e ashlar.Epoch)
 	return t.fromReturning(k, e, err, func(from *source) error { return t.mendHeaderFrom(ctx, from, k, e) })
 }
 
-// removedEverywhere reports whether a chunk has no file here and is unknown to every other
-// in-sync member. Then it was removed, and the inventory here has lost the record of that.
-func (t *seat) removedEverywhere(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) bool {
-	peers := t.peers(e)
+// removedEverywhere reports whether a chunk has no file here and is unknown to every other member
+// that should have it. Then it was removed, and the inventory here has lost the record of that.
+func (t *seat) removedEverywhere(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) (removed bool) {
 	if _, _, err := t.d.store.Sums(k); !chunkstore.FileGone(err) || len(t.d.store.Over(t.group, k.Layer)) > 1 {
 		return false
 	}
-	for _, m := range peers {
-		known := true
-		_ = t.fetch(ctx, &source{members: []ashlar.DiskID{m}}, k, 0, ashlar.BlockSize, e, func(rep *wire.FetchReply) error {
-			known = rep.ChunkSize != 0
+	from := &source{members: t.peers(e)}
+	if len(from.members) == 0 {
+		from = t.current(k, e)
+	}
+	for _, m := range from.members {
+		removed = false // unless it answers
+		_ = t.fetch(ctx, &source{members: []ashlar.DiskID{m}, since: from.since}, k, 0, ashlar.BlockSize, e, func(rep *wire.FetchReply) error {
+			removed = rep.ChunkSize == 0
 			return nil
 		})
-		if known { // or it did not answer
-			return false
+		if !removed {
+			break
 		}
 	}
-	return len(peers) > 0
+	return removed
 }
 
 // mendHeaderFrom writes a damaged header anew by what a source says of the chunk.

@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -51,10 +52,10 @@ func (t *seat) verifyIncomplete() {
 	})
 }
 
-// restoreUnrecorded copies from a member the blocks for which the primary has no record at all.
-// The inventory finds nearly all lost records. This is for those that were lost before the disk
-// had an inventory, or together with it. The caller keeps writes out.
-func (t *seat) restoreUnrecorded(ctx context.Context, k chunkstore.Key, m ashlar.DiskID, e ashlar.Epoch, blank []chunkstore.Region, b *tally) error {
+// fillHoles copies the data that a member has in holes of the primary's chunk. It is for losses
+// that the inventory cannot show: those from before the disk had one, and those just before a
+// power loss. The caller keeps writes out.
+func (t *seat) fillHoles(ctx context.Context, k chunkstore.Key, m ashlar.DiskID, e ashlar.Epoch, holes []chunkstore.Region, b *tally) error {
 	differs, _, _, err := t.differences(ctx, k, m, e)
 	if err != nil {
 		return err
@@ -63,14 +64,62 @@ func (t *seat) restoreUnrecorded(ctx context.Context, k chunkstore.Key, m ashlar
 		if d.lost {
 			continue
 		}
-		ranges := clip(blank, d.Off, d.Off+d.Len)
+		ranges := clip(holes, d.Off, d.Off+d.Len)
 		n := size(ranges) / ashlar.BlockSize
 		b.damaged.Add(n)
 		if err := t.mendFrom(ctx, &source{members: []ashlar.DiskID{m}, strict: true}, k, ranges, e); err != nil {
 			return err
 		}
 		b.repaired.Add(n)
-		t.d.differed.Add(n)
+	}
+	return nil
+}
+
+// recoverHoles runs after a power loss, before the group is served. The inventory may lack the
+// last second, so a hole in a suspect chunk, or a missing chunk, may be a loss of synced data.
+// The members that were in sync until then are asked. Their data was synced, or was written
+// and may survive. If patient is set, it fails while such a member cannot be asked.
+func (t *seat) recoverHoles(ctx context.Context, e ashlar.Epoch, patient bool) error {
+	if !t.d.store.Unverified(t.group) || t.before == 0 {
+		return nil
+	}
+	for _, m := range t.lastPeers {
+		err := t.recoverHolesFrom(ctx, m, e)
+		if err != nil && (patient || t.d.failed() != nil || ctx.Err() != nil) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *seat) recoverHolesFrom(ctx context.Context, m ashlar.DiskID, e ashlar.Epoch) error {
+	switch member := t.memberOn(m); {
+	case member.Disk == 0: // it was removed
+		return nil
+	case member.State == ashlar.Offline:
+		return ashlar.E("compare chunks", ashlar.NotReady, t.subject(), fmt.Errorf("disk %d is not back yet", m))
+	}
+	// This asks only whether the member is as current as this one: layer 0 has no chunks.
+	probe := chunkstore.Key{Group: t.group}
+	err := t.fetch(ctx, &source{members: []ashlar.DiskID{m}, since: t.before}, probe, 0, ashlar.BlockSize, e, func(*wire.FetchReply) error { return nil })
+	if errors.Is(err, ashlar.Corrupt) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	keys, err := t.onlyOn(m, e)
+	if err != nil {
+		return err
+	}
+	for _, ck := range append(keys, t.d.store.Suspect(t.group)...) {
+		k := t.key(ck)
+		holes, err := t.d.store.Holes(k)
+		if err == nil {
+			err = t.guarded(e, func() error { return t.fillHoles(ctx, k, m, e, holes, &tally{}) })
+		}
+		if err != nil && !errors.Is(err, ashlar.Corrupt) { // damage is repaired when the chunk is verified
+			return err
+		}
 	}
 	return nil
 }
@@ -167,5 +216,5 @@ func (c *catchup) rescueChunk(k chunkstore.Key) error {
 		return err
 	}
 	all := []chunkstore.Region{{Len: ashlar.ChunkSizeMax}}
-	return t.guarded(c.epoch, func() error { return t.restoreUnrecorded(c.ctx, k, c.member, c.epoch, all, &tally{}) })
+	return t.guarded(c.epoch, func() error { return t.fillHoles(c.ctx, k, c.member, c.epoch, all, &tally{}) })
 }

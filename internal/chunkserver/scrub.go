@@ -305,9 +305,11 @@ func (t *seat) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, b *
 		return err
 	}
 	for _, m := range t.peers(e) {
-		if err := t.restoreUnrecorded(ctx, k, m, e, blank, b); err != nil {
+		before := b.repaired.Load()
+		if err := t.fillHoles(ctx, k, m, e, blank, b); err != nil {
 			return err
 		}
+		t.d.differed.Add(b.repaired.Load() - before)
 	}
 	for _, m := range t.peers(e) {
 		differs, _, header, err := t.differences(ctx, k, m, e)

@@ -22,6 +22,8 @@ type seat struct {
 	d      *disk
 	group  ashlar.PGID
 	listed atomic.Bool // the masters list this member
+	// lastPeers are the other members that were in sync when this one last was.
+	lastPeers []ashlar.DiskID
 
 	mu      sync.Mutex
 	sm      *replication.Group
@@ -101,6 +103,11 @@ func newSeat(l *life, d *disk, k seatKey) *seat {
 	}
 	rec, _ := d.store.Group(k.group)
 	t.before = rec.LastInSync
+	for _, m := range rec.Config.Members {
+		if m.State == ashlar.InSync && m.Disk != k.disk && rec.Config.Epoch == t.before {
+			t.lastPeers = append(t.lastPeers, m.Disk)
+		}
+	}
 	o := replication.Options{Slots: d.slots.of(k.group), Gate: t.gate, Announces: l.promised.Load, Restored: d.slots.restore(k.group)}
 	o.Results, o.Sessions = l.s.cfg.Limits.Results, l.s.cfg.Limits.Sessions
 	o.Horizons, o.Amnesia = d.slots.forgotten()

@@ -16,6 +16,8 @@ type inventoryReading struct {
 	size int64
 	// lost says that the log should exist, and is missing, damaged or older than it was.
 	lost bool
+	// unproven says that the log lacks more chunks than a power loss explains.
+	unproven bool
 	// markers are the files by which older releases remembered a missing chunk.
 	markers []string
 }
@@ -42,6 +44,7 @@ func (d *Disk) readInventory() (*inventoryReading, error) {
 	} else if err := d.enableInventory(); err != nil {
 		return nil, err
 	}
+	r.unproven = r.records == 0 || r.lost && d.table.saved
 	if r.lost {
 		// The disk may have lost more. It is treated as after a power loss, and so it is
 		// compared with other replicas.
@@ -140,7 +143,7 @@ func (d *Disk) startInventory(r *inventoryReading) error {
 	l.file.nonce, l.file.number, l.file.off, l.records = r.nonce, r.last, r.size, r.records
 	l.absent = r.lost || r.records == 0
 	for _, g := range d.Groups() {
-		v.rebuilt[g.Config.ID] = l.absent
+		v.rebuilt[g.Config.ID] = r.unproven
 	}
 	if err := v.maintain(); err != nil {
 		return err

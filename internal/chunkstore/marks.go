@@ -225,7 +225,7 @@ func (d *Disk) openMarks(boot string) error {
 		return err
 	}
 	remembered := !damaged && d.remembers(loaded, memory) // lost marks may have named suspects
-	now, err := d.memory(boot, d.table.name()) // another disk of the file system may have been told instead
+	now, err := d.memory(boot, d.table.name())            // another disk of the file system may have been told instead
 	if err != nil {
 		return err
 	}

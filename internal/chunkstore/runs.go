@@ -14,6 +14,9 @@ func (d *Disk) Runs(k Key, off, n uint32) ([]Region, error) {
 	return out, err
 }
 
+// Holes returns the ranges of a chunk whose blocks are absent in its own layer.
+func (d *Disk) Holes(k Key) ([]Region, error) { return d.gaps(k, 0, ashlar.ChunkSizeMax) }
+
 // runs calls f for each piece of data, in order.
 func (d *Disk) runs(k Key, off, n uint32, f func(off, n uint32)) error {
 	c, err := d.get(k)
