@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -49,12 +50,18 @@ func (s *Store) prepareDir() (string, error) {
 	if err := s.checkIdentity(s.o.Dir, true); err != nil {
 		return "", err
 	}
+	names, err := s.o.FS.List(s.o.Dir)
+	if err != nil {
+		return "", err
+	}
+	hasDB := slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, dbPrefix) })
 	name, err := s.readCurrent()
-	if errors.Is(err, fs.ErrNotExist) {
-		name, err = dbName(1), nil
-		if err := s.writeCurrent(name); err != nil {
-			return "", err
-		}
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && !hasDB:
+		name = dbName(1)
+		err = s.writeCurrent(name)
+	case errors.Is(err, fs.ErrNotExist), err == nil && hasDB && !slices.Contains(names, name):
+		err = ashlar.E("open store", ashlar.Corrupt, path.Join(s.o.Dir, currentName), errors.New("it is missing or names no database"))
 	}
 	if err != nil {
 		return "", err
@@ -62,10 +69,6 @@ func (s *Store) prepareDir() (string, error) {
 	// Who wrote CURRENT may not have lived to sync it: what it does not name is
 	// removed only when no power loss can bring back the CURRENT that did.
 	if err := s.o.FS.SyncDir(s.o.Dir); err != nil {
-		return "", err
-	}
-	names, err := s.o.FS.List(s.o.Dir)
-	if err != nil {
 		return "", err
 	}
 	for _, n := range names {
@@ -122,7 +125,8 @@ func (s *Store) writeCurrent(name string) error {
 
 // Checkpoint makes dir, which must not exist and must be on the store's disk,
 // a copy of the store by hard links, durable and readable by Restore. It does
-// not stop Apply. It returns the index the copy is as of.
+// not stop Apply. It verifies every block of the copy, and returns the index
+// the copy is as of.
 func (s *Store) Checkpoint(dir string) (index uint64, err error) {
 	in, err := s.acquire()
 	if err != nil {
@@ -133,11 +137,11 @@ func (s *Store) Checkpoint(dir string) (index uint64, err error) {
 		return 0, err
 	}
 	if err := in.db.Checkpoint(dir); err != nil {
-		return 0, fmt.Errorf("checkpoint store: %w", err)
+		return 0, fmt.Errorf("checkpoint store: %w", s.checkRead(err))
 	}
 	id, err := readFile(s.o.FS, path.Join(s.o.Dir, identityName), header.Size)
 	if err != nil {
-		return 0, err
+		return 0, s.checkRead(err)
 	}
 	if err := writeFile(s.o.FS, dir, identityName, id); err != nil {
 		return 0, err
@@ -145,24 +149,29 @@ func (s *Store) Checkpoint(dir string) (index uint64, err error) {
 	if err := s.o.FS.SyncDir(path.Dir(dir)); err != nil {
 		return 0, err
 	}
-	return s.checkpointIndex(dir)
+	if err = s.verify(dir); err == nil {
+		index, err = s.checkpointIndex(dir)
+	}
+	if errors.Is(err, ashlar.Corrupt) {
+		return 0, s.damaged(err)
+	}
+	return index, err
 }
 
 // checkpointIndex opens a checkpoint read-only: the index is what it holds,
 // not what was applied when it was asked for.
-func (s *Store) checkpointIndex(dir string) (uint64, error) {
+func (s *Store) checkpointIndex(dir string) (index uint64, err error) {
 	if err := s.checkIdentity(dir, false); err != nil {
 		return 0, err
 	}
-	o, _ := s.engineOptions()
-	o.ReadOnly = true
-	o.ErrorIfNotExists = true
-	db, err := pebble.Open(dir, o)
+	err = s.readOnly(dir, func(db *pebble.DB) (err error) {
+		index, err = readApplied(db)
+		return err
+	})
 	if err != nil {
 		return 0, fmt.Errorf("open checkpoint: %w", err)
 	}
-	index, err := readApplied(db)
-	return index, errors.Join(err, db.Close())
+	return index, nil
 }
 
 // Restore replaces the contents by the checkpoint in dir, which is moved into

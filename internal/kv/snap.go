@@ -26,11 +26,14 @@ func (s *Store) Snapshot() (*Snap, error) {
 }
 
 // Get is Store.Get in the view.
-func (v *Snap) Get(key []byte) (value []byte, ok bool, err error) { return get(v.snap, key) }
+func (v *Snap) Get(key []byte) (value []byte, ok bool, err error) {
+	value, ok, err = get(v.snap, key)
+	return value, ok, v.in.s.checkRead(err)
+}
 
 // Scan is Store.Scan in the view.
 func (v *Snap) Scan(lo, hi []byte, reverse bool, fn func(k, v []byte) bool) error {
-	return scan(v.snap, lo, hi, reverse, fn)
+	return v.in.s.checkRead(scan(v.snap, lo, hi, reverse, fn))
 }
 
 // Applied returns the index the view is as of.

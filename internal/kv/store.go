@@ -85,6 +85,12 @@ type Options struct {
 	// must not return: what is in memory is not to be trusted, and the log has
 	// it. Nil panics.
 	Fatal func(error)
+	// OnDamage, if set, is told of damage that is found while the store is
+	// open. It must not block or use the store.
+	OnDamage func(error)
+	// MinApplied, if set, returns an index that the store is known to have made
+	// durable. Open calls it only if the manifest may be truncated.
+	MinApplied func() uint64
 }
 
 // Store is an open store. Methods may be called concurrently; Apply orders
@@ -124,9 +130,25 @@ var appliedKey = []byte("\xFF\xFFapplied")
 // ErrClosed is returned by every method after Close.
 var ErrClosed = errors.New("kv: store is closed")
 
-// Open opens or makes a store. Errors of kind WrongCluster, Version and
-// Corrupt come from its header; Busy means that another process has it.
+// Open opens or makes a store. Errors of kind WrongCluster and Version come
+// from its header; Busy means that another process has it. After an error of
+// kind Corrupt no table was removed.
 func Open(o Options) (*Store, error) {
+	s := newStore(o)
+	lock, err := s.lockDir()
+	if err != nil {
+		return nil, err
+	}
+	s.lock = lock
+	s.cache = pebble.NewCache(s.o.CacheBytes + memTables*memTableSize)
+	if err := s.openCurrent(); err != nil {
+		s.cache.Unref()
+		return nil, errors.Join(err, lock.Close())
+	}
+	return s, nil
+}
+
+func newStore(o Options) *Store {
 	if o.InMemory {
 		o.FS = vfs.NewMem()
 	}
@@ -136,32 +158,26 @@ func Open(o Options) (*Store, error) {
 	if o.CacheBytes == 0 {
 		o.CacheBytes = CacheDefault
 	}
-	s := &Store{o: o, log: o.Logger}
-	if s.log == nil {
-		s.log = slog.New(slog.DiscardHandler)
-	}
-	if err := vfs.MakeDir(o.FS, o.Dir); err != nil {
+	return &Store{o: o, log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler))}
+}
+
+func (s *Store) lockDir() (io.Closer, error) {
+	if err := vfs.MakeDir(s.o.FS, s.o.Dir); err != nil {
 		return nil, err
 	}
-	lock, err := o.FS.Lock(path.Join(o.Dir, lockName))
+	lock, err := s.o.FS.Lock(path.Join(s.o.Dir, lockName))
 	if vfs.Taken(err) {
-		err = ashlar.E("open store", ashlar.Busy, o.Dir, err)
+		err = ashlar.E("open store", ashlar.Busy, s.o.Dir, err)
 	}
-	if err != nil {
-		return nil, err
-	}
-	s.lock = lock
-	s.cache = pebble.NewCache(o.CacheBytes + memTables*memTableSize)
-	if err := s.openCurrent(); err != nil {
-		s.cache.Unref()
-		return nil, errors.Join(err, lock.Close())
-	}
-	return s, nil
+	return lock, err
 }
 
 func (s *Store) openCurrent() error {
 	name, err := s.prepareDir()
 	if err != nil {
+		return err
+	}
+	if err := s.checkManifest(path.Join(s.o.Dir, name)); err != nil {
 		return err
 	}
 	in, applied, err := s.openInstance(name)
@@ -195,9 +211,11 @@ func (s *Store) engineOptions() (*pebble.Options, *scheduler) {
 	listener := pebble.EventListener{
 		// The engine tries again, for ever; reading goes on meanwhile.
 		BackgroundError: func(err error) {
-			s.log.Error("store: background work failed, trying again", "err", err)
+			s.log.Error("store: background work failed, trying again", "err", s.checkRead(err))
 			p.failed()
 		},
+		// The default ends the process. The read that found the damage returns it.
+		DataCorruption: func(pebble.DataCorruptionInfo) {},
 	}
 	o.EventListener = &listener
 	o.Experimental.CompactionScheduler = c
@@ -211,7 +229,7 @@ func (s *Store) openInstance(name string) (*instance, uint64, error) {
 	o, c := s.engineOptions()
 	db, err := pebble.Open(path.Join(s.o.Dir, name), o)
 	if err != nil {
-		return nil, 0, fmt.Errorf("open store %s/%s: %w", s.o.Dir, name, err)
+		return nil, 0, openError(path.Join(s.o.Dir, name), err)
 	}
 	c.begin()
 	in := &instance{db: db, name: name, s: s}
@@ -220,7 +238,7 @@ func (s *Store) openInstance(name string) (*instance, uint64, error) {
 	applied, err := readApplied(db)
 	if err != nil {
 		in.release()
-		return nil, 0, err
+		return nil, 0, openError(path.Join(s.o.Dir, name), err)
 	}
 	return in, applied, nil
 }
@@ -314,7 +332,8 @@ func (s *Store) Get(key []byte) (value []byte, ok bool, err error) {
 		return nil, false, err
 	}
 	defer in.release()
-	return get(in.db, key)
+	value, ok, err = get(in.db, key)
+	return value, ok, s.checkRead(err)
 }
 
 // Scan calls fn with each key in [lo, hi) in ascending order, or descending
@@ -326,7 +345,7 @@ func (s *Store) Scan(lo, hi []byte, reverse bool, fn func(k, v []byte) bool) err
 		return err
 	}
 	defer in.release()
-	return scan(in.db, lo, hi, reverse, fn)
+	return s.checkRead(scan(in.db, lo, hi, reverse, fn))
 }
 
 // Applied returns the index of the last batch applied.
