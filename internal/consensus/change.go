@@ -337,6 +337,14 @@ func (n *Node) LeaderIsDead(id, incarnation uint64) {
 	}})
 }
 
+// MemberStarted tells that an incarnation of a member runs, which proves the
+// earlier ones dead. A member that was restored from a backup repeats
+// incarnations, so this withdraws any proof about later ones.
+func (n *Node) MemberStarted(id, incarnation uint64) {
+	n.inbox.put(event{call: func() { delete(n.dead, id) }})
+	n.LeaderIsDead(id, incarnation-1)
+}
+
 // leaveDeadLeader calls an election if the leader is known to be dead.
 func (n *Node) leaveDeadLeader() {
 	id := n.lead.Leader
@@ -366,7 +374,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	var s Status
 	err := n.do(ctx, func() {
 		st := n.rn.Status()
-		s = Status{ID: n.cfg.ID, Leader: st.Lead, Term: st.GetTerm(), Commit: st.GetCommit(), Applied: n.applied.Load(), Last: n.lastIndex}
+		s = Status{ID: n.cfg.ID, Leader: st.Lead, Term: st.GetTerm(), Commit: st.GetCommit(), Applied: n.applied.Load(), Last: n.lastIndex, LastTerm: n.lastTerm}
 		for _, m := range n.members.members {
 			ms := MemberStatus{Member: m}
 			if pr, ok := st.Progress[m.ID]; ok {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"path"
 	"strings"
+	"sync"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -72,30 +73,42 @@ type received struct {
 // sendCheckpoint makes a checkpoint and sends it to a member, in a goroutine
 // of its own; raft asks again if it fails.
 func (n *Node) sendCheckpoint(to, leaderTerm uint64) {
+	if !n.beginSending(to) {
+		return
+	}
+	n.wg.Go(func() {
+		err := n.makeAndSend(to, leaderTerm, func(r io.Reader) error { return n.cfg.Transport.SendCheckpoint(n.ctx, to, r) })
+		if err != nil {
+			n.log.Warn("consensus: checkpoint was not sent", "to", to, "err", err)
+		}
+		n.endSending(to, err == nil)
+	})
+}
+
+// beginSending reserves the one transfer that a member gets at a time.
+func (n *Node) beginSending(to uint64) bool {
 	n.mu.Lock()
+	defer n.mu.Unlock()
 	_, busy := n.sending[to]
 	if !busy {
 		n.sending[to] = n.applied.Load()
 	}
-	n.mu.Unlock()
-	if busy {
-		return
-	}
-	n.wg.Go(func() {
-		err := n.makeAndSend(to, leaderTerm)
-		status := raft.SnapshotFinish
-		if err != nil {
-			status = raft.SnapshotFailure
-			n.log.Warn("consensus: checkpoint was not sent", "to", to, "err", err)
-		}
-		n.mu.Lock()
-		delete(n.sending, to)
-		n.mu.Unlock()
-		n.inbox.put(event{call: func() { n.rn.ReportSnapshot(to, status) }})
-	})
+	return !busy
 }
 
-func (n *Node) makeAndSend(to, leaderTerm uint64) error {
+// endSending ends a transfer. delivered says that the member's raft has the checkpoint.
+func (n *Node) endSending(to uint64, delivered bool) {
+	n.mu.Lock()
+	delete(n.sending, to)
+	n.mu.Unlock()
+	status := raft.SnapshotFailure
+	if delivered {
+		status = raft.SnapshotFinish
+	}
+	n.inbox.put(event{call: func() { n.rn.ReportSnapshot(to, status) }})
+}
+
+func (n *Node) makeAndSend(to, leaderTerm uint64, send func(io.Reader) error) error {
 	dir := n.dir(path.Join(snapDir, fmt.Sprintf("send-%d", to)))
 	defer func() { _ = n.cfg.FS.RemoveAll(dir) }() // else the next start does
 	n.checkpointMu.Lock()
@@ -110,11 +123,12 @@ func (n *Node) makeAndSend(to, leaderTerm uint64) error {
 	}
 	m := meta{from: n.cfg.ID, to: to, leaderTerm: leaderTerm, index: index, term: term, members: n.membershipAt(index).encode()}
 	r, w := io.Pipe()
-	n.wg.Go(func() {
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
 		_ = w.CloseWithError(writeCheckpoint(w, n.cfg.FS, dir, n.cfg.Cluster, m))
 	})
-	err = n.cfg.Transport.SendCheckpoint(n.ctx, to, r)
-	return errors.Join(err, r.CloseWithError(ErrStopped))
+	return errors.Join(send(r), r.CloseWithError(ErrStopped))
 }
 
 func checkpointHeader(cluster ashlar.ClusterID) header.Header {
@@ -213,6 +227,9 @@ func (n *Node) ReceiveCheckpoint(ctx context.Context, from uint64, r io.Reader) 
 	if err == nil && (m.from != from || m.to != n.cfg.ID) {
 		err = ashlar.E("receive checkpoint", ashlar.Invalid, "", fmt.Errorf("of %d for %d came from %d to %d", m.from, m.to, from, n.cfg.ID))
 	}
+	if err == nil && n.cfg.Verify != nil {
+		err = n.cfg.Verify(dir)
+	}
 	if err != nil {
 		return errors.Join(err, n.cfg.FS.RemoveAll(dir))
 	}
@@ -237,13 +254,13 @@ func (s stoppable) Read(p []byte) (int, error) {
 // the next Ready, before anything else is stepped.
 func (n *Node) stepCheckpoint(rec *received, m meta) {
 	n.mu.Lock()
-	old := n.received
-	if old == nil {
+	refused := n.received != nil || n.memory.muted // the one before may be being installed
+	if !refused {
 		n.received = rec
 	}
 	n.mu.Unlock()
-	if old != nil {
-		_ = n.cfg.FS.RemoveAll(rec.dir) // the one before is being installed
+	if refused {
+		_ = n.cfg.FS.RemoveAll(rec.dir)
 		return
 	}
 	taken := false

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"path"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -43,6 +44,12 @@ type Config struct {
 	// backup, the log begins above it: that is for a group of one, which
 	// others then join.
 	Bootstrap []Member
+
+	// Limited makes a member that does not found the group ignore all messages
+	// until SetLimit is called, and obey that limit until it is current.
+	Limited bool
+	// Verify, if set, checks a received checkpoint before raft is told of it.
+	Verify func(dir string) error
 
 	Transport Transport
 	Machine   StateMachine
@@ -125,6 +132,7 @@ type Status struct {
 	ID, Leader, Term uint64
 	Commit, Applied  uint64
 	First, Last      uint64 // of the log
+	LastTerm         uint64 // of entry Last
 	LogBytes         int64
 	Lease            bool
 	Members          []MemberStatus
@@ -204,6 +212,10 @@ func (c *Config) setDefaults() error {
 		return ashlar.E("start consensus", ashlar.Invalid, "", nil)
 	}
 	return checkMember(Member{ID: c.ID})
+}
+
+func (c *Config) logOptions() wal.Options {
+	return wal.Options{Dir: path.Join(c.Dir, logDir), FS: c.FS, Cluster: c.Cluster, SegmentBytes: c.SegmentBytes}
 }
 
 // leaseDuration is how long after sending a message that a majority answered

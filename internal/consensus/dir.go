@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/vfs"
@@ -64,6 +65,10 @@ func openDir(c *Config) (lock io.Closer, incarnation uint64, fresh bool, err err
 	if errors.Is(err, fs.ErrNotExist) {
 		fresh, err = true, nil
 	}
+	if errors.Is(err, ashlar.Corrupt) {
+		c.Logger.Warn("consensus: replacing a damaged identity file", "err", err)
+		old, err = c.unusedIncarnation(), nil
+	}
 	if err == nil {
 		err = errors.Join(
 			c.FS.RemoveAll(path.Join(c.Dir, snapDir)),
@@ -76,6 +81,12 @@ func openDir(c *Config) (lock io.Closer, incarnation uint64, fresh bool, err err
 	return lock, old + 1, fresh, nil
 }
 
+// unusedIncarnation returns an incarnation for a member that has lost count: the
+// time of day in milliseconds, which grows faster than a member can restart.
+func (c *Config) unusedIncarnation() uint64 {
+	return uint64(max(c.Clock.Wall(), 0)/int64(time.Millisecond)) + 2
+}
+
 func readIdentity(c *Config) (incarnation uint64, err error) {
 	name := path.Join(c.Dir, identityName)
 	f, err := c.FS.Open(name)
@@ -85,6 +96,9 @@ func readIdentity(c *Config) (incarnation uint64, err error) {
 	defer f.Close()
 	b := make([]byte, identitySize)
 	if n, err := f.ReadAt(b, 0); n < len(b) {
+		if err != nil && !errors.Is(err, io.EOF) {
+			return 0, err
+		}
 		return 0, ashlar.E("read", ashlar.Corrupt, name, err)
 	}
 	return decodeIdentity(b, c)

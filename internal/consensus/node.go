@@ -32,6 +32,7 @@ type Node struct {
 	appendq *queue[appendJob]
 	applyq  *queue[applyJob]
 	cutc    chan struct{}
+	current chan struct{} // see Current
 
 	inboxCount, inboxBytes atomic.Int64
 
@@ -63,8 +64,10 @@ type Node struct {
 	life      leaderLife
 	dead      map[uint64]uint64 // by member, which incarnations are dead: up to this one
 	lastIndex uint64            // of the log, counting what is only in memory
-	quiet     int               // ticks without a word from a leader
-	patience  int               // ticks of quiet before an election
+	lastTerm  uint64            // of that entry
+	memory    memory
+	quiet     int // ticks without a word from a leader
+	patience  int // ticks of quiet before an election
 	voteAfter clock.Time
 	fresh     bool // a new group's first start, until it has a leader
 	confWaits []confWait
@@ -104,7 +107,7 @@ func Start(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, lock: lock, incarnation: incarnation,
 		inbox: newQueue[event](), appendq: newQueue[appendJob](), applyq: newQueue[applyJob](),
-		cutc: make(chan struct{}, 1), sending: map[uint64]uint64{}, dead: map[uint64]uint64{},
+		cutc: make(chan struct{}, 1), current: make(chan struct{}), sending: map[uint64]uint64{}, dead: map[uint64]uint64{},
 	}
 	n.stamps.from = map[uint64]stamp{}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -144,11 +147,8 @@ func (n *Node) begin(fresh bool) error {
 	if err != nil {
 		return err
 	}
-	n.fresh = fresh && len(n.cfg.Bootstrap) > 0
-	if !fresh {
-		// Before the crash this member may have promised a leader its lease.
-		n.voteAfter = n.cfg.Clock.Now().Add(n.cfg.leaseDuration())
-	}
+	n.memory.muted = n.cfg.Limited && !n.fresh
+	n.memory.limit.Vote = !n.memory.muted
 	n.newPatience()
 	if n.cfg.MembersChanged != nil {
 		n.cfg.MembersChanged(n.members.members)
@@ -229,9 +229,7 @@ func (n *Node) dir(name string) string { return path.Join(n.cfg.Dir, name) }
 func (n *Node) runRaft() {
 	ticker := n.cfg.Clock.NewTicker(n.cfg.TickInterval)
 	defer ticker.Stop()
-	if v := n.members.voters(); len(v) == 1 && v[0] == n.cfg.ID {
-		_ = n.rn.Campaign() // nobody to wait for
-	}
+	n.campaignIfAlone()
 	var events []event
 	for {
 		n.drainReady()
@@ -261,7 +259,9 @@ func (n *Node) step(events []event) {
 		case e.msg != nil:
 			n.stepMessage(*e.msg)
 		case e.local != nil:
-			_ = n.rn.Step(e.local)
+			if n.withinLimit(e.local) {
+				_ = n.rn.Step(e.local)
+			}
 		case e.conf != nil:
 			n.confApplied(e.conf)
 		case e.proposal != nil:
@@ -278,7 +278,15 @@ func (n *Node) step(events []event) {
 func (n *Node) stepMessage(m message) {
 	n.inboxCount.Add(-1)
 	n.inboxBytes.Add(-messageSize(m))
+	if n.memory.muted || !n.withinLimit(m.Message) || n.ctx.Err() != nil {
+		return
+	}
 	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat:
+		if err := n.checkLog(m.Message); err != nil {
+			n.fail(err)
+			return
+		}
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		if n.cfg.Clock.Now().Before(n.voteAfter) {
 			return
@@ -359,10 +367,12 @@ func (n *Node) newPatience() {
 // ready does what raft asks for.
 func (n *Node) ready(rd raft.Ready) {
 	if len(rd.Entries) > 0 {
-		n.lastIndex = rd.Entries[len(rd.Entries)-1].GetIndex()
+		last := rd.Entries[len(rd.Entries)-1]
+		n.lastIndex, n.lastTerm = last.GetIndex(), last.GetTerm()
 	}
 	if !raft.IsEmptySnap(rd.Snapshot) {
-		n.lastIndex = rd.Snapshot.GetMetadata().GetIndex()
+		n.lastIndex, n.lastTerm = rd.Snapshot.GetMetadata().GetIndex(), rd.Snapshot.GetMetadata().GetTerm()
+		n.memory.installed = n.lastIndex
 	}
 	if rd.SoftState != nil || !raft.IsEmptyHardState(rd.HardState) {
 		n.checkLeadership()
@@ -405,6 +415,7 @@ func (n *Node) checkLeadership() {
 		}
 	}
 	if now.Self {
+		n.becomeCurrent()
 		n.lease.begin()
 		n.lease.count(n.members.conf, n.cfg.ID, n.cfg.leaseDuration())
 		n.props.begin(now.Term, n.lastIndex+1)

@@ -53,9 +53,9 @@ const (
 // load opens the log, finishes what a crash interrupted, and fills storage.
 // It returns the applied index that raft goes on from.
 func (n *Node) load(fresh bool) (applied uint64, err error) {
-	l, st, err := wal.Open(wal.Options{Dir: n.dir(logDir), FS: n.cfg.FS, Cluster: n.cfg.Cluster, SegmentBytes: n.cfg.SegmentBytes})
+	l, st, err := wal.Open(n.cfg.logOptions())
 	if err != nil {
-		return 0, err
+		return 0, logError(err)
 	}
 	n.wal = l
 	if applied, err = n.loadState(st, fresh); err != nil {
@@ -67,12 +67,20 @@ func (n *Node) load(fresh bool) (applied uint64, err error) {
 
 func (n *Node) loadState(st *wal.State, fresh bool) (applied uint64, err error) {
 	applied = n.cfg.Machine.AppliedIndex()
+	n.fresh = fresh && st.Empty && len(n.cfg.Bootstrap) > 0
+	if !fresh || !st.Empty {
+		// Before the crash this member may have promised a leader its lease.
+		n.voteAfter = n.cfg.Clock.Now().Add(n.cfg.leaseDuration())
+	}
+	if fresh && st.Hard.Term > bootstrapTerm { // IDENTITY was lost
+		n.incarnation = n.cfg.unusedIncarnation()
+	}
 	if st.Empty {
 		// e0b5218 wrote the log right after the identity; if power was lost between
 		// the two, nothing was promised to anybody yet.
 		if !fresh && (n.incarnation > 2 || applied != 0) || fresh && applied != 0 && len(n.cfg.Bootstrap) == 0 {
 			return 0, ashlar.E("start consensus in", ashlar.Corrupt, n.cfg.Dir,
-				fmt.Errorf("the log is missing: rejoin under a new member id"))
+				fmt.Errorf("%w: it is missing", ErrLogLost))
 		}
 		if err := n.firstMark(st, max(applied, bootstrapIndex)); err != nil {
 			return 0, err
@@ -90,8 +98,12 @@ func (n *Node) loadState(st *wal.State, fresh bool) (applied uint64, err error) 
 		applied = max(applied, bootstrapIndex)
 	}
 	if applied > last || applied < st.Mark.Index {
+		lost := ErrStateLost
+		if applied > last {
+			lost = ErrLogLost
+		}
 		return 0, ashlar.E("start consensus in", ashlar.Corrupt, n.cfg.Dir,
-			fmt.Errorf("the store is at %d, the log holds %d to %d: rejoin under a new member id", applied, st.Mark.Index+1, last))
+			fmt.Errorf("%w: the store is at entry %d, the log holds %d to %d", lost, applied, st.Mark.Index+1, last))
 	}
 	return applied, n.fill(st, applied)
 }
@@ -170,6 +182,9 @@ func (n *Node) fill(st *wal.State, applied uint64) error {
 	h.Commit = min(h.Commit, st.Mark.Index+uint64(len(st.Entries)))
 	n.hard = h
 	n.lastIndex = st.Mark.Index + uint64(len(st.Entries))
+	if n.lastTerm, err = s.Term(n.lastIndex); err != nil {
+		return err
+	}
 	n.storage = s
 	return s.SetHardState(&raftpb.HardState{Term: &h.Term, Vote: &h.Vote, Commit: &h.Commit})
 }
