@@ -312,11 +312,11 @@ func (n *node) startMaster() (err error) {
 		Name: c.Name, Addr: c.Advertise, Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring,
 		Dir: filepath.Join(c.Data, "master"), Tables: n.files.tables, FS: n.fs, Server: n.server, RPC: n.client, Clock: n.clock, Logger: n.log,
 		Lease: c.Timing.Lease, Dead: c.Timing.Dead, Renew: c.Timing.Renew, Meter: &n.meter,
-		Replicas: c.Pool.Replicas, RepairAfter: c.Pool.RepairAfter, NoWitness: c.Timing.NoWitness,
+		Replicas: c.Pool.Replicas, RepairAfter: c.Pool.RepairAfter, NoWitness: c.Timing.NoWitness, Chunkserver: c.Chunkserver,
 		ConsensusTick: c.Timing.Election / electionTicks, ElectionTicks: electionTicks,
 		Fatal: func(err error) {
 			n.log.Error("the metadata disk failed: this process ends, others go on; mend the disk, or empty "+
-				filepath.Join(c.Data, "master")+" and add this master anew", "err", err)
+				filepath.Join(c.Data, "master")+" so that this master rebuilds itself from the others", "err", err)
 			os.Exit(exitFailed)
 		},
 		OnRemoved: func() {

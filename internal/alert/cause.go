@@ -59,7 +59,7 @@ func familyOf(kind string) (name string, place int) {
 // causes has, for each family that follows from something else, the families that it follows from.
 var causes = map[string][]string{
 	"groups":                 {"node", "disk", wire.RiskNodeUnreached},
-	wire.RiskMastersNoSpare:  {"node", wire.RiskMasterStopped, wire.RiskMasterStuck},
+	wire.RiskMastersNoSpare:  {"node", wire.RiskMasterStopped, wire.RiskMasterStuck, wire.RiskMasterDamaged, wire.RiskMasterWaiting},
 	wire.RiskGatewaysNoSpare: {"node"},
 	wire.RiskGatewaysNone:    {"node"},
 	wire.RiskAddressHomeless: {"node", wire.RiskGatewayCheck},

@@ -54,10 +54,11 @@ func (s *Server) handlers() {
 	node((*wire.ChunkSums)(nil).Kind(), s.handleChunkSums)
 	node((*wire.ChunkDigests)(nil).Kind(), s.handleChunkDigests)
 	node((*wire.ChunkKeys)(nil).Kind(), s.handleChunkKeys)
-	node((*wire.Cut)(nil).Kind(), s.handleCut)
-	node((*wire.DeleteLayers)(nil).Kind(), s.handleDeleteLayers)
-	node((*wire.Merge)(nil).Kind(), s.handleMerge)
+	node((*wire.Cut)(nil).Kind(), s.afterPosition(s.handleCut))
+	node((*wire.DeleteLayers)(nil).Kind(), s.afterPosition(s.handleDeleteLayers))
+	node((*wire.Merge)(nil).Kind(), s.afterPosition(s.handleMerge))
 	node((*wire.CheckReplica)(nil).Kind(), s.handleCheckReplica)
+	node((*wire.GetDiskPositions)(nil).Kind(), s.handleGetDiskPositions)
 	node((*wire.Yield)(nil).Kind(), s.handleYield)
 }
 

@@ -154,8 +154,11 @@ func (d *disk) open(w *watch, fresh bool) error {
 	store, err := d.openStore(w.fs, fresh)
 	if err == nil {
 		d.look(store)
+		w.position = d.s.loadPosition(w.fs, store)
 		if err = w.holds(store); err != nil {
 			err = errors.Join(err, store.Abandon())
+		} else {
+			d.s.keepPosition(w)
 		}
 	}
 	if err != nil {

@@ -92,6 +92,9 @@ func (s *Server) register() (*life, error) {
 		Name: s.cfg.Name, UUID: s.id.uuid, Addr: s.cfg.Addr, Rack: s.cfg.Rack, Incarnation: l.inc, Process: s.cfg.Process,
 		Disks: infos(l.present),
 	}
+	if err := s.confirmMasters(s.ctx); err != nil {
+		return nil, err
+	}
 	var rep wire.RegisterReply
 	ctx, cancel := context.WithTimeout(s.ctx, 10*time.Second)
 	defer cancel()
@@ -176,6 +179,7 @@ func (l *life) serve() error {
 	var loops sync.WaitGroup
 	loops.Go(l.renewLoop)
 	loops.Go(l.watchLoop)
+	loops.Go(l.positionLoop)
 	loops.Go(l.queue.run)
 	loops.Go(l.commitLoop)
 	loops.Go(l.joinLoop)

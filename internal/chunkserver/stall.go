@@ -51,6 +51,8 @@ type watch struct {
 	over    context.Context
 	end     context.CancelFunc
 	left    atomic.Bool // somebody closes the store, or has
+	// position is set before the store is used.
+	position *positionFile
 
 	mu    sync.Mutex
 	store *chunkstore.Disk // nil while it is being opened

@@ -27,6 +27,8 @@ type MasterWord struct {
 	Error   string `json:"error,omitempty"`
 	learner bool
 	stopped bool // its node answers, and is no master for now
+	// problems are those that the master reports about itself.
+	problems []wire.Risk
 }
 
 // Leaderless is what can be said when no leader answers. It
@@ -70,8 +72,13 @@ func (c Cluster) probe(ctx context.Context) []MasterWord {
 		wg.Go(func() {
 			var r wire.FindLeaderReply
 			err := c.RPC.Call(ctx, addr, &wire.FindLeader{}, &r)
+			var state wire.MasterState
+			if err == nil || ashlar.KindOf(err) == ashlar.NotReady {
+				_ = c.RPC.Call(ctx, addr, &wire.GetMasterState{}, &state) // an earlier release reports nothing
+			}
 			mu.Lock()
 			defer mu.Unlock()
+			w.problems = state.Problems
 			if err != nil {
 				w.Error, w.stopped = plainCause(err), ashlar.KindOf(err) == ashlar.NotReady
 				return
@@ -142,12 +149,15 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 	case len(leaders) > 0:
 		risk(fmt.Sprintf("masters follow %s, which does not answer in time", strings.Join(leaders, ", ")),
 			"they elect another in seconds if it is gone; if this stays, look at its log and at the network from here to it")
+	case slices.ContainsFunc(masters, func(m MasterWord) bool { return len(m.problems) > 0 }):
+		risk(fmt.Sprintf("%d of %d masters answer, and none knows a leader", answer, voters), "see the problems that the masters report")
 	default:
 		risk(fmt.Sprintf("%d of %d masters answer, and none knows a leader", answer, voters),
 			"they elect one within seconds if they can reach each other and write to their disks; if this stays, see their logs")
 	}
 	for _, m := range masters {
-		if m.stopped {
+		s.Problems = append(s.Problems, m.problems...)
+		if m.stopped && len(m.problems) == 0 {
 			name := cmp.Or(m.Name, m.Addr)
 			s.Problems = append(s.Problems, wire.Risk{Severity: "unavailable", Kind: wire.RiskMasterStopped, Subject: name, Node: name,
 				What: fmt.Sprintf("node %s is no master for now: %s", name, m.Error),
@@ -157,6 +167,20 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 	if cause != nil {
 		s.Problems[0].What += " (" + cause.Error() + ")"
 	}
+	// Restored masters are the cause of everything else, so they come first.
+	slices.SortStableFunc(s.Problems, func(a, b wire.Risk) int { return cmp.Compare(rank(a), rank(b)) })
 	label(s.Problems)
 	return s
+}
+
+func rank(p wire.Risk) int {
+	switch {
+	case p.Kind == wire.RiskMastersBehind && p.Severity == "unavailable":
+		return 0
+	case p.Severity == "unavailable":
+		return 1
+	case p.Severity == "warning":
+		return 3
+	}
+	return 2
 }

@@ -44,6 +44,7 @@ var kinds = []kind{
 	{"chunk inventory", chunkstore.InventoryMagic, inventoryMax, readInventory},
 	{"writes in flight", chunkstore.InflightMagic, chunkstore.InflightFileSize + 1, readInflight},
 	{"chunk", chunkstore.ChunkMagic, 0, readChunk},
+	{"log position", chunkserver.PositionMagic, smallMax, readPosition},
 	{"chunkserver identity", chunkserver.IdentityMagic, smallMax, readChunkserver},
 	{"master identity", master.IdentityMagic, smallMax, readMaster},
 	{"consensus identity", consensus.IdentityMagic, smallMax, readMember},
@@ -316,6 +317,17 @@ func readChunkserver(x *file, r *Report) {
 	}
 	r.cluster(cluster)
 	r.field("chunkserver", "%s", chunkstore.FormatUUID(uuid))
+}
+
+func readPosition(x *file, r *Report) {
+	cluster, p, err := chunkserver.ReadPositionFile(x.b, x.name)
+	if err != nil {
+		r.fail(err)
+		return
+	}
+	r.cluster(cluster)
+	r.field("term", "%d", p.Term)
+	r.field("index", "%d", p.Index)
 }
 
 func readMaster(x *file, r *Report) {

@@ -59,9 +59,8 @@ func newCluster(t testing.TB, n int, tune func(*Config)) *cluster {
 	return c
 }
 
-// startAll starts every master and waits until all are members: two make the
-// cluster, and if one of them were killed before the third has joined, nobody
-// could lead.
+// startAll starts every master and waits until all are members: if one were
+// killed before the last has joined, nobody could lead.
 func (c *cluster) startAll() {
 	for _, p := range c.peers {
 		c.start(p)

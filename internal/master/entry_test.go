@@ -85,9 +85,9 @@ func FuzzBatch(f *testing.F) {
 
 func FuzzIdentity(f *testing.F) {
 	m := &Master{cfg: Config{Cluster: testCluster}}
-	f.Add(m.identityHeader().Encode())
+	f.Add(m.cfg.identityHeader().Encode())
 	f.Fuzz(func(_ *testing.T, b []byte) {
-		if id, err := decodeIdentity(b, header.Header{Magic: m.identityHeader().Magic, Version: 1}, "MASTER"); err == nil {
+		if id, err := decodeIdentity(b, header.Header{Magic: m.cfg.identityHeader().Magic, Version: 1}, "MASTER"); err == nil {
 			_ = id.ID
 		}
 	})

@@ -93,8 +93,11 @@ func (l *lead) masterEvent(tx meta.Tx, by *rpc.Peer, name, what string) error {
 	return l.events(tx, by).Add(wire.Event{Kind: wire.EventMaster, Subject: name, What: what})
 }
 
-// announce adds the event that this master leads. It is the first request of a term.
+// announce records the term and adds the event that this master leads. It is the first request of a term.
 func (l *lead) announce(tx *layered, _ *meta.Env) (wire.Message, string, error) {
+	if err := l.beginTerm(tx); err != nil {
+		return nil, "", err
+	}
 	was, err := event.Swap(tx, "leader", l.m.cfg.Name)
 	if err != nil {
 		return nil, "", err

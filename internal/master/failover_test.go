@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/consensus"
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/socket/sockettest"
@@ -176,13 +178,17 @@ func TestAMasterThatLostItsDataIsNotLetInUnderItsOldID(t *testing.T) {
 	c.dir = filepath.Join(t.TempDir(), "new")
 	n := c.start(c.peer(victim))
 	c.dir = old
-	eventually(t, "it says why it waits", func() bool {
-		id, why := n.master.place()
-		return id == nil && why != "" && n.master.node.Load() == nil
-	})
+	<-n.master.failed // a Role would now rebuild it
+	if !errors.Is(n.master.err, consensus.ErrLogLost) || n.master.node.Load() != nil {
+		t.Fatalf("with an empty directory: %v", n.master.err)
+	}
 	// Removed and added again it is a new member.
+	c.kill(victim)
 	c.do(conn, &wire.RemoveMaster{Name: victim}, &wire.Empty{})
 	c.do(conn, &wire.AddMaster{Name: victim, Addr: c.peer(victim).Addr}, &wire.Empty{})
+	c.dir = filepath.Join(t.TempDir(), "new")
+	n = c.start(c.peer(victim))
+	c.dir = old
 	eventually(t, "it has a vote", func() bool {
 		node := n.master.node.Load()
 		if node == nil {
@@ -230,7 +236,7 @@ func TestAMasterThatLostItsDataDoesNotVoteWhenAllWereRestarted(t *testing.T) {
 	}
 	c.start(c.peer(late))
 	n := c.start(c.peer(lost.name))
-	if id, _ := n.master.place(); id != nil {
+	if id, _, _ := n.master.place(); id != nil {
 		t.Errorf("without data it is member %d", id.ID)
 	}
 	c.start(c.peer(kept))

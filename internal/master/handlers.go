@@ -14,12 +14,14 @@ import (
 func (m *Master) handle(s registry) {
 	all := func(msg wire.Message, h rpc.Handler) { s.Handle(msg.Kind(), h) }
 	all(&wire.FindLeader{}, m.findLeader)
+	all(&wire.GetMasterState{}, m.getState)
+	all(&wire.RequestCheckpoint{}, m.sendRequested)
 	all(&wire.Witness{}, m.witness)
 	all(&wire.Raft{}, m.raft)
 	s.HandleQuick((&wire.Raft{}).Kind(), m.quickRaft)
-	all(&wire.SnapshotBegin{}, m.snapshotBegin)
-	all(&wire.SnapshotData{}, m.snapshotData)
-	all(&wire.SnapshotEnd{}, m.snapshotEnd)
+	all(&wire.SnapshotBegin{}, m.receiveCheckpoint)
+	all(&wire.SnapshotData{}, m.receiveCheckpoint)
+	all(&wire.SnapshotEnd{}, m.receiveCheckpoint)
 
 	led := func(msg wire.Message, h func(*lead, context.Context, *rpc.Request) (wire.Message, error)) {
 		s.Handle(msg.Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
@@ -40,6 +42,7 @@ func (m *Master) handle(s registry) {
 	led(&wire.Operation{}, (*lead).operation)
 	s.HandleQuick((&wire.Operation{}).Kind(), m.quickOperation)
 	led(&wire.Register{}, (*lead).register)
+	led(&wire.CheckPositions{}, (*lead).checkPositions)
 	led(&wire.ServerRenew{}, (*lead).serverRenew)
 	led(&wire.Watch{}, (*lead).watch)
 	led(&wire.WatchLeases{}, (*lead).watchLeases)
@@ -55,7 +58,11 @@ func (m *Master) handle(s registry) {
 	led(&wire.ListEvents{}, (*lead).listEvents)
 	led(&wire.Origins{}, (*lead).origins)
 	led(&wire.GetStatus{}, func(l *lead, ctx context.Context, _ *rpc.Request) (wire.Message, error) {
-		return l.getStatus(ctx)
+		reply, err := l.getStatus(ctx)
+		if errors.Is(err, ashlar.Corrupt) && m.recovery.damage() != nil {
+			err = ashlar.E("status", ashlar.NotReady, "", err) // the client then asks each master about itself
+		}
+		return reply, err
 	})
 	led(&wire.Explain{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		return l.explain(ctx, r.Msg.(*wire.Explain))

@@ -52,17 +52,50 @@ func (i *identity) fields(c *wire.Codec) {
 	})
 }
 
-func (m *Master) identityHeader() header.Header {
-	return header.Header{Magic: IdentityMagic, Version: identityVersion, Cluster: m.cfg.Cluster}
+func (c *Config) identityHeader() header.Header {
+	return header.Header{Magic: IdentityMagic, Version: identityVersion, Cluster: c.Cluster}
 }
 
-// readIdentity returns what MASTER says, nil if there is none.
-func (m *Master) readIdentity() (*identity, error) {
-	name := path.Join(m.cfg.Dir, identityName)
-	f, err := m.cfg.FS.Open(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+// identify returns which member the directory is. It returns nil if the
+// directory holds no state: the master then has to join.
+func (m *Master) identify() (*identity, error) {
+	c := &m.cfg
+	id, damage := c.readIdentity()
+	if damage != nil && !errors.Is(damage, ashlar.Corrupt) {
+		return nil, damage
 	}
+	dir := path.Join(c.Dir, LogDir)
+	hasLog, err := consensus.HasLog(c.FS, dir)
+	switch {
+	case err != nil:
+		return nil, err
+	case !hasLog && m.store.Applied() > 0:
+		return nil, fmt.Errorf("%w: %s holds no log", consensus.ErrLogLost, dir)
+	case !hasLog:
+		return nil, c.FS.RemoveAll(dir) // it may name an earlier member
+	case id != nil:
+		return id, nil
+	}
+	// The log's own identity file names the member, too.
+	name := path.Join(dir, consensus.IdentityName)
+	b, err := readSmallFile(c.FS, name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	f, err := consensus.ReadIdentityFile(b, name)
+	if err != nil {
+		return nil, fmt.Errorf("%w: neither %s nor %s names its member", consensus.ErrLogLost, identityName, name)
+	}
+	if f.Cluster != c.Cluster {
+		return nil, ashlar.E("read", ashlar.WrongCluster, name, nil)
+	}
+	m.log.Warn("replacing a damaged or missing identity file", "file", path.Join(c.Dir, identityName), "err", damage)
+	id = &identity{ID: f.Member}
+	return id, c.writeIdentity(id)
+}
+
+func readSmallFile(fsys vfs.FS, name string) ([]byte, error) {
+	f, err := fsys.Open(name)
 	if err != nil {
 		return nil, err
 	}
@@ -71,10 +104,20 @@ func (m *Master) readIdentity() (*identity, error) {
 	if cerr := f.Close(); err == nil || errors.Is(err, io.EOF) {
 		err = cerr
 	}
+	return b[:n], err
+}
+
+// readIdentity returns what MASTER says, nil if there is none.
+func (c *Config) readIdentity() (*identity, error) {
+	name := path.Join(c.Dir, identityName)
+	b, err := readSmallFile(c.FS, name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}
-	return decodeIdentity(b[:n], m.identityHeader(), name)
+	return decodeIdentity(b, c.identityHeader(), name)
 }
 
 func decodeIdentity(b []byte, want header.Header, name string) (*identity, error) {
@@ -100,13 +143,13 @@ func decodeIdentity(b []byte, want header.Header, name string) (*identity, error
 }
 
 // writeIdentity writes MASTER durably.
-func (m *Master) writeIdentity(id *identity) error {
-	c := wire.Encoder(nil)
-	id.fields(c)
-	if err := c.Err(); err != nil {
+func (c *Config) writeIdentity(id *identity) error {
+	body := wire.Encoder(nil)
+	id.fields(body)
+	if err := body.Err(); err != nil {
 		return err
 	}
-	b := append(m.identityHeader().Encode(), c.Bytes()...)
-	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(c.Bytes(), castagnoli))
-	return vfs.ReplaceFile(m.cfg.FS, path.Join(m.cfg.Dir, identityName), b)
+	b := append(c.identityHeader().Encode(), body.Bytes()...)
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(body.Bytes(), castagnoli))
+	return vfs.ReplaceFile(c.FS, path.Join(c.Dir, identityName), b)
 }

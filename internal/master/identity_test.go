@@ -21,8 +21,8 @@ func TestMasterIsOldOrNewAfterPowerLoss(t *testing.T) {
 			t.Fatal(err)
 		}
 		written, begun := uint64(0), uint64(0)
-		at := func(fs vfs.FS) *Master {
-			return &Master{cfg: Config{Dir: "/m", FS: fs, Cluster: ashlar.ClusterID{1}}}
+		at := func(fs vfs.FS) *Config {
+			return &Config{Dir: "/m", FS: fs, Cluster: ashlar.ClusterID{1}}
 		}
 		fs := crashtest.New(mem, seed, func(clone *vfs.Mem, where string) {
 			got, err := at(clone).readIdentity()
@@ -54,7 +54,7 @@ func FuzzReadIdentityFile(f *testing.F) {
 	if err := mem.MkdirAll("/m"); err != nil {
 		f.Fatal(err)
 	}
-	m := &Master{cfg: Config{Dir: "/m", FS: mem, Cluster: ashlar.ClusterID{1}}}
+	m := &Config{Dir: "/m", FS: mem, Cluster: ashlar.ClusterID{1}}
 	if err := m.writeIdentity(&identity{ID: 3, First: []consensus.Member{{ID: 3, Name: "n", Addr: "a:1"}}}); err != nil {
 		f.Fatal(err)
 	}

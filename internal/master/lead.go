@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 
@@ -23,6 +24,8 @@ type lead struct {
 	m    *Master
 	term uint64
 	over overlay
+
+	record termRecord
 
 	began clock.Time
 
@@ -95,6 +98,7 @@ func newLead(m *Master, term uint64) (*lead, error) {
 		sessions: map[ashlar.SessionID]*clientSession{}, servers: map[ashlar.NodeID]*server{}, figures: map[wire.UUID]figures{}, restarts: restarts{},
 		fencesMax: wire.FencesMax, ended: map[ashlar.SessionID]bool{},
 	}
+	l.record = termRecord{Start: l.done, Nonce: rand.Uint64()}
 	l.evaluator.l = l
 	l.evaluator.tx.store, l.evaluator.tx.over = m.store, &l.over
 	l.cuts.init()

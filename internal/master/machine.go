@@ -192,6 +192,13 @@ func (m *Master) handOn(err error) {
 // unreadable is the answer when this master's disk does not give what it holds: whoever
 // asks tries again, and finds another that leads.
 func (l *lead) unreadable(op string, err error) error {
+	select {
+	case l.m.readFailed <- struct{}{}:
+	default:
+	}
+	if errors.Is(err, ashlar.Corrupt) && len(*l.m.members.Load()) == 1 {
+		return ashlar.E(op, ashlar.IO, "", err) // there is no other master to try
+	}
 	l.m.handOn(err)
 	return ashlar.E(op, ashlar.NotReady, "", err)
 }

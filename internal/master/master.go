@@ -34,6 +34,7 @@ package master
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"path"
 	"sync"
@@ -111,12 +112,17 @@ type Config struct {
 	// NoWitness makes this master wait for the dead threshold even where the
 	// end of a process is proven.
 	NoWitness bool
+	// Chunkserver says that this node also runs a chunkserver on Server. The
+	// master then waits for its disks before it founds a cluster.
+	Chunkserver bool
 	// Fatal is told that the metadata disk failed; it must end the process and
 	// not return (kv.Options.Fatal).
 	Fatal func(error)
 	// OnRemoved, if set, is called once when this master was taken out of the
 	// group and has stopped.
 	OnRemoved func()
+
+	recovery *recovery // shared by the masters of one Role
 }
 
 func (c *Config) setDefaults() error {
@@ -128,6 +134,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.recovery == nil {
+		c.recovery = newRecovery()
 	}
 	if c.Ring == nil {
 		c.Ring = trust.NewRing(c.Secret, nil)
@@ -177,6 +186,11 @@ type Master struct {
 
 	witnesses *witnesses
 
+	recovery   *recovery
+	waiting    atomic.Pointer[wire.Risk] // why it takes no part yet
+	scrubMu    sync.Mutex                // one scrub at a time
+	readFailed chan struct{}             // asks for a scrub
+
 	failed chan struct{} // closed when it has ended by itself
 	err    error         // why, then
 	fails  sync.Once
@@ -210,21 +224,23 @@ func newMaster(cfg Config, h registry) (*Master, error) {
 	m := &Master{
 		cfg: cfg, log: cfg.Logger.With("master", cfg.Name), clk: cfg.Clock,
 		moved: make(chan struct{}), elected: make(chan struct{}), booted: make(chan struct{}), failed: make(chan struct{}),
+		recovery: cfg.recovery, readFailed: make(chan struct{}, 1),
 	}
 	if err := vfs.MakeDir(cfg.FS, cfg.Dir); err != nil {
 		return nil, err
 	}
-	store, err := kv.Open(kv.Options{
-		Dir: path.Join(cfg.Dir, StoreDir), FS: cfg.FS, Cluster: cfg.Cluster, CacheBytes: cfg.CacheBytes, Tables: cfg.Tables, Logger: m.log, Fatal: cfg.Fatal,
-	})
+	store, err := kv.Open(cfg.storeOptions())
+	if errors.Is(err, ashlar.Corrupt) {
+		return nil, fmt.Errorf("%w: %w", errStoreDamaged, err)
+	}
 	if err != nil {
 		return nil, err
 	}
 	m.store = store
 	if err := m.checkInitialised(); err != nil {
-		return nil, errors.Join(err, store.Close())
+		return nil, errors.Join(err, m.recovery.damage(), store.Close())
 	}
-	known, err := m.readIdentity()
+	known, err := m.identify()
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
@@ -246,6 +262,22 @@ func newMaster(cfg Config, h registry) (*Master, error) {
 	return m, nil
 }
 
+func (c *Config) storeOptions() kv.Options {
+	return kv.Options{
+		Dir: path.Join(c.Dir, StoreDir), FS: c.FS, Cluster: c.Cluster, CacheBytes: c.CacheBytes, Tables: c.Tables,
+		Logger: c.Logger.With("master", c.Name), Fatal: c.Fatal, OnDamage: c.recovery.reportDamage,
+		MinApplied: func() uint64 {
+			index, _ := consensus.LogStart(c.FS, path.Join(c.Dir, LogDir)) // starting the member reports an error
+			return index
+		},
+	}
+}
+
+// consensusConfig is the part of a member's configuration that describes its files.
+func (c *Config) consensusConfig() consensus.Config {
+	return consensus.Config{Cluster: c.Cluster, Dir: path.Join(c.Dir, LogDir), FS: c.FS, Clock: c.Clock}
+}
+
 func (m *Master) checkInitialised() error {
 	_, ok, err := m.store.Get(key.Cluster())
 	if ok {
@@ -257,18 +289,21 @@ func (m *Master) checkInitialised() error {
 // boot starts the member that the directory is.
 func (m *Master) boot(id *identity) error {
 	m.id.Store(id.ID)
-	node, err := consensus.Start(consensus.Config{
-		ID: id.ID, Cluster: m.cfg.Cluster, Dir: path.Join(m.cfg.Dir, LogDir), FS: m.cfg.FS, Clock: m.clk,
-		TickInterval: m.cfg.ConsensusTick, ElectionTicks: m.cfg.ElectionTicks,
-		Bootstrap: id.First, Transport: m.trans, Machine: (*machine)(m),
-		MembersChanged: m.membersChanged, Dropped: m.dropped,
-		SnapshotThresholdBytes: m.cfg.SnapshotThresholdBytes, SegmentBytes: m.cfg.SegmentBytes, Logger: m.log,
-	})
+	c := m.cfg.consensusConfig()
+	c.ID, c.Bootstrap, c.Limited = id.ID, id.First, true
+	c.TickInterval, c.ElectionTicks, c.SnapshotThresholdBytes = m.cfg.ConsensusTick, m.cfg.ElectionTicks, m.cfg.SnapshotThresholdBytes
+	c.Transport, c.Machine, c.MembersChanged, c.Dropped, c.Logger = m.trans, (*machine)(m), m.membersChanged, m.dropped, m.log
+	c.Verify = func(dir string) error { return kv.Verify(m.cfg.storeOptions(), dir) }
+	node, err := consensus.Start(c)
 	if err != nil {
 		return err
 	}
 	m.node.Store(node)
 	close(m.booted)
+	damaged := m.recovery.damage() != nil
+	m.wg.Go(func() { m.runSurvey(node) })
+	m.wg.Go(func() { m.watchStore(node, damaged) })
+	m.wg.Go(m.runScrubs)
 	m.wg.Go(func() {
 		select {
 		case <-node.Done():
@@ -291,6 +326,9 @@ func (m *Master) boot(id *identity) error {
 // fail notes that this master has ended by itself.
 func (m *Master) fail(err error) {
 	m.fails.Do(func() {
+		if errors.Is(err, consensus.ErrLogLost) {
+			m.recovery.setLogIncomplete(m.node.Load() != nil)
+		}
 		m.err = err
 		close(m.failed)
 	})
@@ -310,6 +348,11 @@ func (m *Master) membersChanged(members []consensus.Member) {
 	}
 	m.members.Store(&members)
 	m.trans.setMembers(members)
+	for _, mem := range members {
+		if mem.Name != m.cfg.Name {
+			m.recovery.addContact(m.trans.addr(mem.ID), true)
+		}
+	}
 	if _, has := findMember(members, m.id.Load()); had && !has {
 		m.log.Warn("this master was removed from the group and stops; its data directory is of no use any more")
 		m.wg.Go(m.removed)
@@ -365,7 +408,9 @@ func (m *Master) Kill() error {
 }
 
 func (m *Master) close() error {
+	m.mu.Lock() // see track
 	m.cancel()
+	m.mu.Unlock()
 	if l := m.lead.Swap(nil); l != nil {
 		l.stop()
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -22,7 +21,6 @@ import (
 const (
 	joinAsk    = time.Second            // that a master has to answer
 	joinPause  = 100 * time.Millisecond // between rounds
-	joinRemind = 10 * time.Second       // between log lines
 	memberCall = 10 * time.Second       // for a change of members
 	removeWait = 2 * time.Second        // to hear of those who stay
 )
@@ -52,87 +50,6 @@ func (r *masterRecord) Fields(c *wire.Codec) {
 	wire.Bool(c, &r.Started)
 }
 
-// join is the goroutine of a master with an empty directory: it finds out
-// whether there is a cluster, and becomes the member that waits for it, or
-// makes a new one together with the others.
-func (m *Master) join() {
-	var reminded time.Duration
-	for m.ctx.Err() == nil {
-		id, why := m.place()
-		if id != nil {
-			err := m.writeIdentity(id)
-			if err == nil {
-				err = m.boot(id)
-			}
-			if err != nil {
-				m.log.Error("joining", "err", err)
-				m.fail(err)
-			}
-			return
-		}
-		if reminded -= joinPause; reminded <= 0 {
-			m.log.Info("waiting to join", "why", why)
-			reminded = joinRemind
-		}
-		t := timeout(m.clk, joinPause)
-		select {
-		case <-t.c:
-		case <-m.ctx.Done():
-			t.stop()
-		}
-	}
-}
-
-// place returns which member this master is to be, or why it is not known.
-func (m *Master) place() (*identity, string) {
-	first := m.firstMembers()
-	empty := 1 // this one
-	for _, p := range m.cfg.Masters {
-		if p.Name == m.cfg.Name {
-			continue
-		}
-		r, err := m.askLeader(p.Addr)
-		switch {
-		case err != nil:
-			continue
-		case r.Initialised:
-			return m.placeIn(r)
-		}
-		empty++
-	}
-	switch {
-	case !slices.ContainsFunc(first, func(c consensus.Member) bool { return c.Name == m.cfg.Name }):
-		return nil, "no master of the cluster answers"
-	case empty <= len(first)/2:
-		return nil, fmt.Sprintf("%d of %d masters of the new cluster are here", empty, len(first))
-	}
-	m.log.Info("making a new cluster", "cluster", m.cfg.Cluster.String(), "masters", len(first))
-	return &identity{ID: memberID(m.cfg.Cluster, m.cfg.Name, 0), First: first}, ""
-}
-
-// placeIn finds this master in an existing cluster. Only its leader is
-// believed: it knows who has taken part.
-func (m *Master) placeIn(r *wire.FindLeaderReply) (*identity, string) {
-	if r.Leader == "" {
-		return nil, "the cluster has no leader now"
-	}
-	own, err := m.askLeader(r.Leader)
-	if err != nil || own.Leader != r.Leader || !own.Initialised {
-		return nil, "the cluster's leader does not answer"
-	}
-	for _, a := range own.Masters {
-		switch {
-		case a.Name != m.cfg.Name:
-		case a.Started:
-			return nil, fmt.Sprintf("master %s has taken part before and its data is missing here; "+
-				"give it a new id with: ashlar node remove %s; ashlar node add %s %s", a.Name, a.Name, a.Name, m.cfg.Addr)
-		default:
-			return &identity{ID: uint64(a.ID)}, ""
-		}
-	}
-	return nil, fmt.Sprintf("this master is not a member; add it with: ashlar node add %s %s", m.cfg.Name, m.cfg.Addr)
-}
-
 // takenPart tells whether this master holds a part of a cluster's log. After a start
 // that may be before it is known to be agreed upon, and so before it is applied: who
 // has lost his disk then must not take this for a new cluster.
@@ -143,13 +60,6 @@ func (m *Master) takenPart(ctx context.Context) bool {
 	}
 	st, err := n.Status(ctx)
 	return err != nil || st.Last >= st.First
-}
-
-func (m *Master) askLeader(addr string) (*wire.FindLeaderReply, error) {
-	ctx, cancel := context.WithTimeout(m.ctx, joinAsk)
-	defer cancel()
-	r := new(wire.FindLeaderReply)
-	return r, m.cfg.RPC.Call(ctx, addr, &wire.FindLeader{}, r)
 }
 
 func (m *Master) firstMembers() []consensus.Member {

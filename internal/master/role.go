@@ -3,6 +3,8 @@ package master
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"path"
 	"sync"
 	"sync/atomic"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/consensus"
 	"github.com/ashlarfs/ashlar/internal/master/rights"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/vfs"
@@ -20,19 +23,29 @@ import (
 const (
 	againMin = time.Second
 	againMax = time.Minute
+	// donorAgain bounds the pause of a master that waits for another to rebuild it from.
+	donorAgain = 4 * time.Second
 )
+
+// unreadableStarts is how many starts in a row must fail at a read, on a disk
+// that accepts writes, for the files to count as damaged.
+const unreadableStarts = 3
 
 // Role is what a node does as a master for as long as its process lives. A master that
 // could not store something is over: what it has in memory, and what the kernel still
 // shows of its files, may be more than its disk has. So another one begins with what the
 // disk gives, after a pause that grows from one to the next, while the rest of the node
-// goes on.
+// goes on. A master whose files are damaged is rebuilt from another master first.
 type Role struct {
 	cfg    Config
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	now    atomic.Pointer[turn]
+	// receiver takes the checkpoint of a rebuild; nil at other times.
+	receiver atomic.Pointer[receiver]
+	// repairFailure is the last error of a rebuild that was logged. Only keep uses it.
+	repairFailure string
 }
 
 // turn is one master of a Role, or the time between two.
@@ -45,13 +58,13 @@ type turn struct {
 
 // Start starts the role and registers its handlers on the server, which is not serving
 // yet. Joining the group goes on behind it. A disk that fails or is full is no error: the
-// master begins when it works.
+// master begins when it works. Neither are damaged files.
 func Start(cfg Config) (*Role, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
 	}
 	first := begin(cfg)
-	if first.master == nil && !vfs.OfDisk(first.why) {
+	if first.master == nil && !vfs.OfDisk(first.why) && !needsRepair(first.why) {
 		return nil, first.why
 	}
 	r := &Role{cfg: cfg}
@@ -91,37 +104,104 @@ func tryDisk(fsys vfs.FS, dir string) error {
 
 // take makes t the present turn.
 func (r *Role) take(t *turn) {
-	if t.why != nil {
-		r.cfg.Logger.Error("this node is no master for now, and tries again", "dir", r.cfg.Dir, "err", t.why)
+	old := r.now.Swap(t)
+	if old != nil {
+		defer close(old.over)
 	}
-	if old := r.now.Swap(t); old != nil {
-		close(old.over)
+	if p := r.cfg.stoppedProblem(t.why); p == nil && t.why != nil {
+		r.cfg.Logger.Error("this node is no master for now, and tries again", "dir", r.cfg.Dir, "err", t.why)
+	} else if p != nil && (old == nil || old.why == nil || old.why.Error() != t.why.Error()) {
+		r.cfg.Logger.Error(p.What, "dir", r.cfg.Dir, "next", p.Next)
 	}
 }
 
 // keep has another master begin when one has ended by itself.
 func (r *Role) keep() {
+	unreadable := 0
 	for pause := againMin; ; pause = min(2*pause, againMax) {
 		if m := r.now.Load().master; m != nil {
 			began := r.cfg.Clock.Now()
-			select {
-			case <-m.failed:
-			case <-r.ctx.Done():
+			if !r.awaitFailure(m) {
 				return
 			}
 			if r.cfg.Clock.Now().Sub(began) > againMax {
 				pause = againMin
 			}
-			r.take(&turn{why: m.err, over: make(chan struct{})})
-			if err := m.Kill(); err != nil {
-				r.cfg.Logger.Warn("closing the files of a master whose disk failed it", "err", err)
+			unreadable = -1
+		}
+		cause := r.now.Load().why
+		if behind := new(behindError); errors.As(cause, &behind) {
+			return // another start would serve the same metadata
+		}
+		if unreadable++; !isReadError(cause) {
+			unreadable = 0
+		} else if unreadable >= unreadableStarts {
+			cause = fmt.Errorf("%w: %w", consensus.ErrLogLost, cause)
+		}
+		wait := pause
+		if needsRepair(cause) {
+			switch err := r.repair(cause); {
+			case err == nil:
+				wait = min(pause-againMin, againMin) // at once, unless it keeps failing
+			case errors.Is(err, errNoDonor):
+				pause = min(pause, donorAgain)
+				wait = pause
 			}
 		}
-		if !sleep(r.ctx, r.cfg.Clock, pause) {
+		if !sleep(r.ctx, r.cfg.Clock, wait) {
 			return
 		}
 		r.take(begin(r.cfg))
 	}
+}
+
+// repair rebuilds the master and reports the result.
+func (r *Role) repair(cause error) error {
+	err := r.rebuild(cause)
+	switch {
+	case err == nil:
+		r.cfg.Logger.Warn("this master was rebuilt from another master", "dir", r.cfg.Dir, "cause", cause)
+		r.cfg.recovery.noteRepair(cause, r.cfg.Clock.Now())
+		r.repairFailure = ""
+	case r.ctx.Err() == nil && err.Error() != r.repairFailure:
+		r.repairFailure = err.Error()
+		r.cfg.Logger.Error("cannot rebuild this master yet; its files are kept", "dir", r.cfg.Dir, "err", err)
+	}
+	return err
+}
+
+// Scrub verifies the whole store now. Damage is returned, and then repaired in the background.
+func (r *Role) Scrub() error {
+	t := r.now.Load()
+	if t.master == nil || !t.master.track() {
+		return ashlar.E("scrub store", ashlar.NotReady, r.cfg.Dir, t.why)
+	}
+	defer t.master.wg.Done()
+	return t.master.scrub()
+}
+
+// awaitFailure waits until a master has ended by itself, and closes its files.
+// It returns false if the role ends first.
+func (r *Role) awaitFailure(m *Master) bool {
+	select {
+	case <-m.failed:
+	case <-r.ctx.Done():
+		return false
+	}
+	why := m.err
+	if damage := r.cfg.recovery.damage(); damage != nil && errors.Is(why, ashlar.Corrupt) && !needsRepair(why) {
+		why = damage // applying an entry has read it
+	}
+	r.take(&turn{why: why, over: make(chan struct{})})
+	if err := m.Kill(); err != nil {
+		r.cfg.Logger.Warn("closing the files of a master whose disk failed it", "err", err)
+	}
+	return true
+}
+
+func isReadError(err error) bool {
+	var e *fs.PathError
+	return errors.As(err, &e) && e.Op == "read" && vfs.OfDisk(e)
 }
 
 // sleep waits and tells whether ctx goes on.
@@ -187,9 +267,12 @@ func (r *Role) handle() {
 	(&Master{}).handle(known)
 	for k, h := range known {
 		r.cfg.Server.Handle(k, func(ctx context.Context, q *rpc.Request) (wire.Message, error) {
+			if w, ok := q.Msg.(*wire.Witness); ok && nodeOnly(q) == nil {
+				r.cfg.recovery.addContact(w.Addr, w.Member != 0)
+			}
 			t := r.now.Load()
 			if t.master == nil {
-				return nil, r.absent(ctx, q, t)
+				return r.serveStopped(ctx, q, t)
 			}
 			return t.handlers[k].usual(ctx, q)
 		})
@@ -206,6 +289,23 @@ func (r *Role) handle() {
 			return nil, nil, rpc.Declined
 		})
 	}
+}
+
+// serveStopped serves a request while there is no master.
+func (r *Role) serveStopped(ctx context.Context, q *rpc.Request, t *turn) (wire.Message, error) {
+	switch q.Msg.(type) {
+	case *wire.GetMasterState:
+		out := &wire.MasterState{Damaged: needsRepair(t.why)}
+		if p := r.cfg.stoppedProblem(t.why); p != nil {
+			out.Problems = append(out.Problems, *p)
+		}
+		return out, nil
+	case *wire.SnapshotBegin, *wire.SnapshotData, *wire.SnapshotEnd:
+		if in := r.receiver.Load(); in != nil {
+			return in.receive(ctx, q)
+		}
+	}
+	return nil, r.absent(ctx, q, t)
 }
 
 // absent is the answer while there is no master: another may lead. Who looks for the

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -40,6 +39,8 @@ type report struct {
 	cons consensus.Status
 	// stopped says of silent masters whose nodes answer why they are none for now.
 	stopped map[uint64]string
+	// reported are the problems that masters report about themselves.
+	reported map[uint64][]wire.Risk
 
 	// As of the report, from the chunkservers' renewals.
 	silent   map[ashlar.NodeID]time.Duration
@@ -77,7 +78,7 @@ func (l *lead) status(ctx context.Context) (*wire.Status, error) {
 		Cluster: l.m.cfg.Cluster.String(), History: uint32(l.m.history()), Leader: l.m.cfg.Name,
 		Term: l.term, Committed: cons.Commit, Redundant: true, Problems: []wire.Risk{},
 	}}
-	r.stopped = l.m.whyStopped(ctx, cons.Members)
+	r.askMasters(ctx)
 	r.gather()
 	r.masters()
 	r.nodes()
@@ -93,31 +94,37 @@ func (l *lead) status(ctx context.Context) (*wire.Status, error) {
 	return r.s, nil
 }
 
-// stoppedAsk is how long the nodes of silent masters have to say why they are silent.
+// stoppedAsk is how long the other masters have to report on themselves.
 const stoppedAsk = 300 * time.Millisecond
 
-// whyStopped asks the nodes of masters that are not heard of, all at once.
-func (m *Master) whyStopped(ctx context.Context, members []consensus.MemberStatus) map[uint64]string {
+// askMasters asks all masters for their problems, and silent ones why they are silent.
+func (r *report) askMasters(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, stoppedAsk)
 	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	out := map[uint64]string{}
-	for _, mem := range members {
-		if mem.Active || mem.ID == m.id.Load() {
-			continue
-		}
-		wg.Go(func() {
-			err := m.cfg.RPC.Call(ctx, mem.Addr, &wire.FindLeader{}, &wire.FindLeaderReply{})
-			if ashlar.KindOf(err) == ashlar.NotReady {
-				mu.Lock()
-				defer mu.Unlock()
-				out[mem.ID] = err.Error()
-			}
-		})
+	m := r.l.m
+	type answer struct {
+		problems []wire.Risk
+		stopped  string
 	}
-	wg.Wait()
-	return out
+	answers := askEach(ctx, r.cons.Members, func(ctx context.Context, mem consensus.MemberStatus) (a answer) {
+		if mem.ID == r.cons.ID {
+			return answer{problems: m.problems()}
+		}
+		addr := m.trans.addr(mem.ID)
+		if st := m.cfg.masterState(ctx, addr); st != nil {
+			a.problems = st.Problems
+		}
+		if !mem.Active && len(a.problems) == 0 {
+			if err := m.cfg.RPC.Call(ctx, addr, &wire.FindLeader{}, &wire.FindLeaderReply{}); ashlar.KindOf(err) == ashlar.NotReady {
+				a.stopped = err.Error()
+			}
+		}
+		return a
+	})
+	r.stopped, r.reported = map[uint64]string{}, map[uint64][]wire.Risk{}
+	for i, mem := range r.cons.Members {
+		r.stopped[mem.ID], r.reported[mem.ID] = answers[i].stopped, answers[i].problems
+	}
 }
 
 // topic is what a Risk is about.
@@ -146,14 +153,22 @@ func (r *report) masters() {
 				alive++
 			}
 		}
+		explained := false
+		for _, p := range r.reported[m.ID] {
+			if p.Severity == unavailable {
+				p.Severity = atRisk // this leader serves
+			}
+			r.s.Problems = append(r.s.Problems, p)
+			explained = explained || p.Kind != wire.RiskMasterRepaired
+		}
 		if why := r.stopped[m.ID]; !up && why != "" {
 			r.risk(ofNode(wire.RiskMasterStopped, m.Name), warning, fmt.Sprintf("node %s is no master for now: %s", m.Name, why),
-				fmt.Sprintf("it tries again by itself: make room where its data directory is, or mend the disk; or empty the directory and give it a new id: "+
-					"ashlar node remove %s; ashlar node add %s %s", m.Name, m.Name, m.Addr))
-		} else if !up {
+				"it tries again by itself: make room where its data directory is, or mend the disk; "+
+					"on a new disk it rebuilds itself from the other masters")
+		} else if !up && !explained {
 			r.risk(ofNode(wire.RiskMasterDown, m.Name), warning, fmt.Sprintf("master %s does not answer", m.Name),
 				"start it, or replace it: ashlar node remove "+m.Name)
-		} else if m.Stuck {
+		} else if up && m.Stuck {
 			r.risk(ofNode(wire.RiskMasterStuck, m.Name), warning, fmt.Sprintf("master %s answers, but stores nothing that it is sent", m.Name),
 				"it is being sent a whole checkpoint, or the disk with its data directory does not answer: look for errors in the kernel's log")
 		}

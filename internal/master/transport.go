@@ -30,13 +30,13 @@ const (
 // transport carries consensus over rpc: packets one-way, a checkpoint as a
 // stream of pieces, each of which is answered.
 type transport struct {
-	m      *Master
-	stream atomic.Uint64
+	m        *Master
+	stream   atomic.Uint64
+	receiver *receiver
 
 	mu    sync.Mutex
 	addrs map[uint64]string
 	peers map[uint64]*peer
-	in    map[uint64]*incoming // checkpoints being received, by stream
 	wg    sync.WaitGroup
 }
 
@@ -46,18 +46,11 @@ type peer struct {
 	busy  atomic.Bool // its goroutine is sending
 }
 
-// incoming is a checkpoint that is being received.
-type incoming struct {
-	from uint64
-	w    *io.PipeWriter
-	off  uint64
-	done chan error
-}
-
 var _ consensus.Transport = (*transport)(nil)
 
 func newTransport(m *Master) *transport {
-	t := &transport{m: m, addrs: map[uint64]string{}, peers: map[uint64]*peer{}, in: map[uint64]*incoming{}}
+	t := &transport{m: m, addrs: map[uint64]string{}, peers: map[uint64]*peer{}}
+	t.receiver = newReceiver(m.ctx, m.acceptCheckpoint)
 	t.stream.Store(uint64(m.clk.Wall()))
 	return t
 }
@@ -149,8 +142,8 @@ func (t *transport) ask() {
 		if p.Name == t.m.cfg.Name {
 			continue
 		}
-		r, err := t.m.askLeader(p.Addr)
-		if err != nil {
+		r := t.m.cfg.askLeader(t.m.ctx, p.Addr)
+		if r == nil {
 			continue
 		}
 		t.mu.Lock()
@@ -166,7 +159,13 @@ func (t *transport) ask() {
 
 // SendCheckpoint implements consensus.Transport.
 func (t *transport) SendCheckpoint(ctx context.Context, to uint64, r io.Reader) error {
-	addr := t.addr(to)
+	return t.sendStream(ctx, &wire.SnapshotBegin{To: to, Stream: t.stream.Add(1)}, r)
+}
+
+// sendStream sends the transfer that begin announces.
+func (t *transport) sendStream(ctx context.Context, begin *wire.SnapshotBegin, r io.Reader) error {
+	begin.From = t.m.id.Load()
+	addr, id := t.addr(begin.To), begin.Stream
 	if addr == "" {
 		return ashlar.E("send checkpoint", ashlar.Unreachable, "", errors.New("no address is known"))
 	}
@@ -175,8 +174,7 @@ func (t *transport) SendCheckpoint(ctx context.Context, to uint64, r io.Reader) 
 		defer cancel()
 		return t.m.cfg.RPC.Call(ctx, addr, m, &wire.Empty{})
 	}
-	id := t.stream.Add(1)
-	if err := call(&wire.SnapshotBegin{From: t.m.id.Load(), To: to, Stream: id}); err != nil {
+	if err := call(begin); err != nil {
 		return err
 	}
 	buf := make([]byte, pieceMax)
@@ -211,97 +209,21 @@ func (m *Master) raft(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	return &wire.Empty{}, nil
 }
 
-func (m *Master) snapshotBegin(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
+// acceptCheckpoint accepts the checkpoints that a leader's raft sends to this member.
+func (m *Master) acceptCheckpoint(q *wire.SnapshotBegin) func(io.Reader) error {
+	n, from := m.node.Load(), q.From
+	if n == nil || q.To != m.id.Load() || string(q.Meta) == requestedMeta {
+		return nil
 	}
-	q := r.Msg.(*wire.SnapshotBegin)
-	n := m.node.Load()
-	if n == nil || q.To != m.id.Load() {
-		return nil, ashlar.E("receive checkpoint", ashlar.NotReady, "", nil)
-	}
-	t := m.trans
-	pr, pw := io.Pipe()
-	in := &incoming{from: q.From, w: pw, done: make(chan error, 1)}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for id, old := range t.in { // one at a time; an older one was given up
-		old.w.CloseWithError(errors.New("another checkpoint has begun"))
-		delete(t.in, id)
-	}
-	if m.ctx.Err() != nil {
-		return nil, ashlar.E("receive checkpoint", ashlar.NotReady, "", nil)
-	}
-	t.in[q.Stream] = in
-	t.wg.Go(func() {
-		err := n.ReceiveCheckpoint(m.ctx, in.from, pr)
-		pr.CloseWithError(errors.Join(err, io.ErrClosedPipe))
-		in.done <- err
-	})
-	return &wire.Empty{}, nil
+	return func(r io.Reader) error { return n.ReceiveCheckpoint(m.ctx, from, r) }
 }
 
-func (t *transport) incoming(stream uint64) (*incoming, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if in := t.in[stream]; in != nil {
-		return in, nil
-	}
-	return nil, ashlar.E("receive checkpoint", ashlar.NotExist, "", errors.New("this transfer was given up"))
-}
-
-func (m *Master) snapshotData(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
-	q := r.Msg.(*wire.SnapshotData)
-	in, err := m.trans.incoming(q.Stream)
-	if err != nil {
-		return nil, err
-	}
-	if q.Off != in.off {
-		return nil, ashlar.E("receive checkpoint", ashlar.Invalid, "", errors.New("a piece is missing"))
-	}
-	stop := context.AfterFunc(ctx, func() { in.w.CloseWithError(context.Cause(ctx)) })
-	defer stop()
-	if _, err := in.w.Write(q.Data); err != nil {
-		return nil, err
-	}
-	in.off += uint64(len(q.Data))
-	return &wire.Empty{}, nil
-}
-
-func (m *Master) snapshotEnd(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	if err := nodeOnly(r); err != nil {
-		return nil, err
-	}
-	q := r.Msg.(*wire.SnapshotEnd)
-	in, err := m.trans.incoming(q.Stream)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		m.trans.mu.Lock()
-		delete(m.trans.in, q.Stream)
-		m.trans.mu.Unlock()
-	}()
-	if err := in.w.Close(); err != nil {
-		return nil, err
-	}
-	select {
-	case err := <-in.done:
-		return &wire.Empty{}, err
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+func (m *Master) receiveCheckpoint(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	return m.trans.receiver.receive(ctx, r)
 }
 
 // close ends all transfers; the master's context is over.
 func (t *transport) close() {
-	t.mu.Lock()
-	for _, in := range t.in {
-		in.w.CloseWithError(context.Canceled)
-	}
-	t.mu.Unlock()
+	t.receiver.close()
 	t.wg.Wait()
 }

@@ -72,9 +72,9 @@ func (m *Master) witness(_ context.Context, r *rpc.Request) (wire.Message, error
 		return &wire.Empty{}, nil
 	}
 	m.witnesses.take(r.Peer, &q, r.Conn)
-	if n := m.node.Load(); n != nil && q.Member != 0 && q.Life > 1 {
+	if n := m.node.Load(); n != nil && q.Member != 0 && q.Life > 0 {
 		// Its log is locked: the lives before are over.
-		n.LeaderIsDead(uint64(q.Member), q.Life-1)
+		n.MemberStarted(uint64(q.Member), q.Life)
 	}
 	return &wire.Empty{}, nil
 }

@@ -42,12 +42,14 @@ func CodePosition(c *Codec, p *Position) {
 
 // DiskPosition is the newest Position that a disk has recorded.
 type DiskPosition struct {
+	UUID     UUID
 	Path     string
 	Position Position // zero if the disk has recorded none
-	Used     bool     // the disk holds chunks or placement groups
+	Used     bool     // the disk held chunks or placement groups when it was opened
 }
 
 func diskPosition(c *Codec, d *DiskPosition) {
+	Fixed(c, d.UUID[:])
 	Text(c, &d.Path, ashlar.PathMax)
 	CodePosition(c, &d.Position)
 	Bool(c, &d.Used)

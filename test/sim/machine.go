@@ -91,7 +91,7 @@ func (p *process) start() error {
 	if m.roles.master {
 		p.master, err = master.Start(master.Config{
 			Name: m.name, Addr: m.addr, Cluster: c.id, Secret: c.secret, Dir: m.disks[0].path + "/master", FS: fsys,
-			Masters: c.masterPeers(), Server: p.server, RPC: p.client, Clock: m.clock, Logger: log,
+			Chunkserver: m.roles.chunkserver, Masters: c.masterPeers(), Server: p.server, RPC: p.client, Clock: m.clock, Logger: log,
 			Fatal:    func(error) { m.crash() },
 			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoWitness: c.conf.NoWitness, RepairAfter: c.conf.RepairAfter,
 		})

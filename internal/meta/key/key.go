@@ -52,6 +52,7 @@ const (
 	KindTime         Kind = 0x03 // last operation time
 	KindMaster       Kind = 0x04 // a master's name and vote by member id
 	KindTerm         Kind = 0x05 // term of a leader -> its first index and nonce
+	KindPositions    Kind = 0x06 // present once a chunkserver has asked for a position
 	KindSession      Kind = 0x10 // a session
 	KindSessionNonce Kind = 0x11 // incarnation and nonce of an open -> session
 	KindResult       Kind = 0x12 // kept result of an operation (I-3)
@@ -171,6 +172,9 @@ func Time() []byte { return make0(KindTime, 0) }
 func Master(id ashlar.MemberID) []byte {
 	return binary.BigEndian.AppendUint64(make0(KindMaster, 8), uint64(id))
 }
+
+// Positions is present once a chunkserver has asked for a position of the log.
+func Positions() []byte { return make0(KindPositions, 0) }
 
 // Term is the record that a leader writes when its term begins.
 func Term(term uint64) []byte { return binary.BigEndian.AppendUint64(make0(KindTerm, 8), term) }

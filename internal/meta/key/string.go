@@ -12,7 +12,7 @@ import (
 type shape struct{ name, parts string }
 
 var shapes = map[Kind]shape{
-	KindCluster: {"cluster", ""}, KindCounter: {"counter", "1"}, KindTime: {"time", ""}, KindTerm: {"term", "8"},
+	KindCluster: {"cluster", ""}, KindCounter: {"counter", "1"}, KindTime: {"time", ""}, KindTerm: {"term", "8"}, KindPositions: {"positions", ""},
 	KindMaster: {"master", "8"}, KindSession: {"session", "8"}, KindSessionNonce: {"session-nonce", "88"},
 	KindResult: {"result", "88"}, KindFence: {"fence", "8"}, KindSessionEnd: {"session-end", "8"},
 	KindPool: {"pool", "4"}, KindPoolName: {"pool-name", "s"}, KindNode: {"node", "4"},

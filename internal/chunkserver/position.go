@@ -1,0 +1,280 @@
+package chunkserver
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"path"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/checksum"
+	"github.com/ashlarfs/ashlar/internal/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/vfs"
+	"github.com/ashlarfs/ashlar/internal/vfs/header"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Each disk records how far the masters' log has advanced, so that masters
+// restored from a backup notice that they are behind (docs/protocol/recovery.md).
+// The file, docs/format/disk.md:
+//
+//	 0  header  64 bytes, package header
+//	64  term    u64
+//	72  index   u64
+//	80  nonce   u64
+//	88  crc     u32, CRC-32C of bytes 64-87
+const (
+	// PositionName is the name of the file in a disk's directory.
+	PositionName    = "position"
+	positionVersion = 1
+	positionSize    = header.Size + 28
+)
+
+// PositionMagic is the magic of that file.
+var PositionMagic = header.Magic([]byte("ASHLPOSN"))
+
+const (
+	// positionSyncEvery is how long a written position may stay unsynced.
+	positionSyncEvery = time.Second
+	// positionWriteWait is how long a slow disk may delay a request that waits for a position.
+	positionWriteWait = 100 * time.Millisecond
+	// positionCall is how long the leader has to respond.
+	positionCall = 5 * time.Second
+)
+
+func encodePosition(cluster ashlar.ClusterID, p wire.Position) []byte {
+	c := wire.Encoder(header.Header{Magic: PositionMagic, Version: positionVersion, Cluster: cluster}.Encode())
+	wire.CodePosition(c, &p)
+	return binary.LittleEndian.AppendUint32(c.Bytes(), checksum.Of(c.Bytes()[header.Size:]))
+}
+
+// ReadPositionFile decodes a disk's position file. Errors are of kind Corrupt or Version.
+func ReadPositionFile(b []byte, name string) (ashlar.ClusterID, wire.Position, error) {
+	var p wire.Position
+	h, err := header.Decode(b, header.Header{Magic: PositionMagic, Version: positionVersion}, name)
+	if err != nil {
+		return h.Cluster, p, err
+	}
+	const end = positionSize - 4
+	if len(b) < positionSize || checksum.Of(b[header.Size:end]) != binary.LittleEndian.Uint32(b[end:]) {
+		return h.Cluster, p, ashlar.E("read", ashlar.Corrupt, name, errors.New("checksum differs"))
+	}
+	wire.CodePosition(wire.Decoder(b[header.Size:end]), &p)
+	return h.Cluster, p, nil
+}
+
+// positionFile is the position of one open disk. One goroutine writes it and
+// another syncs it, so a slow disk delays no other.
+type positionFile struct {
+	fs      vfs.FS
+	name    string
+	cluster ashlar.ClusterID
+	used    bool // see wire.DiskPosition
+	wake    chan struct{}
+	dirty   atomic.Bool
+
+	mu      sync.Mutex
+	latest  wire.Position
+	written chan struct{} // closed when latest is written; nil if it is already
+}
+
+// loadPosition reads the position of a disk that is being opened.
+func (s *Server) loadPosition(fsys vfs.FS, store *chunkstore.Disk) *positionFile {
+	p := &positionFile{
+		fs: fsys, name: path.Join(store.Dir(), PositionName), cluster: s.cfg.Cluster, wake: make(chan struct{}, 1),
+		used: store.Chunks() > 0 || len(store.Groups()) > 0,
+	}
+	f, err := fsys.Open(p.name)
+	if err == nil {
+		b := make([]byte, positionSize)
+		n, rerr := f.ReadAt(b, 0)
+		if err = errors.Join(eofIsNil(rerr), f.Close()); err == nil && n > 0 {
+			var cluster ashlar.ClusterID
+			var at wire.Position
+			if cluster, at, err = ReadPositionFile(b[:n], p.name); cluster == p.cluster {
+				p.latest = at
+			}
+		}
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.log.Warn("cannot read the log position on a disk; it is written again", "file", p.name, "err", err)
+	}
+	return p
+}
+
+func (p *positionFile) get() wire.Position {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.latest
+}
+
+// advance has a newer position written. It returns a channel that is closed
+// when the write has ended, or nil if there is nothing to wait for.
+func (p *positionFile) advance(to wire.Position, replace bool) <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if to != p.latest && (replace || cmp.Or(cmp.Compare(to.Term, p.latest.Term), cmp.Compare(to.Index, p.latest.Index)) > 0) {
+		p.latest = to
+		if p.written == nil {
+			p.written = make(chan struct{})
+			p.wake <- struct{}{}
+		}
+	}
+	return p.written
+}
+
+// keepPosition writes and syncs the position of a disk until the disk is closed.
+// A failure only weakens the detection of restored masters, so it is logged and
+// the next position is tried.
+func (s *Server) keepPosition(w *watch) {
+	p := w.position
+	s.keepers.Go(func() {
+		for failing := false; ; {
+			select {
+			case <-p.wake:
+			case <-w.over.Done():
+				return
+			}
+			p.mu.Lock()
+			at, written := p.latest, p.written
+			p.written = nil
+			p.mu.Unlock()
+			err := p.write(at)
+			close(written)
+			if err != nil && !failing {
+				s.log.Warn("cannot write the log position to a disk", "file", p.name, "err", err)
+			}
+			failing = err != nil
+		}
+	})
+	s.keepers.Go(func() {
+		tick := s.clk.NewTicker(positionSyncEvery)
+		defer tick.Stop()
+		for w.over.Err() == nil {
+			select {
+			case <-tick.C():
+			case <-w.over.Done():
+			}
+			if p.dirty.Swap(false) && !w.gaveUp() {
+				if err := p.sync(); err != nil {
+					s.log.Debug("cannot sync the log position on a disk", "file", p.name, "err", err)
+				}
+			}
+		}
+	})
+}
+
+func (p *positionFile) write(at wire.Position) error {
+	f, created, err := p.fs.OpenOrCreate(p.name)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(encodePosition(p.cluster, at), 0)
+	p.dirty.Store(true)
+	if err == nil && created {
+		err = errors.Join(f.Sync(), p.fs.SyncDir(path.Dir(p.name)))
+	}
+	return errors.Join(err, f.Close())
+}
+
+func (p *positionFile) sync() error {
+	f, err := p.fs.Open(p.name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// positions returns the positions on the open disks, and their files in the same order.
+func (s *Server) positions() (wire.DiskPositions, []*watch) {
+	out := wire.DiskPositions{Node: s.cfg.Name}
+	var open []*watch
+	s.openMu.Lock()
+	defer s.openMu.Unlock()
+	for _, d := range s.disks {
+		if w := cmp.Or(d.opened, d.watch); w != nil {
+			open = append(open, w)
+			out.Disks = append(out.Disks, wire.DiskPosition{UUID: w.store.UUID(), Path: d.path, Position: w.position.get(), Used: w.position.used})
+		}
+	}
+	return out, open
+}
+
+func (s *Server) handleGetDiskPositions(context.Context, *rpc.Request) (wire.Message, error) {
+	out, _ := s.positions()
+	return &out, nil
+}
+
+// exchangePositions has the leader check the positions on the disks, and
+// records the leader's position on them.
+func (s *Server) exchangePositions(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, positionCall)
+	defer cancel()
+	have, open := s.positions()
+	var reply wire.PositionReply
+	if err := s.cfg.Leader.Call(ctx, &wire.CheckPositions{DiskPositions: have}, &reply); err != nil {
+		if ashlar.KindOf(err) == ashlar.Unsupported { // the leader is of an earlier release
+			return nil
+		}
+		return err
+	}
+	var writes []<-chan struct{}
+	for i, w := range open {
+		if w.gaveUp() || w.store.Failed() != nil {
+			continue // it may be unmounted by now
+		}
+		// The leader has accepted the old position, even one of another history on an unused disk.
+		replace := w.position.get() == have.Disks[i].Position
+		if written := w.position.advance(reply.Position, replace); written != nil && w.over.Err() == nil {
+			writes = append(writes, written)
+		}
+	}
+	ctx, cancel = context.WithTimeout(ctx, positionWriteWait)
+	defer cancel()
+	for _, written := range writes {
+		select {
+		case <-written:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// confirmMasters is exchangePositions before a step that must not happen under
+// masters that are behind the disks. Disks without a position prove nothing.
+func (s *Server) confirmMasters(ctx context.Context) error {
+	have, _ := s.positions()
+	for _, d := range have.Disks {
+		if d.Position.Term != 0 {
+			return s.exchangePositions(ctx)
+		}
+	}
+	return nil
+}
+
+// afterPosition wraps the handler of a request by which the masters destroy
+// data. The disks first record a position that includes the decision.
+func (s *Server) afterPosition(h rpc.Handler) rpc.Handler {
+	return func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+		if err := s.confirmMasters(ctx); err != nil {
+			return nil, ashlar.E("check masters", ashlar.NotReady, "", err)
+		}
+		return h(ctx, r)
+	}
+}
+
+// positionLoop keeps the positions on the disks up to date.
+func (l *life) positionLoop() {
+	for l.ctx.Err() == nil {
+		if err := l.s.exchangePositions(l.ctx); errors.Is(err, ashlar.Fenced) {
+			l.cancel(err)
+		}
+		l.s.sleep(l.ctx, l.every/2)
+	}
+}

@@ -1,0 +1,136 @@
+package master
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/consensus"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// join is the goroutine of a master with an empty directory. The master joins
+// the existing cluster, or founds a new one together with the others.
+func (m *Master) join() {
+	var quietSince clock.Time // since when nothing speaks against founding
+	for {
+		id, waiting, err := m.place()
+		if id == nil || len(id.First) != 1 {
+			quietSince = 0
+		} else if quietSince == 0 {
+			quietSince = m.clk.Now()
+		}
+		// The configuration of an only master does not name masters that were
+		// added later. They get in contact within the renewal interval.
+		if quietSince != 0 && m.clk.Now().Sub(quietSince) < m.cfg.Renew {
+			id = nil
+		}
+		m.setWaiting(waiting)
+		if id != nil {
+			if len(id.First) > 0 {
+				m.log.Info("making a new cluster", "cluster", m.cfg.Cluster.String(), "masters", len(id.First))
+			}
+			if err = m.cfg.writeIdentity(id); err == nil {
+				err = m.boot(id)
+			}
+		}
+		if err != nil {
+			m.fail(err)
+		}
+		if id != nil || err != nil || !sleep(m.ctx, m.clk, joinPause) {
+			return
+		}
+	}
+}
+
+// place returns which member this master is to be, or what it waits for. An
+// error says that it is a member that has lost its log.
+func (m *Master) place() (*identity, *wire.Risk, error) {
+	c := &m.cfg
+	addrs := c.knownAddrs(true)
+	replies := askEach(m.ctx, addrs, c.askLeader)
+	existing := false
+	for _, r := range replies {
+		if r != nil && r.Initialised && r.Leader != "" {
+			return m.placeIn(r.Leader)
+		}
+		existing = existing || r != nil && r.Initialised
+	}
+	if existing {
+		return nil, c.waitingProblem("its directory is empty, and the cluster has no leader to rebuild it from",
+			"start the masters that have metadata; if they are no majority, see docs/operations/lose-quorum.md"), nil
+	}
+	first := m.firstMembers()
+	if !slices.ContainsFunc(first, func(mem consensus.Member) bool { return mem.Name == c.Name }) {
+		return nil, c.waitingProblem("no master of the cluster responds", "start the masters"), nil
+	}
+	// A majority of empty masters proves nothing: the absent one may hold the cluster.
+	var absent []string
+	for i, addr := range addrs {
+		if replies[i] == nil {
+			absent = append(absent, addr)
+		}
+	}
+	if len(absent) > 0 {
+		return nil, c.waitingProblem("its directory is empty, and a cluster is founded only when all its masters respond",
+			"start the master at "+strings.Join(absent, ", ")), nil
+	}
+	if waiting := m.checkDisksUnused(); waiting != nil {
+		return nil, waiting, nil
+	}
+	return &identity{ID: memberID(c.Cluster, c.Name, 0), First: first}, nil, nil
+}
+
+// checkDisksUnused returns a problem if a chunk disk shows that the cluster exists already.
+func (m *Master) checkDisksUnused() *wire.Risk {
+	c := &m.cfg
+	for i, reply := range askEach(m.ctx, append([]string{c.Addr}, c.knownAddrs(false)...), c.diskPositions) {
+		if reply == nil {
+			if i == 0 && c.Chunkserver {
+				return c.waitingProblem("its chunkserver is still opening the disks", "see the log of this node")
+			}
+			continue
+		}
+		for _, d := range reply.Disks {
+			if d.Used || d.Position.Term != 0 {
+				return c.waitingProblem(fmt.Sprintf("its directory is empty, but disk %s of node %s belongs to an existing cluster", d.Path, reply.Node),
+					"start the masters that have the metadata; if none is left, see "+rebuildPage+"; to discard the data, empty the disks")
+			}
+		}
+	}
+	return nil
+}
+
+// placeIn finds this master in an existing cluster. Only the leader knows
+// which members have taken part.
+func (m *Master) placeIn(leader string) (*identity, *wire.Risk, error) {
+	c := &m.cfg
+	r := c.askLeader(m.ctx, leader)
+	if r == nil || r.Leader != leader || !r.Initialised {
+		return nil, c.waitingProblem("the leader at "+leader+" does not respond", "check the network between the masters"), nil
+	}
+	c.recovery.addContact(leader, true)
+	for _, a := range r.Masters {
+		switch {
+		case a.Name != c.Name:
+		case a.Started:
+			return nil, nil, fmt.Errorf("%w: directory %s is empty", consensus.ErrLogLost, c.Dir)
+		default:
+			return &identity{ID: uint64(a.ID)}, nil, nil
+		}
+	}
+	return nil, c.waitingProblem("it is not a member", fmt.Sprintf("add it with: ashlar node add %s %s", c.Name, c.Addr)), nil
+}
+
+// askLeader asks a master who leads. It returns nil without a response.
+func (c *Config) askLeader(ctx context.Context, addr string) *wire.FindLeaderReply {
+	ctx, cancel := context.WithTimeout(ctx, joinAsk)
+	defer cancel()
+	r := new(wire.FindLeaderReply)
+	if c.RPC.Call(ctx, addr, &wire.FindLeader{}, r) != nil {
+		return nil
+	}
+	return r
+}

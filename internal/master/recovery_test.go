@@ -1,0 +1,228 @@
+package master
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func TestADamagedMasterRebuildsItself(t *testing.T) {
+	t.Parallel()
+	c := newRoles(t, 3, nil)
+	remove := func(name, pattern string) { c.ok(os.RemoveAll(c.file(name, pattern))) }
+	for _, damage := range []struct {
+		name    string
+		do      func(master string)
+		rebuilt bool
+	}{
+		{"identity", func(m string) { c.flipBit(c.file(m, "MASTER"), 70) }, false},
+		{"log-identity", func(m string) { c.flipBit(c.file(m, "log/IDENTITY"), 70) }, false},
+		{"table", func(m string) { remove(m, "store/db-*/*.sst") }, true},
+		{"manifest", func(m string) { c.flipBit(c.file(m, "store/db-*/MANIFEST-*"), 20) }, true},
+		{"current", func(m string) { remove(m, "store/CURRENT") }, true},
+		{"segment", func(m string) { c.flipBit(c.file(m, "log/log/*.wal"), 520) }, true},
+		{"store", func(m string) { remove(m, "store") }, true},
+		{"log", func(m string) { remove(m, "log") }, true},
+		{"directory", func(m string) { remove(m, "") }, true},
+	} {
+		victim := "m1"
+		c.ok(c.running[victim].Scrub()) // it flushes the store
+		id, _ := c.running[victim].Member()
+		c.down(victim)
+		damage.do(victim)
+		c.mkdir(damage.name)
+		c.up(victim)
+		if damage.rebuilt {
+			c.awaitProblem(victim, wire.RiskMasterRepaired, "")
+		}
+		c.awaitHealthy(victim)
+		if now, _ := c.running[victim].Member(); now != id {
+			t.Errorf("%s: member %d has become %d", damage.name, id, now)
+		}
+	}
+	c.down("m2")
+	c.mkdir("last") // m1 is needed for a majority
+	c.wantDirs("first", "table", "directory", "last")
+}
+
+// Two of three stores are damaged while they run. The logs are intact, so no vote is lost.
+func TestTwoDamagedStoresAreRebuiltFromTheThird(t *testing.T) {
+	t.Parallel()
+	c := newRoles(t, 3, nil)
+	damaged := c.leaderFirst()[:2]
+	for _, name := range damaged {
+		c.ok(c.running[name].Scrub())
+		c.flipBit(c.file(name, "store/db-*/*.sst"), 30)
+	}
+	for _, name := range damaged {
+		if err := c.running[name].Scrub(); !errors.Is(err, ashlar.Corrupt) {
+			t.Fatalf("scrub of %s: %v", name, err)
+		}
+	}
+	for _, name := range damaged {
+		c.awaitProblem(name, wire.RiskMasterRepaired, ".sst")
+		c.ok(c.running[name].Scrub())
+	}
+	c.wantDirs("first")
+	var reply wire.StatusReply
+	c.ok(c.conn.Leader().Call(c.ctx(), &wire.GetStatus{}, &reply))
+	st, err := reply.Get()
+	c.ok(err)
+	if !slices.ContainsFunc(st.Problems, func(p wire.Risk) bool { return p.Kind == wire.RiskMasterRepaired && strings.Contains(p.What, ".sst") }) {
+		t.Errorf("status does not name the damage: %+v", st.Problems)
+	}
+}
+
+func TestADamagedOnlyMasterKeepsItsFiles(t *testing.T) {
+	t.Parallel()
+	c := newRoles(t, 1, nil)
+	c.ok(c.running["m1"].Scrub())
+	c.down("m1")
+	table, current := c.file("m1", "store/db-*/*.sst"), c.file("m1", "store/CURRENT")
+	c.ok(os.Rename(current, current+".away"))
+	c.up("m1")
+	c.awaitProblem("m1", wire.RiskMasterDamaged, rebuildPage)
+	c.down("m1")
+	if _, err := os.Stat(table); err != nil {
+		t.Fatal(err)
+	}
+	c.ok(os.Rename(current+".away", current))
+	c.up("m1")
+	c.wantDirs("first")
+}
+
+// The leader still counts the entries that the restored master had acknowledged.
+func TestARestoredFollowerRebuildsItself(t *testing.T) {
+	t.Parallel()
+	c := newRoles(t, 3, func(cfg *Config) { cfg.ConsensusTick = 50 * time.Millisecond })
+	names := c.leaderFirst()
+	restored, other := names[1], names[2]
+	c.down(restored)
+	restore := c.backup(restored)
+	c.up(restored)
+	c.awaitHealthy(restored)
+	c.down(other)
+	c.mkdir("acknowledged")
+	c.up(other)
+	c.awaitHealthy(other)
+	c.down(restored)
+	restore()
+	c.up(restored)
+	c.awaitHealthy(restored)
+	c.down(names[0])
+	c.mkdir("last")
+	c.wantDirs("acknowledged", "last")
+}
+
+// An entry is on the leader and on one follower. That follower is restored from
+// a backup, and starts together with the follower that never had the entry. I-1
+func TestARestoredMasterElectsNoLeaderThatLacksCommittedEntries(t *testing.T) {
+	t.Parallel()
+	c := newRoles(t, 3, nil)
+	disk := c.diskNode("d1", 1)
+	names := c.leaderFirst()
+	c.down(names[2])
+	c.mkdir("in the backup")
+	c.down(names[1])
+	restore := c.backup(names[1])
+	c.up(names[1])
+	c.mkdir("acknowledged")
+	c.ok(disk.exchange(c.ctx()))
+	c.down(names...)
+	restore()
+	c.up(names[1], names[2])
+	c.awaitProblem(names[1], wire.RiskMastersBehind, "disk /disk of node d1")
+	c.wantNoLeader()
+	c.up(names[0])
+	c.wantDirs("acknowledged")
+	c.awaitHealthy(names...)
+}
+
+func TestRestoredMastersWaitForTheDisksAndRefuseToServe(t *testing.T) {
+	t.Parallel()
+	c := newRoles(t, 1, nil)
+	down, late := c.diskNode("d1", 1), c.diskNode("d2", 2)
+	c.down("m1")
+	restore := c.backup("m1")
+	c.up("m1")
+	c.mkdir("lost")
+	c.ok(late.exchange(c.ctx()))
+	c.down("m1")
+	restore()
+	down.away.Store(true)
+	late.away.Store(true)
+	c.up("m1")
+	c.awaitProblem("m1", wire.RiskMasterWaiting, "start d1, d2")
+	c.wantNoLeader()
+	late.away.Store(false)
+	c.awaitProblem("m1", wire.RiskMastersBehind, rebuildPage)
+	c.wantNoLeader()
+}
+
+// The only disk that has seen the lost entries returns after the restored master has begun to serve.
+func TestALateDiskStopsRestoredMastersAndNoInodeIsReused(t *testing.T) {
+	t.Parallel()
+	c := newRoles(t, 1, nil)
+	c.diskNode("d1", 1)
+	late := c.diskNode("d2", 2)
+	c.down("m1")
+	restore := c.backup("m1")
+	c.up("m1")
+	lost := c.mkdir("lost")
+	c.ok(late.exchange(c.ctx()))
+	c.down("m1")
+	restore()
+	late.away.Store(true)
+	c.up("m1")
+	c.wantDirs("first")
+	for _, name := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} { // the log grows past the lost one
+		if c.mkdir(name) == lost {
+			t.Errorf("inode %d was issued twice", lost)
+		}
+	}
+	if err := late.exchange(c.ctx()); !errors.Is(err, ashlar.Fenced) {
+		t.Fatalf("a position of the lost history: %v", err)
+	}
+	c.awaitProblem("m1", wire.RiskMastersBehind, "node d2")
+	if c.running["m1"].Leads() {
+		t.Error("it still serves")
+	}
+}
+
+func TestEmptyMastersFoundNoSecondCluster(t *testing.T) {
+	t.Parallel()
+	c := newRoles(t, 3, nil)
+	c.down(c.names()...)
+	restore2 := c.backup("m2")
+	c.ok(errors.Join(os.RemoveAll(c.path("m2")), os.RemoveAll(c.path("m3"))))
+	c.up("m2", "m3")
+	for _, name := range []string{"m2", "m3"} {
+		c.awaitProblem(name, wire.RiskMasterWaiting, "start the master at "+c.peer("m1").Addr)
+	}
+	c.up("m1")
+	c.awaitProblem("m3", wire.RiskMasterWaiting, "no leader")
+	c.wantNoLeader()
+	c.down("m2")
+	restore2()
+	c.up("m2")
+	c.wantDirs("first")
+	c.awaitHealthy("m3")
+}
+
+func TestAnEmptyMasterFoundsNoClusterOverUsedDisks(t *testing.T) {
+	t.Parallel()
+	c := newRoles(t, 1, nil)
+	disk := c.diskNode("d1", 1)
+	c.down("m1")
+	c.ok(os.RemoveAll(c.path("m1")))
+	c.tune = func(cfg *Config) { cfg.recovery = newRecovery(); cfg.recovery.addContact(disk.addr, false) }
+	c.up("m1")
+	c.awaitProblem("m1", wire.RiskMasterWaiting, "disk /disk of node d1 belongs to an existing cluster")
+	c.wantNoLeader()
+}

@@ -1,0 +1,242 @@
+package master
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/masterconn"
+	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// roles is a cluster whose masters run as a node runs them, with recovery.
+type roles struct {
+	*cluster
+	running map[string]*runningRole
+	asker   *rpc.Client
+	conn    *masterconn.Conn
+	root    ashlar.Inode
+}
+
+type runningRole struct {
+	*Role
+	stop func()
+}
+
+// newRoles starts n masters and creates a volume with the directory "first".
+func newRoles(t *testing.T, n int, tune func(*Config)) *roles {
+	c := &roles{cluster: newCluster(t, n, tune), running: map[string]*runningRole{}}
+	c.asker = c.clientRPC("asker")
+	t.Cleanup(func() { c.down(c.names()...) })
+	c.up(c.names()...)
+	c.conn = c.dial("client")
+	c.root = c.makeVolume(c.conn)
+	c.mkdir("first")
+	eventually(t, "every master has taken part", func() bool {
+		var r wire.FindLeaderReply
+		err := c.conn.Leader().Call(c.ctx(), &wire.FindLeader{}, &r)
+		return err == nil && !slices.ContainsFunc(r.Masters, func(m wire.MasterAddr) bool { return !m.Started })
+	})
+	c.awaitHealthy(c.names()...)
+	return c
+}
+
+func (c *roles) names() (out []string) {
+	for _, p := range c.peers {
+		out = append(out, p.Name)
+	}
+	return out
+}
+
+func (c *roles) up(names ...string) {
+	c.t.Helper()
+	for _, name := range names {
+		p := c.peer(name)
+		id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: name, Incarnation: 1, Secret: testSecret}
+		server, client := rpc.NewServer(id, rpc.ServerOptions{}), rpc.NewClient(id, rpc.ClientOptions{})
+		cfg := Config{
+			Name: name, Addr: p.Addr, Cluster: testCluster, Secret: testSecret, Dir: c.path(name),
+			Masters: slices.Clone(c.peers), Server: server, RPC: client, Logger: testLogger(name),
+			Lease: 600 * time.Millisecond, Dead: 800 * time.Millisecond, Renew: 100 * time.Millisecond,
+			ConsensusTick: 20 * time.Millisecond, Replicas: 1,
+		}
+		if c.tune != nil {
+			c.tune(&cfg)
+		}
+		r, err := Start(cfg)
+		c.ok(err)
+		ln, err := net.Listen("tcp", p.Addr)
+		c.ok(err)
+		served := make(chan error, 1)
+		go func() { served <- server.Serve(ln) }()
+		c.running[name] = &runningRole{r, func() {
+			server.Close()
+			ended, cancel := context.WithCancel(context.Background())
+			cancel() // leadership is not handed on
+			c.ok(r.Stop(ended))
+			client.Close()
+			<-served
+		}}
+	}
+}
+
+func (c *roles) down(names ...string) {
+	for _, name := range names {
+		if r := c.running[name]; r != nil {
+			delete(c.running, name)
+			r.stop()
+		}
+	}
+}
+
+func (c *roles) ok(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *roles) path(name string, elem ...string) string {
+	return filepath.Join(c.dir, name, filepath.Join(elem...))
+}
+
+// file returns the last file of a master's directory that matches a pattern.
+func (c *roles) file(name, pattern string) string {
+	c.t.Helper()
+	found, err := filepath.Glob(c.path(name, pattern))
+	if err != nil || len(found) == 0 {
+		c.t.Fatalf("%s has no %s: %v", name, pattern, err)
+	}
+	return found[len(found)-1]
+}
+
+// backup copies the directory of a stopped master and returns a function that restores it.
+func (c *roles) backup(name string) (restore func()) {
+	copied := filepath.Join(c.t.TempDir(), name)
+	c.ok(os.CopyFS(copied, os.DirFS(c.path(name))))
+	return func() {
+		c.ok(os.RemoveAll(c.path(name)))
+		c.ok(os.Rename(copied, c.path(name)))
+	}
+}
+
+func (c *roles) flipBit(file string, off int64) {
+	c.t.Helper()
+	f, err := os.OpenFile(file, os.O_RDWR, 0)
+	c.ok(err)
+	defer f.Close()
+	b := []byte{0}
+	_, err = f.ReadAt(b, off)
+	c.ok(err)
+	_, err = f.WriteAt([]byte{b[0] ^ 1}, off)
+	c.ok(err)
+}
+
+func (c *roles) mkdir(name string) ashlar.Inode {
+	c.t.Helper()
+	var e wire.Entry
+	c.do(c.conn, &wire.Make{Parent: c.root, Name: name, Type: ashlar.TypeDir, Mode: 0o755}, &e)
+	return e.Attr.Inode
+}
+
+// wantDirs looks directories up, in a new session.
+func (c *roles) wantDirs(names ...string) {
+	c.t.Helper()
+	c.conn = c.dial("reader")
+	for _, name := range names {
+		c.do(c.conn, &wire.Lookup{Parent: c.root, Name: name}, &wire.Entry{})
+	}
+}
+
+// leaderFirst returns the names of the running masters, the leader first.
+func (c *roles) leaderFirst() []string {
+	c.t.Helper()
+	names, at := c.names(), -1
+	eventually(c.t, "a leader", func() bool {
+		at = slices.IndexFunc(names, func(n string) bool { return c.running[n] != nil && c.running[n].Leads() })
+		return at >= 0
+	})
+	names[0], names[at] = names[at], names[0]
+	return names
+}
+
+func (c *roles) state(name string) *wire.MasterState {
+	st := new(wire.MasterState)
+	_ = c.asker.Call(c.ctx(), c.peer(name).Addr, &wire.GetMasterState{}, st) // the zero state is that of no master
+	return st
+}
+
+func (c *roles) awaitHealthy(names ...string) {
+	c.t.Helper()
+	for _, name := range names {
+		eventually(c.t, name+" is a current member", func() bool {
+			st := c.state(name)
+			return st.Current && !st.Damaged
+		})
+	}
+}
+
+// awaitProblem waits until a master reports a problem of a kind that mentions a text.
+func (c *roles) awaitProblem(name, kind, text string) {
+	c.t.Helper()
+	eventually(c.t, fmt.Sprintf("%s reports %s with %q", name, kind, text), func() bool {
+		return slices.ContainsFunc(c.state(name).Problems, func(p wire.Risk) bool {
+			return p.Kind == kind && strings.Contains(p.What+" "+p.Next, text)
+		})
+	})
+}
+
+// wantNoLeader fails if any running master has ever led or followed a leader.
+func (c *roles) wantNoLeader() {
+	c.t.Helper()
+	for name := range c.running {
+		if c.state(name).Current {
+			c.t.Fatalf("%s has a leader", name)
+		}
+	}
+}
+
+// diskNode is a registered chunkserver that records positions when the test tells it to.
+type diskNode struct {
+	*fakeServer
+	position atomic.Pointer[wire.Position]
+	away     atomic.Bool
+}
+
+func (c *roles) diskNode(name string, disk byte) *diskNode {
+	d := &diskNode{fakeServer: c.fakeServer(name, 1, disk)}
+	d.position.Store(&wire.Position{})
+	d.server.Handle((&wire.GetDiskPositions{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
+		if d.away.Load() {
+			return nil, ashlar.NotReady
+		}
+		return d.positions(), nil
+	})
+	c.ok(d.exchange(c.ctx()))
+	c.mkdir(name) // a log stores the commit index with the next entry
+	return d
+}
+
+func (d *diskNode) positions() *wire.DiskPositions {
+	return &wire.DiskPositions{Node: d.name, Disks: []wire.DiskPosition{
+		{UUID: d.disks[0].UUID, Path: "/disk", Position: *d.position.Load(), Used: true},
+	}}
+}
+
+func (d *diskNode) exchange(ctx context.Context) error {
+	var r wire.PositionReply
+	err := d.leader.Call(ctx, &wire.CheckPositions{DiskPositions: *d.positions()}, &r)
+	if err == nil {
+		d.position.Store(&r.Position)
+	}
+	return err
+}

@@ -1,0 +1,264 @@
+package master
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/consensus"
+	"github.com/ashlarfs/ashlar/internal/meta/key"
+	"github.com/ashlarfs/ashlar/internal/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Limits of the start-up check.
+const (
+	// chunkserversNeeded is how many chunkservers must have responded. Each
+	// records every position, so two allow for one that was down.
+	chunkserversNeeded = 2
+	// chunkserversWait is how long they are waited for.
+	chunkserversWait = 10 * time.Minute
+	// peerLogsFor is for how many dead thresholds the logs of other voters limit
+	// this member's vote. The voter with the newest log may be unable to win.
+	peerLogsFor = 4
+)
+
+// survey is the start-up check of docs/protocol/recovery.md. A member cannot
+// tell whether its directory is an old copy, so it asks other nodes what they
+// have seen and limits its votes accordingly.
+type survey struct {
+	m     *Master
+	node  *consensus.Node
+	began clock.Time
+
+	term        uint64                         // the highest that a peer had when it first responded
+	peersSeen   map[string]bool                // by address
+	currentPeer bool                           // a peer has been current, so the group was not restored as a whole
+	disks       map[string]*wire.DiskPositions // responses of chunkservers, by address
+}
+
+// runSurvey runs the start-up check until the member is current.
+func (m *Master) runSurvey(node *consensus.Node) {
+	ctx, cancel := context.WithCancel(m.ctx)
+	defer cancel()
+	m.wg.Go(func() {
+		select {
+		case <-node.Current():
+			m.recovery.setLogIncomplete(false)
+		case <-node.Done():
+		case <-ctx.Done():
+		}
+		cancel()
+	})
+	defer m.setWaiting(nil)
+	s := &survey{m: m, node: node, began: m.clk.Now(), peersSeen: map[string]bool{}, disks: map[string]*wire.DiskPositions{}}
+	for pause := joinPause; ; {
+		if err := s.round(ctx); err != nil && ctx.Err() == nil {
+			m.log.Warn("the start-up check failed and is repeated", "err", err)
+		}
+		if s.elapsed() > peerLogsFor*m.cfg.Dead {
+			pause = m.cfg.Renew
+		}
+		if !sleep(ctx, m.clk, pause) {
+			return
+		}
+	}
+}
+
+func (s *survey) elapsed() time.Duration { return s.m.clk.Now().Sub(s.began) }
+
+// round asks once and sets the limit that follows from the responses.
+func (s *survey) round(ctx context.Context) error {
+	m, first := s.m, s.term == 0
+	own, err := s.node.Status(ctx)
+	if err != nil {
+		return err
+	}
+	peerLog, absentVoters := s.askVoters(ctx, own.Members)
+	if s.term = max(s.term, 1); first {
+		s.node.SetLimit(consensus.Limit{Term: s.term}) // it may follow a leader now
+	}
+	if m.store.Applied() < own.Commit && own.Commit >= own.First {
+		return nil // the list of chunkservers is still being replayed
+	}
+	tx := &plain{store: m.store}
+	view, err := placement.Load(tx)
+	if err != nil {
+		return err
+	}
+	absentNodes, enough := s.askChunkservers(ctx, view)
+	if _, inUse := tx.Get(key.Positions()); !inUse {
+		absentNodes, enough = nil, true // the chunkservers are of an earlier release
+	}
+	newest, contradicted, err := s.newestPosition(tx)
+	if err != nil {
+		return err
+	}
+	if tx.err != nil {
+		return tx.err
+	}
+
+	limit := consensus.Limit{Term: s.term}
+	if newest != nil {
+		limit.Log = consensus.Position{Term: newest.disk.Position.Term, Index: newest.disk.Position.Index}
+	}
+	ownLog := consensus.Position{Term: own.LastTerm, Index: own.Last}
+	late := s.elapsed() >= m.cfg.Dead
+	var waiting *wire.Risk
+	switch {
+	case contradicted:
+		waiting = m.cfg.behindProblem(newest)
+	case len(absentVoters) > 0 && m.recovery.isLogIncomplete():
+		waiting = m.cfg.waitingProblem("its log is incomplete, so it votes only when all other masters respond",
+			"start "+strings.Join(absentVoters, ", "))
+	case !late && len(absentVoters)+len(absentNodes) > 0:
+	case !enough && !s.currentPeer && s.elapsed() < chunkserversWait:
+		waiting = m.cfg.waitingProblem("too few chunkservers have confirmed that its metadata is not older than their disks",
+			fmt.Sprintf("start %s; the master continues without them %v after its start", strings.Join(absentNodes, ", "), chunkserversWait))
+	default:
+		limit.Vote = true
+	}
+	if ownLog.Compare(limit.Log) < 0 && peerLog.Compare(limit.Log) < 0 && (late || limit.Vote) {
+		waiting = m.cfg.behindProblem(newest)
+	}
+	if s.elapsed() < peerLogsFor*m.cfg.Dead || m.recovery.isLogIncomplete() {
+		limit.Log = slices.MaxFunc([]consensus.Position{limit.Log, peerLog}, consensus.Position.Compare)
+	}
+	s.node.SetLimit(limit)
+	if ctx.Err() == nil {
+		m.setWaiting(waiting)
+	}
+	return nil
+}
+
+// askVoters returns the newest log of the other voters, and the names of those
+// that did not respond as members.
+func (s *survey) askVoters(ctx context.Context, members []consensus.MemberStatus) (newest consensus.Position, absent []string) {
+	m := s.m
+	var voters []Peer
+	for _, mem := range members {
+		if !mem.Learner && mem.ID != m.id.Load() {
+			voters = append(voters, Peer{mem.Name, m.trans.addr(mem.ID)})
+		}
+	}
+	if len(members) == 0 { // it has just joined
+		voters = m.cfg.otherMasters()
+	}
+	for i, st := range askEach(ctx, voters, func(ctx context.Context, p Peer) *wire.MasterState { return m.cfg.masterState(ctx, p.Addr) }) {
+		if st == nil || st.Member == 0 {
+			absent = append(absent, voters[i].Name)
+			continue
+		}
+		if st.Asker != 0 && uint64(st.Asker) != m.id.Load() {
+			m.fail(fmt.Errorf("%w: it belongs to an earlier member of this name", consensus.ErrLogLost))
+		}
+		if !s.peersSeen[voters[i].Addr] { // later terms began after this member started
+			s.peersSeen[voters[i].Addr], s.term = true, max(s.term, st.Term)
+		}
+		s.currentPeer = s.currentPeer || st.Current
+		if log := (consensus.Position{Term: st.LastTerm, Index: st.LastIndex}); log.Compare(newest) > 0 {
+			newest = log
+		}
+	}
+	return newest, absent
+}
+
+// askChunkservers asks the chunkservers that have not responded yet. It returns
+// the names of those that still have not, and whether enough others have.
+func (s *survey) askChunkservers(ctx context.Context, view *placement.View) (absent []string, enough bool) {
+	m := s.m
+	addrs := append(m.cfg.knownAddrs(false), m.cfg.Addr) // the addresses in the state may be outdated
+	for _, n := range view.Nodes {
+		addrs = append(addrs, n.Addr)
+	}
+	slices.Sort(addrs)
+	addrs = slices.DeleteFunc(slices.Compact(addrs), func(a string) bool { return s.disks[a] != nil })
+	for i, reply := range askEach(ctx, addrs, m.cfg.diskPositions) {
+		if reply != nil && (reply.Node == "" || len(reply.Disks) > 0) {
+			s.disks[addrs[i]] = reply
+		}
+	}
+	names := map[string]bool{}
+	for _, reply := range s.disks {
+		names[reply.Node] = true
+	}
+	for _, id := range view.NodeIDs() {
+		if n := view.Nodes[id]; !names[n.Name] && s.disks[n.Addr] == nil {
+			absent = append(absent, n.Name)
+		}
+	}
+	all := len(view.Nodes)
+	return absent, all-len(absent) >= min(all, max(all-1, 1), chunkserversNeeded)
+}
+
+// newestPosition returns the registered disk with the newest position, or one
+// whose position contradicts this member's history.
+func (s *survey) newestPosition(tx *plain) (newest *behindError, contradicted bool, err error) {
+	var at consensus.Position
+	for _, addr := range slices.Sorted(maps.Keys(s.disks)) {
+		for _, d := range s.disks[addr].Disks {
+			if d.Position.Term == 0 || !knowsDisk(tx, &d) {
+				continue
+			}
+			found := &behindError{s.disks[addr].Node, d}
+			if ruledOut, _, err := contradicts(tx, d.Position); ruledOut || err != nil {
+				return found, true, err
+			}
+			if p := (consensus.Position{Term: d.Position.Term, Index: d.Position.Index}); p.Compare(at) > 0 {
+				newest, at = found, p
+			}
+		}
+	}
+	return newest, false, nil
+}
+
+// askEach calls ask for all targets at once, with a time limit, and returns the
+// results in the order of the targets.
+func askEach[T, R any](ctx context.Context, targets []T, ask func(context.Context, T) R) []R {
+	ctx, cancel := context.WithTimeout(ctx, joinAsk)
+	defer cancel()
+	out := make([]R, len(targets))
+	var wg sync.WaitGroup
+	for i, t := range targets {
+		wg.Go(func() { out[i] = ask(ctx, t) })
+	}
+	wg.Wait()
+	return out
+}
+
+// masterState asks a master about itself. It returns nil without a response.
+func (c *Config) masterState(ctx context.Context, addr string) *wire.MasterState {
+	st := new(wire.MasterState)
+	err := c.RPC.Call(ctx, addr, &wire.GetMasterState{Name: c.Name}, st)
+	if ashlar.KindOf(err) == ashlar.Unsupported {
+		// An earlier release reports only its term, and cannot send a checkpoint on request.
+		var r wire.FindLeaderReply
+		err = c.RPC.Call(ctx, addr, &wire.FindLeader{}, &r)
+		st = &wire.MasterState{Member: unknownMember, Term: r.Term, Current: r.Leader != ""}
+	}
+	if err != nil {
+		return nil
+	}
+	return st
+}
+
+// unknownMember stands for the id of a master of an earlier release.
+const unknownMember = 1 << 63
+
+// diskPositions asks a node for the positions on its disks. It returns nil
+// without a response, and an empty reply for a node that records none.
+func (c *Config) diskPositions(ctx context.Context, addr string) *wire.DiskPositions {
+	reply := new(wire.DiskPositions)
+	err := c.RPC.Call(ctx, addr, &wire.GetDiskPositions{}, reply)
+	starting := addr == c.Addr && c.Chunkserver
+	if err != nil && (ashlar.KindOf(err) != ashlar.Unsupported || starting) {
+		return nil
+	}
+	return reply
+}

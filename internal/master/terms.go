@@ -1,0 +1,140 @@
+package master
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/meta"
+	"github.com/ashlarfs/ashlar/internal/meta/key"
+	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// termRecord identifies one term of this history. The records are never
+// removed: a disk may return with a position of any age.
+type termRecord struct {
+	Start uint64 // index of the entry that began the term
+	Nonce uint64
+}
+
+// Fields implements key.Record.
+func (r *termRecord) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	wire.U64(c, &r.Start)
+	wire.U64(c, &r.Nonce)
+}
+
+// Each term skips between skipMin and skipMin+skipSpread inode and layer
+// numbers. The 52 bits of these numbers last for 30 million terms.
+const (
+	skipMin    = 1 << 24
+	skipSpread = 1 << 28
+)
+
+// beginTerm writes the record of this term, unless it exists. It also skips the
+// identifiers that a lost part of the log may have issued unnoticed.
+func (l *lead) beginTerm(tx meta.Tx) error {
+	if _, ok := tx.Get(key.Term(l.term)); ok {
+		return nil
+	}
+	key.Store(tx, key.Term(l.term), &l.record)
+	if _, ok := tx.Get(key.Cluster()); !ok {
+		return nil // a new cluster
+	}
+	_, err := key.NextN(tx, key.VolumePartition, key.CounterID, skipMin+rand.Uint64N(skipSpread))
+	return err
+}
+
+// contradicts tells whether the term records rule out that a position belongs
+// to this history. known tells whether the position's term has a record.
+func contradicts(tx meta.Tx, p wire.Position) (ruledOut, known bool, err error) {
+	var own, next termRecord
+	if known, err = key.Load(tx, key.Term(p.Term), &own); err != nil {
+		return false, false, err
+	}
+	_, end := key.Range(0, key.KindTerm)
+	var nextKey []byte
+	tx.Scan(key.Term(p.Term+1), end, func(k, _ []byte) bool {
+		nextKey = append(nextKey, k...)
+		return false
+	})
+	if nextKey == nil {
+		return known && own.Nonce != p.Nonce, known, nil
+	}
+	if _, err := key.Load(tx, nextKey, &next); err != nil {
+		return false, false, err
+	}
+	return !known || own.Nonce != p.Nonce || p.Index >= next.Start, known, nil
+}
+
+// behindError says that a disk has seen a committed entry that this master lacks.
+type behindError struct {
+	node string
+	disk wire.DiskPosition
+}
+
+func (e *behindError) Error() string {
+	return fmt.Sprintf("the metadata is older than the data, as if it was restored from a backup: "+
+		"disk %s of node %s has seen log entry %d of term %d, which this master lacks",
+		e.disk.Path, e.node, e.disk.Position.Index, e.disk.Position.Term)
+}
+
+// knowsDisk tells whether a disk is registered. The position on any other disk
+// may be from an earlier cluster with the same configuration.
+func knowsDisk(tx meta.Tx, d *wire.DiskPosition) bool {
+	_, ok := tx.Get(key.DiskUUID(d.UUID))
+	return ok
+}
+
+// checkPositions serves wire.CheckPositions.
+func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	if err := nodeOnly(r); err != nil {
+		return nil, err
+	}
+	tx := &plain{store: l.m.store}
+	_, inUse := tx.Get(key.Positions())
+	if _, begun := tx.Get(key.Term(l.term)); !begun || !inUse { // the term's first proposal may have been dropped
+		err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+			key.StoreNumber(tx, key.Positions(), uint64(1))
+			return "disks record positions", l.beginTerm(tx)
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	now := wire.Position{Term: l.term, Index: l.m.store.Applied(), Nonce: l.record.Nonce}
+	q := r.Msg.(*wire.CheckPositions)
+	var behind *behindError
+	registered := false
+	for _, d := range q.Disks {
+		if d.Position.Term == 0 {
+			continue
+		}
+		ruledOut, known, err := contradicts(tx, d.Position)
+		if err != nil {
+			return nil, err
+		}
+		if (ruledOut || !known || d.Position.Index > now.Index) && !registered {
+			if registered = knowsDisk(tx, &d); registered || d.Used {
+				behind = &behindError{q.Node, d}
+			}
+		}
+	}
+	if tx.err != nil {
+		return nil, l.unreadable("check positions", tx.err)
+	}
+	if err := l.confirm(ctx); err != nil { // a deposed leader is behind, too
+		return nil, err
+	}
+	switch {
+	case behind == nil:
+		return &wire.PositionReply{Position: now}, nil
+	case registered:
+		l.m.fail(behind)
+		return nil, ashlar.E("check disks", ashlar.Fenced, "", fmt.Errorf("%w; %s", behind, behindNext))
+	}
+	return nil, ashlar.E("check disks", ashlar.Fenced, behind.disk.Path, fmt.Errorf(
+		"the masters do not know this disk or the metadata that it belongs to; empty the disk if its data is not needed, or see %s", rebuildPage))
+}
