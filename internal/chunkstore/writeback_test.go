@@ -17,7 +17,7 @@ type slowSyncFS struct {
 }
 
 func (f *slowSyncFS) SyncDir(name string) error {
-	time.Sleep(time.Duration(f.delay.Swap(0)))
+	<-time.After(time.Duration(f.delay.Swap(0)))
 	return f.FS.SyncDir(name)
 }
 
@@ -41,11 +41,11 @@ func TestAWriteSurvivesAPowerLossAfterTheWriteBackTime(t *testing.T) {
 				}
 				defer d.Close()
 				put(t, d, Key{1, 5, 0}, "earlier")
-				time.Sleep(WriteBackAge - time.Second)
+				<-time.After(WriteBackAge - time.Second)
 				k := Key{2, 6, 0}
 				put(t, d, k, "data")
 				slow.delay.Store(int64(earlierSync))
-				time.Sleep(30 * time.Second) // as the manual says
+				<-time.After(30 * time.Second) // as the manual says
 				synctest.Wait()
 
 				p := make([]byte, block)

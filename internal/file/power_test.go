@@ -113,9 +113,9 @@ func TestAnIdleClientNeedsNoChunkserverToClose(t *testing.T) {
 		c := filetest.New()
 		fs, cl := newFS(c)
 		writeClosed(t, fs, "first", "data")
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		writeClosed(t, fs, "second", "data")
-		time.Sleep(2 * file.SyncClosedAfter)
+		<-time.After(2 * file.SyncClosedAfter)
 		cl.SetFault(func(op string) error {
 			if op == "sync" {
 				return ashlar.IO
@@ -212,6 +212,7 @@ func TestAFileThatIsTruncatedAndRewrittenIsSyncedBeforeItsSizeIsCommitted(t *tes
 	cl.Synced = func() { commitsAtSync.Store(int64(c.Count("Commit"))) }
 	ok(t, h.WriteAt(ctx, []byte("new"), 0))
 	ok(t, h.Close(ctx))
+	ok(t, fs.FlushAll(ctx)) // in case it is written behind the close
 	if int(commitsAtSync.Load()) >= c.Count("Commit") {
 		t.Error("the size was committed before the data was synced")
 	}
