@@ -32,6 +32,9 @@ type disk struct {
 	slots  slots
 	size   atomic.Pointer[figures]
 	beside lent
+	// diverged says that a group here has begun to change without one of its members. That member
+	// could not correct a snapshot of this disk, so the registration number is raised at once.
+	diverged atomic.Bool
 
 	// differed counts blocks that a scrub of the groups led here found to differ
 	// between members although each was good by itself, and made equal.
@@ -74,21 +77,23 @@ func (d *disk) lookNow() {
 	}
 }
 
-// lookLoop does so for as long as the life lasts. The disk's number is raised now and
-// then, and the masters hear of that as of the rest: so an image shows that was made
-// during this life.
+// lookLoop does so for as long as the life lasts. It also raises the disk's registration
+// number, which the masters learn with the figures. So they recognize a snapshot of the disk
+// that was taken during this life. Other replicas correct a newer one (digests.go).
 func (l *life) lookLoop(d *disk) {
 	_ = d.store.LifeKnown() // likewise
-	tick, aged := l.s.clk.NewTicker(l.every), l.s.clk.NewTicker(l.s.cfg.aging)
+	tick := l.s.clk.NewTicker(l.every)
 	defer tick.Stop()
-	defer aged.Stop()
+	raised := l.s.clk.Now()
 	for {
 		select {
 		case <-l.ctx.Done():
 			return
 		case <-tick.C():
-		case <-aged.C():
-			if d.store.BeginLife() == nil {
+		}
+		now := l.s.clk.Now()
+		if d.diverged.Swap(false) || now.Sub(raised) >= l.s.cfg.aging && d.store.TakeWritten() {
+			if raised = now; d.store.BeginLife() == nil {
 				_ = d.store.LifeKnown()
 			}
 		}

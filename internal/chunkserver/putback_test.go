@@ -76,7 +76,8 @@ func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
 				n.start()
 				c.eventually("in-sync again", func() bool { return n.cs.life.Load() != nil && c.inSync(1) == 2 })
 			}
-			image, then := n.fs.KillClone(), n.cs.disks[0].store.Life().N
+			image := n.fs.KillClone()
+			then := n.cs.disks[0].store.Life().N
 			c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
 			if started {
 				n.kill()
@@ -85,7 +86,7 @@ func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
 			c.eventually("the disk is older", func() bool {
 				c.leader.mu.Lock()
 				defer c.leader.mu.Unlock()
-				return c.leader.last[n.cs.disks[0].number()].N > then+1 || started
+				return c.leader.last[n.cs.disks[0].number()].N > then || started
 			})
 			n.kill()
 			n.fs = image
@@ -95,4 +96,22 @@ func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
 			c.mustRead(1, 5, 0, 4096, pattern(8192, 1)[4096:])
 		})
 	}
+}
+
+// The last in-sync member takes a write that no other member has. A snapshot of its disk from
+// before that must be recognized, however new it is.
+func TestTheNumberOfADiskRisesWhenItIsWrittenAlone(t *testing.T) {
+	c := newTestbed(t, 2)
+	c.makeGroup(1, 0, 1)
+	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+	d := c.nodes[0].cs.disks[0]
+	c.nodes[1].stop()
+	c.dead(1)
+	then := d.store.Life().N
+	c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
+	c.eventually("the masters know a higher number", func() bool {
+		c.leader.mu.Lock()
+		defer c.leader.mu.Unlock()
+		return c.leader.last[d.number()].N > then
+	})
 }

@@ -31,9 +31,9 @@ const (
 	// retryMin and retryMax bound the pauses between attempts.
 	retryMin = 20 * time.Millisecond
 	retryMax = time.Second
-	// agingDefault is how old an image of a disk may be that is taken for the disk, if
-	// that was not registered again since.
-	agingDefault = 10 * time.Minute
+	// agingDefault is how often the registration number of a disk in use is raised. The masters
+	// do not recognize a snapshot of the disk that is newer than that.
+	agingDefault = time.Minute
 	// reopenEvery is how often a disk that did not open is tried again.
 	reopenEvery = 2 * time.Second
 	// commitIdle is how long after the last write members are told that it

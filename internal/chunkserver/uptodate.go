@@ -66,6 +66,7 @@ func (t *seat) reportChange(e ashlar.Epoch) {
 		err := l.s.cfg.Leader.Call(ctx, &wire.ReportChange{Session: l.session, Group: t.group, Epoch: e}, nil)
 		switch {
 		case err == nil:
+			t.d.diverged.Store(true)
 			t.step(nil, func(g *replication.Group) { g.Announced(e) })
 			t.changed()
 			return

@@ -105,6 +105,7 @@ type Disk struct {
 	healed    atomic.Uint64
 	rot       rot
 	accepted  atomic.Uint64
+	modified  atomic.Bool // since TakeWritten
 
 	idMu  sync.Mutex // writes of the identity
 	kicks chan struct{}
@@ -208,6 +209,9 @@ func (d *Disk) Inherited() uint64 { return d.inherited.Load() }
 
 // Accepted counts the blocks that Accept took as they were read.
 func (d *Disk) Accepted() uint64 { return d.accepted.Load() }
+
+// TakeWritten reports whether a chunk was written since the last call.
+func (d *Disk) TakeWritten() bool { return d.modified.Swap(false) }
 
 // SetHistory durably records a history of the cluster, refusing a lower one
 // than is recorded with WrongCluster.

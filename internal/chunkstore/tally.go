@@ -112,6 +112,9 @@ func (d *Disk) noteWritten(e *edit) error {
 	for page := lo; page <= hi; page++ {
 		pages = append(pages, e.c.pages[page].tally())
 	}
+	if !d.modified.Load() {
+		d.modified.Store(true)
+	}
 	epoch := e.epoch
 	if e.repair {
 		epoch = 0
