@@ -28,6 +28,8 @@ var (
 // fakeLeader is the masters: it numbers nodes and disks, changes epochs as
 // members are reported, and hands out groups and fences.
 type fakeLeader struct {
+	history history
+
 	mu       sync.Mutex
 	cond     chan struct{}
 	rev      uint64
@@ -130,6 +132,9 @@ type client struct {
 
 func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	f := c.fakeLeader
+	if m, ok := req.(*wire.CheckPositions); ok {
+		return f.history.check(m, reply.(*wire.PositionReply))
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if m, ok := req.(*wire.Register); ok {

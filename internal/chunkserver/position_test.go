@@ -1,0 +1,76 @@
+package chunkserver
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// history is the log of a fake leader: it ends at index, all in term 1.
+type history struct {
+	index    atomic.Uint64 // 0: the leader is of an earlier release
+	refusals atomic.Int64
+}
+
+func (h *history) check(q *wire.CheckPositions, reply *wire.PositionReply) error {
+	reply.Position = wire.Position{Term: 1, Index: h.index.Load(), Nonce: 3}
+	if reply.Position.Index == 0 {
+		return ashlar.Unsupported
+	}
+	for _, d := range q.Disks {
+		if d.Position.Index > reply.Position.Index {
+			h.refusals.Add(1)
+			return ashlar.Fenced
+		}
+	}
+	return nil
+}
+
+func TestAChunkserverObeysNoMastersThatAreBehindItsDisks(t *testing.T) {
+	c := newTestbed(t, 1)
+	n, h := c.nodes[0], &c.leader.history
+	recorded := func() uint64 {
+		have, _ := n.cs.positions()
+		return have.Disks[0].Position.Index
+	}
+	h.index.Store(10)
+	c.eventually("the position is recorded", func() bool { return recorded() == 10 })
+
+	var seen uint64 // when data would be destroyed
+	destroy := n.cs.afterPosition(func(context.Context, *rpc.Request) (wire.Message, error) {
+		seen = recorded()
+		return &wire.Empty{}, nil
+	})
+	h.index.Store(20)
+	if _, err := destroy(t.Context(), nil); err != nil || seen != 20 {
+		t.Fatalf("a deletion ran at position %d: %v", seen, err)
+	}
+
+	n.stop()
+	h.index.Store(19)
+	n.start()
+	c.eventually("the leader refuses twice", func() bool { return h.refusals.Load() > 1 })
+	if n.cs.life.Load() != nil || recorded() != 20 {
+		t.Fatalf("it registered, or position %d replaced the newer one", recorded())
+	}
+	if _, err := n.cs.afterPosition(nil)(t.Context(), nil); err == nil {
+		t.Fatal("restored masters deleted data")
+	}
+}
+
+func FuzzReadPositionFile(f *testing.F) {
+	f.Add(encodePosition(testCluster, wire.Position{Term: 1, Index: 2, Nonce: 3}))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		cluster, p, err := ReadPositionFile(b, "f")
+		if err != nil {
+			return
+		}
+		if _, again, err := ReadPositionFile(encodePosition(cluster, p), "f"); err != nil || again != p {
+			t.Fatalf("%v reads back as %v: %v", p, again, err)
+		}
+	})
+}
