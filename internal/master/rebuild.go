@@ -190,13 +190,8 @@ func (m *Master) track() bool {
 // commitWithout commits an entry that a stopped member cannot have
 // acknowledged. Afterwards its forgotten votes and acknowledgements are void (I-1).
 func (m *Master) commitWithout(ctx context.Context, stopped consensus.Member) error {
-	voters := 0
-	for _, mem := range *m.members.Load() {
-		if !mem.Learner {
-			voters++
-		}
-	}
-	if self, _ := m.memberNamed(m.cfg.Name); voters == 2 && !stopped.Learner && !self.Learner {
+	members := *m.members.Load()
+	if len(members) == 2 && !members[0].Learner && !members[1].Learner {
 		return nil // every vote and every commit has needed this master, too
 	}
 	l, err := m.leader()

@@ -120,7 +120,7 @@ func (s *survey) round(ctx context.Context) error {
 	case !late && len(absentVoters)+len(absentNodes) > 0:
 	case !enough && !s.currentPeer && s.elapsed() < chunkserversWait:
 		waiting = m.cfg.waitingProblem("too few chunkservers have confirmed that its metadata is not older than their disks",
-			fmt.Sprintf("start %s; the master continues without them %v after its start", strings.Join(absentNodes, ", "), chunkserversWait))
+			fmt.Sprintf("start %s with their disks mounted; the master continues without them %v after its start", strings.Join(absentNodes, ", "), chunkserversWait))
 	default:
 		limit.Vote = true
 	}
