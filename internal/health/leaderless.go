@@ -26,9 +26,16 @@ type MasterWord struct {
 	Term    uint64 `json:"term,omitempty"`
 	Error   string `json:"error,omitempty"`
 	learner bool
-	stopped bool // its node answers, and is no master for now
-	// problems are those that the master reports about itself.
-	problems []wire.Risk
+	stopped bool              // its node answers, and is no master for now
+	state   *wire.MasterState // nil if it was not asked
+}
+
+// problems returns the problems that the master reports about itself.
+func (w MasterWord) problems() []wire.Risk {
+	if w.state == nil {
+		return nil
+	}
+	return w.state.Problems
 }
 
 // Leaderless is what can be said when no leader answers. It
@@ -78,7 +85,7 @@ func (c Cluster) probe(ctx context.Context) []MasterWord {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			w.problems = state.Problems
+			w.state = &state
 			if err != nil {
 				w.Error, w.stopped = plainCause(err), ashlar.KindOf(err) == ashlar.NotReady
 				return
@@ -149,15 +156,15 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 	case len(leaders) > 0:
 		risk(fmt.Sprintf("masters follow %s, which does not answer in time", strings.Join(leaders, ", ")),
 			"they elect another in seconds if it is gone; if this stays, look at its log and at the network from here to it")
-	case slices.ContainsFunc(masters, func(m MasterWord) bool { return len(m.problems) > 0 }):
+	case slices.ContainsFunc(masters, func(m MasterWord) bool { return len(m.problems()) > 0 }):
 		risk(fmt.Sprintf("%d of %d masters answer, and none knows a leader", answer, voters), "see the problems that the masters report")
 	default:
 		risk(fmt.Sprintf("%d of %d masters answer, and none knows a leader", answer, voters),
 			"they elect one within seconds if they can reach each other and write to their disks; if this stays, see their logs")
 	}
 	for _, m := range masters {
-		s.Problems = append(s.Problems, m.problems...)
-		if m.stopped && len(m.problems) == 0 {
+		s.Problems = append(s.Problems, m.problems()...)
+		if m.stopped && len(m.problems()) == 0 {
 			name := cmp.Or(m.Name, m.Addr)
 			s.Problems = append(s.Problems, wire.Risk{Severity: "unavailable", Kind: wire.RiskMasterStopped, Subject: name, Node: name,
 				What: fmt.Sprintf("node %s is no master for now: %s", name, m.Error),

@@ -43,3 +43,11 @@ func TestWithoutALeaderStatusSaysWhatMastersSay(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoredMastersAreNamedFirst(t *testing.T) {
+	behind := wire.Risk{Severity: "unavailable", Kind: wire.RiskMastersBehind, What: "master a refuses to serve"}
+	got := judge([]MasterWord{{Addr: "a:1", stopped: true, state: &wire.MasterState{Problems: []wire.Risk{behind}}}}, nil).Problems
+	if len(got) != 2 || got[0].What != behind.What || got[1].Kind != wire.RiskNoLeader {
+		t.Errorf("problems: %+v", got)
+	}
+}
