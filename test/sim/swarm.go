@@ -44,8 +44,8 @@ var percent = map[string]int{
 	kill: 60, pause: 50, power: 35, dark: 20, darkAfter: 20, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
 	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, stuckDisks: 25,
 
-	rot: 15, zero: 0, misdirect: 0, stale: 0, vanish: 0, lose: 0, rollback: 0, masterDamage: 0, masterLoss: 0, masterRestore: 0,
-	absent: 0, restore: 0, refound: 0,
+	rot: 15, zero: 20, misdirect: 15, stale: 15, vanish: 20, lose: 12, rollback: 20, masterDamage: 20, masterLoss: 8, masterRestore: 8,
+	absent: 15, restore: 10, refound: 10,
 }
 
 // Force overrides the draw of a seed. Both fields are lists of features and faults, separated
