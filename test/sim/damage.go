@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -22,9 +23,12 @@ const (
 	whileStopped = "stopped"
 	whileKilled  = "killed"
 	whileAllDown = "shutdown" // the whole idle cluster was shut down cleanly
+	// anyTime damages only files that were stored before the first fault. Another replica of
+	// these is always complete, so this damage waits for nothing, and no fault waits for it.
+	anyTime = "anytime"
 )
 
-var damageStates = []string{whileRunning, whileStopped, whileKilled, whileAllDown}
+var damageStates = []string{whileRunning, whileStopped, whileKilled, whileAllDown, anyTime}
 
 // operatorDelay is how long the administrator waits before replacing a disk or a master.
 const operatorDelay = 8 * time.Second
@@ -57,7 +61,6 @@ func (r *run) destroy(f Fault, m *Machine) (err error) {
 	case f.Arg == whileKilled || f.Kind == lose || f.Kind == rollback:
 		m.kill()
 	}
-	d.damaged = true
 	unusable, err := r.damageDisk(f, m, earlier)
 	if err != nil {
 		return fmt.Errorf("%v: %w", f, err)
@@ -81,9 +84,33 @@ func (r *run) destroy(f Fault, m *Machine) (err error) {
 	return nil
 }
 
+// noteOldChunks notes the names of the chunk files that exist now.
+func (r *run) noteOldChunks() (err error) {
+	r.oldChunks = map[string]bool{}
+	for _, m := range r.c.machines {
+		for _, d := range m.disks[1:] {
+			err = errors.Join(err, walkFiles(d.mem, d.path+"/chunks", func(name string) error {
+				r.oldChunks[path.Base(name)] = true
+				return nil
+			}))
+		}
+	}
+	return err
+}
+
+// decay damages old chunks, whatever else goes on. The next scrub comes before other damage does.
+func (r *run) decay(f Fault) (err error) {
+	if m := r.resolve(&f); m != nil && f.Disk > 0 && f.Disk < len(m.disks) && !r.unscrubbed {
+		r.unscrubbed = true
+		_, err = r.damageDisk(f, m, nil)
+	}
+	return err
+}
+
 // damageDisk changes the disk. It reports whether the disk may be unusable as a whole.
 func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) (unusable bool, err error) {
 	d := m.disks[f.Disk]
+	d.damaged = true
 	switch whole := f.Kind == lose || f.Kind == rollback; {
 	case whole && f.Disk == 0:
 		return false, d.restoreTree(m.masterDir(), earlier)
@@ -95,6 +122,8 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) (unusable bool, 
 	}
 	dir, keep := d.path+"/chunks", func(string) bool { return true }
 	switch {
+	case f.Arg == anyTime:
+		keep = func(name string) bool { return r.oldChunks[path.Base(name)] }
 	case f.Disk == 0:
 		dir = m.masterDir()
 		if d.rng.IntN(2) == 0 {

@@ -68,7 +68,7 @@ var drawers = map[string]struct {
 	clientKills: {3, killedClient}, clientPauses: {3, pausedClient},
 
 	rot: {1, ofChunks}, zero: {1, ofChunks}, misdirect: {1, ofChunks}, stale: {1, ofChunks}, vanish: {1, ofChunks},
-	lose: {1, ofChunks}, rollback: {1, ofChunks},
+	lose: {1, ofChunks}, rollback: {1, ofChunks}, decay: {1, ofOldChunks},
 	masterDamage: {1, ofMaster}, masterLoss: {1, ofMaster}, masterRestore: {1, ofMaster},
 	absent: {1, absentMachine}, restore: {1, ofAllMasters}, refound: {1, ofAllMasters},
 }
@@ -159,13 +159,17 @@ func ofChunks(d dice, kind string) Schedule {
 	return Schedule{d.damage(kind, d.chunkserver(), 1+d.IntN(d.conf.DisksEach))}
 }
 
+func ofOldChunks(d dice, _ string) Schedule {
+	return Schedule{{At: d.at(), Kind: d.oneOf(rot, zero, misdirect, vanish), Who: d.chunkserver(), Disk: 1, Arg: anyTime}}
+}
+
 func ofMaster(d dice, name string) Schedule {
 	kind := map[string]string{masterDamage: d.oneOf(rot, rot, zero, misdirect, stale, vanish), masterLoss: lose, masterRestore: rollback}[name]
 	return Schedule{d.damage(kind, d.master(), 0)}
 }
 
 func (d dice) damage(kind, who string, disk int) Fault {
-	f := Fault{At: d.at(), Kind: kind, Who: who, Disk: disk, Arg: d.oneOf(append(damageStates, whileAllDown)...), For: d.between(100*time.Millisecond, 3*time.Second)}
+	f := Fault{At: d.at(), Kind: kind, Who: who, Disk: disk, Arg: d.oneOf(whileRunning, whileStopped, whileKilled, whileAllDown, whileAllDown), For: d.between(100*time.Millisecond, 3*time.Second)}
 	if f.final() {
 		f.At = faultsFor
 	}

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 )
 
@@ -54,29 +55,41 @@ func (r *run) injectAll() error {
 		if r.hitsServer(f) {
 			err = repaired()
 		}
-		if err == nil && f.destroys() {
+		if err == nil && f.destroys() && f.Arg != anyTime {
 			err = r.awaitRedundancy(f.String())
 		}
 		if err != nil {
 			return err
 		}
 		r.c.origin = time.Now().Add(-f.At)
-		if !f.destroys() {
+		switch {
+		case f.Arg == anyTime:
+			if err := r.decay(f); err != nil {
+				return err
+			}
+		case f.destroys():
+			repaired = r.startDestroying(f)
+		default:
 			r.mu.Lock()
 			r.inject(f)
 			r.mu.Unlock()
-		} else if m := r.resolve(&f); m != nil {
-			done := make(chan struct{})
-			var outcome error
-			go func() {
-				defer close(done)
-				outcome = r.destroy(f, m)
-			}()
-			repaired = func() error { <-done; return outcome }
 		}
 	}
 	time.Sleep(time.Until(r.c.origin.Add(faultsFor)))
 	return repaired()
+}
+
+// startDestroying runs destroy in the background, and returns a function that waits for it.
+func (r *run) startDestroying(f Fault) func() error {
+	var err error
+	var done sync.WaitGroup
+	if m := r.resolve(&f); m != nil {
+		done.Go(func() { err = r.destroy(f, m) })
+	}
+	return func() error {
+		done.Wait()
+		return err
+	}
 }
 
 // hitsServer reports whether a fault may take a master or a chunkserver away.
@@ -104,7 +117,13 @@ func (r *run) awaitRedundancy(before string) error {
 			r.restart()
 		}
 	}
-	if err := eventually(repairTimeout, func() error { return errors.Join(r.mastersCurrent(), r.redundant()) }); err != nil {
+	recovered := func() error { return errors.Join(r.mastersCurrent(), r.redundant()) }
+	err := eventually(repairTimeout, recovered)
+	if err == nil && r.unscrubbed {
+		r.unscrubbed = false
+		err = errors.Join(r.scrubUntilClean(), eventually(repairTimeout, recovered))
+	}
+	if err != nil {
 		return fmt.Errorf("before %s: %w", before, err)
 	}
 	return nil

@@ -56,10 +56,12 @@ type run struct {
 	mu   sync.Mutex // guards the machines while faults begin and end
 	ends sync.WaitGroup
 
-	serverFaults    int       // faults of masters and chunkservers that are not over
-	lastServerFault time.Time // when one was last over
-	injected        bool      // all faults but the final ones have begun
-	idle            bool      // the clients have finished
+	serverFaults    int             // faults of masters and chunkservers that are not over
+	lastServerFault time.Time       // when one was last over
+	injected        bool            // all faults but the final ones have begun
+	oldChunks       map[string]bool // the base names of the chunk files of the first stored files
+	unscrubbed      bool            // some of those were damaged since the last scrub
+	idle            bool            // the clients have finished
 }
 
 // Run runs a configuration under a schedule, in a bubble of synctest, and

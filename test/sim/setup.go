@@ -45,7 +45,10 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &r.c.volume); err != nil {
 		return fmt.Errorf("make volume: %w", err)
 	}
-	steps := []func(context.Context) error{r.makeObjects, r.makeDirs, r.makeShared, r.makeLeased, r.makeDocuments}
+	if err := errors.Join(r.makeDirs(ctx), r.storeFiles(storedFiles), r.noteOldChunks()); err != nil {
+		return err
+	}
+	steps := []func(context.Context) error{r.makeObjects, r.makeShared, r.makeLeased, r.makeDocuments}
 	if r.c.conf.has("trees") {
 		steps = append(steps, r.makeHome)
 	}
@@ -57,7 +60,7 @@ func (r *run) makeVolume(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.storeFiles(storedFiles)
+	return nil
 }
 
 // makeObjects makes the files whose blocks clients use without a cache. The last is the image.

@@ -29,6 +29,7 @@ const (
 	clientKills   = "client-kill"
 	clientPauses  = "client-pause" // longer than a session lasts
 	stuckDisks    = "stuck"
+	decay         = "decay" // damage of old chunks during other faults
 	masterDamage  = "master-damage"
 	masterLoss    = "master-lose"
 	masterRestore = "master-rollback"
@@ -45,7 +46,7 @@ var percent = map[string]int{
 	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, stuckDisks: 25,
 
 	rot: 15, zero: 20, misdirect: 15, stale: 15, vanish: 20, lose: 12, rollback: 20, masterDamage: 20, masterLoss: 8, masterRestore: 8,
-	absent: 15, restore: 10, refound: 10,
+	decay: 25, absent: 15, restore: 10, refound: 10,
 }
 
 // Force overrides the draw of a seed. Both fields are lists of features and faults, separated
@@ -98,6 +99,9 @@ func Shape(seed uint64, force Force) (Config, error) {
 	}
 	if conf.has(withNFS) {
 		conf.Mounters = serverAddresses + 1
+	}
+	if conf.has(decay) {
+		conf.RepairAfter = time.Hour // to give up the only undamaged replica would be a second failure
 	}
 	if conf.has(withLimits) {
 		conf.shrink(newRand(seed, withLimits+" values"))
