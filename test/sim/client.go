@@ -27,10 +27,10 @@ const (
 	trees        = 3               // of names
 	askTimeout   = 4 * time.Second // of one operation
 	thinkMax     = 40 * time.Millisecond
-	fullLoad     = 4  // workloads that a run has at most before clients think longer
-	slowFactor   = 10 // by which clients think longer while the run only waits
-	workersMax   = 20 // of a process
-	unansweredIn = 12 // operations without an answer, by part of the history: above it nobody asks any more
+	fullLoad     = 3               // workloads that a run has at most before clients think longer
+	slowThink    = 3 * time.Second // while the run only waits for the cluster
+	workersMax   = 20              // of a process
+	unansweredIn = 12              // operations without an answer, by part of the history: above it nobody asks any more
 )
 
 // client is a process that reads and writes blocks and names, and notes what
@@ -173,18 +173,23 @@ func (k *client) newWorker(i int) *worker {
 // repeat has the worker work until finish is called.
 func (w *worker) repeat(work func(*worker)) {
 	w.done.Go(func() {
-		for {
-			select {
-			case <-w.stop:
-				if w.view != nil {
-					disconnect(w.view.client)
-				}
-				return
-			case <-time.After(w.c.think(w.rng)):
-			}
+		for w.think() {
 			work(w)
 		}
+		if w.view != nil {
+			disconnect(w.view.client)
+		}
 	})
+}
+
+// think pauses between two operations, and reports whether the worker is to continue. To keep
+// runs cheap, it pauses longer in runs with many workloads, and while the run only waits.
+func (w *worker) think() bool {
+	w.linger(thinkMax * time.Duration(max(w.c.load, fullLoad)) / fullLoad)
+	for end := time.Now().Add(slowThink); w.c.slow && !isClosed(w.stop) && time.Now().Before(end); {
+		w.linger(slowThink / 10)
+	}
+	return !isClosed(w.stop)
 }
 
 // linger waits for a random time up to most, or until the worker is to finish.

@@ -141,14 +141,10 @@ func newCluster(conf Config) *Cluster {
 	return c
 }
 
-// think returns the pause of a client between two operations. It is longer in runs with many
-// workloads, so that all runs cost about the same.
-func (c *Cluster) think(rng *rand.Rand) time.Duration {
-	d := time.Duration(rng.Int64N(int64(thinkMax))) * time.Duration(max(c.load, fullLoad)) / fullLoad
-	if c.slow {
-		return slowFactor * d
-	}
-	return d
+// slowDown has the clients work less, until the returned function is called.
+func (c *Cluster) slowDown() (resume func()) {
+	c.slow = true
+	return func() { c.slow = false }
 }
 
 // newNode returns a number for a process's goroutines.

@@ -68,13 +68,12 @@ func (r *run) destroy(f Fault, m *Machine) (err error) {
 	crashes := m.crashes
 	startAll(r.c.machines)
 	time.Sleep(f.For) // clients meet the damage before a scrub does
-	r.c.slow = true
+	defer r.c.slowDown()()
 	if f.Disk == 0 {
 		err = r.repairMaster(m, f.Kind == lose)
 	} else {
 		err = r.repairDisk(m, d, unusable)
 	}
-	r.c.slow = false
 	if m.crashes > crashes {
 		err = errors.Join(err, errors.New("the whole node crashed"))
 	}

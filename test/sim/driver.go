@@ -23,7 +23,7 @@ func (r *run) disturb() error {
 		return err
 	}
 	r.injected = true
-	r.c.slow = true // long faults may outlast the schedule
+	r.c.slowDown() // long faults may outlast the schedule
 	r.ends.Wait()
 	for _, k := range r.clients {
 		k.pause(false)
@@ -109,8 +109,7 @@ func (r *run) hitsServer(f Fault) bool {
 
 // awaitRedundancy waits until the faults of servers are over and the cluster has recovered.
 func (r *run) awaitRedundancy(before string) error {
-	r.c.slow = true
-	defer func() { r.c.slow = false }()
+	defer r.c.slowDown()()
 	// The masters may not know yet of a process that ended with the last fault.
 	for r.serverFaults > 0 || time.Since(r.lastServerFault) < noticeTime {
 		if time.Sleep(100 * time.Millisecond); r.serverFaults == 0 {

@@ -99,7 +99,7 @@ func (k *mounter) run(schedule Schedule) {
 		n := &nfswork.Worker{Mount: k.mount, Notes: nfsNotes{w}, Rand: w.rng, NewID: w.value}
 		k.jobs = append(k.jobs, n)
 		w.repeat(func(*worker) {
-			if k.c.slow || !slices.ContainsFunc(schedule, near) {
+			if !slices.ContainsFunc(schedule, near) {
 				time.Sleep(leisure)
 			}
 			n.Do(job)

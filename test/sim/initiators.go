@@ -76,12 +76,7 @@ func (i *initiator) use() {
 	defer setNode(setNode(i.node))
 	i.done.Go(func() {
 		defer i.leave()
-		for {
-			select {
-			case <-i.stop:
-				return
-			case <-time.After(i.c.think(i.rng)):
-			}
+		for i.think() {
 			switch n := i.rng.IntN(200); {
 			case i.c.reserved.owes(i):
 				i.reserve() // until it is known who has it

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar/internal/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/test/history"
@@ -15,8 +16,9 @@ import (
 // current. These jobs check what such a cache relies on.
 
 const (
-	busyDir  = "busy"
-	busyFile = "existing"
+	busyDir     = "busy"
+	busyFile    = "existing"
+	reopenPause = 2 * time.Second
 )
 
 // cachedFile is the content of a file and the change attribute that it had.
@@ -59,6 +61,7 @@ func (k *mounter) revalidate(w *worker) nfswork.Job {
 // server must not report that change as the open's own.
 func (k *mounter) reopen(w *worker) nfswork.Job {
 	return func(_ *nfswork.Worker, ctx context.Context) error {
+		w.linger(reopenPause)
 		dir, err := k.mount.Lookup(ctx, k.mount.Root(), busyDir)
 		if err != nil {
 			return fmt.Errorf("look up %s: %w", busyDir, err)

@@ -19,6 +19,7 @@ const privatePause = 300 * time.Millisecond
 // pause or a partition that ends the session must lose nothing of it. Where disks fail, data
 // may be lost, but a call must report that.
 func (w *worker) usePrivate() {
+	w.linger(privatePause)
 	ctx, cancel := context.WithTimeout(context.Background(), hardTimeout)
 	defer cancel()
 	v := w.ownMount(ctx)
