@@ -30,7 +30,7 @@ const (
 
 var damageStates = []string{whileRunning, whileStopped, whileKilled, whileAllDown, anyTime}
 
-// operatorDelay is how long the administrator waits before replacing a disk or a master.
+// operatorDelay is how long the administrator waits before replacing a disk.
 const operatorDelay = 8 * time.Second
 
 // masterDir is the master's part of the machine's data directory.
@@ -70,7 +70,7 @@ func (r *run) destroy(f Fault, m *Machine) (err error) {
 	time.Sleep(f.For) // clients meet the damage before a scrub does
 	defer r.c.slowDown()()
 	if f.Disk == 0 {
-		err = r.repairMaster(m, f.Kind == lose)
+		err = r.repairMaster(m)
 	} else {
 		err = r.repairDisk(m, d, unusable)
 	}

@@ -35,23 +35,31 @@ func (r *run) mastersCurrent() error {
 		if !m.Alive || m.Learner || m.Match < before.Committed {
 			return fmt.Errorf("a master is not current at index %d: %+v", before.Committed, m)
 		}
+		if err := r.masterHealthy(m.Addr); err != nil {
+			return fmt.Errorf("master %s: %w", m.Name, err)
+		}
 	}
 	return nil
 }
 
-// repairMaster waits until a damaged master has rebuilt itself. If its directory was emptied,
-// the administrator removes it and adds it again.
-func (r *run) repairMaster(m *Machine, emptied bool) error {
+// masterHealthy asks a master whether it knows of damage.
+func (r *run) masterHealthy(addr string) error {
+	defer setNode(setNode(r.admin.node))
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	var s wire.MasterState
+	err := r.admin.rpc.Call(ctx, addr, &wire.GetMasterState{}, &s)
+	if err == nil && (s.Member == 0 || !s.Current || s.Damaged) {
+		err = fmt.Errorf("it is not healthy: %+v", s)
+	}
+	return err
+}
+
+// repairMaster waits until a damaged master has rebuilt itself, without an administrator.
+func (r *run) repairMaster(m *Machine) error {
 	time.Sleep(noticeTime)
 	if p := m.proc; p != nil && p.failed() {
 		return fmt.Errorf("the whole node does not start: %w", p.err)
-	}
-	if emptied && eventually(operatorDelay, r.mastersCurrent) != nil {
-		for _, change := range []wire.Message{&wire.RemoveMaster{Name: m.name}, &wire.AddMaster{Name: m.name, Addr: m.addr}} {
-			if err := eventually(readTimeout, func() error { return r.administer(change) }); err != nil {
-				return fmt.Errorf("%T: %w", change, err)
-			}
-		}
 	}
 	return eventually(repairTimeout, func() error { return errors.Join(r.mastersCurrent(), r.redundant()) })
 }
