@@ -51,30 +51,34 @@ func TestADamagedMasterRebuildsItself(t *testing.T) {
 	c.wantDirs("first", "table", "directory", "last")
 }
 
-// Two of three stores are damaged while they run. The logs are intact, so no vote is lost.
+// One store is damaged while its master is stopped, and the leader's while it
+// runs. The logs are intact, so no vote is lost.
 func TestTwoDamagedStoresAreRebuiltFromTheThird(t *testing.T) {
 	t.Parallel()
 	c := newRoles(t, 3, nil)
-	damaged := c.leaderFirst()[:2]
-	for _, name := range damaged {
-		c.ok(c.running[name].Scrub())
-		c.flipBit(c.file(name, "store/db-*/*.sst"), 30)
+	names := c.leaderFirst()
+	leader, stopped := names[0], names[1]
+	c.ok(c.running[stopped].Scrub()) // it flushes the store
+	c.down(stopped)
+	c.flipBit(c.file(stopped, "store/db-*/*.sst"), 30)
+	c.flipBit(c.file(leader, "store/IDENTITY"), 30)
+	if err := c.running[leader].Scrub(); !errors.Is(err, ashlar.Corrupt) {
+		t.Fatalf("scrub: %v", err)
 	}
-	for _, name := range damaged {
-		if err := c.running[name].Scrub(); !errors.Is(err, ashlar.Corrupt) {
-			t.Fatalf("scrub of %s: %v", name, err)
-		}
-	}
-	for _, name := range damaged {
-		c.awaitProblem(name, wire.RiskMasterRepaired, ".sst")
-		c.ok(c.running[name].Scrub())
-	}
+	c.up(stopped)
+	_ = c.running[stopped].Scrub() // unless the start has found the damage
+	c.awaitProblem(stopped, wire.RiskMasterRepaired, "checksum")
+	c.awaitProblem(leader, wire.RiskMasterRepaired, "IDENTITY")
+	c.awaitHealthy(names...)
+	c.ok(errors.Join(c.running[leader].Scrub(), c.running[stopped].Scrub()))
 	c.wantDirs("first")
 	var reply wire.StatusReply
 	c.ok(c.conn.Leader().Call(c.ctx(), &wire.GetStatus{}, &reply))
 	st, err := reply.Get()
 	c.ok(err)
-	if !slices.ContainsFunc(st.Problems, func(p wire.Risk) bool { return p.Kind == wire.RiskMasterRepaired && strings.Contains(p.What, ".sst") }) {
+	if !slices.ContainsFunc(st.Problems, func(p wire.Risk) bool {
+		return p.Kind == wire.RiskMasterRepaired && strings.Contains(p.What, "checksum")
+	}) {
 		t.Errorf("status does not name the damage: %+v", st.Problems)
 	}
 }
@@ -186,7 +190,8 @@ func TestALateDiskStopsRestoredMastersAndNoInodeIsReused(t *testing.T) {
 			t.Errorf("inode %d was issued twice", lost)
 		}
 	}
-	if err := late.exchange(c.ctx()); !errors.Is(err, ashlar.Fenced) {
+	q := &wire.CheckPositions{DiskPositions: *late.positions()}
+	if err := late.client.Call(c.ctx(), c.peer("m1").Addr, q, &wire.PositionReply{}); !errors.Is(err, ashlar.Fenced) {
 		t.Fatalf("a position of the lost history: %v", err)
 	}
 	c.awaitProblem("m1", wire.RiskMastersBehind, "node d2")
