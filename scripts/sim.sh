@@ -4,7 +4,7 @@
 #   scripts/sim.sh                     seeds for a minute
 #   scripts/sim.sh -from 1 -runs 1000  a thousand seeds
 #   scripts/sim.sh -for 5m             for five minutes
-#   scripts/sim.sh -same               20 seeds twice: every run repeats
+#   scripts/sim.sh -same               10 seeds twice: every run repeats
 #   scripts/sim.sh -seed 7 [-log F] [-events F] [-schedule F]
 #                                      one run, with its logs, events, faults
 #   scripts/sim.sh -runs 20 -with files,dark -without gateways,nfs

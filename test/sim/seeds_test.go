@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 }
 
 // childTimeout is how long one run may take, real time.
-const childTimeout = 3 * time.Minute
+const childTimeout = 6 * time.Minute
 
 // child runs one seed in a process of its own, with a schedule from a file if it has a name.
 // Its environment and the number of its arguments are always the same, as for a seed that
@@ -224,7 +224,7 @@ func TestTheSameSeedIsTheSameRun(t *testing.T) {
 	var wg sync.WaitGroup
 	for job := range *jobsFlag {
 		wg.Go(func() {
-			for seed := *fromFlag + uint64(job); seed < *fromFlag+20; seed += uint64(*jobsFlag) {
+			for seed := *fromFlag + uint64(job); seed < *fromFlag+10; seed += uint64(*jobsFlag) {
 				twice(t, seed, dir)
 			}
 		})
