@@ -67,13 +67,13 @@ var surely = map[string]struct {
 }{
 	"locks":     {20, "a lock was granted"},
 	"replicas":  {1, "each replica was read alone"},
-	"afresh":    {20, "names were read under a leader that was new to the client"},
+	"afresh":    {30, "names were read under a leader that was new to the client"},
 	"takeovers": {30, "a gateway took an image over"},
-	"late":      {100, "a gateway woke with a write that its initiator had sent again by another path"},
-	"kept":      {100, "a reservation outlived a takeover and kept another's write away"},
-	"resent":    {40, "a client of NFS sent a call again by another connection"},
-	"rewritten": {40, "a client of NFS wrote again what was not committed"},
-	"outlived":  {40, "a lock of a client of NFS outlived its session"},
+	"late":      {250, "a gateway woke with a write that its initiator had sent again by another path"},
+	"kept":      {150, "a reservation outlived a takeover and kept another's write away"},
+	"resent":    {70, "a client of NFS sent a call again by another connection"},
+	"rewritten": {70, "a client of NFS wrote again what was not committed"},
+	"outlived":  {70, "a lock of a client of NFS outlived its session"},
 }
 
 var countWords = regexp.MustCompile(` ([a-z]+) ([1-9]\d*)\b`)
