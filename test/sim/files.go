@@ -181,7 +181,7 @@ func (w *worker) writeShared() {
 	history.Fill(p, o.Value)
 	err = h.WriteAt(ctx, p, uint64(b)*history.BlockSize)
 	o.Return = w.now()
-	synced := err == nil && (w.c.conf.syncs(w.rng) || w.c.conf.syncs(w.rng))
+	synced := err == nil && (w.c.conf.syncs(w.rng) || w.rng.IntN(w.c.conf.SyncOneIn) == 0) // twice as often as other writes
 	if err == nil && !synced {
 		w.linger(openMax)
 	}
