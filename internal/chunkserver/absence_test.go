@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/checksum"
 	"github.com/ashlarfs/ashlar/internal/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkstore/chunkstoretest"
 	"github.com/ashlarfs/ashlar/internal/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -78,6 +79,27 @@ func TestAReturningMemberRestoresWhatThePrimaryLost(t *testing.T) {
 				c.wantAlone(alone, want)
 			})
 		}
+	}
+}
+
+// A truncation gives the chunk the next epoch, in which the other member was never in sync.
+func TestAReturningMemberRestoresAChunkThatWasTruncatedBeforeTheShutdown(t *testing.T) {
+	c := newTestbedWith(t, 2, func(n *node) { n.patience = 2 * time.Second })
+	c.makeGroup(1, 0, 1)
+	want := pattern(512<<10, 1)
+	c.mustWrite(1, 5, 0, 0, want)
+	want = want[:400<<10]
+	c.cutBy(0, &wire.Cut{Group: 1, Layer: 5, Gen: 2, Term: 1, Truncate: true, From: 1, Cuts: []wire.ChunkCut{{Len: uint32(len(want))}}})
+	last, away := c.nodes[0], c.nodes[1]
+	last.stop()
+	away.stop()
+	c.dead(1)
+	losses["vanished file"](t, last)
+	last.start()
+	away.start()
+	c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+	if got, err := chunkstoretest.Read(last.cs.disks[0].store, chunkstore.Key{Group: 1, Layer: 5}, 0, uint32(len(want))); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("the chunk was not restored: %v", err)
 	}
 }
 

@@ -92,6 +92,7 @@ func (t *seat) cut(m *wire.Cut) error {
 		return t.d.store.Freeze(m.Group, m.Layer, m.Gen, m.Heads)
 	}
 	if m.Truncate {
+		t.noteOrder(m.Epoch)
 		if err := t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1); err != nil {
 			return err
 		}

@@ -64,7 +64,26 @@ func (t *seat) current(k chunkstore.Key, e ashlar.Epoch) *source {
 	if since == 0 {
 		return &source{}
 	}
+	// A truncation or merge gives a chunk the epoch after the one in which it is made. If that was
+	// the last epoch before a restart, its members have the change too, or the masters repeat it.
+	if t.before != 0 && since == t.before+1 && !t.d.store.ChangedSinceOpen(k) && !t.orderMissed.Load() && !t.mayBeHalfMerged(k) {
+		since = t.before
+	}
 	return &source{members: t.others(e, ashlar.Syncing), since: since, strict: true}
+}
+
+// mayBeHalfMerged reports whether an unfinished merge may have moved the lower chunk into k. It
+// is not repeated here, so a member that missed it has holes where k has data.
+func (t *seat) mayBeHalfMerged(k chunkstore.Key) bool {
+	s, _ := t.d.store.Stacked(k.Group, k.Layer)
+	return s.Parent != 0 && !t.d.store.Has(chunkstore.Key{Group: k.Group, Layer: s.Parent, Index: k.Index})
+}
+
+// noteOrder is called before a truncation or a step of a merge in epoch e.
+func (t *seat) noteOrder(e ashlar.Epoch) {
+	if len(t.others(e, ashlar.Offline)) > 0 {
+		t.orderMissed.Store(true)
+	}
 }
 
 // fromReturning runs a repair that has failed with err again, from the syncing members. Just

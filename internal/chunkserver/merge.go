@@ -197,6 +197,7 @@ func (t *seat) mergeOnAll(ctx context.Context, m *wire.Merge) error {
 
 // merge makes one step here. Regions get the next epoch, as those of a cut.
 func (t *seat) merge(m *wire.Merge) error {
+	t.noteOrder(m.Epoch)
 	d := t.d.store
 	origin := &m.Origin
 	if origin.Owner == 0 {

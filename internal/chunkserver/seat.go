@@ -24,6 +24,8 @@ type seat struct {
 	listed atomic.Bool // the masters list this member
 	// lastPeers are the other members that were in sync when this one last was.
 	lastPeers []ashlar.DiskID
+	// orderMissed says that an offline member has missed a truncation or merge since the seat was made.
+	orderMissed atomic.Bool
 
 	mu      sync.Mutex
 	sm      *replication.Group

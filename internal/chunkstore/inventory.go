@@ -34,6 +34,7 @@ type entry struct {
 	removed bool // the file is being removed, or has been
 	missing bool // the file was not found
 	queued  bool // the entry is in inventory.queue
+	changed bool // the content changed since the disk was opened
 	urgent  bool // the next sync of the chunk must sync the log
 }
 
@@ -133,9 +134,10 @@ func (v *inventory) absent(k Key) (expected bool) {
 
 // knowledge is a copy of what the inventory has on a chunk.
 type knowledge struct {
-	bounds []tally
-	exact  bool // no other record was ever written
-	epoch  ashlar.Epoch
+	bounds  []tally
+	exact   bool // no other record was ever written
+	epoch   ashlar.Epoch
+	changed bool
 }
 
 // mayHave reports whether the record of a region may have been written.
@@ -152,7 +154,7 @@ func (v *inventory) about(k Key) knowledge {
 	if e == nil || e.removed {
 		return knowledge{}
 	}
-	return knowledge{bounds: slices.Clone(v.bounds(e)), exact: !e.partial, epoch: e.epoch}
+	return knowledge{bounds: slices.Clone(v.bounds(e)), exact: !e.partial, epoch: e.epoch, changed: e.changed}
 }
 
 // bounds returns the current bounds of an entry. v.mu must be held.
@@ -182,6 +184,7 @@ func (v *inventory) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch
 		return false
 	}
 	v.raise(e, first, pages)
+	e.changed = e.changed || epoch != 0
 	if epoch <= e.epoch {
 		return false
 	}
@@ -303,7 +306,7 @@ func (v *inventory) renamed(from, to Key) {
 	defer v.mu.Unlock()
 	e := &entry{partial: true}
 	if old := v.lookup(from); old != nil {
-		e = &entry{epoch: old.epoch, synced: old.synced, partial: old.partial}
+		e = &entry{epoch: old.epoch, synced: old.synced, partial: old.partial, changed: true}
 	}
 	v.unlist(from)
 	v.put(to, e)
@@ -355,6 +358,9 @@ func (d *Disk) Has(k Key) bool { return len(d.inventory.entries([]Key{k})) > 0 }
 // ContentEpoch returns the last epoch in which the content of a chunk changed, or 0 if that is
 // unknown. A replica that was in sync in that epoch has the same content.
 func (d *Disk) ContentEpoch(k Key) ashlar.Epoch { return d.inventory.about(k).epoch }
+
+// ChangedSinceOpen reports whether the content of a chunk changed since the disk was opened.
+func (d *Disk) ChangedSinceOpen(k Key) bool { return d.inventory.about(k).changed }
 
 // Incomplete returns the chunks of a group that are known to have lost their file or region
 // records, and that Verify has not found whole since.
