@@ -122,7 +122,7 @@ func (k *known) missing(dir string) error {
 	k.mu.Unlock()
 	if damage != nil {
 		return ashlar.E("open disk", ashlar.NotExist, dir, fmt.Errorf(
-			"the directory is empty, and its disk may not be mounted; mount it, or, to begin a new disk there, correct or remove %s and restart the node: %v",
+			"the directory is empty, and its disk may not be mounted; mount it, or, to begin a new disk there, correct or remove %s and restart the node: %w",
 			k.name, damage))
 	}
 	if uuid == "" {

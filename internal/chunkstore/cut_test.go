@@ -68,3 +68,22 @@ func TestADirectoryDeletedDuringItsSyncIsNoErrorOfTheDisk(t *testing.T) {
 		t.Errorf("the disk was given up: %v", err)
 	}
 }
+
+// Otherwise no replica that was in sync during the truncation may repair the chunk after a restart.
+func TestATruncationHasTheContentEpochInWhichItIsMade(t *testing.T) {
+	p := chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}
+	d, k := p.Format(t), chunkstore.Key{Group: 1, Layer: 2}
+	if err := chunkstoretest.Write(d, k, 0, bytes.Repeat([]byte{1}, 8192), 3); err != nil {
+		t.Fatal(err)
+	}
+	const epoch = 4
+	if err := d.Cut(1, 2, 1, []wire.ChunkCut{{Len: 5000}}, epoch+1); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if got := chunkstoretest.Open(t, p.Config()).ContentEpoch(k); got != epoch {
+		t.Errorf("content epoch %d, want %d", got, epoch)
+	}
+}

@@ -194,6 +194,17 @@ func (v *inventory) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch
 	return true
 }
 
+// truncated lowers the content epoch after a truncation, whose records have the epoch after the
+// one in which it is made. A replica that was in sync then has the truncation, or it is repeated.
+func (v *inventory) truncated(k Key, next ashlar.Epoch) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if e := v.lookup(k); e != nil && e.epoch == next && next > 1 {
+		e.epoch--
+		v.enqueue(k, e)
+	}
+}
+
 // isPartial reports whether a chunk needs a survey.
 func (v *inventory) isPartial(e *entry) bool {
 	v.mu.Lock()
