@@ -142,7 +142,7 @@ linters:
         linters: [errcheck, revive]
       - path: (_test\.go|test/)
         linters: [errorlint] # a test names the very error that it expects
-      - path: ^test/sim/
+      - path: ^test/(sim|damage)/
         linters: [forbidigo] # in the bubble of synctest time does not pass by itself
       - source: <-
         linters: [errcheck] # it is waited for who ends, whatever came of it

@@ -15,11 +15,12 @@ ENTRIES ?= 1000000
 MOVES ?= 200
 SCHEDULES ?=
 PROGRAMS ?= .*
+CASES ?=
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo development)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 
-.PHONY: help build run test unit script e2e trust console coherence released posix applications initiator guests guests-long nfstest smb smb-long bench-smb faults sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test unit script e2e trust console coherence released posix applications initiator guests guests-long nfstest smb smb-long bench-smb faults damage damage-all sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
@@ -36,6 +37,12 @@ test: deps ## run every test: unit, stories, end to end
 
 unit script e2e coherence released posix initiator guests address trust console smb faults: deps ## run one stage of the tests
 	scripts/test.sh $@
+
+damage: ## damage each structure of each kind of file on one node, and check that nothing is lost
+	scripts/test.sh $@
+
+damage-all: ## the same with every case alone and in every scenario; CASES=groups/last-frame for some
+	$(GO) test -count 1 -timeout 1h -run 'TestDamage/$(CASES)' ./test/damage -all
 
 guests-long: deps ## the longer tests with real kernels: multipath under every fault, SCSI through two gateways, OCFS2, LVM, systemd, NFS under every fault and over TLS
 	scripts/deps.sh guests
@@ -69,7 +76,7 @@ chaos-nfs: deps build ## the same with clients of NFS whose addresses move betwe
 	$(GO) run ./test/chaos -nfs -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 
 race: ## run unit tests and stories under the race detector
-	$(GO) test -race -timeout 15m $$($(GO) list ./... | grep -v -e /test/e2e -e /test/chaos -e /test/smb)
+	$(GO) test -race -timeout 15m $$($(GO) list ./... | grep -v -e /test/e2e -e /test/chaos -e /test/smb -e /test/damage)
 
 lint: ## run golangci-lint, installed into bin/ the first time
 	scripts/lint.sh

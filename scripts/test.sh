@@ -8,6 +8,7 @@
 #
 # unit    every package but the ones below
 # sim     whole clusters simulated under faults: 20 seeds twice, then others
+# damage  each structure of each kind of file is damaged on one node of an in-memory cluster
 # beside  begins sim on what processor time the stages after it leave: they wait most of theirs
 # script  the stories: command lines against a cluster of real processes
 # e2e     files end to end: a mounted volume while nodes are killed
@@ -93,10 +94,13 @@ run() {
 	case $1 in
 	unit)
 		# Two packages at a time: those that take longest wait most of it.
-		stage unit 270 -p 2 $(go list ./... | grep -v -E "^$module/(test/(address|trust|console|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
+		stage unit 270 -p 2 $(go list ./... | grep -v -E "^$module/(test/(damage|address|trust|console|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
 		;;
 	sim)
 		simulate 170 # make sim tries other seeds
+		;;
+	damage)
+		stage damage 80 ./test/damage
 		;;
 	script)
 		stage script 80 ./cmd/ashlar
@@ -146,13 +150,13 @@ run() {
 		beside
 		;;
 	*)
-		echo "test.sh: no stage $1; there are unit, sim, beside, script, e2e, coherence, released, posix, applications, initiator, guests, address, trust, console, smb and faults" >&2
+		echo "test.sh: no stage $1; there are unit, damage, sim, beside, script, e2e, coherence, released, posix, applications, initiator, guests, address, trust, console, smb and faults" >&2
 		exit 2
 		;;
 	esac
 }
 
-[ $# -gt 0 ] || set -- unit beside script e2e coherence released posix applications initiator guests address trust console smb faults
+[ $# -gt 0 ] || set -- unit damage beside script e2e coherence released posix applications initiator guests address trust console smb faults
 
 echo "=== building"
 go build ./... && go vet ./... || exit 1

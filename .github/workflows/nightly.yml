@@ -20,6 +20,7 @@ jobs:
       matrix:
         include:
           - { run: make crash, minutes: 90 }
+          - { run: make damage-all, minutes: 90 }
           - { run: make chaos DURATION=40m, minutes: 90 }
           - { run: make chaos-disks DURATION=40m, minutes: 90 }
           - { run: make chaos-iscsi DURATION=40m, minutes: 90 }
