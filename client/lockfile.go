@@ -13,9 +13,9 @@ import (
 // them up. Lock and its like take the whole file as flock(2) does, which sees
 // no other sort.
 //
-// When the client's session is lost its locks go with it, and every later call
-// on a File that held one fails with ashlar.IO: what it protected may have been
-// changed by others.
+// When the client's session expires, other clients can take its locks. If none has
+// locked or changed the file by the time the client is back, it gets its locks
+// again. Otherwise every later call on a File that held one fails with ashlar.IO.
 
 // ToEnd as the length of a range reaches to the end of the file, wherever that
 // will be.

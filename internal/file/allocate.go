@@ -272,7 +272,12 @@ func (h *Handle) useBoth(ctx context.Context, src *Handle, mode ashlar.LeaseMode
 		first()
 		return nil, nil, err
 	}
-	return t, func() { second(); first() }, nil
+	end = func() { second(); first() }
+	if err := src.intact(); err != nil { // it may have waited for the end of a suspension
+		end()
+		return nil, nil, err
+	}
+	return t, end, nil
 }
 
 // copyRange copies through the servers, and what can not be had that way

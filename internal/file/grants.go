@@ -3,14 +3,13 @@ package file
 import (
 	"cmp"
 	"context"
-	"slices"
+	"errors"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/clock"
 	"github.com/ashlarfs/ashlar/internal/file/names"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -32,46 +31,38 @@ type grants struct {
 	fs    *FS
 	mu    sync.Mutex // guards what follows
 	files map[ashlar.Inode]*fileLocks
+	// losses counts lost sessions.
+	losses uint64
 	// session ends with the session that locks are waited for under; nil while nobody has
 	// waited.
 	session    context.Context
 	endSession context.CancelFunc
 }
 
-// fileLocks is the locks of one file. grants.mu guards it.
-type fileLocks struct {
-	here   bool                       // they are granted here, and held is all of them
-	held   map[locker]wire.LockRanges // none of them empty
-	ranges int                        // in held
-	asked  int                        // requests that the masters are to answer
-	owed   int                        // releases that go on behind
-	moving chan struct{}              // closed when it is settled who grants them; nil if it is
-	notYet clock.Time                 // until then the masters do
-	used   bool                       // since it was looked last
-	gaveUp bool                       // an exclusive one: what was written under it is not shown
-}
-
 // set sets, changes or clears a lock, or says that somebody is in the way.
 func (g *grants) set(ctx context.Context, l *wire.Lock) (*wire.LockReply, error) {
 	r := new(wire.LockReply)
 	return r, g.answer(ctx, l, true, func(f *fileLocks) (room bool) {
+		if o := (locker{l.Class, l.Owner}); len(f.held[o]) > 0 && g.fs.Accepted() == 0 {
+			f.late = addLocker(f.late, o)
+		}
 		r.Granted, room = f.set(l, g.fs.Now())
 		return room
-	}, func() error {
-		return g.fs.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.SetLock{Lock: *l}, r)
+	}, func(in ashlar.SessionID) (*wire.LockReply, error) {
+		return r, g.fs.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, &wire.SetLock{Lock: *l}, r)
 	})
 }
 
 // wait sets a lock as soon as nobody is in the way. Who has to wait does so at the masters:
 // they see who waits for whom.
-func (g *grants) wait(ctx, lost context.Context, l *wire.Lock) (r *wire.LockReply, err error) {
+func (g *grants) wait(ctx context.Context, l *wire.Lock) (r *wire.LockReply, err error) {
 	r = new(wire.LockReply)
 	err = g.answer(ctx, l, true, func(f *fileLocks) bool {
 		r.Granted, _ = f.set(l, g.fs.Now())
 		return r.Granted
-	}, func() (err error) {
-		r, err = g.waitThere(ctx, lost, &wire.WaitLock{ID: NextWait(), Lock: *l})
-		return err
+	}, func(in ashlar.SessionID) (_ *wire.LockReply, err error) {
+		r, err = g.waitThere(ctx, in, &wire.WaitLock{ID: NextWait(), Lock: *l})
+		return r, err
 	})
 	return r, err
 }
@@ -85,20 +76,33 @@ func (g *grants) test(ctx context.Context, l *wire.Lock) (*wire.TestLockReply, e
 	return r, g.answer(ctx, l, again, func(f *fileLocks) bool {
 		r.Lock, r.Found = f.conflict(l)
 		return true
-	}, func() error {
-		return g.fs.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.TestLock{Lock: *l}, r)
+	}, func(in ashlar.SessionID) (*wire.LockReply, error) {
+		return nil, g.fs.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, &wire.TestLock{Lock: *l}, r)
 	})
 }
 
 // answer has a request for a lock answered: by here, which tells whether it can be, or by the
-// masters. With fetch they are asked first to leave the file's locks to this client.
-func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func(*fileLocks) bool, there func() error) error {
+// masters. With fetch they are asked first to leave the file's locks to this client. there returns
+// the masters' reply if the request sets a lock. After a lost session the error is errAskAgain.
+func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func(*fileLocks) bool,
+	there func(ashlar.SessionID) (*wire.LockReply, error),
+) error {
+	g.mu.Lock()
+	losses := g.losses
+	g.mu.Unlock()
 	for {
 		g.mu.Lock()
 		f := g.of(l.Inode)
 		f.used = true
 		wait, pause := f.moving, time.Duration(-1)
 		switch {
+		case f.claim != nil:
+			wait = f.claim.decided
+			g.mu.Unlock()
+			return cmp.Or(g.fs.work.WaitAtMost(ctx, wait, -1), errAskAgain)
+		case g.losses != losses:
+			g.mu.Unlock()
+			return errAskAgain
 		case wait != nil:
 		case f.owed > 0 && l.Type != wire.Unlocked:
 			pause = names.LeasePause
@@ -114,15 +118,24 @@ func (g *grants) answer(ctx context.Context, l *wire.Lock, fetch bool, here func
 			continue
 		case fetch && l.Type != wire.Unlocked && f.asked == 0 && g.mayHave(l.Inode, f):
 			wait = f.move()
-			g.fs.work.Go(func() { g.ask(l.Inode, f) })
+			in := g.fs.o.Meta.Session()
+			g.fs.work.Go(func() { g.ask(in, l.Inode, f, wait) })
 		default:
 			f.asked++
+			in := g.fs.o.Meta.Session()
 			g.mu.Unlock()
-			err := there()
+			r, err := there(in)
 			g.mu.Lock()
 			f.asked--
-			g.mu.Unlock()
-			return err
+			lost := g.losses != losses
+			if !lost && err == nil && r != nil {
+				f.record(in, l, r.Granted, g.fs.Now())
+			}
+			if !lost && !errors.Is(err, ashlar.NoSession) && !errors.Is(err, ashlar.OutcomeUnknown) {
+				g.mu.Unlock()
+				return err
+			}
+			wait, pause = nil, names.LeasePause // to set a lock twice does no harm
 		}
 		g.mu.Unlock()
 		if err := g.fs.work.WaitAtMost(ctx, wait, pause); err != nil {
@@ -153,27 +166,10 @@ func (g *grants) of(ino ashlar.Inode) *fileLocks {
 			g.files = map[ashlar.Inode]*fileLocks{}
 			g.fs.o.Clock.AfterFunc(locksIdle, g.sweep)
 		}
-		f = &fileLocks{}
+		f = &fileLocks{held: map[locker]wire.LockRanges{}}
 		g.files[ino] = f
 	}
 	return f
-}
-
-// move begins to change who grants locks. grants.mu must be held.
-func (f *fileLocks) move() (over chan struct{}) {
-	f.moving = make(chan struct{})
-	return f.moving
-}
-
-// moved ends that. grants.mu must be held.
-func (f *fileLocks) moved(here bool, held []wire.OwnerLocks) {
-	f.here, f.held, f.ranges, f.gaveUp = here, map[locker]wire.LockRanges{}, 0, false
-	for _, o := range held {
-		f.held[locker{o.Class, o.Owner}] = o.Ranges
-		f.ranges += len(o.Ranges)
-	}
-	close(f.moving)
-	f.moving = nil
 }
 
 // mayHave tells whether a file's locks may be had. grants.mu must be held.
@@ -182,15 +178,20 @@ func (g *grants) mayHave(ino ashlar.Inode, f *fileLocks) bool {
 }
 
 // ask asks that a file's locks be granted here, after move.
-func (g *grants) ask(ino ashlar.Inode, f *fileLocks) {
-	in := g.fs.o.Meta.Session()
+func (g *grants) ask(in ashlar.SessionID, ino ashlar.Inode, f *fileLocks, move chan struct{}) {
 	r := new(wire.DelegatedLocks)
 	if err := g.fs.o.Meta.DoIn(g.fs.work.Base, in, ashlar.Cred{Checked: true}, &wire.DelegateLocks{Inode: ino}, r); err != nil {
 		r.Granted = false // by a leader of an earlier release, for one
 	}
 	g.mu.Lock()
+	if f.moving != move { // the session was lost
+		g.mu.Unlock()
+		return
+	}
 	here := r.Granted && g.fs.o.Meta.Session() == in
-	if f.moved(here, r.Held); !here {
+	if f.endMove(); here {
+		f.delegate(in, r.Held)
+	} else {
 		f.notYet = g.fs.o.Clock.Now().Add(names.ContendedFor)
 	}
 	g.mu.Unlock()
@@ -217,19 +218,26 @@ func (g *grants) giveBack(ctx context.Context, ino ashlar.Inode, least time.Dura
 		g.mu.Unlock()
 		return
 	}
-	f.move()
+	over := f.move()
 	m, in, gaveUp := &wire.ReturnLocks{Inode: ino, Held: f.list()}, g.fs.o.Meta.Session(), f.gaveUp
 	g.mu.Unlock()
 	if gaveUp && g.fs.Holds(ino) == ashlar.LeaseExclusive {
 		g.showWritten(ctx, ino)
 	}
 	err := g.fs.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, nil)
-	if err != nil && ctx.Err() == nil && g.fs.o.Meta.Session() == in {
+	if err != nil && ctx.Err() == nil && in != 0 && g.fs.o.Meta.Session() == in {
 		g.setAgain(in, m)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	f.moved(false, nil)
+	if f.moving != over { // the session was lost
+		return
+	}
+	f.undelegate()
+	f.endMove()
+	if err == nil || in != 0 && g.fs.o.Meta.Session() == in {
+		f.gaveUp, f.late = false, nil
+	}
 	f.notYet = g.fs.o.Clock.Now().Add(least)
 }
 
@@ -241,18 +249,6 @@ func (g *grants) showWritten(ctx context.Context, ino ashlar.Inode) {
 	if !g.fs.files.IsWritten(ino) {
 		g.fs.files.WriteOut(ino)
 	}
-}
-
-// list returns what is held, in order. grants.mu must be held.
-func (f *fileLocks) list() []wire.OwnerLocks {
-	out := make([]wire.OwnerLocks, 0, len(f.held))
-	for o, r := range f.held {
-		out = append(out, wire.OwnerLocks{Class: o.class, Owner: o.owner, Ranges: r})
-	}
-	slices.SortFunc(out, func(a, b wire.OwnerLocks) int {
-		return cmp.Or(cmp.Compare(a.Class, b.Class), cmp.Compare(a.Owner, b.Owner))
-	})
-	return out
 }
 
 // setAgain returns locks to a leader of an earlier release: one by one. What somebody else
@@ -316,7 +312,7 @@ func (g *grants) sweep() {
 	var idle []ashlar.Inode
 	for ino, f := range g.files {
 		switch {
-		case f.used || f.asked > 0 || f.owed > 0 || f.moving != nil || len(f.held) > 0:
+		case f.used || f.asked > 0 || f.owed > 0 || f.moving != nil || f.claim != nil || len(f.held) > 0:
 		case f.here:
 			idle = append(idle, ino)
 		default:
@@ -330,20 +326,6 @@ func (g *grants) sweep() {
 	g.mu.Unlock()
 	for _, ino := range idle {
 		g.giveBack(g.fs.work.Base, ino, 0)
-	}
-}
-
-// lose forgets all locks that were granted here, and ends all waiting for others: they went
-// with the session.
-func (g *grants) lose() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, f := range g.files {
-		f.here, f.held, f.ranges = false, nil, 0
-	}
-	if g.session != nil {
-		g.endSession()
-		g.session = nil
 	}
 }
 
@@ -367,58 +349,13 @@ func (g *grants) here(ino ashlar.Inode) bool {
 	return f != nil && f.here && f.moving == nil && f.owed == 0 && g.fs.Accepted() > 0
 }
 
-// conflict returns the first lock of others that keeps an owner from getting one.
-func (f *fileLocks) conflict(l *wire.Lock) (in wire.Lock, found bool) {
-	for o, ranges := range f.held {
-		if !o.class.Meets(l.Class) || o == (locker{l.Class, l.Owner}) {
-			continue
-		}
-		if r, ok := ranges.Meets(l.Start, l.End, l.Type); ok && (!found || r.Start < in.Start) {
-			in = wire.Lock{Inode: l.Inode, Class: o.class, Type: r.Type, Owner: o.owner, Start: r.Start, End: r.End, PID: r.PID}
-			found = true
-		}
-	}
-	return in, found
-}
-
-// set sets a lock as the masters do (internal/meta/lock). There may be no room for it here.
-func (f *fileLocks) set(l *wire.Lock, now int64) (granted, room bool) {
-	o, n := locker{l.Class, l.Owner}, wire.LockRange{Start: l.Start, End: l.End, Type: l.Type, PID: l.PID, Since: now}
-	if l.Class == wire.LockFlock {
-		n.Start, n.End = 0, wire.LockEnd
-	}
-	if l.Type != wire.Unlocked {
-		if _, found := f.conflict(l); found {
-			if had := f.held[o]; l.Class == wire.LockFlock && len(had) > 0 && had[0].Type != l.Type {
-				f.put(o, nil) // given up first: two may want to convert theirs
-			}
-			return false, true
-		}
-	}
-	ranges := f.held[o].Lay(n)
-	if f.ranges-len(f.held[o])+len(ranges) > wire.DelegatedMax {
-		return false, false
-	}
-	f.put(o, ranges)
-	return true, true
-}
-
-// put replaces what an owner has locked.
-func (f *fileLocks) put(o locker, ranges wire.LockRanges) {
-	f.gaveUp = f.gaveUp || f.held[o].Exclusive(0, wire.LockEnd)
-	f.ranges += len(ranges) - len(f.held[o])
-	if f.held[o] = ranges; len(ranges) == 0 {
-		delete(f.held, o)
-	}
-}
-
 // waitThere asks, and withdraws the request when ctx or the session ends.
-func (g *grants) waitThere(ctx, lost context.Context, m *wire.WaitLock) (*wire.LockReply, error) {
+func (g *grants) waitThere(ctx context.Context, in ashlar.SessionID, m *wire.WaitLock) (*wire.LockReply, error) {
 	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(lost, cancel)()
+	defer context.AfterFunc(g.context(), cancel)()
 	r := new(wire.LockReply)
-	err := g.fs.o.Meta.Do(asking, ashlar.Cred{Checked: true}, m, r)
+	err := g.fs.o.Meta.DoIn(asking, in, ashlar.Cred{Checked: true}, m, r)
 	if err == nil || asking.Err() == nil {
 		return r, err
 	}
@@ -426,7 +363,7 @@ func (g *grants) waitThere(ctx, lost context.Context, m *wire.WaitLock) (*wire.L
 	withdraw.Cancel = true
 	bg, done := g.fs.work.Context()
 	defer done()
-	if cerr := g.fs.o.Meta.Do(bg, ashlar.Cred{Checked: true}, &withdraw, r); cerr == nil && r.Granted {
+	if cerr := g.fs.o.Meta.DoIn(bg, in, ashlar.Cred{Checked: true}, &withdraw, r); cerr == nil && r.Granted {
 		return r, nil
 	}
 	return nil, err

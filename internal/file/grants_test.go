@@ -148,9 +148,11 @@ func TestLocksGrantedHereGoWithTheSession(t *testing.T) {
 	h, other := create(t, a, "f"), open(t, a, "f", rw)
 	sets(t, h, lockOf(1, wire.Exclusive, 0, wire.LockEnd), true)
 	sets(t, h, lockOf(1, wire.Exclusive, 0, 9), true)
-	cl.Lose()
-	g := open(t, b, "f", rw)
-	sets(t, g, lockOf(1, wire.Exclusive, 0, wire.LockEnd), true)
+	var g *file.Handle
+	cl.LoseWhile(func() {
+		g = open(t, b, "f", rw)
+		sets(t, g, lockOf(1, wire.Exclusive, 0, wire.LockEnd), true)
+	})
 	if _, err := h.SetLock(ctx, lockOf(1, wire.Shared, 0, 0)); !errors.Is(err, ashlar.IO) {
 		t.Errorf("a handle that has lost a lock sets another: %v", err)
 	}

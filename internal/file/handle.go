@@ -443,7 +443,7 @@ func (h *Handle) takeError() error {
 
 // Truncate changes the size of the file.
 func (h *Handle) Truncate(ctx context.Context, size uint64) error {
-	if err := h.writable(size, 0); err != nil {
+	if err := cmp.Or(h.CheckLocks(ctx), h.writable(size, 0)); err != nil {
 		return err
 	}
 	_, err := h.i.fs.SetAttr(ctx, h.i.asOpen(), &wire.SetAttr{Inode: h.i.id, Valid: wire.SetSize, Size: size})

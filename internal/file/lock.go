@@ -13,8 +13,8 @@ import (
 
 // Locks of files are granted by the masters, or here for who has a file to itself
 // (grants.go). What is kept in any case is which handles an owner has locked through: to
-// release what is left when they are closed, and to fail them when the session is lost and
-// the locks with it.
+// release what is left when they are closed, and to fail them when the locks cannot be
+// recovered after a lost session (relock.go).
 //
 // A lock makes others' data visible: before one is given up that others can have, what was
 // written under it is in the object and committed, and whoever is granted one learns
@@ -96,9 +96,9 @@ func (h *Handle) intact() error {
 	return nil
 }
 
-// LostLocks tells whether locks held through the handle went with a session: it is of no use any
-// more.
-func (h *Handle) LostLocks() bool { return h.broken.Load() }
+// CheckLocks waits for the recovery from a lost session, and fails if locks that were held through
+// the handle are lost.
+func (h *Handle) CheckLocks(ctx context.Context) error { return cmp.Or(h.i.resumed(ctx), h.intact()) }
 
 // SetLock sets, changes or clears a lock at once; granted is false if others
 // are in the way. The inode is filled in.
@@ -114,11 +114,26 @@ func (h *Handle) SetLock(ctx context.Context, l wire.Lock) (granted bool, err er
 		return false, err
 	}
 	known := h.noteLock(&l)
-	r, err := h.i.fs.grants.set(ctx, &l)
-	if err == nil && !r.Granted && !known {
+	var r *wire.LockReply
+	if err := h.asking(ctx, func() (err error) { r, err = h.i.fs.grants.set(ctx, &l); return err }); err != nil {
+		return false, err
+	}
+	if !r.Granted && !known {
 		h.forgetLock(&l)
 	}
-	return r.Granted, h.granted(&l, r, err)
+	return r.Granted, h.granted(&l, r)
+}
+
+// asking repeats a lock request that a lost session interrupts, unless the handle lost its locks.
+func (h *Handle) asking(ctx context.Context, request func() error) error {
+	for {
+		if err := h.CheckLocks(ctx); err != nil {
+			return err
+		}
+		if err := request(); !errors.Is(err, errAskAgain) {
+			return err
+		}
+	}
 }
 
 // WaitLock sets a lock as soon as nobody is in the way. When ctx ends first, the
@@ -129,31 +144,19 @@ func (h *Handle) WaitLock(ctx context.Context, l wire.Lock) error {
 	if err := h.show(ctx, &l); err != nil {
 		return err
 	}
-	for {
-		if err := h.intact(); err != nil {
-			return err
-		}
-		lost := h.i.fs.grants.context()
-		known := h.noteLock(&l)
-		r, err := h.i.fs.grants.wait(ctx, lost, &l)
-		if lost.Err() != nil && ctx.Err() == nil && err != nil {
-			continue // another session asks again
-		}
-		if err != nil && !known {
+	known := h.noteLock(&l)
+	var r *wire.LockReply
+	if err := h.asking(ctx, func() (err error) { r, err = h.i.fs.grants.wait(ctx, &l); return err }); err != nil {
+		if !known {
 			h.forgetLock(&l)
 		}
-		if ashlar.KindOf(err) == ashlar.OutcomeUnknown {
-			continue // it was not granted, and waited too long to be asked again under its number
-		}
-		return h.granted(&l, r, err)
+		return err
 	}
+	return h.granted(&l, r)
 }
 
 // granted takes in an answer.
-func (h *Handle) granted(l *wire.Lock, r *wire.LockReply, err error) error {
-	if err != nil {
-		return err
-	}
+func (h *Handle) granted(l *wire.Lock, r *wire.LockReply) error {
 	if r.Granted {
 		h.noteLock(l) // a release may have been under way
 		h.wasGranted(l)
@@ -165,12 +168,10 @@ func (h *Handle) granted(l *wire.Lock, r *wire.LockReply, err error) error {
 }
 
 // TestLock tells what is in the way of a lock.
-func (h *Handle) TestLock(ctx context.Context, l wire.Lock) (*wire.TestLockReply, error) {
-	if err := h.intact(); err != nil {
-		return nil, err
-	}
+func (h *Handle) TestLock(ctx context.Context, l wire.Lock) (r *wire.TestLockReply, err error) {
 	l.Inode = h.i.id
-	return h.i.fs.grants.test(ctx, &l)
+	err = h.asking(ctx, func() (err error) { r, err = h.i.fs.grants.test(ctx, &l); return err })
+	return r, err
 }
 
 // GivesUp tells whether to set a lock may give up an exclusive one of a file that others
@@ -245,10 +246,11 @@ func (h *Handle) unlock(ctx context.Context, l wire.Lock) error {
 	if err := h.show(ctx, &l); err != nil {
 		return err
 	}
-	if _, err := h.i.fs.grants.set(ctx, &l); err != nil {
-		return err
+	for { // also through a handle that lost locks: the owner may have others
+		if _, err := h.i.fs.grants.set(ctx, &l); !errors.Is(err, errAskAgain) {
+			return cmp.Or(err, h.intact())
+		}
 	}
-	return h.intact()
 }
 
 // ReleaseOwner clears all POSIX locks that an owner holds of the file: one of
@@ -277,7 +279,7 @@ func (h *Handle) release(ctx context.Context, o locker) error {
 	if err != nil && ctx.Err() != nil {
 		h.i.fs.grants.owe(l.Inode, func(ctx context.Context) {
 			if h.showAll(ctx, false) == nil {
-				_ = h.unlock(ctx, l) // or they have gone with the session
+				_ = h.unlock(ctx, l) // it fails only if the locks are gone
 			}
 		})
 	}
@@ -325,19 +327,11 @@ func (h *Handle) forgetLock(l *wire.Lock) {
 	h.i.lockers.forget(locker{l.Class, l.Owner}, h)
 }
 
-// loseLocks fails handles through which locks were held.
-func (i *inode) loseLocks() {
+// loseLocksOf fails handles through which the owners held locks.
+func (i *inode) loseLocksOf(owners ...locker) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	for o := range i.lockers {
+	for _, o := range owners {
 		i.lockers.lose(o)
 	}
-	i.lockers = nil
-}
-
-// loseLocksOf fails handles through which an owner held locks.
-func (i *inode) loseLocksOf(o locker) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	i.lockers.lose(o)
 }

@@ -17,7 +17,7 @@ type lockMeta struct {
 	wait func(m *wire.WaitLock) (granted bool, err error)
 }
 
-func (l *lockMeta) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
+func (l *lockMeta) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
 	switch m := body.(type) {
 	case *wire.WaitLock:
 		granted, err := l.wait(m)
@@ -27,7 +27,7 @@ func (l *lockMeta) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Me
 		reply.(*wire.LockReply).Granted = true
 		return nil
 	}
-	return l.Meta.Do(ctx, cred, body, reply)
+	return l.Meta.DoIn(ctx, in, cred, body, reply)
 }
 
 // The masters can not tell any more whether a request that has waited for long

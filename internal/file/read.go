@@ -44,6 +44,10 @@ func (h *Handle) reading(ctx context.Context, off, n uint64, f func() error) err
 		if err != nil {
 			return err
 		}
+		if err := h.intact(); err != nil { // it may have waited for the end of a suspension
+			end()
+			return err
+		}
 		i.cloning.RLock()
 		from := i.source(t)
 		err = f()

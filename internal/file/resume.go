@@ -10,10 +10,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// When the session is lost, a file that may have buffered writes is suspended: it keeps its buffers
-// and sends nothing. The next session reclaims the exclusive lease and compares the file with the
-// state on which the writes were based. Every client raises the version before it changes data
-// (announce.go), so an equal state proves that nobody has written since.
+// When the session is lost, a file that has locks or may have buffered writes is suspended: it keeps its
+// buffers and sends nothing. The next session reclaims the lease and the locks (relock.go), and compares
+// the file with the state on which the writes were based. Every client raises the version before it
+// changes data (announce.go), so an equal state proves that nobody has written since.
 //
 //	active --session lost--> suspended --unchanged--> active: the writes continue
 //	                             |
@@ -38,6 +38,7 @@ type recovery struct {
 	// moved says that the file got another layer while data beyond its committed size was in the
 	// old one only.
 	moved bool
+	lease ashlar.LeaseMode // that a suspended file needs: shared if it has only locks
 
 	firstTerm uint64 // a write that began in an earlier term is refused
 	discards  uint64 // how often a lease was lost for good
@@ -75,20 +76,25 @@ func (i *inode) resumed(ctx context.Context) error {
 
 // suspendOrDiscard is called when the session is lost. It reports whether the file is suspended,
 // and whether that begins now. The caller then runs resume.
-func (i *inode) suspendOrDiscard() (suspended, begins bool) {
+func (i *inode) suspendOrDiscard(locked bool) (suspended, begins bool) {
 	fs := i.fs
 	leased := fs.Holds(i.id) != ashlar.LeaseNone
 	fs.files.mu.Lock()
 	defer fs.files.mu.Unlock()
 	i.mu.Lock()
 	defer i.mu.Unlock()
+	// A mapping may have dirty pages that are not known here.
+	mayHaveWrites := i.known.valid && (i.buffered() || leased && i.opens.writes > 0)
+	if i.recovery.suspended == nil {
+		i.recovery.lease = ashlar.LeaseShared
+	}
+	if mayHaveWrites {
+		i.recovery.lease = ashlar.LeaseExclusive
+	}
 	if i.recovery.suspended != nil {
 		return true, false
 	}
-	// A mapping may have dirty pages that are not known here. Writes under a lock are not kept:
-	// another client may have taken the lock and read the file.
-	mayHaveWrites := i.known.valid && (i.buffered() || leased && i.opens.writes > 0)
-	if !mayHaveWrites || len(i.lockers) > 0 || i.opens.resent || fs.files.m[i.id] != i {
+	if !mayHaveWrites && (!locked || !i.known.valid) || i.opens.resent || fs.files.m[i.id] != i {
 		i.discard()
 		return false, false
 	}
@@ -114,16 +120,33 @@ func (i *inode) resume() {
 		in := fs.o.Meta.Session()
 		i.commitMu.Unlock()
 		t := fs.term.Load() // the term of that session, or that session is lost
-		unchanged, err := fs.Reclaim(ctx, in, i.id, i.isUnchanged)
+		unchanged, err := i.reclaim(ctx, in)
 		if errors.Is(err, ashlar.NoSession) {
 			if err = fs.work.Pause(ctx, &pause); err == nil {
 				continue
 			}
 		}
+		if !unchanged {
+			fs.grants.abandon(in, i.id)
+		}
 		if i.endSuspension(t, unchanged, err) {
 			return
 		}
 	}
+}
+
+// reclaim gets the lease and the locks back in the session in, if no other client has changed or
+// locked the file. The locks are checked under the lease, and before any use of it.
+func (i *inode) reclaim(ctx context.Context, in ashlar.SessionID) (bool, error) {
+	i.mu.Lock()
+	mode := i.recovery.lease
+	i.mu.Unlock()
+	return i.fs.Reclaim(ctx, in, i.id, mode, func(e *wire.Entry) (bool, error) {
+		if !i.isUnchanged(e) {
+			return false, nil
+		}
+		return i.fs.grants.reclaim(ctx, in, i.id)
+	})
 }
 
 // isUnchanged takes in the file as the leader has it, and reports whether the buffered writes may
@@ -148,6 +171,9 @@ func (i *inode) endSuspension(t *term, unchanged bool, err error) bool {
 	if !unchanged {
 		defer fs.Forfeit(i.id)
 	}
+	if fs.grants.settle(i.id, unchanged) {
+		fs.o.Logger.Error("locks lost: the session expired, and another client may have locked or changed the file", "inode", i.id, "err", err)
+	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	close(i.recovery.suspended)
@@ -161,7 +187,7 @@ func (i *inode) endSuspension(t *term, unchanged bool, err error) bool {
 	case err != nil:
 		fs.o.Logger.Error("write lost: the session expired, and the file cannot be opened again", "inode", i.id, "err", err)
 	default:
-		fs.o.Logger.Error("write lost: the session expired, and another client has changed the file", "inode", i.id)
+		fs.o.Logger.Error("write lost: the session expired, and another client has changed or locked the file", "inode", i.id)
 	}
 	i.discard()
 	return true

@@ -97,26 +97,18 @@ func TestAHandleThatLostWritesFailsForGood(t *testing.T) {
 	}
 }
 
-func TestWritesUnderALockAndWritesThatAreResentAreNotKept(t *testing.T) {
-	for _, flags := range []file.Flags{rw, rw | file.Resent} {
-		a, cl := newFS(filetest.New())
-		ok(t, create(t, a, "f").Close(ctx))
-		h := open(t, a, "f", flags)
-		if flags == rw {
-			_, err := h.SetLock(ctx, wire.Lock{Class: wire.LockOFD, Type: wire.Exclusive, Owner: 1, End: wire.LockEnd})
-			ok(t, err)
-		}
-		ok(t, h.WriteAt(ctx, []byte("lost"), 0))
-		cl.Lose()
-		if err := h.Sync(ctx, false); !errors.Is(err, ashlar.IO) {
-			t.Errorf("flags %b: got %v, want an I/O error", flags, err)
-		}
-		if err := h.Sync(ctx, false); (err == nil) != (flags != rw) {
-			t.Errorf("flags %b: the second sync: %v", flags, err)
-		}
-		if got := contents(t, open(t, a, "f", file.Read)); len(got) > 0 {
-			t.Errorf("flags %b: the file has %q", flags, got)
-		}
+func TestWritesThatAreResentAreNotKept(t *testing.T) {
+	a, cl := newFS(filetest.New())
+	ok(t, create(t, a, "f").Close(ctx))
+	h := open(t, a, "f", rw|file.Resent)
+	ok(t, h.WriteAt(ctx, []byte("lost"), 0))
+	cl.Lose()
+	if err := h.Sync(ctx, false); !errors.Is(err, ashlar.IO) {
+		t.Errorf("got %v, want an I/O error", err)
+	}
+	ok(t, h.Sync(ctx, false))
+	if got := contents(t, open(t, a, "f", file.Read)); len(got) > 0 {
+		t.Errorf("the file has %q", got)
 	}
 }
 

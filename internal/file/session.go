@@ -9,26 +9,29 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// SessionLost is called when the session is gone, before another takes its place (I-7). Locks and
-// caches are dropped, files with buffered writes are suspended (resume.go), and open files are
+// SessionLost is called when the session is gone, before another takes its place (I-7). Caches are
+// dropped, files with buffered writes or locks are suspended (resume.go), and open files are
 // opened again.
 func (fs *FS) SessionLost() {
 	fs.losing.Lock()
 	defer fs.losing.Unlock()
 	fs.nextTerm()
+	locked := fs.grants.suspend()
 	var suspended []ashlar.Inode
 	for _, i := range fs.files.all() {
-		is, begins := i.suspendOrDiscard()
+		is, begins := i.suspendOrDiscard(locked[i.id])
 		if is {
 			suspended = append(suspended, i.id)
+			delete(locked, i.id)
 		}
 		if begins {
 			defer fs.work.Go(i.resume) // after LoseLeases
 		}
 		i.leftToOthers()
-		i.loseLocks()
 	}
-	fs.grants.lose()
+	for ino := range locked {
+		fs.grants.settle(ino, false)
+	}
 	fs.LoseLeases(suspended...)
 	fs.work.Go(func() {
 		ctx, cancel := fs.work.Context()

@@ -147,6 +147,13 @@ func (f *filesystem) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.At
 	}
 	ctx, cancel := f.context()
 	defer cancel()
+	if in.Valid&fuse.FATTR_FH != 0 && m.Valid&wire.SetSize != 0 { // ftruncate(2)
+		if h, ok := f.files.get(in.Fh); ok {
+			if err := h.CheckLocks(ctx); err != nil {
+				return f.status("truncate", err)
+			}
+		}
+	}
 	a, err := f.fs.SetAttr(ctx, f.credFor(&in.InHeader, m.Valid&(wire.SetSize|wire.SetUID|wire.SetGID|wire.SetKill) != 0), m)
 	a, err = f.gone.change(m, a, f.altered(ctx, &in.InHeader, err))
 	status := f.attr(&in.InHeader, "setattr", out, a, err)

@@ -92,6 +92,7 @@ func (l *lead) background() {
 		if now.Sub(swept) >= sweepEvery {
 			swept = now
 			l.sweep()
+			l.sweepExpiredLocks()
 		}
 	}
 }

@@ -25,6 +25,7 @@ type waits struct {
 	q       *lock.Queue
 	parked  map[lock.WaitID]*request
 	watches map[watched]*request
+	swept   ashlar.Inode // where sweepExpiredLocks continues
 }
 
 // watched is a lock that its holder wants to hear of.
@@ -261,6 +262,14 @@ func (l *lead) releaseEnded(ctx context.Context) {
 		delete(l.ended, s)
 		l.sessMu.Unlock()
 	}
+}
+
+// sweepExpiredLocks deletes a batch of the records of locks that were not reclaimed in time.
+func (l *lead) sweepExpiredLocks() {
+	l.logged("forgetting expired locks", l.change(l.ctx, func(tx meta.Tx, now int64) (note string, err error) {
+		l.locks.swept, note = lock.SweepExpired(tx, now, l.locks.swept, releaseMax)
+		return note, nil
+	}))
 }
 
 // releasing has a step that gives up locks evaluated until no more are left.

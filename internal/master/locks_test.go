@@ -312,3 +312,28 @@ func TestALockIsNeverHeldTwiceThroughLeaderChanges(t *testing.T) {
 		}
 	}
 }
+
+func TestLocksOfALostSessionAreReclaimedFromTheNextLeader(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.startAll()
+	conn, other := c.dial("client"), c.dial("other")
+	ino := c.makeVolume(conn)
+	lost := c.abandoned("lost", func(gone *masterconn.Conn) { c.set(gone, whole(ino, wire.Exclusive)) })
+	eventually(t, "the lock is released", func() bool {
+		var r wire.TestLockReply
+		c.do(other, &wire.TestLock{Lock: whole(ino, wire.Shared)}, &r)
+		return !r.Found
+	})
+	term := c.leader().master.lead.Load().term
+	c.kill(c.leader().name)
+	var r wire.LockReply
+	held := []wire.OwnerLocks{{Class: wire.LockPOSIX, Owner: 1, Ranges: wire.LockRanges{{End: wire.LockEnd, Type: wire.Exclusive}}}}
+	c.do(conn, &wire.ReclaimLocks{Inode: ino, From: lost, Held: held}, &r)
+	// After a split vote the term in between has no record, which is a reason to refuse.
+	if now := c.leader().master.lead.Load().term; !r.Granted && now == term+1 {
+		t.Error("refused")
+	}
+	if c.set(other, whole(ino, wire.Shared)) == r.Granted {
+		t.Errorf("reclaimed: %v, and another client is answered the same", r.Granted)
+	}
+}

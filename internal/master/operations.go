@@ -257,7 +257,7 @@ func (l *lead) readOnce(o *wire.Operation) (wire.Message, error) {
 // env is what an evaluation knows beyond the state.
 func (l *lead) env() *meta.Env {
 	return &meta.Env{
-		Now: l.opTime(), Opens: l.leasing.OpenFiles(), Placer: placer{l}, Space: spaceOf{l}, Cluster: evaluateCluster,
+		Now: l.opTime(), Term: l.term, Opens: l.leasing.OpenFiles(), Placer: placer{l}, Space: spaceOf{l}, Cluster: evaluateCluster,
 	}
 }
 

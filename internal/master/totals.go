@@ -100,7 +100,7 @@ func (l *lead) charge(tx meta.Tx, h *wire.Holder, m wire.Message) error {
 		opens = true
 	case *wire.Make:
 		opens = m.Open
-	case *wire.DelegateLocks:
+	case *wire.DelegateLocks, *wire.ReclaimLocks:
 		locks = true
 	case *wire.SetLock:
 		locks = m.Lock.Type != wire.Unlocked

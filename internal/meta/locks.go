@@ -41,10 +41,17 @@ func RegrantLocks(tx Tx, env *Env) (note string, err error) {
 }
 
 func lockEnv(tx Tx, env *Env) *lock.Env {
-	return &lock.Env{Now: env.Now, Queue: env.Locks, Live: func(s ashlar.SessionID) bool {
-		_, err := session.Live(tx, s)
-		return err == nil
-	}}
+	return &lock.Env{
+		Now: env.Now, Term: env.Term, Queue: env.Locks,
+		Live: func(s ashlar.SessionID) bool {
+			_, err := session.Live(tx, s)
+			return err == nil
+		},
+		Expired: func(id ashlar.SessionID) bool {
+			s, err := session.Get(tx, id)
+			return err == nil && s != nil && s.State == session.Fenced
+		},
+	}
 }
 
 // evaluateLock evaluates an operation of the lock manager. A file that is

@@ -60,6 +60,8 @@ type Env struct {
 	CutDone func(ashlar.LayerID, ashlar.Generation) bool
 	// Together has new files lie together with others of their client.
 	Together bool
+	// Term is the leader's term.
+	Term uint64
 	// Locks is who waits for locks; nil for a read, which sees nobody wait.
 	Locks *lock.Queue
 	// Cluster evaluates what is not the namespace's: pools, disks, nodes,

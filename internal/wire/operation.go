@@ -134,7 +134,7 @@ func (m *Operation) Fields(c *Codec) {
 func Changes(m Message) bool {
 	switch m := m.(type) {
 	case *SetAttr, *Make, *Link, *Remove, *Rename, *SetXattr, *RemoveXattr, *Reserve, *Commit, *Commits, *Grow, *Accessed,
-		*Journal, *Replay, *ReserveInodes, *Clone, *CloneInto, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *SetQuota,
+		*Journal, *Replay, *ReserveInodes, *Clone, *CloneInto, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *ReclaimLocks, *SetQuota,
 		*TakeTenant, *LeaveTenant, *ClearTenant, *PutNotes, *PutDocuments:
 		return true
 	case *Open:

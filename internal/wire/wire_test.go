@@ -101,6 +101,8 @@ func normal(m Message) {
 		normalLock(&m.Lock)
 	case *DelegatedLocks:
 		m.Held = []OwnerLocks{{Class: LockOFD, Owner: 4, Ranges: LockRanges{{Start: 1, End: 2, Type: Shared, PID: 3, Since: 4}}}}
+	case *ReclaimLocks:
+		m.Held = []OwnerLocks{{Class: LockPOSIX, Owner: 6, Ranges: LockRanges{{End: 9, Type: Shared}}}}
 	case *ReturnLocks:
 		m.Held = []OwnerLocks{{Class: LockFlock, Owner: 5, Ranges: LockRanges{{End: LockEnd, Type: Exclusive}}}}
 	case *SetName:

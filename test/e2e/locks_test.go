@@ -264,6 +264,7 @@ func TestLocksOutliveTheLeaderAndNotTheirMount(t *testing.T) {
 	})
 	c.poll("whoever reads it is told, too", func() bool { return errors.Is(read(b), syscall.EIO) })
 	c.refused("locking it", fcntl(b, unix.F_OFD_SETLK, span(unix.F_WRLCK, 0, 0)), syscall.EIO)
+	c.refused("truncating it", b.Truncate(0), syscall.EIO)
 	_ = b.Close() // EIO again
 	again := c.lockable(dir, "f")
 	c.must(read(again))

@@ -52,6 +52,7 @@ func (c *Cluster) waitLock(ctx context.Context, o *wire.Operation, m *wire.WaitL
 func (c *Cluster) release(s ashlar.SessionID) {
 	c.waits.q.End(s)
 	env := &lock.Env{Now: c.tick(), Queue: c.waits.q, Live: func(of ashlar.SessionID) bool { return of != s }}
+	env.Expired = func(ashlar.SessionID) bool { return true }
 	_, _, err := lock.Release(&c.tx, env, s, 1<<20)
 	c.waits.settle(err)
 	c.commit()

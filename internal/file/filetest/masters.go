@@ -204,7 +204,7 @@ func (c *Cluster) unknown(body wire.Message) error {
 		return nil
 	}
 	switch m := body.(type) {
-	case *wire.GetAllowance, *wire.DelegateLocks, *wire.ReturnLocks, *wire.GetJournalKinds, *wire.Replay, *wire.GetXattrs, *wire.FindTenant:
+	case *wire.GetAllowance, *wire.DelegateLocks, *wire.ReturnLocks, *wire.ReclaimLocks, *wire.GetJournalKinds, *wire.Replay, *wire.GetXattrs, *wire.FindTenant:
 		return e(ashlar.Corrupt, "unknown message")
 	case *wire.Journal:
 		for k := range m.List {

@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A file that may have buffered writes when its session is lost is suspended. Until Reclaim or
+// A file with locks or buffered writes when its session is lost is suspended. Until Reclaim or
 // Forfeit ends that, no answer gives a lease on it, uses of its data wait, and a recall is answered
 // at once. So the recovery never waits for the kernel, which may hold pages for a waiting writer.
 
@@ -24,18 +24,21 @@ func (l *leases) suspend(ino ashlar.Inode) {
 	}
 }
 
-// Reclaim gets the exclusive lease on a suspended file in the session in, if unchanged accepts the
+// Reclaim gets a lease on a suspended file in the session in, if unchanged accepts the
 // file as the leader has it. The leader recalls the leases of other clients before it answers, so
 // no change of theirs can come between the check and the lease.
-func (t *Tree) Reclaim(ctx context.Context, in ashlar.SessionID, ino ashlar.Inode, unchanged func(*wire.Entry) bool) (bool, error) {
+func (t *Tree) Reclaim(ctx context.Context, in ashlar.SessionID, ino ashlar.Inode, mode ashlar.LeaseMode, unchanged func(*wire.Entry) (bool, error)) (bool, error) {
 	for pause := background.PauseMin; ; {
 		asked := t.leases.ask()
 		var e wire.Entry
-		m := &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}
-		if err := t.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, &e); err != nil || !unchanged(&e) {
+		m := &wire.AcquireLease{Inode: ino, Mode: mode}
+		if err := t.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, &e); err != nil {
 			return false, err
 		}
-		if e.Lease == ashlar.LeaseExclusive && t.leases.reclaimed(asked, ino) {
+		if ok, err := unchanged(&e); !ok {
+			return false, err
+		}
+		if e.Lease >= mode && t.leases.reclaimed(asked, ino, mode) {
 			if t.o.Drop != nil {
 				t.Dropping(ino, Span{}) // attributes may have changed
 			}
@@ -48,15 +51,15 @@ func (t *Tree) Reclaim(ctx context.Context, in ashlar.SessionID, ino ashlar.Inod
 	}
 }
 
-// reclaimed takes in the exclusive lease on a suspended file, unless it was returned meanwhile.
-func (l *leases) reclaimed(asked uint64, ino ashlar.Inode) bool {
+// reclaimed takes in the lease on a suspended file, unless it was returned meanwhile.
+func (l *leases) reclaimed(asked uint64, ino ashlar.Inode, mode ashlar.LeaseMode) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.m[ino]
 	if x.giving != nil || asked <= l.allVoid || asked <= l.voids[ino] {
 		return false
 	}
-	x.mode = ashlar.LeaseExclusive
+	x.mode = mode
 	x.forget(l.asks)
 	x.endSuspension()
 	return true

@@ -107,6 +107,7 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.WaitLock) { c.uses(m.Lock.Inode, m.Lock.Type == wire.Exclusive) }),
 	allow(inSession, func(c *check, m *wire.DelegateLocks) { c.changes(m.Inode) }),
 	allow(inSession, func(c *check, m *wire.ReturnLocks) { c.changes(m.Inode) }),
+	allow(inSession, func(c *check, m *wire.ReclaimLocks) { c.uses(m.Inode, m.Exclusive()) }),
 	allow(inSession, func(c *check, m *wire.SetName) { c.locks(m.Name, m.Mode) }),
 	allow(inSession, func(c *check, m *wire.WaitName) { c.locks(m.Want.Name, m.Want.Mode) }),
 	allow(inSession, func(c *check, m *wire.WatchName) { c.locks(m.Name, wire.NoLock) }),

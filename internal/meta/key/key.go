@@ -113,6 +113,8 @@ const (
 	KindLocker   Kind = 0x51 // session, inode: the session holds a lock there
 	KindShare    Kind = 0x52 // inode -> how tenants have it open
 	KindReserved Kind = 0x53 // key, last of the numbers that it was given -> the first
+
+	KindExpiredLock Kind = 0x54 // inode -> the expired session that held its locks last
 )
 
 // The counters. Each is the next id to give out.
@@ -361,6 +363,9 @@ func Locker(s ashlar.SessionID, ino ashlar.Inode) []byte {
 	k := binary.BigEndian.AppendUint64(makeIn(ashlar.PartitionOf(ino), KindLocker, 16), uint64(s))
 	return binary.BigEndian.AppendUint64(k, uint64(ino))
 }
+
+// ExpiredLock is there while an expired session's locks of an inode can be reclaimed.
+func ExpiredLock(ino ashlar.Inode) []byte { return u64key(KindExpiredLock, ino, 0) }
 
 // Lockers returns the bounds of a session's Locker keys in a partition.
 func Lockers(p ashlar.Partition, s ashlar.SessionID) (lo, hi []byte) {

@@ -102,6 +102,7 @@ func (o *op) put(t *table, s ashlar.SessionID, l *wire.Lock) error {
 	if l.Type == wire.Unlocked {
 		o.say("unlocked %s", describe(s, l))
 	} else {
+		o.forbidReclaim(t.ino)
 		o.say("locked %s", describe(s, l))
 	}
 	return nil

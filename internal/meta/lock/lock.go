@@ -28,6 +28,8 @@
 //	     request has neither been withdrawn nor answered.
 //	L-5  Any two modes in which a name is held by different holders are
 //	     compatible; a session holds a name exactly if its Namer key is there.
+//	L-6  Locks of an expired session are reclaimed only if no lock of the inode
+//	     was granted since they were released.
 package lock
 
 import (
@@ -61,6 +63,10 @@ type Env struct {
 	Queue *Queue
 	// Live tells whether a session is open.
 	Live func(ashlar.SessionID) bool
+	// Expired tells whether a session has ended without being closed; nil for no.
+	Expired func(ashlar.SessionID) bool
+	// Term is the leader's term.
+	Term uint64
 }
 
 // Call is one operation to evaluate.
@@ -111,6 +117,8 @@ func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string,
 		reply, err = o.delegate(call.Session, m.Inode)
 	case *wire.ReturnLocks:
 		reply, err = o.giveBack(call.Session, m)
+	case *wire.ReclaimLocks:
+		reply, err = o.reclaim(call.Session, m)
 	default:
 		return nil, "", false, nil
 	}

@@ -30,6 +30,7 @@ func Release(tx key.Tx, env *Env, s ashlar.SessionID, limit int) (more bool, not
 			return false, "", err
 		}
 	}
+	reclaimable := env.Expired != nil && env.Expired(s)
 	for _, ino := range inodes {
 		t, err := o.load(ino)
 		if err != nil {
@@ -42,6 +43,9 @@ func Release(tx key.Tx, env *Env, s ashlar.SessionID, limit int) (more bool, not
 			}
 		}
 		tx.Delete(key.Locker(s, ino))
+		if reclaimable {
+			o.allowReclaim(ino, s) // before waiters are granted anything
+		}
 		if err := o.regrant(t); err != nil {
 			return false, "", err
 		}
