@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/nfswork"
@@ -61,8 +62,32 @@ func (w *worker) lockByte(h *file.Handle, f int, at uint64) bool {
 	}
 	w.take(key, held)
 	<-time.After(time.Duration(w.rng.Int64N(int64(lockHoldMax / locksInRow))))
+	if !held.sure() {
+		w.checkRecovery(h, key, held, in)
+	}
 	w.c.holders.gone(key, held)
 	l.Type = wire.Unlocked
 	_, err = h.SetLock(ctx, l)
 	return err == nil
+}
+
+// checkRecovery checks a lock whose session in may have expired. If the client has it back in the
+// next session, nobody may have been granted a conflicting lock meanwhile.
+func (w *worker) checkRecovery(h *file.Handle, key string, l *held, in ashlar.SessionID) {
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	conn := w.files.conn
+	for conn.LeaseLeft() <= 0 && ctx.Err() == nil {
+		<-time.After(lockHoldMax / locksInRow)
+	}
+	now, ended, err := conn.WaitSession(ctx)
+	if err != nil || now == in {
+		return
+	}
+	err = h.CheckLocks(ctx)
+	w.c.trace.add("client %d recovers %s: %v", w.id, key, err)
+	again := &held{conn: conn, ended: ended}
+	if err == nil && w.c.holders.displaced(l) && again.sure() {
+		w.wrong("lock %s: %s has it back after a lost session, although another client held it meanwhile", key, l.name)
+	}
 }

@@ -25,6 +25,9 @@ type held struct {
 	mode  wire.LockMode
 	since time.Duration
 	ended <-chan struct{} // closed when the session is over that it is held in
+	// displaced says that a conflicting lock was granted while the holder was not sure of this one.
+	// holders.mu guards it.
+	displaced bool
 }
 
 // sure tells whether the holder may rely on it: its session is not lost, and its
@@ -54,12 +57,13 @@ func (x *holders) granted(name string, h *held) error {
 	}
 	var left []*held
 	for _, o := range x.by[name] {
-		if o.sure() {
+		switch {
+		case beside(o.mode, h.mode):
 			left = append(left, o)
-			if !beside(o.mode, h.mode) {
-				return fmt.Errorf("lock %s: granted to %s in %v at %v, while %s holds it in %v since %v", name, h.name, h.mode, h.since, o.name, o.mode, o.since)
-			}
-			continue
+		case o.sure():
+			return fmt.Errorf("lock %s: granted to %s in %v at %v, while %s holds it in %v since %v", name, h.name, h.mode, h.since, o.name, o.mode, o.since)
+		default:
+			o.displaced = true
 		}
 	}
 	x.by[name] = append(left, h)
@@ -69,6 +73,13 @@ func (x *holders) granted(name string, h *held) error {
 // beside tells whether two modes allow each other.
 func beside(a, b wire.LockMode) bool {
 	return a == b && (a == wire.CR || a == wire.CW || a == wire.PR) || min(a, b) == wire.CR && max(a, b) != wire.EX
+}
+
+// displaced tells whether another client was granted a lock that conflicts with h.
+func (x *holders) displaced(h *held) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return h.displaced
 }
 
 func (x *holders) gone(name string, h *held) {
