@@ -87,7 +87,7 @@ func (w *worker) listTree(ctx context.Context, dir ashlar.Inode) (out []treeEntr
 	return out, nil
 }
 
-// snapshotTree takes a snapshot of the tree during a rename, and checks it.
+// snapshotTree takes a snapshot of the tree during some renames, and checks it.
 func (w *worker) snapshotTree() {
 	w.linger(treePause)
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
@@ -101,8 +101,10 @@ func (w *worker) snapshotTree() {
 		renamed := make(chan struct{})
 		go func() {
 			defer close(renamed)
-			w.linger(renameDelay)
-			w.renameOne(ctx, entries)
+			w.linger(renameDelay >> w.rng.IntN(5))
+			for _, i := range w.rng.Perm(len(entries))[:1+w.rng.IntN(len(entries))] {
+				w.renameOne(ctx, entries[i], entries)
+			}
 		}()
 		err := v.Snapshot(homeName, name, nil)
 		if <-renamed; err != nil {
@@ -118,8 +120,7 @@ func (w *worker) snapshotTree() {
 }
 
 // renameOne gives a file or directory another name, and may move a file to another directory.
-func (w *worker) renameOne(ctx context.Context, entries []treeEntry) {
-	e := entries[w.rng.IntN(len(entries))]
+func (w *worker) renameOne(ctx context.Context, e treeEntry, entries []treeEntry) {
 	m := &wire.Rename{OldParent: e.dir, OldName: e.Name, NewParent: e.dir, NewName: fmt.Sprintf("%s.%d", e.stem(), w.value())}
 	if e.Type == ashlar.TypeFile {
 		m.NewParent = entries[w.rng.IntN(len(entries))].dir
