@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	cache "github.com/ashlarfs/ashlar/internal/file/names"
 	"github.com/ashlarfs/ashlar/internal/masterconn"
 	"github.com/ashlarfs/ashlar/internal/object"
 	"github.com/ashlarfs/ashlar/internal/rpc"
@@ -117,7 +118,11 @@ func (k *client) close() error {
 	defer cancel()
 	var err error
 	if k.files != nil {
-		err = k.files.client.Close(ctx)
+		// A write that timed out is discarded if its session was lost and another host then
+		// wrote the file. The unmount reports that, and the history has it as unanswered.
+		if err = k.files.client.Close(ctx); errors.Is(err, cache.ErrSessionLost) && k.c.conf.has("files") {
+			err = nil
+		}
 	}
 	if k.contended != nil {
 		disconnect(k.contended.client) // it may have refused changes to report

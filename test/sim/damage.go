@@ -158,6 +158,7 @@ func (m *Machine) replaceDisk(d *Disk) error {
 // become unusable. Damaged chunks never make a disk unusable.
 func (r *run) repairDisk(m *Machine, d *Disk, unusable bool) error {
 	if unusable {
+		r.restartInTurn([]*Machine{m}, 0) // only a start reads those files
 		time.Sleep(operatorDelay)
 		if err := eventually(repairTimeout, func() error { return r.replaceBroken(m, d) }); err != nil {
 			return fmt.Errorf("replace the disk: %w", err)

@@ -14,8 +14,13 @@ import (
 	"github.com/ashlarfs/ashlar/test/history"
 )
 
-// filesAfterBackup is how many files are stored between the backup of the masters and its restore.
-const filesAfterBackup = 8
+const (
+	// filesAfterBackup is how many files are stored between the backup of the masters and its restore.
+	filesAfterBackup = 8
+	// backupAge is how old that backup is. Chunk disks record the masters' position only a few
+	// times a second, so they cannot expose a younger one.
+	backupAge = 2 * time.Second
+)
 
 // mastersCurrent says which master does not vote or lacks part of the log.
 func (r *run) mastersCurrent() error {
@@ -103,12 +108,13 @@ func (r *run) withWrongMasters(ms []*Machine, images []*vfs.Mem, check func() er
 }
 
 // restoreAllMasters restores all masters from a backup that is older than the chunk disks.
-// If they serve, a new file must not show the bytes of a file that they have forgotten.
+// They must refuse to serve: a new file could show the bytes of a file that they have forgotten.
 func (r *run) restoreAllMasters(f Fault) error {
 	backup, err := backUpMasters(r.c.masters())
 	if err = errors.Join(err, r.storeFiles(filesAfterBackup)); err != nil {
 		return err
 	}
+	time.Sleep(backupAge)
 	return r.withWrongMasters(r.c.masters(), backup, func() (wrong error) {
 		startAll(r.c.machines)
 		time.Sleep(noticeTime)
@@ -124,7 +130,9 @@ func (r *run) restoreAllMasters(f Fault) error {
 			}
 			return nil
 		})
-		r.c.trace.add("restored masters: %v", err)
+		if r.c.trace.add("restored masters: %v", err); err == nil && wrong == nil {
+			return errors.New("masters serve from a backup")
+		}
 		return wrong
 	})
 }

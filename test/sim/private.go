@@ -19,7 +19,6 @@ const privatePause = 300 * time.Millisecond
 // pause or a partition that ends the session must lose nothing of it. Where disks fail, data
 // may be lost, but a call must report that.
 func (w *worker) usePrivate() {
-	w.linger(privatePause)
 	ctx, cancel := context.WithTimeout(context.Background(), hardTimeout)
 	defer cancel()
 	v := w.ownMount(ctx)
@@ -46,13 +45,13 @@ func (w *worker) writeAndReadBack(ctx context.Context, fs *file.FS, dir ashlar.I
 	if err != nil {
 		return nil, nil, fmt.Errorf("create: %w", err)
 	}
-	for i := range 1 + w.rng.IntN(3) {
+	for i := range 1 + w.rng.IntN(8) {
 		if i > 0 {
 			w.linger(privatePause)
 		}
 		record := blockOf(w.value())[:recordSize]
 		err = errors.Join(err, h.WriteAt(ctx, record, uint64(len(want))))
-		if want = append(want, record...); w.rng.IntN(4) == 0 {
+		if want = append(want, record...); w.rng.IntN(8) == 0 {
 			err = errors.Join(err, h.Sync(ctx, false))
 		}
 	}
