@@ -161,6 +161,7 @@ func TestALockRequestThatMeetsALostSessionIsMadeAgain(t *testing.T) {
 					sets(t, g, lockOf(1, wire.Shared, 0, 0), true)
 				}
 			}
+			ok(t, h.Own(ctx, 0, 0)) // only a client with a lease asks for the delegation
 			m.at.Store(uint32(at.Kind()))
 			sets(t, h, lockOf(1, wire.Exclusive, 0, 9), !taken)
 			sets(t, g, lockOf(1, wire.Shared, 0, 0), taken)

@@ -9,7 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// L-6
+// A reclaim needs the proof that L-6 demands.
 func TestLocksAreReclaimedOnlyIfNoneWasGrantedSince(t *testing.T) {
 	ino := inode(1)
 	set := func(typ wire.LockType, at uint64) *wire.SetLock {
