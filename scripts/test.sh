@@ -7,7 +7,7 @@
 #   scripts/test.sh unit sim        some of them
 #
 # unit    every package but the ones below
-# sim     whole clusters simulated under faults: 20 seeds twice, then others
+# sim     whole clusters simulated under faults: 10 seeds twice, then others
 # damage  each structure of each kind of file is damaged on one node of an in-memory cluster
 # beside  begins sim on what processor time the stages after it leave: they wait most of theirs
 # script  the stories: command lines against a cluster of real processes
