@@ -119,7 +119,7 @@ func New(o Options) *Device {
 	d := &Device{o: o, syncing: make(chan struct{}, 1)}
 	d.size.Store(o.Size)
 	ref := *o.Ref
-	ref.Expires = o.Clock.Now().Add(o.ObjectLifetime)
+	ref.Expires, ref.Unsynced = o.Clock.Now().Add(o.ObjectLifetime), new(object.Unsynced)
 	d.ref.Store(&ref)
 	d.ctx, d.end = context.WithCancelCause(context.Background())
 	return d

@@ -29,6 +29,7 @@ func (s *Server) handlers() {
 	h((*wire.ReadBeside)(nil).Kind(), s.handleReadBeside)
 	h((*wire.ReportReads)(nil).Kind(), rpc.CountReads)
 	h((*wire.Sync)(nil).Kind(), s.handleSync)
+	h((*wire.LastLoss)(nil).Kind(), s.handleLastLoss)
 	h((*wire.Runs)(nil).Kind(), s.handleRuns)
 	h((*wire.CopyRange)(nil).Kind(), s.handleCopyRange)
 	h((*wire.Scrub)(nil).Kind(), s.handleScrub) // an administrator's command asks each node

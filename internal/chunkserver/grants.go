@@ -13,6 +13,7 @@ import (
 func (s *Server) allowKeys() {
 	for _, m := range []wire.Message{
 		&wire.Attach{}, &wire.Read{}, &wire.ReadBeside{}, &wire.Runs{}, &wire.Sync{}, &wire.Write{}, &wire.CopyRange{},
+		&wire.LastLoss{},
 	} {
 		s.cfg.Server.Allow(m.Kind(), s.granted)
 	}
@@ -24,7 +25,7 @@ func (s *Server) granted(r *rpc.Request) error {
 	const read, write = false, true
 	h := &r.Peer.Holder
 	switch m := r.Msg.(type) {
-	case *wire.Attach:
+	case *wire.Attach, *wire.LastLoss: // they name no layer
 		return nil
 	case *wire.Read:
 		return s.takeGrant(h, &m.Address, read)

@@ -57,6 +57,9 @@ func (t *seat) vetAll(e ashlar.Epoch, patient bool) error {
 	if err := t.announce(ctx, e); err != nil {
 		return err
 	}
+	if err := t.recordLoss(e); err != nil {
+		return err
+	}
 	if err := t.recoverHoles(ctx, e, patient); err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func (i *inode) clearTo(ctx context.Context, t *term, end uint64) error {
 			return err
 		}
 		// The new size is durable at once. A power loss must not bring the old bytes back below it.
-		return i.withObject(ctx, 0, 0, false, func(ref *Ref) error { return i.fs.o.Data.Sync(ctx, ref, end) })
+		return i.withObject(ctx, 0, 0, false, func(ref *Ref) error { return i.noteLoss(i.fs.o.Data.Sync(ctx, ref, end)) })
 	})
 }
 

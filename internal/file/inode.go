@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file/background"
 	"github.com/ashlarfs/ashlar/internal/file/names"
+	"github.com/ashlarfs/ashlar/internal/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -50,13 +51,15 @@ type known struct {
 	attr  ashlar.Attr
 	ref   *Ref // replaced, never modified
 	bare  bool // made by this open, and no extended attribute set since
+
+	unsynced *object.Unsynced // of every ref
 }
 
 // setObject replaces ref unless o is older, and tells whether somebody has cut the file since.
 func (n *known) setObject(ino ashlar.Inode, o *wire.Object) (cut bool) {
 	r := n.ref
 	if r == nil {
-		n.ref = &Ref{Object: *o, Owner: ino}
+		n.ref = &Ref{Object: *o, Owner: ino, Unsynced: n.unsynced}
 		return false
 	}
 	switch {
@@ -67,7 +70,7 @@ func (n *known) setObject(ino ashlar.Inode, o *wire.Object) (cut bool) {
 	case o.Layer == r.Layer && o.Gen == r.Gen && coverage(o) == coverage(&r.Object) && o.Grant == r.Grant:
 		return false
 	}
-	n.ref = &Ref{Object: *o, Owner: ino, Hint: r.Hint}
+	n.ref = &Ref{Object: *o, Owner: ino, Hint: r.Hint, Unsynced: n.unsynced}
 	return r.Layer != o.Layer || r.Gen != o.Gen
 }
 

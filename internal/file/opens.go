@@ -56,6 +56,7 @@ func (fs *FS) hold(ctx context.Context, ino ashlar.Inode, flags Flags) (*inode, 
 	i := fs.files.m[ino]
 	if i == nil {
 		i = &inode{fs: fs, id: ino, room: semaphore.NewWeighted(FileDirtyMax), runs: runs{m: map[uint64][]*run{}}}
+		i.known.unsynced = fs.unsynced.writesOf(ino)
 		fs.files.m[ino] = i
 		if err := fs.files.untold[ino]; err != nil {
 			i.failed = failed{1, err, true}

@@ -221,7 +221,7 @@ func (i *inode) sync(ctx context.Context, dataOnly bool, foreign uint64) error {
 func (i *inode) syncObject(ctx context.Context, size, plain, foreign uint64) error {
 	if size > 0 {
 		err := i.withObject(ctx, 0, 0, false, func(ref *Ref) error {
-			return i.fs.o.Data.Sync(ctx, ref, size)
+			return i.noteLoss(i.fs.o.Data.Sync(ctx, ref, size))
 		})
 		if err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file/background"
+	"github.com/ashlarfs/ashlar/internal/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -77,13 +78,24 @@ func (i *inode) syncOwnWrites(ctx context.Context) error {
 	if clean {
 		return nil
 	}
-	if err := i.fs.syncRef(ctx, ref, size); err != nil {
+	if err := i.noteLoss(i.fs.syncRef(ctx, ref, size)); err != nil {
 		return err
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.stored.synced = max(i.stored.synced, plain)
 	return nil
+}
+
+// noteLoss returns the error of a sync. If writes were lost, every open handle reports that too.
+func (i *inode) noteLoss(err error) error {
+	if errors.Is(err, object.ErrUnsyncedLost) {
+		i.fs.o.Logger.Error("write lost", "inode", i.id, "err", err)
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		i.fail(err)
+	}
+	return err
 }
 
 // syncRef syncs the data of a file that need not be open. A deleted file has none.
@@ -104,7 +116,7 @@ func (fs *FS) syncRef(ctx context.Context, ref *Ref, size uint64) error {
 		if err != nil {
 			return err
 		}
-		ref, size = &Ref{Object: e.Object, Owner: ref.Owner}, max(size, e.Attr.Size)
+		ref, size = &Ref{Object: e.Object, Owner: ref.Owner, Unsynced: ref.Unsynced}, max(size, e.Attr.Size)
 	}
 	return nil
 }
@@ -147,6 +159,16 @@ func (u *unsyncedFiles) age() {
 		u.aging = false
 		u.age()
 	})
+}
+
+// writesOf returns the unsynced writes of a file that is being opened.
+func (u *unsyncedFiles) writesOf(ino ashlar.Inode) *object.Unsynced {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if f := u.m[ino]; f != nil {
+		return f.ref.Unsynced
+	}
+	return new(object.Unsynced)
 }
 
 // drop forgets a file that has lost its last name.
@@ -197,6 +219,7 @@ func (u *unsyncedFiles) sync(ctx context.Context, files []*unsyncedFile, atOnce 
 			u.mu.Lock()
 			defer u.mu.Unlock()
 			if err != nil {
+				u.fs.o.Logger.Error("cannot sync a closed file", "inode", ino, "err", err)
 				u.err = fmt.Errorf("cannot sync inode %d: %w", ino, err)
 			}
 			if u.m[ino] == f { // otherwise it was written again meanwhile

@@ -37,7 +37,11 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 	return parallel(pieces, func(x *copyPiece) error {
 		q := &copyRequest{sequence: sequence{store: s}, copyPiece: *x, from: from, to: to}
 		defer q.settle()
-		return s.run(ctx, to, x.dst.Group, q)
+		err := s.run(ctx, to, x.dst.Group, q)
+		if err == nil {
+			to.Unsynced.wrote(x.dst.Group, q.msg.Epoch)
+		}
+		return err
 	})
 }
 

@@ -81,6 +81,8 @@ type Ref struct {
 	// remember merged layers for a limited time, and would take a forgotten one for an empty
 	// one. A request with an expired Ref is therefore not sent. It fails with WrongGeneration.
 	Expires clock.Time
+	// Unsynced is shared by all Refs to the data of one file or image. It may be nil.
+	Unsynced *Unsynced
 }
 
 // Expired tells whether the masters must confirm the object before it is used.

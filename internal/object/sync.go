@@ -2,6 +2,8 @@ package object
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -9,7 +11,7 @@ import (
 
 // Sync returns when every acknowledged write of the object, by whomever, is
 // on stable storage on all in-sync members of every group that an object of
-// the given size uses.
+// the given size uses. It fails with ErrUnsyncedLost if writes that ref.Unsynced tracks may be lost.
 func (s *Store) Sync(ctx context.Context, ref *Ref, size uint64) error {
 	return s.SyncGroups(ctx, ref, groups(&ref.Layout, size))
 }
@@ -20,9 +22,20 @@ func (s *Store) SyncGroups(ctx context.Context, ref *Ref, groups []ashlar.PGID) 
 	for _, g := range groups {
 		pieces = append(pieces, piece{Extent: ashlar.Extent{Group: g}})
 	}
-	return parallel(pieces, func(x *piece) error {
-		return s.run(ctx, ref, x.Group, &syncRequest{store: s, ref: ref})
+	// A loss in one group must not keep the others from being synced, or it would be reported again.
+	var lost atomic.Pointer[error]
+	err := parallel(pieces, func(x *piece) error {
+		err := s.syncGroup(ctx, ref, x.Group)
+		if errors.Is(err, ErrUnsyncedLost) {
+			lost.Store(&err)
+			return nil
+		}
+		return err
 	})
+	if p := lost.Load(); p != nil {
+		return *p
+	}
+	return err
 }
 
 // groups returns the groups that hold bytes of an object of the given size.
@@ -52,6 +65,7 @@ func groups(l *ashlar.Layout, size uint64) []ashlar.PGID {
 type syncRequest struct {
 	store *Store
 	ref   *Ref
+	epoch ashlar.Epoch // of the last attempt
 }
 
 func (r *syncRequest) prepare(ctx context.Context, k *known) (wire.Message, wire.Message, error) {
@@ -59,6 +73,7 @@ func (r *syncRequest) prepare(ctx context.Context, k *known) (wire.Message, wire
 	if err != nil {
 		return nil, nil, err
 	}
+	r.epoch = k.group.Epoch
 	return &wire.Sync{Address: address(r.ref, k, session, 0)}, nil, nil
 }
 

@@ -47,7 +47,11 @@ func (s *Store) writeRange(ctx context.Context, ref *Ref, p []byte, n, off uint6
 			w.msg.Sums = checksum.Append(make([]uint32, 0, checksum.Count(uint64(x.Off), len(x.data))), uint64(x.Off), x.data)
 		}
 		defer w.settle()
-		return s.run(ctx, ref, x.Group, w)
+		err := s.run(ctx, ref, x.Group, w)
+		if err == nil && flags&wire.WriteSync == 0 {
+			ref.Unsynced.wrote(x.Group, w.msg.Epoch)
+		}
+		return err
 	})
 }
 

@@ -1,0 +1,40 @@
+package chunkserver
+
+import (
+	"context"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// When the last in-sync replica loses power, acknowledged writes that were not synced may be gone.
+// A client that outlives this must not be told by a later sync that they are safe. So the group
+// records the epoch in which it resumed, like the write verifier of NFS.
+
+// lossLayer stores that epoch as its generation. No object has this layer. Generations are durable,
+// never decrease, and reach every member with its catch-up, also a member of an older release.
+const lossLayer ashlar.LayerID = 0
+
+// recordLoss runs before an unverified replica serves as the primary of epoch e.
+func (t *seat) recordLoss(e ashlar.Epoch) error {
+	if !t.d.store.Unverified(t.group) {
+		return nil
+	}
+	return t.guarded(e, func() error { return t.d.store.SetGeneration(t.group, lossLayer, ashlar.Generation(e)) })
+}
+
+// handleLastLoss returns the recorded epoch.
+func (s *Server) handleLastLoss(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.LastLoss)
+	l, err := s.current()
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	t, err := l.admit(ctx, r, &wire.Address{Session: m.Session, Group: m.Group, Epoch: m.Epoch})
+	if err != nil {
+		return nil, err
+	}
+	return &wire.LastLossReply{Epoch: ashlar.Epoch(t.d.store.Generation(t.group, lossLayer))}, t.still(m.Epoch)
+}
