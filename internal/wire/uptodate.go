@@ -5,9 +5,9 @@ import "github.com/ashlarfs/ashlar"
 // These messages let the masters know which replicas outside the in-sync set
 // have missed no change. See docs/protocol/cluster.md, "Up-to-date replicas".
 const (
-	kindTrackChanges Kind = 170
-	kindReportChange Kind = 171
-	kindCheckReplica Kind = 172
+	kindTrackChanges Kind = 187
+	kindReportChange Kind = 188
+	kindCheckReplica Kind = 189
 )
 
 var (
