@@ -221,9 +221,9 @@ func (c *testbed) equalMembers(t *testing.T, chunks uint32) {
 }
 
 // Power fails everywhere after the first write to a chunk, of which the next primary
-// has the file and nothing in it. What reached the disk of the other is gone there,
-// too. I-5
-func TestAChunkThatWasLostAtBirthIsLostEverywhere(t *testing.T) {
+// has the file and nothing in it. It cannot tell whether that write was synced, so it takes
+// the data that reached the other disk. I-5, I-11
+func TestAChunkThatWasLostAtBirthComesFromAnotherMember(t *testing.T) {
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -245,5 +245,5 @@ func TestAChunkThatWasLostAtBirthIsLostEverywhere(t *testing.T) {
 	c.eventually("in-sync", func() bool { return c.nodes[0].cs.life.Load() != nil && c.inSync(1) == 2 })
 	c.mustWrite(1, 5, 0, 8192, pattern(4096, 2))
 	c.wantEqual(t)
-	c.mustRead(1, 5, 0, 0, make([]byte, 8192))
+	c.mustRead(1, 5, 0, 0, pattern(64<<10, 1)[:8192])
 }
