@@ -166,7 +166,7 @@ func (k class) bulk() bool { return k == classData || k == classReplica || k == 
 
 func classOf(k wire.Kind) class {
 	switch {
-	case k >= 80 && k < 88, k == 235: // the last is wire.ReadBeside
+	case k >= 80 && k < 88, k == 235, k == 238: // the last are wire.ReadBeside and wire.LastLoss
 		return classData
 	case k >= 96 && k < 128:
 		return classReplica

@@ -3,8 +3,8 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 const (
-	kindLastLoss      Kind = 124
-	kindLastLossReply Kind = 125
+	kindLastLoss      Kind = 238
+	kindLastLossReply Kind = 239
 )
 
 var (
