@@ -123,6 +123,9 @@ func (k *client) close() error {
 		if err = k.files.client.Close(ctx); errors.Is(err, cache.ErrSessionLost) && k.c.conf.has("files") {
 			err = nil
 		}
+		if errors.Is(err, object.ErrUnsyncedLost) && k.c.outageSince(0) { // the history has the outage
+			err = nil
+		}
 	}
 	if k.contended != nil {
 		disconnect(k.contended.client) // it may have refused changes to report
