@@ -278,3 +278,22 @@ func TestADiskRolledBackByOneWriteGetsThatWrite(t *testing.T) {
 	}
 	c.wantAlone(1, want)
 }
+
+// A merge renames chunk files. It repairs a lost one first, while the good replica has its name.
+func TestAMergeRepairsALostChunkFirst(t *testing.T) {
+	for victim := range 2 {
+		t.Run(fmt.Sprintf("on member %d", victim), func(t *testing.T) {
+			c := newTestbed(t, 2)
+			c.makeGroup(1, 0, 1)
+			want := pattern(8192, 1)
+			c.mustWrite(1, 5, 0, 0, want)
+			c.freeze(5, 10, 11)
+			c.remove(11)
+			c.nodes[victim].unlink(t)
+			c.merge(5, 10)
+			c.nodes[1-victim].kill()
+			c.dead(1 - victim)
+			c.mustRead(1, 10, 0, 0, want)
+		})
+	}
+}

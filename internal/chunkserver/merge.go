@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -52,6 +53,9 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 	}
 	at := wire.MergeReply{Chunk: m.Chunk, Off: m.Off}
 	for began := s.clk.Now(); s.clk.Now().Sub(began) < mergeTime; {
+		if err := t.repairBeforeMerge(ctx, m, &at); err != nil {
+			return nil, err
+		}
 		step, next, err := t.nextMerge(m, &at)
 		if err != nil {
 			return nil, err
@@ -121,6 +125,40 @@ func (t *seat) pool() uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.sm.Config().Pool
+}
+
+// repairBeforeMerge repairs the headers and records of the next chunks of the lower layer. Once
+// one member has renamed such a chunk, the other could not be repaired from it under the old name.
+func (t *seat) repairBeforeMerge(ctx context.Context, m *wire.Merge, at *wire.MergeReply) error {
+	list, err := t.d.store.ChunksOf(m.Group, m.Layer, at.Chunk, takeMax)
+	if err != nil || len(list) == 0 || at.Off > 0 {
+		return err
+	}
+	keys := make([]wire.ChunkKey, len(list))
+	for i, index := range list {
+		keys[i] = wire.ChunkKey{Layer: m.Layer, Index: index}
+	}
+	damaged := make([]bool, len(keys))
+	for _, d := range t.peers(m.Epoch) {
+		var rep wire.ChunkDigestsReply
+		// The step itself reports a member that does not answer. An older release has no digests.
+		if t.call(ctx, d, m.Epoch, &wire.ChunkDigests{Disk: d, Group: t.group, Epoch: m.Epoch, Chunks: keys}, &rep) != nil {
+			continue
+		}
+		for i := range min(len(keys), len(rep.Digests)) {
+			damaged[i] = damaged[i] || rep.Digests[i].Damaged
+		}
+	}
+	for i, ck := range keys {
+		k := t.key(ck)
+		if info, _, _ := t.d.store.Info(k); info.Damaged || damaged[i] {
+			t.repairLocked(k, m.Epoch)
+		}
+		if info, _, err := t.d.store.Info(k); err != nil || info.Damaged {
+			return ashlar.E("merge", ashlar.NotReady, k.String(), cmp.Or(err, errNoCopy))
+		}
+	}
+	return nil
 }
 
 // nextMerge decides what to do at a place, by the chunks that are here, and where
