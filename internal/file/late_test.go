@@ -244,14 +244,17 @@ func TestAReadOfAFileThatIsWrittenAnewMeanwhileIsDoneAgain(t *testing.T) {
 			got := make(chan []byte)
 			go func() { got <- read(h) }()
 			<-waits
-			by := a
-			if lost {
-				cl.Lose()
-				by, _ = newFS(c)
+			rewrite := func(by *file.FS) {
+				other := open(t, by, "f", rw|file.Truncate)
+				ok(t, other.WriteAt(ctx, []byte("written anew"), 0))
+				ok(t, other.Close(ctx))
 			}
-			other := open(t, by, "f", rw|file.Truncate)
-			ok(t, other.WriteAt(ctx, []byte("written anew"), 0))
-			ok(t, other.Close(ctx))
+			if lost { // before the reader takes its lease again: a recall would wait for the read
+				b, _ := newFS(c)
+				cl.LoseWhile(func() { rewrite(b) })
+			} else {
+				rewrite(a)
+			}
 			close(gate)
 			if p := <-got; string(p) != "written anew" {
 				t.Errorf("%s, session lost %v: %d bytes, %.20q", name, lost, len(p), p)
