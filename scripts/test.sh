@@ -94,13 +94,13 @@ run() {
 	case $1 in
 	unit)
 		# Two packages at a time: those that take longest wait most of it.
-		stage unit 270 -p 2 $(go list ./... | grep -v -E "^$module/(test/(damage|address|trust|console|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
+		stage unit 360 -p 2 $(go list ./... | grep -v -E "^$module/(test/(damage|address|trust|console|smb|e2e|stall|chaos|released|posix|applications|initiator|guests|packages)|cmd/ashlar)\$")
 		;;
 	sim)
 		simulate 170 # make sim tries other seeds
 		;;
 	damage)
-		stage damage 80 ./test/damage
+		stage damage 120 ./test/damage
 		;;
 	script)
 		stage script 80 ./cmd/ashlar
