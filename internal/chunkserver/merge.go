@@ -131,6 +131,8 @@ func (t *seat) pool() uint32 {
 // one member has renamed such a chunk, the other could not be repaired from it under the old name.
 func (t *seat) repairBeforeMerge(ctx context.Context, m *wire.Merge, at *wire.MergeReply) error {
 	list, err := t.d.store.ChunksOf(m.Group, m.Layer, at.Chunk, takeMax)
+	upper, _ := t.d.store.Stacked(m.Group, m.Into)
+	list = slices.DeleteFunc(list, func(i uint32) bool { return i >= upper.Hidden }) // those are only removed
 	if err != nil || len(list) == 0 || at.Off > 0 {
 		return err
 	}

@@ -113,7 +113,7 @@ func (d *Disk) importBlocks(c *chunk, in *wire.Copy, epoch ashlar.Epoch, repair 
 		if s == Data {
 			n := (end - i) * block
 			if _, err := c.f.WriteAt(data[:n], c.at(e.b0+i)); err != nil {
-				return d.ioErr("write", c.key, err)
+				return d.writeFailed(e, err)
 			}
 			data = data[n:]
 		}

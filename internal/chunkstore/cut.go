@@ -41,6 +41,14 @@ func (d *Disk) truncate(k Key, n uint32, epoch ashlar.Epoch) error {
 	if err != nil {
 		return err
 	}
+	if _, stacked := d.under(k); stacked && !shows {
+		// A merge may have taken the lower chunk here and not on another member, from which it
+		// can be restored. It must stay covered.
+		if under, shows, err = d.Info(k); err != nil {
+			return err
+		}
+		shows = shows && !under.Damaged
+	}
 	if n == 0 && !shows {
 		return d.remove(k)
 	}

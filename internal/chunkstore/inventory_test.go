@@ -324,3 +324,42 @@ func FuzzInventory(f *testing.F) {
 		}
 	})
 }
+
+// A write runs out of space after a part of its data. That part is not taken for data whose record
+// was zeroed, when the inventory is built again.
+func TestAWriteWithoutSpaceLeavesNoDataUnderABlankRecord(t *testing.T) {
+	x := newInventoried(t)
+	must(t, x.d.Close())
+	writes := 0
+	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
+		if op.Kind == errfs.Write && op.Path == x.name() {
+			if writes++; writes == 2 {
+				return syscall.ENOSPC
+			}
+		}
+		return nil
+	}), "/disk")
+	data := bytes.Repeat([]byte{7}, 2*block)
+	in := &wire.Copy{ChunkSize: inventoriedSize, Off: 2 << 20, States: []byte{Data, Absent, Data}, Data: data, Sums: checksum.Append(nil, 0, data)}
+	if err := x.d.Import(x.key, in, 2); !errors.Is(err, ashlar.NoSpace) {
+		t.Fatalf("import: %v", err)
+	}
+	must(t, x.d.Close())
+	x.openedByOlderRelease()
+	if x.open(); x.damagedRegions() > 0 {
+		t.Error("good data counts as damaged")
+	}
+}
+
+// A truncation covers its range although a merge has taken the lower chunk, which may be restored.
+func TestATruncationDuringAMergeCoversTheLowerLayer(t *testing.T) {
+	x := newInventoried(t)
+	must(t, x.d.Freeze(1, 5, 2, []ashlar.LayerID{6}))
+	must(t, x.d.Take(1, 5, 6, 0, wire.HiddenNone, 3, nil))
+	upper := Key{1, 6, 0}
+	must(t, x.d.Truncate(upper, block, 3))
+	x.write(block, block, 4)
+	if _, zero, err := x.d.Read(upper, block, block, make([]byte, block)); err != nil || !zero {
+		t.Errorf("truncated data shows again: %v", err)
+	}
+}

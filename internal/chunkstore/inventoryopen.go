@@ -128,7 +128,13 @@ func (d *Disk) startInventory(r *inventoryReading) error {
 	for dir, entries := range v.dirs {
 		for ck, e := range entries {
 			k := Key{dir.group, ck.Layer, ck.Index}
+			was := e.durable
 			d.adjustEntry(k, e, survived, r.lost)
+			if e.durable && !was { // a merge renames files without marking them
+				if err := d.syncDir(dir.group, dir.slot); err != nil {
+					return err
+				}
+			}
 			if e.missing && !e.removed {
 				missing++
 			}

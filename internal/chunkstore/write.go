@@ -199,11 +199,23 @@ func (d *Disk) writeData(c *chunk, w *Write) error {
 			continue
 		}
 		if _, err := c.f.WriteAt(p, at); err != nil {
-			return d.ioErr("write", c.key, err)
+			return d.writeFailed(e, err)
 		}
 		at += int64(len(p))
 	}
 	return d.commit(e)
+}
+
+// writeFailed returns the error of an edit whose data was written in part. It punches the regions
+// that stay without a record, because data under a blank record counts as damage (Disk.survey).
+func (d *Disk) writeFailed(e *edit, cause error) error {
+	err := d.ioErr("write", e.c.key, cause)
+	for i := range e.regs {
+		if e.regs[i].version == 0 && d.Failed() == nil {
+			_ = e.c.f.PunchHole(e.c.at((e.r0+i)*perRegion), ashlar.RegionSize) // the first error is reported
+		}
+	}
+	return err
 }
 
 // gather returns whole blocks to be written, up to three pieces that follow
