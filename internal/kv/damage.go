@@ -113,6 +113,10 @@ func Verify(o Options, dir string) error {
 
 func (s *Store) verify(dir string) error {
 	if err := s.readOnly(dir, func(db *pebble.DB) error { return db.CheckLevels(nil) }); err != nil {
+		var errno syscall.Errno
+		if errors.As(err, &errno) && slices.Contains([]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOSPC}, errno) {
+			return fmt.Errorf("verify store %s: %w", s.o.Dir, err) // a shortage says nothing about the files
+		}
 		if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 			err = fmt.Errorf("table %s: %w", path.Base(info.Path), info.Details)
 		}
