@@ -208,6 +208,13 @@ func (c *catchup) all() error {
 	if err := c.call(&wire.ReplicaCommit{Disk: c.member, Group: t.group, Epoch: c.epoch, Committed: c.barrier}, nil); err != nil {
 		return err
 	}
+	// A freeze or cut that began before the member was attached does not reach it. It must
+	// end first, so that its generation and layers are among those sent below.
+	orders := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
+	if err := t.lock(c.ctx, c.epoch, orders); err != nil {
+		return err
+	}
+	t.unlock(orders)
 	c.pass = t.l.passes.Add(1)
 	var rep wire.CatchupReply
 	req := &wire.Catchup{Disk: c.member, Group: t.group, Epoch: c.epoch, Pass: c.pass, Gens: t.d.store.Generations(t.group)}
