@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file/names"
 	"github.com/ashlarfs/ashlar/internal/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/object"
 )
 
 // What clients call.
@@ -143,7 +144,7 @@ func (c *request) statusOf(err error) status {
 	case host.Unsure(err):
 		c.unsure = true
 		return errDelay
-	case errors.Is(err, names.ErrSessionLost), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), kind.Retryable():
+	case errors.Is(err, names.ErrSessionLost), errors.Is(err, object.ErrUnsyncedLost), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), kind.Retryable():
 		return errDelay
 	case known:
 		return st
