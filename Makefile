@@ -134,6 +134,7 @@ check: ## what a change must pass before review: formatting, go.mod, build, vet,
 	$(GO) mod tidy -diff
 	$(GO) build ./...
 	$(GO) vet ./...
+	$(GO) vet -tags simruntime ./test/sim
 	$(GO) test ./test/tidy
 
 vulnerabilities: ## look for known holes in dependencies

@@ -15,10 +15,10 @@ cd "$(dirname "$0")/.."
 out=bin/sim # copies of the runtime are in a folder that go ./... leaves out
 mkdir -p "$out"
 overlay=$(go run ./test/sim/runtime -o "$out/_runtime")
-go vet -tags simruntime ./test/sim
 # With cgo a thread has things in the heap that only the thread leads to, and this runtime
-# keeps those where the garbage collector does not look.
-CGO_ENABLED=0 go test -c -tags simruntime -overlay "$overlay" -o "$out/sim.test" ./test/sim
+# keeps those where the garbage collector does not look. With -trimpath a seed gives the same
+# run in every clone.
+CGO_ENABLED=0 go test -c -trimpath -tags simruntime -overlay "$overlay" -o "$out/sim.test" ./test/sim
 
 case " $* " in
 *" -seed "*) # as test/sim runs it among others, down to the number of arguments

@@ -159,7 +159,7 @@ run() {
 [ $# -gt 0 ] || set -- unit damage beside script e2e coherence released posix applications initiator guests address trust console smb faults
 
 echo "=== building"
-go build ./... && go vet ./... || exit 1
+go build ./... && go vet ./... && go vet -tags simruntime ./test/sim || exit 1
 for s in "$@"; do
 	run "$s"
 done

@@ -57,6 +57,11 @@ var changes = []change{
 	{"runtime2.go", 1, "	w := mWeakPointer{m: new(atomic.Pointer[m])}\n",
 		"	w := mWeakPointer{m: (*atomic.Pointer[m])(persistentalloc(8, 8, &memstats.other_sys))}\n"},
 
+	// Speed. The heap is never collected, so it only grows: huge pages save most page faults.
+	// Without a collection the runtime also never learns how large a stack should start.
+	{"mem_linux.go", 1, "	if debug.disablethp != 0 {\n		sysNoHugePageOS(v, n)\n	}\n}\n\nfunc needZero", "	sysHugePageOS(v, n)\n}\n\nfunc needZero"},
+	{"stack.go", 1, "var startingStackSize uint32 = fixedStack\n", "var startingStackSize uint32 = 16 << 10\n"},
+
 	// Scheduling: no preemption, no turns by count, a seeded order, nodes that
 	// are held.
 	{"proc.go", 1, "func retake(now int64) uint32 {\n", "func retake(now int64) uint32 {\n	if now != 0 {\n		return 0\n	}\n"},

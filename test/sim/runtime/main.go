@@ -61,7 +61,11 @@ func write(out string) (string, error) {
 	}
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	dir := filepath.Join(strings.TrimSpace(string(root)), "src", "runtime")
-	for _, name := range []string{"runtime2.go", "rand.go", "proc.go", "time.go", "select.go", "sema.go", "iface.go"} {
+	files := map[string]bool{}
+	for _, c := range changes {
+		files[c.file] = true
+	}
+	for name := range files {
 		text, err := changed(dir, name)
 		if err != nil {
 			return "", err
