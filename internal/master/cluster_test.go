@@ -59,15 +59,22 @@ func newCluster(t testing.TB, n int, tune func(*Config)) *cluster {
 	return c
 }
 
-// startAll starts every master and waits until all are members: if one were
-// killed before the last has joined, nobody could lead.
+// startAll starts every master and waits until all have ended their start-up
+// check. If the leader were killed earlier, the election could take until the
+// dead threshold, which some tests set to hours.
 func (c *cluster) startAll() {
 	for _, p := range c.peers {
 		c.start(p)
 	}
-	eventually(c.t, "every master is a member", func() bool {
+	eventually(c.t, "every master is a current member", func() bool {
 		for _, n := range c.nodes {
-			if n.master.node.Load() == nil {
+			node := n.master.node.Load()
+			if node == nil {
+				return false
+			}
+			select {
+			case <-node.Current():
+			default:
 				return false
 			}
 		}

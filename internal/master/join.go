@@ -29,11 +29,12 @@ func (m *Master) join() {
 		}
 		m.setWaiting(waiting)
 		if id != nil {
-			if len(id.First) > 0 {
+			founder := len(id.First) > 0
+			if founder {
 				m.log.Info("making a new cluster", "cluster", m.cfg.Cluster.String(), "masters", len(id.First))
 			}
 			if err = m.cfg.writeIdentity(id); err == nil {
-				err = m.boot(id)
+				err = m.boot(id, founder)
 			}
 		}
 		if err != nil {

@@ -252,7 +252,7 @@ func newMaster(cfg Config, h registry) (*Master, error) {
 	m.witnesses = newWitnesses(m)
 	m.handle(h)
 	if known != nil {
-		if err := m.boot(known); err != nil {
+		if err := m.boot(known, false); err != nil {
 			m.cancel()
 			return nil, errors.Join(err, store.Close())
 		}
@@ -286,11 +286,12 @@ func (m *Master) checkInitialised() error {
 	return err
 }
 
-// boot starts the member that the directory is.
-func (m *Master) boot(id *identity) error {
+// boot starts the member that the directory is. A founder has just seen that
+// all masters and disks are empty, so it needs no start-up check.
+func (m *Master) boot(id *identity, founder bool) error {
 	m.id.Store(id.ID)
 	c := m.cfg.consensusConfig()
-	c.ID, c.Bootstrap, c.Limited = id.ID, id.First, true
+	c.ID, c.Bootstrap, c.Limited = id.ID, id.First, !founder
 	c.TickInterval, c.ElectionTicks, c.SnapshotThresholdBytes = m.cfg.ConsensusTick, m.cfg.ElectionTicks, m.cfg.SnapshotThresholdBytes
 	c.Transport, c.Machine, c.MembersChanged, c.Dropped, c.Logger = m.trans, (*machine)(m), m.membersChanged, m.dropped, m.log
 	c.Verify = func(dir string) error { return kv.Verify(m.cfg.storeOptions(), dir) }
@@ -301,7 +302,9 @@ func (m *Master) boot(id *identity) error {
 	m.node.Store(node)
 	close(m.booted)
 	damaged := m.recovery.damage() != nil
-	m.wg.Go(func() { m.runSurvey(node) })
+	if !founder {
+		m.wg.Go(func() { m.runSurvey(node) })
+	}
 	m.wg.Go(func() { m.watchStore(node, damaged) })
 	m.wg.Go(m.runScrubs)
 	m.wg.Go(func() {

@@ -38,7 +38,7 @@ type survey struct {
 	began clock.Time
 
 	term        uint64                         // the highest that a peer had when it first responded
-	peersSeen   map[string]bool                // by address
+	firstLogs   map[string]consensus.Position  // the log of each peer when it first responded, by address
 	currentPeer bool                           // a peer has been current, so the group was not restored as a whole
 	disks       map[string]*wire.DiskPositions // responses of chunkservers, by address
 }
@@ -57,7 +57,7 @@ func (m *Master) runSurvey(node *consensus.Node) {
 		cancel()
 	})
 	defer m.setWaiting(nil)
-	s := &survey{m: m, node: node, began: m.clk.Now(), peersSeen: map[string]bool{}, disks: map[string]*wire.DiskPositions{}}
+	s := &survey{m: m, node: node, began: m.clk.Now(), firstLogs: map[string]consensus.Position{}, disks: map[string]*wire.DiskPositions{}}
 	for pause := joinPause; ; {
 		if err := s.round(ctx); err != nil && ctx.Err() == nil {
 			m.log.Warn("the start-up check failed and is repeated", "err", err)
@@ -80,7 +80,7 @@ func (s *survey) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	peerLog, absentVoters := s.askVoters(ctx, own.Members)
+	voters := s.askVoters(ctx, own.Members)
 	if s.term = max(s.term, 1); first {
 		s.node.SetLimit(consensus.Limit{Term: s.term}) // it may follow a leader now
 	}
@@ -109,15 +109,18 @@ func (s *survey) round(ctx context.Context) error {
 		limit.Log = consensus.Position{Term: newest.disk.Position.Term, Index: newest.disk.Position.Index}
 	}
 	ownLog := consensus.Position{Term: own.LastTerm, Index: own.Last}
-	late := s.elapsed() >= m.cfg.Dead
+	late, peerLog := s.elapsed() >= m.cfg.Dead, voters.log
+	if !late { // an earlier response stands in for a voter that has failed since
+		peerLog = newerLog(peerLog, voters.absentLog)
+	}
 	var waiting *wire.Risk
 	switch {
 	case contradicted:
 		waiting = m.cfg.behindProblem(newest)
-	case len(absentVoters) > 0 && m.recovery.isLogIncomplete():
+	case len(voters.absent) > 0 && m.recovery.isLogIncomplete():
 		waiting = m.cfg.waitingProblem("its log is incomplete, so it votes only when all other masters respond",
-			"start "+strings.Join(absentVoters, ", "))
-	case !late && len(absentVoters)+len(absentNodes) > 0:
+			"start "+strings.Join(voters.absent, ", "))
+	case !late && (voters.unseen || len(absentNodes) > 0):
 	case !enough && !s.currentPeer && s.elapsed() < chunkserversWait:
 		waiting = m.cfg.waitingProblem("too few chunkservers have confirmed that its metadata is not older than their disks",
 			fmt.Sprintf("start %s with their disks mounted; the master continues without them %v after its start", strings.Join(absentNodes, ", "), chunkserversWait))
@@ -128,7 +131,7 @@ func (s *survey) round(ctx context.Context) error {
 		waiting = m.cfg.behindProblem(newest)
 	}
 	if s.elapsed() < peerLogsFor*m.cfg.Dead || m.recovery.isLogIncomplete() {
-		limit.Log = slices.MaxFunc([]consensus.Position{limit.Log, peerLog}, consensus.Position.Compare)
+		limit.Log = newerLog(limit.Log, peerLog)
 	}
 	s.node.SetLimit(limit)
 	if ctx.Err() == nil {
@@ -137,9 +140,23 @@ func (s *survey) round(ctx context.Context) error {
 	return nil
 }
 
-// askVoters returns the newest log of the other voters, and the names of those
-// that did not respond as members.
-func (s *survey) askVoters(ctx context.Context, members []consensus.MemberStatus) (newest consensus.Position, absent []string) {
+func newerLog(a, b consensus.Position) consensus.Position {
+	if a.Compare(b) < 0 {
+		return b
+	}
+	return a
+}
+
+// voterReport is the result of asking the other voters once.
+type voterReport struct {
+	log       consensus.Position // the newest log of the voters that responded
+	absent    []string           // names of the voters that did not respond as members
+	absentLog consensus.Position // the newest log that an absent voter reported in an earlier round
+	unseen    bool               // an absent voter has not responded in any round
+}
+
+// askVoters asks the other voters for their terms and logs.
+func (s *survey) askVoters(ctx context.Context, members []consensus.MemberStatus) (out voterReport) {
 	m := s.m
 	var voters []Peer
 	for _, mem := range members {
@@ -151,22 +168,23 @@ func (s *survey) askVoters(ctx context.Context, members []consensus.MemberStatus
 		voters = m.cfg.otherMasters()
 	}
 	for i, st := range askEach(ctx, voters, func(ctx context.Context, p Peer) *wire.MasterState { return m.cfg.masterState(ctx, p.Addr) }) {
+		firstLog, seen := s.firstLogs[voters[i].Addr]
 		if st == nil || st.Member == 0 {
-			absent = append(absent, voters[i].Name)
+			out.absent = append(out.absent, voters[i].Name)
+			out.absentLog, out.unseen = newerLog(out.absentLog, firstLog), out.unseen || !seen
 			continue
 		}
 		if st.Asker != 0 && uint64(st.Asker) != m.id.Load() {
 			m.fail(fmt.Errorf("%w: it belongs to an earlier member of this name", consensus.ErrLogLost))
 		}
-		if !s.peersSeen[voters[i].Addr] { // later terms began after this member started
-			s.peersSeen[voters[i].Addr], s.term = true, max(s.term, st.Term)
+		log := consensus.Position{Term: st.LastTerm, Index: st.LastIndex}
+		if !seen { // later terms and entries began after this member started
+			s.firstLogs[voters[i].Addr], s.term = log, max(s.term, st.Term)
 		}
 		s.currentPeer = s.currentPeer || st.Current
-		if log := (consensus.Position{Term: st.LastTerm, Index: st.LastIndex}); log.Compare(newest) > 0 {
-			newest = log
-		}
+		out.log = newerLog(out.log, log)
 	}
-	return newest, absent
+	return out
 }
 
 // askChunkservers asks the chunkservers that have not responded yet. It returns
