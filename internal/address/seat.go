@@ -79,6 +79,7 @@ func (s *seat) run(ctx context.Context) {
 		cancel()
 		select {
 		case <-changed:
+		case <-time.After(lookEvery): // a change in the list of gateways is not signalled
 		case <-ctx.Done():
 		}
 	}

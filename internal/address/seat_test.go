@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,6 +25,8 @@ const (
 // fakeCluster grants every lock, and a lease that is renewed until it is cut off.
 type fakeCluster struct {
 	documenttest.Memory
+	grants atomic.Int32
+
 	mu  sync.Mutex
 	cut time.Time // renewed no more since then
 }
@@ -50,6 +53,8 @@ func (c *fakeCluster) LeaseLeft() time.Duration {
 }
 
 func (c *fakeCluster) Lock(ctx context.Context, _ string) (Lock, error) {
+	pause(ctx, time.Millisecond) // the gateway's own document is written meanwhile
+	c.grants.Add(1)
 	l := fakeLock{c, make(chan struct{})}
 	go func() {
 		for c.LeaseLeft() > 0 && ctx.Err() == nil {
@@ -107,6 +112,17 @@ func (m *fakeMachine) there() time.Time {
 // begin has a gateway have an address.
 func begin(t *testing.T) (*Service, *fakeCluster, *fakeMachine) {
 	t.Helper()
+	s, c, m := start(t, func(*fakeCluster) bool { return true })
+	for m.there().IsZero() {
+		pause(context.Background(), renewEvery)
+	}
+	return s, c, m
+}
+
+// start starts the only gateway of a cluster with one address. The gateway knows that it is the
+// only one while informed says so.
+func start(t *testing.T, informed func(*fakeCluster) bool) (*Service, *fakeCluster, *fakeMachine) {
+	t.Helper()
 	c, m := new(fakeCluster), new(fakeMachine)
 	value := []byte(`{"address":"192.0.2.1/24","interface":"eth0","group":32768}`)
 	if err := c.PutDocuments(t.Context(), client.Document{Name: "address/192.0.2.1", Value: value}); err != nil {
@@ -115,12 +131,25 @@ func begin(t *testing.T) (*Service, *fakeCluster, *fakeMachine) {
 	me := []string{"n1"}
 	s := Start(Config{
 		Name: "n1", Cluster: c, Grace: graceTime, Logger: slog.New(slog.DiscardHandler), Machine: m,
-		Gateways: func() (willing, settled []string, ok bool) { return me, me, true },
+		Gateways: func() (willing, settled []string, ok bool) { return me, me, informed(c) },
 	})
-	for m.there().IsZero() {
-		pause(context.Background(), renewEvery)
-	}
 	return s, c, m
+}
+
+// A gateway that restarts its services gets the lock while it does not know the other gateways.
+// It gives the lock back, and must try again although no document changes.
+func TestAnAddressIsTakenOnceTheGatewaysAreKnown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		known := time.Now().Add(5 * time.Second)
+		s, _, m := start(t, func(c *fakeCluster) bool { return c.grants.Load() == 0 || time.Now().After(known) })
+		pause(context.Background(), time.Until(known)+time.Second)
+		if m.there().IsZero() {
+			t.Error("the address was not taken")
+		}
+		if err := s.Stop(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // An address that nobody gives up is gone when the masters take its gateway for lost.

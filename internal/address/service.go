@@ -310,8 +310,11 @@ func (s *Service) speak(ctx context.Context, words <-chan client.AddressNode) {
 	for said := (client.AddressNode{}); ; {
 		select {
 		case now := <-words:
-			if !reflect.DeepEqual(now, said) && s.write(ctx, now) {
-				said = now
+			if reflect.DeepEqual(now, said) {
+				continue
+			}
+			if said = now; !s.write(ctx, now) {
+				said = client.AddressNode{} // unknown: a write that failed may have been applied
 			}
 		case <-ctx.Done():
 			return
