@@ -52,6 +52,7 @@ func (s *Server) handlers() {
 	node((*wire.Copy)(nil).Kind(), s.handleCopy)
 	node((*wire.CatchupEnd)(nil).Kind(), s.handleCatchupEnd)
 	node((*wire.Fetch)(nil).Kind(), s.handleFetch)
+	node((*wire.FetchIntact)(nil).Kind(), s.handleFetchIntact)
 	node((*wire.ChunkSums)(nil).Kind(), s.handleChunkSums)
 	node((*wire.ChunkDigests)(nil).Kind(), s.handleChunkDigests)
 	node((*wire.ChunkKeys)(nil).Kind(), s.handleChunkKeys)

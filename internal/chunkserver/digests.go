@@ -19,14 +19,11 @@ import (
 // handleChunkDigests returns the digests of chunks.
 func (s *Server) handleChunkDigests(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ChunkDigests)
-	l, t, err := s.asMember(m.Disk, m.Group)
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
 	if err != nil {
 		return nil, err
 	}
 	defer l.leave()
-	if err := t.of(m.Epoch); err != nil {
-		return nil, err
-	}
 	rep := &wire.ChunkDigestsReply{Unverified: t.d.store.Unverified(m.Group)}
 	for _, k := range m.Chunks {
 		sum, whole, err := t.d.store.Digest(t.key(k))

@@ -233,7 +233,11 @@ func (t *seat) fetch(ctx context.Context, from *source, k chunkstore.Key, off, n
 	last := errNoCopy
 	for _, m := range from.members {
 		var rep wire.FetchReply
-		req := &wire.Fetch{Disk: m, Group: t.group, Epoch: e, Since: from.since, Layer: k.Layer, Chunk: k.Index, Off: off, Len: n}
+		f := wire.Fetch{Disk: m, Group: t.group, Epoch: e, Since: from.since, Layer: k.Layer, Chunk: k.Index, Off: off, Len: n}
+		req := wire.Message(&f)
+		if from.since != 0 && t.mayHaveMissedSync(m) {
+			req = &wire.FetchIntact{Fetch: f}
+		}
 		fctx, cancel := context.WithTimeout(ctx, memberSlow)
 		err := t.l.s.cfg.RPC.Call(fctx, t.addr(m), req, &rep)
 		cancel()
@@ -251,6 +255,14 @@ func (t *seat) fetch(ctx context.Context, from *source, k chunkstore.Key, off, n
 		return ashlar.E("mend", ashlar.NotReady, k.String(), last)
 	}
 	return ashlar.E("mend", ashlar.Corrupt, k.String(), last)
+}
+
+// mayHaveMissedSync reports whether a sync may have been acknowledged without a syncing member.
+// If that member lost power, its chunk can be older than the synced content, although it received
+// every write. Only a member that was in sync until this replica lost power is sure to have
+// missed none, and only until the group is served again.
+func (t *seat) mayHaveMissedSync(m ashlar.DiskID) bool {
+	return !t.d.store.Unverified(t.group) || !slices.Contains(t.lastPeers, m)
 }
 
 // salvage is export of blocks of which no in-sync member has a good copy. One that is

@@ -183,11 +183,8 @@ func (t *seat) sync(ctx context.Context, a *wire.Address) error {
 		if err != nil {
 			return err
 		}
-		// A member that misses a sync could lose synced data with its power.
-		if err = t.announce(ctx, e); err == nil {
-			err = t.syncOnce(e, members, a)
-		}
-		if err == nil {
+		// A member that misses only a sync stays up to date. It syncs before it takes over.
+		if err = t.syncOnce(e, members, a); err == nil {
 			return nil
 		}
 		if t.d.failed() != nil {

@@ -30,6 +30,19 @@ func (s *Server) asMember(d ashlar.DiskID, g ashlar.PGID) (*life, *seat, error) 
 	return l, t, nil
 }
 
+// asMemberIn is asMember for a request that is valid in one epoch only.
+func (s *Server) asMemberIn(d ashlar.DiskID, g ashlar.PGID, e ashlar.Epoch) (*life, *seat, error) {
+	l, t, err := s.asMember(d, g)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := t.of(e); err != nil {
+		l.leave()
+		return nil, nil, err
+	}
+	return l, t, nil
+}
+
 // handleReplicate applies a write that the primary ordered.
 func (s *Server) handleReplicate(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.Replicate)
@@ -77,14 +90,11 @@ func (s *Server) handleReplicate(ctx context.Context, r *rpc.Request) (wire.Mess
 // handleReplicaSync makes an object's data durable.
 func (s *Server) handleReplicaSync(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ReplicaSync)
-	l, t, err := s.asMember(m.Disk, m.Group)
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
 	if err != nil {
 		return nil, err
 	}
 	defer l.leave()
-	if err := t.of(m.Epoch); err != nil {
-		return nil, err
-	}
 	return nil, t.d.store.SyncLayer(m.Group, m.Layer)
 }
 
@@ -337,14 +347,11 @@ func (t *seat) wantsAll(k chunkstore.Key, m *wire.Copy) error {
 // has been replaced by the primary's.
 func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.CatchupEnd)
-	l, t, err := s.asMember(m.Disk, m.Group)
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
 	if err != nil {
 		return nil, err
 	}
 	defer l.leave()
-	if err := t.of(m.Epoch); err != nil {
-		return nil, err
-	}
 	if err := t.d.store.SyncGroup(m.Group); err != nil {
 		return nil, err
 	}
@@ -376,8 +383,16 @@ func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Messa
 
 // handleFetch reads blocks for the primary's repair.
 func (s *Server) handleFetch(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.Fetch)
-	l, t, err := s.asMember(m.Disk, m.Group)
+	return s.serveFetch(r, r.Msg.(*wire.Fetch), false)
+}
+
+// handleFetchIntact is handleFetch for a chunk that must not have lost a write.
+func (s *Server) handleFetchIntact(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	return s.serveFetch(r, &r.Msg.(*wire.FetchIntact).Fetch, true)
+}
+
+func (s *Server) serveFetch(r *rpc.Request, m *wire.Fetch, intact bool) (wire.Message, error) {
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
 	if err != nil {
 		return nil, err
 	}
@@ -385,14 +400,14 @@ func (s *Server) handleFetch(_ context.Context, r *rpc.Request) (wire.Message, e
 	if m.Len > fetchMax {
 		return nil, ashlar.E("fetch", ashlar.Invalid, t.subject(), fmt.Errorf("%d bytes", m.Len))
 	}
-	if err := t.of(m.Epoch); err != nil {
-		return nil, err
-	}
 	if rec, _ := t.d.store.Group(m.Group); rec.LastInSync < m.Since {
 		return nil, ashlar.E("fetch", ashlar.Stale, t.subject(), fmt.Errorf("in-sync until epoch %d", rec.LastInSync))
 	}
-	rep := &wire.FetchReply{}
 	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
+	if intact && (t.d.store.IsSuspect(k) || t.d.store.Unverified(m.Group) && !t.d.store.Has(k)) {
+		return nil, ashlar.E("fetch", ashlar.Stale, k.String(), errors.New("it may have lost unsynced writes"))
+	}
+	rep := &wire.FetchReply{}
 	if info, ok, err := t.d.store.Info(k); err != nil {
 		return nil, err
 	} else if ok {
@@ -412,14 +427,11 @@ func (s *Server) handleFetch(_ context.Context, r *rpc.Request) (wire.Message, e
 // verifying its data against them: a block that is damaged is told as lost.
 func (s *Server) handleChunkSums(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ChunkSums)
-	l, t, err := s.asMember(m.Disk, m.Group)
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
 	if err != nil {
 		return nil, err
 	}
 	defer l.leave()
-	if err := t.of(m.Epoch); err != nil {
-		return nil, err
-	}
 	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
 	_, bad, err := t.d.store.Verify(k)
 	if chunkstore.HeaderDamaged(err) {

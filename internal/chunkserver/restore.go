@@ -127,14 +127,11 @@ func (t *seat) recoverHolesFrom(ctx context.Context, m ashlar.DiskID, e ashlar.E
 // handleChunkKeys lists the chunks of a member.
 func (s *Server) handleChunkKeys(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.ChunkKeys)
-	l, t, err := s.asMember(m.Disk, m.Group)
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
 	if err != nil {
 		return nil, err
 	}
 	defer l.leave()
-	if err := t.of(m.Epoch); err != nil {
-		return nil, err
-	}
 	keys, err := t.d.store.Keys(m.Group, m.From, wire.ChunkListMax)
 	if err != nil {
 		return nil, err

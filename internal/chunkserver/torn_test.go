@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -52,10 +53,7 @@ func TestTornChunksAreReconciledBeforeTheyAreServed(t *testing.T) {
 			for i := range uint32(chunks) {
 				c.mustWrite(1, 5, i, 0, pattern(64<<10, byte(i)))
 			}
-			g := c.groupNow(1)
-			if err := c.once(1, &wire.Sync{Address: c.address(&g, 5, 0)}, nil); err != nil {
-				t.Fatal(err)
-			}
+			c.mustSync(5)
 			for i := range uint32(chunks) {
 				c.mustWrite(1, 5, i, 4096, pattern(8192, byte(100+i)))
 			}
@@ -106,10 +104,7 @@ func TestWhatIsTornOnTheLastMemberComesFromOneThatReturns(t *testing.T) {
 		for i := range uint32(chunks) {
 			c.mustWrite(1, 5, i, 0, pattern(64<<10, byte(i)))
 		}
-		g := c.groupNow(1)
-		if err := c.once(1, &wire.Sync{Address: c.address(&g, 5, 0)}, nil); err != nil {
-			t.Fatal(err)
-		}
+		c.mustSync(5)
 		for i := range uint32(chunks) {
 			c.mustWrite(1, 5, i, 4096, pattern(8192, byte(100+i)))
 		}
@@ -135,6 +130,47 @@ func TestWhatIsTornOnTheLastMemberComesFromOneThatReturns(t *testing.T) {
 	}
 }
 
+// A member receives a write, misses its sync and loses power. Its older block must not replace
+// the primary's, which a later write to the same block has left torn. I-8.
+func TestAMemberThatMissedASyncDoesNotRepairATornBlock(t *testing.T) {
+	for name, old := range map[string][]byte{"new chunk": nil, "overwritten block": pattern(4096, 1)} {
+		t.Run(name, func(t *testing.T) {
+			c := newTestbed(t, 2)
+			c.makeGroup(1, 0, 1)
+			if old != nil {
+				c.mustWrite(1, 5, 0, 0, old)
+				c.mustSync(5)
+			}
+			synced := pattern(4096, 2)
+			c.mustWrite(1, 5, 0, 0, synced)
+			c.awaitCommits()
+			last, away := c.nodes[0], c.nodes[1]
+			away.kill()
+			away.fs, away.boot = away.fs.CrashClone(nil), "boot 2"
+			c.dead(1)
+			c.mustSync(5)
+			tail := pattern(sectorBytes, 3)
+			c.mustWrite(1, 5, 0, 4096-sectorBytes, tail)
+			last.kill()
+			last.fs, last.boot = last.fs.CrashClone(nil), "boot 2"
+			last.overwrite(t, 64<<10+4096-sectorBytes, tail) // the data reached the disk, its checksum did not
+			away.start()
+			last.start()
+			c.mustRead(1, 5, 0, 0, append(synced[:4096-sectorBytes], tail...))
+		})
+	}
+}
+
+func (c *testbed) mustSync(layer ashlar.LayerID) {
+	c.tb.Helper()
+	err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+		return c.client.Call(ctx, addr, &wire.Sync{Address: c.address(g, layer, 0)}, nil)
+	})
+	if err != nil {
+		c.tb.Fatal(err)
+	}
+}
+
 // One member stops in order, with all writes on its disk; then the other loses
 // power and with it what was not synced there. Whatever of that is served is
 // what both have in the end, although nothing was written since they were equal.
@@ -145,10 +181,7 @@ func TestWhatTheLastMemberLostGoesFromTheOthersToo(t *testing.T) {
 	for i := range uint32(chunks) {
 		c.mustWrite(1, 5, i, 0, pattern(64<<10, byte(i)))
 	}
-	g := c.groupNow(1)
-	if err := c.once(1, &wire.Sync{Address: c.address(&g, 5, 0)}, nil); err != nil {
-		t.Fatal(err)
-	}
+	c.mustSync(5)
 	c.mustWrite(1, 5, 0, 4096, pattern(8192, 100))  // over what is there
 	c.mustWrite(1, 5, 1, 128<<10, pattern(4096, 1)) // where nothing is
 	c.mustWrite(1, 5, 9, 0, pattern(4096, 2))       // a chunk of its own

@@ -105,14 +105,11 @@ func (t *seat) announceCatchup(e ashlar.Epoch) error { return t.announce(t.job(t
 // the in-sync set.
 func (s *Server) handleCheckReplica(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.CheckReplica)
-	l, t, err := s.asMember(m.Disk, m.Group)
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
 	if err != nil {
 		return nil, err
 	}
 	defer l.leave()
-	if err := t.of(m.Epoch); err != nil {
-		return nil, err
-	}
 	t.mu.Lock()
 	inFlight := len(t.sm.Flying()) > 0 || !t.sm.AllCommitted()
 	t.mu.Unlock()
@@ -122,7 +119,8 @@ func (s *Server) handleCheckReplica(_ context.Context, r *rpc.Request) (wire.Mes
 	case inFlight: // the others may have served reads without that write
 		err = errors.New("it had a write in flight when it left the in-sync set")
 	default:
-		return nil, t.d.store.Failed()
+		// Clients may have been told meanwhile that its writes are durable.
+		return nil, errors.Join(t.d.store.SyncGroup(m.Group), t.d.store.Failed())
 	}
 	return nil, ashlar.E("check replica", ashlar.Stale, t.subject(), err)
 }

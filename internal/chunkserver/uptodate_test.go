@@ -83,10 +83,6 @@ func TestNoChangeCompletesBeforeTheMastersKnow(t *testing.T) {
 	}
 	for name, change := range map[string]func(*testbed) error{
 		"write": func(c *testbed) error { return c.write(1, 5, 0, 0, pattern(4096, 2)) },
-		"sync": func(c *testbed) error {
-			g := c.groupNow(1)
-			return c.once(1, &wire.Sync{Address: c.address(&g, 5, 0)}, nil)
-		},
 		"truncate": order(func(e ashlar.Epoch) wire.Message {
 			return &wire.Cut{Group: 1, Epoch: e, Layer: 5, Gen: 2, Truncate: true, Term: 1}
 		}, nil),
@@ -134,15 +130,35 @@ func TestAPromiseEndsWithTheLifeUnderAnOlderLeader(t *testing.T) {
 	}
 }
 
-func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
-	check := func(c *testbed) error {
-		c.nodes[1].start()
-		c.eventually("registered", func() bool { return c.nodes[1].cs.life.Load() != nil })
-		return c.hard(1, func(ctx context.Context, g *ashlar.Group, _ string, _ bool) error {
-			m := g.Members[1]
-			return c.asMaster(ctx, m.Addr, &wire.CheckReplica{Disk: m.Disk, Group: 1, Epoch: g.Epoch}, nil)
-		})
+// checkReplica asks the second node whether its replica is up to date.
+func (c *testbed) checkReplica() error {
+	c.eventually("registered", func() bool { return c.nodes[1].cs.life.Load() != nil })
+	return c.hard(1, func(ctx context.Context, g *ashlar.Group, _ string, _ bool) error {
+		m := g.Members[1]
+		return c.asMaster(ctx, m.Addr, &wire.CheckReplica{Disk: m.Disk, Group: 1, Epoch: g.Epoch}, nil)
+	})
+}
+
+// A gateway syncs its images when it stops, so a shutdown has syncs that some members miss.
+func TestAReplicaThatMissedOnlyASyncSyncsAndIsUpToDate(t *testing.T) {
+	c := newTestbed(t, 2)
+	c.makeGroup(1, 0, 1)
+	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+	c.awaitCommits()
+	c.dead(1) // but it runs, with the write in its page cache
+	c.mustSync(5)
+	if n := c.changesReported(); n != 0 {
+		t.Errorf("%d changes reported", n)
 	}
+	if err := c.checkReplica(); err != nil {
+		t.Fatal(err)
+	}
+	if files := chunkFiles(t, c.nodes[1].fs.CrashClone(nil), "disk/chunks"); len(files) != 1 {
+		t.Errorf("a power loss after the confirmation leaves %v", files)
+	}
+}
+
+func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
 	for name, tc := range map[string]struct {
 		leave func(*testbed, *node)
 		want  error
@@ -169,7 +185,8 @@ func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
 			c.awaitCommits()
 			c.nodes[0].kill()
 			tc.leave(c, c.nodes[1])
-			if err := check(c); !errors.Is(err, tc.want) {
+			c.nodes[1].start()
+			if err := c.checkReplica(); !errors.Is(err, tc.want) {
 				t.Fatalf("got %v, want %v", err, tc.want)
 			}
 		})

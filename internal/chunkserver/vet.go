@@ -151,10 +151,9 @@ func (t *seat) settle(ctx context.Context, k chunkstore.Key, bad []chunkstore.Re
 	return accepted, nil
 }
 
-// returning is the members that are being brought up to date. What they have of a
-// chunk counts if they were in-sync when it was changed last: then they had every
-// write to it, synced or not, as this one had. What was changed here since power
-// was lost was only made equal or mended: until that is over nobody is served.
+// returning returns the syncing members as a source for torn blocks. A member counts if it was
+// in sync when the chunk last changed, because it then received every write. Changes since the
+// power loss do not count: they are repairs, and no client is served until those are done.
 func (t *seat) returning(k chunkstore.Key, e ashlar.Epoch) (*source, error) {
 	info, _, err := t.d.store.Info(k)
 	if err != nil {
@@ -166,5 +165,5 @@ func (t *seat) returning(k chunkstore.Key, e ashlar.Epoch) (*source, error) {
 		since = min(since, t.before)
 	}
 	t.mu.Unlock()
-	return &source{members: t.others(e, ashlar.Syncing), since: since}, nil
+	return &source{members: t.others(e, ashlar.Syncing), since: max(since, 1)}, nil
 }

@@ -7,6 +7,7 @@ const (
 	kindChunkDigestsReply Kind = 121
 	kindChunkKeys         Kind = 122
 	kindChunkKeysReply    Kind = 123
+	kindFetchIntact       Kind = 124
 )
 
 var (
@@ -14,6 +15,7 @@ var (
 	_ = register[ChunkDigestsReply]()
 	_ = register[ChunkKeys]()
 	_ = register[ChunkKeysReply]()
+	_ = register[FetchIntact]()
 )
 
 // DigestsMax is the most chunks in one ChunkDigests.
@@ -93,3 +95,10 @@ func (*ChunkKeysReply) Kind() Kind { return kindChunkKeysReply }
 
 // Fields implements Message.
 func (m *ChunkKeysReply) Fields(c *Codec) { List(c, &m.Chunks, ChunkListMax, chunkKey) }
+
+// FetchIntact is a Fetch that a member also refuses, as Stale, if a power loss may have undone
+// writes to its chunk. Answer: FetchReply.
+type FetchIntact struct{ Fetch }
+
+// Kind implements Message.
+func (*FetchIntact) Kind() Kind { return kindFetchIntact }
