@@ -85,7 +85,7 @@ func (h *head) findDirs(shares []client.Share) error {
 	case r := <-h.finding.DoChan("", func() (_ any, lacks error) {
 		for _, s := range shares {
 			info, err := os.Stat(sharePath(&s))
-			if errors.Is(err, syscall.EACCES) { // root is refused nothing but a denied link
+			if errors.Is(err, syscall.EACCES) { // root gets EACCES only for a denied link
 				lacks = errors.Join(lacks, fmt.Errorf("share %s is closed because %s or one of its parents is a symbolic link: restore the directory, or `ashlar share remove`", s.Name, s.Source()))
 			} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ESTALE) || err == nil && !info.IsDir() {
 				lacks = errors.Join(lacks, fmt.Errorf("share %s has no directory %s: make it, or `ashlar share remove`", s.Name, s.Source()))

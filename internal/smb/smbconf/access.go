@@ -26,19 +26,50 @@ func (p *parser) checkAccess(s *section, share *client.Share) {
 			p.checkOmitted(key, v, share)
 		}
 	}
-	// In [global] these hold for connections, whatever a share says.
-	for _, key := range []string{"hostsallow", "hostsdeny", "serversmbencrypt"} {
-		all := p.global.get(key)
-		binds := key != "serversmbencrypt" || all.value == "required"
-		if binds && all.value != "" && !strings.EqualFold(all.value, s.get(key).value) {
-			p.fail(all.line, "%s holds for [%s] besides its own: say in each share what holds for it, and remove this line", all.name, s.name)
-		}
+	p.checkHostLists(s)
+	if v := p.global.get("serversmbencrypt"); v.value == "required" && s.get("serversmbencrypt").value != v.value {
+		p.failServerWide(v, s)
 	}
 	if v := s.get("validusers"); v.value != "" && len(share.Users) == 0 {
 		p.fail(v.line, "%s names no user: name the users, or remove the line to admit all", v.name)
 	}
 	if how := bare(p.global.get("maptoguest").value); share.Guest && len(share.Users) == 0 && how != "baduser" && how != "badpassword" {
-		p.note(s.line, "[%s] lets guests in, and here everybody who gives an unknown name is one", s.name)
+		p.note(s.line, "[%s] allows guests, and gateways treat every unknown user name as a guest", s.name)
+	}
+}
+
+// checkHostLists refuses a share whose host lists differ from the lists in [global]. Samba checks the global pair
+// when a client connects, and the share's pair afterwards. An imported share has only one pair. Adding a list can
+// widen a pair: `hosts allow` overrides `hosts deny`, and with both lists a host that is in neither is admitted.
+func (p *parser) checkHostLists(s *section) {
+	allow, deny := p.global.get("hostsallow"), p.global.get("hostsdeny")
+	ownAllow, ownDeny := s.get("hostsallow").value, s.get("hostsdeny").value
+	if strings.EqualFold(ownAllow, allow.value) && (strings.EqualFold(ownDeny, deny.value) || strings.EqualFold(ownDeny, "ALL")) {
+		return
+	}
+	for _, v := range []parameter{allow, deny} {
+		if v.value != "" {
+			p.failServerWide(v, s)
+		}
+	}
+}
+
+// failServerWide refuses a line of [global] that Samba applied in addition to a share's own setting.
+func (p *parser) failServerWide(v parameter, s *section) {
+	p.fail(v.line, "%s holds for [%s] in addition to the share's own settings: write the combined restriction in each share, and remove this line", v.name, s.name)
+}
+
+// checkDomain refuses parameters that restrict access only on a server in a domain. There the users are not added
+// one by one: after `ashlar smb join`, every user of the domain can log in.
+func (p *parser) checkDomain() {
+	role := p.omitted["serverrole"]
+	controller := nameList("active directory domain controller, domain controller, dc").has(bare(role.value))
+	member := nameList("member, member server").has(bare(role.value)) || nameList("ads, domain").has(bare(p.omitted["security"].value))
+	if v := p.omitted["obeypamrestrictions"]; (member || controller) && v.line != 0 && !(restriction{open: off}).isOpen(v.value) {
+		p.fail(v.line, "%s may deny access to users of the domain: copy the rules of /etc/pam.d/samba to each gateway, and %s", v.name, moveLine)
+	}
+	if controller {
+		p.fail(role.line, "a domain controller requires signing by default: put `server signing = required` in smb-extra.conf on each gateway, and remove this line")
 	}
 }
 
@@ -53,7 +84,7 @@ func (p *parser) checkOmitted(key string, v parameter, share *client.Share) {
 	case key == "vfsobjects":
 		for _, module := range modules(v) {
 			if !harmlessModules.has(module) {
-				p.fail(v.line, "the module %s may restrict access, and a share cannot load it: remove it from %s if that restriction may go", module, v.name)
+				p.fail(v.line, "the module %s may restrict access, and a share cannot load it: remove it from %s if you do not need that restriction", module, v.name)
 			}
 		}
 		p.note(v.line, "%s is left out: all shares have the modules for access control lists, streams, Macs and previous versions, and no others", v.name)
@@ -64,7 +95,7 @@ func (p *parser) checkOmitted(key string, v parameter, share *client.Share) {
 	case r.isOpen(v.value):
 		p.note(v.line, "%s is left out: this value restricts nothing", v.name)
 	case r.matters == nil || r.matters(share):
-		p.fail(v.line, "%s keeps clients out, and a share cannot have it: %s", v.name, r.advice)
+		p.fail(v.line, "%s keeps clients out, and shares do not support it: %s", v.name, r.advice)
 	default:
 		p.note(v.line, "%s is left out: if you need it, %s", v.name, moveLine)
 	}
@@ -95,7 +126,7 @@ func (p *parser) checkLateDefault(key string, v parameter, s *section) {
 func (p *parser) checkIPC(s *section) {
 	for _, key := range []string{"hostsallow", "hostsdeny", "validusers", "invalidusers"} {
 		if v := s.own[key]; v.value != "" {
-			p.fail(v.line, "%s of [%s] keeps clients out: move the section to smb-extra.conf on each gateway", v.name, s.name)
+			p.fail(v.line, "%s of [%s] restricts access: move the section to smb-extra.conf on each gateway", v.name, s.name)
 		}
 	}
 }

@@ -28,6 +28,11 @@ func TestARestrictionIsImportedOrRefused(t *testing.T) {
 		"guest account = ftp\n" + share + "public = yes":             "guest account keeps clients out",
 		"winbind separator = +\n" + share + "invalid users = D+bob":  "winbind separator keeps clients out",
 		"smb encrypt = enforced\n" + share + "smb encrypt = no":      "smb encrypt holds for [a]",
+		"hosts allow = 10.\n" + share + "hosts deny = 10.0.0.5":      "line 1: hosts allow holds for [a]",
+		"deny hosts = 10.0.0.5\n" + share + "allow hosts = 10.":      "line 1: deny hosts holds for [a]",
+		"security = ADS\nobey pam restrictions = yes\n" + share:      "line 2: obey pam restrictions may deny",
+		"obey pam restrictions = 1\nserver role = member\n" + share:  "line 1: obey pam restrictions may deny",
+		"server role = dc\n" + share:                                 "line 1: a domain controller requires signing",
 		share + "hide unwriteable files = yes":                       "hide unwriteable files keeps clients out",
 		share + "valid user = alice":                                 "line 3: valid user is not known",
 		share + "valid users alice":                                  "line 3: want [SECTION] or NAME = VALUE",
@@ -45,6 +50,10 @@ func TestARestrictionIsImportedOrRefused(t *testing.T) {
 func TestARestrictionOfNoImportedShareIsHarmless(t *testing.T) {
 	const share = "[a]\npath = /a\n"
 	for _, text := range []string{
+		"hosts allow = 10.\n" + share + "hosts deny = all",
+		"hosts allow = 10.\nhosts deny = 10.0.0.5\n" + share,
+		"server role = standalone server\nobey pam restrictions = yes\n" + share,
+		"security = ads\nobey pam restrictions = no\n" + share,
 		share + "[homes]\nvfs objects = worm\nfrobnicate = yes",
 		"vfs objects = worm\n" + share + "vfs objects = catia fruit streams_xattr",
 		"guest account = ftp\nwinbind use default domain = yes\nserver signing = auto\n# Donn\xe9es\n" + share,

@@ -113,7 +113,7 @@ const (
 	off = "no|false|off|0"
 	on  = "yes|true|on|1"
 
-	removeLine = "remove the line if that restriction may go"
+	removeLine = "remove the line if you do not need that restriction"
 	moveLine   = "move the line to smb-extra.conf on each gateway"
 )
 
@@ -123,7 +123,7 @@ func deniesUsers(s *client.Share) bool {
 func namesHosts(s *client.Share) bool   { return s.Options["hosts allow"]+s.Options["hosts deny"] != "" }
 func admitsGuests(s *client.Share) bool { return s.Guest }
 
-// restrictions takes precedence over harmless. The keys are those of keyOf.
+// restrictions takes precedence over harmless. It is indexed by the result of keyOf.
 var restrictions = map[string]restriction{
 	"dontdescend":          {advice: "use `veto files` instead"},
 	"preexecclose":         {open: off, advice: removeLine},
@@ -161,7 +161,7 @@ var restrictions = map[string]restriction{
 	"usernamemapscript":              {advice: moveLine},
 	"winbind:ignoredomains":          {advice: moveLine},
 
-	// These change whom the names in other parameters stand for.
+	// These change the meaning of the user and host names in other parameters.
 	"guestaccount":            {"nobody", moveLine, admitsGuests},
 	"hostnamelookups":         {off, moveLine, namesHosts},
 	"winbindseparator":        {`\`, moveLine, deniesUsers},

@@ -1,5 +1,5 @@
-// Package smbconf reads the smb.conf(5) of a server, as people keep it, and reports what cannot be
-// imported. It refuses a file whose shares would admit more than the server did. It knows of no cluster.
+// Package smbconf reads the smb.conf(5) of a server, and reports the lines that cannot be imported.
+// It refuses a file whose shares would allow more access than the server did. It does not use a cluster.
 package smbconf
 
 import (
@@ -47,6 +47,7 @@ type parser struct {
 	global      *section
 	sections    []*section
 	byName      map[string]*section
+	omitted     map[string]parameter // the harmless parameters of [global]
 	notes, errs []remark
 	malformed   []int // lines that are neither a section nor a parameter
 }
@@ -81,8 +82,9 @@ func Read(r io.Reader) (f File, err error) {
 	if err != nil || strings.ContainsRune(text, 0) {
 		return f, ashlar.E("read", ashlar.Invalid, "", errors.New("the file is no text: save it as UTF-8"))
 	}
-	p := &parser{global: &section{own: map[string]parameter{}}, byName: map[string]*section{}}
+	p := &parser{global: &section{own: map[string]parameter{}}, byName: map[string]*section{}, omitted: map[string]parameter{}}
 	p.read(text)
+	p.checkDomain()
 	f.Name, f.Workgroup = p.serverName("netbiosname"), p.serverName("workgroup")
 	for _, s := range p.sections {
 		if why := p.leftOut(s); why != "" {
@@ -139,7 +141,7 @@ func (p *parser) leftOut(s *section) string {
 		return "there are no printers"
 	case name == "ipc$":
 		p.checkIPC(s)
-		return "Samba has it by itself"
+		return "Samba provides it automatically"
 	case !p.flag(s, "available", true) || !p.flag(s, "-valid", true):
 		return "it is not available"
 	case s.get("msdfsproxy").value != "":

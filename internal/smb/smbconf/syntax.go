@@ -147,6 +147,9 @@ func (p *parser) set(in *section, v parameter) {
 		maps.Copy(in.inherited, from.own)
 	case whyHarmless(key) != "":
 		p.note(v.line, "%s is left out: %s", v.name, whyHarmless(key))
+		if in == p.global {
+			p.omitted[key] = v
+		}
 	case len(in.own)+len(in.inherited) > parametersMax:
 		p.fail(in.line, "a section has at most %d parameters", parametersMax)
 	default:
