@@ -126,6 +126,7 @@ type parser struct {
 	errs  []confError
 	warnings
 	secrets secrets
+	skipped []confError // repeated includes within blocks
 }
 
 // warnings are what a reader should know of, and what stops nobody.
@@ -155,6 +156,10 @@ func (p *parser) failf(at, format string, a ...any) {
 func (p *parser) file(into *entry, name string, depth int) {
 	if p.seen[name] {
 		p.warnf(name, "the file is included again; that is passed over")
+		if into.block && len(p.skipped) < confErrorsMax { // the file may have the block's access rules
+			why := fmt.Sprintf("<%s> includes %s, which is read only the first time: paste its lines into this block", into.name, name)
+			p.skipped = append(p.skipped, confError{into.at, why})
+		}
 		return
 	}
 	p.seen[name] = true

@@ -17,9 +17,10 @@ func TestARestrictionInTargetsConfIsNeverDropped(t *testing.T) {
 		in("initiator-adress 10.0.0.1"):                                           "is it initiator-address?",
 		"incominguser joe secretsecret\n" + in(""):                                "no option incominguser outside",
 		"iSNS On\niSNSAccessControl On\n" + in(""):                                "iSNSAccessControl restricts access",
+		"<target iqn.2026-01.x:b>\ninclude acl\n</target>\n" + in("include acl"):  "c:4: <target> includes acl",
 		"iSNSAccesControl On\n" + in(""):                                          "no option iSNSAccesControl",
 	} {
-		conf, err := readHost(texts{"c": text}, "c", "fast")
+		conf, err := readHost(texts{"c": text, "acl": "initiator-address 10.0.0.1"}, "c", "fast")
 		if err == nil {
 			err = conf.Unknown()
 		}

@@ -26,13 +26,13 @@ type Config struct {
 	// the same on every host. Otherwise it has names that no other disk has.
 	AsTgt bool
 
-	unknown error // options and blocks that tgt does not know either
+	unknown error // lines that tgt ignores too
 
 	warnings
 	warned int // of them: what was found by reading
 }
 
-// Unknown is the error of whoever wants no option passed over: a misspelt rule lets everybody in.
+// Unknown returns an error for the ignored lines. An import refuses them: without its rules a target is open to all.
 func (f *Config) Unknown() error { return f.unknown }
 
 // Warnings are what is passed over, or means something else than people may think; each begins
@@ -86,7 +86,8 @@ func readConfig(f files, file string) (*Config, error) { return readHost(f, file
 // readHost has images of a pool in the place of a host's disks, or refuses these without one.
 func readHost(f files, file, pool string) (*Config, error) {
 	entries, p := parseConf(f, file)
-	r := &reader{pool: pool, conf: &Config{accounts: map[string]confAccount{}}, errs: p.errs, warnings: p.warnings, places: map[string]string{}}
+	r := &reader{pool: pool, conf: &Config{accounts: map[string]confAccount{}}, errs: p.errs, warnings: p.warnings,
+		unknowns: p.skipped, places: map[string]string{}}
 	r.global(entries)
 	hide := p.secrets.redactor()
 	for _, w := range r.warnings {
