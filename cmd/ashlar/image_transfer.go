@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -87,13 +88,14 @@ func convertExport(ctx context.Context, g *global, raw, format, file string) err
 	return errors.Join(os.RemoveAll(raw+transferState), os.Remove(raw)) // the first may not have been made
 }
 
-// converted tells whether an import that was broken off has converted the file already,
-// as it is now.
+// converted reports whether an interrupted import has already converted the current content of a file. It uses
+// the file's ctime, because wget, mv and cp -p can replace a file and give it an old mtime.
 func converted(file, raw string) bool {
 	_, err := os.Stat(raw + transferState)
-	from, ferr := os.Stat(file)
+	var from unix.Stat_t
+	ferr := unix.Stat(file, &from)
 	to, terr := os.Stat(raw)
-	return err == nil && ferr == nil && terr == nil && to.Size() != 0 && !from.ModTime().After(to.ModTime())
+	return err == nil && ferr == nil && terr == nil && to.Size() != 0 && !time.Unix(from.Ctim.Unix()).After(to.ModTime())
 }
 
 // lockConverted has a file that qemu-img makes to this process, until it is closed.

@@ -2,12 +2,15 @@ package diskimage
 
 import (
 	"bytes"
+	"encoding/binary"
 	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/klauspost/compress/zstd"
 )
 
 func check(t *testing.T, err error) {
@@ -49,6 +52,7 @@ func wantFile(t *testing.T, name string, want []byte) {
 
 func TestContainersAreDetectedAndConverted(t *testing.T) {
 	for options, want := range map[string]string{
+		"qcow2 -o preallocation=metadata": "qcow2", "qcow2 -o extended_l2=on": "qcow2",
 		"qcow2": "qcow2", "qcow2 -c -o compat=0.10": "qcow2", "qcow": "qcow", "qed": "qed", "vdi": "vdi", "vhdx": "vhdx",
 		"vmdk": "vmdk", "vmdk -o subformat=streamOptimized": "vmdk", "vpc -o force_size": "vhd", "vpc -o force_size,subformat=fixed": "vhd",
 	} {
@@ -95,14 +99,54 @@ func TestFilesThatAreNoWholeDiskAreRecognized(t *testing.T) {
 }
 
 func TestATruncatedContainerIsRefused(t *testing.T) {
-	for _, format := range []string{"qcow2", "vmdk", "qed", "vdi", "vhd"} {
-		t.Run(format, func(t *testing.T) {
+	for _, options := range []string{"qcow2", "qcow", "vmdk", "qed", "vdi", "vhd", "vhdx -o block_size=1M"} {
+		t.Run(options, func(t *testing.T) {
 			withDisk(t)
-			shell(t, "qemu-img convert -O "+qemuName(format)+" disk in; truncate -s -150K in")
-			if Check(t.Context(), format, "in") == nil && Convert(t.Context(), format, "in", "raw", "out", func(uint64) {}) == nil {
-				t.Error("it is converted")
+			format, more, _ := strings.Cut(options, " ")
+			shell(t, "qemu-img convert -O "+qemuName(format)+" "+more+" disk whole")
+			whole, err := os.ReadFile("whole")
+			check(t, err)
+			if format == "vhd" {
+				whole = whole[:len(whole)-1<<20] // the last block has 2 MiB, and the disk fills only half of it
+			}
+			for _, missing := range []int{100, 30 << 10, 150 << 10} {
+				check(t, os.WriteFile("in", whole[:len(whole)-missing], 0o600))
+				if Check(t.Context(), format, "in") == nil && Convert(t.Context(), format, "in", "raw", "out", func(uint64) {}) == nil {
+					t.Errorf("it is converted without its last %d bytes", missing)
+				}
 			}
 		})
+	}
+}
+
+// The geometry in the footer of a vhd file is rounded down. The disk has the size that the footer gives in bytes.
+func TestAVHDKeepsTheSectorsBeyondItsGeometry(t *testing.T) {
+	disk := withDisk(t)
+	shell(t, "qemu-img convert -O vpc -o force_size,subformat=fixed disk in")
+	file, err := os.ReadFile("in")
+	check(t, err)
+	footer := file[len(disk):]
+	copy(footer[28:], "vbox")                  // the creator
+	copy(footer[56:], []byte{0, 30, 4, 17})    // cylinders, heads and sectors
+	binary.BigEndian.PutUint32(footer[64:], 0) // the checksum
+	var sum uint32
+	for _, b := range footer {
+		sum += uint32(b)
+	}
+	binary.BigEndian.PutUint32(footer[64:], ^sum)
+	check(t, os.WriteFile("a,b.vhd", file, 0o600))
+	check(t, Check(t.Context(), "vhd", "a,b.vhd"))
+	check(t, Convert(t.Context(), "vhd", "a,b.vhd", "raw", "out", func(uint64) {}))
+	wantFile(t, "out", disk)
+}
+
+func TestEverySkippableFrameBeginsAZstdFile(t *testing.T) {
+	disk := withDisk(t)
+	encoder, err := zstd.NewWriter(nil)
+	check(t, err)
+	for _, magic := range []string{"\x50\x2a\x4d\x18", "\x5f\x2a\x4d\x18"} {
+		check(t, unpack(t, encoder.EncodeAll(disk, []byte(magic+"\x01\x00\x00\x00x"))))
+		wantFile(t, "out", disk)
 	}
 }
 
@@ -140,7 +184,7 @@ func FuzzDetect(f *testing.F) {
 	for _, s := range signatures {
 		f.Add(append(make([]byte, s.offset), s.magic...))
 	}
-	for _, magic := range []string{"QFI\xfb", "QED\x00", "KDMV", "conectix"} {
+	for _, magic := range []string{"QFI\xfb", "QED\x00", "KDMV", "conectix", "\x50\x2a\x4d\x18"} {
 		f.Add([]byte(magic))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -1,5 +1,5 @@
 // Package diskimage recognizes the files in which virtual disks are distributed, decompresses them, and
-// converts them with qemu-img. It knows of no cluster.
+// converts them with qemu-img. It does not use a cluster.
 package diskimage
 
 import (
@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Kind says what has to be done with a file to get the disk.
+// Kind classifies a file by the step that turns it into a raw disk.
 type Kind int
 
 // The kinds of files.
@@ -26,7 +26,7 @@ const (
 type Format struct {
 	Name string
 	Kind Kind
-	// Command is what the user can run on a Container, Dependent or Unsupported file. FILE stands for its name.
+	// Command unpacks or converts a Container, Dependent or Unsupported file. FILE stands for its name.
 	Command string
 }
 
@@ -48,8 +48,7 @@ var signatures = []struct {
 	{0, "\x1f\x8b\x08", Format{"gzip", Compressed, ""}},
 	{0, "\xfd7zXZ\x00", Format{"xz", Compressed, ""}},
 	{0, "\x28\xb5\x2f\xfd", Format{"zstd", Compressed, ""}},
-	{0, "\x50\x2a\x4d\x18", Format{"zstd", Compressed, ""}}, // pzstd begins with a skippable frame
-	{4, "1AY&SY", Format{"bzip2", Compressed, ""}},          // the first block, after "BZh" and a digit
+	{4, "1AY&SY", Format{"bzip2", Compressed, ""}}, // the first block, after "BZh" and a digit
 
 	// qemu-img refuses differencing disks of these formats.
 	{0, "vhdxfile", container("vhdx", false)},
@@ -60,6 +59,11 @@ var signatures = []struct {
 
 	{257, "ustar", Format{"tar or ova archive", Unsupported, "tar -xf FILE"}},
 	{0, "PK\x03\x04", Format{"zip archive", Unsupported, "unzip FILE"}},
+	{0, "PK\x07\x08", Format{"split zip archive", Unsupported, "7z x FILE"}},
+	{0, "070701", Format{"cpio archive", Unsupported, "cpio -id <FILE"}},
+	{0, "070702", Format{"cpio archive", Unsupported, "cpio -id <FILE"}},
+	{0, "070707", Format{"cpio archive", Unsupported, "cpio -id <FILE"}},
+	{0, "MSWIM\x00\x00\x00", Format{"wim archive", Unsupported, "7z x FILE"}},
 	{0, "7z\xbc\xaf\x27\x1c", Format{"7z archive", Unsupported, "7z x FILE"}},
 	{0, "Rar!\x1a\x07", Format{"rar archive", Unsupported, "unrar x FILE"}},
 	{0, "VMA\x00", Format{"Proxmox vma archive", Unsupported, "vma extract FILE disks"}},
@@ -69,6 +73,12 @@ var signatures = []struct {
 	{0, "LZIP\x01", Format{"lzip", Unsupported, "lzip -dc FILE >disk.img"}},
 	{0, "\x5d\x00\x00", Format{"lzma", Unsupported, "xz -dc FILE >disk.img"}},
 	{0, "\x1f\x9d\x90", Format{"compress (.Z)", Unsupported, "gzip -dc FILE >disk.img"}},
+	{0, "LRZI\x00", Format{"lrzip", Unsupported, "lrzip -d -o disk.img FILE"}},
+	{0, "BZ3v1", Format{"bzip3", Unsupported, "bzip3 -dc FILE >disk.img"}},
+	{0, "\x00ntfsclone-image", Format{"ntfsclone", Unsupported, "ntfsclone --restore-image --output disk.img FILE"}},
+	{0, "EVF\x09\x0d\x0a\xff\x00", Format{"EWF (E01)", Unsupported, "ewfexport -u -f raw -t disk FILE"}},
+	{0, "Bochs Virtual HD Image", Format{"bochs", Unsupported, "qemu-img convert -f bochs -O raw FILE disk.img"}},
+	{0, "#!/bin/sh\n#V2.0 Format\n", Format{"cloop", Unsupported, "qemu-img convert -f cloop -O raw FILE disk.img"}},
 	{0, "\x3a\xff\x26\xed", Format{"Android sparse", Unsupported, "simg2img FILE disk.img"}},
 	{0, "partclone-image", Format{"partclone", Unsupported, "partclone.restore -s FILE -O disk.img --restore_raw_file"}},
 	{0, "WithoutFreeSpace", Format{"parallels", Unsupported, "qemu-img convert -f parallels -O raw FILE disk.img"}},
@@ -141,6 +151,8 @@ func detectHead(start []byte) Format {
 		capacity, descriptor := le.Uint64(head[12:]), string(head[sectorSize:])
 		whole := strings.Contains(descriptor, `"monolithicSparse"`) || strings.Contains(descriptor, `"streamOptimized"`)
 		return container("vmdk", capacity == 0 || !whole || strings.Contains(descriptor, "parentFileNameHint"))
+	case le.Uint32(head)&^0xf == 0x184d2a50: // a skippable frame (RFC 8878, section 3.1.2), as pzstd writes first
+		return Format{"zstd", Compressed, ""}
 	case isVMDKDescriptor(head):
 		return container("vmdk", true)
 	}

@@ -3,12 +3,13 @@ package diskimage
 import (
 	"bufio"
 	"context"
-	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -26,7 +27,16 @@ func qemuName(format string) string {
 	return format
 }
 
-// Check fails if qemu-img finds a container damaged. A conversion alone would read the missing part of a
+// qemuInput returns the arguments with which qemu-img opens a file whose name is absolute.
+func qemuInput(format, name string) []string {
+	if format != "vhd" {
+		return []string{"-f", format, name}
+	}
+	// By default qemu-img computes the size of many vhd files from their geometry, which drops the end of the disk.
+	return []string{"--image-opts", "driver=vpc,force_size_calc=current_size,file.filename=" + strings.ReplaceAll(name, ",", ",,")}
+}
+
+// Check fails if a container is damaged or truncated. A conversion alone would read the missing part of a
 // truncated file as zeros.
 func Check(ctx context.Context, format, name string) error {
 	const onlyLeaks, notSupported = 3, 63 // exit statuses in qemu-img(1)
@@ -34,30 +44,47 @@ func Check(ctx context.Context, format, name string) error {
 	if err != nil {
 		return err
 	}
-	if format == "vdi" {
-		if err := checkVDILength(name); err != nil {
-			return err
-		}
-	}
-	out, err := exec.CommandContext(ctx, "qemu-img", "check", "-f", qemuName(format), name).CombinedOutput()
+	out, err := exec.CommandContext(ctx, "qemu-img", append([]string{"check"}, qemuInput(format, name)...)...).CombinedOutput()
 	if exit, ok := errors.AsType[*exec.ExitError](err); err == nil || ok && (exit.ExitCode() == onlyLeaks || exit.ExitCode() == notSupported) {
-		return nil
+		return checkLength(ctx, format, name)
 	}
 	first, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
 	return fmt.Errorf("the %s file cannot be read, and may be incomplete or damaged: qemu-img check: %w: %s", format, err, first)
 }
 
-// checkVDILength compares the length of a vdi file with its header, which `qemu-img check` does not.
-func checkVDILength(name string) error {
-	const dataOffset, blockSize, blocksAllocated = 0x158, 0x178, 0x184
-	head, _, size, err := readEnds(name)
+// checkLength fails if a container refers to data beyond its end. `qemu-img check` accepts an incomplete last
+// cluster, and does not compare the length of qcow and vdi files at all.
+func checkLength(ctx context.Context, format, name string) error {
+	_, _, size, err := readEnds(name)
 	if err != nil {
 		return err
 	}
-	head = append(head, make([]byte, sectorSize)...) // the header itself may be truncated
-	field := func(offset int) uint64 { return uint64(binary.LittleEndian.Uint32(head[offset:])) }
-	if want := field(dataOffset) + field(blockSize)*field(blocksAllocated); uint64(size) < want {
-		return fmt.Errorf("the vdi file is incomplete: it has %d of %d bytes", size, want)
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "qemu-img", append([]string{"map", "--output=json"}, qemuInput(format, name)...)...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return fmt.Errorf("the %s file cannot be read, and may be incomplete or damaged: qemu-img map: %w: %s", format, err, strings.TrimSpace(stderr.String()))
+	}
+	var extents []struct {
+		Data   bool   `json:"data"`
+		Length int64  `json:"length"`
+		Offset *int64 `json:"offset"` // in the file; absent for compressed data
+	}
+	if err := json.Unmarshal(out, &extents); err != nil {
+		return fmt.Errorf("qemu-img map: %w", err)
+	}
+	want := size
+	if format == "vhdx" { // qemu-img reports no offsets for it, and checks only whole sectors
+		want = (size + sectorSize - 1) / sectorSize * sectorSize
+	}
+	for _, e := range extents {
+		if e.Data && e.Offset != nil {
+			want = max(want, *e.Offset+e.Length)
+		}
+	}
+	if size < want {
+		return fmt.Errorf("the %s file is incomplete: it has %d of at least %d bytes", format, size, want)
 	}
 	return nil
 }
@@ -75,7 +102,8 @@ func Convert(ctx context.Context, fromFormat, from, toFormat, to string, progres
 	if err != nil {
 		return err
 	}
-	err = runConversion(exec.CommandContext(ctx, "qemu-img", "convert", "-p", "-f", qemuName(fromFormat), "-O", toFormat, from, to), progress)
+	args := slices.Concat([]string{"convert", "-p", "-O", toFormat}, qemuInput(fromFormat, from), []string{to})
+	err = runConversion(exec.CommandContext(ctx, "qemu-img", args...), progress)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -86,8 +114,8 @@ func Convert(ctx context.Context, fromFormat, from, toFormat, to string, progres
 }
 
 func runConversion(cmd *exec.Cmd, progress func(percent uint64)) error {
-	var said strings.Builder
-	cmd.Stderr = &said
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -103,7 +131,7 @@ func runConversion(cmd *exec.Cmd, progress func(percent uint64)) error {
 		}
 	}
 	if err := cmd.Wait(); err != nil {
-		return fmt.Errorf("qemu-img convert: %w: %s", err, strings.TrimSpace(said.String()))
+		return fmt.Errorf("qemu-img convert: %w: %s", err, strings.TrimSpace(stderr.String()))
 	}
 	return nil
 }

@@ -27,12 +27,12 @@ const (
 // Stream is the content of a file that may be compressed.
 type Stream struct {
 	io.Reader
-	// Format is that of the content, as far as its beginning tells.
+	// Format is the format of the content, detected from its first bytes.
 	Format Format
 	zstd   []*zstd.Decoder
 }
 
-// Unpack returns what remains of a file when all compression is removed. The caller must close it.
+// Unpack returns the decompressed content of a file. The caller must close it.
 func Unpack(r io.Reader) (*Stream, error) {
 	s := new(Stream)
 	for range layersMax + 1 {
