@@ -92,3 +92,12 @@ func TestAnEmptyRestrictionIsAUsageError(t *testing.T) {
 		}
 	}
 }
+
+func TestARepeatedShareOptionIsRefused(t *testing.T) {
+	var said strings.Builder
+	line := []string{"ashlar", "share", "add", "s", "main:/", "--option", "invalid users=bob", "--option", "InvalidUsers=eve",
+		"--cluster", t.TempDir() + "/absent.toml"}
+	if code := Main(t.Context(), line, stdio{Out: io.Discard, Err: &said}); code != exitUsage || !strings.Contains(said.String(), "given twice") {
+		t.Errorf("it exits with %d: %s", code, &said)
+	}
+}

@@ -57,6 +57,9 @@ Samba lets a share have one of two things, --mode:
 					return usagef("--option %q: the value is empty (is a shell variable unset?)", o)
 				}
 				name, _ = client.ShareOption(name)
+				if _, twice := s.Options[name]; twice { // the second list would replace the first
+					return usagef("--option %q is given twice: put all its values in one flag", name)
+				}
 				s.Options[name] = value
 			}
 			return runShareAdd(c.Context(), g, &s, rule, a[1])

@@ -146,6 +146,16 @@ func TestAReadableSecretIsRefusedNamingChmod(t *testing.T) {
 	}
 }
 
+func TestAnEmptyVariableDoesNotEraseAListeningAddress(t *testing.T) {
+	file := dir(t, "ashlar.toml", "listen = \"127.0.0.1:9500\"\n[console]\nlisten = \"off\"\n")
+	for _, name := range []string{"ASHLAR_LISTEN", "ASHLAR_CONSOLE"} {
+		_, err := LoadServe(file, FromEnv(func(k string) (string, bool) { return "", k == name })...)
+		if err == nil || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), "is empty") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestFlagsOverrideEnvironmentOverridesFile(t *testing.T) {
 	file := dir(t, "ashlar.toml", good)
 	env := FromEnv(func(k string) (string, bool) {

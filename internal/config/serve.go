@@ -218,6 +218,11 @@ func LoadServe(file string, over ...Override) (*Serve, error) {
 
 // set lays one override over the file.
 func (f *serveFile) set(src *source, o Override) error {
+	// An empty address means the default, which may be open to more networks than the address in the file.
+	if o.Value == "" && (o.Key == "listen" && f.Listen != "" || o.Key == "console" && f.Console.Listen != "") {
+		return &Error{Where: o.Where, Key: o.Key, What: "the value is empty (is a shell variable unset?)",
+			Want: "give an address, or unset the variable to use the address in the file"}
+	}
 	switch o.Key {
 	case "cluster":
 		f.Cluster = o.Value
