@@ -39,6 +39,10 @@ func (s *importSource) prepare(ctx context.Context) (string, error) {
 			return "", err
 		}
 		mode = st.Mode().Type()
+		// /dev/stdin and /dev/fd/N name another file in qemu-img, and temporary files do not belong in /dev.
+		if target, err := filepath.EvalSymlinks(s.file); err == nil && mode.IsRegular() && strings.HasPrefix(s.file, "/dev/") {
+			s.file = target
+		}
 	}
 	stream := mode == fs.ModeNamedPipe || mode == fs.ModeSocket
 	format, err := diskimage.Format{}, error(nil)

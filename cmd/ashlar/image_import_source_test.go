@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -26,5 +27,17 @@ func TestAnImportDoesNotResumeWithTheConversionOfAReplacedFile(t *testing.T) {
 	write(raw, 0)
 	if !converted(file, raw) {
 		t.Error("the conversion of the current file is not used")
+	}
+}
+
+func TestAnImportFindsTheFileBehindADescriptor(t *testing.T) {
+	f, err := os.Create(filepath.Join(t.TempDir(), "disk"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	source := &importSource{file: fmt.Sprint("/dev/fd/", f.Fd()), format: "auto"}
+	if got, err := source.prepare(t.Context()); err != nil || filepath.Base(got) != "disk" {
+		t.Errorf("the import reads %s: %v", got, err)
 	}
 }
