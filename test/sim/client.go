@@ -31,7 +31,7 @@ const (
 	fullLoad     = 3               // workloads that a run has at most before clients think longer
 	slowThink    = 3 * time.Second // while the run only waits for the cluster
 	workersMax   = 20              // of a process
-	unansweredIn = 12              // operations without an answer, by part of the history: above it nobody asks any more
+	unansweredIn = 12              // changes with an unknown outcome, per key of the history, at which clients only read it
 )
 
 // client is a process that reads and writes blocks and names, and notes what
@@ -50,16 +50,16 @@ type client struct {
 	refs  []*object.Ref
 
 	node      uint32        // of its goroutines
-	ready     chan struct{} // closed when it works
-	err       error         // why it does not, once ready is closed
+	ready     chan struct{} // closed when its start has ended
+	err       error         // why it could not start, once ready is closed
 	rpc       *rpc.Client
 	conn      *masterconn.Conn
 	store     *object.Store
 	files     *view                      // nil for clients that only use gateways
 	contended *view                      // for names that all hosts change; nil in runs without those
-	owned     atomic.Pointer[ownedImage] // the last that it had
+	owned     atomic.Pointer[ownedImage] // the last image that it owned
 	locked    []*hostLock
-	keeps     sync.WaitGroup // of these
+	keeps     sync.WaitGroup // of the goroutines that hold these locks
 	workers   []*worker
 	stop      chan struct{}
 	done      sync.WaitGroup
@@ -77,7 +77,7 @@ func (c *Cluster) newClient(id int, rec *history.Recorder) *client {
 	return k
 }
 
-// number is that of the client's first worker: the others follow.
+// number returns the id of the client's first worker. The other ids follow it.
 func (k *client) number() int { return workersMax * (100*k.life + k.id) }
 
 // newRPC returns what a session has its connections from.

@@ -71,8 +71,8 @@ type Cluster struct {
 	before     map[string][]int // processes that had a lock, until it is granted to another
 	deaths     []death
 	shared     []*item      // files that clients cache
-	leased     []names.Tree // directories likewise
-	own        []names.Tree // of these, that only one host changes
+	leased     []names.Tree // directories that clients cache
+	own        []names.Tree // cached directories that only one host changes
 	documents  []*document
 	journal    journal
 	image      image
@@ -89,6 +89,8 @@ type Cluster struct {
 	service      service
 	replicaReads int // blocks that were read from one replica alone
 
+	chunkserverStarts int // processes with that role that were started
+
 	origin      time.Time // from which the times of faults count; it moves while a fault waits
 	load        int       // how many workloads the run has
 	slow        bool      // the run only waits for the cluster, so clients work less
@@ -102,7 +104,7 @@ func newCluster(conf Config) *Cluster {
 	c := &Cluster{
 		conf: conf, id: ashlar.ClusterID{0x51, byte(conf.Seed)}, secret: []byte("the secret of a simulated cluster"),
 		trace: newTrace(conf.Events), rng: rand.New(rand.NewPCG(conf.Seed, 1)), byName: map[string]*Machine{},
-		before: map[string][]int{}, private: map[string]ashlar.Inode{},
+		before: map[string][]int{}, private: map[string]ashlar.Inode{}, service: service{renamed: make(chan string)},
 	}
 	for _, l := range workloads {
 		if conf.has(l.feature) {

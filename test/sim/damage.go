@@ -97,7 +97,7 @@ func (r *run) noteOldChunks() (err error) {
 	return err
 }
 
-// decay damages old chunks, whatever else goes on. The next scrub comes before other damage does.
+// decay damages old chunks, during any other faults. A scrub runs before the next damage.
 func (r *run) decay(f Fault) (err error) {
 	if m := r.resolve(&f); m != nil && f.Disk > 0 && f.Disk < len(m.disks) && !r.unscrubbed {
 		r.unscrubbed = true

@@ -28,7 +28,7 @@ func (d *Disk) Image() (*vfs.Mem, error) {
 	return m.CrashClone(nil), err
 }
 
-// restoreTree replaces a directory of the disk by that of an image. Without an image it
+// restoreTree replaces a directory of the disk by an image's copy. Without an image it
 // only removes the directory.
 func (d *Disk) restoreTree(dir string, image *vfs.Mem) error {
 	err := errors.Join(d.mem.RemoveAll(dir), d.mem.SyncDir(path.Dir(dir)))
@@ -109,7 +109,7 @@ type sector struct {
 	data []byte
 }
 
-// readSector returns what a file of an image has in the place of a sector: zeros if there is
+// readSector returns the content of a sector in an image, or zeros if the image has
 // no such file.
 func readSector(m *vfs.Mem, name string, s sector) []byte {
 	b := make([]byte, len(s.data))

@@ -24,7 +24,7 @@ type document struct {
 	name string
 	now  []uint64 // the values that it may have: more than one if nobody knows what became of a rename
 	kept []uint64 // those that it may have once the process is killed: since its names were synced
-	// exposed are the values whose data power may have taken before their rename synced it.
+	// exposed are the values whose data a power loss may have destroyed before their rename synced it.
 	exposed []uint64
 }
 

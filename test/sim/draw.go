@@ -65,7 +65,7 @@ var drawers = map[string]struct {
 	cut: {3, ofLink}, deaf: {3, ofLink}, reset: {2, ofLink},
 	dark: {2, ofAll}, darkAfter: {2, ofAll}, lossy: {1, ofAll}, rolling: {1, ofAllInTurn}, shutdown: {1, ofAllInTurn},
 	onDisk: {3, ofDisk}, stuckDisks: {1, stuckDisk}, alone: {3, deposedLeader},
-	clientKills: {3, killedClient}, clientPauses: {3, pausedClient},
+	clientKills: {3, killedClient}, clientPauses: {3, pausedClient}, failover: {1, pausedActiveHost},
 
 	rot: {1, ofChunks}, zero: {1, ofChunks}, misdirect: {1, ofChunks}, stale: {1, ofChunks}, vanish: {1, ofChunks},
 	lose: {1, ofChunks}, rollback: {1, ofChunks}, decay: {1, ofOldChunks},
@@ -142,7 +142,7 @@ func deposedLeader(d dice, kind string) Schedule {
 }
 
 // killedClient draws a client that is killed. Half of the time a link was cut just before,
-// so that requests of the dead client arrive when others hold its leases and locks.
+// so that requests of the dead client arrive when other clients hold its leases and locks.
 func killedClient(d dice, _ string) Schedule {
 	f := Fault{At: d.between(cutBefore, faultsFor), Kind: kill, Who: d.client(), For: d.between(200*time.Millisecond, 6*time.Second)}
 	if d.IntN(2) == 0 {
@@ -153,6 +153,19 @@ func killedClient(d dice, _ string) Schedule {
 
 func pausedClient(d dice, _ string) Schedule {
 	return Schedule{{At: d.at(), Kind: pause, Who: d.client(), For: d.between(4*time.Second, 12*time.Second)}}
+}
+
+// pausedActiveHost draws a pause that outlasts a session. Most of them come before all other
+// faults, because the standby can only take over while the cluster serves.
+func pausedActiveHost(d dice, kind string) Schedule {
+	if !d.conf.has("standby") {
+		return nil
+	}
+	f := Fault{Kind: kind, For: d.between(5*time.Second, 8*time.Second)}
+	if d.IntN(3) == 0 {
+		f.At = d.at()
+	}
+	return Schedule{f}
 }
 
 func ofChunks(d dice, kind string) Schedule {

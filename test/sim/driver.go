@@ -29,7 +29,7 @@ func (r *run) disturb() error {
 		k.pause(false)
 	}
 	r.everyOutsider(func(k *client) { k.pause(false) })
-	r.restart() // or whoever waits for as long as it takes would do so for ever
+	r.restart() // otherwise calls without a timeout would never return
 	for _, k := range r.clients {
 		if <-k.ready; k.err != nil {
 			return fmt.Errorf("open %s again: %w", k.name, k.err)
@@ -67,6 +67,9 @@ func (r *run) injectAll() error {
 			if err := r.decay(f); err != nil {
 				return err
 			}
+		case f.Kind == failover:
+			r.failOver(f)
+			r.c.origin = time.Now().Add(-f.At)
 		case f.destroys():
 			repaired = r.startDestroying(f)
 		default:
@@ -99,7 +102,7 @@ func (r *run) hitsServer(f Fault) bool {
 		return name == "" || name == leader || m != nil && (m.roles.master || m.roles.chunkserver)
 	}
 	switch f.Kind {
-	case move, bounce, unseen, setting:
+	case move, bounce, unseen, setting, failover:
 		return false
 	case cut, deaf, reset:
 		return server(f.Who) && server(f.Arg)

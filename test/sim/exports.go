@@ -74,6 +74,9 @@ func (r *run) export(ctx context.Context, file string) error {
 	rule := sdk.ExportRule{To: sdk.AllAddresses, Squash: sdk.SquashNone, AnyPort: true}
 	m := &wire.Make{Parent: r.c.volume.Root, Name: file, Type: ashlar.TypeFile, Mode: 0o666}
 	busy, err := r.makeDir(ctx, r.c.volume.Root, busyDir)
+	for n := range r.c.conf.Mounters {
+		err = errors.Join(err, r.administer(&wire.Make{Parent: r.c.volume.Root, Name: overwrittenName(n), Type: ashlar.TypeFile, Mode: 0o666}))
+	}
 	existing := &wire.Make{Parent: busy, Name: busyFile, Type: ashlar.TypeFile, Mode: 0o666}
 	return errors.Join(err, r.administer(m), r.administer(existing),
 		sdk.AddExports(ctx, k, sdk.Export{Volume: "v", Rules: []sdk.ExportRule{rule}}), k.Close(ctx))
@@ -109,10 +112,10 @@ func (k *mounter) run(schedule Schedule) {
 		start(k.newWorker(i), job)
 	}
 	if k.c.conf.has(withNFSCache) {
-		w := k.newWorker(len(k.workers))
-		start(w, k.revalidate(w))
-		w = k.newWorker(len(k.workers))
-		start(w, k.reopen(w))
+		for _, job := range []func(*worker) nfswork.Job{k.revalidate, k.reopen, k.overwrite} {
+			w := k.newWorker(len(k.workers))
+			start(w, job(w))
+		}
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 const (
 	idleImageName = "default/idle"
 	backupPause   = 700 * time.Millisecond // the longest, after each snapshot
-	idlePause     = 3 * time.Second        // the longest, after the last snapshot
+	idlePause     = 8 * time.Second        // the longest, after the last snapshot
 )
 
 // idleOffsets has a block whose checksum is not in the first page of its chunk file.
@@ -48,16 +48,24 @@ func (w *worker) useIdleImage() {
 		}
 		process := int(w.value())
 		w.touchImage(image, process)
-		backups := 1 + w.rng.IntN(4)
+		backups := 1 + w.rng.IntN(5)
 		for range backups {
-			w.backUpImage(backups == 1 || w.rng.IntN(6) == 0)
+			w.backUpImage(backups == 1 || w.rng.IntN(10) == 0)
 			w.linger(backupPause)
 		}
-		w.linger(idlePause)
+		w.awaitRestart()
 		w.touchImage(image, process)
 		return nil
 	})
 	w.c.trace.add("client %d leaves the idle image: %v", w.id, err)
+}
+
+// awaitRestart leaves the image idle until a chunkserver has started again, or for idlePause.
+// A primary also remembers deleted layers in memory, which hides a forgotten tombstone until then.
+func (w *worker) awaitRestart() {
+	for n, end := w.c.chunkserverStarts, time.Now().Add(idlePause); w.c.chunkserverStarts == n && !isClosed(w.stop) && time.Now().Before(end); {
+		w.linger(backupPause)
+	}
 }
 
 // touchImage reads or writes each block of the image.

@@ -62,6 +62,9 @@ func (m *Machine) start() {
 	}
 	p := &process{m: m, node: m.c.newNode(), ready: make(chan struct{}), served: make(chan struct{})}
 	m.proc = p
+	if m.roles.chunkserver {
+		m.c.chunkserverStarts++
+	}
 	m.c.trace.add("start %s", m.name)
 	old := setNode(p.node)
 	go func() {

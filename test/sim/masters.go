@@ -22,7 +22,7 @@ const (
 	backupAge = 2 * time.Second
 )
 
-// mastersCurrent says which master does not vote or lacks part of the log.
+// mastersCurrent reports a master that does not vote or lacks part of the log.
 func (r *run) mastersCurrent() error {
 	before, err := r.status()
 	if err != nil {

@@ -19,6 +19,9 @@ const (
 	busyDir     = "busy"
 	busyFile    = "existing"
 	reopenPause = 2 * time.Second
+	// overwritePause is the longest time between an overwrite and the close. A gateway commits
+	// the file's times at the close, or after a second.
+	overwritePause = time.Second
 )
 
 // cachedFile is the content of a file and the change attribute that it had.
@@ -33,6 +36,7 @@ type cachedFile struct {
 func (k *mounter) revalidate(w *worker) nfswork.Job {
 	cache := map[string]cachedFile{}
 	return func(_ *nfswork.Worker, ctx context.Context) error {
+		w.linger(leisure)
 		name, now := sharedName(w.rng.IntN(sharedFiles)), cachedFile{read: w.now()}
 		f, err := k.mount.Open(ctx, k.mount.Root(), name, nfstest.How{Access: nfstest.Read})
 		if err != nil {
@@ -54,6 +58,31 @@ func (k *mounter) revalidate(w *worker) nfswork.Job {
 			return fmt.Errorf("%s held the values %v at %d and now holds %v, with the same change attribute", name, old.values, old.read, now.values)
 		}
 		return nil
+	}
+}
+
+// overwrittenName is the name of the file that only the n-th NFS client writes.
+func overwrittenName(n int) string { return fmt.Sprint("overwritten", n) }
+
+// overwrite replaces the data of a file with DATA_SYNC. The change attribute must move, even if
+// the gateway dies before it commits the file's times. No other client uses the file, because its
+// writes would move the attribute too.
+func (k *mounter) overwrite(w *worker) nfswork.Job {
+	name := overwrittenName(k.id - firstMounter)
+	return func(_ *nfswork.Worker, ctx context.Context) error {
+		f, err := k.mount.Open(ctx, k.mount.Root(), name, nfstest.How{Access: nfstest.Write})
+		if err != nil {
+			return fmt.Errorf("open %s: %w", name, err)
+		}
+		if err := f.WriteDataSync(ctx, blockOf(w.value())[:recordSize], 0); err != nil {
+			return errors.Join(fmt.Errorf("write %s: %w", name, err), f.Close(ctx))
+		}
+		w.linger(overwritePause)
+		after, err := k.mount.GetAttr(ctx, f.Attr.Handle)
+		if err == nil && after.Change == f.Attr.Change {
+			err = fmt.Errorf("%s was overwritten and still has the change attribute %d", name, after.Change)
+		}
+		return errors.Join(err, f.Close(ctx))
 	}
 }
 

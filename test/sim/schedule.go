@@ -49,7 +49,8 @@ const (
 	bounce  = "bounce"   // likewise, and back after
 
 	darkAfter = "dark-after" // like dark, just after the next snapshot or unmount is acknowledged
-	stop      = "stop"       // a process, cleanly; started again after
+	failover  = "failover"   // the active host of the standby workload, paused just after a rename
+	stop      = "stop"       // a process stops cleanly, and starts again later
 	rolling   = "rolling"    // the same for all machines in turn
 	shutdown  = "shutdown"   // all machines stop cleanly, one after the other, and then start
 )
@@ -135,7 +136,7 @@ func (s Schedule) Write(w io.Writer) error {
 // words is how many words follow the kind, before the duration.
 var words = map[string]int{
 	kill: 1, pause: 1, power: 1, dark: 0, cut: 2, deaf: 2, isolate: 1, alone: 1, slow: 1, lossy: 0, reset: 2, onDisk: 3, setting: 1, drain: 1, unseen: 1, adrift: 1, caught: 1,
-	move: 1, bounce: 1, darkAfter: 0, stop: 1, rolling: 0, shutdown: 0, absent: 1, restore: 0, refound: 0,
+	move: 1, bounce: 1, darkAfter: 0, failover: 0, stop: 1, rolling: 0, shutdown: 0, absent: 1, restore: 0, refound: 0,
 	rot: 3, zero: 3, misdirect: 3, stale: 3, vanish: 3, lose: 3, rollback: 3,
 }
 

@@ -72,7 +72,7 @@ var surely = map[string]struct {
 	"late":      {250, "a gateway woke with a write that its initiator had sent again by another path"},
 	"kept":      {150, "a reservation outlived a takeover and kept another's write away"},
 	"resent":    {70, "a client of NFS sent a call again by another connection"},
-	"rewritten": {70, "a client of NFS wrote again what was not committed"},
+	"rewritten": {70, "an NFS client resent uncommitted writes"},
 	"outlived":  {70, "a lock of a client of NFS outlived its session"},
 }
 

@@ -23,14 +23,19 @@ const (
 	failoverTime = time.Second
 	// statePause is the longest time between a change of the state and the next read.
 	statePause = 150 * time.Millisecond
+	// warmUpTime lets a new mount get the leases without which it buffers no rename.
+	warmUpTime = 500 * time.Millisecond
+	// renameWait is how long the failover fault waits for a rename.
+	renameWait = 2 * time.Second
 )
 
-// service is the application's directory and what was done to the state file.
+// service is the application's directory and the changes of the state file.
 type service struct {
 	dir      ashlar.Inode
 	active   *worker
 	progress time.Time // of the active worker
 	changes  []*stateChange
+	renamed  chan string // receives the host after a rename without a sync, if a fault waits for that
 }
 
 // stateChange gives the state file a value. Value 0 is no file, or an empty one.
@@ -132,13 +137,47 @@ func (w *worker) changeState(ctx context.Context, v *view, s *service) {
 	for _, c := range changes {
 		c.returned = w.now()
 	}
-	if err == nil && (how == 1 || w.rng.IntN(2) == 0) && v.fs.SyncNames(ctx) == nil && v.conn.Session() == session {
+	if err != nil {
+		return
+	}
+	if how != 1 && w.rng.IntN(2) == 0 { // no sync
+		if how > 1 {
+			s.noteRename(w.name)
+		}
+		return
+	}
+	if v.fs.SyncNames(ctx) == nil && v.conn.Session() == session {
 		last := changes[len(changes)-1]
 		last.synced = w.now()
 		if how == 1 {
 			changes[0].returned = last.call - 1 // the empty file came before the value
 		}
 	}
+}
+
+// noteRename triggers a fault that waits in failOver.
+func (s *service) noteRename(host string) {
+	select {
+	case s.renamed <- host:
+	default:
+	}
+}
+
+// failOver pauses the active host while its mount buffers a rename, and returns when the pause is
+// over. A mount buffers a rename for only 50 ms, so a pause at a random time rarely meets one.
+func (r *run) failOver(f Fault) {
+	time.Sleep(warmUpTime)
+	select {
+	case f.Who = <-r.c.service.renamed:
+	case <-time.After(renameWait):
+		return
+	}
+	defer r.c.slowDown()()
+	r.mu.Lock()
+	f.Kind = pause
+	r.inject(f)
+	r.mu.Unlock()
+	time.Sleep(f.For + failoverTime) // the host also replays its rename
 }
 
 // writeState writes a value to a file, which it makes if there is none, and syncs it.

@@ -43,7 +43,7 @@ var percent = map[string]int{
 	"file-locks": 25, "unmount": 40, "trees": 30, "idle-image": 40, "standby": 40, "private": 35,
 
 	kill: 60, pause: 50, power: 35, dark: 20, darkAfter: 20, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,
-	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, stuckDisks: 25,
+	setting: 25, drain: 30, stop: 35, rolling: 20, shutdown: 20, clientKills: 45, clientPauses: 40, failover: 50, stuckDisks: 25,
 
 	rot: 15, zero: 20, misdirect: 15, stale: 15, vanish: 20, lose: 12, rollback: 20, masterDamage: 20, masterLoss: 8, masterRestore: 8,
 	decay: 25, absent: 15, restore: 10, refound: 10,
@@ -103,6 +103,9 @@ func Shape(seed uint64, force Force) (Config, error) {
 	if conf.has(decay) {
 		conf.RepairAfter = time.Hour // to give up the only undamaged replica would be a second failure
 	}
+	if conf.has(withLimits) || conf.has("idle-image") {
+		conf.Tables.TombstonesKept = 1 // only their age protects the other tombstones
+	}
 	if conf.has(withLimits) {
 		conf.shrink(newRand(seed, withLimits+" values"))
 	}
@@ -115,7 +118,7 @@ func (conf *Config) shrink(rng *rand.Rand) {
 	conf.Limits = limits.Draw(conf.Seed)
 	if rng.IntN(4) > 0 {
 		conf.ObjectLifetime = time.Second << rng.IntN(4)
-		conf.Tables.TombstoneAge, conf.Tables.TombstonesKept, conf.Tables.TombstonesMax = conf.ObjectLifetime+delayMax, 1, 8<<rng.IntN(3)
+		conf.Tables.TombstoneAge, conf.Tables.TombstonesMax = conf.ObjectLifetime+delayMax, 8<<rng.IntN(3)
 	}
 	if rng.IntN(2) == 0 {
 		conf.Tables.DeletedAge, conf.Tables.DeletedMax = delayMax, 8<<rng.IntN(3)

@@ -8,7 +8,7 @@ import (
 )
 
 // How durable a WRITE is.
-const unstable, fileSync = 0, 2
+const unstable, dataSync, fileSync = 0, 1, 2
 
 // written is a WRITE that may have to be sent again.
 type written struct {
@@ -53,6 +53,11 @@ func (f *File) WriteSync(ctx context.Context, p []byte, off uint64) error {
 		return err
 	}
 	return f.write(ctx, p, off, fileSync)
+}
+
+// WriteDataSync writes p to stable storage with DATA_SYNC. The server need not store the file's times.
+func (f *File) WriteDataSync(ctx context.Context, p []byte, off uint64) error {
+	return f.write(ctx, p, off, dataSync)
 }
 
 func (f *File) write(ctx context.Context, p []byte, off uint64, stable uint32) (err error) {
