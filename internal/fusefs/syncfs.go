@@ -4,8 +4,8 @@ import "github.com/hanwen/go-fuse/v2/fuse"
 
 // capSyncFS is FUSE_HAS_SYNCFS of protocol 7.47, which the library does not know. The kernel
 // offers it to a server with CAP_SYS_ADMIN in the initial user namespace. It then sends
-// FUSE_SYNCFS for sync(2), syncfs(2) and umount(2). Without the flag it sends the request only to
-// virtiofs and fuseblk (fuse_sync_fs in fs/fuse/inode.c).
+// FUSE_SYNCFS for sync(2) and syncfs(2), but never for umount(2). Without the flag it sends the
+// request only to virtiofs and fuseblk (fuse_sync_fs in fs/fuse/inode.c).
 const capSyncFS = 1 << 44
 
 // syncFS implements FUSE_SYNCFS.
