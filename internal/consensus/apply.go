@@ -90,7 +90,10 @@ func (a *applier) apply(m *raftpb.Message) error {
 		case len(e.Data) > 0:
 			out.Data = e.Data
 		}
-		begins = begins || a.leads != nil && out.Term == a.leads.Term
+		if !begins && a.leads != nil && out.Term == a.leads.Term {
+			begins = true
+			a.leads.Previous, _ = n.storage.Term(out.Index - 1) // 0 on failure
+		}
 		run = append(run, out)
 	}
 	if err := n.cfg.Machine.Apply(run); err != nil {

@@ -25,7 +25,8 @@ type lead struct {
 	term uint64
 	over overlay
 
-	record termRecord
+	record   termRecord
+	previous uint64 // term of the last log entry before this term
 
 	began clock.Time
 
@@ -89,9 +90,9 @@ type lead struct {
 	wg      sync.WaitGroup
 }
 
-func newLead(m *Master, term uint64) (*lead, error) {
+func newLead(m *Master, term, previous uint64) (*lead, error) {
 	l := &lead{
-		m: m, term: term, done: m.store.Applied(),
+		m: m, term: term, previous: previous, done: m.store.Applied(),
 		queue: make(chan *request, queueMax), wake: make(chan struct{}, 1), kick: make(chan struct{}, 1),
 		reaping:  make(chan struct{}, 1),
 		proof:    make(chan struct{}, 1),

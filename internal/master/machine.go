@@ -161,7 +161,7 @@ func (a *machine) LeaderChanged(now consensus.Leadership) {
 	if !now.Self || m.lead.Load() != nil || m.ctx.Err() != nil {
 		return
 	}
-	l, err := newLead(m, now.Term)
+	l, err := newLead(m, now.Term, now.Previous)
 	if err != nil {
 		m.handOn(err)
 		return

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/meta"
 	"github.com/ashlarfs/ashlar/internal/meta/key"
+	"github.com/ashlarfs/ashlar/internal/meta/lock"
 	"github.com/ashlarfs/ashlar/internal/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -40,6 +41,9 @@ func (l *lead) beginTerm(tx meta.Tx) error {
 		return nil
 	}
 	key.Store(tx, key.Term(l.term), &l.record)
+	if err := lock.BeginTerm(tx, l.term, l.previous); err != nil {
+		return err
+	}
 	if _, ok := tx.Get(key.Cluster()); !ok {
 		return nil // a new cluster
 	}

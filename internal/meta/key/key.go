@@ -53,6 +53,7 @@ const (
 	KindMaster       Kind = 0x04 // a master's name and vote by member id
 	KindTerm         Kind = 0x05 // term of a leader -> its first index and nonce
 	KindPositions    Kind = 0x06 // present once a chunkserver has asked for a position
+	KindLockTerms    Kind = 0x07 // the terms whose leaders have all maintained expired-lock records
 	KindSession      Kind = 0x10 // a session
 	KindSessionNonce Kind = 0x11 // incarnation and nonce of an open -> session
 	KindResult       Kind = 0x12 // kept result of an operation (I-3)
@@ -180,6 +181,9 @@ func Positions() []byte { return make0(KindPositions, 0) }
 
 // Term is the record that a leader writes when its term begins.
 func Term(term uint64) []byte { return binary.BigEndian.AppendUint64(make0(KindTerm, 8), term) }
+
+// LockTerms is the span of terms in which locks can be reclaimed.
+func LockTerms() []byte { return make0(KindLockTerms, 0) }
 
 // Session is a session's record.
 func Session(id ashlar.SessionID) []byte { return u64key(KindSession, id, 0) }

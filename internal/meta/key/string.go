@@ -31,7 +31,7 @@ var shapes = map[Kind]shape{
 	KindAuthority: {"authority", ""}, KindHolder: {"holder", "x"}, KindHolderName: {"holder-name", "s"},
 	KindTenant: {"tenant", "8"}, KindTenantName: {"tenant-name", "s"}, KindNote: {"note", "88"}, KindShare: {"share", "8"},
 	KindUpToDate: {"up-to-date", "4"}, KindTracking: {"tracking", "4"},
-	KindDocument: {"document", "s"}, KindDocuments: {"documents", ""}, KindExpiredLock: {"expired-lock", "8"},
+	KindDocument: {"document", "s"}, KindDocuments: {"documents", ""}, KindExpiredLock: {"expired-lock", "8"}, KindLockTerms: {"lock-terms", ""},
 }
 
 // partitionMask takes the partition off an id, for reading.
