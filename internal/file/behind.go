@@ -31,7 +31,7 @@ const (
 	// behindPause is how long nothing is written behind after it failed: a close
 	// is to report that there is no room.
 	behindPause = 10 * time.Second
-	// UntoldMax is how many closed files may have an error that nobody was told before every
+	// UntoldMax is how many closed files may have an unreported error before every
 	// close waits for its data. No error is forgotten: at untoldLimit, opening for writing fails.
 	UntoldMax   = 4096
 	untoldLimit = 2 * UntoldMax
@@ -230,6 +230,7 @@ func (fs *FS) settle(ctx context.Context, cred ashlar.Cred, parent ashlar.Inode,
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.failed.n != errs { // perhaps with the session, and nothing was left to commit
+		i.failed.reported = i.failed.n
 		return i.failed.last
 	}
 	return nil

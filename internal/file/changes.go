@@ -121,6 +121,7 @@ func (fs *FS) Rename(ctx context.Context, cred ashlar.Cred, m *wire.Rename) (mov
 	if gone.Inode != 0 {
 		fs.unsynced.drop(gone.Inode)
 		fs.rooms.gone()
+		_ = fs.files.tell(gone.Inode) // it cannot be opened again
 	}
 	return moved, gone, err
 }

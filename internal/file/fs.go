@@ -101,8 +101,9 @@ type FS struct {
 	rooms  rooms
 	grants grants
 
-	unsynced   unsyncedFiles
-	showsTimes atomic.Bool // see ShowTimesRemotely
+	unsynced    unsyncedFiles
+	powerLosses atomic.Uint32 // see Handle.PowerLosses
+	showsTimes  atomic.Bool   // see ShowTimesRemotely
 
 	releases releases // guarded by files.mu
 }
@@ -124,7 +125,7 @@ func New(o Options) *FS {
 	fs.files = files{fs: fs, m: map[ashlar.Inode]*inode{}, untold: map[ashlar.Inode]error{}}
 	fs.releases = releases{fs: fs, telling: map[ashlar.Inode]chan struct{}{}}
 	fs.behind.fs, fs.grants.fs = fs, fs
-	fs.unsynced = unsyncedFiles{fs: fs, m: map[ashlar.Inode]*unsyncedFile{}}
+	fs.unsynced = unsyncedFiles{fs: fs, m: map[ashlar.Inode]*unsyncedFile{}, lost: map[ashlar.Inode]error{}}
 	fs.nextTerm()
 	t := names.Options{
 		Meta: o.Meta, Data: o.Data, Files: &fs.files, Work: fs.work, Volume: o.Volume, Clock: o.Clock, Logger: o.Logger,
@@ -172,7 +173,7 @@ func (fs *FS) FlushAll(ctx context.Context) error {
 	return first
 }
 
-// Close syncs everything, releases what is open and ends background work.
+// Close syncs everything, releases the open files and ends background work.
 // When ctx ends first, what is left is dropped.
 func (fs *FS) Close(ctx context.Context) error {
 	err := fs.Sync(ctx)

@@ -392,6 +392,7 @@ func (h *Handle) syncData(ctx context.Context, dataOnly bool) error {
 	foreign := h.i.changesByOthers() // those that are in the object by now
 	end()
 	err = h.i.sync(ctx, dataOnly, foreign)
+	_ = h.i.noteLoss(h.i.fs.unsynced.takeLoss(h.i.id)) // report returns it
 	if kept := h.report(); kept != nil {
 		return kept
 	}
@@ -437,7 +438,7 @@ func (h *Handle) takeError() error {
 	if h.errs == h.i.failed.n {
 		return nil
 	}
-	h.errs, h.i.failed.untold = h.i.failed.n, false
+	h.errs, h.i.failed.reported, h.i.failed.untold = h.i.failed.n, h.i.failed.n, false
 	return h.i.failed.last
 }
 
@@ -469,7 +470,7 @@ func (h *Handle) close(ctx context.Context, heard bool) error {
 	kept, err := h.flush(ctx)
 	if kept != nil && !heard {
 		h.i.mu.Lock()
-		h.i.failed.untold = true
+		h.i.failed.untold, h.i.failed.reported = true, h.i.failed.n-1
 		h.i.mu.Unlock()
 	}
 	err = cmp.Or(kept, err, h.usable())
@@ -490,6 +491,9 @@ func (h *Handle) Told() uint64 {
 	defer h.mu.Unlock()
 	return h.errs
 }
+
+// PowerLosses counts the syncs of any file of the FS that have found writes lost in a power failure.
+func (h *Handle) PowerLosses() uint32 { return h.i.fs.powerLosses.Load() }
 
 // Settled tells whether closing the handle has nothing to wait for.
 func (h *Handle) Settled() bool {

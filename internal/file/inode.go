@@ -26,7 +26,7 @@ type inode struct {
 	room   *semaphore.Weighted // FileDirtyMax
 	opens  opens               // guarded by files.mu
 	caches caches
-	fatal  atomic.Uint64 // failed.n at the last failure that write handles report for good
+	fatal  atomic.Uint64 // failed.n at the last failure that write handles report until they are closed
 
 	appending sync.Mutex   // one Append at a time
 	io        sync.RWMutex // shared by writers, held by truncation
@@ -114,6 +114,8 @@ type failed struct {
 	n      uint64 // failures so far
 	last   error
 	untold bool // nobody was told the last: handles opened from now on report it, too
+	// reported is the value of n when a failure last reached a caller. FS.Sync reports later ones.
+	reported uint64
 }
 
 // told returns how many a handle need not tell that is opened now.
@@ -122,6 +124,15 @@ func (f *failed) told() uint64 {
 		return f.n - 1
 	}
 	return f.n
+}
+
+// takeUnreported returns the last failure if no caller has seen it, and marks it as reported.
+func (f *failed) takeUnreported() error {
+	if f.reported == f.n {
+		return nil
+	}
+	f.reported = f.n
+	return f.last
 }
 
 // pending tells whether something was written here and is not committed.

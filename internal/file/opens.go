@@ -59,7 +59,7 @@ func (fs *FS) hold(ctx context.Context, ino ashlar.Inode, flags Flags) (*inode, 
 		i.known.unsynced = fs.unsynced.writesOf(ino)
 		fs.files.m[ino] = i
 		if err := fs.files.untold[ino]; err != nil {
-			i.failed = failed{1, err, true}
+			i.failed = failed{n: 1, last: err, untold: true, reported: 1} // unsyncedFiles has it for FS.Sync
 			delete(fs.files.untold, ino)
 		}
 		for k, r := range fs.releases.list {

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
 	"github.com/ashlarfs/ashlar/internal/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -229,4 +230,66 @@ func TestACloneIsSynced(t *testing.T) {
 		ok(t, err)
 		wantAfterPowerLoss(t, c, map[string]string{"clone": "data"})
 	})
+}
+
+// loseAtNextSync has the next sync report a power loss, as the object layer does once.
+func loseAtNextSync(cl *filetest.Client) {
+	var reported atomic.Bool
+	cl.SetFault(func(op string) error {
+		if op == "sync" && !reported.Swap(true) {
+			return ashlar.E(op, ashlar.IO, "", object.ErrUnsyncedLost)
+		}
+		return nil
+	})
+}
+
+func TestALossThatABackgroundSyncFindsIsReportedLater(t *testing.T) {
+	for _, by := range []string{"fsync", "fsync of an older handle", "rename"} {
+		synctest.Test(t, func(t *testing.T) {
+			fs, cl := newFS(filetest.New())
+			defer fs.Close(ctx)
+			writeClosed(t, fs, "f", "old")
+			ok(t, fs.Sync(ctx))
+			writeClosed(t, fs, "tmp", "new")
+			use := func() error { return open(t, fs, "tmp", rw).Sync(ctx, false) }
+			switch by {
+			case "fsync of an older handle":
+				h := open(t, fs, "tmp", rw)
+				use = func() error { return h.Sync(ctx, false) }
+			case "rename":
+				use = func() error { return renameInRoot(fs, "tmp", "f", 0) }
+			}
+			loseAtNextSync(cl)
+			<-time.After(3 * file.SyncClosedAfter)
+			if err := use(); !errors.Is(err, object.ErrUnsyncedLost) {
+				t.Errorf("%s returned %v, want the loss", by, err)
+			}
+			ok(t, use())
+		})
+	}
+}
+
+func TestSyncReportsAFailedWriteOnce(t *testing.T) {
+	for _, state := range []string{"open", "just closed"} {
+		synctest.Test(t, func(t *testing.T) {
+			fs, _, _ := refusing(filetest.New(), "write")
+			h := create(t, fs, "f")
+			ok(t, h.WriteAt(ctx, []byte("data"), 0))
+			if state == "just closed" {
+				ok(t, h.Close(ctx))
+			}
+			if err := fs.Sync(ctx); !errors.Is(err, ashlar.NoSpace) {
+				t.Errorf("%s: Sync returned %v, want the error of the write", state, err)
+			}
+			<-time.After(time.Second)
+			ok(t, fs.Sync(ctx))
+			if state == "just closed" {
+				h = open(t, fs, "f", rw)
+			}
+			if err := h.Close(ctx); !errors.Is(err, ashlar.NoSpace) {
+				t.Errorf("%s: Close returned %v, want the error of the write", state, err)
+			}
+			ok(t, fs.Close(ctx))
+		})
+	}
 }

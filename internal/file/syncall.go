@@ -40,6 +40,7 @@ type unsyncedFiles struct {
 
 	mu       sync.Mutex // a leaf; guards what follows
 	m        map[ashlar.Inode]*unsyncedFile
+	lost     map[ashlar.Inode]error // files whose sync here found a loss that no fsync has reported
 	added    uint64
 	aging    bool  // the timer of SyncClosedAfter is set
 	trimming bool  // the older half is being synced
@@ -54,7 +55,7 @@ type unsyncedFile struct {
 }
 
 // Sync puts everything that was written or changed through this FS on stable storage, as
-// syncfs(2) does. It reports, once, a failed write that no close or fsync could report.
+// syncfs(2) does. It reports, once, a failed write that no close or fsync has reported.
 func (fs *FS) Sync(ctx context.Context) error {
 	err := fs.FlushAll(ctx)
 	var g errgroup.Group
@@ -63,7 +64,13 @@ func (fs *FS) Sync(ctx context.Context) error {
 		g.Go(func() error {
 			ctx, cancel := fs.work.Bounded(ctx)
 			defer cancel()
-			return i.syncOwnWrites(ctx)
+			err := i.syncOwnWrites(ctx)
+			i.mu.Lock()
+			defer i.mu.Unlock()
+			if lost := i.failed.takeUnreported(); lost != nil {
+				return fmt.Errorf("cannot write inode %d: %w", i.id, lost)
+			}
+			return err
 		})
 	}
 	return cmp.Or(err, g.Wait(), fs.unsynced.sync(ctx, fs.unsynced.oldestFirst(), syncsAtOnce), fs.unsynced.takeError())
@@ -90,6 +97,7 @@ func (i *inode) syncOwnWrites(ctx context.Context) error {
 // noteLoss returns the error of a sync. If writes were lost, every open handle reports that too.
 func (i *inode) noteLoss(err error) error {
 	if errors.Is(err, object.ErrUnsyncedLost) {
+		i.fs.powerLosses.Add(1)
 		i.fs.o.Logger.Error("write lost", "inode", i.id, "err", err)
 		i.mu.Lock()
 		defer i.mu.Unlock()
@@ -124,13 +132,14 @@ func (fs *FS) syncRef(ctx context.Context, ref *Ref, size uint64) error {
 // keep takes over the unsynced writes of a file whose last handle goes. files.mu and
 // inode.mu must be held.
 func (u *unsyncedFiles) keep(i *inode) {
-	if !i.failed.untold && i.stored.synced == i.stored.plain {
+	lost := i.failed.takeUnreported()
+	if lost == nil && i.stored.synced == i.stored.plain {
 		return
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if i.failed.untold {
-		u.err = fmt.Errorf("cannot write inode %d after it was closed: %w", i.id, i.failed.last)
+	if lost != nil {
+		u.err = fmt.Errorf("cannot write inode %d after it was closed: %w", i.id, lost)
 	}
 	if i.stored.synced == i.stored.plain || i.known.attr.Nlink == 0 {
 		return
@@ -176,13 +185,25 @@ func (u *unsyncedFiles) drop(ino ashlar.Inode) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	delete(u.m, ino)
+	delete(u.lost, ino)
 }
 
-// full tells whether files are closed faster than the background syncs them.
+// takeLoss returns, once, the loss that a sync of the closed file has found. The object layer
+// reports a loss only once, so a later fsync would succeed without this.
+func (u *unsyncedFiles) takeLoss(ino ashlar.Inode) error {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	err := u.lost[ino]
+	delete(u.lost, ino)
+	return err
+}
+
+// full tells whether files are closed faster than the background syncs them, or too many losses
+// are unreported.
 func (u *unsyncedFiles) full() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return len(u.m) >= 2*u.fs.o.UnsyncedMax
+	return len(u.m)+len(u.lost) >= 2*u.fs.o.UnsyncedMax
 }
 
 // trim syncs the older half. The chunkservers have usually written it back already.
@@ -221,6 +242,9 @@ func (u *unsyncedFiles) sync(ctx context.Context, files []*unsyncedFile, atOnce 
 			if err != nil {
 				u.fs.o.Logger.Error("cannot sync a closed file", "inode", ino, "err", err)
 				u.err = fmt.Errorf("cannot sync inode %d: %w", ino, err)
+			}
+			if errors.Is(err, object.ErrUnsyncedLost) {
+				u.lost[ino] = err
 			}
 			if u.m[ino] == f { // otherwise it was written again meanwhile
 				delete(u.m, ino)

@@ -1,12 +1,15 @@
 package nfs
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"sync"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar/internal/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/internal/xdr"
 )
@@ -125,4 +128,30 @@ func TestV3AttributesFromBeforeAreToldOnlyIfNoOneElseChangedTheFile(t *testing.T
 			return p.do(ok, setattr3, f, mode3(0o600), false).Bool()
 		})
 	})
+}
+
+// The object layer reports a power loss to one sync. Other writers must learn of it from the verifier.
+func TestTheVerifierChangesWhenAnotherSyncFindsAPowerLoss(t *testing.T) {
+	s := newSetting(t)
+	p := s.mount3("tcp")
+	f := p.create("f", 0o644)
+	before := bytes.Clone(p.write(ok, f, unstable, "data").Left())
+	s.write("other", "data")
+	h, err := s.here.fs.Open(t.Context(), admin, s.here.c.Inode("other"), file.Read)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.here.SetFault(func(op string) error {
+		if op == "sync" {
+			return ashlar.E(op, ashlar.IO, "", object.ErrUnsyncedLost)
+		}
+		return nil
+	})
+	if err := h.Sync(t.Context(), false); !errors.Is(err, object.ErrUnsyncedLost) {
+		t.Fatalf("Sync returned %v, want the loss", err)
+	}
+	s.here.SetFault(func(string) error { return nil })
+	if bytes.HasSuffix(p.do(ok, commit3, f, uint64(0), 0).Left(), before[len(before)-verifierBytes:]) {
+		t.Error("the verifier is unchanged")
+	}
 }

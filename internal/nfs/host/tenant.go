@@ -119,7 +119,7 @@ func (t *Tenant) Inherited(number uint64) bool {
 // durable: from the moment in which that tells a failure to any call.
 func (t *Tenant) Verifier(h *file.Handle) (v [8]byte) {
 	binary.BigEndian.PutUint32(v[:], uint32(t.term.session)^bits.Reverse32(uint32(h.Told())))
-	binary.BigEndian.PutUint32(v[4:], t.verifier.Load())
+	binary.BigEndian.PutUint32(v[4:], t.verifier.Load()+h.PowerLosses()) // a power loss is reported to only one of the writers
 	return v
 }
 
