@@ -15,8 +15,8 @@ import (
 // File is an open file or directory. It implements fs.File, fs.ReadDirFile,
 // io.Seeker, io.ReaderAt, io.Writer, io.WriterAt and io.StringWriter.
 //
-// Buffered writes survive an expired session, unless another client has changed the file or this
-// client had locked it. If they are lost, every later Write, Sync and Close fails. Open the file
+// Buffered writes survive an expired session, unless another client has changed or locked
+// the file. If they are lost, every later Write, Sync and Close fails. Open the file
 // again to continue.
 type File struct {
 	v     *Volume

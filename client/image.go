@@ -336,9 +336,9 @@ func (i *Image) Object() uint64 {
 	return uint64(i.inode)
 }
 
-// Close syncs what was written, waits for writes under way and gives the image up. When ctx ends first it is this
-// client's still: it is given up as soon as they have ended and a master answers, since the
-// session may go on, and Close can be called again to hear of it.
+// Close syncs the written data, waits for writes in progress and releases the image. If ctx ends
+// first, the client still owns the image. It releases the image when the writes have ended and a
+// master responds. Call Close again to get the result.
 func (i *Image) Close(ctx context.Context) error {
 	i.closing.Do(func() {
 		i.closed = make(chan struct{})

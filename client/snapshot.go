@@ -199,8 +199,8 @@ func (s *snapshot) dir(g *errgroup.Group, listing *treeListing, dir ashlar.Inode
 // isGone tells whether an error says that something was removed before its turn came.
 func isGone(err error) bool { return errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.Stale) }
 
-// latest is file for one that was listed in dir. If it has been replaced since, as editors save,
-// its successor is taken. It is left out only if it has been deleted.
+// latest snapshots a file that was listed in dir. If another file has replaced it since, that file
+// is taken instead. The name is left out only if the file has been deleted.
 func (s *snapshot) latest(dir, ino ashlar.Inode, src string, dst entry) error {
 	v := s.v
 	for range changeTries {
@@ -212,7 +212,7 @@ func (s *snapshot) latest(dir, ino ashlar.Inode, src string, dst entry) error {
 			return err
 		}
 		if e, serr := v.fs.Entry(v.ctx, v.cred, ino); !isGone(serr) && (serr != nil || e.Attr.Nlink > 0) {
-			return cmp.Or(serr, err) // it is the snapshot that somebody removes
+			return cmp.Or(serr, err) // the source exists, so the destination was removed
 		}
 		now, err := v.fs.Lookup(v.ctx, v.cred, dir, dst.name)
 		if err != nil || now.Type == ashlar.TypeDir {

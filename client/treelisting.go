@@ -17,7 +17,7 @@ import (
 // A walk of a tree misses a file that moves from an unvisited directory into a visited one.
 // So a snapshot first lists the whole tree with a double collect: it sweeps over the directories
 // and lists again those whose version has changed, until one sweep finds no change. All listings
-// are then those of the moment when that sweep began.
+// then show the moment when that sweep began.
 //
 // A busy tree never has such a sweep. Its directories are held (file.Hold), which delays changes
 // until the listing is complete.
@@ -197,7 +197,7 @@ func (l *treeListing) extend(d visit) (unsure bool, err error) {
 	if err != nil || old.attr.Inode == 0 || version != d.attr.Version {
 		return true, unlessGone(err)
 	}
-	// Each name that came or went has raised the version. If nothing else has, no name came and went unseen.
+	// Each added or removed name raises the version. If these explain the whole rise, no name was missed.
 	came, went := missingIn(old.entries, d.entries), missingIn(d.entries, old.entries)
 	names := map[string]bool{}
 	for _, e := range slices.Concat(came, went) {

@@ -29,7 +29,7 @@ A file is that of one moment, whoever writes to it. Of a tree each file is, but
 not the tree as a whole: what is changed while it is being made may be in it or
 not. A file that stays in the tree is always in the snapshot, even if it is
 renamed or moved; otherwise the command fails. The snapshot gets its name when it
-is complete and on stable storage. One that was interrupted leaves a
+is complete and on stable storage. An interrupted snapshot leaves a
 directory .ashlar-snapshot-... beside it, which --leftovers lists and
 ` + "`ashlar fs rm -r`" + ` removes.
 

@@ -33,7 +33,7 @@
 //
 // With this process: everything not yet flushed, and the changes of names that the
 // leader was not told yet, as with a page cache. With
-// its session: only buffered changes that conflict with those of other clients, and the locks
+// its session: only buffered changes that conflict with other clients' changes, and the locks
 // and writes of files that others have locked since (resume.go, relock.go, names/replay.go).
 // Each such loss is reported.
 // Nothing for which Sync returned.

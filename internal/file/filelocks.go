@@ -11,16 +11,16 @@ import (
 
 // fileLocks is the locks of one file. grants.mu guards it.
 type fileLocks struct {
-	here   bool                       // they are granted here, and held is all of them
-	held   map[locker]wire.LockRanges // by this client, whoever granted them; none of them empty
-	in     ashlar.SessionID           // in which they are held
-	ranges int                        // in held
-	asked  int                        // requests that the masters are to answer
-	owed   int                        // releases that go on behind
-	moving chan struct{}              // closed when it is settled who grants them; nil if it is
-	notYet clock.Time                 // until then the masters do
-	used   bool                       // since it was looked last
-	gaveUp bool                       // an exclusive one: what was written under it is not shown
+	here   bool                       // this client grants the locks, and held is complete
+	held   map[locker]wire.LockRanges // this client's locks, granted here or by the masters; no entry is empty
+	in     ashlar.SessionID           // the session that holds them
+	ranges int                        // number of ranges in held
+	asked  int                        // requests in flight to the masters
+	owed   int                        // releases in progress in the background
+	moving chan struct{}              // closed when a change of the delegation ends; nil without one
+	notYet clock.Time                 // no delegation is requested before this time
+	used   bool                       // since the last sweep
+	gaveUp bool                       // an exclusive lock was released, and its writes may still be cached here
 
 	// While they are granted here: owners that came with the delegation and are not known here (a
 	// session may have a volume open twice), and owners that unlocked after the session's lease was over.
@@ -29,13 +29,13 @@ type fileLocks struct {
 	claim *claim // nil unless the locks are being recovered (relock.go)
 }
 
-// move begins to change who grants locks. grants.mu must be held.
+// move begins a change of the delegation. grants.mu must be held.
 func (f *fileLocks) move() (over chan struct{}) {
 	f.moving = make(chan struct{})
 	return f.moving
 }
 
-// endMove ends that. grants.mu must be held.
+// endMove ends a change of the delegation. grants.mu must be held.
 func (f *fileLocks) endMove() {
 	close(f.moving)
 	f.moving = nil
@@ -69,7 +69,7 @@ func addLocker(set map[locker]bool, o locker) map[locker]bool {
 	return set
 }
 
-// list returns what is held, in order. grants.mu must be held.
+// list returns the held locks, sorted. grants.mu must be held.
 func (f *fileLocks) list() []wire.OwnerLocks {
 	out := make([]wire.OwnerLocks, 0, len(f.held))
 	for o, r := range f.held {
@@ -81,7 +81,7 @@ func (f *fileLocks) list() []wire.OwnerLocks {
 	return out
 }
 
-// conflict returns the first lock of others that keeps an owner from getting one.
+// conflict returns the first lock of another owner that conflicts with l.
 func (f *fileLocks) conflict(l *wire.Lock) (in wire.Lock, found bool) {
 	for o, ranges := range f.held {
 		if !o.class.Meets(l.Class) || o == (locker{l.Class, l.Owner}) {
@@ -95,7 +95,7 @@ func (f *fileLocks) conflict(l *wire.Lock) (in wire.Lock, found bool) {
 	return in, found
 }
 
-// set sets a lock as the masters do (internal/meta/lock). There may be no room for it here.
+// set sets a lock as the masters do (internal/meta/lock). room is false if the table is full.
 func (f *fileLocks) set(l *wire.Lock, now int64) (granted, room bool) {
 	o := locker{l.Class, l.Owner}
 	if l.Type != wire.Unlocked {
@@ -123,7 +123,7 @@ func (f *fileLocks) record(in ashlar.SessionID, l *wire.Lock, granted bool, now 
 	f.put(o, f.held[o].Lay(rangeOf(l, now)))
 }
 
-// refuse gives up a flock that cannot be converted: two may want to convert theirs.
+// refuse releases a flock that cannot be converted. Otherwise two owners that convert would deadlock.
 func (f *fileLocks) refuse(l *wire.Lock) {
 	o := locker{l.Class, l.Owner}
 	if had := f.held[o]; l.Class == wire.LockFlock && len(had) > 0 && had[0].Type != l.Type {
@@ -140,7 +140,7 @@ func rangeOf(l *wire.Lock, now int64) wire.LockRange {
 	return n
 }
 
-// put replaces what an owner has locked.
+// put replaces an owner's ranges.
 func (f *fileLocks) put(o locker, ranges wire.LockRanges) {
 	delete(f.foreign, o)
 	f.gaveUp = f.gaveUp || f.here && f.held[o].Exclusive(0, wire.LockEnd)

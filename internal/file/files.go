@@ -217,14 +217,14 @@ func (t *files) keepUntold(i *inode) {
 	}
 }
 
-// untoldErrors returns how many closed files have an error that nobody was told.
+// untoldErrors returns how many closed files have an unreported error.
 func (t *files) untoldErrors() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.untold)
 }
 
-// mayOpen refuses to open a file for writing while there is no room to remember its errors.
+// mayOpen refuses to open a file for writing while the table of unreported errors is full.
 func (t *files) mayOpen(flags Flags) error {
 	if flags&Write == 0 || t.untoldErrors() < untoldLimit {
 		return nil

@@ -61,7 +61,7 @@ func (fs *FS) lengthen(ctx context.Context, cred ashlar.Cred, m *wire.SetAttr) (
 	}
 	a, err := fs.GetAttr(ctx, cred, m.Inode)
 	if err != nil || a.Type != ashlar.TypeFile || a.Size >= m.Size {
-		return func() {}, nil // the leader says what is wrong
+		return func() {}, nil // the leader reports any error
 	}
 	h, err := fs.Open(ctx, cred, m.Inode, Write)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 // Locks of files are granted by the masters, or here for who has a file to itself
 // (grants.go). What is kept in any case is which handles an owner has locked through: to
-// release what is left when they are closed, and to fail them when the locks cannot be
+// release the remaining locks when they are closed, and to fail them when the locks cannot be
 // recovered after a lost session (relock.go).
 //
 // A lock makes others' data visible: before one is given up that others can have, what was

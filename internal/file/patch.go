@@ -53,7 +53,7 @@ func (h *Handle) WriteBack(ctx context.Context, p []byte, off uint64) error {
 	return err
 }
 
-// writeBack refuses the pages if the file's lease was lost for good since the count was discards.
+// writeBack refuses the pages if the file's lease was lost and not reclaimed since the count was discards.
 func (h *Handle) writeBack(ctx context.Context, p []byte, off, discards uint64) error {
 	taken, err := h.patch(ctx, p, off)
 	switch {

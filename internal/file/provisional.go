@@ -7,8 +7,8 @@ import "github.com/ashlarfs/ashlar/internal/wire"
 // gateway shows the ctime to its own NFS clients while it keeps the lease. If the leader had
 // that ctime, and the gateway died between an overwrite and its commit, they would never notice.
 //
-// So a gateway overwrites data only while the leader has a provisional ctime: one that nobody was
-// shown. It is one nanosecond before the time of the last write. Announcements are provisional. So
+// So a gateway overwrites data only while the leader has a provisional ctime, which no NFS client has
+// seen. It is one nanosecond before the time of the last write. Announcements are provisional. So
 // are the commits of a sync after an overwrite, which spares the next overwrite an announcement.
 // The exact time is committed after FlushAge, at close, and before the lease is returned.
 

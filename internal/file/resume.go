@@ -13,7 +13,7 @@ import (
 // When the session is lost, a file that has locks or may have buffered writes is suspended: it keeps its
 // buffers and sends nothing. The next session reclaims the lease and the locks (relock.go), and compares
 // the file with the state on which the writes were based. Every client raises the version before it
-// changes data (announce.go), so an equal state proves that nobody has written since.
+// changes data (announce.go), so an equal state proves that no other client has written since.
 //
 //	active --session lost--> suspended --unchanged--> active: the writes continue
 //	                             |
@@ -41,7 +41,7 @@ type recovery struct {
 	lease ashlar.LeaseMode // that a suspended file needs: shared if it has only locks
 
 	firstTerm uint64 // a write that began in an earlier term is refused
-	discards  uint64 // how often a lease was lost for good
+	discards  uint64 // how often a lease was lost and not reclaimed
 }
 
 // sending records the state that a commit leads to. mu must be held.
@@ -209,13 +209,13 @@ func (i *inode) discard() {
 	i.unsaved.forget()
 }
 
-// failHandles is fail for an error that the open write handles report for good. mu must be held.
+// failHandles is fail for an error that the open write handles report until they are closed. mu must be held.
 func (i *inode) failHandles(err error) {
 	i.fail(err)
 	i.fatal.Store(i.failed.n)
 }
 
-// discards returns how often a lease on the file was lost for good.
+// discards returns how often a lease on the file was lost and not reclaimed.
 func (i *inode) discards() uint64 {
 	i.mu.Lock()
 	defer i.mu.Unlock()

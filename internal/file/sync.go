@@ -19,7 +19,7 @@ import (
 // may be late (I-7).
 func (i *inode) commit(ctx context.Context) error { return i.commitFor(ctx, false) }
 
-// commitFor is commit. That of a sync may be provisional.
+// commitFor is commit. The commit of a sync may be provisional.
 func (i *inode) commitFor(ctx context.Context, ofSync bool) error {
 	for {
 		if err := i.commitActive(ctx, ofSync); !errors.Is(err, errSuspended) {

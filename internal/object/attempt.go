@@ -35,7 +35,7 @@ type try struct {
 	disk    int
 }
 
-// run does a request for an object in a group until it succeeds, fails for good or ctx ends.
+// run does a request for an object in a group until it succeeds, fails permanently or ctx ends.
 func (s *Store) run(ctx context.Context, ref *Ref, id ashlar.PGID, r request) error {
 	p := s.place(id)
 	var t try

@@ -46,7 +46,7 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 }
 
 var (
-	errSourceEnds    = errors.New("its layout ends before what is to be copied")
+	errSourceEnds    = errors.New("its layout does not cover the range to copy")
 	errSourceExpired = errors.New("its location must be looked up again")
 )
 

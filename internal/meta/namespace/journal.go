@@ -15,7 +15,7 @@ func (o *op) journal(m *wire.Journal) (wire.Message, error) {
 
 // applyChanges calls apply for each change in turn, with the time and the user of that change. A
 // refusal is the result of its change. Only a damaged record fails the whole operation, and the
-// caller then takes back what was written.
+// caller then rolls the transaction back.
 func (o *op) applyChanges(m *wire.Journal, apply func(k int) (*wire.Entry, error)) (wire.Message, error) {
 	r := &wire.JournalReply{Results: make([]wire.JournalResult, len(m.List))}
 	env, cred := *o.env, ashlar.Cred{Checked: true}
