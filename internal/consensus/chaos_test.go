@@ -208,6 +208,26 @@ func TestAWitnessedDeathIsFollowedByAnElectionAtOnce(t *testing.T) {
 	}
 }
 
+func TestAFailedElectionAfterAWitnessedDeathIsRepeatedSoon(t *testing.T) {
+	g := newGroup(t, 3, func(c *Config) { c.ElectionTicks = 1 << 20 }) // more than an hour
+	lead := g.leader()
+	ok(t, g.put(lead, "a"))
+	g.agree(1, 1, 2, 3)
+	g.kill(lead)
+	g.net.isolate(followerOf(lead), true)
+	for _, n := range g.nodes {
+		n.LeaderIsDead(lead, 1)
+	}
+	for _, n := range g.nodes {
+		eventually(t, "the first election has failed", func() (failed bool) {
+			ok(t, n.do(t.Context(), func() { failed = n.patience > 3 && n.quiet > 0 }))
+			return failed
+		})
+	}
+	g.net.isolate(followerOf(lead), false)
+	ok(t, g.put(g.leader(lead), "b"))
+}
+
 func TestProofOfDeathSaysNothingOfALaterLife(t *testing.T) {
 	g := newGroup(t, 3, func(c *Config) { c.ElectionTicks = 2000 })
 	lead := g.leader()

@@ -347,7 +347,7 @@ func (n *Node) tick() {
 	case n.quiet >= n.patience, n.fresh && st.Lead == 0 && n.quiet%4 == 1 && n.firstVoter():
 		if n.quiet >= n.patience {
 			n.quiet = 0
-			n.newPatience()
+			n.backOff()
 		}
 		_ = n.rn.Campaign()
 	}
@@ -362,6 +362,15 @@ func (n *Node) firstVoter() bool {
 
 func (n *Node) newPatience() {
 	n.patience = n.cfg.ElectionTicks + 1 + rand.IntN(n.cfg.ElectionTicks/2)
+}
+
+// backOff sets the time until the next election. The short time that
+// LeaderIsDead has set grows exponentially, with jitter, until it reaches the
+// usual one: the first elections may collide.
+func (n *Node) backOff() {
+	if n.patience = 2*n.patience + rand.IntN(2*n.patience); n.patience > n.cfg.ElectionTicks {
+		n.newPatience()
+	}
 }
 
 // ready does what raft asks for.
