@@ -20,7 +20,7 @@ import (
 // Limits of the start-up check.
 const (
 	// chunkserversNeeded is how many chunkservers must have responded. Each
-	// records every position, so two allow for one that was down.
+	// records every position, so one of the two may have been down.
 	chunkserversNeeded = 2
 	// chunkserversWait is how long they are waited for.
 	chunkserversWait = 10 * time.Minute
@@ -41,6 +41,11 @@ type survey struct {
 	firstLogs   map[string]consensus.Position  // the log of each peer when it first responded, by address
 	currentPeer bool                           // a peer has been current, so the group was not restored as a whole
 	disks       map[string]*wire.DiskPositions // responses of chunkservers, by address
+	wasBehind   bool                           // in the last round, a disk was ahead of every log
+}
+
+func newSurvey(m *Master, node *consensus.Node) *survey {
+	return &survey{m: m, node: node, began: m.clk.Now(), firstLogs: map[string]consensus.Position{}, disks: map[string]*wire.DiskPositions{}}
 }
 
 // runSurvey runs the start-up check until the member is current.
@@ -57,9 +62,11 @@ func (m *Master) runSurvey(node *consensus.Node) {
 		cancel()
 	})
 	defer m.setWaiting(nil)
-	s := &survey{m: m, node: node, began: m.clk.Now(), firstLogs: map[string]consensus.Position{}, disks: map[string]*wire.DiskPositions{}}
+	s := newSurvey(m, node)
 	for pause := joinPause; ; {
-		if err := s.round(ctx); err != nil && ctx.Err() == nil {
+		if limit, err := s.round(ctx); limit != nil {
+			node.SetLimit(*limit)
+		} else if err != nil && ctx.Err() == nil {
 			m.log.Warn("the start-up check failed and is repeated", "err", err)
 		}
 		if s.elapsed() > peerLogsFor*m.cfg.Dead {
@@ -73,24 +80,25 @@ func (m *Master) runSurvey(node *consensus.Node) {
 
 func (s *survey) elapsed() time.Duration { return s.m.clk.Now().Sub(s.began) }
 
-// round asks once and sets the limit that follows from the responses.
-func (s *survey) round(ctx context.Context) error {
+// round asks once and returns the limit that follows from the responses, or nil
+// if it cannot tell yet.
+func (s *survey) round(ctx context.Context) (*consensus.Limit, error) {
 	m, first := s.m, s.term == 0
 	own, err := s.node.Status(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	voters := s.askVoters(ctx, own.Members)
 	if s.term = max(s.term, 1); first {
 		s.node.SetLimit(consensus.Limit{Term: s.term}) // it may follow a leader now
 	}
 	if m.store.Applied() < own.Commit && own.Commit >= own.First {
-		return nil // the list of chunkservers is still being replayed
+		return nil, nil // the list of chunkservers is still being replayed
 	}
 	tx := &plain{store: m.store}
 	view, err := placement.Load(tx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	absentNodes, enough := s.askChunkservers(ctx, view)
 	if _, inUse := tx.Get(key.Positions()); !inUse {
@@ -98,10 +106,10 @@ func (s *survey) round(ctx context.Context) error {
 	}
 	newest, contradicted, err := s.newestPosition(tx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if tx.err != nil {
-		return tx.err
+		return nil, tx.err
 	}
 
 	limit := consensus.Limit{Term: s.term}
@@ -127,17 +135,20 @@ func (s *survey) round(ctx context.Context) error {
 	default:
 		limit.Vote = true
 	}
-	if ownLog.Compare(limit.Log) < 0 && peerLog.Compare(limit.Log) < 0 && (late || limit.Vote) {
+	// The voters were asked before the disks, and a leader may have advanced in
+	// between. Only the next round can confirm that every log is behind.
+	behind := ownLog.Compare(limit.Log) < 0 && peerLog.Compare(limit.Log) < 0
+	if behind && s.wasBehind && (late || limit.Vote) {
 		waiting = m.cfg.behindProblem(newest)
 	}
+	s.wasBehind = behind
 	if s.elapsed() < peerLogsFor*m.cfg.Dead || m.recovery.isLogIncomplete() {
 		limit.Log = newerLog(limit.Log, peerLog)
 	}
-	s.node.SetLimit(limit)
 	if ctx.Err() == nil {
 		m.setWaiting(waiting)
 	}
-	return nil
+	return &limit, nil
 }
 
 func newerLog(a, b consensus.Position) consensus.Position {
