@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/meta"
+	"github.com/ashlarfs/ashlar/internal/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -197,6 +199,36 @@ func TestALateDiskStopsRestoredMastersAndNoInodeIsReused(t *testing.T) {
 	c.awaitProblem("m1", wire.RiskMastersBehind, "node d2")
 	if c.running["m1"].Leads() {
 		t.Error("it still serves")
+	}
+}
+
+// A restore goes unnoticed if no disk has recorded the lost entries. I-12
+func TestANewTermSkipsSessionsAndFenceRevisions(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, lasting)
+	issue := func() (id, fence uint64) {
+		l := c.leader().master.lead.Load()
+		err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (_ string, err error) {
+			if err := l.beginTerm(tx); err != nil {
+				return "", err
+			}
+			if id, err = key.Next(tx, 0, key.CounterSession); err == nil {
+				fence, err = key.Next(tx, 0, key.CounterFence)
+			}
+			return "numbers issued", err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return id, fence
+	}
+	c.startAll()
+	id, fence := issue()
+	c.kill("m1")
+	c.startAll()
+	const lost = 10_000 // numbers that the first term may have issued after a backup
+	if nextID, nextFence := issue(); nextID <= id+lost || nextFence <= fence+lost {
+		t.Errorf("session %d and fence %d follow session %d and fence %d", nextID, nextFence, id, fence)
 	}
 }
 

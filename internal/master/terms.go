@@ -27,12 +27,18 @@ func (r *termRecord) Fields(c *wire.Codec) {
 	wire.U64(c, &r.Nonce)
 }
 
-// Each term skips between skipMin and skipMin+skipSpread inode and layer
-// numbers. The 52 bits of these numbers last for 30 million terms.
-const (
-	skipMin    = 1 << 24
-	skipSpread = 1 << 28
-)
+// skips lists the counters that each term advances, by least plus a random
+// amount below spread. The 52 bits of inode and layer numbers last for 30 million
+// terms. The 44 bits that an NFS client id has for a session last longer.
+var skips = []struct {
+	partition     ashlar.Partition
+	counter       uint8
+	least, spread uint64
+}{
+	{key.VolumePartition, key.CounterID, 1 << 24, 1 << 28},
+	{0, key.CounterSession, 1 << 16, 1 << 18},
+	{0, key.CounterFence, 1 << 16, 1 << 18},
+}
 
 // beginTerm writes the record of this term, unless it exists. It also skips the
 // identifiers that a lost part of the log may have issued unnoticed.
@@ -47,8 +53,12 @@ func (l *lead) beginTerm(tx meta.Tx) error {
 	if _, ok := tx.Get(key.Cluster()); !ok {
 		return nil // a new cluster
 	}
-	_, err := key.NextN(tx, key.VolumePartition, key.CounterID, skipMin+rand.Uint64N(skipSpread))
-	return err
+	for _, s := range skips {
+		if _, err := key.NextN(tx, s.partition, s.counter, s.least+rand.Uint64N(s.spread)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // contradicts tells whether the term records rule out that a position belongs
