@@ -25,6 +25,9 @@ const (
 	pieceMax = 1 << 20
 	// pieceWait is how long one piece may take.
 	pieceWait = 30 * time.Second
+	// pieceVerify is how long the receiver may take to verify one piece. It
+	// verifies the whole checkpoint before it responds to wire.SnapshotEnd.
+	pieceVerify = time.Second
 )
 
 // transport carries consensus over rpc: packets one-way, a checkpoint as a
@@ -169,26 +172,26 @@ func (t *transport) sendStream(ctx context.Context, begin *wire.SnapshotBegin, r
 	if addr == "" {
 		return ashlar.E("send checkpoint", ashlar.Unreachable, "", errors.New("no address is known"))
 	}
-	call := func(m wire.Message) error {
-		ctx, cancel := context.WithTimeout(ctx, pieceWait)
+	call := func(m wire.Message, wait time.Duration) error {
+		ctx, cancel := context.WithTimeout(ctx, wait)
 		defer cancel()
 		return t.m.cfg.RPC.Call(ctx, addr, m, &wire.Empty{})
 	}
-	if err := call(begin); err != nil {
+	if err := call(begin, pieceWait); err != nil {
 		return err
 	}
 	buf := make([]byte, pieceMax)
 	for off := uint64(0); ; {
 		n, err := io.ReadFull(r, buf)
 		if n > 0 {
-			if err := call(&wire.SnapshotData{Stream: id, Off: off, Data: buf[:n]}); err != nil {
+			if err := call(&wire.SnapshotData{Stream: id, Off: off, Data: buf[:n]}, pieceWait); err != nil {
 				return err
 			}
 			off += uint64(n)
 		}
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-			return call(&wire.SnapshotEnd{Stream: id})
+			return call(&wire.SnapshotEnd{Stream: id}, pieceWait+time.Duration(off/pieceMax)*pieceVerify)
 		case err != nil:
 			return err
 		}
