@@ -288,6 +288,14 @@ func TestTwoSupervisorsOfOneDirectoryAreRefused(t *testing.T) {
 	}
 }
 
+func TestAnUnusableLockFileIsNotReportedAsAnotherSupervisor(t *testing.T) {
+	r := newRig(t)
+	r.must(os.MkdirAll(filepath.Join(r.Dir, "up.lock"), 0o755))
+	if err := r.Up(r.ctx, Options{}, nil); !errors.Is(err, unix.EISDIR) || errors.Is(err, ashlar.Busy) {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestANodeThatEndsBeforeReadyEndsUpWithItsLog(t *testing.T) {
 	r := newRig(t)
 	r.must(r.up(Options{Nodes: 1})())

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 )
@@ -46,8 +48,11 @@ func (c *Cluster) Up(ctx context.Context, o Options, ready func(*State)) error {
 		return err
 	}
 	lock, err := lockFile(filepath.Join(c.Dir, "up.lock"), false)
-	if err != nil {
+	if errors.Is(err, unix.EWOULDBLOCK) {
 		return ashlar.E("dev up", ashlar.Busy, c.Dir, fmt.Errorf("another `ashlar dev up` runs there; stop it with `ashlar dev down --dir %s`", c.Dir))
+	}
+	if err != nil {
+		return fmt.Errorf("cannot lock %s: %w", c.Dir, err)
 	}
 	defer lock.Close()
 	kept := ports{}
