@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/checksum"
 	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/vfs"
 	"github.com/ashlarfs/ashlar/internal/vfs/header"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -101,6 +103,29 @@ func ReadGroupsFile(b []byte, name string) (*GroupsFile, error) {
 	if err != nil {
 		return nil, err
 	}
+	return decodeGroups(bodies, damaged, name)
+}
+
+// ReadDiskIdentity reads the identity of the disk in dir. Like Open, it uses the mirror if the
+// file is missing, damaged or older.
+func ReadDiskIdentity(fsys vfs.FS, dir string) (IdentityFile, error) {
+	id, err := readIdentity(&Config{FS: fsys, Dir: dir, Logger: slog.New(slog.DiscardHandler)})
+	return IdentityFile{id.cluster, id.uuid, id.history, id.owner}, err
+}
+
+// ReadDiskGroups reads the group records of the disk in dir, from the file or its mirror as the
+// next Open would.
+func ReadDiskGroups(fsys vfs.FS, dir string, id IdentityFile) (*GroupsFile, error) {
+	d := &Disk{fs: fsys, dir: dir, id: identity{uuid: id.UUID, owner: id.Owner + 1}, log: slog.New(slog.DiscardHandler)}
+	j := d.mirroredJournal(groupsName, groupsHeader(id.Cluster), mirrorSynced)
+	bodies, damaged, err := j.read()
+	if err != nil {
+		return nil, err
+	}
+	return decodeGroups(bodies, damaged, j.path)
+}
+
+func decodeGroups(bodies [][]byte, damaged bool, name string) (*GroupsFile, error) {
 	s := newGroups(clock.Real)
 	for i, body := range bodies {
 		e, err := decodeGroupEntry(body)

@@ -141,6 +141,27 @@ func TestAStaleDiskIsBelievedOnlyForWhatNobodyElseHas(t *testing.T) {
 	}
 }
 
+func TestMirrorsReplaceTheDamagedFilesOfTheNewestDisk(t *testing.T) {
+	for name, damage := range map[string]func(file string) error{
+		"missing": os.Remove,
+		"zeroed":  func(file string) error { return os.WriteFile(file, make([]byte, 4096), 0o644) },
+	} {
+		cur, old := t.TempDir()+"/cur", t.TempDir()+"/old"
+		dc, do := openDisk(t, cur), openDisk(t, old)
+		inSync(t, dc, 1, 8)
+		inSync(t, do, 1, 4)
+		k := chunkstore.Key{Group: 1, Layer: 9}
+		put(t, do, k, 0, []byte("old"), 4, origin(7, "main:/f"))
+		put(t, dc, k, 0, []byte("new"), 6, origin(7, "main:/f"))
+		must(t, errors.Join(dc.Close(), do.Close()))
+		must(t, errors.Join(damage(filepath.Join(cur, chunkstore.IdentityName)), damage(filepath.Join(cur, chunkstore.GroupsName))))
+		out, _ := rebuild(t, false, old, cur)
+		if got := read(t, out+"/main/f"); string(got) != "new" {
+			t.Errorf("%s: the file holds %q", name, got)
+		}
+	}
+}
+
 func TestWhatNoCopyHasIsNamed(t *testing.T) {
 	dir := t.TempDir() + "/d"
 	d := openDisk(t, dir)

@@ -107,24 +107,15 @@ func ScanDisks(ctx context.Context, fsys vfs.FS, dirs []string, progress func(ch
 }
 
 func (s *Scan) openDisk(dir string) (*Disk, error) {
-	b, err := ReadFile(s.fs, path.Join(dir, chunkstore.IdentityName), smallMax)
+	id, err := chunkstore.ReadDiskIdentity(s.fs, dir)
 	if isNotExist(err) {
 		return nil, ashlar.E("scan disks", ashlar.NotExist, dir, errors.New("it is no disk: it has no file \"disk\""))
 	}
 	if err != nil {
 		return nil, err
 	}
-	id, err := chunkstore.ReadIdentityFile(b, path.Join(dir, chunkstore.IdentityName))
-	if err != nil {
-		return nil, err
-	}
 	d := &Disk{Dir: dir, UUID: chunkstore.FormatUUID(id.UUID), cluster: id.Cluster, synced: map[ashlar.PGID]ashlar.Epoch{}}
-	b, err = ReadFile(s.fs, path.Join(dir, chunkstore.GroupsName), journalMax)
-	if err != nil {
-		d.NoGroups = true
-		return d, nil
-	}
-	g, err := chunkstore.ReadGroupsFile(b, path.Join(dir, chunkstore.GroupsName))
+	g, err := chunkstore.ReadDiskGroups(s.fs, dir, id)
 	if err != nil || g.Missing {
 		d.NoGroups = true
 	}
