@@ -126,6 +126,7 @@ func (s *Server) register() (*life, error) {
 		}
 		l.disks[rep.Disks[i]] = d
 	}
+	s.recordFirstPositions(l.every)
 	l.ctx, l.cancel = context.WithCancelCause(s.ctx)
 	l.queue = newCatchups(l)
 	l.renewed(sent, rep.LeaseMs, rep.Time)

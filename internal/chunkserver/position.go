@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,7 @@ type positionFile struct {
 	used    bool // see wire.DiskPosition
 	wake    chan struct{}
 	dirty   atomic.Bool
+	synced  bool // a position was synced since the disk was opened; only write uses it
 
 	mu      sync.Mutex
 	latest  wire.Position
@@ -177,8 +179,9 @@ func (p *positionFile) write(at wire.Position) error {
 	}
 	_, err = f.WriteAt(encodePosition(p.cluster, at), 0)
 	p.dirty.Store(true)
-	if err == nil && created {
+	if err == nil && (created || !p.synced) {
 		err = errors.Join(f.Sync(), p.fs.SyncDir(path.Dir(p.name)))
+		p.synced = err == nil
 	}
 	return errors.Join(err, f.Close())
 }
@@ -212,8 +215,8 @@ func (s *Server) handleGetDiskPositions(context.Context, *rpc.Request) (wire.Mes
 }
 
 // exchangePositions has the leader check the positions on the disks, and
-// records the leader's position on them.
-func (s *Server) exchangePositions(ctx context.Context) error {
+// records the leader's position on them. It waits up to writeWait for the disks.
+func (s *Server) exchangePositions(ctx context.Context, writeWait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, positionCall)
 	defer cancel()
 	have, open := s.positions()
@@ -235,7 +238,7 @@ func (s *Server) exchangePositions(ctx context.Context) error {
 			writes = append(writes, written)
 		}
 	}
-	ctx, cancel = context.WithTimeout(ctx, positionWriteWait)
+	ctx, cancel = context.WithTimeout(ctx, writeWait)
 	defer cancel()
 	for _, written := range writes {
 		select {
@@ -252,10 +255,23 @@ func (s *Server) confirmMasters(ctx context.Context) error {
 	have, _ := s.positions()
 	for _, d := range have.Disks {
 		if d.Position.Term != 0 {
-			return s.exchangePositions(ctx)
+			return s.exchangePositions(ctx, positionWriteWait)
 		}
 	}
 	return nil
+}
+
+// recordFirstPositions gives a synced position to disks that have none, and waits
+// at most wait for that. Call it only after the masters have accepted the disks:
+// the position of a foreign history would later stop the right masters.
+func (s *Server) recordFirstPositions(wait time.Duration) {
+	have, _ := s.positions()
+	if !slices.ContainsFunc(have.Disks, func(d wire.DiskPosition) bool { return d.Position.Term == 0 }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, wait)
+	defer cancel()
+	_ = s.exchangePositions(ctx, wait) // positionLoop repeats it and handles a refusal
 }
 
 // afterPosition wraps the handler of a request by which the masters destroy
@@ -272,7 +288,7 @@ func (s *Server) afterPosition(h rpc.Handler) rpc.Handler {
 // positionLoop keeps the positions on the disks up to date.
 func (l *life) positionLoop() {
 	for l.ctx.Err() == nil {
-		if err := l.s.exchangePositions(l.ctx); errors.Is(err, ashlar.Fenced) {
+		if err := l.s.exchangePositions(l.ctx, positionWriteWait); errors.Is(err, ashlar.Fenced) {
 			l.cancel(err)
 		}
 		l.s.sleep(l.ctx, l.every/2)

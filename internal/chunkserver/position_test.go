@@ -2,11 +2,13 @@ package chunkserver
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -14,9 +16,13 @@ import (
 type history struct {
 	index    atomic.Uint64 // 0: the leader is of an earlier release
 	refusals atomic.Int64
+	onCheck  atomic.Pointer[func()] // called once, by the next check
 }
 
 func (h *history) check(q *wire.CheckPositions, reply *wire.PositionReply) error {
+	if f := h.onCheck.Swap(nil); f != nil {
+		(*f)()
+	}
 	reply.Position = wire.Position{Term: 1, Index: h.index.Load(), Nonce: 3}
 	if reply.Position.Index == 0 {
 		return ashlar.Unsupported
@@ -59,6 +65,42 @@ func TestAChunkserverObeysNoMastersThatAreBehindItsDisks(t *testing.T) {
 	}
 	if _, err := n.cs.afterPosition(nil)(t.Context(), nil); err == nil {
 		t.Fatal("restored masters deleted data")
+	}
+}
+
+func TestADiskGetsItsFirstPositionBeforeItServes(t *testing.T) {
+	c := newTestbed(t, 1)
+	n, h := c.nodes[0], &c.leader.history
+	n.stop()
+	started, served := make(chan *Server, 1), make(chan bool, 1)
+	onCheck := func() { served <- (<-started).life.Load() != nil }
+	h.onCheck.Store(&onCheck)
+	h.index.Store(10)
+	n.start()
+	started <- n.cs
+	if <-served {
+		t.Error("it served before it asked for a position")
+	}
+}
+
+func TestTheFirstPositionIsSyncedEvenIfTheFileExists(t *testing.T) {
+	disk := vfs.NewMem()
+	p := &positionFile{fs: disk, name: "/" + PositionName, cluster: testCluster}
+	want := wire.Position{Term: 1, Index: 2, Nonce: 3}
+	if err := errors.Join(vfs.ReplaceFile(disk, p.name, nil), p.write(want)); err != nil {
+		t.Fatal(err)
+	}
+	f, err := disk.CrashClone(nil).Open(p.name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	b := make([]byte, positionSize)
+	if _, err := f.ReadAt(b, 0); eofIsNil(err) != nil {
+		t.Fatal(err)
+	}
+	if _, got, err := ReadPositionFile(b, p.name); err != nil || got != want {
+		t.Errorf("after a power loss the position is %v: %v", got, err)
 	}
 }
 
