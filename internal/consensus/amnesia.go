@@ -180,5 +180,5 @@ func (n *Node) checkEntry(index, term uint64) error {
 	case index <= applied:
 		return fmt.Errorf("%w: entry %d is of term %d here and of term %d there", ErrDiverged, index, own, term)
 	}
-	return fmt.Errorf("%w: entry %d is not the one that this master had acknowledged", ErrLogLost, index)
+	return fmt.Errorf("%w: entry %d differs from the entry that this master had acknowledged", ErrLogLost, index)
 }

@@ -39,8 +39,8 @@ func (l *lead) changeOrphans(note string, due func(meta.Tx, ashlar.Inode) bool, 
 	return l.ctx.Err()
 }
 
-// reapOrphans removes inodes without names that nobody has open any more. It also ends the retention
-// of those whose client has come back, so that their space is free as soon as they are closed.
+// reapOrphans removes inodes without names that no client has open any more. It also ends the retention
+// of orphans whose client has come back, so that their space is free as soon as they are closed.
 func (l *lead) reapOrphans() {
 	if !l.opens.complete() {
 		return

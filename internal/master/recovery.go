@@ -67,7 +67,7 @@ func (r *recovery) addContact(addr string, isMaster bool) {
 }
 
 // knownAddrs returns the addresses of the other nodes that are configured as
-// masters or were in contact, or only those of masters.
+// masters or were in contact. mastersOnly leaves out nodes that are not masters.
 func (c *Config) knownAddrs(mastersOnly bool) []string {
 	c.recovery.mu.Lock()
 	all := maps.Clone(c.recovery.contacts)

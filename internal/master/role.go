@@ -35,7 +35,7 @@ const unreadableStarts = 3
 // could not store something is over: what it has in memory, and what the kernel still
 // shows of its files, may be more than its disk has. So another one begins with what the
 // disk gives, after a pause that grows from one to the next, while the rest of the node
-// goes on. A master whose files are damaged is rebuilt from another master first.
+// keeps running. A master whose files are damaged is rebuilt from another master first.
 type Role struct {
 	cfg    Config
 	ctx    context.Context
@@ -180,7 +180,7 @@ func (r *Role) Scrub() error {
 	return t.master.scrub()
 }
 
-// awaitFailure waits until a master has ended by itself, and closes its files.
+// awaitFailure waits until a master has failed, and closes its files.
 // It returns false if the role ends first.
 func (r *Role) awaitFailure(m *Master) bool {
 	select {

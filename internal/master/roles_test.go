@@ -171,7 +171,7 @@ func (c *roles) leaderFirst() []string {
 
 func (c *roles) state(name string) *wire.MasterState {
 	st := new(wire.MasterState)
-	_ = c.asker.Call(c.ctx(), c.peer(name).Addr, &wire.GetMasterState{}, st) // the zero state is that of no master
+	_ = c.asker.Call(c.ctx(), c.peer(name).Addr, &wire.GetMasterState{}, st) // a stopped master has the zero state
 	return st
 }
 

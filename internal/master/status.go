@@ -97,7 +97,7 @@ func (l *lead) status(ctx context.Context) (*wire.Status, error) {
 // stoppedAsk is how long the other masters have to report on themselves.
 const stoppedAsk = 300 * time.Millisecond
 
-// askMasters asks all masters for their problems, and silent ones why they are silent.
+// askMasters asks all masters for their problems, and inactive masters why they have stopped.
 func (r *report) askMasters(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, stoppedAsk)
 	defer cancel()
@@ -163,7 +163,7 @@ func (r *report) masters() {
 		}
 		if why := r.stopped[m.ID]; !up && why != "" {
 			r.risk(ofNode(wire.RiskMasterStopped, m.Name), warning, fmt.Sprintf("node %s is no master for now: %s", m.Name, why),
-				"it tries again by itself: make room where its data directory is, or mend the disk; "+
+				"it retries automatically: free some space for its data directory, or repair the disk; "+
 					"on a new disk it rebuilds itself from the other masters")
 		} else if !up && !explained {
 			r.risk(ofNode(wire.RiskMasterDown, m.Name), warning, fmt.Sprintf("master %s does not answer", m.Name),

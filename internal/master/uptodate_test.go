@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/clock"
@@ -46,10 +45,10 @@ func TestAConfirmedReplicaTakesOverBeforeAnUncleanOneRegisters(t *testing.T) {
 
 	must(c.track("s1", 2))
 	s1 = c.fakeServerAt("s1", s1.addr, 2, 1)
-	var confirms atomic.Bool
+	promotions := &c.leader().master.lead.Load().promotions
 	var asked atomic.Int64
 	s1.server.Handle((&wire.CheckReplica{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
-		if asked.Add(1); !confirms.Load() {
+		if asked.Add(1); !promotions.uncleanSince(wire.UUID{2}, 0) { // s1 confirms once s2 is waiting
 			return nil, ashlar.Stale
 		}
 		return &wire.Empty{}, nil
@@ -59,7 +58,6 @@ func TestAConfirmedReplicaTakesOverBeforeAnUncleanOneRegisters(t *testing.T) {
 		t.Fatalf("s1 refused and is in-sync in %d groups", n)
 	}
 
-	defer time.AfterFunc(100*time.Millisecond, func() { confirms.Store(true) }).Stop()
 	must(c.track("s2", 2, wire.UUID{2}))
 	for _, g := range c.status().Groups {
 		if promoted := g.Members[0].Primary == (g.Members[0].Disk == 1); promoted == (g.ID == 1) {

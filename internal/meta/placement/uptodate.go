@@ -142,7 +142,7 @@ func (v *View) UpToDate(g *Group, d ashlar.DiskID) bool {
 }
 
 // successor returns the index of an up-to-date member that passes a test, preferring
-// one that serves; -1 if there is none.
+// a member that serves; -1 if there is none.
 func (v *View) successor(g *Group, ok func(*ashlar.Member) bool) int {
 	best := -1
 	for i := range g.Members {

@@ -192,7 +192,7 @@ func TestAnUncleanDiskAwaitsOnlyABetterReplica(t *testing.T) {
 		return r.view().AwaitsCleanReplica(wire.UUID{2}, func(ashlar.NodeID) bool { return live }, func(wire.UUID) bool { return unclean })
 	}
 	if awaits(true, false) || !awaits(false, false) || awaits(false, true) {
-		t.Error("with another in-sync member it must wait just for a clean one that is not running yet")
+		t.Error("with another in-sync member it must wait just for a clean member that is not running yet")
 	}
 	r.stop(1, 2)
 	if r.start(1); !awaits(true, false) {
