@@ -36,16 +36,17 @@ type fakeServer struct {
 	deaf    atomic.Bool   // it gets no answer from other members
 	autoAck bool          // acknowledge fences and catch-ups at once
 
-	mu      sync.Mutex
-	groups  map[ashlar.PGID]ashlar.Group
-	watched wire.WatchReply
-	cuts    []wire.Cut
-	deleted []wire.DeleteLayers
-	merged  []wire.Merge
-	yields  []wire.Yield
-	lost    bool
-	silent  bool // it does not answer whoever asks it to yield or to go on
-	givenUp int  // of those
+	mu       sync.Mutex
+	groups   map[ashlar.PGID]ashlar.Group
+	watched  wire.WatchReply
+	cuts     []wire.Cut
+	deleted  []wire.DeleteLayers
+	merged   []wire.Merge
+	yields   []wire.Yield
+	lost     bool
+	silent   bool                      // it does not answer whoever asks it to yield or to go on
+	givenUp  int                       // of those
+	optional map[wire.Kind]rpc.Handler // see handle
 }
 
 func (c *cluster) fakeServer(name string, inc ashlar.Incarnation, disks ...byte) *fakeServer {
@@ -60,7 +61,7 @@ func (c *cluster) fakeServerAt(name, addr string, inc ashlar.Incarnation, disks 
 	f := &fakeServer{
 		t: c.t, name: name, addr: addr, inc: inc, autoAck: true, room: 1 << 39,
 		server: rpc.NewServer(id, rpc.ServerOptions{}), client: rpc.NewClient(id, rpc.ClientOptions{}),
-		groups: map[ashlar.PGID]ashlar.Group{},
+		groups: map[ashlar.PGID]ashlar.Group{}, optional: map[wire.Kind]rpc.Handler{},
 	}
 	f.leader = masterconn.NewLeader(f.client, c.addrs(), clock.Real, testLogger(name))
 	for _, d := range disks {
@@ -108,11 +109,27 @@ func (f *fakeServer) serve() {
 		}
 		return &wire.Empty{}, ctx.Err()
 	})
+	for _, m := range []wire.Message{&wire.GetDiskPositions{}, &wire.CheckReplica{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}} {
+		f.server.Handle(m.Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+			var h rpc.Handler
+			f.snapshot(func() { h = f.optional[m.Kind()] })
+			if h == nil {
+				return nil, ashlar.Unsupported
+			}
+			return h(ctx, r)
+		})
+	}
 	ln, err := net.Listen("tcp", f.addr)
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	f.wg.Go(func() { _ = f.server.Serve(ln) })
+}
+
+// handle sets the handler of a request that is unsupported by default. Unlike
+// rpc.Server.Handle, it may be called while the server runs.
+func (f *fakeServer) handle(k wire.Kind, h rpc.Handler) {
+	f.snapshot(func() { f.optional[k] = h })
 }
 
 func (f *fakeServer) renew(ctx context.Context) {

@@ -215,7 +215,7 @@ type diskNode struct {
 func (c *roles) diskNode(name string, disk byte) *diskNode {
 	d := &diskNode{fakeServer: c.fakeServer(name, 1, disk)}
 	d.position.Store(&wire.Position{})
-	d.server.Handle((&wire.GetDiskPositions{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
+	d.handle((&wire.GetDiskPositions{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
 		if d.away.Load() {
 			return nil, ashlar.NotReady
 		}

@@ -17,7 +17,7 @@ func TestTheTimeToVerifyACheckpointGrowsWithItsSize(t *testing.T) {
 	receiver := c.fakeServer("s1", 1, 1)
 	deadlines := make(chan time.Time, 1)
 	for _, m := range []wire.Message{&wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}} {
-		receiver.server.Handle(m.Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+		receiver.handle(m.Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 			if _, ok := r.Msg.(*wire.SnapshotEnd); ok {
 				deadline, _ := ctx.Deadline()
 				deadlines <- deadline

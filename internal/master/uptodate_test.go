@@ -47,7 +47,7 @@ func TestAConfirmedReplicaTakesOverBeforeAnUncleanOneRegisters(t *testing.T) {
 	s1 = c.fakeServerAt("s1", s1.addr, 2, 1)
 	promotions := &c.leader().master.lead.Load().promotions
 	var asked atomic.Int64
-	s1.server.Handle((&wire.CheckReplica{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
+	s1.handle((&wire.CheckReplica{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) {
 		if asked.Add(1); !promotions.uncleanSince(wire.UUID{2}, 0) { // s1 confirms once s2 is waiting
 			return nil, ashlar.Stale
 		}
