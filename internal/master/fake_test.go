@@ -44,7 +44,7 @@ type fakeServer struct {
 	merged   []wire.Merge
 	yields   []wire.Yield
 	lost     bool
-	silent   bool                      // it does not answer whoever asks it to yield or to go on
+	silent   bool                      // it does not respond to wire.Yield
 	givenUp  int                       // of those
 	optional map[wire.Kind]rpc.Handler // see handle
 }

@@ -1,6 +1,7 @@
 package master
 
 import (
+	"sync"
 	"testing"
 	"time"
 
@@ -78,7 +79,7 @@ func TestSessionsOfProcessesThatWereKilledTogetherAreLostAtOnce(t *testing.T) {
 	c, addrs := killedTogether(t, time.Hour)
 	lost := make(chan struct{})
 	conn, err := masterconn.Dial(c.ctx(), masterconn.Config{
-		RPC: c.clientRPC("gateway"), Masters: c.addrs(), Name: "gateway", Process: 1, OnLost: func() { close(lost) },
+		RPC: c.clientRPC("gateway"), Masters: c.addrs(), Name: "gateway", Process: 1, OnLost: sync.OnceFunc(func() { close(lost) }),
 	})
 	if err != nil {
 		t.Fatal(err)

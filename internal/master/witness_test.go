@@ -113,7 +113,7 @@ func TestAProcessWhoseEndIsProvenIsLostAtOnce(t *testing.T) {
 	for process, ch := range lost { // a gateway's session is in the process of its node
 		conn, err := masterconn.Dial(c.ctx(), masterconn.Config{
 			RPC: c.clientRPC("gateway"), Masters: c.addrs(), Name: "gateway", Process: process, Logger: testLogger("gateway"),
-			OnLost: func() { close(ch) },
+			OnLost: sync.OnceFunc(func() { close(ch) }), // its next session is lost, too
 		})
 		if err != nil {
 			t.Fatal(err)
