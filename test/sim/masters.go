@@ -160,6 +160,13 @@ func (r *run) emptyMostMasters(f Fault) error {
 	return r.withWrongMasters(ms, make([]*vfs.Mem, len(ms)), func() (wrong error) {
 		startAll(ms)
 		time.Sleep(f.For)
+		// The position check at start-up (I-12) keeps a new cluster from serving. So look for the
+		// identity file, which a master writes when it founds or joins a cluster.
+		for _, m := range ms {
+			if _, err := m.disks[0].mem.Stat(m.masterDir() + "/MASTER"); err == nil {
+				return fmt.Errorf("the empty master of %s has founded a new cluster", m.name)
+			}
+		}
 		r.restartInTurn(ms, time.Second)
 		startAll(r.c.machines)
 		time.Sleep(f.For)
