@@ -101,7 +101,7 @@ func newSeat(l *life, d *disk, k seatKey) *seat {
 	t := &seat{
 		l: l, d: d, group: k.group, made: l.s.clk.Now(), news: make(chan struct{}), jobs: map[ashlar.DiskID]*job{},
 		equalising: make(chan struct{}, equaliseParallel),
-		vetted:     len(d.store.Suspect(k.group)) == 0 && !d.store.Unverified(k.group),
+		vetted:     !d.needsVetting(k.group),
 	}
 	rec, _ := d.store.Group(k.group)
 	t.before = rec.LastInSync

@@ -25,8 +25,8 @@ const introduceWait = 10 * time.Second
 func (l *life) introduce() error {
 	m := &wire.TrackChanges{Node: l.s.id.uuid, Incarnation: l.inc}
 	for _, d := range l.present {
-		unverified := func(r chunkstore.GroupRecord) bool { return d.store.Unverified(r.Config.ID) }
-		if d.failed() == nil && slices.ContainsFunc(d.store.Groups(), unverified) {
+		unclean := func(r chunkstore.GroupRecord) bool { return d.needsVetting(r.Config.ID) }
+		if d.failed() == nil && slices.ContainsFunc(d.store.Groups(), unclean) {
 			m.Unclean = append(m.Unclean, d.store.UUID())
 		}
 	}

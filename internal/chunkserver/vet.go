@@ -13,6 +13,11 @@ import (
 // which returns: nobody is served meanwhile.
 const vetPatience = 5 * time.Second
 
+// needsVetting reports whether a group on this disk may differ from what was acknowledged.
+func (d *disk) needsVetting(g ashlar.PGID) bool {
+	return d.store.Unverified(g) || len(d.store.Suspect(g)) > 0
+}
+
 // vet verifies the chunks that may be torn since power was lost, before the
 // group is served (I-8). Bad blocks come from another in-sync member, or from
 // one that was in-sync when they were written last and has come back: if power

@@ -168,7 +168,7 @@ func (d *Disk) start(c *Config) error {
 		reading, err = d.readInventory()
 	}
 	if err == nil {
-		err = d.openMarks(c.BootID)
+		err = d.openMarks(c.BootID, reading.unlisted)
 	}
 	if err == nil {
 		err = d.startInventory(reading)

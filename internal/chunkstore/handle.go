@@ -290,6 +290,10 @@ func (d *Disk) open(c *chunk) error {
 	if c.state.Load() != unopened {
 		return nil
 	}
+	if !d.Has(c.key) { // a file that appeared after the disk was opened is not this chunk
+		c.state.Store(absent)
+		return nil
+	}
 	name := d.chunkPath(c.key)
 	f, err := d.fs.Open(name)
 	if errors.Is(err, fs.ErrNotExist) && d.inventory.absent(c.key) {

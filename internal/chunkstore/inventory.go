@@ -20,7 +20,8 @@ import (
 //   - A chunk whose name was not synced counts only as long as the page cache survives.
 //   - A removal is logged and synced before the file is removed.
 //
-// So a lost or damaged inventory costs no data. A file without an entry gets one.
+// So a lost or damaged inventory costs no data. A file without an entry gets one when the disk is
+// opened, and is then compared with other replicas (foundFile).
 
 // entry is the inventory's record of one chunk. inventory.mu guards it.
 type entry struct {
@@ -114,7 +115,9 @@ func (v *inventory) present(k Key, created bool) *entry {
 	e := v.lookup(k)
 	if e == nil || e.removed {
 		e = &entry{partial: !created}
-		v.put(k, e)
+		if v.put(k, e); !created { // it must replace a record of an earlier removal
+			v.enqueue(k, e)
+		}
 	}
 	e.missing = false
 	return e

@@ -252,6 +252,40 @@ func TestADiskRestoredUnderARunningMachineIsUnverified(t *testing.T) {
 	}
 }
 
+// A file that is restored after its removal must not bring the removed data back.
+func TestARemovedChunkDoesNotReturnWithItsFile(t *testing.T) {
+	for _, how := range []string{"stopped", "stopped with a rewritten log", "killed", "running"} {
+		t.Run(how, func(t *testing.T) {
+			x := newInventoried(t)
+			must(t, x.d.Delete(x.key))
+			switch how {
+			case "stopped with a rewritten log":
+				must(t, x.d.inventory.rewrite())
+				fallthrough
+			case "stopped":
+				must(t, x.d.Close())
+			case "killed":
+				must(t, x.d.Abandon())
+			}
+			if must(t, vfs.ReplaceFile(x.fs, x.name(), x.old)); how != "running" {
+				x.open()
+			}
+			if how == "killed" || how == "stopped with a rewritten log" { // nothing proves the removal
+				must(t, x.d.Close())
+				if x.open(); !x.d.Has(x.key) || !x.d.IsSuspect(x.key) {
+					t.Error("the file is not kept for a comparison with other replicas")
+				}
+				return
+			}
+			clear(x.want)
+			x.write(block, block, 3)
+			if x.damagedRegions() > 0 {
+				t.Error("the chunk counts as damaged")
+			}
+		})
+	}
+}
+
 func TestChunksCanBeDeletedWithoutSpaceForTheInventory(t *testing.T) {
 	x := newInventoried(t)
 	must(t, x.d.Close())
@@ -319,7 +353,7 @@ func FuzzInventory(f *testing.F) {
 		if r, err := ReadInventoryFile(log, "inventory"); err == nil && len(r.Chunks) > r.Records {
 			t.Errorf("%d chunks from %d records", len(r.Chunks), r.Records)
 		}
-		if v := newInventory(); !v.apply(record) && v.count > 0 {
+		if v := newInventory(); !v.apply(record, map[Key]bool{}) && v.count > 0 {
 			t.Error("a malformed record added a chunk")
 		}
 	})

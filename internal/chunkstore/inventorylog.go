@@ -109,6 +109,8 @@ type replayed struct {
 	last    uint32 // number of the last good frame
 	records int
 	damaged bool // frames were skipped or are missing
+	// removed are the chunks that have a record of their removal, and perhaps a later one.
+	removed map[Key]bool
 }
 
 // replay adds the records of a log to an inventory that is not shared yet.
@@ -119,7 +121,7 @@ func (v *inventory) replay(b []byte, cluster ashlar.ClusterID, name string) (out
 	if len(b) < inventoryStart || checksum.Of(b[64:68]) != binary.LittleEndian.Uint32(b[68:]) {
 		return out, ashlar.E("read", ashlar.Corrupt, name, errors.New("its nonce is damaged"))
 	}
-	out.nonce = binary.LittleEndian.Uint32(b[64:])
+	out.nonce, out.removed = binary.LittleEndian.Uint32(b[64:]), map[Key]bool{}
 	frames := 0
 	for at := inventoryStart; at < len(b); {
 		records, number, n := decodeFrame(b[at:], out.nonce)
@@ -130,7 +132,7 @@ func (v *inventory) replay(b []byte, cluster ashlar.ClusterID, name string) (out
 		bodies, err := splitRecords(nil, records)
 		out.damaged = out.damaged || err != nil || frames > 0 && number != out.last+1
 		for _, body := range bodies {
-			out.damaged = !v.apply(body) || out.damaged
+			out.damaged = !v.apply(body, out.removed) || out.damaged
 		}
 		out.last, out.records, at, frames = number, out.records+len(bodies), at+n, frames+1
 	}
@@ -139,7 +141,7 @@ func (v *inventory) replay(b []byte, cluster ashlar.ClusterID, name string) (out
 }
 
 // apply takes one record in, and reports whether it was well formed.
-func (v *inventory) apply(body []byte) bool {
+func (v *inventory) apply(body []byte, removed map[Key]bool) bool {
 	var r inventoryRecord
 	c := wire.Decoder(body)
 	if r.fields(c); c.Finish() != nil {
@@ -153,6 +155,7 @@ func (v *inventory) apply(body []byte) bool {
 		v.put(r.key, &e)
 	case inventoryRemoval:
 		v.unlist(r.key)
+		removed[r.key] = true
 	}
 	return true
 }

@@ -20,6 +20,9 @@ type inventoryReading struct {
 	unproven bool
 	// markers are the files by which older releases remembered a missing chunk.
 	markers []string
+	// unlisted are the files that a complete log does not list. An operation on them was
+	// interrupted, or they were restored from a backup after their removal.
+	unlisted []Key
 }
 
 // readInventory reads the inventory and compares it with the directories. It runs before the dirty
@@ -108,7 +111,9 @@ func (d *Disk) compareDirectories(r *inventoryReading) error {
 			switch {
 			case !ok || k.dir() != dir:
 			case !marker:
-				v.present(k, false)
+				if err := d.foundFile(k, r); err != nil {
+					return err
+				}
 			default:
 				r.markers = append(r.markers, d.chunkPath(k)+goneSuffix)
 				if v.lookup(k) == nil {
@@ -117,6 +122,20 @@ func (d *Disk) compareDirectories(r *inventoryReading) error {
 			}
 		}
 	}
+	return nil
+}
+
+// foundFile takes a chunk file into the inventory, unless it is proven to be obsolete. That
+// takes a record of its removal and a clean stop, which leaves no operation half done.
+func (d *Disk) foundFile(k Key, r *inventoryReading) error {
+	if !d.Has(k) && !r.lost && r.records > 0 {
+		if d.table.saved && r.removed[k] {
+			d.log.Warn("removing a chunk file that reappeared after its deletion", "chunk", k.String())
+			return d.removeFile(k)
+		}
+		r.unlisted = append(r.unlisted, k)
+	}
+	d.inventory.present(k, false)
 	return nil
 }
 

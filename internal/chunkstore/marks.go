@@ -198,8 +198,8 @@ func (d *Disk) remembers(l *loadedMarks, memory string) bool {
 }
 
 // openMarks reads the log, turns the marks of what is not remembered into suspects and
-// the others into unsynced chunks, and begins a new log.
-func (d *Disk) openMarks(boot string) error {
+// the others into unsynced chunks, and begins a new log. The unlisted chunks become suspects too.
+func (d *Disk) openMarks(boot string, unlisted []Key) error {
 	memory, err := d.memory(boot, d.table.name())
 	if err != nil {
 		return err
@@ -233,6 +233,9 @@ func (d *Disk) openMarks(boot string) error {
 	d.bootChanged = !remembered && d.id.owner > 1
 	dirty := d.expand(loaded)
 	for k := range loaded.suspects {
+		m.addSuspect(k)
+	}
+	for _, k := range unlisted {
 		m.addSuspect(k)
 	}
 	if d.bootChanged && (!d.table.saved || len(loaded.ranges) > 0) {

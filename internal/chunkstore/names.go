@@ -91,7 +91,7 @@ func (d *Disk) nameDir(g ashlar.PGID, slot uint8) *nameDir {
 }
 
 // createFile makes the file of a chunk, and returns it with its entry in the inventory. An
-// existing file is opened.
+// existing file is opened if the inventory lists it, and replaced otherwise.
 func (d *Disk) createFile(k Key) (vfs.File, *entry, error) {
 	nd := d.nameDir(k.Group, slotOf(k.Layer))
 	nd.mu.Lock()
@@ -101,6 +101,11 @@ func (d *Disk) createFile(k Key) (vfs.File, *entry, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		if err = d.fs.MkdirAll(nd.path); err == nil {
 			nd.newParents = true
+			f, created, err = d.fs.OpenOrCreate(name)
+		}
+	}
+	if err == nil && !created && !d.Has(k) {
+		if err = errors.Join(f.Close(), d.fs.Remove(name)); err == nil {
 			f, created, err = d.fs.OpenOrCreate(name)
 		}
 	}
