@@ -103,6 +103,78 @@ func TestAReturningMemberRestoresAChunkThatWasTruncatedBeforeTheShutdown(t *test
 	}
 }
 
+// A merge gives chunks the next epoch too, and more epochs pass while the nodes stop one by one.
+func TestAReturningMemberRestoresAChunkThatWasMergedBeforeTheShutdown(t *testing.T) {
+	for name, overwritten := range map[string]bool{"renamed": false, "filled": true} {
+		t.Run(name, func(t *testing.T) {
+			c := newTestbedWith(t, 2, func(n *node) { n.patience = 2 * time.Second })
+			c.makeGroup(1, 0, 1)
+			want := pattern(128<<10, 1)
+			c.mustWrite(1, 5, 0, 0, want)
+			c.freeze(5, 10, 11)
+			if overwritten {
+				c.mustWrite(1, 10, 0, 0, want[:4096])
+			}
+			c.remove(11)
+			c.merge(5, 10)
+			last, away := c.nodes[0], c.nodes[1]
+			away.stop()
+			c.dead(1)
+			c.mustRead(1, 10, 0, 0, want)
+			last.stop()
+			losses["vanished file"](t, last)
+			last.start()
+			away.start()
+			c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+			c.mustRead(1, 10, 0, 0, want)
+		})
+	}
+}
+
+// The member left before the last step of a merge. Its upper chunk has holes where the primary's had data.
+func TestAMemberThatMissedAMergeDoesNotSupplyItsHoles(t *testing.T) {
+	c := newTestbedWith(t, 2, func(n *node) { n.patience = 500 * time.Millisecond })
+	c.makeGroup(1, 0, 1)
+	want := pattern(8192, 1)
+	c.mustWrite(1, 5, 0, 0, want)
+	c.freeze(5, 10, 11)
+	c.mustWrite(1, 10, 0, 0, want[:4096])
+	c.awaitCommits()
+	g := c.groupNow(1)
+	c.toMember(1, 0, &wire.Merge{Disk: g.Members[0].Disk, Group: 1, Epoch: g.Epoch, Layer: 5, Into: 10, Step: wire.MergeTake, Until: 1})
+	last, away := c.nodes[0], c.nodes[1]
+	away.stop()
+	c.dead(1)
+	last.stop()
+	losses["vanished file"](t, last)
+	last.start()
+	away.start()
+	c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+	if got, err := c.read(1, 10, 0, 0, 8192); !errors.Is(err, ashlar.Corrupt) && !bytes.Equal(got, want) {
+		t.Errorf("wrong data is read: %v", err)
+	}
+}
+
+// A chunk that is lost for good must not keep the rest of its group at one replica.
+func TestACatchupEndsDespiteALostChunkOverASnapshot(t *testing.T) {
+	c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
+	c.makeGroup(1, 0, 1)
+	c.mustWrite(1, 5, 1, 0, pattern(4096, 1))
+	c.freeze(5, 10, 11)
+	last, away := c.nodes[0], c.nodes[1]
+	away.stop()
+	c.dead(1)
+	c.mustWrite(1, 10, 0, 0, pattern(4096, 2))
+	last.stop()
+	last.remove(t, "disk/chunks/00000001/00/000000000000000a.00000000")
+	last.start()
+	away.start()
+	c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+	if _, err := c.read(1, 10, 0, 0, 4096); !errors.Is(err, ashlar.Corrupt) {
+		t.Errorf("read of a lost write: %v", err)
+	}
+}
+
 // The returning member missed a write to the chunk. Its old data is neither served nor destroyed.
 func TestAnOutdatedReplicaIsSetAsideWhenThePrimaryLostItsOwn(t *testing.T) {
 	for name, lose := range losses {

@@ -52,6 +52,8 @@ type catchup struct {
 	// it is the member that knows how far it is: its mark.
 	from   wire.ChunkKey
 	copied uint32
+	// forsaken are the chunks that were copied as damaged.
+	forsaken []chunkstore.Key
 	// damaged is where blocks are that no in-sync member has whole, since when.
 	damaged struct {
 		chunk wire.ChunkKey
@@ -421,9 +423,13 @@ func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region
 // be old, it sets aside.
 func (c *catchup) forsake(k chunkstore.Key) error {
 	c.t.l.s.log.Error("no member has a good copy of a chunk's header: it is copied as damaged", "chunk", k.String())
-	return c.call(&wire.Copy{
+	err := c.call(&wire.Copy{
 		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost},
 	}, nil)
+	if err == nil {
+		c.forsaken = append(c.forsaken, k)
+	}
+	return err
 }
 
 // headerOfOld mends the header of a chunk by what members say that are brought up to

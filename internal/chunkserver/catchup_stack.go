@@ -57,8 +57,13 @@ func (c *catchup) completed() error {
 // resend sends what changed of a chunk in this epoch.
 func (c *catchup) resend(k chunkstore.Key) error {
 	info, ok, err := c.t.d.store.Info(k)
-	if err != nil || !ok || !info.Damaged && info.ChangedEpoch < c.epoch {
+	switch {
+	case err != nil || !ok:
 		return err
+	case !info.Damaged && info.ChangedEpoch < c.epoch, info.Damaged && slices.Contains(c.forsaken, k):
+		return nil
+	case info.Damaged: // the next attempt repairs it or copies it as damaged
+		c.from, c.copied = wire.ChunkKey{Layer: k.Layer, Index: k.Index}, 0
 	}
 	regions, err := c.t.d.store.ChangedRegions(k, c.epoch-1)
 	if err != nil {

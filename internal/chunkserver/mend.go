@@ -226,45 +226,6 @@ func (t *seat) mendHeaderFrom(ctx context.Context, from *source, k chunkstore.Ke
 	return err
 }
 
-// fetch asks one member of a source after the other for blocks until use takes
-// what came. The error is NotReady if one that could not be asked now may have
-// them, and Corrupt if nobody has.
-func (t *seat) fetch(ctx context.Context, from *source, k chunkstore.Key, off, n uint32, e ashlar.Epoch, use func(*wire.FetchReply) error) error {
-	last := errNoCopy
-	for _, m := range from.members {
-		var rep wire.FetchReply
-		f := wire.Fetch{Disk: m, Group: t.group, Epoch: e, Since: from.since, Layer: k.Layer, Chunk: k.Index, Off: off, Len: n}
-		req := wire.Message(&f)
-		if from.since != 0 && t.mayHaveMissedSync(m) {
-			req = &wire.FetchIntact{Fetch: f}
-		}
-		fctx, cancel := context.WithTimeout(ctx, memberSlow)
-		err := t.l.s.cfg.RPC.Call(fctx, t.addr(m), req, &rep)
-		cancel()
-		if err == nil {
-			err = use(&rep)
-		}
-		if err == nil {
-			return nil
-		}
-		if !ashlar.KindOf(last).Retryable() { // one that can not be asked now may have them
-			last = err
-		}
-	}
-	if kind := ashlar.KindOf(last); ctx.Err() != nil || kind.Retryable() {
-		return ashlar.E("mend", ashlar.NotReady, k.String(), last)
-	}
-	return ashlar.E("mend", ashlar.Corrupt, k.String(), last)
-}
-
-// mayHaveMissedSync reports whether a sync may have been acknowledged without a syncing member.
-// If that member lost power, its chunk can be older than the synced content, although it received
-// every write. Only a member that was in sync until this replica lost power is sure to have
-// missed none, and only until the group is served again.
-func (t *seat) mayHaveMissedSync(m ashlar.DiskID) bool {
-	return !t.d.store.Unverified(t.group) || !slices.Contains(t.lastPeers, m)
-}
-
 // salvage is export of blocks of which no in-sync member has a good copy. One that is
 // brought up to date may: then it has the checksum that is noted here. What is damaged
 // even so is Lost in the copy, as it is here: it does not keep the rest from being

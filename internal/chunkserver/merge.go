@@ -243,16 +243,15 @@ func (t *seat) merge(m *wire.Merge) error {
 	if origin.Owner == 0 {
 		origin = nil
 	}
-	switch m.Step {
-	case wire.MergeFill:
+	if m.Step == wire.MergeFill {
 		if e, _ := d.Stacked(m.Group, m.Into); e.Parent != m.Layer {
 			return nil // done before
 		}
 		return d.Fill(chunkstore.Key{Group: m.Group, Layer: m.Into, Index: m.Chunk}, m.Off, m.Len, m.Epoch+1)
-	case wire.MergeTake:
-		return d.Take(m.Group, m.Layer, m.Into, m.Chunk, m.Until, m.Epoch+1, origin)
 	}
-	if err := d.Take(m.Group, m.Layer, m.Into, m.Chunk, m.Until, m.Epoch+1, origin); err != nil {
+	// A step begins only when all members have made the earlier ones.
+	d.MergedEverywhere(m.Group, m.Into, m.Chunk, m.Epoch+1)
+	if err := d.Take(m.Group, m.Layer, m.Into, m.Chunk, m.Until, m.Epoch+1, origin); err != nil || m.Step == wire.MergeTake {
 		return err
 	}
 	t.expireTombstones()

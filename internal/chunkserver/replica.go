@@ -13,9 +13,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// fetchMax is the most data of a Fetch, in bytes.
-const fetchMax = ashlar.IOMax
-
 // asMember finds the seat that a primary's message is for; leave must follow.
 func (s *Server) asMember(d ashlar.DiskID, g ashlar.PGID) (*life, *seat, error) {
 	l, err := s.current()
@@ -379,48 +376,6 @@ func (s *Server) handleCatchupEnd(_ context.Context, r *rpc.Request) (wire.Messa
 		t.mu.Unlock()
 		return nil
 	})
-}
-
-// handleFetch reads blocks for the primary's repair.
-func (s *Server) handleFetch(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	return s.serveFetch(r, r.Msg.(*wire.Fetch), false)
-}
-
-// handleFetchIntact is handleFetch for a chunk that must not have lost a write.
-func (s *Server) handleFetchIntact(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	return s.serveFetch(r, &r.Msg.(*wire.FetchIntact).Fetch, true)
-}
-
-func (s *Server) serveFetch(r *rpc.Request, m *wire.Fetch, intact bool) (wire.Message, error) {
-	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	if m.Len > fetchMax {
-		return nil, ashlar.E("fetch", ashlar.Invalid, t.subject(), fmt.Errorf("%d bytes", m.Len))
-	}
-	if rec, _ := t.d.store.Group(m.Group); rec.LastInSync < m.Since {
-		return nil, ashlar.E("fetch", ashlar.Stale, t.subject(), fmt.Errorf("in-sync until epoch %d", rec.LastInSync))
-	}
-	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
-	if intact && (t.d.store.IsSuspect(k) || t.d.store.Unverified(m.Group) && !t.d.store.Has(k)) {
-		return nil, ashlar.E("fetch", ashlar.Stale, k.String(), errors.New("it may have lost unsynced writes"))
-	}
-	rep := &wire.FetchReply{}
-	if info, ok, err := t.d.store.Info(k); err != nil {
-		return nil, err
-	} else if ok {
-		rep.ChunkSize, rep.Origin = info.ChunkSize, info.Origin
-	}
-	rep.States, rep.Sums, rep.Data, err = t.d.store.Export(k, m.Off, m.Len, r.Buffer(int(m.Len)))
-	if err == nil {
-		rep.End, err = t.d.store.End(k, m.Off, m.Len)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return rep, nil
 }
 
 // handleChunkSums tells the stored checksums of a chunk, for scrubbing, after

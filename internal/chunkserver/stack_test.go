@@ -311,7 +311,7 @@ func TestNothingIsMergedIntoALayerThatWasMerged(t *testing.T) {
 // A layer is merged into the one over it while it is looked for the next chunk with data: the
 // upper one was looked through, and the lower one not yet.
 func TestAMergeHidesNoDataFromWhoLooksForIt(t *testing.T) {
-	const lower, upper = 5, 256 // their chunks are in two directories, 00 and 01
+	const base, lower, upper = 4, 5, 256 // their chunks are in two directories, 00 and 01
 	var c *testbed
 	var armed atomic.Bool
 	merged := make(chan struct{})
@@ -341,12 +341,18 @@ func TestAMergeHidesNoDataFromWhoLooksForIt(t *testing.T) {
 		})
 	})
 	c.makeGroup(1, 0)
+	c.mustWrite(1, base, 0, 0, pattern(4096, 1))
+	c.zero(1, base, 0, 0, 4096)
+	c.freeze(base, lower, lower+1)
 	c.mustWrite(1, lower, 7, 0, pattern(4096, 1))
 	c.freeze(lower, upper, upper+1)
 	c.remove(upper + 1)
+	c.nodes[0].stop() // so that the search has to open the file of chunk 0
+	c.nodes[0].start()
+	c.mustRead(1, upper, 7, 0, pattern(4096, 1))
 	armed.Store(true)
-	if got := c.runs(1, upper, 0); got != "next 7" {
-		t.Errorf("there is data in chunk 7, and it said %q", got)
+	if got := c.runs(1, upper, 0); got != "next 7" || armed.Load() {
+		t.Fatalf("there is data in chunk 7, and it said %q", got)
 	}
 	<-merged
 	c.mustRead(1, upper, 7, 0, pattern(4096, 1))

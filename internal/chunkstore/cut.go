@@ -231,7 +231,7 @@ func (d *Disk) Cut(g ashlar.PGID, l ashlar.LayerID, from uint32, cuts []wire.Chu
 		if err := d.truncate(Key{g, l, c.Chunk}, lens[c.Chunk], epoch); err != nil {
 			return err
 		}
-		d.inventory.truncated(Key{g, l, c.Chunk}, epoch)
+		d.inventory.lowerEpoch(Key{g, l, c.Chunk}, epoch)
 	}
 	// The layer below is hidden there, so nothing has to cover it.
 	past := slices.DeleteFunc(d.layerKeys(g, l), func(k Key) bool {

@@ -25,7 +25,7 @@ import (
 
 // entry is the inventory's record of one chunk. inventory.mu guards it.
 type entry struct {
-	// epoch is the last epoch in which the content changed, 0 if that is unknown.
+	// epoch is the last epoch in which the content changed, or a later one; 0 if that is unknown.
 	// A repair does not raise it.
 	epoch  ashlar.Epoch
 	synced []tally // by page
@@ -197,9 +197,10 @@ func (v *inventory) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch
 	return true
 }
 
-// truncated lowers the content epoch after a truncation, whose records have the epoch after the
-// one in which it is made. A replica that was in sync then has the truncation, or it is repeated.
-func (v *inventory) truncated(k Key, next ashlar.Epoch) {
+// lowerEpoch lowers the content epoch after a truncation or a merge. Their records have the epoch
+// after the one in which they are made. A replica that was in sync then has the merge. It also
+// has the truncation, or that is repeated.
+func (v *inventory) lowerEpoch(k Key, next ashlar.Epoch) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if e := v.lookup(k); e != nil && e.epoch == next && next > 1 {

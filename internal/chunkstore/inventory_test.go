@@ -132,6 +132,20 @@ func TestALossWithoutAWrongChecksumIsDamage(t *testing.T) {
 	}
 }
 
+// The chunk stays open while a misdirected write gives it the valid header of another.
+func TestAScrubFindsTheHeaderOfAnotherChunk(t *testing.T) {
+	x := newInventoried(t)
+	key := x.key
+	x.key.Index++
+	x.write(0, block, 2)
+	sector := x.file(x.name())[:512]
+	x.key = key
+	x.patch(x.name(), 0, sector)
+	if _, _, err := x.d.Verify(key); !HeaderDamaged(err) {
+		t.Errorf("a scrub finds nothing: %v", err)
+	}
+}
+
 // Later writes raise a stale page above its bound. Its other records must not become valid by that.
 func TestWritesDoNotHideAStaleRecord(t *testing.T) {
 	x := newInventoried(t)
@@ -184,7 +198,9 @@ func TestAnInventoryIsNotBelievedAfterAnOlderRelease(t *testing.T) {
 	x := newInventoried(t)
 	must(t, x.d.Close())
 	x.openedByOlderRelease()
-	x.open()
+	if x.open(); x.d.ContentEpoch(x.key) != 1 {
+		t.Errorf("the content is of epoch %d, and not of the last one that the disk knows", x.d.ContentEpoch(x.key))
+	}
 	if x.damagedRegions() > 0 || !x.d.InventoryRebuilt(1) || x.d.Unverified(1) {
 		t.Errorf("rebuilt %v, unverified %v, %d damaged", x.d.InventoryRebuilt(1), x.d.Unverified(1), x.d.Damaged())
 	}

@@ -200,8 +200,9 @@ func (d *Disk) adjustEntry(k Key, e *entry, survived, lost bool) {
 		e.partial = e.partial || dirty || lost || !e.durable
 		e.durable = e.durable || !dirty
 	}
-	if lost {
-		e.epoch = 0
+	if lost || e.epoch == 0 { // it has not changed after the last epoch that this disk knows
+		g, _ := d.Group(k.Group)
+		e.epoch = g.Config.Epoch
 	}
 	if e.removed || e.durable != before.durable || e.epoch != before.epoch || len(e.synced) != len(before.synced) {
 		v.enqueue(k, e)

@@ -206,6 +206,16 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 	return true, d.Touch(from, epoch, origin)
 }
 
+// MergedEverywhere notes that all in-sync members have merged the chunks of a layer below an index.
+// The records of those have the epoch next.
+func (d *Disk) MergedEverywhere(g ashlar.PGID, into ashlar.LayerID, below uint32, next ashlar.Epoch) {
+	for _, k := range d.layerKeys(g, into) {
+		if k.Index < below {
+			d.inventory.lowerEpoch(k, next)
+		}
+	}
+}
+
 // renameChunk makes the file of a chunk that of another, which has none; durable
 // after syncDir of both.
 func (d *Disk) renameChunk(from, into Key) error {

@@ -208,7 +208,7 @@ func (d *Disk) matchesFile(c *chunk) bool {
 			return false
 		}
 		if page == 0 {
-			if _, err := decodeChunkHeader(b, d.id.cluster, ""); err != nil {
+			if h, err := decodeChunkHeader(b, d.id.cluster, ""); err != nil || h.key != c.hdr.key {
 				return false
 			}
 		}
