@@ -129,6 +129,7 @@ func TestAChangeOfALostSessionIsReplayedOnlyIfItsPreconditionsHold(t *testing.T)
 		"unlink, file replaced":    {unlink, func(e editor) { e.rename("g", "f", 0) }},
 		"rmdir, directory chmod":   {func(e editor) { e.remove("sub", true) }, func(e editor) { e.chmod(e.inode("sub"), 0o700) }},
 		"rename, name taken":       {func(e editor) { e.rename("f", "new", 0) }, create},
+		"rename, name removed":     {func(e editor) { e.rename("f", "new", 0) }, func(e editor) { create(e); e.remove("new", false) }},
 		"rename, source written":   {renameOver, writeF},
 		"rename, target written":   {renameOver, writeG},
 		"rename, target replaced":  {renameOver, func(e editor) { e.make("new", ashlar.TypeFile); e.rename("new", "g", 0) }},

@@ -1,6 +1,8 @@
 package namespace
 
 import (
+	"slices"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -18,7 +20,7 @@ func (o *op) replay(m *wire.Replay) (wire.Message, error) {
 		if stopped {
 			return nil, o.fail(ashlar.Stale, "an earlier change was refused")
 		}
-		if err = o.checkExpected(&m.Expect[k]); err == nil {
+		if err = o.checkExpected(&m.Expect[k], m.List[k].Body); err == nil {
 			e, err = o.journaled(&m.List[k])
 		}
 		stopped = err != nil
@@ -27,7 +29,7 @@ func (o *op) replay(m *wire.Replay) (wire.Message, error) {
 }
 
 // checkExpected fails with ashlar.Stale unless the namespace is as the client saw it.
-func (o *op) checkExpected(x *wire.Expected) error {
+func (o *op) checkExpected(x *wire.Expected, change wire.Message) error {
 	for _, n := range x.Names {
 		var d Dentry
 		if _, err := key.Load(o.tx, key.Dentry(n.Parent, n.Name), &d); err != nil {
@@ -42,11 +44,19 @@ func (o *op) checkExpected(x *wire.Expected) error {
 		if err != nil {
 			return err
 		}
-		if !matches(&i.Attr, &x.Inodes[k]) {
+		if !matches(&i.Attr, &x.Inodes[k]) || mayUndoRemoval(change, x, &i.Attr, &x.Inodes[k]) {
 			return o.fail(ashlar.Stale, "changed by another client")
 		}
 	}
 	return nil
+}
+
+// mayUndoRemoval reports whether a change is a rename to a free name in dir, which another client
+// may have made and removed since. Nothing records that, but it takes two changes of dir.
+func mayUndoRemoval(change wire.Message, x *wire.Expected, dir *ashlar.Attr, want *wire.ExpectedInode) bool {
+	r, ok := change.(*wire.Rename)
+	return ok && r.NewParent == want.Inode && dir.Version >= want.Version+2 &&
+		slices.Contains(x.Names, wire.ExpectedName{Parent: r.NewParent, Name: r.NewName})
 }
 
 // matches reports whether an inode is as expected. Any change of an entry moves a directory's
