@@ -40,6 +40,7 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 	if err := d.markDirty(c); err != nil {
 		return err
 	}
+	d.inventory.restoring(k)
 	h := chunkHeader{cluster: d.id.cluster, key: k, size: size, origin: origin, changed: epoch}
 	f, err := d.fs.Open(d.chunkPath(k))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -37,6 +37,8 @@ type entry struct {
 	queued  bool // the entry is in inventory.queue
 	changed bool // the content changed since the disk was opened
 	urgent  bool // the next sync of the chunk must sync the log
+	// restored says that the header has the epoch of its repair, which is no change of the content.
+	restored bool
 }
 
 type keyedEntry struct {
@@ -209,6 +211,15 @@ func (v *inventory) lowerEpoch(k Key, next ashlar.Epoch) {
 	}
 }
 
+// restoring notes that the header of a chunk is about to be written anew.
+func (v *inventory) restoring(k Key) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if e := v.lookup(k); e != nil {
+		e.restored = true
+	}
+}
+
 // isPartial reports whether a chunk needs a survey.
 func (v *inventory) isPartial(e *entry) bool {
 	v.mu.Lock()
@@ -230,7 +241,9 @@ func (v *inventory) surveyed(c *chunk, pages []tally, clean bool) {
 		e.synced, e.durable = v.latest[e], true
 		delete(v.latest, e)
 	}
-	e.partial, e.epoch = false, max(e.epoch, c.hdr.changed)
+	if e.partial = false; !e.restored {
+		e.epoch = max(e.epoch, c.hdr.changed)
+	}
 	v.enqueue(c.key, e)
 }
 

@@ -132,6 +132,23 @@ func TestALossWithoutAWrongChecksumIsDamage(t *testing.T) {
 	}
 }
 
+// The other replicas can only repair the blocks if their epoch still counts as current.
+func TestARestoredHeaderDoesNotRaiseTheContentEpochAfterAnUpgrade(t *testing.T) {
+	for _, loss := range []string{"emptied file", "vanished file"} {
+		x := newInventoried(t)
+		must(t, x.d.Close())
+		x.openedByOlderRelease()
+		x.open()
+		must(t, x.d.Close())
+		silentLosses[loss](x)
+		x.open()
+		must(t, x.d.RestoreHeader(x.key, inventoriedSize, wire.Origin{}, 9))
+		if n, e := x.damagedRegions(), x.d.ContentEpoch(x.key); n == 0 || e != 1 {
+			t.Errorf("%s: %d regions are damaged, and the content is of epoch %d", loss, n, e)
+		}
+	}
+}
+
 // The chunk stays open while a misdirected write gives it the valid header of another.
 func TestAScrubFindsTheHeaderOfAnotherChunk(t *testing.T) {
 	x := newInventoried(t)

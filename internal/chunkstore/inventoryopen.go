@@ -200,7 +200,8 @@ func (d *Disk) adjustEntry(k Key, e *entry, survived, lost bool) {
 		e.partial = e.partial || dirty || lost || !e.durable
 		e.durable = e.durable || !dirty
 	}
-	if lost || e.epoch == 0 { // it has not changed after the last epoch that this disk knows
+	// The log may lack the last change. That was not after the last epoch that this disk knows.
+	if lost || e.epoch == 0 || dirty && !survived {
 		g, _ := d.Group(k.Group)
 		e.epoch = g.Config.Epoch
 	}
