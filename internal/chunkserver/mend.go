@@ -130,7 +130,8 @@ func (t *seat) mendFromPeers(ctx context.Context, k chunkstore.Key, bad []chunks
 	return nil
 }
 
-// mendFrom replaces damaged ranges of a chunk by a source's.
+// mendFrom replaces damaged ranges of a chunk by a source's, durably. Otherwise a power loss could
+// bring the damage back, and it would then be accepted as a torn write.
 func (t *seat) mendFrom(ctx context.Context, from *source, k chunkstore.Key, bad []chunkstore.Region, e ashlar.Epoch) error {
 	for _, r := range bad {
 		for off := r.Off; off < r.Off+r.Len; off += ashlar.IOMax {
@@ -156,7 +157,10 @@ func (t *seat) mendFrom(ctx context.Context, from *source, k chunkstore.Key, bad
 			t.l.s.log.Warn("damaged blocks mended", "chunk", k.String(), "off", off, "bytes", n, "disk", t.d.path)
 		}
 	}
-	return nil
+	if len(bad) == 0 {
+		return nil
+	}
+	return t.d.store.SyncLayer(k.Group, k.Layer)
 }
 
 // mendEach mends a range as far as another in-sync member has good copies, and returns
@@ -291,9 +295,11 @@ func (t *seat) findBlock(ctx context.Context, from *source, in, k chunkstore.Key
 		if len(rep.States) != 1 || rep.States[0] != chunkstore.Data || len(rep.Sums) != 1 || rep.Sums[0] != sum {
 			return errNoCopy
 		}
-		return t.d.store.Repair(k, &wire.Copy{
-			ChunkSize: rep.ChunkSize, Origin: rep.Origin, Off: off, End: rep.End, States: rep.States, Sums: rep.Sums, Data: rep.Data,
-		}, e)
+		c := &wire.Copy{ChunkSize: rep.ChunkSize, Origin: rep.Origin, Off: off, End: rep.End, States: rep.States, Sums: rep.Sums, Data: rep.Data}
+		if err := t.d.store.Repair(k, c, e); err != nil {
+			return err
+		}
+		return t.d.store.SyncLayer(k.Group, k.Layer)
 	})
 }
 

@@ -337,8 +337,8 @@ func (t *seat) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, b *
 				t.d.differed.Add(n)
 			}
 		}
-		if len(differs) > 0 { // likewise
-			if _, _, _, err := t.differences(ctx, k, m, e); err != nil {
+		if len(differs) > 0 {
+			if err := t.finishRepair(ctx, k, m, e); err != nil {
 				return err
 			}
 		}
@@ -347,6 +347,17 @@ func (t *seat) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, b *
 		return ashlar.E("mend", ashlar.Corrupt, k.String(), errNoCopy)
 	}
 	return nil
+}
+
+// finishRepair has a member sync its repaired chunk (see mendFrom) and verify it, so that its disk
+// counts the damage as repaired.
+func (t *seat) finishRepair(ctx context.Context, k chunkstore.Key, m ashlar.DiskID, e ashlar.Epoch) error {
+	sync := &wire.ReplicaSync{Disk: m, Address: wire.Address{Group: t.group, Epoch: e, Layer: k.Layer}}
+	if err := t.call(ctx, m, e, sync, nil); err != nil {
+		return err
+	}
+	_, _, _, err := t.differences(ctx, k, m, e)
+	return err
 }
 
 // apart returns differences without the blocks that are damaged here.

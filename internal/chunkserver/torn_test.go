@@ -161,6 +161,26 @@ func TestAMemberThatMissedASyncDoesNotRepairATornBlock(t *testing.T) {
 	}
 }
 
+// Damage that a power loss brought back would be accepted as a torn write.
+func TestARepairSurvivesAPowerLoss(t *testing.T) {
+	for victim := range 2 {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		want := pattern(4096, 1)
+		c.mustWrite(1, 5, 0, 0, want)
+		c.mustSync(5)
+		n := c.nodes[victim]
+		n.overwrite(t, 64<<10, pattern(sectorBytes, 2))
+		if damaged, repaired := c.scrub(t); damaged != 1 || repaired != 1 {
+			t.Fatalf("member %d: %d blocks damaged, %d repaired", victim, damaged, repaired)
+		}
+		after := n.fs.CrashClone(nil)
+		if !bytes.Contains(wholeFile(t, after, chunkFiles(t, after, "disk/chunks")[0]), want) {
+			t.Errorf("member %d: the repair is not durable", victim)
+		}
+	}
+}
+
 func (c *testbed) mustSync(layer ashlar.LayerID) {
 	c.tb.Helper()
 	err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
