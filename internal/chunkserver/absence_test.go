@@ -155,7 +155,7 @@ func TestAMemberThatMissedAMergeDoesNotSupplyItsHoles(t *testing.T) {
 	}
 }
 
-// A chunk that is lost for good must not keep the rest of its group at one replica.
+// A chunk that is lost on every replica must not keep the rest of its group at one replica.
 func TestACatchupEndsDespiteALostChunkOverASnapshot(t *testing.T) {
 	c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
 	c.makeGroup(1, 0, 1)

@@ -211,7 +211,7 @@ func (v *inventory) lowerEpoch(k Key, next ashlar.Epoch) {
 	}
 }
 
-// restoring notes that the header of a chunk is about to be written anew.
+// restoring notes that the header of a chunk is about to be rewritten.
 func (v *inventory) restoring(k Key) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -286,7 +286,7 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 	if lost := min(st.Inherited, own); lost > 0 { // no fault of this disk's
 		own -= lost
 		r.risk(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s that no copy has whole: reading them fails", name, blocks(lost)),
-			"write them anew or delete their files, which the logs of nodes name (\"no member has a good copy\")"+why)
+			"restore or delete their files, which the node logs name (\"no member has a good copy\"); a disk may have older data in chunk files named *.old"+why)
 	}
 	if own > 0 {
 		next := fmt.Sprintf("replace it: ashlar disk drain %d%s", d.ID, why)
