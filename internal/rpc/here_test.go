@@ -55,13 +55,10 @@ func testRelieved(t *testing.T, short func(wire.Message) bool) {
 		}
 		return err
 	}
-	if err := get(9); err != nil {
-		t.Fatal(err)
-	}
-	waitFor(t, func() bool { return f.roles() == 2 }) // the reader has served it
+	// Only the first request is sure to be served by the reader: a later one may have had to wait.
 	first := make(chan error, 1)
 	go func() { first <- get(1) }()
-	waitFor(t, func() bool { return f.roles() > 2 })
+	waitFor(t, func() bool { return f.roles() > 0 })
 	if err := get(2); err != nil {
 		t.Fatal(err)
 	}
