@@ -54,9 +54,9 @@ func (t *seat) fetchFrom(ctx context.Context, f *wire.Fetch, rep *wire.FetchRepl
 // mayHaveMissedSync reports whether a sync may have been acknowledged without a syncing member.
 // If that member lost power, its chunk can be older than the synced content, although it received
 // every write. Only a member that was in sync until this replica lost power is sure to have
-// missed none, and only until the group is served again.
+// missed none. Chunks that had unsynced writes here get a later epoch before they are served.
 func (t *seat) mayHaveMissedSync(m ashlar.DiskID) bool {
-	return !t.d.store.Unverified(t.group) || !slices.Contains(t.lastPeers, m)
+	return !t.lostPower || !slices.Contains(t.lastPeers, m)
 }
 
 func fetchedKey(f *wire.Fetch) chunkstore.Key {

@@ -24,6 +24,8 @@ type seat struct {
 	listed atomic.Bool // the masters list this member
 	// lastPeers are the other members that were in sync when this one last was.
 	lastPeers []ashlar.DiskID
+	// lostPower says that the group was unverified when the seat was made.
+	lostPower bool
 	// orderMissed says that an offline member has missed a truncation or merge since the seat was made.
 	orderMissed atomic.Bool
 
@@ -104,7 +106,7 @@ func newSeat(l *life, d *disk, k seatKey) *seat {
 		vetted:     !d.needsVetting(k.group),
 	}
 	rec, _ := d.store.Group(k.group)
-	t.before = rec.LastInSync
+	t.before, t.lostPower = rec.LastInSync, d.store.Unverified(k.group)
 	for _, m := range rec.Config.Members {
 		if m.State == ashlar.InSync && m.Disk != k.disk && rec.Config.Epoch == t.before {
 			t.lastPeers = append(t.lastPeers, m.Disk)
