@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -60,7 +61,8 @@ func TestDisksAreLevelledAndABadOneIsEmptied(t *testing.T) {
 	was := rounds.Load()
 	step(t, "the disk of n4 rots, is scrubbed and emptied by itself", func() {
 		disk := c.diskOf("n4")
-		if n := c.rot("n4", 2*damageMost); n < damageMost+8 { // some are of files that are replaced before they are scrubbed
+		// Every chunk: on a busy machine, many belong to files that are deleted before the scrub.
+		if n := c.rot("n4", math.MaxInt); n < damageMost+8 {
 			t.Fatalf("only %d blocks to rot", n)
 		}
 		c.told("disk", "scrub", "--wait")
