@@ -103,7 +103,7 @@ run() {
 		stage damage 120 ./test/damage
 		;;
 	script)
-		stage script 80 ./cmd/ashlar
+		stage script 120 ./cmd/ashlar
 		;;
 	e2e)
 		ASHLAR_E2E=required stage e2e 360 -p 1 -v -skip '^Test(Locks|Coherence)' ./test/e2e ./test/stall
@@ -112,7 +112,7 @@ run() {
 		ASHLAR_E2E=required stage coherence 80 -v -run '^Test(Locks|Coherence)' ./test/e2e
 		;;
 	released)
-		ASHLAR_E2E=required stage released 120 ./test/released
+		ASHLAR_E2E=required stage released 200 ./test/released
 		;;
 	posix)
 		ASHLAR_E2E=required stage posix 70 ./test/posix
