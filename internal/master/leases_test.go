@@ -1,6 +1,7 @@
 package master
 
 import (
+	"errors"
 	"sync"
 	"testing"
 	"time"
@@ -328,6 +329,31 @@ func TestALookAtADirectoryWaitsForWhoChangesIt(t *testing.T) {
 		}
 		ended(t, "the answer", asking)
 		numbers.First += 2
+	}
+}
+
+// The leader must not refuse a directory as not empty whose last name a client has just removed.
+func TestARefusalOfAFullDirectoryWaitsForWhoChangesIt(t *testing.T) {
+	c, h, other, dir, _ := leased(t)
+	mkdir := func(parent ashlar.Inode, name string) ashlar.Inode {
+		return h.ask(ashlar.LeaseShared, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
+	}
+	dir = mkdir(dir, "parent")
+	full, empty := mkdir(dir, "full"), mkdir(dir, "empty")
+	mkdir(full, "last")
+	c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: dir}, {Inode: empty}}}, nil)
+	for _, m := range []wire.Message{
+		&wire.Remove{Parent: dir, Name: "full", Dir: true}, &wire.Rename{OldParent: dir, OldName: "empty", NewParent: dir, NewName: "full"},
+	} {
+		h.raise(full)
+		ctx, done := c.ctx(), make(chan error, 1)
+		go func() { done <- other.Do(ctx, root, m, new(wire.Entry)) }()
+		eventually(t, "the lease is recalled", func() bool { return len(h.asked())+len(done) > 0 })
+		pending(t, "the answer", done)
+		h.give(full, ashlar.LeaseShared, false)
+		if err := <-done; !errors.Is(err, ashlar.NotEmpty) {
+			t.Errorf("%T: %v", m, err)
+		}
 	}
 }
 

@@ -97,7 +97,7 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	}
 	if m, ok := o.Body.(*wire.Clone); ok && m.Replace {
 		// A lease may stand for an open file; given back, it says whether it did.
-		if old := replaced(tx, m); t.Leases.Blocked(o.Session, old, ashlar.LeaseNone) {
+		if old := named(tx, m.Parent, m.Name); t.Leases.Blocked(o.Session, old, ashlar.LeaseNone) {
 			return nil, "", &Recall{Inodes: old, Keep: ashlar.LeaseNone}
 		}
 	}
@@ -115,6 +115,10 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 		return nil, "", &Recall{Inodes: []ashlar.Inode{n.Inode}, Keep: ashlar.LeaseNone}
 	}
 	if err != nil {
+		// The refusal may rest on entries or attributes that another client has changed in its journal.
+		if inos := targets(tx, o.Body); t.Leases.Blocked(o.Session, inos, ashlar.LeaseShared) {
+			return nil, "", &Recall{Inodes: inos, Keep: ashlar.LeaseShared}
+		}
 		return nil, "", err
 	}
 	// A client that uses a sequence twice is given the answer to another question.
@@ -211,13 +215,24 @@ func moves(tx meta.Tx, body wire.Message) (out []wire.Moving) {
 	return out
 }
 
-// replaced returns the file whose data a clone takes the place of, if there is one.
-func replaced(tx meta.Tx, m *wire.Clone) []ashlar.Inode {
+// named returns the inode that a name leads to, if there is one.
+func named(tx meta.Tx, parent ashlar.Inode, name string) []ashlar.Inode {
 	var d namespace.Dentry
-	if ok, err := key.Load(tx, key.Dentry(m.Parent, m.Name), &d); !ok || err != nil {
+	if ok, err := key.Load(tx, key.Dentry(parent, name), &d); !ok || err != nil {
 		return nil
 	}
 	return []ashlar.Inode{d.Inode}
+}
+
+// targets returns the inodes that an operation would remove, replace or move.
+func targets(tx meta.Tx, body wire.Message) []ashlar.Inode {
+	switch m := body.(type) {
+	case *wire.Remove:
+		return named(tx, m.Parent, m.Name)
+	case *wire.Rename:
+		return append(named(tx, m.OldParent, m.OldName), named(tx, m.NewParent, m.NewName)...)
+	}
+	return nil
 }
 
 // AsksOf returns the inodes by name that decide what an operation is answered:
