@@ -157,7 +157,7 @@ func (l *lead) deletePage(list []namespace.Deletion, failed map[ashlar.PGID]bool
 }
 
 func (l *lead) deleteFrom(id ashlar.PGID, layers []ashlar.LayerID) bool {
-	g, addr, gone := l.primaryOf(id)
+	g, addr, gone := l.cleanupPrimaryOf(id)
 	if !gone {
 		if addr == "" {
 			return false

@@ -385,3 +385,12 @@ func (l *lead) primaryOf(id ashlar.PGID) (g *placement.Group, addr string, gone 
 	}
 	return g, n.Addr, false
 }
+
+// cleanupPrimaryOf is primaryOf for deletions and merges. The address is empty while they must wait.
+func (l *lead) cleanupPrimaryOf(id ashlar.PGID) (g *placement.Group, addr string, gone bool) {
+	g, addr, gone = l.primaryOf(id)
+	if v, err := l.current(); addr != "" && (err != nil || v.DelaysCleanup(g, l.m.clk.Wall())) {
+		return g, "", false
+	}
+	return g, addr, gone
+}

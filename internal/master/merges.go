@@ -88,7 +88,7 @@ func (l *lead) mergeIn(m *namespace.Merging, id ashlar.PGID) bool {
 	var at wire.MergeReply
 	var epoch ashlar.Epoch
 	for l.ctx.Err() == nil {
-		g, addr, gone := l.primaryOf(id)
+		g, addr, gone := l.cleanupPrimaryOf(id)
 		if gone {
 			return true
 		}

@@ -3,6 +3,7 @@ package placement
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/meta/key"
@@ -139,6 +140,20 @@ func (v *View) loadUpToDate(tx Tx) error {
 // missed no change.
 func (v *View) UpToDate(g *Group, d ashlar.DiskID) bool {
 	return slices.Contains(v.upToDate[g.ID], d)
+}
+
+// CleanupDelay is how long deletions and merges leave a group alone after a member has left it.
+const CleanupDelay = 2 * time.Minute
+
+// DelaysCleanup tells whether deletions and merges must wait, because they would outdate a member
+// that has just left. It may be the first node of a shutdown, and the others may never return.
+func (v *View) DelaysCleanup(g *Group, now int64) bool {
+	for i, m := range g.Members {
+		if m.State == ashlar.Offline && v.UpToDate(g, m.Disk) && time.Duration(now-g.Seats[i].Since).Abs() < CleanupDelay {
+			return true
+		}
+	}
+	return false
 }
 
 // successor returns the index of an up-to-date member that passes a test, preferring

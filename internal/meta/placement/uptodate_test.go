@@ -266,3 +266,18 @@ func FuzzUpToDateRecords(f *testing.F) {
 		}
 	})
 }
+
+func TestCleanupWaitsOnlyWhileAMemberThatJustLeftIsUpToDate(t *testing.T) {
+	r := newRig(t, 2, 2)
+	delayed := func(after time.Duration) bool { v := r.view(); return v.DelaysCleanup(v.Groups[0], r.now+int64(after)) }
+	if delayed(0) {
+		t.Error("it waits although all members are in sync")
+	}
+	r.stop(1)
+	if !delayed(0) || delayed(CleanupDelay) {
+		t.Errorf("it waits at once: %v; after the delay: %v", delayed(0), delayed(CleanupDelay))
+	}
+	if v := r.view(); !r.write(v, v.Groups[0]) || delayed(0) {
+		t.Error("it waits for a member that has missed a write")
+	}
+}
