@@ -161,6 +161,27 @@ func TestAMemberThatMissedASyncDoesNotRepairATornBlock(t *testing.T) {
 	}
 }
 
+// Such a member still repairs a block if it has the checksum that the primary recorded.
+func TestADamagedBlockOfASuspectChunkIsFoundByItsChecksum(t *testing.T) {
+	c := newTestbed(t, 2)
+	c.makeGroup(1, 0, 1)
+	want := pattern(4096, 1)
+	c.mustWrite(1, 5, 0, 0, want)
+	c.mustSync(5)
+	c.mustWrite(1, 5, 0, 4096, pattern(4096, 2))
+	c.awaitCommits()
+	last, away := c.nodes[0], c.nodes[1]
+	away.kill()
+	c.dead(1)
+	c.mustRead(1, 5, 0, 0, want)
+	last.kill()
+	last.overwrite(t, 64<<10, pattern(sectorBytes, 3))
+	away.boot, last.boot = "boot 2", "boot 2"
+	away.start()
+	last.start()
+	c.mustRead(1, 5, 0, 0, want)
+}
+
 // Damage that a power loss brought back would be accepted as a torn write.
 func TestARepairSurvivesAPowerLoss(t *testing.T) {
 	for victim := range 2 {

@@ -137,6 +137,9 @@ func (t *seat) settle(ctx context.Context, k chunkstore.Key, bad []chunkstore.Re
 		err := t.mend(ctx, k, one, e)
 		if errors.Is(err, ashlar.Corrupt) {
 			err = t.mendFrom(ctx, others, k, one, e)
+			if errors.Is(err, ashlar.Corrupt) {
+				err = t.findBlocks(ctx, k, r, e)
+			}
 			if !patient && errors.Is(err, ashlar.NotReady) {
 				err = ashlar.Corrupt
 			}
@@ -154,6 +157,21 @@ func (t *seat) settle(ctx context.Context, k chunkstore.Key, bad []chunkstore.Re
 		accepted += n
 	}
 	return accepted, nil
+}
+
+// findBlocks repairs those blocks of a range that a syncing member has with the checksum recorded
+// here, whatever else that member has missed. The error is Corrupt if blocks remain.
+func (t *seat) findBlocks(ctx context.Context, k chunkstore.Key, r chunkstore.Region, e ashlar.Epoch) (left error) {
+	from := &source{members: t.others(e, ashlar.Syncing)}
+	for off := r.Off; off < r.Off+r.Len; off += ashlar.BlockSize {
+		switch err := t.findBlock(ctx, from, k, k, off/ashlar.BlockSize, e); {
+		case errors.Is(err, ashlar.Corrupt):
+			left = err
+		case err != nil:
+			return err
+		}
+	}
+	return left
 }
 
 // returning returns the syncing members as a source for torn blocks. A member counts if it was
