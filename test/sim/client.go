@@ -126,6 +126,9 @@ func (k *client) close() error {
 		if errors.Is(err, object.ErrUnsyncedLost) && k.c.outageSince(0) { // the history has the outage
 			err = nil
 		}
+		if errors.Is(err, ashlar.NoSpace) && k.c.conf.has(onDisk) { // an unsynced write met a full disk
+			err = nil
+		}
 	}
 	if k.contended != nil {
 		disconnect(k.contended.client) // it may have refused changes to report
