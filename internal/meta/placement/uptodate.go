@@ -79,8 +79,8 @@ func Track(tx Tx, dir wire.UUID, inc ashlar.Incarnation) error {
 	return nil
 }
 
-// Changed records a member's report that it changes a group in an epoch: no member
-// outside the in-sync set is up to date any more.
+// Changed records a member's report that it changes a group in an epoch. After the primary's, no
+// member outside the in-sync set is up to date any more. Another member changes only its own replica.
 func Changed(tx Tx, reporter ashlar.NodeID, id ashlar.PGID, epoch ashlar.Epoch) error {
 	g, ok, err := getGroup(tx, id)
 	if err != nil {
@@ -89,7 +89,19 @@ func Changed(tx Tx, reporter ashlar.NodeID, id ashlar.PGID, epoch ashlar.Epoch) 
 	if !ok || g.Epoch != epoch || !g.On(reporter) {
 		return fail("report change", ashlar.WrongEpoch, fmt.Sprintf("pg %d", id), "")
 	}
-	dropUpToDate(tx, id)
+	var u upToDate
+	if ok, _ := key.Load(tx, key.UpToDate(id), &u); !ok || g.Members[g.Primary()].Node == reporter {
+		u.Disks = nil
+	}
+	u.Disks = slices.DeleteFunc(u.Disks, func(d ashlar.DiskID) bool {
+		i := g.Index(d)
+		return i < 0 || g.Members[i].Node == reporter
+	})
+	if len(u.Disks) > 0 {
+		key.Store(tx, key.UpToDate(id), &u)
+	} else {
+		dropUpToDate(tx, id)
+	}
 	return nil
 }
 

@@ -281,3 +281,14 @@ func TestCleanupWaitsOnlyWhileAMemberThatJustLeftIsUpToDate(t *testing.T) {
 		t.Error("it waits for a member that has missed a write")
 	}
 }
+
+func TestACatchupOutdatesOnlyItsOwnReplica(t *testing.T) {
+	r := newRig(t, 3, 3)
+	r.stop(1, 2)
+	r.start(1)
+	g := r.view().Groups[0]
+	r.ok(Changed(&r.mem, 1, g.ID, g.Epoch))
+	if v := r.view(); v.UpToDate(g, 1) || !v.UpToDate(g, 2) {
+		t.Errorf("up to date: the member that reported %v, the other %v", v.UpToDate(g, 1), v.UpToDate(g, 2))
+	}
+}
