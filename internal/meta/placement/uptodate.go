@@ -90,7 +90,8 @@ func Changed(tx Tx, reporter ashlar.NodeID, id ashlar.PGID, epoch ashlar.Epoch) 
 		return fail("report change", ashlar.WrongEpoch, fmt.Sprintf("pg %d", id), "")
 	}
 	var u upToDate
-	if ok, _ := key.Load(tx, key.UpToDate(id), &u); !ok || g.Members[g.Primary()].Node == reporter {
+	p := g.Primary()
+	if ok, _ := key.Load(tx, key.UpToDate(id), &u); !ok || p < 0 || g.Members[p].Node == reporter {
 		u.Disks = nil
 	}
 	u.Disks = slices.DeleteFunc(u.Disks, func(d ashlar.DiskID) bool {
