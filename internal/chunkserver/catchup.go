@@ -52,8 +52,8 @@ type catchup struct {
 	// it is the member that knows how far it is: its mark.
 	from   wire.ChunkKey
 	copied uint32
-	// forsaken are the chunks that were copied as damaged.
-	forsaken []chunkstore.Key
+	// sentAsLost are the chunks that the member was told are lost on every replica.
+	sentAsLost []chunkstore.Key
 	// damaged is where blocks are that no in-sync member has whole, since when.
 	damaged struct {
 		chunk wire.ChunkKey
@@ -427,7 +427,7 @@ func (c *catchup) forsake(k chunkstore.Key) error {
 		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost},
 	}, nil)
 	if err == nil {
-		c.forsaken = append(c.forsaken, k)
+		c.sentAsLost = append(c.sentAsLost, k)
 	}
 	return err
 }

@@ -60,7 +60,7 @@ func (c *catchup) resend(k chunkstore.Key) error {
 	switch {
 	case err != nil || !ok:
 		return err
-	case !info.Damaged && info.ChangedEpoch < c.epoch, info.Damaged && slices.Contains(c.forsaken, k):
+	case !info.Damaged && info.ChangedEpoch < c.epoch, info.Damaged && slices.Contains(c.sentAsLost, k):
 		return nil
 	case info.Damaged: // the next attempt repairs it or copies it as damaged
 		c.from, c.copied = wire.ChunkKey{Layer: k.Layer, Index: k.Index}, 0

@@ -13,7 +13,7 @@ import (
 // which returns: nobody is served meanwhile.
 const vetPatience = 5 * time.Second
 
-// needsVetting reports whether a group on this disk may differ from what was acknowledged.
+// needsVetting reports whether a group on this disk may differ from the acknowledged data.
 func (d *disk) needsVetting(g ashlar.PGID) bool {
 	return d.store.Unverified(g) || len(d.store.Suspect(g)) > 0
 }

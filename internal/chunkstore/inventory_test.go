@@ -216,7 +216,7 @@ func TestAnInventoryIsNotBelievedAfterAnOlderRelease(t *testing.T) {
 	must(t, x.d.Close())
 	x.openedByOlderRelease()
 	if x.open(); x.d.ContentEpoch(x.key) != 1 {
-		t.Errorf("the content is of epoch %d, and not of the last one that the disk knows", x.d.ContentEpoch(x.key))
+		t.Errorf("the content epoch is %d, want the group's last epoch, 1", x.d.ContentEpoch(x.key))
 	}
 	if x.damagedRegions() > 0 || !x.d.InventoryRebuilt(1) || x.d.Unverified(1) {
 		t.Errorf("rebuilt %v, unverified %v, %d damaged", x.d.InventoryRebuilt(1), x.d.Unverified(1), x.d.Damaged())

@@ -207,7 +207,7 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 }
 
 // MergedEverywhere notes that all in-sync members have merged the chunks of a layer below an index.
-// The records of those have the epoch next.
+// next is the epoch that the merge wrote into their records.
 func (d *Disk) MergedEverywhere(g ashlar.PGID, into ashlar.LayerID, below uint32, next ashlar.Epoch) {
 	for _, k := range d.layerKeys(g, into) {
 		if k.Index < below {
