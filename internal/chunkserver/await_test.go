@@ -79,7 +79,10 @@ func TestASlowMergeHoldsUpNoNewLife(t *testing.T) {
 		m := &wire.Merge{Group: 1, Epoch: g.Epoch, Layer: 5, Into: 6, Term: 1}
 		answer <- c.asMaster(ctx, g.Members[0].Addr, m, &wire.MergeReply{})
 	}()
-	c.eventually("merging", func() bool { return l.primary(1).gateHole(5) != nil })
+	c.eventually("the merge waits for the repair bandwidth", func() bool {
+		wait, _ := l.s.budget.take(l.primary(1).pool(), 0)
+		return wait > 0
+	})
 	l.cancel(errLost)
 	wantKind(t, <-answer, ashlar.NotReady)
 }
