@@ -1,7 +1,6 @@
 package master
 
 import (
-	"errors"
 	"sync"
 	"testing"
 	"time"
@@ -338,21 +337,26 @@ func TestARefusalOfAFullDirectoryWaitsForWhoChangesIt(t *testing.T) {
 	mkdir := func(parent ashlar.Inode, name string) ashlar.Inode {
 		return h.ask(ashlar.LeaseShared, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
 	}
-	dir = mkdir(dir, "parent")
-	full, empty := mkdir(dir, "full"), mkdir(dir, "empty")
-	mkdir(full, "last")
-	c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: dir}, {Inode: empty}}}, nil)
-	for _, m := range []wire.Message{
-		&wire.Remove{Parent: dir, Name: "full", Dir: true}, &wire.Rename{OldParent: dir, OldName: "empty", NewParent: dir, NewName: "full"},
-	} {
+	for _, how := range []string{"rmdir", "rename"} {
+		parent := mkdir(dir, how)
+		full, empty := mkdir(parent, "full"), mkdir(parent, "empty")
+		last := mkdir(full, "last")
+		c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: parent}, {Inode: empty}}}, nil)
+		m := wire.Message(&wire.Remove{Parent: parent, Name: "full", Dir: true})
+		if how == "rename" {
+			m = &wire.Rename{OldParent: parent, OldName: "empty", NewParent: parent, NewName: "full"}
+		}
 		h.raise(full)
 		ctx, done := c.ctx(), make(chan error, 1)
 		go func() { done <- other.Do(ctx, root, m, new(wire.Entry)) }()
 		eventually(t, "the lease is recalled", func() bool { return len(h.asked())+len(done) > 0 })
 		pending(t, "the answer", done)
+		c.do(h.Conn, &wire.Remove{Parent: full, Name: "last", Dir: true}, new(wire.Entry))
+		c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: last}}}, nil)
 		h.give(full, ashlar.LeaseShared, false)
-		if err := <-done; !errors.Is(err, ashlar.NotEmpty) {
-			t.Errorf("%T: %v", m, err)
+		h.give(full, ashlar.LeaseNone, false) // for the change, which can now be made
+		if err := <-done; err != nil {
+			t.Errorf("%s of the emptied directory: %v", how, err)
 		}
 	}
 }

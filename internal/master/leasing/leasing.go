@@ -117,6 +117,7 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	if err != nil {
 		// The refusal may rest on entries or attributes that another client has changed in its journal.
 		if inos := targets(tx, o.Body); t.Leases.Blocked(o.Session, inos, ashlar.LeaseShared) {
+			tx.Rollback() // otherwise the refusal is kept as the result of the operation
 			return nil, "", &Recall{Inodes: inos, Keep: ashlar.LeaseShared}
 		}
 		return nil, "", err
