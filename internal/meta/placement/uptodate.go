@@ -162,7 +162,7 @@ const CleanupDelay = 2 * time.Minute
 // that has just left. It may be the first node of a shutdown, and the others may never return.
 func (v *View) DelaysCleanup(g *Group, now int64) bool {
 	for i, m := range g.Members {
-		if m.State == ashlar.Offline && v.UpToDate(g, m.Disk) && time.Duration(now-g.Seats[i].Since).Abs() < CleanupDelay {
+		if v.UpToDate(g, m.Disk) && time.Duration(now-g.Seats[i].Since).Abs() < CleanupDelay {
 			return true
 		}
 	}

@@ -277,6 +277,9 @@ func TestCleanupWaitsOnlyWhileAMemberThatJustLeftIsUpToDate(t *testing.T) {
 	if !delayed(0) || delayed(CleanupDelay) {
 		t.Errorf("it waits at once: %v; after the delay: %v", delayed(0), delayed(CleanupDelay))
 	}
+	if r.start(1); !delayed(0) {
+		t.Error("it does not wait for a syncing member")
+	}
 	if v := r.view(); !r.write(v, v.Groups[0]) || delayed(0) {
 		t.Error("it waits for a member that has missed a write")
 	}
