@@ -4,50 +4,53 @@ import (
 	"context"
 	"go/types"
 	"os"
+	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/packages"
 )
 
-// api are the packages that programs outside of this repository import.
-var api = []string{"github.com/ashlarfs/ashlar", "github.com/ashlarfs/ashlar/client"}
+const module = "github.com/ashlarfs/ashlar"
 
-// TestProgramsStillCompile compares what packages export with what they exported at each stored
-// commit, by the rules of golang.org/x/exp/apidiff.
+// publicPackages are the directories of the packages that programs outside this module import.
+var publicPackages = []string{".", "client", "admin"}
+
+// TestProgramsStillCompile compares the public packages with those of each stored commit.
 func TestProgramsStillCompile(t *testing.T) {
-	now := load(t, ".")
 	eachStored(t, func(t *testing.T, commit string) {
 		dir := t.TempDir()
 		if err := Source(t.Context(), commit, dir); err != nil {
 			withoutHistory(t, err)
 		}
-		for i, old := range load(t, dir) {
-			for _, c := range apidiff.Changes(old, now[i]).Changes {
-				if !c.Compatible {
-					t.Errorf("%s: %s", api[i], c.Message)
-				}
+		var released []string
+		for _, p := range publicPackages {
+			if _, err := os.Stat(filepath.Join(dir, p)); err == nil {
+				released = append(released, path.Join(module, p))
 			}
+		}
+		for _, b := range apiBreaks(load(t, dir, released), load(t, ".", released)) {
+			t.Error(b)
 		}
 	})
 }
 
-// load returns the types of the packages of api as a directory's module has them.
-func load(t *testing.T, dir string) []*types.Package {
+// load returns the types of the given packages in the module that contains dir.
+func load(t *testing.T, dir string, paths []string) []*types.Package {
 	t.Helper()
-	conf := &packages.Config{Context: t.Context(), Dir: dir, Mode: packages.NeedName | packages.NeedTypes | packages.NeedExportFile}
-	found, err := packages.Load(conf, api...)
+	conf := &packages.Config{Context: t.Context(), Dir: dir, Mode: packages.NeedName | packages.NeedTypes | packages.NeedImports | packages.NeedDeps}
+	found, err := packages.Load(conf, paths...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	loaded := make([]*types.Package, len(api))
+	loaded := make([]*types.Package, len(paths))
 	for _, p := range found {
 		if len(p.Errors) > 0 {
 			t.Fatalf("%s: %v", p.PkgPath, p.Errors)
 		}
-		loaded[slices.Index(api, p.PkgPath)] = p.Types
+		loaded[slices.Index(paths, p.PkgPath)] = p.Types
 	}
 	return loaded
 }
