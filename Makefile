@@ -46,16 +46,16 @@ damage-all: ## the same with every case alone and in every scenario; CASES=group
 
 guests-long: deps ## the longer tests with real kernels: multipath under every fault, SCSI through two gateways, OCFS2, LVM, systemd, NFS under every fault and over TLS
 	scripts/deps.sh guests
-	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run 'Two|FloatingPortal|Systemd|ProgramsOverNFS|Newer' ./test/guests
-	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run OverNFS ./test/guests -vers 3
+	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run 'Two|FloatingPortal|Systemd|ProgramsOverNFS|Newer' ./test/integration/guests
+	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 30m -v -run OverNFS ./test/integration/guests -vers 3
 
 nfstest: deps ## NetApp's suite against a gateway, from a virtual machine; ONLY=lock chooses runs
 	scripts/deps.sh guests
-	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 1h -v -run 'TestNFStest/($(ONLY))' ./test/guests
+	ASHLAR_E2E=required ASHLAR_GUESTS_LONG=1 $(GO) test -count 1 -timeout 1h -v -run 'TestNFStest/($(ONLY))' ./test/integration/guests
 
 crash: ## cut the power before every step of disks, logs and stores: ASHLAR_CRASH_SEEDS=how many workloads
 	ASHLAR_CRASH_SEEDS=$${ASHLAR_CRASH_SEEDS:-50} $(GO) test -timeout 30m -count 1 -run 'PowerMay|PowerLoss|NeverBegunTwice|OldOrNew|Power|Torn' \
-		./internal/chunkstore ./internal/kv ./internal/consensus/... ./internal/master ./internal/chunkserver
+		./internal/chunkserver/chunkstore ./internal/master/kv ./internal/master/consensus/... ./internal/master ./internal/chunkserver
 
 sim: ## simulate clusters under faults: SEED=first RUNS=how many, or FOR=5m
 	scripts/sim.sh -from $(SEED) -runs $(RUNS) -for $(FOR)
@@ -76,52 +76,52 @@ chaos-nfs: deps build ## the same with clients of NFS whose addresses move betwe
 	$(GO) run ./test/chaos -nfs -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 
 race: ## run unit tests and stories under the race detector
-	$(GO) test -race -timeout 15m $$($(GO) list ./... | grep -v -e /test/e2e -e /test/chaos -e /test/smb -e /test/damage)
+	$(GO) test -race -timeout 15m $$($(GO) list ./... | grep -v -e /test/integration/e2e -e /test/chaos -e /test/integration/smb -e /test/damage)
 
 lint: ## run golangci-lint, installed into bin/ the first time
 	scripts/lint.sh
 
 bench: deps build ## measure mounted volumes against a local directory and peers: a table of ratios
-	$(GO) run ./test/bench -bin $(ASHLAR) $(BENCH)
+	$(GO) run ./test/bench/files -bin $(ASHLAR) $(BENCH)
 
 bench-iscsi: deps build ## measure LUNs against those of tgt: a table of ratios; fails when a bar is missed
 	scripts/deps.sh peers
-	$(GO) run ./test/benchiscsi -bin $(ASHLAR) $(BENCH)
+	$(GO) run ./test/bench/iscsi -bin $(ASHLAR) $(BENCH)
 
 bench-nfs: deps build ## measure NFS against Ganesha and knfsd over a mount, and its memory; fails when a bar is missed
 	scripts/deps.sh peers
-	$(GO) run ./test/benchnfs -bin $(ASHLAR) $(BENCH)
+	$(GO) run ./test/bench/nfs -bin $(ASHLAR) $(BENCH)
 
 smb-long: deps ## SMB: smbtorture beside the local disk, every failure of a head, a domain
 	scripts/deps.sh domain
-	ASHLAR_E2E=required $(GO) test -count 1 -v -timeout 1h -parallel 6 -skip 'Speed|HundredThousand' ./test/smb
+	ASHLAR_E2E=required $(GO) test -count 1 -v -timeout 1h -parallel 6 -skip 'Speed|HundredThousand' ./test/integration/smb
 
 bench-smb: deps ## measure SMB against Samba on the local disk, and its failover; fails when a bar is missed
-	ASHLAR_E2E=required $(GO) test -count 1 -v -timeout 1h -run 'Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained' ./test/smb -bars
+	ASHLAR_E2E=required $(GO) test -count 1 -v -timeout 1h -run 'Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained' ./test/integration/smb -bars
 
 bench-nfs-guest: deps ## the same against knfsd within an emulated machine, where this kernel has none
 	scripts/deps.sh guests
-	ASHLAR_E2E=required $(GO) test -run '^$$' -bench Knfsd -benchtime 1x ./test/guests
+	ASHLAR_E2E=required $(GO) test -run '^$$' -bench Knfsd -benchtime 1x ./test/integration/guests
 
 scale: build ## measure what must hold at 10 million inodes and 64 clients at once; fails when a bar is missed
-	$(GO) run ./test/scale -bin $(ASHLAR)
+	$(GO) run ./test/bench/scale -bin $(ASHLAR)
 
 stall: deps build ## measure how long applications wait when a node is killed, paused or silent; fails when a bar is missed
-	$(GO) run ./test/stall -bin $(ASHLAR)
+	$(GO) run ./test/bench/stall -bin $(ASHLAR)
 
 stall-nfs: deps ## the same for a kernel's NFS client that holds a lock, over MOVES=200 of its address; STALL="-vers 3 -sorts kill"
 	scripts/deps.sh guests
-	ASHLAR_E2E=required $(GO) test -count 1 -timeout 0 -v -run StallsOfNFS ./test/guests -moves $(MOVES) $(STALL)
+	ASHLAR_E2E=required $(GO) test -count 1 -timeout 0 -v -run StallsOfNFS ./test/integration/guests -moves $(MOVES) $(STALL)
 
 soak: deps build ## everything a file system can do, on one tree through two mounts, for SOAK=30m; fails on an error, a difference or a leak
 	$(GO) run ./test/soak -bin $(ASHLAR) -for $(SOAK)
 
 entries: deps ## a directory of ENTRIES=1000000 names: made, listed, looked through, emptied, in bounded memory
-	ASHLAR_E2E=required ASHLAR_POSIX_ENTRIES=$(ENTRIES) $(GO) test -count 1 -timeout 3h -v -run LargeDirectory ./test/posix
+	ASHLAR_E2E=required ASHLAR_POSIX_ENTRIES=$(ENTRIES) $(GO) test -count 1 -timeout 3h -v -run LargeDirectory ./test/integration/posix
 
 applications: ## programs that people run, compared with the local disk while nodes are killed; PROGRAMS='git|nginx' for some
 	scripts/deps.sh applications
-	ASHLAR_E2E=required ASHLAR_APPLICATIONS=all $(GO) test -count 1 -timeout 1h -parallel 4 -v -run 'TestApplications/^($(PROGRAMS))$$' ./test/applications
+	ASHLAR_E2E=required ASHLAR_APPLICATIONS=all $(GO) test -count 1 -timeout 1h -parallel 4 -v -run 'TestApplications/^($(PROGRAMS))$$' ./test/integration/applications
 
 fuzz: ## run every fuzz target for FUZZ (default 10s) each
 	scripts/fuzz.sh $(FUZZ)

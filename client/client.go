@@ -34,15 +34,15 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/blockdev"
-	"github.com/ashlarfs/ashlar/internal/chunkstore" //nolint:depguard // reads files of its format: test/tidy
-	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/file"
-	"github.com/ashlarfs/ashlar/internal/masterconn"
-	"github.com/ashlarfs/ashlar/internal/object"
-	"github.com/ashlarfs/ashlar/internal/rpc"
-	"github.com/ashlarfs/ashlar/internal/trust"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/volume/blockdev"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

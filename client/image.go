@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/blockdev"
-	"github.com/ashlarfs/ashlar/internal/object"
+	"github.com/ashlarfs/ashlar/internal/volume/blockdev"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

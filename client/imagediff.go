@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/blockdev"
+	"github.com/ashlarfs/ashlar/internal/volume/blockdev"
 )
 
 // Changed returns where in [off, off+n) the image may differ from a snapshot of it,

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
 )
 
 // fileDevice is a file used as an image. Mounts may read and write it, too: both

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
 )
 
 func TestAFileImageIsNotReachedThroughAnotherUsersLink(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	disk "github.com/ashlarfs/ashlar/test/device"
+	disk "github.com/ashlarfs/ashlar/test/harness/device"
 )
 
 // The same export again goes on with a file. After a failed sync that is read as if all of it were

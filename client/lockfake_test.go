@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/meta/lock"
-	"github.com/ashlarfs/ashlar/internal/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
+	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

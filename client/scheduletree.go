@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/acl"
+	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
 // SnapshotsDir is the directory in a volume's root that has the snapshots which schedules take of its

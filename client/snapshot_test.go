@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
 )
 
 // What was written and not synced is in a clone, by whichever client it is made.

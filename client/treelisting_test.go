@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
 )
 
 // treeOf makes files that hold their own base names.

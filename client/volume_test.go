@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/file"
-	"github.com/ashlarfs/ashlar/internal/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
 )
 
 // newVolume opens a volume in memory.

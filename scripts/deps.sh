@@ -2,12 +2,12 @@
 # Installs what building, testing and mounting need from the system: fuse3
 # (fusermount3), ip and iptables for faults in network namespaces, Samba and
 # CTDB (whose services are masked if they are new here), clients of NBD, libiscsi's tools and QEMU's for iSCSI, the file systems that
-# test/device makes, and git and make where they are missing. It does nothing, at once, when all of it is there.
+# test/harness/device makes, and git and make where they are missing. It does nothing, at once, when all of it is there.
 #
 #   scripts/deps.sh          what make test needs
-#   scripts/deps.sh guests   also what test/guests needs: an emulator, and what
+#   scripts/deps.sh guests   also what test/integration/guests needs: an emulator, and what
 #                            scripts/guest.sh builds its machine with
-#   scripts/deps.sh applications  also the programs that test/applications runs, of which
+#   scripts/deps.sh applications  also the programs that test/integration/applications runs, of which
 #                            none is started
 #   scripts/deps.sh domain   also winbind and a domain controller, for make smb-long
 #   scripts/deps.sh packages  also what make packages tries packages with

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Builds the machine that test/guests boots, from Debian's packages: its kernel,
+# Builds the machine that test/integration/guests boots, from Debian's packages: its kernel,
 # and the programs of a server that uses disks over iSCSI, and files over NFS. Nothing is installed
 # on this machine. It is built once, in half a minute, and again when this script
-# or test/guests/machine changes. Prints its directory:
+# or test/integration/guests/machine changes. Prints its directory:
 #
 #   kernel  unpacked, which an emulated processor would take a second for
 #   initrd  what reaches the root
@@ -42,7 +42,7 @@ if [ "$newer" ]; then
 fi
 
 cache=${ASHLAR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/ashlar}
-dir=$cache/guest-$newer$(cat scripts/guest.sh test/guests/machine/* | sha256sum | cut -c1-16)
+dir=$cache/guest-$newer$(cat scripts/guest.sh test/integration/guests/machine/* | sha256sum | cut -c1-16)
 mkdir -p "$cache"
 exec 9>"$cache/guest.lock"
 flock 9
@@ -51,7 +51,7 @@ if [ -e "$dir/root" ]; then
 	echo "$dir"
 	exit 0
 fi
-echo "guest: building the machine for test/guests in $dir" >&2
+echo "guest: building the machine for test/integration/guests in $dir" >&2
 find "$cache" -maxdepth 1 -name 'guest-*' -mtime +7 -exec rm -rf {} +
 
 tmp=$(mktemp -d "$cache/building.XXXXXX")
@@ -115,8 +115,8 @@ cd - >/dev/null
 
 # 4. What is ours, and what maintainers' scripts would have made.
 mkdir -p "$root"/{proc,sys,dev,run,tmp,root,mnt,var/lock,var/lib/iscsi,var/lib/nfs/{sm,sm.bak,v4recovery},usr/share/zoneinfo,etc/iscsi,etc/multipath,etc/ocfs2}
-install -m 755 test/guests/machine/init "$root/sbin/init"
-install -m 755 test/guests/machine/first "$tmp/initrd/init"
+install -m 755 test/integration/guests/machine/init "$root/sbin/init"
+install -m 755 test/integration/guests/machine/first "$tmp/initrd/init"
 cp "$root/bin/busybox" "$tmp/initrd/bin/"
 printf '%s::%s:/bin/bash\n' root:x:0:0 /root _rpc:x:100:65534 / postgres:x:101:65534 /tmp nobody:x:65534:65534 / >"$root/etc/passwd"
 touch "$root"/var/lib/nfs/{etab,rmtab}
@@ -134,7 +134,7 @@ units=$root/etc/systemd/system
 mkdir -p "$units/multi-user.target.wants"
 ln -s /dev/null "$units/systemd-logind.service"
 ln -s /lib/systemd/system/remote-fs.target "$units/multi-user.target.wants/"
-for unit in test/guests/machine/*.service; do
+for unit in test/integration/guests/machine/*.service; do
 	install -m 644 "$unit" "$units/"
 	ln -s "../${unit##*/}" "$units/multi-user.target.wants/"
 done

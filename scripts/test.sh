@@ -106,42 +106,42 @@ run() {
 		stage script 120 ./cmd/ashlar
 		;;
 	e2e)
-		ASHLAR_E2E=required stage e2e 360 -p 1 -v -skip '^Test(Locks|Coherence)' ./test/e2e ./test/stall
+		ASHLAR_E2E=required stage e2e 360 -p 1 -v -skip '^Test(Locks|Coherence)' ./test/integration/e2e ./test/bench/stall
 		;;
 	coherence)
-		ASHLAR_E2E=required stage coherence 80 -v -run '^Test(Locks|Coherence)' ./test/e2e
+		ASHLAR_E2E=required stage coherence 80 -v -run '^Test(Locks|Coherence)' ./test/integration/e2e
 		;;
 	released)
 		ASHLAR_E2E=required stage released 200 ./test/released
 		;;
 	posix)
-		ASHLAR_E2E=required stage posix 70 ./test/posix
+		ASHLAR_E2E=required stage posix 70 ./test/integration/posix
 		;;
 	applications)
-		ASHLAR_E2E=required stage applications 75 -v -parallel 4 ./test/applications # they wait most of the time
+		ASHLAR_E2E=required stage applications 75 -v -parallel 4 ./test/integration/applications # they wait most of the time
 		;;
 	initiator)
-		ASHLAR_E2E=required stage initiator 150 -parallel 4 ./test/initiator # many of its tests sleep
+		ASHLAR_E2E=required stage initiator 150 -parallel 4 ./test/integration/initiator # many of its tests sleep
 		;;
 	guests)
 		# The machine is built outside the budget: it is fetched once.
 		if scripts/deps.sh guests && scripts/guest.sh >/dev/null; then
-			ASHLAR_E2E=required stage guests 500 -v ./test/guests
+			ASHLAR_E2E=required stage guests 500 -v ./test/integration/guests
 		else
 			failed+=(guests)
 		fi
 		;;
 	smb)
-		ASHLAR_E2E=required stage smb 120 -v -short ./test/smb
+		ASHLAR_E2E=required stage smb 120 -v -short ./test/integration/smb
 		;;
 	trust)
-		ASHLAR_E2E=required stage trust 150 -v ./test/trust
+		ASHLAR_E2E=required stage trust 150 -v ./test/integration/trust
 		;;
 	console)
-		ASHLAR_E2E=required stage console 200 -v ./test/console
+		ASHLAR_E2E=required stage console 200 -v ./test/integration/console
 		;;
 	address)
-		ASHLAR_E2E=required stage address 170 -v ./test/address
+		ASHLAR_E2E=required stage address 170 -v ./test/integration/address
 		;;
 	faults)
 		stage faults 210 -v ./test/chaos

@@ -3,7 +3,7 @@ package chunkserver
 import (
 	"slices"
 
-	"github.com/ashlarfs/ashlar/internal/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // A primary remembers the layers that were deleted in its epoch. A late write would otherwise

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // lease is the right of one incarnation to answer clients (I-6), and what it

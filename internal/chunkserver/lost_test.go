@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 )
 
 // What differs or is damaged beside a block that nobody has is mended by a scrub.

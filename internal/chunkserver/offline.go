@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/vfs/header"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -13,7 +13,7 @@ import (
 var IdentityMagic = identityMagic
 
 // ReadIdentityFile reads the identity of a chunkserver that nobody runs, for
-// internal/inspect. Errors are of kind Corrupt or Version.
+// internal/tools/inspect. Errors are of kind Corrupt or Version.
 func ReadIdentityFile(b []byte, name string) (ashlar.ClusterID, wire.UUID, error) {
 	uuid, cluster, err := decodeIdentity(b, ashlar.ClusterID{}, name)
 	return cluster, uuid, err

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/vfs"
-	"github.com/ashlarfs/ashlar/internal/vfs/crashtest"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/crashtest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

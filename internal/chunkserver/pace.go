@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/checksum"
-	"github.com/ashlarfs/ashlar/internal/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/rpc"
-	"github.com/ashlarfs/ashlar/internal/vfs"
-	"github.com/ashlarfs/ashlar/internal/vfs/header"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 )
 
 // One block that can not be copied must not have all others copied again and again.

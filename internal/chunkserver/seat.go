@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkstore"
-	"github.com/ashlarfs/ashlar/internal/clock"
-	"github.com/ashlarfs/ashlar/internal/localread"
-	"github.com/ashlarfs/ashlar/internal/replication"
-	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/localread"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 )
 
 // vetPatience is how long torn blocks are waited for that a member may have

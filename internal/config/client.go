@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/trust"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
 )
 
 // DefaultClientFile is where an installed machine keeps its client file.

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/test/device"
+	"github.com/ashlarfs/ashlar/test/harness/device"
 )
 
 // A cluster's secret is made once, and written by a command that says it is there.

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/masterconn"
-	"github.com/ashlarfs/ashlar/internal/rpc"
-	"github.com/ashlarfs/ashlar/internal/socket/sockettest"
+	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

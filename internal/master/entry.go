@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/kv"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
 )
 
 // A log entry of the masters is one batch of key writes and what it was

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/consensus"
-	"github.com/ashlarfs/ashlar/internal/kv"
-	"github.com/ashlarfs/ashlar/internal/vfs/header"
+	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
 )
 
 func sampleBatch() *batch {

@@ -7,14 +7,14 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/clock"
-	"github.com/ashlarfs/ashlar/internal/kv"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/wanted"
-	"github.com/ashlarfs/ashlar/internal/meta"
-	"github.com/ashlarfs/ashlar/internal/meta/placement"
-	"github.com/ashlarfs/ashlar/internal/meter"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/socket/sockettest"
+	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -2,9 +2,9 @@ package master
 
 import (
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/consensus"
-	"github.com/ashlarfs/ashlar/internal/kv"
-	"github.com/ashlarfs/ashlar/internal/vfs/header"
+	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
 )
 
 // IdentityMagic is that of the file MASTER.
@@ -26,7 +26,7 @@ type IdentityFile struct {
 }
 
 // ReadIdentityFile reads the MASTER of a master that nobody runs, for
-// internal/inspect. Errors are of kind Corrupt or Version.
+// internal/tools/inspect. Errors are of kind Corrupt or Version.
 func ReadIdentityFile(b []byte, name string) (*IdentityFile, error) {
 	id, err := decodeIdentity(b, header.Header{Magic: IdentityMagic, Version: identityVersion}, name)
 	if err != nil {

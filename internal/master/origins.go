@@ -3,8 +3,8 @@ package master
 import (
 	"context"
 
-	"github.com/ashlarfs/ashlar/internal/meta/namespace"
-	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/meta"
-	"github.com/ashlarfs/ashlar/internal/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 )
 
 // changeOrphans calls change for each orphan that due selects, in batches. due sees the committed

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/meta/namespace"
-	"github.com/ashlarfs/ashlar/internal/meta/session"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/kv"
-	"github.com/ashlarfs/ashlar/internal/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 )
 
 // reader is the committed state, or a view of it.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/internal/kv"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
 )
 
 // An overlay over a store shows at every moment what a plain map does that

@@ -2,7 +2,7 @@ package master
 
 import (
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

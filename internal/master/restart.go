@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/meta"
-	"github.com/ashlarfs/ashlar/internal/meta/placement"
-	"github.com/ashlarfs/ashlar/internal/meta/session"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

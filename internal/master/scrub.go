@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/consensus"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

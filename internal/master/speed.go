@@ -3,7 +3,7 @@ package master
 import (
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 const (

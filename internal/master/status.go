@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/consensus"
-	"github.com/ashlarfs/ashlar/internal/meta/document"
-	"github.com/ashlarfs/ashlar/internal/meta/namespace"
-	"github.com/ashlarfs/ashlar/internal/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/meta/document"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -3,7 +3,7 @@ package master
 import (
 	"testing"
 
-	"github.com/ashlarfs/ashlar/internal/consensus"
+	"github.com/ashlarfs/ashlar/internal/master/consensus"
 )
 
 // The dead threshold is hours away, so it cannot end the wait. I-1

@@ -3,7 +3,7 @@ package master
 import (
 	"testing"
 
-	"github.com/ashlarfs/ashlar/internal/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

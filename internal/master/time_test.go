@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/clock"
-	"github.com/ashlarfs/ashlar/internal/kv"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // wallClock is the real clock with another time of day.

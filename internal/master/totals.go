@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/clock"
-	"github.com/ashlarfs/ashlar/internal/meta"
-	"github.com/ashlarfs/ashlar/internal/meta/lock"
-	"github.com/ashlarfs/ashlar/internal/meta/session"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/consensus"
-	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

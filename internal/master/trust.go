@@ -8,10 +8,10 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/meta"
-	"github.com/ashlarfs/ashlar/internal/meta/authority"
-	"github.com/ashlarfs/ashlar/internal/rpc"
-	"github.com/ashlarfs/ashlar/internal/trust"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/authority"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -17,7 +17,7 @@ const alertMax = 512 << 10
 // goes on if the caller is lost. Without JSON it only asks. Answer: AlertDelivery.
 type DeliverAlert struct {
 	ID   string
-	JSON []byte // receiver and message, as internal/alert has them
+	JSON []byte // receiver and message, as internal/monitor/alert has them
 }
 
 // Kind implements Message.

@@ -11,7 +11,7 @@ var (
 )
 
 // ReadBeside asks the primary for the file of a chunk, to read it without asking each time: by a
-// process of the same machine, as internal/localread explains. Answer: FilesBeside. Nodes of
+// process of the same machine, as internal/sys/localread explains. Answer: FilesBeside. Nodes of
 // e0b5218 do not know it.
 type ReadBeside struct{ Address }
 

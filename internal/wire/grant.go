@@ -3,7 +3,7 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 // Grant lets one key use one layer at chunkservers. Masters make it and chunkservers judge
-// it (internal/trust); a client hands it on as it is. Those who administer need none.
+// it (internal/transport/trust); a client hands it on as it is. Those who administer need none.
 //
 // Grants follow the last field of a frame's body, one for each layer that the message names,
 // unless all are empty. So they are in no record, and in no message of a release without keys.

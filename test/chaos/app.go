@@ -17,7 +17,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // appVerb, as the first argument, makes this binary applications on a mount.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/device"
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/harness/device"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // One round of the whole thing, with a seed of the day, so that each day tries
@@ -228,7 +228,7 @@ func TestAWriteThatIsGoneAtTheEndFailsTheRound(t *testing.T) {
 		note("history-1", write)
 		note("history-end", history.Op{Kind: history.BlockRead, Key: "f0/1", Call: 20, Return: 21, Value: c.found})
 		err := r.check()
-		again := "go run ./test/history/check"
+		again := "go run ./test/model/history/check"
 		if (err == nil) != c.ok || err != nil && (!strings.Contains(err.Error(), r.file("wrong")) || !strings.Contains(err.Error(), again)) {
 			t.Errorf("found %d: %v", c.found, err)
 		}

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/clock"
-	"github.com/ashlarfs/ashlar/internal/object"
-	"github.com/ashlarfs/ashlar/test/history"
-	"github.com/ashlarfs/ashlar/test/names"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
+	"github.com/ashlarfs/ashlar/test/model/history"
+	"github.com/ashlarfs/ashlar/test/model/names"
 )
 
 // clientVerb, as the first argument, makes this binary a client.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/faults"
+	"github.com/ashlarfs/ashlar/internal/node/faults"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/device"
+	"github.com/ashlarfs/ashlar/test/harness/device"
 )
 
 const (
@@ -47,7 +47,7 @@ type node struct {
 
 	disks   map[string]*device.Device // by role, with -disks
 	down    int
-	disk    []string // rules of internal/faults
+	disk    []string // rules of internal/node/faults
 	clock   []string
 	logRead int64 // how far deaths were looked for
 }

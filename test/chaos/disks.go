@@ -10,11 +10,11 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/ashlarfs/ashlar/test/device"
+	"github.com/ashlarfs/ashlar/test/harness/device"
 )
 
 // With -disks each node has two file systems of its own, on devices that fail when
-// they are told to (test/device): one with its chunks and one with its data directory,
+// they are told to (test/harness/device): one with its chunks and one with its data directory,
 // where the log and the store of its master are. No two nodes have the same on either.
 
 // roles are the directories of a node that are file systems of their own.

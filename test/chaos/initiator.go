@@ -12,9 +12,9 @@ import (
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // With -iscsi every node is a gateway, too, and clients are initiators: each has a

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/faults"
+	"github.com/ashlarfs/ashlar/internal/node/faults"
 )
 
 // lineMax is the longest line of a log that is read.

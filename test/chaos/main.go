@@ -15,7 +15,7 @@
 // all of it is in namespaces of the command, so that nothing outside is touched. It needs root, ip and iptables. Processes
 // are killed and stopped by signals, links are cut and refused by iptables and
 // made slow by a relay of frames, disks and clocks fail by the rules of
-// internal/faults.
+// internal/node/faults.
 //
 // A round draws a schedule from its seed, prints it, writes it beside the
 // histories and carries it out; what was hit when, which a schedule leaves open
@@ -24,7 +24,7 @@
 // was stopped. Then all faults are lifted, and within
 // repairTimeout every copy must be there; a scrub must find no difference;
 // everything is read once more; the histories of all clients must be
-// linearizable (test/history); applications on a mount may have seen no error
+// linearizable (test/model/history); applications on a mount may have seen no error
 // that the failure model does not allow; descriptors, goroutines and memory of
 // every process must not have grown beyond a bound; no master may have taken a
 // process for dead, by proof of death, that lived. What went wrong keeps its

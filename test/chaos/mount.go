@@ -21,7 +21,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // mountName is how schedules call the mount; mountPprof is where it serves

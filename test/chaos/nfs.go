@@ -15,10 +15,10 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/history"
-	"github.com/ashlarfs/ashlar/test/nfswork"
+	"github.com/ashlarfs/ashlar/test/model/history"
+	"github.com/ashlarfs/ashlar/test/model/nfswork"
 )
 
 // With -nfs every node is a gateway, too, and every client process also mounts the volume by NFS, at one of

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/object"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/history"
-	"github.com/ashlarfs/ashlar/test/names"
+	"github.com/ashlarfs/ashlar/test/model/history"
+	"github.com/ashlarfs/ashlar/test/model/names"
 )
 
 // Times at the end of a round.
@@ -420,7 +420,7 @@ func (r *round) check() error {
 		return errors.New("no client was ever answered")
 	}
 	if err := history.Check(ops, checkTimeout, r.file("wrong")); err != nil {
-		return fmt.Errorf("%w\nagain: go run ./test/history/check -timeout %v -pages DIR %s", err, 10*checkTimeout, r.file("history-*"))
+		return fmt.Errorf("%w\nagain: go run ./test/model/history/check -timeout %v -pages DIR %s", err, 10*checkTimeout, r.file("history-*"))
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func (f Fault) String() string {
 // Schedule is the faults of a round, in order.
 type Schedule []Fault
 
-// diskFault is what a disk does: a rule of internal/faults without the prefix,
+// diskFault is what a disk does: a rule of internal/node/faults without the prefix,
 // and what comes of it.
 type diskFault struct {
 	rule string

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/ashlarfs/ashlar/test/device"
+	"github.com/ashlarfs/ashlar/test/harness/device"
 )
 
 // diskRound is what a round with -disks came to. All of a directory lie in one file, a

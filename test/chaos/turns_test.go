@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/test/device"
+	"github.com/ashlarfs/ashlar/test/harness/device"
 )
 
 // Six rounds have every fault of a disk once on each file system, under chunks and under

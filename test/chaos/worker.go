@@ -7,10 +7,10 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/object"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/history"
-	"github.com/ashlarfs/ashlar/test/names"
+	"github.com/ashlarfs/ashlar/test/model/history"
+	"github.com/ashlarfs/ashlar/test/model/names"
 )
 
 // What clients do.

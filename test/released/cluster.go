@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/test/devup"
+	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
 // Cluster is a cluster of stored directories, mounted at Mount.

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/internal/devcluster"
+	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 )
 
 // asked are the commands whose JSON is part of a list.

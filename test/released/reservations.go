@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 )
 
 // What a stored cluster serves over iSCSI, and to whom.

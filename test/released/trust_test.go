@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/devup"
+	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
 // awaitCertificates waits until all nodes of a cluster that was upgraded have theirs.

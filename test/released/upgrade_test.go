@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/devup"
+	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
 // TestUpgradeNodeByNodeAndBack opens a stored cluster with the ashlar that made it, replaces that

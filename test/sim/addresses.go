@@ -9,7 +9,7 @@ import (
 	"time"
 
 	sdk "github.com/ashlarfs/ashlar/client"
-	addressing "github.com/ashlarfs/ashlar/internal/address"
+	addressing "github.com/ashlarfs/ashlar/internal/gateway/address"
 )
 
 // floating are the addresses that gateways share out. Nobody asks the network before he takes the

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // hostClock is the clock of one machine. It is virtual time at a rate of its

@@ -16,7 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/names"
+	"github.com/ashlarfs/ashlar/test/model/names"
 	"github.com/ashlarfs/ashlar/test/sim/limits"
 )
 
@@ -86,7 +86,7 @@ type Cluster struct {
 	private      map[string]ashlar.Inode // a directory for each host
 	idleImage    *item
 	home         home
-	service      service
+	service      standbyService
 	replicaReads int // blocks that were read from one replica alone
 
 	chunkserverStarts int // processes with that role that were started
@@ -104,7 +104,7 @@ func newCluster(conf Config) *Cluster {
 	c := &Cluster{
 		conf: conf, id: ashlar.ClusterID{0x51, byte(conf.Seed)}, secret: []byte("the secret of a simulated cluster"),
 		trace: newTrace(conf.Events), rng: rand.New(rand.NewPCG(conf.Seed, 1)), byName: map[string]*Machine{},
-		before: map[string][]int{}, private: map[string]ashlar.Inode{}, service: service{renamed: make(chan string)},
+		before: map[string][]int{}, private: map[string]ashlar.Inode{}, service: standbyService{renamed: make(chan string)},
 	}
 	for _, l := range workloads {
 		if conf.has(l.feature) {

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/vfs"
-	"github.com/ashlarfs/ashlar/internal/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 )
 
 // Times of a disk.

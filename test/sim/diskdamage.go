@@ -9,7 +9,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/ashlarfs/ashlar/internal/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 const (

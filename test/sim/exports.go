@@ -10,10 +10,10 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/history"
-	"github.com/ashlarfs/ashlar/test/nfswork"
+	"github.com/ashlarfs/ashlar/test/model/history"
+	"github.com/ashlarfs/ashlar/test/model/nfswork"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/nfswork"
+	"github.com/ashlarfs/ashlar/test/model/nfswork"
 )
 
 // What clients do with locks of files as programs on a mount do: through the view that

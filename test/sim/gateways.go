@@ -11,8 +11,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/gateway"
-	"github.com/ashlarfs/ashlar/internal/rpc"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/service"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 )
 
 // What gateways serve: an image of which initiators use a few blocks, a chunk apart, and
@@ -108,7 +108,7 @@ func (e *endpoint) Stands() bool {
 
 // gatewayRole is the gateway of a process, as cmd/ashlar's serve puts it together.
 type gatewayRole struct {
-	now    atomic.Pointer[gateway.Gateway]
+	now    atomic.Pointer[service.Gateway]
 	cancel context.CancelFunc
 	ended  chan error
 }
@@ -118,7 +118,7 @@ func (p *process) startGateway(local *rpc.Local, process ashlar.Incarnation) {
 	m, c := p.m, p.m.c
 	ctx, cancel := context.WithCancel(context.Background())
 	p.gateway = &gatewayRole{cancel: cancel, ended: make(chan error, 1)}
-	gateway.Handle(p.server, p.gateway.now.Load)
+	service.Handle(p.server, p.gateway.now.Load)
 	conf := c.session("gateway "+m.name, m.name, m.clock)
 	conf.Local = local
 	if !c.conf.NoWitness {
@@ -144,9 +144,9 @@ func (g *gatewayRole) run(ctx context.Context, m *Machine, conf sdk.Config) erro
 	if err != nil {
 		return err
 	}
-	g.now.Store(gateway.Start(gateway.Config{
+	g.now.Store(service.Start(service.Config{
 		Name: m.name, Addr: m.addr, Portals: []string{net.JoinHostPort(ipOf(m.name).String(), strconv.Itoa(sdk.ISCSIPort))},
-		Cluster: watched{gateway.Of(k), m}, Store: store, Logger: conf.Logger, Clock: m.clock, Listen: m.listen,
+		Cluster: watched{service.Of(k), m}, Store: store, Logger: conf.Logger, Clock: m.clock, Listen: m.listen,
 	}))
 	addresses := g.float(m, k)
 	if m.c.conf.Mounters > 0 {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	sdk "github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/nfs"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 )
 
 // The addresses that clients of NFS mount are moved by the simulation itself, which keeps to one rule: each is

@@ -7,7 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // A virtual machine has an image open and is mostly idle. Meanwhile a backup job takes and

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/iscsi/iscsitest"
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // What initiators do.

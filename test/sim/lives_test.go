@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // What a dead client had buffered shows before anybody else has used the file, or never.

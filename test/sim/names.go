@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/history"
-	"github.com/ashlarfs/ashlar/test/names"
+	"github.com/ashlarfs/ashlar/test/model/history"
+	"github.com/ashlarfs/ashlar/test/model/names"
 )
 
 // readOf: names are read once in so many looks at who leads.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/nfs/nfstest"
-	"github.com/ashlarfs/ashlar/test/history"
-	"github.com/ashlarfs/ashlar/test/nfswork"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/test/model/history"
+	"github.com/ashlarfs/ashlar/test/model/nfswork"
 )
 
 // NFS clients keep data and names for as long as the change attribute says that they are

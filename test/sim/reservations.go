@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/ashlarfs/ashlar/internal/iscsi/iscsitest"
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // reservation is who has a logical unit for itself, as far as that is sure: whoever was

@@ -11,7 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // Times of a run, virtual.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/object"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/names"
+	"github.com/ashlarfs/ashlar/test/model/names"
 )
 
 // storedFiles is how many files are written before the first fault and never changed.

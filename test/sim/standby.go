@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/file"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 // An application runs on one host and keeps its state in a file. When it hangs, a standby on
@@ -29,8 +29,8 @@ const (
 	renameWait = 2 * time.Second
 )
 
-// service is the application's directory and the changes of the state file.
-type service struct {
+// standbyService is the application's directory and the changes of the state file.
+type standbyService struct {
 	dir      ashlar.Inode
 	active   *worker
 	progress time.Time // of the active worker
@@ -48,7 +48,7 @@ type stateChange struct {
 
 // allows reports whether a read that began at a time may return a value. It may not if a later
 // change than the one with that value was durable by then.
-func (s *service) allows(value uint64, call int64) bool {
+func (s *standbyService) allows(value uint64, call int64) bool {
 	newest := int64(-1) // the beginning of the latest change that was durable
 	for _, c := range s.changes {
 		if c.synced < call {
@@ -105,7 +105,7 @@ func readState(ctx context.Context, fs *file.FS, dir ashlar.Inode) (uint64, erro
 }
 
 // changeState removes the state file, writes it in place, or replaces it by a rename.
-func (w *worker) changeState(ctx context.Context, v *view, s *service) {
+func (w *worker) changeState(ctx context.Context, v *view, s *standbyService) {
 	cred, session := ashlar.Cred{Checked: true}, v.conn.Session()
 	var changes []*stateChange
 	begin := func(values ...uint64) {
@@ -156,7 +156,7 @@ func (w *worker) changeState(ctx context.Context, v *view, s *service) {
 }
 
 // noteRename triggers a fault that waits in failOver.
-func (s *service) noteRename(host string) {
+func (s *standbyService) noteRename(host string) {
 	select {
 	case s.renamed <- host:
 	default:

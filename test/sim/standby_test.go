@@ -3,11 +3,11 @@ package sim
 import (
 	"testing"
 
-	"github.com/ashlarfs/ashlar/test/history"
+	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
 func TestALateChangeMayNotUndoASyncedOne(t *testing.T) {
-	s := &service{changes: []*stateChange{
+	s := &standbyService{changes: []*stateChange{
 		{value: 1, call: 1, returned: 2, synced: 3},
 		{value: 2, call: 4, returned: 5, synced: history.Never}, // its host then hangs
 		{value: 3, call: 10, returned: 11, synced: 12},

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/gateway"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/service"
 )
 
 // takeovers is who has what gateways serve, and counts what runs with gateways are for.
@@ -56,17 +56,17 @@ type watched struct {
 	m *Machine
 }
 
-type cluster = gateway.Cluster // which has a method of that name
+type cluster = service.Cluster // which has a method of that name
 
 // opened is an image that a gateway has.
 type opened struct {
-	gateway.Image
+	service.Image
 	by    watched
 	given bool // while nobody else could have it
 }
 
-// Open implements gateway.Cluster.
-func (w watched) Open(ctx context.Context, source, uuid string, readOnly bool) (gateway.Image, error) {
+// Open implements service.Cluster.
+func (w watched) Open(ctx context.Context, source, uuid string, readOnly bool) (service.Image, error) {
 	i, err := w.cluster.Open(ctx, source, uuid, readOnly)
 	if err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func (w watched) Open(ctx context.Context, source, uuid string, readOnly bool) (
 	return o, nil
 }
 
-// Close implements gateway.Image.
+// Close implements service.Image.
 func (o *opened) Close(ctx context.Context) error {
 	t := &o.by.m.c.takeovers
 	t.mu.Lock()

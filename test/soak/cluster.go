@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/devcluster"
-	"github.com/ashlarfs/ashlar/internal/socket"
-	"github.com/ashlarfs/ashlar/test/devup"
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
+	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
+	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
 // settleTime is how long it may take until what workers left is cleaned up.

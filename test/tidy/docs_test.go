@@ -40,7 +40,7 @@ func TestEveryPackageHasOneDoc(t *testing.T) {
 
 func TestEveryExportedNameIsDocumented(t *testing.T) {
 	for _, f := range files(t) {
-		if f.test() || f.pkg() == "cmd/ashlar" {
+		if f.test() {
 			continue
 		}
 		for _, d := range f.ast.Decls {

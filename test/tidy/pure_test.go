@@ -2,13 +2,13 @@ package tidy
 
 import (
 	"go/ast"
+	"slices"
 	"strings"
 	"testing"
 )
 
 // impure are the packages that bring time, chance, disks, the network or
-// goroutines with them. Floor 2 of the servers must do the same again when it
-// is given the same again.
+// goroutines with them. A pure package must give the same output for the same input.
 var impure = []string{"net", "os", "io/fs", "sync", "sync/atomic", "context", "math/rand", "math/rand/v2", "crypto/rand", "log", "log/slog", "runtime"}
 
 // clocks are the functions of package time that read or wait for the clock.
@@ -17,11 +17,27 @@ var clocks = map[string]bool{
 	"NewTimer": true, "NewTicker": true, "Tick": true,
 }
 
-func TestFloorTwoOfTheServersIsPure(t *testing.T) {
+// pure reports whether a package holds decisions only: docs/architecture.md, "Source tree".
+func pure(pkg string) bool {
+	return within(pkg, "internal/master/meta", "internal/chunkserver/replication") && !support(pkg)
+}
+
+// pureMayImport reports whether a pure package may import a package of this module. The parts of
+// meta share only its key layout: decisions 1 and 2.
+func pureMayImport(pkg, target string) bool {
+	const meta = "internal/master/meta"
+	return slices.Contains([]string{".", "internal/wire", "internal/sys/acl", meta + "/key"}, target) || pkg == meta && within(target, meta)
+}
+
+func TestDecisionPackagesArePure(t *testing.T) {
 	for _, f := range files(t) {
-		fam, _ := family(f.pkg())
-		if p := places[fam]; f.test() || support(f.pkg()) || p.floor != 2 || p.tower != servers {
+		if f.test() || !pure(f.pkg()) {
 			continue
+		}
+		for _, target := range f.ownImports(t) {
+			if !pureMayImport(f.pkg(), target) {
+				t.Errorf("%s imports %s: a pure package imports only types and messages", f.path, target)
+			}
 		}
 		for _, imp := range f.imports(t) {
 			for _, bad := range impure {

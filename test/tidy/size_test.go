@@ -75,10 +75,10 @@ func TestEveryDecoderPackageHasAFuzzTarget(t *testing.T) {
 
 // decoders are the packages that read what others wrote: files and messages.
 var decoders = []string{
-	"internal/wire", "internal/rpc", "internal/config", "internal/vfs/header", "internal/consensus/wal", "internal/chunkstore", "internal/activity/history",
-	"internal/nbd", "internal/xdr", "internal/oncrpc", "internal/oncrpc/krb5", "internal/nfs", "internal/nfs/exportfs", "internal/scsi", "internal/iscsi", "internal/iscsi/pdu", "internal/tgtadm",
-	"internal/address", "internal/address/neighbour", "internal/dns", "internal/smb", "internal/smb/smbconf",
-	"internal/console", "internal/console/access",
+	"internal/wire", "internal/transport/rpc", "internal/config", "internal/sys/vfs/header", "internal/master/consensus/wal", "internal/chunkserver/chunkstore", "internal/monitor/activity/history",
+	"internal/gateway/nbd", "internal/gateway/nfs/xdr", "internal/gateway/nfs/oncrpc", "internal/gateway/nfs/oncrpc/krb5", "internal/gateway/nfs", "internal/gateway/nfs/exportfs", "internal/gateway/iscsi/scsi", "internal/gateway/iscsi", "internal/gateway/iscsi/pdu", "internal/gateway/iscsi/tgtadm",
+	"internal/gateway/address", "internal/gateway/address/neighbour", "internal/gateway/dns", "internal/gateway/smb", "internal/gateway/smb/smbconf",
+	"internal/monitor/console", "internal/monitor/console/access",
 }
 
 func TestFilesEndInOneNewline(t *testing.T) {

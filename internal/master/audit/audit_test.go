@@ -9,12 +9,12 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/meta"
-	"github.com/ashlarfs/ashlar/internal/meta/document"
-	"github.com/ashlarfs/ashlar/internal/meta/event"
-	"github.com/ashlarfs/ashlar/internal/meta/metatest"
-	"github.com/ashlarfs/ashlar/internal/meta/placement"
-	"github.com/ashlarfs/ashlar/internal/meta/session"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/document"
+	"github.com/ashlarfs/ashlar/internal/master/meta/event"
+	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

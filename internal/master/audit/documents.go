@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/internal/meta"
-	"github.com/ashlarfs/ashlar/internal/meta/document"
-	"github.com/ashlarfs/ashlar/internal/meta/event"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/document"
+	"github.com/ashlarfs/ashlar/internal/master/meta/event"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/meta/key"
-	"github.com/ashlarfs/ashlar/internal/meta/session"
-	"github.com/ashlarfs/ashlar/internal/trust/trusttest"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/transport/trust/trusttest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/meta/key"
-	"github.com/ashlarfs/ashlar/internal/meta/session"
-	"github.com/ashlarfs/ashlar/internal/trust"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

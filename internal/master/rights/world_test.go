@@ -6,12 +6,12 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
-	"github.com/ashlarfs/ashlar/internal/meta"
-	"github.com/ashlarfs/ashlar/internal/meta/key"
-	"github.com/ashlarfs/ashlar/internal/meta/lock"
-	"github.com/ashlarfs/ashlar/internal/meta/metatest"
-	"github.com/ashlarfs/ashlar/internal/meta/namespace"
-	"github.com/ashlarfs/ashlar/internal/meta/session"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
+	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/ashlarfs/ashlar/internal/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/test/released"
 )
 

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/devup"
+	"github.com/ashlarfs/ashlar/test/harness/devup"
 	"github.com/ashlarfs/ashlar/test/released"
 )
 

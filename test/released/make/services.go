@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/nfs/nfstest"
-	"github.com/ashlarfs/ashlar/test/devup"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/test/harness/devup"
 	"github.com/ashlarfs/ashlar/test/released"
 )
 

@@ -1,0 +1,410 @@
+package chunkstore
+
+import (
+	"container/list"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// What is known of a chunk's file.
+const (
+	unopened = iota
+	absent   // there is none, or one without a header
+	opened
+	gone // removed while it was open; get it again
+)
+
+// chunk is a chunk in the table of handles, with its file if there is one and
+// the records read so far.
+type chunk struct {
+	key   Key
+	salt  uint32
+	elem  *list.Element // handles.mu
+	refs  int           // handles.mu
+	state atomic.Int32  // changed under wmu
+
+	wmu      sync.Mutex // one writer at a time
+	f        vfs.File   // set before state becomes opened
+	entry    *entry     // in the inventory; set with f
+	dirty    bool       // wmu: in unsynced, and marked
+	headless bool       // wmu: its file has no header yet
+	restated bool       // wmu: what hdr says of the file is not in its file yet
+	// wmu: bytes written to each writebackRun of the chunk and not given to
+	// Writeback; nil if there are none
+	unbacked []uint32
+
+	fresh map[int]uint16 // wmu: by region, blocks that were fresh since the last sync
+
+	mu    sync.RWMutex
+	hdr   chunkHeader
+	pages []*metaPage // by page of the file, nil if not read
+}
+
+// handles is the table of chunks in use and recently used, with a limit. It
+// holds chunks that have no file too, so that reading holes costs nothing.
+type handles struct {
+	lose func(error) error // Disk.lose
+
+	mu      sync.Mutex
+	m       map[Key]*chunk
+	leaving map[Key]chan struct{} // being closed, until the channel is
+	lru     *list.List            // front: most recent
+	max     int
+	pages   atomic.Int64 // cached pages of records, of all chunks
+}
+
+func (h *handles) init(limit int, lose func(error) error) {
+	h.m, h.leaving, h.lru, h.max, h.lose = map[Key]*chunk{}, map[Key]chan struct{}{}, list.New(), limit, lose
+}
+
+// acquire returns the chunk's handle, not opened yet if it is new. One that is being closed
+// is waited for: who has the file open by then is not told why that failed.
+func (h *handles) acquire(k Key) *chunk {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for left := h.leaving[k]; left != nil; left = h.leaving[k] {
+		h.mu.Unlock()
+		<-left
+		h.mu.Lock()
+	}
+	if c := h.use(k); c != nil {
+		return c
+	}
+	c := &chunk{key: k, salt: recordSalt(k), refs: 1}
+	c.elem = h.lru.PushFront(c)
+	h.m[k] = c
+	return c
+}
+
+// acquireNow is acquire that never waits: it returns nil for a chunk that is not in the table.
+func (h *handles) acquireNow(k Key) *chunk {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.use(k)
+}
+
+// use returns a handle of the table, nil if there is none. h.mu must be held.
+func (h *handles) use(k Key) *chunk {
+	c := h.m[k]
+	if c == nil {
+		return nil
+	}
+	if h.lru.Front() != c.elem {
+		h.lru.MoveToFront(c.elem)
+	}
+	c.refs++
+	return c
+}
+
+// release gives a handle back and closes what is over the limits.
+func (h *handles) release(c *chunk) {
+	h.mu.Lock()
+	last := h.unuse(c)
+	var over []*chunk
+	if len(h.m) > h.max || h.pages.Load() > metaPagesMax {
+		over = h.evict()
+	}
+	h.mu.Unlock()
+	if last {
+		h.close(c)
+	}
+	h.leave(over)
+}
+
+// releaseNow is release that never waits.
+func (h *handles) releaseNow(c *chunk) {
+	h.mu.Lock()
+	last := h.unuse(c)
+	h.mu.Unlock()
+	if last {
+		h.close(c)
+	}
+}
+
+// unuse tells whether the chunk is to be closed: nobody uses it, and it is not in the
+// table. h.mu must be held.
+func (h *handles) unuse(c *chunk) bool {
+	c.refs--
+	return c.refs == 0 && h.m[c.key] != c
+}
+
+// evict takes the least recently used chunks out, a few more than it has to if they wait for
+// the disk: then they do so together. h.mu must be held.
+func (h *handles) evict() (out []*chunk) {
+	over := h.pages.Load() - metaPagesMax
+	limit := h.max
+	for e := h.lru.Back(); e != nil && (len(h.m) > limit || over > 0); {
+		c := e.Value.(*chunk)
+		e = e.Prev()
+		if c.refs > 0 {
+			continue
+		}
+		if c.dirty {
+			limit = h.max - h.max/leaveShare
+			h.leaving[c.key] = make(chan struct{})
+		}
+		over -= c.cachedPages()
+		h.remove(c)
+		out = append(out, c)
+	}
+	return out
+}
+
+// leave closes chunks that were evicted. What was written to them has reached the disk
+// before: the kernel keeps the error of a write-back with the inode, and forgets both once
+// nobody has the file open (errseq_t in struct address_space). A later sync of it
+// would say that all is well (I-8).
+func (h *handles) leave(chunks []*chunk) {
+	for _, c := range chunks {
+		if c.dirty && c.f != nil {
+			_ = c.f.Writeback(0, dataOff(c.hdr.size)+int64(c.hdr.size)) // Flush tells of errors
+		}
+	}
+	for _, c := range chunks {
+		if c.dirty && c.f != nil {
+			if err := c.f.Flush(); err != nil {
+				_ = h.lose(fmt.Errorf("write back %v: %w", c.key, err))
+			}
+		}
+		h.close(c)
+		if c.dirty {
+			h.mu.Lock()
+			close(h.leaving[c.key])
+			delete(h.leaving, c.key)
+			h.mu.Unlock()
+		}
+	}
+}
+
+func (c *chunk) cachedPages() (n int64) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, p := range c.pages {
+		if p != nil {
+			n++
+		}
+	}
+	return n
+}
+
+// remove takes a chunk out of the table. h.mu must be held.
+func (h *handles) remove(c *chunk) {
+	if h.m[c.key] == c {
+		delete(h.m, c.key)
+		h.lru.Remove(c.elem)
+	}
+}
+
+// evictIfSole takes a chunk out of the table if the caller is its only user.
+func (h *handles) evictIfSole(c *chunk) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if c.refs == 1 {
+		h.remove(c)
+	}
+}
+
+// forget takes a removed chunk out of the table; whoever waits for its wmu
+// gets it again. c.wmu must be held.
+func (h *handles) forget(c *chunk) {
+	c.state.Store(gone)
+	h.mu.Lock()
+	h.remove(c)
+	h.mu.Unlock()
+}
+
+func (h *handles) close(c *chunk) {
+	h.pages.Add(-c.cachedPages())
+	if c.f != nil {
+		c.f.Close() // it is synced, or flushed, or removed
+	}
+}
+
+func (h *handles) closeAll() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range h.m {
+		if c.f != nil {
+			c.f.Close()
+		}
+	}
+	clear(h.m)
+	h.lru.Init()
+}
+
+// get returns an open or absent chunk, to be released.
+func (d *Disk) get(k Key) (*chunk, error) {
+	if err := d.Failed(); err != nil {
+		return nil, err
+	}
+	for {
+		c := d.handles.acquire(k)
+		switch c.state.Load() {
+		case opened, absent:
+			return c, nil
+		}
+		err := d.open(c)
+		if err == nil && c.state.Load() != gone {
+			return c, nil
+		}
+		d.handles.release(c)
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// lockForWrite returns the chunk with wmu held, to be unlocked and released.
+func (d *Disk) lockForWrite(k Key) (*chunk, error) {
+	for {
+		c, err := d.get(k)
+		if err != nil {
+			return nil, err
+		}
+		c.wmu.Lock()
+		if c.state.Load() != gone {
+			return c, nil
+		}
+		c.wmu.Unlock()
+		d.handles.release(c)
+	}
+}
+
+func (d *Disk) unlock(c *chunk) {
+	c.wmu.Unlock()
+	d.handles.release(c)
+}
+
+// open opens the chunk's file and reads its first page.
+func (d *Disk) open(c *chunk) error {
+	c.wmu.Lock()
+	defer c.wmu.Unlock()
+	if c.state.Load() != unopened {
+		return nil
+	}
+	if !d.Has(c.key) { // a file that appeared after the disk was opened is not this chunk
+		c.state.Store(absent)
+		return nil
+	}
+	name := d.chunkPath(c.key)
+	f, err := d.fs.Open(name)
+	if errors.Is(err, fs.ErrNotExist) && d.inventory.absent(c.key) {
+		return d.vanished(c, err)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		c.state.Store(absent)
+		return nil
+	}
+	if err != nil {
+		return d.ioErr("open", c.key, err)
+	}
+	entry := d.inventory.present(c.key, false)
+	b := make([]byte, pageSize)
+	n, err := f.ReadAt(b, 0)
+	if err != nil && !errors.Is(err, io.EOF) {
+		f.Close()
+		return d.headerDamage(c, err)
+	}
+	hdr, err := decodeChunkHeader(b[:n], d.id.cluster, name)
+	if err == nil && hdr.key != c.key && !d.took(c.key, hdr.key) {
+		err = fmt.Errorf("its file says it is %v", hdr.key)
+	}
+	if err != nil {
+		if isZero(b[:min(n, fixedEnd)]) && !hadHeader(f) && d.isUnborn(c.key) {
+			c.f, c.entry = f, entry
+			c.state.Store(absent)
+			return nil
+		}
+		f.Close()
+		if ashlar.KindOf(err) == ashlar.Version {
+			return err
+		}
+		return d.headerDamage(c, err)
+	}
+	d.sound(c.key, headerBlock, headerBlock+1)
+	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
+	if d.inventory.isPartial(entry) {
+		_ = d.survey(c) // whoever needs an unreadable page is told
+	}
+	c.pages = make([]*metaPage, c.pageCount())
+	c.pages[0] = d.decodePage(c, 0, b, d.inventory.about(c.key).bounds)
+	d.noteDamage(c, c.pages[0])
+	if d.IsSuspect(c.key) {
+		if err := d.clearGaps(c); err != nil {
+			c.f = nil
+			return errors.Join(err, f.Close())
+		}
+	}
+	d.handles.pages.Add(1)
+	c.state.Store(opened)
+	return nil
+}
+
+// hadHeader tells whether a header was written to a chunk's file, whatever is there now:
+// then the disk lost it. What is written first, the data, leaves a hole before it. Where
+// holes are not known, or there is none between the two, it is not known either.
+func hadHeader(f vfs.File) bool {
+	end, err := f.DataEnd(0)
+	return err == nil && end > 0 && end < dataAlign
+}
+
+// isUnborn tells whether a chunk without a header was cut short at birth: no write to it was
+// ever complete, and so it was not synced since. Of any other the header is damaged.
+func (d *Disk) isUnborn(k Key) bool {
+	if len(d.inventory.about(k).bounds) > 0 {
+		return false
+	}
+	if _, known := d.unborn.Load(k); !known && !d.unsynced.has(k) && !d.IsSuspect(k) {
+		return false
+	}
+	d.unborn.Store(k, true)
+	return true
+}
+
+// Unborn returns the chunks of a group that have a file and no header in it. If the process before
+// this one was killed they may have lost it: which of the last ones that had synced is not known.
+func (d *Disk) Unborn(g ashlar.PGID) (out []wire.ChunkKey, err error) {
+	var perhaps []Key
+	d.unsynced.each(func(k Key) {
+		if k.Group == g {
+			perhaps = append(perhaps, k)
+		}
+	})
+	for _, k := range perhaps {
+		if _, _, err := d.Info(k); err != nil { // finds it
+			return nil, err
+		}
+	}
+	d.eachUnborn(func(k Key) {
+		if k.Group == g {
+			out = append(out, wire.ChunkKey{Layer: k.Layer, Index: k.Index})
+		}
+	})
+	return out, nil
+}
+
+// eachUnborn calls f for every chunk that is known to have a file and no header in it.
+func (d *Disk) eachUnborn(f func(Key)) {
+	d.unborn.Range(func(k, _ any) bool {
+		f(k.(Key))
+		return true
+	})
+}
+
+// ioErr turns an error of the file system into one of the disk: no space is
+// an answer, anything else loses the disk.
+func (d *Disk) ioErr(op string, k Key, err error) error {
+	if isNoSpace(err) {
+		d.space.exhausted()
+		return ashlar.E(op+" chunk", ashlar.NoSpace, k.String(), err)
+	}
+	return d.lose(fmt.Errorf("%s %v: %w", op, k, err))
+}

@@ -1,0 +1,432 @@
+package chunkstore
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// inventoried is a disk with one chunk whose records fill more than a page.
+type inventoried struct {
+	t    *testing.T
+	fs   *vfs.Mem
+	d    *Disk
+	key  Key
+	want []byte
+	old  []byte // the chunk's file before its last write
+}
+
+const inventoriedSize = 4 << 20
+
+func newInventoried(t *testing.T) *inventoried {
+	x := &inventoried{t: t, fs: vfs.NewMem(), key: Key{1, 5, 0}, want: make([]byte, 2<<20)}
+	must(t, Format(x.fs, "/disk", testCluster))
+	x.open()
+	t.Cleanup(func() { _ = x.d.Close() }) // it may be closed already
+	must(t, x.d.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 1}}))
+	x.write(0, 1<<20+4096, 1)
+	x.old = x.file(x.name())
+	x.write(1<<20+4096, 1<<20-4096, 2) // it begins in a region that has a record
+	return x
+}
+
+func (x *inventoried) open()        { x.d = openIn(x.t, x.fs, "/disk") }
+func (x *inventoried) name() string { return x.d.chunkPath(x.key) }
+
+func (x *inventoried) write(off, n uint32, epoch ashlar.Epoch) {
+	x.t.Helper()
+	data := bytes.Repeat([]byte{byte(epoch)}, int(n))
+	copy(x.want[off:], data)
+	must(x.t, x.d.Write(x.key, &Write{Off: off, Len: n, Data: data, Sums: checksum.Append(nil, 0, data), ChunkSize: inventoriedSize, Epoch: epoch}))
+	must(x.t, x.d.SyncLayer(1, 5))
+}
+
+func (x *inventoried) file(name string) []byte {
+	x.t.Helper()
+	f, err := x.fs.Open(name)
+	must(x.t, err)
+	defer f.Close()
+	size, err := f.Size()
+	must(x.t, err)
+	b, err := readPages(f, make([]byte, size))
+	must(x.t, err)
+	return b
+}
+
+func (x *inventoried) patch(name string, off int64, b []byte) {
+	x.t.Helper()
+	f, err := x.fs.Open(name)
+	must(x.t, err)
+	_, err = f.WriteAt(b, off)
+	must(x.t, errors.Join(err, f.Sync(), f.Close()))
+}
+
+// damagedRegions reads every region. Each must be right or an error.
+func (x *inventoried) damagedRegions() (n int) {
+	x.t.Helper()
+	for off := 0; off < len(x.want); off += ashlar.RegionSize {
+		got := make([]byte, ashlar.RegionSize)
+		_, _, err := x.d.Read(x.key, uint32(off), ashlar.RegionSize, got)
+		if errors.Is(err, ashlar.Corrupt) {
+			n++
+		} else if err != nil || !bytes.Equal(got, x.want[off:][:len(got)]) {
+			x.t.Fatalf("wrong bytes in the region at %d: %v", off, err)
+		}
+	}
+	return n
+}
+
+// silentLosses leave no wrong checksum behind.
+var silentLosses = map[string]func(x *inventoried){
+	"zeroed sector in the first page": func(x *inventoried) { x.patch(x.name(), 3*512, make([]byte, 512)) },
+	"zeroed sector in a later page":   func(x *inventoried) { x.patch(x.name(), 8*512, make([]byte, 512)) },
+	"stale sector":                    func(x *inventoried) { x.patch(x.name(), 6*512, x.old[6*512:][:512]) },
+	"stale page":                      func(x *inventoried) { x.patch(x.name(), 0, x.old[:pageSize]) },
+	"stale file":                      func(x *inventoried) { must(x.t, vfs.ReplaceFile(x.fs, x.name(), x.old)) },
+	"truncated file":                  func(x *inventoried) { must(x.t, vfs.ReplaceFile(x.fs, x.name(), x.file(x.name())[:pageSize])) },
+	"emptied file":                    func(x *inventoried) { must(x.t, vfs.ReplaceFile(x.fs, x.name(), nil)) },
+	"vanished file":                   func(x *inventoried) { must(x.t, x.fs.Remove(x.name())) },
+	"vanished directory":              func(x *inventoried) { must(x.t, x.fs.RemoveAll("/disk/chunks")) },
+}
+
+// I-11.
+func TestALossWithoutAWrongChecksumIsDamage(t *testing.T) {
+	for name, lose := range silentLosses {
+		for _, how := range []string{"stopped", "killed", "running"} {
+			t.Run(name+", "+how, func(t *testing.T) {
+				x := newInventoried(t)
+				switch how {
+				case "stopped":
+					must(t, x.d.Close())
+					x.fs = x.fs.CrashClone(nil)
+				case "killed":
+					must(t, x.d.Abandon())
+				}
+				if lose(x); how != "running" {
+					x.open()
+				}
+				if _, bad, err := x.d.Verify(x.key); len(bad) == 0 && !HeaderDamaged(err) {
+					t.Errorf("a scrub finds nothing: %v", err)
+				}
+				if x.damagedRegions() == 0 {
+					t.Error("no read fails")
+				}
+				if n := x.d.Damaged(); n != 1 && name != "truncated file" {
+					t.Errorf("one fault counts as %d damaged blocks", n)
+				}
+				if e := x.d.ContentEpoch(x.key); e != 2 {
+					t.Errorf("its content is of epoch %d", e)
+				}
+			})
+		}
+	}
+}
+
+// The other replicas can only repair the blocks if their epoch still counts as current.
+func TestARestoredHeaderDoesNotRaiseTheContentEpochAfterAnUpgrade(t *testing.T) {
+	for _, loss := range []string{"emptied file", "vanished file"} {
+		x := newInventoried(t)
+		must(t, x.d.Close())
+		x.openedByOlderRelease()
+		x.open()
+		must(t, x.d.Close())
+		silentLosses[loss](x)
+		x.open()
+		must(t, x.d.RestoreHeader(x.key, inventoriedSize, wire.Origin{}, 9))
+		if n, e := x.damagedRegions(), x.d.ContentEpoch(x.key); n == 0 || e != 1 {
+			t.Errorf("%s: %d regions are damaged, and the content is of epoch %d", loss, n, e)
+		}
+	}
+}
+
+// The chunk stays open while a misdirected write gives it the valid header of another.
+func TestAScrubFindsTheHeaderOfAnotherChunk(t *testing.T) {
+	x := newInventoried(t)
+	key := x.key
+	x.key.Index++
+	x.write(0, block, 2)
+	sector := x.file(x.name())[:512]
+	x.key = key
+	x.patch(x.name(), 0, sector)
+	if _, _, err := x.d.Verify(key); !HeaderDamaged(err) {
+		t.Errorf("a scrub finds nothing: %v", err)
+	}
+}
+
+// Later writes raise a stale page above its bound. Its other records must not become valid by that.
+func TestWritesDoNotHideAStaleRecord(t *testing.T) {
+	x := newInventoried(t)
+	must(t, x.d.Close())
+	silentLosses["stale sector"](x)
+	x.open()
+	for range 50 {
+		x.write(0, ashlar.RegionSize, 3)
+	}
+	must(t, x.d.Close())
+	x.open()
+	if n := x.damagedRegions(); n != firstPage-1 {
+		t.Errorf("%d regions are damaged, want all of the page but the one that was written", n)
+	}
+}
+
+func TestARepairedChunkIsWholeAndKeepsItsEpoch(t *testing.T) {
+	for name, lose := range silentLosses {
+		t.Run(name, func(t *testing.T) {
+			x := newInventoried(t)
+			must(t, x.d.Close())
+			lose(x)
+			x.open()
+			in := &wire.Copy{ChunkSize: inventoriedSize, States: bytes.Repeat([]byte{Data}, len(x.want)/block), Data: x.want, Sums: checksum.Append(nil, 0, x.want)}
+			must(t, x.d.Repair(x.key, in, 9))
+			must(t, x.d.Close())
+			x.open()
+			if _, bad, err := x.d.Verify(x.key); err != nil || len(bad) > 0 || x.damagedRegions() > 0 || x.d.ContentEpoch(x.key) != 2 {
+				t.Errorf("damaged %v, content of epoch %d: %v", bad, x.d.ContentEpoch(x.key), err)
+			}
+		})
+	}
+}
+
+// openedByOlderRelease does to a closed disk what a release without an inventory does.
+func (x *inventoried) openedByOlderRelease() {
+	x.d.id.inventory = false
+	must(x.t, x.d.id.write(x.fs, "/disk"))
+	b := x.file(x.name())
+	for i := range len(x.want) / ashlar.RegionSize {
+		var r region
+		r.decode(b[recordOff(i):], recordSalt(x.key), i)
+		r.version = 0
+		r.encode(b[recordOff(i):], recordSalt(x.key), i)
+	}
+	x.patch(x.name(), 0, b[:2*pageSize])
+}
+
+func TestAnInventoryIsNotBelievedAfterAnOlderRelease(t *testing.T) {
+	x := newInventoried(t)
+	must(t, x.d.Close())
+	x.openedByOlderRelease()
+	if x.open(); x.d.ContentEpoch(x.key) != 1 {
+		t.Errorf("the content epoch is %d, want the group's last epoch, 1", x.d.ContentEpoch(x.key))
+	}
+	if x.damagedRegions() > 0 || !x.d.InventoryRebuilt(1) || x.d.Unverified(1) {
+		t.Errorf("rebuilt %v, unverified %v, %d damaged", x.d.InventoryRebuilt(1), x.d.Unverified(1), x.d.Damaged())
+	}
+}
+
+func TestDamageFromBeforeAnUpgradeIsFound(t *testing.T) {
+	for name, lose := range map[string]func(x *inventoried){
+		"zeroed sector": silentLosses["zeroed sector in a later page"],
+		"marker of a missing file": func(x *inventoried) {
+			must(x.t, x.fs.Rename(x.name(), x.name()+goneSuffix))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newInventoried(t)
+			must(t, x.d.Close())
+			x.openedByOlderRelease()
+			lose(x)
+			for range 2 {
+				x.open()
+				if x.damagedRegions() == 0 {
+					t.Error("no read fails")
+				}
+				must(t, x.d.Close())
+			}
+			if _, err := x.fs.Stat(x.name() + goneSuffix); !errors.Is(err, fs.ErrNotExist) {
+				t.Errorf("the marker is left: %v", err)
+			}
+		})
+	}
+}
+
+func TestADamagedInventoryCostsNoData(t *testing.T) {
+	const name = "/disk/inventory"
+	whole := newInventoried(t)
+	must(t, whole.d.Close())
+	b := whole.file(name)
+	for off := 0; off < len(b); off += 24 {
+		for how, content := range map[string][]byte{
+			"truncated": b[:off],
+			"flipped":   append(append(bytes.Clone(b[:off]), b[off]^1), b[off+1:]...),
+		} {
+			t.Run(fmt.Sprintf("%s at %d", how, off), func(t *testing.T) {
+				x := *whole
+				x.t, x.fs = t, whole.fs.CrashClone(nil)
+				must(t, vfs.ReplaceFile(x.fs, name, content))
+				x.open()
+				if x.damagedRegions() > 0 {
+					t.Error("the chunk counts as damaged")
+				}
+				must(t, x.d.Close())
+			})
+		}
+	}
+}
+
+// The disk's directory is restored from a copy while the machine, and so its shared memory, stays up.
+func TestADiskRestoredUnderARunningMachineIsUnverified(t *testing.T) {
+	x := newInventoried(t)
+	log := x.file("/disk/inventory")
+	x.write(0, block, 2)
+	must(t, x.d.Abandon())
+	must(t, vfs.ReplaceFile(x.fs, "/disk/inventory", log))
+	if x.open(); !x.d.Unverified(1) {
+		t.Error("it is taken for a disk whose process was killed")
+	}
+}
+
+// A file that is restored after its removal must not bring the removed data back.
+func TestARemovedChunkDoesNotReturnWithItsFile(t *testing.T) {
+	for _, how := range []string{"stopped", "stopped with a rewritten log", "killed", "running"} {
+		t.Run(how, func(t *testing.T) {
+			x := newInventoried(t)
+			must(t, x.d.Delete(x.key))
+			switch how {
+			case "stopped with a rewritten log":
+				must(t, x.d.inventory.rewrite())
+				fallthrough
+			case "stopped":
+				must(t, x.d.Close())
+			case "killed":
+				must(t, x.d.Abandon())
+			}
+			if must(t, vfs.ReplaceFile(x.fs, x.name(), x.old)); how != "running" {
+				x.open()
+			}
+			if how == "killed" || how == "stopped with a rewritten log" { // nothing proves the removal
+				must(t, x.d.Close())
+				if x.open(); !x.d.Has(x.key) || !x.d.IsSuspect(x.key) {
+					t.Error("the file is not kept for a comparison with other replicas")
+				}
+				return
+			}
+			clear(x.want)
+			x.write(block, block, 3)
+			if x.damagedRegions() > 0 {
+				t.Error("the chunk counts as damaged")
+			}
+		})
+	}
+}
+
+func TestChunksCanBeDeletedWithoutSpaceForTheInventory(t *testing.T) {
+	x := newInventoried(t)
+	must(t, x.d.Close())
+	full := false
+	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
+		if full && op.Kind == errfs.Write && strings.Contains(op.Path, inventoryName) {
+			return syscall.ENOSPC
+		}
+		return nil
+	}), "/disk")
+	full = true
+	must(t, x.d.DeleteLayer(1, 5))
+	x.fs = x.fs.CrashClone(nil)
+	must(t, x.d.Abandon())
+	if x.open(); x.d.Has(x.key) {
+		t.Error("the deleted chunk is expected after a power loss")
+	}
+}
+
+// Changes that are logged while the log is rewritten are in the new log.
+func TestTheInventoryIsRewrittenWhileChunksChange(t *testing.T) {
+	x := newInventoried(t)
+	must(t, x.d.Close())
+	var meanwhile func()
+	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
+		if f := meanwhile; f != nil && op.Kind == errfs.Sync && strings.HasSuffix(op.Path, inventoryName+".tmp") {
+			meanwhile = nil
+			f()
+		}
+		return nil
+	}), "/disk")
+	deleted := x.key
+	meanwhile = func() {
+		must(t, x.d.Delete(deleted))
+		x.key.Index++
+		x.write(0, block, 3)
+	}
+	must(t, x.d.inventory.rewrite())
+	x.fs = x.fs.CrashClone(nil)
+	must(t, x.d.Abandon())
+	must(t, x.fs.Remove(x.name()))
+	if x.open(); x.d.Has(deleted) || !x.d.Has(x.key) {
+		t.Errorf("it has the deleted chunk: %v, the new one: %v", x.d.Has(deleted), x.d.Has(x.key))
+	}
+}
+
+func FuzzInventory(f *testing.F) {
+	m := vfs.NewMem()
+	if err := Format(m, "/disk", testCluster); err != nil {
+		f.Fatal(err)
+	}
+	d, err := Open(Config{FS: m, Dir: "/disk", Cluster: testCluster})
+	if err != nil {
+		f.Fatal(err)
+	}
+	data := []byte("data")
+	err = d.Write(Key{1, 5, 0}, &Write{Len: 4, Data: data, Sums: checksum.Append(nil, 0, data), ChunkSize: 1 << 20, Epoch: 1})
+	file, oerr := m.Open("/disk/inventory")
+	if err := errors.Join(err, oerr, d.Close()); err != nil {
+		f.Fatal(err)
+	}
+	seed, _ := readPart(file, 0, 1<<16)
+	f.Add(seed, entryRecord(Key{1, 2, 3}, &entry{epoch: 4, synced: []tally{{1, 1}}}))
+	f.Fuzz(func(t *testing.T, log, record []byte) {
+		if r, err := ReadInventoryFile(log, "inventory"); err == nil && len(r.Chunks) > r.Records {
+			t.Errorf("%d chunks from %d records", len(r.Chunks), r.Records)
+		}
+		if v := newInventory(); !v.apply(record, map[Key]bool{}) && v.count > 0 {
+			t.Error("a malformed record added a chunk")
+		}
+	})
+}
+
+// A write runs out of space after a part of its data. That part is not taken for data whose record
+// was zeroed, when the inventory is built again.
+func TestAWriteWithoutSpaceLeavesNoDataUnderABlankRecord(t *testing.T) {
+	x := newInventoried(t)
+	must(t, x.d.Close())
+	writes := 0
+	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
+		if op.Kind == errfs.Write && op.Path == x.name() {
+			if writes++; writes == 2 {
+				return syscall.ENOSPC
+			}
+		}
+		return nil
+	}), "/disk")
+	data := bytes.Repeat([]byte{7}, 2*block)
+	in := &wire.Copy{ChunkSize: inventoriedSize, Off: 2 << 20, States: []byte{Data, Absent, Data}, Data: data, Sums: checksum.Append(nil, 0, data)}
+	if err := x.d.Import(x.key, in, 2); !errors.Is(err, ashlar.NoSpace) {
+		t.Fatalf("import: %v", err)
+	}
+	must(t, x.d.Close())
+	x.openedByOlderRelease()
+	if x.open(); x.damagedRegions() > 0 {
+		t.Error("good data counts as damaged")
+	}
+}
+
+// A truncation covers its range although a merge has taken the lower chunk, which may be restored.
+func TestATruncationDuringAMergeCoversTheLowerLayer(t *testing.T) {
+	x := newInventoried(t)
+	must(t, x.d.Freeze(1, 5, 2, []ashlar.LayerID{6}))
+	must(t, x.d.Take(1, 5, 6, 0, wire.HiddenNone, 3, nil))
+	upper := Key{1, 6, 0}
+	must(t, x.d.Truncate(upper, block, 3))
+	x.write(block, block, 4)
+	if _, zero, err := x.d.Read(upper, block, block, make([]byte, block)); err != nil || !zero {
+		t.Errorf("truncated data shows again: %v", err)
+	}
+}

@@ -1,0 +1,162 @@
+package chunkstore
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"io/fs"
+	"path"
+	"sync"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/checksum"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
+)
+
+// table is the memory that the table of writes in flight is in. While a disk is open it is
+// in no file of the disk, whose file system may wait or fail: then so would every store,
+// and with it the process (vfs.Region).
+//
+// The file "inflight" is there between two openings, if the first ended in order; then the
+// memory is given back. Releases that mapped that file left it, too.
+//
+// The memory has a name, 16 random bytes, which the log of dirty marks has as well
+// (Disk.memory): marks whose table is gone, or another, are as after a loss of power. mu
+// guards b, for whoever comes after the end.
+type table struct {
+	region vfs.Region
+	b      []byte // all of it
+	saved  bool   // it was read from the file that a clean stop leaves
+
+	mu sync.Mutex
+}
+
+// Where the name is, and the number of the last frame that was written to the inventory.
+const (
+	tableNameOff  = header.Size
+	tableNameEnd  = tableNameOff + 16
+	tableFrameOff = tableNameEnd
+)
+
+// The file also has the number of the opening that saved it (u64), and a CRC-32C of all other
+// bytes. In memory these are zeros.
+const (
+	tableOpeningOff = 128
+	tableSumOff     = tableOpeningOff + 8
+	tableSumEnd     = tableSumOff + 4
+)
+
+// openTable finds the table that the disk had, or makes an empty one.
+func (d *Disk) openTable() error {
+	r, err := d.fs.Region(path.Join(d.dir, inflightName+"-"+FormatUUID(d.id.uuid)), inflightSize)
+	if err != nil {
+		return err
+	}
+	if err := r.Mortal(); err != nil {
+		d.log.Warn("no memory outlives this process: if it is killed, the disk is compared with others before it serves. Give the node a tmpfs at /dev/shm", "err", err)
+	}
+	d.table = &table{region: r, b: r.Bytes()}
+	left, err := readWhole(d.fs, path.Join(d.dir, inflightName), inflightSize)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil && ashlar.KindOf(err) != ashlar.Corrupt:
+		return err
+	case savedBy(left, d.id.owner-1): // it is newer than what is in memory
+		d.table.restore(left)
+		d.table.saved = d.table.name() != ""
+	case d.table.name() == "":
+		d.log.Warn("the table of writes in flight is damaged or out of date: the disk is treated as after a power loss", "file", inflightName)
+		d.table.restore(left)
+		d.table.forget()
+	}
+	want := header.Header{Magic: inflightMagic, Version: inflightVersion, Cluster: d.id.cluster}
+	_, err = header.Decode(d.table.b, want, inflightName)
+	if ashlar.KindOf(err) == ashlar.Version || ashlar.KindOf(err) == ashlar.WrongCluster {
+		return err
+	}
+	if err != nil { // power was lost, or it was never begun
+		clear(d.table.b)
+		copy(d.table.b, want.Encode())
+	}
+	return nil
+}
+
+// savedBy reports whether b is the undamaged table that an opening of the disk saved. Older
+// releases saved no checksum, so only the size of their table can be checked.
+func savedBy(b []byte, opening uint64) bool {
+	if len(b) != inflightSize {
+		return false
+	}
+	return isZero(b[tableOpeningOff:tableSumEnd]) ||
+		binary.LittleEndian.Uint64(b[tableOpeningOff:]) == opening && binary.LittleEndian.Uint32(b[tableSumOff:]) == tableSum(b)
+}
+
+// tableSum is the checksum of a table, without the field that holds it.
+func tableSum(b []byte) uint32 {
+	return checksum.Update(checksum.Of(b[:tableSumOff]), b[tableSumEnd:])
+}
+
+// restore replaces the table by the content of its file.
+func (t *table) restore(saved []byte) {
+	clear(t.b[copy(t.b, saved):])
+	clear(t.b[tableOpeningOff:tableSumEnd])
+}
+
+// name returns the name of the table, "" if it has none.
+func (t *table) name() string {
+	b := t.b[tableNameOff:tableNameEnd]
+	if isZero(b) {
+		return ""
+	}
+	return hex.EncodeToString(b)
+}
+
+// forget has the next process take the disk as after a loss of power. It writes to no disk.
+func (t *table) forget() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.b != nil {
+		clear(t.b[tableNameOff:tableNameEnd])
+	}
+}
+
+// setInventoryFrame notes the number of the last frame that was written to the inventory.
+func (t *table) setInventoryFrame(number uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.b != nil {
+		binary.LittleEndian.PutUint32(t.b[tableFrameOff:], number)
+	}
+}
+
+// isAheadOf reports whether the table has seen a later frame of the inventory than this one. Then
+// the disk has lost writes, or was restored from a copy.
+func (t *table) isAheadOf(frame uint32) bool {
+	seen := binary.LittleEndian.Uint32(t.b[tableFrameOff:])
+	return seen != 0 && int32(seen-frame) > 0
+}
+
+// save leaves the table in the disk's file.
+func (t *table) save(fsys vfs.FS, dir string, opening uint64) error {
+	t.mu.Lock()
+	b := bytes.Clone(t.b)
+	t.mu.Unlock()
+	binary.LittleEndian.PutUint64(b[tableOpeningOff:], opening)
+	binary.LittleEndian.PutUint32(b[tableSumOff:], tableSum(b))
+	return vfs.ReplaceFile(fsys, path.Join(dir, inflightName), b)
+}
+
+// close lets go of the memory, and gives it back if nobody needs it: the table was saved, or
+// has no name.
+func (t *table) close(saved bool) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	needless := saved || t.name() == ""
+	t.b = nil
+	if needless {
+		return t.region.Free()
+	}
+	return t.region.Close()
+}

@@ -1,0 +1,298 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/address"
+)
+
+func newAddressCmd(g *global) *cobra.Command {
+	return newNoun("address", "addresses that move between gateways",
+		`A floating address is at one gateway, and within a second at another when that is lost:
+whoever uses it needs to know no other. It serves what the gateway does that has it.`,
+		`  ashlar address add 192.0.2.100/24 --interface eth0
+  ashlar address list`,
+		newAddressListCmd(g), newAddressAddCmd(g), newAddressSetCmd(g), newAddressMoveCmd(g), newAddressRemoveCmd(g), newAddressImportCmd(g))
+}
+
+func newAddressListCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "list the floating addresses: who has which, and why",
+		Long: "Lists the floating addresses. WHY says, of one that nobody has, what keeps each gateway from it.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: `  ashlar address list
+  ashlar address list -json`,
+		Args: args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.admin(func(a *admin) error {
+				all, err := address.List(c.Context(), a)
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, all)
+				}
+				var rows []table.Row
+				for _, s := range all {
+					since := ""
+					if s.Since != nil {
+						since = s.Since.Local().Format(time.DateTime)
+					}
+					rows = append(rows, table.Row{s.Address, s.Interface, s.Gateway, since, s.Connections, s.Pool, !s.NoFailback, s.Why})
+				}
+				printTable(g.Out, table.Row{"address", "interface", "gateway", "since", "connections", "pool", "failback", "why"}, rows)
+				return nil
+			})
+		},
+	}
+}
+
+func newAddressAddCmd(g *global) *cobra.Command {
+	var a client.Address
+	var o sharing
+	c := &cobra.Command{
+		Use: "add ADDRESS/LENGTH", Short: "have an address always be at one of the gateways",
+		Long: `Adds a floating address, of IPv4 or IPv6. LENGTH is that of its network's prefix. Every
+gateway that has the interface, with a link and an address of that network, can have it;
+no machine may have it in its own configuration. Returns when a gateway has it.
+
+With --home it is at that gateway whenever that can. Otherwise it stays where it is until
+it has to go, or another gateway has two fewer of its pool and network. With --failback
+never it goes only when it has to, or is moved.
+
+With --routed a cloud or a router brings its packets, told by a program in address.d: it
+need be in no network of the interface, and nobody there is asked whether he has it.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar address add 192.0.2.100/24 --interface eth0
+  ashlar address add 2001:db8::100/64 --interface eth0 --home n2`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			if a.Net, err = address.Parse(args[0]); err != nil {
+				return exitError{exitUsage, err}
+			}
+			if !address.InterfaceRE.MatchString(a.Interface) {
+				return usagef("--interface %q: name the interface that gateways have it on, as `ip link` shows it", a.Interface)
+			}
+			if err := o.check(); err != nil {
+				return err
+			}
+			o.apply(c, &a)
+			return g.session(c.Context(), func(s *client.Client) error { return runAddressAdd(c.Context(), g, s, a) })
+		},
+	}
+	c.Flags().StringVar(&a.Interface, "interface", "", "interface of the gateways that it is on")
+	c.Flags().StringVar(&a.Home, "home", "", "gateway that has it whenever it can")
+	c.Flags().BoolVar(&a.Routed, "routed", false, "a cloud or a router says where it is, not ARP")
+	o.flags(g, c)
+	g.completeFlag(c, "home", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+		return g.gatewayNames(c.Context()), cobra.ShellCompDirectiveNoFileComp
+	})
+	return c
+}
+
+func runAddressAdd(ctx context.Context, g *global, s *client.Client, a client.Address) error {
+	err := s.AddAddress(ctx, a)
+	if errors.Is(err, ashlar.Exist) {
+		return hintf(err, "`ashlar address list` shows where it is, `ashlar address move` moves it")
+	}
+	if err != nil {
+		return gatewayHint(err)
+	}
+	return awaitAddress(ctx, g, s, a.Net.Addr(), a.Home)
+}
+
+// gatewayHint says how to find the gateways there are.
+func gatewayHint(err error) error {
+	if e := (*ashlar.Error)(nil); errors.As(err, &e) && e.Op == "gateway" {
+		return hintf(err, "`ashlar gateway list` shows the gateways there are")
+	}
+	return err
+}
+
+// awaitAddress returns when a gateway has an address, that one if it is named.
+func awaitAddress(ctx context.Context, g *global, s *client.Client, addr netip.Addr, home string) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	why := "no gateway has it yet"
+	for {
+		all, err := address.List(ctx, s)
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+		for _, a := range all {
+			if a.Address.Addr() != addr {
+				continue
+			}
+			if a.Gateway != "" && (home == "" || a.Gateway == home) {
+				if g.json {
+					return printJSON(g.Out, a)
+				}
+				g.sayf("%s is at %s", addr, a.Gateway)
+				return nil
+			}
+			if why = a.Why; a.Stuck {
+				return hintf(ashlar.E("address", ashlar.NotReady, addr.String(), errors.New("no gateway can have it: "+why)),
+					"it comes by itself as soon as one can; `ashlar address remove %s` gives it up", addr)
+			}
+		}
+		select {
+		case <-time.After(drainLook):
+		case <-ctx.Done():
+			return hintf(ashlar.E("address", ashlar.Timeout, addr.String(), errors.New(why)),
+				"it will be there as soon as that can be; `ashlar address list` shows what is in the way")
+		}
+	}
+}
+
+func newAddressMoveCmd(g *global) *cobra.Command {
+	auto := false
+	c := &cobra.Command{
+		Use: "move ADDRESS [GATEWAY]", Short: "choose the gateway that has an address",
+		Long: `Has a floating address be at one gateway whenever that can, and returns when it is
+there. Connections by it are reset, so that clients come back at once. With --auto it is
+left to the gateways again, and stays where it is.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar address move 192.0.2.100 n2\n  ashlar address move 192.0.2.100 --auto",
+		Args:    args(1, 2), ValidArgsFunction: g.completeAddresses,
+		RunE: func(c *cobra.Command, a []string) error {
+			if auto == (len(a) == 2) {
+				return usagef("name a gateway, or give --auto")
+			}
+			addr, err := address.ParseAddr(a[0])
+			if err != nil {
+				return exitError{exitUsage, err}
+			}
+			home := ""
+			if len(a) == 2 {
+				home = a[1]
+			}
+			return g.session(c.Context(), func(s *client.Client) error {
+				if err := s.MoveAddress(c.Context(), addr, home); err != nil {
+					return addressHint(gatewayHint(err))
+				}
+				return awaitAddress(c.Context(), g, s, addr, home)
+			})
+		},
+	}
+	c.Flags().BoolVar(&auto, "auto", false, "leave it to the gateways")
+	return c
+}
+
+func addressHint(err error) error {
+	if errors.Is(err, ashlar.NotExist) && next(err) == "" {
+		return hintf(err, "`ashlar address list` shows the addresses there are")
+	}
+	return err
+}
+
+func newAddressRemoveCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "remove ADDRESS...", Short: "have no gateway have an address any more",
+		Long: `Removes floating addresses. Connections by them are reset. Returns when no gateway
+that answers has them.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar address remove 192.0.2.100\n  ashlar address remove 192.0.2.100 2001:db8::100",
+		Args:    args(1, -1), ValidArgsFunction: g.completeAddresses,
+		RunE: func(c *cobra.Command, a []string) error {
+			all, err := parseAddrs(a)
+			if err != nil {
+				return err
+			}
+			return g.session(c.Context(), func(s *client.Client) error {
+				for _, addr := range all {
+					if err := removeAddress(c.Context(), s, addr); err != nil {
+						return err
+					}
+					g.sayf("%s is removed", addr)
+				}
+				return nil
+			})
+		},
+	}
+}
+
+// parseAddrs reads arguments that are addresses, each once.
+func parseAddrs(words []string) (out []netip.Addr, err error) {
+	for _, s := range words {
+		addr, err := address.ParseAddr(s)
+		if err != nil {
+			return nil, exitError{exitUsage, err}
+		}
+		if !slices.Contains(out, addr) {
+			out = append(out, addr)
+		}
+	}
+	return out, nil
+}
+
+func removeAddress(ctx context.Context, s *client.Client, addr netip.Addr) error {
+	if err := notAsked(ctx, s, addr); err != nil {
+		return err
+	}
+	if err := s.RemoveAddress(ctx, addr); err != nil {
+		return addressHint(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	a := client.Address{Net: netip.PrefixFrom(addr, addr.BitLen())}
+	l, err := s.Lock(ctx, a.Lock(), client.EX) // nobody has it then
+	if err != nil {
+		return fmt.Errorf("%s goes when its gateway answers: %w", addr, err)
+	}
+	return l.Unlock(ctx)
+}
+
+// completeAddresses offers floating addresses, then gateways.
+func (g *global) completeAddresses(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(a) > 0 && c.Name() == "move" {
+		return g.gatewayNames(c.Context()), cobra.ShellCompDirectiveNoFileComp
+	}
+	return g.offerOfAddresses(c, func(a *client.Address) string { return a.Net.Addr().String() })
+}
+
+func (g *global) completeAddressPools(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+	return g.offerOfAddresses(c, func(a *client.Address) string { return a.Pool })
+}
+
+func (g *global) offerOfAddresses(c *cobra.Command, word func(*client.Address) string) ([]string, cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+	defer cancel()
+	var out []string
+	_ = g.admin(func(a *admin) error { // without an answer there is nothing to offer
+		all, err := client.ReadAddresses(ctx, a)
+		if err == nil {
+			for _, o := range all.List {
+				if w := word(&o); w != "" && !slices.Contains(out, w) {
+					out = append(out, w)
+				}
+			}
+		}
+		return err
+	})
+	return out, cobra.ShellCompDirectiveNoFileComp
+}
+
+func (g *global) gatewayNames(ctx context.Context) (out []string) {
+	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+	defer cancel()
+	_ = g.admin(func(a *admin) error { // likewise
+		all, err := client.Gateways(ctx, a)
+		for _, o := range all {
+			out = append(out, o.Name)
+		}
+		return err
+	})
+	return out
+}

@@ -1,0 +1,123 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/gateway/address"
+)
+
+func newAddressImportCmd(g *global) *cobra.Command {
+	dir := filepath.Dir(config.DefaultServeFile)
+	c := &cobra.Command{
+		Use: "import FILE", Short: "take over the addresses of CTDB or keepalived",
+		Long: `Reads CTDB's public_addresses or a keepalived.conf (- is standard input), and adds the
+addresses in it that are not there yet. What keepalived runs by track_script, notify and
+notify_* becomes programs below --programs, which every gateway needs; those that are
+there stay. What else the file says is named, and left.
+
+No gateway takes an address as long as CTDB or keepalived has it somewhere: stop that, or
+take the address out of its configuration, on all machines.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar address import /etc/ctdb/public_addresses
+  systemctl disable --now keepalived && ashlar address import /etc/keepalived/keepalived.conf`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, a []string) error {
+			text, err := readText(g, a[0])
+			if err != nil {
+				return err
+			}
+			in, err := address.Import(text)
+			if err != nil {
+				return exitError{exitUsage, fmt.Errorf("%s: %w", a[0], err)}
+			}
+			return g.session(c.Context(), func(s *client.Client) error {
+				if err := writePrograms(g, dir, in.Programs); err != nil {
+					return err
+				}
+				return runAddressImport(c.Context(), g, s, in)
+			})
+		},
+	}
+	c.Flags().StringVar(&dir, "programs", dir, "directory of the gateway's configuration, for checks.d and address.d")
+	return c
+}
+
+// writePrograms writes the programs that are not there yet.
+func writePrograms(g *global, dir string, all []address.Program) error {
+	for _, p := range all {
+		if g.hosted != nil {
+			fmt.Fprintln(g.Err, "left:", p.Name, "is a program, which the console does not write: run `ashlar address import` on a terminal of each gateway")
+			continue
+		}
+		file := filepath.Join(dir, p.Name)
+		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+			return err
+		}
+		f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o755)
+		if errors.Is(err, os.ErrExist) {
+			if there, _ := os.ReadFile(file); string(there) != p.Text {
+				fmt.Fprintln(g.Err, "left:", ashlar.Printable(file), "is another program: rename or remove it, and import again")
+			}
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		_, err = f.WriteString(p.Text)
+		if err = errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+		g.sayf("%s is written; the other gateways need it, too", file)
+	}
+	return nil
+}
+
+// readText reads a file to import, or standard input: of one that is too large, enough to tell that.
+func readText(g *global, file string) (string, error) {
+	in := g.In
+	if file != "-" {
+		f, err := g.open(file)
+		if err != nil {
+			return "", err
+		}
+		defer f.Close()
+		in = f
+	}
+	b, err := io.ReadAll(io.LimitReader(in, address.ImportMax+1))
+	return string(b), err
+}
+
+func runAddressImport(ctx context.Context, g *global, s *client.Client, in *address.Imported) error {
+	for _, l := range in.Left {
+		fmt.Fprintln(g.Err, "left:", ashlar.Printable(l))
+	}
+	added := []client.Address{}
+	for _, a := range in.Addresses {
+		err := s.AddAddress(ctx, a)
+		if errors.Is(err, ashlar.Exist) {
+			g.sayf("%s is there already", a.Net)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		added = append(added, a)
+		g.sayf("%s on %s is added", a.Net, a.Interface)
+	}
+	if g.json {
+		return printJSON(g.Out, added)
+	}
+	g.sayf("`ashlar address list` shows who has them")
+	return nil
+}

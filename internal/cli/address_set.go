@@ -1,0 +1,80 @@
+package cli
+
+import (
+	"regexp"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+var addressPoolRE = regexp.MustCompile(`^[A-Za-z0-9._-]{0,63}$`)
+
+// sharing are the flags that say how addresses are shared out.
+type sharing struct{ pool, failback string }
+
+func (o *sharing) flags(g *global, c *cobra.Command) {
+	c.Flags().StringVar(&o.pool, "pool", "", "name of addresses that are shared out together")
+	c.Flags().StringVar(&o.failback, "failback", "auto", "whether it goes to a gateway that has come back: auto or never")
+	g.completeFlag(c, "pool", g.completeAddressPools)
+	g.completeFlag(c, "failback", cobra.FixedCompletions([]string{"auto", "never"}, cobra.ShellCompDirectiveNoFileComp))
+}
+
+func (o *sharing) check() error {
+	if !addressPoolRE.MatchString(o.pool) {
+		return usagef("--pool %q: want at most 63 letters, digits, dots, hyphens and underscores", o.pool)
+	}
+	if o.failback != "auto" && o.failback != "never" {
+		return usagef("--failback %q: want auto or never", o.failback)
+	}
+	return nil
+}
+
+// apply changes what was given.
+func (o *sharing) apply(c *cobra.Command, a *client.Address) {
+	if c.Flags().Changed("pool") {
+		a.Pool = o.pool
+	}
+	if c.Flags().Changed("failback") {
+		a.NoFailback = o.failback == "never"
+	}
+}
+
+func newAddressSetCmd(g *global) *cobra.Command {
+	var o sharing
+	c := &cobra.Command{
+		Use: "set ADDRESS...", Short: "change the pool of addresses, or whether they are given back",
+		Long: `Changes what is given, as "ashlar address add" takes it. --pool "" is no pool.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar address set 192.0.2.100 192.0.2.101 --pool nas\n  ashlar address set 192.0.2.100 --failback never",
+		Args:    args(1, -1), ValidArgsFunction: g.completeAddresses,
+		RunE: func(c *cobra.Command, a []string) error {
+			all, err := parseAddrs(a)
+			if err != nil {
+				return err
+			}
+			if !c.Flags().Changed("pool") && !c.Flags().Changed("failback") {
+				return usagef("give --pool or --failback")
+			}
+			if err := o.check(); err != nil {
+				return err
+			}
+			return g.session(c.Context(), func(s *client.Client) error {
+				now := make([]client.Address, len(all))
+				for i, addr := range all {
+					if err := client.ChangeAddress(c.Context(), s, addr, func(a *client.Address) { o.apply(c, a); now[i] = *a }); err != nil {
+						return addressHint(err)
+					}
+				}
+				if g.json {
+					return printJSON(g.Out, now)
+				}
+				g.sayf("changed: %s", joinAddrs(all))
+				return nil
+			})
+		},
+	}
+	o.flags(g, c)
+	return c
+}

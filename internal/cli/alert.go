@@ -1,0 +1,376 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
+)
+
+var alertExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable)
+
+func newAlertCmd(g *global) *cobra.Command {
+	return newNoun("alert", "be told what is wrong, by mail, webhook or program",
+		`Has the cluster tell receivers what "ashlar status" says: one message for one event with all
+that follows from it, and a second when it is over. The leader decides; that there is none is
+said by the nodes that are left.`,
+		`  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar
+  ashlar alert test
+  ashlar alert silence n2 2h`,
+		newAlertAddCmd(g), newAlertImportCmd(g), newAlertListCmd(g), newAlertRemoveCmd(g), newAlertTestCmd(g),
+		newAlertSilenceCmd(g), newAlertUnsilenceCmd(g), newAlertSetCmd(g))
+}
+
+// changeAlerts makes a change. With -json it prints what list then does.
+func (g *global) changeAlerts(ctx context.Context, change func(context.Context, *client.Client, *alert.Config) error) error {
+	return g.session(ctx, func(s *client.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		conf, err := alert.ReadConfig(ctx, s)
+		if err != nil {
+			return err
+		}
+		if err := change(ctx, s, conf); err != nil || !g.json {
+			return alertHint(err)
+		}
+		return listAlerts(ctx, g, s)
+	})
+}
+
+func alertHint(err error) error {
+	switch ashlar.KindOf(err) {
+	case ashlar.NotExist:
+		return hintf(err, "`ashlar alert list` shows those there are")
+	case ashlar.Conflict:
+		return hintf(err, "somebody has changed it meanwhile: see `ashlar alert list`, and try again")
+	}
+	return err
+}
+
+func newAlertListCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "show receivers, alerts, silences and settings",
+		Long: `Shows the receivers, without passwords and with only the host of a URL. An alert is "pending"
+(nobody was told yet), "told", "silenced", "flapping" or "ending" (gone, but not for long).` + alertExits,
+		Example: "  ashlar alert list\n  ashlar alert list -json",
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.admin(func(a *admin) error { return listAlerts(c.Context(), g, a) })
+		},
+	}
+}
+
+// alertSource is an admin or a client.
+type alertSource interface {
+	client.DocumentReader
+	Status(context.Context) (*client.Status, error)
+}
+
+func listAlerts(ctx context.Context, g *global, from alertSource) error {
+	o, err := alert.Describe(ctx, from)
+	if err != nil {
+		return err
+	}
+	if len(o.Alerts) > 0 {
+		if st, err := from.Status(ctx); err == nil { // or the stored words do
+			o.Freshen(st.Problems)
+		}
+	}
+	if g.json {
+		return printJSON(g.Out, o)
+	}
+	var receivers, alerts, silences []table.Row
+	for _, r := range o.Receivers {
+		receivers = append(receivers, table.Row{r.Name, r.Kind, r.Where(), receiverGets(&r.Receiver), r.Waiting, r.Problem})
+	}
+	for _, a := range o.Alerts {
+		alerts = append(alerts, table.Row{a.Key, a.Kind, a.State, strings.Join(a.Told, ","), a.What})
+	}
+	for _, s := range o.Silences {
+		silences = append(silences, table.Row{s.What, s.For.Duration()})
+	}
+	section := func(rows []table.Row, header ...any) {
+		if len(rows) > 0 {
+			printTable(g.Out, header, rows)
+			g.sayf("")
+		}
+	}
+	if len(receivers) == 0 {
+		g.sayf("nobody is told: `ashlar alert add --help`")
+	}
+	section(receivers, "receiver", "kind", "to", "gets", "waiting", "problem")
+	section(alerts, "alert", "kind", "state", "told", "what")
+	section(silences, "silenced", "for about")
+	sayAlertSettings(g, o.Settings)
+	return nil
+}
+
+func receiverGets(r *alert.Receiver) string {
+	gets := "all"
+	if r.Kind == alert.Heartbeat {
+		gets = "every " + spanText(int64(r.Every))
+	} else if r.Critical {
+		gets = "critical"
+	}
+	if r.Moves {
+		gets += ", moves"
+	}
+	return gets
+}
+
+func sayAlertSettings(g *global, s alert.Settings) {
+	g.sayf("critical after %v, warnings after %v, no leader after %v; repeat: %v",
+		spanFlag{to: &s.After}, spanFlag{to: &s.WarnAfter}, spanFlag{to: &s.LeaderlessAfter}, spanFlag{to: &s.Repeat})
+	g.sayf("flapping: %d changes in an hour; messages call the cluster %s", s.Flapping, orWord(s.Name, "by its UUID"))
+}
+
+func newAlertRemoveCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "remove NAME", Short: "tell a receiver nothing any more",
+		Long:    "Removes a receiver, with the messages that wait for it." + alertExits,
+		Example: "  ashlar alert remove mail\n  ashlar alert remove pager -json",
+		Args:    args(1, 1), ValidArgsFunction: g.completeAlerts(receiverNames),
+		RunE: func(c *cobra.Command, a []string) error {
+			err := g.changeAlerts(c.Context(), func(ctx context.Context, s *client.Client, conf *alert.Config) error {
+				return conf.Remove(ctx, s, a[0])
+			})
+			if err == nil {
+				g.sayf("receiver %s is removed", a[0])
+			}
+			return err
+		},
+	}
+}
+
+func newAlertTestCmd(g *global) *cobra.Command {
+	every := false
+	c := &cobra.Command{
+		Use: "test [NAME]", Short: "send a message to one receiver, or to all",
+		Long: `Has nodes send a message as they send alerts: one after the other tries, until one gets through.
+With --every-node each sends its own, which shows that whichever is left could.` + alertExits,
+		Example: "  ashlar alert test\n  ashlar alert test mail --every-node",
+		Args:    args(0, 1), ValidArgsFunction: g.completeAlerts(receiverNames),
+		RunE: func(c *cobra.Command, names []string) error {
+			return g.admin(func(a *admin) error { return runAlertTest(c.Context(), g, a, names, every) })
+		},
+	}
+	c.Flags().BoolVar(&every, "every-node", false, "send one from each node")
+	return c
+}
+
+// couriers lists all nodes, and tells of which cluster.
+func (a *admin) couriers(ctx context.Context) (all []alert.Courier, cluster string, err error) {
+	st, err := a.Status(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	return (&health.Report{Status: st, Gateways: a.health().Gateways(ctx)}).Couriers(), st.Cluster, nil
+}
+
+func runAlertTest(ctx context.Context, g *global, a *admin, names []string, every bool) error {
+	conf, err := alert.ReadConfig(ctx, a)
+	if err != nil {
+		return err
+	}
+	receivers := conf.Receivers
+	if len(names) > 0 {
+		r, err := conf.Receiver(names[0])
+		if err != nil {
+			return alertHint(err)
+		}
+		receivers = []alert.Receiver{*r}
+	} else if len(receivers) == 0 {
+		return hintf(exitError{exitNotFound, errors.New("there is no receiver")}, "`ashlar alert add --help`")
+	}
+	nodes, cluster, err := a.couriers(ctx)
+	if err != nil {
+		return err
+	}
+	ways := [][]alert.Courier{nodes[:min(len(nodes), alert.CouriersMax)]}
+	if every {
+		ways = slices.Collect(slices.Chunk(nodes, 1))
+	}
+	results := make([]alert.Result, len(receivers)*len(ways))
+	var wg sync.WaitGroup
+	for i := range results {
+		wg.Go(func() {
+			results[i] = conf.Test(ctx, a, ways[i%len(ways)], &receivers[i/len(ways)], cluster, commandName())
+		})
+	}
+	wg.Wait()
+	for _, r := range results {
+		if r.Delivered {
+			g.sayf("%s: delivered by %s", r.Receiver, r.Node)
+		}
+		if r.Problem != "" {
+			g.sayf("%s: from %s: %s", r.Receiver, r.Node, r.Problem)
+			err = hintf(errors.New("not everybody was reached"), "mend the receiver, or `ashlar alert remove %s` and add it anew", r.Receiver)
+		}
+	}
+	if g.json {
+		return errors.Join(printJSON(g.Out, results), err)
+	}
+	return err
+}
+
+func newAlertSilenceCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "silence NODE|KIND|all TIME", Short: "say nothing of something for a time",
+		Long: `Keeps the problems of a node, those of a kind ("ashlar alert list" shows it) or all from being
+told. What follows from them is not told either, unless something is no longer served. What is
+still wrong at the end is told then. TIME is a number with s, m, h, d or w.` + alertExits,
+		Example: "  ashlar alert silence n2 2h\n  ashlar alert silence repair_paused 3d",
+		Args:    args(2, 2), ValidArgsFunction: g.completeAlerts(silenceable),
+		RunE: func(c *cobra.Command, a []string) error {
+			q := alert.Silence{What: a[0]}
+			if err := (spanFlag{to: &q.For}).Set(a[1]); err != nil {
+				return usagef("time %q: %v", a[1], err)
+			}
+			err := g.admin(func(a *admin) error {
+				known, err := silenceable(c.Context(), a)
+				if err == nil && !slices.Contains(known, q.What) {
+					return hintf(ashlar.E("silence", ashlar.NotExist, q.What, errors.New("it is neither a node nor a kind of problem")),
+						"`ashlar node list` shows the nodes; the kinds are %s", strings.Join(health.Kinds(), ", "))
+				}
+				return err
+			})
+			if err == nil {
+				err = g.changeAlerts(c.Context(), func(ctx context.Context, s *client.Client, conf *alert.Config) error { return conf.Silence(ctx, s, q) })
+			}
+			if err == nil {
+				g.sayf("%s is silenced for %s; `ashlar alert unsilence %[1]s` ends that", a[0], a[1])
+			}
+			return err
+		},
+	}
+}
+
+func newAlertUnsilenceCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "unsilence NODE|KIND|all", Short: "end a silence",
+		Long:    "Ends one silence before its time." + alertExits,
+		Example: "  ashlar alert unsilence n2\n  ashlar alert unsilence all",
+		Args:    args(1, 1), ValidArgsFunction: g.completeAlerts(silenceable),
+		RunE: func(c *cobra.Command, a []string) error {
+			err := g.changeAlerts(c.Context(), func(ctx context.Context, s *client.Client, conf *alert.Config) error {
+				return conf.Unsilence(ctx, s, a[0])
+			})
+			if err == nil {
+				g.sayf("the silence of %s is ended", a[0])
+			}
+			return err
+		},
+	}
+}
+
+func newAlertSetCmd(g *global) *cobra.Command {
+	to := alert.Defaults
+	c := &cobra.Command{
+		Use: "set", Short: "say how long a problem lasts before it is told",
+		Long:    "Changes the settings that are named, for all receivers. Times are a number with s, m, h, d or w." + alertExits,
+		Example: "  ashlar alert set --name berlin\n  ashlar alert set --after 10s --repeat never",
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.changeAlerts(c.Context(), func(ctx context.Context, s *client.Client, conf *alert.Config) error {
+				set, named := conf.Settings, false
+				for flag, take := range map[string]func(){
+					"name":             func() { set.Name = to.Name },
+					"after":            func() { set.After = to.After },
+					"warn-after":       func() { set.WarnAfter = to.WarnAfter },
+					"leaderless-after": func() { set.LeaderlessAfter = to.LeaderlessAfter },
+					"repeat":           func() { set.Repeat = to.Repeat },
+					"flapping":         func() { set.Flapping = to.Flapping },
+				} {
+					if c.Flags().Changed(flag) {
+						take()
+						named = true
+					}
+				}
+				if !named {
+					return usagef("nothing is to be changed; see `ashlar alert set --help`")
+				}
+				err := conf.Set(ctx, s, set)
+				if err == nil {
+					sayAlertSettings(g, set)
+				}
+				return err
+			})
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&to.Name, "name", "", "what messages call the cluster (default: the beginning of its UUID)")
+	f.Var(spanFlag{to: &to.After}, "after", "how long a critical problem lasts before it is told, and any is gone before it is over")
+	f.Var(spanFlag{to: &to.WarnAfter}, "warn-after", "how long a warning lasts before it is told")
+	f.Var(spanFlag{to: &to.LeaderlessAfter}, "leaderless-after", "how long a node reaches no leader before it says so")
+	f.Var(spanFlag{to: &to.Repeat, never: true}, "repeat", `how often what lasts is told again, or "never"`)
+	f.IntVar(&to.Flapping, "flapping", to.Flapping, "after so many changes in an hour only their sum is told; 0: never")
+	return c
+}
+
+// spanFlag is a flag for what parseSpan reads.
+type spanFlag struct {
+	to    *alert.Seconds
+	never bool // that word stands for 0
+}
+
+func (spanFlag) Type() string { return "time" }
+
+func (f spanFlag) String() string {
+	if *f.to == 0 {
+		return "never"
+	}
+	return spanText(int64(*f.to))
+}
+
+func (f spanFlag) Set(text string) error {
+	n, err := parseSpan("", text)
+	if err != nil && !(f.never && text == "never") {
+		return fmt.Errorf("want %s", spanWanted)
+	}
+	*f.to = alert.Seconds(n)
+	return nil
+}
+
+func receiverNames(ctx context.Context, a *admin) (names []string, err error) {
+	conf, err := alert.ReadConfig(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range conf.Receivers {
+		names = append(names, r.Name)
+	}
+	return names, nil
+}
+
+func silenceable(ctx context.Context, a *admin) ([]string, error) {
+	names := append(health.Kinds(), alert.All)
+	nodes, _, err := a.couriers(ctx)
+	for _, n := range nodes {
+		names = append(names, n.Name)
+	}
+	return names, err
+}
+
+func (g *global) completeAlerts(list func(context.Context, *admin) ([]string, error)) cobra.CompletionFunc {
+	return func(c *cobra.Command, a []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+		ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+		defer cancel()
+		if len(a) == 0 {
+			_ = g.admin(func(a *admin) (err error) { // without an answer there is nothing to offer
+				names, err = list(ctx, a)
+				return err
+			})
+		}
+		return names, cobra.ShellCompDirectiveNoFileComp
+	}
+}

@@ -1,0 +1,217 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/user"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/activity"
+	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func newConsoleCmd(g *global) *cobra.Command {
+	return newNoun("console", "the cluster in a browser",
+		`Every node serves the console at https://NODE:9425, and answers there for the whole cluster.
+One signs in by a link, or as a user with a password. A viewer looks, an operator also does
+what loses nothing (drain, scrub, move, take a snapshot), and an admin does everything.`,
+		`  ashlar console login
+  ashlar console user add alice --role operator`,
+		newConsoleLoginCmd(g), newConsoleLogoutCmd(g), newConsoleStatusCmd(g), newConsoleReadOnlyCmd(g), newConsoleUserCmd(g))
+}
+
+var consoleRoles = []string{string(access.Viewer), string(access.Operator), string(access.Admin)}
+
+func newConsoleLoginCmd(g *global) *cobra.Command {
+	var role string
+	c := &cobra.Command{
+		Use: "login [NODE]", Short: "print a link that signs in once",
+		Long: `Prints a link to the console of a node, by default of the first master that answers. It is good
+once, for five minutes. It needs no leader, unless NODE is a name and not HOST:PORT as in
+"ashlar node list".
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar console login
+  ashlar console login n2 --role viewer`,
+		Args: args(0, 1), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(c *cobra.Command, names []string) error {
+			r, err := access.ParseRole(role)
+			if err != nil {
+				return err
+			}
+			return g.admin(func(a *admin) error {
+				addrs := a.conf.Masters
+				if len(names) > 0 {
+					addr, err := a.addrOf(c.Context(), names[0])
+					if err != nil {
+						return err
+					}
+					addrs = []string{addr}
+				}
+				url, err := a.consoleLink(c.Context(), addrs, r)
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, map[string]any{"url": url, "role": r, "valid_seconds": access.LinkValid.Seconds()})
+				}
+				g.sayf("%s", url)
+				return nil
+			})
+		},
+	}
+	c.Flags().StringVar(&role, "role", string(access.Admin), "viewer, operator or admin")
+	g.completeFlag(c, "role", cobra.FixedCompletions(consoleRoles, cobra.ShellCompDirectiveNoFileComp))
+	return c
+}
+
+// addrOf returns where a node is that is given by its name or as host:port.
+func (a *admin) addrOf(ctx context.Context, node string) (string, error) {
+	if strings.Contains(node, ":") {
+		return node, nil
+	}
+	st, err := a.Status(ctx)
+	if err != nil {
+		return "", hintf(err, "without the name of a node, no leader is needed")
+	}
+	for _, p := range activity.Peers(st, a.health().Gateways(ctx)) {
+		if p.Name == node && p.Addr != "" {
+			return p.Addr, nil
+		}
+	}
+	return "", hintf(ashlar.E("node", ashlar.NotExist, node, errors.New("none of that name is up")), "`ashlar node list` shows the nodes there are")
+}
+
+// linkTimeout is how long one node may take to make a link.
+const linkTimeout = 5 * time.Second
+
+// consoleLink has the first node that can make a link.
+func (a *admin) consoleLink(ctx context.Context, addrs []string, role access.Role) (string, error) {
+	name := fmt.Sprint(os.Getuid())
+	if u, err := user.Current(); err == nil {
+		name = cmp.Or(os.Getenv("SUDO_USER"), u.Username)
+	}
+	var errs []error
+	for _, addr := range addrs {
+		ctx, cancel := context.WithTimeout(ctx, linkTimeout)
+		var link wire.ConsoleLink
+		err := a.Ask(ctx, addr, &wire.MakeConsoleLink{Name: name, Role: string(role)}, &link)
+		if cancel(); err == nil || errors.Is(err, ashlar.Auth) {
+			return link.URL, err
+		}
+		errs = append(errs, err)
+	}
+	return "", hintf(errors.Join(errs...), "start a node of this release; listen in [console] of its configuration says where its console is")
+}
+
+// withAccess runs fn with who may use the console.
+func (g *global) withAccess(ctx context.Context, fn func(*access.State) error) error {
+	return g.admin(func(a *admin) error {
+		s, err := access.Read(ctx, a)
+		if err != nil {
+			return err
+		}
+		return fn(s)
+	})
+}
+
+// changeAccess changes that. fn returns what to say.
+func (g *global) changeAccess(ctx context.Context, fn func(context.Context, access.Store) (string, error)) error {
+	return g.session(ctx, func(c *client.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		done, err := fn(ctx, c)
+		if errors.Is(err, ashlar.NotExist) {
+			return hintf(err, "`ashlar console user list` shows the users, `ashlar console status` who is signed in")
+		}
+		if err == nil {
+			g.sayf("%s", done)
+		}
+		return err
+	})
+}
+
+// loginInfo is what console status prints of a login.
+type loginInfo struct {
+	Name  string      `json:"name"`
+	Role  access.Role `json:"role"`
+	From  string      `json:"from"`
+	Until time.Time   `json:"until"`
+}
+
+func newConsoleStatusCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "show who is signed in",
+		Long: "Shows who is signed in, and whether the console is read-only.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: `  ashlar console status
+  ashlar console status -json`,
+		Args: args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.withAccess(c.Context(), func(s *access.State) error {
+				infos, rows := []loginInfo{}, []table.Row(nil)
+				for _, l := range slices.SortedFunc(maps.Values(s.Logins), func(a, b access.Login) int { return a.Until.Compare(b.Until) }) {
+					if l, ok := s.Current(l); ok {
+						infos = append(infos, loginInfo{l.Name, l.Role, l.From, l.Until})
+						rows = append(rows, table.Row{l.Name, l.Role, l.From, l.Until.Local().Format(time.DateTime)})
+					}
+				}
+				if g.json {
+					return printJSON(g.Out, map[string]any{"read_only": s.ReadOnly, "logins": infos})
+				}
+				if s.ReadOnly {
+					g.sayf("the console is read-only until: ashlar console read-only off")
+				}
+				printTable(g.Out, table.Row{"name", "role", "from", "until"}, rows)
+				return nil
+			})
+		},
+	}
+}
+
+func newConsoleLogoutCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "logout NAME", Short: "sign somebody out",
+		Long: "Signs out of all browsers who has that name in \"ashlar console status\".\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar console logout alice
+  ashlar console logout root@node:n1`,
+		Args: args(1, 1), ValidArgsFunction: g.completeConsoleUsers,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.changeAccess(c.Context(), func(ctx context.Context, s access.Store) (string, error) {
+				return a[0] + " is signed out", access.Logout(ctx, s, a[0])
+			})
+		},
+	}
+}
+
+func newConsoleReadOnlyCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "read-only on|off", Short: "let nobody change anything in the console",
+		Long: `While it is on, the consoles of all nodes show everything and change nothing, whatever one's
+role. So only the command line switches it off again.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: `  ashlar console read-only on
+  ashlar console read-only off`,
+		Args: args(1, 1), ValidArgs: []string{"on", "off"},
+		RunE: func(c *cobra.Command, a []string) error {
+			if !slices.Contains(c.ValidArgs, a[0]) {
+				return usagef("%q: want on or off", a[0])
+			}
+			return g.changeAccess(c.Context(), func(ctx context.Context, s access.Store) (string, error) {
+				return "read-only is " + a[0], access.SetReadOnly(ctx, s, a[0] == "on")
+			})
+		},
+	}
+}

@@ -1,0 +1,206 @@
+package cli
+
+import (
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+)
+
+// grant is who may run a command in the console, and what it does.
+type grant struct {
+	role   access.Role
+	effect console.Effect
+}
+
+var (
+	shows    = grant{access.Viewer, console.Reads}
+	confides = grant{access.Admin, console.Reads}
+	operates = grant{access.Operator, console.Changes} // it loses nothing, and lets nobody in
+	changes  = grant{access.Admin, console.Changes}
+	destroys = grant{access.Admin, console.Destroys}
+)
+
+// offer is how the console has a command.
+type offer struct {
+	grant
+	flags  string            // all that its form has
+	fixed  map[string]string // flags that it is always given
+	args   string            // in place of those of its usage
+	secret string            // what it reads by readSecret
+	noFile bool              // it would take VOLUME:/PATH, and tell who is no admin of any file
+	silent bool              // the masters make no event of it, so the console does
+}
+
+const bearerToken = "bearer token, if it asks for one"
+
+const (
+	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
+	layoutFlagNames = "chunk-size stripe-unit stripe-width"
+	targetFlagNames = "offline redirect sessions spread"
+	lunFlagNames    = "read-only write-through offline removable allow block-size iops bandwidth burst initiator-iops initiator-bandwidth initiator-burst vendor product serial param"
+)
+
+// offers has the commands and flags that the console runs, in a node's process and with its rights.
+// None may read or write a file of the node, or run a program that its owner has not put there for
+// that: a FILE, and --ca-file, come from the browser by global.open.
+// What is left out is in TestConsoleHasEveryCommandOrSaysWhyNot.
+var offers = map[string]offer{
+	"address add":    {grant: changes, flags: "interface home pool failback routed"},
+	"address import": {grant: changes},
+	"address list":   {grant: shows},
+	"address move":   {grant: operates, flags: "auto"},
+	"address remove": {grant: changes},
+	"address set":    {grant: changes, flags: "pool failback"},
+
+	"alert add heartbeat": {grant: changes, flags: "name every ca-file", secret: bearerToken},
+	"alert add mail":      {grant: changes, flags: "smtp tls from helo name critical moves user ca-file", secret: "password"},
+	"alert add program":   {grant: changes, flags: "name critical moves"},
+	"alert add webhook":   {grant: changes, flags: "name format critical moves ca-file", secret: bearerToken},
+	"alert import":        {grant: changes, flags: "tls name critical moves ca-file"},
+	"alert list":          {grant: shows},
+	"alert remove":        {grant: changes},
+	"alert set":           {grant: changes, flags: "name after warn-after leaderless-after repeat flapping"},
+	"alert silence":       {grant: operates},
+	"alert test":          {grant: operates, flags: "every-node"},
+	"alert unsilence":     {grant: operates},
+
+	"console logout":      {grant: changes, silent: true},
+	"console read-only":   {grant: changes},
+	"console status":      {grant: confides},
+	"console user add":    {grant: changes, flags: "role", secret: "password"},
+	"console user list":   {grant: confides},
+	"console user remove": {grant: changes},
+	"console user set":    {grant: changes, flags: "role"},
+
+	"disk accept":  {grant: destroys},
+	"disk drain":   {grant: operates},
+	"disk info":    {grant: shows},
+	"disk list":    {grant: shows},
+	"disk remove":  {grant: destroys, flags: "force"},
+	"disk scrub":   {grant: operates},
+	"disk set":     {grant: changes, flags: "labels"},
+	"disk undrain": {grant: operates},
+
+	"dns add":    {grant: changes, flags: "at pool policy ttl"},
+	"dns list":   {grant: shows},
+	"dns remove": {grant: changes},
+
+	"events": {grant: shows, flags: "since kind key after"},
+
+	"export add":              {grant: changes, flags: "to mount read-only squash uid gid any-port sec xprtsec"},
+	"export clients":          {grant: shows},
+	"export evict":            {grant: destroys},
+	"export import":           {grant: changes, flags: "map resolve allow-nested"},
+	"export keytab list":      {grant: shows},
+	"export keytab remove":    {grant: destroys},
+	"export keytab set":       {grant: changes},
+	"export list":             {grant: shows},
+	"export principal add":    {grant: changes},
+	"export principal list":   {grant: shows},
+	"export principal remove": {grant: changes},
+	"export remove":           {grant: changes, flags: "to"},
+
+	"fs rm":       {grant: destroys, flags: "recursive force", silent: true},
+	"fs snapshot": {grant: changes, flags: "replace", silent: true},
+
+	"gateway drain":   {grant: operates},
+	"gateway info":    {grant: shows},
+	"gateway list":    {grant: shows},
+	"gateway undrain": {grant: operates},
+
+	"image clone":             {grant: changes},
+	"image create":            {grant: changes, flags: "size block-size"},
+	"image delete":            {grant: destroys, flags: "force"},
+	"image flatten":           {grant: changes},
+	"image info":              {grant: shows, noFile: true},
+	"image list":              {grant: shows},
+	"image own":               {grant: operates, noFile: true, flags: "auto"},
+	"image rename":            {grant: changes},
+	"image resize":            {grant: changes, flags: "shrink"},
+	"image snapshot create":   {grant: operates, noFile: true},
+	"image snapshot delete":   {grant: destroys},
+	"image snapshot list":     {grant: shows, noFile: true},
+	"image snapshot rollback": {grant: destroys},
+
+	"key create": {grant: changes, flags: "volume images read-only squash from admin encrypt", fixed: map[string]string{"output": "-"}},
+	"key list":   {grant: confides, flags: "all"},
+	"key revoke": {grant: destroys, flags: "force"},
+
+	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
+
+	"node add":     {grant: changes, flags: "learner"},
+	"node drain":   {grant: operates},
+	"node info":    {grant: shows},
+	"node list":    {grant: shows},
+	"node remove":  {grant: destroys},
+	"node token":   {grant: changes, flags: "valid"},
+	"node undrain": {grant: operates},
+
+	"pool create": {grant: changes, flags: poolFlagNames},
+	"pool delete": {grant: destroys},
+	"pool info":   {grant: shows},
+	"pool list":   {grant: shows},
+	"pool set":    {grant: changes, flags: poolFlagNames},
+
+	"quota get":    {grant: confides},
+	"quota list":   {grant: shows},
+	"quota remove": {grant: changes},
+	"quota set":    {grant: changes, flags: "bytes inodes"},
+
+	"repair pause":  {grant: operates},
+	"repair resume": {grant: operates},
+	"repair status": {grant: shows},
+
+	"share add":    {grant: changes, flags: "comment users to squash encrypt read-only guest hidden mode option"},
+	"share import": {grant: changes, flags: "map"},
+	"share list":   {grant: shows},
+	"share remove": {grant: changes},
+
+	"smb disable":     {grant: changes},
+	"smb enable":      {grant: changes, flags: "name workgroup"},
+	"smb status":      {grant: shows},
+	"smb user add":    {grant: changes, secret: "password"},
+	"smb user list":   {grant: shows},
+	"smb user remove": {grant: changes},
+
+	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace"},
+	"snapshot schedule list":   {grant: shows},
+	"snapshot schedule remove": {grant: destroys, flags: "delete-snapshots"},
+
+	"target account add":    {grant: changes, secret: "secret"},
+	"target account bind":   {grant: changes, flags: "outgoing"},
+	"target account delete": {grant: destroys},
+	"target account list":   {grant: shows},
+	"target account set":    {grant: changes, secret: "secret"},
+	"target account unbind": {grant: changes, flags: "outgoing"},
+	"target acl allow":      {grant: changes},
+	"target acl deny":       {grant: changes},
+	"target apply":          {grant: changes},
+	"target client-config":  {grant: shows},
+	"target create":         {grant: changes, flags: "lun allow id " + targetFlagNames},
+	"target delete":         {grant: destroys, flags: "force"},
+	"target import":         {grant: changes},
+	"target info":           {grant: shows},
+	"target list":           {grant: shows},
+	"target lun add":        {grant: changes, flags: "lun " + lunFlagNames},
+	"target lun remove":     {grant: changes},
+	"target lun set":        {grant: changes, flags: lunFlagNames},
+	"target portal add":     {grant: changes},
+	"target portal list":    {grant: shows},
+	"target portal remove":  {grant: changes},
+	"target session close":  {grant: changes},
+	"target session list":   {grant: shows},
+	"target set":            {grant: changes, flags: targetFlagNames},
+
+	"trust authority":     {grant: shows},
+	"trust encrypt":       {grant: changes},
+	"trust retire-secret": {grant: destroys, flags: "force"},
+	"trust status":        {grant: shows},
+
+	"volume create": {grant: changes, flags: "pool uid gid mode " + layoutFlagNames},
+	"volume delete": {grant: destroys, flags: "force"},
+	"volume info":   {grant: shows},
+	"volume list":   {grant: shows},
+	"volume set":    {grant: changes, flags: "rename " + layoutFlagNames},
+
+	"why": {grant: shows, noFile: true, args: "[node|disk|pg|image] [NAME]", flags: "if-lost groups"},
+}

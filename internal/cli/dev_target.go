@@ -1,0 +1,38 @@
+package cli
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// What `ashlar dev up --target` serves.
+const (
+	tryTarget = "iqn.2026-01.org.ashlar.dev:try"
+	tryImage  = "default/try"
+	trySize   = 1 << 30
+)
+
+// serveTry serves a small image to this machine, unless it is served already.
+func serveTry(ctx context.Context, g *global, cluster string) error {
+	to := *g
+	to.cluster = cluster
+	return to.onTargets(ctx, func(ctx context.Context, c configured) error {
+		_, err := c.CreateImage(ctx, tryImage, client.CreateImage{Size: trySize})
+		if err != nil && !errors.Is(err, ashlar.Exist) {
+			return err
+		}
+		err = c.Change(ctx, func(all *client.Targets) error {
+			_, err := all.Add(client.Target{
+				Name: tryTarget, ACL: client.ACL{Addresses: []string{"127.0.0.0/8", "::1"}}, LUNs: []client.LUN{{Number: 1, Source: tryImage}},
+			})
+			return err
+		})
+		if errors.Is(err, ashlar.Exist) {
+			return nil
+		}
+		return err
+	})
+}

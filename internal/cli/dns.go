@@ -1,0 +1,236 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/dns"
+)
+
+const (
+	// zoneServersMax is at how many addresses a zone may be answered, and zoneTTLMax for how many seconds.
+	zoneServersMax = 8
+	zoneTTLMax     = 86400
+	zonesHint      = "`ashlar dns list` shows the names there are"
+)
+
+func newDNSCmd(g *global) *cobra.Command {
+	return newNoun("dns", "one name for all gateways",
+		`Your DNS delegates a name to a floating address. The gateway that has that tells each client
+one floating address, of a gateway that works and has less to do than others.`,
+		`  ashlar dns add nas.example.com
+  ashlar dns test nas.example.com`,
+		newDNSAddCmd(g), newDNSListCmd(g), newDNSTestCmd(g), newDNSRemoveCmd(g))
+}
+
+func newDNSAddCmd(g *global) *cobra.Command {
+	var z client.Zone
+	var at []string
+	policies := []string{string(client.ZoneConnections), string(client.ZoneRoundRobin)}
+	c := &cobra.Command{
+		Use: "add NAME", Short: "answer for a name, or otherwise",
+		Long: `Has the gateways answer for a name, at port 53 of a floating address, and prints the
+records by which your DNS delegates it. Of a name that is there, what is given changes.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar dns add nas.example.com
+  ashlar dns add lab.example.com --pool lab --at 192.0.2.53 --policy round-robin`,
+		Args: args(1, 1), ValidArgsFunction: g.completeZones,
+		RunE: func(c *cobra.Command, a []string) (err error) {
+			if z.Name, err = dns.ParseName(a[0]); err != nil {
+				return exitError{exitUsage, err}
+			}
+			if z.Servers, err = parseAddrs(at); err != nil {
+				return err
+			}
+			switch {
+			case !slices.Contains(policies, string(z.Policy)):
+				return usagef("--policy %q: want %s", z.Policy, strings.Join(policies, " or "))
+			case z.TTL > zoneTTLMax:
+				return usagef("--ttl %d: want at most %d seconds", z.TTL, zoneTTLMax)
+			case len(z.Servers) > zoneServersMax:
+				return usagef("--at: want at most %d addresses", zoneServersMax)
+			}
+			return g.session(c.Context(), func(s *client.Client) error { return runDNSAdd(c.Context(), g, s, z, c.Flags().Changed) })
+		},
+	}
+	f := c.Flags()
+	f.StringSliceVar(&at, "at", nil, "floating address that is asked; may be repeated (default the first of the pool that a gateway has)")
+	f.StringVar(&z.Pool, "pool", "", "answer with the addresses of this pool (default all)")
+	f.StringVar((*string)(&z.Policy), "policy", policies[0], "which address a client is told: "+strings.Join(policies, " or "))
+	f.Uint32Var(&z.TTL, "ttl", 0, "seconds for which an answer may be remembered")
+	g.completeFlag(c, "at", g.completeAddresses)
+	g.completeFlag(c, "pool", g.completeAddressPools)
+	g.completeFlag(c, "policy", cobra.FixedCompletions(policies, cobra.ShellCompDirectiveNoFileComp))
+	return c
+}
+
+func runDNSAdd(ctx context.Context, g *global, s *client.Client, z client.Zone, given func(flag string) bool) error {
+	if was, err := findZone(ctx, s, z.Name); err == nil {
+		if !given("at") {
+			z.Servers = was.Servers
+		}
+		if !given("pool") {
+			z.Pool = was.Pool
+		}
+		if !given("policy") {
+			z.Policy = was.Policy
+		}
+		if !given("ttl") {
+			z.TTL = was.TTL
+		}
+	} else if !errors.Is(err, ashlar.NotExist) {
+		return err
+	}
+	if err := placeZone(ctx, s, &z); err != nil {
+		return err
+	}
+	if err := client.PutZone(ctx, s, z); err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, z)
+	}
+	g.sayf("%s is answered for. Have your DNS delegate it:\n", z.Name)
+	g.sayf("%s. IN NS %s%[1]s.", z.Name, dns.ServerLabel)
+	for _, addr := range z.Servers {
+		g.sayf("%s%s. IN %s %s", dns.ServerLabel, z.Name, map[bool]string{true: "A", false: "AAAA"}[addr.Is4()], addr)
+	}
+	return nil
+}
+
+// placeZone sees to it that a zone has addresses to answer at and with.
+func placeZone(ctx context.Context, s *client.Client, z *client.Zone) error {
+	all, err := client.ReadAddresses(ctx, s)
+	if err != nil {
+		return err
+	}
+	pooled := func(a client.Address) bool { return z.Pool == "" || a.Pool == z.Pool }
+	first := slices.IndexFunc(all.List, pooled)
+	if first < 0 {
+		return hintf(ashlar.E("add zone", ashlar.NotExist, z.Name, errors.New("there is no floating address to answer with")),
+			"`ashlar address add` adds one; `ashlar address list` shows their pools")
+	}
+	if len(z.Servers) == 0 {
+		had := func(a client.Address) bool { return pooled(a) && all.Turn(a.Net.Addr()) > 0 }
+		first = max(first, slices.IndexFunc(all.List, had))
+		z.Servers = []netip.Addr{all.List[first].Net.Addr()}
+	}
+	for _, addr := range z.Servers {
+		if all.Find(addr) == nil {
+			return addressHint(ashlar.E("add zone", ashlar.NotExist, z.Name, fmt.Errorf("%s is no floating address", addr)))
+		}
+	}
+	return nil
+}
+
+func findZone(ctx context.Context, docs client.DocumentReader, name string) (*client.Zone, error) {
+	all, _, err := client.ReadZones(ctx, docs)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(all, func(z client.Zone) bool { return z.Name == name }); i >= 0 {
+		return &all[i], nil
+	}
+	return nil, hintf(ashlar.E("zone", ashlar.NotExist, name, errors.New("there is none of that name")), zonesHint)
+}
+
+// notAsked fails if a zone is answered at an address.
+func notAsked(ctx context.Context, docs client.DocumentReader, addr netip.Addr) error {
+	all, _, err := client.ReadZones(ctx, docs)
+	for _, z := range all {
+		if slices.Contains(z.Servers, addr) {
+			return hintf(ashlar.E("remove address", ashlar.Busy, addr.String(), errors.New(z.Name+" is answered at it")),
+				"`ashlar dns add %s --at ADDRESS` names another, `ashlar dns remove %[1]s` gives the name up", z.Name)
+		}
+	}
+	return err
+}
+
+func newDNSListCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "list the names that gateways answer for",
+		Long:    "Lists the names. AT are the addresses that your DNS delegates each to.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar dns list\n  ashlar dns list -json",
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.admin(func(a *admin) error {
+				all, _, err := client.ReadZones(c.Context(), a)
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, all)
+				}
+				var rows []table.Row
+				for _, z := range all {
+					rows = append(rows, table.Row{z.Name, joinAddrs(z.Servers), cmp.Or(z.Pool, "(all)"), z.Policy, time.Duration(z.TTL) * time.Second})
+				}
+				printTable(g.Out, table.Row{"name", "at", "pool", "policy", "ttl"}, rows)
+				return nil
+			})
+		},
+	}
+}
+
+func joinAddrs(all []netip.Addr) string {
+	var out []string
+	for _, a := range all {
+		out = append(out, a.String())
+	}
+	return strings.Join(out, ", ")
+}
+
+func newDNSRemoveCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "remove NAME", Short: "answer for a name no more",
+		Long:    "Removes a name. Its addresses stay, and so do clients that know one.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar dns remove nas.example.com\n  ashlar dns list",
+		Args:    args(1, 1), ValidArgsFunction: g.completeZones,
+		RunE: func(c *cobra.Command, a []string) error {
+			name, err := dns.ParseName(a[0])
+			if err != nil {
+				return exitError{exitUsage, err}
+			}
+			return g.session(c.Context(), func(s *client.Client) error {
+				z, err := findZone(c.Context(), s, name)
+				if err != nil {
+					return err
+				}
+				if err := client.RemoveZone(c.Context(), s, name); err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, z)
+				}
+				g.sayf("%s is removed", name)
+				return nil
+			})
+		},
+	}
+}
+
+// completeZones offers the names that are answered for.
+func (g *global) completeZones(c *cobra.Command, _ []string, _ string) (out []string, _ cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+	defer cancel()
+	_ = g.admin(func(a *admin) error { // without an answer there is nothing to offer
+		all, _, err := client.ReadZones(ctx, a)
+		for _, z := range all {
+			out = append(out, z.Name)
+		}
+		return err
+	})
+	return out, cobra.ShellCompDirectiveNoFileComp
+}

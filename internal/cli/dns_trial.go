@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/gateway/dns"
+)
+
+// trialClients is of how many clients it is shown where they would go.
+const trialClients = 100
+
+// zoneTrial is what `ashlar dns test` finds.
+type zoneTrial struct {
+	Name      string       `json:"name"`
+	Addresses []zoneShare  `json:"addresses"`
+	Answers   []zoneAnswer `json:"answers"`
+}
+
+// zoneShare is how many clients an address would get.
+type zoneShare struct {
+	dns.Candidate
+	Clients int `json:"clients"`
+}
+
+// zoneAnswer is what a server says.
+type zoneAnswer struct {
+	Server    netip.AddrPort `json:"server"`
+	Addresses []netip.Addr   `json:"addresses,omitempty"`
+	Error     string         `json:"error,omitempty"`
+	next      string         // what helps if there is one
+}
+
+func newDNSTestCmd(g *global) *cobra.Command {
+	resolver := ""
+	c := &cobra.Command{
+		Use: "test NAME", Short: "show where clients of a name would be sent, and ask for it",
+		Long: `Shows which addresses the next 100 clients of IPv4, and of IPv6, would be told, and why:
+CONNECTIONS and LOAD are those of the gateway. Then asks for the name where it is answered,
+and with --resolver your DNS, which shows whether that delegates it. Fails if one of them
+gives no address of the name's.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar dns test nas.example.com\n  ashlar dns test nas.example.com --resolver 192.0.2.1",
+		Args:    args(1, 1), ValidArgsFunction: g.completeZones,
+		RunE: func(c *cobra.Command, a []string) error {
+			name, err := dns.ParseName(a[0])
+			if err != nil {
+				return exitError{exitUsage, err}
+			}
+			at, err := netip.ParseAddrPort(resolver)
+			if err != nil && resolver != "" {
+				addr, err := address.ParseAddr(resolver)
+				if err != nil {
+					return exitError{exitUsage, err}
+				}
+				at = netip.AddrPortFrom(addr, dns.Port)
+			}
+			return g.admin(func(a *admin) error {
+				t, err := tryZone(c.Context(), a, name, at)
+				if err != nil {
+					return err
+				}
+				return cmp.Or(t.print(g), t.verdict())
+			})
+		},
+	}
+	c.Flags().StringVar(&resolver, "resolver", "", "ADDRESS or ADDRESS:PORT of a server that your clients ask")
+	return c
+}
+
+func tryZone(ctx context.Context, a *admin, name string, resolver netip.AddrPort) (*zoneTrial, error) {
+	z, err := findZone(ctx, a, name)
+	if err != nil {
+		return nil, err
+	}
+	all, err := address.List(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	loads, err := client.GatewayLoads(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	t, candidates := &zoneTrial{Name: name, Addresses: []zoneShare{}}, dns.Candidates(z, all, loads)
+	clients := dns.Forecast(z.Policy, candidates, trialClients)
+	for _, c := range candidates {
+		t.Addresses = append(t.Addresses, zoneShare{c, clients[c.Address]})
+	}
+	for _, addr := range z.Servers {
+		at := netip.AddrPortFrom(addr, dns.Port)
+		if slices.ContainsFunc(all, func(s address.Status) bool { return s.Address.Addr() == addr && s.Gateway != "" }) {
+			t.ask(ctx, at, "this machine has to reach port 53 there; the gateway's log says if another program has that")
+		} else {
+			t.Answers = append(t.Answers, zoneAnswer{Server: at, Error: "no gateway has the address", next: "`ashlar address list` says why"})
+		}
+	}
+	if resolver.IsValid() {
+		t.ask(ctx, resolver, "`ashlar dns add "+name+"` prints the records that your DNS needs")
+	}
+	return t, nil
+}
+
+func (t *zoneTrial) ask(ctx context.Context, server netip.AddrPort, next string) {
+	got, err := dns.Ask(ctx, server, t.Name)
+	for _, addr := range got {
+		if !slices.ContainsFunc(t.Addresses, func(s zoneShare) bool { return s.Address == addr }) {
+			err = fmt.Errorf("it answers %s, which is none of the name's", addr)
+		}
+	}
+	a := zoneAnswer{Server: server, Addresses: got, next: next}
+	if err != nil {
+		a.Error = err.Error()
+	}
+	t.Answers = append(t.Answers, a)
+}
+
+func (t *zoneTrial) print(g *global) error {
+	if g.json {
+		return printJSON(g.Out, t)
+	}
+	var rows []table.Row
+	for _, s := range t.Addresses {
+		why := "its share"
+		if s.Clients == 0 {
+			why = "others come first"
+		}
+		rows = append(rows, table.Row{s.Address, s.Gateway, s.Connections, fmt.Sprintf("%d%%", s.Load), s.Clients, cmp.Or(s.Unfit, why)})
+	}
+	printTable(g.Out, table.Row{"address", "gateway", "connections", "load", "clients", "why"}, rows)
+	g.sayf("")
+	for _, a := range t.Answers {
+		g.sayf("%s: %s", a.Server, cmp.Or(a.Error, "it answers "+joinAddrs(a.Addresses)))
+	}
+	return nil
+}
+
+func (t *zoneTrial) verdict() error {
+	for _, a := range t.Answers {
+		if a.Error != "" {
+			return hintf(errors.New(a.Server.String()+" does not answer for "+t.Name), "%s", a.next)
+		}
+	}
+	return nil
+}

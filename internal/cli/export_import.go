@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"path"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/exportfs"
+)
+
+func newExportImportCmd(g *global) *cobra.Command {
+	var places []string
+	var resolve, allowNested bool
+	c := &cobra.Command{
+		Use: "import FILE", Short: "export what another NFS server did, by its /etc/exports",
+		Long: `Reads the exports(5) of a server and exports the same directories to the same clients,
+which go on to mount them by the paths that they know. The files have to be in a volume
+already: a directory that is not on a mounted one is found by --map. All of the file is
+taken over, or nothing. Options that mean nothing here are named.
+
+Clients are addresses and networks; with --resolve the name of a machine stands for the
+addresses that it has now. Netgroups and names with * are refused.
+
+An export includes all directories below it, also those that the old server hid because they
+were other file systems. The import therefore fails if clients of one export would reach a
+nested export that does not admit them. Use --map to put the nested directory elsewhere, or
+--allow-nested if those clients may reach it.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar export import /etc/exports --map /srv/nfs=main:/nfs
+  ashlar export import old-server.exports --map /home=homes:/ --map /srv=main:/srv`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, a []string) error {
+			return runExportImport(c.Context(), g, a[0], places, resolve, allowNested)
+		},
+	}
+	c.Flags().StringSliceVar(&places, "map", nil, "DIRECTORY=VOLUME:/PATH: where the files of a directory of that server are; may be repeated")
+	c.Flags().BoolVar(&resolve, "resolve", false, "look names of machines up, once, and export to their addresses")
+	c.Flags().BoolVar(&allowNested, "allow-nested", false, "let the clients of an export reach nested exports that do not admit them")
+	return c
+}
+
+func runExportImport(ctx context.Context, g *global, file string, places []string, resolve, allowNested bool) error {
+	var resolver exportfs.Resolver
+	if resolve {
+		resolver = func(name string) ([]netip.Addr, error) { return net.DefaultResolver.LookupNetIP(ctx, "ip", name) }
+	}
+	entries, err := g.readExports(file, resolver)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	all, dirs := []client.Export{}, []remote{}
+	for _, e := range entries {
+		r, err := g.place("", e.Path, places)
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		dirs = append(dirs, r)
+		all = append(all, client.Export{Volume: r.volume, Path: path.Join("/", r.name), Mount: e.Mount, Rules: e.Rules})
+	}
+	if err := errors.Join(errs...); err != nil {
+		return hintf(exitError{exitUsage, err}, "copy the files into a volume, and say where: --map /srv=main:/srv")
+	}
+	return g.files(ctx, func(f *files) error {
+		for _, r := range dirs {
+			errs = append(errs, exportable(ctx, f, r))
+		}
+		if err := errors.Join(errs...); err != nil {
+			return err
+		}
+		existing, _, err := client.ReadExports(ctx, f.c)
+		if err != nil {
+			return err
+		}
+		notes, err := exportfs.CheckOverlaps(entries, all, existing, allowNested)
+		for _, n := range notes {
+			fmt.Fprintln(g.Err, n)
+		}
+		if err != nil {
+			return err
+		}
+		if err := client.AddExports(ctx, f.c, all...); err != nil {
+			return err
+		}
+		g.warnOfNoKeytab(ctx, f, all...)
+		if g.json {
+			return printJSON(g.Out, all)
+		}
+		for i := range all {
+			g.sayf("%s is exported; `%s` mounts it", all[i].Source(), mountLine(ctx, f.c, &all[i], &all[i].Rules[0]))
+		}
+		return nil
+	})
+}
+
+// readExports reads a file, and says what there is to know of it.
+func (g *global) readExports(file string, resolve exportfs.Resolver) ([]exportfs.Entry, error) {
+	text, err := g.readFile(file, exportfs.FileMax)
+	if err != nil {
+		return nil, err
+	}
+	entries, notes, err := exportfs.Parse(text, resolve)
+	if err == nil && len(entries) == 0 {
+		notes = append(notes, ashlar.Printable(file)+" exports nothing; a server also reads the files in /etc/exports.d")
+	}
+	for _, n := range notes {
+		fmt.Fprintln(g.Err, n)
+	}
+	return entries, err
+}

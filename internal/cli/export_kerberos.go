@@ -1,0 +1,228 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
+)
+
+func newKeytabCmd(g *global) *cobra.Command {
+	return newNoun("keytab", "the keys by which gateways read tickets of Kerberos",
+		`All gateways have one keytab, which the cluster keeps encrypted. It needs a principal
+nfs/HOST for each name by which clients mount. Gateways never speak to the KDC.`,
+		`  kadmin -q "addprinc -randkey nfs/nas.example.com"
+  kadmin -q "ktadd -k nas.keytab nfs/nas.example.com"
+  ashlar export keytab set nas.keytab`,
+		&cobra.Command{
+			Use: "set FILE", Short: "give the gateways a keytab, in place of theirs",
+			Long: `Keeps the keys of AES that a keytab has for principals nfs/HOST, and no others. When you
+change keys leave the old ones in it until the tickets for them are over.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+			Example: "  ashlar export keytab set nas.keytab\n  ssh old-server cat /etc/krb5.keytab | ashlar export keytab set /dev/stdin",
+			Args:    args(1, 1),
+			RunE:    func(c *cobra.Command, a []string) error { return runKeytabSet(c.Context(), g, a[0]) },
+		},
+		&cobra.Command{
+			Use: "list", Short: "list the principals and versions of its keys",
+			Long:    "Lists the keys that gateways have, but not the keys themselves.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+			Example: "  ashlar export keytab list\n  ashlar export keytab list -json",
+			Args:    args(0, 0),
+			RunE: func(c *cobra.Command, _ []string) error {
+				return g.session(c.Context(), func(s *client.Client) error {
+					keys, err := keytabKeys(c.Context(), s)
+					if err != nil {
+						return err
+					}
+					return printKeytab(g, keys)
+				})
+			},
+		},
+		&cobra.Command{
+			Use: "remove", Short: "have gateways take no tickets any more",
+			Long:    "Forgets the keytab. Clients that use Kerberos are refused at once.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+			Example: "  ashlar export keytab remove\n  ashlar --cluster ./try/client.toml export keytab remove",
+			Args:    args(0, 0),
+			RunE: func(c *cobra.Command, _ []string) error {
+				return g.session(c.Context(), func(s *client.Client) error {
+					err := client.RemoveKeytab(c.Context(), s)
+					if err == nil {
+						g.sayf("gateways take no tickets any more")
+					}
+					return err
+				})
+			},
+		})
+}
+
+func runKeytabSet(ctx context.Context, g *global, file string) error {
+	b, err := g.readFile(file, krb5.KeytabMax)
+	if err != nil {
+		return err
+	}
+	keytab, err := krb5.ParseKeytab(b, nfs.ServiceName)
+	if err != nil {
+		return hintf(ashlar.E("read", ashlar.Invalid, file, err), "`ktadd -k FILE nfs/HOST` in kadmin makes one, and `klist -ke FILE` shows it")
+	}
+	if b, err = keytab.Bytes(); err != nil {
+		return err
+	}
+	return g.session(ctx, func(s *client.Client) error {
+		secret, err := s.Secret(ctx)
+		if err != nil {
+			return err
+		}
+		if err := client.SetKeytab(ctx, s, secret, b); err != nil {
+			return err
+		}
+		return printKeytab(g, keytab.Keys())
+	})
+}
+
+// keytabKeys lists the keys that gateways have.
+func keytabKeys(ctx context.Context, s *client.Client) ([]krb5.Key, error) {
+	secret, err := s.Secret(ctx)
+	if err != nil {
+		return nil, err
+	}
+	b, err := client.ReadKeytab(ctx, s, secret)
+	if b == nil {
+		return nil, err
+	}
+	keytab, err := krb5.ParseKeytab(b, nfs.ServiceName)
+	if err != nil {
+		return nil, err
+	}
+	return keytab.Keys(), nil
+}
+
+func printKeytab(g *global, keys []krb5.Key) error {
+	if g.json {
+		return printJSON(g.Out, append([]krb5.Key{}, keys...))
+	}
+	var rows []table.Row
+	for _, k := range keys {
+		rows = append(rows, table.Row{k.Principal, k.Version, k.Encryption})
+	}
+	printTable(g.Out, table.Row{"principal", "version", "encryption"}, rows)
+	return nil
+}
+
+// warnOfNoKeytab says so if exports ask for Kerberos, and gateways can not serve it.
+func (g *global) warnOfNoKeytab(ctx context.Context, f *files, exports ...client.Export) {
+	if !slices.ContainsFunc(exports, func(e client.Export) bool {
+		return slices.ContainsFunc(e.Rules, func(r client.ExportRule) bool { return r.Sec != "" })
+	}) {
+		return
+	}
+	if keys, err := keytabKeys(ctx, f.c); err == nil && len(keys) == 0 {
+		fmt.Fprintln(g.Err, "nobody can mount with Kerberos before `ashlar export keytab set FILE`")
+	}
+}
+
+func newPrincipalCmd(g *global) *cobra.Command {
+	return newNoun("principal", "whom principals of Kerberos are taken for",
+		`A gateway takes alice@REALM for the account alice of its machine, with all her groups, if the
+realm is the keytab's; else for the account alice@REALM; else for the export's --uid and
+--gid. What is added here goes before that, and needs no account.`,
+		`  ashlar export principal add alice@EXAMPLE.COM 2001:100
+  ashlar export principal list`,
+		&cobra.Command{
+			Use: "add PRINCIPAL UID:GID[,GID...]", Short: "take a principal for a user, or for another",
+			Long: "Has all gateways take a principal for a user with some groups, at once. Exports squash\nthat user as any other.\n\n" +
+				exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+			Example: "  ashlar export principal add alice@EXAMPLE.COM 2001:100,27,44\n  ashlar export principal add host/backup.example.com@EXAMPLE.COM 0:0",
+			Args:    args(2, 2), ValidArgsFunction: g.completePrincipals,
+			RunE: func(c *cobra.Command, a []string) error { return runPrincipalAdd(c.Context(), g, a[0], a[1]) },
+		},
+		&cobra.Command{
+			Use: "list", Short: "list the principals that were added",
+			Long:    "Lists principals with their users and groups.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+			Example: "  ashlar export principal list\n  ashlar export principal list -json",
+			Args:    args(0, 0),
+			RunE:    func(c *cobra.Command, _ []string) error { return runPrincipalList(c.Context(), g) },
+		},
+		&cobra.Command{
+			Use: "remove PRINCIPAL", Short: "leave a principal to the gateways' accounts again",
+			Long:    "Forgets whom a principal is taken for. Its files stay.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+			Example: "  ashlar export principal remove alice@EXAMPLE.COM\n  ashlar export principal remove host/backup.example.com@EXAMPLE.COM",
+			Args:    args(1, 1), ValidArgsFunction: g.completePrincipals,
+			RunE: func(c *cobra.Command, a []string) error {
+				return g.session(c.Context(), func(s *client.Client) error {
+					err := client.RemovePrincipal(c.Context(), s, a[0])
+					if errors.Is(err, ashlar.NotExist) {
+						return hintf(err, "`ashlar export principal list` shows those there are")
+					}
+					if err == nil {
+						g.sayf("%s is left to the gateways' accounts", a[0])
+					}
+					return err
+				})
+			},
+		})
+}
+
+func runPrincipalAdd(ctx context.Context, g *global, name, who string) error {
+	uid, gids, _ := strings.Cut(who, ":")
+	var ids []uint32
+	for _, s := range append([]string{uid}, strings.Split(gids, ",")...) {
+		n, err := strconv.ParseUint(s, 10, 32)
+		if err != nil {
+			return usagef("%q: want the numbers of a user and of groups, such as 2001:100,27", who)
+		}
+		ids = append(ids, uint32(n))
+	}
+	return g.session(ctx, func(s *client.Client) error {
+		err := client.PutPrincipal(ctx, s, client.Principal{Name: name, UID: ids[0], GID: ids[1], Groups: ids[2:]})
+		if err == nil {
+			g.sayf("%s is taken for %s", name, who)
+		}
+		return err
+	})
+}
+
+func runPrincipalList(ctx context.Context, g *global) error {
+	return g.session(ctx, func(s *client.Client) error {
+		all, err := client.ReadPrincipals(ctx, s)
+		if err != nil {
+			return err
+		}
+		if g.json {
+			return printJSON(g.Out, all)
+		}
+		var rows []table.Row
+		for _, p := range all {
+			rows = append(rows, table.Row{p.Name, p.UID, p.GID, strings.Trim(fmt.Sprint(p.Groups), "[]")})
+		}
+		printTable(g.Out, table.Row{"principal", "user", "group", "other groups"}, rows)
+		return nil
+	})
+}
+
+// completePrincipals offers those that were added.
+func (g *global) completePrincipals(c *cobra.Command, a []string, _ string) (out []string, _ cobra.ShellCompDirective) {
+	if len(a) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+	defer cancel()
+	_ = g.session(ctx, func(s *client.Client) error { // without an answer there is nothing to offer
+		all, err := client.ReadPrincipals(ctx, s)
+		for _, p := range all {
+			out = append(out, p.Name)
+		}
+		return err
+	})
+	return out, cobra.ShellCompDirectiveNoFileComp
+}

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+)
+
+func newExportTLSCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "tls-files CLIENT-FILE DIRECTORY", Short: "write the files by which a machine mounts with a key",
+		Long: `Writes what the client file of a key holds as the three files that tlshd wants, and prints
+the section of /etc/tlshd.conf that names them. The cluster is not asked.
+
+` + exits(exitOK, exitFailed, exitUsage),
+		Example: `  ashlar key create web --volume main --output web.toml
+  ashlar export tls-files web.toml /etc/ashlar/nfs >/etc/tlshd.conf`,
+		Args: args(2, 2),
+		RunE: func(_ *cobra.Command, a []string) error { return runExportTLS(g, a[0], a[1]) },
+	}
+}
+
+// tlshdFiles are in the order of the blocks of a key's text, with the modes that tlshd asks for.
+var tlshdFiles = []struct {
+	option, name string
+	mode         fs.FileMode
+}{{"certificate", "certificate.pem", 0o644}, {"truststore", "authority.pem", 0o644}, {"private_key", "key.pem", 0o600}}
+
+func runExportTLS(g *global, file, dir string) error {
+	conf, err := config.LoadClient(file, "")
+	if err != nil {
+		return err
+	}
+	key, _, err := trust.Parse(conf.Key)
+	if err != nil { // one that is there was checked
+		return hintf(ashlar.E("read", ashlar.Invalid, file, errors.New("it holds no key")), "`ashlar key create NAME --output FILE` makes one")
+	}
+	text, err := key.Text(nil)
+	if err != nil {
+		return err
+	}
+	if dir, err = filepath.Abs(dir); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	section, paths := "[authenticate.client]\n", map[string]string{}
+	for _, f := range tlshdFiles {
+		var block *pem.Block
+		block, text = pem.Decode(text)
+		path := filepath.Join(dir, f.name)
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // others may have it open
+			return err
+		}
+		if err := errors.Join(os.WriteFile(path, pem.EncodeToMemory(block), f.mode), os.Chmod(path, f.mode)); err != nil {
+			return err
+		}
+		section, paths[f.option] = section+"x509."+f.option+"="+path+"\n", path
+	}
+	if g.json {
+		return printJSON(g.Out, paths)
+	}
+	_, err = fmt.Fprint(g.Out, section)
+	return err
+}

@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"encoding/csv"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// A flag that restricts access usually restricts nothing when it is absent, so --users "$TEAM" with an unset
+// variable would admit everybody. Every flag that takes text therefore refuses an empty value, unless
+// emptyAllowed lists it.
+
+// emptyAllowed lists, by command, the flags for which an empty value means "none" or "the default". Never add a
+// flag that limits who may connect or what a client may do.
+var emptyAllowed = map[string]string{
+	"address add":           "home interface pool",
+	"address set":           "pool",
+	"alert add mail":        "from helo",
+	"alert set":             "name",
+	"ctdb":                  "debug node separator",
+	"dev up":                "console mount volume",
+	"disk set":              "labels",
+	"dns add":               "at pool",
+	"dns test":              "resolver",
+	"events":                "key kind since",
+	"export add":            "mount",
+	"export import":         "map",
+	"image export":          "since",
+	"inspect rebuild":       "from-volume into-volume out",
+	"install":               "addr join masters name rack volume",
+	"key create":            "output",
+	"lock hold":             "timeout",
+	"lock run":              "timeout",
+	"monitoring print":      "label target",
+	"mount":                 "log options pprof",
+	"pool create":           "domain labels repair-bandwidth",
+	"pool set":              "domain labels repair-bandwidth",
+	"serve":                 "advertise disk masters pprof rack",
+	"share add":             "comment",
+	"share import":          "map",
+	"smb enable":            "name workgroup",
+	"snapshot schedule add": "time-zone",
+	"target create":         "redirect",
+	"target lun add":        "product serial vendor",
+	"target lun set":        "product serial vendor",
+	"target set":            "redirect",
+	"volume create":         "chunk-size pool stripe-unit",
+	"volume set":            "chunk-size rename stripe-unit",
+	"why":                   "if-lost",
+}
+
+var (
+	errEmptyValue = errors.New("the value is empty (is a shell variable unset?): give a value, or omit the flag")
+	errEmptyItem  = errors.New("the list has an empty item (is a shell variable unset?)")
+	errLineBreak  = errors.New("the value contains a line break (was the script saved on Windows?)")
+)
+
+// checkFlagValues makes the text flags of a command and its subcommands check each value as it is set. That
+// covers the command line, the mount helper and the console's forms.
+func checkFlagValues(c *cobra.Command) {
+	_, name, _ := strings.Cut(c.CommandPath(), " ")
+	wrap := func(f *pflag.Flag) {
+		v := textValue{f.Value, slices.Contains(strings.Fields(emptyAllowed[name]), f.Name)}
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			f.Value = listValue{v, list}
+			f.DefValue = strings.Trim(f.DefValue, "[]") // pflag hides the default "[]" only for its own types
+		} else if f.Value.Type() == "string" {
+			f.Value = v
+		}
+	}
+	c.Flags().VisitAll(wrap)
+	c.PersistentFlags().VisitAll(wrap)
+	for _, sub := range c.Commands() {
+		checkFlagValues(sub)
+	}
+}
+
+func isBlank(s string) bool { return strings.TrimSpace(s) == "" }
+
+// textValue is a flag value that is one line of text.
+type textValue struct {
+	pflag.Value
+	mayBeEmpty bool
+}
+
+// Set implements pflag.Value.
+func (v textValue) Set(s string) error {
+	switch {
+	case isBlank(s) && !v.mayBeEmpty:
+		return errEmptyValue
+	case strings.ContainsAny(s, "\r\n"):
+		return errLineBreak
+	}
+	return v.Value.Set(s)
+}
+
+// listValue is the value of a flag that may be repeated.
+type listValue struct {
+	textValue
+	pflag.SliceValue
+}
+
+// Set implements pflag.Value. In a comma-separated list a line break separates items too: pflag alone would
+// read the first line and drop the others.
+func (v listValue) Set(s string) error {
+	if v.Type() != "stringSlice" || s == "" || isBlank(s) && !v.mayBeEmpty {
+		return v.textValue.Set(s)
+	}
+	for line := range strings.FieldsFuncSeq(s, func(r rune) bool { return r == '\r' || r == '\n' }) {
+		items, err := csv.NewReader(strings.NewReader(line)).Read()
+		if err != nil {
+			return err
+		}
+		if !v.mayBeEmpty && slices.ContainsFunc(items, isBlank) {
+			return errEmptyItem
+		}
+		if err := v.Value.Set(line); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
+)
+
+// eachFlag visits every flag of every command in a new command tree.
+func eachFlag(visit func(command string, f *pflag.Flag)) {
+	var walk func(*cobra.Command)
+	walk = func(c *cobra.Command) {
+		_, command, _ := strings.Cut(c.CommandPath(), " ")
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) { visit(command, f) })
+		for _, sub := range c.Commands() {
+			walk(sub)
+		}
+	}
+	walk(newRootCmd(&global{hosted: &hosted{}}))
+}
+
+func TestEveryFlagRefusesAnEmptyValueUnlessListed(t *testing.T) {
+	var accepted, listed []string
+	eachFlag(func(command string, f *pflag.Flag) {
+		if slices.ContainsFunc([]string{"", " ", "\t", "\n", "\r\n"}, func(s string) bool { return f.Value.Set(s) == nil }) {
+			accepted = append(accepted, command+" --"+f.Name)
+		}
+	})
+	restricting := strings.Fields("allow cluster images listen option param portal role sec socket squash tls tls-cert tls-clients to users xprtsec")
+	for command, flags := range emptyAllowed {
+		for flag := range strings.FieldsSeq(flags) {
+			listed = append(listed, command+" --"+flag)
+			if slices.Contains(restricting, flag) || command == "key create" && flag != "output" {
+				t.Errorf("%s --%s restricts access and must not be in emptyAllowed", command, flag)
+			}
+		}
+	}
+	slices.Sort(accepted)
+	slices.Sort(listed)
+	if !slices.Equal(accepted, listed) {
+		t.Errorf("these flags accept an empty value:\n%q\nemptyAllowed lists:\n%q", accepted, listed)
+	}
+}
+
+func TestNoFlagDropsWhatFollowsALineBreak(t *testing.T) {
+	for _, value := range []string{"first\nlast", "first\r\nlast\r\n", "\nfirst\rlast"} {
+		eachFlag(func(command string, f *pflag.Flag) {
+			err := f.Value.Set(value)
+			if f.Value.Type() != "stringSlice" {
+				if err == nil {
+					t.Errorf("%s --%s accepts %q", command, f.Name, value)
+				}
+			} else if got := f.Value.(pflag.SliceValue).GetSlice(); !slices.Equal(got, []string{"first", "last"}) {
+				t.Errorf("%s --%s reads %q as %q: %v", command, f.Name, value, got, err)
+			}
+		})
+	}
+}
+
+func TestAnEmptyRestrictionIsAUsageError(t *testing.T) {
+	for _, line := range [][]string{
+		{"share", "add", "s", "main:/", "--users", ""},
+		{"share", "add", "s", "main:/", "--users", "alice", "--users="},
+		{"share", "add", "s", "main:/", "--to", ","},
+		{"share", "add", "s", "main:/", "--option", "hosts allow="},
+		{"share", "add", "s", "main:/", "--option", `invalid users = "", `},
+		{"export", "remove", "main:/", "--to", ""},
+		{"target", "lun", "set", "1", "1", "--allow", ""},
+		{"nbd", "serve", "disk", "--tls-clients", ""},
+		{"--cluster", "", "volume", "list"},
+		{"--cluster", "", "tgtadm", "--mode", "target", "--op", "show"},
+	} {
+		var said strings.Builder
+		if line[0] != "--cluster" {
+			line = append(line, "--cluster", t.TempDir()+"/absent.toml")
+		}
+		code := Main(t.Context(), append([]string{"ashlar"}, line...), stdio{Out: io.Discard, Err: &said})
+		if code != exitUsage || !strings.Contains(said.String(), "shell variable") {
+			t.Errorf("%q exits with %d: %s", line, code, &said)
+		}
+	}
+	for _, typed := range []string{`""`, " "} {
+		call := console.Call{Name: "share add", Args: []string{"s", "main:/"}, Flags: map[string][]string{"users": {typed}}}
+		if _, err := (consoleCommands{}).Text(call); err == nil || !strings.Contains(err.Error(), "is empty") {
+			t.Errorf("the console takes --users %s: %v", typed, err)
+		}
+	}
+}
+
+func TestARepeatedShareOptionIsRefused(t *testing.T) {
+	var said strings.Builder
+	line := []string{"ashlar", "share", "add", "s", "main:/", "--option", "invalid users=bob", "--option", "InvalidUsers=eve",
+		"--cluster", t.TempDir() + "/absent.toml"}
+	if code := Main(t.Context(), line, stdio{Out: io.Discard, Err: &said}); code != exitUsage || !strings.Contains(said.String(), "given twice") {
+		t.Errorf("it exits with %d: %s", code, &said)
+	}
+}

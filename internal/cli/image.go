@@ -1,0 +1,320 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+)
+
+func newImageCmd(g *global) *cobra.Command {
+	return newNoun("image", "look after images: block devices in the cluster",
+		`An image is a block device whose room is taken as it is written and given back
+when it is trimmed. It is called POOL/NAME, or NAME if it is in the pool
+"default". A file of a volume can be used like one: VOLUME:/path.
+
+One client at a time writes to an image; sizes and names can be changed meanwhile.`,
+		`  ashlar image create disk1 --size 10GiB
+  ashlar image list`,
+		newImageListCmd(g), newImageInfoCmd(g), newImageCreateCmd(g), newImageResizeCmd(g), newImageRenameCmd(g),
+		newImageDeleteCmd(g), newImageSnapshotCmd(g), newImageCloneCmd(g), newImageFlattenCmd(g), newImageDiffCmd(g),
+		newImageExportCmd(g), newImageImportCmd(g), newImageBenchCmd(g), newImageOwnCmd(g))
+}
+
+// images runs fn with a session.
+func (g *global) images(ctx context.Context, fn func(*client.Client) error) error {
+	return imageHint(g.session(ctx, fn))
+}
+
+// imageHint says what to do about an error that has to do with images.
+func imageHint(err error) error {
+	if next(err) != "" {
+		return err
+	}
+	switch ashlar.KindOf(err) {
+	case ashlar.NotExist:
+		if e := (*ashlar.Error)(nil); errors.As(err, &e) && e.Op == "pool" {
+			return hintf(err, "`ashlar pool list` shows the pools there are")
+		}
+		return hintf(err, "`ashlar image list` shows the images there are")
+	case ashlar.Busy:
+		return hintf(err, "end what uses it first: a target, an NBD server or another command")
+	}
+	return err
+}
+
+// completeImages offers the images there are for the first argument.
+func (g *global) completeImages(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(a) > 0 {
+		return nil, cobra.ShellCompDirectiveDefault
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+	defer cancel()
+	var out []string
+	_ = g.images(ctx, func(c *client.Client) error { // without an answer there is nothing to offer
+		all, err := c.Images(ctx, "")
+		for _, i := range all {
+			out = append(out, i.Path())
+		}
+		return err
+	})
+	return out, cobra.ShellCompDirectiveNoFileComp
+}
+
+func newImageListCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "list [POOL]", Short: "list the images",
+		Long: "Lists the images of all pools, or of one.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: `  ashlar image list
+  ashlar image list fast -json`,
+		Args: args(0, 1),
+		RunE: func(c *cobra.Command, a []string) error {
+			pool := ""
+			if len(a) > 0 {
+				pool = a[0]
+			}
+			return g.images(c.Context(), func(cl *client.Client) error {
+				all, err := cl.Images(c.Context(), pool)
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, all)
+				}
+				printImages(g, all)
+				return printImageSpace(c.Context(), g, cl, all)
+			})
+		},
+	}
+}
+
+func printImages(g *global, all []client.ImageInfo) {
+	var rows []table.Row
+	for _, i := range all {
+		rows = append(rows, table.Row{i.Path(), size(i.Size), i.BlockSize, len(i.Snapshots), i.Created.Local().Format(time.DateTime), i.Parent})
+	}
+	printTable(g.Out, table.Row{"image", "size", "block", "snapshots", "created", "parent"}, rows)
+}
+
+// printImageSpace tells for each pool whether its images could all be filled.
+func printImageSpace(ctx context.Context, g *global, cl *client.Client, all []client.ImageInfo) error {
+	var pools []string
+	for _, i := range all {
+		if !slices.Contains(pools, i.Pool) {
+			pools = append(pools, i.Pool)
+		}
+	}
+	for _, p := range pools {
+		s, err := cl.ImageSpace(ctx, p)
+		if err != nil {
+			return err
+		}
+		g.sayf("pool %s: %s free of %s; its images and snapshots could take %s", p, size(s.Free), size(s.Total), size(s.Size))
+	}
+	return nil
+}
+
+// imageInfo is what `image info` shows.
+type imageInfo struct {
+	client.ImageInfo
+	// Used is how much of it holds data, snapshots not counted.
+	Used uint64 `json:"used"`
+	// Owner is who writes to it, "" for nobody.
+	Owner string `json:"owner,omitempty"`
+	// ParentDeleted tells that what it was cloned from is gone; Parent is what that was
+	// called then.
+	ParentDeleted bool `json:"parent_deleted,omitempty"`
+}
+
+func newImageInfoCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "info IMAGE", Short: "show one image: its size, what of it is used, who writes to it",
+		Long: `Shows an image. How much of it is used is asked of the chunkservers, which takes
+a while for images with much data.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image info disk1
+  ashlar image info fast/disk1 -json`,
+		Args: args(1, 1), ValidArgsFunction: g.completeImages,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				i, err := imageInfoOf(c.Context(), cl, a[0])
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, i)
+				}
+				printImageInfo(g, i)
+				return nil
+			})
+		},
+	}
+}
+
+func imageInfoOf(ctx context.Context, cl *client.Client, name string) (*imageInfo, error) {
+	img, err := cl.OpenImage(ctx, name, client.OpenImage{ReadOnly: true})
+	if err != nil {
+		return nil, err
+	}
+	i := &imageInfo{ImageInfo: img.Info()}
+	runs, err := img.Data(ctx, 0, img.Size())
+	for _, r := range runs {
+		i.Used += r[1] - r[0]
+	}
+	if err == nil {
+		if i.Owner, err = cl.ImageOwner(ctx, i.UUID); errors.Is(err, ashlar.Permission) {
+			i.Owner, err = "(shown to administrators)", nil
+		}
+	}
+	if err == nil && i.Parent != "" {
+		var now string
+		now, err = cl.ImageParent(ctx, &i.ImageInfo)
+		if i.ParentDeleted = now == ""; now != "" {
+			i.Parent = now
+		}
+	}
+	return i, errors.Join(err, img.Close(ctx))
+}
+
+func printImageInfo(g *global, i *imageInfo) {
+	g.sayf("%s: %s in blocks of %d bytes, %s used", i.Path(), size(i.Size), i.BlockSize, size(i.Used))
+	g.sayf("  uuid     %s", i.UUID)
+	g.sayf("  created  %s", i.Created.Local().Format(time.DateTime))
+	g.sayf("  owner    %s", orNone(i.Owner))
+	switch {
+	case i.ParentDeleted:
+		g.sayf("  cloned from %s, which was deleted since", i.Parent)
+	case i.Parent != "":
+		g.sayf("  cloned from %s", i.Parent)
+	}
+	for _, s := range i.Snapshots {
+		g.sayf("  snapshot %s, %s, %s", s.Name, size(s.Size), s.Created.Local().Format(time.DateTime))
+	}
+}
+
+func newImageCreateCmd(g *global) *cobra.Command {
+	var bytes string
+	var block uint32
+	c := &cobra.Command{
+		Use: "create IMAGE --size SIZE", Short: "make an image",
+		Long: `Makes an image. It takes no room until it is written.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image create disk1 --size 10GiB
+  ashlar image create fast/db --size 2TiB --block-size 4096`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, a []string) error {
+			n, err := config.ParseSize(bytes)
+			if err != nil {
+				return usagef("--size: want how large it is to be: %v", err)
+			}
+			return g.images(c.Context(), func(cl *client.Client) error {
+				i, err := cl.CreateImage(c.Context(), a[0], client.CreateImage{Size: n, BlockSize: block})
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, i)
+				}
+				g.sayf("image %s of %s is made", i.Path(), size(i.Size))
+				return nil
+			})
+		},
+	}
+	c.Flags().StringVar(&bytes, "size", "", "size, such as 10GiB; at most 64TiB")
+	c.Flags().Uint32Var(&block, "block-size", 512, "size of a logical block in bytes, 512 or 4096")
+	return c
+}
+
+func newImageResizeCmd(g *global) *cobra.Command {
+	var shrink bool
+	c := &cobra.Command{
+		Use: "resize IMAGE SIZE", Short: "make an image larger, or with --shrink smaller",
+		Long: `Changes the size of an image, which may be in use: initiators see the new size
+when they look again (iscsiadm -m session --rescan).
+
+With --shrink what is beyond the new size is lost: make the file system on it
+smaller first.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image resize disk1 20GiB
+  ashlar image resize disk1 5GiB --shrink`,
+		Args: args(2, 2), ValidArgsFunction: g.completeImages,
+		RunE: func(c *cobra.Command, a []string) error {
+			n, err := config.ParseSize(a[1])
+			if err != nil {
+				return usagef("%v", err)
+			}
+			return g.images(c.Context(), func(cl *client.Client) error {
+				if !shrink {
+					if i, err := cl.Image(c.Context(), a[0]); err == nil && n < i.Size {
+						return hintf(usagef("%s has %s: what is beyond %s would be lost", i.Path(), size(i.Size), size(n)), "--shrink does it nevertheless")
+					}
+				}
+				if err := cl.ResizeImage(c.Context(), a[0], n, shrink); err != nil {
+					return err
+				}
+				g.sayf("image %s has %s now", a[0], size(n))
+				return nil
+			})
+		},
+	}
+	c.Flags().BoolVar(&shrink, "shrink", false, "allow it to become smaller, and lose what is beyond")
+	return c
+}
+
+func newImageRenameCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "rename IMAGE NEW", Short: "give an image another name in its pool",
+		Long: "Renames an image, which may be in use.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image rename disk1 mail
+  ashlar image rename fast/db fast/db-old`,
+		Args: args(2, 2), ValidArgsFunction: g.completeImages,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				if err := cl.RenameImage(c.Context(), a[0], a[1]); err != nil {
+					return err
+				}
+				g.sayf("image %s is called %s now", a[0], a[1])
+				return nil
+			})
+		},
+	}
+}
+
+func newImageDeleteCmd(g *global) *cobra.Command {
+	var force bool
+	c := &cobra.Command{
+		Use: "delete IMAGE", Short: "delete an image that nobody uses",
+		Long: `Deletes an image; its room comes back in the background. It is refused while
+somebody uses the image, and without --force if it has snapshots.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image delete disk1
+  ashlar image delete fast/db --force`,
+		Args: args(1, 1), ValidArgsFunction: g.completeImages,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				err := cl.DeleteImage(c.Context(), a[0], force)
+				if ashlar.KindOf(err) == ashlar.NotEmpty {
+					err = hintf(err, "--force deletes them with it")
+				}
+				if err != nil {
+					return err
+				}
+				g.sayf("image %s is deleted", a[0])
+				return nil
+			})
+		},
+	}
+	c.Flags().BoolVar(&force, "force", false, "with its snapshots")
+	return c
+}

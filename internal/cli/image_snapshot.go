@@ -1,0 +1,308 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+func newImageSnapshotCmd(g *global) *cobra.Command {
+	return newNoun("snapshot", "keep images as they are at a moment",
+		`A snapshot is an image as it was, IMAGE@NAME. It is made at once whatever the size,
+also while the image is in use: what was answered before is in it. It takes room
+only for what is changed afterwards, and can be read, exported and cloned.
+
+What programs on the image's user have not written yet is not in it: freeze the file
+system first (fsfreeze), or expect what a power failure leaves.`,
+		`  ashlar image snapshot create disk1@monday
+  ashlar image snapshot rollback disk1@monday`,
+		newSnapshotCreateCmd(g), newSnapshotListCmd(g), newSnapshotDeleteCmd(g), newSnapshotRollbackCmd(g))
+}
+
+// completeSnapshots offers the snapshots there are for the first n arguments.
+func (g *global) completeSnapshots(n int) func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	return func(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
+		if len(a) >= n {
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+		defer cancel()
+		var out []string
+		_ = g.images(ctx, func(cl *client.Client) error { // without an answer there is nothing to offer
+			all, err := cl.Images(ctx, "")
+			for _, i := range all {
+				for _, s := range i.Snapshots {
+					out = append(out, i.Path()+"@"+s.Name)
+				}
+			}
+			return err
+		})
+		return out, cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+func newSnapshotCreateCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "create IMAGE@NAME", Short: "keep an image as it is now",
+		Long: "Makes a snapshot.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image snapshot create disk1@monday
+  ashlar image snapshot create fast/db@before-upgrade`,
+		Args: args(1, 1), ValidArgsFunction: g.completeImages,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				if err := cl.SnapshotImage(c.Context(), a[0]); err != nil {
+					return err
+				}
+				g.sayf("snapshot %s is made", a[0])
+				return nil
+			})
+		},
+	}
+}
+
+func newSnapshotListCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "list IMAGE", Short: "list the snapshots of an image",
+		Long: "Lists the snapshots of an image, oldest first.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image snapshot list disk1
+  ashlar image snapshot list disk1 -json`,
+		Args: args(1, 1), ValidArgsFunction: g.completeImages,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				i, err := cl.Image(c.Context(), a[0])
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, append([]client.ImageSnapshot{}, i.Snapshots...))
+				}
+				var rows []table.Row
+				for _, s := range i.Snapshots {
+					rows = append(rows, table.Row{i.Path() + "@" + s.Name, size(s.Size), s.Created.Local().Format(time.DateTime)})
+				}
+				printTable(g.Out, table.Row{"snapshot", "size", "created"}, rows)
+				return nil
+			})
+		},
+	}
+}
+
+func newSnapshotDeleteCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "delete IMAGE@NAME", Short: "delete a snapshot; its clones stay",
+		Long: "Deletes a snapshot. The room of what nothing else shows comes back in the background.\n\n" +
+			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image snapshot delete disk1@monday
+  ashlar image snapshot delete fast/db@before-upgrade`,
+		Args: args(1, 1), ValidArgsFunction: g.completeSnapshots(1),
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				if err := cl.DeleteImageSnapshot(c.Context(), a[0]); err != nil {
+					return err
+				}
+				g.sayf("snapshot %s is deleted", a[0])
+				return nil
+			})
+		},
+	}
+}
+
+func newSnapshotRollbackCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "rollback IMAGE@NAME", Short: "make an image what it was at a snapshot",
+		Long: `Gives an image the size and content that it had at a snapshot. What was written
+since is lost, unless another snapshot has it: those stay. Nobody may use the image.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image snapshot rollback disk1@monday
+  ashlar image snapshot create db@broken && ashlar image snapshot rollback db@good`,
+		Args: args(1, 1), ValidArgsFunction: g.completeSnapshots(1),
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				if err := cl.RollbackImage(c.Context(), a[0]); err != nil {
+					return err
+				}
+				g.sayf("it is what it was at %s", a[0])
+				return nil
+			})
+		},
+	}
+}
+
+func newImageCloneCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "clone IMAGE[@SNAPSHOT] NEW", Short: "make an image that begins as another is, or was",
+		Long: `Makes an image of a snapshot, or of an image as it is now, in the same pool. It is
+there at once, and takes room only for what is changed on either. The snapshot can
+be deleted afterwards.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image clone debian@installed web1
+  ashlar image clone fast/db fast/db-test`,
+		Args: args(2, 2), ValidArgsFunction: g.completeImages,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				i, err := cl.CloneImage(c.Context(), a[0], a[1])
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, i)
+				}
+				g.sayf("image %s of %s is made of %s", i.Path(), size(i.Size), i.Parent)
+				return nil
+			})
+		},
+	}
+}
+
+func newImageFlattenCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "flatten IMAGE", Short: "give a clone data of its own",
+		Long: `Copies what a clone shares with its parent, so that it has nothing to do with it any
+more. Nobody may use it meanwhile. There is no need to before the parent is deleted:
+what a clone shows of it stays.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image flatten web1
+  ashlar image flatten fast/db-test`,
+		Args: args(1, 1), ValidArgsFunction: g.completeImages,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				i, err := cl.Image(c.Context(), a[0])
+				if err != nil {
+					return err
+				}
+				b := newBar(g, "copying", i.Size, true)
+				err = cl.FlattenImage(c.Context(), a[0], func(done uint64) { b.set(done, i.Size) })
+				if b.done(err); err == nil {
+					g.sayf("image %s has data of its own", a[0])
+				}
+				return err
+			})
+		},
+	}
+}
+
+// imageRange is a range that may differ.
+type imageRange struct {
+	Offset uint64 `json:"offset"`
+	Length uint64 `json:"length"`
+}
+
+func newImageDiffCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "diff IMAGE@OLD IMAGE@NEW", Short: "tell what was written between two snapshots",
+		Long: `Lists the ranges of an image that were written between two of its snapshots, in
+bytes. Nothing is read for it. "ashlar image export --since" copies them.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image diff disk1@monday disk1@tuesday
+  ashlar image diff disk1@monday disk1@tuesday -json`,
+		Args: args(2, 2), ValidArgsFunction: g.completeSnapshots(2),
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.images(c.Context(), func(cl *client.Client) error {
+				all, sum := []imageRange{}, uint64(0)
+				err := cl.DiffImage(c.Context(), a[0], a[1], func(start, end uint64) error {
+					sum += end - start
+					if g.json {
+						all = append(all, imageRange{start, end - start})
+					} else {
+						g.sayf("%d %d", start, end-start)
+					}
+					return nil
+				})
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, all)
+				}
+				g.sayf("%s in all", size(sum))
+				return nil
+			})
+		},
+	}
+}
+
+// exportDiff writes what was changed since an older snapshot to a file.
+func exportDiff(ctx context.Context, g *global, since, name, file string) error {
+	image, _, ok := strings.Cut(name, "@")
+	if !ok || since == "" {
+		return usagef("changes lead from one snapshot to another: ashlar image export IMAGE@NEW FILE --format diff --since OLD")
+	}
+	if file == pipe {
+		return g.images(ctx, func(cl *client.Client) error { return cl.ExportImageDiff(ctx, image+"@"+since, name, g.Out) })
+	}
+	if _, err := os.Lstat(file); err == nil {
+		return ashlar.E("export", ashlar.Exist, file, nil)
+	}
+	l, err := lockConverted(file + halfName)
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	if err := exportDiffFile(ctx, g, image+"@"+since, name, file+halfName); err != nil {
+		return err
+	}
+	if err := publish(file); err != nil {
+		return err
+	}
+	g.sayf("what leads from %s@%s to %s is in %s", image, since, name, file)
+	return nil
+}
+
+// exportDiffFile writes changes to a file, which stays for the next time if it has some
+// of them.
+func exportDiffFile(ctx context.Context, g *global, from, to, file string) error {
+	f, err := os.OpenFile(file, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	err = g.images(ctx, func(cl *client.Client) error {
+		i, err := cl.Image(ctx, to)
+		if err != nil {
+			return err
+		}
+		b := newBar(g, "exporting", i.Size, true)
+		err = cl.ExportImageDiffFile(ctx, from, to, f, func(done uint64) { b.set(done, i.Size) })
+		b.done(err)
+		return err
+	})
+	if err != nil {
+		err = errors.Join(err, removeEmpty(file))
+	}
+	return errors.Join(err, f.Close())
+}
+
+// importDiff makes the changes of a file.
+func importDiff(ctx context.Context, g *global, file, name string) error {
+	in := g.In
+	if file != pipe {
+		f, err := os.Open(file)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		in = f
+	}
+	return g.images(ctx, func(cl *client.Client) error {
+		d, err := cl.ImportImageDiff(ctx, in, name)
+		if ashlar.KindOf(err) == ashlar.Conflict {
+			err = hintf(err, "`ashlar image snapshot rollback` takes it back to a snapshot")
+		}
+		if err != nil {
+			return err
+		}
+		g.sayf("image %s is what %s@%s was, and has that snapshot", name, d.Image, d.To.Name)
+		return nil
+	})
+}

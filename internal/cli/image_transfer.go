@@ -1,0 +1,406 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/diskimage"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+)
+
+// transferState is added to a file's name for what notes how far it is copied.
+const transferState = ".ashlar-transfer"
+
+// rawName is added to the name of a file that qemu-img converts from or to. Nobody else
+// gives files such names: one that is there is left over, and overwritten.
+const rawName = ".ashlar-raw"
+
+// halfName is added to the name of a file that an image, or changes, are copied to, until
+// all of it is there.
+const halfName = ".ashlar-half"
+
+// pipe is standard input or output.
+const pipe = "-"
+
+// checkExportFormat refuses formats that are not known, and qcow2 without qemu-img.
+func checkExportFormat(format string) error {
+	switch format {
+	case "raw", "diff":
+		return nil
+	case "qcow2":
+		if !diskimage.CanConvert() {
+			return hintf(usagef("qcow2 needs qemu-img, which is not here"), "install qemu-utils (Debian) or qemu-img (RHEL), or use --format raw")
+		}
+		return nil
+	}
+	return usagef("--format %q: want raw, qcow2 or diff", format)
+}
+
+// convert has qemu-img convert a file, with a progress bar.
+func convert(ctx context.Context, g *global, fromFormat, from, toFormat, to string) error {
+	b := newBar(g, "converting", 100, false)
+	err := diskimage.Convert(ctx, fromFormat, from, toFormat, to, func(percent uint64) { b.set(percent, 100) })
+	b.done(err)
+	return err
+}
+
+// publish gives a file that is whole its name, which nothing else has got meanwhile.
+func publish(file string) error {
+	half := file + halfName
+	err := unix.Renameat2(unix.AT_FDCWD, half, unix.AT_FDCWD, file, unix.RENAME_NOREPLACE)
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) { // not on this file system
+		if _, serr := os.Lstat(file); serr == nil {
+			err = unix.EEXIST
+		} else {
+			err = os.Rename(half, file)
+		}
+	}
+	switch {
+	case errors.Is(err, unix.EEXIST):
+		return ashlar.E("export", ashlar.Exist, file, fmt.Errorf("it was made meanwhile: all of the copy is in %s", half))
+	case err != nil:
+		return fmt.Errorf("rename %s: %w", half, err)
+	}
+	return vfs.OS.SyncDir(filepath.Dir(file))
+}
+
+// convertExport makes a file of its raw copy, which is kept until all of it is there.
+func convertExport(ctx context.Context, g *global, raw, format, file string) error {
+	if err := convert(ctx, g, "raw", raw, format, file+halfName); err != nil {
+		return err
+	}
+	if err := publish(file); err != nil {
+		return err
+	}
+	return errors.Join(os.RemoveAll(raw+transferState), os.Remove(raw)) // the first may not have been made
+}
+
+// converted reports whether an interrupted import has already converted the current content of a file. It uses
+// the file's ctime, because wget, mv and cp -p can replace a file and give it an old mtime.
+func converted(file, raw string) bool {
+	_, err := os.Stat(raw + transferState)
+	var from unix.Stat_t
+	ferr := unix.Stat(file, &from)
+	to, terr := os.Stat(raw)
+	return err == nil && ferr == nil && terr == nil && to.Size() != 0 && !time.Unix(from.Ctim.Unix()).After(to.ModTime())
+}
+
+// lockConverted has a file that qemu-img makes to this process, until it is closed.
+func lockConverted(name string) (io.Closer, error) {
+	l, err := vfs.OS.Lock(name)
+	if vfs.Taken(err) {
+		err = hintf(err, "wait for the command that uses it")
+	}
+	return l, err
+}
+
+// stateBeside returns where to note how far a file is copied, "" if that can not be
+// beside it.
+func stateBeside(file string) string {
+	f, err := os.CreateTemp(filepath.Dir(file), "*"+transferState)
+	if err != nil {
+		return ""
+	}
+	if errors.Join(f.Close(), os.Remove(f.Name())) != nil {
+		return ""
+	}
+	return file + transferState
+}
+
+func newImageExportCmd(g *global) *cobra.Command {
+	var format, since string
+	var overwrite bool
+	c := &cobra.Command{
+		Use: "export IMAGE FILE", Short: "copy an image to a file",
+		Long: `Copies an image, or a snapshot IMAGE@SNAPSHOT, to a file that is not there yet.
+Raw files have holes where the image has no data. What was written is read again
+and compared by checksum. Until all of it is there it is FILE` + halfName + `, with which the
+same command goes on if the copy is broken off.
+
+FILE may be a block device that nobody uses and that has room, with --overwrite.
+
+An image that is written to meanwhile, or between a copy that is broken off and the
+next command, is copied as of no single moment: export a snapshot of it. qcow2 takes
+room for a raw copy beside FILE while it is made.
+
+With --since FILE gets only what was written after an older snapshot (format diff).
+It is imported where that snapshot is. FILE may be - then, for standard output.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image export disk1 /backup/disk1.img
+  ashlar image export fast/db /backup/db.qcow2 --format qcow2
+  ashlar image export disk1@tuesday /dev/sdb --overwrite
+  ashlar image export disk1@tuesday /backup/tuesday.diff --since monday
+  ashlar image export disk1@tuesday - --since monday | ssh backup ashlar image import - disk1 --format diff`,
+		Args: args(2, 2), ValidArgsFunction: g.completeImages,
+		RunE: func(c *cobra.Command, a []string) error {
+			if since != "" && !c.Flags().Changed("format") {
+				format = "diff"
+			}
+			if err := checkExportFormat(format); err != nil {
+				return err
+			}
+			if (format == "diff") != (since != "") {
+				return usagef("--format diff and --since go together")
+			}
+			if overwrite && format != "raw" {
+				return usagef("--overwrite is for raw copies to block devices")
+			}
+			if format == "diff" {
+				return exportDiff(c.Context(), g, since, a[0], a[1])
+			}
+			if a[1] == pipe {
+				return hintf(usagef("the copy is verified, which needs a file and not a pipe"),
+					"`ashlar nbd serve IMAGE --read-only --socket S`, and nbdcopy 'nbd+unix:///IMAGE?socket=S' - writes to a pipe")
+			}
+			return runImageExport(c.Context(), g, format, a[0], a[1], overwrite)
+		},
+	}
+	c.Flags().StringVar(&format, "format", "raw", "raw, qcow2 or diff")
+	c.Flags().StringVar(&since, "since", "", "name of an older snapshot: copy only what was written after it")
+	c.Flags().BoolVar(&overwrite, "overwrite", false, "FILE is a block device: what is on it is lost")
+	return c
+}
+
+func runImageExport(ctx context.Context, g *global, format, name, file string, overwrite bool) error {
+	var err error
+	switch st, serr := os.Stat(file); {
+	case format == "raw" && serr == nil && st.Mode().Type() == os.ModeDevice:
+		err = exportDevice(ctx, g, name, file, overwrite)
+	case overwrite:
+		err = usagef("--overwrite: %s is not a block device", file)
+	default:
+		err = exportFile(ctx, g, format, name, file)
+	}
+	if err == nil {
+		g.sayf("image %s is in %s", name, file)
+	}
+	return err
+}
+
+// exportFile copies an image to a file that is not there yet, and is when it is whole.
+func exportFile(ctx context.Context, g *global, format, name, file string) error {
+	if _, err := os.Lstat(file); err == nil {
+		return ashlar.E("export", ashlar.Exist, file, nil)
+	}
+	half := file + halfName
+	l, err := lockConverted(half)
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	raw := half
+	if format != "raw" {
+		raw = file + rawName
+	}
+	flags := os.O_RDWR | os.O_CREATE
+	if _, err := os.Stat(raw + transferState); err != nil {
+		flags |= os.O_TRUNC // left over, and what of it is good is not known
+	}
+	err = g.images(ctx, func(cl *client.Client) error {
+		return exportRaw(ctx, g, cl, name, func() (*os.File, error) { return os.OpenFile(raw, flags, 0o600) }, stateBeside(raw))
+	})
+	switch {
+	case err != nil:
+		return errors.Join(err, removeEmpty(half))
+	case raw != half:
+		return convertExport(ctx, g, raw, format, file)
+	}
+	if err := publish(file); err != nil {
+		return err
+	}
+	return os.RemoveAll(raw + transferState) // there may be none
+}
+
+// removeEmpty removes a file that nothing was written to.
+func removeEmpty(name string) error {
+	if st, err := os.Stat(name); err != nil || st.Size() > 0 {
+		return err
+	}
+	return os.Remove(name)
+}
+
+// exportDevice copies an image over what is on a block device.
+func exportDevice(ctx context.Context, g *global, name, file string, overwrite bool) error {
+	if !overwrite {
+		return hintf(ashlar.E("export", ashlar.Exist, file, errors.New("it is a block device")), "--overwrite, if what is on it may be lost")
+	}
+	state := stateBeside(file)
+	err := g.images(ctx, func(cl *client.Client) error {
+		// Refused if it is mounted.
+		return exportRaw(ctx, g, cl, name, func() (*os.File, error) { return os.OpenFile(file, os.O_RDWR|os.O_EXCL, 0) }, state)
+	})
+	if err == nil && state != "" {
+		err = os.RemoveAll(state)
+	}
+	return err
+}
+
+// exportRaw copies an image to what open opens. What notes how far it is stays.
+func exportRaw(ctx context.Context, g *global, cl *client.Client, name string, open func() (*os.File, error), state string) error {
+	img, err := cl.OpenImage(ctx, name, client.OpenImage{ReadOnly: true})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = img.Close(ctx) }() // nothing was written
+	f, err := open()
+	if err != nil {
+		return err
+	}
+	b := newBar(g, "exporting", img.Size(), true)
+	err = img.Export(ctx, f, client.Transfer{State: state, KeepState: true, Progress: func(done uint64) { b.set(done, img.Size()) }})
+	b.done(err)
+	return errors.Join(err, f.Close())
+}
+
+func newImageImportCmd(g *global) *cobra.Command {
+	var format string
+	var block uint32
+	c := &cobra.Command{
+		Use: "import FILE IMAGE", Short: "make an image of a file",
+		Long: `Creates an image from a file, a block device, or standard input (-). Holes take no
+space. The image is read back and compared by checksum. It is called IMAGE.incoming
+until it is complete. Do not write to FILE during the import.
+
+The format is detected. Files compressed with gzip, xz, zstd or bzip2 are decompressed.
+qcow2, qcow, qed, vmdk, vhdx, vhd and vdi are converted, which needs qemu-img.
+Archives, and images that refer to other files, are refused with the command to run.
+--format raw imports any bytes unchanged: use it for a disk that a guest has written.
+
+Decompressing and converting need space for the disk's data next to FILE. For a pipe, a
+device or a read-only directory that space is in TMPDIR, or in /var/tmp.
+
+To continue an interrupted import, run the same command again: FILE` + transferState + `
+records the progress. An import from a pipe or a read-only directory must start over.
+
+A file that was exported with --since (--format diff) is imported into an image that has
+the older snapshot and has not been written to since. That can be continued, too.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar image import debian.raw disk1
+  ashlar image import debian.qcow2 fast/disk1
+  curl -fsS https://example.com/disk.raw.xz | ashlar image import - disk1
+  ashlar image import tuesday.diff copy/disk1 --format diff`,
+		Args: args(2, 2),
+		RunE: func(c *cobra.Command, a []string) error {
+			return runImageImport(c.Context(), g, format, block, a[0], a[1])
+		},
+	}
+	c.Flags().StringVar(&format, "format", "auto", "auto, raw, diff, or the format that FILE must have, such as qcow2")
+	c.Flags().Uint32Var(&block, "block-size", 512, "size of a logical block in bytes, 512 or 4096")
+	return c
+}
+
+func runImageImport(ctx context.Context, g *global, format string, block uint32, file, name string) error {
+	if format == "diff" {
+		return importDiff(ctx, g, file, name)
+	}
+	if format != "auto" && format != "raw" && !slices.Contains(diskimage.Containers, format) {
+		return usagef("--format %q: want auto, raw, diff, %s", format, strings.Join(diskimage.Containers, ", "))
+	}
+	// Decompressing and converting take long, so a wrong name has to fail first.
+	if err := g.images(ctx, func(cl *client.Client) error { return checkImageAbsent(ctx, cl, name) }); err != nil {
+		return err
+	}
+	source := &importSource{g: g, file: file, format: format}
+	raw, err := source.prepare(ctx)
+	if err == nil {
+		err = g.images(ctx, func(cl *client.Client) error { return importRaw(ctx, g, cl, block, raw, name) })
+	}
+	if cleanErr := source.cleanUp(); err != nil || cleanErr != nil {
+		return cmp.Or(err, cleanErr)
+	}
+	g.sayf("%s is in image %s", file, name)
+	return nil
+}
+
+func checkImageAbsent(ctx context.Context, cl *client.Client, name string) error {
+	_, err := cl.Image(ctx, name)
+	switch {
+	case err == nil:
+		return ashlar.E("import", ashlar.Exist, name, nil)
+	case errors.Is(err, ashlar.NotExist):
+		return nil
+	}
+	return err
+}
+
+func importRaw(ctx context.Context, g *global, cl *client.Client, block uint32, file, name string) error {
+	in, err := copyIn(ctx, g, cl, block, file, name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(in.publish(ctx), in.Close(ctx))
+}
+
+// incoming is an image that all of a file is copied to, and that does not have its name yet. Until it
+// has, the same copy only checks what is there.
+type incoming struct {
+	*client.Image
+	cl          *client.Client
+	name, state string
+}
+
+// publish gives an image its name while it is owned: another import may wait to go on with it.
+func (i *incoming) publish(ctx context.Context) error {
+	if err := i.cl.RenameImage(ctx, i.name+client.ImageIncoming, i.name); err != nil {
+		return err
+	}
+	return os.RemoveAll(i.state) // there may be none
+}
+
+// Close gives an image up, also when nobody waits for the command any more.
+func (i *incoming) Close(ctx context.Context) error {
+	return i.Image.Close(context.WithoutCancel(ctx))
+}
+
+// copyIn copies a file to a new image, or goes on with that.
+func copyIn(ctx context.Context, g *global, cl *client.Client, block uint32, file, name string) (*incoming, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	total, err := f.Seek(0, 2) // a block device, too
+	if err != nil {
+		return nil, err
+	}
+	n := (uint64(total) + uint64(block) - 1) / uint64(max(block, 1)) * uint64(block)
+	if err := checkImageAbsent(ctx, cl, name); err != nil {
+		return nil, err
+	}
+	state := stateBeside(file)
+	_, broken := os.Stat(state)
+	_, err = cl.CreateImage(ctx, name+client.ImageIncoming, client.CreateImage{Size: n, BlockSize: block})
+	if err != nil && (broken != nil || !errors.Is(err, ashlar.Exist)) {
+		if errors.Is(err, ashlar.Exist) {
+			err = hintf(err, "another import was broken off, and what it had done is not known: `ashlar image delete %s`", name+client.ImageIncoming)
+		}
+		return nil, err
+	}
+	img, err := cl.OpenIncoming(ctx, name+client.ImageIncoming, broken == nil)
+	if err != nil {
+		return nil, err
+	}
+	in := &incoming{img, cl, name, state}
+	b := newBar(g, "importing", n, true)
+	err = img.Import(ctx, f, client.Transfer{State: state, KeepState: true, Progress: func(done uint64) { b.set(done, n) }})
+	b.done(err)
+	if err != nil {
+		return nil, errors.Join(err, in.Close(ctx))
+	}
+	return in, nil
+}

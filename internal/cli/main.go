@@ -1,0 +1,189 @@
+// Package cli is the command line of Ashlar: flags, help and printing.
+//
+// A command has an options struct, a constructor with its help, and a run function that takes a
+// context, the options and the arguments.
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
+)
+
+// Run runs the command line of this process and returns its exit status. release is the version
+// that the binary was built as, or empty.
+func Run(release string) int {
+	version = release
+	if fusefs.IsGuard() {
+		return guardStatus(fusefs.RunGuard())
+	}
+	if address.IsGuard() {
+		return guardStatus(address.RunGuard())
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	return Main(ctx, os.Args, stdio{In: os.Stdin, Out: os.Stdout, Err: os.Stderr})
+}
+
+// guardStatus is the exit status of a watchdog process that ended with err.
+func guardStatus(err error) int {
+	if err != nil {
+		return exitFailed
+	}
+	return exitOK
+}
+
+// stdio is where a command reads and prints.
+type stdio struct {
+	In  io.Reader
+	Out io.Writer
+	Err io.Writer
+}
+
+// terminal tells whether progress can be drawn: on standard error, so that
+// standard output stays what was asked for.
+func (s stdio) terminal() bool {
+	f, ok := s.Err.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// global is what every command has besides its own options.
+type global struct {
+	stdio
+	cluster string  // --cluster
+	json    bool    // --json
+	command string  // as the event log is to have it
+	hosted  *hosted // nil but in the console
+}
+
+// Main runs one command line and returns its exit status. A context that is
+// canceled stops the command in order.
+func Main(ctx context.Context, args []string, std stdio) int {
+	g := &global{stdio: std}
+	if name, rest, ok := calledAs(args); ok {
+		return runTgt(ctx, g, name, rest)
+	}
+	root := newRootCmd(g)
+	if isUmountHelper(args) {
+		return mountHelperStatus(func() int { return report(g, umountHelper(ctx, g, args[1:])) })
+	}
+	if isMountHelper(args) {
+		root.SetArgs(mountHelperArgs(args[1:]))
+		return mountHelperStatus(func() int { return report(g, root.ExecuteContext(ctx)) })
+	}
+	root.SetArgs(singleDashJSON(args[1:]))
+	return report(g, root.ExecuteContext(ctx))
+}
+
+// singleDashJSON lets -json be written for --json, as Go's own tools do.
+func singleDashJSON(args []string) []string {
+	out := make([]string, len(args))
+	for i, a := range args {
+		if a == "--" {
+			copy(out[i:], args[i:])
+			break
+		}
+		if a == "-json" || strings.HasPrefix(a, "-json=") {
+			a = "-" + a
+		}
+		out[i] = a
+	}
+	return out
+}
+
+// newRootCmd builds the whole tree of commands.
+func newRootCmd(g *global) *cobra.Command {
+	root := &cobra.Command{
+		Use:   "ashlar",
+		Short: "highly available files on ordinary machines",
+		Long: `Ashlar turns a few Linux machines into one highly available store.
+
+A cluster is named by --cluster: a client file that "ashlar dev up", "ashlar
+install" or "ashlar key create" wrote, or master addresses host:port,host:port.
+Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable, exitAtRisk, exitDamaged, exitLockLost),
+		Example: `  ashlar dev up --dir ./try --mount ./try/mnt
+  ashlar --cluster ./try/client.toml status`,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Args:          noCommand,
+		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	root.PersistentPreRun = func(c *cobra.Command, a []string) { g.command = loggedCommand(c, a) }
+	root.SetIn(g.In)
+	root.SetOut(g.Out)
+	root.SetErr(g.Err)
+	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		if c.HasSubCommands() && c.Flags().NArg() > 0 { // the flag is one of a command that was misspelt
+			return noCommand(c, c.Flags().Args())
+		}
+		return usagef("%v; see `%s --help`", err, c.CommandPath())
+	})
+	root.PersistentFlags().StringVar(&g.cluster, "cluster", "", "client file, or master addresses host:port,host:port")
+	root.PersistentFlags().BoolVar(&g.json, "json", false, "print JSON (-json does too)")
+	root.AddCommand(
+		newServeCmd(g), newMountCmd(g), newDevCmd(g), newInstallCmd(g),
+		newStatusCmd(g), newTopCmd(g), newMonitoringCmd(g), newAlertCmd(g), newWhyCmd(g), newEventsCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
+		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
+	)
+	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
+	root.AddCommand(newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
+	checkFlagValues(root)
+	return root
+}
+
+// args checks the number of arguments and says how the command is called if
+// it is wrong. maxArgs below 0 means any number.
+func args(minArgs, maxArgs int) cobra.PositionalArgs {
+	return func(c *cobra.Command, a []string) error {
+		if len(a) < minArgs || maxArgs >= 0 && len(a) > maxArgs {
+			return usagef("%d arguments; usage: %s", len(a), c.UseLine())
+		}
+		return nil
+	}
+}
+
+// noCommand refuses what is left after the commands there are.
+func noCommand(c *cobra.Command, a []string) error {
+	if len(a) > 0 {
+		err := usagef("unknown command %q; see `%s --help`", a[0], c.CommandPath())
+		c.SuggestionsMinimumDistance = 2
+		if like := c.SuggestionsFor(a[0]); len(like) > 0 {
+			err = hintf(err, "did you mean `%s %s`?", c.CommandPath(), like[0])
+		}
+		return err
+	}
+	return nil
+}
+
+// newNoun makes a command that only holds others.
+func newNoun(use, short, long, example string, verbs ...*cobra.Command) *cobra.Command {
+	c := &cobra.Command{
+		Use: use, Short: short, Example: example,
+		Long: long + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Args: noCommand,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.AddCommand(verbs...)
+	return c
+}
+
+// sayf prints a line for people, who are shown what it is made of as ashlar.Printable has it: nothing with
+// --json, whose output is data.
+func (g *global) sayf(format string, a ...any) {
+	if !g.json {
+		fmt.Fprintf(g.Out, format+"\n", ashlar.PrintableArgs(a)...)
+	}
+}

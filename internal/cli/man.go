@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/cobra/doc"
+)
+
+func newManCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:   "man DIR",
+		Short: "write the manual pages",
+		Long: `Writes a manual page for every command, made from its help, into DIR.
+
+` + exits(exitOK, exitFailed, exitUsage),
+		Example: `  ashlar man ./man
+  ashlar man /usr/local/share/man/man1`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, a []string) error { return runMan(g, c.Root(), a[0]) },
+	}
+}
+
+func runMan(g *global, root *cobra.Command, dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	root.DisableAutoGenTag = true
+	keepLists(root)
+	// They are of today, or of SOURCE_DATE_EPOCH.
+	h := &doc.GenManHeader{Section: "1", Source: "Ashlar " + thisVersion().Version, Manual: "Ashlar"}
+	if err := doc.GenManTree(root, h, dir); err != nil {
+		return err
+	}
+	g.sayf("manual pages written to %s; try: man -l %s/ashlar.1", dir, dir)
+	return nil
+}
+
+// keepLists has manual pages show what is indented in the help of commands as it stands
+// there: they are made from Markdown, where a paragraph takes four spaces for that.
+func keepLists(c *cobra.Command) {
+	paragraphs := strings.Split(c.Long, "\n\n")
+	for i, p := range paragraphs {
+		if strings.HasPrefix(p, "  ") {
+			paragraphs[i] = indented(p)
+		}
+	}
+	c.Long = strings.Join(paragraphs, "\n\n")
+	for _, sub := range c.Commands() {
+		keepLists(sub)
+	}
+}
+
+var lineRE = regexp.MustCompile("(?m)^.")
+
+// indented returns text with two spaces before each line.
+func indented(text string) string { return lineRE.ReplaceAllString(text, "  $0") }

@@ -1,0 +1,127 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/metrics"
+)
+
+func newMonitoringCmd(g *global) *cobra.Command {
+	return newNoun("monitoring", "set up Prometheus and Grafana",
+		`Every node has metrics at the port of its console, 9425: /metrics of itself,
+/metrics/cluster of the whole, and /metrics/clients of each of its clients.`,
+		`  ashlar monitoring print prometheus > prometheus.yml
+  ashlar monitoring print grafana > ashlar.json`,
+		newMonitoringPrintCmd(g))
+}
+
+type monitoringOptions struct {
+	label   string
+	targets []string
+	clients bool
+}
+
+func newMonitoringPrintCmd(g *global) *cobra.Command {
+	var o monitoringOptions
+	c := &cobra.Command{
+		Use: "print prometheus|rules|grafana", Short: "print a scrape configuration, alerting rules or a dashboard",
+		Long: `Prints one of three files:
+
+  prometheus   a configuration that scrapes every node at port 9425, or those
+               of --target; it says which other files it needs
+  rules        alerting rules for Prometheus
+  grafana      a dashboard, to be imported
+
+The first two are YAML, with -json as the field "text".
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: `  ashlar monitoring print prometheus --label berlin --clients > prometheus.yml
+  ashlar monitoring print rules > ashlar-rules.yml`,
+		Args: args(1, 1), ValidArgs: []string{"prometheus", "rules", "grafana"},
+		RunE: func(c *cobra.Command, a []string) (err error) {
+			text := metrics.Rules
+			switch a[0] {
+			case "grafana":
+				return printJSON(g.Out, metrics.Board())
+			case "rules":
+			case "prometheus":
+				if text, err = scrapeConfig(c.Context(), g, o); err != nil {
+					return err
+				}
+			default:
+				return usagef("%q: want prometheus, rules or grafana", a[0])
+			}
+			if g.json {
+				return printJSON(g.Out, map[string]string{"text": text})
+			}
+			_, err = io.WriteString(g.Out, text)
+			return err
+		},
+	}
+	c.Flags().StringVar(&o.label, "label", "ashlar", "for prometheus: what the cluster is called in alerts and on the dashboard")
+	c.Flags().StringSliceVar(&o.targets, "target", nil, "for prometheus: host or host:port of a node's console; may be repeated")
+	c.Flags().BoolVar(&o.clients, "clients", false, "for prometheus: also scrape what each client does")
+	return c
+}
+
+func scrapeConfig(ctx context.Context, g *global, o monitoringOptions) (string, error) {
+	if o.label == "" {
+		return "", usagef("--label is empty: want a name for the cluster")
+	}
+	if len(o.targets) == 0 {
+		if err := g.admin(func(a *admin) (err error) { o.targets, err = nodeHosts(ctx, a); return err }); err != nil {
+			return "", err
+		}
+	}
+	var targets []string
+	for _, t := range o.targets {
+		host, port, err := net.SplitHostPort(t)
+		if err != nil {
+			host, port = strings.Trim(t, "[]"), config.DefaultConsolePort
+		}
+		addr, _ := netip.ParseAddr(host)
+		if _, err := strconv.ParseUint(port, 10, 16); err != nil || !addr.IsValid() && !scrapedHost.MatchString(host) {
+			return "", usagef("--target %q: want host or host:port", t)
+		}
+		if t = net.JoinHostPort(host, port); !slices.Contains(targets, t) {
+			targets = append(targets, t)
+		}
+	}
+	return metrics.ScrapeConfig(o.label, targets, o.clients), nil
+}
+
+var scrapedHost = regexp.MustCompile(`^[\w.-]+$`)
+
+// nodeHosts returns the host of every role, masters first.
+func nodeHosts(ctx context.Context, a *admin) (hosts []string, err error) {
+	st, err := a.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	add := func(addr string) {
+		host, _, _ := net.SplitHostPort(addr) // nodes have checked it
+		hosts = append(hosts, host)
+	}
+	for _, m := range st.Masters {
+		add(m.Addr)
+	}
+	for _, n := range st.Nodes {
+		add(n.Addr)
+	}
+	gateways, err := client.Gateways(ctx, a)
+	for _, g := range gateways {
+		add(g.Addr)
+	}
+	return hosts, err
+}

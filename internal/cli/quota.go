@@ -1,0 +1,261 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+)
+
+const quotaUsage = "name a directory: VOLUME:/PATH, or a path on a mounted volume"
+
+func newQuotaCmd(g *global) *cobra.Command {
+	return newNoun("quota", "limit what directories and volumes hold",
+		`A quota limits the bytes and the inodes (files, directories, links) of a
+directory with all that is below it; that of a volume's root is the volume's.
+Whoever would pass it gets "Disk quota exceeded", root too, and df in the
+directory shows the quota and what is left. Quotas may be within one another.
+
+Bytes are the sizes of files, as ls shows them, not what copies of them take.`,
+		`  ashlar quota set main:/users/anna --bytes 100GiB --inodes 1000000
+  ashlar quota get /mnt/main/users/anna/src
+  ashlar quota list`,
+		newQuotaSetCmd(g), newQuotaGetCmd(g), newQuotaListCmd(g), newQuotaRemoveCmd(g))
+}
+
+type quotaOptions struct {
+	bytes  string
+	inodes string
+}
+
+// limits reads what was given; 0 and "none" are no limit.
+func (o *quotaOptions) limits() (l client.Limits, err error) {
+	if o.bytes == "" && o.inodes == "" {
+		return l, usagef("nothing to set; give --bytes, --inodes or both")
+	}
+	if o.bytes != "" {
+		n := uint64(0)
+		if o.bytes != "none" {
+			if n, err = config.ParseSize(o.bytes); err != nil {
+				return l, usagef("--bytes: %v", err)
+			}
+		}
+		l.Bytes = &n
+	}
+	if o.inodes != "" {
+		n := uint64(0)
+		if o.inodes != "none" {
+			if n, err = strconv.ParseUint(o.inodes, 10, 64); err != nil {
+				return l, usagef("--inodes %q: want a number, or none", o.inodes)
+			}
+		}
+		l.Inodes = &n
+	}
+	return l, nil
+}
+
+func newQuotaSetCmd(g *global) *cobra.Command {
+	var o quotaOptions
+	c := &cobra.Command{
+		Use: "set PATH", Short: "limit a directory, or with the root a volume",
+		Long: `Sets the limits of a directory with all that is below it. A limit that is not
+given stays as it is. What is in the directory already is counted in the
+background; it may be more than the limit: then nothing can be added.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar quota set main:/users/anna --bytes 100GiB
+  ashlar quota set /mnt/main/scratch --bytes 1TiB --inodes 5000000
+  ashlar quota set main:/ --inodes none`,
+		Args: args(1, 1), ValidArgsFunction: g.completeQuotas,
+		RunE: func(c *cobra.Command, a []string) error {
+			l, err := o.limits()
+			if err != nil {
+				return err
+			}
+			return g.quotaAt(c.Context(), a[0], func(v *client.Volume, r remote) error {
+				if err := v.SetQuota(r.name, l); err != nil {
+					return quotaHint(err)
+				}
+				g.sayf("%s is limited; `ashlar quota get %s` shows it", a[0], a[0])
+				return nil
+			})
+		},
+	}
+	c.Flags().StringVar(&o.bytes, "bytes", "", "most bytes in files, such as 100GiB, or none")
+	c.Flags().StringVar(&o.inodes, "inodes", "", "most files, directories and links, or none")
+	return c
+}
+
+func newQuotaRemoveCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "remove PATH", Short: "take a directory's limits away",
+		Long: "Takes the quota of a directory away, or with the root that of a volume. Quotas\nwithin it and around it stay.\n\n" +
+			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar quota remove main:/users/anna
+  ashlar quota remove /mnt/main/scratch`,
+		Args: args(1, 1), ValidArgsFunction: g.completeQuotas,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.quotaAt(c.Context(), a[0], func(v *client.Volume, r remote) error {
+				if err := v.RemoveQuota(r.name); err != nil {
+					return quotaHint(err)
+				}
+				g.sayf("%s has no quota any more", a[0])
+				return nil
+			})
+		},
+	}
+}
+
+func quotaHint(err error) error {
+	if ashlar.KindOf(err) == ashlar.NotExist {
+		return hintf(err, "`ashlar quota list` shows the quotas there are")
+	}
+	return err
+}
+
+// quotaAt runs fn on a path in a volume, or on a mounted one.
+func (g *global) quotaAt(ctx context.Context, arg string, fn func(*client.Volume, remote) error) error {
+	text, err := g.locate(arg, quotaUsage)
+	if err != nil {
+		return err
+	}
+	return g.at(ctx, text, fn)
+}
+
+// quotaEntry is a quota as it is printed; limits of 0 are none.
+type quotaEntry struct {
+	Path        ashlar.Name `json:"path"` // VOLUME:/PATH
+	Bytes       uint64      `json:"bytes"`
+	BytesLimit  uint64      `json:"bytes_limit"`
+	Inodes      uint64      `json:"inodes"`
+	InodesLimit uint64      `json:"inodes_limit"`
+	Counting    bool        `json:"counting"` // what was there before is being counted
+}
+
+func quotaEntries(volume string, list []client.Quota) []quotaEntry {
+	out := []quotaEntry{}
+	for _, q := range list {
+		out = append(out, quotaEntry{ashlar.Name(volume + ":" + q.Path), q.Bytes, q.BytesLimit, q.Inodes, q.InodesLimit, q.Counting})
+	}
+	return out
+}
+
+func printQuotas(g *global, list []quotaEntry) error {
+	if g.json {
+		return printJSON(g.Out, list)
+	}
+	var rows []table.Row
+	for _, q := range list {
+		bytes, inodes, note := "none", "none", ""
+		if q.BytesLimit > 0 {
+			bytes = fmt.Sprintf("%s (%s)", size(q.BytesLimit), percent(q.Bytes, q.BytesLimit))
+		}
+		if q.InodesLimit > 0 {
+			inodes = fmt.Sprintf("%d (%s)", q.InodesLimit, percent(q.Inodes, q.InodesLimit))
+		}
+		if q.Counting {
+			note = "being counted"
+		}
+		rows = append(rows, table.Row{q.Path, size(q.Bytes), bytes, q.Inodes, inodes, note})
+	}
+	printTable(g.Out, table.Row{"path", "data", "limit", "inodes", "limit", ""}, rows)
+	return nil
+}
+
+// percent is how much of a limit is used, rounded down: 100% is full.
+func percent(n, limit uint64) string { return fmt.Sprintf("%d%%", int(float64(n)/float64(limit)*100)) }
+
+func newQuotaGetCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "get PATH", Short: "show the quotas that apply to a file or directory",
+		Long: "Shows the quotas that what is written at a path counts towards, the nearest first,\nand what they hold.\n\n" +
+			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar quota get main:/users/anna
+  ashlar quota get /mnt/main/users/anna/src -json`,
+		Args: args(1, 1), ValidArgsFunction: g.completeQuotas,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.quotaAt(c.Context(), a[0], func(v *client.Volume, r remote) error {
+				list, err := v.QuotasOf(r.name)
+				if err != nil {
+					return err
+				}
+				if len(list) == 0 {
+					g.sayf("no quota applies to %s", a[0])
+					if !g.json {
+						return nil
+					}
+				}
+				return printQuotas(g, quotaEntries(v.Name(), list))
+			})
+		},
+	}
+}
+
+func newQuotaListCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "list [VOLUME]...", Short: "list the quotas and what they hold",
+		Long: "Lists the quotas of all volumes, or of some.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar quota list
+  ashlar quota list main -json`,
+		RunE: func(c *cobra.Command, a []string) error {
+			list, err := g.quotas(c.Context(), a)
+			if err != nil {
+				return err
+			}
+			return printQuotas(g, list)
+		},
+	}
+}
+
+// quotas lists the quotas of some volumes, all without names.
+func (g *global) quotas(ctx context.Context, names []string) ([]quotaEntry, error) {
+	list := []quotaEntry{}
+	err := g.files(ctx, func(f *files) error {
+		if len(names) == 0 {
+			all, err := f.c.Volumes(ctx)
+			if err != nil {
+				return err
+			}
+			for _, v := range all {
+				names = append(names, v.Name)
+			}
+			slices.Sort(names)
+		}
+		for _, name := range names {
+			v, err := f.volume(ctx, remote{volume: strings.TrimSuffix(name, ":"), text: name})
+			if err != nil {
+				return err
+			}
+			qs, err := v.Quotas()
+			if err != nil {
+				return err
+			}
+			list = append(list, quotaEntries(v.Name(), qs)...)
+		}
+		return nil
+	})
+	return list, err
+}
+
+// completeQuotas offers the directories that have quotas, and local paths.
+func (g *global) completeQuotas(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(a) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+	defer cancel()
+	list, _ := g.quotas(ctx, nil) // without an answer there is nothing to offer
+	var out []string
+	for _, q := range list {
+		out = append(out, string(q.Path))
+	}
+	return out, cobra.ShellCompDirectiveDefault
+}

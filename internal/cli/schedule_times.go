@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+const (
+	daySeconds  = 24 * 60 * 60
+	weekSeconds = 7 * daySeconds
+)
+
+// spanUnits are those of --every and --keep, longest first.
+var spanUnits = []struct {
+	letter  string
+	seconds int64
+}{{"y", 365 * daySeconds}, {"w", weekSeconds}, {"d", daySeconds}, {"h", 3600}, {"m", 60}, {"s", 1}}
+
+const spanWanted = "a whole number with s, m (minutes), h, d, w or y, such as 15m or 30d"
+
+// parseSpan reads a number with a unit as seconds. Capitals are refused: 6M is months to many.
+func parseSpan(flag, text string) (int64, error) {
+	for _, u := range spanUnits {
+		if number, ok := strings.CutSuffix(text, u.letter); ok {
+			if n, err := strconv.ParseUint(number, 10, 32); err == nil && n > 0 {
+				return int64(n) * u.seconds, nil
+			}
+		}
+	}
+	return 0, usagef("--%s %q: want %s", flag, text, spanWanted)
+}
+
+// spanText writes seconds as parseSpan reads them.
+func spanText(seconds int64) string {
+	u := spanUnits
+	for seconds%u[0].seconds != 0 {
+		u = u[1:]
+	}
+	return fmt.Sprint(seconds/u[0].seconds, u[0].letter)
+}
+
+// weekday returns the day that is some days after a Monday.
+func weekday(days int64) string { return time.Weekday((days + 1) % 7).String() }
+
+// parseAt reads [DAY] HH:MM as the offset of a schedule.
+func parseAt(text string, every int64) (int64, error) {
+	words, days := strings.Fields(text), int64(0)
+	for d := range int64(7) {
+		if len(words) == 2 && (strings.EqualFold(words[0], weekday(d)) || strings.EqualFold(words[0], weekday(d)[:3])) {
+			if every%weekSeconds != 0 {
+				return 0, usagef("--at %q: a day of the week goes with --every 1w, or several weeks", text)
+			}
+			words, days = words[1:], d
+		}
+	}
+	t, err := time.Parse("15:04", strings.Join(words, " "))
+	if err != nil {
+		return 0, usagef("--at %q: want a time such as 22:30, or \"sun 22:30\"", text)
+	}
+	return (days*daySeconds + int64(t.Hour()*3600+t.Minute()*60)) % every, nil
+}
+
+// timesText says when a schedule's times are: "1w at Sun 22:30 Europe/Berlin".
+func timesText(s *client.Schedule) string {
+	if s.Every <= 3600 && s.Offset == 0 {
+		return spanText(s.Every)
+	}
+	at := time.Unix(s.Offset, 0).UTC().Format("15:04")
+	if s.Every%weekSeconds == 0 {
+		at = weekday(s.Offset / daySeconds)[:3] + " " + at
+	}
+	return fmt.Sprintf("%s at %s %s", spanText(s.Every), at, s.TimeZone)
+}

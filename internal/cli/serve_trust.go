@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/node/enrol"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// openRing reads the node's certificate, and whom it knows not to let in.
+func (n *node) openRing() (err error) {
+	n.ring, err = enrol.Open(config.TrustFile(n.conf.Data), n.conf.Cluster, n.conf.Name, n.conf.Secret)
+	if errors.Is(err, ashlar.Corrupt) {
+		return hintf(err, "run `ashlar node token` on another node, and `ashlar node join TOKEN` here; on a cluster's only master remove the file")
+	}
+	if err != nil {
+		return explainStart(err, n.conf.Data)
+	}
+	n.keeper = enrol.NewKeeper(enrol.KeeperConfig{
+		Name: n.conf.Name, File: config.TrustFile(n.conf.Data), Ring: n.ring, Leader: leaderOf{n}, Hosts: n.hosts, Logger: n.log,
+	})
+	return nil
+}
+
+// keepRing keeps it up to date until ctx ends.
+func (n *node) keepRing(ctx context.Context) {
+	go n.keeper.Run(ctx)
+	if n.conf.Gateway != nil {
+		go n.followHosts(ctx, client.AddressDocuments+"/")
+		go n.followHosts(ctx, client.ZoneDocuments)
+	}
+}
+
+// followHosts has the certificate looked at whenever documents with a prefix change.
+func (n *node) followHosts(ctx context.Context, prefix string) {
+	for last := new(wire.DocumentsReply); ctx.Err() == nil; {
+		if n.leader.Call(ctx, &wire.WatchDocuments{Prefix: prefix, Revision: last.Revision}, last) == nil {
+			n.keeper.Look()
+			continue
+		}
+		select { // the keeper says why
+		case <-ctx.Done():
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// hostSyntax is that of a name or address that a certificate can have.
+var hostSyntax = regexp.MustCompile(`^[a-z0-9:][a-z0-9:_-]*(\.[a-z0-9_-]+)*$`)
+
+// hosts returns the names and addresses by which clients may come to this node.
+func (n *node) hosts(ctx context.Context) ([]string, error) {
+	advertised, _, _ := net.SplitHostPort(n.conf.Advertise)
+	machine, _ := os.Hostname()
+	hosts := []string{n.conf.Name, advertised, machine}
+	if n.conf.Gateway != nil {
+		floating, err := client.ReadAddresses(ctx, leaderOf{n})
+		if err != nil {
+			return nil, err
+		}
+		for _, a := range floating.List {
+			hosts = append(hosts, a.Net.Addr().String())
+		}
+		zones, _, err := client.ReadZones(ctx, leaderOf{n})
+		if err != nil {
+			return nil, err
+		}
+		for _, z := range zones {
+			hosts = append(hosts, z.Name)
+		}
+		served, _, _ := net.SplitHostPort(n.conf.Gateway.NFS)
+		hosts = append(hosts, served)
+		own, _ := net.InterfaceAddrs() // the certificate serves without them
+		for _, a := range own {
+			if a, ok := a.(*net.IPNet); ok && a.IP.IsGlobalUnicast() {
+				hosts = append(hosts, a.IP.String())
+			}
+		}
+	}
+	var out []string
+	for _, h := range hosts {
+		h = strings.ToLower(strings.TrimSuffix(h, "."))
+		if hostSyntax.MatchString(h) && !slices.Contains(out, h) && len(out) < wire.HostsMax {
+			out = append(out, h)
+		}
+	}
+	return out, nil
+}
+
+// leaderOf is the leader as a node asks it, without a session.
+type leaderOf struct{ n *node }
+
+// Call implements enrol.Leader.
+func (l leaderOf) Call(ctx context.Context, q, reply wire.Message) error {
+	return l.n.leader.Call(ctx, q, reply)
+}
+
+// Documents implements client.DocumentReader.
+func (l leaderOf) Documents(ctx context.Context, prefix string) ([]client.Document, uint64, error) {
+	return client.ReadDocuments(ctx, prefix, l.Call)
+}

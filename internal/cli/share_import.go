@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb/smbconf"
+)
+
+func newShareImportCmd(g *global) *cobra.Command {
+	var places []string
+	c := &cobra.Command{
+		Use: "import FILE", Short: "share what another Samba did, by its smb.conf",
+		Long: `Reads the smb.conf(5) of a server and shares the same directories with the same users, in the
+place of shares of those names. The files have to be in a volume already: a directory that is
+not on a mounted one is found by --map. All shares are taken over, or none. The cluster gets
+the server's netbios name and workgroup, unless it has joined a domain.
+
+The import fails if a share would admit more than the old server did: if the file has a
+parameter or module that may restrict access and that a share cannot have ("ashlar share add
+--help"), or an unknown parameter. The error says what to do with each line. [homes], printers
+and harmless parameters are left out and listed.
+
+The path of a share with the module glusterfs or ceph is in a volume of that system. Map each
+such volume by its name: --map staff:/=main:/staff.
+
+A share with "posix locking = no" gets durable handles.
+Passwords are not in that file: see "ashlar smb user add".
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar share import /etc/samba/smb.conf --map /gluster/share=main:/share
+  ashlar share import old-server.conf --map /data=data:/ --map /srv=main:/srv`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, a []string) error { return runShareImport(c.Context(), g, a[0], places) },
+	}
+	c.Flags().StringSliceVar(&places, "map", nil, "DIRECTORY=VOLUME:/PATH: where the files of a directory of that server are; may be repeated")
+	return c
+}
+
+func runShareImport(ctx context.Context, g *global, file string, places []string) error {
+	in, err := g.open(file)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	conf, err := smbconf.Read(in)
+	for _, n := range conf.Notes {
+		fmt.Fprintln(g.Err, n)
+	}
+	server := client.SMBServer{Name: conf.Name, Workgroup: conf.Workgroup}
+	if err := errors.Join(err, server.Check()); err != nil {
+		return err
+	}
+	if len(conf.Entries) == 0 {
+		return hintf(ashlar.E("import", ashlar.Invalid, file, errors.New("it shares no directory")), "`ashlar share add` shares one")
+	}
+	all, dirs, err := g.placeShares(conf.Entries, places)
+	if err != nil {
+		return err
+	}
+	return g.files(ctx, func(f *files) (err error) {
+		for _, r := range dirs {
+			err = errors.Join(err, exportable(ctx, f, r))
+		}
+		if err != nil {
+			return err
+		}
+		if err := client.AddShares(ctx, f.c, all...); err != nil {
+			return err
+		}
+		for _, s := range all {
+			g.sayf("%s is shared as %s", s.Source(), s.Name)
+		}
+		if err := importServer(ctx, g, f.c, &conf); err != nil {
+			return err
+		}
+		if err := g.smbInForce(ctx); err != nil || !g.json {
+			return err
+		}
+		return printJSON(g.Out, all)
+	})
+}
+
+// placeShares finds the directories of another server's shares, and checks the shares.
+func (g *global) placeShares(entries []smbconf.Entry, places []string) (all []client.Share, dirs []remote, _ error) {
+	var lost, wrong []error
+	for _, e := range entries {
+		r, err := g.place(e.Volume, e.Dir, places)
+		if err != nil {
+			lost = append(lost, err)
+			continue
+		}
+		e.Share.Volume, e.Share.Path = r.volume, r.name
+		if err := e.Share.Check(); err != nil {
+			wrong = append(wrong, fmt.Errorf("line %d: %w", e.Line, err))
+		}
+		all, dirs = append(all, e.Share), append(dirs, r)
+	}
+	if len(lost) > 0 {
+		return nil, nil, hintf(exitError{exitUsage, errors.Join(lost...)}, "copy the files into a volume, and say where: --map /srv=main:/srv")
+	}
+	if len(wrong) > 0 {
+		return nil, nil, errors.Join(wrong...)
+	}
+	return all, dirs, g.checkSharesStayApart(entries, all)
+}
+
+// checkSharesStayApart fails if a share would show files of another share that it did not show on the old server.
+// placed has the share of each entry.
+func (g *global) checkSharesStayApart(entries []smbconf.Entry, placed []client.Share) error {
+	for i, outer := range entries {
+		for k, inner := range entries {
+			sameVolume := outer.Volume == inner.Volume && outer.Cluster == inner.Cluster
+			_, was := cutDir(inner.Dir, outer.Dir)
+			rest, is := cutDir(placed[k].Path, placed[i].Path)
+			switch {
+			case !is || placed[i].Volume != placed[k].Volume || sameVolume && was:
+			case sameVolume && rest == "": // only two --map flags with one destination do this
+				fmt.Fprintf(g.Err, "line %d: by --map, [%s] shows the same directory as [%s]\n", outer.Line, outer.Share.Name, inner.Share.Name)
+			default:
+				from := inner.Dir
+				if inner.Volume != "" {
+					from = inner.Volume + ":" + from
+				}
+				return usagef("[%s] would show the files of [%s] at %s, which it did not on the old server: give them separate directories with --map %s=VOLUME:/PATH",
+					outer.Share.Name, inner.Share.Name, placed[k].Source(), from)
+			}
+		}
+	}
+	return nil
+}
+
+// importServer gives the cluster the names that a file has.
+func importServer(ctx context.Context, g *global, c *client.Client, conf *smbconf.File) error {
+	err := client.ChangeSMBServer(ctx, c, func(s *client.SMBServer) {
+		if s.Realm == "" {
+			s.Name, s.Workgroup = cmp.Or(conf.Name, s.Name), cmp.Or(conf.Workgroup, s.Workgroup)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	now, err := client.ReadSMB(ctx, c)
+	if err == nil {
+		g.sayf("the server is %s of %s", now.Server.Name, now.Server.Workgroup)
+	}
+	return err
+}

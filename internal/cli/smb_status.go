@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb"
+)
+
+// How long commands wait for gateways to start Samba, and to put a change in force.
+const (
+	smbStartMax  = time.Minute
+	smbChangeMax = 15 * time.Second
+)
+
+func newSMBStatusCmd(g *global) *cobra.Command {
+	wait := false
+	c := &cobra.Command{
+		Use: "status", Short: "show which gateways serve SMB, and why not",
+		Long: `Shows each gateway that is to serve SMB: it serves, is behind (the last change is not in force
+yet), starts, fails, or is stopped or silent as a whole.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar smb status\n  ashlar smb status --wait -json",
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			done := func(st *smb.Status) bool {
+				return !wait || st.Count(smb.Serves) > 0 && st.Count(smb.Behind, smb.Starts, smb.Fails) == 0
+			}
+			st, err := g.awaitSMB(c.Context(), smbStartMax, done)
+			if err == nil {
+				err = printSMB(g, st)
+			}
+			if err == nil && !done(st) {
+				err = exitError{exitUnavailable, errors.New("not all gateways serve SMB")}
+			}
+			return err
+		},
+	}
+	c.Flags().BoolVar(&wait, "wait", false, "wait until all that run serve, and fail if they do not within a minute")
+	return c
+}
+
+func printSMB(g *global, st *smb.Status) error {
+	if g.json {
+		return printJSON(g.Out, st)
+	}
+	g.sayf(`\\%s in %s`, st.Name, cmp.Or(st.Realm, st.Workgroup))
+	var rows []table.Row
+	for _, o := range st.Gateways {
+		rows = append(rows, table.Row{o.Name, o.State, o.Problem})
+	}
+	if len(rows) > 0 {
+		printTable(g.Out, table.Row{"gateway", "state", "problem"}, rows)
+	}
+	sayIfNoSMB(g, st)
+	return nil
+}
+
+func sayIfNoSMB(g *global, st *smb.Status) {
+	if len(st.Gateways) == 0 && !st.Enabled {
+		g.sayf("no gateway serves SMB: `ashlar smb enable`")
+	}
+}
+
+// awaitSMB returns the status when it is done, or after a time.
+func (g *global) awaitSMB(ctx context.Context, patience time.Duration, done func(*smb.Status) bool) (st *smb.Status, err error) {
+	err = g.admin(func(a *admin) error {
+		for end := time.Now().Add(patience); ; {
+			if st, err = smb.ReadStatus(ctx, a, a.health().Gateways(ctx)); err != nil || done(st) || time.Now().After(end) {
+				return err
+			}
+			select {
+			case <-time.After(pollEvery):
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+	})
+	return st, err
+}
+
+// smbInForce waits until the gateways that serve have taken a change, and tells what keeps it from working.
+func (g *global) smbInForce(ctx context.Context) error {
+	st, err := g.awaitSMB(ctx, smbChangeMax, func(st *smb.Status) bool { return st.Count(smb.Behind) == 0 })
+	if err != nil {
+		return err
+	}
+	for _, o := range st.Gateways {
+		if o.State == smb.Behind || o.Problem != "" {
+			fmt.Fprintf(g.Err, "ashlar: gateway %s: %s\n", o.Name, ashlar.Printable(cmp.Or(o.Problem, "it is not in force there yet")))
+		}
+	}
+	sayIfNoSMB(g, st)
+	return nil
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+func newTargetACLCmd(g *global) *cobra.Command {
+	return newNoun("acl", "say which initiators may use a target",
+		`A rule is an address, a range such as 10.0.0.0/8, ALL, or the iSCSI name of an
+initiator. Where a target has both addresses and names, an initiator must match one
+of each. (tgt lets in whoever matches any rule.)`,
+		`  ashlar target acl allow iqn.2026-01.com.example:disk1 10.0.0.0/8
+  ashlar target acl allow 1 iqn.1993-08.org.debian:01:abcdef`,
+		newTargetACLChangeCmd(g, "allow", "let initiators log in", "Adds rules; those that are there already stay.",
+			func(t *client.Target, rules []string) error { return allow(&t.ACL, rules) }),
+		newTargetACLChangeCmd(g, "deny", "take rules away",
+			"Takes rules away, as they were given. Who matches none that is left is logged out.",
+			func(t *client.Target, rules []string) error { return deny(&t.ACL, rules) }))
+}
+
+func newTargetACLChangeCmd(g *global, verb, short, long string, change func(*client.Target, []string) error) *cobra.Command {
+	return &cobra.Command{
+		Use: verb + " TARGET RULE...", Short: short,
+		Long: long + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar target acl " + verb + " iqn.2026-01.com.example:disk1 10.0.0.0/8 fd00::/8\n" +
+			"  ashlar target acl " + verb + " 1 iqn.1993-08.org.debian:01:abcdef",
+		Args: args(2, -1), ValidArgsFunction: g.completeTargets,
+		RunE: func(c *cobra.Command, a []string) error {
+			var now client.ACL
+			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
+				err := s.Change(ctx, func(all *client.Targets) error {
+					t, err := all.Find(a[0])
+					if err != nil {
+						return err
+					}
+					err = change(t, a[1:])
+					now = t.ACL
+					return err
+				})
+				if err == nil {
+					g.sayf("allowed at %s: %s", a[0], describeACL(&now))
+				}
+				return err
+			})
+		},
+	}
+}
+
+// rule returns the list a rule belongs to, and its one form.
+func rule(a *client.ACL, s string) (*[]string, string, error) {
+	for _, sort := range []string{"iqn.", "eui.", "naa."} {
+		if strings.HasPrefix(strings.ToLower(s), sort) {
+			name, err := client.ParseInitiatorName(s)
+			return &a.Initiators, name, err
+		}
+	}
+	addr, err := client.ParseAddressRule(s)
+	return &a.Addresses, addr, err
+}
+
+func allow(a *client.ACL, rules []string) error {
+	for _, s := range rules {
+		to, r, err := rule(a, s)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(*to, r) {
+			*to = append(*to, r)
+		}
+	}
+	return nil
+}
+
+// deny takes rules away. Without the last name or the last address the rules that
+// are left would let in more than before: that is refused.
+func deny(a *client.ACL, rules []string) error {
+	names, addrs := len(a.Initiators) > 0, len(a.Addresses) > 0
+	for _, s := range rules {
+		from, r, err := rule(a, s)
+		if err != nil {
+			return err
+		}
+		i := slices.Index(*from, r)
+		if i < 0 {
+			return hintf(ashlar.E("deny", ashlar.NotExist, "rule "+r, nil), "allowed are: %s", describeACL(a))
+		}
+		*from = slices.Delete(*from, i, i+1)
+	}
+	if !a.Empty() && (names && len(a.Initiators) == 0 || addrs && len(a.Addresses) == 0) {
+		return hintf(ashlar.E("deny", ashlar.Invalid, "", errors.New("what is left would let in more than before: "+describeACL(a))),
+			"deny that, too, in one command, or allow something else first")
+	}
+	return nil
+}

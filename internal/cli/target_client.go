@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+func newTargetClientConfigCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "client-config TARGET", Short: "print what belongs into multipath.conf and iscsid.conf of initiators",
+		Long: `Prints settings for Linux initiators that use a target through several gateways: the
+path to the gateway that has an image is preferred, and a path that is silent is left
+after 10 s, one that is closed after 5. Other times are as safe.
+docs/operations/multipath.md has the reasons.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar target client-config iqn.2026-01.com.example:disk1
+  ashlar target client-config 1 -json`,
+		Args: args(1, 1), ValidArgsFunction: g.completeTargets,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
+				t, err := describeTarget(ctx, s, a[0])
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, map[string]string{"multipath.conf": multipathConf(t), "iscsid.conf": iscsidConf})
+				}
+				_, err = fmt.Fprintf(g.Out, "# /etc/multipath.conf\n%s\n# /etc/iscsi/iscsid.conf\n%s\n", multipathConf(t), iscsidConf)
+				return err
+			})
+		},
+	}
+}
+
+// iscsidConf are the times after which open-iscsi leaves a path: soon
+// enough for multipath to use another.
+const iscsidConf = `node.startup = automatic
+node.session.timeo.replacement_timeout = 5
+node.conn[0].timeo.noop_out_interval = 2
+node.conn[0].timeo.noop_out_timeout = 3
+node.conn[0].timeo.login_timeout = 5`
+
+// multipathConf is the configuration of multipath for the units of a target.
+func multipathConf(t *targetInfo) string {
+	var b strings.Builder
+	b.WriteString(`defaults {
+    find_multipaths yes
+    user_friendly_names no
+    polling_interval 2
+    max_polling_interval 4
+}
+devices {
+    device {
+        vendor "ASHLAR"
+        product ".*"
+        path_grouping_policy group_by_prio
+        prio alua
+        hardware_handler "1 alua"
+        path_checker tur
+        path_selector "service-time 0"
+        failback immediate
+        no_path_retry 30
+        fast_io_fail_tmo 5
+    }
+}
+multipaths {
+`)
+	for _, u := range t.Units {
+		if u.WWID != "" && u.Source != "" {
+			alias := strings.Map(func(r rune) rune {
+				if strings.ContainsRune("/:@ ", r) {
+					return '-'
+				}
+				return r
+			}, u.Source)
+			b.WriteString("    multipath {\n        wwid " + u.WWID + "\n        alias " + alias + "\n    }\n")
+		}
+	}
+	b.WriteString("}\n")
+	return b.String()
+}

@@ -1,0 +1,196 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+)
+
+func newTargetImportCmd(g *global) *cobra.Command {
+	var pool string
+	c := &cobra.Command{
+		Use: "import FILE", Short: "move what a host serves with tgt here, disks and all",
+		Long: `Reads the targets.conf of the host that it is called on, with what that includes, copies
+the devices and files that are named there into images, and makes the targets with
+their accounts and rules. Initiators find the names, secrets, WWIDs and serial numbers
+that they know. FILE and the disks stay as they are.
+
+Stop tgtd first: what is written to a disk while it is copied would be missing, and one
+that is mounted or that somebody has open for writing is refused. Everything is checked
+before anything is copied. Each target is served as soon as its disks are there. If the
+command is broken off, the same one goes on; targets that are there are left alone.
+
+An image is called for its target and LUN. A backing-store that is POOL/IMAGE or
+VOLUME:/path is served as it is. An unknown option is an error, because it may be a
+misspelled restriction.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  systemctl disable --now tgt && ashlar target import /etc/tgt/targets.conf
+  ashlar target import /etc/tgt/targets.conf --pool fast`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, a []string) error { return runTargetImport(c.Context(), g, a[0], pool) },
+	}
+	c.Flags().StringVar(&pool, "pool", "default", "pool of the images")
+	return c
+}
+
+// readHost reads the targets.conf of this machine. The console has only the file, and refuses disks.
+func (g *global) readHost(file, pool string) (*tgtadm.Config, error) {
+	if g.hosted == nil {
+		return tgtadm.ReadHost(file, g.In, pool)
+	}
+	conf, err := g.readTargets(file)
+	if err != nil {
+		return nil, err
+	}
+	conf.AsTgt = true
+	return conf, nil
+}
+
+func runTargetImport(ctx context.Context, g *global, file, pool string) error {
+	conf, err := g.readHost(file, pool)
+	if err == nil {
+		err = conf.Unknown()
+	}
+	if err != nil {
+		return exitError{exitUsage, err}
+	}
+	var missing []*tgtadm.Config
+	err = g.onTargets(ctx, func(ctx context.Context, s configured) error {
+		missing, err = conf.Missing(ctx, tgtCluster{s})
+		return err
+	})
+	for _, w := range conf.Warnings() {
+		fmt.Fprintln(g.Err, w)
+	}
+	if err != nil {
+		return err
+	}
+	if err := unused(missing); err != nil {
+		return err
+	}
+	all := []string{}
+	for _, one := range missing {
+		if err := importDisks(ctx, g, one.Disks()); err != nil {
+			return err
+		}
+		err := g.onTargets(ctx, func(ctx context.Context, s configured) error {
+			done, err := one.Apply(ctx, tgtCluster{s}, false)
+			all = append(all, done...)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		g.sayf("%s", all[len(all)-1])
+	}
+	if g.json {
+		return printJSON(g.Out, all)
+	}
+	if len(all) == 0 {
+		g.sayf("every target of %s is there already", file)
+	}
+	return nil
+}
+
+// importDisks copies the disks of a target into their images, unless another target has had that
+// done. The images have their names when all are there: one without a target is not taken for a
+// copy, as nobody knows of what moment it is.
+func importDisks(ctx context.Context, g *global, disks []tgtadm.Disk) error {
+	return g.images(ctx, func(cl *client.Client) (err error) {
+		var all []*incoming
+		defer func() {
+			for _, in := range all {
+				err = errors.Join(err, in.Close(ctx))
+			}
+		}()
+		for _, d := range disks {
+			if _, err := cl.Image(ctx, d.Image); err == nil {
+				continue
+			}
+			in, err := copyIn(ctx, g, cl, d.BlockSize, d.Path, d.Image)
+			if err != nil {
+				return err
+			}
+			all = append(all, in)
+			g.sayf("%s is in image %s", d.Path, d.Image)
+		}
+		for _, in := range all {
+			if err := in.publish(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// unused refuses disks that somebody may write to while they are copied.
+func unused(all []*tgtadm.Config) error {
+	by := sync.OnceValue(writers)
+	var errs []error
+	for _, one := range all {
+		for _, d := range one.Disks() {
+			errs = append(errs, checkUnused(d.Path, by()))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func checkUnused(disk string, by map[string]string) error {
+	real, err := filepath.EvalSymlinks(disk)
+	if err != nil {
+		return err
+	}
+	if who := by[real]; who != "" {
+		return hintf(ashlar.E("import", ashlar.Busy, disk, fmt.Errorf("%s has it open for writing", who)), "end that first; tgtd by `systemctl stop tgt`")
+	}
+	st, err := os.Stat(real)
+	if err != nil || st.Mode().Type() != os.ModeDevice {
+		return err
+	}
+	f, err := os.OpenFile(real, os.O_RDONLY|os.O_EXCL, 0) // of a block device: nobody has mounted it
+	if errors.Is(err, unix.EBUSY) {
+		return ashlar.E("import", ashlar.Busy, disk, errors.New("it is mounted, or part of another device"))
+	}
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// writers returns who has which file open for writing, as far as this user may know.
+func writers() map[string]string {
+	out := map[string]string{}
+	fds, _ := filepath.Glob("/proc/[0-9]*/fd/*") // the pattern is right
+	for _, fd := range fds {
+		name, err := os.Readlink(fd)
+		if err != nil || !strings.HasPrefix(name, "/") {
+			continue // closed meanwhile, or no file
+		}
+		process := filepath.Dir(filepath.Dir(fd))
+		info, err := os.ReadFile(filepath.Join(process, "fdinfo", filepath.Base(fd)))
+		if err != nil {
+			continue
+		}
+		_, flags, _ := strings.Cut(string(info), "flags:")
+		flags, _, _ = strings.Cut(strings.TrimSpace(flags), "\n")
+		if n, err := strconv.ParseUint(flags, 8, 32); err != nil || n&unix.O_ACCMODE == unix.O_RDONLY {
+			continue
+		}
+		comm, _ := os.ReadFile(filepath.Join(process, "comm")) // its number does
+		out[name] = fmt.Sprintf("%s, process %s,", strings.TrimSpace(string(comm)), filepath.Base(process))
+	}
+	return out
+}

@@ -1,0 +1,160 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+func newTargetInfoCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "info TARGET", Short: "show one target: units, accounts, who may and who does use it",
+		Long: `Shows a target. WWID is what multipath calls a unit, and how /dev/disk/by-id names
+it after "scsi-": the same through every gateway, whatever the image is called.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar target info iqn.2026-01.com.example:disk1
+  ashlar target info 1 -json`,
+		Args: args(1, 1), ValidArgsFunction: g.completeTargets,
+		RunE: func(c *cobra.Command, a []string) error { return runTargetInfo(c.Context(), g, a[0]) },
+	}
+}
+
+// unitInfo is a logical unit with what is behind it.
+type unitInfo struct {
+	client.LUN
+	WWID    string `json:"wwid,omitempty"`
+	Bytes   uint64 `json:"bytes"`
+	Missing string `json:"missing,omitempty"` // why there is nothing behind it
+	Gateway string `json:"gateway,omitempty"` // that has the image: the path through it is the shortest
+}
+
+// targetInfo is a target as info shows it.
+type targetInfo struct {
+	client.Target
+	Portals  []string               `json:"portals"` // where initiators find it
+	Units    []unitInfo             `json:"luns"`
+	Sessions []client.TargetSession `json:"sessions"`
+}
+
+func runTargetInfo(ctx context.Context, g *global, name string) error {
+	return g.onTargets(ctx, func(ctx context.Context, c configured) error {
+		info, err := describeTarget(ctx, c, name)
+		if err != nil {
+			return err
+		}
+		if g.json {
+			return printJSON(g.Out, info)
+		}
+		printTarget(g, info)
+		return nil
+	})
+}
+
+func describeTarget(ctx context.Context, c configured, name string) (*targetInfo, error) {
+	all, err := c.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t, err := all.Find(name)
+	if err != nil {
+		return nil, err
+	}
+	owners, _, err := client.ImageOwners(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	info := &targetInfo{Target: *t, Units: []unitInfo{}, Sessions: []client.TargetSession{}}
+	for _, l := range t.LUNs {
+		u := unitInfo{LUN: l}
+		uuid := ""
+		if l.Source != "" {
+			s, err := c.SourceInfo(ctx, l.Source)
+			switch {
+			case errors.Is(err, ashlar.NotExist):
+				u.Missing = err.Error()
+			case err != nil:
+				return nil, err
+			default:
+				u.Bytes, uuid = s.Size, s.UUID
+				if o := owners[uuid]; o.Life != 0 {
+					u.Gateway = o.Gateway
+				}
+			}
+		}
+		if u.Missing == "" {
+			u.WWID = client.UnitWWID(&l, client.UnitID(c.Cluster(), t.UnitKey(&l, uuid)))
+		}
+		info.Units = append(info.Units, u)
+	}
+	if info.Portals, err = c.portals(ctx); err != nil {
+		return nil, err
+	}
+	in, err := c.TargetSessions(ctx)
+	for _, s := range in {
+		if s.Target == t.Name {
+			info.Sessions = append(info.Sessions, s)
+		}
+	}
+	return info, err
+}
+
+func printTarget(g *global, t *targetInfo) {
+	g.sayf("target %d: %s\nstate: %s\nallowed: %s", t.ID, t.Name, stateOf(&t.Target), describeACL(&t.ACL))
+	accounts := "none, nobody has to prove who it is"
+	if len(t.Accounts) > 0 {
+		accounts = strings.Join(t.Accounts, ", ")
+	}
+	if t.Outgoing != "" {
+		accounts += "; the target proves itself as " + t.Outgoing
+	}
+	g.sayf("accounts: %s\nportals: %s", accounts, orNone(strings.Join(t.Portals, ", ")))
+	if t.SessionsMax > 0 {
+		g.sayf("iSCSI sessions: at most %d, at all gateways together", t.SessionsMax)
+	}
+	if t.Spread {
+		g.sayf("logins: sent to the gateway with the fewest iSCSI sessions")
+	}
+	var rows []table.Row
+	for _, u := range t.Units {
+		what := u.Source
+		if u.Missing != "" {
+			what += " (does not exist)"
+		} else if what == "" {
+			what = "(no medium)"
+		}
+		rows = append(rows, table.Row{u.Number, what, size(u.Bytes), u.Gateway, unitFlags(&u.LUN), u.WWID})
+	}
+	g.sayf("")
+	printTable(g.Out, table.Row{"lun", "source", "size", "gateway", "how", "wwid"}, rows)
+	if len(t.Sessions) > 0 {
+		g.sayf("")
+		printSessions(g, t.Sessions)
+	}
+}
+
+// unitFlags says in words what is special about a unit.
+func unitFlags(l *client.LUN) string {
+	var out []string
+	for _, f := range []struct {
+		on   bool
+		text string
+	}{
+		{l.WriteProtected(), "read-only"}, {l.Offline, "offline"}, {l.Removable, "removable"}, {l.WriteThrough, "write-through"},
+		{l.BlockSize != 0, fmt.Sprintf("blocks of %d", l.BlockSize)},
+		{l.Limits != (client.IOLimits{}), "limited"}, {l.PerInitiator != (client.IOLimits{}), "limited for each initiator"},
+		{!l.ACL.Empty(), "for " + describeACL(&l.ACL)},
+	} {
+		if f.on {
+			out = append(out, f.text)
+		}
+	}
+	return strings.Join(out, ", ")
+}

@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+)
+
+// unitState returns what a logical unit keeps, by Target.UnitKey, and the document that
+// it is from, of Version 0 if there is none yet.
+func unitState(ctx context.Context, docs client.DocumentReader, key string) (*scsi.State, client.Document, error) {
+	name := client.UnitDocuments + key
+	all, _, err := docs.Documents(ctx, name)
+	if err != nil {
+		return nil, client.Document{}, err
+	}
+	d := client.Document{Name: name}
+	if len(all) > 0 && all[0].Name == name {
+		d = all[0]
+	}
+	s, err := scsi.DecodeState(d.Value)
+	return s, d, err
+}
+
+// whileFree has a change of targets fail with ashlar.Busy if it takes a medium that an
+// initiator keeps from removal (SPC-4 §6.17), as Linux does while a disk is open. No
+// initiator comes between: its wish is kept in a document that the change needs.
+func whileFree(ctx context.Context, docs client.DocumentReader, edit func(*client.Targets) error) func(*client.Targets) error {
+	return func(all *client.Targets) error {
+		was := media(all)
+		if err := edit(all); err != nil {
+			return err
+		}
+		for key, m := range media(all) {
+			if old := was[key].source; old == "" || old == m.source {
+				continue
+			}
+			s, d, err := unitState(ctx, docs, key)
+			if err != nil {
+				return err
+			}
+			if len(s.Prevented) > 0 {
+				return ashlar.E("change medium", ashlar.Busy, m.lun, tgtadm.ErrPrevented)
+			}
+			all.Needs(d)
+		}
+		return nil
+	}
+}
+
+// medium is what is in a removable unit.
+type medium struct{ lun, source string }
+
+// media lists what is in removable units, by Target.UnitKey.
+func media(all *client.Targets) map[string]medium {
+	out := map[string]medium{}
+	for _, t := range all.List {
+		for i := range t.LUNs {
+			if l := &t.LUNs[i]; l.Removable {
+				out[t.UnitKey(l, "")] = medium{fmt.Sprintf("LUN %d of %s", l.Number, t.Name), l.Source}
+			}
+		}
+	}
+	return out
+}
+
+// thatFits has a change of targets fail if a unit gets a medium that is not there, or
+// blocks that its medium can not have: no gateway would serve it. Who adds units has seen
+// that there is something behind them.
+func thatFits(ctx context.Context, about func(context.Context, string) (*client.ImageInfo, error), edit func(*client.Targets) error) func(*client.Targets) error {
+	type unit struct {
+		target string
+		number uint8
+	}
+	type drive struct {
+		source string
+		block  uint32
+	}
+	return func(all *client.Targets) error {
+		was := map[unit]drive{}
+		for _, t := range all.List {
+			for _, l := range t.LUNs {
+				was[unit{t.Name, l.Number}] = drive{l.Source, l.BlockSize}
+			}
+		}
+		if err := edit(all); err != nil {
+			return err
+		}
+		for _, t := range all.List {
+			for _, l := range t.LUNs {
+				old, there := was[unit{t.Name, l.Number}]
+				if l.Source == "" || old == (drive{l.Source, l.BlockSize}) || !there && l.BlockSize == 0 {
+					continue
+				}
+				i, err := about(ctx, l.Source)
+				if err != nil {
+					return err
+				}
+				if b := l.BlockSize; b != 0 && (b < i.BlockSize || i.Size%uint64(b) != 0) {
+					return ashlar.E("change", ashlar.Invalid, fmt.Sprintf("LUN %d of %s", l.Number, t.Name),
+						fmt.Errorf("no blocks of %d bytes: %s has blocks of %d, and %d bytes", b, l.Source, i.BlockSize, i.Size))
+				}
+			}
+		}
+		return nil
+	}
+}

@@ -1,0 +1,122 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+func newTargetSessionCmd(g *global) *cobra.Command {
+	return newNoun("session", "see and end iSCSI sessions",
+		"An iSCSI session is an initiator that is logged in to a target.",
+		`  ashlar target session list
+  ashlar target session close iqn.2026-01.com.example:disk1 3`,
+		newTargetSessionListCmd(g), newTargetSessionCloseCmd(g))
+}
+
+func newTargetSessionListCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "list [TARGET]", Short: "list who is logged in",
+		Long: "Lists who is logged in, since when, and what they have read and written.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar target session list
+  ashlar target session list 1 -json`,
+		Args: args(0, 1), ValidArgsFunction: g.completeTargets,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
+				in, err := sessionsOf(ctx, s, a)
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, in)
+				}
+				printSessions(g, in)
+				return nil
+			})
+		},
+	}
+}
+
+// sessionsOf lists the iSCSI sessions of a target, or with no name of all.
+func sessionsOf(ctx context.Context, s configured, name []string) ([]client.TargetSession, error) {
+	out := []client.TargetSession{}
+	all, err := s.TargetSessions(ctx)
+	if err != nil || len(name) == 0 {
+		return append(out, all...), err
+	}
+	conf, err := s.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	t, err := conf.Find(name[0])
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range all {
+		if o.Target == t.Name {
+			out = append(out, o)
+		}
+	}
+	return out, nil
+}
+
+func printSessions(g *global, in []client.TargetSession) {
+	var rows []table.Row
+	for _, s := range in {
+		from, to, read, written := "", "", uint64(0), uint64(0)
+		for _, c := range s.Connections {
+			from, to = c.From, c.To
+		}
+		for _, u := range s.Units {
+			read, written = read+u.ReadBytes, written+u.WriteBytes
+		}
+		rows = append(rows, table.Row{s.ID, s.Target, s.Initiator, from, time.Unix(0, s.Since).Format(time.DateTime), size(read), size(written), to})
+	}
+	printTable(g.Out, table.Row{"session", "target", "initiator", "from", "since", "read", "written", "portal"}, rows)
+}
+
+func newTargetSessionCloseCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "close TARGET SESSION", Short: "end an iSCSI session",
+		Long: `Closes the connections of an initiator. It may log in again, and most do at once:
+to keep it out, take its rule away with "target acl deny".
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar target session close iqn.2026-01.com.example:disk1 3
+  ashlar target session close 1 3`,
+		Args: args(2, 2), ValidArgsFunction: g.completeTargets,
+		RunE: func(c *cobra.Command, a []string) error {
+			id, err := strconv.ParseUint(a[1], 10, 16)
+			if err != nil {
+				return usagef("session %q: want its number", a[1])
+			}
+			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
+				in, err := sessionsOf(ctx, s, a[:1])
+				if err != nil {
+					return err
+				}
+				err = ashlar.E("close", ashlar.NotExist, "iSCSI session "+a[1], nil)
+				for _, o := range in {
+					if uint64(o.ID) == id {
+						err = nil
+						if e := s.EndTargetSession(ctx, o, 0, true); e != nil {
+							return e
+						}
+					}
+				}
+				if errors.Is(err, ashlar.NotExist) {
+					return hintf(err, "`ashlar target session list` shows those there are")
+				}
+				g.sayf("iSCSI session %d is closed", id)
+				return nil
+			})
+		},
+	}
+}

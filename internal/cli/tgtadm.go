@@ -1,0 +1,162 @@
+package cli
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+)
+
+// tgtCluster is the cluster as the commands of tgt see it.
+type tgtCluster struct{ configured }
+
+// Sessions implements tgtadm.Cluster.
+func (c tgtCluster) Sessions(ctx context.Context) ([]client.TargetSession, error) {
+	return c.TargetSessions(ctx)
+}
+
+// EndSession implements tgtadm.Cluster.
+func (c tgtCluster) EndSession(ctx context.Context, s client.TargetSession, connection uint16, all bool) error {
+	return c.EndTargetSession(ctx, s, connection, all)
+}
+
+// Medium implements tgtadm.Cluster.
+func (c tgtCluster) Medium(ctx context.Context, source string) (tgtadm.Medium, error) {
+	i, err := c.SourceInfo(ctx, source)
+	if err != nil {
+		return tgtadm.Medium{}, err
+	}
+	return tgtadm.Medium{Size: i.Size, BlockSize: i.BlockSize, UUID: i.UUID}, nil
+}
+
+// Unit implements tgtadm.Cluster.
+func (c tgtCluster) Unit(ctx context.Context, key string) (tgtadm.UnitState, error) {
+	s, _, err := unitState(ctx, c.Client, key)
+	if err != nil {
+		return tgtadm.UnitState{}, err
+	}
+	return tgtadm.UnitState{Prevented: len(s.Prevented) > 0, Protected: s.Mode&scsi.ModeWriteProtect != 0}, nil
+}
+
+// Portals implements tgtadm.Cluster.
+func (c tgtCluster) Portals(ctx context.Context) ([]tgtadm.Portal, error) {
+	all, err := client.Gateways(ctx, c.Client)
+	var out []tgtadm.Portal
+	for _, g := range all {
+		for _, addr := range g.Portals {
+			if !g.Away {
+				out = append(out, tgtadm.Portal{Addr: addr, Tag: g.Port})
+			}
+		}
+	}
+	return out, err
+}
+
+// portals lists the addresses that gateways listen at.
+func (c configured) portals(ctx context.Context) ([]string, error) {
+	all, err := tgtCluster{c}.Portals(ctx)
+	var out []string
+	for _, p := range all {
+		out = append(out, p.Addr)
+	}
+	return out, err
+}
+
+// tgtNames are the programs of tgt that ashlar can be called as.
+var tgtNames = map[string]func(context.Context, []string, tgtadm.Stdio, func(context.Context) (tgtadm.Cluster, error)) int{
+	"tgtadm": tgtadm.Run, "tgt-admin": tgtadm.RunAdmin,
+}
+
+// runTgt runs a command line of tgt and returns its exit status.
+func runTgt(ctx context.Context, g *global, name string, args []string) int {
+	std := tgtadm.Stdio{In: g.In, Out: g.Out, Err: g.Err, Secret: func(prompt string) ([]byte, error) { return g.readSecret("", secretEnv, prompt) }}
+	words := args
+	if name == "tgtadm" { // tgt-admin has its secrets from files
+		words = tgtadm.WithoutPassword(args, withheld)
+	}
+	g.command = commandText(append([]string{name}, words...))
+	var c *client.Client
+	defer func() {
+		if c != nil {
+			closeClient(c)
+		}
+	}()
+	ctx, cancel := context.WithTimeout(ctx, 2*callTimeout)
+	defer cancel()
+	return tgtNames[name](ctx, args, std, func(ctx context.Context) (tgtadm.Cluster, error) {
+		var err error
+		if c, err = g.dialClient(ctx); err != nil {
+			if ashlar.KindOf(err) == ashlar.Other {
+				err = ashlar.E("connect", ashlar.Unreachable, "", err)
+			}
+			return nil, err
+		}
+		s, err := c.TargetStore()
+		return tgtCluster{configured{c, s}}, err
+	})
+}
+
+// calledAs returns the program of tgt that a command line is for, by the name
+// that ashlar was called by, and its arguments.
+func calledAs(args []string) (name string, rest []string, ok bool) {
+	name = filepath.Base(args[0])
+	_, ok = tgtNames[name]
+	return name, args[1:], ok
+}
+
+func newTgtadmCmd(g *global) *cobra.Command {
+	return newTgtCmd(g, "tgtadm", "tgtadm of tgt, for this cluster", tgtadm.Help)
+}
+
+func newTgtAdminCmd(g *global) *cobra.Command {
+	return newTgtCmd(g, "tgt-admin", "tgt-admin of tgt, for this cluster", tgtadm.AdminHelp)
+}
+
+// newTgtCmd makes the command that is a program of tgt.
+func newTgtCmd(g *global, name, short, help string) *cobra.Command {
+	help, rest, _ := strings.Cut(help, "Examples:\n")
+	examples, rest, _ := strings.Cut(rest, "\n\n")
+	return &cobra.Command{
+		Use: name + " [OPTION]...", Short: short,
+		Long: short + `, with its options, output, messages and exit statuses. A link to ashlar
+that is called ` + name + ` does the same.
+
+` + indented(strings.TrimSpace(help+rest)),
+		Example:            strings.TrimRight(examples, "\n"),
+		DisableFlagParsing: true,
+		RunE: func(c *cobra.Command, a []string) error {
+			a, err := takeCluster(c.Root().PersistentFlags(), a)
+			if err != nil {
+				return usagef("%v", err)
+			}
+			if code := runTgt(c.Context(), g, name, a); code != 0 {
+				return exitError{code, errSaid}
+			}
+			return nil
+		},
+	}
+}
+
+// takeCluster takes --cluster from the front of arguments: cobra leaves also what stands
+// before its name to a command that reads its options itself.
+func takeCluster(flags *pflag.FlagSet, a []string) (rest []string, err error) {
+	for len(a) > 0 && err == nil {
+		value, ok := strings.CutPrefix(a[0], "--cluster=")
+		switch {
+		case ok:
+			err, a = flags.Set("cluster", value), a[1:]
+		case a[0] == "--cluster" && len(a) > 1:
+			err, a = flags.Set("cluster", a[1]), a[2:]
+		default:
+			return a, nil
+		}
+	}
+	return a, err
+}

@@ -1,0 +1,41 @@
+package address
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/program"
+)
+
+// Directories with programs of the administrator, beside the configuration of the node.
+const (
+	// checksDir has those that tell whether this machine serves as it should.
+	checksDir = "checks.d"
+	// hooksDir has those that are told, in order of their names, of addresses that come and go.
+	hooksDir = "address.d"
+)
+
+const (
+	// programMax is how long a program may take.
+	programMax = 5 * time.Second
+	// routeMax is how long one may take to bring an address here that is routed: clouds are slow.
+	routeMax = time.Minute
+)
+
+// hook tells the administrator's programs that an address is to be taken, or was released.
+// One that fails is the last that is told.
+func (s *Service) hook(ctx context.Context, what string, a *client.Address, more ...string) error {
+	args := append([]string{what, a.Net.String(), a.Interface, s.conf.Name}, more...)
+	limit := programMax
+	if a.Routed && what == "take" {
+		limit = routeMax
+	}
+	all, err := program.List(s.hooks)
+	for _, name := range all {
+		if err == nil {
+			err = program.Run(ctx, limit, nil, name, args...)
+		}
+	}
+	return err
+}

@@ -1,0 +1,232 @@
+package service
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A gateway that has not an image reads it beside the owner, where the data is: with the
+// answer to a READ the owner lets it do the next ones by itself. Before the state of a
+// logical unit changes, a reservation say, the owner has all others ask again. See
+// docs/decisions/0013-gateways-read-beside-the-owner.md.
+const (
+	// besideMax is how long after it has sent a READ a gateway may do others itself.
+	besideMax = client.ReadBesideMax
+	// besideOver is besideMax for who let it: clocks do not run alike.
+	besideOver = besideMax + besideMax/10
+	// besideShunned is how long a gateway does not try again to read an image by itself when
+	// that has failed.
+	besideShunned = 10 * time.Second
+	// openBesideMax is how long an image may take to be opened beside its owner.
+	openBesideMax = 5 * time.Second
+)
+
+// readers are the gateways that may read an image beside this one, which has it.
+type readers struct {
+	mu    sync.Mutex
+	until map[string]clock.Time // by name
+	alone int                   // changes of a State that are under way: nobody is let
+	// former is until when there may be some whom another owner has let.
+	former clock.Time
+}
+
+// taken notes that the image has come here.
+func (r *readers) taken(now clock.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.former = now.Add(besideOver)
+}
+
+// let notes that a gateway may read the image by itself, if it knows the State of the unit,
+// and returns the inode, 0 if it may not.
+func (i *image) let(from string, u *scsi.Unit, revision uint64) uint64 {
+	r, now := &i.readers, i.s.conf.Clock.Now()
+	r.mu.Lock()
+	ok := r.alone == 0 && u.State().Revision == revision
+	if ok {
+		if r.until == nil {
+			r.until = map[string]clock.Time{}
+		}
+		r.until[from] = now.Add(besideOver)
+	}
+	r.mu.Unlock()
+	// Whoever has the image next counts from when it got it.
+	o := i.own.Load()
+	if !ok || o == nil || !i.s.fleet.valid() {
+		return 0
+	}
+	return (*o).Object()
+}
+
+// alone is scsi.Config.Alone.
+func (i *image) alone(ctx context.Context) (release func(), err error) {
+	r := &i.readers
+	r.mu.Lock()
+	r.alone++
+	r.mu.Unlock()
+	release = func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.alone--
+	}
+	for {
+		former, err := i.stopAll(ctx)
+		if err != nil {
+			release()
+			return nil, err
+		}
+		r.mu.Lock()
+		same := r.former == former // else the image was elsewhere meanwhile
+		if same {
+			clear(r.until)
+			r.former = 0
+		}
+		r.mu.Unlock()
+		if same {
+			return release, nil
+		}
+	}
+}
+
+// stopAll returns when no other gateway reads the image by leave that it had before, and
+// until when there might have been some of a former owner.
+func (i *image) stopAll(ctx context.Context) (former clock.Time, err error) {
+	r, now, until := &i.readers, i.s.conf.Clock.Now(), map[string]clock.Time{}
+	r.mu.Lock()
+	former = r.former
+	for name, t := range r.until {
+		if t > now {
+			until[name] = t
+		}
+	}
+	r.mu.Unlock()
+	if former > now {
+		all, err := client.Gateways(ctx, i.s.conf.Cluster)
+		if err != nil {
+			return 0, err
+		}
+		for _, g := range all {
+			if g.Name != i.s.conf.Name {
+				until[g.Name] = max(until[g.Name], former)
+			}
+		}
+	}
+	var wg sync.WaitGroup
+	for name, t := range until {
+		wg.Go(func() { i.stopReading(ctx, name, t) })
+	}
+	wg.Wait()
+	return former, ctx.Err()
+}
+
+// stopReading returns when a gateway does not read the image by itself any more: it says
+// so, or the time is over.
+func (i *image) stopReading(ctx context.Context, name string, until clock.Time) {
+	left := func() time.Duration { return until.Sub(i.s.conf.Clock.Now()) }
+	actx, cancel := context.WithTimeout(ctx, left())
+	defer cancel()
+	if i.s.conf.Cluster.Ask(actx, i.s.fleet.addr(name), &wire.ReadNoMore{}, &wire.Empty{}) != nil {
+		pause(ctx, left())
+	}
+}
+
+// allowance is what the owner has said of an image, when it let this gateway read a unit of
+// it.
+type allowance struct {
+	until   clock.Time
+	stops   uint64 // of the gateway when it was asked
+	object  uint64
+	renewed atomic.Bool     // or about to be
+	ctx     context.Context // ends with it
+}
+
+// holds tells whether the allowance is good.
+func (a *allowance) holds(s *serving) bool {
+	return a.stops == s.stops.Load() && s.conf.Clock.Now() < a.until
+}
+
+// reading is what a gateway keeps of an image that another has.
+type reading struct {
+	read    atomic.Uint32           // reads that the owner was not told of
+	beside  atomic.Pointer[besides] // nil until it was worth it
+	shunned atomic.Int64            // until which clock.Time only the owner reads
+	opening atomic.Bool
+	tasks   sync.WaitGroup
+}
+
+// besides is an image that is open beside its owner.
+type besides struct {
+	Image
+	object uint64
+}
+
+// Read implements scsi.Remote. The allowance is looked at again when the data is there: so
+// all was read while it was good. Halfway through it one read goes to the owner, for the next.
+func (r *route) Read(_ context.Context, target string, c *scsi.Command, p []byte, off uint64) bool {
+	s, a, o := r.i.s, r.allowed.Load(), r.i.beside.Load()
+	if a == nil || o == nil || o.object != a.object || !a.holds(s) || s.limits(target, c.LUN) {
+		return false
+	}
+	if a.until.Sub(s.conf.Clock.Now()) < besideMax/2 && a.renewed.CompareAndSwap(false, true) {
+		return false
+	}
+	if err := o.ReadAt(a.ctx, p, off); err != nil {
+		if a.stops == s.stops.Load() { // the owner may reach what this gateway does not
+			r.i.shunned.Store(int64(s.conf.Clock.Now().Add(besideShunned)))
+		}
+		return false
+	}
+	if !a.holds(s) || !s.fleet.valid() {
+		return false
+	}
+	r.i.read.Add(1)
+	return true
+}
+
+// limits tells whether a logical unit of a target has limits, which its owner counts, or
+// is not known.
+func (s *serving) limits(target string, lun [8]byte) bool {
+	t := s.guide.Load().targets[target]
+	return t == nil || (*t.limits.Load())[unitOf(lun)] != nil
+}
+
+// allow notes that the owner lets this gateway read an image, which is opened if it is not.
+func (r *route) allow(until clock.Time, stops, object uint64) {
+	i, now := r.i, r.i.s.conf.Clock.Now()
+	if int64(now) < i.shunned.Load() {
+		return
+	}
+	ctx, end := context.WithTimeout(i.ctx, until.Sub(now))
+	context.AfterFunc(ctx, end) // not before: reads go on with the allowance that they began with
+	r.allowed.Store(&allowance{until: until, stops: stops, object: object, ctx: ctx})
+	if o := i.beside.Load(); o != nil && o.object == object || !i.opening.CompareAndSwap(false, true) {
+		return
+	}
+	i.tasks.Go(func() {
+		defer i.opening.Store(false)
+		ctx, cancel := context.WithTimeout(i.ctx, openBesideMax)
+		defer cancel()
+		o, err := i.s.conf.Cluster.OpenBeside(ctx, i.name(), i.uuid)
+		if err != nil {
+			i.s.conf.Logger.Debug("image is not read beside its owner", "image", i.name(), "err", err)
+			return
+		}
+		i.readBeside(&besides{o, o.Object()})
+	})
+}
+
+// readBeside changes what is read beside the owner; nil: nothing.
+func (i *image) readBeside(o *besides) {
+	if was := i.beside.Swap(o); was != nil {
+		if err := i.close(was.Image); err != nil {
+			i.s.conf.Logger.Debug("image that was read beside its owner", "image", i.name(), "err", err)
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package service
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// lifeLock begins the names of the locks that gateways hold as long as they live.
+const lifeLock = "gateway/"
+
+// snapshotLock begins the names of the locks of snapshots: one gateway has each, as it
+// has images, so that there is one that knows who has reserved what.
+const snapshotLock = "snapshot/"
+
+// giveTimeout bounds the wait for a lock to be given up; that goes on otherwise.
+const giveTimeout = 3 * time.Second
+
+// Of returns what a gateway needs of the cluster that c is a client of. c is the
+// gateway's alone.
+func Of(c *client.Client) Cluster { return session{c} }
+
+type session struct{ *client.Client }
+
+// Life implements Cluster.
+func (s session) Life() uint64 { return uint64(s.Session()) }
+
+// Own implements Cluster.
+func (s session) Own(ctx context.Context, name string) (<-chan struct{}, func(), error) {
+	l, err := s.Lock(ctx, lifeLock+name, client.EX)
+	if err != nil {
+		return nil, nil, err
+	}
+	return l.Lost(), func() { unlock(l) }, nil
+}
+
+// powerLock is held by a gateway that looks who else lives.
+const powerLock = "gateways"
+
+// Others implements Cluster.
+func (s session) Others(ctx context.Context, name string) (others []string, release func(), err error) {
+	l, err := s.Lock(ctx, powerLock, client.EX)
+	if err != nil {
+		return nil, nil, err
+	}
+	all, err := s.Locks(ctx)
+	if err != nil {
+		unlock(l)
+		return nil, nil, err
+	}
+	for i := range all {
+		if o, ok := strings.CutPrefix(all[i].Name, lifeLock); ok && o != name && !all[i].Waiting {
+			others = append(others, o)
+		}
+	}
+	return others, func() { unlock(l) }, nil
+}
+
+func unlock(l *client.Lock) {
+	ctx, cancel := context.WithTimeout(context.Background(), giveTimeout)
+	defer cancel()
+	_ = l.Unlock(ctx) // it goes on otherwise
+}
+
+// PutIn implements Cluster.
+func (s session) PutIn(ctx context.Context, life uint64, docs ...client.Document) error {
+	return s.PutDocumentsIn(ctx, ashlar.SessionID(life), docs...)
+}
+
+// Describe implements Cluster.
+func (s session) Describe(ctx context.Context, source string) (About, error) {
+	i, err := s.SourceInfo(ctx, source)
+	if err != nil {
+		return About{}, err
+	}
+	return About{UUID: i.UUID, Size: i.Size, BlockSize: i.BlockSize}, nil
+}
+
+// Open implements Cluster.
+func (s session) Open(ctx context.Context, source, uuid string, readOnly bool) (Image, error) {
+	if !readOnly {
+		i, err := s.OpenImage(ctx, source, client.OpenImage{Wait: true, UUID: uuid})
+		if err != nil {
+			return nil, err
+		}
+		return i, nil
+	}
+	l, err := s.Lock(ctx, snapshotLock+uuid, client.EX)
+	if err != nil {
+		return nil, err
+	}
+	i, err := s.OpenImage(ctx, source, client.OpenImage{ReadOnly: true, UUID: uuid})
+	if err != nil {
+		unlock(l)
+		return nil, err
+	}
+	return snapshot{i, l}, nil
+}
+
+// OpenBeside implements Cluster.
+func (s session) OpenBeside(ctx context.Context, source, uuid string) (Image, error) {
+	i, err := s.OpenImage(ctx, source, client.OpenImage{ReadOnly: true, UUID: uuid})
+	if err != nil {
+		return nil, err
+	}
+	return i, nil
+}
+
+// snapshot is an open snapshot.
+type snapshot struct {
+	*client.Image
+	lock *client.Lock
+}
+
+// Close implements Image.
+func (s snapshot) Close(ctx context.Context) error {
+	defer unlock(s.lock)
+	return s.Image.Close(ctx)
+}

@@ -1,0 +1,77 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// An image that initiators have moved, because a gateway was out of their reach, goes home
+// when it has been elsewhere for returnAfter and each initiator that is logged in to it there
+// has been logged in at home for as long. It does so once in returnEvery: who moves it
+// again has a reason that is not seen here, and keeps it.
+const (
+	returnAfter = 10 * time.Minute
+	returnEvery = 24 * time.Hour
+	returnLooks = 20 // in returnAfter
+)
+
+// mayReturn tells whether it is time for an image to go home.
+func mayReturn(o *client.ImageOwner, now time.Time, after time.Duration) bool {
+	return o.Followed && now.Sub(time.Unix(o.Since, 0)) >= after && now.Sub(time.Unix(o.Returned, 0)) >= returnEvery
+}
+
+// goHome leaves the image to the gateways again if initiators have moved it and would find
+// it at home as well.
+func (i *image) goHome(ctx context.Context) {
+	now, after := time.Now(), cmp.Or(i.s.conf.back, returnAfter)
+	if i.own.Load() == nil || now.Sub(i.looked) < after/returnLooks {
+		return
+	}
+	i.looked = now
+	g, o, ok := i.s.fleet.homeOf(i.uuid)
+	if !ok || !mayReturn(&o, now, after) {
+		return
+	}
+	there, err := i.s.sessionsAt(ctx, g.Addr)
+	if err != nil || !i.reachedAt(there, now.Add(-after)) {
+		return
+	}
+	err = client.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(o *client.ImageOwner) {
+		if mayReturn(o, now, after) {
+			o.Wanted, o.Followed, o.Returned = "", false, now.Unix()
+		}
+	})
+	i.s.conf.Logger.Info("image goes home: its initiators are there, too", "image", i.name(), "to", g.Name, "err", err)
+}
+
+// reachedAt tells whether all initiators that are logged in to the image here have been
+// logged in at another gateway since a time.
+func (i *image) reachedAt(there []client.TargetSession, since time.Time) bool {
+	targets := i.s.guide.Load().targets
+	for _, o := range i.s.server.Sessions() {
+		t := targets[o.Target]
+		if t == nil || !t.has(i) {
+			continue
+		}
+		if !slices.ContainsFunc(there, func(x client.TargetSession) bool {
+			return x.Target == o.Target && x.Initiator == o.Initiator.Name && x.Since <= since.UnixNano()
+		}) {
+			return false
+		}
+	}
+	return true
+}
+
+// has tells whether a unit of the target is made of an image.
+func (t *target) has(i *image) bool {
+	for _, o := range *t.images.Load() {
+		if o == i {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,131 @@
+package service
+
+import (
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/sys/rate"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// initiatorsMax is how many initiators a unit keeps the accounts of. When there
+// are more all begin anew.
+const initiatorsMax = 1024
+
+// burstDefault is the burst of limits that say none.
+const burstDefault = time.Second
+
+// limiter holds a logical unit of a target to its limits.
+type limiter struct {
+	all  *rate.Limiter // nil without a limit
+	each rate.Limit
+
+	mu         sync.Mutex
+	initiators map[string]*rate.Limiter
+}
+
+func limitOf(l *client.IOLimits) rate.Limit {
+	burst := time.Duration(l.BurstMS) * time.Millisecond
+	if burst == 0 {
+		burst = burstDefault
+	}
+	return rate.Limit{Operations: l.IOPS, Bytes: l.Bandwidth, Burst: burst}
+}
+
+// newLimiter returns what holds a unit to its limits, nil if it has none.
+func newLimiter(l *client.LUN) *limiter {
+	none := client.IOLimits{}
+	if l.Limits == none && l.PerInitiator == none {
+		return nil
+	}
+	out := &limiter{initiators: map[string]*rate.Limiter{}}
+	if l.Limits != none {
+		out.all = rate.New(limitOf(&l.Limits))
+	}
+	if l.PerInitiator != none {
+		out.each = limitOf(&l.PerInitiator)
+	}
+	return out
+}
+
+// take lets a command of an initiator through and returns how long it waits.
+func (l *limiter) take(initiator string, n int) time.Duration {
+	d := l.all.Take(n)
+	if l.each == (rate.Limit{}) {
+		return d
+	}
+	l.mu.Lock()
+	one := l.initiators[initiator]
+	if one == nil {
+		if len(l.initiators) >= initiatorsMax {
+			clear(l.initiators)
+		}
+		one = rate.New(l.each)
+		l.initiators[initiator] = one
+	}
+	l.mu.Unlock()
+	return max(d, one.Take(n))
+}
+
+// limiters are those of a target, by LUN.
+type limiters map[int]*limiter
+
+// limit makes the limiters of a target as it is configured now. Those of units
+// whose limits are the same go on.
+func (t *target) limit(was *client.Target) {
+	old, now := t.limits.Load(), limiters{}
+	for i := range t.LUNs {
+		l := &t.LUNs[i]
+		var before *client.LUN
+		if was != nil {
+			before = was.LUN(l.Number)
+		}
+		if before != nil && old != nil && before.Limits == l.Limits && before.PerInitiator == l.PerInitiator {
+			now[int(l.Number)] = (*old)[int(l.Number)]
+		} else {
+			now[int(l.Number)] = newLimiter(l)
+		}
+	}
+	t.limits.Store(&now)
+}
+
+// admit returns how long a command waits that came to a port of this gateway: not
+// here, if another has the image.
+func (t *target) admit(port uint16, initiator string, lun [8]byte, n int) time.Duration {
+	if i := (*t.images.Load())[unitOf(lun)]; i != nil {
+		if i.own.Load() == nil {
+			return 0
+		}
+		i.used.count(port, 1)
+	}
+	return t.take(initiator, lun, n)
+}
+
+// admit returns how long a command of another gateway waits, there.
+func (g *guide) admit(m *wire.Forward, c *scsi.Command) time.Duration {
+	t := g.targets[m.Target]
+	if t == nil {
+		return 0
+	}
+	name, _, _ := strings.Cut(m.Initiator, ",i,")
+	return t.take(name, c.LUN, max(len(c.Out), int(c.InMax)))
+}
+
+// take lets a command through and returns how long it waits.
+func (t *target) take(initiator string, lun [8]byte, n int) time.Duration {
+	if l := (*t.limits.Load())[unitOf(lun)]; l != nil {
+		return l.take(initiator, n)
+	}
+	return 0
+}
+
+// unitOf returns the number that a LUN means, one that no unit has if there is none.
+func unitOf(lun [8]byte) int {
+	if n, ok := scsi.UnitNumber(lun); ok {
+		return n
+	}
+	return client.LUNMax + 1
+}

@@ -1,0 +1,162 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/netip"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Some logins are decided by a look at all gateways: whether a target that limits its
+// iSCSI sessions has room for one more, and which gateway is the least busy. The others
+// are asked for who is there; nobody keeps a count that could be wrong.
+
+// sessionsAt asks another gateway who is logged in.
+func (s *serving) sessionsAt(ctx context.Context, addr string) ([]client.TargetSession, error) {
+	ctx, cancel := context.WithTimeout(ctx, greetMax)
+	defer cancel()
+	return client.ListTargetSessions(func(m, reply wire.Message) error { return s.conf.Cluster.Ask(ctx, addr, m, reply) })
+}
+
+var errFull = errors.New("it has as many iSCSI sessions as it may, at all gateways together")
+
+// room fails with ashlar.Overloaded if a target has as many iSCSI sessions as it may. It
+// fails, too, if a gateway does not answer whose sessions may live: a limit of one may be
+// what keeps a second host from a file system. Nobody else is let in, at any gateway,
+// until done is called.
+func (s *serving) room(ctx context.Context, t *client.Target, id scsi.NexusID) (done func(), err error) {
+	if t.SessionsMax == 0 {
+		return func() {}, nil
+	}
+	s.forget(t.Name, id)
+	living, done, err := s.conf.Cluster.Others(ctx, s.conf.Name)
+	if err != nil {
+		return nil, err
+	}
+	n, err := s.countAll(ctx, t.Name, living)
+	if err == nil && n >= int(t.SessionsMax) {
+		err = ashlar.E("login", ashlar.Overloaded, t.Name, errFull)
+	}
+	if err != nil {
+		done()
+		return nil, err
+	}
+	return done, nil
+}
+
+// countAll counts the iSCSI sessions of a target here and at some other gateways.
+func (s *serving) countAll(ctx context.Context, target string, names []string) (int, error) {
+	n := 0
+	for _, o := range s.server.Sessions() {
+		if o.Target == target && s.entered(&o) {
+			n++
+		}
+	}
+	all, err := client.Gateways(ctx, s.docs)
+	if err != nil {
+		return 0, err
+	}
+	all = slices.DeleteFunc(all, func(g client.Gateway) bool { return !slices.Contains(names, g.Name) })
+	each := s.ask(ctx, all)
+	for i, r := range each {
+		if r.err != nil && !errors.Is(r.err, ashlar.NotReady) { // who is not ready serves nobody
+			return 0, ashlar.E("login", ashlar.Busy, target, fmt.Errorf("gateway %s lives and does not say who is logged in there: %w", all[i].Name, r.err))
+		}
+		for _, o := range r.sessions {
+			if o.Target == target {
+				n++
+			}
+		}
+	}
+	return n, nil
+}
+
+// answered is what a gateway says.
+type answered struct {
+	sessions []client.TargetSession
+	err      error
+}
+
+// ask asks gateways who is logged in, all at once.
+func (s *serving) ask(ctx context.Context, all []client.Gateway) []answered {
+	out, done := make([]answered, len(all)), make(chan struct{})
+	for i := range all {
+		go func() {
+			out[i].sessions, out[i].err = s.sessionsAt(ctx, all[i].Addr)
+			done <- struct{}{}
+		}()
+	}
+	for range all {
+		<-done
+	}
+	return out
+}
+
+// busy is how much a gateway has to do for an initiator that logs in: what it has of that
+// initiator comes first, so that one with several paths keeps them apart.
+type busy struct {
+	own, all int
+}
+
+func (b *busy) add(initiator, target, is, has string) {
+	b.all++
+	if initiator == is && target == has {
+		b.own++
+	}
+}
+
+// elsewhere returns the portal of a gateway that is less busy than this one, or of any if
+// this one is to serve nobody, "" if there is none.
+func (s *serving) elsewhere(ctx context.Context, target string, who *iscsi.Initiator) string {
+	least, at := busy{}, ""
+	for _, o := range s.server.Sessions() {
+		if o.Target == "" { // discovery
+			continue
+		}
+		least.add(o.Initiator.Name, o.Target, who.Name, target)
+	}
+	if s.fleet.closed() {
+		least.own, least.all = math.MaxInt, math.MaxInt
+	}
+	all := s.fleet.answering()
+	for i, r := range s.ask(ctx, all) {
+		var b busy
+		for _, o := range r.sessions {
+			b.add(o.Initiator, o.Target, who.Name, target)
+		}
+		if r.err == nil && len(all[i].Portals) > 0 && cmp.Or(b.own-least.own, b.all-least.all) < 0 {
+			least, at = b, nearest(all[i].Portals, who.To.Addr())
+		}
+	}
+	return at
+}
+
+// nearest returns the portal that has most in common with the address that an initiator
+// came to: it is likely to reach that one.
+func nearest(portals []string, to netip.Addr) string {
+	return slices.MaxFunc(portals, func(a, b string) int { return common(a, to) - common(b, to) })
+}
+
+// common returns how many bits a portal and an address begin with alike.
+func common(portal string, to netip.Addr) int {
+	a, err := netip.ParseAddrPort(portal)
+	if err != nil {
+		return 0
+	}
+	to = to.Unmap()
+	for n := to.BitLen(); n > 0; n-- {
+		if p, err := to.Prefix(n); err == nil && p.Contains(a.Addr().Unmap()) {
+			return n
+		}
+	}
+	return 0
+}

@@ -1,0 +1,88 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The power of logical units is on as long as a gateway lives. A gateway that starts
+// and finds no other is their power on: what initiators did not want to outlive a loss
+// of power (APTPL = 0, SPC-4 §5.12.5) is forgotten then. A gateway that only lost its
+// session, with the same process, is none.
+
+// powerWait is how long it may take until a gateway that was killed is known to be
+// gone.
+const powerWait = 20 * time.Second
+
+// powerOn forgets what did not outlive a loss of power, if there was one. Whoever
+// starts at the same time waits until next is called.
+func (g *Gateway) powerOn(ctx context.Context) (next func(), err error) {
+	if g.powered {
+		return func() {}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, powerWait)
+	defer cancel()
+	for {
+		others, next, err := g.conf.Cluster.Others(ctx, g.conf.Name)
+		if err != nil {
+			return nil, err
+		}
+		alive := slices.ContainsFunc(others, func(o string) bool { return g.answers(ctx, o) })
+		if !alive && len(others) == 0 {
+			err = g.forget(ctx)
+		}
+		if err == nil && (alive || len(others) == 0) {
+			g.powered = true
+			return next, nil
+		}
+		next()
+		pause(ctx, lookAgain)
+		if err == nil && ctx.Err() != nil {
+			err = ashlar.E("start gateway", ashlar.Timeout, g.conf.Name, errors.New("another one neither answers nor is gone"))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// answers tells whether another gateway serves, or is about to.
+func (g *Gateway) answers(ctx context.Context, name string) bool {
+	all, err := client.Gateways(ctx, g.conf.Cluster)
+	for _, o := range all {
+		if o.Name != name || err != nil {
+			continue
+		}
+		actx, cancel := context.WithTimeout(ctx, greetMax)
+		defer cancel()
+		return g.conf.Cluster.Ask(actx, o.Addr, &wire.ListTargetSessions{}, &wire.TargetSessions{}) == nil
+	}
+	return false
+}
+
+// forget changes the state of all logical units.
+func (g *Gateway) forget(ctx context.Context) error {
+	all, _, err := g.conf.Cluster.Documents(ctx, client.UnitDocuments)
+	if err != nil {
+		return err
+	}
+	for _, d := range all {
+		if d.Value, err = scsi.PowerLost(d.Value); err != nil {
+			g.conf.Logger.Error("state of a logical unit", "document", d.Name, "err", err)
+			continue
+		}
+		if d.Value != nil {
+			if err := g.conf.Cluster.PutDocuments(ctx, d); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,253 @@
+package nfs
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+)
+
+// export is a directory that is served.
+type export struct {
+	client.Export
+	fs     *file.FS
+	volume ashlar.VolumeID
+	root   ashlar.Inode
+	gen    uint32 // of the root
+	at     *above // where clients mount it
+	space  atomic.Pointer[recentSpace]
+}
+
+// above is a directory of the tree that leads to exports. Clients see of it what leads to those that
+// they may use.
+type above struct {
+	id       uint64
+	up       *above
+	children map[string]*above
+	export   *export // that is mounted here, nil if none is
+}
+
+// place is a directory of the cluster.
+type place struct {
+	volume ashlar.VolumeID
+	ino    ashlar.Inode
+}
+
+// exports is what is served as of one moment. It does not change.
+type exports struct {
+	revision uint64
+	top      *above
+	above    map[uint64]*above
+	roots    map[place]*export
+	// partial says that some could not be looked up yet. Their clients may come from another gateway.
+	partial bool
+}
+
+// missing is what a client is told whose handle is of none.
+func (t *exports) missing() status {
+	if t.partial {
+		return errDelay
+	}
+	return errStale
+}
+
+// newExports makes the tree of exports, all of which have been found.
+func newExports(revision uint64, list []*export) *exports {
+	t := &exports{revision: revision, above: map[uint64]*above{}, roots: map[place]*export{}}
+	t.top = t.directory(nil, "/")
+	for _, x := range list {
+		at, path := t.top, ""
+		for name := range strings.SplitSeq(strings.Trim(x.Mount, "/"), "/") {
+			if name == "" {
+				continue
+			}
+			path += "/" + name
+			next := at.children[name]
+			if next == nil {
+				next = t.directory(at, path)
+				at.children[name] = next
+			}
+			at = next
+		}
+		if at.export == nil { // otherwise two were added at once
+			at.export, x.at = x, at
+			t.roots[place{x.volume, x.root}] = x
+		}
+	}
+	return t
+}
+
+// directory makes a directory whose number depends on its path alone.
+func (t *exports) directory(up *above, path string) *above {
+	sum := sha256.Sum256([]byte(path))
+	p := &above{id: binary.BigEndian.Uint64(sum[:]) | 1, up: up, children: map[string]*above{}}
+	t.above[p.id] = p
+	return p
+}
+
+// find returns an export by its source, nil if there is none.
+func (t *exports) find(source string) *export {
+	for _, x := range t.roots {
+		if x.Source() == source {
+			return x
+		}
+	}
+	return nil
+}
+
+// names lists what is in the directory, in order.
+func (p *above) names() []string { return slices.Sorted(maps.Keys(p.children)) }
+
+// node is what a file handle leads to, as a client may use it: a directory above exports, or
+// something in one. The zero node is none.
+type node struct {
+	above *above
+
+	export *export
+	rule   *client.ExportRule
+	ino    ashlar.Inode
+	gen    uint32
+	// cred is who asks, as the rule and the client's key have it; squashed, that this is another than who calls.
+	cred     ashlar.Cred
+	squashed bool
+	readOnly bool
+	// barred says that the call is not protected as the rule wants. Such a node comes with a status other than ok.
+	barred bool
+}
+
+func (n *node) none() bool { return n.above == nil && n.export == nil }
+
+// checked is on whose behalf something is done that was found to be allowed.
+func (n *node) checked() ashlar.Cred {
+	cred := n.cred
+	cred.Checked = true
+	return cred
+}
+
+// rule returns what the client of the call may do in an export, nil if that is nothing.
+func (c *request) rule(x *export) *client.ExportRule {
+	if x == c.known.export {
+		return c.known.rule
+	}
+	c.known.export, c.known.rule = x, x.lets(c.call.Conn.Remote)
+	return c.known.rule
+}
+
+// lets returns what a client may do, nil if that is nothing.
+func (x *export) lets(from netip.AddrPort) *client.ExportRule {
+	r := x.Rule(from.Addr())
+	if r != nil && !r.AnyPort && from.Port() >= privilegedPorts && r.TakesSec(client.SecSys) {
+		return nil
+	}
+	return r
+}
+
+// privilegedPorts are those that only root may use.
+const privilegedPorts = 1024
+
+// tellOfPort is called for a client that is refused. It logs that if the port may be why: the client only learns that it is.
+func (c *request) tellOfPort() {
+	from := c.call.Conn.Remote
+	for _, x := range c.exports.roots {
+		if x.Rule(from.Addr()) != nil && x.lets(from) == nil {
+			c.s.log.Info("nfs: a mount from a port above 1023 is refused", "client", from, "next", "mount with -o resvport, or export with --any-port")
+			return
+		}
+	}
+}
+
+// enter returns what a client finds at a place in the tree above exports.
+func (c *request) enter(p *above) (node, status) {
+	if c.lets(p) {
+		return c.within(p.export, p.export.root, p.export.gen)
+	}
+	if p.up == nil || c.leads(p) {
+		return node{above: p}, ok
+	}
+	return node{}, errAccess
+}
+
+// lets tells whether there is an export at a place that the client may use.
+func (c *request) lets(p *above) bool { return p.export != nil && c.rule(p.export) != nil }
+
+// leads tells whether there is an export below a directory that the client may use.
+func (c *request) leads(p *above) bool {
+	for _, next := range p.children {
+		if c.lets(next) || c.leads(next) {
+			return true
+		}
+	}
+	return false
+}
+
+// within returns an inode of an export. The nearest export that the client may use decides what it
+// may do.
+func (c *request) within(x *export, ino ashlar.Inode, gen uint32) (node, status) {
+	if nearer := c.exports.roots[place{x.volume, ino}]; nearer != nil && c.rule(nearer) != nil {
+		x = nearer
+	}
+	r := c.rule(x)
+	if r == nil {
+		return node{}, errAccess
+	}
+	n := node{export: x, rule: r, ino: ino, gen: gen, cred: ashlar.Cred{UID: client.Nobody, GID: client.Nobody}, readOnly: true, barred: true}
+	if !c.carries(x, r) { // SECINFO could not tell what would do
+		return n, errAccess
+	}
+	if !r.TakesSec(flavors[c.call.Service]) {
+		return n, errWrongSec
+	}
+	user, st := c.user()
+	if st != ok {
+		return node{}, st
+	}
+	n.readOnly, n.barred = r.ReadOnly, false
+	if user == nil || r.Squash == client.SquashAll {
+		n.cred, n.squashed = ashlar.Cred{UID: r.UID, GID: r.GID}, true
+	} else if n.cred = *user; r.Squash == client.SquashRoot {
+		n.squashRoot(r.UID, r.GID)
+	}
+	if key := c.key(); key != nil {
+		if n.readOnly = n.readOnly || key.ReadOnly; key.Squash {
+			n.squashRoot(client.Nobody, client.Nobody)
+		}
+	}
+	return n, ok
+}
+
+// squashRoot takes root and its group for others.
+func (n *node) squashRoot(uid, gid uint32) {
+	if n.cred.UID == 0 {
+		n.cred.UID, n.squashed = uid, true
+	}
+	if n.cred.GID == 0 {
+		n.cred.GID, n.squashed = gid, true
+	}
+	if slices.Contains(n.cred.Groups, 0) {
+		n.cred.Groups, n.squashed = slices.DeleteFunc(slices.Clone(n.cred.Groups), func(g uint32) bool { return g == 0 }), true
+	}
+}
+
+// findRoot returns the directory that an export is of. Symbolic links do not lead there.
+func findRoot(ctx context.Context, fs *file.FS, path string) (ashlar.Attr, error) {
+	admin := ashlar.Cred{Checked: true}
+	a, err := fs.GetAttr(ctx, admin, fs.Root())
+	for name := range strings.SplitSeq(strings.Trim(path, "/"), "/") {
+		if err == nil && name != "" {
+			a, err = fs.Lookup(ctx, admin, a.Inode, name)
+		}
+	}
+	if err == nil && a.Type != ashlar.TypeDir {
+		err = ashlar.E("export", ashlar.NotDir, path, errors.New("only directories are exported"))
+	}
+	return a, err
+}

@@ -1,0 +1,103 @@
+package oncrpc
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
+)
+
+// A connection is half-open until a call of it is welcome. It is served meanwhile, but one call at a time, has no part in
+// what the others share, and is closed when newer ones need its place.
+const (
+	halfOpenMax = 256
+	// connectionsMax is how many are let in, and machineMax how many of one address.
+	connectionsMax = 8192
+	machineMax     = 1024
+	// sharedCallsMax is how many calls are carried out at a time besides one of each connection.
+	sharedCallsMax = 4096
+	// arrivingMax is how many records above recordStep are read at a time.
+	arrivingMax = 512
+)
+
+// Welcomer is a Handler that has strangers. To others every call is welcome.
+type Welcomer interface {
+	Welcomes(*Call) bool
+}
+
+// turnstile lets so many pass at a time as it has room for.
+type turnstile chan struct{}
+
+func (g turnstile) leave() { <-g }
+
+// machines counts the connections that were let in, by their addresses.
+type machines struct {
+	mu sync.Mutex
+	in map[netip.Addr]int
+}
+
+// add changes a count, unless it would be above machineMax.
+func (m *machines) add(a netip.Addr, by int) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.in[a]+by > machineMax {
+		return false
+	}
+	if m.in[a] += by; m.in[a] == 0 {
+		delete(m.in, a)
+	}
+	return true
+}
+
+// admission is whether a connection was let in.
+type admission struct {
+	slot    *socket.Slot
+	own     turnstile // for one call
+	in      atomic.Bool
+	entered chan struct{} // is closed after that is set
+}
+
+// admit lets the connection of a call in if that is welcome, and there is room.
+func (s *Server) admit(call *Call) {
+	a, from := call.Conn.admission, call.Conn.Remote.Addr()
+	if a == nil || a.in.Load() { // otherwise no other call of it is under way
+		return
+	}
+	if h, is := s.handler.(Welcomer); is && !h.Welcomes(call) || !s.machines.add(from, 1) {
+		return
+	}
+	if !a.slot.Admit() {
+		s.machines.add(from, -1)
+		return
+	}
+	a.in.Store(true)
+	close(a.entered)
+}
+
+// turn waits until the connection may have one more call, and returns what that has to leave; nil if ctx ends first.
+func (a *admission) turn(ctx context.Context, shared turnstile) turnstile {
+	select {
+	case a.own <- struct{}{}:
+		return a.own
+	default:
+	}
+	if !a.in.Load() {
+		select {
+		case a.own <- struct{}{}:
+			return a.own
+		case <-a.entered:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	select {
+	case a.own <- struct{}{}:
+		return a.own
+	case shared <- struct{}{}:
+		return shared
+	case <-ctx.Done():
+		return nil
+	}
+}

@@ -1,0 +1,194 @@
+package nfs
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/idmap"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/portmap"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
+	"github.com/ashlarfs/ashlar/internal/sys/meter"
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+)
+
+// Cluster is where files are: a client.Client, or a stand-in for tests.
+type Cluster interface {
+	Cluster() ashlar.ClusterID
+	// Masters returns the session in which volumes are used.
+	Masters() masterconn.Sessions
+	// VolumeID returns which volume has a name now.
+	VolumeID(ctx context.Context, name string) (ashlar.VolumeID, error)
+	// OpenFS returns the view of a volume.
+	OpenFS(ctx context.Context, volume string, drop func(ashlar.Inode, uint64, uint64)) (*file.FS, error)
+}
+
+const (
+	// ioMax is the largest READ and WRITE, in bytes.
+	ioMax = 1 << 20
+	// messageMax is the largest call and answer: a WRITE with what goes around it.
+	messageMax = ioMax + 16<<10
+)
+
+// Server answers NFS clients. It implements oncrpc.Handler.
+type Server struct {
+	cluster Cluster
+	log     *socket.Log
+	slog    *slog.Logger
+	meter   *meter.Node
+	rpc     *oncrpc.Server
+	seals   sealer
+	scope   string
+	fsid    uint64 // of all volumes, with the number of each
+	exports atomic.Pointer[exports]
+	host    *host.Host
+	v3      *server3
+	census  census
+
+	tls      TLS
+	kerberos atomic.Pointer[kerberos]
+	accounts *idmap.Map
+
+	mu      sync.Mutex
+	volumes map[ashlar.VolumeID]*file.FS
+}
+
+// NewServer returns a server that exports nothing yet. secret is the cluster's.
+func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error) {
+	seals, err := newSealer(secret)
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{
+		cluster: cluster, log: socket.NewLog(log), slog: log, seals: seals, scope: cluster.Cluster().String(),
+		host: host.New(cluster.Masters(), log), v3: newServer3(), volumes: map[ashlar.VolumeID]*file.FS{},
+		census: census{most: allStatesMax}, accounts: idmap.New(),
+	}
+	id := cluster.Cluster()
+	s.fsid = binary.BigEndian.Uint64(id[:]) | 1 // 0 is what leads to exports
+	s.exports.Store(newExports(0, nil))
+	s.kerberos.Store(new(kerberos))
+	s.rpc = oncrpc.NewServer(s, messageMax, log)
+	return s, nil
+}
+
+// Export has directories be served, and no others: what clients had open elsewhere is closed. It returns
+// an error for those that can not be served: they may be there later. One that was served and of which
+// nothing can be learnt now stays where it was.
+func (s *Server) Export(ctx context.Context, list []client.Export, revision uint64) error {
+	was := s.exports.Load()
+	var found []*export
+	var errs []error
+	partial := false
+	volumes := map[string]*file.FS{} // by the names that they have now
+	for _, e := range list {
+		fs, err := volumes[e.Volume], error(nil)
+		if fs == nil {
+			fs, err = s.volume(ctx, e.Volume)
+			volumes[e.Volume] = fs
+		}
+		var a ashlar.Attr
+		if err == nil {
+			a, err = findRoot(ctx, fs, e.Path)
+		}
+		if err != nil {
+			errs = append(errs, ashlar.E("export", ashlar.KindOf(err), e.Source(), err))
+			if old := was.find(e.Source()); old != nil && !gone(err) {
+				found = append(found, &export{Export: e, fs: old.fs, volume: old.volume, root: old.root, gen: old.gen})
+			} else if !gone(err) {
+				partial = true
+			}
+			continue
+		}
+		found = append(found, &export{Export: e, fs: fs, volume: fs.Volume().ID, root: a.Inode, gen: a.Gen})
+	}
+	now := newExports(revision, found)
+	now.partial = partial
+	s.exports.Store(now)
+	for _, t := range s.host.Tenants() {
+		if l, is := t.Guest.(*lives); is && !partial && t.Join() {
+			errs = append(errs, l.closeUnexported(ctx, now))
+			t.Part()
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// gone tells whether an error says that there is no such directory.
+func gone(err error) bool {
+	return errors.Is(err, ashlar.NotExist) || errors.Is(err, ashlar.NotDir) || errors.Is(err, ashlar.Stale)
+}
+
+// volume returns the volume that has a name now. Each is opened once.
+func (s *Server) volume(ctx context.Context, name string) (*file.FS, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	id, err := s.cluster.VolumeID(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if fs := s.volumes[id]; fs != nil {
+		return fs, nil
+	}
+	fs, err := s.cluster.OpenFS(ctx, name, nil) // without caches above nothing is changed before the masters know
+	if err != nil {
+		return nil, err
+	}
+	if id = fs.Volume().ID; s.volumes[id] == nil { // otherwise the name has passed to another meanwhile
+		fs.ShowTimesRemotely()
+		s.volumes[id] = fs
+		s.host.Attach(fs)
+	}
+	return s.volumes[id], nil
+}
+
+// Listen serves clients of a listener until ctx ends, and closes it.
+func (s *Server) Listen(ctx context.Context, ln net.Listener) error { return s.rpc.Serve(ctx, ln) }
+
+// Close leaves all clients to other gateways, and syncs the data that they have not committed.
+func (s *Server) Close(ctx context.Context) {
+	leaving, cancel := context.WithTimeout(ctx, closeMax)
+	defer cancel()
+	s.host.Close(leaving)
+	s.v3.callbacks.close()
+
+	syncing, cancel := context.WithTimeout(ctx, syncMax)
+	defer cancel()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, fs := range s.volumes {
+		if err := fs.Sync(syncing); err != nil {
+			s.slog.Warn("cannot sync uncommitted NFS writes before stopping; clients will send them again", "volume", fs.Volume().Name, "err", err)
+		}
+	}
+}
+
+// Epoch implements oncrpc.Epocher.
+func (s *Server) Epoch() uint64 { return s.host.Epoch() }
+
+// Serve implements oncrpc.Handler.
+func (s *Server) Serve(ctx context.Context, call *oncrpc.Call, args *xdr.Reader, results *xdr.Writer) oncrpc.Status {
+	if st := portmap.Match(s.programs(), call, results); st != oncrpc.Success || call.Procedure == procNull {
+		return st
+	}
+	c := compound{request: request{s: s, ctx: ctx, call: call, r: args, w: results, exports: s.exports.Load()}}
+	switch {
+	case c.keyRefused():
+		return oncrpc.Denied
+	case call.Program != program || call.Version != version:
+		return c.counted(c.serve3)
+	case call.Procedure != procCompound:
+		return oncrpc.NoProcedure
+	}
+	return c.counted(c.run)
+}

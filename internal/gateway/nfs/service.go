@@ -1,0 +1,200 @@
+package nfs
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/meter"
+)
+
+const (
+	// lookAgain is how often it is looked whether exported directories are still where they were, and
+	// whether it can be listened at an address that was not to be had.
+	lookAgain = 10 * time.Second
+	// closeMax is how long it is waited for that clients are left to other gateways.
+	closeMax = 2 * time.Second
+	// syncMax is how long a gateway that stops waits for the sync of uncommitted writes.
+	syncMax = 3 * time.Second
+)
+
+// Config is what a gateway serves NFS by.
+type Config struct {
+	// Listen is where, host:port.
+	Listen string
+	// Version3 has NFS 3 served, too: also over UDP, and with portmap.
+	Version3 bool
+	// Network is what is listened by; nil for a machine without floating addresses.
+	Network Network
+	// Local tells whether an address is this machine's now; nil if all are that it is called at.
+	Local func(netip.Addr) bool
+	// Ready, unless nil, is called whenever what is exported is served as far as it can be.
+	// check tells from then on whether clients are.
+	Ready  func(check func(context.Context) error)
+	Secret []byte // of the cluster
+	TLS    TLS
+	// Documents is where exports are kept.
+	Documents client.Documents
+	// Dial opens a session of its own: what is leased and locked in it is for nothing but NFS. It is called
+	// once there is something to serve; close ends it.
+	Dial   func(ctx context.Context) (c Cluster, close func(), err error)
+	Logger *slog.Logger
+	Meter  *meter.Node // nil: nothing is counted
+}
+
+// Run serves what is exported until ctx ends. While that is nothing it does not listen, either.
+func Run(ctx context.Context, conf Config) {
+	r := &service{Config: conf}
+	if r.Network == nil {
+		r.Network = fixed{}
+	}
+	defer r.close()
+	for ctx.Err() == nil {
+		if err := r.follow(ctx); ctx.Err() == nil {
+			r.complain(err)
+			select {
+			case <-time.After(lookAgain):
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// service is Run.
+type service struct {
+	Config
+	server *Server // nil before the first export
+	done   func()
+	stop   context.CancelFunc // of what listens, nil if nothing does
+	failed atomic.Bool        // it does not any more
+	tasks  sync.WaitGroup
+	tasks3 sync.WaitGroup // of listen3
+	said   string         // the last complaint
+}
+
+// follow serves what there is, from one change to the next.
+func (r *service) follow(ctx context.Context) error {
+	for {
+		list, revision, err := client.ReadExports(ctx, r.Documents)
+		if err != nil {
+			return err
+		}
+		if err := r.serve(ctx, list, revision); err != nil {
+			return err
+		}
+		if r.Ready != nil {
+			r.Ready(r.check(len(list)))
+		}
+		wctx, cancel := ctx, context.CancelFunc(func() {})
+		if len(list) > 0 {
+			wctx, cancel = context.WithTimeout(ctx, lookAgain)
+		}
+		_, err = r.Documents.WatchDocuments(wctx, client.NFSDocuments, revision)
+		late := wctx.Err() != nil && ctx.Err() == nil
+		cancel()
+		if err != nil && !late {
+			return err
+		}
+	}
+}
+
+// serve has exports be served.
+func (r *service) serve(ctx context.Context, list []client.Export, revision uint64) error {
+	if len(list) == 0 {
+		if r.stop != nil {
+			r.stop()
+			r.stop = nil
+			if err := r.server.Export(ctx, nil, revision); err != nil {
+				return err
+			}
+			r.Logger.Info("nfs: nothing is exported any more")
+		}
+		return nil
+	}
+	if r.server == nil {
+		c, done, err := r.Dial(ctx)
+		if err != nil {
+			return err
+		}
+		if r.server, err = NewServer(c, r.Secret, r.Logger); err != nil {
+			done()
+			return err
+		}
+		if r.Local != nil {
+			r.server.host.Local = r.Local
+		}
+		r.server.v3.off, r.server.tls = !r.Version3, r.TLS
+		r.server.meter = r.Meter
+		r.done = done
+	}
+	amiss, err := r.readKerberos(ctx)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(amiss, r.server.Export(ctx, list, revision))
+	if r.stop == nil || r.failed.Load() {
+		err = errors.Join(err, r.listen(ctx, len(list)))
+	}
+	r.complain(err)
+	return nil
+}
+
+// listen begins to serve. Where that fails another program may be about to end.
+func (r *service) listen(ctx context.Context, exports int) error {
+	ln, err := r.Network.Listen(ctx, r.Listen)
+	if err != nil {
+		return err
+	}
+	r.Logger.Info("nfs serves", "listen", ln.Addr(), "exports", exports)
+	sctx, stop := context.WithCancel(ctx)
+	if r.stop != nil {
+		r.stop()
+	}
+	r.stop = stop
+	r.failed.Store(false)
+	r.tasks.Go(func() {
+		if err := r.server.Listen(sctx, ln); err != nil {
+			r.Logger.Warn("nfs: nobody is served for now", "err", err)
+			r.failed.Store(true)
+		}
+	})
+	r.float(sctx, r.Listen, func(ctx context.Context, addr string) (func() error, error) {
+		ln, err := r.Network.Listen(ctx, addr)
+		return func() error { return r.server.Listen(ctx, ln) }, err
+	})
+	if r.Version3 {
+		r.listen3(sctx, ln.Addr().(*net.TCPAddr))
+	}
+	return nil
+}
+
+// complain logs an error, once.
+func (r *service) complain(err error) {
+	said := ""
+	if err != nil {
+		said = err.Error()
+	}
+	if said != r.said && err != nil {
+		r.Logger.Warn("nfs: not all is served", "err", err)
+	}
+	r.said = said
+}
+
+func (r *service) close() {
+	if r.stop != nil {
+		r.stop()
+	}
+	r.tasks3.Wait()
+	r.tasks.Wait()
+	if r.server == nil {
+		return
+	}
+	r.server.Close(context.Background())
+	r.done()
+}

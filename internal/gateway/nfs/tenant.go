@@ -1,0 +1,190 @@
+package nfs
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// How calls of every version are those of a tenant.
+
+// farewell is how long a connection stays silent whose address has gone. A client that heard of its end at once would
+// connect before another gateway has the address, and wait a second for that.
+const farewell = time.Second
+
+// visit returns the tenant of a client at the address that was called; its Exit must follow. The status is
+// errStaleClientID if there is none.
+func (c *request) visit(who host.Who) (*host.Tenant, status) {
+	who.At, who.Epoch = c.call.Conn.Local.Addr(), c.call.Conn.Epoch
+	t, err := c.s.host.Enter(c.ctx, who)
+	switch {
+	case errors.Is(err, ashlar.NotExist):
+		return nil, errStaleClientID
+	case masterconn.OldLeader(err):
+		c.s.log.Warn("nfs: clients wait", "err", masterconn.ErrOldLeader)
+		return nil, errDelay
+	}
+	return t, c.statusOf(err)
+}
+
+// admit makes the call that of a tenant. Whatever it returns, leave ends the call.
+func (c *request) admit(who host.Who) (st status) {
+	if c.tenant, st = c.visit(who); st == ok {
+		c.ctx = c.tenant.Context(c.ctx)
+	}
+	return st
+}
+
+// answerable tells whether it is known what became of the call.
+func (c *request) answerable() bool { return !c.unsure && c.ctx.Err() == nil }
+
+// leave ends a call, and returns whether it is answered. If not the client sends it again, and it goes on from what
+// the masters know of it.
+func (c *request) leave() oncrpc.Status {
+	answer := c.answerable()
+	if t := c.tenant; t != nil {
+		if !answer {
+			t.Abandon()
+		}
+		answer = t.Exit() && answer
+	}
+	if answer {
+		return oncrpc.Success
+	}
+	if !c.s.host.Local(c.call.Conn.Local.Addr()) {
+		select {
+		case <-time.After(farewell):
+		case <-c.ctx.Done():
+		}
+	}
+	return oncrpc.HangUp
+}
+
+// stranger tells whether nothing is exported to the client by its connection. Nothing is kept for such a one.
+func (c *request) stranger() bool {
+	return !c.anyBelow(c.exports.top, func(*client.ExportRule) bool { return true })
+}
+
+// step tells the changes of one operation apart. The numbers are in tenants' notes.
+type step uint8
+
+const (
+	stepName       step = 1
+	stepSize       step = 3
+	stepAttrs      step = 4
+	stepXattr      step = 5
+	stepDefaultACL step = 6
+	stepClone      step = 7
+)
+
+func (c *request) stepOf(s step) uint16 { return uint16(c.operation)<<8 | uint16(s) }
+
+// done returns a step of the present operation, and whether it was made already.
+func (c *request) done(s step) (host.Step, bool) {
+	if i := slices.IndexFunc(c.trace.Steps, func(x host.Step) bool { return x.Name == c.stepOf(s) }); i >= 0 {
+		return c.trace.Steps[i], true
+	}
+	return host.Step{}, false
+}
+
+// begun tells whether any step of the present operation was made already: what it had to check may not hold any more.
+func (c *request) begun() bool {
+	return slices.ContainsFunc(c.trace.Steps, func(x host.Step) bool { return uint8(x.Name>>8) == c.operation })
+}
+
+// overtaken tells whether a step of a later operation was.
+func (c *request) overtaken() bool {
+	return slices.ContainsFunc(c.trace.Steps, func(x host.Step) bool { return uint8(x.Name>>8) > c.operation })
+}
+
+// onceOf has do ask the masters for one change, unless another gateway has made that for this call (I-3). It returns
+// the file that the change was of.
+func (c *request) onceOf(s step, do func() (ashlar.Attr, status)) (host.Step, status) {
+	if made, yes := c.done(s); yes {
+		return made, ok
+	}
+	plain := c.ctx
+	c.ctx = c.tenant.Stepping(plain, c.trace, c.stepOf(s))
+	a, st := do()
+	c.ctx = plain
+	made := host.Step{Name: c.stepOf(s), Inode: a.Inode, Gen: a.Gen}
+	if st == ok {
+		c.trace.Steps = append(c.trace.Steps, made)
+	}
+	return made, st
+}
+
+// once is onceOf where the file is known.
+func (c *request) once(s step, do func() status) status {
+	_, st := c.onceOf(s, func() (ashlar.Attr, status) { return ashlar.Attr{}, do() })
+	return st
+}
+
+// setOnce sets attributes of the current file.
+func (c *request) setOnce(s step, cred ashlar.Cred, m *wire.SetAttr) status {
+	m.Inode = c.cur.ino
+	return c.once(s, func() status {
+		_, err := c.cur.export.fs.SetAttr(c.ctx, cred, m)
+		return c.statusOf(err)
+	})
+}
+
+// opened returns a handle of the current file, which is a regular one that the client may use so. done must be called.
+func (c *request) opened(write bool) (h *file.Handle, done func(), st status) {
+	h, done, err := c.tenant.File(c.ctx, c.cur.export.fs, c.cur.ino, write)
+	return h, done, c.statusOf(err)
+}
+
+// fileOnce is opened for a client that does not have the file open.
+func (c *request) fileOnce(write bool) (h *file.Handle, done func(), st status) {
+	access := accessFor(write)
+	if st := c.mayOpen(access, true); st != ok {
+		return nil, nil, st
+	}
+	if st := c.undenied(access); st != ok {
+		return nil, nil, st
+	}
+	return c.opened(write)
+}
+
+func accessFor(write bool) wire.Share {
+	if write {
+		return wire.ShareWrite
+	}
+	return wire.ShareRead
+}
+
+// mayOpen checks that the current file is a regular one that the client may open. trusted says that its owner may
+// whatever the mode says.
+func (c *request) mayOpen(access wire.Share, trusted bool) status {
+	a, st := c.regular()
+	if st == ok && access&wire.ShareWrite != 0 {
+		st = c.may(&a, mayWrite, trusted)
+	}
+	if st == ok && access&wire.ShareRead != 0 {
+		if st = c.may(&a, mayRead, trusted); st == errAccess { // a program that may only be executed is read for that
+			st = c.may(&a, mayExec, trusted)
+		}
+	}
+	return st
+}
+
+// undenied checks that no open of the current file denies an access (RFC 8881, 9.1.2).
+func (c *request) undenied(access wire.Share) status {
+	if v, is := c.tenant.Guest.(*visitor); is && v.shares.reserved(c.cur.ino, access) {
+		return ok
+	}
+	denied, err := c.tenant.Denied(c.ctx, c.cur.export.fs, c.cur.ino, access)
+	if denied {
+		return errLocked
+	}
+	return c.statusOf(err)
+}

@@ -1,0 +1,124 @@
+package smb
+
+import (
+	"context"
+	"net/netip"
+	"os/user"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/socket/diag"
+)
+
+// smbd starts a process for each connection, before it knows who is there.
+const (
+	port = 445
+	// strangersMax is how many connections stay by which nobody has logged in, and strangersEvery
+	// how often they are counted.
+	strangersMax   = 256
+	strangersEvery = time.Second
+	// When a head is lost all its clients come at once, and wait for CTDB. So patientWith
+	// connections of each address may take patientFor counts to log in, however many there are.
+	patientWith = 4
+	patientFor  = 30
+)
+
+// strangers has those connections make room: the oldest of the address that has most.
+type strangers struct {
+	// sessions returns the clients' ends of all by which somebody has logged in.
+	sessions func(context.Context) (map[netip.AddrPort]bool, error)
+	seen     map[diag.Conn]int // at how many counts, or admitted
+}
+
+// admitted marks a connection by which somebody has logged in.
+const admitted = -1
+
+// watchStrangers makes room until ctx ends.
+func (s *Service) watchStrangers(ctx context.Context) {
+	all := &strangers{sessions: s.loggedIn}
+	tick := time.NewTicker(strangersEvery)
+	defer tick.Stop()
+	for told := false; ; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		n, err := all.makeRoom(ctx)
+		if !told && (n > 0 || err != nil) && ctx.Err() == nil {
+			s.log.Warn("connections of SMB by which nobody logs in make room", "ended", n, "err", err)
+		}
+		told = n > 0 || err != nil
+	}
+}
+
+// makeRoom returns how many connections it has ended.
+func (s *strangers) makeRoom(ctx context.Context) (n int, err error) {
+	now, err := diag.Connections(func(local netip.AddrPort) bool { return local.Port() == port })
+	if err != nil {
+		return 0, err
+	}
+	oldest, err := s.tooMany(ctx, slices.DeleteFunc(now, func(c diag.Conn) bool { return !c.Established }))
+	for _, c := range oldest {
+		if err := c.Destroy(); err != nil {
+			return n, err
+		}
+		n++
+	}
+	return n, err
+}
+
+// tooMany takes in what connections there are now, and returns those that have to go: none if
+// it is not sure who has logged in.
+func (s *strangers) tooMany(ctx context.Context, now []diag.Conn) ([]diag.Conn, error) {
+	seen := make(map[diag.Conn]int, len(now))
+	var waiting []diag.Conn
+	for _, c := range now {
+		if seen[c] = s.seen[c]; seen[c] != admitted {
+			seen[c]++
+			waiting = append(waiting, c)
+		}
+	}
+	if s.seen = seen; len(waiting) <= strangersMax {
+		return nil, nil
+	}
+	in, err := s.sessions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	waiting = slices.DeleteFunc(waiting, func(c diag.Conn) bool {
+		if in[c.Remote] {
+			seen[c] = admitted
+		}
+		return in[c.Remote]
+	})
+	slices.SortStableFunc(waiting, func(a, b diag.Conn) int { return seen[b] - seen[a] })
+	younger, from := map[diag.Conn]int{}, map[netip.Addr]int{}
+	for _, c := range slices.Backward(waiting) {
+		younger[c] = from[c.Remote.Addr()]
+		from[c.Remote.Addr()]++
+	}
+	over := max(0, len(waiting)-strangersMax)
+	waiting = slices.DeleteFunc(waiting, func(c diag.Conn) bool { return seen[c] <= patientFor && younger[c] < patientWith })
+	slices.SortStableFunc(waiting, func(a, b diag.Conn) int { return younger[b] - younger[a] })
+	return waiting[:min(over, len(waiting))], nil
+}
+
+// loggedIn is strangers.sessions. Anybody can have a session without a name, as the user nobody: that counts
+// only where guests are let in.
+func (s *Service) loggedIn(ctx context.Context) (map[netip.AddrPort]bool, error) {
+	all, err := sessions(ctx)
+	nameless := "65534"
+	if u, err := user.Lookup("nobody"); err == nil {
+		nameless = u.Uid
+	}
+	guests := slices.ContainsFunc(s.wanted.Load().Shares, func(s client.Share) bool { return s.Guest })
+	in := map[netip.AddrPort]bool{}
+	for _, one := range all {
+		if guests || one.uid != nameless {
+			in[one.from] = true
+		}
+	}
+	return in, err
+}

@@ -1,0 +1,188 @@
+// Package authority keeps what the masters know of trust: their authority, with its key
+// sealed, the switches of wire.Trust, and the keys that were given certificates. It signs
+// nothing. Every change may be repeated: it then reports that nothing changed.
+//
+// It is pure, as all of meta is; what survives a crash is what the log has.
+package authority
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// State is the record of the authority. Its Version is 0 while there is none.
+type State struct {
+	wire.Trust        // without GrantKey
+	Sealed     []byte // the authority's key
+	Keys       uint32 // how many there are, revoked ones too
+}
+
+// Fields implements key.Record.
+func (s *State) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	s.Trust.Fields(c)
+	wire.Blob(c, &s.Sealed, wire.KeyBytesMax)
+	wire.U32(c, &s.Keys)
+}
+
+// record is that of a key.
+type record struct{ wire.Key }
+
+// Fields implements key.Record.
+func (r *record) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	r.Key.Fields(c)
+}
+
+// Load returns the state.
+func Load(tx key.Tx) (*State, error) {
+	s := new(State)
+	_, err := key.Load(tx, key.Authority(), s)
+	return s, err
+}
+
+// publish stores a change of Trust. Its version is the time, so that it is above what nodes
+// have heard even if all masters were put back from images.
+func (s *State) publish(tx key.Tx, now int64) {
+	s.Version = max(s.Version+1, uint64(max(now, 0)))
+	key.Store(tx, key.Authority(), s)
+}
+
+// Found makes an authority the cluster's, unless that has one.
+func Found(tx key.Tx, now int64, certificate, sealed []byte) (changed bool, err error) {
+	s, err := Load(tx)
+	if err != nil || s.Version != 0 {
+		return false, err
+	}
+	s.Authority, s.Sealed = certificate, sealed
+	s.publish(tx, now)
+	return true, nil
+}
+
+// Set evaluates wire.SetTrust. There must be an authority.
+func Set(tx key.Tx, now int64, m *wire.SetTrust) (changed bool, err error) {
+	s, err := Load(tx)
+	if err != nil {
+		return false, err
+	}
+	switch m.Change {
+	case wire.EncryptData, wire.AuthenticateData:
+		want := m.Change == wire.EncryptData
+		changed, s.EncryptData = s.EncryptData != want, want
+	case wire.RetireSecret:
+		changed, s.SecretRetired = !s.SecretRetired, true
+	default:
+		return false, ashlar.E("set trust", ashlar.Unsupported, fmt.Sprint("change ", m.Change), nil)
+	}
+	if !changed {
+		return false, nil
+	}
+	if s.Version != m.Version { // or a request that comes late would undo a later one
+		return false, ashlar.E("set trust", ashlar.Conflict, "", errors.New("it was changed meanwhile: try again"))
+	}
+	s.publish(tx, now)
+	return true, nil
+}
+
+// Add records a key, which may have a certificate if there is no error. There must be an
+// authority. A node has several keys if it was installed several times.
+func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
+	h := &k.Holder
+	fail := func(kind ashlar.Kind, why string) (bool, error) {
+		return false, ashlar.E("certify", kind, h.String(), errors.New(why))
+	}
+	if why := flaw(h); why != "" {
+		return fail(ashlar.Invalid, why)
+	}
+	var old record
+	switch there, err := key.Load(tx, key.Holder(uint64(h.ID)), &old); {
+	case err != nil:
+		return false, err
+	case there && old.Revoked != 0:
+		return fail(ashlar.Auth, "its key was revoked")
+	case there && !bytes.Equal(key.Encode(&old.Holder), key.Encode(h)):
+		return fail(ashlar.Exist, "its public key has a certificate that says something else")
+	case there:
+		return false, nil
+	}
+	s, err := Load(tx)
+	if err != nil {
+		return false, err
+	}
+	if s.Keys >= wire.KeysMax {
+		return fail(ashlar.TooBig, fmt.Sprintf("the cluster has had %d keys, which is the limit", wire.KeysMax))
+	}
+	if h.Kind == wire.HolderKey {
+		if _, taken := tx.Get(key.HolderName(h.Name)); taken {
+			return fail(ashlar.Exist, "a key of this name is in use")
+		}
+		key.StoreNumber(tx, key.HolderName(h.Name), h.ID)
+	}
+	s.Keys++
+	key.Store(tx, key.Authority(), s)
+	key.Store(tx, key.Holder(uint64(h.ID)), &record{*k})
+	return true, nil
+}
+
+// flaw says why there can be no such holder, "" if there can.
+func flaw(h *wire.Holder) string {
+	switch {
+	case h.Kind != wire.HolderNode && h.Kind != wire.HolderKey:
+		return "it is neither a node nor a key"
+	case h.Kind == wire.HolderKey && (h.Name == "secret" || h.Name == "token"):
+		return "this name stands for something else in the event log"
+	case h.Administers() && (h.ReadOnly || h.Squash || len(h.Volumes) > 0):
+		return "a key that administers can make itself any other: it cannot be read-only, squashed or kept to volumes"
+	}
+	return ""
+}
+
+// Revoke revokes a key and returns its holder, nil if it was revoked before. Its name is free
+// for another.
+func Revoke(tx key.Tx, now int64, id wire.KeyID) (*wire.Holder, error) {
+	var r record
+	there, err := key.Load(tx, key.Holder(uint64(id)), &r)
+	if err != nil || r.Revoked != 0 {
+		return nil, err
+	}
+	if !there {
+		return nil, ashlar.E("revoke", ashlar.NotExist, "key "+id.String(), nil)
+	}
+	s, err := Load(tx)
+	if err != nil {
+		return nil, err
+	}
+	r.Revoked = max(now, 1)
+	key.Store(tx, key.Holder(uint64(id)), &r)
+	if r.Holder.Kind == wire.HolderKey {
+		tx.Delete(key.HolderName(r.Holder.Name))
+	}
+	i, _ := slices.BinarySearch(s.Revoked, id)
+	s.Revoked = slices.Insert(s.Revoked, i, id)
+	s.publish(tx, now)
+	return &r.Holder, nil
+}
+
+// List returns a page of the keys whose IDs are above after.
+func List(tx key.Tx, after wire.KeyID) (page *wire.Keys, err error) {
+	page = new(wire.Keys)
+	_, hi := key.Range(0, key.KindHolder)
+	tx.Scan(append(key.Holder(uint64(after)), 0), hi, func(k, v []byte) bool {
+		if page.More = len(page.Keys) == wire.KeysPageMax; page.More {
+			return false
+		}
+		var r record
+		if err = key.Decode(v, &r); err != nil {
+			err = ashlar.E("read metadata", ashlar.Corrupt, key.String(k), err)
+		}
+		page.Keys = append(page.Keys, r.Key)
+		return err == nil
+	})
+	return page, err
+}

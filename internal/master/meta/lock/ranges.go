@@ -1,0 +1,17 @@
+package lock
+
+import (
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// ranges is the record of what an owner has locked of an inode (L-2).
+type ranges struct {
+	List wire.LockRanges
+}
+
+// Fields implements key.Record.
+func (r *ranges) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	wire.CodeLockRanges(c, &r.List)
+}

@@ -1,0 +1,198 @@
+package namespace
+
+import (
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Quota is the record of a project: a directory with all below it that is
+// limited as a whole. What is in it counts towards the projects around it, too.
+type Quota struct {
+	Usage
+	Dir    ashlar.Inode // 0 once there are no limits any more
+	Volume ashlar.VolumeID
+	Parent uint32 // the project around it, 0 if only the volume is
+	// Recounts is how many directories are still marked for its sake.
+	Recounts uint64
+}
+
+// Fields implements key.Record.
+func (q *Quota) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	wire.U64(c, &q.Inodes)
+	wire.U64(c, &q.Bytes)
+	wire.U64(c, &q.InodesLimit)
+	wire.U64(c, &q.BytesLimit)
+	wire.U64(c, &q.Dir)
+	wire.U32(c, &q.Volume)
+	wire.U32(c, &q.Parent)
+	wire.U64(c, &q.Recounts)
+}
+
+// account is the record of a project, or of the volume as project 0, while an
+// operation changes it. It is read once and written once, by settle.
+type account struct {
+	Quota
+	project uint32
+	was     Usage // before the operation
+	changed bool  // other than in what it counts
+}
+
+// account returns the account of a project, nil if it is damaged: settle fails
+// then. A client has none.
+func (o *op) account(project uint32) *account {
+	if o.known != nil {
+		return nil
+	}
+	for _, a := range o.accounts {
+		if a.project == project {
+			return a
+		}
+	}
+	a := &account{project: project}
+	var err error
+	if project == 0 {
+		_, err = key.Load(o.tx, key.Usage(o.partition, o.volume), &a.Usage)
+	} else {
+		ok := false
+		k := key.Quota(o.partition, project)
+		if ok, err = key.Load(o.tx, k, &a.Quota); err == nil && !ok {
+			err = ashlar.E(o.name, ashlar.Corrupt, key.String(k), nil)
+		}
+	}
+	if err != nil {
+		o.damage = err
+		return nil
+	}
+	a.was = a.Usage
+	o.accounts = append(o.accounts, a)
+	return a
+}
+
+// around calls fn with a project's account and those around it, the volume's
+// last.
+func (o *op) around(project uint32, fn func(*account)) {
+	for {
+		a := o.account(project)
+		if a == nil {
+			return
+		}
+		fn(a)
+		if project == 0 {
+			return
+		}
+		project = a.Parent
+	}
+}
+
+// add counts inodes and bytes, which may be below zero, towards a project and
+// those around it.
+func (o *op) add(project uint32, inodes, bytes int64) {
+	o.around(project, func(a *account) {
+		a.Inodes += uint64(inodes)
+		a.Bytes += uint64(bytes)
+	})
+}
+
+// charge is add for what is new there: it fails, and counts nothing, if that is
+// more than a limit allows. An operation that does not fail has charged before
+// it writes (N-1).
+func (o *op) charge(project uint32, inodes, bytes int64) error {
+	o.add(project, inodes, bytes)
+	full := false
+	o.around(project, func(a *account) {
+		full = full || over(a.Inodes, a.was.Inodes, a.InodesLimit) || over(a.Bytes, a.was.Bytes, a.BytesLimit)
+	})
+	if full && !o.done {
+		o.add(project, -inodes, -bytes)
+		return o.fail(ashlar.Quota, "")
+	}
+	return o.damage
+}
+
+// over tells whether an operation leads, or goes further, beyond a limit.
+func over(n, was, limit uint64) bool { return limit != 0 && n > limit && n > was }
+
+// in says which volume an operation is in. Every operation is in one.
+func (o *op) in(i *Inode) {
+	if o.volume != 0 && o.volume != i.Volume { // only a journal could be
+		o.damage = ashlar.E(o.name, ashlar.IO, "", errors.New("changes of several volumes at once"))
+	}
+	o.volume, o.partition = i.Volume, ashlar.PartitionOf(i.Attr.Inode)
+}
+
+// limited tells whether any limit on inodes counts for a project.
+func (o *op) limited(project uint32) (yes bool) {
+	o.around(project, func(a *account) { yes = yes || a.InodesLimit > 0 })
+	return yes
+}
+
+// bytesOf is what an inode counts towards limits of bytes.
+func bytesOf(i *Inode) int64 {
+	if i.Attr.Type == ashlar.TypeFile {
+		return int64(i.Attr.Size)
+	}
+	return 0
+}
+
+// countNew counts an inode that is made in a directory.
+func (o *op) countNew(dir *Inode) error {
+	o.in(dir)
+	return o.charge(dir.Attr.Project, 1, 0)
+}
+
+// countGone counts an inode that is removed.
+func (o *op) countGone(i *Inode) {
+	o.in(i)
+	o.add(i.Attr.Project, -1, -bytesOf(i))
+	if p := i.Attr.Project; p != 0 && i.Attr.Type == ashlar.TypeDir {
+		if a := o.account(p); a != nil && a.Dir == i.Attr.Inode {
+			a.Dir = 0
+		}
+	}
+}
+
+// setSize changes the size of a regular file and counts it (N-5). It fails if
+// there is no room for that; the record alone is changed, which the caller
+// writes.
+func (o *op) setSize(i *Inode, size uint64) error {
+	if size == i.Attr.Size {
+		return nil
+	}
+	o.in(i)
+	if err := o.charge(i.Attr.Project, 0, int64(size)-int64(i.Attr.Size)); err != nil {
+		return err
+	}
+	i.Attr.Size = size
+	return nil
+}
+
+// settle writes the accounts. It comes last, and fails only on a damaged
+// record.
+func (o *op) settle() error {
+	if err := o.setMarks(); err != nil {
+		return err
+	}
+	for _, a := range o.accounts {
+		if !a.changed && a.Usage == a.was || o.damage != nil {
+			continue
+		}
+		k := key.Usage(o.partition, o.volume)
+		if a.project != 0 {
+			k = key.Quota(o.partition, a.project)
+		}
+		switch {
+		case a.Inodes == 0 && a.Dir == 0: // the root counts: a volume is gone with its last inode
+			o.tx.Delete(k)
+		case a.project == 0:
+			key.Store(o.tx, k, &a.Usage)
+		default:
+			key.Store(o.tx, k, &a.Quota)
+		}
+	}
+	o.accounts = o.accounts[:0]
+	return o.damage
+}

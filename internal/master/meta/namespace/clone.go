@@ -1,0 +1,274 @@
+package namespace
+
+import (
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// clone evaluates wire.Clone. If the source has data its layer is frozen first,
+// which is a cut that cuts nothing (NeedCut): the source goes on with a layer
+// over it, and the clone gets another.
+func (o *op) clone(m *wire.Clone) (wire.Message, error) {
+	o.name = "clone"
+	src, err := o.file(m.Source)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.may(src, mayRead); err != nil {
+		return nil, err
+	}
+	dir, err := o.directory(m.Parent)
+	if err != nil {
+		return nil, err
+	}
+	if special(m.Name) {
+		return nil, o.fail(ashlar.Exist, m.Name)
+	}
+	if err := o.checkName(m.Name); err != nil {
+		return nil, err
+	}
+	if src.Volume != dir.Volume {
+		return nil, o.fail(ashlar.CrossVolume, "")
+	}
+	d, ok, err := o.find(dir, m.Name)
+	switch {
+	case err != nil:
+		return nil, err
+	case !ok:
+		return o.cloneNew(m, src, dir)
+	case !m.Replace:
+		return nil, o.fail(ashlar.Exist, m.Name)
+	case d.Type == ashlar.TypeDir:
+		return nil, o.fail(ashlar.IsDir, m.Name)
+	case Shared(o.tx, d.Inode):
+		return nil, o.fail(ashlar.Busy, "it is open")
+	}
+	return o.cloneOver(src, d.Inode)
+}
+
+// cloneInto evaluates wire.CloneInto.
+func (o *op) cloneInto(m *wire.CloneInto) (wire.Message, error) {
+	o.name = "clone"
+	src, err := o.file(m.Source)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.may(src, mayRead); err != nil {
+		return nil, err
+	}
+	return o.cloneOver(src, m.Target)
+}
+
+// cloneNew makes a file with the source's data.
+func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
+	if err := o.mayCreate(dir); err != nil {
+		return nil, err
+	}
+	if err := o.countNew(dir); err != nil {
+		return nil, err
+	}
+	if err := o.charge(dir.Attr.Project, 0, int64(src.Attr.Size)); err != nil {
+		return nil, err
+	}
+	heads, err := o.freeze(src)
+	if err != nil {
+		return nil, err
+	}
+	i, err := o.copyInode(src, dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.share(src, i, heads); err != nil {
+		return nil, err
+	}
+	cookie := o.addName(dir, m.Name, i)
+	o.attach(i, dir.Attr.Inode, cookie, true)
+	o.put(i)
+	o.put(dir)
+	o.say("clone").sayInode(m.Source).say("to").sayName(m.Parent, m.Name).say("inode").sayInode(i.Attr.Inode)
+	e := o.entry(i)
+	e.Created = true
+	return e, nil
+}
+
+// cloneOver gives a file the source's data in place of its own.
+func (o *op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
+	i, err := o.writable(ino)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.may(i, mayWrite); err != nil {
+		return nil, err
+	}
+	switch {
+	case i.Volume != src.Volume:
+		return nil, o.fail(ashlar.CrossVolume, "")
+	case i.Attr.Inode == src.Attr.Inode:
+		return nil, o.fail(ashlar.Invalid, "a file in place of itself")
+	case o.env.Opens.OpenElsewhere(i.Attr.Inode, o.session):
+		return nil, o.fail(ashlar.Busy, "it is open") // a late write would be lost
+	}
+	if err := o.setSize(i, src.Attr.Size); err != nil {
+		return nil, err
+	}
+	heads, err := o.freeze(src)
+	if err != nil {
+		return nil, err
+	}
+	o.discard(i)
+	if err := o.share(src, i, heads); err != nil {
+		return nil, err
+	}
+	o.dropPrivileges(i)
+	o.touch(i)
+	o.put(i)
+	o.say("clone").sayInode(src.Attr.Inode).say("over").sayInode(i.Attr.Inode)
+	return o.named(i), nil
+}
+
+// freeze returns the layers that are ready to lie over that of a file, or fails
+// with the NeedCut that makes them so. Of a file without data there are none.
+func (o *op) freeze(i *Inode) ([]ashlar.LayerID, error) {
+	if !i.Cutting {
+		if i.Attr.Size == 0 || len(i.Object.Layout.Segments) == 0 {
+			return nil, nil
+		}
+		if err := o.mayFreeze(i.Object.Layer); err != nil {
+			return nil, err
+		}
+		return nil, newFreeze(i, i.Object.Gen+1, nil)
+	}
+	var r cutRecord
+	if err := o.loadCut(i, &r); err != nil {
+		return nil, err
+	}
+	if len(r.Heads) == 0 || o.env.CutDone == nil || !o.env.CutDone(i.Object.Layer, r.Gen) {
+		return nil, pendingNeed(i, &r)
+	}
+	return r.Heads, nil
+}
+
+// StackMax is the most layers that lie under that of a file: reading a hole asks each of
+// them.
+const StackMax = 1024
+
+// mayFreeze fails if there are as many layers under one as may be.
+func (o *op) mayFreeze(id ashlar.LayerID) error {
+	for n := 1; ; n++ {
+		l, ok, err := o.layer(id)
+		if err != nil || !ok || l.Parent == 0 {
+			return err
+		}
+		if n == StackMax {
+			return o.fail(ashlar.TooManyLinks, "there are too many snapshots of it, or too many that are still being merged")
+		}
+		id = l.Parent
+	}
+}
+
+// newFreeze is the NeedCut of a freeze. BeginCut chooses the layers that will
+// lie over the file's.
+func newFreeze(i *Inode, gen ashlar.Generation, heads []ashlar.LayerID) *NeedCut {
+	n := &NeedCut{
+		Inode: i.Attr.Inode, Layer: i.Object.Layer, Gen: gen, Size: i.Attr.Size, Freeze: true, Pending: len(heads) > 0,
+	}
+	for _, g := range i.Object.Layout.AllGroups() {
+		n.Cuts = append(n.Cuts, wire.Cut{Group: g, Layer: n.Layer, Gen: gen, Heads: heads})
+	}
+	return n
+}
+
+// share ends the freeze of a file: it goes on with the first head, and another
+// file gets the second. Without heads there was no data to freeze.
+func (o *op) share(src, to *Inode, heads []ashlar.LayerID) error {
+	to.Object = wire.Object{Gen: 1, Layout: src.Object.Layout}
+	if len(heads) == 0 {
+		vol, err := o.volumeOf(src)
+		if err != nil {
+			return err
+		}
+		p := ashlar.PartitionOf(src.Attr.Inode)
+		id, err := key.Next(o.tx, p, key.CounterID)
+		to.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id), vol)
+		return err
+	}
+	if err := o.stack(src, heads, to.Attr.Inode); err != nil {
+		return err
+	}
+	to.Object.Layer = heads[1]
+	o.thaw(src, heads)
+	o.put(src)
+	return nil
+}
+
+// thaw lets a file go on with the layer over its frozen one.
+func (o *op) thaw(i *Inode, heads []ashlar.LayerID) {
+	o.tx.Delete(key.Cut(i.Object.Layer))
+	i.Object.Layer, i.Object.Gen, i.Cutting = heads[0], 1, false
+}
+
+// endFreeze ends a freeze whose operation came to nothing: the layer that was
+// meant for the clone goes again.
+func (o *op) endFreeze(i *Inode, r *cutRecord) error {
+	groups := i.Object.Layout.AllGroups()
+	if err := o.stack(i, r.Heads, 0); err != nil {
+		return err
+	}
+	o.thaw(i, r.Heads)
+	o.put(i)
+	return o.drop(r.Heads[1], groups)
+}
+
+// copyInode makes the inode of a clone: whose it is, its mode and attributes are
+// the source's as far as the caller could set them.
+func (o *op) copyInode(src, dir *Inode) (*Inode, error) {
+	p := ashlar.PartitionOf(dir.Attr.Inode)
+	id, err := o.numbers(p, 1)
+	if err != nil {
+		return nil, err
+	}
+	i := &Inode{Volume: src.Volume, Attr: src.Attr}
+	a := &i.Attr
+	a.Inode, a.Gen, a.Nlink, a.Project, a.Version = ashlar.InPartition[ashlar.Inode](p, id), 1, 1, dir.Attr.Project, 1
+	a.Ctime, a.Btime = o.env.Now, o.env.Now
+	a.Flags &^= ashlar.Linkable | ashlar.HasCapability | ashlar.Denied
+	owner := o.cred.UID == 0 || o.cred.UID == a.UID
+	if !owner {
+		a.UID, a.GID = o.cred.UID, o.cred.GID
+		a.Mode &^= ashlar.ModeSetuid | ashlar.ModeSetgid
+		a.Flags &^= ashlar.HasACL
+	}
+	o.copyXattrs(src, i, owner)
+	return i, nil
+}
+
+// copyXattrs copies the attributes that the caller could set on a file that is
+// its own; access control lists only if it was before.
+func (o *op) copyXattrs(src, to *Inode, owner bool) {
+	if src.Xattrs == 0 && src.Attr.Flags&ashlar.HasACL == 0 {
+		return
+	}
+	type pair struct {
+		name  string
+		value []byte
+	}
+	var all []pair
+	lo, hi := key.Range64(key.KindXattr, src.Attr.Inode)
+	o.tx.Scan(lo, hi, func(k, v []byte) bool {
+		name := string(k[len(lo):])
+		if o.cred.UID == 0 || strings.HasPrefix(name, "user.") || owner && aclFlags[name] != 0 {
+			all = append(all, pair{name, append([]byte(nil), v...)})
+		}
+		return true
+	})
+	for _, x := range all {
+		o.tx.Set(key.Xattr(to.Attr.Inode, x.name), x.value)
+		to.Xattrs++
+		if x.name == capability {
+			to.Attr.Flags |= ashlar.HasCapability
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package namespace
+
+import (
+	"cmp"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// journal evaluates wire.Journal. A refused change does not stop the next one.
+func (o *op) journal(m *wire.Journal) (wire.Message, error) {
+	return o.applyChanges(m, func(k int) (*wire.Entry, error) { return o.journaled(&m.List[k]) })
+}
+
+// applyChanges calls apply for each change in turn, with the time and the user of that change. A
+// refusal is the result of its change. Only a damaged record fails the whole operation, and the
+// caller then rolls the transaction back.
+func (o *op) applyChanges(m *wire.Journal, apply func(k int) (*wire.Entry, error)) (wire.Message, error) {
+	r := &wire.JournalReply{Results: make([]wire.JournalResult, len(m.List))}
+	env, cred := *o.env, ashlar.Cred{Checked: true}
+	o.env, o.cred, o.done = &env, &cred, true
+	var dir ashlar.Inode // that the last file was made in
+	for k := range m.List {
+		j, res := &m.List[k], &r.Results[k]
+		env.Now, cred.UID, cred.GID = j.At, j.UID, j.GID
+		if len(o.note) > 0 {
+			o.note = append(o.note, '\n')
+		}
+		e, err := apply(k)
+		switch kind := ashlar.KindOf(err); {
+		case err == nil:
+		case kind == ashlar.Corrupt || kind == ashlar.IO || kind == ashlar.Other:
+			return nil, err
+		default:
+			res.What = kind
+			continue
+		}
+		if j.Closed != 0 {
+			_, there := o.tx.Get(key.Inode(j.Closed))
+			res.Gone = !there
+		}
+		mk, ok := j.Body.(*wire.Make)
+		if !ok {
+			continue
+		}
+		res.Limited = o.limited(e.Attr.Project)
+		if mk.Type != ashlar.TypeFile {
+			continue
+		}
+		if res.Object = e.Object; mk.Parent != dir {
+			dir = mk.Parent
+			res.Hint = FullPath(o.tx, dir)
+		}
+	}
+	return r, nil
+}
+
+// journaled evaluates one change of a journal. Clients of releases without wire.Replay also send
+// the changes of a lost session this way, so it checks the few preconditions that a Journal has.
+func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
+	var reply wire.Message
+	switch m := j.Body.(type) {
+	case *wire.Make:
+		_, there := o.tx.Get(key.Inode(j.Inode))
+		if there || m.Open || m.Unnamed || !m.Exclusive {
+			return nil, o.fail(ashlar.Invalid, "made twice, open, without a name, or found")
+		}
+		if err := o.mayNumber(j.Inode); err != nil {
+			return nil, err
+		}
+		o.given = j.Inode
+		reply, err = o.make(m)
+		o.given = 0
+	case *wire.Remove:
+		if leads, err := o.leads(m.Parent, m.Name, j.Inode); err != nil || !leads {
+			return nil, err // it is gone already
+		}
+		reply, err = o.remove(m)
+	case *wire.Rename:
+		if leads, err := o.leads(m.OldParent, m.OldName, j.Inode); err != nil {
+			return nil, err
+		} else if !leads {
+			return nil, o.fail(ashlar.Stale, m.OldName)
+		}
+		reply, err = o.rename(m)
+	case *wire.Link:
+		if m.Inode != j.Inode {
+			return nil, o.fail(ashlar.Invalid, "another inode")
+		}
+		reply, err = o.link(m)
+	case *wire.SetAttr:
+		if m.Valid&wire.SetSize != 0 || m.Inode != j.Inode {
+			return nil, o.fail(ashlar.Invalid, "size, or another inode")
+		}
+		if err := o.unchanged(j); err != nil {
+			return nil, err
+		}
+		reply, err = o.setAttr(m)
+	case *wire.SetXattr:
+		if err := o.unchanged(j); err != nil || m.Inode != j.Inode {
+			return nil, cmp.Or(err, o.fail(ashlar.Invalid, "another inode"))
+		}
+		reply, err = o.setXattr(m)
+	case *wire.RemoveXattr:
+		if err := o.unchanged(j); err != nil || m.Inode != j.Inode {
+			return nil, cmp.Or(err, o.fail(ashlar.Invalid, "another inode"))
+		}
+		reply, err = o.removeXattr(m)
+	}
+	if err != nil {
+		return nil, err
+	}
+	e, _ = reply.(*wire.Entry)
+	return e, nil
+}
+
+// unchanged refuses a change of attributes that others have changed since it was made.
+func (o *op) unchanged(j *wire.Journaled) error {
+	i, err := o.inode(j.Inode)
+	if err == nil && i.Attr.Ctime != j.Was {
+		err = o.fail(ashlar.Stale, "changed since")
+	}
+	return err
+}
+
+// leads tells whether a name leads to an inode.
+func (o *op) leads(dir ashlar.Inode, name string, ino ashlar.Inode) (bool, error) {
+	var d Dentry
+	ok, err := key.Load(o.tx, key.Dentry(dir, name), &d)
+	return ok && d.Inode == ino, err
+}
+
+// numbers returns numbers for a new inode of a partition and n-1 things that hang
+// on it: those that its maker was given, if it was.
+func (o *op) numbers(p ashlar.Partition, n uint64) (uint64, error) {
+	if o.given == 0 {
+		return key.NextN(o.tx, p, key.CounterID, n)
+	}
+	id := uint64(o.given) & (1<<(64-ashlar.PartitionBits) - 1)
+	if o.known != nil {
+		return id, nil
+	}
+	next, _, err := key.LoadNumber(o.tx, key.Counter(p, key.CounterID))
+	if err == nil && (ashlar.PartitionOf(o.given) != p || id == 0 || id+n > next) {
+		err = o.fail(ashlar.Invalid, "an inode that was not reserved")
+	}
+	return id, err
+}
+
+// reserveInodes evaluates wire.ReserveInodes.
+func (o *op) reserveInodes(m *wire.ReserveInodes) (wire.Message, error) {
+	o.name = "reserve inodes"
+	i, err := o.inode(m.Inode)
+	if err != nil {
+		return nil, err
+	}
+	if m.N == 0 || m.N > wire.ReserveInodesMax {
+		return nil, o.fail(ashlar.Invalid, "number")
+	}
+	p := ashlar.PartitionOf(i.Attr.Inode)
+	id, err := key.NextN(o.tx, p, key.CounterID, uint64(m.N))
+	if err != nil {
+		return nil, err
+	}
+	first := ashlar.InPartition[ashlar.Inode](p, id)
+	if o.by != nil {
+		key.StoreNumber(o.tx, key.Reserved(uint64(o.by.ID), first+ashlar.Inode(m.N-1)), first)
+	}
+	o.say("reserve inodes").sayInode(first).say("and on:").sayNumber(uint64(m.N))
+	return &wire.ReserveInodesReply{First: first}, nil
+}

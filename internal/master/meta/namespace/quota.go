@@ -1,0 +1,334 @@
+package namespace
+
+import (
+	"math"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// heads returns the account of the project that an inode is the directory of,
+// nil if it is of none.
+func (o *op) heads(i *Inode) *account {
+	if i.Attr.Project == 0 || i.Attr.Type != ashlar.TypeDir {
+		return nil
+	}
+	if a := o.account(i.Attr.Project); a != nil && a.Dir == i.Attr.Inode {
+		return a
+	}
+	return nil
+}
+
+// recounting tells whether what belongs to a project is still being found out.
+func (o *op) recounting(project uint32) bool {
+	if project == 0 {
+		return false
+	}
+	a := o.account(project)
+	return a != nil && (a.Recounts > 0 || a.Dir == 0)
+}
+
+// projectDepth is how many projects can be around one another; each is written
+// when something in the innermost changes.
+const projectDepth = 16
+
+// within tells whether a project is another one, or within it, and how many there
+// are from it to the volume.
+func (o *op) within(project, outer uint32) (inner bool, depth int) {
+	o.around(project, func(a *account) {
+		inner = inner || a.project == outer
+		depth++
+	})
+	return inner, depth - 1
+}
+
+// recharge counts an inode towards another project from now on. The caller
+// writes it.
+func (o *op) recharge(i *Inode, project uint32) error {
+	o.add(i.Attr.Project, -1, -bytesOf(i))
+	if err := o.charge(project, 1, bytesOf(i)); err != nil {
+		return err
+	}
+	i.Attr.Project = project
+	return nil
+}
+
+// moveTo counts an inode towards the project of the directory that it goes to,
+// as far as that can be done at once: a directory with something in it stays in
+// its project (as on ext4 and XFS, whoever moves it copies), unless it is counted
+// as a whole, being a project's, and so does a file that has other names.
+func (o *op) moveTo(i, dir *Inode) error {
+	o.in(dir)
+	to := dir.Attr.Project
+	if a := o.heads(i); a != nil {
+		return o.moveProject(a, to)
+	}
+	from := i.Attr.Project
+	if from == to {
+		return nil
+	}
+	anyway := o.recounting(from) || o.recounting(to)
+	if (i.Entries > 0 || i.Attr.Type != ashlar.TypeDir && i.Attr.Nlink > 1) && !anyway {
+		return o.fail(ashlar.CrossVolume, "the two directories have different quotas")
+	}
+	if err := o.recharge(i, to); err != nil {
+		return err
+	}
+	if !o.recounting(to) {
+		to = from
+	}
+	o.mark(i, to)
+	return nil
+}
+
+// moveProject puts a project within another one. That can not be within itself:
+// its directory is not, but the other one's may just have come from there.
+func (o *op) moveProject(a *account, to uint32) error {
+	if a.Parent == to {
+		return nil
+	}
+	if inner, depth := o.within(to, a.project); inner || depth >= projectDepth {
+		return o.fail(ashlar.CrossVolume, "quotas within quotas")
+	}
+	o.add(a.Parent, -int64(a.Inodes), -int64(a.Bytes))
+	if err := o.charge(to, int64(a.Inodes), int64(a.Bytes)); err != nil {
+		return err
+	}
+	a.Parent, a.changed = to, true
+	return nil
+}
+
+// moveLink is moveTo for another name of an inode: its first if it was made
+// without one.
+func (o *op) moveLink(i, dir *Inode) error {
+	switch {
+	case i.Attr.Project == dir.Attr.Project:
+		return nil
+	case i.Attr.Nlink == 0:
+		return o.moveTo(i, dir)
+	}
+	o.in(dir)
+	if o.recounting(i.Attr.Project) || o.recounting(dir.Attr.Project) {
+		return nil
+	}
+	return o.fail(ashlar.CrossVolume, "the two directories have different quotas")
+}
+
+// renameProjects counts what a rename moves, and makes, where it will be.
+func (o *op) renameProjects(v *move) error {
+	if v.has(wire.RenameWhiteout) {
+		if err := o.countNew(v.oldDir); err != nil {
+			return err
+		}
+	}
+	if !v.across() {
+		// Who replaces a name gets its place, which Recount may have passed.
+		o.in(v.oldDir)
+		o.follow(v.from, v.oldDir.Attr.Project, v.oldDir.Attr.Project)
+		if v.exchange() {
+			o.follow(v.to, v.oldDir.Attr.Project, v.oldDir.Attr.Project)
+		}
+		return nil
+	}
+	if v.exchange() {
+		if err := o.moveTo(v.to, v.oldDir); err != nil {
+			return err
+		}
+	}
+	return o.moveTo(v.from, v.newDir)
+}
+
+// setQuota evaluates wire.SetQuota. What is in a directory already is counted in
+// the background, by Recount.
+func (o *op) setQuota(m *wire.SetQuota) (wire.Message, error) {
+	o.name = "set quota"
+	i, err := o.inode(m.Inode)
+	switch {
+	case err != nil:
+		return nil, err
+	case i.Attr.Type != ashlar.TypeDir:
+		return nil, o.fail(ashlar.NotDir, "")
+	case !o.cred.Checked && o.cred.UID != 0:
+		return nil, o.fail(ashlar.NotOwner, "")
+	case i.Attr.Nlink == 0:
+		return nil, o.fail(ashlar.NotExist, "the directory was removed")
+	case m.Set == 0 || m.Set&wire.QuotaRemove != 0 && m.Set != wire.QuotaRemove || m.Set > wire.QuotaRemove:
+		return nil, o.fail(ashlar.Invalid, "what to set")
+	}
+	o.in(i)
+	a := o.heads(i)
+	if i.Parent == m.Inode { // the root: its quota is the volume's
+		a = o.account(0)
+	}
+	if o.damage != nil {
+		return nil, o.damage
+	}
+	var limits Usage
+	if a != nil && m.Set != wire.QuotaRemove {
+		limits = a.Usage
+	}
+	if m.Set&wire.QuotaBytes != 0 {
+		limits.BytesLimit = m.Bytes
+	}
+	if m.Set&wire.QuotaInodes != 0 {
+		limits.InodesLimit = m.Inodes
+	}
+	none := limits.BytesLimit|limits.InodesLimit == 0
+	switch {
+	case none && (a == nil || a.BytesLimit|a.InodesLimit == 0):
+		return nil, o.fail(ashlar.NotExist, "the directory has no quota")
+	case none && a.project != 0: // what it counted is for the one around it
+		a.Dir = 0
+		o.retag(i, a.Parent, a.project)
+	case a == nil:
+		if a, err = o.newProject(i); err != nil {
+			return nil, err
+		}
+	}
+	a.BytesLimit, a.InodesLimit, a.changed = limits.BytesLimit, limits.InodesLimit, true
+	o.say(o.name).sayInode(m.Inode).say("bytes").sayNumber(a.BytesLimit).say("inodes").sayNumber(a.InodesLimit)
+	return &wire.Empty{}, nil
+}
+
+// newProject makes a directory one that is counted as a whole.
+func (o *op) newProject(i *Inode) (*account, error) {
+	if _, depth := o.within(i.Attr.Project, 0); depth >= projectDepth {
+		return nil, o.fail(ashlar.Invalid, "too many quotas within one another")
+	}
+	n, err := key.Next(o.tx, o.partition, key.CounterProject)
+	if err != nil {
+		return nil, err
+	}
+	if n > math.MaxUint32 {
+		return nil, o.fail(ashlar.NoSpace, "project numbers")
+	}
+	a := &account{project: uint32(n), changed: true}
+	a.Dir, a.Volume, a.Parent = i.Attr.Inode, i.Volume, i.Attr.Project
+	o.accounts = append(o.accounts, a)
+	o.retag(i, a.project, a.project)
+	return a, nil
+}
+
+// retag counts an inode towards another project, whatever the limits, and marks
+// it if that concerns what is in it, for the sake of a project.
+func (o *op) retag(i *Inode, project, sake uint32) {
+	o.add(i.Attr.Project, -1, -bytesOf(i))
+	o.add(project, 1, bytesOf(i))
+	i.Attr.Project = project
+	o.put(i)
+	o.mark(i, sake)
+}
+
+// getQuotas evaluates wire.GetQuotas.
+func (o *op) getQuotas(m *wire.GetQuotas) (wire.Message, error) {
+	o.name = "get quotas"
+	i, err := o.inode(m.Inode)
+	if err != nil {
+		return nil, err
+	}
+	vol, err := o.volumeOf(i)
+	if err != nil {
+		return nil, err
+	}
+	o.in(i)
+	r := &wire.QuotasReply{}
+	if !m.All {
+		o.around(i.Attr.Project, func(a *account) { o.listQuota(r, a, vol) })
+	} else {
+		ps := o.projects(m.After)
+		if len(ps) == wire.QuotasMax {
+			r.Next = ps[len(ps)-1]
+		}
+		for _, p := range ps {
+			if a := o.account(p); a != nil && (p == 0 || a.Volume == i.Volume) {
+				o.listQuota(r, a, vol)
+			}
+		}
+	}
+	return r, o.damage
+}
+
+// projects lists up to wire.QuotasMax projects of a partition that are numbered
+// above after, the volume first.
+func (o *op) projects(after uint32) (out []uint32) {
+	if after == 0 {
+		out = append(out, 0)
+	}
+	_, hi := key.Range(o.partition, key.KindQuota)
+	o.tx.Scan(key.Quota(o.partition, after+1), hi, func(k, _ []byte) bool {
+		out = append(out, key.Tail32(k, 0))
+		return len(out) < wire.QuotasMax
+	})
+	return out
+}
+
+// listQuota adds a quota to an answer if it limits anything.
+func (o *op) listQuota(r *wire.QuotasReply, a *account, vol *Volume) {
+	if a.BytesLimit|a.InodesLimit == 0 {
+		return
+	}
+	q := wire.Quota{
+		ID: a.project, Dir: a.Dir, Bytes: a.Bytes, BytesLimit: a.BytesLimit, Inodes: a.Inodes, InodesLimit: a.InodesLimit,
+		Counting: a.Recounts > 0,
+	}
+	if a.project == 0 {
+		q.Dir = vol.Root
+	}
+	path, ok := Path(o.tx, q.Dir)
+	if !ok { // the directory was removed, and is open
+		return
+	}
+	q.Path = path
+	r.List = append(r.List, q)
+}
+
+// statFS evaluates wire.StatFS.
+func (o *op) statFS(m *wire.StatFS) (wire.Message, error) {
+	o.name = "statfs"
+	i, err := o.inode(m.Inode)
+	if err != nil {
+		return nil, err
+	}
+	vol, err := o.volumeOf(i)
+	if err != nil {
+		return nil, err
+	}
+	o.in(i)
+	r := &wire.StatFSReply{Left: math.MaxUint64, InodesLeft: math.MaxUint64}
+	r.Total, r.Free = o.env.Space.Space(vol.Pool)
+	o.around(i.Attr.Project, func(a *account) {
+		if r.Limit == 0 && (a.BytesLimit > 0 || a.project == 0) {
+			r.Limit, r.Used = a.BytesLimit, a.Bytes
+		}
+		if r.InodesLeft == math.MaxUint64 && (a.InodesLimit > 0 || a.project == 0) {
+			r.Inodes = a.Inodes
+		}
+		r.Left = min(r.Left, left(a.Bytes, a.BytesLimit))
+		r.InodesLeft = min(r.InodesLeft, left(a.Inodes, a.InodesLimit))
+	})
+	return r, o.damage
+}
+
+// getAllowance evaluates wire.GetAllowance.
+func (o *op) getAllowance(m *wire.GetAllowance) (wire.Message, error) {
+	o.name = "get allowance"
+	i, err := o.inode(m.Inode)
+	if err != nil {
+		return nil, err
+	}
+	vol, err := o.volumeOf(i)
+	if err != nil {
+		return nil, err
+	}
+	bytes, d := o.env.Space.Allow(vol.Pool, o.session)
+	return &wire.AllowanceReply{Bytes: bytes, Ms: uint32(d.Milliseconds())}, nil
+}
+
+// left is how much more a limit allows.
+func left(n, limit uint64) uint64 {
+	if limit == 0 {
+		return math.MaxUint64
+	}
+	return limit - min(n, limit)
+}

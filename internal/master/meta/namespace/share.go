@@ -1,0 +1,30 @@
+package namespace
+
+import (
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+)
+
+// Shared tells whether a tenant has a file open.
+func Shared(tx key.Tx, ino ashlar.Inode) bool {
+	_, ok := tx.Get(key.Share(ino))
+	return ok
+}
+
+// SetDenied sets or clears ashlar.Denied of a file, if that is still there. Its times stay.
+func SetDenied(tx key.Tx, ino ashlar.Inode, denied bool) error {
+	o := &op{tx: tx, name: "deny"}
+	i, err := o.inode(ino)
+	if errors.Is(err, ashlar.Stale) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if i.Attr.Flags &^= ashlar.Denied; denied {
+		i.Attr.Flags |= ashlar.Denied
+	}
+	o.put(i)
+	return nil
+}

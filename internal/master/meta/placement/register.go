@@ -1,0 +1,324 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Registered is what a registration gave.
+type Registered struct {
+	Node    ashlar.NodeID
+	Session ashlar.SessionID
+	Disks   []ashlar.DiskID // in the order of the message
+	Lives   []wire.Life     // of these disks; see wire.RegisterReply
+	// Replaced is the session of the incarnation before, 0 if there was none
+	// or it is known to be over.
+	Replaced ashlar.SessionID
+	// First: the node was not known. Again: this registration was made before.
+	First, Again bool
+	Added        []*Disk // that were not known
+}
+
+// Register takes a new incarnation of a chunkserver under a session of its
+// own, which open makes. It is refused with Busy while another data directory
+// or another address lives under its name, or one of its disks on another live
+// node; with Fenced if a disk is older than it was and comes from elsewhere, or
+// had the last copy of anything; with WrongCluster if a disk that nobody knows
+// holds chunks. Repeating a registration changes nothing.
+func Register(tx Tx, now int64, open func(ashlar.NodeID) (ashlar.SessionID, error), m *wire.Register) (*Registered, error) {
+	v, err := Load(tx)
+	if err != nil {
+		return nil, err
+	}
+	n, err := v.claimNode(m)
+	if err != nil {
+		return nil, err
+	}
+	old, err := v.claimDisks(m, n)
+	if err != nil {
+		return nil, err
+	}
+	first, known := n == nil, v.DiskIDs()
+	if first {
+		id, err := issue(tx, key.CounterNode)
+		if err != nil {
+			return nil, err
+		}
+		n = &Node{ID: ashlar.NodeID(id), Name: m.Name, UUID: m.UUID}
+		v.Nodes[n.ID] = n
+		key.StoreNumber(tx, key.NodeName(n.Name), uint64(n.ID))
+	}
+	again := n.Up && n.Incarnation == m.Incarnation
+	out := &Registered{Node: n.ID, First: first, Again: again}
+	if n.Up && !again {
+		out.Replaced = n.Session
+	}
+	if !n.Up {
+		n.Since = now
+	}
+	n.UUID, n.Addr, n.Rack, n.Incarnation, n.Process, n.Up = m.UUID, m.Addr, m.Rack, m.Incarnation, m.Process, true
+	if !again {
+		if n.Session, err = open(n.ID); err != nil {
+			return nil, err
+		}
+	}
+	out.Session = n.Session
+	putNode(tx, n)
+	if out.Disks, err = v.registerDisks(tx, now, m, n, old); err != nil {
+		return nil, err
+	}
+	for _, id := range out.Disks {
+		out.Lives = append(out.Lives, v.Disks[id].Life)
+		if !slices.Contains(known, id) {
+			out.Added = append(out.Added, v.Disks[id])
+		}
+	}
+	if !again {
+		v.restarted(tx, now, n.ID, old)
+	}
+	return out, nil
+}
+
+// Fenced notes that a node has acknowledged every fence up to a revision, if
+// session is still the node's. It is logged because a new leader has to know,
+// and nobody tells it again.
+func Fenced(tx Tx, id ashlar.NodeID, session ashlar.SessionID, revision uint64) error {
+	n, ok, err := getNode(tx, id)
+	if err != nil || !ok || n.Session != session || n.Fenced >= revision {
+		return err
+	}
+	n.Fenced = revision
+	putNode(tx, n)
+	return nil
+}
+
+// Lived notes the numbers that disks were given while the session of their node lasts.
+func Lived(tx Tx, session ashlar.SessionID, disks []wire.DiskInfo) error {
+	v, err := Load(tx)
+	if err != nil {
+		return err
+	}
+	for i := range disks {
+		d := v.diskByUUID(disks[i].UUID)
+		if d == nil || disks[i].Life.N <= d.Life.N {
+			continue
+		}
+		if n := v.Nodes[d.Node]; n != nil && n.Session == session {
+			d.Life = disks[i].Life
+			putDisk(tx, d)
+		}
+	}
+	return nil
+}
+
+func (v *View) claimNode(m *wire.Register) (*Node, error) {
+	switch {
+	case m.Name == "" || len(m.Name) > ashlar.NameMax:
+		return nil, fail("register", ashlar.Invalid, m.Name, "a node needs a name")
+	case m.Addr == "" || m.Incarnation == 0 || m.UUID == (wire.UUID{}):
+		return nil, fail("register", ashlar.Invalid, m.Name, "address, incarnation and data directory are needed")
+	}
+	for _, id := range v.NodeIDs() {
+		n := v.Nodes[id]
+		switch {
+		case n.Name == m.Name && n.UUID != m.UUID && n.Up:
+			return nil, fail("register", ashlar.Busy, m.Name, "another data directory is served under this name by "+n.Addr)
+		case n.Name != m.Name && n.UUID == m.UUID:
+			return nil, fail("register", ashlar.Invalid, m.Name, "this data directory belongs to node "+n.Name)
+		case n.Name == m.Name && n.Up && n.Incarnation != m.Incarnation && n.Addr != m.Addr:
+			// A restart where the old process listened proves that one dead;
+			// this may be a copy, and the old one's lease holds (I-6).
+			return nil, fail("register", ashlar.Busy, m.Name, "this node is still served by "+n.Addr)
+		case n.Name == m.Name:
+			return n, nil
+		}
+	}
+	return nil, nil
+}
+
+// outdated are disks that are older than they were.
+type outdated map[ashlar.DiskID]bool
+
+func (o outdated) not(m *ashlar.Member) bool { return !o[m.Disk] }
+
+// claimDisks checks whose the disks are, and returns those that are older than they were.
+func (v *View) claimDisks(m *wire.Register, n *Node) (outdated, error) {
+	old := outdated{}
+	seen := map[wire.UUID]bool{}
+	for i := range m.Disks {
+		in := &m.Disks[i]
+		if in.UUID == (wire.UUID{}) || seen[in.UUID] {
+			return nil, fail("register", ashlar.Invalid, in.Path, "disk without an id of its own")
+		}
+		seen[in.UUID] = true
+		d := v.diskByUUID(in.UUID)
+		if d == nil && in.Chunks > 0 {
+			// Taken in, it would be told to delete what nobody knows (I-5).
+			return nil, fail("register", ashlar.WrongCluster, in.Path, fmt.Sprintf(
+				"disk holds %d chunks and the masters do not know it: they were made anew, or it was removed; bring the old masters back, or empty the disk if its data is not needed", in.Chunks))
+		}
+		if d == nil {
+			continue
+		}
+		moved := n == nil || d.Node != n.ID
+		if host := v.Nodes[d.Node]; moved && host != nil && host.Up && d.Attached {
+			return nil, fail("register", ashlar.Busy, in.Path, fmt.Sprintf("disk %d is served by node %s", d.ID, host.Name))
+		}
+		if !d.older(in) {
+			continue
+		}
+		old[d.ID] = true
+		if moved && !d.Accepted {
+			return nil, fail("register", ashlar.Fenced, in.Path, fmt.Sprintf("it is an old copy of disk %d; %s", d.ID, insteadOf(d.ID)))
+		}
+	}
+	return old, v.lastOn(old)
+}
+
+func insteadOf(d ashlar.DiskID) string {
+	return fmt.Sprintf("bring back that disk as it was, or go on with this: ashlar disk accept %d", d)
+}
+
+// lastOn refuses disks that are older than they were and had the last copy of a group:
+// what was written since is nowhere else, and who wrote it was told that it is safe. An
+// operator may go on without it, but not beside members that may have some of it: they
+// would never be sent what is here instead.
+func (v *View) lastOn(old outdated) error {
+	for _, g := range v.Groups {
+		if otherInSync(g, -1, old.not) || v.successor(g, old.not) >= 0 {
+			continue
+		}
+		p := g.Group.Primary()
+		d := v.Disks[g.Members[p].Disk]
+		if !d.Accepted {
+			return fail("register", ashlar.Fenced, d.Path, fmt.Sprintf(
+				"disk %d is older than it was, as if put back from an image, and had the last copy of pg %d; %s", d.ID, g.ID, insteadOf(d.ID)))
+		}
+		for i, m := range g.Members {
+			if i != p {
+				return fail("register", ashlar.Fenced, d.Path, fmt.Sprintf(
+					"disk %d may have some of what disk %d lacks of pg %d; to go on without, stop its node, then: ashlar disk remove --force %d", m.Disk, d.ID, g.ID, m.Disk))
+			}
+		}
+	}
+	return nil
+}
+
+func (v *View) diskByUUID(u wire.UUID) *Disk {
+	for _, d := range v.Disks {
+		if d.UUID == u {
+			return d
+		}
+	}
+	return nil
+}
+
+// registerDisks records the disks that came and those that did not.
+func (v *View) registerDisks(tx Tx, now int64, m *wire.Register, n *Node, old outdated) ([]ashlar.DiskID, error) {
+	ids := make([]ashlar.DiskID, len(m.Disks))
+	for i := range m.Disks {
+		in := &m.Disks[i]
+		d := v.diskByUUID(in.UUID)
+		if d == nil {
+			id, err := issue(tx, key.CounterDisk)
+			if err != nil {
+				return nil, err
+			}
+			d = &Disk{ID: ashlar.DiskID(id), UUID: in.UUID, Added: now}
+			v.Disks[d.ID] = d
+			key.StoreNumber(tx, key.DiskUUID(d.UUID), uint64(d.ID))
+		}
+		if d.Node != n.ID {
+			v.moveDisk(tx, d, n.ID)
+		}
+		d.Node, d.Path, d.Owner, d.Accepted = n.ID, in.Path, in.Owner, false
+		switch {
+		case !old[d.ID]:
+			d.Life = in.Life
+		case d.Life == (wire.Life{}): // one that it can not have
+			d.Life = wire.Life{N: in.Life.N, Nonce: ^in.Life.Nonce}
+		} // or it stays, until the disk says that it goes on from there
+		if !d.Relabeled {
+			d.Labels = slices.Clone(in.Labels)
+		}
+		d.Failed, d.Attached = in.Error, true
+		d.Damaged = min(d.Damaged, in.Damaged) // it counts from its opening
+		switch {
+		case in.Error == "":
+			d.Away = 0
+		case d.Away == 0:
+			d.Away = now
+		}
+		putDisk(tx, d)
+		ids[i] = d.ID
+	}
+	for _, id := range v.DiskIDs() {
+		d := v.Disks[id]
+		if d.Node == n.ID && d.Attached && !slices.Contains(ids, id) {
+			d.Attached, d.Away = false, now
+			putDisk(tx, d)
+		}
+	}
+	return ids, nil
+}
+
+// moveDisk records in every group of a disk that it is in another node now.
+// The epoch need not rise for it: restarted does that.
+func (v *View) moveDisk(tx Tx, d *Disk, to ashlar.NodeID) {
+	for _, g := range v.Groups {
+		if i := g.Index(d.ID); i >= 0 {
+			g.Members[i].Node = to
+			putGroup(tx, g)
+		}
+	}
+}
+
+// restarted takes the disks of a node that has a new incarnation out of the
+// in-sync sets. The seat stays in-sync, and the group is marked, if nobody
+// else that could be primary has the data; a seat whose disk did not come
+// back goes offline. One whose disk is older than it was leaves for others that
+// are down or only up to date, too: they have what it lacks.
+func (v *View) restarted(tx Tx, now int64, node ashlar.NodeID, old outdated) {
+	up := func(m *ashlar.Member) bool { return v.Serves(m.Disk) && m.Node != node }
+	for _, g := range v.Groups {
+		c := edit(g, now)
+		c.old = old
+		if !otherInSync(g, -1, old.not) {
+			if i := v.successor(g, old.not); i >= 0 {
+				c.promote(i)
+			}
+		}
+		for i := range g.Members {
+			m := &g.Members[i]
+			if m.Node != node {
+				continue
+			}
+			g.Seats[i].Failures = 0 // they were another process's
+			switch serves := v.Serves(m.Disk); {
+			case m.State == ashlar.InSync && (otherInSync(g, i, up) || old[m.Disk] && otherInSync(g, i, old.not)):
+				c.set(i, back(serves))
+			case m.State == ashlar.InSync && serves && otherInSync(g, i, anyMember):
+				// The others in-sync are down: all hold the same (I-5), and this
+				// one is here. It goes on alone.
+				c.promote(i)
+			case m.State == ashlar.InSync && serves:
+				g.LastCopy, c.hit = true, true
+			case m.State != ashlar.InSync:
+				c.set(i, back(serves))
+				c.hit = true // a catch-up that was under way begins again
+			}
+		}
+		c.save(tx)
+	}
+}
+
+func back(serves bool) ashlar.MemberState {
+	if serves {
+		return ashlar.Syncing
+	}
+	return ashlar.Offline
+}

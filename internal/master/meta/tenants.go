@@ -1,0 +1,172 @@
+package meta
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/master/meta/tenant"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Tenants returns those of a state.
+func Tenants(tx Tx) tenant.Table {
+	return tenant.Table{
+		Tx: tx,
+		Acts: func(id ashlar.SessionID) (bool, error) {
+			s, err := session.Get(tx, id)
+			return s != nil && (s.State == session.Open || s.State == session.Lost), err // I-7
+		},
+		Denied: func(ino ashlar.Inode, denied bool) error { return namespace.SetDenied(tx, ino, denied) },
+	}
+}
+
+// evaluateFor evaluates an operation that is done for a tenant.
+func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note string, err error) {
+	if !wire.OfTenant(o.Body) {
+		return nil, "", ashlar.E("tenant", ashlar.Invalid, fmt.Sprintf("%T", o.Body), nil)
+	}
+	t := Tenants(tx)
+	x, err := t.Hosted(o.Session, o.For.Turn)
+	if err != nil {
+		return nil, "", err
+	}
+	switch m := o.Body.(type) {
+	case *wire.GetNotes:
+		list, err := someNotes(t, x.ID, m.From)
+		return &wire.Notes{List: list}, "", err
+	case *wire.TestHeld:
+		return &wire.TenantAnswer{Yes: lock.Holds(tx, x.ID, m.Inode, m.Owner)}, "", nil
+	case *wire.PutNotes:
+		return &wire.Empty{}, fmt.Sprintf("%d notes of tenant %d", len(m.List), uint64(x.ID)), t.Put(x.ID, m.List)
+	case *wire.LeaveTenant:
+		if err = t.Put(x.ID, m.List); err == nil {
+			t.Leave(x)
+		}
+		return &wire.Empty{}, fmt.Sprintf("tenant %d left", uint64(x.ID)), err
+	case *wire.ClearTenant:
+		more, note, err := clearTenant(tx, env, x, m.Forget)
+		return &wire.TenantAnswer{Yes: !more}, note, err
+	}
+	reply, note, err = evaluateBody(tx, env, o)
+	if err != nil || len(o.For.Value) == 0 || !wire.Changes(o.Body) {
+		return reply, note, err
+	}
+	var result [wire.ResultSize]byte
+	if e, ok := reply.(*wire.Entry); ok {
+		binary.LittleEndian.PutUint64(result[:], uint64(e.Attr.Inode))
+		binary.LittleEndian.PutUint32(result[8:], e.Attr.Gen)
+	}
+	return reply, note, t.Put(x.ID, []wire.Note{{Key: o.For.Key, Value: slices.Concat(o.For.Value, result[:])}})
+}
+
+// evaluateTenants evaluates what anybody may ask about tenants.
+func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string, handled bool, err error) {
+	t := Tenants(tx)
+	switch m := o.Body.(type) {
+	case *wire.FindTenant:
+		if m.ID != 0 {
+			reply, err = t.Get(m.ID)
+		} else {
+			reply, err = t.Find(m.At, m.Name)
+		}
+	case *wire.TakeTenant:
+		var x *wire.Tenant
+		if x, err = t.Take(o.Session, m); err == nil {
+			reply, note = x, fmt.Sprintf("tenant %d taken, turn %d: %q", uint64(x.ID), x.Number, x.Label)
+		}
+	case *wire.ListTenants:
+		reply, err = listTenants(t, m)
+	case *wire.TestShare:
+		r := new(wire.TenantAnswer)
+		r.Yes, err = t.Denies(m.Inode, m.Access)
+		reply = r
+	default:
+		return nil, "", false, nil
+	}
+	if err != nil {
+		return nil, "", true, err
+	}
+	return reply, note, true, nil
+}
+
+// someNotes returns as many as a message takes.
+func someNotes(t tenant.Table, id ashlar.SessionID, from uint64) (list []wire.Note, err error) {
+	err = t.Notes(id, from, func(n wire.Note) bool {
+		list = append(list, n)
+		return len(list) < wire.NotesMax
+	})
+	return list, err
+}
+
+func listTenants(t tenant.Table, m *wire.ListTenants) (*wire.TenantList, error) {
+	all, err := t.List(m.From, wire.TenantsMax)
+	r := &wire.TenantList{List: make([]wire.TenantStatus, len(all))}
+	for i := 0; i < len(all) && err == nil; i++ {
+		if r.List[i].Tenant = *all[i]; m.Count {
+			r.List[i], err = tenantStatus(t, all[i])
+		}
+	}
+	return r, err
+}
+
+func tenantStatus(t tenant.Table, x *wire.Tenant) (wire.TenantStatus, error) {
+	s := wire.TenantStatus{Tenant: *x, HostName: clientOf(t.Tx, x.Host), Locked: lock.Files(t.Tx, x.ID)}
+	err := t.Notes(x.ID, 0, func(n wire.Note) bool {
+		if n.Inode != 0 {
+			s.Opens++
+		}
+		return true
+	})
+	return s, err
+}
+
+// clearTenant removes some of what a tenant has. Notes go first: a host that takes it between two steps must not
+// find it whole while locks are gone.
+func clearTenant(tx Tx, env *Env, x *wire.Tenant, forget bool) (more bool, note string, err error) {
+	t := Tenants(tx)
+	list, err := someNotes(t, x.ID, 0)
+	if err != nil {
+		return false, "", err
+	}
+	for i := range list {
+		list[i].Value = nil
+	}
+	note = fmt.Sprintf("tenant %d cleared", uint64(x.ID))
+	if err := t.Put(x.ID, list); err != nil || len(list) == wire.NotesMax {
+		return true, note, err
+	}
+	more, released, err := lock.Release(tx, lockEnv(tx, env), x.ID, wire.NotesMax)
+	if err != nil {
+		return false, "", err
+	}
+	if released != "" {
+		note += "; " + released
+	}
+	if forget && !more {
+		t.Forget(x)
+	}
+	return more, note, addEntries(tx, env)
+}
+
+// ExpireTenant removes some of a tenant that has had no host since a turn, and tells whether more is to go.
+func ExpireTenant(tx Tx, env *Env, turn wire.Turn) (more bool, note string, err error) {
+	t := Tenants(tx)
+	x, err := t.Get(turn.ID)
+	switch {
+	case errors.Is(err, ashlar.NotExist):
+		return false, "", nil
+	case err != nil || x.Turn != turn || x.Host != 0:
+		return false, "", err
+	case x.Keep:
+		if s, err := tenantStatus(t, x); err != nil || s.Opens+s.Locked > 0 {
+			return false, "", err
+		}
+	}
+	return clearTenant(tx, env, x, true)
+}

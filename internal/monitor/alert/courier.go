@@ -1,0 +1,222 @@
+package alert
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/program"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const (
+	// CouriersMax is how many nodes try to deliver a message.
+	CouriersMax = 8
+	// sendMax is how long a receiver may take.
+	sendMax = 30 * time.Second
+	// askMax is how long a node may take to say what it knows of a message.
+	askMax = 2 * time.Second
+	// carriedMax is how many messages a node remembers.
+	carriedMax = 1024
+)
+
+// dialer gives up early: another node may have a way.
+var dialer = net.Dialer{Timeout: 10 * time.Second}
+
+// Courier is a node that may carry messages.
+type Courier struct {
+	Name string `json:"name"`
+	Addr string `json:"addr"`
+}
+
+// parcel is the JSON of wire.DeliverAlert.
+type parcel struct {
+	Receiver Receiver `json:"receiver"`
+	Message  Message  `json:"message"`
+}
+
+func parseParcel(b []byte) (*parcel, error) {
+	p := new(parcel)
+	if err := json.Unmarshal(b, p); err != nil {
+		return nil, err
+	}
+	if !nameSyntax.MatchString(p.Message.ID) || slices.ContainsFunc(p.Message.Alerts, func(i Item) bool {
+		return len(i.Problems) == 0 || i.Severity != warning.String() && i.Severity != critical.String()
+	}) {
+		return nil, errors.New("this is no message")
+	}
+	return p, p.Receiver.check()
+}
+
+// errand is a message that this node carries, or has delivered.
+type errand struct {
+	id     string
+	ended  chan struct{}
+	result wire.AlertDelivery // Service.mu
+}
+
+// Deliver answers wire.DeliverAlert.
+func (s *Service) Deliver(ctx context.Context, q *wire.DeliverAlert) (*wire.AlertDelivery, error) {
+	if len(q.JSON) == 0 {
+		return s.knows(q.ID), nil
+	}
+	p, err := parseParcel(q.JSON)
+	if err != nil {
+		return &wire.AlertDelivery{Problem: clip(err.Error())}, nil
+	}
+	e := s.carry(context.WithoutCancel(ctx), p)
+	select {
+	case <-e.ended:
+		return new(e.result), nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (s *Service) knows(id string) *wire.AlertDelivery {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if id == wire.RiskNoLeader {
+		return new(s.speaks)
+	}
+	if i := slices.IndexFunc(s.errands, func(e *errand) bool { return e.id == id }); i >= 0 {
+		return new(s.errands[i].result)
+	}
+	return &wire.AlertDelivery{}
+}
+
+// carry begins to deliver a message, unless that is under way or done.
+func (s *Service) carry(ctx context.Context, p *parcel) *errand {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.IndexFunc(s.errands, func(e *errand) bool { return e.id == p.Message.ID }); i >= 0 {
+		return s.errands[i]
+	}
+	e := &errand{id: p.Message.ID, ended: make(chan struct{}), result: wire.AlertDelivery{UnderWay: true}}
+	s.errands = append(s.errands[max(0, len(s.errands)+1-carriedMax):], e)
+	go func() {
+		defer close(e.ended)
+		ctx, cancel := context.WithTimeout(ctx, sendMax)
+		defer cancel()
+		done, err := s.send(ctx, &p.Receiver, &p.Message)
+		if !done && ctx.Err() != nil {
+			err = fmt.Errorf("no answer within %v", sendMax)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if e.result = (wire.AlertDelivery{Done: done}); err != nil {
+			e.result.Problem = clip(err.Error())
+		}
+		s.tries[Try{p.Receiver.Name, done}]++
+		if !done || p.Receiver.Kind == Heartbeat {
+			s.errands = slices.DeleteFunc(s.errands, func(o *errand) bool { return o == e })
+		}
+	}()
+	return e
+}
+
+// send tells whether a receiver has taken a message.
+func (n *Node) send(ctx context.Context, r *Receiver, m *Message) (done bool, err error) {
+	cred, err := r.unseal(n.Secret)
+	switch {
+	case err != nil:
+	case r.Kind == Mail:
+		return sendMail(ctx, r, cred, m)
+	case r.Kind == Program:
+		err = n.runProgram(ctx, r.Program, m)
+	default:
+		err = sendHTTP(ctx, r, cred, m)
+	}
+	return err == nil, err
+}
+
+// runProgram runs only what the owner of this machine has put there: to administer the cluster is
+// not to be root on its nodes.
+func (n *Node) runProgram(ctx context.Context, name string, m *Message) error {
+	if n.ConfigFile == "" {
+		return errors.New("the node has no configuration file, beside which programs would be")
+	}
+	dir, err := filepath.Abs(filepath.Join(filepath.Dir(n.ConfigFile), ProgramsDir))
+	file := filepath.Join(dir, name)
+	if err := cmp.Or(err, program.Guarded(dir), program.Guarded(file)); err != nil {
+		return err
+	}
+	return program.Run(ctx, sendMax, m.json(), file, m.Status(), m.Subject())
+}
+
+// answer is what a courier knows of a message.
+type answer struct {
+	Courier
+	wire.AlertDelivery
+	err error
+}
+
+// canvass asks all couriers at once.
+func canvass(ctx context.Context, c client.Asker, couriers []Courier, id string) []answer {
+	ctx, cancel := context.WithTimeout(ctx, askMax)
+	defer cancel()
+	all := make([]answer, len(couriers))
+	var wg sync.WaitGroup
+	for i := range all {
+		a := &all[i]
+		a.Courier = couriers[i]
+		wg.Go(func() { a.err = c.Ask(ctx, a.Addr, &wire.DeliverAlert{ID: id}, &a.AlertDelivery) })
+	}
+	wg.Wait()
+	return all
+}
+
+// Result is what came of a message.
+type Result struct {
+	Receiver  string `json:"receiver"`
+	Delivered bool   `json:"delivered"`
+	Node      string `json:"node"` // that delivered it, or failed first
+	Problem   string `json:"problem,omitempty"`
+}
+
+// dispatch has one courier after the other try, beginning with one that has the message already. One that
+// does not answer is not given it: it would deliver it when it wakes up.
+func dispatch(ctx context.Context, c client.Asker, couriers []Courier, p *parcel) Result {
+	all := canvass(ctx, c, couriers, p.Message.ID)
+	if i := slices.IndexFunc(all, func(a answer) bool { return a.err == nil && (a.Done || a.UnderWay) }); i > 0 {
+		all[0], all[i] = all[i], all[0]
+	}
+	var failed, silent Result
+	for _, a := range all {
+		if a.err == nil {
+			ctx, cancel := context.WithTimeout(ctx, sendMax+2*askMax)
+			a.err = c.Ask(ctx, a.Addr, &wire.DeliverAlert{ID: p.Message.ID, JSON: encode(p)}, &a.AlertDelivery)
+			cancel()
+		}
+		switch r := (Result{p.Receiver.Name, a.Done, a.Name, a.Problem}); {
+		case a.err != nil:
+			silent = cmp.Or(silent, Result{r.Receiver, false, a.Name, clip(a.err.Error())})
+		case a.Done:
+			return r
+		default:
+			failed = cmp.Or(failed, r)
+		}
+	}
+	return cmp.Or(failed, silent)
+}
+
+// blank is how all messages of a node begin.
+func (s *Settings) blank(cluster, node string, now time.Time) Message {
+	return Message{ID: rand.Text(), Cluster: cmp.Or(s.Name, fmt.Sprintf("%.8s", cluster)), Node: node, Time: now.UTC().Truncate(time.Second)}
+}
+
+// Test sends a message that says nothing, the way that alerts go. from is who asks for it.
+func (c *Config) Test(ctx context.Context, by client.Asker, couriers []Courier, r *Receiver, cluster, from string) Result {
+	m := c.Settings.blank(cluster, from, time.Now())
+	m.Test = true
+	return dispatch(ctx, by, couriers, &parcel{*r, m})
+}

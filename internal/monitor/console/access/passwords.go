@@ -1,0 +1,56 @@
+package access
+
+import (
+	"context"
+	"crypto/subtle"
+	"errors"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
+)
+
+// turnTimeout is how long a password waits to be looked at.
+const turnTimeout = 5 * time.Second
+
+// The refusals of a password. None tells whether there is such a user.
+var (
+	ErrPassword   = errors.New("the name or the password is wrong")
+	ErrUninformed = errors.New("this node has reached no leader since it started, and knows no user; a link still signs in")
+	ErrGuesses    = errors.New("too many wrong passwords: try again in a moment")
+)
+
+// passwords checks them, on one processor at most.
+type passwords struct {
+	guesses  socket.Guesses
+	deriving chan struct{}
+	right    sync.Map // by name, the proof that was: scrapers send their password with every request
+}
+
+type proof struct{ salt, digest string }
+
+// check takes as long for the zero User, who has no password, as for another.
+func (p *passwords) check(ctx context.Context, name string, u User, password string, from netip.Addr) error {
+	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
+	defer cancel()
+	noGuess, ok := p.guesses.Turn(ctx, from)
+	if !ok {
+		return ErrGuesses
+	}
+	given := proof{u.Salt, digest(u.Salt + password)}
+	if known, _ := p.right.Load(name); known != given {
+		select {
+		case p.deriving <- struct{}{}:
+			defer func() { <-p.deriving }()
+		case <-ctx.Done():
+			return ErrGuesses
+		}
+		if hash, err := u.derive(password); err != nil || subtle.ConstantTimeCompare(hash, u.Hash) != 1 {
+			return ErrPassword
+		}
+		p.right.Store(name, given)
+	}
+	noGuess()
+	return nil
+}

@@ -1,0 +1,103 @@
+package console
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/monitor/activity"
+	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Cluster is what a console asks besides its Commands.
+type Cluster interface {
+	activity.Asker
+	// Look is health.Cluster.Look.
+	Look(ctx context.Context, patience time.Duration) (*health.Report, error)
+	// Call asks the leader.
+	Call(ctx context.Context, q, reply wire.Message) error
+	// Record adds to the event log what somebody did, or to the node's log without a leader. It does not wait.
+	Record(by string, e wire.Event)
+}
+
+// Config is what a console is made of.
+type Config struct {
+	Node      activity.Peer // at which it is
+	ClusterID string
+	Version   string
+	ReadOnly  bool
+	Cluster   Cluster
+	Commands  Commands
+	Gate      *access.Gate
+	Logger    *slog.Logger
+}
+
+// Console is an http.Handler of all pages.
+type Console struct {
+	conf     Config
+	ctx      context.Context // of what outlives a request
+	handler  http.Handler
+	refusals *socket.Log
+
+	answers memo
+	jobs    jobs
+	last    atomic.Pointer[sight]
+
+	eventsMu sync.Mutex
+	events   eventTail
+}
+
+// New returns a console. What it has begun is canceled with ctx.
+func New(ctx context.Context, conf Config) *Console {
+	c := &Console{conf: conf, ctx: ctx, refusals: socket.NewLog(conf.Logger)}
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /static/{file}", serveStatic)
+	mux.HandleFunc("GET /sign-in", c.showSignIn)
+	mux.HandleFunc("POST /sign-in", c.signIn)
+	mux.Handle("POST /sign-out", c.signedIn((*visit).signOut))
+	mux.Handle("POST /theme", c.signedIn((*visit).setTheme))
+	for _, p := range pages {
+		pattern := p.Path
+		if pattern == "/" {
+			pattern = "/{$}"
+		}
+		mux.Handle("GET "+pattern, c.signedIn(func(v *visit) { v.showPage(p) }))
+	}
+	mux.Handle("GET /run/{command...}", c.signedIn((*visit).showForm))
+	mux.Handle("POST /run/{command...}", c.signedIn((*visit).submit))
+	mux.Handle("GET /result/{id}", c.signedIn((*visit).showResult))
+	mux.Handle("GET /", c.signedIn(func(v *visit) { v.refuse(http.StatusNotFound, "There is no such page.") }))
+	c.handler = http.NewCrossOriginProtection().Handler(mux)
+	return c
+}
+
+// formMax is the largest form, in bytes.
+const formMax = 64 << 10
+
+// policy has a browser run and load nothing but the console's own files.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+
+// ServeHTTP implements http.Handler.
+func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !private(w, r) {
+		return
+	}
+	h := w.Header()
+	h.Set("Content-Security-Policy", policy)
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "same-origin")
+	h.Set("Cache-Control", "no-store")
+	limit := int64(formMax)
+	if uploads(r) {
+		limit = uploadMax
+	}
+	http.MaxBytesHandler(c.handler, limit).ServeHTTP(w, r)
+}
+
+func (c *Console) readOnly() bool { return c.conf.ReadOnly || c.conf.Gate.State().ReadOnly }

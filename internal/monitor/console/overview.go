@@ -1,0 +1,243 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/activity"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// How many of each the overview has room for.
+const (
+	problemsShown = 8
+	eventsShown   = 6
+)
+
+// verdicts says what each health means; "warning" is "ok" with problems.
+var verdicts = map[string][2]string{
+	"ok":          {"All is well", "Everything has all its copies, and the masters have a leader."},
+	"warning":     {"Something needs attention", "No copy of the data is known to be missing."},
+	"degraded":    {"The cluster is degraded", "Everything is served, with less to spare than it should have."},
+	"at risk":     {"The cluster is at risk", "One more failure can take data out of reach."},
+	"unavailable": {"Some data is unavailable", "Clients that need it wait until it is back."},
+	"unknown":     {"No leader answers", "Clients wait until the masters have one. This is what can be seen from this node."},
+}
+
+type overview struct {
+	State          string
+	Verdict        [2]string
+	Problems, More []problem
+	Repairs        []repair
+	Masters        *section // if there is no leader
+	Figures        []figure
+	Nodes          []*tile
+	Events         []event
+}
+
+type problem struct {
+	wire.Risk
+	URL    string // of what it is about, or ""
+	Advice []phrase
+}
+
+type repair struct {
+	Pool, Text, Until string
+	Meter             meter
+	Actions           []link
+}
+
+// figure is a number that matters, perhaps with a bar of its parts.
+type figure struct {
+	Title, URL       string
+	Value, Of, Below string
+	Parts            []stretch
+}
+
+// stretch is a part of a bar, in percent.
+type stretch struct {
+	From, Width float64
+	Tone        tone
+}
+
+// tile is a node with its disks.
+type tile struct {
+	Name, State, URL string
+	Roles            []string
+	Disks            []slot
+	Free             uint64
+	Unwell           int // of its disks
+}
+
+type slot struct {
+	Text string
+	meter
+}
+
+type event struct{ Time, Text string }
+
+func (v *visit) overview() any {
+	state := v.report.Health
+	if state == "ok" && len(v.report.Problems) > 0 {
+		state = "warning"
+	}
+	o := &overview{State: state, Verdict: verdicts[state]}
+	for _, p := range v.report.Problems {
+		o.Problems = append(o.Problems, problem{p, pageOf(p), v.advice(p.Next)})
+	}
+	if len(o.Problems) > problemsShown {
+		o.Problems, o.More = o.Problems[:problemsShown], o.Problems[problemsShown:]
+	}
+	if !v.led() {
+		o.Masters = v.section(&panel{title: "Masters", make: (*visit).listMasters})
+		return o
+	}
+	for _, p := range v.report.Pools {
+		if p.Repair.Groups > 0 || p.Repair.Paused {
+			o.Repairs = append(o.Repairs, v.repair(p))
+		}
+	}
+	o.Figures = append([]figure{capacity(v.report.Status), redundancy(v.report.Groups)}, v.traffic()...)
+	o.Nodes = tiles(v.report)
+	events, _, _ := v.latestEvents() // their page says why not
+	for _, e := range events[:min(len(events), eventsShown)] {
+		o.Events = append(o.Events, event{e.Time.Local().Format("Jan 2 15:04:05"), happening(&e)})
+	}
+	return o
+}
+
+// pagesOf has where more is said of a problem, by the first word of its kind.
+var pagesOf = map[string]string{
+	"node": "/nodes", "master": "/nodes", "masters": "/nodes", "gateway": "/nodes", "gateways": "/nodes", "disk": "/disks", "blocks": "/disks",
+	"groups": "/pools", "pool": "/pools", "repair": "/pools", "client": "/clients", "schedule": "/volumes",
+	"address": "/addresses", "smb": "/shares", "alert": "/alerts",
+}
+
+func pageOf(p wire.Risk) string {
+	kind, _, _ := strings.Cut(p.Kind, "_")
+	if (kind == "node" || kind == "disk") && p.Subject != "" {
+		return about(kind, p.Subject)
+	}
+	return pagesOf[kind]
+}
+
+func (v *visit) repair(p wire.PoolStatus) repair {
+	r, act := p.Repair, action{"Pause", "repair pause: {}"}
+	out := repair{
+		Pool: p.Name, Meter: meter{percent(r.Done, r.Done+r.Left), "busy"}, Until: "no estimate yet",
+		Text: fmt.Sprintf("%d groups, %s copied, about %s to go at %s/s", r.Groups, config.FormatSize(r.Done), config.FormatSize(r.Left), config.FormatSize(r.Rate)),
+	}
+	if left := time.Duration(r.Time) * time.Second; r.Paused {
+		out.Until, out.Meter.Tone, act = "paused", "warn", action{"Resume", "repair resume: {}"}
+	} else if r.Time > 0 {
+		out.Until = fmt.Sprintf("done in about %v, at %s", left, time.Now().Add(left).Format("15:04"))
+	}
+	out.Actions = v.actions([]action{act}, func(string) string { return p.Name })
+	return out
+}
+
+func capacity(st *wire.Status) figure {
+	m := meterOf(percent(st.Total-min(st.Free, st.Total), st.Total))
+	return figure{
+		Title: "Capacity", URL: "/disks", Value: config.FormatSize(st.Free), Of: "free",
+		Below: fmt.Sprintf("%d%% of %s in reach is used", m.Percent, config.FormatSize(st.Total)), Parts: []stretch{{0, float64(m.Percent), m.Tone}},
+	}
+}
+
+func redundancy(groups []wire.GroupStatus) figure {
+	count := map[string]int{}
+	for _, g := range groups {
+		count[g.State]++
+	}
+	f := figure{Title: "Placement groups", URL: "/pools", Value: fmt.Sprint(count["ok"] + count["moving"]), Of: fmt.Sprintf("of %d whole", len(groups))}
+	var words []string
+	from := 0.0
+	for _, state := range slices.SortedFunc(maps.Keys(count), func(a, b string) int { return cmp.Or(rank(b)-rank(a), cmp.Compare(a, b)) }) {
+		width := 100 * float64(count[state]) / float64(len(groups))
+		f.Parts, from = append(f.Parts, stretch{from, width, toneOf(state)}), from+width
+		words = append(words, fmt.Sprint(count[state], " ", state))
+	}
+	f.Below = strings.Join(words, ", ")
+	return f
+}
+
+func (v *visit) traffic() []figure {
+	bytes, requests := figure{Title: "Throughput", URL: "/charts", Value: "-"}, figure{Title: "Requests", URL: "/clients", Value: "-"}
+	if l, at, err := v.activity(); err == nil && time.Since(at) < staleAfter {
+		d, m := l.Total.Data, l.Total.Metadata
+		bytes.Value, bytes.Parts = quantity(d.Bytes(), activity.BytesPerSecond), halves(d.ReadBytes, d.WriteBytes)
+		bytes.Below = quantity(d.ReadBytes, activity.BytesPerSecond) + " read, " + quantity(d.WriteBytes, activity.BytesPerSecond) + " written"
+		requests.Value, requests.Parts = quantity(d.Requests()+m.Requests(), activity.PerSecond), halves(d.Requests(), m.Requests())
+		requests.Below = rounded(d.Requests()) + " for data, " + rounded(m.Requests()) + " for metadata"
+	}
+	return []figure{bytes, requests}
+}
+
+// halves is a bar of two parts, in the colours of a chart's lines.
+func halves(a, b float64) []stretch {
+	if a+b == 0 {
+		return nil
+	}
+	first := 100 * a / (a + b)
+	return []stretch{{0, first, "line0"}, {first, 100 - first, "line1"}}
+}
+
+// tiles has each node in the state of its worst role, the worst first.
+func tiles(r *health.Report) []*tile {
+	byName := map[string]*tile{}
+	role := func(name, role, state, kind string) {
+		t := byName[name]
+		if t == nil {
+			t = &tile{Name: name, State: "up", URL: about(kind, name)}
+			byName[name] = t
+		}
+		if rank(state) < rank(t.State) {
+			t.State = state
+		}
+		if role != "" {
+			t.Roles = append(t.Roles, role)
+		}
+	}
+	for _, n := range r.Nodes {
+		if role(n.Name, "", n.State, "node"); n.Drain {
+			role(n.Name, "", "drain", "node")
+		}
+	}
+	for _, m := range r.Masters {
+		switch {
+		case m.Leader:
+			role(m.Name, "leader", "up", "node")
+		case m.Alive:
+			role(m.Name, "master", "up", "node")
+		default:
+			role(m.Name, "master", "master down", "node")
+		}
+	}
+	for _, g := range r.Gateways {
+		role(g.Name, "gateway", g.State(), "gateway")
+	}
+	for _, d := range r.Disks {
+		t := byName[d.Node]
+		if t == nil {
+			continue
+		}
+		s := slot{fmt.Sprintf("disk %d, %s: %s", d.ID, d.Path, d.State), meter{100, toneOf(d.State)}}
+		if d.State == "ok" {
+			s.meter = *meterOf(percent(d.Total-min(d.Free, d.Total), d.Total))
+			s.Text += fmt.Sprintf(", %d%% used", s.Percent)
+			t.Free += d.Free
+		} else {
+			t.Unwell++
+		}
+		t.Disks = append(t.Disks, s)
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b *tile) int {
+		return cmp.Or(rank(a.State)-rank(b.State), b.Unwell-a.Unwell, natural(a.Name, b.Name))
+	})
+}

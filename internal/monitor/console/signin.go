@@ -1,0 +1,170 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// LinkPath is what precedes the token in a link that signs in.
+const LinkPath = "/sign-in?link="
+
+func remote(r *http.Request) netip.Addr {
+	a, _ := netip.ParseAddrPort(r.RemoteAddr) // it is of TCP
+	return a.Addr().Unmap()
+}
+
+// private tells whether nobody else hears a request. If not, it sends the client to TLS.
+func private(w http.ResponseWriter, r *http.Request) bool {
+	if r.TLS != nil || remote(r).IsLoopback() {
+		return true
+	}
+	http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusSeeOther)
+	return false
+}
+
+// ownMachine tells whether a request is of a program on this machine: not one that a proxy says
+// it has passed on, nor one of a browser that takes this machine for some site.
+func ownMachine(r *http.Request) bool {
+	host := (&url.URL{Host: r.Host}).Hostname()
+	addr, _ := netip.ParseAddr(host)
+	return remote(r).IsLoopback() && (host == "localhost" || addr.IsLoopback()) && r.Header.Get("X-Forwarded-For")+r.Header.Get("Forwarded") == ""
+}
+
+// Guard lets programs through to h: those of this machine, and others with the password of a user.
+func (c *Console) Guard(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !private(w, r) {
+			return
+		}
+		if _, ok := c.conf.Gate.Who(c.token(r)); !ok && !ownMachine(r) {
+			err := errors.New("give the name and password of a user: `ashlar console user add prometheus` makes one")
+			if name, password, ok := r.BasicAuth(); ok {
+				_, err = c.conf.Gate.Verify(r.Context(), name, password, remote(r))
+			}
+			if err != nil {
+				w.Header().Set("WWW-Authenticate", `Basic realm="Ashlar", charset="UTF-8"`)
+				http.Error(w, err.Error(), c.refused(r, err, http.StatusUnauthorized))
+				return
+			}
+		}
+		admit(r)
+		h.ServeHTTP(w, r)
+	})
+}
+
+// refused notes that somebody was not let in, and returns the status: usual, unless they are to wait.
+func (c *Console) refused(r *http.Request, err error, usual int) int {
+	c.refusals.Warn("somebody was not let in to the console", "addr", remote(r), "err", err)
+	if errors.Is(err, access.ErrGuesses) {
+		return http.StatusTooManyRequests
+	}
+	return usual
+}
+
+// cookie is that of a login. Browsers tell no ports apart, so its name has the cluster's.
+func (c *Console) cookie(r *http.Request, token string, valid time.Duration) *http.Cookie {
+	k := &http.Cookie{
+		Name: "ashlar-" + c.conf.ClusterID, Value: token, Path: "/", MaxAge: int(valid.Seconds()),
+		HttpOnly: true, SameSite: http.SameSiteLaxMode, Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https",
+	}
+	if k.Secure {
+		k.Name = "__Host-" + k.Name
+	}
+	return k
+}
+
+func (c *Console) token(r *http.Request) string {
+	if k, err := r.Cookie(c.cookie(r, "", 0).Name); err == nil {
+		return k.Value
+	}
+	return ""
+}
+
+// visit is a request of somebody who has signed in.
+type visit struct {
+	*Console
+	w      http.ResponseWriter
+	r      *http.Request
+	query  url.Values
+	who    access.Login
+	*sight // nil before look
+}
+
+func (c *Console) signedIn(serve func(*visit)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		who, ok := c.conf.Gate.Who(c.token(r))
+		if !ok && live(r) && !c.conf.Gate.Informed() { // an open page outwaits the start of its node
+			http.Error(w, access.ErrUninformed.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		if !ok {
+			to := "/sign-in"
+			if r.Method == http.MethodGet && r.URL.RequestURI() != "/" {
+				to += "?back=" + url.QueryEscape(r.URL.RequestURI())
+			}
+			http.Redirect(w, r, to, http.StatusSeeOther)
+			return
+		}
+		admit(r)
+		serve(&visit{Console: c, w: w, r: r, query: r.URL.Query(), who: who})
+	})
+}
+
+// actor is a person as the event log has them.
+func actor(who access.Login, r *http.Request) string {
+	return fmt.Sprintf("console %s from %s", who.Name, remote(r))
+}
+
+// within returns a path of the console, and "/" for what would lead a browser elsewhere.
+func within(path string) string {
+	if _, err := url.Parse(path); err != nil || !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") || strings.Contains(path, `\`) {
+		return "/"
+	}
+	return path
+}
+
+// door is the page at which one signs in.
+type door struct {
+	Theme, Back, Link, Name, Error string
+}
+
+// showSignIn does not use a link up: programs for mail and chat fetch those that they see.
+func (c *Console) showSignIn(w http.ResponseWriter, r *http.Request) {
+	c.render(w, r, http.StatusOK, "door", door{Theme: theme(r), Back: within(r.FormValue("back")), Link: r.FormValue("link")})
+}
+
+func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
+	d := door{Theme: theme(r), Back: within(r.PostFormValue("back")), Name: strings.TrimSpace(r.PostFormValue("name"))}
+	var (
+		who   access.Login
+		token string
+		err   error
+	)
+	if link := r.PostFormValue("link"); link != "" {
+		who, token, err = c.conf.Gate.Redeem(r.Context(), link, remote(r))
+	} else {
+		who, token, err = c.conf.Gate.SignIn(r.Context(), d.Name, r.PostFormValue("password"), remote(r))
+	}
+	if err != nil {
+		d.Error = capital(err.Error()) + "."
+		c.render(w, r, c.refused(r, err, http.StatusForbidden), "door", d)
+		return
+	}
+	c.conf.Cluster.Record(actor(who, r), wire.Event{Kind: wire.EventConsole, Subject: who.Name, What: "signed in as " + string(who.Role)})
+	http.SetCookie(w, c.cookie(r, token, access.LoginValid))
+	http.Redirect(w, r, d.Back, http.StatusSeeOther)
+}
+
+func (v *visit) signOut() {
+	v.conf.Gate.SignOut(v.r.Context(), v.token(v.r))
+	http.SetCookie(v.w, v.cookie(v.r, "", -time.Second))
+	http.Redirect(v.w, v.r, "/sign-in", http.StatusSeeOther)
+}

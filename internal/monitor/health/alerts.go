@@ -1,0 +1,50 @@
+package health
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func (c Cluster) alerts(ctx context.Context, _ *Report) ([]wire.Risk, error) {
+	return alert.Risks(ctx, c)
+}
+
+// ForAlerts returns what alerts are decided by.
+func (r *Report) ForAlerts() *alert.Look {
+	all := r.Couriers()
+	l := &alert.Look{Term: r.Term, Partial: r.Partial, Owners: map[string]string{}, Couriers: all[:min(len(all), alert.CouriersMax)]}
+	for _, p := range r.Problems {
+		p.Runbook = RunbookURL(p.Kind)
+		l.Problems = append(l.Problems, p)
+	}
+	if r.Addresses != nil {
+		for _, a := range r.Addresses.List {
+			l.Owners[a.Net.Addr().String()] = r.Addresses.Owner(a.Net.Addr())
+		}
+	}
+	return l
+}
+
+// Couriers lists all nodes: masters, then gateways, which have a way out if any has, then the others.
+func (r *Report) Couriers() (all []alert.Courier) {
+	add := func(name, addr string) {
+		if !slices.ContainsFunc(all, func(c alert.Courier) bool { return c.Name == name }) {
+			all = append(all, alert.Courier{Name: name, Addr: addr})
+		}
+	}
+	for _, m := range r.Masters {
+		add(m.Name, m.Addr)
+	}
+	slices.SortFunc(all, func(a, b alert.Courier) int { return strings.Compare(a.Name, b.Name) })
+	for _, g := range r.Gateways {
+		add(g.Name, g.Addr)
+	}
+	for _, n := range r.Nodes {
+		add(n.Name, n.Addr)
+	}
+	return all
+}

@@ -1,0 +1,72 @@
+package enrol
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// joinTimeout is how long the maker of a token may take to answer, an election included.
+const joinTimeout = 15 * time.Second
+
+// Guest is a machine with a token that is good and not used.
+type Guest struct {
+	Cluster ashlar.ClusterID
+	Masters []config.Master
+
+	token *wire.Token
+}
+
+// NewGuest asks the maker of a token which cluster it is of.
+func NewGuest(ctx context.Context, token string) (*Guest, error) {
+	t, err := trust.ParseToken(token)
+	if err != nil {
+		return nil, err
+	}
+	g := &Guest{token: t}
+	r, err := g.ask(ctx, &wire.Join{})
+	if err != nil {
+		return nil, err
+	}
+	g.Cluster = r.Cluster
+	for _, text := range r.Masters {
+		m, err := config.ParseMaster(text)
+		if err != nil {
+			return nil, err
+		}
+		g.Masters = append(g.Masters, m)
+	}
+	return g, nil
+}
+
+// Join uses the token up for a node, whose file it writes if the masters have an authority yet.
+// It returns the cluster's secret.
+func (g *Guest) Join(ctx context.Context, name, file string) (secret []byte, err error) {
+	key, err := trust.NewKeyPair()
+	if err != nil {
+		return nil, err
+	}
+	r, err := g.ask(ctx, &wire.Join{Name: name, PublicKey: key.Public})
+	if err != nil || len(r.Certified.Certificate) == 0 {
+		return r.Secret, err
+	}
+	c, err := trust.NewCredential(key, r.Certified.Certificate, r.Certified.Trust.Authority)
+	if err != nil {
+		return nil, err
+	}
+	return r.Secret, Save(file, c, &r.Certified.Trust)
+}
+
+func (g *Guest) ask(ctx context.Context, m *wire.Join) (r wire.Joined, err error) {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	c := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Name: m.Name, Ring: trust.TokenRing(g.token)}, rpc.ClientOptions{})
+	defer c.Close()
+	err = c.Call(ctx, g.token.Addr, m, &r)
+	return r, err
+}

@@ -1,0 +1,89 @@
+package enrol
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const day = 24 * time.Hour
+
+// leader signs what it is asked to, and has a word for who watches once a day.
+type leader struct {
+	authority *trust.Authority
+	away      atomic.Bool
+	signed    atomic.Int32
+}
+
+func (l *leader) Call(ctx context.Context, req, reply wire.Message) (err error) {
+	if q, ok := req.(*wire.WatchTrust); ok && q.Version != 0 {
+		select {
+		case <-time.After(day):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if l.away.Load() {
+		return errors.New("nobody leads")
+	}
+	t := wire.Trust{Version: 1, Authority: l.authority.Certificate()}
+	switch r := reply.(type) {
+	case *wire.TrustNow:
+		r.Trust, r.Now = t, time.Now().UnixNano()
+	case *wire.Certified:
+		l.signed.Add(1)
+		r.Trust = t
+		r.Certificate, err = l.authority.Issue(req.(*wire.Certify), time.Now())
+	}
+	return err
+}
+
+func TestANodeThatRunsForYearsRenewsItsCertificateInTime(t *testing.T) {
+	file, cluster := filepath.Join(t.TempDir(), "trust"), ashlar.ClusterID{1}
+	synctest.Test(t, func(t *testing.T) {
+		authority, err := trust.NewAuthority(cluster)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, ring := &leader{authority: authority}, trust.NewRing(nil, nil)
+		k := NewKeeper(KeeperConfig{
+			Name: "n1", File: file, Ring: ring, Leader: l, Logger: slog.New(slog.DiscardHandler),
+			Hosts: func(context.Context) ([]string, error) { return []string{"n1"}, nil },
+		})
+		var running sync.WaitGroup
+		defer running.Wait()
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		running.Go(func() { k.Run(ctx) })
+		synctest.Wait()
+		first := ring.Credential().Holder.ID
+		for days := range 3 * 365 {
+			l.away.Store(days >= 240 && days < 270) // when the first renewal is due
+			<-time.After(day)
+			synctest.Wait()
+			if left := time.Until(ring.Certificate().Leaf.NotAfter); left < 90*day {
+				t.Fatalf("after %d days the certificate has %v left", days, left)
+			}
+		}
+		if n := l.signed.Load(); n != 5 {
+			t.Errorf("%d certificates in three years", n)
+		}
+		saved, err := Open(file, cluster, "n1", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !saved.Certificate().Leaf.Equal(ring.Certificate().Leaf) || saved.Credential().Holder.ID != first {
+			t.Error("the file has not the last certificate, or that is of another key than what revokes the node")
+		}
+	})
+}

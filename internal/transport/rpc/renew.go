@@ -1,0 +1,83 @@
+package rpc
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A connection that is outdated is replaced without a call noticing: another is made and takes
+// its slot, and it is closed when the last call on it is answered.
+
+const (
+	// renewAfter is how long a connection stays for which the server had no certificate.
+	renewAfter = 2 * time.Second
+	// replacedMin is how long one stays at least that was replaced: the masters show a node as
+	// gone while the connection of its last renewal is.
+	replacedMin = 3 * time.Second
+)
+
+var errReplaced = errors.New("another connection has taken its place")
+
+// changes returns a channel that has a value after a ring has changed.
+func changes(r *trust.Ring) (changed <-chan struct{}, stop func()) {
+	ch := make(chan struct{}, 1)
+	return ch, r.OnChange(func() {
+		select {
+		case ch <- struct{}{}:
+		default:
+		}
+	})
+}
+
+// admits tells why a server is not spoken to. To callers it is one that is down: nothing is
+// wrong with what they have shown, and other servers will do.
+func admits(r *trust.Ring, server *Peer) error {
+	if err := r.Admits(&server.Holder, server.Addr); err != nil {
+		return ashlar.E("", ashlar.Unreachable, "", errors.New(err.Error()))
+	}
+	return nil
+}
+
+// outdated tells whether the connection rests on the secret although certificates might do, or
+// its keys are worn.
+func (c *clientConn) outdated() bool {
+	switch c.link.out.(type) {
+	case plain: // it ends with the old server
+		return false
+	case *tlsStream:
+		if max(c.link.received.Load(), c.w.wrote.Load()) > tlsBytesMax {
+			return true
+		}
+	}
+	return c.peer.Holder.Kind == wire.HolderSecret && c.client.id.Ring.Credential() != nil &&
+		(!c.certified || c.client.o.Clock.Now().Sub(c.made) >= renewAfter)
+}
+
+// renew begins to replace the connections that are outdated, and closes those that were and
+// have nothing left to do.
+func (t *target) renew() {
+	t.mu.Lock()
+	for k := range classes {
+		for slot, c := range t.conns[k] {
+			if c != nil && c.outdated() {
+				t.dial(k, slot)
+			}
+		}
+	}
+	replaced := slices.Concat(t.replaced[:]...)
+	t.mu.Unlock()
+	for _, c := range replaced {
+		if t.client.o.Clock.Now().Sub(c.replaced) < replacedMin {
+			continue
+		}
+		c.closeIf(errReplaced, func() bool {
+			_, busy := c.w.queued()
+			return len(c.slots) == 0 && !busy
+		})
+	}
+}

@@ -1,0 +1,333 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/transport/trust/trusttest"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// site is a fixture whose server has a certificate, and keeps what its clients send and receive.
+type site struct {
+	*fixture
+	*trusttest.Cluster
+	t      *testing.T
+	meddle atomic.Pointer[func([]byte) []byte] // with the next thing that a client writes
+
+	mu             sync.Mutex
+	sent, received []byte
+}
+
+func newSite(t *testing.T, o ServerOptions, prepare ...func(*Server)) *site {
+	s := &site{t: t, Cluster: trusttest.New(t, testID.Secret), fixture: &fixture{gate: make(chan struct{})}}
+	id := testID
+	id.Ring = s.Node(id.Name)
+	s.srv = NewServer(id, o)
+	s.handle()
+	s.srv.Handle(kind[*wire.Join](), func(context.Context, *Request) (wire.Message, error) { return nil, nil })
+	for _, k := range []wire.Kind{kind[*wire.Read](), kind[*wire.Write](), kind[*wire.Sync]()} {
+		s.srv.Allow(k, nil)
+	}
+	s.srv.Allow(kind[*wire.GetAttr](), func(r *Request) error {
+		if r.Msg.(*wire.GetAttr).Inode != 0 {
+			return ashlar.NotExist
+		}
+		return nil
+	})
+	for _, f := range prepare {
+		f(s.srv)
+	}
+	s.listen(t, "127.0.0.1:0")
+	t.Cleanup(s.srv.Close)
+	return s
+}
+
+func holding(r *trust.Ring) Identity { return Identity{Role: wire.RoleClient, Ring: r, Incarnation: 1} }
+
+func (s *site) client(id Identity) *Client {
+	c := NewClient(id, ClientOptions{Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+		c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+		return tapped{c, s}, err
+	}})
+	s.t.Cleanup(c.Close)
+	return c
+}
+
+func (s *site) call(c *Client, m wire.Message) error { return c.Call(s.t.Context(), s.addr, m, nil) }
+
+func (s *site) must(c *Client, m wire.Message) {
+	s.t.Helper()
+	if err := s.call(c, m); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+type tapped struct {
+	net.Conn
+	s *site
+}
+
+func (c tapped) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	c.s.received = append(c.s.received, p[:n]...)
+	return n, err
+}
+
+func (c tapped) Write(p []byte) (int, error) {
+	c.s.mu.Lock()
+	c.s.sent = append(c.s.sent, p...)
+	c.s.mu.Unlock()
+	if f := c.s.meddle.Swap(nil); f != nil {
+		_, err := c.Conn.Write((*f)(bytes.Clone(p)))
+		return len(p), err
+	}
+	return c.Conn.Write(p)
+}
+
+func TestWhoMayBeWhoAndAskForWhat(t *testing.T) {
+	s := newSite(t, ServerOptions{})
+	node := func(r *trust.Ring) Identity { return Identity{Role: wire.RoleNode, Name: "a", Ring: r} }
+	from := func(p string) Identity {
+		return holding(s.Key("k", wire.Rights{From: []netip.Prefix{netip.MustParsePrefix(p)}}))
+	}
+	key, admin, token := s.Key("a", wire.Rights{}), s.Key("a", wire.Rights{Admin: true}), new(wire.Token)
+	s.srv.id.Ring.Invite(token)
+	open, vetted, other := &wire.GetAttr{}, &wire.GetAttr{Inode: 1}, &wire.Raft{}
+	for name, c := range map[string]struct {
+		id   Identity
+		m    wire.Message
+		want error
+		says string
+	}{
+		"the secret as a node":   {testID, other, nil, ""},
+		"a node":                 {node(s.Node("a")), other, nil, ""},
+		"a node as a client":     {holding(s.Node("a")), other, nil, ""},
+		"a node as another":      {node(s.Node("b")), open, ashlar.Auth, "as node"},
+		"an admin":               {holding(admin), vetted, nil, ""},
+		"an admin as a node":     {node(admin), open, ashlar.Auth, "as node"},
+		"a key":                  {holding(key), open, nil, ""},
+		"a key that is vetted":   {holding(key), vetted, ashlar.NotExist, ""},
+		"a key beyond its kinds": {holding(key), other, ashlar.Auth, "--admin"},
+		"a key at home":          {from("127.0.0.0/8"), open, nil, ""},
+		"a key abroad":           {from("10.0.0.0/8"), open, ashlar.Auth, "not from 127.0.0.1"},
+		"a foreign key":          {holding(trusttest.New(t, nil).Key("k", wire.Rights{})), open, ashlar.Auth, "another cluster"},
+		"a foreign secret":       {Identity{Cluster: ashlar.ClusterID{9}, Secret: []byte("x")}, open, ashlar.WrongCluster, "cluster 09"},
+		"a token":                {holding(trust.TokenRing(token)), &wire.Join{}, nil, ""},
+		"a token for more":       {holding(trust.TokenRing(token)), open, ashlar.Auth, "joining"},
+		"a token as a node":      {node(trust.TokenRing(token)), &wire.Join{}, ashlar.Auth, "as node"},
+	} {
+		runs := s.runs.Load()
+		err := s.call(s.client(c.id), c.m)
+		if !errors.Is(err, c.want) || err != nil && (!strings.Contains(err.Error(), c.says) || s.runs.Load() != runs) {
+			t.Errorf("%s: %v, want %v", name, err, c.want)
+		}
+	}
+}
+
+func TestWhatIsWithdrawnEndsItsConnections(t *testing.T) {
+	for name, c := range map[string]struct {
+		ring     func(*site) *trust.Ring
+		withdraw func(*site, *trust.Ring)
+		want     ashlar.Kind
+	}{
+		"key k was revoked": {func(s *site) *trust.Ring { return s.Key("k", wire.Rights{}) }, (*site).Revoke, ashlar.Auth},
+		"secret was retired": {
+			func(*site) *trust.Ring { return trust.NewRing(testID.Secret, nil) },
+			func(s *site, _ *trust.Ring) { s.retire() }, ashlar.Auth,
+		},
+		"node n was revoked": {
+			func(s *site) *trust.Ring { return s.Node("a") },
+			func(s *site, _ *trust.Ring) { s.Revoke(s.srv.id.Ring) }, ashlar.Unreachable,
+		},
+	} {
+		s := newSite(t, ServerOptions{})
+		ring := c.ring(s)
+		cli, done := s.client(holding(ring)), make(chan error)
+		go func() { done <- s.call(cli, new(wire.Sync)) }()
+		waitFor(t, func() bool { return s.runs.Load() == 1 })
+		c.withdraw(s, ring)
+		if err := <-done; err == nil {
+			t.Errorf("%s: answered", name)
+		}
+		if err := s.call(cli, new(wire.GetAttr)); ashlar.KindOf(err) != c.want || !strings.Contains(err.Error(), name) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func (s *site) retire() { s.Change(func(t *wire.Trust) { t.SecretRetired = true }) }
+
+func TestAWitnessThatIsWithdrawnHasNotEnded(t *testing.T) {
+	for _, ofServer := range []bool{false, true} {
+		s := newSite(t, ServerOptions{})
+		ring := s.Node("a")
+		cli := NewClient(holding(ring), ClientOptions{})
+		defer cli.Close()
+		w := must(cli.Stand(t.Context(), s.addr, func(net.Addr) wire.Message { return new(wire.GetAttr) }))
+		c := s.srv.standing()[0]
+		if ofServer {
+			ring = s.srv.id.Ring
+		}
+		s.Revoke(ring)
+		<-w.Ended()
+		if waitFor(t, func() bool { return len(s.srv.standing()) == 0 }); c.EndedCleanly() {
+			t.Error("it looks as if the process had ended")
+		}
+	}
+}
+
+func TestACertificateTakesThePlaceOfTheSecretUnnoticed(t *testing.T) {
+	s := newSite(t, ServerOptions{})
+	id := holding(trust.NewRing(testID.Secret, nil))
+	id.Command = "mount"
+	cli, done := s.client(id), make(chan error)
+	go func() { done <- s.call(cli, new(wire.Sync)) }()
+	waitFor(t, func() bool { return s.runs.Load() == 1 })
+	old := s.srv.standing()[0]
+	id.Ring.SetCredential(s.Node("a").Credential())
+	waitFor(t, func() bool { p := s.srv.Peers()[0]; return p.Holder.Name == "a" && p.Command == "mount" })
+	close(s.gate)
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+	waitFor(t, func() bool { s.must(cli, new(wire.Sync)); return old.ctx.Err() != nil })
+	s.retire()
+	s.must(cli, new(wire.Sync))
+}
+
+func TestPayloadsAreEncryptedIfEitherSideWantsIt(t *testing.T) {
+	s := newSite(t, ServerOptions{})
+	data := make([]byte, 100<<10)
+	for i := range data {
+		data[i] = byte(i) // as Read answers
+	}
+	check := func(who string, c *Client, readable bool) {
+		t.Helper()
+		s.must(c, &wire.Write{Len: uint32(len(data)), Data: data})
+		var reply wire.ReadReply
+		if err := c.Call(t.Context(), s.addr, &wire.Read{Len: uint32(len(data))}, &reply); err != nil || !bytes.Equal(reply.Data, data) {
+			t.Fatal(who, err)
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if out, in := bytes.Contains(s.sent, data[:32]), bytes.Contains(s.received, data[:32]); out != readable || in != readable {
+			t.Errorf("%s: what is written can be read: %v; what is read: %v", who, out, in)
+		}
+		s.sent, s.received = nil, nil
+	}
+	cli := s.client(holding(s.Key("k", wire.Rights{})))
+	check("a key", cli, true)
+	check("a key that encrypts", s.client(holding(s.Key("k", wire.Rights{Encrypt: true}))), false)
+	ahead := s.Node("a")
+	ahead.SetTrust(&wire.Trust{Version: 9, EncryptData: true})
+	check("a node that has heard it first", s.client(holding(ahead)), false)
+	conn := cli.targets[s.addr].first(classData)
+	for _, on := range []bool{true, false} {
+		s.Change(func(t *wire.Trust) { t.EncryptData = on })
+		waitFor(t, func() bool { return conn.link.privacy.asked.Load() == on })
+		check("a connection that stands", cli, !on)
+		check("a new one", s.client(testID), !on)
+	}
+}
+
+func TestARequestThatWasMeddledWithEndsItsConnection(t *testing.T) {
+	garbage := make(chan error, 1)
+	s := newSite(t, ServerOptions{OnGarbage: func(_ string, err error) { garbage <- err }})
+	for _, m := range []wire.Message{new(wire.GetAttr), new(wire.Write)} {
+		for served, f := range []func([]byte) []byte{
+			func(b []byte) []byte { b[len(b)/2]++; return b },
+			func(b []byte) []byte { return append(b, b...) },
+		} {
+			cli := s.client(testID)
+			s.must(cli, m)
+			conns := s.srv.standing()
+			runs, c := s.runs.Load(), conns[len(conns)-1]
+			s.meddle.Store(&f)
+			_ = s.call(cli, m)
+			err := <-garbage
+			waitFor(t, func() bool { c.mu.Lock(); defer c.mu.Unlock(); return c.ended && c.inflight == 0 })
+			if n := int(s.runs.Load() - runs); err != errForged || n > served {
+				t.Errorf("%T was served %d times: %v", m, n, err)
+			}
+		}
+	}
+}
+
+func TestEachDirectionOfEachConnectionHasItsOwnKey(t *testing.T) {
+	s, secrets := newSite(t, ServerOptions{}), map[string]bool{}
+	for range 2 {
+		l := dialLink(t, s.addr)
+		must(connect(l, new(testID.withRing()), classData))
+		secrets[string(l.in.(*recordReader).key.secret)] = true
+		secrets[string(l.out.(*recordWriter).key.secret)] = true
+	}
+	if len(secrets) != 4 {
+		t.Errorf("%d keys", len(secrets))
+	}
+}
+
+func TestAnOldClientIsServedUntilTheSecretIsRetired(t *testing.T) {
+	s := newSite(t, ServerOptions{})
+	l := dialLink(t, s.addr)
+	must(connectPlain(l, &testID))
+	l.Write(must(newFrame(header{id: 1}, new(wire.GetAttr))).head)
+	if _, err := readFrame(l); err != nil {
+		t.Fatal(err)
+	}
+	s.retire()
+	if _, err := io.ReadAll(l); err != nil {
+		t.Error(err)
+	}
+	if _, err := connectPlain(dialLink(t, s.addr), &testID); !errors.Is(err, ashlar.Auth) || !strings.Contains(err.Error(), "retired") {
+		t.Error(err)
+	}
+}
+
+// Who spoils the first byte has a new server answer as an old one does. Real old ones are
+// in test/released.
+func TestTwoSidesThatSpeakTLSSpeakNothingElse(t *testing.T) {
+	s := newSite(t, ServerOptions{})
+	strip := func(b []byte) []byte {
+		return bytes.Replace(b, []byte{7, 0, 0, 0, 0, 0, 0, 0x80}, []byte{7, 0, 0, 0, 0, 0, 0, 0}, 1)
+	}
+	retired := testID
+	retired.Ring = s.Node(testID.Name)
+	retired.Ring.SetTrust(&wire.Trust{Version: 9, SecretRetired: true})
+	for _, c := range []struct {
+		id   Identity
+		then func([]byte) []byte
+		says string
+	}{
+		{testID, bytes.Clone, "both sides speak TLS"},
+		{testID, strip, "cluster secret"},
+		{retired, bytes.Clone, "upgraded"},
+		{holding(s.Key("k", wire.Rights{})), bytes.Clone, "upgraded"},
+	} {
+		s.meddle.Store(new(func(b []byte) []byte {
+			s.meddle.Store(new(func(b []byte) []byte {
+				if bytes.HasPrefix(b, []byte(wire.Preface)) {
+					return c.then(b)
+				}
+				s.meddle.Store(&c.then) // this is the alert
+				return b
+			}))
+			return append([]byte{0}, b...)
+		}))
+		if err := s.call(s.client(c.id), new(wire.GetAttr)); err == nil || !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%v, want %s", err, c.says)
+		}
+	}
+}

@@ -1,0 +1,183 @@
+package file
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/file/names/namestest"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// leasedFS returns a view that is given the leases it asks for.
+func leasedFS(t *testing.T, g *namestest.Leader, drop func(ashlar.Inode, uint64, uint64)) *FS {
+	fs := New(Options{Meta: g, Lease: func() time.Duration { return time.Hour }, Drop: drop})
+	t.Cleanup(fs.work.End)
+	return fs
+}
+
+// Whoever waits for a lease may hold pages locked that the kernel waits for when
+// it is told to drop the file. It is told to drop what is around them.
+func TestDroppingGoesAroundPagesOfWhoWaits(t *testing.T) {
+	g := &namestest.Leader{}
+	locked := make(chan struct{})
+	var mu sync.Mutex
+	var dropped []names.Span
+	fs := leasedFS(t, g, func(_ ashlar.Inode, off, n uint64) {
+		if n == 0 {
+			<-locked // all: the page of the writer below among it
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		dropped = append(dropped, names.Span{Off: off, End: off + n})
+	})
+	i, err := fs.hold(t.Context(), 7, Read|Write)
+	if err != nil {
+		t.Fatal(err)
+	}
+	end, err := i.use(t.Context(), names.Demand{Mode: ashlar.LeaseShared, Span: names.Span{Off: 0, End: 4096}, Paged: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	end()
+	let := g.Hold() // it waits at the leader for others' leases, which wait for ours
+	wrote := make(chan error, 1)
+	h := fs.handle(i, Read|Write)
+	go func() {
+		before := h.Drops()
+		end, err := i.use(t.Context(), names.Demand{Mode: ashlar.LeaseExclusive, Span: names.Span{Off: 8192, End: 8200}, Paged: true})
+		if err == nil {
+			end()
+		}
+		h.Rewritten(before, 8192, 8)
+		wrote <- err
+	}()
+	namestest.Until(t, "it waits", func() bool { return g.Asked(ashlar.LeaseExclusive) })
+	began := time.Now()
+	fs.Recall(7, ashlar.LeaseNone)
+	if took := time.Since(began); took > names.DropMax/2 {
+		t.Errorf("given back after %v", took)
+	}
+	fs.Returned([]ashlar.Inode{7})
+	mu.Lock()
+	if !slices.Contains(dropped, names.Span{Off: 0, End: 8192}) || !slices.Contains(dropped, names.Span{Off: 12288, End: ashlar.FileSizeMax}) {
+		t.Errorf("dropped: %v", dropped)
+	}
+	mu.Unlock()
+	close(locked)
+	let()
+	if err := <-wrote; err != nil {
+		t.Fatal(err)
+	}
+	// Others may have read its page again before it was written.
+	namestest.Until(t, "its page is dropped", func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return dropped[len(dropped)-1] == names.Span{Off: 8192, End: 12288}
+	})
+}
+
+// An open that is under way knows nothing of the file yet; whoever asks for its
+// attributes meanwhile is told what is known under the lease.
+func TestAttributesAreToldWhileAnOpenIsUnderWay(t *testing.T) {
+	fs := leasedFS(t, &namestest.Leader{}, nil)
+	var e wire.Entry
+	if err := fs.Do(t.Context(), ashlar.Cred{Checked: true}, &wire.AcquireLease{Inode: 7, Mode: ashlar.LeaseShared}, &e); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := fs.hold(t.Context(), 7, Read); err != nil {
+		t.Fatal(err)
+	}
+	if got, ok := fs.Known(7); !ok || got != e.Attr {
+		t.Errorf("%+v, %v", got, ok)
+	}
+}
+
+// A write is in the pages of a cache above before its request gets here: if they are
+// dropped in between and read again, nothing here tells that from a read before it.
+func TestAPageThatWasReadAgainBeforeItsWriteArrivedIsDropped(t *testing.T) {
+	var mu sync.Mutex
+	var dropped []names.Span
+	fs := leasedFS(t, &namestest.Leader{}, func(_ ashlar.Inode, off, n uint64) {
+		mu.Lock()
+		defer mu.Unlock()
+		dropped = append(dropped, names.Span{Off: off, End: off + n})
+	})
+	i, err := fs.hold(t.Context(), 7, Read|Write)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := fs.handle(i, Read|Write)
+	h.Rewritten(h.Drops(), 8192, 8)
+	if len(dropped) > 0 {
+		t.Errorf("dropped without any reason: %v", dropped)
+	}
+	use := func(mode ashlar.LeaseMode) {
+		t.Helper()
+		end, err := i.use(t.Context(), names.Demand{Mode: mode, Span: names.Span{Off: 8192, End: 8200}, Paged: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		end()
+	}
+	use(ashlar.LeaseShared)
+	fs.Recall(7, ashlar.LeaseNone) // the write is in its page, and on its way here
+	fs.Returned([]ashlar.Inode{7})
+	use(ashlar.LeaseShared) // the page is read again, without it
+	before := h.Drops()     // and now it is here
+	use(ashlar.LeaseExclusive)
+	h.Rewritten(before, 8192, 8)
+	mu.Lock()
+	defer mu.Unlock()
+	if !slices.Contains(dropped, names.Span{Off: 8192, End: 12288}) {
+		t.Errorf("dropped: %v", dropped)
+	}
+}
+
+// The page of a write may be held for the write itself, and is then dropped only when
+// that was answered. Whoever reads elsewhere in the file is not waited for.
+func TestAWriteDoesNotWaitForReadsOfOtherPages(t *testing.T) {
+	held := make(chan struct{})
+	fs := leasedFS(t, &namestest.Leader{}, func(_ ashlar.Inode, off, _ uint64) {
+		if off == 8192 {
+			<-held
+		}
+	})
+	i, err := fs.hold(t.Context(), 7, Read|Write)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := fs.handle(i, Read|Write)
+	end, err := i.use(t.Context(), names.Demand{Mode: ashlar.LeaseExclusive, Span: names.Span{Off: 0, End: 4096}, Paged: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer end()
+	elsewhere, there := names.Span{Off: 0, End: 8192}, names.Span{Off: 8000, End: 16384}
+	i.caches.reads.begin(elsewhere)
+	defer i.caches.reads.end(elsewhere)
+	fs.files.Dropped(7)
+	began := time.Now()
+	h.Rewritten(h.Drops(), 8192, 8)
+	if took := time.Since(began); took > names.DropMax/2 {
+		t.Errorf("it took %v", took)
+	}
+	i.caches.reads.begin(there) // this one may hold the page, and have what was before
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		h.Rewritten(h.Drops(), 8192, 8)
+	}()
+	select {
+	case <-done:
+		t.Error("a page that is being read was not waited for")
+	case <-time.After(20 * names.DropLook):
+	}
+	i.caches.reads.end(there)
+	close(held)
+	<-done
+}

@@ -1,0 +1,56 @@
+package file_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// skippingClock is the machine's clock with time skipped.
+type skippingClock struct {
+	clock.Clock
+	skipped atomic.Int64
+}
+
+func (c *skippingClock) Now() clock.Time { return c.Clock.Now().Add(time.Duration(c.skipped.Load())) }
+
+// expiringData refuses expired references, as object.Store does.
+type expiringData struct {
+	*filetest.Client
+	clk     clock.Clock
+	refused atomic.Int64
+}
+
+func (d *expiringData) WriteAt(ctx context.Context, ref *file.Ref, p []byte, off uint64, flags uint32) error {
+	if ref.Expired(d.clk.Now()) {
+		d.refused.Add(1)
+		return ashlar.WrongGeneration
+	}
+	return d.Client.WriteAt(ctx, ref, p, off, flags)
+}
+
+func TestAnIdleOpenFileAsksAgainWhereItsDataIs(t *testing.T) {
+	c, clk := filetest.New(), &skippingClock{Clock: clock.Real}
+	cl := c.Client()
+	data := &expiringData{Client: cl, clk: clk}
+	fs := file.New(file.Options{Meta: cl, Data: data, Volume: c.Volume(), Clock: clk, Lease: func() time.Duration { return time.Minute }})
+	cl.Attach(fs)
+	h := create(t, fs, "f")
+	for round := range int64(3) {
+		for range 2 {
+			ok(t, h.WriteAt(t.Context(), []byte("data"), 0))
+			ok(t, h.Sync(t.Context(), false))
+		}
+		if n := data.refused.Load(); n != round {
+			t.Fatalf("the reference expired %d times in %d lifetimes", n, round)
+		}
+		clk.skipped.Add(int64(wire.ObjectLifetime))
+	}
+}

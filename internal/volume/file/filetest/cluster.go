@@ -1,0 +1,305 @@
+// Package filetest is a whole cluster in memory for tests of the client side: names,
+// attributes and leases by the masters' own rules (meta, master/leasing), and objects as
+// the chunkservers would keep them. It knows nothing of replicas, sessions' liveness or
+// masters that fail, and merges no layers. Everything is lost with it.
+package filetest
+
+import (
+	"context"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/lease"
+	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/lock"
+	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/master/wanted"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Cluster is one volume in memory, shared by any number of Clients.
+type Cluster struct {
+	volume  wire.VolumeReply
+	leases  *lease.Table
+	leasing leasing.Tables
+	wanted  wanted.Table
+
+	mu      sync.Mutex
+	tx      tx
+	now     int64
+	seq     uint64
+	opens   metatest.Opens
+	waits   waits
+	clients []*Client
+	objects map[ashlar.LayerID]*object
+	// Allowance is how much a client may have closed and not written, in bytes; 0 is that
+	// of an earlier release, which does not know of it.
+	Allowance uint64
+	full      bool
+
+	count         map[string]int // operations served, by type
+	writes, syncs int
+}
+
+// Root is the inode of the volume's root directory.
+const Root ashlar.Inode = 1<<52 | 1
+
+var admin = ashlar.Cred{Checked: true}
+
+// New returns an empty volume.
+func New() *Cluster {
+	c := &Cluster{
+		leases: lease.New(1), opens: metatest.Opens{}, objects: map[ashlar.LayerID]*object{},
+		Allowance: 64 << 20, count: map[string]int{},
+		waits: waits{lock.NewQueue(), map[lock.WaitID]chan lock.Outcome{}},
+	}
+	c.leasing = leasing.Tables{Leases: c.leases, Opens: c.opens}
+	meta.InitCluster(&c.tx, &meta.Cluster{ID: ashlar.ClusterID{1}, History: 1})
+	key.StoreNumber(&c.tx, key.PoolName(namespace.DefaultPool), uint32(1))
+	c.must(&wire.SetVolume{Name: "main", Policy: ashlar.Policy{
+		ChunkSize: ashlar.ChunkSizeMin, StripeWidth: 4, StripeUnit: ashlar.ChunkSizeMin,
+	}}, &c.volume)
+	if c.volume.Root != Root {
+		panic("filetest: the root has another number")
+	}
+	return c
+}
+
+// must does what an administrator does.
+func (c *Cluster) must(body, reply wire.Message) {
+	if err := c.Client().Do(context.Background(), admin, body, reply); err != nil {
+		panic(err)
+	}
+}
+
+// Volume describes the volume.
+func (c *Cluster) Volume() wire.VolumeReply { return c.volume }
+
+// SetQuota bounds the sizes of all files together, in bytes.
+func (c *Cluster) SetQuota(bytes uint64) {
+	c.must(&wire.SetQuota{Inode: Root, Set: wire.QuotaBytes, Bytes: bytes}, nil)
+}
+
+// Count returns how many operations of a type were served, such as "Commit"; by "DirEntry",
+// how many names were listed.
+func (c *Cluster) Count(name string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.count[name]
+}
+
+// Open tells how many clients have an inode open.
+func (c *Cluster) Open(ino ashlar.Inode) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.opens[ino])
+}
+
+// Exists tells whether an inode exists, named or not.
+func (c *Cluster) Exists(ino ashlar.Inode) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, ok := c.tx.Get(key.Inode(ino))
+	return ok
+}
+
+// Inode returns the inode that a name in the root leads to, 0 if there is none.
+func (c *Cluster) Inode(name string) ashlar.Inode {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var d namespace.Dentry
+	if _, err := key.Load(&c.tx, key.Dentry(Root, name), &d); err != nil {
+		panic(err)
+	}
+	return d.Inode
+}
+
+// Downgrade has a leader of an earlier release, which knows of no allowances, and grants all
+// locks itself.
+func (c *Cluster) Downgrade() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.Allowance = 0
+}
+
+// Holder gives leases back. file.FS is one.
+type Holder interface {
+	Recall(ino ashlar.Inode, keep ashlar.LeaseMode) wire.HeldLease
+	Returned(inos []ashlar.Inode)
+	Moving(d wire.Moving)
+}
+
+// Client is one session of a Cluster. It serves as file.Meta and file.Data.
+type Client struct {
+	c      *Cluster
+	faults atomic.Pointer[func(op string) error]
+	// Synced, if set, is called when an object is synced and that not yet answered.
+	Synced func()
+	hang   atomic.Pointer[chan struct{}]
+	copies atomic.Int64
+	// shown is the session, 0 while one is lost and its holder not told.
+	shown  atomic.Uint64
+	losing sync.Mutex // held meanwhile
+
+	session ashlar.SessionID // guarded by Cluster.mu, as all below
+	lost    chan struct{}    // closed when it is
+	holder  Holder
+	heard   uint64 // of recalls
+}
+
+// Client opens a session.
+func (c *Cluster) Client() *Client {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	cl := &Client{c: c}
+	c.clients = append(c.clients, cl)
+	cl.begin()
+	cl.shown.Store(uint64(cl.session))
+	return cl
+}
+
+// begin makes a session. Cluster.mu must be held.
+func (cl *Client) begin() {
+	s, _, err := session.Make(&cl.c.tx, cl.c.tick(), &session.Request{Name: "test", Incarnation: 1})
+	if err != nil {
+		panic(err)
+	}
+	cl.c.tx.Commit()
+	cl.session, cl.heard, cl.lost = s.ID, 0, make(chan struct{})
+}
+
+// Attach makes h the holder of the session's leases. Without one it gets none.
+func (cl *Client) Attach(h Holder) {
+	cl.c.mu.Lock()
+	defer cl.c.mu.Unlock()
+	cl.holder = h
+}
+
+// Hang makes operations wait, as when no master answers, until the function
+// that it returns is called or their context ends.
+func (cl *Client) Hang() (resume func()) {
+	ch := make(chan struct{})
+	cl.hang.Store(&ch)
+	return func() {
+		cl.hang.Store(nil)
+		close(ch)
+	}
+}
+
+// Lose ends the session, as when it was fenced: its leases go, what holds them is
+// told, and then there is another session.
+func (cl *Client) Lose() { cl.LoseWhile(func() {}) }
+
+// LoseWhile is Lose of a paused client: meanwhile runs before the client learns of the loss.
+func (cl *Client) LoseWhile(meanwhile func()) {
+	cl.losing.Lock()
+	defer cl.losing.Unlock()
+	c := cl.c
+	c.mu.Lock()
+	cl.shown.Store(0)
+	close(cl.lost)
+	if _, err := session.Lose(&c.tx, cl.session, c.tick()); err != nil {
+		panic(err)
+	}
+	if err := session.FenceDone(&c.tx, cl.session); err != nil {
+		panic(err)
+	}
+	c.wanted.Left(cl.session, 0)
+	for ino := range c.opens {
+		c.opens.Close(ino, cl.session)
+	}
+	c.leases.End(cl.session)
+	c.release(cl.session)
+	cl.begin()
+	next, holder := cl.session, cl.holder
+	c.mu.Unlock()
+	meanwhile()
+	if h, ok := holder.(interface{ SessionLost() }); ok {
+		h.SessionLost()
+	}
+	cl.shown.Store(uint64(next))
+}
+
+// SetFault has f asked before every data request ("read", "write", "sync") and operation; an
+// error is returned in its place.
+func (cl *Client) SetFault(f func(op string) error) { cl.faults.Store(&f) }
+
+func (cl *Client) faulty(op string) error {
+	if f := cl.faults.Load(); f != nil {
+		return (*f)(op)
+	}
+	return nil
+}
+
+// Session implements file.Meta.
+func (cl *Client) Session() ashlar.SessionID { return ashlar.SessionID(cl.shown.Load()) }
+
+// WaitSession returns the session, and a channel that is closed when it is lost.
+func (cl *Client) WaitSession(context.Context) (ashlar.SessionID, <-chan struct{}, error) {
+	cl.losing.Lock()
+	defer cl.losing.Unlock()
+	return cl.session, cl.lost, nil
+}
+
+// LeaseLeft is how long the session surely holds.
+func (cl *Client) LeaseLeft() time.Duration { return time.Minute }
+
+// Do implements file.Meta.
+func (cl *Client) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
+	return cl.do(ctx, nil, cred, body, reply)
+}
+
+// DoIn implements file.Meta.
+func (cl *Client) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
+	return cl.do(ctx, &in, cred, body, reply)
+}
+
+// do does an operation, in one session only if in is set.
+func (cl *Client) do(ctx context.Context, in *ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if ch := cl.hang.Load(); ch != nil {
+		select {
+		case <-*ch:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	name := reflect.TypeOf(body).Elem().Name()
+	if err := cl.faulty(name); err != nil {
+		return err
+	}
+	c := cl.c
+	c.mu.Lock()
+	o := &wire.Operation{Session: cl.session, Cred: cred, Body: body, Leases: cl.holder != nil}
+	if a := masterconn.ActingIn(ctx); a != nil && wire.OfTenant(body) {
+		in, o.For = &a.Host, a.Tenancy
+	}
+	if in != nil && (*in == 0 || *in != cl.Session()) {
+		c.mu.Unlock()
+		return e(ashlar.NoSession, name)
+	}
+	c.count[name]++
+	c.mu.Unlock()
+	r, err := c.operation(ctx, o)
+	if list, ok := r.(*wire.ReaddirReply); ok {
+		c.mu.Lock()
+		c.count["DirEntry"] += len(list.Entries)
+		c.mu.Unlock()
+	}
+	if err == nil && reply != nil {
+		reflect.ValueOf(reply).Elem().Set(reflect.ValueOf(r).Elem())
+	}
+	return err
+}
+
+func e(kind ashlar.Kind, what string) error { return ashlar.E("fake", kind, what, nil) }

@@ -1,0 +1,250 @@
+package filetest
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// tx is the state. Every operation is committed before the next begins.
+type tx struct{ metatest.Mem }
+
+// Rollback implements leasing.Tx.
+func (t *tx) Rollback() { t.Discard() }
+
+// Touched implements leasing.Tx.
+func (t *tx) Touched() (inos []ashlar.Inode) {
+	for _, w := range t.Batch() {
+		if ino, ok := key.InodeOf(w.Key); ok {
+			inos = append(inos, ino)
+		}
+	}
+	return inos
+}
+
+// tick returns the time of an operation. c.mu must be held.
+func (c *Cluster) tick() int64 {
+	c.now = max(c.now+1, time.Now().UnixNano())
+	return c.now
+}
+
+// Space implements meta.Space.
+func (c *Cluster) Space(uint32) (total, free uint64) { return 1 << 40, 1 << 39 }
+
+// Allow implements meta.Space.
+func (c *Cluster) Allow(uint32, ashlar.SessionID) (uint64, time.Duration) {
+	return c.Allowance, time.Second
+}
+
+// operation answers an operation as the leader does.
+func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Message, error) {
+	switch m := o.Body.(type) {
+	case *wire.Release:
+		return &wire.Empty{}, c.back(o.Session, nil, m.Inodes)
+	case *wire.ReturnLeases:
+		return &wire.Empty{}, c.back(o.Session, m.Leases, nil)
+	case *wire.WaitLock:
+		if !m.Cancel {
+			return c.waitLock(ctx, o, m)
+		}
+	case *wire.FindTenant:
+		if m.Want {
+			return c.wanted.Await(ctx, o.Session, func() (wire.Message, error) { return c.evaluate(o) })
+		}
+	case *wire.WatchTenants:
+		return c.wanted.Watch(ctx, o.Session, m.Known.Turns), nil
+	case *wire.LeaveTenant, *wire.ClearTenant, *wire.PutNotes:
+		defer c.wanted.Left(o.Session, o.For.ID)
+		defer func() { _ = c.back(o.Session, nil, nil) }() // for files that were closed
+	case *wire.RaiseLeases:
+		r := &wire.RaiseLeasesReply{}
+		for _, ino := range m.Inodes {
+			if c.leases.Raise(o.Session, ino) {
+				r.Inodes = append(r.Inodes, ino)
+			}
+		}
+		return r, nil
+	case *wire.AcquireLease:
+		for {
+			_, changed := c.leases.Busy(o.Session, m.Inode)
+			r, err := c.evaluated(ctx, o)
+			if err != nil {
+				return nil, err
+			}
+			if busy, _ := c.leases.Busy(o.Session, m.Inode); r.(*wire.Entry).Lease >= m.Mode || !busy {
+				return r, nil
+			}
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+	}
+	return c.evaluated(ctx, o)
+}
+
+// back takes leases and open files back.
+func (c *Cluster) back(s ashlar.SessionID, leases []wire.HeldLease, closed []ashlar.Inode) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, err := session.Live(&c.tx, s); err != nil {
+		return err
+	}
+	for _, h := range leases {
+		if h.Open {
+			c.opens.Open(h.Inode, s)
+		}
+	}
+	c.leases.Return(s, leases)
+	for _, ino := range closed {
+		c.opens.Close(ino, s)
+	}
+	for _, ino := range namespace.Orphans(&c.tx, 0, 1<<20) {
+		if !c.leasing.OpenFiles().IsOpen(ino) {
+			if err := namespace.Reap(&c.tx, ino); err != nil {
+				return err
+			}
+		}
+	}
+	c.commit()
+	return nil
+}
+
+// evaluated evaluates an operation until no lease stands against it.
+func (c *Cluster) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, error) {
+	for {
+		r, err := c.evaluate(o)
+		n := leasing.AsRecall(err)
+		if n == nil {
+			return r, err
+		}
+		defer c.leases.Moving(n.Moving)()
+		w := c.leasing.Recall(o.Session, n)
+		defer w.End()
+		for free, changed := w.Free(); !free; free, changed = w.Free() {
+			c.recall()
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+	}
+}
+
+// recall tells holders what is recalled from them and they have not heard.
+func (c *Cluster) recall() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, cl := range c.clients {
+		recalls, _ := c.leases.Recalls(cl.session, cl.heard)
+		moving := c.leases.MovingOf(recalls)
+		for _, r := range recalls {
+			cl.heard = r.Number
+			go func(s ashlar.SessionID, h Holder) {
+				for _, d := range moving {
+					if d.Inode == r.Inode {
+						h.Moving(d)
+					}
+				}
+				_ = c.back(s, []wire.HeldLease{h.Recall(r.Inode, r.Keep)}, nil) // or the session is over
+				h.Returned([]ashlar.Inode{r.Inode})
+			}(cl.session, cl.holder)
+		}
+	}
+}
+
+// evaluate evaluates an operation once, and makes the cut that it needs.
+func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer c.commit()
+	if err := c.unknown(o.Body); err != nil {
+		return nil, err
+	}
+	env := &meta.Env{Now: c.tick(), Placer: metatest.Groups(8), Space: c, Locks: c.waits.q}
+	if wire.Changes(o.Body) {
+		c.seq++
+		o.Seq, o.Lowest = c.seq, c.seq
+	}
+	r, _, err := c.leasing.Evaluate(&c.tx, env, o)
+	for n := meta.AsNeedCut(err); n != nil; n = meta.AsNeedCut(err) {
+		if inos, _ := leasing.AsksOf(o.Body); c.leases.Blocked(o.Session, inos, ashlar.LeaseNone) {
+			return nil, &leasing.Recall{Inodes: inos} // here nothing can wait once the cut has begun
+		}
+		if err := c.cut(n, env, o); err != nil {
+			return nil, err
+		}
+		r, _, err = c.leasing.Evaluate(&c.tx, env, o)
+	}
+	if c.waits.settle(err); err != nil {
+		return nil, err
+	}
+	if ino := leasing.Opened(o.Body, r); ino != 0 {
+		c.opens.Open(ino, o.Session)
+	}
+	if !wire.Changes(o.Body) || len(c.tx.Touched()) > 0 {
+		c.leasing.Grant(o, r)
+	}
+	return r, nil
+}
+
+// unknown refuses what the leader's release does not know. c.mu must be held.
+func (c *Cluster) unknown(body wire.Message) error {
+	if c.Allowance > 0 {
+		return nil
+	}
+	switch m := body.(type) {
+	case *wire.GetAllowance, *wire.DelegateLocks, *wire.ReturnLocks, *wire.ReclaimLocks, *wire.GetJournalKinds, *wire.Replay, *wire.GetXattrs, *wire.FindTenant:
+		return e(ashlar.Corrupt, "unknown message")
+	case *wire.Journal:
+		for k := range m.List {
+			if wire.JournalKindOf(m.List[k].Body) != 0 {
+				return e(ashlar.Corrupt, "unknown change")
+			}
+		}
+	case *wire.Commit:
+		if m.Set.Valid&wire.CommitClosed != 0 {
+			return e(ashlar.Invalid, "commit")
+		}
+	}
+	return nil
+}
+
+// cut makes a cut, and the change that needs it (I-10). c.mu must be held.
+func (c *Cluster) cut(n *meta.NeedCut, env *meta.Env, o *wire.Operation) error {
+	if err := namespace.BeginCut(&c.tx, n); err != nil {
+		return err
+	}
+	c.tx.Commit()
+	c.cutObject(n)
+	done := *env
+	done.CutDone = func(ashlar.LayerID, ashlar.Generation) bool { return true }
+	_, _, err := c.leasing.Evaluate(&c.tx, &done, o)
+	if leasing.AsRecall(err) != nil {
+		panic(err)
+	}
+	err = namespace.FinishCut(&c.tx, env.Now, n.Layer)
+	c.commit()
+	return err
+}
+
+// commit ends an operation, and deletes the layers that it has left. c.mu must be held.
+func (c *Cluster) commit() {
+	for _, w := range c.tx.Batch() {
+		if layer, ok := key.DeletionOf(w.Key); ok {
+			delete(c.objects, layer)
+			c.tx.Delete(w.Key)
+		}
+	}
+	c.tx.Commit()
+}

@@ -1,0 +1,442 @@
+package names
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/volume/file/background"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Giving a lease back takes rounds: data is written, caches above are told to
+// drop what they hold, and if anything was read or written under the lease
+// meanwhile, again. After some rounds uses that begin wait at a gate until the
+// lease is gone, and get it anew.
+//
+// Whoever waits, there or for a lease that is not here yet, may hold pages of
+// the kernel locked, and to drop those the kernel waits. They hold nothing yet:
+// what is around them is dropped, and of their pages what can be.
+const (
+	// gateAfter is how many rounds come before the gate.
+	gateAfter = 2
+	// DropLook is how long dropping all is waited for before it is looked who
+	// may hold pages.
+	DropLook = time.Millisecond
+	// DropMax is how long dropping caches is waited for before that is logged; a
+	// lease that others wait for is given back only when it is done.
+	DropMax = 3 * time.Second
+	// cutPatience is how long it is waited for a size that is being set here.
+	cutPatience = 200 * time.Millisecond
+	// LeasePause is the pause before a lease is asked for again.
+	LeasePause = 5 * time.Millisecond
+	// DropsMax is how many inodes are dropped at a time when all are.
+	DropsMax = 16
+	// leaseMargin is how long before the session's lease is over that begins, and
+	// dropTime how much earlier for each lease held.
+	leaseMargin = 200 * time.Millisecond
+	dropTime    = 5 * time.Microsecond
+	// firstUseMax is how long a lease that was waited for is kept for that use.
+	firstUseMax = 20 * time.Millisecond
+)
+
+// Recall gives a lease back but for what may be kept, and returns what the
+// leader is to be told; Returned must be called when it was. Nothing is learnt
+// of a lease in between, one that is not known here included: the answer that
+// gives it may be on its way.
+func (t *Tree) Recall(ino ashlar.Inode, keep ashlar.LeaseMode) wire.HeldLease {
+	l := &t.leases
+	for waited := false; ; {
+		l.mu.Lock()
+		x := l.m[ino]
+		if x == nil {
+			x = &Lease{ino: ino}
+			l.m[ino] = x
+		}
+		if g := x.giving; g != nil { // the same recall again, or another
+			l.mu.Unlock()
+			<-g.over
+			continue
+		}
+		if x.mode <= keep {
+			x.giving = &giving{keep: keep, done: true, over: make(chan struct{})}
+			mode := x.mode
+			l.mu.Unlock()
+			t.files.ReturnLocks(ino) // what it is asked for, perhaps
+			return t.open1(wire.HeldLease{Inode: ino, Mode: mode})
+		}
+		if x.first != nil && !waited { // somebody has waited for it
+			first := x.first
+			l.mu.Unlock()
+			_ = t.work.WaitAtMost(t.work.Base, first, firstUseMax)
+			waited = true
+			continue
+		}
+		g := &giving{keep: keep, over: make(chan struct{})}
+		x.giving = g
+		l.mu.Unlock()
+		t.shed(x, g)
+		if keep == ashlar.LeaseNone {
+			t.files.ReturnLocks(ino)
+		}
+		return t.open1(wire.HeldLease{Inode: ino, Mode: keep})
+	}
+}
+
+// open1 notes in a returned lease that the file is open here, which the leader
+// knows from then on.
+func (t *Tree) open1(h wire.HeldLease) wire.HeldLease {
+	if f := t.onReturn.Load(); f != nil && h.Mode == ashlar.LeaseNone {
+		(*f)(h.Inode)
+	}
+	h.Open = t.files.Registers(h.Inode)
+	return h
+}
+
+// shed writes and drops what is held under a lease, in rounds, and lowers it.
+func (t *Tree) shed(x *Lease, g *giving) {
+	l := &t.leases
+	t.files.Wanted(x.ino) // with g in x nobody begins to wait
+	for round := 0; ; round++ {
+		l.mu.Lock()
+		var idle chan struct{}
+		if g.gate = round >= gateAfter; g.gate && x.using > 0 {
+			if x.idle == nil {
+				x.idle = make(chan struct{})
+			}
+			idle = x.idle
+		}
+		l.mu.Unlock()
+		if idle != nil {
+			_ = t.work.WaitAtMost(t.work.Base, idle, -1)
+		}
+		l.mu.Lock()
+		// A use that is under way now may end, and leave data, after it was looked
+		// for that: only a round without any is the last.
+		begun, mode, calm := x.begun, x.mode, x.using == 0
+		l.mu.Unlock()
+		wrote := mode == ashlar.LeaseExclusive // otherwise there is nothing to write, and whoever holds the file's locks may wait for us
+		_, _ = t.Settle(t.work.Base, x.ino)    // which may rely on what others are about to change
+		if wrote {
+			t.files.WriteOut(x.ino)
+		}
+		if g.keep == ashlar.LeaseNone && mode != ashlar.LeaseNone || wrote && t.files.IsMapped(x.ino) {
+			for !t.Drop(x.ino) && t.work.Base.Err() == nil && l.gives(x, g) { // the lease stays until it is dropped
+			}
+		}
+		dirty := wrote && !t.files.IsWritten(x.ino)
+		l.mu.Lock()
+		if x.giving != g { // the session was lost
+			l.mu.Unlock()
+			return
+		}
+		if calm && x.begun == begun && !dirty || t.work.Base.Err() != nil {
+			x.mode, x.announced, g.done = min(x.mode, g.keep), false, true
+			if x.mode == ashlar.LeaseNone {
+				x.forget(l.asks)
+				l.clearNames(x)
+			}
+			l.mu.Unlock()
+			if g.keep == ashlar.LeaseNone {
+				t.files.Left(x.ino)
+			}
+			return
+		}
+		l.mu.Unlock()
+	}
+}
+
+// gives tells whether a lease is still being given back, and was not lost.
+func (l *leases) gives(x *Lease, g *giving) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return x.giving == g
+}
+
+// Drop has caches above drop an inode, and tells whether they have in time.
+func (t *Tree) Drop(ino ashlar.Inode) bool {
+	if t.o.Drop == nil {
+		return true
+	}
+	defer t.files.Dropped(ino)
+	all, begun := t.Dropping(ino, Span{}), around{}
+	for since := t.o.Clock.Now(); t.o.Clock.Now().Sub(since) < DropMax; {
+		if _ = t.work.WaitAtMost(context.Background(), all, DropLook); background.IsClosed(all) {
+			return true
+		}
+		if rest := t.leases.around(ino); len(rest) > 0 && begun.dropped(t, ino, rest) {
+			// The kernel does not hold the page of a write that it had whole before:
+			// it can be read, and dropped. One that it holds can be neither.
+			begun.dropped(t, ino, t.leases.written(ino))
+			return true
+		}
+		if t.files.IsSizing(ino) && t.o.Clock.Now().Sub(since) > cutPatience {
+			return true // whoever waits for the lease may be waited for by that: dirty pages follow
+		}
+	}
+	t.o.Logger.Warn("the kernel does not drop what it has cached", "inode", ino)
+	return false
+}
+
+// Returned is called when the leader knows what is left of leases.
+func (t *Tree) Returned(inos []ashlar.Inode) {
+	l := &t.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, ino := range inos {
+		l.void(ino)
+		x := l.m[ino]
+		if x == nil {
+			continue
+		}
+		if g := x.giving; g != nil && g.done {
+			x.giving = nil
+			close(g.over)
+		}
+		if x.mode == ashlar.LeaseNone && x.giving == nil {
+			l.remove(x)
+		}
+	}
+}
+
+// WaitReturned waits until none of these inodes' leases is being given back.
+func (t *Tree) WaitReturned(ctx context.Context, inos []ashlar.Inode) {
+	l := &t.leases
+	for _, ino := range inos {
+		l.mu.Lock()
+		var over chan struct{}
+		if x := l.m[ino]; x != nil && x.giving != nil {
+			over = x.giving.over
+		}
+		l.mu.Unlock()
+		if over != nil {
+			select {
+			case <-over:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// remove forgets a lease. mu must be held.
+func (l *leases) remove(x *Lease) {
+	l.clearNames(x)
+	if l.m[x.ino] == x && x.suspended == nil {
+		delete(l.m, x.ino)
+	}
+}
+
+// GiveBack returns leases that nobody asked for, each as soon as it is ready:
+// whoever uses one that is not may be waiting for another of them.
+func (t *Tree) GiveBack(inos []ashlar.Inode) {
+	if len(inos) == 0 {
+		return
+	}
+	in := t.o.Meta.Session()
+	ready := make(chan wire.HeldLease, len(inos))
+	go func() {
+		defer close(ready)
+		var g errgroup.Group
+		g.SetLimit(DropsMax)
+		for _, ino := range inos {
+			g.Go(func() error {
+				ready <- t.Recall(ino, ashlar.LeaseNone)
+				return nil
+			})
+		}
+		_ = g.Wait()
+	}()
+	for h := range ready {
+		m := &wire.ReturnLeases{Leases: []wire.HeldLease{h}}
+		for more := true; more && len(m.Leases) < wire.ReturnsMax; {
+			select {
+			case h, ok := <-ready:
+				if more = ok; ok {
+					m.Leases = append(m.Leases, h)
+				}
+			default:
+				more = false
+			}
+		}
+		// Tried until the leader has it: what comes late would take a lease that was
+		// got anew.
+		if err := t.o.Meta.DoIn(t.work.Base, in, ashlar.Cred{Checked: true}, m, nil); err != nil {
+			t.o.Logger.Debug("leases not returned", "err", err) // the session is over
+		}
+		back := make([]ashlar.Inode, 0, len(m.Leases))
+		for _, h := range m.Leases {
+			back = append(back, h.Inode)
+		}
+		t.Returned(back)
+	}
+}
+
+func (t *Tree) kickEvict() {
+	t.leases.mu.Lock()
+	defer t.leases.mu.Unlock()
+	t.startEvict()
+}
+
+// startEvict is kickEvict with leases.mu held.
+func (t *Tree) startEvict() {
+	if t.leases.evicting {
+		return
+	}
+	t.leases.evicting = true
+	t.work.Go(t.evict)
+}
+
+// evict gives back leases that were not used for a while, of what is not open; if
+// that is not enough, of files that are open and not being used.
+func (t *Tree) evict() {
+	l := &t.leases
+	var inos []ashlar.Inode
+	t.files.Lock()
+	l.mu.Lock()
+	looked, full := 0, len(l.m) >= LeasesMax+evictBatch
+	for ino, x := range l.m { // any
+		if looked++; looked > evictLook || len(inos) >= evictBatch {
+			break
+		}
+		if x.used && !full {
+			x.used = false
+			continue
+		}
+		if (!t.files.IsOpen(ino) || full && x.using == 0) && x.giving == nil && x.mode != ashlar.LeaseNone {
+			inos = append(inos, ino)
+		}
+	}
+	l.mu.Unlock()
+	t.files.Unlock()
+	t.GiveBack(inos)
+	l.mu.Lock()
+	l.evicting = false
+	l.mu.Unlock()
+}
+
+// LoseLeases drops all that is known under leases: their session is gone. What
+// is used meanwhile waits until caches above are dropped too. The files in suspended keep their
+// caches until Reclaim or Forfeit.
+func (t *Tree) LoseLeases(suspended ...ashlar.Inode) {
+	l := &t.leases
+	l.mu.Lock()
+	for _, ino := range suspended {
+		l.suspend(ino)
+	}
+	lost, end := make([]*Lease, 0, len(l.m)), make(chan struct{})
+	for _, x := range l.m {
+		if l.lose(x, end); x.suspended == nil {
+			lost = append(lost, x)
+		}
+	}
+	l.allVoid = l.asks
+	clear(l.voids)
+	l.journal.replay.upTo = l.journal.made
+	l.mu.Unlock()
+	t.work.Go(func() {
+		t.Drop(everyName)
+		t.each(lost, func(x *Lease) { t.dropLost(x, end) })
+	})
+}
+
+// lose ends a lease with its session. mu must be held.
+func (l *leases) lose(x *Lease, end chan struct{}) {
+	x.forget(l.asks)
+	l.clearNames(x)
+	if g := x.giving; g != nil {
+		close(g.over)
+	}
+	x.mode, x.announced, x.giving = ashlar.LeaseNone, false, nil
+	if x.suspended == nil {
+		x.giving = &giving{over: make(chan struct{}), lost: end}
+	}
+}
+
+// dropLost has caches above drop an inode whose lease was lost.
+func (t *Tree) dropLost(x *Lease, end chan struct{}) {
+	l := &t.leases
+	if t.Drop(x.ino) {
+		l.forgotten(x, end)
+		return
+	}
+	t.work.Go(func() { // what it waits for may be the drop of another
+		for !t.Drop(x.ino) && t.work.Base.Err() == nil && l.loses(x, end) {
+		}
+		l.forgotten(x, end)
+	})
+}
+
+// loses tells whether caches above may still hold something of a lease that went with a
+// session.
+func (l *leases) loses(x *Lease, end chan struct{}) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return x.giving != nil && x.giving.lost == end // otherwise the next session was lost, too
+}
+
+// forgotten ends the loss of a lease: it may be got anew.
+func (l *leases) forgotten(x *Lease, end chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if g := x.giving; g != nil && g.lost == end {
+		x.giving = nil
+		close(g.over)
+		l.remove(x)
+	}
+}
+
+// each calls f for many leases, some at a time.
+func (t *Tree) each(all []*Lease, f func(*Lease)) {
+	var g errgroup.Group
+	g.SetLimit(DropsMax)
+	for _, x := range all {
+		g.Go(func() error {
+			f(x)
+			return nil
+		})
+	}
+	_ = g.Wait()
+}
+
+// watchLease has caches above drop everything when the session's lease is about
+// to be over, which they know nothing of (I-6). If it is renewed after all, the
+// leases on inodes hold still.
+func (t *Tree) watchLease() {
+	lapsed := false
+	for t.work.Base.Err() == nil {
+		if left := t.left(); left > 0 {
+			lapsed = false
+			_ = t.work.WaitAtMost(t.work.Base, nil, left)
+			continue
+		}
+		if !lapsed {
+			t.dropSoon(everyName)
+		}
+		t.each(t.mayBeCached(lapsed), func(x *Lease) { t.dropSoon(x.ino) })
+		lapsed = true
+		_ = t.work.WaitAtMost(t.work.Base, nil, leaseMargin/4)
+	}
+}
+
+// mayBeCached returns what caches above may hold something of: first that of
+// which they may hold pages, which have no end of their own. With again it is
+// only what was read or written since, or was being when it was dropped last.
+func (t *Tree) mayBeCached(again bool) []*Lease {
+	l := &t.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var pages, rest []*Lease
+	for _, x := range l.m {
+		switch {
+		case x.begun > 0 && !x.clean:
+			pages = append(pages, x)
+		case !again:
+			rest = append(rest, x)
+		}
+		x.clean = x.using == 0
+	}
+	return append(pages, rest...)
+}

@@ -1,0 +1,375 @@
+package names
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/volume/file/background"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Names and attributes are changed under exclusive leases before the leader knows:
+// the change is made in what is known here (underlease.go), noted in the journal,
+// and sent with others. Nobody else can tell, as an operation that asks for what
+// was changed has the lease recalled, and that waits for the journal. The leader
+// makes the changes in the order in which they were made here, so that a crash of
+// this process leaves some of the first of them, as on a local file system.
+const (
+	// JournalDelay is how long a change waits for others.
+	JournalDelay = 50 * time.Millisecond
+	// JournalWaiting is how many wait at most; then changes are the leader's to make.
+	JournalWaiting = 8 * wire.JournalMax
+	// journalStuck is how old the first of them may be while more are made.
+	journalStuck = time.Second
+	// reserveInodes is how many numbers for inodes are asked for at a time, when
+	// less than half as many are left.
+	reserveInodes = 8 << 10
+	// lostMax is how many inodes may have a refused change that no fsync has reported. None is
+	// forgotten: at this limit the leader makes every change.
+	lostMax = 64 << 10
+)
+
+// journal is what was changed here and the leader does not know. leases.mu guards
+// it.
+type journal struct {
+	waiting    []*entry
+	since      clock.Time       // when the first of those was made
+	made, done uint64           // numbers of the last change, and of the last that the leader knows
+	told       chan struct{}    // closed and replaced when done rises
+	hurry      chan struct{}    // of capacity 1: somebody waits
+	running    bool             // it is being sent
+	places     map[place]uint64 // names that were changed, by the last change
+	inodes     map[ashlar.Inode]noted
+	free, end  ashlar.Inode // numbers for inodes to be made
+	reserving  bool
+	changing   map[ashlar.Inode]int // by operations under way that the leader makes
+	takes      taken
+	replay     replay
+	apart      uint64                 // changes up to this one are sent as operations of their own
+	err        error                  // of a change that was refused, of which nobody was told
+	lost       map[ashlar.Inode]error // likewise, by what it concerned
+}
+
+// entry is a change with what it concerns.
+type entry struct {
+	wire.Journaled
+	number   uint64
+	apart    bool // it was sent as an operation of its own
+	inodes   []ashlar.Inode
+	places   []place
+	inodesOf [4]ashlar.Inode // most have no more
+	placesOf [2]place
+
+	expected       wire.Expected // for a replay
+	expectedNames  [2]wire.ExpectedName
+	expectedInodes [2]wire.ExpectedInode
+}
+
+// noted is the last change of an inode, and whether it is made by one.
+type noted struct {
+	last uint64
+	made bool
+}
+
+func (j *journal) init() {
+	j.told, j.hurry = make(chan struct{}), make(chan struct{}, 1)
+	j.places, j.inodes, j.changing = map[place]uint64{}, map[ashlar.Inode]noted{}, map[ashlar.Inode]int{}
+	j.lost = map[ashlar.Inode]error{}
+}
+
+// kick has what waits sent at once.
+func (j *journal) kick() {
+	select {
+	case j.hurry <- struct{}{}:
+	default:
+	}
+}
+
+// note adds a change to the journal. leases.mu must be held.
+func (t *Tree) note(e *entry) {
+	j := &t.leases.journal
+	j.made++
+	e.number = j.made
+	if len(j.waiting) == 0 {
+		j.since = t.o.Clock.Now()
+	}
+	j.waiting = append(j.waiting, e)
+	for _, ino := range e.inodes {
+		n := j.inodes[ino]
+		_, makes := e.Body.(*wire.Make)
+		j.inodes[ino] = noted{j.made, n.made || makes && ino == e.Inode}
+	}
+	for _, p := range e.places {
+		j.places[p] = j.made
+	}
+	if len(j.waiting) == wire.JournalMax {
+		j.kick()
+	}
+	if !j.running {
+		j.running = true
+		t.work.Go(t.keepJournal)
+	}
+}
+
+// keepJournal sends what is noted, until that is all.
+func (t *Tree) keepJournal() {
+	j := &t.leases.journal
+	for full := false; ; {
+		if !full {
+			_ = t.work.WaitAtMost(t.work.Base, j.hurry, JournalDelay)
+		}
+		t.leases.mu.Lock()
+		n := j.batch()
+		part := j.waiting[:n:n]
+		j.running = n > 0
+		t.leases.mu.Unlock()
+		if n == 0 {
+			return
+		}
+		r := t.send(part)
+		if t.work.Base.Err() != nil {
+			return
+		}
+		full = t.journaled(part, r) >= wire.JournalMax
+	}
+}
+
+// batch returns how many changes can be sent together. leases.mu must be held.
+func (j *journal) batch() int {
+	size := 0
+	for n, e := range j.waiting {
+		switch m := e.Body.(type) {
+		case *wire.Make:
+			size += len(m.Name) + len(m.Target)
+		case *wire.Remove:
+			size += len(m.Name)
+		case *wire.Rename:
+			size += len(m.OldName) + len(m.NewName)
+		case *wire.Link:
+			size += len(m.Name)
+		case *wire.SetXattr:
+			size += len(m.Name) + len(m.Value)
+		}
+		if n == wire.JournalMax || size > wire.JournalBytes {
+			return n
+		}
+	}
+	return len(j.waiting)
+}
+
+// send has the leader make some changes, for as long as that takes. They go as a journal only in
+// the session under whose leases they were made.
+func (t *Tree) send(part []*entry) *wire.JournalReply {
+	unsure := false
+	for pause := background.PauseMin; ; {
+		in := t.leader.Session() // first: the journal learns of a loss before there is a next session
+		t.leases.mu.Lock()
+		state := t.leases.journal.replay
+		t.leases.mu.Unlock()
+		var r *wire.JournalReply
+		var err error
+		if part[0].number <= state.upTo {
+			r, err = t.sendReplay(part, state, unsure)
+		} else {
+			r, err = t.sendJournal(in, part)
+		}
+		switch {
+		case err == nil && len(r.Results) == len(part):
+			return r
+		case errors.Is(err, ashlar.OutcomeUnknown) && !unsure && t.leader.Session() != in:
+			unsure = true
+			continue
+		case errors.Is(err, ashlar.NoSession) && t.work.Pause(t.work.Base, &pause) == nil:
+			continue
+		}
+		r = &wire.JournalReply{Results: make([]wire.JournalResult, len(part))}
+		for k := range r.Results {
+			r.Results[k].What = cmp.Or(ashlar.KindOf(err), ashlar.IO)
+		}
+		return r
+	}
+}
+
+// sendJournal sends changes in the session that holds their leases.
+func (t *Tree) sendJournal(in ashlar.SessionID, part []*entry) (*wire.JournalReply, error) {
+	if t.goApart(part, nil) {
+		return t.sendApart(in, part), nil
+	}
+	m, r := journalOf(part), new(wire.JournalReply)
+	err := t.leader.DoIn(t.work.Base, in, ashlar.Cred{Checked: true}, &m, r)
+	if t.goApart(part, err) {
+		return t.sendApart(in, part), nil
+	}
+	return r, err
+}
+
+func journalOf(part []*entry) wire.Journal {
+	m := wire.Journal{List: make([]wire.Journaled, len(part))}
+	for k, e := range part {
+		m.List[k] = e.Journaled
+	}
+	return m
+}
+
+// journaled takes in what became of the first changes that wait, and returns how many
+// do still.
+func (t *Tree) journaled(part []*entry, r *wire.JournalReply) int {
+	l := &t.leases
+	var born []*entry
+	var doubtful []ashlar.Inode
+	l.mu.Lock()
+	j := &l.journal
+	for k, e := range part {
+		res := &r.Results[k]
+		if res.What != ashlar.Other {
+			doubtful = append(doubtful, e.inodes...)
+			j.refused(t, e, res.What)
+			continue
+		}
+		if e.apart {
+			doubtful = append(doubtful, e.inodes...) // they were changed at another time
+		}
+		if m, ok := e.Body.(*wire.Make); ok && res.Limited && l.m[m.Parent] != nil {
+			l.m[m.Parent].counted = limited
+		}
+		if m, ok := e.Body.(*wire.Make); ok && m.Type == ashlar.TypeFile {
+			if d := l.m[m.Parent]; d != nil && res.Hint != "" {
+				d.hint = res.Hint
+			}
+			if x := l.m[e.Inode]; x != nil {
+				x.object, x.hint = res.Object, l.hintOf(m.Parent, m.Name)
+			}
+			born = append(born, e)
+		}
+		if x := l.m[e.Closed]; res.Gone && x != nil && x.giving == nil {
+			l.void(e.Closed)
+			l.remove(x)
+		}
+	}
+	l.mu.Unlock()
+	for _, e := range born { // before anybody is told that they are known
+		t.placed(e.Inode)
+	}
+	for _, ino := range doubtful {
+		t.Doubt(ino)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range part {
+		for _, ino := range e.inodes {
+			if j.inodes[ino].last == e.number {
+				delete(j.inodes, ino)
+			}
+		}
+		for _, p := range e.places {
+			if j.places[p] == e.number {
+				delete(j.places, p)
+			}
+		}
+		j.done = e.number
+	}
+	if part[0].apart {
+		j.apart = j.made // those were noted before it was known what is different
+	}
+	j.waiting = slices.Delete(j.waiting, 0, len(part))
+	j.since = t.o.Clock.Now()
+	close(j.told)
+	j.told = make(chan struct{})
+	return len(j.waiting)
+}
+
+// placed has an open file know where its data is.
+func (t *Tree) placed(ino ashlar.Inode) {
+	l := &t.leases
+	l.mu.Lock()
+	x := l.m[ino]
+	if x == nil {
+		l.mu.Unlock()
+		return
+	}
+	o, hint := x.object, x.hint
+	l.mu.Unlock()
+	t.files.Place(ino, o, hint)
+}
+
+// hintOf returns what chunks of a file in a directory note, "" if that is not
+// known. mu must be held.
+func (l *leases) hintOf(dir ashlar.Inode, name string) string {
+	d := l.m[dir]
+	if d == nil || d.hint == "" {
+		return ""
+	}
+	full := d.hint + "/" + name
+	return full[max(0, len(full)-wire.HintMax):]
+}
+
+// settled returns when the leader knows the changes up to a number.
+func (t *Tree) settled(ctx context.Context, number uint64) error {
+	l := &t.leases
+	for {
+		l.mu.Lock()
+		done, told := l.journal.done >= number, l.journal.told
+		l.mu.Unlock()
+		if done {
+			return nil
+		}
+		l.journal.kick()
+		select {
+		case <-told:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-t.work.Base.Done():
+			return t.work.Base.Err()
+		}
+	}
+}
+
+// Settle is settled for the changes of an inode; waited tells whether there were any.
+func (t *Tree) Settle(ctx context.Context, ino ashlar.Inode) (waited bool, err error) {
+	l := &t.leases
+	l.mu.Lock()
+	last := l.journal.inodes[ino].last
+	l.mu.Unlock()
+	if last == 0 {
+		return false, nil
+	}
+	return true, t.settled(ctx, last)
+}
+
+// SyncNames returns when every change of a name or of attributes that was made
+// here is on stable storage on a majority of masters. It tells, once, if one was
+// refused after it had been made.
+func (t *Tree) SyncNames(ctx context.Context) error { return t.SyncNamesOf(ctx, 0) }
+
+// SyncNamesOf is SyncNames for who relies on an inode: if a change that concerned it was
+// refused that is told here, too, whoever else was told before.
+func (t *Tree) SyncNamesOf(ctx context.Context, ino ashlar.Inode) error {
+	return t.StartSyncNames(ino)(ctx)
+}
+
+// StartSyncNames begins SyncNamesOf, for who has data to write meanwhile; wait ends it.
+func (t *Tree) StartSyncNames(ino ashlar.Inode) (wait func(context.Context) error) {
+	l := &t.leases
+	l.mu.Lock()
+	made := l.journal.made
+	if l.journal.done < made {
+		l.journal.kick()
+	}
+	l.mu.Unlock()
+	return func(ctx context.Context) error {
+		if err := t.settled(ctx, made); err != nil {
+			return err
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		err := cmp.Or(l.journal.lost[ino], l.journal.err)
+		delete(l.journal.lost, ino)
+		l.journal.err = nil
+		return err
+	}
+}

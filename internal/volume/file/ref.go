@@ -1,0 +1,26 @@
+package file
+
+import (
+	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
+)
+
+// What an FS is made of, and answers with, besides its own.
+type (
+	// Ref names the data of a file to the object layer. One that is in use is not
+	// modified.
+	Ref = object.Ref
+	// Meta carries operations to the leader.
+	Meta = names.Meta
+	// View is what may be answered from what is known here, for one request.
+	View = names.View
+	// Listing is how far one that is made in parts has come.
+	Listing = names.Listing
+	// Watch detects whether anyone but one caller changes the metadata of an inode.
+	Watch = names.Watch
+	// Hold delays changes of the names in some directories.
+	Hold = names.Hold
+)
+
+// HoldMax is how many directories a Hold should have at most.
+const HoldMax = names.HoldMax

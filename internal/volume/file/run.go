@@ -1,0 +1,329 @@
+package file
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// sealPartMin is the least data at the end of a piece that is sent at once,
+// in bytes: a sequential writer that began in the middle of a piece.
+const sealPartMin = 256 << 10
+
+// reserve acquires room for n bytes of dirty data, flushing if there is none.
+func (i *inode) reserve(ctx context.Context, n int64) error {
+	if !i.room.TryAcquire(n) {
+		i.push()
+		if err := i.room.Acquire(ctx, n); err != nil {
+			return err
+		}
+	}
+	if !i.fs.dirty.TryAcquire(n) {
+		for _, other := range i.fs.files.all() {
+			other.push()
+		}
+		if err := i.fs.dirty.Acquire(ctx, n); err != nil {
+			i.room.Release(n)
+			return err
+		}
+	}
+	return nil
+}
+
+func (i *inode) unreserve(n int64) {
+	i.room.Release(n)
+	i.fs.dirty.Release(n)
+}
+
+// push starts writing all dirty data.
+func (i *inode) push() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.sealAll(false)
+	i.start()
+}
+
+// buffer takes a write that lies in one piece, in the term that its lease is of.
+// io must be shared.
+func (i *inode) buffer(ctx context.Context, t *term, p []byte, off uint64) error {
+	n := int64(len(p))
+	if err := i.reserve(ctx, n); err != nil {
+		return err
+	}
+	i.mu.Lock()
+	if !i.continues(t) {
+		i.mu.Unlock()
+		i.unreserve(n)
+		return names.ErrSessionLost
+	}
+	before := i.dirty.bytes
+	e := i.dirty.put(p, off)
+	spare := n - (i.dirty.bytes - before)
+	i.unsaved.wrote(off+uint64(n), i.stamp())
+	switch {
+	case e.end()%PieceSize == 0 && len(e.data) >= sealPartMin:
+		i.seal(e, false)
+		i.start()
+	case i.dirty.bytes > FileDirtyMax/2:
+		i.sealAll(false)
+		i.start()
+	}
+	if i.dirty.bytes > 0 || i.unsaved.changed {
+		i.age()
+	}
+	i.mu.Unlock()
+	if spare > 0 {
+		i.unreserve(spare)
+	}
+	return nil
+}
+
+// bufferAll is buffer of a write anywhere.
+func (i *inode) bufferAll(ctx context.Context, t *term, p []byte, off uint64) error {
+	for len(p) > 0 {
+		n := min(len(p), int(PieceSize-off%PieceSize))
+		if err := i.buffer(ctx, t, p[:n], off); err != nil {
+			return err
+		}
+		p, off = p[n:], off+uint64(n)
+	}
+	return nil
+}
+
+// age sets the timer that flushes and commits what stays. mu must be held.
+func (i *inode) age() {
+	if i.unsaved.aging || i.fs.work.Base.Err() != nil {
+		return
+	}
+	i.unsaved.aging = true
+	i.fs.o.Clock.AfterFunc(FlushAge, func() {
+		i.mu.Lock()
+		i.unsaved.aging = false
+		i.mu.Unlock()
+		if i.fs.work.Base.Err() != nil {
+			return
+		}
+		ctx, cancel := i.fs.work.Context()
+		defer cancel()
+		errs := i.failures()
+		if i.flush(ctx, false) == nil && i.failures() == errs {
+			_ = i.commit(ctx) // tried again, and reported, at close
+		}
+	})
+}
+
+// sealAll makes runs of all extents that are not about to be cut, joining neighbours. mu
+// must be held.
+func (i *inode) sealAll(sync bool) {
+	var group []*extent
+	flush := func() {
+		if len(group) > 0 {
+			i.sealGroup(group, sync)
+			group = nil
+		}
+	}
+	all := make([]*extent, 0, i.dirty.m.Len())
+	i.dirty.m.Scan(func(off uint64, e *extent) bool {
+		if i.dirty.cutting && off >= i.dirty.cutAt {
+			return false
+		}
+		all = append(all, e)
+		return true
+	})
+	for _, e := range all {
+		if len(group) > 0 {
+			if last := group[len(group)-1]; last.end() != e.off || piece(last.off) != piece(e.off) {
+				flush()
+			}
+		}
+		group = append(group, e)
+	}
+	flush()
+}
+
+// seal makes a run of one extent. mu must be held.
+func (i *inode) seal(e *extent, sync bool) { i.sealGroup([]*extent{e}, sync) }
+
+// sealGroup makes one run of extents that follow each other in a piece. mu
+// must be held.
+func (i *inode) sealGroup(group []*extent, sync bool) {
+	first := group[0]
+	r := &run{off: first.off, data: first.data, buf: first.buf, sync: sync}
+	for _, e := range group {
+		i.dirty.remove(e)
+	}
+	if len(group) > 1 {
+		r.buf = newBuffer(int(group[len(group)-1].end() - first.off))
+		r.data = r.buf
+		for _, e := range group {
+			copy(r.data[e.off-first.off:], e.data)
+			freeBuffer(e.buf)
+		}
+	}
+	i.runs.add(r)
+}
+
+// start sends runs that are ready. mu must be held.
+func (i *inode) start() {
+	for r := i.take(); r != nil; r = i.take() {
+		go i.send(i.runs.sending, r)
+	}
+}
+
+// startButOne is start, but leaves one run to the caller, who sends it in
+// i.sending as it is now. mu must be held.
+func (i *inode) startButOne() *run {
+	mine := i.take()
+	if mine != nil {
+		i.start()
+	}
+	return mine
+}
+
+// take returns a run that is ready, counted as in flight; nil if there is
+// none, too much is in flight, or the file is suspended. mu must be held.
+func (i *inode) take() *run {
+	for i.recovery.suspended == nil && i.runs.flying < FileRunsMax && i.runs.flyingBytes < FileFlightMax && len(i.runs.queue) > 0 {
+		r := i.runs.queue[0]
+		i.runs.queue = i.runs.queue[1:]
+		if r.n <= i.runs.lost {
+			i.finish(r, names.ErrSessionLost)
+			continue
+		}
+		i.runs.flying++
+		i.runs.flyingBytes += len(r.data)
+		i.fs.work.Add(1)
+		if i.runs.sending == nil {
+			i.runs.sending, i.runs.stop = context.WithCancel(i.fs.work.Base)
+		}
+		return r
+	}
+	return nil
+}
+
+// outcomeTries is how often a write whose outcome cannot be told is repeated:
+// the run still is the newest of its range, so writing it again is right.
+const outcomeTries = 3
+
+// send writes a run to the object, until session ends.
+// The run then waits for the end of the suspension: it may be a late write (I-7).
+func (i *inode) send(session context.Context, r *run) {
+	defer i.fs.work.Done()
+	ctx, cancel := i.fs.work.Bounded(session)
+	defer cancel()
+	var flags uint32
+	if r.sync {
+		flags = wire.WriteSync
+	}
+	var err error
+	for try := 1; ; try++ {
+		err = i.changeObject(ctx, r.off, uint64(len(r.data)), true, func(ref *Ref) error {
+			return i.fs.o.Data.WriteAt(ctx, ref, r.data, r.off, flags)
+		})
+		i.mu.Lock()
+		if i.refused(err, r.off) && flags&wire.WriteAllowed == 0 {
+			flags |= wire.WriteAllowed
+		} else if !errors.Is(err, ashlar.OutcomeUnknown) || ctx.Err() != nil || try == outcomeTries {
+			break
+		}
+		i.mu.Unlock()
+	}
+	if err != nil && r.n <= i.runs.lost {
+		err = names.ErrSessionLost
+	}
+	i.runs.flying--
+	i.runs.flyingBytes -= len(r.data)
+	if session.Err() != nil && i.fs.work.Base.Err() == nil && r.n > i.runs.lost {
+		i.runs.queue = append(i.runs.queue, r)
+	} else {
+		i.finish(r, err)
+	}
+	i.start()
+	i.mu.Unlock()
+}
+
+// finish takes a run out and lets those go that waited for it. mu must be
+// held.
+func (i *inode) finish(r *run, err error) {
+	if err != nil {
+		i.fs.o.Logger.Error("write lost", "inode", i.id, "offset", r.off, "bytes", len(r.data), "err", err)
+		i.fail(err)
+		i.stored.bounded = false // some of it may be there
+		i.advanceShownTime()     // readers have seen it in the buffer
+		if r.n > i.runs.lost && r.end() > i.known.attr.Size {
+			i.unsaved.tear(max(r.off, i.known.attr.Size))
+		}
+	} else {
+		if !r.sync {
+			i.stored.plain++
+		}
+		if r.n > i.runs.lost {
+			i.unsaved.there = max(i.unsaved.there, r.end())
+		}
+	}
+	i.runs.remove(r)
+	n := int64(len(r.data))
+	freeBuffer(r.buf)
+	i.unreserve(n)
+}
+
+// flush writes all data that is dirty now and waits for it. Errors of the
+// data itself are kept for the handles; flush fails only when ctx ends.
+func (i *inode) flush(ctx context.Context, sync bool) error {
+	i.mu.Lock()
+	i.sealAll(sync)
+	var mine *run
+	if ctx.Done() == nil { // whoever cannot give up does a part of it
+		mine = i.startButOne()
+	} else {
+		i.start()
+	}
+	end := i.unsaved.end
+	if i.runs.left == 0 {
+		i.unsaved.flushed = end
+		i.mu.Unlock()
+		return nil
+	}
+	w := i.runs.wait()
+	sending := i.runs.sending
+	i.mu.Unlock()
+	if mine != nil {
+		i.send(sending, mine)
+	}
+	select {
+	case <-w.done:
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		i.unsaved.flushed = max(i.unsaved.flushed, end)
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// cut has what is dirty from off on stay here until end is called: it is cut then, or goes
+// on if nothing is cut after all. io must be held.
+func (i *inode) cut(off uint64) (end func(cut bool)) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.dirty.cutting, i.dirty.cutAt = true, off
+	return func(cut bool) {
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		i.dirty.cutting = false
+		if !cut {
+			if i.dirty.bytes > 0 {
+				i.age()
+			}
+			return
+		}
+		before := i.dirty.bytes
+		i.dirty.drop(off)
+		i.patches.cut(off)
+		i.unreserve(before - i.dirty.bytes)
+		i.unsaved.changed, i.unsaved.end, i.unsaved.set.Valid, i.unsaved.torn = false, 0, 0, false
+	}
+}

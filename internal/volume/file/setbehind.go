@@ -1,0 +1,86 @@
+package file
+
+import (
+	"context"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/volume/file/names"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Times of a new file are set behind the caller's back: they go to the leader with
+// its first commit. What copies files and unpacks archives sets those of each.
+
+// setBehind sets times of an open file here, and tells whether that could be: the
+// file was made here, nothing of it is committed, and nobody else can look at it.
+func (fs *FS) setBehind(ctx context.Context, i *inode, m *wire.SetAttr) (bool, error) {
+	const now = wire.SetAtimeNow | wire.SetMtimeNow
+	if !fs.o.WriteBehind || m.Valid == 0 || m.Valid&^(wire.SetBehind|now) != 0 || fs.Holds(i.id) != ashlar.LeaseExclusive {
+		return false, nil
+	}
+	t, end, err := fs.useIn(ctx, i, names.Demand{Mode: ashlar.LeaseExclusive})
+	if err != nil {
+		return false, err
+	}
+	defer end()
+	if !i.io.TryRLock() { // it is being emptied: the leader knows which comes first
+		return false, nil
+	}
+	defer i.io.RUnlock()
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if fs.files.m[i.id] != i || fs.term.Load() != t || !i.known.bare || i.known.attr.Size > 0 {
+		return false, nil
+	}
+	i.unsaved.setTimes(m, &i.known.attr, fs.Now())
+	i.age()
+	return true, nil
+}
+
+// keepSize gives an open file the size that it has, and tells whether that could be done here:
+// under an exclusive lease it is a write of nothing. rsync and others end with it.
+func (fs *FS) keepSize(cred *ashlar.Cred, i *inode, m *wire.SetAttr) bool {
+	const size = wire.SetSize | wire.SetMtimeNow | wire.SetKill
+	if !fs.o.WriteBehind || !cred.Checked || m.Valid&wire.SetSize == 0 || m.Valid&^size != 0 {
+		return false
+	}
+	t := fs.term.Load()
+	x := fs.UseNow(i.id, ashlar.LeaseExclusive) // not waited for: see isSizing
+	if x == nil {
+		return false
+	}
+	defer fs.EndUse(x)
+	if !i.io.TryRLock() { // it is being cut
+		return false
+	}
+	defer i.io.RUnlock()
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	privileged := i.known.attr.Mode&(ashlar.ModeSetuid|ashlar.ModeSetgid) != 0 || i.known.attr.Flags&ashlar.HasCapability != 0 // who writes may take that away
+	if fs.term.Load() != t || i.size() != m.Size || i.unsaved.torn || privileged {
+		return false
+	}
+	i.unsaved.wrote(0, i.stamp())
+	i.age()
+	return true
+}
+
+// setFirst has the leader know what was set here, before something else is.
+func (i *inode) setFirst(ctx context.Context) error {
+	if !i.setHere() {
+		return nil
+	}
+	if err := i.flush(ctx, false); err != nil {
+		return err
+	}
+	return i.commit(ctx)
+}
+
+// setHere tells whether times were set here and are not committed.
+func (i *inode) setHere() bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.unsaved.set.Valid != 0
+}

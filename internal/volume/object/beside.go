@@ -1,0 +1,379 @@
+package object
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/localread"
+	"github.com/ashlarfs/ashlar/internal/sys/meter"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Files of chunks whose primary is another process of this machine are read here, without asking it
+// each time (internal/sys/localread). Whatever that does not answer is asked for as ever.
+const (
+	// besideAfter is how often a chunk is read before its file is asked for.
+	besideAfter = 2
+	// besidesMax is how many files are open at most.
+	besidesMax = 1024
+	// besideSweep is how often files are closed that nobody reads, or that were deleted.
+	besideSweep = 250 * time.Millisecond
+	// besideIdle is how many sweeps a file stays open that is not read.
+	besideIdle = 40
+	// besideFar is how long a primary is left alone that can not be read beside.
+	besideFar = time.Minute
+	// besideSlow is how long a disk may take before the primary is asked after all: it knows
+	// whether the disk hangs, and who has the data then.
+	besideSlow = 500 * time.Millisecond
+)
+
+// ChunkFile is the file of a chunk, which is read while its chunkserver has it, too.
+type ChunkFile interface {
+	// Read fills p with whole blocks that were compared with their checksums, and returns how much of
+	// it: not all if others are damaged, or not in memory and wait is false. opening is
+	// another whenever the file may have changed (localread.Guest.Begin).
+	Read(opening uint64, p []byte, off uint32, wait bool) int
+	Close() error
+}
+
+// besides is what is read so.
+type besides struct {
+	mu       sync.RWMutex
+	chunks   map[besideKey]*beside
+	pages    map[localread.Token]*besidePage
+	far      map[string]clock.Time // by address, until when
+	sweeping bool
+}
+
+type besideKey struct {
+	group ashlar.PGID
+	layer ashlar.LayerID
+	chunk uint32
+}
+
+// besidePage is the page of a primary. besides.mu guards it.
+type besidePage struct {
+	*localread.Guest
+	users int
+	slow  atomic.Int64 // the clock.Time until when only what is in memory is read
+
+	unreported unreported
+}
+
+// beside is one chunk.
+type beside struct {
+	reads  atomic.Uint32 // that were not answered here
+	asking atomic.Bool
+	idle   atomic.Uint32 // sweeps since it was read
+
+	mu     sync.RWMutex // held while it is read
+	gone   bool         // from besides.chunks
+	later  clock.Time   // it is not asked for before
+	file   ChunkFile
+	page   *besidePage
+	token  localread.Token
+	permit localread.Permit
+	until  clock.Time
+	asked  wire.Address // for which it was given
+}
+
+// readBeside fills p with whole blocks of a chunk if they are in memory, and tells whether it did.
+// If not p may have been written to, and disk is how to read them if that may be tried.
+func (s *Store) readBeside(ref *Ref, k *known, chunk uint32, p []byte, off uint32) (done bool, disk *besideDisk) {
+	if s.openFile == nil || k == nil || k.addr == "" {
+		return false, nil
+	}
+	session, _, err := s.masters.WaitSession(over)
+	if err != nil {
+		return false, nil
+	}
+	a := address(ref, k, session, chunk)
+	b := s.besideOf(besideKey{a.Group, a.Layer, a.Chunk})
+	if b == nil {
+		return false, nil
+	}
+	n, opening := b.read(&a, p, off, s.clock)
+	switch {
+	case n == len(p):
+		return true, nil
+	case opening != 0:
+		return false, s.besideDisk(b, &a, opening, off, n)
+	}
+	if b.reads.Add(1) > besideAfter && b.asking.CompareAndSwap(false, true) {
+		if !s.askBeside(b, k.addr, a) {
+			b.asking.Store(false)
+		}
+	}
+	return false, nil
+}
+
+// besideOf returns what is known of a chunk, nil if there are too many.
+func (s *Store) besideOf(k besideKey) *beside {
+	x := &s.besides
+	x.mu.RLock()
+	b, full := x.chunks[k], len(x.chunks) >= besidesMax
+	x.mu.RUnlock()
+	if b != nil || full {
+		return b
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if b = x.chunks[k]; b == nil {
+		b = new(beside)
+		x.chunks[k] = b
+		if !x.sweeping {
+			x.sweeping = true
+			s.clock.AfterFunc(besideSweep, s.sweepBesides)
+		}
+	}
+	return b
+}
+
+// read reads what the primary would answer now, as far as it is in memory. opening is 0 if the file
+// may not be read.
+func (b *beside) read(a *wire.Address, p []byte, off uint32, clk clock.Clock) (n int, opening uint64) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	if b.file == nil || b.asked != *a {
+		return 0, 0
+	}
+	if opening = b.page.Begin(&b.permit); opening == 0 {
+		return 0, 0
+	}
+	began := meter.Now()
+	if n = b.file.Read(opening, p, off, false); !b.holds(opening, clk) {
+		return 0, 0
+	}
+	if n == len(p) {
+		b.page.unreported.add(n, began)
+	}
+	b.idle.Store(0)
+	return n, opening
+}
+
+// holds tells whether what was read in an opening is what the primary would answer. mu must be held.
+func (b *beside) holds(opening uint64, clk clock.Clock) bool {
+	now := clk.Now()
+	return now < b.until && b.page.Holds(&b.permit, opening, now)
+}
+
+// besideDisk is the rest of a read, which waits for the disk.
+type besideDisk struct {
+	s       *Store
+	b       *beside
+	page    *besidePage
+	asked   wire.Address
+	opening uint64
+	off     uint32
+	have    int // that was read
+}
+
+// besideDisk returns how to read what is not in memory, nil while the disks of that primary are
+// slow.
+func (s *Store) besideDisk(b *beside, a *wire.Address, opening uint64, off uint32, have int) *besideDisk {
+	b.mu.RLock()
+	page := b.page
+	b.mu.RUnlock()
+	if page == nil || int64(s.clock.Now()) < page.slow.Load() {
+		return nil
+	}
+	return &besideDisk{s: s, b: b, page: page, asked: *a, opening: opening, off: off, have: have}
+}
+
+// start begins to fill p. then is told whether it is filled; p is not touched after that.
+func (r *besideDisk) start(p []byte, then func(done bool)) {
+	var told atomic.Bool
+	late := r.s.clock.AfterFunc(besideSlow, func() {
+		if told.CompareAndSwap(false, true) {
+			r.page.slow.Store(int64(r.s.clock.Now().Add(besideFar)))
+			then(false)
+		}
+	})
+	go func() {
+		buf := rpc.GetBuffer(len(p) - r.have)
+		defer rpc.PutBuffer(buf)
+		began := meter.Now()
+		ok := r.read(buf)
+		if !told.CompareAndSwap(false, true) {
+			return
+		}
+		late()
+		if ok {
+			copy(p[r.have:], buf)
+			r.page.unreported.add(len(p), began)
+		}
+		then(ok)
+	}()
+}
+
+// read is beside.read that waits. It holds up nobody meanwhile.
+func (r *besideDisk) read(p []byte) bool {
+	b := r.b
+	b.mu.RLock()
+	file, same := b.file, b.asked == r.asked
+	b.mu.RUnlock()
+	if file == nil || !same || file.Read(r.opening, p, r.off+uint32(r.have), true) < len(p) {
+		return false
+	}
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	b.idle.Store(0)
+	return b.file == file && b.holds(r.opening, r.s.clock)
+}
+
+// fill is start that waits; with no disk to read it does nothing.
+func (r *besideDisk) fill(p []byte) bool {
+	if r == nil {
+		return false
+	}
+	done := make(chan bool, 1)
+	r.start(p, func(ok bool) { done <- ok })
+	return <-done
+}
+
+// askBeside asks for a chunk's file in the background, unless that is known to be in vain.
+func (s *Store) askBeside(b *beside, addr string, a wire.Address) (asked bool) {
+	b.mu.RLock()
+	now := s.clock.Now()
+	good := b.file != nil && b.asked == a && now < b.until && !b.page.Void(&b.permit)
+	good = good || now < b.later
+	b.mu.RUnlock()
+	if good { // it is being written, or not in memory, or has no file of its own
+		return false
+	}
+	x := &s.besides
+	x.mu.RLock()
+	far := x.far[addr]
+	x.mu.RUnlock()
+	if now < far {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return false
+	}
+	s.tasks.Go(func() {
+		defer b.asking.Store(false)
+		ctx, cancel := context.WithTimeout(s.ctx, fetchTimeout)
+		defer cancel()
+		r := new(wire.FilesBeside)
+		err := s.rpc.Call(ctx, addr, &wire.ReadBeside{Address: a}, r)
+		if err != nil && ashlar.KindOf(err).Retryable() {
+			b.reads.Store(0)
+			return
+		}
+		if err != nil || r.Process == 0 || !s.openBeside(b, addr, a, r) {
+			x.mu.Lock()
+			x.far[addr] = s.clock.Now().Add(besideFar)
+			x.mu.Unlock()
+		}
+	})
+	return true
+}
+
+// openBeside opens the file that a primary told of; false if it is of another machine.
+func (s *Store) openBeside(b *beside, addr string, a wire.Address, r *wire.FilesBeside) bool {
+	x := &s.besides
+	page := x.visit(addr, r)
+	if page == nil {
+		return false
+	}
+	var file ChunkFile
+	if r.File != 0 {
+		if f, err := s.openFile(localread.Name(r.Process, r.File), r); err == nil {
+			file = f
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.close(x)
+	b.reads.Store(0)
+	if file == nil || b.gone {
+		if file != nil {
+			_ = file.Close() // it was only read
+		}
+		b.later = s.clock.Now().Add(besideFar)
+		x.leave(r.Token, page)
+		return true
+	}
+	b.file, b.page, b.token, b.asked, b.until = file, page, r.Token, a, clock.Time(r.Until)
+	b.permit = localread.Permit{Slot: r.Slot, Files: r.Files, Fences: r.Fences}
+	return true
+}
+
+// close closes the file. mu must be held.
+func (b *beside) close(x *besides) {
+	if b.file != nil {
+		_ = b.file.Close() // it was only read
+		x.leave(b.token, b.page)
+		b.file, b.page = nil, nil
+	}
+}
+
+// visit returns the page of a primary, nil if it can not be had.
+func (x *besides) visit(addr string, r *wire.FilesBeside) *besidePage {
+	if r.Slot >= localread.SlotsMax {
+		return nil
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	p := x.pages[r.Token]
+	if p == nil {
+		g, err := localread.Visit(r.Process, r.Page, r.Token)
+		if err != nil {
+			return nil
+		}
+		p = &besidePage{Guest: g, unreported: unreported{addr: addr}}
+		x.pages[r.Token] = p
+	}
+	p.users++
+	return p
+}
+
+func (x *besides) leave(t localread.Token, p *besidePage) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if p.users--; p.users == 0 {
+		delete(x.pages, t)
+		p.Leave()
+	}
+}
+
+// sweepBesides closes files that are not read any more. What was deleted takes room until nobody
+// has it open.
+func (s *Store) sweepBesides() {
+	s.reportBesides()
+	over := s.ctx.Err() != nil
+	if s.besides.sweep(over) {
+		s.clock.AfterFunc(besideSweep, s.sweepBesides)
+	}
+}
+
+// sweep forgets chunks, and tells whether any are left.
+func (x *besides) sweep(all bool) (left bool) {
+	x.mu.RLock()
+	chunks := maps.Clone(x.chunks)
+	x.mu.RUnlock()
+	for k, b := range chunks {
+		b.mu.Lock()
+		if all || b.idle.Add(1) > besideIdle || b.file != nil && b.page.Void(&b.permit) {
+			b.gone = true
+			b.close(x)
+			x.mu.Lock()
+			delete(x.chunks, k)
+			x.mu.Unlock()
+		}
+		b.mu.Unlock()
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.sweeping = len(x.chunks) > 0
+	return x.sweeping
+}

@@ -1,0 +1,141 @@
+// Command nfs has one client of NFS 4.1 do the same work at a gateway and at other servers that
+// export a mount of the same volume, in turn, in one run, and prints a table of medians and ratios.
+// Then it measures the memory of a gateway with many clients. `make bench-nfs` runs it;
+// docs/performance.md says what the figures mean. It exits with 1 if a bar is missed.
+//
+// It needs root: all of it runs in namespaces of its own, and ends with them.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/ashlarfs/ashlar/test/bench/figures"
+)
+
+type options struct {
+	bin, dir       string
+	peers, only    string
+	reps, callers  int
+	mib, files     int
+	clients, holds int
+}
+
+// wants tells whether a part of the work is to be done.
+func (o *options) wants(part string) bool { return slices.Contains(strings.Split(o.only, ","), part) }
+
+// insideEnv is set for the process that is in the namespaces.
+const insideEnv = "ASHLAR_BENCHNFS_INSIDE"
+
+func main() {
+	var o options
+	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
+	flag.StringVar(&o.dir, "dir", "", "where everything is kept (default: a new temporary directory, removed afterwards)")
+	flag.StringVar(&o.peers, "peers", "ganesha-sync,ganesha,knfsd", "other servers; knfsd is left out if the kernel has none")
+	flag.StringVar(&o.only, "only", "large,names,small,memory", "parts of the work")
+	flag.IntVar(&o.reps, "reps", 3, "repetitions of each figure, of all servers in turn")
+	flag.IntVar(&o.callers, "callers", 16, "how many call at once, where that is not one")
+	flag.IntVar(&o.mib, "mib", 128, "MiB of a large file")
+	flag.IntVar(&o.files, "files", 1000, "empty files; half as many are small ones")
+	flag.IntVar(&o.clients, "clients", 1000, "clients when memory is measured")
+	flag.IntVar(&o.holds, "holds", 100, "files that each of them has open")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	do := enter
+	if os.Getenv(insideEnv) != "" {
+		do = run
+	}
+	err := do(ctx, &o)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "benchnfs:", err)
+		os.Exit(1)
+	}
+}
+
+// enter runs this program again, with a network, mounts and processes of its own.
+func enter(ctx context.Context, o *options) (err error) {
+	if os.Geteuid() != 0 {
+		return errors.New("namespaces and mounts need root")
+	}
+	if o.dir == "" {
+		if o.dir, err = os.MkdirTemp("", "ashlar-benchnfs-"); err != nil {
+			return err
+		}
+		defer os.RemoveAll(o.dir)
+	}
+	c := exec.CommandContext(ctx, "/proc/self/exe", append(os.Args[1:], "-dir", o.dir)...)
+	c.Env, c.Stdout, c.Stderr = append(os.Environ(), insideEnv+"=1"), os.Stdout, os.Stderr
+	c.Cancel = func() error { return c.Process.Signal(os.Interrupt) }
+	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID, Unshareflags: syscall.CLONE_NEWNS}
+	return c.Run()
+}
+
+func run(ctx context.Context, o *options) error {
+	// Servers find no rpcbind or D-Bus of the machine.
+	if err := errors.Join(syscall.Mount("run", "/run", "tmpfs", 0, ""), syscall.Mount("proc", "/proc", "proc", 0, ""), command(ctx, "ip", "link", "set", "lo", "up")); err != nil {
+		return err
+	}
+	missed, err := compare(ctx, o)
+	if err == nil && o.wants("memory") {
+		var over []string
+		over, err = measureMemory(ctx, o)
+		missed = append(missed, over...)
+	}
+	if len(missed) > 0 {
+		err = errors.Join(err, fmt.Errorf("%d bars missed:\n  %s", len(missed), strings.Join(missed, "\n  ")))
+	}
+	return err
+}
+
+// compare does every part of the work at all servers in turn, again and again, prints the table, and
+// returns the bars that were missed.
+func compare(ctx context.Context, o *options) (missed []string, err error) {
+	wanted := slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return !o.wants(p.name) })
+	if len(wanted) == 0 {
+		return nil, nil
+	}
+	all, stop, err := startServers(ctx, o)
+	defer stop()
+	if err != nil {
+		return nil, err
+	}
+	var t tally
+	for rep := range o.reps {
+		for _, p := range wanted {
+			fmt.Fprintf(os.Stderr, "benchnfs: round %d of %d: %s\n", rep+1, o.reps, p.name)
+			for _, callers := range slices.Compact([]int{1, o.callers}) {
+				for _, s := range all {
+					w := &work{options: o, server: s, tally: &t, callers: callers, path: fmt.Sprint(s.name, "-", p.name, rep, "-", callers)}
+					if err := w.do(ctx, p); err != nil {
+						return nil, fmt.Errorf("%s: %w", w.path, err)
+					}
+				}
+			}
+		}
+	}
+	names, pairs := []string{native}, []figures.Pair{}
+	for _, s := range all[1:] {
+		names, pairs = append(names, s.name), append(pairs, figures.Pair{Subject: native, Other: s.name})
+	}
+	for _, r := range []*figures.Results{&t.rates, &t.cpu} {
+		r.Print(os.Stdout, names, pairs)
+		fmt.Println()
+	}
+	return t.rates.Missed(t.bars), nil
+}
+
+func command(ctx context.Context, name string, args ...string) error {
+	if b, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, b)
+	}
+	return nil
+}

@@ -1,0 +1,118 @@
+package guests
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// fstab is as the README says for a node, and mounts when somebody looks.
+const fstab = "/etc/ashlar/client.toml:main /mnt/main ashlar _netdev,nofail,x-systemd.automount,x-systemd.after=ashlar.service 0 0\n" +
+	"/etc/ashlar/client.toml:nowhere /mnt/nowhere ashlar _netdev,nofail 0 0\n"
+
+// TestSystemdHasANodeAndAMount boots a machine with the package's files and lines of fstab,
+// makes it a node as the README says, and shuts it down.
+func TestSystemdHasANodeAndAMount(t *testing.T) {
+	c := firstNode(t)
+	g := Boot(t, "n2", Options{MemoryMiB: 1024, Units: c.installed()})
+	t.Log(g.Run("systemctl is-system-running --wait; systemd-analyze; systemctl --failed --no-legend"))
+
+	// fstab: mounted when somebody looks, and a volume that is not there is passed over.
+	g.Run("systemctl is-active mnt-main.automount && systemctl is-active remote-fs.target && ! systemctl is-active mnt-main.mount")
+	g.Run("echo one >/mnt/main/file && systemctl is-active mnt-main.mount && findmnt -t fuse.ashlar /mnt/main")
+	if got := string(c.ashlar("fs", "cat", "main:/file")); got != "one\n" {
+		t.Errorf("the cluster has %q", got)
+	}
+
+	// A node: started when it has joined, restarted when it dies, and not if it is wrong.
+	g.Run("mkdir /srv/ashlar && ashlar install --name n2 --join /etc/ashlar/client.toml --addr %s:9500 --disk /srv/ashlar", g.Address)
+	g.Start("systemctl enable --now ashlar").Wait(slow)
+	if nodes := c.ashlar("node", "list"); !regexp.MustCompile(`(?m)^n2 .*\bup\b`).Match(nodes) {
+		t.Errorf("n2 is started, and has not joined:\n%s", nodes)
+	}
+	g.Run("systemctl kill -s KILL ashlar")
+	g.Until(slow, "test $(systemctl show -P NRestarts ashlar) = 1 -a $(systemctl is-active ashlar) = active")
+	g.Run("systemctl stop ashlar; systemctl show -P Result ashlar | grep -x success")
+	g.Run("cp /etc/ashlar/ashlar.toml /root && echo wrong >>/etc/ashlar/ashlar.toml && ! systemctl start ashlar && systemctl is-failed ashlar")
+	g.Run("cp /root/ashlar.toml /etc/ashlar/ && systemctl reset-failed ashlar && systemctl start ashlar")
+
+	// It shuts down with all that was written, though the network stops, too.
+	sum := g.Run("head -c 30000000 /dev/urandom >/tmp/last && sha256sum </tmp/last")
+	g.Start("cp /tmp/last /mnt/main/ && systemctl --no-block poweroff")
+	select {
+	case <-g.ended:
+	case <-time.After(slow):
+		t.Fatal("it does not shut down")
+	}
+	sha := exec.Command("sha256sum")
+	sha.Stdin = bytes.NewReader(c.ashlar("fs", "cat", "main:/last"))
+	if out, err := sha.Output(); err != nil || string(bytes.TrimSpace(out)) != sum {
+		t.Errorf("what was written last is %s, and was %s: %v", out, sum, err)
+	}
+}
+
+// firstNode starts a cluster of one node, with the volume main, for a guest to join.
+func firstNode(t *testing.T) *cluster {
+	if !long {
+		t.Skip("takes a minute: make guests-long")
+	}
+	c := &cluster{t: t, dir: t.TempDir()}
+	c.ashlar("install", "--name", "n1", "--masters", "n1="+Host+":9500", "--replicas", "2",
+		"--disk", filepath.Join(c.dir, "disk"), "--data", filepath.Join(c.dir, "data"), "--dir", c.dir)
+	n1 := exec.Command(binary, "serve", "--config", filepath.Join(c.dir, "ashlar.toml"))
+	var log bytes.Buffer
+	n1.Stderr, n1.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := n1.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = n1.Process.Kill()
+		_ = n1.Wait()
+		if t.Failed() {
+			t.Logf("n1 said:\n%s", log.Bytes())
+		}
+	})
+	c.ashlar("status", "--wait", "--timeout", "60s")
+	c.ashlar("volume", "create", "main")
+	return c
+}
+
+// installed makes a directory with the files of package ashlar that systemd and mount(8)
+// use, with those of a client of the cluster, and fstab.
+func (c *cluster) installed() string {
+	c.t.Helper()
+	root := c.t.TempDir()
+	must := func(err error) {
+		c.t.Helper()
+		if err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	put := func(from, to string, mode os.FileMode) {
+		c.t.Helper()
+		b, err := os.ReadFile(from)
+		must(err)
+		must(os.MkdirAll(filepath.Dir(filepath.Join(root, to)), 0o755))
+		must(os.WriteFile(filepath.Join(root, to), b, mode))
+	}
+	must(os.Chmod(root, 0o755))
+	for _, dir := range []string{"usr/sbin", "mnt/main", "mnt/nowhere"} {
+		must(os.MkdirAll(filepath.Join(root, dir), 0o755))
+	}
+	put(binary, "usr/bin/ashlar", 0o755)
+	put("../../../packaging/ashlar.service", "usr/lib/systemd/system/ashlar.service", 0o644)
+	put(filepath.Join(c.dir, "client.toml"), "etc/ashlar/client.toml", 0o644)
+	put(filepath.Join(c.dir, "secret"), "etc/ashlar/secret", 0o600)
+	must(os.WriteFile(filepath.Join(root, "etc/fstab"), []byte(fstab), 0o644))
+	contents, err := os.ReadFile("../../../packaging/ashlar.yaml")
+	must(err)
+	for _, link := range regexp.MustCompile(`src: (/\S+), dst: (/\S+), type: symlink`).FindAllSubmatch(contents, -1) {
+		must(os.Symlink(string(link[1]), filepath.Join(root, string(link[2]))))
+	}
+	return root
+}
