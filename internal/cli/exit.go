@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // The exit statuses. They are part of the interface: none changes meaning.
@@ -53,6 +54,8 @@ func exitOf(err error) int {
 		return exitOK
 	case errors.As(err, &code):
 		return code.code
+	case cmderr.IsUsage(err):
+		return exitUsage
 	case errors.Is(err, context.DeadlineExceeded):
 		return exitUnavailable
 	case errors.Is(err, context.Canceled):
@@ -82,33 +85,19 @@ type exitError struct {
 func (e exitError) Error() string { return e.err.Error() }
 func (e exitError) Unwrap() error { return e.err }
 
+// errSaid is for a failure whose message was already printed. It prints nothing.
+var errSaid = errors.New("")
+
 // usagef is an error of the command line.
-func usagef(format string, a ...any) error {
-	return exitError{exitUsage, fmt.Errorf(format, ashlar.PrintableArgs(a)...)}
-}
-
-// hinted is an error with the command that would help.
-type hinted struct {
-	err  error
-	next string
-}
-
-func (h hinted) Error() string { return h.err.Error() }
-func (h hinted) Unwrap() error { return h.err }
+func usagef(format string, a ...any) error { return cmderr.Usagef(format, a...) }
 
 // hintf adds what to do next to an error; nil stays nil.
-func hintf(err error, format string, a ...any) error {
-	if err == nil {
-		return nil
-	}
-	return hinted{err, fmt.Sprintf(format, ashlar.PrintableArgs(a)...)}
-}
+func hintf(err error, format string, a ...any) error { return cmderr.Hintf(err, format, a...) }
 
 // next says what to do about an error.
 func next(err error) string {
-	var h hinted
-	if errors.As(err, &h) {
-		return h.next
+	if hint := cmderr.Hint(err); hint != "" {
+		return hint
 	}
 	switch ashlar.KindOf(err) {
 	case ashlar.Unreachable, ashlar.Timeout, ashlar.NotLeader, ashlar.NotReady:

@@ -76,9 +76,6 @@ func inBackground(ctx context.Context) error {
 	return fmt.Errorf("the mount process ended: %w", err)
 }
 
-// errSaid prints nothing.
-var errSaid = errors.New("")
-
 // toBackground lets go of the terminal and tells that the mount is ready.
 //
 // Until then it is in the process group that it was started in. With an automount

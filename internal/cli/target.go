@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 func newTargetCmd(g *global) *cobra.Command {
@@ -87,7 +88,7 @@ func (g *global) changeTarget(ctx context.Context, name, done string, edit func(
 // targetHint adds the command that would help to a refusal.
 func targetHint(err error) error {
 	var e *ashlar.Error
-	if !errors.As(err, &e) || errors.As(err, new(hinted)) || !errors.Is(err, ashlar.NotExist) {
+	if !errors.As(err, &e) || cmderr.Hint(err) != "" || !errors.Is(err, ashlar.NotExist) {
 		return err
 	}
 	switch {
