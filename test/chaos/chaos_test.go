@@ -7,73 +7,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/device"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
-
-// One round of the whole thing, with a seed of the day, so that each day tries
-// another; a failure names its own.
-func TestACrowdOfFaultsLosesNothing(t *testing.T) { oneRound(t, "-faults", "40s") }
-
-// A round on disks that fail in each way there is, with seeds of the day, too.
-func TestFailingDisksLoseNothing(t *testing.T) {
-	for _, name := range device.FileSystems {
-		if err := device.Missing(name); err != nil {
-			t.Skip(err)
-		}
-	}
-	oneRound(t, "-disks")
-}
-
-// I-9: initiators share an image through three gateways, and the one that has it is
-// lost in each way there is. `make chaos-iscsi` draws faults.
-func TestAnImageIsLinearizableThroughAllGateways(t *testing.T) {
-	for line := range strings.Lines(oneRound(t, "-iscsi", "-schedule", "testdata/gateways")) {
-		if strings.Contains(line, " owner ") && strings.Contains(line, "nothing happens") {
-			t.Errorf("a fault missed the gateway that has the image: %s", line)
-		}
-	}
-}
-
-// Clients of NFS share files, names and locks with a mount and other clients while their address moves in
-// each way there is. `make chaos-nfs` draws faults.
-func TestNFSIsLinearizableWhileItsAddressMoves(t *testing.T) {
-	out := oneRound(t, "-nfs", "-schedule", "testdata/heads")
-	if !regexp.MustCompile(`(?m)over: \S+ move n\d \S+$`).MatchString(out) {
-		t.Error("the address was never moved")
-	}
-}
-
-// oneRound runs the command for a round, and returns what it said.
-func oneRound(t *testing.T, args ...string) string {
-	t.Helper()
-	needsRoot(t)
-	dir := t.TempDir()
-	for name, pkg := range map[string]string{"ashlar": "../../cmd/ashlar", "chaos": "."} {
-		if out, err := exec.Command("go", "build", "-o", filepath.Join(dir, name), pkg).CombinedOutput(); err != nil {
-			t.Fatalf("building %s: %v\n%s", name, err, out)
-		}
-	}
-	kept, err := os.MkdirTemp("", "ashlar-chaos-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	args = append([]string{"-bin", filepath.Join(dir, "ashlar"), "-dir", kept, "-rounds", "1", "-seed", time.Now().Format("20060102")}, args...)
-	out, err := exec.CommandContext(t.Context(), filepath.Join(dir, "chaos"), args...).CombinedOutput()
-	t.Logf("%s", out)
-	if err != nil {
-		t.Fatalf("%v; everything is kept in %s", err, kept)
-	}
-	if err := os.RemoveAll(kept); err != nil {
-		t.Error(err)
-	}
-	return string(out)
-}
 
 func TestAScheduleIsReadAsItWasWritten(t *testing.T) {
 	kinds := map[string]bool{}

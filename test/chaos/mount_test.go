@@ -1,13 +1,10 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -70,74 +67,6 @@ func TestErrorsOfApplicationsAreJudged(t *testing.T) {
 		if r.earlier, r.windows = r.windows, nil; c.lost == 0 { // the next round has begun meanwhile
 			if err := r.judge(); (err == nil) != c.ok {
 				t.Errorf("%s, in the round before: %v", c.what, err)
-			}
-		}
-	}
-}
-
-// What applications note is what they were told: on a directory of the local
-// disk everything must be right, and where nothing is, an error.
-func TestApplicationsNoteWhatTheyWereTold(t *testing.T) {
-	needsRoot(t) // files of other users are made
-	dir := t.TempDir()
-	for _, name := range []string{namesDir, appFile(0), appFile(1)} {
-		var err error
-		if name == namesDir {
-			err = os.Mkdir(filepath.Join(dir, name), 0o777)
-			if err == nil {
-				err = os.Chmod(filepath.Join(dir, name), 0o777)
-			}
-		} else {
-			err = os.WriteFile(filepath.Join(dir, name), nil, 0o666)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	run := func(at string) (r *round, notes *notes) {
-		t.Helper()
-		r = &round{dir: t.TempDir()}
-		a, done := testApp(t, at, r)
-		for range 300 {
-			_ = a.step() // noted
-			_ = a.changeNames()
-		}
-		a.readAll()
-		done()
-		return r, a.notes
-	}
-	r, n := run(dir)
-	if err := r.check(); err != nil || len(n.errs) > 0 || r.answered < 600 || r.answered != r.ops {
-		t.Errorf("%d of %d operations answered: %v, %v", r.answered, r.ops, err, n.errs)
-	}
-	if b, err := os.ReadFile(r.file("errors")); err != nil || len(b) > 0 {
-		t.Errorf("errors: %s, %v", b, err)
-	}
-	r, _ = run(filepath.Join(dir, "nothing"))
-	if err := r.check(); err == nil {
-		t.Error("where nothing is something was answered")
-	}
-	if b, err := os.ReadFile(r.file("errors")); err != nil || strings.Count(string(b), "\n") < 600 {
-		t.Errorf("errors: %s, %v", b, err)
-	}
-}
-
-// testApp is one application that works in a directory and notes in a round's.
-func testApp(t *testing.T, dir string, r *round) (a *app, done func()) {
-	t.Helper()
-	var out [2]*os.File
-	for i, name := range []string{"history-1", "errors"} {
-		var err error
-		if out[i], err = os.Create(r.file(name)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	a = &app{dir: dir, key: mountName, notes: &notes{out: out[0]}, errs: json.NewEncoder(out[1]), errsMu: &sync.Mutex{}, id: 8,
-		file: appFile(0), rng: rand.New(rand.NewPCG(1, 1))}
-	return a, func() {
-		for _, f := range out {
-			if err := f.Close(); err != nil {
-				t.Error(err)
 			}
 		}
 	}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -13,20 +15,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
-)
 
-// needsRoot skips a test that cannot make namespaces.
-func needsRoot(t *testing.T) {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, for network namespaces")
-	}
-	for _, tool := range []string{"ip", "iptables"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip("needs ", tool, ": scripts/deps.sh installs it")
-		}
-	}
-}
+	"github.com/ashlarfs/ashlar/test/harness"
+)
 
 // inNamespace runs a test in a network namespace of its own, which is that of
 // another process of this binary.
@@ -35,7 +26,7 @@ func inNamespace(t *testing.T, test func(t *testing.T)) {
 		test(t)
 		return
 	}
-	needsRoot(t)
+	harness.Require(t, harness.Root, "ip", "iptables")
 	c := exec.Command("/proc/self/exe", "-test.run", "^"+t.Name()+"$", "-test.v")
 	c.Env = append(os.Environ(), insideEnv+"=1")
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}

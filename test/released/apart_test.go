@@ -1,3 +1,5 @@
+//go:build integration
+
 package released
 
 import (
@@ -6,6 +8,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // What a test that runs again in a network of its own finds in its environment: the ashlar under
@@ -60,7 +64,7 @@ func first(t *testing.T) string {
 // is that process.
 func apart(t *testing.T) bool {
 	t.Helper()
-	needsRoot(t)
+	harness.Require(t, harness.Root, harness.FUSE, "ip")
 	again, err := Apart("-test.run", "^"+t.Name()+"$", "-test.v")
 	if err != nil {
 		t.Fatal(err)
@@ -75,17 +79,4 @@ func apart(t *testing.T) bool {
 		t.Fatal(err)
 	}
 	return false
-}
-
-// needsRoot skips a test where there is no mounting, or fails it if the environment demands it.
-func needsRoot(t *testing.T) {
-	t.Helper()
-	_, err := os.Stat("/dev/fuse")
-	if err == nil && os.Geteuid() == 0 {
-		return
-	}
-	if os.Getenv("ASHLAR_E2E") == "required" {
-		t.Fatalf("needs root and /dev/fuse: %v", err)
-	}
-	t.Skipf("needs root and /dev/fuse: %v", err)
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package released
 
 import (
@@ -12,8 +14,6 @@ import (
 
 	"golang.org/x/tools/go/packages"
 )
-
-const module = "github.com/ashlarfs/ashlar"
 
 // publicPackages are the directories of the packages that programs outside this module import.
 var publicPackages = []string{".", "client", "admin"}

@@ -13,6 +13,8 @@ import (
 	"testing"
 )
 
+const module = "github.com/ashlarfs/ashlar"
+
 // apiComparison finds the changes between two versions of the public packages that can break a
 // program. It walks both versions in parallel from the exported names and resolves aliases. So a
 // type may move to another package and leave an alias, and the fields and methods of an aliased

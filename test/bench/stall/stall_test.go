@@ -1,3 +1,5 @@
+//go:build integration
+
 package main
 
 import (
@@ -6,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // measured runs cases of the command built here, beside others: each has a
@@ -14,14 +18,7 @@ import (
 func measured(t *testing.T, cases, runs string) {
 	t.Helper()
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root, for network namespaces and a mount")
-	}
-	for _, tool := range []string{"ip", "iptables"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip("needs ", tool)
-		}
-	}
+	harness.Require(t, harness.Root, harness.FUSE, "ip", "iptables")
 	dir := t.TempDir()
 	for name, pkg := range map[string]string{"ashlar": "../../../cmd/ashlar", "stall": "."} {
 		if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, name), pkg).CombinedOutput(); err != nil {

@@ -51,8 +51,8 @@ func Start(t testing.TB) *Browser {
 		end()
 		wg.Wait()
 	})
-	if err := chromedp.Do(ctx); errors.Is(err, exec.ErrNotFound) && os.Getenv("ASHLAR_E2E") != "required" {
-		t.Skip("no Chromium: make deps")
+	if err := chromedp.Do(ctx); errors.Is(err, exec.ErrNotFound) {
+		t.Fatal("this test needs a browser: install the package chromium, or run scripts/deps.sh")
 	} else if err != nil {
 		t.Fatal(err)
 	}

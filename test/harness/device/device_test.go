@@ -1,3 +1,5 @@
+//go:build integration
+
 package device
 
 import (
@@ -17,7 +19,10 @@ import (
 // each runs a test on every file system.
 func each(t *testing.T, test func(*testing.T, *Device)) {
 	for _, name := range FileSystems {
-		t.Run(name, func(t *testing.T) { test(t, ForTest(t, name)) })
+		t.Run(name, func(t *testing.T) {
+			must(t, Missing(name))
+			test(t, ForTest(t, name))
+		})
 	}
 }
 
@@ -33,13 +38,6 @@ func write(t *testing.T, d *Device, name, text string, sync bool) error {
 		err = errors.Join(err, f.Sync())
 	}
 	return errors.Join(err, f.Close())
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func wantFile(t *testing.T, d *Device, name, text string) {
@@ -182,9 +180,7 @@ const ownerEnv = "ASHLAR_DEVICE_OWNER"
 func TestNothingStaysWhenTheOwnerIsKilled(t *testing.T) {
 	for _, state := range []string{"hangs", "frozen", "no power"} {
 		t.Run(state, func(t *testing.T) {
-			if err := Missing("ext4"); err != nil {
-				t.Skip(err)
-			}
+			must(t, Missing("ext4"))
 			dir := t.TempDir()
 			c := exec.Command("/proc/self/exe", "-test.run=^TestOwner$")
 			c.Env = append(os.Environ(), ownerEnv+"="+state)

@@ -75,3 +75,10 @@ func TestACacheThatIsFullGoesToTheMedium(t *testing.T) {
 		t.Errorf("%q, %v", b, err)
 	}
 }
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

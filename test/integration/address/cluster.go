@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 const (
@@ -33,12 +34,7 @@ type cluster struct {
 
 func start(t *testing.T, binary string, prepare ...func(*network)) *cluster {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		if os.Getenv("ASHLAR_E2E") == "required" {
-			t.Fatal("needs root, to make hosts")
-		}
-		t.Skip("needs root, to make hosts")
-	}
+	harness.Require(t, harness.Root, "ip")
 	n, err := newNetwork(t.TempDir(), binary, 3)
 	if n != nil {
 		t.Cleanup(func() {

@@ -1,3 +1,5 @@
+//go:build integration
+
 package applications
 
 import (
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
@@ -35,24 +38,10 @@ type cluster struct {
 	deaths   atomic.Int64 // of nodes, each of which has come back
 }
 
-// unable skips a test that can not be run here, or fails it if the environment demands it.
-func unable(t *testing.T, why string) {
-	t.Helper()
-	if os.Getenv("ASHLAR_E2E") == "required" {
-		t.Fatal(why)
-	}
-	t.Skip(why)
-}
-
-// start brings it up, or skips the test where that can not be.
+// start starts the cluster.
 func start(t *testing.T) *cluster {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		unable(t, "needs root, to mount and to keep owners of files")
-	}
-	if _, err := os.Stat("/dev/fuse"); err != nil {
-		unable(t, err.Error())
-	}
+	harness.Require(t, harness.Root, harness.FUSE)
 	dir, err := os.MkdirTemp("", "ashlar-applications-")
 	if err != nil {
 		t.Fatal(err)

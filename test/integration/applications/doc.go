@@ -14,7 +14,6 @@
 // are named in a line "# not compared: PATTERN...". Databases, which also outlive the machine
 // that they are on, are in database_test.go. This package has no code of its own.
 //
-// It needs root, /dev/fuse and what `scripts/deps.sh applications` installs, and is skipped
-// without them, unless ASHLAR_E2E is "required". Only what is in every `make test` is run, unless
-// ASHLAR_APPLICATIONS is "all".
+// The tests need root, /dev/fuse and the packages of `scripts/deps.sh applications`. Set
+// ASHLAR_APPLICATIONS to "all" to run every program instead of the short list.
 package applications

@@ -1,3 +1,5 @@
+//go:build integration
+
 package applications
 
 import (
@@ -39,7 +41,7 @@ func script(t *testing.T, c *cluster, name string) {
 	local := filepath.Join(c.dir, "disk", name)
 	want := c.run(t, string(text), local, local)
 	if !want.passed {
-		unable(t, "it fails on the local disk; scripts/deps.sh applications installs what it needs:\n"+want.output)
+		t.Fatal("it fails on the local disk; scripts/deps.sh applications installs what it needs:\n" + want.output)
 	}
 	deaths, least := c.deaths.Load(), int64(1)
 	if all {

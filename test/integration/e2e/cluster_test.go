@@ -1,3 +1,5 @@
+//go:build integration
+
 package e2e
 
 import (
@@ -17,28 +19,11 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // binary is the ashlar that is tested, built once by TestMain.
 var binary string
-
-// require skips, or fails if the environment demands it.
-func require(t *testing.T) {
-	t.Helper()
-	why := ""
-	if _, err := os.Stat("/dev/fuse"); err != nil {
-		why = "needs /dev/fuse: " + err.Error()
-	} else if os.Geteuid() != 0 {
-		why = "needs root, to keep owners of files and to mount"
-	}
-	if why == "" {
-		return
-	}
-	if os.Getenv("ASHLAR_E2E") == "required" {
-		t.Fatal(why)
-	}
-	t.Skip(why)
-}
 
 func TestMain(m *testing.M) {
 	if name := os.Getenv(writerEnv); name != "" {
@@ -98,7 +83,7 @@ func start(t *testing.T) *cluster {
 // prepare makes the directory of a cluster.
 func prepare(t *testing.T) *cluster {
 	t.Helper()
-	require(t)
+	harness.Require(t, harness.Root, harness.FUSE)
 	dir, err := os.MkdirTemp("", "ashlar-e2e-")
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,5 @@
 // while nodes are killed with -9, and every byte and attribute compared
 // afterwards. It has no code of its own.
 //
-// It needs root and /dev/fuse and is skipped without them, unless ASHLAR_E2E
-// is "required", as `make test` sets it: then their absence is a failure.
+// The tests need root and /dev/fuse.
 package e2e

@@ -1,3 +1,5 @@
+//go:build integration
+
 package e2e
 
 import (
@@ -5,12 +7,13 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // pingRates is how many rates, one a second, each process tells after all of
@@ -136,12 +139,7 @@ func (c *cluster) pingPong(flags string, mounts []string) {
 // What ctdb asks of a cluster file system: its own test, on two and three
 // mounts, with and without data, read and written or mapped.
 func TestLocksPassPingPong(t *testing.T) {
-	if _, err := exec.LookPath("ping_pong"); err != nil {
-		if os.Getenv("ASHLAR_E2E") == "required" {
-			t.Fatal("ctdb's ping_pong is not there; scripts/deps.sh installs it")
-		}
-		t.Skip(err)
-	}
+	harness.Require(t, "ping_pong")
 	c := start(t)
 	c.freshMount(func(second string) {
 		c.freshMount(func(third string) {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 const (
@@ -28,8 +30,7 @@ var long = os.Getenv("ASHLAR_GUESTS_LONG") != ""
 func Inside() bool { return os.Getenv(insideEnv) != "" }
 
 // Main is what TestMain of a package calls to run its tests in a network
-// namespace. Without the right to make one it runs none and says so, unless
-// ASHLAR_E2E is "required": then that is a failure.
+// namespace.
 func Main(m *testing.M) int {
 	if Inside() {
 		if err := connect(); err != nil {
@@ -38,12 +39,9 @@ func Main(m *testing.M) int {
 		}
 		return m.Run()
 	}
-	if missing := missing(); missing != "" {
-		fmt.Println("guests: tests need", missing)
-		if os.Getenv("ASHLAR_E2E") == "required" {
-			return 1
-		}
-		return 0
+	if err := harness.Missing(harness.Root, "/dev/net/tun", "ip", "qemu-system-x86_64", "dpkg-deb", "cpio", "xz", "mke2fs"); err != nil {
+		fmt.Fprintln(os.Stderr, "guests:", err)
+		return 1
 	}
 	_, err := image(false) // from inside no packages can be had
 	if err == nil && long {
@@ -67,22 +65,6 @@ func Main(m *testing.M) int {
 		return 1
 	}
 	return 0
-}
-
-// missing says what guests need and this machine has not.
-func missing() string {
-	if os.Geteuid() != 0 {
-		return "root, for network namespaces"
-	}
-	for _, tool := range []string{"ip", "qemu-system-x86_64", "dpkg-deb", "cpio", "xz", "mke2fs"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			return tool + ": scripts/deps.sh installs it"
-		}
-	}
-	if _, err := os.Stat("/dev/net/tun"); err != nil {
-		return "/dev/net/tun"
-	}
-	return ""
 }
 
 // connect makes the bridge and gives it the address of the host.

@@ -1,3 +1,5 @@
+//go:build integration
+
 package guests
 
 import (
@@ -30,7 +32,7 @@ func TestCallsOverNFSAreLikeLocalOnes(t *testing.T) {
 		t.Fatal(err)
 	}
 	g := Boot(t, "posix", Options{MemoryMiB: 1024})
-	g.Put(made(t, "go", "test", "-c", "../posix", "-o"), "/tmp/posix")
+	g.Put(made(t, "go", "test", "-tags", "integration", "-c", "../posix", "-o"), "/tmp/posix")
 	g.Put(made(t, "tar", "-c", "-C", "../posix", "testdata", "-f"), "/tmp/tables")
 	g.Run(`cd /tmp && tar xf tables && mkdir local && truncate -s 400M disk && mkfs.ext4 -q -b 4096 -I 256 disk &&
 modprobe loop && mount -o loop disk local`)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package initiator
 
 import (
@@ -5,7 +7,6 @@ import (
 	"flag"
 	"iter"
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
@@ -188,12 +190,7 @@ func suite(t *testing.T, test string, urls ...string) (skip string) {
 // tests lists the suite.
 func tests(t *testing.T) (names []string) {
 	t.Helper()
-	if _, err := exec.LookPath("iscsi-test-cu"); err != nil {
-		if os.Getenv("ASHLAR_E2E") == "required" {
-			t.Fatal(err)
-		}
-		t.Skip("iscsi-test-cu is not installed: scripts/deps.sh")
-	}
+	harness.Require(t, "iscsi-test-cu")
 	out, err := exec.Command("iscsi-test-cu", "--list").Output()
 	if err != nil {
 		t.Fatal(err)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package posix
 
 import (
@@ -11,7 +13,7 @@ import (
 // TestAReadOutOfTheCacheMovesTheAccessTimeAtClose: the kernel has what a
 // descriptor wrote, and does not ask us for it.
 func TestAReadOutOfTheCacheMovesTheAccessTimeAtClose(t *testing.T) {
-	f, err := os.Create(filepath.Join(mountDir(t), "cached"))
+	f, err := os.Create(filepath.Join(mounted, "cached"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package posix
 
 import (
@@ -253,14 +255,14 @@ func runBytes(dirs []string, name string, base int64, ops []byteOp) (n int, err 
 // TestBytesAreWhatWasWritten does operations on a file at random and compares
 // with what the bytes should be. What goes wrong is shortened.
 func TestBytesAreWhatWasWritten(t *testing.T) {
-	dir := mountDir(t)
+	dir := mounted
 	bytesTest(t, []string{dir}, 8*time.Second)
 }
 
 // TestTwoMountsAreLikeOne does the same through two mounts, each operation after
 // the one before, through whichever mount that was, has returned.
 func TestTwoMountsAreLikeOne(t *testing.T) {
-	dir := mountDir(t)
+	dir := mounted
 	if mounted2 == "" {
 		t.Skip("no second mount: ASHLAR_POSIX_DIR2")
 	}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package posix
 
 import (
@@ -105,7 +107,7 @@ func churn(dir string, g int, stop <-chan struct{}) error {
 // the start, after rewinding, and from any position told before.
 func TestAListingMeetsEveryNameThatStaysOnce(t *testing.T) {
 	n := entries(t)
-	dir, err := os.MkdirTemp(mountDir(t), "entries-")
+	dir, err := os.MkdirTemp(mounted, "entries-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,7 +198,7 @@ func TestAListingEndsWhateverItsReaderDoes(t *testing.T) {
 	}{{"renames", rename, false}, {"renames for NFS", rename, true}, {"copies", touch, false}} {
 		t.Run(c.what, func(t *testing.T) {
 			n := entries(t) / 2
-			dir, err := os.MkdirTemp(mountDir(t), "listing-")
+			dir, err := os.MkdirTemp(mounted, "listing-")
 			if err != nil {
 				t.Fatal(err)
 			}

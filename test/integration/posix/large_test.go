@@ -1,3 +1,5 @@
+//go:build integration
+
 package posix
 
 import (
@@ -61,7 +63,7 @@ func TestALargeDirectory(t *testing.T) {
 	if os.Getenv("ASHLAR_POSIX_ENTRIES") != "" {
 		n = entries(t)
 	}
-	dir, err := os.MkdirTemp(mountDir(t), "large-")
+	dir, err := os.MkdirTemp(mounted, "large-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +144,7 @@ func mountsAreSmall(t *testing.T) {
 // TestAMountStaysSmallWhileManyFilesAreWritten and read, as much at once as it takes.
 func TestAMountStaysSmallWhileManyFilesAreWritten(t *testing.T) {
 	const files, size = 24, 16 << 20
-	dir, err := os.MkdirTemp(mountDir(t), "many-")
+	dir, err := os.MkdirTemp(mounted, "many-")
 	if err != nil {
 		t.Fatal(err)
 	}

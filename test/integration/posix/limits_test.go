@@ -1,3 +1,5 @@
+//go:build integration
+
 package posix
 
 import (
@@ -17,7 +19,7 @@ import (
 const fileMax = 16 << 40
 
 func TestAFileHasAtMostSixteenTebibytes(t *testing.T) {
-	f, err := os.OpenFile(filepath.Join(mountDir(t), "large"), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := os.OpenFile(filepath.Join(mounted, "large"), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +83,7 @@ func TestALimitOfFileSizesIsKept(t *testing.T) {
 			size   int64
 		}
 		var got [2]outcome
-		for i, base := range []string{refDir(t), mountDir(t)} {
+		for i, base := range []string{refDir(t), mounted} {
 			dir, err := os.MkdirTemp(base, "limit-")
 			if err != nil {
 				t.Fatal(err)

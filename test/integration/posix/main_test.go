@@ -1,3 +1,5 @@
+//go:build integration
+
 package posix
 
 import (
@@ -11,11 +13,12 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// mounted is where the Ashlar volume is, and mounted2 where it is once more;
-// missing says why not.
-var mounted, mounted2, missing string
+// mounted is where the Ashlar volume is, and mounted2 where it is once more.
+var mounted, mounted2 string
 
 // cluster is what was started for it.
 var (
@@ -28,12 +31,9 @@ func TestMain(m *testing.M) {
 	syscall.Umask(0o022)
 	dir, err := start()
 	if err != nil {
-		if os.Getenv("ASHLAR_E2E") == "required" {
-			fmt.Fprintln(os.Stderr, err)
-			stop(dir)
-			os.Exit(1)
-		}
-		missing = err.Error()
+		fmt.Fprintln(os.Stderr, err)
+		stop(dir)
+		os.Exit(1)
 	}
 	code := m.Run()
 	if err := stop(dir); err != nil {
@@ -50,10 +50,7 @@ func start() (dir string, err error) {
 		mounted2 = os.Getenv("ASHLAR_POSIX_DIR2")
 		return "", nil
 	}
-	if os.Geteuid() != 0 {
-		return "", fmt.Errorf("needs root, to be anybody")
-	}
-	if _, err := os.Stat("/dev/fuse"); err != nil {
+	if err := harness.Missing(harness.Root, harness.FUSE); err != nil {
 		return "", err
 	}
 	if dir, err = os.MkdirTemp("", "ashlar-posix-"); err != nil {
@@ -147,14 +144,6 @@ func stop(dir string) (err error) {
 		err = os.RemoveAll(dir)
 	}
 	return err
-}
-
-func mountDir(t testing.TB) string {
-	t.Helper()
-	if mounted == "" {
-		t.Skip(missing)
-	}
-	return mounted
 }
 
 // refDir is where the local file system is: it should be ext4.

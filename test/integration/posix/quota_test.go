@@ -1,3 +1,5 @@
+//go:build integration
+
 package posix
 
 import (
@@ -37,7 +39,7 @@ func ashlar(t *testing.T, args ...string) []byte {
 // limited makes a directory of so many bytes and inodes, itself included.
 func limited(t *testing.T, bytes, inodes string) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(mountDir(t), "quota-")
+	dir, err := os.MkdirTemp(mounted, "quota-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +165,7 @@ func TestInodesAreLimited(t *testing.T) {
 // outside makes a file without a quota.
 func outside(t *testing.T) string {
 	t.Helper()
-	f, err := os.CreateTemp(mountDir(t), "outside-")
+	f, err := os.CreateTemp(mounted, "outside-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +203,7 @@ func TestMovingBetweenQuotas(t *testing.T) {
 
 // TestAQuotaCountsWhatWasThere before it was set, and after a change of mind.
 func TestAQuotaCountsWhatWasThere(t *testing.T) {
-	dir, err := os.MkdirTemp(mountDir(t), "quota-")
+	dir, err := os.MkdirTemp(mounted, "quota-")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package posix
 
 import (
@@ -20,7 +22,7 @@ const replacedFor = 3 * time.Second
 // renames them over an old one, whoever opens, looks at or changes that name through
 // the other, or the same, has the old or the new, whole, and never an error.
 func TestANameThatIsReplacedIsAlwaysThere(t *testing.T) {
-	dir, err := os.MkdirTemp(mountDir(t), "replaced-")
+	dir, err := os.MkdirTemp(mounted, "replaced-")
 	if err != nil {
 		t.Fatal(err)
 	}

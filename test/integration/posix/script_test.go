@@ -1,3 +1,5 @@
+//go:build integration
+
 package posix
 
 import (
@@ -131,7 +133,7 @@ type pair struct {
 func newPair(t testing.TB) *pair {
 	t.Helper()
 	p := &pair{comparison: comparison{began: time.Now().UnixNano() - 1e9, told: map[string]bool{}}}
-	for i, base := range []string{refDir(t), mountDir(t)} {
+	for i, base := range []string{refDir(t), mounted} {
 		dir, err := os.MkdirTemp(base, "posix-")
 		if err == nil {
 			err = os.Chmod(dir, 0o755)

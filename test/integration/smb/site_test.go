@@ -1,3 +1,5 @@
+//go:build integration
+
 package smb
 
 import (
@@ -11,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/integration/address"
 )
 
@@ -69,9 +72,7 @@ func start(t *testing.T) *site {
 
 // configure is start without SMB being enabled.
 func configure(t *testing.T) *site {
-	if _, err := exec.LookPath("ctdbd"); err != nil && os.Getenv("ASHLAR_E2E") != "required" {
-		t.Skip("needs Samba: scripts/deps.sh")
-	}
+	harness.Require(t, "ctdbd")
 	m := address.StartMachines(t, binary, map[string]string{
 		"/etc/passwd": passwd, "/etc/nsswitch.conf": "passwd: files winbind\ngroup: files winbind\nhosts: files dns\n",
 		"/var/lib/samba": "", "/var/cache/samba": "", "/etc/samba": "",

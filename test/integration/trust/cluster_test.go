@@ -1,3 +1,5 @@
+//go:build integration
+
 package trust
 
 import (
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
@@ -120,12 +123,7 @@ func (c *cluster) dial(file string) *client.Client {
 // file of that name with ".log".
 func (c *cluster) mount(file, volume string) string {
 	c.Helper()
-	if _, err := os.Stat("/dev/fuse"); err != nil || os.Geteuid() != 0 {
-		if os.Getenv("ASHLAR_E2E") == "required" {
-			c.Fatal("a mount needs root and /dev/fuse")
-		}
-		c.Skip("a mount needs root and /dev/fuse")
-	}
+	harness.Require(c, harness.Root, harness.FUSE)
 	dir, err := os.MkdirTemp(c.dir, "mount-")
 	c.check(err)
 	m, err := devup.Mount(c.Context(), binary, file+":"+volume, dir)

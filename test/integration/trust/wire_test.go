@@ -1,3 +1,5 @@
+//go:build integration
+
 package trust
 
 import (
@@ -10,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // capture has every packet of a network that is the test's own.
@@ -23,10 +27,8 @@ type capture struct {
 func captureOwnNetwork(t *testing.T) *capture {
 	runtime.LockOSThread()
 	c := &capture{t: t}
+	harness.Require(t, harness.Root, "ip")
 	err := unix.Unshare(unix.CLONE_NEWNET)
-	if err != nil && os.Getenv("ASHLAR_E2E") != "required" {
-		t.Skip("a network of its own needs root: ", err)
-	}
 	c.check(err)
 	c.check(exec.Command("ip", "link", "set", "lo", "up").Run())
 	ip := endian.NativeEndian.Uint16(endian.BigEndian.AppendUint16(nil, unix.ETH_P_IP))

@@ -1,0 +1,2 @@
+// Package harness runs Ashlar as real processes for tests and benchmarks.
+package harness
