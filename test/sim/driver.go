@@ -165,7 +165,7 @@ func (r *run) finalFaults() error {
 		if !f.final() {
 			continue
 		}
-		if err := errors.Join(r.awaitRedundancy(f.String()), eventually(repairTimeout, r.merged)); err != nil {
+		if err := errors.Join(r.awaitRedundancy(f.String()), r.awaitMerges()); err != nil {
 			return err
 		}
 		var err error

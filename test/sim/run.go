@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -159,13 +160,27 @@ func (r *run) administer(m wire.Message) error {
 	return r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, nil)
 }
 
-// merged says how many layers are still to be merged or deleted.
-func (r *run) merged() error {
-	st, err := r.status()
-	if err == nil && st.Merging+st.Deleting > 0 {
-		err = fmt.Errorf("%d layers are not merged and %d are not deleted", st.Merging, st.Deleting)
+// awaitMerges waits until all layers are merged and deleted. Small tables limit the rate of
+// deletions, so it gives up only if the backlog stops shrinking.
+func (r *run) awaitMerges() error {
+	for backlog := uint64(math.MaxUint64); backlog > 0; {
+		err := eventually(repairTimeout, func() error {
+			st, err := r.status()
+			if err != nil {
+				return err
+			}
+			left := st.Merging + st.Deleting
+			if left >= backlog {
+				return fmt.Errorf("%d layers are not merged and %d are not deleted", st.Merging, st.Deleting)
+			}
+			backlog = left
+			return nil
+		})
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // redundant says what is missing from full redundancy.
@@ -203,7 +218,7 @@ func (r *run) endNames() error {
 
 // readAll reads everything once more, scrubs, and reads it again.
 func (r *run) readAll() error {
-	if err := errors.Join(r.awaitRedundancy("the last reads"), eventually(repairTimeout, r.merged)); err != nil {
+	if err := errors.Join(r.awaitRedundancy("the last reads"), r.awaitMerges()); err != nil {
 		return err
 	}
 	defer setNode(setNode(r.admin.node))
