@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// When the last in-sync replica loses power, acknowledged writes that were not synced may be gone.
+// When the last in-sync replica loses power or its disk fails, writes that were not synced may be gone.
 // A client that outlives this must not be told by a later sync that they are safe. So the group
 // records the epoch in which it resumed, like the write verifier of NFS.
 

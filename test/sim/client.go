@@ -123,7 +123,9 @@ func (k *client) close() error {
 		if err = k.files.client.Close(ctx); errors.Is(err, cache.ErrSessionLost) && k.c.conf.has("files") {
 			err = nil
 		}
-		if errors.Is(err, object.ErrUnsyncedLost) && k.c.outageSince(0) { // the history has the outage
+		// The last in-sync replica cannot vouch for unsynced writes after a power loss or a disk
+		// error. The histories check what was really lost.
+		if errors.Is(err, object.ErrUnsyncedLost) && (k.c.outageSince(0) || k.c.conf.has(onDisk)) {
 			err = nil
 		}
 		if errors.Is(err, ashlar.NoSpace) && k.c.conf.has(onDisk) { // an unsynced write met a full disk
