@@ -4,7 +4,7 @@
 # CTDB (whose services are masked if they are new here), clients of NBD, libiscsi's tools and QEMU's for iSCSI, the file systems that
 # test/harness/device makes, and git and make where they are missing. It does nothing, at once, when all of it is there.
 #
-#   scripts/deps.sh          what make test needs
+#   scripts/deps.sh          what make test-full needs
 #   scripts/deps.sh guests   also what test/integration/guests needs: an emulator, and what
 #                            scripts/guest.sh builds its machine with
 #   scripts/deps.sh applications  also the programs that test/integration/applications runs, of which

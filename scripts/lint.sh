@@ -10,7 +10,8 @@ if [ ! -x "$lint" ]; then
 	mkdir -p bin
 	tmp=$(mktemp -d)
 	trap 'rm -rf "$tmp"' EXIT
-	GOBIN=$tmp go install "github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$version"
+	GOBIN=$tmp CGO_ENABLED=0 go install -trimpath "github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$version"
 	mv "$tmp/golangci-lint" "$lint"
 fi
-exec "$lint" run ./...
+# The flags of the Makefile, so that the linter finds the compiled packages in the build cache.
+CGO_ENABLED=0 GOFLAGS="-trimpath $(go env GOFLAGS)" exec "$lint" run ./...

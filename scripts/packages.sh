@@ -22,4 +22,4 @@ if [ ! -e "$system" ]; then
 	mv "$system.new" "$system"
 fi
 
-ASHLAR_PACKAGES=$PWD/dist ASHLAR_PACKAGES_SYSTEM=$system go test -count 1 -timeout 20m -v ./test/integration/packages
+ASHLAR_PACKAGES=$PWD/dist ASHLAR_PACKAGES_SYSTEM=$system go test -tags integration -count 1 -timeout 20m -v ./test/integration/packages

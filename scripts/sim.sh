@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.."
 
 out=bin/sim # copies of the runtime are in a folder that go ./... leaves out
 mkdir -p "$out"
-overlay=$(go run ./test/sim/runtime -o "$out/_runtime")
+overlay=$(CGO_ENABLED=0 go run -trimpath ./test/sim/runtime -o "$out/_runtime")
 # With cgo a thread has things in the heap that only the thread leads to, and this runtime
 # keeps those where the garbage collector does not look. With -trimpath a seed gives the same
 # run in every clone.

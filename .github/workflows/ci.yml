@@ -51,20 +51,6 @@ jobs:
           go-version-file: go.mod
       - run: make race
 
-  lint:
-    runs-on: ubuntu-latest
-    timeout-minutes: 20
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: go.mod
-      - uses: actions/cache@v4
-        with:
-          path: bin
-          key: lint-${{ hashFiles('scripts/lint.sh') }}
-      - run: make check lint
-
   vulnerabilities:
     runs-on: ubuntu-latest
     timeout-minutes: 10

@@ -1,5 +1,5 @@
-# What takes too long for every change. Each time-out is above what the job takes at most, so that
-# a test that hangs is ended by its own, which says where.
+# New simulation seeds, and the suites that take too long for every change. The timeout of each job
+# is longer than that of its tests, so that a test that hangs prints its stacks.
 name: nightly
 
 on:
@@ -19,12 +19,21 @@ jobs:
       fail-fast: false
       matrix:
         include:
+          # Each run tries new seeds: the run number selects them.
+          - { run: "make sim SEED=${{ github.run_number }}00000 FOR=2h", minutes: 180 }
           - { run: make crash, minutes: 90 }
           - { run: make damage-all, minutes: 90 }
           - { run: make chaos DURATION=40m, minutes: 90 }
           - { run: make chaos-disks DURATION=40m, minutes: 90 }
           - { run: make chaos-iscsi DURATION=40m, minutes: 90 }
           - { run: make chaos-nfs DURATION=40m, minutes: 90 }
+          - { run: make guests-long, minutes: 90 }
+          - { run: make nfstest, minutes: 90 }
+          - { run: make applications, minutes: 90 }
+          - { run: make entries, minutes: 200 }
+          - { run: make scale, minutes: 180 }
+          - { run: make stall, minutes: 90 }
+          - { run: make stall-nfs, minutes: 90 }
           - { run: make smb-long, minutes: 90 }
           - { run: make soak SOAK=1h, minutes: 100 }
           - { run: make fuzz FUZZ=1m, minutes: 150 }
@@ -37,7 +46,7 @@ jobs:
       # What is needed to go on: inputs of fuzz targets, schedules and histories of rounds, logs.
       - if: failure()
         run: |
-          sudo find . /tmp/ashlar-* -xdev '(' -path '*/testdata/fuzz' -o -name 'seed-*' -o -name '*.log' ')' -print0 |
+          sudo find . /tmp/ashlar-* -xdev '(' -path '*/testdata/fuzz' -o -name 'seed-*' -o -name 'schedule-*' -o -name '*.log' ')' -print0 |
             sudo tar --create --gzip --file kept.tar.gz --null --files-from -
       - if: failure()
         uses: actions/upload-artifact@v4

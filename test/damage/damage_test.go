@@ -1,3 +1,5 @@
+//go:build integration
+
 package damage
 
 import (
@@ -84,7 +86,7 @@ func (p plan) trial(f *fixture) *trial {
 	return t
 }
 
-// condense reduces the plans to what fits the time of "make test", and keeps every case. Damage
+// condense reduces the plans to what fits the time of "make test-full", and keeps every case. Damage
 // to chunk files runs in both scenarios with the victim as primary. Any other case runs in one of
 // these two, and shares its trial with one case of each other area.
 func condense(plans []plan) (out []plan) {

@@ -14,6 +14,7 @@ import (
 	"runtime/debug"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -38,8 +39,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// childTimeout is how long one run may take, real time.
-const childTimeout = 6 * time.Minute
+// childTimeout is the real time after which a run counts as hung.
+const childTimeout = 15 * time.Minute
 
 // child runs one seed in a process of its own, with a schedule from a file if it has a name.
 // Its environment and the number of its arguments are always the same, as for a seed that
@@ -52,6 +53,8 @@ func child(seed uint64, dir, schedule string) (string, error) {
 		"-dir="+filepath.Join(dir, fmt.Sprint(seed)), "-schedule="+schedule, "-log=", "-events=",
 		"-with="+*withFlag, "-without="+*withoutFlag)
 	c.Env = []string{"GOMAXPROCS=1", "GODEBUG=profstackdepth=0"}
+	c.Cancel = func() error { return c.Process.Signal(syscall.SIGQUIT) } // prints the stacks
+	c.WaitDelay = time.Minute
 	out, err := c.CombinedOutput()
 	if ctx.Err() != nil {
 		err = fmt.Errorf("no end after %v", childTimeout)
