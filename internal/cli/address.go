@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 func newAddressCmd(g *global) *cobra.Command {
@@ -41,15 +41,15 @@ func newAddressListCmd(g *global) *cobra.Command {
 				if g.json {
 					return printJSON(g.Out, all)
 				}
-				var rows []table.Row
+				t := table.New("address", "interface", "gateway", "since", "connections", "pool", "failback", "why")
 				for _, s := range all {
 					since := ""
 					if s.Since != nil {
 						since = s.Since.Local().Format(time.DateTime)
 					}
-					rows = append(rows, table.Row{s.Address, s.Interface, s.Gateway, since, s.Connections, s.Pool, !s.NoFailback, s.Why})
+					t.Add(s.Address, s.Interface, table.Ref(table.Gateway, s.Gateway), since, s.Connections, s.Pool, !s.NoFailback, s.Why)
 				}
-				printTable(g.Out, table.Row{"address", "interface", "gateway", "since", "connections", "pool", "failback", "why"}, rows)
+				g.printTable(t)
 				return nil
 			})
 		},

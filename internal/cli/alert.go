@@ -8,13 +8,13 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 var alertExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable)
@@ -89,28 +89,27 @@ func listAlerts(ctx context.Context, g *global, from alertSource) error {
 	if g.json {
 		return printJSON(g.Out, o)
 	}
-	var receivers, alerts, silences []table.Row
+	receivers := table.New("receiver", "kind", "to", "gets", "waiting", "problem")
 	for _, r := range o.Receivers {
-		receivers = append(receivers, table.Row{r.Name, r.Kind, r.Where(), receiverGets(&r.Receiver), r.Waiting, r.Problem})
+		receivers.Add(r.Name, r.Kind, r.Where(), receiverGets(&r.Receiver), r.Waiting, r.Problem)
 	}
+	alerts := table.New("alert", "kind", "state", "told", "what")
 	for _, a := range o.Alerts {
-		alerts = append(alerts, table.Row{a.Key, a.Kind, a.State, strings.Join(a.Told, ","), a.What})
+		alerts.Add(a.Key, a.Kind, table.State(table.Neutral, a.State), strings.Join(a.Told, ","), a.What)
 	}
+	silences := table.New("silenced", "for about")
 	for _, s := range o.Silences {
-		silences = append(silences, table.Row{s.What, s.For.Duration()})
+		silences.Add(s.What, s.For.Duration())
 	}
-	section := func(rows []table.Row, header ...any) {
-		if len(rows) > 0 {
-			printTable(g.Out, header, rows)
+	if len(o.Receivers) == 0 {
+		g.sayf("nobody is told: `ashlar alert add --help`")
+	}
+	for _, t := range []*table.Table{receivers, alerts, silences} {
+		if len(t.Rows) > 0 {
+			g.printTable(t)
 			g.sayf("")
 		}
 	}
-	if len(receivers) == 0 {
-		g.sayf("nobody is told: `ashlar alert add --help`")
-	}
-	section(receivers, "receiver", "kind", "to", "gets", "waiting", "problem")
-	section(alerts, "alert", "kind", "state", "told", "what")
-	section(silences, "silenced", "for about")
 	sayAlertSettings(g, o.Settings)
 	return nil
 }

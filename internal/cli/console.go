@@ -12,13 +12,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -160,11 +160,12 @@ func newConsoleStatusCmd(g *global) *cobra.Command {
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.withAccess(c.Context(), func(s *access.State) error {
-				infos, rows := []loginInfo{}, []table.Row(nil)
+				infos := []loginInfo{}
+				t := table.New("name", "role", "from", "until")
 				for _, l := range slices.SortedFunc(maps.Values(s.Logins), func(a, b access.Login) int { return a.Until.Compare(b.Until) }) {
 					if l, ok := s.Current(l); ok {
 						infos = append(infos, loginInfo{l.Name, l.Role, l.From, l.Until})
-						rows = append(rows, table.Row{l.Name, l.Role, l.From, l.Until.Local().Format(time.DateTime)})
+						t.Add(l.Name, l.Role, l.From, l.Until.Local().Format(time.DateTime))
 					}
 				}
 				if g.json {
@@ -173,7 +174,7 @@ func newConsoleStatusCmd(g *global) *cobra.Command {
 				if s.ReadOnly {
 					g.sayf("the console is read-only until: ashlar console read-only off")
 				}
-				printTable(g.Out, table.Row{"name", "role", "from", "until"}, rows)
+				g.printTable(t)
 				return nil
 			})
 		},

@@ -27,6 +27,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -208,7 +209,12 @@ func (m *madeUp) Run(ctx context.Context, call console.Call, out *console.Output
 		return m.consoleCommands.Run(ctx, call, out)
 	}
 	columns := strings.Fields("name state image target gateway path snapshot account lun directory to address session id receiver silenced user limit")
-	out.Table(columns, [][]string{slices.Repeat([]string{m.word}, len(columns))})
+	row := slices.Repeat([]any{m.word}, len(columns))
+	copy(row, []any{table.Ref(table.Schedule, m.word), table.StateOf(m.word), table.Ref(table.Image, m.word), table.Ref(table.Target, m.word), table.Ref(table.Gateway, m.word)})
+	row[len(row)-1] = table.Limit(1, 2, m.word)
+	t := table.New(columns...)
+	t.Add(row...)
+	out.Table(t)
 	_, err := fmt.Fprintln(out, m.word)
 	return err
 }

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 const consolePasswordEnv = "ASHLAR_CONSOLE_PASSWORD"
@@ -89,15 +89,17 @@ func newConsoleUserListCmd(g *global) *cobra.Command {
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return g.withAccess(c.Context(), func(s *access.State) error {
-				infos, rows := []map[string]any{}, []table.Row(nil)
+				infos := []map[string]any{}
+				t := table.New("user", "role")
 				for _, name := range slices.Sorted(maps.Keys(s.Users)) {
 					role := s.Users[name].Role
-					infos, rows = append(infos, map[string]any{"name": name, "role": role}), append(rows, table.Row{name, role})
+					infos = append(infos, map[string]any{"name": name, "role": role})
+					t.Add(name, role)
 				}
 				if g.json {
 					return printJSON(g.Out, infos)
 				}
-				printTable(g.Out, table.Row{"user", "role"}, rows)
+				g.printTable(t)
 				return nil
 			})
 		},

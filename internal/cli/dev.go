@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 )
 
@@ -271,15 +271,15 @@ func runDevStatus(ctx context.Context, g *global, dir string) error {
 	if g.json {
 		return printJSON(g.Out, st)
 	}
-	var rows []table.Row
+	t := table.New("node", "state", "pid", "address", "roles", "leads")
 	for _, n := range st.Nodes {
 		lead := ""
 		if n.Leader {
 			lead = "leader"
 		}
-		rows = append(rows, table.Row{n.Name, n.State, n.PID, n.Addr, strings.Join(n.Roles, ", "), lead})
+		t.Add(n.Name, n.State, n.PID, n.Addr, strings.Join(n.Roles, ", "), lead)
 	}
-	printTable(g.Out, table.Row{"node", "state", "pid", "address", "roles", "leads"}, rows)
+	g.printTable(t)
 	g.sayf("health: %s; client file %s", orNone(st.Health), st.Client)
 	if st.Mount != "" {
 		g.sayf("volume %s mounted at %s by pid %d", st.Volume, st.Mount, st.MountID)

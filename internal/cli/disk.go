@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -58,25 +58,28 @@ const stateMax = 60
 const oldFigures = 5 * time.Second
 
 func printDisks(g *global, ds []wire.DiskStatus) {
-	var rows []table.Row
+	t := table.New("disk", "node", "path", "state", "used", "free", "total", "chunks", "groups", "damaged", "labels")
+	t.Columns[t.Index("used")].ConsoleOnly = true
 	for _, d := range ds {
-		state := d.State
+		state := table.StateOf(d.State)
 		if d.Error != "" {
-			state += ": " + d.Error
-			if len(state) > stateMax {
-				state = strings.ToValidUTF8(state[:stateMax-3], "") + "..." // all of it is in disk info and in why
+			state.Text += ": " + d.Error
+			if len(state.Text) > stateMax {
+				state.Text = strings.ToValidUTF8(state.Text[:stateMax-3], "") + "..." // disk info and why print all of it
 			}
 		}
-		free, total, chunks, damaged := size(d.Free), size(d.Total), fmt.Sprint(d.Chunks), fmt.Sprint(d.Damaged)
+		used, free, total := table.Fraction(d.Total-min(d.Free, d.Total), d.Total), table.Size(d.Free), table.Size(d.Total)
+		chunks, damaged := table.Number(float64(d.Chunks), fmt.Sprint(d.Chunks)), table.Number(float64(d.Damaged), fmt.Sprint(d.Damaged))
 		switch {
-		case d.Age < 0: // nothing is known, which is not the same as nothing
-			free, total, chunks, damaged = "?", "?", "?", "?"
+		case d.Age < 0: // the leader has no figures, which differs from zero
+			unknown := table.Of("?")
+			used, free, total, chunks, damaged = table.Cell{}, unknown, unknown, unknown, unknown
 		case d.Age > oldFigures.Seconds():
-			state += " (figures of " + ago(d.Age) + " ago)"
+			state.Text += " (figures of " + ago(d.Age) + " ago)"
 		}
-		rows = append(rows, table.Row{d.ID, d.Node, d.Path, state, free, total, chunks, d.Groups, damaged, strings.Join(d.Labels, ",")})
+		t.Add(table.Ref(table.Disk, d.ID), table.Ref(table.Node, d.Node), d.Path, state, used, free, total, chunks, d.Groups, damaged, strings.Join(d.Labels, ","))
 	}
-	printTable(g.Out, table.Row{"disk", "node", "path", "state", "free", "total", "chunks", "groups", "damaged", "labels"}, rows)
+	g.printTable(t)
 }
 
 func newDiskInfoCmd(g *global) *cobra.Command {

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -161,7 +161,7 @@ func waitScrubs(ctx context.Context, g *global, a *admin, passes []*scrubResult)
 func reportScrubs(g *global, passes []*scrubResult, waited bool) error {
 	var bad, skipped uint64
 	broken := ""
-	var rows []table.Row
+	t := table.New("node", "pass", "chunks", "verified", "damaged blocks", "mended")
 	for _, r := range passes {
 		bad += r.Damaged - min(r.Damaged, r.Repaired)
 		state := "running"
@@ -171,14 +171,14 @@ func reportScrubs(g *global, passes []*scrubResult, waited bool) error {
 		if skipped += r.Skipped; r.broken {
 			state, broken = "broken off", r.Node
 		}
-		rows = append(rows, table.Row{r.Node, state, fmt.Sprintf("%d of %d", r.Chunks, r.Total), size(r.Bytes), r.Damaged, r.Repaired})
+		t.Add(table.Ref(table.Node, r.Node), state, fmt.Sprintf("%d of %d", r.Chunks, r.Total), table.Size(r.Bytes), r.Damaged, r.Repaired)
 	}
 	if g.json {
 		if err := printJSON(g.Out, passes); err != nil {
 			return err
 		}
 	} else {
-		printTable(g.Out, table.Row{"node", "pass", "chunks", "verified", "damaged blocks", "mended"}, rows)
+		g.printTable(t)
 	}
 	if waited && bad > 0 {
 		return hintf(ashlar.E("scrub", ashlar.Corrupt, "", errors.New(fmt.Sprint(bad, " damaged blocks could not be mended"))),

@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/dns"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 const (
@@ -173,11 +173,11 @@ func newDNSListCmd(g *global) *cobra.Command {
 				if g.json {
 					return printJSON(g.Out, all)
 				}
-				var rows []table.Row
+				t := table.New("name", "at", "pool", "policy", "ttl")
 				for _, z := range all {
-					rows = append(rows, table.Row{z.Name, joinAddrs(z.Servers), cmp.Or(z.Pool, "(all)"), z.Policy, time.Duration(z.TTL) * time.Second})
+					t.Add(z.Name, joinAddrs(z.Servers), cmp.Or(z.Pool, "(all)"), z.Policy, time.Duration(z.TTL)*time.Second)
 				}
-				printTable(g.Out, table.Row{"name", "at", "pool", "policy", "ttl"}, rows)
+				g.printTable(t)
 				return nil
 			})
 		},

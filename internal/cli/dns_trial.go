@@ -8,12 +8,12 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/dns"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 // trialClients is of how many clients it is shown where they would go.
@@ -128,15 +128,15 @@ func (t *zoneTrial) print(g *global) error {
 	if g.json {
 		return printJSON(g.Out, t)
 	}
-	var rows []table.Row
+	list := table.New("address", "gateway", "connections", "load", "clients", "why")
 	for _, s := range t.Addresses {
 		why := "its share"
 		if s.Clients == 0 {
 			why = "others come first"
 		}
-		rows = append(rows, table.Row{s.Address, s.Gateway, s.Connections, fmt.Sprintf("%d%%", s.Load), s.Clients, cmp.Or(s.Unfit, why)})
+		list.Add(s.Address, s.Gateway, s.Connections, fmt.Sprintf("%d%%", s.Load), s.Clients, cmp.Or(s.Unfit, why))
 	}
-	printTable(g.Out, table.Row{"address", "gateway", "connections", "load", "clients", "why"}, rows)
+	g.printTable(list)
 	g.sayf("")
 	for _, a := range t.Answers {
 		g.sayf("%s: %s", a.Server, cmp.Or(a.Error, "it answers "+joinAddrs(a.Addresses)))

@@ -77,7 +77,7 @@ func TestNodesAreJoinedByNameAndInOrder(t *testing.T) {
 	})
 	var got []string
 	for _, n := range all {
-		got = append(got, fmt.Sprintf("%s: %s, %s, %d disks", n.Name, n.roles(), n.state(), len(n.Disks)))
+		got = append(got, fmt.Sprintf("%s: %s, %s, %d disks", n.Name, n.roles(), n.state().Text, len(n.Disks)))
 	}
 	want := []string{
 		"door1: gateway, up, 0 disks",

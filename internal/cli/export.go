@@ -10,11 +10,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 const exportUsage = "name a directory: VOLUME:/PATH, or a path on a mounted volume"
@@ -206,7 +206,7 @@ func newExportListCmd(g *global) *cobra.Command {
 }
 
 func printExports(g *global, all []client.Export) {
-	var rows []table.Row
+	t := table.New("directory", "mounted as", "to", "access", "squash")
 	for i := range all {
 		for k := range all[i].Rules {
 			r, access := &all[i].Rules[k], "read and write"
@@ -222,10 +222,10 @@ func printExports(g *global, all []client.Export) {
 			if r.Xprtsec != "" {
 				access += ", xprtsec=" + r.Xprtsec
 			}
-			rows = append(rows, table.Row{all[i].Source(), all[i].Mount, r.To, access, r.Squash})
+			t.Add(all[i].Source(), all[i].Mount, r.To, access, r.Squash)
 		}
 	}
-	printTable(g.Out, table.Row{"directory", "mounted as", "to", "access", "squash"}, rows)
+	g.printTable(t)
 }
 
 func newExportRemoveCmd(g *global) *cobra.Command {

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 func newExportClientsCmd(g *global) *cobra.Command {
@@ -34,11 +34,11 @@ ID is its session in "ashlar lock list".
 				if g.json {
 					return printJSON(g.Out, all)
 				}
-				var rows []table.Row
+				t := table.New("id", "client", "protocol", "address", "gateway", "open", "locked")
 				for _, x := range all {
-					rows = append(rows, table.Row{uint64(x.ID), x.From, x.Protocol, x.At, cmp.Or(x.Gateway, "-"), x.OpenFiles, x.LockedFiles})
+					t.Add(uint64(x.ID), x.From, x.Protocol, x.At, cmp.Or(table.Ref(table.Gateway, x.Gateway), table.Of("-")), x.OpenFiles, x.LockedFiles)
 				}
-				printTable(g.Out, table.Row{"id", "client", "protocol", "address", "gateway", "open", "locked"}, rows)
+				g.printTable(t)
 				return nil
 			})
 		},

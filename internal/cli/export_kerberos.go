@@ -8,13 +8,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 func newKeytabCmd(g *global) *cobra.Command {
@@ -111,11 +111,11 @@ func printKeytab(g *global, keys []krb5.Key) error {
 	if g.json {
 		return printJSON(g.Out, append([]krb5.Key{}, keys...))
 	}
-	var rows []table.Row
+	t := table.New("principal", "version", "encryption")
 	for _, k := range keys {
-		rows = append(rows, table.Row{k.Principal, k.Version, k.Encryption})
+		t.Add(k.Principal, k.Version, k.Encryption)
 	}
-	printTable(g.Out, table.Row{"principal", "version", "encryption"}, rows)
+	g.printTable(t)
 	return nil
 }
 
@@ -201,11 +201,11 @@ func runPrincipalList(ctx context.Context, g *global) error {
 		if g.json {
 			return printJSON(g.Out, all)
 		}
-		var rows []table.Row
+		t := table.New("principal", "user", "group", "other groups")
 		for _, p := range all {
-			rows = append(rows, table.Row{p.Name, p.UID, p.GID, strings.Trim(fmt.Sprint(p.Groups), "[]")})
+			t.Add(p.Name, p.UID, p.GID, strings.Trim(fmt.Sprint(p.Groups), "[]"))
 		}
-		printTable(g.Out, table.Row{"principal", "user", "group", "other groups"}, rows)
+		g.printTable(t)
 		return nil
 	})
 }

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
@@ -178,13 +178,13 @@ func newEntry(v *client.Volume, name string, fi fs.FileInfo) fileEntry {
 	return e
 }
 
-// words is the entry as ls prints it.
-func (e fileEntry) words() table.Row {
+// label is the name of the entry as ls prints it.
+func (e fileEntry) label() string {
 	name := ashlar.Printable(string(e.Name))
 	if e.Target != "" {
 		name += " -> " + ashlar.Printable(string(e.Target))
 	}
-	return table.Row{e.Mode, e.UID, e.GID, e.Size, e.Mtime.Format(time.DateTime), name}
+	return name
 }
 
 func newFSLsCmd(g *global) *cobra.Command {
@@ -224,11 +224,11 @@ func runLs(g *global, v *client.Volume, name string) error {
 	if g.json {
 		return printJSON(g.Out, list)
 	}
-	var rows []table.Row
+	t := table.New("mode", "uid", "gid", "size", "modified", "name")
 	for _, e := range list {
-		rows = append(rows, e.words())
+		t.Add(e.Mode, e.UID, e.GID, e.Size, e.Mtime.Format(time.DateTime), e.label())
 	}
-	printTable(g.Out, table.Row{"mode", "uid", "gid", "size", "modified", "name"}, rows)
+	g.printTable(t)
 	return nil
 }
 
@@ -410,7 +410,7 @@ func runFSInfo(g *global, v *client.Volume, r remote) error {
 	for i, s := range info.Layout.Segments {
 		g.sayf("  segment %d: from chunk %d, stripe unit %s, groups %v", i, s.First, size(uint64(s.StripeUnit)), s.Groups)
 	}
-	var rows []table.Row
+	t := table.New("chunk", "bytes", "group", "epoch", "copies")
 	for _, c := range chunks {
 		var copies []string
 		for _, m := range c.Copies {
@@ -420,8 +420,8 @@ func runFSInfo(g *global, v *client.Volume, r remote) error {
 			}
 			copies = append(copies, s)
 		}
-		rows = append(rows, table.Row{c.Index, size(uint64(c.Bytes)), c.Group, c.Epoch, strings.Join(copies, ", ")})
+		t.Add(c.Index, table.Size(uint64(c.Bytes)), c.Group, c.Epoch, strings.Join(copies, ", "))
 	}
-	printTable(g.Out, table.Row{"chunk", "bytes", "group", "epoch", "copies"}, rows)
+	g.printTable(t)
 	return nil
 }

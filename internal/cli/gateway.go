@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 // drainLook is how often it is looked whether a gateway is drained, or has an image.
@@ -58,16 +58,16 @@ const imagesShown = 3
 // printGateways prints which gateway has what: its images, and its sessions, each of
 // which is a path of an initiator.
 func printGateways(g *global, all []client.GatewayInfo) {
-	var rows []table.Row
+	t := table.New("gateway", "state", "port", "portals", "paths", "images")
 	for i := range all {
 		o := &all[i]
 		images := strings.Join(o.Images[:min(imagesShown, len(o.Images))], ", ")
 		if more := len(o.Images) - imagesShown; more > 0 {
 			images += fmt.Sprintf(" and %d more", more)
 		}
-		rows = append(rows, table.Row{o.Name, o.State(), o.Port, strings.Join(o.Portals, ", "), len(o.Sessions), images})
+		t.Add(table.Ref(table.Gateway, o.Name), table.StateOf(o.State()), o.Port, strings.Join(o.Portals, ", "), len(o.Sessions), images)
 	}
-	printTable(g.Out, table.Row{"gateway", "state", "port", "portals", "paths", "images"}, rows)
+	g.printTable(t)
 }
 
 func newGatewayInfoCmd(g *global) *cobra.Command {

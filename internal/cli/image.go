@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 func newImageCmd(g *global) *cobra.Command {
@@ -96,11 +96,11 @@ func newImageListCmd(g *global) *cobra.Command {
 }
 
 func printImages(g *global, all []client.ImageInfo) {
-	var rows []table.Row
+	t := table.New("image", "size", "block", "snapshots", "created", "parent")
 	for _, i := range all {
-		rows = append(rows, table.Row{i.Path(), size(i.Size), i.BlockSize, len(i.Snapshots), i.Created.Local().Format(time.DateTime), i.Parent})
+		t.Add(table.Ref(table.Image, i.Path()), table.Size(i.Size), i.BlockSize, len(i.Snapshots), i.Created.Local().Format(time.DateTime), i.Parent)
 	}
-	printTable(g.Out, table.Row{"image", "size", "block", "snapshots", "created", "parent"}, rows)
+	g.printTable(t)
 }
 
 // printImageSpace tells for each pool whether its images could all be filled.

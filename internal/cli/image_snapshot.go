@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 func newImageSnapshotCmd(g *global) *cobra.Command {
@@ -84,11 +84,11 @@ func newSnapshotListCmd(g *global) *cobra.Command {
 				if g.json {
 					return printJSON(g.Out, append([]client.ImageSnapshot{}, i.Snapshots...))
 				}
-				var rows []table.Row
+				t := table.New("snapshot", "size", "created")
 				for _, s := range i.Snapshots {
-					rows = append(rows, table.Row{i.Path() + "@" + s.Name, size(s.Size), s.Created.Local().Format(time.DateTime)})
+					t.Add(i.Path()+"@"+s.Name, table.Size(s.Size), s.Created.Local().Format(time.DateTime))
 				}
-				printTable(g.Out, table.Row{"snapshot", "size", "created"}, rows)
+				g.printTable(t)
 				return nil
 			})
 		},

@@ -7,10 +7,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/tools/inspect"
 )
@@ -137,15 +137,15 @@ func openOut(dir string) (*os.Root, error) {
 }
 
 func printRebuild(g *global, scan *inspect.Scan, files []*inspect.File) {
-	var rows []table.Row
+	t := table.New("file", "inode", "owner", "mode", "size", "chunks", "state")
 	for _, f := range files {
-		rows = append(rows, table.Row{
-			f.Place, f.Inode, fmt.Sprintf("%d:%d", f.UID, f.GID), fmt.Sprintf("%04o", f.Mode), size(f.Size),
+		t.Add(
+			f.Place, f.Inode, fmt.Sprintf("%d:%d", f.UID, f.GID), fmt.Sprintf("%04o", f.Mode), table.Size(f.Size),
 			len(f.Parts), fileState(f),
-		})
+		)
 	}
-	if len(rows) > 0 {
-		printTable(g.Out, table.Row{"file", "inode", "owner", "mode", "size", "chunks", "state"}, rows)
+	if len(t.Rows) > 0 {
+		g.printTable(t)
 	}
 	for _, d := range scan.Disks {
 		line := fmt.Sprintf("disk %s: %d chunks", d.Dir, d.Chunks)

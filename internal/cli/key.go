@@ -10,10 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -47,7 +48,7 @@ func (a *admin) keys(ctx context.Context) (*wire.Keys, error) {
 			continue
 		}
 		slices.SortFunc(all, func(a, b wire.Key) int {
-			return cmp.Or(cmp.Compare(b.Holder.Kind, a.Holder.Kind), natural(a.Holder.Name, b.Holder.Name), cmp.Compare(a.Created, b.Created))
+			return cmp.Or(cmp.Compare(b.Holder.Kind, a.Holder.Kind), config.CompareNames(a.Holder.Name, b.Holder.Name), cmp.Compare(a.Created, b.Created))
 		})
 		page.Keys = all
 		return page, nil
@@ -140,7 +141,8 @@ func runKeyList(ctx context.Context, g *global, a *admin, all bool) error {
 	for _, i := range st.Images {
 		volumes[ashlar.VolumeID(i.Volume)] = imagesOf(i.Pool)
 	}
-	infos, rows := []keyInfo{}, []table.Row(nil)
+	infos := []keyInfo{}
+	t := table.New("name", "id", "created", "by", "may")
 	for _, k := range keys.Keys {
 		i := describeKey(&k, volumes)
 		may := i.may()
@@ -148,13 +150,14 @@ func runKeyList(ctx context.Context, g *global, a *admin, all bool) error {
 			may = "nothing: revoked " + i.Revoked.Format(time.DateTime)
 		}
 		if all || k.Revoked == 0 {
-			infos, rows = append(infos, i), append(rows, table.Row{i.Name, i.ID, i.Created.Format(time.DateTime), i.By, may})
+			infos = append(infos, i)
+			t.Add(i.Name, i.ID, i.Created.Format(time.DateTime), i.By, may)
 		}
 	}
 	if g.json {
 		return printJSON(g.Out, infos)
 	}
-	printTable(g.Out, table.Row{"name", "id", "created", "by", "may"}, rows)
+	g.printTable(t)
 	return nil
 }
 

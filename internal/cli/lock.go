@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -323,14 +323,14 @@ func printLocks(g *global, entries []lockEntry) {
 		g.sayf("nothing is locked")
 		return
 	}
-	var rows []table.Row
+	t := table.New("lock", "kind", "mode", "bytes", "state", "by", "session", "pid", "since", "value")
 	for _, e := range entries {
-		state, pid := "held", ""
+		state, pid := table.State(table.Good, "held"), table.Cell{}
 		if e.Waiting {
-			state = "waits"
+			state = table.State(table.Warning, "waits")
 		}
 		if e.PID != 0 {
-			pid = fmt.Sprint(e.PID)
+			pid = table.Number(float64(e.PID), fmt.Sprint(e.PID))
 		}
 		value := ""
 		if e.Valid != nil && (len(e.Value) > 0 || !*e.Valid) {
@@ -338,7 +338,7 @@ func printLocks(g *global, entries []lockEntry) {
 				value += " (not valid)"
 			}
 		}
-		rows = append(rows, table.Row{e.Lock, e.Kind, e.Mode, e.span(), state, e.Client, e.Session, pid, e.Since.Local().Format(time.DateTime), value})
+		t.Add(e.Lock, e.Kind, e.Mode, e.span(), state, e.Client, e.Session, pid, e.Since.Local().Format(time.DateTime), value)
 	}
-	printTable(g.Out, table.Row{"lock", "kind", "mode", "bytes", "state", "by", "session", "pid", "since", "value"}, rows)
+	g.printTable(t)
 }

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -104,35 +104,35 @@ func (n *nodeInfo) roles() string {
 	return strings.Join(out, ", ")
 }
 
-// state is the word for a node: that of its worst role, which is named if the
-// other one does better.
-func (n *nodeInfo) state() string {
+// state returns the state of the node's worst role. It names the role if the other role is in a better state.
+func (n *nodeInfo) state() table.Cell {
 	m, c := n.Master, n.Chunkserver
-	out := "up"
+	silent, down := table.State(table.Warning, "silent"), table.State(table.Bad, "DOWN")
+	out := table.State(table.Good, "up")
 	switch {
 	case m == nil && c == nil && n.Gateway != nil && !n.answers:
-		out = "silent"
+		out = silent
 	case m != nil && !m.Alive && (c == nil || c.State == "down"):
-		out = "DOWN"
+		out = down
 	case m != nil && !m.Alive && c.State == "silent":
-		out = "silent"
+		out = silent
 	case m != nil && !m.Alive:
-		out = "master DOWN"
+		out = table.State(table.Bad, "master DOWN")
 	case c != nil && c.State == "down" && m != nil:
-		out = "chunkserver DOWN"
+		out = table.State(table.Bad, "chunkserver DOWN")
 	case c != nil && c.State == "down":
-		out = "DOWN"
+		out = down
 	case c != nil && c.State == "silent":
-		out = "silent"
+		out = silent
 	}
-	switch {
-	case c == nil || !c.Drain:
-	case !slices.ContainsFunc(n.Disks, func(d wire.DiskStatus) bool { return d.Groups > 0 }):
-		out += ", drained"
-	default:
-		out += ", draining"
+	if c == nil || !c.Drain {
+		return out
 	}
-	return out
+	drain := ", drained"
+	if slices.ContainsFunc(n.Disks, func(d wire.DiskStatus) bool { return d.Groups > 0 }) {
+		drain = ", draining"
+	}
+	return table.State(max(out.Severity, table.Busy), out.Text+drain)
 }
 
 // nodes joins masters, chunkservers and gateways by name. A gateway is never forgotten: one that
@@ -163,31 +163,23 @@ func nodes(st *wire.Status, gateways []client.GatewayInfo) []nodeInfo {
 			n.Gateway, n.answers = &o.Gateway, o.Answers
 		}
 	}
-	slices.SortFunc(out, func(a, b nodeInfo) int { return natural(a.Name, b.Name) })
+	slices.SortFunc(out, func(a, b nodeInfo) int { return config.CompareNames(a.Name, b.Name) })
 	return out
 }
 
-// natural orders n2 before n10.
-func natural(a, b string) int {
-	if len(a) != len(b) && strings.TrimRight(a, "0123456789") == strings.TrimRight(b, "0123456789") {
-		return len(a) - len(b)
-	}
-	return strings.Compare(a, b)
-}
-
 func printNodes(g *global, all []nodeInfo) {
-	var rows []table.Row
+	t := table.New("name", "address", "roles", "state", "silent", "rack", "disks")
 	for _, n := range all {
-		rack, silent := "", ""
+		rack, silent := "", table.Cell{}
 		if c := n.Chunkserver; c != nil {
 			rack = c.Rack
 			if c.State != "up" {
-				silent = ago(c.Silent)
+				silent = table.Seconds(c.Silent, ago(c.Silent))
 			}
 		}
-		rows = append(rows, table.Row{n.Name, n.Addr, n.roles(), n.state(), silent, rack, len(n.Disks)})
+		t.Add(table.Ref(table.Node, n.Name), n.Addr, n.roles(), n.state(), silent, rack, len(n.Disks))
 	}
-	printTable(g.Out, table.Row{"name", "address", "roles", "state", "silent", "rack", "disks"}, rows)
+	g.printTable(t)
 }
 
 func findNode(all []nodeInfo, name string) (*nodeInfo, error) {
@@ -215,7 +207,7 @@ func newNodeInfoCmd(g *global) *cobra.Command {
 				if g.json {
 					return printJSON(g.Out, n)
 				}
-				g.sayf("%s at %s: %s, %s", n.Name, n.Addr, n.roles(), n.state())
+				g.sayf("%s at %s: %s, %s", n.Name, n.Addr, n.roles(), n.state().Text)
 				if len(n.Disks) > 0 {
 					printDisks(g, n.Disks)
 				}
@@ -447,7 +439,7 @@ func drainingLine(what string, st *wire.Status) string {
 	line := "draining " + what
 	for _, p := range st.Pools {
 		if p.Repair.Groups > 0 {
-			line += fmt.Sprintf(" (%s: %s left, done in: %s)", p.Name, size(p.Repair.Left), timeLeft(p.Repair))
+			line += fmt.Sprintf(" (%s: %s left, done in: %s)", p.Name, size(p.Repair.Left), timeLeft(p.Repair).Text)
 		}
 	}
 	return line

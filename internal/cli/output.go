@@ -7,12 +7,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jedib0t/go-pretty/v6/progress"
+	pretty "github.com/jedib0t/go-pretty/v6/table"
+	"github.com/jedib0t/go-pretty/v6/text"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
-	"github.com/jedib0t/go-pretty/v6/progress"
-	"github.com/jedib0t/go-pretty/v6/table"
-	"github.com/jedib0t/go-pretty/v6/text"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 // printJSON prints v for scripts.
@@ -22,38 +24,44 @@ func printJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// printTable prints rows under a header, without lines around.
-func printTable(w io.Writer, header table.Row, rows []table.Row) {
-	if page, ok := w.(*console.Output); ok {
-		values := make([][]string, len(rows))
-		for i, r := range rows {
-			values[i] = cells(r)
-		}
-		page.Table(cells(header), values)
+func (g *global) printTable(t *table.Table) {
+	if page, ok := g.Out.(*console.Output); ok {
+		page.Table(t)
 		return
 	}
-	t := table.NewWriter()
-	s := table.StyleLight
-	s.Options = table.OptionsNoBordersAndSeparators
-	s.Box.PaddingLeft = ""
-	s.Box.PaddingRight = "  "
-	s.Format.Header = text.FormatUpper
-	t.SetStyle(s)
-	t.AppendHeader(header)
-	for _, r := range rows {
-		t.AppendRow(ashlar.PrintableArgs(r))
-	}
-	for line := range strings.Lines(t.Render() + "\n") {
-		fmt.Fprintln(w, strings.TrimRight(line, " \n")) // the last column is padded too
-	}
+	writeTable(g.Out, t)
 }
 
-func cells(r table.Row) []string {
-	out := make([]string, len(r))
-	for i, v := range r {
-		out[i] = fmt.Sprint(v)
+// writeTable renders a table for a terminal, as aligned columns without borders.
+func writeTable(w io.Writer, t *table.Table) {
+	var header pretty.Row
+	var configs []pretty.ColumnConfig
+	rows := make([]pretty.Row, len(t.Rows))
+	for i, c := range t.Columns {
+		if c.ConsoleOnly {
+			continue
+		}
+		header = append(header, c.Name)
+		if !t.Any(i, func(c table.Cell) bool { return !c.AlignRight }) {
+			configs = append(configs, pretty.ColumnConfig{Number: len(header), Align: text.AlignRight, AlignHeader: text.AlignRight})
+		}
+		for k, row := range t.Rows {
+			rows[k] = append(rows[k], ashlar.Printable(row[i].Text))
+		}
 	}
-	return out
+	style := pretty.StyleLight
+	style.Options = pretty.OptionsNoBordersAndSeparators
+	style.Box.PaddingLeft = ""
+	style.Box.PaddingRight = "  "
+	style.Format.Header = text.FormatUpper
+	out := pretty.NewWriter()
+	out.SetStyle(style)
+	out.SetColumnConfigs(configs)
+	out.AppendHeader(header)
+	out.AppendRows(rows)
+	for line := range strings.Lines(out.Render() + "\n") {
+		fmt.Fprintln(w, strings.TrimRight(line, " \n")) // the last column is padded too
+	}
 }
 
 func size(n uint64) string { return config.FormatSize(n) }

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -44,14 +44,14 @@ func newPoolListCmd(g *global) *cobra.Command {
 }
 
 func printPools(g *global, ps []wire.PoolStatus) {
-	var rows []table.Row
+	t := table.New("pool", "copies", "write-min", "domain", "labels", "groups", "repair-after", "repair-bandwidth")
 	for _, p := range ps {
-		rows = append(rows, table.Row{
-			p.Name, p.Replicas, p.WriteMin, p.Domain, strings.Join(p.Labels, ","), p.Groups,
-			time.Duration(p.Repair.After * float64(time.Second)), size(p.Repair.Limit) + "/s",
-		})
+		t.Add(
+			table.Ref(table.Pool, p.Name), p.Replicas, p.WriteMin, p.Domain, strings.Join(p.Labels, ","), p.Groups,
+			time.Duration(p.Repair.After*float64(time.Second)), table.Rate(p.Repair.Limit),
+		)
 	}
-	printTable(g.Out, table.Row{"pool", "copies", "write-min", "domain", "labels", "groups", "repair-after", "repair-bandwidth"}, rows)
+	g.printTable(t)
 }
 
 func newPoolInfoCmd(g *global) *cobra.Command {

@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 const quotaUsage = "name a directory: VOLUME:/PATH, or a path on a mounted volume"
@@ -152,26 +152,23 @@ func printQuotas(g *global, list []quotaEntry) error {
 	if g.json {
 		return printJSON(g.Out, list)
 	}
-	var rows []table.Row
+	t := table.New("path", "data", "limit", "inodes", "limit", "")
 	for _, q := range list {
-		bytes, inodes, note := "none", "none", ""
+		bytes, inodes, note := table.Of("none"), table.Of("none"), ""
 		if q.BytesLimit > 0 {
-			bytes = fmt.Sprintf("%s (%s)", size(q.BytesLimit), percent(q.Bytes, q.BytesLimit))
+			bytes = table.Limit(q.Bytes, q.BytesLimit, size(q.BytesLimit))
 		}
 		if q.InodesLimit > 0 {
-			inodes = fmt.Sprintf("%d (%s)", q.InodesLimit, percent(q.Inodes, q.InodesLimit))
+			inodes = table.Limit(q.Inodes, q.InodesLimit, fmt.Sprint(q.InodesLimit))
 		}
 		if q.Counting {
 			note = "being counted"
 		}
-		rows = append(rows, table.Row{q.Path, size(q.Bytes), bytes, q.Inodes, inodes, note})
+		t.Add(q.Path, table.Size(q.Bytes), bytes, q.Inodes, inodes, note)
 	}
-	printTable(g.Out, table.Row{"path", "data", "limit", "inodes", "limit", ""}, rows)
+	g.printTable(t)
 	return nil
 }
-
-// percent is how much of a limit is used, rounded down: 100% is full.
-func percent(n, limit uint64) string { return fmt.Sprintf("%d%%", int(float64(n)/float64(limit)*100)) }
 
 func newQuotaGetCmd(g *global) *cobra.Command {
 	return &cobra.Command{

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -59,28 +59,28 @@ func repairsOf(st *wire.Status) []poolRepair {
 }
 
 func printRepairs(g *global, st *wire.Status) {
-	var rows []table.Row
+	t := table.New("pool", "groups", "copied", "left", "speed", "done in", "limit per node", "repair-after")
 	for _, p := range st.Pools {
 		r := p.Repair
-		rows = append(rows, table.Row{
-			p.Name, r.Groups, size(r.Done), size(r.Left), size(r.Rate) + "/s", timeLeft(r),
-			size(r.Limit) + "/s", time.Duration(r.After * float64(time.Second)),
-		})
+		t.Add(
+			table.Ref(table.Pool, p.Name), r.Groups, table.Size(r.Done), table.Size(r.Left), table.Rate(r.Rate), timeLeft(r),
+			table.Rate(r.Limit), time.Duration(r.After*float64(time.Second)),
+		)
 	}
-	printTable(g.Out, table.Row{"pool", "groups", "copied", "left", "speed", "done in", "limit per node", "repair-after"}, rows)
+	g.printTable(t)
 }
 
 // timeLeft says when a repair will be done.
-func timeLeft(r wire.Repair) string {
+func timeLeft(r wire.Repair) table.Cell {
 	switch {
 	case r.Paused:
-		return "paused"
+		return table.Of("paused")
 	case r.Groups == 0:
-		return "-"
+		return table.Seconds(0, "-")
 	case r.Time == 0:
-		return "not known yet"
+		return table.Of("not known yet")
 	}
-	return "about " + time.Duration(r.Time*float64(time.Second)).Round(time.Second).String()
+	return table.Seconds(r.Time, "about "+time.Duration(r.Time*float64(time.Second)).Round(time.Second).String())
 }
 
 // repairLine says in one line what is being copied.
@@ -93,7 +93,7 @@ func repairLine(r wire.Repair) string {
 		return "nothing to copy; " + limit
 	}
 	return fmt.Sprintf("%d groups, %s copied, %s left at %s/s, done in: %s; %s",
-		r.Groups, size(r.Done), size(r.Left), size(r.Rate), timeLeft(r), limit)
+		r.Groups, size(r.Done), size(r.Left), size(r.Rate), timeLeft(r).Text, limit)
 }
 
 func newRepairPauseCmd(g *global) *cobra.Command {

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/schedule"
 )
 
@@ -162,22 +162,24 @@ func printSchedules(g *global, all []schedule.Info) error {
 	if g.json {
 		return printJSON(g.Out, all)
 	}
-	var rows, snapshots []table.Row
+	t := table.New("name", "of", "every", "keep", "kept", "last", "next", "state")
+	snapshots := table.New("snapshot", "taken")
 	for _, i := range all {
-		rows = append(rows, table.Row{i.Name, i.Source(), timesText(&i.Schedule), spanText(i.Keep), i.Kept, localTime(i.Last), localTime(i.Next), i.State})
+		every, keep := table.Seconds(float64(i.Every), timesText(&i.Schedule)), table.Seconds(float64(i.Keep), spanText(i.Keep))
+		t.Add(table.Ref(table.Schedule, i.Name), i.Source(), every, keep, i.Kept, localTime(i.Last), localTime(i.Next), table.StateOf(i.State))
 		for _, s := range i.Snapshots {
-			snapshots = append(snapshots, table.Row{s.Name, localTime(s.Taken)})
+			snapshots.Add(s.Name, localTime(s.Taken))
 		}
 	}
-	printTable(g.Out, table.Row{"name", "of", "every", "keep", "kept", "last", "next", "state"}, rows)
+	g.printTable(t)
 	for _, i := range all {
 		if what := i.Trouble(); what != "" {
 			g.sayf("%s", what)
 		}
 	}
-	if len(snapshots) > 0 {
+	if len(snapshots.Rows) > 0 {
 		g.sayf("")
-		printTable(g.Out, table.Row{"snapshot", "taken"}, snapshots)
+		g.printTable(snapshots)
 	}
 	return nil
 }

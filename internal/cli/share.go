@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 func newShareCmd(g *global) *cobra.Command {
@@ -131,7 +131,7 @@ func newShareListCmd(g *global) *cobra.Command {
 }
 
 func printShares(g *global, all []client.Share) {
-	var rows []table.Row
+	t := table.New("name", "directory", "users", "access", "mode", "comment", "options")
 	for _, s := range all {
 		access, everybody := "read and write", "all"
 		if s.ReadOnly {
@@ -144,9 +144,9 @@ func printShares(g *global, all []client.Share) {
 		for _, name := range slices.Sorted(maps.Keys(s.Options)) {
 			options = append(options, name+" = "+s.Options[name])
 		}
-		rows = append(rows, table.Row{s.Name, s.Source(), cmp.Or(strings.Join(s.Users, ", "), everybody), access, s.Mode, s.Comment, strings.Join(options, "; ")})
+		t.Add(s.Name, s.Source(), cmp.Or(strings.Join(s.Users, ", "), everybody), access, s.Mode, s.Comment, strings.Join(options, "; "))
 	}
-	printTable(g.Out, table.Row{"name", "directory", "users", "access", "mode", "comment", "options"}, rows)
+	g.printTable(t)
 }
 
 func newShareRemoveCmd(g *global) *cobra.Command {

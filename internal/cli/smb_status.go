@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 // How long commands wait for gateways to start Samba, and to put a change in force.
@@ -53,12 +53,12 @@ func printSMB(g *global, st *smb.Status) error {
 		return printJSON(g.Out, st)
 	}
 	g.sayf(`\\%s in %s`, st.Name, cmp.Or(st.Realm, st.Workgroup))
-	var rows []table.Row
+	t := table.New("gateway", "state", "problem")
 	for _, o := range st.Gateways {
-		rows = append(rows, table.Row{o.Name, o.State, o.Problem})
+		t.Add(table.Ref(table.Gateway, o.Name), table.StateOf(o.State), o.Problem)
 	}
-	if len(rows) > 0 {
-		printTable(g.Out, table.Row{"gateway", "state", "problem"}, rows)
+	if len(t.Rows) > 0 {
+		g.printTable(t)
 	}
 	sayIfNoSMB(g, st)
 	return nil

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 const (
@@ -81,14 +81,16 @@ func newSMBUserListCmd(g *global) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				rows, objects := []table.Row{}, []map[string]string{}
+				objects := []map[string]string{}
+				t := table.New("name")
 				for _, u := range all.Users {
-					rows, objects = append(rows, table.Row{u.Name}), append(objects, map[string]string{"name": u.Name})
+					t.Add(u.Name)
+					objects = append(objects, map[string]string{"name": u.Name})
 				}
 				if g.json {
 					return printJSON(g.Out, objects)
 				}
-				printTable(g.Out, table.Row{"name"}, rows)
+				g.printTable(t)
 				return nil
 			})
 		},

@@ -8,12 +8,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -159,15 +160,15 @@ func leaderless(ctx context.Context, g *global, a *admin, cause error) error {
 		g.sayf("  %s: %s\n    %s", p.Severity, p.What, p.Next)
 	}
 	g.sayf("\nMasters")
-	var rows []table.Row
+	t := table.New("name", "address", "follows", "state")
 	for _, m := range s.Masters {
-		state, leader := "no answer: "+m.Error, ""
+		state, leader := table.State(table.Bad, "no answer: "+m.Error), ""
 		if m.Answers {
-			state, leader = fmt.Sprintf("answers, term %d", m.Term), orWord(m.Leader, "nobody")
+			state, leader = table.State(table.Good, fmt.Sprintf("answers, term %d", m.Term)), orWord(m.Leader, "nobody")
 		}
-		rows = append(rows, table.Row{orWord(m.Name, "?"), m.Addr, leader, state})
+		t.Add(orWord(m.Name, "?"), m.Addr, leader, state)
 	}
-	printTable(g.Out, table.Row{"name", "address", "follows", "state"}, rows)
+	g.printTable(t)
 	return exitError{exitUnavailable, errors.New("")}
 }
 
@@ -240,8 +241,8 @@ func summary(gs []wire.GroupStatus) string {
 }
 
 func printMasters(g *global, st *wire.Status) {
-	var rows []table.Row
-	masters := slices.SortedFunc(slices.Values(st.Masters), func(a, b wire.MasterStatus) int { return natural(a.Name, b.Name) })
+	t := table.New("name", "address", "role", "state", "behind")
+	masters := slices.SortedFunc(slices.Values(st.Masters), func(a, b wire.MasterStatus) int { return config.CompareNames(a.Name, b.Name) })
 	for _, m := range masters {
 		role := "follower"
 		switch {
@@ -250,9 +251,9 @@ func printMasters(g *global, st *wire.Status) {
 		case m.Learner:
 			role = "learner"
 		}
-		rows = append(rows, table.Row{m.Name, m.Addr, role, upOrDown(m.Alive), behind(st.Committed, m.Match)})
+		t.Add(table.Ref(table.Node, m.Name), m.Addr, role, upOrDown(m.Alive), behind(st.Committed, m.Match))
 	}
-	printTable(g.Out, table.Row{"name", "address", "role", "state", "behind"}, rows)
+	g.printTable(t)
 }
 
 // behind tells how many log entries a master lacks.
@@ -263,19 +264,19 @@ func behind(committed, match uint64) uint64 {
 	return committed - match
 }
 
-func upOrDown(alive bool) string {
+func upOrDown(alive bool) table.Cell {
 	if alive {
-		return "up"
+		return table.State(table.Good, "up")
 	}
-	return "DOWN"
+	return table.State(table.Bad, "DOWN")
 }
 
 func printGroups(g *global, gs []wire.GroupStatus) {
-	var rows []table.Row
+	t := table.New("group", "pool", "epoch", "state", "members")
 	for _, gr := range gs {
-		rows = append(rows, table.Row{gr.ID, gr.Pool, gr.Epoch, gr.State, memberList(gr.Members)})
+		t.Add(table.Ref(table.Group, gr.ID), table.Ref(table.Pool, gr.Pool), gr.Epoch, table.StateOf(gr.State), memberList(gr.Members))
 	}
-	printTable(g.Out, table.Row{"group", "pool", "epoch", "state", "members"}, rows)
+	g.printTable(t)
 }
 
 // memberList writes the members of a group: "n1/1* n2/3 n3/5 (syncing)".

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -262,23 +262,23 @@ func runTargetList(ctx context.Context, g *global) error {
 		for _, s := range in {
 			used[s.Target]++
 		}
-		var rows []table.Row
+		list := table.New("id", "target", "state", "luns", "sessions", "allowed")
 		for _, t := range all.List {
-			rows = append(rows, table.Row{t.ID, t.Name, stateOf(t), len(t.LUNs), used[t.Name], describeACL(&t.ACL)})
+			list.Add(t.ID, table.Ref(table.Target, t.Name), stateOf(t), len(t.LUNs), used[t.Name], describeACL(&t.ACL))
 		}
-		printTable(g.Out, table.Row{"id", "target", "state", "luns", "sessions", "allowed"}, rows)
+		g.printTable(list)
 		return nil
 	})
 }
 
-func stateOf(t *client.Target) string {
+func stateOf(t *client.Target) table.Cell {
 	switch {
 	case t.Offline:
-		return "offline"
+		return table.State(table.Bad, "offline")
 	case t.Redirect != nil:
-		return "at " + t.Redirect.Addr
+		return table.State(table.Neutral, "at "+t.Redirect.Addr)
 	}
-	return "ready"
+	return table.State(table.Good, "ready")
 }
 
 func describeACL(a *client.ACL) string {

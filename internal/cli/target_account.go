@@ -10,13 +10,13 @@ import (
 	"os"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 // secretEnv is where a secret may be besides a file and standard input.
@@ -131,16 +131,17 @@ func newTargetAccountListCmd(g *global) *cobra.Command {
 					Name  string   `json:"name"`
 					Bound []string `json:"bound"`
 				}
-				entries, rows := []entry{}, []table.Row{}
+				entries := []entry{}
+				t := table.New("account", "bound to")
 				for _, a := range all.Accounts {
 					e := entry{a.Name, append([]string{}, all.AccountUses(a.Name)...)}
 					entries = append(entries, e)
-					rows = append(rows, table.Row{e.Name, strings.Join(e.Bound, ", ")})
+					t.Add(e.Name, strings.Join(e.Bound, ", "))
 				}
 				if g.json {
 					return printJSON(g.Out, entries)
 				}
-				printTable(g.Out, table.Row{"account", "bound to"}, rows)
+				g.printTable(t)
 				return nil
 			})
 		},

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 func newTargetInfoCmd(g *global) *cobra.Command {
@@ -107,7 +107,7 @@ func describeTarget(ctx context.Context, c configured, name string) (*targetInfo
 }
 
 func printTarget(g *global, t *targetInfo) {
-	g.sayf("target %d: %s\nstate: %s\nallowed: %s", t.ID, t.Name, stateOf(&t.Target), describeACL(&t.ACL))
+	g.sayf("target %d: %s\nstate: %s\nallowed: %s", t.ID, t.Name, stateOf(&t.Target).Text, describeACL(&t.ACL))
 	accounts := "none, nobody has to prove who it is"
 	if len(t.Accounts) > 0 {
 		accounts = strings.Join(t.Accounts, ", ")
@@ -122,7 +122,7 @@ func printTarget(g *global, t *targetInfo) {
 	if t.Spread {
 		g.sayf("logins: sent to the gateway with the fewest iSCSI sessions")
 	}
-	var rows []table.Row
+	list := table.New("lun", "source", "size", "gateway", "how", "wwid")
 	for _, u := range t.Units {
 		what := u.Source
 		if u.Missing != "" {
@@ -130,10 +130,10 @@ func printTarget(g *global, t *targetInfo) {
 		} else if what == "" {
 			what = "(no medium)"
 		}
-		rows = append(rows, table.Row{u.Number, what, size(u.Bytes), u.Gateway, unitFlags(&u.LUN), u.WWID})
+		list.Add(u.Number, what, table.Size(u.Bytes), table.Ref(table.Gateway, u.Gateway), unitFlags(&u.LUN), u.WWID)
 	}
 	g.sayf("")
-	printTable(g.Out, table.Row{"lun", "source", "size", "gateway", "how", "wwid"}, rows)
+	g.printTable(list)
 	if len(t.Sessions) > 0 {
 		g.sayf("")
 		printSessions(g, t.Sessions)

@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 func newTargetSessionCmd(g *global) *cobra.Command {
@@ -68,7 +68,7 @@ func sessionsOf(ctx context.Context, s configured, name []string) ([]client.Targ
 }
 
 func printSessions(g *global, in []client.TargetSession) {
-	var rows []table.Row
+	t := table.New("session", "target", "initiator", "from", "since", "read", "written", "portal")
 	for _, s := range in {
 		from, to, read, written := "", "", uint64(0), uint64(0)
 		for _, c := range s.Connections {
@@ -77,9 +77,9 @@ func printSessions(g *global, in []client.TargetSession) {
 		for _, u := range s.Units {
 			read, written = read+u.ReadBytes, written+u.WriteBytes
 		}
-		rows = append(rows, table.Row{s.ID, s.Target, s.Initiator, from, time.Unix(0, s.Since).Format(time.DateTime), size(read), size(written), to})
+		t.Add(s.ID, table.Ref(table.Target, s.Target), s.Initiator, from, time.Unix(0, s.Since).Format(time.DateTime), table.Size(read), table.Size(written), to)
 	}
-	printTable(g.Out, table.Row{"session", "target", "initiator", "from", "since", "read", "written", "portal"}, rows)
+	g.printTable(t)
 }
 
 func newTargetSessionCloseCmd(g *global) *cobra.Command {

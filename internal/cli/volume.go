@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -44,11 +44,11 @@ func newVolumeListCmd(g *global) *cobra.Command {
 }
 
 func printVolumes(g *global, vs []wire.VolumeStatus) {
-	var rows []table.Row
+	t := table.New("volume", "pool", "inodes", "data", "chunk", "width", "unit")
 	for _, v := range vs {
-		rows = append(rows, table.Row{v.Name, v.Pool, v.Inodes, size(v.Bytes), size(uint64(v.ChunkSize)), v.StripeWidth, size(uint64(v.StripeUnit))})
+		t.Add(table.Ref(table.Volume, v.Name), table.Ref(table.Pool, v.Pool), v.Inodes, table.Size(v.Bytes), table.Size(uint64(v.ChunkSize)), v.StripeWidth, table.Size(uint64(v.StripeUnit)))
 	}
-	printTable(g.Out, table.Row{"volume", "pool", "inodes", "data", "chunk", "width", "unit"}, rows)
+	g.printTable(t)
 }
 
 func newVolumeInfoCmd(g *global) *cobra.Command {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -82,9 +83,8 @@ type Output struct {
 
 // block is text, or a table.
 type block struct {
-	text    []byte
-	columns []string
-	rows    [][]string
+	text  []byte
+	table *table.Table
 }
 
 // Write implements io.Writer.
@@ -93,7 +93,7 @@ func (o *Output) Write(b []byte) (int, error) {
 		o.cut = true
 		return 0, errors.New("that is more than a page shows: ask for less, or use the command line")
 	}
-	if n := len(o.blocks); n == 0 || o.blocks[n-1].columns != nil {
+	if n := len(o.blocks); n == 0 || o.blocks[n-1].table != nil {
 		o.blocks = append(o.blocks, block{})
 	}
 	last := &o.blocks[len(o.blocks)-1]
@@ -101,18 +101,18 @@ func (o *Output) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Table adds a table. Every row has a value for each column.
-func (o *Output) Table(columns []string, rows [][]string) {
-	if len(rows) > outputRowsMax {
-		rows, o.cut = rows[:outputRowsMax], true
+// Table adds a table, which the caller must not change afterwards.
+func (o *Output) Table(t *table.Table) {
+	if len(t.Rows) > outputRowsMax {
+		t, o.cut = &table.Table{Columns: t.Columns, Rows: t.Rows[:outputRowsMax]}, true
 	}
-	o.blocks = append(o.blocks, block{columns: columns, rows: rows})
+	o.blocks = append(o.blocks, block{table: t})
 }
 
-// tableOf is an Output of one table, whose columns are separated by commas.
-func tableOf(columns string, rows [][]string) *Output {
+// outputOf returns an Output of one table.
+func outputOf(t *table.Table) *Output {
 	o := &Output{}
-	o.Table(strings.Split(columns, ","), rows)
+	o.Table(t)
 	return o
 }
 

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -109,20 +111,37 @@ func TestOnlyAChartThatBeginsEarlierReachesBack(t *testing.T) {
 }
 
 func TestTablesAreSortedAndFilteredByTheAddress(t *testing.T) {
-	b := block{columns: []string{"node", "state", "free", "total"}, rows: [][]string{
-		{"n10", "ok", "900 MiB", "1 GiB"}, {"n2", "ok", "1.5 GiB", "2 GiB"}, {"n3", "failed: I/O error", "?", "?"},
-	}}
+	b := table.New("node", "used", "state", "free")
+	b.Add("n10", table.Fraction(1, 8), table.StateOf("ok"), table.Size(900<<20))
+	b.Add("n2", table.Fraction(1, 4), table.StateOf("ok"), table.Size(1536<<20))
+	b.Add("n3", "", table.State(table.Bad, "I/O error"), "?")
 	for query, want := range map[string]string{
 		"": "n3 n10 n2", "sort=t.0": "n2 n3 n10", "sort=-t.3": "n2 n10 n3", "sort=t.9": "n3 n10 n2", "q=OK+25%25": "n2", "q=none": "",
 	} {
 		r := httptest.NewRequest("GET", "/disks?"+query, nil)
 		var got []string
-		for _, row := range (&visit{r: r, query: r.URL.Query()}).table(&panel{}, "t", b).Rows {
+		for _, row := range (&visit{r: r, query: r.URL.Query()}).grid(&panel{}, "t", b).Rows {
 			got = append(got, row.Cells[0].Text)
 		}
 		if strings.Join(got, " ") != want {
 			t.Errorf("%q: %v, want %s", query, got, want)
 		}
+	}
+}
+
+func TestCellsAreShownByTheirKindAndNotTheirText(t *testing.T) {
+	in := table.New("node", "used", "disk", "state")
+	in.Add("failed 99%", table.Fraction(9, 10), table.Ref(table.Disk, 7), table.State(table.Bad, "ok"))
+	r := httptest.NewRequest("GET", "/disks", nil)
+	got := (&visit{r: r}).grid(&panel{}, "t", in).Rows[0].Cells
+	want := []cell{
+		{Text: "failed 99%", Label: "node"},
+		{Text: "ok", Tone: "bad"},
+		{Text: "90%", Label: "used", Number: true, Meter: &meter{90, "warn"}},
+		{Text: "7", Label: "disk", Number: true, URL: "/disk?name=7"},
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
 // current is what a form is about to change, as it is now.
@@ -33,10 +34,10 @@ func (v *visit) current(f *form) *current {
 	}
 	now, kept := &current{section: section{ID: "now", Command: call.words()}}, &Output{}
 	for _, b := range out.blocks {
-		if whole || len(f.Args) == 0 && b.columns == nil {
+		if whole || len(f.Args) == 0 && b.table == nil {
 			kept.blocks = append(kept.blocks, b)
-		} else if len(f.Args) > 0 {
-			now.Rows = append(now.Rows, rowsOf(b, f.call.Args[0])...)
+		} else if len(f.Args) > 0 && b.table != nil {
+			now.Rows = append(now.Rows, rowsOf(b.table, f.call.Args[0])...)
 		}
 	}
 	if v.fill(&now.section, &panel{title: "Now"}, kept); len(now.Parts)+len(now.Rows) == 0 {
@@ -47,16 +48,16 @@ func (v *visit) current(f *form) *current {
 
 // rowsOf returns the rows that begin with a name. That may lack the pool of an
 // image, or the network of an address.
-func rowsOf(b block, name string) (out [][]fact) {
-	for _, r := range b.rows {
-		before, after, _ := strings.Cut(r[0], "/")
-		if r[0] != name && before != name && after != name {
+func rowsOf(t *table.Table, name string) (out [][]fact) {
+	for _, r := range t.Rows {
+		before, after, _ := strings.Cut(r[0].Text, "/")
+		if r[0].Text != name && before != name && after != name {
 			continue
 		}
 		var facts []fact
-		for i, value := range r {
-			if value != "" {
-				facts = append(facts, fact{b.columns[i], ashlar.Printable(value)})
+		for i, c := range r {
+			if c.Text != "" {
+				facts = append(facts, fact{t.Columns[i].Name, ashlar.Printable(c.Text)})
 			}
 		}
 		out = append(out, facts)

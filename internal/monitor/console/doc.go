@@ -2,7 +2,7 @@
 //
 // It has no idea of its own of a cluster. What is wrong comes from package health, what is going
 // on from package activity, and the rest from commands of the command line, which the program
-// hands in as Commands: a page shows the tables that they print, and a form has their flags.
+// hands in as Commands: a page renders their tables (package table), and a form has their flags.
 // pages.go says which page has which.
 //
 // Pages are whole HTML, charts included, and all text goes through html/template. The one script

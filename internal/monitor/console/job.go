@@ -127,7 +127,7 @@ func (v *visit) showResult() {
 		if j.err != nil {
 			r.Title, r.Tone, r.Error = "Failed", "bad", j.err.Error()
 		}
-		v.fill(&r.section, &panel{title: "Result", links: ofAddresses}, &j.out)
+		v.fill(&r.section, &panel{title: "Result"}, &j.out)
 	} else {
 		r.Parts = []part{{Empty: "It goes on if you leave this page."}}
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -20,17 +20,18 @@ import (
 const SessionPrefix = "console "
 
 func (v *visit) listMasters() (*Output, time.Time, error) {
-	var rows [][]string
 	if l := v.report.Leaderless; l != nil {
+		t := table.New("node", "address", "state", "follows", "term", "why")
 		for _, m := range l.Masters {
-			r := []string{m.Name, m.Addr, "no answer", "", "", m.Error}
 			if m.Answers {
-				r[2], r[3], r[4] = "answers", cmp.Or(m.Leader, "nobody"), fmt.Sprint(m.Term)
+				t.Add(table.Ref(table.Node, m.Name), m.Addr, table.State(table.Good, "answers"), cmp.Or(m.Leader, "nobody"), m.Term, m.Error)
+			} else {
+				t.Add(table.Ref(table.Node, m.Name), m.Addr, table.State(table.Bad, "no answer"), "", "", m.Error)
 			}
-			rows = append(rows, r)
 		}
-		return tableOf("node,address,state,follows,term,why", rows), time.Now(), nil
+		return outputOf(t), time.Now(), nil
 	}
+	t := table.New("node", "address", "role", "state", "entries behind")
 	for _, m := range v.report.Masters {
 		role, state := "follower", "down"
 		if m.Leader {
@@ -41,17 +42,17 @@ func (v *visit) listMasters() (*Output, time.Time, error) {
 		if m.Alive {
 			state = "up"
 		}
-		rows = append(rows, []string{m.Name, m.Addr, role, state, fmt.Sprint(v.report.Committed - min(m.Match, v.report.Committed))})
+		t.Add(table.Ref(table.Node, m.Name), m.Addr, role, table.StateOf(state), v.report.Committed-min(m.Match, v.report.Committed))
 	}
-	sortRows(rows, 0, amount, natural)
-	return tableOf("node,address,role,state,entries behind", rows), time.Now(), nil
+	sortRows(t.Rows, 0)
+	return outputOf(t), time.Now(), nil
 }
 
 func (v *visit) listGroups() (*Output, time.Time, error) {
 	if v.known == nil {
 		return nil, time.Time{}, errNoAnswer
 	}
-	var rows [][]string
+	t := table.New("group", "pool", "state", "epoch", "copies", "what is being done")
 	for _, g := range v.known.Groups {
 		var members []string
 		why := ""
@@ -64,9 +65,9 @@ func (v *visit) listGroups() (*Output, time.Time, error) {
 			}
 			members, why = append(members, s), cmp.Or(why, m.Why)
 		}
-		rows = append(rows, []string{fmt.Sprint(g.ID), g.Pool, g.State, fmt.Sprint(g.Epoch), strings.Join(members, ", "), why})
+		t.Add(table.Ref(table.Group, g.ID), table.Ref(table.Pool, g.Pool), table.StateOf(g.State), g.Epoch, strings.Join(members, ", "), why)
 	}
-	return tableOf("group,pool,state,epoch,copies,what is being done", rows), v.knownAt, nil
+	return outputOf(t), v.knownAt, nil
 }
 
 func sessionsOf(st *wire.Status) []wire.SessionState {
@@ -77,29 +78,32 @@ func (v *visit) listSessions() (*Output, time.Time, error) {
 	if v.known == nil {
 		return nil, time.Time{}, errNoAnswer
 	}
-	var rows [][]string
+	t := table.New("client", "session", "open files", "silent")
 	for _, s := range sessionsOf(v.known.Status) {
-		rows = append(rows, []string{s.Name, fmt.Sprint(s.ID), fmt.Sprint(s.Opens), fmt.Sprintf("%d s", int(s.Silent))})
+		t.Add(s.Name, s.ID, s.Opens, table.Seconds(s.Silent, fmt.Sprintf("%d s", int(s.Silent))))
 	}
-	return tableOf("client,session,open files,silent", rows), v.knownAt, nil
+	return outputOf(t), v.knownAt, nil
 }
 
 const rateColumns = "reads,writes,requests,latency"
 
-func rateCells(r activity.Rates) []string {
-	return []string{
-		quantity(r.ReadBytes, activity.BytesPerSecond), quantity(r.WriteBytes, activity.BytesPerSecond),
-		quantity(r.Requests(), activity.PerSecond), quantity(r.Latency, activity.Seconds),
+// rateCells returns the cells of rateColumns.
+func rateCells(r activity.Rates) []any {
+	return []any{
+		table.Rate(uint64(r.ReadBytes)), table.Rate(uint64(r.WriteBytes)),
+		table.Number(r.Requests(), quantity(r.Requests(), activity.PerSecond)), table.Seconds(r.Latency, quantity(r.Latency, activity.Seconds)),
 	}
 }
 
-// listLive makes a table of what nodes say that they do.
-func (v *visit) listLive(columns string, rows func(*activity.Live) [][]string) (*Output, time.Time, error) {
+// listLive makes a table of the activity that nodes report. Commas separate the columns.
+func (v *visit) listLive(columns string, fill func(*table.Table, *activity.Live)) (*Output, time.Time, error) {
 	l, at, err := v.activity()
 	if err != nil {
 		return nil, at, err
 	}
-	out := tableOf(columns, rows(l))
+	t := table.New(strings.Split(columns, ",")...)
+	fill(t, l)
+	out := outputOf(t)
 	fmt.Fprint(out, without(l.Silent))
 	return out, at, nil
 }
@@ -112,39 +116,36 @@ func without(silent []string) string {
 }
 
 func (v *visit) listClients() (*Output, time.Time, error) {
-	return v.listLive("client,protocol,uses,through,"+rateColumns+",has read,has written", func(l *activity.Live) (rows [][]string) {
+	return v.listLive("client,protocol,uses,through,"+rateColumns+",has read,has written", func(t *table.Table, l *activity.Live) {
 		for _, c := range l.Clients {
 			if c.Read+c.Written > 0 || c.Requests() > 0 && !strings.HasPrefix(c.Name, SessionPrefix) {
-				rows = append(rows, slices.Concat([]string{c.Name, c.Protocol, c.Uses, strings.Join(c.Nodes, ", ")}, rateCells(c.Rates),
-					[]string{config.FormatSize(c.Read), config.FormatSize(c.Written)}))
+				t.Add(slices.Concat([]any{c.Name, c.Protocol, c.Uses, strings.Join(c.Nodes, ", ")}, rateCells(c.Rates),
+					[]any{table.Size(c.Read), table.Size(c.Written)})...)
 			}
 		}
-		return rows
 	})
 }
 
 func (v *visit) listLoads() (*Output, time.Time, error) {
-	return v.listLive("node,"+rateColumns+",repair,cores,memory", func(l *activity.Live) (rows [][]string) {
+	return v.listLive("node,"+rateColumns+",repair,cores,memory", func(t *table.Table, l *activity.Live) {
 		for _, n := range l.Nodes {
-			rows = append(rows, slices.Concat([]string{n.Name}, rateCells(n.Data),
-				[]string{quantity(n.Repair, activity.BytesPerSecond), fmt.Sprintf("%.2f", n.CPU), config.FormatSize(n.Memory)}))
+			t.Add(slices.Concat([]any{table.Ref(table.Node, n.Name)}, rateCells(n.Data),
+				[]any{table.Rate(uint64(n.Repair)), table.Number(n.CPU, fmt.Sprintf("%.2f", n.CPU)), table.Size(n.Memory)})...)
 		}
-		return rows
 	})
 }
 
 func (v *visit) listDiskLoads() (*Output, time.Time, error) {
-	return v.listLive("node,path,"+rateColumns, func(l *activity.Live) (rows [][]string) {
+	return v.listLive("node,path,"+rateColumns, func(t *table.Table, l *activity.Live) {
 		for _, d := range l.Disks {
-			rows = append(rows, append([]string{d.Node, d.Path}, rateCells(d.Rates)...))
+			t.Add(append([]any{table.Ref(table.Node, d.Node), d.Path}, rateCells(d.Rates)...)...)
 		}
-		return rows
 	})
 }
 
 func (v *visit) listEvents() (*Output, time.Time, error) {
 	events, at, err := v.latestEvents()
-	var rows [][]string
+	t := table.New("time", "what", "by", "how")
 	for _, e := range events {
 		by, how := "the cluster", fmt.Sprint("term ", e.Term)
 		if e.Key != "" {
@@ -152,9 +153,9 @@ func (v *visit) listEvents() (*Output, time.Time, error) {
 		} else if e.Epoch != 0 {
 			how += fmt.Sprint(", epoch ", e.Epoch)
 		}
-		rows = append(rows, []string{e.Time.Local().Format(time.DateTime), happening(&e), by, how})
+		t.Add(e.Time.Local().Format(time.DateTime), happening(&e), by, how)
 	}
-	return tableOf("time,what,by,how", rows), at, err
+	return outputOf(t), at, err
 }
 
 func happening(e *client.Event) string {

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -73,7 +74,11 @@ type tile struct {
 	Disks            []slot
 	Free             uint64
 	Unwell           int // of its disks
+	severity         table.Severity
 }
+
+// Tone returns the tone of the tile's state.
+func (t *tile) Tone() tone { return tones[t.severity] }
 
 type slot struct {
 	Text string
@@ -122,7 +127,7 @@ var pagesOf = map[string]string{
 func pageOf(p wire.Risk) string {
 	kind, _, _ := strings.Cut(p.Kind, "_")
 	if (kind == "node" || kind == "disk") && p.Subject != "" {
-		return about(kind, p.Subject)
+		return about(table.Page(kind), p.Subject)
 	}
 	return pagesOf[kind]
 }
@@ -130,7 +135,7 @@ func pageOf(p wire.Risk) string {
 func (v *visit) repair(p wire.PoolStatus) repair {
 	r, act := p.Repair, action{"Pause", "repair pause: {}"}
 	out := repair{
-		Pool: p.Name, Meter: meter{percent(r.Done, r.Done+r.Left), "busy"}, Until: "no estimate yet",
+		Pool: p.Name, Meter: meter{table.Percent(r.Done, r.Done+r.Left), "busy"}, Until: "no estimate yet",
 		Text: fmt.Sprintf("%d groups, %s copied, about %s to go at %s/s", r.Groups, config.FormatSize(r.Done), config.FormatSize(r.Left), config.FormatSize(r.Rate)),
 	}
 	if left := time.Duration(r.Time) * time.Second; r.Paused {
@@ -143,7 +148,7 @@ func (v *visit) repair(p wire.PoolStatus) repair {
 }
 
 func capacity(st *wire.Status) figure {
-	m := meterOf(percent(st.Total-min(st.Free, st.Total), st.Total))
+	m := meterOf(table.Percent(st.Total-min(st.Free, st.Total), st.Total))
 	return figure{
 		Title: "Capacity", URL: "/disks", Value: config.FormatSize(st.Free), Of: "free",
 		Below: fmt.Sprintf("%d%% of %s in reach is used", m.Percent, config.FormatSize(st.Total)), Parts: []stretch{{0, float64(m.Percent), m.Tone}},
@@ -158,7 +163,9 @@ func redundancy(groups []wire.GroupStatus) figure {
 	f := figure{Title: "Placement groups", URL: "/pools", Value: fmt.Sprint(count["ok"] + count["moving"]), Of: fmt.Sprintf("of %d whole", len(groups))}
 	var words []string
 	from := 0.0
-	for _, state := range slices.SortedFunc(maps.Keys(count), func(a, b string) int { return cmp.Or(rank(b)-rank(a), cmp.Compare(a, b)) }) {
+	for _, state := range slices.SortedFunc(maps.Keys(count), func(a, b string) int {
+		return cmp.Or(cmp.Compare(table.SeverityOf(a), table.SeverityOf(b)), cmp.Compare(a, b))
+	}) {
 		width := 100 * float64(count[state]) / float64(len(groups))
 		f.Parts, from = append(f.Parts, stretch{from, width, toneOf(state)}), from+width
 		words = append(words, fmt.Sprint(count[state], " ", state))
@@ -191,36 +198,36 @@ func halves(a, b float64) []stretch {
 // tiles has each node in the state of its worst role, the worst first.
 func tiles(r *health.Report) []*tile {
 	byName := map[string]*tile{}
-	role := func(name, role, state, kind string) {
+	role := func(name, role string, state table.Cell, page table.Page) {
 		t := byName[name]
 		if t == nil {
-			t = &tile{Name: name, State: "up", URL: about(kind, name)}
+			t = &tile{Name: name, State: "up", severity: table.Good, URL: about(page, name)}
 			byName[name] = t
 		}
-		if rank(state) < rank(t.State) {
-			t.State = state
+		if state.Severity > t.severity {
+			t.State, t.severity = state.Text, state.Severity
 		}
 		if role != "" {
 			t.Roles = append(t.Roles, role)
 		}
 	}
 	for _, n := range r.Nodes {
-		if role(n.Name, "", n.State, "node"); n.Drain {
-			role(n.Name, "", "drain", "node")
+		if role(n.Name, "", table.StateOf(n.State), table.Node); n.Drain {
+			role(n.Name, "", table.State(table.Busy, "drain"), table.Node)
 		}
 	}
 	for _, m := range r.Masters {
 		switch {
 		case m.Leader:
-			role(m.Name, "leader", "up", "node")
+			role(m.Name, "leader", table.StateOf("up"), table.Node)
 		case m.Alive:
-			role(m.Name, "master", "up", "node")
+			role(m.Name, "master", table.StateOf("up"), table.Node)
 		default:
-			role(m.Name, "master", "master down", "node")
+			role(m.Name, "master", table.State(table.Bad, "master down"), table.Node)
 		}
 	}
 	for _, g := range r.Gateways {
-		role(g.Name, "gateway", g.State(), "gateway")
+		role(g.Name, "gateway", table.StateOf(g.State()), table.Gateway)
 	}
 	for _, d := range r.Disks {
 		t := byName[d.Node]
@@ -229,7 +236,7 @@ func tiles(r *health.Report) []*tile {
 		}
 		s := slot{fmt.Sprintf("disk %d, %s: %s", d.ID, d.Path, d.State), meter{100, toneOf(d.State)}}
 		if d.State == "ok" {
-			s.meter = *meterOf(percent(d.Total-min(d.Free, d.Total), d.Total))
+			s.meter = *meterOf(table.Percent(d.Total-min(d.Free, d.Total), d.Total))
 			s.Text += fmt.Sprintf(", %d%% used", s.Percent)
 			t.Free += d.Free
 		} else {
@@ -238,6 +245,6 @@ func tiles(r *health.Report) []*tile {
 		t.Disks = append(t.Disks, s)
 	}
 	return slices.SortedFunc(maps.Values(byName), func(a, b *tile) int {
-		return cmp.Or(rank(a.State)-rank(b.State), b.Unwell-a.Unwell, natural(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(b.severity, a.severity), b.Unwell-a.Unwell, config.CompareNames(a.Name, b.Name))
 	})
 }

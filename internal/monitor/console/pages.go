@@ -1,8 +1,5 @@
 package console
 
-// ofAddresses are the links of tables whose pools are not of disks.
-var ofAddresses = map[string]string{"pool": ""}
-
 const noQuota = "No directory has a quota."
 
 // pages is all of them, in the order of the menu.
@@ -14,7 +11,7 @@ var pages = []*page{
 	}},
 
 	{Heading: "Storage", Path: "/nodes", Title: "Nodes", actions: []action{{"Invite a node", "node token"}}, panels: []panel{
-		{title: "Nodes", command: "node list", links: map[string]string{"name": "node"}},
+		{title: "Nodes", command: "node list"},
 		{title: "Load", make: (*visit).listLoads},
 		{title: "Masters", make: (*visit).listMasters, actions: []action{{"Add a master", "node add"}}},
 		{title: "Gateways", command: "gateway list", every: seldom, empty: "No node has the role gateway."},
@@ -63,7 +60,7 @@ var pages = []*page{
 		{title: "Volumes", command: "volume list", empty: "No volume yet. A volume is a tree of files that clients mount."},
 		{
 			title: "Snapshot schedules", command: "snapshot schedule list", every: seldom, empty: "No snapshots are taken by the clock.",
-			links: map[string]string{"name": "schedule"}, actions: []action{{"New schedule", "snapshot schedule add"}},
+			actions: []action{{"New schedule", "snapshot schedule add"}},
 		},
 	}},
 	{
@@ -136,11 +133,11 @@ var pages = []*page{
 	}},
 	{Path: "/addresses", Title: "Addresses", actions: []action{{"New address", "address add"}, {"Import", "address import"}}, panels: []panel{
 		{
-			title: "Floating addresses", command: "address list", every: often, links: ofAddresses, empty: "No address floats between gateways. Clients that come by one go on when a gateway dies.",
+			title: "Floating addresses", command: "address list", every: often, empty: "No address floats between gateways. Clients that come by one go on when a gateway dies.",
 			each: []action{{"Move", "address move: {address}"}, {"Change", "address set: {address}"}, {"Remove", "address remove: {address}"}},
 		},
 		{
-			title: "Names", command: "dns list", every: seldom, links: ofAddresses, empty: "No name yet. Gateways can answer for one in the DNS, with their floating addresses.",
+			title: "Names", command: "dns list", every: seldom, empty: "No name yet. Gateways can answer for one in the DNS, with their floating addresses.",
 			actions: []action{{"New name", "dns add"}}, each: []action{{"Remove", "dns remove: {name}"}},
 		},
 	}},

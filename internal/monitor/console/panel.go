@@ -33,8 +33,7 @@ type panel struct {
 	command string // for parseCall; {} is what the page is about
 	every   time.Duration
 	make    func(*visit) (*Output, time.Time, error)
-	empty   string            // is said for a table without rows
-	links   map[string]string // by column, the kind of things in it; "" for none
+	empty   string // is said for a table without rows
 	actions []action
 	each    []action // for the rows of tables that have the {column} that it names
 }
@@ -64,7 +63,7 @@ type part struct {
 	Text  string // whose lines and spaces matter
 	Prose string
 	Empty string
-	Table *table
+	Table *grid
 }
 
 // textPart keeps the spaces of what is indented or aligned, and of what is to be copied.
@@ -198,15 +197,15 @@ func (v *visit) read(call Call, every time.Duration) (*Output, time.Time, error)
 func (v *visit) fill(s *section, p *panel, out *Output) {
 	tables := 0
 	for _, b := range out.blocks {
-		if b.columns == nil {
+		if b.table == nil {
 			if text := strings.Trim(string(b.text), "\n"); text != "" {
 				s.Parts = append(s.Parts, textPart(text))
 			}
 			continue
 		}
 		tables++
-		switch t := v.table(p, fmt.Sprint(s.ID, tables), b); {
-		case len(b.rows) == 0:
+		switch t := v.grid(p, fmt.Sprint(s.ID, tables), b.table); {
+		case len(b.table.Rows) == 0:
 			s.Parts = append(s.Parts, part{Empty: cmp.Or(p.empty, "None.")})
 		case t.Total == 0:
 			s.Parts = append(s.Parts, part{Empty: "Nothing here passes the filter."})
