@@ -58,7 +58,7 @@ func (o *lockOptions) addFlags(g *global, c *cobra.Command) {
 
 // parse returns the mode and how long to wait; below 0 is for ever.
 func (o *lockOptions) parse() (client.LockMode, time.Duration, error) {
-	mode, ok := wire.ParseLockMode(strings.ToUpper(o.mode))
+	mode, ok := ashlar.ParseLockMode(strings.ToUpper(o.mode))
 	if !ok {
 		return 0, 0, usagef("--mode %q: want NL, CR, CW, PR, PW or EX", o.mode)
 	}

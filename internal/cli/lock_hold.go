@@ -15,7 +15,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newLockHoldCmd(g *global) *cobra.Command {
@@ -232,7 +231,7 @@ func holdCommand(ctx, waiting context.Context, l *client.Lock, p *holdPrinter, l
 		p.refused("want: convert MODE [VALUE], or release")
 		return
 	}
-	mode, ok := wire.ParseLockMode(strings.ToUpper(word))
+	mode, ok := ashlar.ParseLockMode(strings.ToUpper(word))
 	if !ok {
 		p.refused("the modes are NL, CR, CW, PR, PW, EX")
 		return

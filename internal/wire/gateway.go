@@ -42,47 +42,6 @@ type TargetSessions struct {
 	More     bool
 }
 
-// TargetSession is an initiator that is logged in to a target.
-type TargetSession struct {
-	Target    string `json:"target"`
-	ID        uint16 `json:"id"` // TSIH (RFC 7143 §11.12.6)
-	Initiator string `json:"initiator"`
-	Alias     string `json:"alias"`
-	Since     int64  `json:"since_ns"` // nanoseconds after 1970
-	// Connections are its TCP connections.
-	Connections []TargetConnection `json:"connections"`
-	// Units is what was done with logical units.
-	Units []UnitUse `json:"units"`
-}
-
-// TargetConnection is one TCP connection of an iSCSI session.
-type TargetConnection struct {
-	ID   uint16 `json:"id"`   // CID
-	From string `json:"from"` // host:port
-	To   string `json:"to"`
-	ConnectionUse
-}
-
-// ConnectionUse counts what went through a connection.
-type ConnectionUse struct {
-	ReceivedBytes uint64 `json:"received_bytes"` // of data
-	SentBytes     uint64 `json:"sent_bytes"`
-	DataOut       uint64 `json:"data_out"` // PDUs, as the next
-	DataIn        uint64 `json:"data_in"`
-	Commands      uint64 `json:"commands"`
-	Responses     uint64 `json:"responses"` // most reads end with their data, without one
-}
-
-// UnitUse counts what a session did with a logical unit.
-type UnitUse struct {
-	LUN        uint16 `json:"lun"`
-	Reads      uint64 `json:"reads"`
-	ReadBytes  uint64 `json:"read_bytes"`
-	Writes     uint64 `json:"writes"`
-	WriteBytes uint64 `json:"write_bytes"`
-	Errors     uint64 `json:"errors"`
-}
-
 // Kind implements Message.
 func (*TargetSessions) Kind() Kind { return kindTargetSessions }
 

@@ -32,82 +32,12 @@ var (
 	_ = register[ListLocksReply]()
 )
 
-// LockClass is which of the three sorts of file lock a lock is. Numbers are in
-// the masters' store.
-type LockClass uint8
-
-// The classes. Locks of the first two meet each other; flock meets only its
-// own, as on Linux.
-const (
-	LockPOSIX LockClass = 1 // fcntl(F_SETLK): of a process
-	LockOFD   LockClass = 2 // fcntl(F_OFD_SETLK): of an open file description
-	LockFlock LockClass = 3 // flock(2): of an open file description, the whole file
-)
-
-// String returns the class as a user knows it.
-func (c LockClass) String() string {
-	switch c {
-	case LockPOSIX:
-		return "posix"
-	case LockOFD:
-		return "ofd"
-	case LockFlock:
-		return "flock"
-	}
-	return "unknown"
-}
-
-// Meets tells whether locks of two classes can be in each other's way.
-func (c LockClass) Meets(d LockClass) bool { return (c == LockFlock) == (d == LockFlock) }
-
-// LockType is how a range is locked. Numbers are in the masters' store.
-type LockType uint8
-
-// The types.
-const (
-	Unlocked  LockType = 0
-	Shared    LockType = 1
-	Exclusive LockType = 2
-)
-
-// String returns the type in words.
-func (t LockType) String() string {
-	switch t {
-	case Unlocked:
-		return "unlocked"
-	case Shared:
-		return "shared"
-	case Exclusive:
-		return "exclusive"
-	}
-	return "unknown"
-}
-
-// LockEnd is the last byte that a lock can cover; a lock that reaches to it
-// covers whatever a file grows to.
-const LockEnd = 1<<63 - 1
-
-// Lock is a lock of a range of an inode, wanted or held.
+// codeLock codes a lock and checks it.
 //
 //	+-------+-------+------+-------+-------+-------+-------+
 //	| inode | class | type | owner | start | end   | pid   |
 //	| u64   | u8    | u8   | u64   | u64   | u64   | u32   |
 //	+-------+-------+------+-------+-------+-------+-------+
-//
-// Start and End are its first and last byte. Owner tells owners of one session
-// apart; a lock never conflicts with those of its own owner and class. PID is
-// what F_GETLK tells others, and decides nothing.
-type Lock struct {
-	Inode ashlar.Inode
-	Class LockClass
-	Type  LockType
-	Owner uint64
-	Start uint64
-	End   uint64
-	PID   uint32
-}
-
-// codeLock codes a lock and checks it.
 func codeLock(c *Codec, l *Lock) {
 	U64(c, &l.Inode)
 	U8(c, &l.Class)

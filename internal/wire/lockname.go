@@ -1,7 +1,5 @@
 package wire
 
-import "github.com/ashlarfs/ashlar"
-
 // Limits of named locks.
 const (
 	// LockNameMax is the longest name of a lock, in bytes.
@@ -12,41 +10,6 @@ const (
 	// that ends it, and who waits there.
 	locksMax = 16384
 )
-
-// LockMode is a mode of a named lock: what its holder may do with what the name
-// stands for, and what others may meanwhile. Numbers are in the masters' store.
-type LockMode uint8
-
-// The modes.
-const (
-	NoLock LockMode = 0 // not held
-	NL     LockMode = 1 // null: interest only
-	CR     LockMode = 2 // concurrent read
-	CW     LockMode = 3 // concurrent write
-	PR     LockMode = 4 // protected read
-	PW     LockMode = 5 // protected write
-	EX     LockMode = 6 // exclusive
-)
-
-var modeNames = [...]string{"none", "NL", "CR", "CW", "PR", "PW", "EX"}
-
-// String returns the mode's name.
-func (m LockMode) String() string {
-	if int(m) < len(modeNames) {
-		return modeNames[m]
-	}
-	return "unknown"
-}
-
-// ParseLockMode returns the mode of a name, and whether there is one.
-func ParseLockMode(s string) (LockMode, bool) {
-	for m := NL; m <= EX; m++ {
-		if modeNames[m] == s {
-			return m, true
-		}
-	}
-	return NoLock, false
-}
 
 // SetName acquires a named lock, converts it to another mode or, with NoLock,
 // gives it up, at once or not at all. Answer: NameReply.
@@ -169,23 +132,6 @@ func (*ListLocks) Kind() Kind { return kindListLocks }
 func (m *ListLocks) Fields(c *Codec) {
 	Blob(c, &m.After, textMax)
 	U32(c, &m.Limit)
-}
-
-// LockStatus is a lock that is held, or with Waiting one that is waited for.
-type LockStatus struct {
-	// Name and Mode are a named lock's, with its value block; the fields from
-	// Path to End a file's.
-	Name    string   `json:",omitempty"`
-	Mode    LockMode `json:",omitempty"`
-	Value   []byte   `json:",omitempty"`
-	Valid   bool     `json:",omitempty"`
-	Path    string   `json:",omitempty"` // "volume:/path"; empty if the file has no name any more
-	Lock    Lock
-	Waiting bool
-	Session ashlar.SessionID
-	Client  string // the session's name: host and mount point, or host and process
-	Holder  uint64 `json:",omitempty"`
-	Since   int64  // masters' time, nanoseconds since 1970
 }
 
 func codeLockStatus(c *Codec, s *LockStatus) {

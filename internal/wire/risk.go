@@ -1,20 +1,5 @@
 package wire
 
-// Risk is one thing wrong, worst first, with what will happen or what to do.
-type Risk struct {
-	Severity string `json:"severity"` // "unavailable", "at risk", "degraded", "warning"
-	What     string `json:"what"`
-	Next     string `json:"next"` // until when, or the command that helps
-	// Kind and Subject stay the same while it lasts, whatever its words. Subject is the name of a node,
-	// pool, client, schedule or receiver or the number of a disk, as Kind implies, or "" for the cluster.
-	Kind    string `json:"kind,omitempty"`
-	Subject string `json:"subject,omitempty"`
-	// Node is where it is, if at one node.
-	Node string `json:"node,omitempty"`
-	// Runbook is the page under docs/ that helps. The leader leaves it out.
-	Runbook string `json:"runbook,omitempty"`
-}
-
 // Kinds of Risk. Metrics, rules and silences name them, so they never change.
 const (
 	RiskNoLeader          = "no_leader"

@@ -194,7 +194,7 @@ func inode(n uint64) ashlar.Inode { return ashlar.InPartition[ashlar.Inode](key.
 func (w *world) body(t *testing.T, d *datadriven.TestData, s ashlar.SessionID) wire.Message {
 	n := wire.SetName{Name: "n", Holder: number(t, d, "h", 1)}
 	for _, a := range d.CmdArgs {
-		if m, ok := wire.ParseLockMode(a.Key); ok {
+		if m, ok := ashlar.ParseLockMode(a.Key); ok {
 			n.Mode = m
 		}
 		if a.Key == "value" {

@@ -1,0 +1,186 @@
+package ashlar
+
+// Status is the state of a cluster as its leader sees it. Package admin returns it.
+// The JSON form is the output of "ashlar status -json".
+type Status struct {
+	// Cluster is the ID of the cluster. ParseClusterID parses it.
+	Cluster string `json:"cluster"`
+	// History changes when the metadata is restored or rebuilt.
+	History uint32 `json:"history"`
+	// Health is "ok", "degraded" (a replica is missing), "at risk" (one more failure of a replica
+	// or a master stops service) or "unavailable". Commands show "unknown" if no leader responds.
+	Health string `json:"health"`
+	// Problems lists the current problems, worst first.
+	Problems []Risk `json:"problems"`
+	// Redundant reports whether all replicas of all placement groups are in sync.
+	Redundant bool `json:"redundant"`
+
+	Leader    string `json:"leader"`    // name of the leading master
+	Term      uint64 `json:"term"`      // Raft term of the leader
+	Committed uint64 `json:"committed"` // index of the last committed log entry
+
+	Masters  []MasterStatus `json:"masters"`          // members of the consensus group
+	Nodes    []NodeStatus   `json:"nodes"`            // chunkservers
+	Disks    []DiskStatus   `json:"disks"`            // disks of all chunkservers
+	Pools    []PoolStatus   `json:"pools"`            // storage pools
+	Groups   []GroupStatus  `json:"groups"`           // placement groups of all pools
+	Volumes  []VolumeStatus `json:"volumes"`          // file systems
+	Images   []ImagesStatus `json:"images,omitempty"` // totals of images, by pool
+	Sessions []SessionState `json:"sessions"`         // client sessions
+
+	Total    uint64 `json:"bytes_total"`     // raw capacity
+	Free     uint64 `json:"bytes_free"`      // raw free space without the reserve
+	Deleting uint64 `json:"layers_deleting"` // layers of deleted files that still occupy space
+	Merging  uint64 `json:"layers_merging"`  // layers to merge after a snapshot or clone was removed
+	// Synced counts the bytes that the chunkservers have sent for resynchronization since they started.
+	Synced uint64 `json:"bytes_synced"`
+}
+
+// Risk is a problem of a cluster.
+type Risk struct {
+	Severity string `json:"severity"` // "unavailable", "at risk", "degraded" or "warning"
+	What     string `json:"what"`     // description for people
+	Next     string `json:"next"`     // the expected course, or the command that helps
+	// Kind classifies the problem, for example "node_down". Kinds never change between releases.
+	Kind string `json:"kind,omitempty"`
+	// Subject is the name of a node, pool, client, schedule or receiver, or the number of a disk.
+	// It is empty for a problem of the whole cluster. Kind and Subject identify a problem.
+	Subject string `json:"subject,omitempty"`
+	// Node is the affected node, if there is only one.
+	Node string `json:"node,omitempty"`
+	// Runbook is the page under docs/ that helps. The leader leaves it empty.
+	Runbook string `json:"runbook,omitempty"`
+}
+
+// MasterStatus describes a member of the consensus group.
+type MasterStatus struct {
+	ID      uint64 `json:"id"`                // Raft member ID
+	Name    string `json:"name"`              // name of the node
+	Addr    string `json:"addr"`              // host:port
+	Leader  bool   `json:"leader"`            // the master is the leader
+	Learner bool   `json:"learner,omitempty"` // the master does not vote
+	Alive   bool   `json:"alive"`             // the master responds to the leader
+	Match   uint64 `json:"match"`             // index of the last log entry that the master has
+}
+
+// NodeStatus describes a chunkserver.
+type NodeStatus struct {
+	ID    uint32 `json:"id"`             // assigned at the first registration
+	Name  string `json:"name"`           // name of the node
+	Addr  string `json:"addr"`           // host:port
+	Rack  string `json:"rack,omitempty"` // failure domain from the node's configuration
+	Alive bool   `json:"alive"`          // the chunkserver has a session with the leader
+	State string `json:"state"`          // "up", "silent" (its last report is late) or "down"
+	// Silent is the time since the last report, or since the chunkserver went down, in seconds.
+	Silent      float64 `json:"silent_seconds"`
+	Incarnation uint64  `json:"incarnation"`     // changes when the process restarts
+	Drain       bool    `json:"drain,omitempty"` // all its disks are draining or drained
+}
+
+// DiskStatus describes a disk.
+type DiskStatus struct {
+	ID   uint32 `json:"id"`   // a DiskID
+	Node string `json:"node"` // name of its chunkserver
+	Path string `json:"path"` // directory on that node
+	UUID string `json:"uuid"` // identity that is stored on the disk
+	// State is "ok", "silent" (its node is), "full", "draining", "drained", "offline",
+	// "stalled" (the disk does not respond) or "failed".
+	State string `json:"state"`
+	Error string `json:"error,omitempty"` // cause of a failure
+	// Drained is the reason for an automatic drain. It is empty if an administrator drained the disk.
+	Drained  string   `json:"drained_because,omitempty"`
+	Labels   []string `json:"labels,omitempty"` // pools select disks by label
+	Total    uint64   `json:"bytes_total"`      // capacity
+	Free     uint64   `json:"bytes_free"`       // free space
+	Chunks   uint64   `json:"chunks"`           // number of stored chunks
+	Groups   int      `json:"groups"`           // placement groups with a replica on the disk
+	Damaged  uint64   `json:"blocks_damaged"`   // blocks that were found damaged
+	Repaired uint64   `json:"blocks_repaired"`  // damaged blocks that were repaired
+	// Inherited counts the damaged blocks that had no intact replica when the disk received them.
+	Inherited uint64 `json:"blocks_inherited,omitempty"`
+	// Age is the age of these figures in seconds, or -1 if the disk has reported none.
+	Age float64 `json:"figures_age_seconds"`
+}
+
+// PoolStatus describes a pool.
+type PoolStatus struct {
+	ID       uint32   `json:"id"`               // assigned at creation
+	Name     string   `json:"name"`             // unique in the cluster
+	Replicas int      `json:"replicas"`         // wanted number of replicas
+	WriteMin int      `json:"write_min"`        // replicas that must acknowledge a write
+	Domain   string   `json:"domain"`           // failure domain: "disk", "node" or "rack"
+	Labels   []string `json:"labels,omitempty"` // the pool uses disks that have all of them
+	Groups   int      `json:"groups"`           // number of placement groups
+	Repair   Repair   `json:"repair"`           // progress and settings of repair
+}
+
+// Repair describes the copying in a pool: re-replication, resynchronization and rebalancing.
+type Repair struct {
+	Groups int    `json:"groups"`           // placement groups with a replica that is catching up
+	Done   uint64 `json:"bytes_done"`       // bytes copied so far
+	Left   uint64 `json:"bytes_left"`       // estimate of the bytes to copy
+	Rate   uint64 `json:"bytes_per_second"` // recent throughput
+	// Time is an estimate of the remaining seconds. It is 0 if there is nothing to copy, and until
+	// the throughput has been measured for ten seconds.
+	Time   float64 `json:"seconds_left"`
+	Paused bool    `json:"paused,omitempty"`       // an administrator has paused repair
+	Limit  uint64  `json:"limit_bytes_per_second"` // bandwidth limit of each chunkserver
+	After  float64 `json:"repair_after_seconds"`   // absence after which a disk's replicas are recreated
+}
+
+// GroupStatus describes a placement group.
+type GroupStatus struct {
+	ID    uint32 `json:"id"`    // a PGID
+	Pool  string `json:"pool"`  // name of its pool
+	Epoch uint64 `json:"epoch"` // rises when the members or their states change
+	// State is "ok", "moving", "degraded", "at risk", "read-only" (fewer replicas than write-min)
+	// or "unavailable".
+	State   string         `json:"state"`
+	Members []MemberStatus `json:"members"` // the replicas
+	// LastCopy reports that the last in-sync replica was restarted alone.
+	LastCopy bool `json:"last_copy,omitempty"`
+}
+
+// MemberStatus describes a replica of a placement group.
+type MemberStatus struct {
+	Disk    uint32 `json:"disk"`              // a DiskID
+	Node    string `json:"node"`              // name of the disk's node
+	State   string `json:"state"`             // a MemberState as text
+	Primary bool   `json:"primary,omitempty"` // the replica orders the group's writes
+	Alive   bool   `json:"alive"`             // the disk is reachable
+	// Left is an estimate of the bytes that a syncing replica still needs.
+	Left uint64 `json:"bytes_left,omitempty"`
+	// Why explains the work on the replica, or why it waits. It is empty for a replica that is in
+	// sync and stays.
+	Why string `json:"why,omitempty"`
+}
+
+// VolumeStatus describes a volume.
+type VolumeStatus struct {
+	ID          uint32 `json:"id"`           // a VolumeID
+	Name        string `json:"name"`         // unique in the cluster
+	Root        uint64 `json:"root"`         // inode of the root directory
+	Pool        string `json:"pool"`         // pool that stores the data
+	ChunkSize   uint32 `json:"chunk_size"`   // Policy.ChunkSize for new files
+	StripeWidth int    `json:"stripe_width"` // Policy.StripeWidth for new files
+	StripeUnit  uint32 `json:"stripe_unit"`  // Policy.StripeUnit for new files
+	Inodes      uint64 `json:"inodes"`       // number of files and directories
+	Bytes       uint64 `json:"bytes"`        // sum of the file sizes
+}
+
+// ImagesStatus sums up the images of a pool.
+type ImagesStatus struct {
+	Pool  string `json:"pool"`  // name of the pool
+	Count int    `json:"count"` // number of images
+	Bytes uint64 `json:"bytes"` // provisioned size of the images and their snapshots
+	// Volume is the ID of the hidden volume that holds the images. Keys refer to it.
+	Volume uint32 `json:"volume_id,omitempty"`
+}
+
+// SessionState describes a client session.
+type SessionState struct {
+	ID     uint64  `json:"id"`             // a SessionID
+	Name   string  `json:"name"`           // chosen by the client
+	Silent float64 `json:"silent_seconds"` // time since the last renewal
+	Opens  int     `json:"opens"`          // open files that the masters track
+}
