@@ -56,7 +56,8 @@ type Config struct {
 	// Name is shown in the list of sessions; the host and process by default.
 	Name   string
 	Logger *slog.Logger
-	// Cred is on whose behalf files are used; the process's by default.
+	// Cred is the user on whose behalf files are used. The default is the user of this process,
+	// or nobody (65534) on Windows.
 	Cred *ashlar.Cred
 	// Timeout bounds the writing of buffered data; 0 waits for ever.
 	Timeout time.Duration
@@ -312,8 +313,13 @@ func (c *Client) Volume(ctx context.Context, name string) (*Volume, error) {
 	return &Volume{c: c, fs: f, root: f.Root(), cred: *cred, ctx: context.Background()}, nil
 }
 
-// processCred is the identity of this process.
+// processCred returns the identity of this process. Windows has no numeric user IDs, so a
+// process acts as the user nobody there.
 func processCred() *ashlar.Cred {
+	if os.Geteuid() < 0 {
+		const nobody = 65534
+		return &ashlar.Cred{UID: nobody, GID: nobody}
+	}
 	c := &ashlar.Cred{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}
 	groups, err := os.Getgroups()
 	if err != nil {

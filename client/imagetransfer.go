@@ -9,9 +9,9 @@ import (
 	"io"
 	"os"
 	"sync"
+	"syscall"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -136,7 +136,7 @@ func syncFile(f *os.File) error {
 		return nil
 	}
 	terr := f.Truncate(0)
-	if errors.Is(terr, unix.EINVAL) {
+	if errors.Is(terr, syscall.EINVAL) {
 		terr = nil
 	}
 	return errors.Join(err, terr)
@@ -150,30 +150,6 @@ func readFile(f *os.File, p []byte, off uint64) error {
 		return nil
 	}
 	return err
-}
-
-// fileData returns where a file has data; all of it if that can not be told.
-func fileData(f *os.File, off, n uint64) (runs [][2]uint64, err error) {
-	for end := off + n; off < end; {
-		from, err := unix.Seek(int(f.Fd()), int64(off), unix.SEEK_DATA)
-		switch {
-		case errors.Is(err, unix.ENXIO): // none any more
-			return runs, nil
-		case errors.Is(err, unix.EINVAL): // not a file that has holes
-			return append(runs, [2]uint64{off, end}), nil
-		case err != nil:
-			return nil, os.NewSyscallError("lseek", err)
-		case uint64(from) >= end:
-			return runs, nil
-		}
-		to, err := unix.Seek(int(f.Fd()), from, unix.SEEK_HOLE)
-		if err != nil {
-			return nil, os.NewSyscallError("lseek", err)
-		}
-		off = min(uint64(to), end)
-		runs = append(runs, [2]uint64{uint64(from), off})
-	}
-	return runs, nil
 }
 
 // transfer is one copy between an image and a file.
@@ -228,6 +204,7 @@ func (t *transfer) run(ctx context.Context) error {
 		}
 	}
 	if t.state != nil && !t.o.KeepState {
+		_ = t.state.Close() // Windows cannot remove an open file
 		return os.Remove(t.state.Name())
 	}
 	return nil

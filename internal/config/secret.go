@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
@@ -49,9 +50,10 @@ func ReadSecret(file string) ([]byte, error) {
 	return b, nil
 }
 
-// Private refuses a file that others may read.
+// Private refuses a file that other users may read. It accepts every file on Windows, where
+// access control lists protect files and the mode is always 0666 or 0444.
 func Private(file string, fi fs.FileInfo) error {
-	if fi.Mode().Perm()&0o077 != 0 {
+	if runtime.GOOS != "windows" && fi.Mode().Perm()&0o077 != 0 {
 		return &Error{Where: file, What: fmt.Sprintf("holds a secret and has mode %04o", fi.Mode().Perm()),
 			Want: fmt.Sprintf("run: chmod 0600 %s", file)}
 	}

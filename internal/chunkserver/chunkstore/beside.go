@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -40,14 +38,6 @@ func (d *Disk) Beside(k Key, to *wire.FilesBeside) bool {
 func (d *Disk) recordsWhole(c *chunk) bool {
 	regs, err := d.everyRecord(c)
 	return err == nil && !slices.ContainsFunc(regs, func(r region) bool { return r.states == allLost })
-}
-
-func identityOf(fd int) (device, node uint64, ok bool) {
-	var st unix.Stat_t
-	if unix.Fstat(fd, &st) != nil {
-		return 0, 0, false
-	}
-	return uint64(st.Dev), st.Ino, true //nolint:unconvert // Dev is narrower on some architectures
 }
 
 // Reader reads a chunk's file in another process than the disk's.

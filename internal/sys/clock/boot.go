@@ -4,9 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-	"unsafe"
-
-	"golang.org/x/sys/unix"
 )
 
 // CLOCK_BOOTTIME costs a system call, and a lease is looked at several times for every
@@ -36,16 +33,6 @@ var began = time.Now()
 func readNow() moment {
 	t := time.Now()
 	return moment{time.Duration(t.UnixNano()), t.Sub(began)}
-}
-
-func readBoot() Time {
-	var ts unix.Timespec
-	// Without telling the scheduler, which wakes its monitor for a system call.
-	_, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0)
-	if err != 0 {
-		panic("clock: CLOCK_BOOTTIME: " + err.Error()) // every supported kernel has it
-	}
-	return Time(ts.Nano())
 }
 
 // line says what CLOCK_BOOTTIME was at a moment.

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
@@ -38,19 +36,19 @@ func Visit(process, fd uint32, t Token) (*Guest, error) {
 	if st, err := f.Stat(); err != nil || st.Size() != pageSize {
 		return nil, errors.Join(err, errOther)
 	}
-	p, err := mapPage(int(f.Fd()), unix.PROT_READ)
+	p, err := mapPage(f, false)
 	if err != nil {
-		return nil, os.NewSyscallError("mmap", err)
+		return nil, err
 	}
 	if p.word(wordMagic).Load() != magic || p.word(wordToken).Load() != binary.NativeEndian.Uint64(t[:]) ||
 		p.word(wordToken+1).Load() != binary.NativeEndian.Uint64(t[8:]) {
-		return nil, errors.Join(errOther, unix.Munmap(p))
+		return nil, errors.Join(errOther, p.unmap())
 	}
 	return &Guest{p}, nil
 }
 
 // Leave forgets the page, which nobody may be looking at.
-func (g *Guest) Leave() { _ = unix.Munmap(g.page) }
+func (g *Guest) Leave() { _ = g.page.unmap() }
 
 // Permit is what a host has told a guest about files: they are those that it means as long as
 // the page shows these numbers.

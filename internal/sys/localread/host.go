@@ -7,8 +7,6 @@ import (
 	"os"
 	"sync"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
@@ -36,11 +34,11 @@ func NewHost() (*Host, error) {
 	if os.Getenv("GOTRACEBACK") == "crash" {
 		return nil, errCore
 	}
-	fd, err := unix.MemfdCreate(pageName, unix.MFD_CLOEXEC)
+	f, err := createPage()
 	if err != nil {
-		return nil, os.NewSyscallError("memfd_create", err)
+		return nil, err
 	}
-	h := &Host{file: os.NewFile(uintptr(fd), "localread")}
+	h := &Host{file: f}
 	if err := h.make(); err != nil {
 		h.file.Close()
 		return nil, err
@@ -56,8 +54,8 @@ func (h *Host) make() error {
 		return err
 	}
 	var err error
-	if h.page, err = mapPage(int(h.file.Fd()), unix.PROT_READ|unix.PROT_WRITE); err != nil {
-		return os.NewSyscallError("mmap", err)
+	if h.page, err = mapPage(h.file, true); err != nil {
+		return err
 	}
 	if h.life, err = live(h.page); err != nil {
 		return err

@@ -3,8 +3,6 @@ package localread
 import (
 	"sync/atomic"
 	"unsafe"
-
-	"golang.org/x/sys/unix"
 )
 
 // The page is an array of 64-bit words of this machine. A slot has a cache line of them.
@@ -28,6 +26,10 @@ const (
 	magic = 0x3152_4c4c_4853_4101 // version 1
 )
 
+// ownerDied is the bit that the kernel sets in a robust futex when its holder exits
+// (FUTEX_OWNER_DIED in linux/futex.h).
+const ownerDied = 0x4000_0000
+
 // pageName is what the kernel calls the file of a page.
 const pageName = "ashlar-localread"
 
@@ -40,8 +42,3 @@ func (p page) word(k int) *atomic.Uint64 { return (*atomic.Uint64)(unsafe.Pointe
 func (p page) holder() *atomic.Uint32 { return (*atomic.Uint32)(unsafe.Pointer(&p[8*wordHolder])) }
 
 func (p page) slot(k, word int) *atomic.Uint64 { return p.word(firstSlot + k*slotWords + word) }
-
-func mapPage(fd, prot int) (page, error) {
-	p, err := unix.Mmap(fd, 0, pageSize, prot, unix.MAP_SHARED)
-	return p, err
-}

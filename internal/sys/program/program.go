@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -62,8 +61,7 @@ func Guarded(name string) error {
 	if info.Mode()&os.ModeSymlink != 0 {
 		return fmt.Errorf("%s is not run: it is a symbolic link", name)
 	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if info.Mode().Perm()&0o022 != 0 || ok && int(st.Uid) != os.Geteuid() {
+	if info.Mode().Perm()&0o022 != 0 || !owned(info) {
 		return fmt.Errorf("%s is not run: others may change it", name)
 	}
 	return nil
@@ -89,8 +87,7 @@ func Run(ctx context.Context, limit time.Duration, input []byte, name string, ar
 	}
 	var out head
 	c.Stdout, c.Stderr, c.Dir, c.WaitDelay = &out, &out, "/", time.Second
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) } // with what it started
+	killGroupOnCancel(c)
 	err := c.Run()
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return nil

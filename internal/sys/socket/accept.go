@@ -2,17 +2,11 @@ package socket
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/netip"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
-
-	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 // acceptPause is how long accepting rests when the process is out of something.
@@ -100,29 +94,10 @@ func (a *Acceptor) accept(ctx context.Context, ln net.Listener) (net.Conn, *Slot
 			case <-time.After(acceptPause):
 			case <-ctx.Done():
 			}
-		case !ofConnection(err):
+		case !isAny(err, acceptErrors):
 			return nil, nil, err
 		}
 	}
-}
-
-// Short tells whether a connection could not be made, or accepted, because the process or the
-// machine is short of something: that says nothing of the peer.
-func Short(err error) bool { return vfs.Judge(err) == vfs.Busy }
-
-// ofConnection tells of an error of accept whether only the connection failed that was
-// next: accept(2), "Error handling", and the rules of a firewall.
-func ofConnection(err error) bool {
-	var e syscall.Errno
-	if !errors.As(err, &e) {
-		return false
-	}
-	switch e {
-	case syscall.ECONNABORTED, syscall.ENETDOWN, syscall.EPROTO, syscall.ENOPROTOOPT, syscall.EHOSTDOWN,
-		syscall.ENONET, syscall.EHOSTUNREACH, syscall.EOPNOTSUPP, syscall.ENETUNREACH, syscall.EPERM:
-		return true
-	}
-	return false
 }
 
 // Take gives a connection a place among the half-open ones.
@@ -190,24 +165,6 @@ func (a *Acceptor) makeRoom(limit int) (closed int) {
 		closed++
 	}
 	return closed
-}
-
-// heard tells whether the kernel has received anything on a connection, read or not. Of
-// what is no TCP socket it is not known: false.
-func heard(c net.Conn) (yes bool) {
-	t, ok := c.(*net.TCPConn)
-	if !ok {
-		return false
-	}
-	raw, err := t.SyscallConn()
-	if err != nil {
-		return false
-	}
-	_ = raw.Control(func(fd uintptr) {
-		i, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		yes = err == nil && i.Bytes_received > 0
-	})
-	return yes
 }
 
 // become takes a half-open connection from among these. mu must be held.

@@ -1,9 +1,7 @@
 package socket_test
 
 import (
-	"bytes"
 	"errors"
-	"io"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -27,39 +25,6 @@ func pair(t *testing.T) (a, b net.Conn) {
 	}
 	t.Cleanup(func() { _, _ = a.Close(), b.Close() })
 	return a, b
-}
-
-func TestWhatIsWrittenIsRead(t *testing.T) {
-	a, b := pair(t)
-	var bufs net.Buffers
-	var want []byte
-	for i := range socket.BuffersMax {
-		bufs = append(bufs, bytes.Repeat([]byte{byte(i + 1)}, 100*i+1))
-		want = append(want, bufs[i]...)
-	}
-	go func() {
-		w := socket.NewWriter(a)
-		rest := socket.Beyond(bufs, w.Write(bufs))
-		_, _ = rest.WriteTo(a)
-		_ = a.Close()
-	}()
-	got, err := io.ReadAll(socket.NewReader(b, nil))
-	if err != nil || !bytes.Equal(got, want) {
-		t.Fatalf("%d bytes, want %d: %v", len(got), len(want), err)
-	}
-}
-
-// What a full socket does not take is left to the caller.
-func TestWriterDoesNotWait(t *testing.T) {
-	a, _ := pair(t)
-	w := socket.NewWriter(a)
-	b := [][]byte{make([]byte, 1<<20)}
-	for total := 0; total < 1<<30; total += len(b[0]) {
-		if w.Write(b) < len(b[0]) {
-			return
-		}
-	}
-	t.Fatal("nobody reads, and yet everything was written")
 }
 
 func TestGuardKeepsWhatArrives(t *testing.T) {

@@ -38,11 +38,9 @@ var meanings = map[syscall.Errno]Meaning{
 
 	syscall.EIO:       Failed, // BLK_STS_IOERR; a file system that was shut down
 	syscall.EROFS:     Failed, // ext4 with errors=remount-ro, after an error
-	syscall.EUCLEAN:   Failed, // EFSCORRUPTED of ext4, XFS and btrfs
-	syscall.EBADMSG:   Failed, // EFSBADCRC of the same
+	syscall.EBADMSG:   Failed, // EFSBADCRC of ext4, XFS and btrfs
 	syscall.ENODATA:   Failed, // BLK_STS_MEDIUM
 	syscall.EILSEQ:    Failed, // BLK_STS_PROTECTION
-	syscall.EREMOTEIO: Failed, // BLK_STS_TARGET
 	syscall.ENOLINK:   Failed, // BLK_STS_TRANSPORT
 	syscall.ETIMEDOUT: Failed, // BLK_STS_TIMEOUT
 	syscall.ETIME:     Failed, // BLK_STS_DURATION_LIMIT

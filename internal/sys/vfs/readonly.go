@@ -4,8 +4,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
 // ReadOnly is the machine's file systems for whoever only looks: files are
@@ -15,7 +14,7 @@ var ReadOnly FS = readOnlyFS{}
 
 type readOnlyFS struct{}
 
-func readOnly(op, name string) error { return &fs.PathError{Op: op, Path: name, Err: unix.EROFS} }
+func readOnly(op, name string) error { return &fs.PathError{Op: op, Path: name, Err: syscall.EROFS} }
 
 func (readOnlyFS) Create(name string) (File, error) { return nil, readOnly("create", name) }
 
@@ -55,7 +54,7 @@ func (readOnlyFS) Lock(name string) (io.Closer, error) {
 		return nil, err
 	}
 	defer f.Close() // drops the lock: a server may start while others look
-	if err := ignoringEINTR(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) }); err != nil {
+	if err := lockShared(f); err != nil {
 		return nil, &fs.PathError{Op: "lock", Path: name, Err: err}
 	}
 	return io.NopCloser(nil), nil

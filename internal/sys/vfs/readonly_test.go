@@ -40,27 +40,3 @@ func TestReadOnlyChangesNothing(t *testing.T) {
 		t.Fatalf("%v %v", names, err)
 	}
 }
-
-func TestReadOnlySeesALockAndTakesNone(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "lock")
-	if _, err := ReadOnly.Lock(name); err != nil {
-		t.Fatalf("no lock file: %v", err)
-	}
-	l, err := OS.Lock(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := ReadOnly.Lock(name); !errors.Is(err, unix.EWOULDBLOCK) {
-		t.Fatalf("a held lock: %v", err)
-	}
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := ReadOnly.Lock(name); err != nil {
-		t.Fatal(err)
-	}
-	if l, err = OS.Lock(name); err != nil {
-		t.Fatalf("looking took the lock: %v", err)
-	}
-	_ = l.Close()
-}

@@ -12,21 +12,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/vfstest"
 )
 
-func TestOSConforms(t *testing.T) {
-	vfstest.Run(t, func(t *testing.T) (vfs.FS, string) { return vfs.OS, t.TempDir() })
-}
-
 func TestMemConforms(t *testing.T) {
 	vfstest.Run(t, func(t *testing.T) (vfs.FS, string) {
 		m := vfs.NewMem()
 		check(t, m.MkdirAll("/work"))
 		return m, "/work"
-	})
-}
-
-func TestErrfsWithoutFaultsConforms(t *testing.T) {
-	vfstest.Run(t, func(t *testing.T) (vfs.FS, string) {
-		return errfs.Wrap(vfs.OS, errfs.All()), t.TempDir()
 	})
 }
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"syscall"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -73,7 +73,7 @@ func garbled(err error) bool { return kindOf(err) == ashlar.Corrupt || errors.Is
 // hungUp tells whether the peer has gone. A command that has its answer from one master does not
 // wait for its handshakes with the others.
 func hungUp(err error) bool {
-	return errors.Is(cutShort(err), errCutShort) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return errors.Is(cutShort(err), errCutShort) || socket.Reset(err)
 }
 
 func cut(s string, n int) string {

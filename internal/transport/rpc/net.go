@@ -5,9 +5,8 @@ import (
 	"net"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
 
 // owedMax is how long the kernel of a peer may acknowledge nothing of what was sent to it
@@ -35,17 +34,7 @@ func tune(c net.Conn) {
 }
 
 // giveUp has the kernel end a connection after owedMax, also if the peer's has no room.
-func giveUp(c net.Conn) {
-	t, ok := c.(*net.TCPConn)
-	if !ok {
-		return
-	}
-	if raw, err := t.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) {
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(owedMax.Milliseconds()))
-		})
-	}
-}
+func giveUp(c net.Conn) { socket.SetUserTimeout(c, owedMax) }
 
 // wait returns true after d, false as soon as ctx is done.
 func wait(ctx context.Context, clk clock.Clock, d time.Duration) bool {

@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"net"
-	"syscall"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -80,7 +78,7 @@ func (c *Client) Refused(ctx context.Context, addr string) bool {
 	if err == nil {
 		_ = nc.Close()
 	}
-	return errors.Is(err, syscall.ECONNREFUSED)
+	return socket.Refused(err)
 }
 
 // Outdated tells whether another connection should take the place of this one, which rests
@@ -118,21 +116,5 @@ func (c *ServerConn) Stands() bool {
 	if s, ok := c.conn.(interface{ Stands() bool }); ok { // of a simulated kernel
 		return s.Stands()
 	}
-	t, ok := c.conn.(*net.TCPConn)
-	if !ok {
-		return true
-	}
-	raw, err := t.SyscallConn()
-	if err != nil {
-		return false
-	}
-	stands := false
-	err = raw.Control(func(fd uintptr) {
-		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		stands = err == nil && info.State == tcpEstablished
-	})
-	return err == nil && stands
+	return socket.Established(c.conn)
 }
-
-// tcpEstablished is TCP_ESTABLISHED of Linux.
-const tcpEstablished = 1

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -140,7 +139,7 @@ func (t *target) failed(k class, err error) error {
 	if socket.Short(err) { // no descriptors, or no memory: that says nothing of who is called
 		kind = ashlar.Overloaded
 	}
-	if errors.Is(err, syscall.ECONNREFUSED) || kind == ashlar.NotReady || kind == ashlar.Overloaded {
+	if socket.Refused(err) || kind == ashlar.NotReady || kind == ashlar.Overloaded {
 		limit = backoffRefused
 	}
 	tr := &t.trouble[k]

@@ -1,3 +1,5 @@
+//go:build !portable
+
 package localread
 
 import (
@@ -7,9 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-// ownerDied is what the kernel leaves of a robust futex (FUTEX_OWNER_DIED in linux/futex.h).
-const ownerDied = 0x4000_0000
 
 // robustHead is struct robust_list_head, with the one entry of its list behind it. The
 // kernel reads it when the thread exits: it does not move.
