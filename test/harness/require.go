@@ -23,6 +23,8 @@ var debianPackages = map[string]string{
 	"iscsi-test-cu":      "libiscsi-bin",
 	"mke2fs":             "e2fsprogs",
 	"ping_pong":          "ctdb",
+	"qemu-img":           "qemu-utils",
+	"qemu-io":            "qemu-utils",
 	"qemu-system-x86_64": "qemu-system-x86",
 	"xz":                 "xz-utils",
 }

@@ -17,7 +17,7 @@ import (
 	"unsafe"
 
 	"github.com/ashlarfs/ashlar/test/bench/figures"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // workload runs the fixed set of work below dir.
@@ -98,7 +98,7 @@ func (w *workload) do(names string) error {
 		if err := p.run(w); err != nil {
 			return err
 		}
-		w.peak = max(w.peak, devup.Memory(w.client()))
+		w.peak = max(w.peak, harness.Memory(w.client()))
 	}
 	if w.peak > 0 {
 		w.emit("mount_memory_peak", "MiB", w.peak)
@@ -137,7 +137,7 @@ func (w *workload) sequential() error {
 		return err
 	}
 	for _, name := range []string{"seq_read_cold", "seq_read_warm"} {
-		before := devup.CPU(w.client())
+		before := harness.CPU(w.client())
 		start = time.Now()
 		f, err := os.Open(w.data())
 		if err != nil {
@@ -161,7 +161,7 @@ func (w *workload) sequential() error {
 		}
 		w.emit(name, "MiB/s", float64(w.size)/mib/time.Since(start).Seconds())
 		if name == "seq_read_cold" && w.client() != 0 {
-			w.emit("mount_cpu_per_gib_read", "s", (devup.CPU(w.client())-before)*(1<<30)/float64(w.size))
+			w.emit("mount_cpu_per_gib_read", "s", (harness.CPU(w.client())-before)*(1<<30)/float64(w.size))
 		}
 	}
 	return nil

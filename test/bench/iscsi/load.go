@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/test/bench/figures"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // lun is what load is put on.
@@ -84,13 +84,13 @@ const busySuffix = "_busy"
 // several it also says how busy the machine was.
 func (l *load) measure(ctx context.Context, iload string, on []lun, length time.Duration) ([]figures.Figure, error) {
 	samples, errs := make([]sample, len(on)), make([]error, len(on))
-	used, machine := cpu(on), devup.Machine()
+	used, machine := cpu(on), harness.Machine()
 	var wg sync.WaitGroup
 	for i := range on {
 		wg.Go(func() { samples[i], errs[i] = l.generate(ctx, iload, on[i].url, length) })
 	}
 	wg.Wait()
-	used, busy := cpu(on)-used, devup.Machine().Busy(machine)
+	used, busy := cpu(on)-used, harness.Machine().Busy(machine)
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func cpu(on []lun) (seconds float64) {
 	for _, l := range on {
 		if !slices.Contains(pids, l.pid) {
 			pids = append(pids, l.pid)
-			seconds += devup.CPU(l.pid)
+			seconds += harness.CPU(l.pid)
 		}
 	}
 	return seconds

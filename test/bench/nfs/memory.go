@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 const (
@@ -25,7 +25,7 @@ func measureMemory(ctx context.Context, o *options) (missed []string, err error)
 	if err != nil {
 		return nil, err
 	}
-	before, began := devup.Memory(s.pids[0]), time.Now()
+	before, began := harness.Memory(s.pids[0]), time.Now()
 	held := make([][]*nfstest.File, o.clients)
 	err = together(arriving, o.clients, func(_, k int) (err error) {
 		held[k], err = hold(ctx, s, fmt.Sprint("client", k), o.holds)
@@ -46,9 +46,9 @@ func measureMemory(ctx context.Context, o *options) (missed []string, err error)
 	if err != nil {
 		return nil, err
 	}
-	most := devup.Memory(s.pids[0])
+	most := harness.Memory(s.pids[0])
 	fmt.Printf("%d clients hold %d files each after %.0f s: the gateway's node held %.0f MiB at most, %.0f before; the other nodes %.0f and %.0f\n",
-		o.clients, o.holds, time.Since(began).Seconds(), most, before, devup.Memory(s.pids[1]), devup.Memory(s.pids[2]))
+		o.clients, o.holds, time.Since(began).Seconds(), most, before, harness.Memory(s.pids[1]), harness.Memory(s.pids[2]))
 	if most >= memoryMax {
 		missed = []string{fmt.Sprintf("memory: %.0f MiB, want under %d", most, memoryMax)}
 	}

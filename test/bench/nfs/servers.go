@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
@@ -56,7 +57,7 @@ func (s *server) dial(ctx context.Context, name string) (*nfstest.Client, error)
 // cpu is the processor time that it has used, in seconds.
 func (s *server) cpu() (sum float64) {
 	for _, pid := range s.pids {
-		sum += devup.CPU(pid)
+		sum += harness.CPU(pid)
 	}
 	return sum
 }

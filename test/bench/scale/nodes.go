@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
@@ -65,7 +66,7 @@ func costOfFiles(ctx context.Context, o *options, nodes, round int) (cost float6
 	}
 	used := func() (all float64) {
 		for _, p := range pids {
-			all += devup.CPU(p)
+			all += harness.CPU(p)
 		}
 		return all
 	}

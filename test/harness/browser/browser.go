@@ -22,7 +22,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // patience is how long anything may take on a busy machine.
@@ -160,7 +160,7 @@ func (b *Browser) Eval(expression string) string {
 // Await waits until an expression is true.
 func (b *Browser) Await(expression string) {
 	b.t.Helper()
-	b.check(devup.Await(b.ctx, expression, patience, func() bool {
+	b.check(harness.Await(b.ctx, expression, func() bool {
 		ok, _ := try(b, chromedp.Evaluate[bool]("Boolean("+expression+")")) // not while a page is being left
 		return ok
 	}))

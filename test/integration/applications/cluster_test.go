@@ -4,11 +4,8 @@ package applications
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -18,7 +15,6 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/harness"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
 const (
@@ -29,75 +25,40 @@ const (
 	killEvery = 5 * time.Second
 )
 
+func TestMain(m *testing.M) { os.Exit(harness.Main(m.Run)) }
+
 // cluster is three nodes and two mounts of one volume.
 type cluster struct {
-	bin, dir string
-	files    string // what programs work with
-	up       *devup.Cluster
-	mounts   [2]string
-	deaths   atomic.Int64 // of nodes, each of which has come back
+	*harness.Fixture
+	files  string // the input files of the programs
+	mounts [2]string
+	deaths atomic.Int64 // the number of nodes that were killed and have recovered
 }
 
-// start starts the cluster.
 func start(t *testing.T) *cluster {
 	t.Helper()
-	harness.Require(t, harness.Root, harness.FUSE)
-	dir, err := os.MkdirTemp("", "ashlar-applications-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &cluster{bin: filepath.Join(dir, "ashlar"), dir: dir, files: filepath.Join(dir, "files")}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("everything is kept in %s", dir)
-		} else if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	if err := os.Chmod(dir, 0o755); err != nil { // servers are somebody else
-		t.Fatal(err)
-	}
-	if out, err := exec.Command("go", "build", "-o", c.bin, "github.com/ashlarfs/ashlar/cmd/ashlar").CombinedOutput(); err != nil {
-		t.Fatalf("building ashlar: %v\n%s", err, out)
-	}
-	if err := makeFiles(c.files); err != nil {
-		t.Fatal(err)
-	}
-	if c.up, err = devup.Start(t.Context(), c.bin, dir, volume); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.up.Stop)
+	c := &cluster{Fixture: harness.StartFixture(t, "--volume", volume)}
+	c.files = filepath.Join(c.Dir, "files")
+	c.Check(makeFiles(c.files))
 	for i := range c.mounts {
-		c.mounts[i], _ = c.mount(t, fmt.Sprintf("mount%d", i+1))
+		c.mounts[i] = c.mount(t, fmt.Sprintf("mount%d", i+1)).Dir
 	}
 	return c
 }
 
-// mount mounts the volume until the test ends, or somebody kills the process that serves it.
-func (c *cluster) mount(t *testing.T, name string) (string, *exec.Cmd) {
+// mount mounts the volume until a test or subtest ends.
+func (c *cluster) mount(t *testing.T, name string) *harness.Mount {
 	t.Helper()
-	dir := filepath.Join(c.dir, name)
-	served, err := c.up.Mount(t.Context(), c.bin, volume, dir)
-	t.Cleanup(func() {
-		_ = syscall.Unmount(dir, syscall.MNT_DETACH) // its process ends then
-		devup.End(served, syscall.SIGTERM)
-	})
+	harness.Require(t, harness.Root, harness.FUSE)
+	m, err := c.Mount(t.Context(), volume, filepath.Join(c.Dir, name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return dir, served
-}
-
-// ashlar runs a command on the cluster.
-func (c *cluster) ashlar(ctx context.Context, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, c.bin, args...)
-	cmd.Env = append(os.Environ(), "ASHLAR_CLUSTER="+c.up.ClientFile())
-	out, err := cmd.Output()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
-		err = fmt.Errorf("ashlar %v: %w: %s", args, err, exit.Stderr)
-	}
-	return out, err
+	t.Cleanup(func() {
+		_ = syscall.Unmount(m.Dir, syscall.MNT_DETACH) // A program may still have files open.
+		m.Unmount()
+	})
+	return m
 }
 
 // killInTurn kills a node, starts it again and waits until every copy is there, then the
@@ -128,30 +89,26 @@ func (c *cluster) killInTurn(t *testing.T) {
 	})
 }
 
-// killOne returns when the node is back with all that it should have.
+// killOne kills a node, starts it again and waits until every replica is in sync.
 func (c *cluster) killOne(node string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), harness.HangTimeout)
 	defer cancel()
-	if _, err := c.ashlar(ctx, "dev", "kill", "--dir", c.up.Dir, node); err != nil {
+	if err := c.RunDev(ctx, "kill", node); err != nil {
 		return err
 	}
-	if err := devup.Await(ctx, node+" is missed", time.Minute, func() bool { return c.missed(ctx, node) }); err != nil {
+	err := harness.Await(ctx, "the masters notice the death of "+node, func() bool {
+		st, err := c.Status(ctx)
+		return err == nil && slices.ContainsFunc(st.Nodes, func(n wire.NodeStatus) bool { return n.Name == node && !n.Alive })
+	})
+	if err != nil {
 		return err
 	}
-	if _, err := c.ashlar(ctx, "dev", "start", "--dir", c.up.Dir, node); err != nil {
+	if err := c.RunDev(ctx, "start", node); err != nil {
 		return err
 	}
-	if _, err := c.ashlar(ctx, "status", "--wait"); err != nil {
+	if _, err := c.Run(ctx, "status", "--wait"); err != nil {
 		return err
 	}
 	c.deaths.Add(1)
 	return nil
-}
-
-// missed tells whether the masters know that a node is dead.
-func (c *cluster) missed(ctx context.Context, node string) bool {
-	out, _ := c.ashlar(ctx, "status", "-json") // fails where data is at risk
-	var st wire.Status
-	return json.Unmarshal(out, &st) == nil &&
-		slices.ContainsFunc(st.Nodes, func(n wire.NodeStatus) bool { return n.Name == node && !n.Alive })
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // database is what starts and asks a server whose files are in a directory. In its commands
@@ -47,8 +47,8 @@ var mariadb = database{
 // after every death all is there that was committed; when the server and its mount are
 // killed, as with the machine that they are on, it goes on so at another mount.
 func (db database) outlives(t *testing.T, c *cluster, name string) {
-	mnt, mount := c.mount(t, name)
-	dir := filepath.Join(mnt, name)
+	mount := c.mount(t, name)
+	dir := filepath.Join(mount.Dir, name)
 	s := newServer(t, db, dir)
 	s.start(dir)
 	s.fill()
@@ -57,7 +57,7 @@ func (db database) outlives(t *testing.T, c *cluster, name string) {
 	s.load(stop)
 	for range 3 {
 		before, committed := c.deaths.Load(), [clients]int64{}
-		if err := devup.Await(t.Context(), "a node dies", 2*time.Minute, func() bool {
+		if err := harness.Await(t.Context(), "a node dies", func() bool {
 			committed = s.acknowledged()
 			return c.deaths.Load() > before || len(s.done) > 0
 		}); err != nil {
@@ -78,16 +78,17 @@ func (db database) outlives(t *testing.T, c *cluster, name string) {
 
 	s.load(nil)
 	before := s.acknowledged()
-	if err := devup.Await(t.Context(), "clients are at it", time.Minute, func() bool { return s.acknowledged()[0] > before[0]+50 }); err != nil {
+	if err := harness.Await(t.Context(), "clients are at it", func() bool { return s.acknowledged()[0] > before[0]+50 }); err != nil {
 		t.Fatal(err)
 	}
 	died := time.Now()
-	_, _ = mount.Process.Kill(), s.process.Process.Kill() // they run
-	_, _ = mount.Wait(), <-s.ended                        // they were killed
+	_, _ = mount.Signal(syscall.SIGKILL), s.process.Process.Kill() // Both are running.
+	<-mount.Done
+	<-s.ended
 	for range clients {
 		<-s.done // they have lost their server
 	}
-	if err := syscall.Unmount(mnt, syscall.MNT_DETACH); err != nil {
+	if err := syscall.Unmount(mount.Dir, syscall.MNT_DETACH); err != nil {
 		t.Fatal(err)
 	}
 	s.start(filepath.Join(c.mounts[0], name))

@@ -38,7 +38,7 @@ func script(t *testing.T, c *cluster, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	local := filepath.Join(c.dir, "disk", name)
+	local := filepath.Join(c.Dir, "disk", name)
 	want := c.run(t, string(text), local, local)
 	if !want.passed {
 		t.Fatal("it fails on the local disk; scripts/deps.sh applications installs what it needs:\n" + want.output)
@@ -74,7 +74,7 @@ func (c *cluster) run(t *testing.T, script, dir, other string) (r result) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	local, err := os.MkdirTemp(c.dir, "local-")
+	local, err := os.MkdirTemp(c.Dir, "local-")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,9 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // nobody is who a server is: it refuses to be root.
@@ -78,7 +77,7 @@ func (s *server) must(line, dir, in string) string {
 func (s *server) start(dir string) {
 	s.t.Helper()
 	s.launch(dir)
-	err := devup.Await(s.t.Context(), "the database answers", time.Minute, func() bool {
+	err := harness.Await(s.t.Context(), "the database answers", func() bool {
 		probe := s.command(s.client, dir)
 		probe.Stdin = strings.NewReader("select 1;")
 		if probe.Run() == nil {

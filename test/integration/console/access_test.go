@@ -15,6 +15,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // visitor uses the console of a node as a browser without scripts does.
@@ -26,13 +28,13 @@ type visitor struct {
 
 func (c *cluster) visitor(node string) *visitor {
 	jar, _ := cookiejar.New(nil)
-	return &visitor{c, &http.Client{Jar: jar, Timeout: patience}, c.url(node)}
+	return &visitor{c, &http.Client{Jar: jar, Timeout: harness.HangTimeout}, c.url(node)}
 }
 
 // link signs in by a link. Arguments are more of `ashlar console login`.
 func (v *visitor) link(args ...string) (token string) {
-	v.t.Helper()
-	_, token, _ = strings.Cut(strings.TrimSpace(v.ashlar(append([]string{"console", "login"}, args...)...)), "link=")
+	v.T.Helper()
+	_, token, _ = strings.Cut(strings.TrimSpace(v.Ashlar(append([]string{"console", "login"}, args...)...)), "link=")
 	v.send("/sign-in", http.StatusOK, "Sign out", "link", token)
 	return token
 }
@@ -43,9 +45,9 @@ func textOf(page string) string { return html.UnescapeString(tags.ReplaceAllStri
 
 // expect waits until a page has some texts, and returns its text.
 func (v *visitor) expect(path string, wants ...string) (text string) {
-	v.t.Helper()
+	v.T.Helper()
 	for _, want := range wants {
-		v.poll(path+" has "+want, func() bool {
+		v.Eventually(path+" has "+want, func() bool {
 			page, _ := read(v.http.Get(v.base + path))
 			text = textOf(page)
 			return strings.Contains(text, want)
@@ -56,7 +58,7 @@ func (v *visitor) expect(path string, wants ...string) (text string) {
 
 // send posts a form, of names and values in turn, and returns the text of what comes of it.
 func (v *visitor) send(path string, status int, want string, fields ...string) string {
-	v.t.Helper()
+	v.T.Helper()
 	form := url.Values{}
 	for i := 0; i < len(fields); i += 2 {
 		form.Add(fields[i], fields[i+1])
@@ -68,19 +70,19 @@ func (v *visitor) send(path string, status int, want string, fields ...string) s
 	}
 	text := textOf(page)
 	if got != status || !strings.Contains(text, want) {
-		v.t.Fatalf("%s %q: want %d and %q, got %d: %s", path, fields, status, want, got, strings.Join(strings.Fields(text), " "))
+		v.T.Fatalf("%s %q: want %d and %q, got %d: %s", path, fields, status, want, got, strings.Join(strings.Fields(text), " "))
 	}
 	return text
 }
 
 func (v *visitor) run(command string, fields ...string) string {
-	v.t.Helper()
+	v.T.Helper()
 	return v.send("/run/"+strings.ReplaceAll(command, " ", "/"), http.StatusOK, "Done", fields...)
 }
 
 func (c *cluster) logged(pattern string) {
-	c.t.Helper()
-	c.poll("an event is like "+pattern, func() bool { return regexp.MustCompile(pattern).MatchString(c.ashlar("events")) })
+	c.T.Helper()
+	c.Eventually("an event is like "+pattern, func() bool { return regexp.MustCompile(pattern).MatchString(c.Ashlar("events")) })
 }
 
 func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
@@ -100,7 +102,7 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	}
 	alice.send("/run/repair/pause", http.StatusForbidden, "takes the role operator")
 
-	c.ashlar("console", "user", "set", "alice", "--role", "operator")
+	c.Ashlar("console", "user", "set", "alice", "--role", "operator")
 	alice.expect("/", "alice, operator")
 	alice.run("repair pause", "arg1", "default")
 	c.logged(`node:n2.* pool default .*\[console alice from 127.0.0.1 ashlar repair pause default\]`)
@@ -109,13 +111,13 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 
 	root.send("/run/volume/delete", http.StatusUnprocessableEntity, "confirm", "arg1", "scratch")
 	root.run("volume delete", "arg1", "scratch", "sure", "on")
-	if out := c.ashlar("volume", "list"); strings.Contains(out, "scratch") || strings.Contains(out, "never") {
+	if out := c.Ashlar("volume", "list"); strings.Contains(out, "scratch") || strings.Contains(out, "never") {
 		t.Errorf("the volumes are\n%s", out)
 	}
 	root.run("image create", "arg1", "vm", "--size", "1GiB")
 	root.run("target create", "arg1", target, "--lun", "vm", "--allow", "127.0.0.1\r\n127.0.0.2\r\n")
 	c.logged(`\[console \S+@\S+ from 127.0.0.1 ashlar target create \S+ --allow 127.0.0.1 --allow 127.0.0.2 --lun vm\]`)
-	c.ashlar("fs", "cp", "doc.go", "main:/file")
+	c.Ashlar("fs", "cp", "doc.go", "main:/file")
 	root.run("fs rm", "arg1", "main:/file", "sure", "on")
 	c.logged(`ashlar fs rm main:/file`)
 
@@ -128,21 +130,21 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	check(t, os.WriteFile(file, []byte(regexp.MustCompile(`(?s)# How to reach.*'''`).FindString(text)), 0o600))
 	guest := c.visitor("n3")
 	guest.link("n3", "--cluster", file)
-	c.ashlar("key", "revoke", "laptop")
+	c.Ashlar("key", "revoke", "laptop")
 	guest.expect("/", "No password?")
 
 	root.run("console read-only", "arg1", "on")
 	root.expect("/", "· read-only")
 	root.send("/run/console/read-only", http.StatusForbidden, "is read-only", "arg1", "off")
 	root.run("why", "--if-lost", "n2")
-	c.ashlar("console", "user", "remove", "alice")
+	c.Ashlar("console", "user", "remove", "alice")
 	alice.expect("/", "No password?")
-	if log, _ := os.ReadFile(filepath.Join(c.Dir, "n1", "log")); strings.Contains(c.ashlar("events")+string(log), password) {
+	if log, _ := os.ReadFile(filepath.Join(c.Dir, "n1", "log")); strings.Contains(c.Ashlar("events")+string(log), password) {
 		t.Error("a log has the password")
 	}
 
 	authority := x509.NewCertPool()
-	authority.AppendCertsFromPEM([]byte(c.ashlar("trust", "authority")))
+	authority.AppendCertsFromPEM([]byte(c.Ashlar("trust", "authority")))
 	secure := c.visitor("n3")
 	secure.base, secure.http.Transport = strings.Replace(secure.base, "http", "https", 1), &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authority}}
 	secure.expect("/", "No password?")
@@ -153,7 +155,7 @@ func TestANodeWaitsForItsPortAndThenDoesADaysWork(t *testing.T) {
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	c := start(t, "--console", other.Addr().String(), "--gateways", "2")
-	if _, err := c.try("", "console", "login", "n1"); err == nil || !strings.Contains(err.Error(), "in use") {
+	if _, err := c.Try("console", "login", "n1"); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("a link to another's port: %v", err)
 	}
 	other.Close()

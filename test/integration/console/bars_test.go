@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 func milliseconds(d time.Duration) float64 { return d.Seconds() * 1e3 }
@@ -23,7 +25,7 @@ func BenchmarkPages(b *testing.B) {
 	took := make([][]time.Duration, len(tour))
 	for b.Loop() {
 		for i, stop := range tour {
-			<-time.After(forgotten)
+			harness.Elapse(b.Context(), forgotten)
 			began := time.Now()
 			if page, status := read(v.http.Get(v.base + "/" + stop[0])); status != http.StatusOK {
 				b.Fatal(status, page)
@@ -57,14 +59,14 @@ func BenchmarkKillToPage(b *testing.B) {
 			}
 			page.Open(c.url(others[0]))
 			page.Sees("#health", "ok")
-			<-time.After(2 * time.Second) // a node that has just started has yet to find its witnesses
+			harness.Elapse(b.Context(), 2*time.Second) // a node that has just started has yet to find its witnesses
 			pid, err := c.PID(victim)
 			check(b, err)
 			began := time.Now()
 			check(b, syscall.Kill(pid, syscall.SIGKILL))
 			page.Sees("[data-kind=node_down]", victim)
 			worst[role] = max(worst[role], time.Since(began))
-			c.dev("start", victim)
+			c.Dev("start", victim)
 			page.Sees("#health", "ok")
 		}
 	}

@@ -39,10 +39,10 @@ func furnished(t testing.TB) *cluster {
 	check(t, v.WriteFile(markup+"/file", make([]byte, 1<<20), 0o644))
 	_, err = s.Lock(t.Context(), markup, client.EX)
 	check(t, err)
-	c.ashlar("quota", "set", "main:/"+markup, "--bytes", "4MiB")
-	c.ashlar("share", "add", "projects", "main:/", "--comment", markup)
-	c.ashlar("image", "snapshot", "create", "try@first")
-	c.ashlar("snapshot", "schedule", "add", "nightly", "try", "--every", "1d", "--keep", "7d")
+	c.Ashlar("quota", "set", "main:/"+markup, "--bytes", "4MiB")
+	c.Ashlar("share", "add", "projects", "main:/", "--comment", markup)
+	c.Ashlar("image", "snapshot", "create", "try@first")
+	c.Ashlar("snapshot", "schedule", "add", "nightly", "try", "--every", "1d", "--keep", "7d")
 	return c
 }
 
@@ -55,9 +55,9 @@ func check(t testing.TB, err error) {
 
 // browse signs in at a node, as an admin.
 func (c *cluster) browse(node string) *browser.Browser {
-	c.t.Helper()
-	b := browser.Start(c.t)
-	b.SignIn(c.ashlar("console", "login", node))
+	c.T.Helper()
+	b := browser.Start(c.T)
+	b.SignIn(c.Ashlar("console", "login", node))
 	return b
 }
 
@@ -151,15 +151,15 @@ func TestEveryPageInABrowser(t *testing.T) {
 
 	// A button is for the thing in its row, also if a field can not hold its name as it is.
 	const odd = "main:/two\nlines\u202e"
-	c.ashlar("fs", "snapshot", "main:/"+markup, odd)
-	c.ashlar("quota", "set", odd, "--inodes", "77")
+	c.Ashlar("fs", "snapshot", "main:/"+markup, odd)
+	c.Ashlar("quota", "set", odd, "--inodes", "77")
 	b.Screen(360, 780, "light")
 	b.Open(c.url("n1") + "/quotas?q=lines")
 	b.Await(`document.querySelector(".actions a:last-child").getBoundingClientRect().right < innerWidth`)
 	b.Follow(`td [aria-label^="Remove"]`)
 	b.Follow("#run")
 	b.Sees("#result", "Done")
-	if out := c.ashlar("quota", "list"); strings.Contains(out, "lines") {
+	if out := c.Ashlar("quota", "list"); strings.Contains(out, "lines") {
 		t.Errorf("the quotas are\n%s", out)
 	}
 	b.Screen(1366, 650, "light")
@@ -198,7 +198,7 @@ func TestAnOpenPageShowsWhatBreaks(t *testing.T) {
 	b.Sees("h1", "All is well")
 	b.Eval("window.same = true")
 
-	c.dev("kill", leader)
+	c.Dev("kill", leader)
 	b.Sees("#health", "at risk")
 	b.Sees("[data-kind=node_down]", "node "+leader+" is down")
 	b.Sees(".problem", "copied elsewhere in")
@@ -206,7 +206,7 @@ func TestAnOpenPageShowsWhatBreaks(t *testing.T) {
 	b.Sees(".events", leader)
 	inspect(t, b, "at-risk", screens[:2]...)
 
-	c.dev("kill", others[1])
+	c.Dev("kill", others[1])
 	b.Sees("[data-kind=no_leader]", "1 of 3 masters answer, 2 are needed")
 	b.Sees("#masters", "no answer")
 	inspect(t, b, "no-leader", screens[0])
@@ -215,12 +215,12 @@ func TestAnOpenPageShowsWhatBreaks(t *testing.T) {
 	late.expect("/disks", "As last known", leader+"/disk")
 	late.expect("/images", "Not known while no leader answers")
 
-	c.dev("kill", here)
+	c.Dev("kill", here)
 	b.Sees("#lost", here+" does not answer")
 	inspect(t, b, "lost", screens[1])
 
 	for _, n := range []string{here, leader, others[1]} {
-		c.dev("start", n)
+		c.Dev("start", n)
 	}
 	b.Sees("#health", "ok")
 	b.Await(`window.same && document.querySelector("#lost").hidden`)

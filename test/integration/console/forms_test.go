@@ -35,7 +35,7 @@ vrrp_instance one {
 func TestFormsTakeFilesAndShowWhatIsThere(t *testing.T) {
 	const secret = "twelve-letters"
 	c := start(t, "--target")
-	c.ashlar("pool", "set", "default", "--repair-after", "47m")
+	c.Ashlar("pool", "set", "default", "--repair-after", "47m")
 	b := c.browse("n1")
 	form := func(command string) { b.Open(c.url("n1") + "/run/" + strings.ReplaceAll(command, " ", "/")) }
 	done := func(want string) {
@@ -48,7 +48,7 @@ func TestFormsTakeFilesAndShowWhatIsThere(t *testing.T) {
 		}
 	}
 	targets := func(name, image string) []byte {
-		c.ashlar("image", "create", image, "--size", "1GiB")
+		c.Ashlar("image", "create", image, "--size", "1GiB")
 		return []byte("<target " + name + ">\r\nbacking-store default/" + image + "\r\nincominguser host1 " + secret + "\r\n</target>\r\n")
 	}
 
@@ -94,10 +94,10 @@ func TestFormsTakeFilesAndShowWhatIsThere(t *testing.T) {
 	done("which the console does not write")
 	form("alert import")
 	b.Choose("#arg1", "keepalived.conf", []byte(keepalivedConf))
-	b.Choose("[name='--ca-file']", "ca.pem", []byte(c.ashlar("trust", "authority")))
+	b.Choose("[name='--ca-file']", "ca.pem", []byte(c.Ashlar("trust", "authority")))
 	b.Press("[name='--tls']", "starttls")
 	done("receiver keepalived is added")
-	if out := c.ashlar("alert", "list", "-json"); !strings.Contains(out, "BEGIN CERTIFICATE") {
+	if out := c.Ashlar("alert", "list", "-json"); !strings.Contains(out, "BEGIN CERTIFICATE") {
 		t.Errorf("the receivers are %s", out)
 	}
 	form("export import")
@@ -105,8 +105,8 @@ func TestFormsTakeFilesAndShowWhatIsThere(t *testing.T) {
 	b.Follow("#run")
 	b.Sees("main", "files of up to 1 MiB")
 
-	c.ashlar("quota", "set", "main:/", "--bytes", "9GiB")
-	c.ashlar("alert", "set", "--name", "berlin")
+	c.Ashlar("quota", "set", "main:/", "--bytes", "9GiB")
+	c.Ashlar("alert", "set", "--name", "berlin")
 	for _, x := range [][2]string{
 		{"quota set?arg1=main:/", "9 GiB"}, {"alert set", "berlin"}, {"address set?arg1=192.0.2.100", "failback"}, {"target lun set?arg1=" + target + "1", "default/vm"},
 	} {
@@ -115,7 +115,7 @@ func TestFormsTakeFilesAndShowWhatIsThere(t *testing.T) {
 	}
 	b.Open(c.url("n1") + "/nodes")
 	b.Sees("#nodes", "chunkserver, gateway")
-	if log, _ := os.ReadFile(filepath.Join(c.Dir, "n1", "log")); strings.Contains(c.ashlar("events")+string(log), secret) {
+	if log, _ := os.ReadFile(filepath.Join(c.Dir, "n1", "log")); strings.Contains(c.Ashlar("events")+string(log), secret) {
 		t.Error("a log has the secret")
 	}
 }

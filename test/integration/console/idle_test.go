@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/released"
 )
 
@@ -22,13 +22,13 @@ func BenchmarkIdleNode(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	old, err := devup.Start(b.Context(), bin, b.TempDir(), "main")
+	old, err := harness.Start(b.Context(), bin, b.TempDir())
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer old.Stop()
 	c := start(b)
-	mean := func(of *devup.Cluster, figure func(pid int) float64) (sum float64) {
+	mean := func(of *harness.Cluster, figure func(pid int) float64) (sum float64) {
 		for _, node := range threeNodes {
 			pid, err := of.PID(node)
 			if err != nil {
@@ -38,7 +38,7 @@ func BenchmarkIdleNode(b *testing.B) {
 		}
 		return sum / float64(len(threeNodes))
 	}
-	cpu, cpuOld, began := mean(c.Cluster, devup.CPU), mean(old, devup.CPU), time.Now()
+	cpu, cpuOld, began := mean(c.Cluster, harness.CPU), mean(old, harness.CPU), time.Now()
 	for range scrapes {
 		for _, node := range threeNodes {
 			for _, path := range []string{"/metrics", "/metrics/cluster", "/metrics/clients", "/"} {
@@ -47,11 +47,11 @@ func BenchmarkIdleNode(b *testing.B) {
 				}
 			}
 		}
-		<-time.After(every)
+		harness.Elapse(b.Context(), every)
 	}
 	percent := 100 / time.Since(began).Seconds()
-	cpu, cpuOld = (mean(c.Cluster, devup.CPU)-cpu)*percent, (mean(old, devup.CPU)-cpuOld)*percent
-	memory, memoryOld := mean(c.Cluster, devup.Memory), mean(old, devup.Memory)
+	cpu, cpuOld = (mean(c.Cluster, harness.CPU)-cpu)*percent, (mean(old, harness.CPU)-cpuOld)*percent
+	memory, memoryOld := mean(c.Cluster, harness.Memory), mean(old, harness.Memory)
 	b.Logf("a node takes %.2f %% of a core and at most %.1f MiB; before, %.2f %% and %.1f MiB", cpu, memory, cpuOld, memoryOld)
 	if cpu-cpuOld >= 1 || memory-memoryOld >= 30 {
 		b.Error("the bars are 1 % and 30 MiB more")

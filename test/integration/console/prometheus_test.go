@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 func promtool(t *testing.T, input string, args ...string) {
@@ -34,7 +34,7 @@ func TestEveryRuleFiresWhenItShould(t *testing.T) {
 	const cases = "../../../internal/monitor/metrics/testdata/rules_test.yml"
 	promtool(t, "", "test", "rules", cases)
 	tested, _ := os.ReadFile(cases)
-	rules, err := exec.Command(binary, "monitoring", "print", "rules").Output()
+	rules, err := exec.Command(harness.Binary(), "monitoring", "print", "rules").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,27 +49,26 @@ func TestEveryRuleFiresWhenItShould(t *testing.T) {
 // tells whether an expression has a number.
 func (c *worked) prometheus() (has func(expr string) bool) {
 	const password = "a long enough password\n"
-	_, err := c.try(password, "console", "user", "add", "prometheus")
-	c.ok(err)
+	c.addUser("prometheus", password)
 	args := []string{"monitoring", "print", "prometheus", "--clients", "--label", "berlin"}
 	for _, node := range threeNodes {
 		args = append(args, "--target", strings.TrimPrefix(c.url(node), "http://"))
 	}
-	dir, addr := c.t.TempDir(), c.freePort()
+	dir, addr := c.T.TempDir(), c.freePort()
 	for name, text := range map[string]string{
-		"ashlar-password": password, "ashlar-ca.pem": c.ashlar("trust", "authority"), "ashlar-rules.yml": c.ashlar("monitoring", "print", "rules"),
-		"prometheus.yml": "global: {evaluation_interval: 1s}\n" + strings.ReplaceAll(c.ashlar(args...), "15s", "2s"),
+		"ashlar-password": password, "ashlar-ca.pem": c.Ashlar("trust", "authority"), "ashlar-rules.yml": c.Ashlar("monitoring", "print", "rules"),
+		"prometheus.yml": "global: {evaluation_interval: 1s}\n" + strings.ReplaceAll(c.Ashlar(args...), "15s", "2s"),
 	} {
-		c.ok(os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+		c.Check(os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	cmd := exec.Command("prometheus", "--config.file", filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", addr, "--log.level", "warn")
-	cmd.Stderr, cmd.SysProcAttr = c.t.Output(), &syscall.SysProcAttr{Setpgid: true}
-	c.ok(cmd.Start())
-	c.t.Cleanup(func() { devup.End(cmd, syscall.SIGKILL) })
+	p, err := harness.StartProcess(cmd, filepath.Join(c.Dir, "prometheus.log"))
+	c.Check(err)
+	c.T.Cleanup(func() { p.Stop(syscall.SIGKILL) })
 	return func(expr string) bool {
 		body, status := read(http.PostForm("http://"+addr+"/api/v1/query", url.Values{"query": {"(" + expr + ") > -Inf"}}))
 		if status == http.StatusBadRequest || status == http.StatusUnprocessableEntity {
-			c.t.Fatalf("%s: %s", expr, body)
+			c.T.Fatalf("%s: %s", expr, body)
 		}
 		return strings.Contains(body, `"value":`)
 	}
@@ -80,21 +79,21 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 	has := c.prometheus()
 	want := func(expr string) {
 		t.Helper()
-		c.poll("there is "+expr, func() bool { return has(expr) })
+		c.Eventually("there is "+expr, func() bool { return has(expr) })
 	}
-	if got := c.ashlar("monitoring", "print", "prometheus"); strings.Count(got, `"127.0.0.1:9425"`) != 2 {
+	if got := c.Ashlar("monitoring", "print", "prometheus"); strings.Count(got, `"127.0.0.1:9425"`) != 2 {
 		t.Errorf("for the cluster's own hosts:\n%s", got)
 	}
-	c.ashlar("quota", "set", "main:/", "--bytes", "1GiB", "--inodes", "100")
-	c.ok(c.client.AddAddress(t.Context(), client.Address{Net: netip.MustParsePrefix("192.0.2.100/24"), Interface: "nowhere0"}))
+	c.Ashlar("quota", "set", "main:/", "--bytes", "1GiB", "--inodes", "100")
+	c.Check(c.client.AddAddress(t.Context(), client.Address{Net: netip.MustParsePrefix("192.0.2.100/24"), Interface: "nowhere0"}))
 	want(`sum(up) == 9`)
 	c.native("a")
 	c.overISCSI()
 	v, err := c.client.Volume(t.Context(), "main")
-	c.ok(err)
-	c.ok(v.WriteFile("f", make([]byte, 5000), 0o644))
-	c.ok(v.Mkdir("d", 0o755))
-	c.ashlar("quota", "set", "main:/d", "--inodes", "7")
+	c.Check(err)
+	c.Check(v.WriteFile("f", make([]byte, 5000), 0o644))
+	c.Check(v.Mkdir("d", 0o755))
+	c.Ashlar("quota", "set", "main:/d", "--inodes", "7")
 	for _, path := range []string{"/metrics", "/metrics/cluster", "/metrics/clients"} {
 		body, _ := c.get("n1", path)
 		promtool(t, body, "check", "metrics")
@@ -106,13 +105,13 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 			Targets []struct{ Expr, LegendFormat string }
 		}
 	}
-	c.ok(json.Unmarshal([]byte(c.ashlar("monitoring", "print", "grafana")), &board))
+	c.Check(json.Unmarshal([]byte(c.Ashlar("monitoring", "print", "grafana")), &board))
 	if len(board.Panels) == 0 {
 		t.Fatal("the board is empty")
 	}
 	variables := strings.NewReplacer("$cluster", "berlin", "$__rate_interval", "5m")
 	want(fmt.Sprint(`min(timestamp(ashlar_build_info)) * 1000 > `, time.Now().UnixMilli())) // n3 may have done all the work
-	c.dev("kill", "n3")
+	c.Dev("kill", "n3")
 	for _, p := range board.Panels {
 		for _, q := range p.Targets {
 			expr := variables.Replace(q.Expr)
@@ -125,7 +124,7 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 
 	// Without its thresholds a rule has numbers though all is well, unless it is of a problem that is not there.
 	thresholds := regexp.MustCompile(` (==|<|>) [\d.]+( \* \d+)?|\{kind="blocks_lost"\}|\{kind!~.*\}`)
-	for _, m := range regexp.MustCompile(`expr: (.*)`).FindAllStringSubmatch(c.ashlar("monitoring", "print", "rules"), -1) {
+	for _, m := range regexp.MustCompile(`expr: (.*)`).FindAllStringSubmatch(c.Ashlar("monitoring", "print", "rules"), -1) {
 		want(thresholds.ReplaceAllString(m[1], ""))
 	}
 	for _, alert := range []string{`"AshlarNodeAway", node="n3"`, `"AshlarOneCopyLeft"`, `"AshlarAddressHomeless"`} {

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar/internal/monitor/top"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // terminal is a pseudo-terminal with a command on it.
@@ -32,19 +33,19 @@ type terminal struct {
 
 func (c *worked) onTerminal(args ...string) *terminal {
 	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	c.ok(err)
-	c.ok(unix.IoctlSetPointerInt(int(keys.Fd()), unix.TIOCSPTLCK, 0))
+	c.Check(err)
+	c.Check(unix.IoctlSetPointerInt(int(keys.Fd()), unix.TIOCSPTLCK, 0))
 	n, err := unix.IoctlGetUint32(int(keys.Fd()), unix.TIOCGPTN)
-	c.ok(err)
+	c.Check(err)
 	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
-	c.ok(err)
-	m := &terminal{c: c, keys: keys, tty: tty, cmd: exec.CommandContext(c.t.Context(), binary, args...)}
+	c.Check(err)
+	m := &terminal{c: c, keys: keys, tty: tty, cmd: exec.CommandContext(c.T.Context(), harness.Binary(), args...)}
 	m.resize(80, 24)
 	m.cmd.Env = append(os.Environ(), "TERM=xterm", "ASHLAR_CLUSTER="+c.ClientFile())
 	m.cmd.Stdin, m.cmd.Stdout, m.cmd.Stderr, m.cmd.SysProcAttr = tty, tty, tty, &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	c.ok(m.cmd.Start())
+	c.Check(m.cmd.Start())
 	go io.Copy(m, keys)
-	c.t.Cleanup(func() {
+	c.T.Cleanup(func() {
 		m.cmd.Wait()
 		tty.Close()
 		keys.Close()
@@ -59,7 +60,7 @@ func (m *terminal) Write(b []byte) (int, error) {
 }
 
 func (m *terminal) resize(width, height uint16) {
-	m.c.ok(unix.IoctlSetWinsize(int(m.tty.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: width, Row: height}))
+	m.c.Check(unix.IoctlSetWinsize(int(m.tty.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: width, Row: height}))
 }
 
 var styles = regexp.MustCompile(`\x1b\[\d*[mK]|\r`)
@@ -73,18 +74,18 @@ func (m *terminal) screen() string {
 }
 
 func (m *terminal) shows(pattern string) {
-	m.c.t.Helper()
-	defer func() { m.c.t.Log("\n" + strings.ReplaceAll(m.screen(), "\x1b", "ESC")) }()
+	m.c.T.Helper()
+	defer func() { m.c.T.Log("\n" + strings.ReplaceAll(m.screen(), "\x1b", "ESC")) }()
 	re := regexp.MustCompile(pattern)
-	m.c.poll("the screen shows "+pattern, func() bool { return re.MatchString(m.screen()) })
+	m.c.Eventually("the screen shows "+pattern, func() bool { return re.MatchString(m.screen()) })
 }
 
 // ends waits for the command to leave the terminal as it was.
 func (m *terminal) ends() {
 	m.shows(`\x1b\[\?25h\x1b\[\?1049l$`)
-	m.c.ok(m.cmd.Wait())
+	m.c.Check(m.cmd.Wait())
 	if modes, err := unix.IoctlGetTermios(int(m.keys.Fd()), unix.TCGETS); err != nil || modes.Lflag&unix.ECHO == 0 {
-		m.c.t.Errorf("the terminal is left raw (%v)", err)
+		m.c.T.Errorf("the terminal is left raw (%v)", err)
 	}
 }
 
@@ -93,23 +94,23 @@ func TestTopFollowsAClusterThatBreaks(t *testing.T) {
 	m := c.onTerminal("top", "--interval", "1s")
 	m.shows(`health: ok`)
 
-	c.ashlar("image", "create", "busy", "--size", "4MiB")
-	load := exec.CommandContext(t.Context(), binary, "--cluster", c.ClientFile(), "image", "bench", "busy", "--span", "4MiB", "--read", "50", "--sync", "--overwrite", "--time", "5m")
-	c.ok(load.Start())
+	c.Ashlar("image", "create", "busy", "--size", "4MiB")
+	load := exec.CommandContext(t.Context(), harness.Binary(), "--cluster", c.ClientFile(), "image", "bench", "busy", "--span", "4MiB", "--read", "50", "--sync", "--overwrite", "--time", "5m")
+	c.Check(load.Start())
 	m.shows(fmt.Sprintf(`:%d +ashlar .* [KMG]iB`, load.Process.Pid))
 	var frame top.Frame
-	c.poll("-json has the load", func() bool {
-		c.ok(json.Unmarshal([]byte(c.ashlar("top", "-json")), &frame))
+	c.Eventually("-json has the load", func() bool {
+		c.Check(json.Unmarshal([]byte(c.Ashlar("top", "-json")), &frame))
 		return len(frame.Nodes) == 3 && frame.Total.Data.Bytes() > 0 && strings.HasSuffix(frame.Clients[0].Name, fmt.Sprint(":", load.Process.Pid))
 	})
 	load.Process.Signal(syscall.SIGINT)
 	load.Wait()
-	if out := c.ashlar("top", "disks"); strings.Contains(out, "\x1b") || strings.Contains(out, "NODE") || !strings.Contains(out, "n2:"+c.Dir) {
+	if out := c.Ashlar("top", "disks"); strings.Contains(out, "\x1b") || strings.Contains(out, "NODE") || !strings.Contains(out, "n2:"+c.Dir) {
 		t.Errorf("without a terminal:\n%s", out)
 	}
 
 	leader, others := c.leader()
-	c.dev("kill", leader)
+	c.Dev("kill", leader)
 	m.shows(`(?s)health: at risk.*PROBLEMS.*` + leader + ` +down`)
 	m.keys.WriteString("e")
 	m.shows(`(?s)EVENTS.*node ` + leader)
@@ -119,13 +120,13 @@ func TestTopFollowsAClusterThatBreaks(t *testing.T) {
 	m.shows(`^(.*\n){11}q quit`)
 	m.keys.WriteString("a")
 	m.resize(80, 24)
-	c.dev("kill", others[0])
+	c.Dev("kill", others[0])
 	m.shows(`(?s)health: unknown.*` + others[1] + ` +up`)
-	out, err := c.try("", "top")
+	out, err := c.Try("top")
 	if e, ok := errors.AsType[*exec.ExitError](err); !ok || e.ExitCode() != 4 || !strings.Contains(out, "PROBLEMS") {
 		t.Errorf("without a leader: %v\n%s", err, out)
 	}
-	c.dev("start", leader)
+	c.Dev("start", leader)
 	m.shows(`leader: n`)
 	m.keys.WriteString("q")
 	m.ends()

@@ -38,7 +38,7 @@ const (
 func TestDisksAreLevelledAndABadOneIsEmptied(t *testing.T) {
 	c := prepare(t)
 	for _, n := range []string{"n1", "n2", "n3"} {
-		c.memoryDisk(n, smallSize)
+		c.AddMemoryDisk(n, smallSize)
 	}
 	c.run()
 	c.well()
@@ -47,14 +47,14 @@ func TestDisksAreLevelledAndABadOneIsEmptied(t *testing.T) {
 	rounds, stop := c.work(4)
 	defer stop()
 	step(t, "a fourth node comes, and data moves to it", func() {
-		c.memoryDisk("n4", smallSize)
-		c.dev("add")
+		c.AddMemoryDisk("n4", smallSize)
+		c.Dev("add")
 		before := c.use()
-		c.poll("use is level", func() bool {
+		c.Eventually("use is level", func() bool {
 			st, ok := c.status()
 			return ok && len(st.Disks) == 4 && st.Redundant && c.spread() <= levelMost
 		})
-		c.poll("the masters say so too", func() bool {
+		c.Eventually("the masters say so too", func() bool {
 			st, _ := c.status()
 			return spreadOf(&st) <= levelMost
 		})
@@ -86,21 +86,21 @@ func TestDisksAreLevelledAndABadOneIsEmptied(t *testing.T) {
 				t.Errorf("disk %d: %d blocks damaged, %d mended", d.ID, d.Damaged, d.Repaired)
 			}
 		}
-		c.ashlar("disk", "remove", c.diskOf("n4"))
-		c.ashlar("status", "--wait", "--timeout", readyTimeout.String())
+		c.Ashlar("disk", "remove", c.diskOf("n4"))
+		c.AwaitRedundancy()
 	})
 }
 
 // fill writes files of random bytes, and notes their sums.
 func (c *cluster) fill(sums map[string][sha256.Size]byte) {
-	c.t.Helper()
+	c.T.Helper()
 	rng := rand.NewChaCha8([32]byte{1})
 	b := make([]byte, levelBytes)
 	for i := range levelFiles {
 		_, _ = rng.Read(b) // never fails
 		name := fmt.Sprintf("file%d", i)
 		if err := os.WriteFile(filepath.Join(c.mnt, name), b, 0o644); err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		sums[name] = sha256.Sum256(b)
 	}
@@ -119,14 +119,14 @@ func checkSums(t *testing.T, dir string, sums map[string][sha256.Size]byte) {
 // work has programs replace files and read them back, until it is stopped;
 // one that fails fails the test.
 func (c *cluster) work(programs int) (rounds *atomic.Int64, stop func()) {
-	ctx, cancel := context.WithCancel(c.ctx)
+	ctx, cancel := context.WithCancel(c.Ctx)
 	rounds = new(atomic.Int64)
 	var all sync.WaitGroup
 	for i := range programs {
 		all.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				if err := writeAndRead(filepath.Join(c.mnt, fmt.Sprint("work", i)), n); err != nil {
-					c.t.Error(err)
+					c.T.Error(err)
 					return
 				}
 				rounds.Add(1)
@@ -138,11 +138,11 @@ func (c *cluster) work(programs int) (rounds *atomic.Int64, stop func()) {
 
 // use is which part of each small disk is used, by its own word.
 func (c *cluster) use() (out []float64) {
-	c.t.Helper()
-	for _, dir := range c.inMemory {
+	c.T.Helper()
+	for _, dir := range c.MemoryDisks {
 		var st syscall.Statfs_t
 		if err := syscall.Statfs(dir, &st); err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		out = append(out, float64(st.Blocks-st.Bfree)/float64(st.Blocks))
 	}

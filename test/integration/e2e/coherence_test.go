@@ -22,14 +22,14 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // file opens a file of a mount, made if it is not there.
 func (c *cluster) file(dir, name string, flags int) *os.File {
-	c.t.Helper()
+	c.T.Helper()
 	f, err := os.OpenFile(filepath.Join(dir, name), flags|os.O_CREATE, 0o644)
-	c.must(err)
+	c.Check(err)
 	c.closers = append(c.closers, func() { f.Close() })
 	return f
 }
@@ -45,15 +45,15 @@ func (c *cluster) closeFiles() {
 
 // holds fails unless a file reads as want, and stat says so too.
 func (c *cluster) holds(name, want string) {
-	c.t.Helper()
+	c.T.Helper()
 	st, err := os.Stat(name)
-	c.must(err)
+	c.Check(err)
 	if st.Size() != int64(len(want)) {
-		c.t.Fatalf("%s: stat says %d bytes, want %d", name, st.Size(), len(want))
+		c.T.Fatalf("%s: stat says %d bytes, want %d", name, st.Size(), len(want))
 	}
 	b, err := os.ReadFile(name)
 	if err != nil || string(b) != want {
-		c.t.Fatalf("%s: %.40q, want %.40q: %v", name, b, want, err)
+		c.T.Fatalf("%s: %.40q, want %.40q: %v", name, b, want, err)
 	}
 }
 
@@ -72,15 +72,15 @@ func TestCoherenceOfTwoMounts(t *testing.T) {
 				if k%2 == 1 {
 					w, dir = b, c.mnt
 				}
-				c.must(w.Truncate(0))
+				c.Check(w.Truncate(0))
 				want := strings.Repeat(fmt.Sprint("contents ", k, ". "), 1+k*100)
 				_, err := w.WriteAt([]byte(want), 0)
-				c.must(err)
+				c.Check(err)
 				c.holds(in(dir, "f"), want)
 				own, err := w.Stat()
-				c.must(err)
+				c.Check(err)
 				seen, err := os.Stat(in(dir, "f"))
-				c.must(err)
+				c.Check(err)
 				if !own.ModTime().Equal(seen.ModTime()) {
 					t.Fatalf("mtime %v, elsewhere %v", own.ModTime(), seen.ModTime())
 				}
@@ -91,34 +91,34 @@ func TestCoherenceOfTwoMounts(t *testing.T) {
 				here, there := both[k%2], both[1-k%2]
 				n := fmt.Sprint("n", k)
 				c.refused("before it is made", unix.Access(in(there, n), unix.F_OK), unix.ENOENT)
-				c.must(os.WriteFile(in(here, n), nil, 0o644))
+				c.Check(os.WriteFile(in(here, n), nil, 0o644))
 				c.holds(in(there, n), "")
-				c.must(os.Chmod(in(here, n), 0o600))
+				c.Check(os.Chmod(in(here, n), 0o600))
 				if st, err := os.Stat(in(there, n)); err != nil || st.Mode() != 0o600 {
 					t.Fatalf("%v: %v", st.Mode(), err)
 				}
-				c.must(unix.Setxattr(in(here, n), "user.k", []byte(n), 0))
+				c.Check(unix.Setxattr(in(here, n), "user.k", []byte(n), 0))
 				if got := make([]byte, 9); true {
 					l, err := unix.Getxattr(in(there, n), "user.k", got)
 					if err != nil || string(got[:l]) != n {
 						t.Fatalf("%q: %v", got[:max(l, 0)], err)
 					}
 				}
-				c.must(os.Rename(in(here, n), in(here, n+"r")))
+				c.Check(os.Rename(in(here, n), in(here, n+"r")))
 				c.refused("after its rename", unix.Access(in(there, n), unix.F_OK), unix.ENOENT)
-				c.must(os.Link(in(here, n+"r"), in(here, n+"l")))
-				c.must(os.Remove(in(here, n+"r")))
+				c.Check(os.Link(in(here, n+"r"), in(here, n+"l")))
+				c.Check(os.Remove(in(here, n+"r")))
 				c.refused("after its removal", unix.Access(in(there, n+"r"), unix.F_OK), unix.ENOENT)
 				var st unix.Stat_t
-				c.must(unix.Stat(in(there, n+"l"), &st))
+				c.Check(unix.Stat(in(there, n+"l"), &st))
 				if st.Nlink != 1 {
 					t.Fatalf("%d links", st.Nlink)
 				}
 				list, err := os.ReadDir(there)
-				c.must(err)
-				c.must(os.Remove(in(there, n+"l")))
+				c.Check(err)
+				c.Check(os.Remove(in(there, n+"l")))
 				after, err := os.ReadDir(here)
-				c.must(err)
+				c.Check(err)
 				if len(after) != len(list)-1 {
 					t.Fatalf("%d entries, then %d", len(list), len(after))
 				}
@@ -127,8 +127,8 @@ func TestCoherenceOfTwoMounts(t *testing.T) {
 		step(t, "a file that is removed elsewhere while it is open", func() {
 			a, b := c.file(c.mnt, "gone", os.O_RDWR), c.file(other, "gone", os.O_RDWR)
 			_, err := a.WriteString("still here")
-			c.must(err)
-			c.must(os.Remove(in(other, "gone")))
+			c.Check(err)
+			c.Check(os.Remove(in(other, "gone")))
 			for _, f := range []*os.File{a, b} {
 				got := make([]byte, 10)
 				if _, err := f.ReadAt(got, 0); err != nil || string(got) != "still here" {
@@ -136,21 +136,21 @@ func TestCoherenceOfTwoMounts(t *testing.T) {
 				}
 			}
 			_, err = b.WriteAt([]byte("STILL"), 0)
-			c.must(err)
+			c.Check(err)
 			got := make([]byte, 10)
 			if _, err := a.ReadAt(got, 0); err != nil || string(got) != "STILL here" {
 				t.Fatalf("%q: %v", got, err)
 			}
-			c.must(a.Close())
-			c.must(b.Close())
+			c.Check(a.Close())
+			c.Check(b.Close())
 		})
 		step(t, "shared mappings", func() {
 			a, b := c.mapping(c.mnt, "m"), c.mapping(other, "m")
 			for k := range uint32(20) {
 				le.LittleEndian.PutUint32(a, k) // of page 0
-				c.must(unix.Msync(a, unix.MS_SYNC))
+				c.Check(unix.Msync(a, unix.MS_SYNC))
 				le.LittleEndian.PutUint32(b[4096:], k)
-				c.must(unix.Msync(b, unix.MS_SYNC))
+				c.Check(unix.Msync(b, unix.MS_SYNC))
 				if x, y := le.LittleEndian.Uint32(b), le.LittleEndian.Uint32(a[4096:]); x != k || y != k {
 					t.Fatalf("%d and %d, want %d", x, y, k)
 				}
@@ -166,11 +166,11 @@ func TestCoherenceOfTwoMounts(t *testing.T) {
 
 // mapping maps two pages of a file.
 func (c *cluster) mapping(dir, name string) []byte {
-	c.t.Helper()
+	c.T.Helper()
 	f := c.file(dir, name, os.O_RDWR)
-	c.must(f.Truncate(8192))
+	c.Check(f.Truncate(8192))
 	m, err := unix.Mmap(int(f.Fd()), 0, 8192, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	c.must(err)
+	c.Check(err)
 	c.closers = append(c.closers, func() { unix.Munmap(m) })
 	return m
 }
@@ -204,11 +204,11 @@ func (c *cluster) storesIntoOnePage(dirs [2]string) {
 			return nil
 		})
 	}
-	c.must(g.Wait())
+	c.Check(g.Wait())
 	for k := range pages {
 		for other, page := range pages {
 			if n := le.LittleEndian.Uint64(page[8*k:]); n != rounds {
-				c.t.Errorf("mount %d has counted to %d, and mount %d finds %d", k, rounds, other, n)
+				c.T.Errorf("mount %d has counted to %d, and mount %d finds %d", k, rounds, other, n)
 			}
 		}
 	}
@@ -232,7 +232,7 @@ func (c *cluster) appends(name string, dirs, followers []string) {
 			last = n == 0 && ended.Load()
 		}
 		if err := inOrder(string(seen), writers, lines); err != nil {
-			c.t.Errorf("as followed on %s: %v", dir, err)
+			c.T.Errorf("as followed on %s: %v", dir, err)
 		}
 	}
 	var following sync.WaitGroup
@@ -244,13 +244,13 @@ func (c *cluster) appends(name string, dirs, followers []string) {
 		done.Go(func() {
 			f, err := os.OpenFile(filepath.Join(dirs[w%len(dirs)], name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 			if err != nil {
-				c.t.Error(err)
+				c.T.Error(err)
 				return
 			}
 			defer f.Close()
 			for k := range lines {
 				if _, err := fmt.Fprintf(f, "%d %d %s\n", w, k, strings.Repeat(".", k)); err != nil {
-					c.t.Error(err)
+					c.T.Error(err)
 					return
 				}
 			}
@@ -265,7 +265,7 @@ func (c *cluster) appends(name string, dirs, followers []string) {
 			err = inOrder(string(b), writers, lines)
 		}
 		if err != nil {
-			c.t.Errorf("%s: %v", d, err)
+			c.T.Errorf("%s: %v", d, err)
 		}
 	}
 }
@@ -274,7 +274,7 @@ func (c *cluster) appends(name string, dirs, followers []string) {
 // for each, while tail -f follows it on both from when it was empty (docs/posix.md).
 func (c *cluster) shells(dirs [2]string) {
 	const lines = 100
-	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(c.Ctx, harness.HangTimeout)
 	defer cancel()
 	c.file(dirs[0], "shells", os.O_WRONLY)
 	var done, follows sync.WaitGroup
@@ -286,7 +286,7 @@ func (c *cluster) shells(dirs [2]string) {
 			writer := exec.CommandContext(ctx, "bash", "-c",
 				`for ((k = 0; k < $3; k++)); do echo "$2 $k $dots" >>"$1" || exit; dots+=.; done`, "writer", name, fmt.Sprint(w), fmt.Sprint(lines))
 			if out, err := writer.CombinedOutput(); err != nil {
-				c.t.Errorf("%s: %v: %s", d, err, out)
+				c.T.Errorf("%s: %v: %s", d, err, out)
 			}
 		})
 		done.Go(func() {
@@ -296,11 +296,11 @@ func (c *cluster) shells(dirs [2]string) {
 				err = tail.Start()
 			}
 			if err == nil {
-				err = devup.Await(ctx, "tail has "+name, 20*time.Second, func() bool { return hasOpen(tail.Process.Pid, name) })
+				err = harness.Await(ctx, "tail has "+name, func() bool { return hasOpen(tail.Process.Pid, name) })
 			}
 			follows.Done()
 			if err != nil {
-				c.t.Error(err)
+				c.T.Error(err)
 				return
 			}
 			var seen strings.Builder
@@ -310,7 +310,7 @@ func (c *cluster) shells(dirs [2]string) {
 				seen.WriteString(line)
 			}
 			if err := inOrder(seen.String(), len(dirs), lines); err != nil {
-				c.t.Errorf("tail -f on %s: %v", d, err)
+				c.T.Errorf("tail -f on %s: %v", d, err)
 			}
 			_ = tail.Process.Kill()
 			_ = tail.Wait()
@@ -323,7 +323,7 @@ func (c *cluster) shells(dirs [2]string) {
 			err = inOrder(string(b), len(dirs), lines)
 		}
 		if err != nil {
-			c.t.Errorf("%s: %v", d, err)
+			c.T.Errorf("%s: %v", d, err)
 		}
 	}
 }
@@ -375,7 +375,7 @@ func (c *cluster) race(dirs [2]string) {
 	var stop atomic.Bool
 	var readers, writers sync.WaitGroup
 	if _, err := c.file(dirs[0], "number", os.O_RDWR).WriteAt(make([]byte, 8), 8192); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	for at, d := range dirs {
 		growing := &growing[at]
@@ -384,21 +384,21 @@ func (c *cluster) race(dirs [2]string) {
 		for range 2 {
 			readers.Go(func() {
 				buf := make([]byte, 8)
-				for !stop.Load() && !c.t.Failed() {
+				for !stop.Load() && !c.T.Failed() {
 					want := number.Load()
 					n, err := f.ReadAt(buf, 8192)
 					if got := int64(le.LittleEndian.Uint64(buf)); want > 0 && (n < 8 || got < want) {
-						c.t.Errorf("read %d bytes, %d, after %d was written: %v", n, got, want, err)
+						c.T.Errorf("read %d bytes, %d, after %d was written: %v", n, got, want, err)
 					}
 					turn := growing.Load()
 					want = size.Load()
 					st, err := os.Stat(filepath.Join(d, "grown"))
 					if err != nil || turn%2 == 0 && growing.Load() == turn && st.Size() < want {
-						c.t.Errorf("stat says %d bytes after %d were written: %v", st.Size(), want, err)
+						c.T.Errorf("stat says %d bytes after %d were written: %v", st.Size(), want, err)
 					}
 					want = made.Load()
 					if _, err := os.Stat(filepath.Join(d, fmt.Sprint("made", want))); want > 0 && err != nil && made.Load() <= want+1 {
-						c.t.Errorf("made: %v", err)
+						c.T.Errorf("made: %v", err)
 					}
 				}
 			})
@@ -426,7 +426,7 @@ func (c *cluster) race(dirs [2]string) {
 				}
 				turn.Unlock()
 				if err != nil {
-					c.t.Error(err)
+					c.T.Error(err)
 					return
 				}
 			}
@@ -441,43 +441,43 @@ func (c *cluster) race(dirs [2]string) {
 // leases outlive the leader.
 func TestCoherenceOutlivesLeaderAndMount(t *testing.T) {
 	c := start(t)
-	dir, cmd, _ := c.secondMount()
+	second := c.MountVolume("main")
+	dir := second.Dir
 	b := c.file(dir, "f", os.O_RDWR)
 	step(t, "a change of leader", func() {
 		_, err := b.WriteString("before")
-		c.must(err)
-		first := c.leader()
-		c.dev("kill", first)
+		c.Check(err)
+		first := c.Leader()
+		c.Dev("kill", first)
 		_, err = b.WriteAt([]byte("BE"), 0) // under the lease
-		c.must(err)
+		c.Check(err)
 		c.holds(filepath.Join(c.mnt, "f"), "BEfore")
 		a := c.file(c.mnt, "f", os.O_RDWR)
 		_, err = a.WriteAt([]byte("after!"), 0)
-		c.must(err)
+		c.Check(err)
 		c.holds(filepath.Join(dir, "f"), "after!")
 		c.restart(first)
-		c.redundant()
+		c.AwaitRedundancy()
 	})
 	step(t, "a mount is killed", func() {
 		_, err := b.WriteAt([]byte("synced"), 0)
-		c.must(err)
-		c.must(b.Sync())
+		c.Check(err)
+		c.Check(b.Sync())
 		_, err = b.WriteAt([]byte("what"), 0) // may be lost, whole
-		c.must(err)
-		c.must(cmd.Process.Kill())
-		_ = cmd.Wait() // killed
+		c.Check(err)
+		second.Stop(syscall.SIGKILL)
 		killed := time.Now()
 		got, err := os.ReadFile(filepath.Join(c.mnt, "f"))
 		if s := string(got); err != nil || s != "synced" && s != "whated" {
 			t.Fatalf("%q: %v", got, err)
 		}
 		t.Logf("read %v after its holder was killed", time.Since(killed).Round(time.Millisecond))
-		c.must(os.WriteFile(filepath.Join(c.mnt, "f"), []byte("mine"), 0o644))
+		c.Check(os.WriteFile(filepath.Join(c.mnt, "f"), []byte("mine"), 0o644))
 		c.holds(filepath.Join(c.mnt, "f"), "mine")
 	})
 	c.closeFiles()
 	if err := b.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
 		t.Error(err)
 	}
-	c.must(syscall.Unmount(dir, syscall.MNT_DETACH))
+	c.Check(syscall.Unmount(dir, syscall.MNT_DETACH))
 }

@@ -11,19 +11,9 @@ import (
 
 // stopNode ends a node in order, as a service manager does.
 func (c *cluster) stopNode(name string) {
-	c.t.Helper()
-	pid := func() int {
-		for _, n := range c.devStatus().Nodes {
-			if n.Name == name {
-				return n.PID
-			}
-		}
-		return 0
-	}
-	if err := syscall.Kill(pid(), syscall.SIGTERM); err != nil {
-		c.t.Fatal(err)
-	}
-	c.poll(name+" has stopped", func() bool { return pid() == 0 })
+	c.T.Helper()
+	c.Check(syscall.Kill(c.Node(name).PID, syscall.SIGTERM))
+	c.Eventually(name+" has stopped", func() bool { return c.Node(name).PID == 0 })
 }
 
 // writeAndRead replaces a file and reads it back.

@@ -28,31 +28,31 @@ func letter(c byte, n int) []byte { return bytes.Repeat([]byte{c}, n) }
 
 // put writes a file through a mount and syncs it.
 func (c *cluster) put(name string, data []byte) {
-	c.t.Helper()
+	c.T.Helper()
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	defer f.Close()
 	if _, err := f.WriteAt(data, 0); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	if err := f.Sync(); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
 // want reads a file with nothing cached and compares it.
 func (c *cluster) want(name string, data []byte) {
-	c.t.Helper()
+	c.T.Helper()
 	c.freshMount(func(dir string) {
 		got, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		for i := range data {
 			if i >= len(got) || got[i] != data[i] {
-				c.t.Fatalf("%s: %d bytes; byte %d is not what was written last", name, len(got), i)
+				c.T.Fatalf("%s: %d bytes; byte %d is not what was written last", name, len(got), i)
 			}
 		}
 	})
@@ -94,23 +94,8 @@ func TestAPausedMountsWritesNeverLandOnThoseThatCameAfterItsLoss(t *testing.T) {
 	c := start(t)
 	const size = writerBytes
 	c.put(filepath.Join(c.mnt, "f"), letter('a', size))
-	dir := filepath.Join(c.dir, "second")
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	second := exec.Command(binary, "mount", "--foreground", filepath.Join(c.dir, "client.toml")+":main", dir)
-	if err := second.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		_ = second.Process.Signal(syscall.SIGCONT)
-		_ = second.Process.Signal(syscall.SIGTERM)
-		kill := time.AfterFunc(10*time.Second, func() { _ = second.Process.Kill() })
-		_ = second.Wait() // it has lost data, and says so
-		kill.Stop()
-		_ = syscall.Unmount(dir, syscall.MNT_DETACH) // if it could not
-	}()
-	c.poll("the second mount is there", func() bool { _, err := os.Stat(filepath.Join(dir, "f")); return err == nil })
+	second := c.MountVolume("main")
+	dir := second.Dir
 	w := exec.Command(os.Args[0])
 	w.Env = append(os.Environ(), writerEnv+"="+filepath.Join(dir, "f"))
 	in, err := w.StdinPipe()
@@ -129,10 +114,10 @@ func TestAPausedMountsWritesNeverLandOnThoseThatCameAfterItsLoss(t *testing.T) {
 	if !said.Scan() || said.Text() != "written" {
 		t.Fatalf("the writer says %q, %v", said.Text(), said.Err())
 	}
-	if err := second.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := second.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	c.poll("its session is lost and fenced", func() bool {
+	c.Eventually("its session is lost and fenced", func() bool {
 		st, ok := c.status()
 		for _, s := range st.Sessions {
 			ok = ok && !strings.HasSuffix(s.Name, dir)
@@ -140,7 +125,7 @@ func TestAPausedMountsWritesNeverLandOnThoseThatCameAfterItsLoss(t *testing.T) {
 		return ok
 	})
 	c.put(filepath.Join(c.mnt, "f"), letter('c', size))
-	if err := second.Process.Signal(syscall.SIGCONT); err != nil {
+	if err := second.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := in.Write([]byte("sync\n")); err != nil {
@@ -160,22 +145,22 @@ type stranger struct {
 }
 
 func (c *cluster) stranger() *stranger {
-	c.t.Helper()
-	conf, err := config.LoadClient(filepath.Join(c.dir, "client.toml"), "")
+	c.T.Helper()
+	conf, err := config.LoadClient(c.ClientFile(), "")
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	s := &stranger{rpc: rpc.NewClient(rpc.Identity{
 		Cluster: conf.Cluster, Role: wire.RoleClient, Name: "stranger", Incarnation: 77, Secret: conf.Secret,
 	}, rpc.ClientOptions{})}
-	s.conn, err = masterconn.Dial(c.ctx, masterconn.Config{RPC: s.rpc, Masters: conf.Masters, Name: "stranger"})
+	s.conn, err = masterconn.Dial(c.Ctx, masterconn.Config{RPC: s.rpc, Masters: conf.Masters, Name: "stranger"})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	s.rpc.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
 		return call(&wire.Attach{Ticket: s.conn.Ticket()}, nil)
 	})
-	c.t.Cleanup(func() {
+	c.T.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_ = s.conn.Close(ctx, false) // the cluster may be gone
@@ -184,26 +169,14 @@ func (c *cluster) stranger() *stranger {
 	return s
 }
 
-// pid is the process of a node.
-func (c *cluster) pid(name string) int {
-	c.t.Helper()
-	for _, n := range c.devStatus().Nodes {
-		if n.Name == name {
-			return n.PID
-		}
-	}
-	c.t.Fatalf("no node %s", name)
-	return 0
-}
-
 func (c *cluster) signal(name string, s syscall.Signal) {
-	c.t.Helper()
-	pid := c.pid(name)
+	c.T.Helper()
+	pid := c.Node(name).PID
 	if err := syscall.Kill(pid, s); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	if s == syscall.SIGSTOP {
-		c.poll(name+" has stopped", func() bool { return stopped(pid) })
+		c.Eventually(name+" has stopped", func() bool { return stopped(pid) })
 	}
 }
 
@@ -235,25 +208,25 @@ func TestPausedPrimariesAndLeadersAnswerNothingWhenTheyWake(t *testing.T) {
 	}
 	s := c.stranger()
 	var e wire.Entry
-	if err := s.conn.Do(c.ctx, ashlar.Cred{}, &wire.GetAttr{Inode: ashlar.Inode(st.Ino)}, &e); err != nil {
+	if err := s.conn.Do(c.Ctx, ashlar.Cred{}, &wire.GetAttr{Inode: ashlar.Inode(st.Ino)}, &e); err != nil {
 		t.Fatal(err)
 	}
 	pg, _ := e.Object.Layout.Group(0)
 	var groups wire.GroupsReply
-	if err := s.conn.Do(c.ctx, ashlar.Cred{Checked: true}, &wire.GetGroups{Groups: []ashlar.PGID{pg}}, &groups); err != nil {
+	if err := s.conn.Do(c.Ctx, ashlar.Cred{Checked: true}, &wire.GetGroups{Groups: []ashlar.PGID{pg}}, &groups); err != nil {
 		t.Fatal(err)
 	}
 	g := groups.Groups[0]
 	addr := g.Members[g.Primary()].Addr
 	victim := ""
-	for _, n := range c.devStatus().Nodes {
+	for _, n := range c.DevStatus().Nodes {
 		if n.Addr == addr {
 			victim = n.Name
 		}
 	}
 	at := wire.Address{Group: pg, Epoch: g.Epoch, Session: s.conn.Session(), Layer: e.Object.Layer, Gen: e.Object.Gen}
 	var r wire.ReadReply
-	if err := s.rpc.Call(c.ctx, addr, &wire.Read{Address: at, Len: 8192}, &r); err != nil || string(r.Data) != string(letter('a', 8192)) {
+	if err := s.rpc.Call(c.Ctx, addr, &wire.Read{Address: at, Len: 8192}, &r); err != nil || string(r.Data) != string(letter('a', 8192)) {
 		t.Fatalf("before: %d bytes, %v", len(r.Data), err)
 	}
 
@@ -263,12 +236,12 @@ func TestPausedPrimariesAndLeadersAnswerNothingWhenTheyWake(t *testing.T) {
 	for range reads {
 		go func() {
 			var r wire.ReadReply
-			answers <- s.rpc.Call(c.ctx, addr, &wire.Read{Address: at, Len: 8192}, &r)
+			answers <- s.rpc.Call(c.Ctx, addr, &wire.Read{Address: at, Len: 8192}, &r)
 		}()
 	}
 	go func() {
 		data := letter('z', 4096)
-		answers <- s.rpc.Call(c.ctx, addr, &wire.Write{
+		answers <- s.rpc.Call(c.Ctx, addr, &wire.Write{
 			Address: at, Seq: 1, Lowest: 1, Len: 4096, ChunkSize: e.Object.Layout.ChunkSize, Data: data, Sums: checksum.Append(nil, 0, data),
 		}, nil)
 	}()
@@ -280,23 +253,18 @@ func TestPausedPrimariesAndLeadersAnswerNothingWhenTheyWake(t *testing.T) {
 		}
 	}
 	c.want("g", letter('b', 8192))
-	c.redundant()
+	c.AwaitRedundancy()
 
-	lead := c.leader()
-	leadAddr := ""
-	for _, n := range c.devStatus().Nodes {
-		if n.Name == lead {
-			leadAddr = n.Addr
-		}
-	}
-	if err := s.rpc.Call(c.ctx, leadAddr, &wire.GetStatus{}, &wire.StatusReply{}); err != nil {
+	lead := c.Leader()
+	leadAddr := c.Node(lead).Addr
+	if err := s.rpc.Call(c.Ctx, leadAddr, &wire.GetStatus{}, &wire.StatusReply{}); err != nil {
 		t.Fatal(err)
 	}
 	c.signal(lead, syscall.SIGSTOP)
 	for range reads {
 		go func() {
 			var r wire.StatusReply
-			answers <- s.rpc.Call(c.ctx, leadAddr, &wire.GetStatus{}, &r)
+			answers <- s.rpc.Call(c.Ctx, leadAddr, &wire.GetStatus{}, &r)
 		}()
 	}
 	c.put(filepath.Join(c.mnt, "h"), letter('h', 4096)) // returns once another leads
@@ -307,5 +275,5 @@ func TestPausedPrimariesAndLeadersAnswerNothingWhenTheyWake(t *testing.T) {
 		}
 	}
 	c.want("h", letter('h', 4096))
-	c.redundant()
+	c.AwaitRedundancy()
 }

@@ -5,7 +5,6 @@ package e2e
 import (
 	"bytes"
 	"crypto/rand"
-	"encoding/json"
 	mathrand "math/rand/v2"
 	"os"
 	"os/exec"
@@ -37,16 +36,16 @@ func sources(t *testing.T) (before, during string) {
 
 // same fails unless two trees are equal in every byte and attribute.
 func (c *cluster) same(want, got string) {
-	c.t.Helper()
+	c.T.Helper()
 	diff, err := differences(want, got)
 	if err != nil {
-		c.t.Error(err)
+		c.T.Error(err)
 	}
 	for _, d := range diff {
-		c.t.Error(d)
+		c.T.Error(d)
 	}
-	if c.t.Failed() {
-		c.t.FailNow()
+	if c.T.Failed() {
+		c.T.FailNow()
 	}
 }
 
@@ -56,7 +55,7 @@ func (c *cluster) same(want, got string) {
 func TestFilesSurviveWhateverIsKilled(t *testing.T) {
 	c := prepare(t)
 	for _, n := range []string{"n1", "n2", "n3"} {
-		c.memoryDisk(n, 4<<30) // only processes die: what they wrote is there on any disk
+		c.AddMemoryDisk(n, 4<<30) // only processes die: what they wrote is there on any disk
 	}
 	c.run()
 	before, during := sources(t)
@@ -71,7 +70,7 @@ func TestFilesSurviveWhateverIsKilled(t *testing.T) {
 
 	var files atomic.Int64
 	step(t, "a source tree is copied in", func() {
-		if err := copyTree(c.ctx, before, one, &files); err != nil {
+		if err := copyTree(c.Ctx, before, one, &files); err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("%d files", files.Load())
@@ -80,32 +79,32 @@ func TestFilesSurviveWhateverIsKilled(t *testing.T) {
 	step(t, "the leader's node and then another die during a second copy", func() {
 		var second atomic.Int64
 		done := make(chan error, 1)
-		go func() { done <- copyTree(c.ctx, during, two, &second) }()
-		c.poll("a part is copied", func() bool { return second.Load() > files.Load()/2 })
-		first := c.leader()
-		c.dev("kill", first)
+		go func() { done <- copyTree(c.Ctx, during, two, &second) }()
+		c.Eventually("a part is copied", func() bool { return second.Load() > files.Load()/2 })
+		first := c.Leader()
+		c.Dev("kill", first)
 		t.Logf("killed %s, the leader, after %d files", first, second.Load())
-		c.poll("another leads", func() bool { l := c.devStatus().Leader; return l != "" && l != first })
+		c.Eventually("another leads", func() bool { l := c.DevStatus().Leader; return l != "" && l != first })
 		c.restart(first)
-		c.redundant()
+		c.AwaitRedundancy()
 		other := other(first, mathrand.IntN(2))
-		c.dev("kill", other)
+		c.Dev("kill", other)
 		t.Logf("killed %s after %d files", other, second.Load())
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
 		c.restart(other)
 	})
-	step(t, "redundancy comes back by itself", c.redundant)
+	step(t, "redundancy comes back by itself", c.AwaitRedundancy)
 	step(t, "every byte and attribute is there", same)
 	step(t, "scrub finds no damage", c.scrub)
 
 	step(t, "all nodes die at once and start in any order", func() {
 		c.killAll()
 		for _, i := range mathrand.Perm(3) {
-			c.dev("start", "n"+string(rune('1'+i)))
+			c.Dev("start", "n"+string(rune('1'+i)))
 		}
-		c.redundant()
+		c.AwaitRedundancy()
 		same()
 	})
 	step(t, "the first mount lived through all of it", func() {
@@ -140,24 +139,22 @@ func other(name string, i int) string {
 
 // scrub verifies every chunk and fails if any block is damaged.
 func (c *cluster) scrub() {
-	c.t.Helper()
+	c.T.Helper()
 	var passes []struct {
 		Node    string `json:"node"`
 		Chunks  uint64 `json:"chunks"`
 		Damaged uint64 `json:"blocks_damaged"`
 	}
-	if err := json.Unmarshal(c.ashlar("disk", "scrub", "--wait", "-json"), &passes); err != nil {
-		c.t.Fatal(err)
-	}
+	c.JSON(&passes, "disk", "scrub", "--wait")
 	var chunks uint64
 	for _, p := range passes {
 		chunks += p.Chunks
 		if p.Damaged > 0 {
-			c.t.Errorf("%s: %d damaged blocks", p.Node, p.Damaged)
+			c.T.Errorf("%s: %d damaged blocks", p.Node, p.Damaged)
 		}
 	}
-	if want := len(c.devStatus().Nodes); len(passes) != want || chunks == 0 {
-		c.t.Errorf("%d of %d nodes verified %d chunks", len(passes), want, chunks)
+	if want := len(c.DevStatus().Nodes); len(passes) != want || chunks == 0 {
+		c.T.Errorf("%d of %d nodes verified %d chunks", len(passes), want, chunks)
 	}
 }
 
@@ -196,11 +193,11 @@ func TestAReturningNodeResyncsOnlyWhatChanged(t *testing.T) {
 	for i := range files {
 		write(i, data[:each])
 	}
-	c.redundant()
-	node := other(c.leader(), 1)
-	c.dev("kill", node)
+	c.AwaitRedundancy()
+	node := other(c.Leader(), 1)
+	c.Dev("kill", node)
 	var before wire.Status
-	c.poll("the masters have given up the node", func() bool {
+	c.Eventually("the masters have given up the node", func() bool {
 		var ok bool
 		before, ok = c.status()
 		return ok && givenUp(&before, node)
@@ -217,11 +214,11 @@ func TestAReturningNodeResyncsOnlyWhatChanged(t *testing.T) {
 		write(i, data[each:])
 	}
 	c.restart(node)
-	c.redundant()
+	c.AwaitRedundancy()
 	// The disk of the returned node holds about two thirds of all data. What
 	// was sent is told with the next renewal.
 	var moved int64
-	c.poll("bytes were moved", func() bool {
+	c.Eventually("bytes were moved", func() bool {
 		after, ok := c.status()
 		moved = int64(after.Synced) - int64(before.Synced)
 		return ok && moved > 0

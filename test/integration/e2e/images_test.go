@@ -27,43 +27,36 @@ import (
 
 // sdk opens a session of this process.
 func (c *cluster) sdk(name string) *client.Client {
-	c.t.Helper()
-	conf, err := client.LoadConfig(filepath.Join(c.dir, "client.toml"))
+	c.T.Helper()
+	conf, err := client.LoadConfig(c.ClientFile())
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	conf.Name = name
-	cl, err := client.DialConfig(c.ctx, conf)
+	cl, err := client.DialConfig(c.Ctx, conf)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	c.closers = append(c.closers, func() { _ = cl.Close(context.Background()) })
 	return cl
 }
 
 func (c *cluster) open(cl *client.Client, name string, o client.OpenImage) *client.Image {
-	c.t.Helper()
-	i, err := cl.OpenImage(c.ctx, name, o)
+	c.T.Helper()
+	i, err := cl.OpenImage(c.Ctx, name, o)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	return i
 }
 
-func (c *cluster) ok(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 // is compares a part of an image.
 func (c *cluster) is(i *client.Image, off uint64, want []byte) {
-	c.t.Helper()
+	c.T.Helper()
 	got := make([]byte, len(want))
-	c.ok(i.ReadAt(c.ctx, got, off))
+	c.Check(i.ReadAt(c.Ctx, got, off))
 	if !bytes.Equal(got, want) {
-		c.t.Fatalf("%d bytes at %d are others", len(want), off)
+		c.T.Fatalf("%d bytes at %d are others", len(want), off)
 	}
 }
 
@@ -76,9 +69,9 @@ func TestImagesAreThinOwnedAndResized(t *testing.T) {
 	}()
 	a, b := c.sdk("a"), c.sdk("b")
 	const size = 64 << 40
-	info, err := a.CreateImage(c.ctx, "disk", client.CreateImage{Size: size})
-	c.ok(err)
-	if _, err := b.CreateImage(c.ctx, "default/disk", client.CreateImage{Size: size}); !errors.Is(err, ashlar.Exist) {
+	info, err := a.CreateImage(c.Ctx, "disk", client.CreateImage{Size: size})
+	c.Check(err)
+	if _, err := b.CreateImage(c.Ctx, "default/disk", client.CreateImage{Size: size}); !errors.Is(err, ashlar.Exist) {
 		t.Fatalf("made twice: %v", err)
 	}
 	i := c.open(a, "disk", client.OpenImage{})
@@ -92,21 +85,21 @@ func TestImagesAreThinOwnedAndResized(t *testing.T) {
 	for k := range data {
 		data[k] = byte(r.Uint32())
 	}
-	c.ok(i.WriteAt(c.ctx, data, 3<<20, false))
-	c.ok(i.WriteAt(c.ctx, data[:512], size-512, true))
+	c.Check(i.WriteAt(c.Ctx, data, 3<<20, false))
+	c.Check(i.WriteAt(c.Ctx, data[:512], size-512, true))
 	c.is(i, 3<<20, data)
 	c.is(i, size-512, data[:512])
-	runs, err := i.Data(c.ctx, 0, size)
-	c.ok(err)
+	runs, err := i.Data(c.Ctx, 0, size)
+	c.Check(err)
 	if want := [][2]uint64{{3 << 20, 12 << 20}, {size - 4096, size}}; !reflect.DeepEqual(runs, want) {
 		t.Errorf("data at %v, want %v", runs, want)
 	}
 
 	t.Run("equal only", func(*testing.T) {
-		if equal, err := i.CompareAndWrite(c.ctx, data[512:1024], data[:512], 3<<20); equal || err != nil {
+		if equal, err := i.CompareAndWrite(c.Ctx, data[512:1024], data[:512], 3<<20); equal || err != nil {
 			t.Errorf("other data: %v, %v", equal, err)
 		}
-		equal, err := i.CompareAndWrite(c.ctx, data[:512], data[512:1024], 3<<20)
+		equal, err := i.CompareAndWrite(c.Ctx, data[:512], data[512:1024], 3<<20)
 		if !equal || err != nil {
 			t.Errorf("%v, %v", equal, err)
 		}
@@ -114,51 +107,51 @@ func TestImagesAreThinOwnedAndResized(t *testing.T) {
 	})
 
 	t.Run("one owner", func(*testing.T) {
-		if _, err := b.OpenImage(c.ctx, "disk", client.OpenImage{}); !errors.Is(err, ashlar.Busy) {
+		if _, err := b.OpenImage(c.Ctx, "disk", client.OpenImage{}); !errors.Is(err, ashlar.Busy) {
 			t.Fatalf("opened by two: %v", err)
 		}
-		if err := b.DeleteImage(c.ctx, "disk", false); !errors.Is(err, ashlar.Busy) {
+		if err := b.DeleteImage(c.Ctx, "disk", false); !errors.Is(err, ashlar.Busy) {
 			t.Fatalf("deleted in use: %v", err)
 		}
 		reader := c.open(b, "disk", client.OpenImage{ReadOnly: true})
 		c.is(reader, 4<<20, data[1<<20:2<<20])
-		if err := reader.WriteAt(c.ctx, data[:512], 0, false); !errors.Is(err, ashlar.ReadOnly) {
+		if err := reader.WriteAt(c.Ctx, data[:512], 0, false); !errors.Is(err, ashlar.ReadOnly) {
 			t.Errorf("a reader writes: %v", err)
 		}
-		c.ok(reader.Close(c.ctx))
+		c.Check(reader.Close(c.Ctx))
 	})
 
 	t.Run("given back", func(*testing.T) {
-		c.ok(i.Zero(c.ctx, 0, size))
+		c.Check(i.Zero(c.Ctx, 0, size))
 		c.is(i, 3<<20, make([]byte, 1<<20))
-		runs, err := i.Data(c.ctx, 0, size)
+		runs, err := i.Data(c.Ctx, 0, size)
 		if err != nil || len(runs) != 0 {
 			t.Errorf("after all was zeroed: %v, %v", runs, err)
 		}
 	})
 
 	t.Run("resized in use", func(*testing.T) {
-		c.ok(i.WriteAt(c.ctx, data, 0, false))
-		if err := b.ResizeImage(c.ctx, "disk", 4<<20, false); !errors.Is(err, ashlar.Invalid) {
+		c.Check(i.WriteAt(c.Ctx, data, 0, false))
+		if err := b.ResizeImage(c.Ctx, "disk", 4<<20, false); !errors.Is(err, ashlar.Invalid) {
 			t.Fatalf("made smaller without a word: %v", err)
 		}
-		c.ok(b.ResizeImage(c.ctx, "disk", 4<<20, true))
-		c.poll("the owner knows", func() bool { return i.Size() == 4<<20 })
-		if err := i.ReadAt(c.ctx, make([]byte, 512), 4<<20); !errors.Is(err, ashlar.Range) {
+		c.Check(b.ResizeImage(c.Ctx, "disk", 4<<20, true))
+		c.Eventually("the owner knows", func() bool { return i.Size() == 4<<20 })
+		if err := i.ReadAt(c.Ctx, make([]byte, 512), 4<<20); !errors.Is(err, ashlar.Range) {
 			t.Errorf("read beyond the end: %v", err)
 		}
-		c.ok(b.ResizeImage(c.ctx, "disk", 16<<20, false))
-		c.poll("the owner knows", func() bool { return i.Size() == 16<<20 })
+		c.Check(b.ResizeImage(c.Ctx, "disk", 16<<20, false))
+		c.Eventually("the owner knows", func() bool { return i.Size() == 16<<20 })
 		c.is(i, 0, data[:4<<20])
 		c.is(i, 4<<20, make([]byte, 12<<20))
-		c.ok(i.WriteAt(c.ctx, data[:4096], 8<<20, false))
+		c.Check(i.WriteAt(c.Ctx, data[:4096], 8<<20, false))
 	})
 
 	t.Run("renamed in use", func(*testing.T) {
-		c.ok(b.RenameImage(c.ctx, "disk", "other"))
-		c.poll("the owner knows", func() bool { return i.Info().Name == "other" })
+		c.Check(b.RenameImage(c.Ctx, "disk", "other"))
+		c.Eventually("the owner knows", func() bool { return i.Info().Name == "other" })
 		c.is(i, 8<<20, data[:4096])
-		if _, err := a.Image(c.ctx, "disk"); !errors.Is(err, ashlar.NotExist) {
+		if _, err := a.Image(c.Ctx, "disk"); !errors.Is(err, ashlar.NotExist) {
 			t.Errorf("the old name: %v", err)
 		}
 	})
@@ -167,31 +160,31 @@ func TestImagesAreThinOwnedAndResized(t *testing.T) {
 		name := filepath.Join(c.mnt, "lun")
 		c.put(name, data[:1<<20])
 		f := c.open(a, "main:/lun", client.OpenImage{})
-		if _, err := b.OpenImage(c.ctx, "main:/lun", client.OpenImage{}); !errors.Is(err, ashlar.Busy) {
+		if _, err := b.OpenImage(c.Ctx, "main:/lun", client.OpenImage{}); !errors.Is(err, ashlar.Busy) {
 			t.Fatalf("opened by two: %v", err)
 		}
 		c.is(f, 512, data[512:1<<20])
-		c.ok(f.WriteAt(c.ctx, data[1<<20:][:4096], 4096, true))
+		c.Check(f.WriteAt(c.Ctx, data[1<<20:][:4096], 4096, true))
 		got, err := os.ReadFile(name)
 		if want := append(append(bytes.Clone(data[:4096]), data[1<<20:][:4096]...), data[8192:1<<20]...); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("the mount sees other bytes: %v", err)
 		}
 		c.put(name, data[1<<20:][:8192])
 		c.is(f, 0, data[1<<20:][:8192])
-		c.ok(f.Zero(c.ctx, 0, 4096))
-		runs, err := f.Data(c.ctx, 0, f.Size())
+		c.Check(f.Zero(c.Ctx, 0, 4096))
+		runs, err := f.Data(c.Ctx, 0, f.Size())
 		if want := [][2]uint64{{4096, 1 << 20}}; err != nil || !reflect.DeepEqual(runs, want) {
 			t.Errorf("data at %v, %v", runs, err)
 		}
-		c.ok(f.Close(c.ctx))
+		c.Check(f.Close(c.Ctx))
 	})
 
-	c.ok(i.Close(c.ctx))
-	c.ok(b.DeleteImage(c.ctx, "other", false))
-	if all, err := b.Images(c.ctx, ""); err != nil || len(all) != 0 {
+	c.Check(i.Close(c.Ctx))
+	c.Check(b.DeleteImage(c.Ctx, "other", false))
+	if all, err := b.Images(c.Ctx, ""); err != nil || len(all) != 0 {
 		t.Errorf("left over: %v, %v", all, err)
 	}
-	c.poll("its room is given back", func() bool {
+	c.Eventually("its room is given back", func() bool {
 		st, _ := c.status()
 		return len(st.Images) == 1 && st.Images[0].Bytes == 0
 	})
@@ -229,13 +222,13 @@ func TestAnImageIsTakenOverFromAnOwnerThatWasStopped(t *testing.T) {
 		}
 	}()
 	b := c.sdk("b")
-	_, err := b.CreateImage(c.ctx, "disk", client.CreateImage{Size: 64 << 20})
-	c.ok(err)
+	_, err := b.CreateImage(c.Ctx, "disk", client.CreateImage{Size: 64 << 20})
+	c.Check(err)
 	w := exec.Command(os.Args[0])
-	w.Env = append(os.Environ(), ownerEnv+"=disk", "ASHLAR_CLUSTER="+filepath.Join(c.dir, "client.toml"))
+	w.Env = append(c.Environ(), ownerEnv+"=disk")
 	out, err := w.StdoutPipe()
-	c.ok(err)
-	c.ok(w.Start())
+	c.Check(err)
+	c.Check(w.Start())
 	defer func() {
 		_ = w.Process.Kill() // if it has not ended
 		_ = w.Wait()
@@ -246,20 +239,20 @@ func TestAnImageIsTakenOverFromAnOwnerThatWasStopped(t *testing.T) {
 	}
 	probe := c.open(b, "disk", client.OpenImage{ReadOnly: true})
 	got := make([]byte, 512)
-	c.poll("it writes", func() bool { return probe.ReadAt(c.ctx, got, 0) == nil && got[0] == 'o' })
-	c.ok(w.Process.Signal(syscall.SIGSTOP))
+	c.Eventually("it writes", func() bool { return probe.ReadAt(c.Ctx, got, 0) == nil && got[0] == 'o' })
+	c.Check(w.Process.Signal(syscall.SIGSTOP))
 
 	began := time.Now()
 	i := c.open(b, "disk", client.OpenImage{Wait: true})
 	t.Logf("taken over after %v", time.Since(began))
-	c.ok(i.WriteAt(c.ctx, letter('b', 1<<20), 0, false))
-	c.ok(w.Process.Signal(syscall.SIGCONT))
+	c.Check(i.WriteAt(c.Ctx, letter('b', 1<<20), 0, false))
+	c.Check(w.Process.Signal(syscall.SIGCONT))
 	if !said.Scan() || !strings.Contains(said.Text(), "lost") {
 		t.Errorf("the first owner says %q", said.Text())
 	}
 	c.is(i, 0, letter('b', 1<<20))
-	c.ok(i.Sync(c.ctx))
-	c.ok(i.Close(c.ctx))
+	c.Check(i.Sync(c.Ctx))
+	c.Check(i.Close(c.Ctx))
 }
 
 // A snapshot taken while its image is written to has every write that was answered
@@ -273,8 +266,8 @@ func TestASnapshotIsAPointInTime(t *testing.T) { // I-10
 	}()
 	a, b := c.sdk("a"), c.sdk("b")
 	const blocks = 64 // each in another chunk, so that all groups have some
-	_, err := a.CreateImage(c.ctx, "disk", client.CreateImage{Size: blocks * 4 << 20})
-	c.ok(err)
+	_, err := a.CreateImage(c.Ctx, "disk", client.CreateImage{Size: blocks * 4 << 20})
+	c.Check(err)
 	i := c.open(a, "disk", client.OpenImage{})
 	// Block after block gets the next number: of a point in time they fall once.
 	var number atomic.Uint64
@@ -289,27 +282,27 @@ func TestASnapshotIsAPointInTime(t *testing.T) { // I-10
 			default:
 			}
 			le.LittleEndian.PutUint64(p, n)
-			if err := i.WriteAt(c.ctx, p, n%blocks*(4<<20), false); err != nil {
+			if err := i.WriteAt(c.Ctx, p, n%blocks*(4<<20), false); err != nil {
 				done <- err
 				return
 			}
 			number.Store(n)
 		}
 	}()
-	c.poll("it is written", func() bool { return number.Load() > 2*blocks })
+	c.Eventually("it is written", func() bool { return number.Load() > 2*blocks })
 	for round := range 5 {
 		name := fmt.Sprintf("disk@%d", round)
 		before := number.Load()
-		c.ok(b.SnapshotImage(c.ctx, name))
+		c.Check(b.SnapshotImage(c.Ctx, name))
 		after := number.Load()
 		s := c.open(b, name, client.OpenImage{ReadOnly: true})
 		var all []uint64
 		for k := range uint64(blocks) {
 			p := make([]byte, 512)
-			c.ok(s.ReadAt(c.ctx, p, k*4<<20))
+			c.Check(s.ReadAt(c.Ctx, p, k*4<<20))
 			all = append(all, le.LittleEndian.Uint64(p))
 		}
-		c.ok(s.Close(c.ctx))
+		c.Check(s.Close(c.Ctx))
 		last := slices.Max(all)
 		if last < before || last > after+1 {
 			t.Errorf("%s ends with write %d: %d was answered before, %d after", name, last, before, after)
@@ -319,9 +312,9 @@ func TestASnapshotIsAPointInTime(t *testing.T) { // I-10
 				t.Fatalf("%s ends with write %d, but block %d has %d, not %d", name, last, k, n, want)
 			}
 		}
-		c.poll("writing goes on", func() bool { return number.Load() > after+blocks })
+		c.Eventually("writing goes on", func() bool { return number.Load() > after+blocks })
 	}
 	close(stop)
-	c.ok(<-done)
-	c.ok(i.Close(c.ctx))
+	c.Check(<-done)
+	c.Check(i.Close(c.Ctx))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 const (
@@ -21,11 +22,11 @@ const (
 // flood sends writes of a value to all blocks without waiting for answers: some are
 // executed, some wait in the gateway, at another or in a socket.
 func (s *shared) flood(p *path, value uint64) {
-	s.t.Helper()
+	s.T.Helper()
 	if p.Conn == nil {
-		s.ok(p.write(s.ctx, 0, 0))
+		s.Check(p.write(s.Ctx, 0, 0))
 	}
-	p.Conn.SetDeadline(time.Now().Add(readyTimeout))
+	p.Conn.SetDeadline(time.Now().Add(harness.HangTimeout))
 	for b := range lateBlocks {
 		if _, err := p.Conn.Start(&iscsitest.Command{LUN: [8]byte{1: 1}, CDB: rw16(0x8a, b, 1), Out: blockOf(value)}); err != nil {
 			return // it is being killed
@@ -35,18 +36,18 @@ func (s *shared) flood(p *path, value uint64) {
 
 // rewrite writes another value by another path, and looks that it stays.
 func (s *shared) rewrite(p *path, value uint64, wake func()) {
-	s.t.Helper()
+	s.T.Helper()
 	for b := range lateBlocks {
-		s.ok(p.write(s.ctx, b, value-1)) // sent again
-		s.ok(p.write(s.ctx, b, value))
+		s.Check(p.write(s.Ctx, b, value-1)) // sent again
+		s.Check(p.write(s.Ctx, b, value))
 	}
 	wake()
 	for end := time.Now().Add(lateFor); time.Now().Before(end); {
 		for b := range lateBlocks {
-			got, err := p.read(s.ctx, b)
-			s.ok(err)
+			got, err := p.read(s.Ctx, b)
+			s.Check(err)
 			if got != value {
-				s.t.Fatalf("block %d holds %d, which was given up before %d was written", b, got, value)
+				s.T.Fatalf("block %d holds %d, which was given up before %d was written", b, got, value)
 			}
 		}
 	}
@@ -69,12 +70,12 @@ func TestAGivenUpWriteNeverLands(t *testing.T) {
 			p, q := s.path(victim, "late"), s.path(survivor, "late")
 			defer p.Close()
 			defer q.Close()
-			s.ok(q.write(s.ctx, 0, 0))
+			s.Check(q.write(s.Ctx, 0, 0))
 			s.flood(p, value)
 			s.signal(victim, sig)
 			s.flood(p, value+1) // if it wakes it finds these in its socket
 			s.rewrite(q, value+3, func() { back(victim) })
-			s.redundant()
+			s.AwaitRedundancy()
 		})
 	}
 	wake := func(node string) { s.signal(node, syscall.SIGCONT) }

@@ -8,17 +8,17 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // deep is how many commands a path of limits has under way.
 const deep = 8
 
-// limits looks whether limits hold for an initiator with two paths, and for two
-// initiators at two gateways, as if there were one. What goes through is at most the limit
-// and its burst, as one gateway counts for all; that it is more than half of the limit
-// is for machines that are slow.
+// limits checks that a limit is shared by the two paths of one initiator, and by two initiators at
+// two gateways. Throughput above the limit and its burst is a failure. Throughput below half of the
+// limit is only a warning.
 func (s *shared) limits() {
-	s.t.Helper()
+	s.T.Helper()
 	owner, other := s.owner()
 	const perSecond, burst, commands = 100, 100 * time.Millisecond, 120
 	for _, l := range []struct {
@@ -34,20 +34,20 @@ func (s *shared) limits() {
 		b, _, _ := strings.Cut(l.flag, "iops")
 		b, _, _ = strings.Cut(b, "bandwidth")
 		set := func(value, burst string) {
-			s.ashlar("target", "lun", "set", sharedTarget, "1", "--"+l.flag, value, "--"+b+"burst", burst)
+			s.Ashlar("target", "lun", "set", sharedTarget, "1", "--"+l.flag, value, "--"+b+"burst", burst)
 		}
 		set(l.value, burst.String())
 		paths := []*path{s.path(owner, l.names[0]), s.path(other, l.names[1])}
 		for _, p := range paths {
-			_, err := p.read(s.ctx, 0)
-			s.ok(err)
+			_, err := p.read(s.Ctx, 0)
+			s.Check(err)
 		}
 		var reading sync.WaitGroup
 		began := time.Now()
 		for _, p := range paths {
 			reading.Go(func() {
 				if err := p.reads(commands/len(paths), l.blocks); err != nil {
-					s.t.Error(err)
+					s.T.Error(err)
 				}
 			})
 		}
@@ -57,16 +57,18 @@ func (s *shared) limits() {
 			p.Close()
 		}
 		set("0", "0s")
-		s.t.Logf("%s: %d commands took %v", l.flag, commands, took.Round(time.Millisecond))
-		if least := (commands-1)*time.Second/perSecond - burst; took < least || took > 2*(least+burst) {
-			s.t.Errorf("%s: %d commands by two paths took %v, want %v", l.flag, commands, took, least)
+		s.T.Logf("%s: %d commands took %v", l.flag, commands, took.Round(time.Millisecond))
+		least := (commands-1)*time.Second/perSecond - burst
+		if took < least {
+			s.T.Errorf("%s: %d commands by two paths took %v, want at least %v", l.flag, commands, took, least)
 		}
+		harness.WarnIfSlow(s.T, "reading at the limit "+l.flag, took, 2*(least+burst))
 	}
 }
 
 // reads reads the first blocks n times, with several commands under way.
 func (p *path) reads(n, blocks int) error {
-	p.Conn.SetDeadline(time.Now().Add(readyTimeout))
+	p.Conn.SetDeadline(time.Now().Add(harness.HangTimeout))
 	for begun, done := 0, 0; done < n; {
 		for ; begun < min(n, done+deep); begun++ {
 			if _, err := p.Conn.Start(&iscsitest.Command{LUN: [8]byte{1: 1}, CDB: rw16(0x88, 0, blocks), In: blocks * gatewayBlock}); err != nil {

@@ -10,12 +10,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // page is a drill of docs/operations whose commands are run as they stand
 // there, but for the names of places.
 type page struct {
-	t      *testing.T
+	t      testing.TB
 	name   string
 	blocks []string
 	places *strings.Replacer
@@ -28,7 +30,7 @@ var shellBlock = regexp.MustCompile("(?ms)^ *```sh\n(.*?)^ *```")
 
 // openPage reads a drill. bin has commands that stand for the system's; places
 // are pairs of what the page says and what it is here.
-func openPage(t *testing.T, name, bin string, places ...string) *page {
+func openPage(t testing.TB, name, bin string, places ...string) *page {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../../../docs/operations", name))
 	if err != nil {
@@ -38,7 +40,7 @@ func openPage(t *testing.T, name, bin string, places ...string) *page {
 	for _, m := range shellBlock.FindAllStringSubmatch(string(text), -1) {
 		p.blocks = append(p.blocks, m[1])
 	}
-	p.env = append(os.Environ(), "PATH="+bin+":"+filepath.Dir(binary)+":"+os.Getenv("PATH"))
+	p.env = append(os.Environ(), "PATH="+bin+":"+filepath.Dir(harness.Binary())+":"+os.Getenv("PATH"))
 	return p
 }
 

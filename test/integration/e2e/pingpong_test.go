@@ -34,16 +34,16 @@ type ping struct {
 }
 
 func (c *cluster) ping(flags, file string, locks int) *ping {
-	c.t.Helper()
-	p := &ping{cmd: exec.CommandContext(c.ctx, "ping_pong")}
+	c.T.Helper()
+	p := &ping{cmd: exec.CommandContext(c.Ctx, "ping_pong")}
 	if flags != "" {
 		p.cmd.Args = append(p.cmd.Args, flags)
 	}
 	p.cmd.Args = append(p.cmd.Args, file, fmt.Sprint(locks))
 	p.cmd.Stderr = &p.errs
 	out, err := p.cmd.StdoutPipe()
-	c.must(err)
-	c.must(p.cmd.Start())
+	c.Check(err)
+	c.Check(p.cmd.Start())
 	p.read.Go(func() { p.listen(out) })
 	return p
 }
@@ -87,7 +87,7 @@ func (p *ping) told() (increments []string, rates []int) {
 // there are, each must go on to do so: every other number is a lock that two
 // held, or data that was not seen by the next holder.
 func (c *cluster) pingPong(flags string, mounts []string) {
-	c.t.Helper()
+	c.T.Helper()
 	name := "pingpong" + fmt.Sprint(len(mounts)) + flags
 	want := fmt.Sprintf("data increment = %d", len(mounts))
 	counts := strings.Contains(flags, "w") && strings.Contains(flags, "r")
@@ -101,12 +101,12 @@ func (c *cluster) pingPong(flags string, mounts []string) {
 			p.read.Wait()
 			_ = p.cmd.Wait()
 			if p.errs.Len() > 0 {
-				c.t.Errorf("ping_pong %s: %s", flags, p.errs.String())
+				c.T.Errorf("ping_pong %s: %s", flags, p.errs.String())
 			}
 		}
 	}()
 	began, first := make([]int, len(all)), make([]int, len(all)) // rates and changes told until then
-	c.poll(name+": all count", func() bool {
+	c.Eventually(name+": all count", func() bool {
 		ok := true
 		for i, p := range all {
 			incs, rates := p.told()
@@ -115,13 +115,13 @@ func (c *cluster) pingPong(flags string, mounts []string) {
 		}
 		return ok
 	})
-	c.poll(name+": each has told its rate", func() bool {
+	c.Eventually(name+": each has told its rate", func() bool {
 		ok := true
 		for i, p := range all {
 			incs, rates := p.told()
 			ok = ok && len(rates) >= began[i]+pingRates
 			if len(incs) > first[i] {
-				c.t.Fatalf("%s, process %d: %s", name, i+1, strings.Join(incs, ", "))
+				c.T.Fatalf("%s, process %d: %s", name, i+1, strings.Join(incs, ", "))
 			}
 		}
 		return ok
@@ -133,7 +133,7 @@ func (c *cluster) pingPong(flags string, mounts []string) {
 			sum, n = sum+r, n+1
 		}
 	}
-	c.t.Logf("ping_pong %-4s on %d mounts: %d locks a second each, coherent", flags, len(mounts), sum/n)
+	c.T.Logf("ping_pong %-4s on %d mounts: %d locks a second each, coherent", flags, len(mounts), sum/n)
 }
 
 // What ctdb asks of a cluster file system: its own test, on two and three

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -43,14 +42,13 @@ func TestFilesComeBackFromDisksAlone(t *testing.T) {
 	step(t, "a tree is written", func() { lost.tree(want) })
 
 	fresh := prepare(t)
-	fresh.args = []string{"--volume", "scratch"}
-	step(t, "a new cluster is made elsewhere", func() { fresh.run(); fresh.well() })
+	step(t, "a new cluster is made elsewhere", func() { fresh.run("--volume", "scratch"); fresh.well() })
 	p := lost.rebuildPage(fresh)
 
 	step(t, "1: every node is stopped, and every master is lost", func() {
 		p.run("systemctl stop ashlar", 0)
 		for _, d := range lost.disks() {
-			if out, err := lost.try("inspect", d); err != nil {
+			if out, err := lost.Try("inspect", d); err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
 		}
@@ -103,7 +101,7 @@ func TestFilesComeBackFromDisksAlone(t *testing.T) {
 
 // tree writes files of many sorts through the mount.
 func (c *cluster) tree(want map[string]wrote) {
-	c.t.Helper()
+	c.T.Helper()
 	rng := rand.New(rand.NewPCG(3, 3))
 	made := time.Date(2001, 2, 3, 4, 5, 6, 789_000_000, time.UTC)
 	put := func(name string, size int) {
@@ -128,14 +126,14 @@ func (c *cluster) tree(want map[string]wrote) {
 	put("dir2/written to a temporary file", 30_000)
 	rename := func(from, to string) {
 		if err := os.Rename(filepath.Join(c.mnt, from), filepath.Join(c.mnt, to)); err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 	}
 	rename("dir2/written to a temporary file", "dir2/and renamed")
 	c.synced("dir2/and renamed") // the masters are told of names 50 ms later otherwise
 	want["dir2/and renamed"] = want["dir2/written to a temporary file"]
 	delete(want, "dir2/written to a temporary file")
-	c.redundant()
+	c.AwaitRedundancy()
 	c.scrub() // names and times are as of now
 
 	// Renamed after it: it comes back under the old name, as the page says.
@@ -147,7 +145,7 @@ func (c *cluster) tree(want map[string]wrote) {
 	w := want["older"]
 	w.data, w.mtime = bytes.Repeat([]byte("again"), 1000), time.Time{}
 	if err := os.WriteFile(filepath.Join(c.mnt, "newer"), w.data, 0); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	c.synced("newer")
 	want["newer"] = w
@@ -155,7 +153,7 @@ func (c *cluster) tree(want map[string]wrote) {
 	// Written over and cut.
 	put("cut", 50_000)
 	if err := os.Truncate(filepath.Join(c.mnt, "cut"), 12_345); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	c.synced("cut")
 	w = want["cut"]
@@ -172,67 +170,67 @@ func (c *cluster) tree(want map[string]wrote) {
 // synced puts a file on the disks: what was written and closed lately may be in
 // the mount alone, and chunks note the name that a file has when they are written.
 func (c *cluster) synced(name string) {
-	c.t.Helper()
+	c.T.Helper()
 	f, err := os.Open(filepath.Join(c.mnt, name))
 	if err == nil {
 		err = errors.Join(f.Sync(), f.Close())
 	}
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
 // rebuildPage is the drill from the lost cluster to the new one.
 func (c *cluster) rebuildPage(fresh *cluster) *page {
-	c.t.Helper()
-	dir, bin := c.t.TempDir(), c.t.TempDir()
-	shim := fmt.Sprintf("#!/bin/sh\n[ \"$*\" = 'stop ashlar' ] && exec ashlar dev down --dir %s\n", c.dir)
+	c.T.Helper()
+	dir, bin := c.T.TempDir(), c.T.TempDir()
+	shim := fmt.Sprintf("#!/bin/sh\n[ \"$*\" = 'stop ashlar' ] && exec ashlar dev down --dir %s\n", c.Dir)
 	if err := os.WriteFile(filepath.Join(bin, "systemctl"), []byte(shim), 0o755); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	places := []string{
-		"/var/lib/ashlar", filepath.Join(c.dir, "n1"), "/srv/ashlar", filepath.Join(c.dir, "n2"),
-		"/etc/ashlar/client.toml", filepath.Join(fresh.dir, "client.toml"), "/mnt/", dir + "/mnt/", "/backup/", dir + "/backup/",
+		"/var/lib/ashlar", filepath.Join(c.Dir, "n1"), "/srv/ashlar", filepath.Join(c.Dir, "n2"),
+		"/etc/ashlar/client.toml", fresh.ClientFile(), "/mnt/", dir + "/mnt/", "/backup/", dir + "/backup/",
 	}
 	for i, d := range c.disks() {
 		places = append(places, fmt.Sprintf("-o ro /dev/sd%c1", 'b'+i), "-o bind,ro "+d)
 		at := fmt.Sprintf("%s/mnt/disk%d", dir, i+1)
-		c.t.Cleanup(func() { _ = syscall.Unmount(at, syscall.MNT_DETACH) }) // it may not have been mounted
+		c.T.Cleanup(func() { _ = syscall.Unmount(at, syscall.MNT_DETACH) }) // it may not have been mounted
 	}
-	p := openPage(c.t, "rebuild-from-disks.md", bin, places...)
-	p.env = append(p.env, "ASHLAR_CLUSTER="+filepath.Join(fresh.dir, "client.toml"))
+	p := openPage(c.T, "rebuild-from-disks.md", bin, places...)
+	p.env = append(p.env, "ASHLAR_CLUSTER="+fresh.ClientFile())
 	return p
 }
 
 func (c *cluster) disks() []string {
-	c.t.Helper()
-	disks, err := filepath.Glob(filepath.Join(c.dir, "n*", "disk*"))
+	c.T.Helper()
+	disks, err := filepath.Glob(filepath.Join(c.Dir, "n*", "disk*"))
 	if err != nil || len(disks) != 3 {
-		c.t.Fatalf("disks %v %v", disks, err)
+		c.T.Fatalf("disks %v %v", disks, err)
 	}
 	return disks
 }
 
 // loseMasters destroys what the masters have, which verified until then.
 func (c *cluster) loseMasters() {
-	c.t.Helper()
-	masters, err := filepath.Glob(filepath.Join(c.dir, "n*", "*", "master"))
+	c.T.Helper()
+	masters, err := filepath.Glob(filepath.Join(c.Dir, "n*", "*", "master"))
 	if err != nil || len(masters) != 3 {
-		c.t.Fatalf("masters %v %v", masters, err)
+		c.T.Fatalf("masters %v %v", masters, err)
 	}
 	for _, m := range masters {
-		if out, err := c.try("inspect", m); err != nil {
-			c.t.Fatalf("%v\n%s", err, out)
+		if out, err := c.Try("inspect", m); err != nil {
+			c.T.Fatalf("%v\n%s", err, out)
 		}
 		if err := os.RemoveAll(m); err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 	}
 }
 
 // spoil flips a bit at an offset of the chunk of a file, in one copy or all.
 func (c *cluster) spoil(hint string, all bool, at int64) {
-	c.t.Helper()
+	c.T.Helper()
 	spoiled := 0
 	for _, disk := range c.disks() {
 		err := filepath.WalkDir(filepath.Join(disk, "chunks"), func(p string, d fs.DirEntry, err error) error {
@@ -258,24 +256,23 @@ func (c *cluster) spoil(hint string, all bool, at int64) {
 			return err
 		})
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 	}
 	if spoiled == 0 || all && spoiled != 2 {
-		c.t.Fatalf("%d chunks of %s are spoiled", spoiled, hint)
+		c.T.Fatalf("%d chunks of %s are spoiled", spoiled, hint)
 	}
 }
 
 // interrupted begins to put files into the new cluster, whose volume is
 // mounted at dir, and is killed when some are there.
 func (c *cluster) interrupted(lost *cluster, dir string) {
-	c.t.Helper()
-	cmd := exec.Command(binary, append([]string{"inspect", "rebuild", "--into-volume", "main"}, lost.disks()...)...)
-	cmd.Env = append(os.Environ(), "ASHLAR_CLUSTER="+filepath.Join(c.dir, "client.toml"))
+	c.T.Helper()
+	cmd := c.Command(c.Ctx, append([]string{"inspect", "rebuild", "--into-volume", "main"}, lost.disks()...)...)
 	if err := cmd.Start(); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.poll("some files are there whole", func() bool {
+	c.Eventually("some files are there whole", func() bool {
 		whole := 0
 		names, _ := filepath.Glob(filepath.Join(dir, "dir*", "hard", "*"))
 		for _, n := range names {
@@ -364,7 +361,7 @@ func empty(t *testing.T, dir string) {
 
 // create writes a file through the mount.
 func (c *cluster) create(name string, w wrote) {
-	c.t.Helper()
+	c.T.Helper()
 	p := filepath.Join(c.mnt, name)
 	err := os.MkdirAll(filepath.Dir(p), 0o755)
 	if err == nil { // as the user's own program would: owned and moded before it is written
@@ -384,7 +381,7 @@ func (c *cluster) create(name string, w wrote) {
 		err = os.Chtimes(p, w.mtime, w.mtime)
 	}
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 

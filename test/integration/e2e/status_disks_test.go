@@ -18,8 +18,8 @@ const rotMax = 5
 // rot flips a bit in the last block of some chunks on a node's disk: of as
 // many as most, if so many are there.
 func (c *cluster) rot(node string, most int) (flipped int) {
-	c.t.Helper()
-	err := filepath.WalkDir(filepath.Join(c.dir, node, "disk", "chunks"), func(p string, d fs.DirEntry, err error) error {
+	c.T.Helper()
+	err := filepath.WalkDir(filepath.Join(c.Dir, node, "disk", "chunks"), func(p string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
@@ -43,7 +43,7 @@ func (c *cluster) rot(node string, most int) (flipped int) {
 		return err
 	})
 	if err != nil || flipped == 0 {
-		c.t.Fatalf("%d bits flipped on %s: %v", flipped, node, err)
+		c.T.Fatalf("%d bits flipped on %s: %v", flipped, node, err)
 	}
 	return flipped
 }
@@ -65,8 +65,8 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 			c.why("failed and is not used any more", "disk", disk)
 			w.see(wire.RiskDiskFailed, "disk/"+disk)
 			fault()
-			c.dev("kill", victim)
-			c.dev("start", victim)
+			c.Dev("kill", victim)
+			c.Dev("start", victim)
 			w.well()
 		})
 	}
@@ -81,26 +81,26 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 	})
 	step(t, "writes take two copies, and there is one", func() {
 		victim, disk, _ := c.holder()
-		c.ashlar("pool", "set", "default", "--write-min", "2")
-		c.dev("kill", victim)
+		c.Ashlar("pool", "set", "default", "--write-min", "2")
+		c.Dev("kill", victim)
 		c.says(5, "health: unavailable", "take no writes: they have fewer copies than their pool's write-min", " read-only", "--write-min 1")
 		c.why("fewer than write-min 2: reads are served, writes wait", "disk", disk)
 		w.see(wire.RiskGroupsReadOnly, "node/"+victim)
-		c.dev("start", victim)
+		c.Dev("start", victim)
 		w.well()
-		c.ashlar("pool", "set", "default", "--write-min", "1")
+		c.Ashlar("pool", "set", "default", "--write-min", "1")
 	})
 	step(t, "repair is paused while a node returns", func() {
 		victim, _, _ := c.holder()
-		c.ashlar("repair", "pause", "default")
-		c.dev("kill", victim)
+		c.Ashlar("repair", "pause", "default")
+		c.Dev("kill", victim)
 		c.says(5, "its data is not copied elsewhere, because repair of pool default is paused", "node "+victim+" is down")
 		c.write("third")
-		c.dev("start", victim)
+		c.Dev("start", victim)
 		c.says(5, "repair of pool default is paused", "repair is paused: ashlar repair resume")
 		c.why("waiting (paused)", "node", victim)
 		w.see(wire.RiskRepairPaused, "repair_paused/default")
-		c.ashlar("repair", "resume", "default")
+		c.Ashlar("repair", "resume", "default")
 		w.well()
 	})
 	step(t, "bits rot", func() {
@@ -108,7 +108,7 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 		c.write("rotten")
 		c.rot(victim, rotMax)
 		c.told("disk", "scrub", "--wait")
-		c.poll("the damage is counted, and mended", func() bool {
+		c.Eventually("the damage is counted, and mended", func() bool {
 			st, _ := c.status()
 			for _, d := range st.Disks {
 				if d.Node == victim {
@@ -122,10 +122,10 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 	})
 	step(t, "a disk is drained", func() {
 		victim, disk, path := c.holder()
-		c.ashlar("disk", "drain", disk)
+		c.Ashlar("disk", "drain", disk)
 		c.says(0, "disk "+disk+" ("+path+" on "+victim+") is empty", "drained", "ashlar disk remove "+disk)
 		w.see(wire.RiskDiskDrained, "disk_drained/"+disk)
-		c.ashlar("disk", "undrain", disk)
+		c.Ashlar("disk", "undrain", disk)
 		w.well()
 	})
 }

@@ -14,11 +14,11 @@ import (
 
 // hasSeries tells whether the first node that answers has a series of the cluster that begins so.
 func (c *cluster) hasSeries(prefix string) bool {
-	s, err := devcluster.Load(c.dir)
+	s, err := devcluster.Load(c.Dir)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, 15*time.Second)
+	ctx, cancel := context.WithTimeout(c.Ctx, 15*time.Second)
 	defer cancel()
 	bodies := make(chan []byte, len(s.Nodes))
 	for _, n := range s.Nodes {

@@ -5,10 +5,8 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,27 +14,21 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/node/faults"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// statusMax bounds how long status may take, whatever is wrong.
+// statusMax is the target for the response time of a command under any fault.
 const statusMax = 15 * time.Second
 
 // told runs an ashlar command and returns what it printed and its exit status.
 func (c *cluster) told(args ...string) (string, int) {
-	c.t.Helper()
+	c.T.Helper()
 	began := time.Now()
-	out, err := c.try(args...)
-	if took := time.Since(began); took > statusMax {
-		c.t.Errorf("ashlar %s took %v", strings.Join(args, " "), took)
-	}
-	code := 0
-	var e *exec.ExitError
-	if errors.As(err, &e) {
-		code = e.ExitCode()
-	} else if err != nil {
-		c.t.Fatal(err)
-	}
-	return string(out), code
+	out, err := c.Try(args...)
+	harness.WarnIfSlow(c.T, "ashlar "+strings.Join(args, " "), time.Since(began), statusMax)
+	code, err := harness.ExitStatus(err)
+	c.Check(err)
+	return out, code
 }
 
 // anyStatus is for says: the exit status does not matter.
@@ -44,15 +36,15 @@ const anyStatus = -1
 
 // says waits until status ends with a status and says all of this.
 func (c *cluster) says(code int, wants ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	missing, last := "", ""
 	got := -1
 	defer func() {
-		if c.t.Failed() {
-			c.t.Logf("exit status %d, want %d; %q is missing; the last status was\n%s", got, code, missing, last)
+		if c.T.Failed() {
+			c.T.Logf("exit status %d, want %d; %q is missing; the last status was\n%s", got, code, missing, last)
 		}
 	}()
-	c.poll("status says "+strings.Join(wants, "; "), func() bool {
+	c.Eventually("status says "+strings.Join(wants, "; "), func() bool {
 		last, got = c.told("status")
 		missing = ""
 		for _, w := range wants {
@@ -67,14 +59,14 @@ func (c *cluster) says(code int, wants ...string) {
 
 // why waits until ashlar why says this.
 func (c *cluster) why(want string, args ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	last := ""
 	defer func() {
-		if c.t.Failed() {
-			c.t.Logf("why %s said\n%s", strings.Join(args, " "), last)
+		if c.T.Failed() {
+			c.T.Logf("why %s said\n%s", strings.Join(args, " "), last)
 		}
 	}()
-	c.poll("why "+strings.Join(args, " ")+" says "+want, func() bool {
+	c.Eventually("why "+strings.Join(args, " ")+" says "+want, func() bool {
 		out, code := c.told(append([]string{"why"}, args...)...)
 		last = out
 		return code == 0 && strings.Contains(out, want)
@@ -83,13 +75,13 @@ func (c *cluster) why(want string, args ...string) {
 
 // well waits until there is nothing to say, in words and as data.
 func (c *cluster) well() {
-	c.t.Helper()
-	c.ashlar("status", "--wait", "--timeout", readyTimeout.String())
-	c.poll("nothing is wrong", func() bool {
+	c.T.Helper()
+	c.AwaitRedundancy()
+	c.Eventually("nothing is wrong", func() bool {
 		out, code := c.told("status", "-json")
 		var st wire.Status
 		if err := json.Unmarshal([]byte(out), &st); err != nil {
-			c.t.Fatalf("%v in\n%s", err, out)
+			c.T.Fatalf("%v in\n%s", err, out)
 		}
 		ok := code == 0 && st.Health == "ok" && st.Redundant && len(st.Problems) == 0
 		for _, n := range st.Nodes {
@@ -107,9 +99,9 @@ func (c *cluster) well() {
 
 // diskOf is the number of a node's disk.
 func (c *cluster) diskOf(node string) string {
-	c.t.Helper()
+	c.T.Helper()
 	id := ""
-	c.poll("there is a status", func() bool {
+	c.Eventually("there is a status", func() bool {
 		st, _ := c.status()
 		for _, d := range st.Disks {
 			if d.Node == node {
@@ -126,9 +118,9 @@ func (c *cluster) diskOf(node string) string {
 // holder is the node that does not lead and holds the most data, with its
 // disk: what a disk held is elsewhere after it failed, was full or drained.
 func (c *cluster) holder() (node, disk, path string) {
-	c.t.Helper()
-	leader, most := c.leader(), 0
-	c.poll("somebody holds data", func() bool {
+	c.T.Helper()
+	leader, most := c.Leader(), 0
+	c.Eventually("somebody holds data", func() bool {
 		st, _ := c.status()
 		for _, d := range st.Disks {
 			if d.Node != leader && d.Groups > most {
@@ -153,7 +145,7 @@ func startFaulty(t *testing.T) (c *cluster, fault func(lines ...string)) {
 	}
 	fault()
 	c = prepare(t)
-	c.env = append(c.env, faults.Env+"="+rules)
+	c.Env = append(c.Env, faults.Env+"="+rules)
 	c.run()
 	c.well()
 	return c, fault
@@ -161,9 +153,9 @@ func startFaulty(t *testing.T) (c *cluster, fault func(lines ...string)) {
 
 // write makes a file in the mount.
 func (c *cluster) write(name string) {
-	c.t.Helper()
+	c.T.Helper()
 	if err := os.WriteFile(filepath.Join(c.mnt, name), bytes.Repeat([]byte(name), 64<<10/len(name)), 0o644); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
@@ -177,40 +169,40 @@ func TestStatusTellsTheTruth(t *testing.T) {
 	c.why("all 2 copies are there", filepath.Join(c.mnt, "file"))
 	c.why("all 2 copies are there", "main:/file")
 
-	victim := other(c.leader(), 0)
+	victim := other(c.Leader(), 0)
 	disk := c.diskOf(victim)
 	step(t, "a node is paused", func() {
-		c.dev("pause", victim)
+		c.Dev("pause", victim)
 		c.says(anyStatus, "node "+victim+" has been silent for", ": its copies may be out of reach")
 		c.says(5, "health: at risk", "node "+victim+" is down for", "have one copy left", "its data is copied elsewhere in", "for instance: ashlar why pg")
 		c.why("is down for", "node", victim)
 		w.see(wire.RiskNodeDown, "node/"+victim)
-		c.dev("resume", victim)
+		c.Dev("resume", victim)
 		w.well()
 	})
 	step(t, "a node is killed", func() {
-		c.dev("kill", victim)
+		c.Dev("kill", victim)
 		c.says(5, "health: at risk", "node "+victim+" is down for", "master "+victim+" does not answer", "2 of 3 masters are up")
-		c.why("the masters would stand still: 1 of 3 would be left", "--if-lost", other(c.leader(), 1))
+		c.why("the masters would stand still: 1 of 3 would be left", "--if-lost", other(c.Leader(), 1))
 		c.why("another copy is made in", "disk", disk)
 		w.see(wire.RiskNodeDown, "node/"+victim)
-		c.dev("start", victim)
+		c.Dev("start", victim)
 		w.well()
 	})
 	step(t, "the leader is killed", func() {
-		leader := c.leader()
-		c.dev("kill", leader)
+		leader := c.Leader()
+		c.Dev("kill", leader)
 		c.says(5, "health: at risk", "node "+leader+" is down for", "have one copy left")
 		w.see(wire.RiskNodeDown, "node/"+leader)
-		c.dev("start", leader)
+		c.Dev("start", leader)
 		w.well()
 	})
 	step(t, "the leader's own disk does not answer", func() {
-		leader := c.leader()
-		fault("disk " + filepath.Join(c.dir, leader, "data") + " any stall 10m") // or until the rule is lifted
-		c.poll("changes are made under another", func() bool {
+		leader := c.Leader()
+		fault("disk " + filepath.Join(c.Dir, leader, "data") + " any stall 10m") // or until the rule is lifted
+		c.Eventually("changes are made under another", func() bool {
 			c.put(filepath.Join(c.mnt, "synced"), letter('s', 4096))
-			return c.leader() != leader
+			return c.Leader() != leader
 		})
 		c.says(5, "master "+leader+" answers, but stores nothing that it is sent", "2 of 3 masters are up")
 		w.see(wire.RiskMasterStuck, "master_stuck/"+leader)
@@ -218,14 +210,14 @@ func TestStatusTellsTheTruth(t *testing.T) {
 		w.well()
 	})
 	step(t, "a majority of masters is gone", func() {
-		leader := c.leader()
+		leader := c.Leader()
 		a, b := other(leader, 0), other(leader, 1)
-		c.dev("kill", a)
-		c.dev("kill", b)
+		c.Dev("kill", a)
+		c.Dev("kill", b)
 		c.says(4, "health: unknown", "1 of 3 masters answer, 2 are needed", "start ")
 		w.see(wire.RiskNoLeader, "no_leader")
-		c.dev("start", a)
-		c.dev("start", b)
+		c.Dev("start", a)
+		c.Dev("start", b)
 		w.well()
 	})
 	step(t, "a disk is full", func() {

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"strings"
 
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
@@ -22,20 +21,20 @@ type watchers struct {
 
 // watch has a cluster that is well send mail, and soon.
 func (c *cluster) watch() *watchers {
-	w := &watchers{cluster: c, page: browser.Start(c.t)}
-	w.page.SignIn(string(c.ashlar("console", "login")))
-	c.ashlar("alert", "set", "--after", "2s", "--warn-after", "4s", "--leaderless-after", "4s", "--flapping", "0")
-	c.ashlar("alert", "add", "mail", "ops@example.com", "--smtp", w.mail.Start(c.t), "--tls", "none")
+	w := &watchers{cluster: c, page: browser.Start(c.T)}
+	w.page.SignIn(c.Ashlar("console", "login"))
+	c.Ashlar("alert", "set", "--after", "2s", "--warn-after", "4s", "--leaderless-after", "4s", "--flapping", "0")
+	c.Ashlar("alert", "add", "mail", "ops@example.com", "--smtp", w.mail.Start(c.T), "--tls", "none")
 	return w
 }
 
 // see waits, while a fault stands, until all show a kind of problem. key is that of its alert.
 func (w *watchers) see(kind, key string) {
-	w.t.Helper()
+	w.T.Helper()
 	w.key = key
-	w.poll("a metric shows "+kind, func() bool { return w.hasSeries(`ashlar_problem{kind="` + kind + `"`) })
-	w.poll("a mail tells of "+kind, func() bool { return len(w.mails(": ")) > 0 })
-	for _, n := range w.devStatus().Nodes {
+	w.Eventually("a metric shows "+kind, func() bool { return w.hasSeries(`ashlar_problem{kind="` + kind + `"`) })
+	w.Eventually("a mail tells of "+kind, func() bool { return len(w.mails(": ")) > 0 })
+	for _, n := range w.DevStatus().Nodes {
 		if n.State == "running" {
 			w.page.Open("http://" + n.Console)
 			w.page.Sees("[data-kind="+kind+"]", "Runbook")
@@ -55,22 +54,23 @@ func (w *watchers) mails(then string) (subjects []string) {
 
 // well waits until a fault is over for all. It was in one mail, and its end in another.
 func (w *watchers) well() {
-	w.t.Helper()
+	w.T.Helper()
 	w.cluster.well()
 	w.page.Sees("h1", "All is well")
-	w.poll("the metrics show that all is well", func() bool { return w.hasSeries(`ashlar_health{state="ok"} 1`) })
-	w.poll("the end of "+w.key+" is told, and nothing is left to tell", func() bool {
+	w.Eventually("the metrics show that all is well", func() bool { return w.hasSeries(`ashlar_health{state="ok"} 1`) })
+	w.Eventually("the end of "+w.key+" is told, and nothing is left to tell", func() bool {
 		if len(w.mails(" is resolved")) == 0 {
 			return false
 		}
 		var o alert.Overview
-		return json.Unmarshal(w.ashlar("alert", "list", "-json"), &o) == nil && len(o.Alerts) == 0 && o.Receivers[0].Waiting == 0
+		w.JSON(&o, "alert", "list")
+		return len(o.Alerts) == 0 && o.Receivers[0].Waiting == 0
 	})
 	if began, ended := w.mails(": "), w.mails(" is resolved"); len(began) != 1 || len(ended) != 1 {
-		w.t.Errorf("%s is told by %q, its end by %q", w.key, began, ended)
+		w.T.Errorf("%s is told by %q, its end by %q", w.key, began, ended)
 	}
 	for _, m := range w.mail.Mails("")[w.before:] {
-		w.t.Log("mail:", m.Subject)
+		w.T.Log("mail:", m.Subject)
 		w.before++
 	}
 }

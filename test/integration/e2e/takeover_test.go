@@ -32,7 +32,7 @@ func TestThreeGatewaysAreOne(t *testing.T) {
 	s := startShared(t, 3, "--nodes", "5", "--replicas", "3") // three masters are left when two nodes sleep
 	step(t, "limits", s.limits)
 	cl := s.sdk("watcher")
-	defer cl.Close(s.ctx)
+	defer cl.Close(s.Ctx)
 	for try := range raceTries {
 		if s.race(cl, try) {
 			return
@@ -43,9 +43,9 @@ func TestThreeGatewaysAreOne(t *testing.T) {
 
 // claims tells which gateway has the image, and which wait for it, as the masters know.
 func (s *shared) claims(cl *client.Client) (has string, wait []string) {
-	s.t.Helper()
-	all, err := cl.Locks(s.ctx)
-	s.ok(err)
+	s.T.Helper()
+	all, err := cl.Locks(s.Ctx)
+	s.Check(err)
 	for _, l := range all {
 		switch name := strings.TrimPrefix(l.Client, "gateway "); {
 		case !strings.HasPrefix(l.Name, "image/"):
@@ -61,18 +61,18 @@ func (s *shared) claims(cl *client.Client) (has string, wait []string) {
 // race tells whether two gateways waited for the image when the one that had it was
 // killed.
 func (s *shared) race(cl *client.Client, try int) (raced bool) {
-	s.t.Helper()
+	s.T.Helper()
 	owner, _ := s.owner()
 	pids, rest := map[string]int{}, []string{}
-	for _, n := range s.devStatus().Nodes {
+	for _, n := range s.DevStatus().Nodes {
 		pids[n.Name] = n.PID
 		if n.Portal != "" && n.Name != owner {
 			rest = append(rest, n.Name)
 		}
 	}
-	send := func(node string, sig syscall.Signal) { s.ok(syscall.Kill(pids[node], sig)) }
+	send := func(node string, sig syscall.Signal) { s.Check(syscall.Kill(pids[node], sig)) }
 
-	ctx, stop := context.WithCancel(s.ctx)
+	ctx, stop := context.WithCancel(s.Ctx)
 	defer stop()
 	var counted [2]atomic.Uint64
 	var counting sync.WaitGroup
@@ -80,14 +80,14 @@ func (s *shared) race(cl *client.Client, try int) (raced bool) {
 		p := s.path(node, fmt.Sprintf("counter%d-%d", try, place))
 		counting.Go(func() {
 			defer p.Close()
-			if err := s.count(ctx, p, 2*try+place, &counted[place]); err != nil && s.ctx.Err() == nil {
-				s.t.Errorf("the initiator at %s: %v", node, err)
+			if err := s.count(ctx, p, 2*try+place, &counted[place]); err != nil && s.Ctx.Err() == nil {
+				s.T.Errorf("the initiator at %s: %v", node, err)
 			}
 		})
 	}
 	goOn := func() {
 		was := [2]uint64{counted[0].Load(), counted[1].Load()}
-		s.poll("both initiators go on", func() bool {
+		s.Eventually("both initiators go on", func() bool {
 			return counted[0].Load() > was[0]+gatewayMore && counted[1].Load() > was[1]+gatewayMore
 		})
 	}
@@ -95,7 +95,7 @@ func (s *shared) race(cl *client.Client, try int) (raced bool) {
 
 	send(owner, syscall.SIGSTOP)
 	var first string
-	s.poll("a gateway asks for the image", func() bool {
+	s.Eventually("a gateway asks for the image", func() bool {
 		has, wait := s.claims(cl)
 		if len(wait) > 0 {
 			first = wait[0]
@@ -106,8 +106,8 @@ func (s *shared) race(cl *client.Client, try int) (raced bool) {
 	})
 	second := rest[(slices.Index(rest, first)+1)%2]
 	send(first, syscall.SIGSTOP) // or it would withdraw for the other
-	s.ok(cl.SetImageOwner(s.ctx, "default/shared", second))
-	s.poll("the other asks, too", func() bool {
+	s.Check(cl.SetImageOwner(s.Ctx, "default/shared", second))
+	s.Eventually("the other asks, too", func() bool {
 		has, wait := s.claims(cl)
 		raced = has == owner && len(wait) == 2
 		return raced || has != owner
@@ -116,7 +116,7 @@ func (s *shared) race(cl *client.Client, try int) (raced bool) {
 	send(first, syscall.SIGCONT)
 
 	goOn()
-	s.poll("one gateway has the image, and nobody waits", func() bool {
+	s.Eventually("one gateway has the image, and nobody waits", func() bool {
 		has, wait := s.claims(cl)
 		known, _ := s.owner()
 		return has == second && known == second && len(wait) == 0
@@ -124,10 +124,10 @@ func (s *shared) race(cl *client.Client, try int) (raced bool) {
 	goOn()
 	stop()
 	counting.Wait()
-	s.t.Logf("both waited: %v; the initiators counted to %d and %d", raced, counted[0].Load(), counted[1].Load())
-	s.ashlar("image", "own", "default/shared", "--auto")
+	s.T.Logf("both waited: %v; the initiators counted to %d and %d", raced, counted[0].Load(), counted[1].Load())
+	s.Ashlar("image", "own", "default/shared", "--auto")
 	s.restart(owner)
-	s.redundant()
+	s.AwaitRedundancy()
 	return raced
 }
 
@@ -136,7 +136,7 @@ func (s *shared) race(cl *client.Client, try int) (raced bool) {
 // if its place is not as it was left: something was lost, done twice, or done late.
 func (s *shared) count(ctx context.Context, p *path, place int, done *atomic.Uint64) error {
 	for unknown := false; ; {
-		old, err := p.Do(s.ctx, &iscsitest.Command{LUN: [8]byte{1: 1}, CDB: rw16(0x88, counterBlock, 1), In: gatewayBlock})
+		old, err := p.Do(s.Ctx, &iscsitest.Command{LUN: [8]byte{1: 1}, CDB: rw16(0x88, counterBlock, 1), In: gatewayBlock})
 		if err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ func (s *shared) count(ctx context.Context, p *path, place int, done *atomic.Uin
 		endian.BigEndian.PutUint64(both[gatewayBlock+8*place:], done.Load()+1)
 		cdb := rw16(0x89, counterBlock, 0)
 		cdb[13] = gatewayBlock / 512
-		r, err := p.Try(s.ctx, &iscsitest.Command{LUN: [8]byte{1: 1}, CDB: cdb, Out: both})
+		r, err := p.Try(s.Ctx, &iscsitest.Command{LUN: [8]byte{1: 1}, CDB: cdb, Out: both})
 		switch unknown = err != nil || r.Again(); {
 		case unknown:
 		case r.Status == 0:

@@ -113,7 +113,7 @@ func (i *initiator) write(ctx context.Context) error {
 		data := make([]byte, gatewayBlock)
 		endian.BigEndian.PutUint64(data, n)
 		endian.BigEndian.PutUint64(data[gatewayBlock-8:], n)
-		if _, err := i.command(i.c.ctx, &iscsitest.Command{LUN: i.lun(b), CDB: rw16(0x8a, i.first+b, 1), Out: data}); err != nil {
+		if _, err := i.command(i.c.Ctx, &iscsitest.Command{LUN: i.lun(b), CDB: rw16(0x8a, i.first+b, 1), Out: data}); err != nil {
 			return err
 		}
 		i.holds[b] = n
@@ -139,15 +139,15 @@ func (i *initiator) verify(ctx context.Context) error {
 // serveKilled serves an image to an initiator that has to prove who it is, and has
 // it write. stop ends that and verifies what is there.
 func (c *cluster) serveKilled() (i *initiator, stop func()) {
-	c.t.Helper()
-	secret := filepath.Join(c.dir, "chap")
-	c.ok(os.WriteFile(secret, []byte("twelve letters\n"), 0o600))
-	c.ashlar("image", "create", "default/killed", "--size", "16MiB")
-	c.ashlar("target", "create", gatewayTarget, "--lun", "default/killed", "--allow", "127.0.0.0/8")
-	c.ashlar("target", "account", "add", "writer", "--secret-file", secret)
-	c.ashlar("target", "account", "bind", "writer", gatewayTarget)
+	c.T.Helper()
+	secret := filepath.Join(c.Dir, "chap")
+	c.Check(os.WriteFile(secret, []byte("twelve letters\n"), 0o600))
+	c.Ashlar("image", "create", "default/killed", "--size", "16MiB")
+	c.Ashlar("target", "create", gatewayTarget, "--lun", "default/killed", "--allow", "127.0.0.0/8")
+	c.Ashlar("target", "account", "add", "writer", "--secret-file", secret)
+	c.Ashlar("target", "account", "bind", "writer", gatewayTarget)
 	i = &initiator{c: c, luns: 1, login: iscsitest.Options{Target: gatewayTarget, User: "writer", Secret: "twelve letters"}}
-	for _, n := range c.devStatus().Nodes {
+	for _, n := range c.DevStatus().Nodes {
 		if n.Portal != "" {
 			i.portals = append(i.portals, n.Portal)
 		}
@@ -157,28 +157,28 @@ func (c *cluster) serveKilled() (i *initiator, stop func()) {
 
 // start has it write. stop ends that and verifies what is there.
 func (i *initiator) start() (stop func()) {
-	ctx, cancel := context.WithCancel(i.c.ctx)
+	ctx, cancel := context.WithCancel(i.c.Ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if err := i.write(ctx); err != nil && i.c.ctx.Err() == nil {
-			i.c.t.Errorf("the initiator fails: %v", err)
+		if err := i.write(ctx); err != nil && i.c.Ctx.Err() == nil {
+			i.c.T.Errorf("the initiator fails: %v", err)
 		}
 	}()
 	return func() {
-		i.c.t.Helper()
+		i.c.T.Helper()
 		cancel()
 		<-ended
-		i.c.ok(i.verify(i.c.ctx))
-		i.c.t.Logf("%d writes; asked to log out %d times, %d commands without an answer", i.done.Load(), i.asked, i.broken)
+		i.c.Check(i.verify(i.c.Ctx))
+		i.c.T.Logf("%d writes; asked to log out %d times, %d commands without an answer", i.done.Load(), i.asked, i.broken)
 	}
 }
 
 // goesOn waits until more is written.
 func (i *initiator) goesOn() {
-	i.c.t.Helper()
+	i.c.T.Helper()
 	was := i.done.Load()
-	i.c.poll("the initiator goes on", func() bool { return i.done.Load() >= was+gatewayMore })
+	i.c.Eventually("the initiator goes on", func() bool { return i.done.Load() >= was+gatewayMore })
 }
 
 // TestAGatewayIsKilledUnderInitiators: the gateway that serves is killed with -9
@@ -186,21 +186,19 @@ func (i *initiator) goesOn() {
 // turn when that one is killed. Nothing acknowledged is lost, and no late write
 // lands (I-5, I-7).
 func TestAGatewayIsKilledUnderInitiators(t *testing.T) {
-	c := prepare(t)
-	c.args = []string{"--gateways", "2"}
-	c.run()
+	c := start(t, "--gateways", "2")
 	i, stop := c.serveKilled()
 	i.goesOn()
 	serving := "n1"
-	if string(c.ashlar("target", "portal", "list")) == i.portals[1]+"\n" {
+	if c.Ashlar("target", "portal", "list") == i.portals[1]+"\n" {
 		serving = "n2"
 	}
 	for range 2 {
 		step(t, serving+" serves and is killed", func() {
-			c.dev("kill", serving)
+			c.Dev("kill", serving)
 			i.goesOn()
 			c.restart(serving)
-			c.redundant()
+			c.AwaitRedundancy()
 		})
 		serving = map[string]string{"n1": "n2", "n2": "n1"}[serving]
 	}
@@ -210,14 +208,12 @@ func TestAGatewayIsKilledUnderInitiators(t *testing.T) {
 // TestTheOnlyGatewayIsKilledAndComesBack: initiators wait for it, and find
 // everything as it was.
 func TestTheOnlyGatewayIsKilledAndComesBack(t *testing.T) {
-	c := prepare(t)
-	c.args = []string{"--gateways", "1"}
-	c.run()
+	c := start(t, "--gateways", "1")
 	i, stop := c.serveKilled()
 	i.goesOn()
-	c.dev("kill", "n1")
+	c.Dev("kill", "n1")
 	was := i.done.Load()
 	c.restart("n1")
-	c.poll("it is served again", func() bool { return i.done.Load() >= was+gatewayMore })
+	c.Eventually("it is served again", func() bool { return i.done.Load() >= was+gatewayMore })
 	stop()
 }

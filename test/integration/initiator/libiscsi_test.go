@@ -7,17 +7,15 @@ import (
 	"flag"
 	"iter"
 	"maps"
+	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/ashlarfs/ashlar/test/harness"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
 // plan says which logical units there are, each the only one of its target, and
@@ -73,34 +71,16 @@ var lostDuring = []string{"CompareAndWrite.", "Prin", "Prout", "Reserve6.", "Mul
 
 // cluster is three nodes, all of them gateways, with a target for each unit at two.
 type cluster struct {
-	t       *testing.T
-	bin     string
-	up      *devup.Cluster
-	portals []string
+	*harness.Fixture
+	portals []string // of n1 and n2
 }
 
-var portal = regexp.MustCompile(`portal=(\S+)`)
+func TestMain(m *testing.M) { os.Exit(harness.Main(m.Run)) }
 
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
-	dir := t.TempDir()
-	c := &cluster{t: t, bin: filepath.Join(dir, "ashlar")}
-	out, err := exec.Command("go", "build", "-o", c.bin, "github.com/ashlarfs/ashlar/cmd/ashlar").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	if c.up, err = devup.Start(t.Context(), c.bin, dir, "main", "--gateways", "3"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.up.Stop)
-	for _, m := range portal.FindAllStringSubmatch(c.up.Ready, -1) {
-		c.portals = append(c.portals, m[1])
-	}
-	if len(c.portals) != 3 {
-		t.Fatalf("three gateways, but it says %s", c.up.Ready)
-	}
-	c.portals = c.portals[:2] // of n1 and n2
-	return c
+	f := harness.StartFixture(t, "--gateways", "3")
+	return &cluster{f, []string{f.Node("n1").Portal, f.Node("n2").Portal}}
 }
 
 // loss is that of the third gateway, which is a master and a chunkserver as well.
@@ -115,45 +95,43 @@ type loss struct {
 func (l *loss) before(t *testing.T, test string) {
 	t.Helper()
 	_, during := begins(test, slices.Values(lostDuring))
+	var err error
 	switch {
 	case during && l.began && !l.down:
-		l.c.ashlar(t, "dev", "kill", "--dir", l.c.up.Dir, lost)
+		err = l.c.RunDev(t.Context(), "kill", lost)
 		l.down = true
 		l.times++
 	case !during && l.down:
-		l.c.ashlar(t, "dev", "start", "--dir", l.c.up.Dir, lost)
+		err = l.c.RunDev(t.Context(), "start", lost)
 		l.down = false
 	}
-	l.began = during
-}
-
-// ashlar runs a command of the cluster's administrator.
-func (c *cluster) ashlar(t *testing.T, args ...string) {
-	t.Helper()
-	args = append([]string{"--cluster", c.up.ClientFile()}, args...)
-	if out, err := exec.Command(c.bin, args...).CombinedOutput(); err != nil {
-		t.Fatalf("ashlar %q: %v\n%s", args, err, out)
+	if err != nil {
+		t.Fatal(err)
 	}
+	l.began = during
 }
 
 // unit makes a logical unit and returns its URLs: one at each gateway. Its image stays at
 // the gateway that owns it: if it followed its use, which takes half a minute, tests would
 // meet a unit attention that they do not expect.
-func (c *cluster) unit(name, block, owner string, flags []string) (urls []string) {
-	c.t.Helper()
+func (c *cluster) unit(t *testing.T, name, block, owner string, flags []string) (urls []string) {
+	t.Helper()
 	target := "iqn.2026-01.org.example:" + name
-	c.ashlar(c.t, "image", "create", name, "--size", "64MiB", "--block-size", block)
-	c.ashlar(c.t, "target", "create", target, "--allow", "127.0.0.1")
-	c.ashlar(c.t, append([]string{"target", "lun", "add", target, name}, flags...)...)
-	c.ashlar(c.t, "image", "own", name, owner)
+	for _, args := range [][]string{
+		{"image", "create", name, "--size", "64MiB", "--block-size", block},
+		{"target", "create", target, "--allow", "127.0.0.1"},
+		append([]string{"target", "lun", "add", target, name}, flags...),
+		{"image", "own", name, owner},
+	} {
+		if _, err := c.Try(args...); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for _, p := range c.portals {
 		urls = append(urls, "iscsi://"+p+"/"+target+"/1")
 	}
 	return urls
 }
-
-// testMax is how long one test of the suite may take.
-const testMax = 30 * time.Second
 
 var (
 	asserted = regexp.MustCompile(`(?m)^ *asserts +\d+ +(\d+) +\d+ +(\d+)`) // how many were made, and failed
@@ -164,14 +142,14 @@ var (
 // try.
 func suite(t *testing.T, test string, urls ...string) (skip string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testMax)
+	ctx, cancel := context.WithTimeout(t.Context(), harness.HangTimeout)
 	defer cancel()
 	args := append([]string{"-d", "-v", "-t", "ALL." + test}, urls...)
 	out, err := exec.CommandContext(ctx, "iscsi-test-cu", args...).CombinedOutput()
 	m := asserted.FindSubmatch(out)
 	switch {
 	case ctx.Err() != nil:
-		t.Errorf("no end in %s\n%s", testMax, out)
+		t.Errorf("no end in %s\n%s", harness.HangTimeout, out)
 	case m == nil:
 		t.Errorf("%v\n%s", err, out)
 	case string(m[2]) != "0":
@@ -219,7 +197,7 @@ func TestEveryTestOfLibiscsiPasses(t *testing.T) {
 	var passed sync.Map
 	t.Run("luns", func(t *testing.T) {
 		for i, l := range plan {
-			urls := c.unit(l.name, l.block, []string{"n1", "n2"}[i%2], l.flags)
+			urls := c.unit(t, l.name, l.block, []string{"n1", "n2"}[i%2], l.flags)
 			if l.one {
 				urls = urls[:1]
 			}

@@ -9,8 +9,9 @@
 // The families in testdata are tables of cases that read like the manual
 // pages. test/integration/guests runs them over NFS, too, without the calls in notOverNFS.
 //
-//	go test -tags integration ./test/integration/posix                            a cluster of its own
-//	ASHLAR_POSIX_DIR=/mnt/main go test -tags integration ./test/integration/posix a mount that is there
-//	ASHLAR_POSIX_DIR2=/mnt/again …                  the same volume, mounted once more
-//	ASHLAR_POSIX_REF=/srv/ext4 …                    what to compare with
+// The tests start their own cluster, unless ASHLAR_POSIX_DIR is set:
+//
+//	ASHLAR_POSIX_DIR=/mnt/main    an existing mount to test
+//	ASHLAR_POSIX_DIR2=/mnt/again  a second mount of the same volume
+//	ASHLAR_POSIX_REF=/srv/ext4    the local directory to compare with
 package posix

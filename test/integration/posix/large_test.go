@@ -132,8 +132,8 @@ func TestALargeDirectory(t *testing.T) {
 
 func mountsAreSmall(t *testing.T) {
 	t.Helper()
-	for k, c := range mounters {
-		if kib := peak(t, c.Process.Pid); kib > mountRSSMax {
+	for k, m := range mounts {
+		if kib := peak(t, m.PID); kib > mountRSSMax {
 			t.Errorf("mount %d had %d MiB", k, kib>>10)
 		} else {
 			t.Logf("mount %d had %d MiB at most", k, kib>>10)
@@ -172,27 +172,16 @@ func TestAMountStaysSmallWhileManyFilesAreWritten(t *testing.T) {
 }
 
 // nodes returns the processes of the cluster's nodes.
-func nodes(t *testing.T) (pids []int) {
+func nodes(t *testing.T) []int {
 	t.Helper()
 	if cluster == nil {
 		return nil
 	}
-	all, err := filepath.Glob("/proc/[0-9]*/stat")
+	pid, err := cluster.PID("n1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range all {
-		b, err := os.ReadFile(name)
-		if err != nil { // it has ended
-			continue
-		}
-		_, rest, _ := strings.Cut(string(b), ") ")
-		if f := strings.Fields(rest); len(f) > 1 && f[1] == strconv.Itoa(cluster.Process.Pid) {
-			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(name)))
-			pids = append(pids, pid)
-		}
-	}
-	return pids
+	return []int{pid}
 }
 
 // names returns all names of a directory.
@@ -218,7 +207,7 @@ func sdk(t *testing.T) *client.Volume {
 	if cluster == nil {
 		t.Skip("needs a cluster of its own")
 	}
-	conf, err := client.LoadConfig(filepath.Join(filepath.Dir(mounted), "run", "client.toml"))
+	conf, err := client.LoadConfig(cluster.ClientFile())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,12 +3,15 @@
 package posix
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"regexp"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // notOverNFS is what Linux can not do over NFS, whatever the server. Each is a pattern for "family/case: line".
@@ -43,8 +46,8 @@ const unsent = "the client does not send what changes neither owner nor size"
 
 // mountType is the type of the file system that is tested, if that is given by its mount point.
 var mountType = sync.OnceValue(func() (kind string) {
-	mounts, _ := os.ReadFile("/proc/self/mounts") // without it nothing is left out
-	for l := range strings.Lines(string(mounts)) {
+	table, _ := os.ReadFile("/proc/self/mounts") // without it nothing is left out
+	for l := range strings.Lines(string(table)) {
 		if f := strings.Fields(l); f[1] == mounted {
 			kind = f[2]
 		}
@@ -85,11 +88,11 @@ func keepsSize(l *line, tree seen) bool {
 	return l.op == "truncate" && l.args[1] == fmt.Sprint(size) || l.op == "open" && strings.HasSuffix(l.args[1], ",trunc") && size == 0
 }
 
-// removeTree removes a tree whose files were just closed. A client of NFS has names for those that it is not done with.
+// removeTree removes a tree whose files were just closed. An NFS client may still have .nfsXXXX
+// files in the tree for a moment.
 func removeTree(dir string) error {
-	for end := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) {
-		if err := os.RemoveAll(dir); err == nil || len(impossible()) == 0 || time.Now().After(end) {
-			return err
-		}
+	if len(impossible()) == 0 {
+		return os.RemoveAll(dir)
 	}
+	return harness.Poll(context.Background(), 10*time.Second, func() error { return os.RemoveAll(dir) })
 }

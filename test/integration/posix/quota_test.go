@@ -3,35 +3,34 @@
 package posix
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// ashlar runs the command that was built for the mount, or the one that the shell
-// finds, and returns what it prints.
+// ashlar runs a command and returns its output. For an existing mount it uses the installed binary.
 func ashlar(t *testing.T, args ...string) []byte {
 	t.Helper()
-	bin := filepath.Join(filepath.Dir(mounted), "ashlar")
+	bin := harness.Binary()
 	if cluster == nil {
-		var err error
-		if bin, err = exec.LookPath("ashlar"); err != nil {
-			t.Skip(err)
-		}
+		bin = "ashlar"
 	}
-	out, err := exec.Command(bin, args...).Output()
+	var stderr bytes.Buffer
+	cmd := exec.Command(bin, args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
 	if err != nil {
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
-			t.Fatalf("ashlar %v: %v\n%s", args, err, exit.Stderr)
-		}
-		t.Fatal(err)
+		t.Fatalf("ashlar %v: %v\n%s", args, err, &stderr)
 	}
 	return out
 }
@@ -152,14 +151,7 @@ func TestInodesAreLimited(t *testing.T) {
 		t.Errorf("mkdir while a removed file is open: %v", err)
 	}
 	f.Close()
-	for end := time.Now().Add(time.Minute); ; <-time.After(20 * time.Millisecond) {
-		if err = makes["mkdir"](); err == nil || time.Now().After(end) {
-			break
-		}
-	}
-	if err != nil {
-		t.Errorf("mkdir after it was closed: %v", err)
-	}
+	harness.EventuallySucceeds(t, "mkdir after the file was closed", makes["mkdir"])
 }
 
 // outside makes a file without a quota.
@@ -218,22 +210,16 @@ func TestAQuotaCountsWhatWasThere(t *testing.T) {
 	}
 	holds := func(path string, want ...quota) {
 		t.Helper()
-		var got []quota
-		for end := time.Now().Add(time.Minute); time.Now().Before(end); <-time.After(20 * time.Millisecond) {
+		harness.EventuallySucceeds(t, "the usage is counted", func() error {
+			var got []quota
 			if err := json.Unmarshal(ashlar(t, "quota", "get", path, "-json"), &got); err != nil {
 				t.Fatal(err)
 			}
-			if len(got) == len(want) {
-				same := true
-				for i := range got {
-					same = same && got[i] == want[i]
-				}
-				if same {
-					return
-				}
+			if !slices.Equal(got, want) {
+				return fmt.Errorf("got %+v, want %+v", got, want)
 			}
-		}
-		t.Fatalf("%+v, want %+v", got, want)
+			return nil
+		})
 	}
 	ashlar(t, "quota", "set", dir, "--bytes", "2000")
 	holds(deep, quota{1000, 4, false})

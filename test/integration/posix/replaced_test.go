@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // replacedFor is how long names are replaced.
@@ -90,7 +92,7 @@ func replace(t *testing.T, dir, through string) {
 		}
 		return os.Remove(seen + "-link")
 	})
-	<-time.After(replacedFor)
+	harness.Elapse(t.Context(), replacedFor)
 	close(stop)
 	wg.Wait()
 }

@@ -5,7 +5,6 @@ package trust
 import (
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 func (c *cluster) events(flags ...string) (all []client.Event) {
@@ -25,13 +24,9 @@ func (c *cluster) events(flags ...string) (all []client.Event) {
 
 func TestTheEventLog(t *testing.T) {
 	c := start(t)
-	followed, err := os.Create(filepath.Join(c.dir, "followed"))
+	follow, err := harness.StartProcess(c.Command(t.Context(), "events", "--follow"), filepath.Join(c.Dir, "followed"))
 	c.check(err)
-	defer followed.Close()
-	follow := exec.Command(binary, "--cluster", c.admin, "events", "--follow")
-	follow.Stdout = followed
-	c.check(follow.Start())
-	defer devup.End(follow, syscall.SIGTERM)
+	defer follow.Stop(syscall.SIGTERM)
 
 	t.Run("says who changed what", func(t *testing.T) { whoChangedWhat(c.in(t)) })
 	t.Run("shows text as text, to administrators", func(t *testing.T) { eventsOfPrograms(c.in(t)) })
@@ -39,15 +34,15 @@ func TestTheEventLog(t *testing.T) {
 
 	all := c.run("events")
 	t.Log(all)
-	c.await("that who followed has seen each event once", func() bool {
-		b, _ := os.ReadFile(followed.Name())
+	harness.Eventually(c, "that who followed has seen each event once", func() bool {
+		b, _ := os.ReadFile(follow.Log)
 		return strings.HasPrefix(string(b), all)
 	})
 }
 
 func whoChangedWhat(c *cluster) {
 	const password = "sesame-open-42"
-	file := filepath.Join(c.dir, "password")
+	file := filepath.Join(c.Dir, "password")
 	c.check(os.WriteFile(file, []byte(password), 0o600))
 	anna := c.key("anna", "--admin")
 	steps := [][2]string{
@@ -86,7 +81,7 @@ func whoChangedWhat(c *cluster) {
 		}
 	}
 	steps = slices.DeleteFunc(steps, func(s [2]string) bool { return s[1] == "" })
-	c.await("the node's word of the scrub", func() bool { return len(c.events("--kind", "scrub")) > 0 })
+	harness.Eventually(c, "the node's word of the scrub", func() bool { return len(c.events("--kind", "scrub")) > 0 })
 	got := slices.DeleteFunc(c.events("--key", "anna", "--since", "1h"), func(e client.Event) bool { return e.Subject == ".images.default" })
 	if len(got) != len(steps) {
 		c.Fatalf("%d events for %d changes", len(got), len(steps))
@@ -135,7 +130,7 @@ func whatHappened(c *cluster) {
 	n := leaders[len(leaders)-1].Subject
 	logged := func(pattern string) {
 		c.Helper()
-		c.await(pattern, func() bool {
+		harness.Eventually(c, pattern, func() bool {
 			out, _ := c.try(c.admin, "events")
 			return regexp.MustCompile(pattern).MatchString(out)
 		})

@@ -18,6 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5/krb5test"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 const nfsProgram, authTLS = 100003, 7
@@ -53,7 +54,7 @@ func TestExportsAskForKeysAndTickets(t *testing.T) {
 	c := start(t, "--portal", at+":3260")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	exports, keytab := filepath.Join(c.dir, "exports"), filepath.Join(c.dir, "keytab")
+	exports, keytab := filepath.Join(c.Dir, "exports"), filepath.Join(c.Dir, "keytab")
 	c.check(os.WriteFile(exports, []byte("/main 127.0.0.0/8(rw,insecure,no_root_squash,sec=sys:krb5p,xprtsec=mtls)\n"), 0o600))
 	c.check(os.WriteFile(keytab, krb5test.Keytab(t, "password"), 0o600))
 	for _, x := range []struct {
@@ -101,6 +102,6 @@ func TestExportsAskForKeysAndTickets(t *testing.T) {
 	c.check(call())
 	c.run("key", "revoke", "laptop")
 	began := time.Now()
-	c.await("the key is refused", func() bool { return errors.Is(call(), oncrpc.ErrRefused) })
+	harness.Eventually(c, "the key is refused", func() bool { return errors.Is(call(), oncrpc.ErrRefused) })
 	t.Logf("a key is refused %v after it was revoked", time.Since(began))
 }

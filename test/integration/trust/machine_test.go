@@ -3,24 +3,24 @@
 package trust
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/ashlarfs/ashlar/internal/node/faults"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // machine is a directory with all that an installed machine has, and an address.
 type machine struct {
 	t               *testing.T
 	name, addr, dir string
-	node            *exec.Cmd
+	node            *harness.Process
 }
 
 func newMachine(t *testing.T, name string) *machine {
@@ -38,7 +38,7 @@ func newMachine(t *testing.T, name string) *machine {
 func (m *machine) command(line string) *exec.Cmd {
 	c := exec.Command("sh", "-ec", line)
 	c.Dir = m.dir
-	c.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "ASHLAR_CLUSTER=etc/client.toml", faults.Env+"=faults")
+	c.Env = append(os.Environ(), "PATH="+filepath.Dir(harness.Binary())+":"+os.Getenv("PATH"), "ASHLAR_CLUSTER=etc/client.toml", faults.Env+"=faults")
 	return c
 }
 
@@ -67,9 +67,12 @@ func (m *machine) fails(line, why string) {
 // until runs something until it succeeds.
 func (m *machine) until(line string) {
 	m.t.Helper()
-	if devup.Await(m.t.Context(), line, time.Minute, func() bool { return m.command(line).Run() == nil }) != nil {
-		m.sh(line)
-	}
+	harness.EventuallySucceeds(m.t, m.name+": "+line, func() error {
+		if out, err := m.try(line); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	})
 }
 
 // install is the command that installs the machine.
@@ -80,14 +83,14 @@ func (m *machine) install(flags string) string {
 func (m *machine) start() {
 	m.t.Helper()
 	m.sh(": >log")
-	m.node = m.command("exec ashlar serve --config etc/ashlar.toml >>log 2>&1")
-	if err := m.node.Start(); err != nil {
+	var err error
+	if m.node, err = harness.StartProcess(m.command("exec ashlar serve --config etc/ashlar.toml"), filepath.Join(m.dir, "log")); err != nil {
 		m.t.Fatal(err)
 	}
 }
 
 func (m *machine) stop(by syscall.Signal) {
-	devup.End(m.node, by)
+	m.node.Stop(by)
 	m.node = nil
 }
 

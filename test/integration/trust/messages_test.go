@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // sender is a client that sends what it is told to, in a session of its own.
@@ -37,7 +38,7 @@ func (c *cluster) sender(file string) *sender {
 		return call(&wire.Attach{Ticket: s.Ticket()}, nil)
 	})
 	c.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), patience)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), harness.HangTimeout)
 		defer cancel()
 		s.Close(ctx, false)
 		s.rpc.Close()
@@ -61,7 +62,7 @@ func (s *sender) find(volume, name string) (e wire.Entry) {
 
 // data sends a request about the first chunk of an object to its primary.
 func (s *sender) data(o wire.Object, request func(wire.Address) (m, reply wire.Message)) (err error) {
-	s.c.await("the group serves", func() bool {
+	harness.Eventually(s.c, "the group serves", func() bool {
 		var r wire.GroupsReply
 		s.c.check(s.do(&wire.GetGroups{Groups: o.Layout.Segments[0].Groups}, &r))
 		g := &r.Groups[0]

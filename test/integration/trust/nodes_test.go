@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 func TestATokenLetsOneNodeIn(t *testing.T) {
@@ -140,13 +140,11 @@ func TestANodeIsPutBackFromAnOldImage(t *testing.T) {
 // renewedFor waits until a node has a certificate for a time.
 func (m *machine) renewedFor(at time.Time) {
 	m.t.Helper()
-	if err := devup.Await(m.t.Context(), m.name+" renews its certificate", time.Minute, func() bool {
+	harness.Eventually(m.t, m.name+" renews its certificate", func() bool {
 		text, _ := os.ReadFile(m.dir + "/data/trust")
 		c, _, err := trust.Parse(text)
 		return err == nil && c.Serves(at, []string{m.name})
-	}); err != nil {
-		m.t.Fatal(err)
-	}
+	})
 }
 
 func TestClocksTenYearsOffShutNobodyOut(t *testing.T) {

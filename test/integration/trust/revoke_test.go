@@ -15,13 +15,14 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // The time is logged: from before the command is started until the lock is another's, which it is
 // only when every chunkserver has fenced the session.
 func TestALockPassesOnWhenItsKeyIsRevoked(t *testing.T) {
 	c := start(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*harness.HangTimeout)
 	defer cancel()
 	heir, admin := c.dial(c.admin), c.sender(c.admin)
 	for i, when := range []string{"never", "before", "after"} {
@@ -31,7 +32,7 @@ func TestALockPassesOnWhenItsKeyIsRevoked(t *testing.T) {
 			}
 			was, err := heir.Status(ctx)
 			c.check(err)
-			c.await("another leads", func() bool {
+			harness.Eventually(c, "another leads", func() bool {
 				admin.Leader().Call(ctx, &wire.TransferLeader{}, nil)
 				st, err := heir.Status(ctx)
 				return err == nil && st.Leader != was.Leader
@@ -85,7 +86,7 @@ func TestALostLaptopIsShutOutAndCanUnmount(t *testing.T) {
 			while i=$((i+1)); do echo $i >&3; seq 999 >work/$i; done`)
 		busy <- out
 	}()
-	c.await("the laptop works", func() bool { _, err := os.Stat(desk + "/begun"); return err == nil })
+	harness.Eventually(c, "the laptop works", func() bool { _, err := os.Stat(desk + "/begun"); return err == nil })
 	c.run("key", "revoke", "laptop")
 	if out, err := c.shell(0, desk, "flock log cat plans"); out != "plans\n" {
 		t.Errorf("who has another key: %v\n%s", err, out)
@@ -93,12 +94,12 @@ func TestALostLaptopIsShutOutAndCanUnmount(t *testing.T) {
 	if out := <-busy; out == "plans\n" {
 		t.Error("the program that was writing has met no error")
 	}
-	c.await("the mount logs why", func() bool {
+	harness.Eventually(c, "the mount logs why", func() bool {
 		log, _ := os.ReadFile(at + ".log")
 		return strings.Contains(string(log), "key laptop was revoked")
 	})
 	for _, command := range []string{"cat AT/plans", "ls AT/work", "touch AT/new"} {
-		c.await(command+" is refused", func() bool {
+		harness.Eventually(c, command+" is refused", func() bool {
 			out, _ := c.shell(0, "/", strings.ReplaceAll(command, "AT", at))
 			return strings.Contains(out, "Key was rejected")
 		})

@@ -62,7 +62,7 @@ func (c *cluster) asRoot(file, volume string) *client.Volume {
 func among(names, name string) bool { return slices.Contains(strings.Fields(names), name) }
 
 func (o office) commands() {
-	local := filepath.Join(o.dir, "local")
+	local := filepath.Join(o.Dir, "local")
 	o.check(os.WriteFile(local, []byte("data"), 0o644))
 	const everybody = "boss all writer reader squashed guests"
 	for _, row := range []struct{ command, may string }{

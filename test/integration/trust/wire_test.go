@@ -6,8 +6,6 @@ import (
 	"bytes"
 	endian "encoding/binary"
 	"os"
-	"os/exec"
-	"runtime"
 	"strings"
 	"testing"
 
@@ -22,15 +20,10 @@ type capture struct {
 	fd int
 }
 
-// captureOwnNetwork moves the test's goroutine, and so the processes that it starts, into a new
-// network. Its thread ends with it.
-func captureOwnNetwork(t *testing.T) *capture {
-	runtime.LockOSThread()
+// startCapture records the packets of the network namespace of this process.
+func startCapture(t *testing.T) *capture {
 	c := &capture{t: t}
-	harness.Require(t, harness.Root, "ip")
-	err := unix.Unshare(unix.CLONE_NEWNET)
-	c.check(err)
-	c.check(exec.Command("ip", "link", "set", "lo", "up").Run())
+	var err error
 	ip := endian.NativeEndian.Uint16(endian.BigEndian.AppendUint16(nil, unix.ETH_P_IP))
 	c.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, int(ip))
 	c.check(err)
@@ -66,7 +59,10 @@ func (c *capture) packets() (all []byte) {
 
 func TestTheWireShowsNoNamesAndContentsOnlyUnlessEncrypted(t *testing.T) {
 	const size = 1 << 20 // of a file; every name has "private" in it
-	network := captureOwnNetwork(t)
+	if !harness.IsolateTest(t) {
+		return
+	}
+	network := startCapture(t)
 	a, b, c := newMachine(t, "private-a"), newMachine(t, "private-b"), newMachine(t, "private-c")
 	a.sh(a.install("--masters private-a=" + a.addr + ",private-b=" + b.addr + ",private-c=" + c.addr))
 	a.start()

@@ -1,4 +1,4 @@
-package devup
+package harness
 
 import (
 	"bytes"
@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// userHz is in what fractions of a second /proc counts processor time: 100 on
-// every architecture that Go runs on.
+// userHz is the number of clock ticks per second in /proc. It is 100 on every architecture that
+// Go supports.
 const userHz = 100
 
-// CPU is the processor time that a process has used, in seconds, of user and
-// system (proc(5), fields 14 and 15 of stat).
+// CPU returns the user and system CPU time of a process in seconds. See proc(5), fields 14 and 15
+// of stat.
 func CPU(pid int) float64 {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -28,7 +28,7 @@ func CPU(pid int) float64 {
 	return (user + system) / userHz
 }
 
-// Memory is the most that a process ever held in memory, in MiB.
+// Memory returns the peak resident memory of a process in MiB.
 func Memory(pid int) float64 {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -43,12 +43,10 @@ func Memory(pid int) float64 {
 	return 0
 }
 
-// Usage is the time that the processors of this machine have spent since it started,
-// in any unit.
+// Usage is the CPU time of this machine since boot, in clock ticks.
 type Usage struct{ busy, all float64 }
 
-// Machine reads it (proc(5), the first line of stat: user, nice, system, idle, iowait
-// and what was not to be had).
+// Machine returns the current Usage. See proc(5), the first line of stat.
 func Machine() (u Usage) {
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -56,7 +54,7 @@ func Machine() (u Usage) {
 	}
 	line, _, _ := strings.Cut(string(b), "\n")
 	for i, f := range strings.Fields(line) {
-		if n, err := strconv.ParseFloat(f, 64); err == nil && i <= 8 { // guests are in user
+		if n, err := strconv.ParseFloat(f, 64); err == nil && i <= 8 { // Guest time is included in user time.
 			u.all += n
 			if i != 4 && i != 5 {
 				u.busy += n
@@ -66,7 +64,7 @@ func Machine() (u Usage) {
 	return u
 }
 
-// Busy is the share of the time since an earlier reading in which processors worked.
+// Busy returns the CPU utilization since an earlier reading, from 0 to 1.
 func (u Usage) Busy(since Usage) float64 {
 	if u.all == since.all {
 		return 0
