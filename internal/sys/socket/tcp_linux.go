@@ -19,22 +19,22 @@ func control(c net.Conn, f func(fd int)) {
 	}
 }
 
-// tcpInfo returns the kernel's state of an open TCP connection, or nil.
-func tcpInfo(c net.Conn) (info *unix.TCPInfo) {
+// tcpInfo returns the kernel's state of an open TCP connection.
+func tcpInfo(c net.Conn) (info unix.TCPInfo, ok bool) {
 	control(c, func(fd int) {
 		if i, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			info = i
+			info, ok = *i, true
 		}
 	})
-	return info
+	return info, ok
 }
 
 // Owes reports whether the peer's kernel has yet to acknowledge data, and how long ago it sent
 // its last acknowledgement. Unlike TCP_USER_TIMEOUT, this distinguishes a dead machine from a
 // program that does not read. It reports false for a connection that is not TCP.
 func Owes(c net.Conn) (owes bool, last time.Duration) {
-	i := tcpInfo(c)
-	if i == nil {
+	i, ok := tcpInfo(c)
+	if !ok {
 		return false, 0
 	}
 	return i.Unacked > 0 || i.Probes > 0, time.Duration(i.Last_ack_recv) * time.Millisecond
@@ -42,8 +42,8 @@ func Owes(c net.Conn) (owes bool, last time.Duration) {
 
 // heard reports whether the kernel has received any data on a TCP connection, read or not.
 func heard(c net.Conn) bool {
-	i := tcpInfo(c)
-	return i != nil && i.Bytes_received > 0
+	i, ok := tcpInfo(c)
+	return ok && i.Bytes_received > 0
 }
 
 // Established reports whether a connection is open and has received neither a FIN nor a reset.
@@ -53,8 +53,8 @@ func Established(c net.Conn) bool {
 	if _, ok := c.(*net.TCPConn); !ok {
 		return true
 	}
-	i := tcpInfo(c)
-	return i != nil && i.State == tcpEstablished
+	i, ok := tcpInfo(c)
+	return ok && i.State == tcpEstablished
 }
 
 // SetUserTimeout makes the kernel close a TCP connection whose data stays unacknowledged or
