@@ -156,7 +156,7 @@ func (c *catchup) run() (paused bool) {
 			l.estimates.over(k)
 		}
 	}()
-	for pause := retryMin; c.ctx.Err() == nil; pause = min(2*pause, retryMax) {
+	for pause := newBackoff(); c.ctx.Err() == nil; {
 		err := c.all()
 		if err == nil {
 			err = c.reportSynced()
@@ -172,7 +172,7 @@ func (c *catchup) run() (paused bool) {
 			return true
 		}
 		l.s.log.Warn("catch-up goes on after a failure", "group", c.t.group, "disk", c.member, "err", err)
-		l.s.sleep(c.ctx, pause)
+		pause.Wait(c.ctx, l.s.clk)
 	}
 	return false
 }

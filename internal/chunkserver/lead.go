@@ -18,7 +18,7 @@ import (
 // reported.
 func (t *seat) adopt(a *replication.Action) {
 	ctx := t.job(a.Disk, a.Epoch)
-	pause := retryMin
+	pause := newBackoff()
 	began := t.l.s.clk.Now()
 	for ctx.Err() == nil {
 		t.mu.Lock()
@@ -40,8 +40,7 @@ func (t *seat) adopt(a *replication.Action) {
 		if ctx.Err() == nil && t.l.s.clk.Now().Sub(began) > memberTimeout {
 			t.failed(a.Disk, a.Epoch, err)
 		}
-		t.l.s.sleep(ctx, pause)
-		pause = min(2*pause, retryMax)
+		pause.Wait(ctx, t.l.s.clk)
 	}
 }
 
@@ -63,14 +62,14 @@ func (t *seat) equalise(a *replication.Action) {
 	began := t.l.s.clk.Now()
 	for off := lo; off < end; off += ashlar.IOMax {
 		n := min(end-off, ashlar.IOMax)
-		for pause := retryMin; ctx.Err() == nil; pause = min(2*pause, retryMax) {
+		for pause := newBackoff(); ctx.Err() == nil; {
 			patient := t.l.s.clk.Now().Sub(began) < vetPatience
 			if err := t.equaliseRange(ctx, a.Epoch, f, off, n, patient); err == nil {
 				break
 			} else if ctx.Err() == nil {
 				t.l.s.log.Warn("range not made equal yet", "group", t.group, "epoch", a.Epoch, "err", err)
 			}
-			t.l.s.sleep(ctx, pause)
+			pause.Wait(ctx, t.l.s.clk)
 		}
 	}
 }
@@ -176,7 +175,7 @@ func (t *seat) resolve(a *replication.Action) {
 	m.Inflight, m.Horizons = t.sm.Results()
 	t.mu.Unlock()
 	m.Horizons = m.Horizons[:min(len(m.Horizons), wire.InflightMax)]
-	for pause := retryMin; ctx.Err() == nil; pause = min(2*pause, retryMax) {
+	for pause := newBackoff(); ctx.Err() == nil; {
 		var rep wire.CatchupReply
 		err := t.call(ctx, a.Disk, a.Epoch, m, &rep)
 		if err == nil {
@@ -186,7 +185,7 @@ func (t *seat) resolve(a *replication.Action) {
 		if errors.Is(err, ashlar.WrongEpoch) {
 			return
 		}
-		t.l.s.sleep(ctx, pause)
+		pause.Wait(ctx, t.l.s.clk)
 	}
 }
 

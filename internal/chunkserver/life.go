@@ -301,7 +301,7 @@ func (l *life) renew() bool {
 }
 
 func (l *life) watchLoop() {
-	pause := retryMin
+	pause := newBackoff()
 	for l.ctx.Err() == nil {
 		var rep wire.WatchReply
 		sent := l.s.clk.Now()
@@ -309,15 +309,14 @@ func (l *life) watchLoop() {
 		err := l.s.cfg.Leader.Call(ctx, &wire.Watch{Session: l.session, Revision: l.revision}, &rep)
 		cancel()
 		if err == nil {
-			pause = retryMin
+			pause.Reset()
 			l.learn(&rep, sent)
 			continue
 		}
 		if l.lost(err) {
 			return
 		}
-		l.s.sleep(l.ctx, pause)
-		pause = min(2*pause, retryMax)
+		pause.Wait(l.ctx, l.s.clk)
 	}
 }
 

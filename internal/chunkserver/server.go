@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -248,18 +249,17 @@ func (s *Server) closeDisks(ctx context.Context) error {
 
 // run is one life after the other: register, serve until the session is lost.
 func (s *Server) run() {
-	pause := retryMin
+	pause := newBackoff()
 	for s.ctx.Err() == nil {
 		l, err := s.register()
 		if err != nil {
 			if s.ctx.Err() == nil {
 				s.log.Warn("registration failed, trying again", "err", err)
 			}
-			s.sleep(s.ctx, pause)
-			pause = min(2*pause, retryMax)
+			pause.Wait(s.ctx, s.clk)
 			continue
 		}
-		pause = retryMin
+		pause.Reset()
 		s.log.Info("registered", "node", l.node, "session", uint64(l.session), "groups", len(l.seats))
 		err = l.serve()
 		s.life.Store(nil)
@@ -270,16 +270,11 @@ func (s *Server) run() {
 	}
 }
 
+// newBackoff returns the pauses between the attempts of one operation.
+func newBackoff() backoff.Backoff { return backoff.Backoff{Min: retryMin, Max: retryMax} }
+
 // sleep waits for d or the end of ctx.
-func (s *Server) sleep(ctx context.Context, d time.Duration) {
-	done := make(chan struct{})
-	stop := s.clk.AfterFunc(d, func() { close(done) })
-	select {
-	case <-done:
-	case <-ctx.Done():
-		stop()
-	}
-}
+func (s *Server) sleep(ctx context.Context, d time.Duration) { clock.Sleep(ctx, s.clk, d) }
 
 // errStopped is what requests get that come before or after a life.
 var errStopped = ashlar.E("chunkserver", ashlar.NotReady, "", errors.New("not registered with the masters"))

@@ -62,7 +62,7 @@ func (l *life) promise(ctx context.Context, m *wire.TrackChanges) error {
 // logged it or the epoch is over.
 func (t *seat) reportChange(e ashlar.Epoch) {
 	l, ctx := t.l, t.job(t.d.number(), e)
-	for pause := retryMin; ctx.Err() == nil; pause = min(2*pause, retryMax) {
+	for pause := newBackoff(); ctx.Err() == nil; {
 		err := l.s.cfg.Leader.Call(ctx, &wire.ReportChange{Session: l.session, Group: t.group, Epoch: e}, nil)
 		switch {
 		case err == nil:
@@ -78,7 +78,7 @@ func (t *seat) reportChange(e ashlar.Epoch) {
 		case errors.Is(err, ashlar.WrongEpoch), l.lost(err):
 			return
 		}
-		l.s.sleep(ctx, pause)
+		pause.Wait(ctx, l.s.clk)
 	}
 }
 

@@ -32,7 +32,7 @@ func (t *seat) vet(e ashlar.Epoch) {
 	}
 	t.l.spawn(func() {
 		began := t.l.s.clk.Now()
-		for pause := retryMin; t.l.ctx.Err() == nil; pause = min(2*pause, retryMax) {
+		for pause := newBackoff(); t.l.ctx.Err() == nil; {
 			err := t.vetAll(e, t.l.s.clk.Now().Sub(began) < vetPatience)
 			if err == nil {
 				break
@@ -41,7 +41,7 @@ func (t *seat) vet(e ashlar.Epoch) {
 				return
 			}
 			t.l.s.log.Warn("chunks not verified yet", "group", t.group, "err", err)
-			t.l.s.sleep(t.l.ctx, pause)
+			pause.Wait(t.l.ctx, t.l.s.clk)
 		}
 		if t.l.ctx.Err() != nil {
 			return

@@ -301,7 +301,7 @@ func (d *delivery) finish() {
 	t, a, m := d.t, &d.a, &d.m
 	defer t.work.Done()
 	defer a.Op.Wait.(*waiter).used()
-	pause := retryMin
+	pause := newBackoff()
 	for {
 		err := d.once()
 		if d.ctx.Err() != nil {
@@ -326,8 +326,7 @@ func (d *delivery) finish() {
 		case errors.Is(err, ashlar.IO), errors.Is(err, ashlar.NoSpace): // not even in its reserve
 			t.failed(a.Disk, a.Epoch, err)
 		}
-		t.l.s.sleep(d.ctx, pause)
-		pause = min(2*pause, retryMax)
+		pause.Wait(d.ctx, t.l.s.clk)
 	}
 }
 

@@ -40,7 +40,7 @@ func (m *Master) join() {
 		if err != nil {
 			m.fail(err)
 		}
-		if id != nil || err != nil || !sleep(m.ctx, m.clk, joinPause) {
+		if id != nil || err != nil || !clock.Sleep(m.ctx, m.clk, joinPause) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -124,7 +125,7 @@ func (r *Role) fetch(addr string, q *wire.RequestCheckpoint, dir string) (cp *co
 	})
 	r.receiver.Store(in)
 	in.wg.Go(func() { // a transfer has no time limit, but its sender must stay responsive
-		for failed := 0; failed < donorProbes && sleep(ctx, c.Clock, joinAsk); {
+		for failed := 0; failed < donorProbes && clock.Sleep(ctx, c.Clock, joinAsk); {
 			if failed++; askEach(ctx, []string{addr}, c.masterState)[0] != nil {
 				failed = 0
 			}

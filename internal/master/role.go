@@ -148,7 +148,7 @@ func (r *Role) keep() {
 				wait = pause
 			}
 		}
-		if !sleep(r.ctx, r.cfg.Clock, wait) {
+		if !clock.Sleep(r.ctx, r.cfg.Clock, wait) {
 			return
 		}
 		r.take(begin(r.cfg))
@@ -202,18 +202,6 @@ func (r *Role) awaitFailure(m *Master) bool {
 func isReadError(err error) bool {
 	var e *fs.PathError
 	return errors.As(err, &e) && e.Op == "read" && vfs.OfDisk(e)
-}
-
-// sleep waits and tells whether ctx goes on.
-func sleep(ctx context.Context, clk clock.Clock, d time.Duration) bool {
-	t := timeout(clk, d)
-	defer t.stop()
-	select {
-	case <-t.c:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // Member returns which member of the group this node is and how often that was

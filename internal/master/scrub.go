@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/master/consensus"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -57,7 +58,7 @@ func (m *Master) runScrubs() {
 		if err := m.scrub(); err != nil {
 			m.log.Error("verifying the metadata store failed", "err", err)
 		}
-		if !sleep(m.ctx, m.clk, scrubAgain) {
+		if !clock.Sleep(m.ctx, m.clk, scrubAgain) {
 			return
 		}
 	}
@@ -66,7 +67,7 @@ func (m *Master) runScrubs() {
 // watchStore stops this master for a repair once its store is damaged and
 // another master has an intact one. Until then it serves what it can read.
 func (m *Master) watchStore(node *consensus.Node, damagedAtStart bool) {
-	if damagedAtStart && !sleep(m.ctx, m.clk, damagedRun) {
+	if damagedAtStart && !clock.Sleep(m.ctx, m.clk, damagedRun) {
 		return
 	}
 	for logged := false; ; {
@@ -92,7 +93,7 @@ func (m *Master) watchStore(node *consensus.Node, damagedAtStart bool) {
 			m.fail(damage)
 			return
 		}
-		if !sleep(m.ctx, m.clk, m.cfg.Renew) {
+		if !clock.Sleep(m.ctx, m.clk, m.cfg.Renew) {
 			return
 		}
 	}

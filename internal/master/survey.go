@@ -72,7 +72,7 @@ func (m *Master) runSurvey(node *consensus.Node) {
 		if s.elapsed() > peerLogsFor*m.cfg.Dead {
 			pause = m.cfg.Renew
 		}
-		if !sleep(ctx, m.clk, pause) {
+		if !clock.Sleep(ctx, m.clk, pause) {
 			return
 		}
 	}

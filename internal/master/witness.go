@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -146,16 +147,12 @@ func (w *witnesses) prove(p *process) {
 	ctx, cancel := context.WithTimeout(w.m.ctx, proveFor)
 	defer cancel()
 	refused := false
-	for pause := proveMin; ctx.Err() == nil; pause = min(2*pause, proveMax) {
+	pause := backoff.Backoff{Min: proveMin, Max: proveMax}
+	for ctx.Err() == nil {
 		if refused = w.refused(ctx, p.last.Addr); refused {
 			break
 		}
-		t := timeout(w.m.clk, pause)
-		select {
-		case <-t.c:
-		case <-ctx.Done():
-			t.stop()
-		}
+		pause.Wait(ctx, w.m.clk)
 	}
 	w.mu.Lock()
 	p.proving = false

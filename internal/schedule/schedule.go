@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 )
 
 const (
@@ -104,7 +105,7 @@ func (r *runner) lead(ctx context.Context) error {
 
 // follow runs a schedule at each of its times, and at once if it is behind.
 func (r *runner) follow(ctx context.Context, s client.Schedule) {
-	next, retry := s.Due(time.Now()), retryMin
+	next, retry := s.Due(time.Now()), backoff.Backoff{Min: retryMin, Max: retryMax}
 	if s.Error != "" {
 		next = time.Now()
 	}
@@ -112,14 +113,13 @@ func (r *runner) follow(ctx context.Context, s client.Schedule) {
 		next = s.After(time.Now())
 		err := r.run(ctx, s.Name)
 		if err == nil || ctx.Err() != nil {
-			retry = retryMin
+			retry.Reset()
 			continue
 		}
 		r.Logger.Warn("a schedule of snapshots failed", "schedule", s.Name, "err", err)
-		if retry < time.Until(next) {
-			next = time.Now().Add(retry)
+		if d := retry.Next(); d < time.Until(next) {
+			next = time.Now().Add(d)
 		}
-		retry = min(2*retry, retryMax)
 	}
 }
 

@@ -263,7 +263,7 @@ func random64() uint64 {
 // open opens a session and says hello.
 func (c *Conn) open(ctx context.Context) error {
 	m := &wire.SessionOpen{Name: c.cfg.Name, Incarnation: ashlar.Incarnation(random64()), Nonce: random64(), Leases: c.cfg.Leases != nil, Process: c.cfg.Process}
-	var b backoff
+	b := newBackoff()
 	for {
 		v, err := c.leader.find(ctx)
 		if err != nil {
@@ -293,7 +293,7 @@ func (c *Conn) open(ctx context.Context) error {
 		} else if !c.leader.again(ctx, v, err) {
 			return endOf(ctx, err)
 		}
-		if !b.wait(ctx, c.clock, c.leader.after(v)) {
+		if !b.WaitOr(ctx, c.clock, c.leader.after(v)) {
 			return endOf(ctx, err)
 		}
 	}

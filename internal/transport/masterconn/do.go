@@ -62,7 +62,7 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 	if a := ActingIn(ctx); a != nil && wire.OfTenant(body) {
 		in, m.For = a.Host, a.Tenancy
 	}
-	var b backoff
+	b := newBackoff()
 	for {
 		s, v, err := c.ready(ctx)
 		if err != nil {
@@ -91,7 +91,7 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 		if !o.again(ctx, s, m.Generation, v, err) {
 			return endOf(ctx, err)
 		}
-		if !b.wait(ctx, c.clock, c.leader.after(v)) {
+		if !b.WaitOr(ctx, c.clock, c.leader.after(v)) {
 			return endOf(ctx, err)
 		}
 	}

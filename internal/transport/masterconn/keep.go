@@ -29,7 +29,7 @@ func (c *Conn) keep(ctx context.Context) {
 		case <-c.kicked:
 		case <-another: // it lets nobody do what this session's leases may stand against before it has its hello
 		}
-		var b backoff
+		b := newBackoff()
 		for {
 			v, err := c.step(ctx, due)
 			if err == nil {
@@ -49,7 +49,7 @@ func (c *Conn) keep(ctx context.Context) {
 				c.leader.drop(v) // to hear what the others say
 			}
 			c.log.Debug("session not renewed", "err", err)
-			if !b.wait(ctx, c.clock, c.leader.after(v)) {
+			if !b.WaitOr(ctx, c.clock, c.leader.after(v)) {
 				return
 			}
 		}

@@ -71,7 +71,7 @@ func (l *Leader) Masters() []string {
 // masters cannot serve it: NotLeader, NotReady, Overloaded, Unreachable and
 // Timeout are retried until ctx ends. It is for requests that may be repeated.
 func (l *Leader) Call(ctx context.Context, req, reply wire.Message) error {
-	var b backoff
+	b := newBackoff()
 	for {
 		v, err := l.find(ctx)
 		if err != nil {
@@ -81,7 +81,7 @@ func (l *Leader) Call(ctx context.Context, req, reply wire.Message) error {
 		if err == nil || !l.again(ctx, v, err) {
 			return endOf(ctx, err)
 		}
-		if !b.wait(ctx, l.clock, l.after(v)) {
+		if !b.WaitOr(ctx, l.clock, l.after(v)) {
 			return endOf(ctx, err)
 		}
 	}
@@ -204,7 +204,7 @@ func (l *Leader) adopt(addr string, term uint64, past *view) {
 // a leader. It fails when ctx ends, or when no master can be talked to for a
 // reason that waiting does not cure.
 func (l *Leader) find(ctx context.Context) (*view, error) {
-	var b backoff
+	b := newBackoff()
 	for {
 		if v := l.view(); v != nil {
 			return v, nil
@@ -223,7 +223,7 @@ func (l *Leader) find(ctx context.Context) (*view, error) {
 		if err == nil { // found, and given up by somebody else since
 			err = ashlar.E("find leader", ashlar.NotReady, "", errNoLonger)
 		}
-		if !b.wait(ctx, l.clock, l.after(nil)) {
+		if !b.WaitOr(ctx, l.clock, l.after(nil)) {
 			return nil, endOf(ctx, err)
 		}
 	}

@@ -11,11 +11,11 @@ import (
 // watchLeases waits for recalls, of one session after the other, until ctx
 // ends.
 func (c *Conn) watchLeases(ctx context.Context) {
-	var b backoff
+	b := newBackoff()
 	for ctx.Err() == nil {
 		id, lost, err := c.WaitSession(ctx)
 		if err != nil { // masters that refuse this process may take it again
-			b.wait(ctx, c.clock, nil)
+			b.Wait(ctx, c.clock)
 			continue
 		}
 		sctx, cancel := context.WithCancel(ctx)
@@ -48,7 +48,7 @@ func (c *Conn) recall(r wire.Recall, moving []wire.Moving) {
 // numbers mean nothing to the next.
 func (c *Conn) watchSession(ctx context.Context, id ashlar.SessionID) {
 	var term, after uint64
-	var b backoff
+	b := newBackoff()
 	released := false // this leader does not know WatchRecalls
 	for ctx.Err() == nil {
 		var r wire.Recalls
@@ -63,12 +63,12 @@ func (c *Conn) watchSession(ctx context.Context, id ashlar.SessionID) {
 			released = false // the next may
 			// Whether the session is lost is for its renewal to find out.
 			c.kick()
-			if !b.wait(ctx, c.clock, nil) {
+			if !b.Wait(ctx, c.clock) {
 				return
 			}
 			continue
 		}
-		b = backoff{}
+		b.Reset()
 		if r.Term != term {
 			asked := after
 			if term, after = r.Term, 0; asked > 0 {

@@ -28,10 +28,9 @@
 package masterconn
 
 import (
-	"context"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 )
 
 // Times and limits.
@@ -61,20 +60,5 @@ const (
 	mastersMax = 64
 )
 
-// backoff is the pause between the attempts of one call.
-type backoff struct{ next time.Duration }
-
-// wait pauses; it returns early when wake is closed, and false when ctx ended.
-func (b *backoff) wait(ctx context.Context, clk clock.Clock, wake <-chan struct{}) bool {
-	b.next = min(max(2*b.next, backoffMin), backoffMax)
-	timer := make(chan struct{})
-	stop := clk.AfterFunc(b.next, func() { close(timer) })
-	defer stop()
-	select {
-	case <-timer:
-	case <-wake:
-	case <-ctx.Done():
-		return false
-	}
-	return ctx.Err() == nil
-}
+// newBackoff returns the pauses between the attempts of one call.
+func newBackoff() backoff.Backoff { return backoff.Backoff{Min: backoffMin, Max: backoffMax} }

@@ -1,11 +1,9 @@
 package rpc
 
 import (
-	"context"
 	"net"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
 
@@ -35,16 +33,3 @@ func tune(c net.Conn) {
 
 // giveUp has the kernel end a connection after owedMax, also if the peer's has no room.
 func giveUp(c net.Conn) { socket.SetUserTimeout(c, owedMax) }
-
-// wait returns true after d, false as soon as ctx is done.
-func wait(ctx context.Context, clk clock.Clock, d time.Duration) bool {
-	ch := make(chan struct{})
-	stop := clk.AfterFunc(d, func() { close(ch) })
-	defer stop()
-	select {
-	case <-ch:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

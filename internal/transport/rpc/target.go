@@ -77,7 +77,7 @@ func (t *target) get(ctx context.Context, k class) (*clientConn, error) {
 	if left := t.trouble[k].until.Sub(t.client.o.Clock.Now()); t.trouble[k].err != nil && left > 0 {
 		err := t.trouble[k].err
 		t.mu.Unlock()
-		wait(ctx, t.client.o.Clock, min(left, backoffPause))
+		clock.Sleep(ctx, t.client.o.Clock, min(left, backoffPause))
 		return nil, err
 	}
 	d := t.dial(k, empty)

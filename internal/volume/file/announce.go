@@ -30,7 +30,7 @@ func (i *inode) announced(off uint64) bool { return i.timeAllowsChange(off) && i
 // announce raises the file's version before a change at an offset, unless this client has done so
 // under its present lease. ctx must end with the session that holds the lease.
 func (i *inode) announce(ctx context.Context, ref *Ref, off uint64) error {
-	for pause := background.PauseMin; !i.announced(off); {
+	for pause := background.NewBackoff(); !i.announced(off); {
 		if err := i.announceOnce(ctx, ref, off); !errors.Is(err, ashlar.NoSession) {
 			return err
 		}

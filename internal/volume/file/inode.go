@@ -263,7 +263,7 @@ func (i *inode) refresh(ctx context.Context) error {
 // withObject calls f with the inode's object, again when it turns out to be of
 // another generation (I-10) or too small for [off, off+n), until ctx ends.
 func (i *inode) withObject(ctx context.Context, off, n uint64, grow bool, f func(*Ref) error) error {
-	for pause := background.PauseMin; ; {
+	for pause := background.NewBackoff(); ; {
 		i.mu.Lock()
 		ref := i.known.ref
 		i.mu.Unlock()

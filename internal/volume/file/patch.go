@@ -227,7 +227,7 @@ func (i *inode) patchLater() {
 	fs.files.mu.Unlock()
 	fs.work.Go(func() {
 		defer i.letGo(Direct)
-		for pause := background.PauseMin; fs.work.Base.Err() == nil; {
+		for pause := background.NewBackoff(); fs.work.Base.Err() == nil; {
 			ctx, cancel := fs.work.Context()
 			err := i.patched(ctx)
 			late := ctx.Err() != nil

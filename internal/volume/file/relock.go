@@ -71,7 +71,7 @@ func (g *grants) reclaim(ctx context.Context, in ashlar.SessionID, ino ashlar.In
 		return !refused, nil
 	}
 	var r wire.LockReply
-	for pause := background.PauseMin; ; {
+	for pause := background.NewBackoff(); ; {
 		err := g.fs.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, m, &r)
 		if err == nil {
 			break

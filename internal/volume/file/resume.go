@@ -115,7 +115,7 @@ func (i *inode) resume() {
 	defer i.letGo(Direct)
 	ctx, cancel := fs.work.Context()
 	defer cancel()
-	for pause := background.PauseMin; ; {
+	for pause := background.NewBackoff(); ; {
 		i.commitMu.Lock() // a commit or a truncation in progress ends first
 		in := fs.o.Meta.Session()
 		i.commitMu.Unlock()

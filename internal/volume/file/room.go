@@ -108,7 +108,7 @@ func (fs *FS) patient(ctx context.Context, fn func() error) error {
 	fs.rooms.mu.Lock()
 	end := fs.rooms.removed.Add(removalAge)
 	fs.rooms.mu.Unlock()
-	for pause := background.PauseMin; ; {
+	for pause := background.NewBackoff(); ; {
 		err := fn()
 		if !errors.Is(err, ashlar.Quota) || time.Now().After(end) {
 			return err

@@ -37,7 +37,7 @@ var errSuspended = errors.New("the file is suspended")
 func (i *inode) commitActive(ctx context.Context, ofSync bool) error {
 	i.commitMu.Lock()
 	defer i.commitMu.Unlock()
-	for pause := background.PauseMin; ; {
+	for pause := background.NewBackoff(); ; {
 		in := i.fs.o.Meta.Session() // before it is looked at what is to be told
 		if !i.pending() {
 			return nil

@@ -108,7 +108,7 @@ func (i *inode) noteLoss(err error) error {
 
 // syncRef syncs the data of a file that need not be open. A deleted file has none.
 func (fs *FS) syncRef(ctx context.Context, ref *Ref, size uint64) error {
-	for pause := background.PauseMin; size > 0; {
+	for pause := background.NewBackoff(); size > 0; {
 		err := fs.o.Data.Sync(ctx, ref, size)
 		if !errors.Is(err, ashlar.WrongGeneration) {
 			return err

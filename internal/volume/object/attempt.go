@@ -5,9 +5,9 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -29,7 +29,7 @@ var (
 
 // try is the state of the attempts at one request.
 type try struct {
-	pause   time.Duration
+	pause   backoff.Backoff
 	epoch   ashlar.Epoch // that the counts below belong to
 	corrupt int
 	disk    int
@@ -38,7 +38,7 @@ type try struct {
 // run does a request for an object in a group until it succeeds, fails permanently or ctx ends.
 func (s *Store) run(ctx context.Context, ref *Ref, id ashlar.PGID, r request) error {
 	p := s.place(id)
-	var t try
+	t := try{pause: backoff.Backoff{Min: backoffMin, Max: backoffMax}}
 	for {
 		k, err := p.get(ctx)
 		if err != nil {
@@ -102,17 +102,7 @@ func (s *Store) again(t *try, k *known, err error) bool {
 
 // wait pauses before the next attempt, or until the group changes.
 func (s *Store) wait(ctx context.Context, p *place, k *known, t *try) bool {
-	t.pause = min(max(2*t.pause, backoffMin), backoffMax)
-	timer := make(chan struct{})
-	stop := s.clock.AfterFunc(t.pause, func() { close(timer) })
-	defer stop()
-	select {
-	case <-p.news(k):
-	case <-timer:
-	case <-ctx.Done():
-		return false
-	}
-	return ctx.Err() == nil
+	return t.pause.WaitOr(ctx, s.clock, p.news(k))
 }
 
 // attempt sends a request to the primary and waits for the answer, for as

@@ -7,13 +7,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
-// PauseMin and pauseMax bound the pause before a request is repeated that
+// pauseMin and pauseMax bound the pause before a request is repeated that
 // another client's change of the file keeps refusing.
 const (
-	PauseMin = time.Millisecond
+	pauseMin = time.Millisecond
 	pauseMax = 100 * time.Millisecond
 )
 
@@ -50,18 +51,13 @@ func (w *Work) Bounded(ctx context.Context) (context.Context, context.CancelFunc
 	return ctx, func() {}
 }
 
-// Pause pauses, longer each time.
-func (w *Work) Pause(ctx context.Context, pause *time.Duration) error {
-	ch := make(chan struct{})
-	stop := w.clock.AfterFunc(*pause, func() { close(ch) })
-	defer stop()
-	*pause = min(2**pause, pauseMax)
-	select {
-	case <-ch:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+// NewBackoff returns the pauses between the attempts of one request.
+func NewBackoff() backoff.Backoff { return backoff.Backoff{Min: pauseMin, Max: pauseMax} }
+
+// Pause waits for the next pause of b. It returns the error of ctx.
+func (w *Work) Pause(ctx context.Context, b *backoff.Backoff) error {
+	b.Wait(ctx, w.clock)
+	return ctx.Err()
 }
 
 // WaitAtMost waits until ch is closed, for at most d if that is not negative.

@@ -166,7 +166,7 @@ func (j *journal) batch() int {
 // the session under whose leases they were made.
 func (t *Tree) send(part []*entry) *wire.JournalReply {
 	unsure := false
-	for pause := background.PauseMin; ; {
+	for pause := background.NewBackoff(); ; {
 		in := t.leader.Session() // first: the journal learns of a loss before there is a next session
 		t.leases.mu.Lock()
 		state := t.leases.journal.replay

@@ -28,7 +28,7 @@ func (l *leases) suspend(ino ashlar.Inode) {
 // file as the leader has it. The leader recalls the leases of other clients before it answers, so
 // no change of theirs can come between the check and the lease.
 func (t *Tree) Reclaim(ctx context.Context, in ashlar.SessionID, ino ashlar.Inode, mode ashlar.LeaseMode, unchanged func(*wire.Entry) (bool, error)) (bool, error) {
-	for pause := background.PauseMin; ; {
+	for pause := background.NewBackoff(); ; {
 		asked := t.leases.ask()
 		var e wire.Entry
 		m := &wire.AcquireLease{Inode: ino, Mode: mode}
