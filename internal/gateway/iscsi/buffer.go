@@ -1,45 +1,13 @@
 package iscsi
 
 import (
-	"math/bits"
-	"sync"
 	"sync/atomic"
+
+	"github.com/ashlarfs/ashlar/internal/sys/bufpool"
 )
 
-// Buffers for the data of requests go by powers of two; larger ones are not kept.
-const (
-	bufferMinBits = 12
-	bufferMaxBits = 20
-)
-
-var bufferPools [bufferMaxBits - bufferMinBits + 1]sync.Pool
-
-// buffer is memory for the data of one request.
-type buffer struct {
-	b    []byte
-	pool *sync.Pool // nil if it is not kept
-}
-
-// newBuffer returns n bytes with unspecified content.
-func newBuffer(n int) *buffer {
-	k := max(bits.Len(uint(max(n, 1)-1)), bufferMinBits) - bufferMinBits
-	if k >= len(bufferPools) {
-		return &buffer{b: make([]byte, n)}
-	}
-	p := &bufferPools[k]
-	if b, _ := p.Get().(*buffer); b != nil {
-		b.b = b.b[:n]
-		return b
-	}
-	return &buffer{b: make([]byte, n, 1<<(k+bufferMinBits)), pool: p}
-}
-
-// release gives a buffer back.
-func (b *buffer) release() {
-	if b.pool != nil {
-		b.pool.Put(b)
-	}
-}
+// buffers holds the buffers for the data of requests. Those above 1 MiB are not reused.
+var buffers = bufpool.New(1<<20, 0)
 
 // sessionShare is which part of Options.MemoryMax one iSCSI session may take.
 const sessionShare = 4
@@ -56,7 +24,7 @@ func (s *session) pool() (taken *atomic.Int64, most int64) {
 // reserve takes n bytes of data that the request holds, here or in the device
 // server, into account until it is dropped; false if that is too much.
 func (r *request) reserve(n int) bool {
-	s, size := r.sess, int64(max(n, 1<<bufferMinBits))
+	s, size := r.sess, int64(max(n, bufpool.MinSize))
 	all, most := s.pool()
 	if s.memory.Add(size) > most/sessionShare {
 		s.memory.Add(-size)

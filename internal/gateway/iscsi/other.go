@@ -50,8 +50,8 @@ func (c *conn) other(h *pdu.Header) error {
 			r.free()
 			return wrong("no memory for %d bytes", n)
 		}
-		r.data = newBuffer(n)
-		if err := c.readData(r.data.b); err != nil {
+		r.data = buffers.Get(n)
+		if err := c.readData(r.data); err != nil {
 			r.free()
 			if errors.Is(err, errDataDigest) && h.IsImmediate() {
 				c.reject(pdu.DataDigestError, h)
@@ -88,7 +88,7 @@ func (r *request) answer(op pdu.Opcode, flags byte, data []byte) *pdu.Header {
 func (c *conn) pong(r *request) {
 	var data []byte
 	if r.data != nil {
-		data = r.data.b[:min(len(r.data.b), int(c.segment.Load()))]
+		data = r.data[:min(len(r.data), int(c.segment.Load()))]
 	}
 	h := r.answer(pdu.NopIn, pdu.Final, data)
 	h.SetLUN(r.h.LUN())

@@ -17,8 +17,8 @@ type request struct {
 	conn      *conn // it is answered there; guarded by session.mu
 	h         pdu.Header
 	immediate bool
-	data      *buffer
-	reserved  int64 // buffer.go
+	data      []byte // from buffers, or nil
+	reserved  int64  // buffer.go
 	reply     reply
 	next      *request // of session.arrive
 
@@ -87,7 +87,7 @@ func (r *request) drop() {
 		r.task = nil
 	}
 	if r.data != nil {
-		r.data.release()
+		buffers.Put(r.data)
 		r.data = nil
 	}
 	r.unreserve()
@@ -117,7 +117,7 @@ func (c *conn) command(h *pdu.Header, extra []byte) error {
 	c.stats.commands.Add(1)
 	var err error
 	if r.data != nil {
-		err = c.readData(r.data.b[:n])
+		err = c.readData(r.data[:n])
 	} else {
 		err = c.skipData(n)
 	}
@@ -267,7 +267,7 @@ func (r *request) do() {
 func (r *request) execute() *conn {
 	s := r.sess
 	if r.data != nil {
-		r.cmd.Out = r.data.b[:r.transfer.got]
+		r.cmd.Out = r.data[:r.transfer.got]
 	}
 	if n := int(min(r.cmd.InMax, transferMax)); n > 0 && !r.reserve(n) {
 		r.transfer.spoiled = faultFull

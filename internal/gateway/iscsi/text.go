@@ -76,10 +76,10 @@ func (c *conn) exchange(r *request) (flags byte, why pdu.Reason) {
 		return 0, pdu.InvalidField
 	}
 	if r.data != nil {
-		if len(x.in)+len(r.data.b) > pdu.TextMax {
+		if len(x.in)+len(r.data) > pdu.TextMax {
 			return 0, pdu.ProtocolError
 		}
-		x.in = append(x.in, r.data.b...)
+		x.in = append(x.in, r.data...)
 	}
 	if r.h[1]&pdu.Continue != 0 {
 		return 0, 0

@@ -78,7 +78,7 @@ func (r *request) expect(p *params, n uint32) error {
 		return nil
 	}
 	if r.reserve(int(t.want)) {
-		r.data = newBuffer(int(t.want))
+		r.data = buffers.Get(int(t.want))
 	} else {
 		t.spoiled = faultFull
 	}
@@ -166,7 +166,7 @@ func (c *conn) dataOut(h *pdu.Header) error {
 	s.mu.Unlock()
 	var err error
 	if t.spoiled == 0 && !again {
-		err = c.readData(r.data.b[at : at+n])
+		err = c.readData(r.data[at : at+n])
 	} else {
 		err = c.skipData(int(n))
 	}

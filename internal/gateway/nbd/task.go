@@ -2,23 +2,18 @@ package nbd
 
 import (
 	"encoding/binary"
-	"math/bits"
 	"sync"
+
+	"github.com/ashlarfs/ashlar/internal/sys/bufpool"
 )
 
 const (
 	// replyRoom is kept free before the data of a task, for any header: so a
 	// reply is one piece of memory.
 	replyRoom = 32
-	// Buffers go by powers of two, from taskMin to payloadMax, with replyRoom
-	// and the longest message on top.
-	taskMinBits = 12
-	taskMaxBits = 25
 	// messageMax is the longest text that goes with an error.
 	messageMax = 1024
 )
-
-var _ = [1]struct{}{}[payloadMax-1<<taskMaxBits]
 
 // task is a request, and its reply once it is carried out.
 type task struct {
@@ -30,14 +25,16 @@ type task struct {
 	out    []byte // the reply, in buf
 }
 
-// tasks are the ones not in use, by the size of their buffers.
-var tasks [taskMaxBits - taskMinBits + 1]sync.Pool
+// Free tasks and their buffers are reused.
+var (
+	tasks   = sync.Pool{New: func() any { return new(task) }}
+	buffers = bufpool.New(payloadMax, replyRoom)
+)
 
 // newTask returns a task with a buffer of n bytes or more as soon as there is
 // room for it. c.ctx must not be used up by then.
 func (c *conn) newTask(n int) (*task, error) {
-	class := max(bits.Len(uint(max(n, 1)-1)), taskMinBits) - taskMinBits
-	size := int64(1) << (class + taskMinBits)
+	size := int64(bufpool.Size(n))
 	if err := c.room.Acquire(c.ctx, roomOf(size)); err != nil {
 		return nil, err
 	}
@@ -45,18 +42,17 @@ func (c *conn) newTask(n int) (*task, error) {
 		c.room.Release(roomOf(size))
 		return nil, err
 	}
-	t, _ := tasks[class].Get().(*task)
-	if t == nil {
-		t = &task{buf: make([]byte, replyRoom+size)}
-	}
+	t := tasks.Get().(*task)
+	t.buf = buffers.Get(int(size))
 	return t, nil
 }
 
 // free ends a task.
 func (c *conn) free(t *task) {
 	size := int64(len(t.buf) - replyRoom)
-	*t = task{buf: t.buf}
-	tasks[bits.Len(uint(size-1))-taskMinBits].Put(t)
+	buffers.Put(t.buf)
+	*t = task{}
+	tasks.Put(t)
 	c.server.memory.Release(size)
 	c.room.Release(roomOf(size))
 }

@@ -1,8 +1,13 @@
 package scsi
 
+import "github.com/ashlarfs/ashlar/internal/sys/bufpool"
+
 // transferMax is the most data of one command that reads or writes: MAXIMUM
 // TRANSFER LENGTH of the block limits page.
 const transferMax = 16 << 20
+
+// buffers holds the data buffers of tasks.
+var buffers = bufpool.New(transferMax, 0)
 
 // extent is the range of blocks that a command is about.
 type extent struct {
@@ -71,9 +76,9 @@ func (t *Task) invalidLength() *fault {
 
 // bufferFor makes the task's buffer n bytes long.
 func (t *Task) bufferFor(n uint64) []byte {
-	t.buf.release()
-	t.buf = newBuffer(int(n))
-	return t.buf.b
+	buffers.Put(t.buf)
+	t.buf = buffers.Get(int(n))
+	return t.buf
 }
 
 // blockSize is the size of a logical block.

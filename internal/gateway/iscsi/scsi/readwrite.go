@@ -26,7 +26,7 @@ func (t *Task) readBy(f func(p []byte, off uint64) *fault) *fault {
 	if bad := f(t.bufferFor(whole), e.off); bad != nil {
 		return bad
 	}
-	t.result.In = t.buf.b[:n]
+	t.result.In = t.buf[:n]
 	return nil
 }
 

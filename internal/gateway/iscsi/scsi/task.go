@@ -30,8 +30,8 @@ type Task struct {
 	still   func() bool
 	moved   bool // the device is another gateway's
 
-	ran    bool // and has left the set
-	buf    *buffer
+	ran    bool   // and has left the set
+	buf    []byte // from buffers, or nil
 	sense  [senseDescriptor]byte
 	result Result
 }
@@ -248,7 +248,7 @@ func (t *Task) Release() {
 	if t.path != nil && !t.ran {
 		t.path.leave(t)
 	}
-	t.buf.release()
+	buffers.Put(t.buf)
 	c := t.ctx
 	if !c.recycle() {
 		c = new(taskContext)
