@@ -16,18 +16,28 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// consoleNode is the node whose console runs a command. *node.Node implements it.
+type consoleNode interface {
+	ClientConfig(prefix string) client.Config
+	RPC() *rpc.Client
+	Leader() *masterconn.Leader
+	Record(by string, e wire.Event)
+}
+
 // hosted is how a command reaches the cluster when a node runs it for its console.
 type hosted struct {
-	n    *node
+	n    consoleNode
 	call console.Call
 }
 
 // clientConfig names the person, so that the event log does.
 func (h *hosted) clientConfig(command string) client.Config {
-	conf := h.n.clientConfig(console.SessionPrefix)
+	conf := h.n.ClientConfig(console.SessionPrefix)
 	conf.Name, conf.Command = cmp.Or(h.call.By, conf.Name), command
 	return conf
 }
@@ -37,13 +47,13 @@ func (h *hosted) admin(command string) *admin {
 	c := h.clientConfig(command)
 	conf := &config.Client{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret}
 	if h.call.By == "" {
-		return &admin{conf: conf, rpc: h.n.client, leader: h.n.leader, borrowed: true, status: h.call.Status}
+		return &admin{conf: conf, rpc: h.n.RPC(), leader: h.n.Leader(), borrowed: true, status: h.call.Status}
 	}
 	return adminAs(conf, c.Ring, c.Name, command)
 }
 
 // consoleCommands implements console.Commands by offers.
-type consoleCommands struct{ n *node }
+type consoleCommands struct{ n consoleNode }
 
 // List implements console.Commands.
 func (consoleCommands) List() map[string]*console.Command { return offered() }
@@ -182,7 +192,7 @@ func (cc consoleCommands) Run(ctx context.Context, call console.Call, out *conso
 		if err != nil { // a part may have been done
 			e.What, e.Cause = "failed", err.Error()
 		}
-		cc.n.consoleCluster().Record(call.By, e)
+		cc.n.Record(call.By, e)
 	}
 	if err == nil {
 		return nil

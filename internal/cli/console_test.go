@@ -22,12 +22,13 @@ import (
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/client/documenttest"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -146,6 +147,14 @@ func TestConsoleReadsOnlyWhatCameWithTheForm(t *testing.T) {
 	}
 }
 
+// offlineNode is a node without connections.
+type offlineNode struct{}
+
+func (offlineNode) ClientConfig(string) client.Config { return client.Config{} }
+func (offlineNode) RPC() *rpc.Client                  { return nil }
+func (offlineNode) Leader() *masterconn.Leader        { return nil }
+func (offlineNode) Record(string, wire.Event)         {}
+
 // madeUp is a cluster of documents alone, in which all names end alike.
 type madeUp struct {
 	consoleCommands
@@ -177,7 +186,7 @@ func makeUp(nodes, disks int, word string) *madeUp {
 		st.Groups = append(st.Groups, g)
 	}
 	b, _ := json.Marshal(st)
-	return &madeUp{consoleCommands{&node{conf: &config.Serve{}}}, b, word}
+	return &madeUp{consoleCommands{offlineNode{}}, b, word}
 }
 
 func (m *madeUp) Look(context.Context, time.Duration) (*health.Report, error) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/profile"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
@@ -255,7 +256,7 @@ func serveMount(ctx context.Context, g *global, o *mountOptions, conf client.Con
 	})
 	defer late.Stop()
 	err = fs.Sync(context.Background()) // for as long as it takes
-	last, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	last, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	return errors.Join(err, c.Close(last))
 }
@@ -341,6 +342,6 @@ func serveProfiles(ctx context.Context, addr string, log *slog.Logger) error {
 	if err != nil {
 		return ashlar.E("pprof", ashlar.Busy, addr, err)
 	}
-	go profiles(ctx, ln, log)
+	go profile.Serve(ctx, ln, log)
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nbd"
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
 
 // nbdPort is the one that NBD has.
@@ -164,7 +165,7 @@ func runNBDServe(ctx context.Context, g *global, o nbdOptions, names []string) e
 		return err
 	}
 	defer closeClient(c)
-	conf := nbd.Config{TLS: secure, TLSRequired: secure != nil && !o.tlsOptional, Logger: slog.New(slog.NewTextHandler(g.Err, nil)), ConnectionsMax: openFilesMax() / 2}
+	conf := nbd.Config{TLS: secure, TLSRequired: secure != nil && !o.tlsOptional, Logger: slog.New(slog.NewTextHandler(g.Err, nil)), ConnectionsMax: socket.OpenFilesMax() / 2}
 	for _, name := range names {
 		e, err := imageExport(ctx, c, name, o.readOnly)
 		if err != nil {

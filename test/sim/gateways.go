@@ -106,7 +106,7 @@ func (e *endpoint) Stands() bool {
 	return e.err == nil && !e.eof && !e.closed
 }
 
-// gatewayRole is the gateway of a process, as cmd/ashlar's serve puts it together.
+// gatewayRole is the gateway of a process, as package node puts it together.
 type gatewayRole struct {
 	now    atomic.Pointer[service.Gateway]
 	cancel context.CancelFunc

@@ -37,7 +37,7 @@ type Machine struct {
 
 type roles struct{ master, chunkserver, gateway bool }
 
-// process is one life of a node, as cmd/ashlar's serve puts it together.
+// process is one life of a node, as package node puts it together.
 type process struct {
 	m      *Machine
 	node   uint32 // of its goroutines

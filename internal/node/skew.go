@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -11,15 +11,14 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// skewWatch is a chunkserver's way to the leader that compares clocks on the
-// way. Leases do not depend on the time of day; times of files do, and so does
-// whoever reads two nodes' logs side by side.
+// skewWatch is a connection to the leader that compares the local clock with the leader's at each lease
+// renewal. Leases do not depend on the time of day, but file times and log timestamps do.
 type skewWatch struct {
 	chunkserver.Leader
 	clock clock.Clock
 	log   *slog.Logger
-	ahead *atomic.Int64 // is told by how many nanoseconds
-	off   atomic.Bool   // the clock was off at the last look
+	ahead *atomic.Int64 // receives the skew in nanoseconds
+	off   atomic.Bool   // the clock was off at the last comparison
 }
 
 // Call implements chunkserver.Leader.
@@ -30,15 +29,15 @@ func (s *skewWatch) Call(ctx context.Context, req, reply wire.Message) error {
 	}
 	switch r := reply.(type) {
 	case *wire.RegisterReply:
-		s.look(r.Time)
+		s.compare(r.Time)
 	case *wire.ServerRenewReply:
-		s.look(r.Time)
+		s.compare(r.Time)
 	}
 	return nil
 }
 
-// look warns when the clock goes off, and says when it is right again.
-func (s *skewWatch) look(masters int64) {
+// compare logs when the skew exceeds the limit, and when it returns below it.
+func (s *skewWatch) compare(masters int64) {
 	skew := time.Duration(s.clock.Wall() - masters)
 	s.ahead.Store(int64(skew))
 	off := skew.Abs() > wire.ClockSkewMax

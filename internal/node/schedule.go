@@ -1,17 +1,17 @@
-package cli
+package node
 
 import (
 	"context"
 	"sync"
-	_ "time/tzdata" // all nodes know a schedule's time zone, those in bare containers too
+	_ "time/tzdata" // schedules name time zones, and a container may have no zone files
 
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/schedule"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// startSchedules has a node run the schedules of snapshots while its master leads.
-func (n *node) startSchedules(ctx context.Context) (stop func()) {
+// startSchedules runs the snapshot schedules while the master of this node leads.
+func (n *Node) startSchedules(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	if n.master != nil {
@@ -23,8 +23,8 @@ func (n *node) startSchedules(ctx context.Context) (stop func()) {
 	}
 }
 
-func (n *node) runSchedule(ctx context.Context, name string) error {
-	c, err := client.DialConfig(ctx, n.clientConfig("schedule "+name+" "))
+func (n *Node) runSchedule(ctx context.Context, name string) error {
+	c, err := client.DialConfig(ctx, n.ClientConfig("schedule "+name+" "))
 	if err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (n *node) runSchedule(ctx context.Context, name string) error {
 }
 
 // ownMaster is the master of a node, asked within the process and without a session.
-type ownMaster struct{ n *node }
+type ownMaster struct{ n *Node }
 
 func (m ownMaster) call(ctx context.Context, q, reply wire.Message) error {
 	return m.n.client.Call(ctx, m.n.conf.Advertise, q, reply)

@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -13,19 +13,20 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// supervisor is the service manager, if it wants to hear of this process: the protocol of
-// sd_notify(3), sd_watchdog_enabled(3).
+// supervisor notifies the service manager of the state of this process. See sd_notify(3) and
+// sd_watchdog_enabled(3).
 type supervisor struct {
-	conn  net.Conn // nil if it does not
-	every time.Duration
+	conn  net.Conn      // nil without a service manager
+	every time.Duration // between watchdog notifications; 0 for none
 	log   *slog.Logger
 
 	mu     sync.Mutex
 	joined bool
-	last   time.Time // a sign of life was given
+	last   time.Time // of the last watchdog notification
 }
 
-// supervisorOf finds the service manager in the environment, where no child is to find it.
+// supervisorOf connects to the service manager that the environment names. It unsets the variables, so
+// that child processes do not inherit them.
 func supervisorOf(log *slog.Logger) *supervisor {
 	s := &supervisor{log: log}
 	addr := os.Getenv("NOTIFY_SOCKET")
@@ -44,38 +45,39 @@ func supervisorOf(log *slog.Logger) *supervisor {
 		return s
 	}
 	s.conn = conn
-	s.say("STATUS=waiting for a majority of the masters")
+	s.notify("STATUS=waiting for a majority of the masters")
 	return s
 }
 
-func (s *supervisor) say(state string) {
+func (s *supervisor) notify(state string) {
 	if _, err := s.conn.Write([]byte(state)); err != nil {
 		s.log.Warn("telling the service manager", "err", err)
 	}
 }
 
-// lives tells that the node tries to keep its place, whether or not the masters answer: without
-// them a restart would help nobody.
-func (s *supervisor) lives() {
+// alive resets the watchdog. It is called whether or not the masters respond, because a restart does not
+// help while they are unreachable.
+func (s *supervisor) alive() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conn != nil && s.every > 0 && time.Since(s.last) >= s.every {
 		s.last = time.Now()
-		s.say("WATCHDOG=1")
+		s.notify("WATCHDOG=1")
 	}
 }
 
-// joins tells that the masters have answered, once.
-func (s *supervisor) joins() {
+// ready reports, once, that the masters have responded.
+func (s *supervisor) ready() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conn != nil && !s.joined {
 		s.joined = true
-		s.say("READY=1\nSTATUS=joined")
+		s.notify("READY=1\nSTATUS=joined")
 	}
 }
 
-// supervised is a node's way to the leader on which the service manager hears of it.
+// supervised is a connection to the leader that notifies the supervisor at each registration and lease
+// renewal.
 type supervised struct {
 	chunkserver.Leader
 	supervisor *supervisor
@@ -85,19 +87,20 @@ type supervised struct {
 func (l supervised) Call(ctx context.Context, req, reply wire.Message) error {
 	switch req.(type) {
 	case *wire.Register, *wire.ServerRenew, *wire.FindLeader:
-		l.supervisor.lives()
+		l.supervisor.alive()
 	default:
 		return l.Leader.Call(ctx, req, reply)
 	}
 	err := l.Leader.Call(ctx, req, reply)
 	if err == nil {
-		l.supervisor.joins()
+		l.supervisor.ready()
 	}
 	return err
 }
 
-// keepAsking asks for the leader as often as a chunkserver renews its lease, for a node that is none.
-func (l supervised) keepAsking(ctx context.Context, every time.Duration) {
+// pollLeader replaces the lease renewals on a node without a chunkserver, so that the supervisor is still
+// notified.
+func (l supervised) pollLeader(ctx context.Context, every time.Duration) {
 	if l.supervisor.conn == nil {
 		return
 	}
@@ -105,7 +108,7 @@ func (l supervised) keepAsking(ctx context.Context, every time.Duration) {
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		attempt, cancel := context.WithTimeout(ctx, stopTimeout)
-		_ = l.Call(attempt, new(wire.FindLeader), new(wire.FindLeaderReply)) // asked again
+		_ = l.Call(attempt, new(wire.FindLeader), new(wire.FindLeaderReply)) // the next tick retries
 		cancel()
 		select {
 		case <-tick.C:

@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// Go collects garbage when there is as much of it as there is memory in use. A node that uses
-// much lets less gather: garbageMax bytes, or garbageLeast per cent of what is in use.
+// By default Go collects when the garbage equals the live heap. A node with a large heap collects sooner:
+// at garbageMax bytes or at garbageLeast percent of the live heap, whichever is more.
 const (
 	garbageMax   = 128 << 20
 	garbageLeast = 50
 	garbageEvery = time.Second
 )
 
-// garbagePercent is for debug.SetGCPercent while so many bytes are in use.
+// garbagePercent returns the argument of debug.SetGCPercent for a live heap of the given size.
 func garbagePercent(live uint64) int {
 	return int(min(100, max(garbageLeast, 100*garbageMax/max(live, 1))))
 }
 
-// boundGarbage follows what is in use until ctx ends, unless GOGC says when to collect.
-func boundGarbage(ctx context.Context) {
+// tuneGC adjusts the GC percentage to the live heap until ctx ends. It does nothing if GOGC is set.
+func tuneGC(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
@@ -36,7 +36,7 @@ func boundGarbage(ctx context.Context) {
 			return
 		}
 		metrics.Read(live)
-		if now := garbagePercent(live[0].Value.Uint64()); now != was { // to set it stops all goroutines
+		if now := garbagePercent(live[0].Value.Uint64()); now != was { // SetGCPercent stops the world
 			debug.SetGCPercent(now)
 			was = now
 		}

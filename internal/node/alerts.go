@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -14,8 +14,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// wireAlerts has a node carry messages for others.
-func (n *node) wireAlerts() {
+// lookTimeout is how long the alert service waits for a leader. It covers an election.
+const lookTimeout = 8 * time.Second
+
+// initAlerts creates the alert service, and lets other nodes relay notifications through this one.
+func (n *Node) initAlerts() {
 	n.alerts = alert.New(alert.Node{
 		Courier: alert.Courier{Name: n.conf.Name, Addr: n.conf.Advertise}, ClusterID: n.conf.Cluster.String(), Secret: n.conf.Secret,
 		Cluster:    alerted{health.Cluster{Leader: n.leader, RPC: n.client}, n},
@@ -27,8 +30,9 @@ func (n *node) wireAlerts() {
 	})
 }
 
-// startAlerts has a node decide on alerts while its master leads, and say so when nobody does.
-func (n *node) startAlerts(ctx context.Context) (stop func()) {
+// startAlerts runs the alert service. It evaluates alerts while the master of this node leads, and reports
+// when no master leads.
+func (n *Node) startAlerts(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { n.alerts.Run(ctx) })
@@ -41,13 +45,13 @@ func (n *node) startAlerts(ctx context.Context) (stop func()) {
 // alerted is an alert.Cluster. It has a session only while it writes.
 type alerted struct {
 	health.Cluster
-	n *node
+	n *Node
 }
 
 func (c alerted) Leads() bool { return c.n.master != nil && c.n.master.Leads() }
 
 func (c alerted) Look(ctx context.Context) (*alert.Look, error) {
-	r, err := c.Cluster.Look(ctx, statusTimeout)
+	r, err := c.Cluster.Look(ctx, lookTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -66,8 +70,8 @@ func (c alerted) PutDocuments(ctx context.Context, docs ...client.Document) erro
 }
 
 // putDocuments writes under a session that is opened for that; prefix begins its name.
-func (n *node) putDocuments(ctx context.Context, prefix string, docs []client.Document) error {
-	s, err := client.DialConfig(ctx, n.clientConfig(prefix))
+func (n *Node) putDocuments(ctx context.Context, prefix string, docs []client.Document) error {
+	s, err := client.DialConfig(ctx, n.ClientConfig(prefix))
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -15,38 +15,37 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// gatewayStop is how much of a clean stop the gateway may take.
-const gatewayStop = 4 * time.Second
+// gatewayStopTimeout is the gateway's share of stopTimeout.
+const gatewayStopTimeout = 4 * time.Second
 
-// nfsStart is how long NFS may take to listen when a gateway starts. Floating addresses wait for that.
-const nfsStart = 5 * time.Second
+// nfsStartTimeout is how long floating addresses wait for NFS to listen when the gateway starts.
+const nfsStartTimeout = 5 * time.Second
 
-// gatewayName begins the names of gateways' sessions.
-const gatewayName = "gateway "
+// gatewaySessionPrefix begins the name of a gateway's session.
+const gatewaySessionPrefix = "gateway "
 
-// role is the gateway of a node. It begins when the masters answer, which may be
-// long after the node: one of them may be in this process.
-type role struct {
+// gateway is the gateway role. It starts in the background, because it must wait for a majority of the
+// masters, and one of them may be in this process.
+type gateway struct {
 	mu     sync.Mutex
-	now    *service.Gateway
+	iscsi  *service.Gateway // nil until the masters respond
 	cancel context.CancelFunc
 	ended  chan struct{}
 }
 
-// handle has the node's server answer for the gateway.
-func (r *role) handle(s *rpc.Server) {
+// handle registers the gateway's RPC handlers.
+func (r *gateway) handle(s *rpc.Server) {
 	service.Handle(s, func() *service.Gateway {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return r.now
+		return r.iscsi
 	})
 }
 
-// start begins the role, which goes on by itself.
-func (r *role) start(n *node) {
+// start runs the role in the background.
+func (r *gateway) start(n *Node) {
 	ctx, cancel := context.WithCancel(context.Background())
 	r.cancel, r.ended = cancel, make(chan struct{})
 	go func() {
@@ -57,10 +56,10 @@ func (r *role) start(n *node) {
 	}()
 }
 
-// run serves as a client of the cluster that has a session of its own: when that
-// is lost, nothing else of the node is.
-func (r *role) run(ctx context.Context, n *node) error {
-	conf := n.clientConfig(gatewayName)
+// run serves all protocols until ctx ends. The gateway has its own session, so the other roles are not
+// affected when that session expires.
+func (r *gateway) run(ctx context.Context, n *Node) error {
+	conf := n.ClientConfig(gatewaySessionPrefix)
 	c, err := client.DialConfig(ctx, conf)
 	if err != nil {
 		return err
@@ -83,7 +82,7 @@ func (r *role) run(ctx context.Context, n *node) error {
 		Report: n.reportEvent,
 	})
 	r.mu.Lock()
-	r.now = g
+	r.iscsi = g
 	r.mu.Unlock()
 	samba := smb.Start(n.conf, c, n.log)
 	addresses, ready := startAddresses(n, c, g, samba, dir)
@@ -101,12 +100,12 @@ func (r *role) run(ctx context.Context, n *node) error {
 		nfs.Run(nfsCtx, nfsConf)
 	}()
 	<-ctx.Done()
-	sctx, stop := context.WithTimeout(context.Background(), gatewayStop)
+	sctx, stop := context.WithTimeout(context.Background(), gatewayStopTimeout)
 	defer stop()
-	if err := addresses.Stop(sctx); err != nil { // who came by them finds another gateway there
+	if err := addresses.Stop(sctx); err != nil { // their clients fail over to another gateway
 		n.log.Warn("gateway", "err", err)
 	}
-	stopNFS() // only now: nobody is to be refused at an address that is still here
+	stopNFS() // after the addresses have moved, so that no client is refused
 	samba.Stop()
 	defer samba.Wait(sctx)
 	if err := g.Stop(sctx); err != nil {
@@ -119,34 +118,23 @@ func (r *role) run(ctx context.Context, n *node) error {
 	return nil
 }
 
-// reportEvent adds an event to the log, if the masters answer in time. It does not wait.
-func (n *node) reportEvent(ctx context.Context, e wire.Event) {
-	e.Clip()
-	go func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
-		defer cancel()
-		if err := n.leader.Call(ctx, &wire.ReportEvent{Nonce: uint64(newIncarnation()), Event: e}, &wire.Empty{}); err != nil {
-			n.log.Warn("not in the event log", "subject", e.Subject, "what", e.What, "key", e.By.Key, "addr", e.By.Addr, "err", err)
-		}
-	}()
-}
-
-// startAddresses has floating addresses come to a gateway, once NFS has said by ready that it serves.
-func startAddresses(n *node, c *client.Client, g *service.Gateway, samba *smb.Service, dir string) (s *address.Service, ready func(check func(context.Context) error)) {
+// startAddresses starts the floating address service. The gateway takes no address until NFS has called
+// ready with its health check.
+func startAddresses(n *Node, c *client.Client, g *service.Gateway, samba *smb.Service, dir string) (s *address.Service, ready func(check func(context.Context) error)) {
 	var checkNFS atomic.Pointer[func(context.Context) error]
 	began := time.Now()
 	return address.Start(address.Config{
 		Name: n.conf.Name, Cluster: address.Of(c), Grace: n.conf.Timing.Dead - n.conf.Timing.Lease, Logger: n.log, Dir: dir,
 		Gateways: func() (willing, settled []string, ok bool) {
 			willing, settled, ok = g.Willing()
-			return willing, settled, ok && samba.Known() && (checkNFS.Load() != nil || time.Since(began) > 2*nfsStart) // by then its check has counted
+			return willing, settled, ok && samba.Known() && (checkNFS.Load() != nil || time.Since(began) > 2*nfsStartTimeout) // by then the NFS check has failed
 		},
 		SMB: samba.State,
 		Services: map[string]address.Check{"iSCSI": g.Check, "NFS": func(ctx context.Context) error {
 			if check := checkNFS.Load(); check != nil {
 				return (*check)(ctx)
 			}
-			if time.Since(began) < nfsStart { // no address comes meanwhile
+			if time.Since(began) < nfsStartTimeout { // the gateway takes no address during this time
 				return nil
 			}
 			return errors.New("it has not begun")
@@ -154,8 +142,8 @@ func startAddresses(n *node, c *client.Client, g *service.Gateway, samba *smb.Se
 	}), func(check func(context.Context) error) { checkNFS.Store(&check) }
 }
 
-// nfsConfig is how a gateway with the session c serves NFS.
-func nfsConfig(n *node, conf client.Config, c *client.Client) nfs.Config {
+// nfsConfig returns the NFS configuration of a gateway whose session is c.
+func nfsConfig(n *Node, conf client.Config, c *client.Client) nfs.Config {
 	conf.Name = client.ExportSessions + n.conf.Name
 	return nfs.Config{
 		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: conf.Secret, Documents: c, Logger: n.log, Local: address.Local, Meter: &n.meter,
@@ -170,8 +158,8 @@ func nfsConfig(n *node, conf client.Config, c *client.Client) nfs.Config {
 	}
 }
 
-// stop ends the role if it was begun.
-func (r *role) stop(ctx context.Context) error {
+// stop stops the role if it was started.
+func (r *gateway) stop(ctx context.Context) error {
 	if r.cancel == nil {
 		return nil
 	}

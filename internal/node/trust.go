@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -14,14 +14,15 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// openRing reads the node's certificate, and whom it knows not to let in.
-func (n *node) openRing() (err error) {
+// loadCredentials reads the node's certificate and its list of revoked keys.
+func (n *Node) loadCredentials() (err error) {
 	n.ring, err = enrol.Open(config.TrustFile(n.conf.Data), n.conf.Cluster, n.conf.Name, n.conf.Secret)
 	if errors.Is(err, ashlar.Corrupt) {
-		return hintf(err, "run `ashlar node token` on another node, and `ashlar node join TOKEN` here; on a cluster's only master remove the file")
+		return cmderr.Hintf(err, "run `ashlar node token` on another node, and `ashlar node join TOKEN` here; on a cluster's only master remove the file")
 	}
 	if err != nil {
 		return explainStart(err, n.conf.Data)
@@ -32,8 +33,8 @@ func (n *node) openRing() (err error) {
 	return nil
 }
 
-// keepRing keeps it up to date until ctx ends.
-func (n *node) keepRing(ctx context.Context) {
+// renewCertificate keeps the certificate and the revoked keys up to date until ctx ends.
+func (n *Node) renewCertificate(ctx context.Context) {
 	go n.keeper.Run(ctx)
 	if n.conf.Gateway != nil {
 		go n.followHosts(ctx, client.AddressDocuments+"/")
@@ -41,25 +42,26 @@ func (n *node) keepRing(ctx context.Context) {
 	}
 }
 
-// followHosts has the certificate looked at whenever documents with a prefix change.
-func (n *node) followHosts(ctx context.Context, prefix string) {
+// followHosts has the keeper check the host names in the certificate whenever a document with the prefix
+// changes.
+func (n *Node) followHosts(ctx context.Context, prefix string) {
 	for last := new(wire.DocumentsReply); ctx.Err() == nil; {
 		if n.leader.Call(ctx, &wire.WatchDocuments{Prefix: prefix, Revision: last.Revision}, last) == nil {
 			n.keeper.Look()
 			continue
 		}
-		select { // the keeper says why
+		select { // the keeper logs the failure
 		case <-ctx.Done():
 		case <-time.After(time.Second):
 		}
 	}
 }
 
-// hostSyntax is that of a name or address that a certificate can have.
+// hostSyntax matches the names and addresses that a certificate can hold.
 var hostSyntax = regexp.MustCompile(`^[a-z0-9:][a-z0-9:_-]*(\.[a-z0-9_-]+)*$`)
 
-// hosts returns the names and addresses by which clients may come to this node.
-func (n *node) hosts(ctx context.Context) ([]string, error) {
+// hosts returns the names and addresses at which clients may reach this node.
+func (n *Node) hosts(ctx context.Context) ([]string, error) {
 	advertised, _, _ := net.SplitHostPort(n.conf.Advertise)
 	machine, _ := os.Hostname()
 	hosts := []string{n.conf.Name, advertised, machine}
@@ -80,7 +82,7 @@ func (n *node) hosts(ctx context.Context) ([]string, error) {
 		}
 		served, _, _ := net.SplitHostPort(n.conf.Gateway.NFS)
 		hosts = append(hosts, served)
-		own, _ := net.InterfaceAddrs() // the certificate serves without them
+		own, _ := net.InterfaceAddrs() // they are optional
 		for _, a := range own {
 			if a, ok := a.(*net.IPNet); ok && a.IP.IsGlobalUnicast() {
 				hosts = append(hosts, a.IP.String())
@@ -98,7 +100,7 @@ func (n *node) hosts(ctx context.Context) ([]string, error) {
 }
 
 // leaderOf is the leader as a node asks it, without a session.
-type leaderOf struct{ n *node }
+type leaderOf struct{ n *Node }
 
 // Call implements enrol.Leader.
 func (l leaderOf) Call(ctx context.Context, q, reply wire.Message) error {

@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// answers is a leader that answers everything with one error, or with none.
+// answers is a leader that returns err for every call.
 type answers struct{ err error }
 
 func (a *answers) Call(context.Context, wire.Message, wire.Message) error { return a.err }
@@ -27,7 +27,7 @@ func TestServiceManagerHearsOfANode(t *testing.T) {
 	hears := func(want string) {
 		t.Helper()
 		b := make([]byte, 100)
-		if err := socket.SetReadDeadline(time.Now().Add(awaitMax)); err != nil {
+		if err := socket.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := socket.Read(b); err != nil || string(b[:n]) != want {
@@ -43,10 +43,10 @@ func TestServiceManagerHearsOfANode(t *testing.T) {
 	}
 	hears("STATUS=waiting for a majority of the masters")
 	renew := func() { _ = leader.Call(t.Context(), new(wire.ServerRenew), new(wire.ServerRenewReply)) }
-	renew() // lives, though nobody answers
+	renew() // resets the watchdog although the call fails
 	hears("WATCHDOG=1")
 	masters.err = nil
-	_ = leader.Call(t.Context(), new(wire.Watch), new(wire.WatchReply)) // says nothing of the lease
+	_ = leader.Call(t.Context(), new(wire.Watch), new(wire.WatchReply)) // is no lease renewal
 	renew()
 	hears("WATCHDOG=1")
 	hears("READY=1\nSTATUS=joined")

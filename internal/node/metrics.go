@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -12,9 +12,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
-// record has the node keep what it does, and tell who asks. Its end is not waited for: a history
-// is good whenever its writer stops.
-func (n *node) record(ctx context.Context) {
+// recordActivity records the node's activity history and serves it over RPC. A stop does not wait for the
+// recorder, because the history file is valid at any time.
+func (n *Node) recordActivity(ctx context.Context) {
 	r := activity.NewRecorder(activity.Config{
 		Meter: &n.meter, FS: vfs.OS, File: filepath.Join(n.conf.Data, "history"), Cluster: n.conf.Cluster, Clock: n.clock, Logger: n.log,
 	})
@@ -22,14 +22,14 @@ func (n *node) record(ctx context.Context) {
 	go r.Run(ctx)
 }
 
-// logTimeout is how long a scrape waits for the node's master to tell of its log.
+// logTimeout is how long a scrape waits for the size of the Raft log.
 const logTimeout = time.Second
 
-// metrics serves the node's metrics to whoever is let through.
-func (n *node) metrics() http.Handler {
+// metrics returns the Prometheus handler. The caller adds authentication.
+func (n *Node) metrics() http.Handler {
 	certificate := n.consoleCertificate()
 	return metrics.Handler(metrics.Config{
-		Name: n.conf.Name, Version: thisVersion().Version, Meter: &n.meter,
+		Name: n.conf.Name, Version: n.version, Meter: &n.meter,
 		Look: health.Cluster{Leader: n.leader, RPC: n.client}.Look, Leader: n.leader.Call,
 		State: func(ctx context.Context) metrics.State {
 			st := metrics.State{Master: n.conf.Master, Chunkserver: n.conf.Chunkserver, Gateway: n.conf.Gateway != nil, Deliveries: n.alerts.Tries()}

@@ -1,19 +1,18 @@
-package cli
+package node
 
 import (
 	"log/slog"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 )
 
-// descriptors are how many files and connections of each kind a node keeps open at most,
-// so that all of them together fit what its process may have.
+// descriptors limits the open files and connections of each kind, so that their sum fits the process's
+// limit.
 type descriptors struct {
 	connections, halfOpen int // of the node's server
 	chunks                int // of each disk
@@ -21,12 +20,10 @@ type descriptors struct {
 	sessions              int // of initiators
 }
 
-// ownDescriptors is what a node needs besides, if there is plenty: connections to others,
-// logs, and files that are open for a moment.
+// ownDescriptors is the most that is reserved for outgoing connections, logs and briefly opened files.
 const ownDescriptors = 1024
 
-// share divides limit among what a node has. What the others do not need is left to the
-// connections of clients and nodes.
+// share divides limit among the roles of a node. The remainder goes to incoming connections.
 func share(limit int, c *config.Serve) descriptors {
 	rest := limit - min(ownDescriptors, limit/4)
 	d := descriptors{halfOpen: min(rpc.HalfOpenMax, rest/8)}
@@ -48,18 +45,9 @@ func share(limit int, c *config.Serve) descriptors {
 	return d
 }
 
-// openFilesMax is RLIMIT_NOFILE, which package syscall has raised to the hard limit.
-func openFilesMax() int {
-	var l unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &l); err != nil {
-		return 1024 // what it is where nobody has set it
-	}
-	return int(min(l.Cur, 1<<30))
-}
-
-// descriptorsOf is share for this process. It says so if the node could use more.
+// descriptorsOf divides the limit of this process. It warns if the limit is too low.
 func descriptorsOf(c *config.Serve, log *slog.Logger) descriptors {
-	limit := openFilesMax()
+	limit := socket.OpenFilesMax()
 	d := share(limit, c)
 	if d != share(1<<30, c) {
 		log.Warn("this process may open few files, and so takes fewer connections; set LimitNOFILE=1048576 in its systemd unit, or raise `ulimit -Hn`",

@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"testing"
@@ -6,7 +6,7 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness/device"
 )
 
-// The node, its master included, starts whatever has become of one of its disks.
+// A node must start after one of its disks has failed, because it may also be a master.
 func TestADiskThatFailedKeepsNoNodeFromStarting(t *testing.T) {
 	for _, name := range device.FileSystems {
 		t.Run(name, func(t *testing.T) {

@@ -1,4 +1,4 @@
-package cli
+package node
 
 import (
 	"context"
@@ -15,21 +15,22 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// consoleConnections is how many browsers and scrapers a node has room for, among its ownDescriptors.
+// consoleConnections limits the connections of browsers and scrapers. They count towards ownDescriptors.
 const consoleConnections = 128
 
-// startConsole serves the console and what else is at its port.
-func (n *node) startConsole(ctx context.Context) (stop func()) {
+// startConsole serves the console and the metrics, which share a port.
+func (n *Node) startConsole(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	gate := access.NewGate(n.consoleCluster(), n.revoked)
 	pages := console.New(ctx, console.Config{
-		Node: activity.Peer{Name: n.conf.Name, Addr: n.conf.Advertise}, ClusterID: n.conf.Cluster.String(), Version: thisVersion().Version,
-		ReadOnly: n.conf.Console.ReadOnly, Cluster: n.consoleCluster(), Commands: consoleCommands{n}, Gate: gate, Logger: n.log,
+		Node: activity.Peer{Name: n.conf.Name, Addr: n.conf.Advertise}, ClusterID: n.conf.Cluster.String(), Version: n.version,
+		ReadOnly: n.conf.Console.ReadOnly, Cluster: n.consoleCluster(), Commands: n.commands, Gate: gate, Logger: n.log,
 	})
 	mux := http.NewServeMux()
 	metrics := pages.Guard(n.metrics())
@@ -54,7 +55,7 @@ func (n *node) startConsole(ctx context.Context) (stop func()) {
 	}
 }
 
-func (n *node) consoleCertificate() func() (*tls.Certificate, error) {
+func (n *Node) consoleCertificate() func() (*tls.Certificate, error) {
 	if c := n.conf.Console; c.Key != "" {
 		return console.CertificateFiles(c.Certificate, c.Key, n.log)
 	}
@@ -66,17 +67,18 @@ func (n *node) consoleCertificate() func() (*tls.Certificate, error) {
 	}
 }
 
-// revoked tells whether a key opens nothing any more; 0 is the secret.
-func (n *node) revoked(key wire.KeyID) bool {
+// revoked reports whether a key is revoked. Key 0 stands for the cluster secret.
+func (n *Node) revoked(key wire.KeyID) bool {
 	t := n.ring.Trust()
 	return key == 0 && t.SecretRetired || slices.Contains(t.Revoked, key)
 }
 
-// linkNameMax is how much is kept of the name that a link is asked for.
+// linkNameMax is the length to which the user name of a login link is truncated.
 const linkNameMax = 32
 
-// consoleLink serves wire.MakeConsoleLink. Who comes by the link is called NAME@KEY, as no user is.
-func (n *node) consoleLink(port *console.Port, gate *access.Gate, r *rpc.Request) (wire.Message, error) {
+// consoleLink serves wire.MakeConsoleLink. The user of the link is named NAME@KEY, which no console user
+// can be named.
+func (n *Node) consoleLink(port *console.Port, gate *access.Gate, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.MakeConsoleLink)
 	role, err := access.ParseRole(m.Role)
 	if err != nil {
@@ -92,7 +94,7 @@ func (n *node) consoleLink(port *console.Port, gate *access.Gate, r *rpc.Request
 	if err != nil {
 		return nil, err
 	}
-	host, number, _ := net.SplitHostPort(port.Addr) // was checked, as was the next
+	host, number, _ := net.SplitHostPort(port.Addr) // package config has validated both addresses
 	if host == "" || net.ParseIP(host).IsUnspecified() {
 		host, _, _ = net.SplitHostPort(n.conf.Advertise)
 	}
@@ -106,10 +108,10 @@ func (n *node) consoleLink(port *console.Port, gate *access.Gate, r *rpc.Request
 // consoleCluster is the cluster as the console of a node asks it: with a session only for a moment.
 type consoleCluster struct {
 	health.Cluster
-	n *node
+	n *Node
 }
 
-func (n *node) consoleCluster() consoleCluster {
+func (n *Node) consoleCluster() consoleCluster {
 	return consoleCluster{health.Cluster{Leader: n.leader, RPC: n.client}, n}
 }
 
@@ -119,10 +121,7 @@ func (c consoleCluster) Call(ctx context.Context, q, reply wire.Message) error {
 }
 
 // Record implements console.Cluster.
-func (c consoleCluster) Record(by string, e wire.Event) {
-	e.By.Key, e.By.Host = "node:"+c.n.conf.Name, by
-	c.n.reportEvent(context.Background(), e)
-}
+func (c consoleCluster) Record(by string, e wire.Event) { c.n.Record(by, e) }
 
 // WatchDocuments implements client.Documents.
 func (c consoleCluster) WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error) {
@@ -133,3 +132,9 @@ func (c consoleCluster) WatchDocuments(ctx context.Context, prefix string, revis
 func (c consoleCluster) PutDocuments(ctx context.Context, docs ...client.Document) error {
 	return c.n.putDocuments(ctx, console.SessionPrefix, docs)
 }
+
+// RPC returns the RPC client of the node.
+func (n *Node) RPC() *rpc.Client { return n.client }
+
+// Leader returns the connection of the node to the leader.
+func (n *Node) Leader() *masterconn.Leader { return n.leader }

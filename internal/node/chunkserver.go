@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/internal/chunkserver"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+)
+
+// bootIDFile holds an identifier that changes at each boot. A new one tells the chunkserver that unsynced
+// data is gone.
+const bootIDFile = "/proc/sys/kernel/random/boot_id"
+
+func (n *Node) startChunkserver(ctx context.Context) (err error) {
+	c := n.conf
+	conf := chunkserver.Config{
+		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, DataDir: filepath.Join(c.Data, "chunkserver"),
+		Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring, FS: n.fs, Server: n.server, RPC: n.client,
+		Leader:  &skewWatch{Leader: supervised{n.leader, n.supervisor}, clock: n.clock, log: n.log, ahead: &n.meter.Skew},
+		Process: n.process, Handles: n.files.chunks, Meter: &n.meter,
+		Clock: n.clock, Logger: n.log,
+	}
+	boot, err := os.ReadFile(bootIDFile)
+	if err != nil {
+		return err
+	}
+	conf.BootID = strings.TrimSpace(string(boot))
+	for _, d := range c.Disks {
+		if err := makeDisk(d.Path); err != nil {
+			return err
+		}
+		conf.Disks = append(conf.Disks, chunkserver.DiskConfig{Path: d.Path, Labels: d.Labels, Reserve: d.Reserve})
+	}
+	n.chunkserver, err = chunkserver.Start(ctx, conf)
+	return err
+}
+
+// makeDisk creates the directory of a new disk. It ignores a failed disk, on which stat fails (such as XFS
+// after a shutdown). The chunkserver then leaves that disk out, and the node starts without it.
+func makeDisk(dir string) error {
+	if _, err := os.Stat(dir); vfs.OfDisk(err) {
+		return nil
+	}
+	return os.MkdirAll(dir, 0o755)
+}

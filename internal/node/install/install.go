@@ -1,0 +1,217 @@
+// Package install writes the configuration of a new node, which creates a cluster or joins one.
+package install
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/node/enrol"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+// Config describes the node to install. The fields are the flags of `ashlar install`, and errors name them so.
+type Config struct {
+	Name     string
+	Addr     string   // host:port at which other nodes reach this one; a master's default is from Masters
+	Masters  []string // name=host:port of each master of a new cluster
+	Dir      string   // receives the configuration files
+	Data     string
+	Disks    []string
+	Rack     string
+	Replicas int // of a new cluster; 0 for the default
+	Gateway  bool
+	Portals  []string
+	Volume   string // the default volume in the client file
+
+	// Join is a token or the client file of an existing cluster. It is empty for a new cluster.
+	Join string
+	// Guest must be set if Join is a token.
+	Guest *enrol.Guest
+}
+
+// Result names the cluster and the files that were written.
+type Result struct {
+	Cluster                           ashlar.ClusterID
+	ServeFile, ClientFile, SecretFile string
+}
+
+// Run writes the configuration of a node and creates its directories. It overwrites no file.
+func Run(ctx context.Context, o Config) (*Result, error) {
+	dir, err := filepath.Abs(o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	s, secret, err := o.serveConfig()
+	if err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, err
+	}
+	r := &Result{
+		Cluster:   s.Cluster,
+		ServeFile: filepath.Join(dir, "ashlar.toml"), ClientFile: filepath.Join(dir, "client.toml"), SecretFile: filepath.Join(dir, "secret"),
+	}
+	if _, err := os.Stat(r.ServeFile); !errors.Is(err, fs.ErrNotExist) {
+		return nil, cmderr.Hintf(ashlar.E("install", ashlar.Exist, r.ServeFile, nil), "edit it, or remove it first to begin anew")
+	}
+	if o.Guest != nil { // after all checks, because it uses up the token
+		if secret, err = o.useToken(ctx, s); err != nil {
+			return nil, err
+		}
+	}
+	if err := writeNew(r.SecretFile, append(slices.Clone(secret), '\n'), 0o600, secret); err != nil {
+		return nil, err
+	}
+	if err := writeNew(r.ClientFile, config.ClientText(s.Cluster, s.Masters, "secret", o.Volume), 0o644, nil); err != nil {
+		return nil, err
+	}
+	if err := config.WriteFile(r.ServeFile, config.ServeText(s, "secret"), 0o644); err != nil {
+		return nil, err
+	}
+	if _, err := config.LoadServe(r.ServeFile); err != nil {
+		return nil, errors.Join(err, os.Remove(r.ServeFile))
+	}
+	return r, o.makeDirs()
+}
+
+// useToken redeems the token for the node's certificate and the cluster secret. It first checks that the
+// directories are usable, because a token works only once.
+func (o *Config) useToken(ctx context.Context, s *config.Serve) (secret []byte, err error) {
+	file := config.TrustFile(s.Data)
+	if _, err := enrol.Open(file, s.Cluster, s.Name, nil); errors.Is(err, ashlar.WrongCluster) {
+		return nil, cmderr.Hintf(err, "a node of another cluster has this directory: name another by --data")
+	}
+	if err := o.makeDirs(); err != nil {
+		return nil, err
+	}
+	secret, err = o.Guest.Join(ctx, s.Name, file)
+	return secret, cmderr.Hintf(err, "`ashlar node token` on a node makes another")
+}
+
+func (o *Config) makeDirs() error {
+	for _, d := range append(slices.Clone(o.Disks), o.Data) {
+		if err := os.MkdirAll(d, 0o755); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeNew writes a file unless it exists. If secret is not nil, an existing file must contain that
+// secret.
+func writeNew(file string, b []byte, mode fs.FileMode, secret []byte) error {
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		return config.WriteFile(file, b, mode)
+	}
+	if secret == nil {
+		return nil
+	}
+	have, err := config.ReadSecret(file)
+	if err != nil {
+		return err
+	}
+	if !slices.Equal(have, secret) {
+		return cmderr.Hintf(ashlar.E("install", ashlar.Exist, file, errors.New("it is the secret of another cluster")),
+			"to join that cluster give --join; to make a new one remove the file")
+	}
+	return nil
+}
+
+// serveConfig validates o and returns the node's configuration and the cluster secret.
+func (o *Config) serveConfig() (*config.Serve, []byte, error) {
+	if !config.ValidName(o.Name) {
+		return nil, nil, cmderr.Usagef("--name %q: %s", o.Name, config.NameRule)
+	}
+	if (o.Join == "") == (len(o.Masters) == 0) {
+		return nil, nil, cmderr.Usagef("give --masters to make a cluster, or --join to join one")
+	}
+	data, err := filepath.Abs(o.Data)
+	if err != nil {
+		return nil, nil, err
+	}
+	s := &config.Serve{Name: o.Name, Data: data, Rack: o.Rack, Chunkserver: len(o.Disks) > 0, Pool: config.Pool{Replicas: o.Replicas}}
+	secret, err := o.setCluster(s)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, m := range s.Masters {
+		if m.Name == o.Name {
+			s.Master, s.Advertise = true, m.Addr
+		}
+	}
+	if o.Addr != "" {
+		s.Advertise = o.Addr
+	}
+	if s.Advertise == "" {
+		return nil, nil, cmderr.Usagef("%s is not among the masters; give --addr HOST:PORT", o.Name)
+	}
+	if o.Gateway || len(o.Portals) > 0 {
+		s.Gateway = &config.Gateway{Portals: o.Portals}
+		if len(o.Portals) == 0 {
+			s.Gateway.Portals = []string{config.DefaultPortal}
+		}
+	}
+	if !s.Master && !s.Chunkserver && s.Gateway == nil {
+		return nil, nil, cmderr.Usagef("%s would have no role: name it in --masters, or give it a --disk or --gateway", o.Name)
+	}
+	if _, err := config.ParseMaster(o.Name + "=" + s.Advertise); err != nil {
+		return nil, nil, cmderr.Usagef("--addr: %v", err)
+	}
+	s.Listen = s.Advertise
+	for _, d := range o.Disks {
+		p, err := filepath.Abs(d)
+		if err != nil {
+			return nil, nil, err
+		}
+		s.Disks = append(s.Disks, config.Disk{Path: p})
+	}
+	return s, secret, nil
+}
+
+// setCluster sets the cluster ID and the masters: of a new cluster, of the token, or of the client file.
+// It returns the cluster secret. With a token the secret is nil until useToken.
+func (o *Config) setCluster(s *config.Serve) (secret []byte, err error) {
+	if o.Join == "" {
+		for _, m := range o.Masters {
+			p, err := config.ParseMaster(m)
+			if err != nil {
+				return nil, cmderr.Usagef("--masters: %v", err)
+			}
+			s.Masters = append(s.Masters, p)
+		}
+		if s.Pool.Replicas == 0 {
+			s.Pool.Replicas = min(config.DefaultReplicas, len(s.Masters))
+		}
+		rand.Read(s.Cluster[:]) // never fails
+		s.Cluster[6], s.Cluster[8] = s.Cluster[6]&0x0f|0x40, s.Cluster[8]&0x3f|0x80
+		return config.NewSecret(), nil
+	}
+	if s.Pool.Replicas == 0 {
+		s.Pool.Replicas = config.DefaultReplicas
+	}
+	if o.Guest != nil {
+		s.Cluster, s.Masters = o.Guest.Cluster, o.Guest.Masters
+		return nil, nil
+	}
+	c, err := config.LoadClient(o.Join, "")
+	if err != nil {
+		return nil, err
+	}
+	if c.Key != nil {
+		return nil, cmderr.Hintf(cmderr.Usagef("%s is the key of a client", o.Join), "a node joins by a token of `ashlar node token`")
+	}
+	if c.Cluster.IsZero() || len(c.Named) == 0 {
+		return nil, fmt.Errorf("%s does not name cluster and masters as name=host:port; take the one that the first node's install wrote", o.Join)
+	}
+	s.Cluster, s.Masters = c.Cluster, c.Named
+	return c.Secret, nil
+}

@@ -1,0 +1,288 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/chunkserver"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/master"
+	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/internal/monitor/profile"
+	"github.com/ashlarfs/ashlar/internal/node/enrol"
+	"github.com/ashlarfs/ashlar/internal/node/faults"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/sys/meter"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const (
+	// stopTimeout limits a clean stop: transferring leadership, finishing requests and syncing disks.
+	stopTimeout = 10 * time.Second
+	// handOverTimeout limits the transfer of leadership. When all nodes stop at once, no master takes it.
+	handOverTimeout = 2 * time.Second
+	// callTimeout limits one request to the leader, including an election.
+	callTimeout = 15 * time.Second
+	// closeTimeout limits the closing of a session.
+	closeTimeout = time.Second
+)
+
+// Config configures a node. All fields are required.
+type Config struct {
+	Serve   *config.Serve // the configuration file
+	Version string        // of the binary, for the log, the metrics and the console
+	Logger  *slog.Logger
+	// Commands returns the commands that the console offers. They reach the cluster through the node.
+	Commands func(*Node) console.Commands
+}
+
+// Run starts the configured roles and serves until ctx ends or a role fails. Then it stops them cleanly.
+// If the metadata disk fails, Run does not return: the process exits with status 1.
+func Run(ctx context.Context, c Config) error {
+	n := &Node{conf: c.Serve, version: c.Version, fs: vfs.OS, clock: clock.Real, log: c.Logger.With("node", c.Serve.Name)}
+	n.commands = c.Commands(n)
+	if file := os.Getenv(faults.Env); file != "" {
+		set, err := faults.Open(ctx, file, n.log)
+		if err != nil {
+			return cmderr.Usagef("%v", err)
+		}
+		n.fs, n.clock = set.FS(vfs.OS), set.Clock()
+	}
+	return n.run(ctx)
+}
+
+// Node is a running node. Its roles share one RPC server and one RPC client.
+type Node struct {
+	conf     *config.Serve
+	version  string
+	commands console.Commands
+	fs       vfs.FS      // vfs.OS, unless faults are injected
+	clock    clock.Clock // clock.Real, unless faults are injected
+	log      *slog.Logger
+	files    descriptors
+	meter    meter.Node
+	ring     *trust.Ring
+	keeper   *enrol.Keeper
+	server   *rpc.Server
+	client   *rpc.Client
+	local    *rpc.Local // connects the clients in this process to its server
+	leader   *masterconn.Leader
+	// witnesses are the liveness connections to the masters. They are never closed, because the masters
+	// take a closed one as proof that the process is dead. The kernel closes them when it exits.
+	witnesses *masterconn.Witnesses
+	process   ashlar.Incarnation
+
+	master      *master.Role
+	chunkserver *chunkserver.Server
+	gateway     gateway
+	alerts      *alert.Service
+	supervisor  *supervisor
+	fatal       chan error // receives the error of a role that failed
+}
+
+func (n *Node) run(ctx context.Context) error {
+	ln, err := n.listen()
+	if err != nil {
+		return err
+	}
+	go tuneGC(ctx)
+	if err := n.serveProfiles(ctx); err != nil {
+		return errors.Join(err, ln.Close())
+	}
+	if err := n.loadCredentials(); err != nil {
+		return errors.Join(err, ln.Close())
+	}
+	n.initRPC()
+	if err := n.start(ctx); err != nil {
+		return errors.Join(err, n.stop(), ln.Close())
+	}
+	n.log.Info("serving", "listen", n.conf.Listen, "advertise", n.conf.Advertise, "master", n.conf.Master,
+		"chunkserver", n.conf.Chunkserver, "gateway", n.conf.Gateway != nil, "disks", len(n.conf.Disks), "cluster", n.conf.Cluster, "version", n.version)
+	n.recordActivity(ctx)
+	n.renewCertificate(ctx)
+	stopSchedules := n.startSchedules(ctx)
+	stopAlerts := n.startAlerts(ctx)
+	stopConsole := n.startConsole(ctx)
+	served := make(chan error, 1)
+	go func() { served <- n.server.Serve(ln) }()
+	select {
+	case <-ctx.Done():
+		n.log.Info("stopping")
+	case err = <-served:
+	case err = <-n.fatal:
+	}
+	stopConsole()
+	stopAlerts()
+	stopSchedules()
+	err = errors.Join(err, n.stop())
+	n.log.Info("stopped", "err", err)
+	return err
+}
+
+func (n *Node) listen() (net.Listener, error) {
+	ln, err := net.Listen("tcp", n.conf.Listen)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return nil, cmderr.Hintf(ashlar.E("listen", ashlar.Busy, n.conf.Listen, errors.New("the port is in use")),
+			"is this node running already? `ss -ltnp` shows who listens; or set another listen")
+	}
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		return nil, cmderr.Hintf(ashlar.E("listen", ashlar.Invalid, n.conf.Listen, errors.New("no such address on this machine")),
+			"`ip addr` shows its addresses; set listen to one, or to 0.0.0.0 with advertise")
+	}
+	return ln, err
+}
+
+// initRPC creates the RPC server and client, and registers the handlers that do not need a running role.
+func (n *Node) initRPC() {
+	n.fatal = make(chan error, 3)
+	n.files = descriptorsOf(n.conf, n.log)
+	n.process = randomIncarnation()
+	n.log.Info("starting", "process", n.process)
+	id := rpc.Identity{
+		Cluster: n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
+		Incarnation: n.process, Secret: n.conf.Secret, Ring: n.ring,
+	}
+	n.local = rpc.NewLocal()
+	n.server = rpc.NewServer(id, rpc.ServerOptions{
+		Local: n.local, Addrs: []string{n.conf.Advertise}, Logger: n.log, Meter: &n.meter, ConnectionsMax: n.files.connections, HalfOpenMax: n.files.halfOpen,
+	})
+	n.client = rpc.NewClient(id, rpc.ClientOptions{Local: n.local, Logger: n.log})
+	var addrs []string
+	for _, m := range n.conf.Masters {
+		addrs = append(addrs, m.Addr)
+	}
+	n.leader = masterconn.NewLeader(n.client, addrs, n.clock, n.log)
+	enrol.Invite(n.server, n.conf, n.ring, n.leader, n.reportEvent)
+	n.initAlerts()
+	n.supervisor = supervisorOf(n.log)
+	if n.conf.Gateway != nil {
+		n.gateway.handle(n.server)
+	}
+}
+
+// ClientConfig returns the configuration of a session of this process. The session is named prefix and the
+// name of the node.
+func (n *Node) ClientConfig(prefix string) client.Config {
+	conf := client.Config{Cluster: n.conf.Cluster, Secret: n.conf.Secret, Ring: n.ring, Name: prefix + n.conf.Name, Logger: n.log, Local: n.local, Process: n.process}
+	for _, m := range n.conf.Masters {
+		conf.Masters = append(conf.Masters, m.Addr)
+	}
+	return conf
+}
+
+func (n *Node) start(ctx context.Context) error {
+	if n.conf.Master {
+		if err := n.startMaster(); err != nil {
+			return explainStart(err, n.conf.Data)
+		}
+	}
+	n.openWitnesses(ctx)
+	if n.conf.Chunkserver {
+		if err := n.startChunkserver(ctx); err != nil {
+			return explainStart(err, n.conf.Data)
+		}
+	} else {
+		go supervised{n.leader, n.supervisor}.pollLeader(ctx, n.conf.Timing.Renew)
+	}
+	if n.conf.Gateway != nil {
+		n.gateway.start(n)
+	}
+	return nil
+}
+
+// openWitnesses opens the liveness connections to the masters. The node must do so before it takes its
+// first lease.
+func (n *Node) openWitnesses(ctx context.Context) {
+	if n.conf.Timing.NoWitness {
+		n.process = 0
+		return
+	}
+	c := masterconn.WitnessConfig{RPC: n.client, Leader: n.leader, Addr: n.conf.Advertise, Logger: n.log}
+	if n.master != nil {
+		c.Member = n.master.Member
+	}
+	n.witnesses = masterconn.KeepWitnesses(c)
+	select {
+	case <-n.witnesses.Tried():
+	case <-ctx.Done():
+	}
+}
+
+// explainStart adds a hint to the common errors that keep a role from starting.
+func explainStart(err error, data string) error {
+	switch ashlar.KindOf(err) {
+	case ashlar.Busy:
+		return cmderr.Hintf(err, "another process has it open: is this node running already, or do two nodes share a directory?")
+	case ashlar.WrongCluster:
+		return cmderr.Hintf(err, "it belongs to another cluster: give an empty directory, or the configuration of the cluster it is of")
+	case ashlar.Exist, ashlar.Fenced:
+		return cmderr.Hintf(err, "another node has this name or directory: every node has its own name, data and disks")
+	case ashlar.Version:
+		return cmderr.Hintf(err, "it was written by a newer release: run that, or a later one")
+	}
+	if errors.Is(err, os.ErrPermission) {
+		return cmderr.Hintf(err, "run as the owner of %s, or give it to this user with chown", data)
+	}
+	return err
+}
+
+// stop stops the roles. The gateway is first, because it needs the cluster to close its session. The
+// master transfers leadership next, so that the others continue without an election. The chunkserver is
+// last.
+func (n *Node) stop() error {
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	errs := []error{n.gateway.stop(ctx)}
+	if n.master != nil {
+		mctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+		errs = append(errs, n.master.Stop(mctx))
+		cancel()
+	}
+	if n.chunkserver != nil {
+		errs = append(errs, n.chunkserver.Stop(ctx))
+	}
+	n.server.Close()
+	n.client.Close()
+	if ctx.Err() != nil {
+		errs = append(errs, ashlar.E("stop", ashlar.Timeout, n.conf.Name, fmt.Errorf("after %v", stopTimeout)))
+	}
+	return errors.Join(errs...)
+}
+
+// serveProfiles starts the pprof endpoint if one is configured.
+func (n *Node) serveProfiles(ctx context.Context) error {
+	if n.conf.Pprof == "" {
+		return nil
+	}
+	ln, err := net.Listen("tcp", n.conf.Pprof)
+	if err != nil {
+		return cmderr.Hintf(err, "set another pprof address, or none")
+	}
+	go profile.Serve(ctx, ln, n.log)
+	return nil
+}
+
+// closeClient closes a session. If that fails, the masters expire the session.
+func closeClient(c *client.Client) {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	_ = c.Close(ctx)
+}
+
+// randomIncarnation returns a random number that is not zero.
+func randomIncarnation() ashlar.Incarnation { return ashlar.Incarnation(rand.Uint64() | 1) }
