@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -42,8 +41,10 @@ take the address out of its configuration, on all machines.
 				return exitError{exitUsage, fmt.Errorf("%s: %w", a[0], err)}
 			}
 			return g.session(c.Context(), func(s *client.Client) error {
-				if err := writePrograms(g, dir, in.Programs); err != nil {
-					return err
+				for _, p := range in.Programs {
+					if err := g.writeProgram(dir, p); err != nil {
+						return err
+					}
 				}
 				return runAddressImport(c.Context(), g, s, in)
 			})
@@ -51,36 +52,6 @@ take the address out of its configuration, on all machines.
 	}
 	c.Flags().StringVar(&dir, "programs", dir, "directory of the gateway's configuration, for checks.d and address.d")
 	return c
-}
-
-// writePrograms writes the programs that are not there yet.
-func writePrograms(g *global, dir string, all []address.Program) error {
-	for _, p := range all {
-		if g.hosted != nil {
-			fmt.Fprintln(g.Err, "left:", p.Name, "is a program, which the console does not write: run `ashlar address import` on a terminal of each gateway")
-			continue
-		}
-		file := filepath.Join(dir, p.Name)
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-			return err
-		}
-		f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o755)
-		if errors.Is(err, os.ErrExist) {
-			if there, _ := os.ReadFile(file); string(there) != p.Text {
-				fmt.Fprintln(g.Err, "left:", ashlar.Printable(file), "is another program: rename or remove it, and import again")
-			}
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		_, err = f.WriteString(p.Text)
-		if err = errors.Join(err, f.Close()); err != nil {
-			return err
-		}
-		g.sayf("%s is written; the other gateways need it, too", file)
-	}
-	return nil
 }
 
 // readText reads a file to import, or standard input: of one that is too large, enough to tell that.

@@ -144,7 +144,7 @@ func (o *receiverOptions) urlCommand(g *global, kind string, c *cobra.Command) *
 		if o.cred.URL = a[0]; a[0] == "-" {
 			o.cred.URL, err = g.readCredential("", "ASHLAR_ALERT_URL", "URL")
 		}
-		if o.cred.URL = strings.TrimSpace(o.cred.URL); err == nil && (o.secretFile != "" || g.hosted != nil) {
+		if o.cred.URL = strings.TrimSpace(o.cred.URL); err == nil {
 			o.cred.Password, err = g.readCredential(o.secretFile, "", "")
 		}
 		return err

@@ -39,18 +39,6 @@ type admin struct {
 	status   *wire.Status // that it has already, or nil
 }
 
-// connect reads the client file and prepares; nothing is dialed yet.
-func (g *global) connect() (*admin, error) {
-	if g.hosted != nil {
-		return g.hosted.admin(g.command), nil
-	}
-	c, err := config.FindClient(g.cluster, os.LookupEnv)
-	if err != nil {
-		return nil, err
-	}
-	return newAdmin(c, g.command)
-}
-
 func newAdmin(c *config.Client, command string) (*admin, error) {
 	ring, err := trust.OpenRing(c.Secret, c.Key, c.NodeFile)
 	if err != nil {
@@ -77,18 +65,6 @@ func (a *admin) Close() {
 	if !a.borrowed {
 		a.rpc.Close()
 	}
-}
-
-// clientConfig is for the session of a command; volume is the one that the client file names.
-func (g *global) clientConfig() (conf client.Config, volume string, err error) {
-	if g.hosted != nil {
-		return g.hosted.clientConfig(g.command), "", nil
-	}
-	c, err := config.FindClient(g.cluster, os.LookupEnv)
-	if err != nil {
-		return conf, "", err
-	}
-	return client.Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, Name: commandName(), Command: g.command}, c.Volume, nil
 }
 
 // commandName is what the cluster shows for this process.

@@ -22,12 +22,13 @@ var (
 // offer is how the console has a command.
 type offer struct {
 	grant
-	flags  string            // all that its form has
-	fixed  map[string]string // flags that it is always given
-	args   string            // in place of those of its usage
-	secret string            // what it reads by readSecret
-	noFile bool              // it would take VOLUME:/PATH, and tell who is no admin of any file
-	silent bool              // the masters make no event of it, so the console does
+	flags  string                    // all that its form has
+	fixed  map[string]string         // flags that it is always given
+	args   string                    // in place of those of its usage
+	secret string                    // what it reads by readSecret
+	noFile bool                      // it would take VOLUME:/PATH, and tell who is no admin of any file
+	silent bool                      // the masters make no event of it, so the console does
+	check  func(args []string) error // refuses arguments that only a terminal accepts
 }
 
 const bearerToken = "bearer token, if it asks for one"
@@ -41,7 +42,7 @@ const (
 
 // offers has the commands and flags that the console runs, in a node's process and with its rights.
 // None may read or write a file of the node, or run a program that its owner has not put there for
-// that: a FILE, and --ca-file, come from the browser by global.open.
+// that: a FILE, and --ca-file, come from the browser through the environment.
 // What is left out is in TestConsoleHasEveryCommandOrSaysWhyNot.
 var offers = map[string]offer{
 	"address add":    {grant: changes, flags: "interface home pool failback routed"},
@@ -202,5 +203,5 @@ var offers = map[string]offer{
 	"volume list":   {grant: shows},
 	"volume set":    {grant: changes, flags: "rename " + layoutFlagNames},
 
-	"why": {grant: shows, noFile: true, args: "[node|disk|pg|image] [NAME]", flags: "if-lost groups"},
+	"why": {grant: shows, noFile: true, args: "[node|disk|pg|image] [NAME]", flags: "if-lost groups", check: needWhyNoun},
 }

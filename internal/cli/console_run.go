@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -13,44 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
-	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// consoleNode is the node whose console runs a command. *node.Node implements it.
-type consoleNode interface {
-	ClientConfig(prefix string) client.Config
-	RPC() *rpc.Client
-	Leader() *masterconn.Leader
-	Record(by string, e wire.Event)
-}
-
-// hosted is how a command reaches the cluster when a node runs it for its console.
-type hosted struct {
-	n    consoleNode
-	call console.Call
-}
-
-// clientConfig names the person, so that the event log does.
-func (h *hosted) clientConfig(command string) client.Config {
-	conf := h.n.ClientConfig(console.SessionPrefix)
-	conf.Name, conf.Command = cmp.Or(h.call.By, conf.Name), command
-	return conf
-}
-
-// admin asks for a page over the connections that the node has.
-func (h *hosted) admin(command string) *admin {
-	c := h.clientConfig(command)
-	conf := &config.Client{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret}
-	if h.call.By == "" {
-		return &admin{conf: conf, rpc: h.n.RPC(), leader: h.n.Leader(), borrowed: true, status: h.call.Status}
-	}
-	return adminAs(conf, c.Ring, c.Name, command)
-}
 
 // consoleCommands implements console.Commands by offers.
 type consoleCommands struct{ n consoleNode }
@@ -61,7 +26,7 @@ func (consoleCommands) List() map[string]*console.Command { return offered() }
 var offered = sync.OnceValue(describeOffers)
 
 func describeOffers() map[string]*console.Command {
-	root, all := newRootCmd(&global{hosted: &hosted{}}), map[string]*console.Command{}
+	root, all := newRootCmd(newConsoleGlobal(nil, console.Call{}, &console.Output{})), map[string]*console.Command{}
 	for name, o := range offers {
 		c, _, _ := root.Find(strings.Fields(name)) // a test finds all
 		long, _, _ := strings.Cut(c.Long, "\n\n"+exits())
@@ -133,12 +98,12 @@ func flagField(c *cobra.Command, flag *pflag.Flag) console.Field {
 
 // prepare finds the command of a call and sets its flags. Nothing is parsed as a command line,
 // so that no value becomes a flag or another command.
-func (cc consoleCommands) prepare(call console.Call, out io.Writer) (*global, *cobra.Command, error) {
+func (cc consoleCommands) prepare(call console.Call, out *console.Output) (*global, *cobra.Command, error) {
 	o, ok := offers[call.Name]
 	if !ok {
 		return nil, nil, usagef("%s is no command of the console", call.Name)
 	}
-	g := &global{stdio: stdio{In: strings.NewReader(""), Out: out, Err: out}, hosted: &hosted{cc.n, call}}
+	g := newConsoleGlobal(cc.n, call, out)
 	c, _, err := newRootCmd(g).Find(strings.Fields(call.Name))
 	if err != nil {
 		return nil, nil, err
@@ -160,6 +125,9 @@ func (cc consoleCommands) prepare(call console.Call, out io.Writer) (*global, *c
 	if i := slices.IndexFunc(call.Args, func(a string) bool { return strings.HasPrefix(a, "-") }); i >= 0 {
 		err = usagef("%q begins with a dash: the command line would take it for a flag", call.Args[i])
 	}
+	if o.check != nil {
+		err = cmp.Or(err, o.check(call.Args))
+	}
 	if o.noFile && strings.Contains(strings.Join(call.Args, ""), ":") {
 		err = usagef("the console tells nothing of files in volumes: run `ashlar %s` on a terminal", call.Name)
 	}
@@ -169,7 +137,7 @@ func (cc consoleCommands) prepare(call console.Call, out io.Writer) (*global, *c
 
 // Text implements console.Commands.
 func (cc consoleCommands) Text(call console.Call) (string, error) {
-	g, _, err := cc.prepare(call, io.Discard)
+	g, _, err := cc.prepare(call, &console.Output{})
 	if err != nil {
 		return "", err
 	}
@@ -204,10 +172,17 @@ func (cc consoleCommands) Run(ctx context.Context, call console.Call, out *conso
 	return errors.New(withoutSecrets(said, call.Files))
 }
 
-// completeFlag says what the shell offers for a flag. Cobra keeps that for good, and with it the
-// whole tree of commands: a node, which makes one for each that it runs, tells it nothing.
-func (g *global) completeFlag(c *cobra.Command, flag string, f cobra.CompletionFunc) {
-	if g.hosted == nil {
-		_ = c.RegisterFlagCompletionFunc(flag, f) // the flag was just made
+// fileSecret finds the secrets of a keepalived.conf, also in malformed lines. It ignores very short
+// secrets, which would match any message.
+var fileSecret = regexp.MustCompile(`(?i)auth_pass[\s\\"]+([^\s"<]{4,})`)
+
+// withoutSecrets removes the secrets of uploaded files from an error, which may quote a malformed line.
+func withoutSecrets(said string, files map[string][]byte) string {
+	var pairs []string
+	for _, b := range files {
+		for _, m := range fileSecret.FindAllSubmatch(b, -1) {
+			pairs = append(pairs, string(m[1]), withheld)
+		}
 	}
+	return strings.NewReplacer(pairs...).Replace(said)
 }

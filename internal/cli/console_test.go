@@ -79,7 +79,7 @@ func TestConsoleHasEveryCommandOrSaysWhyNot(t *testing.T) {
 			visit(sub, left)
 		}
 	}
-	visit(newRootCmd(&global{hosted: &hosted{}}), false)
+	visit(newRootCmd(newConsoleGlobal(nil, console.Call{}, &console.Output{})), false)
 	if found != len(offers) {
 		t.Errorf("%d of %d offers are commands", found, len(offers))
 	}

@@ -19,7 +19,7 @@ func TestNoSecretIsInALoggedCommand(t *testing.T) {
 		"smb user add a --password-file f":            "ashlar smb user add a --password-file f",
 		"why https://u:SECRET@example.com/SECRET":     "ashlar why https://***",
 	} {
-		c, rest, err := newRootCmd(&global{}).Find(strings.Fields(line))
+		c, rest, err := newRootCmd(newGlobal(stdio{})).Find(strings.Fields(line))
 		if err == nil {
 			err = c.ParseFlags(rest)
 		}

@@ -52,7 +52,7 @@ func TestErrorsSayWhatToDoNext(t *testing.T) {
 		ashlar.NoSpace:      "add a disk",
 	} {
 		var errs bytes.Buffer
-		report(&global{stdio: stdio{Err: &errs}}, ashlar.E("x", kind, "y", nil))
+		report(newGlobal(stdio{Err: &errs}), ashlar.E("x", kind, "y", nil))
 		if !strings.Contains(errs.String(), "next: ") || !strings.Contains(errs.String(), want) {
 			t.Errorf("%v: %q", kind, errs.String())
 		}

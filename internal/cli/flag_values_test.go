@@ -22,7 +22,7 @@ func eachFlag(visit func(command string, f *pflag.Flag)) {
 			walk(sub)
 		}
 	}
-	walk(newRootCmd(&global{hosted: &hosted{}}))
+	walk(newRootCmd(newConsoleGlobal(nil, console.Call{}, &console.Output{})))
 }
 
 func TestEveryFlagRefusesAnEmptyValueUnlessListed(t *testing.T) {

@@ -13,7 +13,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
 func newFSCmd(g *global) *cobra.Command {
@@ -48,33 +47,6 @@ func needRemote(s string) (remote, error) {
 		return r, usagef("%q is not a path in a volume; write VOLUME:/path", s)
 	}
 	return r, nil
-}
-
-// locate turns a path on a mounted volume into VOLUME:/path, of the cluster
-// that the mount names.
-func (g *global) locate(arg, usage string) (string, error) {
-	if _, ok := parseRemote(arg); ok {
-		return arg, nil
-	}
-	if g.hosted != nil {
-		_, err := needRemote(arg)
-		return "", err
-	}
-	source, inside, ok, err := fusefs.Where(arg)
-	if err != nil {
-		return "", err
-	}
-	if !ok {
-		return "", usagef("%q is on no mounted Ashlar volume; %s", arg, usage)
-	}
-	cluster, volume, err := splitDevice(source)
-	if err != nil {
-		return "", usagef("%q is on a mount that does not name its volume (%q, by -o fsname); write VOLUME:/PATH", arg, source)
-	}
-	if cluster != "" {
-		g.cluster = cluster
-	}
-	return volume + ":" + inside, nil
 }
 
 // files opens volumes for one command.

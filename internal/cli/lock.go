@@ -152,11 +152,7 @@ func (g *global) session(ctx context.Context, fn func(*client.Client) error) err
 	if err != nil {
 		return err
 	}
-	if g.hosted != nil && g.hosted.call.By == "" { // a page does not wait for the commit that ends it
-		defer func() { go closeClient(c) }()
-	} else {
-		defer closeClient(c)
-	}
+	defer g.endSession(c)
 	return fn(c)
 }
 

@@ -35,7 +35,7 @@ func TestAListOfLocksShowsOwnersAndWaitersOfEverySort(t *testing.T) {
 	}
 	entries = besideEachOther(entries)
 	var out bytes.Buffer
-	printLocks(&global{stdio: stdio{Out: &out}}, entries)
+	printLocks(newGlobal(stdio{Out: &out}), entries)
 	since := time.Unix(1, 0).Local().Format(time.DateTime)
 	want := []string{
 		"LOCK KIND MODE BYTES STATE BY SESSION PID SINCE VALUE",

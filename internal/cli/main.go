@@ -60,17 +60,17 @@ func (s stdio) terminal() bool {
 
 // global is what every command has besides its own options.
 type global struct {
+	environment
 	stdio
-	cluster string  // --cluster
-	json    bool    // --json
-	command string  // as the event log is to have it
-	hosted  *hosted // nil but in the console
+	cluster string // --cluster
+	json    bool   // --json
+	command string // as the event log is to have it
 }
 
 // Main runs one command line and returns its exit status. A context that is
 // canceled stops the command in order.
 func Main(ctx context.Context, args []string, std stdio) int {
-	g := &global{stdio: std}
+	g := newGlobal(std)
 	if name, rest, ok := calledAs(args); ok {
 		return runTgt(ctx, g, name, rest)
 	}

@@ -65,10 +65,7 @@ func (g *global) withNodes(ctx context.Context, fn func([]nodeInfo) error) error
 		if err != nil {
 			return err
 		}
-		if a.status != nil {
-			return fn(nodes(st, g.hosted.call.Gateways))
-		}
-		return fn(nodes(st, a.health().Gateways(ctx)))
+		return fn(nodes(st, g.gateways(ctx, a)))
 	})
 }
 

@@ -13,7 +13,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -22,14 +21,6 @@ func printJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
-}
-
-func (g *global) printTable(t *table.Table) {
-	if page, ok := g.Out.(*console.Output); ok {
-		page.Table(t)
-		return
-	}
-	writeTable(g.Out, t)
 }
 
 // writeTable renders a table for a terminal, as aligned columns without borders.

@@ -160,7 +160,7 @@ func command(ts *testscript.TestScript, args []string) (stdout, stderr string, c
 	if wd := ts.MkAbs("."); wd != "" {
 		c.Dir = wd
 	}
-	c.Env = append(os.Environ(), environment(ts)...)
+	c.Env = append(os.Environ(), scriptEnv(ts)...)
 	var out, errs bytes.Buffer
 	c.Stdout, c.Stderr = &out, &errs
 	err := c.Run()
@@ -171,8 +171,8 @@ func command(ts *testscript.TestScript, args []string) (stdout, stderr string, c
 	return out.String(), errs.String(), c.ProcessState.ExitCode()
 }
 
-// environment is what scripts set and commands read.
-func environment(ts *testscript.TestScript) []string {
+// scriptEnv is what scripts set and commands read.
+func scriptEnv(ts *testscript.TestScript) []string {
 	var out []string
 	for _, k := range []string{"ASHLAR_CLUSTER", "ASHLAR_SECRET_FILE", "ASHLAR_ROLES", "ASHLAR_FAULTS", "DEV", "HOME"} {
 		if v := ts.Getenv(k); v != "" || k == "ASHLAR_CLUSTER" {
@@ -256,7 +256,7 @@ func run(t *testing.T, args ...string) (stdout, stderr string, code int) {
 // TestEveryCommandHelpsItsUser holds the help of every command to its form:
 // two examples and the exit statuses.
 func TestEveryCommandHelpsItsUser(t *testing.T) {
-	root := newRootCmd(&global{})
+	root := newRootCmd(newGlobal(stdio{}))
 	all := append(root.Commands(), root)
 	for len(all) > 0 {
 		c := all[0]

@@ -29,7 +29,7 @@ func TestImportedSharesStayApart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g := &global{stdio: stdio{Err: io.Discard}}
+		g := newGlobal(stdio{Err: io.Discard})
 		shares, _, err := g.placeShares(conf.Entries, strings.Fields(c[1]))
 		got := fmt.Sprint(err)
 		if err == nil {

@@ -1,21 +1,15 @@
 package cli
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -38,48 +32,6 @@ input; they are kept encrypted and never shown again.`,
 		newTargetAccountBindCmd(g, "bind", "have an account be asked for, or proven", (*client.Targets).Bind),
 		newTargetAccountBindCmd(g, "unbind", "no longer ask for an account, or prove it", (*client.Targets).Unbind),
 		newTargetAccountDeleteCmd(g))
-}
-
-// warnOfReaders says so if others may read a file with a secret. It is not refused, unlike
-// that of the cluster: scripts that people have go on.
-func (g *global) warnOfReaders(file string) {
-	fi, err := os.Stat(file)
-	if err != nil || !fi.Mode().IsRegular() {
-		return
-	}
-	if err := config.Private(file, fi); err != nil {
-		fmt.Fprintf(g.Err, "ashlar: %v\n", err)
-	}
-}
-
-// secretLineMax is above the limit of every secret, so that one that is cut short is refused.
-const secretLineMax = 8 << 10
-
-// readSecret reads a secret from a file, the environment, a terminal without
-// showing it, or standard input.
-func (g *global) readSecret(file, env, prompt string) ([]byte, error) {
-	if g.hosted != nil {
-		return []byte(g.hosted.call.Secret), nil
-	}
-	if file != "" {
-		g.warnOfReaders(file)
-		b, err := os.ReadFile(file)
-		return bytes.TrimRight(b, "\r\n"), err
-	}
-	if s, ok := os.LookupEnv(env); ok {
-		return []byte(s), nil
-	}
-	if f, ok := g.In.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		fmt.Fprintf(g.Err, "%s: ", prompt)
-		b, err := term.ReadPassword(int(f.Fd()))
-		fmt.Fprintln(g.Err)
-		return b, err
-	}
-	line, err := bufio.NewReader(io.LimitReader(g.In, secretLineMax)).ReadString('\n')
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return []byte(strings.TrimRight(line, "\r\n")), err
 }
 
 func newTargetAccountAddCmd(g *global, verb, short string, replace bool) *cobra.Command {

@@ -35,19 +35,6 @@ those that accounts have.
 	}
 }
 
-// readTargets reads a targets.conf: in the console without what it includes.
-func (g *global) readTargets(file string) (*tgtadm.Config, error) {
-	if g.hosted == nil {
-		return tgtadm.ReadConfig(file, g.In)
-	}
-	f, err := g.open(file)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return tgtadm.ReadAlone(file, f)
-}
-
 func newTargetApplyCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "apply FILE", Short: "make targets be as a targets.conf says",

@@ -46,21 +46,8 @@ misspelled restriction.
 	return c
 }
 
-// readHost reads the targets.conf of this machine. The console has only the file, and refuses disks.
-func (g *global) readHost(file, pool string) (*tgtadm.Config, error) {
-	if g.hosted == nil {
-		return tgtadm.ReadHost(file, g.In, pool)
-	}
-	conf, err := g.readTargets(file)
-	if err != nil {
-		return nil, err
-	}
-	conf.AsTgt = true
-	return conf, nil
-}
-
 func runTargetImport(ctx context.Context, g *global, file, pool string) error {
-	conf, err := g.readHost(file, pool)
+	conf, err := g.readHostTargets(file, pool)
 	if err == nil {
 		err = conf.Unknown()
 	}

@@ -15,7 +15,7 @@ func TestSessionsAreShownWithTheirPortals(t *testing.T) {
 	for i, to := range []string{"10.0.0.1:3260", "10.0.0.2:3260"} {
 		in = append(in, client.TargetSession{ID: uint16(i + 1), Target: "iqn.t", Initiator: "iqn.i", Connections: []client.TargetConnection{{From: "10.0.0.9:4711", To: to}}})
 	}
-	g := &global{}
+	g := newGlobal(stdio{})
 	g.Out = &out
 	printSessions(g, in)
 	if !regexp.MustCompile(`(?m)^ *1 .*10\.0\.0\.9:4711 .* 10\.0\.0\.1:3260 *\n *2 .* 10\.0\.0\.2:3260 *$`).MatchString(out.String()) {

@@ -101,13 +101,18 @@ func runWhy(ctx context.Context, g *global, o whyOptions, a []string) error {
 	if _, ok := whyNouns[a[0]]; ok {
 		return usagef("which %s? %s", a[0], whyUsage)
 	}
-	if g.hosted != nil { // which shows no files
-		return usagef("say what %q is: a node, disk, pg or image", a[0])
-	}
 	if _, err := os.Lstat(a[0]); err != nil && strings.Count(a[0], "/") == 1 && !strings.ContainsAny(a[0][:1]+a[0][len(a[0])-1:], "/.") && !strings.Contains(a[0], ":") {
 		return whyImage(ctx, w, a[0])
 	}
 	return whyPath(ctx, w, a[0])
+}
+
+// needWhyNoun refuses a name without a noun. runWhy would look for a local file of that name.
+func needWhyNoun(a []string) error {
+	if len(a) == 1 && whyNouns[a[0]] == nil {
+		return usagef("say what %q is: a node, disk, pg or image", a[0])
+	}
+	return nil
 }
 
 // whyImage explains where the data of an image is.

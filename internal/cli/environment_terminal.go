@@ -1,0 +1,157 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
+)
+
+// terminalEnv is the environment of a command that runs as a process of its own.
+type terminalEnv struct{ g *global }
+
+// newGlobal returns the state of a command on a terminal.
+func newGlobal(std stdio) *global {
+	g := &global{stdio: std}
+	g.environment = terminalEnv{g}
+	return g
+}
+
+func (e terminalEnv) connect() (*admin, error) {
+	c, err := config.FindClient(e.g.cluster, os.LookupEnv)
+	if err != nil {
+		return nil, err
+	}
+	return newAdmin(c, e.g.command)
+}
+
+func (e terminalEnv) clientConfig() (conf client.Config, volume string, err error) {
+	c, err := config.FindClient(e.g.cluster, os.LookupEnv)
+	if err != nil {
+		return conf, "", err
+	}
+	return client.Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, Name: commandName(), Command: e.g.command}, c.Volume, nil
+}
+
+func (terminalEnv) endSession(c *client.Client) { closeClient(c) }
+
+func (terminalEnv) gateways(ctx context.Context, a *admin) []client.GatewayInfo {
+	return a.health().Gateways(ctx)
+}
+
+func (terminalEnv) open(file string) (io.ReadCloser, error) { return os.Open(file) }
+
+// secretLineMax exceeds the length limit of every secret, so that a truncated secret is refused.
+const secretLineMax = 8 << 10
+
+func (e terminalEnv) readSecret(file, env, prompt string) ([]byte, error) {
+	if file != "" {
+		e.g.warnOfReaders(file)
+		b, err := os.ReadFile(file)
+		return bytes.TrimRight(b, "\r\n"), err
+	}
+	if prompt == "" {
+		return nil, nil
+	}
+	if s, ok := os.LookupEnv(env); ok {
+		return []byte(s), nil
+	}
+	if f, ok := e.g.In.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		fmt.Fprintf(e.g.Err, "%s: ", prompt)
+		b, err := term.ReadPassword(int(f.Fd()))
+		fmt.Fprintln(e.g.Err)
+		return b, err
+	}
+	line, err := bufio.NewReader(io.LimitReader(e.g.In, secretLineMax)).ReadString('\n')
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return []byte(strings.TrimRight(line, "\r\n")), err
+}
+
+// warnOfReaders prints a warning if other users can read a file with a secret. Unlike the cluster's
+// secret, such a file is still accepted, so that existing scripts keep working.
+func (g *global) warnOfReaders(file string) {
+	fi, err := os.Stat(file)
+	if err != nil || !fi.Mode().IsRegular() {
+		return
+	}
+	if err := config.Private(file, fi); err != nil {
+		fmt.Fprintf(g.Err, "ashlar: %v\n", err)
+	}
+}
+
+func (e terminalEnv) readTargets(file string) (*tgtadm.Config, error) {
+	return tgtadm.ReadConfig(file, e.g.In)
+}
+
+func (e terminalEnv) readHostTargets(file, pool string) (*tgtadm.Config, error) {
+	return tgtadm.ReadHost(file, e.g.In, pool)
+}
+
+// locate also accepts a path on a mounted volume. The command then uses the cluster of that mount.
+func (e terminalEnv) locate(arg, usage string) (string, error) {
+	if _, ok := parseRemote(arg); ok {
+		return arg, nil
+	}
+	source, inside, ok, err := fusefs.Where(arg)
+	if err != nil {
+		return "", err
+	}
+	if !ok {
+		return "", usagef("%q is on no mounted Ashlar volume; %s", arg, usage)
+	}
+	cluster, volume, err := splitDevice(source)
+	if err != nil {
+		return "", usagef("%q is on a mount that does not name its volume (%q, by -o fsname); write VOLUME:/PATH", arg, source)
+	}
+	if cluster != "" {
+		e.g.cluster = cluster
+	}
+	return volume + ":" + inside, nil
+}
+
+func (e terminalEnv) writeProgram(dir string, p address.Program) error {
+	file := filepath.Join(dir, p.Name)
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o755)
+	if errors.Is(err, os.ErrExist) {
+		if there, _ := os.ReadFile(file); string(there) != p.Text {
+			fmt.Fprintln(e.g.Err, "left:", ashlar.Printable(file), "is another program: rename or remove it, and import again")
+		}
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(p.Text)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	e.g.sayf("%s is written; the other gateways need it, too", file)
+	return nil
+}
+
+func (e terminalEnv) printTable(t *table.Table) { writeTable(e.g.Out, t) }
+
+func (terminalEnv) completeFlag(c *cobra.Command, flag string, f cobra.CompletionFunc) {
+	_ = c.RegisterFlagCompletionFunc(flag, f) // fails only for a flag that does not exist
+}
