@@ -20,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/tools/mount"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
@@ -117,7 +118,7 @@ func (e terminalEnv) locate(arg, usage string) (string, error) {
 	if !ok {
 		return "", usagef("%q is on no mounted Ashlar volume; %s", arg, usage)
 	}
-	cluster, volume, err := splitDevice(source)
+	cluster, volume, err := mount.SplitDevice(source)
 	if err != nil {
 		return "", usagef("%q is on a mount that does not name its volume (%q, by -o fsname); write VOLUME:/PATH", arg, source)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/tools/copytree"
 )
 
 func newFSCmd(g *global) *cobra.Command {
@@ -268,8 +269,7 @@ func runCat(ctx context.Context, g *global, f *files, arg string) error {
 		return err
 	}
 	defer in.Close()
-	_, err = copyData(g.Out, in, &bar{})
-	return err
+	return copytree.Stream(g.Out, in, func(int) {})
 }
 
 type rmOptions struct {

@@ -1,20 +1,15 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"strings"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/tools/lockrun"
 )
 
 func newLockHoldCmd(g *global) *cobra.Command {
@@ -50,34 +45,38 @@ and prints a line for what happens:
 	return c
 }
 
-const (
-	// wantedEvery is how often it is asked again who waits.
-	wantedEvery = 200 * time.Millisecond
-	// conversionsMax is how many conversions may wait for the one before.
-	conversionsMax = 64
-)
-
-// holdEvent is a line of `lock hold`.
-type holdEvent struct {
-	Event string `json:"event"`
-	Mode  string `json:"mode,omitempty"`
-	Value []byte `json:"value,omitempty"`
-	Valid *bool  `json:"value_valid,omitempty"`
-	Why   string `json:"why,omitempty"`
+func runLockHold(ctx context.Context, g *global, o lockOptions, name string) error {
+	return g.withLock(ctx, o, name, func(l *client.Lock) error {
+		return lockrun.Hold(ctx, l, g.In, func(e lockrun.Event) { printHoldEvent(g, e) })
+	})
 }
 
-type holdPrinter struct {
-	g  *global
-	mu sync.Mutex
+// withLock acquires a named lock in a new session and calls fn.
+func (g *global) withLock(ctx context.Context, o lockOptions, name string, fn func(*client.Lock) error) error {
+	if _, _, err := o.parse(); err != nil {
+		return err
+	}
+	return g.session(ctx, func(c *client.Client) error {
+		l, err := o.acquire(ctx, c, name)
+		if err != nil {
+			return err
+		}
+		return withLostStatus(fn(l))
+	})
 }
 
-func (p *holdPrinter) print(e holdEvent) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.g.json {
-		b, err := json.Marshal(e)
-		if err == nil {
-			fmt.Fprintf(p.g.Out, "%s\n", b)
+// withLostStatus gives the loss of a lock its exit status.
+func withLostStatus(err error) error {
+	if errors.As(err, new(*lockrun.LostError)) {
+		return exitError{exitLockLost, err}
+	}
+	return err
+}
+
+func printHoldEvent(g *global, e lockrun.Event) {
+	if g.json {
+		if b, err := json.Marshal(e); err == nil {
+			fmt.Fprintf(g.Out, "%s\n", b)
 		}
 		return
 	}
@@ -93,172 +92,5 @@ func (p *holdPrinter) print(e holdEvent) {
 	if e.Why != "" {
 		line += " " + e.Why
 	}
-	fmt.Fprintln(p.g.Out, line)
-}
-
-func (p *holdPrinter) refused(why string) { p.print(holdEvent{Event: "refused", Why: why}) }
-
-func (p *holdPrinter) held(l *client.Lock) {
-	value, valid := l.Value()
-	p.print(holdEvent{Event: "held", Mode: l.Mode().String(), Value: value, Valid: &valid})
-}
-
-func runLockHold(ctx context.Context, g *global, o lockOptions, name string) error {
-	if _, _, err := o.parse(); err != nil {
-		return err
-	}
-	c, err := g.dialClient(ctx)
-	if err != nil {
-		return err
-	}
-	defer closeClient(c)
-	l, err := o.acquire(ctx, c, name)
-	if err != nil {
-		return err
-	}
-	p := &holdPrinter{g: g}
-	p.held(l)
-	err = holdOn(ctx, g, l, p)
-	uctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
-	defer cancel()
-	if gone := l.Unlock(uctx); err == nil && errors.Is(gone, ashlar.NoSession) {
-		err = wasLost(l, p)
-	}
-	return err
-}
-
-// wasLost reports that a lock is lost.
-func wasLost(l *client.Lock, p *holdPrinter) error {
-	p.print(holdEvent{Event: "lost"})
-	return lockLost(l)
-}
-
-func lockLost(l *client.Lock) error {
-	return exitError{exitLockLost, fmt.Errorf("lock %s was lost: no master has renewed it in time", l.Name())}
-}
-
-// holdOn does what standard input says until that is to release the lock, or
-// the lock is lost.
-func holdOn(ctx context.Context, g *global, l *client.Lock, p *holdPrinter) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go watchWanted(ctx, l, p)
-	commands := make(chan string, conversionsMax)
-	waiting, noWait := context.WithCancel(ctx) // conversions may wait
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for line := range commands {
-			if ctx.Err() == nil {
-				holdCommand(ctx, waiting, l, p, line)
-			}
-		}
-	}()
-	err := feed(ctx, g, l, p, commands)
-	close(commands)
-	noWait()
-	<-done
-	return err
-}
-
-// feed passes commands on until there are no more.
-func feed(ctx context.Context, g *global, l *client.Lock, p *holdPrinter, commands chan<- string) error {
-	lines := readLines(ctx, g.In)
-	for {
-		select {
-		case line, ok := <-lines:
-			if !ok || strings.TrimSpace(line) == "release" {
-				return nil
-			}
-			select {
-			case commands <- line:
-			default:
-				p.refused(fmt.Sprintf("%d conversions wait already", conversionsMax))
-			}
-		case <-l.Lost():
-			return wasLost(l, p)
-		case <-ctx.Done():
-			return nil
-		}
-	}
-}
-
-// readLines reads lines until there are no more or ctx ends.
-func readLines(ctx context.Context, r io.Reader) <-chan string {
-	lines := make(chan string)
-	go func() {
-		defer close(lines)
-		for s := bufio.NewScanner(r); s.Scan(); {
-			select {
-			case lines <- s.Text():
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return lines
-}
-
-// watchWanted prints when somebody waits, once for each mode held and wanted.
-func watchWanted(ctx context.Context, l *client.Lock, p *holdPrinter) {
-	var said struct{ held, wanted client.LockMode }
-	for ctx.Err() == nil {
-		wanted, err := l.Wanted(ctx)
-		if err != nil {
-			return
-		}
-		if held := l.Mode(); held != said.held || wanted != said.wanted {
-			said.held, said.wanted = held, wanted
-			p.print(holdEvent{Event: "wanted", Mode: wanted.String()})
-		}
-		select { // it is answered at once as long as nothing changes
-		case <-time.After(wantedEvery):
-		case <-ctx.Done():
-		}
-	}
-}
-
-// holdCommand carries out a line of standard input. A conversion waits until
-// waiting ends.
-func holdCommand(ctx, waiting context.Context, l *client.Lock, p *holdPrinter, line string) {
-	verb, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
-	word, value, _ := strings.Cut(strings.TrimSpace(rest), " ")
-	value = strings.TrimSpace(value)
-	if verb == "" {
-		return
-	}
-	if verb != "convert" || word == "" {
-		p.refused("want: convert MODE [VALUE], or release")
-		return
-	}
-	mode, ok := ashlar.ParseLockMode(strings.ToUpper(word))
-	if !ok {
-		p.refused("the modes are NL, CR, CW, PR, PW, EX")
-		return
-	}
-	var err error
-	if value != "" {
-		err = l.ConvertWith(ctx, mode, []byte(value))
-	} else {
-		err = convertOrWait(ctx, waiting, l, p, mode)
-	}
-	if err == nil {
-		p.held(l)
-	} else {
-		p.refused(err.Error())
-	}
-}
-
-// convertOrWait converts, and says so when that has to wait.
-func convertOrWait(ctx, waiting context.Context, l *client.Lock, p *holdPrinter, mode client.LockMode) error {
-	if ok, err := l.TryConvert(ctx, mode); err != nil || ok {
-		return err
-	}
-	if waiting.Err() == nil {
-		p.print(holdEvent{Event: "waits", Mode: mode.String()})
-		if err := l.Convert(waiting, mode); err == nil || waiting.Err() == nil {
-			return err
-		}
-	}
-	return fmt.Errorf("lock %s: held by others in what excludes %v", l.Name(), mode)
+	fmt.Fprintln(g.Out, line)
 }

@@ -75,12 +75,8 @@ func Main(ctx context.Context, args []string, std stdio) int {
 		return runTgt(ctx, g, name, rest)
 	}
 	root := newRootCmd(g)
-	if isUmountHelper(args) {
-		return mountHelperStatus(func() int { return report(g, umountHelper(ctx, g, args[1:])) })
-	}
-	if isMountHelper(args) {
-		root.SetArgs(mountHelperArgs(args[1:]))
-		return mountHelperStatus(func() int { return report(g, root.ExecuteContext(ctx)) })
+	if status, ok := runMountHelper(ctx, g, root, args); ok {
+		return status
 	}
 	root.SetArgs(singleDashJSON(args[1:]))
 	return report(g, root.ExecuteContext(ctx))

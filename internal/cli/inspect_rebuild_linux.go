@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/tools/inspect"
+	"github.com/ashlarfs/ashlar/internal/tools/rebuild"
 )
 
 type rebuildOptions struct {
@@ -78,7 +80,7 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 	var root *os.Root
 	if o.out != "" {
 		var err error
-		if root, err = openOut(o.out); err != nil {
+		if root, err = rebuild.OpenDir(o.out); err != nil {
 			return err
 		}
 		defer root.Close()
@@ -97,43 +99,48 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 	if err != nil {
 		return err
 	}
-	files := scan.Files(o.stale)
+	found := scan.Files(o.stale)
 	var others []string
 	switch {
 	case root != nil:
-		err = extractAll(ctx, g, scan, inspect.Dir{Root: root}, files, 1)
+		err = withWriteBar(g, found, func(progress func(uint64)) error { return rebuild.ToDir(ctx, scan, found, root, progress) })
 	case o.volume != "":
-		files, others, err = g.intoVolume(ctx, o, scan, files)
+		from := cmp.Or(o.from, o.volume)
+		found, others = rebuild.OfVolume(found, from)
+		err = g.files(ctx, func(f *files) error {
+			v, err := f.volume(ctx, remote{volume: o.volume, text: o.volume})
+			if err != nil {
+				return err
+			}
+			return withWriteBar(g, found, func(progress func(uint64)) error { return rebuild.ToVolume(ctx, scan, found, from, v, progress) })
+		})
 	}
 	if err != nil {
 		return err
 	}
 	if g.json {
-		if err := printJSON(g.Out, rebuildResult{scan, files, others}); err != nil {
+		if err := printJSON(g.Out, rebuildResult{scan, found, others}); err != nil {
 			return err
 		}
 	} else {
-		printRebuild(g, scan, files)
+		printRebuild(g, scan, found)
 		for _, v := range others {
 			g.sayf("files of volume %s are left: ashlar inspect rebuild --into-volume NAME --from-volume %s ...", v, v)
 		}
 	}
-	return rebuildVerdict(files, root != nil || o.volume != "", scan)
+	return rebuildVerdict(found, root != nil || o.volume != "", scan)
 }
 
-// openOut makes the output directory, which must be empty.
-func openOut(dir string) (*os.Root, error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, err
+// withWriteBar shows a progress bar while write writes files.
+func withWriteBar(g *global, files []*inspect.File, write func(progress func(uint64)) error) error {
+	var total uint64
+	for _, f := range files {
+		total += f.Size
 	}
-	names, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
-	}
-	if len(names) > 0 {
-		return nil, usagef("%s is not empty: files of different rebuilds would mix", dir)
-	}
-	return os.OpenRoot(dir)
+	b := newBar(g, "writing files", total, true)
+	err := write(func(n uint64) { b.add(int(n)) })
+	b.done(err)
+	return err
 }
 
 func printRebuild(g *global, scan *inspect.Scan, files []*inspect.File) {

@@ -1,4 +1,4 @@
-package cli
+package imagebench
 
 import (
 	"testing"
@@ -12,7 +12,7 @@ func TestLatenciesAreToldToThreePerCent(t *testing.T) {
 			t.Fatalf("%d ns is in bucket %d, up to %d", ns, b, top)
 		}
 	}
-	var l latencies
+	var l histogram
 	for i := range 1000 {
 		l.add(time.Duration(i+1) * time.Microsecond)
 	}

@@ -1,4 +1,4 @@
-package cli
+package mount
 
 import (
 	"context"
@@ -14,17 +14,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A mount in the background is a second process, started with the same
-// arguments and a pipe. It writes "ready" to the pipe when the volume is
-// mounted; until then its messages go where the first process's go, which
-// waits and passes its exit status on.
+// The daemon is a second process with the same arguments. It inherits a pipe, and writes readyWord to it
+// when the volume is mounted. Until then it shares standard error with its parent, which waits and passes
+// on its exit status.
 const (
 	readyEnv  = "ASHLAR_MOUNT_READY_FD"
 	readyWord = "ready"
 )
 
-// readyPipe returns the pipe to the process that waits for this one, nil if
-// there is none.
+// IsDaemon reports whether this process was started to serve a mount in the background. It must be
+// called before Run.
+func IsDaemon() bool { return os.Getenv(readyEnv) != "" }
+
+// ChildError means that a child process failed and has printed the reason itself.
+type ChildError struct{ Status int }
+
+func (e ChildError) Error() string { return fmt.Sprintf("exit status %d", e.Status) }
+
+// readyPipe returns the pipe to the waiting parent, or nil if this process is not the daemon.
 func readyPipe() *os.File {
 	n, err := strconv.Atoi(os.Getenv(readyEnv))
 	if err != nil {
@@ -35,9 +42,8 @@ func readyPipe() *os.File {
 	return os.NewFile(uintptr(n), "ready")
 }
 
-// inBackground starts the process that will serve the mount and returns when
-// it is mounted.
-func inBackground(ctx context.Context) error {
+// startDaemon starts the daemon and returns when it has mounted the volume or exited.
+func startDaemon(ctx context.Context) error {
 	exe, err := os.Executable()
 	if err != nil {
 		return err
@@ -71,18 +77,17 @@ func inBackground(ctx context.Context) error {
 	}
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
-		return exitError{exit.ExitCode(), errSaid} // it has told why
+		return ChildError{exit.ExitCode()}
 	}
 	return fmt.Errorf("the mount process ended: %w", err)
 }
 
-// toBackground lets go of the terminal and tells that the mount is ready.
+// detach leaves the terminal and tells the parent that the mount is ready.
 //
-// Until then it is in the process group that it was started in. With an automount
-// the kernel has everybody else who comes to the mount point wait for the end of this
-// (autofs_d_manage in fs/autofs/root.c of Linux), and systemd starts mount(8) in its own
-// group for that.
-func toBackground(ready *os.File) error {
+// The daemon must stay in its parent's process group until then. During an automount the kernel blocks
+// all other process groups at the mount point (autofs_d_manage in fs/autofs/root.c), and systemd runs
+// mount(8) in the one group that may pass.
+func detach(ready *os.File) error {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
 		return err

@@ -1,8 +1,7 @@
-package cli
+package copytree
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// changingTree is this machine, on which something happens when a file is opened.
+// changingTree is the local file system with a hook that runs when a file is opened.
 type changingTree struct {
 	localTree
 	onOpen func() error
@@ -39,16 +38,13 @@ func TestCpFailsIfItMissesAMovedFile(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			src := spot{changingTree{onOpen: func() error { return os.Rename("src/z/two", test.to) }}, "src", "src"}
-			c := &copier{ctx: t.Context(), o: cpOptions{recursive: true}, left: map[fileID]bool{}}
-			g := new(global)
-			g.Err = io.Discard
-			c.bar = newBar(g, "copying", 0, true)
-			if err := errors.Join(c.measure(src), c.copy(src, spot{localTree{}, "dst", "dst"})); err != nil {
+			src := Path{changingTree{onOpen: func() error { return os.Rename("src/z/two", test.to) }}, "src", "src"}
+			c, err := New(Options{Recursive: true}, []Path{src}, Local("dst"))
+			if err != nil {
 				t.Fatal(err)
 			}
-			if err := c.checkComplete(src); !errors.Is(err, test.want) {
-				t.Errorf("the check returned %v, want %v", err, test.want)
+			if err := c.Run(t.Context(), Progress{func(string) {}, func(int) {}}); !errors.Is(err, test.want) {
+				t.Errorf("the copy returned %v, want %v", err, test.want)
 			}
 		})
 	}

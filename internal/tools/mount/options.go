@@ -1,23 +1,83 @@
-package cli
+package mount
 
 import (
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
+
+// The defaults of Options.Timeout and Options.ConnectTimeout.
+const (
+	DefaultTimeout        = 30 * time.Second
+	DefaultConnectTimeout = 60 * time.Second
+)
+
+// Options describes a mount.
+type Options struct {
+	Device  string // CLUSTER:VOLUME
+	Cluster string // used if Device names no cluster; empty for the default cluster
+	Dir     string
+	// List holds comma-separated mount(8) options. They override the fields below.
+	List []string
+
+	Foreground     bool
+	ReadOnly       bool
+	Soft           bool          // fail requests after Timeout
+	Timeout        time.Duration // of a request on a soft mount
+	ConnectTimeout time.Duration // for reaching the cluster
+	Pprof          string        // loopback address of a profiling endpoint
+	LogFile        string
+	Fake           bool // check the options, but do not mount
+	Sloppy         bool // ignore unknown options
+
+	Stderr  io.Writer // receives the log in the foreground
+	Mounted func()    // is called in the foreground when the mount responds
+
+	// Set by Prepare from List.
+	remount   bool
+	noFail    bool
+	syncNames bool
+	fuse      fusefs.Options
+}
+
+// Prepare makes Dir absolute, applies List and checks the mount point.
+func (o *Options) Prepare() (err error) {
+	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
+		return err
+	}
+	if err := o.parseList(); err != nil || o.remount {
+		return err
+	}
+	return fusefs.Mountable(o.Dir)
+}
+
+// NoFail reports whether a missing or unreachable cluster or volume should count as success.
+func (o *Options) NoFail() bool { return o.noFail && !o.remount }
+
+// SplitDevice splits CLUSTER:VOLUME. The cluster may be empty.
+func SplitDevice(s string) (cluster, volume string, err error) {
+	k := strings.LastIndexByte(s, ':')
+	cluster, volume = s[:max(k, 0)], s[k+1:]
+	if volume == "" || strings.Contains(volume, "/") {
+		return "", "", cmderr.Usagef("%q: want CLUSTER:VOLUME, such as /etc/ashlar/client.toml:main", s)
+	}
+	return cluster, volume, nil
+}
 
 // kernelOptions are passed on to the kernel.
 var kernelOptions = words(`nodev dev nosuid suid noexec exec sync async dirsync
 	relatime nodiratime diratime nosymfollow symfollow`)
 
-// withoutEffect are options that hosts have in fstab and that mean nothing here, or
-// what is so anyway. Those of ext4 are its parameters in fs/ext4/super.c of Linux, and
-// ext4(5); a line that is copied from /proc/mounts has those of FUSE.
+// withoutEffect lists the options that are accepted and ignored, because they appear in existing fstab
+// files. They are those of mount(8), of FUSE as /proc/mounts shows them, and of ext4 (see ext4(5) and
+// fs/ext4/super.c in Linux).
 var withoutEffect = words(`
 	defaults auto noauto user nouser users nousers owner noowner group nogroup _netdev
 	comment uhelper helper silent loud mand nomand iversion noiversion lazytime nolazytime
@@ -46,8 +106,7 @@ func words(s string) map[string]bool {
 	return out
 }
 
-// splitOptions splits options at commas, but not within quotes, which labels of SELinux
-// are in.
+// splitOptions splits at commas outside quotes. SELinux labels are quoted and contain commas.
 func splitOptions(s string) []string {
 	quoted := false
 	return strings.FieldsFunc(s, func(r rune) bool {
@@ -58,22 +117,21 @@ func splitOptions(s string) []string {
 	})
 }
 
-// finish applies -o. As in mount(8), of two options that exclude each other the later
-// one holds.
-func (o *mountOptions) finish() error {
-	o.fuse.Source, o.fuse.Dir = o.device, o.dir
+// parseList applies List. As in mount(8), the later of two conflicting options wins.
+func (o *Options) parseList() error {
+	o.fuse.Source, o.fuse.Dir = o.Device, o.Dir
 	o.fuse.AttrTimeout, o.fuse.EntryTimeout = fusefs.DefaultTimeout, fusefs.DefaultTimeout
 	var readOnly, sync, noatime, strictatime bool
-	for _, item := range splitOptions(strings.Join(o.list, ",")) {
+	for _, item := range splitOptions(strings.Join(o.List, ",")) {
 		key, value, _ := strings.Cut(item, "=")
 		var err error
 		switch key {
 		case "ro", "rw":
 			readOnly = key == "ro"
 		case "soft":
-			o.soft = true
+			o.Soft = true
 		case "timeout":
-			o.timeout, err = seconds(value)
+			o.Timeout, err = seconds(value)
 		case "attr_timeout":
 			o.fuse.AttrTimeout, err = seconds(value)
 		case "entry_timeout":
@@ -98,16 +156,16 @@ func (o *mountOptions) finish() error {
 		case "fsname":
 			o.fuse.Source = value
 		case "log":
-			o.log = value
+			o.LogFile = value
 		case "pprof":
-			o.pprof = value
+			o.Pprof = value
 		case "foreground":
-			o.foreground = true
+			o.Foreground = true
 		case "remount":
 			o.remount = true
 		case "nofail":
-			o.nofail = true
-		case "context", "fscontext", "defcontext", "rootcontext": // mount(8) leaves them out if there is no SELinux
+			o.noFail = true
+		case "context", "fscontext", "defcontext", "rootcontext": // mount(8) drops these without SELinux
 			o.fuse.Extra = append(o.fuse.Extra, item)
 		default:
 			switch {
@@ -116,16 +174,16 @@ func (o *mountOptions) finish() error {
 				fallthrough
 			case kernelOptions[key]:
 				o.fuse.Extra = append(o.fuse.Extra, key)
-			case withoutEffect[key] || o.sloppy || strings.HasPrefix(key, "x-") || strings.HasPrefix(key, "X-"):
+			case withoutEffect[key] || o.Sloppy || strings.HasPrefix(key, "x-") || strings.HasPrefix(key, "X-"):
 			default:
-				return usagef("unknown mount option %q; see `ashlar mount --help`", item)
+				return cmderr.Usagef("unknown mount option %q; see `ashlar mount --help`", item)
 			}
 		}
 		if err != nil {
-			return usagef("mount option %s: %v", item, err)
+			return cmderr.Usagef("mount option %s: %v", item, err)
 		}
 	}
-	o.fuse.ReadOnly = o.fuse.ReadOnly || readOnly
+	o.fuse.ReadOnly = o.ReadOnly || readOnly
 	o.syncNames = sync || slices.Contains(o.fuse.Extra, "dirsync")
 	switch {
 	case strictatime:
@@ -133,11 +191,11 @@ func (o *mountOptions) finish() error {
 	case noatime:
 		o.fuse.AccessTimes = fusefs.Noatime
 	}
-	if o.soft {
-		if o.timeout <= 0 {
-			return usagef("a soft mount needs a time-out above 0")
+	if o.Soft {
+		if o.Timeout <= 0 {
+			return cmderr.Usagef("a soft mount needs a time-out above 0")
 		}
-		o.fuse.Timeout = o.timeout
+		o.fuse.Timeout = o.Timeout
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package cli
+package mount
 
 import (
 	"reflect"
@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
@@ -19,7 +20,7 @@ func TestMountHelperTakesWhatMountGivesIt(t *testing.T) {
 		{[]string{"c:v", "/mnt", "-N", "/proc/1/ns/mnt"}, []string{"mount", "c:v", "/mnt"}},
 		{[]string{"c:v", "/mnt", "-r"}, []string{"mount", "c:v", "/mnt", "-o", "ro"}},
 	} {
-		if got := mountHelperArgs(c.in); !reflect.DeepEqual(got, c.want) {
+		if got := HelperArgs(c.in); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%q: got %q, want %q", c.in, got, c.want)
 		}
 	}
@@ -32,19 +33,19 @@ func TestDevicesNameAClusterAndAVolume(t *testing.T) {
 		":main":                         {"", "main"},
 		"main":                          {"", "main"},
 	} {
-		c, v, err := splitDevice(in)
+		c, v, err := SplitDevice(in)
 		if err != nil || c != want[0] || v != want[1] {
 			t.Errorf("%q: %q %q %v", in, c, v, err)
 		}
 	}
 	for _, in := range []string{"", "client.toml:", "/etc/client.toml"} {
-		if _, _, err := splitDevice(in); exitOf(err) != exitUsage {
+		if _, _, err := SplitDevice(in); !cmderr.IsUsage(err) {
 			t.Errorf("%q: %v", in, err)
 		}
 	}
 }
 
-// A cluster refuses names that are longer than those of files.
+// The cluster refuses a session name that is longer than a file name.
 func TestAMountPointMayHaveALongPath(t *testing.T) {
 	if got := sessionName("host", "/mnt/main"); got != "host:/mnt/main" {
 		t.Error(got)
@@ -67,17 +68,17 @@ func TestThisIsMountsHelperByNameOrByItsArguments(t *testing.T) {
 		"ashlar fs ls main:/doc":                     false,
 		"ashlar --cluster=10.0.0.1:9500 status":      false,
 	} {
-		if got := isMountHelper(strings.Fields(line)); got != want {
+		if got := IsHelper(strings.Fields(line)); got != want {
 			t.Errorf("%s: %v", line, got)
 		}
 	}
 }
 
-// parsed returns what options come to, as one -o or several.
-func parsed(t *testing.T, list ...string) *mountOptions {
+// parsed returns the result of parsing one or more -o arguments.
+func parsed(t *testing.T, list ...string) *Options {
 	t.Helper()
-	o := &mountOptions{device: "c:v", dir: "/mnt", timeout: softTimeout, list: list}
-	if err := o.finish(); err != nil {
+	o := &Options{Device: "c:v", Dir: "/mnt", Timeout: DefaultTimeout, List: list}
+	if err := o.parseList(); err != nil {
 		t.Fatalf("%q: %v", list, err)
 	}
 	return o
@@ -90,11 +91,11 @@ func TestMountOptionsOfFstabAreUnderstood(t *testing.T) {
 		t.Fatalf("%+v", f)
 	}
 	for _, bad := range []string{"sotf", "timeout=x", "soft,timeout=0", "uid=5"} {
-		o := mountOptions{timeout: softTimeout, list: []string{bad}}
-		if err := o.finish(); exitOf(err) != exitUsage {
+		o := Options{Timeout: DefaultTimeout, List: []string{bad}}
+		if err := o.parseList(); !cmderr.IsUsage(err) {
 			t.Errorf("%s: %v", bad, err)
 		}
-		if o.sloppy = true; bad == "sotf" && o.finish() != nil {
+		if o.Sloppy = true; bad == "sotf" && o.parseList() != nil {
 			t.Error("a sloppy mount refused an unknown option")
 		}
 	}

@@ -1,0 +1,70 @@
+package copytree
+
+import (
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// Path is a file or directory, local or in a volume.
+type Path struct {
+	tree tree
+	name string
+	text string // as the user wrote it, for errors
+}
+
+// Local returns a path in the local file system.
+func Local(name string) Path { return Path{localTree{}, filepath.ToSlash(filepath.Clean(name)), name} }
+
+// InVolume returns the path name in v. Errors show it as text.
+func InVolume(v *client.Volume, name, text string) Path { return Path{remoteTree{v}, name, text} }
+
+func (s Path) join(name string) Path {
+	return Path{s.tree, path.Join(s.name, name), path.Join(s.text, name)}
+}
+
+// tree is a file system to copy from or to.
+type tree interface {
+	Stat(name string) (fs.FileInfo, error)
+	Lstat(name string) (fs.FileInfo, error)
+	ReadDir(name string) ([]fs.DirEntry, error)
+	ReadLink(name string) (string, error)
+	Open(name string) (fs.File, error)
+	create(name string, mode fs.FileMode) (io.WriteCloser, error)
+	Mkdir(name string, mode fs.FileMode) error
+	Symlink(target, name string) error
+	Remove(name string) error
+	Lchown(name string, uid, gid int) error
+	Chmod(name string, mode fs.FileMode) error
+	Chtimes(name string, atime, mtime time.Time) error
+}
+
+// remoteTree is a volume.
+type remoteTree struct{ *client.Volume }
+
+func (t remoteTree) create(name string, mode fs.FileMode) (io.WriteCloser, error) {
+	return t.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, mode)
+}
+
+// localTree is the local file system.
+type localTree struct{}
+
+func (localTree) Stat(n string) (fs.FileInfo, error)      { return os.Stat(n) }
+func (localTree) Lstat(n string) (fs.FileInfo, error)     { return os.Lstat(n) }
+func (localTree) ReadDir(n string) ([]fs.DirEntry, error) { return os.ReadDir(n) }
+func (localTree) ReadLink(n string) (string, error)       { return os.Readlink(n) }
+func (localTree) Open(n string) (fs.File, error)          { return os.Open(n) }
+func (localTree) Mkdir(n string, m fs.FileMode) error     { return os.Mkdir(n, m) }
+func (localTree) Symlink(target, n string) error          { return os.Symlink(target, n) }
+func (localTree) Remove(n string) error                   { return os.Remove(n) }
+func (localTree) Lchown(n string, uid, gid int) error     { return os.Lchown(n, uid, gid) }
+func (localTree) Chmod(n string, m fs.FileMode) error     { return os.Chmod(n, m) }
+func (localTree) Chtimes(n string, a, m time.Time) error  { return os.Chtimes(n, a, m) }
+func (localTree) create(n string, m fs.FileMode) (io.WriteCloser, error) {
+	return os.OpenFile(n, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, m)
+}
