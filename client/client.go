@@ -1,34 +1,11 @@
-// Package client is the Go SDK of Ashlar: it reaches a cluster, its volumes
-// and their files, images and named locks from any Go program, without a mount.
-//
-//	c, err := client.Dial(ctx, "/etc/ashlar/client.toml")
-//	v, err := c.Volume(ctx, "main")
-//	err = v.WriteFile("dir/name", data, 0o644)
-//	err = fs.WalkDir(v, ".", walk) // a Volume is an fs.FS
-//	i, err := c.OpenImage(ctx, "default/disk1", client.OpenImage{}) // its one owner
-//	err = i.WriteAt(ctx, data, 0, true)
-//
-// Names are those of package io/fs: slash-separated, not rooted, "." for the
-// root. Files behave as on a local file system, with the guarantees of package
-// file: data is buffered until Sync or Close or until another client wants to
-// see it, and what a call did is seen by every call that begins afterwards,
-// whoever makes it.
-// Requests wait for a cluster that is away until the context of the volume
-// ends (WithContext); the default context never does.
-//
-// All types may be used from several goroutines.
 package client
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -37,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
@@ -46,46 +24,51 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Config is what is needed to reach a cluster.
+// Config says how to reach a cluster. [LoadConfig] fills it in from a client file.
 type Config struct {
-	// Cluster may be zero: any cluster that knows Secret is accepted.
+	// Cluster is the expected ID of the cluster. The zero value accepts any cluster.
 	Cluster ashlar.ClusterID
-	// Masters are addresses host:port; one that works is enough.
+	// Masters lists addresses as host:port. One reachable master is enough.
 	Masters []string
-	Secret  []byte // the cluster's; not needed with a Key
-	// Name is shown in the list of sessions; the host and process by default.
-	Name   string
+	// Secret is the cluster's secret. It is not needed with a Key.
+	Secret []byte
+	// Name identifies the program in the list of sessions. The default is HOST:PID.
+	Name string
+	// Logger receives the client's log. The default discards it.
 	Logger *slog.Logger
-	// Cred is the user on whose behalf files are used. The default is the user of this process,
-	// or nobody (65534) on Windows.
+	// Cred is the user on whose behalf files are accessed. The default is the process's user.
 	Cred *ashlar.Cred
-	// Timeout bounds the writing of buffered data; 0 waits for ever.
+	// Timeout bounds the writing of buffered data. The default is no limit.
 	Timeout time.Duration
-	// Local is the servers of this process, which are called without a socket. It is
-	// for Ashlar's own programs.
+	// Local holds the servers in this process, which the client calls without a socket.
+	//
+	// Deprecated: It is for Ashlar's own services.
 	Local *rpc.Local
-	// Process is the process of the cluster that the client is in, 0 for none: its
-	// session ends with that at once. It is for Ashlar's own programs.
+	// Process ties the session to the node process that contains the client. It is for Ashlar's
+	// own services.
 	Process ashlar.Incarnation
-	// Clock and Dial are the machine's clock and network in a simulated cluster, nil in
-	// any other. They are for Ashlar's own tests.
+	// Clock replaces the system clock in a simulation.
+	//
+	// Deprecated: It is for Ashlar's own tests.
 	Clock clock.Clock
-	Dial  func(ctx context.Context, addr string) (net.Conn, error)
-	// ObjectLifetime shortens how long the location of a file's data is used before the masters
-	// are asked again. It is for Ashlar's own tests.
+	// Dial replaces the network in a simulation. It is for Ashlar's own tests.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// ObjectLifetime shortens the time for which the location of a file's data is cached. It is for
+	// Ashlar's own tests.
 	ObjectLifetime time.Duration
-	// SyncNames has every change of a name or of attributes be durable when it
-	// returns, for a mount too.
+	// SyncNames makes every change of a name or attribute durable before it returns, also in a mount.
 	SyncNames bool
-	// Command is shown in the event log beside what the client changes: by default the name of
-	// the program, without its arguments, which may hold secrets.
+	// Command is recorded in the event log with each change. The default is the name of the
+	// program without its arguments, which may hold secrets.
 	Command string
-	// Key is the text of a key, as in a client file of `ashlar key create`.
+	// Key is the text of a key, as in a client file from "ashlar key create".
 	Key []byte
-	// NodeFile has the certificate of this machine's node, which is shown if it can be read and
-	// there is no Key. LoadConfig finds it.
+	// NodeFile is the certificate file of this machine's node. It is used if it is readable and
+	// Key is empty.
 	NodeFile string
-	// Ring takes the place of these two in a node. It is for Ashlar's own programs.
+	// Ring replaces Key and NodeFile inside a node.
+	//
+	// Deprecated: It is for Ashlar's own services.
 	Ring *trust.Ring
 }
 
@@ -134,11 +117,10 @@ func Dial(ctx context.Context, cluster string) (*Client, error) {
 // DialConfig opens a session. It tries until ctx ends.
 func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	if conf.Name == "" {
-		host, _ := os.Hostname() // "" is good enough
-		conf.Name = fmt.Sprintf("%s:%d", host, os.Getpid())
+		conf.Name = adminconn.DefaultName()
 	}
-	if conf.Command == "" && conf.Dial == nil && len(os.Args) > 0 { // a simulation repeats under any name
-		conf.Command = filepath.Base(os.Args[0])
+	if conf.Command == "" && conf.Dial == nil { // a simulation repeats under any name
+		conf.Command = adminconn.DefaultCommand()
 	}
 	if conf.Logger == nil {
 		conf.Logger = slog.New(slog.DiscardHandler)
@@ -151,7 +133,7 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	}
 	c := &Client{conf: conf}
 	c.rpc = rpc.NewClient(rpc.Identity{
-		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Ring: conf.Ring, Incarnation: newIncarnation(),
+		Cluster: conf.Cluster, Role: wire.RoleClient, Name: conf.Name, Secret: conf.Secret, Ring: conf.Ring, Incarnation: adminconn.NewIncarnation(),
 		Command: wire.Clip(conf.Command, wire.EventTextMax),
 	}, rpc.ClientOptions{Local: conf.Local, Clock: conf.Clock, Logger: conf.Logger, Dial: conf.Dial})
 	conn, err := masterconn.Dial(ctx, masterconn.Config{
@@ -166,12 +148,6 @@ func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	c.store = object.New(conn, c.rpc, object.Options{Clock: conf.Clock, Logger: conf.Logger, OpenFile: openFile})
 	c.data = c.store
 	return c, nil
-}
-
-func newIncarnation() ashlar.Incarnation {
-	var b [8]byte
-	rand.Read(b[:])                                                 // never fails
-	return ashlar.Incarnation(binary.LittleEndian.Uint64(b[:]) | 1) // never zero
 }
 
 // volumes returns the volumes in use.
@@ -229,24 +205,23 @@ func (c *Client) Close(ctx context.Context) error {
 // Session returns the number of the session, 0 while it is being replaced.
 func (c *Client) Session() ashlar.SessionID { return c.conn.Session() }
 
-// Secret returns the cluster's secret, under which accounts and passwords are sealed. A key that
-// administers gets it from the masters; any other key has none.
-func (c *Client) Secret(ctx context.Context) ([]byte, error) {
-	if len(c.conf.Secret) > 0 || c.conf.Ring == nil || !c.conf.Ring.Credential().Holder.Administers() {
-		return c.conf.Secret, nil
-	}
-	var r wire.Secret
-	err := masterconn.NewLeader(c.rpc, c.conf.Masters, c.conf.Clock, nil).Call(ctx, &wire.GetSecret{}, &r)
-	return r.Secret, err
+// Secret returns the cluster's secret, with which stored passwords are encrypted. A key that
+// administers gets the secret from the masters. Any other key gets nil.
+func (c *Client) Secret(ctx context.Context) ([]byte, error) { return c.adminConn().Secret(ctx) }
+
+// Cluster returns the ID of the cluster.
+func (c *Client) Cluster() ashlar.ClusterID {
+	id, _ := c.conn.Cluster()
+	return id
 }
 
-// Masters returns the session with them, for front ends that keep something there.
-func (c *Client) Masters() masterconn.Sessions { return c.locks }
+// LeaseValid reports whether the client's lease with the masters is valid. A server that is built
+// on the client may answer from its caches, or for images that it owns, only while it is (I-6).
+func (c *Client) LeaseValid() bool { return c.conn.LeaseValid() }
 
-// OpenFS finds a volume and returns its inode-level view, for front ends such
-// as a kernel mount. drop makes them drop what they have cached of an inode, or
-// part of its data.
-func (c *Client) OpenFS(ctx context.Context, name string, drop func(ino ashlar.Inode, off, n uint64)) (*file.FS, error) {
+// openFS returns the inode-level view of a volume. The view calls drop, unless it is nil, to
+// invalidate a front end's cache of a byte range.
+func (c *Client) openFS(ctx context.Context, name string, drop func(ino ashlar.Inode, off, n uint64)) (*file.FS, error) {
 	r, err := c.findVolume(ctx, name)
 	if err != nil {
 		return nil, err
@@ -285,7 +260,7 @@ func (c *Client) findVolume(ctx context.Context, name string) (r wire.VolumeRepl
 
 // noVolume adds the names there are to the refusal of one.
 func (c *Client) noVolume(ctx context.Context, name string, err error) error {
-	st, serr := c.Status(ctx)
+	st, serr := c.Admin().Status(ctx)
 	if serr != nil {
 		return err
 	}
@@ -302,7 +277,7 @@ func (c *Client) noVolume(ctx context.Context, name string, err error) error {
 
 // Volume opens a volume by name.
 func (c *Client) Volume(ctx context.Context, name string) (*Volume, error) {
-	f, err := c.OpenFS(ctx, name, nil)
+	f, err := c.openFS(ctx, name, nil)
 	if err != nil {
 		return nil, err
 	}

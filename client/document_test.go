@@ -40,13 +40,13 @@ func (m *documenting) Do(_ context.Context, _ ashlar.Cred, body, reply wire.Mess
 
 func TestDocumentsAreChangedByCompareAndSet(t *testing.T) {
 	c, ctx := &Client{meta: &documenting{}}, t.Context()
-	ok(t, c.PutDocuments(ctx, Document{Name: "a/1", Value: []byte("one")}, Document{Name: "a/2", Value: []byte{}}, Document{Name: "b", Value: []byte("b")}))
+	ok(t, c.PutDocuments(ctx, ashlar.Document{Name: "a/1", Value: []byte("one")}, ashlar.Document{Name: "a/2", Value: []byte{}}, ashlar.Document{Name: "b", Value: []byte("b")}))
 	docs, rev, err := c.Documents(ctx, "a/")
 	ok(t, err)
-	if want := []Document{{"a/1", 1, []byte("one")}, {"a/2", 1, []byte{}}}; !reflect.DeepEqual(docs, want) || rev != 1 {
+	if want := []ashlar.Document{{"a/1", 1, []byte("one")}, {"a/2", 1, []byte{}}}; !reflect.DeepEqual(docs, want) || rev != 1 {
 		t.Fatalf("%v of revision %d, want %v", docs, rev, want)
 	}
-	if err := c.PutDocuments(ctx, Document{Name: "a/1", Value: []byte("x")}); !errors.Is(err, ashlar.Exist) {
+	if err := c.PutDocuments(ctx, ashlar.Document{Name: "a/1", Value: []byte("x")}); !errors.Is(err, ashlar.Exist) {
 		t.Errorf("made twice: %v", err)
 	}
 	docs[0].Value, docs[1].Value = nil, []byte("two")
@@ -72,7 +72,7 @@ func TestAListOfSeveralPagesIsConsistent(t *testing.T) {
 		for i := range n {
 			v := make([]byte, wire.DocumentMax)
 			v[0] = fill
-			ok(t, c.PutDocuments(ctx, Document{fmt.Sprintf("%02d", i), version, v}))
+			ok(t, c.PutDocuments(ctx, ashlar.Document{fmt.Sprintf("%02d", i), version, v}))
 			if version != 0 {
 				version++
 			}

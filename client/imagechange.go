@@ -125,7 +125,7 @@ func (c *Client) imageFree(ctx context.Context, n imageName) error {
 }
 
 func (c *Client) putImages(ctx context.Context, all ...*imageRecord) error {
-	var docs []Document
+	var docs []ashlar.Document
 	for _, r := range all {
 		d, err := r.document()
 		if err != nil {
@@ -228,7 +228,7 @@ func (c *Client) RenameImage(ctx context.Context, from, to string) error {
 		if err := c.imageFree(ctx, n); err != nil {
 			return err
 		}
-		gone := Document{Name: ashlar.ImageDocument(old.pool, old.name), Version: r.version}
+		gone := ashlar.Document{Name: ashlar.ImageDocument(old.pool, old.name), Version: r.version}
 		r.Name, r.version = n.name, 0
 		d, err := r.document()
 		if err != nil {
@@ -265,7 +265,7 @@ func (c *Client) DeleteImage(ctx context.Context, name string, snapshots bool) e
 		if err != nil {
 			return err
 		}
-		gone = append(gone, Document{Name: ashlar.ImageDocument(n.pool, n.name), Version: r.version})
+		gone = append(gone, ashlar.Document{Name: ashlar.ImageDocument(n.pool, n.name), Version: r.version})
 		if err := c.PutDocuments(ctx, gone...); err != nil {
 			return err
 		}

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -387,32 +389,32 @@ func TestASnapshotThatIsServedIsNotDeleted(t *testing.T) {
 	makeImages(t, c)
 	s, err := c.TargetStore()
 	ok(t, err)
-	ok(t, s.Change(ctx, func(all *Targets) error {
-		x, err := all.Add(Target{Name: "iqn.2026-01.com.example:disk"})
+	ok(t, s.Change(ctx, func(all *admin.Targets) error {
+		x, err := all.Add(admin.Target{Name: "iqn.2026-01.com.example:disk"})
 		if err != nil {
 			return err
 		}
-		return x.AddLUN(LUN{Number: 1, Source: "default/a@one"})
+		return x.AddLUN(admin.LUN{Number: 1, Source: "default/a@one"})
 	}))
 	i, err := c.Image(ctx, "a")
 	ok(t, err)
 	for name, uuid := range map[string]string{
 		"default/a": i.UUID, "default/a@one": i.Snapshot("one").UUID, "default/gone": "1", "fast/gone": "2", "main:/gone": "3",
 	} {
-		ok(t, ChangeImageOwner(ctx, c, uuid, func(o *ImageOwner) { o.Source, o.Gateway = name, "n1" }))
+		ok(t, state.ChangeImageOwner(ctx, c, uuid, func(o *state.ImageOwner) { o.Source, o.Gateway = name, "n1" }))
 	}
-	state := UnitDocuments + i.Snapshot("one").UUID
-	ok(t, c.PutDocuments(ctx, Document{Name: state, Value: []byte("{}")}))
+	unitState := state.UnitDocuments + i.Snapshot("one").UUID
+	ok(t, c.PutDocuments(ctx, ashlar.Document{Name: unitState, Value: []byte("{}")}))
 	if err := c.DeleteImageSnapshot(ctx, "a@one"); !errors.Is(err, ashlar.Busy) {
 		t.Errorf("it is served: %v", err)
 	}
 	ok(t, c.DeleteImageSnapshot(ctx, "b@one"))
-	ok(t, s.Change(ctx, func(all *Targets) error { return all.List[0].RemoveLUN(1) }))
+	ok(t, s.Change(ctx, func(all *admin.Targets) error { return all.List[0].RemoveLUN(1) }))
 	ok(t, c.DeleteImageSnapshot(ctx, "a@one"))
-	if d, err := c.Document(ctx, state); err != nil || d.Version != 0 {
+	if d, err := c.Document(ctx, unitState); err != nil || d.Version != 0 {
 		t.Errorf("it left %v, %v", d, err)
 	}
-	owners, _, err := ImageOwners(ctx, c)
+	owners, _, err := state.ImageOwners(ctx, c)
 	if ok(t, err); len(owners) != 3 || owners[i.UUID].Source == "" || owners["2"].Source == "" || owners["3"].Source == "" {
 		t.Errorf("gateways are said to have %v", owners)
 	}
@@ -547,7 +549,7 @@ func TestOpenImagesAreToldOfTheirSizes(t *testing.T) {
 			if i.Size() != size {
 				t.Errorf("it has %d bytes, want %d", i.Size(), size)
 			}
-			ok(t, other.PutDocuments(ctx, Document{Name: ashlar.ImageDocument("default", fmt.Sprint(size)), Value: []byte(`{"format": 99}`)}))
+			ok(t, other.PutDocuments(ctx, ashlar.Document{Name: ashlar.ImageDocument("default", fmt.Sprint(size)), Value: []byte(`{"format": 99}`)}))
 			synctest.Wait()
 		}
 		ok(t, i.Close(ctx))

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 func diffFile(t testing.TB) []byte {
@@ -155,7 +156,7 @@ func TestChangesGoOnOnlyWithWhatTheyBegan(t *testing.T) {
 	_, err := c.CreateImage(ctx, "a", CreateImage{Size: 4 << 30})
 	ok(t, err)
 	ok(t, c.SnapshotImage(ctx, "a@one"))
-	from, tmp := imageName{defaultPool, "a", "one"}, imageName{pool: defaultPool, name: "a" + ImageIncoming}
+	from, tmp := imageName{state.DefaultPool, "a", "one"}, imageName{pool: state.DefaultPool, name: "a" + ImageIncoming}
 	begin := func(to string, size uint64) (resumed bool, uuid string) {
 		t.Helper()
 		resumed, err := c.beginChanges(ctx, from, tmp, &ImageDiff{To: ImageSnapshot{UUID: to, Size: size}})

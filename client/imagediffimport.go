@@ -288,7 +288,7 @@ func (c *Client) replaceImage(ctx context.Context, l *Lock, n imageName, by *Ima
 		if err != nil {
 			return err
 		}
-		if err := c.PutDocumentsIn(ctx, l.session, doc, Document{Name: ashlar.ImageDocument(fresh.Pool, fresh.Name), Version: fresh.version}); err != nil {
+		if err := c.PutDocumentsIn(ctx, l.session, doc, ashlar.Document{Name: ashlar.ImageDocument(fresh.Pool, fresh.Name), Version: fresh.version}); err != nil {
 			return err
 		}
 		return c.sweepImages(ctx, n.pool)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -78,16 +79,16 @@ type imageRecord struct {
 	version uint64 // of the document
 }
 
-func (r *imageRecord) document() (Document, error) {
+func (r *imageRecord) document() (ashlar.Document, error) {
 	r.Format = imageFormat
 	b, err := json.Marshal(r)
 	if err == nil && len(b) > wire.DocumentMax {
 		err = ashlar.E("image", ashlar.TooBig, r.Path(), errors.New("it has too many snapshots"))
 	}
-	return Document{Name: ashlar.ImageDocument(r.Pool, r.Name), Version: r.version, Value: b}, err
+	return ashlar.Document{Name: ashlar.ImageDocument(r.Pool, r.Name), Version: r.version, Value: b}, err
 }
 
-func decodeImage(d *Document) (*imageRecord, error) {
+func decodeImage(d *ashlar.Document) (*imageRecord, error) {
 	r := &imageRecord{version: d.Version}
 	if err := json.Unmarshal(d.Value, r); err != nil {
 		return nil, ashlar.E("image", ashlar.Corrupt, d.Name, err)
@@ -109,12 +110,9 @@ func (n imageName) String() string {
 	return s
 }
 
-// defaultPool is where an image is whose name does not say.
-const defaultPool = "default"
-
 // parseImage takes [POOL/]NAME[@SNAPSHOT] apart.
 func parseImage(s string) (n imageName, err error) {
-	n.pool, n.name = defaultPool, s
+	n.pool, n.name = state.DefaultPool, s
 	if i := strings.LastIndexByte(s, '/'); i >= 0 {
 		n.pool, n.name = s[:i], s[i+1:]
 	}

@@ -74,7 +74,7 @@ func FuzzImageDocument(f *testing.F) {
 	f.Add(d.Value)
 	f.Add([]byte(`{"format": 2}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := decodeImage(&Document{Name: "image/default/a", Version: 1, Value: b})
+		r, err := decodeImage(&ashlar.Document{Name: "image/default/a", Version: 1, Value: b})
 		if err != nil {
 			return
 		}

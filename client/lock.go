@@ -14,25 +14,25 @@ import (
 )
 
 // LockMode is a mode of a named lock.
-type LockMode = wire.LockMode
+type LockMode = ashlar.LockMode
 
 // The modes, from the one that excludes nothing to the one that excludes all
 // but it: null, concurrent read and write, protected read and write, exclusive.
 // docs/protocol/locks.md has the table of which exclude which.
 const (
-	NL = wire.NL
-	CR = wire.CR
-	CW = wire.CW
-	PR = wire.PR
-	PW = wire.PW
-	EX = wire.EX
+	NL = ashlar.LockNL
+	CR = ashlar.LockCR
+	CW = ashlar.LockCW
+	PR = ashlar.LockPR
+	PW = ashlar.LockPW
+	EX = ashlar.LockEX
 )
 
 // LockValueMax is the largest value block of a named lock, in bytes.
 const LockValueMax = wire.LockValueMax
 
 // LockStatus is a lock in a list.
-type LockStatus = wire.LockStatus
+type LockStatus = ashlar.LockStatus
 
 var (
 	errLockLost  = errors.New("the lock was lost with the client's session")
@@ -313,21 +313,6 @@ func (l *Lock) release() error {
 	return err
 }
 
-// locksPage is how many locks are asked for at once.
-const locksPage = 500
-
 // Locks lists all locks that are held or waited for: named ones, those of
 // files, then who waits.
-func (c *Client) Locks(ctx context.Context) ([]LockStatus, error) {
-	var out []LockStatus
-	for m := (&wire.ListLocks{Limit: locksPage}); ; {
-		var r wire.ListLocksReply
-		if err := c.do(ctx, m, &r); err != nil {
-			return nil, err
-		}
-		out = append(out, r.Locks...)
-		if m.After = r.Next; m.After == nil {
-			return out, nil
-		}
-	}
-}
+func (c *Client) Locks(ctx context.Context) ([]LockStatus, error) { return c.Admin().Locks(ctx) }

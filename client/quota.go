@@ -7,8 +7,24 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Quota is what a directory with all below it may hold, and does.
-type Quota = wire.Quota
+// Quota describes the limits and the usage of a directory tree.
+type Quota struct {
+	ID          uint32       // 0 for the quota of the whole volume
+	Dir         ashlar.Inode // top directory of the tree
+	Path        string       // path of Dir in the volume
+	Bytes       uint64       // sum of the sizes of the regular files
+	BytesLimit  uint64       // limit on Bytes; 0 is none
+	Inodes      uint64       // number of files and directories
+	InodesLimit uint64       // limit on Inodes; 0 is none
+	Counting    bool         // the files from before the quota are still being counted
+}
+
+func appendQuotas(all []Quota, more []wire.Quota) []Quota {
+	for _, q := range more {
+		all = append(all, Quota(q))
+	}
+	return all
+}
 
 // Limits are what SetQuota sets; nil leaves a limit as it is, 0 takes it away.
 type Limits struct {
@@ -51,14 +67,14 @@ func (v *Volume) QuotasOf(name string) ([]Quota, error) {
 		return nil, pathError("quota", name, err)
 	}
 	r, err := v.quotas(v.ctx, &wire.GetQuotas{Inode: a.Inode})
-	return r.List, pathError("quota", name, err)
+	return appendQuotas(nil, r.List), pathError("quota", name, err)
 }
 
 // Quotas returns all quotas of the volume.
 func (v *Volume) Quotas() (all []Quota, err error) {
 	for m := (&wire.GetQuotas{Inode: v.fs.Root(), All: true}); ; {
 		r, err := v.quotas(v.ctx, m)
-		if all = append(all, r.List...); err != nil || r.Next == 0 {
+		if all = appendQuotas(all, r.List); err != nil || r.Next == 0 {
 			return all, err
 		}
 		m.After = r.Next

@@ -3,79 +3,34 @@ package client
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// ScheduleDocuments begins the names of the documents of schedules: schedule/NAME, each a Schedule.
-// Whoever takes or removes its snapshots holds the lock of the same name.
-const ScheduleDocuments = "schedule/"
+const daySeconds = 24 * 60 * 60
 
-// Limits of schedules.
-const (
-	// SchedulesMax is how many there may be.
-	SchedulesMax = 256
-	// ScheduleNameMax is the longest name of one, in bytes.
-	ScheduleNameMax = 32
-	// ScheduledFileMax and ScheduledImageMax are how many snapshots all schedules together may keep
-	// of a file and of an image. There is room for some more, which are taken by hand.
-	ScheduledFileMax  = 1000
-	ScheduledImageMax = 240
-)
-
-// Schedule has the cluster take snapshots of a file, a tree or an image, and remove them again.
-type Schedule struct {
-	Name string `json:"name"`
-	// Either Volume and Path, which is rooted, or Image, as POOL/NAME.
-	Volume string `json:"volume,omitempty"`
-	Path   string `json:"path,omitempty"`
-	Image  string `json:"image,omitempty"`
-	// Its times are Every seconds apart on the clocks of TimeZone, and one of them is Offset seconds
-	// after Monday, 5 January 1970 began there. Every divides a day, or is whole days.
-	Every    int64  `json:"every_seconds"`
-	Offset   int64  `json:"offset_seconds"`
-	TimeZone string `json:"time_zone"` // such as Europe/Berlin; UTC by default
-	// Keep is after how many seconds a snapshot is removed, unless it is one of the newest Keep/Every.
-	Keep int64 `json:"keep_seconds"`
-
-	ScheduleState
-}
-
-// ScheduleState is what the cluster notes of a schedule.
-type ScheduleState struct {
-	// ID marks its snapshots. A later schedule of the same name has another.
-	ID      string    `json:"id"`
-	Changed time.Time `json:"changed"`       // when it was added or replaced
-	Last    time.Time `json:"last,omitzero"` // of its newest snapshot
-	Kept    int       `json:"kept"`          // how many it had when it ran last
-	// Error is why it failed when it ran last, as it has since Failing.
-	Error   string    `json:"error,omitempty"`
-	Failing time.Time `json:"failing_since,omitzero"`
-}
-
-// Source is what snapshots are taken of: VOLUME:/path, or POOL/NAME.
-func (s *Schedule) Source() string { return cmp.Or(s.Image, s.Volume+":"+s.Path) }
-
-// check brings a schedule into its one form.
-func (s *Schedule) check() error {
+// checkSchedule validates a schedule and normalizes it.
+func checkSchedule(s *admin.Schedule) error {
 	fail := func(format string, a ...any) error {
 		return ashlar.E("schedule", ashlar.Invalid, s.Name, fmt.Errorf(format, a...))
 	}
 	s.TimeZone = cmp.Or(s.TimeZone, "UTC")
 	switch _, err := time.LoadLocation(s.TimeZone); {
-	case !imageWord(s.Name) || len(s.Name) > ScheduleNameMax:
-		return fail("want a name of letters, digits, '.', '_' and '-', at most %d", ScheduleNameMax)
+	case !imageWord(s.Name) || len(s.Name) > admin.ScheduleNameMax:
+		return fail("want a name of letters, digits, '.', '_' and '-', at most %d", admin.ScheduleNameMax)
 	case err != nil || strings.HasPrefix(strings.ToLower(s.TimeZone), "local"): // that is not the same on all nodes
 		return fail("time zone %q: want one such as UTC or Europe/Berlin", s.TimeZone)
 	case s.Every <= 0 || daySeconds%s.Every != 0 && s.Every%daySeconds != 0:
 		return fail("the time between snapshots has to divide a day, as 15m and 6h do, or be whole days")
-	case s.Keep < s.Every || s.Keep > keepMax:
+	case s.Keep < s.Every || s.Keep > state.ScheduleKeepMax:
 		return fail("snapshots are kept at least until the next one, and for 100 years at most")
 	case s.Offset < 0 || s.Offset >= s.Every:
 		return fail("the offset is not within the time between snapshots")
@@ -86,7 +41,7 @@ func (s *Schedule) check() error {
 		s.Image, s.Path = n.String(), ""
 		return err
 	}
-	if s.Path = rooted(s.Path); within(s.Path, "/"+SnapshotsDir) {
+	if s.Path = path.Join("/", s.Path); within(s.Path, "/"+SnapshotsDir) {
 		return fail("%s is where snapshots go", s.Source())
 	}
 	return nil
@@ -96,14 +51,14 @@ func (s *Schedule) check() error {
 func within(p, dir string) bool { return dir == "/" || strings.HasPrefix(p+"/", dir+"/") }
 
 // checkCounts refuses schedules that together keep too many snapshots of something.
-func checkCounts(all []Schedule) error {
-	if len(all) > SchedulesMax {
-		return ashlar.E("schedule", ashlar.TooBig, "", fmt.Errorf("at most %d schedules", SchedulesMax))
+func checkCounts(all []admin.Schedule) error {
+	if len(all) > admin.SchedulesMax {
+		return ashlar.E("schedule", ashlar.TooBig, "", fmt.Errorf("at most %d schedules", admin.SchedulesMax))
 	}
 	for _, s := range all {
-		var n, most int64 = 0, ScheduledFileMax
+		var n, most int64 = 0, admin.ScheduledFileMax
 		if s.Image != "" {
-			most = ScheduledImageMax
+			most = admin.ScheduledImageMax
 		}
 		for _, o := range all {
 			if o.Image == s.Image && o.Volume == s.Volume && within(s.Path, o.Path) {
@@ -118,52 +73,18 @@ func checkCounts(all []Schedule) error {
 	return nil
 }
 
-// ReadSchedules lists the schedules by name, with a revision to watch ScheduleDocuments from.
-func ReadSchedules(ctx context.Context, docs DocumentReader) ([]Schedule, uint64, error) {
-	list, revision, err := docs.Documents(ctx, ScheduleDocuments)
-	out := make([]Schedule, len(list))
-	for i, d := range list {
-		if out[i], err = decodeSchedule(d); err != nil {
-			return nil, 0, err
-		}
-	}
-	return out, revision, err
-}
-
-func decodeSchedule(d Document) (s Schedule, err error) {
-	if d.Version == 0 {
-		return s, ashlar.E("schedule", ashlar.NotExist, strings.TrimPrefix(d.Name, ScheduleDocuments), nil)
-	}
-	if err = json.Unmarshal(d.Value, &s); err == nil && (s.ID == "" || s.Every <= 0 || s.Keep < s.Every || s.Keep > keepMax) {
-		err = errors.New("it has no ID, or no times")
-	}
-	if err != nil {
-		return s, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
-	}
-	return s, nil
-}
-
-// Schedule returns the schedule of a name. It fails with ashlar.NotExist.
-func (c *Client) Schedule(ctx context.Context, name string) (Schedule, error) {
-	d, err := c.Document(ctx, ScheduleDocuments+name)
-	if err != nil {
-		return Schedule{}, err
-	}
-	return decodeSchedule(d)
-}
-
 // AddSchedule has the cluster take a snapshot now, and at each time of a schedule. It returns that as
 // it is kept. If there is one of its name it fails with ashlar.Exist, unless replace is set and both
 // have the same Source: then it takes over the other's snapshots.
-func (c *Client) AddSchedule(ctx context.Context, s Schedule, replace bool) (Schedule, error) {
-	if err := s.check(); err != nil {
+func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool) (admin.Schedule, error) {
+	if err := checkSchedule(&s); err != nil {
 		return s, err
 	}
-	all, _, err := ReadSchedules(ctx, c)
+	all, _, err := admin.ReadSchedules(ctx, c)
 	if err != nil {
 		return s, err
 	}
-	all = slices.DeleteFunc(all, func(o Schedule) bool { return o.Name == s.Name })
+	all = slices.DeleteFunc(all, func(o admin.Schedule) bool { return o.Name == s.Name })
 	if err := checkCounts(append(all, s)); err != nil {
 		return s, err
 	}
@@ -175,7 +96,7 @@ func (c *Client) AddSchedule(ctx context.Context, s Schedule, replace bool) (Sch
 		return s, err
 	}
 	var refusal error
-	err = changeDocument(ctx, c, ScheduleDocuments+s.Name, func(old *Schedule) {
+	err = state.Change(ctx, c, admin.ScheduleDocuments+s.Name, func(old *admin.Schedule) {
 		if old.ID != "" && (!replace || old.Source() != s.Source()) {
 			refusal = ashlar.E("schedule", ashlar.Exist, s.Name, errors.New("it is of "+old.Source()))
 			return
@@ -190,7 +111,7 @@ func (c *Client) AddSchedule(ctx context.Context, s Schedule, replace bool) (Sch
 // RemoveSchedule has no more snapshots be taken by a schedule. Those that it has stay for good, or with
 // snapshots are removed first, after one that is being taken. It fails with ashlar.NotExist.
 func (c *Client) RemoveSchedule(ctx context.Context, name string, snapshots bool) error {
-	s, err := c.Schedule(ctx, name)
+	s, err := admin.ReadSchedule(ctx, c, name)
 	if err != nil {
 		return err
 	}
@@ -199,7 +120,7 @@ func (c *Client) RemoveSchedule(ctx context.Context, name string, snapshots bool
 			return err
 		}
 	}
-	return c.inTurn(ctx, ScheduleDocuments+name, func(ctx context.Context, _ *Lock) error {
+	return c.inTurn(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, _ *Lock) error {
 		of, have, err := c.takeOver(ctx, &s)
 		if err == nil && snapshots {
 			_, err = removeEach(ctx, of, have)
@@ -213,16 +134,17 @@ func (c *Client) RemoveSchedule(ctx context.Context, name string, snapshots bool
 }
 
 // forgetSchedule deletes the document of a schedule, if it is still there.
-func (c *Client) forgetSchedule(ctx context.Context, s *Schedule) error {
+func (c *Client) forgetSchedule(ctx context.Context, s *admin.Schedule) error {
 	for {
-		d, err := c.Document(ctx, ScheduleDocuments+s.Name)
+		d, err := c.Document(ctx, admin.ScheduleDocuments+s.Name)
 		if err != nil || d.Version == 0 {
 			return err
 		}
-		if now, err := decodeSchedule(d); err != nil || now.ID != s.ID {
+		var now admin.Schedule
+		if err := state.Decode(d, &now); err != nil || now.ID != s.ID {
 			return err
 		}
-		if err := c.PutDocuments(ctx, Document{Name: d.Name, Version: d.Version}); !errors.Is(err, ashlar.Conflict) {
+		if err := c.PutDocuments(ctx, ashlar.Document{Name: d.Name, Version: d.Version}); !errors.Is(err, ashlar.Conflict) {
 			return err
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -23,14 +25,14 @@ type scheduling struct {
 }
 
 var (
-	hourlyTree  = Schedule{Name: "hourly", Volume: "main", Path: "/a/tree", Every: hourSeconds, Keep: 2 * hourSeconds}
-	hourlyImage = Schedule{Name: "hourly", Image: "disk", Every: hourSeconds, Keep: 2 * hourSeconds}
+	hourlyTree  = admin.Schedule{Name: "hourly", Volume: "main", Path: "/a/tree", Every: 3600, Keep: 2 * 3600}
+	hourlyImage = admin.Schedule{Name: "hourly", Image: "disk", Every: 3600, Keep: 2 * 3600}
 )
 
 // wholeTree is what a snapshot by hourlyTree has.
 const wholeTree = ".:755 a:750 a/tree:750 a/tree/deep:750 a/tree/deep/two:640 a/tree/one:640"
 
-func withSchedule(t *testing.T, s Schedule, f func(*testing.T, *scheduling)) {
+func withSchedule(t *testing.T, s admin.Schedule, f func(*testing.T, *scheduling)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		x := &scheduling{mastering: newMastering(t), t: t}
@@ -52,7 +54,7 @@ func withSchedule(t *testing.T, s Schedule, f func(*testing.T, *scheduling)) {
 func (x *scheduling) another() (*Client, *fakeConn) {
 	c, conn := x.client()
 	c.conf.Cred = &ashlar.Cred{}
-	conn.renewed(keepMax * time.Second)
+	conn.renewed(state.ScheduleKeepMax * time.Second)
 	x.t.Cleanup(func() {
 		for _, f := range c.volumes() {
 			ok(x.t, f.Close(context.WithoutCancel(x.t.Context())))
@@ -61,7 +63,7 @@ func (x *scheduling) another() (*Client, *fakeConn) {
 	return c, conn
 }
 
-func (x *scheduling) add(s Schedule) {
+func (x *scheduling) add(s admin.Schedule) {
 	x.t.Helper()
 	_, err := x.c.AddSchedule(x.t.Context(), s, false)
 	ok(x.t, err)
@@ -77,7 +79,7 @@ func (x *scheduling) runAfter(pauses ...time.Duration) {
 }
 
 // has checks the times of the schedule's snapshots.
-func (x *scheduling) has(times string) Schedule {
+func (x *scheduling) has(times string) admin.Schedule {
 	x.t.Helper()
 	s, err := x.c.Schedule(x.t.Context(), "hourly")
 	ok(x.t, err)
@@ -123,7 +125,7 @@ func (x *scheduling) allWhole(pattern string) {
 }
 
 func TestAScheduleTakesOneSnapshotATimeAndKeepsItAsLongAsItSays(t *testing.T) {
-	for _, s := range []Schedule{hourlyTree, hourlyImage} {
+	for _, s := range []admin.Schedule{hourlyTree, hourlyImage} {
 		withSchedule(t, s, func(_ *testing.T, x *scheduling) {
 			x.runAfter(50*time.Minute, 0, 9*time.Minute)
 			x.has("00:50")
@@ -141,7 +143,7 @@ func TestAScheduleTakesOneSnapshotATimeAndKeepsItAsLongAsItSays(t *testing.T) {
 // Whoever runs a schedule dies before or after each of its requests, or pauses there while another
 // takes over, and then goes on.
 func TestAScheduleThatIsBrokenOffAnywhereTakesOneWholeSnapshot(t *testing.T) {
-	for _, s := range []Schedule{hourlyTree, hourlyImage} {
+	for _, s := range []admin.Schedule{hourlyTree, hourlyImage} {
 		for _, how := range []string{"before", "after", "paused"} {
 			n := 0
 			for hit := true; hit && !t.Failed(); {
@@ -250,36 +252,5 @@ func TestSchedulesTakeFilesAndWholeVolumes(t *testing.T) {
 				t.Errorf("%s: %q", p, got)
 			}
 		})
-	}
-}
-
-func TestTheTimesOfSchedules(t *testing.T) {
-	const berlin, layout = "Europe/Berlin", "2006-01-02T15:04"
-	for _, c := range []struct {
-		every, offset int64
-		zone, times   string // in UTC; each follows the one before
-	}{
-		{900, 300, "UTC", "2026-12-31T23:49 2026-12-31T23:50 2027-01-01T00:05"},
-		{7 * daySeconds, 6*daySeconds + 60, "UTC", "2026-12-25T00:00 2026-12-27T00:01 2027-01-03T00:01"},
-		{hourSeconds, 0, "Asia/Kolkata", "2026-01-01T00:00 2026-01-01T00:30 2026-01-01T01:30"},
-		{hourSeconds, 0, berlin, "2026-10-24T23:00 2026-10-25T00:00 2026-10-25T01:00 2026-10-25T02:00"},
-		// 02:30 is left out in March, and there twice in October.
-		{daySeconds, 9000, berlin, "2026-03-28T01:30 2026-03-29T01:30 2026-03-30T00:30"},
-		{daySeconds, 9000, berlin, "2026-10-24T00:30 2026-10-25T01:30 2026-10-26T01:30"},
-	} {
-		s, times := Schedule{Every: c.every, Offset: c.offset, TimeZone: c.zone}, strings.Fields(c.times)
-		for i, next := range times[1:] {
-			from, err := time.Parse(layout, times[i])
-			if ok(t, err); s.After(from).Format(layout) != next {
-				t.Errorf("%v: after %v comes %v", c, from, s.After(from))
-			}
-		}
-	}
-	s, now := hourlyTree, time.Date(2026, 1, 1, 11, 59, 0, 0, time.UTC)
-	if s.Last = now.Add(time.Minute); s.Due(now).Hour() != 13 {
-		t.Errorf("by a clock that is a little behind it is due at %v", s.Due(now))
-	}
-	if s.Last = now.AddDate(10, 0, 0); s.Due(now).After(now) {
-		t.Errorf("after a wrong clock it is due at %v", s.Due(now))
 	}
 }

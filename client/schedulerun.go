@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // scheduleErrorMax is how many bytes of an error's text a schedule keeps.
@@ -35,7 +37,7 @@ type series interface {
 	remove(ctx context.Context, s ScheduledSnapshot) error
 }
 
-func (c *Client) series(ctx context.Context, s *Schedule) (series, error) {
+func (c *Client) series(ctx context.Context, s *admin.Schedule) (series, error) {
 	if s.Image != "" {
 		return imageSeries{c, s}, nil
 	}
@@ -47,7 +49,7 @@ func (c *Client) series(ctx context.Context, s *Schedule) (series, error) {
 }
 
 // ScheduledSnapshots lists the snapshots that a schedule has, oldest first.
-func (c *Client) ScheduledSnapshots(ctx context.Context, s Schedule) ([]ScheduledSnapshot, error) {
+func (c *Client) ScheduledSnapshots(ctx context.Context, s admin.Schedule) ([]ScheduledSnapshot, error) {
 	of, err := c.series(ctx, &s)
 	if err != nil {
 		return nil, err
@@ -62,7 +64,7 @@ func oldestFirst(ctx context.Context, of series) ([]ScheduledSnapshot, error) {
 }
 
 // takeOver begins a turn with a schedule's snapshots.
-func (c *Client) takeOver(ctx context.Context, s *Schedule) (of series, have []ScheduledSnapshot, err error) {
+func (c *Client) takeOver(ctx context.Context, s *admin.Schedule) (of series, have []ScheduledSnapshot, err error) {
 	if of, err = c.series(ctx, s); err == nil {
 		err = of.settle(ctx)
 	}
@@ -76,14 +78,14 @@ func (c *Client) takeOver(ctx context.Context, s *Schedule) (of series, have []S
 // how that went. The cluster calls it by itself. However many do, and wherever they break off, there is
 // one snapshot for a time, and it is whole.
 func (c *Client) RunSchedule(ctx context.Context, name string) error {
-	return c.inTurn(ctx, ScheduleDocuments+name, func(ctx context.Context, l *Lock) error {
-		s, err := c.Schedule(ctx, name)
+	return c.inTurn(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, l *Lock) error {
+		s, err := admin.ReadSchedule(ctx, c, name)
 		if err != nil {
 			return err
 		}
 		of, have, err := c.takeOver(ctx, &s)
 		if err == nil {
-			err = s.run(ctx, of, have, func() error {
+			err = runDue(ctx, &s, of, have, func() error {
 				if l.LeaseLeft() <= 0 {
 					return l.wasLost()
 				}
@@ -93,16 +95,17 @@ func (c *Client) RunSchedule(ctx context.Context, name string) error {
 		if ctx.Err() != nil { // no failure of the schedule: another goes on
 			return ctx.Err()
 		}
-		return cmp.Or(err, changeDocument(ctx, c, ScheduleDocuments+name, func(d *Schedule) {
+		return cmp.Or(err, state.Change(ctx, c, admin.ScheduleDocuments+name, func(d *admin.Schedule) {
 			if d.ID == s.ID {
 				d.Last, d.Kept = s.Last, s.Kept
-				d.noteError(err)
+				noteError(&d.ScheduleState, err)
 			}
 		}))
 	})
 }
 
-func (s *ScheduleState) noteError(err error) {
+// noteError records the outcome of a run.
+func noteError(s *admin.ScheduleState, err error) {
 	if err == nil {
 		s.Error, s.Failing = "", time.Time{}
 		return
@@ -115,14 +118,14 @@ func (s *ScheduleState) noteError(err error) {
 	}
 }
 
-// run does what is due, and sets Last and Kept.
-func (s *Schedule) run(ctx context.Context, of series, have []ScheduledSnapshot, held func() error) (err error) {
+// runDue takes and removes the snapshots that are due, and sets s.Last and s.Kept.
+func runDue(ctx context.Context, s *admin.Schedule, of series, have []ScheduledSnapshot, held func() error) (err error) {
 	now := time.Now().UTC()
-	if s.Last.Sub(now) > clocksApart {
+	if s.Last.Sub(now) > state.ScheduleClockSkew {
 		s.Last = time.Time{}
 	}
 	for _, h := range have {
-		if h.Taken.After(s.Last) && h.Taken.Sub(now) <= clocksApart {
+		if h.Taken.After(s.Last) && h.Taken.Sub(now) <= state.ScheduleClockSkew {
 			s.Last = h.Taken
 		}
 	}
@@ -131,7 +134,7 @@ func (s *Schedule) run(ctx context.Context, of series, have []ScheduledSnapshot,
 			s.Last, have = now, append(have, ScheduledSnapshot{Taken: now})
 		}
 	}
-	removed, rerr := removeEach(ctx, of, s.expired(have, now))
+	removed, rerr := removeEach(ctx, of, expired(s, have, now))
 	s.Kept = len(have) - removed
 	return cmp.Or(err, rerr)
 }
@@ -151,7 +154,7 @@ func removeEach(ctx context.Context, of series, all []ScheduledSnapshot) (remove
 // imageSeries is snapshots of an image, IMAGE@SCHEDULE-TIME. Each comes and goes by one commit.
 type imageSeries struct {
 	c *Client
-	s *Schedule
+	s *admin.Schedule
 }
 
 func (i imageSeries) usable(ctx context.Context) error {
@@ -186,4 +189,14 @@ func (i imageSeries) take(ctx context.Context, now time.Time, held func() error)
 
 func (i imageSeries) remove(ctx context.Context, s ScheduledSnapshot) error {
 	return i.c.deleteImageSnapshot(ctx, s.Name, i.s.ID)
+}
+
+// expired returns those of a schedule's snapshots, oldest first, whose time is over. As many stay as it
+// has when all goes well: neither a time without snapshots nor a wrong clock wipes out the past.
+func expired(s *admin.Schedule, have []ScheduledSnapshot, now time.Time) []ScheduledSnapshot {
+	n := 0
+	for int64(len(have)-n) > s.Keep/s.Every && now.Unix()-have[n].Taken.Unix() >= s.Keep {
+		n++
+	}
+	return have[:n]
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
@@ -36,7 +37,7 @@ type mark struct {
 // schedule's in SnapshotsDir that only root may enter, the yard, and come and go by one rename.
 type treeSeries struct {
 	v *Volume
-	s *Schedule
+	s *admin.Schedule
 }
 
 func (t treeSeries) yardName() string { return snapshotPrefix + t.s.ID }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -203,7 +204,7 @@ func isGone(err error) bool { return errors.Is(err, ashlar.NotExist) || errors.I
 // is taken instead. The name is left out only if the file has been deleted.
 func (s *snapshot) latest(dir, ino ashlar.Inode, src string, dst entry) error {
 	v := s.v
-	for range changeTries {
+	for range state.ChangeTries {
 		a, err := v.fs.GetAttr(v.ctx, v.cred, ino)
 		if err == nil {
 			err = s.file(&a, src, dst)

@@ -2,57 +2,21 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // targetsOf returns the configuration of targets, for changes that go with those
 // of images.
-func (c *Client) targetsOf(ctx context.Context) (*Targets, error) {
-	s, err := c.TargetStore()
+func (c *Client) targetsOf(ctx context.Context) (*admin.Targets, error) {
+	s, err := c.Admin().TargetStore(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return s.Read(ctx)
-}
-
-// renameSource has logical units follow an image, POOL/NAME, to its new name.
-func (t *Targets) renameSource(from, to string) {
-	for _, x := range t.List {
-		for i := range x.LUNs {
-			l := &x.LUNs[i]
-			switch source, snapshot := CutSnapshot(l.Source); {
-			case source != from:
-			case snapshot != "":
-				l.Source = to + "@" + snapshot
-			default:
-				l.Source = to
-			}
-		}
-	}
-}
-
-// putRenamed writes the documents of an image that gets another name, together
-// with those of the logical units that it is behind.
-func (c *Client) putRenamed(ctx context.Context, from, to string, docs ...Document) error {
-	for range changeTries {
-		t, err := c.targetsOf(ctx)
-		if err != nil {
-			return err
-		}
-		t.renameSource(from, to)
-		more, err := t.changes()
-		if err != nil {
-			return err
-		}
-		err = c.PutDocuments(ctx, append(docs[:len(docs):len(docs)], more...)...)
-		if !errors.Is(err, ashlar.Conflict) || len(more) == 0 { // else targets were changed meanwhile
-			return err
-		}
-	}
-	return ashlar.E("rename image", ashlar.Busy, from, errors.New("targets are changed all the time"))
 }
 
 // notServed refuses what would take an image with its snapshots, or one of those, from
@@ -64,7 +28,7 @@ func (c *Client) notServed(ctx context.Context, op string, n imageName) error {
 	}
 	for _, x := range t.List {
 		for i := range x.LUNs {
-			source, snapshot := CutSnapshot(x.LUNs[i].Source)
+			source, snapshot := admin.CutSnapshot(x.LUNs[i].Source)
 			if source == n.pool+"/"+n.name && (n.snapshot == "" || n.snapshot == snapshot) {
 				return ashlar.E(op, ashlar.Busy, n.String(), fmt.Errorf("it is LUN %d of %s", x.LUNs[i].Number, x.Name))
 			}
@@ -73,21 +37,50 @@ func (c *Client) notServed(ctx context.Context, op string, n imageName) error {
 	return nil
 }
 
-// UnitDocuments begins the names of the documents in which logical units keep what
-// outlives their gateway, by Target.UnitKey. What is in them is package scsi's.
-const UnitDocuments = "lun/"
-
 // unitStates returns the documents that delete what logical units of images and
 // snapshots had to remember.
-func (c *Client) unitStates(ctx context.Context, uuids ...string) (gone []Document, err error) {
+func (c *Client) unitStates(ctx context.Context, uuids ...string) (gone []ashlar.Document, err error) {
 	for _, u := range uuids {
-		d, err := c.Document(ctx, UnitDocuments+u)
+		d, err := c.Document(ctx, state.UnitDocuments+u)
 		if err != nil {
 			return nil, err
 		}
 		if d.Version != 0 {
-			gone = append(gone, Document{Name: d.Name, Version: d.Version})
+			gone = append(gone, ashlar.Document{Name: d.Name, Version: d.Version})
 		}
 	}
 	return gone, nil
+}
+
+// SourceInfo describes what is behind a logical unit; of a snapshot its own UUID
+// and size.
+func (c *Client) SourceInfo(ctx context.Context, s string) (*ImageInfo, error) {
+	src, err := admin.ParseSource(s)
+	if err != nil {
+		return nil, err
+	}
+	if src.Path != "" {
+		i, err := c.OpenImage(ctx, s, OpenImage{ReadOnly: true})
+		if err != nil {
+			return nil, err
+		}
+		info := i.Info()
+		return &info, i.Close(ctx)
+	}
+	info, err := c.Image(ctx, s)
+	if _, name := admin.CutSnapshot(s); err == nil && name != "" {
+		if o := info.Snapshot(name); o != nil {
+			info.UUID, info.Size = o.UUID, o.Size
+		}
+	}
+	return info, err
+}
+
+// putRenamed writes the documents of a renamed image, in one commit with its logical units.
+func (c *Client) putRenamed(ctx context.Context, from, to string, docs ...ashlar.Document) error {
+	s, err := c.Admin().TargetStore(ctx)
+	if err != nil {
+		return err
+	}
+	return s.RenameImage(ctx, from, to, docs...)
 }

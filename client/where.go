@@ -129,3 +129,10 @@ func (v *Volume) infoInode(inode ashlar.Inode) (*Info, error) {
 	}
 	return out, err
 }
+
+// Groups describes the given placement groups, or all of them if no ID is given.
+func (c *Client) Groups(ctx context.Context, ids ...ashlar.PGID) ([]ashlar.Group, error) {
+	var r wire.GroupsReply
+	err := c.do(ctx, &wire.GetGroups{Groups: ids}, &r)
+	return r.Groups, err
+}

@@ -9,13 +9,12 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
 )
 
 // Memory keeps documents as the masters do. The zero value is empty and ready.
 type Memory struct {
 	mu       sync.Mutex
-	docs     map[string]client.Document
+	docs     map[string]ashlar.Document
 	revision uint64
 	changed  map[string]uint64 // when, by name; deleted ones too
 	wake     chan struct{}     // closed at the next change
@@ -25,23 +24,23 @@ type Memory struct {
 	BeforePut func()
 }
 
-// Documents implements client.Documents.
-func (m *Memory) Documents(_ context.Context, prefix string) ([]client.Document, uint64, error) {
+// Documents implements ashlar.DocumentStore.
+func (m *Memory) Documents(_ context.Context, prefix string) ([]ashlar.Document, uint64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var out []client.Document
+	var out []ashlar.Document
 	for name, d := range m.docs {
 		if strings.HasPrefix(name, prefix) {
 			d.Value = slices.Clone(d.Value)
 			out = append(out, d)
 		}
 	}
-	slices.SortFunc(out, func(a, b client.Document) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(out, func(a, b ashlar.Document) int { return strings.Compare(a.Name, b.Name) })
 	return out, m.revision, nil
 }
 
-// PutDocuments implements client.Documents.
-func (m *Memory) PutDocuments(_ context.Context, docs ...client.Document) error {
+// PutDocuments implements ashlar.DocumentStore.
+func (m *Memory) PutDocuments(_ context.Context, docs ...ashlar.Document) error {
 	if f := m.BeforePut; f != nil {
 		m.BeforePut = nil
 		f()
@@ -57,7 +56,7 @@ func (m *Memory) PutDocuments(_ context.Context, docs ...client.Document) error 
 		}
 	}
 	if m.docs == nil {
-		m.docs, m.changed = map[string]client.Document{}, map[string]uint64{}
+		m.docs, m.changed = map[string]ashlar.Document{}, map[string]uint64{}
 	}
 	m.revision++
 	for _, d := range docs {
@@ -66,7 +65,7 @@ func (m *Memory) PutDocuments(_ context.Context, docs ...client.Document) error 
 			delete(m.docs, d.Name)
 			continue
 		}
-		m.docs[d.Name] = client.Document{Name: d.Name, Version: m.revision, Value: slices.Clone(d.Value)}
+		m.docs[d.Name] = ashlar.Document{Name: d.Name, Version: m.revision, Value: slices.Clone(d.Value)}
 	}
 	if m.wake != nil {
 		close(m.wake)
@@ -75,7 +74,7 @@ func (m *Memory) PutDocuments(_ context.Context, docs ...client.Document) error 
 	return nil
 }
 
-// WatchDocuments implements client.Documents.
+// WatchDocuments implements ashlar.DocumentStore.
 func (m *Memory) WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error) {
 	for {
 		m.mu.Lock()

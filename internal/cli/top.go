@@ -54,7 +54,7 @@ shown for them and for it. With NO_COLOR set there are no colours.
 			case o.interval < time.Second:
 				return usagef("--interval %v: want 1s or more", o.interval)
 			}
-			return g.admin(func(a *admin) error { return runTop(c.Context(), g, &top.Watcher{Cluster: a.health()}, o) })
+			return g.admin(func(a *admin) error { return runTop(c.Context(), g, &top.Watcher{Conn: a.health().Conn()}, o) })
 		},
 	}
 	c.Flags().StringVar(&o.screen.Order, "sort", top.Orders[0], "by "+strings.Join(top.Orders, ", "))

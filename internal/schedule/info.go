@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
 
 // Info is what is shown of a schedule.
 type Info struct {
-	client.Schedule
+	admin.Schedule
 	Next      time.Time                  `json:"next"`
 	State     string                     `json:"state"`
 	Snapshots []client.ScheduledSnapshot `json:"snapshots,omitzero"`
@@ -19,7 +20,7 @@ type Info struct {
 
 // Describe finds the state of a schedule. It is late when a snapshot has been due for as long as
 // its times are apart, but for a minute at least and six hours at most.
-func Describe(s client.Schedule, now time.Time) Info {
+func Describe(s admin.Schedule, now time.Time) Info {
 	i := Info{Schedule: s, Next: s.Due(now).UTC(), State: "ok"}
 	patience := min(max(time.Duration(s.Every)*time.Second, time.Minute), 6*time.Hour)
 	switch {
@@ -45,8 +46,8 @@ func (i *Info) Trouble() string {
 }
 
 // List describes all schedules.
-func List(ctx context.Context, docs client.DocumentReader) ([]Info, error) {
-	all, _, err := client.ReadSchedules(ctx, docs)
+func List(ctx context.Context, docs ashlar.DocumentReader) ([]Info, error) {
+	all, _, err := admin.ReadSchedules(ctx, docs)
 	out := []Info{}
 	for _, s := range all {
 		out = append(out, Describe(s, time.Now()))

@@ -8,7 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 )
 
@@ -28,7 +29,7 @@ const (
 // Master is the master of this node. Its calls fail when it does not lead.
 type Master interface {
 	Leads() bool
-	client.DocumentReader
+	ashlar.DocumentReader
 	WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error)
 }
 
@@ -78,7 +79,7 @@ func (r *runner) lead(ctx context.Context) error {
 	defer cancel()
 	followed := map[edition]context.CancelFunc{}
 	for {
-		all, revision, err := client.ReadSchedules(ctx, r.Master)
+		all, revision, err := admin.ReadSchedules(ctx, r.Master)
 		if err != nil {
 			return err
 		}
@@ -97,14 +98,14 @@ func (r *runner) lead(ctx context.Context) error {
 				delete(followed, e)
 			}
 		}
-		if _, err := r.Master.WatchDocuments(ctx, client.ScheduleDocuments, revision); err != nil {
+		if _, err := r.Master.WatchDocuments(ctx, admin.ScheduleDocuments, revision); err != nil {
 			return err
 		}
 	}
 }
 
 // follow runs a schedule at each of its times, and at once if it is behind.
-func (r *runner) follow(ctx context.Context, s client.Schedule) {
+func (r *runner) follow(ctx context.Context, s admin.Schedule) {
 	next, retry := s.Due(time.Now()), backoff.Backoff{Min: retryMin, Max: retryMax}
 	if s.Error != "" {
 		next = time.Now()
@@ -125,7 +126,7 @@ func (r *runner) follow(ctx context.Context, s client.Schedule) {
 
 // await waits for a time of day, or for an earlier one of the schedule if the clock was put back, and
 // tells whether ctx has lasted.
-func await(ctx context.Context, s *client.Schedule, t time.Time) bool {
+func await(ctx context.Context, s *admin.Schedule, t time.Time) bool {
 	for time.Now().Before(t) && ctx.Err() == nil {
 		if next := s.After(time.Now()); next.Before(t) {
 			t = next

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // master has a schedule of every minute or none, and notes what happens.
@@ -55,7 +55,7 @@ func (m *master) Leads() bool {
 	return m.leads
 }
 
-func (m *master) Documents(context.Context, string) ([]client.Document, uint64, error) {
+func (m *master) Documents(context.Context, string) ([]ashlar.Document, uint64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.lists++; !m.leads {
@@ -64,8 +64,8 @@ func (m *master) Documents(context.Context, string) ([]client.Document, uint64, 
 	if !m.scheduled {
 		return nil, 0, nil
 	}
-	b, err := json.Marshal(client.Schedule{Every: 60, Keep: 60, ScheduleState: client.ScheduleState{ID: "1"}})
-	return []client.Document{{Version: 1, Value: b}}, 0, err
+	b, err := json.Marshal(admin.Schedule{Every: 60, Keep: 60, ScheduleState: admin.ScheduleState{ID: "1"}})
+	return []ashlar.Document{{Version: 1, Value: b}}, 0, err
 }
 
 func (m *master) WatchDocuments(ctx context.Context, _ string, _ uint64) (uint64, error) {

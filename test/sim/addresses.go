@@ -8,13 +8,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ashlarfs/ashlar/admin"
 	sdk "github.com/ashlarfs/ashlar/client"
 	addressing "github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // floating are the addresses that gateways share out. Nobody asks the network before he takes the
 // second, so that nothing but its lock and lifetime keep owners apart.
-var floating = []sdk.Address{
+var floating = []admin.Address{
 	{Net: netip.MustParsePrefix("192.0.2.1/24"), Interface: "eth0"},
 	{Net: netip.MustParsePrefix("192.0.2.2/24"), Interface: "eth0", Routed: true},
 }
@@ -41,7 +43,7 @@ type tenure struct {
 
 // owner returns who answers for an address, nil if nobody does. Those of a process that is no more have
 // gone by its guard, or with the power. mu must be held.
-func (s *lan) owner(a *sdk.Address) *process {
+func (s *lan) owner(a *admin.Address) *process {
 	if t := s.owners[a.Net.Addr()]; time.Now().Before(t.until) && t.p.m.proc == t.p {
 		return t.p
 	}
@@ -54,14 +56,14 @@ type jack struct {
 	p *process
 }
 
-func (jack) Prepare() error                                    { return nil }
-func (jack) Unable([]sdk.Address) map[netip.Addr]string        { return nil }
-func (jack) Reset(*sdk.Address) error                          { return nil }
-func (jack) Clients(*sdk.Address) ([]sdk.AddressClient, error) { return nil, nil }
-func (jack) Tickle(*sdk.Address, []sdk.AddressClient) error    { return nil }
-func (jack) Close() error                                      { return nil }
+func (jack) Prepare() error                                        { return nil }
+func (jack) Unable([]admin.Address) map[netip.Addr]string          { return nil }
+func (jack) Reset(*admin.Address) error                            { return nil }
+func (jack) Clients(*admin.Address) ([]state.AddressClient, error) { return nil, nil }
+func (jack) Tickle(*admin.Address, []state.AddressClient) error    { return nil }
+func (jack) Close() error                                          { return nil }
 
-func (o jack) Vacant(a *sdk.Address, _ func() bool) (string, error) {
+func (o jack) Vacant(a *admin.Address, _ func() bool) (string, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if p := o.owner(a); p != nil && p != o.p {
@@ -71,13 +73,13 @@ func (o jack) Vacant(a *sdk.Address, _ func() bool) (string, error) {
 }
 
 // alone notes it if the process does something with an address that another has. mu must be held.
-func (o jack) alone(a *sdk.Address, does string) {
+func (o jack) alone(a *admin.Address, does string) {
 	if p := o.owner(a); p != nil && p != o.p && o.err == nil {
 		o.err = fmt.Errorf("at %v %s %s %s, which %s has", o.p.m.c.trace.Now(), o.p.m.name, does, a.Net.Addr(), p.m.name)
 	}
 }
 
-func (o jack) Keep(a *sdk.Address, seconds int) error {
+func (o jack) Keep(a *admin.Address, seconds int) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.alone(a, "adds")
@@ -92,14 +94,14 @@ func (o jack) Keep(a *sdk.Address, seconds int) error {
 	return nil
 }
 
-func (o jack) Announce(a *sdk.Address) error {
+func (o jack) Announce(a *admin.Address) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.alone(a, "announces")
 	return nil
 }
 
-func (o jack) Drop(a *sdk.Address) error {
+func (o jack) Drop(a *admin.Address) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.owner(a) == o.p {
@@ -118,7 +120,7 @@ func (g *gatewayRole) float(m *Machine, k *sdk.Client) *addressing.Service {
 
 func addAddresses(ctx context.Context, k *sdk.Client) (err error) {
 	for _, a := range floating {
-		err = errors.Join(err, k.AddAddress(ctx, a))
+		err = errors.Join(err, k.Admin().AddAddress(ctx, a))
 	}
 	return err
 }

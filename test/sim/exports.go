@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -71,7 +72,7 @@ func (r *run) export(ctx context.Context, file string) error {
 	if err != nil {
 		return err
 	}
-	rule := sdk.ExportRule{To: sdk.AllAddresses, Squash: sdk.SquashNone, AnyPort: true}
+	rule := admin.ExportRule{To: admin.AllAddresses, Squash: admin.SquashNone, AnyPort: true}
 	m := &wire.Make{Parent: r.c.volume.Root, Name: file, Type: ashlar.TypeFile, Mode: 0o666}
 	busy, err := r.makeDir(ctx, r.c.volume.Root, busyDir)
 	for n := range r.c.conf.Mounters {
@@ -79,7 +80,7 @@ func (r *run) export(ctx context.Context, file string) error {
 	}
 	existing := &wire.Make{Parent: busy, Name: busyFile, Type: ashlar.TypeFile, Mode: 0o666}
 	return errors.Join(err, r.administer(m), r.administer(existing),
-		sdk.AddExports(ctx, k, sdk.Export{Volume: "v", Rules: []sdk.ExportRule{rule}}), k.Close(ctx))
+		admin.AddExports(ctx, k, admin.Export{Volume: "v", Rules: []admin.ExportRule{rule}}), k.Close(ctx))
 }
 
 // open mounts. Some clients soon give up a connection that is silent, and so send again what is under way.

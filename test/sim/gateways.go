@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/service"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 )
 
@@ -88,7 +90,7 @@ func (l portalListener) Accept() (net.Conn, error) {
 }
 
 // portalOf is where initiators find a machine's gateway.
-func portalOf(name string) string { return net.JoinHostPort(name, strconv.Itoa(sdk.ISCSIPort)) }
+func portalOf(name string) string { return net.JoinHostPort(name, strconv.Itoa(admin.ISCSIPort)) }
 
 // listen opens a portal of the machine.
 func (m *Machine) listen(_ context.Context, _ string) (net.Listener, error) {
@@ -119,8 +121,7 @@ func (p *process) startGateway(local *rpc.Local, process ashlar.Incarnation) {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.gateway = &gatewayRole{cancel: cancel, ended: make(chan error, 1)}
 	service.Handle(p.server, p.gateway.now.Load)
-	conf := c.session("gateway "+m.name, m.name, m.clock)
-	conf.Local = local
+	conf := plumbing.InNode(c.session("gateway "+m.name, m.name, m.clock), local, nil)
 	if !c.conf.NoWitness {
 		conf.Process = process
 	}
@@ -129,10 +130,10 @@ func (p *process) startGateway(local *rpc.Local, process ashlar.Incarnation) {
 
 // session is how a machine's or client's process uses package client.
 func (c *Cluster) session(name, host string, clk *hostClock) sdk.Config {
-	return sdk.Config{
-		Cluster: c.id, Masters: c.masterAddrs(), Secret: c.secret, Name: name, Logger: c.logger(host), Clock: clk, Dial: c.net.Dialer(host),
+	return plumbing.WithClock(sdk.Config{
+		Cluster: c.id, Masters: c.masterAddrs(), Secret: c.secret, Name: name, Logger: c.logger(host), Dial: c.net.Dialer(host),
 		ObjectLifetime: c.conf.ObjectLifetime,
-	}
+	}, clk)
 }
 
 func (g *gatewayRole) run(ctx context.Context, m *Machine, conf sdk.Config) error {
@@ -140,12 +141,12 @@ func (g *gatewayRole) run(ctx context.Context, m *Machine, conf sdk.Config) erro
 	if err != nil {
 		return nil // it is stopped before it began
 	}
-	store, err := k.TargetStore()
+	store, err := k.Admin().TargetStore(ctx)
 	if err != nil {
 		return err
 	}
 	g.now.Store(service.Start(service.Config{
-		Name: m.name, Addr: m.addr, Portals: []string{net.JoinHostPort(ipOf(m.name).String(), strconv.Itoa(sdk.ISCSIPort))},
+		Name: m.name, Addr: m.addr, Portals: []string{net.JoinHostPort(ipOf(m.name).String(), strconv.Itoa(admin.ISCSIPort))},
 		Cluster: watched{service.Of(k), m}, Store: store, Logger: conf.Logger, Clock: m.clock, Listen: m.listen,
 	}))
 	addresses := g.float(m, k)
@@ -182,10 +183,10 @@ func (r *run) makeDisk(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	store, err := k.TargetStore()
-	var luns []sdk.LUN
+	store, err := k.Admin().TargetStore(ctx)
+	var luns []admin.LUN
 	for n, size := range []uint64{diskBlocks, 1} {
-		l := sdk.LUN{Number: uint8(n + 1), Source: diskSources[n]}
+		l := admin.LUN{Number: uint8(n + 1), Source: diskSources[n]}
 		var info *sdk.ImageInfo
 		if luns = append(luns, l); err == nil {
 			info, err = k.CreateImage(ctx, l.Source, sdk.CreateImage{Size: size * ashlar.ChunkSizeImage})
@@ -195,9 +196,9 @@ func (r *run) makeDisk(ctx context.Context) error {
 		}
 	}
 	if err == nil {
-		err = store.Change(ctx, func(all *sdk.Targets) error {
-			_, err := all.Add(sdk.Target{
-				Name: diskTarget, ACL: sdk.ACL{Addresses: []string{sdk.AllAddresses}}, LUNs: luns,
+		err = store.Change(ctx, func(all *admin.Targets) error {
+			_, err := all.Add(admin.Target{
+				Name: diskTarget, ACL: admin.ACL{Addresses: []string{admin.AllAddresses}}, LUNs: luns,
 			})
 			return err
 		})

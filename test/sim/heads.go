@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 )
@@ -159,13 +160,13 @@ func lostHeads(conf Config, length time.Duration) (out Schedule) {
 }
 
 // serveNFS serves exports until ctx ends.
-func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, documents sdk.Documents) {
+func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, documents ashlar.DocumentStore) {
 	conf.Name = "nfs " + m.name
 	nfs.Run(ctx, nfs.Config{
 		Listen: fmt.Sprintf(":%d", nfsPort), Network: headNetwork{m}, Local: m.has, Secret: conf.Secret, Documents: documents, Logger: conf.Logger,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			k, err := sdk.DialConfig(ctx, conf)
-			return k, func() {
+			return nfs.Of(k), func() {
 				ctx, cancel := context.WithTimeout(context.Background(), gatewayStop)
 				defer cancel()
 				_ = k.Close(ctx) // otherwise the session is lost

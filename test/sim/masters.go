@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -177,8 +178,8 @@ func (r *run) emptyMostMasters(f Fault) error {
 			return nil // no master serves
 		}
 		defer disconnect(k)
-		volumes, err := k.Volumes(ctx)
-		if err == nil && !slices.ContainsFunc(volumes, func(v sdk.VolumeStatus) bool { return v.Name == volumeName }) {
+		volumes, err := k.Admin().Volumes(ctx)
+		if err == nil && !slices.ContainsFunc(volumes, func(v ashlar.VolumeStatus) bool { return v.Name == volumeName }) {
 			return errors.New("empty masters have founded a new cluster")
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -50,12 +51,12 @@ func (k *client) mount(ctx context.Context, purpose string) (*view, error) {
 	if err != nil {
 		return nil, err
 	}
-	fs, err := c.OpenFS(ctx, volumeName, func(ashlar.Inode, uint64, uint64) {}) // there is no kernel cache
+	fs, err := plumbing.OpenFS(ctx, c, volumeName, func(ashlar.Inode, uint64, uint64) {}) // there is no kernel cache
 	if err != nil {
 		disconnect(c)
 		return nil, err
 	}
-	return &view{c, c.Masters(), fs}, nil
+	return &view{c, plumbing.Sessions(c), fs}, nil
 }
 
 // ownMount returns a mount that only this worker uses, so that it sees every error that the

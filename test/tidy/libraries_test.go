@@ -15,7 +15,7 @@ var libraries = map[string][]string{
 	"github.com/prometheus":             {"internal/monitor/metrics"},
 	"github.com/pelletier/go-toml":      {"internal/config"},
 	"github.com/anishathalye/porcupine": {"test"},
-	"golang.org/x/crypto":               {"client"},
+	"golang.org/x/crypto":               {"admin"},
 	"github.com/chromedp":               {"test/harness/browser"},
 	"github.com/miekg/dns":              {"internal/gateway/dns"},
 	"github.com/vishvananda/netlink":    {"internal/gateway/address", "internal/sys/socket/diag"},

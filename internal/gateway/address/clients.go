@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 const (
@@ -21,13 +21,13 @@ const (
 // a client that waits for an answer sends nothing by which it would find out.
 type roll struct {
 	*seat
-	said []client.AddressClient // what the masters have
+	said []state.AddressClient // what the masters have
 }
 
 // read returns the connections that the last owner had.
-func (r *roll) read(ctx context.Context) []client.AddressClient {
+func (r *roll) read(ctx context.Context) []state.AddressClient {
 	for ctx.Err() == nil {
-		last, err := client.ClientsOfAddress(ctx, r.conf.Cluster, r.a.Net.Addr())
+		last, err := state.ClientsOfAddress(ctx, r.conf.Cluster, r.a.Net.Addr())
 		if err == nil {
 			r.said = last
 			break
@@ -54,7 +54,7 @@ func (r *roll) keep(ctx context.Context) {
 			r.mu.Unlock()
 			r.write(ctx, now)
 		}
-		pause(ctx, listApart*time.Duration(1+len(r.said)/client.AddressClientsMax))
+		pause(ctx, listApart*time.Duration(1+len(r.said)/state.AddressClientsMax))
 		select {
 		case <-came:
 		case <-tick.C:
@@ -71,11 +71,11 @@ func (s *Service) came(addr netip.Addr) {
 }
 
 // write writes the list, if it is new.
-func (r *roll) write(ctx context.Context, now []client.AddressClient) {
+func (r *roll) write(ctx context.Context, now []state.AddressClient) {
 	if slices.Equal(now, r.said) {
 		return
 	}
-	err := client.SetAddressClients(ctx, r.conf.Cluster, r.a.Net.Addr(), now)
+	err := state.SetAddressClients(ctx, r.conf.Cluster, r.a.Net.Addr(), now)
 	if r.complain(ctx, err); err == nil {
 		r.said = now
 	}

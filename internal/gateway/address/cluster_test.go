@@ -15,8 +15,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // masters are those of a cluster whose gateways are killed and cut off: they keep documents
@@ -114,7 +115,7 @@ func (m *masters) tend(ctx context.Context) {
 	}
 }
 
-func (n *node) Documents(ctx context.Context, prefix string) ([]client.Document, uint64, error) {
+func (n *node) Documents(ctx context.Context, prefix string) ([]ashlar.Document, uint64, error) {
 	if err := n.ok(ctx); err != nil {
 		return nil, 0, err
 	}
@@ -128,7 +129,7 @@ func (n *node) WatchDocuments(ctx context.Context, prefix string, revision uint6
 	return n.masters.WatchDocuments(ctx, prefix, revision)
 }
 
-func (n *node) PutDocuments(ctx context.Context, docs ...client.Document) error {
+func (n *node) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
 	if err := n.ok(ctx); err != nil {
 		return err
 	}
@@ -198,7 +199,7 @@ func (h *held) Unlock(context.Context) error {
 
 // What follows is the machine of a node.
 
-func (n *node) Unable(all []client.Address) map[netip.Addr]string {
+func (n *node) Unable(all []admin.Address) map[netip.Addr]string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	out := map[netip.Addr]string{}
@@ -220,7 +221,7 @@ func (n *node) others(addr netip.Addr) string {
 	return ""
 }
 
-func (n *node) Vacant(a *client.Address, enough func() bool) (string, error) {
+func (n *node) Vacant(a *admin.Address, enough func() bool) (string, error) {
 	n.run()
 	for range probes {
 		n.mu.Lock()
@@ -234,7 +235,7 @@ func (n *node) Vacant(a *client.Address, enough func() bool) (string, error) {
 	return "", nil
 }
 
-func (n *node) Keep(a *client.Address, seconds int) error {
+func (n *node) Keep(a *admin.Address, seconds int) error {
 	n.run()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -246,7 +247,7 @@ func (n *node) Keep(a *client.Address, seconds int) error {
 	return nil
 }
 
-func (n *node) Drop(a *client.Address) error {
+func (n *node) Drop(a *admin.Address) error {
 	n.run()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -254,13 +255,13 @@ func (n *node) Drop(a *client.Address) error {
 	return nil
 }
 
-func (n *node) Reset(*client.Address) error    { return nil }
-func (n *node) Announce(*client.Address) error { return nil }
-func (n *node) Close() error                   { return nil }
-func (n *node) Prepare() error                 { return nil }
+func (n *node) Reset(*admin.Address) error    { return nil }
+func (n *node) Announce(*admin.Address) error { return nil }
+func (n *node) Close() error                  { return nil }
+func (n *node) Prepare() error                { return nil }
 
-func (n *node) Clients(*client.Address) ([]client.AddressClient, error) { return nil, nil }
-func (n *node) Tickle(*client.Address, []client.AddressClient) error    { return nil }
+func (n *node) Clients(*admin.Address) ([]state.AddressClient, error) { return nil, nil }
+func (n *node) Tickle(*admin.Address, []state.AddressClient) error    { return nil }
 
 // start starts the service of a node.
 func (n *node) start() {
@@ -302,7 +303,7 @@ func suffer(t *testing.T, seed uint64) {
 	}
 	for i := range 4 {
 		value := fmt.Appendf(nil, `{"address":"192.0.2.%d/24","interface":"eth0","group":%d}`, i+1, 32768+i)
-		if err := m.PutDocuments(ctx, client.Document{Name: fmt.Sprintf("address/192.0.2.%d", i+1), Value: value}); err != nil {
+		if err := m.PutDocuments(ctx, ashlar.Document{Name: fmt.Sprintf("address/192.0.2.%d", i+1), Value: value}); err != nil {
 			t.Fatal(err)
 		}
 	}

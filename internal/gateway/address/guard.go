@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // When a process is killed its addresses would stay until their lifetimes end, seconds after
@@ -109,7 +109,7 @@ func (g *guard) send(rights []byte, words ...any) error {
 }
 
 // tell tells the guard what is there to be removed, or no more.
-func (g *guard) tell(a *client.Address, has bool) error {
+func (g *guard) tell(a *admin.Address, has bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.told[a.Net] == has {
@@ -190,7 +190,7 @@ func RunGuard() error {
 	if _, err := os.Stdin.WriteString("."); err != nil {
 		return err
 	}
-	w := ward{map[client.Address]bool{}, map[string]int{}}
+	w := ward{map[admin.Address]bool{}, map[string]int{}}
 	err := w.follow()
 	for a := range w.addresses {
 		err = errors.Join(err, remove(&a))
@@ -203,7 +203,7 @@ func RunGuard() error {
 
 // ward is what the guard knows of the process.
 type ward struct {
-	addresses map[client.Address]bool
+	addresses map[admin.Address]bool
 	sockets   map[string]int // descriptors by number
 }
 
@@ -231,7 +231,7 @@ func (w *ward) note(words []string, control []byte) error {
 		if err != nil {
 			return err
 		}
-		a := client.Address{Net: n, Interface: words[2]}
+		a := admin.Address{Net: n, Interface: words[2]}
 		if w.addresses[a] = true; words[0] == "remove" {
 			delete(w.addresses, a)
 		}

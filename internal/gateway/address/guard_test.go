@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // TestMain lets the test binary be the guard, as every program must that starts one.
@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 }
 
 // nowhere is an address on an interface that no machine has.
-var nowhere = client.Address{Net: netip.MustParsePrefix("192.0.2.1/24"), Interface: "nowhere0"}
+var nowhere = admin.Address{Net: netip.MustParsePrefix("192.0.2.1/24"), Interface: "nowhere0"}
 
 // There is one guard for all addresses, and it ends with the pipe.
 func TestTheGuardEndsWithWhomItGuards(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 const (
@@ -46,7 +46,7 @@ func (s *seat) lingers(v *View, to string) bool {
 }
 
 // noteReleases notes which addresses their owners have removed since s.all. mu must be held.
-func (s *Service) noteReleases(now *client.Addresses) {
+func (s *Service) noteReleases(now *Table) {
 	if s.all == nil {
 		return
 	}
@@ -87,13 +87,13 @@ func (s *Service) spare() []netip.Addr {
 }
 
 // arrive writes of addresses that were moved here that they have come.
-func (s *Service) arrive(ctx context.Context, all *client.Addresses) error {
-	v := View{Addresses: all, Willing: []string{s.conf.Name}}
+func (s *Service) arrive(ctx context.Context, all *Table) error {
+	v := View{Table: all, Willing: []string{s.conf.Name}}
 	for _, a := range all.List {
 		if !a.Moving || a.Home != s.conf.Name || v.Owner(a.Net.Addr()) != a.Home {
 			continue
 		}
-		err := client.ChangeAddress(ctx, s.conf.Cluster, a.Net.Addr(), func(now *client.Address) { now.Moving = now.Moving && now.Home != a.Home })
+		err := admin.ChangeAddress(ctx, s.conf.Cluster, a.Net.Addr(), func(now *admin.Address) { now.Moving = now.Moving && now.Home != a.Home })
 		if err != nil {
 			return err
 		}

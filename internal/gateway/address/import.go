@@ -12,12 +12,12 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // Imported is what a configuration of CTDB or keepalived says of floating addresses.
 type Imported struct {
-	Addresses []client.Address
+	Addresses []admin.Address
 	Programs  []Program
 	// Left is what else it says that has no place here, each as a line for people.
 	Left []string
@@ -97,13 +97,13 @@ func (in *Imported) add(line int, addr, interfaces string) (netip.Addr, error) {
 	if more {
 		in.leave(line, "%s is on %s, not on %s", n, name, others)
 	}
-	a := client.Address{Net: n, Interface: name}
-	switch i := slices.IndexFunc(in.Addresses, func(o client.Address) bool { return o.Net.Addr() == n.Addr() }); {
+	a := admin.Address{Net: n, Interface: name}
+	switch i := slices.IndexFunc(in.Addresses, func(o admin.Address) bool { return o.Net.Addr() == n.Addr() }); {
 	case i >= 0 && in.Addresses[i] != a:
 		in.leave(line, "%s on %s: an earlier line has it as %s on %s", n, name, in.Addresses[i].Net, in.Addresses[i].Interface)
 	case i >= 0:
-	case len(in.Addresses) == client.AddressesMax:
-		return netip.Addr{}, badLine(line, fmt.Errorf("there may be %d floating addresses", client.AddressesMax))
+	case len(in.Addresses) == admin.AddressesMax:
+		return netip.Addr{}, badLine(line, fmt.Errorf("there may be %d floating addresses", admin.AddressesMax))
 	default:
 		in.Addresses = append(in.Addresses, a)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 const publicAddresses = "\ufeff# of the office\r\n\r\n192.0.2.100/24 eth0\r\n  2001:DB8::100/64\teth0,eth1 # both\r\n"
@@ -85,7 +85,7 @@ vrrp_instance VI_6 {
 
 func TestAddressesOfOthersAreImported(t *testing.T) {
 	var many strings.Builder
-	for i := range client.AddressesMax + 1 {
+	for i := range admin.AddressesMax + 1 {
 		fmt.Fprintf(&many, "2001:db8::1:%x/64 eth0\n", i)
 	}
 	for text, want := range map[string]string{

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 const (
@@ -121,13 +121,13 @@ func (k *keeper) tickle(ctx context.Context, tasks *sync.WaitGroup, announced <-
 
 // absent returns those of a list that are not connected here. A client of NFS 3 comes back from the port that it
 // had, and Linux answers one tickle in half a second (tcp_invalid_ratelimit): that is for the next owner's.
-func (k *keeper) absent(all []client.AddressClient) []client.AddressClient {
+func (k *keeper) absent(all []state.AddressClient) []state.AddressClient {
 	now, _ := k.machine.Clients(&k.a) // otherwise all are tickled
-	here := map[client.AddressClient]bool{}
+	here := map[state.AddressClient]bool{}
 	for _, c := range now {
 		here[c] = true
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(c client.AddressClient) bool { return here[c] })
+	return slices.DeleteFunc(slices.Clone(all), func(c state.AddressClient) bool { return here[c] })
 }
 
 // release removes the address and ends its connections. Their clients are to hear of that from the next
@@ -149,11 +149,11 @@ func (k *keeper) release() {
 	k.guard.each(addr, abandon)
 	k.roll.complain(ctx, errors.Join(err, k.machine.Reset(&k.a)))
 	// A server may have closed some since the address went, and that did not get out.
-	said := map[client.AddressClient]bool{}
+	said := map[state.AddressClient]bool{}
 	for _, c := range k.roll.said {
 		said[c] = true
 	}
-	now = slices.DeleteFunc(now, func(c client.AddressClient) bool { return said[c] })
+	now = slices.DeleteFunc(now, func(c state.AddressClient) bool { return said[c] })
 	if now = append(now, k.roll.said...); moves && k.heard && k.lock.LeaseLeft() > 0 {
 		k.roll.write(ctx, now)
 	}

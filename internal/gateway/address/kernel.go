@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address/neighbour"
 )
 
@@ -42,7 +42,7 @@ type kernel struct {
 
 // one is an address as the kernel has it: without its network, which is the machine's own.
 // So none is secondary to another, and removed with it.
-func one(a *client.Address) *netlink.Addr {
+func one(a *admin.Address) *netlink.Addr {
 	addr := a.Net.Addr()
 	n := &netlink.Addr{IPNet: &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(addr.BitLen(), addr.BitLen())}}
 	if addr.Is6() {
@@ -59,7 +59,7 @@ func family(a netip.Addr) int {
 }
 
 // Unable implements Machine.
-func (k *kernel) Unable(all []client.Address) map[netip.Addr]string {
+func (k *kernel) Unable(all []admin.Address) map[netip.Addr]string {
 	out := map[netip.Addr]string{}
 	if len(all) == 0 {
 		return out
@@ -106,7 +106,7 @@ func floats(o *netlink.Addr) bool {
 
 // unable tells why a machine with these addresses and routes can not have another, "" if it
 // can.
-func unable(a *client.Address, there []netlink.Addr, routes []netlink.Route) string {
+func unable(a *admin.Address, there []netlink.Addr, routes []netlink.Route) string {
 	i, err := net.InterfaceByName(a.Interface)
 	switch {
 	case err != nil:
@@ -136,7 +136,7 @@ func unable(a *client.Address, there []netlink.Addr, routes []netlink.Route) str
 }
 
 // Vacant implements Machine.
-func (k *kernel) Vacant(a *client.Address, enough func() bool) (other string, err error) {
+func (k *kernel) Vacant(a *admin.Address, enough func() bool) (other string, err error) {
 	l, err := neighbour.Open(a.Interface, a.Net.Addr())
 	if err != nil {
 		return "", err
@@ -156,7 +156,7 @@ func (k *kernel) Vacant(a *client.Address, enough func() bool) (other string, er
 }
 
 // Keep implements Machine.
-func (k *kernel) Keep(a *client.Address, seconds int) error {
+func (k *kernel) Keep(a *admin.Address, seconds int) error {
 	if err := k.guard.tell(a, true); err != nil {
 		k.log.Warn("an address stays for seconds if this process is killed", "address", a.Net, "err", err)
 	}
@@ -170,7 +170,7 @@ func (k *kernel) Keep(a *client.Address, seconds int) error {
 }
 
 // Drop implements Machine.
-func (k *kernel) Drop(a *client.Address) error {
+func (k *kernel) Drop(a *admin.Address) error {
 	if err := remove(a); err != nil {
 		return err
 	}
@@ -191,7 +191,7 @@ func (k *kernel) Prepare() error {
 func (k *kernel) Close() error { return k.guard.stop() }
 
 // remove removes an address from the kernel, if it is there.
-func remove(a *client.Address) error {
+func remove(a *admin.Address) error {
 	l, err := netlink.LinkByName(a.Interface)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
 		return nil
@@ -207,7 +207,7 @@ func remove(a *client.Address) error {
 }
 
 // Announce implements Machine.
-func (k *kernel) Announce(a *client.Address) error {
+func (k *kernel) Announce(a *admin.Address) error {
 	l, err := neighbour.Open(a.Interface, a.Net.Addr())
 	if err != nil {
 		return err

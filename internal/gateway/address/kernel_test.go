@@ -20,8 +20,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address/neighbour"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // hosts are three network namespaces on a switch: two machines and a client, .1 to .3.
@@ -111,7 +112,7 @@ func TestTheLastListHoldsWhileItChanges(t *testing.T) {
 // What a machine got by DHCP, or was configured with, is its own.
 func TestAMachinesOwnAddressDoesNotFloat(t *testing.T) {
 	const forever = math.MaxUint32
-	a := client.Address{Net: netip.MustParsePrefix("2001:db8::100/64")}
+	a := admin.Address{Net: netip.MustParsePrefix("2001:db8::100/64")}
 	for what, change := range map[string]func(*netlink.Addr){
 		"":               func(*netlink.Addr) {},
 		"of DHCPv6":      func(o *netlink.Addr) { o.PreferedLft = 3600 },
@@ -180,7 +181,7 @@ func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 	k := &kernel{guard: new(guard), log: slog.New(slog.DiscardHandler)}
 	defer k.Close()
 	for _, text := range []string{"198.51.100.100/24", "2001:db8::100/64"} {
-		a := &client.Address{Net: netip.MustParsePrefix(text), Interface: "eth0"}
+		a := &admin.Address{Net: netip.MustParsePrefix(text), Interface: "eth0"}
 		at := net.TCPAddrFromAddrPort(netip.AddrPortFrom(a.Net.Addr(), 3260))
 		vacant := func(want bool) func() error {
 			return func() error {
@@ -192,7 +193,7 @@ func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 			}
 		}
 		var listener net.Listener
-		var known []client.AddressClient
+		var known []state.AddressClient
 		connect := func() net.Conn {
 			var c net.Conn
 			inside(t, ns[2], func() (err error) {
@@ -212,7 +213,7 @@ func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 			_ = c.Close() // it is over
 		}
 		inside(t, ns[0], func() (err error) {
-			if why := k.Unable([]client.Address{*a}); len(why) > 0 {
+			if why := k.Unable([]admin.Address{*a}); len(why) > 0 {
 				return fmt.Errorf("it can not have it: %v", why)
 			}
 			if err = errors.Join(vacant(true)(), k.Keep(a, 60)); err == nil {
@@ -245,9 +246,9 @@ func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 		"198.51.100.9/24 eth7": "no interface eth7",
 	} {
 		addr, on, _ := strings.Cut(text, " ")
-		a := client.Address{Net: netip.MustParsePrefix(addr), Interface: on}
+		a := admin.Address{Net: netip.MustParsePrefix(addr), Interface: on}
 		inside(t, ns[0], func() error {
-			if why := k.Unable([]client.Address{a})[a.Net.Addr()]; !strings.Contains(why, want) {
+			if why := k.Unable([]admin.Address{a})[a.Net.Addr()]; !strings.Contains(why, want) {
 				return fmt.Errorf("%s: %q, want %q", text, why, want)
 			}
 			return nil
@@ -262,7 +263,7 @@ func TestAnAddressIsLocalWhileItIsThere(t *testing.T) {
 	var r routes
 	defer r.close()
 	for _, text := range []string{"198.51.100.100/24", "2001:db8::100/64", "203.0.113.1/32"} {
-		a := &client.Address{Net: netip.MustParsePrefix(text), Interface: "eth0"}
+		a := &admin.Address{Net: netip.MustParsePrefix(text), Interface: "eth0"}
 		is := func(want bool) error {
 			got, err := r.local(a.Net.Addr())
 			if got != want {

@@ -7,12 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // View is what a gateway, or an administrator, knows of who may have which address.
 type View struct {
-	*client.Addresses
+	*Table
 	// Willing are the gateways that answer and are to serve, and Settled those of them
 	// that have done so for a while: addresses go to others only if they have to.
 	Willing, Settled []string
@@ -57,7 +58,7 @@ func (v *View) Plan() map[netip.Addr]Place {
 func (v *View) share(gone string) map[netip.Addr]Place {
 	out := map[netip.Addr]Place{}
 	n := counts{}
-	var homeless []client.Address
+	var homeless []admin.Address
 	for _, a := range v.List {
 		addr := a.Net.Addr()
 		able, owner := v.able(addr, gone), v.Owner(addr)
@@ -90,7 +91,7 @@ func (v *View) share(gone string) map[netip.Addr]Place {
 
 // level moves one address to a gateway that has too few: one that its owner can spare, if there is one.
 func (v *View) level(out map[netip.Addr]Place, n counts, gone string) {
-	spare := slices.DeleteFunc(slices.Clone(v.List), func(a client.Address) bool {
+	spare := slices.DeleteFunc(slices.Clone(v.List), func(a admin.Address) bool {
 		return !slices.Contains(v.Nodes[out[a.Net.Addr()].Node].Spare, a.Net.Addr())
 	})
 	for _, a := range append(spare, v.List...) {
@@ -111,10 +112,10 @@ func (v *View) level(out map[netip.Addr]Place, n counts, gone string) {
 }
 
 // shared tells whether an address may be moved so that all gateways have as many.
-func shared(a *client.Address) bool { return a.Home == "" && !a.NoFailback }
+func shared(a *admin.Address) bool { return a.Home == "" && !a.NoFailback }
 
 // whyNot tells why a gateway can not have an address, "" if it has not said that.
-func whyNot(n *client.AddressNode, addr netip.Addr) string { return cmp.Or(n.Failed, n.Unable[addr]) }
+func whyNot(n *state.AddressNode, addr netip.Addr) string { return cmp.Or(n.Failed, n.Unable[addr]) }
 
 // able lists the gateways that can have an address: those whose services work, if there are any, and
 // of these its home and those that serve SMB, if any does.
@@ -139,7 +140,7 @@ type pool struct {
 	net  netip.Prefix
 }
 
-func poolOf(a *client.Address) pool {
+func poolOf(a *admin.Address) pool {
 	if a.Net.IsSingleIP() { // it says nothing of a network
 		return pool{a.Pool, netip.PrefixFrom(a.Net.Addr(), 0).Masked()}
 	}
@@ -149,7 +150,7 @@ func poolOf(a *client.Address) pool {
 // counts are how many addresses of a pool gateways have, and of all pools under the zero one.
 type counts map[pool]map[string]int
 
-func (n counts) add(a *client.Address, node string) {
+func (n counts) add(a *admin.Address, node string) {
 	for _, p := range []pool{poolOf(a), {}} {
 		if n[p] == nil {
 			n[p] = map[string]int{}
@@ -159,11 +160,11 @@ func (n counts) add(a *client.Address, node string) {
 }
 
 // of returns how many addresses of an address's pool a gateway has.
-func (n counts) of(a *client.Address, node string) int { return n[poolOf(a)][node] }
+func (n counts) of(a *admin.Address, node string) int { return n[poolOf(a)][node] }
 
 // fewest returns the gateway that has the fewest addresses of an address's pool, then of
 // all; of several a hash decides.
-func (n counts) fewest(able []string, a *client.Address) string {
+func (n counts) fewest(able []string, a *admin.Address) string {
 	hash := func(name string) uint32 {
 		h := fnv.New32a()
 		_, _ = h.Write([]byte(name + " " + a.Net.Addr().String())) // never fails

@@ -9,17 +9,18 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // world is a view that a test changes.
 func world(addresses int, gateways ...string) *View {
-	v := &View{Addresses: &client.Addresses{Nodes: map[string]client.AddressNode{}}, Willing: gateways, Settled: gateways}
+	v := &View{Table: &Table{Nodes: map[string]state.AddressNode{}}, Willing: gateways, Settled: gateways}
 	for i := range addresses {
-		v.List = append(v.List, client.Address{Net: netip.MustParsePrefix(fmt.Sprintf("192.0.2.%d/24", i+1)), Interface: "eth0"})
+		v.List = append(v.List, admin.Address{Net: netip.MustParsePrefix(fmt.Sprintf("192.0.2.%d/24", i+1)), Interface: "eth0"})
 	}
 	for _, g := range gateways {
-		v.Nodes[g] = client.AddressNode{Has: map[netip.Addr]client.AddressClaim{}, Unable: map[netip.Addr]string{}}
+		v.Nodes[g] = state.AddressNode{Has: map[netip.Addr]state.AddressClaim{}, Unable: map[netip.Addr]string{}}
 	}
 	return v
 }
@@ -33,7 +34,7 @@ func (v *View) follow() (moved bool) {
 			turn := v.Turn(addr) + 1
 			delete(v.Nodes[v.Owner(addr)].Has, addr)
 			if to != "" {
-				v.Nodes[to].Has[addr] = client.AddressClaim{Turn: turn}
+				v.Nodes[to].Has[addr] = state.AddressClaim{Turn: turn}
 			}
 			moved = true
 		}
@@ -118,7 +119,7 @@ func TestAnAddressIsAtHomeWhenThatCan(t *testing.T) {
 	if p := v.Plan()[addr]; p.Node != "" || p.Why != "n1: it stops; n2: eth0 has no link" {
 		t.Errorf("nobody can have it: %+v", p)
 	}
-	v.Nodes["n1"] = client.AddressNode{Failed: "http: exit status 7"}
+	v.Nodes["n1"] = state.AddressNode{Failed: "http: exit status 7"}
 	if p := v.Plan()[addr]; p.Node != "" || p.Why != "n1: http: exit status 7; n2: eth0 has no link" {
 		t.Errorf("a check has failed at the last gateway: %+v", p)
 	}
@@ -158,7 +159,7 @@ func TestEachPoolIsSharedOut(t *testing.T) {
 	v := world(4, "n1", "n2")
 	for i := range v.List {
 		v.List[i].Pool = v.Willing[i/2]
-		v.Nodes[v.Willing[i/2]].Has[v.List[i].Net.Addr()] = client.AddressClaim{Turn: 1}
+		v.Nodes[v.Willing[i/2]].Has[v.List[i].Net.Addr()] = state.AddressClaim{Turn: 1}
 	}
 	v.settle(t)
 	for i := 0; i < len(v.List); i += 2 {
@@ -172,7 +173,7 @@ func TestEachPoolIsSharedOut(t *testing.T) {
 func crowded() *View {
 	v := world(3, "n1", "n2")
 	for _, a := range v.List {
-		v.Nodes["n1"].Has[a.Net.Addr()] = client.AddressClaim{Turn: 1}
+		v.Nodes["n1"].Has[a.Net.Addr()] = state.AddressClaim{Turn: 1}
 	}
 	return v
 }
@@ -180,7 +181,7 @@ func crowded() *View {
 func TestWhatHasTheFewestConnectionsIsGivenBack(t *testing.T) {
 	v := crowded()
 	n, idle := v.Nodes["n1"], v.List[1].Net.Addr()
-	s := Service{all: v.Addresses, has: n.Has, connections: map[netip.Addr]int{idle.Prev(): 5, idle: 1, idle.Next(): 2}}
+	s := Service{all: v.Table, has: n.Has, connections: map[netip.Addr]int{idle.Prev(): 5, idle: 1, idle.Next(): 2}}
 	n.Spare = s.spare()
 	v.Nodes["n1"] = n
 	if v.settle(t); v.Owner(idle) != "n2" || len(n.Has) != 2 {
@@ -238,7 +239,7 @@ func TestAnAddressStaysUntilItIsAwaited(t *testing.T) {
 	if s.locked.Store(true); !s.lingers(v, "n2") {
 		t.Error("it goes to who has said nothing")
 	}
-	if v.Nodes["n2"] = (client.AddressNode{Awaits: v.awaits("n2", v.Plan())}); s.lingers(v, "n2") {
+	if v.Nodes["n2"] = (state.AddressNode{Awaits: v.awaits("n2", v.Plan())}); s.lingers(v, "n2") {
 		t.Error("it stays though it is awaited")
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/sys/program"
 )
 
@@ -25,7 +25,7 @@ const (
 
 // hook tells the administrator's programs that an address is to be taken, or was released.
 // One that fails is the last that is told.
-func (s *Service) hook(ctx context.Context, what string, a *client.Address, more ...string) error {
+func (s *Service) hook(ctx context.Context, what string, a *admin.Address, more ...string) error {
 	args := append([]string{what, a.Net.String(), a.Interface, s.conf.Name}, more...)
 	limit := programMax
 	if a.Routed && what == "take" {

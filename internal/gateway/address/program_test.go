@@ -11,7 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/program"
 )
 
@@ -114,7 +114,7 @@ func TestAGatewayThatStartsBrokenSaysSoAtOnce(t *testing.T) {
 			Services: map[string]Check{"NFS": func(context.Context) error { return errCut }},
 		})
 		synctest.Wait()
-		if err := n.PutDocuments(t.Context(), client.Document{Name: "address/192.0.2.1", Value: []byte(`{"address":"192.0.2.1/24"}`)}); err != nil {
+		if err := n.PutDocuments(t.Context(), ashlar.Document{Name: "address/192.0.2.1", Value: []byte(`{"address":"192.0.2.1/24"}`)}); err != nil {
 			t.Error(err)
 		}
 		pause(t.Context(), checkFalls*serviceEvery)

@@ -11,18 +11,19 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address/neighbour"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/diag"
 )
 
 // connections returns those that came by an address.
-func connections(a *client.Address) ([]diag.Conn, error) {
+func connections(a *admin.Address) ([]diag.Conn, error) {
 	return diag.Connections(func(local netip.AddrPort) bool { return local.Addr() == a.Net.Addr() })
 }
 
 // Reset implements Machine.
-func (k *kernel) Reset(a *client.Address) error {
+func (k *kernel) Reset(a *admin.Address) error {
 	all, err := connections(a)
 	for _, c := range all {
 		err = errors.Join(err, c.Destroy())
@@ -31,14 +32,14 @@ func (k *kernel) Reset(a *client.Address) error {
 }
 
 // Clients implements Machine.
-func (k *kernel) Clients(a *client.Address) (out []client.AddressClient, err error) {
+func (k *kernel) Clients(a *admin.Address) (out []state.AddressClient, err error) {
 	all, err := connections(a)
 	for _, c := range all {
 		if c.Established {
-			out = append(out, client.AddressClient{Port: c.Local.Port(), From: c.Remote})
+			out = append(out, state.AddressClient{Port: c.Local.Port(), From: c.Remote})
 		}
 	}
-	slices.SortFunc(out, func(a, b client.AddressClient) int {
+	slices.SortFunc(out, func(a, b state.AddressClient) int {
 		return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Port, b.Port))
 	})
 	return out, err
@@ -47,7 +48,7 @@ func (k *kernel) Clients(a *client.Address) (out []client.AddressClient, err err
 // Tickle implements Machine. It sends an acknowledgement of nothing by each connection that the
 // last owner had. Who is at the other end answers with what it expects, and the kernel, which
 // knows of no such connection, with a reset that is right.
-func (k *kernel) Tickle(a *client.Address, all []client.AddressClient) error {
+func (k *kernel) Tickle(a *admin.Address, all []state.AddressClient) error {
 	addr := a.Net.Addr()
 	family := unix.AF_INET
 	if addr.Is6() {
@@ -62,7 +63,7 @@ func (k *kernel) Tickle(a *client.Address, all []client.AddressClient) error {
 		return os.NewSyscallError("bind", err)
 	}
 	// What is sent to a client that does not answer ARP takes up room for seconds: others are not to wait for that.
-	const room = client.AddressConnectionsMax << 10
+	const room = state.AddressConnectionsMax << 10
 	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, room) // or there is the usual
 	var errs []error
 	for _, c := range all {
@@ -81,7 +82,7 @@ func sockaddr(a netip.Addr) unix.Sockaddr {
 }
 
 // acknowledge makes a TCP segment (RFC 9293) with nothing in it.
-func acknowledge(from netip.Addr, c client.AddressClient) []byte {
+func acknowledge(from netip.Addr, c state.AddressClient) []byte {
 	const ack, window, size = 0x10, 1234, 20
 	b := binary.BigEndian.AppendUint16(nil, c.Port)
 	b = binary.BigEndian.AppendUint16(b, c.From.Port())

@@ -6,7 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 const (
@@ -25,23 +26,23 @@ type Machine interface {
 	Prepare() error
 	// Unable tells which addresses the machine can not have, and why. It is called by one at
 	// a time.
-	Unable(all []client.Address) map[netip.Addr]string
+	Unable(all []admin.Address) map[netip.Addr]string
 	// Vacant tells who else answers for an address, "" if nobody does. It asks once, and
 	// goes on for a while unless enough says so.
-	Vacant(a *client.Address, enough func() bool) (other string, err error)
+	Vacant(a *admin.Address, enough func() bool) (other string, err error)
 	// Keep has an address be there for some seconds from now.
-	Keep(a *client.Address, seconds int) error
+	Keep(a *admin.Address, seconds int) error
 	// Drop removes an address, if it is there.
-	Drop(a *client.Address) error
+	Drop(a *admin.Address) error
 	// Reset ends the connections that came by an address: while that is there, who is at their
 	// other ends notices at once.
-	Reset(a *client.Address) error
+	Reset(a *admin.Address) error
 	// Clients tells who has come by an address, and Tickle has those reset who came by it
 	// to another machine.
-	Clients(a *client.Address) ([]client.AddressClient, error)
-	Tickle(a *client.Address, all []client.AddressClient) error
+	Clients(a *admin.Address) ([]state.AddressClient, error)
+	Tickle(a *admin.Address, all []state.AddressClient) error
 	// Announce tells everybody that an address is here.
-	Announce(a *client.Address) error
+	Announce(a *admin.Address) error
 	Close() error
 }
 
@@ -49,7 +50,7 @@ type Machine interface {
 // long as it has the lock.
 type seat struct {
 	*Service
-	a      client.Address
+	a      admin.Address
 	cancel context.CancelFunc
 	locked atomic.Bool // it has the lock, and the address or is about to
 	faulty atomic.Bool // the gateway can not have the address, or fails a check

@@ -11,8 +11,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // The lease of a test's cluster, and how much later its end is acted upon.
@@ -73,17 +74,17 @@ type fakeMachine struct {
 	drops int
 }
 
-func (m *fakeMachine) Unable([]client.Address) map[netip.Addr]string       { return nil }
-func (m *fakeMachine) Vacant(*client.Address, func() bool) (string, error) { return "", nil }
-func (m *fakeMachine) Reset(*client.Address) error                         { return nil }
-func (m *fakeMachine) Announce(*client.Address) error                      { return nil }
-func (m *fakeMachine) Close() error                                        { return nil }
-func (m *fakeMachine) Prepare() error                                      { return nil }
+func (m *fakeMachine) Unable([]admin.Address) map[netip.Addr]string       { return nil }
+func (m *fakeMachine) Vacant(*admin.Address, func() bool) (string, error) { return "", nil }
+func (m *fakeMachine) Reset(*admin.Address) error                         { return nil }
+func (m *fakeMachine) Announce(*admin.Address) error                      { return nil }
+func (m *fakeMachine) Close() error                                       { return nil }
+func (m *fakeMachine) Prepare() error                                     { return nil }
 
-func (m *fakeMachine) Clients(*client.Address) ([]client.AddressClient, error) { return nil, nil }
-func (m *fakeMachine) Tickle(*client.Address, []client.AddressClient) error    { return nil }
+func (m *fakeMachine) Clients(*admin.Address) ([]state.AddressClient, error) { return nil, nil }
+func (m *fakeMachine) Tickle(*admin.Address, []state.AddressClient) error    { return nil }
 
-func (m *fakeMachine) Keep(_ *client.Address, seconds int) error {
+func (m *fakeMachine) Keep(_ *admin.Address, seconds int) error {
 	m.mu.Lock()
 	sleep := m.sleep
 	m.sleep = 0
@@ -95,7 +96,7 @@ func (m *fakeMachine) Keep(_ *client.Address, seconds int) error {
 	return nil
 }
 
-func (m *fakeMachine) Drop(*client.Address) error {
+func (m *fakeMachine) Drop(*admin.Address) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.until = time.Time{}
@@ -125,7 +126,7 @@ func start(t *testing.T, informed func(*fakeCluster) bool) (*Service, *fakeClust
 	t.Helper()
 	c, m := new(fakeCluster), new(fakeMachine)
 	value := []byte(`{"address":"192.0.2.1/24","interface":"eth0","group":32768}`)
-	if err := c.PutDocuments(t.Context(), client.Document{Name: "address/192.0.2.1", Value: value}); err != nil {
+	if err := c.PutDocuments(t.Context(), ashlar.Document{Name: "address/192.0.2.1", Value: value}); err != nil {
 		t.Fatal(err)
 	}
 	me := []string{"n1"}

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 const (
@@ -36,7 +38,7 @@ type Lock interface {
 
 // Cluster is what addresses need of the cluster.
 type Cluster interface {
-	client.Documents
+	ashlar.DocumentStore
 	// Session numbers the session with the masters, in which locks are held.
 	Session() ashlar.SessionID
 	Lock(ctx context.Context, name string) (Lock, error)
@@ -91,8 +93,8 @@ type Service struct {
 	arrivals sync.Map
 
 	mu          sync.Mutex // guards what follows
-	all         *client.Addresses
-	has         map[netip.Addr]client.AddressClaim
+	all         *Table
+	has         map[netip.Addr]state.AddressClaim
 	refused     map[netip.Addr]refusal
 	released    map[netip.Addr]time.Time // when its last owner was heard to have removed it
 	connections map[netip.Addr]int       // how many those have that are here
@@ -110,7 +112,7 @@ type refusal struct {
 func Start(conf Config) *Service {
 	s := &Service{
 		conf: conf, machine: conf.Machine, ended: make(chan struct{}),
-		has: map[netip.Addr]client.AddressClaim{}, refused: map[netip.Addr]refusal{}, changed: make(chan struct{}),
+		has: map[netip.Addr]state.AddressClaim{}, refused: map[netip.Addr]refusal{}, changed: make(chan struct{}),
 		connections: map[netip.Addr]int{}, services: checks{own: conf.Services},
 		released: map[netip.Addr]time.Time{}, servers: servers{all: map[*server]bool{}, here: map[netip.Addr]context.Context{}},
 	}
@@ -150,7 +152,7 @@ func (s *Service) Stop(ctx context.Context) error {
 func (s *Service) run(ctx context.Context) {
 	defer close(s.ended)
 	var tasks sync.WaitGroup
-	words := make(chan client.AddressNode, 1)
+	words := make(chan state.AddressNode, 1)
 	tasks.Go(func() { s.checks.run(ctx, checkEvery, s.needed, s.next) })
 	tasks.Go(func() { s.services.run(ctx, serviceEvery, s.needed, s.next) })
 	tasks.Go(func() { s.follow(ctx) })
@@ -172,7 +174,7 @@ func (s *Service) needed() bool {
 // follow reads the documents whenever they have changed.
 func (s *Service) follow(ctx context.Context) {
 	for revision := uint64(0); ctx.Err() == nil; {
-		all, err := client.ReadAddresses(ctx, s.conf.Cluster)
+		all, err := ReadTable(ctx, s.conf.Cluster)
 		if err == nil {
 			s.mu.Lock()
 			s.noteReleases(all)
@@ -182,7 +184,7 @@ func (s *Service) follow(ctx context.Context) {
 			err = s.arrive(ctx, all)
 		}
 		if err == nil {
-			revision, err = s.conf.Cluster.WatchDocuments(ctx, client.AddressDocuments, all.Revision)
+			revision, err = s.conf.Cluster.WatchDocuments(ctx, state.AddressDocuments, all.Revision)
 		}
 		if err != nil && ctx.Err() == nil {
 			s.conf.Logger.Warn("floating addresses", "err", err, "revision", revision)
@@ -193,9 +195,9 @@ func (s *Service) follow(ctx context.Context) {
 
 // serve has a seat wait for each address that should be here, or is to be here next. What
 // the gateway has to say goes to words.
-func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan client.AddressNode) {
-	seats := map[client.Address]*seat{}
-	ended := make(chan client.Address)
+func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan state.AddressNode) {
+	seats := map[admin.Address]*seat{}
+	ended := make(chan admin.Address)
 	defer func() {
 		for len(seats) > 0 {
 			delete(seats, <-ended)
@@ -255,11 +257,11 @@ func (s *Service) serve(ctx context.Context, tasks *sync.WaitGroup, words chan c
 }
 
 // here lists the addresses that a gateway should have, or is to have next.
-func (v *View) here(name string, plan map[netip.Addr]Place) map[client.Address]bool {
-	out := map[client.Address]bool{}
+func (v *View) here(name string, plan map[netip.Addr]Place) map[admin.Address]bool {
+	out := map[admin.Address]bool{}
 	for _, a := range v.List {
 		if p := plan[a.Net.Addr()]; p.Node == name || p.Heir == name {
-			out[client.Address{Net: a.Net, Interface: a.Interface, Routed: a.Routed}] = true // the rest says where, not what
+			out[admin.Address{Net: a.Net, Interface: a.Interface, Routed: a.Routed}] = true // the rest says where, not what
 		}
 	}
 	return out
@@ -273,7 +275,7 @@ func (s *Service) view() *View {
 	if !ok || s.all == nil {
 		return nil
 	}
-	me := client.AddressNode{Life: uint64(s.conf.Cluster.Session()), Has: maps.Clone(s.has), Unable: map[netip.Addr]string{}}
+	me := state.AddressNode{Life: uint64(s.conf.Cluster.Session()), Has: maps.Clone(s.has), Unable: map[netip.Addr]string{}}
 	me.Ailing, me.Spare = s.services.failed(), s.spare()
 	if s.conf.SMB != nil {
 		var serves bool
@@ -302,19 +304,19 @@ func (s *Service) view() *View {
 	all := *s.all
 	all.Nodes = maps.Clone(all.Nodes)
 	all.Nodes[s.conf.Name] = me
-	return &View{Addresses: &all, Willing: willing, Settled: settled}
+	return &View{Table: &all, Willing: willing, Settled: settled}
 }
 
 // speak writes what this gateway has and can not have, whenever that is new.
-func (s *Service) speak(ctx context.Context, words <-chan client.AddressNode) {
-	for said := (client.AddressNode{}); ; {
+func (s *Service) speak(ctx context.Context, words <-chan state.AddressNode) {
+	for said := (state.AddressNode{}); ; {
 		select {
 		case now := <-words:
 			if reflect.DeepEqual(now, said) {
 				continue
 			}
 			if said = now; !s.write(ctx, now) {
-				said = client.AddressNode{} // unknown: a write that failed may have been applied
+				said = state.AddressNode{} // unknown: a write that failed may have been applied
 			}
 		case <-ctx.Done():
 			return
@@ -322,13 +324,13 @@ func (s *Service) speak(ctx context.Context, words <-chan client.AddressNode) {
 	}
 }
 
-func (s *Service) write(ctx context.Context, n client.AddressNode) bool {
+func (s *Service) write(ctx context.Context, n state.AddressNode) bool {
 	if n.Life == 0 {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	err := client.PutAddressNode(ctx, s.conf.Cluster, s.conf.Name, n)
+	err := state.PutAddressNode(ctx, s.conf.Cluster, s.conf.Name, n)
 	if err != nil && ctx.Err() == nil {
 		s.conf.Logger.Warn("what this gateway says of addresses", "err", err)
 	}
@@ -336,7 +338,7 @@ func (s *Service) write(ctx context.Context, n client.AddressNode) bool {
 }
 
 // mine tells whether an address should be here, whose lock this gateway has.
-func (s *Service) mine(a *client.Address) bool {
+func (s *Service) mine(a *admin.Address) bool {
 	v := s.view()
 	if v == nil {
 		return false
@@ -352,7 +354,7 @@ func (s *Service) mine(a *client.Address) bool {
 			n.Unable[addr] = "it has lost it"
 		}
 		if name == s.conf.Name {
-			n.Has = map[netip.Addr]client.AddressClaim{addr: {Turn: v.Turn(addr) + 1}}
+			n.Has = map[netip.Addr]state.AddressClaim{addr: {Turn: v.Turn(addr) + 1}}
 			delete(n.Unable, addr)
 			n.Failed = ""
 		}
@@ -362,11 +364,11 @@ func (s *Service) mine(a *client.Address) bool {
 }
 
 // set notes that this gateway has an address, or has it no more.
-func (s *Service) set(a *client.Address, has bool) {
+func (s *Service) set(a *admin.Address, has bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if has {
-		s.has[a.Net.Addr()] = client.AddressClaim{Turn: s.all.Turn(a.Net.Addr()) + 1, Since: time.Now().Unix()}
+		s.has[a.Net.Addr()] = state.AddressClaim{Turn: s.all.Turn(a.Net.Addr()) + 1, Since: time.Now().Unix()}
 	} else {
 		delete(s.has, a.Net.Addr())
 		delete(s.connections, a.Net.Addr())
@@ -375,7 +377,7 @@ func (s *Service) set(a *client.Address, has bool) {
 }
 
 // refuse leaves an address to others for a while.
-func (s *Service) refuse(a *client.Address, why string) {
+func (s *Service) refuse(a *admin.Address, why string) {
 	s.conf.Logger.Warn("address can not be had", "address", a.Net, "interface", a.Interface, "err", why)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -18,20 +19,20 @@ import (
 func TestWhatAGatewaySaysIsOneDocument(t *testing.T) {
 	why := strings.Repeat("x", 200)
 	for what, say := range map[string]func(*Service, netip.Addr){
-		"has all":        func(s *Service, a netip.Addr) { s.has[a] = client.AddressClaim{Turn: 99999, Since: time.Now().Unix()} },
+		"has all":        func(s *Service, a netip.Addr) { s.has[a] = state.AddressClaim{Turn: 99999, Since: time.Now().Unix()} },
 		"refuses all":    func(s *Service, a netip.Addr) { s.refused[a] = refusal{why, time.Now().Add(time.Hour)} },
 		"fails a check":  func(s *Service, _ netip.Addr) { s.checks.why = why },
-		"stops with all": func(s *Service, a netip.Addr) { s.leaving, s.has[a] = true, client.AddressClaim{Turn: 1, Since: 1} },
+		"stops with all": func(s *Service, a netip.Addr) { s.leaving, s.has[a] = true, state.AddressClaim{Turn: 1, Since: 1} },
 	} {
 		s := &Service{
 			conf:    Config{Name: "n1", Cluster: new(fakeCluster), Gateways: func() (_, _ []string, ok bool) { return nil, nil, true }},
-			machine: new(fakeMachine), all: new(client.Addresses),
-			has: map[netip.Addr]client.AddressClaim{}, refused: map[netip.Addr]refusal{},
+			machine: new(fakeMachine), all: new(Table),
+			has: map[netip.Addr]state.AddressClaim{}, refused: map[netip.Addr]refusal{},
 		}
-		s.all.Nodes = map[string]client.AddressNode{}
-		for i := range client.AddressesMax {
+		s.all.Nodes = map[string]state.AddressNode{}
+		for i := range admin.AddressesMax {
 			a := netip.MustParseAddr(fmt.Sprintf("2001:1db8:1111:1111:1111:1111:1111:%x", 0x1000+i))
-			s.all.List = append(s.all.List, client.Address{Net: netip.PrefixFrom(a, 64), Interface: "eth0"})
+			s.all.List = append(s.all.List, admin.Address{Net: netip.PrefixFrom(a, 64), Interface: "eth0"})
 			say(s, a)
 		}
 		v := s.view()
@@ -40,7 +41,7 @@ func TestWhatAGatewaySaysIsOneDocument(t *testing.T) {
 			t.Errorf("one that %s says it in %d bytes, at most %d: %v", what, len(b), wire.DocumentMax, err)
 		}
 		v.Willing = []string{"n1"}
-		if able := v.able(s.all.List[client.AddressesMax-1].Net.Addr(), ""); (len(able) > 0) != (what == "has all") {
+		if able := v.able(s.all.List[admin.AddressesMax-1].Net.Addr(), ""); (len(able) > 0) != (what == "has all") {
 			t.Errorf("one that %s: able is %v", what, able)
 		}
 	}
@@ -51,7 +52,7 @@ func TestTheLastAddressIsGivenUpInWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c, _ := begin(t)
 		has := func() int {
-			all, err := client.ReadAddresses(t.Context(), c)
+			all, err := ReadTable(t.Context(), c)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // Status is where an address is, and why.
@@ -20,7 +22,7 @@ type Status struct {
 	Routed     bool         `json:"routed,omitempty"`
 	Gateway    string       `json:"gateway"` // "" if nobody has it
 	Since      *time.Time   `json:"since,omitempty"`
-	// Connections is how many TCP connections clients have by it, client.AddressConnectionsMax at most.
+	// Connections is how many TCP connections clients have by it, state.AddressConnectionsMax at most.
 	Connections int    `json:"connections"`
 	Why         string `json:"why"`
 	// Ailing is which service of its gateway does not work.
@@ -29,16 +31,21 @@ type Status struct {
 	Stuck bool `json:"-"`
 }
 
-// List tells where all addresses are.
-func List(ctx context.Context, c client.Asker) ([]Status, error) {
-	all, err := client.ReadAddresses(ctx, c)
+// List says which gateway holds each address, and why.
+func List(ctx context.Context, c ashlar.DocumentReader) ([]Status, error) {
+	all, err := ReadTable(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	if len(all.List) == 0 {
 		return []Status{}, nil
 	}
-	gateways, err := client.DescribeGateways(ctx, c)
+	var gateways []admin.GatewayInfo
+	if conn, ok := c.(*admin.Conn); ok {
+		gateways, err = conn.GatewayInfos(ctx)
+	} else {
+		gateways, err = client.DescribeGateways(ctx, c.(state.Asker))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -55,8 +62,8 @@ func (s *Service) List(ctx context.Context) ([]Status, error) {
 }
 
 // ViewOf returns what an administrator knows.
-func ViewOf(all *client.Addresses, gateways []client.GatewayInfo) *View {
-	v := &View{Addresses: all}
+func ViewOf(all *Table, gateways []admin.GatewayInfo) *View {
+	v := &View{Table: all}
 	for i := range gateways {
 		if g := &gateways[i]; g.Answers && !g.Drained && !g.Away {
 			v.Willing = append(v.Willing, g.Name)
@@ -67,9 +74,9 @@ func ViewOf(all *client.Addresses, gateways []client.GatewayInfo) *View {
 }
 
 // Describe tells where all addresses are.
-func (v *View) Describe(ctx context.Context, c client.DocumentReader) ([]Status, error) {
+func (v *View) Describe(ctx context.Context, c ashlar.DocumentReader) ([]Status, error) {
 	out, plan := []Status{}, v.Plan()
-	clients, err := client.AddressClients(ctx, c)
+	clients, err := state.AddressClients(ctx, c)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 )
 
@@ -28,13 +28,13 @@ type authority struct {
 }
 
 type zone struct {
-	client.Zone
+	admin.Zone
 	serial     uint32
 	candidates []Candidate
 }
 
 // set says what is known now.
-func (a *authority) set(zones []client.Zone, revision uint64, all []address.Status, loads map[string]int) {
+func (a *authority) set(zones []admin.Zone, revision uint64, all []address.Status, loads map[string]int) {
 	now := map[string]*zone{}
 	for _, z := range zones {
 		now[z.Name+"."] = &zone{z, uint32(revision), Candidates(&z, all, loads)}

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 )
 
@@ -22,7 +22,7 @@ type Candidate struct {
 }
 
 // Candidates returns those of a zone.
-func Candidates(z *client.Zone, all []address.Status, loads map[string]int) (out []Candidate) {
+func Candidates(z *admin.Zone, all []address.Status, loads map[string]int) (out []Candidate) {
 	connections := map[string]int{}
 	for i := range all {
 		connections[all[i].Gateway] += all[i].Connections
@@ -58,7 +58,7 @@ func newBalancers() [2]*balancer {
 }
 
 // pick returns the address for one more client; ok is false if there is none of the family.
-func (b *balancer) pick(policy client.ZonePolicy, all []Candidate) (addr netip.Addr, ok bool) {
+func (b *balancer) pick(policy admin.ZonePolicy, all []Candidate) (addr netip.Addr, ok bool) {
 	all = slices.DeleteFunc(slices.Clone(all), func(c Candidate) bool { return c.Address.Is6() != b.six })
 	if len(all) == 0 {
 		return addr, false
@@ -66,10 +66,10 @@ func (b *balancer) pick(policy client.ZonePolicy, all []Candidate) (addr netip.A
 	if slices.ContainsFunc(all, func(c Candidate) bool { return c.Unfit == "" }) {
 		all = slices.DeleteFunc(all, func(c Candidate) bool { return c.Unfit != "" })
 	} else {
-		policy = client.ZoneRoundRobin // a client that has an address tries again; one without gives up
+		policy = admin.ZoneRoundRobin // a client that has an address tries again; one without gives up
 	}
 	cost := func(c *Candidate) int {
-		if policy == client.ZoneRoundRobin {
+		if policy == admin.ZoneRoundRobin {
 			return 0
 		}
 		return (c.Connections + b.sent[c.Gateway]) * (100 + c.Load) // each counts twice where no processor is idle
@@ -92,7 +92,7 @@ func (b *balancer) age() {
 }
 
 // Forecast returns how many of some clients of each family would be told which address.
-func Forecast(policy client.ZonePolicy, all []Candidate, clients int) map[netip.Addr]int {
+func Forecast(policy admin.ZonePolicy, all []Candidate, clients int) map[netip.Addr]int {
 	out := map[netip.Addr]int{}
 	for _, b := range newBalancers() {
 		for range clients {

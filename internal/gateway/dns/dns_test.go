@@ -9,14 +9,14 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 )
 
 func example() *authority {
 	a := &authority{balancers: newBalancers()}
 	at := []netip.Addr{netip.MustParseAddr("192.0.2.53")}
-	a.set([]client.Zone{{Name: "nas.test", Servers: at, Pool: "nas"}, {Name: "lab.nas.test", Servers: at, Pool: "lab", TTL: 9}}, 7, []address.Status{
+	a.set([]admin.Zone{{Name: "nas.test", Servers: at, Pool: "nas"}, {Name: "lab.nas.test", Servers: at, Pool: "lab", TTL: 9}}, 7, []address.Status{
 		{Address: netip.MustParsePrefix("192.0.2.1/24"), Gateway: "n1", Pool: "nas"},
 		{Address: netip.MustParsePrefix("192.0.2.2/24"), Gateway: "n2", Pool: "lab"},
 		{Address: netip.MustParsePrefix("2001:db8::1/64"), Gateway: "n1", Pool: "nas"},
@@ -71,16 +71,16 @@ func TestWhatIsAnswered(t *testing.T) {
 func TestWhereClientsAreSent(t *testing.T) {
 	one := netip.MustParseAddr("192.0.2.1")
 	for _, c := range []struct {
-		policy client.ZonePolicy
+		policy admin.ZonePolicy
 		a, b   Candidate
 		want   int // of 90, to the first
 	}{
-		{client.ZoneConnections, Candidate{}, Candidate{}, 45},
-		{client.ZoneConnections, Candidate{Connections: 50}, Candidate{}, 20},
-		{client.ZoneConnections, Candidate{Load: 100}, Candidate{}, 30},
-		{client.ZoneConnections, Candidate{Unfit: "x"}, Candidate{Connections: 500}, 0},
-		{client.ZoneConnections, Candidate{Unfit: "x"}, Candidate{Unfit: "x", Connections: 500}, 45},
-		{client.ZoneRoundRobin, Candidate{Connections: 50}, Candidate{}, 45},
+		{admin.ZoneConnections, Candidate{}, Candidate{}, 45},
+		{admin.ZoneConnections, Candidate{Connections: 50}, Candidate{}, 20},
+		{admin.ZoneConnections, Candidate{Load: 100}, Candidate{}, 30},
+		{admin.ZoneConnections, Candidate{Unfit: "x"}, Candidate{Connections: 500}, 0},
+		{admin.ZoneConnections, Candidate{Unfit: "x"}, Candidate{Unfit: "x", Connections: 500}, 45},
+		{admin.ZoneRoundRobin, Candidate{Connections: 50}, Candidate{}, 45},
 	} {
 		c.a.Address, c.a.Gateway, c.b.Address, c.b.Gateway = one, "n1", one.Next(), "n2"
 		if got := Forecast(c.policy, []Candidate{c.a, c.b}, 90); got[one] != c.want || got[one.Next()] != 90-c.want {

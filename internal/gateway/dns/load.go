@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 const (
@@ -44,7 +45,7 @@ func (l *load) note(now ticks) (percent int, news bool) {
 }
 
 // report tells whoever answers how busy this machine is.
-func (l *load) report(ctx context.Context, docs client.Documents, gateway string) error {
+func (l *load) report(ctx context.Context, docs ashlar.DocumentStore, gateway string) error {
 	stat, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return err
@@ -54,7 +55,7 @@ func (l *load) report(ctx context.Context, docs client.Documents, gateway string
 		return err
 	}
 	if percent, news := l.note(now); news {
-		if err = client.SetGatewayLoad(ctx, docs, gateway, percent); err == nil {
+		if err = state.SetGatewayLoad(ctx, docs, gateway, percent); err == nil {
 			l.said = &percent
 		}
 	}

@@ -10,8 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
 
@@ -29,7 +31,7 @@ type Addresses interface {
 // Config is what a gateway answers by.
 type Config struct {
 	Name      string // of the gateway
-	Documents client.Documents
+	Documents ashlar.DocumentStore
 	Addresses Addresses
 	Logger    *slog.Logger
 }
@@ -44,7 +46,7 @@ type service struct {
 	tasks     sync.WaitGroup
 
 	mu    sync.Mutex
-	zones []client.Zone // that authority knows
+	zones []admin.Zone // that authority knows
 	posts []*post
 }
 
@@ -79,13 +81,13 @@ func Run(ctx context.Context, conf Config) {
 
 // follow answers for the zones there are until they change.
 func (s *service) follow(ctx context.Context) error {
-	zones, revision, err := client.ReadZones(ctx, s.Documents)
+	zones, revision, err := admin.ReadZones(ctx, s.Documents)
 	if err != nil {
 		return err
 	}
 	changed := make(chan error, 1)
 	go func() {
-		_, err := s.Documents.WatchDocuments(ctx, client.ZoneDocuments, revision)
+		_, err := s.Documents.WatchDocuments(ctx, admin.ZoneDocuments, revision)
 		changed <- err
 	}()
 	for {
@@ -105,10 +107,10 @@ func (s *service) follow(ctx context.Context) error {
 
 // look finds out what to answer: also where no server is, since one may come at any moment. If that
 // fails what was known holds, which is no worse than stale: the addresses float.
-func (s *service) look(ctx context.Context, zones []client.Zone, revision uint64) error {
+func (s *service) look(ctx context.Context, zones []admin.Zone, revision uint64) error {
 	if len(zones) > 0 {
 		all, err := s.Addresses.List(ctx)
-		loads, lerr := client.GatewayLoads(ctx, s.Documents)
+		loads, lerr := state.GatewayLoads(ctx, s.Documents)
 		if err := errors.Join(err, lerr); err != nil {
 			return err
 		}
@@ -125,7 +127,7 @@ func (s *service) look(ctx context.Context, zones []client.Zone, revision uint64
 func (s *service) staff() {
 	s.posts = slices.DeleteFunc(s.posts, func(p *post) bool { return p.ctx.Err() != nil })
 	for _, p := range s.posts {
-		wanted := slices.ContainsFunc(s.zones, func(z client.Zone) bool { return slices.Contains(z.Servers, p.addr) })
+		wanted := slices.ContainsFunc(s.zones, func(z admin.Zone) bool { return slices.Contains(z.Servers, p.addr) })
 		if wanted && p.stop == nil {
 			var ctx context.Context
 			ctx, p.stop = context.WithCancel(p.ctx)

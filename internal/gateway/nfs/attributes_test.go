@@ -153,7 +153,7 @@ func TestAWriteShowsInTheChangeAttributeWhateverClocksSay(t *testing.T) {
 	s := newSetting(t)
 	s.write("f", "data")
 	ahead := &wire.SetAttr{Inode: s.inode("f"), Valid: wire.SetCtime, Ctime: time.Now().Add(time.Hour).UnixNano()}
-	if _, err := s.mount.SetAttr(t.Context(), admin, ahead); err != nil {
+	if _, err := s.mount.SetAttr(t.Context(), superuser, ahead); err != nil {
 		t.Fatal(err)
 	}
 	p := s.client("one", 0)
@@ -169,7 +169,7 @@ func TestAWriteShowsInTheChangeAttributeWhateverClocksSay(t *testing.T) {
 
 func (s *setting) inode(name string) ashlar.Inode {
 	s.t.Helper()
-	a, err := s.mount.Lookup(s.t.Context(), admin, filetest.Root, name)
+	a, err := s.mount.Lookup(s.t.Context(), superuser, filetest.Root, name)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -194,7 +194,7 @@ func TestAccessControlListsAreThoseOfMounts(t *testing.T) {
 	p.try("mkdir", ok, p.at(), opOf(6, 2, "d", bitsOf(attrACL), xdrOf(2, 0, inherited, 0x67, "OWNER@", 0, inherited, 0x21, "7")))
 	d := p.at("d")
 	p.wantAttr(d, attrMode, 0o750)
-	b, err := s.mount.GetXattr(t.Context(), admin, s.inode("d"), acl.Default)
+	b, err := s.mount.GetXattr(t.Context(), superuser, s.inode("d"), acl.Default)
 	if l, _ := acl.Parse(b); err != nil || !slices.Contains(l, acl.Entry{Tag: acl.User, Perm: 5, ID: 7}) {
 		t.Errorf("a mount has %v, %v", l, err)
 	}
@@ -212,7 +212,7 @@ func TestAccessControlListsAreThoseOfMounts(t *testing.T) {
 	bert.try("everyone else", ok, f, readOp(anonymous, 0, 1))
 
 	p.try("6.4.1.3: with a mode", ok, d, setOp(bitsOf(attrACL, attrMode), 1, 0, 0, 0x67, "OWNER@", 0o1777))
-	if a, err := s.mount.GetAttr(t.Context(), admin, s.inode("d")); err != nil || a.Mode != 0o1700 || a.Flags&(ashlar.HasACL|ashlar.HasDefaultACL) != 0 {
+	if a, err := s.mount.GetAttr(t.Context(), superuser, s.inode("d")); err != nil || a.Mode != 0o1700 || a.Flags&(ashlar.HasACL|ashlar.HasDefaultACL) != 0 {
 		t.Errorf("mode %o, flags %x, %v", a.Mode, a.Flags, err)
 	}
 }

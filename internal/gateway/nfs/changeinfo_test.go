@@ -18,16 +18,16 @@ import (
 var intrusions = map[string]func(fs *file.FS, ino ashlar.Inode) error{
 	"nothing": nil,
 	"chmod": func(fs *file.FS, ino ashlar.Inode) error {
-		_, err := fs.SetAttr(context.Background(), admin, &wire.SetAttr{Inode: ino, Valid: wire.SetMode, Mode: 0o750})
+		_, err := fs.SetAttr(context.Background(), superuser, &wire.SetAttr{Inode: ino, Valid: wire.SetMode, Mode: 0o750})
 		return err
 	},
 	"content": func(fs *file.FS, ino ashlar.Inode) error {
 		ctx := context.Background()
-		if a, err := fs.GetAttr(ctx, admin, ino); err != nil || a.Type == ashlar.TypeDir {
-			_, err = fs.Make(ctx, admin, &wire.Make{Parent: ino, Name: "intruder", Type: ashlar.TypeDir, Mode: 0o755})
+		if a, err := fs.GetAttr(ctx, superuser, ino); err != nil || a.Type == ashlar.TypeDir {
+			_, err = fs.Make(ctx, superuser, &wire.Make{Parent: ino, Name: "intruder", Type: ashlar.TypeDir, Mode: 0o755})
 			return err
 		}
-		h, err := fs.Open(ctx, admin, ino, file.Write)
+		h, err := fs.Open(ctx, superuser, ino, file.Write)
 		if err != nil {
 			return err
 		}
@@ -48,7 +48,7 @@ func eachIntrusion(t *testing.T, at, target string, claims bool, call func(s *se
 				s.write("f", "data")
 				d, f := s.here.c.Inode("d"), s.here.c.Inode("f")
 				for _, name := range []string{"f", "same"} {
-					if _, err := s.mount.Link(ctx, admin, f, d, name); err != nil {
+					if _, err := s.mount.Link(ctx, superuser, f, d, name); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -137,7 +137,7 @@ func TestTheVerifierChangesWhenAnotherSyncFindsAPowerLoss(t *testing.T) {
 	f := p.create("f", 0o644)
 	before := bytes.Clone(p.write(ok, f, unstable, "data").Left())
 	s.write("other", "data")
-	h, err := s.here.fs.Open(t.Context(), admin, s.here.c.Inode("other"), file.Read)
+	h, err := s.here.fs.Open(t.Context(), superuser, s.here.c.Inode("other"), file.Read)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func TestAFileWithoutANameIsUsedButNotOpenedAnew(t *testing.T) {
 	s := newSetting(t)
 	p, q := s.client("one", 0), s.client("two", 0)
 	id, f := p.open(p.at(), "f", "o")
-	if _, err := s.mount.Remove(t.Context(), admin, filetest.Root, "f", false); err != nil {
+	if _, err := s.mount.Remove(t.Context(), superuser, filetest.Root, "f", false); err != nil {
 		t.Fatal(err)
 	}
 	q.try("another client", errStale, f, openFH(claimFH, 3))

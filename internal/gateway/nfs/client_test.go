@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
@@ -66,13 +66,13 @@ func (m *memory) Masters() masterconn.Sessions { return m.Client }
 
 func (m *memory) VolumeID(ctx context.Context, name string) (ashlar.VolumeID, error) {
 	var r wire.VolumeReply
-	err := m.Do(ctx, admin, &wire.FindVolume{Name: name}, &r)
+	err := m.Do(ctx, superuser, &wire.FindVolume{Name: name}, &r)
 	return r.ID, err
 }
 
 func (m *memory) OpenFS(ctx context.Context, name string, _ func(ashlar.Inode, uint64, uint64)) (*file.FS, error) {
 	var r wire.VolumeReply
-	err := m.Do(ctx, admin, &wire.FindVolume{Name: name}, &r)
+	err := m.Do(ctx, superuser, &wire.FindVolume{Name: name}, &r)
 	if err != nil || r.ID == m.fs.Volume().ID {
 		return m.fs, err
 	}
@@ -80,7 +80,7 @@ func (m *memory) OpenFS(ctx context.Context, name string, _ func(ashlar.Inode, u
 }
 
 // everybody may do all from any port.
-var everybody = client.ExportRule{To: client.AllAddresses, Squash: client.SquashNone, AnyPort: true}
+var everybody = admin.ExportRule{To: admin.AllAddresses, Squash: admin.SquashNone, AnyPort: true}
 
 // setting is a server with an export of the whole volume, and another client of the cluster, as a mount is.
 type setting struct {
@@ -91,7 +91,7 @@ type setting struct {
 	addr   string
 }
 
-func newSetting(t *testing.T, exports ...client.Export) *setting {
+func newSetting(t *testing.T, exports ...admin.Export) *setting {
 	t.Helper()
 	c := filetest.New()
 	s := &setting{t: t, here: newMemory(t, c), mount: newMemory(t, c).fs}
@@ -100,7 +100,7 @@ func newSetting(t *testing.T, exports ...client.Export) *setting {
 		t.Fatal(err)
 	}
 	if len(exports) == 0 {
-		exports = []client.Export{{Volume: "main", Path: "/", Mount: "/main", Rules: []client.ExportRule{everybody}}}
+		exports = []admin.Export{{Volume: "main", Path: "/", Mount: "/main", Rules: []admin.ExportRule{everybody}}}
 	}
 	s.export(exports...)
 	s.listen()
@@ -128,7 +128,7 @@ func (s *setting) listen() {
 	})
 }
 
-func (s *setting) export(list ...client.Export) {
+func (s *setting) export(list ...admin.Export) {
 	s.t.Helper()
 	if err := s.server.Export(s.t.Context(), list, 7); err != nil {
 		s.t.Fatal(err)

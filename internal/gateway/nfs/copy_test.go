@@ -33,7 +33,7 @@ func TestAWholeFileIsClonedWithoutACopy(t *testing.T) {
 	}
 
 	// Who has the target open elsewhere sees the data, too.
-	h, err := s.mount.Open(t.Context(), admin, s.inode("g"), file.Read)
+	h, err := s.mount.Open(t.Context(), superuser, s.inode("g"), file.Read)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestSeekAndCopyKnowWhatAMountHasAppended(t *testing.T) {
 	p := s.client("one", 0)
 	from, f := p.open(p.at(), "f", "o")
 	to, g := p.open(p.at(), "g", "o")
-	h, err := s.mount.Open(t.Context(), admin, s.inode("f"), file.Write)
+	h, err := s.mount.Open(t.Context(), superuser, s.inode("f"), file.Write)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,8 +127,8 @@ func TestClonesAreAtomic(t *testing.T) {
 		all.Go(func() {
 			p := make([]byte, size)
 			for range 10 {
-				src, err := fs.Open(ctx, admin, inos[k%2], file.Read|file.Write)
-				dst, err2 := fs.Open(ctx, admin, inos[1-k%2], file.Read|file.Write)
+				src, err := fs.Open(ctx, superuser, inos[k%2], file.Read|file.Write)
+				dst, err2 := fs.Open(ctx, superuser, inos[1-k%2], file.Read|file.Write)
 				if err = errors.Join(err, err2); err == nil {
 					err = errors.Join(src.WriteAt(ctx, bytes.Repeat([]byte{byte(1 + k)}, size), 0), dst.CloneFrom(ctx, src, 0, 0, 0))
 					_, err2 = src.ReadAt(ctx, p, 0)

@@ -12,13 +12,13 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 )
 
 // export is a directory that is served.
 type export struct {
-	client.Export
+	admin.Export
 	fs     *file.FS
 	volume ashlar.VolumeID
 	root   ashlar.Inode
@@ -113,7 +113,7 @@ type node struct {
 	above *above
 
 	export *export
-	rule   *client.ExportRule
+	rule   *admin.ExportRule
 	ino    ashlar.Inode
 	gen    uint32
 	// cred is who asks, as the rule and the client's key have it; squashed, that this is another than who calls.
@@ -134,7 +134,7 @@ func (n *node) checked() ashlar.Cred {
 }
 
 // rule returns what the client of the call may do in an export, nil if that is nothing.
-func (c *request) rule(x *export) *client.ExportRule {
+func (c *request) rule(x *export) *admin.ExportRule {
 	if x == c.known.export {
 		return c.known.rule
 	}
@@ -143,9 +143,9 @@ func (c *request) rule(x *export) *client.ExportRule {
 }
 
 // lets returns what a client may do, nil if that is nothing.
-func (x *export) lets(from netip.AddrPort) *client.ExportRule {
+func (x *export) lets(from netip.AddrPort) *admin.ExportRule {
 	r := x.Rule(from.Addr())
-	if r != nil && !r.AnyPort && from.Port() >= privilegedPorts && r.TakesSec(client.SecSys) {
+	if r != nil && !r.AnyPort && from.Port() >= privilegedPorts && r.TakesSec(admin.SecSys) {
 		return nil
 	}
 	return r
@@ -199,7 +199,7 @@ func (c *request) within(x *export, ino ashlar.Inode, gen uint32) (node, status)
 	if r == nil {
 		return node{}, errAccess
 	}
-	n := node{export: x, rule: r, ino: ino, gen: gen, cred: ashlar.Cred{UID: client.Nobody, GID: client.Nobody}, readOnly: true, barred: true}
+	n := node{export: x, rule: r, ino: ino, gen: gen, cred: ashlar.Cred{UID: ashlar.Nobody, GID: ashlar.Nobody}, readOnly: true, barred: true}
 	if !c.carries(x, r) { // SECINFO could not tell what would do
 		return n, errAccess
 	}
@@ -211,14 +211,14 @@ func (c *request) within(x *export, ino ashlar.Inode, gen uint32) (node, status)
 		return node{}, st
 	}
 	n.readOnly, n.barred = r.ReadOnly, false
-	if user == nil || r.Squash == client.SquashAll {
+	if user == nil || r.Squash == admin.SquashAll {
 		n.cred, n.squashed = ashlar.Cred{UID: r.UID, GID: r.GID}, true
-	} else if n.cred = *user; r.Squash == client.SquashRoot {
+	} else if n.cred = *user; r.Squash == admin.SquashRoot {
 		n.squashRoot(r.UID, r.GID)
 	}
 	if key := c.key(); key != nil {
 		if n.readOnly = n.readOnly || key.ReadOnly; key.Squash {
-			n.squashRoot(client.Nobody, client.Nobody)
+			n.squashRoot(ashlar.Nobody, ashlar.Nobody)
 		}
 	}
 	return n, ok

@@ -4,21 +4,21 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // exportOf exports a directory to everybody.
-func exportOf(volume, path, mount string) client.Export {
-	return client.Export{Volume: volume, Path: path, Mount: mount, Rules: []client.ExportRule{everybody}}
+func exportOf(volume, path, mount string) admin.Export {
+	return admin.Export{Volume: volume, Path: path, Mount: mount, Rules: []admin.ExportRule{everybody}}
 }
 
 // mkdir makes a directory as a mount does.
 func (s *setting) mkdir(parent ashlar.Inode, name string) ashlar.Inode {
 	s.t.Helper()
-	a, err := s.mount.Make(s.t.Context(), admin, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: 0o755, Exclusive: true})
+	a, err := s.mount.Make(s.t.Context(), superuser, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: 0o755, Exclusive: true})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func (s *setting) setVolume(m *wire.SetVolume) (r wire.VolumeReply) {
 	if !m.Update {
 		m.Policy = s.here.c.Volume().Policy
 	}
-	if err := s.here.Do(s.t.Context(), admin, m, &r); err != nil {
+	if err := s.here.Do(s.t.Context(), superuser, m, &r); err != nil {
 		s.t.Fatal(err)
 	}
 	return r
@@ -44,7 +44,7 @@ func TestNamesDoNotPassBetweenExports(t *testing.T) {
 	p := s.client("one", 0)
 	dir, secret := p.at(), p.at("secret")
 	squashed := exportOf("main", "/", "/main")
-	squashed.Rules = []client.ExportRule{{To: client.AllAddresses, Squash: client.SquashRoot, UID: client.Nobody, GID: client.Nobody, AnyPort: true}}
+	squashed.Rules = []admin.ExportRule{{To: admin.AllAddresses, Squash: admin.SquashRoot, UID: ashlar.Nobody, GID: ashlar.Nobody, AnyPort: true}}
 	s.export(squashed, exportOf("main", "/scratch", "/scratch"))
 	p.do(putFH(secret), saveFH, root, lookup("scratch"), named(11, "link")).want(22, ok).want(32, ok).want(24, ok).want(15, ok).want(11, errXDev)
 	move := func(w *xdr.Writer) { w.Uint32(29); w.Text("secret"); w.Text("moved") }
@@ -60,7 +60,7 @@ func TestNothingLeadsOutOfAnExport(t *testing.T) {
 	a, b := p.at("a"), p.at("a", "b")
 	up := simple(16)
 	p.do(putFH(b), up, up, up, up).want(22, ok).want(16, ok).want(16, ok).want(16, ok).want(16, errNoEnt)
-	if _, _, err := s.mount.Rename(t.Context(), admin, &wire.Rename{OldParent: shared, OldName: "a", NewParent: filetest.Root, NewName: "a"}); err != nil {
+	if _, _, err := s.mount.Rename(t.Context(), superuser, &wire.Rename{OldParent: shared, OldName: "a", NewParent: filetest.Root, NewName: "a"}); err != nil {
 		t.Fatal(err)
 	}
 	p.do(putFH(a), up).want(22, ok).want(16, errStale)
@@ -121,7 +121,7 @@ func TestWhoIsShutOutLosesLocks(t *testing.T) {
 	id, f := p.open(p.at(), "f", "o")
 	p.do(putFH(f), lockOp(id, "process", writeLock, 0, 1)).want(22, ok).want(12, ok)
 	others := exportOf("main", "/", "/main")
-	others.Rules = []client.ExportRule{{To: "10.0.0.0/8", AnyPort: true}}
+	others.Rules = []admin.ExportRule{{To: "10.0.0.0/8", AnyPort: true}}
 	s.export(others)
 	s.wantUnlocked("f")
 }

@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 	"slices"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
@@ -15,21 +15,21 @@ import (
 // How a client learns which flavor of security an export wants (RFC 8881, 2.6; RFC 2623).
 
 // flavors are their names, by the service of RPCSEC_GSS.
-var flavors = []string{0: client.SecSys, oncrpc.Authentication: client.SecKrb5, oncrpc.Integrity: client.SecKrb5i, oncrpc.Privacy: client.SecKrb5p}
+var flavors = []string{0: admin.SecSys, oncrpc.Authentication: admin.SecKrb5, oncrpc.Integrity: admin.SecKrb5i, oncrpc.Privacy: admin.SecKrb5p}
 
 // pseudoFlavors are what MOUNT calls them (RFC 2623, 4.2).
-var pseudoFlavors = map[string]uint32{client.SecSys: authSys, client.SecKrb5: 390003, client.SecKrb5i: 390004, client.SecKrb5p: 390005}
+var pseudoFlavors = map[string]uint32{admin.SecSys: authSys, admin.SecKrb5: 390003, admin.SecKrb5i: 390004, admin.SecKrb5p: 390005}
 
 // Welcomes implements oncrpc.Welcomer: something is exported to the client, and it has shown what is asked for that.
 func (s *Server) Welcomes(call *oncrpc.Call) bool {
 	c := request{s: s, call: call, exports: s.exports.Load()}
-	return !c.keyRefused() && c.anyBelow(c.exports.top, func(r *client.ExportRule) bool {
-		return call.Flavor == oncrpc.AuthGSS || r.TakesSec(client.SecSys)
+	return !c.keyRefused() && c.anyBelow(c.exports.top, func(r *admin.ExportRule) bool {
+		return call.Flavor == oncrpc.AuthGSS || r.TakesSec(admin.SecSys)
 	})
 }
 
 // anyBelow tells whether f holds for the rule of an export, at a place or below, that the client's connection is good for.
-func (c *request) anyBelow(p *above, f func(*client.ExportRule) bool) bool {
+func (c *request) anyBelow(p *above, f func(*admin.ExportRule) bool) bool {
 	if c.lets(p) && c.carries(p.export, c.rule(p.export)) && f(c.rule(p.export)) {
 		return true
 	}
@@ -118,7 +118,7 @@ func (c *compound) tellFlavors(n node, st status) status {
 	if st != ok && st != errWrongSec {
 		return st
 	}
-	list := []string{client.SecSys}
+	list := []string{admin.SecSys}
 	if n.export != nil {
 		list = n.rule.Flavors()
 	} else if c.s.Keytab() != nil { // any is good above exports
@@ -127,7 +127,7 @@ func (c *compound) tellFlavors(n node, st status) status {
 	c.cur = node{}
 	c.w.Uint32(uint32(len(list)))
 	for _, name := range list {
-		if name == client.SecSys {
+		if name == admin.SecSys {
 			c.w.Uint32(authSys)
 			continue
 		}

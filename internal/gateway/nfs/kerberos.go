@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 )
@@ -27,7 +27,7 @@ type kerberos struct {
 func (s *Server) Keytab() *krb5.Keytab { return s.kerberos.Load().keytab }
 
 // setKerberos has the server take tickets for a keytab, or none if that is nil or damaged.
-func (s *Server) setKerberos(file []byte, principals []client.Principal) (err error) {
+func (s *Server) setKerberos(file []byte, principals []admin.Principal) (err error) {
 	was, now := s.kerberos.Load(), &kerberos{file: file, principals: map[string]*ashlar.Cred{}, users: map[string]*ashlar.Cred{}}
 	if was.keytab != nil && bytes.Equal(file, was.file) {
 		now.keytab = was.keytab // and its contexts stay
@@ -49,13 +49,13 @@ func (s *Server) setKerberos(file []byte, principals []client.Principal) (err er
 
 // readKerberos gives the server what the cluster says now. amiss keeps only clients of Kerberos from being served.
 func (r *service) readKerberos(ctx context.Context) (amiss, err error) {
-	file, amiss := client.ReadKeytab(ctx, r.Documents, r.Secret)
+	file, amiss := admin.ReadKeytab(ctx, r.Documents, r.Secret)
 	if amiss != nil && !errors.Is(amiss, ashlar.Auth) {
 		return nil, amiss
 	}
-	var principals []client.Principal
+	var principals []admin.Principal
 	if file != nil {
-		if principals, err = client.ReadPrincipals(ctx, r.Documents); err != nil {
+		if principals, err = admin.ReadPrincipals(ctx, r.Documents); err != nil {
 			return nil, err
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 )
 
@@ -168,7 +168,7 @@ func (c *request) listExports() {
 			continue
 		}
 		c.w.Text(x.Mount)
-		everyone := slices.ContainsFunc(x.Rules, func(r client.ExportRule) bool { return r.To == client.AllAddresses })
+		everyone := slices.ContainsFunc(x.Rules, func(r admin.ExportRule) bool { return r.To == admin.AllAddresses })
 		for _, r := range x.Rules {
 			if !everyone && c.another() {
 				c.w.Text(r.To)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
@@ -33,7 +33,7 @@ func (s *setting) another(prepare ...func(*setting)) *setting {
 	for _, f := range prepare {
 		f(other)
 	}
-	other.export(client.Export{Volume: "main", Path: "/", Mount: "/main", Rules: []client.ExportRule{everybody}})
+	other.export(admin.Export{Volume: "main", Path: "/", Mount: "/main", Rules: []admin.ExportRule{everybody}})
 	other.listen()
 	return other
 }
@@ -254,7 +254,7 @@ func TestFilesStayOpenThroughAMove(t *testing.T) {
 		p := s.client("one", 0)
 		dir := p.at()
 		removed, f := p.open(dir, "removed", "o")
-		if _, err := s.mount.Remove(t.Context(), admin, filetest.Root, "removed", false); err != nil {
+		if _, err := s.mount.Remove(t.Context(), superuser, filetest.Root, "removed", false); err != nil {
 			t.Fatal(err)
 		}
 		young, g := p.open(dir, "young", "o")
@@ -365,7 +365,7 @@ func TestALockThatIsWaitedForHoldsUpNoMove(t *testing.T) {
 	s := newSetting(t)
 	p := s.client("one", 0)
 	id, f := p.open(p.at(), "f", "o")
-	h, err := s.mount.Open(t.Context(), admin, s.here.c.Inode("f"), file.Write)
+	h, err := s.mount.Open(t.Context(), superuser, s.here.c.Inode("f"), file.Write)
 	if err == nil {
 		err = h.WaitLock(t.Context(), wire.Lock{Class: wire.LockPOSIX, Type: wire.Exclusive, End: 9})
 	}
@@ -429,7 +429,7 @@ func TestAReadThatWaitsHoldsUpNoMove(t *testing.T) {
 		}
 		return nil
 	})
-	h, err := slow.fs.Open(t.Context(), admin, s.here.c.Inode("f"), file.Write)
+	h, err := slow.fs.Open(t.Context(), superuser, s.here.c.Inode("f"), file.Write)
 	if err == nil {
 		err = h.WriteAt(t.Context(), []byte("data"), 0)
 	}
@@ -459,8 +459,8 @@ func TestClientsWaitForAnExportThatCouldNotBeLookedUp(t *testing.T) {
 	})
 	next.export()
 	p.follow(next)
-	all := client.Export{Volume: "main", Path: "/", Mount: "/main", Rules: []client.ExportRule{everybody}}
-	if broken.Store(true); next.server.Export(t.Context(), []client.Export{all}, 8) == nil {
+	all := admin.Export{Volume: "main", Path: "/", Mount: "/main", Rules: []admin.ExportRule{everybody}}
+	if broken.Store(true); next.server.Export(t.Context(), []admin.Export{all}, 8) == nil {
 		t.Fatal("it is found")
 	}
 	p.do(putFH(f)).want(22, errDelay)

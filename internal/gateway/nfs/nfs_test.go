@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
@@ -20,7 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-var admin = ashlar.Cred{Checked: true}
+var superuser = ashlar.Cred{Checked: true}
 
 // RFC 8881, 18.35.4 and 18.36.4.
 func TestClientsSayWhoTheyAre(t *testing.T) {
@@ -127,7 +127,7 @@ func TestFilesAreReadAndWritten(t *testing.T) {
 	}
 
 	// A mount removes it: who has it open goes on.
-	if _, err := s.mount.Remove(t.Context(), admin, filetest.Root, "f", false); err != nil {
+	if _, err := s.mount.Remove(t.Context(), superuser, filetest.Root, "f", false); err != nil {
 		t.Fatal(err)
 	}
 	r = p.do(putFH(f), writeOp(id, 5, fileSync, "!"), readOp(id, 0, 100)).want(22, ok).want(38, ok)
@@ -158,7 +158,7 @@ func TestFilesAreReadAndWritten(t *testing.T) {
 
 func (s *setting) write(name, data string) {
 	s.t.Helper()
-	h, _, err := s.mount.Create(s.t.Context(), admin, &wire.Make{Parent: filetest.Root, Name: name, Mode: 0o644}, file.Read|file.Write)
+	h, _, err := s.mount.Create(s.t.Context(), superuser, &wire.Make{Parent: filetest.Root, Name: name, Mode: 0o644}, file.Read|file.Write)
 	if err == nil {
 		err = errors.Join(h.WriteAt(s.t.Context(), []byte(data), 0), h.Close(s.t.Context()))
 	}
@@ -169,11 +169,11 @@ func (s *setting) write(name, data string) {
 
 func read(t *testing.T, fs *file.FS, name string) string {
 	t.Helper()
-	a, err := fs.Lookup(t.Context(), admin, filetest.Root, name)
+	a, err := fs.Lookup(t.Context(), superuser, filetest.Root, name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := fs.Open(t.Context(), admin, a.Inode, file.Read)
+	h, err := fs.Open(t.Context(), superuser, a.Inode, file.Read)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -264,7 +264,7 @@ func TestDirectoriesAreListedInParts(t *testing.T) {
 			t.Fatalf("%d bytes: %v", before-len(r.Left()), r.Err())
 		}
 		if parts == 1 { // names keep their positions
-			if _, err := s.mount.Remove(t.Context(), admin, filetest.Root, "file00", false); err != nil {
+			if _, err := s.mount.Remove(t.Context(), superuser, filetest.Root, "file00", false); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -300,7 +300,7 @@ func TestAttributesAreSetAndCompared(t *testing.T) {
 	if got, _ := readBitmap(&r.Reader); got != bitsOf(attrSize, attrMode, attrOwner, attrSetModified) {
 		t.Errorf("set are %x", got)
 	}
-	a, err := s.mount.Lookup(t.Context(), admin, filetest.Root, "f")
+	a, err := s.mount.Lookup(t.Context(), superuser, filetest.Root, "f")
 	if err != nil || a.Size != 2 || a.Mode != 0o4751 || a.UID != 12 || a.Mtime != 1000*int64(time.Second)+5 {
 		t.Errorf("%+v, %v", a, err)
 	}
@@ -315,7 +315,7 @@ func TestAttributesAreSetAndCompared(t *testing.T) {
 
 	// Whoever writes takes setuid away, unless he is root.
 	s.client("two", 12).do(putFH(f), writeOp(anonymous, 0, fileSync, "x")).want(22, ok).want(38, ok)
-	if a, err := s.mount.Lookup(t.Context(), admin, filetest.Root, "f"); err != nil || a.Mode != 0o751 {
+	if a, err := s.mount.Lookup(t.Context(), superuser, filetest.Root, "f"); err != nil || a.Mode != 0o751 {
 		t.Errorf("the mode is %o, %v", a.Mode, err)
 	}
 }
@@ -323,17 +323,17 @@ func TestAttributesAreSetAndCompared(t *testing.T) {
 func TestExportsSayWhoMayDoWhat(t *testing.T) {
 	s := newSetting(t)
 	for name, mode := range map[string]uint16{"open": 0o777, "closed": 0o700} {
-		if _, err := s.mount.Make(t.Context(), admin, &wire.Make{Parent: filetest.Root, Name: name, Type: ashlar.TypeDir, Mode: mode, Exclusive: true}); err != nil {
+		if _, err := s.mount.Make(t.Context(), superuser, &wire.Make{Parent: filetest.Root, Name: name, Type: ashlar.TypeDir, Mode: mode, Exclusive: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	squashed := client.ExportRule{To: "127.0.0.0/8", Squash: client.SquashRoot, UID: 1234, GID: 1235, AnyPort: true}
+	squashed := admin.ExportRule{To: "127.0.0.0/8", Squash: admin.SquashRoot, UID: 1234, GID: 1235, AnyPort: true}
 	readOnly := everybody
 	readOnly.ReadOnly = true
 	s.export(
-		client.Export{Volume: "main", Path: "/open", Mount: "/srv/open", Rules: []client.ExportRule{squashed}},
-		client.Export{Volume: "main", Path: "/closed", Mount: "/srv/deep/read", Rules: []client.ExportRule{readOnly}},
-		client.Export{Volume: "main", Path: "/", Mount: "/others", Rules: []client.ExportRule{{To: "10.0.0.0/8", AnyPort: true}}},
+		admin.Export{Volume: "main", Path: "/open", Mount: "/srv/open", Rules: []admin.ExportRule{squashed}},
+		admin.Export{Volume: "main", Path: "/closed", Mount: "/srv/deep/read", Rules: []admin.ExportRule{readOnly}},
+		admin.Export{Volume: "main", Path: "/", Mount: "/others", Rules: []admin.ExportRule{{To: "10.0.0.0/8", AnyPort: true}}},
 	)
 	p := s.client("one", 0)
 	r := p.do(root, lookup("srv"), lookup("open"), mkdir("d", 0o755), attributes(9, attrOwner, attrGroup)).want(24, ok).want(15, ok).want(15, ok).want(6, ok)
@@ -369,7 +369,7 @@ func TestExportsSayWhoMayDoWhat(t *testing.T) {
 
 	rule := everybody
 	rule.AnyPort = false
-	s.export(client.Export{Volume: "main", Path: "/", Mount: "/main", Rules: []client.ExportRule{rule}})
+	s.export(admin.Export{Volume: "main", Path: "/", Mount: "/main", Rules: []admin.ExportRule{rule}})
 	p.do(root, lookup("main")).want(24, ok).want(15, errAccess)
 	s.dial(0).ask(exchange("stranger", "", 0)).want(42, errAccess)
 }
@@ -382,11 +382,11 @@ func TestLocksExcludeMounts(t *testing.T) {
 	id, f := p.open(p.at(), "f", "o")
 	r := p.do(putFH(f), lockOp(id, "process", writeLock, 10, 10)).want(22, ok).want(12, ok)
 	lock := r.stateID()
-	a, err := s.mount.Lookup(t.Context(), admin, filetest.Root, "f")
+	a, err := s.mount.Lookup(t.Context(), superuser, filetest.Root, "f")
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := s.mount.Open(t.Context(), admin, a.Inode, file.Read|file.Write)
+	h, err := s.mount.Open(t.Context(), superuser, a.Inode, file.Read|file.Write)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -531,15 +531,15 @@ func TestExtendedAttributesAreThoseOfMounts(t *testing.T) {
 	}
 	p.do(putFH(f), set(1, "colour", "blue")).want(22, ok).want(73, errExist)
 	p.do(putFH(f), set(2, "size", "big")).want(22, ok).want(73, errNoXattr)
-	a, err := s.mount.Lookup(t.Context(), admin, filetest.Root, "f")
+	a, err := s.mount.Lookup(t.Context(), superuser, filetest.Root, "f")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v, err := s.mount.GetXattr(t.Context(), admin, a.Inode, "user.colour"); err != nil || string(v) != "red" {
+	if v, err := s.mount.GetXattr(t.Context(), superuser, a.Inode, "user.colour"); err != nil || string(v) != "red" {
 		t.Errorf("a mount has %q, %v", v, err)
 	}
 	for _, name := range []string{"user.size", "trusted.secret"} {
-		if err := s.mount.SetXattr(t.Context(), admin, a.Inode, name, []byte("x"), 0); err != nil {
+		if err := s.mount.SetXattr(t.Context(), superuser, a.Inode, name, []byte("x"), 0); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -575,7 +575,7 @@ func FuzzCompound(f *testing.F) {
 		here := newMemory(t, filetest.New())
 		s, err := NewServer(here, []byte("secret"), slog.New(slog.DiscardHandler))
 		if err == nil {
-			err = s.Export(t.Context(), []client.Export{{Volume: "main", Path: "/", Mount: "/main", Rules: []client.ExportRule{everybody}}}, 1)
+			err = s.Export(t.Context(), []admin.Export{{Volume: "main", Path: "/", Mount: "/main", Rules: []admin.ExportRule{everybody}}}, 1)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -616,7 +616,7 @@ func TestANameIsRemovedThatPassesFromADirectoryToAFile(t *testing.T) {
 				return nil
 			}
 			if tries++; tries == 2 {
-				_, _, err = s.mount.Rename(t.Context(), admin, &wire.Rename{
+				_, _, err = s.mount.Rename(t.Context(), superuser, &wire.Rename{
 					OldParent: filetest.Root, OldName: "a", NewParent: filetest.Root, NewName: "b", Flags: wire.RenameExchange,
 				})
 			}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/portmap"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
@@ -151,7 +151,7 @@ func (d *lockd) answer(s *setting, cookie string, st nlmStatus) {
 
 // atMount returns what sets a lock of all of a file at the mount.
 func (s *setting) atMount(f string) func(wire.LockType) bool {
-	h, err := s.mount.Open(s.t.Context(), admin, inodeOf([]byte(f)), file.Read|file.Write)
+	h, err := s.mount.Open(s.t.Context(), superuser, inodeOf([]byte(f)), file.Read|file.Write)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -199,7 +199,7 @@ func TestNLMRefusesWhatCanNotBeLocked(t *testing.T) {
 	d.lock(nlmFailed, 1)
 	d.uid = 0
 	x := exportOf("main", "/", "/main")
-	x.Rules = []client.ExportRule{{To: client.AllAddresses, ReadOnly: true, AnyPort: true}}
+	x.Rules = []admin.ExportRule{{To: admin.AllAddresses, ReadOnly: true, AnyPort: true}}
 	s.export(x)
 	d.lock(nlmROFS, 1)
 	d.file = "none"
@@ -305,7 +305,7 @@ func TestNLMLocksAreFreedOnlyFromAPortThatAllExportsTake(t *testing.T) {
 	d := s.lockd("udp")
 	d.lock(nlmGranted, 1)
 	s.mkdir(s.mount.Root(), "d")
-	s.export(exportOf("main", "/", "/main"), client.Export{Volume: "main", Path: "/d", Mount: "/d", Rules: []client.ExportRule{{To: client.AllAddresses}}})
+	s.export(exportOf("main", "/", "/main"), admin.Export{Volume: "main", Path: "/d", Mount: "/d", Rules: []admin.ExportRule{{To: admin.AllAddresses}}})
 	d.call(nsmProgram, procNotify, d.name, d.life+2)
 	d.call(nlmProgram, procFreeAll, d.name, 0)
 	d.lock(nlmDenied, 2)

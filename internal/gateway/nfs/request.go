@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
@@ -32,6 +32,6 @@ type request struct {
 	// known is the export that was last asked for, with what the client may do in it.
 	known struct {
 		export *export
-		rule   *client.ExportRule
+		rule   *admin.ExportRule
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
@@ -48,21 +48,21 @@ func (s kerberized) Serve(ctx context.Context, c *oncrpc.Call, args *xdr.Reader,
 func (s *setting) guarded(sec, xprtsec string, conf TLS) *setting {
 	s = s.another(func(s *setting) {
 		s.server.rpc, s.server.tls = oncrpc.NewServer(kerberized{s.server}, messageMax, slog.New(slog.DiscardHandler)), conf
-		s.server.setKerberos(nil, []client.Principal{{Name: "alice@HERE", UID: 21, GID: 21}, {Name: "bob@HERE", UID: 22, GID: 22}})
+		s.server.setKerberos(nil, []admin.Principal{{Name: "alice@HERE", UID: 21, GID: 21}, {Name: "bob@HERE", UID: 22, GID: 22}})
 	})
 	s.chmod(s.mount.Root(), 0o777)
 	s.export(guardedExport("/", "/main", sec, xprtsec))
 	return s
 }
 
-func guardedExport(path, mount, sec, xprtsec string) client.Export {
+func guardedExport(path, mount, sec, xprtsec string) admin.Export {
 	r := everybody
 	r.Sec, r.Xprtsec, r.UID, r.GID = sec, xprtsec, 99, 99
-	return client.Export{Volume: "main", Path: path, Mount: mount, Rules: []client.ExportRule{r}}
+	return admin.Export{Volume: "main", Path: path, Mount: mount, Rules: []admin.ExportRule{r}}
 }
 
 func (s *setting) chmod(ino ashlar.Inode, mode uint16) {
-	if _, err := s.mount.SetAttr(s.t.Context(), admin, &wire.SetAttr{Inode: ino, Valid: wire.SetMode, Mode: mode}); err != nil {
+	if _, err := s.mount.SetAttr(s.t.Context(), superuser, &wire.SetAttr{Inode: ino, Valid: wire.SetMode, Mode: mode}); err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -294,7 +294,7 @@ func TestAConfiguredCertificateIsRenewedWithoutARestart(t *testing.T) {
 // The gateway does not look at the mode of a file that is open: who refuses is the masters.
 func TestMastersCheckWhoIsSquashed(t *testing.T) {
 	s, e := newSetting(t).guarded("", "", TLS{}), guardedExport("/", "/main", "", "")
-	e.Rules[0].Squash = client.SquashRoot
+	e.Rules[0].Squash = admin.SquashRoot
 	s.export(e)
 	p := s.client("one", 5)
 	id, f := p.open(p.at(), "hers", "o")

@@ -10,19 +10,21 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/idmap"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/portmap"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 )
 
-// Cluster is where files are: a client.Client, or a stand-in for tests.
+// Cluster gives a server its volumes. Of returns the real one.
 type Cluster interface {
 	Cluster() ashlar.ClusterID
 	// Masters returns the session in which volumes are used.
@@ -31,6 +33,17 @@ type Cluster interface {
 	VolumeID(ctx context.Context, name string) (ashlar.VolumeID, error)
 	// OpenFS returns the view of a volume.
 	OpenFS(ctx context.Context, volume string, drop func(ashlar.Inode, uint64, uint64)) (*file.FS, error)
+}
+
+// Of returns the Cluster that c is a client of.
+func Of(c *client.Client) Cluster { return clientCluster{c} }
+
+type clientCluster struct{ *client.Client }
+
+func (c clientCluster) Masters() masterconn.Sessions { return plumbing.Sessions(c.Client) }
+
+func (c clientCluster) OpenFS(ctx context.Context, volume string, drop func(ashlar.Inode, uint64, uint64)) (*file.FS, error) {
+	return plumbing.OpenFS(ctx, c.Client, volume, drop)
 }
 
 const (
@@ -85,7 +98,7 @@ func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error
 // Export has directories be served, and no others: what clients had open elsewhere is closed. It returns
 // an error for those that can not be served: they may be there later. One that was served and of which
 // nothing can be learnt now stays where it was.
-func (s *Server) Export(ctx context.Context, list []client.Export, revision uint64) error {
+func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint64) error {
 	was := s.exports.Load()
 	var found []*export
 	var errs []error

@@ -10,7 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 )
 
@@ -40,7 +41,7 @@ type Config struct {
 	Secret []byte // of the cluster
 	TLS    TLS
 	// Documents is where exports are kept.
-	Documents client.Documents
+	Documents ashlar.DocumentStore
 	// Dial opens a session of its own: what is leased and locked in it is for nothing but NFS. It is called
 	// once there is something to serve; close ends it.
 	Dial   func(ctx context.Context) (c Cluster, close func(), err error)
@@ -81,7 +82,7 @@ type service struct {
 // follow serves what there is, from one change to the next.
 func (r *service) follow(ctx context.Context) error {
 	for {
-		list, revision, err := client.ReadExports(ctx, r.Documents)
+		list, revision, err := admin.ReadExports(ctx, r.Documents)
 		if err != nil {
 			return err
 		}
@@ -95,7 +96,7 @@ func (r *service) follow(ctx context.Context) error {
 		if len(list) > 0 {
 			wctx, cancel = context.WithTimeout(ctx, lookAgain)
 		}
-		_, err = r.Documents.WatchDocuments(wctx, client.NFSDocuments, revision)
+		_, err = r.Documents.WatchDocuments(wctx, admin.NFSDocuments, revision)
 		late := wctx.Err() != nil && ctx.Err() == nil
 		cancel()
 		if err != nil && !late {
@@ -105,7 +106,7 @@ func (r *service) follow(ctx context.Context) error {
 }
 
 // serve has exports be served.
-func (r *service) serve(ctx context.Context, list []client.Export, revision uint64) error {
+func (r *service) serve(ctx context.Context, list []admin.Export, revision uint64) error {
 	if len(list) == 0 {
 		if r.stop != nil {
 			r.stop()

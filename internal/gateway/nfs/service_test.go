@@ -7,7 +7,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
 )
@@ -26,7 +26,7 @@ func TestAnAddressThatIsTakenIsToldOnce(t *testing.T) {
 	}}
 	defer r.close()
 	for range 3 {
-		if err := r.serve(t.Context(), []client.Export{exportOf("main", "/", "/main")}, 1); err != nil {
+		if err := r.serve(t.Context(), []admin.Export{exportOf("main", "/", "/main")}, 1); err != nil {
 			t.Fatal(err)
 		}
 	}

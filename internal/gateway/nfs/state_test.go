@@ -13,11 +13,11 @@ import (
 // wantUnlocked has a mount lock a file.
 func (s *setting) wantUnlocked(name string) {
 	s.t.Helper()
-	a, err := s.mount.Lookup(s.t.Context(), admin, filetest.Root, name)
+	a, err := s.mount.Lookup(s.t.Context(), superuser, filetest.Root, name)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	h, err := s.mount.Open(s.t.Context(), admin, a.Inode, file.Read|file.Write)
+	h, err := s.mount.Open(s.t.Context(), superuser, a.Inode, file.Read|file.Write)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ func (s *setting) wantUnlocked(name string) {
 func (s *setting) tenants() []wire.TenantStatus {
 	s.t.Helper()
 	var r wire.TenantList
-	if err := s.here.Do(s.t.Context(), admin, &wire.ListTenants{Count: true}, &r); err != nil {
+	if err := s.here.Do(s.t.Context(), superuser, &wire.ListTenants{Count: true}, &r); err != nil {
 		s.t.Fatal(err)
 	}
 	return r.List
@@ -42,7 +42,7 @@ func TestTheModeOfAFileIsKeptToWhenItIsOpened(t *testing.T) {
 	s := newSetting(t)
 	s.write("f", "data")
 	f := s.client("root", 0).at("f")
-	_, err := s.mount.SetAttr(t.Context(), admin, &wire.SetAttr{Inode: s.here.c.Inode("f"), Valid: wire.SetMode | wire.SetUID, Mode: 0o444, UID: 5})
+	_, err := s.mount.SetAttr(t.Context(), superuser, &wire.SetAttr{Inode: s.here.c.Inode("f"), Valid: wire.SetMode | wire.SetUID, Mode: 0o444, UID: 5})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
@@ -70,7 +70,7 @@ func (c *request) leave() oncrpc.Status {
 
 // stranger tells whether nothing is exported to the client by its connection. Nothing is kept for such a one.
 func (c *request) stranger() bool {
-	return !c.anyBelow(c.exports.top, func(*client.ExportRule) bool { return true })
+	return !c.anyBelow(c.exports.top, func(*admin.ExportRule) bool { return true })
 }
 
 // step tells the changes of one operation apart. The numbers are in tenants' notes.

@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"slices"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -58,14 +58,14 @@ func (c *request) keyRefused() bool {
 }
 
 // carries tells whether the call's connection is good for an export that has a rule for the client.
-func (c *request) carries(x *export, r *client.ExportRule) bool {
+func (c *request) carries(x *export, r *admin.ExportRule) bool {
 	switch key := c.key(); {
 	case key != nil:
-		return r.TakesXprtsec(client.XprtsecMTLS) && (len(key.Volumes) == 0 || slices.Contains(key.Volumes, x.volume))
+		return r.TakesXprtsec(admin.XprtsecMTLS) && (len(key.Volumes) == 0 || slices.Contains(key.Volumes, x.volume))
 	case c.call.Conn.TLS:
-		return r.TakesXprtsec(client.XprtsecTLS)
+		return r.TakesXprtsec(admin.XprtsecTLS)
 	}
-	return r.TakesXprtsec(client.XprtsecNone)
+	return r.TakesXprtsec(admin.XprtsecNone)
 }
 
 // transport tells apart connections in the clear (""), in TLS, and of each key. To clients of NFS 4 each is a server of

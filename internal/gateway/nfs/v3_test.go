@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/portmap"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
@@ -47,7 +47,7 @@ func TestV3ExportsAndWhatIsInThemAreMounted(t *testing.T) {
 	s.mkdir(s.mount.Root(), "d")
 	s.mkdir(s.mount.Root(), "e")
 	s.write("f", "")
-	s.export(exportOf("main", "/", "/main"), client.Export{Volume: "main", Path: "/e", Mount: "/theirs", Rules: []client.ExportRule{{To: "192.0.2.0/24"}}})
+	s.export(exportOf("main", "/", "/main"), admin.Export{Volume: "main", Path: "/e", Mount: "/theirs", Rules: []admin.ExportRule{{To: "192.0.2.0/24"}}})
 	p := s.mount3("udp")
 	p.of(mountProgram, ok, procMount, "main//d/").rest(p.do(ok, lookup3, p.root, "d").text(), 1, authSys)
 	for path, want := range map[string]status{"/": errAccess, "/main/..": errAccess, "/theirs": errAccess, "/main/none": errNoEnt, "/main/f": errNotDir} {
@@ -270,12 +270,12 @@ func TestV3PermissionsAreCheckedAtEachCall(t *testing.T) {
 
 	p.uid = 0
 	x := exportOf("main", "/", "/main")
-	x.Rules = []client.ExportRule{{To: client.AllAddresses, ReadOnly: true, Squash: client.SquashRoot, UID: 9, GID: 9, AnyPort: true}}
+	x.Rules = []admin.ExportRule{{To: admin.AllAddresses, ReadOnly: true, Squash: admin.SquashRoot, UID: 9, GID: 9, AnyPort: true}}
 	s.export(x)
 	p.do(errAccess, read3, secret, uint64(0), 1)
 	p.write(errROFS, own, unstable, "x")
 	p.do(errROFS, remove3, p.root, "own")
-	x.Rules = []client.ExportRule{{To: client.AllAddresses}} // from ports of root alone
+	x.Rules = []admin.ExportRule{{To: admin.AllAddresses}} // from ports of root alone
 	s.export(x)
 	p.do(errAccess, getattr3, own)
 }

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 )
 
@@ -39,7 +39,7 @@ func (h *head) apply(ctx context.Context) error {
 }
 
 // applyUsers writes smbpasswd(5), which smbd reads at each login.
-func (h *head) applyUsers(ctx context.Context, users []client.SMBUser) error {
+func (h *head) applyUsers(ctx context.Context, users []admin.SMBUser) error {
 	found, lacks := accounts(ctx, users)
 	if lacks == nil {
 		h.accounts = found
@@ -60,7 +60,7 @@ func (h *head) applyUsers(ctx context.Context, users []client.SMBUser) error {
 }
 
 // mountShares returns those shares that can be served.
-func (h *head) mountShares(ctx context.Context, all []client.Share) (shares []client.Share, lacks error) {
+func (h *head) mountShares(ctx context.Context, all []admin.Share) (shares []admin.Share, lacks error) {
 	failed := map[string]error{}
 	for _, s := range all {
 		err := s.Check() // a later release may have written it
@@ -80,7 +80,7 @@ func (h *head) mountShares(ctx context.Context, all []client.Share) (shares []cl
 }
 
 // findDirs says which shares lack their directory. They stay, and work again when it is back.
-func (h *head) findDirs(shares []client.Share) error {
+func (h *head) findDirs(shares []admin.Share) error {
 	select {
 	case r := <-h.finding.DoChan("", func() (_ any, lacks error) {
 		for _, s := range shares {
@@ -100,7 +100,7 @@ func (h *head) findDirs(shares []client.Share) error {
 }
 
 // applyShares writes smb.conf, and takes from clients what they may have no more.
-func (h *head) applyShares(ctx context.Context, shares []client.Share) error {
+func (h *head) applyShares(ctx context.Context, shares []admin.Share) error {
 	extra, err := h.extra()
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func (h *head) applyShares(ctx context.Context, shares []client.Share) error {
 		h.protected[s.Source()] = s
 	}
 	for volume, m := range h.mounts {
-		if !slices.ContainsFunc(shares, func(s client.Share) bool { return s.Volume == volume }) {
+		if !slices.ContainsFunc(shares, func(s admin.Share) bool { return s.Volume == volume }) {
 			m.stop()
 			delete(h.mounts, volume)
 		}

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
 
@@ -106,7 +107,7 @@ const common = `	clustering = yes
 const modules = "fruit streams_xattr acl_xattr shadow_copy2 fileid"
 
 // identity says who the server is. Numbers of a domain's users follow from their RIDs: no database has them.
-func identity(s client.SMBServer) string {
+func identity(s admin.SMBServer) string {
 	text := fmt.Sprintf("[global]\n\tnetbios name = %s\n\tworkgroup = %s\n", s.Name, s.Workgroup)
 	if s.Realm == "" {
 		return text
@@ -123,11 +124,11 @@ func identity(s client.SMBServer) string {
 var logLevel = regexp.MustCompile(`(?im)^\s*(?:log|debug) *level\s*=(.*)`)
 
 // smbConf is smb.conf(5). extra has the last word in [global], but for what guesses needs.
-func smbConf(server client.SMBServer, shares []client.Share, extra string) string {
+func smbConf(server admin.SMBServer, shares []admin.Share, extra string) string {
 	var b strings.Builder
 	set := func(name string, value any) { fmt.Fprintf(&b, "\t%s = %v\n", name, value) }
 	b.WriteString(written + identity(server) + common)
-	if slices.ContainsFunc(shares, func(s client.Share) bool { return s.Guest }) {
+	if slices.ContainsFunc(shares, func(s admin.Share) bool { return s.Guest }) {
 		set("map to guest", "bad user")
 	}
 	extra, level := strings.TrimPrefix(extra, "\ufeff"), "0"
@@ -147,8 +148,8 @@ func smbConf(server client.SMBServer, shares []client.Share, extra string) strin
 		set("read only", s.ReadOnly)
 		set("guest ok", s.Guest)
 		set("browseable", !s.Hidden)
-		set("posix locking", s.Mode == client.ShareLocks)
-		set("durable handles", s.Mode == client.ShareDurable)
+		set("posix locking", s.Mode == admin.ShareLocks)
+		set("durable handles", s.Mode == admin.ShareDurable)
 		if len(s.Users) > 0 {
 			set("valid users", `"`+strings.Join(s.Users, `" "`)+`"`)
 		}
@@ -162,7 +163,7 @@ func smbConf(server client.SMBServer, shares []client.Share, extra string) strin
 	return b.String()
 }
 
-func sharePath(s *client.Share) string { return filepath.Join(volumesDir, s.Volume, s.Path) }
+func sharePath(s *admin.Share) string { return filepath.Join(volumesDir, s.Volume, s.Path) }
 
 // checkGlobals refuses, in what testparm(1) prints, what a head can not work with.
 func checkGlobals(read string) error {

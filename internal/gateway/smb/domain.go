@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
 
@@ -24,7 +25,7 @@ func Here(cluster ashlar.ClusterID) error {
 
 // Join gives a server an account in its realm, and returns the domain's short name. CTDB takes the account's
 // password to all heads. The DNS is left alone: it would be told the addresses of this machine.
-func Join(ctx context.Context, server client.SMBServer, by Administrator) (workgroup string, err error) {
+func Join(ctx context.Context, server admin.SMBServer, by Administrator) (workgroup string, err error) {
 	out, err := by.ads(ctx, server, "workgroup")
 	_, after, found := strings.Cut(out, "Workgroup: ")
 	if err != nil || !found {
@@ -39,13 +40,13 @@ func Join(ctx context.Context, server client.SMBServer, by Administrator) (workg
 }
 
 // Leave removes that account.
-func Leave(ctx context.Context, server client.SMBServer, by Administrator) error {
+func Leave(ctx context.Context, server admin.SMBServer, by Administrator) error {
 	_, err := by.ads(ctx, server, "leave")
 	return err
 }
 
 // ads runs net(8) with the head's configuration, as another server.
-func (a Administrator) ads(ctx context.Context, server client.SMBServer, args ...string) (string, error) {
+func (a Administrator) ads(ctx context.Context, server admin.SMBServer, args ...string) (string, error) {
 	conf := fmt.Sprintf("%s.%d", confFile, os.Getpid())
 	if err := os.WriteFile(conf, []byte("[global]\ninclude = "+confFile+"\n"+identity(server)), 0o600); err != nil {
 		return "", err

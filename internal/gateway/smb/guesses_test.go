@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 const wrongPassword = `{"type": "Authentication", "Authentication": {"status": "NT_STATUS_WRONG_PASSWORD", "remoteAddress": "ipv6:fd00::1:49152"}}` + "\n"
@@ -43,7 +43,7 @@ func TestWhoGuessesAllTheTimeHasTwoTriesAMinute(t *testing.T) {
 }
 
 func TestTheAdministratorsLogLevelDoesNotHideGuesses(t *testing.T) {
-	if text := smbConf(client.SMBServer{}, nil, "Log Level = 1 vfs:3\r\n"); !strings.Contains(text, "log level = 1 vfs:3 auth_json_audit:2\n") {
+	if text := smbConf(admin.SMBServer{}, nil, "Log Level = 1 vfs:3\r\n"); !strings.Contains(text, "log level = 1 vfs:3 auth_json_audit:2\n") {
 		t.Error(text)
 	}
 }

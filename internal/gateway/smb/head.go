@@ -17,8 +17,9 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 const (
@@ -38,7 +39,7 @@ var errOutdated = errors.New("the documents have changed")
 type head struct {
 	*Service
 	session ashlar.SessionID
-	server  client.SMBServer
+	server  admin.SMBServer
 	claim   *os.File
 	daemons []*child // in the order of their start
 	probes  []func(context.Context) error
@@ -48,18 +49,18 @@ type head struct {
 	// What is in force.
 	files    map[string]string
 	nodes    int
-	shares   []client.Share
+	shares   []admin.Share
 	accounts map[string]uint32
 	admitted map[string]uint32 // accounts that may have sessions
 	edition  string
 	// protected has the shares in whose paths symbolic links are denied, by source.
-	protected map[string]client.Share
+	protected map[string]admin.Share
 }
 
 func newHead(s *Service) *head {
 	return &head{
 		Service: s, session: s.cluster.Session(), server: s.wanted.Load().Server,
-		mounts: map[string]*mount{}, files: map[string]string{}, admitted: map[string]uint32{}, protected: map[string]client.Share{},
+		mounts: map[string]*mount{}, files: map[string]string{}, admitted: map[string]uint32{}, protected: map[string]admin.Share{},
 	}
 }
 
@@ -152,7 +153,7 @@ func (h *head) enrol(ctx context.Context) (netip.Addr, error) {
 		if slices.Contains(h.wanted.Load().Nodes, addr) {
 			return nil
 		}
-		return cmp.Or(client.AddSMBNode(ctx, h.cluster, addr), errOutdated)
+		return cmp.Or(state.AddSMBNode(ctx, h.cluster, addr), errOutdated)
 	})
 }
 
@@ -220,7 +221,7 @@ func (h *head) watch(ctx context.Context) error {
 			return err
 		}
 		useless := len(h.shares) == 0 && lacks != nil
-		h.say(client.SMBHead{Serves: err == nil && !useless, Accounts: h.accounts, Edition: h.edition}, cmp.Or(err, lacks))
+		h.say(state.SMBHead{Serves: err == nil && !useless, Accounts: h.accounts, Edition: h.edition}, cmp.Or(err, lacks))
 		select {
 		case <-time.After(probeEvery):
 		case <-h.changed:

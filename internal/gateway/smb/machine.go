@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // claimMachine makes sure that the machine has Samba and that nobody else runs it, until the file is closed.
@@ -85,7 +85,7 @@ func alone(ctx context.Context, domain bool) error {
 }
 
 // accounts returns the numbers of those users that the machine knows, by whatever nsswitch.conf names.
-func accounts(ctx context.Context, users []client.SMBUser) (map[string]uint32, error) {
+func accounts(ctx context.Context, users []admin.SMBUser) (map[string]uint32, error) {
 	const someUnknown = 2 // getent(1)
 	found, args := map[string]uint32{}, []string{"getent", "passwd", "--"}
 	if len(users) == 0 {

@@ -12,8 +12,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 
 // Cluster is what SMB needs of the cluster.
 type Cluster interface {
-	client.Documents
+	ashlar.DocumentStore
 	Session() ashlar.SessionID
 }
 
@@ -37,10 +38,10 @@ type Service struct {
 	cancel  context.CancelFunc
 	ended   chan struct{}
 
-	wanted  atomic.Pointer[client.SMB]
-	changed chan struct{}                  // wanted has
-	state   atomic.Pointer[client.SMBHead] // nil while it is not to serve
-	news    chan struct{}                  // of state
+	wanted  atomic.Pointer[admin.SMB]
+	changed chan struct{}                 // wanted has
+	state   atomic.Pointer[state.SMBHead] // nil while it is not to serve
+	news    chan struct{}                 // of state
 }
 
 // Start starts the service of a node that is a gateway.
@@ -97,11 +98,11 @@ func (s *Service) run(ctx context.Context) {
 		var again <-chan time.Time
 		if s.enabled() {
 			if s.state.Load() == nil {
-				s.say(client.SMBHead{}, nil)
+				s.say(state.SMBHead{}, nil)
 			}
 			h := newHead(s)
 			if err := h.run(ctx); ctx.Err() == nil {
-				s.say(client.SMBHead{}, err)
+				s.say(state.SMBHead{}, err)
 			}
 			h.stop()
 			again = time.After(againAfter)
@@ -121,13 +122,13 @@ func (s *Service) run(ctx context.Context) {
 // follow reads the documents whenever they have changed.
 func (s *Service) follow(ctx context.Context) {
 	for ctx.Err() == nil {
-		all, err := client.ReadSMB(ctx, s.cluster)
+		all, err := admin.ReadSMB(ctx, s.cluster)
 		if err == nil {
 			s.wanted.Store(all)
 			wake(s.changed)
-			_, err = s.cluster.WatchDocuments(ctx, client.SMBDocuments, all.Revision)
+			_, err = s.cluster.WatchDocuments(ctx, admin.SMBDocuments, all.Revision)
 		} else if errors.Is(err, ashlar.Corrupt) || errors.Is(err, ashlar.Invalid) {
-			s.wanted.CompareAndSwap(nil, new(client.SMB)) // floating addresses are not to wait for that
+			s.wanted.CompareAndSwap(nil, new(admin.SMB)) // floating addresses are not to wait for that
 		}
 		s.backOff(ctx, err)
 	}
@@ -145,7 +146,7 @@ func (s *Service) backOff(ctx context.Context, err error) {
 }
 
 // say notes how the head fares.
-func (s *Service) say(h client.SMBHead, problem error) {
+func (s *Service) say(h state.SMBHead, problem error) {
 	if h.Gateway = s.node.Name; problem != nil && !errors.Is(problem, errOutdated) {
 		h.Problem = fmt.Sprintf("%.*s", problemMax, strings.ReplaceAll(problem.Error(), "\n", "; "))
 	}
@@ -165,9 +166,9 @@ func (s *Service) speak(ctx context.Context) {
 		}
 		var err error
 		if h := s.state.Load(); h != nil {
-			err = client.PutSMBHead(ctx, s.cluster, *h)
+			err = state.PutSMBHead(ctx, s.cluster, *h)
 		} else {
-			err = client.RemoveSMBHead(ctx, s.cluster, s.node.Name)
+			err = state.RemoveSMBHead(ctx, s.cluster, s.node.Name)
 		}
 		if err != nil && !errors.Is(err, ashlar.NotExist) {
 			s.backOff(ctx, err)

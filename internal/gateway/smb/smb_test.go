@@ -6,8 +6,9 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 func check(t *testing.T, err error) {
@@ -28,8 +29,8 @@ func TestTheSIDOfAClusterStays(t *testing.T) {
 
 func TestAPasswordIsKeptAsItsHashUnderTheSecret(t *testing.T) {
 	docs, secret := new(documenttest.Memory), []byte("secret")
-	check(t, client.PutSMBUser(t.Context(), docs, secret, "User", "Password"))
-	all, err := client.ReadSMB(t.Context(), docs)
+	check(t, admin.PutSMBUser(t.Context(), docs, secret, "User", "Password"))
+	all, err := admin.ReadSMB(t.Context(), docs)
 	check(t, err)
 	if hash, err := all.Users[0].Hash(secret); hex.EncodeToString(hash) != "a4f49c406510bdcab6824ee7c30fd852" { // [MS-NLMP] 4.2.2.1.2
 		t.Errorf("%x, %v", hash, err)
@@ -41,25 +42,25 @@ func TestAPasswordIsKeptAsItsHashUnderTheSecret(t *testing.T) {
 
 func TestStatusTellsWhatEachHeadLacks(t *testing.T) {
 	ctx, docs := t.Context(), new(documenttest.Memory)
-	check(t, client.PutSMBUser(ctx, docs, []byte("secret"), "alice", "password"))
-	all, err := client.ReadSMB(ctx, docs)
+	check(t, admin.PutSMBUser(ctx, docs, []byte("secret"), "alice", "password"))
+	all, err := admin.ReadSMB(ctx, docs)
 	check(t, err)
 	cases := []struct {
-		head client.SMBHead
+		head state.SMBHead
 		want string
 	}{
-		{client.SMBHead{Gateway: "a", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 1}}, "serves: ."},
-		{client.SMBHead{Gateway: "b", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 2}}, "2 here and 1 at another"},
-		{client.SMBHead{Gateway: "c", Serves: true, Edition: all.Edition}, "no account alice"},
-		{client.SMBHead{Gateway: "d", Serves: true}, "behind: ."},
-		{client.SMBHead{Gateway: "e"}, "starts: ."},
-		{client.SMBHead{Gateway: "f", Problem: "why"}, "fails: why."},
-		{client.SMBHead{Gateway: "gone", Serves: true, Problem: "old"}, "silent: ."},
+		{state.SMBHead{Gateway: "a", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 1}}, "serves: ."},
+		{state.SMBHead{Gateway: "b", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 2}}, "2 here and 1 at another"},
+		{state.SMBHead{Gateway: "c", Serves: true, Edition: all.Edition}, "no account alice"},
+		{state.SMBHead{Gateway: "d", Serves: true}, "behind: ."},
+		{state.SMBHead{Gateway: "e"}, "starts: ."},
+		{state.SMBHead{Gateway: "f", Problem: "why"}, "fails: why."},
+		{state.SMBHead{Gateway: "gone", Serves: true, Problem: "old"}, "silent: ."},
 	}
-	var gateways []client.GatewayInfo
+	var gateways []admin.GatewayInfo
 	for _, c := range cases {
-		check(t, client.PutSMBHead(ctx, docs, c.head))
-		gateways = append(gateways, client.GatewayInfo{Gateway: client.Gateway{Name: c.head.Gateway}, Answers: c.head.Gateway != "gone"})
+		check(t, state.PutSMBHead(ctx, docs, c.head))
+		gateways = append(gateways, admin.GatewayInfo{Gateway: admin.Gateway{Name: c.head.Gateway}, Answers: c.head.Gateway != "gone"})
 	}
 	st, err := ReadStatus(ctx, docs, gateways)
 	check(t, err)
@@ -74,11 +75,11 @@ func FuzzAShareIsOneSection(f *testing.F) {
 	f.Add("pub", "/a b", "text", "@staff", "/*.tmp/")
 	f.Add("a]", "/a\n[b]", `c\`, `"`, "\r")
 	f.Fuzz(func(t *testing.T, name, path, comment, user, value string) {
-		s := client.Share{Name: name, Volume: "v", Path: path, Comment: comment, Users: []string{user}, Options: map[string]string{"hide files": value}}
+		s := admin.Share{Name: name, Volume: "v", Path: path, Comment: comment, Users: []string{user}, Options: map[string]string{"hide files": value}}
 		if s.Check() != nil {
 			return
 		}
-		text := smbConf(client.SMBServer{}, []client.Share{s}, "")
+		text := smbConf(admin.SMBServer{}, []admin.Share{s}, "")
 		if strings.Count(text, "\n[") != 3 || strings.Contains(text, "\\\n") || !strings.Contains(text, "path = "+volumesDir+"/v") {
 			t.Error(text)
 		}

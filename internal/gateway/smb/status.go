@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // Status is how SMB is served.
 type Status struct {
-	client.SMBServer
+	admin.SMBServer
 	Gateways []GatewayStatus `json:"gateways"`
 }
 
@@ -31,18 +33,18 @@ const (
 )
 
 // ReadStatus asks the masters what gateways have said.
-func ReadStatus(ctx context.Context, docs client.DocumentReader, gateways []client.GatewayInfo) (*Status, error) {
-	heads, err := client.ReadSMBHeads(ctx, docs)
+func ReadStatus(ctx context.Context, docs ashlar.DocumentReader, gateways []admin.GatewayInfo) (*Status, error) {
+	heads, err := state.ReadSMBHeads(ctx, docs)
 	if err != nil {
 		return nil, err
 	}
-	all, err := client.ReadSMB(ctx, docs)
+	all, err := admin.ReadSMB(ctx, docs)
 	if err != nil {
 		return nil, err
 	}
 	st, numbers := &Status{all.Server, []GatewayStatus{}}, map[string]uint32{}
 	for _, h := range heads {
-		i := slices.IndexFunc(gateways, func(g client.GatewayInfo) bool { return g.Name == h.Gateway })
+		i := slices.IndexFunc(gateways, func(g admin.GatewayInfo) bool { return g.Name == h.Gateway })
 		g := GatewayStatus{h.Gateway, Serves, h.Problem}
 		switch {
 		case i < 0:
@@ -64,7 +66,7 @@ func ReadStatus(ctx context.Context, docs client.DocumentReader, gateways []clie
 }
 
 // accountProblem compares the accounts of a machine with those of others, and adds them to these.
-func accountProblem(users []client.SMBUser, own, others map[string]uint32) string {
+func accountProblem(users []admin.SMBUser, own, others map[string]uint32) string {
 	for _, u := range users {
 		uid, has := own[u.Name]
 		if !has {

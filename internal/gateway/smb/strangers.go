@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/diag"
 )
 
@@ -113,7 +113,7 @@ func (s *Service) loggedIn(ctx context.Context) (map[netip.AddrPort]bool, error)
 	if u, err := user.Lookup("nobody"); err == nil {
 		nameless = u.Uid
 	}
-	guests := slices.ContainsFunc(s.wanted.Load().Shares, func(s client.Share) bool { return s.Guest })
+	guests := slices.ContainsFunc(s.wanted.Load().Shares, func(s admin.Share) bool { return s.Guest })
 	in := map[netip.AddrPort]bool{}
 	for _, one := range all {
 		if guests || one.uid != nameless {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
 
@@ -21,7 +22,7 @@ import (
 func deniedLinksFile(volume string) string { return filepath.Join(deniedLinksDir, volume) }
 
 // denyLinks protects the paths of shares, in addition to the paths that Samba may still be serving.
-func (h *head) denyLinks(shares []client.Share) (err error) {
+func (h *head) denyLinks(shares []admin.Share) (err error) {
 	for _, s := range shares {
 		h.protected[s.Source()] = s
 	}
@@ -34,7 +35,7 @@ func (h *head) denyLinks(shares []client.Share) (err error) {
 var quotePattern = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
 // deniedLinks returns the content of deniedLinksFile for each volume that has a share.
-func deniedLinks(shares []client.Share) map[string]string {
+func deniedLinks(shares []admin.Share) map[string]string {
 	patterns := map[string][]string{}
 	for _, s := range shares {
 		patterns[s.Volume] = append(patterns[s.Volume], client.SnapshotsDir, "@GMT-*")

@@ -7,14 +7,14 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // Samba looks at who may do what when a client connects. Who may do less than before has to connect again.
 
 // closing returns the message of smbcontrol(1) for the clients of a share as it was, "" if they may all stay.
-func closing(was *client.Share, shares []client.Share) string {
-	i := slices.IndexFunc(shares, func(s client.Share) bool { return strings.EqualFold(s.Name, was.Name) })
+func closing(was *admin.Share, shares []admin.Share) string {
+	i := slices.IndexFunc(shares, func(s admin.Share) bool { return strings.EqualFold(s.Name, was.Name) })
 	if i < 0 {
 		return "close-share"
 	}
@@ -28,7 +28,7 @@ func closing(was *client.Share, shares []client.Share) string {
 }
 
 // logOut ends the connections of those who are users no more.
-func (h *head) logOut(ctx context.Context, users []client.SMBUser) error {
+func (h *head) logOut(ctx context.Context, users []admin.SMBUser) error {
 	maps.Copy(h.admitted, h.accounts)
 	gone := maps.Clone(h.admitted)
 	for _, u := range users {

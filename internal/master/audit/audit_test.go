@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
@@ -15,10 +16,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-type state struct {
+type fixture struct {
 	*testing.T
 	tx       metatest.Mem
 	holder   wire.Holder
@@ -26,19 +28,19 @@ type state struct {
 	seen     uint64
 }
 
-func newState(t *testing.T) *state { return &state{T: t, versions: map[string]uint64{}} }
+func newState(t *testing.T) *fixture { return &fixture{T: t, versions: map[string]uint64{}} }
 
-func (s *state) check(err error) {
+func (s *fixture) check(err error) {
 	s.Helper()
 	if err != nil {
 		s.Fatal(err)
 	}
 }
 
-func (s *state) log(host string) event.Log { return event.Log{Tx: &s.tx, By: wire.Actor{Host: host}} }
+func (s *fixture) log(host string) event.Log { return event.Log{Tx: &s.tx, By: wire.Actor{Host: host}} }
 
 // put has a host write a document, or with nil delete it.
-func (s *state) put(host, name string, value any) {
+func (s *fixture) put(host, name string, value any) {
 	s.Helper()
 	b, raw := value.([]byte)
 	if !raw {
@@ -53,7 +55,7 @@ func (s *state) put(host, name string, value any) {
 }
 
 // want compares the events since it was last called.
-func (s *state) want(want string) {
+func (s *fixture) want(want string) {
 	s.Helper()
 	p, err := event.List(&s.tx, &wire.ListEvents{After: s.seen})
 	s.check(err)
@@ -71,8 +73,8 @@ func TestWhatDocumentsSay(t *testing.T) {
 	live, _, err := session.Make(&s.tx, 1, &session.Request{Name: "gateway n1", Incarnation: 1})
 	s.check(err)
 	net := netip.MustParsePrefix("192.0.2.1/24")
-	has := func(life ashlar.SessionID, turn uint64) client.AddressNode {
-		return client.AddressNode{Life: uint64(life), Has: map[netip.Addr]client.AddressClaim{net.Addr(): {Turn: turn}}}
+	has := func(life ashlar.SessionID, turn uint64) state.AddressNode {
+		return state.AddressNode{Life: uint64(life), Has: map[netip.Addr]state.AddressClaim{net.Addr(): {Turn: turn}}}
 	}
 	image := func(snapshots ...client.ImageSnapshot) client.ImageInfo {
 		return client.ImageInfo{Size: 512, Snapshots: snapshots}
@@ -82,30 +84,30 @@ func TestWhatDocumentsSay(t *testing.T) {
 		value      any
 		want       string
 	}{
-		{"", "account/a", client.Account{Sealed: []byte("one")}, "account a created"},
-		{"", "account/a", client.Account{Sealed: []byte("two")}, "account a changed"},
-		{"", "account/a", client.Account{Sealed: []byte("two")}, ""},
+		{"", "account/a", admin.Account{Sealed: []byte("one")}, "account a created"},
+		{"", "account/a", admin.Account{Sealed: []byte("two")}, "account a changed"},
+		{"", "account/a", admin.Account{Sealed: []byte("two")}, ""},
 		{"", "account/a", nil, "account a deleted"},
 		{"", "account/never", nil, ""},
 		{"console n1", "console/login/x", []byte(`{"name":"alice"}`), ""},
 		{"", "console/login/x", nil, "console alice signed out"},
 		{"", "mine", []byte(`{"password":"x"}`), "document mine created"},
-		{"", "target/t", client.Target{Offline: true, Accounts: []string{"a"}}, "target t created: accounts + a, offline true"},
-		{"", "target/t", client.Target{Accounts: []string{"b"}}, "target t changed: accounts + b, accounts - a, offline false"},
+		{"", "target/t", admin.Target{Offline: true, Accounts: []string{"a"}}, "target t created: accounts + a, offline true"},
+		{"", "target/t", admin.Target{Accounts: []string{"b"}}, "target t changed: accounts + b, accounts - a, offline false"},
 		{"", "image/p/i", image(), "image p/i created: size 512"},
 		{"schedule s n1", "image/p/i", image(client.ImageSnapshot{Name: "hourly"}), ""},
 		{"", "image/p/i", image(client.ImageSnapshot{Name: "mine"}), "snapshot p/i@hourly deleted; snapshot p/i@mine created"},
-		{"schedule s n1", "schedule/s", client.ScheduleState{Error: "full"}, "schedule s fails: full"},
-		{"schedule s n1", "schedule/s", client.ScheduleState{Error: "fuller"}, ""},
-		{"schedule s n1", "schedule/s", client.ScheduleState{Kept: 1}, "schedule s works again"},
-		{"gateway n1", "owner/u", client.ImageOwner{Wanted: "n1", Followed: true}, ""},
-		{"", "owner/u", client.ImageOwner{Source: "p/i", Wanted: "n2"}, "image p/i changed: to be owned by n2"},
+		{"schedule s n1", "schedule/s", admin.ScheduleState{Error: "full"}, "schedule s fails: full"},
+		{"schedule s n1", "schedule/s", admin.ScheduleState{Error: "fuller"}, ""},
+		{"schedule s n1", "schedule/s", admin.ScheduleState{Kept: 1}, "schedule s works again"},
+		{"gateway n1", "owner/u", state.ImageOwner{Wanted: "n1", Followed: true}, ""},
+		{"", "owner/u", state.ImageOwner{Source: "p/i", Wanted: "n2"}, "image p/i changed: to be owned by n2"},
 		{"gateway n1", "load/n1", 50, ""},
-		{"gateway n1", "gateway/n1", client.Gateway{}, "gateway n1 started"},
-		{"", "gateway/n1", client.Gateway{Drained: true}, "gateway n1 changed: drained true"},
-		{"", "address/192.0.2.1", client.Address{Net: net, Home: "n1"}, "address 192.0.2.1 created: address 192.0.2.1/24, home n1"},
+		{"gateway n1", "gateway/n1", admin.Gateway{}, "gateway n1 started"},
+		{"", "gateway/n1", admin.Gateway{Drained: true}, "gateway n1 changed: drained true"},
+		{"", "address/192.0.2.1", admin.Address{Net: net, Home: "n1"}, "address 192.0.2.1 created: address 192.0.2.1/24, home n1"},
 		{"gateway n1", "address-node/n1", has(live.ID, 1), "address 192.0.2.1 is at n1"},
-		{"gateway n1", "address-node/n1", client.AddressNode{Ailing: "NFS"}, "gateway n1 is unfit for addresses: NFS"},
+		{"gateway n1", "address-node/n1", state.AddressNode{Ailing: "NFS"}, "gateway n1 is unfit for addresses: NFS"},
 		{"gateway n2", "address-node/n2", has(99, 2), "address 192.0.2.1 is at n2: n1 gave it up"},
 		{"gateway n3", "address-node/n3", has(98, 3), "address 192.0.2.1 is at n3: n2 had it and is gone"},
 	} {
@@ -122,7 +124,7 @@ func TestAClientThatLeavesIsNotEvicted(t *testing.T) {
 	x, err := meta.Tenants(&s.tx).Take(1, &wire.TakeTenant{At: "192.0.2.1", Name: "c", Label: "NFSv4 desk"})
 	s.check(err)
 	o := &wire.Operation{For: wire.Tenancy{Turn: x.Turn}, Body: &wire.ClearTenant{Forget: true}}
-	for _, host := range []string{client.ExportSessions + "n1", "desk:1"} {
+	for _, host := range []string{state.ExportSessions + "n1", "desk:1"} {
 		for _, gone := range []bool{false, true} {
 			s.check(Before(s.log(host), &s.holder, o)(&wire.TenantAnswer{Yes: gone}))
 		}

@@ -47,7 +47,7 @@ func trouble(kind, subject, was, now string, begins, ends string) []wire.Event {
 	return nil
 }
 
-// addresses adds what a gateway says of floating addresses: client.AddressNode.
+// addresses adds what a gateway says of floating addresses: state.AddressNode.
 func (c *change) addresses(log event.Log) error {
 	was, now := decode[struct {
 		Life           uint64

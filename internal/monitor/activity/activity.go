@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -28,7 +28,7 @@ type Asker interface {
 type Peer struct{ Name, Addr string }
 
 // Peers returns all nodes of a cluster, by name.
-func Peers(st *wire.Status, gateways []client.GatewayInfo) []Peer {
+func Peers(st *wire.Status, gateways []admin.GatewayInfo) []Peer {
 	addrs := map[string]string{}
 	add := func(name, addr string, there bool) {
 		if !there {

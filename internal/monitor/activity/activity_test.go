@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity/history"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -140,7 +140,7 @@ func TestANodeIsAskedIfOneOfItsRolesAnswers(t *testing.T) {
 	got := Peers(&wire.Status{
 		Masters: []wire.MasterStatus{{Name: "n1", Addr: "a", Alive: true}},
 		Nodes:   []wire.NodeStatus{{Name: "n1", Addr: "a", State: "down"}, {Name: "n2", Addr: "b", State: "silent"}},
-	}, []client.GatewayInfo{{Gateway: client.Gateway{Name: "g", Addr: "c"}, Answers: true}})
+	}, []admin.GatewayInfo{{Gateway: admin.Gateway{Name: "g", Addr: "c"}, Answers: true}})
 	if !slices.Equal(got, []Peer{{"g", "c"}, {"n1", "a"}, {"n2", ""}}) {
 		t.Error(got)
 	}

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -19,7 +19,7 @@ import (
 // kept is Node.File: whom to tell that there is no leader, and whether that was done.
 type kept struct {
 	Cluster string            `json:"cluster"`
-	Config  []client.Document `json:"config"`
+	Config  []ashlar.Document `json:"config"`
 	State   json.RawMessage   `json:"state"`
 }
 
@@ -115,7 +115,7 @@ func (s *Service) standAlone(ctx context.Context, answers bool, err error) {
 		case <-s.keep: // overtaken
 		default:
 		}
-		s.keep <- encode(kept{s.node.ClusterID, s.conf.docs, encode(d.state)})
+		s.keep <- encode(kept{s.node.ClusterID, s.conf.docs, encode(d.alertState)})
 		d.changed, d.stored = false, d.Clock
 	}
 	s.post(ctx, d)

@@ -79,7 +79,7 @@ func (a *alert) family() string {
 }
 
 // group gives each problem to an alert: causes to their own, effects to that of their cause.
-func (s *state) group(problems []wire.Risk) {
+func (s *alertState) group(problems []wire.Risk) {
 	for _, a := range s.Alerts {
 		a.own, a.effects = nil, nil
 	}
@@ -110,7 +110,7 @@ func (s *state) group(problems []wire.Risk) {
 	}
 }
 
-func (s *state) find(key string) *alert {
+func (s *alertState) find(key string) *alert {
 	if i := slices.IndexFunc(s.Alerts, func(a *alert) bool { return a.Key == key }); i >= 0 {
 		return s.Alerts[i]
 	}
@@ -118,7 +118,7 @@ func (s *state) find(key string) *alert {
 }
 
 // own gives a problem to the alert that is about it. One that begins goes last.
-func (s *state) own(p wire.Risk) {
+func (s *alertState) own(p wire.Risk) {
 	family, _ := familyOf(p.Kind)
 	key := keyOf(family, p.Subject)
 	if !s.find(key).live() && s.crowded(family) {
@@ -131,7 +131,7 @@ func (s *state) own(p wire.Risk) {
 	a.own = append(a.own, p)
 }
 
-func (s *state) crowded(family string) bool {
+func (s *alertState) crowded(family string) bool {
 	n := 0
 	for _, a := range s.Alerts {
 		if a.live() && a.family() == family {
@@ -144,7 +144,7 @@ func (s *state) crowded(family string) bool {
 
 // causesOf returns the alerts that an effect is part of: the first that has it already, until the effect
 // is over, and later causes while they stand. A new effect is that of the latest cause.
-func (s *state) causesOf(p wire.Risk) (all []*alert) {
+func (s *alertState) causesOf(p wire.Risk) (all []*alert) {
 	family, _ := familyOf(p.Kind)
 	if a := s.find(family); a.live() && a.Cause.Kind == p.Kind && (len(a.Told) > 0 || s.Clock-a.Began > causeLag) {
 		return nil // it was there before any cause

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -180,7 +180,7 @@ func (n *testNode) Leaderless(context.Context) wire.Risk {
 	return risk("unavailable", wire.RiskNoLeader, "", "")
 }
 
-func (n *testNode) Documents(ctx context.Context, prefix string) ([]client.Document, uint64, error) {
+func (n *testNode) Documents(ctx context.Context, prefix string) ([]ashlar.Document, uint64, error) {
 	led := false
 	if n.do(func() { n.reads++; led = n.leader != "" }); !led {
 		<-ctx.Done()
@@ -189,7 +189,7 @@ func (n *testNode) Documents(ctx context.Context, prefix string) ([]client.Docum
 	return n.docs.Documents(ctx, prefix)
 }
 
-func (n *testNode) PutDocuments(ctx context.Context, docs ...client.Document) error {
+func (n *testNode) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
 	size, full := 0, false
 	for _, d := range docs {
 		if size += len(d.Value); len(d.Value) > 64<<10 || size > 512<<10 {

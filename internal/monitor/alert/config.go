@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
 )
 
 // The documents that administrators write.
@@ -85,11 +84,11 @@ type Config struct {
 	Receivers []Receiver
 	Silences  []Silence // also those that have run out
 
-	docs []client.Document
+	docs []ashlar.Document
 }
 
 // ReadConfig asks the masters for it.
-func ReadConfig(ctx context.Context, from client.DocumentReader) (*Config, error) {
+func ReadConfig(ctx context.Context, from ashlar.DocumentReader) (*Config, error) {
 	docs, _, err := from.Documents(ctx, configPrefix)
 	if err != nil {
 		return nil, err
@@ -99,7 +98,7 @@ func ReadConfig(ctx context.Context, from client.DocumentReader) (*Config, error
 
 // configOf reads what can be read: one bad document must not end all alerts. A receiver that is
 // bad is there by its name, and fails.
-func configOf(docs []client.Document) *Config {
+func configOf(docs []ashlar.Document) *Config {
 	c := &Config{Settings: Defaults, docs: docs}
 	for _, d := range docs {
 		if name, ok := strings.CutPrefix(d.Name, receiverPrefix); ok {
@@ -133,11 +132,11 @@ func (c *Config) has(receiver uint64) bool {
 
 // Writer changes documents: a client.Client.
 type Writer interface {
-	PutDocuments(ctx context.Context, docs ...client.Document) error
+	PutDocuments(ctx context.Context, docs ...ashlar.Document) error
 }
 
-func versionOf(docs []client.Document, name string) uint64 {
-	if i := slices.IndexFunc(docs, func(d client.Document) bool { return d.Name == name }); i >= 0 {
+func versionOf(docs []ashlar.Document, name string) uint64 {
+	if i := slices.IndexFunc(docs, func(d ashlar.Document) bool { return d.Name == name }); i >= 0 {
 		return docs[i].Version
 	}
 	return 0
@@ -145,7 +144,7 @@ func versionOf(docs []client.Document, name string) uint64 {
 
 // put writes a document, or with nil deletes it, unless it was changed since c was read.
 func (c *Config) put(ctx context.Context, w Writer, name string, v any) error {
-	d := client.Document{Name: name, Version: versionOf(c.docs, name)}
+	d := ashlar.Document{Name: name, Version: versionOf(c.docs, name)}
 	if v != nil {
 		d.Value = encode(v)
 	}

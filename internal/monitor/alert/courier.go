@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/program"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -161,7 +161,7 @@ type answer struct {
 }
 
 // canvass asks all couriers at once.
-func canvass(ctx context.Context, c client.Asker, couriers []Courier, id string) []answer {
+func canvass(ctx context.Context, c state.Asker, couriers []Courier, id string) []answer {
 	ctx, cancel := context.WithTimeout(ctx, askMax)
 	defer cancel()
 	all := make([]answer, len(couriers))
@@ -185,7 +185,7 @@ type Result struct {
 
 // dispatch has one courier after the other try, beginning with one that has the message already. One that
 // does not answer is not given it: it would deliver it when it wakes up.
-func dispatch(ctx context.Context, c client.Asker, couriers []Courier, p *parcel) Result {
+func dispatch(ctx context.Context, c state.Asker, couriers []Courier, p *parcel) Result {
 	all := canvass(ctx, c, couriers, p.Message.ID)
 	if i := slices.IndexFunc(all, func(a answer) bool { return a.err == nil && (a.Done || a.UnderWay) }); i > 0 {
 		all[0], all[i] = all[i], all[0]
@@ -215,7 +215,7 @@ func (s *Settings) blank(cluster, node string, now time.Time) Message {
 }
 
 // Test sends a message that says nothing, the way that alerts go. from is who asks for it.
-func (c *Config) Test(ctx context.Context, by client.Asker, couriers []Courier, r *Receiver, cluster, from string) Result {
+func (c *Config) Test(ctx context.Context, by state.Asker, couriers []Courier, r *Receiver, cluster, from string) Result {
 	m := c.Settings.blank(cluster, from, time.Now())
 	m.Test = true
 	return dispatch(ctx, by, couriers, &parcel{*r, m})

@@ -33,8 +33,8 @@ type Look struct {
 // instant is a time of a state's clock.
 type instant = time.Duration
 
-// state is what one who decides hands on to the next.
-type state struct {
+// alertState is the state that one leader hands on to the next.
+type alertState struct {
 	summary
 	Clock  instant           `json:"clock"`
 	Alerts []*alert          `json:"alerts,omitempty"` // as they began
@@ -92,7 +92,7 @@ func (s *summary) left(of Silence) time.Duration {
 
 // decide takes in a look, made when some time has passed since the last, and puts what is to be said
 // into the outbox. Each message begins as a copy of blank.
-func (s *state) decide(c *Config, look *Look, passed time.Duration, blank Message) {
+func (s *alertState) decide(c *Config, look *Look, passed time.Duration, blank Message) {
 	s.Clock += passed
 	s.forget(c)
 	silent := s.countDown(c, passed)
@@ -119,7 +119,7 @@ func (s *state) decide(c *Config, look *Look, passed time.Duration, blank Messag
 }
 
 // forget drops what is of receivers that were removed.
-func (s *state) forget(c *Config) {
+func (s *alertState) forget(c *Config) {
 	s.Outbox = slices.DeleteFunc(s.Outbox, func(l letter) bool { return !c.has(l.To) })
 	maps.DeleteFunc(s.Failing, func(id uint64, _ string) bool { return !c.has(id) })
 	for _, a := range s.Alerts {
@@ -128,7 +128,7 @@ func (s *state) forget(c *Config) {
 }
 
 // countDown shortens the silences, and returns what they are still of.
-func (s *state) countDown(c *Config, passed time.Duration) map[string]bool {
+func (s *alertState) countDown(c *Config, passed time.Duration) map[string]bool {
 	silent, left := map[string]bool{}, map[uint64]time.Duration{}
 	for _, o := range c.Silences {
 		was, known := s.Left[o.ID]
@@ -143,7 +143,7 @@ func (s *state) countDown(c *Config, passed time.Duration) map[string]bool {
 }
 
 // follow notes that an alert has come, changed or gone.
-func (s *state) follow(a *alert, set *Settings, partial bool, silent map[string]bool) {
+func (s *alertState) follow(a *alert, set *Settings, partial bool, silent map[string]bool) {
 	a.Changes = slices.DeleteFunc(a.Changes, func(t instant) bool { return s.Clock-t >= flapWindow })
 	if !a.seen() {
 		node := s.find(keyOf("node", a.Cause.Node)) // nothing is known of the disks and the clock of one that is away
@@ -180,14 +180,14 @@ func (s *state) follow(a *alert, set *Settings, partial bool, silent map[string]
 }
 
 // count counts a change of an alert, and tells whether it flaps.
-func (s *state) count(a *alert, set *Settings) bool {
+func (s *alertState) count(a *alert, set *Settings) bool {
 	a.Changes = append(a.Changes, s.Clock)
 	a.Changes = a.Changes[max(0, len(a.Changes)-set.Flapping):]
 	return set.Flapping > 0 && len(a.Changes) == set.Flapping
 }
 
 // due tells whether an alert has been above a level for long enough to be told.
-func (s *state) due(a *alert, above level, set *Settings) bool {
+func (s *alertState) due(a *alert, above level, set *Settings) bool {
 	for l := above + 1; int(l) <= len(a.Since); l++ {
 		hold := set.After
 		if a.Key == wire.RiskNoLeader {
@@ -203,20 +203,20 @@ func (s *state) due(a *alert, above level, set *Settings) bool {
 }
 
 // overIn is how much longer an alert that is gone has to stay so.
-func (s *state) overIn(a *alert, set *Settings) time.Duration {
+func (s *alertState) overIn(a *alert, set *Settings) time.Duration {
 	if a.Times > 0 {
 		return a.Ended + flapWindow - s.Clock
 	}
 	return a.Ended + set.After.Duration() - s.Clock
 }
 
-func (s *state) reminds(a *alert, set *Settings) bool {
+func (s *alertState) reminds(a *alert, set *Settings) bool {
 	return set.Repeat > 0 && a.seen() && len(a.Since) > 0 && s.Clock-a.Reminded >= set.Repeat.Duration()
 }
 
 // news returns what a receiver is to be told now, and takes it for told. If anything is due, what
 // came or went at about the same time goes with it.
-func (s *state) news(r *Receiver, set *Settings) (items []Item) {
+func (s *alertState) news(r *Receiver, set *Settings) (items []Item) {
 	if r.Kind == Heartbeat {
 		return nil
 	}
@@ -253,7 +253,7 @@ func (s *state) news(r *Receiver, set *Settings) (items []Item) {
 }
 
 // tell notes what a receiver knows of an alert: its level, or with 0 that it is over.
-func (s *state) tell(a *alert, receiver uint64, l level, set *Settings) {
+func (s *alertState) tell(a *alert, receiver uint64, l level, set *Settings) {
 	if len(a.Told) == 0 {
 		a.Told, a.Reminded = map[uint64]level{}, s.Clock
 	}
@@ -264,7 +264,7 @@ func (s *state) tell(a *alert, receiver uint64, l level, set *Settings) {
 	}
 }
 
-func (s *state) item(a *alert, change string, l level) Item {
+func (s *alertState) item(a *alert, change string, l level) Item {
 	i := Item{Key: a.Key, Change: change, Severity: l.String(), Lasted: seconds(s.Clock - a.Began), Times: a.Times, Problems: slices.Concat(a.own, a.effects)}
 	if change == Over {
 		i.Lasted, i.Problems = seconds(a.Ended-a.Began), []wire.Risk{a.Cause}
@@ -273,7 +273,7 @@ func (s *state) item(a *alert, change string, l level) Item {
 }
 
 // moves returns how floating addresses have moved, when that is some time ago or there is a message anyway.
-func (s *state) moves(look *Look, set *Settings, silent map[string]bool, anyway bool) (out []Move) {
+func (s *alertState) moves(look *Look, set *Settings, silent map[string]bool, anyway bool) (out []Move) {
 	if look.Partial {
 		return nil
 	}
@@ -299,7 +299,7 @@ func (s *state) moves(look *Look, set *Settings, silent map[string]bool, anyway 
 	return out
 }
 
-func (s *state) waiting(receiver uint64) (n int) {
+func (s *alertState) waiting(receiver uint64) (n int) {
 	for _, l := range s.Outbox {
 		if l.To == receiver {
 			n++
@@ -309,11 +309,11 @@ func (s *state) waiting(receiver uint64) (n int) {
 }
 
 // next is the place in the outbox of a receiver's oldest message, -1 if it has none.
-func (s *state) next(receiver uint64) int {
+func (s *alertState) next(receiver uint64) int {
 	return slices.IndexFunc(s.Outbox, func(l letter) bool { return l.To == receiver })
 }
 
-func (s *state) post(receiver uint64, m Message) {
+func (s *alertState) post(receiver uint64, m Message) {
 	s.Outbox, s.changed = append(s.Outbox, letter{receiver, m}), true
 	if s.waiting(receiver) > waitingMax {
 		s.drop(s.next(receiver))
@@ -321,7 +321,7 @@ func (s *state) post(receiver uint64, m Message) {
 }
 
 // drop gives up a message. The next one to its receiver says so.
-func (s *state) drop(i int) {
+func (s *alertState) drop(i int) {
 	l := s.Outbox[i]
 	s.Outbox = slices.Delete(s.Outbox, i, i+1)
 	if i := s.next(l.To); i >= 0 {
@@ -330,7 +330,7 @@ func (s *state) drop(i int) {
 }
 
 // sweep ends a round: reminders are sent, and what is long over is forgotten.
-func (s *state) sweep(set *Settings) {
+func (s *alertState) sweep(set *Settings) {
 	past := 0
 	for i, a := range slices.Backward(s.Alerts) {
 		if s.reminds(a, set) {
@@ -347,7 +347,7 @@ func (s *state) sweep(set *Settings) {
 
 // dirty tells whether the state is to be stored. The time since it last was is lost when another takes
 // over, so that is kept short beside whatever is waited for. A healthy cluster stores nothing.
-func (s *state) dirty(set *Settings) bool {
+func (s *alertState) dirty(set *Settings) bool {
 	const rarely = 10 * time.Minute
 	unstored := s.Clock - s.stored
 	for _, a := range s.Alerts {

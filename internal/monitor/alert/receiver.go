@@ -12,7 +12,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // Kinds of receivers.
@@ -48,7 +48,7 @@ type Receiver struct {
 	Server string `json:"server,omitempty"`
 	// Authorities are certificates in PEM that stand for the machine's own.
 	Authorities string `json:"authorities,omitempty"`
-	// Sealed is Credentials in JSON, by client.Seal, bound to Server.
+	// Sealed is Credentials in JSON, by state.Seal, bound to Server.
 	Sealed []byte `json:"sealed,omitempty"`
 
 	To    []string `json:"to,omitempty"`
@@ -129,7 +129,7 @@ func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
 	if err := r.check(); err != nil || cred == (Credentials{}) {
 		return err
 	}
-	r.Sealed, err = client.Seal(secret, sealLabel, r.Server, encode(cred))
+	r.Sealed, err = state.Seal(secret, sealLabel, r.Server, encode(cred))
 	return err
 }
 
@@ -137,7 +137,7 @@ func (r *Receiver) unseal(secret []byte) (cred Credentials, err error) {
 	if r.Sealed == nil {
 		return cred, nil
 	}
-	b, err := client.Unseal(secret, sealLabel, r.Server, r.Sealed)
+	b, err := state.Unseal(secret, sealLabel, r.Server, r.Sealed)
 	if err != nil || json.Unmarshal(b, &cred) != nil {
 		return cred, errors.New("its credentials were sealed under another secret, or for another server: remove it and add it anew")
 	}

@@ -8,7 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -21,8 +22,8 @@ const (
 
 // Cluster is the cluster as a node reaches it.
 type Cluster interface {
-	client.Documents
-	client.Asker
+	ashlar.DocumentStore
+	state.Asker
 	// Leads tells whether this node's master does.
 	Leads() bool
 	// Look fails if no leader answers.
@@ -56,7 +57,7 @@ type Service struct {
 	alone   *desk
 	leading *desk // nil while another leads
 	term    uint64
-	stored  []client.Document // of leading
+	stored  []ashlar.Document // of leading
 
 	mu      sync.Mutex
 	errands []*errand
@@ -166,7 +167,7 @@ func (s *Service) lead(life context.Context) error {
 		d.Couriers, d.changed = look.Couriers, true
 	}
 	if s.decide(d, look); d.dirty(&s.conf.Settings) {
-		if err := s.store(ctx, d.state); err != nil {
+		if err := s.store(ctx, d.alertState); err != nil {
 			s.leading = nil
 			return err
 		}
@@ -187,13 +188,13 @@ func whileLeading(ctx context.Context, cancel func(), c Cluster) {
 }
 
 // store writes the leader's state, and learns the versions that the next write replaces.
-func (s *Service) store(ctx context.Context, st *state) (err error) {
+func (s *Service) store(ctx context.Context, st *alertState) (err error) {
 	docs := st.documents(s.stored)
 	if err := s.node.Cluster.PutDocuments(ctx, docs...); err != nil {
 		return err
 	}
 	st.changed, st.stored = false, st.Clock
-	var back *state
+	var back *alertState
 	if back, s.stored, err = readState(ctx, s.node.Cluster); err == nil && back.Clock != st.Clock {
 		s.leading = nil // another has written since
 	}
@@ -202,7 +203,7 @@ func (s *Service) store(ctx context.Context, st *state) (err error) {
 
 // desk is a state in the hands of who decides.
 type desk struct {
-	*state
+	*alertState
 	last  time.Time        // when it last did
 	lines map[uint64]*line // by Receiver.ID
 }
@@ -215,7 +216,9 @@ type line struct {
 	pause  time.Duration
 }
 
-func newDesk(s *state) *desk { return &desk{state: s, last: time.Now(), lines: map[uint64]*line{}} }
+func newDesk(s *alertState) *desk {
+	return &desk{alertState: s, last: time.Now(), lines: map[uint64]*line{}}
+}
 
 func (s *Service) blank() Message {
 	return s.conf.Settings.blank(s.node.ClusterID, s.node.Name, s.node.Wall())

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -325,7 +325,7 @@ func TestAThousandDisksAreOneMessage(t *testing.T) {
 }
 
 func TestMessagesThatAreGivenUpAreCounted(t *testing.T) {
-	var s state
+	var s alertState
 	for range waitingMax + 5 {
 		s.post(1, Message{})
 	}
@@ -336,14 +336,14 @@ func TestMessagesThatAreGivenUpAreCounted(t *testing.T) {
 
 func FuzzDocuments(f *testing.F) {
 	conf := &Config{Settings: Defaults, Receivers: []Receiver{{ID: 1}}}
-	var s state
+	var s alertState
 	for range 2 {
 		s.decide(conf, &Look{Problems: lost("n1")}, minute, Message{})
 		f.Add(encode(&s), encode(Defaults))
 	}
 	f.Add([]byte(`{"alerts":[null,{"key":"node/n1","told":{"1":-1}}]}`), []byte(`{"flapping":-1}`))
 	f.Fuzz(func(t *testing.T, stored, doc []byte) {
-		conf := configOf([]client.Document{{Name: settingsName, Value: doc}, {Name: receiverPrefix + "r", Version: 1, Value: doc}, {Name: silencePrefix + "s", Value: doc}})
+		conf := configOf([]ashlar.Document{{Name: settingsName, Value: doc}, {Name: receiverPrefix + "r", Version: 1, Value: doc}, {Name: silencePrefix + "s", Value: doc}})
 		s := parseState(stored)
 		for _, problems := range [][]wire.Risk{lost("n1"), {oneCopy}, nil, nil} {
 			s.decide(conf, &Look{Problems: problems}, hour, Message{})

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -26,10 +26,10 @@ const (
 )
 
 // parseState returns a new state for one that can not be read: to repeat is better than to fall silent.
-func parseState(b []byte) *state {
-	s := new(state)
+func parseState(b []byte) *alertState {
+	s := new(alertState)
 	if json.Unmarshal(b, s) != nil || slices.ContainsFunc(s.Alerts, (*alert).malformed) {
-		return new(state)
+		return new(alertState)
 	}
 	s.stored = s.Clock
 	return s
@@ -47,7 +47,7 @@ func (a *alert) malformed() bool {
 	return false
 }
 
-func readState(ctx context.Context, from client.DocumentReader) (*state, []client.Document, error) {
+func readState(ctx context.Context, from ashlar.DocumentReader) (*alertState, []ashlar.Document, error) {
 	docs, _, err := from.Documents(ctx, storedPrefix)
 	var b []byte
 	for _, d := range docs {
@@ -58,7 +58,7 @@ func readState(ctx context.Context, from client.DocumentReader) (*state, []clien
 	return parseState(b), docs, err
 }
 
-func readSummary(ctx context.Context, from client.DocumentReader) (s summary, err error) {
+func readSummary(ctx context.Context, from ashlar.DocumentReader) (s summary, err error) {
 	docs, _, err := from.Documents(ctx, summaryName)
 	if len(docs) > 0 && json.Unmarshal(docs[0].Value, &s) != nil {
 		s = summary{}
@@ -67,21 +67,21 @@ func readSummary(ctx context.Context, from client.DocumentReader) (s summary, er
 }
 
 // documents returns what replaces old. Of two who do so, one fails.
-func (s *state) documents(old []client.Document) []client.Document {
+func (s *alertState) documents(old []ashlar.Document) []ashlar.Document {
 	b := encode(s)
 	for len(b) > stateMax && s.shrink() {
 		b = encode(s)
 	}
-	docs := []client.Document{{Name: summaryName, Value: encode(s.summary)}}
+	docs := []ashlar.Document{{Name: summaryName, Value: encode(s.summary)}}
 	for piece := range slices.Chunk(b, pieceMax) {
-		docs = append(docs, client.Document{Name: fmt.Sprint(piecePrefix, len(docs)), Value: piece})
+		docs = append(docs, ashlar.Document{Name: fmt.Sprint(piecePrefix, len(docs)), Value: piece})
 	}
 	for i := range docs {
 		docs[i].Version = versionOf(old, docs[i].Name)
 	}
 	for _, d := range old {
 		if strings.HasPrefix(d.Name, piecePrefix) && versionOf(docs, d.Name) == 0 {
-			docs = append(docs, client.Document{Name: d.Name, Version: d.Version})
+			docs = append(docs, ashlar.Document{Name: d.Name, Version: d.Version})
 		}
 	}
 	return docs
@@ -89,7 +89,7 @@ func (s *state) documents(old []client.Document) []client.Document {
 
 // shrink gives up the oldest message that is not its receiver's last, or else halves all. It tells
 // whether there was anything to give up.
-func (s *state) shrink() (shrunk bool) {
+func (s *alertState) shrink() (shrunk bool) {
 	if i := slices.IndexFunc(s.Outbox, func(l letter) bool { return s.waiting(l.To) > 1 }); i >= 0 {
 		s.drop(i)
 		return true
@@ -105,7 +105,7 @@ func (s *state) shrink() (shrunk bool) {
 }
 
 // Risks warn of receivers that messages do not reach.
-func Risks(ctx context.Context, from client.DocumentReader) (out []wire.Risk, err error) {
+func Risks(ctx context.Context, from ashlar.DocumentReader) (out []wire.Risk, err error) {
 	s, err := readSummary(ctx, from)
 	if err != nil || len(s.Failing) == 0 {
 		return nil, err
@@ -148,7 +148,7 @@ type Status struct {
 }
 
 // Describe asks the masters for an overview.
-func Describe(ctx context.Context, from client.DocumentReader) (*Overview, error) {
+func Describe(ctx context.Context, from ashlar.DocumentReader) (*Overview, error) {
 	c, err := ReadConfig(ctx, from)
 	if err != nil {
 		return nil, err

@@ -5,11 +5,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-func (c Cluster) alerts(ctx context.Context, _ *Report) ([]wire.Risk, error) {
+func checkAlerts(ctx context.Context, c *admin.Conn, _ *Report) ([]wire.Risk, error) {
 	return alert.Risks(ctx, c)
 }
 

@@ -8,72 +8,53 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/schedule"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
-	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // partTimeout is how long each part of a report is waited for that is not the leader's status.
 const partTimeout = time.Second
 
-// Cluster is a way to ask a cluster, without a session.
-type Cluster struct {
-	Leader *masterconn.Leader
-	RPC    *rpc.Client
-}
-
 // Report is the state of a cluster, with all its problems in Status.Problems, worst first.
 // As JSON it is what "ashlar status -json" prints.
 type Report struct {
 	*wire.Status
-	Gateways  []client.GatewayInfo `json:"gateways,omitempty"`
-	Addresses *address.View        `json:"-"` // nil if there are none
-	SMB       *smb.Status          `json:"-"` // nil if it is not known
-	Schedules []schedule.Info      `json:"-"`
+	Gateways  []admin.GatewayInfo `json:"gateways,omitempty"`
+	Addresses *address.View       `json:"-"` // nil if there are none
+	SMB       *smb.Status         `json:"-"` // nil if it is not known
+	Schedules []schedule.Info     `json:"-"`
 	// Leaderless is set if no leader answered: Status has Health, Problems and Masters only.
 	Leaderless *Leaderless `json:"-"`
 	// Partial: something could not be read, so a problem that is missing may not be over.
 	Partial bool `json:"-"`
 }
 
-// Documents implements client.DocumentReader.
-func (c Cluster) Documents(ctx context.Context, prefix string) ([]client.Document, uint64, error) {
-	return client.ReadDocuments(ctx, prefix, c.Leader.Call)
-}
-
-// Ask implements client.Asker.
-func (c Cluster) Ask(ctx context.Context, addr string, m, reply wire.Message) error {
-	return c.RPC.Call(ctx, addr, m, reply)
-}
-
-// Look makes a report, without a leader if none answers within patience.
-func (c Cluster) Look(ctx context.Context, patience time.Duration) (*Report, error) {
-	call, cancel := context.WithTimeout(ctx, patience)
+// Look returns a report. If no leader responds within timeout, the report is that of WithoutLeader.
+func Look(ctx context.Context, c *admin.Conn, timeout time.Duration) (*Report, error) {
+	call, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var reply wire.StatusReply
-	if err := c.Leader.Call(call, &wire.GetStatus{}, &reply); err != nil {
+	st, err := c.Status(call)
+	if err != nil {
 		if ctx.Err() == nil && (call.Err() != nil || ashlar.KindOf(err).Retryable()) {
-			return c.WithoutLeader(ctx, nil), nil
+			return WithoutLeader(ctx, c, nil), nil
 		}
 		return nil, err
 	}
-	st, err := reply.Get()
-	if err != nil {
-		return nil, err
-	}
-	return c.Complete(ctx, st), nil
+	return Complete(ctx, c, st), nil
 }
 
-// Complete adds to a leader's status what the leader does not know, as far as there are answers.
-func (c Cluster) Complete(ctx context.Context, st *wire.Status) *Report {
+// check fills in one part of a report, and returns the problems of that part.
+type check func(context.Context, *admin.Conn, *Report) ([]wire.Risk, error)
+
+// Complete adds the state of gateways, schedules and alerts to a leader's status, as far as they respond.
+func Complete(ctx context.Context, c *admin.Conn, st *wire.Status) *Report {
 	r := &Report{Status: st}
-	for _, part := range []func(context.Context, *Report) ([]wire.Risk, error){c.schedules, c.gateways, c.addresses, c.smb, c.alerts} {
+	for _, part := range []check{checkSchedules, checkGateways, checkAddresses, checkSMB, checkAlerts} {
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
-		risks, err := part(ctx, r)
+		risks, err := part(ctx, c, r)
 		cancel()
 		r.Problems = append(r.Problems, risks...)
 		r.Partial = r.Partial || err != nil && ashlar.KindOf(err) != ashlar.Corrupt // which would never end
@@ -83,27 +64,27 @@ func (c Cluster) Complete(ctx context.Context, st *wire.Status) *Report {
 }
 
 // Gateways describes the gateways as far as they answer.
-func (c Cluster) Gateways(ctx context.Context) []client.GatewayInfo {
+func Gateways(ctx context.Context, c *admin.Conn) []admin.GatewayInfo {
 	ctx, cancel := context.WithTimeout(ctx, partTimeout)
 	defer cancel()
-	all, _ := client.DescribeGateways(ctx, c) // who does not answer is shown as silent
+	all, _ := c.GatewayInfos(ctx) // who does not answer is shown as silent
 	return all
 }
 
-func (c Cluster) schedules(ctx context.Context, r *Report) (_ []wire.Risk, err error) {
+func checkSchedules(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Risk, err error) {
 	r.Schedules, err = schedule.List(ctx, c)
 	return scheduleRisks(r.Schedules, err), err
 }
 
-func (c Cluster) gateways(ctx context.Context, r *Report) (_ []wire.Risk, err error) {
-	if r.Gateways, err = client.DescribeGateways(ctx, c); r.Gateways == nil {
+func checkGateways(ctx context.Context, c *admin.Conn, r *Report) (_ []wire.Risk, err error) {
+	if r.Gateways, err = c.GatewayInfos(ctx); r.Gateways == nil {
 		return nil, err
 	}
 	return gatewayRisks(r.Gateways), nil // an error is of one that is shown as silent
 }
 
-func (c Cluster) addresses(ctx context.Context, r *Report) ([]wire.Risk, error) {
-	all, err := client.ReadAddresses(ctx, c)
+func checkAddresses(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, error) {
+	all, err := address.ReadTable(ctx, c)
 	if err != nil || len(all.List) == 0 {
 		return nil, err
 	}
@@ -111,7 +92,7 @@ func (c Cluster) addresses(ctx context.Context, r *Report) ([]wire.Risk, error) 
 	return addressRisks(r.Addresses), nil
 }
 
-func (c Cluster) smb(ctx context.Context, r *Report) ([]wire.Risk, error) {
+func checkSMB(ctx context.Context, c *admin.Conn, r *Report) ([]wire.Risk, error) {
 	st, err := smb.ReadStatus(ctx, c, r.Gateways)
 	if err != nil {
 		return nil, err

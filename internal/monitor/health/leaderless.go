@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -50,8 +52,8 @@ type Leaderless struct {
 }
 
 // WithoutLeader says what can be said when no leader answers. cause may be nil.
-func (c Cluster) WithoutLeader(ctx context.Context, cause error) *Report {
-	l := judge(c.probe(ctx), cause)
+func WithoutLeader(ctx context.Context, c *admin.Conn, cause error) *Report {
+	l := judge(probe(ctx, c), cause)
 	st := &wire.Status{Health: l.Health, Problems: l.Problems}
 	for _, m := range l.Masters {
 		st.Masters = append(st.Masters, wire.MasterStatus{Name: m.Name, Addr: m.Addr, Learner: m.learner, Alive: m.Answers})
@@ -61,7 +63,7 @@ func (c Cluster) WithoutLeader(ctx context.Context, cause error) *Report {
 
 // probe asks every master that is known whom it follows, and those that they
 // name, at once.
-func (c Cluster) probe(ctx context.Context) []MasterWord {
+func probe(ctx context.Context, c *admin.Conn) []MasterWord {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -78,10 +80,10 @@ func (c Cluster) probe(ctx context.Context) []MasterWord {
 		words = append(words, w)
 		wg.Go(func() {
 			var r wire.FindLeaderReply
-			err := c.RPC.Call(ctx, addr, &wire.FindLeader{}, &r)
+			err := plumbing.Wire(c).Ask(ctx, addr, &wire.FindLeader{}, &r)
 			var state wire.MasterState
 			if err == nil || ashlar.KindOf(err) == ashlar.NotReady {
-				_ = c.RPC.Call(ctx, addr, &wire.GetMasterState{}, &state) // an earlier release reports nothing
+				_ = plumbing.Wire(c).Ask(ctx, addr, &wire.GetMasterState{}, &state) // an earlier release reports nothing
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -97,7 +99,7 @@ func (c Cluster) probe(ctx context.Context) []MasterWord {
 		})
 	}
 	mu.Lock()
-	for _, addr := range c.Leader.Masters() {
+	for _, addr := range plumbing.Wire(c).Masters() {
 		ask(addr, "", false)
 	}
 	mu.Unlock()

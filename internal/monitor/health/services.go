@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/schedule"
@@ -14,7 +14,7 @@ import (
 )
 
 // gatewayRisks are what initiators lack. No data is at risk: these are warnings.
-func gatewayRisks(all []client.GatewayInfo) (out []wire.Risk) {
+func gatewayRisks(all []admin.GatewayInfo) (out []wire.Risk) {
 	var serve []string
 	for i := range all {
 		switch o := &all[i]; o.State() {

@@ -4,27 +4,27 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // A node that is a gateway only is in no other part of status.
 func TestStatusWarnsOfGatewaysThatDoNotServe(t *testing.T) {
 	var (
-		serves  = client.GatewayInfo{Gateway: client.Gateway{Name: "n1"}, Answers: true}
-		other   = client.GatewayInfo{Gateway: client.Gateway{Name: "n2"}, Answers: true}
-		silent  = client.GatewayInfo{Gateway: client.Gateway{Name: "n3"}}
-		drained = client.GatewayInfo{Gateway: client.Gateway{Name: "n4", Drained: true}, Answers: true}
+		serves  = admin.GatewayInfo{Gateway: admin.Gateway{Name: "n1"}, Answers: true}
+		other   = admin.GatewayInfo{Gateway: admin.Gateway{Name: "n2"}, Answers: true}
+		silent  = admin.GatewayInfo{Gateway: admin.Gateway{Name: "n3"}}
+		drained = admin.GatewayInfo{Gateway: admin.Gateway{Name: "n4", Drained: true}, Answers: true}
 	)
 	for _, c := range []struct {
-		all  []client.GatewayInfo
+		all  []admin.GatewayInfo
 		want string
 	}{
 		{nil, ""},
-		{[]client.GatewayInfo{serves}, ""},
-		{[]client.GatewayInfo{serves, other, drained}, ""},
-		{[]client.GatewayInfo{serves, other, silent}, "gateway n3 does not answer"},
-		{[]client.GatewayInfo{serves, drained}, "of 2 gateways only n1 serves: without it initiators reach no target"},
-		{[]client.GatewayInfo{silent}, "gateway n3 does not answer, no gateway serves: initiators reach no target"},
+		{[]admin.GatewayInfo{serves}, ""},
+		{[]admin.GatewayInfo{serves, other, drained}, ""},
+		{[]admin.GatewayInfo{serves, other, silent}, "gateway n3 does not answer"},
+		{[]admin.GatewayInfo{serves, drained}, "of 2 gateways only n1 serves: without it initiators reach no target"},
+		{[]admin.GatewayInfo{silent}, "gateway n3 does not answer, no gateway serves: initiators reach no target"},
 	} {
 		var got []string
 		for _, r := range gatewayRisks(c.all) {

@@ -39,7 +39,7 @@ type Config struct {
 	Meter         *meter.Node
 	// State tells of the node what is not counted.
 	State func(context.Context) State
-	// Look is health.Cluster.Look.
+	// Look is health.Look on a connection.
 	Look func(ctx context.Context, patience time.Duration) (*health.Report, error)
 	// Leader sends a request to the leader.
 	Leader func(ctx context.Context, m, reply wire.Message) error

@@ -17,11 +17,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -52,9 +53,9 @@ func everything() (Config, *health.Report) {
 			Pools: []wire.PoolStatus{{Name: "all"}, {Name: "fast", Labels: []string{"ssd"}}}, Groups: []wire.GroupStatus{{Pool: "all", State: "read-only"}},
 			Volumes: []wire.VolumeStatus{{Name: "v"}}, Images: []wire.ImagesStatus{{Pool: "all"}},
 		},
-		Gateways: []client.GatewayInfo{{}}, SMB: &smb.Status{Gateways: []smb.GatewayStatus{{}}},
-		Addresses: &address.View{Willing: []string{"n1"}, Addresses: &client.Addresses{
-			List: []client.Address{{Net: floats}}, Nodes: map[string]client.AddressNode{"n1": {Has: map[netip.Addr]client.AddressClaim{floats.Addr(): {}}}},
+		Gateways: []admin.GatewayInfo{{}}, SMB: &smb.Status{Gateways: []smb.GatewayStatus{{}}},
+		Addresses: &address.View{Willing: []string{"n1"}, Table: &address.Table{
+			List: []admin.Address{{Net: floats}}, Nodes: map[string]state.AddressNode{"n1": {Has: map[netip.Addr]state.AddressClaim{floats.Addr(): {}}}},
 		}},
 	}
 	return Config{

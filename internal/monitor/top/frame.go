@@ -4,9 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -33,7 +34,7 @@ type Frame struct {
 	Problems []wire.Risk `json:"problems"`
 	Leader   string      `json:"leader"`
 	*activity.Live
-	Events []client.Event `json:"events"` // the last ones, oldest first
+	Events []admin.Event `json:"events"` // the last ones, oldest first
 
 	status *wire.Status
 	past   *activity.Past
@@ -41,14 +42,14 @@ type Frame struct {
 
 // Watcher makes frames, one at a time.
 type Watcher struct {
-	Cluster health.Cluster
-	peers   []activity.Peer // as the last leader knew them
-	events  []client.Event
+	Conn   *admin.Conn
+	peers  []activity.Peer // as the last leader knew them
+	events []admin.Event
 }
 
 // Look asks the leader and all nodes. That some or all of them do not answer is no error, but what the frame shows.
 func (w *Watcher) Look(ctx context.Context) (*Frame, error) {
-	r, err := w.Cluster.Look(ctx, leaderPatience)
+	r, err := health.Look(ctx, w.Conn, leaderPatience)
 	if err != nil {
 		return nil, err
 	}
@@ -59,11 +60,11 @@ func (w *Watcher) Look(ctx context.Context) (*Frame, error) {
 		w.readEvents(ctx)
 	}
 	past := make(chan *activity.Past)
-	go func() { past <- activity.History(ctx, w.Cluster, w.peers, recent, recentPeriods) }()
-	live := activity.Now(ctx, w.Cluster, w.peers)
+	go func() { past <- activity.History(ctx, plumbing.Wire(w.Conn), w.peers, recent, recentPeriods) }()
+	live := activity.Now(ctx, plumbing.Wire(w.Conn), w.peers)
 	return &Frame{
 		Time: time.Now(), Health: r.Health, Problems: append([]wire.Risk{}, r.Problems...), Leader: r.Leader,
-		Live: live, Events: append([]client.Event{}, w.events...), status: r.Status, past: <-past,
+		Live: live, Events: append([]admin.Event{}, w.events...), status: r.Status, past: <-past,
 	}, nil
 }
 
@@ -71,11 +72,11 @@ func (w *Watcher) Look(ctx context.Context) (*Frame, error) {
 func (w *Watcher) readEvents(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, eventsTimeout)
 	defer cancel()
-	q := client.EventQuery{Since: time.Now().Add(-eventsSince)}
+	q := admin.EventQuery{Since: time.Now().Add(-eventsSince)}
 	if n := len(w.events); n > 0 {
-		q = client.EventQuery{After: w.events[n-1].Number}
+		q = admin.EventQuery{After: w.events[n-1].Number}
 	}
-	for e, err := range client.ReadEvents(ctx, q, w.Cluster.Leader.Call) {
+	for e, err := range w.Conn.Events(ctx, q) {
 		if err == nil {
 			w.events = append(w.events[max(len(w.events)+1-eventsMax, 0):], e)
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mattn/go-runewidth"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -24,7 +24,7 @@ func busy(t *testing.T, words string) *Frame {
 			Disks: []wire.DiskStatus{{Node: "n1", Path: words, State: "ok"}},
 			Pools: []wire.PoolStatus{{Name: words, Repair: wire.Repair{Groups: 1, Time: 90}}},
 		},
-		Events: []client.Event{{Subject: words, Cause: words}},
+		Events: []admin.Event{{Subject: words, Cause: words}},
 		past:   activity.History(t.Context(), nil, nil, time.Minute, 6),
 	}
 	for i := range 50 {

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // listening are the portals that initiators are told of: those to announce, then
@@ -30,7 +30,7 @@ func (g *Gateway) announce(ctx context.Context, f *fleet) error {
 	f.mu.Lock()
 	leaving := f.leaving
 	f.mu.Unlock()
-	return client.ChangeGateway(ctx, g.conf.Cluster, g.conf.Name, func(o *client.Gateway) {
+	return admin.ChangeGateway(ctx, g.conf.Cluster, g.conf.Name, func(o *admin.Gateway) {
 		o.Name, o.Addr, o.Portals, o.Port, o.Away = g.conf.Name, g.conf.Addr, g.listening(), f.port, leaving
 	})
 }

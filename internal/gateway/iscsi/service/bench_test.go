@@ -3,7 +3,7 @@ package service
 import (
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 )
 
@@ -11,7 +11,7 @@ import (
 func BenchmarkWrite4K(b *testing.B) {
 	w := newWorld()
 	w.image("default/a", 8<<20)
-	w.change(b, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(b, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	var addrs []string
 	for _, name := range []string{"n1", "n2"} {
 		_, _, addr := w.start(b, name)

@@ -6,8 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -18,7 +19,7 @@ import (
 // docs/decisions/0013-gateways-read-beside-the-owner.md.
 const (
 	// besideMax is how long after it has sent a READ a gateway may do others itself.
-	besideMax = client.ReadBesideMax
+	besideMax = state.ReadBesideMax
 	// besideOver is besideMax for who let it: clocks do not run alike.
 	besideOver = besideMax + besideMax/10
 	// besideShunned is how long a gateway does not try again to read an image by itself when
@@ -108,7 +109,7 @@ func (i *image) stopAll(ctx context.Context) (former clock.Time, err error) {
 	}
 	r.mu.Unlock()
 	if former > now {
-		all, err := client.Gateways(ctx, i.s.conf.Cluster)
+		all, err := admin.Gateways(ctx, i.s.conf.Cluster)
 		if err != nil {
 			return 0, err
 		}

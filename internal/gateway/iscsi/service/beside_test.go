@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 )
 
@@ -141,8 +141,8 @@ func TestWhatHasLimitsIsReadByItsOwnerOnly(t *testing.T) {
 	other := 1 - owner
 	read := reader(t, c[other])
 	awaitBeside(t, members[other], read)
-	w.change(t, edit(func(x *client.Target) error {
-		x.LUNs[0].Limits = client.IOLimits{IOPS: 1e6}
+	w.change(t, edit(func(x *admin.Target) error {
+		x.LUNs[0].Limits = admin.IOLimits{IOPS: 1e6}
 		return nil
 	}))
 	poll(t, "it is not read any more", func() bool {

@@ -7,6 +7,9 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // lifeLock begins the names of the locks that gateways hold as long as they live.
@@ -21,9 +24,17 @@ const giveTimeout = 3 * time.Second
 
 // Of returns what a gateway needs of the cluster that c is a client of. c is the
 // gateway's alone.
-func Of(c *client.Client) Cluster { return session{c} }
+func Of(c *client.Client) Cluster { return session{c, plumbing.Wire(c.Admin())} }
 
-type session struct{ *client.Client }
+type session struct {
+	*client.Client
+	nodes state.Asker
+}
+
+// Ask implements Cluster.
+func (s session) Ask(ctx context.Context, addr string, m, reply wire.Message) error {
+	return s.nodes.Ask(ctx, addr, m, reply)
+}
 
 // Life implements Cluster.
 func (s session) Life() uint64 { return uint64(s.Session()) }
@@ -66,7 +77,7 @@ func unlock(l *client.Lock) {
 }
 
 // PutIn implements Cluster.
-func (s session) PutIn(ctx context.Context, life uint64, docs ...client.Document) error {
+func (s session) PutIn(ctx context.Context, life uint64, docs ...ashlar.Document) error {
 	return s.PutDocumentsIn(ctx, ashlar.SessionID(life), docs...)
 }
 

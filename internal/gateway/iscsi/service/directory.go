@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 )
@@ -21,7 +21,7 @@ var errStandby = errors.New("it does not serve yet")
 func noTarget(name string) error { return ashlar.E("login", ashlar.NotExist, name, nil) }
 
 // config returns the configuration that is served.
-func (d directory) config() (*serving, *client.Targets, error) {
+func (d directory) config() (*serving, *admin.Targets, error) {
 	s := d.g.now.Load()
 	if s == nil {
 		return nil, nil, ashlar.E("gateway", ashlar.NotReady, d.g.conf.Name, errStandby)
@@ -80,7 +80,7 @@ func (g *Gateway) portalsFor(f *fleet, to netip.AddrPort) (out []iscsi.Portal) {
 }
 
 // accounts finds the secrets of accounts.
-func accounts(all *client.Targets, in []string, out string) ([]iscsi.Account, *iscsi.Account, error) {
+func accounts(all *admin.Targets, in []string, out string) ([]iscsi.Account, *iscsi.Account, error) {
 	var list []iscsi.Account
 	for _, name := range in {
 		secret, err := all.Secret(name)
@@ -150,7 +150,7 @@ func (d directory) Access(ctx context.Context, name string, who *iscsi.Initiator
 		},
 	}
 	if a.SessionsMax == 0 {
-		a.SessionsMax = client.TargetSessionsMax
+		a.SessionsMax = admin.TargetSessionsMax
 	}
 	a.In, a.Out, err = accounts(all, t.Accounts, t.Outgoing)
 	return a, err

@@ -54,7 +54,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -63,7 +63,7 @@ import (
 
 // Cluster is what a gateway needs of its cluster.
 type Cluster interface {
-	client.Documents
+	ashlar.DocumentStore
 	// Cluster returns its UUID.
 	Cluster() ashlar.ClusterID
 	// LeaseValid tells whether anything may be answered (I-6).
@@ -79,7 +79,7 @@ type Cluster interface {
 	Others(ctx context.Context, name string) (others []string, release func(), err error)
 	// PutIn is PutDocuments in one life only: it fails with ashlar.NoSession when
 	// that is over, and nothing is written.
-	PutIn(ctx context.Context, life uint64, docs ...client.Document) error
+	PutIn(ctx context.Context, life uint64, docs ...ashlar.Document) error
 	// Describe tells what is behind a logical unit, whatever it is called. It fails
 	// with ashlar.NotExist.
 	Describe(ctx context.Context, source string) (About, error)
@@ -126,7 +126,7 @@ type Config struct {
 	Connections, Recovery int
 	Sessions              int // the most iSCSI sessions at once, 0 for iscsi.SessionsDefault
 	Cluster               Cluster
-	Store                 *client.TargetStore
+	Store                 *admin.TargetStore
 	Logger                *slog.Logger
 	Meter                 *meter.Node // nil: nothing is counted
 	// Report, if not nil, adds to the event log what an administrator has had this gateway do.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/pdu"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
@@ -37,7 +37,7 @@ func TestInitiatorsHearOfChangesWhenTheyAsk(t *testing.T) {
 	w.owner(t)
 	w.images["default/a"].Resize(16 << 20)
 	w.image("default/b", 1<<20)
-	w.change(t, edit(func(x *client.Target) error { return x.AddLUN(client.LUN{Number: 2, Source: "default/b"}) }))
+	w.change(t, edit(func(x *admin.Target) error { return x.AddLUN(admin.LUN{Number: 2, Source: "default/b"}) }))
 	for i := range c {
 		told := map[[2]byte]bool{}
 		poll(t, "it is told of both", func() bool {
@@ -66,11 +66,11 @@ func TestARemovedPortalAsksForLogouts(t *testing.T) {
 	w := newWorld()
 	w.change(t, addTarget())
 	extra := sockettest.Addr(t)
-	w.change(t, func(all *client.Targets) error { return all.AddPortal(extra) })
+	w.change(t, func(all *admin.Targets) error { return all.AddPortal(extra) })
 	_, _, addr := w.start(t, "n1")
 	stays := login(t, addr, iscsitest.Options{Target: disk1})
 	leaves := login(t, extra, iscsitest.Options{Target: disk1, Initiator: "iqn.2026-01.com.example:leaves"})
-	w.change(t, func(all *client.Targets) error { return all.RemovePortal(extra) })
+	w.change(t, func(all *admin.Targets) error { return all.RemovePortal(extra) })
 	event(t, leaves, func(p *iscsitest.PDU) bool { return p.Header[36] == byte(pdu.LogoutWanted) })
 	if _, err := leaves.Logout(byte(pdu.LogoutSession), 0); err != nil {
 		t.Error(err)

@@ -9,8 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -41,8 +42,8 @@ type fleet struct {
 	sent sent // commands that others execute
 
 	mu      sync.Mutex // guards what follows
-	all     map[string]client.Gateway
-	owners  map[string]client.ImageOwner // by UUID
+	all     map[string]admin.Gateway
+	owners  map[string]state.ImageOwner  // by UUID
 	shares  map[string]map[string]string // where images go, by the gateways there are, until a change
 	eras    map[string]*era
 	peers   map[string]*peer
@@ -71,8 +72,8 @@ type era struct {
 
 func newFleet(conf *Config, life uint64, port uint16) *fleet {
 	return &fleet{
-		conf: conf, life: life, port: port, began: conf.Clock.Now(), all: map[string]client.Gateway{},
-		owners: map[string]client.ImageOwner{}, shares: map[string]map[string]string{}, eras: map[string]*era{}, peers: map[string]*peer{}, changed: make(chan struct{}),
+		conf: conf, life: life, port: port, began: conf.Clock.Now(), all: map[string]admin.Gateway{},
+		owners: map[string]state.ImageOwner{}, shares: map[string]map[string]string{}, eras: map[string]*era{}, peers: map[string]*peer{}, changed: make(chan struct{}),
 	}
 }
 
@@ -110,9 +111,9 @@ func (f *fleet) run(ctx context.Context, tasks *sync.WaitGroup) error {
 	if err != nil {
 		return err
 	}
-	tasks.Go(func() { f.follow(ctx, client.AddressDocuments, addresses, f.readAddresses) })
-	tasks.Go(func() { f.follow(ctx, client.GatewayDocuments, gateways, f.readGateways) })
-	tasks.Go(func() { f.follow(ctx, client.ImageOwnerDocuments, owners, f.readOwners) })
+	tasks.Go(func() { f.follow(ctx, state.AddressDocuments, addresses, f.readAddresses) })
+	tasks.Go(func() { f.follow(ctx, admin.GatewayDocuments, gateways, f.readGateways) })
+	tasks.Go(func() { f.follow(ctx, state.ImageOwnerDocuments, owners, f.readOwners) })
 	tasks.Go(func() { f.greetAll(ctx, tasks) })
 	return nil
 }
@@ -131,11 +132,11 @@ func (f *fleet) follow(ctx context.Context, prefix string, revision uint64, read
 }
 
 func (f *fleet) readGateways(ctx context.Context) (uint64, error) {
-	_, revision, err := f.conf.Cluster.Documents(ctx, client.GatewayDocuments)
+	_, revision, err := f.conf.Cluster.Documents(ctx, admin.GatewayDocuments)
 	if err != nil {
 		return 0, err
 	}
-	list, err := client.Gateways(ctx, f.conf.Cluster) // not older
+	list, err := admin.Gateways(ctx, f.conf.Cluster) // not older
 	if err != nil {
 		return 0, err
 	}
@@ -150,7 +151,7 @@ func (f *fleet) readGateways(ctx context.Context) (uint64, error) {
 }
 
 func (f *fleet) readOwners(ctx context.Context) (uint64, error) {
-	owners, revision, err := client.ImageOwners(ctx, f.conf.Cluster)
+	owners, revision, err := state.ImageOwners(ctx, f.conf.Cluster)
 	if err != nil {
 		return 0, err
 	}
@@ -168,18 +169,18 @@ func (f *fleet) readOwners(ctx context.Context) (uint64, error) {
 }
 
 func (f *fleet) readAddresses(ctx context.Context) (uint64, error) {
-	all, err := client.ReadAddresses(ctx, f.conf.Cluster)
+	all, revision, err := admin.ReadAddresses(ctx, f.conf.Cluster)
 	if err != nil {
 		return 0, err
 	}
 	tags := map[netip.Addr]uint16{}
-	for _, a := range all.List {
+	for _, a := range all {
 		tags[a.Net.Addr()] = a.Group
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.tags = tags
-	return all.Revision, nil
+	return revision, nil
 }
 
 // tag returns the portal group tag of an address of the gateway with a port. A floating one
@@ -280,7 +281,7 @@ func (f *fleet) willing(settled bool) (out []string) {
 
 // homeOf returns the gateway that an image would go to if nobody had moved it, and what is
 // said of it. ok is false if that is this one.
-func (f *fleet) homeOf(uuid string) (g client.Gateway, o client.ImageOwner, ok bool) {
+func (f *fleet) homeOf(uuid string) (g admin.Gateway, o state.ImageOwner, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	able := f.willing(true)
@@ -463,25 +464,25 @@ func (f *fleet) ports() map[uint16]bool {
 }
 
 // others are the other gateways that initiators may go to, by port.
-func (f *fleet) others() []client.Gateway {
+func (f *fleet) others() []admin.Gateway {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var out []client.Gateway
+	var out []admin.Gateway
 	for name, g := range f.all {
 		if name != f.conf.Name && !g.Drained && !g.Away && g.Port != 0 {
 			out = append(out, g)
 		}
 	}
-	slices.SortFunc(out, func(a, b client.Gateway) int { return int(a.Port) - int(b.Port) })
+	slices.SortFunc(out, func(a, b admin.Gateway) int { return int(a.Port) - int(b.Port) })
 	return out
 }
 
 // answering are those of others that answer.
-func (f *fleet) answering() []client.Gateway {
+func (f *fleet) answering() []admin.Gateway {
 	out := f.others()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.DeleteFunc(out, func(g client.Gateway) bool { return !f.answers(g.Name) })
+	return slices.DeleteFunc(out, func(g admin.Gateway) bool { return !f.answers(g.Name) })
 }
 
 // leave has the images of this gateway go to others, if there are any.

@@ -5,7 +5,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // An initiator comes back by a floating address to another gateway, but only to the portal
@@ -13,7 +14,7 @@ import (
 func TestAFloatingAddressIsOnePortalGroupAtAllGateways(t *testing.T) {
 	w := newWorld()
 	value := []byte(`{"address":"127.0.0.1/8","interface":"lo","group":32768}`)
-	if err := w.PutDocuments(t.Context(), client.Document{Name: "address/127.0.0.1", Value: value}); err != nil {
+	if err := w.PutDocuments(t.Context(), ashlar.Document{Name: "address/127.0.0.1", Value: value}); err != nil {
 		t.Fatal(err)
 	}
 	_, conns := w.two(t)
@@ -30,7 +31,7 @@ func TestDiscoveryShowsAFloatingAddressOnce(t *testing.T) {
 	g := &Gateway{conf: Config{Name: "n1", Announce: []string{"192.0.2.1:3260"}}, portals: new(portals)}
 	f := &fleet{conf: &g.conf, port: 1, tags: map[netip.Addr]uint16{
 		netip.MustParseAddrPort(came).Addr(): 32768, netip.MustParseAddrPort(another).Addr(): 32769,
-	}, all: map[string]client.Gateway{"n2": {Port: 2, Portals: []string{another}}, "n3": {Port: 3, Portals: []string{another}}}}
+	}, all: map[string]admin.Gateway{"n2": {Port: 2, Portals: []string{another}}, "n3": {Port: 3, Portals: []string{another}}}}
 	got := fmt.Sprint(g.portalsFor(f, netip.MustParseAddrPort(came)))
 	if want := "[" + came + ",32768 192.0.2.1:3260,1 " + another + ",32769]"; got != want {
 		t.Errorf("the portals are %s, want %s", got, want)

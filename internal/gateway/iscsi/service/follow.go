@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // An image comes to the gateway through which it is used, if that is another for a
@@ -84,7 +84,7 @@ func (i *image) follow(ctx context.Context) {
 			continue
 		}
 		follows := false
-		err := client.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(o *client.ImageOwner) {
+		err := state.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(o *state.ImageOwner) {
 			if follows = o.Wanted == "" || o.Followed; follows {
 				o.Wanted, o.Followed = g.Name, true
 			}
@@ -106,7 +106,7 @@ func (i *image) activate(ctx context.Context, group uint16) error {
 		return ashlar.E("move image", ashlar.NotExist, "port group", nil)
 	}
 	var refused error
-	err := client.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(o *client.ImageOwner) {
+	err := state.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(o *state.ImageOwner) {
 		refused = nil
 		switch {
 		case o.Wanted == name:

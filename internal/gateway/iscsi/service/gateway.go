@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
@@ -116,7 +117,7 @@ func (g *Gateway) live(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}()
-	port, err := client.GatewayPort(ctx, g.conf.Cluster, g.conf.Name)
+	port, err := state.GatewayPort(ctx, g.conf.Cluster, g.conf.Name)
 	if err != nil {
 		return err
 	}
@@ -192,8 +193,8 @@ func (g *Gateway) serve(ctx context.Context, s *serving, tasks *sync.WaitGroup) 
 
 // openPortals listens where the gateway should. If it is to serve nobody that is nowhere,
 // unless there are targets whose initiators it sends to other gateways.
-func (g *Gateway) openPortals(s *serving, all *client.Targets) {
-	spread := func(t *client.Target) bool { return t.Spread }
+func (g *Gateway) openPortals(s *serving, all *admin.Targets) {
+	spread := func(t *admin.Target) bool { return t.Spread }
 	if s.fleet.closed() && (len(s.fleet.others()) == 0 || !slices.ContainsFunc(all.List, spread)) {
 		g.currentPortals().close()
 		return
@@ -229,7 +230,7 @@ func (g *Gateway) drain(ctx context.Context, s *serving) {
 // leave closes the portals for good, or sends who comes elsewhere, has the others take the
 // images and asks initiators to log out.
 func (g *Gateway) leave(ctx context.Context, s *serving) {
-	err := client.ChangeGateway(ctx, s.docs, s.conf.Name, func(g *client.Gateway) { g.Away = true })
+	err := admin.ChangeGateway(ctx, s.docs, s.conf.Name, func(g *admin.Gateway) { g.Away = true })
 	if err != nil {
 		s.conf.Logger.Warn("gateway leaves without a word", "err", err)
 		return
@@ -267,7 +268,7 @@ func (g *Gateway) currentPortals() *portals {
 }
 
 // addresses are all that the gateway should listen at.
-func (g *Gateway) addresses(all *client.Targets) []string {
+func (g *Gateway) addresses(all *admin.Targets) []string {
 	out := append([]string(nil), g.conf.Portals...)
 	for _, p := range all.Portals {
 		out = append(out, p.Addr)

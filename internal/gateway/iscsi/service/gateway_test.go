@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/pdu"
@@ -112,7 +112,7 @@ func (m *member) Others(ctx context.Context, _ string) ([]string, func(), error)
 	return out, func() { <-m.turn }, nil
 }
 
-func (m *member) PutIn(ctx context.Context, life uint64, docs ...client.Document) error {
+func (m *member) PutIn(ctx context.Context, life uint64, docs ...ashlar.Document) error {
 	if m.fenced.Load() || m.life.Load() != life {
 		return ashlar.E("put", ashlar.NoSession, "", nil)
 	}
@@ -269,16 +269,16 @@ func (w *world) image(name string, size uint64) *scsitest.Memory {
 	return w.images[name]
 }
 
-func (w *world) store(t testing.TB) *client.TargetStore {
+func (w *world) store(t testing.TB) *admin.TargetStore {
 	t.Helper()
-	s, err := client.NewTargetStore(w, []byte("secret"))
+	s, err := admin.NewTargetStore(w, []byte("secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func (w *world) change(t testing.TB, edit func(*client.Targets) error) {
+func (w *world) change(t testing.TB, edit func(*admin.Targets) error) {
 	t.Helper()
 	if err := w.store(t).Change(t.Context(), edit); err != nil {
 		t.Fatal(err)
@@ -367,22 +367,22 @@ func luns(t *testing.T, c *iscsitest.Conn) string {
 	return b.String()
 }
 
-func addTarget(luns ...client.LUN) func(*client.Targets) error {
-	return func(all *client.Targets) error {
-		_, err := all.Add(client.Target{Name: disk1, ACL: client.ACL{Addresses: []string{"ALL"}}, LUNs: luns})
+func addTarget(luns ...admin.LUN) func(*admin.Targets) error {
+	return func(all *admin.Targets) error {
+		_, err := all.Add(admin.Target{Name: disk1, ACL: admin.ACL{Addresses: []string{"ALL"}}, LUNs: luns})
 		return err
 	}
 }
 
-func edit(f func(*client.Target) error) func(*client.Targets) error {
-	return func(all *client.Targets) error { return f(all.List[0]) }
+func edit(f func(*admin.Target) error) func(*admin.Targets) error {
+	return func(all *admin.Targets) error { return f(all.List[0]) }
 }
 
 func TestWhatIsConfiguredIsServedAndChangesWhileItIs(t *testing.T) {
 	w := newWorld()
 	d := w.image("default/a", 1<<20)
 	w.image("default/b", 2<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	_, _, addr := w.start(t, "n1")
 	c := login(t, addr, iscsitest.Options{Target: disk1})
 	block := bytes.Repeat([]byte{7}, 512)
@@ -393,13 +393,13 @@ func TestWhatIsConfiguredIsServedAndChangesWhileItIs(t *testing.T) {
 	if err := d.ReadAt(t.Context(), got, 3*512); err != nil || !bytes.Equal(got, block) {
 		t.Errorf("the image has %v, %v", got[:4], err)
 	}
-	w.change(t, edit(func(x *client.Target) error { return x.AddLUN(client.LUN{Number: 2, Source: "default/b"}) }))
+	w.change(t, edit(func(x *admin.Target) error { return x.AddLUN(admin.LUN{Number: 2, Source: "default/b"}) }))
 	poll(t, "a second unit", func() bool { return luns(t, c) == "012" })
 	d.Resize(4 << 20)
 	if r := do(t, c, 1, 8, nil, 0x25, 0, 0, 0, 0, 0, 0, 0, 0, 0); binary.BigEndian.Uint32(r.In) != 4<<20/512-1 {
 		t.Errorf("after it grew: %x", r.In)
 	}
-	w.change(t, edit(func(x *client.Target) error {
+	w.change(t, edit(func(x *admin.Target) error {
 		x.LUN(1).Vendor, x.LUN(1).NAA = "ACME", "5000000000acaced"
 		return x.RemoveLUN(2)
 	}))
@@ -414,7 +414,7 @@ func TestWhatIsConfiguredIsServedAndChangesWhileItIs(t *testing.T) {
 		t.Errorf("owned: %v", w.owned)
 	}
 	w.mu.Unlock()
-	w.change(t, func(all *client.Targets) error { all.Remove(all.List[0]); return nil })
+	w.change(t, func(all *admin.Targets) error { all.Remove(all.List[0]); return nil })
 	poll(t, "the session ends with its target", func() bool { _, err := c.Ping(nil); return err != nil })
 }
 
@@ -423,7 +423,7 @@ func TestAMediumIsChangedUnderItsInitiators(t *testing.T) {
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.image("default/b", 2<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a", Removable: true}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a", Removable: true}))
 	var conns []*iscsitest.Conn
 	var gateways []*Gateway
 	var members []*member
@@ -446,7 +446,7 @@ func TestAMediumIsChangedUnderItsInitiators(t *testing.T) {
 		}
 	}
 	load := func(source string) {
-		w.change(t, edit(func(x *client.Target) error { x.LUN(1).Source = source; return nil }))
+		w.change(t, edit(func(x *admin.Target) error { x.LUN(1).Source = source; return nil }))
 	}
 	load("default/b")
 	for _, c := range conns {
@@ -474,7 +474,7 @@ func TestAMediumIsChangedUnderItsInitiators(t *testing.T) {
 func TestARenamedImageStaysInUse(t *testing.T) {
 	w := newWorld()
 	w.image("default/a", 1<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	_, _, addr := w.start(t, "n1")
 	c := login(t, addr, iscsitest.Options{Target: disk1})
 	do(t, c, 1, 0, nil, 0, 0, 0, 0, 0, 0)
@@ -482,8 +482,8 @@ func TestARenamedImageStaysInUse(t *testing.T) {
 	w.images["default/b"] = w.images["default/a"]
 	delete(w.images, "default/a")
 	w.mu.Unlock()
-	w.change(t, edit(func(x *client.Target) error { x.LUN(1).Source = "default/b"; return nil }))
-	w.change(t, edit(func(x *client.Target) error { return x.AddLUN(client.LUN{Number: 2, Removable: true}) }))
+	w.change(t, edit(func(x *admin.Target) error { x.LUN(1).Source = "default/b"; return nil }))
+	w.change(t, edit(func(x *admin.Target) error { return x.AddLUN(admin.LUN{Number: 2, Removable: true}) }))
 	poll(t, "the change is served", func() bool { return luns(t, c) == "012" })
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -498,7 +498,7 @@ func TestAUnitHasItsImageThoughAnotherHasTheName(t *testing.T) {
 	w := newWorld()
 	d, given := w.image("default/a", 1<<20), make(chan struct{})
 	w.owned[d] = given
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	_, _, addr := w.start(t, "n1")
 	c := login(t, addr, iscsitest.Options{Target: disk1})
 	other := w.image("default/a", 1<<20)
@@ -512,7 +512,7 @@ func TestAUnitHasItsImageThoughAnotherHasTheName(t *testing.T) {
 		defer w.mu.Unlock()
 		return w.other > 0 || w.owned[other] != nil
 	})
-	w.change(t, edit(func(x *client.Target) error { x.LUN(1).Source = "default/b"; return nil }))
+	w.change(t, edit(func(x *admin.Target) error { x.LUN(1).Source = "default/b"; return nil }))
 	block, got := bytes.Repeat([]byte{7}, 512), make([]byte, 512)
 	if r := do(t, c, 1, 0, block, 0x2a, 0, 0, 0, 0, 3, 0, 0, 1, 0); r.Status != 0 {
 		t.Fatalf("write: %+v", r)
@@ -524,9 +524,9 @@ func TestAUnitHasItsImageThoughAnotherHasTheName(t *testing.T) {
 
 func TestDiscoveryShowsWhatAnInitiatorMayUse(t *testing.T) {
 	w := newWorld()
-	w.change(t, func(all *client.Targets) error {
-		_, err := all.Add(client.Target{Name: disk1, ACL: client.ACL{Addresses: []string{"127.0.0.0/8"}, Initiators: []string{"iqn.2026-01.me"}}})
-		_, err2 := all.Add(client.Target{Name: disk1 + "b", ACL: client.ACL{Addresses: []string{"10.0.0.0/8"}}})
+	w.change(t, func(all *admin.Targets) error {
+		_, err := all.Add(admin.Target{Name: disk1, ACL: admin.ACL{Addresses: []string{"127.0.0.0/8"}, Initiators: []string{"iqn.2026-01.me"}}})
+		_, err2 := all.Add(admin.Target{Name: disk1 + "b", ACL: admin.ACL{Addresses: []string{"10.0.0.0/8"}}})
 		return errors.Join(err, err2)
 	})
 	_, _, addr := w.start(t, "n1")
@@ -552,7 +552,7 @@ func TestDiscoveryShowsWhatAnInitiatorMayUse(t *testing.T) {
 
 func TestAccountsAreAskedForAndProven(t *testing.T) {
 	w := newWorld()
-	w.change(t, func(all *client.Targets) error {
+	w.change(t, func(all *admin.Targets) error {
 		if err := addTarget()(all); err != nil {
 			return err
 		}
@@ -576,7 +576,7 @@ func TestSettingsHoldFromTheNextLoginOn(t *testing.T) {
 	if c.Keys["ImmediateData"] != "Yes" || c.Keys["MaxRecvDataSegmentLength"] != "262144" {
 		t.Errorf("without settings: %v", c.Keys)
 	}
-	w.change(t, edit(func(x *client.Target) error {
+	w.change(t, edit(func(x *admin.Target) error {
 		x.Settings = map[string]string{"ImmediateData": "No", "MaxRecvDataSegmentLength": "8192"}
 		return nil
 	}))
@@ -593,14 +593,14 @@ func TestALUNMayBeForOneInitiatorOnly(t *testing.T) {
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.image("default/b", 1<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}, client.LUN{Number: 2, Source: "default/b"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}, admin.LUN{Number: 2, Source: "default/b"}))
 	_, _, addr := w.start(t, "n1")
 	me, other := iscsitest.Options{Target: disk1, Initiator: "iqn.2026-01.me"}, iscsitest.Options{Target: disk1, Initiator: "iqn.2026-01.other"}
 	c := login(t, addr, me)
 	if got := luns(t, c); got != "012" {
 		t.Errorf("it sees %s", got)
 	}
-	w.change(t, edit(func(x *client.Target) error { x.LUN(2).ACL.Initiators = []string{me.Initiator}; return nil }))
+	w.change(t, edit(func(x *admin.Target) error { x.LUN(2).ACL.Initiators = []string{me.Initiator}; return nil }))
 	poll(t, "it has to log in again", func() bool { _, err := c.Ping(nil); return err != nil })
 	if got := luns(t, login(t, addr, me)) + " " + luns(t, login(t, addr, other)); got != "012 01" {
 		t.Errorf("they see %s", got)
@@ -612,7 +612,7 @@ func TestALUNMayBeForOneInitiatorOnly(t *testing.T) {
 func TestAnotherGatewayTakesTheImagesOfOneThatIsLost(t *testing.T) {
 	w := newWorld()
 	w.image("default/a", 1<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	_, m1, addr1 := w.start(t, "n1")
 	me := iscsitest.Options{Target: disk1, Initiator: "iqn.2026-01.me"}
 	c := login(t, addr1, me)
@@ -638,7 +638,7 @@ func TestAnotherGatewayTakesTheImagesOfOneThatIsLost(t *testing.T) {
 
 func TestAnImageThatIsMadeLaterIsServedThen(t *testing.T) {
 	w := newWorld()
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/late"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/late"}))
 	_, _, addr := w.start(t, "n1")
 	c := login(t, addr, iscsitest.Options{Target: disk1})
 	if got := luns(t, c); got != "0" {
@@ -650,8 +650,8 @@ func TestAnImageThatIsMadeLaterIsServedThen(t *testing.T) {
 
 // A logical unit has two LUNs, peripheral and flat, and one limit.
 func TestLimitsHoldForAllAndForEachAndChangeAtOnce(t *testing.T) {
-	l := client.LUN{Number: 1, Limits: client.IOLimits{IOPS: 100, BurstMS: 100}, PerInitiator: client.IOLimits{Bandwidth: 1 << 20, BurstMS: 1000}}
-	x := &target{Target: &client.Target{LUNs: []client.LUN{l, {Number: 2}}}}
+	l := admin.LUN{Number: 1, Limits: admin.IOLimits{IOPS: 100, BurstMS: 100}, PerInitiator: admin.IOLimits{Bandwidth: 1 << 20, BurstMS: 1000}}
+	x := &target{Target: &admin.Target{LUNs: []admin.LUN{l, {Number: 2}}}}
 	x.limit(nil)
 	lun := [8]byte{1: 1}
 	var wait time.Duration
@@ -668,7 +668,7 @@ func TestLimitsHoldForAllAndForEachAndChangeAtOnce(t *testing.T) {
 		t.Errorf("a unit without limits waits %v", d)
 	}
 	was := *x.Target
-	x.Target = &client.Target{LUNs: []client.LUN{{Number: 1, PerInitiator: l.PerInitiator}}}
+	x.Target = &admin.Target{LUNs: []admin.LUN{{Number: 1, PerInitiator: l.PerInitiator}}}
 	x.limit(&was)
 	x.take("a", lun, 8<<20)
 	if d := x.take("a", lun, 512); d < 6*time.Second {

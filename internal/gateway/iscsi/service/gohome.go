@@ -6,7 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // An image that initiators have moved, because a gateway was out of their reach, goes home
@@ -20,7 +21,7 @@ const (
 )
 
 // mayReturn tells whether it is time for an image to go home.
-func mayReturn(o *client.ImageOwner, now time.Time, after time.Duration) bool {
+func mayReturn(o *state.ImageOwner, now time.Time, after time.Duration) bool {
 	return o.Followed && now.Sub(time.Unix(o.Since, 0)) >= after && now.Sub(time.Unix(o.Returned, 0)) >= returnEvery
 }
 
@@ -40,7 +41,7 @@ func (i *image) goHome(ctx context.Context) {
 	if err != nil || !i.reachedAt(there, now.Add(-after)) {
 		return
 	}
-	err = client.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(o *client.ImageOwner) {
+	err = state.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(o *state.ImageOwner) {
 		if mayReturn(o, now, after) {
 			o.Wanted, o.Followed, o.Returned = "", false, now.Unix()
 		}
@@ -50,14 +51,14 @@ func (i *image) goHome(ctx context.Context) {
 
 // reachedAt tells whether all initiators that are logged in to the image here have been
 // logged in at another gateway since a time.
-func (i *image) reachedAt(there []client.TargetSession, since time.Time) bool {
+func (i *image) reachedAt(there []ashlar.TargetSession, since time.Time) bool {
 	targets := i.s.guide.Load().targets
 	for _, o := range i.s.server.Sessions() {
 		t := targets[o.Target]
 		if t == nil || !t.has(i) {
 			continue
 		}
-		if !slices.ContainsFunc(there, func(x client.TargetSession) bool {
+		if !slices.ContainsFunc(there, func(x ashlar.TargetSession) bool {
 			return x.Target == o.Target && x.Initiator == o.Initiator.Name && x.Since <= since.UnixNano()
 		}) {
 			return false

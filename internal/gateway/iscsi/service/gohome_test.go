@@ -5,8 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // An image that initiators have moved goes home when they are there again, and stays where
@@ -15,7 +16,7 @@ func TestAnImageGoesHomeWithItsInitiators(t *testing.T) {
 	w := newWorld()
 	w.settled, w.back = 50*time.Millisecond, 100*time.Millisecond
 	uuid := fmt.Sprintf("%p", w.image("default/a", 1<<20))
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	names := []string{"n1", "n2"}
 	var addrs [2]string
 	for i, name := range names {
@@ -26,8 +27,8 @@ func TestAnImageGoesHomeWithItsInitiators(t *testing.T) {
 	if home(uuid, names) == "n2" {
 		at = 1
 	}
-	said := func() client.ImageOwner {
-		owners, _, err := client.ImageOwners(t.Context(), w)
+	said := func() state.ImageOwner {
+		owners, _, err := state.ImageOwners(t.Context(), w)
 		if err != nil {
 			t.Fatal(err)
 		}

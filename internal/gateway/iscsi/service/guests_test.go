@@ -12,9 +12,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -24,7 +25,7 @@ import (
 func TestALateForwardIsRefused(t *testing.T) {
 	w := newWorld()
 	d := w.image("default/a", 1<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	g, m, addr := w.start(t, "n1")
 	do(t, login(t, addr, iscsitest.Options{Target: disk1}), 1, 0, nil, 0, 0, 0, 0, 0, 0)
 	s := g.now.Load()
@@ -89,7 +90,7 @@ func TestALateForwardIsRefused(t *testing.T) {
 func TestAWriteOfADeadGatewayDoesNotLandOnWhatWasWrittenSince(t *testing.T) {
 	w := newWorld()
 	w.image("default/a", 1<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	g, m, addr := w.start(t, "n1")
 	c := login(t, addr, iscsitest.Options{Target: disk1})
 	write := []byte{0x2a, 0, 0, 0, 0, 3, 0, 0, 1, 0}
@@ -234,14 +235,14 @@ func TestAnImageThatIsWantedFollowsNobody(t *testing.T) {
 		i := &image{s: &serving{conf: s.conf, fleet: s.fleet, docs: s.docs}, uuid: fmt.Sprintf("%p", w.images["default/a"])}
 		i.s.conf.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		i.own.Store(own)
-		err := client.ChangeImageOwner(t.Context(), w, i.uuid, func(o *client.ImageOwner) { o.Wanted = wanted })
+		err := state.ChangeImageOwner(t.Context(), w, i.uuid, func(o *state.ImageOwner) { o.Wanted = wanted })
 		if err != nil {
 			t.Fatal(err)
 		}
 		other := s.fleet.others()[0].Port
 		i.used = use{counts: map[uint16]int{other: followLeast}, port: other, inRow: followWindows - 1}
 		i.follow(t.Context())
-		owners, _, err := client.ImageOwners(t.Context(), w)
+		owners, _, err := state.ImageOwners(t.Context(), w)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // image is what units are made of. One gateway has it, and opens it; the others
@@ -45,7 +46,7 @@ type image struct {
 
 // newImage makes an image and has it be taken when it should be.
 func (s *serving) newImage(source string, about About) *image {
-	_, snapshot := client.CutSnapshot(source)
+	_, snapshot := admin.CutSnapshot(source)
 	i := &image{
 		s: s, uuid: about.UUID, readOnly: snapshot != "", block: about.BlockSize, source: source,
 		ended: make(chan struct{}), units: map[*scsi.Unit]*route{},
@@ -166,7 +167,7 @@ func (i *image) take(ctx context.Context, why string) error {
 
 // tell lets the others know that this gateway has the image.
 func (i *image) tell(ctx context.Context) error {
-	err := client.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(w *client.ImageOwner) {
+	err := state.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(w *state.ImageOwner) {
 		if w.Gateway != i.s.conf.Name || w.Life != i.s.fleet.life {
 			w.Since = time.Now().Unix()
 		}
@@ -210,7 +211,7 @@ func (i *image) arrive(ctx context.Context, u *scsi.Unit, there map[uint16]bool)
 // give gives the image to another gateway: what is under way ends, what comes is
 // sent there.
 func (i *image) give(ctx context.Context, to, why string) error {
-	err := client.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(w *client.ImageOwner) { w.Gateway, w.Life = to, 0 })
+	err := state.ChangeImageOwner(ctx, i.s.docs, i.uuid, func(w *state.ImageOwner) { w.Gateway, w.Life = to, 0 })
 	if err != nil {
 		return err
 	}

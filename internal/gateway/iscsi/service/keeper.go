@@ -8,14 +8,14 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // keeper keeps the state of a logical unit in a document: it implements
 // scsi.Keeper.
 type keeper struct {
-	docs client.Documents
+	docs ashlar.DocumentStore
 	name string
 	// changed is told of every new value, and of the one before.
 	changed func(ctx context.Context, old, value []byte)
@@ -23,7 +23,7 @@ type keeper struct {
 
 // keeper returns the keeper of the state under a key.
 func (s *serving) keeper(key string) *keeper {
-	return &keeper{s.docs, client.UnitDocuments + key, func(ctx context.Context, old, value []byte) {
+	return &keeper{s.docs, state.UnitDocuments + key, func(ctx context.Context, old, value []byte) {
 		s.logState(key, old, value)
 		if err := s.states.changed(ctx, key, value); err != nil {
 			s.conf.Logger.Error("state of a logical unit", "key", key, "err", err)
@@ -32,10 +32,10 @@ func (s *serving) keeper(key string) *keeper {
 }
 
 // read returns the document, of version 0 if there is none.
-func (k *keeper) read(ctx context.Context) (client.Document, error) {
+func (k *keeper) read(ctx context.Context) (ashlar.Document, error) {
 	docs, _, err := k.docs.Documents(ctx, k.name)
 	if err != nil || len(docs) == 0 || docs[0].Name != k.name {
-		return client.Document{Name: k.name}, err
+		return ashlar.Document{Name: k.name}, err
 	}
 	return docs[0], nil
 }
@@ -159,7 +159,7 @@ func (s *states) changed(ctx context.Context, key string, value []byte) error {
 // and without one all of them answer for it.
 func (s *serving) followDrives(ctx context.Context) {
 	for revision := uint64(0); ctx.Err() == nil; {
-		at, err := s.conf.Cluster.WatchDocuments(ctx, client.UnitDocuments, revision)
+		at, err := s.conf.Cluster.WatchDocuments(ctx, state.UnitDocuments, revision)
 		for _, u := range s.states.drives() {
 			if err == nil {
 				err = u.Reload(ctx)

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/sys/rate"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -27,7 +27,7 @@ type limiter struct {
 	initiators map[string]*rate.Limiter
 }
 
-func limitOf(l *client.IOLimits) rate.Limit {
+func limitOf(l *admin.IOLimits) rate.Limit {
 	burst := time.Duration(l.BurstMS) * time.Millisecond
 	if burst == 0 {
 		burst = burstDefault
@@ -36,8 +36,8 @@ func limitOf(l *client.IOLimits) rate.Limit {
 }
 
 // newLimiter returns what holds a unit to its limits, nil if it has none.
-func newLimiter(l *client.LUN) *limiter {
-	none := client.IOLimits{}
+func newLimiter(l *admin.LUN) *limiter {
+	none := admin.IOLimits{}
 	if l.Limits == none && l.PerInitiator == none {
 		return nil
 	}
@@ -75,11 +75,11 @@ type limiters map[int]*limiter
 
 // limit makes the limiters of a target as it is configured now. Those of units
 // whose limits are the same go on.
-func (t *target) limit(was *client.Target) {
+func (t *target) limit(was *admin.Target) {
 	old, now := t.limits.Load(), limiters{}
 	for i := range t.LUNs {
 		l := &t.LUNs[i]
-		var before *client.LUN
+		var before *admin.LUN
 		if was != nil {
 			before = was.LUN(l.Number)
 		}
@@ -127,5 +127,5 @@ func unitOf(lun [8]byte) int {
 	if n, ok := scsi.UnitNumber(lun); ok {
 		return n
 	}
-	return client.LUNMax + 1
+	return admin.LUNMax + 1
 }

@@ -12,8 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
@@ -140,7 +141,7 @@ func TestAnImageIsLinearizableWhileItMoves(t *testing.T) {
 	w := newWorld()
 	w.settled = time.Millisecond
 	id := fmt.Sprintf("%p", w.image("default/a", 1<<20))
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	names := []string{"n1", "n2", "n3"}
 	at, members := &where{addrs: make([]string, len(names))}, make([]*member, len(names))
 	begin := func(i int) {
@@ -174,7 +175,7 @@ func TestAnImageIsLinearizableWhileItMoves(t *testing.T) {
 			losses++
 			continue
 		}
-		if err := client.ChangeImageOwner(ctx, w, id, func(o *client.ImageOwner) { o.Wanted = names[i] }); err == nil {
+		if err := state.ChangeImageOwner(ctx, w, id, func(o *state.ImageOwner) { o.Wanted = names[i] }); err == nil {
 			moves++
 		}
 	}

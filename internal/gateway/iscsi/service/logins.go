@@ -10,9 +10,10 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -21,10 +22,10 @@ import (
 // are asked for who is there; nobody keeps a count that could be wrong.
 
 // sessionsAt asks another gateway who is logged in.
-func (s *serving) sessionsAt(ctx context.Context, addr string) ([]client.TargetSession, error) {
+func (s *serving) sessionsAt(ctx context.Context, addr string) ([]ashlar.TargetSession, error) {
 	ctx, cancel := context.WithTimeout(ctx, greetMax)
 	defer cancel()
-	return client.ListTargetSessions(func(m, reply wire.Message) error { return s.conf.Cluster.Ask(ctx, addr, m, reply) })
+	return state.ListTargetSessions(func(m, reply wire.Message) error { return s.conf.Cluster.Ask(ctx, addr, m, reply) })
 }
 
 var errFull = errors.New("it has as many iSCSI sessions as it may, at all gateways together")
@@ -33,7 +34,7 @@ var errFull = errors.New("it has as many iSCSI sessions as it may, at all gatewa
 // fails, too, if a gateway does not answer whose sessions may live: a limit of one may be
 // what keeps a second host from a file system. Nobody else is let in, at any gateway,
 // until done is called.
-func (s *serving) room(ctx context.Context, t *client.Target, id scsi.NexusID) (done func(), err error) {
+func (s *serving) room(ctx context.Context, t *admin.Target, id scsi.NexusID) (done func(), err error) {
 	if t.SessionsMax == 0 {
 		return func() {}, nil
 	}
@@ -61,11 +62,11 @@ func (s *serving) countAll(ctx context.Context, target string, names []string) (
 			n++
 		}
 	}
-	all, err := client.Gateways(ctx, s.docs)
+	all, err := admin.Gateways(ctx, s.docs)
 	if err != nil {
 		return 0, err
 	}
-	all = slices.DeleteFunc(all, func(g client.Gateway) bool { return !slices.Contains(names, g.Name) })
+	all = slices.DeleteFunc(all, func(g admin.Gateway) bool { return !slices.Contains(names, g.Name) })
 	each := s.ask(ctx, all)
 	for i, r := range each {
 		if r.err != nil && !errors.Is(r.err, ashlar.NotReady) { // who is not ready serves nobody
@@ -82,12 +83,12 @@ func (s *serving) countAll(ctx context.Context, target string, names []string) (
 
 // answered is what a gateway says.
 type answered struct {
-	sessions []client.TargetSession
+	sessions []ashlar.TargetSession
 	err      error
 }
 
 // ask asks gateways who is logged in, all at once.
-func (s *serving) ask(ctx context.Context, all []client.Gateway) []answered {
+func (s *serving) ask(ctx context.Context, all []admin.Gateway) []answered {
 	out, done := make([]answered, len(all)), make(chan struct{})
 	for i := range all {
 		go func() {

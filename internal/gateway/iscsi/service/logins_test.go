@@ -7,17 +7,17 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/pdu"
 )
 
 // pair are two gateways that know each other, and a target without units.
-func pair(t *testing.T, change func(*client.Target)) (w *world, serving [2]*serving, addrs [2]string) {
+func pair(t *testing.T, change func(*admin.Target)) (w *world, serving [2]*serving, addrs [2]string) {
 	t.Helper()
 	w = newWorld()
 	w.change(t, addTarget())
-	w.change(t, edit(func(x *client.Target) error { change(x); return nil }))
+	w.change(t, edit(func(x *admin.Target) error { change(x); return nil }))
 	for i, name := range []string{"n1", "n2"} {
 		var g *Gateway
 		g, _, addrs[i] = w.start(t, name)
@@ -50,7 +50,7 @@ func enter(t *testing.T, addr string, o iscsitest.Options) (*iscsitest.Conn, *is
 }
 
 func TestALimitOfSessionsHoldsAtAllGateways(t *testing.T) {
-	w, _, addrs := pair(t, func(x *client.Target) { x.SessionsMax = 2 })
+	w, _, addrs := pair(t, func(x *admin.Target) { x.SessionsMax = 2 })
 	a, _ := enter(t, addrs[0], as("a"))
 	b, _ := enter(t, addrs[1], as("b"))
 	for i, addr := range addrs {
@@ -69,14 +69,14 @@ func TestALimitOfSessionsHoldsAtAllGateways(t *testing.T) {
 
 	// One that may have some, and does not say so, keeps others out until it is gone.
 	silent := &member{world: w, lost: make(chan struct{})}
-	err := client.ChangeGateway(t.Context(), w, "n3", func(g *client.Gateway) { g.Name, g.Addr = "n3", "127.0.0.1:1" })
+	err := admin.ChangeGateway(t.Context(), w, "n3", func(g *admin.Gateway) { g.Name, g.Addr = "n3", "127.0.0.1:1" })
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.mu.Lock()
 	w.members["n3"] = silent
 	w.mu.Unlock()
-	w.change(t, edit(func(x *client.Target) error { x.SessionsMax = 3; return nil }))
+	w.change(t, edit(func(x *admin.Target) error { x.SessionsMax = 3; return nil }))
 	poll(t, "it is asked", func() bool { _, no := enter(t, addrs[0], as("d")); return no != nil && no.Status == pdu.Unavailable })
 	silent.fence()
 	if _, no := enter(t, addrs[0], as("d")); no != nil {
@@ -86,7 +86,7 @@ func TestALimitOfSessionsHoldsAtAllGateways(t *testing.T) {
 
 // Of two that come at once, by different gateways, one is let in: no less and no more.
 func TestTheLastPlaceGoesToOne(t *testing.T) {
-	_, serving, addrs := pair(t, func(x *client.Target) { x.SessionsMax = 1 })
+	_, serving, addrs := pair(t, func(x *admin.Target) { x.SessionsMax = 1 })
 	for range 20 {
 		var conns [2]*iscsitest.Conn
 		var refused [2]*iscsitest.LoginError
@@ -110,7 +110,7 @@ func TestTheLastPlaceGoesToOne(t *testing.T) {
 // Logins go where the fewest are, if that is wanted; an initiator's second one to where
 // its first is not.
 func TestLoginsAreSpread(t *testing.T) {
-	w, _, addrs := pair(t, func(x *client.Target) { x.Spread = true })
+	w, _, addrs := pair(t, func(x *admin.Target) { x.Spread = true })
 	at := func(i int, o iscsitest.Options) int {
 		t.Helper()
 		_, no := enter(t, addrs[i], o)
@@ -135,17 +135,17 @@ func TestLoginsAreSpread(t *testing.T) {
 	if got := at(1, second); got != 0 {
 		t.Errorf("both paths of an initiator are at gateway %d", got+1)
 	}
-	w.change(t, edit(func(x *client.Target) error { x.Spread = false; return nil }))
+	w.change(t, edit(func(x *admin.Target) error { x.Spread = false; return nil }))
 	poll(t, "each stays where it logs in", func() bool { _, no := enter(t, addrs[0], as("e")); return no == nil })
 }
 
 // An initiator with one path only goes on by another gateway when its own is drained or
 // stopped: it logs out when it is asked to, comes back and is sent on.
 func TestADrainedGatewaySendsInitiatorsOn(t *testing.T) {
-	w, serving, addrs := pair(t, func(x *client.Target) { x.Spread = true })
+	w, serving, addrs := pair(t, func(x *admin.Target) { x.Spread = true })
 	name := func(i int) string { return serving[i].conf.Name }
 	drain := func(i int, yes bool) {
-		if err := client.ChangeGateway(t.Context(), w, name(i), func(g *client.Gateway) { g.Drained = yes }); err != nil {
+		if err := admin.ChangeGateway(t.Context(), w, name(i), func(g *admin.Gateway) { g.Drained = yes }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -170,7 +170,7 @@ func TestADrainedGatewaySendsInitiatorsOn(t *testing.T) {
 	}
 	drain(0, false)
 	poll(t, "the first serves again", func() bool {
-		return slices.ContainsFunc(serving[1].fleet.answering(), func(g client.Gateway) bool { return g.Name == name(0) })
+		return slices.ContainsFunc(serving[1].fleet.answering(), func(g admin.Gateway) bool { return g.Name == name(0) })
 	})
 	stopped := make(chan struct{})
 	go func() {

@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -55,7 +56,7 @@ func (g *Gateway) powerOn(ctx context.Context) (next func(), err error) {
 
 // answers tells whether another gateway serves, or is about to.
 func (g *Gateway) answers(ctx context.Context, name string) bool {
-	all, err := client.Gateways(ctx, g.conf.Cluster)
+	all, err := admin.Gateways(ctx, g.conf.Cluster)
 	for _, o := range all {
 		if o.Name != name || err != nil {
 			continue
@@ -69,7 +70,7 @@ func (g *Gateway) answers(ctx context.Context, name string) bool {
 
 // forget changes the state of all logical units.
 func (g *Gateway) forget(ctx context.Context) error {
-	all, _, err := g.conf.Cluster.Documents(ctx, client.UnitDocuments)
+	all, _, err := g.conf.Cluster.Documents(ctx, state.UnitDocuments)
 	if err != nil {
 		return err
 	}

@@ -10,9 +10,10 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // serving is what a gateway serves while it is its turn.
@@ -21,13 +22,13 @@ type serving struct {
 	ctx    context.Context // of the life
 	server *iscsi.Server
 	fleet  *fleet
-	docs   client.Documents // written in this life only
+	docs   ashlar.DocumentStore // written in this life only
 	guests guests
 	guide  atomic.Pointer[guide]
 	stops  atomic.Uint64 // how often an owner has said ReadNoMore
 
 	mu      sync.Mutex // guards what follows
-	all     *client.Targets
+	all     *admin.Targets
 	targets map[string]*target
 	units   map[string]*unit  // by what is said of them
 	images  map[string]*image // by source
@@ -40,7 +41,7 @@ type serving struct {
 
 // target is a target that is served.
 type target struct {
-	*client.Target
+	*admin.Target
 	units  map[uint8]*unit
 	images atomic.Pointer[map[int]*image] // of the units
 	limits atomic.Pointer[limiters]
@@ -79,8 +80,8 @@ type inLife struct {
 	life uint64
 }
 
-// PutDocuments implements client.Documents.
-func (d inLife) PutDocuments(ctx context.Context, docs ...client.Document) error {
+// PutDocuments implements ashlar.DocumentStore.
+func (d inLife) PutDocuments(ctx context.Context, docs ...ashlar.Document) error {
 	return d.PutIn(ctx, d.life, docs...)
 }
 
@@ -142,7 +143,7 @@ func (s *serving) hasNexus(id scsi.NexusID) bool {
 
 // apply makes what is served be what is configured. What can not be served now is
 // noted, and tried again with the next call.
-func (s *serving) apply(ctx context.Context, all *client.Targets) {
+func (s *serving) apply(ctx context.Context, all *admin.Targets) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all = all
@@ -221,7 +222,7 @@ func (s *serving) applyUnits(ctx context.Context, t *target, wanted map[string]i
 
 // unit finds or makes the unit of a LUN. With an error it returns the one that there
 // was, if it is as it was and may soon be changed. mu must be held.
-func (s *serving) unit(ctx context.Context, t *target, l *client.LUN, wanted map[string]int) (*unit, error) {
+func (s *serving) unit(ctx context.Context, t *target, l *admin.LUN, wanted map[string]int) (*unit, error) {
 	key := keyOf(t.Target, l)
 	if u := s.units[key]; u != nil {
 		return u, nil
@@ -313,7 +314,7 @@ func (s *serving) applyViews(t *target) {
 
 // viewer returns whose view an initiator has.
 func (t *target) viewer(name string, from netip.Addr) viewer {
-	if !slices.ContainsFunc(t.LUNs, func(l client.LUN) bool { return !l.ACL.Empty() }) {
+	if !slices.ContainsFunc(t.LUNs, func(l admin.LUN) bool { return !l.ACL.Empty() }) {
 		return viewer{}
 	}
 	return viewer{name, from.Unmap()}
@@ -491,7 +492,7 @@ func (s *serving) disown(ctx context.Context, closed bool) {
 		if served[uuid] {
 			continue
 		}
-		err := client.ChangeImageOwner(ctx, s.docs, uuid, func(o *client.ImageOwner) {
+		err := state.ChangeImageOwner(ctx, s.docs, uuid, func(o *state.ImageOwner) {
 			if o.Gateway == s.conf.Name && o.Life == life {
 				o.Gateway, o.Life = "", 0
 			}

@@ -3,14 +3,14 @@ package service
 import (
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 )
 
 func TestWhatWentThroughASessionIsCounted(t *testing.T) {
 	w := newWorld()
 	w.image("default/a", 1<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	g, _, addr := w.start(t, "n1")
 	c := login(t, addr, iscsitest.Options{Target: disk1})
 	do(t, c, 1, 2048, nil, 0x28, 0, 0, 0, 0, 0, 0, 0, 4, 0)

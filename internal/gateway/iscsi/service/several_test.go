@@ -9,9 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // two are two gateways of one image, and an initiator at each.
@@ -25,7 +26,7 @@ func two(t *testing.T) (w *world, members [2]*member, conns [2]*iscsitest.Conn) 
 func (w *world) two(t *testing.T) (members [2]*member, conns [2]*iscsitest.Conn) {
 	t.Helper()
 	w.image("default/a", 8<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	for i, name := range []string{"n1", "n2"} {
 		_, m, addr := w.start(t, name)
 		members[i] = m
@@ -39,7 +40,7 @@ func (w *world) two(t *testing.T) (members [2]*member, conns [2]*iscsitest.Conn)
 func (w *world) owner(t *testing.T) (owner int) {
 	t.Helper()
 	poll(t, "one has the image", func() bool {
-		owners, _, err := client.ImageOwners(t.Context(), w)
+		owners, _, err := state.ImageOwners(t.Context(), w)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -129,7 +130,7 @@ func TestALostReservationIsInTheLog(t *testing.T) {
 	var log bytes.Buffer
 	mine := &serving{conf: s.conf, fleet: s.fleet}
 	mine.conf.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	mine.states.add(&unit{state: "key", lun: client.LUN{Source: "default/a"}})
+	mine.states.add(&unit{state: "key", lun: admin.LUN{Source: "default/a"}})
 	a, b := scsi.NexusID{Initiator: "iqn.a", Port: 1}, scsi.NexusID{Initiator: "iqn.b", Port: 2}
 	was := scsi.State{Revision: 7, Type: scsi.ExclusiveAccess, Holder: a, Events: []scsi.Event{{Seq: 7, Nexus: b, Code: 0x2a05}}}
 	is := scsi.State{Revision: 8, Type: scsi.ExclusiveAccess, Holder: b, Events: append(was.Events, scsi.Event{Seq: 8, Nexus: a, Code: 0x2a05})}
@@ -193,7 +194,7 @@ func TestPowerIsOnWhileAGatewayLives(t *testing.T) {
 // the others.
 func TestAllGatewaysKnowTheStateOfAnEmptyDrive(t *testing.T) {
 	w := newWorld()
-	w.change(t, addTarget(client.LUN{Number: 1, Removable: true}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Removable: true}))
 	var c [2]*iscsitest.Conn
 	for i, name := range []string{"n1", "n2"} {
 		_, _, addr := w.start(t, name)
@@ -215,7 +216,7 @@ func TestAReservationDuringAChangeOfTheMediumHolds(t *testing.T) {
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.image("default/b", 2<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a", Removable: true}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a", Removable: true}))
 	var c [2]*iscsitest.Conn
 	var members [2]*member
 	for i, name := range []string{"n1", "n2"} {
@@ -226,13 +227,13 @@ func TestAReservationDuringAChangeOfTheMediumHolds(t *testing.T) {
 	next := 1 - last
 	about, err := members[next].Describe(t.Context(), "default/b")
 	if err == nil {
-		err = client.ChangeImageOwner(t.Context(), w, about.UUID, func(o *client.ImageOwner) { o.Wanted = []string{"n1", "n2"}[next] })
+		err = state.ChangeImageOwner(t.Context(), w, about.UUID, func(o *state.ImageOwner) { o.Wanted = []string{"n1", "n2"}[next] })
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	members[last].blind.Store(true) // to the new medium
-	w.change(t, edit(func(x *client.Target) error { x.LUN(1).Source = "default/b"; return nil }))
+	w.change(t, edit(func(x *admin.Target) error { x.LUN(1).Source = "default/b"; return nil }))
 	write := func(i int) byte { return do(t, c[i], 1, 0, make([]byte, 512), 0x2a, 0, 0, 0, 0, 0, 0, 0, 1, 0).Status }
 	poll(t, "the new medium is written to", func() bool {
 		r := do(t, c[next], 1, 8, nil, 0x25, 0, 0, 0, 0, 0, 0, 0, 0, 0)
@@ -295,14 +296,14 @@ func TestACopyGoesFromOneGatewaysImageToAnothers(t *testing.T) {
 	w, _, c := two(t)
 	w.image("default/b", 8<<20)
 	for name, wanted := range map[string]string{"default/a": "n1", "default/b": "n2"} {
-		err := client.ChangeImageOwner(t.Context(), w, fmt.Sprintf("%p", w.images[name]), func(o *client.ImageOwner) { o.Wanted = wanted })
+		err := state.ChangeImageOwner(t.Context(), w, fmt.Sprintf("%p", w.images[name]), func(o *state.ImageOwner) { o.Wanted = wanted })
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.change(t, edit(func(x *client.Target) error { return x.AddLUN(client.LUN{Number: 2, Source: "default/b"}) }))
+	w.change(t, edit(func(x *admin.Target) error { return x.AddLUN(admin.LUN{Number: 2, Source: "default/b"}) }))
 	owner := func(name string) string {
-		owners, _, err := client.ImageOwners(t.Context(), w)
+		owners, _, err := state.ImageOwners(t.Context(), w)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -310,12 +311,12 @@ func TestACopyGoesFromOneGatewaysImageToAnothers(t *testing.T) {
 	}
 	poll(t, "each has one", func() bool { return owner("default/a") == "n1" && owner("default/b") == "n2" })
 	for n := range 8 { // others may read the images only: that is nothing to who copies
-		w.change(t, func(all *client.Targets) error {
-			luns := []client.LUN{{Number: 1, Source: "default/a", ReadOnly: true}, {Number: 2, Source: "default/b", ReadOnly: true}}
+		w.change(t, func(all *admin.Targets) error {
+			luns := []admin.LUN{{Number: 1, Source: "default/a", ReadOnly: true}, {Number: 2, Source: "default/b", ReadOnly: true}}
 			for i := range luns {
 				luns[i].Product = fmt.Sprintf("reader %d", n)
 			}
-			_, err := all.Add(client.Target{Name: fmt.Sprintf("%s-%d", disk1, n), LUNs: luns})
+			_, err := all.Add(admin.Target{Name: fmt.Sprintf("%s-%d", disk1, n), LUNs: luns})
 			return err
 		})
 	}
@@ -374,7 +375,7 @@ func TestOneOfTwoInitiatorsChooses(t *testing.T) {
 	t.Parallel() // it waits until the second gateway is taken for settled
 	w, _, c := two(t)
 	owner, uuid := w.owner(t), fmt.Sprintf("%p", w.images["default/a"])
-	err := client.ChangeImageOwner(t.Context(), w, uuid, func(o *client.ImageOwner) { o.Since = 1 }) // it has long been there
+	err := state.ChangeImageOwner(t.Context(), w, uuid, func(o *state.ImageOwner) { o.Since = 1 }) // it has long been there
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -384,7 +385,7 @@ func TestOneOfTwoInitiatorsChooses(t *testing.T) {
 	done := make(chan *iscsitest.Result)
 	go func() { done <- choose(1-owner, 1-owner) }()
 	poll(t, "the first has chosen", func() bool {
-		owners, _, err := client.ImageOwners(t.Context(), w)
+		owners, _, err := state.ImageOwners(t.Context(), w)
 		return err == nil && owners[uuid].Wanted != ""
 	})
 	if r := choose(owner, owner); r.Status != byte(scsi.Busy) {
@@ -441,17 +442,17 @@ func TestAnImageWithoutALUNIsAtNoGateway(t *testing.T) {
 	w, members, _ := two(t)
 	uuid := fmt.Sprintf("%p", w.images["default/a"])
 	nobodys := func() bool {
-		owners, _, err := client.ImageOwners(t.Context(), w)
+		owners, _, err := state.ImageOwners(t.Context(), w)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return owners[uuid].Gateway == "" && owners[uuid].Life == 0
 	}
-	remove := edit(func(x *client.Target) error { return x.RemoveLUN(1) })
+	remove := edit(func(x *admin.Target) error { return x.RemoveLUN(1) })
 	w.owner(t)
 	w.change(t, remove)
 	poll(t, "nobody is said to have it", nobodys)
-	w.change(t, edit(func(x *client.Target) error { return x.AddLUN(client.LUN{Number: 1, Source: "default/a"}) }))
+	w.change(t, edit(func(x *admin.Target) error { return x.AddLUN(admin.LUN{Number: 1, Source: "default/a"}) }))
 	name := fmt.Sprintf("n%d", w.owner(t)+1)
 	for _, m := range members {
 		m.fence()
@@ -468,7 +469,7 @@ func TestAnImageWithoutALUNIsAtNoGateway(t *testing.T) {
 func TestAllUnitsOfAnImageShareItsRegions(t *testing.T) {
 	i := &image{block: 512}
 	i.size.Store(1 << 20)
-	d, err := device(i, &client.LUN{BlockSize: 4096, WriteThrough: true})
+	d, err := device(i, &admin.LUN{BlockSize: 4096, WriteThrough: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -482,7 +483,7 @@ func TestAllUnitsOfAnImageShareItsRegions(t *testing.T) {
 func TestWhatALostOwnerMayHaveDoneIsNotRepeated(t *testing.T) {
 	w := newWorld()
 	w.image("default/a", 1<<20)
-	w.change(t, addTarget(client.LUN{Number: 1, Source: "default/a"}))
+	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
 	g, m, _ := w.start(t, "n1")
 	poll(t, "the first has the image", func() bool { s := g.now.Load(); return s != nil && s.hasImages() })
 	_, _, addr := w.start(t, "n2")

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // likes tells how much an image likes a gateway: the same for whoever asks.
@@ -34,7 +34,7 @@ func home(uuid string, names []string) (best string) {
 // likes to be best as long as there is room: so most stay when one comes or goes, or a
 // gateway does, and return with it. What is free is shared out even if it is wanted
 // somewhere.
-func shareOut(owners map[string]client.ImageOwner, names []string, free string) map[string]string {
+func shareOut(owners map[string]state.ImageOwner, names []string, free string) map[string]string {
 	if len(names) == 0 {
 		return nil
 	}

@@ -6,15 +6,15 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // imagesOf makes owners of so many images, of which somebody wants some at the first gateway.
-func imagesOf(n, wanted int) map[string]client.ImageOwner {
-	out := map[string]client.ImageOwner{}
+func imagesOf(n, wanted int) map[string]state.ImageOwner {
+	out := map[string]state.ImageOwner{}
 	for i := range n {
-		o := client.ImageOwner{Gateway: "n1"}
+		o := state.ImageOwner{Gateway: "n1"}
 		if i < wanted {
 			o.Wanted = "n1"
 		}

@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 )
 
@@ -18,15 +18,15 @@ import (
 type unit struct {
 	key   string // what is said of it
 	state string // what its state is kept under
-	lun   client.LUN
+	lun   admin.LUN
 	image *image // nil without a medium
 	scsi  *scsi.Unit
 }
 
 // keyOf is what a LUN says of its unit, whatever its number and who sees it.
-func keyOf(t *client.Target, l *client.LUN) string {
+func keyOf(t *admin.Target, l *admin.LUN) string {
 	said := *l
-	said.ACL, said.Limits, said.PerInitiator = client.ACL{}, client.IOLimits{}, client.IOLimits{}
+	said.ACL, said.Limits, said.PerInitiator = admin.ACL{}, admin.IOLimits{}, admin.IOLimits{}
 	said.Offline = l.Offline || t.Offline
 	if !l.Removable { // a removable unit is that of its target and number
 		said.Number = 0
@@ -42,10 +42,10 @@ func keyOf(t *client.Target, l *client.LUN) string {
 }
 
 // describe makes what package scsi wants to know of a unit.
-func (s *serving) describe(t *client.Target, l *client.LUN, i *image) (scsi.Config, error) {
+func (s *serving) describe(t *admin.Target, l *admin.LUN, i *image) (scsi.Config, error) {
 	key := t.UnitKey(l, i.id())
 	c := scsi.Config{
-		ID:     client.UnitID(s.conf.Cluster.Cluster(), key),
+		ID:     admin.UnitID(s.conf.Cluster.Cluster(), key),
 		Vendor: l.Vendor, Product: l.Product, Revision: l.Revision, Serial: l.Serial, VendorID: l.SCSIID,
 		ReadOnly: l.WriteProtected(), Removable: l.Removable, Offline: l.Offline || t.Offline,
 		Thin:     l.Parameters["thin_provisioning"] != "0",
@@ -67,7 +67,7 @@ func (s *serving) describe(t *client.Target, l *client.LUN, i *image) (scsi.Conf
 		c.Mode |= scsi.ModeDescriptorSense
 	}
 	for _, p := range l.ModePages {
-		page, subpage, data, err := client.ParseModePage(p)
+		page, subpage, data, err := admin.ParseModePage(p)
 		if err != nil {
 			return c, err
 		}
@@ -77,7 +77,7 @@ func (s *serving) describe(t *client.Target, l *client.LUN, i *image) (scsi.Conf
 }
 
 // number reads a parameter, 0 if it is not given.
-func number(l *client.LUN, key string) uint64 {
+func number(l *admin.LUN, key string) uint64 {
 	n, err := strconv.ParseUint(l.Parameters[key], 0, 32)
 	if err != nil {
 		return 0
@@ -86,7 +86,7 @@ func number(l *client.LUN, key string) uint64 {
 }
 
 // device is what a unit reads and writes: an image as its LUN wants it.
-func device(i *image, l *client.LUN) (scsi.Device, error) {
+func device(i *image, l *admin.LUN) (scsi.Device, error) {
 	if i == nil {
 		return nil, nil
 	}
@@ -153,7 +153,7 @@ func (s *serving) place(ctx context.Context, u *unit, was *image) error {
 }
 
 // makeUnit makes a unit.
-func (s *serving) makeUnit(ctx context.Context, t *client.Target, l *client.LUN) (*unit, error) {
+func (s *serving) makeUnit(ctx context.Context, t *admin.Target, l *admin.LUN) (*unit, error) {
 	i, err := s.open(ctx, l.Source)
 	if err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (s *serving) makeUnit(ctx context.Context, t *client.Target, l *client.LUN)
 
 // remake changes a unit that only one LUN has, without initiators losing it. It
 // tells whether that was possible.
-func (s *serving) remake(ctx context.Context, u *unit, t *client.Target, l *client.LUN) (bool, error) {
+func (s *serving) remake(ctx context.Context, u *unit, t *admin.Target, l *admin.LUN) (bool, error) {
 	i, err := s.open(ctx, l.Source)
 	if err != nil {
 		return false, err

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 func (j *job) account(ctx context.Context) error {
@@ -18,7 +18,7 @@ func (j *job) account(ctx context.Context) error {
 		return j.newAccount(ctx)
 	case "delete":
 		var open []string
-		err := j.c.Change(ctx, func(all *client.Targets) error {
+		err := j.c.Change(ctx, func(all *admin.Targets) error {
 			was := asking(all)
 			err := all.RemoveAccount(user)
 			open = slices.DeleteFunc(was, func(name string) bool { return slices.Contains(asking(all), name) })
@@ -31,8 +31,8 @@ func (j *job) account(ctx context.Context) error {
 	}
 	var open []string
 	shared := ""
-	err := j.c.Change(ctx, func(all *client.Targets) error {
-		var t *client.Target
+	err := j.c.Change(ctx, func(all *admin.Targets) error {
+		var t *admin.Target
 		if j.tid >= 0 {
 			if t = all.ByID(uint32(j.tid)); t == nil {
 				return refuse(noTarget)
@@ -62,7 +62,7 @@ func (j *job) account(ctx context.Context) error {
 }
 
 // asking lists the targets at which initiators have to prove who they are.
-func asking(all *client.Targets) (out []string) {
+func asking(all *admin.Targets) (out []string) {
 	for _, t := range all.List {
 		if len(t.Accounts) > 0 {
 			out = append(out, t.Name)
@@ -99,7 +99,7 @@ func (j *job) newAccount(ctx context.Context) error {
 		}
 		secret = s
 	}
-	err := j.c.Change(ctx, func(all *client.Targets) error {
+	err := j.c.Change(ctx, func(all *admin.Targets) error {
 		return all.AddAccount(j.text['u'], secret, false)
 	})
 	if errors.Is(err, ashlar.Exist) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // adminOptions are those of tgt-admin.
@@ -51,8 +51,8 @@ Examples:
   tgt-admin --conf ./targets.conf --update ALL --verbose
 `
 
-// admin is a command line of tgt-admin.
-type admin struct {
+// adminCommand is a command line of tgt-admin.
+type adminCommand struct {
 	do      byte // e D o r u s d
 	what    string
 	conf    string
@@ -79,7 +79,7 @@ func RunAdmin(ctx context.Context, args []string, std Stdio, connect func(contex
 	return report(std, "tgt-admin", err)
 }
 
-func parseAdmin(args []string, std Stdio) (*admin, error) {
+func parseAdmin(args []string, std Stdio) (*adminCommand, error) {
 	gs, rest, err := getopt(adminOptions, args, true)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func parseAdmin(args []string, std Stdio) (*admin, error) {
 	if len(rest) > 0 {
 		return nil, usage{text: fmt.Sprintf("unrecognized option '%s'", rest[0]), code: einval, try: true}
 	}
-	a := &admin{conf: confDefault, std: std}
+	a := &adminCommand{conf: confDefault, std: std}
 	for _, g := range gs {
 		switch g.short {
 		case 'c':
@@ -112,7 +112,7 @@ func parseAdmin(args []string, std Stdio) (*admin, error) {
 	return a, nil
 }
 
-func (a *admin) run(ctx context.Context, connect func(context.Context) (Cluster, error)) error {
+func (a *adminCommand) run(ctx context.Context, connect func(context.Context) (Cluster, error)) error {
 	if a.do == 'e' || a.do == 'u' {
 		return a.configure(ctx, connect)
 	}
@@ -134,7 +134,7 @@ func (a *admin) run(ctx context.Context, connect func(context.Context) (Cluster,
 }
 
 // configure makes targets, or changes them, as the configuration says.
-func (a *admin) configure(ctx context.Context, connect func(context.Context) (Cluster, error)) error {
+func (a *adminCommand) configure(ctx context.Context, connect func(context.Context) (Cluster, error)) error {
 	conf, err := ReadConfig(a.conf, a.std.In)
 	if err != nil {
 		return usage{text: err.Error(), code: 1, bare: true}
@@ -155,7 +155,7 @@ func (a *admin) configure(ctx context.Context, connect func(context.Context) (Cl
 				return err
 			}
 		}
-		conf.keep(func(t *client.Target) bool { return strings.EqualFold(t.Name, name) })
+		conf.keep(func(t *admin.Target) bool { return strings.EqualFold(t.Name, name) })
 		if len(conf.targets) == 0 {
 			return usage{text: fmt.Sprintf("%s has no target %s", a.conf, name), code: 1, bare: true}
 		}
@@ -186,14 +186,14 @@ func numberedTarget(ctx context.Context, c Cluster, id string) (string, error) {
 }
 
 // means tells whether a target is among those that were named.
-func (a *admin) means(t *client.Target) bool {
+func (a *adminCommand) means(t *admin.Target) bool {
 	if id, ok := strings.CutPrefix(a.what, "tid="); ok {
 		return id == strconv.FormatUint(uint64(t.ID), 10)
 	}
 	return a.what == "ALL" || strings.EqualFold(a.what, t.Name)
 }
 
-func (a *admin) apply(ctx context.Context, c Cluster, conf *Config) error {
+func (a *adminCommand) apply(ctx context.Context, c Cluster, conf *Config) error {
 	done, err := conf.Apply(ctx, c, a.do == 'u')
 	var e confError
 	if errors.As(err, &e) {
@@ -210,7 +210,7 @@ func (a *admin) apply(ctx context.Context, c Cluster, conf *Config) error {
 }
 
 // each deletes targets, or takes them off line and back.
-func (a *admin) each(ctx context.Context, c Cluster) error {
+func (a *adminCommand) each(ctx context.Context, c Cluster) error {
 	all, err := c.Read(ctx)
 	if err != nil {
 		return err
@@ -247,7 +247,7 @@ func (a *admin) each(ctx context.Context, c Cluster) error {
 	if len(names) == 0 {
 		return nil
 	}
-	return c.Change(ctx, func(all *client.Targets) error {
+	return c.Change(ctx, func(all *admin.Targets) error {
 		for _, n := range names {
 			t, err := all.Find(n)
 			switch {
@@ -265,7 +265,7 @@ func (a *admin) each(ctx context.Context, c Cluster) error {
 }
 
 // line is what tgtadm would be told.
-func (a *admin) line(t *client.Target) string {
+func (a *adminCommand) line(t *admin.Target) string {
 	const begin = "tgtadm -C 0 --lld iscsi"
 	switch a.do {
 	case 'D':

@@ -15,7 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // texts are files in memory.
@@ -90,8 +90,8 @@ func TestAConfigurationBecomesTargetsAndIsDumpedBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []client.LUN{
-		{Number: 1, Source: "main:/vm/c.img", Vendor: "ACME", WriteThrough: true, Limits: client.IOLimits{IOPS: 500}},
+	want := []admin.LUN{
+		{Number: 1, Source: "main:/vm/c.img", Vendor: "ACME", WriteThrough: true, Limits: admin.IOLimits{IOPS: 500}},
 		{Number: 2, Source: "default/a"}, {Number: 3, Source: "default/b"},
 	}
 	if d := cmp.Diff(want, x.LUNs); d != "" {
@@ -104,7 +104,7 @@ func TestAConfigurationBecomesTargetsAndIsDumpedBack(t *testing.T) {
 		t.Errorf("%q %v", s, err)
 	}
 	// Who gives a name only is let in from anywhere, and nobody else is.
-	if m, err := all.Find("iqn.2026-01.x:more"); err != nil || !cmp.Equal(m.ACL, client.ACL{Addresses: []string{"ALL"}, Initiators: []string{"iqn.2026-01.me"}}) {
+	if m, err := all.Find("iqn.2026-01.x:more"); err != nil || !cmp.Equal(m.ACL, admin.ACL{Addresses: []string{"ALL"}, Initiators: []string{"iqn.2026-01.me"}}) {
 		t.Errorf("%+v %v", m, err)
 	}
 	dumpedBack(t, f, all)
@@ -115,7 +115,7 @@ func TestAConfigurationBecomesTargetsAndIsDumpedBack(t *testing.T) {
 }
 
 // dumpedBack reads what is dumped, which changes nothing.
-func dumpedBack(t *testing.T, f *fake, all *client.Targets) {
+func dumpedBack(t *testing.T, f *fake, all *admin.Targets) {
 	t.Helper()
 	var b bytes.Buffer
 	if err := WriteConfig(&b, all); err != nil {
@@ -313,7 +313,7 @@ func TestADiskThatMovesKeepsItsNames(t *testing.T) {
 		}
 		return c
 	}
-	unit := func(target string) client.LUN {
+	unit := func(target string) admin.LUN {
 		t.Helper()
 		all, err := f.Read(t.Context())
 		if err != nil {
@@ -327,8 +327,8 @@ func TestADiskThatMovesKeepsItsNames(t *testing.T) {
 	}
 	check := func(target, wwid, serial string) {
 		t.Helper()
-		if l := unit(target); client.UnitWWID(&l, 1) != wwid || l.Serial != serial {
-			t.Errorf("%s is %s, serial %q; want %s, %q", target, client.UnitWWID(&l, 1), l.Serial, wwid, serial)
+		if l := unit(target); admin.UnitWWID(&l, 1) != wwid || l.Serial != serial {
+			t.Errorf("%s is %s, serial %q; want %s, %q", target, admin.UnitWWID(&l, 1), l.Serial, wwid, serial)
 		}
 	}
 	const own = "33000000000000001"
@@ -354,13 +354,13 @@ func TestADiskThatMovesKeepsItsNames(t *testing.T) {
 	}
 
 	// A unit that was stored with nothing but its scsi_id keeps the name that it has.
-	if err := f.Change(t.Context(), func(all *client.Targets) error {
+	if err := f.Change(t.Context(), func(all *admin.Targets) error {
 		x, err := all.Find("iqn.2026-01.x:vol")
 		if err != nil {
 			return err
 		}
 		l := &x.LUNs[0]
-		*l = client.LUN{Number: l.Number, Source: l.Source, SCSIID: l.SCSIID[:scsiIDBefore]}
+		*l = admin.LUN{Number: l.Number, Source: l.Source, SCSIID: l.SCSIID[:scsiIDBefore]}
 		return nil
 	}); err != nil {
 		t.Fatal(err)
@@ -461,12 +461,12 @@ func TestOddTextsAreDumpedBack(t *testing.T) {
 	f := newFake(t)
 	const odd = `main:/it's a # 100% <odd> = name\\`
 	media(f, odd)
-	err := f.Change(t.Context(), func(all *client.Targets) error {
-		x, err := all.Add(client.Target{Name: "iqn.2026-01.x:odd", ACL: client.ACL{Addresses: []string{"ALL"}}})
+	err := f.Change(t.Context(), func(all *admin.Targets) error {
+		x, err := all.Add(admin.Target{Name: "iqn.2026-01.x:odd", ACL: admin.ACL{Addresses: []string{"ALL"}}})
 		if err != nil {
 			return err
 		}
-		return x.AddLUN(client.LUN{Number: 9, Source: odd, Vendor: " #'=\\", Product: "a  b", Serial: "'", NAA: "60000000000000000e00000000010001"})
+		return x.AddLUN(admin.LUN{Number: 9, Source: odd, Vendor: " #'=\\", Product: "a  b", Serial: "'", NAA: "60000000000000000e00000000010001"})
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -482,8 +482,8 @@ func TestOddTextsAreDumpedBack(t *testing.T) {
 // a line that says so.
 func TestATargetThatIsClosedStaysSoWhenItIsDumpedBack(t *testing.T) {
 	f := newFake(t)
-	err := f.Change(t.Context(), func(all *client.Targets) error {
-		_, err := all.Add(client.Target{Name: "iqn.2026-01.x:closed"})
+	err := f.Change(t.Context(), func(all *admin.Targets) error {
+		_, err := all.Add(admin.Target{Name: "iqn.2026-01.x:closed"})
 		return err
 	})
 	if err != nil {

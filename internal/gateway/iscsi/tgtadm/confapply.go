@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // Apply makes the targets that a configuration names be as it says, all of them
@@ -22,7 +22,7 @@ func (f *Config) Apply(ctx context.Context, c Cluster, update bool) (done []stri
 	if err := f.media(ctx, c, true); err != nil {
 		return nil, err
 	}
-	err = c.Change(ctx, func(all *client.Targets) error {
+	err = c.Change(ctx, func(all *admin.Targets) error {
 		done, err = f.edit(all, update)
 		return err
 	})
@@ -30,7 +30,7 @@ func (f *Config) Apply(ctx context.Context, c Cluster, update bool) (done []stri
 }
 
 // edit does what Apply does to the targets that there are.
-func (f *Config) edit(all *client.Targets, update bool) (done []string, err error) {
+func (f *Config) edit(all *admin.Targets, update bool) (done []string, err error) {
 	f.warnings = f.warnings[:f.warned]
 	errs := f.applyAccounts(all, update)
 	for i := range f.targets {
@@ -71,7 +71,7 @@ func (f *Config) media(ctx context.Context, c Cluster, copied bool) error {
 }
 
 // applyAccounts makes the accounts of what is made or changed have their secrets.
-func (f *Config) applyAccounts(all *client.Targets, update bool) (errs []error) {
+func (f *Config) applyAccounts(all *admin.Targets, update bool) (errs []error) {
 	wanted := map[string]bool{f.discovery.Outgoing: true}
 	for _, name := range f.discovery.Accounts {
 		wanted[name] = true
@@ -95,9 +95,9 @@ func (f *Config) applyAccounts(all *client.Targets, update bool) (errs []error) 
 
 // stays returns where an account is in use that is left alone without update, "" if it
 // is nowhere.
-func (f *Config) stays(all *client.Targets, name string) string {
+func (f *Config) stays(all *admin.Targets, name string) string {
 	for _, of := range all.AccountUses(name) {
-		if of != client.Discovery || !f.hasDiscovery() {
+		if of != admin.Discovery || !f.hasDiscovery() {
 			return of
 		}
 	}
@@ -105,7 +105,7 @@ func (f *Config) stays(all *client.Targets, name string) string {
 }
 
 // applyAccount makes an account have the secret that is given.
-func (f *Config) applyAccount(all *client.Targets, name string, a confAccount, update bool) error {
+func (f *Config) applyAccount(all *admin.Targets, name string, a confAccount, update bool) error {
 	there := all.Account(name) != nil
 	if a.secret == nil {
 		if !there {
@@ -124,7 +124,7 @@ func (f *Config) applyAccount(all *client.Targets, name string, a confAccount, u
 	return all.AddAccount(name, a.secret, there)
 }
 
-func (f *Config) applyTarget(all *client.Targets, c *confTarget, update bool) (string, error) {
+func (f *Config) applyTarget(all *admin.Targets, c *confTarget, update bool) (string, error) {
 	t := c.Target
 	old, err := all.Find(t.Name)
 	if err != nil {
@@ -154,7 +154,7 @@ func (f *Config) applyTarget(all *client.Targets, c *confTarget, update bool) (s
 }
 
 // expand puts the numbers of target and unit in the place of ${tid} and ${lun}.
-func expand(t *client.Target) {
+func expand(t *admin.Target) {
 	t.LUNs = slices.Clone(t.LUNs)
 	for i := range t.LUNs {
 		l := &t.LUNs[i]
@@ -165,7 +165,7 @@ func expand(t *client.Target) {
 	}
 }
 
-func same(a, b *client.Target) bool {
+func same(a, b *admin.Target) bool {
 	x, err := json.Marshal(a)
 	y, err2 := json.Marshal(b)
 	return err == nil && err2 == nil && bytes.Equal(x, y)
@@ -178,7 +178,7 @@ func (f *Config) hasDiscovery() bool {
 
 // applyDiscovery binds accounts to discovery as the configuration says, if it
 // says anything on it.
-func (f *Config) applyDiscovery(all *client.Targets) error {
+func (f *Config) applyDiscovery(all *admin.Targets) error {
 	want := f.discovery
 	if !f.hasDiscovery() {
 		return nil

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 )
@@ -70,7 +71,7 @@ func (f *Config) Missing(ctx context.Context, c Cluster) (out []*Config, err err
 			case errors.Is(err, ashlar.NotExist):
 			case err != nil:
 				return nil, err
-			case !slices.ContainsFunc(all.List, func(t *client.Target) bool { return hasImage(t, d.Image) }):
+			case !slices.ContainsFunc(all.List, func(t *admin.Target) bool { return hasImage(t, d.Image) }):
 				errs = append(errs, placed(d.at, fmt.Errorf("image %s is there, and no target has it: if it is the whole of %s put its name here, else `ashlar image delete %s`", d.Image, d.Path, d.Image)))
 			}
 		}
@@ -81,7 +82,7 @@ func (f *Config) Missing(ctx context.Context, c Cluster) (out []*Config, err err
 	return out, errors.Join(append(errs, err)...)
 }
 
-func hasImage(t *client.Target, name string) bool { return unitOf(t, &client.LUN{Source: name}) != nil }
+func hasImage(t *admin.Target, name string) bool { return unitOf(t, &admin.LUN{Source: name}) != nil }
 
 // image gives a unit the image that takes the place of its disk.
 func (r *reader) image(t *confTarget, u *confUnit) {
@@ -137,7 +138,7 @@ func imageName(target string, lun uint8) string {
 
 // describe gives a unit what a SCSI disk says of itself, by its directory in sysfs, where the
 // configuration says nothing: so does tgt for a direct-store.
-func describe(l *client.LUN, dir string) {
+func describe(l *admin.LUN, dir string) {
 	read := func(name string) string {
 		b, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // ofHost is a targets.conf with what hosts have in theirs.
@@ -94,8 +94,8 @@ func TestDisksOfAHostBecomeImages(t *testing.T) {
 	// tgt has them in this order, and the target is the second of three by name, after number 7.
 	for i, want := range []string{b, got["/srv/a.img"], "default/sp", got["/dev/sdc"]} {
 		l := &x.LUNs[i]
-		if l.Source != want || l.Number != uint8(i+1) || client.UnitWWID(l, 1) != "360000000000000000e0000000008000"+string(rune('1'+i)) {
-			t.Errorf("LUN %d is %s, %s; want %s", l.Number, l.Source, client.UnitWWID(l, 1), want)
+		if l.Source != want || l.Number != uint8(i+1) || admin.UnitWWID(l, 1) != "360000000000000000e0000000008000"+string(rune('1'+i)) {
+			t.Errorf("LUN %d is %s, %s; want %s", l.Number, l.Source, admin.UnitWWID(l, 1), want)
 		}
 	}
 	if parts, err = readHostFiles(t).Missing(t.Context(), f); err != nil || len(parts) != 0 {
@@ -107,8 +107,8 @@ func TestDisksOfAHostBecomeImages(t *testing.T) {
 func TestWhatWouldBeRefusedIsSaidBeforeDisksAreCopied(t *testing.T) {
 	f := newFake(t)
 	media(f, "fast/com.example.nas-backup-2")
-	if err := f.Change(t.Context(), func(all *client.Targets) error {
-		x, err := all.Add(client.Target{Name: "iqn.2026-01.x:a", ID: 7})
+	if err := f.Change(t.Context(), func(all *admin.Targets) error {
+		x, err := all.Add(admin.Target{Name: "iqn.2026-01.x:a", ID: 7})
 		return errors.Join(err, all.AddAccount("nfs-user", []byte("anothersecret"), false), all.Bind(x, "nfs-user", false))
 	}); err != nil {
 		t.Fatal(err)
@@ -149,7 +149,7 @@ func TestADirectStorePassesForItsDisk(t *testing.T) {
 	write("device/rev", "1A01\n")
 	write("device/vpd_pg80", "\x00\x80\x00\x14     WD-WX81A33E1930")
 	write("queue/logical_block_size", "4096\n")
-	l := client.LUN{Vendor: "ACME"}
+	l := admin.LUN{Vendor: "ACME"}
 	describe(&l, dir)
 	if l.Product != "" || l.BlockSize != 0 {
 		t.Errorf("a disk that is not SCSI is %q", l.Product)

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 )
 
@@ -41,7 +41,7 @@ func (f *Config) Warnings() []string { return f.warnings }
 
 // confTarget is a target and the lines it comes from.
 type confTarget struct {
-	client.Target
+	admin.Target
 	at     string
 	units  []confUnit
 	closed bool   // to everybody, unless a rule says otherwise
@@ -56,7 +56,7 @@ type confAccount struct {
 
 // confUnit is a logical unit before it has its number.
 type confUnit struct {
-	client.LUN
+	admin.LUN
 	at       string
 	numbered bool
 	disk     string // what is behind it on its host; "" if the cluster has it
@@ -191,7 +191,7 @@ func (r *reader) driver(e *entry) {
 }
 
 // account notes an account with its secret and binds it.
-func (r *reader) account(t *client.Target, e *entry, outgoing bool) {
+func (r *reader) account(t *admin.Target, e *entry, outgoing bool) {
 	f := strings.Fields(e.value)
 	if len(f) < 2 {
 		r.failf(e.at, "%s wants a name and a secret", e.name)
@@ -220,9 +220,9 @@ func (r *reader) account(t *client.Target, e *entry, outgoing bool) {
 
 func (r *reader) target(e *entry) {
 	t := confTarget{at: e.at}
-	name, err := client.ParseKnownName(e.value)
+	name, err := admin.ParseKnownName(e.value)
 	r.fail(e.at, err)
-	if _, odd := client.ParseISCSIName(e.value); odd != nil && err == nil {
+	if _, odd := admin.ParseISCSIName(e.value); odd != nil && err == nil {
 		r.warnf(e.at, "%v; it is served so, but some initiators may refuse it", odd)
 	}
 	t.Name = name
@@ -242,14 +242,14 @@ func (r *reader) target(e *entry) {
 		}
 	}
 	for _, o := range storesOf(e.entries) {
-		if len(t.units) == client.LUNMax {
-			r.failf(o.at, "a target has at most %d logical units", client.LUNMax)
+		if len(t.units) == admin.LUNMax {
+			r.failf(o.at, "a target has at most %d logical units", admin.LUNMax)
 			break
 		}
 		r.unit(&t, o, common)
 	}
 	if len(t.ACL.Addresses) == 0 && !t.closed {
-		t.ACL.Addresses = []string{client.AllAddresses}
+		t.ACL.Addresses = []string{admin.AllAddresses}
 	}
 	r.number(&t)
 	r.conf.targets = append(r.conf.targets, t)
@@ -292,11 +292,11 @@ func (r *reader) targetOption(t *confTarget, o *entry) bool {
 	case "initiator-address":
 		r.addresses(t, o)
 	case "initiator-name":
-		r.rule(&t.ACL.Initiators, o, client.ParseInitiatorName)
+		r.rule(&t.ACL.Initiators, o, admin.ParseInitiatorName)
 	case "sessions-max":
 		n, err := strconv.ParseUint(o.value, 0, 16)
-		if err != nil || n > client.TargetSessionsMax {
-			r.failf(o.at, "sessions-max is at most %d, not %q", client.TargetSessionsMax, o.value)
+		if err != nil || n > admin.TargetSessionsMax {
+			r.failf(o.at, "sessions-max is at most %d, not %q", admin.TargetSessionsMax, o.value)
 		}
 		t.SessionsMax = uint32(n)
 	case "spread":
@@ -331,7 +331,7 @@ func targetOptions() []string {
 // as tgt compares it: there is no rule for it, and the target is closed if there is no other.
 func (r *reader) addresses(t *confTarget, o *entry) {
 	r.rule(&t.ACL.Addresses, o, func(s string) (string, error) {
-		rule, err := client.ParseAddressRule(s)
+		rule, err := admin.ParseAddressRule(s)
 		if s == nobody {
 			t.closed = true
 			return "", nil
@@ -349,8 +349,8 @@ func (r *reader) addresses(t *confTarget, o *entry) {
 func (r *reader) rule(to *[]string, o *entry, parse func(string) (string, error)) {
 	for s := range strings.FieldsSeq(strings.ReplaceAll(o.value, ",", " ")) {
 		rule, err := parse(s)
-		if len(*to) == client.ACLRulesMax {
-			r.failf(o.at, "at most %d rules say who may log in", client.ACLRulesMax)
+		if len(*to) == admin.ACLRulesMax {
+			r.failf(o.at, "at most %d rules say who may log in", admin.ACLRulesMax)
 			return
 		}
 		r.fail(o.at, err)
@@ -412,11 +412,11 @@ func (r *reader) number(t *confTarget) {
 	for i := range t.units {
 		u := &t.units[i]
 		if !u.numbered {
-			for taken[uint8(next)] != "" && next < client.LUNMax {
+			for taken[uint8(next)] != "" && next < admin.LUNMax {
 				next++
 			}
 			if taken[uint8(next)] != "" {
-				r.failf(u.at, "a target has at most %d logical units", client.LUNMax)
+				r.failf(u.at, "a target has at most %d logical units", admin.LUNMax)
 				return
 			}
 			u.Number = uint8(next)

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // unitOptions are the options of a logical unit in targets.conf, and what each
@@ -15,7 +15,7 @@ var unitOptions = map[string]func(u *confUnit, value string) error{
 	"lun": func(u *confUnit, v string) error {
 		n, err := strconv.ParseUint(v, 0, 8)
 		if err != nil {
-			return fmt.Errorf("lun is a number up to %d, not %q", client.LUNMax, v)
+			return fmt.Errorf("lun is a number up to %d, not %q", admin.LUNMax, v)
 		}
 		u.Number, u.numbered = uint8(n), true
 		return nil
@@ -66,11 +66,11 @@ var unitParams = []string{
 // unitLimits are options that limit a unit, for all initiators and for each.
 var unitLimits = []struct {
 	name string
-	of   func(*client.IOLimits) *uint64
+	of   func(*admin.IOLimits) *uint64
 }{
-	{"iops", func(l *client.IOLimits) *uint64 { return &l.IOPS }},
-	{"bandwidth", func(l *client.IOLimits) *uint64 { return &l.Bandwidth }},
-	{"burst-ms", func(l *client.IOLimits) *uint64 { return &l.BurstMS }},
+	{"iops", func(l *admin.IOLimits) *uint64 { return &l.IOPS }},
+	{"bandwidth", func(l *admin.IOLimits) *uint64 { return &l.Bandwidth }},
+	{"burst-ms", func(l *admin.IOLimits) *uint64 { return &l.BurstMS }},
 }
 
 // eachInitiator begins the names of limits that hold for each initiator.

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // WriteConfig writes targets as a targets.conf that ReadConfig reads: all that
 // there is to them but the secrets of accounts.
-func WriteConfig(w io.Writer, all *client.Targets) error {
+func WriteConfig(w io.Writer, all *admin.Targets) error {
 	b := new(strings.Builder)
 	line := func(depth int, key string, value any) {
 		fmt.Fprintf(b, "%s%s %s\n", strings.Repeat("\t", depth), key, quote(fmt.Sprint(value)))
@@ -45,7 +45,7 @@ func quote(s string) string {
 
 type lineFunc func(depth int, key string, value any)
 
-func writeTarget(b *strings.Builder, t *client.Target, line lineFunc) {
+func writeTarget(b *strings.Builder, t *admin.Target, line lineFunc) {
 	if t.Offline {
 		line(1, "state", "offline")
 	}
@@ -81,7 +81,7 @@ func writeTarget(b *strings.Builder, t *client.Target, line lineFunc) {
 	writeACL(&t.ACL, 1, line)
 }
 
-func writeACL(a *client.ACL, depth int, line lineFunc) {
+func writeACL(a *admin.ACL, depth int, line lineFunc) {
 	for _, r := range a.Addresses {
 		line(depth, "initiator-address", r)
 	}
@@ -90,7 +90,7 @@ func writeACL(a *client.ACL, depth int, line lineFunc) {
 	}
 }
 
-func writeUnit(b *strings.Builder, l *client.LUN, line lineFunc) {
+func writeUnit(b *strings.Builder, l *admin.LUN, line lineFunc) {
 	source := l.Source
 	if source == "" {
 		source = fmt.Sprint(noMedium, l.Number)
@@ -122,14 +122,14 @@ func writeUnit(b *strings.Builder, l *client.LUN, line lineFunc) {
 }
 
 // writesThrough tells whether a unit has no write cache, unless its flags say so already.
-func writesThrough(l *client.LUN) bool {
+func writesThrough(l *admin.LUN) bool {
 	return l.WriteThrough && !strings.Contains(l.Parameters[paramFlags], "sync")
 }
 
 type keyValue struct{ key, value string }
 
 // valuesOf returns what --params would say of a unit.
-func valuesOf(l *client.LUN) (out []keyValue) {
+func valuesOf(l *admin.LUN) (out []keyValue) {
 	on := func(b bool, value string) string {
 		if b {
 			return value

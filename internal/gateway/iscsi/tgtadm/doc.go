@@ -18,7 +18,7 @@ import (
 	"io"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // Version is the release of tgt whose commands these are.
@@ -30,23 +30,23 @@ type Cluster interface {
 	// Cluster returns its UUID.
 	Cluster() ashlar.ClusterID
 	// Sessions lists who is logged in, on whichever gateway.
-	Sessions(ctx context.Context) ([]client.TargetSession, error)
+	Sessions(ctx context.Context) ([]ashlar.TargetSession, error)
 	// EndSession closes a connection of an iSCSI session, or with all of them.
-	EndSession(ctx context.Context, s client.TargetSession, connection uint16, all bool) error
+	EndSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error
 	// Medium returns size and block size of what is behind a logical unit. It
 	// fails with ashlar.NotExist.
 	Medium(ctx context.Context, source string) (Medium, error)
 	// Unit returns what initiators have set of a logical unit, by its
-	// client.Target.UnitKey.
+	// admin.Target.UnitKey.
 	Unit(ctx context.Context, key string) (UnitState, error)
 	// Portals lists the addresses that gateways listen at.
 	Portals(ctx context.Context) ([]Portal, error)
 }
 
-// Targets reads and changes the configuration; a client.TargetStore does.
+// Targets reads and changes the configuration; a admin.TargetStore does.
 type Targets interface {
-	Read(ctx context.Context) (*client.Targets, error)
-	Change(ctx context.Context, edit func(*client.Targets) error) error
+	Read(ctx context.Context) (*admin.Targets, error)
+	Change(ctx context.Context, edit func(*admin.Targets) error) error
 }
 
 // Medium is what is behind a logical unit.

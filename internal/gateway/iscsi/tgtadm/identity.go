@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // Hosts know a disk by what its unit says of itself. One that moves here from tgt keeps its
@@ -43,7 +43,7 @@ const (
 func tgtID(target uint32, unit uint8) string { return fmt.Sprintf(tgtIDBegin+"%04x%04x", target, unit) }
 
 // inquiryTexts are what a unit says of itself besides its identities.
-func inquiryTexts(l *client.LUN) []*string {
+func inquiryTexts(l *admin.LUN) []*string {
 	return []*string{&l.Vendor, &l.Product, &l.Revision, &l.Serial}
 }
 
@@ -57,7 +57,7 @@ func isTgtText(s string) bool {
 }
 
 // nameAsTgt gives a unit the names that tgt gives it, as far as it has none.
-func nameAsTgt(l *client.LUN, target uint32) {
+func nameAsTgt(l *admin.LUN, target uint32) {
 	if l.SCSIID == "" && l.NAA == "" {
 		l.SCSIID = tgtID(target, l.Number)
 	}
@@ -91,7 +91,7 @@ func (f *Config) numberAsTgt() {
 // identify gives the units of a target their names. One that is there already keeps those that
 // hosts know it by. A new one has what tgt makes of its scsi_id, and, if the command is one of
 // tgt's, what tgt gives to a unit without.
-func (f *Config) identify(all *client.Targets, t *confTarget, to, old *client.Target) {
+func (f *Config) identify(all *admin.Targets, t *confTarget, to, old *admin.Target) {
 	for i := range to.LUNs {
 		l := &to.LUNs[i]
 		if was := unitOf(old, l); was != nil {
@@ -114,7 +114,7 @@ func (f *Config) identify(all *client.Targets, t *confTarget, to, old *client.Ta
 
 // keepNames gives a unit the names of the one that it was, where the configuration says nothing
 // else.
-func keepNames(l, was *client.LUN) {
+func keepNames(l, was *admin.LUN) {
 	byTgt := strings.HasPrefix(was.SCSIID, tgtIDBegin)
 	switch {
 	case l.NAA != "":
@@ -133,7 +133,7 @@ func keepNames(l, was *client.LUN) {
 }
 
 // unitOf returns the unit of a target that has what is behind another, nil if there is none.
-func unitOf(t *client.Target, l *client.LUN) *client.LUN {
+func unitOf(t *admin.Target, l *admin.LUN) *admin.LUN {
 	if t == nil {
 		return nil
 	}
@@ -146,7 +146,7 @@ func unitOf(t *client.Target, l *client.LUN) *client.LUN {
 }
 
 // whoseNAA returns which unit has a NAA designator, "" if none has or the one with what is behind it.
-func whoseNAA(all *client.Targets, naa, source string) string {
+func whoseNAA(all *admin.Targets, naa, source string) string {
 	for _, t := range all.List {
 		for i := range t.LUNs {
 			if l := &t.LUNs[i]; l.NAA == naa && (l.Source != source || source == "") {

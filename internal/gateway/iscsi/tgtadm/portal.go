@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 const (
@@ -24,7 +24,7 @@ func (j *job) portal(ctx context.Context) error {
 	case "new":
 		return j.newPortal(ctx, addr)
 	case "delete":
-		return j.c.Change(ctx, func(all *client.Targets) error { return all.RemovePortal(addr) })
+		return j.c.Change(ctx, func(all *admin.Targets) error { return all.RemovePortal(addr) })
 	}
 	portals, err := j.c.Portals(ctx)
 	for _, p := range portals {
@@ -36,7 +36,7 @@ func (j *job) portal(ctx context.Context) error {
 // newPortal has gateways listen at an address, and takes that back if none of
 // them has it.
 func (j *job) newPortal(ctx context.Context, addr string) error {
-	addr, err := client.ParsePortal(addr)
+	addr, err := admin.ParsePortal(addr)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (j *job) newPortal(ctx context.Context, addr string) error {
 	if have, err := j.c.Portals(ctx); err != nil || slices.ContainsFunc(have, there) {
 		return errors.Join(err, ashlar.E("portal", ashlar.Exist, addr, nil))
 	}
-	if err := j.c.Change(ctx, func(all *client.Targets) error { return all.AddPortal(addr) }); err != nil {
+	if err := j.c.Change(ctx, func(all *admin.Targets) error { return all.AddPortal(addr) }); err != nil {
 		return err
 	}
 	wctx, cancel := context.WithTimeout(ctx, portalTimeout)
@@ -58,7 +58,7 @@ func (j *job) newPortal(ctx context.Context, addr string) error {
 		select {
 		case <-t.C:
 		case <-wctx.Done():
-			err := j.c.Change(ctx, func(all *client.Targets) error { return all.RemovePortal(addr) })
+			err := j.c.Change(ctx, func(all *admin.Targets) error { return all.RemovePortal(addr) })
 			return errors.Join(invalid("no gateway could listen at %s", addr), err)
 		}
 	}

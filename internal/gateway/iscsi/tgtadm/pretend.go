@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // keep leaves only the targets that match.
-func (f *Config) keep(match func(*client.Target) bool) {
+func (f *Config) keep(match func(*admin.Target) bool) {
 	f.targets = slices.DeleteFunc(f.targets, func(t confTarget) bool { return !match(&t.Target) })
 }
 
@@ -66,7 +66,7 @@ func (f *Config) pretend(w io.Writer) {
 }
 
 // onlyHere counts the options that tgt has not.
-func onlyHere(t *client.Target) (n int) {
+func onlyHere(t *admin.Target) (n int) {
 	if t.SessionsMax != 0 {
 		n++
 	}
@@ -88,7 +88,7 @@ func onlyHere(t *client.Target) (n int) {
 	return n
 }
 
-func pretendUnit(say func(string, ...any), id uint32, l *client.LUN) {
+func pretendUnit(say func(string, ...any), id uint32, l *admin.LUN) {
 	line := fmt.Sprintf("--op new --mode logicalunit --tid %d --lun %d", id, l.Number)
 	if l.Source != "" {
 		line += " -b " + quoted(l.Source)

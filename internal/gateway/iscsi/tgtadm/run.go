@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // Exit statuses of tgt.
@@ -152,8 +152,8 @@ func (j *job) printf(format string, a ...any) {
 }
 
 // onTarget changes the target that --tid names.
-func (j *job) onTarget(ctx context.Context, edit func(*client.Targets, *client.Target) error) error {
-	return j.c.Change(ctx, func(all *client.Targets) error {
+func (j *job) onTarget(ctx context.Context, edit func(*admin.Targets, *admin.Target) error) error {
+	return j.c.Change(ctx, func(all *admin.Targets) error {
 		t := all.ByID(uint32(j.tid))
 		if t == nil {
 			return refuse(noTarget)
@@ -163,18 +163,18 @@ func (j *job) onTarget(ctx context.Context, edit func(*client.Targets, *client.T
 }
 
 // chosen returns the target that --tid names, all without it.
-func (j *job) chosen(ctx context.Context) ([]*client.Target, error) {
+func (j *job) chosen(ctx context.Context) ([]*admin.Target, error) {
 	all, err := j.c.Read(ctx)
 	if err != nil || j.tid < 0 {
 		return listOf(all), err
 	}
 	if t := all.ByID(uint32(j.tid)); t != nil {
-		return []*client.Target{t}, nil
+		return []*admin.Target{t}, nil
 	}
 	return nil, refuse(noTarget)
 }
 
-func listOf(t *client.Targets) []*client.Target {
+func listOf(t *admin.Targets) []*admin.Target {
 	if t == nil {
 		return nil
 	}
@@ -182,12 +182,12 @@ func listOf(t *client.Targets) []*client.Target {
 }
 
 // sessionsOf returns who is logged in to a target.
-func (j *job) sessionsOf(ctx context.Context, t *client.Target) ([]client.TargetSession, error) {
+func (j *job) sessionsOf(ctx context.Context, t *admin.Target) ([]ashlar.TargetSession, error) {
 	all, err := j.c.Sessions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var out []client.TargetSession
+	var out []ashlar.TargetSession
 	for _, s := range all {
 		if s.Target == t.Name {
 			out = append(out, s)

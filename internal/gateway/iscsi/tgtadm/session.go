@@ -6,7 +6,8 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // session answers as tgt does: with statistics of units and connections, and otherwise
@@ -70,7 +71,7 @@ func (j *job) oneConnection(ctx context.Context) error {
 }
 
 // chosenSession returns the session that --sid names.
-func (j *job) chosenSession(ctx context.Context) (*client.TargetSession, error) {
+func (j *job) chosenSession(ctx context.Context) (*ashlar.TargetSession, error) {
 	targets, err := j.chosen(ctx)
 	if err != nil {
 		return nil, err
@@ -90,7 +91,7 @@ func (j *job) chosenSession(ctx context.Context) (*client.TargetSession, error) 
 }
 
 // connections counts what went through connections of a session.
-func (j *job) connections(s *client.TargetSession, all []client.TargetConnection) {
+func (j *job) connections(s *ashlar.TargetSession, all []ashlar.TargetConnection) {
 	j.printf("sid cid rxdata_octets txdata_octets dataout_pdus datain_pdus cmd_pdus rsp_pdus\n")
 	for _, c := range all {
 		j.printf("%3d %3d %13d %13d %12d %11d %8d %8d\n",
@@ -117,7 +118,7 @@ func (j *job) statistics(ctx context.Context) error {
 	}
 	var rows strings.Builder
 	for _, t := range targets {
-		if j.lun >= 0 && (j.lun > client.LUNMax || t.LUN(uint8(j.lun)) == nil && j.lun != 0) {
+		if j.lun >= 0 && (j.lun > admin.LUNMax || t.LUN(uint8(j.lun)) == nil && j.lun != 0) {
 			return refuse(noUnit)
 		}
 		in, err := j.sessionsOf(ctx, t)

@@ -14,17 +14,17 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // fake is a cluster of which only the configuration is real.
 type fake struct {
-	*client.TargetStore
+	*admin.TargetStore
 	media    map[string]Medium
 	units    map[string]UnitState // by key
-	sessions []client.TargetSession
+	sessions []ashlar.TargetSession
 	listen   string // the one gateway's own portal
 	tag      uint16
 	deaf     bool // it can not listen anywhere else
@@ -33,7 +33,7 @@ type fake struct {
 
 func newFake(t *testing.T) *fake {
 	t.Helper()
-	s, err := client.NewTargetStore(new(documenttest.Memory), []byte("secret"))
+	s, err := admin.NewTargetStore(new(documenttest.Memory), []byte("secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,16 +42,16 @@ func newFake(t *testing.T) *fake {
 
 func (f *fake) Cluster() ashlar.ClusterID { return ashlar.ClusterID{} }
 
-func (f *fake) Sessions(context.Context) ([]client.TargetSession, error) { return f.sessions, nil }
+func (f *fake) Sessions(context.Context) ([]ashlar.TargetSession, error) { return f.sessions, nil }
 
-func (f *fake) EndSession(_ context.Context, s client.TargetSession, connection uint16, all bool) error {
+func (f *fake) EndSession(_ context.Context, s ashlar.TargetSession, connection uint16, all bool) error {
 	f.ended = append(f.ended, fmt.Sprint(s.Target, s.ID, connection, all))
-	f.sessions = slices.DeleteFunc(f.sessions, func(o client.TargetSession) bool { return o.ID == s.ID })
+	f.sessions = slices.DeleteFunc(f.sessions, func(o ashlar.TargetSession) bool { return o.ID == s.ID })
 	return nil
 }
 
 func (f *fake) Medium(_ context.Context, source string) (Medium, error) {
-	if _, err := client.ParseSource(source); err != nil {
+	if _, err := admin.ParseSource(source); err != nil {
 		return Medium{}, err
 	}
 	m, ok := f.media[source]
@@ -127,12 +127,12 @@ func (f *fake) transcript(t *testing.T, file string) {
 
 // login has an initiator use target 4 as the transcript says.
 func (f *fake) login() {
-	s := client.TargetSession{}
+	s := ashlar.TargetSession{}
 	s.Target, s.ID, s.Initiator = "iqn.2026-01.x:live", 1, "iqn.2026-01.lab.load:c0"
-	s.Connections = []client.TargetConnection{{ID: 0, From: "127.0.0.1:40000", To: f.listen}}
+	s.Connections = []ashlar.TargetConnection{{ID: 0, From: "127.0.0.1:40000", To: f.listen}}
 	s.Connections[0].ConnectionUse = wire.ConnectionUse{SentBytes: 6787104, DataIn: 1658, Commands: 1664, Responses: 6}
-	s.Units = []client.UnitUse{{LUN: 0}, {LUN: 1, Reads: 1658, ReadBytes: 6787104, Errors: 1}}
-	f.sessions = []client.TargetSession{s}
+	s.Units = []ashlar.UnitUse{{LUN: 0}, {LUN: 1, Reads: 1658, ReadBytes: 6787104, Errors: 1}}
+	f.sessions = []ashlar.TargetSession{s}
 }
 
 // The transcripts are of tgt 1.0.85, but for what their first lines say.
@@ -169,8 +169,8 @@ func TestWhatIsShownIsAsItIs(t *testing.T) {
 	f.tag = 3
 	media(f, "default/sp@monday")
 	f.units = map[string]UnitState{"iqn.2026-01.x:a,2": {Prevented: true}, "sp": {Protected: true}}
-	err := f.Change(t.Context(), func(all *client.Targets) error {
-		_, err := all.Add(client.Target{Name: "iqn.2026-01.x:a", LUNs: []client.LUN{
+	err := f.Change(t.Context(), func(all *admin.Targets) error {
+		_, err := all.Add(admin.Target{Name: "iqn.2026-01.x:a", LUNs: []admin.LUN{
 			{Number: 1, Source: "default/sp"}, {Number: 2, Source: "default/sp", Removable: true}, {Number: 3, Source: "default/sp@monday"},
 		}})
 		return err

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // setting is a value of a target that is offered in negotiation (RFC 7143 §13)
@@ -71,7 +71,7 @@ func (s *setting) want() string {
 }
 
 // of returns the value that a target has.
-func (s *setting) of(t *client.Target) string {
+func (s *setting) of(t *admin.Target) string {
 	if v, ok := t.Settings[s.name]; ok {
 		return v
 	}
@@ -87,7 +87,7 @@ const (
 
 // setRedirect changes one of the three values of a redirect. tgt takes them one
 // by one, in any order: there is a redirect when there is an address.
-func setRedirect(t *client.Target, name, value string) error {
+func setRedirect(t *admin.Target, name, value string) error {
 	host, port, reason := "", t.Settings[redirectPort], t.Settings[redirectReason]
 	if r := t.Redirect; r != nil {
 		var err error
@@ -109,7 +109,7 @@ func setRedirect(t *client.Target, name, value string) error {
 		}
 		reason = value
 	}
-	addr, err := client.ParsePortal(net.JoinHostPort(cmp.Or(host, "0.0.0.0"), cmp.Or(port, strconv.Itoa(client.ISCSIPort))))
+	addr, err := admin.ParsePortal(net.JoinHostPort(cmp.Or(host, "0.0.0.0"), cmp.Or(port, strconv.Itoa(admin.ISCSIPort))))
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func setRedirect(t *client.Target, name, value string) error {
 	delete(t.Settings, redirectPort)
 	delete(t.Settings, redirectReason)
 	if host != "" {
-		t.Redirect = &client.TargetRedirect{Addr: addr, Permanent: reason == permanently}
+		t.Redirect = &admin.TargetRedirect{Addr: addr, Permanent: reason == permanently}
 		return nil
 	}
 	if t.Settings == nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 func fields(s string) []string { return strings.Fields(s) }
@@ -33,7 +33,7 @@ func (j *job) showSettings(ctx context.Context) error {
 }
 
 // redirectOf returns a redirect as tgt has it.
-func redirectOf(r *client.TargetRedirect) (host, port, reason string) {
+func redirectOf(r *admin.TargetRedirect) (host, port, reason string) {
 	i := strings.LastIndexByte(r.Addr, ':')
 	reason = "Temporary"
 	if r.Permanent {
@@ -52,7 +52,7 @@ func (j *job) showTargets(ctx context.Context) error {
 		return err
 	}
 	for _, t := range all.List {
-		var of []client.TargetSession
+		var of []ashlar.TargetSession
 		for _, s := range in {
 			if s.Target == t.Name {
 				of = append(of, s)
@@ -65,7 +65,7 @@ func (j *job) showTargets(ctx context.Context) error {
 	return nil
 }
 
-func (j *job) showTarget(ctx context.Context, t *client.Target, in []client.TargetSession) error {
+func (j *job) showTarget(ctx context.Context, t *admin.Target, in []ashlar.TargetSession) error {
 	state := "ready"
 	if t.Offline {
 		state = "offline"
@@ -134,14 +134,14 @@ type unitView struct {
 }
 
 // controller is LUN 0, which each target of tgt has.
-func controller(t *client.Target) *unitView {
+func controller(t *admin.Target) *unitView {
 	return &unitView{
 		kind: "controller", id: fmt.Sprintf("IET     %04x0000", t.ID), serial: fmt.Sprintf("beaf%d0", t.ID),
 		block: 1, online: true, store: "null", path: "None",
 	}
 }
 
-func (j *job) view(ctx context.Context, t *client.Target, l *client.LUN) (*unitView, error) {
+func (j *job) view(ctx context.Context, t *admin.Target, l *admin.LUN) (*unitView, error) {
 	v := &unitView{
 		number: l.Number, kind: "disk", id: l.SCSIID, serial: l.Serial, block: 512, removable: l.Removable, readOnly: l.WriteProtected(),
 		store: "rdwr", path: "None", flags: l.Parameters[paramFlags], thin: l.Parameters["thin_provisioning"] != "0",
@@ -153,7 +153,7 @@ func (j *job) view(ctx context.Context, t *client.Target, l *client.LUN) (*unitV
 		switch {
 		case err == nil:
 			v.size, v.block, v.online, uuid = m.Size, m.BlockSize, !l.Offline, m.UUID
-			v.identify(client.UnitSerial(client.UnitID(j.c.Cluster(), t.UnitKey(l, m.UUID))))
+			v.identify(admin.UnitSerial(admin.UnitID(j.c.Cluster(), t.UnitKey(l, m.UUID))))
 		case !errors.Is(err, ashlar.NotExist): // a unit whose image was deleted is shown, offline
 			return nil, err
 		}
@@ -161,7 +161,7 @@ func (j *job) view(ctx context.Context, t *client.Target, l *client.LUN) (*unitV
 	if l.BlockSize != 0 {
 		v.block = l.BlockSize
 	}
-	v.identify(client.UnitSerial(client.UnitID(j.c.Cluster(), t.UnitKey(l, ""))))
+	v.identify(admin.UnitSerial(admin.UnitID(j.c.Cluster(), t.UnitKey(l, ""))))
 	if key := t.UnitKey(l, uuid); key != "" {
 		s, err := j.c.Unit(ctx, key)
 		if err != nil {

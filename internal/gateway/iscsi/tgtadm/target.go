@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 func (j *job) target(ctx context.Context) error {
@@ -17,7 +17,7 @@ func (j *job) target(ctx context.Context) error {
 	case "delete":
 		return j.deleteTarget(ctx)
 	case "update":
-		return j.onTarget(ctx, func(_ *client.Targets, t *client.Target) error {
+		return j.onTarget(ctx, func(_ *admin.Targets, t *admin.Target) error {
 			return setTarget(t, j.text['n'], j.text['v'])
 		})
 	case "bind", "unbind":
@@ -32,8 +32,8 @@ func (j *job) target(ctx context.Context) error {
 }
 
 func (j *job) newTarget(ctx context.Context) error {
-	return j.c.Change(ctx, func(all *client.Targets) error {
-		_, err := all.Add(client.Target{ID: uint32(j.tid), Name: j.text['T']})
+	return j.c.Change(ctx, func(all *admin.Targets) error {
+		_, err := all.Add(admin.Target{ID: uint32(j.tid), Name: j.text['T']})
 		if errors.Is(err, ashlar.Exist) {
 			return refuse(targetExists)
 		}
@@ -59,7 +59,7 @@ func (j *job) deleteTarget(ctx context.Context) error {
 			return refuse(targetActive)
 		}
 	}
-	return j.onTarget(ctx, func(all *client.Targets, t *client.Target) error {
+	return j.onTarget(ctx, func(all *admin.Targets, t *admin.Target) error {
 		all.Remove(t)
 		return nil
 	})
@@ -70,14 +70,14 @@ func (j *job) bindTarget(ctx context.Context) error {
 	if j.has('B') || j.has('H') {
 		return refuse(unsupported) // buses are of fibre channel
 	}
-	return j.onTarget(ctx, func(_ *client.Targets, t *client.Target) error {
+	return j.onTarget(ctx, func(_ *admin.Targets, t *admin.Target) error {
 		if s, ok := j.text['I']; ok {
-			if err := j.changeRule(&t.ACL.Addresses, s, client.ParseAddressRule); err != nil {
+			if err := j.changeRule(&t.ACL.Addresses, s, admin.ParseAddressRule); err != nil {
 				return err
 			}
 		}
 		if s, ok := j.text['Q']; ok {
-			return j.changeRule(&t.ACL.Initiators, s, client.ParseInitiatorName)
+			return j.changeRule(&t.ACL.Initiators, s, admin.ParseInitiatorName)
 		}
 		return nil
 	})
@@ -102,7 +102,7 @@ func (j *job) changeRule(rules *[]string, s string, parse func(string) (string, 
 }
 
 // setTarget changes one value of a target, by tgt's name for it.
-func setTarget(t *client.Target, name, value string) error {
+func setTarget(t *admin.Target, name, value string) error {
 	switch strings.ToLower(name) {
 	case "state":
 		state := strings.ToLower(value)

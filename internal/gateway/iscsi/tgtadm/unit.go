@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 func (j *job) unit(ctx context.Context) error {
@@ -19,8 +19,8 @@ func (j *job) unit(ctx context.Context) error {
 	case "stat":
 		return j.statistics(ctx)
 	}
-	return j.onTarget(ctx, func(_ *client.Targets, t *client.Target) error {
-		if j.lun > client.LUNMax || t.LUN(uint8(j.lun)) == nil {
+	return j.onTarget(ctx, func(_ *admin.Targets, t *admin.Target) error {
+		if j.lun > admin.LUNMax || t.LUN(uint8(j.lun)) == nil {
 			return refuse(noUnit)
 		}
 		if j.op == "delete" {
@@ -41,10 +41,10 @@ func (j *job) unit(ctx context.Context) error {
 var stores = map[string]bool{"": true, "rdwr": true, "aio": true, "rbd": true}
 
 func (j *job) newUnit(ctx context.Context) error {
-	if j.lun > client.LUNMax {
-		return invalid("LUN %d; at most %d", j.lun, client.LUNMax)
+	if j.lun > admin.LUNMax {
+		return invalid("LUN %d; at most %d", j.lun, admin.LUNMax)
 	}
-	l := client.LUN{Number: uint8(j.lun), Source: j.text['b']}
+	l := admin.LUN{Number: uint8(j.lun), Source: j.text['b']}
 	switch j.text['Y'] {
 	case "", "disk":
 	default:
@@ -60,7 +60,7 @@ func (j *job) newUnit(ctx context.Context) error {
 	if err := errors.Join(setFlags(&l, j.text['f']), setBlockSize(&l, j.text['y'])); err != nil {
 		return err
 	}
-	return j.onTarget(ctx, func(_ *client.Targets, t *client.Target) error {
+	return j.onTarget(ctx, func(_ *admin.Targets, t *admin.Target) error {
 		if l.Number == 0 || t.LUN(l.Number) != nil { // tgt's controller is LUN 0
 			return refuse(unitExists)
 		}
@@ -76,7 +76,7 @@ func (j *job) newUnit(ctx context.Context) error {
 // setFlags takes --bsoflags. Nothing is cached between a logical unit and the
 // disks, so that direct is always so; sync makes each write durable before it is
 // answered.
-func setFlags(l *client.LUN, flags string) error {
+func setFlags(l *admin.LUN, flags string) error {
 	if flags == "" {
 		return nil
 	}
@@ -91,7 +91,7 @@ func setFlags(l *client.LUN, flags string) error {
 }
 
 // setBlockSize takes --blocksize. What can be none is passed over, as by tgt.
-func setBlockSize(l *client.LUN, s string) error {
+func setBlockSize(l *admin.LUN, s string) error {
 	n, err := strconv.ParseUint(s, 0, 32)
 	if err != nil || n < 512 || n&(n-1) != 0 {
 		return nil
@@ -106,7 +106,7 @@ func setBlockSize(l *client.LUN, s string) error {
 // paramFlags is where --bsoflags is kept, to be shown again.
 const paramFlags = "bsoflags"
 
-func set(l *client.LUN, key, value string) {
+func set(l *admin.LUN, key, value string) {
 	l.Parameters = maps.Clone(l.Parameters)
 	if l.Parameters == nil {
 		l.Parameters = map[string]string{}
@@ -115,10 +115,10 @@ func set(l *client.LUN, key, value string) {
 }
 
 // SetParam changes a parameter of a logical unit, KEY=VALUE by tgt's name for it.
-func SetParam(l *client.LUN, param string) error { return setUnit(l, param) }
+func SetParam(l *admin.LUN, param string) error { return setUnit(l, param) }
 
 // setUnit changes what --params names: k=v[,k=v...].
-func setUnit(l *client.LUN, params string) error {
+func setUnit(l *admin.LUN, params string) error {
 	for p := range strings.SplitSeq(params, ",") {
 		if p = strings.TrimSpace(p); p == "" {
 			continue
@@ -134,7 +134,7 @@ func setUnit(l *client.LUN, params string) error {
 	return nil
 }
 
-func setParam(l *client.LUN, key, value string) error {
+func setParam(l *admin.LUN, key, value string) error {
 	texts := map[string]*string{
 		"vendor_id": &l.Vendor, "product_id": &l.Product, "product_rev": &l.Revision, "scsi_sn": &l.Serial, "scsi_id": &l.SCSIID,
 		"naa": &l.NAA, // tgt has none
@@ -208,8 +208,8 @@ const (
 )
 
 // setModePage takes a whole mode page, in the place of one there was.
-func setModePage(l *client.LUN, value string) error {
-	page, subpage, data, err := client.ParseModePage(value)
+func setModePage(l *admin.LUN, value string) error {
+	page, subpage, data, err := admin.ParseModePage(value)
 	if err != nil {
 		return err
 	}
@@ -218,7 +218,7 @@ func setModePage(l *client.LUN, value string) error {
 		return nil
 	}
 	l.ModePages = slices.DeleteFunc(slices.Clone(l.ModePages), func(old string) bool {
-		p, s, _, err := client.ParseModePage(old)
+		p, s, _, err := admin.ParseModePage(old)
 		return err != nil || p == page && s == subpage
 	})
 	l.ModePages = append(l.ModePages, value)

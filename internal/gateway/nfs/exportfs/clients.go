@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // Resolver returns the addresses that a machine has now. Rules keep no names: those would have to mean the same on
@@ -18,7 +18,7 @@ type Resolver func(name string) ([]netip.Addr, error)
 func (p *parser) addresses(line int, host string) ([]string, error) {
 	switch {
 	case host == "" || host == "*":
-		return []string{client.AllAddresses}, nil
+		return []string{admin.AllAddresses}, nil
 	case strings.HasPrefix(host, "gss/"):
 		return nil, fmt.Errorf("%q is the old way to ask for Kerberos: give *(sec=%s)", host, strings.TrimPrefix(host, "gss/"))
 	case strings.Trim(host, "0123456789.*?") == "" || strings.ContainsAny(host, "/:"):
@@ -57,7 +57,7 @@ func network(host string) (string, error) {
 		}
 		host = fmt.Sprint(a, "/", length)
 	}
-	to, err := client.ParseAddressRule(host)
+	to, err := admin.ParseAddressRule(host)
 	if err != nil {
 		return "", wrong
 	}

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // Entry is an exported directory of the server.
@@ -22,7 +22,7 @@ type Entry struct {
 	Path string
 	// Mount is the path by which clients of NFS 4 mount it.
 	Mount string
-	Rules []client.ExportRule
+	Rules []admin.ExportRule
 }
 
 // FileMax is the longest file that is read, in bytes.
@@ -162,7 +162,7 @@ func (p *parser) entry(line int, all []string) {
 }
 
 // add adds a rule to those that a directory has from this line and earlier ones.
-func (p *parser) add(line int, dir string, r client.ExportRule) {
+func (p *parser) add(line int, dir string, r admin.ExportRule) {
 	at, there := p.byPath[dir]
 	if !there {
 		at, p.byPath[dir] = len(p.entries), len(p.entries)
@@ -181,8 +181,8 @@ func (p *parser) add(line int, dir string, r client.ExportRule) {
 			return
 		}
 	}
-	if len(e.Rules) == client.ExportRulesMax {
-		p.fail(line, "%s has more than %d clients: give their networks", dir, client.ExportRulesMax)
+	if len(e.Rules) == admin.ExportRulesMax {
+		p.fail(line, "%s has more than %d clients: give their networks", dir, admin.ExportRulesMax)
 		return
 	}
 	e.Rules = append(e.Rules, r)

@@ -8,7 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 const kept = "\ufeff# of the old server\r\n" +
@@ -23,20 +24,20 @@ func TestAnExportsFileIsReadAsPeopleKeepIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rule := func(to string, readOnly bool, squash client.Squash) client.ExportRule {
-		return client.ExportRule{To: to, ReadOnly: readOnly, Squash: squash, UID: client.Nobody, GID: client.Nobody}
+	rule := func(to string, readOnly bool, squash admin.Squash) admin.ExportRule {
+		return admin.ExportRule{To: to, ReadOnly: readOnly, Squash: squash, UID: ashlar.Nobody, GID: ashlar.Nobody}
 	}
-	all := rule("10.1.0.0/16", true, client.SquashAll)
+	all := rule("10.1.0.0/16", true, admin.SquashAll)
 	all.UID, all.GID = 1000, 1<<32-2
-	none := rule("fd00::/8", false, client.SquashNone)
+	none := rule("fd00::/8", false, admin.SquashNone)
 	none.AnyPort = true
-	guarded := rule("ALL", true, client.SquashRoot)
+	guarded := rule("ALL", true, admin.SquashRoot)
 	guarded.Sec, guarded.Xprtsec = "krb5p:sys:krb5", "tls:mtls"
 	want := []Entry{
-		{2, "/srv/nfs", "/", []client.ExportRule{rule("10.0.0.0/24", false, client.SquashRoot), all}},
-		{5, "/srv/nfs/two words", "/two words", []client.ExportRule{rule("10.0.0.7", false, client.SquashRoot), none}},
-		{6, "/srv/with blank", "/srv/with blank", []client.ExportRule{guarded}},
-		{7, "/pub", "/pub", []client.ExportRule{rule("ALL", true, client.SquashRoot)}},
+		{2, "/srv/nfs", "/", []admin.ExportRule{rule("10.0.0.0/24", false, admin.SquashRoot), all}},
+		{5, "/srv/nfs/two words", "/two words", []admin.ExportRule{rule("10.0.0.7", false, admin.SquashRoot), none}},
+		{6, "/srv/with blank", "/srv/with blank", []admin.ExportRule{guarded}},
+		{7, "/pub", "/pub", []admin.ExportRule{rule("ALL", true, admin.SquashRoot)}},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

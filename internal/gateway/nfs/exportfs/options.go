@@ -5,7 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // idle are options that change nothing here, by why.
@@ -29,22 +30,22 @@ var takeValues = []string{"anonuid", "anongid", "sec", "xprtsec", "fsid", "uuid"
 // terms is what options have said so far. To squash root and to squash all are two things, in whichever order they
 // are said.
 type terms struct {
-	client.ExportRule
+	admin.ExportRule
 	squashRoot, squashAll bool
 }
 
 // usual is what holds unless they say otherwise.
-var usual = terms{ExportRule: client.ExportRule{ReadOnly: true, UID: client.Nobody, GID: client.Nobody}, squashRoot: true}
+var usual = terms{ExportRule: admin.ExportRule{ReadOnly: true, UID: ashlar.Nobody, GID: ashlar.Nobody}, squashRoot: true}
 
-func (t terms) rule(to string) client.ExportRule {
+func (t terms) rule(to string) admin.ExportRule {
 	r := t.ExportRule
 	switch r.To = to; {
 	case t.squashAll:
-		r.Squash = client.SquashAll
+		r.Squash = admin.SquashAll
 	case t.squashRoot:
-		r.Squash = client.SquashRoot
+		r.Squash = admin.SquashRoot
 	default:
-		r.Squash = client.SquashNone
+		r.Squash = admin.SquashNone
 	}
 	return r
 }
@@ -59,7 +60,7 @@ func (p *parser) options(line int, dir, list string, t *terms) {
 		return
 	}
 	var flavors []string
-	var earlier []client.ExportRule
+	var earlier []admin.ExportRule
 	for o := range strings.SplitSeq(list, ",") {
 		o = strings.TrimSpace(o)
 		if value, is := strings.CutPrefix(o, "sec="); is {
@@ -67,7 +68,7 @@ func (p *parser) options(line int, dir, list string, t *terms) {
 				earlier = append(earlier, t.rule(""))
 			}
 			flavors = append(flavors, strings.Split(value, ":")...)
-			if slices.Contains(flavors, client.SecSys) { // which lets in who says nothing of himself, too
+			if slices.Contains(flavors, admin.SecSys) { // which lets in who says nothing of himself, too
 				flavors = slices.DeleteFunc(flavors, func(f string) bool { return f == "none" })
 			}
 			o = "sec=" + strings.Join(flavors, ":")
@@ -75,7 +76,7 @@ func (p *parser) options(line int, dir, list string, t *terms) {
 		p.option(line, dir, o, t)
 	}
 	r := t.rule("")
-	if slices.ContainsFunc(earlier, func(e client.ExportRule) bool {
+	if slices.ContainsFunc(earlier, func(e admin.ExportRule) bool {
 		return e.ReadOnly != r.ReadOnly || e.Squash != r.Squash || e.AnyPort != r.AnyPort
 	}) {
 		p.fail(line, "%s: flavors have options of their own: give all the same, or leave some out", list)

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // reportsMax bounds the overlaps that CheckOverlaps reports.
@@ -20,15 +20,15 @@ const reportsMax = 100
 // The kernel's server stops at the boundary of a file system, and exports(5) does not say where those are. A
 // gateway serves everything below an export, so a client that a nested export does not admit reaches it through
 // the outer one. With allowNested that is a note and no error.
-func CheckOverlaps(entries []Entry, placed, existing []client.Export, allowNested bool) (notes []string, err error) {
+func CheckOverlaps(entries []Entry, placed, existing []admin.Export, allowNested bool) (notes []string, err error) {
 	type named struct {
-		client.Export
+		admin.Export
 		name string
 	}
 	var all []named
 	var errs []error
 	fail := func(text string) { errs = append(errs, ashlar.E("exports", ashlar.Invalid, "", errors.New(text))) }
-	indexOf := func(e client.Export) int {
+	indexOf := func(e admin.Export) int {
 		return slices.IndexFunc(all, func(o named) bool { return o.Volume == e.Volume && o.Path == e.Path })
 	}
 	for i, e := range placed {
@@ -65,16 +65,16 @@ func CheckOverlaps(entries []Entry, placed, existing []client.Export, allowNeste
 }
 
 // contains reports whether inner is a directory below outer.
-func contains(outer, inner *client.Export) bool {
+func contains(outer, inner *admin.Export) bool {
 	return outer.Volume == inner.Volume && outer.Path != inner.Path && strings.HasPrefix(inner.Path, strings.TrimSuffix(outer.Path, "/")+"/")
 }
 
 // bypassing returns the clients of an outer export of which some have no usable rule in a nested export. The
 // gateway applies the outer rule to those.
-func bypassing(outer, inner []client.ExportRule) (clients []string) {
+func bypassing(outer, inner []admin.ExportRule) (clients []string) {
 	for _, o := range outer {
-		covered := slices.ContainsFunc(inner, func(i client.ExportRule) bool { return covers(i.To, o.To) })
-		refusedByPort := !needsLowPort(o) && slices.ContainsFunc(inner, func(i client.ExportRule) bool {
+		covered := slices.ContainsFunc(inner, func(i admin.ExportRule) bool { return covers(i.To, o.To) })
+		refusedByPort := !needsLowPort(o) && slices.ContainsFunc(inner, func(i admin.ExportRule) bool {
 			return needsLowPort(i) && (covers(i.To, o.To) || covers(o.To, i.To))
 		})
 		if !covered {
@@ -86,12 +86,12 @@ func bypassing(outer, inner []client.ExportRule) (clients []string) {
 	return clients
 }
 
-func needsLowPort(r client.ExportRule) bool { return !r.AnyPort && r.TakesSec(client.SecSys) }
+func needsLowPort(r admin.ExportRule) bool { return !r.AnyPort && r.TakesSec(admin.SecSys) }
 
 // covers reports whether every address of the rule narrow matches the rule wide.
 func covers(wide, narrow string) bool {
 	if a, err := netip.ParseAddr(narrow); err == nil && wide != narrow {
 		narrow = netip.PrefixFrom(a, a.BitLen()).String()
 	}
-	return wide == client.AllAddresses || wide == narrow || within(narrow, wide)
+	return wide == admin.AllAddresses || wide == narrow || within(narrow, wide)
 }

@@ -5,18 +5,18 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // exportsOf parses a file, and maps both / and /alias to the root of one volume.
-func exportsOf(t *testing.T, text string) (entries []Entry, placed []client.Export) {
+func exportsOf(t *testing.T, text string) (entries []Entry, placed []admin.Export) {
 	t.Helper()
 	entries, _, err := Parse([]byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		placed = append(placed, client.Export{Volume: "v", Path: strings.TrimPrefix(e.Path, "/alias"), Rules: e.Rules})
+		placed = append(placed, admin.Export{Volume: "v", Path: strings.TrimPrefix(e.Path, "/alias"), Rules: e.Rules})
 	}
 	return entries, placed
 }

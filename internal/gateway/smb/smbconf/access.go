@@ -4,11 +4,11 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // checkAccess fails for everything that would let a share admit more than the old server did.
-func (p *parser) checkAccess(s *section, share *client.Share) {
+func (p *parser) checkAccess(s *section, share *admin.Share) {
 	// Parameters of the server and of modules apply wherever [global] stands in the file.
 	effective := maps.Clone(p.global.own)
 	maps.Copy(effective, s.inherited)
@@ -78,7 +78,7 @@ var serverWide = nameList(`bind interfaces only, root directory, preload modules
 	nt pipe support, allow trusted domains, min domain uid, username map*, winbind*, guest account, hostname lookups`)
 
 // checkOmitted checks a parameter that applies to a share and is not imported.
-func (p *parser) checkOmitted(key string, v parameter, share *client.Share) {
+func (p *parser) checkOmitted(key string, v parameter, share *admin.Share) {
 	r, restricts := restrictions[key]
 	switch {
 	case key == "vfsobjects":

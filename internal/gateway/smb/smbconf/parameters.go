@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // The tables in this file are an allow-list. A parameter is imported, harmless, or harmless with certain values.
@@ -23,7 +23,7 @@ func (n names) has(key string) bool {
 }
 
 // imported are the parameters that decide what a share or the server becomes.
-var imported = nameList(strings.Join(client.ShareOptions(), ",") + `, netbios name, workgroup, map to guest, path, comment,
+var imported = nameList(strings.Join(admin.ShareOptions(), ",") + `, netbios name, workgroup, map to guest, path, comment,
 	read only, guest ok, browseable, valid users, available, -valid, printable, posix locking, durable handles, msdfs proxy,
 	glusterfs:volume, glusterfs:volfile_server, ceph:filesystem, ceph:config_file, ceph_new:filesystem, ceph_new:config_file`)
 
@@ -104,9 +104,9 @@ var harmlessModules = nameList(`acl_xattr, fruit, streams_xattr, streams_depot, 
 
 // A restriction is a parameter that shares cannot have, and that restricts access unless it has certain values.
 type restriction struct {
-	open    string                   // the values that restrict nothing, without blanks, separated by |
-	advice  string                   // what to do otherwise
-	matters func(*client.Share) bool // nil means for every share
+	open    string                  // the values that restrict nothing, without blanks, separated by |
+	advice  string                  // what to do otherwise
+	matters func(*admin.Share) bool // nil means for every share
 }
 
 const (
@@ -117,11 +117,11 @@ const (
 	moveLine   = "move the line to smb-extra.conf on each gateway"
 )
 
-func deniesUsers(s *client.Share) bool {
+func deniesUsers(s *admin.Share) bool {
 	return s.Options["invalid users"]+s.Options["read list"] != ""
 }
-func namesHosts(s *client.Share) bool   { return s.Options["hosts allow"]+s.Options["hosts deny"] != "" }
-func admitsGuests(s *client.Share) bool { return s.Guest }
+func namesHosts(s *admin.Share) bool   { return s.Options["hosts allow"]+s.Options["hosts deny"] != "" }
+func admitsGuests(s *admin.Share) bool { return s.Guest }
 
 // restrictions takes precedence over harmless. It is indexed by the result of keyOf.
 var restrictions = map[string]restriction{

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // File is what is taken over of a server.
@@ -31,7 +31,7 @@ type Entry struct {
 	// Volume is the GlusterFS or CephFS volume that has Dir, and Cluster says how Samba reached it. Both are
 	// empty for a directory of the server itself.
 	Volume, Cluster string
-	Share           client.Share // without Volume and Path, and not checked
+	Share           admin.Share // without Volume and Path, and not checked
 }
 
 // fileMax is the longest file that is read, in bytes.
@@ -154,18 +154,18 @@ func (p *parser) leftOut(s *section) string {
 
 func (p *parser) entry(s *section) Entry {
 	dir := s.get("path")
-	e := Entry{Line: s.line, Dir: path.Clean(unquoted(dir.value)), Share: client.Share{
+	e := Entry{Line: s.line, Dir: path.Clean(unquoted(dir.value)), Share: admin.Share{
 		Name: s.name, Comment: unquoted(s.get("comment").value), Users: list(s.get("validusers").value),
 		ReadOnly: p.flag(s, "readonly", true), Guest: p.flag(s, "guestok", false), Hidden: !p.flag(s, "browseable", true),
-		Mode: client.ShareLocks, Options: map[string]string{},
+		Mode: admin.ShareLocks, Options: map[string]string{},
 	}}
 	if e.Dir = strings.ReplaceAll(e.Dir, "%S", s.name); !path.IsAbs(e.Dir) || strings.Contains(e.Dir, "%") {
 		p.fail(dir.line, "%s: want one directory for all clients, which begins with / and has no %%", dir.name)
 	}
 	if !p.flag(s, "posixlocking", true) && p.flag(s, "durablehandles", true) {
-		e.Share.Mode = client.ShareDurable
+		e.Share.Mode = admin.ShareDurable
 	}
-	for _, name := range client.ShareOptions() {
+	for _, name := range admin.ShareOptions() {
 		if v := s.get(keyOf(name)); v.value != "" {
 			e.Share.Options[name] = v.value
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 func sample(t testing.TB, name string) string {
@@ -35,26 +35,26 @@ func has(t *testing.T, text string, want ...Entry) File {
 
 func TestTheFileOfAClusterWithCTDBIsTakenOver(t *testing.T) {
 	f := has(t, sample(t, "ctdb.conf"),
-		Entry{Dir: "/gluster/share", Share: client.Share{Name: "resource", Guest: true, Users: []string{"centostest"}, Mode: client.ShareLocks}})
+		Entry{Dir: "/gluster/share", Share: admin.Share{Name: "resource", Guest: true, Users: []string{"centostest"}, Mode: admin.ShareLocks}})
 	if f.Name != "MYSERVER" || f.Workgroup != "MYGROUP" || len(f.Notes) != 9 || !strings.HasPrefix(f.Notes[7], "line 14: [homes] is left out") {
 		t.Errorf("%+v", f)
 	}
 }
 
 func TestLinksThatWereNotFollowedAreNot(t *testing.T) {
-	has(t, "[global]\nfollow symlinks = no\n[a]\npath = /a", Entry{Dir: "/a", Share: client.Share{
-		Name: "a", ReadOnly: true, Mode: client.ShareLocks, Options: map[string]string{"follow symlinks": "no"},
+	has(t, "[global]\nfollow symlinks = no\n[a]\npath = /a", Entry{Dir: "/a", Share: admin.Share{
+		Name: "a", ReadOnly: true, Mode: admin.ShareLocks, Options: map[string]string{"follow symlinks": "no"},
 	}})
 }
 
 func syntaxEntries() []Entry {
-	team := client.Share{
+	team := admin.Share{
 		Name: "Team Files", Comment: "Größe ; is no comment", Users: []string{"ann", "bob", "c d", `@DOM\e f`, "+g"},
-		Mode: client.ShareLocks, Options: map[string]string{"create mask": "0640", "hosts allow": "10."},
+		Mode: admin.ShareLocks, Options: map[string]string{"create mask": "0640", "hosts allow": "10."},
 	}
 	twin := team
 	twin.Name, twin.Hidden = "twin", true
-	pub := client.Share{Name: "pub", ReadOnly: true, Guest: true, Mode: client.ShareDurable, Options: map[string]string{"create mask": "0640", "force group": "staff"}}
+	pub := admin.Share{Name: "pub", ReadOnly: true, Guest: true, Mode: admin.ShareDurable, Options: map[string]string{"create mask": "0640", "force group": "staff"}}
 	return []Entry{{Dir: "/srv/team files", Share: team}, {Dir: "/srv/twin", Share: twin}, {Dir: "/srv/pub", Share: pub}}
 }
 
@@ -84,7 +84,7 @@ func TestSambaReadsTheSame(t *testing.T) {
 
 func TestWhatCanNotBeTakenOverIsRefusedByLine(t *testing.T) {
 	var many strings.Builder
-	for i := range client.SharesMax + 1 {
+	for i := range admin.SharesMax + 1 {
 		fmt.Fprintf(&many, "[s%d]\n", i)
 	}
 	const share = "[a]\npath=/a\n"

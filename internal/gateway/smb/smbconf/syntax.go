@@ -8,7 +8,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 // parameter is a line NAME = VALUE.
@@ -107,8 +107,8 @@ func (p *parser) read(text string) {
 			if !closed {
 				p.fail(n, "a ] is missing")
 			}
-			if in = p.begin(n, squeeze(name)); len(p.sections) > client.SharesMax {
-				p.fail(n, "there may be %d shares", client.SharesMax)
+			if in = p.begin(n, squeeze(name)); len(p.sections) > admin.SharesMax {
+				p.fail(n, "there may be %d shares", admin.SharesMax)
 				return
 			}
 		} else if name, value, ok := strings.Cut(line, "="); ok && name != "" {

@@ -1,0 +1,78 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// FindDisk returns a disk from a status. It fails with ashlar.NotExist.
+func FindDisk(st *ashlar.Status, id ashlar.DiskID) (ashlar.DiskStatus, error) {
+	for _, d := range st.Disks {
+		if d.ID == uint32(id) {
+			return d, nil
+		}
+	}
+	return ashlar.DiskStatus{}, cmderr.Hintf(ashlar.E("disk", ashlar.NotExist, fmt.Sprint(id), nil), "`ashlar disk list` shows the disks there are")
+}
+
+// SetDiskLabels replaces the labels by which pools select a disk.
+func (c *Conn) SetDiskLabels(ctx context.Context, id ashlar.DiskID, labels []string) error {
+	if err := checkName("label", labels...); err != nil {
+		return err
+	}
+	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Relabel: true, Labels: labels}, nil)
+}
+
+// DrainDisk starts to move all data off a disk, without reducing redundancy. It fails if too few
+// other disks can take the replicas. [Conn.WaitDiskDrained] waits for the end.
+func (c *Conn) DrainDisk(ctx context.Context, id ashlar.DiskID) error {
+	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Drain: true}, nil)
+}
+
+// UndrainDisk lets a disk take data again.
+func (c *Conn) UndrainDisk(ctx context.Context, id ashlar.DiskID) error {
+	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Undrain: true}, nil)
+}
+
+// DrainProgress receives each status that a wait for a drain reads, and the number of placement
+// group replicas that remain to be moved.
+type DrainProgress func(st *ashlar.Status, groupsLeft int)
+
+// WaitDiskDrained waits until a disk holds no replica. If ctx ends first, it returns ctx.Err().
+// The progress function may be nil.
+func (c *Conn) WaitDiskDrained(ctx context.Context, id ashlar.DiskID, progress DrainProgress) error {
+	return c.waitDrained(ctx, func(d ashlar.DiskStatus) bool { return d.ID == uint32(id) }, progress)
+}
+
+func (c *Conn) waitDrained(ctx context.Context, selected func(ashlar.DiskStatus) bool, progress DrainProgress) error {
+	_, err := c.WaitStatus(ctx, func(st *ashlar.Status) (bool, error) {
+		left := 0
+		for _, d := range st.Disks {
+			if selected(d) {
+				left += d.Groups
+			}
+		}
+		if progress != nil {
+			progress(st, left)
+		}
+		return left == 0, nil
+	})
+	return err
+}
+
+// AcceptDisk lets the cluster continue with a disk that was restored from an older image, although
+// the disk held the last replica of some data. Acknowledged writes that the disk lacks are lost.
+// The change applies when the disk's node next registers.
+func (c *Conn) AcceptDisk(ctx context.Context, id ashlar.DiskID) error {
+	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Accept: true}, nil)
+}
+
+// RemoveDisk permanently removes a drained disk. It fails with ashlar.Busy while the disk holds
+// replicas. With force it removes a dead disk anyway, unless that has the last replica of any data.
+func (c *Conn) RemoveDisk(ctx context.Context, id ashlar.DiskID, force bool) error {
+	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Remove: true, Force: force}, nil)
+}

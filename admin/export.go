@@ -1,0 +1,262 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"path"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// ExportDocuments begins the names of the documents of exports: export/VOLUME:/path, each an
+// Export.
+const ExportDocuments = "export/"
+
+// Limits of exports.
+const (
+	// ExportsMax is how many there may be.
+	ExportsMax = 1024
+	// ExportRulesMax is how many rules one may have.
+	ExportRulesMax = 256
+)
+
+// Export is a directory that gateways serve over NFS.
+type Export struct {
+	Volume string `json:"volume"`
+	Path   string `json:"path"` // in the volume, rooted
+	// Mount is the path by which clients mount it, rooted.
+	Mount string       `json:"mount"`
+	Rules []ExportRule `json:"rules"`
+}
+
+// ExportRule says what some clients may do. Of several that match, the one for the fewest
+// addresses holds.
+type ExportRule struct {
+	To       string `json:"to"` // ALL, an address, or a range such as 10.0.0.0/8
+	ReadOnly bool   `json:"read_only"`
+	Squash   Squash `json:"squash"`
+	// UID and GID are whom a user is taken for that is not believed.
+	UID uint32 `json:"uid"`
+	GID uint32 `json:"gid"`
+	// AnyPort lets in programs of others than root, whose ports are above 1023: they may say
+	// that they are anybody.
+	AnyPort bool `json:"any_port"`
+	// Sec lists how users may say who they are, the preferred way first, as exports(5) does: "krb5p:krb5i". "" is SecSys.
+	Sec string `json:"sec,omitempty"`
+	// Xprtsec lists likewise what connections may be. "" is any.
+	Xprtsec string `json:"xprtsec,omitempty"`
+}
+
+// Squash says which users are not believed.
+type Squash string
+
+// The values of Squash.
+const (
+	SquashRoot Squash = "root"
+	SquashAll  Squash = "all"
+	SquashNone Squash = "none"
+)
+
+// Source is the exported directory as VOLUME:/path.
+func (e *Export) Source() string { return e.Volume + ":" + e.Path }
+
+// Rule returns what holds for a client, nil if it may do nothing.
+func (e *Export) Rule(from netip.Addr) *ExportRule {
+	var best *ExportRule
+	for i := range e.Rules {
+		if r := &e.Rules[i]; addressMatches(r.To, from) && (best == nil || narrowness(r.To) > narrowness(best.To)) {
+			best = r
+		}
+	}
+	return best
+}
+
+// narrowness is higher the fewer addresses a rule matches, of one family.
+func narrowness(to string) int {
+	if _, err := netip.ParseAddr(to); err == nil {
+		return 129
+	}
+	p, err := netip.ParsePrefix(to)
+	if err != nil {
+		return -1
+	}
+	return p.Bits()
+}
+
+// check brings an export into its one form.
+func (e *Export) check() error {
+	fail := func(kind ashlar.Kind, why string) error {
+		return ashlar.E("export", kind, e.Source(), errors.New(why))
+	}
+	e.Path = rooted(e.Path)
+	e.Mount = rooted(cmp.Or(e.Mount, "/"+e.Volume+e.Path))
+	switch {
+	case e.Volume == "":
+		return fail(ashlar.Invalid, "no volume is named")
+	case len(ExportDocuments)+len(e.Source()) > wire.DocumentNameMax || len(e.Mount) > wire.DocumentNameMax:
+		return fail(ashlar.NameTooLong, fmt.Sprintf("paths of exports have at most %d bytes", wire.DocumentNameMax-len(ExportDocuments)))
+	case len(e.Rules) == 0 || len(e.Rules) > ExportRulesMax:
+		return fail(ashlar.Invalid, fmt.Sprintf("it has %d rules; want 1 to %d", len(e.Rules), ExportRulesMax))
+	}
+	seen := map[string]bool{}
+	for i := range e.Rules {
+		r := &e.Rules[i]
+		to, err := ParseAddressRule(r.To)
+		if err != nil {
+			return err
+		}
+		if p, err := netip.ParsePrefix(to); err == nil {
+			to = p.Masked().String()
+		}
+		r.To = to
+		if r.Squash = cmp.Or(r.Squash, SquashRoot); r.Squash != SquashRoot && r.Squash != SquashAll && r.Squash != SquashNone {
+			return fail(ashlar.Invalid, fmt.Sprintf("squash %q: want root, all or none", r.Squash))
+		}
+		if err := r.SetSecurity(r.Sec, r.Xprtsec); err != nil {
+			return fail(ashlar.Invalid, err.Error())
+		}
+		if seen[r.To] {
+			return fail(ashlar.Exist, "two rules for "+r.To)
+		}
+		seen[r.To] = true
+	}
+	return nil
+}
+
+// rooted is a path in its one form.
+func rooted(p string) string { return path.Join("/", p) }
+
+// ReadExports lists the exports by Source, with a revision to watch ExportDocuments from.
+func ReadExports(ctx context.Context, docs ashlar.DocumentReader) ([]Export, uint64, error) {
+	list, revision, err := docs.Documents(ctx, ExportDocuments)
+	if err != nil {
+		return nil, 0, err
+	}
+	out := make([]Export, len(list))
+	for i, d := range list {
+		if err := decodeExport(d, &out[i]); err != nil {
+			return nil, 0, err
+		}
+	}
+	return out, revision, nil
+}
+
+// AddExports has gateways export directories, all of them or, with an error, none. Of one that is
+// exported already the rules are added, and take the place of those for the same clients; it is
+// mounted by the same path as before unless another is given.
+func AddExports(ctx context.Context, docs ashlar.DocumentStore, add ...Export) error {
+	return changeExports(ctx, docs, func(all map[string]*Export) error {
+		for _, e := range add {
+			e.Path = rooted(e.Path)
+			old := all[e.Source()]
+			if old != nil {
+				e.Mount = cmp.Or(e.Mount, old.Mount)
+				kept := slices.DeleteFunc(slices.Clone(old.Rules), func(o ExportRule) bool {
+					return slices.ContainsFunc(e.Rules, func(r ExportRule) bool { return sameRule(r.To, o.To) })
+				})
+				e.Rules = append(kept, e.Rules...)
+			}
+			if err := e.check(); err != nil {
+				return err
+			}
+			for _, o := range all {
+				if o.Mount == e.Mount && o != old {
+					return ashlar.E("export", ashlar.Exist, e.Source(), fmt.Errorf("clients mount %s by %s", o.Source(), o.Mount))
+				}
+			}
+			all[e.Source()] = &e
+		}
+		if len(all) > ExportsMax {
+			return ashlar.E("export", ashlar.TooBig, "", fmt.Errorf("at most %d directories", ExportsMax))
+		}
+		return nil
+	})
+}
+
+// sameRule tells whether two ways to write who is meant mean the same.
+func sameRule(a, b string) bool {
+	one := func(s string) string {
+		s, _ = ParseAddressRule(s)
+		if p, err := netip.ParsePrefix(s); err == nil {
+			return p.Masked().String()
+		}
+		return s
+	}
+	return one(a) == one(b)
+}
+
+// RemoveExport takes the rules for some clients away, or all. With the last the directory is not
+// exported any more. It fails with ashlar.NotExist.
+func RemoveExport(ctx context.Context, docs ashlar.DocumentStore, volume, path string, to ...string) error {
+	return changeExports(ctx, docs, func(all map[string]*Export) error {
+		key := volume + ":" + rooted(path)
+		e := all[key]
+		if e == nil {
+			return ashlar.E("export", ashlar.NotExist, key, nil)
+		}
+		for _, t := range to {
+			n := len(e.Rules)
+			e.Rules = slices.DeleteFunc(e.Rules, func(r ExportRule) bool { return sameRule(r.To, t) })
+			if len(e.Rules) == n {
+				return ashlar.E("export", ashlar.NotExist, key, errors.New("it has no rule for "+t))
+			}
+		}
+		if len(to) == 0 || len(e.Rules) == 0 {
+			delete(all, key)
+		}
+		return nil
+	})
+}
+
+// changeExports makes edit change the exports, by Source, and keeps what comes out. When somebody
+// else was faster edit is called again, on what there is then.
+func changeExports(ctx context.Context, docs ashlar.DocumentStore, edit func(map[string]*Export) error) error {
+	for range state.ChangeTries {
+		list, _, err := docs.Documents(ctx, ExportDocuments)
+		if err != nil {
+			return err
+		}
+		all, was := map[string]*Export{}, map[string]ashlar.Document{}
+		for _, d := range list {
+			e := new(Export)
+			if err := decodeExport(d, e); err != nil {
+				return err
+			}
+			all[e.Source()], was[e.Source()] = e, d
+		}
+		if err := edit(all); err != nil {
+			return err
+		}
+		var put []ashlar.Document
+		for key, e := range all {
+			value, err := encodeExport(*e)
+			if err != nil {
+				return err
+			}
+			if d := was[key]; string(d.Value) != string(value) {
+				put = append(put, ashlar.Document{Name: ExportDocuments + key, Version: d.Version, Value: value})
+			}
+		}
+		for key, d := range was {
+			if all[key] == nil {
+				put = append(put, ashlar.Document{Name: d.Name, Version: d.Version})
+			}
+		}
+		if len(put) == 0 {
+			return nil
+		}
+		if len(put) > wire.DocumentsMax {
+			return ashlar.E("export", ashlar.TooBig, "", fmt.Errorf("%d directories at once, at most %d", len(put), wire.DocumentsMax))
+		}
+		if err = docs.PutDocuments(ctx, put...); !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
+			return err
+		}
+	}
+	return ashlar.E("export", ashlar.Busy, "", errors.New("others change exports all the time"))
+}

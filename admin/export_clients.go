@@ -1,0 +1,93 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// ExportClient is a machine that uses exports, at one address and by one version of NFS.
+type ExportClient struct {
+	// ID is the session that its locks are listed under.
+	ID       ashlar.SessionID `json:"id"`
+	Protocol string           `json:"protocol"` // nfs3 or nfs4
+	From     string           `json:"from"`     // its address, as of its first call
+	At       string           `json:"at"`       // the address that it has mounted
+	// Gateway is which serves it; none if it was not heard since its last one went.
+	Gateway string `json:"gateway"`
+	// OpenFiles and LockedFiles count those that it has had open for more than a moment, and that it has locks of.
+	OpenFiles   int `json:"open_files"`
+	LockedFiles int `json:"locked_files"`
+}
+
+// ExportClients lists the NFS clients by ID.
+func (c *Conn) ExportClients(ctx context.Context) ([]ExportClient, error) {
+	all := []ExportClient{}
+	for from := ashlar.SessionID(0); ; {
+		r, err := c.listTenants(ctx, from)
+		if err != nil {
+			return nil, err
+		}
+		if len(r.List) == 0 {
+			return all, nil
+		}
+		for i := range r.List {
+			t := &r.List[i]
+			x := ExportClient{ID: t.ID, At: t.At, Gateway: strings.TrimPrefix(t.HostName, state.ExportSessions), OpenFiles: int(t.Opens), LockedFiles: int(t.Locked)}
+			x.Protocol, x.From, _ = strings.Cut(t.Label, " ")
+			all, from = append(all, x), t.ID+1
+		}
+	}
+}
+
+// listTenants returns one page of NFS client records.
+func (c *Conn) listTenants(ctx context.Context, from ashlar.SessionID) (r wire.TenantList, err error) {
+	ctx, cancel := c.wire().WithTimeout(ctx)
+	defer cancel()
+	err = c.wire().WithSession(ctx, func(s *masterconn.Conn) error {
+		return s.Do(ctx, ashlar.Cred{Checked: true}, &wire.ListTenants{From: from, Count: true}, &r)
+	})
+	if masterconn.OldLeader(err) {
+		err = masterconn.ErrOldLeader
+	}
+	return r, err
+}
+
+// EvictExportClient releases the locks and open files of an NFS client, after its calls in progress.
+// The client may connect again. Config.Timeout does not apply. If ctx ends first, no gateway can
+// serve the client until the method is called again or c is closed.
+func (c *Conn) EvictExportClient(ctx context.Context, id ashlar.SessionID) error {
+	err := c.wire().WithSession(ctx, func(s *masterconn.Conn) error { return evict(ctx, s, id) })
+	if errors.Is(err, ashlar.NotExist) {
+		return ashlar.E("evict", ashlar.NotExist, fmt.Sprintf("client %d", uint64(id)), nil)
+	}
+	return err
+}
+
+// evict takes an NFS client's record over from its gateway, and then deletes it.
+func evict(ctx context.Context, s *masterconn.Conn, id ashlar.SessionID) error {
+	session, _, err := s.WaitSession(ctx)
+	if err != nil {
+		return err
+	}
+	ask := func(ctx context.Context, body, reply wire.Message) error {
+		return s.DoIn(ctx, session, ashlar.Cred{Checked: true}, body, reply)
+	}
+	var t wire.Tenant
+	for err = ashlar.Busy; errors.Is(err, ashlar.Busy); {
+		if err = ask(ctx, &wire.FindTenant{ID: id, Want: true}, &t); err == nil {
+			err = ask(ctx, &wire.TakeTenant{At: t.At, Name: t.Name}, &t)
+		}
+	}
+	ctx = masterconn.For(ctx, &masterconn.Acting{Host: session, Tenancy: wire.Tenancy{Turn: t.Turn}})
+	for gone := new(wire.TenantAnswer); err == nil && !gone.Yes; {
+		err = ask(ctx, &wire.ClearTenant{Forget: true}, gone)
+	}
+	return err
+}

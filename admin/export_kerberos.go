@@ -1,0 +1,112 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
+)
+
+const (
+	// NFSDocuments begins the names of all documents that NFS is served by: ExportDocuments, and those of Kerberos.
+	NFSDocuments    = "export"
+	keytabDocument  = NFSDocuments + "-keytab"
+	principalPrefix = NFSDocuments + "-principal/"
+
+	keytabVaultLabel = "ashlar nfs keytab 1"
+)
+
+// Limits of Kerberos.
+const (
+	// KeytabMax is how long the keytab may be, in bytes.
+	KeytabMax = 32 << 10
+	// PrincipalsMax is how many principals may be mapped.
+	PrincipalsMax = 4096
+)
+
+// storedKeytab is the document of the keytab, which is encrypted as Account.Sealed is.
+type storedKeytab struct {
+	Sealed []byte `json:"sealed"`
+}
+
+// SetKeytab gives all gateways the keytab for NFS, in place of the one that they have. secret is the cluster's.
+func SetKeytab(ctx context.Context, docs ashlar.DocumentStore, secret, keytab []byte) error {
+	switch {
+	case len(keytab) > KeytabMax:
+		return ashlar.E("keytab", ashlar.TooBig, "", fmt.Errorf("%d bytes, at most %d", len(keytab), KeytabMax))
+	case len(secret) == 0:
+		return ashlar.E("keytab", ashlar.Auth, "", errors.New("it is kept under the cluster's secret, which only administrators have"))
+	}
+	v, err := state.NewVault(secret, keytabVaultLabel)
+	if err != nil {
+		return err
+	}
+	return state.Change(ctx, docs, keytabDocument, func(k *storedKeytab) { k.Sealed = v.Seal(keytabDocument, keytab) })
+}
+
+// ReadKeytab returns what SetKeytab was given, nil if there is none. It fails with ashlar.Auth for another secret.
+func ReadKeytab(ctx context.Context, docs ashlar.DocumentReader, secret []byte) ([]byte, error) {
+	all, err := state.ReadAll[storedKeytab](ctx, docs, keytabDocument)
+	if err != nil || len(all) == 0 {
+		return nil, err
+	}
+	v, err := state.NewVault(secret, keytabVaultLabel)
+	if err != nil {
+		return nil, err
+	}
+	keytab, err := v.Open(keytabDocument, all[0].Sealed)
+	if err != nil {
+		return nil, ashlar.E("keytab", ashlar.Auth, "", errors.New("it was kept under another secret of the cluster; set it anew with `ashlar export keytab set`"))
+	}
+	return keytab, nil
+}
+
+// RemoveKeytab has gateways take no tickets any more. It fails with ashlar.NotExist.
+func RemoveKeytab(ctx context.Context, docs ashlar.DocumentStore) error {
+	return state.Remove(ctx, docs, "remove", "", keytabDocument)
+}
+
+// Principal says whom gateways take a principal of Kerberos for, whatever accounts their machines have.
+type Principal struct {
+	Name   string   `json:"name"` // alice@EXAMPLE.COM
+	UID    uint32   `json:"uid"`
+	GID    uint32   `json:"gid"`
+	Groups []uint32 `json:"groups,omitempty"`
+}
+
+var principalName = regexp.MustCompile(`^\PC{1,255}@[^\pC@ ]{1,128}$`)
+
+// ReadPrincipals lists the principals that are mapped.
+func ReadPrincipals(ctx context.Context, docs ashlar.DocumentReader) ([]Principal, error) {
+	return state.ReadAll[Principal](ctx, docs, principalPrefix)
+}
+
+// PutPrincipal maps a principal, or maps it anew.
+func PutPrincipal(ctx context.Context, docs ashlar.DocumentStore, p Principal) error {
+	switch {
+	case !principalName.MatchString(p.Name):
+		return ashlar.E("principal", ashlar.Invalid, p.Name, errors.New("want NAME@REALM, as klist shows it"))
+	case p.UID == math.MaxUint32 || p.GID == math.MaxUint32:
+		return ashlar.E("principal", ashlar.Invalid, p.Name, errors.New("4294967295 is no user and no group"))
+	case len(p.Groups) > ashlar.GroupsMax:
+		return ashlar.E("principal", ashlar.TooBig, p.Name, fmt.Errorf("at most %d groups", ashlar.GroupsMax))
+	}
+	all, err := ReadPrincipals(ctx, docs)
+	if err != nil {
+		return err
+	}
+	if len(all) >= PrincipalsMax && !slices.ContainsFunc(all, func(o Principal) bool { return o.Name == p.Name }) {
+		return ashlar.E("principal", ashlar.TooBig, p.Name, fmt.Errorf("at most %d; the gateways' machines may have any number of accounts", PrincipalsMax))
+	}
+	return state.Change(ctx, docs, principalPrefix+p.Name, func(o *Principal) { *o = p })
+}
+
+// RemovePrincipal undoes PutPrincipal. It fails with ashlar.NotExist.
+func RemovePrincipal(ctx context.Context, docs ashlar.DocumentStore, name string) error {
+	return state.Remove(ctx, docs, "remove principal", principalPrefix, name)
+}

@@ -1,0 +1,162 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// GatewayInfo is a gateway as it is found now.
+type GatewayInfo struct {
+	Gateway
+	// Answers: it serves, and whoever asked reached it.
+	Answers bool `json:"answers"`
+	// Images are what it has, by what they were called when it took them.
+	Images []string `json:"images"`
+	// Sessions are the iSCSI sessions at it.
+	Sessions []ashlar.TargetSession `json:"sessions"`
+}
+
+// State returns the state in a word.
+func (g *GatewayInfo) State() string {
+	switch {
+	case g.Away:
+		return "stopped"
+	case !g.Answers:
+		return "silent"
+	case g.Drained:
+		return "drained"
+	}
+	return "serves"
+}
+
+// GatewayInfos describes all gateways, by name. When ctx ends before all have
+// answered it returns what is known.
+func (c *Conn) GatewayInfos(ctx context.Context) ([]GatewayInfo, error) {
+	all, err := Gateways(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	owners, _, err := state.ImageOwners(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]GatewayInfo, len(all))
+	done := make(chan error, len(all))
+	for i := range all {
+		out[i] = GatewayInfo{Gateway: all[i], Images: []string{}, Sessions: []ashlar.TargetSession{}}
+		for _, o := range owners {
+			if o.Gateway == all[i].Name && o.Life != 0 {
+				out[i].Images = append(out[i].Images, o.Source)
+			}
+		}
+		slices.Sort(out[i].Images)
+		go func() {
+			in, err := c.sessionsAt(ctx, &all[i])
+			out[i].Answers = err == nil
+			out[i].Sessions = append(out[i].Sessions, in...)
+			if ashlar.KindOf(err).Retryable() && ctx.Err() == nil {
+				err = nil // it is silent
+			}
+			done <- err
+		}()
+	}
+	var first error
+	for range all {
+		first = cmp.Or(first, <-done)
+	}
+	return out, first
+}
+
+// GatewayInfo describes one gateway. It fails with ashlar.NotExist.
+func (c *Conn) GatewayInfo(ctx context.Context, name string) (*GatewayInfo, error) {
+	all, err := c.GatewayInfos(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i := range all {
+		if all[i].Name == name {
+			return &all[i], nil
+		}
+	}
+	return nil, cmderr.Hintf(ashlar.E("gateway", ashlar.NotExist, name, nil), "`ashlar gateway list` shows the gateways there are")
+}
+
+// sessionsAt lists who is logged in to targets at one gateway.
+func (c *Conn) sessionsAt(ctx context.Context, g *Gateway) ([]ashlar.TargetSession, error) {
+	return state.ListTargetSessions(func(m, reply wire.Message) error { return c.askGateway(ctx, g, m, reply) })
+}
+
+// DrainGateway has a gateway serve nobody, or everybody again. It returns when that
+// is written: the others take its images and its initiators are asked to log out. It
+// fails with ashlar.Busy if there is no other that they could go to.
+func (c *Conn) DrainGateway(ctx context.Context, name string, drained bool) error {
+	if _, err := c.Gateway(ctx, name); err != nil {
+		return err
+	}
+	if drained {
+		all, err := c.GatewayInfos(ctx)
+		if err != nil {
+			return err
+		}
+		serves := func(g GatewayInfo) bool { return g.State() == "serves" }
+		if slices.ContainsFunc(all, func(g GatewayInfo) bool { return g.Name == name && serves(g) }) &&
+			!slices.ContainsFunc(all, func(g GatewayInfo) bool { return g.Name != name && serves(g) }) {
+			err := ashlar.E("drain gateway", ashlar.Busy, name, errors.New("no other gateway serves"))
+			return cmderr.Hintf(err, "make another node a gateway first; `ashlar gateway list` shows which there are")
+		}
+	}
+	return ChangeGateway(ctx, c, name, func(g *Gateway) { g.Drained = drained })
+}
+
+// ForgetGateway removes what is known of a gateway that is no more. One that lives comes
+// back by itself.
+func (c *Conn) ForgetGateway(ctx context.Context, name string) error {
+	d, err := state.Find(ctx, c, GatewayDocuments+name)
+	if err != nil || d.Version == 0 {
+		return err
+	}
+	d.Value = nil
+	return c.PutDocuments(ctx, d)
+}
+
+// drainPollInterval is the pause between the checks of WaitGatewayDrained.
+const drainPollInterval = 100 * time.Millisecond
+
+// WaitGatewayDrained waits until a gateway has no images, iSCSI sessions or floating addresses, or
+// does not respond. If ctx ends first, it returns an error.
+func (c *Conn) WaitGatewayDrained(ctx context.Context, name string) error {
+	for {
+		g, err := c.GatewayInfo(ctx, name)
+		if err != nil {
+			return err
+		}
+		holds, err := c.holdsAddress(ctx, name)
+		if err != nil || !g.Answers || len(g.Images) == 0 && len(g.Sessions) == 0 && !holds {
+			return err
+		}
+		if err := pause(ctx, drainPollInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// holdsAddress reports whether a gateway claims a floating address that still exists.
+func (c *Conn) holdsAddress(ctx context.Context, gateway string) (bool, error) {
+	all, _, err := ReadAddresses(ctx, c)
+	if err != nil {
+		return false, err
+	}
+	nodes, err := state.AddressNodes(ctx, c)
+	return slices.ContainsFunc(all, func(a Address) bool {
+		_, has := nodes[gateway].Has[a.Net.Addr()]
+		return has
+	}), err
+}

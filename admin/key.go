@@ -1,0 +1,272 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Limits of a key.
+const (
+	KeyVolumesMax = wire.KeyVolumesMax // entries of KeyOptions.Volumes and KeyOptions.Images together
+	KeyRangesMax  = wire.KeyRangesMax  // entries of KeyOptions.From
+)
+
+// KeyOptions are the rights of a new key. They cannot be changed later. With the zero value, a key
+// reads and writes all volumes and images, and does not administer.
+type KeyOptions struct {
+	Admin    bool // the key may do everything
+	ReadOnly bool // the key changes nothing
+	Squash   bool // root is mapped to nobody, and the masters check permissions
+	Encrypt  bool // the key's data is encrypted on the network, whatever the cluster's setting
+
+	// Volumes and Images restrict the key to these volumes, and to the existing images of these
+	// pools. The first volume becomes the default volume of the client file.
+	Volumes []string
+	Images  []string
+	// From restricts the key to clients in these networks.
+	From []netip.Prefix
+}
+
+// Key describes the key of a client or node.
+type Key struct {
+	Name  string `json:"name"`  // "node:NAME" for a node
+	ID    string `json:"id"`    // 16 hexadecimal digits
+	Admin bool   `json:"admin"` // the key may do everything
+	// Volumes lists the allowed volumes, and "images:POOL" for images. Empty allows all.
+	Volumes  []string       `json:"volumes"`
+	ReadOnly bool           `json:"read_only"`        // see KeyOptions
+	Squash   bool           `json:"squash"`           // see KeyOptions
+	Encrypt  bool           `json:"encrypt"`          // see KeyOptions
+	From     []netip.Prefix `json:"from"`             // allowed networks; empty allows all
+	Created  time.Time      `json:"created"`          // zero in the result of Conn.CreateKey
+	By       string         `json:"created_by"`       // name of the creator's key, or "secret"
+	Revoked  time.Time      `json:"revoked,omitzero"` // zero while the key is valid
+}
+
+func describeKey(k *wire.Key, st *ashlar.Status) Key {
+	h := &k.Holder
+	key := Key{
+		Name: h.String(), ID: h.ID.String(), Admin: h.Administers(), Volumes: []string{}, ReadOnly: h.ReadOnly, Squash: h.Squash,
+		Encrypt: h.Encrypt, From: append([]netip.Prefix{}, h.From...), By: k.By,
+	}
+	for _, id := range h.Volumes {
+		key.Volumes = append(key.Volumes, volumeName(st, id))
+	}
+	if k.Revoked != 0 {
+		key.Revoked = time.Unix(0, k.Revoked)
+	}
+	return key
+}
+
+// volumeName returns the entry of Key.Volumes for a volume.
+func volumeName(st *ashlar.Status, id ashlar.VolumeID) string {
+	for _, i := range st.Images {
+		if i.Volume == uint32(id) {
+			return "images:" + i.Pool
+		}
+	}
+	for _, v := range st.Volumes {
+		if v.ID == uint32(id) {
+			return v.Name
+		}
+	}
+	return "(deleted)"
+}
+
+// Keys lists the keys of clients and then of nodes, by name and age. It includes revoked keys.
+func (c *Conn) Keys(ctx context.Context) ([]Key, error) {
+	list, err := c.listKeys(ctx)
+	if err != nil {
+		return nil, err
+	}
+	st, err := c.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	keys := make([]Key, len(list.Keys))
+	for i := range list.Keys {
+		keys[i] = describeKey(&list.Keys[i], st)
+		keys[i].Created = time.Unix(0, list.Keys[i].Created)
+	}
+	return keys, nil
+}
+
+// listKeys returns the last page of the leader's list, with the keys of all pages.
+func (c *Conn) listKeys(ctx context.Context) (*wire.Keys, error) {
+	var all []wire.Key
+	for q := new(wire.ListKeys); ; q.After = all[len(all)-1].Holder.ID {
+		page := new(wire.Keys)
+		if err := c.wire().Call(ctx, q, page); err != nil {
+			return nil, hintUpgrade(err)
+		}
+		if all = append(all, page.Keys...); page.More {
+			continue
+		}
+		slices.SortFunc(all, func(a, b wire.Key) int {
+			return cmp.Or(cmp.Compare(b.Holder.Kind, a.Holder.Kind), config.CompareNames(a.Holder.Name, b.Holder.Name), cmp.Compare(a.Created, b.Created))
+		})
+		page.Keys = all
+		return page, nil
+	}
+}
+
+// CreateKey creates a key and returns the text of its client file. The file has the only copy of
+// the private key, so store it with mode 0600. CreateKey fails with ashlar.Exist if a valid key has
+// the name.
+func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key, clientFile []byte, err error) {
+	if err := o.check(name); err != nil {
+		return Key{}, nil, err
+	}
+	t, err := c.Trust(ctx)
+	if err != nil {
+		return Key{}, nil, err
+	}
+	rights, err := o.rights(t.status)
+	if err != nil {
+		return Key{}, nil, err
+	}
+	cluster, err := ashlar.ParseClusterID(t.status.Cluster)
+	if err != nil {
+		return Key{}, nil, err
+	}
+	cred, err := c.certify(ctx, wire.Holder{Kind: wire.HolderKey, Name: name, Rights: rights})
+	if err != nil {
+		return Key{}, nil, err
+	}
+	text, err := cred.Text(nil)
+	if err != nil {
+		return Key{}, nil, err
+	}
+	var masters []config.Master
+	for _, m := range t.status.Masters {
+		masters = append(masters, config.Master{Name: m.Name, Addr: m.Addr})
+	}
+	volume := c.wire().DefaultVolume()
+	if len(o.Volumes) > 0 {
+		volume = strings.TrimSpace(o.Volumes[0])
+	}
+	return describeKey(&wire.Key{Holder: cred.Holder}, t.status), config.KeyText(cluster, masters, volume, text), nil
+}
+
+// check refuses options that are wrong in every cluster.
+func (o *KeyOptions) check(name string) error {
+	switch {
+	case len(o.Images) > 0 && o.Squash:
+		return ashlar.E("key", ashlar.Invalid, name, errors.New("a squashed key cannot use images, which belong to root"))
+	case len(o.Volumes)+len(o.Images) > KeyVolumesMax || len(o.From) > KeyRangesMax:
+		return ashlar.E("key", ashlar.TooBig, name, fmt.Errorf("a key names at most %d volumes and %d address ranges", KeyVolumesMax, KeyRangesMax))
+	case slices.ContainsFunc(o.From, func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is4In6() }):
+		return ashlar.E("key", ashlar.Invalid, name, errors.New("an address range is not an IPv4 or IPv6 network"))
+	}
+	return checkName("key", name)
+}
+
+// rights resolves the names of volumes and pools.
+func (o *KeyOptions) rights(st *ashlar.Status) (wire.Rights, error) {
+	r := wire.Rights{Admin: o.Admin, ReadOnly: o.ReadOnly, Squash: o.Squash, Encrypt: o.Encrypt}
+	for _, p := range o.From {
+		r.From = append(r.From, p.Masked())
+	}
+	for _, name := range o.Volumes {
+		v, err := findVolume(st, strings.TrimSpace(name))
+		if err != nil {
+			return r, err
+		}
+		r.Volumes = append(r.Volumes, ashlar.VolumeID(v.ID))
+	}
+	for _, pool := range o.Images {
+		i := slices.IndexFunc(st.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == strings.TrimSpace(pool) })
+		if i < 0 {
+			return r, cmderr.Hintf(ashlar.E("images of pool", ashlar.NotExist, pool, nil), "make the first one with `ashlar image create`")
+		}
+		r.Volumes = append(r.Volumes, ashlar.VolumeID(st.Images[i].Volume))
+	}
+	slices.Sort(r.Volumes)
+	r.Volumes = slices.Compact(r.Volumes)
+	return r, nil
+}
+
+// certify generates a key pair and has the masters sign its certificate.
+func (c *Conn) certify(ctx context.Context, h wire.Holder) (*trust.Credential, error) {
+	key, err := trust.NewKeyPair()
+	if err != nil {
+		return nil, err
+	}
+	var r wire.Certified
+	err = c.wire().Call(ctx, &wire.Certify{Holder: h, PublicKey: key.Public}, &r)
+	if errors.Is(err, ashlar.Exist) {
+		err = cmderr.Hintf(err, "take another name, or `ashlar key revoke %v` first", h)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return trust.NewCredential(key, r.Certificate, r.Trust.Authority)
+}
+
+// Revocation is the result of [Conn.RevokeKey].
+type Revocation struct {
+	Name string   // name of the revoked key
+	IDs  []string // IDs of all keys that had the name
+	// Created names the keys that the revoked key has created and that are still valid.
+	Created []string
+	// KnowsSecret reports that the key could read the cluster's secret, and that the secret still
+	// authenticates. See Conn.RetireSecret.
+	KnowsSecret bool
+}
+
+// RevokeKey permanently revokes a key, given by name or ID. Within a second the cluster closes its
+// connections and ends its sessions. The name becomes free.
+//
+// RevokeKey refuses the caller's own key. It fails with ashlar.Busy for a master that the quorum
+// needs and, unless force is set, for any node that is still part of the cluster.
+func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocation, error) {
+	if key == (wire.Holder{}).String() {
+		return nil, cmderr.Hintf(cmderr.Usagef("the secret is no key"), "`ashlar trust retire-secret` has it let nobody in")
+	}
+	t, err := c.Trust(ctx)
+	if err != nil {
+		return nil, err
+	}
+	named := slices.DeleteFunc(slices.Clone(t.keys.Keys), func(k wire.Key) bool {
+		return k.Holder.String() != key && k.Holder.ID.String() != strings.ToLower(key)
+	})
+	if len(named) == 0 {
+		return nil, cmderr.Hintf(ashlar.E("key", ashlar.NotExist, key, nil), "`ashlar key list` shows the keys there are")
+	}
+	h := named[len(named)-1].Holder
+	switch {
+	case slices.ContainsFunc(named, func(k wire.Key) bool { return k.Holder.ID == t.keys.Caller.ID }):
+		return nil, cmderr.Hintf(cmderr.Usagef("%v is the key of this command", h), "revoke it with another that administers, or as root on another node")
+	case h.Kind == wire.HolderNode && !t.quorumWithout(h.Name):
+		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New(noQuorum)),
+			"first bring back the masters that are away, or add others by `ashlar node add`")
+	case h.Kind == wire.HolderNode && slices.Contains(t.Nodes, h.Name) && !force:
+		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New("the node is part of the cluster")),
+			"`ashlar why --if-lost %s` says what losing it means; then give --force", h.Name)
+	}
+	r := &Revocation{Name: h.String(), KnowsSecret: h.Administers() && !t.SecretRetired}
+	for _, k := range named {
+		if err := c.wire().Call(ctx, &wire.Revoke{ID: k.Holder.ID}, nil); err != nil {
+			return nil, err
+		}
+		r.IDs = append(r.IDs, k.Holder.ID.String())
+	}
+	for _, k := range t.keys.Keys {
+		if k.By == r.Name && k.Holder.String() != r.Name && k.Revoked == 0 {
+			r.Created = append(r.Created, k.Holder.String())
+		}
+	}
+	return r, nil
+}

@@ -1,0 +1,133 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// NodeRoles lists the roles of a node that an operation has changed. It is also valid after an
+// error, when the operation may be partly done.
+type NodeRoles struct {
+	Master      bool // the membership in the consensus group
+	Chunkserver bool // the node's disks
+	Gateway     bool // the node's iSCSI, NFS and SMB services
+}
+
+// DrainNode starts to move a node's data, and its clients if it is a gateway, to other nodes.
+// The node stays drained until [Conn.UndrainNode]. [Conn.WaitNodeDrained] waits for the data, and
+// [Conn.WaitGatewayDrained] for the clients.
+//
+// DrainNode changes nothing if too few other nodes can take the replicas, or if the node is the last
+// gateway that serves. It fails with ashlar.NotExist if the node is neither chunkserver nor gateway.
+func (c *Conn) DrainNode(ctx context.Context, name string) (NodeRoles, error) {
+	roles, err := c.setDrained(ctx, name, true)
+	if roles.Chunkserver && errors.Is(err, ashlar.Busy) { // the gateway has refused
+		undo := c.wire().Do(ctx, &wire.SetNode{Name: name, Undrain: true}, nil)
+		roles.Chunkserver = undo != nil
+		return roles, errors.Join(err, undo)
+	}
+	return roles, err
+}
+
+// UndrainNode lets a node take data and clients again.
+func (c *Conn) UndrainNode(ctx context.Context, name string) (NodeRoles, error) {
+	return c.setDrained(ctx, name, false)
+}
+
+// setDrained drains or undrains the chunkserver and then the gateway of a node.
+func (c *Conn) setDrained(ctx context.Context, name string, drained bool) (roles NodeRoles, err error) {
+	missing := c.wire().Do(ctx, &wire.SetNode{Name: name, Drain: drained, Undrain: !drained}, nil)
+	if missing != nil && !errors.Is(missing, ashlar.NotExist) {
+		return roles, missing
+	}
+	roles.Chunkserver = missing == nil
+	if is, err := c.isGateway(ctx, name); err != nil || !is {
+		return roles, cmp.Or(err, missing)
+	}
+	err = c.DrainGateway(ctx, name, drained)
+	roles.Gateway = err == nil
+	return roles, err
+}
+
+func (c *Conn) isGateway(ctx context.Context, name string) (bool, error) {
+	all, err := Gateways(ctx, c)
+	return slices.ContainsFunc(all, func(g Gateway) bool { return g.Name == name }), err
+}
+
+// WaitNodeDrained waits until no disk of a node holds a replica. If ctx ends first, it returns
+// ctx.Err(). The progress function may be nil.
+func (c *Conn) WaitNodeDrained(ctx context.Context, name string, progress DrainProgress) error {
+	return c.waitDrained(ctx, func(d ashlar.DiskStatus) bool { return d.Node == name }, progress)
+}
+
+// RemoveNode decommissions a node in all its roles. It fails with ashlar.NotExist.
+//
+// A chunkserver must be empty and stopped, or RemoveNode fails with ashlar.Busy and changes nothing.
+// So drain the node, wait, and stop its process first. A node that is only a master may be running.
+// The node can join again until its key, "node:NAME", is revoked with [Conn.RevokeKey].
+func (c *Conn) RemoveNode(ctx context.Context, name string) (removed NodeRoles, err error) {
+	st, err := c.Status(ctx)
+	if err != nil {
+		return removed, err
+	}
+	gateway, err := c.isGateway(ctx, name)
+	if err != nil {
+		return removed, err
+	}
+	n, err := FindNode(NodesOf(st, nil), name)
+	if err != nil {
+		if !gateway {
+			return removed, err
+		}
+		n = &Node{Name: name}
+	}
+	if n.Chunkserver != nil {
+		if err := c.removeChunkserver(ctx, n); err != nil {
+			return removed, err
+		}
+		removed.Chunkserver = true
+	}
+	if gateway {
+		if err := c.ForgetGateway(ctx, name); err != nil {
+			return removed, err
+		}
+		removed.Gateway = true
+	}
+	if n.Master != nil {
+		if err := c.RemoveMaster(ctx, name); err != nil {
+			return removed, cmderr.Hintf(err, "`ashlar node list` shows which masters are up: a majority must stay")
+		}
+		removed.Master = true
+	}
+	return removed, nil
+}
+
+// removeChunkserver removes an empty, stopped chunkserver and its disks.
+func (c *Conn) removeChunkserver(ctx context.Context, n *Node) error {
+	drainFirst := func(err error) error {
+		return cmderr.Hintf(err, "first move its data away: `ashlar node drain %s --wait`", n.Name)
+	}
+	if groups := n.replicas(); groups > 0 {
+		return drainFirst(ashlar.E("remove node", ashlar.Busy, n.Name, fmt.Errorf("%d placement groups have a member on it", groups)))
+	}
+	if n.Chunkserver.Alive {
+		err := ashlar.E("remove node", ashlar.Busy, n.Name, errors.New("its process runs, and would register again"))
+		return cmderr.Hintf(err, "it is empty: stop its process, then run this again")
+	}
+	for _, d := range n.Disks {
+		if d.State == "removed" {
+			continue
+		}
+		if err := c.RemoveDisk(ctx, ashlar.DiskID(d.ID), false); err != nil {
+			return drainFirst(err)
+		}
+	}
+	return drainFirst(c.wire().Do(ctx, &wire.SetNode{Name: n.Name, Remove: true}, nil))
+}

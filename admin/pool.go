@@ -1,0 +1,82 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// DefaultRepairBandwidth is the value of PoolOptions.RepairBandwidth that restores the default.
+const DefaultRepairBandwidth = wire.RepairDefault
+
+// PoolOptions configure a pool. A zero field selects the default in [Conn.CreatePool], and keeps the
+// current value in [Conn.UpdatePool].
+type PoolOptions struct {
+	// Replicas is the number of replicas, at most ashlar.ReplicasMax. The default is 2.
+	Replicas uint8
+	// WriteMin is the number of replicas that must acknowledge a write. The default is 1.
+	WriteMin uint8
+	// Domain is the failure domain that two replicas must not share. The default is the node.
+	Domain ashlar.Domain
+	// Labels restricts the pool to the disks that have all these labels. In an update, nil keeps
+	// the labels and an empty slice removes them.
+	Labels []string
+	// RepairBandwidth limits the repair and rebalancing traffic of each node, in bytes per second.
+	RepairBandwidth uint64
+	// RepairAfter is how long a disk may be absent before its replicas are recreated elsewhere.
+	RepairAfter time.Duration
+}
+
+// CreatePool creates a pool. Its placement groups appear when enough disks match. It fails with
+// ashlar.Exist.
+func (c *Conn) CreatePool(ctx context.Context, name string, o PoolOptions) error {
+	if err := checkName("pool", name); err != nil {
+		return err
+	}
+	return c.setPool(ctx, name, o, false)
+}
+
+// UpdatePool changes a pool. The cluster adds or drops replicas in the background. It fails with
+// ashlar.NotExist.
+func (c *Conn) UpdatePool(ctx context.Context, name string, o PoolOptions) error {
+	return c.setPool(ctx, name, o, true)
+}
+
+func (c *Conn) setPool(ctx context.Context, name string, o PoolOptions, update bool) error {
+	if err := checkName("label", o.Labels...); err != nil {
+		return err
+	}
+	if o.RepairAfter < 0 {
+		return ashlar.E("pool", ashlar.Invalid, name, errors.New("RepairAfter is negative"))
+	}
+	return c.wire().Do(ctx, &wire.SetPool{
+		Name: name, Update: update, Replicas: o.Replicas, WriteMin: o.WriteMin, Domain: o.Domain,
+		Labels: o.Labels, Relabel: update && o.Labels != nil,
+		RepairBytes: o.RepairBandwidth, RepairAfter: uint64(o.RepairAfter.Milliseconds()),
+	}, nil)
+}
+
+// DeletePool deletes a pool. It fails with ashlar.Busy if the pool has volumes or images.
+func (c *Conn) DeletePool(ctx context.Context, name string) error {
+	err := c.DeleteVolume(ctx, ashlar.ImageVolume(name), false)
+	if errors.Is(err, ashlar.NotEmpty) {
+		return ashlar.E("delete pool", ashlar.Busy, name, errors.New("it has images"))
+	}
+	if err != nil && !errors.Is(err, ashlar.NotExist) {
+		return err
+	}
+	return c.wire().Do(ctx, &wire.DeletePool{Name: name}, nil)
+}
+
+// PauseRepair stops repair and rebalancing in a pool until [Conn.ResumeRepair].
+func (c *Conn) PauseRepair(ctx context.Context, pool string) error {
+	return c.wire().Do(ctx, &wire.SetPool{Name: pool, Update: true, Pause: true}, nil)
+}
+
+// ResumeRepair undoes [Conn.PauseRepair].
+func (c *Conn) ResumeRepair(ctx context.Context, pool string) error {
+	return c.wire().Do(ctx, &wire.SetPool{Name: pool, Update: true, Resume: true}, nil)
+}

@@ -1,0 +1,81 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// ShareRule confines a share in the terms of exports and keys.
+type ShareRule struct {
+	To []string // each ALL, an address or a range; none is ALL
+	// Squash is SquashNone if it is "": users of SMB have passwords. Samba can not take one user for
+	// another in one share, so SquashRoot keeps root out.
+	Squash  Squash
+	Encrypt bool // or a client is refused
+}
+
+// Confine adds the Options that say a rule, which gateways of all releases heed.
+func (s *Share) Confine(r ShareRule) error {
+	if err := s.Check(); err != nil {
+		return err
+	}
+	fail := func(err error) error { return ashlar.E("share", ashlar.Invalid, s.Name, err) }
+	add := map[string]string{}
+	hosts, err := sambaHosts(r.To)
+	if err != nil {
+		return err
+	}
+	if len(hosts) > 0 && !slices.Contains(hosts, AllAddresses) {
+		add["hosts allow"], add["hosts deny"] = strings.Join(hosts, " "), "ALL" // or the loopback address is let in
+	}
+	switch r.Squash {
+	case "", SquashNone:
+	case SquashRoot, SquashAll:
+		if s.Options["admin users"] != "" || strings.EqualFold(s.Options["force user"], "root") {
+			return fail(errors.New("squash excludes `admin users` and `force user = root`: leave one out"))
+		}
+		if r.Squash == SquashAll {
+			add["force user"] = "nobody"
+		} else {
+			s.Options["invalid users"] = strings.TrimSpace("root " + s.Options["invalid users"])
+		}
+	default:
+		return fail(fmt.Errorf("squash %q: want root, all or none", r.Squash))
+	}
+	if r.Encrypt && s.Guest {
+		return fail(errors.New("a guest has no password to encrypt by: leave one out"))
+	}
+	if r.Encrypt {
+		add["server smb encrypt"] = "required"
+	}
+	for _, name := range slices.Sorted(maps.Keys(add)) {
+		if s.Options[name] != "" {
+			return fail(fmt.Errorf("`%s = %s` follows from the rest: leave that option out", name, add[name]))
+		}
+	}
+	maps.Copy(s.Options, add)
+	return nil
+}
+
+// sambaHosts writes addresses and ranges for `hosts allow`, which takes three digits after a slash for a
+// mask (masked_match in lib/util/access.c).
+func sambaHosts(rules []string) (hosts []string, _ error) {
+	for _, rule := range rules {
+		to, err := ParseAddressRule(rule)
+		if err != nil {
+			return nil, err
+		}
+		if p, err := netip.ParsePrefix(to); err == nil && p.Bits() >= 100 {
+			to = fmt.Sprint(p.Addr(), "/", net.IP(net.CIDRMask(p.Bits(), 128)))
+		}
+		hosts = append(hosts, to)
+	}
+	return hosts, nil
+}

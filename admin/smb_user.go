@@ -1,0 +1,78 @@
+package admin
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"golang.org/x/crypto/md4" //nolint:staticcheck,gosec // NTLM is defined by it
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
+)
+
+const (
+	// SMBUsersMax is how many users there may be, besides those of a domain.
+	SMBUsersMax = 1024
+	// smbVaultLabel is vaultLabel for users of SMB.
+	smbVaultLabel = "ashlar smb user 1"
+)
+
+var smbUserName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]{0,31}$`)
+
+// SMBUser is an account of the gateways' machines that has a password for SMB.
+type SMBUser struct {
+	Name string `json:"name"`
+	// Sealed is the hash of the password, encrypted as Account.Sealed is.
+	Sealed []byte `json:"sealed"`
+}
+
+// Hash returns NTOWFv1 of the password ([MS-NLMP] 3.3.1). secret is the cluster's.
+func (u *SMBUser) Hash(secret []byte) ([]byte, error) {
+	v, err := state.NewVault(secret, smbVaultLabel)
+	if err != nil {
+		return nil, err
+	}
+	hash, err := v.Open(u.Name, u.Sealed)
+	if err != nil {
+		return nil, ashlar.E("user", ashlar.Auth, u.Name, errors.New("the password was kept under another secret of the cluster; set it anew with `ashlar smb user add`"))
+	}
+	return hash, nil
+}
+
+// PutSMBUser adds a user, or sets the password of one. secret is the cluster's.
+func PutSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, name, password string) error {
+	if !smbUserName.MatchString(name) {
+		return ashlar.E("user", ashlar.Invalid, name, errors.New("a name is a letter and up to 31 letters, digits, dots, hyphens and underscores"))
+	}
+	if password == "" || len(password) > AccountSecretMax || !utf8.ValidString(password) {
+		return ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("a password is 1 to %d bytes of UTF-8", AccountSecretMax))
+	}
+	all, err := state.ReadAll[SMBUser](ctx, docs, smbUserPrefix)
+	if err != nil {
+		return err
+	}
+	if len(all) >= SMBUsersMax && !slices.ContainsFunc(all, func(u SMBUser) bool { return strings.EqualFold(u.Name, name) }) {
+		return ashlar.E("user", ashlar.TooBig, name, fmt.Errorf("at most %d users; a domain has room for more", SMBUsersMax))
+	}
+	v, err := state.NewVault(secret, smbVaultLabel)
+	if err != nil {
+		return err
+	}
+	hash := md4.New()
+	if err := binary.Write(hash, binary.LittleEndian, utf16.Encode([]rune(password))); err != nil {
+		return err
+	}
+	return state.Change(ctx, docs, smbUserPrefix+strings.ToLower(name), func(u *SMBUser) { *u = SMBUser{name, v.Seal(name, hash.Sum(nil))} })
+}
+
+// RemoveSMBUser lets a user log in no more. It fails with ashlar.NotExist.
+func RemoveSMBUser(ctx context.Context, docs ashlar.DocumentStore, name string) error {
+	return state.Remove(ctx, docs, "remove user", smbUserPrefix, strings.ToLower(name))
+}

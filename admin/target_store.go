@@ -1,0 +1,244 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The documents of the configuration:
+//
+//	iscsi              what is of no single target; every change writes it
+//	target/NAME        a Target, by its iSCSI name
+//	portal/ADDR:PORT   a Portal
+//	account/NAME       an Account, its secret encrypted
+//
+// Each is a JSON object whose members are those of the type of that name. A
+// member that this binary does not know is refused, so that it is not lost.
+const (
+	settingsDocument = "iscsi"
+	targetPrefix     = "target/"
+	portalPrefix     = "portal/"
+	accountPrefix    = "account/"
+)
+
+// TargetStore keeps the configuration of targets in documents of the masters.
+// It may be used from several goroutines.
+type TargetStore struct {
+	docs  ashlar.DocumentStore
+	vault state.Vault
+}
+
+// NewTargetStore returns the configuration that is in docs. secret is the
+// cluster's.
+func NewTargetStore(docs ashlar.DocumentStore, secret []byte) (*TargetStore, error) {
+	v, err := state.NewVault(secret, vaultLabel)
+	return &TargetStore{docs: docs, vault: v}, err
+}
+
+// TargetStore returns the cluster's iSCSI configuration.
+func (c *Conn) TargetStore(ctx context.Context) (*TargetStore, error) {
+	secret, err := c.Secret(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return NewTargetStore(c, secret)
+}
+
+// Read returns the configuration as of now. The caller owns it.
+func (s *TargetStore) Read(ctx context.Context) (*Targets, error) {
+	t, _, err := s.read(ctx)
+	return t, err
+}
+
+// Watch returns the configuration when it is no more the one that was returned
+// at revision; 0 returns it at once.
+func (s *TargetStore) Watch(ctx context.Context, revision uint64) (*Targets, uint64, error) {
+	if revision != 0 {
+		if _, err := s.docs.WatchDocuments(ctx, settingsDocument, revision); err != nil {
+			return nil, revision, err
+		}
+	}
+	return s.read(ctx)
+}
+
+// read lists the documents again until nobody has changed any meanwhile.
+func (s *TargetStore) read(ctx context.Context) (*Targets, uint64, error) {
+	for {
+		t := &Targets{vault: s.vault, docs: map[string]ashlar.Document{}}
+		var first uint64
+		for i, prefix := range []string{settingsDocument, targetPrefix, portalPrefix, accountPrefix} {
+			docs, revision, err := s.docs.Documents(ctx, prefix)
+			if err != nil {
+				return nil, 0, err
+			}
+			if i == 0 {
+				first = revision
+			}
+			for _, d := range docs {
+				if err := t.take(d); err != nil {
+					return nil, 0, err
+				}
+			}
+		}
+		again, _, err := s.docs.Documents(ctx, settingsDocument)
+		if err != nil {
+			return nil, 0, err
+		}
+		if len(again) == 0 || again[0].Version == t.docs[settingsDocument].Version {
+			t.sort()
+			return t, first, nil
+		}
+	}
+}
+
+// take decodes a document into its place.
+func (t *Targets) take(d ashlar.Document) error {
+	var err error
+	switch {
+	case d.Name == settingsDocument:
+		err = decodeDocument(d, &t.settings)
+	case strings.HasPrefix(d.Name, targetPrefix):
+		x := new(Target)
+		err = decodeDocument(d, x)
+		t.List = append(t.List, x)
+	case strings.HasPrefix(d.Name, portalPrefix):
+		x := new(Portal)
+		err = decodeDocument(d, x)
+		t.Portals = append(t.Portals, x)
+	case strings.HasPrefix(d.Name, accountPrefix):
+		x := new(Account)
+		err = decodeDocument(d, x)
+		t.Accounts = append(t.Accounts, x)
+	default:
+		return nil
+	}
+	t.docs[d.Name] = d
+	return err
+}
+
+func decodeDocument(d ashlar.Document, v any) error {
+	dec := json.NewDecoder(bytes.NewReader(d.Value))
+	dec.DisallowUnknownFields()
+	if err := dec.Decode(v); err != nil {
+		return ashlar.E("read", ashlar.Version, "document "+d.Name, err)
+	}
+	return nil
+}
+
+// Change makes edit change the configuration and keeps what came out, all of it
+// or, with an error, nothing. When somebody else was faster edit is called
+// again, on what there is then: it changes nothing but its argument.
+func (s *TargetStore) Change(ctx context.Context, edit func(*Targets) error) error {
+	for range state.ChangeTries {
+		t, err := s.Read(ctx)
+		if err != nil {
+			return err
+		}
+		if err := edit(t); err != nil {
+			return err
+		}
+		if err := t.Check(); err != nil {
+			return err
+		}
+		docs, err := t.changes()
+		if err != nil || len(docs) == 0 {
+			return err
+		}
+		if err = s.docs.PutDocuments(ctx, docs...); !errors.Is(err, ashlar.Exist) && !errors.Is(err, ashlar.Conflict) {
+			return err
+		}
+	}
+	return ashlar.E("change targets", ashlar.Busy, "", errors.New("others change them all the time"))
+}
+
+// changes returns the documents that differ from what was read, in the order of
+// their names and the settings last, and none if none does.
+func (t *Targets) changes() ([]ashlar.Document, error) {
+	now := map[string]any{}
+	for _, x := range t.List {
+		now[targetPrefix+x.Name] = x
+	}
+	for _, x := range t.Portals {
+		now[portalPrefix+x.Addr] = x
+	}
+	for _, x := range t.Accounts {
+		now[accountPrefix+x.Name] = x
+	}
+	var out []ashlar.Document
+	for _, name := range slices.Sorted(maps.Keys(now)) {
+		b, err := json.Marshal(now[name])
+		if err != nil {
+			return nil, err
+		}
+		if len(b) > wire.DocumentMax {
+			return nil, ashlar.E("change", ashlar.TooBig, name, fmt.Errorf("its units and rules take %d bytes, at most %d", len(b), wire.DocumentMax))
+		}
+		if old := t.docs[name]; !bytes.Equal(old.Value, b) {
+			out = append(out, ashlar.Document{Name: name, Version: old.Version, Value: b})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.docs)) {
+		if name != settingsDocument && now[name] == nil {
+			out = append(out, ashlar.Document{Name: name, Version: t.docs[name].Version})
+		}
+	}
+	b, err := json.Marshal(&t.settings)
+	old := t.docs[settingsDocument]
+	if err != nil || len(out) == 0 && (bytes.Equal(b, old.Value) || old.Version == 0 && t.settings.isZero()) {
+		return nil, err
+	}
+	out = append(out, t.needs...)
+	if len(out) >= wire.DocumentsMax {
+		return nil, ashlar.E("change targets", ashlar.TooBig, "", fmt.Errorf("%d targets, accounts and portals at once, at most %d", len(out), wire.DocumentsMax-1))
+	}
+	t.settings.Changes++
+	b, err = json.Marshal(&t.settings)
+	return append(out, ashlar.Document{Name: settingsDocument, Version: old.Version, Value: b}), err
+}
+
+// renameSource has logical units follow an image, POOL/NAME, to its new name.
+func (t *Targets) renameSource(from, to string) {
+	for _, x := range t.List {
+		for i := range x.LUNs {
+			l := &x.LUNs[i]
+			switch source, snapshot := CutSnapshot(l.Source); {
+			case source != from:
+			case snapshot != "":
+				l.Source = to + "@" + snapshot
+			default:
+				l.Source = to
+			}
+		}
+	}
+}
+
+// RenameImage makes the logical units that use the image from, given as POOL/NAME, use the image to.
+// It writes docs in the same commit. Programs call client.Client.RenameImage, which calls it.
+func (s *TargetStore) RenameImage(ctx context.Context, from, to string, docs ...ashlar.Document) error {
+	for range state.ChangeTries {
+		t, err := s.Read(ctx)
+		if err != nil {
+			return err
+		}
+		t.renameSource(from, to)
+		more, err := t.changes()
+		if err != nil {
+			return err
+		}
+		err = s.docs.PutDocuments(ctx, slices.Concat(docs, more)...)
+		if !errors.Is(err, ashlar.Conflict) || len(more) == 0 { // otherwise the targets may have changed
+			return err
+		}
+	}
+	return ashlar.E("rename image", ashlar.Busy, from, errors.New("targets are changed all the time"))
+}

@@ -1,0 +1,187 @@
+package admin
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// noQuorum is a refusal that force does not override, because only a leader can readmit a node.
+const noQuorum = "too few masters would be left to have a leader, or to let the others in again"
+
+// Trust describes how a cluster authenticates its nodes and clients.
+type Trust struct {
+	// Authority is the SHA-256 fingerprint of the certificate authority, in hexadecimal.
+	Authority string `json:"authority_sha256"`
+	// EncryptData reports that file and image data is encrypted on the network.
+	EncryptData bool `json:"encrypt_data"`
+	// SecretRetired reports that the cluster's secret no longer authenticates.
+	SecretRetired bool `json:"secret_retired"`
+	// Caller is the name of this connection's key, "node:NAME" or "secret".
+	Caller string `json:"caller"`
+	// Uncertified names the nodes without a certificate.
+	Uncertified []string `json:"nodes_without_certificate"`
+	// BySecret lists the other processes that are connected with the secret, as "NAME at ADDRESS".
+	BySecret []string `json:"connected_by_secret"`
+	// Nodes names all nodes.
+	Nodes []string `json:"-"`
+	// Certificate is the certificate of the authority, as PEM.
+	Certificate []byte `json:"-"`
+
+	version uint64
+	keys    *wire.Keys
+	status  *ashlar.Status
+}
+
+// Trust returns the state of authentication and encryption.
+func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
+	var now wire.TrustNow
+	err := c.wire().Call(ctx, &wire.WatchTrust{}, &now)
+	if err != nil {
+		return nil, hintUpgrade(err)
+	}
+	t := &Trust{
+		Authority: fmt.Sprintf("%x", sha256.Sum256(now.Trust.Authority)), Certificate: trust.CertificateText(now.Trust.Authority),
+		EncryptData: now.Trust.EncryptData, SecretRetired: now.Trust.SecretRetired, BySecret: []string{}, version: now.Trust.Version,
+	}
+	if t.keys, err = c.listKeys(ctx); err != nil {
+		return nil, err
+	}
+	if t.status, err = c.Status(ctx); err != nil {
+		return nil, err
+	}
+	gateways, err := Gateways(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range NodesOf(t.status, nil) {
+		t.Nodes = append(t.Nodes, n.Name)
+	}
+	for _, g := range gateways {
+		if !slices.Contains(t.Nodes, g.Name) {
+			t.Nodes = append(t.Nodes, g.Name)
+		}
+	}
+	certified := map[string]bool{}
+	for _, k := range t.keys.Keys {
+		if k.Holder.Kind == wire.HolderNode && k.Revoked == 0 {
+			certified[k.Holder.Name] = true
+		}
+	}
+	t.Uncertified = slices.DeleteFunc(append([]string{}, t.Nodes...), func(name string) bool { return certified[name] })
+	for _, u := range t.keys.BySecret {
+		t.BySecret = append(t.BySecret, u.Name+" at "+u.Addr)
+	}
+	t.Caller = t.keys.Caller.String()
+	return t, nil
+}
+
+// hintUpgrade explains the refusal of a master whose release has no certificates.
+func hintUpgrade(err error) error {
+	if errors.Is(err, ashlar.Unsupported) {
+		return cmderr.Hintf(err, "a master is of a release without certificates: upgrade every node first")
+	}
+	return err
+}
+
+// SetDataEncryption turns the encryption of file and image data on the network on or off. The data
+// is authenticated either way, and all other traffic is always encrypted.
+func (c *Conn) SetDataEncryption(ctx context.Context, on bool) error {
+	t, err := c.Trust(ctx)
+	if err != nil {
+		return err
+	}
+	change := wire.AuthenticateData
+	if on {
+		change = wire.EncryptData
+	}
+	return c.wire().Call(ctx, &wire.SetTrust{Version: t.version, Change: change}, nil)
+}
+
+// RetireSecret makes the cluster accept only certificates. This cannot be undone.
+//
+// It fails with ashlar.Busy if the caller uses the secret, or if the masters would lose their quorum.
+// Unless force is set, it also fails while any node or client still depends on the secret.
+func (c *Conn) RetireSecret(ctx context.Context, force bool) error {
+	t, err := c.Trust(ctx)
+	if err != nil {
+		return err
+	}
+	if err := t.checkRetire(force); err != nil {
+		return err
+	}
+	return c.wire().Call(ctx, &wire.SetTrust{Version: t.version, Change: wire.RetireSecret}, nil)
+}
+
+// checkRetire refuses to retire the secret if that would lock out a process.
+func (t *Trust) checkRetire(force bool) error {
+	busy := func(why string) error { return ashlar.E("retire secret", ashlar.Busy, "", errors.New(why)) }
+	for _, u := range t.keys.BySecret {
+		// A certified node that uses the secret was downgraded to an older release.
+		if slices.Contains(t.Nodes, u.Name) && !slices.Contains(t.Uncertified, u.Name) {
+			t.Uncertified = append(t.Uncertified, u.Name)
+		}
+	}
+	switch {
+	case t.keys.Caller.Kind == wire.HolderSecret:
+		return cmderr.Hintf(busy("this command has come in by it"), "run `ashlar key create ops --admin`, and this again with --cluster ops.toml")
+	case !t.SecretRetired && !t.quorumWithout(""):
+		return cmderr.Hintf(busy(noQuorum), "upgrade and start the masters first: `ashlar trust status` shows who has no certificate")
+	case force || t.SecretRetired:
+		return nil
+	case len(t.Uncertified) > 0:
+		return cmderr.Hintf(busy("without a certificate: "+strings.Join(t.Uncertified, ", ")), "upgrade and start them, or remove them; --force shuts them out")
+	case len(t.BySecret) > 0:
+		return cmderr.Hintf(busy("connected by it: "+strings.Join(t.BySecret, ", ")), "restart them with this release and a key of `ashlar key create`; --force shuts them out")
+	}
+	return nil
+}
+
+// quorumWithout reports whether a majority of the voting masters is up and certified, not counting
+// the given node.
+func (t *Trust) quorumWithout(node string) bool {
+	var voters, left int
+	for _, m := range t.status.Masters {
+		if m.Learner {
+			continue
+		}
+		if voters++; m.Alive && m.Name != node && !slices.Contains(t.Uncertified, m.Name) {
+			left++
+		}
+	}
+	return left > voters/2
+}
+
+// JoinToken returns a token for "ashlar install --join", with which one machine becomes a node.
+// The token is valid for at most 168 hours, and until the master that issued it restarts.
+// JoinToken needs no leader.
+func (c *Conn) JoinToken(ctx context.Context, valid time.Duration) (string, error) {
+	ctx, cancel := c.wire().WithTimeout(ctx)
+	defer cancel()
+	masters := c.wire().Masters()
+	if len(masters) == 0 {
+		return "", ashlar.E("token", ashlar.Invalid, "", errors.New("no master's address is known"))
+	}
+	for i := 0; ; i++ {
+		var t wire.Token
+		err := c.wire().Ask(ctx, masters[i%len(masters)], &wire.MakeToken{Valid: int64(valid)}, &t)
+		if err == nil {
+			return trust.FormatToken(&t)
+		}
+		if !ashlar.KindOf(err).Retryable() {
+			return "", hintUpgrade(err)
+		}
+		if pause(ctx, pollInterval) != nil {
+			return "", cmderr.Hintf(err, "a token is made by a master that runs: start one")
+		}
+	}
+}

@@ -1,0 +1,101 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// defaultRootMode is the mode of a new volume's root directory.
+const defaultRootMode = 0o755
+
+// VolumeOptions configure a new volume. The zero value selects the defaults.
+type VolumeOptions struct {
+	// Pool stores the volume's data. Empty selects the default pool.
+	Pool string
+	// Policy is the layout of new files. The zero value selects ashlar.DefaultPolicy.
+	Policy ashlar.Policy
+	// Mode holds the Unix permission bits of the root directory. Nil selects 0o755.
+	Mode *uint16
+	// UID and GID own the root directory.
+	UID, GID uint32
+}
+
+// VolumeChange describes a change of a volume. A zero field changes nothing.
+type VolumeChange struct {
+	// Rename is the new name.
+	Rename string
+	// Policy is the layout of new files. Existing files keep their layout.
+	Policy ashlar.Policy
+}
+
+// Volumes lists the volumes.
+func (c *Conn) Volumes(ctx context.Context) ([]ashlar.VolumeStatus, error) {
+	st, err := c.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return st.Volumes, nil
+}
+
+// Volume describes a volume. It fails with ashlar.NotExist.
+func (c *Conn) Volume(ctx context.Context, name string) (ashlar.VolumeStatus, error) {
+	st, err := c.Status(ctx)
+	if err != nil {
+		return ashlar.VolumeStatus{}, err
+	}
+	return findVolume(st, name)
+}
+
+func findVolume(st *ashlar.Status, name string) (ashlar.VolumeStatus, error) {
+	for _, v := range st.Volumes {
+		if v.Name == name {
+			return v, nil
+		}
+	}
+	return ashlar.VolumeStatus{}, cmderr.Hintf(ashlar.E("volume", ashlar.NotExist, name, nil), "`ashlar volume list` shows the volumes there are")
+}
+
+// CreateVolume creates a volume with an empty root directory. It fails with ashlar.Exist.
+func (c *Conn) CreateVolume(ctx context.Context, name string, o VolumeOptions) error {
+	if err := checkName("volume", name); err != nil {
+		return err
+	}
+	m := &wire.SetVolume{Name: name, Pool: o.Pool, Policy: cmp.Or(o.Policy, ashlar.DefaultPolicy), Mode: defaultRootMode, UID: o.UID, GID: o.GID}
+	if o.Mode != nil {
+		m.Mode = *o.Mode
+	}
+	return c.wire().Do(ctx, m, &wire.VolumeReply{})
+}
+
+// UpdateVolume renames a volume or changes its layout policy. It fails with ashlar.NotExist.
+func (c *Conn) UpdateVolume(ctx context.Context, name string, change VolumeChange) error {
+	if change.Rename != "" {
+		if err := checkName("volume", change.Rename); err != nil {
+			return err
+		}
+	}
+	return c.wire().Do(ctx, &wire.SetVolume{Name: name, Update: true, Rename: change.Rename, Policy: change.Policy}, &wire.VolumeReply{})
+}
+
+// DeleteVolume deletes a volume. It fails with ashlar.NotEmpty, unless force is set: then the
+// cluster deletes the contents in the background.
+func (c *Conn) DeleteVolume(ctx context.Context, name string, force bool) error {
+	return c.wire().Do(ctx, &wire.DeleteVolume{Name: name, Force: force}, nil)
+}
+
+// checkName fails with ashlar.Invalid for a name that commands and configuration files cannot use.
+func checkName(kind string, names ...string) error {
+	for _, name := range names {
+		if !config.ValidName(name) {
+			return ashlar.E(kind, ashlar.Invalid, strconv.Quote(name), errors.New(config.NameRule))
+		}
+	}
+	return nil
+}

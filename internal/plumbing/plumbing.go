@@ -1,0 +1,77 @@
+// Package plumbing gives Ashlar's own programs the internals of the public packages client and
+// admin, whose documented API names no internal type.
+//
+// Package client has released some of these internals and marks them as deprecated. This is the
+// only package that uses them.
+package plumbing
+
+import (
+	"context"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+)
+
+// InNode returns conf for a client inside a node. The client calls the servers in local without
+// a socket, and authenticates with the node's ring. Either may be nil.
+func InNode(conf client.Config, local *rpc.Local, ring *trust.Ring) client.Config {
+	conf.Local, conf.Ring = local, ring //nolint:staticcheck // see the package comment
+	return conf
+}
+
+// WithClock returns conf for a client on a simulated clock.
+func WithClock(conf client.Config, clk clock.Clock) client.Config {
+	conf.Clock = clk //nolint:staticcheck // see the package comment
+	return conf
+}
+
+// OpenFS returns the inode-level view of a volume, for a front end such as a kernel mount.
+// The view calls drop, unless it is nil, to invalidate the front end's cache of a byte range.
+func OpenFS(ctx context.Context, c *client.Client, volume string, drop func(ino ashlar.Inode, off, n uint64)) (*file.FS, error) {
+	return c.OpenFS(ctx, volume, drop) //nolint:staticcheck // see the package comment
+}
+
+// Sessions returns the client's session with the masters.
+func Sessions(c *client.Client) masterconn.Sessions {
+	return c.Masters() //nolint:staticcheck // see the package comment
+}
+
+// Wire returns the view of a connection that sends wire messages.
+func Wire(c *admin.Conn) *adminconn.Conn { return (*adminconn.Conn)(c) }
+
+// Conn returns a connection of its own for a caller inside a node. The caller must close it.
+func Conn(conf client.Config) *admin.Conn {
+	return newConn(conf, adminconn.Dedicated(caller(conf)), adminconn.Options{Timeout: adminconn.DefaultTimeout})
+}
+
+// NodeConn returns a connection for the services of a node. It reads over the node's connections,
+// and its requests have no timeout. Each change opens a short session as conf. It needs no Close.
+func NodeConn(conf client.Config, c *rpc.Client, leader *masterconn.Leader) *admin.Conn {
+	return newConn(conf, adminconn.Shared(caller(conf), c, leader), adminconn.Options{})
+}
+
+// PageConn is NodeConn for a page of the console. Its requests time out. Its Status method returns
+// status, unless that is nil.
+func PageConn(conf client.Config, c *rpc.Client, leader *masterconn.Leader, status *ashlar.Status) *admin.Conn {
+	return newConn(conf, adminconn.Shared(caller(conf), c, leader), adminconn.Options{Timeout: adminconn.DefaultTimeout, Status: status})
+}
+
+func newConn(conf client.Config, route adminconn.Route, opts adminconn.Options) *admin.Conn {
+	opts.Secret, opts.Ring = conf.Secret, caller(conf).Ring
+	return (*admin.Conn)(adminconn.New(route, opts))
+}
+
+func caller(conf client.Config) adminconn.Caller {
+	return adminconn.Caller{
+		Cluster: conf.Cluster, Masters: conf.Masters, Secret: conf.Secret, Name: conf.Name, Command: conf.Command,
+		Process: conf.Process, Logger: conf.Logger,
+		Local: conf.Local, Ring: conf.Ring, //nolint:staticcheck // see the package comment
+	}
+}

@@ -1,0 +1,132 @@
+// Package adminconn carries administrative requests to the leader and to single nodes.
+//
+// The public admin.Conn is a Conn without the methods that name wire messages. The two pointer
+// types convert to each other. Package plumbing does that for the packages above it.
+package adminconn
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// DefaultTimeout bounds one request. It leaves time for a leader election.
+const DefaultTimeout = 15 * time.Second
+
+// Route is a way to a cluster. Requests to the leader are retried until their context ends.
+type Route interface {
+	// Call sends the leader a request that is safe to repeat, without a session.
+	Call(ctx context.Context, req, reply wire.Message) error
+	// Do sends the leader an operation. A change goes through a session, so that it takes effect
+	// exactly once (I-3).
+	Do(ctx context.Context, req, reply wire.Message) error
+	// WithSession calls fn with an open session.
+	WithSession(ctx context.Context, fn func(*masterconn.Conn) error) error
+	// Ask sends a request to the node at addr, once.
+	Ask(ctx context.Context, addr string, req, reply wire.Message) error
+	// Masters returns the addresses of the known masters.
+	Masters() []string
+	// Close releases what the route has opened.
+	Close()
+}
+
+// Options are the settings of a Conn.
+type Options struct {
+	Timeout time.Duration  // of one request to the leader; 0 is none
+	Secret  []byte         // of the cluster, if the caller has it
+	Ring    *trust.Ring    // the caller's credentials
+	Volume  string         // default volume of the caller's client file
+	Status  *ashlar.Status // if set, Conn.Status returns it and does not ask the leader
+}
+
+// Conn sends administrative requests over a Route. It is safe for concurrent use.
+type Conn struct {
+	route Route
+	opts  Options
+}
+
+// New returns a Conn over the given route.
+func New(route Route, opts Options) *Conn { return &Conn{route: route, opts: opts} }
+
+// Close closes the route.
+func (c *Conn) Close() { c.route.Close() }
+
+// Masters returns the addresses of the known masters.
+func (c *Conn) Masters() []string { return c.route.Masters() }
+
+// DefaultVolume returns Options.Volume.
+func (c *Conn) DefaultVolume() string { return c.opts.Volume }
+
+// WithTimeout limits ctx to the time of one request.
+func (c *Conn) WithTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if c.opts.Timeout <= 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, c.opts.Timeout)
+}
+
+// Call is Route.Call with the request timeout. The reply may be nil.
+func (c *Conn) Call(ctx context.Context, req, reply wire.Message) error {
+	ctx, cancel := c.WithTimeout(ctx)
+	defer cancel()
+	return c.route.Call(ctx, req, orEmpty(reply))
+}
+
+// Watch is Route.Call without a timeout, for a request that the leader holds until something
+// changes.
+func (c *Conn) Watch(ctx context.Context, req, reply wire.Message) error {
+	return c.route.Call(ctx, req, reply)
+}
+
+// Do is Route.Do with the request timeout. The reply may be nil.
+func (c *Conn) Do(ctx context.Context, req, reply wire.Message) error {
+	ctx, cancel := c.WithTimeout(ctx)
+	defer cancel()
+	return c.route.Do(ctx, req, orEmpty(reply))
+}
+
+func orEmpty(reply wire.Message) wire.Message {
+	if reply == nil {
+		return &wire.Empty{}
+	}
+	return reply
+}
+
+// WithSession calls fn with an open session. The request timeout covers only the opening.
+func (c *Conn) WithSession(ctx context.Context, fn func(*masterconn.Conn) error) error {
+	ctx, cancel := c.WithTimeout(ctx)
+	defer cancel()
+	return c.route.WithSession(ctx, fn)
+}
+
+// Ask sends a request to the node at addr, once and without a timeout.
+func (c *Conn) Ask(ctx context.Context, addr string, req, reply wire.Message) error {
+	return c.route.Ask(ctx, addr, req, reply)
+}
+
+// Status returns the state of the cluster.
+func (c *Conn) Status(ctx context.Context) (*ashlar.Status, error) {
+	if c.opts.Status != nil {
+		return c.opts.Status, nil
+	}
+	var r wire.StatusReply
+	if err := c.Do(ctx, &wire.GetStatus{}, &r); err != nil {
+		return nil, err
+	}
+	return r.Get()
+}
+
+// Secret returns the cluster's secret. A key that administers gets it from the masters. Any other
+// key gets nil.
+func (c *Conn) Secret(ctx context.Context) ([]byte, error) {
+	if len(c.opts.Secret) > 0 || c.opts.Ring == nil || !c.opts.Ring.Credential().Holder.Administers() {
+		return c.opts.Secret, nil
+	}
+	var r wire.Secret
+	err := c.Call(ctx, &wire.GetSecret{}, &r)
+	return r.Secret, err
+}
