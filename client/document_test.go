@@ -43,7 +43,7 @@ func TestDocumentsAreChangedByCompareAndSet(t *testing.T) {
 	ok(t, c.PutDocuments(ctx, ashlar.Document{Name: "a/1", Value: []byte("one")}, ashlar.Document{Name: "a/2", Value: []byte{}}, ashlar.Document{Name: "b", Value: []byte("b")}))
 	docs, rev, err := c.Documents(ctx, "a/")
 	ok(t, err)
-	if want := []ashlar.Document{{"a/1", 1, []byte("one")}, {"a/2", 1, []byte{}}}; !reflect.DeepEqual(docs, want) || rev != 1 {
+	if want := []ashlar.Document{{Name: "a/1", Version: 1, Value: []byte("one")}, {Name: "a/2", Version: 1, Value: []byte{}}}; !reflect.DeepEqual(docs, want) || rev != 1 {
 		t.Fatalf("%v of revision %d, want %v", docs, rev, want)
 	}
 	if err := c.PutDocuments(ctx, ashlar.Document{Name: "a/1", Value: []byte("x")}); !errors.Is(err, ashlar.Exist) {
@@ -72,7 +72,7 @@ func TestAListOfSeveralPagesIsConsistent(t *testing.T) {
 		for i := range n {
 			v := make([]byte, wire.DocumentMax)
 			v[0] = fill
-			ok(t, c.PutDocuments(ctx, ashlar.Document{fmt.Sprintf("%02d", i), version, v}))
+			ok(t, c.PutDocuments(ctx, ashlar.Document{Name: fmt.Sprintf("%02d", i), Version: version, Value: v}))
 			if version != 0 {
 				version++
 			}
