@@ -153,8 +153,7 @@ func runDevUp(ctx context.Context, g *global, o devUpOptions, dir string) error 
 
 // sayConsole tells where a local cluster has its console.
 func sayConsole(ctx context.Context, g *global, cluster string) {
-	to := *g
-	to.cluster = cluster
+	to := g.forCluster(cluster)
 	err := to.admin(func(a *admin) error {
 		link, err := a.consoleLink(ctx, a.conf.Masters, access.Admin)
 		if err == nil {

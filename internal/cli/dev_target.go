@@ -17,8 +17,7 @@ const (
 
 // serveTry serves a small image to this machine, unless it is served already.
 func serveTry(ctx context.Context, g *global, cluster string) error {
-	to := *g
-	to.cluster = cluster
+	to := g.forCluster(cluster)
 	return to.onTargets(ctx, func(ctx context.Context, c configured) error {
 		_, err := c.CreateImage(ctx, tryImage, client.CreateImage{Size: trySize})
 		if err != nil && !errors.Is(err, ashlar.Exist) {

@@ -27,11 +27,19 @@ import (
 // terminalEnv is the environment of a command that runs as a process of its own.
 type terminalEnv struct{ g *global }
 
-// newGlobal returns the state of a command on a terminal.
+// newGlobal returns the state of a command on a terminal. Do not copy it: the environment of a copy
+// would still refer to the original.
 func newGlobal(std stdio) *global {
 	g := &global{stdio: std}
 	g.environment = terminalEnv{g}
 	return g
+}
+
+// forCluster returns the state of the same command for another cluster.
+func (g *global) forCluster(cluster string) *global {
+	to := newGlobal(g.stdio)
+	to.cluster, to.json, to.command = cluster, g.json, g.command
+	return to
 }
 
 func (e terminalEnv) connect() (*admin, error) {
