@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 )
 
@@ -67,8 +69,9 @@ func devCluster(g *global, dir string) (*devcluster.Cluster, error) {
 
 type devUpOptions struct {
 	devcluster.Options
-	mount  string
-	target bool
+	mount         string
+	mountOptional bool
+	target        bool
 }
 
 func newDevUpCmd(g *global, dir *string) *cobra.Command {
@@ -80,6 +83,9 @@ in the foreground. It writes DIR/client.toml and prints one line beginning with
 "ready" when the volume is usable: all disks registered, all copies there, a
 leader, the volume made and, with --mount, the mount answering. Started again
 on the same DIR it finds its data. On standard error it prints a link to the console.
+
+If the volume cannot be mounted, the command fails. With --mount-optional it says
+what is missing, shows how to use "ashlar fs" instead, and runs without a mount.
 
 On an interrupt it unmounts, then stops the nodes. It never starts a node again
 that ended by itself or was killed: "dev start" does.
@@ -108,6 +114,7 @@ and serves it to this machine, as target=iscsi://... says.
 	f.BoolVar(&o.target, "target", false, "serve a small image over iSCSI")
 	f.StringVar(&o.Volume, "volume", "", fmt.Sprintf("volume, made if missing (default %q)", devcluster.VolumeDefault))
 	f.StringVar(&o.mount, "mount", "", "directory to mount the volume at")
+	f.BoolVar(&o.mountOptional, "mount-optional", false, "run without the mount if this machine or user cannot mount")
 	f.DurationVar(&o.Timeout, "timeout", devcluster.ReadyTimeout, "give up if not ready after this long")
 	return c
 }
@@ -130,6 +137,10 @@ func runDevUp(ctx context.Context, g *global, o devUpOptions, dir string) error 
 	if o.target && o.Gateways == 0 {
 		o.Gateways = 1
 	}
+	var mountErr error
+	if o.mountOptional {
+		o.MountFailed = func(err error) { mountErr = err }
+	}
 	began := time.Now()
 	return c.Up(ctx, o.Options, func(s *devcluster.State) {
 		line := fmt.Sprintf("ready: %d nodes, volume %s, after %.1fs; client file %s", len(s.Nodes), s.Volume, time.Since(began).Seconds(), c.ClientFile())
@@ -147,11 +158,24 @@ func runDevUp(ctx context.Context, g *global, o devUpOptions, dir string) error 
 			}
 		}
 		sayConsole(ctx, g, c.ClientFile())
+		if mountErr != nil {
+			sayNotMounted(g, c.ClientFile(), s.Volume, mountErr)
+		}
 		fmt.Fprintln(g.Out, line)
 	})
 }
 
-// sayConsole tells where a local cluster has its console.
+// sayNotMounted explains a failed optional mount, and shows how to use the volume without it.
+func sayNotMounted(g *global, cluster, volume string, err error) {
+	fmt.Fprintf(g.Err, "dev: the volume is not mounted: %s\n", cmp.Or(cmderr.Hint(err), printableError(err)))
+	fmt.Fprintf(g.Err, `dev: the cluster works without a mount. In another terminal, run:
+dev:   export ASHLAR_CLUSTER=%s
+dev:   %s fs cp FILE %s:/
+dev:   %[2]s fs ls %[3]s:/
+`, cluster, os.Args[0], volume)
+}
+
+// sayConsole prints a login link to the console of a local cluster.
 func sayConsole(ctx context.Context, g *global, cluster string) {
 	to := g.forCluster(cluster)
 	err := to.admin(func(a *admin) error {

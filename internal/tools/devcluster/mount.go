@@ -11,10 +11,57 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // fuseMagic is what statfs(2) says of a FUSE mount.
 const fuseMagic = 0x65735546
+
+// mount mounts the volume and waits until the mount responds. A later exit of the mount process is sent
+// to ended. An error has a hint if the machine lacks something that a mount needs.
+func (c *Cluster) mount(ctx context.Context, s *State, ended chan<- ending) error {
+	_, absent := os.Lstat(s.Mount)
+	exited := make(chan error, 1)
+	failure := c.startMount(s, func(err error) { exited <- err })
+	if failure == nil {
+		err := wait(ctx, func() bool {
+			select {
+			case err := <-exited:
+				failure = c.diedEarly(s, ending{"", err})
+				return true
+			default:
+				return mounted(s.Mount)
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if failure == nil {
+		go func() { ended <- ending{"", <-exited} }()
+		return nil
+	}
+	if errors.Is(absent, os.ErrNotExist) {
+		_ = os.Remove(s.Mount) // files written to the bare directory would seem to be in the volume
+	}
+	if advice := probeFUSE().advice(); advice != "" {
+		return cmderr.Hintf(failure, "%s", advice)
+	}
+	return failure
+}
+
+// forgetMount records that the cluster runs without a mount.
+func (c *Cluster) forgetMount(s *State) error {
+	s.Mount = ""
+	return locked(c.Dir, func() error {
+		now, err := Load(c.Dir) // `dev add` may have changed it
+		if err != nil {
+			return err
+		}
+		now.Mount = ""
+		return now.save(c.Dir)
+	})
+}
 
 // startMount mounts the volume in a process of its own.
 func (c *Cluster) startMount(s *State, ended func(error)) error {
@@ -27,11 +74,14 @@ func (c *Cluster) startMount(s *State, ended func(error)) error {
 	if mounted(s.Mount) {
 		return ashlar.E("dev", ashlar.Busy, s.Mount, fmt.Errorf("something is mounted there; unmount it with `umount %s`", s.Mount))
 	}
-	if _, err := os.Stat("/dev/fuse"); err != nil {
+	if _, err := os.Stat(fuseDevice); err != nil {
 		return ashlar.E("dev", ashlar.Unsupported, s.Mount, fmt.Errorf("no FUSE here (%w); leave --mount out and use `ashlar fs`", err))
 	}
-	_, err := start(c.Exe, []string{"mount", "--foreground", c.ClientFile() + ":" + s.Volume, s.Mount}, nil,
-		filepath.Join(c.Dir, "mount.log"), filepath.Join(c.Dir, "mount.pid"), ended)
+	args := []string{"mount", "--foreground", c.ClientFile() + ":" + s.Volume, s.Mount}
+	if conf, _ := os.ReadFile(fuseConf); os.Geteuid() != 0 && !allowsOtherUsers(string(conf)) {
+		args = append(args, "-o", "noallow_other") // fusermount3 would refuse the default
+	}
+	_, err := start(c.Exe, args, nil, filepath.Join(c.Dir, "mount.log"), filepath.Join(c.Dir, "mount.pid"), ended)
 	return err
 }
 

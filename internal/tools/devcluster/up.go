@@ -36,6 +36,9 @@ type Options struct {
 	Console string // host:port of the first node's console
 	Volume  string
 	Mount   string
+	// MountFailed, if set, makes the mount optional: if the volume cannot be mounted, Up calls it with
+	// the reason and continues without a mount.
+	MountFailed func(error)
 	// Timeout is how long the cluster may take to be ready.
 	Timeout time.Duration
 }
@@ -240,7 +243,7 @@ func (c *Cluster) run(ctx context.Context, s *State, o Options, ready func(*Stat
 		o.Timeout = ReadyTimeout
 	}
 	rctx, cancel := context.WithTimeout(ctx, o.Timeout)
-	err := c.becomeReady(rctx, s, ended)
+	err := c.becomeReady(rctx, s, o, ended)
 	cancel()
 	if err != nil {
 		if ctx.Err() != nil {
@@ -274,7 +277,7 @@ func (c *Cluster) describe(s *State, e ending) string {
 // becomeReady waits until all disks are registered, groups are in-sync, there
 // is a leader, the volume is there and the mount answers. A process that ends
 // ends the wait.
-func (c *Cluster) becomeReady(ctx context.Context, s *State, ended chan ending) error {
+func (c *Cluster) becomeReady(ctx context.Context, s *State, o Options, ended chan ending) error {
 	a, err := c.Connect(c.ClientFile())
 	if err != nil {
 		return err
@@ -291,7 +294,7 @@ func (c *Cluster) becomeReady(ctx context.Context, s *State, ended chan ending) 
 			watched <- nil
 		}
 	}()
-	missing, err := c.stages(wctx, a, s, ended)
+	missing, err := c.stages(wctx, a, s, o, ended)
 	cancel()
 	if died := <-watched; died != nil {
 		return died
@@ -303,7 +306,7 @@ func (c *Cluster) becomeReady(ctx context.Context, s *State, ended chan ending) 
 }
 
 // stages does what is left to do in order and names what it was at.
-func (c *Cluster) stages(ctx context.Context, a Admin, s *State, ended chan<- ending) (at string, err error) {
+func (c *Cluster) stages(ctx context.Context, a Admin, s *State, o Options, ended chan<- ending) (at string, err error) {
 	if err := c.readyNodes(ctx, a, s); err != nil {
 		return "the nodes", err
 	}
@@ -319,10 +322,12 @@ func (c *Cluster) stages(ctx context.Context, a Admin, s *State, ended chan<- en
 		return "", nil
 	}
 	at = "the mount at " + s.Mount
-	if err := c.startMount(s, func(err error) { ended <- ending{"", err} }); err != nil {
+	err = c.mount(ctx, s, ended)
+	if err == nil || o.MountFailed == nil || ctx.Err() != nil {
 		return at, err
 	}
-	return at, wait(ctx, func() bool { return mounted(s.Mount) })
+	o.MountFailed(err)
+	return at, c.forgetMount(s)
 }
 
 // diedEarly is the error of a process that ended before all was ready.
