@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
@@ -33,7 +34,7 @@ func newAddressListCmd(g *global) *cobra.Command {
   ashlar address list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.admin(func(a *admin) error {
+			return g.admin(func(a *admin.Conn) error {
 				all, err := address.List(c.Context(), a)
 				if err != nil {
 					return err
@@ -57,7 +58,7 @@ func newAddressListCmd(g *global) *cobra.Command {
 }
 
 func newAddressAddCmd(g *global) *cobra.Command {
-	var a client.Address
+	var a admin.Address
 	var o sharing
 	c := &cobra.Command{
 		Use: "add ADDRESS/LENGTH", Short: "have an address always be at one of the gateways",
@@ -87,7 +88,7 @@ need be in no network of the interface, and nobody there is asked whether he has
 				return err
 			}
 			o.apply(c, &a)
-			return g.session(c.Context(), func(s *client.Client) error { return runAddressAdd(c.Context(), g, s, a) })
+			return g.admin(func(s *admin.Conn) error { return runAddressAdd(c.Context(), g, s, a) })
 		},
 	}
 	c.Flags().StringVar(&a.Interface, "interface", "", "interface of the gateways that it is on")
@@ -100,7 +101,7 @@ need be in no network of the interface, and nobody there is asked whether he has
 	return c
 }
 
-func runAddressAdd(ctx context.Context, g *global, s *client.Client, a client.Address) error {
+func runAddressAdd(ctx context.Context, g *global, s *admin.Conn, a admin.Address) error {
 	err := s.AddAddress(ctx, a)
 	if errors.Is(err, ashlar.Exist) {
 		return hintf(err, "`ashlar address list` shows where it is, `ashlar address move` moves it")
@@ -120,7 +121,7 @@ func gatewayHint(err error) error {
 }
 
 // awaitAddress returns when a gateway has an address, that one if it is named.
-func awaitAddress(ctx context.Context, g *global, s *client.Client, addr netip.Addr, home string) error {
+func awaitAddress(ctx context.Context, g *global, s *admin.Conn, addr netip.Addr, home string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	why := "no gateway has it yet"
@@ -177,7 +178,7 @@ left to the gateways again, and stays where it is.
 			if len(a) == 2 {
 				home = a[1]
 			}
-			return g.session(c.Context(), func(s *client.Client) error {
+			return g.admin(func(s *admin.Conn) error {
 				if err := s.MoveAddress(c.Context(), addr, home); err != nil {
 					return addressHint(gatewayHint(err))
 				}
@@ -238,15 +239,15 @@ func parseAddrs(words []string) (out []netip.Addr, err error) {
 }
 
 func removeAddress(ctx context.Context, s *client.Client, addr netip.Addr) error {
-	if err := notAsked(ctx, s, addr); err != nil {
+	if err := notAsked(ctx, s.Admin(), addr); err != nil {
 		return err
 	}
-	if err := s.RemoveAddress(ctx, addr); err != nil {
+	if err := s.Admin().RemoveAddress(ctx, addr); err != nil {
 		return addressHint(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	a := client.Address{Net: netip.PrefixFrom(addr, addr.BitLen())}
+	a := admin.Address{Net: netip.PrefixFrom(addr, addr.BitLen())}
 	l, err := s.Lock(ctx, a.Lock(), client.EX) // nobody has it then
 	if err != nil {
 		return fmt.Errorf("%s goes when its gateway answers: %w", addr, err)
@@ -259,19 +260,19 @@ func (g *global) completeAddresses(c *cobra.Command, a []string, _ string) ([]st
 	if len(a) > 0 && c.Name() == "move" {
 		return g.gatewayNames(c.Context()), cobra.ShellCompDirectiveNoFileComp
 	}
-	return g.offerOfAddresses(c, func(a *client.Address) string { return a.Net.Addr().String() })
+	return g.offerOfAddresses(c, func(a *admin.Address) string { return a.Net.Addr().String() })
 }
 
 func (g *global) completeAddressPools(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return g.offerOfAddresses(c, func(a *client.Address) string { return a.Pool })
+	return g.offerOfAddresses(c, func(a *admin.Address) string { return a.Pool })
 }
 
-func (g *global) offerOfAddresses(c *cobra.Command, word func(*client.Address) string) ([]string, cobra.ShellCompDirective) {
+func (g *global) offerOfAddresses(c *cobra.Command, word func(*admin.Address) string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
 	var out []string
-	_ = g.admin(func(a *admin) error { // without an answer there is nothing to offer
-		all, err := client.ReadAddresses(ctx, a)
+	_ = g.admin(func(a *admin.Conn) error { // without an answer there is nothing to offer
+		all, err := address.ReadTable(ctx, a)
 		if err == nil {
 			for _, o := range all.List {
 				if w := word(&o); w != "" && !slices.Contains(out, w) {
@@ -287,8 +288,8 @@ func (g *global) offerOfAddresses(c *cobra.Command, word func(*client.Address) s
 func (g *global) gatewayNames(ctx context.Context) (out []string) {
 	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
 	defer cancel()
-	_ = g.admin(func(a *admin) error { // likewise
-		all, err := client.Gateways(ctx, a)
+	_ = g.admin(func(a *admin.Conn) error { // likewise
+		all, err := admin.Gateways(ctx, a)
 		for _, o := range all {
 			out = append(out, o.Name)
 		}

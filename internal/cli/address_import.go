@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 )
@@ -40,7 +40,7 @@ take the address out of its configuration, on all machines.
 			if err != nil {
 				return exitError{exitUsage, fmt.Errorf("%s: %w", a[0], err)}
 			}
-			return g.session(c.Context(), func(s *client.Client) error {
+			return g.admin(func(s *admin.Conn) error {
 				for _, p := range in.Programs {
 					if err := g.writeProgram(dir, p); err != nil {
 						return err
@@ -69,11 +69,11 @@ func readText(g *global, file string) (string, error) {
 	return string(b), err
 }
 
-func runAddressImport(ctx context.Context, g *global, s *client.Client, in *address.Imported) error {
+func runAddressImport(ctx context.Context, g *global, s *admin.Conn, in *address.Imported) error {
 	for _, l := range in.Left {
 		fmt.Fprintln(g.Err, "left:", ashlar.Printable(l))
 	}
-	added := []client.Address{}
+	added := []admin.Address{}
 	for _, a := range in.Addresses {
 		err := s.AddAddress(ctx, a)
 		if errors.Is(err, ashlar.Exist) {

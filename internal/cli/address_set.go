@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 var addressPoolRE = regexp.MustCompile(`^[A-Za-z0-9._-]{0,63}$`)
@@ -31,7 +31,7 @@ func (o *sharing) check() error {
 }
 
 // apply changes what was given.
-func (o *sharing) apply(c *cobra.Command, a *client.Address) {
+func (o *sharing) apply(c *cobra.Command, a *admin.Address) {
 	if c.Flags().Changed("pool") {
 		a.Pool = o.pool
 	}
@@ -60,10 +60,10 @@ func newAddressSetCmd(g *global) *cobra.Command {
 			if err := o.check(); err != nil {
 				return err
 			}
-			return g.session(c.Context(), func(s *client.Client) error {
-				now := make([]client.Address, len(all))
+			return g.admin(func(s *admin.Conn) error {
+				now := make([]admin.Address, len(all))
 				for i, addr := range all {
-					if err := client.ChangeAddress(c.Context(), s, addr, func(a *client.Address) { o.apply(c, a); now[i] = *a }); err != nil {
+					if err := admin.ChangeAddress(c.Context(), s, addr, func(a *admin.Address) { o.apply(c, a); now[i] = *a }); err != nil {
 						return addressHint(err)
 					}
 				}

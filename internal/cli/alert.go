@@ -11,10 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 )
 
 var alertExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable)
@@ -32,8 +33,8 @@ said by the nodes that are left.`,
 }
 
 // changeAlerts makes a change. With -json it prints what list then does.
-func (g *global) changeAlerts(ctx context.Context, change func(context.Context, *client.Client, *alert.Config) error) error {
-	return g.session(ctx, func(s *client.Client) error {
+func (g *global) changeAlerts(ctx context.Context, change func(context.Context, *admin.Conn, *alert.Config) error) error {
+	return g.admin(func(s *admin.Conn) error {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		conf, err := alert.ReadConfig(ctx, s)
@@ -65,18 +66,12 @@ func newAlertListCmd(g *global) *cobra.Command {
 		Example: "  ashlar alert list\n  ashlar alert list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.admin(func(a *admin) error { return listAlerts(c.Context(), g, a) })
+			return g.admin(func(a *admin.Conn) error { return listAlerts(c.Context(), g, a) })
 		},
 	}
 }
 
-// alertSource is an admin or a client.
-type alertSource interface {
-	client.DocumentReader
-	Status(context.Context) (*client.Status, error)
-}
-
-func listAlerts(ctx context.Context, g *global, from alertSource) error {
+func listAlerts(ctx context.Context, g *global, from *admin.Conn) error {
 	o, err := alert.Describe(ctx, from)
 	if err != nil {
 		return err
@@ -140,7 +135,7 @@ func newAlertRemoveCmd(g *global) *cobra.Command {
 		Example: "  ashlar alert remove mail\n  ashlar alert remove pager -json",
 		Args:    args(1, 1), ValidArgsFunction: g.completeAlerts(receiverNames),
 		RunE: func(c *cobra.Command, a []string) error {
-			err := g.changeAlerts(c.Context(), func(ctx context.Context, s *client.Client, conf *alert.Config) error {
+			err := g.changeAlerts(c.Context(), func(ctx context.Context, s *admin.Conn, conf *alert.Config) error {
 				return conf.Remove(ctx, s, a[0])
 			})
 			if err == nil {
@@ -160,23 +155,23 @@ With --every-node each sends its own, which shows that whichever is left could.`
 		Example: "  ashlar alert test\n  ashlar alert test mail --every-node",
 		Args:    args(0, 1), ValidArgsFunction: g.completeAlerts(receiverNames),
 		RunE: func(c *cobra.Command, names []string) error {
-			return g.admin(func(a *admin) error { return runAlertTest(c.Context(), g, a, names, every) })
+			return g.admin(func(a *admin.Conn) error { return runAlertTest(c.Context(), g, a, names, every) })
 		},
 	}
 	c.Flags().BoolVar(&every, "every-node", false, "send one from each node")
 	return c
 }
 
-// couriers lists all nodes, and tells of which cluster.
-func (a *admin) couriers(ctx context.Context) (all []alert.Courier, cluster string, err error) {
+// couriers lists all nodes and returns the ID of their cluster.
+func couriers(ctx context.Context, a *admin.Conn) (all []alert.Courier, cluster string, err error) {
 	st, err := a.Status(ctx)
 	if err != nil {
 		return nil, "", err
 	}
-	return (&health.Report{Status: st, Gateways: a.health().Gateways(ctx)}).Couriers(), st.Cluster, nil
+	return (&health.Report{Status: st, Gateways: health.Gateways(ctx, a)}).Couriers(), st.Cluster, nil
 }
 
-func runAlertTest(ctx context.Context, g *global, a *admin, names []string, every bool) error {
+func runAlertTest(ctx context.Context, g *global, a *admin.Conn, names []string, every bool) error {
 	conf, err := alert.ReadConfig(ctx, a)
 	if err != nil {
 		return err
@@ -191,7 +186,7 @@ func runAlertTest(ctx context.Context, g *global, a *admin, names []string, ever
 	} else if len(receivers) == 0 {
 		return hintf(exitError{exitNotFound, errors.New("there is no receiver")}, "`ashlar alert add --help`")
 	}
-	nodes, cluster, err := a.couriers(ctx)
+	nodes, cluster, err := couriers(ctx, a)
 	if err != nil {
 		return err
 	}
@@ -203,7 +198,7 @@ func runAlertTest(ctx context.Context, g *global, a *admin, names []string, ever
 	var wg sync.WaitGroup
 	for i := range results {
 		wg.Go(func() {
-			results[i] = conf.Test(ctx, a, ways[i%len(ways)], &receivers[i/len(ways)], cluster, commandName())
+			results[i] = conf.Test(ctx, plumbing.Wire(a), ways[i%len(ways)], &receivers[i/len(ways)], cluster, commandName())
 		})
 	}
 	wg.Wait()
@@ -235,7 +230,7 @@ still wrong at the end is told then. TIME is a number with s, m, h, d or w.` + a
 			if err := (spanFlag{to: &q.For}).Set(a[1]); err != nil {
 				return usagef("time %q: %v", a[1], err)
 			}
-			err := g.admin(func(a *admin) error {
+			err := g.admin(func(a *admin.Conn) error {
 				known, err := silenceable(c.Context(), a)
 				if err == nil && !slices.Contains(known, q.What) {
 					return hintf(ashlar.E("silence", ashlar.NotExist, q.What, errors.New("it is neither a node nor a kind of problem")),
@@ -244,7 +239,7 @@ still wrong at the end is told then. TIME is a number with s, m, h, d or w.` + a
 				return err
 			})
 			if err == nil {
-				err = g.changeAlerts(c.Context(), func(ctx context.Context, s *client.Client, conf *alert.Config) error { return conf.Silence(ctx, s, q) })
+				err = g.changeAlerts(c.Context(), func(ctx context.Context, s *admin.Conn, conf *alert.Config) error { return conf.Silence(ctx, s, q) })
 			}
 			if err == nil {
 				g.sayf("%s is silenced for %s; `ashlar alert unsilence %[1]s` ends that", a[0], a[1])
@@ -261,7 +256,7 @@ func newAlertUnsilenceCmd(g *global) *cobra.Command {
 		Example: "  ashlar alert unsilence n2\n  ashlar alert unsilence all",
 		Args:    args(1, 1), ValidArgsFunction: g.completeAlerts(silenceable),
 		RunE: func(c *cobra.Command, a []string) error {
-			err := g.changeAlerts(c.Context(), func(ctx context.Context, s *client.Client, conf *alert.Config) error {
+			err := g.changeAlerts(c.Context(), func(ctx context.Context, s *admin.Conn, conf *alert.Config) error {
 				return conf.Unsilence(ctx, s, a[0])
 			})
 			if err == nil {
@@ -280,7 +275,7 @@ func newAlertSetCmd(g *global) *cobra.Command {
 		Example: "  ashlar alert set --name berlin\n  ashlar alert set --after 10s --repeat never",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.changeAlerts(c.Context(), func(ctx context.Context, s *client.Client, conf *alert.Config) error {
+			return g.changeAlerts(c.Context(), func(ctx context.Context, s *admin.Conn, conf *alert.Config) error {
 				set, named := conf.Settings, false
 				for flag, take := range map[string]func(){
 					"name":             func() { set.Name = to.Name },
@@ -340,7 +335,7 @@ func (f spanFlag) Set(text string) error {
 	return nil
 }
 
-func receiverNames(ctx context.Context, a *admin) (names []string, err error) {
+func receiverNames(ctx context.Context, a *admin.Conn) (names []string, err error) {
 	conf, err := alert.ReadConfig(ctx, a)
 	if err != nil {
 		return nil, err
@@ -351,21 +346,21 @@ func receiverNames(ctx context.Context, a *admin) (names []string, err error) {
 	return names, nil
 }
 
-func silenceable(ctx context.Context, a *admin) ([]string, error) {
+func silenceable(ctx context.Context, a *admin.Conn) ([]string, error) {
 	names := append(health.Kinds(), alert.All)
-	nodes, _, err := a.couriers(ctx)
+	nodes, _, err := couriers(ctx, a)
 	for _, n := range nodes {
 		names = append(names, n.Name)
 	}
 	return names, err
 }
 
-func (g *global) completeAlerts(list func(context.Context, *admin) ([]string, error)) cobra.CompletionFunc {
+func (g *global) completeAlerts(list func(context.Context, *admin.Conn) ([]string, error)) cobra.CompletionFunc {
 	return func(c *cobra.Command, a []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 		ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 		defer cancel()
 		if len(a) == 0 {
-			_ = g.admin(func(a *admin) (err error) { // without an answer there is nothing to offer
+			_ = g.admin(func(a *admin.Conn) (err error) { // without an answer there is nothing to offer
 				names, err = list(ctx, a)
 				return err
 			})

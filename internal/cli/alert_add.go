@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 )
@@ -70,7 +70,7 @@ func (o *receiverOptions) add(ctx context.Context, g *global) error {
 			return usagef("--ca-file %s is empty", o.caFile)
 		}
 	}
-	return g.changeAlerts(ctx, func(ctx context.Context, s *client.Client, conf *alert.Config) error {
+	return g.changeAlerts(ctx, func(ctx context.Context, s *admin.Conn, conf *alert.Config) error {
 		secret, err := s.Secret(ctx)
 		if err != nil {
 			return err

@@ -9,17 +9,14 @@ import (
 	"os"
 	"os/user"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/monitor/activity"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newConsoleCmd(g *global) *cobra.Command {
@@ -51,16 +48,8 @@ once, for five minutes. It needs no leader, unless NODE is a name and not HOST:P
 			if err != nil {
 				return err
 			}
-			return g.admin(func(a *admin) error {
-				addrs := a.conf.Masters
-				if len(names) > 0 {
-					addr, err := a.addrOf(c.Context(), names[0])
-					if err != nil {
-						return err
-					}
-					addrs = []string{addr}
-				}
-				url, err := a.consoleLink(c.Context(), addrs, r)
+			return g.admin(func(a *admin.Conn) error {
+				url, err := a.ConsoleLink(c.Context(), append(names, "")[0], loginName(), string(r))
 				if err != nil {
 					return err
 				}
@@ -77,48 +66,17 @@ once, for five minutes. It needs no leader, unless NODE is a name and not HOST:P
 	return c
 }
 
-// addrOf returns where a node is that is given by its name or as host:port.
-func (a *admin) addrOf(ctx context.Context, node string) (string, error) {
-	if strings.Contains(node, ":") {
-		return node, nil
-	}
-	st, err := a.Status(ctx)
-	if err != nil {
-		return "", hintf(err, "without the name of a node, no leader is needed")
-	}
-	for _, p := range activity.Peers(st, a.health().Gateways(ctx)) {
-		if p.Name == node && p.Addr != "" {
-			return p.Addr, nil
-		}
-	}
-	return "", hintf(ashlar.E("node", ashlar.NotExist, node, errors.New("none of that name is up")), "`ashlar node list` shows the nodes there are")
-}
-
-// linkTimeout is how long one node may take to make a link.
-const linkTimeout = 5 * time.Second
-
-// consoleLink has the first node that can make a link.
-func (a *admin) consoleLink(ctx context.Context, addrs []string, role access.Role) (string, error) {
-	name := fmt.Sprint(os.Getuid())
+// loginName returns the name of the user who runs this command, looking through sudo.
+func loginName() string {
 	if u, err := user.Current(); err == nil {
-		name = cmp.Or(os.Getenv("SUDO_USER"), u.Username)
+		return cmp.Or(os.Getenv("SUDO_USER"), u.Username)
 	}
-	var errs []error
-	for _, addr := range addrs {
-		ctx, cancel := context.WithTimeout(ctx, linkTimeout)
-		var link wire.ConsoleLink
-		err := a.Ask(ctx, addr, &wire.MakeConsoleLink{Name: name, Role: string(role)}, &link)
-		if cancel(); err == nil || errors.Is(err, ashlar.Auth) {
-			return link.URL, err
-		}
-		errs = append(errs, err)
-	}
-	return "", hintf(errors.Join(errs...), "start a node of this release; listen in [console] of its configuration says where its console is")
+	return fmt.Sprint(os.Getuid())
 }
 
 // withAccess runs fn with who may use the console.
 func (g *global) withAccess(ctx context.Context, fn func(*access.State) error) error {
-	return g.admin(func(a *admin) error {
+	return g.admin(func(a *admin.Conn) error {
 		s, err := access.Read(ctx, a)
 		if err != nil {
 			return err
@@ -129,7 +87,7 @@ func (g *global) withAccess(ctx context.Context, fn func(*access.State) error) e
 
 // changeAccess changes that. fn returns what to say.
 func (g *global) changeAccess(ctx context.Context, fn func(context.Context, access.Store) (string, error)) error {
-	return g.session(ctx, func(c *client.Client) error {
+	return g.admin(func(c *admin.Conn) error {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		done, err := fn(ctx, c)

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // consoleCommands implements console.Commands by offers.
@@ -156,11 +155,7 @@ func (cc consoleCommands) Run(ctx context.Context, call console.Call, out *conso
 	c.SetContext(ctx)
 	err = c.RunE(c, call.Args)
 	if offers[call.Name].silent {
-		e := wire.Event{Kind: wire.EventConsole, Subject: call.Name, What: "was run", By: wire.Actor{Command: g.command}}
-		if err != nil { // a part may have been done
-			e.What, e.Cause = "failed", err.Error()
-		}
-		cc.n.Record(call.By, e)
+		cc.n.RecordCommand(call.By, call.Name, g.command, err)
 	}
 	if err == nil {
 		return nil

@@ -20,15 +20,16 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
-	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
-	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -150,48 +151,47 @@ func TestConsoleReadsOnlyWhatCameWithTheForm(t *testing.T) {
 // offlineNode is a node without connections.
 type offlineNode struct{}
 
+func (offlineNode) RecordCommand(_, _, _ string, _ error) {}
+
 func (offlineNode) ClientConfig(string) client.Config { return client.Config{} }
-func (offlineNode) RPC() *rpc.Client                  { return nil }
-func (offlineNode) Leader() *masterconn.Leader        { return nil }
-func (offlineNode) Record(string, wire.Event)         {}
+
+func (offlineNode) PageConn(conf client.Config, status *ashlar.Status) *admin.Conn {
+	return plumbing.PageConn(conf, nil, nil, status)
+}
 
 // madeUp is a cluster of documents alone, in which all names end alike.
 type madeUp struct {
 	consoleCommands
-	status []byte
-	word   string
+	adminconn.Route // nil: the pages use only Call, Do and Ask
+	status          []byte
+	word            string
 }
 
 func makeUp(nodes, disks int, word string) *madeUp {
-	st := &wire.Status{
-		Health: "at risk", Total: 1 << 50, Free: 1 << 49, Problems: []wire.Risk{{Severity: "at risk", Kind: wire.RiskNodeDown, Subject: word, What: word, Next: word}},
-		Masters: []wire.MasterStatus{{Name: "n0" + word, Addr: word + ":1", Alive: true, Leader: true}},
-		Pools:   []wire.PoolStatus{{Name: word, Repair: wire.Repair{Groups: 1, Left: 1 << 30, Time: 60}}},
-		Volumes: []wire.VolumeStatus{{Name: word, Pool: word}}, Sessions: []wire.SessionState{{Name: word}},
+	st := &ashlar.Status{
+		Health: "at risk", Total: 1 << 50, Free: 1 << 49, Problems: []ashlar.Risk{{Severity: "at risk", Kind: wire.RiskNodeDown, Subject: word, What: word, Next: word}},
+		Masters: []ashlar.MasterStatus{{Name: "n0" + word, Addr: word + ":1", Alive: true, Leader: true}},
+		Pools:   []ashlar.PoolStatus{{Name: word, Repair: ashlar.Repair{Groups: 1, Left: 1 << 30, Time: 60}}},
+		Volumes: []ashlar.VolumeStatus{{Name: word, Pool: word}}, Sessions: []ashlar.SessionState{{Name: word}},
 	}
 	for i := range nodes {
-		st.Nodes = append(st.Nodes, wire.NodeStatus{Name: fmt.Sprint("n", i, word), Addr: word, Rack: word, Alive: true, State: "up"})
+		st.Nodes = append(st.Nodes, ashlar.NodeStatus{Name: fmt.Sprint("n", i, word), Addr: word, Rack: word, Alive: true, State: "up"})
 	}
 	for i := range disks {
-		st.Disks = append(st.Disks, wire.DiskStatus{
+		st.Disks = append(st.Disks, ashlar.DiskStatus{
 			ID: uint32(i + 1), Node: st.Nodes[i%nodes].Name, Path: "/srv/" + word, Labels: []string{word}, State: "ok", Total: 1 << 40, Free: uint64(i) << 30,
 		})
 	}
 	for i := range 4 * disks {
-		g := wire.GroupStatus{ID: uint32(i + 1), Pool: word, State: "ok"}
+		g := ashlar.GroupStatus{ID: uint32(i + 1), Pool: word, State: "ok"}
 		for k := range 3 {
 			d := st.Disks[(i+k)%disks]
-			g.Members = append(g.Members, wire.MemberStatus{Disk: d.ID, Node: d.Node, State: "in-sync", Alive: true, Why: word})
+			g.Members = append(g.Members, ashlar.MemberStatus{Disk: d.ID, Node: d.Node, State: "in-sync", Alive: true, Why: word})
 		}
 		st.Groups = append(st.Groups, g)
 	}
 	b, _ := json.Marshal(st)
-	return &madeUp{consoleCommands{offlineNode{}}, b, word}
-}
-
-func (m *madeUp) Look(context.Context, time.Duration) (*health.Report, error) {
-	r := &health.Report{Gateways: []client.GatewayInfo{{Gateway: client.Gateway{Name: m.word}}}}
-	return r, json.Unmarshal(m.status, &r.Status)
+	return &madeUp{consoleCommands: consoleCommands{offlineNode{}}, status: b, word: word}
 }
 
 func (m *madeUp) Ask(_ context.Context, _ string, _, reply wire.Message) (err error) {
@@ -201,16 +201,29 @@ func (m *madeUp) Ask(_ context.Context, _ string, _, reply wire.Message) (err er
 	return err
 }
 
-func (m *madeUp) Call(_ context.Context, _, reply wire.Message) error {
-	e := wire.Event{Number: 1}
-	for _, s := range e.Texts() {
-		*s = m.word
+func (m *madeUp) Call(_ context.Context, req, reply wire.Message) error {
+	switch r := reply.(type) {
+	case *wire.StatusReply:
+		r.JSON = m.status
+	case *wire.DocumentsPage:
+		if req.(*wire.ListDocuments).Prefix == admin.GatewayDocuments {
+			value, err := json.Marshal(admin.Gateway{Name: m.word})
+			r.Documents = []wire.Document{{Name: admin.GatewayDocuments + m.word, Version: 1, Value: value}}
+			return err
+		}
+	case *wire.EventsPage:
+		e := wire.Event{Number: 1}
+		for _, s := range e.Texts() {
+			*s = m.word
+		}
+		r.Events = []wire.Event{e}
 	}
-	reply.(*wire.EventsPage).Events = []wire.Event{e}
 	return nil
 }
 
-func (*madeUp) Record(string, wire.Event) {}
+func (m *madeUp) Do(ctx context.Context, req, reply wire.Message) error {
+	return m.Call(ctx, req, reply)
+}
 
 // Run runs the commands that need only the status, and prints the word for others.
 func (m *madeUp) Run(ctx context.Context, call console.Call, out *console.Output) error {
@@ -231,7 +244,10 @@ func (m *madeUp) Run(ctx context.Context, call console.Call, out *console.Output
 // open signs in to a new console, and returns what fetches its pages.
 func (m *madeUp) open(t testing.TB) func(path string) string {
 	gate := access.NewGate(&documenttest.Memory{}, func(wire.KeyID) bool { return false })
-	c := console.New(t.Context(), console.Config{Cluster: m, Commands: m, Gate: gate, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	c := console.New(t.Context(), console.Config{
+		Conn: (*admin.Conn)(adminconn.New(m, adminconn.Options{})), Record: func(string, wire.Event) {},
+		Commands: m, Gate: gate, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
+	})
 	link, _ := gate.Link(m.word, access.Admin, 0)
 	in, r := httptest.NewRecorder(), httptest.NewRequest("POST", "https://n1/sign-in", strings.NewReader("link="+link))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")

@@ -231,7 +231,7 @@ func ctdbMoveIP(ctx context.Context, g *global, n *ctdbNodes, a []string) error 
 	quiet := *g // ctdb says nothing
 	quiet.json = false
 	quiet.Out = io.Discard
-	return awaitAddress(ctx, &quiet, n.Client, addr, o.Name)
+	return awaitAddress(ctx, &quiet, n.Admin(), addr, o.Name)
 }
 
 // hasAddress tells whether a gateway has one of the floating addresses there are. What it says

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
@@ -56,14 +56,8 @@ func devCluster(g *global, dir string) (*devcluster.Cluster, error) {
 	}
 	return &devcluster.Cluster{
 		Dir: path, Exe: exe,
-		Connect: func(file string) (devcluster.Admin, error) {
-			c, err := config.LoadClient(file, "")
-			if err != nil {
-				return nil, err
-			}
-			return newAdmin(c, "ashlar dev")
-		},
-		Logf: func(format string, a ...any) { fmt.Fprintf(g.Err, "dev: "+format+"\n", a...) },
+		Connect: devcluster.Connect,
+		Logf:    func(format string, a ...any) { fmt.Fprintf(g.Err, "dev: "+format+"\n", a...) },
 	}, nil
 }
 
@@ -130,7 +124,7 @@ func runDevUp(ctx context.Context, g *global, o devUpOptions, dir string) error 
 		}
 	}
 	for i, p := range o.Portals {
-		if o.Portals[i], err = client.ParsePortal(p); err != nil {
+		if o.Portals[i], err = admin.ParsePortal(p); err != nil {
 			return exitError{exitUsage, err}
 		}
 	}
@@ -178,8 +172,8 @@ dev:   %[2]s fs ls %[3]s:/
 // sayConsole prints a login link to the console of a local cluster.
 func sayConsole(ctx context.Context, g *global, cluster string) {
 	to := g.forCluster(cluster)
-	err := to.admin(func(a *admin) error {
-		link, err := a.consoleLink(ctx, a.conf.Masters, access.Admin)
+	err := to.admin(func(a *admin.Conn) error {
+		link, err := a.ConsoleLink(ctx, "", loginName(), string(access.Admin))
 		if err == nil {
 			fmt.Fprintf(g.Err, "dev: console: %s\ndev: that link signs in once; another: ashlar --cluster %s console login\n", link, cluster)
 		}

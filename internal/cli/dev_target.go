@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
 
@@ -19,13 +20,13 @@ const (
 func serveTry(ctx context.Context, g *global, cluster string) error {
 	to := g.forCluster(cluster)
 	return to.onTargets(ctx, func(ctx context.Context, c configured) error {
-		_, err := c.CreateImage(ctx, tryImage, client.CreateImage{Size: trySize})
+		_, err := c.client.CreateImage(ctx, tryImage, client.CreateImage{Size: trySize})
 		if err != nil && !errors.Is(err, ashlar.Exist) {
 			return err
 		}
-		err = c.Change(ctx, func(all *client.Targets) error {
-			_, err := all.Add(client.Target{
-				Name: tryTarget, ACL: client.ACL{Addresses: []string{"127.0.0.0/8", "::1"}}, LUNs: []client.LUN{{Number: 1, Source: tryImage}},
+		err = c.Change(ctx, func(all *admin.Targets) error {
+			_, err := all.Add(admin.Target{
+				Name: tryTarget, ACL: admin.ACL{Addresses: []string{"127.0.0.0/8", "::1"}}, LUNs: []admin.LUN{{Number: 1, Source: tryImage}},
 			})
 			return err
 		})

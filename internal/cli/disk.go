@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newDiskCmd(g *global) *cobra.Command {
@@ -40,7 +40,7 @@ func newDiskListCmd(g *global) *cobra.Command {
   ashlar disk list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.withStatus(c.Context(), func(st *wire.Status) error {
+			return g.withStatus(c.Context(), func(st *ashlar.Status) error {
 				if g.json {
 					return printJSON(g.Out, st.Disks)
 				}
@@ -57,7 +57,7 @@ const stateMax = 60
 // oldFigures is from when on it is said how old figures are.
 const oldFigures = 5 * time.Second
 
-func printDisks(g *global, ds []wire.DiskStatus) {
+func printDisks(g *global, ds []ashlar.DiskStatus) {
 	t := table.New("disk", "node", "path", "state", "used", "free", "total", "chunks", "groups", "damaged", "labels")
 	t.Columns[t.Index("used")].ConsoleOnly = true
 	for _, d := range ds {
@@ -98,12 +98,12 @@ func runDiskInfo(ctx context.Context, g *global, arg string) error {
 	if err != nil {
 		return err
 	}
-	return g.withStatus(ctx, func(st *wire.Status) error {
-		d, err := diskOf(st, id)
+	return g.withStatus(ctx, func(st *ashlar.Status) error {
+		d, err := admin.FindDisk(st, id)
 		if err != nil {
 			return err
 		}
-		on := []wire.GroupStatus{}
+		on := []ashlar.GroupStatus{}
 		for _, gr := range st.Groups {
 			for _, m := range gr.Members {
 				if m.Disk == uint32(id) {
@@ -113,11 +113,11 @@ func runDiskInfo(ctx context.Context, g *global, arg string) error {
 		}
 		if g.json {
 			return printJSON(g.Out, struct {
-				wire.DiskStatus
-				On []wire.GroupStatus `json:"placement_groups"`
+				ashlar.DiskStatus
+				On []ashlar.GroupStatus `json:"placement_groups"`
 			}{d, on})
 		}
-		printDisks(g, []wire.DiskStatus{d})
+		printDisks(g, []ashlar.DiskStatus{d})
 		if d.Error != "" {
 			g.sayf("error: %s", d.Error)
 		}
@@ -145,27 +145,36 @@ func newDiskSetCmd(g *global) *cobra.Command {
 			if !c.Flags().Changed("labels") {
 				return usagef("nothing to set; give --labels")
 			}
-			return setDisk(c.Context(), g, a[0], wire.SetDisk{Relabel: true, Labels: o.labels}, "disk %d has new labels")
+			if err := checkLabels(o.labels); err != nil {
+				return err
+			}
+			return changeDisk(g, a[0], "disk %d has new labels", func(conn *admin.Conn, id ashlar.DiskID) error {
+				return conn.SetDiskLabels(c.Context(), id, o.labels)
+			})
 		},
 	}
 	c.Flags().StringSliceVar(&o.labels, "labels", nil, "labels, separated by commas")
 	return c
 }
 
-// setDisk sends one change of a disk and says what it did.
-func setDisk(ctx context.Context, g *global, arg string, m wire.SetDisk, done string) error {
-	id, err := parseDisk(arg)
-	if err != nil {
-		return err
-	}
-	for _, l := range m.Labels {
+// checkLabels refuses an invalid label as wrong usage, before the cluster is contacted.
+func checkLabels(labels []string) error {
+	for _, l := range labels {
 		if !config.ValidName(l) {
 			return usagef("label %q: %s", l, config.NameRule)
 		}
 	}
-	m.Disk = id
-	return g.admin(func(a *admin) error {
-		if err := a.call(ctx, &m, nil); err != nil {
+	return nil
+}
+
+// changeDisk changes the disk that arg names, and then prints the format done with its number.
+func changeDisk(g *global, arg, done string, change func(*admin.Conn, ashlar.DiskID) error) error {
+	id, err := parseDisk(arg)
+	if err != nil {
+		return err
+	}
+	return g.admin(func(a *admin.Conn) error {
+		if err := change(a, id); err != nil {
 			return err
 		}
 		g.sayf(done, id)
@@ -195,15 +204,17 @@ func runDiskDrain(ctx context.Context, g *global, o drainOptions, arg string) er
 	if err != nil {
 		return err
 	}
-	return g.admin(func(a *admin) error {
-		if err := a.call(ctx, &wire.SetDisk{Disk: id, Drain: true}, nil); err != nil {
+	return g.admin(func(a *admin.Conn) error {
+		if err := a.DrainDisk(ctx, id); err != nil {
 			return err
 		}
 		if !o.wait {
 			g.sayf("disk %d is draining; `ashlar status` shows how far it is", id)
 			return nil
 		}
-		return waitDrained(ctx, g, a, o, fmt.Sprintf("disk %d", id), func(d wire.DiskStatus) bool { return d.ID == uint32(id) })
+		return o.await(ctx, g, fmt.Sprintf("disk %d", id), func(ctx context.Context, progress admin.DrainProgress) error {
+			return a.WaitDiskDrained(ctx, id, progress)
+		})
 	})
 }
 
@@ -215,7 +226,9 @@ func newDiskUndrainCmd(g *global) *cobra.Command {
   ashlar disk undrain 2 && ashlar disk info 2`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return setDisk(c.Context(), g, a[0], wire.SetDisk{Undrain: true}, "disk %d takes data again")
+			return changeDisk(g, a[0], "disk %d takes data again", func(conn *admin.Conn, id ashlar.DiskID) error {
+				return conn.UndrainDisk(c.Context(), id)
+			})
 		},
 	}
 }
@@ -234,7 +247,9 @@ whoever wrote it was told that it is safe.
   ashlar disk accept 2 && ashlar status --wait`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return setDisk(c.Context(), g, a[0], wire.SetDisk{Accept: true}, "disk %d is gone on with as it is when its node registers next")
+			return changeDisk(g, a[0], "disk %d is gone on with as it is when its node registers next", func(conn *admin.Conn, id ashlar.DiskID) error {
+				return conn.AcceptDisk(c.Context(), id)
+			})
 		},
 	}
 }
@@ -256,7 +271,9 @@ disk with the last copy of anything.
   ashlar disk remove --force 2`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			err := setDisk(c.Context(), g, a[0], wire.SetDisk{Remove: true, Force: o.force}, "disk %d is forgotten")
+			err := changeDisk(g, a[0], "disk %d is forgotten", func(conn *admin.Conn, id ashlar.DiskID) error {
+				return conn.RemoveDisk(c.Context(), id, o.force)
+			})
 			switch {
 			case ashlar.KindOf(err) == ashlar.Busy && o.force:
 				err = hintf(err, "`ashlar why disk %s` shows what it holds", a[0])

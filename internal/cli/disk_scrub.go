@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 type scrubOptions struct {
@@ -40,125 +40,34 @@ that could not be mended, or if not every chunk could be compared with its copie
 	return c
 }
 
-// scrubResult is the pass of one node.
-type scrubResult struct {
-	Node     string `json:"node"`
-	Running  bool   `json:"running"`
-	Chunks   uint64 `json:"chunks"`
-	Total    uint64 `json:"chunks_total"`
-	Bytes    uint64 `json:"bytes"`
-	Damaged  uint64 `json:"blocks_damaged"`
-	Repaired uint64 `json:"blocks_repaired"`
-	Skipped  uint64 `json:"chunks_skipped"`
-
-	addr   string
-	disk   ashlar.DiskID
-	passes uint64 // when it was started
-	broken bool   // its process, or its session, ended before the pass did
-}
-
 func runDiskScrub(ctx context.Context, g *global, o scrubOptions, args []string) error {
 	if o.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.timeout)
 		defer cancel()
 	}
-	return g.admin(func(a *admin) error {
-		st, err := a.Status(ctx)
-		if err != nil {
+	var disk ashlar.DiskID
+	if len(args) > 0 {
+		var err error
+		if disk, err = parseDisk(args[0]); err != nil {
 			return err
 		}
-		passes, err := startScrubs(ctx, a, st, args)
+	}
+	return g.admin(func(a *admin.Conn) error {
+		passes, err := a.StartScrub(ctx, disk)
+		if err == nil && o.wait {
+			b := newBar(g, "verifying chunks", 0, false)
+			err = a.WaitScrub(ctx, passes, b.set)
+			b.done(err)
+		}
 		if err != nil {
 			return err
-		}
-		if o.wait {
-			if err := waitScrubs(ctx, g, a, passes); err != nil {
-				return err
-			}
 		}
 		return reportScrubs(g, passes, o.wait)
 	})
 }
 
-// startScrubs begins a pass on every node concerned.
-func startScrubs(ctx context.Context, a *admin, st *wire.Status, args []string) ([]*scrubResult, error) {
-	var disk ashlar.DiskID
-	only := ""
-	if len(args) > 0 {
-		var err error
-		if disk, err = parseDisk(args[0]); err != nil {
-			return nil, err
-		}
-		d, err := diskOf(st, disk)
-		if err != nil {
-			return nil, err
-		}
-		only = d.Node
-	}
-	var out []*scrubResult
-	for _, n := range st.Nodes {
-		if only != "" && n.Name != only {
-			continue
-		}
-		if !n.Alive {
-			return nil, hintf(ashlar.E("scrub", ashlar.Unreachable, "node "+n.Name, nil), "start the node, or scrub the disks of others one by one")
-		}
-		r := &scrubResult{Node: n.Name, addr: n.Addr, disk: disk}
-		rep, err := r.ask(ctx, a, true)
-		if err != nil {
-			return nil, err
-		}
-		r.passes = rep.Passes
-		out = append(out, r)
-	}
-	return out, nil
-}
-
-// ask gets the state of the pass and notes it.
-func (r *scrubResult) ask(ctx context.Context, a *admin, start bool) (*wire.ScrubReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	var rep wire.ScrubReply
-	if err := a.rpc.Call(ctx, r.addr, &wire.Scrub{Start: start, Disk: r.disk}, &rep); err != nil {
-		return nil, fmt.Errorf("node %s: %w", r.Node, err)
-	}
-	r.Running, r.Chunks, r.Total, r.Bytes = rep.Running, rep.Chunks, rep.Total, rep.Bytes
-	r.Damaged, r.Repaired, r.Skipped = rep.Damaged, rep.Repaired, rep.Skipped
-	r.broken = !start && !rep.Running && rep.Passes <= r.passes
-	return &rep, nil
-}
-
-// waitScrubs waits until every pass is over.
-func waitScrubs(ctx context.Context, g *global, a *admin, passes []*scrubResult) (err error) {
-	b := newBar(g, "verifying chunks", 0, false)
-	defer func() { b.done(err) }()
-	t := time.NewTicker(pollEvery)
-	defer t.Stop()
-	for {
-		running, done, total := false, uint64(0), uint64(0)
-		for _, r := range passes {
-			if r.Running {
-				if _, err := r.ask(ctx, a, false); err != nil {
-					return err
-				}
-			}
-			running = running || r.Running
-			done, total = done+r.Chunks, total+r.Total
-		}
-		b.set(done, total)
-		if !running {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-t.C:
-		}
-	}
-}
-
-func reportScrubs(g *global, passes []*scrubResult, waited bool) error {
+func reportScrubs(g *global, passes []*admin.Scrub, waited bool) error {
 	var bad, skipped uint64
 	broken := ""
 	t := table.New("node", "pass", "chunks", "verified", "damaged blocks", "mended")
@@ -168,7 +77,7 @@ func reportScrubs(g *global, passes []*scrubResult, waited bool) error {
 		if !r.Running {
 			state = "finished"
 		}
-		if skipped += r.Skipped; r.broken {
+		if skipped += r.Skipped; r.Interrupted {
 			state, broken = "broken off", r.Node
 		}
 		t.Add(table.Ref(table.Node, r.Node), state, fmt.Sprintf("%d of %d", r.Chunks, r.Total), table.Size(r.Bytes), r.Damaged, r.Repaired)

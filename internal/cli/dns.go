@@ -13,7 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/dns"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
@@ -35,9 +36,9 @@ one floating address, of a gateway that works and has less to do than others.`,
 }
 
 func newDNSAddCmd(g *global) *cobra.Command {
-	var z client.Zone
+	var z admin.Zone
 	var at []string
-	policies := []string{string(client.ZoneConnections), string(client.ZoneRoundRobin)}
+	policies := []string{string(admin.ZoneConnections), string(admin.ZoneRoundRobin)}
 	c := &cobra.Command{
 		Use: "add NAME", Short: "answer for a name, or otherwise",
 		Long: `Has the gateways answer for a name, at port 53 of a floating address, and prints the
@@ -62,7 +63,7 @@ records by which your DNS delegates it. Of a name that is there, what is given c
 			case len(z.Servers) > zoneServersMax:
 				return usagef("--at: want at most %d addresses", zoneServersMax)
 			}
-			return g.session(c.Context(), func(s *client.Client) error { return runDNSAdd(c.Context(), g, s, z, c.Flags().Changed) })
+			return g.admin(func(s *admin.Conn) error { return runDNSAdd(c.Context(), g, s, z, c.Flags().Changed) })
 		},
 	}
 	f := c.Flags()
@@ -76,7 +77,7 @@ records by which your DNS delegates it. Of a name that is there, what is given c
 	return c
 }
 
-func runDNSAdd(ctx context.Context, g *global, s *client.Client, z client.Zone, given func(flag string) bool) error {
+func runDNSAdd(ctx context.Context, g *global, s *admin.Conn, z admin.Zone, given func(flag string) bool) error {
 	if was, err := findZone(ctx, s, z.Name); err == nil {
 		if !given("at") {
 			z.Servers = was.Servers
@@ -96,7 +97,7 @@ func runDNSAdd(ctx context.Context, g *global, s *client.Client, z client.Zone, 
 	if err := placeZone(ctx, s, &z); err != nil {
 		return err
 	}
-	if err := client.PutZone(ctx, s, z); err != nil {
+	if err := admin.PutZone(ctx, s, z); err != nil {
 		return err
 	}
 	if g.json {
@@ -111,19 +112,19 @@ func runDNSAdd(ctx context.Context, g *global, s *client.Client, z client.Zone, 
 }
 
 // placeZone sees to it that a zone has addresses to answer at and with.
-func placeZone(ctx context.Context, s *client.Client, z *client.Zone) error {
-	all, err := client.ReadAddresses(ctx, s)
+func placeZone(ctx context.Context, s *admin.Conn, z *admin.Zone) error {
+	all, err := address.ReadTable(ctx, s)
 	if err != nil {
 		return err
 	}
-	pooled := func(a client.Address) bool { return z.Pool == "" || a.Pool == z.Pool }
+	pooled := func(a admin.Address) bool { return z.Pool == "" || a.Pool == z.Pool }
 	first := slices.IndexFunc(all.List, pooled)
 	if first < 0 {
 		return hintf(ashlar.E("add zone", ashlar.NotExist, z.Name, errors.New("there is no floating address to answer with")),
 			"`ashlar address add` adds one; `ashlar address list` shows their pools")
 	}
 	if len(z.Servers) == 0 {
-		had := func(a client.Address) bool { return pooled(a) && all.Turn(a.Net.Addr()) > 0 }
+		had := func(a admin.Address) bool { return pooled(a) && all.Turn(a.Net.Addr()) > 0 }
 		first = max(first, slices.IndexFunc(all.List, had))
 		z.Servers = []netip.Addr{all.List[first].Net.Addr()}
 	}
@@ -135,20 +136,20 @@ func placeZone(ctx context.Context, s *client.Client, z *client.Zone) error {
 	return nil
 }
 
-func findZone(ctx context.Context, docs client.DocumentReader, name string) (*client.Zone, error) {
-	all, _, err := client.ReadZones(ctx, docs)
+func findZone(ctx context.Context, docs ashlar.DocumentReader, name string) (*admin.Zone, error) {
+	all, _, err := admin.ReadZones(ctx, docs)
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(all, func(z client.Zone) bool { return z.Name == name }); i >= 0 {
+	if i := slices.IndexFunc(all, func(z admin.Zone) bool { return z.Name == name }); i >= 0 {
 		return &all[i], nil
 	}
 	return nil, hintf(ashlar.E("zone", ashlar.NotExist, name, errors.New("there is none of that name")), zonesHint)
 }
 
 // notAsked fails if a zone is answered at an address.
-func notAsked(ctx context.Context, docs client.DocumentReader, addr netip.Addr) error {
-	all, _, err := client.ReadZones(ctx, docs)
+func notAsked(ctx context.Context, docs ashlar.DocumentReader, addr netip.Addr) error {
+	all, _, err := admin.ReadZones(ctx, docs)
 	for _, z := range all {
 		if slices.Contains(z.Servers, addr) {
 			return hintf(ashlar.E("remove address", ashlar.Busy, addr.String(), errors.New(z.Name+" is answered at it")),
@@ -165,8 +166,8 @@ func newDNSListCmd(g *global) *cobra.Command {
 		Example: "  ashlar dns list\n  ashlar dns list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.admin(func(a *admin) error {
-				all, _, err := client.ReadZones(c.Context(), a)
+			return g.admin(func(a *admin.Conn) error {
+				all, _, err := admin.ReadZones(c.Context(), a)
 				if err != nil {
 					return err
 				}
@@ -203,12 +204,12 @@ func newDNSRemoveCmd(g *global) *cobra.Command {
 			if err != nil {
 				return exitError{exitUsage, err}
 			}
-			return g.session(c.Context(), func(s *client.Client) error {
+			return g.admin(func(s *admin.Conn) error {
 				z, err := findZone(c.Context(), s, name)
 				if err != nil {
 					return err
 				}
-				if err := client.RemoveZone(c.Context(), s, name); err != nil {
+				if err := admin.RemoveZone(c.Context(), s, name); err != nil {
 					return err
 				}
 				if g.json {
@@ -225,8 +226,8 @@ func newDNSRemoveCmd(g *global) *cobra.Command {
 func (g *global) completeZones(c *cobra.Command, _ []string, _ string) (out []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
-	_ = g.admin(func(a *admin) error { // without an answer there is nothing to offer
-		all, _, err := client.ReadZones(ctx, a)
+	_ = g.admin(func(a *admin.Conn) error { // without an answer there is nothing to offer
+		all, _, err := admin.ReadZones(ctx, a)
 		for _, z := range all {
 			out = append(out, z.Name)
 		}

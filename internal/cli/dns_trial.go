@@ -10,10 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/dns"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // trialClients is of how many clients it is shown where they would go.
@@ -65,7 +66,7 @@ gives no address of the name's.
 				}
 				at = netip.AddrPortFrom(addr, dns.Port)
 			}
-			return g.admin(func(a *admin) error {
+			return g.admin(func(a *admin.Conn) error {
 				t, err := tryZone(c.Context(), a, name, at)
 				if err != nil {
 					return err
@@ -78,7 +79,7 @@ gives no address of the name's.
 	return c
 }
 
-func tryZone(ctx context.Context, a *admin, name string, resolver netip.AddrPort) (*zoneTrial, error) {
+func tryZone(ctx context.Context, a *admin.Conn, name string, resolver netip.AddrPort) (*zoneTrial, error) {
 	z, err := findZone(ctx, a, name)
 	if err != nil {
 		return nil, err
@@ -87,7 +88,7 @@ func tryZone(ctx context.Context, a *admin, name string, resolver netip.AddrPort
 	if err != nil {
 		return nil, err
 	}
-	loads, err := client.GatewayLoads(ctx, a)
+	loads, err := state.GatewayLoads(ctx, a)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
@@ -17,13 +18,15 @@ import (
 // and gives it only the form that the user sent.
 type environment interface {
 	// connect returns a connection for administration, which the caller must close. It does not dial.
-	connect() (*admin, error)
+	connect() (*admin.Conn, error)
+	// mountName returns the name of the cluster for an example of a mount, or anyCluster.
+	mountName() string
 	// clientConfig returns the configuration for a session, and the default volume, if any.
 	clientConfig() (conf client.Config, volume string, err error)
 	// endSession closes a session that has written no file.
 	endSession(*client.Client)
 	// gateways returns the gateways with their state.
-	gateways(context.Context, *admin) []client.GatewayInfo
+	gateways(context.Context, *admin.Conn) []admin.GatewayInfo
 
 	// open opens a file that the user named.
 	open(file string) (io.ReadCloser, error)
@@ -44,6 +47,9 @@ type environment interface {
 	// completeFlag sets the shell completion of a flag.
 	completeFlag(c *cobra.Command, flag string, f cobra.CompletionFunc)
 }
+
+// anyCluster stands in an example for a cluster without a known client file.
+const anyCluster = "CLUSTER"
 
 // readFile reads at most limit+1 bytes of a file that the user named, so that the caller can detect
 // a file that is too large.

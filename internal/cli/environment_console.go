@@ -10,23 +10,22 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
-	"github.com/ashlarfs/ashlar/internal/transport/rpc"
-	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 )
 
 // consoleNode is the node whose console runs a command. *node.Node implements it.
 type consoleNode interface {
 	ClientConfig(prefix string) client.Config
-	RPC() *rpc.Client
-	Leader() *masterconn.Leader
-	Record(by string, e wire.Event)
+	PageConn(conf client.Config, status *ashlar.Status) *admin.Conn
+	RecordCommand(by, name, line string, err error)
 }
 
 // consoleEnv is the environment of a command that a node runs for its console. It never touches the
@@ -56,14 +55,14 @@ func (e *consoleEnv) identity() client.Config {
 }
 
 // connect uses the node's own connections for a page.
-func (e *consoleEnv) connect() (*admin, error) {
-	c := e.identity()
-	conf := &config.Client{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret}
+func (e *consoleEnv) connect() (*admin.Conn, error) {
 	if e.forPage() {
-		return &admin{conf: conf, rpc: e.n.RPC(), leader: e.n.Leader(), borrowed: true, status: e.call.Status}, nil
+		return e.n.PageConn(e.identity(), e.call.Status), nil
 	}
-	return adminAs(conf, c.Ring, c.Name, c.Command), nil
+	return plumbing.Conn(e.identity()), nil
 }
+
+func (*consoleEnv) mountName() string { return anyCluster }
 
 func (e *consoleEnv) clientConfig() (conf client.Config, volume string, err error) {
 	return e.identity(), "", nil
@@ -79,11 +78,11 @@ func (e *consoleEnv) endSession(c *client.Client) {
 }
 
 // gateways reuses the answers that the console has collected for a page.
-func (e *consoleEnv) gateways(ctx context.Context, a *admin) []client.GatewayInfo {
+func (e *consoleEnv) gateways(ctx context.Context, a *admin.Conn) []admin.GatewayInfo {
 	if e.call.Status != nil {
 		return e.call.Gateways
 	}
-	return a.health().Gateways(ctx)
+	return health.Gateways(ctx, a)
 }
 
 // open opens a file that was uploaded with the form.

@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,10 +16,12 @@ import (
 	"golang.org/x/term"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/tools/mount"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
@@ -42,12 +45,18 @@ func (g *global) forCluster(cluster string) *global {
 	return to
 }
 
-func (e terminalEnv) connect() (*admin, error) {
-	c, err := config.FindClient(e.g.cluster, os.LookupEnv)
+func (e terminalEnv) connect() (*admin.Conn, error) {
+	conf, err := admin.LoadConfig(e.g.cluster)
 	if err != nil {
 		return nil, err
 	}
-	return newAdmin(c, e.g.command)
+	conf.Name, conf.Command = commandName(), e.g.command
+	return admin.ConnectConfig(conf)
+}
+
+func (e terminalEnv) mountName() string {
+	conf, _ := admin.LoadConfig(e.g.cluster) // without a client file the name is a placeholder
+	return cmp.Or(conf.File, anyCluster)
 }
 
 func (e terminalEnv) clientConfig() (conf client.Config, volume string, err error) {
@@ -60,8 +69,8 @@ func (e terminalEnv) clientConfig() (conf client.Config, volume string, err erro
 
 func (terminalEnv) endSession(c *client.Client) { closeClient(c) }
 
-func (terminalEnv) gateways(ctx context.Context, a *admin) []client.GatewayInfo {
-	return a.health().Gateways(ctx)
+func (terminalEnv) gateways(ctx context.Context, a *admin.Conn) []admin.GatewayInfo {
+	return health.Gateways(ctx, a)
 }
 
 func (terminalEnv) open(file string) (io.ReadCloser, error) { return os.Open(file) }

@@ -11,12 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 type eventsOptions struct {
-	client.EventQuery
+	admin.EventQuery
 	since string
 }
 
@@ -43,17 +42,17 @@ With -json it prints a list; with --follow too, one event a line.
 	f.StringVar(&o.Key, "key", "", "only what was done by a key: its name or id, node:NAME, or secret")
 	f.StringSliceVar(&o.Kinds, "kind", nil, "only of these kinds, such as volume,image,node")
 	f.BoolVarP(&o.Follow, "follow", "f", false, "go on with events as they come")
-	g.completeFlag(c, "kind", cobra.FixedCompletions(client.EventKinds(), cobra.ShellCompDirectiveNoFileComp))
+	g.completeFlag(c, "kind", cobra.FixedCompletions(admin.EventKinds(), cobra.ShellCompDirectiveNoFileComp))
 	g.completeFlag(c, "key", g.completeKeys)
 	return c
 }
 
-func (o *eventsOptions) query() (q client.EventQuery, err error) {
+func (o *eventsOptions) query() (q admin.EventQuery, err error) {
 	q = o.EventQuery
 	q.Kinds = nil
 	for _, k := range o.Kinds {
-		if k = strings.ToLower(strings.TrimSpace(k)); !slices.Contains(client.EventKinds(), k) {
-			return q, usagef("--kind %q: want one of %s", k, strings.Join(client.EventKinds(), ", "))
+		if k = strings.ToLower(strings.TrimSpace(k)); !slices.Contains(admin.EventKinds(), k) {
+			return q, usagef("--kind %q: want one of %s", k, strings.Join(admin.EventKinds(), ", "))
 		}
 		if !slices.Contains(q.Kinds, k) {
 			q.Kinds = append(q.Kinds, k)
@@ -86,15 +85,9 @@ func runEvents(ctx context.Context, g *global, o eventsOptions) error {
 	if err != nil {
 		return err
 	}
-	return g.admin(func(a *admin) error {
-		ask := func(ctx context.Context, m, reply wire.Message) error {
-			if m.(*wire.ListEvents).Wait { // who follows outwaits any time without a leader
-				return a.leader.Call(ctx, m, reply)
-			}
-			return a.call(ctx, m, reply)
-		}
-		all := []client.Event{}
-		for e, err := range client.ReadEvents(ctx, q, ask) {
+	return g.admin(func(a *admin.Conn) error {
+		all := []admin.Event{}
+		for e, err := range a.Events(ctx, q) {
 			switch {
 			case q.Follow && ctx.Err() != nil:
 				return nil
@@ -118,7 +111,7 @@ func runEvents(ctx context.Context, g *global, o eventsOptions) error {
 }
 
 // eventText is an event in one line. What the masters have verified comes before any word of the client's.
-func eventText(e *client.Event) string {
+func eventText(e *admin.Event) string {
 	who := "-"
 	if e.Key != "" {
 		who = strings.TrimSuffix(e.Key+"@"+e.Addr, "@")

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // withheld stands in the event log for what may be a secret.
@@ -68,7 +67,7 @@ func commandText(words []string) string {
 	for i, w := range words {
 		out[i] = shellQuoted(anyURL.ReplaceAllString(w, "${1}"+withheld))
 	}
-	return wire.Clip(strings.Join(out, " "), wire.EventTextMax)
+	return strings.Join(out, " ")
 }
 
 // shellQuoted writes one word. What is no text in it is escaped, as bash, zsh and POSIX.1-2024 read it.

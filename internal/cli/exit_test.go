@@ -11,9 +11,8 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func TestEveryErrorHasItsExitStatus(t *testing.T) {
@@ -63,21 +62,21 @@ func TestErrorsSayWhatToDoNext(t *testing.T) {
 }
 
 func TestNodesAreJoinedByNameAndInOrder(t *testing.T) {
-	st := &wire.Status{
-		Masters: []wire.MasterStatus{{Name: "n10", Leader: true, Alive: true}, {Name: "n2", Alive: false}},
-		Nodes: []wire.NodeStatus{
+	st := &ashlar.Status{
+		Masters: []ashlar.MasterStatus{{Name: "n10", Leader: true, Alive: true}, {Name: "n2", Alive: false}},
+		Nodes: []ashlar.NodeStatus{
 			{Name: "n2", State: "up", Alive: true, Drain: true}, {Name: "store", State: "silent", Alive: true},
 			{Name: "gone", State: "down"}, {Name: "out", State: "up", Alive: true, Drain: true},
 		},
-		Disks: []wire.DiskStatus{{ID: 1, Node: "n2"}, {ID: 2, Node: "n2", Groups: 1}, {ID: 3, Node: "out"}},
+		Disks: []ashlar.DiskStatus{{ID: 1, Node: "n2"}, {ID: 2, Node: "n2", Groups: 1}, {ID: 3, Node: "out"}},
 	}
-	all := nodes(st, []client.GatewayInfo{
-		{Gateway: client.Gateway{Name: "n10", Away: true}}, {Gateway: client.Gateway{Name: "door1"}, Answers: true},
-		{Gateway: client.Gateway{Name: "door2"}}, {Gateway: client.Gateway{Name: "retired", Away: true}},
+	all := admin.NodesOf(st, []admin.GatewayInfo{
+		{Gateway: admin.Gateway{Name: "n10", Away: true}}, {Gateway: admin.Gateway{Name: "door1"}, Answers: true},
+		{Gateway: admin.Gateway{Name: "door2"}}, {Gateway: admin.Gateway{Name: "retired", Away: true}},
 	})
 	var got []string
 	for _, n := range all {
-		got = append(got, fmt.Sprintf("%s: %s, %s, %d disks", n.Name, n.roles(), n.state().Text, len(n.Disks)))
+		got = append(got, fmt.Sprintf("%s: %s, %s, %d disks", n.Name, nodeRoles(&n), nodeState(&n).Text, len(n.Disks)))
 	}
 	want := []string{
 		"door1: gateway, up, 0 disks",
@@ -91,25 +90,25 @@ func TestNodesAreJoinedByNameAndInOrder(t *testing.T) {
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	if _, err := findNode(all, "n3"); !errors.Is(err, ashlar.NotExist) {
-		t.Errorf("findNode of nothing: %v", err)
+	if _, err := admin.FindNode(all, "n3"); !errors.Is(err, ashlar.NotExist) {
+		t.Errorf("FindNode of nothing: %v", err)
 	}
 }
 
 // Every group that is not well counts, those below write-min included.
 func TestWhatIsLeftToCopyIsSummed(t *testing.T) {
-	st := &wire.Status{Groups: []wire.GroupStatus{
-		{State: "ok", Members: []wire.MemberStatus{{State: "in-sync"}, {State: "in-sync"}}},
-		{State: "degraded", Members: []wire.MemberStatus{{State: "in-sync"}, {State: "syncing", Left: 1 << 20, Node: "n2", Disk: 3}}},
-		{State: "at risk", Members: []wire.MemberStatus{{State: "in-sync", Primary: true, Node: "n1", Disk: 1, Alive: true}}},
+	st := &ashlar.Status{Groups: []ashlar.GroupStatus{
+		{State: "ok", Members: []ashlar.MemberStatus{{State: "in-sync"}, {State: "in-sync"}}},
+		{State: "degraded", Members: []ashlar.MemberStatus{{State: "in-sync"}, {State: "syncing", Left: 1 << 20, Node: "n2", Disk: 3}}},
+		{State: "at risk", Members: []ashlar.MemberStatus{{State: "in-sync", Primary: true, Node: "n1", Disk: 1, Alive: true}}},
 	}}
 	if left, groups := toSync(st); left != 1<<20 || groups != 2 {
 		t.Errorf("%d bytes, %d groups", left, groups)
 	}
-	if s := memberList([]wire.MemberStatus{{State: "in-sync", Node: "n1", Disk: 1}}); s != "n1/1 (in-sync, out of reach)" {
+	if s := memberList([]ashlar.MemberStatus{{State: "in-sync", Node: "n1", Disk: 1}}); s != "n1/1 (in-sync, out of reach)" {
 		t.Errorf("member %q", s)
 	}
-	if s := summary([]wire.GroupStatus{{State: "read-only"}, {State: "unavailable"}}); s != "1 read-only, 1 unavailable" {
+	if s := summary([]ashlar.GroupStatus{{State: "read-only"}, {State: "unavailable"}}); s != "1 read-only, 1 unavailable" {
 		t.Errorf("summary %q", s)
 	}
 	if s := summary(st.Groups); s != "1 ok, 1 degraded, 1 at risk" {

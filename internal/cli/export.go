@@ -13,7 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -35,7 +37,7 @@ whose administrators you trust with all files below the directory.`,
 
 type exportOptions struct {
 	to     []string
-	rule   client.ExportRule
+	rule   admin.ExportRule
 	squash string
 	mount  string
 
@@ -70,15 +72,15 @@ whose rules hold besides).
 	f := c.Flags()
 	f.StringSliceVar(&o.to, "to", nil, "address, range or ALL; may be repeated")
 	f.BoolVar(&o.rule.ReadOnly, "read-only", false, "refuse every change")
-	f.StringVar(&o.squash, "squash", string(client.SquashRoot), "users that are not believed: root, all or none")
-	f.Uint32Var(&o.rule.UID, "uid", client.Nobody, "whom they are taken for")
-	f.Uint32Var(&o.rule.GID, "gid", client.Nobody, "and their group")
+	f.StringVar(&o.squash, "squash", string(admin.SquashRoot), "users that are not believed: root, all or none")
+	f.Uint32Var(&o.rule.UID, "uid", ashlar.Nobody, "whom they are taken for")
+	f.Uint32Var(&o.rule.GID, "gid", ashlar.Nobody, "and their group")
 	f.BoolVar(&o.rule.AnyPort, "any-port", false, "let in programs of others than root, which may say that they are anybody")
 	f.StringVar(&o.mount, "mount", "", "path by which clients mount it (default /VOLUME/PATH)")
 	f.StringSliceVar(&o.sec, "sec", nil, "some of sys:krb5:krb5i:krb5p (default sys)")
 	f.StringSliceVar(&o.xprtsec, "xprtsec", nil, "some of none:tls:mtls (default all)")
 	for flag, words := range map[string][]string{
-		"sec": {client.SecSys, client.SecKrb5, client.SecKrb5i, client.SecKrb5p}, "xprtsec": {client.XprtsecNone, client.XprtsecTLS, client.XprtsecMTLS},
+		"sec": {admin.SecSys, admin.SecKrb5, admin.SecKrb5i, admin.SecKrb5p}, "xprtsec": {admin.XprtsecNone, admin.XprtsecTLS, admin.XprtsecMTLS},
 	} {
 		g.completeFlag(c, flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	}
@@ -100,26 +102,26 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 	if err != nil {
 		return err
 	}
-	e := client.Export{Volume: r.volume, Path: r.name, Mount: o.mount}
+	e := admin.Export{Volume: r.volume, Path: r.name, Mount: o.mount}
 	for _, to := range o.to {
 		rule := o.rule
-		rule.To, rule.Squash = to, client.Squash(o.squash)
+		rule.To, rule.Squash = to, admin.Squash(o.squash)
 		e.Rules = append(e.Rules, rule)
 	}
 	return g.files(ctx, func(f *files) error {
 		if err := exportable(ctx, f, r); err != nil {
 			return err
 		}
-		if err := client.AddExports(ctx, f.c, e); err != nil {
+		if err := admin.AddExports(ctx, f.c, e); err != nil {
 			return err
 		}
-		all, _, err := client.ReadExports(ctx, f.c)
+		all, _, err := admin.ReadExports(ctx, f.c)
 		if err != nil {
 			return err
 		}
 		for _, now := range all {
 			if now.Volume == r.volume && client.Clean(now.Path) == r.name {
-				g.sayf("%s is exported to %s; `%s` mounts it", now.Source(), strings.Join(o.to, ", "), mountLine(ctx, f.c, &now, &o.rule))
+				g.sayf("%s is exported to %s; `%s` mounts it", now.Source(), strings.Join(o.to, ", "), mountLine(ctx, f.c.Admin(), &now, &o.rule))
 			}
 		}
 		g.warnOfNoKeytab(ctx, f, e)
@@ -151,10 +153,10 @@ func exportable(ctx context.Context, f *files, r remote) error {
 }
 
 // mountLine is how a client with a rule mounts an export.
-func mountLine(ctx context.Context, c *client.Client, e *client.Export, r *client.ExportRule) string {
+func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.ExportRule) string {
 	host := "GATEWAY"
-	all, err := client.Gateways(ctx, c) // without an answer the reader knows one
-	all = slices.DeleteFunc(all, func(o client.Gateway) bool { return o.Away || o.Drained })
+	all, err := admin.Gateways(ctx, c) // without an answer the reader knows one
+	all = slices.DeleteFunc(all, func(o admin.Gateway) bool { return o.Away || o.Drained })
 	if err == nil && len(all) > 0 {
 		host, _, _ = net.SplitHostPort(all[0].Addr)
 		for _, p := range all[0].Portals {
@@ -164,8 +166,8 @@ func mountLine(ctx context.Context, c *client.Client, e *client.Export, r *clien
 			}
 		}
 	}
-	if floating, err := client.ReadAddresses(ctx, c); err == nil { // which outlive gateways
-		if i := slices.IndexFunc(floating.List, func(a client.Address) bool { return floating.Turn(a.Net.Addr()) > 0 }); i >= 0 {
+	if floating, err := address.ReadTable(ctx, c); err == nil { // which outlive gateways
+		if i := slices.IndexFunc(floating.List, func(a admin.Address) bool { return floating.Turn(a.Net.Addr()) > 0 }); i >= 0 {
 			host = floating.List[i].Net.Addr().String()
 		}
 	}
@@ -173,10 +175,10 @@ func mountLine(ctx context.Context, c *client.Client, e *client.Export, r *clien
 		host = "[" + host + "]"
 	}
 	options := "vers=4.2"
-	if !r.TakesSec(client.SecSys) {
+	if !r.TakesSec(admin.SecSys) {
 		options, host = options+",sec="+r.Flavors()[0], "HOST" // of the principal nfs/HOST
 	}
-	if first, _, _ := strings.Cut(r.Xprtsec, ":"); !r.TakesXprtsec(client.XprtsecNone) {
+	if first, _, _ := strings.Cut(r.Xprtsec, ":"); !r.TakesXprtsec(admin.XprtsecNone) {
 		options += ",xprtsec=" + first
 	}
 	return "mount -t nfs -o " + options + " " + host + ":" + e.Mount + " /mnt"
@@ -190,8 +192,8 @@ func newExportListCmd(g *global) *cobra.Command {
   ashlar export list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.admin(func(a *admin) error {
-				all, _, err := client.ReadExports(c.Context(), a)
+			return g.admin(func(a *admin.Conn) error {
+				all, _, err := admin.ReadExports(c.Context(), a)
 				if err != nil {
 					return err
 				}
@@ -205,7 +207,7 @@ func newExportListCmd(g *global) *cobra.Command {
 	}
 }
 
-func printExports(g *global, all []client.Export) {
+func printExports(g *global, all []admin.Export) {
 	t := table.New("directory", "mounted as", "to", "access", "squash")
 	for i := range all {
 		for k := range all[i].Rules {
@@ -248,8 +250,8 @@ gets "Stale file handle" from then on. Files stay.
 			if err != nil {
 				return err
 			}
-			return g.session(c.Context(), func(s *client.Client) error {
-				err := client.RemoveExport(c.Context(), s, r.volume, r.name, to...)
+			return g.admin(func(s *admin.Conn) error {
+				err := admin.RemoveExport(c.Context(), s, r.volume, r.name, to...)
 				if errors.Is(err, ashlar.NotExist) {
 					return hintf(err, "`ashlar export list` shows the exports there are")
 				}
@@ -279,8 +281,8 @@ func (g *global) completeExports(c *cobra.Command, a []string, _ string) ([]stri
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
 	var out []string
-	_ = g.session(ctx, func(s *client.Client) error { // without an answer there is nothing to offer
-		all, _, err := client.ReadExports(ctx, s)
+	_ = g.admin(func(s *admin.Conn) error { // without an answer there is nothing to offer
+		all, _, err := admin.ReadExports(ctx, s)
 		for i := range all {
 			out = append(out, all[i].Source())
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -26,7 +26,7 @@ ID is its session in "ashlar lock list".
   ashlar export clients -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
+			return g.admin(func(s *admin.Conn) error {
 				all, err := s.ExportClients(c.Context())
 				if err != nil {
 					return err
@@ -68,12 +68,12 @@ func runExportEvict(ctx context.Context, g *global, arg string) error {
 	if notAddress != nil && notID != nil {
 		return usagef("%q is neither an address nor an ID: `ashlar export clients` shows both", arg)
 	}
-	return g.session(ctx, func(s *client.Client) error {
+	return g.admin(func(s *admin.Conn) error {
 		all, err := s.ExportClients(ctx)
 		if err != nil {
 			return err
 		}
-		all = slices.DeleteFunc(all, func(x client.ExportClient) bool { return uint64(x.ID) != id && x.From != from.Unmap().String() })
+		all = slices.DeleteFunc(all, func(x admin.ExportClient) bool { return uint64(x.ID) != id && x.From != from.Unmap().String() })
 		if len(all) == 0 {
 			return hintf(ashlar.E("evict", ashlar.NotExist, "client "+arg, nil), "`ashlar export clients` shows the clients there are")
 		}
@@ -97,7 +97,7 @@ func (g *global) completeExportClients(c *cobra.Command, a []string, _ string) (
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
-	_ = g.session(ctx, func(s *client.Client) error { // without an answer there is nothing to offer
+	_ = g.admin(func(s *admin.Conn) error { // without an answer there is nothing to offer
 		all, err := s.ExportClients(ctx)
 		for _, x := range all {
 			out = append(out, x.From)

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/exportfs"
 )
 
@@ -57,7 +57,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 		return err
 	}
 	var errs []error
-	all, dirs := []client.Export{}, []remote{}
+	all, dirs := []admin.Export{}, []remote{}
 	for _, e := range entries {
 		r, err := g.place("", e.Path, places)
 		if err != nil {
@@ -65,7 +65,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 			continue
 		}
 		dirs = append(dirs, r)
-		all = append(all, client.Export{Volume: r.volume, Path: path.Join("/", r.name), Mount: e.Mount, Rules: e.Rules})
+		all = append(all, admin.Export{Volume: r.volume, Path: path.Join("/", r.name), Mount: e.Mount, Rules: e.Rules})
 	}
 	if err := errors.Join(errs...); err != nil {
 		return hintf(exitError{exitUsage, err}, "copy the files into a volume, and say where: --map /srv=main:/srv")
@@ -77,7 +77,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 		if err := errors.Join(errs...); err != nil {
 			return err
 		}
-		existing, _, err := client.ReadExports(ctx, f.c)
+		existing, _, err := admin.ReadExports(ctx, f.c)
 		if err != nil {
 			return err
 		}
@@ -88,7 +88,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 		if err != nil {
 			return err
 		}
-		if err := client.AddExports(ctx, f.c, all...); err != nil {
+		if err := admin.AddExports(ctx, f.c, all...); err != nil {
 			return err
 		}
 		g.warnOfNoKeytab(ctx, f, all...)
@@ -96,7 +96,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 			return printJSON(g.Out, all)
 		}
 		for i := range all {
-			g.sayf("%s is exported; `%s` mounts it", all[i].Source(), mountLine(ctx, f.c, &all[i], &all[i].Rules[0]))
+			g.sayf("%s is exported; `%s` mounts it", all[i].Source(), mountLine(ctx, f.c.Admin(), &all[i], &all[i].Rules[0]))
 		}
 		return nil
 	})

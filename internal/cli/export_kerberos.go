@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
@@ -40,7 +40,7 @@ change keys leave the old ones in it until the tickets for them are over.
 			Example: "  ashlar export keytab list\n  ashlar export keytab list -json",
 			Args:    args(0, 0),
 			RunE: func(c *cobra.Command, _ []string) error {
-				return g.session(c.Context(), func(s *client.Client) error {
+				return g.admin(func(s *admin.Conn) error {
 					keys, err := keytabKeys(c.Context(), s)
 					if err != nil {
 						return err
@@ -55,8 +55,8 @@ change keys leave the old ones in it until the tickets for them are over.
 			Example: "  ashlar export keytab remove\n  ashlar --cluster ./try/client.toml export keytab remove",
 			Args:    args(0, 0),
 			RunE: func(c *cobra.Command, _ []string) error {
-				return g.session(c.Context(), func(s *client.Client) error {
-					err := client.RemoveKeytab(c.Context(), s)
+				return g.admin(func(s *admin.Conn) error {
+					err := admin.RemoveKeytab(c.Context(), s)
 					if err == nil {
 						g.sayf("gateways take no tickets any more")
 					}
@@ -78,12 +78,12 @@ func runKeytabSet(ctx context.Context, g *global, file string) error {
 	if b, err = keytab.Bytes(); err != nil {
 		return err
 	}
-	return g.session(ctx, func(s *client.Client) error {
+	return g.admin(func(s *admin.Conn) error {
 		secret, err := s.Secret(ctx)
 		if err != nil {
 			return err
 		}
-		if err := client.SetKeytab(ctx, s, secret, b); err != nil {
+		if err := admin.SetKeytab(ctx, s, secret, b); err != nil {
 			return err
 		}
 		return printKeytab(g, keytab.Keys())
@@ -91,12 +91,12 @@ func runKeytabSet(ctx context.Context, g *global, file string) error {
 }
 
 // keytabKeys lists the keys that gateways have.
-func keytabKeys(ctx context.Context, s *client.Client) ([]krb5.Key, error) {
+func keytabKeys(ctx context.Context, s *admin.Conn) ([]krb5.Key, error) {
 	secret, err := s.Secret(ctx)
 	if err != nil {
 		return nil, err
 	}
-	b, err := client.ReadKeytab(ctx, s, secret)
+	b, err := admin.ReadKeytab(ctx, s, secret)
 	if b == nil {
 		return nil, err
 	}
@@ -120,13 +120,13 @@ func printKeytab(g *global, keys []krb5.Key) error {
 }
 
 // warnOfNoKeytab says so if exports ask for Kerberos, and gateways can not serve it.
-func (g *global) warnOfNoKeytab(ctx context.Context, f *files, exports ...client.Export) {
-	if !slices.ContainsFunc(exports, func(e client.Export) bool {
-		return slices.ContainsFunc(e.Rules, func(r client.ExportRule) bool { return r.Sec != "" })
+func (g *global) warnOfNoKeytab(ctx context.Context, f *files, exports ...admin.Export) {
+	if !slices.ContainsFunc(exports, func(e admin.Export) bool {
+		return slices.ContainsFunc(e.Rules, func(r admin.ExportRule) bool { return r.Sec != "" })
 	}) {
 		return
 	}
-	if keys, err := keytabKeys(ctx, f.c); err == nil && len(keys) == 0 {
+	if keys, err := keytabKeys(ctx, f.c.Admin()); err == nil && len(keys) == 0 {
 		fmt.Fprintln(g.Err, "nobody can mount with Kerberos before `ashlar export keytab set FILE`")
 	}
 }
@@ -159,8 +159,8 @@ realm is the keytab's; else for the account alice@REALM; else for the export's -
 			Example: "  ashlar export principal remove alice@EXAMPLE.COM\n  ashlar export principal remove host/backup.example.com@EXAMPLE.COM",
 			Args:    args(1, 1), ValidArgsFunction: g.completePrincipals,
 			RunE: func(c *cobra.Command, a []string) error {
-				return g.session(c.Context(), func(s *client.Client) error {
-					err := client.RemovePrincipal(c.Context(), s, a[0])
+				return g.admin(func(s *admin.Conn) error {
+					err := admin.RemovePrincipal(c.Context(), s, a[0])
 					if errors.Is(err, ashlar.NotExist) {
 						return hintf(err, "`ashlar export principal list` shows those there are")
 					}
@@ -183,8 +183,8 @@ func runPrincipalAdd(ctx context.Context, g *global, name, who string) error {
 		}
 		ids = append(ids, uint32(n))
 	}
-	return g.session(ctx, func(s *client.Client) error {
-		err := client.PutPrincipal(ctx, s, client.Principal{Name: name, UID: ids[0], GID: ids[1], Groups: ids[2:]})
+	return g.admin(func(s *admin.Conn) error {
+		err := admin.PutPrincipal(ctx, s, admin.Principal{Name: name, UID: ids[0], GID: ids[1], Groups: ids[2:]})
 		if err == nil {
 			g.sayf("%s is taken for %s", name, who)
 		}
@@ -193,8 +193,8 @@ func runPrincipalAdd(ctx context.Context, g *global, name, who string) error {
 }
 
 func runPrincipalList(ctx context.Context, g *global) error {
-	return g.session(ctx, func(s *client.Client) error {
-		all, err := client.ReadPrincipals(ctx, s)
+	return g.admin(func(s *admin.Conn) error {
+		all, err := admin.ReadPrincipals(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -217,8 +217,8 @@ func (g *global) completePrincipals(c *cobra.Command, a []string, _ string) (out
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
-	_ = g.session(ctx, func(s *client.Client) error { // without an answer there is nothing to offer
-		all, err := client.ReadPrincipals(ctx, s)
+	_ = g.admin(func(s *admin.Conn) error { // without an answer there is nothing to offer
+		all, err := admin.ReadPrincipals(ctx, s)
 		for _, p := range all {
 			out = append(out, p.Name)
 		}

@@ -10,11 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// drainLook is how often it is looked whether a gateway is drained, or has an image.
+// drainLook is the pause between the checks whether a gateway has taken an image or an address.
 const drainLook = 100 * time.Millisecond
 
 func newGatewayCmd(g *global) *cobra.Command {
@@ -37,7 +39,7 @@ PATHS how many iSCSI sessions it has.
   ashlar gateway list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
+			return g.admin(func(s *admin.Conn) error {
 				all, err := s.GatewayInfos(c.Context())
 				if err != nil {
 					return err
@@ -57,7 +59,7 @@ const imagesShown = 3
 
 // printGateways prints which gateway has what: its images, and its sessions, each of
 // which is a path of an initiator.
-func printGateways(g *global, all []client.GatewayInfo) {
+func printGateways(g *global, all []admin.GatewayInfo) {
 	t := table.New("gateway", "state", "port", "portals", "paths", "images")
 	for i := range all {
 		o := &all[i]
@@ -78,8 +80,8 @@ func newGatewayInfoCmd(g *global) *cobra.Command {
   ashlar gateway info n1 -json`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
-				o, err := gatewayInfo(c.Context(), s, a[0])
+			return g.admin(func(s *admin.Conn) error {
+				o, err := s.GatewayInfo(c.Context(), a[0])
 				if err != nil {
 					return err
 				}
@@ -100,19 +102,6 @@ func newGatewayInfoCmd(g *global) *cobra.Command {
 	}
 }
 
-func gatewayInfo(ctx context.Context, s *client.Client, name string) (*client.GatewayInfo, error) {
-	all, err := s.GatewayInfos(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for i := range all {
-		if all[i].Name == name {
-			return &all[i], nil
-		}
-	}
-	return nil, hintf(ashlar.E("gateway", ashlar.NotExist, name, nil), "`ashlar gateway list` shows the gateways there are")
-}
-
 func newGatewayDrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "drain GATEWAY", Short: "have a gateway serve nobody, before its node is stopped",
@@ -126,57 +115,22 @@ drained, also when it is started again, until undrain.
 		Args:    args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
 			ctx := c.Context()
-			return g.session(ctx, func(s *client.Client) error { return drainGateway(ctx, g, s, a[0], true) })
+			return g.admin(func(s *admin.Conn) error {
+				if err := s.DrainGateway(ctx, a[0], true); err != nil {
+					return err
+				}
+				return awaitGatewayDrained(ctx, g, s, a[0])
+			})
 		},
 	}
 }
 
-// drainGateway drains a gateway, and with wait returns when nobody uses it.
-func drainGateway(ctx context.Context, g *global, s *client.Client, name string, wait bool) error {
-	err := s.DrainGateway(ctx, name, true)
-	if errors.Is(err, ashlar.Busy) {
-		return hintf(err, "make another node a gateway first; `ashlar gateway list` shows which there are")
+func awaitGatewayDrained(ctx context.Context, g *global, a *admin.Conn, name string) error {
+	err := a.WaitGatewayDrained(ctx, name)
+	if err == nil {
+		g.sayf("gateway %s is drained", name)
 	}
-	if err != nil {
-		return err
-	}
-	if !wait {
-		g.sayf("gateway %s gives its images and initiators to others", name)
-		return nil
-	}
-	for {
-		o, err := gatewayInfo(ctx, s, name)
-		if err != nil {
-			return err
-		}
-		addresses, err := client.ReadAddresses(ctx, s)
-		if err != nil {
-			return err
-		}
-		if !o.Answers || len(o.Images) == 0 && len(o.Sessions) == 0 && !hasAddress(addresses, name) {
-			g.sayf("gateway %s is drained", name)
-			return nil
-		}
-		select {
-		case <-time.After(drainLook):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-// ofNode calls f if a node is a gateway, or was one.
-func ofNode(ctx context.Context, g *global, name string, f func(*client.Client) error) error {
-	return g.session(ctx, func(s *client.Client) error {
-		_, err := s.Gateway(ctx, name)
-		if errors.Is(err, ashlar.NotExist) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		return f(s)
-	})
+	return err
 }
 
 func newGatewayUndrainCmd(g *global) *cobra.Command {
@@ -186,7 +140,7 @@ func newGatewayUndrainCmd(g *global) *cobra.Command {
 		Example: "  ashlar gateway undrain n2\n  ashlar gateway list",
 		Args:    args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
+			return g.admin(func(s *admin.Conn) error {
 				err := s.DrainGateway(c.Context(), a[0], false)
 				if err == nil {
 					g.sayf("gateway %s serves again", a[0])
@@ -217,7 +171,7 @@ and an image follows its use.
 			if len(a) == 2 {
 				to = a[1]
 			}
-			return g.images(c.Context(), func(s *client.Client) error { return runImageOwn(c.Context(), g, s, client.FullSource(a[0]), to) })
+			return g.images(c.Context(), func(s *client.Client) error { return runImageOwn(c.Context(), g, s, admin.FullSource(a[0]), to) })
 		},
 	}
 	c.Flags().BoolVar(&auto, "auto", false, "leave it to the gateways")
@@ -239,7 +193,7 @@ func runImageOwn(ctx context.Context, g *global, s *client.Client, source, to st
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for {
-		all, _, err := client.ImageOwners(ctx, s)
+		all, _, err := state.ImageOwners(ctx, s)
 		if err != nil {
 			return err
 		}

@@ -5,24 +5,21 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"maps"
 	"net/netip"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/transport/trust"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 type keyOptions struct {
-	rights                wire.Rights
-	volumes, images, from []string
-	output                string
+	admin.KeyOptions
+	from   []string
+	output string
 }
 
 func newKeyCreateCmd(g *global) *cobra.Command {
@@ -45,17 +42,17 @@ What it may do never changes: make another, and revoke this one.
 			if err := o.check(names[0]); err != nil {
 				return err
 			}
-			return g.admin(func(a *admin) error { return runKeyCreate(c.Context(), g, a, names[0], &o) })
+			return g.admin(func(a *admin.Conn) error { return runKeyCreate(c.Context(), g, a, names[0], &o) })
 		},
 	}
 	f := c.Flags()
-	f.StringSliceVar(&o.volumes, "volume", nil, "a volume that it may use; repeat for more (default all)")
-	f.StringSliceVar(&o.images, "images", nil, "a pool whose images it may use, but not make or remove; repeat for more")
-	f.BoolVar(&o.rights.ReadOnly, "read-only", false, "it changes nothing")
-	f.BoolVar(&o.rights.Squash, "squash", false, "its root is nobody, and the masters check modes")
+	f.StringSliceVar(&o.Volumes, "volume", nil, "a volume that it may use; repeat for more (default all)")
+	f.StringSliceVar(&o.Images, "images", nil, "a pool whose images it may use, but not make or remove; repeat for more")
+	f.BoolVar(&o.ReadOnly, "read-only", false, "it changes nothing")
+	f.BoolVar(&o.Squash, "squash", false, "its root is nobody, and the masters check modes")
 	f.StringSliceVar(&o.from, "from", nil, "an address or network that it may come from; repeat for more (default any)")
-	f.BoolVar(&o.rights.Admin, "admin", false, "it may administer, and so do everything")
-	f.BoolVar(&o.rights.Encrypt, "encrypt", false, "its data is encrypted on the wire, whatever the cluster's switch says")
+	f.BoolVar(&o.Admin, "admin", false, "it may administer, and so do everything")
+	f.BoolVar(&o.Encrypt, "encrypt", false, "its data is encrypted on the wire, whatever the cluster's switch says")
 	f.StringVarP(&o.output, "output", "o", "", "file to write, - for standard output (default NAME.toml)")
 	g.completeFlag(c, "images", g.completeImagePools)
 	g.completeFlag(c, "volume", g.completeVolumeNames)
@@ -67,11 +64,11 @@ func (o *keyOptions) check(name string) error {
 	if !config.ValidName(name) {
 		return usagef("key %q: %s", name, config.NameRule)
 	}
-	if len(o.images) > 0 && o.rights.Squash {
+	if len(o.Images) > 0 && o.Squash {
 		return usagef("--images does not go with --squash: images are root's")
 	}
-	if len(o.volumes)+len(o.images) > wire.KeyVolumesMax || len(o.from) > wire.KeyRangesMax {
-		return usagef("a key names at most %d volumes and %d address ranges", wire.KeyVolumesMax, wire.KeyRangesMax)
+	if len(o.Volumes)+len(o.Images) > admin.KeyVolumesMax || len(o.from) > admin.KeyRangesMax {
+		return usagef("a key names at most %d volumes and %d address ranges", admin.KeyVolumesMax, admin.KeyRangesMax)
 	}
 	for _, s := range o.from {
 		s = strings.TrimSpace(s)
@@ -82,12 +79,12 @@ func (o *keyOptions) check(name string) error {
 		if err != nil || p.Addr().Is4In6() {
 			return usagef("--from %q: want an address, or a network such as 10.0.0.0/8", s)
 		}
-		o.rights.From = append(o.rights.From, p.Masked())
+		o.From = append(o.From, p.Masked())
 	}
 	return nil
 }
 
-func runKeyCreate(ctx context.Context, g *global, a *admin, name string, o *keyOptions) (err error) {
+func runKeyCreate(ctx context.Context, g *global, a *admin.Conn, name string, o *keyOptions) (err error) {
 	file := cmp.Or(o.output, name+".toml")
 	if file != "-" { // first: a key that cannot be written is not made
 		f, ferr := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -103,7 +100,7 @@ func runKeyCreate(ctx context.Context, g *global, a *admin, name string, o *keyO
 			}
 		}()
 	}
-	info, text, err := a.createKey(ctx, name, o)
+	info, text, err := a.CreateKey(ctx, name, o.KeyOptions)
 	if err != nil {
 		return err
 	}
@@ -120,72 +117,14 @@ func runKeyCreate(ctx context.Context, g *global, a *admin, name string, o *keyO
 	if g.json {
 		return printJSON(g.Out, map[string]string{"name": name, "id": info.ID, "file": file})
 	}
-	g.sayf("key %s may %s\nwritten: %s\nnext: copy it to its machine as %s, mode 0600", name, info.may(), file, config.DefaultClientFile)
+	g.sayf("key %s may %s\nwritten: %s\nnext: copy it to its machine as %s, mode 0600", name, keyRights(&info), file, config.DefaultClientFile)
 	return nil
-}
-
-// createKey makes a key, and returns the text of its client file.
-func (a *admin) createKey(ctx context.Context, name string, o *keyOptions) (info keyInfo, text []byte, err error) {
-	t, err := a.trust(ctx)
-	if err != nil {
-		return info, nil, err
-	}
-	st := t.status
-	h, names := wire.Holder{Kind: wire.HolderKey, Name: name, Rights: o.rights}, map[ashlar.VolumeID]string{}
-	volume := a.conf.Volume
-	for _, v := range slices.Backward(o.volumes) {
-		volume = strings.TrimSpace(v)
-		i := slices.IndexFunc(st.Volumes, func(v wire.VolumeStatus) bool { return v.Name == volume })
-		if i < 0 {
-			return info, nil, hintf(ashlar.E("volume", ashlar.NotExist, volume, nil), "`ashlar volume list` shows the volumes there are")
-		}
-		names[ashlar.VolumeID(st.Volumes[i].ID)] = volume
-	}
-	for _, pool := range o.images {
-		i := slices.IndexFunc(st.Images, func(i wire.ImagesStatus) bool { return i.Pool == strings.TrimSpace(pool) })
-		if i < 0 {
-			return info, nil, hintf(ashlar.E("images of pool", ashlar.NotExist, pool, nil), "make the first one with `ashlar image create`")
-		}
-		names[ashlar.VolumeID(st.Images[i].Volume)] = imagesOf(st.Images[i].Pool)
-	}
-	h.Volumes = slices.Sorted(maps.Keys(names))
-	cluster, err := ashlar.ParseClusterID(st.Cluster)
-	if err != nil {
-		return info, nil, err
-	}
-	c, err := a.certify(ctx, h)
-	if err != nil {
-		return info, nil, err
-	}
-	var masters []config.Master
-	for _, m := range st.Masters {
-		masters = append(masters, config.Master{Name: m.Name, Addr: m.Addr})
-	}
-	text, err = c.Text(nil)
-	return describeKey(&wire.Key{Holder: c.Holder}, names), config.KeyText(cluster, masters, volume, text), err
-}
-
-// certify makes a key pair, and gets its certificate.
-func (a *admin) certify(ctx context.Context, h wire.Holder) (*trust.Credential, error) {
-	key, err := trust.NewKeyPair()
-	if err != nil {
-		return nil, err
-	}
-	var r wire.Certified
-	err = a.call(ctx, &wire.Certify{Holder: h, PublicKey: key.Public}, &r)
-	if errors.Is(err, ashlar.Exist) {
-		err = hintf(err, "take another name, or `ashlar key revoke %v` first", h)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return trust.NewCredential(key, r.Certificate, r.Trust.Authority)
 }
 
 func (g *global) completeVolumeNames(c *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
-	_ = g.withStatus(ctx, func(st *wire.Status) error { // nothing is offered then
+	_ = g.withStatus(ctx, func(st *ashlar.Status) error { // nothing is offered then
 		for _, v := range st.Volumes {
 			names = append(names, v.Name)
 		}
@@ -197,7 +136,7 @@ func (g *global) completeVolumeNames(c *cobra.Command, _ []string, _ string) (na
 func (g *global) completeImagePools(c *cobra.Command, _ []string, _ string) (pools []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
-	_ = g.withStatus(ctx, func(st *wire.Status) error { // nothing is offered then
+	_ = g.withStatus(ctx, func(st *ashlar.Status) error { // nothing is offered then
 		for _, i := range st.Images {
 			pools = append(pools, i.Pool)
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newLockCmd(g *global) *cobra.Command {
@@ -135,34 +135,6 @@ func heldByOthers(ctx context.Context, c *client.Client, name string) error {
 		"`ashlar lock list %s` shows who holds it and who waits; give it longer with --timeout", name)
 }
 
-// dialClient opens a session for one command.
-func (g *global) dialClient(ctx context.Context) (*client.Client, error) {
-	conf, _, err := g.clientConfig()
-	if err != nil {
-		return nil, err
-	}
-	dctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	return client.DialConfig(dctx, conf)
-}
-
-// session runs fn with a session.
-func (g *global) session(ctx context.Context, fn func(*client.Client) error) error {
-	c, err := g.dialClient(ctx)
-	if err != nil {
-		return err
-	}
-	defer g.endSession(c)
-	return fn(c)
-}
-
-// closeClient ends a session, and with it what it holds.
-func closeClient(c *client.Client) {
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
-	defer cancel()
-	_ = c.Close(ctx) // otherwise the masters notice by themselves
-}
-
 // completeLocks offers the locks there are, or one by name before a command.
 func (g *global) completeLocks(names bool) func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return func(c *cobra.Command, a []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -238,7 +210,7 @@ func entryOfLock(s *client.LockStatus) lockEntry {
 		e.Lock = "(removed)"
 	}
 	e.Inode, e.Owner, e.PID, e.Start = uint64(s.Lock.Inode), s.Lock.Owner, s.Lock.PID, s.Lock.Start
-	if s.Lock.End != wire.LockEnd {
+	if s.Lock.End != ashlar.LockEnd {
 		e.End = &s.Lock.End
 	}
 	return e
@@ -258,18 +230,10 @@ func (e *lockEntry) span() string {
 }
 
 // locks lists all locks.
-func (g *global) locks(ctx context.Context) (all []wire.LockStatus, err error) {
-	err = g.admin(func(a *admin) error {
-		for m := (&wire.ListLocks{Limit: 500}); ; {
-			var r wire.ListLocksReply
-			if err := a.call(ctx, m, &r); err != nil {
-				return err
-			}
-			all = append(all, r.Locks...)
-			if m.After = r.Next; m.After == nil {
-				return nil
-			}
-		}
+func (g *global) locks(ctx context.Context) (all []ashlar.LockStatus, err error) {
+	err = g.admin(func(a *admin.Conn) error {
+		all, err = a.Locks(ctx)
+		return err
 	})
 	return all, err
 }

@@ -12,17 +12,17 @@ import (
 )
 
 // someLocks is a list as the masters give it: what is held, then who waits.
-func someLocks() []wire.LockStatus {
-	file := func(waiting bool, class wire.LockClass, t wire.LockType, start, end uint64) wire.LockStatus {
+func someLocks() []ashlar.LockStatus {
+	file := func(waiting bool, class wire.LockClass, t wire.LockType, start, end uint64) ashlar.LockStatus {
 		l := wire.Lock{Inode: ashlar.Inode(1<<52 | 9), Class: class, Type: t, Owner: 7, Start: start, End: end, PID: 42}
-		return wire.LockStatus{Path: "main:/f", Lock: l, Waiting: waiting, Session: 3, Client: "h:/mnt", Since: 1e9}
+		return ashlar.LockStatus{Path: "main:/f", Lock: l, Waiting: waiting, Session: 3, Client: "h:/mnt", Since: 1e9}
 	}
-	return []wire.LockStatus{
+	return []ashlar.LockStatus{
 		{Name: "n", Mode: wire.PR, Value: []byte("v"), Session: 2, Client: "h:1", Holder: 5, Since: 1e9},
 		file(false, wire.LockPOSIX, wire.Shared, 0, 99),
-		file(false, wire.LockOFD, wire.Exclusive, 100, wire.LockEnd),
-		file(false, wire.LockFlock, wire.Exclusive, 0, wire.LockEnd),
-		{Path: "", Lock: wire.Lock{Inode: 10, Class: wire.LockPOSIX, Type: wire.Shared, End: wire.LockEnd}, Session: 3, Since: 1e9},
+		file(false, wire.LockOFD, wire.Exclusive, 100, ashlar.LockEnd),
+		file(false, wire.LockFlock, wire.Exclusive, 0, ashlar.LockEnd),
+		{Path: "", Lock: wire.Lock{Inode: 10, Class: wire.LockPOSIX, Type: wire.Shared, End: ashlar.LockEnd}, Session: 3, Since: 1e9},
 		{Name: "n", Mode: wire.EX, Waiting: true, Session: 4, Client: "h:2", Since: 1e9},
 		file(true, wire.LockPOSIX, wire.Exclusive, 0, 0),
 	}

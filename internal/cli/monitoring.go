@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/metrics"
 )
@@ -80,7 +80,7 @@ func scrapeConfig(ctx context.Context, g *global, o monitoringOptions) (string, 
 		return "", usagef("--label is empty: want a name for the cluster")
 	}
 	if len(o.targets) == 0 {
-		if err := g.admin(func(a *admin) (err error) { o.targets, err = nodeHosts(ctx, a); return err }); err != nil {
+		if err := g.admin(func(a *admin.Conn) (err error) { o.targets, err = nodeHosts(ctx, a); return err }); err != nil {
 			return "", err
 		}
 	}
@@ -104,7 +104,7 @@ func scrapeConfig(ctx context.Context, g *global, o monitoringOptions) (string, 
 var scrapedHost = regexp.MustCompile(`^[\w.-]+$`)
 
 // nodeHosts returns the host of every role, masters first.
-func nodeHosts(ctx context.Context, a *admin) (hosts []string, err error) {
+func nodeHosts(ctx context.Context, a *admin.Conn) (hosts []string, err error) {
 	st, err := a.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func nodeHosts(ctx context.Context, a *admin) (hosts []string, err error) {
 	for _, n := range st.Nodes {
 		add(n.Addr)
 	}
-	gateways, err := client.Gateways(ctx, a)
+	gateways, err := admin.Gateways(ctx, a)
 	for _, g := range gateways {
 		add(g.Addr)
 	}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newNodeCmd(g *global) *cobra.Command {
@@ -36,7 +34,7 @@ func newNodeListCmd(g *global) *cobra.Command {
   ashlar node list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.withNodes(c.Context(), func(all []nodeInfo) error {
+			return g.withNodes(c.Context(), func(all []admin.Node) error {
 				if g.json {
 					return printJSON(g.Out, all)
 				}
@@ -47,41 +45,18 @@ func newNodeListCmd(g *global) *cobra.Command {
 	}
 }
 
-// withStatus runs fn on the state of the cluster.
-func (g *global) withStatus(ctx context.Context, fn func(*wire.Status) error) error {
-	return g.admin(func(a *admin) error {
-		st, err := a.Status(ctx)
-		if err != nil {
-			return err
-		}
-		return fn(st)
-	})
-}
-
 // withNodes runs fn on all nodes.
-func (g *global) withNodes(ctx context.Context, fn func([]nodeInfo) error) error {
-	return g.admin(func(a *admin) error {
+func (g *global) withNodes(ctx context.Context, fn func([]admin.Node) error) error {
+	return g.admin(func(a *admin.Conn) error {
 		st, err := a.Status(ctx)
 		if err != nil {
 			return err
 		}
-		return fn(nodes(st, g.gateways(ctx, a)))
+		return fn(admin.NodesOf(st, g.gateways(ctx, a)))
 	})
 }
 
-// nodeInfo is a node with what its roles say of it.
-type nodeInfo struct {
-	Name        string             `json:"name"`
-	Addr        string             `json:"addr"`
-	Master      *wire.MasterStatus `json:"master,omitempty"`
-	Chunkserver *wire.NodeStatus   `json:"chunkserver,omitempty"`
-	Gateway     *client.Gateway    `json:"gateway,omitempty"`
-	Disks       []wire.DiskStatus  `json:"disks,omitempty"`
-
-	answers bool // as a gateway
-}
-
-func (n *nodeInfo) roles() string {
+func nodeRoles(n *admin.Node) string {
 	var out []string
 	if n.Master != nil {
 		role := "master"
@@ -101,13 +76,13 @@ func (n *nodeInfo) roles() string {
 	return strings.Join(out, ", ")
 }
 
-// state returns the state of the node's worst role. It names the role if the other role is in a better state.
-func (n *nodeInfo) state() table.Cell {
+// nodeState returns the state of the node's worst role. It names the role if the other role is in a better state.
+func nodeState(n *admin.Node) table.Cell {
 	m, c := n.Master, n.Chunkserver
 	silent, down := table.State(table.Warning, "silent"), table.State(table.Bad, "DOWN")
 	out := table.State(table.Good, "up")
 	switch {
-	case m == nil && c == nil && n.Gateway != nil && !n.answers:
+	case m == nil && c == nil && n.Gateway != nil && !n.GatewayAnswers:
 		out = silent
 	case m != nil && !m.Alive && (c == nil || c.State == "down"):
 		out = down
@@ -126,45 +101,13 @@ func (n *nodeInfo) state() table.Cell {
 		return out
 	}
 	drain := ", drained"
-	if slices.ContainsFunc(n.Disks, func(d wire.DiskStatus) bool { return d.Groups > 0 }) {
+	if slices.ContainsFunc(n.Disks, func(d ashlar.DiskStatus) bool { return d.Groups > 0 }) {
 		drain = ", draining"
 	}
 	return table.State(max(out.Severity, table.Busy), out.Text+drain)
 }
 
-// nodes joins masters, chunkservers and gateways by name. A gateway is never forgotten: one that
-// was stopped or drained, and is gone, makes no node by itself.
-func nodes(st *wire.Status, gateways []client.GatewayInfo) []nodeInfo {
-	var out []nodeInfo
-	at := func(name, addr string) *nodeInfo {
-		i := slices.IndexFunc(out, func(n nodeInfo) bool { return n.Name == name })
-		if i < 0 {
-			out = append(out, nodeInfo{Name: name, Addr: addr})
-			i = len(out) - 1
-		}
-		return &out[i]
-	}
-	for i := range st.Masters {
-		at(st.Masters[i].Name, st.Masters[i].Addr).Master = &st.Masters[i]
-	}
-	for i := range st.Nodes {
-		at(st.Nodes[i].Name, st.Nodes[i].Addr).Chunkserver = &st.Nodes[i]
-	}
-	for _, d := range st.Disks {
-		n := at(d.Node, "")
-		n.Disks = append(n.Disks, d)
-	}
-	for _, o := range gateways {
-		if o.Answers || !o.Away && !o.Drained || slices.ContainsFunc(out, func(n nodeInfo) bool { return n.Name == o.Name }) {
-			n := at(o.Name, o.Addr)
-			n.Gateway, n.answers = &o.Gateway, o.Answers
-		}
-	}
-	slices.SortFunc(out, func(a, b nodeInfo) int { return config.CompareNames(a.Name, b.Name) })
-	return out
-}
-
-func printNodes(g *global, all []nodeInfo) {
+func printNodes(g *global, all []admin.Node) {
 	t := table.New("name", "address", "roles", "state", "silent", "rack", "disks")
 	for _, n := range all {
 		rack, silent := "", table.Cell{}
@@ -174,18 +117,9 @@ func printNodes(g *global, all []nodeInfo) {
 				silent = table.Seconds(c.Silent, ago(c.Silent))
 			}
 		}
-		t.Add(table.Ref(table.Node, n.Name), n.Addr, n.roles(), n.state(), silent, rack, len(n.Disks))
+		t.Add(table.Ref(table.Node, n.Name), n.Addr, nodeRoles(&n), nodeState(&n), silent, rack, len(n.Disks))
 	}
 	g.printTable(t)
-}
-
-func findNode(all []nodeInfo, name string) (*nodeInfo, error) {
-	for _, n := range all {
-		if n.Name == name {
-			return &n, nil
-		}
-	}
-	return nil, hintf(ashlar.E("node", ashlar.NotExist, name, nil), "`ashlar node list` shows the nodes there are")
 }
 
 func newNodeInfoCmd(g *global) *cobra.Command {
@@ -196,15 +130,15 @@ func newNodeInfoCmd(g *global) *cobra.Command {
   ashlar node info n1 -json`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.withNodes(c.Context(), func(all []nodeInfo) error {
-				n, err := findNode(all, a[0])
+			return g.withNodes(c.Context(), func(all []admin.Node) error {
+				n, err := admin.FindNode(all, a[0])
 				if err != nil {
 					return err
 				}
 				if g.json {
 					return printJSON(g.Out, n)
 				}
-				g.sayf("%s at %s: %s, %s", n.Name, n.Addr, n.roles(), n.state().Text)
+				g.sayf("%s at %s: %s, %s", n.Name, n.Addr, nodeRoles(n), nodeState(n).Text)
 				if len(n.Disks) > 0 {
 					printDisks(g, n.Disks)
 				}
@@ -242,8 +176,8 @@ func runNodeAdd(ctx context.Context, g *global, o nodeAddOptions, name, addr str
 	if _, err := config.ParseMaster(name + "=" + addr); err != nil {
 		return usagef("%v; %s", err, config.NameRule)
 	}
-	return g.admin(func(a *admin) error {
-		if err := a.call(ctx, &wire.AddMaster{Name: name, Addr: addr, Learner: o.learner}, nil); err != nil {
+	return g.admin(func(a *admin.Conn) error {
+		if err := a.AddMaster(ctx, name, addr, o.learner); err != nil {
 			return err
 		}
 		g.sayf("%s is a member; now start it with an empty data directory: ashlar serve --config FILE", name)
@@ -268,81 +202,16 @@ node:NODE".
 }
 
 func runNodeRemove(ctx context.Context, g *global, name string) error {
-	return g.admin(func(a *admin) error {
-		st, err := a.Status(ctx)
-		if err != nil {
-			return err
+	return g.admin(func(a *admin.Conn) error {
+		removed, err := a.RemoveNode(ctx, name)
+		if removed.Chunkserver {
+			g.sayf("%s is no chunkserver any more", name)
 		}
-		n, err := findNode(nodes(st, nil), name)
-		if err != nil {
-			if ferr := forgetGateway(ctx, g, name, &err); ferr != nil {
-				return ferr
-			}
-			return err
-		}
-		if n.Chunkserver != nil {
-			if err := mayRemove(n); err != nil {
-				return err
-			}
-			if err := removeChunkserver(ctx, g, a, n); err != nil {
-				return err
-			}
-		}
-		if err := forgetGateway(ctx, g, name, new(error)); err != nil {
-			return err
-		}
-		if n.Master != nil {
-			if err := a.call(ctx, &wire.RemoveMaster{Name: name}, nil); err != nil {
-				return hintf(err, "`ashlar node list` shows which masters are up: a majority must stay")
-			}
+		if removed.Master {
 			g.sayf("%s is no master any more", name)
 		}
-		return nil
+		return err
 	})
-}
-
-// forgetGateway forgets that a node was a gateway. If it was none, missing stays.
-func forgetGateway(ctx context.Context, g *global, name string, missing *error) error {
-	return ofNode(ctx, g, name, func(s *client.Client) error {
-		*missing = nil
-		return s.ForgetGateway(ctx, name)
-	})
-}
-
-// mayRemove refuses to remove a chunkserver that has data or runs, before
-// anything is done.
-func mayRemove(n *nodeInfo) error {
-	groups := 0
-	for _, d := range n.Disks {
-		groups += d.Groups
-	}
-	switch {
-	case groups > 0:
-		err := fmt.Errorf("%d placement groups have a member on it", groups)
-		return hintf(ashlar.E("remove node", ashlar.Busy, n.Name, err), "first move its data away: `ashlar node drain %s --wait`", n.Name)
-	case n.Chunkserver.Alive:
-		err := errors.New("its process runs, and would register again")
-		return hintf(ashlar.E("remove node", ashlar.Busy, n.Name, err), "it is empty: stop its process, then run this again")
-	}
-	return nil
-}
-
-// removeChunkserver removes the drained disks of a node and forgets it.
-func removeChunkserver(ctx context.Context, g *global, a *admin, n *nodeInfo) error {
-	hint := fmt.Sprintf("first move its data away: `ashlar node drain %s --wait`", n.Name)
-	for _, d := range n.Disks {
-		if d.State == "removed" {
-			continue
-		}
-		if err := a.call(ctx, &wire.SetDisk{Disk: ashlar.DiskID(d.ID), Remove: true}, nil); err != nil {
-			return hintf(err, "%s", hint)
-		}
-	}
-	if err := a.call(ctx, &wire.SetNode{Name: n.Name, Remove: true}, nil); err != nil {
-		return hintf(err, "%s", hint)
-	}
-	g.sayf("%s is no chunkserver any more", n.Name)
-	return nil
 }
 
 type drainOptions struct {
@@ -375,32 +244,30 @@ If it is a gateway its images and initiators go to others first, as with "ashlar
 }
 
 func runNodeDrain(ctx context.Context, g *global, o drainOptions, name string) error {
-	return g.admin(func(a *admin) error {
-		err := a.call(ctx, &wire.SetNode{Name: name, Drain: true}, nil)
-		holds := err == nil
-		if err != nil && !errors.Is(err, ashlar.NotExist) {
-			return err
+	return g.admin(func(a *admin.Conn) error {
+		drained, err := a.DrainNode(ctx, name)
+		switch {
+		case err != nil || !drained.Gateway:
+		case o.wait:
+			err = awaitGatewayDrained(ctx, g, a, name)
+		default:
+			g.sayf("gateway %s gives its images and initiators to others", name)
 		}
-		gerr := ofNode(ctx, g, name, func(s *client.Client) error {
-			err = nil
-			return drainGateway(ctx, g, s, name, o.wait)
-		})
-		if holds && errors.Is(gerr, ashlar.Busy) { // then nothing is drained
-			return errors.Join(gerr, a.call(ctx, &wire.SetNode{Name: name, Undrain: true}, nil))
-		}
-		if err = cmp.Or(gerr, err); err != nil || !holds {
+		if err != nil || !drained.Chunkserver {
 			return err
 		}
 		if !o.wait {
 			g.sayf("%s is draining; `ashlar status` shows how far it is", name)
 			return nil
 		}
-		return waitDrained(ctx, g, a, o, name, func(d wire.DiskStatus) bool { return d.Node == name })
+		return o.await(ctx, g, name, func(ctx context.Context, progress admin.DrainProgress) error {
+			return a.WaitNodeDrained(ctx, name, progress)
+		})
 	})
 }
 
-// waitDrained waits until the chosen disks hold no member of any group.
-func waitDrained(ctx context.Context, g *global, a *admin, o drainOptions, what string, of func(wire.DiskStatus) bool) error {
+// await calls wait with the timeout and a progress bar. what names the node or disk.
+func (o drainOptions) await(ctx context.Context, g *global, what string, wait func(context.Context, admin.DrainProgress) error) error {
 	if o.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.timeout)
@@ -408,17 +275,10 @@ func waitDrained(ctx context.Context, g *global, a *admin, o drainOptions, what 
 	}
 	b := newBar(g, "draining "+what, 0, false)
 	most, left := 0, 0
-	_, err := a.waitStatus(ctx, func(st *wire.Status) (bool, error) {
+	err := wait(ctx, func(st *ashlar.Status, groups int) {
+		most, left = max(most, groups), groups
 		b.say(drainingLine(what, st))
-		left = 0
-		for _, d := range st.Disks {
-			if of(d) {
-				left += d.Groups
-			}
-		}
-		most = max(most, left)
 		b.set(uint64(most-left), uint64(most))
-		return left == 0, nil
 	})
 	b.done(err)
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -432,7 +292,7 @@ func waitDrained(ctx context.Context, g *global, a *admin, o drainOptions, what 
 }
 
 // drainingLine says what is drained and how long all copying will take.
-func drainingLine(what string, st *wire.Status) string {
+func drainingLine(what string, st *ashlar.Status) string {
 	line := "draining " + what
 	for _, p := range st.Pools {
 		if p.Repair.Groups > 0 {
@@ -456,20 +316,14 @@ func newNodeUndrainCmd(g *global) *cobra.Command {
 }
 
 func runNodeUndrain(ctx context.Context, g *global, name string) error {
-	return g.admin(func(a *admin) error {
-		err := a.call(ctx, &wire.SetNode{Name: name, Undrain: true}, nil)
-		if err == nil {
+	return g.admin(func(a *admin.Conn) error {
+		undrained, err := a.UndrainNode(ctx, name)
+		if undrained.Chunkserver {
 			g.sayf("%s takes data again", name)
-		} else if !errors.Is(err, ashlar.NotExist) {
-			return err
 		}
-		gerr := ofNode(ctx, g, name, func(s *client.Client) error {
-			err = s.DrainGateway(ctx, name, false)
-			if err == nil {
-				g.sayf("gateway %s serves again", name)
-			}
-			return err
-		})
-		return cmp.Or(gerr, err)
+		if undrained.Gateway {
+			g.sayf("gateway %s serves again", name)
+		}
+		return err
 	})
 }

@@ -9,10 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
-	"github.com/ashlarfs/ashlar/internal/transport/trust"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newNodeTokenCmd(g *global) *cobra.Command {
@@ -30,8 +29,8 @@ others. A token is over when that master restarts.
   ashlar node token | ssh n2 ashlar install --name n2 --disk /srv/ashlar --join -`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.admin(func(a *admin) error {
-				token, err := a.Token(c.Context(), valid)
+			return g.admin(func(a *admin.Conn) error {
+				token, err := a.JoinToken(c.Context(), valid)
 				if err != nil {
 					return err
 				}
@@ -45,40 +44,6 @@ others. A token is over when that master restarts.
 	}
 	c.Flags().DurationVar(&valid, "valid", time.Hour, "how long it is good, up to 168h")
 	return c
-}
-
-// Token asks the masters in turn until one makes a token.
-func (a *admin) Token(ctx context.Context, valid time.Duration) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	for i := 0; ; i++ {
-		var t wire.Token
-		err := a.Ask(ctx, a.conf.Masters[i%len(a.conf.Masters)], &wire.MakeToken{Valid: int64(valid)}, &t)
-		if err == nil {
-			return trust.FormatToken(&t)
-		}
-		if !ashlar.KindOf(err).Retryable() {
-			return "", needsUpgrade(err)
-		}
-		select {
-		case <-ctx.Done():
-			return "", hintf(err, "a token is made by a master that runs: start one")
-		case <-time.After(pollEvery):
-		}
-	}
-}
-
-// Enrol implements devcluster.Admin.
-func (a *admin) Enrol(ctx context.Context, name, file string) error {
-	token, err := a.Token(ctx, time.Minute)
-	if err != nil {
-		return err
-	}
-	guest, err := enrol.NewGuest(ctx, token)
-	if err == nil {
-		_, err = guest.Join(ctx, name, file)
-	}
-	return err
 }
 
 // tokenTextMax is the most that is read of a token.

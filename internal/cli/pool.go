@@ -8,10 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newPoolCmd(g *global) *cobra.Command {
@@ -32,7 +31,7 @@ func newPoolListCmd(g *global) *cobra.Command {
   ashlar pool list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.withStatus(c.Context(), func(st *wire.Status) error {
+			return g.withStatus(c.Context(), func(st *ashlar.Status) error {
 				if g.json {
 					return printJSON(g.Out, st.Pools)
 				}
@@ -43,7 +42,7 @@ func newPoolListCmd(g *global) *cobra.Command {
 	}
 }
 
-func printPools(g *global, ps []wire.PoolStatus) {
+func printPools(g *global, ps []ashlar.PoolStatus) {
 	t := table.New("pool", "copies", "write-min", "domain", "labels", "groups", "repair-after", "repair-bandwidth")
 	for _, p := range ps {
 		t.Add(
@@ -66,12 +65,12 @@ func newPoolInfoCmd(g *global) *cobra.Command {
 }
 
 func runPoolInfo(ctx context.Context, g *global, name string) error {
-	return g.withStatus(ctx, func(st *wire.Status) error {
+	return g.withStatus(ctx, func(st *ashlar.Status) error {
 		for _, p := range st.Pools {
 			if p.Name != name {
 				continue
 			}
-			in := []wire.GroupStatus{}
+			in := []ashlar.GroupStatus{}
 			for _, gr := range st.Groups {
 				if gr.Pool == name {
 					in = append(in, gr)
@@ -79,11 +78,11 @@ func runPoolInfo(ctx context.Context, g *global, name string) error {
 			}
 			if g.json {
 				return printJSON(g.Out, struct {
-					wire.PoolStatus
-					In []wire.GroupStatus `json:"placement_groups"`
+					ashlar.PoolStatus
+					In []ashlar.GroupStatus `json:"placement_groups"`
 				}{p, in})
 			}
-			printPools(g, []wire.PoolStatus{p})
+			printPools(g, []ashlar.PoolStatus{p})
 			g.sayf("\nRepair: %s", repairLine(p.Repair))
 			g.sayf("\nPlacement groups: %s", summary(in))
 			printGroups(g, in)
@@ -116,9 +115,9 @@ func (o *poolOptions) addFlags(c *cobra.Command, creating bool) {
 	f.StringSliceVar(&o.labels, "labels", nil, "labels a disk must have to be used, separated by commas")
 }
 
-// message checks the options and makes the request.
-func (o *poolOptions) message(name string) (*wire.SetPool, error) {
-	m := &wire.SetPool{Name: name, Replicas: o.replicas, WriteMin: o.writeMin, Labels: o.labels}
+// parse checks the name of a pool and the flags, and converts the flags.
+func (o *poolOptions) parse(name string) (*admin.PoolOptions, error) {
+	m := &admin.PoolOptions{Replicas: o.replicas, WriteMin: o.writeMin, Labels: o.labels}
 	if !config.ValidName(name) {
 		return nil, usagef("pool %q: %s", name, config.NameRule)
 	}
@@ -138,32 +137,27 @@ func (o *poolOptions) message(name string) (*wire.SetPool, error) {
 		}
 		m.Domain = d
 	}
-	for _, l := range o.labels {
-		if !config.ValidName(l) {
-			return nil, usagef("label %q: %s", l, config.NameRule)
-		}
-	}
-	return m, nil
+	return m, checkLabels(o.labels)
 }
 
 // repair sets what the options say of repair.
-func (o *poolOptions) repair(m *wire.SetPool) error {
+func (o *poolOptions) repair(m *admin.PoolOptions) error {
 	if o.after < 0 || o.after > 0 && o.after < time.Second {
 		return usagef("--repair-after %v: want at least 1s", o.after)
 	}
-	m.RepairAfter = uint64(o.after.Milliseconds())
+	m.RepairAfter = o.after
 	switch o.limit {
 	case "":
 		return nil
 	case "default":
-		m.RepairBytes = wire.RepairDefault
+		m.RepairBandwidth = admin.DefaultRepairBandwidth
 		return nil
 	}
 	n, err := config.ParseSize(o.limit)
 	if err != nil || n == 0 {
 		return usagef("--repair-bandwidth %q: want bytes a second, as 50MiB, or default; to stop repair use `ashlar repair pause`", o.limit)
 	}
-	m.RepairBytes = n
+	m.RepairBandwidth = n
 	return nil
 }
 
@@ -176,29 +170,24 @@ func newPoolCreateCmd(g *global) *cobra.Command {
   ashlar pool create scratch --replicas 1`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			m, err := o.message(a[0])
+			m, err := o.parse(a[0])
 			if err != nil {
 				return err
 			}
-			if m.Domain == 0 {
-				m.Domain = ashlar.DomainNode
-			}
-			if m.WriteMin == 0 {
-				m.WriteMin = 1
-			}
-			return sendPool(c.Context(), g, m, "made")
+			return changePool(g, a[0], "made", func(conn *admin.Conn) error { return conn.CreatePool(c.Context(), a[0], *m) })
 		},
 	}
 	o.addFlags(c, true)
 	return c
 }
 
-func sendPool(ctx context.Context, g *global, m *wire.SetPool, done string) error {
-	return g.admin(func(a *admin) error {
-		if err := a.call(ctx, m, nil); err != nil {
+// changePool makes a change, and then prints that the pool is done.
+func changePool(g *global, name, done string, change func(*admin.Conn) error) error {
+	return g.admin(func(a *admin.Conn) error {
+		if err := change(a); err != nil {
 			return err
 		}
-		g.sayf("pool %s is %s", m.Name, done)
+		g.sayf("pool %s is %s", name, done)
 		return nil
 	})
 }
@@ -215,15 +204,17 @@ background; "ashlar status --wait" waits for it.
   ashlar pool set default --repair-bandwidth 50MiB --repair-after 30m`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			m, err := o.message(a[0])
+			m, err := o.parse(a[0])
 			if err != nil {
 				return err
 			}
-			m.Update, m.Relabel = true, c.Flags().Changed("labels")
-			if m.Replicas == 0 && m.WriteMin == 0 && m.Domain == 0 && m.RepairBytes == 0 && m.RepairAfter == 0 && !m.Relabel {
+			if c.Flags().Changed("labels") {
+				m.Labels = append([]string{}, m.Labels...) // an empty list removes the labels
+			}
+			if m.Replicas == 0 && m.WriteMin == 0 && m.Domain == 0 && m.RepairBandwidth == 0 && m.RepairAfter == 0 && m.Labels == nil {
 				return usagef("nothing to set; give --replicas, --write-min, --domain, --labels, --repair-bandwidth or --repair-after")
 			}
-			return sendPool(c.Context(), g, m, "changed")
+			return changePool(g, a[0], "changed", func(conn *admin.Conn) error { return conn.UpdatePool(c.Context(), a[0], *m) })
 		},
 	}
 	o.addFlags(c, false)
@@ -238,7 +229,7 @@ func newPoolDeleteCmd(g *global) *cobra.Command {
   ashlar volume delete tmp --force && ashlar pool delete scratch`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.session(c.Context(), func(cl *client.Client) error {
+			return g.admin(func(cl *admin.Conn) error {
 				err := cl.DeletePool(c.Context(), a[0])
 				if ashlar.KindOf(err) == ashlar.Busy {
 					err = hintf(err, "`ashlar volume list` and `ashlar image list %s` show what is in it", a[0])

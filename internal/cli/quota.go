@@ -217,7 +217,7 @@ func (g *global) quotas(ctx context.Context, names []string) ([]quotaEntry, erro
 	list := []quotaEntry{}
 	err := g.files(ctx, func(f *files) error {
 		if len(names) == 0 {
-			all, err := f.c.Volumes(ctx)
+			all, err := f.c.Admin().Volumes(ctx)
 			if err != nil {
 				return err
 			}

@@ -7,8 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 func newRepairCmd(g *global) *cobra.Command {
@@ -33,7 +34,7 @@ are estimates from the speed of the last seconds.
   ashlar repair status -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.withStatus(c.Context(), func(st *wire.Status) error {
+			return g.withStatus(c.Context(), func(st *ashlar.Status) error {
 				if g.json {
 					return printJSON(g.Out, repairsOf(st))
 				}
@@ -47,10 +48,10 @@ are estimates from the speed of the last seconds.
 // poolRepair is what repair status prints of a pool as JSON.
 type poolRepair struct {
 	Pool string `json:"pool"`
-	wire.Repair
+	ashlar.Repair
 }
 
-func repairsOf(st *wire.Status) []poolRepair {
+func repairsOf(st *ashlar.Status) []poolRepair {
 	out := []poolRepair{}
 	for _, p := range st.Pools {
 		out = append(out, poolRepair{p.Name, p.Repair})
@@ -58,7 +59,7 @@ func repairsOf(st *wire.Status) []poolRepair {
 	return out
 }
 
-func printRepairs(g *global, st *wire.Status) {
+func printRepairs(g *global, st *ashlar.Status) {
 	t := table.New("pool", "groups", "copied", "left", "speed", "done in", "limit per node", "repair-after")
 	for _, p := range st.Pools {
 		r := p.Repair
@@ -71,7 +72,7 @@ func printRepairs(g *global, st *wire.Status) {
 }
 
 // timeLeft says when a repair will be done.
-func timeLeft(r wire.Repair) table.Cell {
+func timeLeft(r ashlar.Repair) table.Cell {
 	switch {
 	case r.Paused:
 		return table.Of("paused")
@@ -84,7 +85,7 @@ func timeLeft(r wire.Repair) table.Cell {
 }
 
 // repairLine says in one line what is being copied.
-func repairLine(r wire.Repair) string {
+func repairLine(r ashlar.Repair) string {
 	limit := fmt.Sprintf("at most %s/s a node, elsewhere after %v of absence", size(r.Limit), time.Duration(r.After*float64(time.Second)))
 	switch {
 	case r.Groups == 0 && r.Paused:
@@ -101,28 +102,31 @@ func newRepairPauseCmd(g *global) *cobra.Command {
 		`Stops repair and movement in a pool, or in all pools: lost copies are not made
 anew, returning members not brought up to date, disks not emptied. Status says
 so until it is resumed.`,
-		"paused", func(m *wire.SetPool) { m.Pause = true })
+		"paused", (*admin.Conn).PauseRepair)
 }
 
 func newRepairResumeCmd(g *global) *cobra.Command {
 	return repairVerb(g, "resume", "go on copying in a pool",
 		"Ends what `ashlar repair pause` began, in a pool or in all.",
-		"going on", func(m *wire.SetPool) { m.Resume = true })
+		"going on", (*admin.Conn).ResumeRepair)
 }
 
-func repairVerb(g *global, use, short, long, done string, set func(*wire.SetPool)) *cobra.Command {
+// repairSwitch pauses or resumes the repair of a pool.
+type repairSwitch func(a *admin.Conn, ctx context.Context, pool string) error
+
+func repairVerb(g *global, use, short, long, done string, set repairSwitch) *cobra.Command {
 	return &cobra.Command{
 		Use: use + " [POOL]", Short: short,
 		Long:    long + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar repair " + use + " default\n  ashlar repair " + use,
 		Args:    args(0, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.admin(func(ad *admin) error { return setRepair(c.Context(), g, ad, a, done, set) })
+			return g.admin(func(ad *admin.Conn) error { return setRepair(c.Context(), g, ad, a, done, set) })
 		},
 	}
 }
 
-func setRepair(ctx context.Context, g *global, ad *admin, pools []string, done string, set func(*wire.SetPool)) error {
+func setRepair(ctx context.Context, g *global, ad *admin.Conn, pools []string, done string, set repairSwitch) error {
 	if len(pools) == 0 {
 		st, err := ad.Status(ctx)
 		if err != nil {
@@ -133,9 +137,7 @@ func setRepair(ctx context.Context, g *global, ad *admin, pools []string, done s
 		}
 	}
 	for _, name := range pools {
-		m := &wire.SetPool{Name: name, Update: true}
-		set(m)
-		if err := ad.call(ctx, m, nil); err != nil {
+		if err := set(ad, ctx, name); err != nil {
 			return hintf(err, "`ashlar pool list` shows the pools there are")
 		}
 		g.sayf("repair of pool %s is %s", name, done)

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/schedule"
@@ -71,7 +72,7 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 	if o.every == "" || o.keep == "" {
 		return usagef("say how often and for how long, as in --every 1h --keep 2d")
 	}
-	s := client.Schedule{Name: name, TimeZone: o.zone}
+	s := admin.Schedule{Name: name, TimeZone: o.zone}
 	if s.Every, err = parseSpan("every", o.every); err != nil {
 		return err
 	}
@@ -133,7 +134,7 @@ snapshot is being taken), "late" (that takes too long) or "failed" (it is tried 
 			if len(a) == 1 {
 				return g.session(c.Context(), func(cl *client.Client) error { return listSchedule(c.Context(), g, cl, a[0]) })
 			}
-			return g.admin(func(a *admin) error {
+			return g.admin(func(a *admin.Conn) error {
 				all, err := schedule.List(c.Context(), a)
 				if err != nil {
 					return err
@@ -145,7 +146,7 @@ snapshot is being taken), "late" (that takes too long) or "failed" (it is tried 
 }
 
 func listSchedule(ctx context.Context, g *global, c *client.Client, name string) error {
-	s, err := c.Schedule(ctx, name)
+	s, err := admin.ReadSchedule(ctx, c, name)
 	if err != nil {
 		return scheduleHint(err)
 	}
@@ -224,7 +225,7 @@ func (g *global) completeSchedules(c *cobra.Command, a []string, _ string) (name
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
 	if len(a) == 0 {
-		_ = g.admin(func(a *admin) error { // without an answer there is nothing to offer
+		_ = g.admin(func(a *admin.Conn) error { // without an answer there is nothing to offer
 			all, err := schedule.List(ctx, a)
 			for _, s := range all {
 				names = append(names, s.Name)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 const (
@@ -65,7 +65,7 @@ func parseAt(text string, every int64) (int64, error) {
 }
 
 // timesText says when a schedule's times are: "1w at Sun 22:30 Europe/Berlin".
-func timesText(s *client.Schedule) string {
+func timesText(s *admin.Schedule) string {
 	if s.Every <= 3600 && s.Offset == 0 {
 		return spanText(s.Every)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -25,8 +25,8 @@ func newShareCmd(g *global) *cobra.Command {
 }
 
 func newShareAddCmd(g *global) *cobra.Command {
-	var s client.Share
-	var rule client.ShareRule
+	var s admin.Share
+	var rule admin.ShareRule
 	var options []string
 	c := &cobra.Command{
 		Use: "add NAME PATH", Short: "share a directory, or otherwise",
@@ -40,7 +40,7 @@ Samba lets a share have one of two things, --mode:
   durable-handles  files stay open when their address is moved or the network fails for a moment,
                    but not when their gateway dies
 
-` + text.WrapSoft("--option takes these parameters of smb.conf(5): "+strings.Join(client.ShareOptions(), ", ")+".", 90) + `
+` + text.WrapSoft("--option takes these parameters of smb.conf(5): "+strings.Join(admin.ShareOptions(), ", ")+".", 90) + `
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share add projects main:/projects --users @staff --mode durable-handles
@@ -56,7 +56,7 @@ Samba lets a share have one of two things, --mode:
 				if strings.Trim(value, " \t,;\"") == "" { // Samba reads each of these as an empty list
 					return usagef("--option %q: the value is empty (is a shell variable unset?)", o)
 				}
-				name, _ = client.ShareOption(name)
+				name, _ = admin.ShareOption(name)
 				if _, twice := s.Options[name]; twice { // the second list would replace the first
 					return usagef("--option %q is given twice: put all its values in one flag", name)
 				}
@@ -69,21 +69,21 @@ Samba lets a share have one of two things, --mode:
 	f.StringSliceVar(&s.Users, "users", nil, "only these users and @groups may connect")
 	f.BoolVar(&s.ReadOnly, "read-only", false, "refuse every change")
 	f.StringSliceVar(&rule.To, "to", nil, "only from this address or range; may be repeated (default ALL)")
-	f.StringVar((*string)(&rule.Squash), "squash", string(client.SquashNone), "root: keep root out; all: everybody acts as nobody; or none")
+	f.StringVar((*string)(&rule.Squash), "squash", string(admin.SquashNone), "root: keep root out; all: everybody acts as nobody; or none")
 	f.BoolVar(&rule.Encrypt, "encrypt", false, "encrypt names and contents, and refuse clients that can not")
 	f.BoolVar(&s.Guest, "guest", false, "let in who has no account, as nobody")
 	f.BoolVar(&s.Hidden, "hidden", false, "do not show it to who browses")
 	f.StringVar(&s.Comment, "comment", "", "what who browses is told")
-	f.StringVar((*string)(&s.Mode), "mode", string(client.ShareLocks), "shared-locks or durable-handles")
+	f.StringVar((*string)(&s.Mode), "mode", string(admin.ShareLocks), "shared-locks or durable-handles")
 	f.StringArrayVar(&options, "option", nil, "`NAME=VALUE` of smb.conf; may be repeated")
-	modes := []string{string(client.ShareLocks), string(client.ShareDurable)}
+	modes := []string{string(admin.ShareLocks), string(admin.ShareDurable)}
 	g.completeFlag(c, "mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
-	squashes := []string{string(client.SquashRoot), string(client.SquashAll), string(client.SquashNone)}
+	squashes := []string{string(admin.SquashRoot), string(admin.SquashAll), string(admin.SquashNone)}
 	g.completeFlag(c, "squash", cobra.FixedCompletions(squashes, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
-func runShareAdd(ctx context.Context, g *global, s *client.Share, rule client.ShareRule, arg string) error {
+func runShareAdd(ctx context.Context, g *global, s *admin.Share, rule admin.ShareRule, arg string) error {
 	where, err := g.locate(arg, exportUsage)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func runShareAdd(ctx context.Context, g *global, s *client.Share, rule client.Sh
 		if err := exportable(ctx, f, r); err != nil {
 			return err
 		}
-		if err := client.AddShares(ctx, f.c, *s); err != nil {
+		if err := admin.AddShares(ctx, f.c, *s); err != nil {
 			return err
 		}
 		g.sayf("%s is shared as %s", s.Source(), s.Name)
@@ -115,8 +115,8 @@ func newShareListCmd(g *global) *cobra.Command {
 		Example: "  ashlar share list\n  ashlar share list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.admin(func(a *admin) error {
-				all, err := client.ReadShares(c.Context(), a)
+			return g.admin(func(a *admin.Conn) error {
+				all, err := admin.ReadShares(c.Context(), a)
 				if err != nil {
 					return err
 				}
@@ -130,7 +130,7 @@ func newShareListCmd(g *global) *cobra.Command {
 	}
 }
 
-func printShares(g *global, all []client.Share) {
+func printShares(g *global, all []admin.Share) {
 	t := table.New("name", "directory", "users", "access", "mode", "comment", "options")
 	for _, s := range all {
 		access, everybody := "read and write", "all"
@@ -155,15 +155,15 @@ func newShareRemoveCmd(g *global) *cobra.Command {
 		Long:    "Takes a share away, also from who is connected. Files stay.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar share remove projects\n  ashlar share remove 'Old Scans'",
 		Args:    args(1, 1),
-		ValidArgsFunction: g.completeSMB(func(all *client.SMB) (names []string) {
+		ValidArgsFunction: g.completeSMB(func(all *admin.SMB) (names []string) {
 			for _, s := range all.Shares {
 				names = append(names, s.Name)
 			}
 			return names
 		}),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
-				err := client.RemoveShare(c.Context(), s, a[0])
+			return g.admin(func(s *admin.Conn) error {
+				err := admin.RemoveShare(c.Context(), s, a[0])
 				if errors.Is(err, ashlar.NotExist) {
 					return hintf(err, "`ashlar share list` shows the shares there are")
 				}

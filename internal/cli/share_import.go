@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb/smbconf"
 )
@@ -53,7 +54,7 @@ func runShareImport(ctx context.Context, g *global, file string, places []string
 	for _, n := range conf.Notes {
 		fmt.Fprintln(g.Err, n)
 	}
-	server := client.SMBServer{Name: conf.Name, Workgroup: conf.Workgroup}
+	server := admin.SMBServer{Name: conf.Name, Workgroup: conf.Workgroup}
 	if err := errors.Join(err, server.Check()); err != nil {
 		return err
 	}
@@ -71,7 +72,7 @@ func runShareImport(ctx context.Context, g *global, file string, places []string
 		if err != nil {
 			return err
 		}
-		if err := client.AddShares(ctx, f.c, all...); err != nil {
+		if err := admin.AddShares(ctx, f.c, all...); err != nil {
 			return err
 		}
 		for _, s := range all {
@@ -88,7 +89,7 @@ func runShareImport(ctx context.Context, g *global, file string, places []string
 }
 
 // placeShares finds the directories of another server's shares, and checks the shares.
-func (g *global) placeShares(entries []smbconf.Entry, places []string) (all []client.Share, dirs []remote, _ error) {
+func (g *global) placeShares(entries []smbconf.Entry, places []string) (all []admin.Share, dirs []remote, _ error) {
 	var lost, wrong []error
 	for _, e := range entries {
 		r, err := g.place(e.Volume, e.Dir, places)
@@ -113,7 +114,7 @@ func (g *global) placeShares(entries []smbconf.Entry, places []string) (all []cl
 
 // checkSharesStayApart fails if a share would show files of another share that it did not show on the old server.
 // placed has the share of each entry.
-func (g *global) checkSharesStayApart(entries []smbconf.Entry, placed []client.Share) error {
+func (g *global) checkSharesStayApart(entries []smbconf.Entry, placed []admin.Share) error {
 	for i, outer := range entries {
 		for k, inner := range entries {
 			sameVolume := outer.Volume == inner.Volume && outer.Cluster == inner.Cluster
@@ -138,7 +139,7 @@ func (g *global) checkSharesStayApart(entries []smbconf.Entry, placed []client.S
 
 // importServer gives the cluster the names that a file has.
 func importServer(ctx context.Context, g *global, c *client.Client, conf *smbconf.File) error {
-	err := client.ChangeSMBServer(ctx, c, func(s *client.SMBServer) {
+	err := admin.ChangeSMBServer(ctx, c, func(s *admin.SMBServer) {
 		if s.Realm == "" {
 			s.Name, s.Workgroup = cmp.Or(conf.Name, s.Name), cmp.Or(conf.Workgroup, s.Workgroup)
 		}
@@ -146,7 +147,7 @@ func importServer(ctx context.Context, g *global, c *client.Client, conf *smbcon
 	if err != nil {
 		return err
 	}
-	now, err := client.ReadSMB(ctx, c)
+	now, err := admin.ReadSMB(ctx, c)
 	if err == nil {
 		g.sayf("the server is %s of %s", now.Server.Name, now.Server.Workgroup)
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 func newSMBCmd(g *global) *cobra.Command {
@@ -31,7 +31,7 @@ Another name or workgroup starts Samba anew everywhere, which closes all files.
 		Example: "  ashlar smb enable\n  ashlar smb enable --name MYSERVER --workgroup OFFICE",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.changeSMBServer(c.Context(), "gateways start Samba; `ashlar smb status --wait` tells when they serve", func(s *client.SMBServer) {
+			return g.changeSMBServer(c.Context(), "gateways start Samba; `ashlar smb status --wait` tells when they serve", func(s *admin.SMBServer) {
 				s.Enabled, s.Name, s.Workgroup = true, cmp.Or(name, s.Name), cmp.Or(workgroup, s.Workgroup)
 			})
 		},
@@ -49,14 +49,14 @@ func newSMBDisableCmd(g *global) *cobra.Command {
 		Example: "  ashlar smb disable\n  ashlar --cluster ./try/client.toml smb disable",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.changeSMBServer(c.Context(), "gateways stop Samba", func(s *client.SMBServer) { s.Enabled = false })
+			return g.changeSMBServer(c.Context(), "gateways stop Samba", func(s *admin.SMBServer) { s.Enabled = false })
 		},
 	}
 }
 
-func (g *global) changeSMBServer(ctx context.Context, done string, edit func(*client.SMBServer)) error {
-	return g.session(ctx, func(s *client.Client) error {
-		err := client.ChangeSMBServer(ctx, s, edit)
+func (g *global) changeSMBServer(ctx context.Context, done string, edit func(*admin.SMBServer)) error {
+	return g.admin(func(s *admin.Conn) error {
+		err := admin.ChangeSMBServer(ctx, s, edit)
 		if err == nil {
 			g.sayf("%s", done)
 		}
@@ -65,12 +65,12 @@ func (g *global) changeSMBServer(ctx context.Context, done string, edit func(*cl
 }
 
 // completeSMB offers names for a first argument.
-func (g *global) completeSMB(names func(*client.SMB) []string) cobra.CompletionFunc {
+func (g *global) completeSMB(names func(*admin.SMB) []string) cobra.CompletionFunc {
 	return func(c *cobra.Command, a []string, _ string) (out []string, _ cobra.ShellCompDirective) {
 		ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 		defer cancel()
-		_ = g.admin(func(docs *admin) error { // without an answer there is nothing to offer
-			all, err := client.ReadSMB(ctx, docs)
+		_ = g.admin(func(docs *admin.Conn) error { // without an answer there is nothing to offer
+			all, err := admin.ReadSMB(ctx, docs)
 			if err == nil && len(a) == 0 {
 				out = names(all)
 			}

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 )
 
@@ -23,16 +23,16 @@ func administratorFlags(g *global, c *cobra.Command) (read func(*files) (smb.Adm
 }
 
 // changeDomain has change act in a domain, and gateways then be the server that it leaves.
-func (g *global) changeDomain(ctx context.Context, done string, change func(*files, *client.SMBServer) error) error {
+func (g *global) changeDomain(ctx context.Context, done string, change func(*files, *admin.SMBServer) error) error {
 	return g.files(ctx, func(f *files) error {
-		all, err := client.ReadSMB(ctx, f.c)
+		all, err := admin.ReadSMB(ctx, f.c)
 		if err != nil {
 			return err
 		}
 		if err := change(f, &all.Server); err != nil {
 			return err
 		}
-		return g.changeSMBServer(ctx, all.Server.Name+" "+done+"; `ashlar smb status --wait` tells when gateways serve again", func(s *client.SMBServer) {
+		return g.changeSMBServer(ctx, all.Server.Name+" "+done+"; `ashlar smb status --wait` tells when gateways serve again", func(s *admin.SMBServer) {
 			s.Realm, s.Workgroup = all.Server.Realm, all.Server.Workgroup
 		})
 	})
@@ -51,7 +51,7 @@ resolver that knows the domain. The server's name is not put into the DNS.
 	}
 	read := administratorFlags(g, c)
 	c.RunE = func(c *cobra.Command, a []string) error {
-		return g.changeDomain(c.Context(), "has joined "+a[0], func(f *files, s *client.SMBServer) error {
+		return g.changeDomain(c.Context(), "has joined "+a[0], func(f *files, s *admin.SMBServer) error {
 			was := s.Realm
 			if s.Realm = a[0]; s.Check() != nil || s.Realm == "" {
 				return usagef("domain %q: want its name in the DNS, such as ad.example.com", a[0])
@@ -82,7 +82,7 @@ Samba starts anew everywhere.
 	read := administratorFlags(g, c)
 	keep := c.Flags().Bool("keep-account", false, "do not ask the domain: works anywhere, and without a password")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		return g.changeDomain(c.Context(), "has left its domain", func(f *files, s *client.SMBServer) error {
+		return g.changeDomain(c.Context(), "has left its domain", func(f *files, s *admin.SMBServer) error {
 			member := *s
 			if member.Realm == "" {
 				return ashlar.E("leave", ashlar.NotExist, s.Name, errors.New("it is in no domain"))

@@ -10,7 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -72,9 +74,9 @@ func sayIfNoSMB(g *global, st *smb.Status) {
 
 // awaitSMB returns the status when it is done, or after a time.
 func (g *global) awaitSMB(ctx context.Context, patience time.Duration, done func(*smb.Status) bool) (st *smb.Status, err error) {
-	err = g.admin(func(a *admin) error {
+	err = g.admin(func(a *admin.Conn) error {
 		for end := time.Now().Add(patience); ; {
-			if st, err = smb.ReadStatus(ctx, a, a.health().Gateways(ctx)); err != nil || done(st) || time.Now().After(end) {
+			if st, err = smb.ReadStatus(ctx, a, health.Gateways(ctx, a)); err != nil || done(st) || time.Now().After(end) {
 				return err
 			}
 			select {

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -47,12 +47,12 @@ func newSMBUserAddCmd(g *global) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return g.files(c.Context(), func(f *files) error {
-			secret, err := f.c.Secret(c.Context())
+		return g.admin(func(s *admin.Conn) error {
+			secret, err := s.Secret(c.Context())
 			if err != nil {
 				return err
 			}
-			if err := client.PutSMBUser(c.Context(), f.c, secret, a[0], password); err != nil {
+			if err := admin.PutSMBUser(c.Context(), s, secret, a[0], password); err != nil {
 				return err
 			}
 			g.sayf("the password of %s is kept", a[0])
@@ -62,7 +62,7 @@ func newSMBUserAddCmd(g *global) *cobra.Command {
 	return c
 }
 
-func smbUserNames(all *client.SMB) (names []string) {
+func smbUserNames(all *admin.SMB) (names []string) {
 	for _, u := range all.Users {
 		names = append(names, u.Name)
 	}
@@ -76,8 +76,8 @@ func newSMBUserListCmd(g *global) *cobra.Command {
 		Example: "  ashlar smb user list\n  ashlar smb user list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.admin(func(a *admin) error {
-				all, err := client.ReadSMB(c.Context(), a)
+			return g.admin(func(a *admin.Conn) error {
+				all, err := admin.ReadSMB(c.Context(), a)
 				if err != nil {
 					return err
 				}
@@ -104,8 +104,8 @@ func newSMBUserRemoveCmd(g *global) *cobra.Command {
 		Example: "  ashlar smb user remove alice\n  ashlar --cluster ./try/client.toml smb user remove bob",
 		Args:    args(1, 1), ValidArgsFunction: g.completeSMB(smbUserNames),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.session(c.Context(), func(s *client.Client) error {
-				err := client.RemoveSMBUser(c.Context(), s, a[0])
+			return g.admin(func(s *admin.Conn) error {
+				err := admin.RemoveSMBUser(c.Context(), s, a[0])
 				if errors.Is(err, ashlar.NotExist) {
 					return hintf(err, "`ashlar smb user list` shows the users there are")
 				}

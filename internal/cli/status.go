@@ -11,11 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // statusTimeout is how long status waits for a leader: an election, and
@@ -59,10 +58,8 @@ has all its copies, and every disk with one is alive. The time to go is an estim
 	return c
 }
 
-func (a *admin) health() health.Cluster { return health.Cluster{Leader: a.leader, RPC: a.rpc} }
-
 func runStatus(ctx context.Context, g *global, o statusOptions) error {
-	return g.admin(func(a *admin) error {
+	return g.admin(func(a *admin.Conn) error {
 		st, err := statusOrWait(ctx, g, a, o)
 		if err != nil && !o.wait && exitOf(err) == exitUnavailable && ctx.Err() == nil {
 			return leaderless(ctx, g, a, err)
@@ -70,7 +67,7 @@ func runStatus(ctx context.Context, g *global, o statusOptions) error {
 		if err != nil {
 			return err
 		}
-		if r := a.health().Complete(ctx, st); g.json {
+		if r := health.Complete(ctx, a, st); g.json {
 			err = printJSON(g.Out, r)
 		} else {
 			printStatus(g, r.Status, r.Gateways, o.groups)
@@ -83,7 +80,7 @@ func runStatus(ctx context.Context, g *global, o statusOptions) error {
 }
 
 // statusOrWait gets the status, after waiting for full redundancy if asked.
-func statusOrWait(ctx context.Context, g *global, a *admin, o statusOptions) (*wire.Status, error) {
+func statusOrWait(ctx context.Context, g *global, a *admin.Conn, o statusOptions) (*ashlar.Status, error) {
 	if !o.wait {
 		limit := statusTimeout
 		if o.timeout > 0 {
@@ -100,7 +97,7 @@ func statusOrWait(ctx context.Context, g *global, a *admin, o statusOptions) (*w
 	}
 	b := newBar(g, "making copies", 0, true)
 	var most uint64
-	st, err := a.waitStatus(ctx, func(st *wire.Status) (bool, error) {
+	st, err := a.WaitStatus(ctx, func(st *ashlar.Status) (bool, error) {
 		left, groups := toSync(st)
 		most = max(most, left)
 		b.say(fmt.Sprintf("making copies (%d groups)", groups))
@@ -117,7 +114,7 @@ func statusOrWait(ctx context.Context, g *global, a *admin, o statusOptions) (*w
 }
 
 // awaited says what keeps redundancy from being full; st is nil if nobody said.
-func awaited(st *wire.Status) string {
+func awaited(st *ashlar.Status) string {
 	if st == nil {
 		return "no leader answered"
 	}
@@ -131,7 +128,7 @@ func awaited(st *wire.Status) string {
 }
 
 // toSync tells how many bytes and groups lack a copy.
-func toSync(st *wire.Status) (left uint64, groups int) {
+func toSync(st *ashlar.Status) (left uint64, groups int) {
 	for _, gr := range st.Groups {
 		whole := true
 		for _, m := range gr.Members {
@@ -147,8 +144,8 @@ func toSync(st *wire.Status) (left uint64, groups int) {
 
 // leaderless says what can be said without a leader, and fails with the exit
 // status of an unreachable cluster.
-func leaderless(ctx context.Context, g *global, a *admin, cause error) error {
-	s := a.health().WithoutLeader(ctx, cause).Leaderless
+func leaderless(ctx context.Context, g *global, a *admin.Conn, cause error) error {
+	s := health.WithoutLeader(ctx, a, cause).Leaderless
 	if g.json {
 		if err := printJSON(g.Out, s); err != nil {
 			return err
@@ -172,7 +169,7 @@ func leaderless(ctx context.Context, g *global, a *admin, cause error) error {
 	return exitError{exitUnavailable, errors.New("")}
 }
 
-func printStatus(g *global, st *wire.Status, gateways []client.GatewayInfo, groups bool) {
+func printStatus(g *global, st *ashlar.Status, gateways []admin.GatewayInfo, groups bool) {
 	g.sayf("health: %s", st.Health)
 	for _, p := range st.Problems {
 		g.sayf("  %s: %s", p.Severity, p.What)
@@ -184,7 +181,7 @@ func printStatus(g *global, st *wire.Status, gateways []client.GatewayInfo, grou
 	g.sayf("\nMasters")
 	printMasters(g, st)
 	g.sayf("\nNodes")
-	printNodes(g, nodes(st, gateways))
+	printNodes(g, admin.NodesOf(st, gateways))
 	g.sayf("\nDisks")
 	printDisks(g, st.Disks)
 	g.sayf("\nPlacement groups: %s", summary(st.Groups))
@@ -223,7 +220,7 @@ func orNone(s string) string {
 }
 
 // summary counts groups by state: "48 ok, 3 degraded".
-func summary(gs []wire.GroupStatus) string {
+func summary(gs []ashlar.GroupStatus) string {
 	count := map[string]int{}
 	for _, g := range gs {
 		count[g.State]++
@@ -240,9 +237,9 @@ func summary(gs []wire.GroupStatus) string {
 	return strings.Join(out, ", ")
 }
 
-func printMasters(g *global, st *wire.Status) {
+func printMasters(g *global, st *ashlar.Status) {
 	t := table.New("name", "address", "role", "state", "behind")
-	masters := slices.SortedFunc(slices.Values(st.Masters), func(a, b wire.MasterStatus) int { return config.CompareNames(a.Name, b.Name) })
+	masters := slices.SortedFunc(slices.Values(st.Masters), func(a, b ashlar.MasterStatus) int { return config.CompareNames(a.Name, b.Name) })
 	for _, m := range masters {
 		role := "follower"
 		switch {
@@ -271,7 +268,7 @@ func upOrDown(alive bool) table.Cell {
 	return table.State(table.Bad, "DOWN")
 }
 
-func printGroups(g *global, gs []wire.GroupStatus) {
+func printGroups(g *global, gs []ashlar.GroupStatus) {
 	t := table.New("group", "pool", "epoch", "state", "members")
 	for _, gr := range gs {
 		t.Add(table.Ref(table.Group, gr.ID), table.Ref(table.Pool, gr.Pool), gr.Epoch, table.StateOf(gr.State), memberList(gr.Members))
@@ -280,7 +277,7 @@ func printGroups(g *global, gs []wire.GroupStatus) {
 }
 
 // memberList writes the members of a group: "n1/1* n2/3 n3/5 (syncing)".
-func memberList(ms []wire.MemberStatus) string {
+func memberList(ms []ashlar.MemberStatus) string {
 	var out []string
 	for _, m := range ms {
 		s := fmt.Sprintf("%s/%d", m.Node, m.Disk)
@@ -300,13 +297,4 @@ func memberList(ms []wire.MemberStatus) string {
 		out = append(out, s)
 	}
 	return strings.Join(out, " ")
-}
-
-// diskOf finds a disk by number.
-func diskOf(st *wire.Status, id ashlar.DiskID) (wire.DiskStatus, error) {
-	i := slices.IndexFunc(st.Disks, func(d wire.DiskStatus) bool { return d.ID == uint32(id) })
-	if i < 0 {
-		return wire.DiskStatus{}, hintf(ashlar.E("disk", ashlar.NotExist, fmt.Sprint(id), nil), "`ashlar disk list` shows the disks there are")
-	}
-	return st.Disks[i], nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
@@ -32,16 +33,23 @@ A target is named by its iSCSI name or by its number. Who knows tgt may use
 		newTargetDumpCmd(g), newTargetApplyCmd(g), newTargetImportCmd(g))
 }
 
-// configured is the configuration of targets as a command reaches it.
+// configured is the configuration of targets, with a session to look up their images.
 type configured struct {
-	*client.Client
-	*client.TargetStore
+	*admin.Conn
+	*admin.TargetStore
+	client *client.Client
+}
+
+func newConfigured(ctx context.Context, c *client.Client) (configured, error) {
+	conn := c.Admin()
+	store, err := conn.TargetStore(ctx)
+	return configured{conn, store, c}, err
 }
 
 // Change changes the configuration and waits until it is served, if it soon is:
 // the next command may be a login.
-func (c configured) Change(ctx context.Context, edit func(*client.Targets) error) error {
-	if err := c.TargetStore.Change(ctx, whileFree(ctx, c.Client, thatFits(ctx, c.SourceInfo, edit))); err != nil {
+func (c configured) Change(ctx context.Context, edit func(*admin.Targets) error) error {
+	if err := c.TargetStore.Change(ctx, whileFree(ctx, c.Conn, thatFits(ctx, c.client.SourceInfo, edit))); err != nil {
 		return err
 	}
 	if all, err := c.Read(ctx); err == nil {
@@ -53,18 +61,18 @@ func (c configured) Change(ctx context.Context, edit func(*client.Targets) error
 // onTargets runs fn with the configuration of the named cluster.
 func (g *global) onTargets(ctx context.Context, fn func(context.Context, configured) error) error {
 	return g.session(ctx, func(c *client.Client) error {
-		s, err := c.TargetStore()
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		s, err := newConfigured(ctx, c)
 		if err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
-		defer cancel()
-		return targetHint(fn(ctx, configured{c, s}))
+		return targetHint(fn(ctx, s))
 	})
 }
 
 // changeTargets changes the configuration and says so.
-func (g *global) changeTargets(ctx context.Context, done string, edit func(*client.Targets) error) error {
+func (g *global) changeTargets(ctx context.Context, done string, edit func(*admin.Targets) error) error {
 	return g.onTargets(ctx, func(ctx context.Context, c configured) error {
 		if err := c.Change(ctx, edit); err != nil {
 			return err
@@ -75,8 +83,8 @@ func (g *global) changeTargets(ctx context.Context, done string, edit func(*clie
 }
 
 // changeTarget changes one target and says so.
-func (g *global) changeTarget(ctx context.Context, name, done string, edit func(*client.Target) error) error {
-	return g.changeTargets(ctx, done, func(all *client.Targets) error {
+func (g *global) changeTarget(ctx context.Context, name, done string, edit func(*admin.Target) error) error {
+	return g.changeTargets(ctx, done, func(all *admin.Targets) error {
 		t, err := all.Find(name)
 		if err != nil {
 			return err
@@ -138,14 +146,14 @@ type targetOptions struct {
 
 func (o *targetOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("most iSCSI sessions at once, at all gateways together; each path is one (0: %d at each gateway)", client.TargetSessionsMax))
+	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("most iSCSI sessions at once, at all gateways together; each path is one (0: %d at each gateway)", admin.TargetSessionsMax))
 	f.BoolVar(&o.offline, "offline", false, "refuse logins and commands; --offline=false serves again")
 	f.BoolVar(&o.spread, "spread", false, "send whoever logs in to the gateway with the fewest iSCSI sessions; not for initiators with multipath, which want each portal that they log in to")
 	f.StringVar(&o.redirect, "redirect", "", "send initiators to another portal, ADDR[:PORT]; none: serve them here")
 }
 
 // apply sets what was given.
-func (o *targetOptions) apply(c *cobra.Command, t *client.Target) error {
+func (o *targetOptions) apply(c *cobra.Command, t *admin.Target) error {
 	given := c.Flags().Changed
 	if given("sessions") {
 		t.SessionsMax = o.sessions
@@ -163,8 +171,8 @@ func (o *targetOptions) apply(c *cobra.Command, t *client.Target) error {
 	if o.redirect == "none" || o.redirect == "" {
 		return nil
 	}
-	addr, err := client.ParsePortal(o.redirect)
-	t.Redirect = &client.TargetRedirect{Addr: addr}
+	addr, err := admin.ParsePortal(o.redirect)
+	t.Redirect = &admin.TargetRedirect{Addr: addr}
 	return err
 }
 
@@ -182,7 +190,7 @@ Without --allow nobody may log in yet; "target acl allow" says who may.
   ashlar target create iqn.2026-01.com.example:backup --lun default/disk1@monday --lun main:/old.img --allow ALL`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			t := client.Target{Name: a[0], ID: o.id}
+			t := admin.Target{Name: a[0], ID: o.id}
 			if err := errors.Join(o.apply(c, &t), allow(&t.ACL, o.allow)); err != nil {
 				return err
 			}
@@ -196,21 +204,21 @@ Without --allow nobody may log in yet; "target acl allow" says who may.
 	return c
 }
 
-func runTargetCreate(ctx context.Context, g *global, t client.Target, sources []string) error {
+func runTargetCreate(ctx context.Context, g *global, t admin.Target, sources []string) error {
 	for i, s := range sources {
-		sources[i] = client.FullSource(s)
-		if err := t.AddLUN(client.LUN{Number: uint8(i + 1), Source: sources[i]}); err != nil {
+		sources[i] = admin.FullSource(s)
+		if err := t.AddLUN(admin.LUN{Number: uint8(i + 1), Source: sources[i]}); err != nil {
 			return err
 		}
 	}
 	return g.onTargets(ctx, func(ctx context.Context, c configured) error {
 		for _, s := range sources {
-			if _, err := c.SourceInfo(ctx, s); err != nil {
+			if _, err := c.client.SourceInfo(ctx, s); err != nil {
 				return err
 			}
 		}
-		var made client.Target
-		err := c.Change(ctx, func(all *client.Targets) error {
+		var made admin.Target
+		err := c.Change(ctx, func(all *admin.Targets) error {
 			x, err := all.Add(t)
 			if err == nil {
 				made = *x
@@ -252,7 +260,7 @@ func runTargetList(ctx context.Context, g *global) error {
 			return err
 		}
 		if g.json {
-			return printJSON(g.Out, append([]*client.Target{}, all.List...))
+			return printJSON(g.Out, append([]*admin.Target{}, all.List...))
 		}
 		in, err := c.TargetSessions(ctx)
 		if err != nil {
@@ -271,7 +279,7 @@ func runTargetList(ctx context.Context, g *global) error {
 	})
 }
 
-func stateOf(t *client.Target) table.Cell {
+func stateOf(t *admin.Target) table.Cell {
 	switch {
 	case t.Offline:
 		return table.State(table.Bad, "offline")
@@ -281,7 +289,7 @@ func stateOf(t *client.Target) table.Cell {
 	return table.State(table.Good, "ready")
 }
 
-func describeACL(a *client.ACL) string {
+func describeACL(a *admin.ACL) string {
 	if a.Empty() {
 		return "nobody"
 	}
@@ -307,7 +315,7 @@ func newTargetSetCmd(g *global) *cobra.Command {
 			if c.Flags().NFlag() == 0 {
 				return usagef("nothing to set; give --sessions, --offline, --spread or --redirect")
 			}
-			return g.changeTarget(c.Context(), a[0], "target "+a[0]+" is changed", func(t *client.Target) error { return o.apply(c, t) })
+			return g.changeTarget(c.Context(), a[0], "target "+a[0]+" is changed", func(t *admin.Target) error { return o.apply(c, t) })
 		},
 	}
 	o.addFlags(c)
@@ -353,7 +361,7 @@ func runTargetDelete(ctx context.Context, g *global, name string, force bool) er
 				}
 			}
 		}
-		err = c.Change(ctx, func(all *client.Targets) error {
+		err = c.Change(ctx, func(all *admin.Targets) error {
 			x, err := all.Find(t.Name)
 			if err == nil {
 				all.Remove(x)

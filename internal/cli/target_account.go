@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -29,8 +29,8 @@ input; they are kept encrypted and never shown again.`,
   ashlar target account bind host1 iqn.2026-01.com.example:disk1`,
 		newTargetAccountAddCmd(g, "add", "add an account", false), newTargetAccountAddCmd(g, "set", "change the secret of an account", true),
 		newTargetAccountListCmd(g),
-		newTargetAccountBindCmd(g, "bind", "have an account be asked for, or proven", (*client.Targets).Bind),
-		newTargetAccountBindCmd(g, "unbind", "no longer ask for an account, or prove it", (*client.Targets).Unbind),
+		newTargetAccountBindCmd(g, "bind", "have an account be asked for, or proven", (*admin.Targets).Bind),
+		newTargetAccountBindCmd(g, "unbind", "no longer ask for an account, or prove it", (*admin.Targets).Unbind),
 		newTargetAccountDeleteCmd(g))
 }
 
@@ -50,10 +50,10 @@ login that was overheard, and some initiators take no more.
 			if err != nil {
 				return err
 			}
-			if len(secret) > 0 && len(secret) < client.AccountSecretGood {
-				fmt.Fprintf(g.Err, "ashlar: a secret of fewer than %d characters can be guessed from a login that was overheard\n", client.AccountSecretGood)
+			if len(secret) > 0 && len(secret) < admin.AccountSecretGood {
+				fmt.Fprintf(g.Err, "ashlar: a secret of fewer than %d characters can be guessed from a login that was overheard\n", admin.AccountSecretGood)
 			}
-			err = g.changeTargets(c.Context(), "account "+a[0]+" is kept", func(all *client.Targets) error {
+			err = g.changeTargets(c.Context(), "account "+a[0]+" is kept", func(all *admin.Targets) error {
 				return all.AddAccount(a[0], secret, replace)
 			})
 			if errors.Is(err, ashlar.Exist) {
@@ -100,7 +100,7 @@ func newTargetAccountListCmd(g *global) *cobra.Command {
 	}
 }
 
-func newTargetAccountBindCmd(g *global, verb, short string, change func(*client.Targets, *client.Target, string, bool) error) *cobra.Command {
+func newTargetAccountBindCmd(g *global, verb, short string, change func(*admin.Targets, *admin.Target, string, bool) error) *cobra.Command {
 	outgoing := false
 	c := &cobra.Command{
 		Use: verb + " NAME [TARGET]", Short: short,
@@ -116,8 +116,8 @@ target it is that of discovery. Logins after this one are concerned.
 				where = a[1]
 			}
 			open, shared := false, ""
-			err := g.changeTargets(c.Context(), fmt.Sprintf("account %s: %s %s", a[0], verb, where), func(all *client.Targets) error {
-				var t *client.Target
+			err := g.changeTargets(c.Context(), fmt.Sprintf("account %s: %s %s", a[0], verb, where), func(all *admin.Targets) error {
+				var t *admin.Target
 				if len(a) > 1 {
 					var err error
 					if t, err = all.Find(a[1]); err != nil {
@@ -152,7 +152,7 @@ for no other would let everybody in.
   ashlar target account unbind host1 1 && ashlar target account delete host1`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.changeTargets(c.Context(), "account "+a[0]+" is deleted", func(all *client.Targets) error {
+			return g.changeTargets(c.Context(), "account "+a[0]+" is deleted", func(all *admin.Targets) error {
 				if uses := all.AccountUses(a[0]); len(uses) > 0 {
 					return hintf(ashlar.E("delete account", ashlar.Busy, a[0], errors.New("it is bound to "+strings.Join(uses, ", "))),
 						"`ashlar target account unbind %s TARGET` first", a[0])

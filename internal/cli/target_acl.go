@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 func newTargetACLCmd(g *global) *cobra.Command {
@@ -20,13 +20,13 @@ of each. (tgt lets in whoever matches any rule.)`,
 		`  ashlar target acl allow iqn.2026-01.com.example:disk1 10.0.0.0/8
   ashlar target acl allow 1 iqn.1993-08.org.debian:01:abcdef`,
 		newTargetACLChangeCmd(g, "allow", "let initiators log in", "Adds rules; those that are there already stay.",
-			func(t *client.Target, rules []string) error { return allow(&t.ACL, rules) }),
+			func(t *admin.Target, rules []string) error { return allow(&t.ACL, rules) }),
 		newTargetACLChangeCmd(g, "deny", "take rules away",
 			"Takes rules away, as they were given. Who matches none that is left is logged out.",
-			func(t *client.Target, rules []string) error { return deny(&t.ACL, rules) }))
+			func(t *admin.Target, rules []string) error { return deny(&t.ACL, rules) }))
 }
 
-func newTargetACLChangeCmd(g *global, verb, short, long string, change func(*client.Target, []string) error) *cobra.Command {
+func newTargetACLChangeCmd(g *global, verb, short, long string, change func(*admin.Target, []string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: verb + " TARGET RULE...", Short: short,
 		Long: long + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
@@ -34,9 +34,9 @@ func newTargetACLChangeCmd(g *global, verb, short, long string, change func(*cli
 			"  ashlar target acl " + verb + " 1 iqn.1993-08.org.debian:01:abcdef",
 		Args: args(2, -1), ValidArgsFunction: g.completeTargets,
 		RunE: func(c *cobra.Command, a []string) error {
-			var now client.ACL
+			var now admin.ACL
 			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
-				err := s.Change(ctx, func(all *client.Targets) error {
+				err := s.Change(ctx, func(all *admin.Targets) error {
 					t, err := all.Find(a[0])
 					if err != nil {
 						return err
@@ -55,18 +55,18 @@ func newTargetACLChangeCmd(g *global, verb, short, long string, change func(*cli
 }
 
 // rule returns the list a rule belongs to, and its one form.
-func rule(a *client.ACL, s string) (*[]string, string, error) {
+func rule(a *admin.ACL, s string) (*[]string, string, error) {
 	for _, sort := range []string{"iqn.", "eui.", "naa."} {
 		if strings.HasPrefix(strings.ToLower(s), sort) {
-			name, err := client.ParseInitiatorName(s)
+			name, err := admin.ParseInitiatorName(s)
 			return &a.Initiators, name, err
 		}
 	}
-	addr, err := client.ParseAddressRule(s)
+	addr, err := admin.ParseAddressRule(s)
 	return &a.Addresses, addr, err
 }
 
-func allow(a *client.ACL, rules []string) error {
+func allow(a *admin.ACL, rules []string) error {
 	for _, s := range rules {
 		to, r, err := rule(a, s)
 		if err != nil {
@@ -81,7 +81,7 @@ func allow(a *client.ACL, rules []string) error {
 
 // deny takes rules away. Without the last name or the last address the rules that
 // are left would let in more than before: that is refused.
-func deny(a *client.ACL, rules []string) error {
+func deny(a *admin.ACL, rules []string) error {
 	names, addrs := len(a.Initiators) > 0, len(a.Addresses) > 0
 	for _, s := range rules {
 		from, r, err := rule(a, s)

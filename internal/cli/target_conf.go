@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
 )
 
@@ -76,13 +76,13 @@ knows is an error here; ` + "`ashlar tgt-admin`" + ` passes over it, as tgt does
 }
 
 func newTargetPortalCmd(g *global) *cobra.Command {
-	change := func(verb, short, long string, f func(*client.Targets, string) error) *cobra.Command {
+	change := func(verb, short, long string, f func(*admin.Targets, string) error) *cobra.Command {
 		return &cobra.Command{
 			Use: verb + " ADDR[:PORT]", Short: short, Long: long + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 			Example: "  ashlar target portal " + verb + " 10.0.0.1:3261\n  ashlar target portal " + verb + " [fd00::1]",
 			Args:    args(1, 1),
 			RunE: func(c *cobra.Command, a []string) error {
-				err := g.changeTargets(c.Context(), "portal "+a[0]+": "+verb, func(all *client.Targets) error { return f(all, a[0]) })
+				err := g.changeTargets(c.Context(), "portal "+a[0]+": "+verb, func(all *admin.Targets) error { return f(all, a[0]) })
 				if errors.Is(err, ashlar.NotExist) {
 					return hintf(err, "portals of a node's configuration are changed there: [gateway] in ashlar.toml")
 				}
@@ -116,6 +116,6 @@ func newTargetPortalCmd(g *global) *cobra.Command {
 		"A gateway listens at the portals of its configuration, and at these if it has the address.",
 		`  ashlar target portal list
   ashlar target portal add 10.0.0.1:3261`,
-		list, change("add", "have gateways listen at an address", "Each gateway that has the address listens there, also when it comes later.", (*client.Targets).AddPortal),
-		change("remove", "no longer listen at an address", "Initiators that came by it are asked to log out, and disconnected after 10 s.", (*client.Targets).RemovePortal))
+		list, change("add", "have gateways listen at an address", "Each gateway that has the address listens there, also when it comes later.", (*admin.Targets).AddPortal),
+		change("remove", "no longer listen at an address", "Initiators that came by it are asked to log out, and disconnected after 10 s.", (*admin.Targets).RemovePortal))
 }

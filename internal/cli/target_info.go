@@ -9,8 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 func newTargetInfoCmd(g *global) *cobra.Command {
@@ -29,7 +30,7 @@ it after "scsi-": the same through every gateway, whatever the image is called.
 
 // unitInfo is a logical unit with what is behind it.
 type unitInfo struct {
-	client.LUN
+	admin.LUN
 	WWID    string `json:"wwid,omitempty"`
 	Bytes   uint64 `json:"bytes"`
 	Missing string `json:"missing,omitempty"` // why there is nothing behind it
@@ -38,10 +39,10 @@ type unitInfo struct {
 
 // targetInfo is a target as info shows it.
 type targetInfo struct {
-	client.Target
+	admin.Target
 	Portals  []string               `json:"portals"` // where initiators find it
 	Units    []unitInfo             `json:"luns"`
-	Sessions []client.TargetSession `json:"sessions"`
+	Sessions []ashlar.TargetSession `json:"sessions"`
 }
 
 func runTargetInfo(ctx context.Context, g *global, name string) error {
@@ -67,16 +68,16 @@ func describeTarget(ctx context.Context, c configured, name string) (*targetInfo
 	if err != nil {
 		return nil, err
 	}
-	owners, _, err := client.ImageOwners(ctx, c)
+	owners, _, err := state.ImageOwners(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	info := &targetInfo{Target: *t, Units: []unitInfo{}, Sessions: []client.TargetSession{}}
+	info := &targetInfo{Target: *t, Units: []unitInfo{}, Sessions: []ashlar.TargetSession{}}
 	for _, l := range t.LUNs {
 		u := unitInfo{LUN: l}
 		uuid := ""
 		if l.Source != "" {
-			s, err := c.SourceInfo(ctx, l.Source)
+			s, err := c.client.SourceInfo(ctx, l.Source)
 			switch {
 			case errors.Is(err, ashlar.NotExist):
 				u.Missing = err.Error()
@@ -90,7 +91,7 @@ func describeTarget(ctx context.Context, c configured, name string) (*targetInfo
 			}
 		}
 		if u.Missing == "" {
-			u.WWID = client.UnitWWID(&l, client.UnitID(c.Cluster(), t.UnitKey(&l, uuid)))
+			u.WWID = admin.UnitWWID(&l, admin.UnitID(c.client.Cluster(), t.UnitKey(&l, uuid)))
 		}
 		info.Units = append(info.Units, u)
 	}
@@ -141,7 +142,7 @@ func printTarget(g *global, t *targetInfo) {
 }
 
 // unitFlags says in words what is special about a unit.
-func unitFlags(l *client.LUN) string {
+func unitFlags(l *admin.LUN) string {
 	var out []string
 	for _, f := range []struct {
 		on   bool
@@ -149,7 +150,7 @@ func unitFlags(l *client.LUN) string {
 	}{
 		{l.WriteProtected(), "read-only"}, {l.Offline, "offline"}, {l.Removable, "removable"}, {l.WriteThrough, "write-through"},
 		{l.BlockSize != 0, fmt.Sprintf("blocks of %d", l.BlockSize)},
-		{l.Limits != (client.IOLimits{}), "limited"}, {l.PerInitiator != (client.IOLimits{}), "limited for each initiator"},
+		{l.Limits != (admin.IOLimits{}), "limited"}, {l.PerInitiator != (admin.IOLimits{}), "limited for each initiator"},
 		{!l.ACL.Empty(), "for " + describeACL(&l.ACL)},
 	} {
 		if f.on {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
 )
@@ -27,7 +27,7 @@ change, and need not log in again.`,
 
 // lunOptions are the values of a logical unit.
 type lunOptions struct {
-	client.LUN
+	admin.LUN
 	bandwidth, eachBandwidth string
 	burst, eachBurst         time.Duration
 	allow                    []string
@@ -55,7 +55,7 @@ func (o *lunOptions) addFlags(c *cobra.Command) {
 }
 
 // apply sets what was given.
-func (o *lunOptions) apply(c *cobra.Command, l *client.LUN) error {
+func (o *lunOptions) apply(c *cobra.Command, l *admin.LUN) error {
 	for _, f := range []struct {
 		flag string
 		set  func()
@@ -88,7 +88,7 @@ func (o *lunOptions) apply(c *cobra.Command, l *client.LUN) error {
 		*f.to = n
 	}
 	if c.Flags().Changed("allow") {
-		l.ACL = client.ACL{}
+		l.ACL = admin.ACL{}
 	}
 	for _, p := range o.params {
 		if err := tgtadm.SetParam(l, p); err != nil {
@@ -108,12 +108,12 @@ func newTargetLUNAddCmd(g *global) *cobra.Command {
   ashlar target lun add 1 main:/images/cd.iso --lun 7 --read-only`,
 		Args: args(2, 2), ValidArgsFunction: g.completeTargets,
 		RunE: func(c *cobra.Command, a []string) error {
-			l := client.LUN{Source: client.FullSource(a[1])}
+			l := admin.LUN{Source: admin.FullSource(a[1])}
 			if err := o.apply(c, &l); err != nil {
 				return err
 			}
-			if number > client.LUNMax {
-				return usagef("--lun %d: at most %d", number, client.LUNMax)
+			if number > admin.LUNMax {
+				return usagef("--lun %d: at most %d", number, admin.LUNMax)
 			}
 			return runTargetLUNAdd(c.Context(), g, a[0], l, number)
 		},
@@ -123,16 +123,16 @@ func newTargetLUNAddCmd(g *global) *cobra.Command {
 	return c
 }
 
-func runTargetLUNAdd(ctx context.Context, g *global, target string, l client.LUN, number int) error {
+func runTargetLUNAdd(ctx context.Context, g *global, target string, l admin.LUN, number int) error {
 	return g.onTargets(ctx, func(ctx context.Context, c configured) error {
-		info, err := c.SourceInfo(ctx, l.Source)
+		info, err := c.client.SourceInfo(ctx, l.Source)
 		if err != nil {
 			return err
 		}
 		if l.BlockSize != 0 && l.BlockSize < info.BlockSize {
 			return usagef("--block-size %d: the image has blocks of %d", l.BlockSize, info.BlockSize)
 		}
-		err = c.Change(ctx, func(all *client.Targets) error {
+		err = c.Change(ctx, func(all *admin.Targets) error {
 			t, err := all.Find(target)
 			if err != nil {
 				return err
@@ -158,7 +158,7 @@ func runTargetLUNAdd(ctx context.Context, g *global, target string, l client.LUN
 func lunArg(s string) (uint8, error) {
 	n, err := strconv.ParseUint(s, 10, 8)
 	if err != nil {
-		return 0, usagef("LUN %q: want a number up to %d", s, client.LUNMax)
+		return 0, usagef("LUN %q: want a number up to %d", s, admin.LUNMax)
 	}
 	return uint8(n), nil
 }
@@ -179,7 +179,7 @@ func newTargetLUNSetCmd(g *global) *cobra.Command {
 			if c.Flags().NFlag() == 0 {
 				return usagef("nothing to set; `ashlar target lun set --help` shows what there is")
 			}
-			return g.changeTarget(c.Context(), a[0], fmt.Sprintf("LUN %d of %s is changed", n, a[0]), func(t *client.Target) error {
+			return g.changeTarget(c.Context(), a[0], fmt.Sprintf("LUN %d of %s is changed", n, a[0]), func(t *admin.Target) error {
 				l := t.LUN(n)
 				if l == nil {
 					return ashlar.E("change", ashlar.NotExist, fmt.Sprintf("LUN %d of %s", n, t.Name), nil)
@@ -208,7 +208,7 @@ way are aborted, and initiators told; unmount it there first.
 				return err
 			}
 			return g.changeTarget(c.Context(), a[0], fmt.Sprintf("LUN %d of %s is gone; what was behind it stays", n, a[0]),
-				func(t *client.Target) error { return t.RemoveLUN(n) })
+				func(t *admin.Target) error { return t.RemoveLUN(n) })
 		},
 	}
 }

@@ -5,20 +5,22 @@ import (
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // unitState returns what a logical unit keeps, by Target.UnitKey, and the document that
 // it is from, of Version 0 if there is none yet.
-func unitState(ctx context.Context, docs client.DocumentReader, key string) (*scsi.State, client.Document, error) {
-	name := client.UnitDocuments + key
+func unitState(ctx context.Context, docs ashlar.DocumentReader, key string) (*scsi.State, ashlar.Document, error) {
+	name := state.UnitDocuments + key
 	all, _, err := docs.Documents(ctx, name)
 	if err != nil {
-		return nil, client.Document{}, err
+		return nil, ashlar.Document{}, err
 	}
-	d := client.Document{Name: name}
+	d := ashlar.Document{Name: name}
 	if len(all) > 0 && all[0].Name == name {
 		d = all[0]
 	}
@@ -29,8 +31,8 @@ func unitState(ctx context.Context, docs client.DocumentReader, key string) (*sc
 // whileFree has a change of targets fail with ashlar.Busy if it takes a medium that an
 // initiator keeps from removal (SPC-4 §6.17), as Linux does while a disk is open. No
 // initiator comes between: its wish is kept in a document that the change needs.
-func whileFree(ctx context.Context, docs client.DocumentReader, edit func(*client.Targets) error) func(*client.Targets) error {
-	return func(all *client.Targets) error {
+func whileFree(ctx context.Context, docs ashlar.DocumentReader, edit func(*admin.Targets) error) func(*admin.Targets) error {
+	return func(all *admin.Targets) error {
 		was := media(all)
 		if err := edit(all); err != nil {
 			return err
@@ -56,7 +58,7 @@ func whileFree(ctx context.Context, docs client.DocumentReader, edit func(*clien
 type medium struct{ lun, source string }
 
 // media lists what is in removable units, by Target.UnitKey.
-func media(all *client.Targets) map[string]medium {
+func media(all *admin.Targets) map[string]medium {
 	out := map[string]medium{}
 	for _, t := range all.List {
 		for i := range t.LUNs {
@@ -71,7 +73,7 @@ func media(all *client.Targets) map[string]medium {
 // thatFits has a change of targets fail if a unit gets a medium that is not there, or
 // blocks that its medium can not have: no gateway would serve it. Who adds units has seen
 // that there is something behind them.
-func thatFits(ctx context.Context, about func(context.Context, string) (*client.ImageInfo, error), edit func(*client.Targets) error) func(*client.Targets) error {
+func thatFits(ctx context.Context, about func(context.Context, string) (*client.ImageInfo, error), edit func(*admin.Targets) error) func(*admin.Targets) error {
 	type unit struct {
 		target string
 		number uint8
@@ -80,7 +82,7 @@ func thatFits(ctx context.Context, about func(context.Context, string) (*client.
 		source string
 		block  uint32
 	}
-	return func(all *client.Targets) error {
+	return func(all *admin.Targets) error {
 		was := map[unit]drive{}
 		for _, t := range all.List {
 			for _, l := range t.LUNs {

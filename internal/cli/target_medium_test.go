@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
@@ -15,16 +16,16 @@ import (
 // SPC-4 §6.17.
 func TestAMediumStaysWhileAnInitiatorKeepsIt(t *testing.T) {
 	docs := new(documenttest.Memory)
-	store, err := client.NewTargetStore(docs, []byte("secret"))
+	store, err := admin.NewTargetStore(docs, []byte("secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	const name = "iqn.2026-01.x:a"
-	change := func(edit func(*client.Targets) error) error {
+	change := func(edit func(*admin.Targets) error) error {
 		return store.Change(t.Context(), whileFree(t.Context(), docs, edit))
 	}
 	load := func(source string) error {
-		return change(func(all *client.Targets) error { all.List[0].LUNs[0].Source = source; return nil })
+		return change(func(all *admin.Targets) error { all.List[0].LUNs[0].Source = source; return nil })
 	}
 	keep := func(by ...scsi.NexusID) {
 		t.Helper()
@@ -37,8 +38,8 @@ func TestAMediumStaysWhileAnInitiatorKeepsIt(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	err = change(func(all *client.Targets) error {
-		_, err := all.Add(client.Target{Name: name, LUNs: []client.LUN{{Number: 1, Source: "default/a", Removable: true}}})
+	err = change(func(all *admin.Targets) error {
+		_, err := all.Add(admin.Target{Name: name, LUNs: []admin.LUN{{Number: 1, Source: "default/a", Removable: true}}})
 		return err
 	})
 	if err != nil {
@@ -52,7 +53,7 @@ func TestAMediumStaysWhileAnInitiatorKeepsIt(t *testing.T) {
 	if err := load("default/c"); !errors.Is(err, ashlar.Busy) || !errors.Is(err, tgtadm.ErrPrevented) {
 		t.Errorf("kept: %v", err)
 	}
-	if err := change(func(all *client.Targets) error { all.List[0].LUNs[0].Vendor = "ACME"; return nil }); err != nil {
+	if err := change(func(all *admin.Targets) error { all.List[0].LUNs[0].Vendor = "ACME"; return nil }); err != nil {
 		t.Errorf("a change that leaves it there: %v", err)
 	}
 	keep()
@@ -64,7 +65,7 @@ func TestAMediumStaysWhileAnInitiatorKeepsIt(t *testing.T) {
 // A unit with a medium that is not there, or of other blocks, is served no more: the
 // command has to refuse it.
 func TestAUnitGetsAMediumThatItCanHave(t *testing.T) {
-	store, err := client.NewTargetStore(new(documenttest.Memory), []byte("secret"))
+	store, err := admin.NewTargetStore(new(documenttest.Memory), []byte("secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,11 +78,11 @@ func TestAUnitGetsAMediumThatItCanHave(t *testing.T) {
 		}
 		return nil, ashlar.E("image", ashlar.NotExist, source, nil)
 	}
-	change := func(edit func(*client.Targets) error) error {
+	change := func(edit func(*admin.Targets) error) error {
 		return store.Change(t.Context(), thatFits(t.Context(), about, edit))
 	}
-	err = change(func(all *client.Targets) error {
-		_, err := all.Add(client.Target{Name: "iqn.2026-01.x:a", LUNs: []client.LUN{{Number: 1, Source: "default/a", Removable: true}}})
+	err = change(func(all *admin.Targets) error {
+		_, err := all.Add(admin.Target{Name: "iqn.2026-01.x:a", LUNs: []admin.LUN{{Number: 1, Source: "default/a", Removable: true}}})
 		return err
 	})
 	if err != nil {
@@ -95,7 +96,7 @@ func TestAUnitGetsAMediumThatItCanHave(t *testing.T) {
 		{"default/gone", 0, ashlar.NotExist}, {"default/large", 512, ashlar.Invalid}, {"default/odd", 4096, ashlar.Invalid},
 		{"default/a", 4096, nil}, {"default/large", 0, nil}, {"", 0, nil},
 	} {
-		set := func(all *client.Targets) error {
+		set := func(all *admin.Targets) error {
 			l := all.List[0].LUN(1)
 			l.Source, l.BlockSize = c.source, c.block
 			return nil
@@ -104,8 +105,8 @@ func TestAUnitGetsAMediumThatItCanHave(t *testing.T) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
-	add := func(all *client.Targets) error {
-		return all.List[0].AddLUN(client.LUN{Number: 2, Source: "default/large", BlockSize: 512})
+	add := func(all *admin.Targets) error {
+		return all.List[0].AddLUN(admin.LUN{Number: 2, Source: "default/large", BlockSize: 512})
 	}
 	if err := change(add); !errors.Is(err, ashlar.Invalid) {
 		t.Errorf("a new one: %v", err)

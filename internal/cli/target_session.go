@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -45,8 +44,8 @@ func newTargetSessionListCmd(g *global) *cobra.Command {
 }
 
 // sessionsOf lists the iSCSI sessions of a target, or with no name of all.
-func sessionsOf(ctx context.Context, s configured, name []string) ([]client.TargetSession, error) {
-	out := []client.TargetSession{}
+func sessionsOf(ctx context.Context, s configured, name []string) ([]ashlar.TargetSession, error) {
+	out := []ashlar.TargetSession{}
 	all, err := s.TargetSessions(ctx)
 	if err != nil || len(name) == 0 {
 		return append(out, all...), err
@@ -67,7 +66,7 @@ func sessionsOf(ctx context.Context, s configured, name []string) ([]client.Targ
 	return out, nil
 }
 
-func printSessions(g *global, in []client.TargetSession) {
+func printSessions(g *global, in []ashlar.TargetSession) {
 	t := table.New("session", "target", "initiator", "from", "since", "read", "written", "portal")
 	for _, s := range in {
 		from, to, read, written := "", "", uint64(0), uint64(0)

@@ -5,15 +5,15 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar"
 )
 
 // A host with multipath has a session at each gateway: they are told apart by their portals.
 func TestSessionsAreShownWithTheirPortals(t *testing.T) {
 	var out bytes.Buffer
-	var in []client.TargetSession
+	var in []ashlar.TargetSession
 	for i, to := range []string{"10.0.0.1:3260", "10.0.0.2:3260"} {
-		in = append(in, client.TargetSession{ID: uint16(i + 1), Target: "iqn.t", Initiator: "iqn.i", Connections: []client.TargetConnection{{From: "10.0.0.9:4711", To: to}}})
+		in = append(in, ashlar.TargetSession{ID: uint16(i + 1), Target: "iqn.t", Initiator: "iqn.i", Connections: []ashlar.TargetConnection{{From: "10.0.0.9:4711", To: to}}})
 	}
 	g := newGlobal(stdio{})
 	g.Out = &out

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
@@ -17,19 +18,22 @@ import (
 // tgtCluster is the cluster as the commands of tgt see it.
 type tgtCluster struct{ configured }
 
+// Cluster implements tgtadm.Cluster.
+func (c tgtCluster) Cluster() ashlar.ClusterID { return c.client.Cluster() }
+
 // Sessions implements tgtadm.Cluster.
-func (c tgtCluster) Sessions(ctx context.Context) ([]client.TargetSession, error) {
+func (c tgtCluster) Sessions(ctx context.Context) ([]ashlar.TargetSession, error) {
 	return c.TargetSessions(ctx)
 }
 
 // EndSession implements tgtadm.Cluster.
-func (c tgtCluster) EndSession(ctx context.Context, s client.TargetSession, connection uint16, all bool) error {
+func (c tgtCluster) EndSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error {
 	return c.EndTargetSession(ctx, s, connection, all)
 }
 
 // Medium implements tgtadm.Cluster.
 func (c tgtCluster) Medium(ctx context.Context, source string) (tgtadm.Medium, error) {
-	i, err := c.SourceInfo(ctx, source)
+	i, err := c.client.SourceInfo(ctx, source)
 	if err != nil {
 		return tgtadm.Medium{}, err
 	}
@@ -38,7 +42,7 @@ func (c tgtCluster) Medium(ctx context.Context, source string) (tgtadm.Medium, e
 
 // Unit implements tgtadm.Cluster.
 func (c tgtCluster) Unit(ctx context.Context, key string) (tgtadm.UnitState, error) {
-	s, _, err := unitState(ctx, c.Client, key)
+	s, _, err := unitState(ctx, c.Conn, key)
 	if err != nil {
 		return tgtadm.UnitState{}, err
 	}
@@ -47,7 +51,7 @@ func (c tgtCluster) Unit(ctx context.Context, key string) (tgtadm.UnitState, err
 
 // Portals implements tgtadm.Cluster.
 func (c tgtCluster) Portals(ctx context.Context) ([]tgtadm.Portal, error) {
-	all, err := client.Gateways(ctx, c.Client)
+	all, err := admin.Gateways(ctx, c.Conn)
 	var out []tgtadm.Portal
 	for _, g := range all {
 		for _, addr := range g.Portals {
@@ -98,8 +102,8 @@ func runTgt(ctx context.Context, g *global, name string, args []string) int {
 			}
 			return nil, err
 		}
-		s, err := c.TargetStore()
-		return tgtCluster{configured{c, s}}, err
+		s, err := newConfigured(ctx, c)
+		return tgtCluster{s}, err
 	})
 }
 

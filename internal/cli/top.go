@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/top"
 )
@@ -54,7 +55,7 @@ shown for them and for it. With NO_COLOR set there are no colours.
 			case o.interval < time.Second:
 				return usagef("--interval %v: want 1s or more", o.interval)
 			}
-			return g.admin(func(a *admin) error { return runTop(c.Context(), g, &top.Watcher{Conn: a.health().Conn()}, o) })
+			return g.admin(func(a *admin.Conn) error { return runTop(c.Context(), g, &top.Watcher{Conn: a}, o) })
 		},
 	}
 	c.Flags().StringVar(&o.screen.Order, "sort", top.Orders[0], "by "+strings.Join(top.Orders, ", "))

@@ -2,18 +2,12 @@ package cli
 
 import (
 	"context"
-	"crypto/sha256"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/transport/trust"
-	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/admin"
 )
 
 func newTrustCmd(g *global) *cobra.Command {
@@ -26,95 +20,29 @@ contents of files and images are authenticated, and encrypted if you say so.`,
 		newTrustStatusCmd(g), newTrustEncryptCmd(g), newTrustRetireCmd(g), newTrustAuthorityCmd(g))
 }
 
-// trustInfo is how a cluster stands with trust.
-type trustInfo struct {
-	Authority     string   `json:"authority_sha256"`
-	EncryptData   bool     `json:"encrypt_data"`
-	SecretRetired bool     `json:"secret_retired"`
-	Caller        string   `json:"caller"`
-	Uncertified   []string `json:"nodes_without_certificate"`
-	BySecret      []string `json:"connected_by_secret"`
-
-	trust  wire.Trust
-	keys   *wire.Keys
-	status *wire.Status
-	nodes  []string // of every role
-}
-
-func (a *admin) trust(ctx context.Context) (*trustInfo, error) {
-	var now wire.TrustNow
-	err := a.call(ctx, &wire.WatchTrust{}, &now)
-	if err != nil {
-		return nil, needsUpgrade(err)
-	}
-	t := &trustInfo{
-		Authority: fmt.Sprintf("%x", sha256.Sum256(now.Trust.Authority)), EncryptData: now.Trust.EncryptData, SecretRetired: now.Trust.SecretRetired,
-		BySecret: []string{}, trust: now.Trust,
-	}
-	if t.keys, err = a.keys(ctx); err != nil {
-		return nil, err
-	}
-	if t.status, err = a.Status(ctx); err != nil {
-		return nil, err
-	}
-	gateways, err := client.Gateways(ctx, a)
-	if err != nil {
-		return nil, err
-	}
-	for _, n := range nodes(t.status, nil) {
-		t.nodes = append(t.nodes, n.Name)
-	}
-	for _, n := range gateways {
-		if !slices.Contains(t.nodes, n.Name) {
-			t.nodes = append(t.nodes, n.Name)
-		}
-	}
-	certified := map[string]bool{}
-	for _, k := range t.keys.Keys {
-		if k.Holder.Kind == wire.HolderNode && k.Revoked == 0 {
-			certified[k.Holder.Name] = true
-		}
-	}
-	t.Uncertified = slices.DeleteFunc(append([]string{}, t.nodes...), func(name string) bool { return certified[name] })
-	for _, u := range t.keys.BySecret {
-		t.BySecret = append(t.BySecret, u.Name+" at "+u.Addr)
-	}
-	t.Caller = t.keys.Caller.String()
-	return t, nil
-}
-
-// withTrust returns the RunE of a command that begins with a look at trust.
-func (g *global) withTrust(fn func(ctx context.Context, a *admin, t *trustInfo, args []string) error) func(*cobra.Command, []string) error {
-	return func(c *cobra.Command, args []string) error {
-		return g.admin(func(a *admin) error {
-			t, err := a.trust(c.Context())
-			if err != nil {
+// showTrust prints the state of trust. It first makes the change, unless that is nil.
+func showTrust(ctx context.Context, g *global, change func(*admin.Conn) error) error {
+	return g.admin(func(a *admin.Conn) error {
+		if change != nil {
+			if err := change(a); err != nil {
 				return err
 			}
-			return fn(c.Context(), a, t, args)
-		})
-	}
+		}
+		t, err := a.Trust(ctx)
+		if err != nil {
+			return err
+		}
+		return printTrust(g, t)
+	})
 }
 
-// setTrust makes a change, and prints how things stand then.
-func (g *global) setTrust(ctx context.Context, a *admin, t *trustInfo, change wire.TrustChange) error {
-	if err := a.call(ctx, &wire.SetTrust{Version: t.trust.Version, Change: change}, nil); err != nil {
-		return err
-	}
-	t, err := a.trust(ctx)
-	if err != nil {
-		return err
-	}
-	return t.print(g)
-}
-
-func (t *trustInfo) print(g *global) error {
+func printTrust(g *global, t *admin.Trust) error {
 	if g.json {
 		return printJSON(g.Out, t)
 	}
 	g.sayf("authority  SHA-256 %s", t.Authority)
 	g.sayf("you are    %s", t.Caller)
-	g.sayf("nodes      %d of %d have a certificate", len(t.nodes)-len(t.Uncertified), len(t.nodes))
+	g.sayf("nodes      %d of %d have a certificate", len(t.Nodes)-len(t.Uncertified), len(t.Nodes))
 	for _, name := range t.Uncertified {
 		g.sayf("           %s has none", name)
 	}
@@ -141,7 +69,7 @@ func newTrustStatusCmd(g *global) *cobra.Command {
 		Example: `  ashlar trust status
   ashlar trust status -json`,
 		Args: args(0, 0),
-		RunE: g.withTrust(func(_ context.Context, _ *admin, t *trustInfo, _ []string) error { return t.print(g) }),
+		RunE: func(c *cobra.Command, _ []string) error { return showTrust(c.Context(), g, nil) },
 	}
 }
 
@@ -160,13 +88,13 @@ for a machine that fell silent: some seconds.
 		Example: `  ashlar trust encrypt on
   ashlar trust encrypt off`,
 		Args: args(1, 1), ValidArgs: []string{"on", "off"},
-		RunE: g.withTrust(func(ctx context.Context, a *admin, t *trustInfo, args []string) error {
-			change, ok := map[string]wire.TrustChange{"on": wire.EncryptData, "off": wire.AuthenticateData}[strings.ToLower(args[0])]
-			if !ok {
+		RunE: func(c *cobra.Command, args []string) error {
+			word := strings.ToLower(args[0])
+			if !slices.Contains(c.ValidArgs, word) {
 				return usagef("%q: want on or off", args[0])
 			}
-			return g.setTrust(ctx, a, t, change)
-		}),
+			return showTrust(c.Context(), g, func(a *admin.Conn) error { return a.SetDataEncryption(c.Context(), word == "on") })
+		},
 	}
 }
 
@@ -185,55 +113,12 @@ their secret file: what the masters store is sealed under it.
 		Example: `  ashlar trust status
   ashlar trust retire-secret`,
 		Args: args(0, 0),
-		RunE: g.withTrust(func(ctx context.Context, a *admin, t *trustInfo, _ []string) error {
-			if err := t.mayRetire(force); err != nil {
-				return err
-			}
-			return g.setTrust(ctx, a, t, wire.RetireSecret)
-		}),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return showTrust(c.Context(), g, func(a *admin.Conn) error { return a.RetireSecret(c.Context(), force) })
+		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "shut out those who still need it")
 	return c
-}
-
-// noMajority is what no --force overrides: it takes a leader to let a node in again.
-const noMajority = "too few masters would be left to have a leader, or to let the others in again"
-
-// majorityWithout tells whether most masters are up, have a certificate, and are not that node.
-func (t *trustInfo) majorityWithout(node string) bool {
-	var voters, left int
-	for _, m := range t.status.Masters {
-		if m.Learner {
-			continue
-		}
-		if voters++; m.Alive && m.Name != node && !slices.Contains(t.Uncertified, m.Name) {
-			left++
-		}
-	}
-	return left > voters/2
-}
-
-// mayRetire says whom retiring the secret would shut out.
-func (t *trustInfo) mayRetire(force bool) error {
-	busy := func(why string) error { return ashlar.E("retire secret", ashlar.Busy, "", errors.New(why)) }
-	for _, u := range t.keys.BySecret {
-		if slices.Contains(t.nodes, u.Name) && !slices.Contains(t.Uncertified, u.Name) { // it has gone back to an older release
-			t.Uncertified = append(t.Uncertified, u.Name)
-		}
-	}
-	switch {
-	case t.keys.Caller.Kind == wire.HolderSecret:
-		return hintf(busy("this command has come in by it"), "run `ashlar key create ops --admin`, and this again with --cluster ops.toml")
-	case !t.SecretRetired && !t.majorityWithout(""):
-		return hintf(busy(noMajority), "upgrade and start the masters first: `ashlar trust status` shows who has no certificate")
-	case force || t.SecretRetired:
-		return nil
-	case len(t.Uncertified) > 0:
-		return hintf(busy("without a certificate: "+strings.Join(t.Uncertified, ", ")), "upgrade and start them, or remove them; --force shuts them out")
-	case len(t.BySecret) > 0:
-		return hintf(busy("connected by it: "+strings.Join(t.BySecret, ", ")), "restart them with this release and a key of `ashlar key create`; --force shuts them out")
-	}
-	return nil
 }
 
 func newTrustAuthorityCmd(g *global) *cobra.Command {
@@ -243,13 +128,18 @@ func newTrustAuthorityCmd(g *global) *cobra.Command {
 		Example: `  ashlar trust authority > ashlar-ca.pem
   ashlar trust authority | openssl x509 -noout -text`,
 		Args: args(0, 0),
-		RunE: g.withTrust(func(_ context.Context, _ *admin, t *trustInfo, _ []string) error {
-			text := trust.CertificateText(t.trust.Authority)
-			if g.json {
-				return printJSON(g.Out, map[string]string{"certificate": string(text)})
-			}
-			_, err := g.Out.Write(text)
-			return err
-		}),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.admin(func(a *admin.Conn) error {
+				t, err := a.Trust(c.Context())
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, map[string]string{"certificate": string(t.Certificate)})
+				}
+				_, err = g.Out.Write(t.Certificate)
+				return err
+			})
+		},
 	}
 }

@@ -7,13 +7,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// rootMode is the mode of a new volume's root directory unless said.
-const rootMode = 0o755
 
 func newVolumeCmd(g *global) *cobra.Command {
 	return newNoun("volume", "look after volumes: file systems in the cluster",
@@ -32,7 +29,7 @@ func newVolumeListCmd(g *global) *cobra.Command {
   ashlar volume list -json`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.withStatus(c.Context(), func(st *wire.Status) error {
+			return g.withStatus(c.Context(), func(st *ashlar.Status) error {
 				if g.json {
 					return printJSON(g.Out, st.Volumes)
 				}
@@ -43,7 +40,7 @@ func newVolumeListCmd(g *global) *cobra.Command {
 	}
 }
 
-func printVolumes(g *global, vs []wire.VolumeStatus) {
+func printVolumes(g *global, vs []ashlar.VolumeStatus) {
 	t := table.New("volume", "pool", "inodes", "data", "chunk", "width", "unit")
 	for _, v := range vs {
 		t.Add(table.Ref(table.Volume, v.Name), table.Ref(table.Pool, v.Pool), v.Inodes, table.Size(v.Bytes), table.Size(uint64(v.ChunkSize)), v.StripeWidth, table.Size(uint64(v.StripeUnit)))
@@ -59,18 +56,16 @@ func newVolumeInfoCmd(g *global) *cobra.Command {
   ashlar volume info main -json`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.withStatus(c.Context(), func(st *wire.Status) error {
-				for _, v := range st.Volumes {
-					if v.Name != a[0] {
-						continue
-					}
-					if g.json {
-						return printJSON(g.Out, v)
-					}
-					printVolumes(g, []wire.VolumeStatus{v})
-					return nil
+			return g.admin(func(conn *admin.Conn) error {
+				v, err := conn.Volume(c.Context(), a[0])
+				if err != nil {
+					return err
 				}
-				return hintf(ashlar.E("volume", ashlar.NotExist, a[0], nil), "`ashlar volume list` shows the volumes there are")
+				if g.json {
+					return printJSON(g.Out, v)
+				}
+				printVolumes(g, []ashlar.VolumeStatus{v})
+				return nil
 			})
 		},
 	}
@@ -155,22 +150,14 @@ func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name strin
 	if _, err := fmt.Sscanf(o.mode, "%o", &mode); err != nil || mode&^ashlar.ModeMask != 0 {
 		return usagef("--mode %q: want an octal mode such as 0755", o.mode)
 	}
-	return g.admin(func(a *admin) error {
-		err := a.createVolume(ctx, &wire.SetVolume{Name: name, Pool: o.pool, Policy: policy, Mode: mode, UID: o.uid, GID: o.gid})
+	return g.admin(func(a *admin.Conn) error {
+		err := a.CreateVolume(ctx, name, admin.VolumeOptions{Pool: o.pool, Policy: policy, Mode: &mode, UID: o.uid, GID: o.gid})
 		if err != nil {
 			return err
 		}
-		g.sayf("volume %s is made; mount it with: ashlar mount %s:%s DIR", name, mountName(a.conf), name)
+		g.sayf("volume %s is made; mount it with: ashlar mount %s:%s DIR", name, g.mountName(), name)
 		return nil
 	})
-}
-
-// mountName is how a cluster is named before the colon of a mount.
-func mountName(c *config.Client) string {
-	if c.File != "" {
-		return c.File
-	}
-	return "CLUSTER"
 }
 
 func newVolumeSetCmd(g *global) *cobra.Command {
@@ -199,26 +186,18 @@ func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) 
 	if o.rename != "" && !config.ValidName(o.rename) {
 		return usagef("volume %q: %s", o.rename, config.NameRule)
 	}
-	return g.admin(func(a *admin) error {
-		m := &wire.SetVolume{Name: name, Update: true, Rename: o.rename}
+	return g.admin(func(a *admin.Conn) error {
+		change := admin.VolumeChange{Rename: o.rename}
 		if layout {
-			st, err := a.Status(ctx)
+			v, err := a.Volume(ctx, name)
 			if err != nil {
 				return err
 			}
-			for _, v := range st.Volumes {
-				if v.Name == name {
-					m.Policy = ashlar.Policy{ChunkSize: v.ChunkSize, StripeWidth: uint8(v.StripeWidth), StripeUnit: v.StripeUnit}
-				}
-			}
-			if m.Policy.ChunkSize == 0 {
-				return hintf(ashlar.E("volume", ashlar.NotExist, name, nil), "`ashlar volume list` shows the volumes there are")
-			}
-			if m.Policy, err = o.apply(m.Policy); err != nil {
+			if change.Policy, err = o.apply(ashlar.Policy{ChunkSize: v.ChunkSize, StripeWidth: uint8(v.StripeWidth), StripeUnit: v.StripeUnit}); err != nil {
 				return err
 			}
 		}
-		if err := a.call(ctx, m, &wire.VolumeReply{}); err != nil {
+		if err := a.UpdateVolume(ctx, name, change); err != nil {
 			return err
 		}
 		g.sayf("volume %s is changed", name)
@@ -238,8 +217,8 @@ comes back in the background.
   ashlar volume delete tmp --force`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.admin(func(ad *admin) error {
-				err := ad.call(c.Context(), &wire.DeleteVolume{Name: a[0], Force: o.force}, nil)
+			return g.admin(func(ad *admin.Conn) error {
+				err := ad.DeleteVolume(c.Context(), a[0], o.force)
 				if ashlar.KindOf(err) == ashlar.NotEmpty {
 					err = hintf(err, "look at what is in it with `ashlar fs ls %s:/`; --force deletes it all", a[0])
 				}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // whyNouns are what can be asked about beside a path; each takes one name.
@@ -68,7 +67,7 @@ Without anything else, for all data.
 type why struct {
 	g *global
 	o whyOptions
-	q wire.Explain // what is supposed lost
+	q admin.ExplainQuery // what is supposed lost
 }
 
 func runWhy(ctx context.Context, g *global, o whyOptions, a []string) error {
@@ -83,8 +82,8 @@ func runWhy(ctx context.Context, g *global, o whyOptions, a []string) error {
 		}
 		w.q.LostNodes = append(w.q.LostNodes, l)
 	}
-	if len(w.q.LostNodes) > wire.ExplainLostMax || len(w.q.LostDisks) > wire.ExplainLostMax {
-		return usagef("--if-lost: at most %d nodes and %d disks", wire.ExplainLostMax, wire.ExplainLostMax)
+	if len(w.q.LostNodes) > admin.ExplainLostMax || len(w.q.LostDisks) > admin.ExplainLostMax {
+		return usagef("--if-lost: at most %d nodes and %d disks", admin.ExplainLostMax, admin.ExplainLostMax)
 	}
 	switch {
 	case len(a) == 0 && len(o.lost) == 0:
@@ -132,67 +131,18 @@ func whyImage(ctx context.Context, w *why, name string) error {
 	return w.file(ctx, name, info)
 }
 
-// explain asks the leader, as often as it takes to have every group.
-func (w *why) explain(ctx context.Context, q wire.Explain) (e *wire.Explanation, err error) {
+// explain sends a query, together with the losses of --if-lost.
+func (w *why) explain(ctx context.Context, q admin.ExplainQuery) (e *ashlar.Explanation, err error) {
 	q.LostNodes, q.LostDisks = w.q.LostNodes, w.q.LostDisks
-	err = w.g.admin(func(a *admin) error {
-		parts := slices.Collect(slices.Chunk(q.Groups, wire.ExplainMax))
-		if len(parts) == 0 {
-			parts = append(parts, nil)
-		}
-		for _, part := range parts {
-			q.Groups, q.After = part, 0
-			for more := true; more; {
-				var r wire.ExplainReply
-				if err := a.call(ctx, &q, &r); err != nil {
-					return err
-				}
-				got, err := r.Get()
-				if err != nil {
-					return err
-				}
-				e = joinWhy(e, got, q.After > 0)
-				if more = got.More && len(got.Groups) > 0; more {
-					q.After = ashlar.PGID(got.Groups[len(got.Groups)-1].ID)
-				}
-			}
-		}
-		return nil
+	err = w.g.admin(func(a *admin.Conn) error {
+		e, err = a.Explain(ctx, q)
+		return err
 	})
-	if e != nil {
-		e.More = false
-	}
 	return e, err
 }
 
-// joinWhy puts answers together. A further page repeats the sum of the first;
-// the answer to another part of the question has its own.
-func joinWhy(e, more *wire.Explanation, page bool) *wire.Explanation {
-	if e == nil {
-		return more
-	}
-	e.Groups = append(e.Groups, more.Groups...)
-	for _, d := range more.Disks {
-		if !slices.ContainsFunc(e.Disks, func(o wire.DiskStatus) bool { return o.ID == d.ID }) {
-			e.Disks = append(e.Disks, d)
-		}
-	}
-	for _, n := range more.Nodes {
-		if !slices.ContainsFunc(e.Nodes, func(o wire.NodeStatus) bool { return o.ID == n.ID }) {
-			e.Nodes = append(e.Nodes, n)
-		}
-	}
-	if l := more.Lost; l != nil && e.Lost != nil && !page {
-		t := e.Lost
-		t.Groups, t.Touched, t.Gone, t.Unavailable = t.Groups+l.Groups, t.Touched+l.Touched, t.Gone+l.Gone, t.Unavailable+l.Unavailable
-		t.ReadOnly, t.AtRisk, t.Degraded, t.Whole = t.ReadOnly+l.ReadOnly, t.AtRisk+l.AtRisk, t.Degraded+l.Degraded, t.Whole+l.Whole
-		t.Homeless += l.Homeless
-	}
-	return e
-}
-
 func whyAll(ctx context.Context, w *why) error {
-	e, err := w.explain(ctx, wire.Explain{})
+	e, err := w.explain(ctx, admin.ExplainQuery{})
 	if err != nil || w.g.json {
 		return w.answer(e, err)
 	}
@@ -214,7 +164,7 @@ func whyGroup(ctx context.Context, w *why, arg string) error {
 	if err != nil || n == 0 {
 		return usagef("%q is not the number of a placement group; `ashlar status --groups` lists them", arg)
 	}
-	e, err := w.explain(ctx, wire.Explain{Groups: []ashlar.PGID{ashlar.PGID(n)}})
+	e, err := w.explain(ctx, admin.ExplainQuery{Groups: []ashlar.PGID{ashlar.PGID(n)}})
 	if err != nil || w.g.json {
 		return w.answer(e, err)
 	}
@@ -229,7 +179,7 @@ func whyDisk(ctx context.Context, w *why, arg string) error {
 	if err != nil {
 		return err
 	}
-	e, err := w.explain(ctx, wire.Explain{Disk: id})
+	e, err := w.explain(ctx, admin.ExplainQuery{Disk: id})
 	if err != nil || w.g.json {
 		return w.answer(e, err)
 	}
@@ -247,7 +197,7 @@ func whyNode(ctx context.Context, w *why, arg string) error {
 	if arg == "" || len(arg) > ashlar.NameMax {
 		return usagef("%q is not the name of a node; `ashlar node list` shows them", arg)
 	}
-	e, err := w.explain(ctx, wire.Explain{Node: arg})
+	e, err := w.explain(ctx, admin.ExplainQuery{Node: arg})
 	if err != nil || w.g.json {
 		return w.answer(e, err)
 	}
@@ -268,7 +218,7 @@ type fileWhy struct {
 	ChunkSize uint32       `json:"chunk_size"`
 	Width     int          `json:"stripe_width"`
 	Ranges    []rangeWhy   `json:"ranges"` // by placement group
-	*wire.Explanation
+	*ashlar.Explanation
 }
 
 // typeWords are what files are called.
@@ -304,12 +254,12 @@ func whyPath(ctx context.Context, w *why, arg string) error {
 func (w *why) file(ctx context.Context, name string, info *client.Info) (err error) {
 	f := &fileWhy{
 		Path: ashlar.Name(name), Inode: info.Attr.Inode, Type: typeWords[info.Attr.Type], Size: info.Attr.Size, Layer: uint64(info.Layer),
-		Gen: uint64(info.Gen), ChunkSize: info.Layout.ChunkSize, Ranges: rangesOf(info), Explanation: &wire.Explanation{},
+		Gen: uint64(info.Gen), ChunkSize: info.Layout.ChunkSize, Ranges: rangesOf(info), Explanation: &ashlar.Explanation{},
 	}
 	for _, s := range info.Layout.Segments {
 		f.Width = max(f.Width, len(s.Groups))
 	}
-	q := wire.Explain{}
+	q := admin.ExplainQuery{}
 	for _, r := range f.Ranges {
 		q.Groups = append(q.Groups, r.Group)
 	}
@@ -375,7 +325,7 @@ func (g *global) completeWhy(c *cobra.Command, a []string, _ string) ([]string, 
 	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 	defer cancel()
 	var out []string
-	_ = g.withStatus(ctx, func(st *wire.Status) error { // without an answer there is nothing to offer
+	_ = g.withStatus(ctx, func(st *ashlar.Status) error { // without an answer there is nothing to offer
 		switch a[0] {
 		case "pg":
 			for _, x := range st.Groups {

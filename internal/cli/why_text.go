@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // notableMax is how many placement groups are told about without --groups.
@@ -62,24 +61,24 @@ func shorten(s string) string {
 }
 
 // notable tells whether a group is to be told about unasked.
-func notable(gr *wire.GroupWhy) bool {
+func notable(gr *ashlar.GroupWhy) bool {
 	return gr.State != "ok" || len(gr.Moves) > 0 || gr.IfLosesAll || gr.IfLost == "unavailable" || gr.IfLost == "read-only"
 }
 
 // stateOrder is how bad a state is, worst first.
 var stateOrder = []string{"unavailable", "read-only", "at risk", "degraded", "moving", "ok"}
 
-func (w *why) printGroups(e *wire.Explanation) {
+func (w *why) printGroups(e *ashlar.Explanation) {
 	if len(e.Groups) == 0 {
 		w.g.sayf("no placement group is there")
 		return
 	}
 	gs := slices.Clone(e.Groups)
-	slices.SortStableFunc(gs, func(a, b wire.GroupWhy) int {
+	slices.SortStableFunc(gs, func(a, b ashlar.GroupWhy) int {
 		return slices.Index(stateOrder, a.State) - slices.Index(stateOrder, b.State)
 	})
 	if len(gs) > 1 {
-		plain := make([]wire.GroupStatus, len(gs))
+		plain := make([]ashlar.GroupStatus, len(gs))
 		for i := range gs {
 			plain[i] = gs[i].GroupStatus
 		}
@@ -103,7 +102,7 @@ func (w *why) printGroups(e *wire.Explanation) {
 }
 
 // sentence says what the state of a group means.
-func sentence(gr *wire.GroupWhy) string {
+func sentence(gr *ashlar.GroupWhy) string {
 	switch gr.State {
 	case "ok":
 		return fmt.Sprintf("all %d copies are there", gr.Want)
@@ -124,7 +123,7 @@ func sentence(gr *wire.GroupWhy) string {
 	return ""
 }
 
-func (w *why) printGroup(e *wire.Explanation, gr *wire.GroupWhy) {
+func (w *why) printGroup(e *ashlar.Explanation, gr *ashlar.GroupWhy) {
 	g := w.g
 	g.sayf("placement group %d of pool %s is %s: %s (epoch %d%s)", gr.ID, gr.Pool, gr.State, sentence(gr), gr.Epoch, bytesOf(gr))
 	if gr.LastCopy {
@@ -160,30 +159,30 @@ func (w *why) printGroup(e *wire.Explanation, gr *wire.GroupWhy) {
 	}
 }
 
-func bytesOf(gr *wire.GroupWhy) string {
+func bytesOf(gr *ashlar.GroupWhy) string {
 	if gr.Bytes == 0 {
 		return ""
 	}
 	return ", about " + size(gr.Bytes) + " on each disk"
 }
 
-func nodeOf(e *wire.Explanation, name string) *wire.NodeStatus {
-	i := slices.IndexFunc(e.Nodes, func(n wire.NodeStatus) bool { return n.Name == name })
+func nodeOf(e *ashlar.Explanation, name string) *ashlar.NodeStatus {
+	i := slices.IndexFunc(e.Nodes, func(n ashlar.NodeStatus) bool { return n.Name == name })
 	if i < 0 {
 		return nil
 	}
 	return &e.Nodes[i]
 }
 
-func diskIn(e *wire.Explanation, id uint32) *wire.DiskStatus {
-	i := slices.IndexFunc(e.Disks, func(d wire.DiskStatus) bool { return d.ID == id })
+func diskIn(e *ashlar.Explanation, id uint32) *ashlar.DiskStatus {
+	i := slices.IndexFunc(e.Disks, func(d ashlar.DiskStatus) bool { return d.ID == id })
 	if i < 0 {
 		return nil
 	}
 	return &e.Disks[i]
 }
 
-func moveLine(m *wire.MoveWhy) string {
+func moveLine(m *ashlar.MoveWhy) string {
 	s := m.What + " (" + m.Why + "): " + m.Text
 	if m.Left > 0 {
 		s += ", " + size(m.Left) + " left"
@@ -192,7 +191,7 @@ func moveLine(m *wire.MoveWhy) string {
 }
 
 // ifLost says what would become of one group.
-func ifLost(gr *wire.GroupWhy) string {
+func ifLost(gr *ashlar.GroupWhy) string {
 	switch {
 	case gr.IfLost == "":
 		return ""
@@ -211,7 +210,7 @@ func ifLost(gr *wire.GroupWhy) string {
 }
 
 // printLeft sums up what is to be copied.
-func (w *why) printLeft(e *wire.Explanation) {
+func (w *why) printLeft(e *ashlar.Explanation) {
 	left, n := uint64(0), 0
 	for _, gr := range e.Groups {
 		for _, m := range gr.Moves {
@@ -250,7 +249,7 @@ var diskWords = map[string]string{
 	"failed":   "failed and is not used any more",
 }
 
-func (w *why) printDisk(e *wire.Explanation, d *wire.DiskStatus) {
+func (w *why) printDisk(e *ashlar.Explanation, d *ashlar.DiskStatus) {
 	g := w.g
 	g.sayf("disk %d (%s on %s) is %s: it %s", d.ID, d.Path, orWord(d.Node, "no node"), d.State, diskWords[d.State])
 	if d.Drained != "" {
@@ -291,7 +290,7 @@ func (w *why) printDisk(e *wire.Explanation, d *wire.DiskStatus) {
 	}
 }
 
-func (w *why) printNode(e *wire.Explanation, name string) {
+func (w *why) printNode(e *ashlar.Explanation, name string) {
 	n := nodeOf(e, name)
 	if n == nil {
 		return
@@ -312,7 +311,7 @@ func (w *why) printNode(e *wire.Explanation, name string) {
 }
 
 // printLost says what would become of everything asked about.
-func (w *why) printLost(e *wire.Explanation) {
+func (w *why) printLost(e *ashlar.Explanation) {
 	l := e.Lost
 	if l == nil {
 		return

@@ -10,12 +10,12 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/console"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
-	"github.com/ashlarfs/ashlar/internal/monitor/health"
-	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -27,10 +27,11 @@ const consoleConnections = 128
 func (n *Node) startConsole(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	gate := access.NewGate(n.consoleCluster(), n.revoked)
+	conn := plumbing.NodeConn(n.ClientConfig(console.SessionPrefix), n.client, n.leader)
+	gate := access.NewGate(conn, n.revoked)
 	pages := console.New(ctx, console.Config{
 		Node: activity.Peer{Name: n.conf.Name, Addr: n.conf.Advertise}, ClusterID: n.conf.Cluster.String(), Version: n.version,
-		ReadOnly: n.conf.Console.ReadOnly, Cluster: n.consoleCluster(), Commands: n.commands, Gate: gate, Logger: n.log,
+		ReadOnly: n.conf.Console.ReadOnly, Conn: conn, Record: n.record, Commands: n.commands, Gate: gate, Logger: n.log,
 	})
 	mux := http.NewServeMux()
 	metrics := pages.Guard(n.metrics())
@@ -105,36 +106,18 @@ func (n *Node) consoleLink(port *console.Port, gate *access.Gate, r *rpc.Request
 	return &wire.ConsoleLink{URL: scheme + net.JoinHostPort(host, number) + console.LinkPath + token}, nil
 }
 
-// consoleCluster is the cluster as the console of a node asks it: with a session only for a moment.
-type consoleCluster struct {
-	health.Cluster
-	n *Node
+// PageConn returns a connection for a command that fills a page of the console. It reads over the
+// node's connections. Its Status method returns status, unless that is nil.
+func (n *Node) PageConn(conf client.Config, status *ashlar.Status) *admin.Conn {
+	return plumbing.PageConn(conf, n.client, n.leader, status)
 }
 
-func (n *Node) consoleCluster() consoleCluster {
-	return consoleCluster{health.Cluster{Leader: n.leader, RPC: n.client}, n}
+// RecordCommand adds a command of the console user by to the event log, with the error that it
+// ended with, if any. It does not wait.
+func (n *Node) RecordCommand(by, name, line string, err error) {
+	e := wire.Event{Kind: wire.EventConsole, Subject: name, What: "was run", By: wire.Actor{Command: line}}
+	if err != nil { // the command may be partly done
+		e.What, e.Cause = "failed", err.Error()
+	}
+	n.record(by, e)
 }
-
-// Call implements console.Cluster.
-func (c consoleCluster) Call(ctx context.Context, q, reply wire.Message) error {
-	return c.Leader.Call(ctx, q, reply)
-}
-
-// Record implements console.Cluster.
-func (c consoleCluster) Record(by string, e wire.Event) { c.n.Record(by, e) }
-
-// WatchDocuments implements client.Documents.
-func (c consoleCluster) WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error) {
-	return watchDocuments(ctx, prefix, revision, c.Call)
-}
-
-// PutDocuments implements client.Documents.
-func (c consoleCluster) PutDocuments(ctx context.Context, docs ...client.Document) error {
-	return c.n.putDocuments(ctx, console.SessionPrefix, docs)
-}
-
-// RPC returns the RPC client of the node.
-func (n *Node) RPC() *rpc.Client { return n.client }
-
-// Leader returns the connection of the node to the leader.
-func (n *Node) Leader() *masterconn.Leader { return n.leader }

@@ -6,8 +6,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Record adds an action of the console user by to the event log. It does not wait.
-func (n *Node) Record(by string, e wire.Event) {
+// record adds an action of the console user by to the event log. It does not wait.
+func (n *Node) record(by string, e wire.Event) {
 	e.By.Key, e.By.Host = "node:"+n.conf.Name, by
 	n.reportEvent(context.Background(), e)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 )
 
 const (
@@ -91,7 +92,7 @@ func (v *visit) charts(names []string) *charts {
 func (v *visit) history(s span) (*activity.Past, error) {
 	node := v.subject("")
 	past, _, err := recall(v, "history "+s.name+" "+node, v.needs(min(s.length/chartPeriods, 10*time.Second)), func(ctx context.Context) (*activity.Past, error) {
-		return activity.History(ctx, v.conf.Cluster, v.peers(node), s.length, chartPeriods), nil
+		return activity.History(ctx, plumbing.Wire(v.conf.Conn), v.peers(node), s.length, chartPeriods), nil
 	})
 	return past, err
 }

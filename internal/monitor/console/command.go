@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -65,7 +65,7 @@ type Call struct {
 	By     string            // who wants it, for the event log; "" for what a page shows
 	// Status, if not nil, is taken for the leader's, and Gateways for what they answer.
 	Status   *wire.Status
-	Gateways []client.GatewayInfo
+	Gateways []admin.GatewayInfo
 }
 
 // What is kept of the output of a command.

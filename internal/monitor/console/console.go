@@ -6,25 +6,13 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
-	"time"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/console/access"
-	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// Cluster is what a console asks besides its Commands.
-type Cluster interface {
-	activity.Asker
-	// Look is health.Cluster.Look.
-	Look(ctx context.Context, patience time.Duration) (*health.Report, error)
-	// Call asks the leader.
-	Call(ctx context.Context, q, reply wire.Message) error
-	// Record adds to the event log what somebody did, or to the node's log without a leader. It does not wait.
-	Record(by string, e wire.Event)
-}
 
 // Config is what a console is made of.
 type Config struct {
@@ -32,10 +20,13 @@ type Config struct {
 	ClusterID string
 	Version   string
 	ReadOnly  bool
-	Cluster   Cluster
+	Conn      *admin.Conn // its requests need no timeout
 	Commands  Commands
 	Gate      *access.Gate
 	Logger    *slog.Logger
+	// Record adds an action of the user by to the event log, or without a leader to the node's log.
+	// It must not wait.
+	Record func(by string, e wire.Event)
 }
 
 // Console is an http.Handler of all pages.

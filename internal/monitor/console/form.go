@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -64,7 +64,7 @@ func (v *visit) pointless(call Call) bool {
 	case "node drain", "node undrain":
 		return slices.ContainsFunc(r.Nodes, func(n wire.NodeStatus) bool { return n.Name == name && n.Drain == (verb == "drain") })
 	case "gateway drain", "gateway undrain":
-		return slices.ContainsFunc(r.Gateways, func(g client.GatewayInfo) bool { return g.Name == name && g.Drained == (verb == "drain") })
+		return slices.ContainsFunc(r.Gateways, func(g admin.GatewayInfo) bool { return g.Name == name && g.Drained == (verb == "drain") })
 	case "repair pause", "repair resume":
 		return slices.ContainsFunc(r.Pools, func(p wire.PoolStatus) bool { return p.Name == name && p.Repair.Paused == (verb == "pause") })
 	case "disk undrain", "disk accept":
@@ -191,6 +191,7 @@ func (v *visit) form(c *Command, values url.Values, files map[string][]byte) *fo
 	if f.Text, err = v.conf.Commands.Text(f.call); err != nil {
 		f.Error = err.Error()
 	}
+	f.Text = wire.Clip(f.Text, wire.EventTextMax) // as in the event log
 	return f
 }
 

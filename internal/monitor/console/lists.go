@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -158,6 +158,6 @@ func (v *visit) listEvents() (*Output, time.Time, error) {
 	return outputOf(t), at, err
 }
 
-func happening(e *client.Event) string {
+func happening(e *admin.Event) string {
 	return strings.TrimSuffix(fmt.Sprintf("%s %s %s: %s", e.Kind, e.Subject, e.What, e.Cause), ": ")
 }

@@ -7,9 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/monitor/activity"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -55,7 +56,7 @@ func (c *Console) see(ctx context.Context) (*sight, error) {
 	if last != nil && !last.led() && !leaderNamed(last.report) {
 		patience = noLeaderPatience
 	}
-	r, err := c.conf.Cluster.Look(ctx, patience)
+	r, err := health.Look(ctx, c.conf.Conn, patience)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +102,7 @@ func (v *visit) peers(name string) []activity.Peer {
 
 func (v *visit) activity() (*activity.Live, time.Time, error) {
 	return recall(v, "activity", v.needs(2*time.Second), func(ctx context.Context) (*activity.Live, error) {
-		return activity.Now(ctx, v.conf.Cluster, v.peers("")), nil
+		return activity.Now(ctx, plumbing.Wire(v.conf.Conn), v.peers("")), nil
 	})
 }
 
@@ -111,23 +112,23 @@ const eventsKept = 2000
 // eventTail is the end of the event log.
 type eventTail struct {
 	after  uint64
-	events []client.Event
+	events []admin.Event
 }
 
 // latestEvents returns them, the newest first.
-func (v *visit) latestEvents() ([]client.Event, time.Time, error) {
-	return recall(v, "events", v.needsLeader(time.Second), func(ctx context.Context) ([]client.Event, error) {
+func (v *visit) latestEvents() ([]admin.Event, time.Time, error) {
+	return recall(v, "events", v.needsLeader(time.Second), func(ctx context.Context) ([]admin.Event, error) {
 		v.eventsMu.Lock()
 		defer v.eventsMu.Unlock()
 		t := &v.events
 		if t.after == 0 {
-			last, err := lastEvent(ctx, v.conf.Cluster.Call)
+			last, err := lastEvent(ctx, plumbing.Wire(v.conf.Conn).Call)
 			if err != nil {
 				return nil, err
 			}
 			t.after = last - min(last, eventsKept)
 		}
-		for e, err := range client.ReadEvents(ctx, client.EventQuery{After: t.after}, v.conf.Cluster.Call) {
+		for e, err := range v.conf.Conn.Events(ctx, admin.EventQuery{After: t.after}) {
 			if err != nil {
 				return nil, err
 			}

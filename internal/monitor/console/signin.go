@@ -158,7 +158,7 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 		c.render(w, r, c.refused(r, err, http.StatusForbidden), "door", d)
 		return
 	}
-	c.conf.Cluster.Record(actor(who, r), wire.Event{Kind: wire.EventConsole, Subject: who.Name, What: "signed in as " + string(who.Role)})
+	c.conf.Record(actor(who, r), wire.Event{Kind: wire.EventConsole, Subject: who.Name, What: "signed in as " + string(who.Role)})
 	http.SetCookie(w, c.cookie(r, token, access.LoginValid))
 	http.Redirect(w, r, d.Back, http.StatusSeeOther)
 }

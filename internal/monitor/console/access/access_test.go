@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/client/documenttest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -25,7 +24,7 @@ type masters struct {
 	gone atomic.Bool
 }
 
-func (m *masters) Documents(ctx context.Context, prefix string) ([]client.Document, uint64, error) {
+func (m *masters) Documents(ctx context.Context, prefix string) ([]ashlar.Document, uint64, error) {
 	if m.gone.Load() {
 		<-ctx.Done()
 		return nil, 0, ctx.Err()
@@ -157,7 +156,7 @@ func FuzzDocuments(f *testing.F) {
 	f.Add([]byte(`null`), []byte(`{"role":"owner","until":"2999-01-01T00:00:00Z"}`))
 	f.Fuzz(func(t *testing.T, user, login []byte) {
 		m := &masters{}
-		m.PutDocuments(t.Context(), client.Document{Name: userPrefix + "alice", Value: user}, client.Document{Name: loginPrefix + "1", Value: login})
+		m.PutDocuments(t.Context(), ashlar.Document{Name: userPrefix + "alice", Value: user}, ashlar.Document{Name: loginPrefix + "1", Value: login})
 		s, err := Read(t.Context(), m)
 		must(t, err)
 		if l, ok := s.Current(s.Logins["1"]); ok {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -39,7 +38,7 @@ var ErrLink = errors.New("this link was used, is too old, or is of another node"
 
 // Gate lets people in at one node.
 type Gate struct {
-	docs      client.Documents
+	docs      ashlar.DocumentStore
 	revoked   func(wire.KeyID) bool
 	passwords *passwords
 
@@ -52,7 +51,7 @@ type Gate struct {
 }
 
 // NewGate returns a gate that knows no user until it is run.
-func NewGate(docs client.Documents, revoked func(wire.KeyID) bool) *Gate {
+func NewGate(docs ashlar.DocumentStore, revoked func(wire.KeyID) bool) *Gate {
 	return &Gate{
 		docs: docs, revoked: revoked, passwords: &passwords{deriving: make(chan struct{}, 1)}, state: &State{},
 		links: map[string]Login{}, alone: map[string]Login{}, ended: map[string]Login{},

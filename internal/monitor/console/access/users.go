@@ -17,7 +17,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -90,8 +89,8 @@ type Login struct {
 
 // Store is where the documents are kept.
 type Store interface {
-	client.DocumentReader
-	PutDocuments(ctx context.Context, docs ...client.Document) error
+	ashlar.DocumentReader
+	PutDocuments(ctx context.Context, docs ...ashlar.Document) error
 }
 
 // State is what the documents say.
@@ -105,7 +104,7 @@ type State struct {
 }
 
 // Read reads the documents. One that makes no sense lets nobody in.
-func Read(ctx context.Context, from client.DocumentReader) (*State, error) {
+func Read(ctx context.Context, from ashlar.DocumentReader) (*State, error) {
 	docs, revision, err := from.Documents(ctx, prefix)
 	if err != nil {
 		return nil, err
@@ -118,7 +117,7 @@ func Read(ctx context.Context, from client.DocumentReader) (*State, error) {
 	return s, nil
 }
 
-func decode[T any](docs []client.Document, prefix string) map[string]T {
+func decode[T any](docs []ashlar.Document, prefix string) map[string]T {
 	out := map[string]T{}
 	for _, d := range docs {
 		var v T
@@ -155,9 +154,9 @@ func change(ctx context.Context, store Store, edit func(*State, edits) error) er
 		if err := edit(s, e); err != nil {
 			return err
 		}
-		var docs []client.Document
+		var docs []ashlar.Document
 		for name, v := range e {
-			d := client.Document{Name: name, Version: s.versions[name]}
+			d := ashlar.Document{Name: name, Version: s.versions[name]}
 			if v != nil {
 				if d.Value, err = json.Marshal(v); err != nil {
 					return err

@@ -1,0 +1,56 @@
+package devcluster
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/node/enrol"
+)
+
+// Connect returns the Admin of the cluster that a client file names.
+func Connect(clientFile string) (Admin, error) {
+	c, err := config.LoadClient(clientFile, "")
+	if err != nil {
+		return nil, err
+	}
+	conn, err := admin.ConnectConfig(admin.Config{
+		Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile, Command: "ashlar dev",
+	})
+	if err != nil {
+		return nil, err
+	}
+	return connAdmin{conn}, nil
+}
+
+// connAdmin is the Admin of a running cluster.
+type connAdmin struct{ *admin.Conn }
+
+// EnsureVolume implements Admin.
+func (a connAdmin) EnsureVolume(ctx context.Context, name string) error {
+	if err := a.CreateVolume(ctx, name, admin.VolumeOptions{}); !errors.Is(err, ashlar.Exist) {
+		return err
+	}
+	return nil
+}
+
+// AddMaster implements Admin.
+func (a connAdmin) AddMaster(ctx context.Context, name, addr string) error {
+	return a.Conn.AddMaster(ctx, name, addr, false)
+}
+
+// Enrol implements Admin.
+func (a connAdmin) Enrol(ctx context.Context, name, file string) error {
+	token, err := a.JoinToken(ctx, time.Minute)
+	if err != nil {
+		return err
+	}
+	guest, err := enrol.NewGuest(ctx, token)
+	if err == nil {
+		_, err = guest.Join(ctx, name, file)
+	}
+	return err
+}
