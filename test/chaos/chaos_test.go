@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
@@ -65,7 +66,7 @@ func TestWhatWasHitIsASchedule(t *testing.T) {
 	r := &round{dir: t.TempDir(), out: io.Discard}
 	var text strings.Builder
 	r.resolved = &text
-	r.c = &cluster{nodes: []*node{{name: "n1"}, {name: "n2"}}}
+	r.c = &cluster{nodes: []*node{{Host: &harness.Host{Name: "n1"}}, {Host: &harness.Host{Name: "n2"}}}}
 	hit, err := parseFault(strings.Fields("2s kill n2 1s"))
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +114,7 @@ func TestOnlyFaultsThatMetSomethingCount(t *testing.T) {
 	if e, err := ask("pause"); e != nil || !errors.As(err, &not) {
 		t.Errorf("a second pause: %v", err)
 	}
-	if e, err := ask("kill"); e == nil || err != nil || !p.isGone() {
+	if e, err := ask("kill"); e == nil || err != nil || !p.Exited() {
 		t.Errorf("kill: %v", err)
 	}
 	for _, kind := range []string{"kill", "pause"} {

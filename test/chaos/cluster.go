@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"net"
@@ -16,8 +15,8 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
-	"github.com/ashlarfs/ashlar/internal/node/faults"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/harness/device"
 )
 
@@ -31,19 +30,16 @@ const (
 	// everything is redundant after the last fault.
 	readyTimeout  = 60 * time.Second
 	repairTimeout = 90 * time.Second
-	stopTimeout   = 30 * time.Second
-	pollEvery     = 50 * time.Millisecond
 	pprofPort     = "6060"
 )
 
-// node is one process in a network namespace of its own, and what is wrong
-// with it now.
+// node is a host and its current faults.
 type node struct {
-	name, ns, ip, dir string
-	number            string   // its last part, in names of interfaces too
-	proc              *process // the last one
-	lives             []*process
-	relay             *relay // in its link, nil for none
+	*harness.Host
+	number string   // the last part of its address and of the names of its interfaces
+	proc   *process // the latest process
+	lives  []*process
+	relay  *relay // nil unless the link is slow
 
 	disks   map[string]*device.Device // by role, with -disks
 	down    int
@@ -52,71 +48,39 @@ type node struct {
 	logRead int64 // how far deaths were looked for
 }
 
-func (n *node) addr() string { return net.JoinHostPort(n.ip, strconv.Itoa(config.DefaultPort)) }
-
-func (n *node) file(name string) string { return filepath.Join(n.dir, name) }
-
-// process is one that was started.
+// process is a started process and the faults that it has suffered.
 type process struct {
-	*exec.Cmd
-	log      string // file of its output
-	gone     chan struct{}
-	err      error // how it ended, once it is gone
+	*harness.Process
 	paused   bool
-	suffered bool // it had errors from a disk, and may end by itself
+	suffered bool      // it has had disk errors, so it may exit
+	killed   time.Time // just before SIGKILL was sent, or zero
 
-	began  time.Time
-	killed time.Time // before SIGKILL was sent; zero: it was not
-	ended  time.Time // once it is gone
-
-	first map[bool]look // when it was quiet and followed, or led, for the first time
+	first map[bool]look // its first idle state as a follower (false) and as the leader (true)
 }
 
-// start starts a command, whose output is appended to a file.
+// start starts a command and appends its output to a file.
 func start(c *exec.Cmd, log string) (*process, error) {
-	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	p, err := harness.StartProcess(c, log)
 	if err != nil {
 		return nil, err
 	}
-	defer out.Close()
-	c.Stdout, c.Stderr = out, out
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := c.Start(); err != nil {
-		return nil, err
-	}
-	p := &process{Cmd: c, log: log, gone: make(chan struct{}), began: time.Now()}
-	go func() {
-		p.err = c.Wait()
-		p.ended = time.Now()
-		close(p.gone)
-	}()
-	return p, nil
+	return &process{Process: p}, nil
 }
 
-// isGone tells whether the process has ended.
-func (p *process) isGone() bool {
-	select {
-	case <-p.gone:
-		return true
-	default:
-		return false
-	}
-}
-
-// signal signals a process; one that is gone does not mind.
+// signal sends a signal unless the process has exited.
 func (p *process) signal(s syscall.Signal) {
-	if !p.isGone() {
+	if !p.Exited() {
 		if s == syscall.SIGKILL && p.killed.IsZero() {
 			p.killed = time.Now()
 		}
-		_ = p.Process.Signal(s) // it may end meanwhile
+		_ = p.Signal(s) // The process may exit meanwhile.
 	}
 }
 
 // pause stops a process and returns what lets it go on; nil if it is gone or
 // stopped already.
 func (p *process) pause() (end func() error) {
-	if p.paused || p.isGone() {
+	if p.paused || p.Exited() {
 		return nil
 	}
 	p.paused = true
@@ -130,8 +94,7 @@ func (p *process) pause() (end func() error) {
 
 // cluster is the nodes, on a bridge, and a session of the driver.
 type cluster struct {
-	bin, dir string
-	id       ashlar.ClusterID
+	*harness.Cluster
 	nodes    []*node
 	admin    *session
 	mount    *mount
@@ -143,34 +106,13 @@ type cluster struct {
 	owned    string              // begins the name of the lock that the "owner" has
 }
 
-// command runs a line of a command that must succeed.
-func command(line string) error {
-	f := strings.Fields(line)
-	out, err := exec.Command(f[0], f[1:]...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%s: %w: %s", line, err, out)
-	}
-	return nil
-}
-
-func commands(lines ...string) error {
-	for _, l := range lines {
-		if err := command(l); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // newCluster makes a cluster in a directory of the given name.
 func newCluster(ctx context.Context, o *options, name string) (*cluster, error) {
 	bin, err := filepath.Abs(o.bin)
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{bin: bin, dir: filepath.Join(o.dir, name), lives: map[string]*process{}, gateways: o.gateways(), owned: imageLock}
-	_, _ = rand.Read(c.id[:]) // never fails
-	c.id[6], c.id[8] = c.id[6]&0x0f|0x40, c.id[8]&0x3f|0x80
+	c := &cluster{Cluster: &harness.Cluster{Binary: bin, Dir: filepath.Join(o.dir, name)}, lives: map[string]*process{}, gateways: o.gateways(), owned: imageLock}
 	if err := c.build(o); err != nil {
 		c.stop()
 		return nil, err
@@ -190,30 +132,20 @@ func newCluster(ctx context.Context, o *options, name string) (*cluster, error) 
 		err = c.makeExport(ctx)
 	}
 	if err != nil {
-		logs := c.logs()
+		logs := c.Logs()
 		c.stop()
 		return nil, fmt.Errorf("before any fault: %w\n%s", err, logs)
 	}
 	return c, nil
 }
 
-// build makes namespaces, bridge and configurations.
+// build makes the network, the disks and the configurations.
 func (c *cluster) build(o *options) error {
-	if err := os.MkdirAll(c.dir, 0o755); err != nil {
+	if err := createBridge(); err != nil {
 		return err
 	}
-	if err := c.bridge(); err != nil {
-		return err
-	}
-	if err := config.WriteFile(filepath.Join(c.dir, "secret"), append(config.NewSecret(), '\n'), 0o600); err != nil {
-		return err
-	}
-	var masters []config.Master
-	for i := range nodes {
-		n := newNode(c.dir, i+1)
-		c.nodes = append(c.nodes, n)
-		masters = append(masters, config.Master{Name: n.name, Addr: n.addr()})
-		if err := n.connect(); err != nil {
+	for range nodes {
+		if _, err := c.addNode(); err != nil {
 			return err
 		}
 	}
@@ -223,88 +155,76 @@ func (c *cluster) build(o *options) error {
 		}
 	}
 	for _, n := range c.nodes {
-		if err := os.MkdirAll(n.file("chunks"), 0o755); err != nil {
-			return err
-		}
-		text := config.ServeText(&config.Serve{
-			Cluster: c.id, Name: n.name, Listen: n.addr(), Advertise: n.addr(), Data: "data", Master: true, Chunkserver: true, Masters: masters, Gateway: n.gatewayOf(o),
-			Disks: []config.Disk{{Path: "chunks", Reserve: 64 << 20}}, Pool: config.Pool{Replicas: config.DefaultReplicas},
-		}, "../secret")
-		if err := config.WriteFile(n.file("ashlar.toml"), text, 0o644); err != nil {
-			return err
-		}
 		if err := c.writeRules(n); err != nil {
 			return err
 		}
 	}
-	return config.WriteFile(c.client(), config.ClientText(c.id, masters, "secret", volume), 0o644)
+	return c.Configure(func(h *harness.Host, conf *config.Serve) {
+		conf.Disks[0].Path = "chunks"
+		if c.gateways {
+			conf.Gateway = &config.Gateway{Portals: []string{portal(h)}}
+		}
+	})
 }
 
-// bridge makes the bridge. It has an address of its own: otherwise it has one of
-// an interface that is in it, which may leave.
-func (c *cluster) bridge() error {
-	return commands("ip link set lo up", "ip link add "+bridge+" address 02:00:00:00:00:fe type bridge",
-		"ip addr add "+clientIP+"/24 dev "+bridge, "ip link set "+bridge+" up")
+// createBridge creates the bridge with a fixed hardware address. By default a bridge borrows the
+// address of one of its ports, and ports leave the bridge when a link becomes slow.
+func createBridge() error {
+	if err := (harness.Bridge{Name: bridge}).Create("", clientIP+"/24"); err != nil {
+		return err
+	}
+	return harness.ExecLines("ip link set " + bridge + " address 02:00:00:00:00:fe")
 }
 
-// newNode returns the i-th node, from 1, which is not connected yet.
-func newNode(dir string, i int) *node {
-	number := strconv.Itoa(i)
-	n := &node{name: "n" + number, number: number, ns: fmt.Sprintf("ashlar-chaos-%d-%d", os.Getpid(), i), ip: network + number}
-	n.dir = filepath.Join(dir, n.name)
-	return n
+// addNode adds a host and its link. See slow.go for a diagram of the interfaces.
+func (c *cluster) addNode() (*node, error) {
+	i := strconv.Itoa(len(c.nodes) + 1)
+	h, err := c.AddHost(network + i)
+	if err != nil {
+		return nil, err
+	}
+	n := &node{Host: h, number: i}
+	c.nodes = append(c.nodes, n)
+	if err := (harness.Bridge{Name: bridge}).Connect("v"+i, h.Namespace, "eth0", h.IP+"/24"); err != nil {
+		return nil, err
+	}
+	return n, harness.ExecLines("ip link set v"+i+" arp off",
+		"ip link add w"+i+" type veth peer name x"+i, "ip link set w"+i+" arp off up", "ip link set x"+i+" arp off up")
 }
-
-// connect makes a node's namespace and its link; slow.go draws it.
-func (n *node) connect() error {
-	inside, i := "ip -n "+n.ns+" ", n.number
-	return commands("ip netns add "+n.ns, "ip link add v"+i+" type veth peer name eth0 netns "+n.ns,
-		"ip link set v"+i+" arp off master "+bridge+" up",
-		"ip link add w"+i+" type veth peer name x"+i, "ip link set w"+i+" arp off up", "ip link set x"+i+" arp off up",
-		inside+"link set lo up", inside+"addr add "+n.ip+"/24 dev eth0", inside+"link set eth0 up")
-}
-
-func (c *cluster) client() string { return filepath.Join(c.dir, "client.toml") }
 
 // ashlar runs a command as the administrator.
 func (c *cluster) ashlar(ctx context.Context, args ...string) error {
-	cmd := exec.CommandContext(ctx, c.bin, args...)
-	cmd.Env = append(os.Environ(), "ASHLAR_CLUSTER="+c.client())
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%v: %w: %s", args, err, out)
-	}
-	return nil
+	_, err := c.Run(ctx, args...)
+	return err
 }
 
-// start starts a node that does not run.
-func (c *cluster) start(n *node) (err error) {
-	// ip becomes the node: the process started is the one to signal.
-	cmd := exec.Command("ip", "netns", "exec", n.ns, c.bin, "serve", "--config", n.file("ashlar.toml"), "--pprof", net.JoinHostPort(n.ip, pprofPort))
-	cmd.Env = append(os.Environ(), faults.Env+"="+n.file("faults"))
-	if n.proc, err = start(cmd, n.file("log")); err == nil {
-		n.proc.suffered = len(n.disk) > 0
-		n.lives = append(n.lives, n.proc)
+// start starts a node that is not running.
+func (c *cluster) start(n *node) error {
+	if err := c.StartNode(n.Host, "--pprof", net.JoinHostPort(n.IP, pprofPort)); err != nil {
+		return err
 	}
-	return err
+	n.proc = &process{Process: n.Node, suffered: len(n.disk) > 0}
+	n.lives = append(n.lives, n.proc)
+	return nil
 }
 
 // kill ends a node at once and waits until it is gone.
 func (c *cluster) kill(n *node) {
 	n.proc.signal(syscall.SIGKILL)
-	<-n.proc.gone
+	<-n.proc.Done
 }
 
 // writeRules puts what is wrong with a node's disks and clock into force.
 func (c *cluster) writeRules(n *node) error {
 	text := strings.Join(append(append([]string{"# what is wrong now"}, n.disk...), n.clock...), "\n") + "\n"
-	return config.WriteFile(n.file("faults"), []byte(text), 0o644)
+	return config.WriteFile(n.File(harness.FaultsFile), []byte(text), 0o644)
 }
 
 // begin waits for the cluster and makes a volume.
 func (c *cluster) begin(ctx context.Context) (err error) {
 	dctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	if c.admin, err = open(dctx, c.client(), "chaos", slog.New(slog.DiscardHandler)); err != nil {
+	if c.admin, err = open(dctx, c.ClientFile(), "chaos", slog.New(slog.DiscardHandler)); err != nil {
 		return err
 	}
 	if err := c.whole(ctx, readyTimeout); err != nil {
@@ -314,10 +234,7 @@ func (c *cluster) begin(ctx context.Context) (err error) {
 	if err := c.admin.do(dctx, &wire.SetVolume{Name: volume, Mode: 0o777, Policy: policy}, &wire.VolumeReply{}); err != nil {
 		return err
 	}
-	m := &mount{bin: c.bin, client: c.client(), dir: filepath.Join(c.dir, "mnt"), log: filepath.Join(c.dir, "mount.log")}
-	if err := os.Mkdir(m.dir, 0o755); err != nil {
-		return err
-	}
+	m := &mount{cluster: c.Cluster, dir: filepath.Join(c.Dir, "mnt"), log: filepath.Join(c.Dir, "mnt.log")}
 	c.mount = m
 	if err := m.start(); err != nil {
 		return err
@@ -333,7 +250,7 @@ func (c *cluster) stop() {
 	c.stopped = true
 	if c.mount != nil && c.mount.proc != nil {
 		c.mount.proc.signal(syscall.SIGKILL)
-		<-c.mount.proc.gone
+		<-c.mount.proc.Done
 		_ = syscall.Unmount(c.mount.dir, syscall.MNT_DETACH) // the namespace ends anyway
 	}
 	if c.admin != nil {
@@ -351,9 +268,10 @@ func (c *cluster) stop() {
 				fmt.Fprintln(os.Stderr, "chaos:", err)
 			}
 		}
-		_ = commands("ip netns del "+n.ns, "ip link del w"+n.number) // they may not have been made
+		_ = harness.ExecLines("ip link del v"+n.number, "ip link del w"+n.number) // They may not exist.
 	}
-	_ = command("ip link del " + bridge) // likewise
+	c.Stop()
+	_ = harness.ExecLines("ip link del " + bridge) // It may not exist.
 }
 
 func (c *cluster) status(ctx context.Context) (*wire.Status, error) {
@@ -366,59 +284,13 @@ func (c *cluster) status(ctx context.Context) (*wire.Status, error) {
 	return r.Get()
 }
 
-// poll waits until ok says nil, and returns what it said last.
-func poll(ctx context.Context, within time.Duration, ok func() error) error {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for end := time.Now().Add(within); ; {
-		err := ok()
-		if err == nil {
-			return nil
-		}
-		if time.Now().After(end) {
-			return fmt.Errorf("after %v: %w", within, err)
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-		}
-	}
-}
-
 // whole waits until every node is there and every copy in-sync.
 func (c *cluster) whole(ctx context.Context, within time.Duration) error {
-	return poll(ctx, within, func() error {
+	return harness.Poll(ctx, within, func() error {
 		s, err := c.status(ctx)
 		if err != nil {
 			return err
 		}
-		alive, masters := 0, 0
-		for _, n := range s.Nodes {
-			if n.Alive {
-				alive++
-			}
-		}
-		for _, m := range s.Masters {
-			if m.Alive {
-				masters++
-			}
-		}
-		if alive < nodes || masters < nodes || !s.Redundant || len(s.Groups) == 0 {
-			return fmt.Errorf("%d chunkservers and %d masters of %d, %d groups, redundant: %v, %s: %v", alive, masters, nodes, len(s.Groups), s.Redundant, s.Health, s.Problems)
-		}
-		return nil
+		return c.CheckRecovered(s)
 	})
-}
-
-// logTail is how much of a log is shown.
-const logTail = 2500
-
-func (c *cluster) logs() string {
-	var b strings.Builder
-	for _, n := range c.nodes {
-		l, err := os.ReadFile(n.file("log"))
-		fmt.Fprintf(&b, "the end of %s (%v)\n%s\n", n.file("log"), err, l[max(0, len(l)-logTail):])
-	}
-	return b.String()
 }

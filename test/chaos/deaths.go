@@ -33,13 +33,13 @@ type proof struct {
 func (c *cluster) deaths() error {
 	var proofs []proof
 	for _, n := range c.nodes {
-		f, err := os.Open(n.file("log"))
+		f, err := os.Open(n.File("log"))
 		if err != nil {
 			return err
 		}
 		p, err := n.readDeaths(f, c.lives)
 		if err := errors.Join(err, f.Close()); err != nil {
-			return fmt.Errorf("log of %s: %w", n.name, err)
+			return fmt.Errorf("log of %s: %w", n.Name, err)
 		}
 		proofs = append(proofs, p...)
 	}
@@ -80,11 +80,11 @@ func (n *node) readDeaths(log io.ReadSeeker, lives map[string]*process) (proofs 
 			return nil, fmt.Errorf("%q: no process, or no time: %w", l, err)
 		}
 		if !starting {
-			proofs = append(proofs, proof{by: n.name, of: value(l, "node"), process: process, at: at})
+			proofs = append(proofs, proof{by: n.Name, of: value(l, "node"), process: process, at: at})
 			continue
 		}
 		for _, p := range n.lives {
-			if !p.began.After(at.Add(time.Millisecond)) { // logs have whole milliseconds
+			if !p.Began.After(at.Add(time.Millisecond)) { // logs have whole milliseconds
 				lives[process] = p // the last that had begun
 			}
 		}
@@ -106,10 +106,10 @@ func value(line, key string) string {
 func (p *process) mayBeDead(at time.Time) error {
 	end := p.killed
 	switch {
-	case end.IsZero() && !p.isGone():
+	case end.IsZero() && !p.Exited():
 		return fmt.Errorf("at %v, and it runs", at)
 	case end.IsZero():
-		end = p.ended
+		end = p.Ended
 	}
 	if p.suffered {
 		end = end.Add(-proofSlack)

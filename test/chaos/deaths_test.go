@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // A death that was taken as proven must be one.
@@ -18,9 +20,9 @@ func TestALivingProcessTakenForDeadIsFound(t *testing.T) {
 	}
 	gone := make(chan struct{})
 	close(gone)
-	first := &process{gone: gone, began: at("01.0005"), killed: at("10"), ended: at("10.1")}
-	second := &process{gone: make(chan struct{}), began: at("12")}
-	n := &node{name: "n1", lives: []*process{first, second}}
+	first := &process{Process: &harness.Process{Done: gone, Began: at("01.0005"), Ended: at("10.1")}, killed: at("10")}
+	second := &process{Process: &harness.Process{Done: make(chan struct{}), Began: at("12")}}
+	n := &node{Host: &harness.Host{Name: "n1"}, lives: []*process{first, second}}
 	const log = `time=2026-01-02T03:04:01.000Z level=INFO msg=starting node=n1 process=111
 other words
 time=2026-01-02T03:04:05.000Z level=WARN msg="a process of the cluster has ended" node=n1 master=n1 node=n2 addr=10.98.0.2:9500 process=333
@@ -51,9 +53,9 @@ time=2026-01-02T03:04:13.000Z level=WARN msg="a process of the cl`
 		{first, "10.000", true},
 		{first, "09.9", false},
 		{second, "59", false},
-		{&process{gone: gone, ended: at("20")}, "19", false},
-		{&process{gone: gone, ended: at("20"), suffered: true}, "19", true},
-		{&process{gone: gone, killed: at("20"), suffered: true}, "09", false},
+		{&process{Process: &harness.Process{Done: gone, Ended: at("20")}}, "19", false},
+		{&process{Process: &harness.Process{Done: gone, Ended: at("20")}, suffered: true}, "19", true},
+		{&process{Process: &harness.Process{Done: gone}, killed: at("20"), suffered: true}, "09", false},
 	} {
 		if err := c.p.mayBeDead(at(c.when)); (err == nil) != c.ok {
 			t.Errorf("%+v at %s: %v", c.p, c.when, err)

@@ -79,7 +79,7 @@ func (c *cluster) makeDisks() error {
 func (n *node) makeDisks(i int) error {
 	n.disks = map[string]*device.Device{}
 	for _, role := range roles {
-		d, err := device.New(n.file("disk-"+role), device.Options{FileSystem: fileSystem(i, role), Target: n.file(role)})
+		d, err := device.New(n.File("disk-"+role), device.Options{FileSystem: fileSystem(i, role), Target: n.File(role)})
 		if err != nil {
 			return err
 		}
@@ -95,8 +95,8 @@ func (r *round) onDevice(n *node, f *Fault) (*effect, error) {
 	if d == nil {
 		return nil, errors.New("nodes have such disks with -disks only")
 	}
-	if n.proc.isGone() {
-		return nil, nothing(n.name + " is down")
+	if n.proc.Exited() {
+		return nil, nothing(n.Name + " is down")
 	}
 	if what == powerLoss {
 		end, err := r.cutPower([]string{role}, n)
@@ -134,11 +134,11 @@ func (r *round) remedy(n *node, role string, what remedy) error {
 	if _, err := d.Mend(); err != nil {
 		return err
 	}
-	if what == nothingDone && errors.Join(d.Thaw(), d.Empty()) == nil && !n.proc.isGone() {
+	if what == nothingDone && errors.Join(d.Thaw(), d.Empty()) == nil && !n.proc.Exited() {
 		return nil
 	}
 	r.c.kill(n)
-	if what == mountedAgain || !writable(n.file(role)) {
+	if what == mountedAgain || !writable(n.File(role)) {
 		if err := d.Mount(); err != nil {
 			return err
 		}
@@ -165,7 +165,7 @@ func (r *round) cutPower(roles []string, nodes ...*node) (back func() error, err
 		for _, n := range nodes {
 			for _, role := range roles {
 				if err := do(n, n.disks[role]); err != nil {
-					errs = append(errs, fmt.Errorf("%s of %s: %w", role, n.name, err))
+					errs = append(errs, fmt.Errorf("%s of %s: %w", role, n.Name, err))
 				}
 			}
 		}
@@ -181,7 +181,7 @@ func (r *round) cutPower(roles []string, nodes ...*node) (back func() error, err
 		return nil, err
 	}
 	for _, n := range nodes {
-		<-n.proc.gone
+		<-n.proc.Done
 	}
 	return func() error {
 		err := each(func(_ *node, d *device.Device) error { return d.Mount() })

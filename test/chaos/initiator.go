@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
@@ -32,16 +32,8 @@ const (
 	initiatorsEach = 3
 )
 
-// portal is where a node serves targets.
-func (n *node) portal() string { return net.JoinHostPort(n.ip, strconv.Itoa(client.ISCSIPort)) }
-
-// gatewayOf is the configuration of a node's gateway, nil without.
-func (n *node) gatewayOf(o *options) *config.Gateway {
-	if !o.gateways() {
-		return nil
-	}
-	return &config.Gateway{Portals: []string{n.portal()}}
-}
+// portal returns the iSCSI address of a host.
+func portal(h *harness.Host) string { return net.JoinHostPort(h.IP, strconv.Itoa(client.ISCSIPort)) }
 
 // makeDisk makes the image and its target.
 func (c *cluster) makeDisk(ctx context.Context) error {
@@ -70,7 +62,7 @@ func (c *cluster) owner(ctx context.Context) (*node, error) {
 		}
 		for _, l := range r.Locks {
 			for _, n := range c.nodes {
-				if strings.HasPrefix(l.Name, c.owned) && !l.Waiting && l.Client == gatewayName+n.name && !n.proc.paused && !n.proc.isGone() {
+				if strings.HasPrefix(l.Name, c.owned) && !l.Waiting && l.Client == gatewayName+n.Name && !n.proc.paused && !n.proc.Exited() {
 					return n, nil
 				}
 			}
@@ -220,7 +212,7 @@ func (r *round) readDisks(ctx context.Context, k *worker) error {
 	for at := range r.work.Portals {
 		k.initiator = k.newInitiator()
 		for block := range diskBlocks {
-			err := poll(ctx, repairTimeout, func() error {
+			err := harness.Poll(ctx, repairTimeout, func() error {
 				if k.initiator.conn == nil {
 					k.initiator.now = at
 				}

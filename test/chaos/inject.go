@@ -116,13 +116,13 @@ func (r *round) end(f Fault, e *effect) {
 
 // watchNodes notes processes that ended and should not have.
 func (r *round) watchNodes() {
-	if m := r.c.mount.proc; m.isGone() && m.killed.IsZero() && !m.suffered {
-		r.errs = append(r.errs, fmt.Errorf("the mount ended by itself: %v", m.err))
+	if m := r.c.mount.proc; m.Exited() && m.killed.IsZero() && !m.suffered {
+		r.errs = append(r.errs, fmt.Errorf("the mount ended by itself: %v", m.Err))
 		m.suffered = true // told once
 	}
 	for _, n := range r.c.nodes {
-		if n.down == 0 && n.proc.isGone() && !n.proc.suffered {
-			r.errs = append(r.errs, fmt.Errorf("%s ended by itself: %v", n.name, n.proc.err))
+		if n.down == 0 && n.proc.Exited() && !n.proc.suffered {
+			r.errs = append(r.errs, fmt.Errorf("%s ended by itself: %v", n.Name, n.proc.Err))
 			n.proc.suffered = true // told once
 		}
 	}
@@ -141,12 +141,12 @@ func (r *round) node(ctx context.Context, word *string) (*node, error) {
 	case "owner":
 		n, err := r.c.owner(ctx)
 		if err == nil {
-			*word = n.name
+			*word = n.Name
 		}
 		return n, err
 	}
 	for _, n := range r.c.nodes {
-		if n.name == *word {
+		if n.Name == *word {
 			return n, nil
 		}
 	}
@@ -172,15 +172,15 @@ func (r *round) begin(ctx context.Context, f *Fault) (*effect, error) {
 	}
 	switch f.Kind {
 	case "kill":
-		if n.proc.isGone() {
-			return nil, nothing(n.name + " is down")
+		if n.proc.Exited() {
+			return nil, nothing(n.Name + " is down")
 		}
 		return r.hold(n), nil
 	case "pause":
 		if end := n.proc.pause(); end != nil {
 			return &effect{end: end}, nil
 		}
-		return nil, nothing(n.name + " is down or stopped")
+		return nil, nothing(n.Name + " is down or stopped")
 	case "move":
 		return r.move(ctx, n)
 	case "device":
@@ -232,11 +232,11 @@ func (r *round) hold(n *node) *effect {
 func (r *round) onProcess(name string, p *process, f *Fault, again func() error) (*effect, error) {
 	switch f.Kind {
 	case "kill":
-		if p.isGone() {
+		if p.Exited() {
 			return nil, nothing(name + " is down")
 		}
 		p.signal(syscall.SIGKILL)
-		<-p.gone
+		<-p.Done
 		return &effect{end: again}, nil
 	case "pause":
 		if end := p.pause(); end != nil {
@@ -251,27 +251,27 @@ func (r *round) onProcess(name string, p *process, f *Fault, again func() error)
 // says that it struck.
 func (r *round) onRules(n *node, f *Fault) (*effect, error) {
 	if f.Kind == "setclock" {
-		if n.proc.isGone() {
-			return nil, nothing(n.name + " is down")
+		if n.proc.Exited() {
+			return nil, nothing(n.Name + " is down")
 		}
 		return r.rule(n, &n.clock, "clock "+f.Args[1], nil)
 	}
 	d := diskFaults[f.Args[2]]
-	rule := "disk " + n.file(f.Args[1]) + " " + d.rule
-	log, err := os.Stat(n.file("log"))
+	rule := "disk " + n.File(f.Args[1]) + " " + d.rule
+	log, err := os.Stat(n.File("log"))
 	if err != nil {
 		return nil, err
 	}
 	n.proc.suffered = n.proc.suffered || d.ends
 	e, err := r.rule(n, &n.disk, rule, func() error {
-		if n.down > 0 || !d.mend && !n.proc.isGone() {
+		if n.down > 0 || !d.mend && !n.proc.Exited() {
 			return nil
 		}
 		r.c.kill(n)
 		return r.c.start(n)
 	})
 	e.met = func() (bool, error) {
-		return n.said(log.Size(), fmt.Sprintf("%q node=%s rule=%q", faults.Struck, n.name, rule))
+		return n.said(log.Size(), fmt.Sprintf("%q node=%s rule=%q", faults.Struck, n.Name, rule))
 	}
 	return e, err
 }
@@ -293,7 +293,7 @@ func (r *round) rule(n *node, list *[]string, rule string, mend func() error) (*
 
 // said tells whether a node's log has a text after an offset.
 func (n *node) said(from int64, text string) (bool, error) {
-	f, err := os.Open(n.file("log"))
+	f, err := os.Open(n.File("log"))
 	if err != nil {
 		return false, err
 	}
@@ -316,7 +316,7 @@ func (r *round) lift(ctx context.Context) error {
 	m := r.c.mount
 	m.proc.signal(syscall.SIGCONT)
 	m.proc.paused = false
-	if m.proc.isGone() {
+	if m.proc.Exited() {
 		if err := m.start(); err != nil {
 			return err
 		}
@@ -326,12 +326,12 @@ func (r *round) lift(ctx context.Context) error {
 		if err := r.c.writeRules(n); err != nil {
 			return err
 		}
-		if err := errors.Join(n.run("iptables -w -F"), n.direct(ctx)); err != nil {
+		if err := errors.Join(n.Namespace.Exec("iptables -w -F"), n.direct(ctx)); err != nil {
 			return err
 		}
 		n.proc.signal(syscall.SIGCONT)
 		n.proc.paused = false
-		if n.proc.isGone() {
+		if n.proc.Exited() {
 			if err := r.c.start(n); err != nil {
 				return err
 			}

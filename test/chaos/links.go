@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"strconv"
 	"strings"
 )
@@ -42,7 +41,7 @@ func (r *round) onLinks(ctx context.Context, n *node, f *Fault) (*effect, error)
 	mark := fmt.Sprintf("fault-%d", r.marks)
 	tables := func(verb string) (err error) {
 		for _, rule := range rules {
-			err = errors.Join(err, n.run("iptables -w "+verb+" "+rule+" -m comment --comment "+mark))
+			err = errors.Join(err, n.Namespace.Exec("iptables -w "+verb+" "+rule+" -m comment --comment "+mark))
 		}
 		return err
 	}
@@ -60,7 +59,7 @@ func (r *round) peers(ctx context.Context, n *node, word *string) (ips []string,
 	}
 	for _, m := range r.c.nodes {
 		if m != n {
-			ips = append(ips, m.ip)
+			ips = append(ips, m.IP)
 		}
 	}
 	return ips, nil
@@ -78,17 +77,14 @@ func (r *round) peer(ctx context.Context, n *node, word *string) (string, error)
 	if m == n {
 		return "", nothing("it is one node")
 	}
-	return m.ip, nil
+	return m.IP, nil
 }
-
-// run runs a command in a node's namespace.
-func (n *node) run(line string) error { return command("ip netns exec " + n.ns + " " + line) }
 
 // packets tells whether a packet met a rule with a comment.
 func (n *node) packets(mark string) (bool, error) {
-	out, err := exec.Command("ip", "netns", "exec", n.ns, "iptables", "-w", "-nvxL").Output()
+	out, err := n.Namespace.Command(context.Background(), "iptables", "-w", "-nvxL").Output()
 	if err != nil {
-		return false, fmt.Errorf("list the rules of %s: %w", n.name, err)
+		return false, fmt.Errorf("list the rules of %s: %w", n.Name, err)
 	}
 	for _, l := range strings.Split(string(out), "\n") {
 		if w := strings.Fields(l); len(w) > 0 && strings.Contains(l, "/* "+mark+" */") {

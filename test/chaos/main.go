@@ -51,6 +51,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // options say what is done and for how long.
@@ -76,8 +78,8 @@ type options struct {
 // some seconds longer.
 const shortFaults = 14 * time.Second
 
-// insideEnv tells that this process is in namespaces of its own, and its number.
-const insideEnv = "ASHLAR_CHAOS_INSIDE"
+// numberEnv passes options.number to the process of a cluster.
+const numberEnv = "ASHLAR_CHAOS_NUMBER"
 
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == clientVerb {
@@ -104,14 +106,15 @@ func main() {
 	if o.short {
 		o.shorten()
 	}
-	var err error
-	if o.number, err = strconv.Atoi(os.Getenv(insideEnv)); err != nil {
+	inside, err := harness.Isolated()
+	if !inside {
 		os.Exit(enter(&o))
 	}
-	// What is mounted stays in here, and is seen, mounted and unmounted, by the nodes, which
-	// ip netns exec gives mounts of their own that follow these (ip-netns(8)).
-	if err := errors.Join(syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""), syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_SHARED, "")); err != nil {
-		fmt.Fprintln(os.Stderr, "chaos: mounts of its own:", err)
+	if err == nil {
+		o.number, err = strconv.Atoi(os.Getenv(numberEnv))
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "chaos:", err)
 		os.Exit(1)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -163,11 +166,8 @@ func enter(o *options) int {
 		var all []*exec.Cmd
 		var errs []error
 		for i := range o.clusters {
-			c := exec.CommandContext(ctx, "/proc/self/exe", append(slices.Clip(os.Args[1:]), "-dir", o.dir, "-seed", strconv.FormatUint(o.seed, 10))...)
-			c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
-			c.Env = append(os.Environ(), fmt.Sprintf("%s=%d", insideEnv, i))
-			c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
-			c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGTERM}
+			c := harness.Isolate(ctx, append(slices.Clip(os.Args[1:]), "-dir", o.dir, "-seed", strconv.FormatUint(o.seed, 10))...)
+			c.Env = append(c.Env, fmt.Sprintf("%s=%d", numberEnv, i))
 			if err := c.Start(); err != nil {
 				errs = append(errs, fmt.Errorf("namespaces need root: %w", err))
 				break

@@ -21,6 +21,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
 
@@ -47,21 +48,23 @@ const sessionLostMsg = `msg="session lost"`
 // mount is a volume mounted with the usual options, on the bridge beside the
 // clients, and the process that serves it.
 type mount struct {
-	bin, client, dir, log string
-	proc                  *process
-	lives                 []*process
+	cluster  *harness.Cluster
+	dir, log string
+	proc     *process
+	lives    []*process
 
 	mu   sync.Mutex
 	back []time.Time // when it was mounted, each time
 }
 
 // start mounts. A mount whose process was killed is taken away first.
-func (m *mount) start() (err error) {
+func (m *mount) start() error {
 	_ = syscall.Unmount(m.dir, syscall.MNT_DETACH) // it may not be mounted
-	cmd := exec.Command(m.bin, "mount", "--foreground", "--pprof", mountPprof, m.client+":"+volume, m.dir)
-	if m.proc, err = start(cmd, m.log); err != nil {
+	started, err := m.cluster.StartMount(volume, m.dir, "--pprof", mountPprof)
+	if err != nil {
 		return err
 	}
+	m.proc = &process{Process: started.Process}
 	m.lives = append(m.lives, m.proc)
 	go func() {
 		if m.ready(context.Background()) == nil {
@@ -88,12 +91,8 @@ func (m *mount) mounted(after int64) int64 {
 
 // ready waits until it is mounted.
 func (m *mount) ready(ctx context.Context) error {
-	return poll(ctx, readyTimeout, func() error {
-		var here, above syscall.Stat_t
-		if err := errors.Join(syscall.Stat(m.dir, &here), syscall.Stat(filepath.Dir(m.dir), &above)); err != nil {
-			return err
-		}
-		if here.Dev == above.Dev {
+	return harness.Poll(ctx, readyTimeout, func() error {
+		if !harness.IsMountPoint(m.dir) {
 			return errors.New("it is not mounted")
 		}
 		return nil
@@ -163,7 +162,7 @@ func (r *round) makeApps(ctx context.Context, top ashlar.Inode) error {
 func (r *round) readApps(ctx context.Context, k *worker) error {
 	for i := range appFiles {
 		name := filepath.Join(r.work.Dir, mountName, appFile(i))
-		s, err := openSDK(ctx, r.c.client(), name)
+		s, err := openSDK(ctx, r.c.ClientFile(), name)
 		if err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/model/history"
 	"github.com/ashlarfs/ashlar/test/model/nfswork"
 )
@@ -46,7 +47,7 @@ func (c *cluster) makeExport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return c.ashlar(ctx, "address", "move", floating[0], c.nodes[1].name) // which waits until gateways have settled
+	return c.ashlar(ctx, "address", "move", floating[0], c.nodes[1].Name) // which waits until gateways have settled
 }
 
 // move has the first address go to the node after n, and leaves it to the gateways again in the end. It has met
@@ -59,7 +60,7 @@ func (r *round) move(ctx context.Context, n *node) (*effect, error) {
 		defer cancel()
 		return r.c.ashlar(ctx, "address", "move", floating[0], where)
 	}
-	came := ask(to.name) == nil // other faults may be in the way, of this and of the end
+	came := ask(to.Name) == nil // other faults may be in the way, of this and of the end
 	return &effect{met: func() (bool, error) { return came && was != to, nil }, end: func() error { _ = ask("--auto"); return nil }}, nil
 }
 
@@ -200,7 +201,7 @@ func (a *app) lock() error {
 			return err
 		}
 		from := now()
-		<-time.After(time.Duration(a.rng.Int64N(int64(holdMax))))
+		harness.Elapse(context.Background(), time.Duration(a.rng.Int64N(int64(holdMax))))
 		held := heldSince(from, a.id, key, l.Type == unix.F_RDLCK)
 		_, err := f.ReadAt(aligned(), 0)
 		if err == nil {

@@ -6,12 +6,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
 	"syscall"
 	"testing"
 	"time"
@@ -19,75 +19,54 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// inNamespace runs a test in a network namespace of its own, which is that of
-// another process of this binary.
-func inNamespace(t *testing.T, test func(t *testing.T)) {
-	if os.Getenv(insideEnv) != "" {
-		test(t)
-		return
-	}
-	harness.Require(t, harness.Root, "ip", "iptables")
-	c := exec.Command("/proc/self/exe", "-test.run", "^"+t.Name()+"$", "-test.v")
-	c.Env = append(os.Environ(), insideEnv+"=1")
-	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	if out, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-}
-
 // linked makes a bridge and a node with an echo server, and returns the node
 // and the address of the server; stop ends the server's process.
 func linked(t *testing.T) (n *node, addr string, stop func()) {
 	t.Helper()
-	c := &cluster{}
+	c := &cluster{Cluster: &harness.Cluster{Dir: t.TempDir()}}
 	t.Cleanup(c.stop)
-	if err := c.bridge(); err != nil {
+	if err := createBridge(); err != nil {
 		t.Fatal(err)
 	}
-	n = newNode(t.TempDir(), 1)
-	c.nodes = []*node{n}
-	if err := errors.Join(n.connect(), os.Mkdir(n.dir, 0o755)); err != nil {
+	n, err := c.addNode()
+	if err != nil {
 		t.Fatal(err)
 	}
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("ip", "netns", "exec", n.ns, self, "-test.run", "^TestEchoServer$")
-	cmd.Env = append(os.Environ(), echoEnv+"="+n.addr())
-	p, err := start(cmd, n.file("echo"))
+	cmd := n.Namespace.Command(context.Background(), self)
+	cmd.Env = append(os.Environ(), echoEnv+"="+n.Addr())
+	p, err := start(cmd, n.File("echo"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.proc = p
-	if err := poll(t.Context(), 10*time.Second, func() error {
-		conn, err := net.Dial("tcp", n.addr())
-		if err == nil {
-			err = conn.Close()
-		}
-		return err
-	}); err != nil {
-		t.Fatal(err)
-	}
-	return n, n.addr(), func() { c.kill(n) }
+	harness.EventuallySucceeds(t, "the echo server listens", func() error { return dial(t.Context(), n.Addr()) })
+	return n, n.Addr(), func() { c.kill(n) }
 }
 
+// echoEnv makes this test binary an echo server at the given address.
 const echoEnv = "ASHLAR_CHAOS_ECHO"
 
-// TestEchoServer is the other process of the tests below.
-func TestEchoServer(t *testing.T) {
-	addr := os.Getenv(echoEnv)
-	if addr == "" {
-		t.Skip("it serves other tests")
+func TestMain(m *testing.M) {
+	if addr := os.Getenv(echoEnv); addr != "" {
+		fmt.Fprintln(os.Stderr, serveEcho(addr))
+		os.Exit(1)
 	}
+	os.Exit(harness.Main(m.Run))
+}
+
+func serveEcho(addr string) error {
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	for {
 		c, err := ln.Accept()
 		if err != nil {
-			t.Fatal(err)
+			return err
 		}
 		go func() { _, _ = io.Copy(c, c) }()
 	}
@@ -108,50 +87,51 @@ func ask(c net.Conn, within time.Duration) (time.Duration, error) {
 }
 
 func TestASlowLinkDelaysConnectionsThatStandAndLosesNothing(t *testing.T) {
-	inNamespace(t, func(t *testing.T) {
-		n, addr, _ := linked(t)
-		c, err := net.Dial("tcp", addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		const delay = 60 * time.Millisecond
-		s, narrow := &shape{delay: delay}, &shape{rate: 1 << 20}
-		if err := n.slow(s); err != nil {
-			t.Fatal(err)
-		}
-		if took, err := ask(c, 10*time.Second); err != nil || took < 2*delay {
-			t.Errorf("there and back took %v: %v", took, err)
-		}
-		if took, err := echo(c, 2<<20); err != nil || took < 2*delay { // in large segments
-			t.Errorf("2 MiB took %v: %v", took, err)
-		}
-		if lost := n.relay.lost(); lost != 0 {
-			t.Errorf("%d frames were lost", lost)
-		}
-		if err := n.slow(narrow); err != nil {
-			t.Fatal(err)
-		}
-		if took, err := echo(c, 1<<20); err != nil || took < time.Second*8/10 {
-			t.Errorf("1 MiB at 1 MiB/s took %v: %v", took, err)
-		}
-		far := &shape{peer: netip.MustParseAddr(network + "77"), delay: time.Hour} // somebody else
-		if err := errors.Join(n.slow(far), n.fast(t.Context(), narrow), n.fast(t.Context(), s)); err != nil {
-			t.Fatal(err)
-		}
-		if took, err := ask(c, 10*time.Second); err != nil || far.met.Load() > 0 || n.relay == nil {
-			t.Errorf("with somebody else far there and back took %v: %v, %d frames met it", took, err, far.met.Load())
-		}
-		if err := n.fast(t.Context(), far); err != nil || n.relay != nil {
-			t.Fatal(err)
-		}
-		if _, err := echo(c, 8<<20); err != nil {
-			t.Errorf("over the fast link again: %v", err)
-		}
-		if s.met.Load() == 0 || narrow.met.Load() == 0 {
-			t.Errorf("%d and %d frames were held", s.met.Load(), narrow.met.Load())
-		}
-	})
+	if !harness.IsolateTest(t) {
+		return
+	}
+	n, addr, _ := linked(t)
+	c, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	const delay = 60 * time.Millisecond
+	s, narrow := &shape{delay: delay}, &shape{rate: 1 << 20}
+	if err := n.slow(s); err != nil {
+		t.Fatal(err)
+	}
+	if took, err := ask(c, 10*time.Second); err != nil || took < 2*delay {
+		t.Errorf("there and back took %v: %v", took, err)
+	}
+	if took, err := echo(c, 2<<20); err != nil || took < 2*delay { // in large segments
+		t.Errorf("2 MiB took %v: %v", took, err)
+	}
+	if lost := n.relay.lost(); lost != 0 {
+		t.Errorf("%d frames were lost", lost)
+	}
+	if err := n.slow(narrow); err != nil {
+		t.Fatal(err)
+	}
+	if took, err := echo(c, 1<<20); err != nil || took < time.Second*8/10 {
+		t.Errorf("1 MiB at 1 MiB/s took %v: %v", took, err)
+	}
+	far := &shape{peer: netip.MustParseAddr(network + "77"), delay: time.Hour} // somebody else
+	if err := errors.Join(n.slow(far), n.fast(t.Context(), narrow), n.fast(t.Context(), s)); err != nil {
+		t.Fatal(err)
+	}
+	if took, err := ask(c, 10*time.Second); err != nil || far.met.Load() > 0 || n.relay == nil {
+		t.Errorf("with somebody else far there and back took %v: %v, %d frames met it", took, err, far.met.Load())
+	}
+	if err := n.fast(t.Context(), far); err != nil || n.relay != nil {
+		t.Fatal(err)
+	}
+	if _, err := echo(c, 8<<20); err != nil {
+		t.Errorf("over the fast link again: %v", err)
+	}
+	if s.met.Load() == 0 || narrow.met.Load() == 0 {
+		t.Errorf("%d and %d frames were held", s.met.Load(), narrow.met.Load())
+	}
 }
 
 // echo sends bytes and compares what comes back.
@@ -182,48 +162,49 @@ func echo(c net.Conn, size int) (time.Duration, error) {
 // neither for a node that lives; the end of a process shows through one that
 // runs.
 func TestARelayThatEndsSaysNothingOfTheDead(t *testing.T) {
-	inNamespace(t, func(t *testing.T) {
-		n, addr, stop := linked(t)
-		c, err := net.Dial("tcp", addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		s := &shape{delay: 20 * time.Millisecond}
-		if err := n.slow(s); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := ask(c, 10*time.Second); err != nil {
-			t.Fatal(err)
-		}
-		if err := n.relay.close(); err != nil { // as if it had died
-			t.Fatal(err)
-		}
-		if _, err := ask(c, time.Second); !isTimeout(err) {
-			t.Errorf("of a node behind nothing a connection says %v", err)
-		}
-		if err := dial(t.Context(), addr); !isTimeout(err) {
-			t.Errorf("a node behind nothing answers with %v", err)
-		}
-		if n.relay, err = newRelay("v1", "w1"); err != nil {
-			t.Fatal(err)
-		}
-		n.relay.add(s)
-		var b [1]byte
-		if err := c.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := io.ReadFull(c, b[:]); err != nil || b[0] != 7 {
-			t.Errorf("the connection did not live on: %v", err)
-		}
-		stop()
-		if _, err := io.ReadFull(c, b[:]); !errors.Is(err, io.EOF) {
-			t.Errorf("the end of the process shows as %v", err)
-		}
-		if err := dial(t.Context(), addr); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("where nobody listens any more, %v", err)
-		}
-	})
+	if !harness.IsolateTest(t) {
+		return
+	}
+	n, addr, stop := linked(t)
+	c, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	s := &shape{delay: 20 * time.Millisecond}
+	if err := n.slow(s); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := ask(c, 10*time.Second); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.relay.close(); err != nil { // as if it had died
+		t.Fatal(err)
+	}
+	if _, err := ask(c, time.Second); !isTimeout(err) {
+		t.Errorf("of a node behind nothing a connection says %v", err)
+	}
+	if err := dial(t.Context(), addr); !isTimeout(err) {
+		t.Errorf("a node behind nothing answers with %v", err)
+	}
+	if n.relay, err = newRelay("v1", "w1"); err != nil {
+		t.Fatal(err)
+	}
+	n.relay.add(s)
+	var b [1]byte
+	if err := c.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.ReadFull(c, b[:]); err != nil || b[0] != 7 {
+		t.Errorf("the connection did not live on: %v", err)
+	}
+	stop()
+	if _, err := io.ReadFull(c, b[:]); !errors.Is(err, io.EOF) {
+		t.Errorf("the end of the process shows as %v", err)
+	}
+	if err := dial(t.Context(), addr); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("where nobody listens any more, %v", err)
+	}
 }
 
 func dial(ctx context.Context, addr string) error {

@@ -20,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/model/history"
 	"github.com/ashlarfs/ashlar/test/model/names"
 )
@@ -250,7 +251,7 @@ func (r *round) makeWork(ctx context.Context) error {
 	r.c.rounds++
 	for _, n := range r.c.nodes {
 		if r.o.iscsi {
-			r.work.Portals = append(r.work.Portals, n.portal())
+			r.work.Portals = append(r.work.Portals, portal(n.Host))
 		}
 	}
 	top, err := a.make(ctx, &wire.Make{Parent: v.Root, Name: r.work.Dir, Type: ashlar.TypeDir, Mode: 0o777})
@@ -289,7 +290,7 @@ func (r *round) makeWork(ctx context.Context) error {
 // startClient starts a process for a client.
 func (r *round) startClient(k *clientProc) (err error) {
 	r.procs++
-	cmd := exec.Command("/proc/self/exe", clientVerb, "-cluster", r.c.client(), "-work", r.file("work"), "-name", k.name,
+	cmd := exec.Command("/proc/self/exe", clientVerb, "-cluster", r.c.ClientFile(), "-work", r.file("work"), "-name", k.name,
 		"-history", r.file(fmt.Sprintf("history-%d", r.procs)), "-proc", strconv.Itoa(r.procs), "-seed", strconv.FormatUint(r.seed, 10))
 	if k.stdin, err = cmd.StdinPipe(); err != nil {
 		return err
@@ -310,14 +311,13 @@ func (r *round) stopClients() error {
 	defer late.Stop()
 	for _, k := range r.working() {
 		select {
-		case <-k.proc.gone:
-			if k.proc.err != nil {
-				b, _ := os.ReadFile(k.proc.log)
-				errs = append(errs, fmt.Errorf("client %s: %w\n%s", k.name, k.proc.err, b[max(0, len(b)-logTail):]))
+		case <-k.proc.Done:
+			if err := k.proc.Failure(); err != nil {
+				errs = append(errs, fmt.Errorf("client %s: %w", k.name, err))
 			}
 		case <-late.C:
 			k.proc.signal(syscall.SIGQUIT) // it tells its own in its log
-			return errors.Join(fmt.Errorf("client %s does not end; stacks are in its log, %s, and %s", k.name, k.proc.log, r.file("stacks-*")), r.stacks())
+			return errors.Join(fmt.Errorf("client %s does not end; stacks are in its log, %s, and %s", k.name, k.proc.Log, r.file("stacks-*")), r.stacks())
 		}
 	}
 	return errors.Join(errs...)
@@ -344,7 +344,7 @@ func (r *round) readAll(ctx context.Context, k *worker) error {
 		return err
 	}
 	for _, c := range r.clients {
-		s, err := openSDK(ctx, r.c.client(), r.work.Dir+"/"+c.name)
+		s, err := openSDK(ctx, r.c.ClientFile(), r.work.Dir+"/"+c.name)
 		if err != nil {
 			return err
 		}
@@ -364,12 +364,12 @@ func (r *round) scrub(ctx context.Context) error {
 		ask := func(start bool) error {
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
-			return r.c.admin.rpc.Call(ctx, n.addr(), &wire.Scrub{Start: start}, &rep)
+			return r.c.admin.rpc.Call(ctx, n.Addr(), &wire.Scrub{Start: start}, &rep)
 		}
 		// The first connection may be one that the node has forgotten.
-		err := poll(ctx, readTimeout, func() error { return ask(true) })
+		err := harness.Poll(ctx, readTimeout, func() error { return ask(true) })
 		if err == nil {
-			err = poll(ctx, repairTimeout, func() error {
+			err = harness.Poll(ctx, repairTimeout, func() error {
 				if err := ask(false); err != nil {
 					return err
 				}
@@ -383,10 +383,10 @@ func (r *round) scrub(ctx context.Context) error {
 			})
 		}
 		if err != nil {
-			return fmt.Errorf("scrub of %s: %w", n.name, err)
+			return fmt.Errorf("scrub of %s: %w", n.Name, err)
 		}
 		if rep.Damaged > 0 {
-			return fmt.Errorf("scrub of %s finds damage: %+v", n.name, rep)
+			return fmt.Errorf("scrub of %s finds damage: %+v", n.Name, rep)
 		}
 	}
 	return nil

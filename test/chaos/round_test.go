@@ -54,25 +54,16 @@ func TestNFSIsLinearizableWhileItsAddressMoves(t *testing.T) {
 // oneRound runs the command for a round, and returns what it said.
 func oneRound(t *testing.T, args ...string) string {
 	t.Helper()
-	harness.Require(t, harness.Root, "ip", "iptables")
-	dir := t.TempDir()
-	for name, pkg := range map[string]string{"ashlar": "../../cmd/ashlar", "chaos": "."} {
-		if out, err := exec.Command("go", "build", "-o", filepath.Join(dir, name), pkg).CombinedOutput(); err != nil {
-			t.Fatalf("building %s: %v\n%s", name, err, out)
-		}
-	}
-	kept, err := os.MkdirTemp("", "ashlar-chaos-test-")
-	if err != nil {
+	harness.Require(t, harness.Root, harness.FUSE, "ip", "iptables")
+	chaos := filepath.Join(t.TempDir(), "chaos")
+	if err := harness.Build(t.Context(), "test/chaos", chaos); err != nil {
 		t.Fatal(err)
 	}
-	args = append([]string{"-bin", filepath.Join(dir, "ashlar"), "-dir", kept, "-rounds", "1", "-seed", time.Now().Format("20060102")}, args...)
-	out, err := exec.CommandContext(t.Context(), filepath.Join(dir, "chaos"), args...).CombinedOutput()
+	args = append([]string{"-bin", harness.Binary(), "-dir", harness.TempDir(t), "-rounds", "1", "-seed", time.Now().Format("20060102")}, args...)
+	out, err := exec.CommandContext(t.Context(), chaos, args...).CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
-		t.Fatalf("%v; everything is kept in %s", err, kept)
-	}
-	if err := os.RemoveAll(kept); err != nil {
-		t.Error(err)
+		t.Fatal(err)
 	}
 	return string(out)
 }

@@ -104,7 +104,7 @@ func rounds(ctx context.Context, o *options, given Schedule, t *tally) (err erro
 			}
 			continue
 		}
-		err = fmt.Errorf("round with seed %d: %w\n%s\nagain: chaos%s -clients %d -seed %d -schedule %s", r.seed, err, c.logs(), o.sort(), o.clients, r.seed, r.file("resolved"))
+		err = fmt.Errorf("round with seed %d: %w\n%s\nagain: chaos%s -clients %d -seed %d -schedule %s", r.seed, err, c.Logs(), o.sort(), o.clients, r.seed, r.file("resolved"))
 		if !o.short || len(t.failed) == failuresMax {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // drainTimeout bounds how long a relay's last frames are waited for when its
@@ -60,10 +61,10 @@ func (r *round) onSlow(ctx context.Context, n *node, f *Fault) (*effect, error) 
 func (n *node) slow(s *shape) (err error) {
 	if n.relay == nil {
 		if n.relay, err = newRelay("v"+n.number, "w"+n.number); err != nil {
-			return fmt.Errorf("slow link of %s: %w", n.name, err)
+			return fmt.Errorf("slow link of %s: %w", n.Name, err)
 		}
 		n.relay.add(s)
-		return commands("ip link set x"+n.number+" master "+bridge, "ip link set v"+n.number+" nomaster")
+		return harness.ExecLines("ip link set x"+n.number+" master "+bridge, "ip link set v"+n.number+" nomaster")
 	}
 	n.relay.add(s)
 	return nil
@@ -79,9 +80,9 @@ func (n *node) fast(ctx context.Context, s *shape) error {
 
 // drained waits until a relay holds nothing.
 func (n *node) drained(ctx context.Context) error {
-	return poll(ctx, drainTimeout, func() error {
+	return harness.Poll(ctx, drainTimeout, func() error {
 		if held := n.relay.held(); held > 0 {
-			return fmt.Errorf("slow link of %s: %d frames are still held", n.name, held)
+			return fmt.Errorf("slow link of %s: %d frames are still held", n.Name, held)
 		}
 		return nil
 	})
@@ -92,9 +93,9 @@ func (n *node) direct(ctx context.Context) error {
 	if n.relay == nil {
 		return nil
 	}
-	err := errors.Join(command("ip link set v"+n.number+" master "+bridge), n.drained(ctx),
+	err := errors.Join(harness.ExecLines("ip link set v"+n.number+" master "+bridge), n.drained(ctx),
 		// x forgets with its place in the bridge who is behind it.
-		command("ip link set x"+n.number+" nomaster"), n.drained(ctx), n.relay.close())
+		harness.ExecLines("ip link set x"+n.number+" nomaster"), n.drained(ctx), n.relay.close())
 	n.relay = nil
 	return err
 }

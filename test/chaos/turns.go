@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // A disk that fails may lose what only the page cache had, which is a failure that
@@ -42,7 +44,8 @@ func (r *round) disturbInTurn(ctx context.Context) error {
 		if err := r.c.whole(ctx, repairTimeout); err != nil {
 			return fmt.Errorf("redundancy is not back before %v: %w", f, err)
 		}
-		if err := wait(ctx, time.Until(began.Add(f.At))); err != nil {
+		harness.Elapse(ctx, time.Until(began.Add(f.At)))
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 		f.At, f.Args = time.Since(began).Round(time.Millisecond), slices.Clone(f.Args)
@@ -53,7 +56,8 @@ func (r *round) disturbInTurn(ctx context.Context) error {
 			continue
 		}
 		e.from = from
-		if err := errors.Join(wait(ctx, f.For), r.untilMet(ctx, e)); err != nil {
+		harness.Elapse(ctx, f.For)
+		if err := errors.Join(ctx.Err(), r.untilMet(ctx, e)); err != nil {
 			return errors.Join(err, e.end())
 		}
 		r.end(f, e)
@@ -70,7 +74,7 @@ func (r *round) untilMet(ctx context.Context, e *effect) error {
 		return nil
 	}
 	var failed error
-	_ = poll(ctx, metTimeout, func() error { // then it met nothing
+	_ = harness.Poll(ctx, metTimeout, func() error { // then it met nothing
 		met, err := e.met()
 		if failed = err; met || err != nil {
 			return nil
@@ -78,17 +82,6 @@ func (r *round) untilMet(ctx context.Context, e *effect) error {
 		return errors.New("not yet")
 	})
 	return failed
-}
-
-func wait(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-t.C:
-		return nil
-	}
 }
 
 // darken takes the power of all disks away at once, when nobody works any more and

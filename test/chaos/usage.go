@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // Leaks. Every process of the cluster and the mount's is looked at when it is
@@ -96,7 +98,7 @@ func (c *cluster) subjects(ctx context.Context) ([]subject, error) {
 func (c *cluster) subjectsOf(leader string) []subject {
 	out := []subject{{name: mountName, proc: c.mount.proc, pprof: mountPprof}}
 	for _, n := range c.nodes {
-		out = append(out, subject{n.name, n.proc, net.JoinHostPort(n.ip, pprofPort), n.file("chunks"), leader == n.name, c.gateways})
+		out = append(out, subject{n.Name, n.proc, net.JoinHostPort(n.IP, pprofPort), n.File("chunks"), leader == n.Name, c.gateways})
 	}
 	return out
 }
@@ -178,7 +180,7 @@ func (l *look) remember() {
 // quietAfter waits until all processes are as they were before, within bounds.
 func (r *round) quietAfter(ctx context.Context) error {
 	var now []look
-	err := poll(ctx, quietTimeout, func() (err error) {
+	err := harness.Poll(ctx, quietTimeout, func() (err error) {
 		if now, err = r.c.looks(ctx); err != nil {
 			return err
 		}
@@ -232,7 +234,7 @@ func (l *look) grown(before []look) error {
 // measure looks at a process.
 func (s *subject) measure() (*usage, error) {
 	u := &usage{}
-	proc := filepath.Join("/proc", strconv.Itoa(s.proc.Process.Pid))
+	proc := filepath.Join("/proc", strconv.Itoa(s.proc.PID))
 	fds, err := os.ReadDir(filepath.Join(proc, "fd"))
 	if err != nil {
 		return nil, err

@@ -83,7 +83,7 @@ func TestWhatCannotBeMeasuredIsSaid(t *testing.T) {
 		t.Error("a process without an endpoint has goroutines")
 	}
 	p.signal(syscall.SIGKILL)
-	<-p.gone
+	<-p.Done
 	if _, err := s.measure(); err == nil {
 		t.Error("a process that is gone has descriptors")
 	}

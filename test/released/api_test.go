@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"golang.org/x/tools/go/packages"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // publicPackages are the directories of the packages that programs outside this module import.
@@ -58,7 +60,7 @@ func load(t *testing.T, dir string, paths []string) []*types.Package {
 // TestCommandsStillWork compares what help offers with what it offered: commands, flags with
 // the kinds of their values, exit statuses.
 func TestCommandsStillWork(t *testing.T) {
-	now, err := Commands(context.Background(), present(t))
+	now, err := Commands(context.Background(), harness.Binary())
 	if err != nil {
 		t.Fatal(err)
 	}

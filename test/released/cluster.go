@@ -1,46 +1,25 @@
 package released
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// Cluster is a cluster of stored directories, mounted at Mount.
+// Cluster is a local cluster whose volume "main" is mounted at MountDir.
 type Cluster struct {
-	*devup.Cluster
-	Binary string
-	Mount  string
+	*harness.Cluster
+	MountDir string
 }
 
-// Open starts the cluster in dir/cluster, making it first if there is none.
+// Open starts the cluster in dir/cluster. It creates the cluster if there is none.
 func Open(ctx context.Context, binary, dir string, flags ...string) (*Cluster, error) {
-	c := &Cluster{Binary: binary, Mount: filepath.Join(dir, "mnt")}
-	flags = append([]string{"--mount", c.Mount}, flags...)
-	if n := nodes(filepath.Join(dir, "cluster")); n > 0 {
-		flags = append(flags, "--nodes", strconv.Itoa(n))
+	mount := filepath.Join(dir, "mnt")
+	up, err := harness.Start(ctx, binary, filepath.Join(dir, "cluster"), append([]string{"--volume", "main", "--mount", mount}, flags...)...)
+	if err != nil {
+		return nil, err
 	}
-	up, err := devup.Start(ctx, binary, dir, "main", flags...)
-	c.Cluster = up
-	return c, err
-}
-
-// Ashlar runs a command and returns what it prints.
-func (c *Cluster) Ashlar(ctx context.Context, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, c.Binary, args...)
-	cmd.Env = append(os.Environ(), "ASHLAR_CLUSTER="+c.ClientFile(), "TZ=UTC")
-	out, err := cmd.Output()
-	var e *exec.ExitError
-	if errors.As(err, &e) {
-		err = fmt.Errorf("ashlar %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(e.Stderr))
-	}
-	return string(out), err
+	up.Env = []string{"TZ=UTC"} // Commands print times.
+	return &Cluster{up, mount}, nil
 }

@@ -41,7 +41,7 @@ func (c *Cluster) rights(ctx context.Context) (lines []string, err error) {
 			{"fs", "cat", "small:/striped"}, {"fs", "cat", "alone:/one"}, {"lock", "run", "small:stored", "--", "true"},
 			{"image", "info", "disk1"}, {"target", "list"},
 		} {
-			_, refused := c.Ashlar(ctx, append([]string{"--cluster", file}, command...)...)
+			_, refused := c.Run(ctx, append([]string{"--cluster", file}, command...)...)
 			lines = append(lines, fmt.Sprintf("key %s may %q: %v", filepath.Base(file), command, refused == nil))
 		}
 	}

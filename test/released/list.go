@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 )
 
 // asked are the commands whose JSON is part of a list.
@@ -68,10 +66,10 @@ func List(ctx context.Context, binary, dir string) (string, error) {
 // List describes all that a cluster has, a line for each thing: files of its volumes, contents
 // of images, reservations, what keys may do, and what commands answer, which begins with "ashlar".
 func (c *Cluster) List(ctx context.Context) (string, error) {
-	if _, err := c.Ashlar(ctx, "status", "--wait"); err != nil {
+	if _, err := c.Run(ctx, "status", "--wait"); err != nil {
 		return "", err
 	}
-	lines, err := Tree(c.Mount)
+	lines, err := Tree(c.MountDir)
 	if err != nil {
 		return "", err
 	}
@@ -89,7 +87,7 @@ func (c *Cluster) List(ctx context.Context) (string, error) {
 func (c *Cluster) contents(ctx context.Context) (lines []string, err error) {
 	file := filepath.Join(filepath.Dir(c.Dir), "exported")
 	for _, image := range exported {
-		if _, err := c.Ashlar(ctx, "image", "export", image, file); err != nil {
+		if _, err := c.Run(ctx, "image", "export", image, file); err != nil {
 			return nil, err
 		}
 		data, err := contents(file)
@@ -99,7 +97,7 @@ func (c *Cluster) contents(ctx context.Context) (lines []string, err error) {
 		lines = append(lines, "image "+image+data)
 	}
 	for _, file := range []string{"small:/striped", "alone:/one"} {
-		out, err := c.Ashlar(ctx, "fs", "cat", file)
+		out, err := c.Run(ctx, "fs", "cat", file)
 		if err != nil {
 			return nil, err
 		}
@@ -133,7 +131,7 @@ func (c *Cluster) answers(ctx context.Context) (lines []string, err error) {
 
 // ask is what a command answers in JSON.
 func (c *Cluster) ask(ctx context.Context, command string) (v any, err error) {
-	out, err := c.Ashlar(ctx, append(strings.Fields(command), "-json")...)
+	out, err := c.Run(ctx, append(strings.Fields(command), "-json")...)
 	if err != nil {
 		return nil, err
 	}
@@ -191,13 +189,4 @@ func flatten(lines []string, to string, v any) []string {
 		return append(lines, fmt.Sprintf("%s %q", to, v))
 	}
 	return append(lines, fmt.Sprintf("%s %v", to, v))
-}
-
-// nodes is how many nodes a cluster in a directory has, 0 if there is none.
-func nodes(dir string) int {
-	s, err := devcluster.Load(dir)
-	if err != nil {
-		return 0
-	}
-	return len(s.Nodes)
 }

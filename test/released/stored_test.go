@@ -12,13 +12,16 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // TestWhatWasStoredOpensWhole opens a copy of the directories that released commits have
 // left, killed in the middle of writes, and compares everything in them with what those
 // commits showed themselves.
 func TestWhatWasStoredOpensWhole(t *testing.T) {
-	if !apart(t) {
+	harness.Require(t, harness.FUSE)
+	if !harness.IsolateTest(t) {
 		return
 	}
 	eachStored(t, func(t *testing.T, commit string) { opens(t, filepath.Join("testdata", commit, "cluster.tar.xz")) })
@@ -41,13 +44,13 @@ func opens(t *testing.T, archive string) {
 	if err := Unpack(t.Context(), archive, dir); err != nil {
 		t.Fatal(err)
 	}
-	c, err := Open(t.Context(), present(t), dir)
+	c, err := Open(t.Context(), harness.Binary(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Stop()
 	if c.HasKeys() { // first: a client of NFS is waited for a minute
-		stillLocked(t, filepath.Join(c.Mount, Locked))
+		stillLocked(t, filepath.Join(c.MountDir, Locked))
 	}
 	list, err := c.List(t.Context())
 	if err != nil {
@@ -57,8 +60,8 @@ func opens(t *testing.T, archive string) {
 	if t.Failed() {
 		t.Logf("with %s a copy can be opened by hand; docs/operations/upgrade.md has the rule", archive)
 	}
-	inFlight(t, c.Mount, filepath.Join(filepath.Dir(archive), "acknowledged.txt"))
-	if _, err := c.Ashlar(t.Context(), "lock", "run", "stored", "--timeout", "30s", "--", "true"); err != nil {
+	inFlight(t, c.MountDir, filepath.Join(filepath.Dir(archive), "acknowledged.txt"))
+	if _, err := c.Run(t.Context(), "lock", "run", "stored", "--timeout", "30s", "--", "true"); err != nil {
 		t.Errorf("the lock of a holder that died with the cluster: %v", err)
 	}
 }

@@ -6,18 +6,16 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // awaitCertificates waits until all nodes of a cluster that was upgraded have theirs.
 func (c *Cluster) awaitCertificates(t *testing.T) {
 	t.Helper()
-	if err := devup.Await(t.Context(), "all nodes have certificates", time.Minute, func() bool {
-		out, _ := c.Ashlar(t.Context(), "trust", "status", "-json")
+	if err := harness.Await(t.Context(), "all nodes have certificates", func() bool {
+		out, _ := c.Run(t.Context(), "trust", "status", "-json")
 		return strings.Contains(out, `"nodes_without_certificate": []`)
 	}); err != nil {
 		t.Fatal(err)
@@ -29,30 +27,30 @@ func (c *Cluster) awaitCertificates(t *testing.T) {
 func (c *Cluster) retire(t *testing.T, old string) (listed string) {
 	t.Helper()
 	key := filepath.Join(c.Dir, "ops.toml")
-	if _, err := c.Ashlar(t.Context(), "key", "create", "ops", "--admin", "--output", key); err != nil {
+	if _, err := c.Run(t.Context(), "key", "create", "ops", "--admin", "--output", key); err != nil {
 		t.Fatal(err)
 	}
 	retire := []string{"--cluster", key, "trust", "retire-secret"}
-	if _, err := c.Ashlar(t.Context(), retire...); err == nil || !strings.Contains(err.Error(), "connected by it") {
+	if _, err := c.Run(t.Context(), retire...); err == nil || !strings.Contains(err.Error(), "connected by it") {
 		t.Fatalf("with an old mount: %v", err)
 	}
-	c.Mount += "-key"
-	mount, err := devup.Mount(t.Context(), c.Binary, key+":main", c.Mount)
-	defer devup.End(mount, syscall.SIGTERM)
+	c.MountDir += "-key"
+	mount, err := c.As(key).Mount(t.Context(), "main", c.MountDir)
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer mount.Unmount()
 	c.underLoad(t, func() {
-		if _, err := c.Ashlar(t.Context(), append(retire, "--force")...); err != nil {
+		if _, err := c.Run(t.Context(), append(retire, "--force")...); err != nil {
 			t.Error(err)
 		}
-		if err := devup.Await(t.Context(), "the old ashlar is told why it is refused", 30*time.Second, func() bool {
+		if err := harness.Await(t.Context(), "the old ashlar is told why it is refused", func() bool {
 			out, err := exec.Command(old, "--cluster", c.ClientFile(), "volume", "list").CombinedOutput()
 			return err != nil && strings.Contains(string(out), "secret was retired")
 		}); err != nil {
 			t.Error(err)
 		}
-		if _, err := c.Ashlar(t.Context(), "dev", "status", "--dir", c.Dir); err != nil { // which writes client.toml anew
+		if _, err := c.Run(t.Context(), "dev", "status", "--dir", c.Dir); err != nil { // which writes client.toml anew
 			t.Error(err)
 		}
 		if err := c.restart(t.Context(), "n1"); err != nil {

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // TestUpgradeNodeByNodeAndBack opens a stored cluster with the ashlar that made it, replaces that
@@ -24,8 +24,9 @@ import (
 // certificates, and forward again to retire the secret. A program reads and writes meanwhile, through a
 // mount of the released ashlar as long as that is let in, and everything else stays as it was.
 func TestUpgradeNodeByNodeAndBack(t *testing.T) {
-	old, present := first(t), present(t)
-	if !apart(t) {
+	old, present := first(t), harness.Binary()
+	harness.Require(t, harness.FUSE)
+	if !harness.IsolateTest(t) {
 		return
 	}
 	dir := t.TempDir()
@@ -37,7 +38,7 @@ func TestUpgradeNodeByNodeAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Stop()
-	if err := replace(filepath.Join(c.Mount, InFlight+"9"), 0); err != nil {
+	if err := replace(filepath.Join(c.MountDir, InFlight+"9"), 0); err != nil {
 		t.Fatal(err)
 	}
 	before := list(t, c)
@@ -62,7 +63,7 @@ func logged(t *testing.T, c *Cluster, old string) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	if out, err := c.Ashlar(t.Context(), "events", "--key", "secret"); err != nil || strings.Count(out, "volume brief") != 2 {
+	if out, err := c.Run(t.Context(), "events", "--key", "secret"); err != nil || strings.Count(out, "volume brief") != 2 {
 		t.Errorf("events: %v\n%s", err, out)
 	}
 }
@@ -92,7 +93,7 @@ func (c *Cluster) underLoad(t *testing.T, f func()) {
 	go func() {
 		var err error
 		for ; err == nil && ctx.Err() == nil; rounds++ {
-			err = replace(filepath.Join(c.Mount, InFlight+"9"), rounds)
+			err = replace(filepath.Join(c.MountDir, InFlight+"9"), rounds)
 		}
 		ended <- err
 	}()
@@ -156,19 +157,19 @@ func (c *Cluster) restart(ctx context.Context, name string) error {
 	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 		return err
 	}
-	if err := devup.Await(ctx, name+" ends", time.Minute, func() bool { return !running(pid) }); err != nil {
+	if err := harness.Await(ctx, name+" ends", func() bool { return !running(pid) }); err != nil {
 		return err
 	}
-	if _, err := c.Ashlar(ctx, "dev", "start", "--dir", c.Dir, name); err != nil {
+	if err := c.RunDev(ctx, "start", name); err != nil {
 		return err
 	}
-	if err := devup.Await(ctx, name+" registers", time.Minute, func() bool {
+	if err := harness.Await(ctx, name+" registers", func() bool {
 		now, err := c.status(ctx)
 		return err == nil && now.incarnations[name] != s.incarnations[name]
 	}); err != nil {
 		return err
 	}
-	_, err = c.Ashlar(ctx, "status", "--wait", "--timeout", "1m")
+	_, err = c.Run(ctx, "status", "--wait", "--timeout", harness.HangTimeout.String())
 	return err
 }
 

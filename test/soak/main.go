@@ -67,9 +67,9 @@ func run(ctx context.Context, o *options) (err error) {
 	if o.bin, err = filepath.Abs(o.bin); err != nil {
 		return err
 	}
-	c := &cluster{bin: o.bin, dir: o.dir}
+	c := &cluster{dir: o.dir}
 	defer c.stop()
-	if err := c.start(ctx); err != nil {
+	if err := c.start(ctx, o.bin); err != nil {
 		return err
 	}
 	fmt.Printf("soak: seed %d, %d workers on each of two mounts for %v, in %s\n", o.seed, o.workers, o.length, o.dir)
@@ -97,7 +97,7 @@ func work(ctx context.Context, o *options, c *cluster) (n int64, err error) {
 	var total counter
 	errs := make(chan error, 2*o.workers)
 	for i := range 2 * o.workers {
-		w := newWorker(c.mounts[i%2].dir, o.seed, i, &total)
+		w := newWorker(c.mounts[i%2].Dir, o.seed, i, &total)
 		all.Go(func() {
 			if err := w.run(ctx); err != nil {
 				errs <- fmt.Errorf("worker %d on %s, after %d operations of all: %w", i, w.root, total.n.Load(), err)

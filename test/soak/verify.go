@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // verify looks whether all is well after the workers.
@@ -27,22 +28,22 @@ func (c *cluster) verify(ctx context.Context) error {
 	}
 	var trees [][]string
 	for _, m := range c.mounts {
-		t, err := tree(m.dir)
+		t, err := tree(m.Dir)
 		if err != nil {
-			return fmt.Errorf("tree of %s: %w", m.dir, err)
+			return fmt.Errorf("tree of %s: %w", m.Dir, err)
 		}
 		trees = append(trees, t)
 	}
 	fmt.Printf("soak: %d names in the tree\n", len(trees[0]))
 	for i, t := range trees[1:] {
 		if d := difference(trees[0], t); d != "" {
-			return fmt.Errorf("%s and %s show different trees: %s", c.mounts[0].dir, c.mounts[i+1].dir, d)
+			return fmt.Errorf("%s and %s show different trees: %s", c.mounts[0].Dir, c.mounts[i+1].Dir, d)
 		}
 	}
 	if len(trees[0]) == 0 {
 		return errors.New("nothing is in the tree: the workers did nothing")
 	}
-	out, err := exec.CommandContext(ctx, c.bin, "disk", "scrub", "--wait", "--cluster", c.up.ClientFile()).CombinedOutput()
+	out, err := c.Command(ctx, "disk", "scrub", "--wait").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("scrub: %w\n%s", err, out)
 	}
@@ -50,7 +51,7 @@ func (c *cluster) verify(ctx context.Context) error {
 	// The third mount was not there before.
 	c.mounts = slices.DeleteFunc(c.mounts, func(m *mount) bool { return m == late })
 	defer func() { c.mounts = append(c.mounts, late) }()
-	return await(ctx, settleTime, c.leaks)
+	return harness.Poll(ctx, settleTime, c.leaks)
 }
 
 // leaks compares what processes hold with what they held at first.
@@ -107,7 +108,7 @@ func (u *usage) above(was *usage) error {
 // usage looks at all processes: mounts, then nodes.
 func (c *cluster) usage() (out []usage, err error) {
 	for _, m := range c.mounts[:2] {
-		u, err := look(filepath.Base(m.dir), m.cmd.Process.Pid)
+		u, err := look(filepath.Base(m.Dir), m.PID)
 		if err != nil {
 			return nil, err
 		}

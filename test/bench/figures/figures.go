@@ -6,6 +6,8 @@ package figures
 
 import (
 	"cmp"
+	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"slices"
@@ -158,6 +160,44 @@ func (r *Results) Exceeded(limits []Limit) (text []string) {
 	for _, l := range limits {
 		if v := r.vals[l.Figure][l.Subject]; len(v) > 0 && slices.Max(v) > l.Most {
 			text = append(text, fmt.Sprintf("%s: %s is up to %s, want %s at most", l.Figure, l.Subject, number(slices.Max(v)), number(l.Most)))
+		}
+	}
+	return text
+}
+
+// TargetsFlag defines the flag -bars, which every benchmark command has.
+func TargetsFlag(strict *bool) {
+	flag.BoolVar(strict, "bars", false, "exit with status 1 if a performance target is missed")
+}
+
+// Verdict reports the missed targets. They are an error only if strict is set. Otherwise a known
+// miss would make every run fail and hide new failures.
+func Verdict(w io.Writer, missed []string, strict bool) error {
+	if len(missed) == 0 {
+		return nil
+	}
+	text := fmt.Sprintf("%d targets missed:\n  %s", len(missed), strings.Join(missed, "\n  "))
+	if strict {
+		return errors.New(text)
+	}
+	fmt.Fprintln(w, "warning:", text)
+	return nil
+}
+
+// regressionRatio is the fraction of the baseline's median below which a figure can be a regression.
+const regressionRatio = 0.8
+
+// Regressions lists the figures in which the subject is clearly worse than the other of a pair. To
+// exclude noise, the subject's best value must also be worse than the other's worst value.
+func (r *Results) Regressions(p Pair) (text []string) {
+	for _, f := range r.order {
+		times, ok := r.Ratio(f.Name, p.Subject, p.Other)
+		if !ok || times == 0 || times >= regressionRatio {
+			continue
+		}
+		a, b := r.Values(f.Name, p.Subject), r.Values(f.Name, p.Other)
+		if slices.Max(a) < slices.Min(b) || slices.Min(a) > slices.Max(b) {
+			text = append(text, fmt.Sprintf("%s: %s is %.2f times %s", f.Name, p.Subject, times, p.Other))
 		}
 	}
 	return text

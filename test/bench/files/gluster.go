@@ -8,17 +8,16 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // gluster is GlusterFS with one volume of two copies, from the distribution's
 // packages.
 type gluster struct {
 	root   string
-	server *exec.Cmd
-	mount  *exec.Cmd
+	server *harness.Process
+	mount  *harness.Process
 }
 
 const (
@@ -66,7 +65,7 @@ end-volume
 	if err != nil {
 		return err
 	}
-	if err := devup.Await(ctx, "glusterd", 30*time.Second, func() bool { return g.cli("volume", "list") == nil }); err != nil {
+	if err := harness.Await(ctx, "glusterd", func() bool { return g.cli("volume", "list") == nil }); err != nil {
 		return err
 	}
 	create := []string{"volume", "create", glusterVolume, "replica", "2"}
@@ -104,8 +103,8 @@ func (g *gluster) remount(ctx context.Context) error {
 		return err
 	}
 	// It mounts before it has found its bricks, and answers with errors then.
-	return devup.Await(ctx, "mount of "+g.mnt(), 30*time.Second, func() bool {
-		return isMount(g.mnt()) && os.MkdirAll(g.dir(), 0o755) == nil
+	return harness.Await(ctx, "mount of "+g.mnt(), func() bool {
+		return harness.IsMountPoint(g.mnt()) && os.MkdirAll(g.dir(), 0o755) == nil
 	})
 }
 
@@ -120,5 +119,5 @@ func (g *gluster) stop() {
 	if err := g.cli("volume", "stop", glusterVolume, "force"); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 	}
-	devup.End(g.server, syscall.SIGTERM)
+	g.server.Stop(syscall.SIGTERM)
 }

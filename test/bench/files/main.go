@@ -3,11 +3,13 @@
 // the same directory through a FUSE mount that does nothing, a three-node
 // cluster of Ashlar, and MooseFS and GlusterFS with two copies where their
 // packages are installed. `make bench` runs it; docs/performance.md says what
-// the figures mean. It exits with 1 if a bar is missed.
+// the figures mean. With -baseline it also measures an older binary, and fails on a
+// regression. With -bars it fails if a target is missed.
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -23,17 +25,19 @@ import (
 )
 
 type options struct {
-	bin     string
-	before  string
-	dir     string
-	reps    int
-	size    int64
-	files   int
-	small   int
-	run     time.Duration
-	targets string
-	phases  string
-	keep    bool
+	bin      string
+	before   string
+	baseline string
+	dir      string
+	reps     int
+	size     int64
+	files    int
+	small    int
+	run      time.Duration
+	targets  string
+	phases   string
+	keep     bool
+	bars     bool
 }
 
 func main() {
@@ -56,6 +60,8 @@ func main() {
 	flag.StringVar(&o.targets, "targets", "local,passthrough,ashlar,moosefs,gluster", "what to measure, in this order")
 	flag.StringVar(&o.phases, "phases", "", "parts of the work, of seq,rand,meta,small,tree,everyday (default: all; rand needs seq)")
 	flag.BoolVar(&o.keep, "keep", false, "keep the directory")
+	flag.StringVar(&o.baseline, "baseline", "", "an older binary to compare with; a regression is a failure")
+	figures.TargetsFlag(&o.bars)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -115,6 +121,10 @@ func run(ctx context.Context, o options) error {
 		}
 		names = append(names, n)
 	}
+	if o.baseline != "" {
+		targets = append(targets, &ashlarTarget{column: baseline, bin: o.baseline, root: filepath.Join(o.dir, baseline)})
+		names = append(names, baseline)
+	}
 	for _, t := range targets {
 		defer t.stop()
 		if err := t.start(ctx); err != nil {
@@ -150,10 +160,11 @@ func run(ctx context.Context, o options) error {
 		}
 	}
 	res.Print(os.Stdout, names, pairs)
-	if m := missed(&res); len(m) > 0 {
-		return fmt.Errorf("%d bars missed:\n  %s", len(m), strings.Join(m, "\n  "))
+	err = figures.Verdict(os.Stdout, missed(&res), o.bars)
+	if worse := res.Regressions(figures.Pair{Subject: self, Other: baseline}); len(worse) > 0 {
+		err = errors.Join(err, fmt.Errorf("%d regressions:\n  %s", len(worse), strings.Join(worse, "\n  ")))
 	}
-	return nil
+	return err
 }
 
 // installed tells whether a peer's programs are there, and says so if not.

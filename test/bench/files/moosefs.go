@@ -9,17 +9,16 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // moosefs is MooseFS 3 with three chunkservers and two copies, from the
 // distribution's packages.
 type moosefs struct {
 	root    string
-	daemons []*exec.Cmd
-	mount   *exec.Cmd
+	daemons []*harness.Process
+	mount   *harness.Process
 }
 
 const moosePort = 19519
@@ -75,7 +74,7 @@ REMAP_DESTINATION_IP_CLASS = 0.0.0.0
 	if err := m.daemon("mfsmaster", "mfsmaster", "-f", "-c", cfg, "start"); err != nil {
 		return err
 	}
-	if err := devup.Await(ctx, "MooseFS master", 20*time.Second, func() bool {
+	if err := harness.Await(ctx, "MooseFS master", func() bool {
 		c, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", moosePort+2))
 		if err == nil {
 			c.Close()
@@ -110,7 +109,7 @@ CSSERV_LISTEN_PORT = %d
 			return err
 		}
 	}
-	if err := devup.Await(ctx, "MooseFS chunkservers with space", 40*time.Second, m.spaceReported); err != nil {
+	if err := harness.Await(ctx, "MooseFS chunkservers with space", m.spaceReported); err != nil {
 		return err
 	}
 	if err := m.remount(ctx); err != nil {
@@ -157,7 +156,7 @@ func (m *moosefs) remount(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := devup.Await(ctx, "mount of "+m.mnt(), 20*time.Second, func() bool { return isMount(m.mnt()) }); err != nil {
+	if err := harness.Await(ctx, "mount of "+m.mnt(), func() bool { return harness.IsMountPoint(m.mnt()) }); err != nil {
 		return err
 	}
 	return os.MkdirAll(m.dir(), 0o755)
@@ -168,6 +167,6 @@ func (m *moosefs) client() int { return pid(m.mount) }
 func (m *moosefs) stop() {
 	unmount(m.mnt(), m.mount)
 	for i := len(m.daemons) - 1; i >= 0; i-- {
-		devup.End(m.daemons[i], syscall.SIGTERM)
+		m.daemons[i].Stop(syscall.SIGTERM)
 	}
 }

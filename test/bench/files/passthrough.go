@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"syscall"
@@ -13,7 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // passthrough is a FUSE file system that does nothing but hand every request to
@@ -22,7 +21,7 @@ import (
 // request, however good its cluster.
 type passthrough struct {
 	root  string
-	mount *exec.Cmd
+	mount *harness.Process
 }
 
 // passthroughWord as the first argument makes this program serve such a mount.
@@ -53,7 +52,7 @@ func (p *passthrough) remount(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return devup.Await(ctx, "mount of "+p.mnt(), 20*time.Second, func() bool { return isMount(p.mnt()) })
+	return harness.Await(ctx, "mount of "+p.mnt(), func() bool { return harness.IsMountPoint(p.mnt()) })
 }
 
 // servePassthrough serves dir at mnt until it is unmounted or told to end.

@@ -6,13 +6,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"syscall"
-	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // self names the column that the others are compared with.
 const self = "ashlar"
+
+// baseline names the column of the binary that the flag -baseline names.
+const baseline = "baseline"
 
 // target is a mounted file system to measure.
 type target interface {
@@ -27,39 +29,27 @@ type target interface {
 	stop()
 }
 
-func pid(c *exec.Cmd) int {
-	if c == nil || c.Process == nil {
+// pid returns the ID of a process, or 0 if p is nil.
+func pid(p *harness.Process) int {
+	if p == nil {
 		return 0
 	}
-	return c.Process.Pid
-}
-
-func isMount(dir string) bool {
-	var a, b syscall.Stat_t
-	return syscall.Stat(dir, &a) == nil && syscall.Stat(filepath.Dir(dir), &b) == nil && a.Dev != b.Dev
+	return p.PID
 }
 
 // unmount takes a mount away and waits for its daemon.
-func unmount(dir string, daemon *exec.Cmd) {
-	if isMount(dir) {
+func unmount(dir string, daemon *harness.Process) {
+	if harness.IsMountPoint(dir) {
 		if syscall.Unmount(dir, 0) != nil {
 			_ = syscall.Unmount(dir, syscall.MNT_DETACH)
 		}
 	}
-	devup.End(daemon, syscall.SIGTERM)
+	daemon.Stop(syscall.SIGTERM)
 }
 
-// daemon starts a process in the foreground with its output in a file.
-func daemon(logFile string, argv ...string) (*exec.Cmd, error) {
-	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return nil, err
-	}
-	defer log.Close()
-	c := exec.Command(argv[0], argv[1:]...)
-	c.Stdout, c.Stderr = log, log
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	return c, c.Start()
+// daemon starts a program that stays in the foreground, and appends its output to a file.
+func daemon(logFile string, argv ...string) (*harness.Process, error) {
+	return harness.StartProcess(exec.Command(argv[0], argv[1:]...), logFile)
 }
 
 // local is a plain directory.
@@ -77,8 +67,8 @@ type ashlarTarget struct {
 	column string
 	bin    string
 	root   string
-	up     *devup.Cluster
-	mount  *exec.Cmd
+	up     *harness.Cluster
+	mount  *harness.Process
 }
 
 func (a *ashlarTarget) name() string { return a.column }
@@ -86,15 +76,12 @@ func (a *ashlarTarget) mnt() string  { return filepath.Join(a.root, "mnt") }
 func (a *ashlarTarget) dir() string  { return filepath.Join(a.mnt(), "w") }
 
 func (a *ashlarTarget) start(ctx context.Context) error {
-	if err := os.MkdirAll(a.mnt(), 0o755); err != nil {
-		return err
-	}
 	var err error
-	if a.up, err = devup.Start(ctx, a.bin, a.root, "bench"); err != nil {
+	if a.up, err = harness.Start(ctx, a.bin, filepath.Join(a.root, "cluster"), "--volume", "bench"); err != nil {
 		return err
 	}
 	if a.column == encrypted {
-		if err := a.encrypt(ctx); err != nil {
+		if _, err := a.up.Run(ctx, "trust", "encrypt", "on"); err != nil {
 			return err
 		}
 	}
@@ -103,15 +90,11 @@ func (a *ashlarTarget) start(ctx context.Context) error {
 
 func (a *ashlarTarget) remount(ctx context.Context) error {
 	unmount(a.mnt(), a.mount)
-	var err error
-	a.mount, err = daemon(filepath.Join(a.root, "mount.log"), a.bin, "mount", "--foreground",
-		a.up.ClientFile()+":bench", a.mnt())
+	m, err := a.up.Mount(ctx, "bench", a.mnt())
 	if err != nil {
 		return err
 	}
-	if err := devup.Await(ctx, "mount of "+a.mnt(), 30*time.Second, func() bool { return isMount(a.mnt()) }); err != nil {
-		return err
-	}
+	a.mount = m.Process
 	return os.MkdirAll(a.dir(), 0o755)
 }
 

@@ -1,10 +1,6 @@
 package main
 
 import (
-	"context"
-	"fmt"
-	"os"
-	"os/exec"
 	"strings"
 
 	"github.com/ashlarfs/ashlar/test/bench/figures"
@@ -16,16 +12,6 @@ const (
 	before    = "before"
 	encrypted = "encrypted"
 )
-
-// encrypt has the cluster encrypt data.
-func (a *ashlarTarget) encrypt(ctx context.Context) error {
-	c := exec.CommandContext(ctx, a.bin, "trust", "encrypt", "on")
-	c.Env = append(os.Environ(), "ASHLAR_CLUSTER="+a.up.ClientFile())
-	if out, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	return nil
-}
 
 // trustBars are the least that must be left of a figure of before.
 func trustBars(figure string) []figures.Bar {

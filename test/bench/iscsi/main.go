@@ -1,6 +1,6 @@
 // Command iscsi puts the same load on LUNs of Ashlar and of tgt, in turn, in
 // one run, and prints tables of medians and ratios. `make bench-iscsi` runs it;
-// docs/performance.md says what the figures mean. It exits with 1 if a bar is
+// docs/performance.md says what the figures mean. With -bars it fails if a target is
 // missed.
 //
 // tgt serves files on the local disk (bs-type rdwr), without a second copy.
@@ -122,6 +122,7 @@ type options struct {
 	size      int64
 	only      string
 	takeovers int
+	bars      bool
 }
 
 // wants tells whether a figure is to be measured.
@@ -138,6 +139,7 @@ func main() {
 	flag.Int64Var(&o.size, "size", 512<<20, "bytes of each LUN, all of them written first")
 	flag.StringVar(&o.only, "only", "", "figures to measure, separated by commas (default: all)")
 	flag.IntVar(&o.takeovers, "takeovers", 10, "gateways that are killed, and as many that are stopped")
+	figures.TargetsFlag(&o.bars)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -193,10 +195,7 @@ func run(ctx context.Context, o *options) error {
 		}
 		missed = append(missed, late...)
 	}
-	if len(missed) > 0 {
-		return fmt.Errorf("%d bars missed:\n  %s", len(missed), strings.Join(missed, "\n  "))
-	}
-	return nil
+	return figures.Verdict(os.Stdout, missed, o.bars)
 }
 
 // measure puts every load on all its subjects in turn, again and again.

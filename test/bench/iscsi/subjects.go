@@ -2,19 +2,15 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
-	"time"
 
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
-	"github.com/ashlarfs/ashlar/internal/wire"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 const (
@@ -25,22 +21,17 @@ const (
 )
 
 // tgt is a tgtd of this run's own.
-type tgt struct{ daemon *exec.Cmd }
+type tgt struct{ daemon *harness.Process }
 
 // startTgt serves files on the local disk: LUN 1 and 3 as tgt does by itself, and LUN 2
 // with every write durable.
 func startTgt(ctx context.Context, o *options, luns map[string][]lun) (*tgt, error) {
-	log, err := os.Create(filepath.Join(o.dir, "tgtd.log"))
-	if err != nil {
-		return nil, err
-	}
-	defer log.Close()
 	portal := fmt.Sprintf("127.0.0.1:%d", tgtPort)
-	t := &tgt{exec.Command("tgtd", "-f", "-C", tgtControl, "--iscsi", "portal="+portal)}
-	t.daemon.Stdout, t.daemon.Stderr = log, log
-	if err := t.daemon.Start(); err != nil {
+	daemon, err := harness.StartProcess(exec.Command("tgtd", "-f", "-C", tgtControl, "--iscsi", "portal="+portal), filepath.Join(o.dir, "tgtd.log"))
+	if err != nil {
 		return nil, fmt.Errorf("%w (scripts/deps.sh peers installs tgt)", err)
 	}
+	t := &tgt{daemon}
 	err = t.configure(ctx, o, portal, luns)
 	if err != nil {
 		t.stop()
@@ -49,7 +40,7 @@ func startTgt(ctx context.Context, o *options, luns map[string][]lun) (*tgt, err
 }
 
 func (t *tgt) configure(ctx context.Context, o *options, portal string, luns map[string][]lun) error {
-	if err := devup.Await(ctx, "tgtd", 20*time.Second, func() bool { return tgtadm(ctx, "target", "show") == nil }); err != nil {
+	if err := harness.Await(ctx, "tgtd", func() bool { return tgtadm(ctx, "target", "show") == nil }); err != nil {
 		return err
 	}
 	if err := tgtadm(ctx, "target", "new", "--tid", "1", "--targetname", iqn); err != nil {
@@ -71,7 +62,7 @@ func (t *tgt) configure(ctx context.Context, o *options, portal string, luns map
 		if err := tgtadm(ctx, "logicalunit", "new", args...); err != nil {
 			return err
 		}
-		luns[s.name] = []lun{{fmt.Sprintf("iscsi://%s/%s/%s", portal, iqn, n), t.daemon.Process.Pid, &disk{}}}
+		luns[s.name] = []lun{{fmt.Sprintf("iscsi://%s/%s/%s", portal, iqn, n), t.daemon.PID, &disk{}}}
 	}
 	luns[tgtTwo] = append(luns[tgtTwo], luns[tgtCached]...)
 	return tgtadm(ctx, "target", "bind", "--tid", "1", "--initiator-address", "ALL")
@@ -79,38 +70,18 @@ func (t *tgt) configure(ctx context.Context, o *options, portal string, luns map
 
 func tgtadm(ctx context.Context, mode, op string, args ...string) error {
 	args = append([]string{"-C", tgtControl, "--lld", "iscsi", "--mode", mode, "--op", op}, args...)
-	if b, err := exec.CommandContext(ctx, "tgtadm", args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("tgtadm %s: %w: %s", strings.Join(args, " "), err, b)
-	}
-	return nil
+	return harness.Exec(ctx, "tgtadm", args...)
 }
 
-func (t *tgt) stop() { devup.End(t.daemon, syscall.SIGKILL) } // it ends by no other signal
+func (t *tgt) stop() { t.daemon.Stop(syscall.SIGKILL) } // it ends by no other signal
 
 // cluster is three nodes of which each is a gateway, too.
-type cluster struct {
-	*devup.Cluster
-	bin string
-}
-
-// ashlar runs a command.
-func (c *cluster) ashlar(ctx context.Context, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, c.bin, append([]string{"--cluster", c.ClientFile()}, args...)...)
-	b, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("ashlar %s: %w: %s%s", strings.Join(args, " "), err, b, stderr(err))
-	}
-	return b, nil
-}
+type cluster struct{ *harness.Cluster }
 
 // nodes are the nodes by name, with their processes and portals, and who leads.
 func (c *cluster) nodes(ctx context.Context) (nodes map[string]devcluster.NodeStatus, leader string, err error) {
-	b, err := c.ashlar(ctx, "dev", "status", "--dir", c.Dir, "-json")
+	st, err := c.Processes(ctx)
 	if err != nil {
-		return nil, "", err
-	}
-	var st devcluster.Status
-	if err := json.Unmarshal(b, &st); err != nil {
 		return nil, "", err
 	}
 	nodes = map[string]devcluster.NodeStatus{}
@@ -131,11 +102,11 @@ var images = []struct{ pool, copies, label, gateway string }{
 
 // startCluster makes the images.
 func startCluster(ctx context.Context, bin string, o *options, luns map[string][]lun) (*cluster, error) {
-	up, err := devup.Start(ctx, bin, o.dir, "main", "--gateways", "3")
+	up, err := harness.Start(ctx, bin, filepath.Join(o.dir, "cluster"), "--gateways", "3")
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{up, bin}
+	c := &cluster{up}
 	if err = c.serve(ctx, o, luns); err != nil {
 		c.Stop()
 	}
@@ -166,7 +137,7 @@ func (c *cluster) serve(ctx context.Context, o *options, luns map[string][]lun) 
 		at = append(at, through(nodes[m.gateway], i+1, &disk{}))
 	}
 	for _, s := range steps {
-		if _, err := c.ashlar(ctx, s...); err != nil {
+		if _, err := c.Run(ctx, s...); err != nil {
 			return err
 		}
 	}
@@ -182,12 +153,8 @@ func through(n devcluster.NodeStatus, number int, d *disk) lun {
 
 // disks returns the number of each node's disk.
 func (c *cluster) disks(ctx context.Context) (map[string]string, error) {
-	b, err := c.ashlar(ctx, "--json", "status")
+	st, err := c.Status(ctx)
 	if err != nil {
-		return nil, err
-	}
-	var st wire.Status
-	if err := json.Unmarshal(b, &st); err != nil {
 		return nil, err
 	}
 	out := map[string]string{}

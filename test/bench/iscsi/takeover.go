@@ -16,7 +16,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 	"github.com/ashlarfs/ashlar/test/bench/figures"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // takeoverFigure is how long an initiator waits when the gateway that has its image
@@ -53,7 +53,7 @@ func (c *cluster) takeovers(ctx context.Context, n int) (missed []string, err er
 		{"image", "create", takeoverImage, "--size", strconv.Itoa(takeoverChunks * chunkSize)},
 		{"target", "create", takeoverTarget, "--lun", takeoverImage, "--allow", "ALL"},
 	} {
-		if _, err := c.ashlar(ctx, args...); err != nil {
+		if _, err := c.Run(ctx, args...); err != nil {
 			return nil, err
 		}
 	}
@@ -102,18 +102,18 @@ func (c *cluster) takeover(ctx context.Context, leads bool, sig syscall.Signal, 
 	if err == nil {
 		err = checkAll(ctx, after, value, value+1)
 	}
-	_, back := c.ashlar(ctx, "dev", mend, "--dir", c.Dir, owner)
+	back := c.RunDev(ctx, mend, owner)
 	return took, errors.Join(err, back)
 }
 
 // prepare waits until all nodes serve and every copy is there, and has a gateway take
 // the image: that on the node that leads, or one on another.
 func (c *cluster) prepare(ctx context.Context, leads bool) (nodes map[string]devcluster.NodeStatus, owner, next string, err error) {
-	err = devup.Await(ctx, "all gateways serve", patience, func() bool { return c.allServe(ctx) })
+	err = harness.Await(ctx, "all gateways serve", func() bool { return c.allServe(ctx) })
 	if err != nil {
 		return nil, "", "", err
 	}
-	if _, err := c.ashlar(ctx, "status", "--wait"); err != nil {
+	if _, err := c.Run(ctx, "status", "--wait"); err != nil {
 		return nil, "", "", err
 	}
 	nodes, leader, err := c.nodes(ctx)
@@ -124,17 +124,17 @@ func (c *cluster) prepare(ctx context.Context, leads bool) (nodes map[string]dev
 	if owner, next = leader, others[0]; !leads {
 		owner, next = others[0], others[1]
 	}
-	err = devup.Await(ctx, owner+" has the image", patience, func() bool {
-		_, err := c.ashlar(ctx, "image", "own", takeoverImage, owner) // which waits a while itself
+	err = harness.Await(ctx, owner+" has the image", func() bool {
+		_, err := c.Run(ctx, "image", "own", takeoverImage, owner) // which waits a while itself
 		return err == nil
 	})
 	return nodes, owner, next, err
 }
 
 func (c *cluster) allServe(ctx context.Context) bool {
-	b, err := c.ashlar(ctx, "gateway", "list", "-json")
+	b, err := c.Run(ctx, "gateway", "list", "-json")
 	var all []client.GatewayInfo
-	if err != nil || json.Unmarshal(b, &all) != nil {
+	if err != nil || json.Unmarshal([]byte(b), &all) != nil {
 		return false
 	}
 	return !slices.ContainsFunc(all, func(g client.GatewayInfo) bool { return g.State() != "serves" })

@@ -24,6 +24,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/scsi/scsitest"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 const name = "iqn.2026-01.org.example:memory"
@@ -79,8 +80,8 @@ func run(d one, listen string, size uint64, latency time.Duration, prof string) 
 	for lun, block := range map[uint16]uint32{1: 512, 2: 4096} {
 		memory := scsitest.New(size, block)
 		if latency > 0 {
-			memory.Before = func(context.Context, string) error {
-				<-time.After(latency)
+			memory.Before = func(ctx context.Context, _ string) error {
+				harness.Elapse(ctx, latency)
 				return nil
 			}
 		}

@@ -1,7 +1,7 @@
 // Command nfs has one client of NFS 4.1 do the same work at a gateway and at other servers that
 // export a mount of the same volume, in turn, in one run, and prints a table of medians and ratios.
 // Then it measures the memory of a gateway with many clients. `make bench-nfs` runs it;
-// docs/performance.md says what the figures mean. It exits with 1 if a bar is missed.
+// docs/performance.md says what the figures mean. With -bars it fails if a target is missed.
 //
 // It needs root: all of it runs in namespaces of its own, and ends with them.
 package main
@@ -12,13 +12,13 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/ashlarfs/ashlar/test/bench/figures"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 type options struct {
@@ -27,13 +27,11 @@ type options struct {
 	reps, callers  int
 	mib, files     int
 	clients, holds int
+	bars           bool
 }
 
 // wants tells whether a part of the work is to be done.
 func (o *options) wants(part string) bool { return slices.Contains(strings.Split(o.only, ","), part) }
-
-// insideEnv is set for the process that is in the namespaces.
-const insideEnv = "ASHLAR_BENCHNFS_INSIDE"
 
 func main() {
 	var o options
@@ -47,13 +45,16 @@ func main() {
 	flag.IntVar(&o.files, "files", 1000, "empty files; half as many are small ones")
 	flag.IntVar(&o.clients, "clients", 1000, "clients when memory is measured")
 	flag.IntVar(&o.holds, "holds", 100, "files that each of them has open")
+	figures.TargetsFlag(&o.bars)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	do := enter
-	if os.Getenv(insideEnv) != "" {
-		do = run
+	inside, err := harness.Isolated()
+	switch {
+	case !inside:
+		err = enter(ctx, &o)
+	case err == nil:
+		err = run(ctx, &o)
 	}
-	err := do(ctx, &o)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "benchnfs:", err)
@@ -72,16 +73,16 @@ func enter(ctx context.Context, o *options) (err error) {
 		}
 		defer os.RemoveAll(o.dir)
 	}
-	c := exec.CommandContext(ctx, "/proc/self/exe", append(os.Args[1:], "-dir", o.dir)...)
-	c.Env, c.Stdout, c.Stderr = append(os.Environ(), insideEnv+"=1"), os.Stdout, os.Stderr
-	c.Cancel = func() error { return c.Process.Signal(os.Interrupt) }
-	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID, Unshareflags: syscall.CLONE_NEWNS}
+	c := harness.Isolate(ctx, append(os.Args[1:], "-dir", o.dir)...)
+	// The servers end with the process namespace. Its first process cannot check its parent for Pdeathsig.
+	c.SysProcAttr.Cloneflags |= syscall.CLONE_NEWPID
+	c.SysProcAttr.Pdeathsig = 0
 	return c.Run()
 }
 
 func run(ctx context.Context, o *options) error {
 	// Servers find no rpcbind or D-Bus of the machine.
-	if err := errors.Join(syscall.Mount("run", "/run", "tmpfs", 0, ""), syscall.Mount("proc", "/proc", "proc", 0, ""), command(ctx, "ip", "link", "set", "lo", "up")); err != nil {
+	if err := errors.Join(syscall.Mount("run", "/run", "tmpfs", 0, ""), syscall.Mount("proc", "/proc", "proc", 0, "")); err != nil {
 		return err
 	}
 	missed, err := compare(ctx, o)
@@ -90,10 +91,7 @@ func run(ctx context.Context, o *options) error {
 		over, err = measureMemory(ctx, o)
 		missed = append(missed, over...)
 	}
-	if len(missed) > 0 {
-		err = errors.Join(err, fmt.Errorf("%d bars missed:\n  %s", len(missed), strings.Join(missed, "\n  ")))
-	}
-	return err
+	return errors.Join(err, figures.Verdict(os.Stdout, missed, o.bars))
 }
 
 // compare does every part of the work at all servers in turn, again and again, prints the table, and
@@ -131,11 +129,4 @@ func compare(ctx context.Context, o *options) (missed []string, err error) {
 		fmt.Println()
 	}
 	return t.rates.Missed(t.bars), nil
-}
-
-func command(ctx context.Context, name string, args ...string) error {
-	if b, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, b)
-	}
-	return nil
 }

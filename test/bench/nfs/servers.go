@@ -15,7 +15,6 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 	"github.com/ashlarfs/ashlar/test/harness"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
 // The servers: the columns of the tables.
@@ -65,16 +64,18 @@ func (s *server) cpu() (sum float64) {
 // settle waits, for some time, until what was left to do in the background is done.
 func (s *server) settle(ctx context.Context) {
 	was := -1.0
-	_ = devup.Await(ctx, "rest", 2*time.Second, func() bool {
+	_ = harness.Poll(ctx, 2*time.Second, func() error { // A server that stays busy is measured anyway.
 		before := was
-		was = s.cpu()
-		return was == before
+		if was = s.cpu(); was != before {
+			return errors.New("the server is busy")
+		}
+		return nil
 	})
 }
 
 // startCluster starts three nodes, of which the first is a gateway, too. It is to be stopped also after an error.
-func startCluster(ctx context.Context, bin, dir string) (*devup.Cluster, *server, error) {
-	c, err := devup.Start(ctx, bin, dir, "main", "--gateways", "1")
+func startCluster(ctx context.Context, bin, dir string) (*harness.Cluster, *server, error) {
+	c, err := harness.Start(ctx, bin, filepath.Join(dir, "cluster"), "--gateways", "1")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -86,7 +87,8 @@ func startCluster(ctx context.Context, bin, dir string) (*devup.Cluster, *server
 		}
 		s.pids = append(s.pids, pid)
 	}
-	return c, s, command(ctx, bin, "--cluster", c.ClientFile(), "export", "add", "main:/", "--to", "127.0.0.1", "--squash", "none", "--any-port")
+	_, err = c.Run(ctx, "export", "add", "main:/", "--to", "127.0.0.1", "--squash", "none", "--any-port")
+	return c, s, err
 }
 
 // startServers returns all, the gateway first, each with a client. stop must be called, also after an error.
@@ -118,12 +120,12 @@ func startServers(ctx context.Context, o *options) (all []*server, stop func(), 
 		default:
 			return nil, stop, fmt.Errorf("no peer %q; there are %s, %s and %s", name, ganesha, ganeshaSync, knfsd)
 		}
-		m, err := c.Mount(ctx, o.bin, "main", s.mount, flags...)
+		m, err := c.Mount(ctx, "main", s.mount, flags...)
 		if err != nil {
 			return nil, stop, err
 		}
-		ends = append(ends, func() { devup.End(m, syscall.SIGTERM) })
-		s.pids = append(slices.Clone(gateway.pids), m.Process.Pid)
+		ends = append(ends, m.Unmount)
+		s.pids = append(slices.Clone(gateway.pids), m.PID)
 		end, err := start(ctx)
 		if err != nil {
 			return nil, stop, fmt.Errorf("%s: %w", name, err)
@@ -152,12 +154,13 @@ func (s *server) startGanesha(context.Context) (end func(), err error) {
 	if err := os.WriteFile(s.mount+".conf", fmt.Appendf(nil, ganeshaConf, s.port, s.mount, coherent), 0o644); err != nil {
 		return nil, err
 	}
-	d := exec.Command("ganesha.nfsd", "-F", "-f", s.mount+".conf", "-L", s.mount+".nfsd.log", "-p", s.mount+".pid")
-	if err := d.Start(); err != nil {
+	cmd := exec.Command("ganesha.nfsd", "-F", "-f", s.mount+".conf", "-L", s.mount+".nfsd.log", "-p", s.mount+".pid")
+	d, err := harness.StartProcess(cmd, s.mount+".out")
+	if err != nil {
 		return nil, fmt.Errorf("%w (scripts/deps.sh peers installs it)", err)
 	}
-	s.export, s.pids = "/main", append(s.pids, d.Process.Pid)
-	return func() { devup.End(d, syscall.SIGKILL) }, nil
+	s.export, s.pids = "/main", append(s.pids, d.PID)
+	return func() { d.Stop(syscall.SIGKILL) }, nil
 }
 
 // startKnfsd starts the kernel's server of this network namespace, with a table of exports of its own.
@@ -169,8 +172,8 @@ func (s *server) startKnfsd(ctx context.Context) (end func(), err error) {
 	s.export, s.pids = "/", nil
 	err = errors.Join(
 		os.WriteFile(state+"/etab", nil, 0o644), os.Mkdir(state+"/v4recovery", 0o755),
-		command(ctx, "exportfs", "-i", "-o", "rw,sync,fsid=0,insecure,no_root_squash,no_subtree_check", "127.0.0.1:"+s.mount),
-		command(ctx, "rpc.mountd", "-N", "2", "-N", "3"),
-		command(ctx, "rpc.nfsd", "-N", "3", "-U", "--grace-time", "10", "-p", fmt.Sprint(s.port), "16"))
-	return func() { _ = command(context.WithoutCancel(ctx), "rpc.nfsd", "0") }, err
+		harness.Exec(ctx, "exportfs", "-i", "-o", "rw,sync,fsid=0,insecure,no_root_squash,no_subtree_check", "127.0.0.1:"+s.mount),
+		harness.Exec(ctx, "rpc.mountd", "-N", "2", "-N", "3"),
+		harness.Exec(ctx, "rpc.nfsd", "-N", "3", "-U", "--grace-time", "10", "-p", fmt.Sprint(s.port), "16"))
+	return func() { _ = harness.Exec(context.WithoutCancel(ctx), "rpc.nfsd", "0") }, err
 }

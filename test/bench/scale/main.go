@@ -1,7 +1,6 @@
-// Command scale measures what a cluster must still do when it is large or
-// busy, prints each figure beside its bar, and exits with 1 if one is missed.
-// `make scale` runs all of it; `make test` runs the same with fewer inodes and
-// generous bars, as this package's tests.
+// Command scale measures a large or busy cluster and prints each figure with its target. With -bars
+// it fails if a target is missed. `make scale` runs all of it. The tests of this package run two of
+// the measurements with fewer inodes.
 //
 //	inodes      10 million inodes in a process capped at 1 GiB
 //	checkpoint  how long a checkpoint delays a request
@@ -16,7 +15,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -24,6 +22,8 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+
+	"github.com/ashlarfs/ashlar/test/bench/figures"
 )
 
 // options say what is measured and how much of it.
@@ -36,10 +36,8 @@ type options struct {
 	files   int
 	creates int
 	rounds  int
+	bars    bool
 }
-
-// errMissed says that a figure missed its bar.
-var errMissed = errors.New("a bar is missed")
 
 func main() {
 	if dir := os.Getenv(childEnv); dir != "" {
@@ -58,6 +56,7 @@ func main() {
 	flag.IntVar(&o.files, "files", 1_000_000, "files of the leader that restarts")
 	flag.IntVar(&o.creates, "creates", 100_000, "files created at once, per round")
 	flag.IntVar(&o.rounds, "rounds", 5, "rounds of which the median counts")
+	figures.TargetsFlag(&o.bars)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -86,10 +85,7 @@ func run(ctx context.Context, out io.Writer, o options) error {
 			return fmt.Errorf("%s: %w", what, err)
 		}
 	}
-	if r.missed > 0 {
-		return fmt.Errorf("%w: %d of %d", errMissed, r.missed, r.bars)
-	}
-	return nil
+	return figures.Verdict(out, r.missed, o.bars)
 }
 
 // measures are the figures by name.

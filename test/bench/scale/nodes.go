@@ -2,16 +2,13 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/ashlarfs/ashlar/test/harness"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
 )
 
 // Small files are copied to a cluster of few nodes and to one of many.
@@ -51,9 +48,9 @@ func measureNodes(ctx context.Context, r *report, o *options) error {
 
 // costOfFiles copies small files to a new cluster, and returns the processor time that its
 // nodes took for them, in seconds: without what they take when nobody does anything.
-func costOfFiles(ctx context.Context, o *options, nodes, round int) (cost float64, err error) {
+func costOfFiles(ctx context.Context, o *options, nodes, round int) (float64, error) {
 	dir := filepath.Join(o.dir, fmt.Sprintf("nodes-%d-%d", nodes, round))
-	c, err := devup.Start(ctx, o.bin, dir, "main", "--nodes", strconv.Itoa(nodes))
+	c, err := harness.Start(ctx, o.bin, dir, "--nodes", strconv.Itoa(nodes))
 	if err != nil {
 		return 0, err
 	}
@@ -71,38 +68,21 @@ func costOfFiles(ctx context.Context, o *options, nodes, round int) (cost float6
 		return all
 	}
 	at := filepath.Join(dir, "mnt")
-	m, err := c.Mount(ctx, o.bin, "main", at)
-	defer func() {
-		err = errors.Join(err, syscall.Unmount(at, 0))
-		devup.End(m, syscall.SIGTERM)
-	}()
+	m, err := c.Mount(ctx, "main", at)
 	if err != nil {
 		return 0, err
 	}
-	pause := func(d time.Duration) error {
-		select {
-		case <-time.After(d):
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	if err := pause(startTime); err != nil {
-		return 0, err
-	}
+	defer m.Unmount()
+	harness.Elapse(ctx, startTime)
 	began, before := time.Now(), used()
-	if err := pause(idleTime); err != nil {
-		return 0, err
-	}
+	harness.Elapse(ctx, idleTime)
 	idle := (used() - before) / time.Since(began).Seconds()
 	began, before = time.Now(), used()
 	if err := writeSmall(filepath.Join(at, "files")); err != nil {
 		return 0, err
 	}
-	if err := pause(behindTime); err != nil {
-		return 0, err
-	}
-	return used() - before - idle*time.Since(began).Seconds(), nil
+	harness.Elapse(ctx, behindTime)
+	return used() - before - idle*time.Since(began).Seconds(), ctx.Err()
 }
 
 func writeSmall(dir string) error {

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// report prints figures and counts the bars that were missed.
+// report prints figures and records the missed targets.
 type report struct {
-	out          io.Writer
-	bars, missed int
+	out    io.Writer
+	missed []string
 }
 
 // say prints a figure without a bar.
@@ -34,10 +34,9 @@ func (r *report) atLeast(what string, got, bar float64, unit string) {
 }
 
 func (r *report) judge(ok bool, what string, got float64, word string, bar float64, unit string) {
-	r.bars++
 	verdict := "ok"
 	if !ok {
-		r.missed++
+		r.missed = append(r.missed, what)
 		verdict = "MISSED"
 	}
 	fmt.Fprintf(r.out, "  %-46s %10s %-8s bar: %s %s  %s\n", what, number(got), unit, word, number(bar), verdict)

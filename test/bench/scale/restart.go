@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // idleBar bounds an idle leader's memory, and serveBar how long it takes from
@@ -67,24 +68,21 @@ func measureRestart(ctx context.Context, r *report, o *options) error {
 // restart kills every node at once, starts them, and returns how long it took
 // from then to an answer.
 func (c *cluster) restart(ctx context.Context) (time.Duration, error) {
-	all, err := c.nodes(ctx)
+	st, err := c.Processes(ctx)
 	if err != nil {
 		return 0, err
 	}
 	each := func(verb string) error {
 		var g errgroup.Group
-		for _, n := range all {
-			g.Go(func() error {
-				_, err := c.dev(ctx, verb, n.Name)
-				return err
-			})
+		for _, n := range st.Nodes {
+			g.Go(func() error { return c.RunDev(ctx, verb, n.Name) })
 		}
 		return g.Wait()
 	}
 	if err := each("kill"); err != nil {
 		return 0, err
 	}
-	for _, n := range all {
+	for _, n := range st.Nodes {
 		if err := gone(ctx, n.PID); err != nil {
 			return 0, err
 		}
@@ -107,17 +105,8 @@ func (c *cluster) restart(ctx context.Context) (time.Duration, error) {
 // gone returns when the last thread of a killed process has ended, and with it
 // its sockets. The process may show as ended before: that is its first thread.
 func gone(ctx context.Context, pid int) error {
-	t := time.NewTicker(time.Millisecond)
-	defer t.Stop()
-	for {
+	return harness.Await(ctx, "the killed process has exited", func() bool {
 		threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
-		if err != nil || len(threads) <= 1 {
-			return ctx.Err()
-		}
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
+		return err != nil || len(threads) <= 1
+	})
 }

@@ -60,7 +60,7 @@ type sample struct {
 
 // load starts the applications.
 func (c *cluster) load() *load {
-	l := &load{dir: filepath.Join(c.mnt, "files"), done: make(chan struct{})}
+	l := &load{dir: filepath.Join(c.mount.Dir, "files"), done: make(chan struct{})}
 	l.run("write, close", func(r *rand.Rand, buf []byte) error {
 		return l.file(r, os.O_RDWR|os.O_CREATE, func(f *os.File, off int64) error { _, err := f.WriteAt(buf, off); return err })
 	})

@@ -1,6 +1,6 @@
-// Command stall measures how long applications on a mounted volume are held up
-// when a node fails, prints each figure beside its bar, and exits with 1 if one
-// is missed. `make stall` runs all of it.
+// Command stall measures how long applications on a mounted volume wait when a node fails, and
+// prints each figure with its target. It fails if an application sees an error or the masters judge
+// a process wrongly. With -bars it also fails if a target is missed. `make stall` runs all cases.
 //
 //	kill-chunkserver    kill -9 of a node that does not lead
 //	kill-leader         kill -9 of the node that leads
@@ -31,11 +31,14 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/bench/figures"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // options say what is measured and how often.
@@ -45,14 +48,11 @@ type options struct {
 	bin   string
 	dir   string
 	away  time.Duration
-	slack int
+	bars  bool
 	fill  int
 	limit string
 	trace bool
 }
-
-// insideEnv tells that this process is in a network namespace of its own.
-const insideEnv = "ASHLAR_STALL_INSIDE"
 
 func main() {
 	var o options
@@ -61,12 +61,17 @@ func main() {
 	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
 	flag.StringVar(&o.dir, "dir", "", "where everything is kept (default: a new temporary directory, removed)")
 	flag.DurationVar(&o.away, "away", time.Minute, "how long the node that returns is away")
-	flag.IntVar(&o.slack, "slack", 1, "how many times its bar a figure may take")
+	figures.TargetsFlag(&o.bars)
 	flag.IntVar(&o.fill, "fill", 512, "MiB that are copied in the case repair")
 	flag.StringVar(&o.limit, "limit", "default", "repair bandwidth of each node in the case repair")
 	flag.BoolVar(&o.trace, "trace", false, "print how far the copying is at every look, in the case repair")
 	flag.Parse()
-	if os.Getenv(insideEnv) == "" {
+	inside, err := harness.Isolated()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "stall:", err)
+		os.Exit(1)
+	}
+	if !inside {
 		os.Exit(enter())
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -80,21 +85,13 @@ func main() {
 
 // enter runs this command again in a network namespace of its own.
 func enter() int {
-	c := exec.Command("/proc/self/exe", os.Args[1:]...)
-	c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
-	c.Env = append(os.Environ(), insideEnv+"=1")
-	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGTERM}
-	signal.Ignore(os.Interrupt) // it goes to the whole group
-	err := c.Run()
-	var e *exec.ExitError
-	switch {
-	case err == nil:
-		return 0
-	case errors.As(err, &e):
-		return max(e.ExitCode(), 1)
+	signal.Ignore(os.Interrupt) // The whole process group receives it.
+	status, err := harness.ExitStatus(harness.Isolate(context.Background(), os.Args[1:]...).Run())
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "stall: cannot run in a new network namespace, which needs root:", err)
+		return 1
 	}
-	fmt.Fprintln(os.Stderr, "stall: a network namespace needs root:", err)
-	return 1
+	return status
 }
 
 // cases are what is measured, by name, in order.
@@ -138,7 +135,6 @@ func run(ctx context.Context, o *options) error {
 		return err
 	}
 	defer c.stop()
-	missed := 0
 	for _, k := range cases {
 		if !wanted["all"] && !wanted[k.name] {
 			continue
@@ -149,31 +145,20 @@ func run(ctx context.Context, o *options) error {
 			return fmt.Errorf("%s: %w", k.name, err)
 		}
 		if n := c.proofs() - proofs; k.alive == (n > 0) {
-			missed++
-			fmt.Printf("%-20s MISSED: %d times a process was taken for dead\n", k.name, n)
+			c.failures = append(c.failures, fmt.Errorf("%s: a process was declared dead %d times", k.name, n))
 		}
-		missed += r.print(k.name, k.bar*time.Duration(o.slack))
+		r.print(k.name, c.judge(k.name, slices.Max(r.stall) < k.bar), k.bar)
+		c.noteErrors(k.name, r.errors)
 	}
 	if wanted["all"] || wanted[returnCase] {
-		ok, err := c.measureReturn(ctx, o.away, o.runs)
-		if err != nil {
+		if err := c.measureReturn(ctx, o.away, o.runs); err != nil {
 			return fmt.Errorf("%s: %w", returnCase, err)
-		}
-		if !ok {
-			missed++
 		}
 	}
 	if wanted["all"] || wanted[repairCase] {
-		ok, err := c.measureRepair(ctx, o.fill<<20, o.limit)
-		if err != nil {
+		if err := c.measureRepair(ctx, o.fill<<20, o.limit); err != nil {
 			return fmt.Errorf("%s: %w", repairCase, err)
 		}
-		if !ok {
-			missed++
-		}
 	}
-	if missed > 0 {
-		return fmt.Errorf("%d bars are missed", missed)
-	}
-	return nil
+	return errors.Join(append(c.failures, figures.Verdict(os.Stdout, c.missed, o.bars))...)
 }

@@ -17,6 +17,8 @@ const (
 	repairQuiet = 8 * time.Second
 	// repairFactor is how many times the quiet 99th percentile it may take.
 	repairFactor = 3
+	// repairTimeout is the time limit for making the third replicas.
+	repairTimeout = 90 * time.Second
 	// estimateBy is when an estimate must have been shown.
 	estimateBy = 20 * time.Second
 	// repairLook is how often it is asked how far the copying is.
@@ -46,7 +48,7 @@ func (l *load) collect() [][]time.Duration {
 
 // fill writes data that a repair then has to copy.
 func (c *cluster) fill(bytes int) error {
-	dir := filepath.Join(c.mnt, "fill")
+	dir := filepath.Join(c.mount.Dir, "fill")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -86,15 +88,15 @@ func (e estimate) holds(took time.Duration) bool {
 // measureRepair has every placement group make a third copy, and then drop it,
 // while applications work. It compares what they waited with what they wait
 // when nothing is copied, and the first estimate with what came true.
-func (c *cluster) measureRepair(ctx context.Context, bytes int, limit string) (ok bool, err error) {
+func (c *cluster) measureRepair(ctx context.Context, bytes int, limit string) error {
 	if err := c.whole(ctx); err != nil {
-		return false, err
+		return err
 	}
 	if err := c.fill(bytes); err != nil {
-		return false, err
+		return err
 	}
-	if _, err := c.ashlar(ctx, "pool", "set", "default", "--repair-bandwidth", limit); err != nil {
-		return false, err
+	if _, err := c.Run(ctx, "pool", "set", "default", "--repair-bandwidth", limit); err != nil {
+		return err
 	}
 	l := c.load()
 	defer l.stop()
@@ -102,23 +104,23 @@ func (c *cluster) measureRepair(ctx context.Context, bytes int, limit string) (o
 	l.collect()
 	errs := l.watch(ctx, repairQuiet).errors
 	quiet := l.collect()
-	before, err := c.status(ctx)
+	before, err := c.Status(ctx)
 	if err != nil {
-		return false, err
+		return err
 	}
 	began := time.Now()
-	if _, err := c.ashlar(ctx, "pool", "set", "default", "--replicas", "3"); err != nil {
-		return false, err
+	if _, err := c.Run(ctx, "pool", "set", "default", "--replicas", "3"); err != nil {
+		return err
 	}
 	var told []estimate
-	var after *wire.Status
+	var after wire.Status
 	for {
 		errs = append(errs, l.watch(ctx, repairLook).errors...)
 		if ctx.Err() != nil {
-			return false, ctx.Err()
+			return ctx.Err()
 		}
-		if after, err = c.status(ctx); err != nil {
-			return false, err
+		if after, err = c.Status(ctx); err != nil {
+			return err
 		}
 		r := after.Pools[0].Repair
 		if r.Time > 0 {
@@ -131,33 +133,26 @@ func (c *cluster) measureRepair(ctx context.Context, bytes int, limit string) (o
 		if after.Redundant && r.Groups == 0 {
 			break
 		}
-		if time.Since(began) > readyTimeout {
-			return false, fmt.Errorf("%s: after %v %d groups are still being copied", repairCase, readyTimeout, r.Groups)
+		if time.Since(began) > repairTimeout {
+			return fmt.Errorf("%s: after %v %d groups are still being copied", repairCase, repairTimeout, r.Groups)
 		}
 	}
 	took := time.Since(began)
 	during := l.collect()
 	copied := after.Synced - min(before.Synced, after.Synced)
 	fmt.Printf("%-20s third copies of %.0f MiB made in %s, at most %s/s a node\n", repairCase, float64(copied)/(1<<20), seconds(took), limit)
-	ok = len(errs) == 0
 	for i, a := range l.apps {
 		q, d := percentile(quiet[i], 99), percentile(during[i], 99)
-		verdict := "ok"
-		if d > repairFactor*q {
-			verdict, ok = "MISSED", false
-		}
+		verdict := c.judge(repairCase+": latency of "+a.name, d <= repairFactor*q)
 		fmt.Printf("%-20s %-12s p50 %s -> %s, p99 %s -> %s (%.1f times), worst %s; bar: %d times  %s\n", repairCase, a.name,
 			percentile(quiet[i], 50), percentile(during[i], 50), q, d, float64(d)/float64(max(q, 1)), percentile(during[i], 100), repairFactor, verdict)
 	}
 	if len(told) == 0 && took > estimateBy {
-		ok = false
-		fmt.Printf("%-20s MISSED: nothing was estimated in %s\n", repairCase, seconds(took))
+		fmt.Printf("%-20s %s: nothing was estimated in %s\n", repairCase, c.judge(repairCase+": estimate", false), seconds(took))
 	}
 	if len(told) > 0 {
-		first, verdict, good := told[0], "ok", 0
-		if !first.holds(took) {
-			verdict, ok = "MISSED", false
-		}
+		first, good := told[0], 0
+		verdict := c.judge(repairCase+": estimate", first.holds(took))
 		for _, e := range told {
 			if e.holds(took) {
 				good++
@@ -166,11 +161,9 @@ func (c *cluster) measureRepair(ctx context.Context, bytes int, limit string) (o
 		fmt.Printf("%-20s %s to go were estimated after %s, it took %s; bar: within a factor of 2  %s; so were %d of all %d answers\n", repairCase,
 			seconds(first.left), seconds(first.at), seconds(took-first.at), verdict, good, len(told))
 	}
-	if len(errs) > 0 {
-		fmt.Printf("%-20s applications saw errors: %q\n", repairCase, errs)
+	c.noteErrors(repairCase, errs)
+	if _, err := c.Run(ctx, "pool", "set", "default", "--replicas", "2"); err != nil {
+		return err
 	}
-	if _, err := c.ashlar(ctx, "pool", "set", "default", "--replicas", "2"); err != nil {
-		return false, err
-	}
-	return ok, c.whole(ctx)
+	return c.whole(ctx)
 }

@@ -41,20 +41,32 @@ func middle(d []time.Duration) time.Duration {
 	return s[(len(s)-1)/2]
 }
 
-// print prints a result and returns how many bars it misses.
-func (r *result) print(name string, bar time.Duration) (missed int) {
-	verdict := "ok"
-	worst := slices.Max(r.stall)
-	if worst >= bar {
-		verdict, missed = "MISSED", 1
-	}
+// print prints a result with its target.
+func (r *result) print(name, verdict string, bar time.Duration) {
 	fmt.Printf("%-20s longest stall: median %s, worst %s of %d; bar: under %s  %s  (quiet: median %s, worst %s)\n",
-		name, seconds(middle(r.stall)), seconds(worst), len(r.stall), bar, verdict, seconds(middle(r.quiet)), seconds(slices.Max(r.quiet)))
-	if len(r.errors) > 0 {
-		missed++
-		fmt.Printf("%-20s MISSED: applications saw errors: %q\n", name, r.errors)
+		name, seconds(middle(r.stall)), seconds(slices.Max(r.stall)), len(r.stall), bar, verdict, seconds(middle(r.quiet)), seconds(slices.Max(r.quiet)))
+}
+
+// findings separates wrong behavior from missed performance targets.
+type findings struct {
+	failures []error
+	missed   []string
+}
+
+// judge records a target that was not met, and returns the word for the report.
+func (f *findings) judge(target string, met bool) string {
+	if met {
+		return "ok"
 	}
-	return missed
+	f.missed = append(f.missed, target)
+	return "MISSED"
+}
+
+// noteErrors records the errors that applications saw in a case.
+func (f *findings) noteErrors(name string, errs []string) {
+	if len(errs) > 0 {
+		f.failures = append(f.failures, fmt.Errorf("%s: applications saw errors: %q", name, errs))
+	}
 }
 
 // budget is what a chunkserver sends to members that catch up, at most, in
@@ -67,28 +79,22 @@ const (
 // measureReturn kills a node, lets applications write without it, and measures
 // how long it takes to be in-sync again, and that only what changed is copied:
 // several times, a node after the other.
-func (c *cluster) measureReturn(ctx context.Context, away time.Duration, runs int) (ok bool, err error) {
+func (c *cluster) measureReturn(ctx context.Context, away time.Duration, runs int) error {
 	var took []time.Duration
-	ok = true
 	for i := range runs {
 		r, err := c.returnOnce(ctx, away, i)
 		if err != nil {
-			return false, err
+			return err
 		}
 		bar := returnTime + time.Duration(float64(r.copied)/budget*float64(time.Second))
-		verdict := "ok"
-		if r.took >= bar || len(r.errors) > 0 {
-			verdict, ok = "MISSED", false
-		}
+		verdict := c.judge(returnCase, r.took < bar)
 		fmt.Printf("  %2d: in-sync again %s after its start, away %s, %d operations meanwhile, %.1f MiB copied; bar: under %s  %s\n",
 			i+1, seconds(r.took), away, r.count, float64(r.copied)/(1<<20), seconds(bar), verdict)
-		if len(r.errors) > 0 {
-			fmt.Printf("%-20s applications saw errors: %q\n", returnCase, r.errors)
-		}
+		c.noteErrors(returnCase, r.errors)
 		took = append(took, r.took)
 	}
 	fmt.Printf("%-20s in-sync again after its start: median %s, worst %s of %d\n", returnCase, seconds(middle(took)), seconds(slices.Max(took)), runs)
-	return ok, nil
+	return nil
 }
 
 // back is how a node came back.
@@ -115,7 +121,7 @@ func (c *cluster) returnOnce(ctx context.Context, away time.Duration, i int) (*b
 		return nil, err
 	}
 	s := l.watch(ctx, away)
-	before, err := c.status(ctx)
+	before, err := c.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +135,7 @@ func (c *cluster) returnOnce(ctx context.Context, away time.Duration, i int) (*b
 	took := time.Since(began)
 	// Chunkservers tell how much they have sent with their renewals.
 	rest := l.watch(ctx, 2*time.Second)
-	after, err := c.status(ctx)
+	after, err := c.Status(ctx)
 	if err != nil {
 		return nil, err
 	}

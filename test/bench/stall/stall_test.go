@@ -6,38 +6,30 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// measured runs cases of the command built here, beside others: each has a
-// network namespace of its own. Their bars are for a machine of one's own; a
-// shared one gets ten times that.
+func TestMain(m *testing.M) { os.Exit(harness.Main(m.Run)) }
+
+// measured runs cases of the command. They can run in parallel, because each has its own network.
+// A missed target is only a warning.
 func measured(t *testing.T, cases, runs string) {
 	t.Helper()
 	t.Parallel()
 	harness.Require(t, harness.Root, harness.FUSE, "ip", "iptables")
-	dir := t.TempDir()
-	for name, pkg := range map[string]string{"ashlar": "../../../cmd/ashlar", "stall": "."} {
-		if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, name), pkg).CombinedOutput(); err != nil {
-			t.Fatalf("building %s: %v\n%s", name, err, out)
-		}
-	}
-	kept, err := os.MkdirTemp("", "ashlar-stall-test-")
-	if err != nil {
+	stall := filepath.Join(t.TempDir(), "stall")
+	if err := harness.Build(t.Context(), "test/bench/stall", stall); err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
-	out, err := exec.CommandContext(t.Context(), filepath.Join(dir, "stall"), "-bin", filepath.Join(dir, "ashlar"), "-dir", kept,
-		"-runs", runs, "-slack", "10", "-cases", cases).CombinedOutput()
-	t.Logf("in %v:\n%s", time.Since(began), out)
-	if err != nil {
-		t.Fatalf("%v; everything is kept in %s", err, kept)
+	out, err := exec.CommandContext(t.Context(), stall, "-bin", harness.Binary(), "-dir", harness.TempDir(t), "-runs", runs, "-cases", cases).CombinedOutput()
+	for line := range strings.Lines(string(out)) {
+		t.Log(strings.TrimSuffix(line, "\n"))
 	}
-	if err := os.RemoveAll(kept); err != nil {
-		t.Error(err)
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -9,34 +9,15 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// binary is the ashlar that is tested, built once by TestMain.
-var binary string
-
-func TestMain(m *testing.M) {
-	os.Exit(func() int {
-		dir, err := os.MkdirTemp("", "ashlar-address-bin-")
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer os.RemoveAll(dir)
-		binary = filepath.Join(dir, "ashlar")
-		out, err := exec.Command("go", "build", "-o", binary, "github.com/ashlarfs/ashlar/cmd/ashlar").CombinedOutput()
-		if err != nil {
-			fmt.Fprintf(os.Stderr, "building ashlar: %v\n%s", err, out)
-			return 1
-		}
-		return m.Run()
-	}())
-}
+func TestMain(m *testing.M) { os.Exit(harness.Main(m.Run)) }
 
 // scene is a floating address, who looks at it, and two clients of NFS: a busy one and a silent one.
 type scene struct {
@@ -48,16 +29,16 @@ type scene struct {
 
 // float adds an address, which is removed when f has returned. It must never have had two owners.
 func (c *cluster) float(a netip.Prefix, f func(*scene)) {
-	c.t.Helper()
+	c.T.Helper()
 	c.must("address", "add", a.String(), "--interface", "eth0")
 	w, err := c.watch(a.Addr())
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	s := &scene{c, a.Addr(), w, c.call(a.Addr())}
 	defer func() {
 		if _, err := w.end(); err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		}
 	}()
 	f(s)
@@ -67,7 +48,7 @@ func (c *cluster) float(a netip.Prefix, f func(*scene)) {
 
 // connect connects a client that says nothing, and returns when its gateway has told the others.
 func (s *scene) connect() net.Conn {
-	s.t.Helper()
+	s.T.Helper()
 	known := func(want int) func() error {
 		return func() error {
 			now, err := s.list(s.addr)
@@ -77,33 +58,33 @@ func (s *scene) connect() net.Conn {
 			return err
 		}
 	}
-	s.wait("the last connection is forgotten", known(1))
+	harness.EventuallySucceeds(s.T, "the last connection is forgotten", known(1))
 	conn, err := s.dial(s.addr, nfsPort)
 	if err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
-	s.wait("the connection is known", known(2))
+	harness.EventuallySucceeds(s.T, "the connection is known", known(2))
 	return conn
 }
 
 // suffer does something to the host that has the address, waits until clients are served by another and
 // returns the first, and the longest that the busy one waited.
-func (s *scene) suffer(what string, do func(*cluster, *host) error) (*host, time.Duration) {
-	s.t.Helper()
+func (s *scene) suffer(what string, do func(*cluster, *harness.Host) error) (*harness.Host, time.Duration) {
+	s.T.Helper()
 	silent := s.connect()
 	defer silent.Close()
 	who, h, before := s.moved(s.watcher, ""), s.at(s.addr), s.busy.look(true)
 	if err := do(s.cluster, h); err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	s.moved(s.watcher, who)
 	if err := silent.SetReadDeadline(time.Now().Add(noticeMax)); err != nil {
-		s.t.Fatal(err)
+		s.T.Fatal(err)
 	}
 	if _, err := silent.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-		s.t.Errorf("%s, %s: a silent client reads %v", s.addr, what, err)
+		s.T.Errorf("%s, %s: a silent client reads %v", s.addr, what, err)
 	}
-	s.wait("the busy client goes on", func() error {
+	harness.EventuallySucceeds(s.T, "the busy client goes on", func() error {
 		if now := s.busy.look(false); now.connections == before.connections {
 			return fmt.Errorf("%+v", now)
 		}
@@ -111,7 +92,7 @@ func (s *scene) suffer(what string, do func(*cluster, *host) error) (*host, time
 	})
 	after := s.busy.look(false)
 	if after.err != nil {
-		s.t.Errorf("%s, %s: %v", s.addr, what, after.err)
+		s.T.Errorf("%s, %s: %v", s.addr, what, after.err)
 	}
 	return h, after.stall.Round(time.Millisecond)
 }
@@ -119,14 +100,14 @@ func (s *scene) suffer(what string, do func(*cluster, *host) error) (*host, time
 // exporting starts a cluster that serves NFS.
 func exporting(t *testing.T) *cluster {
 	t.Helper()
-	c := start(t, binary)
-	c.wait("there is a volume", func() error {
+	c := start(t)
+	harness.EventuallySucceeds(c.T, "there is a volume", func() error {
 		_, err := c.run("volume", "create", "main")
 		return err
 	})
 	c.must("export", "add", "main:/", "--to", public+"0/24", "--any-port") // or the callers of tests are strangers
-	for i := range c.hosts {
-		c.wait("NFS is served", func() error {
+	for i := range c.Hosts {
+		harness.EventuallySucceeds(c.T, "NFS is served", func() error {
 			conn, err := c.dial(floating(public, i+1), nfsPort)
 			if err != nil {
 				return err
@@ -161,24 +142,24 @@ var moves = flag.Int("moves", 3, "how often each address is moved, and its gatew
 
 func TestNobodyIsRefusedWhileAnAddressIsMoved(t *testing.T) {
 	c := exporting(t)
-	move := func(s *scene, what string, command func(*host) []string) {
+	move := func(s *scene, what string, command func(*harness.Host) []string) {
 		var stalls []time.Duration
 		for range *moves {
-			h, stall := s.suffer(what, func(c *cluster, h *host) error {
+			h, stall := s.suffer(what, func(c *cluster, h *harness.Host) error {
 				_, err := c.run(command(h)...)
 				return err
 			})
 			stalls = append(stalls, stall)
-			c.must("gateway", "undrain", h.name)
+			c.must("gateway", "undrain", h.Name)
 		}
 		slices.Sort(stalls)
 		t.Logf("%s, %s: a client waited for %v in the middle, %v at most", s.addr, what, stalls[len(stalls)/2], slices.Max(stalls))
 	}
 	for _, a := range families {
 		c.float(a, func(s *scene) {
-			move(s, "drained", func(h *host) []string { return []string{"gateway", "drain", h.name} })
-			move(s, "moved", func(h *host) []string {
-				return []string{"address", "move", s.addr.String(), c.hosts[(slices.Index(c.hosts, h)+1)%len(c.hosts)].name}
+			move(s, "drained", func(h *harness.Host) []string { return []string{"gateway", "drain", h.Name} })
+			move(s, "moved", func(h *harness.Host) []string {
+				return []string{"address", "move", s.addr.String(), c.Hosts[(slices.Index(c.Hosts, h)+1)%len(c.Hosts)].Name}
 			})
 		})
 	}

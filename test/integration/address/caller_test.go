@@ -24,7 +24,7 @@ const nullReply = 28
 
 // dial connects from the client's host.
 func (c *cluster) dial(addr netip.Addr, port uint16) (conn *net.TCPConn, err error) {
-	err = c.client.inside(func() (err error) {
+	err = c.client.Namespace.Inside(func() (err error) {
 		d := net.Dialer{Timeout: noticeMax, KeepAlive: -1}
 		conn, err = d.DialTCP(context.Background(), "tcp", netip.AddrPort{}, netip.AddrPortFrom(addr, port))
 		return err
@@ -50,7 +50,7 @@ type seen struct {
 }
 
 func (c *cluster) call(addr netip.Addr) *caller {
-	ctx, cancel := context.WithCancel(c.t.Context())
+	ctx, cancel := context.WithCancel(c.T.Context())
 	var running sync.WaitGroup
 	k := &caller{answered: time.Now(), stop: func() { cancel(); running.Wait() }}
 	running.Go(func() {

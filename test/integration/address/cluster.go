@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,42 +16,25 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-const (
-	readyTimeout = 60 * time.Second
-	pollEvery    = 10 * time.Millisecond
-	// noticeMax is how long a client that says nothing may take to notice that an address
-	// has moved, from then on.
-	noticeMax = 5 * time.Second
-)
+// noticeMax is the time in which an idle client must notice that an address has moved.
+const noticeMax = 5 * time.Second
 
-// cluster is three nodes on hosts of their own.
+// cluster is three nodes and a client, each on its own host.
 type cluster struct {
-	*network
-	t *testing.T
+	*harness.Fixture
+	hub    harness.Namespace // contains the bridges
+	client *harness.Host
 }
 
-func start(t *testing.T, binary string, prepare ...func(*network)) *cluster {
+// start starts a cluster and waits until all gateways serve. It calls prepare before the nodes start.
+func start(t *testing.T, prepare ...func(*cluster)) *cluster {
 	t.Helper()
-	harness.Require(t, harness.Root, "ip")
-	n, err := newNetwork(t.TempDir(), binary, 3)
-	if n != nil {
-		t.Cleanup(func() {
-			if err := n.close(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &cluster{n, t}
+	c := newCluster(t)
 	for _, f := range prepare {
-		f(n)
+		f(c)
 	}
-	for _, h := range n.hosts {
-		if err := n.start(h); err != nil {
-			t.Fatal(err)
-		}
+	for _, h := range c.Hosts {
+		c.Check(c.StartNode(h))
 	}
 	t.Cleanup(func() {
 		if !t.Failed() {
@@ -61,55 +42,39 @@ func start(t *testing.T, binary string, prepare ...func(*network)) *cluster {
 		}
 		out, err := c.run("address", "list")
 		t.Logf("%s%v", out, err)
-		for _, h := range n.hosts {
-			log, _ := os.ReadFile(filepath.Join(h.dir, "log")) // "" says enough
+		for _, h := range c.Hosts {
+			log, _ := os.ReadFile(h.File("log")) // "" says enough
 			var said []string
 			for l := range strings.Lines(string(log)) {
 				if strings.Contains(l, "address") || strings.Contains(l, "session") || strings.Contains(l, "answers=") {
 					said = append(said, l)
 				}
 			}
-			t.Logf("%s:\n%s", h.name, strings.Join(said, ""))
+			t.Logf("%s:\n%s", h.Name, strings.Join(said, ""))
 		}
 	})
 	c.whole()
 	return c
 }
 
-// run runs a command on the client's host.
+// run runs a command on the client's host and returns all its output. It also works during cleanup.
 func (c *cluster) run(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), harness.HangTimeout)
 	defer cancel()
-	args = append([]string{"netns", "exec", c.client.ns, c.bin, "--cluster", c.clientFile()}, args...)
-	out, err := exec.CommandContext(ctx, "ip", args...).CombinedOutput()
+	out, err := c.Command(ctx, args...).CombinedOutput()
 	if err != nil {
-		err = fmt.Errorf("%v: %w: %s", args[3:], err, out)
+		err = fmt.Errorf("%v: %w: %s", args, err, out)
 	}
 	return string(out), err
 }
 
 func (c *cluster) must(args ...string) string {
-	c.t.Helper()
+	c.T.Helper()
 	out, err := c.run(args...)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	return out
-}
-
-func (c *cluster) wait(what string, ok func() error) {
-	c.t.Helper()
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for end := time.Now().Add(readyTimeout); ; <-tick.C {
-		err := ok()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			c.t.Fatalf("after %v still not: %s: %v", readyTimeout, what, err)
-		}
-	}
 }
 
 // list returns where an address is.
@@ -131,22 +96,22 @@ func (c *cluster) list(addr netip.Addr) (address.Status, error) {
 }
 
 // at returns the host that has an address.
-func (c *cluster) at(addr netip.Addr) *host {
-	c.t.Helper()
+func (c *cluster) at(addr netip.Addr) *harness.Host {
+	c.T.Helper()
 	s, err := c.list(addr)
-	for _, h := range c.hosts {
-		if err == nil && h.name == s.Gateway {
+	for _, h := range c.Hosts {
+		if err == nil && h.Name == s.Gateway {
 			return h
 		}
 	}
-	c.t.Fatalf("%s is at no host: %+v, %v", addr, s, err)
+	c.T.Fatalf("%s is at no host: %+v, %v", addr, s, err)
 	return nil
 }
 
 // moved waits until another machine than that one answers for an address, and returns it.
 func (c *cluster) moved(w *watcher, from string) (to string) {
-	c.t.Helper()
-	c.wait("another answers", func() error {
+	c.T.Helper()
+	harness.EventuallySucceeds(c.T, "another answers", func() error {
 		if to = w.now(); to == "" || to == from {
 			return fmt.Errorf("%q answers", to)
 		}
@@ -157,8 +122,8 @@ func (c *cluster) moved(w *watcher, from string) (to string) {
 
 // whole waits until all gateways serve.
 func (c *cluster) whole() {
-	c.t.Helper()
-	c.wait("three gateways serve", func() error {
+	c.T.Helper()
+	harness.EventuallySucceeds(c.T, "three gateways serve", func() error {
 		out, err := c.run("gateway", "list")
 		if err == nil && strings.Count(out, "serves") < 3 {
 			err = errors.New(out)
@@ -170,26 +135,26 @@ func (c *cluster) whole() {
 // deaths are what may become of a host that has an address, and how it comes back.
 var deaths = []struct {
 	name        string
-	begin, mend func(c *cluster, h *host) error
+	begin, mend func(c *cluster, h *harness.Host) error
 }{
-	{"kill -9", func(_ *cluster, h *host) error { return h.signal(syscall.SIGKILL) }, func(c *cluster, h *host) error {
-		<-h.gone
-		return c.network.start(h)
+	{"kill -9", func(_ *cluster, h *harness.Host) error { return h.Node.Signal(syscall.SIGKILL) }, func(c *cluster, h *harness.Host) error {
+		<-h.Node.Done
+		return c.StartNode(h)
 	}},
-	{"stopped in order", func(_ *cluster, h *host) error { return h.signal(syscall.SIGTERM) }, func(c *cluster, h *host) error {
-		<-h.gone
-		return c.network.start(h)
+	{"stopped in order", func(_ *cluster, h *harness.Host) error { return h.Node.Signal(syscall.SIGTERM) }, func(c *cluster, h *harness.Host) error {
+		<-h.Node.Done
+		return c.StartNode(h)
 	}},
-	{"SIGSTOP", func(_ *cluster, h *host) error { return h.signal(syscall.SIGSTOP) },
-		func(_ *cluster, h *host) error { return h.signal(syscall.SIGCONT) }},
-	{"power loss", func(c *cluster, h *host) error { // of which nothing gets out
-		return errors.Join(h.signal(syscall.SIGSTOP), c.cable(h, "pub", "down"), c.cable(h, "prv", "down"), h.signal(syscall.SIGKILL))
-	}, func(c *cluster, h *host) error {
-		<-h.gone
-		return errors.Join(c.cable(h, "pub", "up"), c.cable(h, "prv", "up"), c.network.start(h))
+	{"SIGSTOP", func(_ *cluster, h *harness.Host) error { return h.Node.Signal(syscall.SIGSTOP) },
+		func(_ *cluster, h *harness.Host) error { return h.Node.Signal(syscall.SIGCONT) }},
+	{"power loss", func(c *cluster, h *harness.Host) error { // of which nothing gets out
+		return errors.Join(h.Node.Signal(syscall.SIGSTOP), c.cable(h, publicBridge, "down"), c.cable(h, privateBridge, "down"), h.Node.Signal(syscall.SIGKILL))
+	}, func(c *cluster, h *harness.Host) error {
+		<-h.Node.Done
+		return errors.Join(c.cable(h, publicBridge, "up"), c.cable(h, privateBridge, "up"), c.StartNode(h))
 	}},
-	{"no link to the nodes", func(c *cluster, h *host) error { return c.cable(h, "prv", "down") },
-		func(c *cluster, h *host) error { return c.cable(h, "prv", "up") }},
-	{"no link to clients", func(c *cluster, h *host) error { return c.cable(h, "pub", "down") },
-		func(c *cluster, h *host) error { return c.cable(h, "pub", "up") }},
+	{"no link to the nodes", func(c *cluster, h *harness.Host) error { return c.cable(h, privateBridge, "down") },
+		func(c *cluster, h *harness.Host) error { return c.cable(h, privateBridge, "up") }},
+	{"no link to clients", func(c *cluster, h *harness.Host) error { return c.cable(h, publicBridge, "down") },
+		func(c *cluster, h *harness.Host) error { return c.cable(h, publicBridge, "up") }},
 }

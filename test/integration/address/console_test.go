@@ -17,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 func TestALoginToTheConsoleFollowsItsAddress(t *testing.T) {
@@ -32,7 +34,7 @@ func TestALoginToTheConsoleFollowsItsAddress(t *testing.T) {
 	}}
 	shows := func(path, want string) {
 		t.Helper()
-		c.wait(path+" shows "+want, func() error {
+		harness.EventuallySucceeds(c.T, path+" shows "+want, func() error {
 			r, err := browser.Get(fmt.Sprintf("http://%s:9425%s", addr, path)) // and is sent on to TLS
 			if err != nil {
 				return err
@@ -46,9 +48,9 @@ func TestALoginToTheConsoleFollowsItsAddress(t *testing.T) {
 	}
 	shows("/metrics", "give the name and password")
 	file := filepath.Join(t.TempDir(), "password")
-	c.check(os.WriteFile(file, []byte("\ufeffcorrect horse\r\n"), 0o600))
+	c.Check(os.WriteFile(file, []byte("\ufeffcorrect horse\r\n"), 0o600))
 	c.must("console", "user", "add", "alice", "--role", "admin", "--password-file", file)
-	c.wait("alice is signed in", func() error {
+	harness.EventuallySucceeds(c.T, "alice is signed in", func() error {
 		r, err := browser.PostForm(fmt.Sprintf("https://%s:9425/sign-in", addr), url.Values{"name": {"alice"}, "password": {"correct horse"}})
 		if err != nil {
 			return err
@@ -61,13 +63,13 @@ func TestALoginToTheConsoleFollowsItsAddress(t *testing.T) {
 	})
 	shows("/shares", public+"0/24")
 	shows("/addresses", "Node n1")
-	c.check(c.hosts[0].signal(syscall.SIGKILL))
+	c.Check(c.Hosts[0].Node.Signal(syscall.SIGKILL))
 	shows("/", "node n1 is down")
 
 	// The button of a row names the address as its command takes it.
 	shows("/addresses", "/run/address/move?arg1="+addr.String()+"%2F24")
 	r, err := browser.PostForm(fmt.Sprintf("https://%s:9425/run/address/set", addr), url.Values{"arg1": {addr.String() + "/24"}, "--pool": {"office"}})
-	c.check(err)
+	c.Check(err)
 	r.Body.Close()
 	c.says("office", "address", "list")
 }

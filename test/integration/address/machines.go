@@ -6,39 +6,11 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
-
-// command is a program on a host. What is in the host's directory own takes the place of this machine's: own/var-log
-// of /var/log.
-func (h *host) command(ctx context.Context, args ...string) *exec.Cmd {
-	const script = `for f in "$0"/*; do [ ! -e "$f" ] || mount -n --bind "$f" "/$(echo "${f##*/}" | tr - /)" || exit; done; exec "$@"`
-	return exec.CommandContext(ctx, "ip", append([]string{"netns", "exec", h.ns, "sh", "-c", script, filepath.Join(h.dir, "own")}, args...)...)
-}
-
-// processes lists those in a namespace, but for this one, whose command lines have a text.
-func processes(ns, text string) (pids []int, err error) {
-	inside, err := exec.Command("ip", "netns", "pids", ns).Output()
-	for p := range strings.FieldsSeq(string(inside)) {
-		line, _ := os.ReadFile("/proc/" + p + "/cmdline") // it may have ended
-		if pid, err := strconv.Atoi(p); err == nil && pid != os.Getpid() && strings.Contains(strings.ReplaceAll(string(line), "\x00", " "), text) {
-			pids = append(pids, pid)
-		}
-	}
-	return pids, err
-}
-
-func signalAll(ns, text string, s syscall.Signal) error {
-	pids, err := processes(ns, text)
-	for _, pid := range pids {
-		_ = syscall.Kill(pid, s) // it may have ended
-	}
-	return err
-}
 
 // Machines are three nodes and a client, for tests of the programs that a gateway starts. Each has its own /run
 // and /var/log, and asks the client for names.
@@ -52,24 +24,21 @@ type Machine struct {
 	Name string
 	Dir  string     // has a node's ashlar.toml and log
 	Addr netip.Addr // in the clients' network
-	h    *host
-	n    *network
+	h    *harness.Host
+	c    *cluster
 }
 
 // StartMachines starts them, with further files and directories of their own: by path, a file's text or "" for a
 // directory. They end with the test.
-func StartMachines(t *testing.T, binary string, own map[string]string) *Machines {
+func StartMachines(t *testing.T, own map[string]string) *Machines {
 	t.Helper()
 	m := new(Machines)
-	start(t, binary, func(n *network) {
-		m.Client = Machine{n.client.name, n.client.dir, floating(public, clientNumber), n.client, n}
-		err := m.Client.furnish(own)
-		for i, h := range n.hosts {
-			m.Nodes = append(m.Nodes, Machine{h.name, h.dir, floating(public, i+1), h, n})
-			err = errors.Join(err, m.Nodes[i].furnish(own))
-		}
-		if err != nil {
-			t.Fatal(err)
+	start(t, func(c *cluster) {
+		m.Client = Machine{c.client.Name, c.client.Dir, floating(public, clientNumber), c.client, c}
+		c.Check(m.Client.furnish(own))
+		for i, h := range c.Hosts {
+			m.Nodes = append(m.Nodes, Machine{h.Name, h.Dir, floating(public, i+1), h, c})
+			c.Check(m.Nodes[i].furnish(own))
 		}
 	})
 	return m
@@ -88,36 +57,34 @@ func (m Machine) furnish(own map[string]string) error {
 	return err
 }
 
-// Own returns where this process finds what a machine has for itself.
-func (m Machine) Own(path string) string {
-	return filepath.Join(m.Dir, "own", strings.ReplaceAll(path[1:], "/", "-"))
-}
+// Own returns the file or directory that replaces a path on the machine.
+func (m Machine) Own(path string) string { return m.h.Overlay(path) }
 
-// Command is a program on the machine; ashlar finds the cluster.
+// Command returns a command that runs on the machine and can use the cluster.
 func (m Machine) Command(ctx context.Context, args ...string) *exec.Cmd {
-	c := m.h.command(ctx, args...)
-	c.Env = append(os.Environ(), "ASHLAR_CLUSTER="+m.n.clientFile(), "PATH="+filepath.Dir(m.n.bin)+":"+os.Getenv("PATH"))
-	return c
+	cmd := m.h.Command(ctx, args...)
+	cmd.Env = m.c.Environ()
+	return cmd
 }
 
 // Inside calls f in the machine's network.
-func (m Machine) Inside(f func() error) error { return m.h.inside(f) }
+func (m Machine) Inside(f func() error) error { return m.h.Namespace.Inside(f) }
 
 // Processes lists those of the machine whose command lines have a text.
-func (m Machine) Processes(text string) ([]int, error) { return processes(m.h.ns, text) }
+func (m Machine) Processes(text string) ([]int, error) { return m.h.Namespace.Processes(text) }
 
 // Signal sends them a signal.
-func (m Machine) Signal(text string, s syscall.Signal) error { return signalAll(m.h.ns, text, s) }
+func (m Machine) Signal(text string, s syscall.Signal) error { return m.h.Namespace.SignalAll(text, s) }
 
 // Cables pulls both out, with "down", or puts them in, with "up".
 func (m Machine) Cables(state string) error {
-	return errors.Join(m.n.cable(m.h, "prv", state), m.n.cable(m.h, "pub", state))
+	return errors.Join(m.c.cable(m.h, privateBridge, state), m.c.cable(m.h, publicBridge, state))
 }
 
 // Start starts the node again when it has ended.
 func (m Machine) Start() error {
-	<-m.h.gone
-	return m.n.start(m.h)
+	<-m.h.Node.Done
+	return m.c.StartNode(m.h)
 }
 
 // Floating returns an address that no machine has by itself, by a number from 100 to 253.

@@ -9,23 +9,25 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // floatBoth is float for an address of each family, at once.
 func (c *cluster) floatBoth(f func(both []*scene)) {
-	c.t.Helper()
+	c.T.Helper()
 	c.float(families[0], func(four *scene) {
 		c.float(families[1], func(six *scene) { f([]*scene{four, six}) })
 	})
 }
 
 // gather has addresses be at a host, and returns its hardware address.
-func (c *cluster) gather(all []*scene, h *host) (who string) {
-	c.t.Helper()
+func (c *cluster) gather(all []*scene, h *harness.Host) (who string) {
+	c.T.Helper()
 	for _, s := range all {
-		c.must("address", "move", s.addr.String(), h.name)
+		c.must("address", "move", s.addr.String(), h.Name)
 	}
-	c.check(h.inside(func() error {
+	c.Check(h.Namespace.Inside(func() error {
 		i, err := net.InterfaceByName("eth0")
 		if err == nil {
 			who = i.HardwareAddr.String()
@@ -40,8 +42,8 @@ func (c *cluster) gather(all []*scene, h *host) (who string) {
 
 // answers waits until a machine answers for the address, or with "" none.
 func (s *scene) answers(who string) {
-	s.t.Helper()
-	s.wait(fmt.Sprintf("%q answers for %s", who, s.addr), func() error {
+	s.T.Helper()
+	harness.EventuallySucceeds(s.T, fmt.Sprintf("%q answers for %s", who, s.addr), func() error {
 		if now := s.watcher.now(); now != who {
 			return fmt.Errorf("%q does", now)
 		}
@@ -51,9 +53,9 @@ func (s *scene) answers(who string) {
 
 // served waits until the busy client is answered again.
 func (s *scene) served(what string) {
-	s.t.Helper()
+	s.T.Helper()
 	since := time.Now()
-	s.wait(what+": the busy client goes on", func() error {
+	harness.EventuallySucceeds(s.T, what+": the busy client goes on", func() error {
 		s.busy.mu.Lock()
 		defer s.busy.mu.Unlock()
 		if !s.busy.answered.After(since) {
@@ -61,7 +63,7 @@ func (s *scene) served(what string) {
 		}
 		return nil
 	})
-	s.t.Logf("%s, %s: a client waited for %v", s.addr, what, s.busy.look(false).stall.Round(time.Millisecond))
+	s.T.Logf("%s, %s: a client waited for %v", s.addr, what, s.busy.look(false).stall.Round(time.Millisecond))
 	s.busy.look(true)
 }
 
@@ -78,38 +80,38 @@ func TestAddressesOutliveTheirGuardAndEitherNetwork(t *testing.T) {
 		}
 		outage := func(what string, set func(state string) error) {
 			t.Helper()
-			c.check(set("down"))
+			c.Check(set("down"))
 			for _, s := range both {
 				s.answers("")
 			}
-			c.check(set("up"))
+			c.Check(set("up"))
 			elsewhere(what, "")
 		}
 
 		// The lock is free at once, and nobody removes the addresses: only the probe keeps owners apart.
 		const guard = "ashlar address guard"
-		h := c.hosts[0]
+		h := c.Hosts[0]
 		who := c.gather(both, h)
-		if pids, err := processes(h.ns, guard); len(pids) != 1 {
+		if pids, err := h.Namespace.Processes(guard); len(pids) != 1 {
 			t.Fatalf("guards are %v: %v", pids, err)
 		}
-		c.check(errors.Join(signalAll(h.ns, guard, syscall.SIGSTOP), h.signal(syscall.SIGKILL), signalAll(h.ns, guard, syscall.SIGKILL)))
+		c.Check(errors.Join(h.Namespace.SignalAll(guard, syscall.SIGSTOP), h.Node.Signal(syscall.SIGKILL), h.Namespace.SignalAll(guard, syscall.SIGKILL)))
 		elsewhere("killed with its guard", who)
-		c.check(deaths[0].mend(c, h))
+		c.Check(deaths[0].mend(c, h))
 		c.whole()
 
-		port := "ip -n " + c.hub + " link set prv2 "
-		who = c.gather(both, c.hosts[1])
-		c.check(commands(port + "nomaster"))
+		port := "ip link set prv2 "
+		who = c.gather(both, c.Hosts[1])
+		c.Check(c.hub.Exec(port + "nomaster"))
 		elsewhere("a link to the nodes that carries nothing", who)
-		c.check(commands(port + "master prv"))
+		c.Check(c.hub.Exec(port + "master prv"))
 		c.whole()
 
-		outage("no network of the nodes", func(state string) error { return commands("ip -n " + c.hub + " link set prv " + state) })
+		outage("no network of the nodes", func(state string) error { return c.hub.Exec("ip link set prv " + state) })
 		c.whole()
 		outage("no network of clients", func(state string) (err error) {
-			for _, h := range c.hosts {
-				err = errors.Join(err, c.cable(h, "pub", state))
+			for _, h := range c.Hosts {
+				err = errors.Join(err, c.cable(h, publicBridge, state))
 			}
 			if state == "down" {
 				c.says("n1: eth0 has no link; n2: eth0 has no link; n3: eth0 has no link", "address", "list")

@@ -10,43 +10,36 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-func (c *cluster) check(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 // restart stops a node, calls between and starts it.
-func (c *cluster) restart(h *host, between func()) {
-	c.t.Helper()
-	c.check(h.signal(syscall.SIGTERM))
-	<-h.gone
+func (c *cluster) restart(h *harness.Host, between func()) {
+	c.T.Helper()
+	c.Check(h.Node.Signal(syscall.SIGTERM))
+	<-h.Node.Done
 	between()
-	c.check(c.network.start(h))
+	c.Check(c.StartNode(h))
 	c.whole()
 }
 
 // program is one on the client's host.
 func (c *cluster) program(args ...string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(c.t.Context(), 2*readyTimeout)
-	c.t.Cleanup(cancel)
-	return exec.CommandContext(ctx, "ip", append([]string{"netns", "exec", c.client.ns}, args...)...)
+	ctx, cancel := context.WithTimeout(c.T.Context(), 2*harness.HangTimeout)
+	c.T.Cleanup(cancel)
+	return c.ClientNamespace.Command(ctx, args...)
 }
 
 // says waits until a command prints something, however it ends.
 func (c *cluster) says(want string, args ...string) {
-	c.t.Helper()
-	c.wait(want, func() error {
+	c.T.Helper()
+	harness.EventuallySucceeds(c.T, want, func() error {
 		if out, _ := c.run(args...); !strings.Contains(out, want) {
 			return fmt.Errorf("%v says %s", args, out)
 		}
@@ -56,9 +49,9 @@ func (c *cluster) says(want string, args ...string) {
 
 // digs waits until six questions in a row are answered with these addresses, and with each of them.
 func (c *cluster) digs(server netip.Addr, options string, want ...netip.Addr) {
-	c.t.Helper()
+	c.T.Helper()
 	args := strings.Fields("dig -r +short +time=1 +tries=1 @" + server.String() + strings.Repeat(" nas.test "+options, 6))
-	c.wait(fmt.Sprint("dig is told ", want), func() error {
+	harness.EventuallySucceeds(c.T, fmt.Sprint("dig is told ", want), func() error {
 		out, err := c.program(args...).CombinedOutput()
 		n := 0
 		for _, a := range want {
@@ -79,7 +72,7 @@ func TestANameLeadsToTheLessBusyGateway(t *testing.T) {
 	server, busy, idle, six := floating(public, 53), floating(public, 101), floating(public, 102), floating(public6, 100)
 	c.must("address", "add", server.String()+"/24", "--interface", "eth0")
 	for i, a := range []string{busy.String() + "/24", idle.String() + "/24", six.String() + "/64"} {
-		c.must("address", "add", a, "--interface", "eth0", "--pool", "nas", "--home", c.hosts[i].name)
+		c.must("address", "add", a, "--interface", "eth0", "--pool", "nas", "--home", c.Hosts[i].Name)
 	}
 	c.must("dns", "add", "nas.test", "--pool", "nas", "--at", server.String(), "--at", six.String())
 	c.digs(server, "A", busy, idle)
@@ -88,12 +81,12 @@ func TestANameLeadsToTheLessBusyGateway(t *testing.T) {
 	var conns []net.Conn
 	for range 1000 { // more than one document has room for
 		conn, err := c.dial(busy, nfsPort)
-		c.check(err)
+		c.Check(err)
 		t.Cleanup(func() { _ = conn.Close() })
 		_, err = conn.Write(null[:])
-		c.check(err)
+		c.Check(err)
 		_, err = conn.Read(make([]byte, nullReply))
-		c.check(err)
+		c.Check(err)
 		conns = append(conns, conn)
 	}
 	c.says(" 1000 ", "address", "list")
@@ -101,10 +94,10 @@ func TestANameLeadsToTheLessBusyGateway(t *testing.T) {
 	t.Log("\n" + c.must("dns", "test", "nas.test"))
 
 	c.must("address", "move", server.String(), "n1")
-	c.check(c.hosts[0].signal(syscall.SIGKILL))
+	c.Check(c.Hosts[0].Node.Signal(syscall.SIGKILL))
 	c.digs(server, "AAAA", six)
 	for _, conn := range conns {
-		c.check(conn.SetReadDeadline(time.Now().Add(noticeMax)))
+		c.Check(conn.SetReadDeadline(time.Now().Add(noticeMax)))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 			t.Fatalf("a client of the gateway that was killed reads %v", err)
 		}
@@ -114,17 +107,17 @@ func TestANameLeadsToTheLessBusyGateway(t *testing.T) {
 // Another program has the port of NFS at n1, which is to listen at its own address only.
 func TestAGatewayWhoseServiceFailsLeavesAddressesToOthers(t *testing.T) {
 	c := exporting(t)
-	h, homed, stays := c.hosts[0], floating(public, 101), floating(public, 102)
+	h, homed, stays := c.Hosts[0], floating(public, 101), floating(public, 102)
 	c.must("address", "add", homed.String()+"/24", "--interface", "eth0", "--home", "n1")
 	c.must("address", "add", stays.String()+"/24", "--interface", "eth0", "--home", "n1", "--failback", "never", "--routed")
 	var other net.Listener
 	c.restart(h, func() {
-		own, name := fmt.Sprintf("%s1:%d", public, nfsPort), filepath.Join(h.dir, "ashlar.toml")
+		own, name := fmt.Sprintf("%s1:%d", public, nfsPort), h.File("ashlar.toml")
 		text, err := os.ReadFile(name)
-		c.check(err)
+		c.Check(err)
 		before, after, _ := strings.Cut(string(text), "[gateway]")
-		c.check(os.WriteFile(name, fmt.Appendf(nil, "%s\n[gateway]\nnfs = %q\n%s", before, own, after), 0o644))
-		c.check(h.inside(func() (err error) {
+		c.Check(os.WriteFile(name, fmt.Appendf(nil, "%s\n[gateway]\nnfs = %q\n%s", before, own, after), 0o644))
+		c.Check(h.Namespace.Inside(func() (err error) {
 			other, err = net.Listen("tcp", own)
 			return err
 		}))
@@ -132,20 +125,20 @@ func TestAGatewayWhoseServiceFailsLeavesAddressesToOthers(t *testing.T) {
 	c.says("its home n1: NFS: it can not listen", "address", "list")
 	c.says("gateway n1 fails a check", "status")
 	c.says(" UNHEALTHY", "ctdb", "nodestatus", "all")
-	c.check(other.Close())
-	c.wait("the address is given back", func() error {
-		if s, err := c.list(homed); s.Gateway != h.name {
+	c.Check(other.Close())
+	harness.EventuallySucceeds(c.T, "the address is given back", func() error {
+		if s, err := c.list(homed); s.Gateway != h.Name {
 			return fmt.Errorf("%+v (%w)", s, err)
 		}
 		return nil
 	})
 	conn, err := c.dial(homed, nfsPort)
-	c.check(err)
-	c.check(conn.Close())
+	c.Check(err)
+	c.Check(conn.Close())
 	if c.at(stays) == h {
 		t.Error("so is one without failback")
 	}
-	c.must("address", "move", stays.String(), h.name)
+	c.must("address", "move", stays.String(), h.Name)
 }
 
 // An initiator with one path, of either family, finds what it wrote and gets no error, while its address is moved, loses its
@@ -157,7 +150,7 @@ func TestAnInitiatorGoesOnThroughMovesAndHungDisks(t *testing.T) {
 	c.must("image", "create", "default/disk", "--size", "64MiB")
 	c.must("target", "create", target, "--lun", "default/disk", "--allow", "ALL")
 	c.floatBoth(func(both []*scene) {
-		c.gather(both, c.hosts[0])
+		c.gather(both, c.Hosts[0])
 		var steps []func(string)
 		for i, s := range both {
 			steps = append(steps, c.initiate(fmt.Sprintf("iscsi://%s/%s/1", netip.AddrPortFrom(s.addr, client.ISCSIPort), target), i))
@@ -167,24 +160,24 @@ func TestAnInitiatorGoesOnThroughMovesAndHungDisks(t *testing.T) {
 			for _, step := range steps {
 				step(when)
 			}
-		}, c.hosts[1]
+		}, c.Hosts[1]
 		step("at first")
 		c.gather(both, h)
 		step("moved")
-		c.check(deaths[0].begin(c, h))
+		c.Check(deaths[0].begin(c, h))
 		step(deaths[0].name)
 
-		c.check(os.WriteFile(h.rules(), nil, 0o644))
-		c.check(deaths[0].mend(c, h))
+		c.Check(os.WriteFile(h.File(harness.FaultsFile), nil, 0o644))
+		c.Check(deaths[0].mend(c, h))
 		c.must("status", "--wait")
 		c.gather(both, h)
-		c.check(os.WriteFile(h.rules(), []byte("disk "+h.dir+" any stall 1m\n"), 0o644))
+		c.Check(os.WriteFile(h.File(harness.FaultsFile), []byte("disk "+h.Dir+" any stall 1m\n"), 0o644))
 		for log := []byte(nil); !strings.Contains(string(log), "an injected fault strikes"); {
 			step("disks begin to hang")
-			log, _ = os.ReadFile(filepath.Join(h.dir, "log")) // or next time
+			log, _ = os.ReadFile(h.File("log")) // or next time
 		}
 		step("disks hang")
-		c.gather(both, c.hosts[2])
+		c.gather(both, c.Hosts[2])
 		step("moved from there")
 		for _, s := range both {
 			if err := s.busy.look(false).err; err != nil {
@@ -196,33 +189,33 @@ func TestAnInitiatorGoesOnThroughMovesAndHungDisks(t *testing.T) {
 
 // initiate logs QEMU's initiator in. A step reads what the last wrote to a part of the disk, and writes something else.
 func (c *cluster) initiate(url string, part int) (step func(when string)) {
-	c.wait("the target is served", func() error { return c.program("qemu-io", "-f", "raw", "-c", "length", url).Run() })
+	harness.EventuallySucceeds(c.T, "the target is served", func() error { return c.program("qemu-io", "-f", "raw", "-c", "length", url).Run() })
 	cmd := c.program("qemu-io", "-f", "raw", url)
 	in, err := cmd.StdinPipe()
-	c.check(err)
+	c.Check(err)
 	out, err := cmd.StdoutPipe()
-	c.check(err)
-	c.check(cmd.Start())
-	c.t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
+	c.Check(err)
+	c.Check(cmd.Start())
+	c.T.Cleanup(func() { _ = cmd.Wait() }) // it is killed
 	lines, pattern := bufio.NewScanner(out), byte(0)
 	return func(when string) {
-		c.t.Helper()
+		c.T.Helper()
 		began := time.Now()
 		for _, command := range []string{fmt.Sprint("read -P ", pattern), fmt.Sprint("write -f -P ", pattern+1)} {
 			_, err := fmt.Fprintln(in, command, part<<24, "16M")
-			c.check(err)
+			c.Check(err)
 			if !lines.Scan() || !strings.Contains(lines.Text(), "16777216/16777216 bytes") || !lines.Scan() {
-				c.t.Fatalf("%s: %s: %q", when, command, lines.Text())
+				c.T.Fatalf("%s: %s: %q", when, command, lines.Text())
 			}
 		}
 		pattern++
-		c.t.Logf("%s: 16 MiB are read and written in %v", when, time.Since(began).Round(time.Millisecond))
+		c.T.Logf("%s: 16 MiB are read and written in %v", when, time.Since(began).Round(time.Millisecond))
 	}
 }
 
 // Another gateway would take it as soon as its machine is away.
 func TestAGatewaysOwnAddressDoesNotFloat(t *testing.T) {
-	c := start(t, binary)
+	c := start(t)
 	if out, _ := c.run("address", "add", private+"2/24", "--interface", "eth1"); !strings.Contains(out, "gateway n2 is reached by it") {
 		t.Error(out)
 	}

@@ -31,9 +31,9 @@ type watcher struct {
 }
 
 // watch begins to ask from the client's host.
-func (n *network) watch(addr netip.Addr) (*watcher, error) {
+func (c *cluster) watch(addr netip.Addr) (*watcher, error) {
 	w := &watcher{stop: make(chan struct{})}
-	err := n.client.inside(func() (err error) {
+	err := c.client.Namespace.Inside(func() (err error) {
 		w.link, err = neighbour.Open("eth0", addr)
 		return err
 	})

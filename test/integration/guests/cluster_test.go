@@ -3,24 +3,18 @@
 package guests
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // The accounts of initiators, and of the target when it is asked who it is.
@@ -29,28 +23,7 @@ const (
 	userOut, secretOut = "target", "what-the-target-knows"
 )
 
-// binary is the ashlar that is tested.
-var binary string
-
-func TestMain(m *testing.M) {
-	os.Exit(func() int {
-		if !Inside() {
-			return Main(m)
-		}
-		dir, err := os.MkdirTemp("", "ashlar-guests-")
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer os.RemoveAll(dir)
-		binary = filepath.Join(dir, "ashlar")
-		if out, err := exec.Command("go", "build", "-o", binary, "github.com/ashlarfs/ashlar/cmd/ashlar").CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "building ashlar: %v\n%s", err, out)
-			return 1
-		}
-		return Main(m)
-	}())
-}
+func TestMain(m *testing.M) { os.Exit(harness.Main(func() int { return Main(m) })) }
 
 // firstGateway is the last part of the address of the first gateway.
 const firstGateway = 11
@@ -58,8 +31,7 @@ const firstGateway = 11
 // cluster is a local cluster of three nodes, some of them gateways, and what its
 // administrator does.
 type cluster struct {
-	t        *testing.T
-	dir      string
+	*harness.Fixture
 	sdk      *client.Client
 	gateways []gateway
 }
@@ -69,45 +41,17 @@ type gateway struct{ node, portal string }
 
 func newCluster(t *testing.T, gateways int) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir()}
-	args := []string{"dev", "up", "--dir", c.dir}
+	var flags []string
 	for i := range gateways {
-		args = append(args, "--portal", net.JoinHostPort(Address(t, firstGateway+i), "3260"))
+		flags = append(flags, "--portal", net.JoinHostPort(Address(t, firstGateway+i), "3260"))
 	}
-	up := exec.Command(binary, args...)
-	up.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	up.Stderr = os.Stderr
-	out, err := up.StdoutPipe()
-	if err == nil {
-		err = up.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := up.Process.Signal(os.Interrupt); err != nil && !errors.Is(err, os.ErrProcessDone) {
-			t.Error(err)
-		}
-		if err := up.Wait(); err != nil {
-			t.Errorf("dev up ended with %v", err)
-		}
-		if t.Failed() {
-			c.logs()
-		}
-	})
-	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || !strings.HasPrefix(line, "ready") {
-		t.Fatalf("dev up says %q: %v", line, err)
-	}
-	var st devcluster.Status
-	if err := json.Unmarshal(c.ashlar("dev", "status", "--dir", c.dir, "-json"), &st); err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range st.Nodes {
+	c := &cluster{Fixture: harness.StartFixture(t, flags...)}
+	for _, n := range c.DevStatus().Nodes {
 		if n.Portal != "" {
 			c.gateways = append(c.gateways, gateway{n.Name, n.Portal})
 		}
 	}
-	conf, err := client.LoadConfig(filepath.Join(c.dir, "client.toml"))
+	conf, err := client.LoadConfig(c.ClientFile())
 	if err == nil {
 		c.sdk, err = client.DialConfig(t.Context(), conf)
 	}
@@ -118,89 +62,57 @@ func newCluster(t *testing.T, gateways int) *cluster {
 	return c
 }
 
-// logs shows what the gateways' nodes said last.
-func (c *cluster) logs() {
-	for _, g := range c.gateways {
-		b, err := os.ReadFile(filepath.Join(c.dir, g.node, "log"))
-		if err != nil {
-			c.t.Log(err)
-		}
-		c.t.Logf("the end of the log of %s:\n%s", g.node, b[max(0, len(b)-consoleShown):])
-	}
-}
-
-// dev does something to the process of a node.
-func (c *cluster) dev(verb, node string) {
-	c.t.Helper()
-	c.ashlar("dev", verb, "--dir", c.dir, node)
-}
-
 // owner waits until a gateway has an image, and returns it.
-func (c *cluster) owner(image string) gateway {
-	c.t.Helper()
-	for end := time.Now().Add(bootMax); ; <-time.After(50 * time.Millisecond) {
-		all, _, err := client.ImageOwners(c.t.Context(), c.sdk)
+func (c *cluster) owner(image string) (owner gateway) {
+	c.T.Helper()
+	harness.EventuallySucceeds(c.T, "a gateway owns "+image, func() error {
+		all, _, err := client.ImageOwners(c.T.Context(), c.sdk)
 		for _, o := range all {
 			i := slices.IndexFunc(c.gateways, func(g gateway) bool { return g.node == o.Gateway })
 			if o.Source == image && o.Life != 0 && i >= 0 {
-				return c.gateways[i]
+				owner = c.gateways[i]
+				return nil
 			}
 		}
-		if time.Now().After(end) {
-			c.t.Fatalf("no gateway has %s: %v, %v", image, all, err)
-		}
-	}
-}
-
-// ashlar runs an ashlar command that must succeed.
-func (c *cluster) ashlar(args ...string) []byte {
-	c.t.Helper()
-	cmd := exec.CommandContext(c.t.Context(), binary, args...)
-	cmd.Env = append(os.Environ(), "ASHLAR_CLUSTER="+filepath.Join(c.dir, "client.toml"))
-	out, err := cmd.Output()
-	var e *exec.ExitError
-	if errors.As(err, &e) {
-		c.t.Fatalf("ashlar %s: %v: %s", strings.Join(args, " "), err, e.Stderr)
-	} else if err != nil {
-		c.t.Fatal(err)
-	}
-	return out
+		return errors.Join(fmt.Errorf("the owners are %v", all), err)
+	})
+	return owner
 }
 
 // target makes images and a target with them, LUN 1 and the following, for
 // initiators that prove who they are and want the target to.
 func (c *cluster) target(name string, size uint64, images ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	create := []string{"target", "create", name, "--allow", "ALL"}
 	for _, image := range images {
-		if _, err := c.sdk.CreateImage(c.t.Context(), image, client.CreateImage{Size: size}); err != nil {
-			c.t.Fatal(err)
+		if _, err := c.sdk.CreateImage(c.T.Context(), image, client.CreateImage{Size: size}); err != nil {
+			c.T.Fatal(err)
 		}
 		create = append(create, "--lun", image)
 	}
-	c.ashlar(create...)
+	c.Ashlar(create...)
 	for user, secret := range map[string]string{userIn: secretIn, userOut: secretOut} {
-		file := filepath.Join(c.dir, user)
+		file := filepath.Join(c.Dir, user)
 		if err := os.WriteFile(file, []byte(secret), 0o600); err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
-		c.ashlar("target", "account", "add", user, "--secret-file", file)
+		c.Ashlar("target", "account", "add", user, "--secret-file", file)
 	}
 	for _, what := range [][]string{{userIn}, {userIn, name}, {userOut, "--outgoing"}, {userOut, name, "--outgoing"}} {
-		c.ashlar(append([]string{"target", "account", "bind"}, what...)...)
+		c.Ashlar(append([]string{"target", "account", "bind"}, what...)...)
 	}
 }
 
 // stored is how many bytes of an image hold data.
 func (c *cluster) stored(image string) (n uint64) {
-	c.t.Helper()
-	i, err := c.sdk.OpenImage(c.t.Context(), image, client.OpenImage{ReadOnly: true})
+	c.T.Helper()
+	i, err := c.sdk.OpenImage(c.T.Context(), image, client.OpenImage{ReadOnly: true})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	runs, err := i.Data(c.t.Context(), 0, i.Size())
-	if err = errors.Join(err, i.Close(c.t.Context())); err != nil && !errors.Is(err, ashlar.Canceled) {
-		c.t.Fatal(err)
+	runs, err := i.Data(c.T.Context(), 0, i.Size())
+	if err = errors.Join(err, i.Close(c.T.Context())); err != nil && !errors.Is(err, ashlar.Canceled) {
+		c.T.Fatal(err)
 	}
 	for _, r := range runs {
 		n += r[1] - r[0]

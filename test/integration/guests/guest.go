@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 const (
@@ -90,7 +92,7 @@ func Boot(t testing.TB, name string, o Options) *Guest {
 	}
 	g.console = filepath.Join(dir, "console")
 	tap := fmt.Sprint("guest", n)
-	if err := commands("tuntap add dev "+tap+" mode tap", "link set "+tap+" master "+bridge+" up"); err != nil {
+	if err := harness.ExecLines("ip tuntap add dev "+tap+" mode tap", "ip link set "+tap+" master "+bridge+" up"); err != nil {
 		t.Fatal(err)
 	}
 	l, err := net.Listen("unix", filepath.Join(dir, "port"))
@@ -157,7 +159,7 @@ func (g *Guest) end(tap string) {
 	if g.port != nil {
 		g.port.Close()
 	}
-	if err := commands("link del " + tap); err != nil {
+	if err := harness.ExecLines("ip link del " + tap); err != nil {
 		g.t.Log(err)
 	}
 	if !g.t.Failed() {

@@ -50,7 +50,7 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	t.Helper()
-	s := &site{Heads: address.StartHeads(t, binary, bridge), t: t}
+	s := &site{Heads: address.StartHeads(t, bridge), t: t}
 	s.here = s.Mount()
 	for i, name := range []string{"one", "two"} {
 		g := Boot(t, name, Options{})

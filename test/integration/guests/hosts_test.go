@@ -3,7 +3,6 @@
 package guests
 
 import (
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -29,18 +28,16 @@ func recommended(t *testing.T, page, file string) string {
 // attach has a guest log in to the target through all gateways, as `ashlar target
 // client-config` recommends, and waits for its disks, which are /dev/mapper/ALIAS.
 func (c *cluster) attach(g *Guest, aliases ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	var conf map[string]string
-	if err := json.Unmarshal(c.ashlar("target", "client-config", targetName, "-json"), &conf); err != nil {
-		c.t.Fatal(err)
-	}
+	c.JSON(&conf, "target", "client-config", targetName)
 	initiate(g, chap()+conf["iscsid.conf"])
 	g.Run("modprobe -a dm_multipath dm_service_time dm_round_robin scsi_dh_alua")
 	g.multipath(conf["multipath.conf"])
 	found := g.Run("iscsiadm -m discovery -t sendtargets -p %s", c.gateways[0].portal)
 	for _, gw := range c.gateways {
 		if !strings.Contains(found, gw.portal+",") {
-			c.t.Fatalf("%s is not among the portals discovered:\n%s", gw.portal, found)
+			c.T.Fatalf("%s is not among the portals discovered:\n%s", gw.portal, found)
 		}
 	}
 	g.Start("iscsiadm -m node --login").Wait(slow)

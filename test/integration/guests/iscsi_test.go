@@ -69,12 +69,12 @@ func TestInitiatorOfLinux(t *testing.T) {
 	io := g.Start("fio --name=x --filename=/mnt/fio --size=16m --rw=randwrite --bs=16k --ioengine=libaio --iodepth=8 --direct=1" +
 		" --verify=crc32c --verify_fatal=1 --time_based --runtime=15")
 	g.Until(slow, "test -s /mnt/fio")
-	c.dev("kill", node)
+	c.Dev("kill", node)
 	g.Until(slow, "grep -v LOGGED_IN /sys/class/iscsi_session/session*/state")
 	if io.Done() {
 		t.Error("I/O did not wait for the target")
 	}
-	c.dev("start", node)
+	c.Dev("start", node)
 	io.Wait(slow)
 	g.Run("umount /mnt && xfs_repair -n %s && %s --logout && test ! -e %s", disk, record, disk)
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // fault is what happens to the gateway that has an image while it is used.
@@ -21,15 +23,15 @@ type fault struct {
 
 var faults = []fault{
 	{"killed", 8 * time.Second,
-		func(c *cluster, g gateway) { c.dev("kill", g.node) }, func(c *cluster, g gateway) { c.dev("start", g.node) }},
+		func(c *cluster, g gateway) { c.Dev("kill", g.node) }, func(c *cluster, g gateway) { c.Dev("start", g.node) }},
 	{"paused", 13 * time.Second,
-		func(c *cluster, g gateway) { c.dev("pause", g.node) }, func(c *cluster, g gateway) { c.dev("resume", g.node) }},
+		func(c *cluster, g gateway) { c.Dev("pause", g.node) }, func(c *cluster, g gateway) { c.Dev("resume", g.node) }},
 	{"silent", 13 * time.Second,
-		func(c *cluster, g gateway) { reach(c.t, g, false) }, func(c *cluster, g gateway) { reach(c.t, g, true) }},
+		func(c *cluster, g gateway) { reach(c.T, g, false) }, func(c *cluster, g gateway) { reach(c.T, g, true) }},
 }
 
 // reach cuts a gateway off from guests, not from the cluster, or ends that.
-func reach(t *testing.T, g gateway, there bool) {
+func reach(t testing.TB, g gateway, there bool) {
 	t.Helper()
 	host, _, err := net.SplitHostPort(g.portal)
 	if err != nil {
@@ -117,10 +119,10 @@ multipaths {
 	g.Start("mount /dev/mapper/test_block_a /mnt").Wait(slow)
 	io := g.verify("/mnt/fio")
 	owner := c.owner("default/disk")
-	c.dev("kill", owner.node)
+	c.Dev("kill", owner.node)
 	g.paths("failed", 1)
 	io.goesOn()
-	c.dev("start", owner.node)
+	c.Dev("start", owner.node)
 	g.paths("active", 2)
 	io.goesOn()
 	io.end()
@@ -153,15 +155,16 @@ done`, file), file}
 func (v *verified) goesOn() {
 	v.guest.t.Helper()
 	before := v.written()
-	for end := time.Now().Add(slow); v.written() < before+20; <-time.After(100 * time.Millisecond) {
+	harness.Eventually(v.guest.t, "I/O continues", func() bool {
+		if v.written() >= before+20 {
+			return true
+		}
 		if v.Done() {
 			v.Wait(slow)
 			v.guest.t.Fatal("I/O ended by itself")
 		}
-		if time.Now().After(end) {
-			v.guest.t.Fatalf("I/O does not go on: %d writes", before)
-		}
-	}
+		return false
+	})
 }
 
 // written is how many writes the disk has done.

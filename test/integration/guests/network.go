@@ -1,12 +1,9 @@
 package guests
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -19,61 +16,44 @@ const (
 	Host = network + "1"
 	// bridge is what guests are connected to.
 	bridge = "guests0"
-
-	insideEnv = "ASHLAR_GUESTS_INSIDE"
 )
 
 // long says that the tests run which make test has no time for.
 var long = os.Getenv("ASHLAR_GUESTS_LONG") != ""
 
-// Inside tells whether this process is in the namespace, where tests run.
-func Inside() bool { return os.Getenv(insideEnv) != "" }
-
-// Main is what TestMain of a package calls to run its tests in a network
-// namespace.
+// Main runs the tests in a network namespace that has the bridge, and returns the exit status.
 func Main(m *testing.M) int {
-	if Inside() {
-		if err := connect(); err != nil {
-			fmt.Fprintln(os.Stderr, "guests:", err)
-			return 1
-		}
-		return m.Run()
-	}
-	if err := harness.Missing(harness.Root, "/dev/net/tun", "ip", "qemu-system-x86_64", "dpkg-deb", "cpio", "xz", "mke2fs"); err != nil {
+	status, err := runIsolated(m)
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "guests:", err)
 		return 1
 	}
-	_, err := image(false) // from inside no packages can be had
+	return status
+}
+
+func runIsolated(m *testing.M) (status int, err error) {
+	inside, err := harness.Isolated()
+	if err != nil {
+		return 0, err
+	}
+	if inside {
+		if err := (harness.Bridge{Name: bridge}).Create("stp_state 0 forward_delay 0", Host+"/24"); err != nil {
+			return 0, err
+		}
+		return m.Run(), nil
+	}
+	if err := harness.Missing(harness.Root, "/dev/net/tun", "ip", "qemu-system-x86_64", "dpkg-deb", "cpio", "xz", "mke2fs"); err != nil {
+		return 0, err
+	}
+	// Building an image downloads packages, which is impossible in the new namespace.
+	_, err = image(false)
 	if err == nil && long {
 		_, err = image(true)
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "guests: building the machine:", err)
-		return 1
+		return 0, fmt.Errorf("cannot build the guest image: %w", err)
 	}
-	c := exec.Command("/proc/self/exe", os.Args[1:]...)
-	c.Env = append(os.Environ(), insideEnv+"=1")
-	c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
-	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	err = c.Run()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
-		return exit.ExitCode()
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "guests:", err)
-		return 1
-	}
-	return 0
-}
-
-// connect makes the bridge and gives it the address of the host.
-func connect() error {
-	return commands(
-		"link set lo up",
-		"link add "+bridge+" type bridge stp_state 0 forward_delay 0",
-		"address add "+Host+"/24 dev "+bridge,
-		"link set "+bridge+" up")
+	return harness.ExitStatus(harness.Isolate(context.Background(), os.Args[1:]...).Run())
 }
 
 // Address gives the host one more address until the test ends, for a server that
@@ -91,17 +71,7 @@ func Address(t testing.TB, last int) string {
 func Reach(t testing.TB, address string, there bool) {
 	t.Helper()
 	do := map[bool]string{true: "add", false: "del"}[there]
-	if err := commands("address " + do + " " + address + "/24 dev " + bridge); err != nil {
+	if err := harness.ExecLines("ip address " + do + " " + address + "/24 dev " + bridge); err != nil {
 		t.Error(err)
 	}
-}
-
-// commands runs lines of ip.
-func commands(lines ...string) error {
-	for _, l := range lines {
-		if out, err := exec.Command("ip", strings.Fields(l)...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %s: %w: %s", l, err, out)
-		}
-	}
-	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/integration/address"
 )
 
@@ -27,7 +28,7 @@ type oldHost struct {
 }
 
 func TestAKernelUsesNFS3(t *testing.T) {
-	h := oldHost{heads: address.StartHeads(t, binary, bridge), Guest: Boot(t, "old", Options{})}
+	h := oldHost{heads: address.StartHeads(t, bridge), Guest: Boot(t, "old", Options{})}
 	h.here = h.heads.Mount()
 	at := h.heads.Address
 	h.Run("ip address add %s dev eth0 && mkdir /run/rpcbind /four && rpcbind && rpc.statd", h.heads.Client(101))
@@ -141,7 +142,7 @@ eventually registered 0`
 	defer cancel()
 	c := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--mount-proc", "--kill-child", "bash", "-exc", script)
 	c.Dir = t.TempDir()
-	c.Env = append(os.Environ(), "ashlar="+binary, "at="+Host, "ASHLAR_CLUSTER="+filepath.Join(c.Dir, "cluster", "client.toml"))
+	c.Env = append(os.Environ(), "ashlar="+harness.Binary(), "at="+Host, "ASHLAR_CLUSTER="+filepath.Join(c.Dir, "cluster", "client.toml"))
 	if out, err := c.CombinedOutput(); err != nil {
 		t.Errorf("%v:\n%s", err, out[max(0, len(out)-consoleShown):])
 	}

@@ -18,17 +18,17 @@ import (
 // what the other does, and its locks.
 func TestAKernelUsesExports(t *testing.T) {
 	c := newCluster(t, 1)
-	here := filepath.Join(c.dir, "here")
+	here := filepath.Join(c.Dir, "here")
 	if err := os.Mkdir(here, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	c.ashlar("mount", filepath.Join(c.dir, "client.toml")+":main", here)
+	c.Ashlar("mount", c.ClientFile()+":main", here)
 	t.Cleanup(func() {
 		if out, err := exec.Command("umount", here).CombinedOutput(); err != nil {
 			t.Errorf("umount: %v: %s", err, out)
 		}
 	})
-	c.ashlar("export", "add", "main:/", "--to", network+"0/24", "--squash", "none")
+	c.Ashlar("export", "add", "main:/", "--to", network+"0/24", "--squash", "none")
 	g := Boot(t, "nfs", Options{})
 	at, _, err := net.SplitHostPort(c.gateways[0].portal)
 	if err != nil {
@@ -122,9 +122,9 @@ test "$(as ls listed-only)" = f && ! as cat listed-only/f && test "$(cat listed-
 	// The client goes on when the gateway is started anew.
 	writes := g.Start("exec 3>/mnt/log; until [ -e /tmp/stop ]; do echo line >&3 || exit 1; sync /mnt/log || exit 2; touch /tmp/wrote; sleep 0.2; done")
 	g.Until(slow, "test -e /tmp/wrote")
-	c.dev("kill", c.gateways[0].node)
+	c.Dev("kill", c.gateways[0].node)
 	g.Run("rm /tmp/wrote")
-	c.dev("start", c.gateways[0].node)
+	c.Dev("start", c.gateways[0].node)
 	began = time.Now()
 	g.Until(slow, "test -e /tmp/wrote")
 	t.Logf("%.1f s after its start a gateway has written for its client", time.Since(began).Seconds())

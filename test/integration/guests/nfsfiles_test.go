@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // shell runs commands on this machine, and returns the words that they print.
@@ -55,11 +57,11 @@ as 1234 && ! as 1235`)
 // and client all have the same emulated processors, and memory for a disk.
 func BenchmarkKnfsd(b *testing.B) {
 	program := filepath.Join(b.TempDir(), "benchnfs")
-	if out, err := exec.Command("go", "build", "-o", program, "github.com/ashlarfs/ashlar/test/bench/nfs").CombinedOutput(); err != nil {
-		b.Fatalf("%v\n%s", err, out)
+	if err := harness.Build(b.Context(), "test/bench/nfs", program); err != nil {
+		b.Fatal(err)
 	}
 	g := Boot(b, "bench", Options{MemoryMiB: 4096, CPUs: 2})
-	g.Put(binary, "/tmp/ashlar")
+	g.Put(harness.Binary(), "/tmp/ashlar")
 	g.Put(program, "/tmp/benchnfs")
 	g.Run("modprobe -a nfsd fuse && mount -o remount,size=100G /tmp")
 	status, out := g.Start("/tmp/benchnfs -bin /tmp/ashlar -peers knfsd -only large,names,small -mib 8 -files 96 -reps 1").Status(8 * time.Minute)

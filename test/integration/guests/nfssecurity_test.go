@@ -17,7 +17,7 @@ import (
 
 // newBareSite returns a site that exports nothing, with one guest.
 func newBareSite(t *testing.T, o Options) (*site, *Guest) {
-	s := &site{Heads: address.StartHeads(t, binary, bridge), t: t}
+	s := &site{Heads: address.StartHeads(t, bridge), t: t}
 	s.here = s.Mount()
 	s.Ashlar("export", "remove", "main:/")
 	g := Boot(t, "one", o)

@@ -79,7 +79,7 @@ func TestNFStest(t *testing.T) {
 	o := newer(t)
 	o.MemoryMiB = 1024
 	c := newCluster(t, 1)
-	c.ashlar("export", "add", "main:/", "--to", network+"0/24", "--squash", "none")
+	c.Ashlar("export", "add", "main:/", "--to", network+"0/24", "--squash", "none")
 	at, _, err := net.SplitHostPort(c.gateways[0].portal)
 	if err != nil {
 		t.Fatal(err)

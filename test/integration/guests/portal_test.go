@@ -14,7 +14,7 @@ func TestAnInitiatorFollowsAFloatingPortal(t *testing.T) {
 	if !long {
 		t.Skip("make guests-long runs it")
 	}
-	heads := address.StartHeads(t, binary, bridge)
+	heads := address.StartHeads(t, bridge)
 	heads.Ashlar("image", "create", "default/disk", "--size", "64MiB")
 	heads.Ashlar("target", "create", targetName, "--lun", "default/disk", "--allow", "ALL")
 	g := Boot(t, "initiator", Options{})

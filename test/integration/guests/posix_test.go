@@ -26,7 +26,7 @@ func made(t *testing.T, command ...string) string {
 // The tables of test/integration/posix, in a guest: a mount by NFS is compared with ext4.
 func TestCallsOverNFSAreLikeLocalOnes(t *testing.T) {
 	c := newCluster(t, 1)
-	c.ashlar("export", "add", "main:/", "--to", network+"0/24", "--squash", "none")
+	c.Ashlar("export", "add", "main:/", "--to", network+"0/24", "--squash", "none")
 	at, _, err := net.SplitHostPort(c.gateways[0].portal)
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@
 package guests
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // program is scripts of bash, which run in a directory of its own on NFS.
@@ -96,17 +99,18 @@ func (t *transcript) Write(b []byte) (int, error) {
 
 // news returns what was printed since the last time, as soon as that is enough, or will not be.
 func (t *transcript) news(enough *regexp.Regexp) (text string, ok bool) {
-	for end := time.Now().Add(scriptMax); ; <-time.After(20 * time.Millisecond) {
-		over := t.ended.Load() || time.Now().After(end)
+	_ = harness.Poll(context.Background(), scriptMax, func() error { // After a timeout, ok is false.
+		ended := t.ended.Load()
 		t.mu.Lock()
+		defer t.mu.Unlock()
 		if text, ok = string(t.text), enough.Match(t.text); ok {
 			t.text = nil
+		} else if !ended {
+			return errors.New("the output is incomplete")
 		}
-		t.mu.Unlock()
-		if ok || over {
-			return text, ok
-		}
-	}
+		return nil
+	})
+	return text, ok
 }
 
 var anything = regexp.MustCompile(`(?s).`)

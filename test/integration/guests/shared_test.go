@@ -104,11 +104,11 @@ func shareFiles(t *testing.T, c *cluster, hosts [2]*Guest, image string) {
 	}
 	owner := c.owner(image)
 	hosts[1].Kill()
-	c.dev("kill", owner.node)
+	c.Dev("kill", owner.node)
 	began := time.Now()
 	hosts[0].Start("exec 9>>/mnt/log.lock; flock 9; echo survived >>/mnt/held && sync && tail -1 /mnt/held | grep survived").Wait(slow)
 	t.Logf("the host that is left went on after %.0f s", time.Since(began).Seconds())
-	c.dev("start", owner.node)
+	c.Dev("start", owner.node)
 	hosts[0].paths("active", 2)
 }
 

@@ -28,11 +28,11 @@ func TestSystemdHasAGatewayServeSMB(t *testing.T) {
 	g := Boot(t, "n2", Options{MemoryMiB: 1024, Units: root})
 	g.Run("mkdir /srv/ashlar && ashlar install --name n2 --join /etc/ashlar/client.toml --addr %s:9500 --disk /srv/ashlar --gateway", g.Address)
 	g.Start("systemctl start ashlar && mkdir -m 777 /mnt/main/pub").Wait(slow)
-	c.ashlar("share", "add", "pub", "main:/pub", "--guest")
-	c.ashlar("smb", "enable")
+	c.Ashlar("share", "add", "pub", "main:/pub", "--guest")
+	c.Ashlar("smb", "enable")
 	g.Start("grep -m 1 'SMB.*serves=true' <(journalctl -f -n all -u ashlar)").Wait(slow)
 	run("smbclient", "-s", "/dev/null", "-t", "120", "-N", "//"+g.Address+"/pub", "-c", "put "+root+"/etc/fstab file")
-	if got := string(c.ashlar("fs", "cat", "main:/pub/file")); got != fstab {
+	if got := c.Ashlar("fs", "cat", "main:/pub/file"); got != fstab {
 		t.Errorf("the cluster has %q", got)
 	}
 	device := g.Run("grep smb/volumes/main /proc/$(systemctl show -P MainPID ashlar)/mountinfo | cut -d ' ' -f 3")

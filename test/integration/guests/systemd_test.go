@@ -8,9 +8,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // fstab is as the README says for a node, and mounts when somebody looks.
@@ -27,14 +30,14 @@ func TestSystemdHasANodeAndAMount(t *testing.T) {
 	// fstab: mounted when somebody looks, and a volume that is not there is passed over.
 	g.Run("systemctl is-active mnt-main.automount && systemctl is-active remote-fs.target && ! systemctl is-active mnt-main.mount")
 	g.Run("echo one >/mnt/main/file && systemctl is-active mnt-main.mount && findmnt -t fuse.ashlar /mnt/main")
-	if got := string(c.ashlar("fs", "cat", "main:/file")); got != "one\n" {
+	if got := c.Ashlar("fs", "cat", "main:/file"); got != "one\n" {
 		t.Errorf("the cluster has %q", got)
 	}
 
 	// A node: started when it has joined, restarted when it dies, and not if it is wrong.
 	g.Run("mkdir /srv/ashlar && ashlar install --name n2 --join /etc/ashlar/client.toml --addr %s:9500 --disk /srv/ashlar", g.Address)
 	g.Start("systemctl enable --now ashlar").Wait(slow)
-	if nodes := c.ashlar("node", "list"); !regexp.MustCompile(`(?m)^n2 .*\bup\b`).Match(nodes) {
+	if nodes := c.Ashlar("node", "list"); !regexp.MustCompile(`(?m)^n2 .*\bup\b`).MatchString(nodes) {
 		t.Errorf("n2 is started, and has not joined:\n%s", nodes)
 	}
 	g.Run("systemctl kill -s KILL ashlar")
@@ -52,7 +55,7 @@ func TestSystemdHasANodeAndAMount(t *testing.T) {
 		t.Fatal("it does not shut down")
 	}
 	sha := exec.Command("sha256sum")
-	sha.Stdin = bytes.NewReader(c.ashlar("fs", "cat", "main:/last"))
+	sha.Stdin = strings.NewReader(c.Ashlar("fs", "cat", "main:/last"))
 	if out, err := sha.Output(); err != nil || string(bytes.TrimSpace(out)) != sum {
 		t.Errorf("what was written last is %s, and was %s: %v", out, sum, err)
 	}
@@ -63,40 +66,30 @@ func firstNode(t *testing.T) *cluster {
 	if !long {
 		t.Skip("takes a minute: make guests-long")
 	}
-	c := &cluster{t: t, dir: t.TempDir()}
-	c.ashlar("install", "--name", "n1", "--masters", "n1="+Host+":9500", "--replicas", "2",
-		"--disk", filepath.Join(c.dir, "disk"), "--data", filepath.Join(c.dir, "data"), "--dir", c.dir)
-	n1 := exec.Command(binary, "serve", "--config", filepath.Join(c.dir, "ashlar.toml"))
-	var log bytes.Buffer
-	n1.Stderr, n1.SysProcAttr = &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := n1.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = n1.Process.Kill()
-		_ = n1.Wait()
-		if t.Failed() {
-			t.Logf("n1 said:\n%s", log.Bytes())
-		}
-	})
-	c.ashlar("status", "--wait", "--timeout", "60s")
-	c.ashlar("volume", "create", "main")
+	c := &cluster{Fixture: harness.NewFixture(t)}
+	c.Ashlar("install", "--name", "n1", "--masters", "n1="+Host+":9500", "--replicas", "2",
+		"--disk", filepath.Join(c.Dir, "disk"), "--data", filepath.Join(c.Dir, "data"), "--dir", c.Dir)
+	n1, err := harness.StartProcess(exec.Command(c.Binary, "serve", "--config", filepath.Join(c.Dir, "ashlar.toml")), filepath.Join(c.Dir, "n1.log"))
+	c.Check(err)
+	t.Cleanup(func() { n1.Stop(syscall.SIGKILL) })
+	c.AwaitRedundancy()
+	c.Ashlar("volume", "create", "main")
 	return c
 }
 
 // installed makes a directory with the files of package ashlar that systemd and mount(8)
 // use, with those of a client of the cluster, and fstab.
 func (c *cluster) installed() string {
-	c.t.Helper()
-	root := c.t.TempDir()
+	c.T.Helper()
+	root := c.T.TempDir()
 	must := func(err error) {
-		c.t.Helper()
+		c.T.Helper()
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 	}
 	put := func(from, to string, mode os.FileMode) {
-		c.t.Helper()
+		c.T.Helper()
 		b, err := os.ReadFile(from)
 		must(err)
 		must(os.MkdirAll(filepath.Dir(filepath.Join(root, to)), 0o755))
@@ -106,10 +99,10 @@ func (c *cluster) installed() string {
 	for _, dir := range []string{"usr/sbin", "mnt/main", "mnt/nowhere"} {
 		must(os.MkdirAll(filepath.Join(root, dir), 0o755))
 	}
-	put(binary, "usr/bin/ashlar", 0o755)
+	put(harness.Binary(), "usr/bin/ashlar", 0o755)
 	put("../../../packaging/ashlar.service", "usr/lib/systemd/system/ashlar.service", 0o644)
-	put(filepath.Join(c.dir, "client.toml"), "etc/ashlar/client.toml", 0o644)
-	put(filepath.Join(c.dir, "secret"), "etc/ashlar/secret", 0o600)
+	put(c.ClientFile(), "etc/ashlar/client.toml", 0o644)
+	put(filepath.Join(c.Dir, "secret"), "etc/ashlar/secret", 0o600)
 	must(os.WriteFile(filepath.Join(root, "etc/fstab"), []byte(fstab), 0o644))
 	contents, err := os.ReadFile("../../../packaging/ashlar.yaml")
 	must(err)

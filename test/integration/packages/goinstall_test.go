@@ -13,7 +13,7 @@ import (
 	"golang.org/x/mod/module"
 	"golang.org/x/mod/zip"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/released"
 )
 
@@ -50,7 +50,7 @@ func TestGoInstall(t *testing.T) {
 			if said := output(t, dir, bin, "version"); !strings.HasPrefix(said, "ashlar "+ours.Version+" ") {
 				t.Errorf("version %s says %q", ours.Version, said)
 			}
-			c, err := devup.Start(t.Context(), bin, dir, "main", "--mount", filepath.Join(dir, "mnt"))
+			c, err := harness.Start(t.Context(), bin, filepath.Join(dir, "cluster"), "--mount", filepath.Join(dir, "mnt"))
 			if err != nil {
 				t.Fatal(err)
 			}

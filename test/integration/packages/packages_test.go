@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/released"
 )
 
@@ -51,11 +52,15 @@ func one(t *testing.T, dir, pattern string) string {
 // In its directory are packages of the first release.
 func apart(t *testing.T) (dir string, ok bool) {
 	t.Helper()
-	again, err := released.Apart("-test.run", "^"+t.Name()+"$", "-test.v")
+	inside, err := harness.Isolated()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again == nil {
+	if inside {
+		// The machines and the container must not receive each other's mounts.
+		if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
+			t.Fatal(err)
+		}
 		return os.Getenv(dirEnv), true
 	}
 	dir, err = os.MkdirTemp("", "packages") // short, for the names of sockets
@@ -72,8 +77,8 @@ func apart(t *testing.T) (dir string, ok bool) {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", build, err, out)
 	}
+	again := harness.Isolate(t.Context(), "-test.run", "^"+t.Name()+"$", "-test.v")
 	again.Env = append(again.Env, dirEnv+"="+dir)
-	again.SysProcAttr.Unshareflags = syscall.CLONE_NEWNS
 	again.Stdout, again.Stderr = nil, nil
 	out, err := again.CombinedOutput()
 	t.Logf("%s", out)

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/integration/address"
 )
 
@@ -38,7 +39,7 @@ func command(format string) func(*site, address.Machine) {
 
 // boot starts a node again, of which nothing may be left.
 func boot(s *site, m address.Machine) {
-	s.wait(func() error {
+	harness.EventuallySucceeds(s, "all processes of "+m.Name+" have exited", func() error {
 		left, err := m.Processes("")
 		if len(left) > 0 {
 			return fmt.Errorf("the processes %v are left", left)
@@ -88,7 +89,7 @@ func TestACopyGoesOnAtAnotherHead(t *testing.T) {
 }
 
 func (s *site) leader() (i int) {
-	s.wait(func() error {
+	harness.EventuallySucceeds(s, "CTDB has a leader", func() error {
 		i = (i + 1) % len(s.Nodes)
 		return s.script(s.Nodes[i], `[ "$(ctdb leader)" = "$(ctdb pnn)" ]`).Run()
 	})
@@ -129,6 +130,10 @@ func (s *site) copyThrough(f *failure, head address.Machine) {
 	s.withMount(fmt.Sprintf("diff -r locks/%s %s/%[1]s; rm -r locks/%[1]s", c.dir, s.Client.Dir))
 }
 
+// redialDelay is the pause between connection attempts. It is short, because the test measures the
+// failover time.
+const redialDelay = 20 * time.Millisecond
+
 type copier struct {
 	*site
 	dir         string
@@ -147,7 +152,7 @@ func (c *copier) run() (err error) {
 			}
 			return conn.Close()
 		}); err != nil {
-			<-time.After(20 * time.Millisecond)
+			harness.Elapse(c.Context(), redialDelay)
 		} else if err = c.connection(); err == nil {
 			break
 		} else {

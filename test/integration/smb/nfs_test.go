@@ -9,6 +9,7 @@ import (
 	"net"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 func locksOfNFS(s *site) {
@@ -17,7 +18,7 @@ func locksOfNFS(s *site) {
 	s.on(s.Nodes[2], "echo 'server min protocol = NT1' >smb-extra.conf")
 	s.sh("ashlar export add main:/locks --to ALL --any-port --squash none; echo record >f; smbclient //$N1/locks -c 'put f both'")
 	var c *nfstest.Client
-	s.wait(func() (err error) {
+	harness.EventuallySucceeds(s, "an NFS client mounts the share", func() (err error) {
 		c, err = nfstest.Mount(ctx, nfstest.Config{Name: "editor", Path: "/main/locks", Dial: func(context.Context) (conn net.Conn, err error) {
 			err = s.Client.Inside(func() (err error) {
 				conn, err = net.Dial("tcp", s.Nodes[1].Addr.String()+":2049")
@@ -41,7 +42,7 @@ func locksOfNFS(s *site) {
 	defer func() { _, _ = locker.Process.Kill(), locker.Wait() }() // it never ends
 	f, err = c.Open(ctx, c.Root(), "both", nfstest.How{})
 	s.check(err)
-	s.wait(func() error {
+	harness.EventuallySucceeds(s, "the SMB lock blocks NFS", func() error {
 		if err := f.TryLock(ctx, nfstest.ReadLock, 0, 4); !errors.Is(err, nfstest.ErrDenied) {
 			return errors.Join(fmt.Errorf("NFS is not denied the lock: %w", err), f.Unlock(ctx, 0, 4))
 		}

@@ -2,6 +2,8 @@
 
 package smb
 
+import "github.com/ashlarfs/ashlar/test/harness"
+
 func rules(s *site) {
 	s.sh(`echo text >f; echo "$PASSWD" | ashlar smb user add root
 		ashlar share add near main:/locks --to $A/24 --squash root; ashlar share add far main:/locks --to $N3 --to ::/112
@@ -31,7 +33,7 @@ while login("wrong") != blocked or login(right) != blocked: tries += 1; assert t
 assert tries > 10, tries
 held.list("")'`)
 	s.sh("smbclient //$N2/locks -c ls")
-	s.wait(func() error { return s.script(s.Nodes[2], "smbclient //$N2/locks -c ls").Run() })
+	harness.EventuallySucceeds(s, "n3 can use the share", func() error { return s.script(s.Nodes[2], "smbclient //$N2/locks -c ls").Run() })
 }
 
 // Who has logged in stays, by either sort of address, however many connect after them and say nothing.

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -26,28 +25,7 @@ const (
 	volume = "/run/main"
 )
 
-// binary is the ashlar that is tested, built once by TestMain unless it is named.
-var binary = os.Getenv("ASHLAR_BINARY")
-
-func TestMain(m *testing.M) {
-	os.Exit(func() int {
-		if binary != "" {
-			return m.Run()
-		}
-		dir, err := os.MkdirTemp("", "ashlar-smb-bin-")
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer os.RemoveAll(dir)
-		binary = filepath.Join(dir, "ashlar")
-		if out, err := exec.Command("go", "build", "-o", binary, "github.com/ashlarfs/ashlar/cmd/ashlar").CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "building ashlar: %v\n%s", err, out)
-			return 1
-		}
-		return m.Run()
-	}())
-}
+func TestMain(m *testing.M) { os.Exit(harness.Main(m.Run)) }
 
 // site is three heads with two floating addresses, the users alice and bob, and the shares locks and durable.
 type site struct {
@@ -73,12 +51,11 @@ func start(t *testing.T) *site {
 // configure is start without SMB being enabled.
 func configure(t *testing.T) *site {
 	harness.Require(t, "ctdbd")
-	m := address.StartMachines(t, binary, map[string]string{
+	m := address.StartMachines(t, map[string]string{
 		"/etc/passwd": passwd, "/etc/nsswitch.conf": "passwd: files winbind\ngroup: files winbind\nhosts: files dns\n",
 		"/var/lib/samba": "", "/var/cache/samba": "", "/etc/samba": "",
 	})
 	s := &site{t, m, m.Floating(101), m.Floating(102)}
-	t.Cleanup(s.logs)
 	for _, o := range append(m.Nodes, m.Client) {
 		s.on(o, "mkdir /var/log/samba /var/lib/samba/private; touch /etc/samba/smb.conf")
 	}
@@ -89,15 +66,6 @@ func configure(t *testing.T) *site {
 		for u in alice bob; do echo "$PASSWD" | ashlar smb user add $u; done
 		for a in $A $B; do ashlar address add $a/24 --interface eth0; done`)
 	return s
-}
-
-func (s *site) logs() {
-	for _, n := range s.Nodes {
-		if s.Failed() {
-			out, _ := exec.Command("sh", "-c", `grep -av 'INFO.*group' "$0"/log | tail -n 25`, n.Dir).Output() // "" says enough
-			s.Logf("%s:\n%s", n.Name, out)
-		}
-	}
 }
 
 func (s *site) run(name string, f func(*site)) {
@@ -159,22 +127,10 @@ func (s *site) has(out string, want ...string) {
 	}
 }
 
-func (s *site) wait(ok func() error) {
-	s.Helper()
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(patience); ; <-tick.C {
-		if err := ok(); err == nil || time.Now().After(end) {
-			s.check(err)
-			return
-		}
-	}
-}
-
 // says waits until a script of the client succeeds and prints something.
 func (s *site) says(want, text string) {
 	s.Helper()
-	s.wait(func() error {
+	harness.EventuallySucceeds(s, "the script succeeds", func() error {
 		if out, err := s.script(s.Client, text).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
 			return fmt.Errorf("%s does not say %q, but (%w):\n%s", text, want, err, out)
 		}

@@ -96,13 +96,23 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 				s.Fatal("no test has ended")
 			}
 			good := slices.DeleteFunc(order, func(test string) bool { return !passes(local[test]) })
-			one := s.failing("$N1/"+suite+"-1", suite, good)
-			two := s.failing(fmt.Sprintf("127.0.0.1/%s-2 -p %d", suite, s.inTurn()), suite, good)
-			samba := s.failing(fmt.Sprintf("127.0.0.1/%s-disk -p %d", suite, s.inTurn()), suite, slices.Sorted(maps.Keys(two)))
+			one, flakyOne := s.failing("$N1/"+suite+"-1", suite, good)
+			two, flakyTwo := s.failing(fmt.Sprintf("127.0.0.1/%s-2 -p %d", suite, s.inTurn()), suite, good)
+			// Samba's own clustering is the cause if a test also fails on the local disk.
+			samba, _ := s.failing(fmt.Sprintf("127.0.0.1/%s-disk -p %d", suite, s.inTurn()), suite, slices.Sorted(maps.Keys(two)))
 			s.Logf("%s: of %d tests %d pass on the local disk; of those %d fail through one head, %d through two; so do on the local disk through two: %v",
 				suite, len(local), len(good), len(one), len(two), slices.Sorted(maps.Keys(samba)))
 			for test := range samba {
 				delete(two, test)
+			}
+			for heads, flaky := range map[string]map[string]string{"one": flakyOne, "two": flakyTwo} {
+				for test, said := range flaky {
+					if reason, ok := needsRetry[suite+"."+test]; ok {
+						s.Logf("warning: %s.%s through %s passed only on a retry: %s", suite, test, heads, reason)
+					} else {
+						s.Errorf("%s through %s passed only on a retry, and is not in needsRetry: %s", test, heads, said)
+					}
+				}
 			}
 			for heads, failed := range map[string]map[string]string{"one": one, "two": two} {
 				for test, said := range failed {
@@ -139,25 +149,42 @@ func (s *site) diskAtHeads() {
 
 func passes(verdict string) bool { return strings.HasPrefix(verdict, "success") }
 
-// failing returns those tests that fail, and twice more by themselves: many wait for a break for less than a
-// busy machine takes, and one that crashes smbtorture takes the rest with it.
-func (s *site) failing(share, suite string, tests []string) map[string]string {
-	said, failed := map[string]string{}, map[string]string{}
-	if len(tests) > 0 && suite != "notify" { // those wait for ever for what they have missed
-		_, said = s.torture(share, suite, tests...)
+// retries is the number of times that a test which did not pass is run again alone.
+const retries = 2
+
+// needsRetry lists the tests that may pass only on a retry, as suite.test, each with the reason.
+var needsRetry = map[string]string{}
+
+// failing runs tests and returns the verdicts of those that fail in every attempt. It also returns
+// the first failure of each test that passed on a retry.
+func (s *site) failing(share, suite string, tests []string) (failed, flaky map[string]string) {
+	var verdicts map[string]string
+	if len(tests) > 0 && suite != "notify" { // A notify test waits forever for an event that it has missed.
+		_, verdicts = s.torture(share, suite, tests...)
 	}
+	alone := func(test string) string {
+		_, verdicts := s.torture(share, suite, test)
+		return cmp.Or(verdicts[test], "it does not end")
+	}
+	failed, flaky = map[string]string{}, map[string]string{}
 	for _, test := range tests {
-		for range 2 {
-			if !passes(said[test]) {
-				_, again := s.torture(share, suite, test)
-				said[test] = again[test]
-			}
+		first, ran := verdicts[test]
+		if !ran { // A crash of smbtorture also ends the tests that follow.
+			first = alone(test)
 		}
-		if !passes(said[test]) {
-			failed[test] = cmp.Or(said[test], "it does not end")
+		last := first
+		for retry := 1; retry <= retries && !passes(last); retry++ {
+			s.Logf("retry %d of %s.%s on %s after %s", retry, suite, test, share, last)
+			last = alone(test)
+		}
+		switch {
+		case !passes(last):
+			failed[test] = last
+		case !passes(first):
+			flaky[test] = first
 		}
 	}
-	return failed
+	return failed, flaky
 }
 
 // torture runs some tests of a suite, or all, and returns their order, on which some depend, and their verdicts.

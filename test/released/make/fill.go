@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -17,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/released"
 )
 
@@ -30,7 +29,7 @@ type making struct {
 // commands runs ashlar commands, words separated by spaces.
 func (c *making) commands(ctx context.Context, lines ...string) error {
 	for _, l := range lines {
-		if _, err := c.Ashlar(ctx, strings.Fields(l)...); err != nil {
+		if _, err := c.Run(ctx, strings.Fields(l)...); err != nil {
 			return err
 		}
 	}
@@ -46,7 +45,7 @@ func fill(ctx context.Context, binary, dir string) ([]byte, error) {
 	}
 	c := &making{up, dir}
 	defer func() { c.Stop() }()
-	tree := filepath.Join(c.Mount, "tree")
+	tree := filepath.Join(c.MountDir, "tree")
 	// The fourth master is sent a checkpoint: so there are tables in two stores.
 	if err := c.commands(ctx, "dev add --master --dir "+c.Dir, "status --wait"); err != nil {
 		return nil, err
@@ -64,10 +63,11 @@ func fill(ctx context.Context, binary, dir string) ([]byte, error) {
 		return nil, err
 	}
 	c.Stop()
-	if c.Cluster, err = released.Open(ctx, binary, dir); err != nil {
+	if up, err = released.Open(ctx, binary, dir); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(change(c.Mount), c.write(ctx, 200)); err != nil {
+	c.Cluster = up
+	if err := cmp.Or(change(c.MountDir), c.write(ctx, 200)); err != nil {
 		return nil, err
 	}
 	return c.die(ctx)
@@ -75,17 +75,17 @@ func fill(ctx context.Context, binary, dir string) ([]byte, error) {
 
 // die holds locks, writes a file in eight places at once and kills everything.
 func (c *making) die(ctx context.Context) ([]byte, error) {
-	hold := exec.CommandContext(ctx, c.Binary, "lock", "hold", "stored")
-	hold.Env = append(os.Environ(), "ASHLAR_CLUSTER="+c.ClientFile())
-	if _, err := hold.StdinPipe(); err != nil {
+	cmd := c.Command(ctx, "lock", "hold", "stored")
+	if _, err := cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
-	if err := hold.Start(); err != nil {
+	hold, err := harness.StartProcess(cmd, filepath.Join(c.dir, "hold.log"))
+	if err != nil {
 		return nil, err
 	}
-	defer devup.End(hold, syscall.SIGKILL)
-	if err := devup.Await(ctx, "the lock is held", time.Minute, func() bool {
-		out, err := c.Ashlar(ctx, "lock", "list", "stored")
+	defer hold.Stop(syscall.SIGKILL)
+	if err := harness.Await(ctx, "the lock is held", func() bool {
+		out, err := c.Run(ctx, "lock", "list", "stored")
 		return err == nil && strings.Contains(out, "held")
 	}); err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (c *making) die(ctx context.Context) ([]byte, error) {
 	var writers sync.WaitGroup
 	for i := range acked {
 		writers.Go(func() {
-			f, err := os.Create(filepath.Join(c.Mount, released.InFlight+strconv.Itoa(i)))
+			f, err := os.Create(filepath.Join(c.MountDir, released.InFlight+strconv.Itoa(i)))
 			for round := 1; err == nil; round++ {
 				if _, err = f.WriteAt(released.Round(i, round), 0); err == nil {
 					err = f.Sync()
@@ -140,14 +140,14 @@ func (c *making) stall(ctx context.Context, acked *[released.Writers]atomic.Int6
 		}
 		return true
 	}
-	if err := devup.Await(ctx, "every file is written", time.Minute, begun); err != nil {
+	if err := harness.Await(ctx, "every file is written", begun); err != nil {
 		return err
 	}
 	if err := send(filepath.Join(c.Dir, "n2/pid"), syscall.SIGSTOP); err != nil {
 		return err
 	}
 	var before [released.Writers]int64
-	return devup.Await(ctx, "some writers wait for the node", 3*time.Second, func() bool {
+	return harness.Poll(ctx, 3*time.Second, func() error {
 		waits, goes := 0, 0
 		for i := range acked {
 			now := acked[i].Load()
@@ -158,7 +158,10 @@ func (c *making) stall(ctx context.Context, acked *[released.Writers]atomic.Int6
 			}
 			before[i] = now
 		}
-		return waits > 0 && goes > 0
+		if waits == 0 || goes == 0 {
+			return fmt.Errorf("%d writers wait for the paused node and %d continue; want some of each", waits, goes)
+		}
+		return nil
 	})
 }
 

@@ -9,7 +9,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/released"
 )
 
@@ -40,8 +40,13 @@ func store(ctx context.Context, commit string) error {
 	if err != nil {
 		return err
 	}
-	if again, err := released.Apart(commit); err != nil || again != nil {
-		return cmp.Or(err, again.Run())
+	// The ports of the stored cluster are fixed, so it needs its own network.
+	inside, err := harness.Isolated()
+	if err != nil {
+		return err
+	}
+	if !inside {
+		return harness.Isolate(ctx, commit).Run()
 	}
 	dir, err := os.MkdirTemp("", "ashlar-make-")
 	if err != nil {

@@ -7,10 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
-	"github.com/ashlarfs/ashlar/test/harness/devup"
+	"github.com/ashlarfs/ashlar/test/harness"
 	"github.com/ashlarfs/ashlar/test/released"
 )
 
@@ -50,7 +49,7 @@ func (c *making) tenant(ctx context.Context) (m *nfstest.Client, err error) {
 	dial := func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", "127.0.0.1:2049")
 	}
-	if late := devup.Await(ctx, "the export is mounted", time.Minute, func() bool {
+	if late := harness.Await(ctx, "the export is mounted", func() bool {
 		m, err = nfstest.Mount(ctx, nfstest.Config{Name: "stored", Path: "/main", Dial: dial})
 		return err == nil
 	}); late != nil {
