@@ -122,37 +122,15 @@ func gatewayHint(err error) error {
 
 // awaitAddress returns when a gateway has an address, that one if it is named.
 func awaitAddress(ctx context.Context, g *global, s *admin.Conn, addr netip.Addr, home string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	why := "no gateway has it yet"
-	for {
-		all, err := address.List(ctx, s)
-		if err != nil && ctx.Err() == nil {
-			return err
-		}
-		for _, a := range all {
-			if a.Address.Addr() != addr {
-				continue
-			}
-			if a.Gateway != "" && (home == "" || a.Gateway == home) {
-				if g.json {
-					return printJSON(g.Out, a)
-				}
-				g.sayf("%s is at %s", addr, a.Gateway)
-				return nil
-			}
-			if why = a.Why; a.Stuck {
-				return hintf(ashlar.E("address", ashlar.NotReady, addr.String(), errors.New("no gateway can have it: "+why)),
-					"it comes by itself as soon as one can; `ashlar address remove %s` gives it up", addr)
-			}
-		}
-		select {
-		case <-time.After(drainLook):
-		case <-ctx.Done():
-			return hintf(ashlar.E("address", ashlar.Timeout, addr.String(), errors.New(why)),
-				"it will be there as soon as that can be; `ashlar address list` shows what is in the way")
-		}
+	a, err := address.Await(ctx, s, addr, home)
+	if err != nil {
+		return err
 	}
+	if g.json {
+		return printJSON(g.Out, a)
+	}
+	g.sayf("%s is at %s", addr, a.Gateway)
+	return nil
 }
 
 func newAddressMoveCmd(g *global) *cobra.Command {

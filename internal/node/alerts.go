@@ -7,9 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -21,7 +22,7 @@ const lookTimeout = 8 * time.Second
 func (n *Node) initAlerts() {
 	n.alerts = alert.New(alert.Node{
 		Courier: alert.Courier{Name: n.conf.Name, Addr: n.conf.Advertise}, ClusterID: n.conf.Cluster.String(), Secret: n.conf.Secret,
-		Cluster:    alerted{health.Cluster{Leader: n.leader, RPC: n.client}, n},
+		Cluster:    alertCluster{plumbing.Wire(n.newConn("alerts ")), n},
 		ConfigFile: n.conf.File, File: filepath.Join(n.conf.Data, "alerts"),
 		Wall: func() time.Time { return time.Unix(0, n.clock.Wall()) }, Logger: n.log,
 	})
@@ -42,16 +43,16 @@ func (n *Node) startAlerts(ctx context.Context) (stop func()) {
 	}
 }
 
-// alerted is an alert.Cluster. It has a session only while it writes.
-type alerted struct {
-	health.Cluster
+// alertCluster implements alert.Cluster. It adds the results of package health, which imports alert.
+type alertCluster struct {
+	*adminconn.Conn
 	n *Node
 }
 
-func (c alerted) Leads() bool { return c.n.master != nil && c.n.master.Leads() }
+func (c alertCluster) Leads() bool { return c.n.master != nil && c.n.master.Leads() }
 
-func (c alerted) Look(ctx context.Context) (*alert.Look, error) {
-	r, err := c.Cluster.Look(ctx, lookTimeout)
+func (c alertCluster) Look(ctx context.Context) (*alert.Look, error) {
+	r, err := health.Look(ctx, c.n.conn, lookTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -61,24 +62,6 @@ func (c alerted) Look(ctx context.Context) (*alert.Look, error) {
 	return r.ForAlerts(), nil
 }
 
-func (c alerted) Leaderless(ctx context.Context) wire.Risk {
-	return c.WithoutLeader(ctx, nil).ForAlerts().Problems[0]
-}
-
-func (c alerted) PutDocuments(ctx context.Context, docs ...client.Document) error {
-	return c.n.putDocuments(ctx, "alerts ", docs)
-}
-
-// putDocuments writes under a session that is opened for that; prefix begins its name.
-func (n *Node) putDocuments(ctx context.Context, prefix string, docs []client.Document) error {
-	s, err := client.DialConfig(ctx, n.ClientConfig(prefix))
-	if err != nil {
-		return err
-	}
-	defer closeClient(s)
-	return s.PutDocuments(ctx, docs...)
-}
-
-func (c alerted) WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error) {
-	return watchDocuments(ctx, prefix, revision, c.Leader.Call)
+func (c alertCluster) Leaderless(ctx context.Context) wire.Risk {
+	return health.WithoutLeader(ctx, c.n.conn, nil).ForAlerts().Problems[0]
 }

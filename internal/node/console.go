@@ -27,7 +27,7 @@ const consoleConnections = 128
 func (n *Node) startConsole(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	conn := plumbing.NodeConn(n.ClientConfig(console.SessionPrefix), n.client, n.leader)
+	conn := n.newConn(console.SessionPrefix)
 	gate := access.NewGate(conn, n.revoked)
 	pages := console.New(ctx, console.Config{
 		Node: activity.Peer{Name: n.conf.Name, Addr: n.conf.Advertise}, ClusterID: n.conf.Cluster.String(), Version: n.version,

@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/service"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 )
 
@@ -65,7 +66,7 @@ func (r *gateway) run(ctx context.Context, n *Node) error {
 		return err
 	}
 	defer closeClient(c)
-	store, err := c.TargetStore()
+	store, err := c.Admin().TargetStore(ctx)
 	if err != nil {
 		return err
 	}
@@ -144,7 +145,7 @@ func startAddresses(n *Node, c *client.Client, g *service.Gateway, samba *smb.Se
 
 // nfsConfig returns the NFS configuration of a gateway whose session is c.
 func nfsConfig(n *Node, conf client.Config, c *client.Client) nfs.Config {
-	conf.Name = client.ExportSessions + n.conf.Name
+	conf.Name = state.ExportSessions + n.conf.Name
 	return nfs.Config{
 		Listen: n.conf.Gateway.NFS, Version3: !n.conf.Gateway.NoNFS3, Secret: conf.Secret, Documents: c, Logger: n.log, Local: address.Local, Meter: &n.meter,
 		TLS: nfs.TLS{Ring: n.ring, CertificateFile: n.conf.Gateway.NFSCertificate, KeyFile: n.conf.Gateway.NFSKey},
@@ -153,7 +154,7 @@ func nfsConfig(n *Node, conf client.Config, c *client.Client) nfs.Config {
 			if err != nil {
 				return nil, nil, err
 			}
-			return c, func() { closeClient(c) }, nil
+			return nfs.Of(c), func() { closeClient(c) }, nil
 		},
 	}
 }

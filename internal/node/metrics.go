@@ -30,7 +30,10 @@ func (n *Node) metrics() http.Handler {
 	certificate := n.consoleCertificate()
 	return metrics.Handler(metrics.Config{
 		Name: n.conf.Name, Version: n.version, Meter: &n.meter,
-		Look: health.Cluster{Leader: n.leader, RPC: n.client}.Look, Leader: n.leader.Call,
+		Leader: n.leader.Call,
+		Look: func(ctx context.Context, timeout time.Duration) (*health.Report, error) {
+			return health.Look(ctx, n.conn, timeout)
+		},
 		State: func(ctx context.Context) metrics.State {
 			st := metrics.State{Master: n.conf.Master, Chunkserver: n.conf.Chunkserver, Gateway: n.conf.Gateway != nil, Deliveries: n.alerts.Tries()}
 			if c, err := certificate(); err == nil && c.Leaf != nil {

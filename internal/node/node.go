@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/config"
@@ -21,6 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/profile"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
 	"github.com/ashlarfs/ashlar/internal/node/faults"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -82,6 +84,7 @@ type Node struct {
 	client   *rpc.Client
 	local    *rpc.Local // connects the clients in this process to its server
 	leader   *masterconn.Leader
+	conn     *admin.Conn // for reading the cluster's state
 	// witnesses are the liveness connections to the masters. They are never closed, because the masters
 	// take a closed one as proof that the process is dead. The kernel closes them when it exits.
 	witnesses *masterconn.Witnesses
@@ -167,7 +170,11 @@ func (n *Node) initRPC() {
 		addrs = append(addrs, m.Addr)
 	}
 	n.leader = masterconn.NewLeader(n.client, addrs, n.clock, n.log)
+	n.conn = n.newConn("")
 	enrol.Invite(n.server, n.conf, n.ring, n.leader, n.reportEvent)
+	n.keeper = enrol.NewKeeper(enrol.KeeperConfig{
+		Name: n.conf.Name, File: config.TrustFile(n.conf.Data), Ring: n.ring, Leader: n.leader, Hosts: n.hosts, Logger: n.log,
+	})
 	n.initAlerts()
 	n.supervisor = supervisorOf(n.log)
 	if n.conf.Gateway != nil {
@@ -178,11 +185,17 @@ func (n *Node) initRPC() {
 // ClientConfig returns the configuration of a session of this process. The session is named prefix and the
 // name of the node.
 func (n *Node) ClientConfig(prefix string) client.Config {
-	conf := client.Config{Cluster: n.conf.Cluster, Secret: n.conf.Secret, Ring: n.ring, Name: prefix + n.conf.Name, Logger: n.log, Local: n.local, Process: n.process}
+	conf := client.Config{Cluster: n.conf.Cluster, Secret: n.conf.Secret, Name: prefix + n.conf.Name, Logger: n.log, Process: n.process}
 	for _, m := range n.conf.Masters {
 		conf.Masters = append(conf.Masters, m.Addr)
 	}
-	return conf
+	return plumbing.InNode(conf, n.local, n.ring)
+}
+
+// newConn returns an administrative connection that reads over the node's RPC client. Each change
+// opens a short session, which is named as by ClientConfig.
+func (n *Node) newConn(prefix string) *admin.Conn {
+	return plumbing.NodeConn(n.ClientConfig(prefix), n.client, n.leader)
 }
 
 func (n *Node) start(ctx context.Context) error {

@@ -11,9 +11,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/node/enrol"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -27,9 +28,6 @@ func (n *Node) loadCredentials() (err error) {
 	if err != nil {
 		return explainStart(err, n.conf.Data)
 	}
-	n.keeper = enrol.NewKeeper(enrol.KeeperConfig{
-		Name: n.conf.Name, File: config.TrustFile(n.conf.Data), Ring: n.ring, Leader: leaderOf{n}, Hosts: n.hosts, Logger: n.log,
-	})
 	return nil
 }
 
@@ -37,8 +35,8 @@ func (n *Node) loadCredentials() (err error) {
 func (n *Node) renewCertificate(ctx context.Context) {
 	go n.keeper.Run(ctx)
 	if n.conf.Gateway != nil {
-		go n.followHosts(ctx, client.AddressDocuments+"/")
-		go n.followHosts(ctx, client.ZoneDocuments)
+		go n.followHosts(ctx, state.AddressPrefix)
+		go n.followHosts(ctx, admin.ZoneDocuments)
 	}
 }
 
@@ -66,14 +64,14 @@ func (n *Node) hosts(ctx context.Context) ([]string, error) {
 	machine, _ := os.Hostname()
 	hosts := []string{n.conf.Name, advertised, machine}
 	if n.conf.Gateway != nil {
-		floating, err := client.ReadAddresses(ctx, leaderOf{n})
+		floating, _, err := admin.ReadAddresses(ctx, n.conn)
 		if err != nil {
 			return nil, err
 		}
-		for _, a := range floating.List {
+		for _, a := range floating {
 			hosts = append(hosts, a.Net.Addr().String())
 		}
-		zones, _, err := client.ReadZones(ctx, leaderOf{n})
+		zones, _, err := admin.ReadZones(ctx, n.conn)
 		if err != nil {
 			return nil, err
 		}
@@ -97,17 +95,4 @@ func (n *Node) hosts(ctx context.Context) ([]string, error) {
 		}
 	}
 	return out, nil
-}
-
-// leaderOf is the leader as a node asks it, without a session.
-type leaderOf struct{ n *Node }
-
-// Call implements enrol.Leader.
-func (l leaderOf) Call(ctx context.Context, q, reply wire.Message) error {
-	return l.n.leader.Call(ctx, q, reply)
-}
-
-// Documents implements client.DocumentReader.
-func (l leaderOf) Documents(ctx context.Context, prefix string) ([]client.Document, uint64, error) {
-	return client.ReadDocuments(ctx, prefix, l.Call)
 }

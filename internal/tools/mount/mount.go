@@ -20,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/monitor/profile"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
@@ -141,7 +142,7 @@ func (o *Options) mount(ctx context.Context, conf client.Config, volume string) 
 	}
 	o.fuse.Logger = conf.Logger
 	kernel := fusefs.New(o.fuse)
-	fs, err := c.OpenFS(dctx, volume, kernel.Drop)
+	fs, err := plumbing.OpenFS(dctx, c, volume, kernel.Drop)
 	if err == nil {
 		var m *fusefs.Mount
 		if m, err = kernel.Mount(fs); err == nil {

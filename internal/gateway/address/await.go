@@ -1,0 +1,50 @@
+package address
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+const (
+	// awaitTimeout is how long Await waits.
+	awaitTimeout = 15 * time.Second
+	awaitPoll    = 100 * time.Millisecond
+)
+
+// Await waits until the gateway home holds an address, or any gateway if home is empty. It fails at once
+// if no gateway can take the address.
+func Await(ctx context.Context, c *admin.Conn, addr netip.Addr, home string) (Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
+	defer cancel()
+	why := "no gateway has it yet"
+	for {
+		all, err := List(ctx, c)
+		if err != nil && ctx.Err() == nil {
+			return Status{}, err
+		}
+		for _, a := range all {
+			if a.Address.Addr() != addr {
+				continue
+			}
+			if a.Gateway != "" && (home == "" || a.Gateway == home) {
+				return a, nil
+			}
+			if why = a.Why; a.Stuck {
+				return Status{}, cmderr.Hintf(ashlar.E("address", ashlar.NotReady, addr.String(), errors.New("no gateway can have it: "+why)),
+					"it comes by itself as soon as one can; `ashlar address remove %s` gives it up", addr)
+			}
+		}
+		select {
+		case <-time.After(awaitPoll):
+		case <-ctx.Done():
+			return Status{}, cmderr.Hintf(ashlar.E("address", ashlar.Timeout, addr.String(), errors.New(why)),
+				"it will be there as soon as that can be; `ashlar address list` shows what is in the way")
+		}
+	}
+}
