@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -33,7 +33,7 @@ const (
 )
 
 // portal returns the iSCSI address of a host.
-func portal(h *harness.Host) string { return net.JoinHostPort(h.IP, strconv.Itoa(client.ISCSIPort)) }
+func portal(h *harness.Host) string { return net.JoinHostPort(h.IP, strconv.Itoa(admin.ISCSIPort)) }
 
 // makeDisk makes the image and its target.
 func (c *cluster) makeDisk(ctx context.Context) error {

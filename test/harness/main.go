@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"syscall"
 )
 
 const (
 	// binaryEnv names a prebuilt ashlar binary.
 	binaryEnv = "ASHLAR_BIN"
-	// suiteEnv is set in the process that Main starts.
+	// suiteEnv is "1" in the process that Main starts, and "ready" in the descendants of that process.
 	suiteEnv = "ASHLAR_TEST_SUITE"
 )
 
@@ -33,10 +34,13 @@ func Main(run func() int) int {
 }
 
 func runSuite(run func() int) (status int, err error) {
-	if os.Getenv(suiteEnv) != "" {
-		if err := shareMounts(); err != nil {
+	switch os.Getenv(suiteEnv) {
+	case "1":
+		if err := errors.Join(detachForeignMounts(), shareMounts(), os.Setenv(suiteEnv, "ready")); err != nil {
 			return 0, err
 		}
+		return run(), nil
+	case "ready":
 		return run(), nil
 	}
 	if binary := Binary(); binary == "" {
@@ -57,6 +61,21 @@ func runSuite(run func() int) (status int, err error) {
 		return run(), nil
 	}
 	return status, err
+}
+
+// detachForeignMounts removes the mounts of other running tests from a new private mount namespace.
+// A copy of a mount keeps its file system alive, so the other test would wait for it after
+// unmounting.
+func detachForeignMounts() error {
+	table, err := os.ReadFile("/proc/self/mounts")
+	if err != nil {
+		return err
+	}
+	foreign := regexp.MustCompile(`(?m)^\S+ (` + regexp.QuoteMeta(filepath.Clean(os.TempDir())) + `/(?:Test|ashlar-test-|go-test-script)\S+)`)
+	for _, m := range foreign.FindAllStringSubmatch(string(table), -1) {
+		_ = syscall.Unmount(m[1], syscall.MNT_DETACH) // Its owner may have removed the mount point.
+	}
+	return nil
 }
 
 // Binary returns the path of the ashlar binary under test. It is valid within Main.

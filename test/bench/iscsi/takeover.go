@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 	"github.com/ashlarfs/ashlar/test/bench/figures"
@@ -133,11 +133,11 @@ func (c *cluster) prepare(ctx context.Context, leads bool) (nodes map[string]dev
 
 func (c *cluster) allServe(ctx context.Context) bool {
 	b, err := c.Run(ctx, "gateway", "list", "-json")
-	var all []client.GatewayInfo
+	var all []admin.GatewayInfo
 	if err != nil || json.Unmarshal([]byte(b), &all) != nil {
 		return false
 	}
-	return !slices.ContainsFunc(all, func(g client.GatewayInfo) bool { return g.State() != "serves" })
+	return !slices.ContainsFunc(all, func(g admin.GatewayInfo) bool { return g.State() != "serves" })
 }
 
 func pathTo(n devcluster.NodeStatus) *iscsitest.Path {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/tools/devcluster"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/test/harness"
@@ -52,7 +53,7 @@ func (c *cluster) withFS(ctx context.Context, fn func(*file.FS) error) error {
 	if err != nil {
 		return err
 	}
-	fs, err := s.OpenFS(ctx, "main", func(ashlar.Inode, uint64, uint64) {})
+	fs, err := plumbing.OpenFS(ctx, s, "main", func(ashlar.Inode, uint64, uint64) {})
 	if err == nil {
 		err = fn(fs)
 	}

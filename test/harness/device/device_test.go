@@ -27,8 +27,7 @@ func each(t *testing.T, test func(*testing.T, *Device)) {
 }
 
 // write writes a file, and syncs it if told to.
-func write(t *testing.T, d *Device, name, text string, sync bool) error {
-	t.Helper()
+func write(d *Device, name, text string, sync bool) error {
 	f, err := os.Create(filepath.Join(d.Path(), name))
 	if err != nil {
 		return err
@@ -56,13 +55,13 @@ func TestAfterPowerLossWhatWasSyncedIsThere(t *testing.T) {
 			before, err := d.Flushes()
 			must(t, err)
 			name := string(rune('a' + seed))
-			must(t, write(t, d, name, strings.Repeat(name, 10000), true))
+			must(t, write(d, name, strings.Repeat(name, 10000), true))
 			if after, err := d.Flushes(); err != nil || after <= before {
 				t.Fatalf("fsync sent no flush: %d, %d, %v", before, after, err)
 			}
-			must(t, write(t, d, "later", "not synced", false))
+			must(t, write(d, "later", "not synced", false))
 			must(t, d.Cut(seed))
-			if err := write(t, d, "late", "x", true); err == nil {
+			if err := write(d, "late", "x", true); err == nil {
 				t.Error("a write without power went well")
 			}
 			must(t, d.Mount())
@@ -76,16 +75,16 @@ func TestAfterPowerLossWhatWasSyncedIsThere(t *testing.T) {
 
 func TestRequestsFail(t *testing.T) {
 	each(t, func(t *testing.T, d *Device) {
-		must(t, write(t, d, "a", "before", true))
+		must(t, write(d, "a", "before", true))
 		must(t, d.Break(Fault{Writes: true}))
-		if err := write(t, d, "a", "after", true); !errors.Is(err, syscall.EIO) && !errors.Is(err, syscall.EROFS) {
+		if err := write(d, "a", "after", true); !errors.Is(err, syscall.EIO) && !errors.Is(err, syscall.EROFS) {
 			t.Errorf("a write that fails: %v", err)
 		}
 		if n, err := d.Mend(); err != nil || n == 0 {
 			t.Errorf("%d requests were hit, %v", n, err)
 		}
 		must(t, d.Mount())
-		must(t, write(t, d, "b", "works", true))
+		must(t, write(d, "b", "works", true))
 		wantFile(t, d, "b", "works")
 
 	})
@@ -93,7 +92,7 @@ func TestRequestsFail(t *testing.T) {
 
 func TestReadsFail(t *testing.T) {
 	each(t, func(t *testing.T, d *Device) {
-		must(t, write(t, d, "a", strings.Repeat("a", 1<<20), true))
+		must(t, write(d, "a", strings.Repeat("a", 1<<20), true))
 		must(t, d.Forget())
 		f, err := os.Open(filepath.Join(d.Path(), "a"))
 		must(t, err)
@@ -111,7 +110,7 @@ func TestRequestsHang(t *testing.T) {
 	each(t, func(t *testing.T, d *Device) {
 		must(t, d.Break(Fault{Writes: true, Flushes: true, Hang: true}))
 		done := make(chan error, 1)
-		go func() { done <- write(t, d, "a", "late", true) }()
+		go func() { done <- write(d, "a", "late", true) }()
 		must(t, poll(idleTimeout, func() error {
 			hit, err := d.Hit()
 			if err == nil && hit == 0 {
@@ -133,14 +132,14 @@ func TestRequestsHang(t *testing.T) {
 
 func TestAFileSystemShutsDown(t *testing.T) {
 	each(t, func(t *testing.T, d *Device) {
-		must(t, write(t, d, "a", "synced", true))
+		must(t, write(d, "a", "synced", true))
 		must(t, d.Shutdown())
-		if err := write(t, d, "b", "x", true); err == nil {
+		if err := write(d, "b", "x", true); err == nil {
 			t.Error("a write after the end went well")
 		}
 		must(t, d.Mount())
 		wantFile(t, d, "a", "synced")
-		must(t, write(t, d, "b", "x", true))
+		must(t, write(d, "b", "x", true))
 	})
 }
 
@@ -148,7 +147,7 @@ func TestAFileSystemIsFrozen(t *testing.T) {
 	each(t, func(t *testing.T, d *Device) {
 		must(t, d.Freeze())
 		done := make(chan error, 1)
-		go func() { done <- write(t, d, "a", "x", false) }()
+		go func() { done <- write(d, "a", "x", false) }()
 		select {
 		case err := <-done:
 			t.Errorf("a write did not wait: %v", err)
@@ -163,16 +162,15 @@ func TestAFileSystemIsFrozen(t *testing.T) {
 func TestAFileSystemIsFull(t *testing.T) {
 	each(t, func(t *testing.T, d *Device) {
 		must(t, d.Fill())
-		if err := write(t, d, "a", string(bytes.Repeat([]byte("x"), 1<<20)), true); !errors.Is(err, syscall.ENOSPC) {
+		if err := write(d, "a", string(bytes.Repeat([]byte("x"), 1<<20)), true); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("a write where no room is: %v", err)
 		}
 		must(t, d.Empty())
-		must(t, write(t, d, "a", "x", true))
+		must(t, write(d, "a", "x", true))
 	})
 }
 
-// ownerEnv makes this test the owner of a device, which it breaks in the way that is
-// named. Its directory is the current one.
+// ownerEnv makes this test binary the owner of a device. Its value names the fault.
 const ownerEnv = "ASHLAR_DEVICE_OWNER"
 
 // Whoever has a device may be killed at any time: nothing stays mounted or attached,
@@ -182,7 +180,7 @@ func TestNothingStaysWhenTheOwnerIsKilled(t *testing.T) {
 		t.Run(state, func(t *testing.T) {
 			must(t, Missing("ext4"))
 			dir := t.TempDir()
-			c := exec.Command("/proc/self/exe", "-test.run=^TestOwner$")
+			c := exec.Command("/proc/self/exe")
 			c.Env = append(os.Environ(), ownerEnv+"="+state)
 			c.Dir = dir
 			out, err := c.StdoutPipe()
@@ -210,23 +208,33 @@ func TestNothingStaysWhenTheOwnerIsKilled(t *testing.T) {
 	}
 }
 
-// TestOwner is a process of the test above.
-func TestOwner(t *testing.T) {
-	state := os.Getenv(ownerEnv)
-	if state == "" {
-		t.Skip("it is run by another test")
+func TestMain(m *testing.M) {
+	if state := os.Getenv(ownerEnv); state != "" {
+		fmt.Println(own(state))
+		os.Exit(1)
 	}
+	m.Run()
+}
+
+// own makes a device in the current directory, breaks it, and waits to be killed. It returns only
+// on an error.
+func own(state string) error {
 	d, err := New("d", Options{FileSystem: "ext4"})
-	must(t, err)
+	if err != nil {
+		return err
+	}
 	switch state {
 	case "hangs":
-		must(t, d.Break(Fault{Writes: true, Reads: true, Flushes: true, Hang: true}))
+		err = d.Break(Fault{Writes: true, Reads: true, Flushes: true, Hang: true})
 	case "frozen":
-		must(t, d.Freeze())
+		err = d.Freeze()
 	case "no power":
-		must(t, d.Cut(1))
+		err = d.Cut(1)
 	}
-	go func() { _ = write(t, d, "a", "x", true) }()
+	if err != nil {
+		return err
+	}
+	go func() { _ = write(d, "a", "x", true) }()
 	fmt.Println("ready")
 	select {}
 }

@@ -80,9 +80,10 @@ func (s *server) untilTold() {
 	signal.Notify(told, syscall.SIGTERM)
 	<-told
 	s.letGo()
-	<-time.After(idleTimeout)
-	slog.Error("the device ends, and its owner lives", "err", s.close())
-	os.Exit(1)
+	time.AfterFunc(idleTimeout, func() {
+		slog.Error("the device ends, and its owner lives", "err", s.close())
+		os.Exit(1)
+	})
 }
 
 // letGo ends all faults.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -153,7 +153,7 @@ func TestAnInitiatorGoesOnThroughMovesAndHungDisks(t *testing.T) {
 		c.gather(both, c.Hosts[0])
 		var steps []func(string)
 		for i, s := range both {
-			steps = append(steps, c.initiate(fmt.Sprintf("iscsi://%s/%s/1", netip.AddrPortFrom(s.addr, client.ISCSIPort), target), i))
+			steps = append(steps, c.initiate(fmt.Sprintf("iscsi://%s/%s/1", netip.AddrPortFrom(s.addr, admin.ISCSIPort), target), i))
 		}
 		step, h := func(when string) {
 			t.Helper()

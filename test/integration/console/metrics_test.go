@@ -165,7 +165,7 @@ func TestWhatClientsDoIsCountedAndRemembered(t *testing.T) {
 	c.counted(2*mebibyte, "/metrics", "ashlar_request_bytes_total", `service="iscsi"`, read)
 	c.counted(3*mebibyte, "/metrics/clients", "ashlar_client_bytes_total", `client="gateway n1"`, write)
 
-	st, err := c.client.Status(t.Context())
+	st, err := c.client.Admin().Status(t.Context())
 	c.Check(err)
 	remembered := func() bool {
 		past := activity.History(t.Context(), c.client, activity.Peers(st, nil), time.Hour, 360)

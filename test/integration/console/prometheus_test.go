@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -85,7 +85,7 @@ func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
 		t.Errorf("for the cluster's own hosts:\n%s", got)
 	}
 	c.Ashlar("quota", "set", "main:/", "--bytes", "1GiB", "--inodes", "100")
-	c.Check(c.client.AddAddress(t.Context(), client.Address{Net: netip.MustParsePrefix("192.0.2.100/24"), Interface: "nowhere0"}))
+	c.Check(c.client.Admin().AddAddress(t.Context(), admin.Address{Net: netip.MustParsePrefix("192.0.2.100/24"), Interface: "nowhere0"}))
 	want(`sum(up) == 9`)
 	c.native("a")
 	c.overISCSI()

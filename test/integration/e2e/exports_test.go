@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
 )
 
@@ -47,9 +47,9 @@ func TestLocksOfNFSClientsStayUntilTheyAreEvicted(t *testing.T) {
 		t.Fatalf("a mount reads %q, or gets the lock", got)
 	}
 
-	var all []client.ExportClient
+	var all []admin.ExportClient
 	c.JSON(&all, "export", "clients")
-	if len(all) != 1 || all[0] != (client.ExportClient{ID: all[0].ID, Protocol: "nfs4", From: "127.0.0.1", At: at, Gateway: "n1", OpenFiles: 1, LockedFiles: 1}) {
+	if len(all) != 1 || all[0] != (admin.ExportClient{ID: all[0].ID, Protocol: "nfs4", From: "127.0.0.1", At: at, Gateway: "n1", OpenFiles: 1, LockedFiles: 1}) {
 		t.Fatalf("clients are %+v", all)
 	}
 	if out := c.Ashlar("lock", "list"); !strings.Contains(out, "nfs4 127.0.0.1") {

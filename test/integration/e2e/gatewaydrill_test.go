@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/pdu"
 )
@@ -48,7 +48,7 @@ func TestGatewaysAreAddedAndUpgradedUnderInitiators(t *testing.T) {
 	step(t, "add a gateway", func() {
 		c.becomeGateway("n2", strings.Replace(portal, "127.0.0.1", "127.0.0.2", 1))
 		c.Eventually("it has some of the images", func() bool {
-			return slices.ContainsFunc(c.gateways(), func(g client.GatewayInfo) bool { return g.Name == "n2" && len(g.Images) > 0 })
+			return slices.ContainsFunc(c.gateways(), func(g admin.GatewayInfo) bool { return g.Name == "n2" && len(g.Images) > 0 })
 		})
 		i.goesOn()
 		stop()

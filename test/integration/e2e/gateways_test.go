@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/iscsitest"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
@@ -48,7 +48,7 @@ func startShared(t *testing.T, gateways int, args ...string) *shared {
 }
 
 // gateways are the gateways as the cluster knows them.
-func (c *cluster) gateways() (out []client.GatewayInfo) {
+func (c *cluster) gateways() (out []admin.GatewayInfo) {
 	c.T.Helper()
 	c.JSON(&out, "gateway", "list")
 	return out
@@ -58,7 +58,7 @@ func (c *cluster) gateways() (out []client.GatewayInfo) {
 func (c *cluster) serves(name string) {
 	c.T.Helper()
 	c.Eventually(name+" serves", func() bool {
-		return slices.ContainsFunc(c.gateways(), func(g client.GatewayInfo) bool { return g.Name == name && g.State() == "serves" })
+		return slices.ContainsFunc(c.gateways(), func(g admin.GatewayInfo) bool { return g.Name == name && g.State() == "serves" })
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -66,7 +67,7 @@ func newCluster(t *testing.T, gateways int) *cluster {
 func (c *cluster) owner(image string) (owner gateway) {
 	c.T.Helper()
 	harness.EventuallySucceeds(c.T, "a gateway owns "+image, func() error {
-		all, _, err := client.ImageOwners(c.T.Context(), c.sdk)
+		all, _, err := state.ImageOwners(c.T.Context(), c.sdk)
 		for _, o := range all {
 			i := slices.IndexFunc(c.gateways, func(g gateway) bool { return g.node == o.Gateway })
 			if o.Source == image && o.Life != 0 && i >= 0 {

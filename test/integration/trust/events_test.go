@@ -12,11 +12,13 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-func (c *cluster) events(flags ...string) (all []client.Event) {
+func (c *cluster) events(flags ...string) (all []admin.Event) {
 	c.Helper()
 	c.check(json.Unmarshal([]byte(c.run(append([]string{"events", "-json"}, flags...)...)), &all))
 	return all
@@ -82,7 +84,7 @@ func whoChangedWhat(c *cluster) {
 	}
 	steps = slices.DeleteFunc(steps, func(s [2]string) bool { return s[1] == "" })
 	harness.Eventually(c, "the node's word of the scrub", func() bool { return len(c.events("--kind", "scrub")) > 0 })
-	got := slices.DeleteFunc(c.events("--key", "anna", "--since", "1h"), func(e client.Event) bool { return e.Subject == ".images.default" })
+	got := slices.DeleteFunc(c.events("--key", "anna", "--since", "1h"), func(e admin.Event) bool { return e.Subject == ".images.default" })
 	if len(got) != len(steps) {
 		c.Fatalf("%d events for %d changes", len(got), len(steps))
 	}
@@ -111,9 +113,9 @@ func eventsOfPrograms(c *cluster) {
 	k, err := client.DialConfig(c.Context(), conf)
 	c.check(err)
 	defer k.Close(c.Context())
-	c.check(k.PutDocuments(c.Context(), client.Document{Name: "mine", Value: []byte("x")}))
+	c.check(k.PutDocuments(c.Context(), ashlar.Document{Name: "mine", Value: []byte("x")}))
 	var commands []string
-	for e, err := range k.Events(c.Context(), client.EventQuery{Kinds: []string{"document"}}) {
+	for e, err := range k.Admin().Events(c.Context(), admin.EventQuery{Kinds: []string{"document"}}) {
 		c.check(err)
 		commands = append(commands, e.Command)
 	}

@@ -30,11 +30,11 @@ func TestALockPassesOnWhenItsKeyIsRevoked(t *testing.T) {
 			if now != when {
 				return
 			}
-			was, err := heir.Status(ctx)
+			was, err := heir.Admin().Status(ctx)
 			c.check(err)
 			harness.Eventually(c, "another leads", func() bool {
 				admin.Leader().Call(ctx, &wire.TransferLeader{}, nil)
-				st, err := heir.Status(ctx)
+				st, err := heir.Admin().Status(ctx)
 				return err == nil && st.Leader != was.Leader
 			})
 		}

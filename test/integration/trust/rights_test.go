@@ -121,7 +121,7 @@ func (o office) sdk() {
 		}
 	}
 	guests := o.dial(o.keys["guests"])
-	st, err := guests.Status(ctx)
+	st, err := guests.Admin().Status(ctx)
 	o.check(err)
 	if len(st.Volumes) != 0 || len(st.Images) != 1 || len(st.Sessions) != 1 {
 		o.Errorf("a key for images is told of %+v, %+v, %+v", st.Volumes, st.Images, st.Sessions)
