@@ -18,7 +18,7 @@ import (
 const pollInterval = 200 * time.Millisecond
 
 // CommandMax is the length in bytes to which the event log truncates Config.Command.
-const CommandMax = wire.EventTextMax
+const CommandMax = 1024
 
 // Config says how to reach a cluster. [LoadConfig] fills it in from a client file.
 type Config struct {

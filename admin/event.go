@@ -12,43 +12,41 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Event is a change of configuration, or something that happened to the cluster. Its texts hold
-// whatever users liked: see ashlar.Escaped.
+// Event is an entry of the event log: a change of the configuration, or something that happened to
+// the cluster. Its texts can contain any user input, so print them with [ashlar.Escaped].
 type Event struct {
-	// Number is one above that of the event before. It orders them; Time is by the clock of the
-	// master that led, in Term.
-	Number uint64    `json:"number"`
-	Time   time.Time `json:"time"`
-	Term   uint64    `json:"term"`
+	Number uint64    `json:"number"` // position in the log, without gaps
+	Time   time.Time `json:"time"`   // on the leader's clock
+	Term   uint64    `json:"term"`   // Raft term of that leader
 
-	Kind    string `json:"kind"` // one of EventKinds
-	Subject string `json:"subject"`
-	What    string `json:"what"` // for people, as is Cause
-	Cause   string `json:"cause,omitempty"`
-	// Group is the first of the placement groups concerned, and Epoch its epoch. Of a floating
-	// address Epoch is its turn.
-	Group ashlar.PGID  `json:"group,omitempty"`
+	Kind    string `json:"kind"`            // one of EventKinds
+	Subject string `json:"subject"`         // name of the affected object
+	What    string `json:"what"`            // description for people
+	Cause   string `json:"cause,omitempty"` // reason, for people
+	// Group is the first affected placement group.
+	Group ashlar.PGID `json:"group,omitempty"`
+	// Epoch is the epoch of Group, or the ownership epoch of a floating address.
 	Epoch ashlar.Epoch `json:"epoch,omitempty"`
 
-	// Key is by which it was done: a key's name, "node:NAME" or "secret"; "" if the cluster did it.
-	Key   string `json:"key,omitempty"`
-	KeyID string `json:"key_id,omitempty"`
-	// Addr is where the connection came from. Host and Command are what the client said of itself.
-	Addr    string `json:"address,omitempty"`
-	Host    string `json:"host,omitempty"`
-	Command string `json:"command,omitempty"`
+	// Key is the name of the key that made the change, "node:NAME" or "secret". It is empty if the
+	// cluster acted automatically.
+	Key     string `json:"key,omitempty"`
+	KeyID   string `json:"key_id,omitempty"`  // ID of that key
+	Addr    string `json:"address,omitempty"` // source address of the connection
+	Host    string `json:"host,omitempty"`    // reported by the client, not verified
+	Command string `json:"command,omitempty"` // reported by the client, not verified
 }
 
-// EventKinds returns what events can be about.
+// EventKinds returns the values of Event.Kind.
 func EventKinds() []string { return wire.EventKinds() }
 
-// EventQuery selects events. The zero EventQuery selects all that are kept.
+// EventQuery selects events. The zero value selects all retained events.
 type EventQuery struct {
-	After uint64 // only those of a higher Number
-	Since time.Time
-	Key   string // Event.Key or KeyID
-	Kinds []string
-	// Follow goes on with events as they come, whoever leads, until the context ends.
+	After uint64    // only events with a higher Number
+	Since time.Time // only events from this time on
+	Key   string    // only events with this Key or KeyID
+	Kinds []string  // only events of these kinds
+	// Follow waits for new events, also across leader elections, until the context ends.
 	Follow bool
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // ExplainLostMax limits the length of ExplainQuery.LostNodes and of ExplainQuery.LostDisks.
-const ExplainLostMax = wire.ExplainLostMax
+const ExplainLostMax = 256
 
 // ExplainQuery selects placement groups for [Conn.Explain]. The zero value selects all.
 type ExplainQuery struct {

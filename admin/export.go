@@ -14,59 +14,63 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// ExportDocuments begins the names of the documents of exports: export/VOLUME:/path, each an
+// ExportDocuments starts the names of the documents export/VOLUME:/path, each of which holds an
 // Export.
 const ExportDocuments = "export/"
 
-// Limits of exports.
+// Limits of NFS exports.
 const (
-	// ExportsMax is how many there may be.
-	ExportsMax = 1024
-	// ExportRulesMax is how many rules one may have.
-	ExportRulesMax = 256
+	ExportsMax     = 1024 // exports in a cluster
+	ExportRulesMax = 256  // rules of one export
 )
 
-// Export is a directory that gateways serve over NFS.
+// Export is a directory that the gateways serve over NFS.
 type Export struct {
+	// Volume contains the directory.
 	Volume string `json:"volume"`
-	Path   string `json:"path"` // in the volume, rooted
-	// Mount is the path by which clients mount it, rooted.
-	Mount string       `json:"mount"`
+	// Path is the absolute path of the directory in the volume. Empty is the root.
+	Path string `json:"path"`
+	// Mount is the absolute path by which clients mount the export. The default is /VOLUME/PATH.
+	Mount string `json:"mount"`
+	// Rules say which clients have access. An export needs at least one.
 	Rules []ExportRule `json:"rules"`
 }
 
-// ExportRule says what some clients may do. Of several that match, the one for the fewest
-// addresses holds.
+// ExportRule gives a set of clients access to an export. If several rules match a client, the rule
+// with the narrowest address range applies.
 type ExportRule struct {
-	To       string `json:"to"` // ALL, an address, or a range such as 10.0.0.0/8
-	ReadOnly bool   `json:"read_only"`
-	Squash   Squash `json:"squash"`
-	// UID and GID are whom a user is taken for that is not believed.
+	// To is AllAddresses, an IP address, or a network such as 10.0.0.0/8.
+	To string `json:"to"`
+	// ReadOnly refuses changes.
+	ReadOnly bool `json:"read_only"`
+	// Squash selects the users that are mapped to UID and GID. The default is SquashRoot.
+	Squash Squash `json:"squash"`
+	// UID and GID identify the anonymous user. Set both to ashlar.Nobody: zero maps users to root.
 	UID uint32 `json:"uid"`
 	GID uint32 `json:"gid"`
-	// AnyPort lets in programs of others than root, whose ports are above 1023: they may say
-	// that they are anybody.
+	// AnyPort accepts source ports above 1023. Any user of a client can then claim any identity.
 	AnyPort bool `json:"any_port"`
-	// Sec lists how users may say who they are, the preferred way first, as exports(5) does: "krb5p:krb5i". "" is SecSys.
+	// Sec lists the security flavors in order of preference, as in exports(5): "krb5p:krb5i".
+	// Empty is SecSys.
 	Sec string `json:"sec,omitempty"`
-	// Xprtsec lists likewise what connections may be. "" is any.
+	// Xprtsec lists the accepted transport security modes in the same way. Empty accepts all.
 	Xprtsec string `json:"xprtsec,omitempty"`
 }
 
-// Squash says which users are not believed.
+// Squash selects the users that a gateway maps to the anonymous user.
 type Squash string
 
 // The values of Squash.
 const (
-	SquashRoot Squash = "root"
-	SquashAll  Squash = "all"
-	SquashNone Squash = "none"
+	SquashRoot Squash = "root" // root_squash
+	SquashAll  Squash = "all"  // all_squash
+	SquashNone Squash = "none" // no_root_squash
 )
 
-// Source is the exported directory as VOLUME:/path.
+// Source returns the exported directory as VOLUME:/path.
 func (e *Export) Source() string { return e.Volume + ":" + e.Path }
 
-// Rule returns what holds for a client, nil if it may do nothing.
+// Rule returns the rule that applies to a client, or nil if the client has no access.
 func (e *Export) Rule(from netip.Addr) *ExportRule {
 	var best *ExportRule
 	for i := range e.Rules {
@@ -77,7 +81,7 @@ func (e *Export) Rule(from netip.Addr) *ExportRule {
 	return best
 }
 
-// narrowness is higher the fewer addresses a rule matches, of one family.
+// narrowness ranks the rules of one address family. A higher rank matches fewer addresses.
 func narrowness(to string) int {
 	if _, err := netip.ParseAddr(to); err == nil {
 		return 129
@@ -89,7 +93,7 @@ func narrowness(to string) int {
 	return p.Bits()
 }
 
-// check brings an export into its one form.
+// check validates an export and normalizes it.
 func (e *Export) check() error {
 	fail := func(kind ashlar.Kind, why string) error {
 		return ashlar.E("export", kind, e.Source(), errors.New(why))
@@ -129,10 +133,11 @@ func (e *Export) check() error {
 	return nil
 }
 
-// rooted is a path in its one form.
+// rooted returns a path in its clean, absolute form.
 func rooted(p string) string { return path.Join("/", p) }
 
-// ReadExports lists the exports by Source, with a revision to watch ExportDocuments from.
+// ReadExports lists the exports by Source. It also returns the revision from which to watch
+// ExportDocuments.
 func ReadExports(ctx context.Context, docs ashlar.DocumentReader) ([]Export, uint64, error) {
 	list, revision, err := docs.Documents(ctx, ExportDocuments)
 	if err != nil {
@@ -147,9 +152,9 @@ func ReadExports(ctx context.Context, docs ashlar.DocumentReader) ([]Export, uin
 	return out, revision, nil
 }
 
-// AddExports has gateways export directories, all of them or, with an error, none. Of one that is
-// exported already the rules are added, and take the place of those for the same clients; it is
-// mounted by the same path as before unless another is given.
+// AddExports exports directories over NFS, all or none. For a directory that is already exported, it
+// adds the rules and replaces those for the same clients. That export keeps its Mount unless another
+// is given.
 func AddExports(ctx context.Context, docs ashlar.DocumentStore, add ...Export) error {
 	return changeExports(ctx, docs, func(all map[string]*Export) error {
 		for _, e := range add {
@@ -179,7 +184,7 @@ func AddExports(ctx context.Context, docs ashlar.DocumentStore, add ...Export) e
 	})
 }
 
-// sameRule tells whether two ways to write who is meant mean the same.
+// sameRule reports whether two values of ExportRule.To mean the same clients.
 func sameRule(a, b string) bool {
 	one := func(s string) string {
 		s, _ = ParseAddressRule(s)
@@ -191,8 +196,8 @@ func sameRule(a, b string) bool {
 	return one(a) == one(b)
 }
 
-// RemoveExport takes the rules for some clients away, or all. With the last the directory is not
-// exported any more. It fails with ashlar.NotExist.
+// RemoveExport removes the rules for the given clients, or all rules if none is given. The export
+// ends with its last rule. RemoveExport fails with ashlar.NotExist.
 func RemoveExport(ctx context.Context, docs ashlar.DocumentStore, volume, path string, to ...string) error {
 	return changeExports(ctx, docs, func(all map[string]*Export) error {
 		key := volume + ":" + rooted(path)
@@ -214,8 +219,8 @@ func RemoveExport(ctx context.Context, docs ashlar.DocumentStore, volume, path s
 	})
 }
 
-// changeExports makes edit change the exports, by Source, and keeps what comes out. When somebody
-// else was faster edit is called again, on what there is then.
+// changeExports lets edit change the exports, which are keyed by Source, and stores the result. It
+// calls edit again after a concurrent change.
 func changeExports(ctx context.Context, docs ashlar.DocumentStore, edit func(map[string]*Export) error) error {
 	for range state.ChangeTries {
 		list, _, err := docs.Documents(ctx, ExportDocuments)

@@ -12,18 +12,16 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// ExportClient is a machine that uses exports, at one address and by one version of NFS.
+// ExportClient is an NFS client. A machine counts once for each server address and NFS version.
 type ExportClient struct {
-	// ID is the session that its locks are listed under.
-	ID       ashlar.SessionID `json:"id"`
-	Protocol string           `json:"protocol"` // nfs3 or nfs4
-	From     string           `json:"from"`     // its address, as of its first call
-	At       string           `json:"at"`       // the address that it has mounted
-	// Gateway is which serves it; none if it was not heard since its last one went.
-	Gateway string `json:"gateway"`
-	// OpenFiles and LockedFiles count those that it has had open for more than a moment, and that it has locks of.
-	OpenFiles   int `json:"open_files"`
-	LockedFiles int `json:"locked_files"`
+	ID       ashlar.SessionID `json:"id"`       // the session under which its locks are listed
+	Protocol string           `json:"protocol"` // "nfs3" or "nfs4"
+	From     string           `json:"from"`     // the client's address at its first call
+	At       string           `json:"at"`       // the server address that it has mounted
+	// Gateway serves the client. It is empty if the client has made no call since its gateway left.
+	Gateway     string `json:"gateway"`
+	OpenFiles   int    `json:"open_files"`   // files that have been open for more than a moment
+	LockedFiles int    `json:"locked_files"` // files on which the client holds locks
 }
 
 // ExportClients lists the NFS clients by ID.

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// NFSDocuments begins the names of all documents that NFS is served by: ExportDocuments, and those of Kerberos.
+	// NFSDocuments starts the names of all NFS documents: the exports, the keytab and the principals.
 	NFSDocuments    = "export"
 	keytabDocument  = NFSDocuments + "-keytab"
 	principalPrefix = NFSDocuments + "-principal/"
@@ -23,18 +23,17 @@ const (
 
 // Limits of Kerberos.
 const (
-	// KeytabMax is how long the keytab may be, in bytes.
-	KeytabMax = 32 << 10
-	// PrincipalsMax is how many principals may be mapped.
-	PrincipalsMax = 4096
+	KeytabMax     = 32 << 10 // bytes of the keytab
+	PrincipalsMax = 4096     // mapped principals
 )
 
-// storedKeytab is the document of the keytab, which is encrypted as Account.Sealed is.
+// storedKeytab is the document of the keytab, which a state.Vault encrypts.
 type storedKeytab struct {
 	Sealed []byte `json:"sealed"`
 }
 
-// SetKeytab gives all gateways the keytab for NFS, in place of the one that they have. secret is the cluster's.
+// SetKeytab replaces the Kerberos keytab with which all gateways serve NFS. The keytab is stored
+// encrypted with the secret from [Conn.Secret].
 func SetKeytab(ctx context.Context, docs ashlar.DocumentStore, secret, keytab []byte) error {
 	switch {
 	case len(keytab) > KeytabMax:
@@ -49,7 +48,8 @@ func SetKeytab(ctx context.Context, docs ashlar.DocumentStore, secret, keytab []
 	return state.Change(ctx, docs, keytabDocument, func(k *storedKeytab) { k.Sealed = v.Seal(keytabDocument, keytab) })
 }
 
-// ReadKeytab returns what SetKeytab was given, nil if there is none. It fails with ashlar.Auth for another secret.
+// ReadKeytab returns the keytab, or nil if there is none. It fails with ashlar.Auth for a wrong
+// secret.
 func ReadKeytab(ctx context.Context, docs ashlar.DocumentReader, secret []byte) ([]byte, error) {
 	all, err := state.ReadAll[storedKeytab](ctx, docs, keytabDocument)
 	if err != nil || len(all) == 0 {
@@ -66,27 +66,29 @@ func ReadKeytab(ctx context.Context, docs ashlar.DocumentReader, secret []byte) 
 	return keytab, nil
 }
 
-// RemoveKeytab has gateways take no tickets any more. It fails with ashlar.NotExist.
+// RemoveKeytab deletes the keytab, so that the gateways accept no more tickets. It fails with
+// ashlar.NotExist.
 func RemoveKeytab(ctx context.Context, docs ashlar.DocumentStore) error {
 	return state.Remove(ctx, docs, "remove", "", keytabDocument)
 }
 
-// Principal says whom gateways take a principal of Kerberos for, whatever accounts their machines have.
+// Principal maps a Kerberos principal to a Unix user. It takes precedence over the accounts on the
+// gateways' machines.
 type Principal struct {
-	Name   string   `json:"name"` // alice@EXAMPLE.COM
-	UID    uint32   `json:"uid"`
-	GID    uint32   `json:"gid"`
-	Groups []uint32 `json:"groups,omitempty"`
+	Name   string   `json:"name"`             // such as alice@EXAMPLE.COM
+	UID    uint32   `json:"uid"`              // user ID
+	GID    uint32   `json:"gid"`              // primary group
+	Groups []uint32 `json:"groups,omitempty"` // supplementary groups
 }
 
 var principalName = regexp.MustCompile(`^\PC{1,255}@[^\pC@ ]{1,128}$`)
 
-// ReadPrincipals lists the principals that are mapped.
+// ReadPrincipals lists the mapped principals.
 func ReadPrincipals(ctx context.Context, docs ashlar.DocumentReader) ([]Principal, error) {
 	return state.ReadAll[Principal](ctx, docs, principalPrefix)
 }
 
-// PutPrincipal maps a principal, or maps it anew.
+// PutPrincipal adds or replaces the mapping of a principal.
 func PutPrincipal(ctx context.Context, docs ashlar.DocumentStore, p Principal) error {
 	switch {
 	case !principalName.MatchString(p.Name):
@@ -106,7 +108,7 @@ func PutPrincipal(ctx context.Context, docs ashlar.DocumentStore, p Principal) e
 	return state.Change(ctx, docs, principalPrefix+p.Name, func(o *Principal) { *o = p })
 }
 
-// RemovePrincipal undoes PutPrincipal. It fails with ashlar.NotExist.
+// RemovePrincipal deletes the mapping of a principal. It fails with ashlar.NotExist.
 func RemovePrincipal(ctx context.Context, docs ashlar.DocumentStore, name string) error {
 	return state.Remove(ctx, docs, "remove principal", principalPrefix, name)
 }

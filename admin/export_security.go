@@ -10,28 +10,28 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// What ExportRule.Sec lists.
+// The security flavors of ExportRule.Sec.
 const (
-	SecSys   = "sys"   // clients say who their users are
-	SecKrb5  = "krb5"  // Kerberos does
-	SecKrb5i = "krb5i" // and calls are signed
-	SecKrb5p = "krb5p" // and encrypted
+	SecSys   = "sys"   // the client states the user
+	SecKrb5  = "krb5"  // Kerberos authentication
+	SecKrb5i = "krb5i" // Kerberos authentication and integrity
+	SecKrb5p = "krb5p" // Kerberos authentication, integrity and encryption
 )
 
-// What ExportRule.Xprtsec lists.
+// The transport security modes of ExportRule.Xprtsec.
 const (
-	XprtsecNone = "none"
-	XprtsecTLS  = "tls"  // with or without a certificate of the client
-	XprtsecMTLS = "mtls" // with a key of the cluster
+	XprtsecNone = "none" // plain TCP
+	XprtsecTLS  = "tls"  // TLS, with or without a client certificate
+	XprtsecMTLS = "mtls" // TLS with a key of the cluster
 )
 
-// Flavors returns what Sec lists, or stands for.
+// Flavors returns the security flavors of the rule in order of preference.
 func (r *ExportRule) Flavors() []string { return strings.Split(cmp.Or(r.Sec, SecSys), ":") }
 
-// TakesSec tells whether clients may use a flavor.
+// TakesSec reports whether the rule accepts a security flavor.
 func (r *ExportRule) TakesSec(flavor string) bool { return listHas(cmp.Or(r.Sec, SecSys), flavor) }
 
-// TakesXprtsec tells whether clients may use a transport.
+// TakesXprtsec reports whether the rule accepts a transport security mode.
 func (r *ExportRule) TakesXprtsec(mode string) bool {
 	return r.Xprtsec == "" || listHas(r.Xprtsec, mode) || mode == XprtsecMTLS && listHas(r.Xprtsec, XprtsecTLS)
 }
@@ -45,7 +45,7 @@ func listHas(list, word string) bool {
 	return false
 }
 
-// SetSecurity sets Sec and Xprtsec from lists in any case, with colons or commas.
+// SetSecurity sets Sec and Xprtsec from lists that colons or commas separate. It ignores case.
 func (r *ExportRule) SetSecurity(sec, xprtsec string) (err error) {
 	if r.Sec, err = parseList("sec", sec, SecSys, SecKrb5, SecKrb5i, SecKrb5p); err != nil {
 		return err
@@ -73,9 +73,9 @@ func parseList(option, list string, known ...string) (string, error) {
 	return strings.Join(words, ":"), nil
 }
 
-// Releases that know neither Sec nor Xprtsec would serve an export without them, and drop them when they write its
-// document again. So if any rule has one, each has "TO sec=SEC xprtsec=XPRTSEC" for its To there: that is no address
-// to them, and they keep it.
+// An older release would ignore Sec and Xprtsec, serve the export unprotected, and drop both fields
+// when it rewrites the document. So if any rule has either field, the stored To of every rule is "TO
+// sec=SEC xprtsec=XPRTSEC". An older release matches no client against that, and preserves it.
 const secMark, xprtsecMark = " sec=", " xprtsec="
 
 func encodeExport(e Export) ([]byte, error) {

@@ -13,31 +13,24 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// GatewayDocuments begins the names of the documents in which gateways say where
-// they are, each in its own:
-//
-//	gateway/NAME      a Gateway
-//	gateway-ports     the relative target ports of all there ever were, by name
+// GatewayDocuments starts the names of the documents gateway/NAME, each of which holds a Gateway.
 const GatewayDocuments = "gateway/"
 
-// gatewayTimeout is how long a gateway may take to answer.
+// gatewayTimeout bounds a request to a gateway.
 const gatewayTimeout = 3 * time.Second
 
-// Gateway is a node that serves targets, as it says of itself.
+// Gateway is the registration of a node that serves iSCSI, NFS or SMB. The gateway writes it.
 type Gateway struct {
-	Name string `json:"name"`
-	Addr string `json:"addr"` // of the node
-	// Portals are where initiators find it, host:port.
-	Portals []string `json:"portals"`
-	// Port is its relative target port, target port group and portal group tag.
-	Port uint16 `json:"port"`
-	// Drained: an administrator wants it to serve nobody.
-	Drained bool `json:"drained,omitempty"`
-	// Away: it was stopped in order.
-	Away bool `json:"away,omitempty"`
+	Name    string   `json:"name"`    // name of the node
+	Addr    string   `json:"addr"`    // host:port of the node
+	Portals []string `json:"portals"` // host:port of each iSCSI portal
+	// Port is the gateway's relative target port, target port group and portal group tag.
+	Port    uint16 `json:"port"`
+	Drained bool   `json:"drained,omitempty"` // an administrator has drained the gateway
+	Away    bool   `json:"away,omitempty"`    // the gateway was stopped cleanly
 }
 
-// Gateways lists the gateways that there have been, by name.
+// Gateways lists the registered gateways by name, including stopped ones.
 func Gateways(ctx context.Context, docs ashlar.DocumentReader) ([]Gateway, error) {
 	list, _, err := docs.Documents(ctx, GatewayDocuments)
 	if err != nil {
@@ -54,7 +47,7 @@ func Gateways(ctx context.Context, docs ashlar.DocumentReader) ([]Gateway, error
 	return out, nil
 }
 
-// Gateway returns a gateway by name.
+// Gateway returns the registration of a gateway. It fails with ashlar.NotExist.
 func (c *Conn) Gateway(ctx context.Context, name string) (*Gateway, error) {
 	all, err := Gateways(ctx, c)
 	if err != nil {
@@ -70,14 +63,12 @@ func (c *Conn) Gateway(ctx context.Context, name string) (*Gateway, error) {
 	return nil, ashlar.E("gateway", ashlar.NotExist, name, errors.New("there are: "+strings.Join(names, ", ")))
 }
 
-// ChangeGateway changes what is said of a gateway; change may be called more than
-// once.
+// ChangeGateway edits the registration of a gateway. It may call change more than once.
 func ChangeGateway(ctx context.Context, docs ashlar.DocumentStore, name string, change func(*Gateway)) error {
 	return state.Change(ctx, docs, GatewayDocuments+name, change)
 }
 
-// TargetSessions lists who is logged in to targets, at all gateways. One that can
-// not be reached has nobody.
+// TargetSessions lists the iSCSI sessions of all gateways. It skips unreachable gateways.
 func (c *Conn) TargetSessions(ctx context.Context) ([]ashlar.TargetSession, error) {
 	all, err := Gateways(ctx, c)
 	if err != nil {
@@ -94,21 +85,21 @@ func (c *Conn) TargetSessions(ctx context.Context) ([]ashlar.TargetSession, erro
 	return out, nil
 }
 
-// EndTargetSession closes a connection of an iSCSI session, with all of them. The
-// initiator may log in again. It fails with ashlar.NotExist.
+// EndTargetSession closes one connection of an iSCSI session, or every connection if all is set. The
+// initiator may log in again. EndTargetSession fails with ashlar.NotExist.
 func (c *Conn) EndTargetSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error {
 	return c.askAll(ctx, &wire.EndTargetSession{Target: s.Target, ID: s.ID, Connection: connection, All: all}, true)
 }
 
-// AwaitTargets returns when the configuration of targets as it is now is served by
-// all gateways, so that whoever changed it may log in to what there is. It fails if
-// that takes long or no gateway answers; the change was made all the same.
+// AwaitTargets waits until every reachable gateway serves the configuration t, so that initiators
+// can log in. It fails if that takes several seconds or if no gateway responds. The configuration
+// remains stored.
 func (c *Conn) AwaitTargets(ctx context.Context, t *Targets) error {
 	return c.askAll(ctx, &wire.AwaitTargets{Changes: t.Changes()}, false)
 }
 
-// askAll asks every gateway. It fails if none does what is asked; of the others only
-// what is no sign of absence counts, unless one is enough.
+// askAll sends a request to all gateways in parallel. It fails if none succeeds. Unless one success
+// is enough, it also fails if a reachable gateway refuses.
 func (c *Conn) askAll(ctx context.Context, m wire.Message, one bool) error {
 	all, err := Gateways(ctx, c)
 	if err != nil {
@@ -140,7 +131,7 @@ func (c *Conn) askAll(ctx context.Context, m wire.Message, one bool) error {
 	return errs[0]
 }
 
-// askGateway asks a gateway.
+// askGateway sends a request to one gateway.
 func (c *Conn) askGateway(ctx context.Context, g *Gateway, m, reply wire.Message) error {
 	if g.Away {
 		return ashlar.E("gateway", ashlar.NotReady, g.Name, errors.New("it was stopped"))

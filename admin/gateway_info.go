@@ -13,18 +13,18 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// GatewayInfo is a gateway as it is found now.
+// GatewayInfo is a gateway with its current activity.
 type GatewayInfo struct {
 	Gateway
-	// Answers: it serves, and whoever asked reached it.
+	// Answers reports that the gateway has responded to the caller.
 	Answers bool `json:"answers"`
-	// Images are what it has, by what they were called when it took them.
+	// Images lists the images that the gateway owns, by their names when it took them.
 	Images []string `json:"images"`
-	// Sessions are the iSCSI sessions at it.
+	// Sessions lists the gateway's iSCSI sessions.
 	Sessions []ashlar.TargetSession `json:"sessions"`
 }
 
-// State returns the state in a word.
+// State returns "serves", "drained", "silent" or "stopped".
 func (g *GatewayInfo) State() string {
 	switch {
 	case g.Away:
@@ -37,8 +37,8 @@ func (g *GatewayInfo) State() string {
 	return "serves"
 }
 
-// GatewayInfos describes all gateways, by name. When ctx ends before all have
-// answered it returns what is known.
+// GatewayInfos describes all gateways, by name. If ctx ends before all have responded, it returns
+// the partial result with an error.
 func (c *Conn) GatewayInfos(ctx context.Context) ([]GatewayInfo, error) {
 	all, err := Gateways(ctx, c)
 	if err != nil {
@@ -63,7 +63,7 @@ func (c *Conn) GatewayInfos(ctx context.Context) ([]GatewayInfo, error) {
 			out[i].Answers = err == nil
 			out[i].Sessions = append(out[i].Sessions, in...)
 			if ashlar.KindOf(err).Retryable() && ctx.Err() == nil {
-				err = nil // it is silent
+				err = nil // Answers reports it
 			}
 			done <- err
 		}()
@@ -89,14 +89,14 @@ func (c *Conn) GatewayInfo(ctx context.Context, name string) (*GatewayInfo, erro
 	return nil, cmderr.Hintf(ashlar.E("gateway", ashlar.NotExist, name, nil), "`ashlar gateway list` shows the gateways there are")
 }
 
-// sessionsAt lists who is logged in to targets at one gateway.
+// sessionsAt lists the iSCSI sessions of one gateway.
 func (c *Conn) sessionsAt(ctx context.Context, g *Gateway) ([]ashlar.TargetSession, error) {
 	return state.ListTargetSessions(func(m, reply wire.Message) error { return c.askGateway(ctx, g, m, reply) })
 }
 
-// DrainGateway has a gateway serve nobody, or everybody again. It returns when that
-// is written: the others take its images and its initiators are asked to log out. It
-// fails with ashlar.Busy if there is no other that they could go to.
+// DrainGateway drains or undrains a gateway. The other gateways take the images and addresses of a
+// drained gateway, which asks its initiators to log out. [Conn.WaitGatewayDrained] waits for that.
+// DrainGateway fails with ashlar.Busy if no other gateway serves.
 func (c *Conn) DrainGateway(ctx context.Context, name string, drained bool) error {
 	if _, err := c.Gateway(ctx, name); err != nil {
 		return err
@@ -116,8 +116,7 @@ func (c *Conn) DrainGateway(ctx context.Context, name string, drained bool) erro
 	return ChangeGateway(ctx, c, name, func(g *Gateway) { g.Drained = drained })
 }
 
-// ForgetGateway removes what is known of a gateway that is no more. One that lives comes
-// back by itself.
+// ForgetGateway deletes the registration of a gateway. A running gateway registers again.
 func (c *Conn) ForgetGateway(ctx context.Context, name string) error {
 	d, err := state.Find(ctx, c, GatewayDocuments+name)
 	if err != nil || d.Version == 0 {

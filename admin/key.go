@@ -19,8 +19,8 @@ import (
 
 // Limits of a key.
 const (
-	KeyVolumesMax = wire.KeyVolumesMax // entries of KeyOptions.Volumes and KeyOptions.Images together
-	KeyRangesMax  = wire.KeyRangesMax  // entries of KeyOptions.From
+	KeyVolumesMax = 256 // entries of KeyOptions.Volumes and KeyOptions.Images together
+	KeyRangesMax  = 64  // entries of KeyOptions.From
 )
 
 // KeyOptions are the rights of a new key. They cannot be changed later. With the zero value, a key

@@ -10,7 +10,7 @@ import (
 )
 
 // DefaultRepairBandwidth is the value of PoolOptions.RepairBandwidth that restores the default.
-const DefaultRepairBandwidth = wire.RepairDefault
+const DefaultRepairBandwidth = ^uint64(0)
 
 // PoolOptions configure a pool. A zero field selects the default in [Conn.CreatePool], and keeps the
 // current value in [Conn.UpdatePool].

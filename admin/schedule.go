@@ -12,56 +12,59 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// ScheduleDocuments begins the names of the documents of schedules: schedule/NAME, each a Schedule.
-// Whoever takes or removes its snapshots holds the lock of the same name.
+// ScheduleDocuments starts the names of the documents schedule/NAME, each of which holds a Schedule.
+// The process that runs a schedule holds the lock of the same name.
 const ScheduleDocuments = "schedule/"
 
-// Limits of schedules.
+// Limits of snapshot schedules.
 const (
-	// SchedulesMax is how many there may be.
-	SchedulesMax = 256
-	// ScheduleNameMax is the longest name of one, in bytes.
-	ScheduleNameMax = 32
-	// ScheduledFileMax and ScheduledImageMax are how many snapshots all schedules together may keep
-	// of a file and of an image. There is room for some more, which are taken by hand.
+	SchedulesMax    = 256 // schedules in a cluster
+	ScheduleNameMax = 32  // bytes of a name
+	// ScheduledFileMax and ScheduledImageMax limit the snapshots that all schedules together retain
+	// of one file or image. They leave some capacity for manual snapshots.
 	ScheduledFileMax  = 1000
 	ScheduledImageMax = 240
 )
 
-// Schedule has the cluster take snapshots of a file, a tree or an image, and remove them again.
+// Schedule makes the cluster take periodic snapshots of a file, a directory tree or an image, and
+// delete them after a retention time. Package client adds and removes schedules, because that needs
+// access to the data.
 type Schedule struct {
-	Name string `json:"name"`
-	// Either Volume and Path, which is rooted, or Image, as POOL/NAME.
+	Name string `json:"name"` // unique in the cluster
+
+	// Set either Volume and Path, or Image.
 	Volume string `json:"volume,omitempty"`
-	Path   string `json:"path,omitempty"`
-	Image  string `json:"image,omitempty"`
-	// Its times are Every seconds apart on the clocks of TimeZone, and one of them is Offset seconds
-	// after Monday, 5 January 1970 began there. Every divides a day, or is whole days.
-	Every    int64  `json:"every_seconds"`
-	Offset   int64  `json:"offset_seconds"`
-	TimeZone string `json:"time_zone"` // such as Europe/Berlin; UTC by default
-	// Keep is after how many seconds a snapshot is removed, unless it is one of the newest Keep/Every.
+	Path   string `json:"path,omitempty"`  // absolute path in Volume
+	Image  string `json:"image,omitempty"` // POOL/NAME
+
+	// Every is the interval in seconds. It must divide a day or be a whole number of days.
+	Every int64 `json:"every_seconds"`
+	// Offset shifts the times. One of them is Offset seconds after the start of Monday, 5 January 1970.
+	Offset int64 `json:"offset_seconds"`
+	// TimeZone is the zone of these times, such as Europe/Berlin. The default is UTC.
+	TimeZone string `json:"time_zone"`
+	// Keep is the retention in seconds. The newest Keep/Every snapshots are always retained.
 	Keep int64 `json:"keep_seconds"`
 
 	ScheduleState
 }
 
-// ScheduleState is what the cluster notes of a schedule.
+// ScheduleState is the part of a schedule that the cluster maintains.
 type ScheduleState struct {
-	// ID marks its snapshots. A later schedule of the same name has another.
+	// ID marks the schedule's snapshots. A later schedule with the same name has another ID.
 	ID      string    `json:"id"`
-	Changed time.Time `json:"changed"`       // when it was added or replaced
-	Last    time.Time `json:"last,omitzero"` // of its newest snapshot
-	Kept    int       `json:"kept"`          // how many it had when it ran last
-	// Error is why it failed when it ran last, as it has since Failing.
-	Error   string    `json:"error,omitempty"`
-	Failing time.Time `json:"failing_since,omitzero"`
+	Changed time.Time `json:"changed"`                // when the schedule was added or replaced
+	Last    time.Time `json:"last,omitzero"`          // time of the newest snapshot
+	Kept    int       `json:"kept"`                   // number of snapshots after the last run
+	Error   string    `json:"error,omitempty"`        // why the last run failed
+	Failing time.Time `json:"failing_since,omitzero"` // start of the current series of failures
 }
 
-// Source is what snapshots are taken of: VOLUME:/path, or POOL/NAME.
+// Source returns the subject of the snapshots as VOLUME:/path or POOL/NAME.
 func (s *Schedule) Source() string { return cmp.Or(s.Image, s.Volume+":"+s.Path) }
 
-// ReadSchedules lists the schedules by name, with a revision to watch ScheduleDocuments from.
+// ReadSchedules lists the schedules by name. It also returns the revision from which to watch
+// ScheduleDocuments.
 func ReadSchedules(ctx context.Context, docs ashlar.DocumentReader) ([]Schedule, uint64, error) {
 	list, revision, err := docs.Documents(ctx, ScheduleDocuments)
 	out := make([]Schedule, len(list))

@@ -13,11 +13,11 @@ const (
 	firstMonday = 5
 )
 
-// After returns the first time of a schedule after t. Where clocks are put forward or back, times that
-// are an hour apart or less stay so; others stay at their time of day.
+// After returns the first scheduled time after t. Across a daylight saving change, an interval of an
+// hour or less keeps its length, and a longer interval keeps its time of day.
 func (s *Schedule) After(t time.Time) time.Time {
 	zone, err := time.LoadLocation(s.TimeZone)
-	if err != nil { // better at another hour than never
+	if err != nil { // a snapshot at the wrong hour is better than none
 		zone = time.UTC
 	}
 	_, east := t.In(zone).Zone()
@@ -32,8 +32,8 @@ func (s *Schedule) After(t time.Time) time.Time {
 	}
 }
 
-// Due returns when the next snapshot is to be taken, which may be before now. Times that were missed
-// are made up for by one.
+// Due returns when the next snapshot is due, which may be before now. One snapshot makes up for all
+// missed times.
 func (s *Schedule) Due(now time.Time) time.Time {
 	switch {
 	case !s.Last.IsZero() && s.Last.Sub(now) <= state.ScheduleClockSkew:

@@ -17,49 +17,49 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// Limits of shares.
+// Limits of SMB shares.
 const (
-	// SharesMax is how many there may be.
-	SharesMax = 1024
-	// ShareNameMax is how many characters a name may have ([MS-FSCC] 2.1.6).
-	ShareNameMax = 80
+	SharesMax    = 1024 // shares in a cluster
+	ShareNameMax = 80   // characters of a name ([MS-FSCC] 2.1.6)
 )
 
-// Share is a directory that gateways serve over SMB.
+// Share is a directory that the gateways serve over SMB.
 type Share struct {
-	Name     string `json:"name"` // case does not tell two apart
-	Volume   string `json:"volume"`
-	Path     string `json:"path"` // in the volume, rooted
-	Comment  string `json:"comment"`
-	ReadOnly bool   `json:"read_only"`
-	Guest    bool   `json:"guest"`  // no password is needed
-	Hidden   bool   `json:"hidden"` // from who browses
-	// Users may connect, and the members of those that begin with @. Without any, all may.
-	Users []string  `json:"users"`
-	Mode  ShareMode `json:"mode"`
-	// Options are further parameters of smb.conf(5): those that ShareOption knows.
+	Name     string `json:"name"`      // case-insensitive
+	Volume   string `json:"volume"`    // contains the directory
+	Path     string `json:"path"`      // absolute path in the volume; empty is the root
+	Comment  string `json:"comment"`   // description that clients see
+	ReadOnly bool   `json:"read_only"` // refuse changes
+	Guest    bool   `json:"guest"`     // require no password
+	Hidden   bool   `json:"hidden"`    // omit the share when clients browse
+	// Users lists the users and @groups that may connect. Empty allows all.
+	Users []string `json:"users"`
+	// Mode is ShareLocks by default.
+	Mode ShareMode `json:"mode"`
+	// Options holds further parameters of smb.conf(5). ShareOptions lists the allowed ones.
 	Options map[string]string `json:"options"`
 }
 
-// ShareMode says which of two things a share has, of which Samba allows one.
+// ShareMode selects one of two features that Samba cannot combine.
 type ShareMode string
 
 // The values of ShareMode.
 const (
-	// ShareLocks has locks of byte ranges hold against NFS and mounts too. It is the default.
+	// ShareLocks makes byte-range locks also exclude NFS clients and mounts. It is the default.
 	ShareLocks ShareMode = "shared-locks"
 	// ShareDurable keeps files open for a client that has lost its connection.
 	ShareDurable ShareMode = "durable-handles"
 )
 
-// What values match. Samba refuses its whole configuration for one that it can not read.
+// Patterns of option values. One malformed value makes Samba reject its whole configuration.
 const (
 	confBool = "yes|no|true|false|on|off|1|0"
 	confMode = "[0-7]{1,5}"
 	confText = ".*"
 )
 
-// shareOptions neither run a program, nor name a file of the gateway, nor undo what the cluster needs.
+// shareOptions maps the allowed parameters to their patterns. None of them runs a program, names a
+// file on the gateway, or overrides a setting that the cluster needs.
 var shareOptions = map[string]string{
 	"access based share enum": confBool, "acl allow execute always": confBool, "delete veto files": confBool, "dos filemode": confBool,
 	"guest only": confBool, "hide dot files": confBool, "hide unreadable": confBool, "inherit acls": confBool, "inherit permissions": confBool,
@@ -74,8 +74,8 @@ var shareOptions = map[string]string{
 // ShareOptions lists the parameters that Share.Options may have.
 func ShareOptions() []string { return slices.Sorted(maps.Keys(shareOptions)) }
 
-// ShareOption returns the one form of a parameter's name, in which neither case nor blanks count,
-// and whether a share may have it.
+// ShareOption returns the canonical name of a parameter, ignoring case and spaces. It reports
+// whether Share.Options may have the parameter.
 func ShareOption(name string) (string, bool) {
 	bare := func(s string) string { return strings.ToLower(strings.Join(strings.Fields(s), "")) }
 	for o := range shareOptions {
@@ -86,15 +86,15 @@ func ShareOption(name string) (string, bool) {
 	return name, false
 }
 
-// Source is the shared directory as VOLUME:/path.
+// Source returns the shared directory as VOLUME:/path.
 func (s *Share) Source() string { return s.Volume + ":" + s.Path }
 
-// confValue tells whether smb.conf can have a text as a value, and read it as it is.
+// confValue reports whether Samba reads a value back from smb.conf unchanged.
 func confValue(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl) && !strings.HasSuffix(s, `\`) && s == strings.TrimSpace(s)
 }
 
-// Check brings a share into its one form, or says what is wrong with it.
+// Check validates a share and normalizes it.
 func (s *Share) Check() error {
 	fail := func(format string, a ...any) error {
 		return ashlar.E("share", ashlar.Invalid, s.Name, fmt.Errorf(format, a...))
@@ -137,11 +137,10 @@ func (s *Share) Check() error {
 	return nil
 }
 
-// shareKey is the same for names that Samba takes for the same.
+// shareKey returns the same key for all names that Samba treats as equal.
 func shareKey(name string) string { return strings.ToLower(strings.ReplaceAll(name, " ", "")) }
 
-// AddShares has gateways share directories, all of them or, with an error, none. Each takes the place
-// of a share of its name.
+// AddShares shares directories over SMB, all or none. It replaces shares with the same names.
 func AddShares(ctx context.Context, docs ashlar.DocumentStore, add ...Share) error {
 	list, _, err := docs.Documents(ctx, sharePrefix)
 	if err != nil {
@@ -180,7 +179,7 @@ func ReadShares(ctx context.Context, docs ashlar.DocumentReader) ([]Share, error
 	return state.ReadAll[Share](ctx, docs, sharePrefix)
 }
 
-// RemoveShare has a directory be shared no more. It fails with ashlar.NotExist.
+// RemoveShare removes a share and leaves its files. It fails with ashlar.NotExist.
 func RemoveShare(ctx context.Context, docs ashlar.DocumentStore, name string) error {
 	return state.Remove(ctx, docs, "remove share", sharePrefix, shareKey(name))
 }

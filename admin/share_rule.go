@@ -12,16 +12,18 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// ShareRule confines a share in the terms of exports and keys.
+// ShareRule restricts a share in the same terms as an export or a key. See [Share.Confine].
 type ShareRule struct {
-	To []string // each ALL, an address or a range; none is ALL
-	// Squash is SquashNone if it is "": users of SMB have passwords. Samba can not take one user for
-	// another in one share, so SquashRoot keeps root out.
-	Squash  Squash
-	Encrypt bool // or a client is refused
+	// To lists AllAddresses, IP addresses or networks. Empty allows all.
+	To []string
+	// Squash is SquashNone by default, because SMB users have passwords. SquashRoot refuses root,
+	// because Samba cannot map a single user in a single share.
+	Squash Squash
+	// Encrypt refuses clients that do not encrypt.
+	Encrypt bool
 }
 
-// Confine adds the Options that say a rule, which gateways of all releases heed.
+// Confine adds the Options that implement a rule. Gateways of all releases apply them.
 func (s *Share) Confine(r ShareRule) error {
 	if err := s.Check(); err != nil {
 		return err
@@ -33,7 +35,7 @@ func (s *Share) Confine(r ShareRule) error {
 		return err
 	}
 	if len(hosts) > 0 && !slices.Contains(hosts, AllAddresses) {
-		add["hosts allow"], add["hosts deny"] = strings.Join(hosts, " "), "ALL" // or the loopback address is let in
+		add["hosts allow"], add["hosts deny"] = strings.Join(hosts, " "), "ALL" // otherwise Samba allows loopback
 	}
 	switch r.Squash {
 	case "", SquashNone:
@@ -64,8 +66,8 @@ func (s *Share) Confine(r ShareRule) error {
 	return nil
 }
 
-// sambaHosts writes addresses and ranges for `hosts allow`, which takes three digits after a slash for a
-// mask (masked_match in lib/util/access.c).
+// sambaHosts formats addresses and networks for "hosts allow". Samba reads three digits after a
+// slash as a netmask (masked_match in lib/util/access.c), so long prefixes become masks.
 func sambaHosts(rules []string) (hosts []string, _ error) {
 	for _, rule := range rules {
 		to, err := ParseAddressRule(rule)

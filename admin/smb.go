@@ -15,13 +15,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// The documents of SMB:
+// SMBDocuments starts the names of the documents of SMB:
 //
 //	smb/server      an SMBServer
 //	smb/share/NAME  a Share, by its name in lower case and without blanks
 //	smb/user/NAME   an SMBUser, by its name in lower case
 //	smb/nodes       the addresses of CTDB's nodes
-//	smbhead/GATEWAY an SMBHead
 const (
 	SMBDocuments      = "smb/"
 	smbServerDocument = SMBDocuments + "server"
@@ -29,13 +28,13 @@ const (
 	smbUserPrefix     = SMBDocuments + "user/"
 )
 
-// SMBServer is the one server that all gateways are to clients of SMB.
+// SMBServer is the single SMB server that all gateways present to clients.
 type SMBServer struct {
-	// Enabled has gateways serve SMB whose configuration does not say whether they do.
+	// Enabled turns SMB on for the gateways whose configuration file does not decide.
 	Enabled   bool   `json:"enabled"`
-	Name      string `json:"name"` // Samba's netbios name
-	Workgroup string `json:"workgroup"`
-	// Realm is the domain of Active Directory that it has joined, "" if none.
+	Name      string `json:"name"`      // NetBIOS name; ASHLAR by default
+	Workgroup string `json:"workgroup"` // WORKGROUP by default
+	// Realm is the Active Directory domain that the server has joined, or empty.
 	Realm string `json:"realm"`
 }
 
@@ -44,7 +43,7 @@ var (
 	realmName   = regexp.MustCompile(`^[A-Z0-9_.-]{0,253}$`)
 )
 
-// Check brings a server into its one form, or says what is wrong with it.
+// Check validates the settings and normalizes them.
 func (s *SMBServer) Check() error {
 	s.Name, s.Workgroup = strings.ToUpper(cmp.Or(s.Name, "ASHLAR")), strings.ToUpper(cmp.Or(s.Workgroup, "WORKGROUP"))
 	for _, name := range []string{s.Name, s.Workgroup} {
@@ -58,7 +57,7 @@ func (s *SMBServer) Check() error {
 	return nil
 }
 
-// ChangeSMBServer has edit change the server, maybe more than once.
+// ChangeSMBServer edits the server's settings. It may call edit more than once.
 func ChangeSMBServer(ctx context.Context, docs ashlar.DocumentStore, edit func(*SMBServer)) error {
 	var refused error
 	err := state.Change(ctx, docs, smbServerDocument, func(s *SMBServer) {
@@ -75,19 +74,20 @@ func ChangeSMBServer(ctx context.Context, docs ashlar.DocumentStore, edit func(*
 	return cmp.Or(err, refused)
 }
 
-// SMB is all that gateways go by to serve SMB, as of one moment.
+// SMB is a consistent snapshot of the SMB configuration.
 type SMB struct {
-	Server SMBServer
-	Shares []Share
-	Users  []SMBUser
-	// Nodes is CTDB's list, which only grows: a node's number is its place.
-	Nodes    []netip.Addr
-	Revision uint64 // to watch SMBDocuments from
-	// Edition is the same for all who have read the same.
+	Server SMBServer // settings of the server
+	Shares []Share   // sorted by name
+	Users  []SMBUser // sorted by name
+	// Nodes is CTDB's list of nodes. It only grows, because a node's number is its index.
+	Nodes []netip.Addr
+	// Revision is the revision from which to watch SMBDocuments.
+	Revision uint64
+	// Edition is a hash that is equal for equal versions of the configuration.
 	Edition string
 }
 
-// ReadSMB reads SMBDocuments.
+// ReadSMB returns the SMB configuration.
 func ReadSMB(ctx context.Context, docs ashlar.DocumentReader) (*SMB, error) {
 	list, revision, err := docs.Documents(ctx, SMBDocuments)
 	if err != nil {

@@ -18,22 +18,22 @@ import (
 )
 
 const (
-	// SMBUsersMax is how many users there may be, besides those of a domain.
+	// SMBUsersMax limits the local SMB users. Domain users do not count.
 	SMBUsersMax = 1024
-	// smbVaultLabel is vaultLabel for users of SMB.
+	// smbVaultLabel derives the key for SMB passwords. It is part of the stored format.
 	smbVaultLabel = "ashlar smb user 1"
 )
 
 var smbUserName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]{0,31}$`)
 
-// SMBUser is an account of the gateways' machines that has a password for SMB.
+// SMBUser gives an SMB password to an account that exists on the gateways' machines.
 type SMBUser struct {
-	Name string `json:"name"`
-	// Sealed is the hash of the password, encrypted as Account.Sealed is.
-	Sealed []byte `json:"sealed"`
+	Name   string `json:"name"`   // name of the account
+	Sealed []byte `json:"sealed"` // hash of the password, encrypted like Account.Sealed
 }
 
-// Hash returns NTOWFv1 of the password ([MS-NLMP] 3.3.1). secret is the cluster's.
+// Hash decrypts the NTOWFv1 hash of the password ([MS-NLMP] 3.3.1) with the secret from
+// [Conn.Secret].
 func (u *SMBUser) Hash(secret []byte) ([]byte, error) {
 	v, err := state.NewVault(secret, smbVaultLabel)
 	if err != nil {
@@ -46,7 +46,8 @@ func (u *SMBUser) Hash(secret []byte) ([]byte, error) {
 	return hash, nil
 }
 
-// PutSMBUser adds a user, or sets the password of one. secret is the cluster's.
+// PutSMBUser adds a user or changes its password. The hash is stored encrypted with the secret from
+// [Conn.Secret].
 func PutSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, name, password string) error {
 	if !smbUserName.MatchString(name) {
 		return ashlar.E("user", ashlar.Invalid, name, errors.New("a name is a letter and up to 31 letters, digits, dots, hyphens and underscores"))
@@ -72,7 +73,8 @@ func PutSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, n
 	return state.Change(ctx, docs, smbUserPrefix+strings.ToLower(name), func(u *SMBUser) { *u = SMBUser{name, v.Seal(name, hash.Sum(nil))} })
 }
 
-// RemoveSMBUser lets a user log in no more. It fails with ashlar.NotExist.
+// RemoveSMBUser deletes the password of a user, which prevents new logins. It fails with
+// ashlar.NotExist.
 func RemoveSMBUser(ctx context.Context, docs ashlar.DocumentStore, name string) error {
 	return state.Remove(ctx, docs, "remove user", smbUserPrefix, strings.ToLower(name))
 }

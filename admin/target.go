@@ -15,7 +15,7 @@ const (
 	LUNMax             = 255  // highest number of a logical unit
 	ACLRulesMax        = 1024 // rules in one ACL
 	TargetAccountsMax  = 256  // incoming accounts of a target
-	TargetSessionsMax  = 1024 // iSCSI sessions of a target, if it limits them; else of one at a gateway
+	TargetSessionsMax  = 1024 // highest Target.SessionsMax, and the default limit at each gateway
 	iopsMax            = 1e9
 	bandwidthMax       = 1 << 50
 	burstMax           = 3600 * 1000
@@ -23,88 +23,90 @@ const (
 	lunParameterLenMax = 1024
 )
 
-// Target is an iSCSI target: logical units under one name, and who may use
-// them. It is nobody's property: every gateway serves it as it stands here.
+// Target is an iSCSI target: a named set of logical units with its access rules. Every gateway
+// serves every target.
 type Target struct {
-	// Name is its iSCSI name.
+	// Name is the iSCSI name, such as iqn.2026-01.com.example:disk1.
 	Name string `json:"name"`
-	// ID is the number tgtadm knows it by; Add chooses one if it is 0.
+	// ID is the number of the target in tgtadm. Targets.Add replaces 0 with a free number.
 	ID uint32 `json:"id"`
 	// Offline refuses logins and commands.
 	Offline bool `json:"offline,omitempty"`
-	// ACL says who may log in; nobody without a rule.
+	// ACL selects the initiators that may log in. An empty ACL refuses all.
 	ACL ACL `json:"acl,omitzero"`
-	// Accounts are those an initiator proves to know one of; none: it need not.
+	// Accounts lists the CHAP accounts that initiators may use. Empty requires no authentication.
 	Accounts []string `json:"accounts,omitempty"`
-	// Outgoing is what the target proves to know when it is asked to.
+	// Outgoing is the account with which the target authenticates itself in mutual CHAP.
 	Outgoing string `json:"outgoing,omitempty"`
-	// SessionsMax limits the iSCSI sessions at all gateways together; 0: each gateway has
-	// up to TargetSessionsMax.
+	// SessionsMax limits the iSCSI sessions at all gateways together. With 0, each gateway accepts
+	// TargetSessionsMax.
 	SessionsMax uint32 `json:"sessions_max,omitempty"`
-	// Spread sends every initiator that logs in to the gateway that is least busy. It is
-	// for those that use one path: others choose their portals themselves.
+	// Spread redirects each login to the least busy gateway. Use it for initiators without multipath.
 	Spread bool `json:"spread,omitempty"`
-	// Redirect sends initiators elsewhere.
+	// Redirect sends all logins to another portal.
 	Redirect *TargetRedirect `json:"redirect,omitempty"`
-	// Settings are values that are offered in negotiation, by the names of
-	// RFC 7143 §13, and others of tgt that are kept for it.
+	// Settings holds the negotiation keys of RFC 7143 §13, and other parameters of tgt, which are
+	// only stored.
 	Settings map[string]string `json:"settings,omitempty"`
-	LUNs     []LUN             `json:"luns,omitempty"` // by number
+	// LUNs lists the logical units in ascending order. AddLUN maintains the order.
+	LUNs []LUN `json:"luns,omitempty"`
 }
 
-// TargetRedirect names another portal that has the target.
+// TargetRedirect names another portal that serves a target.
 type TargetRedirect struct {
-	Addr      string `json:"addr"` // host:port
-	Permanent bool   `json:"permanent,omitempty"`
+	Addr      string `json:"addr"`                // host:port
+	Permanent bool   `json:"permanent,omitempty"` // report the move as permanent
 }
 
-// LUN is a logical unit of a target and what is behind it.
+// LUN is a logical unit of a target.
 type LUN struct {
+	// Number is the logical unit number, at most LUNMax.
 	Number uint8 `json:"lun"`
-	// Source is an image, POOL/IMAGE, or a file, VOLUME:/path; "" for a unit
-	// without a medium, which is removable.
-	Source   string `json:"source"`
-	ReadOnly bool   `json:"read_only,omitempty"`
-	// Offline has the unit say that it is not ready.
-	Offline   bool `json:"offline,omitempty"`
+	// Source is the backing image as POOL/IMAGE, or the backing file as VOLUME:/path. It is empty
+	// for a removable unit without a medium.
+	Source string `json:"source"`
+	// ReadOnly refuses writes.
+	ReadOnly bool `json:"read_only,omitempty"`
+	// Offline makes the unit report that it is not ready.
+	Offline bool `json:"offline,omitempty"`
+	// Removable makes the unit a drive whose medium can change.
 	Removable bool `json:"removable,omitempty"`
-	// WriteThrough makes each write durable before it is answered.
+	// WriteThrough makes each write durable before it is acknowledged.
 	WriteThrough bool `json:"write_through,omitempty"`
-	// BlockSize is 512 or 4096; 0 is the image's own.
+	// BlockSize is 512 or 4096. The default is the block size of the image.
 	BlockSize uint32 `json:"block_size,omitempty"`
-	// Vendor, Product, Revision and Serial are what INQUIRY says; "" for what
-	// follows from the image.
+	// Vendor, Product, Revision and Serial override the strings of INQUIRY.
 	Vendor   string `json:"vendor,omitempty"`
 	Product  string `json:"product,omitempty"`
 	Revision string `json:"revision,omitempty"`
 	Serial   string `json:"serial,omitempty"`
-	// SCSIID is the unit's T10 identifier, for one that moves here from elsewhere: hosts
-	// with multipath then name the disk by it. "": there is none.
+	// SCSIID sets a T10 identifier, so that multipath keeps the name of a disk that has migrated from
+	// another server.
 	SCSIID string `json:"scsi_id,omitempty"`
-	// NAA is the unit's NAA designator in place of its own, likewise: 16 or 32 hexadecimal
-	// digits. Hosts know the disk by it, after a 3.
+	// NAA overrides the NAA designator for the same purpose, as 16 or 32 hexadecimal digits. Hosts
+	// show it with a leading 3.
 	NAA string `json:"naa,omitempty"`
-	// Parameters are further ones of tgt, by its names, and numbers.
+	// Parameters holds other parameters of tgt.
 	Parameters map[string]string `json:"parameters,omitempty"`
-	// ModePages are shown in place of the usual ones, as ParseModePage reads them.
+	// ModePages override the standard mode pages, in the format of ParseModePage.
 	ModePages []string `json:"mode_pages,omitempty"`
-	// ACL narrows who sees the unit; without a rule all who use the target do.
+	// ACL masks the unit from other initiators. With an empty ACL, all initiators of the target see it.
 	ACL ACL `json:"acl,omitzero"`
-	// Limits hold for all initiators together, PerInitiator for each.
-	Limits       IOLimits `json:"limits,omitzero"`
+	// Limits apply to all initiators together.
+	Limits IOLimits `json:"limits,omitzero"`
+	// PerInitiator applies to each initiator.
 	PerInitiator IOLimits `json:"per_initiator,omitzero"`
 }
 
-// IOLimits bound what is read and written; 0 is no limit.
+// IOLimits throttle reads and writes with a token bucket. A zero rate is unlimited.
 type IOLimits struct {
-	IOPS      uint64 `json:"iops,omitempty"`      // commands a second
-	Bandwidth uint64 `json:"bandwidth,omitempty"` // bytes a second
-	// BurstMS is how many milliseconds' worth may be done at once after a rest; 0
-	// is a second's.
+	IOPS      uint64 `json:"iops,omitempty"`      // commands per second
+	Bandwidth uint64 `json:"bandwidth,omitempty"` // bytes per second
+	// BurstMS is the size of the bucket, in milliseconds of the rate. The default is one second.
 	BurstMS uint64 `json:"burst_ms,omitempty"`
 }
 
-// LUN returns the unit of a number, nil if there is none.
+// LUN returns the unit with the given number, or nil.
 func (t *Target) LUN(number uint8) *LUN {
 	if i, ok := t.find(number); ok {
 		return &t.LUNs[i]
@@ -116,14 +118,13 @@ func (t *Target) find(number uint8) (int, bool) {
 	return slices.BinarySearchFunc(t.LUNs, number, func(l LUN, n uint8) int { return int(l.Number) - int(n) })
 }
 
-// WriteProtected tells whether initiators can not write to the unit: it is read-only, or a
-// snapshot.
+// WriteProtected reports whether the unit is read-only or backed by a snapshot.
 func (l *LUN) WriteProtected() bool {
 	_, snapshot := CutSnapshot(l.Source)
 	return l.ReadOnly || snapshot != ""
 }
 
-// AddLUN adds a unit; its number must be free.
+// AddLUN adds a unit. It fails with ashlar.Exist if the number is in use.
 func (t *Target) AddLUN(l LUN) error {
 	i, ok := t.find(l.Number)
 	if ok {
@@ -133,7 +134,7 @@ func (t *Target) AddLUN(l LUN) error {
 	return nil
 }
 
-// RemoveLUN takes a unit away. What is behind it stays.
+// RemoveLUN removes a unit and leaves its image or file.
 func (t *Target) RemoveLUN(number uint8) error {
 	i, ok := t.find(number)
 	if !ok {
@@ -143,7 +144,7 @@ func (t *Target) RemoveLUN(number uint8) error {
 	return nil
 }
 
-// FreeLUN returns the lowest free number from 1 on.
+// FreeLUN returns the lowest unused number above 0.
 func (t *Target) FreeLUN() (uint8, error) {
 	for n := 1; n <= LUNMax; n++ {
 		if _, ok := t.find(uint8(n)); !ok {
@@ -153,7 +154,7 @@ func (t *Target) FreeLUN() (uint8, error) {
 	return 0, ashlar.E("add LUN", ashlar.TooBig, t.Name, fmt.Errorf("all numbers up to %d are taken", LUNMax))
 }
 
-// check brings a target into its one form and refuses what is wrong in it.
+// check validates a target and normalizes it.
 func (t *Target) check() error {
 	name, err := ParseKnownName(t.Name)
 	if err != nil {
@@ -185,13 +186,13 @@ func (t *Target) check() error {
 	return nil
 }
 
-// about says of what a wrong value is. The kind stays.
+// about adds the name of the affected object to an error, and keeps the error's kind.
 func about(what string, err error) error {
 	return ashlar.E("", ashlar.KindOf(err), what, err)
 }
 
-// inquiry are the text fields of INQUIRY with their lengths (SPC-4 §6.4.2,
-// §7.8.12); the last two have those of tgt.
+// inquiry returns the text fields of INQUIRY with their maximum lengths (SPC-4 §6.4.2, §7.8.12). The
+// last two lengths are those of tgt.
 func (l *LUN) inquiry() []inquiryText {
 	return []inquiryText{
 		{"vendor", &l.Vendor, 8}, {"product", &l.Product, 16}, {"revision", &l.Revision, 4},
@@ -205,14 +206,14 @@ type inquiryText struct {
 	max   int
 }
 
-// Shorten cuts the texts of INQUIRY to the length that they may have.
+// Shorten truncates the strings of INQUIRY to their maximum lengths.
 func (l *LUN) Shorten() {
 	for _, f := range l.inquiry() {
 		*f.value = (*f.value)[:min(len(*f.value), f.max)]
 	}
 }
 
-// Check refuses what is wrong in a unit, as far as that can be told without a cluster.
+// Check validates a unit and normalizes it. It does not check that the source exists.
 func (l *LUN) Check() error {
 	invalid := func(format string, a ...any) error {
 		return ashlar.E("", ashlar.Invalid, "", fmt.Errorf(format, a...))

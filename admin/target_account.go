@@ -14,26 +14,25 @@ const (
 	accountNameMax = 223
 	// AccountSecretMax is the longest secret of an account, in bytes.
 	AccountSecretMax = 255
-	// AccountSecretGood is what a secret should have at least: a shorter one can
-	// be guessed from a login that was overheard (RFC 7143 §9.2.1).
+	// AccountSecretGood is the recommended minimum length of a secret. A shorter secret can
+	// be guessed from a captured login (RFC 7143 §9.2.1).
 	AccountSecretGood = 12
-	// vaultLabel tells the key of accounts from others that are derived from the
-	// cluster's secret. It is part of the format.
+	// vaultLabel derives the key for CHAP secrets. It is part of the stored format.
 	vaultLabel = "ashlar iscsi account 1"
 )
 
-// Account is a CHAP name and its secret (RFC 7143 §12.1), which is kept
-// encrypted: nothing shows it again.
+// Account is a CHAP name and secret (RFC 7143 §12.1). [Targets.AddAccount] creates one.
 type Account struct {
+	// Name is the CHAP name.
 	Name string `json:"name"`
-	// Made orders accounts by age.
+	// Made is a sequence number that orders accounts by age.
 	Made uint64 `json:"made"`
-	// Sealed is the secret under AES-256-GCM, after its nonce of 12 bytes, bound
-	// to the account's name; the key is HKDF-SHA-256 of the cluster's secret.
+	// Sealed is a nonce of 12 bytes and the secret, encrypted with AES-256-GCM and bound to Name.
+	// The key is derived from the cluster's secret by HKDF-SHA-256.
 	Sealed []byte `json:"sealed"`
 }
 
-// String leaves the secret out, encrypted as it is.
+// String returns the name, so that not even the encrypted secret is logged.
 func (a Account) String() string { return a.Name }
 
 func checkAccountName(name string) error {
@@ -44,7 +43,7 @@ func checkAccountName(name string) error {
 	return nil
 }
 
-// Account returns an account by name, nil if there is none.
+// Account returns the account with the given name, or nil.
 func (t *Targets) Account(name string) *Account {
 	for _, a := range t.Accounts {
 		if a.Name == name {
@@ -54,7 +53,7 @@ func (t *Targets) Account(name string) *Account {
 	return nil
 }
 
-// NeedAccount is Account that fails with ashlar.NotExist.
+// NeedAccount is like Account, but fails with ashlar.NotExist.
 func (t *Targets) NeedAccount(name string) (*Account, error) {
 	if a := t.Account(name); a != nil {
 		return a, nil
@@ -62,7 +61,7 @@ func (t *Targets) NeedAccount(name string) (*Account, error) {
 	return nil, ashlar.E("account", ashlar.NotExist, name, nil)
 }
 
-// AddAccount adds an account, or with replace sets the secret of one.
+// AddAccount adds an account. With replace, it changes the secret of an existing account.
 func (t *Targets) AddAccount(name string, secret []byte, replace bool) error {
 	if err := checkAccountName(name); err != nil {
 		return err
@@ -87,8 +86,7 @@ func (t *Targets) AddAccount(name string, secret []byte, replace bool) error {
 	return nil
 }
 
-// Secret returns the secret of an account, for whoever checks or gives the
-// proof of it.
+// Secret decrypts the secret of an account.
 func (t *Targets) Secret(name string) ([]byte, error) {
 	a, err := t.NeedAccount(name)
 	if err != nil {
@@ -102,7 +100,7 @@ func (t *Targets) Secret(name string) ([]byte, error) {
 	return secret, nil
 }
 
-// AccountUses lists what an account is bound to: names of targets, Discovery.
+// AccountUses lists the targets to which an account is bound, and Discovery if it is bound there.
 func (t *Targets) AccountUses(name string) []string {
 	var out []string
 	for _, b := range t.bindings() {
@@ -113,7 +111,7 @@ func (t *Targets) AccountUses(name string) []string {
 	return out
 }
 
-// RemoveAccount deletes an account and what binds it anywhere.
+// RemoveAccount deletes an account and all its bindings.
 func (t *Targets) RemoveAccount(name string) error {
 	if _, err := t.NeedAccount(name); err != nil {
 		return err

@@ -13,18 +13,18 @@ import (
 // AllAddresses is the address rule that every address matches.
 const AllAddresses = "ALL"
 
-// ACL says which initiators may do something. Where both lists have rules an
-// initiator must match both: a name is what it says of itself, an address is
-// where it comes from.
+// ACL selects iSCSI initiators. If both lists have entries, an initiator must match both.
 type ACL struct {
-	Addresses  []string `json:"addresses,omitempty"`  // ALL, an address, or a range such as 10.0.0.0/8
-	Initiators []string `json:"initiators,omitempty"` // iSCSI names
+	// Addresses lists AllAddresses, IP addresses, or networks such as 10.0.0.0/8.
+	Addresses []string `json:"addresses,omitempty"`
+	// Initiators lists iSCSI names. An initiator can claim any name.
+	Initiators []string `json:"initiators,omitempty"`
 }
 
-// Empty tells whether there is no rule at all.
+// Empty reports whether the ACL has no entry.
 func (a *ACL) Empty() bool { return len(a.Addresses)+len(a.Initiators) == 0 }
 
-// Allows tells whether an initiator matches. Without any rule nobody does.
+// Allows reports whether an initiator matches. An empty ACL allows none.
 func (a *ACL) Allows(initiator string, from netip.Addr) bool {
 	if a.Empty() {
 		return false
@@ -33,7 +33,7 @@ func (a *ACL) Allows(initiator string, from netip.Addr) bool {
 		(len(a.Addresses) == 0 || slices.ContainsFunc(a.Addresses, func(r string) bool { return addressMatches(r, from) }))
 }
 
-// ParseAddressRule checks an address rule and returns it in its one form.
+// ParseAddressRule validates "ALL", an IP address or a network, and returns its canonical form.
 func ParseAddressRule(s string) (string, error) {
 	if strings.EqualFold(s, AllAddresses) {
 		return AllAddresses, nil
@@ -49,7 +49,7 @@ func ParseAddressRule(s string) (string, error) {
 	return p.String(), nil
 }
 
-// addressMatches tells whether an address is within a rule.
+// addressMatches reports whether a rule covers an address.
 func addressMatches(rule string, from netip.Addr) bool {
 	if rule == AllAddresses {
 		return true
@@ -62,7 +62,7 @@ func addressMatches(rule string, from netip.Addr) bool {
 	return err == nil && p.Contains(from)
 }
 
-// check brings every rule into its one form.
+// check validates the entries and normalizes them.
 func (a *ACL) check() error {
 	for i, s := range a.Addresses {
 		r, err := ParseAddressRule(s)

@@ -7,10 +7,10 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// Discovery is what AccountUses calls discovery sessions.
+// Discovery stands for discovery sessions in the result of [Targets.AccountUses].
 const Discovery = "discovery"
 
-// binding is where accounts are bound to: a target, or discovery.
+// binding points to the account lists of a target or of discovery.
 type binding struct {
 	of       string
 	in       *[]string
@@ -41,16 +41,15 @@ func (t *Targets) bindings() []*binding {
 	return out
 }
 
-// DiscoveryAccounts returns the accounts of discovery sessions: those an
-// initiator proves to know one of, and the one it is shown.
+// DiscoveryAccounts returns the incoming accounts and the outgoing account of discovery sessions.
 func (t *Targets) DiscoveryAccounts() (in []string, outgoing string) {
 	return t.settings.DiscoveryAccounts, t.settings.DiscoveryOutgoing
 }
 
-// Bind binds an account to a target, nil for discovery: as one that an
-// initiator proves to know, or as the one that the target proves. It fails with
-// ashlar.Exist if it is bound so already, and with ashlar.Busy if there is
-// another outgoing account.
+// Bind binds an account to a target, or to discovery if the target is nil. An incoming account
+// authenticates initiators, and the outgoing account authenticates the target. Bind fails with
+// ashlar.Exist for a duplicate incoming account, and with ashlar.Busy if there is an outgoing
+// account already.
 func (t *Targets) Bind(to *Target, name string, outgoing bool) error {
 	if _, err := t.NeedAccount(name); err != nil {
 		return err
@@ -73,10 +72,9 @@ type errOutgoing struct{ name string }
 
 func (e errOutgoing) Error() string { return "it has the outgoing account " + e.name + " already" }
 
-// SharedSecret returns the incoming account of a target, nil for discovery, that has
-// the secret of its outgoing one, "" if none has. An initiator that has the target
-// prove itself is refused then: it could let the target answer its own challenge
-// (RFC 7143 §9.2.1).
+// SharedSecret returns an incoming account that has the same secret as the outgoing account, or "".
+// A nil target means discovery. Gateways then refuse mutual CHAP, which would allow a reflection
+// attack (RFC 7143 §9.2.1).
 func (t *Targets) SharedSecret(of *Target) string {
 	b := t.binding(of)
 	if *b.outgoing == "" {
@@ -94,7 +92,7 @@ func (t *Targets) SharedSecret(of *Target) string {
 	return ""
 }
 
-// Unbind is the opposite of Bind.
+// Unbind undoes Bind. It fails with ashlar.NotExist.
 func (t *Targets) Unbind(from *Target, name string, outgoing bool) error {
 	b := t.binding(from)
 	if outgoing && *b.outgoing == name {

@@ -12,13 +12,13 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// unitLabel tells the identity of logical units from other hashes. It is part of
-// what initiators remember.
+// unitLabel separates the hash of a unit's identity from other hashes. Initiators remember the
+// identity, so the label must not change.
 const unitLabel = "ashlar logical unit 1"
 
-// UnitKey is what the identity of a logical unit follows from, and what its state
-// is kept under: the UUID of its image, wherever that is served; but a removable
-// unit is a drive, which stays what it is whatever is in it.
+// UnitKey returns the key for the identity and the stored state of a logical unit, given the UUID of
+// its image. The key is that UUID, except for a removable unit, whose identity does not depend on
+// the medium.
 func (t *Target) UnitKey(l *LUN, image string) string {
 	if l.Removable {
 		return fmt.Sprintf("%s,%d", t.Name, l.Number)
@@ -26,10 +26,9 @@ func (t *Target) UnitKey(l *LUN, image string) string {
 	return image
 }
 
-// UnitID is the identity of a logical unit: the 60 bits of its NAA designator,
-// which is locally assigned (type 3). It follows from the cluster and the unit's
-// key alone, so that it stays when the image is renamed or restored or another
-// gateway serves it, and no other has it.
+// UnitID returns the 60 bits of a logical unit's locally assigned NAA designator (type 3). They
+// depend only on the cluster and the unit's key, so they survive a rename, a rollback and a
+// failover.
 func UnitID(cluster ashlar.ClusterID, key string) uint64 {
 	h := sha256.New()
 	h.Write([]byte(unitLabel))
@@ -38,12 +37,11 @@ func UnitID(cluster ashlar.ClusterID, key string) uint64 {
 	return binary.BigEndian.Uint64(h.Sum(nil)) & (1<<60 - 1)
 }
 
-// UnitSerial is the serial number of a logical unit that was given none: its
-// identity in hexadecimal digits.
+// UnitSerial returns the default serial number of a logical unit: its UnitID in hexadecimal.
 func UnitSerial(id uint64) string { return fmt.Sprintf("%015x", id) }
 
-// UnitWWID is the identity of a logical unit as multipath and /dev/disk/by-id show it:
-// that of its NAA designator, or its T10 identifier if it was given one.
+// UnitWWID returns the identity of a logical unit as multipath and /dev/disk/by-id show it. That is
+// the NAA designator, or the T10 identifier if one is configured.
 func UnitWWID(l *LUN, id uint64) string {
 	if l.NAA != "" && (l.SCSIID == "" || l.NAA[0] != naaLocal) {
 		return "3" + l.NAA
@@ -54,8 +52,8 @@ func UnitWWID(l *LUN, id uint64) string {
 	return "1" + strings.Join(strings.Fields(t10(l)), "_")
 }
 
-// t10 is the T10 identifier that a unit has if it was given one; beside a NAA designator of type 6
-// it is the whole of it, as in tgt.
+// t10 returns the T10 identifier of a unit with a SCSIID. As in tgt, it has no vendor prefix if the
+// NAA designator is of type 6.
 func t10(l *LUN) string {
 	if strings.HasPrefix(l.NAA, "6") {
 		return l.SCSIID
@@ -63,12 +61,12 @@ func t10(l *LUN) string {
 	return fmt.Sprintf("%-8s%s", cmp.Or(l.Vendor, "ASHLAR"), l.SCSIID)
 }
 
-// naaLocal begins a NAA designator that is locally assigned. Hosts with multipath would
-// rather have a T10 identifier; any other sort is better than that.
+// naaLocal starts a locally assigned NAA designator. Multipath prefers a T10 identifier to it, and
+// prefers any other NAA type to both.
 const naaLocal = '3'
 
-// checkNAA refuses what is no NAA designator (SPC-4 §7.8.6.6): its first digit says of
-// which sort it is, and so how long.
+// checkNAA validates a NAA designator (SPC-4 §7.8.6.6). The first digit is the type, which
+// determines the length.
 func checkNAA(s string) error {
 	digits := map[byte]int{'2': 16, naaLocal: 16, '5': 16, '6': 32}[s[0]]
 	if len(s) == digits && strings.Trim(s, "0123456789abcdef") == "" {
@@ -78,8 +76,7 @@ func checkNAA(s string) error {
 		errors.New("want 16 hexadecimal digits that begin with 2, 3 or 5, or 32 with 6: what hosts show of the disk, without its first 3"))
 }
 
-// checkIdentities refuses one identity for two: hosts would take them for paths to the same
-// disk.
+// checkIdentities refuses two units with one identity, which hosts would treat as paths to one disk.
 func (t *Targets) checkIdentities() (errs []error) {
 	whose := map[string]string{}
 	for _, x := range t.List {

@@ -15,17 +15,17 @@ import (
 // (RFC 7143 §4.2.7.2).
 const ISCSINameMax = 223
 
-// iqnExample is shown to whoever gives a name that is none.
+// iqnExample is a valid name for error messages.
 const iqnExample = "iqn.2026-01.com.example:disk1"
 
-// ParseISCSIName checks the name of an iSCSI target and returns it in its one form, in lower
-// case. There are three sorts (RFC 7143 §4.2.7):
+// ParseISCSIName validates the name of an iSCSI target and returns it in lower case.
+// There are three formats (RFC 7143 §4.2.7):
 //
 //	iqn.YYYY-MM.REVERSED.DOMAIN[:ANYTHING]   the domain's owner as of that month
 //	eui.0123456789ABCDEF                     an EUI-64
 //	naa.0123456789ABCDEF                     a NAA name of 64 or 128 bits
 //
-// An underscore is none of the characters there, but in many names that hosts have.
+// It also accepts underscores, which the RFC forbids but many hosts use.
 func ParseISCSIName(s string) (string, error) {
 	name := strings.ToLower(s)
 	if why := badISCSIName(name); why != nil {
@@ -34,8 +34,8 @@ func ParseISCSIName(s string) (string, error) {
 	return name, nil
 }
 
-// ParseInitiatorName checks the name of an initiator as ParseISCSIName does that of a target, but
-// takes whatever an initiator may log in with: it was named by somebody else.
+// ParseInitiatorName is like ParseISCSIName, but accepts every name with which an initiator can log
+// in.
 func ParseInitiatorName(s string) (string, error) {
 	name := strings.ToLower(s)
 	sort, _, _ := strings.Cut(name, ".")
@@ -48,8 +48,8 @@ func ParseInitiatorName(s string) (string, error) {
 	return ParseISCSIName(s)
 }
 
-// ParseKnownName checks the name of a target that initiators know from another server, and so log
-// in to here. Who gives a target a new one uses ParseISCSIName.
+// ParseKnownName is like ParseISCSIName, but also accepts the nonstandard name of a target that
+// migrates from another server.
 func ParseKnownName(s string) (string, error) {
 	name := strings.ToLower(s)
 	if len(name) <= ISCSINameMax && strings.ContainsFunc(name, unicode.IsLetter) && !strings.ContainsFunc(name, func(r rune) bool { return !iscsiRune(r) }) {
@@ -85,7 +85,7 @@ func iscsiRune(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '.' || r == '-' || r == ':' || r == '_'
 }
 
-// badIQN checks what follows "iqn." (RFC 7143 §4.2.7.4).
+// badIQN validates the text after "iqn." (RFC 7143 §4.2.7.4).
 func badIQN(s string) error {
 	const dateLen = len("2026-01")
 	date := s[:min(dateLen, len(s))]

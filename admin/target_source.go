@@ -13,14 +13,13 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// Source is what is behind a logical unit: an image of a pool, or a snapshot of
-// one (IMAGE@SNAPSHOT), or a file of a volume.
+// Source is the backing store of a logical unit: an image, a snapshot of an image, or a file.
 type Source struct {
-	Pool, Image  string
-	Volume, Path string // rooted, "" for an image
+	Pool, Image  string // empty for a file; Image is IMAGE@SNAPSHOT for a snapshot
+	Volume, Path string // empty for an image; Path is absolute
 }
 
-// ParseSource reads POOL/IMAGE or VOLUME:/path.
+// ParseSource parses POOL/IMAGE, POOL/IMAGE@SNAPSHOT or VOLUME:/path.
 func ParseSource(s string) (Source, error) {
 	wrong := func(why string) (Source, error) {
 		return Source{}, ashlar.E("source", ashlar.Invalid, strconv.Quote(s), errors.New(why))
@@ -45,8 +44,8 @@ func ParseSource(s string) (Source, error) {
 	return Source{Pool: pool, Image: image}, nil
 }
 
-// FullSource adds the default pool to an image that is named without one, as people
-// do; ParseSource and targets want it in full.
+// FullSource adds the default pool to an image name without one. ParseSource and LUN.Source require
+// the pool.
 func FullSource(s string) string {
 	if strings.ContainsAny(s, "/:") {
 		return s
@@ -54,16 +53,16 @@ func FullSource(s string) string {
 	return state.DefaultPool + "/" + s
 }
 
-// CutSnapshot cuts the name of a snapshot off a source, "" if it is none.
+// CutSnapshot splits a source from its snapshot name, which is empty if there is none.
 func CutSnapshot(s string) (source, snapshot string) {
-	if strings.Contains(s, ":") { // a file, whatever it is called
+	if strings.Contains(s, ":") { // a file name may contain '@'
 		return s, ""
 	}
 	source, snapshot, _ = strings.Cut(s, "@")
 	return source, snapshot
 }
 
-// String returns what ParseSource reads.
+// String returns the text that ParseSource parses.
 func (s Source) String() string {
 	if s.Path != "" {
 		return s.Volume + ":" + s.Path
@@ -74,8 +73,7 @@ func (s Source) String() string {
 // ISCSIPort is the port of iSCSI (RFC 7143 §14).
 const ISCSIPort = 3260
 
-// ParsePortal reads ADDR[:PORT], an IPv6 address in brackets, and returns it
-// with its port.
+// ParsePortal parses ADDR[:PORT], with an IPv6 address in brackets, and returns it with a port.
 func ParsePortal(s string) (string, error) {
 	if p, err := netip.ParseAddrPort(s); err == nil && p.Port() != 0 {
 		return p.String(), nil
@@ -86,8 +84,8 @@ func ParsePortal(s string) (string, error) {
 	return "", ashlar.E("portal", ashlar.Invalid, strconv.Quote(s), errors.New("want an address and, unless it is 3260, a port, as 10.0.0.1:3260 or [fd00::1]:3260"))
 }
 
-// ParseModePage reads a mode page as tgt writes it, numbers of any base that C
-// has: page:subpage:length:byte:byte... without the header of the page.
+// ParseModePage parses a mode page in the format of tgt: page:subpage:length:byte:byte... The
+// numbers have C syntax, and the bytes exclude the page header.
 func ParseModePage(s string) (page, subpage uint8, data []byte, err error) {
 	var b []byte
 	for f := range strings.SplitSeq(s, ":") {

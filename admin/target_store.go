@@ -17,13 +17,12 @@ import (
 
 // The documents of the configuration:
 //
-//	iscsi              what is of no single target; every change writes it
+//	iscsi              the global settings; every change writes it
 //	target/NAME        a Target, by its iSCSI name
 //	portal/ADDR:PORT   a Portal
 //	account/NAME       an Account, its secret encrypted
 //
-// Each is a JSON object whose members are those of the type of that name. A
-// member that this binary does not know is refused, so that it is not lost.
+// Each is a JSON object. An unknown member is an error, because a rewrite would lose it.
 const (
 	settingsDocument = "iscsi"
 	targetPrefix     = "target/"
@@ -31,15 +30,14 @@ const (
 	accountPrefix    = "account/"
 )
 
-// TargetStore keeps the configuration of targets in documents of the masters.
-// It may be used from several goroutines.
+// TargetStore reads and changes the iSCSI configuration. It is safe for concurrent use.
 type TargetStore struct {
 	docs  ashlar.DocumentStore
 	vault state.Vault
 }
 
-// NewTargetStore returns the configuration that is in docs. secret is the
-// cluster's.
+// NewTargetStore returns the iSCSI configuration in docs. The cluster's secret encrypts the
+// accounts. See also [Conn.TargetStore].
 func NewTargetStore(docs ashlar.DocumentStore, secret []byte) (*TargetStore, error) {
 	v, err := state.NewVault(secret, vaultLabel)
 	return &TargetStore{docs: docs, vault: v}, err
@@ -54,14 +52,14 @@ func (c *Conn) TargetStore(ctx context.Context) (*TargetStore, error) {
 	return NewTargetStore(c, secret)
 }
 
-// Read returns the configuration as of now. The caller owns it.
+// Read returns a copy of the current configuration.
 func (s *TargetStore) Read(ctx context.Context) (*Targets, error) {
 	t, _, err := s.read(ctx)
 	return t, err
 }
 
-// Watch returns the configuration when it is no more the one that was returned
-// at revision; 0 returns it at once.
+// Watch waits until the configuration may differ from that of revision, and returns it with its
+// revision. It returns at once for revision 0.
 func (s *TargetStore) Watch(ctx context.Context, revision uint64) (*Targets, uint64, error) {
 	if revision != 0 {
 		if _, err := s.docs.WatchDocuments(ctx, settingsDocument, revision); err != nil {
@@ -71,7 +69,7 @@ func (s *TargetStore) Watch(ctx context.Context, revision uint64) (*Targets, uin
 	return s.read(ctx)
 }
 
-// read lists the documents again until nobody has changed any meanwhile.
+// read lists the documents repeatedly until no change has come in between.
 func (s *TargetStore) read(ctx context.Context) (*Targets, uint64, error) {
 	for {
 		t := &Targets{vault: s.vault, docs: map[string]ashlar.Document{}}
@@ -101,7 +99,7 @@ func (s *TargetStore) read(ctx context.Context) (*Targets, uint64, error) {
 	}
 }
 
-// take decodes a document into its place.
+// take decodes a document and adds it to t.
 func (t *Targets) take(d ashlar.Document) error {
 	var err error
 	switch {
@@ -135,9 +133,8 @@ func decodeDocument(d ashlar.Document, v any) error {
 	return nil
 }
 
-// Change makes edit change the configuration and keeps what came out, all of it
-// or, with an error, nothing. When somebody else was faster edit is called
-// again, on what there is then: it changes nothing but its argument.
+// Change lets edit modify the configuration, validates the result and stores it atomically. It calls
+// edit again after a concurrent change, so edit must have no other effects.
 func (s *TargetStore) Change(ctx context.Context, edit func(*Targets) error) error {
 	for range state.ChangeTries {
 		t, err := s.Read(ctx)
@@ -161,8 +158,8 @@ func (s *TargetStore) Change(ctx context.Context, edit func(*Targets) error) err
 	return ashlar.E("change targets", ashlar.Busy, "", errors.New("others change them all the time"))
 }
 
-// changes returns the documents that differ from what was read, in the order of
-// their names and the settings last, and none if none does.
+// changes returns the documents that have changed since they were read, sorted by name and followed
+// by the settings. It returns none if nothing has changed.
 func (t *Targets) changes() ([]ashlar.Document, error) {
 	now := map[string]any{}
 	for _, x := range t.List {
@@ -206,7 +203,7 @@ func (t *Targets) changes() ([]ashlar.Document, error) {
 	return append(out, ashlar.Document{Name: settingsDocument, Version: old.Version, Value: b}), err
 }
 
-// renameSource has logical units follow an image, POOL/NAME, to its new name.
+// renameSource replaces the image from, given as POOL/NAME, in all logical units.
 func (t *Targets) renameSource(from, to string) {
 	for _, x := range t.List {
 		for i := range x.LUNs {

@@ -11,12 +11,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// Targets is the configuration of iSCSI as of one moment: what every gateway
-// serves, and to whom. TargetStore reads and changes it.
+// Targets is a consistent snapshot of the iSCSI configuration. [TargetStore] reads and changes it.
 type Targets struct {
-	List     []*Target  // by ID
-	Accounts []*Account // the oldest first
-	Portals  []*Portal  // the oldest first
+	List     []*Target  // sorted by ID
+	Accounts []*Account // oldest first
+	Portals  []*Portal  // oldest first
 
 	settings targetSettings
 	vault    state.Vault
@@ -24,17 +23,16 @@ type Targets struct {
 	needs    []ashlar.Document
 }
 
-// Portal is an address that gateways listen at besides those of their
-// configuration: each that has the address does.
+// Portal is an address for iSCSI in addition to those in the gateways' configuration files. Each
+// gateway that has the address listens on it.
 type Portal struct {
 	Addr string `json:"addr"` // host:port
-	Made uint64 `json:"made"` // orders portals by age
+	Made uint64 `json:"made"` // sequence number that orders portals by age
 }
 
-// targetSettings are what is of no single target.
+// targetSettings are the global settings.
 type targetSettings struct {
-	// Changes counts them. Every change writes it, so that of two that were
-	// made at once the second is made again on what the first left.
+	// Changes counts the changes. Every change increments it, so concurrent changes conflict.
 	Changes           uint64   `json:"changes"`
 	DiscoveryAccounts []string `json:"discovery_accounts,omitempty"`
 	DiscoveryOutgoing string   `json:"discovery_outgoing,omitempty"`
@@ -44,14 +42,14 @@ func (s *targetSettings) isZero() bool {
 	return s.Changes == 0 && len(s.DiscoveryAccounts) == 0 && s.DiscoveryOutgoing == ""
 }
 
-// Needs has a change be made only if a document that is no part of the configuration
-// is as it was read. If it is not, the change is made again on what there is then.
+// Needs makes the change conditional on another document keeping its version. Otherwise
+// TargetStore.Change starts again.
 func (t *Targets) Needs(d ashlar.Document) { t.needs = append(t.needs, d) }
 
-// Changes counts the changes made to the configuration so far.
+// Changes returns how often the configuration has changed.
 func (t *Targets) Changes() uint64 { return t.settings.Changes }
 
-// ByID returns the target that tgtadm knows by a number, nil if there is none.
+// ByID returns the target with the given ID, or nil.
 func (t *Targets) ByID(id uint32) *Target {
 	for _, x := range t.List {
 		if x.ID == id {
@@ -61,7 +59,7 @@ func (t *Targets) ByID(id uint32) *Target {
 	return nil
 }
 
-// Find returns a target by its name or by its number.
+// Find returns a target by name or ID. It fails with ashlar.NotExist.
 func (t *Targets) Find(name string) (*Target, error) {
 	if id, err := strconv.ParseUint(name, 10, 32); err == nil {
 		if x := t.ByID(uint32(id)); x != nil {
@@ -76,8 +74,8 @@ func (t *Targets) Find(name string) (*Target, error) {
 	return nil, ashlar.E("target", ashlar.NotExist, name, nil)
 }
 
-// Add adds a target. Its name and number must be free; a number of 0 is
-// replaced by the lowest that is.
+// Add adds a target. It replaces an ID of 0 with the lowest free ID. It fails with ashlar.Exist if
+// the name or the ID is in use.
 func (t *Targets) Add(x Target) (*Target, error) {
 	if _, err := ParseISCSIName(x.Name); err != nil {
 		return nil, err
@@ -85,8 +83,7 @@ func (t *Targets) Add(x Target) (*Target, error) {
 	return t.Adopt(x)
 }
 
-// Adopt adds a target that initiators know from another server, as Add does, under whatever name
-// they log in to.
+// Adopt is like Add, but accepts the nonstandard name of a target that migrates from another server.
 func (t *Targets) Adopt(x Target) (*Target, error) {
 	name, err := ParseKnownName(x.Name)
 	if err != nil {
@@ -111,12 +108,12 @@ func (t *Targets) Adopt(x Target) (*Target, error) {
 	return &x, nil
 }
 
-// Remove deletes a target. What is behind its units stays.
+// Remove deletes a target and leaves the images and files of its units.
 func (t *Targets) Remove(x *Target) {
 	t.List = slices.DeleteFunc(t.List, func(o *Target) bool { return o == x })
 }
 
-// AddPortal has gateways listen at an address.
+// AddPortal makes the gateways listen on an address.
 func (t *Targets) AddPortal(addr string) error {
 	addr, err := ParsePortal(addr)
 	if err != nil {
@@ -133,8 +130,7 @@ func (t *Targets) AddPortal(addr string) error {
 	return nil
 }
 
-// RemovePortal has no gateway listen at an address for which AddPortal was
-// called.
+// RemovePortal undoes AddPortal.
 func (t *Targets) RemovePortal(addr string) error {
 	addr, err := ParsePortal(addr)
 	if err != nil {
@@ -154,7 +150,7 @@ func (t *Targets) sort() {
 	slices.SortFunc(t.Portals, func(a, b *Portal) int { return int(int64(a.Made) - int64(b.Made)) })
 }
 
-// Check refuses a configuration in which something is wrong, all of it at once. Change does it, too.
+// Check validates the configuration and reports all errors at once. TargetStore.Change calls it.
 func (t *Targets) Check() error {
 	var errs []error
 	names, ids := map[string]bool{}, map[uint32]string{}

@@ -14,31 +14,34 @@ import (
 // ZoneDocuments starts the names of the documents zone/NAME, each of which holds a Zone.
 const ZoneDocuments = "zone/"
 
-// ZonesMax is how many zones there may be.
+// ZonesMax limits the number of zones.
 const ZonesMax = 256
 
-// Zone is a name of the DNS that is delegated to the gateways, who answer with a floating address.
+// Zone is a DNS name that is delegated to the gateways. They answer with a floating address, which
+// balances the clients.
 type Zone struct {
-	Name string `json:"name"` // in lower case, without a dot at its end
-	// Servers are the floating addresses at which it is answered.
+	// Name is in lower case and has no trailing dot.
+	Name string `json:"name"`
+	// Servers lists the floating addresses on which the gateways answer queries.
 	Servers []netip.Addr `json:"servers"`
-	// Pool has the addresses that are answered with; "" stands for all.
-	Pool   string     `json:"pool"`
+	// Pool restricts the answers to the addresses with this Address.Pool. Empty allows all.
+	Pool string `json:"pool"`
+	// Policy chooses among these addresses.
 	Policy ZonePolicy `json:"policy"`
-	// TTL is for how many seconds an answer may be remembered.
+	// TTL is the time for which an answer may be cached, in seconds.
 	TTL uint32 `json:"ttl"`
 }
 
-// ZonePolicy says which address is answered with.
+// ZonePolicy chooses the address in an answer.
 type ZonePolicy string
 
 // The values of ZonePolicy.
 const (
-	ZoneConnections ZonePolicy = "connections" // one of the gateway with the fewest, for how busy it is
-	ZoneRoundRobin  ZonePolicy = "round-robin" // each in turn
+	ZoneConnections ZonePolicy = "connections" // the gateway with the fewest connections, weighted by CPU load
+	ZoneRoundRobin  ZonePolicy = "round-robin" // each address in turn
 )
 
-// ReadZones returns all zones by name, and the revision that they are of.
+// ReadZones lists the zones by name. It also returns the revision from which to watch ZoneDocuments.
 func ReadZones(ctx context.Context, docs ashlar.DocumentReader) ([]Zone, uint64, error) {
 	list, revision, err := docs.Documents(ctx, ZoneDocuments)
 	out := make([]Zone, len(list))
@@ -50,7 +53,7 @@ func ReadZones(ctx context.Context, docs ashlar.DocumentReader) ([]Zone, uint64,
 	return out, revision, err
 }
 
-// PutZone adds a zone, or replaces that of its name.
+// PutZone adds a zone, or replaces the zone with the same name.
 func PutZone(ctx context.Context, docs ashlar.DocumentStore, z Zone) error {
 	all, _, err := ReadZones(ctx, docs)
 	if err != nil {

@@ -10,10 +10,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// CreateImage says what image to make.
+// CreateImage holds the options of [Client.CreateImage].
 type CreateImage struct {
+	// Size is in bytes. It must be a multiple of BlockSize.
 	Size uint64
-	// BlockSize is 512 (also if it is 0) or 4096.
+	// BlockSize is 512 or 4096. The default is 512.
 	BlockSize uint32
 }
 

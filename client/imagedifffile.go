@@ -32,12 +32,12 @@ const (
 	diffRecordHead = 16
 )
 
-// ImageDiff says what a file of changes leads from and to.
+// ImageDiff describes a file with the changes between two snapshots of an image.
 type ImageDiff struct {
-	Image     string        `json:"image"`
-	From      ImageSnapshot `json:"from"`
-	To        ImageSnapshot `json:"to"`
-	BlockSize uint32        `json:"block_size"`
+	Image     string        `json:"image"`      // name of the exported image
+	From      ImageSnapshot `json:"from"`       // the older snapshot
+	To        ImageSnapshot `json:"to"`         // the newer snapshot
+	BlockSize uint32        `json:"block_size"` // logical block size of the image
 }
 
 type diffWriter struct {

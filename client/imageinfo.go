@@ -15,38 +15,33 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// ImageInfo describes an image: a block device whose room is taken as it is
-// written.
+// ImageInfo describes an image, which is a thinly provisioned block device.
 type ImageInfo struct {
-	Pool string `json:"pool"`
-	Name string `json:"name"`
-	// UUID stays through every change of name, size and owner.
-	UUID string `json:"uuid"`
-	// Size is in bytes.
-	Size uint64 `json:"size"`
-	// BlockSize is the size of a logical block, 512 or 4096 bytes.
-	BlockSize uint32    `json:"block_size"`
-	Created   time.Time `json:"created"`
+	Pool      string    `json:"pool"`       // pool that stores the data
+	Name      string    `json:"name"`       // unique in the pool
+	UUID      string    `json:"uuid"`       // survives every change of name, size and owner
+	Size      uint64    `json:"size"`       // in bytes
+	BlockSize uint32    `json:"block_size"` // logical block size, 512 or 4096
+	Created   time.Time `json:"created"`    // time of creation
 	// Inode is the file that holds the data, in the hidden volume of the pool.
 	Inode ashlar.Inode `json:"inode"`
-	// Parent is the snapshot, or image, that it was cloned from, "" for none, as that
-	// was called then; ImageParent tells what it is called now.
-	Parent string `json:"parent,omitempty"`
-	// ParentUUID is that of the parent.
-	ParentUUID string          `json:"parent_uuid,omitempty"`
-	Snapshots  []ImageSnapshot `json:"snapshots,omitempty"`
+	// Parent is the source of a clone, by its name at the time of cloning. Client.ImageParent returns
+	// the current name.
+	Parent     string          `json:"parent,omitempty"`
+	ParentUUID string          `json:"parent_uuid,omitempty"` // UUID of Parent
+	Snapshots  []ImageSnapshot `json:"snapshots,omitempty"`   // snapshots of the image
 }
 
-// ImageSnapshot is an image as it was.
+// ImageSnapshot is a read-only, point-in-time copy of an image.
 type ImageSnapshot struct {
-	Name    string       `json:"name"`
-	UUID    string       `json:"uuid"`
-	Size    uint64       `json:"size"`
-	Created time.Time    `json:"created"`
-	Inode   ashlar.Inode `json:"inode"`
-	// Origin is the UUID of the snapshot that it was imported from.
+	Name    string       `json:"name"`    // unique among the snapshots of the image
+	UUID    string       `json:"uuid"`    // differs from that of the image
+	Size    uint64       `json:"size"`    // in bytes
+	Created time.Time    `json:"created"` // when it was taken
+	Inode   ashlar.Inode `json:"inode"`   // the file that holds the data
+	// Origin is the UUID of the snapshot from which this one was imported.
 	Origin string `json:"origin,omitempty"`
-	// Schedule is the ID of the Schedule that took it, and will delete it.
+	// Schedule is the ID of the admin.Schedule that took the snapshot and will delete it.
 	Schedule string `json:"schedule,omitempty"`
 }
 
@@ -195,14 +190,12 @@ func (c *Client) Images(ctx context.Context, pool string) ([]ImageInfo, error) {
 	return out, nil
 }
 
-// ImageSpace is the room for images of a pool, in bytes of their data: raw room over
-// copies. Size is what all images and snapshots could take, which may be more than
-// there is.
+// ImageSpace is the capacity of a pool for images, in usable bytes: raw bytes divided by replicas.
 type ImageSpace struct {
-	Pool  string `json:"pool"`
-	Total uint64 `json:"total"`
-	Free  uint64 `json:"free"`
-	Size  uint64 `json:"size"`
+	Pool  string `json:"pool"`  // name of the pool
+	Total uint64 `json:"total"` // capacity
+	Free  uint64 `json:"free"`  // free space
+	Size  uint64 `json:"size"`  // provisioned size of all images and snapshots, which may exceed Total
 }
 
 // ImageSpace tells the room for images of a pool that has, or had, some.

@@ -54,9 +54,8 @@ func (c *Client) outlastReaders(ctx context.Context, uuid string) error {
 	}
 }
 
-// SetImageOwner has a gateway have an image, or file, from now on whenever it can;
-// "" leaves it to the gateways again. It returns when the gateway is asked, not when
-// it has it.
+// SetImageOwner sets the preferred gateway of an image or file that backs a logical unit. An empty
+// gateway lets the gateways choose. It does not wait for the move.
 func (c *Client) SetImageOwner(ctx context.Context, source, gateway string) error {
 	if gateway != "" {
 		if _, err := c.Admin().Gateway(ctx, gateway); err != nil {

@@ -29,7 +29,7 @@ const (
 )
 
 // LockValueMax is the largest value block of a named lock, in bytes.
-const LockValueMax = wire.LockValueMax
+const LockValueMax = 64
 
 // LockStatus is a lock in a list.
 type LockStatus = ashlar.LockStatus

@@ -391,3 +391,9 @@ func TestALongWaitIsAskedAgain(t *testing.T) {
 		given(t, l)
 	})
 }
+
+func TestLockValueMaxMatchesTheProtocol(t *testing.T) {
+	if LockValueMax != wire.LockValueMax {
+		t.Errorf("LockValueMax is %d, but the protocol has %d", LockValueMax, wire.LockValueMax)
+	}
+}

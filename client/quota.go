@@ -26,10 +26,10 @@ func appendQuotas(all []Quota, more []wire.Quota) []Quota {
 	return all
 }
 
-// Limits are what SetQuota sets; nil leaves a limit as it is, 0 takes it away.
+// Limits are the arguments of [Volume.SetQuota]. Nil keeps a limit, and 0 removes it.
 type Limits struct {
-	Bytes  *uint64 // the sizes of all regular files
-	Inodes *uint64
+	Bytes  *uint64 // limit on the sum of the sizes of the regular files
+	Inodes *uint64 // limit on the number of files and directories
 }
 
 // SetQuota limits a directory with all below it, or at the root the volume. What is

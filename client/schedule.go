@@ -47,10 +47,10 @@ func checkSchedule(s *admin.Schedule) error {
 	return nil
 }
 
-// within tells whether a rooted path is dir, or below it.
+// within reports whether an absolute path is dir or below it.
 func within(p, dir string) bool { return dir == "/" || strings.HasPrefix(p+"/", dir+"/") }
 
-// checkCounts refuses schedules that together keep too many snapshots of something.
+// checkCounts refuses schedules that together retain too many snapshots of one file or image.
 func checkCounts(all []admin.Schedule) error {
 	if len(all) > admin.SchedulesMax {
 		return ashlar.E("schedule", ashlar.TooBig, "", fmt.Errorf("at most %d schedules", admin.SchedulesMax))
@@ -73,9 +73,9 @@ func checkCounts(all []admin.Schedule) error {
 	return nil
 }
 
-// AddSchedule has the cluster take a snapshot now, and at each time of a schedule. It returns that as
-// it is kept. If there is one of its name it fails with ashlar.Exist, unless replace is set and both
-// have the same Source: then it takes over the other's snapshots.
+// AddSchedule adds a snapshot schedule and returns it as stored. The cluster takes the first
+// snapshot at once. If the name is in use, AddSchedule fails with ashlar.Exist, unless replace is
+// set and the Source is the same. The new schedule then takes over the existing snapshots.
 func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool) (admin.Schedule, error) {
 	if err := checkSchedule(&s); err != nil {
 		return s, err
@@ -108,8 +108,9 @@ func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool
 	return s, cmp.Or(err, refusal)
 }
 
-// RemoveSchedule has no more snapshots be taken by a schedule. Those that it has stay for good, or with
-// snapshots are removed first, after one that is being taken. It fails with ashlar.NotExist.
+// RemoveSchedule removes a schedule. If snapshots is set, it first waits for a running snapshot and
+// deletes all snapshots of the schedule. Otherwise they remain permanently. It fails with
+// ashlar.NotExist.
 func (c *Client) RemoveSchedule(ctx context.Context, name string, snapshots bool) error {
 	s, err := admin.ReadSchedule(ctx, c, name)
 	if err != nil {

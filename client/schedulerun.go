@@ -17,9 +17,8 @@ const scheduleErrorMax = 1024
 
 // ScheduledSnapshot is a snapshot that a schedule has taken.
 type ScheduledSnapshot struct {
-	// Name is VOLUME:/path, or POOL/NAME@SNAPSHOT.
-	Name  string    `json:"name"`
-	Taken time.Time `json:"taken"`
+	Name  string    `json:"name"`  // VOLUME:/path or POOL/NAME@SNAPSHOT
+	Taken time.Time `json:"taken"` // when it was taken
 
 	top string // its name in SnapshotsDir
 }
@@ -191,8 +190,8 @@ func (i imageSeries) remove(ctx context.Context, s ScheduledSnapshot) error {
 	return i.c.deleteImageSnapshot(ctx, s.Name, i.s.ID)
 }
 
-// expired returns those of a schedule's snapshots, oldest first, whose time is over. As many stay as it
-// has when all goes well: neither a time without snapshots nor a wrong clock wipes out the past.
+// expired returns the snapshots whose retention has ended, oldest first. It always leaves Keep/Every
+// snapshots, so that neither an outage nor a wrong clock deletes the history.
 func expired(s *admin.Schedule, have []ScheduledSnapshot, now time.Time) []ScheduledSnapshot {
 	n := 0
 	for int64(len(have)-n) > s.Keep/s.Every && now.Unix()-have[n].Taken.Unix() >= s.Keep {

@@ -52,8 +52,8 @@ func (c *Client) unitStates(ctx context.Context, uuids ...string) (gone []ashlar
 	return gone, nil
 }
 
-// SourceInfo describes what is behind a logical unit; of a snapshot its own UUID
-// and size.
+// SourceInfo describes the backing store of a logical unit, in the format of [admin.ParseSource].
+// For a snapshot, it returns the snapshot's UUID and size.
 func (c *Client) SourceInfo(ctx context.Context, s string) (*ImageInfo, error) {
 	src, err := admin.ParseSource(s)
 	if err != nil {

@@ -397,11 +397,12 @@ func (v *Volume) Truncate(name string, size int64) error {
 	return v.set("truncate", name, true, &wire.SetAttr{Valid: wire.SetSize, Size: uint64(size)})
 }
 
-// Space is how full a volume is, in bytes of user data. Under a quota Total is its
-// limit and Used what counts towards it; Free is what can still be written.
+// Space is the capacity and usage of a volume, in bytes of user data.
 type Space struct {
-	Total, Free, Used uint64
-	Inodes            uint64
+	Total  uint64 // capacity, or the limit of the quota
+	Free   uint64 // bytes that can still be written
+	Used   uint64 // bytes in use, or those that count towards the quota
+	Inodes uint64 // number of files and directories
 }
 
 // StatFS tells how full the volume is, or of SubVolume the tree.

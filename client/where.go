@@ -10,23 +10,21 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Info is where a file's data is.
+// Info says where the data of a file or image is stored.
 type Info struct {
-	Attr   ashlar.Attr
-	Layer  ashlar.LayerID
-	Gen    ashlar.Generation
-	Layout ashlar.Layout
-	// Chunks are those that the file may use, in order.
-	Chunks []Chunk
-	// Groups are the placement groups of Chunks, once each.
-	Groups []ashlar.Group
+	Attr   ashlar.Attr       // attributes of the file
+	Layer  ashlar.LayerID    // the layer that receives writes
+	Gen    ashlar.Generation // generation of that layer
+	Layout ashlar.Layout     // maps offsets to chunks and placement groups
+	Chunks []Chunk           // chunks that may hold data, in order
+	Groups []ashlar.Group    // placement groups of Chunks, without duplicates
 }
 
-// Chunk is one chunk of a file.
+// Chunk is one chunk of a file or image.
 type Chunk struct {
-	Index uint32
-	Len   uint32 // bytes of it that belong to the file, or hold data of the image
-	Group ashlar.PGID
+	Index uint32      // position among the chunks of the file
+	Len   uint32      // bytes that belong to the file, or that hold data of the image
+	Group ashlar.PGID // placement group that stores the chunk
 }
 
 // Info tells where the data of a file is, and who has copies.

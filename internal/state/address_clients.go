@@ -13,31 +13,31 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// The documents that say who has come by an address. They change often, so their names do not begin
-// as those of addresses do.
+// The documents that list the TCP connections of a floating address. They change often, so their
+// names do not start with AddressDocuments.
 //
 //	clients/ADDR         the first AddressClientsMax
-//	clients-more/ADDR/N  as many again, N from 1
+//	clients-more/ADDR/N  as many again, with N from 1
 const (
 	addressClients     = "clients/"
 	addressClientsMore = "clients-more/"
 )
 
 const (
-	// AddressClientsMax is how many connections are remembered of an address, in one document.
+	// AddressClientsMax limits the connections in one document.
 	AddressClientsMax = 900
-	// AddressConnectionsMax is how many are in all its documents, which are written in one commit.
+	// AddressConnectionsMax limits the connections of one address. One commit writes them all.
 	AddressConnectionsMax = 7 * AddressClientsMax
 )
 
-// AddressClient is a TCP connection that came by a floating address.
+// AddressClient is a TCP connection to a floating address.
 type AddressClient struct {
-	Port uint16         `json:"port"` // of the address
+	Port uint16         `json:"port"` // server port
 	From netip.AddrPort `json:"from"`
 }
 
-// SetAddressClients says who has come by an address, for whoever has it next: the first
-// AddressConnectionsMax.
+// SetAddressClients records the first AddressConnectionsMax connections of an address for its next
+// owner.
 func SetAddressClients(ctx context.Context, docs ashlar.DocumentStore, addr netip.Addr, all []AddressClient) (err error) {
 	for range ChangeTries {
 		if err = putAddressClients(ctx, docs, addr, all); !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
@@ -74,19 +74,20 @@ func putAddressClients(ctx context.Context, docs ashlar.DocumentStore, addr neti
 	return docs.PutDocuments(ctx, changed...)
 }
 
-// AddressClients returns who had come by which address a moment ago.
+// AddressClients returns the recorded connections by address.
 func AddressClients(ctx context.Context, docs ashlar.DocumentReader) (map[netip.Addr][]AddressClient, error) {
 	_, all, err := readAddressClients(ctx, docs, "")
 	return all, err
 }
 
-// ClientsOfAddress is AddressClients for one address.
+// ClientsOfAddress returns the recorded connections of one address.
 func ClientsOfAddress(ctx context.Context, docs ashlar.DocumentReader, addr netip.Addr) ([]AddressClient, error) {
 	_, all, err := readAddressClients(ctx, docs, addr.String())
 	return all[addr], err
 }
 
-// readAddressClients returns the documents of the addresses that begin so, by name, and what they say.
+// readAddressClients reads the addresses whose text starts with begin. It returns their documents by
+// name, and their connections.
 func readAddressClients(ctx context.Context, docs ashlar.DocumentReader, begin string) (map[string]ashlar.Document, map[netip.Addr][]AddressClient, error) {
 	named, out := map[string]ashlar.Document{}, map[netip.Addr][]AddressClient{}
 	for _, prefix := range []string{addressClients, addressClientsMore} {

@@ -9,10 +9,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// gatewayPorts is the document that maps every gateway that has ever existed to its relative target
+// port.
 const gatewayPorts = "gateway-ports"
 
-// GatewayPort returns the relative target port of a gateway, which no other has
-// and which it keeps.
+// GatewayPort returns the unique and permanent relative target port of a gateway. It assigns one on
+// the first call.
 func GatewayPort(ctx context.Context, docs ashlar.DocumentStore, name string) (port uint16, err error) {
 	err = Change(ctx, docs, gatewayPorts, func(ports *map[string]uint16) {
 		if port = (*ports)[name]; port != 0 {
@@ -37,8 +39,7 @@ func taken(ports map[string]uint16, port uint16) bool {
 	return false
 }
 
-// ListTargetSessions lists who is logged in to targets at the gateway that ask asks. It
-// is for Ashlar's own programs.
+// ListTargetSessions lists the iSCSI sessions of the gateway to which ask sends its requests.
 func ListTargetSessions(ask func(m, reply wire.Message) error) (out []ashlar.TargetSession, err error) {
 	for m := (&wire.ListTargetSessions{}); ; {
 		var r wire.TargetSessions
@@ -52,12 +53,13 @@ func ListTargetSessions(ask func(m, reply wire.Message) error) (out []ashlar.Tar
 	}
 }
 
-// SetGatewayLoad says how busy the processors of a gateway are, in percent.
+// SetGatewayLoad records the CPU load of a gateway over the last minute, in percent.
 func SetGatewayLoad(ctx context.Context, docs ashlar.DocumentStore, gateway string, percent int) error {
 	return Change(ctx, docs, loadPrefix+gateway, func(d *int) { *d = percent })
 }
 
-// GatewayLoads returns what SetGatewayLoad was told last, by gateway. They say it while there are zones.
+// GatewayLoads returns the recorded CPU loads by gateway. Gateways record them only while a DNS zone
+// exists.
 func GatewayLoads(ctx context.Context, docs ashlar.DocumentReader) (map[string]int, error) {
 	list, _, err := docs.Documents(ctx, loadPrefix)
 	out := map[string]int{}

@@ -9,35 +9,31 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// ImageOwnerDocuments begins the names of the documents that say which gateway has
-// an image or file that logical units are made of:
-//
-//	owner/UUID   an ImageOwner
+// ImageOwnerDocuments starts the names of the documents owner/UUID, each of which holds an
+// ImageOwner.
 const ImageOwnerDocuments = "owner/"
 
-// ImageOwner says which gateway has an image. The lock of the image decides, not
-// this: it says where to ask.
+// ImageOwner records which gateway owns the image or file behind a logical unit. The image's lock
+// decides the ownership. The record only tells other gateways where to forward commands.
 type ImageOwner struct {
-	Source string `json:"source"` // what it was called when that was written
-	// Gateway has it, or is to take it if Life is 0; "": nobody. Life is the one in which
-	// it took it.
+	Source string `json:"source"` // name of the image when the record was written
+	// Gateway owns the image, or is asked to take it if Life is 0. Empty is no gateway.
 	Gateway string `json:"gateway"`
-	Life    uint64 `json:"life"`
-	// Wanted is the gateway that should have it whenever it can; "": the gateways
-	// share the images out among themselves.
+	// Life is the session in which Gateway took the image.
+	Life uint64 `json:"life"`
+	// Wanted is the preferred gateway. If it is empty, the gateways balance the images.
 	Wanted string `json:"wanted,omitempty"`
-	// Followed: initiators' use has chosen Wanted, and may choose another.
+	// Followed means that the initiators' traffic chose Wanted, and may change it.
 	Followed bool `json:"followed,omitempty"`
-	// Since is when Gateway took it, or an initiator last chose, in seconds after 1970.
+	// Since is when Gateway took the image or the traffic last chose, in Unix seconds.
 	Since int64 `json:"since,omitempty"`
-	// Returned is when it was last left to the gateways again after initiators had
-	// moved it, likewise.
+	// Returned is when the gateways last resumed balancing after such a choice, in Unix seconds.
 	Returned int64 `json:"returned,omitempty"`
-	// Size is what Gateway knows of the size, for those who ask nothing.
+	// Size is the size of the image as Gateway knows it, for gateways that have not opened it.
 	Size uint64 `json:"size,omitempty"`
 }
 
-// ImageOwners returns which gateway has which image, by UUID.
+// ImageOwners returns the records by UUID, and their revision.
 func ImageOwners(ctx context.Context, docs ashlar.DocumentReader) (map[string]ImageOwner, uint64, error) {
 	list, revision, err := docs.Documents(ctx, ImageOwnerDocuments)
 	if err != nil {
@@ -54,18 +50,18 @@ func ImageOwners(ctx context.Context, docs ashlar.DocumentReader) (map[string]Im
 	return out, revision, nil
 }
 
-// ReadBesideMax is how long gateways may still read the data of an image that the one which
-// owned it has given up. Who owns it next sees to it that they read what is written then.
+// ReadBesideMax is how long gateways may still read an image directly after its owner has released
+// it. The next owner ensures that they read current data in that time.
 const ReadBesideMax = time.Second
 
-// ChangeImageOwner changes what is said of an image; change may be called more than
-// once.
+// ChangeImageOwner edits the record of an image. It may call change more than once.
 func ChangeImageOwner(ctx context.Context, docs ashlar.DocumentStore, uuid string, change func(*ImageOwner)) error {
 	return Change(ctx, docs, ImageOwnerDocuments+uuid, change)
 }
 
-// UnitDocuments begins the names of the documents in which logical units keep what
-// outlives their gateway, by Target.UnitKey. What is in them is package scsi's.
+// UnitDocuments starts the names of the documents in which logical units keep the state that
+// outlives a gateway. The rest of a name is the unit's key (admin.Target.UnitKey). Package scsi
+// defines the contents.
 const UnitDocuments = "lun/"
 
 // DefaultPool is the pool of an image whose name has none.

@@ -15,7 +15,7 @@ const (
 	smbHeadPrefix = "smbhead/"
 )
 
-// AddSMBNode puts the address of a gateway at the end of SMB.Nodes, unless it is there.
+// AddSMBNode appends the address of a gateway to SMBNodesDocument, unless it is there.
 func AddSMBNode(ctx context.Context, docs ashlar.DocumentStore, addr netip.Addr) error {
 	return Change(ctx, docs, SMBNodesDocument, func(all *[]netip.Addr) {
 		if !slices.Contains(*all, addr) {
@@ -24,29 +24,29 @@ func AddSMBNode(ctx context.Context, docs ashlar.DocumentStore, addr netip.Addr)
 	})
 }
 
-// SMBHead is what a gateway that is to serve SMB has said last.
+// SMBHead is the latest report of a gateway that is configured to serve SMB.
 type SMBHead struct {
 	Gateway string `json:"gateway"`
 	Serves  bool   `json:"serves"`
-	// Problem is why it does not, or what it lacks though it does. One that starts has none.
+	// Problem says why the gateway does not serve, or what it lacks. It is empty during the start.
 	Problem string `json:"problem"`
-	// Accounts has the numbers that its machine has for SMB.Users.
+	// Accounts maps the SMB users to their user IDs on the gateway's machine.
 	Accounts map[string]uint32 `json:"accounts"`
-	// Edition is that of the SMB that is in force there.
+	// Edition is the admin.SMB.Edition that the gateway has applied.
 	Edition string `json:"edition"`
 }
 
-// PutSMBHead keeps what a gateway says.
+// PutSMBHead writes the report of a gateway.
 func PutSMBHead(ctx context.Context, docs ashlar.DocumentStore, h SMBHead) error {
 	return Change(ctx, docs, smbHeadPrefix+h.Gateway, func(d *SMBHead) { *d = h })
 }
 
-// RemoveSMBHead forgets it. It fails with ashlar.NotExist.
+// RemoveSMBHead deletes the report of a gateway. It fails with ashlar.NotExist.
 func RemoveSMBHead(ctx context.Context, docs ashlar.DocumentStore, gateway string) error {
 	return Remove(ctx, docs, "remove head", smbHeadPrefix, gateway)
 }
 
-// ReadSMBHeads lists what gateways have said, by their names.
+// ReadSMBHeads lists the reports by gateway.
 func ReadSMBHeads(ctx context.Context, docs ashlar.DocumentReader) ([]SMBHead, error) {
 	return ReadAll[SMBHead](ctx, docs, smbHeadPrefix)
 }
