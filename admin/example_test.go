@@ -1,5 +1,15 @@
 package admin_test
 
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+)
+
 // Create a volume and export it over NFS. Clients then run "mount GATEWAY:/projects DIR".
 func Example() {
 	ctx := context.Background()

@@ -1,5 +1,15 @@
 package client_test
 
+import (
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
 // An empty name selects the client file in $ASHLAR_CLUSTER, or /etc/ashlar/client.toml.
 func ExampleDial() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

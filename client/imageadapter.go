@@ -1,5 +1,15 @@
 package client
 
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/ashlarfs/ashlar"
+)
+
 // ImageIO adapts an [Image] to [io.ReaderAt] and [io.WriterAt]. Offsets and lengths need not be
 // aligned, but whole blocks are faster: a partial block needs a read before the write.
 type ImageIO struct {

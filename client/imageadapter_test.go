@@ -1,6 +1,16 @@
 package client
 
-import "testing/iotest"
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math"
+	"testing"
+	"testing/iotest"
+
+	"github.com/ashlarfs/ashlar"
+)
 
 func openAdapter(t *testing.T, size uint64) *ImageIO {
 	c, _ := newMastering(t).client()
