@@ -8,7 +8,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
@@ -32,7 +31,7 @@ type Status struct {
 }
 
 // List says which gateway holds each address, and why.
-func List(ctx context.Context, c ashlar.DocumentReader) ([]Status, error) {
+func List(ctx context.Context, c *admin.Conn) ([]Status, error) {
 	all, err := ReadTable(ctx, c)
 	if err != nil {
 		return nil, err
@@ -40,12 +39,7 @@ func List(ctx context.Context, c ashlar.DocumentReader) ([]Status, error) {
 	if len(all.List) == 0 {
 		return []Status{}, nil
 	}
-	var gateways []admin.GatewayInfo
-	if conn, ok := c.(*admin.Conn); ok {
-		gateways, err = conn.GatewayInfos(ctx)
-	} else {
-		gateways, err = client.DescribeGateways(ctx, c.(state.Asker))
-	}
+	gateways, err := c.GatewayInfos(ctx)
 	if err != nil {
 		return nil, err
 	}
