@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -153,6 +154,7 @@ type asking struct {
 	done  bool
 	// refused: it was not done, because another has the logical unit reserved.
 	refused bool
+	failure error // the status and sense data, if the gateway refused the command
 }
 
 // prepare makes a command that reads, writes or compares and writes a block.
@@ -267,7 +269,8 @@ func (i *initiator) take(a *asking, r *iscsitest.Result) {
 	case a.Kind == history.BlockSwap && senseKey(r) == miscompare:
 		a.done, a.Differs = true, true
 	default:
-		i.end(a, fmt.Errorf("%w: status %d sense %x", errNotDone, r.Status, r.Sense))
+		a.failure = fmt.Errorf("%w: status %d sense %x", errNotDone, r.Status, r.Sense)
+		i.end(a, a.failure)
 		return
 	}
 	if a.Kind == history.BlockRead {
@@ -309,7 +312,7 @@ func (i *initiator) note(o *history.Op) {
 func (i *initiator) read(block int) error {
 	a := i.prepare(history.BlockRead, block, 0)
 	if i.ask([]*asking{a}); !a.done {
-		return errNotDone
+		return cmp.Or(a.failure, errNotDone)
 	}
 	return nil
 }

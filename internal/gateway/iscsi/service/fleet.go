@@ -50,6 +50,8 @@ type fleet struct {
 	leaving bool
 	tags    map[netip.Addr]uint16 // portal group tags of floating addresses
 	changed chan struct{}         // closed when any of it changes
+
+	ownersRevision uint64 // of the documents that owners was read from
 }
 
 // peer is another gateway.
@@ -150,14 +152,22 @@ func (f *fleet) readGateways(ctx context.Context) (uint64, error) {
 	return revision, nil
 }
 
+// readOwners reads the owners of all images. Several goroutines call it, and their replies can
+// arrive in any order.
 func (f *fleet) readOwners(ctx context.Context) (uint64, error) {
+	f.mu.Lock()
+	before := f.ownersRevision
+	f.mu.Unlock()
 	owners, revision, err := state.ImageOwners(ctx, f.conf.Cluster)
 	if err != nil {
 		return 0, err
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.owners = owners
+	if f.ownersRevision != before && f.ownersRevision > revision { // a concurrent call has read a later state
+		return revision, nil
+	}
+	f.owners, f.ownersRevision = owners, revision
 	for uuid, o := range owners {
 		if e := f.eras[uuid]; e != nil && o.Life != 0 && (e.gateway != o.Gateway || e.life != o.Life) {
 			delete(f.eras, uuid)

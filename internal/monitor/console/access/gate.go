@@ -44,7 +44,6 @@ type Gate struct {
 
 	mu    sync.Mutex
 	state *State
-	read  time.Time // when state was asked for
 	// By the digests of their tokens: links, logins that are in no document, and those that
 	// have signed out whatever the documents say.
 	links, alone, ended map[string]Login
@@ -74,19 +73,19 @@ func (g *Gate) Run(ctx context.Context) {
 	}
 }
 
-// Refresh reads the documents: all that was changed before holds afterwards.
+// Refresh reads the documents. Every change made before the call is in effect when it returns.
 func (g *Gate) Refresh(ctx context.Context) error {
-	began := time.Now()
+	before := g.State()
 	s, err := Read(ctx, g.docs)
 	if err != nil {
 		return err
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if began.Before(g.read) {
+	if g.state != before && g.state.revision > s.revision { // a concurrent call has read a later state
 		return nil
 	}
-	g.state, g.read = s, began
+	g.state = s
 	for id := range s.Logins {
 		delete(g.alone, id)
 	}
