@@ -34,7 +34,7 @@ build: ## build bin/ashlar
 
 run: build ## start a three-node cluster under ./run, mounted at ./run/mnt, with an iSCSI target
 	@echo "starting $(NODES) nodes under ./$(RUN); Ctrl-C stops them, data stays; try: make run, then ls $(RUN)/mnt, or iscsi-inq with what follows target="
-	exec $(ASHLAR) dev up --dir $(RUN) --nodes $(NODES) --mount $(RUN)/mnt --target --console 127.0.0.1:9425
+	exec $(ASHLAR) dev up --dir $(RUN) --nodes $(NODES) --mount $(RUN)/mnt --mount-optional --target --console 127.0.0.1:9425
 
 test: ## unit tests, command scripts, simulation and a mounted cluster; STAGE=unit for one stage
 	$(BUILD) run ./test/runner $(STAGE)

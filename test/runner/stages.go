@@ -37,7 +37,7 @@ var (
 )
 
 // mountedTests are the end-to-end tests that `make test` runs.
-const mountedTests = "^TestFiles"
+const mountedTests = "^Test(FilesSurviveWhateverIsKilled|CoherenceOutlivesLeaderAndMount|LocksOutliveTheLeaderAndNotTheirMount)$"
 
 // quickStages are the stages of `make test`.
 var quickStages = []stage{
