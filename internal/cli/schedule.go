@@ -166,8 +166,8 @@ func printSchedules(g *global, all []schedule.Info) error {
 	t := table.New("name", "of", "every", "keep", "kept", "last", "next", "state")
 	snapshots := table.New("snapshot", "taken")
 	for _, i := range all {
-		every, keep := table.Seconds(float64(i.Every), timesText(&i.Schedule)), table.Seconds(float64(i.Keep), spanText(i.Keep))
-		t.Add(table.Ref(table.Schedule, i.Name), i.Source(), every, keep, i.Kept, localTime(i.Last), localTime(i.Next), table.StateOf(i.State))
+		keep := table.Seconds(float64(i.Keep), spanText(i.Keep))
+		t.Add(table.Ref(table.Schedule, i.Name), i.Source(), timesText(&i.Schedule), keep, i.Kept, localTime(i.Last), localTime(i.Next), table.StateOf(i.State))
 		for _, s := range i.Snapshots {
 			snapshots.Add(s.Name, localTime(s.Taken))
 		}
