@@ -14,10 +14,13 @@ import (
 type layering struct {
 	order      []string    // directories; each may import those before it
 	exceptions [][2]string // importing package, imported package
+	notInCLI   []string    // packages that internal/cli must not import
 }
 
 var (
 	directoryRE = regexp.MustCompile("(?m)^\\| `([a-z./]+)` \\| [^`]")
+	notInCLIRE  = regexp.MustCompile("`internal/cli` imports none of [^.]+")
+	packageRE   = regexp.MustCompile("`([a-z/]+)`")
 	exceptionRE = regexp.MustCompile("(?m)^\\| `([a-z/]+)` \\| `([a-z/]+)` \\|")
 )
 
@@ -35,6 +38,9 @@ func readLayering(t *testing.T) layering {
 	}
 	for _, m := range exceptionRE.FindAllStringSubmatch(section, -1) {
 		l.exceptions = append(l.exceptions, [2]string{m[1], m[2]})
+	}
+	for _, m := range packageRE.FindAllStringSubmatch(strings.TrimPrefix(notInCLIRE.FindString(section), "`internal/cli`"), -1) {
+		l.notInCLI = append(l.notInCLI, m[1])
 	}
 	return l
 }
@@ -59,6 +65,8 @@ func (l layering) violation(pkg, target string) string {
 		return "a directory may import only the directories listed before it"
 	case within(target, "internal/master", "internal/chunkserver") && !within(pkg, "internal/node", "internal/tools", "test"):
 		return "only internal/node and internal/tools may import a server"
+	case within(pkg, "internal/cli") && within(target, l.notInCLI...):
+		return "a command reaches the cluster through the packages admin and client"
 	}
 	return ""
 }
@@ -128,6 +136,9 @@ func TestTheImportRuleRefusesViolations(t *testing.T) {
 		{"internal/chunkserver", "internal/master/meta"},
 		{"internal/volume/file", "internal/master/meta/namespace"},
 		{"internal/gateway/nfs", "internal/monitor/health"},
+		{"internal/cli", "internal/wire"},
+		{"internal/cli", "internal/transport/rpc"},
+		{"internal/cli", "internal/transport/masterconn"},
 	} {
 		if l.violation(c[0], c[1]) == "" {
 			t.Errorf("%s may import %s", c[0], c[1])
