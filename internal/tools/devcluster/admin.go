@@ -3,6 +3,7 @@ package devcluster
 import (
 	"context"
 	"errors"
+	"os"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -29,9 +30,11 @@ func Connect(clientFile string) (Admin, error) {
 // connAdmin is the Admin of a running cluster.
 type connAdmin struct{ *admin.Conn }
 
-// EnsureVolume implements Admin.
+// EnsureVolume implements Admin. A new volume belongs to the user of this process, who could not write to
+// it otherwise.
 func (a connAdmin) EnsureVolume(ctx context.Context, name string) error {
-	if err := a.CreateVolume(ctx, name, admin.VolumeOptions{}); !errors.Is(err, ashlar.Exist) {
+	owner := admin.VolumeOptions{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}
+	if err := a.CreateVolume(ctx, name, owner); !errors.Is(err, ashlar.Exist) {
 		return err
 	}
 	return nil
