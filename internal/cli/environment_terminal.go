@@ -23,8 +23,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/tgtadm"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
-	"github.com/ashlarfs/ashlar/internal/tools/mount"
-	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
 // terminalEnv is the environment of a command that runs as a process of its own.
@@ -128,21 +126,11 @@ func (e terminalEnv) locate(arg, usage string) (string, error) {
 	if _, ok := parseRemote(arg); ok {
 		return arg, nil
 	}
-	source, inside, ok, err := fusefs.Where(arg)
-	if err != nil {
-		return "", err
-	}
-	if !ok {
-		return "", usagef("%q is on no mounted Ashlar volume; %s", arg, usage)
-	}
-	cluster, volume, err := mount.SplitDevice(source)
-	if err != nil {
-		return "", usagef("%q is on a mount that does not name its volume (%q, by -o fsname); write VOLUME:/PATH", arg, source)
-	}
+	cluster, remote, err := locateOnMount(arg, usage)
 	if cluster != "" {
 		e.g.cluster = cluster
 	}
-	return volume + ":" + inside, nil
+	return remote, err
 }
 
 func (e terminalEnv) writeProgram(dir string, p address.Program) error {

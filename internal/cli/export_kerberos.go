@@ -12,7 +12,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
@@ -71,7 +70,7 @@ func runKeytabSet(ctx context.Context, g *global, file string) error {
 	if err != nil {
 		return err
 	}
-	keytab, err := krb5.ParseKeytab(b, nfs.ServiceName)
+	keytab, err := krb5.ParseKeytab(b, krb5.NFSService)
 	if err != nil {
 		return hintf(ashlar.E("read", ashlar.Invalid, file, err), "`ktadd -k FILE nfs/HOST` in kadmin makes one, and `klist -ke FILE` shows it")
 	}
@@ -100,7 +99,7 @@ func keytabKeys(ctx context.Context, s *admin.Conn) ([]krb5.Key, error) {
 	if b == nil {
 		return nil, err
 	}
-	keytab, err := krb5.ParseKeytab(b, nfs.ServiceName)
+	keytab, err := krb5.ParseKeytab(b, krb5.NFSService)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -35,7 +36,7 @@ type remote struct {
 // parseRemote reads VOLUME:/path; ok is false for a local path.
 func parseRemote(s string) (r remote, ok bool) {
 	vol, p, ok := strings.Cut(s, ":")
-	if !ok || strings.Contains(vol, "/") {
+	if !ok || strings.Contains(vol, "/") || filepath.VolumeName(s) != "" { // C: is a drive on Windows
 		return remote{}, false
 	}
 	return remote{volume: vol, name: client.Clean(p), text: s}, true

@@ -10,10 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -60,21 +58,21 @@ func convert(ctx context.Context, g *global, fromFormat, from, toFormat, to stri
 // publish gives a file that is whole its name, which nothing else has got meanwhile.
 func publish(file string) error {
 	half := file + halfName
-	err := unix.Renameat2(unix.AT_FDCWD, half, unix.AT_FDCWD, file, unix.RENAME_NOREPLACE)
-	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) { // not on this file system
-		if _, serr := os.Lstat(file); serr == nil {
-			err = unix.EEXIST
-		} else {
-			err = os.Rename(half, file)
-		}
-	}
-	switch {
-	case errors.Is(err, unix.EEXIST):
+	switch err := renameNoReplace(half, file); {
+	case errors.Is(err, os.ErrExist):
 		return ashlar.E("export", ashlar.Exist, file, fmt.Errorf("it was made meanwhile: all of the copy is in %s", half))
 	case err != nil:
 		return fmt.Errorf("rename %s: %w", half, err)
 	}
 	return vfs.OS.SyncDir(filepath.Dir(file))
+}
+
+// renameIfAbsent renames a file unless the new name exists. The check and the rename are not atomic.
+func renameIfAbsent(from, to string) error {
+	if _, err := os.Lstat(to); err == nil {
+		return os.ErrExist
+	}
+	return os.Rename(from, to)
 }
 
 // convertExport makes a file of its raw copy, which is kept until all of it is there.
@@ -92,10 +90,9 @@ func convertExport(ctx context.Context, g *global, raw, format, file string) err
 // the file's ctime, because wget, mv and cp -p can replace a file and give it an old mtime.
 func converted(file, raw string) bool {
 	_, err := os.Stat(raw + transferState)
-	var from unix.Stat_t
-	ferr := unix.Stat(file, &from)
+	changed, ferr := changeTime(file)
 	to, terr := os.Stat(raw)
-	return err == nil && ferr == nil && terr == nil && to.Size() != 0 && !time.Unix(from.Ctim.Unix()).After(to.ModTime())
+	return err == nil && ferr == nil && terr == nil && to.Size() != 0 && !changed.After(to.ModTime())
 }
 
 // lockConverted has a file that qemu-img makes to this process, until it is closed.

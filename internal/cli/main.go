@@ -17,31 +17,18 @@ import (
 	"golang.org/x/term"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/gateway/address"
-	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
 // Run runs the command line of this process and returns its exit status. release is the version
 // that the binary was built as, or empty.
 func Run(release string) int {
 	version = release
-	if fusefs.IsGuard() {
-		return guardStatus(fusefs.RunGuard())
-	}
-	if address.IsGuard() {
-		return guardStatus(address.RunGuard())
+	if status, ok := runWatchdog(); ok {
+		return status
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	return Main(ctx, os.Args, stdio{In: os.Stdin, Out: os.Stdout, Err: os.Stderr})
-}
-
-// guardStatus is the exit status of a watchdog process that ended with err.
-func guardStatus(err error) int {
-	if err != nil {
-		return exitFailed
-	}
-	return exitOK
 }
 
 // stdio is where a command reads and prints.

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar/internal/tools/mount"
+	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
 )
 
 func newMountCmd(g *global) *cobra.Command {
@@ -143,4 +144,21 @@ func runMountHelper(ctx context.Context, g *global, root *cobra.Command, args []
 		return mountUsage, true
 	}
 	return mountFailed, true
+}
+
+// locateOnMount converts a path on a mounted volume to VOLUME:/path. It also returns the cluster that the
+// mount names, if any. usage is the advice for a path in no volume.
+func locateOnMount(arg, usage string) (cluster, remote string, err error) {
+	source, inside, ok, err := fusefs.Where(arg)
+	if err != nil {
+		return "", "", err
+	}
+	if !ok {
+		return "", "", usagef("%q is on no mounted Ashlar volume; %s", arg, usage)
+	}
+	cluster, volume, err := mount.SplitDevice(source)
+	if err != nil {
+		return "", "", usagef("%q is on a mount that does not name its volume (%q, by -o fsname); write VOLUME:/PATH", arg, source)
+	}
+	return cluster, volume + ":" + inside, nil
 }

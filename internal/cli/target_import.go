@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -148,7 +148,7 @@ func checkUnused(disk string, by map[string]string) error {
 		return err
 	}
 	f, err := os.OpenFile(real, os.O_RDONLY|os.O_EXCL, 0) // of a block device: nobody has mounted it
-	if errors.Is(err, unix.EBUSY) {
+	if errors.Is(err, syscall.EBUSY) {
 		return ashlar.E("import", ashlar.Busy, disk, errors.New("it is mounted, or part of another device"))
 	}
 	if err != nil {
@@ -173,7 +173,7 @@ func writers() map[string]string {
 		}
 		_, flags, _ := strings.Cut(string(info), "flags:")
 		flags, _, _ = strings.Cut(strings.TrimSpace(flags), "\n")
-		if n, err := strconv.ParseUint(flags, 8, 32); err != nil || n&unix.O_ACCMODE == unix.O_RDONLY {
+		if n, err := strconv.ParseUint(flags, 8, 32); err != nil || int(n)&(os.O_WRONLY|os.O_RDWR) == 0 {
 			continue
 		}
 		comm, _ := os.ReadFile(filepath.Join(process, "comm")) // its number does

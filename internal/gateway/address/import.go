@@ -15,6 +15,14 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 )
 
+// The directories of the administrator's programs, next to the node's configuration file.
+const (
+	// checksDir holds the health checks.
+	checksDir = "checks.d"
+	// hooksDir holds the hooks, which run in order of their names when an address is taken or released.
+	hooksDir = "address.d"
+)
+
 // Imported is what a configuration of CTDB or keepalived says of floating addresses.
 type Imported struct {
 	Addresses []admin.Address

@@ -1,3 +1,5 @@
+//go:build linux
+
 package address
 
 import (
@@ -6,14 +8,6 @@ import (
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/sys/program"
-)
-
-// Directories with programs of the administrator, beside the configuration of the node.
-const (
-	// checksDir has those that tell whether this machine serves as it should.
-	checksDir = "checks.d"
-	// hooksDir has those that are told, in order of their names, of addresses that come and go.
-	hooksDir = "address.d"
 )
 
 const (

@@ -1,3 +1,5 @@
+//go:build linux
+
 package address
 
 import (
@@ -396,4 +398,13 @@ func (s *Service) next() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changed
+}
+
+// List tells where all addresses are as far as this gateway knows.
+func (s *Service) List(ctx context.Context) ([]Status, error) {
+	v := s.view()
+	if v == nil {
+		return nil, ashlar.E("list addresses", ashlar.NotReady, s.conf.Name, nil)
+	}
+	return v.Describe(ctx, s.conf.Cluster)
 }

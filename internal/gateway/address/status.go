@@ -46,15 +46,6 @@ func List(ctx context.Context, c *admin.Conn) ([]Status, error) {
 	return ViewOf(all, gateways).Describe(ctx, c)
 }
 
-// List tells where all addresses are as far as this gateway knows.
-func (s *Service) List(ctx context.Context) ([]Status, error) {
-	v := s.view()
-	if v == nil {
-		return nil, ashlar.E("list addresses", ashlar.NotReady, s.conf.Name, nil)
-	}
-	return v.Describe(ctx, s.conf.Cluster)
-}
-
 // ViewOf returns what an administrator knows.
 func ViewOf(all *Table, gateways []admin.GatewayInfo) *View {
 	v := &View{Table: all}

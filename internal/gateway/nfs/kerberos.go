@@ -12,9 +12,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 )
 
-// ServiceName is what the principals of servers begin with (RFC 8881, 2.2.1.1.1.3).
-const ServiceName = "nfs"
-
 // kerberos is what the cluster says of it, as of one moment. It does not change.
 type kerberos struct {
 	file       []byte
@@ -32,7 +29,7 @@ func (s *Server) setKerberos(file []byte, principals []admin.Principal) (err err
 	if was.keytab != nil && bytes.Equal(file, was.file) {
 		now.keytab = was.keytab // and its contexts stay
 	} else if file != nil {
-		now.keytab, err = krb5.ParseKeytab(file, ServiceName)
+		now.keytab, err = krb5.ParseKeytab(file, krb5.NFSService)
 	}
 	for _, p := range principals {
 		cred := &ashlar.Cred{UID: p.UID, GID: p.GID, Groups: p.Groups}

@@ -5,8 +5,6 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"syscall"
-	"time"
 
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
@@ -61,12 +59,6 @@ func take(m *meter.Node, now clock.Time) *sample {
 	t[repairBytes] = float64(m.Repaired.Load())
 	t[cpuTime], t[memoryBytes] = processorTime().Seconds(), float64(resident())
 	return s
-}
-
-func processorTime() time.Duration {
-	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // it fails only for wrong arguments
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 // resident returns the bytes that the process has in memory (proc_pid_statm(5)), 0 without /proc.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/term"
@@ -46,7 +45,7 @@ func (s *Screen) Run(ctx context.Context, in, out *os.File, first *Frame, every 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	resized := make(chan os.Signal, 1)
-	signal.Notify(resized, syscall.SIGWINCH)
+	notifyResize(resized)
 	defer signal.Stop(resized)
 	keys, frames, failed := make(chan string), make(chan *Frame), make(chan error, 1)
 	go readKeys(ctx, in, keys)

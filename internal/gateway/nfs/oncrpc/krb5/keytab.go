@@ -39,6 +39,9 @@ func usable(key types.EncryptionKey) bool {
 // Keytab is the keys of a service. It never changes.
 type Keytab struct{ table *keytab.Keytab }
 
+// NFSService is the service name in the principals of NFS servers (RFC 8881, 2.2.1.1.1.3).
+const NFSService = "nfs"
+
 // ParseKeytab returns the keys of AES that a file has for a service, such as "nfs", of any host.
 func ParseKeytab(file []byte, service string) (*Keytab, error) {
 	all, own := keytab.New(), keytab.New()

@@ -1,0 +1,24 @@
+package cli
+
+import (
+	"github.com/ashlarfs/ashlar/internal/gateway/address"
+	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
+)
+
+// runWatchdog runs this process as the watchdog of a mount or of floating addresses, and returns its exit
+// status. ok is false if the process was not started as a watchdog.
+func runWatchdog() (status int, ok bool) {
+	var err error
+	switch {
+	case fusefs.IsGuard():
+		err = fusefs.RunGuard()
+	case address.IsGuard():
+		err = address.RunGuard()
+	default:
+		return 0, false
+	}
+	if err != nil {
+		return exitFailed, true
+	}
+	return exitOK, true
+}

@@ -1,0 +1,48 @@
+//go:build !linux
+
+package cli
+
+import (
+	"context"
+	"runtime"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+)
+
+// These commands need FUSE, the servers' access to disks, or Linux process control.
+
+func newServeCmd(*global) *cobra.Command    { return needsLinux("serve") }
+func newMountCmd(*global) *cobra.Command    { return needsLinux("mount") }
+func newDevCmd(*global) *cobra.Command      { return needsLinux("dev") }
+func newInstallCmd(*global) *cobra.Command  { return needsLinux("install") }
+func newInspectCmd(*global) *cobra.Command  { return needsLinux("inspect") }
+func newNBDCmd(*global) *cobra.Command      { return needsLinux("nbd") }
+func newLockRunCmd(*global) *cobra.Command  { return needsLinux("run") }
+func newLockCTDBCmd(*global) *cobra.Command { return needsLinux("ctdb") }
+func newSMBJoinCmd(*global) *cobra.Command  { return needsLinux("join") }
+func newSMBLeaveCmd(*global) *cobra.Command { return needsLinux("leave") }
+
+// needsLinux returns a command that fails with any arguments and says why.
+func needsLinux(name string) *cobra.Command {
+	return &cobra.Command{
+		Use: name, Short: "(needs Linux)",
+		DisableFlagParsing: true,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return cmderr.Hintf(cmderr.Usagef("`%s` needs Linux, and this is %s", c.CommandPath(), runtime.GOOS),
+				"run it on a Linux machine; the administrative commands and `ashlar fs` work here")
+		},
+	}
+}
+
+func runWatchdog() (status int, ok bool) { return 0, false }
+
+func runMountHelper(context.Context, *global, *cobra.Command, []string) (status int, ok bool) {
+	return 0, false
+}
+
+func locateOnMount(arg, _ string) (cluster, remote string, err error) {
+	_, err = needRemote(arg)
+	return "", "", err
+}
