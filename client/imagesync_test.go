@@ -20,7 +20,9 @@ func TestAnExportDoesNotGoOnWithWhatCouldNotBeWritten(t *testing.T) {
 			state := filepath.Join(t.TempDir(), "state")
 			export := func() error {
 				f, err := os.OpenFile(file, os.O_RDWR|os.O_CREATE, 0o600)
-				ok(t, err)
+				if err != nil {
+					return err
+				}
 				defer f.Close()
 				return img.Export(t.Context(), f, Transfer{State: state, KeepState: true})
 			}
@@ -32,7 +34,14 @@ func TestAnExportDoesNotGoOnWithWhatCouldNotBeWritten(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := export(); err != nil {
-				t.Skip(err) // the file system was shut down
+				// A journal commit during the fault shuts the file system down. That is the
+				// only valid reason to fail, and mounting again removes it.
+				if os.WriteFile(filepath.Join(dev.Path(), "probe"), nil, 0o600) == nil {
+					t.Fatalf("the export fails on a working file system: %v", err)
+				}
+				ok(t, dev.Unmount())
+				ok(t, dev.Mount())
+				ok(t, export())
 			}
 			ok(t, dev.Forget())
 			if got, err := os.ReadFile(file); err != nil || string(got) != string(d.data) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/crashtest"
@@ -83,29 +84,31 @@ func FuzzReadMembers(f *testing.F) {
 
 // The disk is full, or fails, at the first starts of a member: that is no log that was lost.
 func TestAMemberWhoseFirstStartsFailedIsNoneThatLostItsLog(t *testing.T) {
-	broken := true
-	disk := vfs.NewMem()
-	g := &group{t: t, net: newNetwork(t), disks: map[uint64]*vfs.Mem{1: disk}, machines: map[uint64]*machine{}, nodes: map[uint64]*Node{}}
-	g.adjust = func(c *Config) {
-		c.FS = errfs.Wrap(c.FS, func(op errfs.Op) error {
-			if broken && op.Kind == errfs.Preallocate {
-				return syscall.ENOSPC
-			}
-			return nil
-		})
-	}
-	g.machines[1] = newMachine(t, disk, "/state")
-	members := []Member{testMember(1)}
-	for range 4 {
-		if _, err := Start(g.config(1, members)); !errors.Is(err, syscall.ENOSPC) {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		broken := true
+		disk := vfs.NewMem()
+		g := &group{t: t, net: newNetwork(t), disks: map[uint64]*vfs.Mem{1: disk}, machines: map[uint64]*machine{}, nodes: map[uint64]*Node{}}
+		g.adjust = func(c *Config) {
+			c.FS = errfs.Wrap(c.FS, func(op errfs.Op) error {
+				if broken && op.Kind == errfs.Preallocate {
+					return syscall.ENOSPC
+				}
+				return nil
+			})
 		}
-	}
-	broken = false
-	g.start(1, members)
-	ok(t, g.put(g.leader(), "a"))
-	if n := g.nodes[1].Incarnation(); n != 1 {
-		t.Errorf("it was started %d times", n)
-	}
-	g.kill(1)
+		g.machines[1] = newMachine(t, disk, "/state")
+		members := []Member{testMember(1)}
+		for range 4 {
+			if _, err := Start(g.config(1, members)); !errors.Is(err, syscall.ENOSPC) {
+				t.Fatal(err)
+			}
+		}
+		broken = false
+		g.start(1, members)
+		ok(t, g.put(g.leader(), "a"))
+		if n := g.nodes[1].Incarnation(); n != 1 {
+			t.Errorf("it was started %d times", n)
+		}
+		g.kill(1)
+	})
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
@@ -280,7 +281,8 @@ func (m *machine) at(index uint64) (Entry, bool) {
 	return Entry{}, false
 }
 
-// group is a running group with a disk per member.
+// group is a running group with a disk per member. Tests run it in a synctest bubble, where a
+// busy machine cannot cause an election.
 type group struct {
 	t        testing.TB
 	net      *network
@@ -334,7 +336,7 @@ func (g *group) config(id uint64, bootstrap []Member) Config {
 	c := Config{
 		ID: id, Cluster: testCluster, Dir: "/raft", FS: g.disks[id], Bootstrap: bootstrap,
 		TickInterval: 5 * time.Millisecond, ElectionTicks: 20, Transport: port{g.net, id},
-		SegmentBytes: 64 << 10, Machine: g.machines[id],
+		SegmentBytes: 64 << 10, Machine: g.machines[id], Clock: clocktest.Bubble,
 	}
 	if testing.Verbose() {
 		c.Logger = slog.Default().With("member", id)

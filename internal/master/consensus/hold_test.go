@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -33,33 +34,35 @@ func (c *counting) Send(to uint64, packet []byte) {
 }
 
 func TestNewsOfACommitTravelsWithTheNextEntry(t *testing.T) {
-	counts := map[uint64]*counting{}
-	g := newGroup(t, 3, func(c *Config) {
-		counts[c.ID] = &counting{Transport: c.Transport}
-		c.Transport = counts[c.ID]
-	})
-	lead := g.leader()
-	const n = 200
-	for i := range n {
-		ok(t, g.put(lead, fmt.Sprint("entry ", i)))
-	}
-	c := counts[lead]
-	c.mu.Lock()
-	full, empty := c.full, c.empty
-	c.mu.Unlock()
-	if full < 2*n {
-		t.Fatalf("%d appends with entries for %d entries at two followers", full, n)
-	}
-	if empty > full/2 {
-		t.Errorf("%d appends without entries beside %d with", empty, full)
-	}
-	// And without a next entry, every follower learns of it all the same.
-	for id, m := range g.machines {
-		eventually(t, fmt.Sprint("applied everywhere, also at ", id), func() bool {
-			d := m.data()
-			return len(d) > 0 && d[len(d)-1] == fmt.Sprint("entry ", n-1)
+	synctest.Test(t, func(t *testing.T) {
+		counts := map[uint64]*counting{}
+		g := newGroup(t, 3, func(c *Config) {
+			counts[c.ID] = &counting{Transport: c.Transport}
+			c.Transport = counts[c.ID]
 		})
-	}
+		lead := g.leader()
+		const n = 200
+		for i := range n {
+			ok(t, g.put(lead, fmt.Sprint("entry ", i)))
+		}
+		c := counts[lead]
+		c.mu.Lock()
+		full, empty := c.full, c.empty
+		c.mu.Unlock()
+		if full < 2*n {
+			t.Fatalf("%d appends with entries for %d entries at two followers", full, n)
+		}
+		if empty > full/2 {
+			t.Errorf("%d appends without entries beside %d with", empty, full)
+		}
+		// And without a next entry, every follower learns of it all the same.
+		for id, m := range g.machines {
+			eventually(t, fmt.Sprint("applied everywhere, also at ", id), func() bool {
+				d := m.data()
+				return len(d) > 0 && d[len(d)-1] == fmt.Sprint("entry ", n-1)
+			})
+		}
+	})
 }
 
 func TestAnAppendCoversTheNewsHeldBeforeIt(t *testing.T) {

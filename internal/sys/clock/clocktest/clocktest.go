@@ -1,0 +1,17 @@
+// Package clocktest provides a clock for tests that use testing/synctest.
+package clocktest
+
+import (
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+)
+
+// Bubble follows the fake time of a synctest bubble. clock.Real does not, because its Now asks
+// the kernel.
+var Bubble clock.Clock = bubble{clock.Real}
+
+type bubble struct{ clock.Clock }
+
+// Now implements clock.Clock.
+func (bubble) Now() clock.Time { return clock.Time(time.Now().UnixNano()) }
