@@ -57,6 +57,7 @@ func (c *testbed) wantAlone(node int, want []byte) {
 // The last in-sync member loses data while it is stopped. The other member missed writes, but
 // none to that chunk: its replica repairs the primary's, and is not overwritten. I-11.
 func TestAReturningMemberRestoresWhatThePrimaryLost(t *testing.T) {
+	t.Parallel()
 	for name, lose := range losses {
 		for alone := range 2 {
 			t.Run(fmt.Sprintf("%s, read from member %d", name, alone), func(t *testing.T) {
@@ -84,6 +85,7 @@ func TestAReturningMemberRestoresWhatThePrimaryLost(t *testing.T) {
 
 // A truncation gives the chunk the next epoch, in which the other member was never in sync.
 func TestAReturningMemberRestoresAChunkThatWasTruncatedBeforeTheShutdown(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 2, func(n *node) { n.patience = 2 * time.Second })
 	c.makeGroup(1, 0, 1)
 	want := pattern(512<<10, 1)
@@ -105,6 +107,7 @@ func TestAReturningMemberRestoresAChunkThatWasTruncatedBeforeTheShutdown(t *test
 
 // A merge gives chunks the next epoch too, and more epochs pass while the nodes stop one by one.
 func TestAReturningMemberRestoresAChunkThatWasMergedBeforeTheShutdown(t *testing.T) {
+	t.Parallel()
 	for name, overwritten := range map[string]bool{"renamed": false, "filled": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestbedWith(t, 2, func(n *node) { n.patience = 2 * time.Second })
@@ -133,6 +136,7 @@ func TestAReturningMemberRestoresAChunkThatWasMergedBeforeTheShutdown(t *testing
 
 // The member left before the last step of a merge. Its upper chunk has holes where the primary's had data.
 func TestAMemberThatMissedAMergeDoesNotSupplyItsHoles(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 2, func(n *node) { n.patience = 500 * time.Millisecond })
 	c.makeGroup(1, 0, 1)
 	want := pattern(8192, 1)
@@ -157,6 +161,7 @@ func TestAMemberThatMissedAMergeDoesNotSupplyItsHoles(t *testing.T) {
 
 // A chunk that is lost on every replica must not keep the rest of its group at one replica.
 func TestACatchupEndsDespiteALostChunkOverASnapshot(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 1, 0, pattern(4096, 1))
@@ -177,6 +182,7 @@ func TestACatchupEndsDespiteALostChunkOverASnapshot(t *testing.T) {
 
 // The returning member missed a write to the chunk. Its old data is neither served nor destroyed.
 func TestAnOutdatedReplicaIsSetAsideWhenThePrimaryLostItsOwn(t *testing.T) {
+	t.Parallel()
 	for name, lose := range losses {
 		t.Run(name, func(t *testing.T) {
 			c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Millisecond })
@@ -224,6 +230,7 @@ func wholeFile(t *testing.T, fsys vfs.FS, name string) []byte {
 
 // A member that comes back without a file gets it with its catch-up, and needs no scrub.
 func TestACatchupRestoresAVanishedFile(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	want := pattern(8192, 1)
@@ -243,6 +250,7 @@ func TestACatchupRestoresAVanishedFile(t *testing.T) {
 // The last in-sync member loses a file and its inventory, as before an upgrade from a release
 // without one. The returning member's file is copied, and not deleted. I-11.
 func TestAListOfFilesProvesNoDeletion(t *testing.T) {
+	t.Parallel()
 	for alone := range 2 {
 		t.Run(fmt.Sprintf("read from member %d", alone), func(t *testing.T) {
 			c := newTestbed(t, 2)
@@ -267,6 +275,7 @@ func TestAListOfFilesProvesNoDeletion(t *testing.T) {
 // All members lose power before the inventory has the last sync, and the next primary loses
 // synced data as well. It gets the data from the other member before it serves. I-11.
 func TestALossJustBeforeAPowerFailureIsRecovered(t *testing.T) {
+	t.Parallel()
 	for name, lose := range losses {
 		t.Run(name, func(t *testing.T) {
 			c := newTestbed(t, 2)
@@ -300,6 +309,7 @@ func TestALossJustBeforeAPowerFailureIsRecovered(t *testing.T) {
 // An in-sync member has data of which the primary has no record. A scrub copies the data, and
 // not the primary's hole. I-11.
 func TestAScrubNeverCopiesAnUnprovenHole(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -323,6 +333,7 @@ func TestAScrubNeverCopiesAnUnprovenHole(t *testing.T) {
 // A disk is restored from a snapshot that was taken a moment ago, in the same epoch and
 // registration. It is sent the writes that it lacks. I-11.
 func TestADiskRolledBackByOneWriteGetsThatWrite(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	want := pattern(512<<10, 1)
@@ -353,6 +364,7 @@ func TestADiskRolledBackByOneWriteGetsThatWrite(t *testing.T) {
 
 // A merge renames chunk files. It repairs a lost one first, while the good replica has its name.
 func TestAMergeRepairsALostChunkFirst(t *testing.T) {
+	t.Parallel()
 	for victim := range 2 {
 		t.Run(fmt.Sprintf("on member %d", victim), func(t *testing.T) {
 			c := newTestbed(t, 2)

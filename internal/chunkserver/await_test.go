@@ -13,6 +13,7 @@ import (
 // A group has left a node: it was drained, or its disk failed. A client that has not used the
 // group since is told so, and does not wait for it there.
 func TestWhoAsksWhereAGroupWasIsSentOn(t *testing.T) {
+	t.Parallel()
 	for name, leave := range map[string]func(c *testbed){
 		"drained": func(c *testbed) {
 			c.change(1, func(g *ashlar.Group) { g.Members = g.Members[1:] })
@@ -38,11 +39,12 @@ func TestWhoAsksWhereAGroupWasIsSentOn(t *testing.T) {
 // A node that has lost its session registers again, and one that is stopped ends, without
 // waiting for requests that wait for a group.
 func TestWhoWaitsForAGroupHoldsUpNoNewLife(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 1)
 	c.makeGroup(1, 0)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
 	l, next := c.nodes[0].cs.life.Load(), c.groupNow(1).Epoch+1
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	answer := make(chan error, 1)
 	if !l.spawn(func() {
@@ -60,6 +62,7 @@ func TestWhoWaitsForAGroupHoldsUpNoNewLife(t *testing.T) {
 
 // Nor does it wait for a merge that may go on only after a while.
 func TestASlowMergeHoldsUpNoNewLife(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 1)
 	c.makeGroup(1, 0)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -72,7 +75,7 @@ func TestASlowMergeHoldsUpNoNewLife(t *testing.T) {
 	c.leader.mu.Unlock()
 	c.eventually("held back", func() bool { return (*l.rules.Load())[0].RepairBytes == 1 })
 	answer := make(chan error, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	go func() {
 		g := c.groupNow(1)

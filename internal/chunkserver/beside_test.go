@@ -78,6 +78,7 @@ func (x *guest) wants(t *testing.T, want []byte) {
 }
 
 func TestWhoReadsBesideThePrimaryReadsWhatItWouldAnswer(t *testing.T) {
+	t.Parallel()
 	var out relay
 	c := onFiles(t, 2, func(n *node) {
 		if n.name == "n1" {
@@ -119,6 +120,7 @@ func TestWhoReadsBesideThePrimaryReadsWhatItWouldAnswer(t *testing.T) {
 }
 
 func TestNothingIsReadBesideAPrimaryThatMayNotAnswer(t *testing.T) {
+	t.Parallel()
 	for _, what := range []string{"the session is fenced", "the lease is over", "there is another epoch", "the disk is lost", "the node has stopped"} {
 		c := onFiles(t, 2, func(*node) {})
 		c.makeGroup(1, 0, 1)
@@ -164,6 +166,7 @@ func openFile(name string, m *wire.FilesBeside) (object.ChunkFile, error) {
 // A file that is asked for while something is done to it may be another by the end of that, and a
 // primary that has yielded does not know what the next one writes.
 func TestWhatWasGivenDuringAChangeIsGivenAnew(t *testing.T) {
+	t.Parallel()
 	c := onFiles(t, 1, func(*node) {})
 	c.makeGroup(1, 0)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -191,6 +194,7 @@ func TestWhatWasGivenDuringAChangeIsGivenAnew(t *testing.T) {
 
 // Who reads while another writes is told what was acknowledged before, or what is being written.
 func TestAnObjectStoreReadsBesideThePrimary(t *testing.T) {
+	t.Parallel()
 	var out relay
 	c := onFiles(t, 1, func(*node) {})
 	c.makeGroup(1, 0)

@@ -7,6 +7,7 @@ import (
 )
 
 func TestWhatIsWrittenIsRead(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 3)
 	c.makeGroup(1, 0, 1, 2)
 	c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -22,6 +23,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 }
 
 func TestWritesGoOnWhenAMemberDiesAndItCatchesUp(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 3)
 	c.makeGroup(1, 0, 1, 2)
 	c.mustWrite(1, 5, 0, 0, pattern(256<<10, 1))
@@ -47,6 +49,7 @@ func TestWritesGoOnWhenAMemberDiesAndItCatchesUp(t *testing.T) {
 }
 
 func TestANewPrimaryServesWhatWasAcknowledged(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 3)
 	c.makeGroup(1, 0, 1, 2)
 	for i := range uint32(16) {

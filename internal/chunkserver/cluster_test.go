@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -378,7 +379,8 @@ func (n *node) start() {
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: n.name, Incarnation: ashlar.Incarnation(rand.Uint64() | 1), Secret: testSecret}
 	n.srv = rpc.NewServer(id, rpc.ServerOptions{Local: n.local, Logger: n.logger()})
 	n.cli = rpc.NewClient(id, rpc.ClientOptions{Dial: n.out.dialer()})
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	// The port stays reserved after a kill, so that no node of a parallel test gets it.
+	ln, err := net.Listen("tcp", sockettest.Addr(n.c.tb))
 	if err != nil {
 		n.c.tb.Fatal(err)
 	}
@@ -403,7 +405,7 @@ func (n *node) start() {
 
 // stop ends a node in order.
 func (n *node) stop() {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := n.cs.Stop(ctx); err != nil {
 		n.c.tb.Error(n.name, err)
@@ -429,13 +431,13 @@ func (n *node) kill() {
 
 func (c *testbed) eventually(what string, ok func() bool) {
 	c.tb.Helper()
-	deadline := time.Now().Add(time.Minute)
+	deadline, tick := time.Now().Add(time.Minute), time.Tick(5*time.Millisecond)
 	for !ok() {
 		if time.Now().After(deadline) {
 			c.explain()
 			c.tb.Fatalf("never happened: %s", what)
 		}
-		<-time.After(5 * time.Millisecond)
+		<-tick
 	}
 }
 
@@ -514,7 +516,7 @@ func retryable(err error) bool {
 
 // hard repeats a request with a fresh map, as a client does.
 func (c *testbed) hard(id ashlar.PGID, try func(ctx context.Context, g *ashlar.Group, addr string, again bool) error) error {
-	deadline := time.Now().Add(20 * time.Second)
+	deadline, tick := time.Now().Add(time.Minute), time.Tick(5*time.Millisecond)
 	for again := false; ; again = true {
 		g := c.groupNow(id)
 		err := error(ashlar.NotReady)
@@ -526,7 +528,7 @@ func (c *testbed) hard(id ashlar.PGID, try func(ctx context.Context, g *ashlar.G
 		if err == nil || !retryable(err) || time.Now().After(deadline) {
 			return err
 		}
-		<-time.After(5 * time.Millisecond)
+		<-tick
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // toMember makes a request of a member as its primary does.
 func (c *testbed) toMember(from, to int, m wire.Message) {
 	c.tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := c.nodes[from].cli.Call(ctx, c.nodes[to].addr, m, nil); err != nil {
 		c.tb.Fatal(err)
@@ -43,6 +43,7 @@ func (c *testbed) wantEqual(t *testing.T) {
 // The primary has made a cut when the other member dies, which was in-sync in
 // that epoch. What it missed is what it has to be sent. I-5, I-10
 func TestAMemberThatMissedACutIsSentIt(t *testing.T) {
+	t.Parallel()
 	for _, retried := range []bool{true, false} { // before it is back
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
@@ -69,6 +70,7 @@ func TestAMemberThatMissedACutIsSentIt(t *testing.T) {
 // A member has made a cut when its primary is replaced by one that has not;
 // until the masters ask again, writes of the older generation go on. I-10
 func TestAMemberCutsAgainWhatWasWrittenSince(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(128<<10, 1))
@@ -86,6 +88,7 @@ func TestAMemberCutsAgainWhatWasWrittenSince(t *testing.T) {
 // A durable write is applied by one member when its primary dies, and made
 // equal on the other. Its retry is answered when it is durable there too.
 func TestARetryOfADurableWriteThatTookEffectIsDurableEverywhere(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 3)
 	c.makeGroup(1, 0, 1, 2)
 	c.mustWrite(1, 6, 0, 0, pattern(4096, 1))

@@ -32,6 +32,7 @@ func ticket(sid ashlar.SessionID) []byte {
 
 // What is answered without a socket is checked as what comes through one.
 func TestADirectReadIsCheckedAsAnyOther(t *testing.T) {
+	t.Parallel()
 	c, cli := besides(t)
 	cli.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
 		return call(&wire.Attach{Ticket: ticket(c.sid)}, nil)
@@ -83,6 +84,7 @@ func TestADirectReadIsCheckedAsAnyOther(t *testing.T) {
 // As much as one read may be is put where the caller wants it, unless a block of it
 // is damaged.
 func TestADirectReadIsOfUpToIOMax(t *testing.T) {
+	t.Parallel()
 	c, cli := besides(t)
 	cli.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
 		return call(&wire.Attach{Ticket: ticket(c.sid)}, nil)
@@ -112,6 +114,7 @@ func TestADirectReadIsOfUpToIOMax(t *testing.T) {
 
 // A write is done by who asks, checked as any other and done once.
 func TestADirectWriteIsCheckedAsAnyOther(t *testing.T) {
+	t.Parallel()
 	c, cli := besides(t)
 	cli.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
 		return call(&wire.Attach{Ticket: ticket(c.sid)}, nil)
@@ -167,6 +170,7 @@ func TestADirectWriteIsCheckedAsAnyOther(t *testing.T) {
 // Who writes in the process of the primary is held up by no disk that stalls, neither by that
 // of the primary: he may ask again, and it is done once.
 func TestADirectWriteWaitsForNoDiskThatStalls(t *testing.T) {
+	t.Parallel()
 	for victim, name := range []string{"the primary's", "a member's"} {
 		t.Run(name, func(t *testing.T) {
 			local := rpc.NewLocal()

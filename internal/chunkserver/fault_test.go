@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -69,6 +70,7 @@ func (n *node) spoil(blocks ...int64) {
 }
 
 func TestADamagedBlockIsAnsweredFromAnotherMemberAndMended(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -83,6 +85,7 @@ func TestADamagedBlockIsAnsweredFromAnotherMemberAndMended(t *testing.T) {
 }
 
 func TestAWriteIntoADamagedBlockMendsIt(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	for i := range 2 {
@@ -101,13 +104,13 @@ func TestAWriteIntoADamagedBlockMendsIt(t *testing.T) {
 func (c *testbed) scrub(t *testing.T) (damaged, repaired uint64) {
 	for _, n := range c.nodes {
 		var rep wire.ScrubReply
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		if err := c.nodes[0].cli.Call(ctx, n.addr, &wire.Scrub{Start: true}, &rep); err != nil {
 			t.Fatal(err)
 		}
 		cancel()
 		c.eventually("scrub done", func() bool {
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
 			if err := c.nodes[0].cli.Call(ctx, n.addr, &wire.Scrub{}, &rep); err != nil {
 				t.Fatal(err)
@@ -122,6 +125,7 @@ func (c *testbed) scrub(t *testing.T) (damaged, repaired uint64) {
 // A damaged block counts once, on the disk that has it, and as mended when it is: else
 // status calls the disk damaged for good.
 func TestScrubFindsAndRepairsDamageOnAnyMember(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 3)
 	c.makeGroup(1, 0, 1, 2)
 	c.makeGroup(2, 1, 2, 0)
@@ -154,6 +158,7 @@ func TestScrubFindsAndRepairsDamageOnAnyMember(t *testing.T) {
 // A member that differs and can not be made equal now, here for want of room, is
 // no damage of the primary's disk: nobody could ever mend that.
 func TestADifferenceThatStaysIsNotHeldAgainstThePrimary(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	want := pattern(64<<10, 1)
@@ -181,6 +186,7 @@ func TestADifferenceThatStaysIsNotHeldAgainstThePrimary(t *testing.T) {
 }
 
 func TestSyncedDataSurvivesThatEveryMachineLosesPower(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	for i := range uint32(8) {
@@ -218,6 +224,7 @@ func TestSyncedDataSurvivesThatEveryMachineLosesPower(t *testing.T) {
 }
 
 func TestEveryProcessKilledLosesNothing(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 3)
 	c.makeGroup(1, 0, 1, 2)
 	for i := range uint32(8) {
@@ -239,6 +246,7 @@ func TestEveryProcessKilledLosesNothing(t *testing.T) {
 }
 
 func TestANewMemberGetsEverything(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 3)
 	c.makeGroup(1, 0, 1)
 	for i := range uint32(5) {
@@ -262,6 +270,7 @@ func TestANewMemberGetsEverything(t *testing.T) {
 }
 
 func TestDeletedChunksGoFromAMemberThatWasAway(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	for l := range ashlar.LayerID(3) {
@@ -292,6 +301,7 @@ func TestDeletedChunksGoFromAMemberThatWasAway(t *testing.T) {
 // TestRandomKillsLoseNothing writes from several sessions at once while nodes
 // are killed and started, one at a time, and then compares every block.
 func TestRandomKillsLoseNothing(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 3)
 	c.makeGroup(1, 0, 1, 2)
 	c.makeGroup(2, 1, 2, 0)
@@ -299,6 +309,7 @@ func TestRandomKillsLoseNothing(t *testing.T) {
 	var wg sync.WaitGroup
 	last := make([][]byte, 8)
 	logs := make([][]string, 8)
+	var writes atomic.Int64
 	for w := range last {
 		wg.Go(func() {
 			rng := rand.New(rand.NewPCG(uint64(w), 1))
@@ -317,18 +328,23 @@ func TestRandomKillsLoseNothing(t *testing.T) {
 					return
 				}
 				copy(shadow[off:], data)
+				writes.Add(1)
 				g := c.groupNow(ashlar.PGID(1 + w%2))
 				logs[w] = append(logs[w], fmt.Sprintf("%d+%d e%d", off, len(data), g.Epoch))
 			}
 		})
 	}
 	rng := rand.New(rand.NewPCG(3, 4))
+	awaitWrites := func() {
+		want := writes.Load() + rng.Int64N(100)
+		c.eventually("more writes", func() bool { return writes.Load() >= want || t.Failed() })
+	}
 	for range 6 {
 		i := rng.IntN(3)
-		<-time.After(time.Duration(rng.IntN(60)) * time.Millisecond)
+		awaitWrites()
 		c.nodes[i].kill()
 		c.dead(i)
-		<-time.After(time.Duration(rng.IntN(60)) * time.Millisecond)
+		awaitWrites()
 		c.nodes[i].start()
 		c.eventually(fmt.Sprintf("in-sync after node %d", i), func() bool { return c.inSync(1) == 3 && c.inSync(2) == 3 })
 	}

@@ -39,7 +39,7 @@ func (c *testbed) writeBy(cli *rpc.Client, sid ashlar.SessionID, data []byte, se
 	g := c.groupNow(1)
 	w := c.makeWrite(&g, 5, 0, 0, data, seq)
 	w.Session = sid
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	return cli.Call(ctx, g.Members[g.Primary()].Addr, w, nil)
 }
@@ -65,6 +65,7 @@ func (c *testbed) wantBlock(t *testing.T, cli *rpc.Client, sid ashlar.SessionID,
 // A client is paused with a write in flight. Its session is lost, another
 // client writes the same block, the first wakes. I-7
 func TestAWriteOfAPausedClientNeverLandsOnceItsSessionIsFenced(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	var r relay
@@ -90,6 +91,7 @@ func TestAWriteOfAPausedClientNeverLandsOnceItsSessionIsFenced(t *testing.T) {
 // A read waits for a write of the same block. Meanwhile its session is lost: what it would be
 // told may have been changed by others, or deleted, since. I-7
 func TestAReadThatWaitsWhenItsSessionIsFencedIsNotAnswered(t *testing.T) {
+	t.Parallel()
 	var r relay
 	c := newTestbedWith(t, 2, func(n *node) {
 		if n.name == "n1" {
@@ -121,6 +123,7 @@ func TestAReadThatWaitsWhenItsSessionIsFencedIsNotAnswered(t *testing.T) {
 
 // A client is killed, and what it had sent is in its socket still. I-7
 func TestBytesLeftInAKilledWritersSocketAreHarmless(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	var r relay
@@ -149,6 +152,7 @@ func TestBytesLeftInAKilledWritersSocketAreHarmless(t *testing.T) {
 // primary and takes a write of the same block, the first wakes: the members
 // refuse what it had sent, and it answers nobody. I-4, I-6, I-7
 func TestAPausedPrimaryNeitherAnswersNorReplicatesWhenItWakes(t *testing.T) {
+	t.Parallel()
 	var r relay
 	c := newTestbedWith(t, 3, func(n *node) {
 		if n.name == "n1" {
@@ -181,7 +185,7 @@ func TestAPausedPrimaryNeitherAnswersNorReplicatesWhenItWakes(t *testing.T) {
 	}
 	r.release()
 	// It wakes: reads and writes of those who still believe in it.
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	wantKind(t, c.client.Call(ctx, old.Members[0].Addr, &wire.Read{Address: c.address(&old, 5, 0), Len: 8192}, &wire.ReadReply{}), ashlar.NoLease)
 	wantKind(t, c.client.Call(ctx, old.Members[0].Addr, c.makeWrite(&old, 5, 0, 0, pattern(8192, 4), c.nextSeq()), nil), ashlar.NoLease)

@@ -42,6 +42,7 @@ func (n *node) spoilFiles(t *testing.T, zeroed bool) {
 // A process is killed, and its disk has lost the headers of chunks when the next one begins: that
 // can not tell them from chunks whose first write was cut short, and is sent them.
 func TestChunksWithoutAHeaderAreSentToWhoWasKilled(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	want := pattern(64<<10, 1)
@@ -64,6 +65,7 @@ func TestChunksWithoutAHeaderAreSentToWhoWasKilled(t *testing.T) {
 // the one before was killed, or its machine lost power. That there was one shows: the chunk is not
 // taken for one whose first write was cut short, which reads as zeros.
 func TestTheLastCopyOfAChunkThatLostItsHeaderIsNoHole(t *testing.T) {
+	t.Parallel()
 	for _, boot := range []string{"boot 1", "boot 2"} {
 		t.Run(boot, func(t *testing.T) {
 			c := newTestbed(t, 1)
@@ -96,6 +98,7 @@ func (c *testbed) lead(i int) {
 // A chunk whose header one member can not read is whole on the others: none may refuse it,
 // or throw a good copy out.
 func TestADamagedHeaderOfAChunkIsMended(t *testing.T) {
+	t.Parallel()
 	for name, zeroed := range map[string]bool{"bit": false, "page": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestbed(t, 3)
@@ -149,6 +152,7 @@ func TestADamagedHeaderOfAChunkIsMended(t *testing.T) {
 // afterwards, by a fault of the disk that goes away: on the last member, what it
 // holds was perhaps synced, and there is no other copy.
 func TestAChunkWhoseHeaderCanNotBeReadForAWhileIsKept(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 1)
 	c.makeGroup(1, 0)
 	n := c.nodes[0]
@@ -193,6 +197,7 @@ func TestAChunkWhoseHeaderCanNotBeReadForAWhileIsKept(t *testing.T) {
 // A disk whose identity can not be read at the start is left out; the node
 // registers without it, and with it once it can be.
 func TestADiskThatDoesNotOpenIsLeftOutAndTriedAgain(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	want := pattern(64<<10, 1)

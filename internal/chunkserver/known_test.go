@@ -20,6 +20,7 @@ import (
 // A node that starts before its disk is mounted leaves it out: an empty
 // directory in which it had one is not made a new disk, until it is told so.
 func TestAMountPointWhoseDiskIsMissingIsNotMadeANewDisk(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(5000, 1))
@@ -68,6 +69,7 @@ func TestAMountPointWhoseDiskIsMissingIsNotMadeANewDisk(t *testing.T) {
 // A disk that failed a sync may lack what the kernel had taken and then gave up, though
 // its machine went on. Its node is started again: it is sent that, and not believed. I-8
 func TestADiskThatFailedIsSentWhatItHadNotSynced(t *testing.T) {
+	t.Parallel()
 	var broken atomic.Bool
 	c := newTestbedWith(t, 2, func(n *node) {
 		if n.name == "n2" {
@@ -157,6 +159,7 @@ func FuzzKnownDisks(f *testing.F) {
 // ext4 is made read-only when its journal fails: no lock file can be opened there any more,
 // though nobody has the disk. The node goes on with its other disks, its master included.
 func TestADiskThatWasMadeReadOnlyIsLeftOut(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "failed"}} })
 	n := c.nodes[0]
 	n.stop()
@@ -174,6 +177,7 @@ func TestADiskThatWasMadeReadOnlyIsLeftOut(t *testing.T) {
 }
 
 func TestDamageInTheDataDirectoryDoesNotStopAChunkserver(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"node/chunkserver", "node/disks"} {
 		c := newTestbed(t, 1)
 		n := c.nodes[0]
@@ -193,6 +197,7 @@ func TestDamageInTheDataDirectoryDoesNotStopAChunkserver(t *testing.T) {
 
 // The damaged line may be that of a disk which is not mounted.
 func TestNoDiskIsFormattedWhileTheListOfDisksIsDamaged(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "second"}} })
 	n := c.nodes[0]
 	n.stop()

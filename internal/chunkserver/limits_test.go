@@ -9,6 +9,7 @@ import (
 )
 
 func TestFullTablesRefuseInsteadOfForgetting(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 1, func(n *node) { n.limits = Limits{TombstonesKept: 1, TombstonesMax: 2, DeletedMax: 5} })
 	c.makeGroup(1, 0)
 	data := pattern(4096, 1)
@@ -33,6 +34,7 @@ func TestFullTablesRefuseInsteadOfForgetting(t *testing.T) {
 }
 
 func TestFullTablesForgetEntriesThatAreOldEnough(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 1, func(n *node) {
 		n.limits = Limits{TombstonesKept: 1, TombstonesMax: 2, TombstoneAge: time.Nanosecond, DeletedMax: 2, DeletedAge: time.Nanosecond}
 	})
@@ -53,6 +55,7 @@ func TestFullTablesForgetEntriesThatAreOldEnough(t *testing.T) {
 // A request for a cut that arrives again must not cut newer data, however many other
 // objects were used in between.
 func TestACutIsRememberedAmongManyOthers(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 1)
 	c.makeGroup(1, 0)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

@@ -12,6 +12,7 @@ import (
 // A client outlives a failure between its write and its sync. The sync fails, once, exactly if
 // no replica is sure to have kept the write.
 func TestASyncReportsWritesThatAPowerLossUndid(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name           string
 		nodes          int // that fail

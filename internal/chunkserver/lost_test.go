@@ -15,6 +15,7 @@ import (
 
 // What differs or is damaged beside a block that nobody has is mended by a scrub.
 func TestAScrubMendsWhatIsBesideABlockThatNobodyHas(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	want := pattern(64<<10, 1)
@@ -36,6 +37,7 @@ func TestAScrubMendsWhatIsBesideABlockThatNobodyHas(t *testing.T) {
 
 // The epoch changes while a group is scrubbed. What comes after is compared all the same.
 func TestAScrubGoesOnInTheNextEpoch(t *testing.T) {
+	t.Parallel()
 	var once sync.Once
 	var armed atomic.Bool
 	c := &testbed{}
@@ -84,6 +86,7 @@ func (n *node) damageHeader(t *testing.T) {
 // A sector of the last copy can not be read any more, as is found when a disk is
 // replaced. That is one block: all others are copied, and the group has its copies again.
 func TestABlockThatNobodyHasKeepsNothingElseFromBeingCopied(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
 	c.makeGroup(1, 0)
 	const chunks = 4
@@ -137,6 +140,7 @@ func TestABlockThatNobodyHasKeepsNothingElseFromBeingCopied(t *testing.T) {
 // The member that returns has whole what is damaged on the last one, in a region that
 // changed meanwhile: its block is the one that was noted, and not overwritten.
 func TestABlockThatOnlyOneWhoReturnsHasIsTakenFromThere(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
 	c.makeGroup(1, 0, 1)
 	want := pattern(64<<10, 1)
@@ -157,6 +161,7 @@ func TestABlockThatOnlyOneWhoReturnsHasIsTakenFromThere(t *testing.T) {
 // Nobody can read the header of a chunk any more, or its file is gone from the last
 // disk. A new copy does not show zeros for it, and has all others.
 func TestAChunkThatNobodyCanReadKeepsNothingElseFromBeingCopied(t *testing.T) {
+	t.Parallel()
 	for _, how := range []string{"header", "file"} {
 		t.Run(how, func(t *testing.T) {
 			c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
@@ -194,6 +199,7 @@ func TestAChunkThatNobodyCanReadKeepsNothingElseFromBeingCopied(t *testing.T) {
 // The file of a chunk is gone from the last disk, and one that returns has it, perhaps as
 // it was long ago. That is not served, nor destroyed, and everything else is copied.
 func TestWhatOnlyOneWhoReturnsHasIsSetAside(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
 	c.makeGroup(1, 0, 1)
 	old := pattern(4096, 1)
@@ -232,6 +238,7 @@ func TestWhatOnlyOneWhoReturnsHasIsSetAside(t *testing.T) {
 // The header is damaged on the last disk, and one that returns has the chunk as it was:
 // its header will do, its data not.
 func TestAHeaderComesFromOneWhoReturns(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Nanosecond })
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))

@@ -10,6 +10,7 @@ import (
 
 // A scrub has the chunks on every member note what their files are called now.
 func TestAScrubRefreshesTheNamesOnAllMembers(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 3)
 	c.makeGroup(1, 0, 1, 2)
 	origin := wire.Origin{Owner: 77, Hint: "main:/old"}

@@ -12,7 +12,7 @@ import (
 // once makes one attempt at the primary.
 func (c *testbed) once(id ashlar.PGID, m wire.Message, reply wire.Message) error {
 	g := c.groupNow(id)
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	return c.client.Call(ctx, g.Members[g.Primary()].Addr, m, reply)
 }
@@ -20,7 +20,7 @@ func (c *testbed) once(id ashlar.PGID, m wire.Message, reply wire.Message) error
 // fromLeader makes one attempt as the masters do.
 func (c *testbed) fromLeader(id ashlar.PGID, m wire.Message) error {
 	g := c.groupNow(id)
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	return c.nodes[0].cli.Call(ctx, g.Members[g.Primary()].Addr, m, nil)
 }
@@ -34,6 +34,7 @@ func wantKind(t *testing.T, err error, k ashlar.Kind) {
 
 // I-4
 func TestAStaleEpochIsRefused(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -43,7 +44,7 @@ func TestAStaleEpochIsRefused(t *testing.T) {
 	wantKind(t, c.once(1, c.makeWrite(&old, 5, 0, 0, pattern(4096, 3), c.nextSeq()), nil), ashlar.WrongEpoch)
 	// A member refuses it too, from whomever.
 	w := c.makeWrite(&old, 5, 0, 0, pattern(4096, 3), c.nextSeq())
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	err := c.nodes[0].cli.Call(ctx, old.Members[1].Addr, &wire.Replicate{Disk: old.Members[1].Disk, Op: 1000, Write: *w}, nil)
 	wantKind(t, err, ashlar.WrongEpoch)
@@ -56,6 +57,7 @@ func TestAStaleEpochIsRefused(t *testing.T) {
 
 // I-7
 func TestALateWriteIsNotApplied(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1)) // sequence 1
@@ -78,6 +80,7 @@ func TestALateWriteIsNotApplied(t *testing.T) {
 
 // I-7
 func TestAFencedSessionIsCutOffAndTheFenceAcknowledged(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -104,7 +107,7 @@ func TestAFencedSessionIsCutOffAndTheFenceAcknowledged(t *testing.T) {
 	wantKind(t, c.once(1, c.makeWrite(&g, 5, 0, 0, pattern(4096, 2), c.nextSeq()), nil), ashlar.NoSession)
 	wantKind(t, c.once(1, &wire.Read{Address: c.address(&g, 5, 0), Len: 4096}, &wire.ReadReply{}), ashlar.NoSession)
 	// Another session, on another connection, is served.
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	a := c.address(&g, 5, 0)
 	a.Session = 8
@@ -118,6 +121,7 @@ func TestAFencedSessionIsCutOffAndTheFenceAcknowledged(t *testing.T) {
 
 // I-10
 func TestACutRaisesTheGenerationEverywhere(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	for i := range uint32(3) {
@@ -191,6 +195,7 @@ func TestACutRaisesTheGenerationEverywhere(t *testing.T) {
 }
 
 func TestAPrimaryYieldsAndResumes(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -209,6 +214,7 @@ func TestAPrimaryYieldsAndResumes(t *testing.T) {
 // A write is under way when the primary is asked to yield: it consents as soon as that is
 // over, not when the masters give up waiting.
 func TestAPrimaryYieldsWhenWhatItAdmittedIsDone(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 1)
 	c.makeGroup(1, 0)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -234,6 +240,7 @@ func TestAPrimaryYieldsWhenWhatItAdmittedIsDone(t *testing.T) {
 
 // I-6
 func TestWithoutALeaseNothingIsAnswered(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 1)
 	c.makeGroup(1, 0)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -254,6 +261,7 @@ func TestWithoutALeaseNothingIsAnswered(t *testing.T) {
 }
 
 func TestALostSessionIsFollowedByANewIncarnation(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -270,6 +278,7 @@ func TestALostSessionIsFollowedByANewIncarnation(t *testing.T) {
 }
 
 func TestAGroupThatIsNotListedIsDeleted(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.makeGroup(2, 0, 1)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestCopyingIsSlowedDownWhenClientsWaitLonger(t *testing.T) {
+	t.Parallel()
 	const most = 200 << 20
 	var p pace
 	now := clock.Time(0)
@@ -57,6 +58,7 @@ func (s *still) Now() clock.Time { return s.now }
 
 // One pool may be repaired slowly only. Others are repaired as fast as without it.
 func TestAPoolThatIsRepairedSlowlySlowsNoOther(t *testing.T) {
+	t.Parallel()
 	const slow, fast, unit = 1, 2, copyUnit
 	clk := &still{Clock: clock.Real}
 	b := newBudget(clk, 200<<20)

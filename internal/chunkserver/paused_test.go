@@ -10,6 +10,7 @@ import (
 // The repair of one pool is paused. Other pools are made redundant again meanwhile, and that one
 // when it goes on.
 func TestAPausedPoolHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	const paused = 3 * catchupParallel // groups; one more is in another pool
 	for id := ashlar.PGID(1); id <= paused+1; id++ {

@@ -37,6 +37,7 @@ func (h *history) check(q *wire.CheckPositions, reply *wire.PositionReply) error
 }
 
 func TestAChunkserverObeysNoMastersThatAreBehindItsDisks(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 1)
 	n, h := c.nodes[0], &c.leader.history
 	recorded := func() uint64 {
@@ -69,6 +70,7 @@ func TestAChunkserverObeysNoMastersThatAreBehindItsDisks(t *testing.T) {
 }
 
 func TestADiskGetsItsFirstPositionBeforeItServes(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 1)
 	n, h := c.nodes[0], &c.leader.history
 	n.stop()
@@ -84,6 +86,7 @@ func TestADiskGetsItsFirstPositionBeforeItServes(t *testing.T) {
 }
 
 func TestTheFirstPositionIsSyncedEvenIfTheFileExists(t *testing.T) {
+	t.Parallel()
 	disk := vfs.NewMem()
 	p := &positionFile{fs: disk, name: "/" + PositionName, cluster: testCluster}
 	want := wire.Position{Term: 1, Index: 2, Nonce: 3}

@@ -12,6 +12,7 @@ import (
 // Each registration of a disk has a higher number than the last, be it by one process or by
 // the next. A disk that is put back to what it had been comes with one that was used.
 func TestADiskThatWasPutBackComesWithAUsedNumber(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 1)
 	n, f := c.nodes[0], c.leader
 	registered := func(times int) wire.Life {
@@ -61,6 +62,7 @@ func TestADiskThatWasPutBackComesWithAUsedNumber(t *testing.T) {
 // what was written later in that: all of it is sent, not what changed in later epochs. I-5
 // Be it that its node was started again in between, or only that time went by.
 func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
+	t.Parallel()
 	for _, started := range []bool{true, false} {
 		t.Run(fmt.Sprintf("started in between %v", started), func(t *testing.T) {
 			c := newTestbedWith(t, 2, func(n *node) {
@@ -101,6 +103,7 @@ func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
 // The last in-sync member takes a write that no other member has. A snapshot of its disk from
 // before that must be recognized, however new it is.
 func TestTheNumberOfADiskRisesWhenItIsWrittenAlone(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

@@ -12,6 +12,7 @@ import (
 
 // One block that can not be copied must not have all others copied again and again.
 func TestACatchUpThatFailedGoesOnWhereItWas(t *testing.T) {
+	t.Parallel()
 	c := newTestbedWith(t, 2, func(n *node) { n.patience = time.Hour })
 	c.makeGroup(1, 0, 1)
 	c.nodes[1].kill()
@@ -50,6 +51,7 @@ func TestACatchUpThatFailedGoesOnWhereItWas(t *testing.T) {
 // A member that receives much syncs it while more comes: what it would leave for its end
 // holds up the group then.
 func TestWhatACatchUpBringsIsSyncedMeanwhile(t *testing.T) {
+	t.Parallel()
 	const n, most = 32, syncEvery + syncEvery/2 // MiB, and bytes: a sync takes its time to begin
 	var mu sync.Mutex
 	written, synced := 0, 0

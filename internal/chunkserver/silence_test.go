@@ -9,6 +9,7 @@ import (
 // Two nodes do not reach each other, and both reach the masters: they are told so by
 // the primary, for as long as it lasts.
 func TestThePrimaryTellsOfAMemberThatDoesNotAnswer(t *testing.T) {
+	t.Parallel()
 	var r relay
 	c := newTestbedWith(t, 2, func(n *node) {
 		if n.name == "n1" {

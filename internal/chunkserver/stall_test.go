@@ -88,6 +88,7 @@ func (s *stuckFS) holds() int {
 // Whichever member's disk stalls, writes go on without it, what it was writing lands
 // on nobody's later write, and it is in-sync again when it answers.
 func TestADiskThatStallsIsLeftOutUntilItAnswers(t *testing.T) {
+	t.Parallel()
 	for victim, name := range []string{"the primary's", "a member's"} {
 		t.Run(name, func(t *testing.T) {
 			var s *stuckFS
@@ -128,6 +129,7 @@ func TestADiskThatStallsIsLeftOutUntilItAnswers(t *testing.T) {
 // What a lost session had is not kept from others until a disk answers on which a write
 // of it hangs.
 func TestAFenceWaitsForNoDiskThatStalls(t *testing.T) {
+	t.Parallel()
 	var s *stuckFS
 	c := newTestbedWith(t, 2, func(n *node) {
 		if n.name == "n1" {
@@ -152,6 +154,7 @@ func TestAFenceWaitsForNoDiskThatStalls(t *testing.T) {
 // A sync that fails in the end is what a failed disk looks like: nobody knows what it
 // lost (I-8).
 func TestADiskThatFailsAfterItStalledStaysOut(t *testing.T) {
+	t.Parallel()
 	var s *stuckFS
 	c := newTestbedWith(t, 2, func(n *node) {
 		if n.name == "n2" {
@@ -188,6 +191,7 @@ func TestADiskThatFailsAfterItStalledStaysOut(t *testing.T) {
 // A node whose session is lost while one of its disks stalls serves with the others,
 // and a stop of it closes them.
 func TestADiskThatStallsHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
 	var s *stuckFS
 	c := newTestbedWith(t, 2, func(n *node) {
 		if n.name == "n1" {
@@ -224,6 +228,7 @@ func TestADiskThatStallsHoldsUpNoOther(t *testing.T) {
 }
 
 func TestASlowDiskIsNotTakenForOneThatStalls(t *testing.T) {
+	t.Parallel()
 	after, hang := int(stallAfter/stallPeriod), int(hangAfter/stallPeriod)
 	n := uint64(0)
 	working := func() uint64 { n++; return n }

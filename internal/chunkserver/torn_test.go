@@ -43,6 +43,7 @@ func (n *node) tear(rng *rand.Rand, layer uint64, chunk uint32, lo, hi int64) {
 // chunks are torn. What was synced is there; a block is as before or as after;
 // members are equal before anything is served (I-8, I-5).
 func TestTornChunksAreReconciledBeforeTheyAreServed(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(8) {
 		all := seed%2 == 0
 		t.Run(fmt.Sprintf("seed %d, all members %v", seed, all), func(t *testing.T) {
@@ -96,6 +97,7 @@ func TestTornChunksAreReconciledBeforeTheyAreServed(t *testing.T) {
 // the in-sync set for it. Blocks that are torn there are whole on another, which
 // had the same writes: those are served, and nothing is taken as it was read.
 func TestWhatIsTornOnTheLastMemberComesFromOneThatReturns(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(6) {
 		rng := rand.New(rand.NewPCG(seed, 6))
 		c := newTestbed(t, 2)
@@ -133,6 +135,7 @@ func TestWhatIsTornOnTheLastMemberComesFromOneThatReturns(t *testing.T) {
 // A member receives a write, misses its sync and loses power. Its older block must not replace
 // the primary's, which a later write to the same block has left torn. I-8.
 func TestAMemberThatMissedASyncDoesNotRepairATornBlock(t *testing.T) {
+	t.Parallel()
 	for name, old := range map[string][]byte{"new chunk": nil, "overwritten block": pattern(4096, 1)} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestbed(t, 2)
@@ -163,6 +166,7 @@ func TestAMemberThatMissedASyncDoesNotRepairATornBlock(t *testing.T) {
 
 // Such a member still repairs a block if it has the checksum that the primary recorded.
 func TestADamagedBlockOfASuspectChunkIsFoundByItsChecksum(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	want := pattern(4096, 1)
@@ -184,6 +188,7 @@ func TestADamagedBlockOfASuspectChunkIsFoundByItsChecksum(t *testing.T) {
 
 // Damage that a power loss brought back would be accepted as a torn write.
 func TestARepairSurvivesAPowerLoss(t *testing.T) {
+	t.Parallel()
 	for victim := range 2 {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
@@ -216,6 +221,7 @@ func (c *testbed) mustSync(layer ashlar.LayerID) {
 // power and with it what was not synced there. Whatever of that is served is
 // what both have in the end, although nothing was written since they were equal.
 func TestWhatTheLastMemberLostGoesFromTheOthersToo(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	const chunks = 3
@@ -277,7 +283,7 @@ func (c *testbed) accepted() (n uint64) {
 
 // equalMembers compares what the disks hold once all are in-sync.
 func (c *testbed) equalMembers(t *testing.T, chunks uint32) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	for i := range chunks {
 		k := chunkstore.Key{Group: 1, Layer: 5, Index: i}
@@ -298,6 +304,7 @@ func (c *testbed) equalMembers(t *testing.T, chunks uint32) {
 // has the file and nothing in it. It cannot tell whether that write was synced, so it takes
 // the data that reached the other disk. I-5, I-11
 func TestAChunkThatWasLostAtBirthComesFromAnotherMember(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))

@@ -63,6 +63,7 @@ func (c *testbed) awaitCommits() {
 }
 
 func TestAnIdleGroupReportsNoChange(t *testing.T) {
+	t.Parallel()
 	for i := range 2 {
 		c := oneStopped(t, i)
 		c.nodes[i].start()
@@ -75,6 +76,7 @@ func TestAnIdleGroupReportsNoChange(t *testing.T) {
 }
 
 func TestNoChangeCompletesBeforeTheMastersKnow(t *testing.T) {
+	t.Parallel()
 	order := func(m func(e ashlar.Epoch) wire.Message, reply wire.Message) func(*testbed) error {
 		return func(c *testbed) error {
 			g := c.groupNow(1)
@@ -121,6 +123,7 @@ func TestNoChangeCompletesBeforeTheMastersKnow(t *testing.T) {
 // A leader of an earlier release cannot log the report. The primary registers again, which
 // raises the epoch, and only then acknowledges the write.
 func TestAPromiseEndsWithTheLifeUnderAnOlderLeader(t *testing.T) {
+	t.Parallel()
 	c := oneStopped(t, 1)
 	before := c.groupNow(1)
 	c.leader.locked(func() { c.leader.released = true })
@@ -141,6 +144,7 @@ func (c *testbed) checkReplica() error {
 
 // A gateway syncs its images when it stops, so a shutdown has syncs that some members miss.
 func TestAReplicaThatMissedOnlyASyncSyncsAndIsUpToDate(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -159,6 +163,7 @@ func TestAReplicaThatMissedOnlyASyncSyncsAndIsUpToDate(t *testing.T) {
 }
 
 func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		leave func(*testbed, *node)
 		want  error
@@ -196,6 +201,7 @@ func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
 // One member has made a step of a merge and the other has not. The catch-up deletes the chunk
 // under its old name before it copies it, so the member is not up to date meanwhile.
 func TestACatchupReportsBeforeItModifiesAReplica(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

@@ -37,6 +37,7 @@ func (n *node) unlink(t *testing.T) {
 // Files of chunks vanish from a disk: rm(1), fsck(8). What they held is read from the
 // other member, and made anew, whoever finds it first: a reader, a writer, a scrub.
 func TestAChunkWhoseFileIsGoneComesFromAnotherMember(t *testing.T) {
+	t.Parallel()
 	for i, who := range []string{"the primary", "another member"} {
 		t.Run(who, func(t *testing.T) {
 			c := newTestbed(t, 2)
@@ -78,6 +79,7 @@ func TestAChunkWhoseFileIsGoneComesFromAnotherMember(t *testing.T) {
 // Of a chunk whose file is gone on the last in-sync member, the one that returns keeps
 // what it has: it is not told that there was never any.
 func TestAMemberThatReturnsKeepsWhatIsGoneElsewhere(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))

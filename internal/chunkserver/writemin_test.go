@@ -11,6 +11,7 @@ import (
 // A pool's write-min is a promise about every write, also one that is under way when a
 // copy is lost.
 func TestNothingIsAcknowledgedOnFewerCopiesThanWriteMin(t *testing.T) {
+	t.Parallel()
 	c := newTestbed(t, 2)
 	c.leader.mu.Lock()
 	c.leader.rules = []wire.PoolRule{{Pool: 0, Copies: 2}}

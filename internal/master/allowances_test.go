@@ -39,6 +39,7 @@ func TestAllowancesTogetherAreNoMoreThanDisksKeep(t *testing.T) {
 
 // Clients are allowed nothing in a pool before every disk has told that it keeps something.
 func TestAnAllowanceIsOfWhatEveryDiskKeeps(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	servers := []*fakeServer{c.fakeServer("n1", 1, 1), c.fakeServer("n2", 1, 2)}

@@ -14,6 +14,7 @@ import (
 // I-10: a clone is answered when every group has frozen the layer. What somebody
 // has buffered of its source comes before.
 func TestACloneWaitsForWhoWritesItsSource(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
@@ -45,6 +46,7 @@ func TestACloneWaitsForWhoWritesItsSource(t *testing.T) {
 // and with it the clone, once whoever has a lease on the directory has given it back.
 // When the clone is removed the layers are merged.
 func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
@@ -88,6 +90,7 @@ func TestANewLeaderEndsTheCloneWithItsFreeze(t *testing.T) {
 // A file that somebody has only looked at is not open: it can be replaced. One that
 // is open can not.
 func TestAFileThatIsOnlyCachedCanBeReplaced(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.fakeServer("s1", 1, 1)

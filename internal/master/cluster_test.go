@@ -207,7 +207,7 @@ func (c *cluster) peer(name string) Peer {
 }
 
 func (c *cluster) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	c.t.Cleanup(cancel)
 	return ctx
 }
@@ -215,11 +215,11 @@ func (c *cluster) ctx() context.Context {
 // eventually polls until ok; the deadline is for broken code only.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
+	tick := time.Tick(5 * time.Millisecond)
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-tick {
 		if ok() {
 			return
 		}
-		<-time.After(5 * time.Millisecond)
 	}
 	t.Fatalf("not in time: %s", what)
 }
@@ -284,6 +284,7 @@ func (c *cluster) makeVolume(conn *masterconn.Conn) ashlar.Inode {
 }
 
 func TestThreeMastersElectServeAndSurviveTheLossOfTheirLeader(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	conn := c.dial("client")

@@ -29,6 +29,7 @@ func (h *holder) returnLocks(ino ashlar.Inode) {
 // Whoever asks for a lock of a file of which another session grants them finds what is held
 // there, and nothing else in the way.
 func TestLocksThatASessionGrantsAreKnownToWhoAsks(t *testing.T) {
+	t.Parallel()
 	c, h, other, _, file := leased(t)
 	ino := file.Attr.Inode
 	asks := func(what string, m, reply wire.Message) {
@@ -82,6 +83,7 @@ func TestLocksThatASessionGrantsAreKnownToWhoAsks(t *testing.T) {
 // I-7: locks that a session grants outlive the leader, and go when it is lost and fenced. A
 // list does not wait for that.
 func TestLocksThatALostSessionGrantedGoOnceItIsFenced(t *testing.T) {
+	t.Parallel()
 	c, h, other, _, file := leased(t)
 	ino := file.Attr.Inode
 	h.delegate(ino)

@@ -15,6 +15,7 @@ import (
 )
 
 func TestLayersOfAGroupThatIsAwayDoNotHoldUpTheDeletionOfOthers(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	away, here := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -60,6 +61,7 @@ func anyGroup(f *fakeServer) ashlar.PGID {
 // A change that reads what it wrote, and then fails, is answered although no
 // batch comes of it.
 func TestAChangeThatTakesItsWritesBackIsAnswered(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	l := c.leader().master.lead.Load()
@@ -80,6 +82,7 @@ func TestAChangeThatTakesItsWritesBackIsAnswered(t *testing.T) {
 // I-10: a cut whose beginning came to be logged when its proposer did not know
 // is driven although nobody asks for it any more.
 func TestACutThatNobodyWaitsForIsMade(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.fakeServer("s1", 1, 1)
@@ -102,6 +105,7 @@ func TestACutThatNobodyWaitsForIsMade(t *testing.T) {
 // I-3: the operation that a cut was made for is done in the batch that ends
 // the cut, not after it.
 func TestATruncateIsDoneWithItsCut(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.fakeServer("s1", 1, 1)
@@ -130,6 +134,7 @@ func TestATruncateIsDoneWithItsCut(t *testing.T) {
 // for writing. What he writes could not be stored any more, nor could he give his lease back,
 // which the end of the cut would wait for.
 func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.fakeServer("s1", 1, 1)
@@ -164,6 +169,7 @@ func TestACutDoesNotBeginWhileOthersMayWrite(t *testing.T) {
 // cut, and with it the truncate: were its client's retry the first to do so,
 // others could have made the file longer, and it would be cut a second time.
 func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.fakeServer("s1", 1, 1)
@@ -192,6 +198,7 @@ func TestANewLeaderEndsTheTruncateWithItsCut(t *testing.T) {
 // I-3: a truncate whose session is lost while its cut is made is not refused
 // as if nothing had been done: it would be done again under another session.
 func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
@@ -219,6 +226,7 @@ func TestATruncateWhoseSessionIsLostHasAnUnknownOutcome(t *testing.T) {
 // A proposal loses its place, as when leadership was to be handed on and stayed: what was
 // proposed before it is in the log and is applied, though its evaluator has forgotten it.
 func TestLayersAreDeletedThoughTheirBatchWasForgotten(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	s := c.fakeServer("s1", 1, 1)

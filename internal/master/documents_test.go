@@ -15,6 +15,7 @@ func put(name string, version uint64) *wire.PutDocuments {
 
 // A watcher is told of changes under its prefix only, whoever leads.
 func TestDocumentsAreWatchedOverAChangeOfLeader(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	a, b := c.dial("a"), c.dial("b")
@@ -53,6 +54,7 @@ func TestDocumentsAreWatchedOverAChangeOfLeader(t *testing.T) {
 }
 
 func TestWhoComesBackLateIsToldThatSomethingChanged(t *testing.T) {
+	t.Parallel()
 	d := documents{revision: 2000, floor: 900, news: []changedDocument{{950, "a"}, {2000, "b"}}}
 	for _, q := range []struct {
 		prefix   string

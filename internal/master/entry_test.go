@@ -36,6 +36,7 @@ func TestABatchSurvivesItsEncoding(t *testing.T) {
 
 // I-3: a batch changes nothing in any place but its own.
 func TestABatchIsAppliedOnlyInItsPlace(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	m := c.leader().master

@@ -37,6 +37,7 @@ func eventsOf(ask func(q, reply wire.Message), kind string) []wire.Event {
 
 // I-3
 func TestAChangeThatIsSentAgainToTheNextLeaderIsOneEvent(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, lasting)
 	c.startAll()
 	ask, raw := c.asker(), c.clientRPC("desk:1")
@@ -68,6 +69,7 @@ type hasty struct{ wallClock }
 func (c *hasty) Now() clock.Time { return c.Clock.Now().Add(time.Duration(c.at.Load())) }
 
 func TestEventsAgeByHoursThatPassAndNotByTheTimeOfDay(t *testing.T) {
+	t.Parallel()
 	clk := &hasty{wallClock{Clock: clock.Real}}
 	c := newCluster(t, 1, func(cfg *Config) { lasting(cfg); cfg.Clock = clk })
 	c.startAll()
@@ -96,6 +98,7 @@ func TestEventsAgeByHoursThatPassAndNotByTheTimeOfDay(t *testing.T) {
 }
 
 func TestTheLargestCommitOfDocumentsHasRoomForItsEvents(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, lasting)
 	c.startAll()
 	m := new(wire.PutDocuments)
@@ -110,6 +113,7 @@ func TestTheLargestCommitOfDocumentsHasRoomForItsEvents(t *testing.T) {
 }
 
 func TestSigningInTakesNoRoomOfAdministrators(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, lasting)
 	c.startAll()
 	node := rpc.NewClient(rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "n9", Incarnation: 7, Secret: testSecret}, rpc.ClientOptions{})

@@ -64,6 +64,7 @@ func (f *fakeServer) report(fn func(*wire.DiskInfo)) {
 }
 
 func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 	c.startAll()
 	s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -121,6 +122,7 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 
 // Two nodes do not reach each other, and both reach the masters.
 func TestStatusTellsOfNodesThatDoNotReachEachOther(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 	c.startAll()
 	s1 := c.fakeServer("s1", 1, 1)
@@ -137,6 +139,7 @@ func TestStatusTellsOfNodesThatDoNotReachEachOther(t *testing.T) {
 
 // A master that can not write its log ends, and all fill up at the same pace.
 func TestStatusTellsOfDataDirectoriesWithoutRoom(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 	c.startAll()
 	c.fakeServer("s1", 1, 1)
@@ -152,6 +155,7 @@ func TestStatusTellsOfDataDirectoriesWithoutRoom(t *testing.T) {
 // A clock that is wrong harms no data, but times of new files are wrong with it, and only
 // status shows why.
 func TestStatusTellsOfClocks(t *testing.T) {
+	t.Parallel()
 	wall := &wallClock{Clock: clock.Real}
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Clock = 2, wall })
 	c.startAll()
@@ -171,6 +175,7 @@ func TestStatusTellsOfClocks(t *testing.T) {
 }
 
 func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 	c.startAll()
 	s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -193,6 +198,7 @@ func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
 }
 
 func TestANodeNotHeardOfIsNotCalledUp(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, 2*time.Second })
 	c.startAll()
 	c.fakeServer("s1", 1, 1)
@@ -204,6 +210,7 @@ func TestANodeNotHeardOfIsNotCalledUp(t *testing.T) {
 }
 
 func TestExplanationsArePagedAndRefuseWhatIsNotThere(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
 	c.startAll()
 	c.fakeServer("s1", 1, 1)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 // I-1, I-3: while leaders are killed, every exclusive create takes effect
 // exactly once: none is answered EEXIST by its own retry, none is lost.
 func TestAChangeTakesEffectOnceThroughLossesOfLeaders(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	admin := c.dial("admin")
@@ -29,6 +31,7 @@ func TestAChangeTakesEffectOnceThroughLossesOfLeaders(t *testing.T) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	made := make([][]string, 6)
+	var changes atomic.Int64
 	for w := range made {
 		conn := c.dial(fmt.Sprint("client ", w))
 		wg.Go(func() {
@@ -45,12 +48,14 @@ func TestAChangeTakesEffectOnceThroughLossesOfLeaders(t *testing.T) {
 					return
 				}
 				made[w] = append(made[w], name)
+				changes.Add(1)
 			}
 		})
 	}
 	for range 2 {
+		want := changes.Load() + 100
+		eventually(t, "changes are in flight", func() bool { return changes.Load() >= want || t.Failed() })
 		name := c.leader().name
-		<-time.After(150 * time.Millisecond) // let changes be under way
 		c.kill(name)
 		c.leader()
 		c.start(c.peer(name))
@@ -73,6 +78,7 @@ func TestAChangeTakesEffectOnceThroughLossesOfLeaders(t *testing.T) {
 // I-2: a leader that is cut off does not answer from its old state once
 // another has acknowledged a change.
 func TestALeaderThatIsCutOffDoesNotAnswer(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	conn := c.dial("client")
@@ -107,6 +113,7 @@ func TestALeaderThatIsCutOffDoesNotAnswer(t *testing.T) {
 }
 
 func TestAStoppedMasterCatchesUpFromACheckpoint(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(cfg *Config) { cfg.SnapshotThresholdBytes = 64 << 10 })
 	c.startAll()
 	conn := c.dial("client")
@@ -136,6 +143,7 @@ func TestAStoppedMasterCatchesUpFromACheckpoint(t *testing.T) {
 }
 
 func TestAClusterThatWasStoppedStartsAgain(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	conn := c.dial("client")
@@ -150,6 +158,7 @@ func TestAClusterThatWasStoppedStartsAgain(t *testing.T) {
 }
 
 func TestAMasterThatLostItsDataIsNotLetInUnderItsOldID(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	conn := c.dial("client")
@@ -210,6 +219,7 @@ func TestAMasterThatLostItsDataIsNotLetInUnderItsOldID(t *testing.T) {
 // All masters were killed, and one lost its disk. The others hold the log and know
 // of no leader yet: it must not vote with an empty log under its old id. I-1
 func TestAMasterThatLostItsDataDoesNotVoteWhenAllWereRestarted(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	conn := c.dial("client")
@@ -244,6 +254,7 @@ func TestAMasterThatLostItsDataDoesNotVoteWhenAllWereRestarted(t *testing.T) {
 }
 
 func TestMastersAreAddedAndRemovedOnline(t *testing.T) {
+	t.Parallel()
 	removed := make(chan struct{})
 	c := newCluster(t, 1, func(cfg *Config) {
 		if cfg.Name == "m1" {
@@ -290,6 +301,7 @@ func TestMastersAreAddedAndRemovedOnline(t *testing.T) {
 // I-6: a primary that consented to yield, and whose leader died before it
 // said what came of that, is told to go on by the next one.
 func TestANewLeaderLetsPrimariesThatYieldedGoOn(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	f := c.fakeServer("s1", 1, 1)
@@ -326,6 +338,7 @@ func TestANewLeaderLetsPrimariesThatYieldedGoOn(t *testing.T) {
 // A new leader fences a lost session although a primary does not say whether it goes on:
 // an image whose gateway was stopped together with the leader waits for that.
 func TestANewLeaderDoesNotWaitForASilentPrimary(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	f := c.fakeServer("s1", 1, 1)
@@ -357,6 +370,7 @@ func TestANewLeaderDoesNotWaitForASilentPrimary(t *testing.T) {
 // Who lost the leader asks the others, and hears of the next one when there is
 // one, not before.
 func TestAQuestionForAnotherLeaderIsHeldUntilThereIsOne(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	lead := c.leader().name

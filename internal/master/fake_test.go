@@ -34,6 +34,7 @@ type fakeServer struct {
 	ahead   time.Duration // its time of day
 	room    uint64        // beside its data directory, of 1 TiB
 	deaf    atomic.Bool   // it gets no answer from other members
+	renewed atomic.Int64  // how many renewals succeeded
 	autoAck bool          // acknowledge fences and catch-ups at once
 
 	mu       sync.Mutex
@@ -45,7 +46,7 @@ type fakeServer struct {
 	yields   []wire.Yield
 	lost     bool
 	silent   bool                      // it does not respond to wire.Yield
-	givenUp  int                       // of those
+	givenUp  int                       // how many of those requests timed out
 	optional map[wire.Kind]rpc.Handler // see handle
 }
 
@@ -104,8 +105,11 @@ func (f *fakeServer) serve() {
 			silent = f.silent
 		})
 		if silent {
+			began := time.Now()
 			<-ctx.Done()
-			f.snapshot(func() { f.givenUp++ })
+			if time.Since(began) > driveCall/2 { // otherwise the caller lost its leadership
+				f.snapshot(func() { f.givenUp++ })
+			}
 		}
 		return &wire.Empty{}, ctx.Err()
 	})
@@ -154,6 +158,9 @@ func (f *fakeServer) renew(ctx context.Context) {
 			}
 		})
 		err := f.leader.Call(ctx, m, &wire.ServerRenewReply{})
+		if err == nil {
+			f.renewed.Add(1)
+		}
 		if ashlar.KindOf(err) == ashlar.NoSession {
 			f.mu.Lock()
 			f.lost = true

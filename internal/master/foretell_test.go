@@ -48,6 +48,7 @@ func (s *sender) state(now clock.Time) (copying, bool) {
 // What is foretold of a repair comes true within a factor of two, at whatever
 // moment it is asked, although chunkservers have unequal parts and speeds.
 func TestARepairEndsWhenItWasForetold(t *testing.T) {
+	t.Parallel()
 	const (
 		by    = 500 * time.Millisecond // as renewals come
 		slack = 2 * time.Second
@@ -100,6 +101,7 @@ func TestARepairEndsWhenItWasForetold(t *testing.T) {
 }
 
 func TestWhoHasMostToSendIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	grown := func(d time.Duration, rate uint64) *speed {
 		s := &speed{}
 		for at := time.Duration(0); at <= d; at += 500 * time.Millisecond {

@@ -12,6 +12,7 @@ import (
 // good, though nothing of its sequence was ever evaluated: it was overtaken, and
 // must not take effect after what was asked for later.
 func TestARequestThatItsSessionGaveUpDoesNotComeLate(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.fakeServer("s1", 1, 1)

@@ -67,6 +67,7 @@ func ended(t *testing.T, what string, ch <-chan error) {
 // A lock held before a change of leader is held after it, who waited waits
 // again, and it passes to one of them only when it is given up.
 func TestLocksOutliveALeaderChange(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	a, b, third := c.dial("a"), c.dial("b"), c.dial("third")
@@ -99,6 +100,7 @@ func TestLocksOutliveALeaderChange(t *testing.T) {
 // A lost session's locks are released when it is fenced, and not before: what
 // it has under way must not be applied under another's lock. I-7
 func TestALostSessionsLocksGoOnceItIsFenced(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
@@ -138,6 +140,7 @@ func TestALostSessionsLocksGoOnceItIsFenced(t *testing.T) {
 
 // The locks of ended sessions are released by a later leader too.
 func TestANewLeaderReleasesWhatEndedSessionsHeld(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	conn := c.dial("client")
@@ -150,6 +153,7 @@ func TestANewLeaderReleasesWhatEndedSessionsHeld(t *testing.T) {
 
 // What is closed in order holds nothing when that is answered.
 func TestAClosedSessionHoldsNothing(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	a, b := c.dial("a"), c.dial("b")
@@ -169,6 +173,7 @@ func TestAClosedSessionHoldsNothing(t *testing.T) {
 // Who has gone is granted nothing: not one whose connection is lost, not one
 // that has withdrawn.
 func TestAWaiterThatIsGoneIsGrantedNothing(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	a, b, third := c.dial("a"), c.dial("b"), c.dial("third")
@@ -211,6 +216,7 @@ func TestAWaiterThatIsGoneIsGrantedNothing(t *testing.T) {
 
 // Two that wait for each other: the second is refused, across sessions.
 func TestADeadlockAcrossSessionsIsRefused(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	a, b := c.dial("a"), c.dial("b")
@@ -231,6 +237,7 @@ func TestADeadlockAcrossSessionsIsRefused(t *testing.T) {
 // A holder hears that its lock is in the way, and a conversion lets the waiter
 // in.
 func TestAHolderHearsThatItsLockIsWanted(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	a, b := c.dial("a"), c.dial("b")
@@ -269,6 +276,7 @@ func TestAHolderHearsThatItsLockIsWanted(t *testing.T) {
 // Several sessions pass one lock around while leaders die: never do two have it
 // at once, and none is forgotten. I-3
 func TestALockIsNeverHeldTwiceThroughLeaderChanges(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	ino := c.makeVolume(c.dial("maker"))
@@ -314,6 +322,7 @@ func TestALockIsNeverHeldTwiceThroughLeaderChanges(t *testing.T) {
 }
 
 func TestLocksOfALostSessionAreReclaimedFromTheNextLeader(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	conn, other := c.dial("client"), c.dial("other")

@@ -13,6 +13,7 @@ import (
 // With one of three dead no live one is given up, the dead one is, and another
 // takes its name at an address that the others' configuration does not know.
 func TestADeadMasterIsReplacedAtAnotherAddress(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	conn := c.dial("client")

@@ -38,6 +38,7 @@ func (c *cluster) orphansLeft() int {
 }
 
 func TestOrphansOfALostSessionStayUntilTheirClientClosesThem(t *testing.T) {
+	t.Parallel()
 	c, orphans := pausedWithOrphans(t, time.Hour)
 	c.kill("m1")
 	c.start(c.peers[0])
@@ -59,6 +60,7 @@ func TestOrphansOfALostSessionStayUntilTheirClientClosesThem(t *testing.T) {
 }
 
 func TestOrphansOfALostSessionAreRemovedAfterTheGraceTime(t *testing.T) {
+	t.Parallel()
 	c, _ := pausedWithOrphans(t, 100*time.Millisecond)
 	eventually(t, "the orphans are removed", func() bool { return c.orphansLeft() == 0 })
 }

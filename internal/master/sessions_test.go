@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
@@ -28,6 +27,7 @@ func (c *cluster) abandoned(name string, first func(*masterconn.Conn)) ashlar.Se
 // I-7: what a lost session had open is kept until its fence is acknowledged,
 // and then released: its orphan's chunks are deleted.
 func TestALostSessionIsFencedBeforeItsFilesAreReleased(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
@@ -72,6 +72,7 @@ func TestALostSessionIsFencedBeforeItsFilesAreReleased(t *testing.T) {
 
 // I-7: a client that leaves in order, but may have a write on its way, is fenced as well.
 func TestWhoLeavesWithAWriteOnItsWayIsFenced(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
@@ -97,6 +98,7 @@ func TestWhoLeavesWithAWriteOnItsWayIsFenced(t *testing.T) {
 
 // A new leader keeps an unlinked file that is open, because the hello says so.
 func TestOpenFilesOutliveALeaderChange(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	c.fakeServer("s1", 1, 1)
@@ -129,6 +131,7 @@ func TestOpenFilesOutliveALeaderChange(t *testing.T) {
 
 // I-10: a truncate is answered only after the group's primary has cut.
 func TestATruncateIsCutInEveryGroupFirst(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
@@ -148,6 +151,7 @@ func TestATruncateIsCutInEveryGroupFirst(t *testing.T) {
 }
 
 func TestAChunkserverThatFallsSilentLosesItsSeats(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
 	c.startAll()
 	s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -175,11 +179,14 @@ func TestAChunkserverThatFallsSilentLosesItsSeats(t *testing.T) {
 	// Through a change of leader nobody is lost.
 	c.kill(c.leader().name)
 	c.do(conn, &wire.Make{Parent: dir, Name: "after", Type: ashlar.TypeFile, Mode: 0o644}, &wire.Entry{})
-	<-time.After(1200 * time.Millisecond) // longer than the dead threshold
-	s1.snapshot(func() {
-		if s1.lost {
-			t.Fatal("a live chunkserver was declared lost")
-		}
+	want := s1.renewed.Load() + 12 // one every 100 ms
+	eventually(t, "it has renewed for longer than the dead threshold", func() bool {
+		s1.snapshot(func() {
+			if s1.lost {
+				t.Fatal("a live chunkserver was declared lost")
+			}
+		})
+		return s1.renewed.Load() >= want
 	})
 	if s := c.status(); !s.Redundant {
 		t.Fatalf("problems: %+v", s.Problems)
@@ -187,6 +194,7 @@ func TestAChunkserverThatFallsSilentLosesItsSeats(t *testing.T) {
 }
 
 func TestAPoolBelowItsWriteMinSaysThatItTakesNoWrites(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 	c.startAll()
 	s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
@@ -207,6 +215,7 @@ func TestAPoolBelowItsWriteMinSaysThatItTakesNoWrites(t *testing.T) {
 }
 
 func TestDrainingMovesPrimariesByConsent(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	s1 := c.fakeServer("s1", 1, 1)
@@ -231,6 +240,7 @@ func TestDrainingMovesPrimariesByConsent(t *testing.T) {
 }
 
 func TestStatusNamesWhatHelps(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.dial("client")
@@ -241,6 +251,7 @@ func TestStatusNamesWhatHelps(t *testing.T) {
 }
 
 func TestAClientMayNotSpeakAsANode(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.leader()
@@ -258,6 +269,7 @@ func TestAClientMayNotSpeakAsANode(t *testing.T) {
 // A session that is unknown, speaks through an old connection, or has not said
 // hello is not served.
 func TestOnlyTheNewestConnectionOfALiveSessionIsServed(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.leader()
@@ -303,6 +315,7 @@ func TestOnlyTheNewestConnectionOfALiveSessionIsServed(t *testing.T) {
 // More sessions are lost than the list of fences holds: the rest waits, is not
 // served and keeps what it had, and nothing breaks. I-7
 func TestLostSessionsWaitForRoomInTheListOfFences(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	l := c.leader().master.lead.Load()
@@ -353,6 +366,7 @@ func TestLostSessionsWaitForRoomInTheListOfFences(t *testing.T) {
 // I-3: a file without a name (O_TMPFILE) is made, and the leader is lost before it has said so.
 // Its maker does not know that it has it open when it greets the next one, and asks again.
 func TestAFileWithoutANameIsThereWhenItsMakerHearsOfIt(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	conn := c.dial("client")
@@ -380,6 +394,7 @@ func TestAFileWithoutANameIsThereWhenItsMakerHearsOfIt(t *testing.T) {
 // To remove what nobody has open any more may take long, as when a session ended that had tens
 // of thousands of such files. No fence waits for it.
 func TestASessionIsFencedWhileOrphansAreRemoved(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.fakeServer("s1", 1, 1)
@@ -403,6 +418,7 @@ func TestASessionIsFencedWhileOrphansAreRemoved(t *testing.T) {
 
 // The number of a session whose batch lost its place is given to the next.
 func TestASessionThatWasNeverMadeIsNotTakenForTheNext(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	next := c.dial("client").Session() + 1

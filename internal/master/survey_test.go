@@ -8,6 +8,7 @@ import (
 
 // The dead threshold is hours away, so it cannot end the wait. I-1
 func TestAVoterThatFailsAfterItHasRespondedDelaysNoElection(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, lasting)
 	c.startAll()
 	m, failed := c.nodes["m1"].master, c.peer("m3")

@@ -61,6 +61,7 @@ func (c *cluster) free(conn *masterconn.Conn, id ashlar.SessionID) <-chan error 
 
 // I-7, T-1.
 func TestATenantPassesOnOnceItsHostIsFenced(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
@@ -94,6 +95,7 @@ func TestATenantPassesOnOnceItsHostIsFenced(t *testing.T) {
 
 // T-1, T-3.
 func TestAHostIsAskedForItsTenant(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	a, b := c.dial("a"), c.dial("b")
@@ -120,6 +122,7 @@ func TestAHostIsAskedForItsTenant(t *testing.T) {
 }
 
 func TestTenantsThatNobodyTakesGo(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	conn := c.dial("host")

@@ -16,6 +16,7 @@ func (s *lockTerms) Fields(c *wire.Codec) {
 }
 
 func TestLocksStayReclaimableAcrossARestart(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	run := func() (span lockTerms) {
 		c.startAll()

@@ -11,6 +11,7 @@ import (
 )
 
 func TestFilesOfWhoWritesSmallOnesLieTogether(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	c.fakeServer("s1", 1, 1, 2, 3, 4)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestTheTimeToVerifyACheckpointGrowsWithItsSize(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.startAll()
 	receiver := c.fakeServer("s1", 1, 1)

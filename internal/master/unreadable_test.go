@@ -17,6 +17,7 @@ func (unreadable) Get([]byte) ([]byte, bool, error) {
 
 // What the leader can not read is no answer: another has it.
 func TestALeaderThatCanNotReadHandsLeadershipOn(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.startAll()
 	conn := c.dial("client")

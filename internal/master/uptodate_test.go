@@ -22,6 +22,7 @@ func (c *cluster) track(name string, inc ashlar.Incarnation, unclean ...wire.UUI
 }
 
 func TestAConfirmedReplicaTakesOverBeforeAnUncleanOneRegisters(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
 	c.startAll()
 	must := func(err error) {

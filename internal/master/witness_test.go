@@ -105,6 +105,7 @@ func (c *cluster) up(node ashlar.NodeID) bool {
 }
 
 func TestAProcessWhoseEndIsProvenIsLostAtOnce(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, patient)
 	c.startAll()
 	c.leader()
@@ -143,6 +144,7 @@ func TestAProcessWhoseEndIsProvenIsLostAtOnce(t *testing.T) {
 // What a live process can show too is no proof (I-6): each of these is done to
 // one, and then another really ends.
 func TestWhatALiveProcessCanShowIsNoProofOfItsDeath(t *testing.T) {
+	t.Parallel()
 	for name, do := range map[string]func(t *testing.T, s *witnessed){
 		"a reset connection, and nobody listening": func(t *testing.T, s *witnessed) {
 			s.reset(t)
@@ -171,6 +173,7 @@ func TestWhatALiveProcessCanShowIsNoProofOfItsDeath(t *testing.T) {
 }
 
 func TestAConnectionThroughSomethingElseIsNoWitness(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, patient)
 	c.startAll()
 	c.leader()
@@ -194,6 +197,7 @@ func TestAConnectionThroughSomethingElseIsNoWitness(t *testing.T) {
 }
 
 func TestProofOfDeathCanBeSwitchedOff(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Dead, cfg.NoWitness = time.Hour, true })
 	c.startAll()
 	c.leader()
@@ -214,6 +218,7 @@ func TestProofOfDeathCanBeSwitchedOff(t *testing.T) {
 }
 
 func TestWhereDataIsEncryptedTheNetworkProvesNoDeath(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, patient)
 	c.startAll()
 	c.leader()
@@ -229,6 +234,7 @@ func TestWhereDataIsEncryptedTheNetworkProvesNoDeath(t *testing.T) {
 }
 
 func TestALeaderWhoseEndIsProvenIsFollowedAtOnce(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 3, func(cfg *Config) { cfg.ElectionTicks, cfg.Dead = 1000, time.Hour }) // 20 seconds
 	c.startAll()
 	c.leader()

@@ -9,12 +9,14 @@ import (
 )
 
 func TestConformanceOnARealFileSystem(t *testing.T) {
+	t.Parallel()
 	chunkstoretest.Run(t, func(t *testing.T) chunkstoretest.Place {
 		return chunkstoretest.Place{FS: vfs.OS, Dir: filepath.Join(t.TempDir(), "disk")}
 	})
 }
 
 func TestConformanceInMemory(t *testing.T) {
+	t.Parallel()
 	chunkstoretest.Run(t, func(*testing.T) chunkstoretest.Place {
 		return chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}
 	})

@@ -104,6 +104,7 @@ func checkAfterCrash(t *testing.T, m *vfs.Mem, at string, all map[chunkstore.Key
 // TestAfterPowerLossEveryBlockIsOldOrNewOrSuspect crashes before every
 // operation on the disk of a random run. I-8.
 func TestAfterPowerLossEveryBlockIsOldOrNewOrSuspect(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(3) {
 		m := vfs.NewMem()
 		p := chunkstoretest.Place{FS: m, Dir: "/disk"}
@@ -190,6 +191,7 @@ func powerLoss(m *vfs.Mem, seed uint64) chunkstore.Config {
 }
 
 func TestWhatWasSyncedIsThereAfterPowerLoss(t *testing.T) {
+	t.Parallel()
 	m := vfs.NewMem()
 	d := chunkstoretest.Place{FS: m, Dir: "/disk"}.Format(t)
 	k := chunkstore.Key{Group: 1, Layer: 9, Index: 2}

@@ -362,6 +362,7 @@ func TestTooManyHorizonsShareOne(t *testing.T) {
 }
 
 func TestAfterPowerLossKeptResultsAreHorizons(t *testing.T) {
+	t.Parallel()
 	m := vfs.NewMem()
 	d := memDisk(t, m)
 	if _, err := d.Inflight().Keep(1, 1, &wire.Inflight{Session: 4, Seq: 17}); err != nil {

@@ -12,6 +12,7 @@ import (
 )
 
 func TestAFrozenLayerSurvivesAPowerLoss(t *testing.T) {
+	t.Parallel()
 	m := vfs.NewMem()
 	d := chunkstoretest.Place{FS: m, Dir: "/disk"}.Format(t)
 	var want [4][]byte

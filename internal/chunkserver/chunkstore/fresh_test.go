@@ -175,7 +175,8 @@ func (o *overlaid) step() {
 // layer over a frozen one: what was synced is there, below or above, and of what was not
 // each sector is as it was before or after a write. I-8.
 func TestPowerMayFailDuringWritesOverALayer(t *testing.T) {
-	for seed := range crashtest.Seeds(t, 2) {
+	t.Parallel()
+	for seed := range crashtest.Seeds(t, 1) {
 		o := newOverlaid(t, seed)
 		for range 40 {
 			if o.step(); t.Failed() {

@@ -80,6 +80,7 @@ func shows(t *testing.T, d *chunkstore.Disk, at string, l ashlar.LayerID, want [
 // freeze and a merge: what was durable shows as it did, and doing all of it again
 // ends it. I-8.
 func TestPowerMayFailWhileLayersAreMerged(t *testing.T) {
+	t.Parallel()
 	for seed := range crashtest.Seeds(t, 3) {
 		m := vfs.NewMem()
 		var want [4][]byte

@@ -246,6 +246,7 @@ func (w *workload) reopen() {
 // rename, removal and directory sync of a workload with everything a disk does.
 // I-8, I-4, I-10.
 func TestPowerMayFailBeforeEveryStep(t *testing.T) {
+	t.Parallel()
 	var kinds errfs.Kind
 	for seed := range crashtest.Seeds(t, 1) {
 		w := newWorkload(t, seed)
@@ -271,6 +272,7 @@ func TestPowerMayFailBeforeEveryStep(t *testing.T) {
 // TestPowerMayFailWhileRecovering cuts the power at every step of opening a
 // disk that lost power before.
 func TestPowerMayFailWhileRecovering(t *testing.T) {
+	t.Parallel()
 	for seed := range crashtest.Seeds(t, 1) {
 		w := newWorkload(t, seed)
 		w.fs.Pause(true)

@@ -75,6 +75,7 @@ func TestTheTableOutlivesAnOrderlyEndAndAKill(t *testing.T) {
 // Where no memory outlives the process, as in a container without a tmpfs, a kill is as a
 // loss of power; an orderly end is none.
 func TestADiskWhoseTableIsGoneIsAsAfterALossOfPower(t *testing.T) {
+	t.Parallel()
 	m := vfs.NewMem()
 	d := memDisk(t, m)
 	k := Key{1, 5, 0}
@@ -128,6 +129,7 @@ func TestTheTableOfAnEarlierReleaseIsReadOnce(t *testing.T) {
 
 // A process that is killed while it makes the table leaves one that was never begun.
 func TestADamagedTableIsAsALossOfPower(t *testing.T) {
+	t.Parallel()
 	for what, b := range map[string][]byte{"garbled": {0xee}, "never begun": make([]byte, inflightSize)} {
 		m := vfs.NewMem()
 		must(t, memDisk(t, m).Close())

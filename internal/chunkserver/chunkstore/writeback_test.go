@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
@@ -21,12 +21,8 @@ func (f *slowSyncFS) SyncDir(name string) error {
 	return f.FS.SyncDir(name)
 }
 
-// bubbleClock is the clock of a synctest bubble, whose time the machine's boot clock does not follow.
-type bubbleClock struct{ clock.Clock }
-
-func (bubbleClock) Now() clock.Time { return clock.Time(time.Now().UnixNano()) }
-
 func TestAWriteSurvivesAPowerLossAfterTheWriteBackTime(t *testing.T) {
+	t.Parallel()
 	for name, earlierSync := range map[string]time.Duration{"idle disk": 0, "after a slow sync": 25 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -35,7 +31,7 @@ func TestAWriteSurvivesAPowerLossAfterTheWriteBackTime(t *testing.T) {
 				if err := Format(m, "/d", testCluster); err != nil {
 					t.Fatal(err)
 				}
-				d, err := Open(Config{FS: slow, Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, Clock: bubbleClock{clock.Real}})
+				d, err := Open(Config{FS: slow, Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, Clock: clocktest.Bubble})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -415,9 +415,10 @@ func TestLocksExcludeMounts(t *testing.T) {
 	p.do(putFH(f), test).want(22, ok).want(13, errDenied)
 
 	// It is granted as soon as it is free.
+	waits := s.here.c.Count("WaitLock")
 	p.seq[1]++
 	p.send(p.sequence(1, p.seq[1], true), putFH(f), lockOp(lock, "", writeLockWait, 0, 1))
-	<-time.After(10 * time.Millisecond) // perhaps it waits by now
+	s.eventually("the request waits", func() bool { return s.here.c.Count("WaitLock") > waits })
 	if _, err := h.SetLock(t.Context(), mine(0, 9, wire.Unlocked)); err != nil {
 		t.Fatal(err)
 	}

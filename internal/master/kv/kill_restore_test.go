@@ -13,6 +13,7 @@ import (
 // every step of Restore and opens the store again, which removes what CURRENT
 // does not name; then power fails.
 func TestAKillDuringRestoreThenPowerLossLeavesOldOrNew(t *testing.T) {
+	t.Parallel()
 	const before, after = 20, 400
 	for seed := range crashtest.Seeds(t, 1) {
 		m := vfs.NewMem()

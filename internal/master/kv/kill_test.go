@@ -14,6 +14,7 @@ import (
 // step of a store, opens it again and then cuts the power, at once and after
 // more was flushed. What Open finds counts as flushed: the log is cut by it.
 func TestWhatIsFoundAfterAKillSurvivesPowerLoss(t *testing.T) {
+	t.Parallel()
 	for seed := range crashtest.Seeds(t, 1) {
 		m := vfs.NewMem()
 		rng, dice := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))

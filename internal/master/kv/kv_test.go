@@ -57,6 +57,7 @@ func holdsPrefix(t *testing.T, s *kv.Store, atLeast uint64) {
 }
 
 func TestPowerLossLeavesAPrefixWithItsIndex(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(20) {
 		m := vfs.NewMem()
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -80,6 +81,7 @@ func TestPowerLossLeavesAPrefixWithItsIndex(t *testing.T) {
 }
 
 func TestPowerLossDuringRestoreLeavesOldOrNew(t *testing.T) {
+	t.Parallel()
 	outcomes := map[string]bool{}
 	for seed := range uint64(30) {
 		m := vfs.NewMem()

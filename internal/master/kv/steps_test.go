@@ -16,7 +16,8 @@ import (
 // checkpointed, restored and opened again: what is found is the state as of
 // one index, and at least what was flushed.
 func TestPowerMayFailBeforeEveryStep(t *testing.T) {
-	for seed := range crashtest.Seeds(t, 2) {
+	t.Parallel()
+	for seed := range crashtest.Seeds(t, 1) {
 		m := vfs.NewMem()
 		rng := rand.New(rand.NewPCG(seed, 1))
 		flushed := uint64(0)

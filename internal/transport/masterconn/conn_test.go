@@ -17,6 +17,7 @@ import (
 func remove() *wire.Remove { return &wire.Remove{Parent: 1, Name: "x"} }
 
 func TestASessionIsOpenedGreetedAndClosed(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 3)
 	f.elect(1)
 	var tickets atomic.Int64
@@ -55,12 +56,13 @@ func TestASessionIsOpenedGreetedAndClosed(t *testing.T) {
 }
 
 func TestAnOperationFollowsTheLeaderAndTakesEffectOnce(t *testing.T) { // I-3
+	t.Parallel()
 	for name, lose := range map[string]func(*fakeMaster){
 		"the leader dies after evaluating": func(m *fakeMaster) {
 			m.mute.Store(true)
 			go func() {
-				for m.ops.Load() == 0 {
-					<-time.After(time.Millisecond)
+				for tick := time.Tick(time.Millisecond); m.ops.Load() == 0; {
+					<-tick
 				}
 				m.all.elect(2)
 				m.stop()
@@ -113,6 +115,7 @@ func TestAnOperationFollowsTheLeaderAndTakesEffectOnce(t *testing.T) { // I-3
 // said hello. One that does nothing itself hears of the leader from whatever else follows it,
 // as its watch for recalls.
 func TestAnIdleSessionGreetsANewLeaderAtOnce(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 3)
 	f.renewMs = uint32(time.Hour / time.Millisecond)
 	f.elect(1)
@@ -127,6 +130,7 @@ func TestAnIdleSessionGreetsANewLeaderAtOnce(t *testing.T) {
 }
 
 func TestALostSessionIsReplaced(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1)
 	f.elect(0)
 	var lost atomic.Int64
@@ -150,6 +154,7 @@ func TestALostSessionIsReplaced(t *testing.T) {
 }
 
 func TestWhatIsForOneSessionIsNotSentInTheNext(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1)
 	f.elect(0)
 	c := f.dial(t, nil)
@@ -178,6 +183,7 @@ func TestWhatIsForOneSessionIsNotSentInTheNext(t *testing.T) {
 }
 
 func TestAChangeUnderWayWhenTheSessionIsLostHasAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1)
 	f.elect(0)
 	c := f.dial(t, nil)
@@ -201,6 +207,7 @@ func TestAChangeUnderWayWhenTheSessionIsLostHasAnUnknownOutcome(t *testing.T) {
 
 // I-3: whoever made the changes of a journal has been told that they are made.
 func TestAJournalIsMadeOnceWhateverBecomesOfItsSession(t *testing.T) {
+	t.Parallel()
 	for _, arrives := range []bool{true, false} {
 		f := newFakes(t, 1)
 		f.elect(0)
@@ -232,6 +239,7 @@ func TestAJournalIsMadeOnceWhateverBecomesOfItsSession(t *testing.T) {
 
 // The caller replays a journal after NoSession, so that must mean that it was not applied.
 func TestAJournalThatWasAppliedInALostSessionIsAnswered(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1)
 	f.elect(0)
 	c, m := f.dial(t, nil), f.nodes[0]
@@ -250,6 +258,7 @@ func TestAJournalThatWasAppliedInALostSessionIsAnswered(t *testing.T) {
 }
 
 func TestALeaseEndsOnTheLeaseClock(t *testing.T) { // I-6
+	t.Parallel()
 	f := newFakes(t, 1)
 	f.elect(0)
 	clk := &skewed{Clock: clock.Real}
@@ -267,6 +276,7 @@ func TestALeaseEndsOnTheLeaseClock(t *testing.T) { // I-6
 }
 
 func TestUnansweredOperationsAreBounded(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1)
 	f.elect(0)
 	c := f.dial(t, nil)
@@ -294,6 +304,7 @@ func TestUnansweredOperationsAreBounded(t *testing.T) {
 }
 
 func TestDoEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 3)
 	f.elect(0)
 	c := f.dial(t, nil)
@@ -306,6 +317,7 @@ func TestDoEndsWithItsContext(t *testing.T) {
 }
 
 func TestDialFailsAtOnceWithTheWrongSecret(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 3)
 	f.elect(0)
 	cli := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Secret: []byte("other")}, rpc.ClientOptions{})
@@ -317,6 +329,7 @@ func TestDialFailsAtOnceWithTheWrongSecret(t *testing.T) {
 }
 
 func TestASleepingRetryWakesWhenALeaderIsFound(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 3)
 	f.elect(-1)
 	cli := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Secret: []byte("s")}, rpc.ClientOptions{})

@@ -278,7 +278,7 @@ func (f *fakeMasters) dial(t testing.TB, change func(*Config)) *Conn {
 	if change != nil {
 		change(&cfg)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c, err := Dial(ctx, cfg)
 	if err != nil {
@@ -296,10 +296,10 @@ func (f *fakeMasters) dial(t testing.TB, change func(*Config)) *Conn {
 
 func waitFor(t testing.TB, cond func() bool) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); !cond(); {
+	tick := time.Tick(time.Millisecond)
+	for end := time.Now().Add(time.Minute); !cond(); <-tick {
 		if time.Now().After(end) {
 			t.Fatal("condition does not come true")
 		}
-		<-time.After(time.Millisecond)
 	}
 }

@@ -10,6 +10,7 @@ import (
 // A leader tells where a directory goes whose lease it recalls; one of e0b5218, which does
 // not know that question, recalls it all the same.
 func TestLeasesAreRecalledByLeadersOldAndNew(t *testing.T) {
+	t.Parallel()
 	want := wire.Recall{Number: 1, Inode: 7, Keep: ashlar.LeaseShared}
 	moving := wire.Moving{Inode: 7, Parent: 2, Name: "new"}
 	for _, knows := range []bool{true, false} {

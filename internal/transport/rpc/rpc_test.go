@@ -112,11 +112,11 @@ func (f *fixture) listen(t testing.TB, addr string) {
 
 func waitFor(t testing.TB, cond func() bool) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); !cond(); {
+	tick := time.Tick(time.Millisecond)
+	for end := time.Now().Add(time.Minute); !cond(); <-tick {
 		if time.Now().After(end) {
 			t.Fatal("condition does not come true")
 		}
-		<-time.After(time.Millisecond)
 	}
 }
 

@@ -29,7 +29,7 @@ func standing(t *testing.T, o ClientOptions) (*Client, *Standing, *ServerConn) {
 	go func() { _ = srv.Serve(ln) }()
 	cli := NewClient(testID, o)
 	t.Cleanup(func() { cli.Close(); srv.Close() })
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	s, err := cli.Stand(ctx, ln.Addr().String(), func(local net.Addr) wire.Message { return &wire.Witness{From: local.String()} })
 	if err != nil {

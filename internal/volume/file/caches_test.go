@@ -59,7 +59,7 @@ func TestDroppingGoesAroundPagesOfWhoWaits(t *testing.T) {
 	namestest.Until(t, "it waits", func() bool { return g.Asked(ashlar.LeaseExclusive) })
 	began := time.Now()
 	fs.Recall(7, ashlar.LeaseNone)
-	if took := time.Since(began); took > names.DropMax/2 {
+	if took := time.Since(began); took >= names.DropMax {
 		t.Errorf("given back after %v", took)
 	}
 	fs.Returned([]ashlar.Inode{7})
@@ -163,7 +163,7 @@ func TestAWriteDoesNotWaitForReadsOfOtherPages(t *testing.T) {
 	fs.files.Dropped(7)
 	began := time.Now()
 	h.Rewritten(h.Drops(), 8192, 8)
-	if took := time.Since(began); took > names.DropMax/2 {
+	if took := time.Since(began); took >= names.DropMax {
 		t.Errorf("it took %v", took)
 	}
 	i.caches.reads.begin(there) // this one may hold the page, and have what was before

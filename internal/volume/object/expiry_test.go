@@ -9,6 +9,7 @@ import (
 )
 
 func TestAnExpiredReferenceIsNotUsed(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1, 1)
 	s, valid, expired := f.store(t), ref(testChunk), ref(testChunk)
 	p := make([]byte, ashlar.BlockSize)

@@ -22,6 +22,7 @@ func noise(n int) []byte {
 }
 
 func TestWhatIsWrittenIsReadAtAnyAlignment(t *testing.T) {
+	t.Parallel()
 	for _, unit := range []uint32{testChunk, 64 << 10} {
 		f := newFakes(t, 3, 3)
 		s, o := f.store(t), ref(unit)
@@ -62,6 +63,7 @@ func TestWhatIsWrittenIsReadAtAnyAlignment(t *testing.T) {
 }
 
 func TestBeyondTheLayoutIsSaid(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1, 3)
 	s := f.store(t)
 	err := s.WriteAt(t.Context(), ref(testChunk), make([]byte, 10), 8*testChunk-5, 0)
@@ -71,6 +73,7 @@ func TestBeyondTheLayoutIsSaid(t *testing.T) {
 }
 
 func TestSyncAsksEveryGroupInUse(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 3, 3)
 	s, o := f.store(t), ref(64<<10)
 	for size, want := range map[uint64]int{0: 0, 1: 1, testChunk: 1, testChunk + 1: 3, 6 * testChunk: 3} {
@@ -92,6 +95,7 @@ func TestSyncAsksEveryGroupInUse(t *testing.T) {
 // TestAWriteOutlivesItsPrimary: in every way of losing a primary a write takes
 // effect once, under one sequence (I-7).
 func TestAWriteOutlivesItsPrimary(t *testing.T) {
+	t.Parallel()
 	later := func(d time.Duration, f func()) { time.AfterFunc(d, f) }
 	for name, lose := range map[string]func(f *fakes, n *fakeNode){
 		"it dies": func(f *fakes, n *fakeNode) {
@@ -166,10 +170,19 @@ func TestAWriteOutlivesItsPrimary(t *testing.T) {
 }
 
 func TestASlowPrimaryIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 2, 1)
 	s, o := f.store(t), ref(testChunk)
 	slow := func(wire.Message) error {
-		<-time.After(1500 * time.Millisecond)
+		// It answers once the store has asked the masters twice more whether the primary changed.
+		asked := func() (n int) { f.get(func() { n = f.asked }); return n }
+		tick, end := time.Tick(10*time.Millisecond), time.Now().Add(time.Minute)
+		for want := asked() + 2; asked() < want; <-tick {
+			if time.Now().After(end) {
+				t.Error("the store never doubted its primary")
+				break
+			}
+		}
 		return nil
 	}
 	f.nodes[0].fail.Store(&slow)
@@ -182,6 +195,7 @@ func TestASlowPrimaryIsWaitedFor(t *testing.T) {
 }
 
 func TestDamagedDataIsReadAgainAndThenRefused(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1, 1)
 	s, o := f.store(t), ref(testChunk)
 	want := noise(20000)
@@ -215,6 +229,7 @@ func TestDamagedDataIsReadAgainAndThenRefused(t *testing.T) {
 }
 
 func TestFinalErrorsAreNotRetried(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1, 1)
 	s, o := f.store(t), ref(testChunk)
 	for _, k := range []ashlar.Kind{ashlar.NoSpace, ashlar.WrongGeneration, ashlar.OutcomeUnknown, ashlar.Invalid} {
@@ -234,6 +249,7 @@ func TestFinalErrorsAreNotRetried(t *testing.T) {
 }
 
 func TestTheTicketIsShownAgainWhenRenewedOrRefused(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1, 1)
 	s, o := f.store(t), ref(testChunk)
 	write := func() {
@@ -253,6 +269,7 @@ func TestTheTicketIsShownAgainWhenRenewedOrRefused(t *testing.T) {
 }
 
 func TestAfterALostSessionOnlyUnsentWritesGoOn(t *testing.T) { // I-7
+	t.Parallel()
 	f := newFakes(t, 1, 1)
 	s, o := f.store(t), ref(testChunk)
 	if err := s.WriteAt(t.Context(), o, make([]byte, 10), 0, 0); err != nil {
@@ -297,6 +314,7 @@ func TestAfterALostSessionOnlyUnsentWritesGoOn(t *testing.T) { // I-7
 }
 
 func TestARequestEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1, 1)
 	s, o := f.store(t), ref(testChunk)
 	if err := s.WriteAt(t.Context(), o, make([]byte, 1), 0, 0); err != nil {
@@ -327,6 +345,7 @@ func TestARequestEndsWithItsContext(t *testing.T) {
 
 // I-7
 func TestAWriteGivenUpIsNotSentAnyMore(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1, 1)
 	s, o := f.store(t), ref(testChunk)
 	if err := s.WriteAt(t.Context(), o, make([]byte, 10), 0, 0); err != nil {
@@ -350,6 +369,7 @@ func TestAWriteGivenUpIsNotSentAnyMore(t *testing.T) {
 }
 
 func TestAnUnknownGroupIsAnError(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 1, 1)
 	s := f.store(t)
 	o := ref(testChunk)
@@ -387,6 +407,7 @@ func BenchmarkStore(b *testing.B) {
 
 // One request finds out that a node is gone, and not one for each of its groups.
 func TestASilentPrimaryIsFoundOutOnce(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 2, 3) // the first node is the primary of groups 1 and 3
 	s, o := f.store(t), ref(testChunk)
 	for _, chunk := range []uint64{0, 2} {
@@ -400,10 +421,10 @@ func TestASilentPrimaryIsFoundOutOnce(t *testing.T) {
 	if err := s.WriteAt(t.Context(), o, make([]byte, 1), 0, 0); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(20 * time.Second); s.place(3).known().addr != f.nodes[1].addr; {
+	tick := time.Tick(time.Millisecond)
+	for end := time.Now().Add(time.Minute); s.place(3).known().addr != f.nodes[1].addr; <-tick {
 		if time.Now().After(end) {
 			t.Fatal("the other group's primary is still thought to be the node that is silent")
 		}
-		<-time.After(time.Millisecond)
 	}
 }

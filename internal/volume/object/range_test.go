@@ -10,6 +10,7 @@ import (
 )
 
 func TestDataAndHolesAreFoundAtAnyOffset(t *testing.T) {
+	t.Parallel()
 	const size = 7 * testChunk
 	for _, unit := range []uint32{testChunk, 64 << 10} {
 		f := newFakes(t, 3, 3)
@@ -54,6 +55,7 @@ func TestDataAndHolesAreFoundAtAnyOffset(t *testing.T) {
 // A file may be much longer than what there is of it, and that is not looked for piece by
 // piece.
 func TestDataFarAwayIsFoundAtOnce(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 3, 3)
 	s, o := f.store(t), ref(64<<10)
 	o.Layout.Limit = 0
@@ -71,6 +73,7 @@ func TestDataFarAwayIsFoundAtOnce(t *testing.T) {
 }
 
 func TestARangeIsCopiedByTheServers(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 3, 3)
 	s, from := f.store(t), ref(testChunk)
 	data := noise(5 * testChunk)

@@ -10,6 +10,7 @@ import (
 )
 
 func TestAStartedReadIsReadOrRefused(t *testing.T) {
+	t.Parallel()
 	f := newFakes(t, 3, 3)
 	s, o := f.store(t), ref(testChunk)
 	p, got := noise(64<<10), make([]byte, 64<<10)

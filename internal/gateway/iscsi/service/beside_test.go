@@ -30,6 +30,7 @@ func awaitBeside(t *testing.T, m *member, read func() *iscsitest.Result) {
 
 // What is answered by one path is there by the other, though that does not ask the owner.
 func TestAGatewayReadsBesideTheOwner(t *testing.T) {
+	t.Parallel()
 	w, members, c := two(t)
 	owner := w.owner(t)
 	other := 1 - owner
@@ -69,6 +70,7 @@ func TestAGatewayReadsBesideTheOwner(t *testing.T) {
 // A reservation holds for every read that comes after it was answered, however the
 // gateways can reach each other.
 func TestAReservationStopsReadsBesideTheOwner(t *testing.T) {
+	t.Parallel()
 	w, members, c := two(t)
 	owner := w.owner(t)
 	other := 1 - owner
@@ -111,6 +113,7 @@ func TestAReservationStopsReadsBesideTheOwner(t *testing.T) {
 
 // The next owner of an image does not know whom the last one let read.
 func TestTheNextOwnerStopsThoseWhomTheLastHasLet(t *testing.T) {
+	t.Parallel()
 	w, members, c := two(t)
 	_, m, addr := w.start(t, "n3")
 	all := append(members[:], m)
@@ -136,6 +139,7 @@ func TestTheNextOwnerStopsThoseWhomTheLastHasLet(t *testing.T) {
 // Who has let others read counts what they do against no limit: so where there are any he
 // lets nobody.
 func TestWhatHasLimitsIsReadByItsOwnerOnly(t *testing.T) {
+	t.Parallel()
 	w, members, c := two(t)
 	owner := w.owner(t)
 	other := 1 - owner
@@ -158,6 +162,7 @@ func TestWhatHasLimitsIsReadByItsOwnerOnly(t *testing.T) {
 
 // Where a gateway does not reach the data, the owner reads it.
 func TestTheOwnerReadsWhatOthersDoNotReach(t *testing.T) {
+	t.Parallel()
 	w, members, c := two(t)
 	other := 1 - w.owner(t)
 	read := reader(t, c[other])

@@ -32,6 +32,7 @@ func event(t *testing.T, c *iscsitest.Conn, is func(*iscsitest.PDU) bool) {
 // SBC-3 §4.10: all hear of a new size and of other LUNs, at whichever gateway they are, and
 // with the command that they send next: nobody has asked for SCSI events (RFC 7143 §11.9.1).
 func TestInitiatorsHearOfChangesWhenTheyAsk(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	_, c := w.two(t)
 	w.owner(t)
@@ -63,6 +64,7 @@ func TestInitiatorsHearOfChangesWhenTheyAsk(t *testing.T) {
 
 // RFC 7143 §11.9.1: who came by a portal that is removed is asked to log out, nobody else.
 func TestARemovedPortalAsksForLogouts(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.change(t, addTarget())
 	extra := sockettest.Addr(t)

@@ -12,6 +12,7 @@ import (
 // An initiator comes back by a floating address to another gateway, but only to the portal
 // group that it knows.
 func TestAFloatingAddressIsOnePortalGroupAtAllGateways(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	value := []byte(`{"address":"127.0.0.1/8","interface":"lo","group":32768}`)
 	if err := w.PutDocuments(t.Context(), ashlar.Document{Name: "address/127.0.0.1", Value: value}); err != nil {
@@ -27,6 +28,7 @@ func TestAFloatingAddressIsOnePortalGroupAtAllGateways(t *testing.T) {
 
 // An initiator logs in where discovery tells it to, and not where it asked.
 func TestDiscoveryShowsAFloatingAddressOnce(t *testing.T) {
+	t.Parallel()
 	const came, another = "192.0.2.100:3260", "192.0.2.101:3260"
 	g := &Gateway{conf: Config{Name: "n1", Announce: []string{"192.0.2.1:3260"}}, portals: new(portals)}
 	f := &fleet{conf: &g.conf, port: 1, tags: map[netip.Addr]uint16{

@@ -320,7 +320,7 @@ func (w *world) start(t testing.TB, name string) (*Gateway, *member, string) {
 // poll waits until something is so.
 func poll(t testing.TB, what string, so func() bool) {
 	t.Helper()
-	end := time.Now().Add(20 * time.Second)
+	end := time.Now().Add(time.Minute)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for !so() {
@@ -379,6 +379,7 @@ func edit(f func(*admin.Target) error) func(*admin.Targets) error {
 }
 
 func TestWhatIsConfiguredIsServedAndChangesWhileItIs(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	d := w.image("default/a", 1<<20)
 	w.image("default/b", 2<<20)
@@ -420,6 +421,7 @@ func TestWhatIsConfiguredIsServedAndChangesWhileItIs(t *testing.T) {
 
 // An image that gets another name is the same unit, and nobody is told of it.
 func TestAMediumIsChangedUnderItsInitiators(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.image("default/b", 2<<20)
@@ -472,6 +474,7 @@ func TestAMediumIsChangedUnderItsInitiators(t *testing.T) {
 }
 
 func TestARenamedImageStaysInUse(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
@@ -495,6 +498,7 @@ func TestARenamedImageStaysInUse(t *testing.T) {
 // An image that gets another name while a gateway waits for it is behind its unit still,
 // and not the one that has the old name by then.
 func TestAUnitHasItsImageThoughAnotherHasTheName(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	d, given := w.image("default/a", 1<<20), make(chan struct{})
 	w.owned[d] = given
@@ -523,6 +527,7 @@ func TestAUnitHasItsImageThoughAnotherHasTheName(t *testing.T) {
 }
 
 func TestDiscoveryShowsWhatAnInitiatorMayUse(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.change(t, func(all *admin.Targets) error {
 		_, err := all.Add(admin.Target{Name: disk1, ACL: admin.ACL{Addresses: []string{"127.0.0.0/8"}, Initiators: []string{"iqn.2026-01.me"}}})
@@ -551,6 +556,7 @@ func TestDiscoveryShowsWhatAnInitiatorMayUse(t *testing.T) {
 }
 
 func TestAccountsAreAskedForAndProven(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.change(t, func(all *admin.Targets) error {
 		if err := addTarget()(all); err != nil {
@@ -569,6 +575,7 @@ func TestAccountsAreAskedForAndProven(t *testing.T) {
 
 // RFC 7143 §13: what a target is set to offer holds from the next login on.
 func TestSettingsHoldFromTheNextLoginOn(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.change(t, addTarget())
 	_, _, addr := w.start(t, "n1")
@@ -590,6 +597,7 @@ func TestSettingsHoldFromTheNextLoginOn(t *testing.T) {
 }
 
 func TestALUNMayBeForOneInitiatorOnly(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.image("default/b", 1<<20)
@@ -610,6 +618,7 @@ func TestALUNMayBeForOneInitiatorOnly(t *testing.T) {
 // I-6 and I-7: a gateway whose lease is over is heard of no more, and another goes
 // on with what it had to remember.
 func TestAnotherGatewayTakesTheImagesOfOneThatIsLost(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
@@ -637,6 +646,7 @@ func TestAnotherGatewayTakesTheImagesOfOneThatIsLost(t *testing.T) {
 }
 
 func TestAnImageThatIsMadeLaterIsServedThen(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/late"}))
 	_, _, addr := w.start(t, "n1")

@@ -13,6 +13,7 @@ import (
 // An image that initiators have moved goes home when they are there again, and stays where
 // it is if they move it again.
 func TestAnImageGoesHomeWithItsInitiators(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.settled, w.back = 50*time.Millisecond, 100*time.Millisecond
 	uuid := fmt.Sprintf("%p", w.image("default/a", 1<<20))

@@ -23,6 +23,7 @@ import (
 // I-9: what a gateway sent under an old pass, in a former life or to a former life of the
 // owner is not executed, and says so.
 func TestALateForwardIsRefused(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	d := w.image("default/a", 1<<20)
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
@@ -88,6 +89,7 @@ func TestALateForwardIsRefused(t *testing.T) {
 // says so is lost. The initiator has written the same block twice by another path when
 // the write is read: it does not come after those.
 func TestAWriteOfADeadGatewayDoesNotLandOnWhatWasWrittenSince(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))
@@ -126,6 +128,7 @@ func TestAWriteOfADeadGatewayDoesNotLandOnWhatWasWrittenSince(t *testing.T) {
 
 // Who writes to the same blocks by turns through two gateways is asked, and served.
 func TestWritesByTurnsThroughTwoGatewaysAreAllDone(t *testing.T) {
+	t.Parallel()
 	_, _, c := two(t)
 	for i := range 20 {
 		block := bytes.Repeat([]byte{byte(i + 1)}, 512)
@@ -141,6 +144,7 @@ func TestWritesByTurnsThroughTwoGatewaysAreAllDone(t *testing.T) {
 // A greeting of a new life is answered when nothing of the one before runs any more, and what
 // that held is given up, also the second one, when the first took too long.
 func TestANewLifeWaitsForTheEndOfTheLast(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var g guests
 		var begun, answered atomic.Int32
@@ -194,6 +198,7 @@ func TestANewLifeWaitsForTheEndOfTheLast(t *testing.T) {
 }
 
 func TestAnImageFollowsItsUse(t *testing.T) {
+	t.Parallel()
 	var u use
 	now := time.Now()
 	u.look(now)
@@ -224,6 +229,7 @@ func TestAnImageFollowsItsUse(t *testing.T) {
 
 // Where an administrator wants an image it stays, and nobody reads that it goes.
 func TestAnImageThatIsWantedFollowsNobody(t *testing.T) {
+	t.Parallel()
 	w, members, _ := two(t)
 	owner := w.owner(t)
 	s := members[owner].gateway.Load().now.Load()
@@ -255,6 +261,7 @@ func TestAnImageThatIsWantedFollowsNobody(t *testing.T) {
 
 // Commands with more data than a message has go in pieces, or whole where they can not.
 func TestLargeCommandsAreCut(t *testing.T) {
+	t.Parallel()
 	_, _, c := two(t)
 	for i := range c {
 		old, data := make([]byte, 255*512), make([]byte, 255*512)

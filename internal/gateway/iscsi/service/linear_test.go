@@ -138,6 +138,7 @@ func (u *user) step(t *testing.T, ctx context.Context, w *where) {
 // I-9: initiators use the same blocks through three gateways while images go from one to
 // the other and gateways are lost and come back.
 func TestAnImageIsLinearizableWhileItMoves(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.settled = time.Millisecond
 	id := fmt.Sprintf("%p", w.image("default/a", 1<<20))

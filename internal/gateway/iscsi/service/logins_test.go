@@ -50,6 +50,7 @@ func enter(t *testing.T, addr string, o iscsitest.Options) (*iscsitest.Conn, *is
 }
 
 func TestALimitOfSessionsHoldsAtAllGateways(t *testing.T) {
+	t.Parallel()
 	w, _, addrs := pair(t, func(x *admin.Target) { x.SessionsMax = 2 })
 	a, _ := enter(t, addrs[0], as("a"))
 	b, _ := enter(t, addrs[1], as("b"))
@@ -86,6 +87,7 @@ func TestALimitOfSessionsHoldsAtAllGateways(t *testing.T) {
 
 // Of two that come at once, by different gateways, one is let in: no less and no more.
 func TestTheLastPlaceGoesToOne(t *testing.T) {
+	t.Parallel()
 	_, serving, addrs := pair(t, func(x *admin.Target) { x.SessionsMax = 1 })
 	for range 20 {
 		var conns [2]*iscsitest.Conn
@@ -110,6 +112,7 @@ func TestTheLastPlaceGoesToOne(t *testing.T) {
 // Logins go where the fewest are, if that is wanted; an initiator's second one to where
 // its first is not.
 func TestLoginsAreSpread(t *testing.T) {
+	t.Parallel()
 	w, _, addrs := pair(t, func(x *admin.Target) { x.Spread = true })
 	at := func(i int, o iscsitest.Options) int {
 		t.Helper()
@@ -142,6 +145,7 @@ func TestLoginsAreSpread(t *testing.T) {
 // An initiator with one path only goes on by another gateway when its own is drained or
 // stopped: it logs out when it is asked to, comes back and is sent on.
 func TestADrainedGatewaySendsInitiatorsOn(t *testing.T) {
+	t.Parallel()
 	w, serving, addrs := pair(t, func(x *admin.Target) { x.Spread = true })
 	name := func(i int) string { return serving[i].conf.Name }
 	drain := func(i int, yes bool) {

@@ -26,6 +26,7 @@ func (gone) Waits(context.Context) bool { return false }
 // I-9: a write that its initiator has given up, wrote by another path and overwrote does
 // not land, however large it is.
 func TestALateWriteInPiecesIsNotExecuted(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	members, c := w.two(t)
 	owner := w.owner(t)
@@ -61,6 +62,7 @@ func TestALateWriteInPiecesIsNotExecuted(t *testing.T) {
 // What changes between the pieces of a write has no piece be done twice, over what
 // another initiator has written since; and what aborts the write ends it.
 func TestAPieceIsWrittenOnce(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	members, c := w.two(t)
 	owner := w.owner(t)

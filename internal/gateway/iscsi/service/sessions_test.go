@@ -8,6 +8,7 @@ import (
 )
 
 func TestWhatWentThroughASessionIsCounted(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))

@@ -56,6 +56,7 @@ func (w *world) owner(t *testing.T) (owner int) {
 }
 
 func TestWhatOneGatewayWritesAnotherReads(t *testing.T) {
+	t.Parallel()
 	_, _, c := two(t)
 	for i, n := range []int{1, 2048, 5000} {
 		for from := range c {
@@ -78,6 +79,7 @@ func TestWhatOneGatewayWritesAnotherReads(t *testing.T) {
 // A reservation that is taken through one gateway stops initiators at the other, and
 // they are told of what happens to theirs with the next command, as at one target.
 func TestReservationsHoldThroughAllGateways(t *testing.T) {
+	t.Parallel()
 	_, _, c := two(t)
 	out := func(i int, action, typ byte, key, action2 uint64) *iscsitest.Result {
 		p := make([]byte, 24)
@@ -122,6 +124,7 @@ func TestReservationsHoldThroughAllGateways(t *testing.T) {
 
 // Who took a reservation from whom is in the log, with the image and the gateway's life.
 func TestALostReservationIsInTheLog(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.change(t, addTarget())
 	g, _, _ := w.start(t, "n1")
@@ -151,6 +154,7 @@ func TestALostReservationIsInTheLog(t *testing.T) {
 // What is registered without APTPL goes when all gateways were down together
 // (SPC-4 §5.12.5), not when one of them was.
 func TestPowerIsOnWhileAGatewayLives(t *testing.T) {
+	t.Parallel()
 	w, members, c := two(t)
 	for i, aptpl := range []byte{0, 1} {
 		key := make([]byte, 24)
@@ -193,6 +197,7 @@ func TestPowerIsOnWhileAGatewayLives(t *testing.T) {
 // An empty drive has no owner: what an initiator registers through one gateway is known to
 // the others.
 func TestAllGatewaysKnowTheStateOfAnEmptyDrive(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.change(t, addTarget(admin.LUN{Number: 1, Removable: true}))
 	var c [2]*iscsitest.Conn
@@ -213,6 +218,7 @@ func TestAllGatewaysKnowTheStateOfAnEmptyDrive(t *testing.T) {
 // While a medium is changed the gateway that had the last one takes a reservation, as it has
 // not heard of the change. It holds where the new medium is.
 func TestAReservationDuringAChangeOfTheMediumHolds(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.image("default/b", 2<<20)
@@ -259,6 +265,7 @@ func keys(t *testing.T, c *iscsitest.Conn) int {
 
 // Of two gateways that could take an image one does, and the other knows it.
 func TestOneOfSeveralTakesWhatALostOneHad(t *testing.T) {
+	t.Parallel()
 	w, members, c := two(t)
 	_, m, addr := w.start(t, "n3")
 	all := append(members[:], m)
@@ -293,6 +300,7 @@ func TestOneOfSeveralTakesWhatALostOneHad(t *testing.T) {
 
 // SPC-4 §6.4: EXTENDED COPY reaches both units, whichever gateways have them.
 func TestACopyGoesFromOneGatewaysImageToAnothers(t *testing.T) {
+	t.Parallel()
 	w, _, c := two(t)
 	w.image("default/b", 8<<20)
 	for name, wanted := range map[string]string{"default/a": "n1", "default/b": "n2"} {
@@ -399,6 +407,7 @@ func TestOneOfTwoInitiatorsChooses(t *testing.T) {
 // A gateway that can not reach the one that has the image says so soon, and has initiators
 // use another path until it can.
 func TestWhoCanNotReachTheOwnerSendsInitiatorsElsewhere(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.hold = 200 * time.Millisecond
 	members, c := w.two(t)
@@ -427,6 +436,7 @@ func TestWhoCanNotReachTheOwnerSendsInitiatorsElsewhere(t *testing.T) {
 
 // A gateway that is stopped in order opens no portal again while it waits for others.
 func TestAGatewayThatLeavesKeepsItsPortalsClosed(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.change(t, addTarget())
 	g, _, addr := w.start(t, "n1")
@@ -439,6 +449,7 @@ func TestAGatewayThatLeavesKeepsItsPortalsClosed(t *testing.T) {
 
 // Nobody would wait for a gateway to give an image that it has not.
 func TestAnImageWithoutALUNIsAtNoGateway(t *testing.T) {
+	t.Parallel()
 	w, members, _ := two(t)
 	uuid := fmt.Sprintf("%p", w.images["default/a"])
 	nobodys := func() bool {
@@ -467,6 +478,7 @@ func TestAnImageWithoutALUNIsAtNoGateway(t *testing.T) {
 
 // Whatever a LUN makes of an image, what is written to it is kept apart for all.
 func TestAllUnitsOfAnImageShareItsRegions(t *testing.T) {
+	t.Parallel()
 	i := &image{block: 512}
 	i.size.Store(1 << 20)
 	d, err := device(i, &admin.LUN{BlockSize: 4096, WriteThrough: true})
@@ -481,6 +493,7 @@ func TestAllUnitsOfAnImageShareItsRegions(t *testing.T) {
 // What a gateway did when its session was lost is not done again by the next one: whoever
 // wrote meanwhile would lose that (I-9).
 func TestWhatALostOwnerMayHaveDoneIsNotRepeated(t *testing.T) {
+	t.Parallel()
 	w := newWorld()
 	w.image("default/a", 1<<20)
 	w.change(t, addTarget(admin.LUN{Number: 1, Source: "default/a"}))

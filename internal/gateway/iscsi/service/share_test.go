@@ -26,6 +26,7 @@ func imagesOf(n, wanted int) map[string]state.ImageOwner {
 // By chance alone one of three gateways may have most images, and when one is lost nearly
 // all.
 func TestGatewaysHaveAsManyImagesAsEachOther(t *testing.T) {
+	t.Parallel()
 	names := []string{"n1", "n2", "n3", "n4", "n5"}
 	for gateways := 1; gateways <= len(names); gateways++ {
 		for images := range 40 {
@@ -50,6 +51,7 @@ func TestGatewaysHaveAsManyImagesAsEachOther(t *testing.T) {
 // When a gateway is lost the others' images stay but for a few, and its own return with it;
 // so do most when an image comes.
 func TestFewImagesMoveWhenThingsChange(t *testing.T) {
+	t.Parallel()
 	names := []string{"n1", "n2", "n3"}
 	moved, came := 0, 0
 	const most = 60
@@ -77,6 +79,7 @@ func TestFewImagesMoveWhenThingsChange(t *testing.T) {
 // An image that somebody wants elsewhere has a home all the same, which is where it goes
 // when he does not any more.
 func TestAWantedImageHasAHome(t *testing.T) {
+	t.Parallel()
 	f := newFleet(&Config{Name: "n1", Clock: clock.Real}, 1, 1)
 	f.owners = imagesOf(7, 7)
 	able := []string{"n3", "n1", "n2"}

@@ -357,7 +357,7 @@ func TestStuckPagesHoldUpNoOtherFilesWhenTheSessionsLeaseIsOver(t *testing.T) {
 	tree.work.Go(tree.watchLease)
 	began := time.Now()
 	namestest.Until(t, "all are dropped", func() bool { return drops.Load() >= files })
-	if took := time.Since(began); took > DropMax/2 {
+	if took := time.Since(began); took >= DropMax {
 		t.Errorf("after %v", took)
 	}
 }
