@@ -61,7 +61,7 @@ func TestFilesComeBackUnderTheirNamesByteForByte(t *testing.T) {
 		put(t, d, chunkstore.Key{Group: 1, Layer: 21}, 0, []byte("younger"), 5, origin(9, "main:/same"))
 		put(t, d, chunkstore.Key{Group: 1, Layer: 22}, 0, []byte("emptied"), 5, origin(10, "main:/twice"))
 		put(t, d, chunkstore.Key{Group: 1, Layer: 23}, 0, []byte("now"), 5, origin(10, "main:/twice"))
-		put(t, d, chunkstore.Key{Group: 1, Layer: 24}, 0, []byte("nameless"), 5, wire.Origin{Owner: 11})
+		put(t, d, chunkstore.Key{Group: 1, Layer: 24}, 0, []byte("nameless"), 5, wire.Origin{Owner: 11, Mode: 0o600})
 		put(t, d, chunkstore.Key{Group: 1, Layer: 25}, 0, []byte("evil"), 5, origin(12, "main:/../../etc/passwd"))
 	}
 	// One copy of a block is damaged: the other is taken.
