@@ -39,12 +39,17 @@ func (s *Store) damaged(err error) error {
 	return err
 }
 
-// openError classifies an error of the engine while it opens dir. The engine
-// does not mark all damage as such, so every error that the operating system
-// did not cause is damage.
-func openError(dir string, err error) error {
+// isDamage classifies an error of the engine while it reads its own files. The engine does not
+// mark all damage as such, so every error is damage unless the operating system caused it. A
+// missing file is damage, too.
+func isDamage(err error) bool {
 	var errno syscall.Errno
-	if errors.As(err, &errno) && errno != syscall.ENOENT && errno != syscall.EISDIR && errno != syscall.ENOTDIR {
+	return !errors.As(err, &errno) || errno == syscall.ENOENT || errno == syscall.EISDIR || errno == syscall.ENOTDIR
+}
+
+// openError describes an error of the engine while it opens dir.
+func openError(dir string, err error) error {
+	if !isDamage(err) {
 		return fmt.Errorf("open store %s: %w", dir, err)
 	}
 	return ashlar.E("open store", ashlar.Corrupt, dir, err)

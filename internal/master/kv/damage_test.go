@@ -104,3 +104,36 @@ func TestAStoreThatDoesNotOpenKeepsItsTablesUntilItIsReplaced(t *testing.T) {
 		ok(t, s.Close())
 	}
 }
+
+// A leader whose checkpoints fail without a report would never bring a lagging master up to date.
+func TestACheckpointReportsDamageToTheEnginesOwnFiles(t *testing.T) {
+	damages := map[string]func(name string) error{
+		"flipped": flipBit,
+		"emptied": func(name string) error { return os.Truncate(name, 0) },
+		"removed": os.Remove,
+		"zeroed": func(name string) error {
+			info, err := os.Stat(name)
+			if err != nil {
+				return err
+			}
+			return os.WriteFile(name, make([]byte, info.Size()), 0o644)
+		},
+	}
+	for _, file := range []string{"MANIFEST", "OPTIONS"} {
+		for kind, damage := range damages {
+			t.Run(file+"/"+kind, func(t *testing.T) {
+				o, checkpoint := flushedStore(t)
+				reports := make(chan error, 16)
+				o.OnDamage = func(err error) { reports <- err }
+				s, err := kv.Open(o)
+				ok(t, err)
+				defer s.Close()
+				ok(t, damage(lastMatch(t, o.Dir, "db-*/"+file+"-*")))
+				index, err := s.Checkpoint(checkpoint + "2")
+				if complete, reported := err == nil && index == 1, errors.Is(err, ashlar.Corrupt) && len(reports) > 0; !complete && !reported {
+					t.Errorf("checkpoint: index %d, %v, %d reports", index, err, len(reports))
+				}
+			})
+		}
+	}
+}

@@ -133,11 +133,15 @@ func (s *Store) Checkpoint(dir string) (index uint64, err error) {
 		return 0, err
 	}
 	defer in.release()
-	if _, err := s.Flushed(); err != nil {
+	flushed, err := s.Flushed()
+	if err != nil {
 		return 0, err
 	}
 	if err := in.db.Checkpoint(dir); err != nil {
-		return 0, fmt.Errorf("checkpoint store: %w", s.checkRead(err))
+		if errors.Is(err, fs.ErrExist) || !isDamage(err) {
+			return 0, fmt.Errorf("checkpoint store: %w", err)
+		}
+		return 0, s.damaged(ashlar.E("checkpoint store", ashlar.Corrupt, s.o.Dir, err))
 	}
 	id, err := readFile(s.o.FS, path.Join(s.o.Dir, identityName), header.Size)
 	if err != nil {
@@ -151,6 +155,9 @@ func (s *Store) Checkpoint(dir string) (index uint64, err error) {
 	}
 	if err = s.verify(dir); err == nil {
 		index, err = s.checkpointIndex(dir)
+	}
+	if err == nil && index < flushed && s.isCurrent(in) { // the manifest has lost its last records
+		err = ashlar.E("checkpoint store", ashlar.Corrupt, s.o.Dir, fmt.Errorf("it has index %d, but index %d was flushed", index, flushed))
 	}
 	if errors.Is(err, ashlar.Corrupt) {
 		return 0, s.damaged(err)

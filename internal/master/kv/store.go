@@ -265,6 +265,13 @@ func (s *Store) acquire() (*instance, error) {
 	return s.cur, nil
 }
 
+// isCurrent reports whether in is still the store's database. Restore replaces it.
+func (s *Store) isCurrent(in *instance) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.cur == in
+}
+
 func (in *instance) release() {
 	if in.refs.Add(-1) > 0 {
 		return
