@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/gateway/nbd"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
@@ -211,7 +212,7 @@ func runNBDServe(ctx context.Context, g *global, o nbdOptions, names []string) e
 // imageExport is an image as clients see it. It must be there, though nobody has
 // it open yet.
 func imageExport(ctx context.Context, c *client.Client, name string, readOnly bool) (nbd.Export, error) {
-	if _, snapshot := client.CutSnapshot(name); snapshot != "" {
+	if _, snapshot := admin.CutSnapshot(name); snapshot != "" {
 		readOnly = true
 	}
 	open := func(ctx context.Context, readOnly bool) (nbd.Device, func(), error) {

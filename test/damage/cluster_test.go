@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/master"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -104,10 +105,10 @@ func (c *cluster) start(d delays) error {
 func (c *cluster) connect() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	c.client, err = client.DialConfig(ctx, client.Config{
+	c.client, err = client.DialConfig(ctx, plumbing.WithClock(plumbing.InNode(client.Config{
 		Cluster: clusterID, Masters: c.addrs(), Secret: secret, Name: "client", Cred: &ashlar.Cred{},
-		Clock: virtualClock{clock.Real}, Local: c.local, Dial: refuse, Logger: c.log.With("of", "client"),
-	})
+		Dial: refuse, Logger: c.log.With("of", "client"),
+	}, c.local, nil), virtualClock{clock.Real}))
 	return err
 }
 
@@ -126,7 +127,7 @@ func (c *cluster) stop(ctx context.Context) error {
 func (c *cluster) await(ctx context.Context, check func(*wire.Status) error) error {
 	var last error
 	for {
-		st, err := c.client.Status(ctx)
+		st, err := c.client.Admin().Status(ctx)
 		if err != nil {
 			return errors.Join(last, err)
 		}
@@ -144,7 +145,7 @@ func (c *cluster) elect(ctx context.Context, n *node) error {
 		if st.Leader == n.name {
 			return nil
 		}
-		return errors.Join(fmt.Errorf("%s does not become the leader", n.name), c.client.TransferLeader(ctx, ""))
+		return errors.Join(fmt.Errorf("%s does not become the leader", n.name), c.client.Admin().TransferLeader(ctx, ""))
 	})
 }
 
@@ -177,7 +178,7 @@ func redundant(st *wire.Status) error {
 func (c *cluster) scrubMasters(ctx context.Context) error {
 	for _, n := range c.nodes {
 		var state wire.MasterState
-		if err := errors.Join(n.master.Scrub(), c.client.Ask(ctx, n.addr(), &wire.GetMasterState{}, &state)); err != nil {
+		if err := errors.Join(n.master.Scrub(), plumbing.Wire(c.client.Admin()).Ask(ctx, n.addr(), &wire.GetMasterState{}, &state)); err != nil {
 			return fmt.Errorf("the master of %s: %w", n.name, err)
 		}
 		if state.Member == 0 || !state.Current || state.Damaged {
@@ -192,12 +193,12 @@ func (c *cluster) scrubMasters(ctx context.Context) error {
 func (c *cluster) scrub(ctx context.Context) (damaged uint64, err error) {
 	for _, n := range c.nodes {
 		var r wire.ScrubReply
-		if err := c.client.Ask(ctx, n.addr(), &wire.Scrub{Start: true}, &r); err != nil {
+		if err := plumbing.Wire(c.client.Admin()).Ask(ctx, n.addr(), &wire.Scrub{Start: true}, &r); err != nil {
 			return 0, err
 		}
 		for r.Running {
 			time.Sleep(time.Millisecond)
-			if err := c.client.Ask(ctx, n.addr(), &wire.Scrub{}, &r); err != nil {
+			if err := plumbing.Wire(c.client.Admin()).Ask(ctx, n.addr(), &wire.Scrub{}, &r); err != nil {
 				return 0, err
 			}
 		}

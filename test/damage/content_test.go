@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 )
 
@@ -178,7 +179,7 @@ func compare(got []byte, want *file) error {
 }
 
 func readEvents(ctx context.Context, c *client.Client) (events []string, err error) {
-	for e, err := range c.Events(ctx, client.EventQuery{}) {
+	for e, err := range c.Admin().Events(ctx, admin.EventQuery{}) {
 		if err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -82,7 +83,7 @@ func (w *content) steps(c *cluster) []step {
 		{"volumes", func(ctx context.Context) (err error) {
 			for name, size := range volumes {
 				policy := ashlar.Policy{ChunkSize: size, StripeWidth: 2, StripeUnit: size}
-				err = errors.Join(err, c.client.SetVolume(ctx, &client.SetVolume{Name: name, Policy: policy, Mode: 0o755}))
+				err = errors.Join(err, c.client.Admin().CreateVolume(ctx, name, admin.VolumeOptions{Policy: policy}))
 			}
 			w.Images["image"] = emptyFile(imageSize)
 			_, ierr := c.client.CreateImage(ctx, "image", client.CreateImage{Size: imageSize})

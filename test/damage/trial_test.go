@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -92,7 +93,7 @@ func (t *trial) checkPrimaries(ctx context.Context, c *cluster) error {
 	if !t.WantPrimary {
 		return nil
 	}
-	st, err := c.client.Status(ctx)
+	st, err := c.client.Admin().Status(ctx)
 	if err != nil {
 		return err
 	}
@@ -116,7 +117,7 @@ func (t *trial) checkRoles(ctx context.Context, c *cluster) error {
 		return errors.New("the node has no certificate")
 	}
 	span := &wire.GetHistory{From: (time.Now().Unix()/10 - 100) * 10, Step: 10, Count: 101}
-	if err := c.client.Ask(ctx, n.addr(), span, &wire.HistoryReply{}); err != nil {
+	if err := plumbing.Wire(c.client.Admin()).Ask(ctx, n.addr(), span, &wire.HistoryReply{}); err != nil {
 		return err
 	}
 	return c.await(ctx, func(st *wire.Status) error {
