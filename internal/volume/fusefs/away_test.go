@@ -15,6 +15,7 @@ import (
 
 // While no master answers df tells what it told last, and umount does not wait.
 func TestDfAndUmountDoNotWaitForAClusterThatIsAway(t *testing.T) {
+	needFUSE(t)
 	dir := t.TempDir()
 	c := filetest.New()
 	cl := c.Client()

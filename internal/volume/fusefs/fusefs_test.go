@@ -37,15 +37,21 @@ func mountClient(t testing.TB, c *filetest.Cluster, change func(*fusefs.Options)
 	return mountAs(t, c, cl, change), cl
 }
 
-// mountAs mounts the volume in a session.
-func mountAs(t testing.TB, c *filetest.Cluster, cl *filetest.Client, change func(*fusefs.Options)) string {
+// needFUSE skips a test that cannot mount.
+func needFUSE(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("mounting needs root")
 	}
 	if _, err := os.Stat("/dev/fuse"); err != nil {
-		t.Skip("no FUSE here")
+		t.Skip("mounting needs /dev/fuse")
 	}
+}
+
+// mountAs mounts the volume in a session.
+func mountAs(t testing.TB, c *filetest.Cluster, cl *filetest.Client, change func(*fusefs.Options)) string {
+	t.Helper()
+	needFUSE(t)
 	dir := t.TempDir()
 	o := fusefs.Options{
 		Source: "test:main", Dir: dir,
