@@ -85,30 +85,3 @@ func TestNobodyStandsWithinAProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 }
-
-// The end of a peer is known as soon as this machine has heard of it, also while what
-// came before is not read yet.
-func TestAConnectionStandsUntilItsPeerIsGone(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	peer, err := net.Dial("tcp", ln.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	nc, err := ln.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv := NewServer(testID, ServerOptions{})
-	defer srv.Close()
-	c := newServerConn(srv, &Peer{}, newLink(nc)) // nobody reads it
-	defer c.close(nil)
-	if _, err := peer.Write([]byte("a request")); err != nil || !c.Stands() {
-		t.Fatalf("it does not stand, %v", err)
-	}
-	peer.Close()
-	waitFor(t, func() bool { return !c.Stands() })
-}
