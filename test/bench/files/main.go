@@ -72,6 +72,9 @@ func main() {
 }
 
 func run(ctx context.Context, o options) error {
+	if o.baseline != "" && o.reps < 3 {
+		return errors.New("cannot tell a regression from noise: -baseline needs -reps 3 or more")
+	}
 	if o.dir == "" {
 		d, err := os.MkdirTemp("", "ashlar-bench")
 		if err != nil {

@@ -83,7 +83,7 @@ func (s *site) check(err error) {
 func (s *site) script(on address.Machine, text string) *exec.Cmd {
 	limit := 5 * patience
 	if testing.Short() {
-		limit = patience
+		limit = harness.HangTimeout
 	}
 	ctx, cancel := context.WithTimeout(s.Context(), limit)
 	s.Cleanup(cancel)
