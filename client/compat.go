@@ -15,7 +15,7 @@ import (
 )
 
 // The files compat*.go keep the released names that have moved to packages ashlar and admin, or
-// that only Ashlar's own services need. This file has those that are more than a new address.
+// that only Ashlar's own services need. The other files hold only aliases and forwarders.
 
 //revive:disable:exported
 
