@@ -47,6 +47,7 @@ func TestWorkflowsOnACluster(t *testing.T) {
 		{"gateway configuration", cluster.testGatewayConfiguration},
 		{"keys", cluster.testKeys},
 		{"explain and scrub", cluster.testExplainAndScrub},
+		{"transfer the leadership", cluster.testTransferLeader},
 		{"remove a node", cluster.testRemoveNode},
 	} {
 		passed := t.Run(step.name, func(t *testing.T) {
@@ -186,6 +187,13 @@ func (c cluster) testExplainAndScrub(t *testing.T) {
 	}
 }
 
+func (c cluster) testTransferLeader(*testing.T) {
+	old := c.status().Leader
+	c.Check(c.conn.TransferLeader(c.Ctx))
+	c.Eventually("another master leads", func() bool { return c.status().Leader != old })
+	c.AwaitRedundancy()
+}
+
 func (c cluster) testRemoveNode(t *testing.T) {
 	ctx, conn := c.Ctx, c.conn
 	_, err := conn.RemoveNode(ctx, "n9")
@@ -206,12 +214,6 @@ func (c cluster) testRemoveNode(t *testing.T) {
 	ExampleConn_DrainNode()
 	_, err = conn.RemoveNode(ctx, "n3")
 	wantKind(t, "remove a running node", err, ashlar.Busy)
-	next := "n1"
-	if c.status().Leader == next {
-		next = "n2"
-	}
-	c.Check(conn.TransferLeader(ctx, next))
-	c.Eventually(next+" leads", func() bool { return c.status().Leader == next })
 	c.Dev("kill", "n3")
 	ExampleConn_RemoveNode()
 	if nodes, err := conn.Nodes(ctx); len(nodes) != 2 || err != nil {

@@ -106,9 +106,9 @@ func (c *Conn) RemoveMaster(ctx context.Context, name string) error {
 	return c.wire().Do(ctx, &wire.RemoveMaster{Name: name}, nil)
 }
 
-// TransferLeader hands the leadership to a master. An empty name selects the most current master.
-func (c *Conn) TransferLeader(ctx context.Context, name string) error {
-	return c.wire().Do(ctx, &wire.TransferLeader{Name: name}, nil)
+// TransferLeader hands the leadership to the master whose log is the most current.
+func (c *Conn) TransferLeader(ctx context.Context) error {
+	return c.wire().Do(ctx, &wire.TransferLeader{}, nil)
 }
 
 // consoleLinkTimeout bounds the wait for one node to create a link.

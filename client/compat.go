@@ -100,7 +100,7 @@ func (c *Client) RemoveMaster(ctx context.Context, name string) error {
 
 // Deprecated: Use [admin.Conn.TransferLeader].
 func (c *Client) TransferLeader(ctx context.Context, name string) error {
-	return c.Admin().TransferLeader(ctx, name)
+	return c.do(ctx, &wire.TransferLeader{Name: name}, nil)
 }
 
 // Deprecated: Use [admin.Conn.Events].

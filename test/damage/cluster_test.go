@@ -145,7 +145,7 @@ func (c *cluster) elect(ctx context.Context, n *node) error {
 		if st.Leader == n.name {
 			return nil
 		}
-		return errors.Join(fmt.Errorf("%s does not become the leader", n.name), c.client.Admin().TransferLeader(ctx, ""))
+		return errors.Join(fmt.Errorf("%s does not become the leader", n.name), c.client.Admin().TransferLeader(ctx))
 	})
 }
 
