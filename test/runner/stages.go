@@ -43,7 +43,7 @@ const mountedTests = "^Test(FilesSurviveWhateverIsKilled|CoherenceOutlivesLeader
 var quickStages = []stage{
 	{
 		name: "unit", subject: "all packages, the command scripts and the repository's rules", budget: 7 * time.Minute,
-		packages: []string{"./..."},
+		packages: []string{"-parallel=4", "./..."}, // most tests wait
 	},
 	{
 		name: "mounted", subject: "a mounted volume while nodes are killed", budget: 3 * time.Minute,
@@ -97,6 +97,14 @@ var fullStages = []stage{
 		name: "applications", subject: "git, SQLite, rsync and others on a mount while nodes are killed", budget: 2 * time.Minute,
 		packages: integration("-parallel=4", "./test/integration/applications"), setup: systemPackages,
 		areas: map[string]string{"files": ""},
+	},
+	{
+		name: "portable", subject: "the client's code for macOS and Windows, on Linux", budget: time.Minute,
+		packages: []string{"-tags=portable", "./internal/sys/vfs", "./internal/sys/socket", "./internal/transport/...", "./internal/config"},
+	},
+	{
+		name: "scale", subject: "the memory and checkpoints of a large metadata store", budget: 2 * time.Minute,
+		packages: integration("./test/bench/scale"),
 	},
 	{
 		name: "determinism", subject: "each of 10 simulation seeds gives the same run twice", budget: 2 * time.Minute,

@@ -93,9 +93,15 @@ func walk(t *testing.T, fn func(name string)) {
 	}
 }
 
+// parsed caches the result of files. The tests of this package do not run in parallel.
+var parsed []*file
+
 // files parses every Go file of the repository.
 func files(t *testing.T) []*file {
 	t.Helper()
+	if parsed != nil {
+		return parsed
+	}
 	top := root(t)
 	var out []*file
 	walk(t, func(name string) {
@@ -113,5 +119,6 @@ func files(t *testing.T) []*file {
 		}
 		out = append(out, &file{path: name, ast: a, fset: fset, text: string(b)})
 	})
+	parsed = out
 	return out
 }
