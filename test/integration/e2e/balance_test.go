@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 const (
@@ -50,9 +51,12 @@ func TestDisksAreLevelledAndABadOneIsEmptied(t *testing.T) {
 		c.AddMemoryDisk("n4", smallSize)
 		c.Dev("add")
 		before := c.use()
-		c.Eventually("use is level", func() bool {
+		harness.EventuallySucceeds(t, "use is level", func() error {
 			st, ok := c.status()
-			return ok && len(st.Disks) == 4 && st.Redundant && c.spread() <= levelMost
+			if !ok || len(st.Disks) != 4 || !st.Redundant || c.spread() > levelMost {
+				return fmt.Errorf("use %.3f, redundant %v, disks %+v", c.use(), st.Redundant, st.Disks)
+			}
+			return nil
 		})
 		c.Eventually("the masters say so too", func() bool {
 			st, _ := c.status()

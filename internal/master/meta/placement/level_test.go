@@ -275,3 +275,39 @@ func TestNothingIsMovedOnFiguresFromBeforeTheLastMove(t *testing.T) {
 		}
 	}
 }
+
+// During a move, a group has one more in-sync replica than its pool asks for.
+func TestAMovingGroupDoesNotGetAllNewFiles(t *testing.T) {
+	w := &grown{world: newWorld(), total: map[ashlar.DiskID]uint64{}, bytes: map[ashlar.PGID]uint64{}}
+	if err := SetPool(&w.mem, &wire.SetPool{Name: DefaultPool, Replicas: 2}); err != nil {
+		t.Fatal(err)
+	}
+	w.mem.Commit()
+	for d := range ashlar.DiskID(3) {
+		w.total[d+1] = 100 << 30
+		w.register(t, fmt.Sprint("n", d+1), d+1)
+	}
+	w.settle(t)
+	v := w.view()
+	moving := v.Groups[0]
+	for _, id := range v.DiskIDs() {
+		if moving.Index(id) < 0 {
+			moving.Members = append(moving.Members, ashlar.Member{Disk: id, Node: v.Disks[id].Node, State: ashlar.InSync})
+		}
+	}
+	table := NewTable(v, &Facts{Now: w.now, Usage: w.usage})
+	const files = 1000
+	inMoving := 0
+	for seed := range uint64(files) {
+		groups, err := table.Choose(moving.Pool, 1, seed)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if groups[0] == moving.ID {
+			inMoving++
+		}
+	}
+	if inMoving > 2*files/len(v.Groups) {
+		t.Errorf("one of %d groups gets %d of %d new files", len(v.Groups), inMoving, files)
+	}
+}

@@ -89,8 +89,8 @@ func (t *Table) Kept(pool uint32) uint64 {
 	return 0
 }
 
-// health counts the copies a group has that serve now, 0 if it has no live
-// primary.
+// health ranks a group for new files. It is 0 without a live primary, and otherwise grows with the
+// number of replicas that serve. The extra replica of a group that is being moved does not count.
 func (v *View) health(g *Group) int {
 	if _, ok := v.Primary(g); !ok {
 		return 0
@@ -101,7 +101,7 @@ func (v *View) health(g *Group) int {
 			n++
 		}
 	}
-	return n + 1
+	return min(n, int(v.Pool(g.Pool).Replicas)) + 1
 }
 
 // room is the weight of a group: MiB free on its fullest member, over the
