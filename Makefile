@@ -88,11 +88,11 @@ lint: ## run golangci-lint, installed into bin/ the first time
 bench: deps build ## measure mounted volumes against a local directory and peers: a table of ratios
 	$(BUILD) run ./test/bench/files -bin $(ASHLAR) $(BENCH)
 
-bench-iscsi: deps build ## measure LUNs against those of tgt: a table of ratios; fails when a bar is missed
+bench-iscsi: deps build ## measure LUNs against those of tgt: a table of ratios; BENCH=-bars fails on a missed target
 	scripts/deps.sh peers
 	$(BUILD) run ./test/bench/iscsi -bin $(ASHLAR) $(BENCH)
 
-bench-nfs: deps build ## measure NFS against Ganesha and knfsd over a mount, and its memory; fails when a bar is missed
+bench-nfs: deps build ## measure NFS against Ganesha and knfsd over a mount, and its memory; BENCH=-bars fails on a missed target
 	scripts/deps.sh peers
 	$(BUILD) run ./test/bench/nfs -bin $(ASHLAR) $(BENCH)
 
@@ -107,11 +107,11 @@ bench-nfs-guest: deps ## the same against knfsd within an emulated machine, wher
 	scripts/deps.sh guests
 	$(INTEGRATION) -run '^$$' -bench Knfsd -benchtime 1x ./test/integration/guests
 
-scale: build ## measure what must hold at 10 million inodes and 64 clients at once; fails when a bar is missed
-	$(BUILD) run ./test/bench/scale -bin $(ASHLAR)
+scale: build ## measure what must hold at 10 million inodes and 64 clients at once; BENCH=-bars fails on a missed target
+	$(BUILD) run ./test/bench/scale -bin $(ASHLAR) $(BENCH)
 
-stall: deps build ## measure how long applications wait when a node is killed, paused or silent; fails when a bar is missed
-	$(BUILD) run ./test/bench/stall -bin $(ASHLAR)
+stall: deps build ## measure how long applications wait when a node is killed, paused or silent; BENCH=-bars fails on a missed target
+	$(BUILD) run ./test/bench/stall -bin $(ASHLAR) $(BENCH)
 
 stall-nfs: deps ## the same for a kernel's NFS client that holds a lock, over MOVES=200 of its address; STALL="-vers 3 -sorts kill"
 	scripts/deps.sh guests
