@@ -20,7 +20,8 @@ is copied goes into it.
 Modes are kept; -a also keeps owners, times and symbolic links and implies -r.
 Copies in a volume are on stable storage when the command succeeds. The command
 fails if it misses a file that is moved within FROM meanwhile. Copy a snapshot
-of a tree that is in use.
+of a tree that is in use. A copy of a file onto itself, or of a directory into
+itself, is refused.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs cp ./report.pdf main:/docs/

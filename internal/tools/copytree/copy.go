@@ -37,7 +37,8 @@ type Copier struct {
 	into     bool // to is an existing directory
 	progress Progress
 	total    uint64
-	left     map[fileID]bool // measured and not yet copied
+	left     map[fileID]bool          // measured and not yet copied
+	dirs     map[uint64][]fs.FileInfo // the directories of the source that was measured last, by inode number
 }
 
 // New checks and measures the sources. If to is a directory, they will be copied into it.
@@ -49,6 +50,9 @@ func New(o Options, from []Path, to Path) (*Copier, error) {
 	}
 	for _, src := range from {
 		if err := c.measure(src); err != nil {
+			return nil, err
+		}
+		if err := c.checkOverlap(src); err != nil {
 			return nil, err
 		}
 	}
@@ -63,11 +67,7 @@ func (c *Copier) Size() uint64 { return c.total }
 func (c *Copier) Run(ctx context.Context, p Progress) error {
 	c.progress = p
 	for _, src := range c.from {
-		dst := c.to
-		if base := path.Base(src.name); c.into && base != "." && base != "/" {
-			dst = dst.join(base)
-		}
-		if err := c.copy(ctx, src, dst); err != nil {
+		if err := c.copy(ctx, src, c.destination(src)); err != nil {
 			return err
 		}
 	}
@@ -77,6 +77,14 @@ func (c *Copier) Run(ctx context.Context, p Progress) error {
 		}
 	}
 	return nil
+}
+
+// destination returns the path of a source's copy.
+func (c *Copier) destination(src Path) Path {
+	if base := path.Base(src.name); c.into && base != "." && base != "/" {
+		return c.to.join(base)
+	}
+	return c.to
 }
 
 // stat follows symbolic links, unless they are to be copied as links.
@@ -156,6 +164,9 @@ func (c *Copier) file(src, dst Path, fi fs.FileInfo) error {
 	if err != nil {
 		return err
 	}
+	if err := truncateCopy(out, in, src, dst); err != nil {
+		return errors.Join(err, out.Close())
+	}
 	err = Stream(out, in, c.progress.Bytes)
 	if cerr := out.Close(); err == nil {
 		err = cerr
@@ -164,6 +175,22 @@ func (c *Copier) file(src, dst Path, fi fs.FileInfo) error {
 		return fmt.Errorf("%s to %s: %w", src.text, dst.text, err)
 	}
 	return nil
+}
+
+// truncateCopy empties an open destination, unless it is the source under another name.
+func truncateCopy(out writableFile, in fs.File, src, dst Path) error {
+	existing, err := out.Stat()
+	if err != nil || existing.Size() == 0 {
+		return err
+	}
+	source, err := in.Stat()
+	if err != nil {
+		return err
+	}
+	if sameFile(source, existing) {
+		return sameFileError(src, dst)
+	}
+	return out.Truncate(0)
 }
 
 // attributes copies owner, mode and times if Archive is set. Only root must succeed in setting the owner.

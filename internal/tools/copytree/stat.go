@@ -15,11 +15,12 @@ type stat struct {
 	id       fileID
 	uid, gid int // -1 if unknown
 	atime    time.Time
+	ctime    time.Time // zero if unknown
 }
 
 func statOf(fi fs.FileInfo) stat {
 	if a, ok := fi.Sys().(*ashlar.Attr); ok {
-		return stat{fileID{inode: uint64(a.Inode)}, int(a.UID), int(a.GID), time.Unix(0, a.Atime)}
+		return stat{fileID{inode: uint64(a.Inode)}, int(a.UID), int(a.GID), time.Unix(0, a.Atime), time.Unix(0, a.Ctime)}
 	}
 	return localStat(fi)
 }

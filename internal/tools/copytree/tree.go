@@ -35,7 +35,7 @@ type tree interface {
 	ReadDir(name string) ([]fs.DirEntry, error)
 	ReadLink(name string) (string, error)
 	Open(name string) (fs.File, error)
-	create(name string, mode fs.FileMode) (io.WriteCloser, error)
+	create(name string, mode fs.FileMode) (writableFile, error)
 	Mkdir(name string, mode fs.FileMode) error
 	Symlink(target, name string) error
 	Remove(name string) error
@@ -44,11 +44,18 @@ type tree interface {
 	Chtimes(name string, atime, mtime time.Time) error
 }
 
+// writableFile is a file that create has opened. It still has its old content.
+type writableFile interface {
+	io.WriteCloser
+	Stat() (fs.FileInfo, error)
+	Truncate(size int64) error
+}
+
 // remoteTree is a volume.
 type remoteTree struct{ *client.Volume }
 
-func (t remoteTree) create(name string, mode fs.FileMode) (io.WriteCloser, error) {
-	return t.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, mode)
+func (t remoteTree) create(name string, mode fs.FileMode) (writableFile, error) {
+	return t.OpenFile(name, os.O_CREATE|os.O_WRONLY, mode)
 }
 
 // localTree is the local file system.
@@ -65,6 +72,6 @@ func (localTree) Remove(n string) error                   { return os.Remove(n) 
 func (localTree) Lchown(n string, uid, gid int) error     { return os.Lchown(n, uid, gid) }
 func (localTree) Chmod(n string, m fs.FileMode) error     { return os.Chmod(n, m) }
 func (localTree) Chtimes(n string, a, m time.Time) error  { return os.Chtimes(n, a, m) }
-func (localTree) create(n string, m fs.FileMode) (io.WriteCloser, error) {
-	return os.OpenFile(n, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, m)
+func (localTree) create(n string, m fs.FileMode) (writableFile, error) {
+	return os.OpenFile(n, os.O_CREATE|os.O_WRONLY, m)
 }

@@ -32,6 +32,7 @@ func (c *Copier) walk(s Path, visit func(Path, fs.FileInfo) error) error {
 // measure records the files to copy and adds up their sizes. It refuses a directory unless the copy is
 // recursive.
 func (c *Copier) measure(src Path) error {
+	c.dirs = map[uint64][]fs.FileInfo{}
 	return c.walk(src, func(s Path, fi fs.FileInfo) error {
 		if fi.IsDir() && !c.o.Recursive && !c.o.Archive {
 			return cmderr.Hintf(ashlar.E("cp", ashlar.IsDir, s.text, nil), "copy it with all that is in it: ashlar fs cp -r")
@@ -39,7 +40,10 @@ func (c *Copier) measure(src Path) error {
 		if fi.Mode().IsRegular() {
 			c.total += uint64(fi.Size())
 		}
-		c.left[statOf(fi).id] = true
+		id := statOf(fi).id
+		if c.left[id] = true; fi.IsDir() {
+			c.dirs[id.inode] = append(c.dirs[id.inode], fi)
+		}
 		return nil
 	})
 }
