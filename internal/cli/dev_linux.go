@@ -102,7 +102,7 @@ and serves it to this machine, as target=iscsi://... says.
 	f.IntVar(&o.Nodes, "nodes", 0, fmt.Sprintf("nodes of a new cluster (default %d)", devcluster.NodesDefault))
 	f.IntVar(&o.BasePort, "base-port", 0, "port of n1, the others follow (default: free ports)")
 	f.IntVar(&o.Replicas, "replicas", 0, fmt.Sprintf("copies in a new cluster (default %d)", config.DefaultReplicas))
-	f.IntVar(&o.Gateways, "gateways", 0, "nodes of a new cluster that serve iSCSI")
+	f.IntVar(&o.Gateways, "gateways", 0, "nodes of a new cluster that are gateways for iSCSI, NFS and SMB")
 	f.StringSliceVar(&o.Portals, "portal", nil, "address host:port at which one of the gateways serves iSCSI; may be repeated")
 	f.StringVar(&o.Console, "console", "", "address host:port of the console of n1 (default: a free port)")
 	f.BoolVar(&o.target, "target", false, "serve a small image over iSCSI")

@@ -365,7 +365,7 @@ func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
 				up++
 			}
 		}
-		if n := len(s.Masters()); up < n {
+		if n := len(st.Masters); up < n { // not those of s: a master may have been removed
 			what = append(what, fmt.Sprintf("%d of %d masters", up, n))
 		}
 		if ok < len(s.Nodes) {
