@@ -74,8 +74,8 @@ func (f *filesystem) CopyFileRange(_ <-chan struct{}, in *fuse.CopyFileRangeIn) 
 	ctx, cancel := f.context()
 	defer cancel()
 	n, err := f.copyRange(ctx, src, dst, in)
-	if err == nil {
-		f.accessed(src.Attr(), 0)
+	if err == nil && f.accessed(src.Attr(), 0) {
+		f.dropAttr(src.Inode()) // the kernel refreshes the access time after a read, but not after a copy
 	}
 	return uint32(n), f.status("copy_file_range", err)
 }
