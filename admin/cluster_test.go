@@ -195,6 +195,8 @@ func (c cluster) testTransferLeader(*testing.T) {
 }
 
 func (c cluster) testRemoveNode(t *testing.T) {
+	wantKind(t, "wait for an unknown node", c.conn.WaitNodeDrained(c.Ctx, "nope", nil), ashlar.NotExist)
+	wantKind(t, "wait for an unknown disk", c.conn.WaitDiskDrained(c.Ctx, 99, nil), ashlar.NotExist)
 	ctx, conn := c.Ctx, c.conn
 	_, err := conn.RemoveNode(ctx, "n9")
 	wantKind(t, "remove an unknown node", err, ashlar.NotExist)

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
@@ -43,13 +44,28 @@ func (c *Conn) UndrainDisk(ctx context.Context, id ashlar.DiskID) error {
 type DrainProgress func(st *ashlar.Status, groupsLeft int)
 
 // WaitDiskDrained waits until a disk holds no replica. If ctx ends first, it returns ctx.Err().
-// The progress function may be nil.
+// It fails with ashlar.NotExist for an unknown disk. The progress function may be nil.
 func (c *Conn) WaitDiskDrained(ctx context.Context, id ashlar.DiskID, progress DrainProgress) error {
-	return c.waitDrained(ctx, func(d ashlar.DiskStatus) bool { return d.ID == uint32(id) }, progress)
+	selected := func(d ashlar.DiskStatus) bool { return d.ID == uint32(id) }
+	return c.waitDrained(ctx, selected, progress, func(st *ashlar.Status) error {
+		if !slices.ContainsFunc(st.Disks, selected) {
+			return ashlar.E("disk", ashlar.NotExist, fmt.Sprint(id), nil)
+		}
+		return nil
+	})
 }
 
-func (c *Conn) waitDrained(ctx context.Context, selected func(ashlar.DiskStatus) bool, progress DrainProgress) error {
+// waitDrained waits until the selected disks are empty. It calls exists with the first status only,
+// because an empty disk may be removed during the wait.
+func (c *Conn) waitDrained(ctx context.Context, selected func(ashlar.DiskStatus) bool, progress DrainProgress, exists func(*ashlar.Status) error) error {
+	first := true
 	_, err := c.WaitStatus(ctx, func(st *ashlar.Status) (bool, error) {
+		if first {
+			first = false
+			if err := exists(st); err != nil {
+				return false, err
+			}
+		}
 		left := 0
 		for _, d := range st.Disks {
 			if selected(d) {

@@ -34,6 +34,9 @@ type Export struct {
 	Mount string `json:"mount"`
 	// Rules say which clients have access. An export needs at least one.
 	Rules []ExportRule `json:"rules"`
+	// AnonymousRoot lets AddExports accept rules that squash users to user 0 or group 0. It is not
+	// stored.
+	AnonymousRoot bool `json:"-"`
 }
 
 // ExportRule gives a set of clients access to an export. If several rules match a client, the rule
@@ -45,7 +48,8 @@ type ExportRule struct {
 	ReadOnly bool `json:"read_only"`
 	// Squash selects the users that are mapped to UID and GID. The default is SquashRoot.
 	Squash Squash `json:"squash"`
-	// UID and GID identify the anonymous user. Set both to ashlar.Nobody: zero maps users to root.
+	// UID and GID identify the anonymous user. Usually both are ashlar.Nobody. Zero is root, and
+	// AddExports refuses it without Export.AnonymousRoot.
 	UID uint32 `json:"uid"`
 	GID uint32 `json:"gid"`
 	// AnyPort accepts source ports above 1023. Any user of a client can then claim any identity.
@@ -133,6 +137,17 @@ func (e *Export) check() error {
 	return nil
 }
 
+// checkAnonymous refuses a rule whose unset UID or GID would give clients the rights of root.
+func (e *Export) checkAnonymous() error {
+	for _, r := range e.Rules {
+		if !e.AnonymousRoot && r.Squash != SquashNone && (r.UID == 0 || r.GID == 0) {
+			return ashlar.E("export", ashlar.Invalid, e.Source(),
+				fmt.Errorf("the rule for %s squashes users to root; set its UID and GID to ashlar.Nobody, or set AnonymousRoot", r.To))
+		}
+	}
+	return nil
+}
+
 // rooted returns a path in its clean, absolute form.
 func rooted(p string) string { return path.Join("/", p) }
 
@@ -155,7 +170,16 @@ func ReadExports(ctx context.Context, docs ashlar.DocumentReader) ([]Export, uin
 // AddExports exports directories over NFS, all or none. For a directory that is already exported, it
 // adds the rules and replaces those for the same clients. That export keeps its Mount unless another
 // is given.
+//
+// AddExports only stores the configuration. It does not check that the directories exist, and a
+// gateway skips an export without a directory. The cluster needs a node with the gateway role.
+// Gateways serve an export shortly after the call returns.
 func AddExports(ctx context.Context, docs ashlar.DocumentStore, add ...Export) error {
+	for _, e := range add {
+		if err := e.checkAnonymous(); err != nil {
+			return err
+		}
+	}
 	return changeExports(ctx, docs, func(all map[string]*Export) error {
 		for _, e := range add {
 			e.Path = rooted(e.Path)

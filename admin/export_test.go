@@ -13,7 +13,10 @@ import (
 
 func TestExportsAreKept(t *testing.T) {
 	ctx, docs := t.Context(), new(documenttest.Memory)
-	add := func(e admin.Export) error { return admin.AddExports(ctx, docs, e) }
+	add := func(e admin.Export) error {
+		e.AnonymousRoot = true
+		return admin.AddExports(ctx, docs, e)
+	}
 	if err := add(admin.Export{Volume: "main", Path: "a/b/", Rules: []admin.ExportRule{{To: "10.0.0.9/8"}}}); err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +58,7 @@ func TestExportsAreKept(t *testing.T) {
 func TestOlderReleasesNeitherServeNorUndoAProtectedExport(t *testing.T) {
 	ctx, docs := t.Context(), new(documenttest.Memory)
 	rules := []admin.ExportRule{{To: "10.0.0.9", Sec: "KRB5P,krb5i", Xprtsec: "mtls"}, {To: "ALL", Sec: "sys", Xprtsec: "none:tls"}}
-	if err := admin.AddExports(ctx, docs, admin.Export{Volume: "main", Rules: rules}); err != nil {
+	if err := admin.AddExports(ctx, docs, admin.Export{Volume: "main", Rules: rules, AnonymousRoot: true}); err != nil {
 		t.Fatal(err)
 	}
 	list, _, _ := docs.Documents(ctx, admin.ExportDocuments)
@@ -87,5 +90,24 @@ func TestTheKeytabIsKeptUnderTheSecret(t *testing.T) {
 	}
 	if _, err := admin.ReadKeytab(ctx, docs, []byte("another")); !errors.Is(err, ashlar.Auth) {
 		t.Error(err)
+	}
+}
+
+func TestAnUnsetAnonymousUserIsRefused(t *testing.T) {
+	for _, c := range []struct {
+		rule admin.ExportRule
+		want error
+	}{
+		{admin.ExportRule{}, ashlar.Invalid},
+		{admin.ExportRule{Squash: admin.SquashAll}, ashlar.Invalid},
+		{admin.ExportRule{UID: ashlar.Nobody}, ashlar.Invalid},
+		{admin.ExportRule{UID: ashlar.Nobody, GID: ashlar.Nobody}, nil},
+		{admin.ExportRule{Squash: admin.SquashNone}, nil},
+	} {
+		c.rule.To = "10.0.0.0/8"
+		err := admin.AddExports(t.Context(), new(documenttest.Memory), admin.Export{Volume: "main", Rules: []admin.ExportRule{c.rule}})
+		if !errors.Is(err, c.want) {
+			t.Errorf("%+v: got %v, want %v", c.rule, err, c.want)
+		}
 	}
 }

@@ -24,8 +24,8 @@ type NodeRoles struct {
 // The node stays drained until [Conn.UndrainNode]. [Conn.WaitNodeDrained] waits for the data, and
 // [Conn.WaitGatewayDrained] for the clients.
 //
-// DrainNode changes nothing if too few other nodes can take the replicas, or if the node is the last
-// gateway that serves. It fails with ashlar.NotExist if the node is neither chunkserver nor gateway.
+// DrainNode fails and leaves the node in service if too few other nodes can take the replicas, or if
+// the node is the last gateway that serves. It fails with ashlar.NotExist if the node is neither chunkserver nor gateway.
 func (c *Conn) DrainNode(ctx context.Context, name string) (NodeRoles, error) {
 	roles, err := c.setDrained(ctx, name, true)
 	if roles.Chunkserver && errors.Is(err, ashlar.Busy) { // the gateway has refused
@@ -62,9 +62,17 @@ func (c *Conn) isGateway(ctx context.Context, name string) (bool, error) {
 }
 
 // WaitNodeDrained waits until no disk of a node holds a replica. If ctx ends first, it returns
-// ctx.Err(). The progress function may be nil.
+// ctx.Err(). It fails with ashlar.NotExist for an unknown node. The progress function may be nil.
 func (c *Conn) WaitNodeDrained(ctx context.Context, name string, progress DrainProgress) error {
-	return c.waitDrained(ctx, func(d ashlar.DiskStatus) bool { return d.Node == name }, progress)
+	return c.waitDrained(ctx, func(d ashlar.DiskStatus) bool { return d.Node == name }, progress, func(st *ashlar.Status) error {
+		_, err := FindNode(NodesOf(st, nil), name)
+		if err != nil {
+			if gateway, gerr := c.isGateway(ctx, name); gateway || gerr != nil {
+				return gerr
+			}
+		}
+		return err
+	})
 }
 
 // RemoveNode decommissions a node in all its roles. It fails with ashlar.NotExist.

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/netip"
+	"slices"
 
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
@@ -44,6 +45,10 @@ func ReadExports(ctx context.Context, docs DocumentReader) ([]Export, uint64, er
 
 // Deprecated: Use [admin.AddExports].
 func AddExports(ctx context.Context, docs Documents, add ...Export) error {
+	add = slices.Clone(add)
+	for i := range add {
+		add[i].AnonymousRoot = true // as released
+	}
 	return admin.AddExports(ctx, docs, add...)
 }
 

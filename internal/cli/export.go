@@ -108,6 +108,7 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 		rule.To, rule.Squash = to, admin.Squash(o.squash)
 		e.Rules = append(e.Rules, rule)
 	}
+	e.AnonymousRoot = true // the flags default to nobody, so zero is the user's choice
 	return g.files(ctx, func(f *files) error {
 		if err := exportable(ctx, f, r); err != nil {
 			return err

@@ -88,6 +88,9 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 		if err != nil {
 			return err
 		}
+		for i := range all {
+			all[i].AnonymousRoot = true // the file has anonuid=0 or anongid=0 then
+		}
 		if err := admin.AddExports(ctx, f.c, all...); err != nil {
 			return err
 		}

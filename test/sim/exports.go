@@ -80,7 +80,7 @@ func (r *run) export(ctx context.Context, file string) error {
 	}
 	existing := &wire.Make{Parent: busy, Name: busyFile, Type: ashlar.TypeFile, Mode: 0o666}
 	return errors.Join(err, r.administer(m), r.administer(existing),
-		admin.AddExports(ctx, k, admin.Export{Volume: "v", Rules: []admin.ExportRule{rule}}), k.Close(ctx))
+		admin.AddExports(ctx, k, admin.Export{Volume: "v", Rules: []admin.ExportRule{rule}, AnonymousRoot: true}), k.Close(ctx))
 }
 
 // open mounts. Some clients soon give up a connection that is silent, and so send again what is under way.
