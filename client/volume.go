@@ -175,7 +175,8 @@ func (v *Volume) ReadFile(name string) ([]byte, error) {
 	}
 }
 
-// WriteFile makes or empties a file and writes data to it.
+// WriteFile creates or truncates a file and writes data to it. Like os.WriteFile, it does not sync.
+// For data that must survive a power loss, open the file and call [File.Sync].
 func (v *Volume) WriteFile(name string, data []byte, perm fs.FileMode) error {
 	f, err := v.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, perm)
 	if err != nil {
