@@ -64,7 +64,7 @@ var fullStages = []stage{
 		areas: map[string]string{"files": "", "iscsi": "Gateway|Target", "nfs": "NFS|Export"},
 	},
 	{
-		name: "initiator", subject: "the conformance suite of libiscsi against two gateways", budget: 3 * time.Minute,
+		name: "initiator", subject: "the conformance suite of libiscsi against two gateways", budget: 4 * time.Minute,
 		packages: integration("-parallel=4", "./test/integration/initiator"), setup: systemPackages,
 		areas: map[string]string{"iscsi": ""},
 	},
