@@ -52,7 +52,8 @@ func TestStoriesWithoutACluster(t *testing.T) {
 
 // TestStoriesOfACluster runs every other script against one local cluster of
 // three nodes, named by ASHLAR_CLUSTER. DEV is its directory, MASTERS its
-// addresses, PORTAL where its gateway serves iSCSI.
+// addresses, PORTAL where its gateway serves iSCSI. UID and GID identify
+// the user who runs the test.
 func TestStoriesOfACluster(t *testing.T) {
 	dir := t.TempDir()
 	masters, portal := startShared(t, dir)
@@ -62,6 +63,8 @@ func TestStoriesOfACluster(t *testing.T) {
 		e.Setenv("DEV", dir)
 		e.Setenv("MASTERS", masters)
 		e.Setenv("PORTAL", portal)
+		e.Setenv("UID", strconv.Itoa(os.Geteuid()))
+		e.Setenv("GID", strconv.Itoa(os.Getegid()))
 		return nil
 	}
 	// Scripts run in parallel; the cluster stops when all of them are done.
@@ -72,6 +75,9 @@ func params(dir string) testscript.Params {
 	return testscript.Params{
 		Dir: dir,
 		Condition: func(cond string) (bool, error) {
+			if cond == "root" {
+				return os.Geteuid() == 0, nil
+			}
 			device := map[string]string{"fuse": "/dev/fuse", "loop": "/dev/loop-control"}[cond]
 			if device == "" {
 				return false, fmt.Errorf("unknown condition %q", cond)

@@ -69,8 +69,8 @@ var fullStages = []stage{
 		areas: map[string]string{"iscsi": ""},
 	},
 	{
-		name: "peers", subject: "the package tests that use libiscsi, QEMU, libnbd and Samba", budget: 2 * time.Minute,
-		packages: []string{"./internal/gateway/iscsi", "./internal/gateway/nbd", "./internal/gateway/smb/smbconf", "./internal/sys/diskimage"},
+		name: "peers", subject: "the tests and command scripts that use libiscsi, QEMU, libnbd and Samba", budget: 3 * time.Minute,
+		packages: []string{"./internal/cli", "./internal/gateway/iscsi", "./internal/gateway/nbd", "./internal/gateway/smb/smbconf", "./internal/sys/diskimage"},
 		setup:    systemPackages, areas: map[string]string{"iscsi": "", "smb": ""},
 	},
 	{
