@@ -18,16 +18,15 @@ import (
 // umount(2) does not wait for what the cluster has to do. The process that served the
 // mount goes on until the cluster has all that was written, and then ends.
 
-// Servers are the processes that serve a mount: one, and perhaps one of a mount before
-// that had the same device number and has not ended yet. There is none of a mount that
-// is not root's.
+// Servers holds the process that serves a mount. It is empty for a mount that is not root's.
 type Servers struct {
 	device string
 	ends   []*os.File // pidfd_open(2): readable when the process has ended
 }
 
-// ServersOf finds the processes that serve the mount at a directory, for who is about to
-// unmount it: each is the parent of a guard of the device.
+// ServersOf finds the process that serves the mount at a directory. It is the parent of the newest
+// guard of the device. The kernel reuses device numbers, and the process of an earlier mount may
+// still be waiting for its own cluster.
 func ServersOf(dir string) (*Servers, error) {
 	m, err := findMount(mountPoint(dir))
 	if err != nil {
@@ -41,6 +40,8 @@ func ServersOf(dir string) (*Servers, error) {
 		return s, nil
 	}
 	lines, err := filepath.Glob("/proc/[0-9]*/cmdline")
+	var server int
+	var newest uint64
 	for _, line := range lines {
 		b, err := os.ReadFile(line)
 		if err != nil || !bytes.HasPrefix(b, []byte(guardName+"\x00"+m.device+"\x00")) {
@@ -50,14 +51,18 @@ func ServersOf(dir string) (*Servers, error) {
 		if err != nil { // it has ended
 			continue
 		}
-		of := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // state, parent, …
-		pid, err := strconv.Atoi(string(of[1]))
-		if err != nil {
+		of := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // from field 3 of proc_pid_stat(5)
+		parent, err := strconv.Atoi(string(of[1]))
+		started, serr := strconv.ParseUint(string(of[19]), 10, 64)
+		if err := errors.Join(err, serr); err != nil {
 			return s, err
 		}
-		if fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK); err == nil {
-			s.ends = append(s.ends, os.NewFile(uintptr(fd), "process "+strconv.Itoa(pid)))
+		if started >= newest {
+			server, newest = parent, started
 		}
+	}
+	if fd, err := unix.PidfdOpen(server, unix.PIDFD_NONBLOCK); err == nil { // it fails for 0
+		s.ends = append(s.ends, os.NewFile(uintptr(fd), "process "+strconv.Itoa(server)))
 	}
 	return s, err
 }
