@@ -48,6 +48,7 @@ func TestAllSessionsShareTheirMemoryButNotWithDiscovery(t *testing.T) {
 			}
 			c := login(target, 9)
 			do(t, c, read(0, 1))     // the unit attention
+			synctest.Wait()          // until its buffer is free again
 			for i := range byte(4) { // pings whose answers are not read
 				other := login(of, i)
 				if err := other.Send(other.Request(pdu.NopOut, true, make([]byte, 8192))); err != nil {
