@@ -37,8 +37,7 @@ type Copier struct {
 	into     bool // to is an existing directory
 	progress Progress
 	total    uint64
-	left     map[fileID]bool          // measured and not yet copied
-	dirs     map[uint64][]fs.FileInfo // the directories of the source that was measured last, by inode number
+	left     map[fileID]bool // measured and not yet copied
 }
 
 // New checks and measures the sources. If to is a directory, they will be copied into it.
@@ -50,9 +49,6 @@ func New(o Options, from []Path, to Path) (*Copier, error) {
 	}
 	for _, src := range from {
 		if err := c.measure(src); err != nil {
-			return nil, err
-		}
-		if err := c.checkOverlap(src); err != nil {
 			return nil, err
 		}
 	}

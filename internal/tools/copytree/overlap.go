@@ -27,27 +27,19 @@ func sameFileError(src, dst Path) error {
 	return ashlar.E("cp", ashlar.Invalid, "", fmt.Errorf("%s and %s are the same file", src.text, dst.text))
 }
 
-// checkOverlap refuses to copy a source onto itself, or a directory into itself.
-func (c *Copier) checkOverlap(src Path) error {
-	fi, err := c.stat(src)
-	if err != nil {
-		return err
-	}
+// overlapCheck returns a function that refuses a file below src if the copy would overwrite it or
+// would be created inside it. A destination that cannot be read is left for the copy to report.
+func (c *Copier) overlapCheck(src Path) func(Path, fs.FileInfo) error {
 	dst := c.destination(src)
-	if existing, err := c.stat(dst); err == nil && sameFile(fi, existing) {
-		return sameFileError(src, dst)
-	}
-	if !fi.IsDir() {
-		return nil
-	}
-	parent, err := dst.tree.Stat(path.Dir(dst.name))
-	if err != nil {
-		return nil // the copy reports it
-	}
-	for _, dir := range c.dirs[statOf(parent).id.inode] {
-		if sameFile(dir, parent) {
+	existing, existingErr := c.stat(dst)
+	parent, parentErr := dst.tree.Stat(path.Dir(dst.name))
+	return func(s Path, fi fs.FileInfo) error {
+		switch {
+		case existingErr == nil && s.name == src.name && sameFile(fi, existing):
+			return sameFileError(src, dst)
+		case parentErr == nil && fi.IsDir() && sameFile(fi, parent):
 			return ashlar.E("cp", ashlar.Invalid, src.text, errors.New("cannot copy a directory into itself"))
 		}
+		return nil
 	}
-	return nil
 }

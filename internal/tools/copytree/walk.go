@@ -30,9 +30,9 @@ func (c *Copier) walk(s Path, visit func(Path, fs.FileInfo) error) error {
 }
 
 // measure records the files to copy and adds up their sizes. It refuses a directory unless the copy is
-// recursive.
+// recursive, and a source that overlaps its destination.
 func (c *Copier) measure(src Path) error {
-	c.dirs = map[uint64][]fs.FileInfo{}
+	checkOverlap := c.overlapCheck(src)
 	return c.walk(src, func(s Path, fi fs.FileInfo) error {
 		if fi.IsDir() && !c.o.Recursive && !c.o.Archive {
 			return cmderr.Hintf(ashlar.E("cp", ashlar.IsDir, s.text, nil), "copy it with all that is in it: ashlar fs cp -r")
@@ -40,11 +40,8 @@ func (c *Copier) measure(src Path) error {
 		if fi.Mode().IsRegular() {
 			c.total += uint64(fi.Size())
 		}
-		id := statOf(fi).id
-		if c.left[id] = true; fi.IsDir() {
-			c.dirs[id.inode] = append(c.dirs[id.inode], fi)
-		}
-		return nil
+		c.left[statOf(fi).id] = true
+		return checkOverlap(s, fi)
 	})
 }
 
