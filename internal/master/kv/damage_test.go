@@ -137,3 +137,20 @@ func TestACheckpointReportsDamageToTheEnginesOwnFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestACheckpointOlderThanTheLastFlushIsDamage(t *testing.T) {
+	o, checkpoint := flushedStore(t)
+	s, err := kv.Open(o)
+	ok(t, err)
+	defer s.Close()
+	manifest := lastMatch(t, o.Dir, "db-*/MANIFEST-*")
+	before, err := os.Stat(manifest)
+	ok(t, err)
+	ok(t, s.Apply([]kv.Op{{Key: []byte("later"), Value: []byte("1")}}, 2))
+	_, err = s.Flushed()
+	ok(t, err)
+	ok(t, os.Truncate(manifest, before.Size())) // the remaining records are valid
+	if index, err := s.Checkpoint(checkpoint + "2"); !errors.Is(err, ashlar.Corrupt) {
+		t.Errorf("checkpoint: index %d, %v", index, err)
+	}
+}
