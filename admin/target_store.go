@@ -58,8 +58,8 @@ func (s *TargetStore) Read(ctx context.Context) (*Targets, error) {
 	return t, err
 }
 
-// Watch waits until the configuration may differ from that of revision, and returns it with its
-// revision. It returns at once for revision 0.
+// Watch waits for a possible change after the given revision. It returns the configuration and its
+// new revision. It returns at once for revision 0.
 func (s *TargetStore) Watch(ctx context.Context, revision uint64) (*Targets, uint64, error) {
 	if revision != 0 {
 		if _, err := s.docs.WatchDocuments(ctx, settingsDocument, revision); err != nil {

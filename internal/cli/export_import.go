@@ -89,7 +89,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 			return err
 		}
 		for i := range all {
-			all[i].AnonymousRoot = true // the file has anonuid=0 or anongid=0 then
+			all[i].AnonymousRoot = true // the default is nobody, so zero comes from anonuid=0 or anongid=0
 		}
 		if err := admin.AddExports(ctx, f.c, all...); err != nil {
 			return err

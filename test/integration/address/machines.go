@@ -70,7 +70,7 @@ func (m Machine) Command(ctx context.Context, args ...string) *exec.Cmd {
 // Inside calls f in the machine's network.
 func (m Machine) Inside(f func() error) error { return m.h.Namespace.Inside(f) }
 
-// Processes lists those of the machine whose command lines have a text.
+// Processes lists the machine's processes whose command line contains text.
 func (m Machine) Processes(text string) ([]int, error) { return m.h.Namespace.Processes(text) }
 
 // Signal sends them a signal.

@@ -10,11 +10,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
-type unimplemented = Cluster
+// otherMethods names the embedded interface, because Cluster has a method called Cluster.
+type otherMethods = Cluster
 
 // delayedReplies is a cluster in which something happens while a reply is in transit.
 type delayedReplies struct {
-	unimplemented
+	otherMethods
 	docs      documenttest.Memory
 	inTransit func() // runs once
 }
