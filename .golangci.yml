@@ -1,4 +1,4 @@
-# The linters of `make lint`. The import rule is in docs/architecture.md, and test/tidy checks it.
+# The linters of `make lint`. The import rule is in docs/internals/architecture.md, and test/tidy checks it.
 version: "2"
 
 run:

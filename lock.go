@@ -4,7 +4,7 @@ package ashlar
 // managers. The masters store the numbers.
 type LockMode uint8
 
-// The modes of named locks. docs/protocol/locks.md has the compatibility table.
+// The modes of named locks. docs/internals/protocol/locks.md has the compatibility table.
 const (
 	LockNone LockMode = 0 // not held
 	LockNL   LockMode = 1 // null: excludes no other mode

@@ -18,7 +18,7 @@ type LockMode = ashlar.LockMode
 
 // The modes, from the one that excludes nothing to the one that excludes all
 // but it: null, concurrent read and write, protected read and write, exclusive.
-// docs/protocol/locks.md has the table of which exclude which.
+// docs/internals/protocol/locks.md has the table of which exclude which.
 const (
 	NL = ashlar.LockNL
 	CR = ashlar.LockCR

@@ -8,7 +8,7 @@ import (
 )
 
 // Limits are the bounds of a chunkserver's tables. A zero field has its default. Only tests set
-// them, to reach the edges. docs/bounded-tables.md says what happens there.
+// them, to reach the edges. docs/internals/bounded-tables.md says what happens there.
 type Limits struct {
 	// TombstoneAge is how long a merged layer is remembered at least. It must exceed the clients'
 	// lifetime of an object reference by the time that a request can be on its way.

@@ -22,8 +22,8 @@ import (
 )
 
 // Each disk records how far the masters' log has advanced, so that masters
-// restored from a backup notice that they are behind (docs/protocol/recovery.md).
-// The file, docs/format/disk.md:
+// restored from a backup notice that they are behind (docs/internals/protocol/recovery.md).
+// The file, docs/internals/format/disk.md:
 //
 //	 0  header  64 bytes, package header
 //	64  term    u64

@@ -15,7 +15,7 @@ import (
 )
 
 // This file is the chunkserver's part in keeping replicas up to date while they are outside
-// the in-sync set. See docs/protocol/cluster.md, "Up-to-date replicas".
+// the in-sync set. See docs/internals/protocol/cluster.md, "Up-to-date replicas".
 
 // introduceWait bounds one attempt at introduce. The leader may delay its answer.
 const introduceWait = 10 * time.Second

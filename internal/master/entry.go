@@ -9,7 +9,7 @@ import (
 )
 
 // A log entry of the masters is one batch of key writes and what it was
-// evaluated for (docs/format/changelog.md):
+// evaluated for (docs/internals/format/changelog.md):
 //
 //	0       1         2            4          12       20
 //	+-------+---------+------------+----------+--------+---------+------+-----+

@@ -44,7 +44,7 @@ type Change struct {
 }
 
 // ReadChange reads the data of a normal log entry; see
-// docs/format/changelog.md.
+// docs/internals/format/changelog.md.
 func ReadChange(data []byte) (*Change, error) {
 	b, err := decodeBatch(data)
 	if err != nil {

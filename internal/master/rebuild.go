@@ -18,7 +18,7 @@ import (
 )
 
 // This file rebuilds a stopped master from a checkpoint of another. See
-// docs/protocol/recovery.md for why that is safe.
+// docs/internals/protocol/recovery.md for why that is safe.
 
 const (
 	// incomingDir holds the checkpoint until it replaces the store.

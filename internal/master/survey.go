@@ -29,7 +29,7 @@ const (
 	peerLogsFor = 4
 )
 
-// survey is the start-up check of docs/protocol/recovery.md. A member cannot
+// survey is the start-up check of docs/internals/protocol/recovery.md. A member cannot
 // tell whether its directory is an old copy, so it asks other nodes what they
 // have seen and limits its votes accordingly.
 type survey struct {

@@ -33,7 +33,7 @@ const (
 // witnesses is what this master has seen of the processes of the cluster, each
 // of which keeps a connection to it for as long as it lives. It is kept while
 // following too: a leader whose own node has just died leaves followers that
-// know it. docs/protocol/cluster.md says why it proves what it proves.
+// know it. docs/internals/protocol/cluster.md says why it proves what it proves.
 type witnesses struct {
 	m  *Master
 	wg sync.WaitGroup

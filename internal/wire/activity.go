@@ -54,7 +54,7 @@ func (m *GetHistory) Fields(c *Codec) {
 	U32(c, &m.Count)
 }
 
-// HistoryReply has a record of docs/format/history.md for each period of which something is known.
+// HistoryReply has a record of docs/internals/format/history.md for each period of which something is known.
 type HistoryReply struct {
 	Records []byte
 }

@@ -7,7 +7,7 @@
 // holder.go and trust.go (certificates, keys and tokens),
 // admin.go (status and administration), raft.go (masters among themselves).
 // It checks bounds and does nothing else: what a message means is documented
-// at its type and in docs/protocol.
+// at its type and in docs/internals/protocol.
 //
 // A message is a struct with a Fields method that walks its fields with a
 // Codec. The same encoding serves records in the masters' store.

@@ -2,7 +2,7 @@ package wire
 
 import "github.com/ashlarfs/ashlar"
 
-// Messages that detect and repair lost metadata. docs/protocol/recovery.md
+// Messages that detect and repair lost metadata. docs/internals/protocol/recovery.md
 // describes their use. Releases without them answer Unsupported.
 const (
 	kindGetMasterState    Kind = 180

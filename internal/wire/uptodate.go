@@ -3,7 +3,7 @@ package wire
 import "github.com/ashlarfs/ashlar"
 
 // These messages let the masters know which replicas outside the in-sync set
-// have missed no change. See docs/protocol/cluster.md, "Up-to-date replicas".
+// have missed no change. See docs/internals/protocol/cluster.md, "Up-to-date replicas".
 const (
 	kindTrackChanges Kind = 187
 	kindReportChange Kind = 188

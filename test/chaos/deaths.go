@@ -29,7 +29,7 @@ type proof struct {
 
 // deaths looks at the deaths that masters took as proven since the last look.
 // Its error names those of processes that lived: no fault of links, disks or
-// clocks may look like a death (docs/protocol/cluster.md).
+// clocks may look like a death (docs/internals/protocol/cluster.md).
 func (c *cluster) deaths() error {
 	var proofs []proof
 	for _, n := range c.nodes {

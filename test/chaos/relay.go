@@ -18,7 +18,7 @@ import (
 // frame from one to the other, held back for as long as the shapes in force say.
 //
 // It carries frames and is no end of any connection. That is how a slow link
-// stays true about death (docs/protocol/cluster.md): a FIN, an RST and a refused
+// stays true about death (docs/internals/protocol/cluster.md): a FIN, an RST and a refused
 // connect that a master sees come from the kernel of the node, some time ago,
 // and nobody else. A relay of TCP connections would, when it ends itself, send
 // the FIN of a witness connection and then refuse to be connected to, both parts

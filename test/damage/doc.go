@@ -3,6 +3,6 @@
 // or wrong. It repeats this for every structure and every kind of damage.
 //
 // Nodes are made of the real packages. They run in one process, in virtual time
-// (testing/synctest), with in-memory disks and without sockets. docs/damage-test.md
+// (testing/synctest), with in-memory disks and without sockets. docs/internals/damage-test.md
 // describes the cases and how to run one.
 package damage

@@ -31,7 +31,7 @@ const (
 	chunkKind = "chunk"
 )
 
-// kinds lists every kind of file that a node stores, with the structures of docs/format.
+// kinds lists every kind of file that a node stores, with the structures of docs/internals/format.
 var kinds = []kind{
 	{"disk", disk, nil},
 	{"disk-identity", disk + `/disk`, withHeader},

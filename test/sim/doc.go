@@ -12,8 +12,8 @@
 // Nothing of the product is rewritten as an event loop, and none of it knows
 // that it is simulated. Its goroutines run in a bubble of testing/synctest on
 // one processor, on a Go runtime in which every choice follows the seed; the
-// overlay that makes it so is test/sim/runtime. docs/testing.md says more, and
-// docs/decisions/0004 why.
+// overlay that makes it so is test/sim/runtime. docs/internals/testing.md says more, and
+// docs/internals/decisions/0004 why.
 //
 // # What a seed draws
 //

@@ -90,7 +90,7 @@ const (
 	moreMiB      = 128
 	// storeMiB is the cache of the masters' store, out of which it takes its tables:
 	// a node fills it, and the log that it has in memory, in some hundred thousand
-	// changes. What else has a bound is in docs/limits.md, "Memory of a node".
+	// changes. What else has a bound is in docs/reference/limits.md, "Memory of a node".
 	storeMiB = 192
 )
 

@@ -10,7 +10,7 @@ import (
 )
 
 // layering is the import rule. It is written once, in the section "Source tree" of
-// docs/architecture.md, and the tests read it from there.
+// docs/internals/architecture.md, and the tests read it from there.
 type layering struct {
 	order      []string    // directories; each may import those before it
 	exceptions [][2]string // importing package, imported package
@@ -26,7 +26,7 @@ var (
 
 func readLayering(t *testing.T) layering {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(root(t), "docs/architecture.md"))
+	page, err := os.ReadFile(filepath.Join(root(t), "docs/internals/architecture.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestImportsFollowTheSourceTree(t *testing.T) {
 			continue
 		}
 		if l.position(f.pkg()) < 0 {
-			t.Errorf("%s is outside the source tree of docs/architecture.md", f.path)
+			t.Errorf("%s is outside the source tree of docs/internals/architecture.md", f.path)
 			continue
 		}
 		for _, target := range f.ownImports(t) {
@@ -108,13 +108,13 @@ func TestImportsFollowTheSourceTree(t *testing.T) {
 				t.Errorf("%s imports %s, which is for tests", f.path, target)
 			}
 			if why := l.violation(f.pkg(), target); why != "" {
-				t.Errorf("%s imports %s: %s (docs/architecture.md)", f.path, target, why)
+				t.Errorf("%s imports %s: %s (docs/internals/architecture.md)", f.path, target, why)
 			}
 		}
 	}
 	for _, e := range l.exceptions {
 		if !used[e] {
-			t.Errorf("docs/architecture.md lets %s import %s, but it does not", e[0], e[1])
+			t.Errorf("docs/internals/architecture.md lets %s import %s, but it does not", e[0], e[1])
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestImportsFollowTheSourceTree(t *testing.T) {
 func TestTheSourceTreeListsOnlyExistingDirectories(t *testing.T) {
 	for _, dir := range readLayering(t).order {
 		if _, err := os.Stat(filepath.Join(root(t), dir)); err != nil {
-			t.Errorf("docs/architecture.md: %v", err)
+			t.Errorf("docs/internals/architecture.md: %v", err)
 		}
 	}
 }

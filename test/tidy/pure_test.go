@@ -17,7 +17,7 @@ var clocks = map[string]bool{
 	"NewTimer": true, "NewTicker": true, "Tick": true,
 }
 
-// pure reports whether a package holds decisions only: docs/architecture.md, "Source tree".
+// pure reports whether a package holds decisions only: docs/internals/architecture.md, "Source tree".
 func pure(pkg string) bool {
 	return within(pkg, "internal/master/meta", "internal/chunkserver/replication") && !support(pkg)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A chunk file, version 1 (docs/format/chunk.md). Integers are little-endian.
+// A chunk file, version 1 (docs/internals/format/chunk.md). Integers are little-endian.
 //
 //	   0  file header    64 bytes, vfs/header, magic "ASHLCHNK"
 //	  64  group          u32

@@ -17,7 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The identity of a disk, file "disk", version 2 (docs/format/disk.md). It is
+// The identity of a disk, file "disk", version 2 (docs/internals/format/disk.md). It is
 // replaced as a whole. In version 1 there are zeros from 96 on.
 //
 //	 0  file header  64 bytes, vfs/header, magic "ASHLDISK"

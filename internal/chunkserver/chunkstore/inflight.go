@@ -18,7 +18,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The table of writes in flight, version 1 (docs/format/disk.md). It is in memory that
+// The table of writes in flight, version 1 (docs/internals/format/disk.md). It is in memory that
 // outlives the process (table.go): noting a write costs no system call. What is left of it
 // after a power loss is only believed to name ranges to be compared again.
 //

@@ -15,7 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The file "inventory", version 1 (docs/format/disk.md). Integers are little-endian.
+// The file "inventory", version 1 (docs/internals/format/disk.md). Integers are little-endian.
 //
 //	 0  file header  64 bytes, vfs/header, magic "ASHLINVT"
 //	64  nonce        u32, random

@@ -15,7 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
 )
 
-// A journal file, version 1 (docs/format/disk.md). Integers are
+// A journal file, version 1 (docs/internals/format/disk.md). Integers are
 // little-endian.
 //
 //	  0  file header  64 bytes, vfs/header

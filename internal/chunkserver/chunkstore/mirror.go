@@ -17,7 +17,7 @@ import (
 )
 
 // A journal cannot tell by itself that it lost its last frames, or that it is an older version of
-// itself. So each journal has a mirror: a second file with the same bytes (docs/format/disk.md).
+// itself. So each journal has a mirror: a second file with the same bytes (docs/internals/format/disk.md).
 // Both files carry a stamp, which tells which one is newer. Integers are little-endian.
 //
 //	 80  disk     16 bytes, the disk's UUID

@@ -5,7 +5,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// What the masters keep of a client of NFS 4 (docs/format/metadata.md): who it is under key 0, and each state under its
+// What the masters keep of a client of NFS 4 (docs/internals/format/metadata.md): who it is under key 0, and each state under its
 // number. A value begins with its sort; what follows the fields that are known is passed over.
 const (
 	noteClient uint8 = 1

@@ -74,7 +74,7 @@ func (d *doors) openAll(ctx context.Context) {
 	err := errors.Join(d.open(ctx, d.udp), d.announce(ctx))
 	if err != nil && err.Error() != d.warned && ctx.Err() == nil {
 		d.Logger.Warn("nfs: clients of version 3 may not find this gateway", "err", err,
-			"next", "see docs/nfs3.md; nfs3 = false in [gateway] does without them")
+			"next", "see docs/operations/nfs3.md; nfs3 = false in [gateway] does without them")
 	}
 	d.warned = fmt.Sprint(err)
 }

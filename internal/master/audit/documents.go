@@ -14,7 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// family is the documents whose names begin alike (docs/protocol/documents.md).
+// family is the documents whose names begin alike (docs/internals/protocol/documents.md).
 type family struct {
 	prefix string
 	kind   string   // "" if they are no configuration

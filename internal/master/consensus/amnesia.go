@@ -13,7 +13,7 @@ import (
 // Raft assumes that a member remembers its votes and the entries that it has
 // acknowledged. A member whose directory was replaced by an older copy does
 // not. This file keeps such a member from harming the group; see
-// docs/protocol/recovery.md.
+// docs/internals/protocol/recovery.md.
 
 // Reasons why a member cannot run with the files that it has.
 var (

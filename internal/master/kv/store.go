@@ -61,7 +61,7 @@ const (
 )
 
 // formatMajor is the engine's format; raising it is a change of format
-// version (see docs/format/kv-store.md) because it can not be lowered.
+// version (see docs/internals/format/kv-store.md) because it can not be lowered.
 const formatMajor = pebble.FormatTableFormatV6
 
 // Options say where and how a Store is kept.

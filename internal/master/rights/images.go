@@ -17,7 +17,7 @@ import (
 // whatever is done with the key.
 
 // images begins the names of the documents of images, image/POOL/NAME, and those of their owners'
-// locks, image/UUID (docs/format/image.md).
+// locks, image/UUID (docs/internals/format/image.md).
 const images = "image/"
 
 // hasImage tells whether a document is of an image in a pool whose images the key has.

@@ -1,5 +1,5 @@
 // Package rights decides what a key that does not administer may ask the masters, and what it is
-// told. It takes the client for one that sends anything. docs/protocol/rights.md has the rules
+// told. It takes the client for one that sends anything. docs/internals/protocol/rights.md has the rules
 // in words.
 //
 //	request --Check--> served --Show--> answer

@@ -1,4 +1,4 @@
-// Package console is the cluster in a browser, at every node (docs/console.md).
+// Package console is the cluster in a browser, at every node (docs/operations/console.md).
 //
 // It has no idea of its own of a cluster. What is wrong comes from package health, what is going
 // on from package activity, and the rest from commands of the command line, which the program

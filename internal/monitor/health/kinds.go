@@ -50,7 +50,7 @@ var runbooks = map[string]string{
 	wire.RiskGatewaysNoSpare:   "operations/gateways.md",
 	wire.RiskGatewayCheck:      "operations/addresses.md#your-own-checks-and-programs-that-are-told",
 	wire.RiskAddressHomeless:   "operations/addresses.md#who-gets-which",
-	wire.RiskSMB:               "smb.md",
+	wire.RiskSMB:               "operations/smb.md",
 	wire.RiskAlertUndelivered:  "operations/alerts.md#delivery",
 	wire.RiskOther:             "operations/README.md#what-to-watch",
 }

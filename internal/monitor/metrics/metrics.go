@@ -1,6 +1,6 @@
 // Package metrics shows a node and its cluster to Prometheus, and has the board, rules and scrape
 // configuration that go with it. It keeps nothing: a scrape reads what package meter has counted, or
-// what package health finds. docs/metrics.md is made of the definitions here.
+// what package health finds. docs/reference/metrics.md is made of the definitions here.
 package metrics
 
 import (

@@ -27,7 +27,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-var update = flag.Bool("update", false, "write docs/metrics.md")
+var update = flag.Bool("update", false, "write docs/reference/metrics.md")
 
 var paths = []struct {
 	path     string
@@ -139,7 +139,7 @@ func TestRulesNameProblemsAndPagesThatExist(t *testing.T) {
 }
 
 func TestThePageOfMetricsIsUpToDate(t *testing.T) {
-	const name, mark = "../../../docs/metrics.md", "<!-- The rest is written by: go test ./internal/monitor/metrics -update -->\n"
+	const name, mark = "../../../docs/reference/metrics.md", "<!-- The rest is written by: go test ./internal/monitor/metrics -update -->\n"
 	have, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
@@ -155,7 +155,7 @@ func TestThePageOfMetricsIsUpToDate(t *testing.T) {
 	if *update {
 		err = os.WriteFile(name, []byte(want), 0o644)
 	} else if string(have) != want {
-		err = errors.New("docs/metrics.md differs: people's rules depend on its names; if that is meant, run this with -update")
+		err = errors.New("docs/reference/metrics.md differs: people's rules depend on its names; if that is meant, run this with -update")
 	}
 	if err != nil {
 		t.Error(err)

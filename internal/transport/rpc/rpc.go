@@ -5,7 +5,7 @@
 // message's meaning and no placement, session or leader; who may ask what is
 // decided by Server.Allow and by handlers, from Request.Peer and Request.Conn.
 //
-// docs/protocol/framing.md describes what is on the wire.
+// docs/internals/protocol/framing.md describes what is on the wire.
 //
 // # Who owns which memory
 //

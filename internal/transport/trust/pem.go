@@ -15,7 +15,7 @@ import (
 )
 
 // The text of a credential is three blocks of PEM: its certificate, the authority's, and its
-// private key. A node's has a fourth: a wire.Trust and its CRC-32. docs/format/trust.md.
+// private key. A node's has a fourth: a wire.Trust and its CRC-32. docs/internals/format/trust.md.
 const (
 	blockCertificate = "CERTIFICATE"
 	blockKey         = "PRIVATE KEY"

@@ -4,7 +4,7 @@
 // for is decided by whoever is asked.
 //
 // No date of a certificate is looked at, since a clock may be wrong by any amount: a
-// certificate is good until it is revoked. docs/protocol/trust.md has the rest.
+// certificate is good until it is revoked. docs/internals/protocol/trust.md has the rest.
 //
 // Ring.mu is taken last. Nothing here survives a crash.
 package trust

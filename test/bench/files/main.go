@@ -2,7 +2,7 @@
 // in turn, and prints a table of medians and ratios: a plain local directory,
 // the same directory through a FUSE mount that does nothing, a three-node
 // cluster of Ashlar, and MooseFS and GlusterFS with two copies where their
-// packages are installed. `make bench` runs it; docs/performance.md says what
+// packages are installed. `make bench` runs it; docs/reference/performance.md says what
 // the figures mean. With -baseline it also measures an older binary, and fails on a
 // regression. With -bars it fails if a target is missed.
 package main

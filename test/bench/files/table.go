@@ -9,7 +9,7 @@ import (
 
 // bars are the least that figures must be as a multiple of others': MooseFS's and GlusterFS's, both
 // with two copies, those of a FUSE mount that does nothing, and of a local directory, as
-// docs/performance.md explains; 0 is no bar.
+// docs/reference/performance.md explains; 0 is no bar.
 var bars = []struct {
 	figure                        string
 	moosefs, gluster, fuse, local float64

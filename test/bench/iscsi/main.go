@@ -1,6 +1,6 @@
 // Command iscsi puts the same load on LUNs of Ashlar and of tgt, in turn, in
 // one run, and prints tables of medians and ratios. `make bench-iscsi` runs it;
-// docs/performance.md says what the figures mean. With -bars it fails if a target is
+// docs/reference/performance.md says what the figures mean. With -bars it fails if a target is
 // missed.
 //
 // tgt serves files on the local disk (bs-type rdwr), without a second copy.

@@ -1,7 +1,7 @@
 // Command nfs has one client of NFS 4.1 do the same work at a gateway and at other servers that
 // export a mount of the same volume, in turn, in one run, and prints a table of medians and ratios.
 // Then it measures the memory of a gateway with many clients. `make bench-nfs` runs it;
-// docs/performance.md says what the figures mean. With -bars it fails if a target is missed.
+// docs/reference/performance.md says what the figures mean. With -bars it fails if a target is missed.
 //
 // It needs root: all of it runs in namespaces of its own, and ends with them.
 package main

@@ -271,7 +271,7 @@ func (c *cluster) appends(name string, dirs, followers []string) {
 }
 
 // shells has a shell on each mount append lines to one file with >>, which opens it anew
-// for each, while tail -f follows it on both from when it was empty (docs/posix.md).
+// for each, while tail -f follows it on both from when it was empty (docs/reference/posix.md).
 func (c *cluster) shells(dirs [2]string) {
 	const lines = 100
 	ctx, cancel := context.WithTimeout(c.Ctx, harness.HangTimeout)
@@ -368,7 +368,7 @@ func (c *cluster) race(dirs [2]string) {
 	var number, size, made atomic.Int64 // what was written, and has returned
 	// While a write through a mount is under way that is to make a file longer, the
 	// kernel takes in no size of that file, and shows the one that it knew before
-	// (docs/posix.md). So one file has its size from the beginning, and the other is
+	// (docs/reference/posix.md). So one file has its size from the beginning, and the other is
 	// not looked at through a mount that is making it longer; growing is odd then.
 	var growing [2]atomic.Int64
 	var turn sync.Mutex // of writers

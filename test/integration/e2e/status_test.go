@@ -133,7 +133,7 @@ func (c *cluster) holder() (node, disk, path string) {
 }
 
 // startFaulty starts a cluster whose disks obey what fault sets: the lines of
-// docs/testing.md.
+// docs/internals/testing.md.
 func startFaulty(t *testing.T) (c *cluster, fault func(lines ...string)) {
 	t.Helper()
 	rules := filepath.Join(t.TempDir(), "faults")

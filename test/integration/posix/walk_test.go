@@ -187,7 +187,7 @@ func (w *walker) perms() string {
 	return w.of("rwx", "rwx", "r-x", "rw-", "r--", "---", "--x", "-wx")
 }
 
-// call makes up one call that may not differ: docs/posix.md lists what does.
+// call makes up one call that may not differ: docs/reference/posix.md lists what does.
 func (w *walker) call() string {
 	for {
 		c := w.anyCall()

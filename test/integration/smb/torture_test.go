@@ -125,7 +125,7 @@ func TestSmbtortureFaresAsOnTheLocalDisk(t *testing.T) {
 	}
 }
 
-// after2262 set times that a volume does not have, and ext4 has (docs/posix.md).
+// after2262 set times that a volume does not have, and ext4 has (docs/reference/posix.md).
 var after2262 = []string{"time_t_10000000000", "time_t_15032385535"}
 
 // diskAtHeads has two heads share a directory of the local disk for each suite, as its others are shared. That

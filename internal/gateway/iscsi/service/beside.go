@@ -16,7 +16,7 @@ import (
 // A gateway that has not an image reads it beside the owner, where the data is: with the
 // answer to a READ the owner lets it do the next ones by itself. Before the state of a
 // logical unit changes, a reservation say, the owner has all others ask again. See
-// docs/decisions/0013-gateways-read-beside-the-owner.md.
+// docs/internals/decisions/0013-gateways-read-beside-the-owner.md.
 const (
 	// besideMax is how long after it has sent a READ a gateway may do others itself.
 	besideMax = state.ReadBesideMax

@@ -31,7 +31,7 @@
 // former life, of a connection that has ended or with a pass older than passMax are
 // refused. Writes that overlap and came by different ways go one after the other, and of
 // one before which others came, after it was sent, its initiator is asked: see waits.go and
-// docs/decisions/0012-initiators-are-asked-about-overtaken-writes.md.
+// docs/internals/decisions/0012-initiators-are-asked-about-overtaken-writes.md.
 //
 // # Lock order
 //

@@ -1,5 +1,5 @@
 // Package host has a gateway act for tenants: clients whose locks and open files are in the masters' log, so that
-// they outlive it (docs/protocol/tenants.md). It knows no version of NFS.
+// they outlive it (docs/internals/protocol/tenants.md). It knows no version of NFS.
 //
 // Nobody tells a host that an address has moved. It takes a tenant when that calls, and the masters have the
 // last host leave it, or wait until that is fenced:

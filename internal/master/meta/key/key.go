@@ -1,7 +1,7 @@
 // Package key is the layout of the masters' store: which key holds what, and
 // the two helpers by which every package of meta reads and writes a record.
 // It decides nothing; a record's fields belong to the package that owns its
-// kind, and docs/format/metadata.md draws them all.
+// kind, and docs/internals/format/metadata.md draws them all.
 //
 // A key is
 //

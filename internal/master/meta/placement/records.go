@@ -10,7 +10,7 @@ import (
 )
 
 // The records; each begins with its version and holds the fields that its
-// Fields method codes, in that order. docs/format/metadata.md repeats them.
+// Fields method codes, in that order. docs/internals/format/metadata.md repeats them.
 const (
 	recordV1 = 1
 	nodeV2   = 2 // with the process

@@ -1,5 +1,5 @@
 // Package history keeps rows of numbers over time in a file of fixed size: three rings, of
-// which each has longer periods than the one before. docs/format/history.md is its format.
+// which each has longer periods than the one before. docs/internals/format/history.md is its format.
 //
 // Where a record lies follows from its time alone, and it says which time it is of. So there is no
 // head that a crash could lose or a wrong clock could move, and nothing needs to be synced: what

@@ -21,7 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The documents: docs/protocol/documents.md.
+// The documents: docs/internals/protocol/documents.md.
 const (
 	prefix       = "console/"
 	userPrefix   = prefix + "user/"

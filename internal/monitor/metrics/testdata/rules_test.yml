@@ -200,4 +200,4 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, kind: smb, subject: n1, runbook: smb.md}
-            exp_annotations: {summary: "ashlar status shows smb n1.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/smb.md"}
+            exp_annotations: {summary: "ashlar status shows smb n1.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/smb.md"}
