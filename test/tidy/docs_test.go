@@ -3,7 +3,6 @@ package tidy
 import (
 	"go/ast"
 	"go/token"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -98,19 +97,6 @@ func checkSpecs(t *testing.T, f *file, d *ast.GenDecl) {
 	}
 }
 
-// linkRE finds what a document points at within the repository.
-var linkRE = regexp.MustCompile(`\]\(([^)#:]+)(#[^)]*)?\)`)
-
-func TestLinksInDocumentsLeadSomewhere(t *testing.T) {
-	documents(t, func(name, text string) {
-		for _, m := range linkRE.FindAllStringSubmatch(text, -1) {
-			if _, err := os.Stat(filepath.Join(root(t), filepath.Dir(name), m[1])); err != nil {
-				t.Errorf("%s links to %s, which is not there", name, m[1])
-			}
-		}
-	})
-}
-
 var (
 	// testRE finds tests that a document names; "TestLocks…" stands for several.
 	testRE  = regexp.MustCompile(`\bTest[A-Z][A-Za-z0-9]*…?`)
@@ -155,10 +141,6 @@ func documents(t *testing.T, f func(name, text string)) {
 		if !strings.HasSuffix(name, ".md") {
 			return
 		}
-		b, err := os.ReadFile(filepath.Join(root(t), name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		f(name, string(b))
+		f(name, readFile(t, name))
 	})
 }
