@@ -26,11 +26,11 @@ func (id ClusterID) IsZero() bool { return id == ClusterID{} }
 func ParseClusterID(s string) (ClusterID, error) {
 	var id ClusterID
 	if len(s) != 36 || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
-		return id, fmt.Errorf("cluster id %q: want 8-4-4-4-12 hexadecimal digits", s)
+		return id, fmt.Errorf("invalid cluster ID %q: expected a UUID (hexadecimal digits in groups of 8-4-4-4-12)", s)
 	}
 	b, err := hex.DecodeString(s[:8] + s[9:13] + s[14:18] + s[19:23] + s[24:])
 	if err != nil {
-		return id, fmt.Errorf("cluster id %q: %w", s, err)
+		return id, fmt.Errorf("invalid cluster ID %q: %w", s, err)
 	}
 	copy(id[:], b)
 	return id, nil

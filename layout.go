@@ -50,11 +50,11 @@ var DefaultPolicy = Policy{ChunkSize: ChunkSizeFile, StripeWidth: 4, StripeUnit:
 func (p Policy) Validate() error {
 	switch {
 	case p.ChunkSize < ChunkSizeMin || p.ChunkSize > ChunkSizeMax || p.ChunkSize&(p.ChunkSize-1) != 0:
-		return fmt.Errorf("chunk size %d: want a power of two from %d to %d", p.ChunkSize, ChunkSizeMin, ChunkSizeMax)
+		return fmt.Errorf("invalid chunk size %d: must be a power of two from %d to %d", p.ChunkSize, ChunkSizeMin, ChunkSizeMax)
 	case p.StripeWidth < 1 || p.StripeWidth > StripeWidthMax:
-		return fmt.Errorf("stripe width %d: want 1 to %d", p.StripeWidth, StripeWidthMax)
+		return fmt.Errorf("invalid stripe width %d: must be between 1 and %d", p.StripeWidth, StripeWidthMax)
 	case p.StripeUnit < RegionSize || p.StripeUnit > p.ChunkSize || p.StripeUnit&(p.StripeUnit-1) != 0:
-		return fmt.Errorf("stripe unit %d: want a power of two from %d to the chunk size", p.StripeUnit, RegionSize)
+		return fmt.Errorf("invalid stripe unit %d: must be a power of two from %d to the chunk size", p.StripeUnit, RegionSize)
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ type Extent struct {
 
 // ErrBeyondLayout is returned by Locate for an offset that no segment covers;
 // the caller asks the masters to grow the layout.
-var ErrBeyondLayout = errors.New("offset beyond the layout")
+var ErrBeyondLayout = errors.New("the offset is beyond the end of the file's layout")
 
 // segment returns the segment of the byte at off, the index of the first
 // chunk after it (the limit, or ^0, for the last) and the byte where it starts.

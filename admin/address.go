@@ -74,7 +74,7 @@ func FindAddress(all []Address, addr netip.Addr) *Address {
 func (c *Conn) AddAddress(ctx context.Context, a Address) error {
 	addr := a.Net.Addr()
 	if !a.Net.IsValid() {
-		return ashlar.E("add address", ashlar.Invalid, "", errors.New("want an address with a prefix length, such as 10.0.0.100/24"))
+		return ashlar.E("add address", ashlar.Invalid, "", errors.New("expected an IP address with a prefix length, such as 10.0.0.100/24"))
 	}
 	if err := c.checkHome(ctx, a.Home); err != nil {
 		return err
@@ -91,7 +91,7 @@ func (c *Conn) AddAddress(ctx context.Context, a Address) error {
 		case FindAddress(all, addr) != nil:
 			return ashlar.E("add address", ashlar.Exist, addr.String(), nil)
 		case len(all) >= AddressesMax:
-			return ashlar.E("add address", ashlar.TooBig, addr.String(), errors.New("there are as many as there may be"))
+			return ashlar.E("add address", ashlar.TooBig, addr.String(), errors.New("the cluster has reached the maximum number of floating addresses"))
 		}
 		// Two concurrent calls may choose the same tag. That is harmless: an initiator may then use
 		// both addresses for one session.
@@ -160,7 +160,7 @@ func (c *Conn) checkNotOfNode(ctx context.Context, addr netip.Addr) error {
 	}
 	for at, name := range owners {
 		if own, _ := netip.ParseAddrPort(at); own.Addr() == addr { // a host name does not parse
-			return ashlar.E("add address", ashlar.Invalid, addr.String(), errors.New(name+" is reached by it: take one that no machine has"))
+			return ashlar.E("add address", ashlar.Invalid, addr.String(), errors.New(name+" uses this address as its own; choose an address that is not assigned to any machine"))
 		}
 	}
 	return nil

@@ -17,7 +17,7 @@ func FindDisk(st *ashlar.Status, id ashlar.DiskID) (ashlar.DiskStatus, error) {
 			return d, nil
 		}
 	}
-	return ashlar.DiskStatus{}, cmderr.Hintf(ashlar.E("disk", ashlar.NotExist, fmt.Sprint(id), nil), "`ashlar disk list` shows the disks there are")
+	return ashlar.DiskStatus{}, cmderr.Hintf(ashlar.E("disk", ashlar.NotExist, fmt.Sprint(id), nil), "`ashlar disk list` lists all disks")
 }
 
 // SetDiskLabels replaces the labels by which pools select a disk.

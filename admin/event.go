@@ -66,7 +66,7 @@ func (c *Conn) Events(ctx context.Context, q EventQuery) iter.Seq2[Event, error]
 			var page wire.EventsPage
 			err := call(ctx, new(m), &page)
 			if errors.Is(err, ashlar.Unsupported) {
-				err = fmt.Errorf("the master that leads is of a release without events: %w", err)
+				err = fmt.Errorf("the event log requires release 0.4.0 or later on the leading master: %w", err)
 			}
 			if err != nil {
 				yield(Event{}, err)

@@ -106,11 +106,11 @@ func (e *Export) check() error {
 	e.Mount = rooted(cmp.Or(e.Mount, "/"+e.Volume+e.Path))
 	switch {
 	case e.Volume == "":
-		return fail(ashlar.Invalid, "no volume is named")
+		return fail(ashlar.Invalid, "a volume is required")
 	case len(ExportDocuments)+len(e.Source()) > wire.DocumentNameMax || len(e.Mount) > wire.DocumentNameMax:
-		return fail(ashlar.NameTooLong, fmt.Sprintf("paths of exports have at most %d bytes", wire.DocumentNameMax-len(ExportDocuments)))
+		return fail(ashlar.NameTooLong, fmt.Sprintf("an export path can have at most %d bytes", wire.DocumentNameMax-len(ExportDocuments)))
 	case len(e.Rules) == 0 || len(e.Rules) > ExportRulesMax:
-		return fail(ashlar.Invalid, fmt.Sprintf("it has %d rules; want 1 to %d", len(e.Rules), ExportRulesMax))
+		return fail(ashlar.Invalid, fmt.Sprintf("the export has %d rules, but it must have between 1 and %d", len(e.Rules), ExportRulesMax))
 	}
 	seen := map[string]bool{}
 	for i := range e.Rules {
@@ -124,13 +124,13 @@ func (e *Export) check() error {
 		}
 		r.To = to
 		if r.Squash = cmp.Or(r.Squash, SquashRoot); r.Squash != SquashRoot && r.Squash != SquashAll && r.Squash != SquashNone {
-			return fail(ashlar.Invalid, fmt.Sprintf("squash %q: want root, all or none", r.Squash))
+			return fail(ashlar.Invalid, fmt.Sprintf("invalid squash mode %q: expected root, all or none", r.Squash))
 		}
 		if err := r.SetSecurity(r.Sec, r.Xprtsec); err != nil {
 			return fail(ashlar.Invalid, err.Error())
 		}
 		if seen[r.To] {
-			return fail(ashlar.Exist, "two rules for "+r.To)
+			return fail(ashlar.Exist, "the export has more than one rule for "+r.To)
 		}
 		seen[r.To] = true
 	}
@@ -196,13 +196,13 @@ func AddExports(ctx context.Context, docs ashlar.DocumentStore, add ...Export) e
 			}
 			for _, o := range all {
 				if o.Mount == e.Mount && o != old {
-					return ashlar.E("export", ashlar.Exist, e.Source(), fmt.Errorf("clients mount %s by %s", o.Source(), o.Mount))
+					return ashlar.E("export", ashlar.Exist, e.Source(), fmt.Errorf("export %s already uses the mount path %s", o.Source(), o.Mount))
 				}
 			}
 			all[e.Source()] = &e
 		}
 		if len(all) > ExportsMax {
-			return ashlar.E("export", ashlar.TooBig, "", fmt.Errorf("at most %d directories", ExportsMax))
+			return ashlar.E("export", ashlar.TooBig, "", fmt.Errorf("the cluster can export at most %d directories", ExportsMax))
 		}
 		return nil
 	})
@@ -233,7 +233,7 @@ func RemoveExport(ctx context.Context, docs ashlar.DocumentStore, volume, path s
 			n := len(e.Rules)
 			e.Rules = slices.DeleteFunc(e.Rules, func(r ExportRule) bool { return sameRule(r.To, t) })
 			if len(e.Rules) == n {
-				return ashlar.E("export", ashlar.NotExist, key, errors.New("it has no rule for "+t))
+				return ashlar.E("export", ashlar.NotExist, key, errors.New("the export has no rule for "+t))
 			}
 		}
 		if len(to) == 0 || len(e.Rules) == 0 {
@@ -281,11 +281,11 @@ func changeExports(ctx context.Context, docs ashlar.DocumentStore, edit func(map
 			return nil
 		}
 		if len(put) > wire.DocumentsMax {
-			return ashlar.E("export", ashlar.TooBig, "", fmt.Errorf("%d directories at once, at most %d", len(put), wire.DocumentsMax))
+			return ashlar.E("export", ashlar.TooBig, "", fmt.Errorf("cannot change %d exports in one request; the limit is %d", len(put), wire.DocumentsMax))
 		}
 		if err = docs.PutDocuments(ctx, put...); !errors.Is(err, ashlar.Conflict) && !errors.Is(err, ashlar.Exist) {
 			return err
 		}
 	}
-	return ashlar.E("export", ashlar.Busy, "", errors.New("others change exports all the time"))
+	return ashlar.E("export", ashlar.Busy, "", errors.New("other clients keep modifying the exports; try again"))
 }

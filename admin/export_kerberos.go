@@ -37,9 +37,9 @@ type storedKeytab struct {
 func SetKeytab(ctx context.Context, docs ashlar.DocumentStore, secret, keytab []byte) error {
 	switch {
 	case len(keytab) > KeytabMax:
-		return ashlar.E("keytab", ashlar.TooBig, "", fmt.Errorf("%d bytes, at most %d", len(keytab), KeytabMax))
+		return ashlar.E("keytab", ashlar.TooBig, "", fmt.Errorf("the keytab has %d bytes, but the limit is %d", len(keytab), KeytabMax))
 	case len(secret) == 0:
-		return ashlar.E("keytab", ashlar.Auth, "", errors.New("it is kept under the cluster's secret, which only administrators have"))
+		return ashlar.E("keytab", ashlar.Auth, "", errors.New("the keytab is encrypted with the cluster secret, which only administrators have"))
 	}
 	v, err := state.NewVault(secret, keytabVaultLabel)
 	if err != nil {
@@ -61,7 +61,7 @@ func ReadKeytab(ctx context.Context, docs ashlar.DocumentReader, secret []byte) 
 	}
 	keytab, err := v.Open(keytabDocument, all[0].Sealed)
 	if err != nil {
-		return nil, ashlar.E("keytab", ashlar.Auth, "", errors.New("it was kept under another secret of the cluster; set it anew with `ashlar export keytab set`"))
+		return nil, ashlar.E("keytab", ashlar.Auth, "", errors.New("the keytab was encrypted with a different cluster secret; set it again with `ashlar export keytab set`"))
 	}
 	return keytab, nil
 }
@@ -92,18 +92,18 @@ func ReadPrincipals(ctx context.Context, docs ashlar.DocumentReader) ([]Principa
 func PutPrincipal(ctx context.Context, docs ashlar.DocumentStore, p Principal) error {
 	switch {
 	case !principalName.MatchString(p.Name):
-		return ashlar.E("principal", ashlar.Invalid, p.Name, errors.New("want NAME@REALM, as klist shows it"))
+		return ashlar.E("principal", ashlar.Invalid, p.Name, errors.New("expected NAME@REALM, as shown by klist"))
 	case p.UID == math.MaxUint32 || p.GID == math.MaxUint32:
-		return ashlar.E("principal", ashlar.Invalid, p.Name, errors.New("4294967295 is no user and no group"))
+		return ashlar.E("principal", ashlar.Invalid, p.Name, errors.New("4294967295 is not a valid user or group ID"))
 	case len(p.Groups) > ashlar.GroupsMax:
-		return ashlar.E("principal", ashlar.TooBig, p.Name, fmt.Errorf("at most %d groups", ashlar.GroupsMax))
+		return ashlar.E("principal", ashlar.TooBig, p.Name, fmt.Errorf("a principal can have at most %d groups", ashlar.GroupsMax))
 	}
 	all, err := ReadPrincipals(ctx, docs)
 	if err != nil {
 		return err
 	}
 	if len(all) >= PrincipalsMax && !slices.ContainsFunc(all, func(o Principal) bool { return o.Name == p.Name }) {
-		return ashlar.E("principal", ashlar.TooBig, p.Name, fmt.Errorf("at most %d; the gateways' machines may have any number of accounts", PrincipalsMax))
+		return ashlar.E("principal", ashlar.TooBig, p.Name, fmt.Errorf("the cluster can map at most %d principals; for more users, create accounts on the gateway machines", PrincipalsMax))
 	}
 	return state.Change(ctx, docs, principalPrefix+p.Name, func(o *Principal) { *o = p })
 }

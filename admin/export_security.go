@@ -91,7 +91,7 @@ func encodeExport(e Export) ([]byte, error) {
 
 func decodeExport(d ashlar.Document, e *Export) error {
 	if err := json.Unmarshal(d.Value, e); err != nil {
-		return ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+		return ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)
 	}
 	for i := range e.Rules {
 		r := &e.Rules[i]

@@ -40,7 +40,7 @@ func Gateways(ctx context.Context, docs ashlar.DocumentReader) ([]Gateway, error
 	for _, d := range list {
 		var g Gateway
 		if err := json.Unmarshal(d.Value, &g); err != nil {
-			return nil, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+			return nil, ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)
 		}
 		out = append(out, g)
 	}
@@ -60,7 +60,7 @@ func (c *Conn) Gateway(ctx context.Context, name string) (*Gateway, error) {
 		}
 		names = append(names, all[i].Name)
 	}
-	return nil, ashlar.E("gateway", ashlar.NotExist, name, errors.New("there are: "+strings.Join(names, ", ")))
+	return nil, ashlar.E("gateway", ashlar.NotExist, name, errors.New("available gateways: "+strings.Join(names, ", ")))
 }
 
 // ChangeGateway edits the registration of a gateway. It may call change more than once.
@@ -106,7 +106,7 @@ func (c *Conn) askAll(ctx context.Context, m wire.Message, one bool) error {
 		return err
 	}
 	if len(all) == 0 {
-		return ashlar.E("targets", ashlar.NotExist, "gateway", errors.New("no node has the role gateway"))
+		return ashlar.E("targets", ashlar.NotExist, "gateway", errors.New("no node has the gateway role"))
 	}
 	errs := make([]error, len(all))
 	done := make(chan struct{}, len(all))
@@ -134,7 +134,7 @@ func (c *Conn) askAll(ctx context.Context, m wire.Message, one bool) error {
 // askGateway sends a request to one gateway.
 func (c *Conn) askGateway(ctx context.Context, g *Gateway, m, reply wire.Message) error {
 	if g.Away {
-		return ashlar.E("gateway", ashlar.NotReady, g.Name, errors.New("it was stopped"))
+		return ashlar.E("gateway", ashlar.NotReady, g.Name, errors.New("the gateway is stopped"))
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatewayTimeout)
 	defer cancel()

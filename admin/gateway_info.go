@@ -86,7 +86,7 @@ func (c *Conn) GatewayInfo(ctx context.Context, name string) (*GatewayInfo, erro
 			return &all[i], nil
 		}
 	}
-	return nil, cmderr.Hintf(ashlar.E("gateway", ashlar.NotExist, name, nil), "`ashlar gateway list` shows the gateways there are")
+	return nil, cmderr.Hintf(ashlar.E("gateway", ashlar.NotExist, name, nil), "`ashlar gateway list` lists all gateways")
 }
 
 // sessionsAt lists the iSCSI sessions of one gateway.
@@ -109,8 +109,8 @@ func (c *Conn) DrainGateway(ctx context.Context, name string, drained bool) erro
 		serves := func(g GatewayInfo) bool { return g.State() == "serves" }
 		if slices.ContainsFunc(all, func(g GatewayInfo) bool { return g.Name == name && serves(g) }) &&
 			!slices.ContainsFunc(all, func(g GatewayInfo) bool { return g.Name != name && serves(g) }) {
-			err := ashlar.E("drain gateway", ashlar.Busy, name, errors.New("no other gateway serves"))
-			return cmderr.Hintf(err, "make another node a gateway first; `ashlar gateway list` shows which there are")
+			err := ashlar.E("drain gateway", ashlar.Busy, name, errors.New("no other gateway is in service"))
+			return cmderr.Hintf(err, "add the gateway role to another node first; `ashlar gateway list` lists all gateways")
 		}
 	}
 	return ChangeGateway(ctx, c, name, func(g *Gateway) { g.Drained = drained })

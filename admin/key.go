@@ -164,9 +164,9 @@ func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key,
 func (o *KeyOptions) check(name string) error {
 	switch {
 	case len(o.Images) > 0 && o.Squash:
-		return ashlar.E("key", ashlar.Invalid, name, errors.New("a squashed key cannot use images, which belong to root"))
+		return ashlar.E("key", ashlar.Invalid, name, errors.New("a key that squashes root cannot use images, because root owns them"))
 	case len(o.Volumes)+len(o.Images) > KeyVolumesMax || len(o.From) > KeyRangesMax:
-		return ashlar.E("key", ashlar.TooBig, name, fmt.Errorf("a key names at most %d volumes and %d address ranges", KeyVolumesMax, KeyRangesMax))
+		return ashlar.E("key", ashlar.TooBig, name, fmt.Errorf("a key can be restricted to at most %d volumes and %d address ranges", KeyVolumesMax, KeyRangesMax))
 	case slices.ContainsFunc(o.From, func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is4In6() }):
 		return ashlar.E("key", ashlar.Invalid, name, errors.New("an address range is not an IPv4 or IPv6 network"))
 	}
@@ -189,7 +189,7 @@ func (o *KeyOptions) rights(st *ashlar.Status) (wire.Rights, error) {
 	for _, pool := range o.Images {
 		i := slices.IndexFunc(st.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == strings.TrimSpace(pool) })
 		if i < 0 {
-			return r, cmderr.Hintf(ashlar.E("images of pool", ashlar.NotExist, pool, nil), "make the first one with `ashlar image create`")
+			return r, cmderr.Hintf(ashlar.E("images of pool", ashlar.NotExist, pool, nil), "the pool has no images yet; create one with `ashlar image create` first")
 		}
 		r.Volumes = append(r.Volumes, ashlar.VolumeID(st.Images[i].Volume))
 	}
@@ -207,7 +207,7 @@ func (c *Conn) certify(ctx context.Context, h wire.Holder) (*trust.Credential, e
 	var r wire.Certified
 	err = c.wire().Call(ctx, &wire.Certify{Holder: h, PublicKey: key.Public}, &r)
 	if errors.Is(err, ashlar.Exist) {
-		err = cmderr.Hintf(err, "take another name, or `ashlar key revoke %v` first", h)
+		err = cmderr.Hintf(err, "choose another name, or revoke the existing key first with `ashlar key revoke %v`", h)
 	}
 	if err != nil {
 		return nil, err
@@ -233,7 +233,7 @@ type Revocation struct {
 // needs and, unless force is set, for any node that is still part of the cluster.
 func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocation, error) {
 	if key == (wire.Holder{}).String() {
-		return nil, cmderr.Hintf(cmderr.Usagef("the secret is no key"), "`ashlar trust retire-secret` has it let nobody in")
+		return nil, cmderr.Hintf(cmderr.Usagef("the cluster secret is not a key and cannot be revoked"), "to stop accepting the secret, run `ashlar trust retire-secret`")
 	}
 	t, err := c.Trust(ctx)
 	if err != nil {
@@ -243,18 +243,18 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 		return k.Holder.String() != key && k.Holder.ID.String() != strings.ToLower(key)
 	})
 	if len(named) == 0 {
-		return nil, cmderr.Hintf(ashlar.E("key", ashlar.NotExist, key, nil), "`ashlar key list` shows the keys there are")
+		return nil, cmderr.Hintf(ashlar.E("key", ashlar.NotExist, key, nil), "`ashlar key list` lists all keys")
 	}
 	h := named[len(named)-1].Holder
 	switch {
 	case slices.ContainsFunc(named, func(k wire.Key) bool { return k.Holder.ID == t.keys.Caller.ID }):
-		return nil, cmderr.Hintf(cmderr.Usagef("%v is the key of this command", h), "revoke it with another that administers, or as root on another node")
+		return nil, cmderr.Hintf(cmderr.Usagef("cannot revoke %v because this command is authenticated with it", h), "use another administrator key, or run the command as root on another node")
 	case h.Kind == wire.HolderNode && !t.quorumWithout(h.Name):
 		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New(noQuorum)),
-			"first bring back the masters that are away, or add others by `ashlar node add`")
+			"first start the masters that are down, or add masters with `ashlar node add`")
 	case h.Kind == wire.HolderNode && slices.Contains(t.Nodes, h.Name) && !force:
 		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New("the node is part of the cluster")),
-			"`ashlar why --if-lost %s` says what losing it means; then give --force", h.Name)
+			"check the effect with `ashlar why --if-lost %s`, then run this command with --force", h.Name)
 	}
 	r := &Revocation{Name: h.String(), KnowsSecret: h.Administers() && !t.SecretRetired}
 	for _, k := range named {

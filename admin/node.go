@@ -92,7 +92,7 @@ func FindNode(all []Node, name string) (*Node, error) {
 			return &all[i], nil
 		}
 	}
-	return nil, cmderr.Hintf(ashlar.E("node", ashlar.NotExist, name, nil), "`ashlar node list` shows the nodes there are")
+	return nil, cmderr.Hintf(ashlar.E("node", ashlar.NotExist, name, nil), "`ashlar node list` lists all nodes")
 }
 
 // AddMaster adds a master at host:port to the consensus group. Start the node afterwards with an
@@ -137,7 +137,7 @@ func (c *Conn) ConsoleLink(ctx context.Context, node, user, role string) (string
 		}
 		errs = append(errs, err)
 	}
-	return "", cmderr.Hintf(errors.Join(errs...), "start a node of this release; listen in [console] of its configuration says where its console is")
+	return "", cmderr.Hintf(errors.Join(errs...), "start a node with release 0.4.0 or later; the listen setting in its [console] section is the console's address")
 }
 
 // nodeAddr returns the address of a running node. It returns an address unchanged.
@@ -147,7 +147,7 @@ func (c *Conn) nodeAddr(ctx context.Context, node string) (string, error) {
 	}
 	all, err := c.Nodes(ctx)
 	if err != nil {
-		return "", cmderr.Hintf(err, "without the name of a node, no leader is needed")
+		return "", cmderr.Hintf(err, "looking up a node by name needs a leading master; run the command without a node name")
 	}
 	switch n, _ := FindNode(all, node); {
 	case n == nil:
@@ -158,5 +158,5 @@ func (c *Conn) nodeAddr(ctx context.Context, node string) (string, error) {
 	case n.GatewayAnswers:
 		return n.Gateway.Addr, nil
 	}
-	return "", cmderr.Hintf(ashlar.E("node", ashlar.NotExist, node, errors.New("none of that name is up")), "`ashlar node list` shows the nodes there are")
+	return "", cmderr.Hintf(ashlar.E("node", ashlar.NotExist, node, errors.New("no node with this name is up")), "`ashlar node list` lists all nodes")
 }

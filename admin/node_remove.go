@@ -110,7 +110,7 @@ func (c *Conn) RemoveNode(ctx context.Context, name string) (removed NodeRoles, 
 	}
 	if n.Master != nil {
 		if err := c.RemoveMaster(ctx, name); err != nil {
-			return removed, cmderr.Hintf(err, "`ashlar node list` shows which masters are up: a majority must stay")
+			return removed, cmderr.Hintf(err, "a majority of the remaining masters must be up; `ashlar node list` shows their state")
 		}
 		removed.Master = true
 	}
@@ -120,14 +120,14 @@ func (c *Conn) RemoveNode(ctx context.Context, name string) (removed NodeRoles, 
 // removeChunkserver removes an empty, stopped chunkserver and its disks.
 func (c *Conn) removeChunkserver(ctx context.Context, n *Node) error {
 	drainFirst := func(err error) error {
-		return cmderr.Hintf(err, "first move its data away: `ashlar node drain %s --wait`", n.Name)
+		return cmderr.Hintf(err, "first move its data to other nodes with `ashlar node drain %s --wait`", n.Name)
 	}
 	if groups := n.replicas(); groups > 0 {
-		return drainFirst(ashlar.E("remove node", ashlar.Busy, n.Name, fmt.Errorf("%d placement groups have a member on it", groups)))
+		return drainFirst(ashlar.E("remove node", ashlar.Busy, n.Name, fmt.Errorf("%d placement groups still have a replica on this node", groups)))
 	}
 	if n.Chunkserver.Alive {
-		err := ashlar.E("remove node", ashlar.Busy, n.Name, errors.New("its process runs, and would register again"))
-		return cmderr.Hintf(err, "it is empty: stop its process, then run this again")
+		err := ashlar.E("remove node", ashlar.Busy, n.Name, errors.New("the node is still running and would register again"))
+		return cmderr.Hintf(err, "the node holds no data; stop its process, then run this command again")
 	}
 	for _, d := range n.Disks {
 		if d.State == "removed" {

@@ -50,7 +50,7 @@ func (c *Conn) setPool(ctx context.Context, name string, o PoolOptions, update b
 		return err
 	}
 	if o.RepairAfter < 0 {
-		return ashlar.E("pool", ashlar.Invalid, name, errors.New("RepairAfter is negative"))
+		return ashlar.E("pool", ashlar.Invalid, name, errors.New("RepairAfter must not be negative"))
 	}
 	return c.wire().Do(ctx, &wire.SetPool{
 		Name: name, Update: update, Replicas: o.Replicas, WriteMin: o.WriteMin, Domain: o.Domain,
@@ -63,7 +63,7 @@ func (c *Conn) setPool(ctx context.Context, name string, o PoolOptions, update b
 func (c *Conn) DeletePool(ctx context.Context, name string) error {
 	err := c.DeleteVolume(ctx, ashlar.ImageVolume(name), false)
 	if errors.Is(err, ashlar.NotEmpty) {
-		return ashlar.E("delete pool", ashlar.Busy, name, errors.New("it has images"))
+		return ashlar.E("delete pool", ashlar.Busy, name, errors.New("the pool still contains images"))
 	}
 	if err != nil && !errors.Is(err, ashlar.NotExist) {
 		return err

@@ -47,7 +47,7 @@ func (c *Conn) StartScrub(ctx context.Context, disk ashlar.DiskID) ([]*Scrub, er
 			continue
 		}
 		if !n.Alive {
-			return nil, cmderr.Hintf(ashlar.E("scrub", ashlar.Unreachable, "node "+n.Name, nil), "start the node, or scrub the disks of others one by one")
+			return nil, cmderr.Hintf(ashlar.E("scrub", ashlar.Unreachable, "node "+n.Name, nil), "start the node, or scrub the disks of the other nodes individually")
 		}
 		s := &Scrub{Node: n.Name, addr: n.Addr, disk: disk}
 		if err := c.askScrub(ctx, s, true); err != nil {
@@ -89,7 +89,7 @@ func (c *Conn) askScrub(ctx context.Context, s *Scrub, start bool) error {
 	defer cancel()
 	var r wire.ScrubReply
 	if err := c.wire().Ask(ctx, s.addr, &wire.Scrub{Start: start, Disk: s.disk}, &r); err != nil {
-		return fmt.Errorf("node %s: %w", s.Node, err)
+		return fmt.Errorf("scrub request to node %s failed: %w", s.Node, err)
 	}
 	if start {
 		s.passes = r.Passes

@@ -103,34 +103,34 @@ func (s *Share) Check() error {
 	s.Path, s.Mode, s.Comment = rooted(s.Path), cmp.Or(s.Mode, ShareLocks), strings.TrimSpace(s.Comment)
 	switch {
 	case s.Name == "" || utf8.RuneCountInString(s.Name) > ShareNameMax || !confValue(s.Name) || strings.ContainsAny(s.Name, notInNames) || strings.Contains(s.Name, "  "):
-		return fail("a name has 1 to %d characters, single blanks, and none of %s", ShareNameMax, notInNames)
+		return fail("a share name must have 1 to %d characters, no consecutive spaces, and none of %s", ShareNameMax, notInNames)
 	case slices.Contains([]string{"global", "globals", "homes", "printers", "ipc$"}, shareKey(s.Name)):
-		return fail("that name means something else to Samba")
+		return fail("this name is reserved by Samba")
 	case s.Volume == "" || strings.Contains(s.Volume, "/") || strings.Trim(s.Volume, ".") == "":
-		return fail("no volume is named")
+		return fail("a volume is required")
 	case !confValue(s.Source()) || strings.ContainsAny(s.Source(), `%"`) || strings.Contains(s.Path, "  "):
-		return fail(`Samba would misread %q: it has %%, ", two blanks in a row, or ends with one`, s.Source())
+		return fail("Samba cannot use the path %q: it must not contain %%, \" or consecutive spaces, or end with a space", s.Source())
 	case !confValue(s.Comment):
-		return fail(`a comment is one line that does not end with \`)
+		return fail("the comment must be a single line and must not end with a backslash")
 	case s.Mode != ShareLocks && s.Mode != ShareDurable:
-		return fail("mode %q: want %s or %s", s.Mode, ShareLocks, ShareDurable)
+		return fail("invalid mode %q: expected %s or %s", s.Mode, ShareLocks, ShareDurable)
 	}
 	for _, u := range s.Users {
 		if u == "" || !confValue(u) || strings.Contains(u, `"`) {
-			return fail("%q is neither a user nor a @group", u)
+			return fail("%q is not a valid user name or @group", u)
 		}
 	}
 	options := map[string]string{}
 	for name, value := range s.Options {
 		name, known := ShareOption(name)
 		if !known {
-			return fail("it can not have the option %q; there are: %s", name, strings.Join(ShareOptions(), ", "))
+			return fail("the option %q is not supported; supported options: %s", name, strings.Join(ShareOptions(), ", "))
 		}
 		if options[name] = strings.TrimSpace(value); !confValue(options[name]) {
-			return fail(`%s: a value is one line that does not end with \`, name)
+			return fail("the value of %s must be a single line and must not end with a backslash", name)
 		}
 		if !regexp.MustCompile("(?i)^(" + shareOptions[name] + ")$").MatchString(options[name]) {
-			return fail("%s = %s: want %s", name, options[name], shareOptions[name])
+			return fail("invalid option %s = %s: expected %s", name, options[name], shareOptions[name])
 		}
 	}
 	s.Users, s.Options = append([]string{}, s.Users...), options
@@ -157,14 +157,14 @@ func AddShares(ctx context.Context, docs ashlar.DocumentStore, add ...Share) err
 		}
 		d := ashlar.Document{Name: sharePrefix + shareKey(s.Name)}
 		if slices.ContainsFunc(put, func(o ashlar.Document) bool { return o.Name == d.Name }) {
-			return ashlar.E("share", ashlar.Exist, s.Name, errors.New("two have that name"))
+			return ashlar.E("share", ashlar.Exist, s.Name, errors.New("the request contains two shares with this name"))
 		}
 		if d.Value, err = json.Marshal(s); err != nil {
 			return err
 		}
 		d.Version = versions[d.Name]
 		if versions[d.Name] = d.Version; len(versions) > SharesMax {
-			return ashlar.E("share", ashlar.TooBig, s.Name, fmt.Errorf("at most %d shares", SharesMax))
+			return ashlar.E("share", ashlar.TooBig, s.Name, fmt.Errorf("the cluster can have at most %d shares", SharesMax))
 		}
 		put = append(put, d)
 	}

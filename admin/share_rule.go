@@ -41,7 +41,7 @@ func (s *Share) Confine(r ShareRule) error {
 	case "", SquashNone:
 	case SquashRoot, SquashAll:
 		if s.Options["admin users"] != "" || strings.EqualFold(s.Options["force user"], "root") {
-			return fail(errors.New("squash excludes `admin users` and `force user = root`: leave one out"))
+			return fail(errors.New("squashing cannot be combined with `admin users` or `force user = root`"))
 		}
 		if r.Squash == SquashAll {
 			add["force user"] = "nobody"
@@ -49,17 +49,17 @@ func (s *Share) Confine(r ShareRule) error {
 			s.Options["invalid users"] = strings.TrimSpace("root " + s.Options["invalid users"])
 		}
 	default:
-		return fail(fmt.Errorf("squash %q: want root, all or none", r.Squash))
+		return fail(fmt.Errorf("invalid squash mode %q: expected root, all or none", r.Squash))
 	}
 	if r.Encrypt && s.Guest {
-		return fail(errors.New("a guest has no password to encrypt by: leave one out"))
+		return fail(errors.New("encryption cannot be combined with guest access, because a guest has no password from which to derive a key"))
 	}
 	if r.Encrypt {
 		add["server smb encrypt"] = "required"
 	}
 	for _, name := range slices.Sorted(maps.Keys(add)) {
 		if s.Options[name] != "" {
-			return fail(fmt.Errorf("`%s = %s` follows from the rest: leave that option out", name, add[name]))
+			return fail(fmt.Errorf("`%s = %s` is set automatically from the share's other settings; remove this option", name, add[name]))
 		}
 	}
 	maps.Copy(s.Options, add)

@@ -48,11 +48,11 @@ func (s *SMBServer) Check() error {
 	s.Name, s.Workgroup = strings.ToUpper(cmp.Or(s.Name, "ASHLAR")), strings.ToUpper(cmp.Or(s.Workgroup, "WORKGROUP"))
 	for _, name := range []string{s.Name, s.Workgroup} {
 		if !netbiosName.MatchString(name) {
-			return ashlar.E("SMB", ashlar.Invalid, "", fmt.Errorf("name %q: want up to 15 letters, digits and hyphens", name))
+			return ashlar.E("SMB", ashlar.Invalid, "", fmt.Errorf("invalid name %q: expected up to 15 letters, digits and hyphens", name))
 		}
 	}
 	if s.Realm = strings.ToUpper(s.Realm); !realmName.MatchString(s.Realm) {
-		return ashlar.E("SMB", ashlar.Invalid, "", fmt.Errorf("domain %q: want its name in the DNS, such as ad.example.com", s.Realm))
+		return ashlar.E("SMB", ashlar.Invalid, "", fmt.Errorf("invalid domain %q: expected a DNS name such as ad.example.com", s.Realm))
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func ChangeSMBServer(ctx context.Context, docs ashlar.DocumentStore, edit func(*
 		edit(&next)
 		refused = next.Check()
 		if s.Realm != "" && next.Realm != "" && (next.Name != s.Name || next.Workgroup != s.Workgroup) {
-			refused = ashlar.E("SMB", ashlar.Invalid, "", fmt.Errorf("the domain %s knows the server as %s of %s; `ashlar smb leave` first", s.Realm, s.Name, s.Workgroup))
+			refused = ashlar.E("SMB", ashlar.Invalid, "", fmt.Errorf("the server has joined the domain %s as %s in workgroup %s; run `ashlar smb leave` before you change these names", s.Realm, s.Name, s.Workgroup))
 		}
 		if refused == nil {
 			*s = next
@@ -109,7 +109,7 @@ func ReadSMB(ctx context.Context, docs ashlar.DocumentReader) (*SMB, error) {
 			err = json.Unmarshal(d.Value, &all.Users[len(all.Users)-1])
 		}
 		if err != nil {
-			return nil, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+			return nil, ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)
 		}
 	}
 	all.Edition = hex.EncodeToString(edition.Sum(nil))

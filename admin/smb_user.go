@@ -41,7 +41,7 @@ func (u *SMBUser) Hash(secret []byte) ([]byte, error) {
 	}
 	hash, err := v.Open(u.Name, u.Sealed)
 	if err != nil {
-		return nil, ashlar.E("user", ashlar.Auth, u.Name, errors.New("the password was kept under another secret of the cluster; set it anew with `ashlar smb user add`"))
+		return nil, ashlar.E("user", ashlar.Auth, u.Name, errors.New("the password was encrypted with a different cluster secret; set it again with `ashlar smb user add`"))
 	}
 	return hash, nil
 }
@@ -50,17 +50,17 @@ func (u *SMBUser) Hash(secret []byte) ([]byte, error) {
 // [Conn.Secret].
 func PutSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, name, password string) error {
 	if !smbUserName.MatchString(name) {
-		return ashlar.E("user", ashlar.Invalid, name, errors.New("a name is a letter and up to 31 letters, digits, dots, hyphens and underscores"))
+		return ashlar.E("user", ashlar.Invalid, name, errors.New("a user name must start with a letter, followed by up to 31 letters, digits, dots, hyphens and underscores"))
 	}
 	if password == "" || len(password) > AccountSecretMax || !utf8.ValidString(password) {
-		return ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("a password is 1 to %d bytes of UTF-8", AccountSecretMax))
+		return ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("a password must be 1 to %d bytes of UTF-8", AccountSecretMax))
 	}
 	all, err := state.ReadAll[SMBUser](ctx, docs, smbUserPrefix)
 	if err != nil {
 		return err
 	}
 	if len(all) >= SMBUsersMax && !slices.ContainsFunc(all, func(u SMBUser) bool { return strings.EqualFold(u.Name, name) }) {
-		return ashlar.E("user", ashlar.TooBig, name, fmt.Errorf("at most %d users; a domain has room for more", SMBUsersMax))
+		return ashlar.E("user", ashlar.TooBig, name, fmt.Errorf("the cluster can have at most %d local SMB users; for more users, join an Active Directory domain", SMBUsersMax))
 	}
 	v, err := state.NewVault(secret, smbVaultLabel)
 	if err != nil {

@@ -151,7 +151,7 @@ func (t *Target) FreeLUN() (uint8, error) {
 			return uint8(n), nil
 		}
 	}
-	return 0, ashlar.E("add LUN", ashlar.TooBig, t.Name, fmt.Errorf("all numbers up to %d are taken", LUNMax))
+	return 0, ashlar.E("add LUN", ashlar.TooBig, t.Name, fmt.Errorf("all LUN numbers up to %d are in use", LUNMax))
 }
 
 // check validates a target and normalizes it.
@@ -162,16 +162,16 @@ func (t *Target) check() error {
 	}
 	t.Name = name
 	if t.ID == 0 {
-		return ashlar.E("target", ashlar.Invalid, t.Name, errors.New("it has no number"))
+		return ashlar.E("target", ashlar.Invalid, t.Name, errors.New("the target ID must not be 0"))
 	}
 	if err := t.ACL.check(); err != nil {
 		return about("target "+t.Name, err)
 	}
 	if len(t.Accounts) > TargetAccountsMax {
-		return ashlar.E("target", ashlar.TooBig, t.Name, fmt.Errorf("at most %d incoming accounts", TargetAccountsMax))
+		return ashlar.E("target", ashlar.TooBig, t.Name, fmt.Errorf("a target can have at most %d incoming accounts", TargetAccountsMax))
 	}
 	if t.SessionsMax > TargetSessionsMax {
-		return ashlar.E("target", ashlar.Invalid, t.Name, fmt.Errorf("%d sessions; at most %d", t.SessionsMax, TargetSessionsMax))
+		return ashlar.E("target", ashlar.Invalid, t.Name, fmt.Errorf("a limit of %d sessions exceeds the maximum of %d", t.SessionsMax, TargetSessionsMax))
 	}
 	if r := t.Redirect; r != nil {
 		if _, err := ParsePortal(r.Addr); err != nil {
@@ -220,10 +220,10 @@ func (l *LUN) Check() error {
 	}
 	for _, f := range l.inquiry() {
 		if len(*f.value) > f.max {
-			return invalid("%s %q has %d characters, at most %d", f.name, *f.value, len(*f.value), f.max)
+			return invalid("%s %q has %d characters, but the limit is %d", f.name, *f.value, len(*f.value), f.max)
 		}
 		if strings.IndexFunc(*f.value, func(r rune) bool { return r < ' ' || r > '~' || r == '"' }) >= 0 {
-			return invalid("%s %q has characters that are not ASCII, or a quote", f.name, *f.value)
+			return invalid("%s %q must contain only printable ASCII characters and no double quotes", f.name, *f.value)
 		}
 	}
 	if l.NAA = strings.ToLower(l.NAA); l.NAA != "" {
@@ -232,7 +232,7 @@ func (l *LUN) Check() error {
 		}
 	}
 	if l.Source == "" && !l.Removable {
-		return invalid("give what is behind it, POOL/IMAGE or VOLUME:/path; only a removable one may have no medium")
+		return invalid("specify the backing store as POOL/IMAGE or VOLUME:/path; only a removable LUN can be empty")
 	}
 	if l.Source != "" {
 		if _, err := ParseSource(l.Source); err != nil {
@@ -240,14 +240,14 @@ func (l *LUN) Check() error {
 		}
 	}
 	if l.BlockSize != 0 && l.BlockSize != 512 && l.BlockSize != 4096 {
-		return invalid("block size %d; want 512 or 4096", l.BlockSize)
+		return invalid("invalid block size %d: must be 512 or 4096", l.BlockSize)
 	}
 	if len(l.Parameters) > lunParametersMax {
-		return invalid("%d parameters, at most %d", len(l.Parameters), lunParametersMax)
+		return invalid("the LUN has %d parameters, but the limit is %d", len(l.Parameters), lunParametersMax)
 	}
 	for k, v := range l.Parameters {
 		if len(v) > lunParameterLenMax {
-			return invalid("parameter %s has %d bytes, at most %d", k, len(v), lunParameterLenMax)
+			return invalid("parameter %s has %d bytes, but the limit is %d", k, len(v), lunParameterLenMax)
 		}
 	}
 	for _, p := range l.ModePages {
@@ -263,10 +263,10 @@ func (l *LUN) Check() error {
 
 func (l *IOLimits) check() error {
 	if l.IOPS > iopsMax || l.Bandwidth > bandwidthMax || l.BurstMS > burstMax {
-		return ashlar.E("", ashlar.Invalid, "", errors.New("a limit is beyond what any machine does, or a burst longer than an hour; 0 is no limit"))
+		return ashlar.E("", ashlar.Invalid, "", errors.New("the IOPS or bandwidth limit is too large, or the burst is longer than one hour; use 0 for no limit"))
 	}
 	if l.IOPS == 0 && l.Bandwidth == 0 && l.BurstMS > 0 {
-		return ashlar.E("", ashlar.Invalid, "", errors.New("a burst without a limit has no meaning"))
+		return ashlar.E("", ashlar.Invalid, "", errors.New("a burst requires an IOPS or bandwidth limit"))
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func (a Account) String() string { return a.Name }
 func checkAccountName(name string) error {
 	if name == "" || len(name) > accountNameMax || strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > '~' || r == ',' }) >= 0 {
 		return ashlar.E("account", ashlar.Invalid, strconv.Quote(name),
-			fmt.Errorf("a name is 1 to %d ASCII characters without spaces and commas", accountNameMax))
+			fmt.Errorf("an account name must be 1 to %d ASCII characters without spaces or commas", accountNameMax))
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ func (t *Targets) AddAccount(name string, secret []byte, replace bool) error {
 		return err
 	}
 	if len(secret) == 0 || len(secret) > AccountSecretMax {
-		return ashlar.E("account", ashlar.Invalid, name, fmt.Errorf("a secret has 1 to %d bytes, this one %d", AccountSecretMax, len(secret)))
+		return ashlar.E("account", ashlar.Invalid, name, fmt.Errorf("a CHAP secret must have 1 to %d bytes, but this one has %d", AccountSecretMax, len(secret)))
 	}
 	a := t.Account(name)
 	switch {
@@ -95,7 +95,7 @@ func (t *Targets) Secret(name string) ([]byte, error) {
 	secret, err := t.vault.Open(a.Name, a.Sealed)
 	if err != nil {
 		return nil, ashlar.E("account", ashlar.Auth, a.Name,
-			errors.New("its secret was encrypted under another secret of the cluster; set it anew with `ashlar target account set "+a.Name+"`"))
+			errors.New("the CHAP secret was encrypted with a different cluster secret; set it again with `ashlar target account set "+a.Name+"`"))
 	}
 	return secret, nil
 }

@@ -44,7 +44,7 @@ func ParseAddressRule(s string) (string, error) {
 	}
 	p, err := netip.ParsePrefix(t)
 	if err != nil {
-		return "", ashlar.E("address", ashlar.Invalid, strconv.Quote(s), errors.New("want ALL, an address or a range such as 10.0.0.0/8"))
+		return "", ashlar.E("address", ashlar.Invalid, strconv.Quote(s), errors.New("expected ALL, an IP address, or a range such as 10.0.0.0/8"))
 	}
 	return p.String(), nil
 }
@@ -79,7 +79,7 @@ func (a *ACL) check() error {
 		a.Initiators[i] = n
 	}
 	if len(a.Addresses)+len(a.Initiators) > ACLRulesMax {
-		return ashlar.E("", ashlar.TooBig, "", errors.New("at most "+strconv.Itoa(ACLRulesMax)+" rules say who may use it"))
+		return ashlar.E("", ashlar.TooBig, "", errors.New("an ACL can have at most "+strconv.Itoa(ACLRulesMax)+" rules"))
 	}
 	return nil
 }

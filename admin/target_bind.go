@@ -70,7 +70,9 @@ func (t *Targets) Bind(to *Target, name string, outgoing bool) error {
 
 type errOutgoing struct{ name string }
 
-func (e errOutgoing) Error() string { return "it has the outgoing account " + e.name + " already" }
+func (e errOutgoing) Error() string {
+	return "the outgoing account " + e.name + " is already bound; unbind it first"
+}
 
 // SharedSecret returns an incoming account that has the same secret as the outgoing account, or "".
 // A nil target means discovery. Gateways then refuse mutual CHAP, which would allow a reflection
@@ -103,5 +105,5 @@ func (t *Targets) Unbind(from *Target, name string, outgoing bool) error {
 		*b.in = slices.Delete(*b.in, i, i+1)
 		return nil
 	}
-	return ashlar.E("unbind account", ashlar.NotExist, name+" at "+b.of, nil)
+	return ashlar.E("unbind account", ashlar.NotExist, name+" from "+b.of, nil)
 }

@@ -73,7 +73,7 @@ func checkNAA(s string) error {
 		return nil
 	}
 	return ashlar.E("NAA designator", ashlar.Invalid, strconv.Quote(s),
-		errors.New("want 16 hexadecimal digits that begin with 2, 3 or 5, or 32 with 6: what hosts show of the disk, without its first 3"))
+		errors.New("expected 16 hexadecimal digits starting with 2, 3 or 5, or 32 digits starting with 6; this is the disk's WWID on the hosts without the leading 3"))
 }
 
 // checkIdentities refuses two units with one identity, which hosts would treat as paths to one disk.
@@ -93,7 +93,7 @@ func (t *Targets) checkIdentities() (errs []error) {
 			for _, id := range ids {
 				if other, ok := whose[id]; ok && other != key {
 					errs = append(errs, ashlar.E("identity", ashlar.Exist, strconv.Quote(id),
-						fmt.Errorf("LUN %d of %s would have that of %s: hosts would take them for one disk", l.Number, x.Name, other)))
+						fmt.Errorf("LUN %d of %s would have the same identity as %s, so hosts would treat them as one disk", l.Number, x.Name, other)))
 				}
 				whose[id] = key
 			}

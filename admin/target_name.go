@@ -64,10 +64,10 @@ func notInName(r rune) bool {
 
 func badISCSIName(name string) error {
 	if len(name) > ISCSINameMax {
-		return fmt.Errorf("it has %d bytes, at most %d", len(name), ISCSINameMax)
+		return fmt.Errorf("the name has %d bytes, but the limit is %d", len(name), ISCSINameMax)
 	}
 	if i := strings.IndexFunc(name, func(r rune) bool { return !iscsiRune(r) }); i >= 0 {
-		return fmt.Errorf("%q is not allowed; names have letters, digits, dots, dashes, colons and underscores", []rune(name[i:])[0])
+		return fmt.Errorf("the character %q is not allowed; use only letters, digits, dots, hyphens, colons and underscores", []rune(name[i:])[0])
 	}
 	sort, rest, _ := strings.Cut(name, ".")
 	switch sort {
@@ -78,7 +78,7 @@ func badISCSIName(name string) error {
 	case "naa":
 		return badHex(rest, "naa.", 16, 32)
 	}
-	return errors.New("it begins with iqn., eui. or naa., as " + iqnExample)
+	return errors.New("the name must start with iqn., eui. or naa., for example " + iqnExample)
 }
 
 func iscsiRune(r rune) bool {
@@ -90,19 +90,19 @@ func badIQN(s string) error {
 	const dateLen = len("2026-01")
 	date := s[:min(dateLen, len(s))]
 	if len(date) < dateLen || date[4] != '-' || !digits(date[:4]) || !digits(date[5:]) || len(s) > dateLen && s[dateLen] != '.' {
-		return fmt.Errorf("after iqn. come year and month with a dash between, in which the domain was owned, as %s; here is %q",
+		return fmt.Errorf("iqn. must be followed by a date in the form YYYY-MM, for example %s; found %q",
 			iqnExample, strings.TrimRight(date, ".:"))
 	}
 	if m := date[5:]; m < "01" || m > "12" {
-		return fmt.Errorf("there is no month %s: after iqn. come year and month, as %s", m, iqnExample)
+		return fmt.Errorf("%s is not a valid month; iqn. must be followed by a date in the form YYYY-MM, for example %s", m, iqnExample)
 	}
 	domain, _, _ := strings.Cut(strings.TrimPrefix(s[dateLen:], "."), ":")
 	if domain == "" {
-		return errors.New("after the month comes a domain, backwards, as " + iqnExample)
+		return errors.New("the date must be followed by a reversed domain name, for example " + iqnExample)
 	}
 	for label := range strings.SplitSeq(domain, ".") {
 		if label == "" || label[0] == '-' || label[len(label)-1] == '-' {
-			return fmt.Errorf("%q is no domain backwards, as in %s", domain, iqnExample)
+			return fmt.Errorf("%q is not a valid reversed domain name; an example of a valid name is %s", domain, iqnExample)
 		}
 	}
 	return nil
@@ -116,7 +116,7 @@ func badHex(s, sort string, sizes ...int) error {
 		}
 	}
 	want := strings.Trim(strings.ReplaceAll(fmt.Sprint(sizes), " ", " or "), "[]")
-	return fmt.Errorf("after %s come %s hexadecimal digits", sort, want)
+	return fmt.Errorf("%s must be followed by %s hexadecimal digits", sort, want)
 }
 
 func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }

@@ -26,20 +26,20 @@ func ParseSource(s string) (Source, error) {
 	}
 	if volume, file, ok := strings.Cut(s, ":"); ok {
 		if !config.ValidName(volume) || !strings.HasPrefix(file, "/") || path.Clean(file) == "/" {
-			return wrong("a file is VOLUME:/path")
+			return wrong("specify a file as VOLUME:/path")
 		}
 		if !utf8.ValidString(file) || strings.ContainsFunc(file, func(r rune) bool { return r < ' ' || r == 0x7f || r == '"' }) {
-			return wrong("a path here is UTF-8 without quotes and control characters")
+			return wrong("the path must be UTF-8 without double quotes or control characters")
 		}
 		return Source{Volume: volume, Path: path.Clean(file)}, nil
 	}
 	pool, image, _ := strings.Cut(s, "/")
 	if pool == "" && image != "" {
-		return wrong("this is a file of one machine, which others could not serve: make an image with `ashlar image create POOL/NAME --size 10GiB`, or name a file of a volume, VOLUME:/path")
+		return wrong("a local file cannot back a LUN, because other gateways could not serve it; create an image with `ashlar image create POOL/NAME --size 10GiB`, or specify a file in a volume as VOLUME:/path")
 	}
 	name, snapshot, cut := strings.Cut(image, "@")
 	if !config.ValidName(pool) || !config.ValidName(name) || cut && !config.ValidName(snapshot) {
-		return wrong("want an image, POOL/IMAGE, or a file of a volume, VOLUME:/path")
+		return wrong("expected an image (POOL/IMAGE) or a file in a volume (VOLUME:/path)")
 	}
 	return Source{Pool: pool, Image: image}, nil
 }
@@ -81,7 +81,7 @@ func ParsePortal(s string) (string, error) {
 	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		return netip.AddrPortFrom(a, ISCSIPort).String(), nil
 	}
-	return "", ashlar.E("portal", ashlar.Invalid, strconv.Quote(s), errors.New("want an address and, unless it is 3260, a port, as 10.0.0.1:3260 or [fd00::1]:3260"))
+	return "", ashlar.E("portal", ashlar.Invalid, strconv.Quote(s), errors.New("expected an IP address with an optional port (default 3260), such as 10.0.0.1:3260 or [fd00::1]:3260"))
 }
 
 // ParseModePage parses a mode page in the format of tgt: page:subpage:length:byte:byte... The
@@ -96,7 +96,7 @@ func ParseModePage(s string) (page, subpage uint8, data []byte, err error) {
 		b = append(b, byte(n))
 	}
 	if err != nil || len(b) < 4 || int(b[2]) != len(b)-3 || b[0] > 0x3e {
-		return 0, 0, nil, ashlar.E("mode page", ashlar.Invalid, strconv.Quote(s), errors.New("want page:subpage:length:byte:..., with as many bytes"))
+		return 0, 0, nil, ashlar.E("mode page", ashlar.Invalid, strconv.Quote(s), errors.New("expected page:subpage:length:byte:..., where length is the number of bytes that follow"))
 	}
 	return b[0], b[1], b[3:], nil
 }

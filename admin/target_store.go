@@ -128,7 +128,7 @@ func decodeDocument(d ashlar.Document, v any) error {
 	dec := json.NewDecoder(bytes.NewReader(d.Value))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(v); err != nil {
-		return ashlar.E("read", ashlar.Version, "document "+d.Name, err)
+		return ashlar.E("read", ashlar.Version, "configuration record "+d.Name, err)
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (s *TargetStore) Change(ctx context.Context, edit func(*Targets) error) err
 			return err
 		}
 	}
-	return ashlar.E("change targets", ashlar.Busy, "", errors.New("others change them all the time"))
+	return ashlar.E("change targets", ashlar.Busy, "", errors.New("other clients keep modifying the targets; try again"))
 }
 
 // changes returns the documents that have changed since they were read, sorted by name and followed
@@ -178,7 +178,7 @@ func (t *Targets) changes() ([]ashlar.Document, error) {
 			return nil, err
 		}
 		if len(b) > wire.DocumentMax {
-			return nil, ashlar.E("change", ashlar.TooBig, name, fmt.Errorf("its units and rules take %d bytes, at most %d", len(b), wire.DocumentMax))
+			return nil, ashlar.E("change", ashlar.TooBig, name, fmt.Errorf("the target's LUNs and rules need %d bytes, but the limit is %d", len(b), wire.DocumentMax))
 		}
 		if old := t.docs[name]; !bytes.Equal(old.Value, b) {
 			out = append(out, ashlar.Document{Name: name, Version: old.Version, Value: b})
@@ -196,7 +196,7 @@ func (t *Targets) changes() ([]ashlar.Document, error) {
 	}
 	out = append(out, t.needs...)
 	if len(out) >= wire.DocumentsMax {
-		return nil, ashlar.E("change targets", ashlar.TooBig, "", fmt.Errorf("%d targets, accounts and portals at once, at most %d", len(out), wire.DocumentsMax-1))
+		return nil, ashlar.E("change targets", ashlar.TooBig, "", fmt.Errorf("cannot change %d targets, accounts and portals in one request; the limit is %d", len(out), wire.DocumentsMax-1))
 	}
 	t.settings.Changes++
 	b, err = json.Marshal(&t.settings)
@@ -237,5 +237,5 @@ func (s *TargetStore) RenameImage(ctx context.Context, from, to string, docs ...
 			return err
 		}
 	}
-	return ashlar.E("rename image", ashlar.Busy, from, errors.New("targets are changed all the time"))
+	return ashlar.E("rename image", ashlar.Busy, from, errors.New("other clients keep modifying the targets; try again"))
 }

@@ -27,22 +27,22 @@ func TestAWrongISCSINameIsRefusedWithTheReason(t *testing.T) {
 		"eui.02004567A425678D":                      "",
 		"naa.52004567BA64678D":                      "",
 		"naa.62004567BA64678D0123456789ABCDEF":      "",
-		"iqn.2017.05.com.dtedu:disk1":               "year and month with a dash",
-		"iqn.2026-13.com.example:disk1":             "there is no month 13",
-		"iqn.2012-21.com.example:disk1":             "there is no month 21",
-		"iqn.2012-00.com.example:disk1":             "there is no month 00",
-		"iqn.2026-1.com.example":                    "year and month with a dash",
-		"iqn.2026-011.com.example":                  "year and month with a dash",
-		"iqn.2026-01":                               "after the month comes a domain",
-		"iqn.2026-01.:disk":                         "after the month comes a domain",
-		"iqn.2026-01.com..example":                  "no domain backwards",
-		"iqn.":                                      "year and month with a dash",
+		"iqn.2017.05.com.dtedu:disk1":               "followed by a date in the form YYYY-MM, for example iqn.2026-01.com.example:disk1; found",
+		"iqn.2026-13.com.example:disk1":             "13 is not a valid month",
+		"iqn.2012-21.com.example:disk1":             "21 is not a valid month",
+		"iqn.2012-00.com.example:disk1":             "00 is not a valid month",
+		"iqn.2026-1.com.example":                    "followed by a date in the form YYYY-MM, for example iqn.2026-01.com.example:disk1; found",
+		"iqn.2026-011.com.example":                  "followed by a date in the form YYYY-MM, for example iqn.2026-01.com.example:disk1; found",
+		"iqn.2026-01":                               "date must be followed by a reversed domain name",
+		"iqn.2026-01.:disk":                         "date must be followed by a reversed domain name",
+		"iqn.2026-01.com..example":                  "not a valid reversed domain name",
+		"iqn.":                                      "followed by a date in the form YYYY-MM, for example iqn.2026-01.com.example:disk1; found",
 		"iqn.2026-01.com.my_firm:disk_1":            "",
 		"iqn.2026-01.x:a b":                         `' ' is not allowed`,
-		"disk1":                                     "begins with iqn., eui. or naa.",
+		"disk1":                                     "must start with iqn., eui. or naa.",
 		"eui.0200":                                  "16 hexadecimal digits",
 		"naa.02004567A425678G":                      "16 or 32 hexadecimal digits",
-		"iqn.2026-01.x:" + strings.Repeat("a", 220): "at most 223",
+		"iqn.2026-01.x:" + strings.Repeat("a", 220): "the limit is 223",
 	} {
 		got, err := admin.ParseISCSIName(name)
 		switch {
@@ -201,7 +201,7 @@ func TestWhatIsTooMuchForOneCommitIsRefusedWhole(t *testing.T) {
 		}
 		return nil
 	})
-	if !errors.Is(err, ashlar.TooBig) || !strings.Contains(err.Error(), "at most 255") {
+	if !errors.Is(err, ashlar.TooBig) || !strings.Contains(err.Error(), "the limit is 255") {
 		t.Errorf("300 targets: %v", err)
 	}
 	err = s.Change(t.Context(), func(x *admin.Targets) error {

@@ -95,7 +95,7 @@ func (t *Targets) Adopt(x Target) (*Target, error) {
 			return nil, ashlar.E("target", ashlar.Exist, x.Name, nil)
 		}
 		if o.ID == x.ID {
-			return nil, ashlar.E("target", ashlar.Exist, x.Name, fmt.Errorf("number %d is that of %s", x.ID, o.Name))
+			return nil, ashlar.E("target", ashlar.Exist, x.Name, fmt.Errorf("target ID %d is already used by %s", x.ID, o.Name))
 		}
 	}
 	for id := uint32(1); x.ID == 0; id++ {
@@ -160,7 +160,7 @@ func (t *Targets) Check() error {
 			continue
 		}
 		if other := ids[x.ID]; other != "" || names[x.Name] {
-			errs = append(errs, ashlar.E("target", ashlar.Exist, x.Name, fmt.Errorf("name or number %d is taken", x.ID)))
+			errs = append(errs, ashlar.E("target", ashlar.Exist, x.Name, fmt.Errorf("the name or the target ID %d is already in use", x.ID)))
 		}
 		names[x.Name], ids[x.ID] = true, x.Name
 	}
@@ -168,12 +168,12 @@ func (t *Targets) Check() error {
 	for _, b := range t.bindings() {
 		for _, name := range append(slices.Clone(*b.in), *b.outgoing) {
 			if name != "" && t.Account(name) == nil {
-				errs = append(errs, ashlar.E("account", ashlar.NotExist, name, errors.New("it is bound to "+b.of)))
+				errs = append(errs, ashlar.E("account", ashlar.NotExist, name, errors.New("the account is bound to "+b.of)))
 			}
 		}
 	}
 	if len(t.List) > TargetsMax {
-		errs = append(errs, ashlar.E("target", ashlar.TooBig, "", fmt.Errorf("at most %d targets", TargetsMax)))
+		errs = append(errs, ashlar.E("target", ashlar.TooBig, "", fmt.Errorf("the cluster can have at most %d targets", TargetsMax)))
 	}
 	return errors.Join(errs...)
 }

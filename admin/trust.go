@@ -16,7 +16,7 @@ import (
 )
 
 // noQuorum is a refusal that force does not override, because only a leader can readmit a node.
-const noQuorum = "too few masters would be left to have a leader, or to let the others in again"
+const noQuorum = "the remaining masters would have no quorum, so they could not elect a leader or readmit the other masters"
 
 // Trust describes how a cluster authenticates its nodes and clients.
 type Trust struct {
@@ -88,7 +88,7 @@ func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
 // hintUpgrade explains the refusal of a master whose release has no certificates.
 func hintUpgrade(err error) error {
 	if errors.Is(err, ashlar.Unsupported) {
-		return cmderr.Hintf(err, "a master is of a release without certificates: upgrade every node first")
+		return cmderr.Hintf(err, "certificates require release 0.4.0 or later on all masters; upgrade every node first")
 	}
 	return err
 }
@@ -133,15 +133,15 @@ func (t *Trust) checkRetire(force bool) error {
 	}
 	switch {
 	case t.keys.Caller.Kind == wire.HolderSecret:
-		return cmderr.Hintf(busy("this command has come in by it"), "run `ashlar key create ops --admin`, and this again with --cluster ops.toml")
+		return cmderr.Hintf(busy("this command is itself authenticated with the secret"), "run `ashlar key create ops --admin`, then run this command again with --cluster ops.toml")
 	case !t.SecretRetired && !t.quorumWithout(""):
-		return cmderr.Hintf(busy(noQuorum), "upgrade and start the masters first: `ashlar trust status` shows who has no certificate")
+		return cmderr.Hintf(busy(noQuorum), "upgrade and start the masters first; `ashlar trust status` lists the nodes without a certificate")
 	case force || t.SecretRetired:
 		return nil
 	case len(t.Uncertified) > 0:
-		return cmderr.Hintf(busy("without a certificate: "+strings.Join(t.Uncertified, ", ")), "upgrade and start them, or remove them; --force shuts them out")
+		return cmderr.Hintf(busy("these nodes have no certificate: "+strings.Join(t.Uncertified, ", ")), "upgrade and start these nodes, or remove them; with --force they can no longer connect")
 	case len(t.BySecret) > 0:
-		return cmderr.Hintf(busy("connected by it: "+strings.Join(t.BySecret, ", ")), "restart them with this release and a key of `ashlar key create`; --force shuts them out")
+		return cmderr.Hintf(busy("these clients are still connected with the secret: "+strings.Join(t.BySecret, ", ")), "restart these clients with this release and a key from `ashlar key create`; with --force they can no longer connect")
 	}
 	return nil
 }
@@ -169,7 +169,7 @@ func (c *Conn) JoinToken(ctx context.Context, valid time.Duration) (string, erro
 	defer cancel()
 	masters := c.wire().Masters()
 	if len(masters) == 0 {
-		return "", ashlar.E("token", ashlar.Invalid, "", errors.New("no master's address is known"))
+		return "", ashlar.E("token", ashlar.Invalid, "", errors.New("no master address is configured"))
 	}
 	for i := 0; ; i++ {
 		var t wire.Token
@@ -181,7 +181,7 @@ func (c *Conn) JoinToken(ctx context.Context, valid time.Duration) (string, erro
 			return "", hintUpgrade(err)
 		}
 		if pause(ctx, pollInterval) != nil {
-			return "", cmderr.Hintf(err, "a token is made by a master that runs: start one")
+			return "", cmderr.Hintf(err, "only a running master can create a join token; start a master")
 		}
 	}
 }

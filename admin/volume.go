@@ -59,7 +59,7 @@ func findVolume(st *ashlar.Status, name string) (ashlar.VolumeStatus, error) {
 			return v, nil
 		}
 	}
-	return ashlar.VolumeStatus{}, cmderr.Hintf(ashlar.E("volume", ashlar.NotExist, name, nil), "`ashlar volume list` shows the volumes there are")
+	return ashlar.VolumeStatus{}, cmderr.Hintf(ashlar.E("volume", ashlar.NotExist, name, nil), "`ashlar volume list` lists all volumes")
 }
 
 // CreateVolume creates a volume with an empty root directory. It fails with ashlar.Exist.

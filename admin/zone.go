@@ -47,7 +47,7 @@ func ReadZones(ctx context.Context, docs ashlar.DocumentReader) ([]Zone, uint64,
 	out := make([]Zone, len(list))
 	for i, d := range list {
 		if err := json.Unmarshal(d.Value, &out[i]); err != nil {
-			return nil, 0, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+			return nil, 0, ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)
 		}
 	}
 	return out, revision, err
@@ -60,7 +60,7 @@ func PutZone(ctx context.Context, docs ashlar.DocumentStore, z Zone) error {
 		return err
 	}
 	if len(all) >= ZonesMax && !slices.ContainsFunc(all, func(o Zone) bool { return o.Name == z.Name }) {
-		return ashlar.E("add zone", ashlar.TooBig, z.Name, errors.New("there are as many as there may be"))
+		return ashlar.E("add zone", ashlar.TooBig, z.Name, errors.New("the cluster has reached the maximum number of DNS zones"))
 	}
 	return state.Change(ctx, docs, ZoneDocuments+z.Name, func(d *Zone) { *d = z })
 }

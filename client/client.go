@@ -268,9 +268,9 @@ func (c *Client) noVolume(ctx context.Context, name string, err error) error {
 	for _, v := range st.Volumes {
 		names = append(names, v.Name)
 	}
-	what := "there is none; make one with `ashlar volume create " + name + "`"
+	what := "the cluster has no volumes; create one with `ashlar volume create " + name + "`"
 	if len(names) > 0 {
-		what = "there are: " + strings.Join(names, ", ")
+		what = "available volumes: " + strings.Join(names, ", ")
 	}
 	return ashlar.E("volume", ashlar.NotExist, name, errors.New(what))
 }

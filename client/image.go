@@ -74,7 +74,7 @@ func (c *Client) OpenImage(ctx context.Context, name string, o OpenImage) (*Imag
 		return nil, err
 	}
 	if n.snapshot != "" && !o.ReadOnly {
-		return nil, ashlar.E("open image", ashlar.ReadOnly, name, errors.New("it is a snapshot: open it for reading, or clone it"))
+		return nil, ashlar.E("open image", ashlar.ReadOnly, name, errors.New("a snapshot cannot be written; open it read-only, or clone it"))
 	}
 	r, err := c.imageRecord(ctx, n)
 	if err != nil {
@@ -111,7 +111,7 @@ func (o *OpenImage) check(uuid, name string) error {
 }
 
 func otherImage(name string) error {
-	return ashlar.E("open image", ashlar.Busy, name, errors.New("another image has the name by now: open it again"))
+	return ashlar.E("open image", ashlar.Busy, name, errors.New("the name now refers to a different image; open it again"))
 }
 
 // ownImage has the client's session own an image: its named lock passes on only
@@ -129,7 +129,7 @@ func (c *Client) ownImage(ctx context.Context, uuid, name string, wait bool) (*L
 	if err != nil || who == "" {
 		who = "another client"
 	}
-	return nil, ashlar.E("open image", ashlar.Busy, name, fmt.Errorf("%s uses it", who))
+	return nil, ashlar.E("open image", ashlar.Busy, name, fmt.Errorf("the image is in use by %s", who))
 }
 
 // ImageOwner returns the name of the client that owns an image, "" if nobody does.
@@ -304,7 +304,7 @@ func (c *Client) watchImages() {
 			_, err = c.WatchDocuments(ctx, imageDocuments, revision)
 		}
 		if err != nil { // it retries what can be retried: the client is closed
-			c.conf.Logger.Debug("images are not watched any more", "err", err)
+			c.conf.Logger.Debug("stopped watching for image changes", "err", err)
 			return
 		}
 	}
@@ -352,7 +352,7 @@ func (i *Image) Close(ctx context.Context) error {
 	case <-i.closed:
 		return i.outcome
 	case <-ctx.Done():
-		return ashlar.E("close image", ashlar.Timeout, i.Info().Name, errors.New("writes are still under way, or no master answers: it is given up after that"))
+		return ashlar.E("close image", ashlar.Timeout, i.Info().Name, errors.New("writes are still in progress or the masters are not responding; the image will be released in the background"))
 	}
 }
 

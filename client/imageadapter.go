@@ -26,7 +26,7 @@ func (a *ImageIO) Size() int64 { return int64(a.image.Size()) }
 // ReadAt implements [io.ReaderAt]. It returns io.EOF if the range exceeds the image.
 func (a *ImageIO) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 {
-		return 0, ashlar.E("read", ashlar.Invalid, "", errors.New("negative offset"))
+		return 0, ashlar.E("read", ashlar.Invalid, "", errors.New("the offset is negative"))
 	}
 	inside := p[:min(int64(len(p)), max(a.Size()-off, 0))]
 	n, err := a.split(inside, uint64(off), a.image.ReadAt, a.readPart)
@@ -40,10 +40,10 @@ func (a *ImageIO) ReadAt(p []byte, off int64) (int, error) {
 // ashlar.Range.
 func (a *ImageIO) WriteAt(p []byte, off int64) (int, error) {
 	if off < 0 {
-		return 0, ashlar.E("write", ashlar.Invalid, "", errors.New("negative offset"))
+		return 0, ashlar.E("write", ashlar.Invalid, "", errors.New("the offset is negative"))
 	}
 	if size := a.Size(); int64(len(p)) > size-off {
-		return 0, ashlar.E("write", ashlar.Range, "", fmt.Errorf("%d bytes at %d of an image of %d", len(p), off, size))
+		return 0, ashlar.E("write", ashlar.Range, "", fmt.Errorf("the range of %d bytes at offset %d extends past the image size of %d bytes", len(p), off, size))
 	}
 	write := func(ctx context.Context, p []byte, off uint64) error { return a.image.WriteAt(ctx, p, off, false) }
 	return a.split(p, uint64(off), write, a.writePart)

@@ -105,13 +105,13 @@ func (c *Client) CreateImage(ctx context.Context, name string, o CreateImage) (*
 func checkGeometry(name string, size uint64, block uint32) error {
 	switch {
 	case block != 512 && block != 4096:
-		return ashlar.E("image", ashlar.Invalid, name, fmt.Errorf("blocks of %d bytes: want 512 or 4096", block))
+		return ashlar.E("image", ashlar.Invalid, name, fmt.Errorf("invalid block size %d: must be 512 or 4096", block))
 	case size == 0:
-		return ashlar.E("image", ashlar.Invalid, name, errors.New("it would have no room at all"))
+		return ashlar.E("image", ashlar.Invalid, name, errors.New("the size must be greater than 0"))
 	case size%uint64(block) != 0:
-		return ashlar.E("image", ashlar.Invalid, name, fmt.Errorf("%d bytes: want a multiple of the block size, %d", size, block))
+		return ashlar.E("image", ashlar.Invalid, name, fmt.Errorf("the size of %d bytes is not a multiple of the block size %d", size, block))
 	case size > ashlar.ImageSizeMax:
-		return ashlar.E("image", ashlar.TooBig, name, fmt.Errorf("an image has at most %d TiB", uint64(ashlar.ImageSizeMax)>>40))
+		return ashlar.E("image", ashlar.TooBig, name, fmt.Errorf("the maximum image size is %d TiB", uint64(ashlar.ImageSizeMax)>>40))
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (c *Client) ResizeImage(ctx context.Context, name string, size uint64, shri
 		r.Size = size
 		if size < was {
 			if !shrink {
-				return ashlar.E("resize image", ashlar.Invalid, n.String(), fmt.Errorf("it has %d bytes: what is beyond %d would be lost", was, size))
+				return ashlar.E("resize image", ashlar.Invalid, n.String(), fmt.Errorf("the image has %d bytes, and shrinking it would discard all data after byte %d", was, size))
 			}
 			if err := c.putImages(ctx, r); err != nil {
 				return err
@@ -223,7 +223,7 @@ func (c *Client) RenameImage(ctx context.Context, from, to string) error {
 		return err
 	}
 	if n.pool != old.pool {
-		return ashlar.E("rename image", ashlar.CrossVolume, from, errors.New("its data would have to move to another pool: export and import it"))
+		return ashlar.E("rename image", ashlar.CrossVolume, from, errors.New("an image cannot be renamed into another pool; export it and import it instead"))
 	}
 	return c.changeImage(ctx, old, func(ctx context.Context, r *imageRecord) error {
 		if err := c.imageFree(ctx, n); err != nil {
@@ -248,7 +248,7 @@ func (c *Client) DeleteImage(ctx context.Context, name string, snapshots bool) e
 	}
 	return c.changeImage(ctx, n, func(ctx context.Context, r *imageRecord) error {
 		if len(r.Snapshots) > 0 && !snapshots {
-			return ashlar.E("delete image", ashlar.NotEmpty, n.String(), fmt.Errorf("it has %d snapshots", len(r.Snapshots)))
+			return ashlar.E("delete image", ashlar.NotEmpty, n.String(), fmt.Errorf("the image has %d snapshots", len(r.Snapshots)))
 		}
 		if err := c.notServed(ctx, "delete image", n); err != nil {
 			return err

@@ -15,7 +15,7 @@ func (i *Image) Changed(ctx context.Context, since *Image, off, n uint64) ([][2]
 	a, ok1 := i.d.(*blockdev.Device)
 	b, ok2 := since.d.(*blockdev.Device)
 	if !ok1 || !ok2 {
-		return nil, ashlar.E("diff", ashlar.Unsupported, "", errors.New("files that are used as images have no snapshots"))
+		return nil, ashlar.E("diff", ashlar.Unsupported, "", errors.New("a file that is used as an image has no snapshots to compare"))
 	}
 	return a.Changed(ctx, b, off, n)
 }
@@ -31,7 +31,7 @@ func (c *Client) openSnapshots(ctx context.Context, from, to string) (older, new
 		return nil, nil, nil, err
 	}
 	if f.pool != t.pool || f.name != t.name {
-		return nil, nil, nil, ashlar.E("diff", ashlar.Invalid, to, fmt.Errorf("it is no snapshot of %s/%s", f.pool, f.name))
+		return nil, nil, nil, ashlar.E("diff", ashlar.Invalid, to, fmt.Errorf("both snapshots must belong to image %s/%s", f.pool, f.name))
 	}
 	r, err := c.imageRecord(ctx, t)
 	if err != nil {

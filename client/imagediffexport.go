@@ -37,7 +37,7 @@ func (c *Client) ExportImageDiffFile(ctx context.Context, from, to string, f *os
 			case has.whole:
 				return syncFile(f) // who wrote it may have been killed before
 			case try > transferTries:
-				return ashlar.E("export", ashlar.Corrupt, f.Name(), fmt.Errorf("what is at %d is not what was written, again and again", has.size))
+				return ashlar.E("export", ashlar.Corrupt, f.Name(), fmt.Errorf("verification failed repeatedly: the data at offset %d differs from the data that was written", has.size))
 			}
 			if err := has.goOn(ctx, f, older, newer, d, progress); err != nil {
 				return err

@@ -86,29 +86,29 @@ type diffReader struct {
 }
 
 func badDiff(why string) error {
-	return ashlar.E("read changes", ashlar.Corrupt, "", errors.New(why))
+	return ashlar.E("read image diff", ashlar.Corrupt, "", errors.New(why))
 }
 
 // header reads the beginning.
 func (in *diffReader) header() (*ImageDiff, error) {
 	head := make([]byte, 16)
 	if _, err := io.ReadFull(in.r, head); err != nil || string(head[:8]) != diffMagic {
-		return nil, badDiff("it is no file of changes between snapshots")
+		return nil, badDiff("the input is not an Ashlar image diff file")
 	}
 	if v := binary.LittleEndian.Uint32(head[8:]); v != diffVersion {
-		return nil, ashlar.E("read changes", ashlar.Version, "", fmt.Errorf("version %d, know %d", v, diffVersion))
+		return nil, ashlar.E("read image diff", ashlar.Version, "", fmt.Errorf("the diff file has format version %d, but this release supports version %d", v, diffVersion))
 	}
 	n := binary.LittleEndian.Uint32(head[12:])
 	if n > diffHeaderMax {
-		return nil, badDiff("its header is too long")
+		return nil, badDiff("the header of the diff file is too long")
 	}
 	rest := make([]byte, n+4)
 	if _, err := io.ReadFull(in.r, rest); err != nil {
-		return nil, badDiff("its header is cut off")
+		return nil, badDiff("the header of the diff file is truncated")
 	}
 	sum := crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, rest[:n])
 	if binary.LittleEndian.Uint32(rest[n:]) != sum {
-		return nil, badDiff("its header is damaged")
+		return nil, badDiff("the header of the diff file is damaged")
 	}
 	d := new(ImageDiff)
 	if err := json.Unmarshal(rest[:n], d); err != nil {
@@ -122,13 +122,13 @@ func (in *diffReader) header() (*ImageDiff, error) {
 func (in *diffReader) next() (off uint64, n uint32, p []byte, err error) {
 	var head [diffRecordHead]byte
 	if _, err := io.ReadFull(in.r, head[:]); err != nil {
-		return 0, 0, nil, badDiff("it is cut off")
+		return 0, 0, nil, badDiff("the diff file is truncated")
 	}
 	off, n = binary.LittleEndian.Uint64(head[:]), binary.LittleEndian.Uint32(head[8:])
 	zeros := n&diffZeros != 0
 	n &^= diffZeros
 	if n > diffRecordMax {
-		return 0, 0, nil, badDiff("a record is too long")
+		return 0, 0, nil, badDiff("a record in the diff file is too long")
 	}
 	if !zeros {
 		if cap(in.buf) < int(n) {
@@ -136,14 +136,14 @@ func (in *diffReader) next() (off uint64, n uint32, p []byte, err error) {
 		}
 		p = in.buf[:n]
 		if _, err := io.ReadFull(in.r, p); err != nil {
-			return 0, 0, nil, badDiff("it is cut off")
+			return 0, 0, nil, badDiff("the diff file is truncated")
 		}
 	}
 	if crc32.Update(crc32.Checksum(head[:12], castagnoli), castagnoli, p) != binary.LittleEndian.Uint32(head[12:]) {
-		return 0, 0, nil, badDiff("a record is damaged")
+		return 0, 0, nil, badDiff("a record in the diff file is damaged")
 	}
 	if n == 0 && (zeros || off != in.records) {
-		return 0, 0, nil, badDiff("records are missing")
+		return 0, 0, nil, badDiff("records are missing from the diff file")
 	}
 	in.records++
 	return off, n, p, nil

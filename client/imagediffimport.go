@@ -35,7 +35,7 @@ func (c *Client) ImportImageDiff(ctx context.Context, r io.Reader, name string) 
 		return nil, err
 	}
 	if !imageWord(d.From.Name) || !imageWord(d.To.Name) || d.To.UUID == "" {
-		return nil, badDiff("its header names no snapshots")
+		return nil, badDiff("the header of the diff file does not contain valid snapshot names")
 	}
 	if has, err := c.hasChanges(ctx, n, d); has || err != nil {
 		return d, errors.Join(err, in.rest())
@@ -100,14 +100,14 @@ func (c *Client) beginChanges(ctx context.Context, from, tmp imageName, d *Image
 	}
 	s := r.Snapshot(from.snapshot)
 	if s == nil {
-		return false, ashlar.E("import changes", ashlar.NotExist, from.String(), nil)
+		return false, ashlar.E("import diff", ashlar.NotExist, from.String(), nil)
 	}
 	left, err := c.imageRecord(ctx, tmp)
 	switch {
 	case err == nil && left.Importing == d.To.UUID && left.ParentUUID == s.UUID && left.Size == d.To.Size:
 		return true, nil
 	case err == nil && left.Importing == "":
-		err = ashlar.E("import changes", ashlar.Exist, tmp.String(), errors.New("it has the name that is needed, and was not made by an import of changes: rename or delete it"))
+		err = ashlar.E("import diff", ashlar.Exist, tmp.String(), errors.New("the import needs this name for a temporary image, but another image uses it; rename or delete that image"))
 	case err == nil:
 		err = c.DeleteImage(ctx, tmp.String(), true)
 	case errors.Is(err, ashlar.NotExist):
@@ -170,7 +170,7 @@ func (c *Client) hasChanges(ctx context.Context, n imageName, d *ImageDiff) (boo
 	n.snapshot = r.Snapshots[i].Name
 	changed, err := c.changedSince(ctx, n)
 	if err == nil && changed {
-		err = ashlar.E("import changes", ashlar.Exist, n.String(), errors.New("these were imported before, and the image was changed since"))
+		err = ashlar.E("import diff", ashlar.Exist, n.String(), errors.New("this diff was already imported, and the image has been modified since then"))
 	}
 	return err == nil, err
 }
@@ -185,21 +185,21 @@ func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff) er
 	s := r.Snapshot(from.snapshot)
 	switch {
 	case s == nil:
-		return ashlar.E("import changes", ashlar.NotExist, from.String(), fmt.Errorf("the changes, of %s, begin with it: import what leads to it first", d.Image))
+		return ashlar.E("import diff", ashlar.NotExist, from.String(), fmt.Errorf("the diff of %s starts from this snapshot; import the snapshot first", d.Image))
 	case s.Origin != "" && s.Origin != d.From.UUID && s.Origin != d.From.Origin || r.BlockSize != d.BlockSize || s.Size != d.From.Size:
-		return ashlar.E("import changes", ashlar.Invalid, from.String(), fmt.Errorf("it is another than the one that the changes begin with, of %s: export them since a snapshot that both have", d.Image))
+		return ashlar.E("import diff", ashlar.Invalid, from.String(), fmt.Errorf("this snapshot differs from the snapshot of %s that the diff starts from; export a diff from a snapshot that both images have", d.Image))
 	}
-	if err := r.takesSnapshot("import changes", d.To.Name); err != nil {
+	if err := r.takesSnapshot("import diff", d.To.Name); err != nil {
 		return err
 	}
 	changed, err := c.changedSince(ctx, from)
 	if err == nil && changed {
-		err = ashlar.E("import changes", ashlar.Conflict, r.Path(), fmt.Errorf("it was changed since snapshot %s, which would be lost: roll it back first", from.snapshot))
+		err = ashlar.E("import diff", ashlar.Conflict, r.Path(), fmt.Errorf("the image was modified after snapshot %s, and the import would discard those changes; roll the image back first", from.snapshot))
 	}
 	return err
 }
 
-var errChanged = errors.New("it was changed")
+var errChanged = errors.New("the image was modified")
 
 // changedSince tells whether an image may be another than it was at a snapshot.
 func (c *Client) changedSince(ctx context.Context, since imageName) (bool, error) {
@@ -267,11 +267,11 @@ func (c *Client) replaceImage(ctx context.Context, l *Lock, n imageName, by *Ima
 		case err != nil:
 			return err
 		case fresh.UUID != was.UUID || l.name != imageLock(r.UUID):
-			return ashlar.E("import changes", ashlar.Busy, n.String(), errors.New("another image has the name by now: import them again"))
+			return ashlar.E("import diff", ashlar.Busy, n.String(), errors.New("the name now refers to a different image; import the diff again"))
 		case l.session != by.owner.session:
 			return l.wasLost()
 		}
-		if err := r.takesSnapshot("import changes", d.To.Name); err != nil { // somebody may have made one meanwhile
+		if err := r.takesSnapshot("import diff", d.To.Name); err != nil { // somebody may have made one meanwhile
 			return err
 		}
 		if err := c.outlastReaders(ctx, r.UUID); err != nil {

@@ -84,7 +84,7 @@ func (v *Volume) findImageFile(ctx context.Context, name string) (ashlar.Attr, e
 		if link.UID == 0 || link.UID == v.cred.UID {
 			return nil
 		}
-		return ashlar.E("", ashlar.Invalid, name, fmt.Errorf("it is a symbolic link of user %d: give the path that it points to", link.UID))
+		return ashlar.E("", ashlar.Invalid, name, fmt.Errorf("the path contains a symbolic link owned by user %d; specify the target of the link instead", link.UID))
 	})
 	if err == nil && !p.exists {
 		err = refuse(ashlar.NotExist)
@@ -123,7 +123,7 @@ func (d *fileDevice) Close(ctx context.Context) error {
 
 func (d *fileDevice) check(op string, off, n uint64) error {
 	if size := d.size.Load(); off > size || n > size-off {
-		return ashlar.E(op, ashlar.Range, "", fmt.Errorf("%d bytes at %d of an image of %d", n, off, size))
+		return ashlar.E(op, ashlar.Range, "", fmt.Errorf("the range of %d bytes at offset %d extends past the image size of %d bytes", n, off, size))
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func TestAFileImageIsNotReachedThroughAnotherUsersLink(t *testing.T) {
 	_, err := root.findImageFile(t.Context(), "open/current")
 	ok(t, err)
 	for _, name := range []string{"open/disk", "open/dir/disk"} {
-		if _, err := root.findImageFile(t.Context(), name); err == nil || !strings.Contains(err.Error(), "symbolic link of user 2001") {
+		if _, err := root.findImageFile(t.Context(), name); err == nil || !strings.Contains(err.Error(), "symbolic link owned by user 2001") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -78,7 +78,7 @@ func (r *imageRecord) document() (ashlar.Document, error) {
 	r.Format = imageFormat
 	b, err := json.Marshal(r)
 	if err == nil && len(b) > wire.DocumentMax {
-		err = ashlar.E("image", ashlar.TooBig, r.Path(), errors.New("it has too many snapshots"))
+		err = ashlar.E("image", ashlar.TooBig, r.Path(), errors.New("the image has too many snapshots"))
 	}
 	return ashlar.Document{Name: ashlar.ImageDocument(r.Pool, r.Name), Version: r.version, Value: b}, err
 }
@@ -89,7 +89,7 @@ func decodeImage(d *ashlar.Document) (*imageRecord, error) {
 		return nil, ashlar.E("image", ashlar.Corrupt, d.Name, err)
 	}
 	if r.Format > imageFormat {
-		return nil, ashlar.E("image", ashlar.Version, d.Name, fmt.Errorf("format %d, know %d", r.Format, imageFormat))
+		return nil, ashlar.E("image", ashlar.Version, d.Name, fmt.Errorf("the image record has format version %d, but this release supports only versions up to %d", r.Format, imageFormat))
 	}
 	return r, nil
 }
@@ -114,7 +114,7 @@ func parseImage(s string) (n imageName, err error) {
 	name, snapshot, cut := strings.Cut(n.name, "@")
 	n.name, n.snapshot = name, snapshot
 	if n.pool == "" || !imageWord(name) || cut && !imageWord(snapshot) {
-		return n, ashlar.E("image", ashlar.Invalid, s, errors.New("want [POOL/]NAME or [POOL/]NAME@SNAPSHOT, names of letters, digits, '.', '_' and '-', at most 128"))
+		return n, ashlar.E("image", ashlar.Invalid, s, errors.New("expected [POOL/]NAME or [POOL/]NAME@SNAPSHOT, where each name has at most 128 letters, digits, '.', '_' and '-'"))
 	}
 	return n, nil
 }
@@ -141,7 +141,7 @@ func imageWord(s string) bool {
 func parseWhole(s string) (imageName, error) {
 	n, err := parseImage(s)
 	if err == nil && n.snapshot != "" {
-		err = ashlar.E("image", ashlar.Invalid, s, errors.New("it names a snapshot"))
+		err = ashlar.E("image", ashlar.Invalid, s, errors.New("expected an image, but this name refers to a snapshot"))
 	}
 	return n, err
 }

@@ -21,7 +21,7 @@ const ImageSnapshotsMax = 250
 func parseSnapshot(s string) (imageName, error) {
 	n, err := parseImage(s)
 	if err == nil && n.snapshot == "" {
-		err = ashlar.E("image", ashlar.Invalid, s, errors.New("it names no snapshot: want [POOL/]NAME@SNAPSHOT"))
+		err = ashlar.E("image", ashlar.Invalid, s, errors.New("expected a snapshot name in the form [POOL/]NAME@SNAPSHOT"))
 	}
 	return n, err
 }
@@ -72,9 +72,9 @@ func (c *Client) snapshotImage(ctx context.Context, name, schedule string, wante
 func (r *imageRecord) takesSnapshot(op, name string) error {
 	switch {
 	case r.Snapshot(name) != nil:
-		return ashlar.E(op, ashlar.Exist, r.Path()+"@"+name, errors.New("delete it first"))
+		return ashlar.E(op, ashlar.Exist, r.Path()+"@"+name, errors.New("delete the existing snapshot first, or use another name"))
 	case len(r.Snapshots) >= ImageSnapshotsMax:
-		return ashlar.E(op, ashlar.TooBig, r.Path(), fmt.Errorf("it has %d snapshots, the most there can be: delete one", len(r.Snapshots)))
+		return ashlar.E(op, ashlar.TooBig, r.Path(), fmt.Errorf("the image has reached the limit of %d snapshots; delete a snapshot first", len(r.Snapshots)))
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (c *Client) cloneImage(ctx context.Context, from, to, importing string) (*I
 		return nil, err
 	}
 	if n.pool != src.pool {
-		return nil, ashlar.E("clone image", ashlar.CrossVolume, to, fmt.Errorf("a clone shares data with its parent, which is in pool %s: export and import it", src.pool))
+		return nil, ashlar.E("clone image", ashlar.CrossVolume, to, fmt.Errorf("a clone must be in the same pool as its parent, %s; to copy the image to another pool, export it and import it", src.pool))
 	}
 	var r *imageRecord
 	err = c.changeImage(ctx, src, func(ctx context.Context, parent *imageRecord) error {

@@ -67,7 +67,7 @@ func (i *Image) Export(ctx context.Context, f *os.File, o Transfer) error {
 	case !device:
 		t.begin = func() error { return f.Truncate(int64(t.size)) }
 	case t.size > room:
-		return ashlar.E("export", ashlar.TooBig, f.Name(), fmt.Errorf("the image has %d bytes, the device %d", t.size, room))
+		return ashlar.E("export", ashlar.TooBig, f.Name(), fmt.Errorf("the image has %d bytes, but the device has only %d", t.size, room))
 	default: // there is something in its holes
 		t.resumed = true
 		t.data = func(_ context.Context, off, n uint64) ([][2]uint64, error) { return [][2]uint64{{off, off + n}}, nil }
@@ -103,7 +103,7 @@ func (i *Image) Import(ctx context.Context, f *os.File, o Transfer) error {
 		t.size += b - t.size%b
 	}
 	if t.size > i.Size() {
-		return ashlar.E("import", ashlar.TooBig, f.Name(), fmt.Errorf("it has %d bytes, the image %d", t.size, i.Size()))
+		return ashlar.E("import", ashlar.TooBig, f.Name(), fmt.Errorf("the source has %d bytes, but the image has only %d", t.size, i.Size()))
 	}
 	return t.run(ctx)
 }
@@ -124,7 +124,7 @@ func fileSize(f *os.File) (size uint64, device bool, err error) {
 		end, err := f.Seek(0, io.SeekEnd)
 		return uint64(end), true, err
 	}
-	return 0, false, ashlar.E("image transfer", ashlar.Invalid, f.Name(), errors.New("it is neither a file nor a block device"))
+	return 0, false, ashlar.E("image transfer", ashlar.Invalid, f.Name(), errors.New("expected a regular file or a block device"))
 }
 
 // syncFile puts a file on stable storage, or empties it. What could not be written counts as
@@ -200,7 +200,7 @@ func (t *transfer) run(ctx context.Context) error {
 			break
 		}
 		if try == transferTries {
-			return ashlar.E(t.what, ashlar.Corrupt, "", fmt.Errorf("%d pieces of %d bytes are not what was written, again and again", bad, transferPiece))
+			return ashlar.E(t.what, ashlar.Corrupt, "", fmt.Errorf("verification failed repeatedly: %d pieces of %d bytes differ from the data that was written", bad, transferPiece))
 		}
 	}
 	if t.state != nil && !t.o.KeepState {
@@ -353,7 +353,7 @@ func (t *transfer) open() error {
 		return err
 	}
 	if s.Text() != t.header() {
-		return ashlar.E(t.what, ashlar.Exist, t.o.State, errors.New("it belongs to another transfer: remove it to begin anew"))
+		return ashlar.E(t.what, ashlar.Exist, t.o.State, errors.New("this state file belongs to a different transfer; remove it to start again"))
 	}
 	t.resumed = true
 	for s.Scan() {

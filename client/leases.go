@@ -81,7 +81,7 @@ func (c *Client) sendReturns() {
 		}
 		// Tried until the leader has it, or the session is over.
 		if err := c.meta.DoIn(context.Background(), batch[0].in, ashlar.Cred{Checked: true}, m, nil); err != nil {
-			c.conf.Logger.Debug("leases not returned", "err", err)
+			c.conf.Logger.Debug("cannot return leases to the masters", "err", err)
 		}
 		for _, f := range c.volumes() {
 			f.Returned(inos)

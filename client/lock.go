@@ -35,8 +35,8 @@ const LockValueMax = 64
 type LockStatus = ashlar.LockStatus
 
 var (
-	errLockLost  = errors.New("the lock was lost with the client's session")
-	errLockGiven = errors.New("the lock was given up")
+	errLockLost  = errors.New("the lock was lost because the client's session expired")
+	errLockGiven = errors.New("the lock was already released")
 )
 
 // Lock is a named lock that is held. It belongs to the client's session, and
@@ -251,7 +251,7 @@ func (l *Lock) ConvertWith(ctx context.Context, mode LockMode, value []byte) err
 		return err
 	}
 	if len(value) > LockValueMax {
-		return ashlar.E("lock", ashlar.TooBig, l.name, errors.New("a value has at most 64 bytes"))
+		return ashlar.E("lock", ashlar.TooBig, l.name, errors.New("a lock value can have at most 64 bytes"))
 	}
 	_, err := l.set(ctx, wire.SetName{Mode: mode, SetValue: true, Value: value})
 	return err
@@ -272,7 +272,7 @@ func (l *Lock) set(ctx context.Context, m wire.SetName) (*wire.NameReply, error)
 
 func checkMode(name string, mode LockMode) error {
 	if mode < NL || mode > EX {
-		return ashlar.E("lock", ashlar.Invalid, name, errors.New("the modes are NL, CR, CW, PR, PW and EX; Unlock gives a lock up"))
+		return ashlar.E("lock", ashlar.Invalid, name, errors.New("the mode must be NL, CR, CW, PR, PW or EX; use Unlock to release a lock"))
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ type place struct {
 func split(name string) ([]string, error) {
 	switch {
 	case !utf8.ValidString(name):
-		return nil, ashlar.E("", ashlar.Invalid, "", errors.New("the name is not UTF-8, and only a mount takes such names"))
+		return nil, ashlar.E("", ashlar.Invalid, "", errors.New("the name is not valid UTF-8; such names can be used only through a mount"))
 	case !fs.ValidPath(name) || strings.ContainsRune(name, 0):
 		return nil, refuse(ashlar.Invalid)
 	case len(name) > ashlar.PathMax:

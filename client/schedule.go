@@ -25,24 +25,24 @@ func checkSchedule(s *admin.Schedule) error {
 	s.TimeZone = cmp.Or(s.TimeZone, "UTC")
 	switch _, err := time.LoadLocation(s.TimeZone); {
 	case !imageWord(s.Name) || len(s.Name) > admin.ScheduleNameMax:
-		return fail("want a name of letters, digits, '.', '_' and '-', at most %d", admin.ScheduleNameMax)
+		return fail("the name must consist of letters, digits, '.', '_' and '-', and have at most %d characters", admin.ScheduleNameMax)
 	case err != nil || strings.HasPrefix(strings.ToLower(s.TimeZone), "local"): // that is not the same on all nodes
-		return fail("time zone %q: want one such as UTC or Europe/Berlin", s.TimeZone)
+		return fail("invalid time zone %q: expected a name such as UTC or Europe/Berlin", s.TimeZone)
 	case s.Every <= 0 || daySeconds%s.Every != 0 && s.Every%daySeconds != 0:
-		return fail("the time between snapshots has to divide a day, as 15m and 6h do, or be whole days")
+		return fail("the interval must divide a day evenly (for example, 15m or 6h) or be a whole number of days")
 	case s.Keep < s.Every || s.Keep > state.ScheduleKeepMax:
-		return fail("snapshots are kept at least until the next one, and for 100 years at most")
+		return fail("the retention time must be at least one interval and at most 100 years")
 	case s.Offset < 0 || s.Offset >= s.Every:
-		return fail("the offset is not within the time between snapshots")
+		return fail("the offset must be at least 0 and less than the interval")
 	case (s.Image == "") == (s.Volume == ""):
-		return fail("name either a path in a volume or an image")
+		return fail("specify either a path in a volume or an image")
 	case s.Image != "":
 		n, err := parseWhole(s.Image)
 		s.Image, s.Path = n.String(), ""
 		return err
 	}
 	if s.Path = path.Join("/", s.Path); within(s.Path, "/"+SnapshotsDir) {
-		return fail("%s is where snapshots go", s.Source())
+		return fail("cannot schedule snapshots of %s because scheduled snapshots are stored there", s.Source())
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func within(p, dir string) bool { return dir == "/" || strings.HasPrefix(p+"/", 
 // checkCounts refuses schedules that together retain too many snapshots of one file or image.
 func checkCounts(all []admin.Schedule) error {
 	if len(all) > admin.SchedulesMax {
-		return ashlar.E("schedule", ashlar.TooBig, "", fmt.Errorf("at most %d schedules", admin.SchedulesMax))
+		return ashlar.E("schedule", ashlar.TooBig, "", fmt.Errorf("the cluster can have at most %d schedules", admin.SchedulesMax))
 	}
 	for _, s := range all {
 		var n, most int64 = 0, admin.ScheduledFileMax
@@ -67,7 +67,7 @@ func checkCounts(all []admin.Schedule) error {
 		}
 		if n > most {
 			return ashlar.E("schedule", ashlar.TooBig, s.Source(),
-				fmt.Errorf("%d snapshots of it would be kept, at most %d: keep frequent ones for less long, and add a schedule of rarer ones", n, most))
+				fmt.Errorf("the schedules would keep %d snapshots, but the limit is %d; shorten the retention of frequent snapshots, and add a less frequent schedule with a longer retention", n, most))
 		}
 	}
 	return nil
@@ -98,7 +98,7 @@ func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool
 	var refusal error
 	err = state.Change(ctx, c, admin.ScheduleDocuments+s.Name, func(old *admin.Schedule) {
 		if old.ID != "" && (!replace || old.Source() != s.Source()) {
-			refusal = ashlar.E("schedule", ashlar.Exist, s.Name, errors.New("it is of "+old.Source()))
+			refusal = ashlar.E("schedule", ashlar.Exist, s.Name, errors.New("a schedule with this name already takes snapshots of "+old.Source()))
 			return
 		}
 		s.ScheduleState = old.ScheduleState

@@ -51,7 +51,7 @@ func (t treeSeries) way(v *Volume) (way []ashlar.Attr, names []string, err error
 	for i := 0; i < len(names) && err == nil; i++ {
 		var a ashlar.Attr
 		if a, err = v.fs.Lookup(v.ctx, v.cred, way[i].Inode, names[i]); err == nil && a.Type == ashlar.TypeSymlink {
-			err = ashlar.E("", ashlar.Invalid, names[i], errors.New("it is a symbolic link: name what it leads to"))
+			err = ashlar.E("", ashlar.Invalid, names[i], errors.New("the path contains a symbolic link; specify the target of the link instead"))
 		}
 		way = append(way, a)
 	}
@@ -63,9 +63,9 @@ func (t treeSeries) way(v *Volume) (way []ashlar.Attr, names []string, err error
 func (t treeSeries) home(v *Volume) (ashlar.Inode, error) {
 	a, err := v.fs.Lookup(v.ctx, v.cred, v.root, SnapshotsDir)
 	if err == nil && (a.Type != ashlar.TypeDir || a.UID != 0 || a.Mode&0o022 != 0) {
-		err = ashlar.E("", ashlar.NotOwner, "", errors.New("it has to be a directory that only root may write to: change or rename it"))
+		err = ashlar.E("", ashlar.NotOwner, "", errors.New("the snapshot directory must be a directory that is owned by root and writable only by root; fix its owner and mode, or rename it"))
 	}
-	return a.Inode, pathError("snapshots in", t.s.Volume+":/"+SnapshotsDir, err)
+	return a.Inode, pathError("open snapshot directory", t.s.Volume+":/"+SnapshotsDir, err)
 }
 
 // plainDir makes a directory if there is none, and has it pass on no access control list.

@@ -221,7 +221,7 @@ func (s *snapshot) latest(dir, ino ashlar.Inode, src string, dst entry) error {
 		}
 		ino = now.Inode
 	}
-	return ashlar.E("", ashlar.Busy, "", errors.New("it is replaced faster than it can be cloned; try again"))
+	return ashlar.E("", ashlar.Busy, "", errors.New("the source was replaced repeatedly while it was being cloned; try again"))
 }
 
 // file makes what is no directory; names of one file are names of one again.

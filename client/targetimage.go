@@ -30,7 +30,7 @@ func (c *Client) notServed(ctx context.Context, op string, n imageName) error {
 		for i := range x.LUNs {
 			source, snapshot := admin.CutSnapshot(x.LUNs[i].Source)
 			if source == n.pool+"/"+n.name && (n.snapshot == "" || n.snapshot == snapshot) {
-				return ashlar.E(op, ashlar.Busy, n.String(), fmt.Errorf("it is LUN %d of %s", x.LUNs[i].Number, x.Name))
+				return ashlar.E(op, ashlar.Busy, n.String(), fmt.Errorf("the image is in use as LUN %d of %s", x.LUNs[i].Number, x.Name))
 			}
 		}
 	}

@@ -76,7 +76,7 @@ func TestErrorsAnswerToThoseOfIOFS(t *testing.T) {
 func TestANameThatIsNotUTF8IsRefusedAsSuch(t *testing.T) {
 	v := newVolume(filetest.New())
 	ok(t, v.WriteFile("f", nil, 0o644))
-	if err := v.Snapshot("f", "caf\xe9", nil); !errors.Is(err, fs.ErrInvalid) || !strings.Contains(err.Error(), "not UTF-8") {
+	if err := v.Snapshot("f", "caf\xe9", nil); !errors.Is(err, fs.ErrInvalid) || !strings.Contains(err.Error(), "not valid UTF-8") {
 		t.Error(err)
 	}
 }

@@ -50,9 +50,9 @@ func (m *Memory) PutDocuments(_ context.Context, docs ...ashlar.Document) error 
 	for _, d := range docs {
 		switch old, there := m.docs[d.Name]; {
 		case there && d.Version == 0:
-			return ashlar.E("put document", ashlar.Exist, d.Name, nil)
+			return ashlar.E("write configuration record", ashlar.Exist, d.Name, nil)
 		case old.Version != d.Version:
-			return ashlar.E("put document", ashlar.Conflict, d.Name, nil)
+			return ashlar.E("write configuration record", ashlar.Conflict, d.Name, nil)
 		}
 	}
 	if m.docs == nil {

@@ -36,7 +36,7 @@ func (s *Server) handlers() {
 	node := func(k wire.Kind, f rpc.Handler) {
 		h(k, func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 			if r.Peer.Role != wire.RoleNode {
-				return nil, ashlar.E("request", ashlar.Auth, r.Peer.Name, errors.New("only for nodes of the cluster"))
+				return nil, ashlar.E("request", ashlar.Auth, r.Peer.Name, errors.New("only cluster nodes may send this request"))
 			}
 			return f(ctx, r)
 		})
@@ -106,11 +106,11 @@ func (s *Server) handleAttach(_ context.Context, r *rpc.Request) (wire.Message, 
 func (l *life) check(a *attached, id ashlar.SessionID) error {
 	switch {
 	case a == nil || a.session != id:
-		return ashlar.E("request", ashlar.Auth, "", errors.New("no ticket of this session was shown"))
+		return ashlar.E("request", ashlar.Auth, "", errors.New("the client has not presented a ticket for this session"))
 	case a.expires <= l.lease.mastersTime(l.lease.clk.Now()):
-		return ashlar.E("request", ashlar.Auth, "", errors.New("the ticket is over"))
+		return ashlar.E("request", ashlar.Auth, "", errors.New("the session ticket has expired"))
 	case l.fenced(id):
-		return ashlar.E("request", ashlar.NoSession, "", errors.New("the session is fenced"))
+		return ashlar.E("request", ashlar.NoSession, "", errors.New("the session has expired and is fenced"))
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (l *life) admit(ctx context.Context, r *rpc.Request, a *wire.Address) (*sea
 	}
 	if r.Peer.Role == wire.RoleNode { // on behalf of a session that showed its ticket there
 		if l.fenced(a.Session) {
-			return nil, ashlar.E("request", ashlar.NoSession, "", errors.New("the session is fenced"))
+			return nil, ashlar.E("request", ashlar.NoSession, "", errors.New("the session has expired and is fenced"))
 		}
 	} else {
 		have, _ := r.Conn.Value().(*attached)
@@ -200,7 +200,7 @@ func (l *life) await(ctx context.Context, g ashlar.PGID, e ashlar.Epoch) (*seat,
 		l.mu.RUnlock()
 		t := l.primary(g)
 		if t == nil && l.left(g, e) {
-			return nil, ashlar.E("request", ashlar.WrongEpoch, fmt.Sprintf("pg %d", g), errors.New("no member of it is here"))
+			return nil, ashlar.E("request", ashlar.WrongEpoch, fmt.Sprintf("pg %d", g), errors.New("this node has no replica of the placement group"))
 		}
 		var own <-chan struct{}
 		if t != nil {
@@ -235,7 +235,7 @@ func (l *life) member(d ashlar.DiskID, g ashlar.PGID) (*seat, error) {
 	if t := l.find(d, g); t != nil {
 		return t, nil
 	}
-	return nil, ashlar.E("request", ashlar.NotReady, fmt.Sprintf("pg %d on disk %d", g, d), errors.New("no such member here"))
+	return nil, ashlar.E("request", ashlar.NotReady, fmt.Sprintf("pg %d on disk %d", g, d), errors.New("this disk has no replica of the placement group"))
 }
 
 // enter counts a change of the disk that a primary ordered (I-4); the caller

@@ -80,7 +80,7 @@ func (s *Server) host(l *life) *localread.Host {
 	b.once.Do(func() {
 		h, err := localread.NewHost()
 		if err != nil {
-			s.log.Info("clients of this machine read through the network", "err", err)
+			s.log.Info("direct reads are unavailable; clients on this machine will read over the network", "err", err)
 			return
 		}
 		b.host.Store(h)

@@ -171,7 +171,7 @@ func (c *catchup) run() (paused bool) {
 		if errors.Is(err, errPaused) {
 			return true
 		}
-		l.s.log.Warn("catch-up goes on after a failure", "group", c.t.group, "disk", c.member, "err", err)
+		l.s.log.Warn("resynchronization of a replica failed; retrying", "group", c.t.group, "disk", c.member, "err", err)
 		pause.Wait(c.ctx, l.s.clk)
 	}
 	return false
@@ -422,7 +422,7 @@ func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region
 // forsake has the member note that nobody can read a chunk. What it has of it, which may
 // be old, it sets aside.
 func (c *catchup) forsake(k chunkstore.Key) error {
-	c.t.l.s.log.Error("no member has a good copy of a chunk's header: it is copied as damaged", "chunk", k.String())
+	c.t.l.s.log.Error("no replica has an intact header for a chunk; the chunk is marked as damaged on the resynchronized replica", "chunk", k.String())
 	err := c.call(&wire.Copy{
 		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost},
 	}, nil)

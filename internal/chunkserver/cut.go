@@ -176,7 +176,7 @@ func (s *Server) heardTerm(term uint64) bool {
 // while another was elected: that one may have asked for the same since, or for
 // the contrary.
 func deposed(term uint64) error {
-	return ashlar.E("request", ashlar.Stale, fmt.Sprintf("term %d", term), errors.New("there is a later leader"))
+	return ashlar.E("request", ashlar.Stale, fmt.Sprintf("term %d", term), errors.New("the request comes from a master that is no longer the leader"))
 }
 
 // ordered returns the seat that is the primary of a group in an epoch, for a
@@ -248,7 +248,7 @@ func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message,
 	}
 	t := l.primary(m.Group)
 	if t == nil {
-		return nil, ashlar.E("yield", ashlar.NotReady, "", errors.New("no such member here"))
+		return nil, ashlar.E("yield", ashlar.NotReady, "", errors.New("this node has no replica of the placement group"))
 	}
 	if m.Resume {
 		t.step(nil, func(g *replication.Group) { g.Resume(m.Epoch) })

@@ -45,7 +45,7 @@ func (t *seat) roomForDeleted() error {
 		oldest := t.deletedOrder[0]
 		if now.Sub(oldest.at) < limits.DeletedAge {
 			return ashlar.E("delete layers", ashlar.Overloaded, fmt.Sprintf("pg %d", t.group),
-				errors.New("too many recent deletions must still be remembered"))
+				errors.New("the placement group is tracking too many recent deletions; the request will be retried later"))
 		}
 		delete(t.deleted, oldest.layer)
 		t.deletedOrder = t.deletedOrder[1:]

@@ -135,7 +135,7 @@ func (s *Server) openDisk(c DiskConfig) (*disk, error) {
 		return nil, err
 	}
 	if err != nil {
-		s.log.Error("disk does not open; it is left out and tried again", "disk", c.Path, "err", err)
+		s.log.Error("cannot open a disk; the node continues without it and will retry", "disk", c.Path, "err", err)
 		d.broken = err
 		s.keepers.Go(func() { d.reopen(false) })
 		return d, nil
@@ -151,7 +151,7 @@ func (d *disk) take(w *watch) {
 
 // errEmpty is why an empty directory is not opened later: what was there when
 // the process began is not mounted any more.
-var errEmpty = errors.New("the directory is empty: mount the disk, or restart the node to begin a new one there")
+var errEmpty = errors.New("the directory is empty; mount the disk, or restart the node to format the directory as a new disk")
 
 // open opens the disk under a watch, which ends if that fails; fresh allows to format
 // an empty directory in which none of this node was open before.
@@ -215,7 +215,7 @@ func (d *disk) close() error {
 }
 
 // errReopened ends a life: the next has a disk more.
-var errReopened = errors.New("a disk that did not open does now")
+var errReopened = errors.New("a disk that could not be opened is available again")
 
 // present returns the disks that are open, which are those of a life. One that
 // opened since the last is among them. Only run calls it.
@@ -249,7 +249,7 @@ func (d *disk) reopen(now bool) {
 			}
 			s.openMu.Lock()
 			if err.Error() != d.broken.Error() {
-				s.log.Error("disk does not open", "disk", d.path, "err", err)
+				s.log.Error("still cannot open a disk; retrying", "disk", d.path, "err", err)
 			}
 			d.broken = err
 			s.openMu.Unlock()
@@ -264,7 +264,7 @@ func (d *disk) reopen(now bool) {
 // rejoin has the next life begin, with a disk that has opened.
 func (d *disk) rejoin(w *watch) {
 	s := d.s
-	s.log.Info("disk opens again", "disk", d.path)
+	s.log.Info("a previously unavailable disk was opened", "disk", d.path)
 	s.openMu.Lock()
 	stopped := s.ctx.Err() != nil
 	if !stopped {
@@ -273,7 +273,7 @@ func (d *disk) rejoin(w *watch) {
 	s.openMu.Unlock()
 	if stopped { // nobody else would close it
 		if err := w.close(w.store.Close); err != nil {
-			s.log.Warn("disk not closed in order", "disk", d.path, "err", err)
+			s.log.Warn("cannot close a disk cleanly", "disk", d.path, "err", err)
 		}
 		return
 	}

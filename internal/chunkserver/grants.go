@@ -52,7 +52,7 @@ func (s *Server) takeGrant(h *wire.Holder, a *wire.Address, write bool) error {
 	t, ok := s.cfg.Ring.Granted(h.ID, a.Layer, a.Grant)
 	a.Grant = ""
 	if !ok || a.Gen > t.Gen || write && !t.Write {
-		return ashlar.E("request", ashlar.Permission, fmt.Sprintf("layer %x", uint64(a.Layer)), fmt.Errorf("key %s has no grant for this", h.Name))
+		return ashlar.E("request", ashlar.Permission, fmt.Sprintf("layer %x", uint64(a.Layer)), fmt.Errorf("key %s has no valid access grant for this data", h.Name))
 	}
 	return nil
 }

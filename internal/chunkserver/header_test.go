@@ -237,7 +237,7 @@ func TestADiskThatDoesNotOpenIsLeftOutAndTriedAgain(t *testing.T) {
 		s := n.cs
 		s.openMu.Lock()
 		defer s.openMu.Unlock()
-		return strings.Contains(s.disks[0].broken.Error(), "nothing is mounted there")
+		return strings.Contains(s.disks[0].broken.Error(), "it previously contained disk")
 	})
 	if _, err := n.fs.Open("disk/disk"); err == nil {
 		t.Fatal("a disk was made where none is mounted")

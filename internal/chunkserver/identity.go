@@ -53,7 +53,7 @@ func openIdentity(fsys vfs.FS, dir string, cluster ashlar.ClusterID, log *slog.L
 	id := &identity{lock: lock}
 	err = id.load(fsys, dir, cluster)
 	if errors.Is(err, ashlar.Corrupt) {
-		log.Warn("the chunkserver's identity file is damaged: a new identity replaces it", "err", err)
+		log.Warn("the chunkserver's identity file is damaged; creating a new identity", "err", err)
 		err = id.create(fsys, dir, cluster)
 	}
 	if err := errors.Join(err, fsys.SyncDir(dir)); err != nil {

@@ -87,7 +87,7 @@ func parseKnown(text string) (map[string]string, error) {
 		uuid, quoted, _ := strings.Cut(line, " ")
 		p, err := strconv.Unquote(strings.TrimSpace(quoted))
 		if err != nil || p == "" || uuid == "" {
-			return nil, fmt.Errorf("line %d: %.100q: want a UUID and a path in double quotes", n, line)
+			return nil, fmt.Errorf("line %d: %.100q: expected a UUID followed by a path in double quotes", n, line)
 		}
 		out[p] = uuid
 	}
@@ -122,13 +122,13 @@ func (k *known) missing(dir string) error {
 	k.mu.Unlock()
 	if damage != nil {
 		return ashlar.E("open disk", ashlar.NotExist, dir, fmt.Errorf(
-			"the directory is empty, and its disk may not be mounted; mount it, or, to begin a new disk there, correct or remove %s and restart the node: %w",
+			"the directory is empty, so its disk may not be mounted; mount the disk, or, to format the directory as a new disk, correct or remove %s and restart the node: %w",
 			k.name, damage))
 	}
 	if uuid == "" {
 		return nil
 	}
 	return ashlar.E("open disk", ashlar.NotExist, dir, fmt.Errorf(
-		"nothing is mounted there: the directory is empty, and disk %s was in it; mount it, or, to begin a new disk there, remove its line from %s and restart the node",
+		"the directory is empty, but it previously contained disk %s; mount the disk, or, to format the directory as a new disk, remove its line from %s and restart the node",
 		uuid, k.name))
 }

@@ -67,7 +67,7 @@ func (t *seat) equalise(a *replication.Action) {
 			if err := t.equaliseRange(ctx, a.Epoch, f, off, n, patient); err == nil {
 				break
 			} else if ctx.Err() == nil {
-				t.l.s.log.Warn("range not made equal yet", "group", t.group, "epoch", a.Epoch, "err", err)
+				t.l.s.log.Warn("cannot reconcile an interrupted write across the replicas; retrying", "group", t.group, "epoch", a.Epoch, "err", err)
 			}
 			pause.Wait(ctx, t.l.s.clk)
 		}
@@ -106,7 +106,7 @@ func (t *seat) equaliseRange(ctx context.Context, e ashlar.Epoch, f *wire.Inflig
 		var blocks int
 		if blocks, err = t.settle(ctx, k, clip(bad, off, off+n), e, patient); err == nil {
 			if blocks > 0 {
-				t.l.s.log.Warn("blocks of a write cut short accepted as read", "chunk", k.String(), "blocks", blocks, "disk", t.d.path)
+				t.l.s.log.Warn("an interrupted write left blocks with mismatched checksums; their current contents were accepted", "chunk", k.String(), "blocks", blocks, "disk", t.d.path)
 			}
 			err = export()
 		}

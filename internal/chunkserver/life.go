@@ -64,7 +64,7 @@ type life struct {
 }
 
 // errLost ends a life.
-var errLost = errors.New("the masters do not know this session any more")
+var errLost = errors.New("the chunkserver's session with the masters has expired")
 
 // register announces a new incarnation and returns its life, which has every
 // seat and the fence list before it serves anybody (I-7).
@@ -103,20 +103,20 @@ func (s *Server) register() (*life, error) {
 		return nil, err
 	}
 	if len(rep.Disks) != len(l.present) || len(rep.Lives) != len(l.present) {
-		return nil, ashlar.E("register", ashlar.Other, s.cfg.Name, fmt.Errorf("%d disk numbers for %d disks", len(rep.Disks), len(l.present)))
+		return nil, ashlar.E("register", ashlar.Other, s.cfg.Name, fmt.Errorf("the masters returned %d disk IDs for %d disks", len(rep.Disks), len(l.present)))
 	}
 	l.session, l.node = rep.Session, rep.Node
 	l.every = time.Duration(rep.RenewMs) * time.Millisecond
 	l.long = time.Duration(rep.LeaseMs) * time.Millisecond
 	if l.every <= 0 || l.long <= l.every {
-		return nil, ashlar.E("register", ashlar.Other, s.cfg.Name, fmt.Errorf("lease of %v renewed every %v", l.long, l.every))
+		return nil, ashlar.E("register", ashlar.Other, s.cfg.Name, fmt.Errorf("the masters returned invalid timing: a lease of %v with a renewal interval of %v", l.long, l.every))
 	}
 	s.heardTerm(rep.Term)
 	s.firstSession.CompareAndSwap(0, uint64(rep.Session))
 	for i, d := range l.present {
 		d.id.Store(uint32(rep.Disks[i]))
 		if last := rep.Lives[i]; last != req.Disks[i].Life {
-			s.log.Warn("disk is older than it was, as if put back from an image: all of it is copied anew", "disk", d.path)
+			s.log.Warn("a disk contains older data than before, as if restored from a snapshot or backup; it will be fully resynchronized", "disk", d.path)
 			if err := d.store.Disown(last); err != nil && d.failed() == nil {
 				return nil, err
 			}
@@ -231,7 +231,7 @@ func (l *life) finish() {
 		case <-tick.C():
 		}
 		if l.heldUp() {
-			l.s.log.Warn("going on without what a disk holds up that stalls")
+			l.s.log.Warn("continuing without waiting for operations that are blocked on an unresponsive disk")
 			return
 		}
 	}
@@ -290,7 +290,7 @@ func (l *life) renew() bool {
 		if l.lost(err) {
 			return true
 		}
-		l.s.log.Warn("renewal failed", "err", err)
+		l.s.log.Warn("cannot renew the chunkserver's lease with the masters", "err", err)
 		return false
 	}
 	l.s.heardTerm(rep.Term)
@@ -446,9 +446,9 @@ func (l *life) dropUnlisted(listed map[seatKey]bool, sent clock.Time) {
 					t.close(ashlar.WrongEpoch)
 					t.wait()
 				}
-				l.s.log.Info("deleting a group that has no member here", "group", k.group, "disk", d.path)
+				l.s.log.Info("deleting the data of a placement group that is no longer assigned to this disk", "group", k.group, "disk", d.path)
 				if err := d.store.DeleteGroup(k.group); err != nil {
-					l.s.log.Warn("group not deleted", "group", k.group, "err", err)
+					l.s.log.Warn("cannot delete the data of a placement group that is no longer assigned to this disk", "group", k.group, "err", err)
 				}
 				l.mu.Lock()
 				delete(l.deleting, k)

@@ -13,7 +13,7 @@ import (
 )
 
 // errNoCopy says that no member has a good copy of a block.
-var errNoCopy = errors.New("no member has a good copy")
+var errNoCopy = errors.New("no replica has an intact copy of the data")
 
 // mendedMost is how often something is done again after damage was mended: each
 // time the header of a chunk or blocks of it may be found damaged, and then
@@ -100,7 +100,7 @@ func (t *seat) fromReturning(k chunkstore.Key, e ashlar.Epoch, err error, repair
 	starting := t.l.s.clk.Now().Sub(t.made) < t.l.s.cfg.patience
 	t.mu.Unlock()
 	if starting && (errors.Is(again, ashlar.NotReady) || len(t.others(e, ashlar.Offline)) > 0) {
-		return ashlar.E("mend", ashlar.NotReady, k.String(), errors.New("another member may be starting"))
+		return ashlar.E("mend", ashlar.NotReady, k.String(), errors.New("another replica may still be starting"))
 	}
 	return err
 }
@@ -154,7 +154,7 @@ func (t *seat) mendFrom(ctx context.Context, from *source, k chunkstore.Key, bad
 			if err != nil {
 				return err
 			}
-			t.l.s.log.Warn("damaged blocks mended", "chunk", k.String(), "off", off, "bytes", n, "disk", t.d.path)
+			t.l.s.log.Warn("repaired damaged blocks from another replica", "chunk", k.String(), "off", off, "bytes", n, "disk", t.d.path)
 		}
 	}
 	if len(bad) == 0 {
@@ -225,7 +225,7 @@ func (t *seat) mendHeaderFrom(ctx context.Context, from *source, k chunkstore.Ke
 		return t.d.store.RestoreHeader(k, rep.ChunkSize, rep.Origin, e)
 	})
 	if err == nil {
-		t.l.s.log.Warn("header of a chunk mended", "chunk", k.String(), "disk", t.d.path)
+		t.l.s.log.Warn("repaired a damaged chunk header from another replica", "chunk", k.String(), "disk", t.d.path)
 	}
 	return err
 }
@@ -249,7 +249,7 @@ func (t *seat) salvage(ctx context.Context, k chunkstore.Key, off, n uint32, e a
 		out.States, out.Sums, out.Data = append(out.States, c.States...), append(out.Sums, c.Sums...), append(out.Data, c.Data...)
 	}
 	if i := slices.Index(out.States, chunkstore.Lost); i >= 0 {
-		t.l.s.log.Error("no member has a good copy of some blocks: they are copied as lost",
+		t.l.s.log.Error("no replica has an intact copy of some blocks; they are marked as lost on the destination replica",
 			"file", out.Hint, "inode", out.Owner, "chunk", k.String(), "first", off+uint32(i)*ashlar.BlockSize)
 	}
 	return out, nil
@@ -310,7 +310,7 @@ func (t *seat) describe(k chunkstore.Key, c *wire.Copy) error {
 		return err
 	}
 	if !ok || info.Damaged {
-		return ashlar.E("mend", ashlar.Corrupt, k.String(), errors.New("its header is damaged"))
+		return ashlar.E("mend", ashlar.Corrupt, k.String(), errors.New("the chunk header is damaged"))
 	}
 	c.ChunkSize, c.Origin = info.ChunkSize, info.Origin
 	return nil

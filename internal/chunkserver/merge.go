@@ -43,10 +43,10 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 	if len(t.others(m.Epoch, ashlar.Syncing)) > 0 {
 		// A catch-up looks for chunks in the order of layers, and would miss one that
 		// goes from a layer before it to one behind it.
-		return nil, ashlar.E("merge", ashlar.NotReady, t.subject(), errors.New("a member is being brought up to date"))
+		return nil, ashlar.E("merge", ashlar.NotReady, t.subject(), errors.New("a replica is being resynchronized"))
 	}
 	if t.expireTombstones() >= s.cfg.Limits.TombstonesMax {
-		return nil, ashlar.E("merge", ashlar.Overloaded, t.subject(), errors.New("too many recent merges must still be remembered"))
+		return nil, ashlar.E("merge", ashlar.Overloaded, t.subject(), errors.New("the placement group is tracking too many recent merges; the request will be retried later"))
 	}
 	if err := t.mergesAway(ctx, m); err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 			return nil, err
 		}
 		if err = t.mergeOnAll(ctx, step); err == nil && t.gateHole(m.Into) != nil {
-			err = ashlar.E("merge", ashlar.Stale, t.subject(), errors.New("the upper layer was deleted, or is merged itself"))
+			err = ashlar.E("merge", ashlar.Stale, t.subject(), errors.New("the upper layer was deleted or is itself being merged"))
 		}
 		if err != nil || next.Done {
 			return next, err

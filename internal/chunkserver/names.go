@@ -29,7 +29,7 @@ func (t *seat) names(keys []wire.ChunkKey) map[ashlar.Inode]*wire.Origin {
 		var rep wire.OriginsReply
 		err := t.l.s.cfg.Leader.Call(t.l.ctx, &wire.Origins{Session: t.l.session, Inodes: ask[:n]}, &rep)
 		if err != nil {
-			t.l.s.log.Warn("names of files are not refreshed on the disks", "group", t.group, "err", err)
+			t.l.s.log.Warn("cannot fetch file names from the masters to update the chunk headers", "group", t.group, "err", err)
 			return nil
 		}
 		for i := range rep.Origins {
@@ -49,7 +49,7 @@ func (t *seat) nameHere(k chunkstore.Key, names map[ashlar.Inode]*wire.Origin) {
 		return
 	}
 	if err := t.d.store.SetOrigin(k, names[info.Owner]); err != nil {
-		t.l.s.log.Warn("name not noted", "chunk", k.String(), "err", err)
+		t.l.s.log.Warn("cannot record the file name in a chunk header", "chunk", k.String(), "err", err)
 	}
 }
 
@@ -61,6 +61,6 @@ func (t *seat) nameOn(ctx context.Context, k chunkstore.Key, m ashlar.DiskID, e 
 	}
 	c := &wire.Copy{Disk: m, Group: t.group, Epoch: e, Layer: k.Layer, Chunk: k.Index, Origin: *name}
 	if err := t.call(ctx, m, e, c, nil); err != nil && ctx.Err() == nil {
-		t.l.s.log.Warn("name not noted", "chunk", k.String(), "disk", m, "err", err)
+		t.l.s.log.Warn("cannot record the file name in a chunk header on another replica", "chunk", k.String(), "disk", m, "err", err)
 	}
 }

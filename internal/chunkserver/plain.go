@@ -75,7 +75,7 @@ func (t *seat) writeLater(ctx context.Context, r *rpc.Request, w *wire.Write, se
 }
 
 // errHeldUp is told of a write that was begun: who sends it again waits for that one.
-var errHeldUp = ashlar.E("write", ashlar.Timeout, "", errors.New("a member holds it up"))
+var errHeldUp = ashlar.E("write", ashlar.Timeout, "", errors.New("a replica has not acknowledged the write yet"))
 
 // writeBeside is write for a caller in this process. He must wait neither for a disk that
 // hangs nor for a member, since others may be asked then: the local copy is made by another

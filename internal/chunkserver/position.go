@@ -64,7 +64,7 @@ func ReadPositionFile(b []byte, name string) (ashlar.ClusterID, wire.Position, e
 	}
 	const end = positionSize - 4
 	if len(b) < positionSize || checksum.Of(b[header.Size:end]) != binary.LittleEndian.Uint32(b[end:]) {
-		return h.Cluster, p, ashlar.E("read", ashlar.Corrupt, name, errors.New("checksum differs"))
+		return h.Cluster, p, ashlar.E("read", ashlar.Corrupt, name, errors.New("checksum mismatch"))
 	}
 	wire.CodePosition(wire.Decoder(b[header.Size:end]), &p)
 	return h.Cluster, p, nil
@@ -105,7 +105,7 @@ func (s *Server) loadPosition(fsys vfs.FS, store *chunkstore.Disk) *positionFile
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("cannot read the log position on a disk; it is written again", "file", p.name, "err", err)
+		s.log.Warn("cannot read the Raft log position recorded on a disk; it will be rewritten", "file", p.name, "err", err)
 	}
 	return p
 }
@@ -150,7 +150,7 @@ func (s *Server) keepPosition(w *watch) {
 			err := p.write(at)
 			close(written)
 			if err != nil && !failing {
-				s.log.Warn("cannot write the log position to a disk", "file", p.name, "err", err)
+				s.log.Warn("cannot record the Raft log position on a disk", "file", p.name, "err", err)
 			}
 			failing = err != nil
 		}
@@ -165,7 +165,7 @@ func (s *Server) keepPosition(w *watch) {
 			}
 			if p.dirty.Swap(false) && !w.gaveUp() {
 				if err := p.sync(); err != nil {
-					s.log.Debug("cannot sync the log position on a disk", "file", p.name, "err", err)
+					s.log.Debug("cannot sync the Raft log position recorded on a disk", "file", p.name, "err", err)
 				}
 			}
 		}

@@ -117,11 +117,11 @@ func (s *Server) handleAdopt(ctx context.Context, r *rpc.Request) (wire.Message,
 	}
 	defer l.leave()
 	if m.Group.Index(m.Disk) < 0 {
-		return nil, ashlar.E("adopt", ashlar.Invalid, fmt.Sprintf("pg %d on disk %d", m.Group.ID, m.Disk), errors.New("not a member"))
+		return nil, ashlar.E("adopt", ashlar.Invalid, fmt.Sprintf("pg %d on disk %d", m.Group.ID, m.Disk), errors.New("the disk is not a member of the placement group"))
 	}
 	t := l.seat(seatKey{m.Disk, m.Group.ID}, true)
 	if t == nil {
-		return nil, ashlar.E("adopt", ashlar.NotReady, fmt.Sprintf("pg %d on disk %d", m.Group.ID, m.Disk), errors.New("disk is not served"))
+		return nil, ashlar.E("adopt", ashlar.NotReady, fmt.Sprintf("pg %d on disk %d", m.Group.ID, m.Disk), errors.New("the disk is not in service on this node"))
 	}
 	t.adopted(m.Group.Epoch)
 	t.configure(m.Group)
@@ -337,7 +337,7 @@ func (t *seat) wantsAll(k chunkstore.Key, m *wire.Copy) error {
 		return err
 	}
 	t.unreached(wire.ChunkKey{Layer: k.Layer, Index: k.Index})
-	return ashlar.E("copy", ashlar.Corrupt, k.String(), errors.New("its header was damaged here"))
+	return ashlar.E("copy", ashlar.Corrupt, k.String(), errors.New("the chunk header on this replica was damaged, so the whole chunk must be copied"))
 }
 
 // handleCatchupEnd makes everything received durable; what was suspect here

@@ -108,7 +108,7 @@ func (l *life) scrub(only ashlar.DiskID) {
 		for l.ctx.Err() == nil {
 			keys, err := t.d.store.Keys(t.group, from, listPage)
 			if err != nil {
-				l.s.log.Error("group not scrubbed", "group", t.group, "disk", t.d.path, "err", err)
+				l.s.log.Error("cannot scrub a placement group: listing its chunks failed", "group", t.group, "disk", t.d.path, "err", err)
 				l.s.scrub.skipped.Add(1)
 			}
 			if err != nil || len(keys) == 0 {
@@ -124,7 +124,7 @@ func (l *life) scrub(only ashlar.DiskID) {
 			keys, err = t.onlyElsewhere()
 		}
 		if err != nil {
-			l.s.log.Warn("cannot compare the chunk lists of a group", "group", t.group, "err", err)
+			l.s.log.Warn("cannot compare the chunk lists of a placement group's replicas", "group", t.group, "err", err)
 			l.s.scrub.skipped.Add(1)
 		}
 		l.s.scrub.total.Add(uint64(len(keys)))
@@ -224,7 +224,7 @@ func (t *seat) scrubChunk(k chunkstore.Key, e ashlar.Epoch, names map[ashlar.Ino
 	var found tally
 	err = t.guarded(e, func() error { return t.repair(ctx, k, e, &found) })
 	if err != nil && ctx.Err() == nil {
-		t.l.s.log.Error("chunk not repaired", "chunk", k.String(), "err", err)
+		t.l.s.log.Error("cannot repair a damaged chunk", "chunk", k.String(), "err", err)
 	}
 	if ctx.Err() != nil || ashlar.KindOf(err).Retryable() {
 		return false
@@ -266,7 +266,7 @@ func (t *seat) repairLocked(k chunkstore.Key, e ashlar.Epoch) {
 	defer t.unlock(s)
 	err = t.guarded(e, func() error { return t.repair(ctx, k, e, &tally{}) })
 	if err != nil && ctx.Err() == nil {
-		t.l.s.log.Error("chunk not repaired", "chunk", k.String(), "err", err)
+		t.l.s.log.Error("cannot repair a damaged chunk", "chunk", k.String(), "err", err)
 	}
 }
 
@@ -319,7 +319,7 @@ func (t *seat) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, b *
 				return err
 			}
 			b.repaired.Add(1)
-			t.l.s.log.Warn("header of a chunk mended", "chunk", k.String(), "disk", m)
+			t.l.s.log.Warn("repaired a damaged chunk header from another replica", "chunk", k.String(), "disk", m)
 			differs, _, _, err = t.differences(ctx, k, m, e)
 		}
 		if err != nil {
@@ -328,7 +328,7 @@ func (t *seat) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, b *
 		for _, r := range apart(differs, left) {
 			n := uint64(r.Len / ashlar.BlockSize)
 			b.damaged.Add(n)
-			t.l.s.log.Warn("blocks differ between members", "chunk", k.String(), "off", r.Off, "bytes", r.Len, "disk", m)
+			t.l.s.log.Warn("blocks differ between replicas; overwriting them with the primary's data", "chunk", k.String(), "off", r.Off, "bytes", r.Len, "disk", m)
 			if err := t.push(k, m, r.Region, e); err != nil {
 				return err
 			}

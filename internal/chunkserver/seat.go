@@ -239,7 +239,7 @@ func (t *seat) perform(a *replication.Action) {
 	case replication.ActResolve:
 		run(func() { t.resolve(&act) })
 	case replication.ActServe:
-		t.l.s.log.Info("serving", "group", t.group, "epoch", act.Epoch, "disk", t.d.path)
+		t.l.s.log.Info("serving a placement group as its primary", "group", t.group, "epoch", act.Epoch, "disk", t.d.path)
 		t.vet(act.Epoch)
 		t.restoreIncomplete(act.Epoch)
 	case replication.ActCatchup:
@@ -290,7 +290,7 @@ func (t *seat) record(e ashlar.Epoch) {
 		rec.LastInSync = e
 	}
 	if err := t.d.store.SetGroup(rec); err != nil {
-		t.l.s.log.Error("epoch not recorded", "group", t.group, "epoch", e, "err", err)
+		t.l.s.log.Error("cannot record the new epoch of a placement group on disk", "group", t.group, "epoch", e, "err", err)
 		return // the disk is lost, and with it this seat
 	}
 	t.step(nil, func(g *replication.Group) { g.Recorded(e) })
@@ -487,7 +487,7 @@ func (t *seat) report(a *replication.Action) {
 	if l.s.ctx.Err() != nil {
 		return
 	}
-	l.s.log.Warn("member failed", "group", t.group, "epoch", a.Epoch, "disk", a.Disk, "err", a.Err)
+	l.s.log.Warn("a replica of a placement group failed; reporting it to the masters", "group", t.group, "epoch", a.Epoch, "disk", a.Disk, "err", a.Err)
 	ctx := t.job(a.Disk, a.Epoch)
 	reason := a.Err.Error()
 	if len(reason) > 1024 {

@@ -172,7 +172,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		c.patience = vetPatience
 	}
 	if len(c.Disks) == 0 || len(c.Disks) > wire.DisksMax {
-		return nil, ashlar.E("start chunkserver", ashlar.Invalid, c.Name, fmt.Errorf("%d disks: want 1 to %d", len(c.Disks), wire.DisksMax))
+		return nil, ashlar.E("start chunkserver", ashlar.Invalid, c.Name, fmt.Errorf("%d disks are configured, but a chunkserver needs between 1 and %d", len(c.Disks), wire.DisksMax))
 	}
 	id, err := openIdentity(c.FS, c.DataDir, c.Cluster, c.Logger)
 	if err != nil {
@@ -183,7 +183,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		return nil, errors.Join(err, id.lock.Close())
 	}
 	if known.damage != nil {
-		c.Logger.Warn("the list of disks is damaged: it is rewritten when all disks are open", "err", known.damage)
+		c.Logger.Warn("the node's list of disks is damaged and will be rewritten when all disks are open", "err", known.damage)
 	}
 	s := &Server{cfg: c, clk: c.Clock, log: c.Logger, id: id, known: known, joins: make(chan struct{}, 1), budget: newBudget(c.Clock, c.Budget)}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -254,18 +254,18 @@ func (s *Server) run() {
 		l, err := s.register()
 		if err != nil {
 			if s.ctx.Err() == nil {
-				s.log.Warn("registration failed, trying again", "err", err)
+				s.log.Warn("cannot register the chunkserver with the masters; retrying", "err", err)
 			}
 			pause.Wait(s.ctx, s.clk)
 			continue
 		}
 		pause.Reset()
-		s.log.Info("registered", "node", l.node, "session", uint64(l.session), "groups", len(l.seats))
+		s.log.Info("chunkserver registered with the masters", "node", l.node, "session", uint64(l.session), "groups", len(l.seats))
 		err = l.serve()
 		s.life.Store(nil)
 		l.end()
 		if s.ctx.Err() == nil {
-			s.log.Warn("registering again", "err", err)
+			s.log.Warn("the chunkserver's registration ended; registering with the masters again", "err", err)
 		}
 	}
 }
@@ -277,7 +277,7 @@ func newBackoff() backoff.Backoff { return backoff.Backoff{Min: retryMin, Max: r
 func (s *Server) sleep(ctx context.Context, d time.Duration) { clock.Sleep(ctx, s.clk, d) }
 
 // errStopped is what requests get that come before or after a life.
-var errStopped = ashlar.E("chunkserver", ashlar.NotReady, "", errors.New("not registered with the masters"))
+var errStopped = ashlar.E("chunkserver", ashlar.NotReady, "", errors.New("the chunkserver is not registered with the masters"))
 
 // current returns the life that serves and counts the caller in it; the
 // caller calls leave.

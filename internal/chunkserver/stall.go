@@ -171,7 +171,7 @@ func (s *silence) tooLong(age int, finished func() uint64) bool {
 // giveUp cuts the disk off. It returns false if it was not open yet: then whoever
 // opens it hears of it.
 func (w *watch) giveUp(cause error) bool {
-	w.d.s.log.Error("disk does not answer; it is cut off", "disk", w.d.path, "err", cause)
+	w.d.s.log.Error("a disk is unresponsive and is taken out of service until it responds", "disk", w.d.path, "err", cause)
 	w.fs.Cut(cause)
 	w.mu.Lock()
 	w.cause = cause
@@ -192,12 +192,12 @@ func (w *watch) answers() {
 		w.store.GiveUp(err)
 		return
 	}
-	s.log.Info("disk answers again", "disk", d.path)
+	s.log.Info("an unresponsive disk responds again", "disk", d.path)
 	if s.ctx.Err() != nil || w.left.Load() {
 		return // it is being closed
 	}
 	if err := w.close(w.store.Abandon); err != nil {
-		s.log.Warn("disk not let go of in order", "disk", d.path, "err", err)
+		s.log.Warn("cannot close a previously unresponsive disk cleanly", "disk", d.path, "err", err)
 	}
 	next := &disk{s: s, conf: d.conf, path: d.path, labels: d.labels, broken: w.cause}
 	if s.clk.Now().Sub(w.since) < stallCalm {

@@ -268,7 +268,7 @@ func TestASlowDiskIsNotTakenForOneThatStalls(t *testing.T) {
 	if !s.tooLong(2*after+1, still) {
 		t.Error("not given up though it has finished nothing for long")
 	}
-	if text := why(ashlar.E("disk", ashlar.IO, "/d", chunkstore.Stalled(stallAfter))); text != "stalled: it left an operation unanswered for 10s" {
+	if text := why(ashlar.E("disk", ashlar.IO, "/d", chunkstore.Stalled(stallAfter))); text != "stalled: an I/O operation did not complete within 10s" {
 		t.Errorf("it says %q", text)
 	}
 }

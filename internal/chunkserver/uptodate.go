@@ -73,7 +73,7 @@ func (t *seat) reportChange(e ashlar.Epoch) {
 		case errors.Is(err, ashlar.Unsupported):
 			// The promise cannot be kept with this leader. A new registration raises the
 			// epochs, which voids the lists that a later leader would rely on.
-			l.cancel(fmt.Errorf("the leader is now of an earlier release: %w", err))
+			l.cancel(fmt.Errorf("the new leader runs an older release: %w", err))
 			return
 		case errors.Is(err, ashlar.WrongEpoch), l.lost(err):
 			return
@@ -115,9 +115,9 @@ func (s *Server) handleCheckReplica(_ context.Context, r *rpc.Request) (wire.Mes
 	t.mu.Unlock()
 	switch {
 	case t.d.store.Unverified(m.Group):
-		err = errors.New("its disk was not shut down cleanly and may have lost unsynced writes")
+		err = errors.New("the replica's disk was not shut down cleanly and may have lost unsynced writes")
 	case inFlight: // the others may have served reads without that write
-		err = errors.New("it had a write in flight when it left the in-sync set")
+		err = errors.New("the replica had a write in flight when it left the in-sync set")
 	default:
 		// Clients may have been told meanwhile that its writes are durable.
 		return nil, errors.Join(t.d.store.SyncGroup(m.Group), t.d.store.Failed())

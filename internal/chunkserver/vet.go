@@ -40,7 +40,7 @@ func (t *seat) vet(e ashlar.Epoch) {
 			if t.d.failed() != nil || t.epoch() != e {
 				return
 			}
-			t.l.s.log.Warn("chunks not verified yet", "group", t.group, "err", err)
+			t.l.s.log.Warn("cannot verify the chunks that may have lost unsynced writes; retrying", "group", t.group, "err", err)
 			pause.Wait(t.l.ctx, t.l.s.clk)
 		}
 		if t.l.ctx.Err() != nil {
@@ -88,7 +88,7 @@ func (t *seat) vetChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, p
 			// One that never reached the disk is all zeros, and no damage; this one
 			// can not be read, or rotted. What the chunk holds was perhaps synced:
 			// it stays, damaged and suspect, and the others are served.
-			t.l.s.log.Error("header of a chunk can not be read, and no member has it", "chunk", k.String(), "disk", t.d.path, "err", err)
+			t.l.s.log.Error("cannot read a chunk header, and no other replica has an intact header; the chunk is unreadable", "chunk", k.String(), "disk", t.d.path, "err", err)
 			return nil
 		}
 	}
@@ -105,7 +105,7 @@ func (t *seat) vetChunk(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, p
 			return err
 		}
 		if n > 0 {
-			t.l.s.log.Warn("blocks torn by a power loss accepted as read", "chunk", k.String(), "blocks", n, "disk", t.d.path)
+			t.l.s.log.Warn("a power loss left partly written blocks; their current contents were accepted", "chunk", k.String(), "blocks", n, "disk", t.d.path)
 		}
 		// It may be whole and yet lack a write that another member kept, which
 		// that one would not be sent: it is older than its last in-sync epoch.

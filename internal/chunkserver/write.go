@@ -58,7 +58,7 @@ func checkWrite(w *wire.Write) error {
 	case w.Flags&^(wire.WriteSync|wire.WriteRetry|wire.WriteZero|wire.WriteAllowed) != 0,
 		w.Len == 0, w.Seq == 0, uint64(w.Off)+uint64(w.Len) > uint64(size), !zero && len(w.Data) != int(w.Len), zero && len(w.Data) != 0,
 		size < ashlar.ChunkSizeMin || size > ashlar.ChunkSizeMax || size&(size-1) != 0:
-		return ashlar.E("write", ashlar.Invalid, subject(), fmt.Errorf("%d bytes at %d of %d, %d of data, sequence %d", w.Len, w.Off, size, len(w.Data), w.Seq))
+		return ashlar.E("write", ashlar.Invalid, subject(), fmt.Errorf("invalid write of %d bytes at offset %d with chunk size %d, %d bytes of data and sequence number %d", w.Len, w.Off, size, len(w.Data), w.Seq))
 	case !zero && checksum.Verify(w.Sums, uint64(w.Off), w.Data) >= 0:
 		return ashlar.E("write", ashlar.Corrupt, subject(), errors.New("the data does not match its checksums"))
 	}
@@ -199,7 +199,7 @@ func (t *seat) enough() error {
 	t.mu.Unlock()
 	if have < want {
 		return ashlar.E("write", ashlar.NotReady, fmt.Sprintf("pg %d", t.group),
-			fmt.Errorf("it has %d copies and its pool's write-min is %d", have, want))
+			fmt.Errorf("the placement group has too few in-sync replicas for writing (%d, but the pool's write-min is %d)", have, want))
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func (t *seat) apply(a *replication.Action) {
 		err = t.mended(t.job(a.Disk, a.Epoch), a.Epoch, func() error { return t.store(w, a.Epoch, chunkstore.Ordered) })
 	}
 	if err != nil {
-		t.l.s.log.Error("write failed on the primary's disk", "group", t.group, "disk", t.d.path, "err", err)
+		t.l.s.log.Error("a write failed on the primary's disk", "group", t.group, "disk", t.d.path, "err", err)
 	}
 	a.Op.Wait.(*waiter).used()
 	t.step(nil, func(g *replication.Group) { g.Applied(a.Op, a.Epoch, err) })

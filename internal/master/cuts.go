@@ -74,7 +74,7 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 		// this goroutine can end it.
 		var err error
 		if need, err = pendingCut(&plain{store: l.m.store}, need.Layer); err != nil || need == nil {
-			l.logged("looking for a cut", err)
+			l.logged("cannot look up a pending truncation or snapshot of a file", err)
 			return
 		}
 	} else {
@@ -83,13 +83,13 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 			// Since the operation was evaluated somebody may have got a lease. What he has
 			// buffered could not be written during the cut, which would wait for him.
 			if l.leases.Blocked(o.Session, []ashlar.Inode{need.Inode}, ashlar.LeaseNone) {
-				return "", ashlar.E("begin cut", ashlar.Busy, "", nil)
+				return "", ashlar.E("begin truncation or snapshot", ashlar.Busy, "", nil)
 			}
 			return fmt.Sprintf("cut of layer %d begins", need.Layer), namespace.BeginCut(tx, need)
 		})
 		if err != nil {
 			if k := ashlar.KindOf(err); k != ashlar.WrongGeneration && k != ashlar.Busy {
-				l.logged("beginning a cut", err)
+				l.logged("cannot start a truncation or snapshot of a file", err)
 			}
 			return // the operation looks at the state again
 		}
@@ -112,7 +112,7 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 			defer end()
 			continue
 		}
-		l.logged("finishing a cut", err)
+		l.logged("cannot finish a truncation or snapshot of a file", err)
 		if l.await(l.ctx, nil, driveWait) != nil {
 			return
 		}
@@ -187,7 +187,7 @@ func (l *lead) sendCut(c *wire.Cut) {
 				return
 			}
 			if !errors.Is(err, ashlar.WrongEpoch) {
-				l.m.log.Debug("cut", "pg", uint32(c.Group), "err", err)
+				l.m.log.Debug("cannot send a truncation or snapshot to a placement group", "pg", uint32(c.Group), "err", err)
 			}
 		}
 		if l.await(l.ctx, moved, driveWait) != nil {
@@ -203,7 +203,7 @@ func (l *lead) driveCuts() {
 	tx := &plain{store: l.m.store}
 	pending, err := namespace.Cuts(tx, key.VolumePartition)
 	if err != nil {
-		l.logged("listing cuts", err)
+		l.logged("cannot list pending truncations and snapshots", err)
 		return
 	}
 	for _, need := range pending {

@@ -91,7 +91,7 @@ func (l *lead) deleteAll() bool {
 			err = tx.err
 		}
 		if err != nil {
-			l.logged("listing deletions", err)
+			l.logged("cannot list the deleted data that chunkservers must remove", err)
 			return false
 		}
 		l.deletePage(list, failed)
@@ -116,7 +116,7 @@ func (l *lead) deleteThese(layers []ashlar.LayerID) bool {
 				err = tx.err
 			}
 			if err != nil {
-				l.logged("reading deletions", err)
+				l.logged("cannot read the records of deleted data", err)
 				return false
 			}
 			if ok {
@@ -166,13 +166,13 @@ func (l *lead) deleteFrom(id ashlar.PGID, layers []ashlar.LayerID) bool {
 		defer cancel()
 		m := &wire.DeleteLayers{Group: id, Epoch: g.Epoch, Layers: layers, Term: l.term}
 		if err := l.m.cfg.RPC.Call(ctx, addr, m, &wire.Empty{}); err != nil {
-			l.m.log.Debug("deleting layers", "pg", uint32(id), "err", err)
+			l.m.log.Debug("cannot remove deleted data from a placement group", "pg", uint32(id), "err", err)
 			return false
 		}
 	}
 	err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
 		return fmt.Sprintf("pg %d: %d layers deleted", id, len(layers)), namespace.DeletionDone(tx, id, layers)
 	})
-	l.logged("deleting layers", err)
+	l.logged("cannot record that deleted data was removed from a placement group", err)
 	return err == nil
 }

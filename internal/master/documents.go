@@ -103,7 +103,7 @@ func (l *lead) watchDocuments(ctx context.Context, m *wire.WatchDocuments) (wire
 
 // listDocuments serves wire.ListDocuments without a session.
 func (l *lead) listDocuments(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	return l.readConfirmed(ctx, "list documents", func(tx *plain) (wire.Message, error) {
+	return l.readConfirmed(ctx, "list configuration records", func(tx *plain) (wire.Message, error) {
 		reply, _, _, err := document.Evaluate(tx, r.Msg)
 		return reply, err
 	})

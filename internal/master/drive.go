@@ -101,7 +101,7 @@ func (l *lead) background() {
 // before they are there.
 func (l *lead) ensureCluster() {
 	if !l.m.initialised.Load() {
-		l.logged("making the cluster's first records", l.initCluster())
+		l.logged("cannot initialize the metadata of the new cluster", l.initCluster())
 	}
 }
 
@@ -222,7 +222,7 @@ func (l *lead) yield(q placement.Yield) {
 	ctx, cancel := context.WithTimeout(l.ctx, driveCall)
 	consent := l.m.cfg.RPC.Call(ctx, v.Nodes[q.Node].Addr, &wire.Yield{Group: q.Group, Epoch: q.Epoch, Term: l.term}, &wire.Empty{})
 	cancel()
-	l.logged("taking the primary's seat", consent)
+	l.logged("cannot ask a primary to hand over its placement group", consent)
 	if stays, err := l.rotate(q, consent == nil); err == nil && stays {
 		l.resume(q.Group, q.Epoch)
 	}
@@ -246,7 +246,7 @@ func (l *lead) resume(id ashlar.PGID, e ashlar.Epoch) {
 			err = l.m.cfg.RPC.Call(ctx, n.Addr, &wire.Yield{Group: id, Epoch: e, Resume: true, Term: l.term}, &wire.Empty{})
 			cancel()
 			if err == nil || !ashlar.KindOf(err).Retryable() {
-				l.logged("resuming a primary", err)
+				l.logged("cannot ask a primary to resume serving its placement group", err)
 				return
 			}
 		}
@@ -265,7 +265,7 @@ func (l *lead) resume(id ashlar.PGID, e ashlar.Epoch) {
 func (l *lead) resumeAll(y *yielding) {
 	v, err := l.current()
 	if err != nil {
-		l.logged("resuming primaries", err)
+		l.logged("cannot list the primaries that must resume serving", err)
 		return
 	}
 	y.hold(v.Groups)
@@ -337,7 +337,7 @@ func (l *lead) reapTrees() {
 	if !l.opens.complete() {
 		return
 	}
-	l.littleByLittle("emptying deleted volumes", key.KindReaping, func(tx meta.Tx, now int64) (bool, error) {
+	l.littleByLittle("cannot remove the files of deleted volumes", key.KindReaping, func(tx meta.Tx, now int64) (bool, error) {
 		return namespace.ReapTree(tx, now, l.leasing.OpenFiles(), reapMax)
 	})
 }
@@ -345,7 +345,7 @@ func (l *lead) reapTrees() {
 // recount counts what was in directories before they had a quota, or had one no
 // more, a little at a time.
 func (l *lead) recount() {
-	l.littleByLittle("counting for quotas", key.KindRecount, func(tx meta.Tx, _ int64) (bool, error) {
+	l.littleByLittle("cannot recalculate quota usage", key.KindRecount, func(tx meta.Tx, _ int64) (bool, error) {
 		return namespace.Recount(tx, recountMax)
 	})
 }

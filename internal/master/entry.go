@@ -56,15 +56,15 @@ func appendBatch(dst []byte, b *batch) []byte {
 // of kind Version for a format this binary does not know, else Corrupt.
 func decodeBatch(data []byte) (*batch, error) {
 	bad := func(kind ashlar.Kind, what string) (*batch, error) {
-		return nil, ashlar.E("decode log entry", kind, "", fmt.Errorf("%s", what))
+		return nil, ashlar.E("decode Raft log entry", kind, "", fmt.Errorf("%s", what))
 	}
 	switch {
 	case len(data) < entryHead || data[0] != entryMagic:
-		return bad(ashlar.Corrupt, "not a batch")
+		return bad(ashlar.Corrupt, "the entry is not a batch of metadata changes")
 	case data[1] != entryVersion:
-		return bad(ashlar.Version, fmt.Sprintf("format version %d", data[1]))
+		return bad(ashlar.Version, fmt.Sprintf("unsupported format version %d", data[1]))
 	case data[2] != 0 || data[3] != 0:
-		return bad(ashlar.Version, "of another partition")
+		return bad(ashlar.Version, "the entry belongs to another metadata partition")
 	}
 	b := &batch{
 		Time:  int64(binary.LittleEndian.Uint64(data[4:])),
@@ -74,7 +74,7 @@ func decodeBatch(data []byte) (*batch, error) {
 	rest := data[entryHead:]
 	n, k := binary.Uvarint(rest)
 	if k <= 0 || n > noteMax || n > uint64(len(rest)-k) {
-		return bad(ashlar.Corrupt, "note beyond the entry")
+		return bad(ashlar.Corrupt, "the change description extends past the end of the entry")
 	}
 	b.Note, rest = string(rest[k:k+int(n)]), rest[k+int(n):]
 	var err error
@@ -82,7 +82,7 @@ func decodeBatch(data []byte) (*batch, error) {
 		return nil, err
 	}
 	if len(rest) != 0 {
-		return bad(ashlar.Corrupt, fmt.Sprintf("%d bytes after the last change", len(rest)))
+		return bad(ashlar.Corrupt, fmt.Sprintf("%d unexpected bytes after the last change", len(rest)))
 	}
 	return b, nil
 }

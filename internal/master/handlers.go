@@ -30,7 +30,7 @@ func (m *Master) handle(s registry) {
 				return nil, err
 			}
 			if !m.initialised.Load() {
-				return nil, ashlar.E("", ashlar.NotReady, "", errors.New("the cluster is being made"))
+				return nil, ashlar.E("", ashlar.NotReady, "", errors.New("the cluster is still being initialized"))
 			}
 			return l.serve(ctx, r, h)
 		})

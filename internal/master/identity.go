@@ -70,7 +70,7 @@ func (m *Master) identify() (*identity, error) {
 	case err != nil:
 		return nil, err
 	case !hasLog && m.store.Applied() > 0:
-		return nil, fmt.Errorf("%w: %s holds no log", consensus.ErrLogLost, dir)
+		return nil, fmt.Errorf("%w: directory %s contains no log", consensus.ErrLogLost, dir)
 	case !hasLog:
 		return nil, c.FS.RemoveAll(dir) // it may name an earlier member
 	case id != nil:
@@ -84,12 +84,12 @@ func (m *Master) identify() (*identity, error) {
 	}
 	f, err := consensus.ReadIdentityFile(b, name)
 	if err != nil {
-		return nil, fmt.Errorf("%w: neither %s nor %s names its member", consensus.ErrLogLost, identityName, name)
+		return nil, fmt.Errorf("%w: cannot read the member ID from %s or from %s", consensus.ErrLogLost, identityName, name)
 	}
 	if f.Cluster != c.Cluster {
 		return nil, ashlar.E("read", ashlar.WrongCluster, name, nil)
 	}
-	m.log.Warn("replacing a damaged or missing identity file", "file", path.Join(c.Dir, identityName), "err", damage)
+	m.log.Warn("the master's identity file is damaged or missing and will be rewritten", "file", path.Join(c.Dir, identityName), "err", damage)
 	id = &identity{ID: f.Member}
 	return id, c.writeIdentity(id)
 }
@@ -127,11 +127,11 @@ func decodeIdentity(b []byte, want header.Header, name string) (*identity, error
 	}
 	b = b[header.Size:]
 	if len(b) < 4 {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("too short"))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("the file is too short"))
 	}
 	body, sum := b[:len(b)-4], binary.LittleEndian.Uint32(b[len(b)-4:])
 	if got := crc32.Checksum(body, castagnoli); got != sum {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("checksum %08x, want %08x", got, sum))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("checksum mismatch: found %08x, expected %08x", got, sum))
 	}
 	id := &identity{cluster: h.Cluster}
 	c := wire.Decoder(body)

@@ -31,7 +31,7 @@ func (m *Master) join() {
 		if id != nil {
 			founder := len(id.First) > 0
 			if founder {
-				m.log.Info("making a new cluster", "cluster", m.cfg.Cluster.String(), "masters", len(id.First))
+				m.log.Info("creating a new cluster", "cluster", m.cfg.Cluster.String(), "masters", len(id.First))
 			}
 			if err = m.cfg.writeIdentity(id); err == nil {
 				err = m.boot(id, founder)

@@ -87,7 +87,7 @@ func (w *waits) settle(r *request, undone bool) (others []waiter, parked bool) {
 	return others, true
 }
 
-var errAskedAgain error = ashlar.E("lock", ashlar.NotReady, "", errors.New("the request was made again"))
+var errAskedAgain error = ashlar.E("lock", ashlar.NotReady, "", errors.New("the client sent the same lock request again, and the newer request replaces this one"))
 
 // withdraw removes a waiter if it is r that waits.
 func (w *waits) withdraw(id lock.WaitID, r *request) {
@@ -255,7 +255,7 @@ func (l *lead) releaseEnded(ctx context.Context) {
 			return meta.ReleaseLocks(tx, env, s, releaseMax)
 		})
 		if err != nil {
-			l.logged("releasing locks", err)
+			l.logged("cannot release the locks of an ended session", err)
 			return
 		}
 		l.sessMu.Lock()
@@ -266,7 +266,7 @@ func (l *lead) releaseEnded(ctx context.Context) {
 
 // sweepExpiredLocks deletes a batch of the records of locks that were not reclaimed in time.
 func (l *lead) sweepExpiredLocks() {
-	l.logged("forgetting expired locks", l.change(l.ctx, func(tx meta.Tx, now int64) (note string, err error) {
+	l.logged("cannot remove the records of expired locks", l.change(l.ctx, func(tx meta.Tx, now int64) (note string, err error) {
 		l.locks.swept, note = lock.SweepExpired(tx, now, l.locks.swept, releaseMax)
 		return note, nil
 	}))

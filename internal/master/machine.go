@@ -48,13 +48,13 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 			return err
 		}
 		if b.Term != e.Term || b.Index != e.Index {
-			m.log.Warn("a batch for another place in the log is not applied",
+			m.log.Warn("skipping a batch of changes that was prepared for a different Raft log position",
 				"index", e.Index, "term", e.Term, "for_index", b.Index, "for_term", b.Term)
 			continue
 		}
 		s.accepted[len(s.accepted)-1] = true
 		if m.log.Enabled(m.ctx, slog.LevelDebug) {
-			m.log.Debug("apply", "index", e.Index, "note", b.Note)
+			m.log.Debug("applied a Raft log entry", "index", e.Index, "note", b.Note)
 		}
 		s.ops = append(s.ops, b.Ops...)
 		now = b.Time
@@ -154,7 +154,7 @@ func (a *machine) LeaderChanged(now consensus.Leadership) {
 	}
 	if old := m.lead.Load(); old != nil && (!now.Self || old.term != now.Term) {
 		m.lead.Store(nil)
-		m.log.Info("no longer the leader", "term", old.term)
+		m.log.Info("this master is no longer the leader", "term", old.term)
 		m.wg.Go(old.stop)
 	}
 	m.leadership.Store(&now)
@@ -166,7 +166,7 @@ func (a *machine) LeaderChanged(now consensus.Leadership) {
 		m.handOn(err)
 		return
 	}
-	m.log.Info("leading", "term", now.Term, "applied", m.store.Applied())
+	m.log.Info("this master is now the leader", "term", now.Term, "applied", m.store.Applied())
 	m.touch(m.store.Applied())
 	m.lead.Store(l)
 	l.start()
@@ -178,13 +178,13 @@ func (m *Master) handOn(err error) {
 	if m.ctx.Err() != nil || !m.handing.CompareAndSwap(false, true) {
 		return
 	}
-	m.log.Error("the state is not readable; leadership is handed on", "err", err)
+	m.log.Error("cannot read the metadata store; transferring leadership to another master", "err", err)
 	m.wg.Go(func() {
 		defer m.handing.Store(false)
 		ctx, cancel := context.WithTimeout(m.ctx, memberCall)
 		defer cancel()
 		if err := m.node.Load().TransferLeadership(ctx); err != nil {
-			m.log.Error("handing leadership on", "err", err)
+			m.log.Error("cannot transfer leadership away from the master with the unreadable metadata store", "err", err)
 		}
 	})
 }

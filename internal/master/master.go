@@ -162,15 +162,15 @@ func (c *Config) setDefaults() error {
 	bad := func(what string) error { return ashlar.E("start master", ashlar.Invalid, c.Name, errors.New(what)) }
 	switch {
 	case c.Name == "" || c.Addr == "" || c.Dir == "":
-		return bad("name, address and directory are needed")
+		return bad("a name, an address and a directory are required")
 	case c.Cluster.IsZero() || len(c.Secret) == 0:
-		return bad("cluster and secret are needed")
+		return bad("a cluster ID and a cluster secret are required")
 	case c.Server == nil || c.RPC == nil:
-		return bad("server and client are needed")
+		return bad("an RPC server and an RPC client are required")
 	case c.Lease >= c.Dead:
-		return bad("the lease must be shorter than the dead threshold")
+		return bad("the lease duration must be shorter than the time after which a node is declared dead")
 	case c.Replicas > ashlar.ReplicasMax:
-		return bad("too many replicas")
+		return bad("the default number of replicas exceeds the maximum")
 	}
 	return nil
 }
@@ -311,7 +311,7 @@ func (m *Master) boot(id *identity, founder bool) error {
 		select {
 		case <-node.Done():
 			if m.ctx.Err() == nil {
-				m.log.Error("this master has stopped", "err", node.Err())
+				m.log.Error("this master has stopped because of an error", "err", node.Err())
 				m.leadership.Store(nil) // or it would name itself for ever
 				if l := m.lead.Swap(nil); l != nil {
 					l.stop()
@@ -357,7 +357,7 @@ func (m *Master) membersChanged(members []consensus.Member) {
 		}
 	}
 	if _, has := findMember(members, m.id.Load()); had && !has {
-		m.log.Warn("this master was removed from the group and stops; its data directory is of no use any more")
+		m.log.Warn("this master was removed from the cluster and is stopping; its metadata directory is no longer needed")
 		m.wg.Go(m.removed)
 	}
 }
@@ -375,7 +375,7 @@ func (m *Master) removed() {
 	}
 	if n := m.node.Load(); n != nil {
 		if err := n.Kill(); err != nil {
-			m.log.Error("stopping", "err", err)
+			m.log.Error("cannot stop this master cleanly after its removal from the cluster", "err", err)
 		}
 	}
 	if m.cfg.OnRemoved != nil {
@@ -505,7 +505,7 @@ func (m *Master) revision() (uint64, <-chan struct{}) {
 // nodeOnly refuses what only masters and chunkservers may ask.
 func nodeOnly(r *rpc.Request) error {
 	if r.Peer.Role != wire.RoleNode {
-		return ashlar.E("", ashlar.Auth, r.Peer.Name, errors.New("only a node of the cluster may ask this"))
+		return ashlar.E("", ashlar.Auth, r.Peer.Name, errors.New("only cluster nodes may send this request"))
 	}
 	return nil
 }

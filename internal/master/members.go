@@ -150,7 +150,7 @@ func (m *Master) findLeader(ctx context.Context, r *rpc.Request) (wire.Message, 
 // vote from careForMembers once it has caught up.
 func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.AddMaster) error {
 	if q.Name == "" || q.Addr == "" {
-		return ashlar.E("add master", ashlar.Invalid, q.Name, errors.New("name and address are needed"))
+		return ashlar.E("add master", ashlar.Invalid, q.Name, errors.New("a name and an address are required"))
 	}
 	members := *m.members.Load()
 	for _, mem := range members {
@@ -158,7 +158,7 @@ func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.A
 			if mem.Addr == q.Addr { // asked again
 				return nil
 			}
-			return ashlar.E("add master", ashlar.Exist, q.Name, errors.New("a master of this name is at "+mem.Addr))
+			return ashlar.E("add master", ashlar.Exist, q.Name, errors.New("a master with this name already exists at "+mem.Addr))
 		}
 	}
 	if len(members) >= wire.MastersMax {
@@ -202,7 +202,7 @@ func (m *Master) removeMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wir
 		}
 		if !m.clk.Now().Before(deadline) {
 			return ashlar.E("remove master", ashlar.Invalid, q.Name,
-				fmt.Errorf("of the %d masters that would be left %d answer: no majority", voters, active))
+				fmt.Errorf("the remaining %d masters would have no quorum, because only %d of them can be reached; start the other masters first", voters, active))
 		}
 		t := timeout(m.clk, joinPause)
 		select {
@@ -237,7 +237,7 @@ func (m *Master) transferLeader(ctx context.Context, l *lead, by *rpc.Peer, q *w
 			return ashlar.E("transfer leadership", ashlar.NotExist, q.Name, nil)
 		}
 		return ashlar.E("transfer leadership", ashlar.Unsupported, q.Name,
-			errors.New("leadership goes to the master that is furthest; name none"))
+			errors.New("a target cannot be specified: leadership always goes to the most up-to-date master"))
 	}
 	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
 		return "transfer leadership", l.masterEvent(tx, by, m.cfg.Name, fmt.Sprintf("is to hand on the lead of term %d", l.term))

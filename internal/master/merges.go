@@ -45,7 +45,7 @@ func (l *lead) merges() (progress bool) {
 			err = tx.err
 		}
 		if err != nil {
-			l.logged("listing merges", err)
+			l.logged("cannot list the pending merges of snapshot layers", err)
 			return progress
 		}
 		var mu sync.Mutex
@@ -77,7 +77,7 @@ func (l *lead) merge(m *namespace.Merging) bool {
 	err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
 		return fmt.Sprintf("layer %d is merged into %d", m.Layer, m.Into), namespace.MergeDone(tx, m)
 	})
-	l.logged("merging a layer", err)
+	l.logged("cannot complete the merge of a snapshot layer", err)
 	return err == nil
 }
 
@@ -106,7 +106,7 @@ func (l *lead) mergeIn(m *namespace.Merging, id ashlar.PGID) bool {
 		err = l.m.cfg.RPC.Call(ctx, addr, req, &at)
 		cancel()
 		if err != nil {
-			l.m.log.Debug("merging a layer", "pg", uint32(id), "layer", uint64(m.Layer), "err", err)
+			l.m.log.Debug("cannot merge a snapshot layer in a placement group", "pg", uint32(id), "layer", uint64(m.Layer), "err", err)
 			return false
 		}
 		if at.Done {

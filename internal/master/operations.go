@@ -106,7 +106,7 @@ func (l *lead) admitted(o *wire.Operation, f func()) error {
 	case o.Generation < s.generation:
 		return noSession(o.Session)
 	case !s.hello:
-		return ashlar.E("operation", ashlar.NotReady, "", errors.New("the session has not said hello to this leader"))
+		return ashlar.E("operation", ashlar.NotReady, "", errors.New("the session has not reconnected to the current leader yet"))
 	}
 	f()
 	return nil
@@ -145,7 +145,7 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 			if begun && errors.Is(err, ashlar.NoSession) && !wire.Outlives(o.Body) {
 				// The session was lost meanwhile. A plain refusal would say that
 				// nothing was done, and it would be done again under another.
-				err = ashlar.E("operation", ashlar.OutcomeUnknown, "", errors.New("the session was lost while it was under way"))
+				err = ashlar.E("operation", ashlar.OutcomeUnknown, "", errors.New("the session expired while the request was in progress"))
 			}
 			l.after(o, err)
 			return reply, err
@@ -269,7 +269,7 @@ type placer struct{ l *lead }
 func (p placer) Choose(pool uint32, n int, seed uint64) ([]ashlar.PGID, error) {
 	t := p.l.table.Load()
 	if t == nil {
-		return nil, ashlar.E("choose groups", ashlar.NotReady, "", nil)
+		return nil, ashlar.E("choose placement groups", ashlar.NotReady, "", nil)
 	}
 	return t.Choose(pool, n, seed)
 }

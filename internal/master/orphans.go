@@ -61,7 +61,7 @@ func (l *lead) reapOrphans() {
 		}
 		return namespace.Reap(tx, ino)
 	})
-	l.logged("removing orphans", err)
+	l.logged("cannot remove deleted files that are no longer open", err)
 }
 
 // retainOrphans keeps the orphans of a lost session for Config.OrphanGrace if its client may come

@@ -254,10 +254,10 @@ func (t *plain) Get(key []byte) ([]byte, bool) {
 }
 
 // Set implements meta.Tx.
-func (*plain) Set(_, _ []byte) { panic("master: a read writes") }
+func (*plain) Set(_, _ []byte) { panic("master: a read-only transaction tried to write") }
 
 // Delete implements meta.Tx.
-func (*plain) Delete(_ []byte) { panic("master: a read writes") }
+func (*plain) Delete(_ []byte) { panic("master: a read-only transaction tried to write") }
 
 // Scan implements meta.Tx.
 func (t *plain) Scan(lo, hi []byte, fn func(k, v []byte) bool) {

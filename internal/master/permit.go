@@ -31,7 +31,7 @@ func (l *lead) serve(ctx context.Context, r *rpc.Request, handle func(*lead, con
 		waiting := &l.totals.of(h.ID).waiting
 		defer waiting.Add(-1)
 		if waiting.Add(1) > keyWaitsMax {
-			return nil, tooMany(h, ashlar.NoLocks, keyWaitsMax, "waits for locks")
+			return nil, tooMany(h, ashlar.NoLocks, keyWaitsMax, "waiting lock requests")
 		}
 	}
 	reply, err := handle(l, ctx, r)

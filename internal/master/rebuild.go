@@ -28,7 +28,7 @@ const (
 )
 
 // errNoDonor says that a rebuild failed before any data was transferred.
-var errNoDonor = errors.New("no other master can send a checkpoint")
+var errNoDonor = errors.New("no other master can send a metadata checkpoint")
 
 func needsRepair(cause error) bool {
 	return errors.Is(cause, consensus.ErrLogLost) || errors.Is(cause, consensus.ErrStateLost) || errors.Is(cause, errStoreDamaged)
@@ -137,7 +137,7 @@ func (r *Role) fetch(addr string, q *wire.RequestCheckpoint, dir string) (cp *co
 	cancel()
 	in.close()
 	if cp == nil {
-		return nil, began, errors.Join(err, errors.New("no checkpoint arrived"))
+		return nil, began, errors.Join(err, errors.New("no metadata checkpoint was received"))
 	}
 	return cp, true, kv.Verify(c.storeOptions(), dir)
 }
@@ -153,11 +153,11 @@ func (m *Master) sendRequested(ctx context.Context, r *rpc.Request) (wire.Messag
 	q := r.Msg.(*wire.RequestCheckpoint)
 	node := m.node.Load()
 	if node == nil || m.store.Applied() < q.MinIndex {
-		return nil, ashlar.E("send checkpoint", ashlar.NotReady, "", errors.New("this master is behind"))
+		return nil, ashlar.E("send checkpoint", ashlar.NotReady, "", errors.New("the metadata on this master is not recent enough"))
 	}
 	mem, ok := m.memberNamed(q.Name)
 	if !ok || mem.ID == m.id.Load() {
-		return nil, ashlar.E("send checkpoint", ashlar.NotExist, q.Name, errors.New("it is not a member; add it with `ashlar node add`"))
+		return nil, ashlar.E("send checkpoint", ashlar.NotExist, q.Name, errors.New("the node is not one of the masters; add it with `ashlar node add`"))
 	}
 	if !m.track() {
 		return nil, m.notLeader()
@@ -171,7 +171,7 @@ func (m *Master) sendRequested(ctx context.Context, r *rpc.Request) (wire.Messag
 			return nil, err
 		}
 	}
-	m.log.Info("sending a checkpoint to rebuild a master", "to", q.Name, "lost_log", q.LostLog)
+	m.log.Info("sending a metadata checkpoint to rebuild another master", "to", q.Name, "lost_log", q.LostLog)
 	return &wire.Empty{}, node.ExportCheckpoint(ctx, mem.ID, func(stream io.Reader) error {
 		return m.trans.sendStream(ctx, &wire.SnapshotBegin{To: mem.ID, Stream: q.Stream, Meta: []byte(requestedMeta)}, stream)
 	})

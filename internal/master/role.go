@@ -109,7 +109,7 @@ func (r *Role) take(t *turn) {
 		defer close(old.over)
 	}
 	if p := r.cfg.stoppedProblem(t.why); p == nil && t.why != nil {
-		r.cfg.Logger.Error("this node is no master for now, and tries again", "dir", r.cfg.Dir, "err", t.why)
+		r.cfg.Logger.Error("cannot run the master role on this node; retrying", "dir", r.cfg.Dir, "err", t.why)
 	} else if p != nil && (old == nil || old.why == nil || old.why.Error() != t.why.Error()) {
 		r.cfg.Logger.Error(p.What, "dir", r.cfg.Dir, "next", p.Next)
 	}
@@ -165,7 +165,7 @@ func (r *Role) repair(cause error) error {
 		r.repairFailure = ""
 	case r.ctx.Err() == nil && err.Error() != r.repairFailure:
 		r.repairFailure = err.Error()
-		r.cfg.Logger.Error("cannot rebuild this master yet; its files are kept", "dir", r.cfg.Dir, "err", err)
+		r.cfg.Logger.Error("cannot rebuild this master from another master yet; its files are left unchanged", "dir", r.cfg.Dir, "err", err)
 	}
 	return err
 }
@@ -174,7 +174,7 @@ func (r *Role) repair(cause error) error {
 func (r *Role) Scrub() error {
 	t := r.now.Load()
 	if t.master == nil || !t.master.track() {
-		return ashlar.E("scrub store", ashlar.NotReady, r.cfg.Dir, t.why)
+		return ashlar.E("scrub metadata store", ashlar.NotReady, r.cfg.Dir, t.why)
 	}
 	defer t.master.wg.Done()
 	return t.master.scrub()
@@ -194,7 +194,7 @@ func (r *Role) awaitFailure(m *Master) bool {
 	}
 	r.take(&turn{why: why, over: make(chan struct{})})
 	if err := m.Kill(); err != nil {
-		r.cfg.Logger.Warn("closing the files of a master whose disk failed it", "err", err)
+		r.cfg.Logger.Warn("cannot close the master's files after a failure of its disk", "err", err)
 	}
 	return true
 }

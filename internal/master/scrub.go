@@ -56,7 +56,7 @@ func (m *Master) runScrubs() {
 			return
 		}
 		if err := m.scrub(); err != nil {
-			m.log.Error("verifying the metadata store failed", "err", err)
+			m.log.Error("verification of the metadata store failed", "err", err)
 		}
 		if !clock.Sleep(m.ctx, m.clk, scrubAgain) {
 			return

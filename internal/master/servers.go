@@ -154,7 +154,7 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 	}
 	s.renewed = l.m.clk.Now()
 	l.kickBackground()
-	l.m.log.Info("chunkserver registered", "node", q.Name, "id", uint32(got.Node), "disks", len(got.Disks))
+	l.m.log.Info("registered a chunkserver", "node", q.Name, "id", uint32(got.Node), "disks", len(got.Disks))
 	return &wire.RegisterReply{
 		Node: got.Node, Session: got.Session,
 		LeaseMs: ms(l.m.cfg.Lease), DeadMs: ms(l.m.cfg.Dead), RenewMs: ms(l.m.cfg.Renew),
@@ -228,7 +228,7 @@ func (l *lead) serverRenew(ctx context.Context, r *rpc.Request) (wire.Message, e
 	}
 	if len(lived) > 0 {
 		l.spawn(func() {
-			l.logged("number of a disk", l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+			l.logged("cannot record the new incarnation number of a disk", l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
 				return "", placement.Lived(tx, q.Session, lived)
 			}))
 		})
@@ -287,7 +287,7 @@ func (l *lead) disksFailed(id ashlar.SessionID, disks []wire.DiskInfo) {
 	for _, in := range disks {
 		for _, d := range v.Disks {
 			if d.UUID == in.UUID && d.Node == node {
-				l.logged("disk failed", l.diskFailed(l.ctx, node, d.ID, in.Error))
+				l.logged("cannot record a disk failure", l.diskFailed(l.ctx, node, d.ID, in.Error))
 			}
 		}
 	}
@@ -306,7 +306,7 @@ func (l *lead) logged(what string, err error) {
 }
 
 func (l *lead) diskFailed(ctx context.Context, node ashlar.NodeID, disk ashlar.DiskID, reason string) error {
-	l.m.log.Warn("disk failed", "disk", uint32(disk), "reason", reason)
+	l.m.log.Warn("a chunkserver reported a failed disk", "disk", uint32(disk), "reason", reason)
 	err := l.change(ctx, func(tx meta.Tx, now int64) (string, error) {
 		_, err := placement.DiskFailed(tx, now, node, disk, reason)
 		return fmt.Sprintf("disk %d failed: %s", disk, reason), err
@@ -443,7 +443,7 @@ func (l *lead) loseServers() {
 	if len(lost) == 0 {
 		return
 	}
-	l.m.log.Warn("chunkservers lost", "nodes", fmt.Sprint(lost))
+	l.m.log.Warn("marking chunkservers as down because they are unresponsive or have exited", "nodes", fmt.Sprint(lost))
 	err := l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
 		if err := l.addLosses(tx, event.Cluster, wire.EventNode, "is down", causes); err != nil {
 			return "", err
@@ -455,7 +455,7 @@ func (l *lead) loseServers() {
 		}
 		return fmt.Sprintf("nodes down: %v", lost), placement.NodesDown(tx, now, lost)
 	})
-	l.logged("taking chunkservers out of service", err)
+	l.logged("cannot mark unresponsive chunkservers as down", err)
 	if err != nil {
 		return // again at the next tick
 	}

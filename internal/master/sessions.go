@@ -155,7 +155,7 @@ func ms(d time.Duration) uint32 { return uint32(d / time.Millisecond) }
 // hold (I-6).
 func (l *lead) mayRenew() error {
 	if !l.m.node.Load().LeaseValid() {
-		return ashlar.E("renew", ashlar.NotReady, "", errors.New("the leader's own lease is not confirmed"))
+		return ashlar.E("renew", ashlar.NotReady, "", errors.New("the leader has not confirmed its leadership with a majority of the masters"))
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func (l *lead) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, er
 	case s.incarnation != q.Incarnation:
 		return nil, noSession(q.Session)
 	case q.Generation < s.generation:
-		return nil, ashlar.E("session hello", ashlar.Stale, "", errors.New("a newer connection has said hello"))
+		return nil, ashlar.E("resume session", ashlar.Stale, "", errors.New("a newer connection has already resumed this session"))
 	}
 	if err := l.mayRenew(); err != nil {
 		return nil, err
@@ -298,7 +298,7 @@ func (l *lead) loseSilent() {
 	for id, s := range l.sessions {
 		if !s.losing && (now.Sub(later(s.renewed, l.steady)) > l.m.cfg.Dead || l.m.witnesses.isDead(s.process) || l.revoked(s)) {
 			s.losing = true
-			l.m.log.Warn("session lost", "session", uint64(id), "name", s.name)
+			l.m.log.Warn("ending the session of a client that is unresponsive, has exited or was revoked", "session", uint64(id), "name", s.name)
 		}
 		if s.losing && s.fence == 0 {
 			lost, causes[id] = append(lost, id), l.whyLost(s.process, s.renewed)
@@ -323,7 +323,7 @@ func (l *lead) loseSilent() {
 			return "", err
 		}
 		if room := max(most-len(fences), 0); room < len(lost) {
-			l.m.log.Warn("the list of fences is full; lost sessions wait for it", "fences", len(fences), "waiting", len(lost)-room)
+			l.m.log.Warn("the fence list is full; expired sessions keep their locks until the list has space", "fences", len(fences), "waiting", len(lost)-room)
 			for _, id := range lost[room:] {
 				delete(causes, id)
 			}
@@ -343,7 +343,7 @@ func (l *lead) loseSilent() {
 	})
 	l.inEvaluator(func() {}) // grants what the lost ones no longer wait for
 	if err != nil {
-		l.m.log.Warn("losing sessions", "err", err)
+		l.m.log.Warn("cannot end expired client sessions", "err", err)
 		return
 	}
 	for i, id := range lost {
@@ -397,7 +397,7 @@ func (l *lead) finishFences() {
 			continue
 		}
 		if err := l.retainOrphans(id); err != nil {
-			l.logged("retaining the orphans of a lost session", err)
+			l.logged("cannot retain the deleted files that an expired session had open", err)
 			if !errors.Is(err, ashlar.Corrupt) { // a damaged record must not keep the locks for ever
 				return
 			}
@@ -406,10 +406,10 @@ func (l *lead) finishFences() {
 			return "session fenced", session.FenceDone(tx, id)
 		})
 		if err != nil {
-			l.m.log.Warn("fence", "err", err)
+			l.m.log.Warn("cannot record that an expired session is fenced", "err", err)
 			return
 		}
-		l.m.log.Info("session fenced", "session", uint64(id))
+		l.m.log.Info("expired session is fenced and can no longer write", "session", uint64(id))
 		l.forgetSession(id)
 	}
 }

@@ -67,7 +67,7 @@ func (m *Master) runSurvey(node *consensus.Node) {
 		if limit, err := s.round(ctx); limit != nil {
 			node.SetLimit(*limit)
 		} else if err != nil && ctx.Err() == nil {
-			m.log.Warn("the start-up check failed and is repeated", "err", err)
+			m.log.Warn("cannot compare this master's metadata with the other nodes at startup; retrying", "err", err)
 		}
 		if s.elapsed() > peerLogsFor*m.cfg.Dead {
 			pause = m.cfg.Renew
@@ -186,7 +186,7 @@ func (s *survey) askVoters(ctx context.Context, members []consensus.MemberStatus
 			continue
 		}
 		if st.Asker != 0 && uint64(st.Asker) != m.id.Load() {
-			m.fail(fmt.Errorf("%w: it belongs to an earlier member of this name", consensus.ErrLogLost))
+			m.fail(fmt.Errorf("%w: the log belongs to a previous master with the same name", consensus.ErrLogLost))
 		}
 		log := consensus.Position{Term: st.LastTerm, Index: st.LastIndex}
 		if !seen { // later terms and entries began after this member started

@@ -61,7 +61,7 @@ func (l *lead) expireTenants(u *unhosted) {
 	}
 	all, err := l.tenants()
 	if err != nil {
-		l.logged("listing tenants", err)
+		l.logged("cannot list the NFS client records", err)
 		return
 	}
 	was := u.since
@@ -74,7 +74,7 @@ func (l *lead) expireTenants(u *unhosted) {
 		case now.Sub(since) < TenantTime:
 			u.since[x.Turn] = since
 		default:
-			l.logged("removing a tenant", l.releasing(l.ctx, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
+			l.logged("cannot remove an expired NFS client record", l.releasing(l.ctx, func(tx meta.Tx, env *meta.Env) (bool, string, error) {
 				return meta.ExpireTenant(tx, env, x.Turn)
 			}))
 		}

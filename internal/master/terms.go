@@ -91,7 +91,7 @@ type behindError struct {
 
 func (e *behindError) Error() string {
 	return fmt.Sprintf("the metadata is older than the data, as if it was restored from a backup: "+
-		"disk %s of node %s has seen log entry %d of term %d, which this master lacks",
+		"disk %s of node %s has recorded Raft log entry %d of term %d, which this master does not have",
 		e.disk.Path, e.node, e.disk.Position.Index, e.disk.Position.Term)
 }
 
@@ -150,5 +150,5 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 		return nil, ashlar.E("check disks", ashlar.Fenced, "", fmt.Errorf("%w; %s", behind, behindNext))
 	}
 	return nil, ashlar.E("check disks", ashlar.Fenced, behind.disk.Path, fmt.Errorf(
-		"the masters do not know this disk or the metadata that it belongs to; empty the disk if its data is not needed, or see %s", rebuildPage))
+		"the masters do not know this disk or the metadata that it belongs to; empty the disk if you do not need its data, or see %s", rebuildPage))
 }

@@ -66,7 +66,7 @@ func (t *headroom) take(n, limit int, now clock.Time, count func() int) bool {
 }
 
 func tooMany(h *wire.Holder, kind ashlar.Kind, limit int, what string) error {
-	return ashlar.E("", kind, "", fmt.Errorf("key %s is at its limit of %d %s: give some of its users another", h.Name, limit, what))
+	return ashlar.E("", kind, "", fmt.Errorf("key %s has reached its limit of %d %s; move some of its clients to another key", h.Name, limit, what))
 }
 
 // roomForSession refuses a session that was just made, if it is one too many.

@@ -118,7 +118,7 @@ func (t *transport) run(p *peer) {
 
 func (t *transport) send(to uint64, b []byte) {
 	if len(b) > wire.PayloadMax {
-		t.m.log.Error("a consensus packet is too large to be sent", "bytes", len(b))
+		t.m.log.Error("cannot send a Raft packet because it exceeds the size limit", "bytes", len(b))
 		return
 	}
 	addr := t.addr(to)
@@ -131,7 +131,7 @@ func (t *transport) send(to uint64, b []byte) {
 	ctx, cancel := context.WithTimeout(t.m.ctx, sendWait)
 	defer cancel()
 	if err := t.m.cfg.RPC.Send(ctx, addr, &wire.Raft{From: t.m.id.Load(), To: to, Data: b}); err != nil {
-		t.m.log.Debug("sending to a master", "to", addr, "err", err)
+		t.m.log.Debug("cannot send a Raft packet to another master", "to", addr, "err", err)
 		if n := t.m.node.Load(); n != nil {
 			n.Unreachable(to)
 		}
@@ -170,7 +170,7 @@ func (t *transport) sendStream(ctx context.Context, begin *wire.SnapshotBegin, r
 	begin.From = t.m.id.Load()
 	addr, id := t.addr(begin.To), begin.Stream
 	if addr == "" {
-		return ashlar.E("send checkpoint", ashlar.Unreachable, "", errors.New("no address is known"))
+		return ashlar.E("send checkpoint", ashlar.Unreachable, "", errors.New("the address of the receiving master is unknown"))
 	}
 	call := func(m wire.Message, wait time.Duration) error {
 		ctx, cancel := context.WithTimeout(ctx, wait)
@@ -206,7 +206,7 @@ func (m *Master) raft(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.Raft)
 	if n := m.node.Load(); n != nil && q.To == m.id.Load() {
 		if err := n.Receive(q.From, q.Data); err != nil {
-			m.log.Debug("receiving from a master", "from", r.Peer.Name, "err", err)
+			m.log.Debug("cannot process a Raft packet from another master", "from", r.Peer.Name, "err", err)
 		}
 	}
 	return &wire.Empty{}, nil

@@ -184,7 +184,7 @@ func (l *lead) promote(n *placement.Node, candidates []wire.CheckReplica) {
 		return
 	}
 	l.m.log.Warn("promoting replicas that missed no write, because no in-sync replica is reachable", "node", n.Name, "groups", len(confirmed))
-	l.logged("promoting replicas", l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
+	l.logged("cannot promote up-to-date replicas", l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
 		return fmt.Sprintf("up-to-date replicas on node %s are promoted", n.Name), placement.Promote(tx, now, confirmed)
 	}))
 }

@@ -86,7 +86,7 @@ func (n *Node) consoleLink(port *console.Port, gate *access.Gate, r *rpc.Request
 		return nil, err
 	}
 	if err = port.Err(); port.Addr == "" {
-		err = errors.New("it is off")
+		err = errors.New("the console is disabled on this node")
 	}
 	if err != nil {
 		return nil, ashlar.E("console", ashlar.NotReady, n.conf.Name, err)

@@ -50,7 +50,7 @@ func descriptorsOf(c *config.Serve, log *slog.Logger) descriptors {
 	limit := socket.OpenFilesMax()
 	d := share(limit, c)
 	if d != share(1<<30, c) {
-		log.Warn("this process may open few files, and so takes fewer connections; set LimitNOFILE=1048576 in its systemd unit, or raise `ulimit -Hn`",
+		log.Warn("the open file limit is low, so this node accepts fewer connections; set LimitNOFILE=1048576 in its systemd unit, or raise `ulimit -Hn`",
 			"files", limit, "connections", d.connections)
 	}
 	return d

@@ -20,7 +20,7 @@ func (n *Node) reportEvent(ctx context.Context, e wire.Event) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 		defer cancel()
 		if err := n.leader.Call(ctx, &wire.ReportEvent{Nonce: uint64(randomIncarnation()), Event: e}, &wire.Empty{}); err != nil {
-			n.log.Warn("not in the event log", "subject", e.Subject, "what", e.What, "key", e.By.Key, "addr", e.By.Addr, "err", err)
+			n.log.Warn("cannot record an event in the cluster's event log", "subject", e.Subject, "what", e.What, "key", e.By.Key, "addr", e.By.Addr, "err", err)
 		}
 	}()
 }

@@ -104,13 +104,13 @@ func (r *gateway) run(ctx context.Context, n *Node) error {
 	sctx, stop := context.WithTimeout(context.Background(), gatewayStopTimeout)
 	defer stop()
 	if err := addresses.Stop(sctx); err != nil { // their clients fail over to another gateway
-		n.log.Warn("gateway", "err", err)
+		n.log.Warn("cannot release the floating addresses cleanly while stopping the gateway", "err", err)
 	}
 	stopNFS() // after the addresses have moved, so that no client is refused
 	samba.Stop()
 	defer samba.Wait(sctx)
 	if err := g.Stop(sctx); err != nil {
-		n.log.Warn("gateway", "err", err)
+		n.log.Warn("cannot stop the iSCSI gateway cleanly", "err", err)
 	}
 	select {
 	case <-nfsEnded:
@@ -138,7 +138,7 @@ func startAddresses(n *Node, c *client.Client, g *service.Gateway, samba *smb.Se
 			if time.Since(began) < nfsStartTimeout { // the gateway takes no address during this time
 				return nil
 			}
-			return errors.New("it has not begun")
+			return errors.New("the NFS server has not started")
 		}},
 	}), func(check func(context.Context) error) { checkNFS.Store(&check) }
 }

@@ -22,13 +22,13 @@ func (n *Node) startMaster() (err error) {
 		Replicas: c.Pool.Replicas, RepairAfter: c.Pool.RepairAfter, NoWitness: c.Timing.NoWitness, Chunkserver: c.Chunkserver,
 		ConsensusTick: c.Timing.Election / electionTicks, ElectionTicks: electionTicks,
 		Fatal: func(err error) {
-			n.log.Error("the metadata disk failed: this process ends, others go on; mend the disk, or empty "+
-				filepath.Join(c.Data, "master")+" so that this master rebuilds itself from the others", "err", err)
+			n.log.Error("the metadata disk failed, so this node is exiting; repair the disk, or empty "+
+				filepath.Join(c.Data, "master")+" so that this master is rebuilt from the other masters", "err", err)
 			os.Exit(1)
 		},
 		OnRemoved: func() {
-			n.fatal <- cmderr.Hintf(ashlar.E("serve", ashlar.Fenced, c.Name, errors.New("this master was taken out of the cluster")),
-				"take master out of its roles; to have it back, empty %s and run `ashlar node add %s %s`", filepath.Join(c.Data, "master"), c.Name, c.Advertise)
+			n.fatal <- cmderr.Hintf(ashlar.E("serve", ashlar.Fenced, c.Name, errors.New("this master was removed from the cluster")),
+				"remove the master role from this node's configuration; to make it a master again, empty %s and run `ashlar node add %s %s`", filepath.Join(c.Data, "master"), c.Name, c.Advertise)
 		},
 	}
 	for _, m := range c.Masters {

@@ -114,7 +114,7 @@ func (n *Node) run(ctx context.Context) error {
 	if err := n.start(ctx); err != nil {
 		return errors.Join(err, n.stop(), ln.Close())
 	}
-	n.log.Info("serving", "listen", n.conf.Listen, "advertise", n.conf.Advertise, "master", n.conf.Master,
+	n.log.Info("node is serving", "listen", n.conf.Listen, "advertise", n.conf.Advertise, "master", n.conf.Master,
 		"chunkserver", n.conf.Chunkserver, "gateway", n.conf.Gateway != nil, "disks", len(n.conf.Disks), "cluster", n.conf.Cluster, "version", n.version)
 	n.recordActivity(ctx)
 	n.renewCertificate(ctx)
@@ -125,7 +125,7 @@ func (n *Node) run(ctx context.Context) error {
 	go func() { served <- n.server.Serve(ln) }()
 	select {
 	case <-ctx.Done():
-		n.log.Info("stopping")
+		n.log.Info("node is stopping")
 	case err = <-served:
 	case err = <-n.fatal:
 	}
@@ -133,19 +133,19 @@ func (n *Node) run(ctx context.Context) error {
 	stopAlerts()
 	stopSchedules()
 	err = errors.Join(err, n.stop())
-	n.log.Info("stopped", "err", err)
+	n.log.Info("node has stopped", "err", err)
 	return err
 }
 
 func (n *Node) listen() (net.Listener, error) {
 	ln, err := net.Listen("tcp", n.conf.Listen)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, cmderr.Hintf(ashlar.E("listen", ashlar.Busy, n.conf.Listen, errors.New("the port is in use")),
-			"is this node running already? `ss -ltnp` shows who listens; or set another listen")
+		return nil, cmderr.Hintf(ashlar.E("listen", ashlar.Busy, n.conf.Listen, errors.New("the port is already in use")),
+			"check whether this node is already running (`ss -ltnp` shows the listening process), or set listen to another port")
 	}
 	if errors.Is(err, syscall.EADDRNOTAVAIL) {
-		return nil, cmderr.Hintf(ashlar.E("listen", ashlar.Invalid, n.conf.Listen, errors.New("no such address on this machine")),
-			"`ip addr` shows its addresses; set listen to one, or to 0.0.0.0 with advertise")
+		return nil, cmderr.Hintf(ashlar.E("listen", ashlar.Invalid, n.conf.Listen, errors.New("this machine does not have that IP address")),
+			"set listen to an address that `ip addr` shows, or set listen to 0.0.0.0 and advertise to the address that other nodes use")
 	}
 	return ln, err
 }
@@ -155,7 +155,7 @@ func (n *Node) initRPC() {
 	n.fatal = make(chan error, 3)
 	n.files = descriptorsOf(n.conf, n.log)
 	n.process = randomIncarnation()
-	n.log.Info("starting", "process", n.process)
+	n.log.Info("node is starting", "process", n.process)
 	id := rpc.Identity{
 		Cluster: n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
 		Incarnation: n.process, Secret: n.conf.Secret, Ring: n.ring,
@@ -240,16 +240,16 @@ func (n *Node) openWitnesses(ctx context.Context) {
 func explainStart(err error, data string) error {
 	switch ashlar.KindOf(err) {
 	case ashlar.Busy:
-		return cmderr.Hintf(err, "another process has it open: is this node running already, or do two nodes share a directory?")
+		return cmderr.Hintf(err, "another process is using the directory; check whether this node is already running or two nodes share a directory")
 	case ashlar.WrongCluster:
-		return cmderr.Hintf(err, "it belongs to another cluster: give an empty directory, or the configuration of the cluster it is of")
+		return cmderr.Hintf(err, "the directory belongs to another cluster; use an empty directory, or use the configuration of that cluster")
 	case ashlar.Exist, ashlar.Fenced:
-		return cmderr.Hintf(err, "another node has this name or directory: every node has its own name, data and disks")
+		return cmderr.Hintf(err, "another node uses this name or directory; each node needs its own name, data directory and disks")
 	case ashlar.Version:
-		return cmderr.Hintf(err, "it was written by a newer release: run that, or a later one")
+		return cmderr.Hintf(err, "the data was written by a newer release of Ashlar; run that release or a later one")
 	}
 	if errors.Is(err, os.ErrPermission) {
-		return cmderr.Hintf(err, "run as the owner of %s, or give it to this user with chown", data)
+		return cmderr.Hintf(err, "run the node as the owner of %s, or use chown to make this user the owner", data)
 	}
 	return err
 }
@@ -272,7 +272,7 @@ func (n *Node) stop() error {
 	n.server.Close()
 	n.client.Close()
 	if ctx.Err() != nil {
-		errs = append(errs, ashlar.E("stop", ashlar.Timeout, n.conf.Name, fmt.Errorf("after %v", stopTimeout)))
+		errs = append(errs, ashlar.E("stop", ashlar.Timeout, n.conf.Name, fmt.Errorf("the node did not stop within %v", stopTimeout)))
 	}
 	return errors.Join(errs...)
 }
@@ -284,7 +284,7 @@ func (n *Node) serveProfiles(ctx context.Context) error {
 	}
 	ln, err := net.Listen("tcp", n.conf.Pprof)
 	if err != nil {
-		return cmderr.Hintf(err, "set another pprof address, or none")
+		return cmderr.Hintf(err, "set pprof to another address, or remove the setting")
 	}
 	go profile.Serve(ctx, ln, n.log)
 	return nil

@@ -45,9 +45,9 @@ func (s *skewWatch) compare(masters int64) {
 		return
 	}
 	if off {
-		s.log.Warn("this node's clock is off; data is safe, but times of files will be wrong: is it synchronised (chronyc tracking, timedatectl)?",
+		s.log.Warn("this node's clock differs from the cluster's time; data is safe, but file timestamps will be wrong; check NTP with `chronyc tracking` or `timedatectl`",
 			"ahead", skew.Round(time.Second))
 		return
 	}
-	s.log.Info("this node's clock is right again")
+	s.log.Info("this node's clock matches the cluster's time again")
 }

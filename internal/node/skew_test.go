@@ -31,10 +31,10 @@ func TestAClockAnHourOffIsToldOnceAndWhenItIsRight(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := strings.Count(out.String(), "clock is off"); n != 1 || !strings.Contains(out.String(), "ahead=1h0m0s") {
+	if n := strings.Count(out.String(), "clock differs"); n != 1 || !strings.Contains(out.String(), "ahead=1h0m0s") {
 		t.Errorf("warned %d times:\n%s", n, out.String())
 	}
-	if !strings.Contains(out.String(), "right again") {
+	if !strings.Contains(out.String(), "matches the cluster's time again") {
 		t.Errorf("did not say that it is right:\n%s", out.String())
 	}
 }

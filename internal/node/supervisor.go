@@ -41,7 +41,7 @@ func supervisorOf(log *slog.Logger) *supervisor {
 	}
 	conn, err := net.Dial("unixgram", addr)
 	if err != nil {
-		log.Warn("the service manager is not told when this node has joined", "err", err)
+		log.Warn("cannot connect to the service manager; it will not be notified when this node is ready", "err", err)
 		return s
 	}
 	s.conn = conn
@@ -51,7 +51,7 @@ func supervisorOf(log *slog.Logger) *supervisor {
 
 func (s *supervisor) notify(state string) {
 	if _, err := s.conn.Write([]byte(state)); err != nil {
-		s.log.Warn("telling the service manager", "err", err)
+		s.log.Warn("cannot send the node's status to the service manager", "err", err)
 	}
 }
 

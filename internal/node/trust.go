@@ -23,7 +23,7 @@ import (
 func (n *Node) loadCredentials() (err error) {
 	n.ring, err = enrol.Open(config.TrustFile(n.conf.Data), n.conf.Cluster, n.conf.Name, n.conf.Secret)
 	if errors.Is(err, ashlar.Corrupt) {
-		return cmderr.Hintf(err, "run `ashlar node token` on another node, and `ashlar node join TOKEN` here; on a cluster's only master remove the file")
+		return cmderr.Hintf(err, "run `ashlar node token` on another node, then `ashlar node join TOKEN` on this node; if this is the cluster's only master, remove the file instead")
 	}
 	if err != nil {
 		return explainStart(err, n.conf.Data)

@@ -46,7 +46,7 @@ func Run(ctx context.Context, c Config) {
 	r := &runner{Config: c, turns: make(chan struct{}, runsAtOnce)}
 	for pause(ctx, leadLook) {
 		if c.Master.Leads() {
-			c.Logger.Debug("schedules rest", "err", r.lead(ctx))
+			c.Logger.Debug("this node has stopped running snapshot schedules", "err", r.lead(ctx))
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (r *runner) follow(ctx context.Context, s admin.Schedule) {
 			retry.Reset()
 			continue
 		}
-		r.Logger.Warn("a schedule of snapshots failed", "schedule", s.Name, "err", err)
+		r.Logger.Warn("a snapshot schedule failed", "schedule", s.Name, "err", err)
 		if d := retry.Next(); d < time.Until(next) {
 			next = time.Now().Add(d)
 		}

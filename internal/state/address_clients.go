@@ -99,7 +99,7 @@ func readAddressClients(ctx context.Context, docs ashlar.DocumentReader, begin s
 			addr, aerr := netip.ParseAddr(strings.Split(d.Name, "/")[1])
 			var page []AddressClient
 			if err := errors.Join(aerr, json.Unmarshal(d.Value, &page)); err != nil {
-				return nil, nil, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+				return nil, nil, ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)
 			}
 			named[d.Name], out[addr] = d, slices.Concat(out[addr], page)
 		}

@@ -37,7 +37,7 @@ func Find(ctx context.Context, docs ashlar.DocumentReader, name string) (ashlar.
 // Decode parses a JSON document into v. It fails with ashlar.Corrupt.
 func Decode(d ashlar.Document, v any) error {
 	if err := json.Unmarshal(d.Value, v); err != nil {
-		return ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+		return ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func Change[T any](ctx context.Context, docs ashlar.DocumentStore, name string, 
 			return err
 		}
 	}
-	return ashlar.E("change", ashlar.Busy, name, errors.New("others change it all the time"))
+	return ashlar.E("change", ashlar.Busy, name, errors.New("other clients keep modifying this configuration record; try again"))
 }
 
 // Remove deletes the document prefix+name. It fails with ashlar.NotExist for the operation op.
@@ -90,7 +90,7 @@ func Remove(ctx context.Context, docs ashlar.DocumentStore, op, prefix, name str
 		return err
 	}
 	if d.Version == 0 {
-		return ashlar.E(op, ashlar.NotExist, name, errors.New("there is none of that name"))
+		return ashlar.E(op, ashlar.NotExist, name, errors.New("check the spelling of the name"))
 	}
 	return docs.PutDocuments(ctx, ashlar.Document{Name: d.Name, Version: d.Version})
 }

@@ -66,7 +66,7 @@ func GatewayLoads(ctx context.Context, docs ashlar.DocumentReader) (map[string]i
 	for _, d := range list {
 		percent := 0
 		if err := json.Unmarshal(d.Value, &percent); err != nil {
-			return nil, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+			return nil, ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)
 		}
 		out[strings.TrimPrefix(d.Name, loadPrefix)] = percent
 	}

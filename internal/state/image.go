@@ -43,7 +43,7 @@ func ImageOwners(ctx context.Context, docs ashlar.DocumentReader) (map[string]Im
 	for _, d := range list {
 		var o ImageOwner
 		if err := json.Unmarshal(d.Value, &o); err != nil {
-			return nil, 0, ashlar.E("read", ashlar.Corrupt, "document "+d.Name, err)
+			return nil, 0, ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)
 		}
 		out[strings.TrimPrefix(d.Name, ImageOwnerDocuments)] = o
 	}

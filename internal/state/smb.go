@@ -43,7 +43,7 @@ func PutSMBHead(ctx context.Context, docs ashlar.DocumentStore, h SMBHead) error
 
 // RemoveSMBHead deletes the report of a gateway. It fails with ashlar.NotExist.
 func RemoveSMBHead(ctx context.Context, docs ashlar.DocumentStore, gateway string) error {
-	return Remove(ctx, docs, "remove head", smbHeadPrefix, gateway)
+	return Remove(ctx, docs, "remove SMB gateway", smbHeadPrefix, gateway)
 }
 
 // ReadSMBHeads lists the reports by gateway.

@@ -46,7 +46,7 @@ func (c *Codec) Fail(format string, args ...any) {
 // Finish returns the first error, or one if input is left over.
 func (c *Codec) Finish() error {
 	if c.err == nil && c.reading && len(c.b) != 0 {
-		c.Fail("%d bytes after the last field", len(c.b))
+		c.Fail("%d unexpected bytes after the last field", len(c.b))
 	}
 	return c.err
 }
@@ -56,7 +56,7 @@ func (c *Codec) take(n int) []byte {
 		return nil
 	}
 	if len(c.b) < n {
-		c.Fail("truncated: want %d bytes, have %d", n, len(c.b))
+		c.Fail("truncated data: expected %d bytes, found %d", n, len(c.b))
 		return nil
 	}
 	b := c.b[:n]
@@ -118,7 +118,7 @@ func Bool(c *Codec, v *bool) {
 	U8(c, &u)
 	if c.reading {
 		if u > 1 {
-			c.Fail("boolean %d", u)
+			c.Fail("invalid boolean value %d", u)
 		}
 		*v = u == 1
 	}
@@ -130,13 +130,13 @@ func Blob(c *Codec, v *[]byte, limit int) {
 	U32(c, &n)
 	if !c.reading {
 		if len(*v) > limit {
-			c.Fail("byte string of %d bytes, limit %d", len(*v), limit)
+			c.Fail("a byte string of %d bytes exceeds the limit of %d", len(*v), limit)
 		}
 		c.b = append(c.b, *v...)
 		return
 	}
 	if int64(n) > int64(limit) {
-		c.Fail("byte string of %d bytes, limit %d", n, limit)
+		c.Fail("a byte string of %d bytes exceeds the limit of %d", n, limit)
 		return
 	}
 	if b := c.take(int(n)); b != nil {
@@ -154,13 +154,13 @@ func Text(c *Codec, v *string, limit int) {
 	U32(c, &n)
 	if !c.reading {
 		if len(*v) > limit {
-			c.Fail("string of %d bytes, limit %d", len(*v), limit)
+			c.Fail("a string of %d bytes exceeds the limit of %d", len(*v), limit)
 		}
 		c.b = append(c.b, *v...)
 		return
 	}
 	if int64(n) > int64(limit) {
-		c.Fail("string of %d bytes, limit %d", n, limit)
+		c.Fail("a string of %d bytes exceeds the limit of %d", n, limit)
 		return
 	}
 	if b := c.take(int(n)); b != nil {
@@ -182,7 +182,7 @@ func List[T any](c *Codec, v *[]T, limit int, elem func(c *Codec, e *T)) {
 	n := uint32(len(*v))
 	U32(c, &n)
 	if int64(n) > int64(limit) {
-		c.Fail("list of %d elements, limit %d", n, limit)
+		c.Fail("a list of %d elements exceeds the limit of %d", n, limit)
 		return
 	}
 	if !c.reading {
@@ -192,7 +192,7 @@ func List[T any](c *Codec, v *[]T, limit int, elem func(c *Codec, e *T)) {
 		return
 	}
 	if int(n) > len(c.b) {
-		c.Fail("list of %d elements in %d bytes", n, len(c.b))
+		c.Fail("a list of %d elements cannot fit in the remaining %d bytes", n, len(c.b))
 		return
 	}
 	if n == 0 {

@@ -47,7 +47,7 @@ func (m *RunsReply) Fields(c *Codec) {
 	U32s(c, &m.Ends, RunsMax)
 	U32(c, &m.Next)
 	if len(m.Starts) != len(m.Ends) {
-		c.Fail("%d starts and %d ends of runs", len(m.Starts), len(m.Ends))
+		c.Fail("the extent list has %d start offsets but %d end offsets", len(m.Starts), len(m.Ends))
 	}
 }
 

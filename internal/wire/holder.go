@@ -91,6 +91,6 @@ func codePrefix(c *Codec, p *netip.Prefix) {
 		return
 	}
 	if err := p.UnmarshalBinary(b); err != nil || uint8(p.Bits()) != b[len(b)-1] {
-		c.Fail("address range %x", b)
+		c.Fail("invalid address range %x", b)
 	}
 }

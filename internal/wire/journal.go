@@ -131,7 +131,7 @@ func (m *Journaled) body(c *Codec) {
 		}
 	}
 	if which >= journalOther {
-		c.Fail("change %d, %T, is none for a journal", which, m.Body)
+		c.Fail("change %d has type %T, which is not allowed in a journal", which, m.Body)
 		return
 	}
 	m.Body.Fields(c)

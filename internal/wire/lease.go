@@ -49,7 +49,7 @@ func heldLease(c *Codec, h *HeldLease) {
 func leaseMode(c *Codec, m *ashlar.LeaseMode) {
 	U8(c, m)
 	if c.reading && *m > ashlar.LeaseExclusive {
-		c.Fail("lease mode %d", uint8(*m))
+		c.Fail("unknown lease mode %d", uint8(*m))
 	}
 }
 

@@ -49,11 +49,11 @@ func codeLock(c *Codec, l *Lock) {
 	if c.reading && c.err == nil {
 		switch {
 		case l.Class < LockPOSIX || l.Class > LockFlock:
-			c.Fail("lock class %d", l.Class)
+			c.Fail("unknown lock class %d", l.Class)
 		case l.Type > Exclusive:
-			c.Fail("lock type %d", l.Type)
+			c.Fail("unknown lock type %d", l.Type)
 		case l.Start > l.End || l.End > LockEnd:
-			c.Fail("lock of bytes %d to %d", l.Start, l.End)
+			c.Fail("invalid lock range from byte %d to byte %d", l.Start, l.End)
 		}
 	}
 }

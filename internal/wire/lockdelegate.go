@@ -47,7 +47,7 @@ func ownerLocks(c *Codec, o *OwnerLocks) {
 	U64(c, &o.Owner)
 	CodeLockRanges(c, &o.Ranges)
 	if c.reading && c.err == nil && (o.Class < LockPOSIX || o.Class > LockFlock || len(o.Ranges) == 0) {
-		c.Fail("%d ranges locked, of class %d", len(o.Ranges), o.Class)
+		c.Fail("invalid lock owner record with %d ranges and class %d", len(o.Ranges), o.Class)
 	}
 }
 

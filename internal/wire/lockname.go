@@ -44,7 +44,7 @@ func (m *SetName) Fields(c *Codec) {
 func codeMode(c *Codec, m *LockMode) {
 	U8(c, m)
 	if c.reading && c.err == nil && *m > EX {
-		c.Fail("lock mode %d", *m)
+		c.Fail("unknown lock mode %d", *m)
 	}
 }
 

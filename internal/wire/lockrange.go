@@ -31,7 +31,7 @@ func CodeLockRanges(c *Codec, l *LockRanges) {
 	}
 	for i, e := range *l {
 		if e.Type != Shared && e.Type != Exclusive || e.Start > e.End || i > 0 && (*l)[i-1].End >= e.Start {
-			c.Fail("locked range %d: bytes %d to %d, type %d", i, e.Start, e.End, e.Type)
+			c.Fail("invalid locked range %d: bytes %d to %d, type %d", i, e.Start, e.End, e.Type)
 			return
 		}
 	}

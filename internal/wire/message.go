@@ -128,7 +128,7 @@ func Any(c *Codec, m *Message) {
 	var k Kind
 	if !c.reading {
 		if *m == nil {
-			c.Fail("no message")
+			c.Fail("the embedded message is missing")
 			return
 		}
 		k = (*m).Kind()
@@ -139,7 +139,7 @@ func Any(c *Codec, m *Message) {
 			return
 		}
 		if k == kindOperation { // it holds an Any itself: no recursion
-			c.Fail("operation within a message")
+			c.Fail("an operation cannot be embedded in another message")
 			return
 		}
 		if *m = New(k); *m == nil {

@@ -122,7 +122,7 @@ func (m *Operation) Fields(c *Codec) {
 	Bool(c, &m.Leases)
 	codeTenancy(c, &m.For)
 	if _, nested := m.Body.(*Operation); nested {
-		c.Fail("operation within an operation")
+		c.Fail("an operation cannot contain another operation")
 		return
 	}
 	Any(c, &m.Body)
@@ -188,20 +188,20 @@ func checkLayout(c *Codec, l *ashlar.Layout) {
 	}
 	cs := l.ChunkSize
 	if cs < ashlar.ChunkSizeMin || cs > ashlar.ChunkSizeMax || cs&(cs-1) != 0 {
-		c.Fail("layout: chunk size %d", cs)
+		c.Fail("invalid layout: chunk size %d", cs)
 		return
 	}
 	for i, s := range l.Segments {
 		u := s.StripeUnit
 		switch {
 		case len(s.Groups) == 0:
-			c.Fail("layout: segment %d has no groups", i)
+			c.Fail("invalid layout: segment %d has no placement groups", i)
 		case u == 0 || u > cs || u&(u-1) != 0:
-			c.Fail("layout: stripe unit %d", u)
+			c.Fail("invalid layout: stripe unit %d", u)
 		case i == 0 && s.First != 0:
-			c.Fail("layout: first segment starts at chunk %d", s.First)
+			c.Fail("invalid layout: the first segment starts at chunk %d instead of 0", s.First)
 		case i > 0 && s.First <= l.Segments[i-1].First:
-			c.Fail("layout: segment %d starts at chunk %d", i, s.First)
+			c.Fail("invalid layout: segment %d starts at chunk %d, which is not after the previous segment", i, s.First)
 		}
 	}
 }

@@ -138,7 +138,7 @@ func codeTenancy(c *Codec, t *Tenancy) {
 	U64(c, &t.Key)
 	Blob(c, &t.Value, NoteMax-ResultSize)
 	if t.ID == 0 {
-		c.Fail("a tenancy without a tenant")
+		c.Fail("the ID of the NFS client record is missing")
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 // Lines of a node's log, by their messages: a process begins, and a master
 // takes another process for dead because it was proven so.
 const (
-	startingMsg = "msg=starting"
-	deathMsg    = `msg="a process of the cluster has ended"`
+	startingMsg = `msg="node is starting"`
+	deathMsg    = `msg="the process of a node has exited"`
 )
 
 // proofSlack is how long before a process that ended by itself is gone it may

@@ -23,11 +23,11 @@ func TestALivingProcessTakenForDeadIsFound(t *testing.T) {
 	first := &process{Process: &harness.Process{Done: gone, Began: at("01.0005"), Ended: at("10.1")}, killed: at("10")}
 	second := &process{Process: &harness.Process{Done: make(chan struct{}), Began: at("12")}}
 	n := &node{Host: &harness.Host{Name: "n1"}, lives: []*process{first, second}}
-	const log = `time=2026-01-02T03:04:01.000Z level=INFO msg=starting node=n1 process=111
+	const log = `time=2026-01-02T03:04:01.000Z level=INFO msg="node is starting" node=n1 process=111
 other words
-time=2026-01-02T03:04:05.000Z level=WARN msg="a process of the cluster has ended" node=n1 master=n1 node=n2 addr=10.98.0.2:9500 process=333
-time=2026-01-02T03:04:12.100Z level=INFO msg=starting node=n1 process=222
-time=2026-01-02T03:04:13.000Z level=WARN msg="a process of the cl`
+time=2026-01-02T03:04:05.000Z level=WARN msg="the process of a node has exited" node=n1 master=n1 node=n2 addr=10.98.0.2:9500 process=333
+time=2026-01-02T03:04:12.100Z level=INFO msg="node is starting" node=n1 process=222
+time=2026-01-02T03:04:13.000Z level=WARN msg="the process of a n`
 	lives := map[string]*process{}
 	proofs, err := n.readDeaths(strings.NewReader(log), lives)
 	if err != nil {
@@ -42,7 +42,7 @@ time=2026-01-02T03:04:13.000Z level=WARN msg="a process of the cl`
 	if int(n.logRead) != strings.LastIndexByte(log, '\n')+1 {
 		t.Errorf("%d bytes of the log were read", n.logRead)
 	}
-	if _, err := n.readDeaths(strings.NewReader(log[:n.logRead]+"time=now msg=starting process=1\n"), lives); err == nil {
+	if _, err := n.readDeaths(strings.NewReader(log[:n.logRead]+"time=now msg=\"node is starting\" process=1\n"), lives); err == nil {
 		t.Error("a line without a time was read")
 	}
 	for _, c := range []struct {

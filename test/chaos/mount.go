@@ -43,7 +43,7 @@ const (
 )
 
 // sessionLostMsg is what a mount logs when its session was lost.
-const sessionLostMsg = `msg="session lost"`
+const sessionLostMsg = `msg="the session with the masters has expired"`
 
 // mount is a volume mounted with the usual options, on the bridge beside the
 // clients, and the process that serves it.

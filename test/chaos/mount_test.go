@@ -23,7 +23,7 @@ func TestErrorsOfApplicationsAreJudged(t *testing.T) {
 		}
 		return window{f, at(f.At.Seconds()), at((f.At + f.For).Seconds())}
 	}
-	const lost = `time=%s level=WARN msg="session lost" session=7` + "\n"
+	const lost = `time=%s level=WARN msg="the session with the masters has expired" session=7` + "\n"
 	for _, c := range []struct {
 		what  string
 		fault string

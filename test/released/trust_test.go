@@ -31,7 +31,7 @@ func (c *Cluster) retire(t *testing.T, old string) (listed string) {
 		t.Fatal(err)
 	}
 	retire := []string{"--cluster", key, "trust", "retire-secret"}
-	if _, err := c.Run(t.Context(), retire...); err == nil || !strings.Contains(err.Error(), "connected by it") {
+	if _, err := c.Run(t.Context(), retire...); err == nil || !strings.Contains(err.Error(), "still connected with the secret") {
 		t.Fatalf("with an old mount: %v", err)
 	}
 	c.MountDir += "-key"

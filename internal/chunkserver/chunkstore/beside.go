@@ -54,12 +54,12 @@ type seenPage struct {
 	metaPage
 }
 
-var errOtherFile = errors.New("it is another file")
+var errOtherFile = errors.New("the file is not the requested chunk file")
 
 // OpenBeside opens the file that a chunkserver told of, by the name that its descriptor has here.
 func OpenBeside(name string, m *wire.FilesBeside) (*Reader, error) {
 	if !validChunkSize(m.ChunkSize) {
-		return nil, ashlar.E("open", ashlar.Invalid, name, errors.New("chunk size"))
+		return nil, ashlar.E("open", ashlar.Invalid, name, errors.New("invalid chunk size"))
 	}
 	f, err := vfs.ReadOnly.Open(name)
 	if err != nil {

@@ -268,7 +268,7 @@ func (d *Disk) DeleteGroup(g ashlar.PGID) error {
 		err = d.fs.SyncDir(d.chunksDir)
 	}
 	if err != nil {
-		return d.lose(fmt.Errorf("remove group %d: %w", g, err))
+		return d.lose(fmt.Errorf("cannot remove placement group %d: %w", g, err))
 	}
 	d.dirs.mu.Lock()
 	for k := range d.dirs.m {

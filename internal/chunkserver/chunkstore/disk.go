@@ -141,7 +141,7 @@ func Open(c Config) (*Disk, error) {
 	if err := d.start(&c); err != nil {
 		_ = d.release(false) // why it did not start is the error that matters
 		if ashlar.KindOf(err) != ashlar.Other {
-			return nil, fmt.Errorf("open disk %s: %w", c.Dir, err)
+			return nil, fmt.Errorf("cannot open disk %s: %w", c.Dir, err)
 		}
 		return nil, ashlar.E("open disk", ashlar.IO, c.Dir, err)
 	}
@@ -222,7 +222,7 @@ func (d *Disk) SetHistory(h ashlar.History) error {
 		return nil
 	}
 	if h < d.id.history {
-		return ashlar.E("set history", ashlar.WrongCluster, d.dir, fmt.Errorf("%d after %d", h, d.id.history))
+		return ashlar.E("set history", ashlar.WrongCluster, d.dir, fmt.Errorf("cannot set cluster history %d on a disk that already has history %d", h, d.id.history))
 	}
 	next := d.id
 	next.history = h
@@ -313,7 +313,7 @@ type Stalled time.Duration
 
 // Error implements error.
 func (s Stalled) Error() string {
-	return fmt.Sprintf("%sit left an operation unanswered for %v", wire.StalledPrefix, time.Duration(s))
+	return fmt.Sprintf("%san I/O operation did not complete within %v", wire.StalledPrefix, time.Duration(s))
 }
 
 // IsStalled tells whether an error is of such a disk.
@@ -342,7 +342,7 @@ func (d *Disk) lose(cause error) error {
 		if !d.failure.CompareAndSwap(before, &err) {
 			continue
 		}
-		d.log.Error("disk is lost", "err", cause)
+		d.log.Error("disk failed and is taken out of service", "err", cause)
 		if before == nil && d.onFail != nil {
 			go d.onFail(err)
 		}
@@ -392,7 +392,7 @@ func (d *Disk) maintain(tick bool) {
 // Close syncs everything, marks the disk clean and lets go of it.
 func (d *Disk) Close() error {
 	if d.closed() {
-		return ashlar.E("close disk", ashlar.Invalid, d.dir, errors.New("closed already"))
+		return ashlar.E("close disk", ashlar.Invalid, d.dir, errors.New("the disk is already closed"))
 	}
 	close(d.stop)
 	<-d.done

@@ -159,7 +159,7 @@ func (d *Disk) clearGaps(c *chunk) error {
 	}
 	size, err := c.f.Size()
 	if err != nil {
-		return d.ioErr("look at", c.key, err)
+		return d.ioErr("get size of", c.key, err)
 	}
 	var left []Region
 	p := make([]byte, block)

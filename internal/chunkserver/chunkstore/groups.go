@@ -85,7 +85,7 @@ func (e *groupEntry) fields(c *wire.Codec) {
 		wire.CodeStacked(c, &e.stack)
 		e.layer = e.stack.Layer
 	default:
-		c.Fail("group record of kind %d", e.kind)
+		c.Fail("unknown kind %d of placement group record", e.kind)
 	}
 }
 
@@ -170,15 +170,15 @@ func (d *Disk) openGroups() error {
 	s.j = d.mirroredJournal(groupsName, groupsHeader(d.id.cluster), mirrorSynced)
 	bodies, damaged, err := s.j.read()
 	if err != nil && (!errors.Is(err, fs.ErrNotExist) || d.id.owner > 1 && d.hasChunks()) {
-		return fmt.Errorf("group records: %w", err)
+		return fmt.Errorf("cannot read the placement group records: %w", err)
 	}
 	if damaged {
-		return ashlar.E("read", ashlar.Corrupt, s.j.path, errors.New("group records are missing in the middle: this disk's data can not be trusted, format it anew"))
+		return ashlar.E("read", ashlar.Corrupt, s.j.path, errors.New("placement group records are missing from the middle of the journal, so the data on this disk cannot be trusted and the disk must be emptied"))
 	}
 	for _, b := range bodies {
 		e, err := decodeGroupEntry(b)
 		if err != nil {
-			return fmt.Errorf("group records: %w", err)
+			return fmt.Errorf("cannot read the placement group records: %w", err)
 		}
 		s.apply(e)
 	}
@@ -255,8 +255,8 @@ func (s *groups) add(entries []groupEntry) (ticket uint64, err error) {
 	for _, e := range entries {
 		b, err := e.encode()
 		if old, ok := s.recs[e.rec.Config.ID]; ok && e.kind == groupSet && old.Config.Epoch > e.rec.Config.Epoch {
-			err = ashlar.E("record group", ashlar.WrongEpoch, fmt.Sprintf("pg %d", e.rec.Config.ID),
-				fmt.Errorf("epoch %d after %d", e.rec.Config.Epoch, old.Config.Epoch))
+			err = ashlar.E("record placement group", ashlar.WrongEpoch, fmt.Sprintf("pg %d", e.rec.Config.ID),
+				fmt.Errorf("cannot record epoch %d after the later epoch %d", e.rec.Config.Epoch, old.Config.Epoch))
 		}
 		if err != nil {
 			return 0, err

@@ -171,7 +171,7 @@ func (h *handles) leave(chunks []*chunk) {
 	for _, c := range chunks {
 		if c.dirty && c.f != nil {
 			if err := c.f.Flush(); err != nil {
-				_ = h.lose(fmt.Errorf("write back %v: %w", c.key, err))
+				_ = h.lose(fmt.Errorf("cannot flush %v to disk: %w", c.key, err))
 			}
 		}
 		h.close(c)
@@ -315,7 +315,7 @@ func (d *Disk) open(c *chunk) error {
 	}
 	hdr, err := decodeChunkHeader(b[:n], d.id.cluster, name)
 	if err == nil && hdr.key != c.key && !d.took(c.key, hdr.key) {
-		err = fmt.Errorf("its file says it is %v", hdr.key)
+		err = fmt.Errorf("the header of the file identifies it as %v", hdr.key)
 	}
 	if err != nil {
 		if isZero(b[:min(n, fixedEnd)]) && !hadHeader(f) && d.isUnborn(c.key) {

@@ -21,7 +21,7 @@ import (
 // any time: writes to the chunk fail until then.
 func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashlar.Epoch) error {
 	if !validChunkSize(size) {
-		return ashlar.E("restore header of", ashlar.Invalid, k.String(), errors.New("chunk size"))
+		return ashlar.E("restore header of", ashlar.Invalid, k.String(), errors.New("invalid chunk size"))
 	}
 	c := d.handles.acquire(k)
 	defer d.handles.release(c)
@@ -91,7 +91,7 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 // was unmounted, or emptied, and is lost.
 func (d *Disk) vanished(c *chunk, err error) error {
 	if _, serr := d.fs.Stat(path.Join(d.dir, identityName)); errors.Is(serr, fs.ErrNotExist) {
-		return d.lose(fmt.Errorf("its files are gone: %w", err))
+		return d.lose(fmt.Errorf("the files of the disk have disappeared; check that it is still mounted: %w", err))
 	}
 	return d.headerDamage(c, err)
 }
@@ -184,7 +184,7 @@ func (d *Disk) setAside(c *chunk) error {
 	}
 	nd.changes++
 	d.healed.Add(d.rot.gone(c.key))
-	d.log.Warn("a copy of a chunk that nobody else has was set aside: it may be old", "chunk", c.key.String(), "file", name+asideSuffix)
+	d.log.Warn("a chunk that no other replica has may be outdated; its file was renamed and kept", "chunk", c.key.String(), "file", name+asideSuffix)
 	return nil
 }
 
@@ -213,7 +213,7 @@ func (d *Disk) Preserve(k Key, in *wire.Copy) error {
 	if err != nil {
 		return d.ioErr("set aside", k, err)
 	}
-	d.log.Warn("blocks are lost on every in-sync replica: an older copy of their chunk was set aside", "chunk", k.String(), "file", name+asideSuffix)
+	d.log.Warn("blocks are lost on every in-sync replica; an older version of the chunk was kept in a separate file", "chunk", k.String(), "file", name+asideSuffix)
 	return nil
 }
 
@@ -256,7 +256,7 @@ func (d *Disk) place(k Key, b []byte) error {
 		err = d.fs.Rename(name+remadeSuffix, name)
 	}
 	if err != nil {
-		return d.ioErr("make the file anew of", k, err)
+		return d.ioErr("recreate file of", k, err)
 	}
 	nd.changes++
 	d.inventory.present(k, false)

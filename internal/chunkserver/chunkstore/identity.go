@@ -80,7 +80,7 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (identity, 
 		return id, err
 	}
 	if len(b) < identitySize || checksum.Of(b[64:120]) != binary.LittleEndian.Uint32(b[120:]) {
-		return id, ashlar.E("read identity", ashlar.Corrupt, name, errors.New("checksum differs"))
+		return id, ashlar.E("read identity", ashlar.Corrupt, name, errors.New("checksum mismatch"))
 	}
 	id.cluster = h.Cluster
 	copy(id.uuid[:], b[64:])
@@ -107,11 +107,11 @@ func (id *identity) write(fsys vfs.FS, dir string) error {
 // Exist, a directory that has an identity or chunks already.
 func Format(fsys vfs.FS, dir string, cluster ashlar.ClusterID) error {
 	if cluster.IsZero() {
-		return ashlar.E("format disk", ashlar.Invalid, dir, errors.New("no cluster id"))
+		return ashlar.E("format disk", ashlar.Invalid, dir, errors.New("a cluster ID is required"))
 	}
 	for _, name := range []string{identityName, identityName + MirrorSuffix, chunksName} {
 		if _, err := fsys.Stat(path.Join(dir, name)); err == nil {
-			return ashlar.E("format disk", ashlar.Exist, dir, fmt.Errorf("it has %q already", name))
+			return ashlar.E("format disk", ashlar.Exist, dir, fmt.Errorf("the directory already contains %q", name))
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return ashlar.E("format disk", ashlar.IO, dir, err)
 		}
@@ -150,11 +150,11 @@ func claim(c *Config) (identity, io.Closer, error) {
 	if ok, err := Formatted(c.FS, c.Dir); err != nil {
 		return fail(ashlar.IO, err)
 	} else if !ok {
-		return fail(ashlar.NotExist, errors.New("it has no identity file: not formatted, or not mounted"))
+		return fail(ashlar.NotExist, errors.New("the directory has no identity file, so the disk is not formatted or not mounted"))
 	}
 	lock, err := c.FS.Lock(path.Join(c.Dir, lockName))
 	if vfs.Taken(err) {
-		return fail(ashlar.Busy, fmt.Errorf("the disk is open already, here or in another process: %w", err))
+		return fail(ashlar.Busy, fmt.Errorf("the disk is already in use by this process or another process: %w", err))
 	}
 	if err != nil {
 		return fail(ashlar.IO, err)
@@ -162,7 +162,7 @@ func claim(c *Config) (identity, io.Closer, error) {
 	id, err := readIdentity(c)
 	if err == nil && c.History != 0 && c.History < id.history {
 		err = ashlar.E("open disk", ashlar.WrongCluster, c.Dir,
-			fmt.Errorf("it has seen history %d of the cluster, this is history %d", id.history, c.History))
+			fmt.Errorf("the disk belongs to history %d of the cluster, but the masters have the earlier history %d", id.history, c.History))
 	}
 	if err == nil {
 		id.owner++
@@ -198,7 +198,7 @@ func readIdentity(c *Config) (identity, error) {
 	if !restore {
 		return id, err
 	}
-	c.Logger.Warn("the disk's identity file is damaged or out of date: it is restored from its mirror", "disk", c.Dir, "err", err)
+	c.Logger.Warn("the disk's identity file is damaged or outdated; restoring it from its mirror", "disk", c.Dir, "err", err)
 	return second, nil
 }
 

@@ -213,10 +213,10 @@ func (t *Inflight) Begin(g ashlar.PGID, epoch ashlar.Epoch, op uint64, rec *wire
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
-		return 0, ashlar.E("note write", ashlar.IO, "", fmt.Errorf("disk is closed"))
+		return 0, ashlar.E("record in-flight write", ashlar.IO, "", fmt.Errorf("the disk is closed"))
 	}
 	if len(t.free) == 0 && !t.evict() {
-		return 0, ashlar.E("note write", ashlar.Overloaded, fmt.Sprintf("pg %d", g), fmt.Errorf("%d writes in flight", slotCount))
+		return 0, ashlar.E("record in-flight write", ashlar.Overloaded, fmt.Sprintf("pg %d", g), fmt.Errorf("the disk has reached the limit of %d writes in flight", slotCount))
 	}
 	i := t.free[len(t.free)-1]
 	t.free = t.free[:len(t.free)-1]

@@ -39,10 +39,10 @@ func (d *Disk) readInventory() (*inventoryReading, error) {
 		case errors.Is(err, fs.ErrNotExist) && d.id.owner == 1:
 		case err != nil:
 			r.lost = true
-			d.log.Warn("cannot read the chunk inventory: it is rebuilt from the chunk files", "err", err)
+			d.log.Warn("cannot read the chunk inventory; rebuilding it from the chunk files", "err", err)
 		case r.damaged || d.table.isAheadOf(r.last):
 			r.lost = true
-			d.log.Warn("the chunk inventory lacks records: it is completed from the chunk files")
+			d.log.Warn("the chunk inventory is incomplete; adding the missing records from the chunk files")
 		}
 	} else if err := d.enableInventory(); err != nil {
 		return nil, err
@@ -98,12 +98,12 @@ func (d *Disk) compareDirectories(r *inventoryReading) error {
 	}
 	dirs, err := d.listDirectories()
 	if err != nil {
-		return fmt.Errorf("list chunks: %w", err)
+		return fmt.Errorf("cannot list the chunk files: %w", err)
 	}
 	for _, dir := range dirs {
 		names, err := d.fs.List(d.slotDir(dir.group, dir.slot))
 		if err != nil {
-			return fmt.Errorf("list chunks: %w", err)
+			return fmt.Errorf("cannot list the chunk files: %w", err)
 		}
 		for _, name := range names {
 			base, marker := strings.CutSuffix(name, goneSuffix)
@@ -160,7 +160,7 @@ func (d *Disk) startInventory(r *inventoryReading) error {
 		}
 	}
 	if missing > 0 {
-		d.log.Error("chunk files are missing: they are restored from other replicas", "files", missing)
+		d.log.Error("chunk files are missing from a disk and will be restored from other replicas", "files", missing)
 	}
 	v.memory, v.memoryQueued = d.marks.memory, true
 

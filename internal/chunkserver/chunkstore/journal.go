@@ -108,7 +108,7 @@ func readWhole(fsys vfs.FS, name string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	if size > limit {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("%d bytes, limit %d", size, limit))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the file size of %d bytes exceeds the limit of %d", size, limit))
 	}
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, 0); err != nil && !(errors.Is(err, io.EOF) && n == len(b)) {
@@ -122,10 +122,10 @@ func decodeJournal(b []byte, want header.Header, name string) (bodies [][]byte, 
 		return nil, false, err
 	}
 	if len(b) < journalStart || checksum.Of(b[64:72]) != binary.LittleEndian.Uint32(b[72:]) {
-		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("no nonce"))
+		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("the nonce in the file header is missing or damaged"))
 	}
 	if _, ok := decodeStamp(b); !ok {
-		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("the checksum of its stamp differs"))
+		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("checksum mismatch in the stamp of the journal"))
 	}
 	nonce, born := binary.LittleEndian.Uint32(b[64:]), binary.LittleEndian.Uint32(b[68:])
 	last, at := uint32(0), journalStart
@@ -171,11 +171,11 @@ func decodeFrame(b []byte, nonce uint32) (records []byte, number uint32, n int) 
 func splitRecords(bodies [][]byte, b []byte) ([][]byte, error) {
 	for len(b) > 0 {
 		if len(b) < 4 {
-			return bodies, errors.New("record cut short")
+			return bodies, errors.New("a record is truncated")
 		}
 		n := binary.LittleEndian.Uint32(b)
 		if n > bodyMax || int(n) > len(b)-4 {
-			return bodies, fmt.Errorf("record of %d bytes in %d", n, len(b)-4)
+			return bodies, fmt.Errorf("invalid record length of %d bytes with %d bytes remaining", n, len(b)-4)
 		}
 		bodies, b = append(bodies, b[4:4+n]), b[4+n:]
 	}
@@ -304,7 +304,7 @@ func (j *journal) rewrite(bodies [][]byte) error {
 	}
 	f, err := vfs.Replace(j.fs, j.path, b, journalPrealloc)
 	if err != nil && isNoSpace(err) && j.f != nil {
-		return ashlar.E("rewrite log", ashlar.NoSpace, j.path, err)
+		return ashlar.E("rewrite journal", ashlar.NoSpace, j.path, err)
 	}
 	if err != nil {
 		j.err = j.fail(err)

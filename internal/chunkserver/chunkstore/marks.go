@@ -80,19 +80,19 @@ func (m *mark) encode() []byte {
 
 func decodeMark(b []byte) (mark, error) {
 	if len(b) < 4 {
-		return mark{}, errors.New("mark cut short")
+		return mark{}, errors.New("a dirty mark is truncated")
 	}
 	m := mark{kind: b[0]}
 	switch m.kind {
 	case markBoot:
 		if len(b) > 4+bootIDMax {
-			return m, fmt.Errorf("boot id of %d bytes", len(b)-4)
+			return m, fmt.Errorf("a boot ID of %d bytes is too long", len(b)-4)
 		}
 		m.boot = string(b[4:])
 		return m, nil
 	case markChunk, markLayers, markSuspect, markUnsuspect:
 		if len(b) != markBytes {
-			return m, fmt.Errorf("mark of %d bytes", len(b))
+			return m, fmt.Errorf("invalid dirty mark length of %d bytes", len(b))
 		}
 		m.key.Group = ashlar.PGID(binary.LittleEndian.Uint32(b[4:]))
 		m.key.Layer = ashlar.LayerID(binary.LittleEndian.Uint64(b[8:]))
@@ -100,7 +100,7 @@ func decodeMark(b []byte) (mark, error) {
 		m.key.Index = binary.LittleEndian.Uint32(b[24:])
 		return m, nil
 	}
-	return m, fmt.Errorf("mark of kind %d", m.kind)
+	return m, fmt.Errorf("unknown kind %d of dirty mark", m.kind)
 }
 
 // marks is the log of dirty marks and what it adds up to. A chunk that is in
@@ -191,7 +191,7 @@ func (d *Disk) remembers(l *loadedMarks, memory string) bool {
 		return true
 	}
 	if err := d.fs.SyncAll(d.dir); err != nil {
-		d.log.Warn("something could not be written to the disk since it was last open: what was not synced counts as lost", "err", err)
+		d.log.Warn("a write to the disk failed since it was last opened; unsynced writes on this disk are treated as lost", "err", err)
 		return false
 	}
 	return true
@@ -214,11 +214,11 @@ func (d *Disk) openMarks(boot string, unlisted []Key) error {
 		loaded = &loadedMarks{}
 	case damaged, errors.Is(err, fs.ErrNotExist), ashlar.KindOf(err) == ashlar.Corrupt:
 		damaged = true
-		d.log.Warn("dirty marks are missing or damaged: every chunk counts as dirty", slog.Any("err", err))
+		d.log.Warn("the journal of unsynced chunks is missing or damaged; every chunk on the disk is treated as unsynced", slog.Any("err", err))
 		fallthrough
 	case err == nil:
 		if loaded, err = readMarks(bodies, damaged); err != nil {
-			d.log.Warn("a dirty mark is malformed: every chunk counts as dirty", slog.Any("err", err))
+			d.log.Warn("the journal of unsynced chunks has a malformed record; every chunk on the disk is treated as unsynced", slog.Any("err", err))
 			loaded, _ = readMarks(nil, true)
 		}
 	default:

@@ -185,7 +185,7 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 	case info.Damaged:
 		return false, headerError(from, nil)
 	case d.IsSuspect(from):
-		return false, ashlar.E("merge", ashlar.Corrupt, from.String(), errors.New("it could not be verified since power was lost"))
+		return false, ashlar.E("merge", ashlar.Corrupt, from.String(), errors.New("the chunk could not be verified after a power loss"))
 	}
 	if _, ok, err := d.Info(into); err != nil || ok {
 		if err == nil {

@@ -102,7 +102,7 @@ type journalFile struct {
 // check rejects a file of another disk.
 func (m *mirror) check(f journalFile, name string) journalFile {
 	if f.err == nil && f.stamp != (stamp{}) && f.stamp.disk != m.stamp.disk {
-		return journalFile{err: ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("it belongs to disk %s", FormatUUID(f.stamp.disk)))}
+		return journalFile{err: ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the file belongs to another disk, %s", FormatUUID(f.stamp.disk)))}
 	}
 	return f
 }
@@ -117,7 +117,7 @@ func (m *mirror) choose(name string, main, second journalFile) journalFile {
 		main.damaged = true
 		return main
 	}
-	m.log.Warn("a journal is damaged or incomplete: it is restored from its mirror", "file", name, "err", main.err)
+	m.log.Warn("a journal is damaged or incomplete; restoring it from its mirror", "file", name, "err", main.err)
 	return second
 }
 

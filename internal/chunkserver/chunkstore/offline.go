@@ -183,7 +183,7 @@ func ReadInflightFile(b []byte, name string) (*InflightFile, error) {
 		return nil, err
 	}
 	if len(b) != inflightSize {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("%d bytes, want %d", len(b), inflightSize))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the size is %d bytes, expected %d", len(b), inflightSize))
 	}
 	out := &InflightFile{}
 	for i := range slotCount {
@@ -221,7 +221,7 @@ type ChunkFile struct {
 // ErrUnborn is what OpenChunkFile says of a file without a header: its chunk
 // was being made when the process or the machine died, and no write to it was
 // ever acknowledged as synced.
-var ErrUnborn = errors.New("no header: the chunk was cut short at birth")
+var ErrUnborn = errors.New("the chunk file has no header because its creation was interrupted")
 
 // OpenChunkFile reads the header and the records of a chunk.
 func OpenChunkFile(r io.ReaderAt, name string) (*ChunkFile, error) {

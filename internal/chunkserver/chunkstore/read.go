@@ -12,7 +12,7 @@ import (
 
 func (d *Disk) checkRange(op string, k Key, off, n uint32, dst []byte) error {
 	if off%block != 0 || n%block != 0 || n == 0 || uint64(off)+uint64(n) > ashlar.ChunkSizeMax || uint32(len(dst)) < n {
-		return ashlar.E(op, ashlar.Invalid, k.String(), fmt.Errorf("%d bytes at %d into %d", n, off, len(dst)))
+		return ashlar.E(op, ashlar.Invalid, k.String(), fmt.Errorf("invalid range of %d bytes at offset %d for a buffer of %d bytes", n, off, len(dst)))
 	}
 	return nil
 }
@@ -38,7 +38,7 @@ func (d *Disk) Read(k Key, off, n uint32, dst []byte) (sums []uint32, zero bool,
 		return nil, true, nil
 	}
 	if off+n > c.hdr.size {
-		return nil, false, ashlar.E("read chunk", ashlar.Invalid, k.String(), fmt.Errorf("%d bytes at %d of %d", n, off, c.hdr.size))
+		return nil, false, ashlar.E("read chunk", ashlar.Invalid, k.String(), fmt.Errorf("the range of %d bytes at offset %d extends past the chunk size of %d bytes", n, off, c.hdr.size))
 	}
 	s := scratches.Get().(*scratch)
 	defer s.put()
@@ -104,7 +104,7 @@ func (d *Disk) ReadNow(k Key, off, n uint32, dst []byte) (sums []uint32, zero, o
 	return sums, sums == nil && err == nil, err == nil
 }
 
-var errNotNow = errors.New("not in memory")
+var errNotNow = errors.New("the data is not in the page cache")
 
 // view is blocks that were read, with their records.
 type view struct {

@@ -55,7 +55,7 @@ func (d *Disk) openTable() error {
 		return err
 	}
 	if err := r.Mortal(); err != nil {
-		d.log.Warn("no memory outlives this process: if it is killed, the disk is compared with others before it serves. Give the node a tmpfs at /dev/shm", "err", err)
+		d.log.Warn("cannot keep the table of in-flight writes in shared memory: if this process is killed, the disk must be compared with other replicas before it serves again; mount a tmpfs at /dev/shm", "err", err)
 	}
 	d.table = &table{region: r, b: r.Bytes()}
 	left, err := readWhole(d.fs, path.Join(d.dir, inflightName), inflightSize)
@@ -67,7 +67,7 @@ func (d *Disk) openTable() error {
 		d.table.restore(left)
 		d.table.saved = d.table.name() != ""
 	case d.table.name() == "":
-		d.log.Warn("the table of writes in flight is damaged or out of date: the disk is treated as after a power loss", "file", inflightName)
+		d.log.Warn("the table of in-flight writes is damaged or outdated; recovering the disk as after a power loss", "file", inflightName)
 		d.table.restore(left)
 		d.table.forget()
 	}

@@ -58,9 +58,9 @@ func (e *Damage) Error() string {
 	s := "damaged"
 	switch {
 	case e.Header:
-		s = "its header is damaged"
+		s = "the chunk header is damaged"
 	case len(e.Regions) > 0:
-		s = fmt.Sprintf("%d damaged ranges, the first %d bytes at %d", len(e.Regions), e.Regions[0].Len, e.Regions[0].Off)
+		s = fmt.Sprintf("%d damaged ranges, of which the first has %d bytes at offset %d", len(e.Regions), e.Regions[0].Len, e.Regions[0].Off)
 	}
 	if e.Err != nil {
 		s += ": " + e.Err.Error()
@@ -129,7 +129,7 @@ func (d *Disk) Write(k Key, w *Write) error {
 	}
 	if c.state.Load() == opened && c.hdr.size != w.ChunkSize {
 		d.unlock(c)
-		return ashlar.E("write chunk", ashlar.Invalid, k.String(), fmt.Errorf("chunk size %d, it has %d", w.ChunkSize, c.hdr.size))
+		return ashlar.E("write chunk", ashlar.Invalid, k.String(), fmt.Errorf("the request has chunk size %d, but the stored chunk has size %d", w.ChunkSize, c.hdr.size))
 	}
 	if w.Zero {
 		err = d.writeZero(c, w)
@@ -151,11 +151,11 @@ func (d *Disk) Write(k Key, w *Write) error {
 func (w *Write) check(k Key) error {
 	if !validChunkSize(w.ChunkSize) || uint64(w.Off)+uint64(w.Len) > uint64(w.ChunkSize) || !w.Zero && len(w.Data) != int(w.Len) {
 		return ashlar.E("write chunk", ashlar.Invalid, k.String(),
-			fmt.Errorf("%d bytes of data for %d at %d of %d", len(w.Data), w.Len, w.Off, w.ChunkSize))
+			fmt.Errorf("invalid write: %d bytes of data for a range of %d bytes at offset %d, with chunk size %d", len(w.Data), w.Len, w.Off, w.ChunkSize))
 	}
 	if !w.Zero && !(w.Verified && w.Off%block == 0 && w.Len%block == 0) {
 		if i := checksum.Verify(w.Sums, uint64(w.Off), w.Data); i >= 0 {
-			return ashlar.E("write chunk", ashlar.Corrupt, k.String(), fmt.Errorf("checksum of fragment %d of the data differs", i))
+			return ashlar.E("write chunk", ashlar.Corrupt, k.String(), fmt.Errorf("checksum mismatch in fragment %d of the received data", i))
 		}
 	}
 	return nil
@@ -343,7 +343,7 @@ func (d *Disk) zeroRange(e *edit, off, end uint32, state State, size uint32, ori
 func (d *Disk) punch(c *chunk, holes []Region) error {
 	for _, h := range holes {
 		if err := c.f.PunchHole(dataOff(c.hdr.size)+int64(h.Off), int64(h.Len)); err != nil {
-			return d.ioErr("punch hole into", c.key, err)
+			return d.ioErr("punch hole in", c.key, err)
 		}
 	}
 	return nil

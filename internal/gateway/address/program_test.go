@@ -52,8 +52,8 @@ func TestACheckCountsWhenItHasFailedThreeTimes(t *testing.T) {
 	if err := os.Chmod(http, 0o777); err != nil {
 		t.Fatal(err)
 	}
-	if why := c.look(t.Context(), falls); !strings.Contains(why, "others may change it") {
-		t.Errorf("of a check that others may change it says %q", why)
+	if why := c.look(t.Context(), falls); !strings.Contains(why, "other users can modify it") {
+		t.Errorf("of a check that other users can modify it says %q", why)
 	}
 }
 

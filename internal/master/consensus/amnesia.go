@@ -20,9 +20,9 @@ var (
 	// ErrLogLost: the log is damaged, missing or older than it was. ReplaceLog repairs it.
 	ErrLogLost = errors.New("the Raft log is damaged or incomplete")
 	// ErrStateLost: the state machine is behind the start of the log.
-	ErrStateLost = errors.New("the store is older than the start of the Raft log")
+	ErrStateLost = errors.New("the metadata store is older than the start of the Raft log")
 	// ErrDiverged: the leader lacks entries that this member has applied.
-	ErrDiverged = errors.New("the leader lacks committed changes that this master has")
+	ErrDiverged = errors.New("the leader is missing changes that this master has committed")
 )
 
 // Position is a place in the log.
@@ -178,7 +178,7 @@ func (n *Node) checkEntry(index, term uint64) error {
 	case err != nil || own == term:
 		return nil
 	case index <= applied:
-		return fmt.Errorf("%w: entry %d is of term %d here and of term %d there", ErrDiverged, index, own, term)
+		return fmt.Errorf("%w: entry %d has term %d on this master and term %d on the leader", ErrDiverged, index, own, term)
 	}
 	return fmt.Errorf("%w: entry %d differs from the entry that this master had acknowledged", ErrLogLost, index)
 }

@@ -151,7 +151,7 @@ func (a *applier) restore(r *received) error {
 		return err
 	}
 	if index != r.index {
-		return ashlar.E("restore checkpoint", ashlar.Corrupt, "", fmt.Errorf("it is as of %d, not %d", index, r.index))
+		return ashlar.E("restore checkpoint", ashlar.Corrupt, "", fmt.Errorf("the checkpoint has index %d, expected %d", index, r.index))
 	}
 	n := a.n
 	a.members = r.members
@@ -171,15 +171,15 @@ func decodeConfChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	case raftpb.EntryConfChange:
 		var cc raftpb.ConfChange
 		if err := proto.Unmarshal(e.Data, &cc); err != nil {
-			return nil, ashlar.E("decode", ashlar.Corrupt, "change of members", err)
+			return nil, ashlar.E("decode", ashlar.Corrupt, "membership change", err)
 		}
 		return cc.AsV2(), nil
 	case raftpb.EntryConfChangeV2:
 		cc := &raftpb.ConfChangeV2{}
 		if err := proto.Unmarshal(e.Data, cc); err != nil {
-			return nil, ashlar.E("decode", ashlar.Corrupt, "change of members", err)
+			return nil, ashlar.E("decode", ashlar.Corrupt, "membership change", err)
 		}
 		return cc, nil
 	}
-	return nil, ashlar.E("decode", ashlar.Corrupt, "entry", fmt.Errorf("type %v", e.GetType()))
+	return nil, ashlar.E("decode", ashlar.Corrupt, "entry", fmt.Errorf("unexpected entry type %v", e.GetType()))
 }

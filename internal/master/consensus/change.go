@@ -29,10 +29,10 @@ func (n *Node) AddLearner(ctx context.Context, m Member) error {
 	}
 	return n.changeMembers(ctx, func(now *membership) (*raftpb.ConfChangeV2, error) {
 		if old, ok := now.find(m.ID); ok && !old.Learner {
-			return nil, ashlar.E("add learner", ashlar.Exist, m.Name, errors.New("it is a voter"))
+			return nil, ashlar.E("add learner", ashlar.Exist, m.Name, errors.New("this master is already a voting member"))
 		}
 		if len(now.members) >= membersMax {
-			return nil, ashlar.E("add learner", ashlar.TooBig, m.Name, errors.New("the group is full"))
+			return nil, ashlar.E("add learner", ashlar.TooBig, m.Name, errors.New("the cluster already has the maximum number of masters"))
 		}
 		return confChange(raftpb.ConfChangeAddLearnerNode, m), nil
 	})
@@ -72,7 +72,7 @@ func (n *Node) RemoveMember(ctx context.Context, id uint64) error {
 			return nil, ashlar.E("remove member", ashlar.NotExist, "", nil)
 		}
 		if v := now.voters(); len(v) == 1 && v[0] == id {
-			return nil, ashlar.E("remove member", ashlar.Invalid, m.Name, errors.New("it is the last voter"))
+			return nil, ashlar.E("remove member", ashlar.Invalid, m.Name, errors.New("cannot remove the last voting master"))
 		}
 		cc := confChange(raftpb.ConfChangeRemoveNode, m)
 		cc.Context = nil
@@ -134,7 +134,7 @@ func (n *Node) proposeChange(change func(*membership) (*raftpb.ConfChangeV2, err
 		return ErrNotLeader
 	}
 	if n.confIndex > n.rn.BasicStatus().Applied {
-		return ashlar.E("change members", ashlar.Busy, "", errors.New("another change is under way"))
+		return ashlar.E("change members", ashlar.Busy, "", errors.New("another membership change is in progress; try again when it has finished"))
 	}
 	cc, err := change(n.members)
 	if err != nil {
@@ -298,7 +298,7 @@ func (n *Node) TransferLeadership(ctx context.Context) error {
 			return err
 		}
 		if failed {
-			return ashlar.E("hand leadership on", ashlar.Timeout, "", nil)
+			return ashlar.E("transfer leadership", ashlar.Timeout, "", nil)
 		}
 	}
 }
@@ -314,7 +314,7 @@ func (n *Node) beginTransfer(changed chan struct{}) error {
 		}
 	}
 	if best == 0 {
-		return ashlar.E("hand leadership on", ashlar.Unreachable, "", errors.New("no other voter answers"))
+		return ashlar.E("transfer leadership", ashlar.Unreachable, "", errors.New("no other voting master responds"))
 	}
 	n.leadWaits = append(n.leadWaits, changed)
 	n.lease.block(best)

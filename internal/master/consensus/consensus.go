@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"path"
@@ -160,14 +161,14 @@ var (
 	ErrNotLeader error = ashlar.E("propose", ashlar.NotLeader, "", nil)
 	// ErrMoved: the index is not the next. Earlier proposals stand; take
 	// NextIndex and evaluate again.
-	ErrMoved error = ashlar.E("propose", ashlar.NotReady, "index moved", nil)
+	ErrMoved error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the Raft log has advanced since the change was prepared"))
 	// ErrDropped: earlier proposals lost their place. Discard everything
 	// evaluated on top of them; NextIndex begins anew.
-	ErrDropped error = ashlar.E("propose", ashlar.NotReady, "dropped", nil)
+	ErrDropped error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the proposal was dropped"))
 	// ErrOverloaded: too much is proposed and not applied.
 	ErrOverloaded error = ashlar.E("propose", ashlar.Overloaded, "", nil)
 	// ErrStopped: the member was stopped or has failed.
-	ErrStopped error = ashlar.E("consensus", ashlar.NotReady, "stopped", nil)
+	ErrStopped error = ashlar.E("consensus", ashlar.NotReady, "", errors.New("this master has stopped"))
 )
 
 // Limits of queues.

@@ -66,7 +66,7 @@ func openDir(c *Config) (lock io.Closer, incarnation uint64, fresh bool, err err
 		fresh, err = true, nil
 	}
 	if errors.Is(err, ashlar.Corrupt) {
-		c.Logger.Warn("consensus: replacing a damaged identity file", "err", err)
+		c.Logger.Warn("consensus: the identity file is damaged and will be rewritten", "err", err)
 		old, err = c.unusedIncarnation(), nil
 	}
 	if err == nil {
@@ -108,7 +108,7 @@ func decodeIdentity(b []byte, c *Config) (incarnation uint64, err error) {
 	f, err := decodeIdentityFile(b, c.identityHeader(), path.Join(c.Dir, identityName))
 	if err == nil && f.Member != c.ID {
 		err = ashlar.E("start consensus in", ashlar.Invalid, c.Dir,
-			fmt.Errorf("the directory belongs to member %d, not %d", f.Member, c.ID))
+			fmt.Errorf("the directory belongs to Raft member %d, but this master is member %d", f.Member, c.ID))
 	}
 	return f.Incarnation, err
 }
@@ -119,7 +119,7 @@ func decodeIdentityFile(b []byte, want header.Header, name string) (IdentityFile
 		return IdentityFile{}, err
 	}
 	if len(b) < identitySize || crc32.Checksum(b[64:80], castagnoli) != binary.LittleEndian.Uint32(b[80:]) {
-		return IdentityFile{}, ashlar.E("read", ashlar.Corrupt, name, errors.New("checksum differs"))
+		return IdentityFile{}, ashlar.E("read", ashlar.Corrupt, name, errors.New("checksum mismatch"))
 	}
 	return IdentityFile{h.Cluster, binary.LittleEndian.Uint64(b[64:]), binary.LittleEndian.Uint64(b[72:])}, nil
 }

@@ -43,7 +43,7 @@ func newMembership(members []Member) (*membership, error) {
 			return nil, err
 		}
 		if i > 0 && m.members[i-1].ID == mem.ID {
-			return nil, ashlar.E("form group", ashlar.Invalid, mem.Name, errors.New("two members have one id"))
+			return nil, ashlar.E("create Raft group", ashlar.Invalid, mem.Name, errors.New("two members have the same ID"))
 		}
 		if mem.Learner {
 			m.conf.Learners = append(m.conf.Learners, mem.ID)
@@ -66,7 +66,7 @@ func compare(a, b uint64) int {
 
 func checkMember(m Member) error {
 	if m.ID == 0 || m.ID >= 1<<63 || len(m.Name) > memberTextMax || len(m.Addr) > memberTextMax {
-		return ashlar.E("check member", ashlar.Invalid, m.Name, fmt.Errorf("id %d", m.ID))
+		return ashlar.E("check member", ashlar.Invalid, m.Name, fmt.Errorf("invalid member ID %d, or name or address too long", m.ID))
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func (m *membership) apply(cc *raftpb.ConfChangeV2, index uint64) (*membership, 
 	ch := confchange.Changer{Tracker: tracker.MakeProgressTracker(1, 0), LastIndex: index}
 	cfg, prs, err := confchange.Restore(ch, m.conf)
 	if err != nil {
-		return nil, fmt.Errorf("membership %v: %w", m.conf, err)
+		return nil, fmt.Errorf("cannot restore Raft membership %v: %w", m.conf, err)
 	}
 	ch.Tracker.Config, ch.Tracker.Progress = cfg, prs
 	if cc.LeaveJoint() {
@@ -99,7 +99,7 @@ func (m *membership) apply(cc *raftpb.ConfChangeV2, index uint64) (*membership, 
 		cfg, _, err = ch.Simple(cc.Changes...)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("change membership %v by %v: %w", m.conf, cc, err)
+		return nil, fmt.Errorf("cannot change Raft membership %v with %v: %w", m.conf, cc, err)
 	}
 	ch.Tracker.Config = cfg
 	return m.withConf(ch.Tracker.ConfState(), cc)

@@ -164,16 +164,16 @@ func decodePacket(b []byte) (from, to uint64, messages []message, err error) {
 		return 0, 0, nil, ashlar.E("decode", ashlar.Corrupt, "packet", fmt.Errorf(format, args...))
 	}
 	if len(b) > PacketMax {
-		return bad("%d bytes", len(b))
+		return bad("packet size of %d bytes exceeds the limit", len(b))
 	}
 	r := &reader{b: b}
 	if v := r.byte(); v != packetVersion {
-		return bad("version %d", v)
+		return bad("unsupported packet version %d", v)
 	}
 	from, to = r.uvarint(), r.uvarint()
 	count := r.uvarint()
 	if r.bad || count > packetMessagesMax || count > uint64(len(r.b))/messageMin {
-		return bad("%d messages", count)
+		return bad("invalid message count %d", count)
 	}
 	messages = make([]message, 0, count)
 	for range count {
@@ -184,7 +184,7 @@ func decodePacket(b []byte) (from, to uint64, messages []message, err error) {
 		messages = append(messages, m)
 	}
 	if len(r.b) != 0 {
-		return bad("%d bytes after the last message", len(r.b))
+		return bad("%d unexpected bytes after the last message", len(r.b))
 	}
 	return from, to, messages, nil
 }

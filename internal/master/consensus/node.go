@@ -177,7 +177,7 @@ func (n *Node) fail(err error) {
 	if n.err == nil {
 		n.err = err
 		if !errors.Is(err, ErrStopped) {
-			n.log.Error("consensus: member stops", "member", n.cfg.ID, "err", err)
+			n.log.Error("consensus: this master stops because of an error", "member", n.cfg.ID, "err", err)
 		}
 	}
 	n.mu.Unlock()
@@ -205,7 +205,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	var err error
 	if n.ctx.Err() == nil {
 		if terr := n.TransferLeadership(ctx); terr != nil && !errors.Is(terr, ErrNotLeader) {
-			n.log.Info("consensus: leadership was not handed on", "err", terr)
+			n.log.Info("consensus: cannot transfer leadership before stopping", "err", terr)
 		}
 	}
 	return errors.Join(err, n.Kill())

@@ -41,7 +41,7 @@ func ImportCheckpoint(fsys vfs.FS, dir string, cluster ashlar.ClusterID, r io.Re
 		return nil, err
 	}
 	if _, ok := members.find(m.to); !ok {
-		return nil, ashlar.E("read checkpoint", ashlar.NotReady, "", errors.New("it is older than this member"))
+		return nil, ashlar.E("read checkpoint", ashlar.NotReady, "", errors.New("the checkpoint was created before this master joined the cluster"))
 	}
 	return &Checkpoint{Member: m.to, meta: m}, nil
 }
@@ -61,7 +61,7 @@ func (cp *Checkpoint) KeepLog(c Config) (err error) {
 	defer func() { err = errors.Join(err, l.Close()) }()
 	switch {
 	case st.Empty:
-		return fmt.Errorf("%w: it is missing", ErrLogLost)
+		return fmt.Errorf("%w: the log files are missing", ErrLogLost)
 	case cp.meta.index < st.Mark.Index:
 		return fmt.Errorf("the checkpoint ends at entry %d, before the start of the log at %d", cp.meta.index, st.Mark.Index)
 	case holds(st, cp.mark()):

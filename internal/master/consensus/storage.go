@@ -80,7 +80,7 @@ func (n *Node) loadState(st *wal.State, fresh bool) (applied uint64, err error) 
 		// the two, nothing was promised to anybody yet.
 		if !fresh && (n.incarnation > 2 || applied != 0) || fresh && applied != 0 && len(n.cfg.Bootstrap) == 0 {
 			return 0, ashlar.E("start consensus in", ashlar.Corrupt, n.cfg.Dir,
-				fmt.Errorf("%w: it is missing", ErrLogLost))
+				fmt.Errorf("%w: the log files are missing", ErrLogLost))
 		}
 		if err := n.firstMark(st, max(applied, bootstrapIndex)); err != nil {
 			return 0, err
@@ -103,7 +103,7 @@ func (n *Node) loadState(st *wal.State, fresh bool) (applied uint64, err error) 
 			lost = ErrLogLost
 		}
 		return 0, ashlar.E("start consensus in", ashlar.Corrupt, n.cfg.Dir,
-			fmt.Errorf("%w: the store is at entry %d, the log holds %d to %d", lost, applied, st.Mark.Index+1, last))
+			fmt.Errorf("%w: the metadata store is at entry %d, but the log contains entries %d to %d", lost, applied, st.Mark.Index+1, last))
 	}
 	return applied, n.fill(st, applied)
 }
@@ -131,7 +131,7 @@ func (n *Node) firstMark(st *wal.State, index uint64) error {
 			return err
 		}
 		if len(m.voters()) == 0 {
-			return ashlar.E("form group", ashlar.Invalid, "", fmt.Errorf("nobody has a vote"))
+			return ashlar.E("create Raft group", ashlar.Invalid, "", fmt.Errorf("the group has no voting member"))
 		}
 		st.Mark = wal.Mark{Index: index, Term: bootstrapTerm, Data: m.encode()}
 		st.Hard = wal.Hard{Term: bootstrapTerm, Commit: index}

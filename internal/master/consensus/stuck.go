@@ -48,9 +48,9 @@ func (n *Node) watchMembers(commit uint64) {
 	if !n.isStuck(n.cfg.ID) || n.transfer.to != 0 {
 		return
 	}
-	n.log.Error("consensus: this member's disk does not answer; leadership is handed on", "member", n.cfg.ID)
+	n.log.Error("consensus: the metadata disk of this master is unresponsive; transferring leadership to another master", "member", n.cfg.ID)
 	if err := n.beginTransfer(make(chan struct{})); err != nil {
-		n.log.Error("consensus: leadership was not handed on", "err", err)
+		n.log.Error("consensus: cannot transfer leadership away from the master with the unresponsive disk", "err", err)
 		n.behind[n.cfg.ID] = behind{} // again after a while
 	}
 }

@@ -95,7 +95,7 @@ func DecodeOps(b []byte) (ops []Op, rest []byte, err error) {
 	}
 	n, k := binary.Uvarint(b)
 	if k <= 0 || n > uint64(len(b)-k)/opMin {
-		return bad("count beyond the input")
+		return bad("the number of changes exceeds the size of the input")
 	}
 	b = b[k:]
 	str := func(limit uint64) ([]byte, bool) {
@@ -116,11 +116,11 @@ func DecodeOps(b []byte) (ops []Op, rest []byte, err error) {
 		b = b[1:]
 		var ok bool
 		if op.Key, ok = str(KeyMax); !ok {
-			return bad("key beyond the input or too long")
+			return bad("a key is truncated or too long")
 		}
 		if !op.Delete {
 			if op.Value, ok = str(ValueMax); !ok {
-				return bad("value beyond the input or too long")
+				return bad("a value is truncated or too long")
 			}
 		}
 		ops = append(ops, op)

@@ -29,7 +29,7 @@ func (s *Store) checkRead(err error) error {
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 		name, err = info.Path, info.Details
 	}
-	return s.damaged(ashlar.E("read store", ashlar.Corrupt, name, err))
+	return s.damaged(ashlar.E("read metadata store", ashlar.Corrupt, name, err))
 }
 
 func (s *Store) damaged(err error) error {
@@ -50,9 +50,9 @@ func isDamage(err error) bool {
 // openError describes an error of the engine while it opens dir.
 func openError(dir string, err error) error {
 	if !isDamage(err) {
-		return fmt.Errorf("open store %s: %w", dir, err)
+		return fmt.Errorf("cannot open metadata store %s: %w", dir, err)
 	}
-	return ashlar.E("open store", ashlar.Corrupt, dir, err)
+	return ashlar.E("open metadata store", ashlar.Corrupt, dir, err)
 }
 
 // readOnly calls f with the database in dir, which it does not change.
@@ -96,7 +96,7 @@ func (s *Store) checkManifest(dir string) error {
 		}
 		unnamed, err := unnamedTables(s.o.FS, dir, db)
 		if err == nil && len(unnamed) > 0 && s.o.MinApplied != nil && applied < s.o.MinApplied() {
-			err = fmt.Errorf("the manifest is incomplete: it does not name table %s", unnamed[0])
+			err = fmt.Errorf("the manifest is incomplete: it does not list table %s", unnamed[0])
 		}
 		return err
 	})
@@ -120,12 +120,12 @@ func (s *Store) verify(dir string) error {
 	if err := s.readOnly(dir, func(db *pebble.DB) error { return db.CheckLevels(nil) }); err != nil {
 		var errno syscall.Errno
 		if errors.As(err, &errno) && slices.Contains([]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOSPC}, errno) {
-			return fmt.Errorf("verify store %s: %w", s.o.Dir, err) // a shortage says nothing about the files
+			return fmt.Errorf("cannot verify metadata store %s: %w", s.o.Dir, err) // a shortage says nothing about the files
 		}
 		if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 			err = fmt.Errorf("table %s: %w", path.Base(info.Path), info.Details)
 		}
-		return ashlar.E("verify store", ashlar.Corrupt, s.o.Dir, err)
+		return ashlar.E("verify metadata store", ashlar.Corrupt, s.o.Dir, err)
 	}
 	return nil
 }

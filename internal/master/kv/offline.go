@@ -55,7 +55,7 @@ func Read(fsys vfs.FS, dir string, f func(k, v []byte) error) (applied uint64, u
 	}
 	defer func() { // the engine panics at some kinds of damage
 		if p := recover(); p != nil {
-			err = ashlar.E("read store", ashlar.Corrupt, live, fmt.Errorf("%v", p))
+			err = ashlar.E("read metadata store", ashlar.Corrupt, live, fmt.Errorf("%v", p))
 		}
 	}()
 	s := &Store{o: Options{FS: fsys, Dir: dir, Fatal: func(err error) { panic(err) }}, log: slog.New(slog.DiscardHandler)}
@@ -66,11 +66,11 @@ func Read(fsys vfs.FS, dir string, f func(k, v []byte) error) (applied uint64, u
 	o.ReadOnly, o.ErrorIfNotExists = true, true
 	db, err := pebble.Open(live, o)
 	if err != nil {
-		return 0, nil, ashlar.E("read store", ashlar.Corrupt, live, err)
+		return 0, nil, ashlar.E("read metadata store", ashlar.Corrupt, live, err)
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 	if err := db.CheckLevels(nil); err != nil {
-		return 0, nil, ashlar.E("read store", ashlar.Corrupt, live, err)
+		return 0, nil, ashlar.E("read metadata store", ashlar.Corrupt, live, err)
 	}
 	if applied, err = readApplied(db); err != nil {
 		return 0, nil, err
@@ -91,7 +91,7 @@ func Read(fsys vfs.FS, dir string, f func(k, v []byte) error) (applied uint64, u
 		}
 	}
 	if err := it.Close(); err != nil {
-		return applied, unnamed, ashlar.E("read store", ashlar.Corrupt, live, err)
+		return applied, unnamed, ashlar.E("read metadata store", ashlar.Corrupt, live, err)
 	}
 	return applied, unnamed, nil
 }
@@ -102,7 +102,7 @@ func Read(fsys vfs.FS, dir string, f func(k, v []byte) error) (applied uint64, u
 func unnamedTables(fsys vfs.FS, live string, db *pebble.DB) (out []string, err error) {
 	levels, err := db.SSTables()
 	if err != nil {
-		return nil, ashlar.E("read store", ashlar.Corrupt, live, err)
+		return nil, ashlar.E("read metadata store", ashlar.Corrupt, live, err)
 	}
 	named, newest := map[uint64]bool{}, uint64(0)
 	for _, tables := range levels {

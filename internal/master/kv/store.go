@@ -128,7 +128,7 @@ var systemPrefix = []byte{0xFF, 0xFF}
 var appliedKey = []byte("\xFF\xFFapplied")
 
 // ErrClosed is returned by every method after Close.
-var ErrClosed = errors.New("kv: store is closed")
+var ErrClosed = errors.New("the metadata store is closed")
 
 // Open opens or makes a store. Errors of kind WrongCluster and Version come
 // from its header; Busy means that another process has it. After an error of
@@ -167,7 +167,7 @@ func (s *Store) lockDir() (io.Closer, error) {
 	}
 	lock, err := s.o.FS.Lock(path.Join(s.o.Dir, lockName))
 	if vfs.Taken(err) {
-		err = ashlar.E("open store", ashlar.Busy, s.o.Dir, err)
+		err = ashlar.E("open metadata store", ashlar.Busy, s.o.Dir, err)
 	}
 	return lock, err
 }
@@ -211,7 +211,7 @@ func (s *Store) engineOptions() (*pebble.Options, *scheduler) {
 	listener := pebble.EventListener{
 		// The engine tries again, for ever; reading goes on meanwhile.
 		BackgroundError: func(err error) {
-			s.log.Error("store: background work failed, trying again", "err", s.checkRead(err))
+			s.log.Error("a background flush or compaction of the metadata store failed and will be retried", "err", s.checkRead(err))
 			p.failed()
 		},
 		// The default ends the process. The read that found the damage returns it.
@@ -249,7 +249,7 @@ func readApplied(r pebble.Reader) (uint64, error) {
 		return 0, err
 	}
 	if len(v) != 8 {
-		return 0, ashlar.E("open store", ashlar.Corrupt, "applied index", fmt.Errorf("%d bytes", len(v)))
+		return 0, ashlar.E("open metadata store", ashlar.Corrupt, "applied index", fmt.Errorf("the value has %d bytes, expected 8", len(v)))
 	}
 	return binary.LittleEndian.Uint64(v), nil
 }
@@ -295,7 +295,7 @@ func (s *Store) Apply(ops []Op, appliedIndex uint64) error {
 	}
 	defer in.release()
 	if at := s.applied.Load(); appliedIndex <= at {
-		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("index %d, but %d is applied", appliedIndex, at))
+		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("cannot apply index %d, because index %d is already applied", appliedIndex, at))
 	}
 	b := in.db.NewBatch()
 	defer b.Close()
@@ -325,9 +325,9 @@ func (s *Store) Apply(ops []Op, appliedIndex uint64) error {
 func checkKey(key []byte) error {
 	switch {
 	case len(key) == 0 || len(key) > KeyMax:
-		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("key of %d bytes", len(key)))
+		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("invalid key length of %d bytes", len(key)))
 	case len(key) >= 2 && key[0] == systemPrefix[0] && key[1] == systemPrefix[1]:
-		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("key %q is the store's own", key))
+		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("key %q is reserved for internal use by the store", key))
 	}
 	return nil
 }
@@ -371,7 +371,7 @@ func (s *Store) Flushed() (uint64, error) {
 		return at, nil
 	}
 	if err := in.db.Flush(); err != nil {
-		return 0, fmt.Errorf("flush store: %w", err)
+		return 0, fmt.Errorf("cannot flush the metadata store: %w", err)
 	}
 	for {
 		old := s.flushed.Load()

@@ -46,7 +46,7 @@ type Recall struct {
 }
 
 // Error implements error.
-func (*Recall) Error() string { return "leases have to be recalled" }
+func (*Recall) Error() string { return "leases must first be recalled from other clients" }
 
 // AsRecall returns the Recall in an error's chain, nil if there is none.
 func AsRecall(err error) *Recall {

@@ -16,7 +16,7 @@ func (c *check) documents(prefix string) {
 	case !strings.HasPrefix(prefix, images):
 		c.forAdministrators()
 	case prefix != images && !c.hasImage(prefix):
-		c.refuse(ashlar.Permission, "is not for the images of that pool")
+		c.refuse(ashlar.Permission, "has no access to the images of this pool")
 	}
 }
 
@@ -27,19 +27,19 @@ func (c *check) locks(name string, mode wire.LockMode) {
 		c.changes()
 	}
 	if strings.HasPrefix(name, images) && mode != wire.EX && mode != wire.NoLock { // who holds it at all is its owner
-		c.refuse(ashlar.Permission, "has the lock of an image alone, or not at all")
+		c.refuse(ashlar.Permission, "can lock an image only in exclusive mode")
 	}
 	if _, held := c.tx.Get(key.Namer(c.op.Session, name)); held { // its volume may have another name by now
 		return
 	}
 	if uuid, ok := strings.CutPrefix(name, images); ok {
 		if c.changes(); c.key.Squash || !c.hasUUID(uuid) {
-			c.refuse(ashlar.Permission, "may not own that image")
+			c.refuse(ashlar.Permission, "is not allowed to open this image as its owner")
 		}
 		return
 	}
 	if volume, _, ok := strings.Cut(name, ":"); !ok || !c.hasNamed(volume) {
-		c.refuse(ashlar.Permission, "may not administer, and takes only locks called VOLUME:NAME after a volume that it is for")
+		c.refuse(ashlar.Permission, "is not an administrator key, so it can use only locks named VOLUME:NAME, where VOLUME is a volume that it can access")
 	}
 }
 

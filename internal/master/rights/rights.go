@@ -64,7 +64,7 @@ func (c *check) refuse(kind ashlar.Kind, format string, args ...any) {
 }
 
 func (c *check) forAdministrators() {
-	c.refuse(ashlar.Permission, "may not administer: that takes one of `ashlar key create --admin`")
+	c.refuse(ashlar.Permission, "is not an administrator key; create one with `ashlar key create --admin`")
 }
 
 // inode returns an inode, nil if there is none.
@@ -98,7 +98,7 @@ func (c *check) hasNamed(volume string) bool {
 // finds refuses other volumes, without telling which there are.
 func (c *check) finds(m *wire.FindVolume) {
 	if len(c.key.Volumes) > 0 && !c.hasNamed(m.Name) {
-		c.refuse(ashlar.Permission, "is not for volume %s: `ashlar volume list` shows those that it is for", ashlar.Printable(m.Name))
+		c.refuse(ashlar.Permission, "has no access to volume %s; `ashlar volume list` shows the volumes that it can access", ashlar.Printable(m.Name))
 	}
 }
 
@@ -109,7 +109,7 @@ func (c *check) sees(inos ...ashlar.Inode) {
 	}
 	for _, ino := range inos {
 		if i := c.inode(ino); i != nil && !c.hasVolume(i.Volume) {
-			c.refuse(ashlar.Permission, "is not for that volume")
+			c.refuse(ashlar.Permission, "has no access to this volume")
 		}
 	}
 }
@@ -117,11 +117,11 @@ func (c *check) sees(inos ...ashlar.Inode) {
 // changes is sees for a change, or for keeping readers out.
 func (c *check) changes(inos ...ashlar.Inode) {
 	if c.sees(inos...); c.key.ReadOnly {
-		c.refuse(ashlar.ReadOnly, "may only read")
+		c.refuse(ashlar.ReadOnly, "is read-only")
 	}
 	for _, ino := range inos {
 		if _, hidden := c.imagePool(ino); hidden {
-			c.refuse(ashlar.Permission, "may not administer, and changes no file of images: it writes to an image as its owner")
+			c.refuse(ashlar.Permission, "is not an administrator key, so it cannot modify image files directly; open the image as its owner to write to it")
 		}
 	}
 }

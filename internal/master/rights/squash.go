@@ -61,7 +61,7 @@ func (c *check) writes(ino ashlar.Inode) {
 		return
 	}
 	if i := c.inode(ino); i != nil && reach(c.key, &i.Attr)&mayWrite == 0 {
-		c.refuse(ashlar.Permission, "squashes root, and nobody else may write to the file")
+		c.refuse(ashlar.Permission, "maps root to nobody, and the file's permissions allow no other user to write")
 	}
 }
 
@@ -78,6 +78,6 @@ func (c *check) setsAttr(m *wire.SetAttr) {
 // journals is changes for those whose permission only the client checks.
 func (c *check) journals(inos ...ashlar.Inode) {
 	if c.changes(inos...); c.key.Squash {
-		c.refuse(ashlar.Permission, "squashes root: the masters make its changes")
+		c.refuse(ashlar.Permission, "maps root to nobody, so it cannot batch metadata changes on the client")
 	}
 }

@@ -158,8 +158,8 @@ func TestOnlyProgramsOfTheNodesOwnerRun(t *testing.T) {
 	run("sms", "no such file")
 	run("sms", "", os.Mkdir(dir, 0o755), os.WriteFile(file, []byte("#!/bin/sh\n{ echo \"$1|$2\"; cat; } >>\"$0.out\"\n"), 0o755))
 	run("link", "symbolic link", os.Symlink(file, filepath.Join(dir, "link")))
-	run("sms", "others may change", os.Chmod(file, 0o775))
-	run("sms", "others may change", os.Chmod(file, 0o755), os.Chmod(dir, 0o777))
+	run("sms", "other users can modify", os.Chmod(file, 0o775))
+	run("sms", "other users can modify", os.Chmod(file, 0o755), os.Chmod(dir, 0o777))
 	r, _ := New(n).Deliver(t.Context(), &wire.DeliverAlert{JSON: encode(parcel{Receiver{Name: "r", Kind: Program, Program: "../" + ProgramsDir + "/sms"}, *m})})
 	if r.Done || !strings.Contains(r.Problem, "without a directory") {
 		t.Errorf("a path is answered %+v", r)

@@ -50,12 +50,12 @@ func Invite(s *rpc.Server, node *config.Serve, ring *trust.Ring, leader Leader, 
 func (i *inviter) makeToken(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	valid := time.Duration(r.Msg.(*wire.MakeToken).Valid)
 	if valid <= 0 || valid > ValidMax {
-		return nil, ashlar.E("token", ashlar.Invalid, valid.String(), fmt.Errorf("one is good for a time above 0 and up to %v", ValidMax))
+		return nil, ashlar.E("token", ashlar.Invalid, valid.String(), fmt.Errorf("the validity period must be greater than 0 and at most %v", ValidMax))
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if len(i.tokens) >= TokensMax {
-		return nil, ashlar.E("token", ashlar.Busy, "", fmt.Errorf("%s has made %d that are not over, which is the limit", i.node.Name, TokensMax))
+		return nil, ashlar.E("token", ashlar.Busy, "", fmt.Errorf("node %s has reached the limit of %d unexpired join tokens; wait until one expires", i.node.Name, TokensMax))
 	}
 	t := &wire.Token{Addr: i.node.Advertise}
 	_, _ = rand.Read(t.Secret[:]) // never fails
@@ -78,9 +78,9 @@ func (i *inviter) take(h *wire.Holder, m *wire.Join) (*invitation, error) {
 	v := i.tokens[h.ID]
 	switch {
 	case v == nil || h.Kind != wire.HolderToken:
-		return nil, ashlar.E("join", ashlar.Auth, "", errors.New("the token is over"))
+		return nil, ashlar.E("join", ashlar.Auth, "", errors.New("the join token has expired; create a new one with `ashlar node token`"))
 	case v.used != nil:
-		return nil, ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the token was used, by %s", v.used.Name))
+		return nil, ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was already used by %s", v.used.Name))
 	case len(m.PublicKey) > 0:
 		v.used = m
 	}
@@ -104,7 +104,7 @@ func (i *inviter) join(ctx context.Context, r *rpc.Request) (wire.Message, error
 		return nil, err
 	}
 	if i.ring.Admits(&v.by.Holder, v.by.Addr) != nil {
-		return nil, ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the token was made by %v, which is no longer let in", v.by.Holder))
+		return nil, ashlar.E("join", ashlar.Auth, "", fmt.Errorf("the join token was created by %v, which is no longer authorized", v.by.Holder))
 	}
 	if len(m.PublicKey) == 0 {
 		return out, nil

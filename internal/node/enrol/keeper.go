@@ -94,7 +94,7 @@ func (k *Keeper) persevere(ctx context.Context, f func(context.Context) error) {
 		}
 		if err.Error() != said && !errors.Is(err, ashlar.Unsupported) { // by a leader of an older release
 			said = err.Error()
-			k.conf.Logger.Warn("the node's certificate is not kept up to date", "err", err)
+			k.conf.Logger.Warn("cannot update the node's certificate or trust settings; retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -149,7 +149,7 @@ func (k *Keeper) renew(ctx context.Context) error {
 		return err
 	}
 	k.conf.Ring.SetCredential(c)
-	k.conf.Logger.Info("the node has a new certificate", "key", c.Holder.ID.String())
+	k.conf.Logger.Info("the node received a new certificate", "key", c.Holder.ID.String())
 	return k.save()
 }
 

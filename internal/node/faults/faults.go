@@ -38,7 +38,7 @@ const Env = "ASHLAR_FAULTS"
 
 // Struck is the message in the log when a rule strikes for the first time; its
 // attribute "rule" is the rule as it was written.
-const Struck = "an injected fault strikes"
+const Struck = "an injected fault was triggered"
 
 // Limits and times.
 const (
@@ -73,7 +73,7 @@ func Open(ctx context.Context, file string, log *slog.Logger) (*Set, error) {
 		return nil, fmt.Errorf("%s=%s: %w", Env, file, err)
 	}
 	s := &Set{clock: clock.NewShifted(clock.Real), log: log}
-	log.Warn("FAULT INJECTION IS ON: disks and clock of this process lie and fail on purpose; unset "+Env+" if this is not a test",
+	log.Warn("FAULT INJECTION IS ON: this process simulates disk and clock faults; unset "+Env+" if this is not a test",
 		"file", file)
 	s.set(p)
 	go s.follow(ctx, file, text)
@@ -96,7 +96,7 @@ func read(file string) ([]byte, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, FileMax+1))
 	if err == nil && len(b) > FileMax {
-		err = fmt.Errorf("more than %d bytes of rules", FileMax)
+		err = fmt.Errorf("the rules exceed the limit of %d bytes", FileMax)
 	}
 	return b, err
 }
@@ -125,7 +125,7 @@ func (s *Set) follow(ctx context.Context, file string, text []byte) {
 		}
 		if err != nil {
 			if msg := err.Error(); msg != told {
-				s.log.Error("the rules of fault injection cannot be read; the earlier ones stay", "file", file, "err", err)
+				s.log.Error("cannot read the fault injection rules; the previous rules stay in effect", "file", file, "err", err)
 				told = msg
 			}
 			continue
@@ -145,7 +145,7 @@ func (s *Set) set(p *plan) {
 	}
 	s.over = make(chan struct{})
 	s.mu.Unlock()
-	s.log.Warn("injected faults now", "rules", p.lines)
+	s.log.Warn("fault injection rules updated", "rules", p.lines)
 }
 
 // strike notes that a rule did something, in the log when it is the first time

@@ -22,38 +22,38 @@ import (
 
 func TestWrongRulesAreRefusedByLine(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
-		{"disc /a full", `line 1: "disc /a full": no rule "disc"`},
+		{"disc /a full", `line 1: "disc /a full": unknown rule "disc"`},
 		{"# fine\n\nclock", "line 3"},
-		{"clock 1", "want a duration"},
-		{"clock +200000h", "farther than"},
-		{"clock +1h now", "want clock and how far"},
-		{"disk", "want disk, an absolute path"},
-		{"disk /a", "want disk, an absolute path"},
+		{"clock 1", "expected a duration"},
+		{"clock +200000h", "exceeds the limit"},
+		{"clock +1h now", "a clock rule needs one offset"},
+		{"disk", "a disk rule needs an absolute path"},
+		{"disk /a", "a disk rule needs an absolute path"},
 		{"disk a full", "not an absolute path"},
-		{"disk /a empty", `no operation "empty"`},
-		{"disk /a full now", `"now" is too much`},
-		{"disk /a readonly every 2", `"every 2" is too much`},
-		{"disk /a read", "want error, stall or flip"},
-		{"disk /a read fail", `does not "fail"`},
-		{"disk /a sync stall", "want a time"},
-		{"disk /a sync stall -1s", "want a duration"},
+		{"disk /a empty", `unknown fault "empty"`},
+		{"disk /a full now", `unexpected text "now"`},
+		{"disk /a readonly every 2", `unexpected text "every 2"`},
+		{"disk /a read", "expected error, stall or flip"},
+		{"disk /a read fail", `unknown fault "fail"`},
+		{"disk /a sync stall", "expected a duration after stall"},
+		{"disk /a sync stall -1s", "expected a positive duration"},
 		{"disk /a sync stall 1h", "at most"},
-		{"disk /a write error often", "want every N"},
-		{"disk /a write error every", "want every N"},
-		{"disk /a write error every 0", "want a number"},
-		{"disk /a write error every 3 times", `"times" is too much`},
-		{"disk /a write error chance", "want every N, chance P%"},
-		{"disk /a write error chance 5", "want a percentage"},
-		{"disk /a write error chance 0%", "want a percentage"},
-		{"disk /a write error chance 101%", "want a percentage"},
-		{"disk /a write error chance NaN%", "want a percentage"},
-		{"disk /a write error chance 5% every 3", `"every 3" is too much`},
-		{"disk /a write flip", "only what is read is flipped"},
-		{"disk /a any flip", "only what is read is flipped"},
-		{"disk /a read flip 3", "want every N"},
-		{"disk /a free", "want a size after free"},
+		{"disk /a write error often", "expected every N"},
+		{"disk /a write error every", "expected every N"},
+		{"disk /a write error every 0", "expected a number"},
+		{"disk /a write error every 3 times", `unexpected text "times"`},
+		{"disk /a write error chance", "expected every N, chance P%"},
+		{"disk /a write error chance 5", "expected a percentage"},
+		{"disk /a write error chance 0%", "expected a percentage"},
+		{"disk /a write error chance 101%", "expected a percentage"},
+		{"disk /a write error chance NaN%", "expected a percentage"},
+		{"disk /a write error chance 5% every 3", `unexpected text "every 3"`},
+		{"disk /a write flip", "flip applies only to reads"},
+		{"disk /a any flip", "flip applies only to reads"},
+		{"disk /a read flip 3", "expected every N"},
+		{"disk /a free", "expected a size after free"},
 		{"disk /a free lots", `"lots" is not a size`},
-		{"disk /a free 1 MiB", `"MiB" is too much`},
+		{"disk /a free 1 MiB", `unexpected text "MiB"`},
 	} {
 		if _, err := parse([]byte(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q: %v, want %q", c.text, err, c.want)
@@ -313,7 +313,7 @@ func TestAFileThatIsMissingAtTheStartIsRefused(t *testing.T) {
 	if err := os.WriteFile(file, make([]byte, FileMax+1), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(t.Context(), file, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "more than") {
+	if _, err := Open(t.Context(), file, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "exceed the limit") {
 		t.Errorf("a large file: %v", err)
 	}
 }

@@ -136,19 +136,19 @@ func (p *plan) line(w []string) error {
 		p.rules = append(p.rules, r)
 		return err
 	}
-	return fmt.Errorf("no rule %q; there are clock and disk", w[0])
+	return fmt.Errorf("unknown rule %q: expected clock or disk", w[0])
 }
 
 func (p *plan) clock(w []string) error {
 	if len(w) != 1 {
-		return errors.New("want clock and how far: clock +1h")
+		return errors.New("a clock rule needs one offset, for example: clock +1h")
 	}
 	d, err := time.ParseDuration(w[0])
 	if err != nil {
-		return fmt.Errorf("how far %q: want a duration such as +1h or -90s", w[0])
+		return fmt.Errorf("invalid clock offset %q: expected a duration such as +1h or -90s", w[0])
 	}
 	if d.Abs() > shiftMax {
-		return fmt.Errorf("%v is farther than %v", d, shiftMax)
+		return fmt.Errorf("the clock offset %v exceeds the limit of %v", d, shiftMax)
 	}
 	p.shift = d
 	return nil
@@ -156,7 +156,7 @@ func (p *plan) clock(w []string) error {
 
 func parseDisk(w []string) (*rule, error) {
 	if len(w) < 2 {
-		return nil, errors.New("want disk, an absolute path and what happens: disk /srv/d1 full")
+		return nil, errors.New("a disk rule needs an absolute path and a fault, for example: disk /srv/d1 full")
 	}
 	if !strings.HasPrefix(w[0], "/") {
 		return nil, fmt.Errorf("%q is not an absolute path", w[0])
@@ -175,7 +175,7 @@ func parseDisk(w []string) (*rule, error) {
 	}
 	var ok bool
 	if r.kinds, ok = operations[w[0]]; !ok {
-		return nil, fmt.Errorf("no operation %q; there are full, free, readonly, and error, stall or flip of read, write, sync or any", w[0])
+		return nil, fmt.Errorf("unknown fault %q: expected full, free, readonly, or an operation (read, write, sync or any) followed by error, stall or flip", w[0])
 	}
 	return r, r.operation(w[1:])
 }
@@ -183,11 +183,11 @@ func parseDisk(w []string) (*rule, error) {
 // least parses what follows free.
 func (r *rule) least(w []string) (err error) {
 	if len(w) == 0 {
-		return errors.New("want a size after free: free 1MiB")
+		return errors.New("expected a size after free, for example: free 1MiB")
 	}
 	r.scarce = true
 	if r.free, err = config.ParseSize(w[0]); err != nil {
-		return fmt.Errorf("free: %w", err)
+		return fmt.Errorf("invalid size after free: %w", err)
 	}
 	return surplus(w[1:])
 }
@@ -195,27 +195,27 @@ func (r *rule) least(w []string) (err error) {
 // operation parses what follows OPS.
 func (r *rule) operation(w []string) error {
 	if len(w) == 0 {
-		return errors.New("want error, stall or flip after the operation")
+		return errors.New("expected error, stall or flip after the operation")
 	}
 	switch w[0] {
 	case "error":
 		r.err, w = syscall.EIO, w[1:]
 	case "stall":
 		if len(w) < 2 {
-			return errors.New("want a time after stall: stall 300ms")
+			return errors.New("expected a duration after stall, for example: stall 300ms")
 		}
 		d, err := time.ParseDuration(w[1])
 		if err != nil || d <= 0 || d > StallMax {
-			return fmt.Errorf("stall %q: want a duration, at most %v", w[1], StallMax)
+			return fmt.Errorf("invalid stall time %q: expected a positive duration of at most %v", w[1], StallMax)
 		}
 		r.stall, w = d, w[2:]
 	case "flip":
 		if r.kinds != errfs.Read {
-			return errors.New("only what is read is flipped: read flip")
+			return errors.New("flip applies only to reads: use read flip")
 		}
 		r.flip, w = true, w[1:]
 	default:
-		return fmt.Errorf("an operation does not %q; there are error, stall and flip", w[0])
+		return fmt.Errorf("unknown fault %q after the operation: expected error, stall or flip", w[0])
 	}
 	if len(w) == 0 {
 		return nil
@@ -226,20 +226,20 @@ func (r *rule) operation(w []string) error {
 // often parses how often a rule strikes.
 func (r *rule) often(w []string) error {
 	if len(w) < 2 || w[0] != "every" && w[0] != "chance" {
-		return fmt.Errorf("%q: want every N, chance P%%, or nothing", strings.Join(w, " "))
+		return fmt.Errorf("invalid frequency %q: expected every N, chance P%%, or nothing", strings.Join(w, " "))
 	}
 	if w[0] == "chance" {
 		text, ok := strings.CutSuffix(w[1], "%")
 		p, err := strconv.ParseFloat(text, 64)
 		if !ok || err != nil || !(p > 0 && p <= 100) {
-			return fmt.Errorf("chance %q: want a percentage above 0%% and up to 100%%", w[1])
+			return fmt.Errorf("invalid chance %q: expected a percentage above 0%% and up to 100%%", w[1])
 		}
 		r.every, r.chance = 0, p/100
 		return surplus(w[2:])
 	}
 	n, err := strconv.ParseInt(w[1], 10, 64)
 	if err != nil || n < 1 || n > everyMax {
-		return fmt.Errorf("every %q: want a number from 1 to %d", w[1], everyMax)
+		return fmt.Errorf("invalid count %q after every: expected a number from 1 to %d", w[1], everyMax)
 	}
 	r.every = n
 	return surplus(w[2:])
@@ -250,5 +250,5 @@ func surplus(w []string) error {
 	if len(w) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%q is too much", strings.Join(w, " "))
+	return fmt.Errorf("unexpected text %q at the end of the rule", strings.Join(w, " "))
 }

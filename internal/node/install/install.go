@@ -61,7 +61,7 @@ func Run(ctx context.Context, o Config) (*Result, error) {
 		ServeFile: filepath.Join(dir, "ashlar.toml"), ClientFile: filepath.Join(dir, "client.toml"), SecretFile: filepath.Join(dir, "secret"),
 	}
 	if _, err := os.Stat(r.ServeFile); !errors.Is(err, fs.ErrNotExist) {
-		return nil, cmderr.Hintf(ashlar.E("install", ashlar.Exist, r.ServeFile, nil), "edit it, or remove it first to begin anew")
+		return nil, cmderr.Hintf(ashlar.E("install", ashlar.Exist, r.ServeFile, nil), "edit the existing file, or remove it to install from scratch")
 	}
 	if o.Guest != nil { // after all checks, because it uses up the token
 		if secret, err = o.useToken(ctx, s); err != nil {
@@ -88,13 +88,13 @@ func Run(ctx context.Context, o Config) (*Result, error) {
 func (o *Config) useToken(ctx context.Context, s *config.Serve) (secret []byte, err error) {
 	file := config.TrustFile(s.Data)
 	if _, err := enrol.Open(file, s.Cluster, s.Name, nil); errors.Is(err, ashlar.WrongCluster) {
-		return nil, cmderr.Hintf(err, "a node of another cluster has this directory: name another by --data")
+		return nil, cmderr.Hintf(err, "the data directory belongs to a node of another cluster; choose a different directory with --data")
 	}
 	if err := o.makeDirs(); err != nil {
 		return nil, err
 	}
 	secret, err = o.Guest.Join(ctx, s.Name, file)
-	return secret, cmderr.Hintf(err, "`ashlar node token` on a node makes another")
+	return secret, cmderr.Hintf(err, "to create a new token, run `ashlar node token` on an existing node")
 }
 
 func (o *Config) makeDirs() error {
@@ -120,8 +120,8 @@ func writeNew(file string, b []byte, mode fs.FileMode, secret []byte) error {
 		return err
 	}
 	if !slices.Equal(have, secret) {
-		return cmderr.Hintf(ashlar.E("install", ashlar.Exist, file, errors.New("it is the secret of another cluster")),
-			"to join that cluster give --join; to make a new one remove the file")
+		return cmderr.Hintf(ashlar.E("install", ashlar.Exist, file, errors.New("the file contains the secret of another cluster")),
+			"to join that cluster, use --join; to create a new cluster, remove the file first")
 	}
 	return nil
 }
@@ -129,10 +129,10 @@ func writeNew(file string, b []byte, mode fs.FileMode, secret []byte) error {
 // serveConfig validates o and returns the node's configuration and the cluster secret.
 func (o *Config) serveConfig() (*config.Serve, []byte, error) {
 	if !config.ValidName(o.Name) {
-		return nil, nil, cmderr.Usagef("--name %q: %s", o.Name, config.NameRule)
+		return nil, nil, cmderr.Usagef("invalid --name %q: %s", o.Name, config.NameRule)
 	}
 	if (o.Join == "") == (len(o.Masters) == 0) {
-		return nil, nil, cmderr.Usagef("give --masters to make a cluster, or --join to join one")
+		return nil, nil, cmderr.Usagef("specify either --masters to create a cluster or --join to join an existing cluster")
 	}
 	data, err := filepath.Abs(o.Data)
 	if err != nil {
@@ -152,7 +152,7 @@ func (o *Config) serveConfig() (*config.Serve, []byte, error) {
 		s.Advertise = o.Addr
 	}
 	if s.Advertise == "" {
-		return nil, nil, cmderr.Usagef("%s is not among the masters; give --addr HOST:PORT", o.Name)
+		return nil, nil, cmderr.Usagef("node %s is not one of the masters, so you must specify its address with --addr HOST:PORT", o.Name)
 	}
 	if o.Gateway || len(o.Portals) > 0 {
 		s.Gateway = &config.Gateway{Portals: o.Portals}
@@ -161,10 +161,10 @@ func (o *Config) serveConfig() (*config.Serve, []byte, error) {
 		}
 	}
 	if !s.Master && !s.Chunkserver && s.Gateway == nil {
-		return nil, nil, cmderr.Usagef("%s would have no role: name it in --masters, or give it a --disk or --gateway", o.Name)
+		return nil, nil, cmderr.Usagef("node %s would have no role; list it in --masters, or add --disk or --gateway", o.Name)
 	}
 	if _, err := config.ParseMaster(o.Name + "=" + s.Advertise); err != nil {
-		return nil, nil, cmderr.Usagef("--addr: %v", err)
+		return nil, nil, cmderr.Usagef("invalid --addr: %v", err)
 	}
 	s.Listen = s.Advertise
 	for _, d := range o.Disks {
@@ -184,7 +184,7 @@ func (o *Config) setCluster(s *config.Serve) (secret []byte, err error) {
 		for _, m := range o.Masters {
 			p, err := config.ParseMaster(m)
 			if err != nil {
-				return nil, cmderr.Usagef("--masters: %v", err)
+				return nil, cmderr.Usagef("invalid --masters: %v", err)
 			}
 			s.Masters = append(s.Masters, p)
 		}
@@ -207,10 +207,10 @@ func (o *Config) setCluster(s *config.Serve) (secret []byte, err error) {
 		return nil, err
 	}
 	if c.Key != nil {
-		return nil, cmderr.Hintf(cmderr.Usagef("%s is the key of a client", o.Join), "a node joins by a token of `ashlar node token`")
+		return nil, cmderr.Hintf(cmderr.Usagef("%s contains a client key, which a node cannot use to join", o.Join), "run `ashlar node token` on an existing node and pass the token to --join")
 	}
 	if c.Cluster.IsZero() || len(c.Named) == 0 {
-		return nil, fmt.Errorf("%s does not name cluster and masters as name=host:port; take the one that the first node's install wrote", o.Join)
+		return nil, fmt.Errorf("%s must contain the cluster ID and the masters as name=host:port; use the client file that `ashlar install` wrote on the first node", o.Join)
 	}
 	s.Cluster, s.Masters = c.Cluster, c.Named
 	return c.Secret, nil

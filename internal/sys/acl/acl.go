@@ -66,14 +66,14 @@ type List []Entry
 // Parse reads a list, empty for one without entries.
 func Parse(b []byte) (List, error) {
 	if len(b) < headerSize || (len(b)-headerSize)%entrySize != 0 {
-		return nil, fmt.Errorf("an access control list of %d bytes", len(b))
+		return nil, fmt.Errorf("invalid ACL length of %d bytes", len(b))
 	}
 	if v := binary.LittleEndian.Uint32(b); v != version {
-		return nil, fmt.Errorf("access control list of version %d", v)
+		return nil, fmt.Errorf("unsupported ACL version %d", v)
 	}
 	n := (len(b) - headerSize) / entrySize
 	if n > EntriesMax {
-		return nil, fmt.Errorf("access control list of %d entries, at most %d", n, EntriesMax)
+		return nil, fmt.Errorf("the ACL has %d entries, but the limit is %d", n, EntriesMax)
 	}
 	l := make(List, 0, n)
 	for b = b[headerSize:]; len(b) > 0; b = b[entrySize:] {
@@ -96,17 +96,17 @@ func (l List) check() error {
 		single := e.Tag != User && e.Tag != NamedGroup
 		switch {
 		case e.Perm&^(Read|Write|Execute) != 0:
-			return fmt.Errorf("permissions %o of entry %d", e.Perm, i)
+			return fmt.Errorf("invalid permissions %o in ACL entry %d", e.Perm, i)
 		case e.Tag != Owner && e.Tag != User && e.Tag != Group && e.Tag != NamedGroup && e.Tag != Mask && e.Tag != Other:
-			return fmt.Errorf("tag %x of entry %d", e.Tag, i)
+			return fmt.Errorf("unknown tag %x in ACL entry %d", e.Tag, i)
 		case i > 0 && e.Tag < l[i-1].Tag, single && seen&e.Tag != 0:
-			return errors.New("entries out of order")
+			return errors.New("the ACL entries are out of order or duplicated")
 		}
 		seen |= e.Tag
 	}
 	const least = Owner | Group | Other
 	if seen&least != least || seen&(User|NamedGroup) != 0 && seen&Mask == 0 {
-		return errors.New("an entry is missing")
+		return errors.New("the ACL lacks a required owner, group, other or mask entry")
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func Check(ctx context.Context, format, name string) error {
 		return checkLength(ctx, format, name)
 	}
 	first, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
-	return fmt.Errorf("the %s file cannot be read, and may be incomplete or damaged: qemu-img check: %w: %s", format, err, first)
+	return fmt.Errorf("cannot read the %s file, which may be incomplete or damaged: qemu-img check: %w: %s", format, err, first)
 }
 
 // checkLength fails if a container refers to data beyond its end. `qemu-img check` accepts an incomplete last
@@ -64,7 +64,7 @@ func checkLength(ctx context.Context, format, name string) error {
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("the %s file cannot be read, and may be incomplete or damaged: qemu-img map: %w: %s", format, err, strings.TrimSpace(stderr.String()))
+		return fmt.Errorf("cannot read the %s file, which may be incomplete or damaged: qemu-img map: %w: %s", format, err, strings.TrimSpace(stderr.String()))
 	}
 	var extents []struct {
 		Data   bool   `json:"data"`
@@ -72,7 +72,7 @@ func checkLength(ctx context.Context, format, name string) error {
 		Offset *int64 `json:"offset"` // in the file; absent for compressed data
 	}
 	if err := json.Unmarshal(out, &extents); err != nil {
-		return fmt.Errorf("qemu-img map: %w", err)
+		return fmt.Errorf("cannot parse the output of qemu-img map: %w", err)
 	}
 	want := size
 	if format == "vhdx" { // qemu-img reports no offsets for it, and checks only whole sectors
@@ -131,7 +131,7 @@ func runConversion(cmd *exec.Cmd, progress func(percent uint64)) error {
 		}
 	}
 	if err := cmd.Wait(); err != nil {
-		return fmt.Errorf("qemu-img convert: %w: %s", err, strings.TrimSpace(stderr.String()))
+		return fmt.Errorf("qemu-img convert failed: %w: %s", err, strings.TrimSpace(stderr.String()))
 	}
 	return nil
 }

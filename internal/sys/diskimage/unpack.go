@@ -52,7 +52,7 @@ func Unpack(r io.Reader) (*Stream, error) {
 		r = decompressor{r, s.Format.Name}
 	}
 	s.Close()
-	return nil, fmt.Errorf("the file is compressed more than %d times", layersMax)
+	return nil, fmt.Errorf("the file has more than %d nested layers of compression", layersMax)
 }
 
 func (s *Stream) decompress(r io.Reader) (io.Reader, error) {

@@ -59,10 +59,10 @@ func Guarded(name string) error {
 		return err
 	}
 	if info.Mode()&os.ModeSymlink != 0 {
-		return fmt.Errorf("%s is not run: it is a symbolic link", name)
+		return fmt.Errorf("refusing to run %s because it is a symbolic link", name)
 	}
 	if info.Mode().Perm()&0o022 != 0 || !owned(info) {
-		return fmt.Errorf("%s is not run: others may change it", name)
+		return fmt.Errorf("refusing to run %s because other users can modify it; check its owner and run `chmod go-w` on it", name)
 	}
 	return nil
 }

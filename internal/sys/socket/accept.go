@@ -110,7 +110,7 @@ func (a *Acceptor) Take(c net.Conn) *Slot {
 	n := s.queue()
 	a.mu.Unlock()
 	if n > 0 {
-		a.log.Warn("connections that had yet to say who they are made room for newer ones", "limit", a.halfMax, "closed", n, "addr", c.RemoteAddr())
+		a.log.Warn("too many unauthenticated connections; closed the oldest to accept new ones", "limit", a.halfMax, "closed", n, "addr", c.RemoteAddr())
 	}
 	return s
 }
@@ -191,7 +191,7 @@ func (s *Slot) Admit() bool {
 	ok := s.state == admitted
 	a.mu.Unlock()
 	if full {
-		a.log.Warn("connection refused: too many", "limit", a.max, "addr", s.c.RemoteAddr())
+		a.log.Warn("rejected a connection because the connection limit is reached", "limit", a.max, "addr", s.c.RemoteAddr())
 	}
 	return ok
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrGuard is returned by a reader whose guard said no.
-var ErrGuard = errors.New("the guard of the connection refuses")
+var ErrGuard = errors.New("the connection's read guard rejected the read")
 
 // NewReader returns a reader of c, which is used by one goroutine at a time. If
 // guard is not nil it is asked whenever bytes have arrived, before they are handed

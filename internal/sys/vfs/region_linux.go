@@ -47,7 +47,7 @@ func (osFS) Region(name string, size int) (Region, error) {
 func mapRegion(name string, size int) (*osRegion, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(regionDir, &st); err != nil || st.Type != unix.TMPFS_MAGIC {
-		return nil, errors.Join(fmt.Errorf("%s is no tmpfs", regionDir), err)
+		return nil, errors.Join(fmt.Errorf("%s is not a tmpfs", regionDir), err)
 	}
 	f, err := openFile(name, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW)
 	if err != nil {
@@ -68,7 +68,7 @@ func (r *osRegion) take(size int) error {
 		return err
 	}
 	if int(st.Uid) != os.Geteuid() || st.Mode&^unix.S_IFMT&^fileMode != 0 || st.Mode&unix.S_IFMT != unix.S_IFREG {
-		return fmt.Errorf("it belongs to somebody else: remove it and restart the node")
+		return fmt.Errorf("the file has the wrong owner, mode or type; remove it and restart the node")
 	}
 	// Two copies of one disk may be open.
 	if err := unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB); err != nil {

@@ -45,7 +45,7 @@ func New(o Options, from []Path, to Path) (*Copier, error) {
 	fi, err := to.tree.Stat(to.name)
 	c := &Copier{o: o, from: from, to: to, into: err == nil && fi.IsDir(), left: map[fileID]bool{}}
 	if len(from) > 1 && !c.into {
-		return nil, cmderr.Usagef("%s is not a directory, and there is more than one thing to copy", to.text)
+		return nil, cmderr.Usagef("cannot copy several sources to %s because it is not a directory", to.text)
 	}
 	for _, src := range from {
 		if err := c.measure(src); err != nil {
@@ -109,7 +109,7 @@ func (c *Copier) copy(ctx context.Context, src, dst Path) error {
 	case fi.Mode().IsRegular():
 		err = c.file(src, dst, fi)
 	default:
-		err = ashlar.E("cp", ashlar.Unsupported, src.text, errors.New("it is neither file, directory nor symbolic link"))
+		err = ashlar.E("cp", ashlar.Unsupported, src.text, errors.New("only regular files, directories and symbolic links can be copied"))
 	}
 	if err != nil {
 		return err
@@ -168,7 +168,7 @@ func (c *Copier) file(src, dst Path, fi fs.FileInfo) error {
 		err = cerr
 	}
 	if err != nil {
-		return fmt.Errorf("%s to %s: %w", src.text, dst.text, err)
+		return fmt.Errorf("cannot copy %s to %s: %w", src.text, dst.text, err)
 	}
 	return nil
 }

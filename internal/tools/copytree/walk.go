@@ -35,7 +35,7 @@ func (c *Copier) measure(src Path) error {
 	checkOverlap := c.overlapCheck(src)
 	return c.walk(src, func(s Path, fi fs.FileInfo) error {
 		if fi.IsDir() && !c.o.Recursive && !c.o.Archive {
-			return cmderr.Hintf(ashlar.E("cp", ashlar.IsDir, s.text, nil), "copy it with all that is in it: ashlar fs cp -r")
+			return cmderr.Hintf(ashlar.E("cp", ashlar.IsDir, s.text, nil), "to copy a directory and its contents, use `ashlar fs cp -r`")
 		}
 		if fi.Mode().IsRegular() {
 			c.total += uint64(fi.Size())
@@ -55,7 +55,7 @@ func (c *Copier) checkComplete(src Path) error {
 		if !c.left[statOf(fi).id] {
 			return nil
 		}
-		err := ashlar.E("cp", ashlar.Busy, s.text, errors.New("it was moved there during the copy, and the copy lacks it"))
-		return cmderr.Hintf(err, "run the command again, or copy a snapshot: ashlar fs snapshot")
+		err := ashlar.E("cp", ashlar.Busy, s.text, errors.New("the file was moved to this path during the copy and was not copied"))
+		return cmderr.Hintf(err, "run the command again, or create a snapshot with `ashlar fs snapshot` and copy that")
 	})
 }

@@ -77,7 +77,7 @@ func (c *Cluster) node(name string) (process, error) {
 	}
 	if p.PID == 0 {
 		return process{}, ashlar.E("dev", ashlar.NotReady, "node "+name,
-			fmt.Errorf("it does not run; start it with `ashlar dev start --dir %s %s`", c.Dir, name))
+			fmt.Errorf("the node is not running; start it with `ashlar dev start --dir %s %s`", c.Dir, name))
 	}
 	return p, nil
 }
@@ -127,7 +127,7 @@ func (c *Cluster) Start(ctx context.Context, name string) error {
 	}
 	if p, err := readPID(c.nodeFile(name, "pid")); err != nil || p.PID != 0 {
 		if err == nil {
-			err = ashlar.E("dev", ashlar.Busy, "node "+name, fmt.Errorf("it runs already, pid %d", p.PID))
+			err = ashlar.E("dev", ashlar.Busy, "node "+name, fmt.Errorf("the node is already running with pid %d", p.PID))
 		}
 		return err
 	}
@@ -150,10 +150,10 @@ func (c *Cluster) Add(ctx context.Context, master bool) (Node, error) {
 			return err
 		}
 		if len(s.Nodes) >= NodesMax {
-			return ashlar.E("dev", ashlar.TooBig, "", fmt.Errorf("%d nodes; at most %d", len(s.Nodes), NodesMax))
+			return ashlar.E("dev", ashlar.TooBig, "", fmt.Errorf("the cluster has %d nodes, and a local cluster can have at most %d", len(s.Nodes), NodesMax))
 		}
 		if master && len(s.Masters()) >= VotersMax {
-			return ashlar.E("dev", ashlar.TooBig, "", fmt.Errorf("%d masters; more make nothing safer, add the node without --master", len(s.Masters())))
+			return ashlar.E("dev", ashlar.TooBig, "", fmt.Errorf("the cluster already has the maximum of %d masters; add the node without --master", len(s.Masters())))
 		}
 		addrs, err := kept.choose(2, 0, s.taken())
 		if err != nil {
@@ -215,11 +215,11 @@ func (c *Cluster) settled(ctx context.Context, name string, died <-chan error) e
 
 // endedEarly is the error of a node that ended before it was of use.
 func (c *Cluster) endedEarly(name string, err error) error {
-	how := "it ended"
+	how := "the process exited"
 	if err != nil {
 		how = err.Error()
 	}
-	return ashlar.E("dev", ashlar.Other, "node "+name, fmt.Errorf("%s; the end of %s:\n%s", how, c.nodeFile(name, "log"), tail(c.nodeFile(name, "log"))))
+	return ashlar.E("dev", ashlar.Other, "node "+name, fmt.Errorf("%s; last lines of %s:\n%s", how, c.nodeFile(name, "log"), tail(c.nodeFile(name, "log"))))
 }
 
 // Down stops everything in order: the mount, then the nodes. If Up runs it is

@@ -54,7 +54,7 @@ func (f fuseSupport) advice() string {
 	}
 	switch {
 	case f.root && !f.sysAdmin:
-		missing = append(missing, "root lacks the capability to mount: start the container with `--cap-add SYS_ADMIN`")
+		missing = append(missing, "root does not have the capability to mount: start the container with `--cap-add SYS_ADMIN`")
 	case !f.root && !f.fusermount:
 		missing = append(missing, "fusermount3 is missing: install the package fuse3")
 	}

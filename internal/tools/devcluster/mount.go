@@ -72,10 +72,10 @@ func (c *Cluster) startMount(s *State, ended func(error)) error {
 		return err
 	}
 	if mounted(s.Mount) {
-		return ashlar.E("dev", ashlar.Busy, s.Mount, fmt.Errorf("something is mounted there; unmount it with `umount %s`", s.Mount))
+		return ashlar.E("dev", ashlar.Busy, s.Mount, fmt.Errorf("another file system is mounted on this directory; unmount it with `umount %s`", s.Mount))
 	}
 	if _, err := os.Stat(fuseDevice); err != nil {
-		return ashlar.E("dev", ashlar.Unsupported, s.Mount, fmt.Errorf("no FUSE here (%w); leave --mount out and use `ashlar fs`", err))
+		return ashlar.E("dev", ashlar.Unsupported, s.Mount, fmt.Errorf("FUSE is not available (%w); omit --mount and use `ashlar fs` to access files", err))
 	}
 	args := []string{"mount", "--foreground", c.ClientFile() + ":" + s.Volume, s.Mount}
 	if conf, _ := os.ReadFile(fuseConf); os.Geteuid() != 0 && !allowsOtherUsers(string(conf)) {
@@ -106,7 +106,7 @@ func clearStale(path string) error {
 	}
 	out, err := exec.Command("fusermount3", "-u", "-z", path).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("a dead mount is at %s and cannot be taken away: %s", path, out)
+		return fmt.Errorf("cannot unmount the stale mount at %s: %s", path, out)
 	}
 	return nil
 }
@@ -124,7 +124,7 @@ func (c *Cluster) stopMount(ctx context.Context, s *State) error {
 			return err
 		}
 		if !clean {
-			c.Logf("the mount did not stop in time and was killed; is something using %s?", s.Mount)
+			c.Logf("the mount process did not stop in time and was killed; check whether a program is still using %s", s.Mount)
 		}
 	}
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {

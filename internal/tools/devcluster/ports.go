@@ -30,7 +30,7 @@ func (p ports) choose(n, base int, taken map[string]bool) ([]string, error) {
 		for i := range n {
 			addr := loopback(base + i)
 			if taken[addr] || p.keep(addr) != nil {
-				return nil, ashlar.E("dev", ashlar.Exist, addr, fmt.Errorf("the port is in use; choose another --base-port, or none"))
+				return nil, ashlar.E("dev", ashlar.Exist, addr, fmt.Errorf("the port is in use; choose another --base-port, or omit the flag to use free ports"))
 			}
 			out = append(out, addr)
 		}
@@ -49,7 +49,7 @@ func (p ports) choose(n, base int, taken map[string]bool) ([]string, error) {
 			out = append(out, addr)
 		}
 	}
-	return nil, ashlar.E("dev", ashlar.Busy, "", fmt.Errorf("no %d free ports between %d and %d; give --base-port", n, portLow, portHigh))
+	return nil, ashlar.E("dev", ashlar.Busy, "", fmt.Errorf("cannot find %d free ports between %d and %d; choose ports with --base-port", n, portLow, portHigh))
 }
 
 // keep reserves an address that was chosen before. It fails if somebody listens there.

@@ -80,7 +80,7 @@ func readPID(file string) (process, error) {
 	}
 	var p process
 	if err := json.Unmarshal(b, &p); err != nil {
-		return process{}, fmt.Errorf("%s: %w; remove it if nothing runs", file, err)
+		return process{}, fmt.Errorf("cannot parse the pid file %s: %w; remove the file if the process is not running", file, err)
 	}
 	if !p.alive() {
 		return process{}, nil

@@ -81,7 +81,7 @@ func (s *State) Find(name string) (Node, error) {
 		for _, n := range s.Nodes {
 			names = append(names, n.Name)
 		}
-		return Node{}, ashlar.E("dev", ashlar.NotExist, "node "+name, fmt.Errorf("there are %s", strings.Join(names, ", ")))
+		return Node{}, ashlar.E("dev", ashlar.NotExist, "node "+name, fmt.Errorf("the nodes of this cluster are %s", strings.Join(names, ", ")))
 	}
 	return s.Nodes[i], nil
 }
@@ -90,7 +90,7 @@ func (s *State) Find(name string) (Node, error) {
 func Load(dir string) (*State, error) {
 	b, err := os.ReadFile(filepath.Join(dir, "dev.json"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, ashlar.E("dev", ashlar.NotExist, dir, fmt.Errorf("no local cluster there; start one with `ashlar dev up --dir %s`", dir))
+		return nil, ashlar.E("dev", ashlar.NotExist, dir, fmt.Errorf("this directory contains no local cluster; create one with `ashlar dev up --dir %s`", dir))
 	}
 	if err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func Load(dir string) (*State, error) {
 		return nil, ashlar.E("dev", ashlar.Corrupt, filepath.Join(dir, "dev.json"), err)
 	}
 	if s.Version != stateVersion {
-		return nil, ashlar.E("dev", ashlar.Version, filepath.Join(dir, "dev.json"), fmt.Errorf("version %d; this binary knows %d", s.Version, stateVersion))
+		return nil, ashlar.E("dev", ashlar.Version, filepath.Join(dir, "dev.json"), fmt.Errorf("the file has format version %d, but this binary supports version %d", s.Version, stateVersion))
 	}
 	return s, nil
 }
@@ -224,7 +224,7 @@ func becomeGateway(file string, plain, gateway []byte) error {
 	case bytes.Equal(old, plain):
 		return config.WriteFile(file, gateway, 0o644)
 	case !bytes.Contains(old, []byte("[gateway]")):
-		return ashlar.E("dev up", ashlar.Invalid, file, errors.New("it was changed by hand: add gateway to its roles, and a table [gateway] with its portals"))
+		return ashlar.E("dev up", ashlar.Invalid, file, errors.New("the file was edited manually, so it cannot be updated; add gateway to its roles and add a [gateway] table with the portals"))
 	}
 	return nil
 }

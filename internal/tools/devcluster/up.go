@@ -52,7 +52,7 @@ func (c *Cluster) Up(ctx context.Context, o Options, ready func(*State)) error {
 	}
 	lock, err := lockFile(filepath.Join(c.Dir, "up.lock"), false)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		return ashlar.E("dev up", ashlar.Busy, c.Dir, fmt.Errorf("another `ashlar dev up` runs there; stop it with `ashlar dev down --dir %s`", c.Dir))
+		return ashlar.E("dev up", ashlar.Busy, c.Dir, fmt.Errorf("another `ashlar dev up` is running in this directory; stop it with `ashlar dev down --dir %s`", c.Dir))
 	}
 	if err != nil {
 		return fmt.Errorf("cannot lock %s: %w", c.Dir, err)
@@ -116,14 +116,14 @@ func newState(o Options, kept ports) (*State, error) {
 		n = NodesDefault
 	}
 	if n < 1 || n > NodesMax {
-		return nil, ashlar.E("dev up", ashlar.Invalid, "", fmt.Errorf("%d nodes; want 1 to %d", n, NodesMax))
+		return nil, ashlar.E("dev up", ashlar.Invalid, "", fmt.Errorf("cannot start %d nodes: the number must be between 1 and %d", n, NodesMax))
 	}
 	replicas := o.Replicas
 	if replicas == 0 {
 		replicas = min(config.DefaultReplicas, n)
 	}
 	if replicas < 1 || replicas > ashlar.ReplicasMax || replicas > n {
-		return nil, ashlar.E("dev up", ashlar.Invalid, "", fmt.Errorf("%d copies on %d nodes; want 1 to %d, and a node for each", replicas, n, ashlar.ReplicasMax))
+		return nil, ashlar.E("dev up", ashlar.Invalid, "", fmt.Errorf("cannot keep %d replicas on %d nodes: the number of replicas must be between 1 and %d, and each replica needs its own node", replicas, n, ashlar.ReplicasMax))
 	}
 	addrs, err := kept.choose(n, o.BasePort, nil)
 	if err != nil {
@@ -149,7 +149,7 @@ func newClusterID() ashlar.ClusterID {
 func (s *State) addGateways(n int, portals []string, kept ports) error {
 	portals = slices.DeleteFunc(slices.Clone(portals), func(p string) bool { return slices.Contains(s.Portals(), p) })
 	if n = max(n, len(s.Portals())+len(portals)); n < 0 || n > len(s.Nodes) {
-		return ashlar.E("dev up", ashlar.Invalid, "", fmt.Errorf("%d gateways on %d nodes", n, len(s.Nodes)))
+		return ashlar.E("dev up", ashlar.Invalid, "", fmt.Errorf("cannot run %d gateways on %d nodes: each gateway needs its own node", n, len(s.Nodes)))
 	}
 	for i := range s.Nodes {
 		if len(s.Portals()) >= n {
@@ -183,7 +183,7 @@ func (s *State) taken() map[string]bool {
 // addConsoles gives every node an address for its console: the first node first, unless that is "".
 func (s *State) addConsoles(first string, kept ports) error {
 	if a, err := netip.ParseAddrPort(first); first != "" && (err != nil || a.Port() == 0) {
-		return ashlar.E("dev up", ashlar.Invalid, first, errors.New("--console wants an address and a port, such as 127.0.0.1:9425"))
+		return ashlar.E("dev up", ashlar.Invalid, first, errors.New("--console needs an IP address and a port, such as 127.0.0.1:9425"))
 	}
 	for i := range s.Nodes {
 		switch n := &s.Nodes[i]; {
@@ -204,16 +204,16 @@ func (s *State) addConsoles(first string, kept ports) error {
 // what cannot change by asking.
 func (s *State) merge(dir string, o Options, kept ports) error {
 	if o.Nodes != 0 && o.Nodes != len(s.Nodes) {
-		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the cluster there has %d nodes; leave --nodes out, and add some with `ashlar dev add --dir %s`", len(s.Nodes), dir))
+		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the existing cluster has %d nodes; omit --nodes, and add nodes with `ashlar dev add --dir %s`", len(s.Nodes), dir))
 	}
 	if o.Replicas != 0 && o.Replicas != s.Replicas {
-		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the cluster there was made with %d copies; leave --replicas out, and change it with `ashlar pool set`", s.Replicas))
+		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the existing cluster was created with %d replicas; omit --replicas, and change the number with `ashlar pool set`", s.Replicas))
 	}
 	if err := s.addGateways(o.Gateways, o.Portals, kept); err != nil {
 		return err
 	}
 	if o.BasePort != 0 && s.Nodes[0].Addr != loopback(o.BasePort) {
-		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the cluster there has its ports already (%s); leave --base-port out", s.Nodes[0].Addr))
+		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the existing cluster already has its ports (%s); omit --base-port", s.Nodes[0].Addr))
 	}
 	if o.Volume != "" {
 		if !config.ValidName(o.Volume) {
@@ -300,7 +300,7 @@ func (c *Cluster) becomeReady(ctx context.Context, s *State, o Options, ended ch
 		return died
 	}
 	if err != nil && ctx.Err() != nil {
-		return ashlar.E("dev up", ashlar.Timeout, "", fmt.Errorf("not ready in time, waiting for %s: %w; logs are in %s/n*/log", missing, err, c.Dir))
+		return ashlar.E("dev up", ashlar.Timeout, "", fmt.Errorf("the cluster was not ready in time while waiting for %s: %w; the logs are in %s/n*/log", missing, err, c.Dir))
 	}
 	return err
 }
@@ -336,7 +336,7 @@ func (c *Cluster) diedEarly(s *State, e ending) error {
 		return c.endedEarly(e.name, e.err)
 	}
 	log := filepath.Join(c.Dir, "mount.log")
-	return ashlar.E("dev up", ashlar.Other, "", fmt.Errorf("%s; its end:\n%s", c.describe(s, e), tail(log)))
+	return ashlar.E("dev up", ashlar.Other, "", fmt.Errorf("%s; last lines of its log:\n%s", c.describe(s, e), tail(log)))
 }
 
 // readyNodes waits until the masters see every disk and all copies.
@@ -366,15 +366,15 @@ func (c *Cluster) readyNodes(ctx context.Context, a Admin, s *State) error {
 			}
 		}
 		if n := len(st.Masters); up < n { // not those of s: a master may have been removed
-			what = append(what, fmt.Sprintf("%d of %d masters", up, n))
+			what = append(what, fmt.Sprintf("%d of %d masters up", up, n))
 		}
 		if ok < len(s.Nodes) {
-			what = append(what, fmt.Sprintf("%d of %d disks", ok, len(s.Nodes)))
+			what = append(what, fmt.Sprintf("%d of %d disks ready", ok, len(s.Nodes)))
 		}
 		if len(st.Groups) == 0 {
 			what = append(what, "no placement groups yet")
 		} else if !st.Redundant {
-			what = append(what, "copies missing")
+			what = append(what, "replicas missing")
 		}
 		if len(what) > 0 {
 			lacks = errors.New(strings.Join(what, ", "))

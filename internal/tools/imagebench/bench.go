@@ -53,7 +53,7 @@ type Bench struct {
 func New(img *client.Image, name string, o Options) (*Bench, error) {
 	b := &Bench{o: o, img: img, blocks: min(o.Span, img.Size()) / o.BlockSize}
 	if b.blocks == 0 || o.BlockSize%uint64(img.BlockSize()) != 0 {
-		return nil, cmderr.Usagef("%s has %s in blocks of %d bytes: requests of %s do not fit",
+		return nil, cmderr.Usagef("image %s has a size of %s and a block size of %d bytes; the request size %s must be a multiple of the block size and no larger than the image",
 			name, config.FormatSize(img.Size()), img.BlockSize(), config.FormatSize(o.BlockSize))
 	}
 	return b, nil
@@ -133,7 +133,7 @@ func (b *Bench) Run(ctx context.Context) (*Result, error) {
 	took := time.Since(began).Seconds()
 	n := b.times.count()
 	if n == 0 {
-		return nil, ashlar.E("bench", ashlar.Timeout, "", errors.New("not one request was answered"))
+		return nil, ashlar.E("bench", ashlar.Timeout, "", errors.New("no request completed during the benchmark"))
 	}
 	us := func(q float64) float64 { return float64(b.times.quantile(q)) / 1e3 }
 	return &Result{

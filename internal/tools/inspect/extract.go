@@ -232,12 +232,12 @@ func Summary(files []*File) string {
 		}
 		bytes += f.Size
 	}
-	out := fmt.Sprintf("%d files, %d bytes: %d under their names, %d in %s", len(files), bytes, named, len(files)-named, LostFound)
+	out := fmt.Sprintf("%d files, %d bytes: %d under their original names, %d in %s", len(files), bytes, named, len(files)-named, LostFound)
 	if absent > 0 {
-		out += fmt.Sprintf("; %d have chunks that no disk here has (holes, or lost)", absent)
+		out += fmt.Sprintf("; %d have chunks that are on none of these disks (sparse or lost)", absent)
 	}
 	if there > 0 {
-		out += fmt.Sprintf("; %d were there already", there)
+		out += fmt.Sprintf("; %d already existed", there)
 	}
 	if incomplete > 0 {
 		out += fmt.Sprintf("; %d INCOMPLETE", incomplete)

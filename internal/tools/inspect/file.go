@@ -148,7 +148,7 @@ func look(x *file) *Report {
 	}
 	r.Kind = k.name
 	if want := expected(x.name); want != "" && want != k.name && !(want == "consensus identity" && k.name == "store identity") {
-		r.damage("its name is that of a file of kind %q", want)
+		r.damage("the file name indicates a different kind of file: %q", want)
 	}
 	if k.limit > 0 && !x.readAll(r, k.limit) {
 		return r
@@ -179,16 +179,16 @@ func (x *file) unknown(r *Report, head []byte) {
 		return
 	}
 	if len(head) < 8 {
-		r.damage("%d bytes: too short for any header", x.size)
+		r.damage("the file has %d bytes, which is too short for a header", x.size)
 		return
 	}
-	r.damage("it begins with %q, not with the magic of a file of kind %q", head[:8], want)
+	r.damage("the file starts with %q, which is not the magic number for the kind %q", head[:8], want)
 }
 
 // readAll reads the file whole.
 func (x *file) readAll(r *Report, limit int64) bool {
 	if x.size > limit {
-		r.damage("%d bytes, a file of this kind has at most %d", x.size, limit)
+		r.damage("the file has %d bytes, but a file of this kind has at most %d", x.size, limit)
 		return false
 	}
 	x.b = make([]byte, x.size)
@@ -226,7 +226,7 @@ func readMarks(x *file, r *Report) {
 	r.field("dirty layers", "%d ranges", len(m.Ranges))
 	r.field("suspect chunks", "%d", len(m.Suspects))
 	if m.Missing {
-		r.damage("records that were durable are damaged: every chunk counts as dirty")
+		r.damage("synced records are damaged, so every chunk is treated as dirty")
 	}
 	if x.o.Entries {
 		for _, k := range m.Dirty {
@@ -251,7 +251,7 @@ func readGroups(x *file, r *Report) {
 	r.field("records", "%d", g.Records)
 	r.field("groups", "%d", len(g.Groups))
 	if g.Missing {
-		r.damage("records that were durable are damaged: the epochs of the groups are not known, the disk is not served")
+		r.damage("synced records are damaged, so the epochs of the placement groups are unknown and the disk cannot be served")
 	}
 	if !x.o.Entries {
 		return
@@ -275,7 +275,7 @@ func readInventory(x *file, r *Report) {
 	r.field("records", "%d", v.Records)
 	r.field("chunks", "%d", len(v.Chunks))
 	if v.Damaged {
-		r.damage("records are damaged or were torn by a power loss: the next start completes the inventory from the chunk files")
+		r.damage("records are damaged or were partly written at a power loss; the next start completes the inventory from the chunk files")
 	}
 	if x.o.Entries {
 		for _, k := range v.Chunks {
@@ -305,7 +305,7 @@ func readInflight(x *file, r *Report) {
 	r.field("results kept", "%d", done)
 	r.field("horizons", "%d", len(t.Horizons))
 	if t.Broken > 0 {
-		r.note("%d entries were being made when the machine lost power: they are dropped at the next start", t.Broken)
+		r.note("%d entries were partly written when the machine lost power; they are discarded at the next start", t.Broken)
 	}
 }
 
@@ -402,7 +402,7 @@ func readSegment(x *file, r *Report) {
 		r.field("entries", "%d, index %d to %d", entries, first, last)
 	}
 	if s.Torn {
-		r.note("the write at %d was cut short and counts as never made", s.End)
+		r.note("the write at offset %d was interrupted and is ignored", s.End)
 	}
 }
 
@@ -418,7 +418,7 @@ func (x *file) record(r *Report, rec *wal.Record) string {
 		}
 		members, err := consensus.ReadMembers(m.Data)
 		if err != nil {
-			r.damage("%s at index %d: %v", what, m.Index, err)
+			r.damage("cannot decode the %s at index %d: %v", what, m.Index, err)
 		}
 		line := fmt.Sprintf("%s at index %d, term %d; members", what, m.Index, m.Term)
 		for _, mem := range members {
@@ -435,7 +435,7 @@ func (x *file) record(r *Report, rec *wal.Record) string {
 	}
 	c, err := master.ReadChange(e.Data)
 	if err != nil {
-		r.damage("entry %d of term %d: %v", e.Index, e.Term, err)
+		r.damage("cannot decode entry %d of term %d: %v", e.Index, e.Term, err)
 		return fmt.Sprintf("%d/%d not readable", e.Term, e.Index)
 	}
 	return fmt.Sprintf("%d/%d %s %d changes: %s", e.Term, e.Index, time.Unix(0, c.Time).UTC().Format(time.RFC3339Nano),
@@ -451,7 +451,7 @@ func readChunk(x *file, r *Report) {
 	}
 	if err != nil {
 		if errors.Is(err, chunkstore.ErrUnborn) && excuse != "" {
-			r.note("it has no header yet: %s", excuse)
+			r.note("the chunk has no header yet: %s", excuse)
 			return
 		}
 		r.fail(err)
@@ -466,12 +466,12 @@ func readChunk(x *file, r *Report) {
 	switch {
 	case !placed || place == info.Key:
 	case placedRight(place, info.Key):
-		r.note("it is %s now: its layer was merged into that", place)
+		r.note("the chunk is now %s, because its layer was merged into that layer", place)
 	default:
-		r.damage("it lies where %s should be", place)
+		r.damage("the file is at the path of a different chunk, %s", place)
 	}
 	if c.HintDamaged {
-		r.damage("the path of its file is damaged, and dropped")
+		r.damage("the file path recorded in the chunk header is damaged and is ignored")
 	}
 	v := c.Verify()
 	r.field("blocks", "%d of data, %d of zeros", v.Data, v.Zeros)
@@ -489,7 +489,7 @@ func (x *file) chunkDamage(r *Report, v chunkstore.Check, excuse string) {
 		say = func(format string, a ...any) { r.note(format+": "+excuse, a...) }
 	}
 	for _, b := range v.Bad {
-		say("%d bytes at %d do not match their checksums", b.Len, b.Off)
+		say("%d bytes at offset %d do not match their checksums", b.Len, b.Off)
 	}
 	for _, i := range v.BadRecords {
 		say("the record of region %d does not match its checksum", i)

@@ -187,13 +187,13 @@ func giveNames(files []*File) {
 		name, ok := placeOf(f)
 		switch {
 		case last != nil && last.inode == f.inode && f.unwritten:
-			f.Why = "a clone that was never written to: no disk knows its name"
+			f.Why = "the file is a clone that was never written to, so no disk records its name"
 		case last != nil && last.inode == f.inode:
-			f.Why = "what the file held before it was emptied"
+			f.Why = "these are earlier contents of the file, from before it was emptied"
 		case !ok:
-			f.Why = "its chunks do not say its whole name"
+			f.Why = "the chunks do not record the file's complete path"
 		case taken[name] || dirs[name] || underFile(taken, name):
-			f.Why = "a younger file has that name"
+			f.Why = "a newer file has the same name"
 		}
 		last = f
 		if f.Why != "" {

@@ -80,11 +80,11 @@ func ScanDisks(ctx context.Context, fsys vfs.FS, dirs []string, progress func(ch
 			return nil, err
 		}
 		if other, ok := seen[d.UUID]; ok {
-			return nil, ashlar.E("scan disks", ashlar.Invalid, dir, fmt.Errorf("it is the same disk as %s, or a copy of it: name the newer one only", other))
+			return nil, ashlar.E("scan disks", ashlar.Invalid, dir, fmt.Errorf("this is the same disk as %s, or a copy of it; specify only the newer one", other))
 		}
 		if len(s.Disks) > 0 && d.cluster != s.Disks[0].cluster {
 			return nil, ashlar.E("scan disks", ashlar.WrongCluster, dir,
-				fmt.Errorf("it belongs to cluster %s, %s to %s", d.cluster, s.Disks[0].Dir, s.Disks[0].cluster))
+				fmt.Errorf("the disk belongs to cluster %s, but %s belongs to cluster %s", d.cluster, s.Disks[0].Dir, s.Disks[0].cluster))
 		}
 		seen[d.UUID] = dir
 		s.Disks, s.Cluster = append(s.Disks, d), d.cluster.String()
@@ -109,7 +109,7 @@ func ScanDisks(ctx context.Context, fsys vfs.FS, dirs []string, progress func(ch
 func (s *Scan) openDisk(dir string) (*Disk, error) {
 	id, err := chunkstore.ReadDiskIdentity(s.fs, dir)
 	if isNotExist(err) {
-		return nil, ashlar.E("scan disks", ashlar.NotExist, dir, errors.New("it is no disk: it has no file \"disk\""))
+		return nil, ashlar.E("scan disks", ashlar.NotExist, dir, errors.New("the directory is not an Ashlar disk: it has no file named \"disk\""))
 	}
 	if err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ type Output interface {
 }
 
 // ErrThere says that a file is there already, as it would be extracted.
-var ErrThere = errors.New("it is there already")
+var ErrThere = errors.New("the file already exists")
 
 // Dir is a target: a directory, which confines what is written. No file may
 // be there yet.

@@ -132,7 +132,7 @@ func (w *Walker) one(ctx context.Context, name string, at place, depth int) erro
 	}
 	r := look(x)
 	if at.disk != nil && r.Cluster != "" && r.Cluster != at.disk.cluster && at.disk.cluster != "" {
-		r.damage("it belongs to cluster %s, the disk to %s", r.Cluster, at.disk.cluster)
+		r.damage("the file belongs to cluster %s, but the disk belongs to cluster %s", r.Cluster, at.disk.cluster)
 	}
 	w.report(r, size)
 	return nil
@@ -147,7 +147,7 @@ func (w *Walker) inUse(dir string, has map[string]bool) {
 		l, err := w.FS.Lock(path.Join(dir, n))
 		if vfs.Taken(err) {
 			r := &Report{Path: dir, Kind: "directory", Status: OK}
-			r.note("a running process has it: what is being written meanwhile may look damaged")
+			r.note("a running process is using this directory, so files that are being written may appear damaged")
 			w.report(r, 0)
 		} else if err == nil {
 			_ = l.Close() // nothing was taken
@@ -170,7 +170,7 @@ func (w *Walker) disk(dir string, has map[string]bool) *diskContext {
 	for _, n := range []string{chunkstore.MarksName, chunkstore.GroupsName} {
 		if !has[n] {
 			r := &Report{Path: path.Join(dir, n), Status: OK, Kind: expected(path.Join(dir, n))}
-			r.damage("it is missing from the disk")
+			r.damage("the file is missing from the disk")
 			w.report(r, 0)
 		}
 	}
@@ -212,14 +212,14 @@ func (d *diskContext) marks(fsys vfs.FS, dir string) {
 // excused says why a chunk may be torn, "" if it may not.
 func (d *diskContext) excused(k chunkstore.Key) string {
 	if d.flying[k] {
-		return "a write to it was in flight; it is made equal on all members before it is served"
+		return "a write to the chunk was in flight; the replicas are reconciled before the chunk is served"
 	}
 	marked := d.all || d.dirty[k]
 	for _, r := range d.ranges {
 		marked = marked || k.Layer >= r[0] && k.Layer <= r[1]
 	}
 	if marked {
-		return "it is marked dirty; it is compared with other members before it is served"
+		return "the chunk is marked dirty; it is compared with other replicas before it is served"
 	}
 	return ""
 }
@@ -235,7 +235,7 @@ func (w *Walker) log(dir string) {
 		r.field("entries", "%d above it", len(st.Entries))
 		r.field("state", "term %d, vote %x, commit %d", st.Hard.Term, st.Hard.Vote, st.Hard.Commit)
 		if st.Pending != nil {
-			r.note("a checkpoint as of index %d was being installed", st.Pending.Index)
+			r.note("the installation of a checkpoint with index %d was in progress", st.Pending.Index)
 		}
 	}
 	w.report(r, 0)
@@ -261,7 +261,7 @@ func (w *Walker) store(ctx context.Context, dir string, has map[string]bool) (do
 		r.Kind = "checkpoint"
 	}
 	if l, err := w.FS.Lock(path.Join(dir, kv.LockName)); vfs.Taken(err) {
-		r.note("a running process has it: what it writes meanwhile may look damaged")
+		r.note("a running process is using this directory, so files that are being written may appear damaged")
 	} else if err == nil {
 		_ = l.Close()
 	}
@@ -291,9 +291,9 @@ func (w *Walker) readStore(ctx context.Context, dir, name string, identity []byt
 	}
 	switch {
 	case len(unnamed) > 0 && applied == 0:
-		r.damage("its manifest names no table, but there are %v: it is cut short", unnamed)
+		r.damage("the manifest is truncated: it lists no tables, but the directory contains %v", unnamed)
 	case len(unnamed) > 0:
-		r.note("its manifest does not name %v: a flush was interrupted, or the manifest is cut short; if the log beside it begins above index %d it is damage", unnamed, applied)
+		r.note("the manifest does not list %v: either a flush was interrupted or the manifest is truncated; the store is damaged if this master's Raft log starts after index %d", unnamed, applied)
 	}
 	r.field("applied", "index %d", applied)
 	r.field("keys", "%d, %d bytes", keys, bytes)
@@ -312,7 +312,7 @@ func ReadFile(fsys vfs.FS, name string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	if n > limit {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("%d bytes, at most %d are right", n, limit))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the file has %d bytes, but the limit is %d", n, limit))
 	}
 	b := make([]byte, n)
 	if got, err := f.ReadAt(b, 0); int64(got) != n {

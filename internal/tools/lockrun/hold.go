@@ -102,7 +102,7 @@ func (h *holder) feed(ctx context.Context, in io.Reader, commands chan<- string)
 			select {
 			case commands <- line:
 			default:
-				h.refused(fmt.Sprintf("%d conversions wait already", conversionsMax))
+				h.refused(fmt.Sprintf("%d conversions are already waiting", conversionsMax))
 			}
 		case <-h.lock.Lost():
 			return h.lost()
@@ -156,12 +156,12 @@ func (h *holder) execute(ctx, waiting context.Context, line string) {
 		return
 	}
 	if verb != "convert" || word == "" {
-		h.refused("want: convert MODE [VALUE], or release")
+		h.refused("unknown command: expected convert MODE [VALUE] or release")
 		return
 	}
 	mode, ok := ashlar.ParseLockMode(strings.ToUpper(word))
 	if !ok {
-		h.refused("the modes are NL, CR, CW, PR, PW, EX")
+		h.refused("unknown mode: the modes are NL, CR, CW, PR, PW, EX")
 		return
 	}
 	var err error
@@ -188,5 +188,5 @@ func (h *holder) convertOrWait(ctx, waiting context.Context, mode client.LockMod
 			return err
 		}
 	}
-	return fmt.Errorf("lock %s: held by others in what excludes %v", h.lock.Name(), mode)
+	return fmt.Errorf("cannot convert lock %s: another client holds it in a mode that conflicts with %v", h.lock.Name(), mode)
 }

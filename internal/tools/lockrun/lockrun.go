@@ -23,7 +23,7 @@ type LostError struct {
 func (e *LostError) Error() string { return "lock " + e.lock + " was lost" + e.detail }
 
 func notRenewed(l *client.Lock) error {
-	return &LostError{l.Name(), ": no master has renewed it in time"}
+	return &LostError{l.Name(), ": it could not be renewed with the masters in time"}
 }
 
 func unlock(l *client.Lock) error {

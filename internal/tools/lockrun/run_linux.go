@@ -52,7 +52,7 @@ func Run(l *client.Lock, command Command) (status int, err error) {
 	case errors.Is(gone, ashlar.NoSession):
 		return 0, &LostError{l.Name(), " before the command ended"}
 	case gone != nil:
-		fmt.Fprintf(command.Stderr, "ashlar: lock %s is given up a few seconds from now: %v\n", l.Name(), gone)
+		fmt.Fprintf(command.Stderr, "ashlar: cannot release lock %s now; it will expire in a few seconds: %v\n", l.Name(), gone)
 	}
 	return status, err
 }
@@ -137,7 +137,7 @@ func (c *child) wait(l *client.Lock, grace time.Duration) (status int, err error
 }
 
 func stopped(l *client.Lock) error {
-	return &LostError{l.Name(), " while the command ran, which was stopped: no master has renewed it in time, and others may be given it"}
+	return &LostError{l.Name(), " while the command was running, so the command was stopped: the lock could not be renewed with the masters in time, and another client may now acquire it"}
 }
 
 // statusOf converts the result of exec.Cmd.Wait to an exit status, as a shell does.

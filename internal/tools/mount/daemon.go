@@ -80,7 +80,7 @@ func startDaemon(ctx context.Context) error {
 	if errors.As(err, &exit) {
 		return ChildError{exit.ExitCode()}
 	}
-	return fmt.Errorf("the mount process ended: %w", err)
+	return fmt.Errorf("the mount process exited: %w", err)
 }
 
 // detach leaves the terminal and tells the parent that the mount is ready.

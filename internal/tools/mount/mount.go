@@ -88,7 +88,7 @@ func serve(ctx context.Context, o *Options, conf client.Config, volume string, r
 	}
 	unguard, err := m.Guard()
 	if err != nil {
-		log.Warn("nobody ends what programs wait for should this process be killed", "err", err)
+		log.Warn("cannot start the mount watchdog: if this process is killed, programs that use the mount may hang", "err", err)
 	}
 	defer unguard()
 	if err := m.Answers(); err != nil {
@@ -113,7 +113,7 @@ func serve(ctx context.Context, o *Options, conf client.Config, volume string, r
 		unmount(log, m, gone)
 	}
 	late := time.AfterFunc(syncWarningDelay, func() {
-		log.Warn("unmounted; what was written last waits for the cluster, and is lost if this process is killed, or gets SIGTERM twice", "pid", os.Getpid())
+		log.Warn("the volume is unmounted, but buffered data is still being written to the cluster; the data is lost if this process is killed or receives SIGTERM twice", "pid", os.Getpid())
 	})
 	defer late.Stop()
 	err = fs.Sync(context.Background()) // without a timeout, which would lose data
@@ -150,7 +150,7 @@ func (o *Options) mount(ctx context.Context, conf client.Config, volume string) 
 		}
 	}
 	if cerr := c.Close(dctx); cerr != nil {
-		conf.Logger.Warn("session not closed in order", "err", cerr)
+		conf.Logger.Warn("cannot close the session with the masters cleanly", "err", cerr)
 	}
 	return nil, nil, nil, err
 }
@@ -159,11 +159,11 @@ func (o *Options) mount(ctx context.Context, conf client.Config, volume string) 
 func unmount(log *slog.Logger, m *fusefs.Mount, gone <-chan struct{}) {
 	busy, err := m.Unmount()
 	if err != nil {
-		log.Error("unmount failed", "err", err)
+		log.Error("cannot unmount the volume", "err", err)
 		return
 	}
 	if busy {
-		log.Warn("in use: detached, and served for a little while", "for", detachTimeout)
+		log.Warn("the mount is in use, so it was detached (lazy unmount); open files keep working for a limited time", "for", detachTimeout)
 	}
 	t := time.NewTimer(detachTimeout)
 	defer t.Stop()
@@ -197,7 +197,7 @@ func (o *Options) logger(background bool) (*slog.Logger, error) {
 func serveProfiles(ctx context.Context, addr string, log *slog.Logger) error {
 	host, _, err := net.SplitHostPort(addr)
 	if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return cmderr.Usagef("pprof %q: want a loopback address, such as 127.0.0.1:6061", addr)
+		return cmderr.Usagef("invalid pprof address %q: expected a loopback address such as 127.0.0.1:6061", addr)
 	}
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
 	if err != nil {

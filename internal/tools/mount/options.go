@@ -66,7 +66,7 @@ func SplitDevice(s string) (cluster, volume string, err error) {
 	k := strings.LastIndexByte(s, ':')
 	cluster, volume = s[:max(k, 0)], s[k+1:]
 	if volume == "" || strings.Contains(volume, "/") {
-		return "", "", cmderr.Usagef("%q: want CLUSTER:VOLUME, such as /etc/ashlar/client.toml:main", s)
+		return "", "", cmderr.Usagef("invalid mount source %q: expected CLUSTER:VOLUME, such as /etc/ashlar/client.toml:main", s)
 	}
 	return cluster, volume, nil
 }
@@ -140,7 +140,7 @@ func (o *Options) parseList() error {
 			o.fuse.OwnerOnly = true
 		case "denylinks":
 			if o.fuse.DenyLinks = value; !filepath.IsAbs(value) {
-				err = errors.New("want the absolute path of a file")
+				err = errors.New("expected the absolute path of a file")
 			}
 		case "closesync":
 			o.fuse.CloseSync = true
@@ -180,7 +180,7 @@ func (o *Options) parseList() error {
 			}
 		}
 		if err != nil {
-			return cmderr.Usagef("mount option %s: %v", item, err)
+			return cmderr.Usagef("invalid mount option %s: %v", item, err)
 		}
 	}
 	o.fuse.ReadOnly = o.ReadOnly || readOnly
@@ -193,7 +193,7 @@ func (o *Options) parseList() error {
 	}
 	if o.Soft {
 		if o.Timeout <= 0 {
-			return cmderr.Usagef("a soft mount needs a time-out above 0")
+			return cmderr.Usagef("a soft mount needs a timeout greater than 0")
 		}
 		o.fuse.Timeout = o.Timeout
 	}
@@ -207,7 +207,7 @@ func seconds(s string) (time.Duration, error) {
 		d, err = time.ParseDuration(s + "s")
 	}
 	if err != nil || d < 0 {
-		return 0, fmt.Errorf("want seconds, such as 10 or 0.5")
+		return 0, fmt.Errorf("expected a number of seconds, such as 10 or 0.5")
 	}
 	return d, nil
 }

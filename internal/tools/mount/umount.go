@@ -22,7 +22,7 @@ func IsUmountHelper(args []string) bool {
 // umount(8), and then waits until the daemon has synced and exited. With -f, -l or -N it does not wait.
 func UmountHelper(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if len(args) == 0 {
-		return cmderr.Usagef("umount.fuse.ashlar DIR is for umount(8)")
+		return cmderr.Usagef("umount.fuse.ashlar is a helper for umount(8); run `umount DIR` instead")
 	}
 	forced, waits := false, true
 	for _, a := range args[1:] {
@@ -41,15 +41,15 @@ func UmountHelper(ctx context.Context, args []string, stdout, stderr io.Writer) 
 	var exit *exec.ExitError
 	switch {
 	case errors.As(err, &exit) && forced:
-		return cmderr.Hintf(errors.New("programs that use it get errors from now on, and what they had not closed or synced is lost"),
-			"end them (`fuser -vm DIR` shows which), then umount DIR")
+		return cmderr.Hintf(errors.New("the mount was aborted but is still in use: programs that use it now get errors, and data that they had not closed or synced is lost"),
+			"stop those programs (`fuser -vm DIR` lists them), then run `umount DIR` again")
 	case errors.As(err, &exit):
 		return ChildError{Status: 1}
 	case err != nil || !waits:
 		return err
 	}
 	late := time.AfterFunc(syncWarningDelay, func() {
-		fmt.Fprintln(stderr, "ashlar: unmounted; what was written last is on its way to the cluster")
+		fmt.Fprintln(stderr, "ashlar: unmounted; waiting for buffered data to be written to the cluster")
 	})
 	defer late.Stop()
 	return servers.Wait(ctx)

@@ -27,7 +27,7 @@ func OpenDir(dir string) (*os.Root, error) {
 		return nil, err
 	}
 	if len(names) > 0 {
-		return nil, cmderr.Usagef("%s is not empty: files of different rebuilds would mix", dir)
+		return nil, cmderr.Usagef("%s is not empty; use an empty directory so that files from different rebuilds are not mixed", dir)
 	}
 	return os.OpenRoot(dir)
 }

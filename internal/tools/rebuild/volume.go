@@ -53,7 +53,7 @@ func (t *volumeTarget) reopen(f *inspect.File, name, mark string) (*client.File,
 		return nil, err
 	}
 	if !st.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is there and no file; move it away, and run this again", name)
+		return nil, fmt.Errorf("%s already exists and is not a regular file; move it away and run the command again", name)
 	}
 	// GetXattr fails if the file has no mark. Any other failure recurs when the file is written.
 	begun, _ := t.v.GetXattr(name, markAttr)
@@ -61,11 +61,11 @@ func (t *volumeTarget) reopen(f *inspect.File, name, mark string) (*client.File,
 	case string(begun) == mark, st.Size() == 0:
 		return t.v.OpenFile(name, os.O_WRONLY|os.O_TRUNC, 0)
 	case len(begun) > 0:
-		return nil, fmt.Errorf("%s was begun as another file (%s); move it away, and run this again", name, begun)
+		return nil, fmt.Errorf("%s is a partly restored copy of a different file (%s); move it away and run the command again", name, begun)
 	case st.Size() == int64(f.Size) && st.ModTime().Equal(f.ModTime()):
 		return nil, inspect.ErrThere
 	}
-	return nil, fmt.Errorf("%s is there and was not put there by this; move it away, and run this again", name)
+	return nil, fmt.Errorf("%s already exists and was not created by this rebuild; move it away and run the command again", name)
 }
 
 // volumeFile is a file that is being written.

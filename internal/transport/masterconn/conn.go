@@ -237,8 +237,8 @@ func (c *Conn) Close(ctx context.Context, unsure bool) error {
 }
 
 var (
-	errClosed    = ashlar.E("session", ashlar.Canceled, "", errors.New("closed"))
-	errNoSession = ashlar.E("session", ashlar.NotReady, "", errors.New("no leader has taken the session"))
+	errClosed    = ashlar.E("session", ashlar.Canceled, "", errors.New("the connection to the masters is closed"))
+	errNoSession = ashlar.E("session", ashlar.NotReady, "", errors.New("no leader has accepted the session yet"))
 )
 
 // change wakes whoever waits for a change. mu must be held.
@@ -387,7 +387,7 @@ func (c *Conn) lose(s *session) {
 	c.change()
 	told := c.onLost
 	c.mu.Unlock()
-	c.log.Warn("session lost", "session", fmt.Sprint(uint64(s.id)))
+	c.log.Warn("the session with the masters has expired", "session", fmt.Sprint(uint64(s.id)))
 	for _, f := range told {
 		f()
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrOldLeader is what people are told of an error that is OldLeader.
-var ErrOldLeader error = ashlar.E("", ashlar.Version, "", errors.New("the leader of the masters is of an older release: upgrade it"))
+var ErrOldLeader error = ashlar.E("", ashlar.Version, "", errors.New("the leading master runs an older release that does not support this request; upgrade the masters"))
 
 // OldLeader tells whether an error is that of a leader whose release does not know an operation.
 func OldLeader(err error) bool {
@@ -130,7 +130,7 @@ func (o *operation) number(ctx context.Context, s *session) (bool, error) {
 	if o.s != nil {
 		if o.maybe {
 			return false, ashlar.E("operation", ashlar.OutcomeUnknown, fmt.Sprintf("session %d", o.s.id),
-				errors.New("the session was lost while it was under way"))
+				errors.New("the session expired while the request was in progress"))
 		}
 		o.settle()
 	}

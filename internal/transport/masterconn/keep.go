@@ -48,7 +48,7 @@ func (c *Conn) keep(ctx context.Context) {
 			} else if v != nil && errors.Is(err, ashlar.Auth) {
 				c.leader.drop(v) // to hear what the others say
 			}
-			c.log.Debug("session not renewed", "err", err)
+			c.log.Debug("cannot renew the session with the masters", "err", err)
 			if !b.WaitOr(ctx, c.clock, c.leader.after(v)) {
 				return
 			}
@@ -110,7 +110,7 @@ func (c *Conn) refuse(why error) {
 	c.change()
 	c.mu.Unlock()
 	if first {
-		c.log.Error("the masters refuse this client", "err", why)
+		c.log.Error("the masters rejected this client", "err", why)
 	}
 	if s != nil {
 		c.lose(s)

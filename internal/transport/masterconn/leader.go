@@ -135,7 +135,7 @@ func (l *Leader) attempt(ctx context.Context, v *view, req, reply wire.Message) 
 	return err
 }
 
-var errNoLonger = errors.New("does not lead any more")
+var errNoLonger = errors.New("the master is no longer the leader")
 
 // again tells whether a call that failed with err is to be repeated, and
 // draws from err what it says of the leader.
@@ -197,7 +197,7 @@ func (l *Leader) adopt(addr string, term uint64, past *view) {
 	l.now, l.suspect = v, ""
 	close(l.changed)
 	l.changed = make(chan struct{})
-	l.log.Debug("leader found", "addr", addr, "term", l.term)
+	l.log.Debug("found the leading master", "addr", addr, "term", l.term)
 }
 
 // find returns the present view, or asks the masters until one of them knows
@@ -264,7 +264,7 @@ func (l *Leader) search(ctx context.Context) error {
 	l.mu.Unlock()
 	answers, n := l.ask(ctx, q)
 	if n == 0 {
-		return ashlar.E("find leader", ashlar.Invalid, "", errors.New("no master's address is known"))
+		return ashlar.E("find leader", ashlar.Invalid, "", errors.New("no master address is configured"))
 	}
 	var refusal, failure error
 	answered, shut := false, 0
@@ -295,7 +295,7 @@ func (l *Leader) search(ctx context.Context) error {
 	}
 	switch {
 	case stale != nil: // nobody knows better, and it may just have been slow
-		return ashlar.E("find leader", ashlar.Unreachable, stale.reply.Leader, errors.New("did not answer"))
+		return ashlar.E("find leader", ashlar.Unreachable, stale.reply.Leader, errors.New("the last known leader did not respond"))
 	case answered:
 		return ashlar.E("find leader", ashlar.NotReady, "", errors.New("the masters have no leader"))
 	case shut > n/2:
@@ -303,7 +303,7 @@ func (l *Leader) search(ctx context.Context) error {
 	case refusal != nil:
 		return refusal
 	}
-	return ashlar.E("find leader", ashlar.Unreachable, "", fmt.Errorf("no master answers: %w", failure))
+	return ashlar.E("find leader", ashlar.Unreachable, "", fmt.Errorf("no master responds: %w", failure))
 }
 
 // shutOut is the refusal of most masters to let this process in, while none does: its key was
@@ -387,7 +387,7 @@ func (l *Leader) check(v *view) {
 		}
 	}
 	if v.ctx.Err() == nil {
-		l.log.Info("the leader does not answer", "addr", v.addr)
+		l.log.Info("the leading master is not responding; looking for a new leader", "addr", v.addr)
 		l.drop(v)
 	}
 }

@@ -160,7 +160,7 @@ func (w *Witnesses) dial(addr string, t *witness) {
 	t.dialing = false
 	if err != nil {
 		t.local = errors.Is(err, rpc.ErrLocal)
-		w.cfg.Logger.Debug("no witness connection", "to", addr, "err", err)
+		w.cfg.Logger.Debug("cannot open the liveness connection to a master", "to", addr, "err", err)
 		return
 	}
 	if w.closed {

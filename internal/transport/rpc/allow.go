@@ -31,13 +31,13 @@ func (s *Server) vet(r *Request) error {
 		if _, ok := r.Msg.(*wire.Join); ok {
 			return nil
 		}
-		return ashlar.E("request", ashlar.Auth, "", errors.New("a token is good for joining and nothing else"))
+		return ashlar.E("request", ashlar.Auth, "", errors.New("a join token can be used only to join the cluster"))
 	}
 	if vet := s.allowed[r.Msg.Kind()]; vet != nil {
 		return vet(r)
 	}
 	return ashlar.E("request", ashlar.Auth, strings.TrimPrefix(fmt.Sprintf("%T", r.Msg), "*wire."),
-		fmt.Errorf("key %s may not administer: that takes one of `ashlar key create --admin`", h.Name))
+		fmt.Errorf("key %s is not an administrator key; create one with `ashlar key create --admin`", h.Name))
 }
 
 // Peers returns who is at the other end of each connection, but for those by the secret of a

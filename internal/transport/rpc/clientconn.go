@@ -18,7 +18,7 @@ import (
 )
 
 // errStale says that the connection was lost before the call was put on it.
-var errStale = errors.New("connection was lost before")
+var errStale = errors.New("the connection was lost before the request was sent")
 
 // clientConn is one connection with the calls waiting on it.
 type clientConn struct {
@@ -175,7 +175,7 @@ func (c *clientConn) checkOwed(now time.Time) {
 	if t, ok := c.conn.(*net.TCPConn); ok {
 		_ = t.SetLinger(0)
 	}
-	c.close(ashlar.E("call", ashlar.Timeout, c.addr, fmt.Errorf("nothing acknowledged for %v", owedMax)))
+	c.close(ashlar.E("call", ashlar.Timeout, c.addr, fmt.Errorf("the server has not acknowledged any data for %v", owedMax)))
 }
 
 // checkSilence is called by Client.watch every so often.
@@ -188,7 +188,7 @@ func (c *clientConn) checkSilence(every time.Duration) {
 		return
 	}
 	if c.silence += every; c.silence >= silentMax {
-		c.close(ashlar.E("call", ashlar.Timeout, c.addr, fmt.Errorf("nothing heard for %v", silentMax)))
+		c.close(ashlar.E("call", ashlar.Timeout, c.addr, fmt.Errorf("the server has sent nothing for %v", silentMax)))
 	}
 }
 
@@ -199,7 +199,7 @@ func (c *clientConn) readLoop() {
 		if err := r.next(); err != nil {
 			c.close(err)
 			if garbled(err) {
-				c.client.log.Warn("connection closed", "addr", c.addr, "err", err)
+				c.client.log.Warn("closed the connection to a server because it sent invalid data", "addr", c.addr, "err", err)
 			}
 			return
 		}
@@ -214,7 +214,7 @@ type replyReader struct {
 	current *call // whose payload is being received
 }
 
-var errAbandoned = errors.New("caller gave up")
+var errAbandoned = errors.New("the caller canceled the request")
 
 // full fills p. A read deadline in the past is how a caller asks for its
 // buffer back; errAbandoned then says that it was this one, after which n
@@ -263,7 +263,7 @@ func (r *replyReader) next() error {
 		return err
 	}
 	if h.flags&wire.FlagResponse == 0 || h.flags&^(wire.FlagResponse|wire.FlagError) != 0 {
-		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("answer with flags %#x", h.flags))
+		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("the reply has invalid flags %#x", h.flags))
 	}
 	n := int(h.body)
 	if n > cap(r.scratch) {
@@ -296,7 +296,7 @@ func (r *replyReader) unasked(h *header, body []byte) error {
 		}
 	}
 	if h.kind != kindAlive || h.body != 0 || h.payload != 0 {
-		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("answer of kind %d to nothing", h.kind))
+		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("received a reply of kind %d without a matching request", h.kind))
 	}
 	return nil
 }
@@ -329,7 +329,7 @@ func decodeReply(reply wire.Message, h *header, body []byte) (dst []byte, answer
 	if h.flags&wire.FlagError != 0 {
 		m := new(wire.ErrorMessage)
 		if h.kind != m.Kind() {
-			return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("error of kind %d", h.kind))
+			return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("the error reply has unexpected message kind %d", h.kind))
 		}
 		if err := wire.Decode(body, m); err != nil {
 			return nil, err
@@ -340,7 +340,7 @@ func decodeReply(reply wire.Message, h *header, body []byte) (dst []byte, answer
 		return nil, nil
 	}
 	if h.kind != reply.Kind() {
-		return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("kind %d where %T was expected", h.kind, reply))
+		return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("received message kind %d, expected %T", h.kind, reply))
 	}
 	if err := wire.Decode(body, reply); err != nil {
 		return nil, err
@@ -353,7 +353,7 @@ func decodeReply(reply wire.Message, h *header, body []byte) (dst []byte, answer
 		dst = p.PayloadBuffer(int(h.payload))
 	}
 	if len(dst) != int(h.payload) {
-		return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("%T does not take a payload of %d bytes", reply, h.payload))
+		return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("%T cannot hold a payload of %d bytes", reply, h.payload))
 	}
 	return dst, nil
 }

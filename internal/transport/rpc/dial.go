@@ -11,7 +11,7 @@ import (
 
 // errNoTLS is of the kind of a server that is down, since others may do.
 var errNoTLS = ashlar.E("handshake", ashlar.Unreachable, "",
-	errors.New("the server does not speak TLS: it is no node of Ashlar, or one that has to be upgraded"))
+	errors.New("the server does not support TLS; either it is not an Ashlar node, or it runs an older release and must be upgraded"))
 
 // dial makes a connection, which nobody reads or writes yet.
 func (c *Client) dial(ctx context.Context, addr string, k class) (*clientConn, error) {

@@ -66,7 +66,7 @@ func connect(l *link, id *Identity, k class) (*Peer, error) {
 	}
 	var welcome wire.Welcome
 	if _, err := receiveHandshake(l, &welcome); distrusted(err) {
-		return nil, denied("the server does not accept this side's certificate")
+		return nil, denied("the server rejected the client's certificate")
 	} else if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func accept(l *link, id *Identity, enter func(*Peer) error) (*Peer, error) {
 	if first[0] == tlsHandshake {
 		t, h, terr := l.startTLS(id.Ring.Server)
 		if distrusted(terr) {
-			return nil, denied("the connecting side does not have this cluster's secret, nor a key or a token that is known here")
+			return nil, denied("the client has neither this cluster's secret nor a key or join token that the server knows")
 		} else if terr != nil {
 			return nil, terr
 		}
@@ -162,7 +162,7 @@ func (l *link) client(id *Identity, hello *wire.Hello, h wire.Holder) (*Peer, *w
 		return nil, nil, err
 	}
 	if p.Role == wire.RoleNode && h.Kind != wire.HolderSecret && (h.Kind != wire.HolderNode || h.Name != p.Name) {
-		return nil, nil, denied("%v may not speak as node %q: a node gets its certificate by `ashlar node token`", &h, p.Name)
+		return nil, nil, denied("%v cannot authenticate as node %q; to get a node certificate, join with a token from `ashlar node token`", &h, p.Name)
 	}
 	return p, &wire.HelloReply{
 		Cluster: id.Cluster, History: id.History, Version: version, Features: p.Features,
@@ -176,11 +176,11 @@ func denied(format string, args ...any) error {
 
 func checkReply(id *Identity, reply *wire.HelloReply) error {
 	if reply.Version < wire.VersionMin || reply.Version > wire.VersionMax {
-		return ashlar.E("handshake", ashlar.Version, "", fmt.Errorf("the server chose protocol version %d", reply.Version))
+		return ashlar.E("handshake", ashlar.Version, "", fmt.Errorf("the server chose unsupported protocol version %d", reply.Version))
 	}
 	if !id.Cluster.IsZero() && reply.Cluster != id.Cluster {
 		return ashlar.E("handshake", ashlar.WrongCluster, "",
-			fmt.Errorf("the server is of cluster %v, this side of %v", reply.Cluster, id.Cluster))
+			fmt.Errorf("the server belongs to cluster %v, but the client is configured for cluster %v", reply.Cluster, id.Cluster))
 	}
 	return checkHistory(id.History, reply.History)
 }
@@ -188,7 +188,7 @@ func checkReply(id *Identity, reply *wire.HelloReply) error {
 func checkHistory(mine, theirs ashlar.History) error {
 	if mine != 0 && theirs != 0 && mine != theirs {
 		return ashlar.E("handshake", ashlar.WrongCluster, "",
-			fmt.Errorf("one side is of history %d of the cluster, the other of %d", mine, theirs))
+			fmt.Errorf("the two sides belong to different histories of the cluster (%d and %d)", mine, theirs))
 	}
 	return nil
 }
@@ -196,12 +196,12 @@ func checkHistory(mine, theirs ashlar.History) error {
 func checkHello(id *Identity, hello *wire.Hello) (version uint16, err error) {
 	version = min(hello.VersionMax, wire.VersionMax)
 	if version < hello.VersionMin || version < wire.VersionMin {
-		return 0, ashlar.E("handshake", ashlar.Version, "", fmt.Errorf("the connecting side speaks protocol versions %d to %d, the server %d to %d",
+		return 0, ashlar.E("handshake", ashlar.Version, "", fmt.Errorf("the client supports protocol versions %d to %d, but the server supports %d to %d",
 			hello.VersionMin, hello.VersionMax, wire.VersionMin, wire.VersionMax))
 	}
 	if !hello.Cluster.IsZero() && hello.Cluster != id.Cluster {
 		return 0, ashlar.E("handshake", ashlar.WrongCluster, "",
-			fmt.Errorf("the connecting side is of cluster %v, the server of %v", hello.Cluster, id.Cluster))
+			fmt.Errorf("the client is configured for cluster %v, but the server belongs to cluster %v", hello.Cluster, id.Cluster))
 	}
 	if hello.Role != wire.RoleClient && hello.Role != wire.RoleNode {
 		return 0, ashlar.E("handshake", ashlar.Invalid, "", fmt.Errorf("unknown role %d", hello.Role))
@@ -266,7 +266,7 @@ func receiveHandshake(c io.Reader, m wire.Message) ([]byte, error) {
 
 func notAshlar(err error) error {
 	if err == nil {
-		err = errors.New("the other side does not speak the Ashlar protocol")
+		err = errors.New("the peer does not use the Ashlar protocol; check the address and port")
 	}
 	return ashlar.E("handshake", ashlar.Version, "", err)
 }

@@ -108,7 +108,7 @@ func (c *ServerConn) serves(r *Request) bool {
 }
 
 // errRelieved ends a reader in whose place another one reads.
-var errRelieved = errors.New("relieved")
+var errRelieved = errors.New("another goroutine has taken over reading from the connection")
 
 // serveHere serves a request in the goroutine of the reader.
 func (c *ServerConn) serveHere(r *Request) error {

@@ -87,7 +87,7 @@ func (l *ledger) open(p *Peer) (*share, error) {
 	}
 	for a := t.account; a != nil; a = a.within {
 		if a.conns >= a.connsMax {
-			return nil, ashlar.E("handshake", ashlar.Overloaded, "", fmt.Errorf("the server takes no more connections of %v: the limit is %d", &p.Holder, a.connsMax))
+			return nil, ashlar.E("handshake", ashlar.Overloaded, "", fmt.Errorf("the server has reached the connection limit for %v, which is %d", &p.Holder, a.connsMax))
 		}
 	}
 	for a := t.account; a != nil; a = a.within {

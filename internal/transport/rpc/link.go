@@ -35,8 +35,8 @@ type sealer interface {
 
 // Errors of a link. They have no kind: they say nothing of the peer or of what it stores.
 var (
-	errForged   = errors.New("what has arrived is not what the peer has sent")
-	errCutShort = errors.New("the connection ends within a record")
+	errForged   = errors.New("the received data failed its integrity check, so it was corrupted or modified in transit")
+	errCutShort = errors.New("the connection was closed in the middle of a record")
 )
 
 // newLink returns a plain link.

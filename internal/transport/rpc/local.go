@@ -224,7 +224,7 @@ func (c *ServerConn) localRequest(req wire.Message) (*Request, error) {
 		r.held = len(src)
 		dst := r.payloadBuffer(len(src))
 		if len(dst) != len(src) {
-			return nil, ashlar.E("request", ashlar.Invalid, "", fmt.Errorf("%T does not take a payload of %d bytes", req, len(src)))
+			return nil, ashlar.E("request", ashlar.Invalid, "", fmt.Errorf("%T cannot hold a payload of %d bytes", req, len(src)))
 		}
 		copy(dst, src)
 	}
@@ -265,7 +265,7 @@ func copyReply(reply, m wire.Message) error {
 		m = new(wire.Empty)
 	}
 	if m.Kind() != reply.Kind() {
-		return ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("%T where %T was expected", m, reply))
+		return ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("received %T, expected %T", m, reply))
 	}
 	if err := recode(reply, m); err != nil {
 		return err
@@ -279,7 +279,7 @@ func copyReply(reply, m wire.Message) error {
 	}
 	dst := reply.(wire.Payloader).PayloadBuffer(len(src.Payload()))
 	if len(dst) != len(src.Payload()) {
-		return ashlar.E("answer", ashlar.Corrupt, "", errors.New("payload does not fit"))
+		return ashlar.E("answer", ashlar.Corrupt, "", errors.New("the payload does not match the size of the reply buffer"))
 	}
 	copy(dst, src.Payload())
 	return nil

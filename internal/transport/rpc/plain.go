@@ -59,7 +59,7 @@ func connectPlain(l *link, id *Identity) (*Peer, error) {
 	}
 	t := transcript{hello: helloBody, reply: body[:len(body)-wire.ProofSize]}
 	if want := t.proof(id.Secret, labelAccepting); !hmac.Equal(want[:], reply.Proof[:]) {
-		return nil, refuse(l, denied("the server does not have this side's cluster secret"))
+		return nil, refuse(l, denied("the server has a different cluster secret than the client"))
 	}
 	if err := checkReply(id, &reply); err != nil {
 		return nil, refuse(l, err)
@@ -69,7 +69,7 @@ func connectPlain(l *link, id *Identity) (*Peer, error) {
 
 // errDowngrade is for who was made to believe that this server knows no TLS, or has met its
 // predecessor. The proofs cover wire.FeatureTLS: nobody in between can take it out.
-var errDowngrade = ashlar.E("handshake", ashlar.Unreachable, "", errors.New("both sides speak TLS, and so nothing else"))
+var errDowngrade = ashlar.E("handshake", ashlar.Unreachable, "", errors.New("both sides support TLS, so a connection without TLS is not allowed"))
 
 // acceptPlain does the accepting side's handshake.
 func acceptPlain(l *link, id *Identity) (*Peer, error) {
@@ -78,7 +78,7 @@ func acceptPlain(l *link, id *Identity) (*Peer, error) {
 		return nil, err
 	}
 	if string(preface[:]) != wire.Preface {
-		return nil, ashlar.E("handshake", ashlar.Version, "", errors.New("this port speaks the Ashlar protocol and nothing else"))
+		return nil, ashlar.E("handshake", ashlar.Version, "", errors.New("this port accepts only the Ashlar protocol"))
 	}
 	var hello wire.Hello
 	body, err := receiveHandshake(l, &hello)
@@ -109,7 +109,7 @@ func acceptPlain(l *link, id *Identity) (*Peer, error) {
 		return nil, err
 	}
 	if want := t.proof(id.Secret, labelDialing); !hmac.Equal(want[:], proof.Proof[:]) {
-		return nil, denied("the connecting side does not have this cluster's secret")
+		return nil, denied("the client does not have this cluster's secret")
 	}
 	return peer, nil
 }

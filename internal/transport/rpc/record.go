@@ -67,7 +67,7 @@ func (k *recordKey) next(word uint32) (cipher.AEAD, []byte) {
 
 func must[T any](v T, err error) T {
 	if err != nil {
-		panic("rpc: a key of constant size is refused: " + err.Error())
+		panic("rpc: cannot use a fixed-size key: " + err.Error())
 	}
 	return v
 }

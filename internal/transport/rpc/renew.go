@@ -21,7 +21,7 @@ const (
 	replacedMin = 3 * time.Second
 )
 
-var errReplaced = errors.New("another connection has taken its place")
+var errReplaced = errors.New("a newer connection has replaced this connection")
 
 // changes returns a channel that has a value after a ring has changed.
 func changes(r *trust.Ring) (changed <-chan struct{}, stop func()) {

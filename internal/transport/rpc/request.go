@@ -68,7 +68,7 @@ func (r *Request) BufferNow(n int) []byte {
 // overdraw counts bytes of an answer that can not wait for room.
 func (r *Request) overdraw(n int) {
 	if !r.charge(answers, n, overdraw) {
-		r.Conn.close(ashlar.E("serve", ashlar.Overloaded, r.Peer.Addr, errors.New("too many answers are not taken")))
+		r.Conn.close(ashlar.E("serve", ashlar.Overloaded, r.Peer.Addr, errors.New("too many replies are waiting for the client to read them")))
 	}
 }
 
@@ -122,7 +122,7 @@ func (r *Request) handle() (wire.Message, error) {
 
 // ErrLater is returned by a Handler that leaves it to somebody else to call
 // Request.Answer, who may have done so already.
-var ErrLater = errors.New("answered later")
+var ErrLater = errors.New("the reply will be sent later")
 
 // Answer ends a request that a Quick took for Later, or a Handler by ErrLater. It does
 // not block.

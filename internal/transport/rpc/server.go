@@ -166,7 +166,7 @@ func (s *Server) begin(c net.Conn, slot *socket.Slot) {
 	}()
 }
 
-var errServerClosed = ashlar.E("serve", ashlar.Canceled, "", errors.New("server is closed"))
+var errServerClosed = ashlar.E("serve", ashlar.Canceled, "", errors.New("the server is closed"))
 
 // errNoRoom has no kind, and is not told: such a server is as one that is down.
 var errNoRoom = errors.New("too many connections")
@@ -190,7 +190,7 @@ func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 		share.close()
 		_ = c.Close()
 		if err != nil && !slot.Evicted() && !hungUp(err) {
-			s.garbage(c.RemoteAddr().String(), "connection refused", err)
+			s.garbage(c.RemoteAddr().String(), "rejected an incoming connection because its handshake failed", err)
 		}
 		slot.Release()
 		return

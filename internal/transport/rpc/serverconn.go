@@ -106,7 +106,7 @@ func (c *ServerConn) alive() {
 	if n := c.w.wrote.Load(); n != c.wroteSeen || !busy {
 		c.wroteSeen, c.stalled = n, 0
 	} else if c.stalled++; time.Duration(c.stalled)*aliveEvery >= stalledMax {
-		c.close(ashlar.E("serve", ashlar.Timeout, c.peer.Addr, errors.New("the peer takes no answers")))
+		c.close(ashlar.E("serve", ashlar.Timeout, c.peer.Addr, errors.New("the client has stopped reading replies")))
 	}
 }
 
@@ -171,7 +171,7 @@ func (c *ServerConn) readLoop() bool {
 		}
 		c.close(err)
 		if garbled(err) {
-			c.server.garbage(c.peer.Addr, "connection closed", err)
+			c.server.garbage(c.peer.Addr, "closed a client connection because the client sent invalid data", err)
 		}
 		return true
 	}
@@ -203,7 +203,7 @@ func (c *ServerConn) readRequest() error {
 		return err
 	}
 	if h.flags != 0 {
-		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("request with flags %#x", h.flags))
+		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("the request has invalid flags %#x", h.flags))
 	}
 	if _, err := br.Discard(wire.HeaderSize); err != nil {
 		return err
@@ -225,7 +225,7 @@ func (c *ServerConn) readRequest() error {
 	var dst []byte
 	if err == nil && h.payload > 0 {
 		if dst = r.payloadBuffer(int(h.payload)); len(dst) != int(h.payload) {
-			err = ashlar.E("request", ashlar.Corrupt, "", fmt.Errorf("kind %d with a payload", h.kind))
+			err = ashlar.E("request", ashlar.Corrupt, "", fmt.Errorf("message kind %d has an unexpected payload", h.kind))
 		}
 	}
 	if err != nil {

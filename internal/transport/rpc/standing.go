@@ -36,7 +36,7 @@ func (c abortConn) Close() error {
 
 // ErrLocal is returned by Stand for a server of the same process. Its kind is
 // Invalid.
-var ErrLocal = ashlar.E("stand", ashlar.Invalid, "", errors.New("the server is in this process"))
+var ErrLocal = ashlar.E("stand", ashlar.Invalid, "", errors.New("the server runs in this process, so there is no network connection"))
 
 // Stand opens a standing connection to addr. request makes the one request
 // from the address that the connection has here; it is answered with Empty.

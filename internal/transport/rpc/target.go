@@ -87,7 +87,7 @@ func (t *target) get(ctx context.Context, k class) (*clientConn, error) {
 		return d.conn, d.err
 	case <-ctx.Done():
 		err := contextError(ctx, t.addr)
-		return nil, ashlar.E("call", ashlar.KindOf(err), t.addr, &unsent{errors.New("still connecting")})
+		return nil, ashlar.E("call", ashlar.KindOf(err), t.addr, &unsent{errors.New("the connection is still being established")})
 	}
 }
 
@@ -181,7 +181,7 @@ func (t *target) connect(k class) (*clientConn, error) {
 	conn, err := c.dial(c.ctx, t.addr, k)
 	if err != nil {
 		if ashlar.KindOf(err) != ashlar.Other {
-			c.log.Warn("connection refused", "addr", t.addr, "err", err)
+			c.log.Warn("the handshake with a server failed", "addr", t.addr, "err", err)
 		}
 		return nil, err
 	}

@@ -30,7 +30,7 @@ func SignTicket(secret []byte, t *wire.Ticket) []byte {
 	t.MAC = ticketMAC(secret, t)
 	b, err := wire.Encode(nil, t)
 	if err != nil {
-		panic("rpc: a ticket of fixed size does not encode: " + err.Error())
+		panic("rpc: cannot encode a fixed-size ticket: " + err.Error())
 	}
 	return b
 }
@@ -44,7 +44,7 @@ func OpenTicket(secret, b []byte) (*wire.Ticket, error) {
 	}
 	want := ticketMAC(secret, t)
 	if !hmac.Equal(want[:], t.MAC[:]) {
-		return nil, ashlar.E("ticket", ashlar.Auth, "", errors.New("wrong signature"))
+		return nil, ashlar.E("ticket", ashlar.Auth, "", errors.New("the signature of the ticket is invalid"))
 	}
 	return t, nil
 }

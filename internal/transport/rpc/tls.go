@@ -67,7 +67,7 @@ func (s *tlsSocket) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.out == nil {
-		return 0, errors.New("nothing but frames is sent after the handshake")
+		return 0, errors.New("only frames can be sent after the handshake")
 	}
 	s.out.bytes = append(s.out.bytes, p...)
 	return len(p), nil

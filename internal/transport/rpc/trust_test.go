@@ -123,7 +123,7 @@ func TestWhoMayBeWhoAndAskForWhat(t *testing.T) {
 		"a key beyond its kinds": {holding(key), other, ashlar.Auth, "--admin"},
 		"a key at home":          {from("127.0.0.0/8"), open, nil, ""},
 		"a key abroad":           {from("10.0.0.0/8"), open, ashlar.Auth, "not from 127.0.0.1"},
-		"a foreign key":          {holding(trusttest.New(t, nil).Key("k", wire.Rights{})), open, ashlar.Auth, "another cluster"},
+		"a foreign key":          {holding(trusttest.New(t, nil).Key("k", wire.Rights{})), open, ashlar.Auth, "a different cluster"},
 		"a foreign secret":       {Identity{Cluster: ashlar.ClusterID{9}, Secret: []byte("x")}, open, ashlar.WrongCluster, "cluster 09"},
 		"a token":                {holding(trust.TokenRing(token)), &wire.Join{}, nil, ""},
 		"a token for more":       {holding(trust.TokenRing(token)), open, ashlar.Auth, "joining"},
@@ -311,7 +311,7 @@ func TestTwoSidesThatSpeakTLSSpeakNothingElse(t *testing.T) {
 		then func([]byte) []byte
 		says string
 	}{
-		{testID, bytes.Clone, "both sides speak TLS"},
+		{testID, bytes.Clone, "both sides support TLS"},
 		{testID, strip, "cluster secret"},
 		{retired, bytes.Clone, "upgraded"},
 		{holding(s.Key("k", wire.Rights{})), bytes.Clone, "upgraded"},

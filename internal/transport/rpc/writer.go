@@ -41,7 +41,7 @@ type writer struct {
 	out   *output // of active
 }
 
-var errQueueFull = errors.New("send queue is full")
+var errQueueFull = errors.New("the send queue is full")
 
 // newWriter returns a writer whose run method must be running.
 func newWriter(l *link, failed func(error)) *writer {

@@ -131,7 +131,7 @@ func OpenAuthority(certificate, sealed, secret []byte) (*Authority, error) {
 	}
 	der, err := aead.Open(nil, nil, sealed, certificate)
 	if err != nil {
-		return nil, ashlar.E("open the authority's key", ashlar.Auth, "", errors.New("it was sealed under another secret than this master's"))
+		return nil, ashlar.E("decrypt the CA key", ashlar.Auth, "", errors.New("it was encrypted with a different cluster secret than this master has"))
 	}
 	a := new(Authority)
 	if a.certificate, err = x509.ParseCertificate(certificate); err != nil {
@@ -147,7 +147,7 @@ func (a *Authority) Issue(m *wire.Certify, now time.Time) ([]byte, error) {
 	parsed, _ := x509.ParsePKIXPublicKey(m.PublicKey)
 	public, ok := parsed.(*ecdsa.PublicKey)
 	if !ok || public.Curve != elliptic.P256() {
-		return nil, invalid(errors.New("the public key is none of P-256"))
+		return nil, invalid(errors.New("the public key is not an ECDSA P-256 key"))
 	}
 	h, c := m.Holder, wire.Encoder(nil)
 	h.ID = IDOf(m.PublicKey)
@@ -189,7 +189,7 @@ func parseCertificate(der []byte, authority *x509.Certificate) (*x509.Certificat
 // holderOf returns whom an authority has given a certificate.
 func holderOf(c, authority *x509.Certificate) (h wire.Holder, err error) {
 	if c.CheckSignatureFrom(authority) != nil {
-		return h, refused("the certificate is not of this cluster's authority")
+		return h, refused("the certificate was not issued by this cluster's certificate authority")
 	}
 	if len(c.URIs) == 1 && c.URIs[0].Scheme == holderScheme {
 		b, err := base64.RawURLEncoding.DecodeString(c.URIs[0].Opaque)
@@ -198,5 +198,5 @@ func holderOf(c, authority *x509.Certificate) (h wire.Holder, err error) {
 			return h, nil
 		}
 	}
-	return h, refused("the certificate names neither a node nor a key")
+	return h, refused("the certificate identifies neither a node nor a client key")
 }

@@ -25,14 +25,14 @@ type Credential struct {
 func NewCredential(key *KeyPair, certificate, authority []byte) (*Credential, error) {
 	root, err := x509.ParseCertificate(authority)
 	if err != nil {
-		return nil, errors.New("the authority's certificate is damaged")
+		return nil, errors.New("the CA certificate is damaged")
 	}
 	leaf, h, err := parseCertificate(certificate, root)
 	if err != nil {
-		return nil, errors.New("the certificate is damaged, or not of the authority that stands beside it")
+		return nil, errors.New("the certificate is damaged or was not issued by the CA certificate stored with it")
 	}
 	if !key.private.PublicKey.Equal(leaf.PublicKey) {
-		return nil, errors.New("the certificate is of another private key")
+		return nil, errors.New("the certificate does not match the private key")
 	}
 	return &Credential{Holder: h, Key: key, authority: root, realm: realm{
 		protocol:    protocolAuthority + IDOf(root.RawSubjectPublicKeyInfo).String(),

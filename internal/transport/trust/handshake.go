@@ -36,7 +36,7 @@ type realm struct {
 func derive(secret []byte, use string) []byte {
 	key, err := hkdf.Key(sha256.New, secret, nil, use, sha256.Size)
 	if err != nil {
-		panic("trust: no key of the size of its hash: " + err.Error())
+		panic("trust: cannot derive a key: " + err.Error())
 	}
 	return key
 }
@@ -48,14 +48,14 @@ func sharedRealm(protocol string, secret []byte, h wire.Holder) *realm {
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: beginning, NotAfter: never}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
 	if err != nil {
-		panic("trust: a constant is not signed: " + err.Error())
+		panic("trust: cannot sign the handshake certificate: " + err.Error())
 	}
 	return &realm{
 		protocol:    protocol,
 		certificate: tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key},
 		holder: func(c *x509.Certificate) (wire.Holder, error) {
 			if !public.Equal(c.PublicKey) {
-				return h, refused("the other side does not have this side's cluster %v", h)
+				return h, refused("the peer does not have the same cluster %v", h)
 			}
 			return h, nil
 		},
@@ -108,11 +108,11 @@ func (r *Ring) Client(c net.Conn) (*tls.Conn, wire.Holder, error) {
 		case i < 0 && s.NegotiatedProtocol == protocolNotYet:
 			return errNoCertificate
 		case i < 0:
-			return refused("this side's key is of another cluster than the server")
+			return refused("the client's key belongs to a different cluster than the server")
 		}
 		chosen = realms[i]
 		if server, err = chosen.holder(s.PeerCertificates[0]); err == nil && server.Kind == wire.HolderKey {
-			return refused("the server is no node: it has shown key %s", server.Name)
+			return refused("the server is not a cluster node: it presented the client key %s", server.Name)
 		}
 		return err
 	}
@@ -159,7 +159,7 @@ func (r *Ring) choose(offered []string) *realm {
 	}
 	m := sharedRealm(protocolUnknown, make([]byte, sha256.Size), wire.Holder{})
 	m.holder = func(*x509.Certificate) (wire.Holder, error) {
-		return wire.Holder{}, refused("the connecting side has nothing that this cluster knows")
+		return wire.Holder{}, refused("the client presented no credentials that this cluster recognizes")
 	}
 	if r.Credential() == nil {
 		m.protocol = protocolNotYet

@@ -56,7 +56,7 @@ func Parse(text []byte) (*Credential, *wire.Trust, error) {
 	}
 	certificates := blocks[blockCertificate]
 	if begun != 0 || len(certificates) != 2 || len(blocks[blockKey]) != 1 {
-		return nil, nil, errors.New("it is not whole: a key has two certificates and a private key")
+		return nil, nil, errors.New("the key is incomplete: it must contain two certificates and one private key")
 	}
 	key, err := parseKeyPair(blocks[blockKey][0])
 	if err != nil {

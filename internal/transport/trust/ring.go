@@ -110,7 +110,7 @@ func (r *Ring) Holder(chain [][]byte) (wire.Holder, error) {
 		return wire.Holder{}, errNoCertificate
 	}
 	if len(chain) == 0 {
-		return wire.Holder{}, refused("no certificate was shown")
+		return wire.Holder{}, refused("the peer presented no certificate")
 	}
 	_, h, err := parseCertificate(chain[0], c.authority)
 	return h, err
@@ -125,9 +125,9 @@ func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 	_, revoked := slices.BinarySearch(t.Revoked, h.ID)
 	switch {
 	case h.Kind == wire.HolderSecret && t.SecretRetired:
-		return refused("the cluster's secret was retired: a client needs a key of `ashlar key create`, a node a token of `ashlar node token`")
+		return refused("the cluster secret was retired; clients need a key from `ashlar key create`, and nodes need a token from `ashlar node token`")
 	case revoked && h.Kind == wire.HolderNode:
-		return refused("the certificate of node %s was revoked: `ashlar node join TOKEN` gets another", h.Name)
+		return refused("the certificate of node %s was revoked; run `ashlar node join TOKEN` on that node to get a new one", h.Name)
 	case revoked:
 		return refused("key %s was revoked", h.Name)
 	case len(h.From) == 0:
@@ -136,7 +136,7 @@ func Admits(t *wire.Trust, h *wire.Holder, addr string) error {
 	from, _ := netip.ParseAddrPort(addr) // what is no address is in no range
 	host := from.Addr().Unmap().WithZone("")
 	if !slices.ContainsFunc(h.From, func(p netip.Prefix) bool { return p.Contains(host) }) {
-		return refused("key %s may be used from %v, not from %v", h.Name, h.From, host)
+		return refused("key %s may be used only from %v, not from %v", h.Name, h.From, host)
 	}
 	return nil
 }

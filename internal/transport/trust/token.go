@@ -14,7 +14,7 @@ const tokenPrefix = "ashlar1-"
 
 var (
 	tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
-	errToken      = refused("the token is over, or the node that made it has restarted")
+	errToken      = refused("the join token has expired, or the node that created it has restarted; create a new one with `ashlar node token`")
 )
 
 // FormatToken returns the text of a token.
@@ -39,11 +39,11 @@ func IsToken(s string) bool {
 func ParseToken(s string) (*wire.Token, error) {
 	s, ok := cutToken(s)
 	if !ok {
-		return nil, ashlar.E("token", ashlar.Invalid, "", errors.New("it does not begin with "+tokenPrefix))
+		return nil, ashlar.E("token", ashlar.Invalid, "", errors.New("a join token must start with "+tokenPrefix))
 	}
 	t := new(wire.Token)
 	if b, err := tokenEncoding.DecodeString(s); err != nil || !decodeSummed(b, t) {
-		return nil, ashlar.E("token", ashlar.Invalid, "", errors.New("it is cut short or mistyped: copy it again"))
+		return nil, ashlar.E("token", ashlar.Invalid, "", errors.New("the join token is truncated or mistyped; copy it again"))
 	}
 	return t, nil
 }

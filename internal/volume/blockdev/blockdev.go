@@ -105,9 +105,9 @@ type Device struct {
 }
 
 var (
-	errClosed   = ashlar.E("image", ashlar.Canceled, "", errors.New("it was closed"))
-	errReadOnly = ashlar.E("image", ashlar.ReadOnly, "", errors.New("it was opened for reading only"))
-	errEnded    = ashlar.E("image", ashlar.NoSession, "", errors.New("it was lost with the session that owned it"))
+	errClosed   = ashlar.E("image", ashlar.Canceled, "", errors.New("the image is closed"))
+	errReadOnly = ashlar.E("image", ashlar.ReadOnly, "", errors.New("the image was opened read-only"))
+	errEnded    = ashlar.E("image", ashlar.NoSession, "", errors.New("the session that owned the image has expired; open the image again"))
 )
 
 // New returns a device that is open.
@@ -165,17 +165,17 @@ func (d *Device) Close(ctx context.Context) error {
 	case <-done:
 		return nil
 	case <-ctx.Done():
-		return ashlar.E("close image", ashlar.Timeout, "", errors.New("writes are still under way"))
+		return ashlar.E("close image", ashlar.Timeout, "", errors.New("writes are still in progress"))
 	}
 }
 
 // check refuses what is not in the device, or not of whole blocks.
 func (d *Device) check(op string, off, n uint64) error {
 	if size := d.size.Load(); off > size || n > size-off {
-		return ashlar.E(op, ashlar.Range, "", fmt.Errorf("%d bytes at %d of an image of %d", n, off, size))
+		return ashlar.E(op, ashlar.Range, "", fmt.Errorf("the range of %d bytes at offset %d extends past the image size of %d bytes", n, off, size))
 	}
 	if b := uint64(d.o.BlockSize); (off|n)&(b-1) != 0 {
-		return ashlar.E(op, ashlar.Invalid, "", fmt.Errorf("%d bytes at %d are not whole blocks of %d", n, off, b))
+		return ashlar.E(op, ashlar.Invalid, "", fmt.Errorf("the range of %d bytes at offset %d is not aligned to the block size of %d bytes", n, off, b))
 	}
 	return nil
 }

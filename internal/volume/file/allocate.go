@@ -25,7 +25,7 @@ func (h *Handle) allocate(ctx context.Context, off, n uint64, keep bool) error {
 		return err
 	}
 	if n > s.Free {
-		return ashlar.E("allocate", ashlar.NoSpace, "", fmt.Errorf("%d bytes of %d", s.Free, n))
+		return ashlar.E("allocate", ashlar.NoSpace, "", fmt.Errorf("only %d bytes are free, but %d bytes were requested", s.Free, n))
 	}
 	t, end, err := h.change(ctx)
 	if err != nil {
@@ -202,7 +202,7 @@ func (h *Handle) CopyFrom(ctx context.Context, src *Handle, srcOff, off, n uint6
 
 func (h *Handle) copyFrom(ctx context.Context, src *Handle, srcOff, off, n uint64) (uint64, error) {
 	if src.flags&Read == 0 {
-		return 0, ashlar.E("copy", ashlar.Invalid, "", errors.New("not open for reading"))
+		return 0, ashlar.E("copy", ashlar.Invalid, "", errors.New("the source file is not open for reading"))
 	}
 	if err := src.intact(); err != nil {
 		return 0, err

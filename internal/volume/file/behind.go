@@ -170,7 +170,7 @@ func (i *inode) wroteOut(ctx context.Context, errs uint64) {
 	}
 	if err != nil {
 		i.fail(err)
-		fs.o.Logger.Error("write lost: its file was closed", "inode", i.id, "err", err)
+		fs.o.Logger.Error("write lost: cannot write buffered data after the file was closed", "inode", i.id, "err", err)
 	}
 	i.failed.untold = true
 	if i.opens.writes <= 1 && i.runs.left == 0 && i.dirty.bytes == 0 { // nobody else wrote

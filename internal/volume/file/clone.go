@@ -64,7 +64,7 @@ func (fs *FS) replaced(ctx context.Context, cred ashlar.Cred, m *wire.Clone) (as
 		return ashlar.Attr{}, nil
 	}
 	if i := fs.files.state(a.Inode); err == nil && i != nil && !i.isClosed() {
-		err = ashlar.E("clone", ashlar.Busy, m.Name, errors.New("it is open"))
+		err = ashlar.E("clone", ashlar.Busy, m.Name, errors.New("the destination file is open"))
 	}
 	return a, err
 }
@@ -80,7 +80,7 @@ const shareMin = 256 << 10
 // can not share less, so the rest is copied: up to 64 MiB; more is refused as Invalid.
 func (h *Handle) CloneFrom(ctx context.Context, src *Handle, srcOff, off, n uint64) error {
 	if src.flags&Read == 0 {
-		return ashlar.E("clone", ashlar.Invalid, "", errors.New("not open for reading"))
+		return ashlar.E("clone", ashlar.Invalid, "", errors.New("the source file is not open for reading"))
 	}
 	if err := cmp.Or(h.writable(off, 0), src.intact(), src.i.patched(ctx), h.i.patched(ctx)); err != nil {
 		return err
@@ -97,13 +97,13 @@ func (h *Handle) CloneFrom(ctx context.Context, src *Handle, srcOff, off, n uint
 	defer h.i.standStill(src.i)()
 	size := src.Attr().Size
 	if srcOff > size || n > size-srcOff {
-		return ashlar.E("clone", ashlar.Invalid, "", errors.New("beyond the end of the source"))
+		return ashlar.E("clone", ashlar.Invalid, "", errors.New("the range extends past the end of the source file"))
 	}
 	if n = cmp.Or(n, size-srcOff); n == 0 {
 		return nil
 	}
 	if src.i == h.i && srcOff < off+n && off < srcOff+n {
-		return ashlar.E("clone", ashlar.Invalid, "", errors.New("the ranges overlap"))
+		return ashlar.E("clone", ashlar.Invalid, "", errors.New("the source and destination ranges overlap"))
 	}
 	if err := h.changes(ctx, off, n, false); err != nil {
 		return err
@@ -146,7 +146,7 @@ func (i *inode) cloneIn(ctx context.Context, t *term, src *inode, srcOff, off, n
 		}
 	}
 	if n > copyMax {
-		return ashlar.E("clone", ashlar.Invalid, "", fmt.Errorf("%d bytes that can not be shared, at most %d", n, copyMax))
+		return ashlar.E("clone", ashlar.Invalid, "", fmt.Errorf("the range cannot be shared, and its %d bytes exceed the limit of %d bytes for copying it instead", n, copyMax))
 	}
 	err := i.copyRange(ctx, src, srcOff, off, n)
 	i.changedInPlace()

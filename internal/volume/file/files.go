@@ -199,7 +199,7 @@ func (i *inode) abandon(err error) {
 	if !i.unsaved.changed {
 		return
 	}
-	i.fs.o.Logger.Error("write lost: its size can not be committed and others wait for the file", "inode", i.id, "err", err)
+	i.fs.o.Logger.Error("write lost: cannot commit the new file size, and other clients are waiting for the file", "inode", i.id, "err", err)
 	i.fail(err)
 	i.stored.bounded = false
 	if i.runs.left == 0 && i.dirty.bytes == 0 {
@@ -229,7 +229,7 @@ func (t *files) mayOpen(flags Flags) error {
 	if flags&Write == 0 || t.untoldErrors() < untoldLimit {
 		return nil
 	}
-	err := fmt.Errorf("%d closed files have unreported write errors: read or remove the files that the log names, or mount again", untoldLimit)
+	err := fmt.Errorf("%d closed files have unreported write errors; read or remove the files listed in the client's log, or mount the volume again", untoldLimit)
 	return ashlar.E("open", ashlar.IO, "", err)
 }
 

@@ -155,7 +155,7 @@ func (h *Handle) Object() wire.Object {
 // only at the end of the file.
 func (h *Handle) ReadAt(ctx context.Context, p []byte, off uint64) (n int, err error) {
 	if h.flags&Read == 0 {
-		return 0, ashlar.E("read", ashlar.Invalid, "", errors.New("not open for reading"))
+		return 0, ashlar.E("read", ashlar.Invalid, "", errors.New("the file is not open for reading"))
 	}
 	err = h.reading(ctx, off, uint64(len(p)), func() (err error) {
 		n, err = h.read(ctx, p, off)
@@ -265,10 +265,10 @@ func (h *Handle) hadRoom(ctx context.Context) error {
 
 func (h *Handle) writable(off uint64, n int) error {
 	if h.flags&Write == 0 {
-		return ashlar.E("write", ashlar.Invalid, "", errors.New("not open for writing"))
+		return ashlar.E("write", ashlar.Invalid, "", errors.New("the file is not open for writing"))
 	}
 	if off > ashlar.FileSizeMax || uint64(n) > ashlar.FileSizeMax-off {
-		return ashlar.E("write", ashlar.TooBig, "", fmt.Errorf("a file has at most %d bytes", uint64(ashlar.FileSizeMax)))
+		return ashlar.E("write", ashlar.TooBig, "", fmt.Errorf("the maximum file size is %d bytes", uint64(ashlar.FileSizeMax)))
 	}
 	return h.usable()
 }
@@ -462,7 +462,7 @@ func (h *Handle) close(ctx context.Context, heard bool) error {
 	h.mu.Lock()
 	if h.closed {
 		h.mu.Unlock()
-		return ashlar.E("close", ashlar.Invalid, "", errors.New("closed already"))
+		return ashlar.E("close", ashlar.Invalid, "", errors.New("the file is already closed"))
 	}
 	h.closed = true
 	h.mu.Unlock()

@@ -33,7 +33,7 @@ var waitIDs atomic.Uint64
 func NextWait() uint64 { return waitIDs.Add(1) }
 
 // errLockLost is what a handle reports whose locks went with the session.
-var errLockLost = ashlar.E("lock", ashlar.IO, "", errors.New("the session was lost, and locks held through this handle with it"))
+var errLockLost = ashlar.E("lock", ashlar.IO, "", errors.New("the session expired, and the locks of this file handle were released; close and reopen the file"))
 
 // holding is what is known of a locker's locks.
 type holding struct {

@@ -16,7 +16,7 @@ import (
 // file since. Otherwise, or if the file has changed, the locks and the buffered writes are lost.
 
 // errAskAgain says that a lock request met a lost session and has no effect in the next one.
-var errAskAgain = errors.New("the session was lost during the lock request")
+var errAskAgain = errors.New("the session expired during the lock request")
 
 // claim is the recovery of one file's locks. fileLocks.held does not change while it exists.
 // grants.mu guards it.

@@ -185,7 +185,7 @@ func (i *inode) endSuspension(t *term, unchanged bool, err error) bool {
 		return true
 	case !i.buffered():
 	case err != nil:
-		fs.o.Logger.Error("write lost: the session expired, and the file cannot be opened again", "inode", i.id, "err", err)
+		fs.o.Logger.Error("write lost: the session expired, and the file cannot be reopened", "inode", i.id, "err", err)
 	default:
 		fs.o.Logger.Error("write lost: the session expired, and another client has changed or locked the file", "inode", i.id)
 	}

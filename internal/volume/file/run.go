@@ -249,7 +249,7 @@ func (i *inode) send(session context.Context, r *run) {
 // held.
 func (i *inode) finish(r *run, err error) {
 	if err != nil {
-		i.fs.o.Logger.Error("write lost", "inode", i.id, "offset", r.off, "bytes", len(r.data), "err", err)
+		i.fs.o.Logger.Error("write lost: cannot write buffered data to the chunkservers", "inode", i.id, "offset", r.off, "bytes", len(r.data), "err", err)
 		i.fail(err)
 		i.stored.bounded = false // some of it may be there
 		i.advanceShownTime()     // readers have seen it in the buffer

@@ -54,7 +54,7 @@ func (i *inode) reopen(ctx context.Context) {
 	var e wire.Entry
 	err := fs.openAtLeader(ctx, i, i.asOpen(), &wire.Open{Inode: i.id, Write: write}, &e)
 	if err != nil {
-		fs.o.Logger.Error("file lost with the session", "inode", i.id, "err", err)
+		fs.o.Logger.Error("cannot reopen a file after the session expired", "inode", i.id, "err", err)
 		if write && errors.Is(err, ashlar.Stale) {
 			i.mu.Lock()
 			i.failHandles(names.ErrSessionLost)

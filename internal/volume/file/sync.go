@@ -31,7 +31,7 @@ func (i *inode) commitFor(ctx context.Context, ofSync bool) error {
 	}
 }
 
-var errSuspended = errors.New("the file is suspended")
+var errSuspended = errors.New("the file is suspended until it is reopened in a new session")
 
 // commitActive is commit, but fails with errSuspended instead of waiting.
 func (i *inode) commitActive(ctx context.Context, ofSync bool) error {
@@ -95,7 +95,7 @@ func (i *inode) overQuota(m *wire.Commit, closed bool, err error) (again bool) {
 	if m.Size <= i.known.attr.Size || i.unsaved.end != m.Size {
 		return false
 	}
-	i.fs.o.Logger.Error("write lost: there is no room under a quota", "inode", i.id, "size", i.known.attr.Size, "lost", m.Size-i.known.attr.Size)
+	i.fs.o.Logger.Error("write lost: the buffered data exceeds a quota", "inode", i.id, "size", i.known.attr.Size, "lost", m.Size-i.known.attr.Size)
 	i.fail(err)
 	i.unsaved.resetEnd()
 	i.stored.bounded = false

@@ -98,7 +98,7 @@ func (i *inode) syncOwnWrites(ctx context.Context) error {
 func (i *inode) noteLoss(err error) error {
 	if errors.Is(err, object.ErrUnsyncedLost) {
 		i.fs.powerLosses.Add(1)
-		i.fs.o.Logger.Error("write lost", "inode", i.id, "err", err)
+		i.fs.o.Logger.Error("write lost: a sync found that earlier writes to the file were not stored", "inode", i.id, "err", err)
 		i.mu.Lock()
 		defer i.mu.Unlock()
 		i.fail(err)

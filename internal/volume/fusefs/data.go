@@ -337,6 +337,6 @@ func (f *filesystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	ctx, cancel := f.context()
 	defer cancel()
 	if err := h.Release(ctx); err != nil {
-		f.o.Logger.Error("data lost at the last close", "inode", h.Inode(), "err", err)
+		f.o.Logger.Error("data lost: cannot write buffered data at the last close of a file", "inode", h.Inode(), "err", err)
 	}
 }

@@ -54,7 +54,7 @@ func status(log *slog.Logger, op string, err error) fuse.Status {
 	if errno, ok := errnos[ashlar.KindOf(err)]; ok {
 		return fuse.Status(errno)
 	}
-	log.Error("request failed", "op", op, "err", err)
+	log.Error("a file system request failed; the application receives EIO", "op", op, "err", err)
 	return fuse.EIO
 }
 

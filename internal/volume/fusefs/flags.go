@@ -82,16 +82,16 @@ func Remount(o Options) error {
 		return err
 	}
 	if m == nil || m.fsType != fsType {
-		return ashlar.E("remount", ashlar.Invalid, o.Dir, errors.New("no Ashlar volume is mounted there; mount it without remount"))
+		return ashlar.E("remount", ashlar.Invalid, o.Dir, errors.New("no Ashlar volume is mounted on this directory; mount it without the remount option"))
 	}
 	_, bits := splitFlags(o.options())
 	switch err := unix.Mount("", o.Dir, "", unix.MS_REMOUNT|bits, ""); {
 	case errors.Is(err, unix.EBUSY):
-		return ashlar.E("remount", ashlar.Busy, o.Dir, errors.New("files are open for writing there; `fuser -vm DIR` shows by whom"))
+		return ashlar.E("remount", ashlar.Busy, o.Dir, errors.New("files on this mount are open for writing; `fuser -vm DIR` lists the processes"))
 	case errors.Is(err, unix.EPERM) && os.Geteuid() != 0:
-		return ashlar.E("remount", ashlar.NotOwner, o.Dir, errors.New("only root may; umount it and mount it anew"))
+		return ashlar.E("remount", ashlar.NotOwner, o.Dir, errors.New("only root can remount; unmount the volume and mount it again"))
 	case err != nil:
-		return fmt.Errorf("remount %s: %w", o.Dir, err)
+		return fmt.Errorf("cannot remount %s: %w", o.Dir, err)
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func TestAMountCanBeMadeReadOnlyAndWritableAgain(t *testing.T) {
 	}
 	ok(t, fusefs.Remount(fusefs.Options{Dir: dir}))
 	ok(t, os.WriteFile(p, nil, 0o600))
-	if err := fusefs.Remount(fusefs.Options{Dir: t.TempDir()}); err == nil || !strings.Contains(err.Error(), "without remount") {
+	if err := fusefs.Remount(fusefs.Options{Dir: t.TempDir()}); err == nil || !strings.Contains(err.Error(), "without the remount option") {
 		t.Errorf("where nothing is mounted: %v", err)
 	}
 }

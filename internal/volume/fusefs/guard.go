@@ -53,7 +53,7 @@ func (m *Mount) Guard() (end func(), err error) {
 	}
 	at, err := findMount(m.dir)
 	if err != nil || at == nil {
-		return end, errors.Join(err, fmt.Errorf("guard of %s: it is not mounted", m.dir))
+		return end, errors.Join(err, fmt.Errorf("cannot start the watchdog for %s: the directory is not mounted", m.dir))
 	}
 	c := exec.Command("/proc/self/exe")
 	c.Args, c.Dir = []string{guardName, at.device, m.dir}, "/"
@@ -98,7 +98,7 @@ func IsGuard() bool { return os.Getenv(guardEnv) != "" }
 func RunGuard() error {
 	of := strings.SplitN(os.Getenv(guardEnv), " ", 3)
 	if len(of) < 3 {
-		return fmt.Errorf("guard of %q", of)
+		return fmt.Errorf("invalid arguments for the mount watchdog: %q", of)
 	}
 	thread, device, dir := filepath.Join("/proc", strconv.Itoa(os.Getppid()), "task", of[0]), of[1], of[2]
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) // they are for the server

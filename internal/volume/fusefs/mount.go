@@ -61,7 +61,7 @@ func (n *Filesystem) Mount(fs *file.FS) (*Mount, error) {
 	}
 	dir = mountPoint(dir)
 	if _, err := f.room(ashlar.Cred{Checked: true}, fs.Root()); err != nil { // df may ask when no master answers
-		return nil, fmt.Errorf("mount %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot mount %s: %w", dir, err)
 	}
 	var server *fuse.Server
 	err = f.device.open(func() (err error) {
@@ -69,10 +69,10 @@ func (n *Filesystem) Mount(fs *file.FS) (*Mount, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("mount %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot mount %s: %w", dir, err)
 	}
 	if err := f.serve(server); err != nil {
-		return nil, fmt.Errorf("mount %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot mount %s: %w", dir, err)
 	}
 	f.device.newEpoch() // to know whether the kernel can
 	if m, err := findMount(dir); err == nil && m != nil {
@@ -129,7 +129,7 @@ func (f *filesystem) mountOptions() *fuse.MountOptions {
 // meanwhile it waits for its own answer, and does not end unless it has a guard.
 func (m *Mount) Answers() error {
 	if err := m.server.WaitMount(); err != nil {
-		return fmt.Errorf("mount %s: %w", m.dir, err)
+		return fmt.Errorf("cannot mount %s: %w", m.dir, err)
 	}
 	return nil
 }
@@ -161,12 +161,12 @@ func Mountable(dir string) error {
 	if mounted, err := isMounted(dir); err != nil {
 		return err
 	} else if mounted { // looked up first: stat of a dead mount fails
-		return ashlar.E("mount", ashlar.Busy, dir, errors.New("an Ashlar volume is mounted there; umount it first"))
+		return ashlar.E("mount", ashlar.Busy, dir, errors.New("an Ashlar volume is already mounted on this directory; unmount it first"))
 	}
 	st, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return ashlar.E("mount", ashlar.NotExist, dir, errors.New("make the directory first"))
+		return ashlar.E("mount", ashlar.NotExist, dir, errors.New("create the mount point directory first"))
 	case err != nil:
 		return err
 	case !st.IsDir():
@@ -260,6 +260,6 @@ func raiseReadAhead(dir string, log *slog.Logger) {
 	path := "/sys/class/bdi/" + m.device + "/read_ahead_kb"
 	err = os.WriteFile(path, []byte(strconv.Itoa(readAheadKB)), 0)
 	if err != nil && !errors.Is(err, syscall.EACCES) && !errors.Is(err, os.ErrNotExist) {
-		log.Warn("read-ahead stays at the kernel's default", "err", err)
+		log.Warn("cannot increase the read-ahead size of the mount; using the kernel's default", "err", err)
 	}
 }

@@ -87,7 +87,7 @@ func (f *filesystem) moveAhead(d wire.Moving) {
 	go func() {
 		defer close(done)
 		if err := f.lookAhead(movingTo{place{d.Parent, d.Name}, d.Inode}); err != nil {
-			f.o.Logger.Debug("who stands in a directory does not know that it is moved", "inode", d.Inode, "err", err)
+			f.o.Logger.Debug("cannot notify the kernel that a directory was moved; processes inside it may see its old path", "inode", d.Inode, "err", err)
 		}
 	}()
 	patience := time.NewTimer(movingPatience)

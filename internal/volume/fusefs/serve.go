@@ -154,7 +154,7 @@ func (d *requests) readAll() {
 		}
 		if err != nil {
 			if !errors.Is(err, syscall.ENODEV) {
-				d.f.o.Logger.Error("the kernel's requests can not be read", "err", err)
+				d.f.o.Logger.Error("cannot read FUSE requests from the kernel", "err", err)
 			}
 			break
 		}
@@ -299,7 +299,7 @@ func (d *requests) answer(r *request) {
 // is buffered, which is written later. Users are told ENOTCONN, and what was synced is
 // there.
 func (f *filesystem) crash(reason any) fuse.Status {
-	f.o.Logger.Error("this mount ends by a fault of its program", "panic", reason, "stack", string(debug.Stack()))
+	f.o.Logger.Error("the mount process is exiting because of an internal error; please report this as a bug", "panic", reason, "stack", string(debug.Stack()))
 	panic(reason)
 }
 
@@ -359,7 +359,7 @@ func (d *requests) write(h *fuse.InHeader, head, data []byte) {
 	_ = d.raw.Control(func(fd uintptr) {
 		_, _, errno := syscall.RawSyscall(syscall.SYS_WRITEV, fd, uintptr(unsafe.Pointer(&iov)), k)
 		if errno != 0 && errno != syscall.ENOENT && errno != syscall.ENODEV {
-			d.f.o.Logger.Error("the kernel refused an answer", "operation", h.Opcode, "err", errno)
+			d.f.o.Logger.Error("the kernel rejected a FUSE reply", "operation", h.Opcode, "err", errno)
 		}
 	})
 }

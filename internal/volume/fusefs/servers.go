@@ -33,7 +33,7 @@ func ServersOf(dir string) (*Servers, error) {
 		return nil, err
 	}
 	if m == nil || m.fsType != fsType {
-		return nil, ashlar.E("umount", ashlar.Invalid, dir, errors.New("no Ashlar volume is mounted there"))
+		return nil, ashlar.E("umount", ashlar.Invalid, dir, errors.New("no Ashlar volume is mounted on this directory"))
 	}
 	s := &Servers{device: m.device}
 	if !s.mounted() { // there is no /sys here, and no telling whether it is mounted elsewhere
@@ -91,7 +91,7 @@ func (s *Servers) Wait(ctx context.Context) error {
 			return n > 0 || err != nil && !errors.Is(err, unix.EINTR)
 		})
 		if err != nil {
-			return fmt.Errorf("%s goes on until all that was written is on the cluster: %w", end.Name(), errors.Join(ctx.Err(), err))
+			return fmt.Errorf("mount %s is still writing buffered data to the cluster and will exit when it has finished: %w", end.Name(), errors.Join(ctx.Err(), err))
 		}
 	}
 	return nil

@@ -106,7 +106,7 @@ func (f *filesystem) settleSize(by *fuse.InHeader, a *ashlar.Attr, before uint64
 		return
 	}
 	if err := f.askSize(a); err != nil {
-		f.o.Logger.Debug("the kernel may have an old size of a file", "inode", a.Inode, "err", err)
+		f.o.Logger.Debug("cannot refresh the file size in the kernel's cache; it may be outdated", "inode", a.Inode, "err", err)
 		return
 	}
 	if last == before && current(f.fs.View(), a) {

@@ -22,9 +22,9 @@ type request interface {
 }
 
 var (
-	errPrimary   = errors.New("the group has another primary")
-	errGivenUp   = errors.New("given up before it was sent")
-	errNoPrimary = ashlar.E("data", ashlar.NotReady, "", errors.New("the group has no primary"))
+	errPrimary   = errors.New("the primary of the placement group has changed")
+	errGivenUp   = errors.New("the request was canceled before it was sent")
+	errNoPrimary = ashlar.E("data", ashlar.NotReady, "", errors.New("the placement group has no primary"))
 )
 
 // try is the state of the attempts at one request.

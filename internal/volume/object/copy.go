@@ -25,7 +25,7 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 		src, err := from.Layout.Locate(fromOff, k)
 		if errors.Is(err, ashlar.ErrBeyondLayout) {
 			// Not that error itself: it would say that to has to grow.
-			return ashlar.E("copy", ashlar.Unsupported, "the source", errSourceEnds)
+			return ashlar.E("copy", ashlar.Unsupported, "from the source file", errSourceEnds)
 		} else if err != nil {
 			return err
 		}
@@ -46,8 +46,8 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 }
 
 var (
-	errSourceEnds    = errors.New("its layout does not cover the range to copy")
-	errSourceExpired = errors.New("its location must be looked up again")
+	errSourceEnds    = errors.New("the layout of the source file does not cover the range to copy")
+	errSourceExpired = errors.New("the location of the source file must be looked up again")
 )
 
 // copyPiece is what one message copies.
@@ -67,13 +67,13 @@ func (q *copyRequest) prepare(ctx context.Context, k *known) (wire.Message, wire
 		return nil, nil, err
 	}
 	if source.addr == "" {
-		return nil, nil, ashlar.E("copy", ashlar.Unsupported, "the source", errNoPrimary)
+		return nil, nil, ashlar.E("copy", ashlar.Unsupported, "from the source file", errNoPrimary)
 	}
 	if err := q.take(ctx); err != nil {
 		return nil, nil, err
 	}
 	if q.from.Expired(q.store.clock.Now()) {
-		return nil, nil, ashlar.E("copy", ashlar.Unsupported, "the source", errSourceExpired)
+		return nil, nil, ashlar.E("copy", ashlar.Unsupported, "from the source file", errSourceExpired)
 	}
 	session := q.under.session
 	q.msg = wire.CopyRange{

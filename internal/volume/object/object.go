@@ -208,7 +208,7 @@ func (s *Store) attach() {
 		case <-s.ticket:
 		}
 		if err := s.rpc.Reattach(s.ctx); err != nil && s.ctx.Err() == nil {
-			s.log.Debug("ticket refused", "err", err)
+			s.log.Debug("the chunkservers did not accept the renewed session ticket", "err", err)
 		}
 	}
 }

@@ -109,7 +109,7 @@ func (p *place) learn(reply *wire.GroupsReply, err error) {
 	defer p.mu.Unlock()
 	p.fetching = false
 	if err == nil && (len(reply.Groups) != 1 || reply.Groups[0].ID != p.id) {
-		err = ashlar.E("locate", ashlar.IO, fmt.Sprintf("pg %d", p.id), errors.New("the masters know no such group"))
+		err = ashlar.E("locate", ashlar.IO, fmt.Sprintf("pg %d", p.id), errors.New("the masters do not know this placement group"))
 	}
 	if p.err = err; err == nil {
 		if !p.adopt(&reply.Groups[0]) {

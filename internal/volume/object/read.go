@@ -100,15 +100,15 @@ func (r *readRequest) done() error {
 		return ashlar.E("read", ashlar.Corrupt, fmt.Sprintf("layer %x chunk %d", uint64(r.ref.Layer), r.chunk), err)
 	}
 	if len(r.reply.Data) != len(r.buf) || &r.reply.Data[0] != &r.buf[0] {
-		return bad(fmt.Errorf("%d bytes where %d were asked for", len(r.reply.Data), len(r.buf)))
+		return bad(fmt.Errorf("received %d bytes, but requested %d", len(r.reply.Data), len(r.buf)))
 	}
 	if len(r.reply.Sums) == 0 {
-		return bad(errors.New("no checksums"))
+		return bad(errors.New("the reply contains no checksums"))
 	}
 	if i := checksum.Verify(r.reply.Sums, uint64(r.off), r.buf); i >= 0 {
 		block := r.off/ashlar.BlockSize + uint32(i)
-		r.store.log.Warn("data arrived damaged", "addr", r.addr, "layer", uint64(r.ref.Layer), "chunk", r.chunk, "block", block)
-		return bad(fmt.Errorf("block %d from %s has a wrong checksum", block, r.addr))
+		r.store.log.Warn("data received from a chunkserver does not match its checksum", "addr", r.addr, "layer", uint64(r.ref.Layer), "chunk", r.chunk, "block", block)
+		return bad(fmt.Errorf("checksum mismatch in block %d received from %s", block, r.addr))
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ var over = func() context.Context {
 }()
 
 // errNotBeside is why a read goes to the primary after all.
-var errNotBeside = errors.New("the file can not be read beside its primary")
+var errNotBeside = errors.New("cannot read the chunk file directly from the local disk")
 
 // StartRead begins ReadAt, if it takes one request that can be sent at once, and
 // tells whether it did: then is called when p is filled, or with why it is not;

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrUnsyncedLost is in the error of a sync if earlier writes may be lost. It is reported once.
-var ErrUnsyncedLost = errors.New("every current replica lost power or had a disk error, and writes that were not synced may be lost")
+var ErrUnsyncedLost = errors.New("every up-to-date replica lost power or had a disk error, so writes that were not synced may be lost")
 
 // Unsynced tracks the writes to one object that no sync has covered. The zero value is ready to
 // use, and a nil pointer tracks nothing.

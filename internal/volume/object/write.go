@@ -93,7 +93,7 @@ func (q *sequence) take(ctx context.Context) error {
 	}
 }
 
-var errSessionLost = errors.New("the session was lost while it was under way")
+var errSessionLost = errors.New("the session expired while the request was in progress")
 
 // flags says in a message's flags whether it may have arrived before.
 func (q *sequence) flags(f uint32) uint32 {

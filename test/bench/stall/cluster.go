@@ -110,7 +110,7 @@ func (c *cluster) proofs() (n int) {
 	for _, m := range c.Hosts {
 		log, err := os.ReadFile(m.File("log"))
 		if err == nil {
-			n += strings.Count(string(log), `msg="a process of the cluster has ended"`)
+			n += strings.Count(string(log), `msg="the process of a node has exited"`)
 		}
 	}
 	return n

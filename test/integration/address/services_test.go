@@ -172,7 +172,7 @@ func TestAnInitiatorGoesOnThroughMovesAndHungDisks(t *testing.T) {
 		c.must("status", "--wait")
 		c.gather(both, h)
 		c.Check(os.WriteFile(h.File(harness.FaultsFile), []byte("disk "+h.Dir+" any stall 1m\n"), 0o644))
-		for log := []byte(nil); !strings.Contains(string(log), "an injected fault strikes"); {
+		for log := []byte(nil); !strings.Contains(string(log), "an injected fault was triggered"); {
 			step("disks begin to hang")
 			log, _ = os.ReadFile(h.File("log")) // or next time
 		}

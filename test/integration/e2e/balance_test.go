@@ -72,7 +72,7 @@ func TestDisksAreLevelledAndABadOneIsEmptied(t *testing.T) {
 			t.Fatalf("only %d blocks to rot", n)
 		}
 		c.told("disk", "scrub", "--wait")
-		c.says(anyStatus, "disk "+disk+" (", "damaged blocks were found on it", "ashlar disk undrain "+disk)
+		c.says(anyStatus, "disk "+disk+" (", "damaged blocks were found on the disk", "ashlar disk undrain "+disk)
 		c.why("it was drained by itself", "disk", disk)
 		c.says(anyStatus, "is empty, because", "ashlar disk remove "+disk+", and replace it")
 		c.why("is drained: it is empty and may be removed", "disk", disk)

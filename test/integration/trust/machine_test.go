@@ -97,7 +97,7 @@ func (m *machine) stop(by syscall.Signal) {
 // serves waits until the node that was started is part of the cluster.
 func (m *machine) serves() {
 	m.t.Helper()
-	m.until("grep -q msg=registered log; test -s data/trust")
+	m.until("grep -q 'chunkserver registered with the masters' log; test -s data/trust")
 }
 
 // found installs three machines as the README says.

@@ -23,7 +23,7 @@ func TestATokenLetsOneNodeIn(t *testing.T) {
 	n1.until("ashlar trust retire-secret")
 
 	token, spare := ops.sh("ashlar node token"), ops.sh("ashlar node token")
-	n4.fails(n4.install("--join "+token[:len(token)-3]), "cut short or mistyped")
+	n4.fails(n4.install("--join "+token[:len(token)-3]), "truncated or mistyped")
 	n4.fails(n4.install("--addr nowhere --join "+token), "--addr") // which does not use it up
 	n4.fails(n4.install("--disk faults/disk --join "+token), "not a directory")
 	n4.sh("printf '%s\\r\\n' " + strings.ToUpper(token) + " | " + n4.install("--join -"))
@@ -31,12 +31,12 @@ func TestATokenLetsOneNodeIn(t *testing.T) {
 	n4.serves()
 	n4.sh(useFiles)
 
-	n5.fails(n5.install("--join "+token), "the token was used, by n4")
-	n5.fails(n5.install("--join "+n1.sh("ashlar node token --valid 1ns")), "the token is over")
-	n5.fails(n5.install("--join "+ops.dir+"/etc/client.toml"), "is the key of a client")
-	ops.fails("ashlar key revoke ops", "the key of this command")
+	n5.fails(n5.install("--join "+token), "token was already used by n4")
+	n5.fails(n5.install("--join "+n1.sh("ashlar node token --valid 1ns")), "the join token has expired")
+	n5.fails(n5.install("--join "+ops.dir+"/etc/client.toml"), "contains a client key")
+	ops.fails("ashlar key revoke ops", "this command is authenticated with it")
 	n1.sh("ashlar key revoke ops | grep 'it has made node:n4, which is still let in'")
-	n5.fails(n5.install("--join "+spare), "made by ops, which is no longer let in")
+	n5.fails(n5.install("--join "+spare), "created by ops, which is no longer authorized")
 	n1.until(`ashlar events --key ops | grep 'token.*created.*ashlar node token'; ashlar events --key token | grep 'used for node n4'
 		ashlar events --key node:n1 | grep 'ops.*revoked.*ashlar key revoke ops'; ashlar events --kind trust | grep 'secret.*retired'`)
 	n5.sh(`test -z "$(ls etc)"`)
@@ -57,7 +57,7 @@ func TestANodeKeepsOrRegainsItsCertificate(t *testing.T) {
 		m.serves()
 	}
 	ours.until("ashlar trust retire-secret")
-	ours.fails(ours.install("--dir other --join "+theirs.sh("ashlar node token")), "name another by --data")
+	ours.fails(ours.install("--dir other --join "+theirs.sh("ashlar node token")), "choose a different directory with --data")
 	ours.sh("ashlar node token | ashlar node join --config etc/ashlar.toml -json - | grep '\"name\"'")
 
 	ours.stop(syscall.SIGTERM)
@@ -72,7 +72,7 @@ func TestARetiredSecretOpensNothing(t *testing.T) {
 	n1, n2, n3 := found(t)
 	laptop := newMachine(t, "laptop")
 	laptop.sh("cp -p " + n1.dir + "/etc/client.toml " + n1.dir + "/etc/secret etc; " + useFiles)
-	laptop.fails("ashlar trust retire-secret", "this command has come in by it")
+	laptop.fails("ashlar trust retire-secret", "this command is itself authenticated with the secret")
 	token := laptop.sh("ashlar node token")
 	n2.until("ashlar trust retire-secret")
 	for _, m := range []*machine{n1, n2, n3} {

@@ -236,10 +236,10 @@ func TestWhoOpensATargetIsTold(t *testing.T) {
 func TestRefusalsHaveTheReasonBesideTheWordsOfTgt(t *testing.T) {
 	f := newFake(t)
 	for line, why := range map[string]string{
-		"tgtadm -L iscsi -m target -o new -t 1 -T iqn.2017.05.com.dtedu:disk1":   "year and month with a dash",
-		"tgtadm -L iscsi -m target -o new -t 1 -T iqn.2026-13.com.example:disk1": "there is no month 13",
-		"tgtadm -L iscsi -m account -o new -u a,b -p x":                          "without spaces and commas",
-		"tgtadm -L iscsi -m portal -o new -P portal=here":                        "want an address",
+		"tgtadm -L iscsi -m target -o new -t 1 -T iqn.2017.05.com.dtedu:disk1":   "followed by a date in the form YYYY-MM, for example iqn.2026-01.com.example:disk1; found",
+		"tgtadm -L iscsi -m target -o new -t 1 -T iqn.2026-13.com.example:disk1": "13 is not a valid month",
+		"tgtadm -L iscsi -m account -o new -u a,b -p x":                          "without spaces or commas",
+		"tgtadm -L iscsi -m portal -o new -P portal=here":                        "expected an IP address",
 		"tgtadm -m lu -o new -t 1 -l 1 -b default/sp -S conf=/etc/ceph.conf":     "no --bsopts conf=",
 		"tgtadm -m lu -o new -t 1 -l 1 -b default/sp -y 2048":                    "512 or 4096 bytes, not 2048",
 		"tgtadm -m sys -o update -n debug -v on":                                 `a gateway has no "debug"`,

@@ -87,7 +87,7 @@ func segmentName(sequence uint64) string { return fmt.Sprintf("log-%016x.wal", s
 func (l *Log) Append(b Batch) error {
 	if l.err == nil {
 		if l.err = l.append(b); l.err != nil {
-			l.err = ashlar.E("append to log", ashlar.IO, l.o.Dir, l.err)
+			l.err = ashlar.E("append to Raft log", ashlar.IO, l.o.Dir, l.err)
 		}
 	}
 	return l.err
@@ -103,7 +103,7 @@ func (l *Log) append(b Batch) error {
 	w.begin()
 	for _, e := range b.Entries {
 		if len(e.Data) > EntryMax {
-			return ashlar.E("append to log", ashlar.TooBig, "", fmt.Errorf("entry of %d bytes", len(e.Data)))
+			return ashlar.E("append to Raft log", ashlar.TooBig, "", fmt.Errorf("entry size of %d bytes exceeds the limit", len(e.Data)))
 		}
 		w.buf = appendEntry(w.buf, e)
 		w.last = max(w.last, e.GetIndex())
@@ -370,7 +370,7 @@ func (l *Log) Bytes() (n int64) {
 // Close closes the log. It makes nothing durable that was not.
 func (l *Log) Close() error {
 	p := <-l.next
-	l.next <- prepared{err: errors.New("log is closed")}
+	l.next <- prepared{err: errors.New("the Raft log is closed")}
 	err := p.err
 	if p.file != nil {
 		err = p.file.Close()
@@ -380,7 +380,7 @@ func (l *Log) Close() error {
 		l.file = nil
 	}
 	if l.err == nil {
-		l.err = errors.New("log is closed")
+		l.err = errors.New("the Raft log is closed")
 	}
 	return err
 }

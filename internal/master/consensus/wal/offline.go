@@ -66,7 +66,7 @@ func ReadSegment(b []byte, name string, newest bool) (*Segment, error) {
 			break
 		}
 		if err := decodeRecords(payload, s.visitor()); err != nil {
-			return s, fmt.Errorf("%s: frame at %d: %w", name, s.End, err)
+			return s, fmt.Errorf("%s: cannot decode the frame at offset %d: %w", name, s.End, err)
 		}
 		s.Frames++
 		s.End = min(s.End+size, len(b))

@@ -129,7 +129,7 @@ func decodeRecords(b []byte, v visitor) error {
 		for i := range fields {
 			n, k := binary.Uvarint(b)
 			if k <= 0 {
-				return corrupt("a number ends early")
+				return corrupt("a number in a record is truncated")
 			}
 			f[i], b = n, b[k:]
 		}
@@ -141,7 +141,7 @@ func decodeRecords(b []byte, v visitor) error {
 				limit = EntryMax
 			}
 			if n > limit || n > uint64(len(b)) {
-				return corrupt("data of %d bytes", n)
+				return corrupt("invalid data length of %d bytes in a record", n)
 			}
 			data, b = b[:n:n], b[n:]
 		}
@@ -158,7 +158,7 @@ func (v visitor) visit(kind byte, f [4]uint64, data []byte) error {
 		e := &raftpb.Entry{Index: &f[0], Term: &f[1], Data: data}
 		switch t := raftpb.EntryType(f[2]); {
 		case f[2] > uint64(raftpb.EntryConfChangeV2):
-			return corrupt("entry of type %d", f[2])
+			return corrupt("unknown entry type %d", f[2])
 		case t != raftpb.EntryNormal:
 			e.Type = t.Enum()
 		}
@@ -170,9 +170,9 @@ func (v visitor) visit(kind byte, f [4]uint64, data []byte) error {
 	case recPending:
 		return v.pending(Mark{f[0], f[1], data})
 	}
-	return corrupt("record of kind %d", kind)
+	return corrupt("unknown record kind %d", kind)
 }
 
 func corrupt(format string, args ...any) error {
-	return ashlar.E("read log", ashlar.Corrupt, "", fmt.Errorf(format, args...))
+	return ashlar.E("read Raft log", ashlar.Corrupt, "", fmt.Errorf(format, args...))
 }

@@ -78,13 +78,13 @@ func Set(tx key.Tx, now int64, m *wire.SetTrust) (changed bool, err error) {
 	case wire.RetireSecret:
 		changed, s.SecretRetired = !s.SecretRetired, true
 	default:
-		return false, ashlar.E("set trust", ashlar.Unsupported, fmt.Sprint("change ", m.Change), nil)
+		return false, ashlar.E("change trust settings", ashlar.Unsupported, fmt.Sprint("change ", m.Change), nil)
 	}
 	if !changed {
 		return false, nil
 	}
 	if s.Version != m.Version { // or a request that comes late would undo a later one
-		return false, ashlar.E("set trust", ashlar.Conflict, "", errors.New("it was changed meanwhile: try again"))
+		return false, ashlar.E("change trust settings", ashlar.Conflict, "", errors.New("the settings were changed by another request; try again"))
 	}
 	s.publish(tx, now)
 	return true, nil
@@ -95,7 +95,7 @@ func Set(tx key.Tx, now int64, m *wire.SetTrust) (changed bool, err error) {
 func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
 	h := &k.Holder
 	fail := func(kind ashlar.Kind, why string) (bool, error) {
-		return false, ashlar.E("certify", kind, h.String(), errors.New(why))
+		return false, ashlar.E("issue certificate for", kind, h.String(), errors.New(why))
 	}
 	if why := flaw(h); why != "" {
 		return fail(ashlar.Invalid, why)
@@ -105,9 +105,9 @@ func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
 	case err != nil:
 		return false, err
 	case there && old.Revoked != 0:
-		return fail(ashlar.Auth, "its key was revoked")
+		return fail(ashlar.Auth, "this key was revoked")
 	case there && !bytes.Equal(key.Encode(&old.Holder), key.Encode(h)):
-		return fail(ashlar.Exist, "its public key has a certificate that says something else")
+		return fail(ashlar.Exist, "this public key already has a certificate with different contents")
 	case there:
 		return false, nil
 	}
@@ -116,11 +116,11 @@ func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
 		return false, err
 	}
 	if s.Keys >= wire.KeysMax {
-		return fail(ashlar.TooBig, fmt.Sprintf("the cluster has had %d keys, which is the limit", wire.KeysMax))
+		return fail(ashlar.TooBig, fmt.Sprintf("the cluster has reached its lifetime limit of %d keys, including revoked keys", wire.KeysMax))
 	}
 	if h.Kind == wire.HolderKey {
 		if _, taken := tx.Get(key.HolderName(h.Name)); taken {
-			return fail(ashlar.Exist, "a key of this name is in use")
+			return fail(ashlar.Exist, "a key with this name already exists")
 		}
 		key.StoreNumber(tx, key.HolderName(h.Name), h.ID)
 	}
@@ -134,11 +134,11 @@ func Add(tx key.Tx, k *wire.Key) (changed bool, err error) {
 func flaw(h *wire.Holder) string {
 	switch {
 	case h.Kind != wire.HolderNode && h.Kind != wire.HolderKey:
-		return "it is neither a node nor a key"
+		return "the certificate must be for a node or for a client key"
 	case h.Kind == wire.HolderKey && (h.Name == "secret" || h.Name == "token"):
-		return "this name stands for something else in the event log"
+		return "this name is reserved, because the event log uses it for other credentials"
 	case h.Administers() && (h.ReadOnly || h.Squash || len(h.Volumes) > 0):
-		return "a key that administers can make itself any other: it cannot be read-only, squashed or kept to volumes"
+		return "an administrator key cannot be read-only, squashed or restricted to volumes, because it could create an unrestricted key"
 	}
 	return ""
 }

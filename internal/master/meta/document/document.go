@@ -109,7 +109,7 @@ func put(tx key.Tx, m *wire.PutDocuments) (wire.Message, string, error) {
 		}
 	}
 	if a.Count > CountMax {
-		return nil, "", ashlar.E("put document", ashlar.NoSpace, "", fmt.Errorf("there are %d documents, which is the limit", CountMax))
+		return nil, "", ashlar.E("write configuration record", ashlar.NoSpace, "", fmt.Errorf("the cluster has reached the limit of %d configuration records", CountMax))
 	}
 	if len(m.Documents) == 0 {
 		return &wire.DocumentsReply{Revision: a.Revision}, "", nil
@@ -150,12 +150,12 @@ func check(m *wire.PutDocuments) error {
 			return err
 		}
 		if seen[d.Name] {
-			return ashlar.E("put document", ashlar.Invalid, d.Name, errors.New("it is named twice"))
+			return ashlar.E("write configuration record", ashlar.Invalid, d.Name, errors.New("the request contains this record twice"))
 		}
 		seen[d.Name] = true
 	}
 	if size > wire.DocumentsBytesMax {
-		return ashlar.E("put document", ashlar.TooBig, "", fmt.Errorf("%d bytes in one commit, at most %d", size, wire.DocumentsBytesMax))
+		return ashlar.E("write configuration record", ashlar.TooBig, "", fmt.Errorf("the request contains %d bytes, but the limit is %d", size, wire.DocumentsBytesMax))
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func check(m *wire.PutDocuments) error {
 func checkName(name string) error {
 	bad := func(r rune) bool { return r < ' ' || r == 0x7f }
 	if name == "" || !utf8.ValidString(name) || strings.ContainsFunc(name, bad) {
-		return ashlar.E("put document", ashlar.Invalid, fmt.Sprintf("%q", name), errors.New("a name is text of one line"))
+		return ashlar.E("write configuration record", ashlar.Invalid, fmt.Sprintf("%q", name), errors.New("the name must be a single non-empty line of text"))
 	}
 	return nil
 }
@@ -177,11 +177,11 @@ func compare(tx key.Tx, d *wire.Document) (there bool, err error) {
 	case err != nil:
 		return there, err
 	case there && d.Version == 0:
-		return there, ashlar.E("put document", ashlar.Exist, d.Name, nil)
+		return there, ashlar.E("write configuration record", ashlar.Exist, d.Name, nil)
 	case !there && d.Version != 0:
-		return there, ashlar.E("put document", ashlar.Conflict, d.Name, errors.New("it was deleted"))
+		return there, ashlar.E("write configuration record", ashlar.Conflict, d.Name, errors.New("another request has deleted the record"))
 	case d.Version != old.Version:
-		return there, ashlar.E("put document", ashlar.Conflict, d.Name, fmt.Errorf("it is of version %d, not %d", old.Version, d.Version))
+		return there, ashlar.E("write configuration record", ashlar.Conflict, d.Name, fmt.Errorf("the record is now at version %d, but the request expected version %d", old.Version, d.Version))
 	}
 	return there, nil
 }

@@ -57,7 +57,7 @@ func (o *op) giveBack(s ashlar.SessionID, m *wire.ReturnLocks) (wire.Message, er
 		return nil, err
 	}
 	if !t.delegated(s) {
-		return nil, ashlar.E("return locks", ashlar.Stale, "", errors.New("the file's locks are not the session's to grant"))
+		return nil, ashlar.E("return locks", ashlar.Stale, "", errors.New("the locks of this file are not delegated to this session"))
 	}
 	o.clear(t, s)
 	for _, x := range m.Held {

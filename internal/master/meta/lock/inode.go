@@ -81,7 +81,7 @@ func (o *op) put(t *table, s ashlar.SessionID, l *wire.Lock) error {
 			return nil
 		}
 		if len(t.holders) >= HoldersMax {
-			return ashlar.E("lock", ashlar.NoLocks, "", errors.New("too many owners have locked parts of the file"))
+			return ashlar.E("lock", ashlar.NoLocks, "", errors.New("the file has reached the maximum number of lock owners"))
 		}
 		h = &holder{class: l.Class, session: s, owner: l.Owner}
 		t.holders = append(t.holders, h)
@@ -91,7 +91,7 @@ func (o *op) put(t *table, s ashlar.SessionID, l *wire.Lock) error {
 		return nil
 	}
 	if len(list) > RangesMax {
-		return ashlar.E("lock", ashlar.NoLocks, "", errors.New("too many ranges of one file"))
+		return ashlar.E("lock", ashlar.NoLocks, "", errors.New("the lock owner has reached the maximum number of locked ranges in this file"))
 	}
 	h.list = list
 	o.write(t, h)
@@ -181,7 +181,7 @@ func (o *op) set(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
 	q, s, id, l := o.env.Queue, call.holder(), WaitID{call.Session, m.ID}, whole(&m.Lock)
 	if l.Type == wire.Unlocked {
-		return nil, ashlar.E("lock", ashlar.Invalid, "", errors.New("nobody waits to unlock"))
+		return nil, ashlar.E("lock", ashlar.Invalid, "", errors.New("an unlock request cannot wait"))
 	}
 	t, err := o.load(l.Inode)
 	if err != nil {
@@ -201,7 +201,7 @@ func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
 			return nil, ashlar.E("lock", ashlar.Deadlock, "", nil)
 		}
 		if q.all[id] == nil && !q.room(id.Session, l.Inode) {
-			return nil, ashlar.E("lock", ashlar.NoLocks, "", errors.New("too many wait"))
+			return nil, ashlar.E("lock", ashlar.NoLocks, "", errors.New("too many lock requests are waiting"))
 		}
 		q.parked = &Waiter{WaitID: id, Tenant: call.Tenant, Lock: l, Since: o.env.Now}
 	}

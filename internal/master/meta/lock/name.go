@@ -79,7 +79,7 @@ func (r *resource) Fields(c *wire.Codec) {
 		wire.U8(c, &n.Mode)
 		wire.I64(c, &n.Since)
 		if c.Reading() && c.Err() == nil && (n.Mode < wire.NL || n.Mode > wire.EX) {
-			c.Fail("mode %d", n.Mode)
+			c.Fail("unknown lock mode %d", n.Mode)
 		}
 	})
 }
@@ -98,7 +98,7 @@ func (o *op) loadName(s string) (*name, error) {
 
 func checkName(s string) error {
 	if s == "" || len(s) > wire.LockNameMax || !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {
-		return ashlar.E("lock", ashlar.Invalid, s, errors.New("a name has 1 to 255 bytes of text"))
+		return ashlar.E("lock", ashlar.Invalid, s, errors.New("a lock name must be 1 to 255 bytes of UTF-8 text without control characters"))
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (o *op) hold(n *name, s ashlar.SessionID, w *wire.SetName) error {
 		n.Namers = slices.DeleteFunc(n.Namers, func(x namer) bool { return x.Session == s && x.Holder == w.Holder })
 	case h == nil:
 		if len(n.Namers) >= NamersMax {
-			return ashlar.E("lock", ashlar.NoLocks, n.name, errors.New("too many hold it"))
+			return ashlar.E("lock", ashlar.NoLocks, n.name, errors.New("the lock has reached the maximum number of holders"))
 		}
 		n.Namers = append(n.Namers, namer{s, w.Holder, w.Mode, o.env.Now})
 	case h.Mode != w.Mode:
@@ -204,7 +204,7 @@ func (o *op) admitName(s ashlar.SessionID, w *wire.SetName) (*name, error) {
 		return nil, err
 	}
 	if old := n.mode(s, w.Holder); w.SetValue && (old < wire.PW || w.Mode != wire.NoLock && !within(w.Mode, old)) {
-		return nil, ashlar.E("lock", ashlar.Invalid, w.Name, errors.New("the value is written by who holds PW or EX, and gives it up or keeps it"))
+		return nil, ashlar.E("lock", ashlar.Invalid, w.Name, errors.New("to set the lock value, you must hold the lock in mode PW or EX and must not convert it to a stronger mode"))
 	}
 	return n, nil
 }
@@ -229,7 +229,7 @@ func (o *op) setName(s ashlar.SessionID, w *wire.SetName) (wire.Message, error) 
 func (o *op) waitName(s ashlar.SessionID, m *wire.WaitName) (wire.Message, error) {
 	q, id, w := o.env.Queue, WaitID{s, m.ID}, &m.Want
 	if w.Mode == wire.NoLock || w.SetValue {
-		return nil, ashlar.E("lock", ashlar.Invalid, w.Name, errors.New("nobody waits to give up a lock or to write its value"))
+		return nil, ashlar.E("lock", ashlar.Invalid, w.Name, errors.New("a request that releases a lock or sets its value cannot wait"))
 	}
 	n, err := o.admitName(s, w)
 	if err != nil {
@@ -259,10 +259,10 @@ func (o *op) waitName(s ashlar.SessionID, m *wire.WaitName) (wire.Message, error
 		return reply, o.regrantName(n)
 	}
 	if o.conversionDeadlock(n, s, w) {
-		return nil, ashlar.E("lock", ashlar.Deadlock, w.Name, errors.New("another holder waits for this one's to be given up"))
+		return nil, ashlar.E("lock", ashlar.Deadlock, w.Name, errors.New("another holder is waiting to convert the lock, and each of the two holders blocks the other"))
 	}
 	if q.all[id] == nil && !q.roomName(s, w.Name) {
-		return nil, ashlar.E("lock", ashlar.NoLocks, w.Name, errors.New("too many wait"))
+		return nil, ashlar.E("lock", ashlar.NoLocks, w.Name, errors.New("too many lock requests are waiting"))
 	}
 	q.parked = &Waiter{WaitID: id, Name: w, Since: o.env.Now}
 	for _, h := range n.blocking(s, w.Holder, w.Mode) {

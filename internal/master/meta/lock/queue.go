@@ -233,7 +233,7 @@ func (q *Queue) roomName(s ashlar.SessionID, name string) bool {
 // withdraw notes that a request is not to be granted any more.
 func (q *Queue) withdraw(id WaitID) {
 	if w := q.all[id]; w != nil {
-		q.outcomes = append(q.outcomes, Outcome{Waiter: w, Err: ashlar.E("lock", ashlar.Canceled, "", errors.New("the request was withdrawn"))})
+		q.outcomes = append(q.outcomes, Outcome{Waiter: w, Err: ashlar.E("lock", ashlar.Canceled, "", errors.New("the lock request was canceled"))})
 		return
 	}
 	q.finished = append(q.finished, id)
@@ -247,9 +247,9 @@ func (q *Queue) over(id WaitID, of string) error {
 	case d == nil:
 		return nil
 	case d.ids[id.ID]:
-		return ashlar.E("lock", ashlar.Canceled, of, errors.New("the request was withdrawn"))
+		return ashlar.E("lock", ashlar.Canceled, of, errors.New("the lock request was canceled"))
 	case id.ID <= d.floor && q.all[id] == nil:
-		return ashlar.E("lock", ashlar.OutcomeUnknown, of, errors.New("it is not known any more whether the request was withdrawn"))
+		return ashlar.E("lock", ashlar.OutcomeUnknown, of, errors.New("the masters no longer know whether this lock request was canceled"))
 	}
 	return nil
 }

@@ -119,7 +119,7 @@ func over(n, was, limit uint64) bool { return limit != 0 && n > limit && n > was
 // in says which volume an operation is in. Every operation is in one.
 func (o *op) in(i *Inode) {
 	if o.volume != 0 && o.volume != i.Volume { // only a journal could be
-		o.damage = ashlar.E(o.name, ashlar.IO, "", errors.New("changes of several volumes at once"))
+		o.damage = ashlar.E(o.name, ashlar.IO, "", errors.New("one request cannot change several volumes"))
 	}
 	o.volume, o.partition = i.Volume, ashlar.PartitionOf(i.Attr.Inode)
 }

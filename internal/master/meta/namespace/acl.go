@@ -57,7 +57,7 @@ func (o *op) setACL(i *Inode, name string, value []byte, killSetgid bool) (chang
 	case !o.owns(i):
 		return false, o.fail(ashlar.NotOwner, name)
 	case name == acl.Default && i.Attr.Type != ashlar.TypeDir && len(l) > 0:
-		return false, o.fail(ashlar.Permission, "only a directory has a default list")
+		return false, o.reject(ashlar.Permission, "only a directory can have a default ACL")
 	}
 	old, err := o.aclOf(i, name)
 	if err != nil {

@@ -44,7 +44,7 @@ func (o *op) clone(m *wire.Clone) (wire.Message, error) {
 	case d.Type == ashlar.TypeDir:
 		return nil, o.fail(ashlar.IsDir, m.Name)
 	case Shared(o.tx, d.Inode):
-		return nil, o.fail(ashlar.Busy, "it is open")
+		return nil, o.reject(ashlar.Busy, "the destination file is open")
 	}
 	return o.cloneOver(src, d.Inode)
 }
@@ -107,9 +107,9 @@ func (o *op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
 	case i.Volume != src.Volume:
 		return nil, o.fail(ashlar.CrossVolume, "")
 	case i.Attr.Inode == src.Attr.Inode:
-		return nil, o.fail(ashlar.Invalid, "a file in place of itself")
+		return nil, o.reject(ashlar.Invalid, "the source and the destination are the same file")
 	case o.env.Opens.OpenElsewhere(i.Attr.Inode, o.session):
-		return nil, o.fail(ashlar.Busy, "it is open") // a late write would be lost
+		return nil, o.reject(ashlar.Busy, "the destination file is open on another client") // a late write would be lost
 	}
 	if err := o.setSize(i, src.Attr.Size); err != nil {
 		return nil, err
@@ -163,7 +163,7 @@ func (o *op) mayFreeze(id ashlar.LayerID) error {
 			return err
 		}
 		if n == StackMax {
-			return o.fail(ashlar.TooManyLinks, "there are too many snapshots of it, or too many that are still being merged")
+			return o.reject(ashlar.TooManyLinks, "the file has too many snapshots or clones, or too many deleted snapshots are still being merged")
 		}
 		id = l.Parent
 	}

@@ -37,9 +37,9 @@ type NeedCut struct {
 // Error implements error.
 func (n *NeedCut) Error() string {
 	if n.Freeze {
-		return fmt.Sprintf("layer %d: to be frozen at generation %d", n.Layer, n.Gen)
+		return fmt.Sprintf("layer %d must first be frozen at generation %d", n.Layer, n.Gen)
 	}
-	return fmt.Sprintf("layer %d: to be cut to %d bytes at generation %d", n.Layer, n.Size, n.Gen)
+	return fmt.Sprintf("layer %d must first be truncated to %d bytes at generation %d", n.Layer, n.Size, n.Gen)
 }
 
 // Unwrap makes a NeedCut that reaches a client a refusal to be retried.
@@ -160,7 +160,7 @@ func (o *op) shrink(i *Inode, size uint64) error {
 // BeginCut logs that a cut is under way. It fails if the file is not any more
 // what it was when n was made; the operation is then evaluated again.
 func BeginCut(tx key.Tx, n *NeedCut) error {
-	o := &op{tx: tx, name: "begin cut"}
+	o := &op{tx: tx, name: "begin truncation or snapshot"}
 	i, err := o.file(n.Inode)
 	switch {
 	case err != nil:
@@ -196,7 +196,7 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 // FinishCut sets the size and generation of a cut that every group has
 // recorded. It does nothing if none of that layer is pending.
 func FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error {
-	o := &op{tx: tx, env: &Env{Now: now}, cred: &ashlar.Cred{}, name: "finish cut"}
+	o := &op{tx: tx, env: &Env{Now: now}, cred: &ashlar.Cred{}, name: "finish truncation or snapshot"}
 	var r cutRecord
 	if ok, err := key.Load(tx, key.Cut(layer), &r); !ok || err != nil {
 		return err
@@ -223,7 +223,7 @@ func FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error {
 // Cuts returns every pending cut of a partition, in order of layer, for a new
 // leader to go on with.
 func Cuts(tx key.Tx, p ashlar.Partition) ([]*NeedCut, error) {
-	o := &op{tx: tx, name: "list cuts"}
+	o := &op{tx: tx, name: "list pending truncations and snapshots"}
 	var records []cutRecord
 	var failed error
 	lo, hi := key.Range(p, key.KindCut)

@@ -72,7 +72,7 @@ func (o *op) open(m *wire.Open) (wire.Message, error) {
 func (o *op) writable(ino ashlar.Inode) (*Inode, error) {
 	i, err := o.file(ino)
 	if err == nil && i.Cutting {
-		return nil, o.fail(ashlar.NotReady, "a cut is pending")
+		return nil, o.reject(ashlar.NotReady, "a truncation or snapshot of the file is in progress")
 	}
 	return i, err
 }
@@ -120,7 +120,7 @@ func (o *op) committable(m *wire.Commit) (*Inode, error) {
 	case m.Layer != i.Object.Layer || m.Gen != i.Object.Gen:
 		return nil, o.fail(ashlar.WrongGeneration, "")
 	case m.Set.Valid&^(wire.SetBehind|wire.CommitClosed) != 0:
-		return nil, o.fail(ashlar.Invalid, "attributes that are not set behind")
+		return nil, o.reject(ashlar.Invalid, "the request contains attributes that cannot be set in a commit")
 	}
 	if err := o.maySetAttr(behind(&m.Set), i); err != nil {
 		return nil, err
@@ -164,7 +164,7 @@ func (o *op) commits(m *wire.Commits) (wire.Message, error) {
 		case err != nil:
 			return nil, err
 		case seen[i.Attr.Inode] || k > 0 && i.Volume != files[0].Volume:
-			return nil, o.fail(ashlar.Invalid, "a file twice, or files of several volumes")
+			return nil, o.reject(ashlar.Invalid, "the request contains a file twice, or files from several volumes")
 		}
 		seen[i.Attr.Inode] = true
 		files[k] = i

@@ -56,7 +56,7 @@ func (o *op) file(ino ashlar.Inode) (*Inode, error) {
 	case i.Attr.Type == ashlar.TypeDir:
 		return nil, o.fail(ashlar.IsDir, "")
 	case i.Attr.Type != ashlar.TypeFile:
-		return nil, o.fail(ashlar.Invalid, "not a regular file")
+		return nil, o.reject(ashlar.Invalid, "the file is not a regular file")
 	}
 	return i, nil
 }
@@ -222,7 +222,7 @@ func (o *op) mayDelete(dir, i *Inode) error {
 		return err
 	}
 	if dir.Attr.Mode&ashlar.ModeSticky != 0 && !o.owns(i) && !o.owns(dir) {
-		return o.fail(ashlar.NotOwner, "sticky directory")
+		return o.reject(ashlar.NotOwner, "the directory has the sticky bit set, and the user owns neither the directory nor the file")
 	}
 	return nil
 }
@@ -230,7 +230,7 @@ func (o *op) mayDelete(dir, i *Inode) error {
 // mayCreate checks that the caller may put a name into dir.
 func (o *op) mayCreate(dir *Inode) error {
 	if dir.Attr.Nlink == 0 {
-		return o.fail(ashlar.NotExist, "the directory was removed")
+		return o.reject(ashlar.NotExist, "the directory was removed")
 	}
 	return o.may(dir, mayWrite)
 }
@@ -268,7 +268,7 @@ func (o *op) checkName(name string) error {
 	case len(name) > ashlar.NameMax:
 		return o.fail(ashlar.NameTooLong, "")
 	case name == "" || strings.IndexByte(name, '/') >= 0 || strings.IndexByte(name, 0) >= 0:
-		return o.fail(ashlar.Invalid, "name")
+		return o.reject(ashlar.Invalid, "the name is empty or contains '/' or a NUL byte")
 	}
 	return nil
 }

@@ -64,7 +64,7 @@ func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 	case *wire.Make:
 		_, there := o.tx.Get(key.Inode(j.Inode))
 		if there || m.Open || m.Unnamed || !m.Exclusive {
-			return nil, o.fail(ashlar.Invalid, "made twice, open, without a name, or found")
+			return nil, o.reject(ashlar.Invalid, "a batched create must be exclusive, must use a new inode, and must not open the file or leave it unnamed")
 		}
 		if err := o.mayNumber(j.Inode); err != nil {
 			return nil, err
@@ -86,12 +86,12 @@ func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 		reply, err = o.rename(m)
 	case *wire.Link:
 		if m.Inode != j.Inode {
-			return nil, o.fail(ashlar.Invalid, "another inode")
+			return nil, o.reject(ashlar.Invalid, "the change refers to a different inode than its batch entry")
 		}
 		reply, err = o.link(m)
 	case *wire.SetAttr:
 		if m.Valid&wire.SetSize != 0 || m.Inode != j.Inode {
-			return nil, o.fail(ashlar.Invalid, "size, or another inode")
+			return nil, o.reject(ashlar.Invalid, "a batched change cannot set the file size or refer to a different inode")
 		}
 		if err := o.unchanged(j); err != nil {
 			return nil, err
@@ -99,12 +99,12 @@ func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 		reply, err = o.setAttr(m)
 	case *wire.SetXattr:
 		if err := o.unchanged(j); err != nil || m.Inode != j.Inode {
-			return nil, cmp.Or(err, o.fail(ashlar.Invalid, "another inode"))
+			return nil, cmp.Or(err, o.reject(ashlar.Invalid, "the change refers to a different inode than its batch entry"))
 		}
 		reply, err = o.setXattr(m)
 	case *wire.RemoveXattr:
 		if err := o.unchanged(j); err != nil || m.Inode != j.Inode {
-			return nil, cmp.Or(err, o.fail(ashlar.Invalid, "another inode"))
+			return nil, cmp.Or(err, o.reject(ashlar.Invalid, "the change refers to a different inode than its batch entry"))
 		}
 		reply, err = o.removeXattr(m)
 	}
@@ -119,7 +119,7 @@ func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 func (o *op) unchanged(j *wire.Journaled) error {
 	i, err := o.inode(j.Inode)
 	if err == nil && i.Attr.Ctime != j.Was {
-		err = o.fail(ashlar.Stale, "changed since")
+		err = o.reject(ashlar.Stale, "the inode was modified after the client prepared this change")
 	}
 	return err
 }
@@ -143,7 +143,7 @@ func (o *op) numbers(p ashlar.Partition, n uint64) (uint64, error) {
 	}
 	next, _, err := key.LoadNumber(o.tx, key.Counter(p, key.CounterID))
 	if err == nil && (ashlar.PartitionOf(o.given) != p || id == 0 || id+n > next) {
-		err = o.fail(ashlar.Invalid, "an inode that was not reserved")
+		err = o.reject(ashlar.Invalid, "the inode number was not reserved for this session")
 	}
 	return id, err
 }
@@ -156,7 +156,7 @@ func (o *op) reserveInodes(m *wire.ReserveInodes) (wire.Message, error) {
 		return nil, err
 	}
 	if m.N == 0 || m.N > wire.ReserveInodesMax {
-		return nil, o.fail(ashlar.Invalid, "number")
+		return nil, o.reject(ashlar.Invalid, "the number of inodes is 0 or exceeds the limit")
 	}
 	p := ashlar.PartitionOf(i.Attr.Inode)
 	id, err := key.NextN(o.tx, p, key.CounterID, uint64(m.N))

@@ -72,7 +72,7 @@ func (o *op) make(m *wire.Make) (wire.Message, error) {
 // leader registers as open.
 func (o *op) makeUnnamed(m *wire.Make, dir *Inode) (wire.Message, error) {
 	if m.Type != ashlar.TypeFile || !m.Open {
-		return nil, o.fail(ashlar.Invalid, "only an open file can be without a name")
+		return nil, o.reject(ashlar.Invalid, "an unnamed file must be a regular file and must be opened when it is created")
 	}
 	if err := o.mayCreate(dir); err != nil {
 		return nil, err
@@ -127,19 +127,19 @@ func (o *op) checkMake(m *wire.Make, dir *Inode) error {
 	case ashlar.TypeSymlink:
 		switch {
 		case m.Target == "":
-			return o.fail(ashlar.NotExist, "empty target")
+			return o.reject(ashlar.NotExist, "the target of the symbolic link is empty")
 		case len(m.Target) > ashlar.SymlinkMax:
-			return o.fail(ashlar.NameTooLong, "target")
+			return o.reject(ashlar.NameTooLong, "the target of the symbolic link is too long")
 		case strings.IndexByte(m.Target, 0) >= 0:
-			return o.fail(ashlar.Invalid, "target")
+			return o.reject(ashlar.Invalid, "the target of the symbolic link contains a NUL byte")
 		}
 	case ashlar.TypeChar, ashlar.TypeBlock:
 		if !o.cred.Checked && o.cred.UID != 0 {
-			return o.fail(ashlar.NotOwner, "device")
+			return o.reject(ashlar.NotOwner, "only root can create a device file")
 		}
 	case ashlar.TypeFile, ashlar.TypeFIFO, ashlar.TypeSocket:
 	default:
-		return o.fail(ashlar.Invalid, "type")
+		return o.reject(ashlar.Invalid, "unknown file type")
 	}
 	return nil
 }
@@ -218,9 +218,9 @@ func (o *op) link(m *wire.Link) (wire.Message, error) {
 	}
 	switch {
 	case i.Attr.Type == ashlar.TypeDir:
-		return nil, o.fail(ashlar.NotOwner, "directory")
+		return nil, o.reject(ashlar.NotOwner, "cannot create a hard link to a directory")
 	case i.Attr.Nlink == 0 && i.Attr.Flags&ashlar.Linkable == 0:
-		return nil, o.fail(ashlar.NotExist, "the file was removed")
+		return nil, o.reject(ashlar.NotExist, "the file was removed")
 	case i.Attr.Nlink >= ashlar.LinkMax:
 		return nil, o.fail(ashlar.TooManyLinks, "")
 	}

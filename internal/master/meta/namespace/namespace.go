@@ -33,6 +33,7 @@
 package namespace
 
 import (
+	"errors"
 	"strconv"
 	"time"
 
@@ -232,9 +233,14 @@ func (o *op) read(body wire.Message) (reply wire.Message, ok bool, err error) {
 	return reply, true, err
 }
 
-// fail makes the operation's error.
+// fail returns the operation's error for a subject, such as a file name.
 func (o *op) fail(kind ashlar.Kind, subject string) error {
 	return ashlar.E(o.name, kind, subject, nil)
+}
+
+// reject returns the operation's error with a reason, which is printed after the kind.
+func (o *op) reject(kind ashlar.Kind, reason string) error {
+	return ashlar.E(o.name, kind, "", errors.New(reason))
 }
 
 // The change-log line is built by hand: it is made for every change.

@@ -70,7 +70,7 @@ func (o *op) moveTo(i, dir *Inode) error {
 	}
 	anyway := o.recounting(from) || o.recounting(to)
 	if (i.Entries > 0 || i.Attr.Type != ashlar.TypeDir && i.Attr.Nlink > 1) && !anyway {
-		return o.fail(ashlar.CrossVolume, "the two directories have different quotas")
+		return o.reject(ashlar.CrossVolume, "the source and destination directories are under different quotas")
 	}
 	if err := o.recharge(i, to); err != nil {
 		return err
@@ -89,7 +89,7 @@ func (o *op) moveProject(a *account, to uint32) error {
 		return nil
 	}
 	if inner, depth := o.within(to, a.project); inner || depth >= projectDepth {
-		return o.fail(ashlar.CrossVolume, "quotas within quotas")
+		return o.reject(ashlar.CrossVolume, "the move would nest a quota inside itself or exceed the maximum nesting depth of quotas")
 	}
 	o.add(a.Parent, -int64(a.Inodes), -int64(a.Bytes))
 	if err := o.charge(to, int64(a.Inodes), int64(a.Bytes)); err != nil {
@@ -112,7 +112,7 @@ func (o *op) moveLink(i, dir *Inode) error {
 	if o.recounting(i.Attr.Project) || o.recounting(dir.Attr.Project) {
 		return nil
 	}
-	return o.fail(ashlar.CrossVolume, "the two directories have different quotas")
+	return o.reject(ashlar.CrossVolume, "the source and destination directories are under different quotas")
 }
 
 // renameProjects counts what a rename moves, and makes, where it will be.
@@ -152,9 +152,9 @@ func (o *op) setQuota(m *wire.SetQuota) (wire.Message, error) {
 	case !o.cred.Checked && o.cred.UID != 0:
 		return nil, o.fail(ashlar.NotOwner, "")
 	case i.Attr.Nlink == 0:
-		return nil, o.fail(ashlar.NotExist, "the directory was removed")
+		return nil, o.reject(ashlar.NotExist, "the directory was removed")
 	case m.Set == 0 || m.Set&wire.QuotaRemove != 0 && m.Set != wire.QuotaRemove || m.Set > wire.QuotaRemove:
-		return nil, o.fail(ashlar.Invalid, "what to set")
+		return nil, o.reject(ashlar.Invalid, "the request must either set limits or remove the quota")
 	}
 	o.in(i)
 	a := o.heads(i)
@@ -177,7 +177,7 @@ func (o *op) setQuota(m *wire.SetQuota) (wire.Message, error) {
 	none := limits.BytesLimit|limits.InodesLimit == 0
 	switch {
 	case none && (a == nil || a.BytesLimit|a.InodesLimit == 0):
-		return nil, o.fail(ashlar.NotExist, "the directory has no quota")
+		return nil, o.reject(ashlar.NotExist, "the directory has no quota")
 	case none && a.project != 0: // what it counted is for the one around it
 		a.Dir = 0
 		o.retag(i, a.Parent, a.project)
@@ -194,14 +194,14 @@ func (o *op) setQuota(m *wire.SetQuota) (wire.Message, error) {
 // newProject makes a directory one that is counted as a whole.
 func (o *op) newProject(i *Inode) (*account, error) {
 	if _, depth := o.within(i.Attr.Project, 0); depth >= projectDepth {
-		return nil, o.fail(ashlar.Invalid, "too many quotas within one another")
+		return nil, o.reject(ashlar.Invalid, "the maximum nesting depth of quotas would be exceeded")
 	}
 	n, err := key.Next(o.tx, o.partition, key.CounterProject)
 	if err != nil {
 		return nil, err
 	}
 	if n > math.MaxUint32 {
-		return nil, o.fail(ashlar.NoSpace, "project numbers")
+		return nil, o.reject(ashlar.NoSpace, "all quota project numbers are in use")
 	}
 	a := &account{project: uint32(n), changed: true}
 	a.Dir, a.Volume, a.Parent = i.Attr.Inode, i.Volume, i.Attr.Project
@@ -312,7 +312,7 @@ func (o *op) statFS(m *wire.StatFS) (wire.Message, error) {
 
 // getAllowance evaluates wire.GetAllowance.
 func (o *op) getAllowance(m *wire.GetAllowance) (wire.Message, error) {
-	o.name = "get allowance"
+	o.name = "reserve quota space"
 	i, err := o.inode(m.Inode)
 	if err != nil {
 		return nil, err

@@ -60,7 +60,7 @@ func (o *op) readlink(m *wire.Readlink) (wire.Message, error) {
 		return nil, err
 	}
 	if i.Attr.Type != ashlar.TypeSymlink {
-		return nil, o.fail(ashlar.Invalid, "not a symbolic link")
+		return nil, o.reject(ashlar.Invalid, "the file is not a symbolic link")
 	}
 	return &wire.ReadlinkReply{Target: i.Target}, nil
 }
@@ -73,7 +73,7 @@ func (o *op) access(m *wire.Access) (wire.Message, error) {
 	case err != nil:
 		return nil, err
 	case m.Mask > mayRead|mayWrite|mayExec:
-		return nil, o.fail(ashlar.Invalid, "mask")
+		return nil, o.reject(ashlar.Invalid, "unknown bits in the access mask")
 	}
 	if err := o.check(i, uint16(m.Mask)); err != nil {
 		return nil, err

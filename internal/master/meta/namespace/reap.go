@@ -90,7 +90,7 @@ func DeletionDone(tx key.Tx, group ashlar.PGID, layers []ashlar.LayerID) error {
 // tells whether there are more. Files that are open become orphans.
 func ReapTree(tx key.Tx, now int64, opens OpenTable, limit int) (more bool, err error) {
 	for limit > 0 {
-		o := &op{tx: tx, env: &Env{Now: now, Opens: opens}, name: "reap tree"}
+		o := &op{tx: tx, env: &Env{Now: now, Opens: opens}, name: "remove deleted directory tree"}
 		dir, ok := o.nextReaping()
 		if !ok {
 			return false, nil

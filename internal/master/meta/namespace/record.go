@@ -66,7 +66,7 @@ func (i *Inode) Fields(c *wire.Codec) {
 		a.Size = uint64(len(i.Target))
 	default:
 		if !a.Type.Valid() {
-			c.Fail("inode of type %d", a.Type)
+			c.Fail("unknown inode type %d", a.Type)
 		}
 	}
 }

@@ -68,7 +68,7 @@ func (o *op) renameDirs(v *move) (err error) {
 	switch v.Flags {
 	case 0, wire.RenameNoReplace, wire.RenameExchange, wire.RenameWhiteout, wire.RenameWhiteout | wire.RenameNoReplace:
 	default:
-		return o.fail(ashlar.Invalid, "flags")
+		return o.reject(ashlar.Invalid, "unsupported combination of flags")
 	}
 	if v.oldDir, err = o.directory(v.OldParent); err != nil {
 		return err

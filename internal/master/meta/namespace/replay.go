@@ -13,12 +13,12 @@ import (
 func (o *op) replay(m *wire.Replay) (wire.Message, error) {
 	o.name = "replay"
 	if len(m.Expect) != len(m.List) {
-		return nil, o.fail(ashlar.Invalid, "a change without preconditions")
+		return nil, o.reject(ashlar.Invalid, "a replayed change has no preconditions")
 	}
 	stopped := false
 	return o.applyChanges(&m.Journal, func(k int) (e *wire.Entry, err error) {
 		if stopped {
-			return nil, o.fail(ashlar.Stale, "an earlier change was refused")
+			return nil, o.reject(ashlar.Stale, "an earlier change in the same batch was rejected")
 		}
 		if err = o.checkExpected(&m.Expect[k], m.List[k].Body); err == nil {
 			e, err = o.journaled(&m.List[k])
@@ -45,7 +45,7 @@ func (o *op) checkExpected(x *wire.Expected, change wire.Message) error {
 			return err
 		}
 		if !matches(&i.Attr, &x.Inodes[k]) || mayUndoRemoval(change, x, &i.Attr, &x.Inodes[k]) {
-			return o.fail(ashlar.Stale, "changed by another client")
+			return o.reject(ashlar.Stale, "another client has modified the file or directory")
 		}
 	}
 	return nil

@@ -53,7 +53,7 @@ func (o *op) maySetAttr(m *wire.SetAttr, i *Inode) error {
 		case a.Type == ashlar.TypeDir:
 			return o.fail(ashlar.IsDir, "")
 		case a.Type != ashlar.TypeFile:
-			return o.fail(ashlar.Invalid, "not a regular file")
+			return o.reject(ashlar.Invalid, "the file is not a regular file")
 		}
 		if err := o.checkSize(i, m.Size); err != nil {
 			return err
@@ -67,13 +67,13 @@ func (o *op) maySetAttr(m *wire.SetAttr, i *Inode) error {
 	}
 	switch {
 	case m.Valid&wire.SetUID != 0 && (m.UID != a.UID || c.UID != a.UID):
-		return o.fail(ashlar.NotOwner, "owner")
+		return o.reject(ashlar.NotOwner, "only root can change the owner")
 	case m.Valid&wire.SetGID != 0 && (c.UID != a.UID || m.GID != a.GID && !c.Has(m.GID)):
-		return o.fail(ashlar.NotOwner, "group")
+		return o.reject(ashlar.NotOwner, "only the owner can change the group, and only to one of the owner's groups")
 	case m.Valid&wire.SetMode != 0 && c.UID != a.UID:
-		return o.fail(ashlar.NotOwner, "mode")
+		return o.reject(ashlar.NotOwner, "only the owner can change the mode")
 	case m.Valid&setTimes != 0 && c.UID != a.UID:
-		return o.fail(ashlar.NotOwner, "times")
+		return o.reject(ashlar.NotOwner, "only the owner can set the timestamps")
 	case m.Valid&setNow != 0 && c.UID != a.UID:
 		return o.may(i, mayWrite)
 	}

@@ -18,7 +18,7 @@ func (o *op) volumeOf(i *Inode) (*Volume, error) {
 	v := new(Volume)
 	ok, err := key.Load(o.tx, key.Volume(i.Volume), v)
 	if err == nil && !ok {
-		err = o.fail(ashlar.Stale, "the volume was deleted")
+		err = o.reject(ashlar.Stale, "the volume was deleted")
 	}
 	return v, err
 }
@@ -57,17 +57,17 @@ func (o *op) volumeNamed(name string) (id ashlar.VolumeID, v *Volume, ok bool, e
 // or digit, so that CLUSTER:VOLUME and paths need no quoting.
 func (o *op) checkVolumeName(name string) error {
 	if len(name) > ashlar.NameMax {
-		return o.fail(ashlar.NameTooLong, "volume")
+		return o.reject(ashlar.NameTooLong, "the volume name is too long")
 	}
 	for n := 0; n < len(name); n++ {
 		b := name[n]
 		alnum := b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || b >= '0' && b <= '9'
 		if !alnum && (n == 0 || b != '.' && b != '_' && b != '-') {
-			return o.fail(ashlar.Invalid, "volume name")
+			return o.reject(ashlar.Invalid, "a volume name must start with a letter or digit and contain only letters, digits, '.', '_' and '-'")
 		}
 	}
 	if name == "" {
-		return o.fail(ashlar.Invalid, "volume name")
+		return o.reject(ashlar.Invalid, "the volume name is empty")
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (o *op) makeRoot(m *wire.SetVolume, id ashlar.VolumeID) (ashlar.Inode, erro
 func (o *op) updateVolume(m *wire.SetVolume, id ashlar.VolumeID, v *Volume) (wire.Message, error) {
 	if m.Rename != "" && m.Rename != v.Name {
 		if _, ok := ashlar.ImagePool(v.Name); ok {
-			return nil, o.fail(ashlar.Invalid, "the volume of a pool's images keeps its name")
+			return nil, o.reject(ashlar.Invalid, "the volume that stores a pool's images cannot be renamed")
 		}
 		if err := o.checkVolumeName(m.Rename); err != nil {
 			return nil, err

@@ -19,7 +19,7 @@ const capability = "security.capability"
 // system. there are the access control lists, which setACL checks.
 func (o *op) checkXattr(i *Inode, name string, write bool) error {
 	if name == "" || len(name) > ashlar.XattrNameMax || strings.IndexByte(name, 0) >= 0 {
-		return o.fail(ashlar.Range, "attribute name")
+		return o.reject(ashlar.Range, "the attribute name is empty, too long or contains a NUL byte")
 	}
 	if aclFlags[name] != 0 {
 		if i.Attr.Type == ashlar.TypeSymlink {
@@ -118,7 +118,7 @@ func (o *op) setXattr(m *wire.SetXattr) (wire.Message, error) {
 		return nil, err
 	}
 	if m.Flags&^(wire.XattrCreate|wire.XattrReplace|wire.XattrKillSetgid) != 0 {
-		return nil, o.fail(ashlar.Invalid, "flags")
+		return nil, o.reject(ashlar.Invalid, "unsupported combination of flags")
 	}
 	if err := o.checkXattr(i, m.Name, true); err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func (o *op) setXattr(m *wire.SetXattr) (wire.Message, error) {
 	case !ok && m.Flags&wire.XattrReplace != 0:
 		return nil, o.fail(ashlar.NoAttr, m.Name)
 	case !ok && i.Xattrs >= XattrsMax:
-		return nil, o.fail(ashlar.NoSpace, "too many attributes")
+		return nil, o.reject(ashlar.NoSpace, "the file has reached the maximum number of extended attributes")
 	}
 	if ok && bytes.Equal(old.Value, m.Value) {
 		return &wire.Empty{}, nil // nothing changes, ctime neither

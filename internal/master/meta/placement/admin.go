@@ -24,7 +24,7 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 	case !m.Update && ok:
 		return fail("create pool", ashlar.Exist, m.Name, "")
 	case m.Name == "" || len(m.Name) > ashlar.NameMax:
-		return fail("create pool", ashlar.Invalid, m.Name, "a pool needs a name of at most 255 bytes")
+		return fail("create pool", ashlar.Invalid, m.Name, "a pool name must be 1 to 255 bytes long")
 	}
 	if !ok {
 		p = &Pool{Name: m.Name, Replicas: 2, WriteMin: 1, Domain: ashlar.DomainNode, Labels: m.Labels}
@@ -44,15 +44,15 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 	p.setRepair(m)
 	switch {
 	case m.RepairBytes > 0 && m.RepairBytes < RepairBytesMin:
-		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("repair bandwidth of %d bytes a second: want at least %d; to stop repair, pause it", m.RepairBytes, RepairBytesMin))
+		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("a repair bandwidth of %d bytes per second is below the minimum of %d; to stop repair, run `ashlar repair pause POOL`", m.RepairBytes, RepairBytesMin))
 	case time.Duration(m.RepairAfter) > RepairAfterMax/time.Millisecond || m.RepairAfter > 0 && m.RepairAfter < 1000:
-		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("repair-after of %d ms: want 1s to %v", m.RepairAfter, RepairAfterMax))
+		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("repair-after is %d ms, but it must be between 1s and %v", m.RepairAfter, RepairAfterMax))
 	case m.Pause && m.Resume:
-		return fail("set pool", ashlar.Invalid, m.Name, "both pause and resume")
+		return fail("set pool", ashlar.Invalid, m.Name, "repair cannot be paused and resumed in the same request")
 	case p.Replicas > ashlar.ReplicasMax:
-		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("%d replicas: want 1 to %d", p.Replicas, ashlar.ReplicasMax))
+		return fail("set pool", ashlar.Invalid, m.Name, fmt.Sprintf("cannot use %d replicas: the number must be between 1 and %d", p.Replicas, ashlar.ReplicasMax))
 	case p.WriteMin > p.Replicas:
-		return fail("set pool", ashlar.Invalid, m.Name, "write-min is above replicas")
+		return fail("set pool", ashlar.Invalid, m.Name, "write-min cannot be greater than the number of replicas")
 	case p.Domain > ashlar.DomainRack:
 		return fail("set pool", ashlar.Invalid, m.Name, "unknown failure domain")
 	case len(p.Labels) > wire.LabelsMax:
@@ -62,7 +62,7 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 		if v, err := Load(tx); err != nil {
 			return err
 		} else if len(v.Pools) >= wire.PoolsMax {
-			return fail("create pool", ashlar.TooBig, m.Name, fmt.Sprintf("there are %d pools, the most there can be", len(v.Pools)))
+			return fail("create pool", ashlar.TooBig, m.Name, fmt.Sprintf("the cluster has reached the limit of %d pools", len(v.Pools)))
 		}
 		if p.ID, err = issue(tx, key.CounterPool); err != nil {
 			return err
@@ -112,7 +112,7 @@ func DeletePool(tx Tx, name string) error {
 	lo, hi := key.Range32(key.KindPoolVolume, p.ID)
 	tx.Scan(lo, hi, func(_, _ []byte) bool { used = true; return false })
 	if used {
-		return fail("delete pool", ashlar.Busy, name, "a volume uses it")
+		return fail("delete pool", ashlar.Busy, name, "a volume still uses this pool; `ashlar volume list` shows the pool of each volume")
 	}
 	groups, err := loadAll[Group](tx, key.KindGroup)
 	if err != nil {
@@ -142,7 +142,7 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 	case m.Drain && m.Undrain, len(m.Labels) > wire.LabelsMax:
 		return fail("set", ashlar.Invalid, subject, "")
 	case m.Accept && v.Serves(d.ID):
-		return fail("accept", ashlar.Busy, subject, "it serves")
+		return fail("accept", ashlar.Busy, subject, "the disk is already in service")
 	}
 	if m.Drain {
 		if err := v.mayDrain("drain disk", subject, func(o *Disk) bool { return o == d }); err != nil {
@@ -169,18 +169,18 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 	subject := fmt.Sprintf("disk %d", d.ID)
 	if v.Serves(d.ID) && !v.Draining(d.ID) {
-		return fail("remove disk", ashlar.Busy, subject, "it serves; drain it first (ashlar disk drain)")
+		return fail("remove disk", ashlar.Busy, subject, "the disk is in service; drain it first with `ashlar disk drain`")
 	}
 	for _, g := range v.Groups {
 		i := g.Index(d.ID)
 		switch {
 		case i < 0:
 		case !force:
-			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("pg %d has a seat on it", g.ID))
+			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("the disk still has a replica of pg %d; wait until its replicas have moved to other disks", g.ID))
 		case v.Serves(d.ID) && g.Group.Primary() == i:
-			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("it is the live primary of pg %d", g.ID))
+			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("the disk is the active primary of pg %d", g.ID))
 		case g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyMember) && v.successor(g, v.serving) < 0:
-			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("it has the last copy of pg %d", g.ID))
+			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("the disk has the last up-to-date replica of pg %d", g.ID))
 		}
 	}
 	for _, g := range v.Groups {
@@ -214,7 +214,7 @@ func (v *View) mayDrain(op, subject string, which func(*Disk) bool) error {
 			continue
 		}
 		return fail(op, ashlar.Busy, subject, fmt.Sprintf(
-			"pool %s is to have %d copies, and only %s would be left that can take one; add one first, or ask for fewer copies (ashlar pool set %s --replicas %d)",
+			"pool %s needs %d replicas, but only %s would remain to store them; add capacity first, or reduce the replicas with `ashlar pool set %s --replicas %d`",
 			p.Name, p.Replicas, count(after, p.Domain.String()), p.Name, max(1, after)))
 	}
 	return nil
@@ -255,11 +255,11 @@ func SetNode(tx Tx, m *wire.SetNode) error {
 		}
 		for _, d := range v.Disks {
 			if d.Node == id {
-				return fail("remove node", ashlar.Busy, m.Name, "its disks are not removed yet (ashlar disk remove)")
+				return fail("remove node", ashlar.Busy, m.Name, "the node still has disks; remove them first with `ashlar disk remove`")
 			}
 		}
 		if n.Up {
-			return fail("remove node", ashlar.Busy, m.Name, "it is running; stop it first")
+			return fail("remove node", ashlar.Busy, m.Name, "the node is running; stop it first")
 		}
 		tx.Delete(key.Node(id))
 		tx.Delete(key.Tracking(id))

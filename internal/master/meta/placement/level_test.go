@@ -161,7 +161,7 @@ func TestADiskWithGrowingDamageIsDrained(t *testing.T) {
 		t.Fatalf("drained for %d damaged blocks", damaged)
 	}
 	damaged++
-	if d := tick(); !d.Drain || d.Why != "32 damaged blocks were found on it" {
+	if d := tick(); !d.Drain || d.Why != "32 damaged blocks were found on the disk" {
 		t.Fatalf("drain %v, why %q", d.Drain, d.Why)
 	}
 	// An operator knows better, until as much is found again.

@@ -198,6 +198,6 @@ func (g *Group) Fields(c *wire.Codec) {
 	})
 	wire.Bool(c, &g.LastCopy)
 	if c.Reading() && len(g.Seats) != len(g.Members) {
-		c.Fail("group %d: %d seats for %d members", g.ID, len(g.Seats), len(g.Members))
+		c.Fail("placement group %d has %d replica slots but %d members", g.ID, len(g.Seats), len(g.Members))
 	}
 }

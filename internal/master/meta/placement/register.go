@@ -118,21 +118,21 @@ func Lived(tx Tx, session ashlar.SessionID, disks []wire.DiskInfo) error {
 func (v *View) claimNode(m *wire.Register) (*Node, error) {
 	switch {
 	case m.Name == "" || len(m.Name) > ashlar.NameMax:
-		return nil, fail("register", ashlar.Invalid, m.Name, "a node needs a name")
+		return nil, fail("register", ashlar.Invalid, m.Name, "a node name must be 1 to 255 bytes long")
 	case m.Addr == "" || m.Incarnation == 0 || m.UUID == (wire.UUID{}):
-		return nil, fail("register", ashlar.Invalid, m.Name, "address, incarnation and data directory are needed")
+		return nil, fail("register", ashlar.Invalid, m.Name, "the request must contain an address, an incarnation and a data directory ID")
 	}
 	for _, id := range v.NodeIDs() {
 		n := v.Nodes[id]
 		switch {
 		case n.Name == m.Name && n.UUID != m.UUID && n.Up:
-			return nil, fail("register", ashlar.Busy, m.Name, "another data directory is served under this name by "+n.Addr)
+			return nil, fail("register", ashlar.Busy, m.Name, "a node with this name and a different data directory is already running at "+n.Addr)
 		case n.Name != m.Name && n.UUID == m.UUID:
 			return nil, fail("register", ashlar.Invalid, m.Name, "this data directory belongs to node "+n.Name)
 		case n.Name == m.Name && n.Up && n.Incarnation != m.Incarnation && n.Addr != m.Addr:
 			// A restart where the old process listened proves that one dead;
 			// this may be a copy, and the old one's lease holds (I-6).
-			return nil, fail("register", ashlar.Busy, m.Name, "this node is still served by "+n.Addr)
+			return nil, fail("register", ashlar.Busy, m.Name, "this node is still registered as running at "+n.Addr)
 		case n.Name == m.Name:
 			return n, nil
 		}
@@ -152,35 +152,35 @@ func (v *View) claimDisks(m *wire.Register, n *Node) (outdated, error) {
 	for i := range m.Disks {
 		in := &m.Disks[i]
 		if in.UUID == (wire.UUID{}) || seen[in.UUID] {
-			return nil, fail("register", ashlar.Invalid, in.Path, "disk without an id of its own")
+			return nil, fail("register", ashlar.Invalid, in.Path, "the disk ID is missing, or another disk of this node has the same ID")
 		}
 		seen[in.UUID] = true
 		d := v.diskByUUID(in.UUID)
 		if d == nil && in.Chunks > 0 {
 			// Taken in, it would be told to delete what nobody knows (I-5).
 			return nil, fail("register", ashlar.WrongCluster, in.Path, fmt.Sprintf(
-				"disk holds %d chunks and the masters do not know it: they were made anew, or it was removed; bring the old masters back, or empty the disk if its data is not needed", in.Chunks))
+				"the disk contains %d chunks but is unknown to the masters, because the masters were recreated or the disk was removed; restore the previous masters, or empty the disk if you do not need its data", in.Chunks))
 		}
 		if d == nil {
 			continue
 		}
 		moved := n == nil || d.Node != n.ID
 		if host := v.Nodes[d.Node]; moved && host != nil && host.Up && d.Attached {
-			return nil, fail("register", ashlar.Busy, in.Path, fmt.Sprintf("disk %d is served by node %s", d.ID, host.Name))
+			return nil, fail("register", ashlar.Busy, in.Path, fmt.Sprintf("disk %d is already in use on node %s", d.ID, host.Name))
 		}
 		if !d.older(in) {
 			continue
 		}
 		old[d.ID] = true
 		if moved && !d.Accepted {
-			return nil, fail("register", ashlar.Fenced, in.Path, fmt.Sprintf("it is an old copy of disk %d; %s", d.ID, insteadOf(d.ID)))
+			return nil, fail("register", ashlar.Fenced, in.Path, fmt.Sprintf("this is an outdated copy of disk %d; %s", d.ID, insteadOf(d.ID)))
 		}
 	}
 	return old, v.lastOn(old)
 }
 
 func insteadOf(d ashlar.DiskID) string {
-	return fmt.Sprintf("bring back that disk as it was, or go on with this: ashlar disk accept %d", d)
+	return fmt.Sprintf("attach the up-to-date disk instead, or accept the older data with `ashlar disk accept %d`", d)
 }
 
 // lastOn refuses disks that are older than they were and had the last copy of a group:
@@ -196,12 +196,12 @@ func (v *View) lastOn(old outdated) error {
 		d := v.Disks[g.Members[p].Disk]
 		if !d.Accepted {
 			return fail("register", ashlar.Fenced, d.Path, fmt.Sprintf(
-				"disk %d is older than it was, as if put back from an image, and had the last copy of pg %d; %s", d.ID, g.ID, insteadOf(d.ID)))
+				"disk %d contains older data than before, as if restored from a snapshot or backup, and it had the last replica of pg %d; %s", d.ID, g.ID, insteadOf(d.ID)))
 		}
 		for i, m := range g.Members {
 			if i != p {
 				return fail("register", ashlar.Fenced, d.Path, fmt.Sprintf(
-					"disk %d may have some of what disk %d lacks of pg %d; to go on without, stop its node, then: ashlar disk remove --force %d", m.Disk, d.ID, g.ID, m.Disk))
+					"disk %d may contain data that disk %d is missing for pg %d; to continue without that data, stop the node of the first disk and run `ashlar disk remove --force %d`", m.Disk, d.ID, g.ID, m.Disk))
 			}
 		}
 	}

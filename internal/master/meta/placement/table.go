@@ -132,9 +132,9 @@ func (t *Table) Choose(pool uint32, n int, seed uint64) ([]ashlar.PGID, error) {
 	pt := t.pools[pool]
 	switch {
 	case pt == nil:
-		return nil, fail("choose groups", ashlar.NotExist, fmt.Sprintf("pool %d", pool), "")
+		return nil, fail("choose placement groups", ashlar.NotExist, fmt.Sprintf("pool %d", pool), "")
 	case len(pt.ids) == 0:
-		return nil, fail("choose groups", ashlar.NotReady, fmt.Sprintf("pool %d", pool), "it has no placement groups yet")
+		return nil, fail("choose placement groups", ashlar.NotReady, fmt.Sprintf("pool %d", pool), "the pool has no placement groups yet; `ashlar status` shows whether it has enough disks")
 	}
 	n = min(n, len(pt.ids))
 	out := make([]ashlar.PGID, 0, n)
@@ -160,7 +160,7 @@ func (t *Table) Choose(pool uint32, n int, seed uint64) ([]ashlar.PGID, error) {
 		}
 	}
 	if pt.full {
-		return out, fail("choose groups", ashlar.NoSpace, fmt.Sprintf("pool %d", pool), "")
+		return out, fail("choose placement groups", ashlar.NoSpace, fmt.Sprintf("pool %d", pool), "")
 	}
 	return out, nil
 }

@@ -67,7 +67,7 @@ func (t *ticker) retire() {
 			continue
 		}
 		d.Drain, d.Damaged = true, n
-		d.Why = fmt.Sprintf("%d damaged blocks were found on it", n)
+		d.Why = fmt.Sprintf("%d damaged blocks were found on the disk", n)
 		putDisk(t.tx, d)
 	}
 }

@@ -86,7 +86,7 @@ func (s *Session) Fields(c *wire.Codec) {
 		wire.U64(c, &s.Process)
 	}
 	if c.Reading() && c.Err() == nil && (s.State < Open || s.State > Fenced) {
-		c.Fail("session state %d", s.State)
+		c.Fail("unknown session state %d", s.State)
 	}
 }
 
@@ -256,7 +256,7 @@ func FenceDone(tx key.Tx, id ashlar.SessionID) error {
 		return err
 	}
 	if !ok {
-		return ashlar.E("fence done", ashlar.Corrupt, key.String(key.Fence(s.Fence)), nil)
+		return ashlar.E("finish fencing", ashlar.Corrupt, key.String(key.Fence(s.Fence)), nil)
 	}
 	s.State, f.Done = Fenced, true
 	key.Store(tx, key.Session(id), s)

@@ -152,7 +152,7 @@ func (c *counting) count(n *wire.Note, by int64) error {
 		return err
 	}
 	if by > 0 && (f.deny.meets(n.Access) || f.access.meets(n.Deny)) {
-		return ashlar.E("open", ashlar.Busy, "", errors.New("the file is open in a way that excludes this"))
+		return ashlar.E("open", ashlar.Busy, "", errors.New("the requested access conflicts with the share reservation of another open of this file"))
 	}
 	f.opens += by
 	f.access.add(n.Access, by)

@@ -63,15 +63,15 @@ func Decode(b []byte, want Header, name string) (Header, error) {
 		return Header{}, ashlar.E("read header of", kind, name, fmt.Errorf(format, args...))
 	}
 	if len(b) < Size {
-		return bad(ashlar.Corrupt, "%d bytes, want %d", len(b), Size)
+		return bad(ashlar.Corrupt, "the size is %d bytes, expected %d", len(b), Size)
 	}
 	var h Header
 	copy(h.Magic[:], b)
 	if h.Magic != want.Magic {
-		return bad(ashlar.Corrupt, "magic %q, want %q", h.Magic[:], want.Magic[:])
+		return bad(ashlar.Corrupt, "wrong magic number %q, expected %q", h.Magic[:], want.Magic[:])
 	}
 	if got, stored := crc32.Checksum(b[:60], castagnoli), binary.LittleEndian.Uint32(b[60:]); got != stored {
-		return bad(ashlar.Corrupt, "checksum %08x, want %08x", got, stored)
+		return bad(ashlar.Corrupt, "checksum mismatch: found %08x, expected %08x", got, stored)
 	}
 	h.Version = binary.LittleEndian.Uint32(b[8:])
 	copy(h.Cluster[:], b[16:])
@@ -80,11 +80,11 @@ func Decode(b []byte, want Header, name string) (Header, error) {
 	h.Incompat = binary.LittleEndian.Uint64(b[48:])
 	switch {
 	case h.Version == 0 || h.Version > want.Version:
-		return bad(ashlar.Version, "format version %d, this release reads up to %d", h.Version, want.Version)
+		return bad(ashlar.Version, "the file has format version %d, but this release supports only versions up to %d", h.Version, want.Version)
 	case (h.Incompat|h.ROCompat)&^(want.Incompat|want.ROCompat) != 0:
-		return bad(ashlar.Version, "unknown features %#x", (h.Incompat|h.ROCompat)&^(want.Incompat|want.ROCompat))
+		return bad(ashlar.Version, "the file uses features %#x that this release does not support", (h.Incompat|h.ROCompat)&^(want.Incompat|want.ROCompat))
 	case !want.Cluster.IsZero() && h.Cluster != want.Cluster:
-		return bad(ashlar.WrongCluster, "it belongs to cluster %s, not %s", h.Cluster, want.Cluster)
+		return bad(ashlar.WrongCluster, "the file belongs to cluster %s, not to cluster %s", h.Cluster, want.Cluster)
 	}
 	return h, nil
 }

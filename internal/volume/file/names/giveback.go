@@ -176,7 +176,7 @@ func (t *Tree) Drop(ino ashlar.Inode) bool {
 			return true // whoever waits for the lease may be waited for by that: dirty pages follow
 		}
 	}
-	t.o.Logger.Warn("the kernel does not drop what it has cached", "inode", ino)
+	t.o.Logger.Warn("cannot invalidate the kernel's cache of a file or directory", "inode", ino)
 	return false
 }
 
@@ -264,7 +264,7 @@ func (t *Tree) GiveBack(inos []ashlar.Inode) {
 		// Tried until the leader has it: what comes late would take a lease that was
 		// got anew.
 		if err := t.o.Meta.DoIn(t.work.Base, in, ashlar.Cred{Checked: true}, m, nil); err != nil {
-			t.o.Logger.Debug("leases not returned", "err", err) // the session is over
+			t.o.Logger.Debug("cannot return leases to the masters", "err", err) // the session is over
 		}
 		back := make([]ashlar.Inode, 0, len(m.Leases))
 		for _, h := range m.Leases {

@@ -32,7 +32,7 @@ func (r *replay) dropped(number uint64) bool {
 func (j *journal) replaying() bool { return j.done < j.replay.upTo }
 
 // errChangeLost is the cause of every error that reports a dropped change.
-var errChangeLost = errors.New("a change of a name or of attributes is lost: the client's log names it")
+var errChangeLost = errors.New("a buffered metadata change was lost; see the client's log for details")
 
 // expect records the state on which the change just evaluated is based. It must be called before
 // the result is taken in. leases.mu must be held.
@@ -102,14 +102,14 @@ func (j *journal) refused(t *Tree, e *entry, what ashlar.Kind) {
 		}
 		switch {
 		case e.number > r.dropFrom:
-			why = "an earlier change of the expired session was dropped"
+			why = "an earlier change of the expired session was discarded"
 		case what == ashlar.Corrupt:
-			why = "the session expired, and the leader cannot check the change: upgrade the masters if they are of an older release"
+			why = "the session expired, and the leader cannot validate the change; upgrade the masters if they run an older release"
 		case what == ashlar.Stale:
-			why = "the session expired, and another client has changed what it depends on"
+			why = "the session expired, and another client has modified the same files or directories"
 		}
 	}
-	t.o.Logger.Error("a change of a name or of attributes is lost", "change", describe(e.Body), "inode", e.Inode, "why", why)
+	t.o.Logger.Error("metadata change lost: cannot apply a buffered change on the masters", "change", describe(e.Body), "inode", e.Inode, "why", why)
 }
 
 // describe names a change for the log.
@@ -124,9 +124,9 @@ func describe(change wire.Message) string {
 	case *wire.Rename:
 		return fmt.Sprintf("rename %q to %q", m.OldName, m.NewName)
 	case *wire.SetXattr:
-		return "set " + m.Name
+		return "set extended attribute " + m.Name
 	case *wire.RemoveXattr:
-		return "remove " + m.Name
+		return "remove extended attribute " + m.Name
 	}
 	return "set mode, owner or times"
 }

@@ -39,7 +39,7 @@ func (a *Demand) locked() Span {
 
 // ErrSessionLost is reported by files whose unwritten data went with the
 // session.
-var ErrSessionLost = ashlar.E("write", ashlar.IO, "", errors.New("the session was lost before buffered data was written"))
+var ErrSessionLost = ashlar.E("write", ashlar.IO, "", errors.New("the session expired before buffered data was written"))
 
 // uses is accesses to a file's data that rely on its lease. leases.mu guards it.
 type uses struct {
