@@ -2,15 +2,16 @@ package ashlar
 
 import "context"
 
-// Document is a small named record that the masters store. Documents hold the configuration of
-// the gateways and the state that must outlive a gateway.
+// Document is a small named configuration record that the masters store. Documents hold the
+// configuration of the gateways, and gateway state that must survive a failover.
 type Document struct {
-	// Name is one line of at most 512 bytes, by convention "kind/which".
+	// Name is a single line of at most 512 bytes. By convention it has the form "kind/name", for
+	// example "gateway/n1".
 	Name string
 	// Version is assigned by the commit that writes the document, and is never reused.
 	// It is 0 for a document that does not exist.
 	Version uint64
-	// Value has at most 64 KiB.
+	// Value is the content of the document, at most 64 KiB.
 	Value []byte
 }
 
@@ -24,12 +25,14 @@ type DocumentReader interface {
 // DocumentStore reads, writes and watches documents. The types *admin.Conn and *client.Client
 // implement it.
 type DocumentStore interface {
+	// DocumentReader provides the method Documents.
 	DocumentReader
-	// PutDocuments writes at most 256 documents and 512 KiB atomically, by compare-and-swap.
-	// Each document carries the Version that it replaces, or 0 to be created. A nil Value deletes
-	// it. The error is Exist if a document to be created exists, and Conflict for another version.
+	// PutDocuments writes documents atomically by compare-and-swap. One call can write at most 256
+	// documents and 512 KiB. Set the Version of each document to the version that it replaces, or
+	// to 0 to create it. A nil Value deletes the document. PutDocuments fails with [Exist] if a new
+	// document already exists, and with [Conflict] if a version does not match.
 	PutDocuments(ctx context.Context, docs ...Document) error
 	// WatchDocuments waits until a document whose name starts with prefix may have changed after
-	// revision, and returns the new revision. A following call of Documents misses no change.
+	// revision, and returns the new revision. Call Documents afterwards to read the changes.
 	WatchDocuments(ctx context.Context, prefix string, revision uint64) (uint64, error)
 }

@@ -5,55 +5,55 @@ import (
 	"strconv"
 )
 
-// Kind says what went wrong. Kinds cross the wire as numbers: do not reorder
-// them or remove any.
+// Kind classifies an error. Test for a kind with [errors.Is], or get it with [KindOf]. The numeric
+// values are part of the network protocol, so they are never reordered or removed.
 type Kind uint16
 
-// The kinds of error.
+// The kinds of error. A comment names the corresponding errno where there is one.
 const (
-	Other           Kind = iota // unclassified
-	Invalid                     // an argument is malformed (EINVAL)
-	NotExist                    // no such thing (ENOENT)
-	Exist                       // it is there already (EEXIST)
-	NotDir                      // not a directory (ENOTDIR)
-	IsDir                       // is a directory (EISDIR)
-	NotEmpty                    // directory not empty (ENOTEMPTY)
-	Permission                  // not allowed by mode or ownership (EACCES)
-	NotOwner                    // only the owner or root may (EPERM)
-	NameTooLong                 // name or path too long (ENAMETOOLONG)
-	TooManyLinks                // link count at its limit (EMLINK)
-	NoSpace                     // no room for new data (ENOSPC)
-	Quota                       // quota reached (EDQUOT)
-	TooBig                      // beyond a size limit (EFBIG, E2BIG)
-	NoAttr                      // no such extended attribute (ENODATA)
-	Range                       // result does not fit the buffer (ERANGE)
-	Stale                       // the inode is gone or of another life (ESTALE)
-	CrossVolume                 // the two are in different volumes (EXDEV)
-	Loop                        // would make a directory its own ancestor (EINVAL)
-	Busy                        // in use (EBUSY)
-	Unsupported                 // not supported (EOPNOTSUPP)
+	Other           Kind = iota // the error has no kind
+	Invalid                     // an argument is invalid (EINVAL)
+	NotExist                    // the object does not exist (ENOENT)
+	Exist                       // the object already exists (EEXIST)
+	NotDir                      // a directory was expected (ENOTDIR)
+	IsDir                       // the operation does not apply to a directory (EISDIR)
+	NotEmpty                    // the directory, volume or image is not empty (ENOTEMPTY)
+	Permission                  // the file's permissions or the key's rights deny access (EACCES)
+	NotOwner                    // only the owner or root may do this (EPERM)
+	NameTooLong                 // a name or path is too long (ENAMETOOLONG)
+	TooManyLinks                // the link count has reached its limit (EMLINK)
+	NoSpace                     // there is no free space for new data (ENOSPC)
+	Quota                       // a quota is exceeded (EDQUOT)
+	TooBig                      // a size or count exceeds its limit (EFBIG, E2BIG)
+	NoAttr                      // the extended attribute does not exist (ENODATA)
+	Range                       // a result does not fit the buffer, or an offset is out of range (ERANGE)
+	Stale                       // the inode was deleted or replaced (ESTALE)
+	CrossVolume                 // source and destination are in different volumes, pools or quotas (EXDEV)
+	Loop                        // a directory would become its own ancestor (EINVAL)
+	Busy                        // the object is in use (EBUSY)
+	Unsupported                 // the operation is not supported (EOPNOTSUPP)
 	IO                          // a disk failed or data is damaged (EIO)
-	NotLeader                   // ask another master; retried by clients
-	NotReady                    // not yet able to serve; retried by clients
-	WrongEpoch                  // placement group is of another epoch (I-4); retried
-	WrongGeneration             // object is of another generation (I-10)
-	NoLease                     // the answerer's lease is over (I-6); retried
-	NoSession                   // session unknown, lost or fenced (I-7)
-	OutcomeUnknown              // whether a retried request took effect cannot be told any more
-	Overloaded                  // a queue is full; retried after a pause
-	Unreachable                 // no connection to the server; retried
-	Timeout                     // not answered in time
-	Auth                        // handshake or ticket refused
-	Version                     // protocol, format or feature not understood
-	WrongCluster                // belongs to another cluster or history
-	Corrupt                     // checksum mismatch or malformed bytes
-	Fenced                      // this identity was replaced by a newer incarnation
-	Canceled                    // the caller gave up
-	TooManySymlinks             // too many levels of symbolic links (ELOOP)
-	ReadOnly                    // read-only (EROFS)
-	Deadlock                    // waiting for the lock would never end (EDEADLK)
+	NotLeader                   // the master is not the leader; clients retry with another master
+	NotReady                    // the server cannot serve the request yet; clients retry
+	WrongEpoch                  // the placement group has a different epoch (I-4); clients retry
+	WrongGeneration             // the object has a different generation (I-10)
+	NoLease                     // the server's lease has expired (I-6); clients retry
+	NoSession                   // the session is unknown, has expired or is fenced (I-7)
+	OutcomeUnknown              // it is no longer known whether a retried request took effect
+	Overloaded                  // a queue is full; clients retry after a pause
+	Unreachable                 // there is no connection to the server; clients retry
+	Timeout                     // no reply arrived in time
+	Auth                        // authentication failed
+	Version                     // a protocol version, format or feature is not supported
+	WrongCluster                // the peer or file belongs to another cluster or History
+	Corrupt                     // a checksum does not match, or data is malformed
+	Fenced                      // a newer incarnation has replaced this one
+	Canceled                    // the caller canceled the request
+	TooManySymlinks             // a path has too many levels of symbolic links (ELOOP)
+	ReadOnly                    // the volume, image or key is read-only (EROFS)
+	Deadlock                    // waiting for the lock would deadlock (EDEADLK)
 	NoLocks                     // a limit on locks is reached (ENOLCK)
-	Conflict                    // changed by somebody else meanwhile; read it again
+	Conflict                    // another client changed the object; read it again and retry
 	kindEnd
 )
 
@@ -74,7 +74,7 @@ var kindText = [...]string{
 	Conflict: "changed meanwhile",
 }
 
-// String returns the kind in words.
+// String returns a short description of the kind, such as "does not exist".
 func (k Kind) String() string {
 	if int(k) < len(kindText) && kindText[k] != "" {
 		return kindText[k]
@@ -82,25 +82,24 @@ func (k Kind) String() string {
 	return "error kind " + strconv.Itoa(int(k))
 }
 
-// Error makes a Kind usable as the target of errors.Is:
-// errors.Is(err, ashlar.NotExist).
+// Error implements the error interface, so that a Kind can be the target of [errors.Is]. For
+// example: errors.Is(err, ashlar.NotExist).
 func (k Kind) Error() string { return k.String() }
 
-// Error is an error with a kind. Op says what was tried ("write", "lookup"),
-// Subject on what ("pg 7", "/etc"), Err why; each may be empty.
+// Error describes a failed operation. Op, Subject and Err are optional.
 type Error struct {
-	Op      string
-	Kind    Kind
-	Subject string
-	Err     error
+	Op      string // the operation, such as "write" or "lookup"
+	Kind    Kind   // the class of the error
+	Subject string // the object of the operation, such as "/etc" or "pg 7"
+	Err     error  // the cause
 }
 
-// E makes an *Error. detail may be nil.
+// E returns an [Error] with the given fields. The detail may be nil.
 func E(op string, kind Kind, subject string, detail error) *Error {
 	return &Error{Op: op, Kind: kind, Subject: subject, Err: detail}
 }
 
-// Error formats as "op subject: kind: detail".
+// Error formats the error as "op subject: kind: detail" and omits empty parts.
 func (e *Error) Error() string {
 	s := e.Op
 	if e.Subject != "" {
@@ -119,17 +118,17 @@ func (e *Error) Error() string {
 	return s
 }
 
-// Unwrap returns the detail.
+// Unwrap returns the cause, Err.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Is matches a Kind.
+// Is reports whether target is the [Kind] of e.
 func (e *Error) Is(target error) bool {
 	k, ok := target.(Kind)
 	return ok && k == e.Kind
 }
 
-// KindOf returns the kind of the first *Error or Kind in err's chain, Other
-// if there is none, and Other for nil.
+// KindOf returns the kind of the first [Error] in the chain of err, or else the first [Kind] in the
+// chain. It returns [Other] if there is neither or if err is nil.
 func KindOf(err error) Kind {
 	var e *Error
 	if errors.As(err, &e) {
@@ -142,8 +141,8 @@ func KindOf(err error) Kind {
 	return Other
 }
 
-// Retryable tells whether a client should try a request again, against
-// another server or later, rather than report the error.
+// Retryable reports whether errors of this kind are temporary. A client should retry such a request
+// later or with another server instead of reporting the error.
 func (k Kind) Retryable() bool {
 	switch k {
 	case NotLeader, NotReady, WrongEpoch, NoLease, Overloaded, Unreachable, Timeout:

@@ -1,27 +1,30 @@
 package ashlar
 
-// Explanation says where data is stored and why, as the leader sees it. Package admin returns it.
+// Explanation describes where replicas are stored and why, according to the leading master. It is
+// the result of Conn.Explain in package admin.
 type Explanation struct {
 	Leader string     `json:"leader"`           // name of the leading master
 	Groups []GroupWhy `json:"placement_groups"` // the selected placement groups
-	// More marks a partial reply of the leader. Package admin always returns all groups.
+	// More is set in a partial reply from the leader. Package admin always returns all groups.
 	More bool `json:"more,omitempty"`
-	// Disks and Nodes are those in the query and those with a replica of Groups.
+	// Disks lists the disks that the query names or that hold a replica of one of the Groups.
 	Disks []DiskStatus `json:"disks"`
+	// Nodes lists the nodes that the query names or that hold a replica of one of the Groups.
 	Nodes []NodeStatus `json:"nodes"`
-	// Rate is the recent throughput of all repair and rebalancing.
+	// Rate is the recent throughput of all repair and rebalancing, in bytes per second.
 	Rate uint64 `json:"bytes_per_second"`
-	// Lost is nil unless the query assumes a loss.
+	// Lost is the predicted effect of a loss. It is nil unless the query assumes lost nodes or
+	// disks.
 	Lost *LossWhy `json:"if_lost,omitempty"`
 }
 
 // GroupWhy is a placement group with the reasons for its state.
 type GroupWhy struct {
-	GroupStatus
-	Want     int    `json:"copies_wanted"`   // replicas that the pool requires
-	Copies   int    `json:"copies"`          // replicas that are in sync and reachable
-	WriteMin int    `json:"write_min"`       // replicas that must acknowledge a write
-	Bytes    uint64 `json:"bytes,omitempty"` // size of each replica, if it was measured
+	GroupStatus        // the current state of the group
+	Want        int    `json:"copies_wanted"`   // replicas that the pool requires
+	Copies      int    `json:"copies"`          // replicas that are in sync and reachable
+	WriteMin    int    `json:"write_min"`       // replicas that must acknowledge a write
+	Bytes       uint64 `json:"bytes,omitempty"` // size of each replica, if it was measured
 	// Moves lists the replicas that are arriving, leaving or missing.
 	Moves []MoveWhy `json:"moves,omitempty"`
 
@@ -34,11 +37,12 @@ type GroupWhy struct {
 type MoveWhy struct {
 	Disk uint32 `json:"disk"` // a DiskID
 	Node string `json:"node"` // name of the disk's node
-	// What is "copying", "waiting" (copying has not started), "leaving" (another replica replaces
-	// it) or "missing" (no disk can take the replica).
+	// What is the state of the move: "copying", "waiting" (copying has not started), "leaving"
+	// (another replica replaces this one) or "missing" (no disk can take the replica).
 	What string `json:"what"`
-	// Why is "repair" (another replica was lost), "return" (the disk was away), "drain", "balance",
-	// "replicas" (the pool requires another number), "labels", "lost", "paused" or "room".
+	// Why is the reason for the move: "repair" (another replica was lost), "return" (the disk was
+	// offline), "drain", "balance", "replicas" (the pool's number of replicas changed), "labels",
+	// "lost", "paused" or "room".
 	Why  string `json:"why"`
 	Text string `json:"text"`                 // What and Why as a sentence
 	Left uint64 `json:"bytes_left,omitempty"` // estimate of the bytes to copy
@@ -52,7 +56,7 @@ type LossWhy struct {
 	Groups  int `json:"groups"`  // selected groups
 	Touched int `json:"touched"` // selected groups with a replica on a lost disk
 
-	// Each touched group counts in exactly one of these six fields.
+	// Each group in Touched is counted in exactly one of the next six fields.
 	Gone        int `json:"lose_all_copies"` // no in-sync replica would remain
 	Unavailable int `json:"unavailable"`     // an in-sync replica would remain, but is unreachable
 	ReadOnly    int `json:"read_only"`       // fewer replicas than write-min would remain

@@ -5,48 +5,47 @@ import (
 	"fmt"
 )
 
-// Layout says where the bytes of an object are. The object is cut into chunks
-// of ChunkSize bytes; its segments say, from their first chunk on, which
-// placement groups hold them: chunk i of a segment lives in
-// Groups[(i-First) mod len(Groups)].
+// Layout maps the bytes of an object (a file or image) to chunks and placement groups. The object
+// is divided into chunks of ChunkSize bytes. Each [Segment] assigns a run of chunks to placement
+// groups: chunk i is stored in Groups[(i-First) mod len(Groups)].
 //
-// Within a segment of width W and stripe unit U the bytes of each run of W
-// chunks (a stripe set) go round the W chunks U bytes at a time:
+// In a segment with W groups (the stripe width) and stripe unit U, each run of W chunks is a stripe
+// set. The data of a stripe set is distributed round-robin over its chunks, U bytes at a time. In
+// this example, C is the chunk size:
 //
 //	W=2, U=C/4:   byte ->  | u0 u1 u2 u3 u4 u5 u6 u7 | next set ...
 //	              chunk 0  | u0 u2 u4 u6             |
 //	              chunk 1  | u1 u3 u5 u7             |
 //
-// With U equal to ChunkSize, or W equal to 1, chunk i holds the bytes
-// [i*ChunkSize, (i+1)*ChunkSize). A segment's First is a multiple of the
-// width of the segment before it, counted from that segment's First.
+// If U equals ChunkSize or W is 1, chunk i holds the bytes [i*ChunkSize, (i+1)*ChunkSize). A new
+// segment starts only at the end of a stripe set of the previous segment.
 type Layout struct {
-	ChunkSize uint32 // bytes, a power of two
-	// Limit is how many chunks the segments cover; a write beyond it first
-	// asks the masters to grow the layout. 0 means no limit.
+	ChunkSize uint32 // in bytes; a power of two
+	// Limit is the number of chunks that the segments cover, or 0 for no limit. Before a client
+	// writes beyond the limit, it asks the masters to extend the layout.
 	Limit    uint32
-	Segments []Segment
+	Segments []Segment // in ascending order of First
 }
 
-// Segment is one run of a layout.
+// Segment is a run of chunks that are striped over the same placement groups.
 type Segment struct {
-	First      uint32 // index of its first chunk
-	StripeUnit uint32 // bytes, a power of two, at most ChunkSize
-	Groups     []PGID
+	First      uint32 // index of the first chunk
+	StripeUnit uint32 // in bytes; a power of two, at most the chunk size
+	Groups     []PGID // placement groups in striping order
 }
 
-// Policy is how the layouts of new files in a volume are made.
+// Policy determines the layout of new files in a volume.
 type Policy struct {
-	ChunkSize   uint32 // bytes
-	StripeWidth uint8  // of every segment after the first chunk
-	StripeUnit  uint32 // bytes; ChunkSize for none
+	ChunkSize   uint32 // in bytes
+	StripeWidth uint8  // placement groups per segment after the first chunk
+	StripeUnit  uint32 // in bytes; equal to ChunkSize to stripe whole chunks
 }
 
-// DefaultPolicy is the policy of a volume that states none: one group for the
-// first chunk, then four abreast.
+// DefaultPolicy is the policy of a volume that does not set its own. It stores the first chunk of a
+// file in one placement group and stripes later chunks over four groups.
 var DefaultPolicy = Policy{ChunkSize: ChunkSizeFile, StripeWidth: 4, StripeUnit: ChunkSizeFile}
 
-// Validate tells what is wrong with p, nil if nothing is.
+// Validate returns an error if a field of p is out of range.
 func (p Policy) Validate() error {
 	switch {
 	case p.ChunkSize < ChunkSizeMin || p.ChunkSize > ChunkSizeMax || p.ChunkSize&(p.ChunkSize-1) != 0:
@@ -59,17 +58,17 @@ func (p Policy) Validate() error {
 	return nil
 }
 
-// Extent is a contiguous run of an object that lies in one chunk.
+// Extent is a contiguous byte range of an object that lies within one chunk.
 type Extent struct {
-	Chunk  uint32
-	Off    uint32 // within the chunk
-	Len    uint32
-	Group  PGID
+	Chunk  uint32 // index of the chunk
+	Off    uint32 // offset in the chunk
+	Len    uint32 // length in bytes
+	Group  PGID   // placement group that stores the chunk
 	Object uint64 // offset in the object
 }
 
-// ErrBeyondLayout is returned by Locate for an offset that no segment covers;
-// the caller asks the masters to grow the layout.
+// ErrBeyondLayout is returned by [Layout.Locate] for an offset that no segment covers. The caller
+// must ask the masters to extend the layout.
 var ErrBeyondLayout = errors.New("the offset is beyond the end of the file's layout")
 
 // segment returns the segment of the byte at off, the index of the first
@@ -91,7 +90,8 @@ func (l *Layout) segment(off uint64) (s *Segment, end uint32, start uint64) {
 	return nil, 0, 0
 }
 
-// Locate returns the extent at off, at most n bytes long.
+// Locate returns the extent that starts at offset off of the object. The extent is at most n bytes
+// long.
 func (l *Layout) Locate(off, n uint64) (Extent, error) {
 	s, end, start := l.segment(off)
 	if s == nil {
@@ -120,7 +120,7 @@ func (l *Layout) Locate(off, n uint64) (Extent, error) {
 	}, nil
 }
 
-// SegmentOf returns the segment that a chunk belongs to.
+// SegmentOf returns the segment that contains a chunk, and reports whether there is one.
 func (l *Layout) SegmentOf(chunk uint32) (s Segment, ok bool) {
 	for i := len(l.Segments) - 1; i >= 0; i-- {
 		if l.Segments[i].First <= chunk {
@@ -130,7 +130,7 @@ func (l *Layout) SegmentOf(chunk uint32) (s Segment, ok bool) {
 	return Segment{}, false
 }
 
-// Group returns the placement group of a chunk.
+// Group returns the placement group that stores a chunk, and reports whether there is one.
 func (l *Layout) Group(chunk uint32) (PGID, bool) {
 	for i := len(l.Segments) - 1; i >= 0; i-- {
 		if s := &l.Segments[i]; chunk >= s.First {
@@ -140,8 +140,8 @@ func (l *Layout) Group(chunk uint32) (PGID, bool) {
 	return 0, false
 }
 
-// ChunkLen returns how many bytes of a chunk belong to an object of the given
-// size: 0 means the chunk holds nothing of it.
+// ChunkLen returns the number of bytes that an object of the given size uses in a chunk. It returns
+// 0 if the chunk lies beyond the end of the object.
 func (l *Layout) ChunkLen(chunk uint32, size uint64) uint32 {
 	for i := len(l.Segments) - 1; i >= 0; i-- {
 		s := &l.Segments[i]
@@ -175,8 +175,8 @@ func (l *Layout) ChunkLen(chunk uint32, size uint64) uint32 {
 	return 0
 }
 
-// Chunks returns the number of leading chunk indexes that an object of the
-// given size may use: every index at or above it is empty.
+// Chunks returns the number of chunks that an object of the given size can use. All chunks with
+// that index or a higher one are empty.
 func (l *Layout) Chunks(size uint64) uint32 {
 	if size == 0 || len(l.Segments) == 0 {
 		return 0
@@ -190,8 +190,7 @@ func (l *Layout) Chunks(size uint64) uint32 {
 	return s.First + uint32((rel+c*w-1)/(c*w)*w)
 }
 
-// AllGroups returns every placement group the layout names, once each, in
-// order of first use.
+// AllGroups returns the placement groups of the layout without duplicates, in order of first use.
 func (l *Layout) AllGroups() []PGID {
 	var out []PGID
 	seen := map[PGID]bool{}

@@ -2,23 +2,23 @@ package ashlar
 
 import "fmt"
 
-// LeaseMode is what the holder of a lease on an inode may keep without asking
-// the leader. They are wire values.
+// LeaseMode determines which data a client may cache or buffer for an inode without contacting the
+// masters. The numeric values are part of the network protocol.
 type LeaseMode uint8
 
-// The modes, each of which includes those before it.
+// The lease modes. Each mode includes the rights of the previous modes.
 const (
-	// LeaseNone is no lease.
+	// LeaseNone means that the client holds no lease.
 	LeaseNone LeaseMode = iota
-	// LeaseShared lets its holder cache data, attributes and, of a directory,
-	// names. Nobody changes them before it is returned.
+	// LeaseShared lets the client cache data, attributes and directory entries. No other client can
+	// change them until the lease is returned.
 	LeaseShared
-	// LeaseExclusive lets its holder, of a regular file, also buffer writes,
-	// size and times. Nobody reads or changes them before it is returned.
+	// LeaseExclusive also lets the client buffer writes, size and timestamps of a regular file. No
+	// other client can read or change them until the lease is returned.
 	LeaseExclusive
 )
 
-// String is the mode's name.
+// String returns the name of the mode.
 func (m LeaseMode) String() string {
 	switch m {
 	case LeaseNone:

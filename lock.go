@@ -1,10 +1,19 @@
 package ashlar
 
-// LockMode is the mode of a named lock. The six modes are those of the classic distributed lock
-// managers. The masters store the numbers.
+// LockMode is the mode of a named lock. The six modes are the standard modes of a distributed lock
+// manager (DLM). The numeric values are part of the stored format.
 type LockMode uint8
 
-// The modes of named locks. docs/internals/protocol/locks.md has the compatibility table.
+// The modes of named locks. Two clients can hold a lock at the same time only if their modes are
+// compatible:
+//
+//	     NL  CR  CW  PR  PW  EX
+//	NL   yes yes yes yes yes yes
+//	CR   yes yes yes yes yes no
+//	CW   yes yes yes no  no  no
+//	PR   yes yes no  yes no  no
+//	PW   yes yes no  no  no  no
+//	EX   yes no  no  no  no  no
 const (
 	LockNone LockMode = 0 // not held
 	LockNL   LockMode = 1 // null: excludes no other mode
@@ -35,7 +44,7 @@ func ParseLockMode(s string) (LockMode, bool) {
 	return LockNone, false
 }
 
-// LockClass is the kind of a file lock. The masters store the numbers.
+// LockClass is the kind of a file lock. The numeric values are part of the stored format.
 type LockClass uint8
 
 // The classes of file locks.
@@ -62,14 +71,15 @@ func (c LockClass) String() string {
 // with itself.
 func (c LockClass) Meets(d LockClass) bool { return (c == LockFlock) == (d == LockFlock) }
 
-// LockType says how a byte range is locked. The masters store the numbers.
+// LockType says whether a byte range is locked shared or exclusively. The numeric values are part
+// of the stored format.
 type LockType uint8
 
 // The types of file locks.
 const (
-	LockUnlocked  LockType = 0
-	LockShared    LockType = 1
-	LockExclusive LockType = 2
+	LockUnlocked  LockType = 0 // not locked (F_UNLCK)
+	LockShared    LockType = 1 // read lock (F_RDLCK)
+	LockExclusive LockType = 2 // write lock (F_WRLCK)
 )
 
 // String returns "unlocked", "shared" or "exclusive".
@@ -85,8 +95,8 @@ func (t LockType) String() string {
 	return "unknown"
 }
 
-// LockEnd is the last byte that a lock can cover. A lock that ends there covers a file however
-// far the file grows.
+// LockEnd is the last byte that a lock can cover. A lock that ends at LockEnd extends to the end of
+// the file, even if the file grows.
 const LockEnd = 1<<63 - 1
 
 // FileLock is a lock on a byte range of a file.

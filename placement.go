@@ -1,20 +1,20 @@
 package ashlar
 
-// MemberState is how far a member of a placement group is from being whole.
+// MemberState is the synchronization state of a replica in a placement group.
 type MemberState uint8
 
-// The states of a member.
+// The states of a replica.
 const (
-	// InSync members hold every acknowledged write (I-5).
+	// InSync replicas hold every acknowledged write (I-5).
 	InSync MemberState = 1
-	// Syncing members receive every new write and are being caught up; a write
-	// waits for them, a read never uses them.
+	// Syncing replicas are being resynchronized. They receive every new write, and writes wait for
+	// them, but reads never use them.
 	Syncing MemberState = 2
-	// Offline members receive nothing; their disk is gone or being replaced.
+	// Offline replicas receive no writes. Their disk is unavailable or is being replaced.
 	Offline MemberState = 3
 )
 
-// String returns the state in words.
+// String returns the name of the state.
 func (s MemberState) String() string {
 	switch s {
 	case InSync:
@@ -27,31 +27,32 @@ func (s MemberState) String() string {
 	return "unknown"
 }
 
-// Member is one disk's seat in a placement group.
+// Member is one replica of a placement group.
 type Member struct {
-	Disk  DiskID
-	Node  NodeID
-	State MemberState
-	// Addr is where the node of the disk is served now, filled in by the
-	// masters when they hand a Group out; it is not part of the state.
+	Disk  DiskID      // disk that stores the replica
+	Node  NodeID      // node that has the disk
+	State MemberState // synchronization state
+	// Addr is the current address of the node. The masters fill it in when they return a [Group].
+	// It is not stored.
 	Addr string
-	// Incarnation of the chunkserver at Addr, 0 while it is down.
+	// Incarnation identifies the running chunkserver process at Addr. It is 0 while the node is
+	// down.
 	Incarnation Incarnation
 }
 
-// Group is a placement group: an ordered replica set with an epoch. The first
-// in-sync member is the primary.
+// Group is a placement group: an ordered set of replicas with an epoch. The first in-sync replica
+// is the primary, which orders all writes.
 type Group struct {
-	ID      PGID
-	Pool    uint32
-	Epoch   Epoch
-	Members []Member
-	// LastCopy marks a group whose only in-sync member restarted and was kept,
-	// because nobody else has its data.
+	ID      PGID     // number of the group
+	Pool    uint32   // ID of the pool that contains the group
+	Epoch   Epoch    // version of the membership
+	Members []Member // the replicas, in order of preference as primary
+	// LastCopy is set if the group's only in-sync replica restarted and was kept in service,
+	// because no other replica has its data.
 	LastCopy bool
 }
 
-// Primary returns the index of the primary, -1 if there is none.
+// Primary returns the index of the primary in Members, or -1 if there is none.
 func (g *Group) Primary() int {
 	for i := range g.Members {
 		if g.Members[i].State == InSync {
@@ -61,7 +62,7 @@ func (g *Group) Primary() int {
 	return -1
 }
 
-// Index returns the index of the member on a disk, -1 if it has none.
+// Index returns the index in Members of the replica on disk d, or -1 if there is none.
 func (g *Group) Index(d DiskID) int {
 	for i := range g.Members {
 		if g.Members[i].Disk == d {
@@ -71,7 +72,7 @@ func (g *Group) Index(d DiskID) int {
 	return -1
 }
 
-// Count returns how many members are in a state.
+// Count returns the number of replicas in state s.
 func (g *Group) Count(s MemberState) int {
 	n := 0
 	for i := range g.Members {
@@ -82,17 +83,18 @@ func (g *Group) Count(s MemberState) int {
 	return n
 }
 
-// Domain is what two members of one group must not share.
+// Domain is a failure domain. Two replicas of a placement group are never in the same failure
+// domain.
 type Domain uint8
 
 // The failure domains.
 const (
-	DomainDisk Domain = 1
-	DomainNode Domain = 2
-	DomainRack Domain = 3 // the rack label of the node
+	DomainDisk Domain = 1 // replicas are on different disks
+	DomainNode Domain = 2 // replicas are on different nodes
+	DomainRack Domain = 3 // replicas are on nodes with different rack labels
 )
 
-// String returns the domain in words.
+// String returns "disk", "node" or "rack".
 func (d Domain) String() string {
 	switch d {
 	case DomainDisk:
@@ -105,7 +107,7 @@ func (d Domain) String() string {
 	return "unknown"
 }
 
-// ParseDomain is the inverse of String.
+// ParseDomain parses the result of [Domain.String], and reports whether s is a valid domain.
 func ParseDomain(s string) (Domain, bool) {
 	for _, d := range []Domain{DomainDisk, DomainNode, DomainRack} {
 		if d.String() == s {

@@ -1,7 +1,8 @@
 package ashlar
 
-// Status is the state of a cluster as its leader sees it. Package admin returns it.
-// The JSON form is the output of "ashlar status -json".
+// Status is the state of a cluster according to its leading master. Conn.Status in package admin
+// returns it. Its JSON form is the output of "ashlar status -json". Sizes are in bytes, and
+// durations are in seconds.
 type Status struct {
 	// Cluster is the ID of the cluster. ParseClusterID parses it.
 	Cluster string `json:"cluster"`
@@ -36,11 +37,11 @@ type Status struct {
 	Synced uint64 `json:"bytes_synced"`
 }
 
-// Risk is a problem of a cluster.
+// Risk is a health problem of a cluster.
 type Risk struct {
 	Severity string `json:"severity"` // "unavailable", "at risk", "degraded" or "warning"
-	What     string `json:"what"`     // description for people
-	Next     string `json:"next"`     // the expected course, or the command that helps
+	What     string `json:"what"`     // human-readable description
+	Next     string `json:"next"`     // advice: the expected course, or a command to run
 	// Kind classifies the problem, for example "node_down". Kinds never change between releases.
 	Kind string `json:"kind,omitempty"`
 	// Subject is the name of a node, pool, client, schedule or receiver, or the number of a disk.
@@ -48,7 +49,7 @@ type Risk struct {
 	Subject string `json:"subject,omitempty"`
 	// Node is the affected node, if there is only one.
 	Node string `json:"node,omitempty"`
-	// Runbook is the page under docs/ that helps. The leader leaves it empty.
+	// Runbook is the page under docs/ that describes the remedy. The leader leaves it empty.
 	Runbook string `json:"runbook,omitempty"`
 }
 
@@ -79,12 +80,12 @@ type NodeStatus struct {
 
 // DiskStatus describes a disk.
 type DiskStatus struct {
-	ID   uint32 `json:"id"`   // a DiskID
+	ID   uint32 `json:"id"`   // number of the disk, a DiskID
 	Node string `json:"node"` // name of its chunkserver
 	Path string `json:"path"` // directory on that node
 	UUID string `json:"uuid"` // identity that is stored on the disk
-	// State is "ok", "silent" (its node is), "full", "draining", "drained", "offline",
-	// "stalled" (the disk does not respond) or "failed".
+	// State is "ok", "silent" (its node is unresponsive), "full", "draining", "drained", "offline",
+	// "stalled" (the disk is unresponsive) or "failed".
 	State string `json:"state"`
 	Error string `json:"error,omitempty"` // cause of a failure
 	// Drained is the reason for an automatic drain. It is empty if an administrator drained the disk.
@@ -119,25 +120,25 @@ type Repair struct {
 	Groups int    `json:"groups"`           // placement groups with a replica that is catching up
 	Done   uint64 `json:"bytes_done"`       // bytes copied so far
 	Left   uint64 `json:"bytes_left"`       // estimate of the bytes to copy
-	Rate   uint64 `json:"bytes_per_second"` // recent throughput
+	Rate   uint64 `json:"bytes_per_second"` // recent throughput, in bytes per second
 	// Time is an estimate of the remaining seconds. It is 0 if there is nothing to copy, and until
 	// the throughput has been measured for ten seconds.
 	Time   float64 `json:"seconds_left"`
 	Paused bool    `json:"paused,omitempty"`       // an administrator has paused repair
-	Limit  uint64  `json:"limit_bytes_per_second"` // bandwidth limit of each chunkserver
-	After  float64 `json:"repair_after_seconds"`   // absence after which a disk's replicas are recreated
+	Limit  uint64  `json:"limit_bytes_per_second"` // bandwidth limit of each chunkserver, in bytes per second
+	After  float64 `json:"repair_after_seconds"`   // seconds that a disk may be offline before its replicas are recreated
 }
 
 // GroupStatus describes a placement group.
 type GroupStatus struct {
-	ID    uint32 `json:"id"`    // a PGID
+	ID    uint32 `json:"id"`    // number of the group, a PGID
 	Pool  string `json:"pool"`  // name of its pool
 	Epoch uint64 `json:"epoch"` // rises when the members or their states change
 	// State is "ok", "moving", "degraded", "at risk", "read-only" (fewer replicas than write-min)
 	// or "unavailable".
 	State   string         `json:"state"`
 	Members []MemberStatus `json:"members"` // the replicas
-	// LastCopy reports that the last in-sync replica was restarted alone.
+	// LastCopy is set if the only in-sync replica restarted and was kept in service.
 	LastCopy bool `json:"last_copy,omitempty"`
 }
 
@@ -150,14 +151,14 @@ type MemberStatus struct {
 	Alive   bool   `json:"alive"`             // the disk is reachable
 	// Left is an estimate of the bytes that a syncing replica still needs.
 	Left uint64 `json:"bytes_left,omitempty"`
-	// Why explains the work on the replica, or why it waits. It is empty for a replica that is in
-	// sync and stays.
+	// Why explains why the replica is being copied, is leaving or is waiting. It is empty for an
+	// in-sync replica that stays in place.
 	Why string `json:"why,omitempty"`
 }
 
 // VolumeStatus describes a volume.
 type VolumeStatus struct {
-	ID          uint32 `json:"id"`           // a VolumeID
+	ID          uint32 `json:"id"`           // number of the volume, a VolumeID
 	Name        string `json:"name"`         // unique in the cluster
 	Root        uint64 `json:"root"`         // inode of the root directory
 	Pool        string `json:"pool"`         // pool that stores the data
@@ -168,7 +169,7 @@ type VolumeStatus struct {
 	Bytes       uint64 `json:"bytes"`        // sum of the file sizes
 }
 
-// ImagesStatus sums up the images of a pool.
+// ImagesStatus summarizes the images of a pool.
 type ImagesStatus struct {
 	Pool  string `json:"pool"`  // name of the pool
 	Count int    `json:"count"` // number of images
@@ -179,8 +180,8 @@ type ImagesStatus struct {
 
 // SessionState describes a client session.
 type SessionState struct {
-	ID     uint64  `json:"id"`             // a SessionID
+	ID     uint64  `json:"id"`             // number of the session, a SessionID
 	Name   string  `json:"name"`           // chosen by the client
-	Silent float64 `json:"silent_seconds"` // time since the last renewal
+	Silent float64 `json:"silent_seconds"` // seconds since the last renewal
 	Opens  int     `json:"opens"`          // open files that the masters track
 }

@@ -5,7 +5,7 @@ type TargetSession struct {
 	Target      string             `json:"target"`      // iSCSI name of the target
 	ID          uint16             `json:"id"`          // TSIH (RFC 7143 §11.12.6)
 	Initiator   string             `json:"initiator"`   // iSCSI name of the initiator
-	Alias       string             `json:"alias"`       // the initiator's name for people
+	Alias       string             `json:"alias"`       // human-readable name of the initiator
 	Since       int64              `json:"since_ns"`    // time of the login, in Unix nanoseconds
 	Connections []TargetConnection `json:"connections"` // TCP connections
 	Units       []UnitUse          `json:"units"`       // counters by logical unit
@@ -13,10 +13,10 @@ type TargetSession struct {
 
 // TargetConnection is a TCP connection of an iSCSI session.
 type TargetConnection struct {
-	ID   uint16 `json:"id"`   // CID
-	From string `json:"from"` // host:port of the initiator
-	To   string `json:"to"`   // host:port of the portal
-	ConnectionUse
+	ID            uint16 `json:"id"`   // connection ID (CID)
+	From          string `json:"from"` // host:port of the initiator
+	To            string `json:"to"`   // host:port of the portal
+	ConnectionUse        // traffic counters
 }
 
 // ConnectionUse counts the traffic of an iSCSI connection.

@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 )
 
-// Printable returns a name as people are shown it. One that would do more than be read is quoted
-// as in Go: names of files and initiators hold whatever their makers liked, line ends and escape
-// sequences of terminals among it.
+// Printable returns a name in a form that is safe to print. If the name contains unprintable
+// characters or invalid UTF-8, it is quoted like a Go string. Use Printable for names of files and
+// initiators, which can contain line breaks and terminal escape sequences.
 func Printable(s string) string {
 	if !plain(s) {
 		return strconv.Quote(s)
@@ -19,7 +19,8 @@ func Printable(s string) string {
 	return s
 }
 
-// Escaped returns a sentence with what is no text in it as Go escapes it.
+// Escaped replaces unprintable characters and invalid UTF-8 in s with Go escape sequences. Unlike
+// [Printable], it adds no quotes, so it is suitable for whole sentences.
 func Escaped(s string) string {
 	if plain(s) {
 		return s
@@ -28,7 +29,8 @@ func Escaped(s string) string {
 	return strings.ReplaceAll(q[1:len(q)-1], `\"`, `"`)
 }
 
-// PrintableArgs returns the arguments of a format with what is Printable of names.
+// PrintableArgs returns a copy of the arguments for a format string, with [Printable] applied to
+// every string and [Name].
 func PrintableArgs(args []any) []any {
 	out := slices.Clone(args)
 	for i, a := range out {
@@ -52,8 +54,9 @@ func plain(s string) bool {
 	return true
 }
 
-// Name is the name of a file, or a path, in JSON: there bytes that are no UTF-8 are \udc80 to
-// \udcff, as Python's surrogateescape has them, so that two names never look like one.
+// Name is a file name or path that is encoded in JSON without loss. Bytes that are not valid UTF-8
+// become \udc80 to \udcff, as with Python's surrogateescape, so different names always have
+// different encodings.
 type Name string
 
 // MarshalJSON implements json.Marshaler.

@@ -11,8 +11,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// AddressesMax limits the number of floating addresses. A gateway must be able to report all of
-// them in one document.
+// AddressesMax is the maximum number of floating addresses. The limit exists because a gateway must
+// be able to report all of them in one document.
 const AddressesMax = 800
 
 // addressGroups is the first portal group tag of floating addresses. Gateways have lower tags.
@@ -28,14 +28,16 @@ type Address struct {
 	Home string `json:"home,omitempty"`
 	// Group is the iSCSI portal group tag of the address. Conn.AddAddress chooses it.
 	Group uint16 `json:"group"`
-	// Pool names a set of addresses that are balanced together. A Zone can answer with them.
+	// Pool names a set of addresses that are balanced together. A [Zone] can use the set for its
+	// DNS replies.
 	Pool string `json:"pool,omitempty"`
 	// NoFailback keeps the address on a working gateway until an administrator moves it.
 	NoFailback bool `json:"no_failback,omitempty"`
-	// Moving is set while an address with NoFailback is on its way to Home.
+	// Moving is set while an address with NoFailback is being moved to Home.
 	Moving bool `json:"moving,omitempty"`
-	// Routed means that a router or cloud delivers packets to the owner. The address need not be
-	// in a network of the interface, and gateways ignore other hosts that answer for it.
+	// Routed means that a router or cloud provider delivers packets to the gateway that owns the
+	// address. The address then does not need to be in a network of the interface, and gateways
+	// ignore other hosts that respond to it.
 	Routed bool `json:"routed,omitempty"`
 }
 
@@ -60,7 +62,7 @@ func ReadAddresses(ctx context.Context, docs ashlar.DocumentReader) ([]Address, 
 	return all, revision, nil
 }
 
-// FindAddress returns an address from a list, or nil.
+// FindAddress returns the entry for addr in a list, or nil if there is none.
 func FindAddress(all []Address, addr netip.Addr) *Address {
 	i := slices.IndexFunc(all, func(o Address) bool { return o.Net.Addr() == addr })
 	if i < 0 {
@@ -70,7 +72,7 @@ func FindAddress(all []Address, addr netip.Addr) *Address {
 }
 
 // AddAddress adds a floating address, which one of the gateways then takes. It fails with
-// ashlar.Exist.
+// [ashlar.Exist] if the address is already configured.
 func (c *Conn) AddAddress(ctx context.Context, a Address) error {
 	addr := a.Net.Addr()
 	if !a.Net.IsValid() {
@@ -117,8 +119,9 @@ func (c *Conn) MoveAddress(ctx context.Context, addr netip.Addr, home string) er
 	return changeAddress(ctx, c, "move address", addr, func(a *Address) { a.Home, a.Moving = home, a.NoFailback && home != "" })
 }
 
-// ChangeAddress edits an address, except for Net and Group. It may call change more than once.
-// It fails with ashlar.NotExist.
+// ChangeAddress modifies the settings of a floating address by calling change, possibly more than
+// once. Net and Group cannot be changed. It fails with [ashlar.NotExist] if the address is not
+// configured.
 func ChangeAddress(ctx context.Context, docs ashlar.DocumentStore, addr netip.Addr, change func(*Address)) error {
 	return changeAddress(ctx, docs, "change address", addr, change)
 }
@@ -174,8 +177,8 @@ func (c *Conn) checkHome(ctx context.Context, home string) error {
 	return err
 }
 
-// RemoveAddress removes a floating address. It does not wait for its gateway to release it.
-// It fails with ashlar.NotExist.
+// RemoveAddress removes a floating address. It does not wait for the gateway to release the
+// address. It fails with [ashlar.NotExist] if the address is not configured.
 func (c *Conn) RemoveAddress(ctx context.Context, addr netip.Addr) error {
 	d, err := state.Find(ctx, c, state.AddressPrefix+addr.String())
 	if err != nil {

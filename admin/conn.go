@@ -19,7 +19,8 @@ const pollInterval = 200 * time.Millisecond
 // CommandMax is the length in bytes to which the event log truncates Config.Command.
 const CommandMax = 1024
 
-// Config says how to reach a cluster. [LoadConfig] fills it in from a client file.
+// Config holds the settings for connecting to a cluster. [LoadConfig] reads them from a client
+// file.
 type Config struct {
 	// Cluster is the expected ID of the cluster. The zero value accepts any cluster.
 	Cluster ashlar.ClusterID
@@ -44,8 +45,8 @@ type Config struct {
 	// Command is recorded in the event log with each change. The default is the name of the
 	// program without its arguments, which may hold secrets.
 	Command string
-	// Timeout bounds each request to the leader, including a leader election. The default is 15
-	// seconds. With a negative value only the context bounds a request.
+	// Timeout limits each request to the leading master, including the wait for a leader election.
+	// The default is 15 seconds. If it is negative, only the context limits a request.
 	Timeout time.Duration
 }
 
@@ -98,8 +99,8 @@ func (c *Conn) wire() *conn { return (*conn)(c) }
 // Close ends the session and closes the network connections.
 func (c *Conn) Close() { c.wire().Close() }
 
-// Secret returns the cluster's secret, with which stored passwords are encrypted. A key that
-// administers gets the secret from the masters. Any other key gets nil.
+// Secret returns the cluster secret, which encrypts stored passwords. With an administrator key, it
+// fetches the secret from the masters. With any other key, it returns nil.
 func (c *Conn) Secret(ctx context.Context) ([]byte, error) { return c.wire().Secret(ctx) }
 
 // Documents implements [ashlar.DocumentReader].
@@ -117,8 +118,8 @@ func (c *Conn) WatchDocuments(ctx context.Context, prefix string, revision uint6
 	return c.wire().WatchDocuments(ctx, prefix, revision)
 }
 
-// Hint returns the advice that the ashlar command prints after an error of this package, or "" if
-// the error has none. The text is for people and may change.
+// Hint returns the advice that the ashlar command prints after an error from this package, or "" if
+// the error has none. The text is meant to be shown to a user and may change.
 func Hint(err error) string { return cmderr.Hint(err) }
 
 // pause waits for d, or until ctx ends.

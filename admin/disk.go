@@ -10,7 +10,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// FindDisk returns a disk from a status. It fails with ashlar.NotExist.
+// FindDisk returns the disk with the given ID from st. It fails with [ashlar.NotExist] if there is
+// none.
 func FindDisk(st *ashlar.Status, id ashlar.DiskID) (ashlar.DiskStatus, error) {
 	for _, d := range st.Disks {
 		if d.ID == uint32(id) {
@@ -28,23 +29,23 @@ func (c *Conn) SetDiskLabels(ctx context.Context, id ashlar.DiskID, labels []str
 	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Relabel: true, Labels: labels}, nil)
 }
 
-// DrainDisk starts to move all data off a disk, without reducing redundancy. It fails if too few
-// other disks can take the replicas. [Conn.WaitDiskDrained] waits for the end.
+// DrainDisk starts moving all data off a disk, without reducing redundancy. It fails if too few
+// other disks can take the replicas. Use [Conn.WaitDiskDrained] to wait until the disk is empty.
 func (c *Conn) DrainDisk(ctx context.Context, id ashlar.DiskID) error {
 	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Drain: true}, nil)
 }
 
-// UndrainDisk lets a disk take data again.
+// UndrainDisk returns a drained or draining disk to service, so that it receives data again.
 func (c *Conn) UndrainDisk(ctx context.Context, id ashlar.DiskID) error {
 	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Undrain: true}, nil)
 }
 
-// DrainProgress receives each status that a wait for a drain reads, and the number of placement
-// group replicas that remain to be moved.
+// DrainProgress is called each time [Conn.WaitDiskDrained] or [Conn.WaitNodeDrained] polls the
+// cluster. It receives the current status and the number of replicas that remain to be moved.
 type DrainProgress func(st *ashlar.Status, groupsLeft int)
 
 // WaitDiskDrained waits until a disk holds no replica. If ctx ends first, it returns ctx.Err().
-// It fails with ashlar.NotExist for an unknown disk. The progress function may be nil.
+// It fails with [ashlar.NotExist] for an unknown disk. The progress function may be nil.
 func (c *Conn) WaitDiskDrained(ctx context.Context, id ashlar.DiskID, progress DrainProgress) error {
 	selected := func(d ashlar.DiskStatus) bool { return d.ID == uint32(id) }
 	return c.waitDrained(ctx, selected, progress, func(st *ashlar.Status) error {
@@ -80,15 +81,16 @@ func (c *Conn) waitDrained(ctx context.Context, selected func(ashlar.DiskStatus)
 	return err
 }
 
-// AcceptDisk lets the cluster continue with a disk that was restored from an older image, although
-// the disk held the last replica of some data. Acknowledged writes that the disk lacks are lost.
-// The change applies when the disk's node next registers.
+// AcceptDisk lets the cluster continue with a disk that was restored from an older snapshot or
+// backup, although the disk held the last replica of some data. Acknowledged writes that are
+// missing from the disk are lost. The change takes effect when the disk's node next registers.
 func (c *Conn) AcceptDisk(ctx context.Context, id ashlar.DiskID) error {
 	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Accept: true}, nil)
 }
 
-// RemoveDisk permanently removes a drained disk. It fails with ashlar.Busy while the disk holds
-// replicas. With force it removes a dead disk anyway, unless that has the last replica of any data.
+// RemoveDisk permanently removes a drained disk. It fails with [ashlar.Busy] while the disk holds
+// replicas. With force, it also removes a dead disk that holds replicas, unless the disk has the
+// last replica of any data.
 func (c *Conn) RemoveDisk(ctx context.Context, id ashlar.DiskID, force bool) error {
 	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Remove: true, Force: force}, nil)
 }

@@ -37,5 +37,5 @@
 // # Errors
 //
 // Errors carry an [ashlar.Kind]. Test for one with errors.Is(err, ashlar.NotExist). A change that
-// fails with ashlar.Timeout may or may not have taken effect. [Hint] returns advice for the user.
+// fails with [ashlar.Timeout] may or may not have taken effect. [Hint] returns advice for the user.
 package admin

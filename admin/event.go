@@ -12,8 +12,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Event is an entry of the event log: a change of the configuration, or something that happened to
-// the cluster. Its texts can contain any user input, so print them with [ashlar.Escaped].
+// Event is an entry in the event log, which is the cluster's audit log. It records a configuration
+// change or a change of state. Its text fields can contain arbitrary user input, so print them with
+// [ashlar.Escaped].
 type Event struct {
 	Number uint64    `json:"number"` // position in the log, without gaps
 	Time   time.Time `json:"time"`   // on the leader's clock
@@ -21,8 +22,8 @@ type Event struct {
 
 	Kind    string `json:"kind"`            // one of EventKinds
 	Subject string `json:"subject"`         // name of the affected object
-	What    string `json:"what"`            // description for people
-	Cause   string `json:"cause,omitempty"` // reason, for people
+	What    string `json:"what"`            // human-readable description
+	Cause   string `json:"cause,omitempty"` // human-readable reason
 	// Group is the first affected placement group.
 	Group ashlar.PGID `json:"group,omitempty"`
 	// Epoch is the epoch of Group, or the ownership epoch of a floating address.
@@ -50,8 +51,8 @@ type EventQuery struct {
 	Follow bool
 }
 
-// Events yields the event log, oldest first. It stops after an error. The caller must have the
-// right to administer.
+// Events returns an iterator over the event log, oldest first. The iteration stops after an error.
+// The caller must be an administrator.
 func (c *Conn) Events(ctx context.Context, q EventQuery) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		m := wire.ListEvents{After: q.After, Key: wire.Clip(q.Key, wire.EventTextMax), Kinds: q.Kinds, Since: math.MinInt64}

@@ -17,13 +17,14 @@ type ExplainQuery struct {
 	Disk   ashlar.DiskID // the groups with a replica on this disk
 	Node   string        // the groups with a replica on this node
 
-	// LostNodes and LostDisks ask what would happen if these were lost permanently.
+	// LostNodes lists nodes to assume permanently lost. The result then predicts the effect.
 	LostNodes []string
+	// LostDisks lists disks to assume permanently lost, like LostNodes.
 	LostDisks []ashlar.DiskID
 }
 
-// Explain says where the replicas of placement groups are, why they are moving, and what the loss
-// of nodes or disks would do to them. It changes nothing.
+// Explain reports where the replicas of placement groups are, why they are moving, and how the loss
+// of nodes or disks would affect them. It changes nothing.
 func (c *Conn) Explain(ctx context.Context, q ExplainQuery) (*ashlar.Explanation, error) {
 	batches := slices.Collect(slices.Chunk(q.Groups, wire.ExplainMax))
 	if len(batches) == 0 {

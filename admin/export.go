@@ -14,8 +14,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// ExportDocuments starts the names of the documents export/VOLUME:/path, each of which holds an
-// Export.
+// ExportDocuments is the name prefix of the documents export/VOLUME:/path. Each of them holds an
+// [Export].
 const ExportDocuments = "export/"
 
 // Limits of NFS exports.
@@ -26,13 +26,13 @@ const (
 
 // Export is a directory that the gateways serve over NFS.
 type Export struct {
-	// Volume contains the directory.
+	// Volume is the name of the volume that contains the directory.
 	Volume string `json:"volume"`
 	// Path is the absolute path of the directory in the volume. Empty is the root.
 	Path string `json:"path"`
 	// Mount is the absolute path by which clients mount the export. The default is /VOLUME/PATH.
 	Mount string `json:"mount"`
-	// Rules say which clients have access. An export needs at least one.
+	// Rules determine which clients have access. An export needs at least one rule.
 	Rules []ExportRule `json:"rules"`
 	// AnonymousRoot lets AddExports accept rules that squash users to user 0 or group 0. It is not
 	// stored.
@@ -42,15 +42,16 @@ type Export struct {
 // ExportRule gives a set of clients access to an export. If several rules match a client, the rule
 // with the narrowest address range applies.
 type ExportRule struct {
-	// To is AllAddresses, an IP address, or a network such as 10.0.0.0/8.
+	// To selects the clients. It is AllAddresses, an IP address, or a network such as 10.0.0.0/8.
 	To string `json:"to"`
-	// ReadOnly refuses changes.
+	// ReadOnly denies these clients write access.
 	ReadOnly bool `json:"read_only"`
 	// Squash selects the users that are mapped to UID and GID. The default is SquashRoot.
 	Squash Squash `json:"squash"`
-	// UID and GID identify the anonymous user. Usually both are ashlar.Nobody. Zero is root, and
-	// AddExports refuses it without Export.AnonymousRoot.
+	// UID is the user to which squashed users are mapped, like anonuid in exports(5). Usually it is
+	// ashlar.Nobody. Zero means root, which AddExports rejects unless Export.AnonymousRoot is set.
 	UID uint32 `json:"uid"`
+	// GID is the group to which squashed users are mapped, like anongid. The rules for UID apply.
 	GID uint32 `json:"gid"`
 	// AnyPort accepts source ports above 1023. Any user of a client can then claim any identity.
 	AnyPort bool `json:"any_port"`
@@ -151,8 +152,8 @@ func (e *Export) checkAnonymous() error {
 // rooted returns a path in its clean, absolute form.
 func rooted(p string) string { return path.Join("/", p) }
 
-// ReadExports lists the exports by Source. It also returns the revision from which to watch
-// ExportDocuments.
+// ReadExports lists the exports, sorted by [Export.Source]. It also returns the revision from which
+// to watch [ExportDocuments].
 func ReadExports(ctx context.Context, docs ashlar.DocumentReader) ([]Export, uint64, error) {
 	list, revision, err := docs.Documents(ctx, ExportDocuments)
 	if err != nil {
@@ -167,13 +168,13 @@ func ReadExports(ctx context.Context, docs ashlar.DocumentReader) ([]Export, uin
 	return out, revision, nil
 }
 
-// AddExports exports directories over NFS, all or none. For a directory that is already exported, it
-// adds the rules and replaces those for the same clients. That export keeps its Mount unless another
-// is given.
+// AddExports exports directories over NFS. It adds either all exports or none. If a directory is
+// already exported, AddExports adds the new rules and replaces existing rules for the same clients.
+// The export keeps its Mount path unless you specify another.
 //
 // AddExports only stores the configuration. It does not check that the directories exist, and a
-// gateway skips an export without a directory. The cluster needs a node with the gateway role.
-// Gateways serve an export shortly after the call returns.
+// gateway skips an export whose directory is missing. The cluster needs a node with the gateway
+// role. Gateways start serving an export shortly after the call returns.
 func AddExports(ctx context.Context, docs ashlar.DocumentStore, add ...Export) error {
 	for _, e := range add {
 		if err := e.checkAnonymous(); err != nil {
@@ -220,8 +221,9 @@ func sameRule(a, b string) bool {
 	return one(a) == one(b)
 }
 
-// RemoveExport removes the rules for the given clients, or all rules if none is given. The export
-// ends with its last rule. RemoveExport fails with ashlar.NotExist.
+// RemoveExport removes an export's rules for the given clients, or all its rules if you specify no
+// clients. Removing the last rule removes the export. RemoveExport fails with [ashlar.NotExist] if
+// the export or a rule does not exist.
 func RemoveExport(ctx context.Context, docs ashlar.DocumentStore, volume, path string, to ...string) error {
 	return changeExports(ctx, docs, func(all map[string]*Export) error {
 		key := volume + ":" + rooted(path)

@@ -18,7 +18,8 @@ type ExportClient struct {
 	Protocol string           `json:"protocol"` // "nfs3" or "nfs4"
 	From     string           `json:"from"`     // the client's address at its first call
 	At       string           `json:"at"`       // the server address that it has mounted
-	// Gateway serves the client. It is empty if the client has made no call since its gateway left.
+	// Gateway is the name of the gateway that serves the client. It is empty if the client has sent
+	// no request since its previous gateway stopped serving it.
 	Gateway     string `json:"gateway"`
 	OpenFiles   int    `json:"open_files"`   // files that have been open for more than a moment
 	LockedFiles int    `json:"locked_files"` // files on which the client holds locks
@@ -57,9 +58,9 @@ func (c *Conn) listTenants(ctx context.Context, from ashlar.SessionID) (r wire.T
 	return r, err
 }
 
-// EvictExportClient releases the locks and open files of an NFS client, after its calls in progress.
-// The client may connect again. Config.Timeout does not apply. If ctx ends first, no gateway can
-// serve the client until the method is called again or c is closed.
+// EvictExportClient waits for an NFS client's requests in progress, and then releases its locks and
+// open files. The client may connect again. Config.Timeout does not apply. If ctx ends first, no
+// gateway can serve the client until you call the method again or close c.
 func (c *Conn) EvictExportClient(ctx context.Context, id ashlar.SessionID) error {
 	err := c.wire().WithSession(ctx, func(s *masterconn.Conn) error { return evict(ctx, s, id) })
 	if errors.Is(err, ashlar.NotExist) {

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// NFSDocuments starts the names of all NFS documents: the exports, the keytab and the principals.
+	// NFSDocuments is the common name prefix of all NFS documents: the exports, the keytab and the
+	// principals.
 	NFSDocuments    = "export"
 	keytabDocument  = NFSDocuments + "-keytab"
 	principalPrefix = NFSDocuments + "-principal/"
@@ -48,7 +49,7 @@ func SetKeytab(ctx context.Context, docs ashlar.DocumentStore, secret, keytab []
 	return state.Change(ctx, docs, keytabDocument, func(k *storedKeytab) { k.Sealed = v.Seal(keytabDocument, keytab) })
 }
 
-// ReadKeytab returns the keytab, or nil if there is none. It fails with ashlar.Auth for a wrong
+// ReadKeytab returns the keytab, or nil if there is none. It fails with [ashlar.Auth] for a wrong
 // secret.
 func ReadKeytab(ctx context.Context, docs ashlar.DocumentReader, secret []byte) ([]byte, error) {
 	all, err := state.ReadAll[storedKeytab](ctx, docs, keytabDocument)
@@ -66,8 +67,8 @@ func ReadKeytab(ctx context.Context, docs ashlar.DocumentReader, secret []byte) 
 	return keytab, nil
 }
 
-// RemoveKeytab deletes the keytab, so that the gateways accept no more tickets. It fails with
-// ashlar.NotExist.
+// RemoveKeytab deletes the keytab, so that the gateways no longer accept Kerberos tickets. It fails
+// with [ashlar.NotExist] if no keytab is set.
 func RemoveKeytab(ctx context.Context, docs ashlar.DocumentStore) error {
 	return state.Remove(ctx, docs, "remove", "", keytabDocument)
 }
@@ -108,7 +109,8 @@ func PutPrincipal(ctx context.Context, docs ashlar.DocumentStore, p Principal) e
 	return state.Change(ctx, docs, principalPrefix+p.Name, func(o *Principal) { *o = p })
 }
 
-// RemovePrincipal deletes the mapping of a principal. It fails with ashlar.NotExist.
+// RemovePrincipal deletes the mapping of a principal. It fails with [ashlar.NotExist] if the
+// principal is not mapped.
 func RemovePrincipal(ctx context.Context, docs ashlar.DocumentStore, name string) error {
 	return state.Remove(ctx, docs, "remove principal", principalPrefix, name)
 }

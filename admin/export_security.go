@@ -45,7 +45,7 @@ func listHas(list, word string) bool {
 	return false
 }
 
-// SetSecurity sets Sec and Xprtsec from lists that colons or commas separate. It ignores case.
+// SetSecurity sets Sec and Xprtsec from colon-separated or comma-separated lists. It ignores case.
 func (r *ExportRule) SetSecurity(sec, xprtsec string) (err error) {
 	if r.Sec, err = parseList("sec", sec, SecSys, SecKrb5, SecKrb5i, SecKrb5p); err != nil {
 		return err

@@ -13,7 +13,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// GatewayDocuments starts the names of the documents gateway/NAME, each of which holds a Gateway.
+// GatewayDocuments is the name prefix of the documents gateway/NAME. Each of them holds a
+// [Gateway].
 const GatewayDocuments = "gateway/"
 
 // gatewayTimeout bounds a request to a gateway.
@@ -47,7 +48,8 @@ func Gateways(ctx context.Context, docs ashlar.DocumentReader) ([]Gateway, error
 	return out, nil
 }
 
-// Gateway returns the registration of a gateway. It fails with ashlar.NotExist.
+// Gateway returns the registration of a gateway. It fails with [ashlar.NotExist] if there is no
+// such gateway.
 func (c *Conn) Gateway(ctx context.Context, name string) (*Gateway, error) {
 	all, err := Gateways(ctx, c)
 	if err != nil {
@@ -85,8 +87,9 @@ func (c *Conn) TargetSessions(ctx context.Context) ([]ashlar.TargetSession, erro
 	return out, nil
 }
 
-// EndTargetSession closes one connection of an iSCSI session, or every connection if all is set. The
-// initiator may log in again. EndTargetSession fails with ashlar.NotExist.
+// EndTargetSession closes one connection of an iSCSI session, or every connection if all is set.
+// The initiator may log in again. EndTargetSession fails with [ashlar.NotExist] if no gateway has
+// the session or connection.
 func (c *Conn) EndTargetSession(ctx context.Context, s ashlar.TargetSession, connection uint16, all bool) error {
 	return c.askAll(ctx, &wire.EndTargetSession{Target: s.Target, ID: s.ID, Connection: connection, All: all}, true)
 }

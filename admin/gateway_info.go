@@ -15,16 +15,18 @@ import (
 
 // GatewayInfo is a gateway with its current activity.
 type GatewayInfo struct {
+	// Gateway is the gateway's registration.
 	Gateway
 	// Answers reports that the gateway has responded to the caller.
 	Answers bool `json:"answers"`
-	// Images lists the images that the gateway owns, by their names when it took them.
+	// Images lists the images that the gateway owns, under the names that they had when it acquired
+	// them.
 	Images []string `json:"images"`
 	// Sessions lists the gateway's iSCSI sessions.
 	Sessions []ashlar.TargetSession `json:"sessions"`
 }
 
-// State returns "serves", "drained", "silent" or "stopped".
+// State returns "serves" (in service), "drained", "silent" (unresponsive) or "stopped".
 func (g *GatewayInfo) State() string {
 	switch {
 	case g.Away:
@@ -75,7 +77,7 @@ func (c *Conn) GatewayInfos(ctx context.Context) ([]GatewayInfo, error) {
 	return out, first
 }
 
-// GatewayInfo describes one gateway. It fails with ashlar.NotExist.
+// GatewayInfo describes one gateway. It fails with [ashlar.NotExist] if there is no such gateway.
 func (c *Conn) GatewayInfo(ctx context.Context, name string) (*GatewayInfo, error) {
 	all, err := c.GatewayInfos(ctx)
 	if err != nil {
@@ -94,9 +96,10 @@ func (c *Conn) sessionsAt(ctx context.Context, g *Gateway) ([]ashlar.TargetSessi
 	return state.ListTargetSessions(func(m, reply wire.Message) error { return c.askGateway(ctx, g, m, reply) })
 }
 
-// DrainGateway drains or undrains a gateway. The other gateways take the images and addresses of a
-// drained gateway, which asks its initiators to log out. [Conn.WaitGatewayDrained] waits for that.
-// DrainGateway fails with ashlar.Busy if no other gateway serves.
+// DrainGateway drains a gateway, or returns it to service if drained is false. A drained gateway
+// asks its initiators to log out, and the other gateways take over its images and floating
+// addresses. Use [Conn.WaitGatewayDrained] to wait for that. DrainGateway fails with [ashlar.Busy]
+// if no other gateway is in service.
 func (c *Conn) DrainGateway(ctx context.Context, name string, drained bool) error {
 	if _, err := c.Gateway(ctx, name); err != nil {
 		return err

@@ -23,18 +23,20 @@ const (
 	KeyRangesMax  = 64  // entries of KeyOptions.From
 )
 
-// KeyOptions are the rights of a new key. They cannot be changed later. With the zero value, a key
-// reads and writes all volumes and images, and does not administer.
+// KeyOptions holds the rights of a new key. You cannot change them later. With the zero value, the
+// key can read and write all volumes and images, but cannot administer the cluster.
 type KeyOptions struct {
-	Admin    bool // the key may do everything
-	ReadOnly bool // the key changes nothing
+	Admin    bool // the key is an administrator key, which has all rights
+	ReadOnly bool // the key cannot modify data
 	Squash   bool // root is mapped to nobody, and the masters check permissions
 	Encrypt  bool // the key's data is encrypted on the network, whatever the cluster's setting
 
-	// Volumes and Images restrict the key to these volumes, and to the existing images of these
-	// pools. The first volume becomes the default volume of the client file.
+	// Volumes restricts the key to these volumes. The first one becomes the default volume of the
+	// client file.
 	Volumes []string
-	Images  []string
+	// Images restricts the key to the images of these pools, which must already contain images. If
+	// Volumes or Images is set, the key has access only to the entries of the two lists.
+	Images []string
 	// From restricts the key to clients in these networks.
 	From []netip.Prefix
 }
@@ -43,7 +45,7 @@ type KeyOptions struct {
 type Key struct {
 	Name  string `json:"name"`  // "node:NAME" for a node
 	ID    string `json:"id"`    // 16 hexadecimal digits
-	Admin bool   `json:"admin"` // the key may do everything
+	Admin bool   `json:"admin"` // the key is an administrator key
 	// Volumes lists the allowed volumes, and "images:POOL" for images. Empty allows all.
 	Volumes  []string       `json:"volumes"`
 	ReadOnly bool           `json:"read_only"`        // see KeyOptions
@@ -123,7 +125,7 @@ func (c *Conn) listKeys(ctx context.Context) (*wire.Keys, error) {
 }
 
 // CreateKey creates a key and returns the text of its client file. The file has the only copy of
-// the private key, so store it with mode 0600. CreateKey fails with ashlar.Exist if a valid key has
+// the private key, so store it with mode 0600. CreateKey fails with [ashlar.Exist] if a valid key has
 // the name.
 func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key, clientFile []byte, err error) {
 	if err := o.check(name); err != nil {
@@ -219,17 +221,17 @@ func (c *Conn) certify(ctx context.Context, h wire.Holder) (*trust.Credential, e
 type Revocation struct {
 	Name string   // name of the revoked key
 	IDs  []string // IDs of all keys that had the name
-	// Created names the keys that the revoked key has created and that are still valid.
+	// Created lists the keys that were created with the revoked key and are still valid.
 	Created []string
-	// KnowsSecret reports that the key could read the cluster's secret, and that the secret still
-	// authenticates. See Conn.RetireSecret.
+	// KnowsSecret is set if the key could read the cluster secret and the cluster still accepts
+	// that secret. See [Conn.RetireSecret].
 	KnowsSecret bool
 }
 
 // RevokeKey permanently revokes a key, given by name or ID. Within a second the cluster closes its
 // connections and ends its sessions. The name becomes free.
 //
-// RevokeKey refuses the caller's own key. It fails with ashlar.Busy for a master that the quorum
+// RevokeKey refuses the caller's own key. It fails with [ashlar.Busy] for a master that the quorum
 // needs and, unless force is set, for any node that is still part of the cluster.
 func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocation, error) {
 	if key == (wire.Holder{}).String() {

@@ -36,7 +36,8 @@ func (n *Node) replicas() (count int) {
 	return count
 }
 
-// Nodes lists the nodes by name. A gateway that does not respond within a second counts as silent.
+// Nodes lists the nodes, sorted by name. A gateway that does not respond within a second is
+// reported as unresponsive.
 func (c *Conn) Nodes(ctx context.Context) ([]Node, error) {
 	st, err := c.Status(ctx)
 	if err != nil {
@@ -53,8 +54,8 @@ func (c *Conn) quickGatewayInfos(ctx context.Context) []GatewayInfo {
 	return all
 }
 
-// NodesOf joins the masters and chunkservers of a status with gateways, and sorts the nodes by name.
-// It omits a node that is only a stopped or drained gateway and does not respond.
+// NodesOf combines the masters and chunkservers in st with the gateways into a list of nodes,
+// sorted by name. It omits an unresponsive node whose only role is a stopped or drained gateway.
 func NodesOf(st *ashlar.Status, gateways []GatewayInfo) []Node {
 	var all []Node
 	index := func(name string) int { return slices.IndexFunc(all, func(n Node) bool { return n.Name == name }) }
@@ -85,7 +86,8 @@ func NodesOf(st *ashlar.Status, gateways []GatewayInfo) []Node {
 	return all
 }
 
-// FindNode returns a node from a list. It fails with ashlar.NotExist.
+// FindNode returns the node with the given name from a list. It fails with [ashlar.NotExist] if
+// there is none.
 func FindNode(all []Node, name string) (*Node, error) {
 	for i := range all {
 		if all[i].Name == name {
@@ -101,12 +103,12 @@ func (c *Conn) AddMaster(ctx context.Context, name, addr string, learner bool) e
 	return c.wire().Do(ctx, &wire.AddMaster{Name: name, Addr: addr, Learner: learner}, nil)
 }
 
-// RemoveMaster removes a master from the consensus group, and leaves the node's other roles.
+// RemoveMaster removes a master from the consensus group. The node keeps its other roles.
 func (c *Conn) RemoveMaster(ctx context.Context, name string) error {
 	return c.wire().Do(ctx, &wire.RemoveMaster{Name: name}, nil)
 }
 
-// TransferLeader hands the leadership to the master whose log is the most current.
+// TransferLeader transfers leadership to the master with the most up-to-date log.
 func (c *Conn) TransferLeader(ctx context.Context) error {
 	return c.wire().Do(ctx, &wire.TransferLeader{}, nil)
 }
@@ -114,10 +116,12 @@ func (c *Conn) TransferLeader(ctx context.Context) error {
 // consoleLinkTimeout bounds the wait for one node to create a link.
 const consoleLinkTimeout = 5 * time.Second
 
-// ConsoleLink returns a URL that signs in to a node's web console once, within five minutes.
+// ConsoleLink returns a one-time sign-in URL for a node's web console. The URL is valid for five
+// minutes.
 //
-// The node is a name, an address as host:port, or empty for the first master that responds. Only a
-// name requires a leader. The event log records the user. The role is "viewer", "operator" or "admin".
+// The node is a name, an address as host:port, or empty for the first master that responds. Looking
+// up a name requires a leading master, but the other forms do not. The user is recorded in the
+// event log. The role is "viewer", "operator" or "admin".
 func (c *Conn) ConsoleLink(ctx context.Context, node, user, role string) (string, error) {
 	addrs := c.wire().Masters()
 	if node != "" {

@@ -20,12 +20,13 @@ type NodeRoles struct {
 	Gateway     bool // the node's iSCSI, NFS and SMB services
 }
 
-// DrainNode starts to move a node's data, and its clients if it is a gateway, to other nodes.
-// The node stays drained until [Conn.UndrainNode]. [Conn.WaitNodeDrained] waits for the data, and
-// [Conn.WaitGatewayDrained] for the clients.
+// DrainNode starts moving a node's data to other nodes. If the node is a gateway, its clients move
+// too. The node stays drained until you call [Conn.UndrainNode]. Use [Conn.WaitNodeDrained] to wait
+// for the data, and [Conn.WaitGatewayDrained] to wait for the clients.
 //
-// DrainNode fails and leaves the node in service if too few other nodes can take the replicas, or if
-// the node is the last gateway that serves. It fails with ashlar.NotExist if the node is neither chunkserver nor gateway.
+// DrainNode fails and leaves the node in service if too few other nodes can take the replicas, or
+// if the node is the last gateway in service. It fails with [ashlar.NotExist] if the node is
+// neither a chunkserver nor a gateway.
 func (c *Conn) DrainNode(ctx context.Context, name string) (NodeRoles, error) {
 	roles, err := c.setDrained(ctx, name, true)
 	if roles.Chunkserver && errors.Is(err, ashlar.Busy) { // the gateway has refused
@@ -36,7 +37,7 @@ func (c *Conn) DrainNode(ctx context.Context, name string) (NodeRoles, error) {
 	return roles, err
 }
 
-// UndrainNode lets a node take data and clients again.
+// UndrainNode returns a drained node to service, so that it receives data and clients again.
 func (c *Conn) UndrainNode(ctx context.Context, name string) (NodeRoles, error) {
 	return c.setDrained(ctx, name, false)
 }
@@ -62,7 +63,7 @@ func (c *Conn) isGateway(ctx context.Context, name string) (bool, error) {
 }
 
 // WaitNodeDrained waits until no disk of a node holds a replica. If ctx ends first, it returns
-// ctx.Err(). It fails with ashlar.NotExist for an unknown node. The progress function may be nil.
+// ctx.Err(). It fails with [ashlar.NotExist] for an unknown node. The progress function may be nil.
 func (c *Conn) WaitNodeDrained(ctx context.Context, name string, progress DrainProgress) error {
 	return c.waitDrained(ctx, func(d ashlar.DiskStatus) bool { return d.Node == name }, progress, func(st *ashlar.Status) error {
 		_, err := FindNode(NodesOf(st, nil), name)
@@ -75,11 +76,13 @@ func (c *Conn) WaitNodeDrained(ctx context.Context, name string, progress DrainP
 	})
 }
 
-// RemoveNode decommissions a node in all its roles. It fails with ashlar.NotExist.
+// RemoveNode decommissions a node in all its roles. It fails with [ashlar.NotExist] if there is no
+// such node.
 //
-// A chunkserver must be empty and stopped, or RemoveNode fails with ashlar.Busy and changes nothing.
-// So drain the node, wait, and stop its process first. A node that is only a master may be running.
-// The node can join again until its key, "node:NAME", is revoked with [Conn.RevokeKey].
+// A chunkserver must be empty and stopped. Otherwise RemoveNode fails with [ashlar.Busy] and
+// changes nothing. So first drain the node, wait until it is empty, and stop its process. A node
+// that is only a master may be running. The node can join again until you revoke its key,
+// "node:NAME", with [Conn.RevokeKey].
 func (c *Conn) RemoveNode(ctx context.Context, name string) (removed NodeRoles, err error) {
 	st, err := c.Status(ctx)
 	if err != nil {

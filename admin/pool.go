@@ -30,8 +30,8 @@ type PoolOptions struct {
 	RepairAfter time.Duration
 }
 
-// CreatePool creates a pool. Its placement groups appear when enough disks match. It fails with
-// ashlar.Exist.
+// CreatePool creates a pool. Its placement groups are created as soon as enough suitable disks
+// exist. It fails with [ashlar.Exist] if the name is in use.
 func (c *Conn) CreatePool(ctx context.Context, name string, o PoolOptions) error {
 	if err := checkName("pool", name); err != nil {
 		return err
@@ -39,8 +39,8 @@ func (c *Conn) CreatePool(ctx context.Context, name string, o PoolOptions) error
 	return c.setPool(ctx, name, o, false)
 }
 
-// UpdatePool changes a pool. The cluster adds or drops replicas in the background. It fails with
-// ashlar.NotExist.
+// UpdatePool changes the settings of a pool. The cluster adds or removes replicas in the
+// background. It fails with [ashlar.NotExist] if there is no such pool.
 func (c *Conn) UpdatePool(ctx context.Context, name string, o PoolOptions) error {
 	return c.setPool(ctx, name, o, true)
 }
@@ -59,7 +59,7 @@ func (c *Conn) setPool(ctx context.Context, name string, o PoolOptions, update b
 	}, nil)
 }
 
-// DeletePool deletes a pool. It fails with ashlar.Busy if the pool has volumes or images.
+// DeletePool deletes a pool. It fails with [ashlar.Busy] if the pool has volumes or images.
 func (c *Conn) DeletePool(ctx context.Context, name string) error {
 	err := c.DeleteVolume(ctx, ashlar.ImageVolume(name), false)
 	if errors.Is(err, ashlar.NotEmpty) {

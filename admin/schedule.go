@@ -12,8 +12,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// ScheduleDocuments starts the names of the documents schedule/NAME, each of which holds a Schedule.
-// The process that runs a schedule holds the lock of the same name.
+// ScheduleDocuments is the name prefix of the documents schedule/NAME. Each of them holds a
+// [Schedule]. The process that runs a schedule holds a named lock with the name of its document.
 const ScheduleDocuments = "schedule/"
 
 // Limits of snapshot schedules.
@@ -32,20 +32,22 @@ const (
 type Schedule struct {
 	Name string `json:"name"` // unique in the cluster
 
-	// Set either Volume and Path, or Image.
+	// Volume is the volume that contains Path. Set either Volume and Path, or Image.
 	Volume string `json:"volume,omitempty"`
 	Path   string `json:"path,omitempty"`  // absolute path in Volume
 	Image  string `json:"image,omitempty"` // POOL/NAME
 
 	// Every is the interval in seconds. It must divide a day or be a whole number of days.
 	Every int64 `json:"every_seconds"`
-	// Offset shifts the times. One of them is Offset seconds after the start of Monday, 5 January 1970.
+	// Offset shifts the snapshot times, in seconds. Snapshots are due at multiples of Every after a
+	// reference time, which is Offset seconds after the start of Monday, 5 January 1970.
 	Offset int64 `json:"offset_seconds"`
 	// TimeZone is the zone of these times, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone"`
 	// Keep is the retention in seconds. The newest Keep/Every snapshots are always retained.
 	Keep int64 `json:"keep_seconds"`
 
+	// ScheduleState is maintained by the cluster.
 	ScheduleState
 }
 
@@ -60,7 +62,8 @@ type ScheduleState struct {
 	Failing time.Time `json:"failing_since,omitzero"` // start of the current series of failures
 }
 
-// Source returns the subject of the snapshots as VOLUME:/path or POOL/NAME.
+// Source returns the file, directory or image of which the schedule takes snapshots, as
+// VOLUME:/path or POOL/NAME.
 func (s *Schedule) Source() string { return cmp.Or(s.Image, s.Volume+":"+s.Path) }
 
 // ReadSchedules lists the schedules by name. It also returns the revision from which to watch
@@ -76,7 +79,8 @@ func ReadSchedules(ctx context.Context, docs ashlar.DocumentReader) ([]Schedule,
 	return out, revision, err
 }
 
-// ReadSchedule returns one schedule. It fails with ashlar.NotExist.
+// ReadSchedule returns the schedule with the given name. It fails with [ashlar.NotExist] if there
+// is none.
 func ReadSchedule(ctx context.Context, docs ashlar.DocumentReader, name string) (Schedule, error) {
 	d, err := state.Find(ctx, docs, ScheduleDocuments+name)
 	if err != nil {

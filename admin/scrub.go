@@ -9,17 +9,18 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Scrub is the progress of one node's pass over its chunks.
+// Scrub is the progress of a scrub on one node. A scrub verifies the checksums of the stored chunks
+// to detect bit rot.
 type Scrub struct {
 	Node     string `json:"node"`            // name of the node
-	Running  bool   `json:"running"`         // the pass has not ended
+	Running  bool   `json:"running"`         // the scrub has not finished
 	Chunks   uint64 `json:"chunks"`          // chunks verified so far
 	Total    uint64 `json:"chunks_total"`    // chunks to verify
 	Bytes    uint64 `json:"bytes"`           // bytes verified so far
 	Damaged  uint64 `json:"blocks_damaged"`  // blocks found damaged
 	Repaired uint64 `json:"blocks_repaired"` // damaged blocks repaired from another replica
 	Skipped  uint64 `json:"chunks_skipped"`  // chunks not compared, because their primary changed
-	// Interrupted reports that the node restarted or lost its session before the pass ended.
+	// Interrupted is set if the node restarted or its session expired before the scrub finished.
 	Interrupted bool `json:"-"`
 
 	addr   string
@@ -27,9 +28,9 @@ type Scrub struct {
 	passes uint64 // the node's count of completed passes at the start
 }
 
-// StartScrub starts to verify every checksum on a disk, or on all disks if disk is 0. Damaged blocks
-// are repaired from another replica. It returns a Scrub for each node involved, and fails with
-// ashlar.Unreachable if one of these is down.
+// StartScrub starts verifying every checksum on a disk, or on all disks if disk is 0. Damaged
+// blocks are repaired from another replica. StartScrub returns a [Scrub] for each node involved. It
+// fails with [ashlar.Unreachable] if one of these nodes is down.
 func (c *Conn) StartScrub(ctx context.Context, disk ashlar.DiskID) ([]*Scrub, error) {
 	st, err := c.Status(ctx)
 	if err != nil {
@@ -58,8 +59,9 @@ func (c *Conn) StartScrub(ctx context.Context, disk ashlar.DiskID) ([]*Scrub, er
 	return scrubs, nil
 }
 
-// WaitScrub updates the results of [Conn.StartScrub] until every pass has ended. Damage is not an
-// error: check the fields afterwards. The progress function counts chunks, and may be nil.
+// WaitScrub updates the results of [Conn.StartScrub] until every scrub has finished. Finding damage
+// is not an error, so check the fields afterwards. The progress function receives numbers of chunks
+// and may be nil.
 func (c *Conn) WaitScrub(ctx context.Context, scrubs []*Scrub, progress func(done, total uint64)) error {
 	for {
 		running, done, total := false, uint64(0), uint64(0)

@@ -25,16 +25,16 @@ const (
 
 // Share is a directory that the gateways serve over SMB.
 type Share struct {
-	Name     string `json:"name"`      // case-insensitive
-	Volume   string `json:"volume"`    // contains the directory
+	Name     string `json:"name"`      // name of the share; case-insensitive
+	Volume   string `json:"volume"`    // volume that contains the directory
 	Path     string `json:"path"`      // absolute path in the volume; empty is the root
 	Comment  string `json:"comment"`   // description that clients see
-	ReadOnly bool   `json:"read_only"` // refuse changes
+	ReadOnly bool   `json:"read_only"` // deny write access
 	Guest    bool   `json:"guest"`     // require no password
 	Hidden   bool   `json:"hidden"`    // omit the share when clients browse
 	// Users lists the users and @groups that may connect. Empty allows all.
 	Users []string `json:"users"`
-	// Mode is ShareLocks by default.
+	// Mode selects shared locks or durable handles. The default is ShareLocks.
 	Mode ShareMode `json:"mode"`
 	// Options holds further parameters of smb.conf(5). ShareOptions lists the allowed ones.
 	Options map[string]string `json:"options"`
@@ -140,7 +140,8 @@ func (s *Share) Check() error {
 // shareKey returns the same key for all names that Samba treats as equal.
 func shareKey(name string) string { return strings.ToLower(strings.ReplaceAll(name, " ", "")) }
 
-// AddShares shares directories over SMB, all or none. It replaces shares with the same names.
+// AddShares shares directories over SMB. It adds either all shares or none, and replaces existing
+// shares with the same names.
 func AddShares(ctx context.Context, docs ashlar.DocumentStore, add ...Share) error {
 	list, _, err := docs.Documents(ctx, sharePrefix)
 	if err != nil {
@@ -179,7 +180,8 @@ func ReadShares(ctx context.Context, docs ashlar.DocumentReader) ([]Share, error
 	return state.ReadAll[Share](ctx, docs, sharePrefix)
 }
 
-// RemoveShare removes a share and leaves its files. It fails with ashlar.NotExist.
+// RemoveShare removes a share but keeps its files. It fails with [ashlar.NotExist] if there is no
+// such share.
 func RemoveShare(ctx context.Context, docs ashlar.DocumentStore, name string) error {
 	return state.Remove(ctx, docs, "remove share", sharePrefix, shareKey(name))
 }

@@ -12,18 +12,20 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// ShareRule restricts a share in the same terms as an export or a key. See [Share.Confine].
+// ShareRule restricts access to a share with the same settings as an NFS export or a key. See
+// [Share.Confine].
 type ShareRule struct {
 	// To lists AllAddresses, IP addresses or networks. Empty allows all.
 	To []string
-	// Squash is SquashNone by default, because SMB users have passwords. SquashRoot refuses root,
-	// because Samba cannot map a single user in a single share.
+	// Squash is SquashNone by default, because SMB users authenticate with passwords. SquashRoot
+	// denies root access to the share, because Samba cannot map a single user in a single share.
 	Squash Squash
 	// Encrypt refuses clients that do not encrypt.
 	Encrypt bool
 }
 
-// Confine adds the Options that implement a rule. Gateways of all releases apply them.
+// Confine adds the Samba options that implement r to s.Options. Gateways of all releases apply
+// these options.
 func (s *Share) Confine(r ShareRule) error {
 	if err := s.Check(); err != nil {
 		return err

@@ -15,10 +15,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// SMBDocuments starts the names of the documents of SMB:
+// SMBDocuments is the common name prefix of the SMB documents:
 //
 //	smb/server      an SMBServer
-//	smb/share/NAME  a Share, by its name in lower case and without blanks
+//	smb/share/NAME  a Share, by its name in lower case and without spaces
 //	smb/user/NAME   an SMBUser, by its name in lower case
 //	smb/nodes       the addresses of CTDB's nodes
 const (
@@ -30,7 +30,8 @@ const (
 
 // SMBServer is the single SMB server that all gateways present to clients.
 type SMBServer struct {
-	// Enabled turns SMB on for the gateways whose configuration file does not decide.
+	// Enabled turns SMB on for every gateway that does not enable or disable SMB in its own
+	// configuration file.
 	Enabled   bool   `json:"enabled"`
 	Name      string `json:"name"`      // NetBIOS name; ASHLAR by default
 	Workgroup string `json:"workgroup"` // WORKGROUP by default
@@ -83,7 +84,7 @@ type SMB struct {
 	Nodes []netip.Addr
 	// Revision is the revision from which to watch SMBDocuments.
 	Revision uint64
-	// Edition is a hash that is equal for equal versions of the configuration.
+	// Edition is a hash of the configuration's version. Equal editions mean equal configurations.
 	Edition string
 }
 

@@ -74,7 +74,7 @@ func PutSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, n
 }
 
 // RemoveSMBUser deletes the password of a user, which prevents new logins. It fails with
-// ashlar.NotExist.
+// [ashlar.NotExist] if there is no such user.
 func RemoveSMBUser(ctx context.Context, docs ashlar.DocumentStore, name string) error {
 	return state.Remove(ctx, docs, "remove user", smbUserPrefix, strings.ToLower(name))
 }

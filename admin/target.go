@@ -30,16 +30,17 @@ type Target struct {
 	Name string `json:"name"`
 	// ID is the number of the target in tgtadm. Targets.Add replaces 0 with a free number.
 	ID uint32 `json:"id"`
-	// Offline refuses logins and commands.
+	// Offline makes the target reject logins and commands.
 	Offline bool `json:"offline,omitempty"`
-	// ACL selects the initiators that may log in. An empty ACL refuses all.
+	// ACL selects the initiators that may log in. An empty ACL denies all initiators.
 	ACL ACL `json:"acl,omitzero"`
-	// Accounts lists the CHAP accounts that initiators may use. Empty requires no authentication.
+	// Accounts lists the CHAP accounts that initiators may use. If it is empty, no authentication
+	// is required.
 	Accounts []string `json:"accounts,omitempty"`
 	// Outgoing is the account with which the target authenticates itself in mutual CHAP.
 	Outgoing string `json:"outgoing,omitempty"`
-	// SessionsMax limits the iSCSI sessions at all gateways together. With 0, each gateway accepts
-	// TargetSessionsMax.
+	// SessionsMax limits the total number of iSCSI sessions on all gateways. If it is 0, each
+	// gateway accepts up to TargetSessionsMax sessions.
 	SessionsMax uint32 `json:"sessions_max,omitempty"`
 	// Spread redirects each login to the least busy gateway. Use it for initiators without multipath.
 	Spread bool `json:"spread,omitempty"`
@@ -65,7 +66,7 @@ type LUN struct {
 	// Source is the backing image as POOL/IMAGE, or the backing file as VOLUME:/path. It is empty
 	// for a removable unit without a medium.
 	Source string `json:"source"`
-	// ReadOnly refuses writes.
+	// ReadOnly makes the unit reject writes.
 	ReadOnly bool `json:"read_only,omitempty"`
 	// Offline makes the unit report that it is not ready.
 	Offline bool `json:"offline,omitempty"`
@@ -90,11 +91,12 @@ type LUN struct {
 	Parameters map[string]string `json:"parameters,omitempty"`
 	// ModePages override the standard mode pages, in the format of ParseModePage.
 	ModePages []string `json:"mode_pages,omitempty"`
-	// ACL masks the unit from other initiators. With an empty ACL, all initiators of the target see it.
+	// ACL implements LUN masking: only matching initiators see the unit. With an empty ACL, all
+	// initiators of the target see it.
 	ACL ACL `json:"acl,omitzero"`
-	// Limits apply to all initiators together.
+	// Limits throttles the combined I/O of all initiators.
 	Limits IOLimits `json:"limits,omitzero"`
-	// PerInitiator applies to each initiator.
+	// PerInitiator throttles the I/O of each initiator separately.
 	PerInitiator IOLimits `json:"per_initiator,omitzero"`
 }
 
@@ -124,7 +126,7 @@ func (l *LUN) WriteProtected() bool {
 	return l.ReadOnly || snapshot != ""
 }
 
-// AddLUN adds a unit. It fails with ashlar.Exist if the number is in use.
+// AddLUN adds a unit. It fails with [ashlar.Exist] if the number is in use.
 func (t *Target) AddLUN(l LUN) error {
 	i, ok := t.find(l.Number)
 	if ok {
@@ -134,7 +136,7 @@ func (t *Target) AddLUN(l LUN) error {
 	return nil
 }
 
-// RemoveLUN removes a unit and leaves its image or file.
+// RemoveLUN removes a logical unit but keeps its image or file.
 func (t *Target) RemoveLUN(number uint8) error {
 	i, ok := t.find(number)
 	if !ok {

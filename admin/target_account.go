@@ -25,14 +25,14 @@ const (
 type Account struct {
 	// Name is the CHAP name.
 	Name string `json:"name"`
-	// Made is a sequence number that orders accounts by age.
+	// Made is a sequence number that orders accounts by creation.
 	Made uint64 `json:"made"`
 	// Sealed is a nonce of 12 bytes and the secret, encrypted with AES-256-GCM and bound to Name.
 	// The key is derived from the cluster's secret by HKDF-SHA-256.
 	Sealed []byte `json:"sealed"`
 }
 
-// String returns the name, so that not even the encrypted secret is logged.
+// String returns only the name, so that logging an account does not reveal its encrypted secret.
 func (a Account) String() string { return a.Name }
 
 func checkAccountName(name string) error {
@@ -53,7 +53,8 @@ func (t *Targets) Account(name string) *Account {
 	return nil
 }
 
-// NeedAccount is like Account, but fails with ashlar.NotExist.
+// NeedAccount is like [Targets.Account], but fails with [ashlar.NotExist] if there is no such
+// account.
 func (t *Targets) NeedAccount(name string) (*Account, error) {
 	if a := t.Account(name); a != nil {
 		return a, nil

@@ -7,7 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// Discovery stands for discovery sessions in the result of [Targets.AccountUses].
+// Discovery represents discovery sessions in the result of [Targets.AccountUses].
 const Discovery = "discovery"
 
 // binding points to the account lists of a target or of discovery.
@@ -48,7 +48,7 @@ func (t *Targets) DiscoveryAccounts() (in []string, outgoing string) {
 
 // Bind binds an account to a target, or to discovery if the target is nil. An incoming account
 // authenticates initiators, and the outgoing account authenticates the target. Bind fails with
-// ashlar.Exist for a duplicate incoming account, and with ashlar.Busy if there is an outgoing
+// ashlar.Exist for a duplicate incoming account, and with [ashlar.Busy] if there is an outgoing
 // account already.
 func (t *Targets) Bind(to *Target, name string, outgoing bool) error {
 	if _, err := t.NeedAccount(name); err != nil {
@@ -94,7 +94,7 @@ func (t *Targets) SharedSecret(of *Target) string {
 	return ""
 }
 
-// Unbind undoes Bind. It fails with ashlar.NotExist.
+// Unbind reverses [Targets.Bind]. It fails with [ashlar.NotExist] if the account is not bound.
 func (t *Targets) Unbind(from *Target, name string, outgoing bool) error {
 	b := t.binding(from)
 	if outgoing && *b.outgoing == name {

@@ -48,8 +48,8 @@ func ParseInitiatorName(s string) (string, error) {
 	return ParseISCSIName(s)
 }
 
-// ParseKnownName is like ParseISCSIName, but also accepts the nonstandard name of a target that
-// migrates from another server.
+// ParseKnownName is like [ParseISCSIName], but also accepts nonstandard names, so that you can
+// migrate a target from another server without renaming it.
 func ParseKnownName(s string) (string, error) {
 	name := strings.ToLower(s)
 	if len(name) <= ISCSINameMax && strings.ContainsFunc(name, unicode.IsLetter) && !strings.ContainsFunc(name, func(r rune) bool { return !iscsiRune(r) }) {

@@ -44,8 +44,8 @@ func ParseSource(s string) (Source, error) {
 	return Source{Pool: pool, Image: image}, nil
 }
 
-// FullSource adds the default pool to an image name without one. ParseSource and LUN.Source require
-// the pool.
+// FullSource adds the default pool to an image name that has no pool. [ParseSource] and LUN.Source
+// require the pool.
 func FullSource(s string) string {
 	if strings.ContainsAny(s, "/:") {
 		return s
@@ -53,7 +53,8 @@ func FullSource(s string) string {
 	return state.DefaultPool + "/" + s
 }
 
-// CutSnapshot splits a source from its snapshot name, which is empty if there is none.
+// CutSnapshot splits POOL/IMAGE@SNAPSHOT into the image and the snapshot name. The snapshot name is
+// empty if s has none.
 func CutSnapshot(s string) (source, snapshot string) {
 	if strings.Contains(s, ":") { // a file name may contain '@'
 		return s, ""

@@ -36,8 +36,8 @@ type TargetStore struct {
 	vault state.Vault
 }
 
-// NewTargetStore returns the iSCSI configuration in docs. The cluster's secret encrypts the
-// accounts. See also [Conn.TargetStore].
+// NewTargetStore returns a store for the iSCSI configuration in docs. It uses the cluster secret to
+// encrypt the CHAP secrets. See also [Conn.TargetStore].
 func NewTargetStore(docs ashlar.DocumentStore, secret []byte) (*TargetStore, error) {
 	v, err := state.NewVault(secret, vaultLabel)
 	return &TargetStore{docs: docs, vault: v}, err
@@ -133,8 +133,8 @@ func decodeDocument(d ashlar.Document, v any) error {
 	return nil
 }
 
-// Change lets edit modify the configuration, validates the result and stores it atomically. It calls
-// edit again after a concurrent change, so edit must have no other effects.
+// Change calls edit to modify the configuration, validates the result and stores it atomically.
+// After a concurrent change it calls edit again, so edit must have no side effects.
 func (s *TargetStore) Change(ctx context.Context, edit func(*Targets) error) error {
 	for range state.ChangeTries {
 		t, err := s.Read(ctx)
@@ -219,8 +219,9 @@ func (t *Targets) renameSource(from, to string) {
 	}
 }
 
-// RenameImage makes the logical units that use the image from, given as POOL/NAME, use the image to.
-// It writes docs in the same commit. Programs call client.Client.RenameImage, which calls it.
+// RenameImage updates all logical units that use the image from to use the image to. Both names
+// have the form POOL/NAME. It writes docs in the same commit. To rename an image, call
+// Client.RenameImage in package client, which calls this method.
 func (s *TargetStore) RenameImage(ctx context.Context, from, to string, docs ...ashlar.Document) error {
 	for range state.ChangeTries {
 		t, err := s.Read(ctx)

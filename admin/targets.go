@@ -23,8 +23,8 @@ type Targets struct {
 	needs    []ashlar.Document
 }
 
-// Portal is an address for iSCSI in addition to those in the gateways' configuration files. Each
-// gateway that has the address listens on it.
+// Portal is an additional address on which gateways accept iSCSI connections, besides the portals
+// in their configuration files. Each gateway that has the IP address listens on it.
 type Portal struct {
 	Addr string `json:"addr"` // host:port
 	Made uint64 `json:"made"` // sequence number that orders portals by age
@@ -42,11 +42,11 @@ func (s *targetSettings) isZero() bool {
 	return s.Changes == 0 && len(s.DiscoveryAccounts) == 0 && s.DiscoveryOutgoing == ""
 }
 
-// Needs makes the change conditional on another document keeping its version. Otherwise
-// TargetStore.Change starts again.
+// Needs makes the current change conditional on the version of another document. If that document
+// has changed by the time of the commit, [TargetStore.Change] starts again.
 func (t *Targets) Needs(d ashlar.Document) { t.needs = append(t.needs, d) }
 
-// Changes returns how often the configuration has changed.
+// Changes returns the number of times that the configuration has changed.
 func (t *Targets) Changes() uint64 { return t.settings.Changes }
 
 // ByID returns the target with the given ID, or nil.
@@ -59,7 +59,7 @@ func (t *Targets) ByID(id uint32) *Target {
 	return nil
 }
 
-// Find returns a target by name or ID. It fails with ashlar.NotExist.
+// Find returns a target by name or ID. It fails with [ashlar.NotExist] if there is none.
 func (t *Targets) Find(name string) (*Target, error) {
 	if id, err := strconv.ParseUint(name, 10, 32); err == nil {
 		if x := t.ByID(uint32(id)); x != nil {
@@ -74,7 +74,7 @@ func (t *Targets) Find(name string) (*Target, error) {
 	return nil, ashlar.E("target", ashlar.NotExist, name, nil)
 }
 
-// Add adds a target. It replaces an ID of 0 with the lowest free ID. It fails with ashlar.Exist if
+// Add adds a target. It replaces an ID of 0 with the lowest free ID. It fails with [ashlar.Exist] if
 // the name or the ID is in use.
 func (t *Targets) Add(x Target) (*Target, error) {
 	if _, err := ParseISCSIName(x.Name); err != nil {
@@ -83,7 +83,8 @@ func (t *Targets) Add(x Target) (*Target, error) {
 	return t.Adopt(x)
 }
 
-// Adopt is like Add, but accepts the nonstandard name of a target that migrates from another server.
+// Adopt is like [Targets.Add], but also accepts a nonstandard name, so that you can migrate a
+// target from another server without renaming it.
 func (t *Targets) Adopt(x Target) (*Target, error) {
 	name, err := ParseKnownName(x.Name)
 	if err != nil {
@@ -108,7 +109,7 @@ func (t *Targets) Adopt(x Target) (*Target, error) {
 	return &x, nil
 }
 
-// Remove deletes a target and leaves the images and files of its units.
+// Remove deletes a target but keeps the images and files of its logical units.
 func (t *Targets) Remove(x *Target) {
 	t.List = slices.DeleteFunc(t.List, func(o *Target) bool { return o == x })
 }

@@ -24,17 +24,17 @@ type Trust struct {
 	Authority string `json:"authority_sha256"`
 	// EncryptData reports that file and image data is encrypted on the network.
 	EncryptData bool `json:"encrypt_data"`
-	// SecretRetired reports that the cluster's secret no longer authenticates.
+	// SecretRetired is set if the cluster no longer accepts the cluster secret for authentication.
 	SecretRetired bool `json:"secret_retired"`
 	// Caller is the name of this connection's key, "node:NAME" or "secret".
 	Caller string `json:"caller"`
-	// Uncertified names the nodes without a certificate.
+	// Uncertified lists the nodes that have no certificate.
 	Uncertified []string `json:"nodes_without_certificate"`
 	// BySecret lists the other processes that are connected with the secret, as "NAME at ADDRESS".
 	BySecret []string `json:"connected_by_secret"`
-	// Nodes names all nodes.
+	// Nodes lists the names of all nodes.
 	Nodes []string `json:"-"`
-	// Certificate is the certificate of the authority, as PEM.
+	// Certificate is the CA certificate in PEM format.
 	Certificate []byte `json:"-"`
 
 	version uint64
@@ -109,7 +109,7 @@ func (c *Conn) SetDataEncryption(ctx context.Context, on bool) error {
 
 // RetireSecret makes the cluster accept only certificates. This cannot be undone.
 //
-// It fails with ashlar.Busy if the caller uses the secret, or if the masters would lose their quorum.
+// It fails with [ashlar.Busy] if the caller uses the secret, or if the masters would lose their quorum.
 // Unless force is set, it also fails while any node or client still depends on the secret.
 func (c *Conn) RetireSecret(ctx context.Context, force bool) error {
 	t, err := c.Trust(ctx)
@@ -161,9 +161,9 @@ func (t *Trust) quorumWithout(node string) bool {
 	return left > voters/2
 }
 
-// JoinToken returns a token for "ashlar install --join", with which one machine becomes a node.
-// The token is valid for at most 168 hours, and until the master that issued it restarts.
-// JoinToken needs no leader.
+// JoinToken returns a single-use token for "ashlar install --join", which adds a machine to the
+// cluster. The token expires after the duration valid, which is at most 168 hours, or when the
+// master that issued it restarts. JoinToken works without a leading master.
 func (c *Conn) JoinToken(ctx context.Context, valid time.Duration) (string, error) {
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()

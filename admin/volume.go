@@ -17,13 +17,13 @@ const defaultRootMode = 0o755
 
 // VolumeOptions configure a new volume. The zero value selects the defaults.
 type VolumeOptions struct {
-	// Pool stores the volume's data. Empty selects the default pool.
+	// Pool is the pool that stores the volume's data. Empty selects the default pool.
 	Pool string
 	// Policy is the layout of new files. The zero value selects ashlar.DefaultPolicy.
 	Policy ashlar.Policy
 	// Mode holds the Unix permission bits of the root directory. Nil selects 0o755.
 	Mode *uint16
-	// UID and GID own the root directory.
+	// UID and GID are the owner and group of the root directory.
 	UID, GID uint32
 }
 
@@ -44,7 +44,7 @@ func (c *Conn) Volumes(ctx context.Context) ([]ashlar.VolumeStatus, error) {
 	return st.Volumes, nil
 }
 
-// Volume describes a volume. It fails with ashlar.NotExist.
+// Volume describes a volume. It fails with [ashlar.NotExist] if there is no such volume.
 func (c *Conn) Volume(ctx context.Context, name string) (ashlar.VolumeStatus, error) {
 	st, err := c.Status(ctx)
 	if err != nil {
@@ -62,7 +62,8 @@ func findVolume(st *ashlar.Status, name string) (ashlar.VolumeStatus, error) {
 	return ashlar.VolumeStatus{}, cmderr.Hintf(ashlar.E("volume", ashlar.NotExist, name, nil), "`ashlar volume list` lists all volumes")
 }
 
-// CreateVolume creates a volume with an empty root directory. It fails with ashlar.Exist.
+// CreateVolume creates a volume with an empty root directory. It fails with [ashlar.Exist] if the
+// name is in use.
 func (c *Conn) CreateVolume(ctx context.Context, name string, o VolumeOptions) error {
 	if err := checkName("volume", name); err != nil {
 		return err
@@ -74,7 +75,8 @@ func (c *Conn) CreateVolume(ctx context.Context, name string, o VolumeOptions) e
 	return c.wire().Do(ctx, m, &wire.VolumeReply{})
 }
 
-// UpdateVolume renames a volume or changes its layout policy. It fails with ashlar.NotExist.
+// UpdateVolume renames a volume or changes its layout policy. It fails with [ashlar.NotExist] if
+// there is no such volume.
 func (c *Conn) UpdateVolume(ctx context.Context, name string, change VolumeChange) error {
 	if change.Rename != "" {
 		if err := checkName("volume", change.Rename); err != nil {
@@ -84,13 +86,13 @@ func (c *Conn) UpdateVolume(ctx context.Context, name string, change VolumeChang
 	return c.wire().Do(ctx, &wire.SetVolume{Name: name, Update: true, Rename: change.Rename, Policy: change.Policy}, &wire.VolumeReply{})
 }
 
-// DeleteVolume deletes a volume. It fails with ashlar.NotEmpty, unless force is set: then the
-// cluster deletes the contents in the background.
+// DeleteVolume deletes a volume. If the volume contains files, it fails with [ashlar.NotEmpty]
+// unless force is set. With force, the cluster deletes the contents in the background.
 func (c *Conn) DeleteVolume(ctx context.Context, name string, force bool) error {
 	return c.wire().Do(ctx, &wire.DeleteVolume{Name: name, Force: force}, nil)
 }
 
-// checkName fails with ashlar.Invalid for a name that commands and configuration files cannot use.
+// checkName fails with [ashlar.Invalid] for a name that commands and configuration files cannot use.
 func checkName(kind string, names ...string) error {
 	for _, name := range names {
 		if !config.ValidName(name) {

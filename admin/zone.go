@@ -11,14 +11,14 @@ import (
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
-// ZoneDocuments starts the names of the documents zone/NAME, each of which holds a Zone.
+// ZoneDocuments is the name prefix of the documents zone/NAME. Each of them holds a [Zone].
 const ZoneDocuments = "zone/"
 
 // ZonesMax limits the number of zones.
 const ZonesMax = 256
 
-// Zone is a DNS name that is delegated to the gateways. They answer with a floating address, which
-// balances the clients.
+// Zone is a DNS name that is delegated to the gateways. The gateways resolve the name to one of the
+// floating addresses, which distributes the clients among them.
 type Zone struct {
 	// Name is in lower case and has no trailing dot.
 	Name string `json:"name"`
@@ -26,7 +26,7 @@ type Zone struct {
 	Servers []netip.Addr `json:"servers"`
 	// Pool restricts the answers to the addresses with this Address.Pool. Empty allows all.
 	Pool string `json:"pool"`
-	// Policy chooses among these addresses.
+	// Policy selects one of these addresses for each reply.
 	Policy ZonePolicy `json:"policy"`
 	// TTL is the time for which an answer may be cached, in seconds.
 	TTL uint32 `json:"ttl"`
@@ -65,7 +65,7 @@ func PutZone(ctx context.Context, docs ashlar.DocumentStore, z Zone) error {
 	return state.Change(ctx, docs, ZoneDocuments+z.Name, func(d *Zone) { *d = z })
 }
 
-// RemoveZone removes a zone. It fails with ashlar.NotExist.
+// RemoveZone removes a zone. It fails with [ashlar.NotExist] if there is no such zone.
 func RemoveZone(ctx context.Context, docs ashlar.DocumentStore, name string) error {
 	return state.Remove(ctx, docs, "remove zone", ZoneDocuments, name)
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Admin returns an administrator's connection that uses the client's session. Only their contexts
-// bound its requests. It ends with the client, and needs no Close.
+// Admin returns an administrative connection that shares the client's session. Its requests have no
+// timeout other than their contexts. The connection ends when the client is closed, so you do not
+// need to close it.
 func (c *Client) Admin() *admin.Conn { return (*admin.Conn)(c.adminConn()) }
 
 func (c *Client) adminConn() *adminconn.Conn {

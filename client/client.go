@@ -24,7 +24,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Config says how to reach a cluster. [LoadConfig] fills it in from a client file.
+// Config holds the settings for connecting to a cluster. [LoadConfig] reads them from a client
+// file.
 type Config struct {
 	// Cluster is the expected ID of the cluster. The zero value accepts any cluster.
 	Cluster ashlar.ClusterID
@@ -38,25 +39,27 @@ type Config struct {
 	Logger *slog.Logger
 	// Cred is the user on whose behalf files are accessed. The default is the process's user.
 	Cred *ashlar.Cred
-	// Timeout bounds the writing of buffered data. The default is no limit.
+	// Timeout limits how long the client tries to write buffered data in the background. The
+	// default is no limit.
 	Timeout time.Duration
 	// Local holds the servers in this process, which the client calls without a socket.
 	//
-	// Deprecated: It is for Ashlar's own services.
+	// Deprecated: This field is only for Ashlar's own services.
 	Local *rpc.Local
 	// Process ties the session to the node process that contains the client. It is for Ashlar's
 	// own services.
 	Process ashlar.Incarnation
 	// Clock replaces the system clock in a simulation.
 	//
-	// Deprecated: It is for Ashlar's own tests.
+	// Deprecated: This field is only for Ashlar's own tests.
 	Clock clock.Clock
 	// Dial replaces the network in a simulation. It is for Ashlar's own tests.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// ObjectLifetime shortens the time for which the location of a file's data is cached. It is for
 	// Ashlar's own tests.
 	ObjectLifetime time.Duration
-	// SyncNames makes every change of a name or attribute durable before it returns, also in a mount.
+	// SyncNames makes every metadata change, such as a create, rename or chmod, durable before the
+	// call returns. It also applies to a mount.
 	SyncNames bool
 	// Command is recorded in the event log with each change. The default is the name of the
 	// program without its arguments, which may hold secrets.
@@ -68,13 +71,13 @@ type Config struct {
 	NodeFile string
 	// Ring replaces Key and NodeFile inside a node.
 	//
-	// Deprecated: It is for Ashlar's own services.
+	// Deprecated: This field is only for Ashlar's own services.
 	Ring *trust.Ring
 }
 
-// LoadConfig finds a cluster as the command line does: cluster is a client
-// file or a list of master addresses separated by commas; if empty,
-// ASHLAR_CLUSTER and then /etc/ashlar/client.toml are used.
+// LoadConfig finds a cluster in the same way as the ashlar command. The argument is the path of a
+// client file, or a comma-separated list of master addresses. If it is empty, LoadConfig uses
+// $ASHLAR_CLUSTER and then /etc/ashlar/client.toml.
 func LoadConfig(cluster string) (Config, error) {
 	c, err := config.FindClient(cluster, os.LookupEnv)
 	if err != nil {
@@ -83,7 +86,8 @@ func LoadConfig(cluster string) (Config, error) {
 	return Config{Cluster: c.Cluster, Masters: c.Masters, Secret: c.Secret, Key: c.Key, NodeFile: c.NodeFile}, nil
 }
 
-// Client is a session with a cluster.
+// Client is a session with a cluster. Create one with [Dial] or [DialConfig], and end it with
+// [Client.Close].
 type Client struct {
 	conf  Config
 	rpc   *rpc.Client
@@ -104,8 +108,8 @@ type Client struct {
 	returns returns
 }
 
-// Dial opens a session with the cluster that LoadConfig finds. It tries until
-// ctx ends.
+// Dial opens a session with a cluster. See [LoadConfig] for the cluster argument. Dial retries
+// until ctx ends.
 func Dial(ctx context.Context, cluster string) (*Client, error) {
 	conf, err := LoadConfig(cluster)
 	if err != nil {
@@ -114,7 +118,7 @@ func Dial(ctx context.Context, cluster string) (*Client, error) {
 	return DialConfig(ctx, conf)
 }
 
-// DialConfig opens a session. It tries until ctx ends.
+// DialConfig opens a session with the cluster that conf describes. It retries until ctx ends.
 func DialConfig(ctx context.Context, conf Config) (*Client, error) {
 	if conf.Name == "" {
 		conf.Name = adminconn.DefaultName()
@@ -179,9 +183,9 @@ func (c *Client) lost() {
 	}
 }
 
-// Close puts everything that was written through the client on stable storage, and ends the
-// session. When ctx ends first, it fails: data that is still buffered is lost, and data that
-// has reached the chunkservers is left to their write-back.
+// Close syncs all data that was written through the client to stable storage, and ends the session.
+// If ctx ends first, Close returns an error. Data that is still buffered in the client is then
+// lost, and data that has reached the chunkservers is written to disk later.
 func (c *Client) Close(ctx context.Context) error {
 	var first error
 	for _, i := range c.openImages() {
@@ -202,11 +206,12 @@ func (c *Client) Close(ctx context.Context) error {
 	return first
 }
 
-// Session returns the number of the session, 0 while it is being replaced.
+// Session returns the ID of the current session. It returns 0 while the client is replacing an
+// expired session.
 func (c *Client) Session() ashlar.SessionID { return c.conn.Session() }
 
-// Secret returns the cluster's secret, with which stored passwords are encrypted. A key that
-// administers gets the secret from the masters. Any other key gets nil.
+// Secret returns the cluster secret, which encrypts stored passwords. With an administrator key,
+// the client fetches the secret from the masters. With any other key, Secret returns nil.
 func (c *Client) Secret(ctx context.Context) ([]byte, error) { return c.adminConn().Secret(ctx) }
 
 // Cluster returns the ID of the cluster.
@@ -215,8 +220,8 @@ func (c *Client) Cluster() ashlar.ClusterID {
 	return id
 }
 
-// LeaseValid reports whether the client's lease with the masters is valid. A server that is built
-// on the client may answer from its caches, or for images that it owns, only while it is (I-6).
+// LeaseValid reports whether the client's lease with the masters is valid. A server built on this
+// package may serve cached data, or images that it owns, only while the lease is valid (I-6).
 func (c *Client) LeaseValid() bool { return c.conn.LeaseValid() }
 
 // openFS returns the inode-level view of a volume. The view calls drop, unless it is nil, to
@@ -244,7 +249,8 @@ func (c *Client) rights() wire.Rights {
 	return c.conf.Ring.Credential().Holder.Rights
 }
 
-// VolumeID returns which volume has a name now: it may be renamed, and another take its name.
+// VolumeID returns the ID of the volume that currently has the given name. Use it to detect that a
+// volume was renamed or replaced.
 func (c *Client) VolumeID(ctx context.Context, name string) (ashlar.VolumeID, error) {
 	r, err := c.findVolume(ctx, name)
 	return r.ID, err
@@ -275,7 +281,7 @@ func (c *Client) noVolume(ctx context.Context, name string, err error) error {
 	return ashlar.E("volume", ashlar.NotExist, name, errors.New(what))
 }
 
-// Volume opens a volume by name.
+// Volume opens a volume by name. It fails with [ashlar.NotExist] if there is no such volume.
 func (c *Client) Volume(ctx context.Context, name string) (*Volume, error) {
 	f, err := c.openFS(ctx, name, nil)
 	if err != nil {

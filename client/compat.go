@@ -135,30 +135,30 @@ func (c *Client) TargetStore() (*TargetStore, error) {
 	return c.Admin().TargetStore(ctx)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func (c *Client) Ask(ctx context.Context, addr string, m, reply wire.Message) error {
 	return c.rpc.Call(ctx, addr, m, reply)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func (c *Client) Masters() masterconn.Sessions { return c.locks }
 
-// Deprecated: It is for Ashlar's own services. Use [Client.Volume].
+// Deprecated: This is only for Ashlar's own services. Use [Client.Volume].
 func (c *Client) OpenFS(ctx context.Context, name string, drop func(ino ashlar.Inode, off, n uint64)) (*file.FS, error) {
 	return c.openFS(ctx, name, drop)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func Seal(secret []byte, label, name string, text []byte) ([]byte, error) {
 	return state.Seal(secret, label, name, text)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func Unseal(secret []byte, label, name string, sealed []byte) ([]byte, error) {
 	return state.Unseal(secret, label, name, sealed)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 const ExportSessions = state.ExportSessions
 
 // Deprecated: Use an [admin.Conn].
@@ -214,16 +214,16 @@ func (r askerRoute) Do(ctx context.Context, req, reply wire.Message) error {
 	return err
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 const AddressDocuments = state.AddressDocuments
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 type AddressNode = state.AddressNode
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 type AddressClaim = state.AddressClaim
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func PutAddressNode(ctx context.Context, docs Documents, gateway string, n AddressNode) error {
 	return state.PutAddressNode(ctx, docs, gateway, n)
 }
@@ -238,7 +238,7 @@ type Addresses struct {
 // Deprecated: Use [admin.FindAddress].
 func (a *Addresses) Find(addr netip.Addr) *Address { return admin.FindAddress(a.List, addr) }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func (a *Addresses) Turn(addr netip.Addr) (last uint64) { return state.AddressTurn(a.Nodes, addr) }
 
 // Deprecated: Use [admin.ReadAddresses].

@@ -36,26 +36,26 @@ func (c *Client) RemoveAddress(ctx context.Context, addr netip.Addr) error {
 	return c.Admin().RemoveAddress(ctx, addr)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 const AddressClientsMax = state.AddressClientsMax
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 const AddressConnectionsMax = state.AddressConnectionsMax
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 type AddressClient = state.AddressClient
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func SetAddressClients(ctx context.Context, docs Documents, addr netip.Addr, all []AddressClient) (err error) {
 	return state.SetAddressClients(ctx, docs, addr, all)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func AddressClients(ctx context.Context, docs DocumentReader) (map[netip.Addr][]AddressClient, error) {
 	return state.AddressClients(ctx, docs)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func ClientsOfAddress(ctx context.Context, docs DocumentReader, addr netip.Addr) ([]AddressClient, error) {
 	return state.ClientsOfAddress(ctx, docs, addr)
 }
@@ -126,12 +126,12 @@ func RemoveZone(ctx context.Context, docs Documents, name string) error {
 	return admin.RemoveZone(ctx, docs, name)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func SetGatewayLoad(ctx context.Context, docs Documents, gateway string, percent int) error {
 	return state.SetGatewayLoad(ctx, docs, gateway, percent)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func GatewayLoads(ctx context.Context, docs DocumentReader) (map[string]int, error) {
 	return state.GatewayLoads(ctx, docs)
 }

@@ -180,25 +180,25 @@ type SMB = admin.SMB
 // Deprecated: Use [admin.ReadSMB].
 func ReadSMB(ctx context.Context, docs DocumentReader) (*SMB, error) { return admin.ReadSMB(ctx, docs) }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func AddSMBNode(ctx context.Context, docs Documents, addr netip.Addr) error {
 	return state.AddSMBNode(ctx, docs, addr)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 type SMBHead = state.SMBHead
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func PutSMBHead(ctx context.Context, docs Documents, h SMBHead) error {
 	return state.PutSMBHead(ctx, docs, h)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func RemoveSMBHead(ctx context.Context, docs Documents, gateway string) error {
 	return state.RemoveSMBHead(ctx, docs, gateway)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func ReadSMBHeads(ctx context.Context, docs DocumentReader) ([]SMBHead, error) {
 	return state.ReadSMBHeads(ctx, docs)
 }

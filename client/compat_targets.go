@@ -32,7 +32,7 @@ func ChangeGateway(ctx context.Context, docs Documents, name string, change func
 	return admin.ChangeGateway(ctx, docs, name, change)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func GatewayPort(ctx context.Context, docs Documents, name string) (port uint16, err error) {
 	return state.GatewayPort(ctx, docs, name)
 }
@@ -55,7 +55,7 @@ func (c *Client) AwaitTargets(ctx context.Context, t *Targets) error {
 // Deprecated: Use [admin.GatewayInfo].
 type GatewayInfo = admin.GatewayInfo
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func ListTargetSessions(ask func(m, reply wire.Message) error) (out []TargetSession, err error) {
 	return state.ListTargetSessions(ask)
 }
@@ -70,21 +70,21 @@ func (c *Client) ForgetGateway(ctx context.Context, name string) error {
 	return c.Admin().ForgetGateway(ctx, name)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 const ImageOwnerDocuments = state.ImageOwnerDocuments
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 type ImageOwner = state.ImageOwner
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func ImageOwners(ctx context.Context, docs DocumentReader) (map[string]ImageOwner, uint64, error) {
 	return state.ImageOwners(ctx, docs)
 }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 const ReadBesideMax = state.ReadBesideMax
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 func ChangeImageOwner(ctx context.Context, docs Documents, uuid string, change func(*ImageOwner)) error {
 	return state.ChangeImageOwner(ctx, docs, uuid, change)
 }
@@ -146,7 +146,7 @@ func UnitSerial(id uint64) string { return admin.UnitSerial(id) }
 // Deprecated: Use [admin.UnitWWID].
 func UnitWWID(l *LUN, id uint64) string { return admin.UnitWWID(l, id) }
 
-// Deprecated: It is for Ashlar's own services.
+// Deprecated: This is only for Ashlar's own services.
 const UnitDocuments = state.UnitDocuments
 
 // Deprecated: Use [admin.ISCSINameMax].

@@ -24,8 +24,8 @@ func (c *Client) PutDocuments(ctx context.Context, docs ...ashlar.Document) erro
 	return c.adminConn().PutDocuments(ctx, docs...)
 }
 
-// PutDocumentsIn is PutDocuments in the given session only. If that session has ended, it writes
-// nothing and fails with ashlar.NoSession.
+// PutDocumentsIn is like [Client.PutDocuments], but writes only in the given session. If that
+// session has ended, it writes nothing and fails with [ashlar.NoSession].
 func (c *Client) PutDocumentsIn(ctx context.Context, session ashlar.SessionID, docs ...ashlar.Document) error {
 	return c.meta.DoIn(ctx, session, ashlar.Cred{Checked: true}, adminconn.PutMessage(docs), &wire.DocumentsReply{})
 }

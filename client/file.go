@@ -12,12 +12,15 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// File is an open file or directory. It implements fs.File, fs.ReadDirFile,
-// io.Seeker, io.ReaderAt, io.Writer, io.WriterAt and io.StringWriter.
+// File is an open file or directory. It implements [fs.File], [fs.ReadDirFile], [io.Seeker],
+// [io.ReaderAt], [io.Writer], [io.WriterAt] and [io.StringWriter].
 //
-// Buffered writes survive an expired session, unless another client has changed or locked
-// the file. If they are lost, every later Write, Sync and Close fails. Open the file
-// again to continue.
+// Buffered writes survive an expired session, unless another client has changed or locked the file.
+// If they are lost, every later Write, Sync and Close fails. Open the file again to continue.
+//
+// When the session expires, other clients can take the file's locks. The client regains its locks
+// when it reconnects, unless another client has locked or changed the file. In that case, every
+// later call on a File that held a lock fails with [ashlar.IO].
 type File struct {
 	v     *Volume
 	name  string
@@ -41,7 +44,7 @@ var (
 	_ io.StringWriter = (*File)(nil)
 )
 
-// Open opens a file or directory for reading; it is fs.FS.
+// Open opens a file or directory for reading. It implements [fs.FS].
 func (v *Volume) Open(name string) (fs.File, error) {
 	f, err := v.OpenFile(name, os.O_RDONLY, 0)
 	if err != nil {
@@ -50,7 +53,7 @@ func (v *Volume) Open(name string) (fs.File, error) {
 	return f, nil
 }
 
-// Create makes or empties a file and opens it for reading and writing.
+// Create creates or truncates a file and opens it for reading and writing.
 func (v *Volume) Create(name string) (*File, error) {
 	return v.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 }
@@ -59,8 +62,7 @@ func (v *Volume) Create(name string) (*File, error) {
 // when it is opened.
 const staleTries = 100
 
-// OpenFile opens a file with the flags of package os. perm is taken as it is:
-// there is no umask.
+// OpenFile opens a file with the flags of [os.OpenFile]. No umask is applied to perm.
 func (v *Volume) OpenFile(name string, flag int, perm fs.FileMode) (*File, error) {
 	f, err := v.openFile(name, flag, perm)
 	for try := 0; errors.Is(err, ashlar.Stale) && try < staleTries; try++ { // it was replaced just then
@@ -145,7 +147,7 @@ func openFlags(flag int) file.Flags {
 	return out
 }
 
-// Name returns the name that the file was opened by.
+// Name returns the name with which the file was opened.
 func (f *File) Name() string { return f.name }
 
 func (f *File) size() uint64 {
@@ -172,7 +174,7 @@ func (f *File) check(op string) error {
 	return f.usable(op)
 }
 
-// Read reads from the present position.
+// Read reads up to len(p) bytes from the current offset.
 func (f *File) Read(p []byte) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -187,7 +189,7 @@ func (f *File) Read(p []byte) (int, error) {
 	return n, pathError("read", f.name, err)
 }
 
-// ReadAt reads len(p) bytes at off, fewer only with an error.
+// ReadAt reads len(p) bytes at offset off. If it reads fewer bytes, it returns an error.
 func (f *File) ReadAt(p []byte, off int64) (int, error) {
 	if err := f.check("read"); err != nil {
 		return 0, err
@@ -202,7 +204,7 @@ func (f *File) ReadAt(p []byte, off int64) (int, error) {
 	return n, pathError("read", f.name, err)
 }
 
-// Write writes at the present position, or with O_APPEND at the end.
+// Write writes p at the current offset, or at the end of the file if it was opened with O_APPEND.
 func (f *File) Write(p []byte) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -240,10 +242,10 @@ func short(full error, n int, p []byte) error {
 	return full
 }
 
-// WriteString is Write of a string.
+// WriteString is like [File.Write], but writes a string.
 func (f *File) WriteString(s string) (int, error) { return f.Write([]byte(s)) }
 
-// WriteAt writes at off; it is refused with O_APPEND.
+// WriteAt writes p at offset off. It fails if the file was opened with O_APPEND.
 func (f *File) WriteAt(p []byte, off int64) (int, error) {
 	if err := f.check("write"); err != nil {
 		return 0, err
@@ -254,7 +256,7 @@ func (f *File) WriteAt(p []byte, off int64) (int, error) {
 	return f.writeAt(p, uint64(off))
 }
 
-// Seek moves the present position. A directory can be rewound only.
+// Seek sets the offset for the next Read or Write. On a directory, you can seek only to the start.
 func (f *File) Seek(off int64, whence int) (int64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -274,11 +276,11 @@ func (f *File) Seek(off int64, whence int) (int64, error) {
 	return off, nil
 }
 
-// Sync puts all data, size and times of the file on stable storage, on every
-// copy.
+// Sync writes the data, size and timestamps of the file to stable storage on every in-sync replica,
+// like fsync(2).
 func (f *File) Sync() error { return f.sync(false) }
 
-// SyncData is Sync without times.
+// SyncData is like [File.Sync], but does not sync the timestamps. It corresponds to fdatasync(2).
 func (f *File) SyncData() error { return f.sync(true) }
 
 func (f *File) sync(dataOnly bool) error {
@@ -288,7 +290,7 @@ func (f *File) sync(dataOnly bool) error {
 	return pathError("sync", f.name, f.h.Sync(f.v.ctx, dataOnly))
 }
 
-// Truncate changes the size.
+// Truncate changes the size of the file.
 func (f *File) Truncate(size int64) error {
 	if err := f.check("truncate"); err != nil {
 		return err
@@ -299,7 +301,7 @@ func (f *File) Truncate(size int64) error {
 	return pathError("truncate", f.name, f.h.Truncate(f.v.ctx, uint64(size)))
 }
 
-// Stat describes the file.
+// Stat returns the attributes of the file.
 func (f *File) Stat() (fs.FileInfo, error) {
 	if err := f.check("stat"); err != nil && errors.Is(err, fs.ErrClosed) {
 		return nil, err
@@ -312,8 +314,8 @@ func (f *File) Stat() (fs.FileInfo, error) {
 	return &fileInfo{last(f.name), a}, nil
 }
 
-// ReadDir lists a directory: all of what is left with n at most 0, otherwise
-// up to n entries, and io.EOF after the last.
+// ReadDir reads the next entries of a directory. If n > 0, it returns at most n entries, and
+// [io.EOF] at the end of the directory. Otherwise it returns all remaining entries.
 func (f *File) ReadDir(n int) ([]fs.DirEntry, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -341,8 +343,8 @@ func (f *File) ReadDir(n int) ([]fs.DirEntry, error) {
 	return out, nil
 }
 
-// Close writes out what is buffered and closes the file. An error of an
-// earlier write is returned here if Sync has not told it.
+// Close writes the buffered data and closes the file. It returns the error of an earlier write,
+// unless [File.Sync] has already returned that error. Close does not sync the file.
 func (f *File) Close() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -13,23 +13,26 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// OpenImage says how to open an image.
+// OpenImage holds the options of [Client.OpenImage].
 type OpenImage struct {
-	// ReadOnly opens it beside its owner, whose writes are seen as they are made.
-	// Otherwise whoever opens it owns it, and nobody else writes to it.
+	// ReadOnly opens the image without becoming its owner. Reads see the owner's writes
+	// immediately. Without ReadOnly, the client becomes the owner, and no other client can write to
+	// the image.
 	ReadOnly bool
-	// Wait waits until its owner gives it up, or is lost and fenced. Without it
-	// the error is ashlar.Busy then, and says who that is.
+	// Wait waits until the current owner closes the image, or until its session has expired and is
+	// fenced. Without Wait, opening an owned image fails with [ashlar.Busy], and the error names
+	// the owner.
 	Wait bool
-	// UUID, if it is not "", is what the image or snapshot has to have (SourceInfo):
-	// another may have the name by now, and is not opened then.
+	// UUID, if set, is the expected UUID of the image or snapshot (see [Client.SourceInfo]). The
+	// call fails if the name now refers to a different image.
 	UUID string
 }
 
-// Image is an open image. Offsets and lengths are whole logical blocks. What was
-// written is on every in-sync copy when WriteAt returns, and on stable storage
-// after Sync. An image goes with the session of its client: from then on calls
-// fail with ashlar.NoSession, and it has to be opened again.
+// Image is an open block device image. Offsets and lengths must be multiples of its block size.
+// Written data is on every in-sync replica when WriteAt returns, and on stable storage after Sync.
+//
+// An open image belongs to the client's session. If the session expires, calls fail with
+// [ashlar.NoSession], and you must open the image again.
 type Image struct {
 	d     device
 	c     *Client
@@ -63,8 +66,12 @@ type device interface {
 	Close(ctx context.Context) error
 }
 
-// OpenImage opens an image or one of its snapshots, which are read-only,
-// "[POOL/]NAME[@SNAPSHOT]"; or a file as if it were one, "VOLUME:/path".
+// OpenImage opens an image, a snapshot or a file as a block device. The name has one of these
+// forms:
+//
+//	[POOL/]NAME           an image
+//	[POOL/]NAME@SNAPSHOT  a snapshot, which requires ReadOnly
+//	VOLUME:/path          a file in a volume
 func (c *Client) OpenImage(ctx context.Context, name string, o OpenImage) (*Image, error) {
 	if volume, path, ok := strings.Cut(name, ":"); ok {
 		return c.openFileImage(ctx, volume, path, o)
@@ -132,7 +139,8 @@ func (c *Client) ownImage(ctx context.Context, uuid, name string, wait bool) (*L
 	return nil, ashlar.E("open image", ashlar.Busy, name, fmt.Errorf("the image is in use by %s", who))
 }
 
-// ImageOwner returns the name of the client that owns an image, "" if nobody does.
+// ImageOwner returns the name of the client that owns the image with the given UUID, or "" if the
+// image has no owner.
 func (c *Client) ImageOwner(ctx context.Context, uuid string) (string, error) {
 	all, err := c.Locks(ctx)
 	for k := range all {
@@ -320,15 +328,16 @@ func (i *Image) changed(r *imageRecord) {
 	}
 }
 
-// Info describes the image as it was last heard of.
+// Info returns the most recent description of the image that the client has received.
 func (i *Image) Info() ImageInfo {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.info
 }
 
-// Object numbers the data of the image: of two that are open and have the same number one
-// reads what the other writes. It is 0 for a file, which has no such readers.
+// Object returns a number that identifies the image's data. If two open images have the same
+// number, each reads the writes of the other. Object returns 0 for a file that is opened as an
+// image.
 func (i *Image) Object() uint64 {
 	if _, ok := i.d.(*blockdev.Device); !ok {
 		return 0
@@ -337,8 +346,8 @@ func (i *Image) Object() uint64 {
 }
 
 // Close syncs the written data, waits for writes in progress and releases the image. If ctx ends
-// first, the client still owns the image. It releases the image when the writes have ended and a
-// master responds. Call Close again to get the result.
+// first, the client still owns the image. It then releases the image in the background, when the
+// writes have finished and a master responds. Call Close again to get the result.
 func (i *Image) Close(ctx context.Context) error {
 	i.closing.Do(func() {
 		i.closed = make(chan struct{})

@@ -71,8 +71,8 @@ func unlock(l *Lock) error {
 	return l.Unlock(ctx)
 }
 
-// CreateImage makes an image, "POOL/NAME" or "NAME" in the default pool. It takes
-// no room until it is written.
+// CreateImage creates an image. The name is "POOL/NAME", or "NAME" for the default pool. The image
+// is thinly provisioned: it uses no space until you write to it.
 func (c *Client) CreateImage(ctx context.Context, name string, o CreateImage) (*ImageInfo, error) {
 	n, err := parseWhole(name)
 	if err != nil {
@@ -179,8 +179,8 @@ func (c *Client) sizeImageFile(ctx context.Context, ino ashlar.Inode, size uint6
 	return c.do(ctx, &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: size}, &wire.Entry{})
 }
 
-// ResizeImage changes the size of an image, which may be in use. To make it
-// smaller, and lose what is beyond, takes shrink.
+// ResizeImage changes the size of an image, even while the image is in use. To make an image
+// smaller you must set shrink, because the data beyond the new size is discarded.
 func (c *Client) ResizeImage(ctx context.Context, name string, size uint64, shrink bool) error {
 	n, err := parseWhole(name)
 	if err != nil {
@@ -212,7 +212,7 @@ func (c *Client) ResizeImage(ctx context.Context, name string, size uint64, shri
 	})
 }
 
-// RenameImage gives an image another name in its pool. It may be in use.
+// RenameImage renames an image within its pool. The image may be in use.
 func (c *Client) RenameImage(ctx context.Context, from, to string) error {
 	old, err := parseWhole(from)
 	if err != nil {
@@ -239,8 +239,8 @@ func (c *Client) RenameImage(ctx context.Context, from, to string) error {
 	})
 }
 
-// DeleteImage removes an image that nobody uses, and its snapshots only with
-// snapshots.
+// DeleteImage deletes an image that is not in use. If the image has snapshots, DeleteImage fails
+// with [ashlar.NotEmpty] unless snapshots is set, in which case it deletes them too.
 func (c *Client) DeleteImage(ctx context.Context, name string, snapshots bool) error {
 	n, err := parseWhole(name)
 	if err != nil {

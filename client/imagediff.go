@@ -9,8 +9,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/volume/blockdev"
 )
 
-// Changed returns where in [off, off+n) the image may differ from a snapshot of it,
-// or from what it was cloned from, as Data does.
+// Changed returns the byte ranges within [off, off+n) in which the image may differ from since. The
+// image since is a snapshot of the image, or the source from which it was cloned. The ranges have
+// the same format as in [Image.Data].
 func (i *Image) Changed(ctx context.Context, since *Image, off, n uint64) ([][2]uint64, error) {
 	a, ok1 := i.d.(*blockdev.Device)
 	b, ok2 := since.d.(*blockdev.Device)
@@ -57,8 +58,8 @@ func (c *Client) openSnapshots(ctx context.Context, from, to string) (older, new
 	return older, newer, d, nil
 }
 
-// DiffImage calls f with each range that may differ between two snapshots of an
-// image, in order.
+// DiffImage calls f for each byte range that may differ between two snapshots of an image, in
+// ascending order.
 func (c *Client) DiffImage(ctx context.Context, from, to string, f func(start, end uint64) error) error {
 	older, newer, _, err := c.openSnapshots(ctx, from, to)
 	if err != nil {

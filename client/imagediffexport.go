@@ -12,7 +12,8 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// ExportImageDiff writes what leads from one snapshot of an image to another.
+// ExportImageDiff writes the changes between two snapshots of an image to w as a diff file. Use it
+// for incremental backups. [Client.ImportImageDiff] applies the diff.
 func (c *Client) ExportImageDiff(ctx context.Context, from, to string, w io.Writer) error {
 	return c.exportDiff(ctx, from, to, func(older, newer *Image, d *ImageDiff) error {
 		out := &diffWriter{w: bufio.NewWriterSize(w, 1<<20)}
@@ -23,10 +24,11 @@ func (c *Client) ExportImageDiff(ctx context.Context, from, to string, w io.Writ
 	})
 }
 
-// ExportImageDiffFile is ExportImageDiff to a file of which nobody else uses anything.
-// If it has the beginning of the same changes, as when that was broken off, they go on
-// from there. What was written is read again and compared by checksum. progress, if not
-// nil, is told how far it is, in bytes of the image.
+// ExportImageDiffFile is like [Client.ExportImageDiff], but writes to a file and can resume. If f
+// already holds the start of the same diff, the export continues from there. The written data is
+// read back and verified by checksum. No other code may use f during the call.
+//
+// If progress is not nil, it is called with the current position in the image, in bytes.
 func (c *Client) ExportImageDiffFile(ctx context.Context, from, to string, f *os.File, progress func(done uint64)) error {
 	return c.exportDiff(ctx, from, to, func(older, newer *Image, d *ImageDiff) error {
 		for try := 0; ; try++ {

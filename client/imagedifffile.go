@@ -32,7 +32,7 @@ const (
 	diffRecordHead = 16
 )
 
-// ImageDiff describes a file with the changes between two snapshots of an image.
+// ImageDiff describes a diff file, which holds the changes between two snapshots of an image.
 type ImageDiff struct {
 	Image     string        `json:"image"`      // name of the exported image
 	From      ImageSnapshot `json:"from"`       // the older snapshot

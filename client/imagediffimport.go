@@ -13,17 +13,18 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// ImageIncoming is added to the name of an image that is being filled.
+// ImageIncoming is the suffix of the temporary name that an image has during an import.
 const ImageIncoming = ".incoming"
 
 func (n imageName) incoming() imageName { return imageName{pool: n.pool, name: n.name + ImageIncoming} }
 
-// ImportImageDiff makes an image that has the snapshot that a file of changes leads
-// from what the file leads to, and gives it that snapshot. Nobody may use the image
-// or have written to it since. The changes are made to a clone, NAME.incoming, which
-// takes the image's place in one step. If that was broken off, the same changes go on
-// with it: what it has of them is not written again. Given once more when all is done
-// they are only read.
+// ImportImageDiff applies a diff file from [Client.ExportImageDiff] to an image, and creates the
+// diff's newer snapshot. The image must have the diff's older snapshot, must be unmodified since
+// that snapshot, and must not be in use.
+//
+// The changes are written to a clone named NAME.incoming, which then replaces the image atomically.
+// If an import is interrupted, call ImportImageDiff again with the same diff. It skips the data
+// that is already written. If the import had completed, the call only reads the diff.
 func (c *Client) ImportImageDiff(ctx context.Context, r io.Reader, name string) (*ImageDiff, error) {
 	n, err := parseWhole(name)
 	if err != nil {
@@ -126,8 +127,9 @@ func (c *Client) beginChanges(ctx context.Context, from, tmp imageName, d *Image
 // off to be given up: longer than a session outlives its client.
 const brokenOffWait = 15 * time.Second
 
-// OpenIncoming opens an image that is being filled. Who began that and was killed, if
-// it is resumed, has it until its session ends.
+// OpenIncoming opens the destination image of an import for writing. Set resumed when you continue
+// an interrupted import. The killed process owns the image until its session expires, so
+// OpenIncoming then waits a limited time for the image to be released.
 func (c *Client) OpenIncoming(ctx context.Context, name string, resumed bool) (*Image, error) {
 	return afterBrokenOff(ctx, resumed, func(ctx context.Context, wait bool) (*Image, error) {
 		return c.OpenImage(ctx, name, OpenImage{Wait: wait})

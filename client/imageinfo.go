@@ -48,7 +48,7 @@ type ImageSnapshot struct {
 // Path returns "POOL/NAME".
 func (i *ImageInfo) Path() string { return i.Pool + "/" + i.Name }
 
-// Snapshot returns a snapshot by name, nil if there is none.
+// Snapshot returns the snapshot with the given name, or nil if there is none.
 func (i *ImageInfo) Snapshot(name string) *ImageSnapshot {
 	for k := range i.Snapshots {
 		if i.Snapshots[k].Name == name {
@@ -173,7 +173,7 @@ func (c *Client) imageRecords(ctx context.Context, prefix string) ([]*imageRecor
 	return out, revision, nil
 }
 
-// Images lists the images of a pool, of all pools with "".
+// Images lists the images of a pool, or of all pools if pool is empty.
 func (c *Client) Images(ctx context.Context, pool string) ([]ImageInfo, error) {
 	prefix := imageDocuments
 	if pool != "" {
@@ -198,7 +198,8 @@ type ImageSpace struct {
 	Size  uint64 `json:"size"`  // provisioned size of all images and snapshots, which may exceed Total
 }
 
-// ImageSpace tells the room for images of a pool that has, or had, some.
+// ImageSpace returns the capacity and usage of a pool for images. The pool must contain images or
+// have contained some before.
 func (c *Client) ImageSpace(ctx context.Context, pool string) (*ImageSpace, error) {
 	var v wire.VolumeReply
 	if err := c.do(ctx, &wire.FindVolume{Name: ashlar.ImageVolume(pool)}, &v); err != nil {
@@ -212,7 +213,8 @@ func (c *Client) ImageSpace(ctx context.Context, pool string) (*ImageSpace, erro
 // imageDocuments begins the names of the documents of all images.
 const imageDocuments = "image/"
 
-// Image describes an image by name, "POOL/NAME" or "NAME" in the default pool.
+// Image returns the description of an image. The name is "POOL/NAME", or "NAME" for the default
+// pool.
 func (c *Client) Image(ctx context.Context, name string) (*ImageInfo, error) {
 	n, err := parseImage(name)
 	if err != nil {
@@ -228,8 +230,8 @@ func (c *Client) Image(ctx context.Context, name string) (*ImageInfo, error) {
 	return &r.ImageInfo, nil
 }
 
-// ImageParent returns what an image was cloned from by its present name, "" if that was
-// deleted since, or if it is no clone.
+// ImageParent returns the current name of the image or snapshot from which i was cloned. It returns
+// "" if i is not a clone or if the parent was deleted.
 func (c *Client) ImageParent(ctx context.Context, i *ImageInfo) (string, error) {
 	if i.ParentUUID == "" {
 		return i.Parent, nil

@@ -14,7 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// ImageSnapshotsMax is the most snapshots of an image.
+// ImageSnapshotsMax is the maximum number of snapshots of an image.
 const ImageSnapshotsMax = 250
 
 // parseSnapshot is parseImage for a snapshot.
@@ -40,9 +40,9 @@ func (c *Client) cloneImageFile(ctx context.Context, pool string, from ashlar.In
 	return &e.Attr, nil
 }
 
-// SnapshotImage keeps an image as it is at one moment until this returns, under the
-// name "[POOL/]NAME@SNAPSHOT". The image may be in use: what was answered before is
-// in it, what is asked afterwards is not.
+// SnapshotImage creates a point-in-time snapshot of an image. The name is "[POOL/]NAME@SNAPSHOT".
+// The image may be in use. The snapshot contains every write that was acknowledged before the call,
+// and no write that was started after the call returned.
 func (c *Client) SnapshotImage(ctx context.Context, name string) error {
 	return c.snapshotImage(ctx, name, "", func() error { return nil })
 }
@@ -79,8 +79,8 @@ func (r *imageRecord) takesSnapshot(op, name string) error {
 	return nil
 }
 
-// DeleteImageSnapshot removes a snapshot that is behind no logical unit. Clones of it
-// stay.
+// DeleteImageSnapshot deletes a snapshot. It fails if the snapshot backs an iSCSI logical unit.
+// Clones of the snapshot are not affected.
 func (c *Client) DeleteImageSnapshot(ctx context.Context, name string) error {
 	return c.deleteImageSnapshot(ctx, name, "")
 }
@@ -115,8 +115,8 @@ func (c *Client) deleteImageSnapshot(ctx context.Context, name, schedule string)
 	})
 }
 
-// RollbackImage makes an image what it was when a snapshot was taken. What was
-// written since is lost, later snapshots stay. Nobody may use the image.
+// RollbackImage reverts an image to the snapshot "[POOL/]NAME@SNAPSHOT". Data written since the
+// snapshot is discarded, but later snapshots are kept. The image must not be in use.
 func (c *Client) RollbackImage(ctx context.Context, name string) error {
 	n, err := parseSnapshot(name)
 	if err != nil {
@@ -147,8 +147,9 @@ func (c *Client) RollbackImage(ctx context.Context, name string) error {
 	})
 }
 
-// CloneImage makes an image of a snapshot, or of an image as it is at one moment,
-// in the same pool. It shares what neither has changed since.
+// CloneImage creates a writable copy-on-write clone of a snapshot, or of the current state of an
+// image. The clone must be in the same pool as its source. The two share all data that neither has
+// modified.
 func (c *Client) CloneImage(ctx context.Context, from, to string) (*ImageInfo, error) {
 	return c.cloneImage(ctx, from, to, "")
 }
@@ -196,9 +197,10 @@ func (c *Client) cloneImage(ctx context.Context, from, to, importing string) (*I
 	return &r.ImageInfo, nil
 }
 
-// FlattenImage gives a clone data of its own for all that it shares with its
-// parent. Nobody may use it meanwhile; broken off it is as good as before. progress,
-// if not nil, is told how far it is, in bytes of the image.
+// FlattenImage copies all data that a clone shares with its parent into the clone. The clone must
+// not be in use. An interrupted call leaves the clone intact.
+//
+// If progress is not nil, it is called with the current position in the image, in bytes.
 func (c *Client) FlattenImage(ctx context.Context, name string, progress func(done uint64)) error {
 	n, err := parseWhole(name)
 	if err != nil {

@@ -30,22 +30,24 @@ const (
 	transferTries = 3
 )
 
-// Transfer says how to copy an image to or from a file.
+// Transfer holds the options of [Image.Export] and [Image.Import].
 type Transfer struct {
-	// State is a file that notes what is done: a transfer that was broken off goes
-	// on from there when it is called again with the same image and file. It is
-	// removed in the end. "" for none.
+	// State is the path of a file that records the progress, or "" for none. If a transfer is
+	// interrupted, repeat it with the same image, file and State to resume it. The state file is
+	// removed when the transfer completes.
 	State string
-	// KeepState leaves it there: the same transfer then only checks what was copied.
+	// KeepState keeps the state file after the transfer. Repeating the transfer then only verifies
+	// the copied data.
 	KeepState bool
-	// Progress, if set, is told how far the copy is, in bytes of the image.
+	// Progress, if set, is called with the current position in the image, in bytes.
 	Progress func(done uint64)
 }
 
-// Export copies the image to a file as it is on a disk, leaving holes where there
-// is no data; or to a block device that is at least as large, with all its zeros. What
-// was written is read again and compared by checksum. Of an image that is being written
-// to the copy is of no single moment: export a snapshot.
+// Export copies the image in raw format to a file or block device. A file is written sparsely. A
+// block device must be at least as large as the image, and receives the zeros too. The written data
+// is read back and verified by checksum.
+//
+// If the image is written during the export, the copy is not consistent. Export a snapshot instead.
 func (i *Image) Export(ctx context.Context, f *os.File, o Transfer) error {
 	room, device, err := fileSize(f)
 	if err != nil {
@@ -75,9 +77,9 @@ func (i *Image) Export(ctx context.Context, f *os.File, o Transfer) error {
 	return t.run(ctx)
 }
 
-// Import copies a file or block device to the image, which has only zeros yet and is at
-// least as large. Holes stay holes. What was written is read again and compared by
-// checksum.
+// Import copies a raw file or block device to the image. The image must contain only zeros and be
+// at least as large as the source. Holes in the source are not allocated. The written data is read
+// back and verified by checksum.
 func (i *Image) Import(ctx context.Context, f *os.File, o Transfer) error {
 	size, device, err := fileSize(f)
 	if err != nil {

@@ -13,25 +13,24 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// LockMode is a mode of a named lock.
+// LockMode is the mode of a named lock.
 type LockMode = ashlar.LockMode
 
-// The modes, from the one that excludes nothing to the one that excludes all
-// but it: null, concurrent read and write, protected read and write, exclusive.
-// docs/internals/protocol/locks.md has the table of which exclude which.
+// The modes of named locks, from the weakest to the strongest. [ashlar.LockMode] has the table of
+// compatible modes.
 const (
-	NL = ashlar.LockNL
-	CR = ashlar.LockCR
-	CW = ashlar.LockCW
-	PR = ashlar.LockPR
-	PW = ashlar.LockPW
-	EX = ashlar.LockEX
+	NL = ashlar.LockNL // null: compatible with every mode
+	CR = ashlar.LockCR // concurrent read
+	CW = ashlar.LockCW // concurrent write
+	PR = ashlar.LockPR // protected read: a shared lock
+	PW = ashlar.LockPW // protected write
+	EX = ashlar.LockEX // exclusive: compatible only with NL
 )
 
-// LockValueMax is the largest value block of a named lock, in bytes.
+// LockValueMax is the maximum size of the value block of a named lock, in bytes.
 const LockValueMax = 64
 
-// LockStatus is a lock in a list.
+// LockStatus describes a lock in the result of [Client.Locks].
 type LockStatus = ashlar.LockStatus
 
 var (
@@ -39,9 +38,9 @@ var (
 	errLockGiven = errors.New("the lock was already released")
 )
 
-// Lock is a named lock that is held. It belongs to the client's session, and
-// goes when that ends: Lost tells. A change of the masters' leader does not
-// touch it. What is done to one Lock is done in turn.
+// Lock is a named lock that the client holds. The lock belongs to the client's session and is
+// released when the session ends. Use [Lock.Lost] to detect that. A change of the leading master
+// does not affect the lock. Concurrent calls on one Lock run one after another.
 type Lock struct {
 	c       masterconn.Sessions
 	name    string
@@ -59,15 +58,15 @@ type Lock struct {
 	released bool // and done; whoever has the turn uses it
 }
 
-// Lock acquires a named lock, waiting until its mode is compatible with those
-// of all others and everybody who asked before has had his turn, or until ctx
-// ends. A name is 1 to 255 bytes of text, and there without being made.
+// Lock acquires a named lock. It waits until mode is compatible with the modes of all other holders
+// and all earlier requests have been served, or until ctx ends. The name is 1 to 255 bytes of text.
+// You do not need to create a lock before you use it.
 func (c *Client) Lock(ctx context.Context, name string, mode LockMode) (*Lock, error) {
 	return acquire(ctx, c.locks, name, mode)
 }
 
-// TryLock is Lock that does not wait; it returns nil without an error if the
-// lock can not be had now.
+// TryLock is like [Client.Lock], but does not wait. If the lock is not available, it returns a nil
+// Lock and a nil error.
 func (c *Client) TryLock(ctx context.Context, name string, mode LockMode) (*Lock, error) {
 	return tryAcquire(ctx, c.locks, name, mode)
 }
@@ -134,30 +133,30 @@ func (l *Lock) hold(r *wire.NameReply) {
 // Name returns the lock's name.
 func (l *Lock) Name() string { return l.name }
 
-// Mode returns the mode that the lock is held in, as last told by the masters.
+// Mode returns the mode in which the lock is held, as last confirmed by the masters.
 func (l *Lock) Mode() LockMode {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.now.Mode
 }
 
-// Value returns the value block as of the last acquisition or conversion. It is
-// not valid if somebody was lost who held the lock in PW or EX and may have been
-// about to write it, until somebody writes it again.
+// Value returns the lock's value block as of the last acquisition or conversion. The value becomes
+// invalid when the session of a holder in mode PW or EX expires, because that holder may have been
+// about to update it. It stays invalid until a holder writes it again.
 func (l *Lock) Value() (value []byte, valid bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.now.Value), l.now.Valid
 }
 
-// Lost is closed when the lock may soon be somebody else's, or is: the client's
-// lease has run out because it can not reach the masters, or its session is
-// over. Whatever the lock guards is not to be touched any more. Once Unlock was
-// called nothing is told.
+// Lost returns a channel that is closed when the client can no longer be sure that it holds the
+// lock. This happens when its lease expires because the masters are unreachable, or when its
+// session ends. Another client may then acquire the lock, so stop using the resource that it
+// protects. The channel is not closed after a call to [Lock.Unlock].
 func (l *Lock) Lost() <-chan struct{} { return l.lost }
 
-// LeaseLeft returns for how long the lock surely stays this client's if its lease with the
-// masters is not renewed, 0 or less if that is not sure.
+// LeaseLeft returns how long the client is guaranteed to hold the lock even if it cannot renew its
+// lease with the masters. A result of 0 or less means that there is no guarantee.
 func (l *Lock) LeaseLeft() time.Duration {
 	left := l.c.LeaseLeft()
 	if l.c.Session() != l.session { // it is that of a later one
@@ -206,11 +205,13 @@ func (l *Lock) note(r *wire.NameReply) {
 	l.now.Mode, l.now.Value, l.now.Valid = r.Mode, r.Value, r.Valid
 }
 
-// Convert changes the mode, waiting until what others hold allows it or ctx
-// ends; meanwhile the lock is held in the old one. To hold less needs no wait.
-// Of two whose conversions wait for each other the later gets ashlar.Deadlock,
-// and goes on holding what it held: one of them has to hold less first. After
-// any other error Mode tells what is held.
+// Convert changes the mode of the lock. It waits until the new mode is compatible with all other
+// holders, or until ctx ends. The lock stays in its old mode during the wait. A conversion to a
+// weaker mode never waits.
+//
+// If two holders wait for each other's conversions, the later call fails with [ashlar.Deadlock] and
+// keeps its old mode. One of the holders must then convert to a weaker mode or unlock. After any
+// other error, call [Lock.Mode] to get the current mode.
 func (l *Lock) Convert(ctx context.Context, mode LockMode) error {
 	if err := checkMode(l.name, mode); err != nil {
 		return err
@@ -235,7 +236,7 @@ func (l *Lock) Convert(ctx context.Context, mode LockMode) error {
 	return err
 }
 
-// TryConvert changes the mode if that is possible now.
+// TryConvert is like [Lock.Convert], but does not wait. It reports whether the mode was changed.
 func (l *Lock) TryConvert(ctx context.Context, mode LockMode) (bool, error) {
 	if err := checkMode(l.name, mode); err != nil {
 		return false, err
@@ -244,8 +245,8 @@ func (l *Lock) TryConvert(ctx context.Context, mode LockMode) (bool, error) {
 	return err == nil && r.Granted, err
 }
 
-// ConvertWith writes the value block and changes the mode, which may stay. Only
-// who holds the lock in PW or EX may, and only to hold no more than that.
+// ConvertWith writes the value block and converts the lock to mode. The lock must be held in mode
+// PW or EX, and the new mode must be the same or weaker.
 func (l *Lock) ConvertWith(ctx context.Context, mode LockMode, value []byte) error {
 	if err := checkMode(l.name, mode); err != nil {
 		return err
@@ -277,10 +278,11 @@ func checkMode(name string, mode LockMode) error {
 	return nil
 }
 
-// Unlock gives the lock up; a conversion that waits ends with an error. If it
-// was lost before, the error is ashlar.NoSession: others may have held it since.
-// When ctx ends first it may be held still: it is given up as soon as a master
-// answers, since the session may go on, and Unlock can be called again to hear of it.
+// Unlock releases the lock. A waiting conversion fails with an error. If the lock was already lost,
+// Unlock fails with [ashlar.NoSession], and other clients may have held the lock in the meantime.
+//
+// If ctx ends first, the lock may still be held. The client then releases it as soon as a master
+// responds. Call Unlock again to get the result.
 func (l *Lock) Unlock(ctx context.Context) error {
 	l.mu.Lock()
 	if !l.unlocked {
@@ -313,6 +315,6 @@ func (l *Lock) release() error {
 	return err
 }
 
-// Locks lists all locks that are held or waited for: named ones, those of
-// files, then who waits.
+// Locks lists the named locks and file locks that are held in the cluster, and then the waiting
+// requests.
 func (c *Client) Locks(ctx context.Context) ([]LockStatus, error) { return c.Admin().Locks(ctx) }

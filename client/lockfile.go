@@ -15,10 +15,9 @@ import (
 //
 // When the client's session expires, other clients can take its locks. If none has
 // locked or changed the file by the time the client is back, it gets its locks
-// again. Otherwise every later call on a File that held one fails with ashlar.IO.
+// again. Otherwise every later call on a File that held one fails with [ashlar.IO].
 
-// ToEnd as the length of a range reaches to the end of the file, wherever that
-// will be.
+// ToEnd is the length of a lock range that extends to the end of the file, even if the file grows.
 const ToEnd = 0
 
 // owners numbers open files as owners of locks.
@@ -56,8 +55,9 @@ func lockType(exclusive bool) wire.LockType {
 	return wire.Shared
 }
 
-// LockRange locks n bytes from off, waiting until others have given up what is
-// in the way or ctx ends.
+// LockRange locks n bytes starting at offset off. It waits until conflicting locks are released or
+// ctx ends. The lock is an open file description (OFD) lock: fcntl(2) sees it on every mount, and
+// closing the File releases it.
 func (f *File) LockRange(ctx context.Context, off, n int64, exclusive bool) error {
 	l, err := f.lockRange("lock", lockType(exclusive), off, n)
 	if err == nil {
@@ -66,7 +66,8 @@ func (f *File) LockRange(ctx context.Context, off, n int64, exclusive bool) erro
 	return err
 }
 
-// TryLockRange locks n bytes from off if nothing is in the way.
+// TryLockRange is like [File.LockRange], but does not wait. It reports whether it acquired the
+// lock.
 func (f *File) TryLockRange(ctx context.Context, off, n int64, exclusive bool) (bool, error) {
 	l, err := f.lockRange("lock", lockType(exclusive), off, n)
 	if err != nil {
@@ -76,8 +77,8 @@ func (f *File) TryLockRange(ctx context.Context, off, n int64, exclusive bool) (
 	return ok, pathError("lock", f.name, err)
 }
 
-// UnlockRange unlocks n bytes from off. What was written before is seen by
-// whoever locks them next.
+// UnlockRange unlocks n bytes starting at offset off. The next client that locks the range sees all
+// data that was written before the call.
 func (f *File) UnlockRange(ctx context.Context, off, n int64) error {
 	l, err := f.lockRange("unlock", wire.Unlocked, off, n)
 	if err == nil {
@@ -95,8 +96,9 @@ func (f *File) flock(op string, t wire.LockType) (wire.Lock, error) {
 	return wire.Lock{Class: wire.LockFlock, Type: t, Owner: f.owner(), End: wire.LockEnd}, nil
 }
 
-// Lock locks the file as flock(2) does, waiting until it can or ctx ends. One
-// that is held in the other mode is given up first.
+// Lock locks the whole file like flock(2). It waits until the lock is available or ctx ends. If the
+// File already holds the lock in the other mode, that lock is released first. These locks do not
+// conflict with the locks of [File.LockRange].
 func (f *File) Lock(ctx context.Context, exclusive bool) error {
 	l, err := f.flock("lock", lockType(exclusive))
 	if err == nil {
@@ -105,7 +107,7 @@ func (f *File) Lock(ctx context.Context, exclusive bool) error {
 	return err
 }
 
-// TryLock is Lock that does not wait.
+// TryLock is like [File.Lock], but does not wait. It reports whether it acquired the lock.
 func (f *File) TryLock(ctx context.Context, exclusive bool) (bool, error) {
 	l, err := f.flock("lock", lockType(exclusive))
 	if err != nil {
@@ -115,7 +117,7 @@ func (f *File) TryLock(ctx context.Context, exclusive bool) (bool, error) {
 	return ok, pathError("lock", f.name, err)
 }
 
-// Unlock gives up what Lock or TryLock took.
+// Unlock releases the lock that [File.Lock] or [File.TryLock] acquired.
 func (f *File) Unlock(ctx context.Context) error {
 	l, err := f.flock("unlock", wire.Unlocked)
 	if err == nil {

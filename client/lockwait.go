@@ -129,10 +129,9 @@ func (l *Lock) guard() {
 	}
 }
 
-// Wanted returns when somebody waits for a mode that this lock keeps from him,
-// with the strongest such mode. It returns at once as long as that is so. The
-// error is ashlar.NoSession when the lock is lost, ashlar.Invalid when it was
-// given up.
+// Wanted waits until another holder or client is blocked by this lock, and returns the strongest
+// mode that is being waited for. It returns immediately if a request is already blocked. It fails
+// with [ashlar.NoSession] if the lock is lost, and with [ashlar.Invalid] if the lock was released.
 func (l *Lock) Wanted(ctx context.Context) (LockMode, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

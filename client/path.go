@@ -13,8 +13,8 @@ import (
 // symlinksMax is how many symbolic links one path may lead through.
 const symlinksMax = 40
 
-// Clean turns any slash-separated path, rooted or not, into the form that the
-// methods of Volume take.
+// Clean converts a slash-separated path, absolute or relative, to the form that the methods of
+// [Volume] accept. For example, "/a//b/" becomes "a/b".
 func Clean(p string) string {
 	var out []string
 	for _, s := range strings.Split(p, "/") {

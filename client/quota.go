@@ -16,7 +16,7 @@ type Quota struct {
 	BytesLimit  uint64       // limit on Bytes; 0 is none
 	Inodes      uint64       // number of files and directories
 	InodesLimit uint64       // limit on Inodes; 0 is none
-	Counting    bool         // the files from before the quota are still being counted
+	Counting    bool         // files that existed before the quota was set are still being counted
 }
 
 func appendQuotas(all []Quota, more []wire.Quota) []Quota {
@@ -26,14 +26,15 @@ func appendQuotas(all []Quota, more []wire.Quota) []Quota {
 	return all
 }
 
-// Limits are the arguments of [Volume.SetQuota]. Nil keeps a limit, and 0 removes it.
+// Limits holds the arguments of [Volume.SetQuota]. A nil field leaves that limit unchanged, and a
+// pointer to 0 removes it.
 type Limits struct {
 	Bytes  *uint64 // limit on the sum of the sizes of the regular files
 	Inodes *uint64 // limit on the number of files and directories
 }
 
-// SetQuota limits a directory with all below it, or at the root the volume. What is
-// there already is counted soon afterwards.
+// SetQuota sets a quota on a directory tree. A quota on the root directory applies to the whole
+// volume. Existing files are counted in the background shortly afterwards.
 func (v *Volume) SetQuota(dir string, l Limits) error {
 	m := &wire.SetQuota{}
 	if l.Bytes != nil {
@@ -45,7 +46,7 @@ func (v *Volume) SetQuota(dir string, l Limits) error {
 	return v.setQuota("set quota", dir, m)
 }
 
-// RemoveQuota takes a directory's quota away.
+// RemoveQuota removes the quota of a directory.
 func (v *Volume) RemoveQuota(dir string) error {
 	return v.setQuota("remove quota", dir, &wire.SetQuota{Set: wire.QuotaRemove})
 }
@@ -59,8 +60,7 @@ func (v *Volume) setQuota(op, dir string, m *wire.SetQuota) error {
 	return pathError(op, dir, err)
 }
 
-// QuotasOf returns the quotas that apply to a file or directory, the nearest
-// first.
+// QuotasOf returns the quotas that apply to a file or directory, starting with the innermost.
 func (v *Volume) QuotasOf(name string) ([]Quota, error) {
 	a, err := v.find(v.ctx, name, true)
 	if err != nil {

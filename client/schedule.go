@@ -74,8 +74,9 @@ func checkCounts(all []admin.Schedule) error {
 }
 
 // AddSchedule adds a snapshot schedule and returns it as stored. The cluster takes the first
-// snapshot at once. If the name is in use, AddSchedule fails with ashlar.Exist, unless replace is
-// set and the Source is the same. The new schedule then takes over the existing snapshots.
+// snapshot immediately. If the name is in use, AddSchedule fails with [ashlar.Exist], unless
+// replace is set and both schedules have the same source. The new schedule then takes over the
+// existing snapshots.
 func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool) (admin.Schedule, error) {
 	if err := checkSchedule(&s); err != nil {
 		return s, err
@@ -108,9 +109,9 @@ func (c *Client) AddSchedule(ctx context.Context, s admin.Schedule, replace bool
 	return s, cmp.Or(err, refusal)
 }
 
-// RemoveSchedule removes a schedule. If snapshots is set, it first waits for a running snapshot and
-// deletes all snapshots of the schedule. Otherwise they remain permanently. It fails with
-// ashlar.NotExist.
+// RemoveSchedule removes a schedule. If snapshots is set, it first waits for a snapshot in progress
+// and deletes all snapshots of the schedule. Otherwise they are kept until you delete them. It
+// fails with [ashlar.NotExist] if there is no such schedule.
 func (c *Client) RemoveSchedule(ctx context.Context, name string, snapshots bool) error {
 	s, err := admin.ReadSchedule(ctx, c, name)
 	if err != nil {

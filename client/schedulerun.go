@@ -47,7 +47,7 @@ func (c *Client) series(ctx context.Context, s *admin.Schedule) (series, error) 
 	return treeSeries{v.WithCred(ashlar.Cred{}), s}, nil
 }
 
-// ScheduledSnapshots lists the snapshots that a schedule has, oldest first.
+// ScheduledSnapshots lists the existing snapshots of a schedule, oldest first.
 func (c *Client) ScheduledSnapshots(ctx context.Context, s admin.Schedule) ([]ScheduledSnapshot, error) {
 	of, err := c.series(ctx, &s)
 	if err != nil {
@@ -73,9 +73,9 @@ func (c *Client) takeOver(ctx context.Context, s *admin.Schedule) (of series, ha
 	return of, have, err
 }
 
-// RunSchedule takes a schedule's snapshot if one is due, removes those whose time is over, and notes
-// how that went. The cluster calls it by itself. However many do, and wherever they break off, there is
-// one snapshot for a time, and it is whole.
+// RunSchedule takes a schedule's snapshot if one is due, deletes expired snapshots, and records the
+// result. The cluster calls it automatically. Concurrent and interrupted calls are safe: they leave
+// at most one snapshot for each scheduled time, and never an incomplete one.
 func (c *Client) RunSchedule(ctx context.Context, name string) error {
 	return c.inTurn(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, l *Lock) error {
 		s, err := admin.ReadSchedule(ctx, c, name)

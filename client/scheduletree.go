@@ -13,10 +13,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
-// SnapshotsDir is the directory in a volume's root that has the snapshots which schedules take of its
-// files and trees. Each is a directory that is named for its time and stands for the volume's root, with
-// nothing in it but the way to the file or tree. That is where Samba's vfs_shadow_copy2(8) looks by
-// default (shadow_copy2_do_convert), whichever directory is shared.
+// SnapshotsDir is the directory in the root of a volume where schedules store their snapshots of
+// files and directory trees. Each snapshot is a subdirectory that is named after its time. It
+// mirrors the volume's root, but contains only the path to the scheduled file or tree. Samba's
+// vfs_shadow_copy2(8) expects this layout by default, for any shared directory.
 const SnapshotsDir = ".snapshots"
 
 const (

@@ -24,15 +24,19 @@ const (
 	snapshotsAtOnce = 32
 )
 
-// Snapshot makes dst what src is now, without copying data. A file is that of
-// one moment. Of a tree each file is, but not the tree as a whole: what is
-// changed meanwhile may be in it or not. A file that is in the tree throughout the
-// call is in the snapshot, even if it is renamed or moved. To that end changes of names
-// in a busy tree are delayed while it is listed. Snapshot fails with ashlar.Busy if that
-// does not suffice. The snapshot is on stable storage when Snapshot returns. It is made under a hidden name beside
-// dst and gets its own at the end, so that it is there whole or not at all; see
-// SnapshotLeftovers. dst must not exist. made, if not nil, is called with each
-// name that is made, by several goroutines.
+// Snapshot creates dst as a copy-on-write snapshot of the file or directory tree src. It copies no
+// data. The path dst must not exist. The snapshot is on stable storage when Snapshot returns.
+//
+// Each file is captured at a single point in time, but a tree as a whole is not. Changes that are
+// made during the call may or may not be included. A file that is in the tree for the whole call is
+// always included, even if it is renamed or moved. To guarantee this, Snapshot delays namespace
+// operations in a busy tree while it lists the tree. If the tree still changes too fast, Snapshot
+// fails with [ashlar.Busy].
+//
+// A tree is built under a hidden name next to dst and renamed at the end, so dst is never
+// incomplete. [Volume.SnapshotLeftovers] finds the remains of an interrupted call.
+//
+// If made is not nil, it is called with the name of each created file, from several goroutines.
 func (v *Volume) Snapshot(src, dst string, made func(name string)) error {
 	a, err := v.find(v.ctx, src, false)
 	if err != nil {
@@ -63,8 +67,9 @@ func (v *Volume) Snapshot(src, dst string, made func(name string)) error {
 	return err
 }
 
-// SnapshotLeftovers returns the names in a directory that interrupted snapshots
-// of trees have left, and of those that are being made; RemoveAll removes them.
+// SnapshotLeftovers returns the hidden names of incomplete tree snapshots in a directory. The list
+// includes interrupted snapshots and snapshots that are still in progress. Use [Volume.RemoveAll]
+// to delete them.
 func (v *Volume) SnapshotLeftovers(dir string) (names []string, err error) {
 	all, err := v.ReadDir(dir)
 	for _, d := range all {

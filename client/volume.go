@@ -17,9 +17,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Volume is a tree of files. It implements fs.FS, fs.ReadDirFS, fs.StatFS,
-// fs.ReadFileFS, fs.SubFS and fs.ReadLinkFS, and has the writing calls of
-// package os.
+// Volume is a file system in the cluster. It implements [fs.FS], [fs.ReadDirFS], [fs.StatFS],
+// [fs.ReadFileFS], [fs.SubFS] and [fs.ReadLinkFS]. Its methods for writing correspond to the
+// functions of package os.
 type Volume struct {
 	c    *Client
 	fs   *file.FS
@@ -39,26 +39,26 @@ var (
 // Name returns the volume's name.
 func (v *Volume) Name() string { return v.fs.Volume().Name }
 
-// Sync puts everything that was written to the volume through v on stable storage, whether the
-// files are open or closed, as syncfs(2) does. Client.Close does that for all volumes.
+// Sync writes all data that was written through v to stable storage, like syncfs(2). It covers both
+// open and closed files. [Client.Close] does the same for all volumes.
 func (v *Volume) Sync() error { return pathError("sync", v.Name(), v.fs.Sync(v.ctx)) }
 
-// WithContext returns the same volume with calls that end with ctx.
+// WithContext returns a view of the volume whose calls are canceled when ctx ends.
 func (v *Volume) WithContext(ctx context.Context) *Volume {
 	w := *v
 	w.ctx = ctx
 	return &w
 }
 
-// WithCred returns the same volume used on somebody else's behalf.
+// WithCred returns a view of the volume that accesses files as the user c.
 func (v *Volume) WithCred(c ashlar.Cred) *Volume {
 	w := *v
 	w.cred = c
 	return &w
 }
 
-// Sub returns the tree below a directory. Symbolic links do not lead out of
-// it.
+// Sub returns the subtree at dir. It implements [fs.SubFS]. Symbolic links cannot escape from the
+// subtree.
 func (v *Volume) Sub(dir string) (fs.FS, error) {
 	w, err := v.SubVolume(dir)
 	if err != nil {
@@ -67,7 +67,7 @@ func (v *Volume) Sub(dir string) (fs.FS, error) {
 	return w, nil
 }
 
-// SubVolume is Sub with the type that it returns.
+// SubVolume is like [Volume.Sub], but returns a *Volume.
 func (v *Volume) SubVolume(dir string) (*Volume, error) {
 	a, err := v.find(v.ctx, dir, true)
 	if err == nil && a.Type != ashlar.TypeDir {
@@ -81,10 +81,10 @@ func (v *Volume) SubVolume(dir string) (*Volume, error) {
 	return &w, nil
 }
 
-// Stat describes what a name leads to.
+// Stat returns the attributes of a file. It follows symbolic links.
 func (v *Volume) Stat(name string) (fs.FileInfo, error) { return v.stat("stat", name, true) }
 
-// Lstat describes a name, a symbolic link itself.
+// Lstat is like [Volume.Stat], but does not follow a symbolic link at the end of the path.
 func (v *Volume) Lstat(name string) (fs.FileInfo, error) { return v.stat("lstat", name, false) }
 
 func (v *Volume) stat(op, name string, follow bool) (fs.FileInfo, error) {
@@ -199,12 +199,12 @@ func (v *Volume) make(op, name string, m *wire.Make) error {
 	return pathError(op, name, err)
 }
 
-// Mkdir makes a directory. perm is taken as it is: there is no umask.
+// Mkdir creates a directory. No umask is applied to perm.
 func (v *Volume) Mkdir(name string, perm fs.FileMode) error {
 	return v.make("mkdir", name, &wire.Make{Type: ashlar.TypeDir, Mode: unixMode(perm)})
 }
 
-// MkdirAll makes a directory and those that lead to it, if they are not there.
+// MkdirAll creates a directory and any missing parent directories.
 func (v *Volume) MkdirAll(name string, perm fs.FileMode) error {
 	a, err := v.find(v.ctx, name, true)
 	if err == nil {
@@ -229,12 +229,12 @@ func (v *Volume) MkdirAll(name string, perm fs.FileMode) error {
 	return err
 }
 
-// Symlink makes a symbolic link to target, which is kept as it is.
+// Symlink creates name as a symbolic link to target. The target is stored unchanged.
 func (v *Volume) Symlink(target, name string) error {
 	return v.make("symlink", name, &wire.Make{Type: ashlar.TypeSymlink, Mode: 0o777, Target: target})
 }
 
-// Link gives a file another name.
+// Link creates name as a hard link to the file old.
 func (v *Volume) Link(old, name string) error {
 	a, err := v.find(v.ctx, old, false)
 	if err == nil {
@@ -247,14 +247,16 @@ func (v *Volume) Link(old, name string) error {
 	return pathError("link", name, err)
 }
 
-// Clone makes a file that has what another has at one moment of the call,
-// whoever writes to it; nothing is copied, however large it is. Owner, mode and
-// attributes are taken over as far as the caller may set them. A file that name
-// leads to is an error; see Restore.
+// Clone creates name as a copy-on-write clone (reflink) of the file old. It copies no data,
+// regardless of the file's size. The clone has the contents of old at one point during the call,
+// even if other clients are writing to it. Owner, mode and attributes are copied as far as the
+// caller may set them.
+//
+// Clone fails if name already exists. To replace the contents of a file, use [Volume.Restore].
 func (v *Volume) Clone(old, name string) error { return v.clone("clone", old, name, false) }
 
-// Restore gives the file of a name what another has at one moment, as Clone does,
-// in place of its own data. It fails if somebody else has the file open.
+// Restore replaces the contents of the file name with a clone of the file from, as described for
+// [Volume.Clone]. It fails with [ashlar.Busy] if the file name is open elsewhere.
 func (v *Volume) Restore(name, from string) error { return v.clone("restore", from, name, true) }
 
 func (v *Volume) clone(op, old, name string, replace bool) error {
@@ -281,8 +283,7 @@ func (v *Volume) Remove(name string) error {
 	return pathError("remove", name, err)
 }
 
-// RemoveAll removes a name and everything below it; one that is not there is
-// no error.
+// RemoveAll removes a file or a directory tree. It returns nil if name does not exist.
 func (v *Volume) RemoveAll(name string) error {
 	dir, base, err := v.parent(v.ctx, name)
 	if err != nil {
@@ -331,7 +332,7 @@ func removeError(name string, err error) error {
 	return pathError("remove", name, err)
 }
 
-// Rename moves a name, replacing what is at the new one.
+// Rename renames or moves old to name. If name exists, it is replaced.
 func (v *Volume) Rename(old, name string) error {
 	from, fromBase, err := v.parent(v.ctx, old)
 	if err == nil {
@@ -355,15 +356,15 @@ func (v *Volume) set(op, name string, follow bool, m *wire.SetAttr) error {
 	return pathError(op, name, err)
 }
 
-// Chmod changes permission, setuid, setgid and sticky bits.
+// Chmod changes the permission, setuid, setgid and sticky bits of a file.
 func (v *Volume) Chmod(name string, m fs.FileMode) error {
 	return v.set("chmod", name, true, &wire.SetAttr{Valid: wire.SetMode, Mode: unixMode(m)})
 }
 
-// Chown changes owner and group; -1 leaves one as it is.
+// Chown changes the owner and group of a file. A value of -1 leaves that ID unchanged.
 func (v *Volume) Chown(name string, uid, gid int) error { return v.chown(name, uid, gid, true) }
 
-// Lchown is Chown of a symbolic link itself.
+// Lchown is like [Volume.Chown], but changes a symbolic link itself instead of its target.
 func (v *Volume) Lchown(name string, uid, gid int) error { return v.chown(name, uid, gid, false) }
 
 func (v *Volume) chown(name string, uid, gid int, follow bool) error {
@@ -377,8 +378,8 @@ func (v *Volume) chown(name string, uid, gid int, follow bool) error {
 	return v.set("chown", name, follow, m)
 }
 
-// Chtimes changes access and modification times; a zero time leaves one as it
-// is.
+// Chtimes changes the access and modification times of a file. A zero time leaves that timestamp
+// unchanged.
 func (v *Volume) Chtimes(name string, atime, mtime time.Time) error {
 	m := new(wire.SetAttr)
 	if !atime.IsZero() {
@@ -402,11 +403,12 @@ func (v *Volume) Truncate(name string, size int64) error {
 type Space struct {
 	Total  uint64 // capacity, or the limit of the quota
 	Free   uint64 // bytes that can still be written
-	Used   uint64 // bytes in use, or those that count towards the quota
+	Used   uint64 // bytes in use, or bytes that count toward the quota
 	Inodes uint64 // number of files and directories
 }
 
-// StatFS tells how full the volume is, or of SubVolume the tree.
+// StatFS returns the capacity and usage of the volume. For the result of [Volume.SubVolume], it
+// returns the figures that apply to that subtree.
 func (v *Volume) StatFS() (Space, error) {
 	r, err := v.fs.StatFS(v.ctx, v.cred, v.root)
 	if r.Limit > 0 {

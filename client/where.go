@@ -10,7 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Info says where the data of a file or image is stored.
+// Info describes where the data of a file or image is stored.
 type Info struct {
 	Attr   ashlar.Attr       // attributes of the file
 	Layer  ashlar.LayerID    // the layer that receives writes
@@ -27,7 +27,7 @@ type Chunk struct {
 	Group ashlar.PGID // placement group that stores the chunk
 }
 
-// Info tells where the data of a file is, and who has copies.
+// Info returns the chunks of a file and the placement groups that store their replicas.
 func (v *Volume) Info(name string) (*Info, error) {
 	i, err := v.info(name)
 	if err != nil {
@@ -36,7 +36,8 @@ func (v *Volume) Info(name string) (*Info, error) {
 	return i, nil
 }
 
-// Where tells where the data of an image is: of its chunks those that hold any.
+// Where returns the allocated chunks of the image and the placement groups that store their
+// replicas.
 func (i *Image) Where(ctx context.Context) (*Info, error) {
 	var e wire.Entry
 	if err := i.c.do(ctx, &wire.GetAttr{Inode: i.inode}, &e); err != nil {
@@ -78,7 +79,8 @@ func (i *Image) Where(ctx context.Context) (*Info, error) {
 	return out, err
 }
 
-// InfoInode is Info of an inode of the volume, for paths on a mount.
+// InfoInode is like [Volume.Info], but takes an inode number. Use it for a file that you found
+// through a mount.
 func (v *Volume) InfoInode(inode ashlar.Inode) (*Info, error) {
 	i, err := v.infoInode(inode)
 	if err != nil {

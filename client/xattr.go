@@ -2,10 +2,10 @@ package client
 
 import "github.com/ashlarfs/ashlar"
 
-// Flags of SetXattr, as setxattr(2) numbers them.
+// Flags of [Volume.SetXattr]. The values are the same as for setxattr(2).
 const (
-	XattrCreate  = 1 // refuse if it is there
-	XattrReplace = 2 // refuse if it is not
+	XattrCreate  = 1 // fail if the attribute exists
+	XattrReplace = 2 // fail if the attribute does not exist
 )
 
 // on calls f with the inode that a name leads to.
@@ -17,7 +17,7 @@ func (v *Volume) on(op, name string, f func(ashlar.Inode) error) error {
 	return pathError(op, name, err)
 }
 
-// GetXattr reads an extended attribute.
+// GetXattr returns the value of the extended attribute attr of a file.
 func (v *Volume) GetXattr(name, attr string) (value []byte, err error) {
 	err = v.on("getxattr", name, func(i ashlar.Inode) (err error) {
 		value, err = v.fs.GetXattr(v.ctx, v.cred, i, attr)
@@ -26,14 +26,15 @@ func (v *Volume) GetXattr(name, attr string) (value []byte, err error) {
 	return value, err
 }
 
-// SetXattr sets an extended attribute.
+// SetXattr sets the extended attribute attr of a file. The flags are 0, [XattrCreate] or
+// [XattrReplace].
 func (v *Volume) SetXattr(name, attr string, value []byte, flags int) error {
 	return v.on("setxattr", name, func(i ashlar.Inode) error {
 		return v.fs.SetXattr(v.ctx, v.cred, i, attr, value, uint32(flags))
 	})
 }
 
-// ListXattr lists the names of extended attributes.
+// ListXattr returns the names of the extended attributes of a file.
 func (v *Volume) ListXattr(name string) (names []string, err error) {
 	err = v.on("listxattr", name, func(i ashlar.Inode) (err error) {
 		names, err = v.fs.ListXattr(v.ctx, v.cred, i)
@@ -42,7 +43,7 @@ func (v *Volume) ListXattr(name string) (names []string, err error) {
 	return names, err
 }
 
-// RemoveXattr removes an extended attribute.
+// RemoveXattr removes the extended attribute attr of a file.
 func (v *Volume) RemoveXattr(name, attr string) error {
 	return v.on("removexattr", name, func(i ashlar.Inode) error {
 		return v.fs.RemoveXattr(v.ctx, v.cred, i, attr)

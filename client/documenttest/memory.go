@@ -1,5 +1,5 @@
-// Package documenttest stands in for the masters where a test needs their
-// documents and nothing else.
+// Package documenttest provides an in-memory [ashlar.DocumentStore]. Use it in tests that need
+// configuration records but no running masters.
 package documenttest
 
 import (
@@ -11,7 +11,8 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// Memory keeps documents as the masters do. The zero value is empty and ready.
+// Memory stores documents in memory with the same semantics as the masters. The zero value is an
+// empty store that is ready to use.
 type Memory struct {
 	mu       sync.Mutex
 	docs     map[string]ashlar.Document
@@ -19,8 +20,8 @@ type Memory struct {
 	changed  map[string]uint64 // when, by name; deleted ones too
 	wake     chan struct{}     // closed at the next change
 
-	// BeforePut is called before documents are changed, if it is set: a test
-	// changes some meanwhile.
+	// BeforePut, if set, is called before each change. A test can use it to simulate a concurrent
+	// change.
 	BeforePut func()
 }
 
