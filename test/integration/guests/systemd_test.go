@@ -16,12 +16,12 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// fstab is as the README says for a node, and mounts when somebody looks.
+// fstab is as docs/install/clients.md says for a node, and mounts when somebody looks.
 const fstab = "/etc/ashlar/client.toml:main /mnt/main ashlar _netdev,nofail,x-systemd.automount,x-systemd.after=ashlar.service 0 0\n" +
 	"/etc/ashlar/client.toml:nowhere /mnt/nowhere ashlar _netdev,nofail 0 0\n"
 
 // TestSystemdHasANodeAndAMount boots a machine with the package's files and lines of fstab,
-// makes it a node as the README says, and shuts it down.
+// makes it a node as docs/operations/install.md says, and shuts it down.
 func TestSystemdHasANodeAndAMount(t *testing.T) {
 	c := firstNode(t)
 	g := Boot(t, "n2", Options{MemoryMiB: 1024, Units: c.installed()})

@@ -100,7 +100,7 @@ func (m *machine) serves() {
 	m.until("grep -q 'chunkserver registered with the masters' log; test -s data/trust")
 }
 
-// found installs three machines as the README says.
+// found installs three machines as docs/operations/install.md says.
 func found(t *testing.T) (n1, n2, n3 *machine) {
 	t.Helper()
 	n1, n2, n3 = newMachine(t, "n1"), newMachine(t, "n2"), newMachine(t, "n3")
