@@ -1,11 +1,11 @@
 name: Bug
-description: Something does not work as it says
+description: Ashlar does not behave as documented
 labels: [bug]
 body:
   - type: textarea
     attributes:
       label: What did you do?
-      description: The commands, in order, or how to see it again.
+      description: The commands that you ran, in order, or other steps to reproduce the problem.
     validations: {required: true}
   - type: textarea
     attributes:
@@ -17,10 +17,10 @@ body:
     validations: {required: true}
   - type: textarea
     attributes:
-      label: Which version, on what?
-      description: "`ashlar version -json`, `uname -a`, number of nodes."
+      label: Version and environment
+      description: "The output of `ashlar version -json` and `uname -a`, and the number of nodes."
     validations: {required: true}
   - type: textarea
     attributes:
-      label: What do status and the logs say?
-      description: "`ashlar status`, and the logs of the nodes around that time."
+      label: Status and logs
+      description: "The output of `ashlar status`, and the nodes' logs from around that time (`journalctl -u ashlar`)."

@@ -1,19 +1,19 @@
 name: Data loss
-description: Something acknowledged is gone, stale or damaged
+description: Acknowledged data is missing, stale or corrupted
 labels: [data loss]
 body:
   - type: markdown
     attributes:
-      value: Please stop writing, keep the data directories and disks as they are, and copy the logs away first.
+      value: Please stop writing, keep the data directories and disks as they are, and save a copy of the logs first.
   - type: textarea
     attributes:
       label: What is lost or wrong, and how do you know?
-      description: Paths, offsets, what was written and when it was acknowledged (close, fsync).
+      description: The paths and offsets, the data that was written, and when close or fsync succeeded.
     validations: {required: true}
   - type: textarea
     attributes:
       label: What failed before, and when?
-      description: Nodes, disks, network, power; in order, with times.
+      description: List failures of nodes, disks, the network or power in order, with times.
     validations: {required: true}
   - type: textarea
     attributes:
@@ -23,7 +23,7 @@ body:
   - type: textarea
     attributes:
       label: Logs
-      description: Of every node and the mount, from before the failure on. From a test, its seed.
+      description: The logs of every node and of the mount, starting before the failure. If a test found the loss, give its seed.
     validations: {required: true}
   - type: input
     attributes:

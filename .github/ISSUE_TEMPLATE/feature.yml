@@ -1,11 +1,11 @@
 name: Feature
-description: Something that is missing
+description: Request a new capability
 labels: [feature]
 body:
   - type: textarea
     attributes:
       label: What do you want to do?
-      description: The task, rather than the feature.
+      description: Describe your task rather than the feature.
     validations: {required: true}
   - type: textarea
     attributes:
