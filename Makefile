@@ -17,7 +17,7 @@ SCHEDULES ?=
 PROGRAMS ?= .*
 CASES ?=
 
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo development)
+VERSION ?= $(shell scripts/version.sh)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 
 # Without cgo and with -trimpath, every target shares one build cache.
@@ -27,107 +27,107 @@ INTEGRATION := $(BUILD) test -tags integration
 .PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 12
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
 
 build: ## build bin/ashlar
 	$(BUILD) build -ldflags '$(LDFLAGS)' -o $(ASHLAR) ./cmd/ashlar
 
-run: build ## start a three-node cluster under ./run, mounted at ./run/mnt, with an iSCSI target
-	@echo "starting $(NODES) nodes under ./$(RUN); Ctrl-C stops them, data stays; try: make run, then ls $(RUN)/mnt, or iscsi-inq with what follows target="
+run: build ## start a three-node cluster in ./run, mounted at ./run/mnt, with an iSCSI target
+	@echo "Starting $(NODES) nodes in ./$(RUN). Ctrl-C stops them and keeps the data. For things to try, see docs/start/quick-start.md."
 	exec $(ASHLAR) dev up --dir $(RUN) --nodes $(NODES) --mount $(RUN)/mnt --mount-optional --target --console 127.0.0.1:9425
 
-test: ## unit tests, command scripts, simulation and a mounted cluster; STAGE=unit for one stage
+test: ## run the unit tests, command scripts, simulation and a mounted cluster (one stage: STAGE=unit)
 	$(BUILD) run ./test/runner $(STAGE)
 
-test-full: ## all other tests of CI, as root; installs system packages; AREA=nfs for one area or stage
+test-full: ## run all other tests of CI. Needs root and installs system packages (one area or stage: AREA=nfs)
 	$(BUILD) run ./test/runner -full $(AREA)
 
 stages: ## list the stages and areas of test and test-full
 	@$(BUILD) run ./test/runner -list
 
-damage-all: ## damage each structure of each kind of file, every case alone and in every scenario; CASES=groups/last-frame for some
+damage-all: ## damage every on-disk structure, one case at a time, in every scenario (some cases: CASES=groups/last-frame)
 	$(INTEGRATION) -count 1 -timeout 1h -run 'TestDamage/$(CASES)' ./test/damage -all
 
-guests-long: deps ## the longer tests with real kernels: multipath under every fault, SCSI through two gateways, OCFS2, LVM, systemd, NFS under every fault and over TLS
+guests-long: deps ## run the long virtual machine tests: multipath and NFS under every fault, SCSI through two gateways, OCFS2, LVM, systemd, NFS over TLS
 	scripts/deps.sh guests
 	ASHLAR_GUESTS_LONG=1 $(INTEGRATION) -count 1 -timeout 30m -v -run 'Two|FloatingPortal|Systemd|ProgramsOverNFS|Newer' ./test/integration/guests
 	ASHLAR_GUESTS_LONG=1 $(INTEGRATION) -count 1 -timeout 30m -v -run OverNFS ./test/integration/guests -vers 3
 
-nfstest: deps ## NetApp's suite against a gateway, from a virtual machine; ONLY=lock chooses runs
+nfstest: deps ## run NetApp's nfstest suite against a gateway, from a virtual machine (some tests: ONLY=lock)
 	scripts/deps.sh guests
 	ASHLAR_GUESTS_LONG=1 $(INTEGRATION) -count 1 -timeout 1h -v -run 'TestNFStest/($(ONLY))' ./test/integration/guests
 
-crash: ## cut the power before every step of disks, logs and stores: ASHLAR_CRASH_SEEDS=how many workloads
+crash: ## simulate a power loss before every step of the chunk store, log and metadata store (number of workloads: ASHLAR_CRASH_SEEDS=50)
 	ASHLAR_CRASH_SEEDS=$${ASHLAR_CRASH_SEEDS:-50} $(GO) test -timeout 30m -count 1 -run 'PowerMay|PowerLoss|NeverBegunTwice|OldOrNew|Power|Torn' \
 		./internal/chunkserver/chunkstore ./internal/master/kv ./internal/master/consensus/... ./internal/master ./internal/chunkserver
 
-sim: ## simulate clusters under faults: SEED=first RUNS=how many, or FOR=5m
+sim: ## simulate clusters under faults (first seed: SEED=1, then RUNS=100 or FOR=5m)
 	scripts/sim.sh -from $(SEED) -runs $(RUNS) -for $(FOR)
 
-chaos: deps build ## real processes under faults of every sort for DURATION=20m, or SCHEDULES=100 short ones, then 12 each of chaos-disks and chaos-nfs; CHAOS="-seed 7 -rounds 1" for one round
+chaos: deps build ## inject faults into real processes for DURATION=20m or SCHEDULES=100, then run 12 rounds each of chaos-disks and chaos-nfs (one round: CHAOS="-seed 7 -rounds 1")
 	$(BUILD) run ./test/chaos -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 	$(if $(CHAOS),,$(DISKS) -rounds 12)
 	$(if $(CHAOS),,$(BUILD) run ./test/chaos -nfs -bin $(ASHLAR) -short -rounds 12)
 
 DISKS = $(BUILD) run ./test/chaos -disks -short -clusters 4 -bin $(ASHLAR)
-chaos-disks: deps build ## the same with every node on ext4, XFS and btrfs of disks that fail, hang and lose power: SCHEDULES=200, and a table at the end
+chaos-disks: deps build ## inject faults with nodes on ext4, XFS and btrfs disks that fail, hang and lose power (rounds: SCHEDULES=200)
 	$(DISKS) $(if $(SCHEDULES),-rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 
-chaos-iscsi: deps build ## the same with initiators at three gateways that share an image
+chaos-iscsi: deps build ## inject faults while iSCSI initiators use one image through three gateways
 	$(BUILD) run ./test/chaos -iscsi -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 
-chaos-nfs: deps build ## the same with clients of NFS whose addresses move between three gateways
+chaos-nfs: deps build ## inject faults while NFS clients use floating addresses on three gateways
 	$(BUILD) run ./test/chaos -nfs -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 
-race: ## run unit tests and stories under the race detector
+race: ## run the unit tests and command scripts under the race detector
 	$(GO) test -race -timeout 30m ./...
 
-lint: ## run golangci-lint, installed into bin/ the first time
+lint: ## run golangci-lint, which is built into bin/ on first use
 	scripts/lint.sh
 
-bench: deps build ## measure mounted volumes against a local directory and peers: a table of ratios
+bench: deps build ## benchmark a mounted volume against a local directory, MooseFS and GlusterFS
 	$(BUILD) run ./test/bench/files -bin $(ASHLAR) $(BENCH)
 
-bench-iscsi: deps build ## measure LUNs against those of tgt: a table of ratios; BENCH=-bars fails on a missed target
+bench-iscsi: deps build ## benchmark iSCSI against tgt (fail on a missed target: BENCH=-bars)
 	scripts/deps.sh peers
 	$(BUILD) run ./test/bench/iscsi -bin $(ASHLAR) $(BENCH)
 
-bench-nfs: deps build ## measure NFS against Ganesha and knfsd over a mount, and its memory; BENCH=-bars fails on a missed target
+bench-nfs: deps build ## benchmark NFS against Ganesha and knfsd, and measure the gateway's memory (fail on a missed target: BENCH=-bars)
 	scripts/deps.sh peers
 	$(BUILD) run ./test/bench/nfs -bin $(ASHLAR) $(BENCH)
 
-smb-long: deps ## SMB: smbtorture beside the local disk, every failure of a head, a domain
+smb-long: deps ## run the long SMB tests: smbtorture, every gateway failure, and Active Directory
 	scripts/deps.sh domain
 	$(INTEGRATION) -count 1 -v -timeout 1h -parallel 6 -skip 'Speed|HundredThousand' ./test/integration/smb
 
-bench-smb: deps ## measure SMB against Samba on the local disk, and its failover; fails when a bar is missed
+bench-smb: deps ## benchmark SMB against Samba on a local disk, and measure failover. Fails on a missed target
 	$(INTEGRATION) -count 1 -v -timeout 1h -run 'Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained' ./test/integration/smb -bars
 
-bench-nfs-guest: deps ## the same against knfsd within an emulated machine, where this kernel has none
+bench-nfs-guest: deps ## benchmark NFS against knfsd in a virtual machine, for hosts whose kernel has no knfsd
 	scripts/deps.sh guests
 	$(INTEGRATION) -run '^$$' -bench Knfsd -benchtime 1x ./test/integration/guests
 
-scale: build ## measure what must hold at 10 million inodes and 64 clients at once; BENCH=-bars fails on a missed target
+scale: build ## benchmark 10 million inodes and 64 concurrent clients (fail on a missed target: BENCH=-bars)
 	$(BUILD) run ./test/bench/scale -bin $(ASHLAR) $(BENCH)
 
-stall: deps build ## measure how long applications wait when a node is killed, paused or silent; BENCH=-bars fails on a missed target
+stall: deps build ## measure failover times on a mount when a node is killed, paused or unreachable (fail on a missed target: BENCH=-bars)
 	$(BUILD) run ./test/bench/stall -bin $(ASHLAR) $(BENCH)
 
-stall-nfs: deps ## the same for a kernel's NFS client that holds a lock, over MOVES=200 of its address; STALL="-vers 3 -sorts kill"
+stall-nfs: deps ## measure failover times for a Linux NFS client that holds a lock (MOVES=200, STALL="-vers 3 -sorts kill")
 	scripts/deps.sh guests
 	$(INTEGRATION) -count 1 -timeout 0 -v -run StallsOfNFS ./test/integration/guests -moves $(MOVES) $(STALL)
 
-soak: deps build ## everything a file system can do, on one tree through two mounts, for SOAK=30m; fails on an error, a difference or a leak
+soak: deps build ## run all kinds of file operations through two mounts for SOAK=30m. Fails on an error, a difference or a leak
 	$(BUILD) run ./test/soak -bin $(ASHLAR) -for $(SOAK)
 
-entries: deps ## a directory of ENTRIES=1000000 names: made, listed, looked through, emptied, in bounded memory
+entries: deps ## create, list, search and empty a directory of ENTRIES=1000000 files, and check memory use
 	ASHLAR_POSIX_ENTRIES=$(ENTRIES) $(INTEGRATION) -count 1 -timeout 3h -v -run LargeDirectory ./test/integration/posix
 
-applications: ## programs that people run, compared with the local disk while nodes are killed; PROGRAMS='git|nginx' for some
+applications: ## run real applications on mounts while nodes are killed, and compare with a local disk (some: PROGRAMS='git|nginx')
 	scripts/deps.sh applications
 	ASHLAR_APPLICATIONS=all $(INTEGRATION) -count 1 -timeout 1h -parallel 4 -v -run 'TestApplications/^($(PROGRAMS))$$' ./test/integration/applications
 
-fuzz: ## run every fuzz target for FUZZ (default 10s) each
+fuzz: ## run each fuzz target for FUZZ=10s
 	scripts/fuzz.sh $(FUZZ)
 
 deps: ## install the system packages that test-full needs
@@ -142,17 +142,17 @@ check: ## check formatting, go.mod, vet, the builds for macOS and Windows, and t
 	GOOS=windows $(BUILD) build . ./client ./admin ./cmd/ashlar
 	$(BUILD) test ./test/tidy
 
-vulnerabilities: ## look for known holes in dependencies
+vulnerabilities: ## check the dependencies for known vulnerabilities
 	scripts/vulnerabilities.sh
 
 man: build ## write manual pages to docs/man
 	$(ASHLAR) man docs/man
 
-dist: build ## build packages and a container image in dist/; VERSION=1.2.3 is what they are called
+dist: build ## build deb and rpm packages and a container image in dist/ (another version: VERSION=1.2.3)
 	packaging/build.sh $(ASHLAR) dist
 
-packages: dist ## try them: install, upgrade and purge on three machines, run the image, go install
+packages: dist ## test the packages (install, upgrade, purge on three machines), the container image and go install
 	scripts/packages.sh
 
-clean: ## remove what was built; ./run stays
+clean: ## remove the build output, but keep ./run
 	rm -rf $(BIN) dist docs/man

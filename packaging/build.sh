@@ -1,19 +1,16 @@
 #!/usr/bin/env bash
-# Makes packages and a container image of a binary, for the processor that it was built for:
-# packaging/build.sh BINARY DIR. Manual pages and completion come from bin/ashlar, which runs
-# here. VERSION is what they are called, otherwise the last tag with the commits since.
+# Usage: packaging/build.sh BINARY DIR
+#
+# Builds deb and rpm packages and a container image of BINARY, for its CPU architecture, in DIR.
+# Manual pages and shell completion come from bin/ashlar, which must run on this machine.
+# VERSION overrides the version that scripts/version.sh prints.
 set -euo pipefail
 binary=$(realpath "$1")
 mkdir -p "$2"
 dist=$(realpath "$2")
 cd "$(dirname "$0")/.."
 
-if [ -z "${VERSION:-}" ]; then
-	tag=$(git describe --tags --abbrev=0 2>/dev/null) || tag=
-	since=$(git rev-list --count "${tag:+$tag..}HEAD")
-	VERSION=${tag:-0.0.0}
-	[ "$since" = 0 ] || VERSION+=+$since.g$(git rev-parse --short HEAD)
-fi
+VERSION=${VERSION:-$(scripts/version.sh)}
 export VERSION=${VERSION#v} ARCH
 ARCH=$(go version -m "$binary" | sed -n 's/.*GOARCH=//p')
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
@@ -23,8 +20,7 @@ export SOURCE_DATE_EPOCH
 parts=$(mktemp -d)
 trap 'rm -rf "$parts"' EXIT
 cp packaging/* LICENSE "$parts"
-mkdir "$parts/manual"
-git ls-files -z README.md CHANGELOG.md SECURITY.md docs | xargs -0 cp --parents -t "$parts/manual"
+packaging/manual.sh "$parts/manual"
 install -m 755 "$binary" "$parts/ashlar"
 bin/ashlar man "$parts/man" >/dev/null
 gzip -n9 "$parts"/man/*

@@ -9,7 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/cli"
 )
 
-// version is set for a release with go build -ldflags "-X main.version=1.2.3".
+// version identifies the build. The Makefile sets it with -ldflags "-X main.version=...".
 var version string
 
 func main() {

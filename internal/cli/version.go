@@ -1,19 +1,21 @@
 package cli
 
 import (
+	"cmp"
 	"runtime"
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/mod/module"
+	"golang.org/x/mod/semver"
 )
 
-// version is the release that this binary was built as. If it is empty, the binary reports the
-// version of its module, which `go install ...@VERSION` and a build in a checkout record.
-var version = ""
+// releaseNumber is the release that this source tree belongs to. scripts/version.sh reads this
+// line. CONTRIBUTING.md says when to raise the number.
+const releaseNumber = "0.6.0"
 
-// unversioned is what a binary is called that was built from mere files.
-const unversioned = "development"
+// version is the version that the build set with -ldflags, or empty.
+var version = ""
 
 type versionInfo struct {
 	Version string `json:"version"`
@@ -24,8 +26,12 @@ type versionInfo struct {
 func newVersionCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
-		Short: "print the version",
-		Long:  "Prints the version of this binary, the commit it was built from and the Go release.\n\n" + exits(exitOK, exitUsage),
+		Short: "print the version of this binary",
+		Long: `Prints the Ashlar version of this binary, the commit that it was built from, and
+the Go version. In a version such as 0.6.0+1600.g1a2b3c4, the release number is
+0.6.0. The part after the plus sign identifies the build.
+
+` + exits(exitOK, exitUsage),
 		Example: `  ashlar version
   ashlar version -json`,
 		Args: args(0, 0),
@@ -51,22 +57,20 @@ func thisVersion() versionInfo {
 	return versionOf(version, bi)
 }
 
-// versionOf is what a binary was built from: the release that it was said to be, if any, and
-// what Go put into it.
-func versionOf(release string, bi *debug.BuildInfo) versionInfo {
-	v := versionInfo{Version: release, Go: runtime.Version()}
-	if v.Version == "" {
-		v.Version = bi.Main.Version
+// versionOf returns the version and commit of a binary. The version is the first of these that
+// exists: the one set by the build, the module's tag, and releaseNumber.
+func versionOf(built string, bi *debug.BuildInfo) versionInfo {
+	var tag string
+	if semver.IsValid(bi.Main.Version) && !module.IsPseudoVersion(bi.Main.Version) {
+		tag = bi.Main.Version
 	}
-	if v.Version == "" || v.Version == "(devel)" {
-		v.Version = unversioned
-	}
+	v := versionInfo{Version: cmp.Or(built, tag, releaseNumber), Go: runtime.Version()}
 	for _, s := range bi.Settings {
 		if s.Key == "vcs.revision" {
 			v.Commit = s.Value
 		}
 	}
-	if v.Commit == "" { // a module has no repository around it; if it has no release either, its version names the commit
+	if v.Commit == "" { // `go install` has no repository, but a pseudo-version names the commit
 		v.Commit, _ = module.PseudoVersionRev(bi.Main.Version)
 	}
 	return v

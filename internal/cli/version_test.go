@@ -1,8 +1,12 @@
 package cli
 
 import (
+	"os"
+	"os/exec"
+	"regexp"
 	"runtime"
 	"runtime/debug"
+	"strings"
 	"testing"
 )
 
@@ -17,13 +21,39 @@ func TestVersionIsWhatWasBuilt(t *testing.T) {
 		{"1.2.3", "(devel)", nil, versionInfo{Version: "1.2.3"}},
 		{"1.2.3", "v0.0.0-20261224055100-" + commit, inCheckout, versionInfo{Version: "1.2.3", Commit: commit + "0000"}},
 		{"", "v0.5.0", nil, versionInfo{Version: "v0.5.0"}},
-		{"", "v0.0.0-20261224055100-" + commit, nil, versionInfo{Version: "v0.0.0-20261224055100-" + commit, Commit: commit}},
-		{"", "(devel)", nil, versionInfo{Version: "development"}},
-		{"", "", nil, versionInfo{Version: "development"}},
+		{"", "v0.0.0-20261224055100-" + commit, nil, versionInfo{Version: releaseNumber, Commit: commit}},
+		{"", "v0.0.0-20261224055100-" + commit + "+dirty", inCheckout, versionInfo{Version: releaseNumber, Commit: commit + "0000"}},
+		{"", "(devel)", nil, versionInfo{Version: releaseNumber}},
+		{"", "", nil, versionInfo{Version: releaseNumber}},
 	} {
 		c.want.Go = runtime.Version()
 		if got := versionOf(c.release, &debug.BuildInfo{Main: debug.Module{Version: c.module}, Settings: c.settings}); got != c.want {
 			t.Errorf("release %q, module %q: %+v, want %+v", c.release, c.module, got, c.want)
 		}
+	}
+}
+
+func TestDocumentsHaveTheReleaseNumber(t *testing.T) {
+	for file, newest := range map[string]*regexp.Regexp{
+		"../../CHANGELOG.md":               regexp.MustCompile(`(?m)^## (\d+\.\d+\.\d+)`),
+		"../../docs/operations/upgrade.md": regexp.MustCompile(`(?m)^\| (\d+\.\d+\.\d+) \|`),
+	} {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if m := newest.FindSubmatch(text); m == nil || string(m[1]) != releaseNumber {
+			t.Errorf("%s: the first release listed is %q, want %s", file, m, releaseNumber)
+		}
+	}
+}
+
+func TestBuildsAndPackagesHaveTheReleaseNumber(t *testing.T) {
+	out, err := exec.CommandContext(t.Context(), "sh", "../../scripts/version.sh").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if number, _, _ := strings.Cut(strings.TrimSpace(string(out)), "+"); number != releaseNumber {
+		t.Errorf("scripts/version.sh prints %q, want release %s", out, releaseNumber)
 	}
 }

@@ -88,7 +88,7 @@ func apart(t *testing.T) (dir string, ok bool) {
 	return dir, false
 }
 
-// TestPackages follows the README on machines that have nothing else.
+// TestPackages follows docs/operations/install.md on machines that have nothing else.
 func TestPackages(t *testing.T) {
 	dist(t)
 	dir, ok := apart(t)
@@ -133,6 +133,7 @@ func testDeb(t *testing.T, dir string) {
 
 	n1.sh("systemd-analyze verify --man=no ashlar.service")
 	n1.sh("test -s /usr/share/man/man1/ashlar.1.gz; test -s /usr/share/man/man8/mount.ashlar.8.gz; test -s /usr/share/doc/ashlar/docs/operations/install.md")
+	n1.sh("cd /usr/share/doc/ashlar; test ! -e docs/internals; grep -q '(https://.*/docs/internals/' docs/README.md")
 	n1.sh("cd /usr/share/ashlar/monitoring && ashlar monitoring print rules | cmp - ashlar-rules.yml && ashlar monitoring print grafana | cmp - grafana.json")
 	n1.sh("bash -c '. /usr/share/bash-completion/completions/ashlar; complete -p ashlar'")
 	n1.sh(`echo "/etc/ashlar/client.toml:main  /mnt/main  ashlar  _netdev  0 0" >>/etc/fstab
