@@ -5,9 +5,9 @@ version_schema: none
 release: "1"
 maintainer: Ashlar maintainers <ashlarfs@users.noreply.github.com>
 description: |
-  Commands of tgt for Ashlar
-  tgtadm and tgt-admin, as scripts and people know them, for the iSCSI targets
-  of an Ashlar cluster.
+  tgt-compatible commands for Ashlar
+  Provides tgtadm and tgt-admin, so that existing scripts and targets.conf files
+  can manage the iSCSI targets of an Ashlar cluster.
 homepage: https://github.com/ashlarfs/ashlar
 license: Apache-2.0
 section: admin

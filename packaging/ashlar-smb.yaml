@@ -5,9 +5,10 @@ version_schema: none
 release: "1"
 maintainer: Ashlar maintainers <ashlarfs@users.noreply.github.com>
 description: |
-  Samba and CTDB for a gateway of Ashlar
-  What a gateway needs to serve SMB. It runs Samba, CTDB and winbind by itself,
-  so their own services are stopped and masked while this is installed.
+  Samba and CTDB for an Ashlar gateway
+  Installs the programs that a gateway needs to serve SMB. The gateway starts
+  Samba, CTDB and winbind itself, so this package stops and masks their systemd
+  units for as long as it is installed.
 homepage: https://github.com/ashlarfs/ashlar
 license: Apache-2.0
 section: admin

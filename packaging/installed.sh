@@ -1,11 +1,11 @@
 #!/bin/sh
-# After installation and upgrade. Nothing is started or restarted: a node has to be configured
-# first, and upgraded while the others suffice.
+# Runs after installation and upgrade. It never starts or restarts the node: a new node has no
+# configuration yet, and the administrator restarts upgraded nodes one at a time.
 set -e
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
 	if systemctl --quiet is-active ashlar.service; then
-		echo "ashlar: the node goes on with what it was started with, until: systemctl restart ashlar"
-		echo "ashlar: one node at a time, when \`ashlar status\` says ok"
+		echo "ashlar: the node still runs the previous version. To use the new version, run: systemctl restart ashlar"
+		echo "ashlar: restart one node at a time, and only while \`ashlar status\` reports ok"
 	fi
 fi

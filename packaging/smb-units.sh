@@ -12,7 +12,7 @@ for unit in $units; do
 		if [ -d /run/systemd/system ] && systemctl --quiet is-active "$unit.service"; then
 			systemctl stop "$unit.service"
 		fi
-		systemctl mask "$unit.service" || echo "ashlar-smb: see to it that $unit.service does not start"
+		systemctl mask "$unit.service" || echo "ashlar-smb: cannot mask $unit.service. Make sure that it does not start, because the gateway runs Samba itself"
 		;;
 	remove | 0) systemctl unmask "$unit.service" ;;
 	esac

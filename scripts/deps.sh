@@ -63,7 +63,7 @@ peers)
 	[ -e /usr/include/iscsi/iscsi.h ] || need+=(libiscsi-dev)
 	;;
 *)
-	echo "deps: no set of packages $1; there are guests, applications, domain, packages and peers" >&2
+	echo "deps: unknown package set $1. Use guests, applications, domain, packages or peers" >&2
 	exit 2
 	;;
 esac
@@ -97,7 +97,7 @@ command -v smbtorture >/dev/null || need+=(samba-testsuite)
 [ ${#need[@]} -eq 0 ] && [ ${#unpack[@]} -eq 0 ] && exit 0
 
 if ! command -v apt-get >/dev/null; then
-	echo "deps: please install: ${need[*]} ${unpack[*]}" >&2
+	echo "deps: cannot install packages without apt-get. Install the equivalents of these Debian packages: ${need[*]} ${unpack[*]}" >&2
 	exit 1
 fi
 sudo=""

@@ -51,7 +51,7 @@ if [ -e "$dir/root" ]; then
 	echo "$dir"
 	exit 0
 fi
-echo "guest: building the machine for test/integration/guests in $dir" >&2
+echo "guest: building the virtual machine for test/integration/guests in $dir" >&2
 find "$cache" -maxdepth 1 -name 'guest-*' -mtime +7 -exec rm -rf {} +
 
 tmp=$(mktemp -d "$cache/building.XXXXXX")

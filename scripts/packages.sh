@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tries what make dist has made: packages on three machines without anything else, as the README
-# says, an upgrade from the first release, the container image, and go install. It needs root.
+# Tests the output of make dist: installation on three empty machines, an upgrade from 0.1.0, the
+# container image, and go install. It needs root.
 #
 # The machines have the release of Debian or Ubuntu that runs here. That and the first release
 # of Ashlar are kept in ASHLAR_CACHE, otherwise ~/.cache/ashlar.
@@ -16,7 +16,7 @@ if [ ! -e "$system" ]; then
 	mkdir -p "$cache"
 	rm -rf "$system.new"
 	mirror=$(apt-get indextargets --format '$(RELEASE) $(REPO_URI)' 'Created-By: Packages' | sed -n "s/^$release \(http.*\)/\1/p" | sort -u | head -1)
-	echo "packages: making a system of $release in $system"
+	echo "packages: creating a minimal $release system in $system"
 	debootstrap --variant=minbase --include=$with "$release" "$system.new" $mirror >"$cache/debootstrap.log" ||
 		{ cat "$cache/debootstrap.log" >&2; exit 1; }
 	mv "$system.new" "$system"

@@ -25,7 +25,7 @@ case " $* " in
 	declare -A o=([seed]='' [dir]='' [schedule]='' [log]='' [events]='' [with]='' [without]='')
 	while [ $# -gt 0 ]; do
 		name=${1#-}
-		[ -v "o[$name]" ] && [ $# -gt 1 ] || { echo "sim.sh: with -seed there are -log, -events, -schedule, -dir, -with and -without, each with a value" >&2; exit 2; }
+		[ -v "o[$name]" ] && [ $# -gt 1 ] || { echo "sim.sh: cannot use $1 here. With -seed, the flags are -log, -events, -schedule, -dir, -with and -without, and each needs a value" >&2; exit 2; }
 		o[$name]=$2
 		shift 2
 	done

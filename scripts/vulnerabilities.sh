@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Looks for known holes in what the binary is made of: govulncheck, and where its database
-# cannot be had (GOVULNDB is another address of it) the modules of which there is a later version.
+# Checks the dependencies for known vulnerabilities with govulncheck. GOVULNDB overrides the address
+# of its database. If the database is unreachable, this lists the outdated modules instead.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -11,7 +11,7 @@ GOBIN=$bin go install "golang.org/x/vuln/cmd/govulncheck@$version"
 status=0
 "$bin/govulncheck" -db "${GOVULNDB:-https://vuln.go.dev}" ./... || status=$?
 case $status in
-0 | 3) exit "$status" ;; # 3: there are holes
+0 | 3) exit "$status" ;; # 3: vulnerabilities were found
 esac
-echo "vulnerabilities: govulncheck cannot tell; these modules have a later version:"
+echo "vulnerabilities: govulncheck failed, so nothing was checked. These modules have a newer version:"
 go list -m -u -f '{{if and .Update (not .Indirect)}}{{.Path}} {{.Version}}, latest {{.Update.Version}}{{end}}' all
