@@ -137,9 +137,9 @@ func TestConsoleReadsOnlyWhatCameWithTheForm(t *testing.T) {
 	refused(console.Call{Name: "alert add webhook", Args: []string{"https://127.0.0.1/"}, Flags: map[string][]string{"ca-file": {own}}}, "has not come with the form")
 	for _, name := range []string{"target apply", "target import"} {
 		for text, want := range map[string]string{
-			"include " + own:         "on a terminal",
-			"IncludeOptional " + own: "on a terminal",
-			"<target iqn.2026-01.test:a>\nbacking-store " + own + "\n</target>":        "on a terminal",
+			"include " + own:         "in a terminal",
+			"IncludeOptional " + own: "in a terminal",
+			"<target iqn.2026-01.test:a>\nbacking-store " + own + "\n</target>":        "in a terminal",
 			"<target iqn.2026-01.test:a>\nincominguser bob\n" + secret + "\n</target>": "t.conf:3: option ***",
 			"<target iqn.2026-01.test:a> incominguser bob " + secret + "\n</target>":   "incominguser bob ***",
 		} {

@@ -22,7 +22,7 @@ const (
 func Await(ctx context.Context, c *admin.Conn, addr netip.Addr, home string) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
-	why := "no gateway has it yet"
+	why := "no gateway holds the address yet"
 	for {
 		all, err := List(ctx, c)
 		if err != nil && ctx.Err() == nil {
@@ -36,15 +36,15 @@ func Await(ctx context.Context, c *admin.Conn, addr netip.Addr, home string) (St
 				return a, nil
 			}
 			if why = a.Why; a.Stuck {
-				return Status{}, cmderr.Hintf(ashlar.E("address", ashlar.NotReady, addr.String(), errors.New("no gateway can have it: "+why)),
-					"it comes by itself as soon as one can; `ashlar address remove %s` gives it up", addr)
+				return Status{}, cmderr.Hintf(ashlar.E("address", ashlar.NotReady, addr.String(), errors.New("no gateway can take the address: "+why)),
+					"the address stays configured and comes up as soon as a gateway can take it; to remove it, run `ashlar address remove %s`", addr)
 			}
 		}
 		select {
 		case <-time.After(awaitPoll):
 		case <-ctx.Done():
 			return Status{}, cmderr.Hintf(ashlar.E("address", ashlar.Timeout, addr.String(), errors.New(why)),
-				"it will be there as soon as that can be; `ashlar address list` shows what is in the way")
+				"the gateways keep trying; run `ashlar address list` to see why the address has not arrived")
 		}
 	}
 }

@@ -85,7 +85,7 @@ func (r *roll) write(ctx context.Context, now []state.AddressClient) {
 
 func (r *roll) complain(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
-		r.conf.Logger.Warn("who comes by an address may notice late that it moves", "address", r.a.Net, "err", err)
+		r.conf.Logger.Warn("cannot track or reset the client connections of a floating address; clients may be slow to notice a failover", "address", r.a.Net, "err", err)
 	}
 }
 

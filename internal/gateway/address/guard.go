@@ -58,7 +58,7 @@ type heldSocket struct {
 
 // errGuard is of a guard that would start another: a program that does not ask IsGuard first
 // would do so for ever.
-var errGuard = errors.New("the guard of addresses was started by a program that does not run it")
+var errGuard = errors.New("cannot start the floating address watchdog: this program does not call address.IsGuard at startup")
 
 // start starts the process, unless it runs. mu must be held.
 func (g *guard) start() error {
@@ -250,7 +250,7 @@ func (w *ward) note(words []string, control []byte) error {
 			_ = unix.Close(fd) // it is gone whatever this says
 		}
 	default:
-		return fmt.Errorf("guard was told %q", words)
+		return fmt.Errorf("the floating address watchdog received the unknown command %q", words)
 	}
 	return nil
 }

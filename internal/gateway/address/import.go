@@ -42,7 +42,7 @@ const ImportMax = 1 << 20
 // decode returns the text of a file, whatever editor saved it.
 func decode(file string) (string, error) {
 	if len(file) > ImportMax {
-		return "", ashlar.E("import", ashlar.TooBig, "", errors.New("no configuration has more than 1 MiB"))
+		return "", ashlar.E("import", ashlar.TooBig, "", errors.New("the file is larger than 1 MiB, the limit for an imported configuration"))
 	}
 	text, _, err := transform.String(unicode.BOMOverride(transform.Nop), file)
 	if err != nil {
@@ -69,9 +69,9 @@ func Import(file string) (*Imported, error) {
 	if len(in.Addresses) > 0 {
 		return in, nil
 	}
-	why := "no address is in it"
+	why := "the file contains no floating address"
 	if slices.ContainsFunc(words, includes) {
-		why += ": import the files that it includes"
+		why += "; includes are not followed, so import each included file separately"
 	}
 	return nil, ashlar.E("import", ashlar.Invalid, "", errors.New(why))
 }
@@ -100,18 +100,18 @@ func (in *Imported) add(line int, addr, interfaces string) (netip.Addr, error) {
 	}
 	name, others, more := strings.Cut(interfaces, ",")
 	if !InterfaceRE.MatchString(name) {
-		return netip.Addr{}, badLine(line, fmt.Errorf("%s is on no interface: %q", addr, name))
+		return netip.Addr{}, badLine(line, fmt.Errorf("address %s has the invalid interface name %q", addr, name))
 	}
 	if more {
-		in.leave(line, "%s is on %s, not on %s", n, name, others)
+		in.leave(line, "%s uses only its first interface, %s; ignoring %s", n, name, others)
 	}
 	a := admin.Address{Net: n, Interface: name}
 	switch i := slices.IndexFunc(in.Addresses, func(o admin.Address) bool { return o.Net.Addr() == n.Addr() }); {
 	case i >= 0 && in.Addresses[i] != a:
-		in.leave(line, "%s on %s: an earlier line has it as %s on %s", n, name, in.Addresses[i].Net, in.Addresses[i].Interface)
+		in.leave(line, "%s on %s is skipped: an earlier line defines it as %s on %s", n, name, in.Addresses[i].Net, in.Addresses[i].Interface)
 	case i >= 0:
 	case len(in.Addresses) == admin.AddressesMax:
-		return netip.Addr{}, badLine(line, fmt.Errorf("there may be %d floating addresses", admin.AddressesMax))
+		return netip.Addr{}, badLine(line, fmt.Errorf("too many floating addresses: the limit is %d", admin.AddressesMax))
 	default:
 		in.Addresses = append(in.Addresses, a)
 	}
@@ -133,7 +133,7 @@ func (in *Imported) ctdb(text string) error {
 				return err
 			}
 		default:
-			return badLine(i+1, errors.New("want ADDRESS/LENGTH INTERFACE"))
+			return badLine(i+1, errors.New("expected ADDRESS/LENGTH INTERFACE, for example 192.0.2.100/24 eth0"))
 		}
 	}
 	return nil

@@ -44,13 +44,13 @@ func (in *Imported) keepalived(words []token) error {
 	for _, w := range words {
 		switch m := definitionRE.FindStringSubmatch(w.text); {
 		case w.text == `\`:
-			return badLine(w.line, errors.New("a parameter of several lines is not read: write it out where it is used"))
+			return badLine(w.line, errors.New("multi-line parameters are not supported: replace each use of the parameter with its text"))
 		case m != nil:
 			k.parameters[m[1]] = true
 		case includes(w):
-			k.leave(w.line, "%s: import those files, too", w.text)
+			k.leave(w.line, "%s is not followed: import the included files separately", w.text)
 		case conditional(w):
-			k.leave(w.line, "%s: what is for some machines only is not read", w.text)
+			k.leave(w.line, "%s: conditional lines, which apply to some machines only, are not imported", w.text)
 		}
 	}
 	for _, s := range named(all, "vrrp_instance") {
@@ -77,7 +77,7 @@ func (in *Imported) keepalived(words []token) error {
 func (k *keepalived) strange(s *statement) {
 	switch w := s.words[0]; {
 	case w.text == "smtp_alert":
-		k.leave(w.line, "smtp_alert: `ashlar alert import` takes over mail")
+		k.leave(w.line, "smtp_alert: run `ashlar alert import` to import the mail settings")
 	case !includes(w) && !conditional(w):
 		k.leave(w.line, "%s", w.text)
 	}
@@ -86,7 +86,7 @@ func (k *keepalived) strange(s *statement) {
 // addresses adds those of a vrrp_instance.
 func (k *keepalived) addresses(instance *statement) error {
 	if all := named(instance.block, "no_accept"); len(all) > 0 {
-		return badLine(all[0].line(), errors.New("no_accept keeps clients away from these addresses, and gateways would serve at them: remove the line if they may"))
+		return badLine(all[0].line(), errors.New("no_accept blocks traffic to these addresses, but gateways would serve clients on them: remove the line if that is acceptable"))
 	}
 	device := after("interface", named(instance.block, "interface")...).text
 	for _, s := range within(instance.block, "virtual_ipaddress", "virtual_ipaddress_excluded") {
@@ -94,7 +94,7 @@ func (k *keepalived) addresses(instance *statement) error {
 			continue
 		}
 		if a, err := ParseAddr(s.word(0)); err == nil && a.IsLinkLocalUnicast() { // VRRP wants the first of IPv6 to be one
-			k.leave(s.line(), "%s: an address of one link does not float", a)
+			k.leave(s.line(), "%s: a link-local address cannot be a floating address", a)
 			continue
 		}
 		addr, err := k.add(s.line(), s.word(0), cmp.Or(after("dev", s).text, device))
@@ -108,7 +108,7 @@ func (k *keepalived) addresses(instance *statement) error {
 
 // group reads a vrrp_sync_group.
 func (k *keepalived) group(s *statement) {
-	k.leave(s.line(), "vrrp_sync_group: each address moves by itself")
+	k.leave(s.line(), "vrrp_sync_group: addresses are not grouped, so each one fails over separately")
 	var first netip.Addr
 	for _, members := range append(within(s.block, "group"), s.block...) { // old files have no block for them
 		for _, name := range members.texts() {
@@ -140,7 +140,7 @@ func (k *keepalived) block(outer *statement, kind string, first netip.Addr) {
 			k.strange(s)
 		case when == "" || len(s.words) < 2:
 		case !first.IsValid():
-			k.leave(s.line(), "%s: it goes with no address", s.word(0))
+			k.leave(s.line(), "%s is skipped: its instance or group has no imported address", s.word(0))
 		case k.runs(s.words[1], s.word(2)):
 			command := shell(s.word(1))
 			if s.word(0) == "notify" { // the last argument is a priority: all gateways have the default
@@ -159,7 +159,7 @@ func (k *keepalived) checks(all []*statement) {
 		known[s.word(1)] = true
 		track, command := k.tracks[s.word(1)], after("script", named(s.block, "script")...)
 		if track == nil {
-			k.leave(s.line(), "vrrp_script %s: no track_script of this file names it", s.word(1))
+			k.leave(s.line(), "vrrp_script %s is skipped: no track_script in this file uses it", s.word(1))
 		}
 		if track == nil || command.text == "" || !k.runs(command, after("user", s.block...).text) {
 			continue
@@ -172,7 +172,7 @@ func (k *keepalived) checks(all []*statement) {
 			how = "! "
 		}
 		if w := after("weight", weights...); w.text != "" && w.text != "0" {
-			k.leave(w.line, "weight %s: a check that fails keeps addresses away, also if it fails everywhere", w.text)
+			k.leave(w.line, "weight %s is ignored: a gateway that fails this check holds no address, even if the check fails on all gateways", w.text)
 		}
 		k.program(command.line, checksDir, how+shell(command.text))
 	}
@@ -190,11 +190,11 @@ func (k *keepalived) checks(all []*statement) {
 func (k *keepalived) runs(command token, user string) bool {
 	switch user = cmp.Or(user, k.user, "root"); {
 	case user != "root":
-		k.leave(command.line, "a program that runs as %s is not written", user)
+		k.leave(command.line, "the script is not imported because it runs as user %s, and here it would run as the node's user", user)
 	case strings.ContainsFunc(strings.ReplaceAll(command.text, "\t", " "), unicode.IsControl):
 		k.leave(command.line, "%q", command.text)
 	case slices.ContainsFunc(parameterRE.FindAllStringSubmatch(command.text, -1), func(m []string) bool { return k.parameters[m[1]] }):
-		k.leave(command.line, "a program with a parameter of keepalived's is not written")
+		k.leave(command.line, "the script is not imported because it uses a keepalived parameter ($NAME)")
 	default:
 		return true
 	}
@@ -203,7 +203,7 @@ func (k *keepalived) runs(command token, user string) bool {
 
 func (k *keepalived) program(line int, dir, text string) {
 	name := filepath.Join(dir, fmt.Sprintf("keepalived-%d", line))
-	k.Programs = append(k.Programs, Program{name, fmt.Sprintf("#!/bin/sh\n# As line %d of keepalived.conf has it.\n%s\n", line, text)})
+	k.Programs = append(k.Programs, Program{name, fmt.Sprintf("#!/bin/sh\n# Imported from line %d of keepalived.conf.\n%s\n", line, text)})
 }
 
 // shell has a command run by a shell of its own: it may be a list, or no command at all. Many were written

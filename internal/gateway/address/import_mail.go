@@ -40,7 +40,7 @@ func ImportMail(file string) (*ImportedMail, error) {
 		in.statement(s)
 	}
 	if len(in.To) == 0 || in.Server == "" {
-		return nil, ashlar.E("import", ashlar.Invalid, "", errors.New("it has no global_defs with notification_email and smtp_server; files that it includes are not read"))
+		return nil, ashlar.E("import", ashlar.Invalid, "", errors.New("the file has no global_defs block with notification_email and smtp_server (included files are not read)"))
 	}
 	return in, nil
 }

@@ -11,9 +11,9 @@ var mailImports = map[string]string{
 		" smtp_server 2001:db8::1 2525\r\n smtp_helo_name lb\r\n smtp_connect_timeout 30\r\n}\r\n": "{[a@x C D <c@x>] k@x lb [2001:db8::1]:2525 [line 11: smtp_connect_timeout]}",
 	"global_defs { notification_email { a@x b@x } smtp_server m }\nother { smtp_server n }\ninclude more": "{[a@x b@x]   m:25 [line 3: include]}",
 
-	"global_defs { smtp_server m }": "no global_defs with notification_email",
-	"global_defs {":                 "not closed",
-	"}":                             "} without {",
+	"global_defs { smtp_server m }": "no global_defs block with notification_email",
+	"global_defs {":                 "no closing }",
+	"}":                             "no block is open",
 }
 
 func TestImportMail(t *testing.T) {

@@ -84,37 +84,38 @@ vrrp_instance VI_6 {
 `
 
 func TestAddressesOfOthersAreImported(t *testing.T) {
+	const asNobody = "the script is not imported because it runs as user nobody, and here it would run as the node's user"
 	var many strings.Builder
 	for i := range admin.AddressesMax + 1 {
 		fmt.Fprintf(&many, "2001:db8::1:%x/64 eth0\n", i)
 	}
 	for text, want := range map[string]string{
-		publicAddresses: "192.0.2.100/24 eth0, 2001:db8::100/64 eth0; line 4: 2001:db8::100/64 is on eth0, not on eth1",
+		publicAddresses: "192.0.2.100/24 eth0, 2001:db8::100/64 eth0; line 4: 2001:db8::100/64 uses only its first interface, eth0; ignoring eth1",
 		keepalivedConf: "192.0.2.61/24 ens192, 192.0.2.62/24 ens224, 192.0.2.63/32 ens192; " +
 			"address.d/keepalived-18 sh -c '/etc/keepalived/master.sh' || :, address.d/keepalived-19 sh -c '/etc/keepalived/fault.sh' || :, " +
 			"checks.d/keepalived-5 exec sh -c '/usr/local/bin/check -q'",
 		keepalivedUsers: "192.0.2.61/24 eth0; line 11: static_ipaddress, line 20: virtual_routes, " +
-			"line 26: a program that runs as nobody is not written, line 3: a program that runs as nobody is not written, " +
-			"line 9: weight -20: a check that fails keeps addresses away, also if it fails everywhere, " +
+			"line 26: " + asNobody + ", line 3: " + asNobody + ", " +
+			"line 9: weight -20 is ignored: a gateway that fails this check holds no address, even if the check fails on all gateways, " +
 			"address.d/keepalived-27 sh -c '/bin/n' || :, checks.d/keepalived-8 exec sh -c '/bin/b'",
 		"global_defs {\nscript_user nobody\n}\n" + keepalivedConf: "192.0.2.61/24 ens192, 192.0.2.62/24 ens224, 192.0.2.63/32 ens192; " +
-			"line 21: a program that runs as nobody is not written, line 22: a program that runs as nobody is not written, " +
-			"line 8: a program that runs as nobody is not written",
-		keepalivedMachines: "2001:db8::1/64 eth0; line 2: include: import those files, too, line 6: @a: what is for some machines only is not read, " +
-			"line 8: fe80::1: an address of one link does not float, line 1: $DIR=/opt, line 11: a program with a parameter of keepalived's is not written, " +
-			"line 3: vrrp_script unused: no track_script of this file names it, line 12: elsewhere",
-		"# {site}\r192.0.2.1/24 eth0\r192.0.2.1/24 eth1\r\x1a":                                 "192.0.2.1/24 eth0; line 3: 192.0.2.1/24 on eth1: an earlier line has it as 192.0.2.1/24 on eth0",
+			"line 21: " + asNobody + ", line 22: " + asNobody + ", " +
+			"line 8: " + asNobody,
+		keepalivedMachines: "2001:db8::1/64 eth0; line 2: include is not followed: import the included files separately, line 6: @a: conditional lines, which apply to some machines only, are not imported, " +
+			"line 8: fe80::1: a link-local address cannot be a floating address, line 1: $DIR=/opt, line 11: the script is not imported because it uses a keepalived parameter ($NAME), " +
+			"line 3: vrrp_script unused is skipped: no track_script in this file uses it, line 12: elsewhere",
+		"# {site}\r192.0.2.1/24 eth0\r192.0.2.1/24 eth1\r\x1a":                                 "192.0.2.1/24 eth0; line 3: 192.0.2.1/24 on eth1 is skipped: an earlier line defines it as 192.0.2.1/24 on eth0",
 		"\xff\xfe" + strings.Join(strings.Split("192.0.2.1/24 eth0\r\n", ""), "\x00") + "\x00": "192.0.2.1/24 eth0; ",
-		many.String():                           "! there may be 800",
-		"include /etc/keepalived/conf.d/*.conf": "! import the files that it includes",
-		"$I= \\\nvrrp_instance a { \\\n}":       "! a parameter of several lines",
-		"192.0.2.100/24":                        "! want ADDRESS/LENGTH INTERFACE",
+		many.String():                           "! the limit is 800",
+		"include /etc/keepalived/conf.d/*.conf": "! import each included file",
+		"$I= \\\nvrrp_instance a { \\\n}":       "! multi-line parameters",
+		"192.0.2.100/24":                        "! expected ADDRESS/LENGTH INTERFACE",
 		"\n192.0.2.300/24 eth0":                 "! line 2",
-		"vrrp_instance a {\nno_accept\n}":       "! no_accept keeps clients away",
-		"# nothing":                             "! no address is in it",
-		"vrrp_instance a { virtual_ipaddress {": "! a { is not closed",
-		"}":                                     "! } without {",
-		"vrrp_instance a { virtual_ipaddress { 192.0.2.1/24 } }": "! is on no interface",
+		"vrrp_instance a {\nno_accept\n}":       "! no_accept blocks traffic",
+		"# nothing":                             "! contains no floating address",
+		"vrrp_instance a { virtual_ipaddress {": "! has no closing }",
+		"}":                                     "! no block is open",
+		"vrrp_instance a { virtual_ipaddress { 192.0.2.1/24 } }": "! invalid interface name",
 	} {
 		in, err := Import(text)
 		if why, bad := strings.CutPrefix(want, "! "); bad {

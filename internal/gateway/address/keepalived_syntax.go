@@ -99,11 +99,11 @@ func statements(words []token) ([]*statement, error) {
 		outer := open[len(open)-1]
 		switch {
 		case w.text == "{" && now == nil:
-			return nil, badLine(w.line, errors.New("{ without a word before it"))
+			return nil, badLine(w.line, errors.New("expected a keyword before {"))
 		case w.text == "{":
 			open, now = append(open, now), nil
 		case w.text == "}" && len(open) == 1:
-			return nil, badLine(w.line, errors.New("} without {"))
+			return nil, badLine(w.line, errors.New("unexpected }: no block is open"))
 		case w.text == "}":
 			open, now = open[:len(open)-1], nil
 		case now == nil || w.first:
@@ -114,7 +114,7 @@ func statements(words []token) ([]*statement, error) {
 		}
 	}
 	if len(open) > 1 {
-		return nil, badLine(open[len(open)-1].line(), errors.New("a { is not closed"))
+		return nil, badLine(open[len(open)-1].line(), errors.New("the block that starts here has no closing }"))
 	}
 	return open[0].block, nil
 }

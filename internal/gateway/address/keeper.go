@@ -49,7 +49,7 @@ func (k *keeper) run(ctx context.Context) error {
 		if added {
 			nudge(adds)
 			k.set(&k.a, true)
-			k.conf.Logger.Info("address is here", "address", k.a.Net, "interface", k.a.Interface)
+			k.conf.Logger.Info("floating address acquired", "address", k.a.Net, "interface", k.a.Interface)
 		}
 		if added && taken { // calls that came while it was not Local may never be answered
 			k.guard.each(k.a.Net.Addr(), disconnect)
@@ -58,7 +58,7 @@ func (k *keeper) run(ctx context.Context) error {
 			taken = true
 			tasks.Go(func() {
 				if err := k.hook(ctx, "taken", &k.a); err != nil && ctx.Err() == nil {
-					k.conf.Logger.Warn("a program was told that an address is taken", "err", err)
+					k.conf.Logger.Warn("an address.d hook failed for the event `taken`; the gateway keeps the floating address", "err", err)
 				}
 			})
 		}
@@ -87,7 +87,7 @@ func (k *keeper) announce(ctx context.Context, added <-chan struct{}, announced 
 			continue
 		}
 		if err := k.machine.Announce(&k.a); err != nil {
-			k.conf.Logger.Warn("address is not announced", "address", k.a.Net, "err", err)
+			k.conf.Logger.Warn("cannot announce a floating address on the network; clients may still send to the previous gateway", "address", k.a.Net, "err", err)
 		}
 		nudge(announced)
 		next := announceApart
@@ -144,7 +144,7 @@ func (k *keeper) release() {
 		k.roll.complain(ctx, k.machine.Reset(&k.a))
 	}
 	if err := k.machine.Drop(&k.a); err != nil {
-		k.conf.Logger.Warn("address is removed by its lifetime", "address", k.a.Net, "err", err)
+		k.conf.Logger.Warn("cannot remove a floating address from its interface; waiting for the address to expire", "address", k.a.Net, "err", err)
 		pause(context.Background(), time.Until(k.until)+removedAfter)
 	}
 	now, err := k.machine.Clients(&k.a)

@@ -112,7 +112,7 @@ func unable(a *admin.Address, there []netlink.Addr, routes []netlink.Route) stri
 	i, err := net.InterfaceByName(a.Interface)
 	switch {
 	case err != nil:
-		return "it has no interface " + a.Interface
+		return "there is no interface " + a.Interface
 	case i.Flags&net.FlagUp == 0:
 		return a.Interface + " is down"
 	case i.Flags&net.FlagRunning == 0:
@@ -121,7 +121,7 @@ func unable(a *admin.Address, there []netlink.Addr, routes []netlink.Route) stri
 	addr := a.Net.Addr().AsSlice()
 	for i := range there {
 		if there[i].IP.Equal(addr) && !floats(&there[i]) {
-			return a.Net.Addr().String() + " is part of its own configuration: take it out of that"
+			return a.Net.Addr().String() + " is configured as a static address: remove it from the machine's network configuration"
 		}
 	}
 	if a.Routed {
@@ -134,7 +134,7 @@ func unable(a *admin.Address, there []netlink.Addr, routes []netlink.Route) stri
 			}
 		}
 	}
-	return fmt.Sprintf("%s has no address of %s", a.Interface, a.Net.Masked())
+	return fmt.Sprintf("%s has no address in the network %s", a.Interface, a.Net.Masked())
 }
 
 // Vacant implements Machine.
@@ -160,7 +160,7 @@ func (k *kernel) Vacant(a *admin.Address, enough func() bool) (other string, err
 // Keep implements Machine.
 func (k *kernel) Keep(a *admin.Address, seconds int) error {
 	if err := k.guard.tell(a, true); err != nil {
-		k.log.Warn("an address stays for seconds if this process is killed", "address", a.Net, "err", err)
+		k.log.Warn("cannot register a floating address with the watchdog; if this process is killed, failover takes a few seconds longer", "address", a.Net, "err", err)
 	}
 	l, err := netlink.LinkByName(a.Interface)
 	if err != nil {
@@ -177,7 +177,7 @@ func (k *kernel) Drop(a *admin.Address) error {
 		return err
 	}
 	if err := k.guard.tell(a, false); err != nil { // the address is gone all the same
-		k.log.Warn("guard of addresses", "address", a.Net, "err", err)
+		k.log.Warn("cannot notify the watchdog that a floating address was removed", "address", a.Net, "err", err)
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func (k *kernel) Announce(a *admin.Address) error {
 			return l.Tell()
 		}
 	}
-	return errors.New("it is not there")
+	return errors.New("the address is not on the interface")
 }
 
 // discard closes a link without waiting the tens of milliseconds that the kernel takes for that.

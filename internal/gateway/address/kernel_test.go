@@ -242,7 +242,7 @@ func TestAnAddressGoesFromKernelToKernel(t *testing.T) {
 		inside(t, ns[1], func() error { return errors.Join(k.Drop(a), k.Drop(a), listener.Close()) })
 	}
 	for text, want := range map[string]string{
-		"198.51.100.1/24 eth0": "part of its own configuration", "203.0.113.1/24 eth0": "eth0 has no address of 203.0.113.0/24",
+		"198.51.100.1/24 eth0": "configured as a static address", "203.0.113.1/24 eth0": "eth0 has no address in the network 203.0.113.0/24",
 		"198.51.100.9/24 eth7": "no interface eth7",
 	} {
 		addr, on, _ := strings.Cut(text, " ")

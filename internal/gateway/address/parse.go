@@ -16,7 +16,7 @@ func ParseAddr(s string) (netip.Addr, error) {
 	host, _, _ := strings.Cut(strings.Trim(strings.TrimSpace(s), "[]"), "/")
 	a, err := netip.ParseAddr(host)
 	if err != nil || a.Zone() != "" {
-		return a, invalid(s, "want an address such as 192.0.2.100 or 2001:db8::100")
+		return a, invalid(s, "expected an IP address such as 192.0.2.100 or 2001:db8::100")
 	}
 	return a.Unmap(), nil
 }
@@ -30,13 +30,13 @@ func Parse(s string) (netip.Prefix, error) {
 	}
 	n, err := netip.ParsePrefix(s)
 	if err != nil || n.Addr() != a || n.Bits() == 0 {
-		return n, invalid(s, fmt.Sprintf("want the length of its network's prefix, too, such as %s/%d", a, map[bool]int{true: 24, false: 64}[a.Is4()]))
+		return n, invalid(s, fmt.Sprintf("expected an address with a prefix length, such as %s/%d", a, map[bool]int{true: 24, false: 64}[a.Is4()]))
 	}
 	switch {
 	case a.IsUnspecified(), a.IsLoopback(), a.IsMulticast(), a.IsLinkLocalUnicast(), a == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-		return n, invalid(s, "no machine can be reached at it from everywhere in its network")
+		return n, invalid(s, "an unspecified, loopback, multicast, link-local or broadcast address cannot be a floating address")
 	case a.Is4() && n.Bits() < 31 && (a == n.Masked().Addr() || a == last(n)):
-		return n, invalid(s, "it stands for the whole network "+n.Masked().String())
+		return n, invalid(s, "this is the network or broadcast address of "+n.Masked().String())
 	}
 	return n, nil
 }

@@ -65,11 +65,11 @@ func (v *View) share(gone string) map[netip.Addr]Place {
 		p := Place{}
 		switch {
 		case a.NoFailback && !a.Moving && owner != a.Home && slices.Contains(able, owner):
-			p = Place{Node: owner, Why: "it is never given back"}
+			p = Place{Node: owner, Why: "failback is disabled"}
 		case a.Home != "" && slices.Contains(able, a.Home) && (owner == a.Home || !slices.Contains(able, owner) || slices.Contains(v.Settled, a.Home)):
-			p = Place{Node: a.Home, Why: "its home"}
+			p = Place{Node: a.Home, Why: "preferred gateway"}
 		case slices.Contains(able, owner):
-			p = Place{Node: owner, Why: "it stays where it is"}
+			p = Place{Node: owner, Why: "no reason to move"}
 		case len(able) == 0:
 			p.Why = v.whyNobody(addr)
 		default:
@@ -83,7 +83,7 @@ func (v *View) share(gone string) map[netip.Addr]Place {
 		addr := a.Net.Addr()
 		to := n.fewest(v.able(addr, gone), &a)
 		n.add(&a, to)
-		out[addr] = Place{Node: to, Why: "it has the fewest"}
+		out[addr] = Place{Node: to, Why: "this gateway has the fewest addresses"}
 	}
 	v.level(out, n, gone)
 	return out
@@ -105,7 +105,7 @@ func (v *View) level(out map[netip.Addr]Place, n counts, gone string) {
 			continue
 		}
 		if to := n.fewest(able, &a); n.of(&a, p.Node) >= n.of(&a, to)+2 {
-			out[addr] = Place{Node: to, Why: "addresses are shared out"}
+			out[addr] = Place{Node: to, Why: "balancing addresses across gateways"}
 			return
 		}
 	}
@@ -179,10 +179,10 @@ func (n counts) fewest(able []string, a *admin.Address) string {
 // whyNotAt tells why a gateway is not among those that are able.
 func (v *View) whyNotAt(name string, addr netip.Addr) string {
 	if !slices.Contains(v.Willing, name) {
-		return "it does not serve"
+		return "the gateway is unreachable, drained or stopped"
 	}
 	n := v.Nodes[name]
-	return cmp.Or(whyNot(&n, addr), n.Ailing, "it has not said yet that it can")
+	return cmp.Or(whyNot(&n, addr), n.Ailing, "the gateway has not yet reported that it can take the address")
 }
 
 // whyNobody tells why no gateway can have an address.
@@ -192,7 +192,7 @@ func (v *View) whyNobody(addr netip.Addr) string {
 		out = append(out, name+": "+v.whyNotAt(name, addr))
 	}
 	if len(out) == 0 {
-		return "no gateway serves"
+		return "no gateway is in service"
 	}
 	return strings.Join(out, "; ")
 }

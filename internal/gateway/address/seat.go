@@ -63,7 +63,7 @@ type seat struct {
 // run goes on until ctx ends.
 func (s *seat) run(ctx context.Context) {
 	if err := s.machine.Prepare(); err != nil {
-		s.conf.Logger.Warn("addresses stay for seconds if this process is killed", "err", err)
+		s.conf.Logger.Warn("cannot start the floating address watchdog; if this process is killed, failover takes a few seconds longer", "err", err)
 	}
 	for ctx.Err() == nil {
 		changed := s.next()
@@ -118,10 +118,10 @@ func (s *seat) have(ctx context.Context, l Lock) {
 	k.release()
 	gone()
 	if err := s.hook(context.Background(), "release", &s.a, s.cause(l)); err != nil {
-		log.Warn("a program was told that an address is released", "err", err)
+		log.Warn("an address.d hook failed for the event `release`", "err", err)
 	}
 	s.set(&s.a, false)
-	log.Info("address is given up")
+	log.Info("floating address released")
 }
 
 // cause is what programs are told of why the address is released.
@@ -149,7 +149,7 @@ func (s *seat) vacate(ctx context.Context) bool {
 		case who == "":
 			return true
 		case time.Since(began) > vacantWithin:
-			s.refuse(&s.a, "the machine with "+who+" answers for it")
+			s.refuse(&s.a, "another machine (MAC address "+who+") already uses the address")
 			return false
 		}
 	}

@@ -147,7 +147,7 @@ func (s *Service) Stop(ctx context.Context) error {
 		say() // that they are removed
 		return nil
 	case <-ctx.Done():
-		return ashlar.E("give addresses up", ashlar.Timeout, s.conf.Name, ctx.Err())
+		return ashlar.E("release the floating addresses of gateway", ashlar.Timeout, s.conf.Name, ctx.Err())
 	}
 }
 
@@ -162,7 +162,7 @@ func (s *Service) run(ctx context.Context) {
 	s.serve(ctx, &tasks, words)
 	tasks.Wait()
 	if err := s.machine.Close(); err != nil {
-		s.conf.Logger.Warn("guard of addresses", "err", err)
+		s.conf.Logger.Warn("cannot stop the floating address watchdog cleanly", "err", err)
 	}
 }
 
@@ -189,7 +189,7 @@ func (s *Service) follow(ctx context.Context) {
 			revision, err = s.conf.Cluster.WatchDocuments(ctx, state.AddressDocuments, all.Revision)
 		}
 		if err != nil && ctx.Err() == nil {
-			s.conf.Logger.Warn("floating addresses", "err", err, "revision", revision)
+			s.conf.Logger.Warn("cannot read the floating address configuration from the masters; retrying", "err", err, "revision", revision)
 			pause(ctx, againAfter)
 		}
 	}
@@ -282,11 +282,11 @@ func (s *Service) view() *View {
 	if s.conf.SMB != nil {
 		var serves bool
 		if me.SMB, serves = s.conf.SMB(); me.SMB && !serves {
-			me.Ailing = cmp.Or(me.Ailing, "it does not serve SMB")
+			me.Ailing = cmp.Or(me.Ailing, "SMB is not running")
 		}
 	}
 	if me.Failed = s.checks.failed(); s.leaving {
-		me.Failed = "it stops"
+		me.Failed = "the gateway is stopping"
 	}
 	unable, room := s.machine.Unable(s.all.List), reasonsMax
 	for _, a := range s.all.List {
@@ -299,7 +299,7 @@ func (s *Service) view() *View {
 			continue
 		}
 		if room -= len(why); room < 0 {
-			why = "it can not"
+			why = "cannot take the address"
 		}
 		me.Unable[addr] = why
 	}
@@ -334,7 +334,7 @@ func (s *Service) write(ctx context.Context, n state.AddressNode) bool {
 	defer cancel()
 	err := state.PutAddressNode(ctx, s.conf.Cluster, s.conf.Name, n)
 	if err != nil && ctx.Err() == nil {
-		s.conf.Logger.Warn("what this gateway says of addresses", "err", err)
+		s.conf.Logger.Warn("cannot publish this gateway's floating address status", "err", err)
 	}
 	return err == nil
 }
@@ -353,7 +353,7 @@ func (s *Service) mine(a *admin.Address) bool {
 			if n.Unable == nil {
 				n.Unable = map[netip.Addr]string{}
 			}
-			n.Unable[addr] = "it has lost it"
+			n.Unable[addr] = "the gateway's lock on the address expired"
 		}
 		if name == s.conf.Name {
 			n.Has = map[netip.Addr]state.AddressClaim{addr: {Turn: v.Turn(addr) + 1}}
@@ -380,7 +380,7 @@ func (s *Service) set(a *admin.Address, has bool) {
 
 // refuse leaves an address to others for a while.
 func (s *Service) refuse(a *admin.Address, why string) {
-	s.conf.Logger.Warn("address can not be had", "address", a.Net, "interface", a.Interface, "err", why)
+	s.conf.Logger.Warn("cannot take a floating address; leaving it to other gateways for now", "address", a.Net, "interface", a.Interface, "err", why)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.refused[a.Net.Addr()] = refusal{why, time.Now().Add(refusedFor)}

@@ -82,10 +82,10 @@ func (v *View) Describe(ctx context.Context, c ashlar.DocumentReader) ([]Status,
 			s.Stuck = s.Stuck && whyNot(&n, addr) != ""
 		}
 		if p.Node != "" && p.Node != s.Gateway {
-			s.Why = "it goes to " + p.Node + ": " + p.Why
+			s.Why = "moving to " + p.Node + ": " + p.Why
 		}
 		if p.Node != "" && a.Home != "" && !slices.Contains(v.able(addr, ""), a.Home) {
-			s.Why += "; its home " + a.Home + ": " + v.whyNotAt(a.Home, addr)
+			s.Why += "; not on its preferred gateway " + a.Home + ": " + v.whyNotAt(a.Home, addr)
 		}
 		if s.Ailing != "" {
 			s.Why += "; " + s.Gateway + ": " + s.Ailing

@@ -21,7 +21,7 @@ func Ask(ctx context.Context, server netip.AddrPort, name string) (out []netip.A
 			return nil, err
 		}
 		if r.Rcode != dns.RcodeSuccess {
-			return nil, fmt.Errorf("it answers %s", dns.RcodeToString[r.Rcode])
+			return nil, fmt.Errorf("the DNS server returned %s", dns.RcodeToString[r.Rcode])
 		}
 		for _, rr := range r.Answer {
 			if rr.Header().Rrtype != kind {
@@ -33,7 +33,7 @@ func Ask(ctx context.Context, server netip.AddrPort, name string) (out []netip.A
 		}
 	}
 	if len(out) == 0 {
-		return nil, errors.New("it knows no address")
+		return nil, errors.New("the DNS server returned no address for the name")
 	}
 	return out, nil
 }

@@ -31,7 +31,7 @@ func Candidates(z *admin.Zone, all []address.Status, loads map[string]int) (out 
 		a := &all[i]
 		c := Candidate{a.Address.Addr(), a.Gateway, connections[a.Gateway], loads[a.Gateway], a.Ailing}
 		if a.Gateway == "" {
-			c.Unfit = "no gateway has it"
+			c.Unfit = "no gateway holds the address"
 		}
 		if z.Pool == "" || z.Pool == a.Pool {
 			out = append(out, c)

@@ -29,7 +29,7 @@ func ParseName(s string) (string, error) {
 		ok = ok && labelRE.MatchString(l)
 	}
 	if !ok {
-		return "", ashlar.E("zone", ashlar.Invalid, s, errors.New("want a name such as nas.example.com: ASCII letters, digits and hyphens, 63 between dots and 242 in all"))
+		return "", ashlar.E("zone", ashlar.Invalid, s, errors.New("expected a DNS name such as nas.example.com: ASCII letters, digits and hyphens, with at most 63 characters per label and 242 in total"))
 	}
 	return name, nil
 }

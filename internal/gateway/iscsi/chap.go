@@ -72,7 +72,7 @@ func (s *security) handle(ctx context.Context, pairs []pdu.Pair, out *[]byte) (r
 			}
 		case strings.HasPrefix(p.Key, "CHAP_"):
 			if _, twice := chap[p.Key]; twice {
-				return nil, wrong("%s twice", p.Key)
+				return nil, wrong("the initiator sent the key %s twice", p.Key)
 			}
 			chap[p.Key] = p.Value
 		default:
@@ -84,13 +84,13 @@ func (s *security) handle(ctx context.Context, pairs []pdu.Pair, out *[]byte) (r
 	}
 	switch {
 	case !s.chap || s.proven:
-		err = refuse(pdu.InitiatorError, "CHAP was not agreed to")
+		err = refuse(pdu.InitiatorError, "the initiator sent CHAP keys outside a CHAP exchange")
 	case s.challenge == nil:
 		err = s.ask(chap["CHAP_A"], out)
 	default:
 		right, ok := s.server.guesses.Turn(ctx, s.from)
 		if !ok {
-			return nil, refuse(pdu.Unavailable, "too many wrong secrets from this address")
+			return nil, refuse(pdu.Unavailable, "too many failed CHAP logins from this address; try again later")
 		}
 		if err = s.check(chap, out); s.proven {
 			right()
@@ -102,7 +102,7 @@ func (s *security) handle(ctx context.Context, pairs []pdu.Pair, out *[]byte) (r
 // choose agrees to a method.
 func (s *security) choose(list string, out *[]byte) error {
 	if s.chap {
-		return refuse(pdu.InitiatorError, "AuthMethod twice")
+		return refuse(pdu.InitiatorError, "the initiator sent the key AuthMethod twice")
 	}
 	method := first(list, "None")
 	if len(s.in) > 0 {
@@ -110,7 +110,7 @@ func (s *security) choose(list string, out *[]byte) error {
 		s.chap = method == "CHAP"
 	}
 	if method == answerReject {
-		return refuse(pdu.AuthFailure, "no common method among %q", list)
+		return refuse(pdu.AuthFailure, "the target accepts none of the initiator's authentication methods (%q); check the CHAP settings on both sides", list)
 	}
 	*out = pdu.AppendText(*out, "AuthMethod", method)
 	return nil
@@ -120,7 +120,7 @@ func (s *security) choose(list string, out *[]byte) error {
 func (s *security) ask(algorithms string, out *[]byte) error {
 	s.algorithm = first(algorithms, chapSHA256, chapMD5)
 	if s.algorithm == answerReject {
-		return refuse(pdu.AuthFailure, "no common algorithm among %q", algorithms)
+		return refuse(pdu.AuthFailure, "the target supports none of the initiator's CHAP algorithms (%q); use SHA-256 or MD5", algorithms)
 	}
 	b := make([]byte, 1+chapHash(s.algorithm).Size())
 	_, _ = rand.Read(b) // never fails
@@ -143,7 +143,7 @@ func (s *security) forget() {
 func (s *security) check(chap map[string]string, out *[]byte) error {
 	response, err := pdu.ParseBinary(chap["CHAP_R"])
 	if err != nil {
-		return refuse(pdu.AuthFailure, "malformed CHAP_R")
+		return refuse(pdu.AuthFailure, "the initiator's CHAP response (CHAP_R) is malformed")
 	}
 	var account *Account
 	for i := range s.in {
@@ -154,7 +154,7 @@ func (s *security) check(chap map[string]string, out *[]byte) error {
 		}
 	}
 	if account == nil {
-		return refuse(pdu.AuthFailure, "wrong name or secret")
+		return refuse(pdu.AuthFailure, "wrong CHAP user name or secret")
 	}
 	s.proven = true
 	if chap["CHAP_C"] == "" && chap["CHAP_I"] == "" {
@@ -170,16 +170,16 @@ func (s *security) prove(account *Account, chap map[string]string, out *[]byte) 
 	id, err := pdu.ParseNumber(chap["CHAP_I"])
 	challenge, cerr := pdu.ParseBinary(chap["CHAP_C"])
 	if err != nil || cerr != nil || id > 255 {
-		return refuse(pdu.AuthFailure, "malformed challenge")
+		return refuse(pdu.AuthFailure, "the initiator's CHAP challenge is malformed")
 	}
 	if _, ours := s.server.challenges.Load(string(challenge)); ours {
-		return refuse(pdu.AuthFailure, "the challenge is one of this target")
+		return refuse(pdu.AuthFailure, "the initiator sent back a CHAP challenge that this gateway issued")
 	}
 	if s.own == nil {
-		return refuse(pdu.AuthFailure, "the target has no account to prove itself with")
+		return refuse(pdu.AuthFailure, "the initiator requested mutual CHAP, but the target has no outgoing account; bind one with `ashlar target account bind --outgoing`")
 	}
 	if subtle.ConstantTimeCompare(s.own.Secret, account.Secret) == 1 {
-		return refuse(pdu.AuthFailure, "one secret for both directions")
+		return refuse(pdu.AuthFailure, "mutual CHAP requires different secrets for the incoming and the outgoing account")
 	}
 	*out = pdu.AppendText(*out, "CHAP_N", s.own.Name)
 	*out = pdu.AppendText(*out, "CHAP_R", pdu.FormatBinary(chapResponse(s.algorithm, byte(id), s.own.Secret, challenge)))

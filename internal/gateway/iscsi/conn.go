@@ -102,10 +102,10 @@ func (c *conn) run() {
 	c.serve()
 }
 
-var errMadeRoom = errors.New("too many connections were logging in")
+var errMadeRoom = errors.New("connection closed because too many logins were in progress")
 
 // errRelieved ends a reader in whose place another one reads.
-var errRelieved = errors.New("relieved")
+var errRelieved = errors.New("another goroutine took over reading the connection")
 
 // serve is the reader in full feature phase.
 func (c *conn) serve() {
@@ -162,7 +162,7 @@ func (c *conn) next() error {
 	}
 	n := h.DataLen()
 	if n > int(c.p.receive) {
-		return wrong("%d bytes of data in one PDU, at most %d", n, c.p.receive)
+		return wrong("a PDU has %d bytes of data, but the negotiated limit is %d", n, c.p.receive)
 	}
 	switch h.Opcode() {
 	case pdu.Command:
@@ -206,8 +206,8 @@ func (c *conn) readHeader(h *pdu.Header) (extra []byte, err error) {
 // The errors of digests. After a wrong header digest it is not known where the
 // next PDU begins (RFC 7143 §7.8).
 var (
-	errHeaderDigest = wrong("header digest")
-	errDataDigest   = wrong("data digest")
+	errHeaderDigest = wrong("header digest mismatch")
+	errDataDigest   = wrong("data digest mismatch")
 )
 
 // readData fills p with the data of a PDU and checks padding and digest.

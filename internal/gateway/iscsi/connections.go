@@ -17,7 +17,7 @@ func (l *login) join() error {
 	o := s.sessions[l.tsih]
 	s.mu.Unlock()
 	if o == nil || o.who.Name != l.who.Name || o.isid != l.isid || o.target != l.target || o.group != l.access.Group || !o.begun() {
-		return refuse(pdu.NoSession, "no iSCSI session %d", l.tsih)
+		return refuse(pdu.NoSession, "cannot add a connection to iSCSI session %d: the session does not exist", l.tsih)
 	}
 	l.joins, l.neg.leading, l.neg.sess = o, false, o.p
 	return nil
@@ -37,11 +37,11 @@ func (s *session) add(c *conn, cid uint16) error {
 	old := s.conns[cid]
 	if s.ending {
 		s.mu.Unlock()
-		return refuse(pdu.NoSession, "the iSCSI session has ended")
+		return refuse(pdu.NoSession, "cannot add a connection: the iSCSI session has ended")
 	}
 	if n := len(s.conns); old == nil && n >= int(s.p.maxConnections) {
 		s.mu.Unlock()
-		return refuse(pdu.TooManyConnections, "%d connections", n)
+		return refuse(pdu.TooManyConnections, "the iSCSI session already has the negotiated maximum of %d connections", n)
 	}
 	c.sess, c.cid = s, cid
 	s.conns[cid], s.connected = c, true

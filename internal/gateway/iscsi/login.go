@@ -56,7 +56,7 @@ type refusal struct {
 
 // Error implements error.
 func (r *refusal) Error() string {
-	return fmt.Sprintf("login refused (%04x): %s", uint16(r.status), r.why)
+	return fmt.Sprintf("login refused (status %04x): %s", uint16(r.status), r.why)
 }
 
 func refuse(s pdu.Status, format string, args ...any) error {
@@ -90,7 +90,7 @@ func (c *conn) login() error {
 			return nil
 		}
 	}
-	return wrong("a login of more than %d requests", loginRounds)
+	return wrong("the login did not finish within %d requests", loginRounds)
 }
 
 // round reads a request and answers it.
@@ -101,10 +101,10 @@ func (l *login) round() (done bool, err error) {
 		return false, err
 	}
 	if h.Opcode() != pdu.LoginRequest {
-		return false, wrong("opcode %#x before the login", h.Opcode())
+		return false, wrong("received opcode %#x before the login finished", h.Opcode())
 	}
 	if h.AdditionalLen() > 0 || h.DataLen() > loginDataMax || len(l.text)+h.DataLen() > pdu.TextMax {
-		return false, wrong("a login request of %d bytes", h.DataLen())
+		return false, wrong("a login request with %d bytes of data is too large or has additional headers", h.DataLen())
 	}
 	n := len(l.text)
 	l.text = append(l.text, make([]byte, h.DataLen())...)
@@ -165,21 +165,21 @@ func (l *login) handle(h *pdu.Header) (next byte, err error) {
 		copy(l.isid[:], h[8:14])
 		l.tsih, l.cid = uint16(h[14])<<8|uint16(h[15]), uint16(h[20])<<8|uint16(h[21])
 	} else if l.isid != [6]byte(h[8:14]) || l.cid != uint16(h[20])<<8|uint16(h[21]) {
-		return 0, wrong("ISID or CID changed within a login")
+		return 0, wrong("the ISID or CID changed during the login")
 	}
 	transit := h[1]&pdu.Transit != 0
 	switch {
 	case csg != l.stage || csg > stageOperational:
-		return 0, refuse(pdu.InvalidRequest, "stage %d in stage %d", csg, l.stage)
+		return 0, refuse(pdu.InvalidRequest, "received a request for login stage %d during stage %d", csg, l.stage)
 	case h[3] > 0:
-		return 0, refuse(pdu.UnsupportedVersion, "versions %d to %d", h[3], h[2])
+		return 0, refuse(pdu.UnsupportedVersion, "the initiator supports iSCSI versions %d to %d, but the target supports only version 0", h[3], h[2])
 	case h[1]&pdu.Continue != 0:
 		if transit {
-			return 0, wrong("text goes on into the next stage")
+			return 0, wrong("a login request has both the Continue and the Transit bit set")
 		}
 		return csg, nil
 	case transit && (nsg <= csg || nsg == 2):
-		return 0, refuse(pdu.InvalidRequest, "from stage %d to %d", csg, nsg)
+		return 0, refuse(pdu.InvalidRequest, "invalid transition from login stage %d to stage %d", csg, nsg)
 	}
 	pairs, err := pdu.ParseText(l.text)
 	l.text = l.text[:0]
@@ -207,13 +207,13 @@ func (l *login) handle(h *pdu.Header) (next byte, err error) {
 		ready = ready && !await
 	}
 	if len(l.out) > loginDataMax {
-		return 0, wrong("more keys than can be answered")
+		return 0, wrong("the replies to the login keys do not fit in one PDU")
 	}
 	if transit && ready {
 		return nsg, nil
 	}
 	if transit && !l.sec.chap && csg == stageSecurity {
-		return 0, refuse(pdu.AuthFailure, "no authentication")
+		return 0, refuse(pdu.AuthFailure, "the initiator did not authenticate; check its CHAP settings")
 	}
 	return csg, nil
 }
@@ -230,13 +230,13 @@ func (l *login) begin(_ *pdu.Header, pairs []pdu.Pair) error {
 			l.target = strings.ToLower(p.Value)
 		case "SessionType":
 			if p.Value != "Normal" && p.Value != "Discovery" {
-				return refuse(pdu.SessionType, "session type %q", p.Value)
+				return refuse(pdu.SessionType, "unknown session type %q", p.Value)
 			}
 			l.discovery = p.Value == "Discovery"
 		}
 	}
 	if !validName(l.who.Name) {
-		return refuse(pdu.MissingParameter, "no valid InitiatorName")
+		return refuse(pdu.MissingParameter, "InitiatorName is missing or invalid")
 	}
 	if l.discovery {
 		l.target = "" // whichever it names, it has shown no right to that
@@ -248,7 +248,7 @@ func (l *login) begin(_ *pdu.Header, pairs []pdu.Pair) error {
 		return nil
 	}
 	if l.target == "" {
-		return refuse(pdu.MissingParameter, "no TargetName")
+		return refuse(pdu.MissingParameter, "TargetName is missing")
 	}
 	a, err := l.c.server.dir.Access(l.ctx, l.target, &l.who)
 	if err != nil {
@@ -287,7 +287,7 @@ func (l *login) answer(pairs []pdu.Pair) (ready bool, err error) {
 		}
 		pairs = rest
 	} else if !l.sec.passed() {
-		return false, refuse(pdu.AuthFailure, "no authentication")
+		return false, refuse(pdu.AuthFailure, "the target requires CHAP, but the initiator skipped authentication")
 	}
 	inOrder(pairs)
 	for _, p := range pairs {

@@ -58,7 +58,7 @@ var implied = []pdu.Pair{
 // none to what was proposed before.
 func (n *negotiation) propose(out *[]byte) (await bool, err error) {
 	for key := range n.proposed {
-		return false, wrong("no answer to %s", key)
+		return false, wrong("the initiator did not reply to the proposed key %s", key)
 	}
 	for _, p := range implied {
 		if len(n.offers) == 0 || n.seen[p.Key] || !n.leading && p.Key != headerDigest && p.Key != dataDigest {
@@ -81,7 +81,7 @@ func (n *negotiation) propose(out *[]byte) (await bool, err error) {
 func (n *negotiation) accept(key, value string) error {
 	delete(n.proposed, key)
 	if n.settle(key, value) != value || value == answerReject {
-		return wrong("%s=%s, but the target offers %s", key, value, n.offers[key])
+		return wrong("the initiator sent %s=%s, but the target offers %s", key, value, n.offers[key])
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func (c *conn) other(h *pdu.Header) error {
 	switch op {
 	case pdu.NopOut, pdu.TaskRequest, pdu.TextRequest, pdu.LogoutRequest:
 	case pdu.LoginRequest:
-		return wrong("a login request in full feature phase")
+		return wrong("received a login request in the full feature phase")
 	case pdu.SNACK:
 		c.out.waitRoom()
 		if c.sess.p.errorRecovery == 0 {
@@ -37,7 +37,7 @@ func (c *conn) other(h *pdu.Header) error {
 		return nil
 	}
 	if c.closing.Load() {
-		return wrong("opcode %#x after the logout", op)
+		return wrong("received opcode %#x after the logout", op)
 	}
 	if op == pdu.NopOut && h.Get(pdu.TaskTag) == pdu.NoTag { // it answers a ping
 		c.awaited.answer(h.Get(pdu.TransferTag))
@@ -48,7 +48,7 @@ func (c *conn) other(h *pdu.Header) error {
 	if n > 0 {
 		if !r.reserve(n) {
 			r.free()
-			return wrong("no memory for %d bytes", n)
+			return wrong("no buffer memory is available for a request of %d bytes", n)
 		}
 		r.data = buffers.Get(n)
 		if err := c.readData(r.data); err != nil {

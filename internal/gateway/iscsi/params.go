@@ -66,7 +66,7 @@ func (n *negotiation) answer(key, value string) (string, error) {
 		return "", n.accept(key, value)
 	}
 	if n.seen[key] {
-		return "", wrong("%s twice", key)
+		return "", wrong("the initiator sent the key %s twice", key)
 	}
 	n.seen[key] = true
 	if n.full && key != "MaxRecvDataSegmentLength" && known(key) {
@@ -76,7 +76,7 @@ func (n *negotiation) answer(key, value string) (string, error) {
 	case headerDigest, dataDigest:
 		s := n.digest(key, value)
 		if s == answerReject && n.offers[key] != "" { // not without it (RFC 7143 §6.2.1)
-			return "", wrong("%s=%s, but the target offers %s", key, value, n.offers[key])
+			return "", wrong("the initiator sent %s=%s, but the target offers %s", key, value, n.offers[key])
 		}
 		return s, nil
 	case "MaxRecvDataSegmentLength":

@@ -97,7 +97,7 @@ func (r *request) drop() {
 func (c *conn) command(h *pdu.Header, extra []byte) error {
 	s := c.sess
 	if s.nexus == nil {
-		return wrong("a SCSI command in a discovery session")
+		return wrong("received a SCSI command in a discovery session")
 	}
 	r := newRequest(c, h)
 	if err := r.parse(extra); err != nil {
@@ -112,7 +112,7 @@ func (c *conn) command(h *pdu.Header, extra []byte) error {
 		}
 	} else if n > 0 || !h.IsFinal() {
 		r.free()
-		return wrong("data with a command that takes none")
+		return wrong("received data with a command that is not a write")
 	}
 	c.stats.commands.Add(1)
 	var err error
@@ -141,7 +141,7 @@ func (r *request) parse(extra []byte) error {
 	r.cmd.Attr = scsi.TaskAttribute(h[1] & 7)
 	r.cmd.Since, r.cmd.Waiter = r.conn.date(h.Get(pdu.ExpStatSN)), r
 	if r.cmd.Attr > scsi.ACA {
-		return wrong("task attribute %d", r.cmd.Attr)
+		return wrong("unknown task attribute %d", r.cmd.Attr)
 	}
 	reads := h[1]&pdu.Read != 0
 	if reads {

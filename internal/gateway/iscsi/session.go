@@ -156,7 +156,7 @@ func (s *Server) enter(n *session, limit int) (older []*session, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return nil, refuse(pdu.Unavailable, "the server is closed")
+		return nil, refuse(pdu.Unavailable, "the iSCSI service is stopping")
 	}
 	all, others := 0, 0
 	for _, o := range s.sessions {
@@ -171,7 +171,7 @@ func (s *Server) enter(n *session, limit int) (older []*session, err error) {
 		}
 	}
 	if n.target != "" && len(older) == 0 && (all >= s.o.SessionsMax || limit > 0 && others >= limit) {
-		return nil, refuse(pdu.OutOfResources, "%d iSCSI sessions, %d of them with this target", all, others)
+		return nil, refuse(pdu.OutOfResources, "session limit reached: the gateway has %d iSCSI sessions, %d of them with this target", all, others)
 	}
 	for n.tsih == 0 || s.sessions[n.tsih] != nil {
 		s.lastTSIH++

@@ -138,11 +138,11 @@ func (c *conn) sendTargets(value string, out *[]byte) error {
 	case value == "All" && s.target == "":
 		want = ""
 	case value == "All":
-		return wrong("SendTargets=All in a normal iSCSI session")
+		return wrong("SendTargets=All is allowed only in a discovery session")
 	case want == "" && s.target != "":
 		want = s.target
 	case want == "":
-		return wrong("SendTargets without a value")
+		return wrong("SendTargets needs a value in a discovery session")
 	}
 	for _, t := range listed {
 		if want != "" && t.Name != want {

@@ -64,13 +64,13 @@ func (r *request) expect(p *params, n uint32) error {
 	unsolicited := min(p.firstBurst, t.want)
 	switch {
 	case n > 0 && !p.immediateData:
-		return wrong("immediate data")
+		return wrong("received immediate data, but ImmediateData=No was negotiated")
 	case n > unsolicited:
-		return wrong("%d bytes of immediate data, at most %d", n, unsolicited)
+		return wrong("received %d bytes of immediate data, but the limit is %d", n, unsolicited)
 	case r.h.IsFinal():
 		t.until = n
 	case p.initialR2T:
-		return wrong("unsolicited data")
+		return wrong("received unsolicited data, but InitialR2T=Yes was negotiated")
 	default:
 		t.until = unsolicited
 	}

@@ -10,10 +10,10 @@ import (
 )
 
 var (
-	errSilent     = errors.New("no sign of life")
-	errGone       = errors.New("what was sent is not acknowledged")
-	errInvalid    = errors.New("this process may not serve any more")
-	errReinstated = errors.New("the initiator has logged in anew")
+	errSilent     = errors.New("the initiator stopped responding")
+	errGone       = errors.New("the initiator's TCP stack stopped acknowledging data")
+	errInvalid    = errors.New("the gateway's lease from the masters has expired")
+	errReinstated = errors.New("the initiator replaced this connection with a new login")
 )
 
 // life is what is known of a silent connection.

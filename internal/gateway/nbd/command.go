@@ -65,7 +65,7 @@ func (r *request) buffer() int {
 // carryOut does what a request asks and makes the reply.
 func (c *conn) carryOut(t *task) {
 	if t.code != 0 {
-		t.why = "refused: malformed, out of range or read-only"
+		t.why = "request refused: it is malformed, out of range, or a write to a read-only export"
 		t.sealError(c.structured)
 		return
 	}

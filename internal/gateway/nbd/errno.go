@@ -41,4 +41,4 @@ func errnoOf(err error) errno {
 func lost(err error) bool { return ashlar.KindOf(err) == ashlar.NoSession }
 
 // errSlow answers FAST_ZERO where zeroing is no faster than writing.
-var errSlow = ashlar.E("zero", ashlar.Unsupported, "", errors.New("no faster than writing"))
+var errSlow = ashlar.E("zero", ashlar.Unsupported, "", errors.New("fast zeroing was requested, but zeroing this range is no faster than writing it"))

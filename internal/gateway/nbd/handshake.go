@@ -40,11 +40,11 @@ type handshake struct {
 
 var (
 	// errBye ends a handshake as the client wishes.
-	errBye = errors.New("the client left")
+	errBye = errors.New("the client ended the handshake")
 	// errRules ends it because the protocol leaves no other answer.
 	errRules = errors.New("protocol violation")
 	// errFull turns a client away.
-	errFull = errors.New("as many clients as there may be have an export open")
+	errFull = errors.New("the server has reached its limit of connected clients")
 )
 
 func newHandshake(ctx context.Context, s *Server, c net.Conn, admit func() bool) *handshake {
@@ -65,7 +65,7 @@ func (h *handshake) run() error {
 	}
 	flags := binary.BigEndian.Uint32(b[:])
 	if flags&^(flagFixedNewstyle|flagNoZeroes) != 0 {
-		return fmt.Errorf("%w: client flags %#x", errRules, flags)
+		return fmt.Errorf("%w: unknown client flags %#x", errRules, flags)
 	}
 	h.noZeroes = flags&flagNoZeroes != 0
 	for {
@@ -74,10 +74,10 @@ func (h *handshake) run() error {
 		}
 		opt, n := option(binary.BigEndian.Uint32(b[8:])), binary.BigEndian.Uint32(b[12:])
 		if binary.BigEndian.Uint64(b[:]) != magicOption {
-			return fmt.Errorf("%w: no option where one begins", errRules)
+			return fmt.Errorf("%w: an option has the wrong magic number", errRules)
 		}
 		if flags&flagFixedNewstyle == 0 && opt != optExportName {
-			return fmt.Errorf("%w: option %d without fixed newstyle", errRules, opt)
+			return fmt.Errorf("%w: option %d requires the fixed newstyle handshake", errRules, opt)
 		}
 		done, err := h.option(opt, n)
 		if err != nil || done {
@@ -94,9 +94,9 @@ func (h *handshake) option(opt option, n uint32) (bool, error) {
 			return false, err
 		}
 		if opt == optExportName {
-			return false, fmt.Errorf("%w: a name of %d bytes", errRules, n)
+			return false, fmt.Errorf("%w: the export name is too long (%d bytes)", errRules, n)
 		}
-		h.refuse(opt, repErrTooBig, fmt.Sprintf("more than %d bytes", optionMax))
+		h.refuse(opt, repErrTooBig, fmt.Sprintf("the option is larger than %d bytes", optionMax))
 		return false, h.flush()
 	}
 	data := make([]byte, n)
@@ -123,7 +123,7 @@ func (h *handshake) option(opt option, n uint32) (bool, error) {
 // GO succeeded.
 func (h *handshake) answer(opt option, data []byte) bool {
 	if h.server.tlsRequired && !h.secure && opt != optStartTLS && opt != optAbort {
-		h.refuse(opt, repErrTLSReqd, "this server wants TLS first")
+		h.refuse(opt, repErrTLSReqd, "this server requires TLS")
 		return false
 	}
 	switch opt {
@@ -132,7 +132,7 @@ func (h *handshake) answer(opt option, data []byte) bool {
 		return false
 	case optList, optStartTLS, optStructuredReply:
 		if len(data) > 0 {
-			h.refuse(opt, repErrInvalid, "this option has no data")
+			h.refuse(opt, repErrInvalid, "this option takes no data")
 			return false
 		}
 	}
@@ -187,9 +187,9 @@ func (h *handshake) list() {
 func (h *handshake) offerTLS() bool {
 	switch {
 	case h.server.tls == nil:
-		h.refuse(optStartTLS, repErrPolicy, "this server has no TLS")
+		h.refuse(optStartTLS, repErrPolicy, "TLS is not configured on this server")
 	case h.secure:
-		h.refuse(optStartTLS, repErrInvalid, "TLS is there already")
+		h.refuse(optStartTLS, repErrInvalid, "TLS is already active")
 	default:
 		h.reply(optStartTLS, repAck, nil)
 		return true
@@ -201,7 +201,7 @@ func (h *handshake) offerTLS() bool {
 // before must have been answered: a man in the middle may have said it.
 func (h *handshake) startTLS() error {
 	if h.r.Buffered() > 0 {
-		return fmt.Errorf("%w: data between STARTTLS and its answer", errRules)
+		return fmt.Errorf("%w: the client sent data before the reply to STARTTLS", errRules)
 	}
 	c := tls.Server(h.net, h.server.tls)
 	if err := c.HandshakeContext(h.ctx); err != nil {
@@ -218,7 +218,7 @@ func (h *handshake) startTLS() error {
 // (NBD_OPT_EXPORT_NAME).
 func (h *handshake) exportName(name string) error {
 	if h.server.tlsRequired && !h.secure {
-		return fmt.Errorf("%w: an export without TLS", errRules)
+		return fmt.Errorf("%w: the client requested an export without TLS, which this server requires", errRules)
 	}
 	if err := h.enter(name); err != nil {
 		return err
@@ -239,7 +239,7 @@ func (h *handshake) exportName(name string) error {
 func (h *handshake) info(opt option, data []byte) bool {
 	name, wants, ok := parseInfo(data)
 	if !ok {
-		h.refuse(opt, repErrInvalid, "malformed request for information")
+		h.refuse(opt, repErrInvalid, "malformed NBD_OPT_INFO or NBD_OPT_GO request")
 		return false
 	}
 	if err := h.enter(name); err != nil {
@@ -278,7 +278,7 @@ func (h *handshake) metaContext(opt option, data []byte) {
 	}
 	name, queries, found, ok := parseMeta(data, opt == optListMeta)
 	if !ok || !h.structured {
-		h.refuse(opt, repErrInvalid, "malformed query, or structured replies were not agreed on")
+		h.refuse(opt, repErrInvalid, "malformed metadata context query, or structured replies were not negotiated")
 		return
 	}
 	s := h.server.find(name)

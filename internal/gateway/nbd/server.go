@@ -42,11 +42,11 @@ func New(c Config) (*Server, error) {
 	s.refused = socket.NewLog(s.log)
 	s.acceptor = socket.NewAcceptor(min(cmp.Or(c.ConnectionsMax, connectionsMax), connectionsMax), handshakesMax, s.refused)
 	if len(c.Exports) == 0 || c.TLSRequired && c.TLS == nil {
-		return nil, ashlar.E("nbd", ashlar.Invalid, "", errors.New("no export, or TLS required without a certificate"))
+		return nil, ashlar.E("nbd", ashlar.Invalid, "", errors.New("the server needs at least one export, and a certificate if TLS is required"))
 	}
 	for _, e := range c.Exports {
 		if e.Name == "" || !validString(e.Name) || !validString(e.Description) || s.named(e.Name) != nil {
-			return nil, ashlar.E("nbd", ashlar.Invalid, e.Name, errors.New("an export's name is empty, too long, not text, or there twice"))
+			return nil, ashlar.E("nbd", ashlar.Invalid, e.Name, errors.New("the export name is empty or duplicated, or the name or description is too long or not valid text"))
 		}
 		s.shares = append(s.shares, newShare(e))
 	}
@@ -72,7 +72,7 @@ func (s *Server) find(name string) *share {
 
 func noExport(name string) error {
 	if name == "" {
-		return ashlar.E("open", ashlar.NotExist, "the default export", errors.New("there are several; name one"))
+		return ashlar.E("open", ashlar.NotExist, "the default export", errors.New("the server has several exports; specify one by name"))
 	}
 	return ashlar.E("open", ashlar.NotExist, fmt.Sprintf("export %q", name), nil)
 }
@@ -117,7 +117,7 @@ func (s *Server) serve(ctx, work context.Context, raw net.Conn, slot *socket.Slo
 	defer func() { _ = h.net.Close() }() // says goodbye under TLS
 	if err != nil {
 		if !errors.Is(err, errBye) && !errors.Is(err, io.EOF) && !slot.Evicted() {
-			s.refused.Info("nbd: no export was opened", "client", raw.RemoteAddr(), "err", err)
+			s.refused.Info("nbd: handshake failed", "client", raw.RemoteAddr(), "err", err)
 		}
 		return
 	}
@@ -143,7 +143,7 @@ func keepAlive(c net.Conn) {
 func Listen(ctx context.Context, path string) (net.Listener, error) {
 	if c, err := new(net.Dialer).DialContext(ctx, "unix", path); err == nil {
 		_ = c.Close()
-		return nil, ashlar.E("listen", ashlar.Busy, path, errors.New("another server answers there"))
+		return nil, ashlar.E("listen", ashlar.Busy, path, errors.New("another server is listening on this socket"))
 	} else if errors.Is(err, syscall.ECONNREFUSED) {
 		if err := os.Remove(path); err != nil {
 			return nil, err

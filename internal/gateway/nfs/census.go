@@ -45,7 +45,7 @@ func (s *Server) count() {
 		}
 	}
 	if s.census.full.Store(n >= s.census.most); n >= s.census.most {
-		s.log.Warn("nfs: clients that have many files open get no more", "limit", s.census.most, "next", "`ashlar export clients` shows who has them")
+		s.log.Warn("nfs: the gateway has reached its limit of open files; clients with many open files cannot open more", "limit", s.census.most, "next", "run `ashlar export clients` to see which clients hold them")
 	}
 }
 

@@ -17,7 +17,7 @@ func (r *service) check(exports int) func(context.Context) error {
 		case exports == 0:
 			return nil
 		case deaf: // who answers there is another program
-			return errors.New("it can not listen at " + r.Listen)
+			return errors.New("cannot listen on " + r.Listen)
 		}
 		return errors.Join(oncrpc.Ping(ctx, r.Listen, program, version), server.checkVolumes(ctx), server.host.Check(ctx))
 	}

@@ -149,6 +149,6 @@ func (c *request) statusOf(err error) status {
 	case known:
 		return st
 	}
-	c.s.log.Warn("nfs: a request failed", "client", c.call.Conn.Remote, "err", err)
+	c.s.log.Warn("nfs: a request failed; the client gets an I/O error", "client", c.call.Conn.Remote, "err", err)
 	return errIO
 }

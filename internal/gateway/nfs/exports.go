@@ -159,7 +159,7 @@ func (c *request) tellOfPort() {
 	from := c.call.Conn.Remote
 	for _, x := range c.exports.roots {
 		if x.Rule(from.Addr()) != nil && x.lets(from) == nil {
-			c.s.log.Info("nfs: a mount from a port above 1023 is refused", "client", from, "next", "mount with -o resvport, or export with --any-port")
+			c.s.log.Info("nfs: refused a mount from an unprivileged port (above 1023)", "client", from, "next", "mount with -o resvport, or export with --any-port")
 			return
 		}
 	}
@@ -247,7 +247,7 @@ func findRoot(ctx context.Context, fs *file.FS, path string) (ashlar.Attr, error
 		}
 	}
 	if err == nil && a.Type != ashlar.TypeDir {
-		err = ashlar.E("export", ashlar.NotDir, path, errors.New("only directories are exported"))
+		err = ashlar.E("export", ashlar.NotDir, path, errors.New("only directories can be exported"))
 	}
 	return a, err
 }

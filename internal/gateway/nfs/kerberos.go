@@ -85,7 +85,7 @@ func (c *request) account(find func(context.Context, string) (*ashlar.Cred, erro
 		cred, err = find(c.ctx, name)
 	}
 	if err != nil {
-		c.s.log.Warn("nfs: a client waits for the machine's accounts", "name", name, "err", err)
+		c.s.log.Warn("nfs: cannot look up a user or group on this machine; the client is asked to retry", "name", name, "err", err)
 		return nil, errDelay
 	}
 	return cred, ok

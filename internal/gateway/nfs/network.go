@@ -48,7 +48,7 @@ func (r *service) float(ctx context.Context, own string, listen func(ctx context
 				err = serve()
 			}
 			if err != nil {
-				r.Logger.Warn("nfs: nobody is served at a floating address", "address", addr, "err", err)
+				r.Logger.Warn("nfs: cannot serve clients on a floating address", "address", addr, "err", err)
 			}
 		})
 	})

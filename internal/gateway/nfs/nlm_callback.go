@@ -134,8 +134,8 @@ func (b *callbacks) close() {
 func (s *Server) callBack(ctx context.Context, r route, procedure uint32, args []byte) bool {
 	err := s.v3.callbacks.send(ctx, r, procedure, args)
 	if err != nil && ctx.Err() == nil {
-		s.log.Warn("nfs: a client's lock manager can not be called", "client", r.to, "err", err,
-			"next", "let gateways reach port 111 and the port of nlockmgr there")
+		s.log.Warn("nfs: cannot call back a client's lock manager (NLM); its NFS 3 locks may be delayed or fail", "client", r.to, "err", err,
+			"next", "allow gateways to reach port 111 and the nlockmgr port on the client")
 	}
 	return err == nil
 }

@@ -72,7 +72,7 @@ func (s *Server) loadLocker(at netip.Addr) func(*host.Tenant, []wire.Note) host.
 // fetchLockers takes those of an address that is coming to this machine: who waits for a grant makes no call.
 func (s *Server) fetchLockers(ctx context.Context, at netip.Addr) {
 	if err := s.host.Fetch(ctx, host.Who{At: at, Name: lockerPrefix, Keep: true, Load: s.loadLocker(at)}); err != nil && ctx.Err() == nil {
-		s.log.Info("nfs: who waits for a lock of version 3 has to ask again", "address", at, "err", err)
+		s.log.Info("nfs: cannot take over the pending NFS 3 lock requests of a floating address; clients must repeat them", "address", at, "err", err)
 	}
 }
 

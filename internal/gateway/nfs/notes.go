@@ -50,7 +50,7 @@ func (o *open) fields(c *wire.Codec, how *sharing) {
 	wire.U64(c, &o.below.ino)
 	from, _ := o.from.MarshalBinary() // never fails
 	if wire.Blob(c, &from, opaqueMax); c.Reading() && o.from.UnmarshalBinary(from) != nil {
-		c.Fail("no address")
+		c.Fail("invalid client address")
 	}
 }
 

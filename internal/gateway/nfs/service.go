@@ -114,7 +114,7 @@ func (r *service) serve(ctx context.Context, list []admin.Export, revision uint6
 			if err := r.server.Export(ctx, nil, revision); err != nil {
 				return err
 			}
-			r.Logger.Info("nfs: nothing is exported any more")
+			r.Logger.Info("nfs: stopped listening because there are no exports")
 		}
 		return nil
 	}
@@ -152,7 +152,7 @@ func (r *service) listen(ctx context.Context, exports int) error {
 	if err != nil {
 		return err
 	}
-	r.Logger.Info("nfs serves", "listen", ln.Addr(), "exports", exports)
+	r.Logger.Info("nfs: service started", "listen", ln.Addr(), "exports", exports)
 	sctx, stop := context.WithCancel(ctx)
 	if r.stop != nil {
 		r.stop()
@@ -161,7 +161,7 @@ func (r *service) listen(ctx context.Context, exports int) error {
 	r.failed.Store(false)
 	r.tasks.Go(func() {
 		if err := r.server.Listen(sctx, ln); err != nil {
-			r.Logger.Warn("nfs: nobody is served for now", "err", err)
+			r.Logger.Warn("nfs: the listener failed; clients cannot connect until it is reopened", "err", err)
 			r.failed.Store(true)
 		}
 	})
@@ -182,7 +182,7 @@ func (r *service) complain(err error) {
 		said = err.Error()
 	}
 	if said != r.said && err != nil {
-		r.Logger.Warn("nfs: not all is served", "err", err)
+		r.Logger.Warn("nfs: cannot apply the whole export configuration; some exports may be unavailable", "err", err)
 	}
 	r.said = said
 }

@@ -27,7 +27,7 @@ func (s *Server) Certificate() *tls.Certificate {
 	}
 	c, err := tls.LoadX509KeyPair(s.tls.CertificateFile, s.tls.KeyFile)
 	if err != nil {
-		s.log.Warn("nfs: TLS is refused", "err", err, "next", "mend the files that nfs_certificate and nfs_key in [gateway] name")
+		s.log.Warn("nfs: cannot load the TLS certificate; TLS connections are refused", "err", err, "next", "check the files that nfs_certificate and nfs_key in [gateway] point to")
 		return nil
 	}
 	return &c
@@ -52,7 +52,7 @@ func (c *request) keyRefused() bool {
 	}
 	err := c.s.tls.Ring.Admits(c.key(), c.call.Conn.Remote.String())
 	if err != nil {
-		c.s.log.Info("nfs: a key is refused", "client", c.call.Conn.Remote, "err", err)
+		c.s.log.Info("nfs: rejected a client's TLS key", "client", c.call.Conn.Remote, "err", err)
 	}
 	return err != nil
 }

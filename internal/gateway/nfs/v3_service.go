@@ -73,8 +73,8 @@ func (r *service) listen3(ctx context.Context, own *net.TCPAddr) {
 func (d *doors) openAll(ctx context.Context) {
 	err := errors.Join(d.open(ctx, d.udp), d.announce(ctx))
 	if err != nil && err.Error() != d.warned && ctx.Err() == nil {
-		d.Logger.Warn("nfs: clients of version 3 may not find this gateway", "err", err,
-			"next", "see docs/operations/nfs3.md; nfs3 = false in [gateway] does without them")
+		d.Logger.Warn("nfs: cannot open or register all NFS 3 ports; NFS 3 clients may be unable to mount", "err", err,
+			"next", "see docs/operations/nfs3.md, or set nfs3 = false in [gateway] if you do not need NFS 3")
 	}
 	d.warned = fmt.Sprint(err)
 }
@@ -90,7 +90,7 @@ func (d *doors) open(ctx context.Context, x *door) error {
 	x.isOpen = true
 	d.tasks3.Go(func() {
 		if err := serve(); err != nil {
-			d.Logger.Warn("nfs: a port is not served any more", "listen", x.address, "err", err)
+			d.Logger.Warn("nfs: an NFS 3 listener failed", "listen", x.address, "err", err)
 		}
 	})
 	d.float(ctx, x.address, x.listen)
@@ -111,7 +111,7 @@ func (d *doors) announce(ctx context.Context) error {
 	d.registered = true // in part, perhaps
 	err := d.ports.Register(ctx, portmap.Socket)
 	if _, none := errors.AsType[*net.OpError](err); none {
-		return fmt.Errorf("%w, and no rpcbind answers: %w", taken, err)
+		return fmt.Errorf("%w, and no rpcbind is running to register with: %w", taken, err)
 	}
 	return err
 }

@@ -73,7 +73,7 @@ func (h *head) mountShares(ctx context.Context, all []admin.Share) (shares []adm
 			}
 		}
 		if err = errors.Join(err, failed[s.Volume]); err != nil {
-			lacks = errors.Join(lacks, fmt.Errorf("share %s is left out: %w", s.Name, err))
+			lacks = errors.Join(lacks, fmt.Errorf("cannot serve share %s: %w", s.Name, err))
 			continue
 		}
 		shares = append(shares, s)
@@ -88,9 +88,9 @@ func (h *head) findDirs(shares []admin.Share) error {
 		for _, s := range shares {
 			info, err := os.Stat(sharePath(&s))
 			if errors.Is(err, syscall.EACCES) { // root gets EACCES only for a denied link
-				lacks = errors.Join(lacks, fmt.Errorf("share %s is closed because %s or one of its parents is a symbolic link: restore the directory, or `ashlar share remove`", s.Name, s.Source()))
+				lacks = errors.Join(lacks, fmt.Errorf("share %s is closed because %s or one of its parents is a symbolic link: restore the directory, or run `ashlar share remove`", s.Name, s.Source()))
 			} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ESTALE) || err == nil && !info.IsDir() {
-				lacks = errors.Join(lacks, fmt.Errorf("share %s has no directory %s: make it, or `ashlar share remove`", s.Name, s.Source()))
+				lacks = errors.Join(lacks, fmt.Errorf("cannot serve share %s: the directory %s does not exist; create it, or run `ashlar share remove`", s.Name, s.Source()))
 			}
 		}
 		return nil, lacks
@@ -156,7 +156,7 @@ func (h *head) reload(ctx context.Context, text string) error {
 	}
 	read, err := tool(ctx, "testparm", "--suppress-prompt", "--skip-logic-checks", next)
 	if err = cmp.Or(err, checkGlobals(read)); err != nil {
-		return fmt.Errorf("no change is in force, look at %s: %w", extraName, err)
+		return fmt.Errorf("cannot apply the new Samba configuration; check %s: %w", extraName, err)
 	}
 	if err := h.write(confFile, text, 0o644); err != nil || h.daemons[len(h.daemons)-1].name != "smbd" {
 		return err

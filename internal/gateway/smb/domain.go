@@ -20,7 +20,7 @@ type Administrator struct{ User, Password string }
 // Here tells whether this process can act for the head of a cluster, as Join and Leave do.
 func Here(cluster ashlar.ClusterID) error {
 	if own, err := client.LoadConfig(clientFile); err != nil || own.Cluster != cluster {
-		return ashlar.E("domain", ashlar.Invalid, "", errors.New("this is for root, on a gateway that serves SMB: see `ashlar smb status`"))
+		return ashlar.E("domain", ashlar.Invalid, "", errors.New("run this command as root on a gateway that serves SMB; `ashlar smb status` lists those gateways"))
 	}
 	return installed(true)
 }
@@ -31,7 +31,7 @@ func Join(ctx context.Context, server admin.SMBServer, by Administrator) (workgr
 	out, err := by.ads(ctx, server, "workgroup")
 	_, after, found := strings.Cut(out, "Workgroup: ")
 	if err != nil || !found {
-		return "", errors.Join(fmt.Errorf("no controller of %s is found; /etc/resolv.conf has to name a server that knows the domain", server.Realm), err)
+		return "", errors.Join(fmt.Errorf("cannot find a domain controller for %s; check that /etc/resolv.conf names a DNS server that resolves the domain", server.Realm), err)
 	}
 	server.Workgroup, _, _ = strings.Cut(after, "\n")
 	if err := server.Check(); err != nil {

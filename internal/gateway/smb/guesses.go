@@ -69,7 +69,7 @@ func (g *guesses) read(line []byte) {
 	}
 	// A name that is not known is a guest's.
 	if peer, ok := parsePeer(login.RemoteAddress); ok && login.Status == "NT_STATUS_WRONG_PASSWORD" {
-		g.log.Warn("wrong password of SMB", "from", peer.Addr(), "user", login.ClientAccount, "barred", g.count(peer.Addr()))
+		g.log.Warn("SMB login failed: wrong password", "from", peer.Addr(), "user", login.ClientAccount, "barred", g.count(peer.Addr()))
 	}
 }
 
@@ -95,7 +95,7 @@ func (g *guesses) count(addr netip.Addr) time.Duration {
 	}
 	file := filepath.Join(g.dir, addr.String())
 	if err := os.WriteFile(file, []byte("ntlm auth = disabled\n"), 0o644); err != nil {
-		g.log.Warn("wrong passwords of SMB do not slow down", "err", err)
+		g.log.Warn("cannot rate-limit failed SMB logins from an address", "err", err)
 	}
 	if o.lift == nil {
 		o.lift = time.AfterFunc(bar, func() { _ = os.Remove(file) }) // or the next head has

@@ -35,7 +35,7 @@ const (
 )
 
 // errOutdated ends a head that was started for something else than is wanted now.
-var errOutdated = errors.New("the documents have changed")
+var errOutdated = errors.New("the SMB configuration has changed")
 
 // head is one life of Samba at a gateway. One goroutine uses it.
 type head struct {
@@ -193,7 +193,7 @@ func (h *head) over() (err error) {
 		return errOutdated
 	}
 	if h.cluster.Session() != h.session {
-		return errors.New("it was cut off from the masters, and starts again")
+		return errors.New("the gateway's session with the masters ended; restarting Samba")
 	}
 	for _, c := range h.daemons {
 		err = cmp.Or(err, c.ended())

@@ -21,7 +21,7 @@ import (
 // claimMachine makes sure that the machine has Samba and that nobody else runs it, until the file is closed.
 func claimMachine(ctx context.Context, domain bool) (*os.File, error) {
 	if os.Geteuid() != 0 {
-		return nil, errors.New("the node has to run as root")
+		return nil, errors.New("the node must run as root to serve SMB")
 	}
 	if err := installed(domain); err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func claimMachine(ctx context.Context, domain bool) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = errors.New("another gateway of this machine serves SMB"); unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+	if err = errors.New("another gateway on this machine already serves SMB"); unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
 		err = alone(ctx, domain)
 	}
 	if err != nil {
@@ -57,7 +57,7 @@ func installed(domain bool) error {
 	}
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
-			return fmt.Errorf("there is no %s: install ashlar-smb, or the packages %s", p, packages)
+			return fmt.Errorf("%s is not installed: install ashlar-smb, or the packages %s", p, packages)
 		}
 	}
 	return nil
@@ -65,10 +65,10 @@ func installed(domain bool) error {
 
 // alone refuses a machine on which the distribution's own services run.
 func alone(ctx context.Context, domain bool) error {
-	const advice = "the machine runs its own %[1]s: `systemctl mask --now %[1]s`"
+	const advice = "the machine runs its own %[1]s: stop it with `systemctl mask --now %[1]s`"
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", ":445")
 	if errors.Is(err, unix.EADDRINUSE) {
-		return fmt.Errorf("port 445 is taken, as when "+advice, "smbd")
+		return fmt.Errorf("port 445 is in use, possibly because "+advice, "smbd")
 	}
 	if err != nil {
 		return err

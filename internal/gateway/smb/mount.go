@@ -68,14 +68,14 @@ func (m *mount) answers(ctx context.Context) error {
 		if err := unix.Statfs(m.dir, &st); err != nil || st.Type == unix.FUSE_SUPER_MAGIC {
 			return nil, err
 		}
-		return nil, errors.New("it is not there")
+		return nil, errors.New("the volume is not mounted")
 	}):
 		if r.Err != nil {
 			return fmt.Errorf("%s: %w", m.name, r.Err)
 		}
 		return nil
 	case <-ctx.Done():
-		return errors.New(m.name + " does not answer")
+		return errors.New(m.name + " is not responding")
 	}
 }
 

@@ -40,7 +40,7 @@ func await(ctx context.Context, hopeless func() error, answers func(context.Cont
 }
 
 // errHangs ends a head at once: other heads wait for what its ctdbd holds.
-var errHangs = errors.New("ctdbd does not answer")
+var errHangs = errors.New("ctdbd is not responding")
 
 // ctdbAnswers tells whether this node takes part in CTDB's cluster.
 func ctdbAnswers(ctx context.Context) error {
@@ -53,7 +53,7 @@ func ctdbAnswers(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("ctdbd is not in order (gateways reach each other at TCP port 4379?): %w", err)
+		return fmt.Errorf("ctdbd is unhealthy (check that the gateways can reach each other on TCP port 4379): %w", err)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func smbdAnswers(ctx context.Context) error {
 	const magic, header, body = "\xfeSMB", 64, 36
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", "127.0.0.1:445")
 	if err != nil {
-		return errors.New("smbd does not listen")
+		return errors.New("smbd is not listening on 127.0.0.1:445")
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // which ends the wait
@@ -80,7 +80,7 @@ func smbdAnswers(ctx context.Context) error {
 		_, err = io.ReadFull(conn, m[:8])
 	}
 	if err != nil || string(m[4:8]) != magic {
-		return errors.New("smbd does not answer")
+		return errors.New("smbd is not responding")
 	}
 	return nil
 }

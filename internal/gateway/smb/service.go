@@ -140,7 +140,7 @@ func (s *Service) backOff(ctx context.Context, err error) {
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	s.log.Warn("documents of SMB", "err", err)
+	s.log.Warn("cannot exchange SMB configuration or status with the masters; retrying", "err", err)
 	select {
 	case <-time.After(againAfter):
 	case <-ctx.Done():
@@ -153,7 +153,7 @@ func (s *Service) say(h state.SMBHead, problem error) {
 		h.Problem = fmt.Sprintf("%.*s", problemMax, strings.ReplaceAll(problem.Error(), "\n", "; "))
 	}
 	if was := s.state.Swap(&h); !reflect.DeepEqual(was, &h) {
-		s.log.Info("SMB", "serves", h.Serves, "problem", h.Problem)
+		s.log.Info("SMB status changed", "serves", h.Serves, "problem", h.Problem)
 		wake(s.news)
 	}
 }

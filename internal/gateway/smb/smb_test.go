@@ -50,7 +50,7 @@ func TestStatusTellsWhatEachHeadLacks(t *testing.T) {
 		want string
 	}{
 		{state.SMBHead{Gateway: "a", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 1}}, "serves: ."},
-		{state.SMBHead{Gateway: "b", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 2}}, "2 here and 1 at another"},
+		{state.SMBHead{Gateway: "b", Serves: true, Edition: all.Edition, Accounts: map[string]uint32{"alice": 2}}, "2 on this gateway and 1 on another"},
 		{state.SMBHead{Gateway: "c", Serves: true, Edition: all.Edition}, "no account alice"},
 		{state.SMBHead{Gateway: "d", Serves: true}, "behind: ."},
 		{state.SMBHead{Gateway: "e"}, "starts: ."},

@@ -70,10 +70,10 @@ func accountProblem(users []admin.SMBUser, own, others map[string]uint32) string
 	for _, u := range users {
 		uid, has := own[u.Name]
 		if !has {
-			return fmt.Sprintf("its machine has no account %s: `useradd --uid NUMBER %[1]s`, alike on all gateways", u.Name)
+			return fmt.Sprintf("the gateway's machine has no account %s: run `useradd --uid NUMBER %[1]s` with the same UID on all gateways", u.Name)
 		}
 		if other, known := others[u.Name]; known && other != uid {
-			return fmt.Sprintf("the account %s has the number %d here and %d at another gateway: `usermod --uid`", u.Name, uid, other)
+			return fmt.Sprintf("account %s has UID %d on this gateway and %d on another: make them equal with `usermod --uid`", u.Name, uid, other)
 		}
 		others[u.Name] = uid
 	}

@@ -49,7 +49,7 @@ func (s *Service) watchStrangers(ctx context.Context) {
 		}
 		n, err := all.makeRoom(ctx)
 		if !told && (n > 0 || err != nil) && ctx.Err() == nil {
-			s.log.Warn("connections of SMB by which nobody logs in make room", "ended", n, "err", err)
+			s.log.Warn("too many SMB connections have not logged in; closing some of them", "ended", n, "err", err)
 		}
 		told = n > 0 || err != nil
 	}

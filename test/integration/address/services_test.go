@@ -122,7 +122,7 @@ func TestAGatewayWhoseServiceFailsLeavesAddressesToOthers(t *testing.T) {
 			return err
 		}))
 	})
-	c.says("its home n1: NFS: it can not listen", "address", "list")
+	c.says("preferred gateway n1: NFS: cannot listen", "address", "list")
 	c.says("gateway n1 fails a check", "status")
 	c.says(" UNHEALTHY", "ctdb", "nodestatus", "all")
 	c.Check(other.Close())

@@ -40,7 +40,7 @@ func TestSystemdHasAGatewayServeSMB(t *testing.T) {
 	g.Run("grep -x 0 /proc/$(pgrep -ox smbd)/oom_score_adj")
 
 	g.Run("systemctl stop ashlar; systemctl show -P Result ashlar | grep -x success && ! pgrep 'smbd|ctdb'")
-	if log := g.Run("journalctl -u ashlar"); strings.Contains(log, "has ended (") {
+	if log := g.Run("journalctl -u ashlar"); strings.Contains(log, " exited (") {
 		t.Errorf("a child was ended before the node:\n%s", log)
 	}
 }

@@ -15,7 +15,7 @@ func TestUsersOfADomainLogInAtEveryHead(t *testing.T) {
 		samba --daemon`)
 	s.says("", "ss -ltn | grep -q :389; samba-tool dns add 127.0.0.1 ad.test myserver A $A -U Administrator --password \"$PASSWD\"")
 	s.has(s.sh("! ashlar smb join ad.test"), "on a gateway")
-	s.has(s.on(s.Nodes[0], "! echo x | ashlar smb join other.ad.test"), "no controller")
+	s.has(s.on(s.Nodes[0], "! echo x | ashlar smb join other.ad.test"), "cannot find a domain controller")
 	s.has(s.on(s.Nodes[0], "! echo wrong | ashlar smb join ad.test"), "logon is invalid")
 	s.on(s.Nodes[0], `echo "$PASSWD" | ashlar smb join ad.test`)
 	s.whole()

@@ -230,9 +230,9 @@ func TestHeadsComeOneByOne(t *testing.T) {
 	s.has(s.sh("! smbclient //$N3/locks -c 'get report.docx -'"), "SHARING_VIOLATION")
 
 	s.on(n1, "echo 'getwd cache = perhaps' >smb-extra.conf")
-	s.says("look at smb-extra.conf", "ashlar smb status")
+	s.says("check smb-extra.conf", "ashlar smb status")
 	s.on(n1, "echo 'bind interfaces only = yes' >smb-extra.conf")
-	s.says("would not answer at floating addresses", "ashlar smb status")
+	s.says("would stop smbd from listening on floating addresses", "ashlar smb status")
 	s.on(n1, `printf '\357\273\277server string = Attic\r\n' >smb-extra.conf`)
 	s.says("Attic", "smbclient -L $N1")
 

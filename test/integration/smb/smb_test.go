@@ -87,7 +87,7 @@ while (left := [n for n in held if writes(*held[n])]) != %q.split(): assert time
 	}
 	s.withMount("rm -r locks/narrow")
 	s.sh(`echo "$PASSWD" | ashlar smb user add bob`)
-	s.says("share narrow has no directory main:/locks/narrow", "ashlar status || true")
+	s.says("share narrow: the directory main:/locks/narrow does not exist", "ashlar status || true")
 	s.sh("ashlar share remove narrow")
 }
 

@@ -64,7 +64,7 @@ func TestExportsAskForKeysAndTickets(t *testing.T) {
 		{"import " + exports + " --map /main=main:/", "export keytab set", false},
 		{"list", "sec=sys:krb5p, xprtsec=mtls", false},
 		{"add main:/ --to ALL --sec kerberos", "sys:krb5:krb5i:krb5p", true},
-		{"keytab set " + exports, "no keytab", true},
+		{"keytab set " + exports, "not a keytab", true},
 		{"keytab set " + keytab, "aes256", false},
 		{"keytab list -json", "nfs/nas@EXAMPLE.TEST", false},
 		{"keytab remove", "no tickets", false},

@@ -127,7 +127,7 @@ func Open(name string, addr netip.Addr) (*Link, error) {
 		return nil, err
 	}
 	if len(i.HardwareAddr) != 6 {
-		return nil, errors.New(i.Name + " is no Ethernet interface")
+		return nil, errors.New(i.Name + " is not an Ethernet interface")
 	}
 	kind := uint16(unix.ETH_P_ARP)
 	if addr.Is6() {

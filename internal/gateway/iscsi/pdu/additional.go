@@ -18,7 +18,7 @@ type Additional struct {
 	HasRead    bool
 }
 
-var errAdditional = errors.New("malformed additional header")
+var errAdditional = errors.New("malformed additional header segment")
 
 // ParseAdditional reads the additional headers of a command:
 //

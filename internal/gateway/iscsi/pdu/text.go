@@ -27,7 +27,7 @@ const (
 )
 
 var (
-	errText   = errors.New("text is not key=value, each ended by a zero")
+	errText   = errors.New("malformed text segment: expected key=value pairs, each ending with a zero byte")
 	errNumber = errors.New("not a number")
 	errBinary = errors.New("not a binary value")
 )

@@ -29,7 +29,7 @@ type Remote interface {
 
 // ErrMoved is the error of a device that another gateway has now. What was asked of
 // it did not happen.
-var ErrMoved = ashlar.E("logical unit", ashlar.Busy, "", errors.New("another gateway has it now"))
+var ErrMoved = ashlar.E("logical unit", ashlar.Busy, "", errors.New("the image has moved to another gateway"))
 
 // Action is what a Request asks for.
 type Action uint8

@@ -109,7 +109,7 @@ func newMedium(dev Device) (*medium, error) {
 	case 4096:
 		m.shift = 12
 	default:
-		return nil, ashlar.E("make logical unit", ashlar.Invalid, "block size", nil)
+		return nil, ashlar.E("create logical unit", ashlar.Invalid, "block size", nil)
 	}
 	m.size.Store(dev.Size())
 	return m, nil
@@ -123,7 +123,7 @@ func (m *medium) blocks() uint64 { return m.size.Load() >> m.shift }
 // read.
 func NewUnit(ctx context.Context, cfg Config, dev Device) (*Unit, error) {
 	if dev == nil && !cfg.Removable {
-		return nil, ashlar.E("make logical unit", ashlar.Invalid, "medium", errors.New("only a removable one may be absent"))
+		return nil, ashlar.E("create logical unit", ashlar.Invalid, "medium", errors.New("only a removable logical unit can be without a medium"))
 	}
 	m, err := newMedium(dev)
 	if err != nil {
@@ -182,7 +182,7 @@ func (u *Unit) cfg() *Config { return u.config.Load() }
 // that INQUIRY says something else (SPC-4 §6.6.1).
 func (u *Unit) SetConfig(cfg Config, tell bool) error {
 	if u.medium.Load() == nil && !cfg.Removable {
-		return ashlar.E("change logical unit", ashlar.Invalid, "medium", errors.New("only a removable one may be absent"))
+		return ashlar.E("change logical unit", ashlar.Invalid, "medium", errors.New("only a removable logical unit can be without a medium"))
 	}
 	u.config.Store(cfg.withDefaults())
 	if tell {

@@ -216,7 +216,7 @@ func (r *route) allow(until clock.Time, stops, object uint64) {
 		defer cancel()
 		o, err := i.s.conf.Cluster.OpenBeside(ctx, i.name(), i.uuid)
 		if err != nil {
-			i.s.conf.Logger.Debug("image is not read beside its owner", "image", i.name(), "err", err)
+			i.s.conf.Logger.Debug("cannot open an image for direct reads; forwarding reads to its owner", "image", i.name(), "err", err)
 			return
 		}
 		i.readBeside(&besides{o, o.Object()})
@@ -227,7 +227,7 @@ func (r *route) allow(until clock.Time, stops, object uint64) {
 func (i *image) readBeside(o *besides) {
 	if was := i.beside.Swap(o); was != nil {
 		if err := i.close(was.Image); err != nil {
-			i.s.conf.Logger.Debug("image that was read beside its owner", "image", i.name(), "err", err)
+			i.s.conf.Logger.Debug("cannot close an image that was open for direct reads", "image", i.name(), "err", err)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 // directory tells package iscsi which targets there are.
 type directory struct{ g *Gateway }
 
-var errStandby = errors.New("it does not serve yet")
+var errStandby = errors.New("the gateway is not ready to serve yet")
 
 func noTarget(name string) error { return ashlar.E("login", ashlar.NotExist, name, nil) }
 
@@ -135,7 +135,7 @@ func (d directory) Access(ctx context.Context, name string, who *iscsi.Initiator
 		}
 	}
 	if s.fleet.closed() {
-		return nil, ashlar.E("login", ashlar.NotReady, t.Name, errors.New("this gateway is to serve nobody"))
+		return nil, ashlar.E("login", ashlar.NotReady, t.Name, errors.New("this gateway is drained or stopping"))
 	}
 	a := &iscsi.Access{
 		Group: group, Offers: t.Settings, SessionsMax: int(t.SessionsMax),

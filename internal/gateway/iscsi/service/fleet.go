@@ -244,7 +244,7 @@ func (f *fleet) greet(ctx context.Context, name string) {
 	defer f.mu.Unlock()
 	p.asking = false
 	if r.Life != p.life {
-		f.conf.Logger.Info("gateway", "other", name, "answers", r.Life != 0, "life", r.Life)
+		f.conf.Logger.Info("the state of a peer gateway changed", "other", name, "answers", r.Life != 0, "life", r.Life)
 		p.life, p.since, p.told = r.Life, f.conf.Clock.Now(), moments{}
 		f.change()
 	}
@@ -306,11 +306,11 @@ func (f *fleet) toTake(uuid string) (yes bool, why string) {
 	able := f.willing(false)
 	o := f.owners[uuid]
 	if slices.Contains(able, o.Gateway) || o.Life != 0 && f.answers(o.Gateway) {
-		return o.Gateway == f.conf.Name, "it is given here"
+		return o.Gateway == f.conf.Name, "the image is assigned to this gateway"
 	}
-	why = "nobody had it"
+	why = "the image had no owner"
 	if o.Gateway != "" {
-		why = o.Gateway + " does not answer"
+		why = o.Gateway + " is not responding"
 	}
 	if slices.Contains(able, o.Wanted) {
 		return o.Wanted == f.conf.Name, why
@@ -363,19 +363,19 @@ func (f *fleet) toGive(uuid string) (to, why string) {
 	o := f.owners[uuid]
 	switch {
 	case slices.Contains(able, o.Wanted) && o.Followed:
-		to, why = o.Wanted, "initiators use it there"
+		to, why = o.Wanted, "initiators use the image through that gateway"
 	case slices.Contains(able, o.Wanted):
-		to, why = o.Wanted, "an administrator wants it there"
+		to, why = o.Wanted, "an administrator assigned the image to that gateway"
 	case mayStay && (o.Wanted != "" || lately(o.Since, f.settledAfter())):
 		to = me // until the other can have it; or it has just come
 	default:
-		to, why = f.home(uuid, able), "images are shared out"
+		to, why = f.home(uuid, able), "balancing images across gateways"
 	}
 	switch {
 	case to == me:
 		return "", ""
 	case !mayStay:
-		why = "this gateway is to serve nobody"
+		why = "this gateway is drained or stopping"
 	}
 	return to, why
 }

@@ -92,7 +92,7 @@ func (i *image) follow(ctx context.Context) {
 		if !follows {
 			return
 		}
-		i.s.conf.Logger.Info("image follows its use", "image", i.name(), "to", g.Name, "err", err)
+		i.s.conf.Logger.Info("moving an image to the gateway that receives most of its commands", "image", i.name(), "to", g.Name, "err", err)
 	}
 }
 
@@ -111,9 +111,9 @@ func (i *image) activate(ctx context.Context, group uint16) error {
 		switch {
 		case o.Wanted == name:
 		case o.Wanted != "" && !o.Followed:
-			refused = ashlar.E("move image", ashlar.Permission, i.name(), errors.New("an administrator has said where it belongs"))
+			refused = ashlar.E("move image", ashlar.Permission, i.name(), errors.New("an administrator has assigned the image to another gateway"))
 		case o.Wanted != "" && lately(o.Since, settledAfter):
-			refused = ashlar.E("move image", ashlar.Busy, i.name(), errors.New("it has just moved"))
+			refused = ashlar.E("move image", ashlar.Busy, i.name(), errors.New("the image moved a moment ago; try again in a few seconds"))
 		default: // from now on, though it may take a while to go
 			o.Wanted, o.Followed, o.Since = name, true, time.Now().Unix()
 		}

@@ -81,7 +81,7 @@ func (g *Gateway) run(ctx context.Context) {
 	defer close(g.ended)
 	for ctx.Err() == nil {
 		if err := g.live(ctx); err != nil && ctx.Err() == nil {
-			g.conf.Logger.Warn("gateway begins anew", "err", err)
+			g.conf.Logger.Warn("the iSCSI service failed and is restarting", "err", err)
 			pause(ctx, againAfter)
 		}
 	}
@@ -165,7 +165,7 @@ func (g *Gateway) serve(ctx context.Context, s *serving, tasks *sync.WaitGroup) 
 	if err := g.announce(ctx, s.fleet); err != nil {
 		return err
 	}
-	g.conf.Logger.Info("gateway serves", "targets", len(all.List), "port", s.fleet.port, "portals", g.listening())
+	g.conf.Logger.Info("iSCSI service started", "targets", len(all.List), "port", s.fleet.port, "portals", g.listening())
 	for {
 		wctx, cancel := ctx, context.CancelFunc(func() {})
 		if s.incomplete() || g.currentPortals().lacking() {
@@ -232,7 +232,7 @@ func (g *Gateway) drain(ctx context.Context, s *serving) {
 func (g *Gateway) leave(ctx context.Context, s *serving) {
 	err := admin.ChangeGateway(ctx, s.docs, s.conf.Name, func(g *admin.Gateway) { g.Away = true })
 	if err != nil {
-		s.conf.Logger.Warn("gateway leaves without a word", "err", err)
+		s.conf.Logger.Warn("cannot notify the other gateways that this gateway is stopping; its images will fail over without a handover", "err", err)
 		return
 	}
 	s.fleet.leave()

@@ -46,7 +46,7 @@ func (i *image) goHome(ctx context.Context) {
 			o.Wanted, o.Followed, o.Returned = "", false, now.Unix()
 		}
 	})
-	i.s.conf.Logger.Info("image goes home: its initiators are there, too", "image", i.name(), "to", g.Name, "err", err)
+	i.s.conf.Logger.Info("moving an image back to its preferred gateway, where its initiators are also logged in", "image", i.name(), "to", g.Name, "err", err)
 }
 
 // reachedAt tells whether all initiators that are logged in to the image here have been

@@ -33,7 +33,7 @@ type guest struct {
 	idle    sync.Cond // signalled when a command has ended, or a life begun
 }
 
-var errOldLife = ashlar.E("gateway", ashlar.Stale, "", errors.New("it has begun a later life"))
+var errOldLife = ashlar.E("gateway", ashlar.Stale, "", errors.New("the request is from an earlier session of the sending gateway"))
 
 // greet begins a life of another gateway, if it is later than what is known: when all
 // that came in an earlier one has ended, begin is called. Nobody is answered before that,
@@ -106,13 +106,13 @@ func (g *guests) withdraw(m *wire.Withdraw) {
 // up before it can send anything.
 func (s *serving) greeted(m *wire.GreetGateway) (*wire.GatewayPass, error) {
 	if !s.fleet.valid() {
-		return nil, ashlar.E("gateway", ashlar.NotReady, s.conf.Name, errors.New("its lease is over"))
+		return nil, ashlar.E("gateway", ashlar.NotReady, s.conf.Name, errors.New("the gateway's lease from the masters has expired"))
 	}
 	err := s.guests.greet(m.From, m.Life, func() {
 		for _, u := range s.guide.Load().units {
 			if u.image.own.Load() != nil { // also if nobody waits for the answer any more
 				if err := u.scsi.Lost(s.ctx, func(id scsi.NexusID) bool { return id.Port == m.Port }); err != nil {
-					s.conf.Logger.Warn("reservations of a gateway's former life", "gateway", m.From, "err", err)
+					s.conf.Logger.Warn("cannot release the SCSI reservations from a peer gateway's previous session", "gateway", m.From, "err", err)
 				}
 			}
 		}
@@ -162,7 +162,7 @@ func (s *serving) forwarded(ctx context.Context, r *rpc.Request) (*wire.Forwarde
 		return &wire.Forwarded{Outcome: wire.ForwardMoved}, nil
 	}
 	if err == nil && !s.fleet.valid() { // whatever it came to, it is not known here
-		err = ashlar.E("gateway", ashlar.NoSession, s.conf.Name, errors.New("its lease is over"))
+		err = ashlar.E("gateway", ashlar.NoSession, s.conf.Name, errors.New("the gateway's lease from the masters has expired"))
 	}
 	if err != nil {
 		return nil, err

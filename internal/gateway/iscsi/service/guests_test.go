@@ -253,7 +253,7 @@ func TestAnImageThatIsWantedFollowsNobody(t *testing.T) {
 			t.Fatal(err)
 		}
 		goes := wanted == ""
-		if got := owners[i.uuid]; got.Followed != goes || strings.Contains(log.String(), "image follows its use") != goes {
+		if got := owners[i.uuid]; got.Followed != goes || strings.Contains(log.String(), "moving an image to the gateway that receives most") != goes {
 			t.Errorf("wanted at %q: %+v, and the log has %q", wanted, got, &log)
 		}
 	}

@@ -85,7 +85,7 @@ func (i *image) keep(ctx context.Context) {
 		}
 		if err != nil && ctx.Err() == nil && err.Error() != said {
 			said = err.Error()
-			i.s.conf.Logger.Warn("image is neither taken nor given; it is tried again", "image", i.name(), "err", err)
+			i.s.conf.Logger.Warn("cannot take over or hand over an image; retrying", "image", i.name(), "err", err)
 		}
 		again := time.NewTimer(againAfter)
 		select {
@@ -161,7 +161,7 @@ func (i *image) take(ctx context.Context, why string) error {
 	if err := i.have(ctx, o); err != nil {
 		return errors.Join(err, i.close(o))
 	}
-	i.s.conf.Logger.Info("image taken", "image", i.name(), "why", why, "life", i.s.fleet.life, "after", time.Since(began).Round(time.Millisecond))
+	i.s.conf.Logger.Info("took ownership of an image", "image", i.name(), "why", why, "life", i.s.fleet.life, "after", time.Since(began).Round(time.Millisecond))
 	return i.tell(ctx)
 }
 
@@ -222,7 +222,7 @@ func (i *image) give(ctx context.Context, to, why string) error {
 	if err != nil {
 		return err
 	}
-	i.s.conf.Logger.Info("image given", "image", i.name(), "to", to, "why", why, "life", i.s.fleet.life)
+	i.s.conf.Logger.Info("handed an image over to another gateway", "image", i.name(), "to", to, "why", why, "life", i.s.fleet.life)
 	return i.close(o)
 }
 
@@ -364,7 +364,7 @@ func (i *image) copy(ctx context.Context, op byte, p []byte, off uint64, sync bo
 		return err
 	}
 	if a.Status != scsi.Good {
-		return ashlar.E("copy", ashlar.IO, i.name(), errors.New("the gateway that has it refuses"))
+		return ashlar.E("copy", ashlar.IO, i.name(), errors.New("the command failed on the gateway that owns the image"))
 	}
 	copy(p, a.In)
 	return nil

@@ -26,7 +26,7 @@ func (s *serving) keeper(key string) *keeper {
 	return &keeper{s.docs, state.UnitDocuments + key, func(ctx context.Context, old, value []byte) {
 		s.logState(key, old, value)
 		if err := s.states.changed(ctx, key, value); err != nil {
-			s.conf.Logger.Error("state of a logical unit", "key", key, "err", err)
+			s.conf.Logger.Error("cannot apply the stored SCSI state of a logical unit", "key", key, "err", err)
 		}
 	}}
 }
@@ -85,7 +85,7 @@ func (s *serving) logState(key string, old, value []byte) {
 	}
 	log := s.conf.Logger.With("image", source, "revision", is.Revision, "life", s.fleet.life)
 	if was.Type != is.Type || was.Holder != is.Holder {
-		log.Info("persistent reservation", "type", is.Type, "holder", is.Holder.Initiator, "was", was.Holder.Initiator)
+		log.Info("persistent reservation changed", "type", is.Type, "holder", is.Holder.Initiator, "was", was.Holder.Initiator)
 	}
 	for _, e := range is.Events {
 		if e.Seq <= was.Revision {
@@ -95,7 +95,7 @@ func (s *serving) logState(key string, old, value []byte) {
 		if e.Others {
 			whom = "all but"
 		}
-		log.Info("initiators are told", "code", fmt.Sprintf("%02x/%02x", e.Code>>8, e.Code&0xff), whom, e.Nexus.Initiator)
+		log.Info("unit attention raised for initiators", "code", fmt.Sprintf("%02x/%02x", e.Code>>8, e.Code&0xff), whom, e.Nexus.Initiator)
 	}
 }
 

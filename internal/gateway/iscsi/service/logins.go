@@ -28,7 +28,7 @@ func (s *serving) sessionsAt(ctx context.Context, addr string) ([]ashlar.TargetS
 	return state.ListTargetSessions(func(m, reply wire.Message) error { return s.conf.Cluster.Ask(ctx, addr, m, reply) })
 }
 
-var errFull = errors.New("it has as many iSCSI sessions as it may, at all gateways together")
+var errFull = errors.New("the target has reached its limit of iSCSI sessions, counted across all gateways")
 
 // room fails with ashlar.Overloaded if a target has as many iSCSI sessions as it may. It
 // fails, too, if a gateway does not answer whose sessions may live: a limit of one may be
@@ -70,7 +70,7 @@ func (s *serving) countAll(ctx context.Context, target string, names []string) (
 	each := s.ask(ctx, all)
 	for i, r := range each {
 		if r.err != nil && !errors.Is(r.err, ashlar.NotReady) { // who is not ready serves nobody
-			return 0, ashlar.E("login", ashlar.Busy, target, fmt.Errorf("gateway %s lives and does not say who is logged in there: %w", all[i].Name, r.err))
+			return 0, ashlar.E("login", ashlar.Busy, target, fmt.Errorf("cannot check the target's session limit: gateway %s is running but did not list its sessions: %w", all[i].Name, r.err))
 		}
 		for _, o := range r.sessions {
 			if o.Target == target {

@@ -110,7 +110,7 @@ func (p *portals) serve(ctx context.Context, addr string, o *portal, first chan 
 			first = nil
 		}
 		if err == nil {
-			p.log.Info("iSCSI portal is open", "addr", addr)
+			p.log.Info("iSCSI portal is listening", "addr", addr)
 			err = p.server.Serve(ctx, ln)
 			p.mu.Lock()
 			o.open = false
@@ -119,7 +119,7 @@ func (p *portals) serve(ctx context.Context, addr string, o *portal, first chan 
 		}
 		if ctx.Err() == nil && !said {
 			said = true
-			p.log.Warn("iSCSI portal can not be opened; it is tried again", "addr", addr, "err", err)
+			p.log.Warn("cannot listen on an iSCSI portal; retrying", "addr", addr, "err", err)
 		}
 		pause(ctx, againAfter)
 	}
@@ -167,7 +167,7 @@ func (g *Gateway) Check(context.Context) error {
 			continue // it floats, and may be elsewhere
 		}
 		if !slices.Contains(open, addr) {
-			return errors.New("it can not listen at " + addr)
+			return errors.New("cannot listen on " + addr)
 		}
 	}
 	return nil

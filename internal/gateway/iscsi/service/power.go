@@ -46,7 +46,7 @@ func (g *Gateway) powerOn(ctx context.Context) (next func(), err error) {
 		next()
 		pause(ctx, lookAgain)
 		if err == nil && ctx.Err() != nil {
-			err = ashlar.E("start gateway", ashlar.Timeout, g.conf.Name, errors.New("another one neither answers nor is gone"))
+			err = ashlar.E("start gateway", ashlar.Timeout, g.conf.Name, errors.New("cannot determine whether another gateway is still running"))
 		}
 		if err != nil {
 			return nil, err
@@ -76,7 +76,7 @@ func (g *Gateway) forget(ctx context.Context) error {
 	}
 	for _, d := range all {
 		if d.Value, err = scsi.PowerLost(d.Value); err != nil {
-			g.conf.Logger.Error("state of a logical unit", "document", d.Name, "err", err)
+			g.conf.Logger.Error("cannot clear the non-persistent SCSI registrations of a logical unit after all gateways were down", "document", d.Name, "err", err)
 			continue
 		}
 		if d.Value != nil {

@@ -184,7 +184,7 @@ func (s *serving) apply(ctx context.Context, all *admin.Targets) {
 	s.applied = make(chan struct{})
 	for what, why := range s.missing {
 		if was[what] != why {
-			s.conf.Logger.Warn("not served", "what", what, "why", why)
+			s.conf.Logger.Warn("cannot serve part of the iSCSI configuration", "what", what, "why", why)
 		}
 	}
 }
@@ -278,7 +278,7 @@ func (s *serving) endForbidden() {
 			}
 		}
 		if err := s.server.EndSession(o.TSIH); err == nil {
-			s.conf.Logger.Info("iSCSI session ended, because its target was changed or deleted", "target", o.Target, "initiator", name)
+			s.conf.Logger.Info("closed an iSCSI session because its target was changed or deleted", "target", o.Target, "initiator", name)
 		}
 	}
 }
@@ -503,7 +503,7 @@ func (s *serving) disown(ctx context.Context, closed bool) {
 
 func (s *serving) closeImage(i *image) {
 	if err := i.stop(); err != nil {
-		s.conf.Logger.Warn("image is not given up yet", "image", i.name(), "err", err)
+		s.conf.Logger.Warn("cannot release an image; this gateway may still own it", "image", i.name(), "err", err)
 	}
 }
 

@@ -37,7 +37,7 @@ func Handle(s *rpc.Server, get func() *Gateway) {
 		}
 		m := r.Msg.(*wire.EndTargetSession)
 		if err = end(i.server, m); err == nil && i.conf.Report != nil {
-			what := fmt.Sprintf("session %d at %s closed", m.ID, i.conf.Name)
+			what := fmt.Sprintf("session %d on gateway %s closed", m.ID, i.conf.Name)
 			if !m.All {
 				what = fmt.Sprintf("connection %d of %s", m.Connection, what)
 			}

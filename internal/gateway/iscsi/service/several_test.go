@@ -139,8 +139,8 @@ func TestALostReservationIsInTheLog(t *testing.T) {
 	is := scsi.State{Revision: 8, Type: scsi.ExclusiveAccess, Holder: b, Events: append(was.Events, scsi.Event{Seq: 8, Nexus: a, Code: 0x2a05})}
 	mine.logState("key", was.Append(nil), is.Append(nil))
 	for _, want := range []string{
-		`msg="persistent reservation" image=default/a revision=8 life=1 type=3 holder=iqn.b was=iqn.a`,
-		`msg="initiators are told" image=default/a revision=8 life=1 code=2a/05 initiator=iqn.a`,
+		`msg="persistent reservation changed" image=default/a revision=8 life=1 type=3 holder=iqn.b was=iqn.a`,
+		`msg="unit attention raised for initiators" image=default/a revision=8 life=1 code=2a/05 initiator=iqn.a`,
 	} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("there is no %s in\n%s", want, &log)

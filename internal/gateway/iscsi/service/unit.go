@@ -94,7 +94,7 @@ func device(i *image, l *admin.LUN) (scsi.Device, error) {
 	if b := l.BlockSize; b != 0 && b != i.BlockSize() {
 		if b < i.BlockSize() || i.Size()%uint64(b) != 0 {
 			return nil, ashlar.E("logical unit", ashlar.Invalid, l.Source,
-				errors.New("its blocks are larger than "+strconv.Itoa(int(b))+" bytes, or it is not a whole number of such"))
+				errors.New("the image cannot be served with a block size of "+strconv.Itoa(int(b))+" bytes: its own blocks are larger, or its size is not a multiple of that block size"))
 		}
 		d = blocks{d, b}
 	}

@@ -56,7 +56,7 @@ func (j *job) account(ctx context.Context) error {
 	})
 	j.opened(err, open)
 	if err == nil && shared != "" {
-		fmt.Fprintf(j.std.Err, "  note: incoming and outgoing accounts have one secret, as %s: an initiator that has the target prove itself is refused\n", shared)
+		fmt.Fprintf(j.std.Err, "  note: the incoming account %s has the same secret as the outgoing account, so logins with mutual CHAP will be refused\n", shared)
 	}
 	return err
 }
@@ -74,7 +74,7 @@ func asking(all *admin.Targets) (out []string) {
 // opened warns of targets that lost their last account, as with tgt.
 func (j *job) opened(err error, names []string) {
 	if err == nil && len(names) > 0 {
-		fmt.Fprintf(j.std.Err, "  note: whoever its rules let in needs no account any more at %s\n", strings.Join(names, ", "))
+		fmt.Fprintf(j.std.Err, "  note: CHAP is no longer required for %s: any initiator that the ACL allows can log in\n", strings.Join(names, ", "))
 	}
 }
 
@@ -93,7 +93,7 @@ const secretAsked = "-"
 func (j *job) newAccount(ctx context.Context) error {
 	secret := []byte(j.text['p'])
 	if j.text['p'] == secretAsked {
-		s, err := j.std.Secret("secret of " + j.text['u'])
+		s, err := j.std.Secret("CHAP secret for " + j.text['u'])
 		if err != nil {
 			return err
 		}

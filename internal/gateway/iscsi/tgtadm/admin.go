@@ -21,29 +21,29 @@ var adminOptions = []option{
 // AdminHelp is what tgt-admin --help prints.
 const AdminHelp = `Usage: tgt-admin [OPTION]...
 
-tgt-admin of Ashlar: makes the targets of a cluster be as a targets.conf says.
+Ashlar's tgt-admin configures the iSCSI targets of a cluster from a targets.conf file.
 
-  -e, --execute       add the targets of the configuration that are not there yet
-      --update WHAT   change targets to be as the configuration says, while in use
-      --delete WHAT   delete targets; with --force also those in use
-      --offline WHAT  refuse logins and commands
-      --ready WHAT    serve again
+  -e, --execute       create the targets in the file that do not exist yet
+      --update WHAT   change targets to match the file, even while they are in use
+      --delete WHAT   delete targets that are not in use
+      --offline WHAT  make targets refuse logins and commands
+      --ready WHAT    bring offline targets back into service
   -s, --show          show all targets
-      --dump          print all targets as a configuration, without secrets
-  -c, --conf FILE     the configuration (` + confDefault + `)
-  -f, --force         also what is in use
-  -p, --pretend       print what would be done as commands of tgtadm
-  -v, --verbose       say what is done
-  -h, --help          show this
+      --dump          print all targets in targets.conf format, without secrets
+  -c, --conf FILE     the configuration file (default ` + confDefault + `)
+  -f, --force         also delete targets that are in use
+  -p, --pretend       print the equivalent tgtadm commands and change nothing
+  -v, --verbose       report each change
+  -h, --help          show this help
 
-WHAT is ALL, tid=NUMBER or the name of a target. The configuration is applied whole
-or, if anything in it is wrong, not at all; nothing in it is ever run. Targets that
-it does not name stay.
+WHAT is ALL, tid=NUMBER or the name of a target. The file is applied atomically:
+if it contains an error, nothing is changed. Its contents are never executed.
+Targets that are not in the file are kept.
 
 Exit statuses:
-  0    done
-  1    the configuration is wrong; nothing was done
-  22   refused; the message says why
+  0    success
+  1    the configuration has an error; nothing was changed
+  22   the request was refused; the message gives the reason
   107  the cluster could not be reached
 
 Examples:
@@ -101,7 +101,7 @@ func parseAdmin(args []string, std Stdio) (*adminCommand, error) {
 		case 'C', 'i': // there is no tgtd to choose; errors are never passed over
 		default:
 			if a.do != 0 && g.short != 'h' {
-				return nil, usage{text: "one thing at a time: of --execute, --update, --delete, --offline, --ready, --show and --dump", code: einval, try: true}
+				return nil, usage{text: "specify only one of --execute, --update, --delete, --offline, --ready, --show and --dump", code: einval, try: true}
 			}
 			a.do, a.what = g.short, g.value
 		}
@@ -157,7 +157,7 @@ func (a *adminCommand) configure(ctx context.Context, connect func(context.Conte
 		}
 		conf.keep(func(t *admin.Target) bool { return strings.EqualFold(t.Name, name) })
 		if len(conf.targets) == 0 {
-			return usage{text: fmt.Sprintf("%s has no target %s", a.conf, name), code: 1, bare: true}
+			return usage{text: fmt.Sprintf("%s does not define the target %s", a.conf, name), code: 1, bare: true}
 		}
 	}
 	if !a.pretend {

@@ -37,7 +37,7 @@ func TestOneTargetIsUpdated(t *testing.T) {
 		{"tid=2", "", 0, 1, 2},
 		{"IQN.2026-01.x:a", "", 0, 2, 2},
 		{"tid=9", "There is no target with tid 9", 1, 2, 2},
-		{"iqn.2026-01.x:c", "has no target iqn.2026-01.x:c", 1, 2, 2},
+		{"iqn.2026-01.x:c", "does not define the target iqn.2026-01.x:c", 1, 2, 2},
 	} {
 		shown, code := f.admin(t, fmt.Sprintf(a+b, 2, 2), "--update", c.what)
 		if code != c.code || !strings.Contains(shown, c.says) {

@@ -100,7 +100,7 @@ func (disk) Glob(pattern string) ([]string, error) {
 // alone is one file of another machine.
 type alone struct{ in io.Reader }
 
-var errAlone = errors.New("what this includes has not come with it: give each file by itself, or run the command on a terminal of the machine that has them")
+var errAlone = errors.New("cannot read included files, because only this file was uploaded: submit each file separately, or run the command in a terminal on the machine that has the files")
 
 func (a alone) ReadFile(string) ([]byte, error) { return disk(a).ReadFile("-") }
 
@@ -155,7 +155,7 @@ func (p *parser) failf(at, format string, a ...any) {
 // file reads a file into a block.
 func (p *parser) file(into *entry, name string, depth int) {
 	if p.seen[name] {
-		p.warnf(name, "the file is included again; that is passed over")
+		p.warnf(name, "the file is included more than once; it is read only the first time")
 		if into.block && len(p.skipped) < confErrorsMax { // the file may have the block's access rules
 			why := fmt.Sprintf("<%s> includes %s, which is read only the first time: paste its lines into this block", into.name, name)
 			p.skipped = append(p.skipped, confError{into.at, why})
@@ -170,7 +170,7 @@ func (p *parser) file(into *entry, name string, depth int) {
 		p.failf(name, "%v", reason(err))
 		return
 	case p.read > confBytesMax || len(p.seen) > confFilesMax:
-		p.failf(name, "a configuration has at most %d bytes in %d files", confBytesMax, confFilesMax)
+		p.failf(name, "the configuration is too large: the limit is %d bytes in %d files", confBytesMax, confFilesMax)
 		return
 	}
 	text, err := decode(b)
@@ -183,7 +183,7 @@ func (p *parser) file(into *entry, name string, depth int) {
 	for _, l := range p.lines(name, text) {
 		at := fmt.Sprintf("%s:%d", name, l.number)
 		if l.cut {
-			p.warnf(at, `a # begins a comment, also within a word; \# stands for the character`)
+			p.warnf(at, `a # starts a comment, even inside a word; write \# for a literal #`)
 		}
 		switch {
 		case strings.HasPrefix(l.text, "</"):
@@ -203,10 +203,10 @@ func (p *parser) lines(name, text string) []logicalLine {
 	var r lineReader
 	r.read(text)
 	if r.open != 0 {
-		p.warnf(fmt.Sprintf("%s:%d", name, r.open), "the comment that begins here has no end: nothing behind it is read")
+		p.warnf(fmt.Sprintf("%s:%d", name, r.open), "the comment that starts here is never closed, so the rest of the file is ignored")
 	}
 	if r.long != 0 {
-		p.failf(fmt.Sprintf("%s:%d", name, r.long), "a line has at most %d bytes, with those that continue it", logicalLineMax)
+		p.failf(fmt.Sprintf("%s:%d", name, r.long), "the line is too long: the limit is %d bytes, including continuation lines", logicalLineMax)
 	}
 	return r.lines
 }
@@ -227,11 +227,11 @@ func (p *parser) openBlock(open []*entry, at, text string) []*entry {
 	inner, empty := strings.CutSuffix(inner, "/")
 	name, value := cutKey(strings.TrimPrefix(inner, "<"))
 	if !ok || name == "" {
-		p.failf(at, "a block begins with <name value>, not %q", text)
+		p.failf(at, "expected <name value> to start a block, not %q", text)
 		return open
 	}
 	if len(open) > confDepthMax {
-		p.failf(at, "blocks within blocks, more than %d deep", confDepthMax)
+		p.failf(at, "blocks are nested more than %d levels deep", confDepthMax)
 		return open
 	}
 	in := open[len(open)-1]
@@ -257,11 +257,11 @@ func (p *parser) closeBlock(open []*entry, at, text string) []*entry {
 	name := strings.TrimSpace(strings.TrimSuffix(strings.TrimPrefix(text, "</"), ">"))
 	last := open[len(open)-1]
 	if len(open) == 1 {
-		p.failf(at, "</%s> closes nothing", name)
+		p.failf(at, "</%s> has no matching opening tag", name)
 		return open
 	}
 	if !strings.EqualFold(name, last.name) {
-		p.failf(at, "</%s> where </%s> is due, of %s", name, last.name, last.at)
+		p.failf(at, "found </%s>, but expected </%s> to close the block at %s", name, last.name, last.at)
 	}
 	return open[:len(open)-1]
 }
@@ -274,7 +274,7 @@ func (p *parser) line(in *entry, at, text, file string, depth int) {
 	case value == "", strings.HasPrefix(e.key, "initiator-") && strings.Trim(value, " \t,") == "": // no rule admits everybody
 		p.failf(at, "option %s has a missing value", name)
 	case strings.HasPrefix(value, "<<"):
-		p.failf(at, "the value of %s stands on its own line here, not in those that follow", name)
+		p.failf(at, "here-documents (<<) are not supported: put the value of %s on the same line", name)
 	case e.key == confIncludeKey || optional:
 		p.include(in, at, value, file, optional, depth)
 	default:
@@ -285,7 +285,7 @@ func (p *parser) line(in *entry, at, text, file string, depth int) {
 // include reads the files that a pattern stands for.
 func (p *parser) include(in *entry, at, pattern, file string, optional bool, depth int) {
 	if depth == confDepthMax {
-		p.failf(at, "files include each other, more than %d deep", confDepthMax)
+		p.failf(at, "includes are nested more than %d levels deep", confDepthMax)
 		return
 	}
 	if !filepath.IsAbs(pattern) {
@@ -300,7 +300,7 @@ func (p *parser) include(in *entry, at, pattern, file string, optional bool, dep
 		return
 	}
 	if err != nil {
-		p.failf(at, "there is no file %s: %v", pattern, reason(err))
+		p.failf(at, "cannot include %s: %v", pattern, reason(err))
 		return
 	}
 	slices.Sort(names)

@@ -130,7 +130,7 @@ func dumpedBack(t *testing.T, f *fake, all *admin.Targets) {
 		t.Fatal(err)
 	}
 	for _, d := range done {
-		if !strings.HasSuffix(d, "is as it was") {
+		if !strings.HasSuffix(d, " unchanged") {
 			t.Errorf("%s, by what was dumped:\n%s", d, &b)
 		}
 	}
@@ -141,18 +141,18 @@ func TestErrorsOfAConfigurationHaveTheirLines(t *testing.T) {
 	for text, want := range map[string]string{
 		"\n<target iqn.2026-01.com.example:disk/1>\n</target>":                  `c:2: iSCSI name "iqn.2026-01.com.example:disk/1": invalid argument: '/' is not allowed`,
 		"<target iqn.2026-01.x:a>":                                              "c:1: <target> is not closed",
-		"</target>":                                                             "c:1: </target> closes nothing",
+		"</target>":                                                             "c:1: </target> has no matching opening tag",
 		"<target iqn.2026-01.x:a>\nbacking-store\n</target>":                    "c:2: option backing-store has a missing value",
 		"<target iqn.2026-01.x:a>\nbacking-store /dev/sdb\n</target>":           "c:2: source",
-		"<target iqn.2026-01.x:a>\nincominguser joe\n</target>":                 "c:2: incominguser wants a name and a secret",
+		"<target iqn.2026-01.x:a>\nincominguser joe\n</target>":                 "c:2: incominguser needs a user name and a secret",
 		"<target iqn.2026-01.x:a>\nnaa 12\n\nbacking-store p/a\n</target>":      "c:4: NAA designator \"12\": invalid argument: expected 16 hexadecimal digits",
 		"<target iqn.2026-01.x:a>\nbacking-store p/a\nburst-ms 5\n</target>":    "c:2: invalid argument: a burst requires an IOPS or bandwidth limit",
-		"<target iqn.2026-01.x:a>\nbacking-store p/a\nbsopts conf=x\n</target>": "c:3: images and files of volumes have no bsopts",
-		"<target iqn.2026-01.x:a>\n<backing-store p/a>\nlun 1\n</backing-store>\n<backing-store p/b>\nlun 1\n</backing-store>\n</target>": "c:5: LUN 1 is in c:2 already",
-		"include nowhere.conf": "c:1: there is no file nowhere.conf",
-		"default-driver iser":  "c:1: the driver is iscsi here",
-		"<target iqn.2026-01.x:a>\nMaxConnections 0\n</target>": "c:2: MaxConnections is 1 to 65535",
-		"<target iqn.2026-01.x:a>\nspread far\n</target>":       "c:2: spread is on or off",
+		"<target iqn.2026-01.x:a>\nbacking-store p/a\nbsopts conf=x\n</target>": "c:3: bsopts is not supported",
+		"<target iqn.2026-01.x:a>\n<backing-store p/a>\nlun 1\n</backing-store>\n<backing-store p/b>\nlun 1\n</backing-store>\n</target>": "c:5: LUN 1 is already defined at c:2",
+		"include nowhere.conf": "c:1: cannot include nowhere.conf",
+		"default-driver iser":  "c:1: unsupported driver iser",
+		"<target iqn.2026-01.x:a>\nMaxConnections 0\n</target>": "c:2: MaxConnections must be 1 to 65535",
+		"<target iqn.2026-01.x:a>\nspread far\n</target>":       "c:2: spread must be on or off",
 	} {
 		_, err := readConfig(texts{"c": text}, "c")
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -171,7 +171,7 @@ func TestNumbersStandInTextsOfUnits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, update := range []bool{false, true} {
-		if done, err := c.Apply(t.Context(), f, update); err != nil || update && !strings.HasSuffix(done[1], "is as it was") {
+		if done, err := c.Apply(t.Context(), f, update); err != nil || update && !strings.HasSuffix(done[1], " unchanged") {
 			t.Fatal(done, err)
 		}
 	}
@@ -208,20 +208,20 @@ func TestWhatTgtReadsIsRead(t *testing.T) {
 		"capitals":                              {"Default-Driver ISCSI\n<Target iqn.2026-01.X:A>\nBacking-Store default/sp\nmaxconnections 4\n</TARGET>", want{units: sp, settings: "MaxConnections=4"}},
 		"comments of C":                         {"/* one line */\n" + in("/* two\n"+"backing-store default/gone\n*/ "+unit+"vendor_id /* which? */ x\n"), want{units: sp}},
 		"a file behind a pattern is no comment": {"include /etc/tgt/*/*.conf\n" + in(unit), want{units: sp}},
-		"a comment without an end":              {in(unit) + "/* the rest is old\n" + in("backing-store default/gone\n"), want{units: sp, warn: "c:4: the comment that begins here has no end"}},
+		"a comment without an end":              {in(unit) + "/* the rest is old\n" + in("backing-store default/gone\n"), want{units: sp, warn: "c:4: the comment that starts here is never closed"}},
 		"a line that goes on within a word":     {in("backing-store default\\\n   /sp\n"), want{units: sp}},
 		"a comment does not go on":              {in("# old: \\\n" + unit), want{units: sp}},
 		"an escaped #":                          {in("incominguser joe blue\\#Kettle26\n"), want{secret: "blue#Kettle26"}},
-		"a # within a word":                     {in("incominguser joe green#Kettle26\n"), want{secret: "green", warn: `c:2: a # begins a comment, also within a word; \# stands for the character`}},
+		"a # within a word":                     {in("incominguser joe green#Kettle26\n"), want{secret: "green", warn: `c:2: a # starts a comment, even inside a word; write \# for a literal #`}},
 		"an apostrophe":                         {in("vendor_id Joe's # is it?\n" + unit), want{units: sp}},
-		"words behind a secret":                 {in("incominguser joe green from 2019\n"), want{secret: "green", warn: "c:2: incominguser is a name and a secret"}},
+		"words behind a secret":                 {in("incominguser joe green from 2019\n"), want{secret: "green", warn: "c:2: incominguser takes only a user name and a secret"}},
 		"a disk that is named twice":            {in(unit + unit + "<backing-store default/sp>\nlun 4\n</backing-store>\n"), want{units: "4 default/sp"}},
 		"a block without entries":               {"<target iqn.2026-01.x:a/>", want{}},
-		"a range with bits of a host":           {in("initiator-address 10.0.0.9/24\n"), want{acl: "-", warn: "c:2: 10.0.0.9/24 lets in nobody, as in tgt: it has bits of a host. Write 10.0.0.0/24 for the network, or 10.0.0.9 for the host"}},
+		"a range with bits of a host":           {in("initiator-address 10.0.0.9/24\n"), want{acl: "-", warn: "c:2: 10.0.0.9/24 has host bits set, so it matches no initiator, as in tgt: write 10.0.0.0/24 for the network, or 10.0.0.9 for the host"}},
 		"one of two ranges":                     {in("initiator-address 10.0.0.9/24\ninitiator-address 10.1.0.0/16\n"), want{acl: "10.1.0.0/16", warn: "c:2: 10.0.0.9/24"}},
 		"words for on and off":                  {in("InitialR2T no\nImmediateData YES\n" + unit + "write-cache Off\nreadonly No\nallow-in-use Yes\n"), want{units: sp, settings: "ImmediateData=Yes InitialR2T=No"}},
-		"an option that nobody has":             {in("initiator-adress 10.0.0.1\n"), want{warn: "c:2: a target has no option initiator-adress: it is passed over; is it initiator-address?"}},
-		"and one of a disk":                     {in("<backing-store default/sp>\ncolour red\n</backing-store>\n"), want{units: sp, warn: "c:3: a logical unit has no option colour: it is passed over"}},
+		"an option that nobody has":             {in("initiator-adress 10.0.0.1\n"), want{warn: "c:2: ignoring unknown target option initiator-adress; did you mean initiator-address?"}},
+		"and one of a disk":                     {in("<backing-store default/sp>\ncolour red\n</backing-store>\n"), want{units: sp, warn: "c:3: ignoring unknown logical unit option colour"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			conf, err := readConfig(texts{"c": c.text}, "c")
@@ -349,7 +349,7 @@ func TestADiskThatMovesKeepsItsNames(t *testing.T) {
 	c := apply(host+volume+"<target iqn.2026-01.x:a>\nbacking-store default/d\n</target>", true)
 	check("iqn.2026-01.x:b", "360000000000000000e00000000010001", "beaf11")
 	check("iqn.2026-01.x:a", own, "")
-	if w := c.Warnings(); len(w) != 1 || !strings.Contains(w[0], "360000000000000000e00000000010001 is LUN 1 of iqn.2026-01.x:b") {
+	if w := c.Warnings(); len(w) != 1 || !strings.Contains(w[0], "360000000000000000e00000000010001 is already used by LUN 1 of iqn.2026-01.x:b") {
 		t.Errorf("warned %q", w)
 	}
 
@@ -434,7 +434,7 @@ func TestTargetsThatAreLeftAloneKeepTheirSecrets(t *testing.T) {
 	}
 	has("old")
 	for _, more := range []string{"<target iqn.2026-01.x:b>\nincominguser joe new\n</target>", "incomingdiscoveryuser joe new"} {
-		if err := apply(changed+more, false); err == nil || !strings.Contains(err.Error(), "joe has another secret, which iqn.2026-01.x:a needs") {
+		if err := apply(changed+more, false); err == nil || !strings.Contains(err.Error(), "joe already has a different secret, which iqn.2026-01.x:a uses") {
 			t.Errorf("%s: %v", more, err)
 		}
 	}

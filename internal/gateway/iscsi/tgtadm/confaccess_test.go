@@ -14,11 +14,11 @@ func TestARestrictionInTargetsConfIsNeverDropped(t *testing.T) {
 		in(`initiator-address " "`): "initiator-address has a missing value",
 		in(`initiator-name ,`):      "initiator-name has a missing value",
 		in("<backing-store default/sp>\ninitiator-address ' '\n</backing-store>"): "initiator-address has a missing value",
-		in("initiator-adress 10.0.0.1"):                                           "is it initiator-address?",
-		"incominguser joe secretsecret\n" + in(""):                                "no option incominguser outside",
+		in("initiator-adress 10.0.0.1"):                                           "did you mean initiator-address?",
+		"incominguser joe secretsecret\n" + in(""):                                "unknown option incominguser outside",
 		"iSNS On\niSNSAccessControl On\n" + in(""):                                "iSNSAccessControl restricts access",
 		"<target iqn.2026-01.x:b>\ninclude acl\n</target>\n" + in("include acl"):  "c:4: <target> includes acl",
-		"iSNSAccesControl On\n" + in(""):                                          "no option iSNSAccesControl",
+		"iSNSAccesControl On\n" + in(""):                                          "unknown option iSNSAccesControl",
 	} {
 		conf, err := readHost(texts{"c": text, "acl": "initiator-address 10.0.0.1"}, "c", "fast")
 		if err == nil {

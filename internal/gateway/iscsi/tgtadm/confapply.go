@@ -109,7 +109,7 @@ func (f *Config) applyAccount(all *admin.Targets, name string, a confAccount, up
 	there := all.Account(name) != nil
 	if a.secret == nil {
 		if !there {
-			return fmt.Errorf("there is no account %s: put its secret in the place of %s", name, SecretLeftOut)
+			return fmt.Errorf("account %s does not exist yet: replace %s with its secret", name, SecretLeftOut)
 		}
 		return nil
 	}
@@ -118,7 +118,7 @@ func (f *Config) applyAccount(all *admin.Targets, name string, a confAccount, up
 			return nil
 		}
 		if of := f.stays(all, name); of != "" && !update {
-			return fmt.Errorf("account %s has another secret, which %s needs and which stays without an update: `ashlar target account set %s` changes it", name, of, name)
+			return fmt.Errorf("account %s already has a different secret, which %s uses: to change the secret, apply the file as an update or run `ashlar target account set %s`", name, of, name)
 		}
 	}
 	return all.AddAccount(name, a.secret, there)
@@ -133,7 +133,7 @@ func (f *Config) applyTarget(all *admin.Targets, c *confTarget, update bool) (st
 			expand(x)
 			f.identify(all, c, x, nil)
 		}
-		return "target " + t.Name + " is made", err
+		return "target " + t.Name + " created", err
 	}
 	if !update {
 		return "target " + t.Name + " already exists", nil
@@ -142,15 +142,15 @@ func (f *Config) applyTarget(all *admin.Targets, c *confTarget, update bool) (st
 		t.ID = old.ID
 	}
 	if o := all.ByID(t.ID); o != nil && o != old {
-		return "", fmt.Errorf("number %d is that of %s", t.ID, o.Name)
+		return "", fmt.Errorf("target ID %d is already used by %s", t.ID, o.Name)
 	}
 	expand(&t)
 	f.identify(all, c, &t, old)
 	if same(old, &t) {
-		return "target " + t.Name + " is as it was", nil
+		return "target " + t.Name + " unchanged", nil
 	}
 	*old = t
-	return "target " + t.Name + " is changed", nil
+	return "target " + t.Name + " updated", nil
 }
 
 // expand puts the numbers of target and unit in the place of ${tid} and ${lun}.

@@ -72,7 +72,7 @@ func (f *Config) Missing(ctx context.Context, c Cluster) (out []*Config, err err
 			case err != nil:
 				return nil, err
 			case !slices.ContainsFunc(all.List, func(t *admin.Target) bool { return hasImage(t, d.Image) }):
-				errs = append(errs, placed(d.at, fmt.Errorf("image %s is there, and no target has it: if it is the whole of %s put its name here, else `ashlar image delete %s`", d.Image, d.Path, d.Image)))
+				errs = append(errs, placed(d.at, fmt.Errorf("image %s already exists, but no target uses it: if it is a complete copy of %s, put the image's name on this line; otherwise run `ashlar image delete %s`", d.Image, d.Path, d.Image)))
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func (r *reader) image(t *confTarget, u *confUnit) {
 			return
 		}
 		if o.Image == d.Image {
-			r.failf(u.at, "%s and %s would both be image %s: `ashlar image import` copies this one under another name, to be put here", o.Path, d.Path, d.Image)
+			r.failf(u.at, "%s and %s would both be imported as image %s: copy this disk under another name with `ashlar image import`, then put that name on this line", o.Path, d.Path, d.Image)
 		}
 	}
 	u.Source = d.Image

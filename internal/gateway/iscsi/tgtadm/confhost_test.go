@@ -115,8 +115,8 @@ func TestWhatWouldBeRefusedIsSaidBeforeDisksAreCopied(t *testing.T) {
 	}
 	_, err := readHostFiles(t).Missing(t.Context(), f)
 	for _, want := range []string{
-		"targets.conf:6: image fast/com.example.nas-backup-2 is there, and no target has it",
-		"account nfs-user has another secret", "conf.d/shared.conf:1: ",
+		"targets.conf:6: image fast/com.example.nas-backup-2 already exists, but no target uses it",
+		"account nfs-user already has a different secret", "conf.d/shared.conf:1: ",
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v\n\twant %s", err, want)

@@ -140,7 +140,7 @@ func (r *reader) global(entries []*entry) {
 		case e.block && e.key == "target":
 			r.target(e)
 		case e.block:
-			r.unknown(e, "there is no block <%s>", []string{"target"})
+			r.unknown(e, "unknown block <%s>", []string{"target"})
 		case e.key == "default-driver" || e.key == "driver":
 			r.driver(e)
 		case e.key == "incomingdiscoveryuser":
@@ -149,7 +149,7 @@ func (r *reader) global(entries []*entry) {
 			r.account(&r.conf.discovery.Target, e, true)
 		case e.key == "isns":
 			if on, err := parseSwitch(e.value); on || err != nil {
-				r.warnf(e.at, "no iSNS server is told of targets")
+				r.warnf(e.at, "iSNS is not supported: targets will not be registered with an iSNS server")
 			}
 		case e.key == "isnsaccesscontrol":
 			if on, err := parseSwitch(e.value); on || err != nil {
@@ -157,7 +157,7 @@ func (r *reader) global(entries []*entry) {
 			}
 		case e.key == "isnsserverip" || e.key == "isnsserverport" || slices.Contains(passedOver, e.key):
 		default:
-			r.unknown(e, "there is no option %s outside of <target NAME>", globalOptions)
+			r.unknown(e, "unknown option %s outside a <target NAME> block", globalOptions)
 		}
 	}
 }
@@ -166,7 +166,7 @@ func (r *reader) global(entries []*entry) {
 // that may be meant.
 func (r *reader) unknown(e *entry, what string, there []string) {
 	why, other := fmt.Sprintf(what, e.name), meant(e.key, there)
-	r.warnf(e.at, "%s: it is passed over%s", why, other)
+	r.warnf(e.at, "ignoring %s%s", why, other)
 	r.unknowns = append(r.unknowns, confError{e.at, why + other})
 }
 
@@ -179,14 +179,14 @@ func meant(word string, there []string) string {
 		return ""
 	}
 	if s := config.Nearest(word, there); s != "" {
-		return "; is it " + s + "?"
+		return "; did you mean " + s + "?"
 	}
 	return ""
 }
 
 func (r *reader) driver(e *entry) {
 	if !strings.EqualFold(e.value, "iscsi") {
-		r.failf(e.at, "the driver is iscsi here, not %s", e.value)
+		r.failf(e.at, "unsupported driver %s: only iscsi is supported", e.value)
 	}
 }
 
@@ -194,23 +194,23 @@ func (r *reader) driver(e *entry) {
 func (r *reader) account(t *admin.Target, e *entry, outgoing bool) {
 	f := strings.Fields(e.value)
 	if len(f) < 2 {
-		r.failf(e.at, "%s wants a name and a secret", e.name)
+		r.failf(e.at, "%s needs a user name and a secret", e.name)
 		return
 	}
 	if len(f) > 2 {
-		r.warnf(e.at, "%s is a name and a secret: what follows them is passed over", e.name)
+		r.warnf(e.at, "%s takes only a user name and a secret; ignoring the rest of the line", e.name)
 	}
 	name, a := f[0], confAccount{at: e.at, secret: []byte(f[1])}
 	if f[1] == SecretLeftOut {
 		a.secret = nil
 	}
 	if old, ok := r.conf.accounts[name]; ok && string(old.secret) != string(a.secret) {
-		r.failf(e.at, "account %s has another secret in %s", name, old.at)
+		r.failf(e.at, "account %s is defined with a different secret at %s", name, old.at)
 	}
 	r.conf.accounts[name] = a
 	switch {
 	case outgoing && t.Outgoing != "":
-		r.failf(e.at, "there is the outgoing account %s already; one is possible", t.Outgoing)
+		r.failf(e.at, "only one outgoing account is allowed, and %s is already set", t.Outgoing)
 	case outgoing:
 		t.Outgoing = name
 	case !slices.Contains(t.Accounts, name):
@@ -223,11 +223,11 @@ func (r *reader) target(e *entry) {
 	name, err := admin.ParseKnownName(e.value)
 	r.fail(e.at, err)
 	if _, odd := admin.ParseISCSIName(e.value); odd != nil && err == nil {
-		r.warnf(e.at, "%v; it is served so, but some initiators may refuse it", odd)
+		r.warnf(e.at, "%v; the name is accepted, but some initiators may reject it", odd)
 	}
 	t.Name = name
 	if at := r.places[name]; at != "" && name != "" {
-		r.failf(e.at, "target %s is in %s already", name, at)
+		r.failf(e.at, "target %s is already defined at %s", name, at)
 	}
 	r.places[name] = e.at
 	var common []*entry // options of every unit
@@ -238,12 +238,12 @@ func (r *reader) target(e *entry) {
 		case unitOptions[o.key] != nil:
 			common = append(common, o)
 		default:
-			r.unknown(o, "a target has no option %s", targetOptions())
+			r.unknown(o, "unknown target option %s", targetOptions())
 		}
 	}
 	for _, o := range storesOf(e.entries) {
 		if len(t.units) == admin.LUNMax {
-			r.failf(o.at, "a target has at most %d logical units", admin.LUNMax)
+			r.failf(o.at, "too many logical units: the limit is %d per target", admin.LUNMax)
 			break
 		}
 		r.unit(&t, o, common)
@@ -282,7 +282,7 @@ func (r *reader) targetOption(t *confTarget, o *entry) bool {
 	case "controller_tid", "tid":
 		n, err := strconv.ParseUint(o.value, 0, 31)
 		if err != nil || n == 0 {
-			r.failf(o.at, "%s is a number from 1 on, not %q", o.name, o.value)
+			r.failf(o.at, "%s must be a positive number, not %q", o.name, o.value)
 		}
 		t.ID = uint32(n)
 	case "incominguser":
@@ -296,7 +296,7 @@ func (r *reader) targetOption(t *confTarget, o *entry) bool {
 	case "sessions-max":
 		n, err := strconv.ParseUint(o.value, 0, 16)
 		if err != nil || n > admin.TargetSessionsMax {
-			r.failf(o.at, "sessions-max is at most %d, not %q", admin.TargetSessionsMax, o.value)
+			r.failf(o.at, "sessions-max must be a number up to %d, not %q", admin.TargetSessionsMax, o.value)
 		}
 		t.SessionsMax = uint32(n)
 	case "spread":
@@ -338,7 +338,7 @@ func (r *reader) addresses(t *confTarget, o *entry) {
 		}
 		if p, perr := netip.ParsePrefix(rule); perr == nil && p != p.Masked() {
 			t.closed = true
-			r.warnf(o.at, "%s lets in nobody, as in tgt: it has bits of a host. Write %v for the network, or %v for the host", s, p.Masked(), p.Addr())
+			r.warnf(o.at, "%s has host bits set, so it matches no initiator, as in tgt: write %v for the network, or %v for the host", s, p.Masked(), p.Addr())
 			return "", nil
 		}
 		return rule, err
@@ -350,7 +350,7 @@ func (r *reader) rule(to *[]string, o *entry, parse func(string) (string, error)
 	for s := range strings.FieldsSeq(strings.ReplaceAll(o.value, ",", " ")) {
 		rule, err := parse(s)
 		if len(*to) == admin.ACLRulesMax {
-			r.failf(o.at, "at most %d rules say who may log in", admin.ACLRulesMax)
+			r.failf(o.at, "too many access rules: the limit is %d", admin.ACLRulesMax)
 			return
 		}
 		r.fail(o.at, err)
@@ -368,7 +368,7 @@ func (r *reader) unit(t *confTarget, e *entry, common []*entry) {
 	u.Source = e.value
 	if strings.HasPrefix(e.value, "/") {
 		if r.pool == "" {
-			r.failf(e.at, "source %q is of one machine, which others could not serve: `ashlar target import` copies it there into an image, with all that this file names, on a terminal of that machine", e.value)
+			r.failf(e.at, "source %q is a local path, which other gateways cannot reach: to copy it and the other disks in this file into images, run `ashlar target import` in a terminal on the machine that has them", e.value)
 			return
 		}
 		u.disk, u.direct = e.value, e.key == "direct-store"
@@ -379,7 +379,7 @@ func (r *reader) unit(t *confTarget, e *entry, common []*entry) {
 	for _, o := range append(slices.Clone(common), e.entries...) { // its own come last and win
 		set := unitOptions[o.key]
 		if set == nil {
-			r.unknown(o, "a logical unit has no option %s", slices.Sorted(maps.Keys(unitOptions)))
+			r.unknown(o, "unknown logical unit option %s", slices.Sorted(maps.Keys(unitOptions)))
 			continue
 		}
 		r.fail(o.at, set(&u, o.value))
@@ -397,7 +397,7 @@ func (r *reader) number(t *confTarget) {
 	for _, u := range t.units {
 		if u.numbered {
 			if at := taken[u.Number]; at != "" {
-				r.failf(u.at, "LUN %d is in %s already", u.Number, at)
+				r.failf(u.at, "LUN %d is already defined at %s", u.Number, at)
 			}
 			taken[u.Number] = u.at
 		}
@@ -416,7 +416,7 @@ func (r *reader) number(t *confTarget) {
 				next++
 			}
 			if taken[uint8(next)] != "" {
-				r.failf(u.at, "a target has at most %d logical units", admin.LUNMax)
+				r.failf(u.at, "too many logical units: the limit is %d per target", admin.LUNMax)
 				return
 			}
 			u.Number = uint8(next)

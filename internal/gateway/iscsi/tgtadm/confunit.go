@@ -15,7 +15,7 @@ var unitOptions = map[string]func(u *confUnit, value string) error{
 	"lun": func(u *confUnit, v string) error {
 		n, err := strconv.ParseUint(v, 0, 8)
 		if err != nil {
-			return fmt.Errorf("lun is a number up to %d, not %q", admin.LUNMax, v)
+			return fmt.Errorf("lun must be a number up to %d, not %q", admin.LUNMax, v)
 		}
 		u.Number, u.numbered = uint8(n), true
 		return nil
@@ -30,18 +30,18 @@ var unitOptions = map[string]func(u *confUnit, value string) error{
 	"block-size": func(u *confUnit, v string) error { return setBlockSize(&u.LUN, v) },
 	"device-type": func(_ *confUnit, v string) error {
 		if !strings.EqualFold(v, "disk") {
-			return fmt.Errorf("a logical unit is a disk here, not %q", v)
+			return fmt.Errorf("unsupported device type %q: only disk is supported", v)
 		}
 		return nil
 	},
 	"bs-type": func(_ *confUnit, v string) error {
 		if !stores[v] {
-			return fmt.Errorf("what is behind a logical unit is an image or a file of a volume here, no bs-type %s", v)
+			return fmt.Errorf("unsupported bs-type %s: the backing store must be an image or a file in a volume", v)
 		}
 		return nil
 	},
 	"bsopts": func(*confUnit, string) error {
-		return errors.New("images and files of volumes have no bsopts: take the line away; backing-store POOL/IMAGE is all that it takes")
+		return errors.New("bsopts is not supported: remove the line; backing-store POOL/IMAGE needs no options")
 	},
 	"allow-in-use": func(*confUnit, string) error { return nil }, // nobody else can have an image that is served
 
@@ -90,7 +90,7 @@ func init() {
 
 func setLimit(to *uint64, name, v string) (err error) {
 	if *to, err = strconv.ParseUint(v, 10, 63); err != nil {
-		return fmt.Errorf("%s is a number, not %q", name, v)
+		return fmt.Errorf("%s must be a number, not %q", name, v)
 	}
 	return nil
 }

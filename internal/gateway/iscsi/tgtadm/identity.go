@@ -101,7 +101,7 @@ func (f *Config) identify(all *admin.Targets, t *confTarget, to, old *admin.Targ
 		if f.AsTgt {
 			if id := registeredNAA(tgtID(t.hostID, l.Number)); l.SCSIID == "" && l.NAA == "" {
 				if who := whoseNAA(all, id, l.Source); who != "" {
-					f.warnf(t.at, "LUN %d of %s is known to hosts by a name of its own, as 3%s is %s", l.Number, to.Name, id, who)
+					f.warnf(t.at, "LUN %d of %s gets a new WWID, because its tgt WWID 3%s is already used by %s", l.Number, to.Name, id, who)
 					continue
 				}
 			}

@@ -59,7 +59,7 @@ func (j *job) newPortal(ctx context.Context, addr string) error {
 		case <-t.C:
 		case <-wctx.Done():
 			err := j.c.Change(ctx, func(all *admin.Targets) error { return all.RemovePortal(addr) })
-			return errors.Join(invalid("no gateway could listen at %s", addr), err)
+			return errors.Join(invalid("no gateway could listen on %s", addr), err)
 		}
 	}
 }

@@ -43,7 +43,7 @@ func (f *Config) pretend(w io.Writer) {
 			pretendUnit(say, id, &l)
 		}
 		if n := onlyHere(&t.Target); n > 0 {
-			fmt.Fprintf(w, "# tgtadm has no words for %d more of its options; ashlar target has\n", n)
+			fmt.Fprintf(w, "# %d more options of this target have no tgtadm equivalent; set them with ashlar target\n", n)
 		}
 		for _, a := range t.Accounts {
 			say("--mode account --op new --user=%s --password=%s", quoted(a), "-")

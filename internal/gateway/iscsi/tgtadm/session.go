@@ -25,7 +25,7 @@ func (j *job) session(ctx context.Context) error {
 		j.connections(s, s.Connections)
 		return nil
 	}
-	return invalid("`tgtadm --mode conn --op show` and `ashlar target session list` show sessions")
+	return invalid("to list sessions, run `tgtadm --mode conn --op show` or `ashlar target session list`")
 }
 
 func (j *job) connection(ctx context.Context) error {

@@ -224,8 +224,8 @@ func TestWhoOpensATargetIsTold(t *testing.T) {
 	for _, c := range []struct{ line, says string }{
 		{"target -o new -t 1 -T iqn.2026-01.x:a", ""}, {"account -o new -u a -p x", ""}, {"account -o new -u b -p y", ""},
 		{"account -o bind -t 1 -u a", ""}, {"account -o bind -t 1 -u b", ""},
-		{"account -o unbind -t 1 -u a", ""}, {"account -o delete -u b", "no account any more at iqn.2026-01.x:a"},
-		{"account -o bind -t 1 -u a", ""}, {"account -o unbind -t 1 -u a", "no account any more at iqn.2026-01.x:a"},
+		{"account -o unbind -t 1 -u a", ""}, {"account -o delete -u b", "CHAP is no longer required for iqn.2026-01.x:a"},
+		{"account -o bind -t 1 -u a", ""}, {"account -o unbind -t 1 -u a", "CHAP is no longer required for iqn.2026-01.x:a"},
 	} {
 		if shown, why := f.tgt(t, "tgtadm -m "+c.line); shown != "[exit 0]\n" || !strings.Contains(why, c.says) || c.says == "" && why != "" {
 			t.Errorf("%s: %s%s", c.line, shown, why)
@@ -240,9 +240,9 @@ func TestRefusalsHaveTheReasonBesideTheWordsOfTgt(t *testing.T) {
 		"tgtadm -L iscsi -m target -o new -t 1 -T iqn.2026-13.com.example:disk1": "13 is not a valid month",
 		"tgtadm -L iscsi -m account -o new -u a,b -p x":                          "without spaces or commas",
 		"tgtadm -L iscsi -m portal -o new -P portal=here":                        "expected an IP address",
-		"tgtadm -m lu -o new -t 1 -l 1 -b default/sp -S conf=/etc/ceph.conf":     "no --bsopts conf=",
+		"tgtadm -m lu -o new -t 1 -l 1 -b default/sp -S conf=/etc/ceph.conf":     "--bsopts conf=/etc/ceph.conf is not supported",
 		"tgtadm -m lu -o new -t 1 -l 1 -b default/sp -y 2048":                    "512 or 4096 bytes, not 2048",
-		"tgtadm -m sys -o update -n debug -v on":                                 `a gateway has no "debug"`,
+		"tgtadm -m sys -o update -n debug -v on":                                 `cannot set "debug" with tgtadm`,
 	} {
 		if shown, reasons := f.tgt(t, line); shown != "tgtadm: invalid request\n[exit 22]\n" || !strings.Contains(reasons, why) {
 			t.Errorf("$ %s\n%s%s", line, shown, reasons)

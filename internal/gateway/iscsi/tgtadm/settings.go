@@ -105,7 +105,7 @@ func setRedirect(t *admin.Target, name, value string) error {
 		port = value
 	case "redirectreason":
 		if value != "Temporary" && value != permanently {
-			return invalid("a reason is Temporary or Permanent, not %q", value)
+			return invalid("RedirectReason must be Temporary or Permanent, not %q", value)
 		}
 		reason = value
 	}

@@ -16,7 +16,7 @@ func (j *job) system(ctx context.Context) error {
 		if strings.EqualFold(j.text['n'], "state") {
 			return j.systemState()
 		}
-		return invalid("a gateway has no %q; nodes are set up by their configuration, see `ashlar serve --help`", j.text['n'])
+		return invalid("cannot set %q with tgtadm: gateways are configured in ashlar.toml; see `ashlar serve --help`", j.text['n'])
 	case "delete":
 		return refusal{unsupported, errGateway}
 	}
@@ -58,9 +58,9 @@ Device types:
 // logs in meanwhile. A configuration is applied as a whole here: there is no such time.
 func (j *job) systemState() error {
 	if v := strings.ToLower(j.text['v']); v != "ready" && v != "offline" {
-		return invalid("a state is ready or offline, not %q", j.text['v'])
+		return invalid("the state must be ready or offline, not %q", j.text['v'])
 	}
-	fmt.Fprintln(j.std.Err, "tgtadm: gateways are ready for as long as their nodes run: nothing is changed; `tgt-admin --offline ALL` has targets refuse logins")
+	fmt.Fprintln(j.std.Err, "tgtadm: nothing was changed: a gateway is always ready while its node runs; to refuse logins, run `tgt-admin --offline ALL`")
 	return nil
 }
 
@@ -68,7 +68,7 @@ type errorText string
 
 func (e errorText) Error() string { return string(e) }
 
-const errGateway errorText = "gateways run as long as their nodes do: stop those with `systemctl stop ashlar`"
+const errGateway errorText = "tgtadm cannot start or stop a gateway, because it is part of its node; to stop the node, run `systemctl stop ashlar`"
 
 // driver shows the one driver there is, which needs no starting.
 func (j *job) driver(ctx context.Context) error {

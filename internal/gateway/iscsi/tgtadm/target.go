@@ -107,14 +107,14 @@ func setTarget(t *admin.Target, name, value string) error {
 	case "state":
 		state := strings.ToLower(value)
 		if state != "ready" && state != "offline" {
-			return invalid("a state is ready or offline, not %q", value)
+			return invalid("the state must be ready or offline, not %q", value)
 		}
 		t.Offline = state == "offline"
 		return nil
 	case "redirectaddress", "redirectport", "redirectreason":
 		return setRedirect(t, strings.ToLower(name), value)
 	case "redirectcallback":
-		return invalid("no program is run to redirect a login; set RedirectAddress")
+		return invalid("RedirectCallback is not supported; set RedirectAddress instead")
 	}
 	for _, s := range settings {
 		if !strings.EqualFold(s.name, name) {
@@ -122,7 +122,7 @@ func setTarget(t *admin.Target, name, value string) error {
 		}
 		v, ok := s.parse(value)
 		if !ok {
-			return invalid("%s is %s, not %q", s.name, s.want(), value)
+			return invalid("%s must be %s, not %q", s.name, s.want(), value)
 		}
 		if t.Settings == nil {
 			t.Settings = map[string]string{}
@@ -130,5 +130,5 @@ func setTarget(t *admin.Target, name, value string) error {
 		t.Settings[s.name] = v
 		return nil
 	}
-	return invalid("a target has no %q", name)
+	return invalid("unknown target parameter %q", name)
 }

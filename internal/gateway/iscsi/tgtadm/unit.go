@@ -42,19 +42,19 @@ var stores = map[string]bool{"": true, "rdwr": true, "aio": true, "rbd": true}
 
 func (j *job) newUnit(ctx context.Context) error {
 	if j.lun > admin.LUNMax {
-		return invalid("LUN %d; at most %d", j.lun, admin.LUNMax)
+		return invalid("LUN %d is out of range: the highest LUN is %d", j.lun, admin.LUNMax)
 	}
 	l := admin.LUN{Number: uint8(j.lun), Source: j.text['b']}
 	switch j.text['Y'] {
 	case "", "disk":
 	default:
-		return invalid("a logical unit is a disk here, not %q", j.text['Y'])
+		return invalid("unsupported device type %q: only disk is supported", j.text['Y'])
 	}
 	if !stores[j.text['E']] {
-		return invalid("what is behind a logical unit is an image or a file of a volume here; no --bstype %s", j.text['E'])
+		return invalid("unsupported --bstype %s: the backing store must be an image or a file in a volume", j.text['E'])
 	}
 	if j.text['S'] != "" {
-		return invalid("images and files of volumes have no options; no --bsopts %s", j.text['S'])
+		return invalid("--bsopts %s is not supported: images and files in volumes take no options", j.text['S'])
 	}
 	l.Removable = l.Source == ""
 	if err := errors.Join(setFlags(&l, j.text['f']), setBlockSize(&l, j.text['y'])); err != nil {
@@ -82,7 +82,7 @@ func setFlags(l *admin.LUN, flags string) error {
 	}
 	for f := range strings.SplitSeq(flags, ":") {
 		if f != "sync" && f != "direct" {
-			return invalid("the flags are sync, direct and sync:direct, not %q", flags)
+			return invalid("the backing store flags must be sync, direct or sync:direct, not %q", flags)
 		}
 	}
 	set(l, paramFlags, flags)
@@ -97,7 +97,7 @@ func setBlockSize(l *admin.LUN, s string) error {
 		return nil
 	}
 	if n != 512 && n != 4096 {
-		return invalid("a block has 512 or 4096 bytes, not %d", n)
+		return invalid("the block size must be 512 or 4096 bytes, not %d", n)
 	}
 	l.BlockSize = uint32(n)
 	return nil
@@ -125,7 +125,7 @@ func setUnit(l *admin.LUN, params string) error {
 		}
 		k, v, ok := strings.Cut(p, "=")
 		if !ok {
-			return invalid("%q is no key=value", p)
+			return invalid("expected key=value, not %q", p)
 		}
 		if err := setParam(l, k, v); err != nil {
 			return err
@@ -153,19 +153,19 @@ func setParam(l *admin.LUN, key, value string) error {
 		return err
 	case key == "path":
 		if !l.Removable {
-			return invalid("only a removable unit has its medium changed")
+			return invalid("cannot change the path: the logical unit is not removable")
 		}
 		l.Source = value
 	case key == "thin_provisioning" || key == "rotation_rate" || key == "sense_format" || slices.Contains(numbers, key):
 		number, _, _ := strings.Cut(value, " ") // as tgt reads it: people part parameters with blanks
 		if _, err := strconv.ParseUint(number, 0, 32); err != nil {
-			return invalid("%s is a number, not %q", key, value)
+			return invalid("%s must be a number, not %q", key, value)
 		}
 		set(l, key, number)
 	case key == "mode_page":
 		return setModePage(l, value)
 	default:
-		return invalid("a logical unit has no parameter %q", key)
+		return invalid("unknown logical unit parameter %q", key)
 	}
 	return nil
 }
@@ -176,7 +176,7 @@ var numbers = []string{"lbppbe", "la_lba", "optimal_xfer_gran", "optimal_xfer_le
 func setBool(to *bool, key, value string) error {
 	b, err := parseSwitch(value)
 	if err != nil {
-		return invalid("%s is 0 or 1, not %q", key, value)
+		return invalid("%s must be 0 or 1, not %q", key, value)
 	}
 	*to = b
 	return nil
@@ -190,7 +190,7 @@ func parseSwitch(s string) (on bool, err error) {
 	case "off", "no", "false", "0":
 		return false, nil
 	}
-	return false, fmt.Errorf("is on or off, not %q", s)
+	return false, fmt.Errorf("must be on or off, not %q", s)
 }
 
 // named says of what an error is.

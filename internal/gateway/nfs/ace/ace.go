@@ -44,9 +44,9 @@ const (
 
 // Why entries are refused.
 var (
-	ErrUnsupported = errors.New("an entry that a POSIX list has nothing for")
-	ErrWho         = errors.New("a user or group that is no number")
-	ErrTooMany     = errors.New("too many entries")
+	ErrUnsupported = errors.New("the ACL entry has no POSIX ACL equivalent")
+	ErrWho         = errors.New("the ACL entry must give its user or group as a number")
+	ErrTooMany     = errors.New("the ACL has too many entries")
 )
 
 // who is whom an entry is about, as POSIX lists say it; but acl.Other is everyone.

@@ -20,14 +20,14 @@ func (p *parser) addresses(line int, host string) ([]string, error) {
 	case host == "" || host == "*":
 		return []string{admin.AllAddresses}, nil
 	case strings.HasPrefix(host, "gss/"):
-		return nil, fmt.Errorf("%q is the old way to ask for Kerberos: give *(sec=%s)", host, strings.TrimPrefix(host, "gss/"))
+		return nil, fmt.Errorf("the old Kerberos syntax %q is not supported: write *(sec=%s)", host, strings.TrimPrefix(host, "gss/"))
 	case strings.Trim(host, "0123456789.*?") == "" || strings.ContainsAny(host, "/:"):
 		to, err := network(host)
 		return []string{to}, err
 	case strings.ContainsAny(host, "@*?["):
-		return nil, fmt.Errorf("%q is a name of many machines: give their addresses, or their network", host)
+		return nil, fmt.Errorf("%q is a wildcard or netgroup, which is not supported: list the addresses or the network instead", host)
 	case p.resolve == nil:
-		return nil, fmt.Errorf("%q is a name: give the address of that machine, or --resolve", host)
+		return nil, fmt.Errorf("%q is a host name: replace it with an IP address, or use --resolve", host)
 	}
 	found, err := p.resolve(host)
 	if err != nil {
@@ -37,13 +37,13 @@ func (p *parser) addresses(line int, host string) ([]string, error) {
 	for _, a := range found {
 		all = append(all, a.Unmap().WithZone("").String())
 	}
-	p.note(line, "%s is %s", host, strings.Join(all, ", "))
+	p.note(line, "%s resolved to %s", host, strings.Join(all, ", "))
 	return all, nil
 }
 
 // network converts an address, or a range of them.
 func network(host string) (string, error) {
-	wrong := fmt.Errorf("%q is no network such as 10.0.0.0/24, and no address", host)
+	wrong := fmt.Errorf("%q is not an IP address or a network such as 10.0.0.0/24", host)
 	if a, mask, ok := strings.Cut(host, "/"); ok && strings.Contains(mask, ".") { // 10.0.0.0/255.0.0.0
 		m, err := netip.ParseAddr(mask)
 		if err != nil || !m.Is4() {

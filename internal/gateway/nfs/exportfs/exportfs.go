@@ -32,10 +32,10 @@ const FileMax = 1 << 20
 // taken over. Without resolve that is names of machines, too.
 func Parse(text []byte, resolve Resolver) (entries []Entry, notes []string, err error) {
 	if len(text) > FileMax {
-		return nil, nil, ashlar.E("exports", ashlar.TooBig, "", fmt.Errorf("a file has %d bytes at most", FileMax))
+		return nil, nil, ashlar.E("exports", ashlar.TooBig, "", fmt.Errorf("the file is larger than the limit of %d bytes", FileMax))
 	}
 	if bytes.IndexByte(text, 0) >= 0 {
-		return nil, nil, ashlar.E("exports", ashlar.Invalid, "", errors.New("it is no text, or in UTF-16: save it as UTF-8"))
+		return nil, nil, ashlar.E("exports", ashlar.Invalid, "", errors.New("the file is binary or UTF-16: save it as UTF-8 text"))
 	}
 	p := &parser{resolve: resolve, noted: map[string]bool{}, byPath: map[string]int{}}
 	s := strings.TrimPrefix(string(text), "\ufeff")
@@ -111,7 +111,7 @@ func words(line string) (out []string, goesOn bool, err error) {
 		}
 	}
 	if quoted {
-		return nil, false, errors.New("a quotation mark is missing")
+		return nil, false, errors.New("a closing quotation mark is missing")
 	}
 	if in {
 		out = append(out, word.String())
@@ -126,11 +126,11 @@ func (p *parser) entry(line int, all []string) {
 	}
 	dir, clients := path.Clean(all[0]), all[1:]
 	if !path.IsAbs(dir) || strings.ContainsAny(dir, "\x00\n") {
-		p.fail(line, "%q is no path from the root", all[0])
+		p.fail(line, "%q is not an absolute path", all[0])
 		return
 	}
 	if !slices.ContainsFunc(clients, func(c string) bool { return !strings.HasPrefix(c, "-") }) {
-		p.note(line, "%s names no client, and so is for everybody", dir)
+		p.note(line, "%s lists no client, so it is exported to all clients", dir)
 		clients = append(slices.Clone(clients), "*")
 	}
 	defaults := usual
@@ -142,11 +142,11 @@ func (p *parser) entry(line int, all []string) {
 		host, list, opened := strings.Cut(c, "(")
 		list, closed := strings.CutSuffix(list, ")")
 		if opened && !closed {
-			p.fail(line, "%s: options end with ), and have no blanks between them", c)
+			p.fail(line, "%s: missing ); the option list must not contain spaces", c)
 			return
 		}
 		if host == "" {
-			p.note(line, "%s, with a blank before it, is for everybody", c)
+			p.note(line, "%s has a space before it, so these options apply to all clients", c)
 		}
 		whom, err := p.addresses(line, host)
 		if err != nil {
@@ -174,15 +174,15 @@ func (p *parser) add(line int, dir string, r admin.ExportRule) {
 		case o == r:
 			return
 		case o.To == r.To:
-			p.fail(line, "%s has options twice", r.To)
+			p.fail(line, "client %s is listed twice with different options", r.To)
 			return
 		case within(r.To, o.To): // here the narrower would hold
-			p.note(line, "%s is left out of %s: it is within %s, and of two networks the first held", r.To, dir, o.To)
+			p.note(line, "the rule for %s is omitted from %s: the earlier network %s contains it, and in an exports file the first matching network applies", r.To, dir, o.To)
 			return
 		}
 	}
 	if len(e.Rules) == admin.ExportRulesMax {
-		p.fail(line, "%s has more than %d clients: give their networks", dir, admin.ExportRulesMax)
+		p.fail(line, "%s has more than %d clients: list networks instead of single addresses", dir, admin.ExportRulesMax)
 		return
 	}
 	e.Rules = append(e.Rules, r)
@@ -207,7 +207,7 @@ func (p *parser) relative() {
 		}
 	}
 	if p.top != "/" {
-		p.note(p.topLine, "by fsid=0 clients mount %s as /, and what is below it from there: now also those of NFS 3, which gave the whole path. "+
-			"To keep that for all, take fsid=0 out", p.top)
+		p.note(p.topLine, "because of fsid=0, clients mount %s as / and its subdirectories relative to it. This now also applies to NFS 3 clients, which used the full path. "+
+			"To use full paths for all clients, remove fsid=0", p.top)
 	}
 }

@@ -42,8 +42,8 @@ func TestAnExportsFileIsReadAsPeopleKeepIt(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if s := strings.Join(notes, "\n"); len(notes) != 4 || !strings.Contains(s, "line 2: no_subtree_check means nothing here") || !strings.Contains(s, "line 5: async") ||
-		!strings.Contains(s, "line 7: /pub names no client") || !strings.Contains(s, "line 2: by fsid=0 clients mount /srv/nfs as /") {
+	if s := strings.Join(notes, "\n"); len(notes) != 4 || !strings.Contains(s, "line 2: no_subtree_check is ignored") || !strings.Contains(s, "line 5: async") ||
+		!strings.Contains(s, "line 7: /pub lists no client") || !strings.Contains(s, "line 2: because of fsid=0, clients mount /srv/nfs as /") {
 		t.Errorf("notes:\n%s", s)
 	}
 }
@@ -57,7 +57,7 @@ func known(name string) ([]netip.Addr, error) {
 }
 
 func TestOnlyNamesOfSingleMachinesAreResolved(t *testing.T) {
-	for text, want := range map[string]string{"/a gone": "no such host", "/a @web": "many machines", "/a web*": "many machines"} {
+	for text, want := range map[string]string{"/a gone": "no such host", "/a @web": "wildcard or netgroup", "/a web*": "wildcard or netgroup"} {
 		if _, _, err := Parse([]byte(text), known); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
@@ -96,27 +96,27 @@ func TestClientsMayDoWhatTheyMightAtTheOldServer(t *testing.T) {
 
 func TestWhatCanNotBeTakenOverIsNamed(t *testing.T) {
 	for text, want := range map[string]string{
-		"/a host.example.com(rw)":    `line 1: invalid argument: "host.example.com" is a name: give the address`,
-		"/a @group(rw)":              "is a name",
-		"/a 10.0.0.1(rw,frobnicat)":  `option "frobnicat" is not there`,
+		"/a host.example.com(rw)":    `line 1: invalid argument: "host.example.com" is a host name: replace it with an IP address`,
+		"/a @group(rw)":              "wildcard or netgroup",
+		"/a 10.0.0.1(rw,frobnicat)":  `option "frobnicat" is not supported`,
 		"/a *(sec=lkey)":             "want some of sys:krb5:krb5i:krb5p",
 		"/a *(xprtsec=ssl)":          "want some of none:tls:mtls",
-		"/a *(xprtsec=)":             "a list is missing",
-		"/a *(sec=sys,sec=krb5,rw)":  "flavors have options of their own",
-		"\n\"/a 10.0.0.1":            "line 2: invalid argument: a quotation mark is missing",
-		"a 10.0.0.1":                 "is no path from the root",
-		"/a *(ro)\n/a/ *(rw)":        "line 2: invalid argument: ALL has options twice",
-		"/a *(fsid=0)\n/b *(fsid=0)": "/a has fsid=0 by line 1 already",
-		"/a 10.0.0.1(rw, sync)":      "have no blanks between them",
-		"/a 192.168.1.*(rw)":         "no network such as",
-		"/a 10.0.0.0/33":             "no network such as",
-		"/a all(rw)":                 "is a name",
-		"/a gss/krb5i(rw)":           "give *(sec=krb5i)",
-		"/a *(refer=/b@10.0.0.1)":    "is not there",
+		"/a *(xprtsec=)":             "the option needs a value",
+		"/a *(sec=sys,sec=krb5,rw)":  "different options per security flavor",
+		"\n\"/a 10.0.0.1":            "line 2: invalid argument: a closing quotation mark is missing",
+		"a 10.0.0.1":                 "is not an absolute path",
+		"/a *(ro)\n/a/ *(rw)":        "line 2: invalid argument: client ALL is listed twice",
+		"/a *(fsid=0)\n/b *(fsid=0)": "/a already has fsid=0 on line 1",
+		"/a 10.0.0.1(rw, sync)":      "must not contain spaces",
+		"/a 192.168.1.*(rw)":         "or a network such as",
+		"/a 10.0.0.0/33":             "or a network such as",
+		"/a all(rw)":                 "is a host name",
+		"/a gss/krb5i(rw)":           "write *(sec=krb5i)",
+		"/a *(refer=/b@10.0.0.1)":    "is not supported",
 		"\xff\xfe/\x00a\x00":         "UTF-16",
-		"/a 10.0.0.1(anonuid=me)":    "want a number",
-		"/a 10.0.0.0/255.0.255.0":    "is no network",
-		"/a 10.0.0.1 10.0.0.1(rw)":   "options twice",
+		"/a 10.0.0.1(anonuid=me)":    "must be a number",
+		"/a 10.0.0.0/255.0.255.0":    "is not an IP address or a network",
+		"/a 10.0.0.1 10.0.0.1(rw)":   "listed twice",
 	} {
 		if _, _, err := Parse([]byte(text), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)

@@ -11,17 +11,17 @@ import (
 
 // idle are options that change nothing here, by why.
 var idle = map[string][]string{
-	"what clients are told is durable is durable":      {"async"},
-	"writes do not wait for others":                    {"wdelay", "no_wdelay"},
-	"file handles say by which export they were given": {"subtree_check", "no_subtree_check"},
-	"exports within others are seen":                   {"hide", "nohide", "crossmnt", "nocrossmnt"},
-	"access control lists are always shown":            {"acl", "no_acl"},
-	"who may lock does not depend on it":               {"auth_nlm", "no_auth_nlm", "secure_locks", "insecure_locks"},
-	"READDIRPLUS is always answered":                   {"nordirplus"},
-	"there are no labels":                              {"security_label"},
-	"there are no layouts":                             {"pnfs", "no_pnfs"},
-	"a volume is there or not":                         {"mountpoint", "mp"},
-	"volumes have numbers of their own":                {"fsid", "uuid", "reexport"},
+	"data is always on stable storage before it is reported as committed": {"async"},
+	"writes are never delayed to batch them":                              {"wdelay", "no_wdelay"},
+	"each file handle records the export that issued it":                  {"subtree_check", "no_subtree_check"},
+	"nested exports are always visible":                                   {"hide", "nohide", "crossmnt", "nocrossmnt"},
+	"ACLs are always enabled":                                             {"acl", "no_acl"},
+	"this option does not control which clients can lock files":           {"auth_nlm", "no_auth_nlm", "secure_locks", "insecure_locks"},
+	"READDIRPLUS is always enabled":                                       {"nordirplus"},
+	"security labels are not supported":                                   {"security_label"},
+	"pNFS is not supported":                                               {"pnfs", "no_pnfs"},
+	"volumes do not depend on a local mount point":                        {"mountpoint", "mp"},
+	"volumes have their own file system IDs":                              {"fsid", "uuid", "reexport"},
 }
 
 // takeValues are the options that may have the form NAME=VALUE.
@@ -56,7 +56,7 @@ const listMax = 1 << 10
 // options applies a list. What follows a sec= in it is for those flavors alone, and a rule here is the same for all.
 func (p *parser) options(line int, dir, list string, t *terms) {
 	if len(list) > listMax {
-		p.fail(line, "options have %d bytes at most", listMax)
+		p.fail(line, "the option list is longer than %d bytes", listMax)
 		return
 	}
 	var flavors []string
@@ -79,7 +79,7 @@ func (p *parser) options(line int, dir, list string, t *terms) {
 	if slices.ContainsFunc(earlier, func(e admin.ExportRule) bool {
 		return e.ReadOnly != r.ReadOnly || e.Squash != r.Squash || e.AnyPort != r.AnyPort
 	}) {
-		p.fail(line, "%s: flavors have options of their own: give all the same, or leave some out", list)
+		p.fail(line, "%s: different options per security flavor are not supported: give all flavors the same options, or remove some flavors", list)
 	}
 }
 
@@ -87,13 +87,13 @@ func (p *parser) options(line int, dir, list string, t *terms) {
 func (p *parser) option(line int, dir, o string, t *terms) {
 	name, value, hasValue := strings.Cut(o, "=")
 	if hasValue && !slices.Contains(takeValues, name) { // such as rw=HOST of other systems, which is a restriction
-		p.fail(line, "option %q is not there", o)
+		p.fail(line, "option %q is not supported", o)
 		return
 	}
 	id := func(to *uint32) {
 		n, err := strconv.ParseInt(value, 10, 64) // -2 is nobody, too
 		if err != nil || n < -1<<31 || n >= 1<<32 {
-			p.fail(line, "%s: want a number", o)
+			p.fail(line, "%s: the value must be a number", o)
 		}
 		*to = uint32(n)
 	}
@@ -117,7 +117,7 @@ func (p *parser) option(line int, dir, o string, t *terms) {
 			sec, xprtsec = t.Sec, value
 		}
 		if value == "" {
-			p.fail(line, "%s: a list is missing", o)
+			p.fail(line, "%s: the option needs a value", o)
 		} else if err := t.SetSecurity(sec, xprtsec); err != nil {
 			p.fail(line, "%v", err)
 		}
@@ -135,7 +135,7 @@ func (p *parser) root(line int, dir string) {
 	if p.top == "" {
 		p.top, p.topLine = dir, line
 	} else if p.top != dir {
-		p.fail(line, "%s has fsid=0 by line %d already, and all clients have one root here: take one out", p.top, p.topLine)
+		p.fail(line, "%s already has fsid=0 on line %d, and all clients share one NFS root: remove one fsid=0", p.top, p.topLine)
 	}
 }
 
@@ -143,9 +143,9 @@ func (p *parser) root(line int, dir string) {
 func (p *parser) pass(line int, name, whole string) {
 	for why, names := range idle {
 		if slices.Contains(names, name) {
-			p.note(line, "%s means nothing here: %s", name, why)
+			p.note(line, "%s is ignored: %s", name, why)
 			return
 		}
 	}
-	p.fail(line, "option %q is not there", whole)
+	p.fail(line, "option %q is not supported", whole)
 }

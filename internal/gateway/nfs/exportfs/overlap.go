@@ -34,7 +34,7 @@ func CheckOverlaps(entries []Entry, placed, existing []admin.Export, allowNested
 	for i, e := range placed {
 		name := ashlar.Printable(entries[i].Path)
 		if k := indexOf(e); k >= 0 {
-			fail(fmt.Sprintf("%s and %s would both be %s: give them separate directories with --map", all[k].name, name, ashlar.Printable(e.Source())))
+			fail(fmt.Sprintf("%s and %s would both map to %s: give them separate directories with --map", all[k].name, name, ashlar.Printable(e.Source())))
 		}
 		all = append(all, named{e, name})
 	}
@@ -52,7 +52,7 @@ func CheckOverlaps(entries []Entry, placed, existing []admin.Export, allowNested
 			if len(clients) == 0 {
 				continue
 			}
-			text := fmt.Sprintf("the clients %s of %s can reach %s through it, although that export does not admit them all",
+			text := fmt.Sprintf("clients %s of %s can also reach %s, which is nested inside it and does not admit all of those clients",
 				strings.Join(clients, ", "), outer.name, inner.name)
 			if allowNested {
 				notes = append(notes, text)

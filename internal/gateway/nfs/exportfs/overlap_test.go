@@ -23,14 +23,14 @@ func exportsOf(t *testing.T, text string) (entries []Entry, placed []admin.Expor
 
 func TestAnOuterExportDoesNotOpenANestedOne(t *testing.T) {
 	for _, c := range []struct{ file, existing, want string }{
-		{"/a 10.0.0.0/8\n/a/b 192.0.2.5(rw)", "", "the clients 10.0.0.0/8 of /a can reach /a/b"},
-		{"/a/b/c 10.0.0.0/24\n/ 10.0.0.7 10.0.0.0/16", "", "the clients 10.0.0.0/16 of / can reach /a/b/c"},
-		{"/a *\n/a/b 0.0.0.0/0", "", "the clients ALL of /a"},
+		{"/a 10.0.0.0/8\n/a/b 192.0.2.5(rw)", "", "clients 10.0.0.0/8 of /a can also reach /a/b"},
+		{"/a/b/c 10.0.0.0/24\n/ 10.0.0.7 10.0.0.0/16", "", "clients 10.0.0.0/16 of / can also reach /a/b/c"},
+		{"/a *\n/a/b 0.0.0.0/0", "", "clients ALL of /a"},
 		{"/a ::1(insecure)\n/a/b ::1", "", "::1 (from ports above 1023)"},
-		{"/a ::1\n/alias/a/b ::2", "", "of /a can reach /alias/a/b"},
-		{"/a/b ::2", "/a ::1", "of the existing export v:/a can reach /a/b"},
-		{"/a ::1", "/a/b ::2", "can reach the existing export v:/a/b"},
-		{"/a ::1\n/alias/a ::2", "", "/a and /alias/a would both be v:/a"},
+		{"/a ::1\n/alias/a/b ::2", "", "of /a can also reach /alias/a/b"},
+		{"/a/b ::2", "/a ::1", "of the existing export v:/a can also reach /a/b"},
+		{"/a ::1", "/a/b ::2", "can also reach the existing export v:/a/b"},
+		{"/a ::1\n/alias/a ::2", "", "/a and /alias/a would both map to v:/a"},
 		{"/a 10.0.0.7 10.1.0.0/16\n/a/b 10.0.0.0/8(rw)", "", "<nil>"},
 		{"/a ::1\n/a/b *(sec=krb5p)\n/ab ::2", "/c ::1\n/c/d ::2", "<nil>"},
 	} {

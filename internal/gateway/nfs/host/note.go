@@ -37,7 +37,7 @@ func (h *Host) Attach(fs *file.FS) {
 			return
 		}
 		if err := h.logFile(m.ctx, m, ino); err != nil && !Unsure(err) && m.ctx.Err() == nil {
-			h.log.Warn("nfs: the masters do not know who has a file open", "inode", ino, "err", err)
+			h.log.Warn("nfs: cannot record an open file with the masters", "inode", ino, "err", err)
 		}
 	})
 }

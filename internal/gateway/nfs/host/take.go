@@ -33,7 +33,7 @@ type Guest interface {
 
 var (
 	errUnknown = ashlar.E("tenant", ashlar.NotExist, "", nil)
-	errFull    = ashlar.E("tenant", ashlar.Overloaded, "", errors.New("the gateway has too many clients"))
+	errFull    = ashlar.E("tenant", ashlar.Overloaded, "", errors.New("the gateway has reached its limit of NFS clients"))
 )
 
 // arrival is a tenant that is being taken.

@@ -217,7 +217,7 @@ func (t *Tenant) leave(why reason) {
 		if err == nil || ctx.Err() != nil || errors.Is(err, ashlar.Fenced) || errors.Is(err, ashlar.NoSession) {
 			return
 		}
-		t.h.log.Warn("nfs: a client can not be left to other gateways yet", "client", uint64(t.ID()), "err", err)
+		t.h.log.Warn("nfs: cannot hand a client's state over to other gateways yet; retrying", "client", uint64(t.ID()), "err", err)
 		if errors.Is(err, ashlar.Busy) { // they are opened again where they are used, if they can be
 			t.forgetUnlogged()
 		}

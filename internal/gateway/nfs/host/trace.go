@@ -52,7 +52,7 @@ type Trace struct {
 func (r *Trace) fields(c *wire.Codec) {
 	v := uint8(traceVersion)
 	if wire.U8(c, &v); v != traceVersion {
-		c.Fail("trace of version %d", v)
+		c.Fail("unsupported trace version %d", v)
 	}
 	wire.U64(c, &r.Call)
 	wire.Blob(c, &r.Bytes, AnswerMax)

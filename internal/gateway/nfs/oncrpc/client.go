@@ -21,13 +21,15 @@ const (
 )
 
 // ErrRefused says that a server did not accept a call, or who made it.
-var ErrRefused = errors.New("the call is refused")
+var ErrRefused = errors.New("the server rejected the RPC call")
 
 // StatusError is a status other than Success.
 type StatusError struct{ Status Status }
 
 // Error implements error.
-func (e StatusError) Error() string { return fmt.Sprintf("the call has status %d", e.Status) }
+func (e StatusError) Error() string {
+	return fmt.Sprintf("the RPC call failed with status %d", e.Status)
+}
 
 // Client makes calls, one at a time. After an error other than ErrRefused or a StatusError it is to be closed.
 type Client struct {

@@ -84,7 +84,7 @@ func (s *Server) createContext(keytab *krb5.Keytab, call *Call, args *xdr.Reader
 		handle, major = s.contexts.add(c, keytab).handle, gssComplete
 		w = accepted(buf, call.XID, AuthGSS, signNumber(c, windowCalls))
 	} else {
-		s.log.Info("rpc: a client's Kerberos is refused", "client", call.Conn.Remote, "err", err)
+		s.log.Info("rpc: Kerberos authentication of a client failed", "client", call.Conn.Remote, "err", err)
 		w = accepted(buf, call.XID, AuthNone, nil)
 	}
 	w.Text(handle)

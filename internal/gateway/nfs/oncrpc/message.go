@@ -88,7 +88,7 @@ type refusal struct {
 func (r *refusal) Error() string { return r.why }
 
 func denied(why uint32) *refusal {
-	return &refusal{"the credentials are refused", [3]uint32{deniedByAuth, why}, 2}
+	return &refusal{"the RPC credentials were rejected", [3]uint32{deniedByAuth, why}, 2}
 }
 
 // decode reads the header of a call.
@@ -99,10 +99,10 @@ func (c *Call) decode(r *xdr.Reader) error {
 	version := r.Uint32()
 	c.Program, c.Version, c.Procedure = r.Uint32(), r.Uint32(), r.Uint32()
 	if r.Err() != nil || kind != msgCall {
-		return errors.New("no call")
+		return errors.New("the message is not an RPC call")
 	}
 	if version != rpcVersion {
-		return &refusal{fmt.Sprintf("RPC version %d", version), [3]uint32{deniedVersion, rpcVersion, rpcVersion}, 3}
+		return &refusal{fmt.Sprintf("unsupported RPC version %d", version), [3]uint32{deniedVersion, rpcVersion, rpcVersion}, 3}
 	}
 	c.Flavor = r.Uint32()
 	cred := xdr.NewReader(r.Opaque(authBytesMax))
@@ -163,7 +163,7 @@ func readRecord(r *bufio.Reader, buf []byte, most int) ([]byte, error) {
 		h := binary.BigEndian.Uint32(head[:])
 		n := int(h &^ lastFragment)
 		if n > most-len(buf) || n == 0 && h&lastFragment == 0 {
-			return buf, fmt.Errorf("a record of more than %d bytes, or an empty fragment", most)
+			return buf, fmt.Errorf("the RPC record is larger than %d bytes or has an empty fragment", most)
 		}
 		for n > 0 {
 			step := min(n, max(recordStep, len(buf)))

@@ -25,9 +25,9 @@ func Ping(ctx context.Context, addr string, program, version uint32) error {
 	}
 	switch {
 	case err != nil && ctx.Err() != nil, errors.Is(err, io.EOF):
-		return errors.New("no answer at " + addr)
+		return errors.New("no response from " + addr)
 	case err == nil && reply != success:
-		return errors.New("a call is refused at " + addr)
+		return errors.New("a test call was rejected by " + addr)
 	}
 	return err
 }

@@ -92,7 +92,7 @@ func (r *reader) next() (do func()) {
 		}
 		if err != nil {
 			if !errors.Is(err, io.EOF) && r.ctx.Err() == nil && !r.c.admission.slot.Evicted() {
-				r.s.log.Info("rpc: connection closed", "client", r.c.Remote, "err", err)
+				r.s.log.Info("rpc: closed a client connection after an error", "client", r.c.Remote, "err", err)
 			}
 			return nil
 		}

@@ -89,9 +89,9 @@ func (n *Nodes) find(number string) (*admin.GatewayInfo, error) {
 		}
 	}
 	if number == "" {
-		return nil, cmderr.Usagef("this machine is no gateway: name one by -n PNN")
+		return nil, cmderr.Usagef("this machine is not a gateway: select one with -n PNN")
 	}
-	return nil, cmderr.Hintf(ashlar.E("node", ashlar.NotExist, number, nil), "`ashlar ctdb status` shows the numbers there are")
+	return nil, cmderr.Hintf(ashlar.E("node", ashlar.NotExist, number, nil), "run `ashlar ctdb status` to list the node numbers")
 }
 
 // some returns the nodes for "all", for a comma-separated list of numbers, or the current node for "".
@@ -188,7 +188,7 @@ func (n *Nodes) Ping(ctx context.Context) error {
 		n.printf("response from %d time=%.6f sec  (%d clients)", pnn(o), time.Since(began).Seconds(), len(o.Sessions))
 	}
 	if silent > 0 {
-		return fmt.Errorf("%d nodes do not answer", silent)
+		return fmt.Errorf("%d nodes did not respond", silent)
 	}
 	return nil
 }
@@ -240,8 +240,8 @@ func (n *Nodes) SetDisabled(ctx context.Context, number string, disabled bool) e
 		select {
 		case <-time.After(disablePoll):
 		case <-ctx.Done():
-			return cmderr.Hintf(ashlar.E("disable", ashlar.Timeout, o.Name, errors.New("it has not said that it gave its addresses up")),
-				"`ashlar address list` shows who has them")
+			return cmderr.Hintf(ashlar.E("disable", ashlar.Timeout, o.Name, errors.New("the gateway has not confirmed that it released its floating addresses")),
+				"run `ashlar address list` to see which gateways hold them")
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (p *parser) checkAccess(s *section, share *admin.Share) {
 		p.failServerWide(v, s)
 	}
 	if v := s.get("validusers"); v.value != "" && len(share.Users) == 0 {
-		p.fail(v.line, "%s names no user: name the users, or remove the line to admit all", v.name)
+		p.fail(v.line, "%s lists no user: add the users, or remove the line to allow all users", v.name)
 	}
 	if how := bare(p.global.get("maptoguest").value); share.Guest && len(share.Users) == 0 && how != "baduser" && how != "badpassword" {
 		p.note(s.line, "[%s] allows guests, and gateways treat every unknown user name as a guest", s.name)
@@ -56,7 +56,7 @@ func (p *parser) checkHostLists(s *section) {
 
 // failServerWide refuses a line of [global] that Samba applied in addition to a share's own setting.
 func (p *parser) failServerWide(v parameter, s *section) {
-	p.fail(v.line, "%s holds for [%s] in addition to the share's own settings: write the combined restriction in each share, and remove this line", v.name, s.name)
+	p.fail(v.line, "%s applies to [%s] in addition to the share's own settings: write the combined restriction in each share, and remove this line", v.name, s.name)
 }
 
 // checkDomain refuses parameters that restrict access only on a server in a domain. There the users are not added
@@ -87,15 +87,15 @@ func (p *parser) checkOmitted(key string, v parameter, share *admin.Share) {
 				p.fail(v.line, "the module %s may restrict access, and a share cannot load it: remove it from %s if you do not need that restriction", module, v.name)
 			}
 		}
-		p.note(v.line, "%s is left out: all shares have the modules for access control lists, streams, Macs and previous versions, and no others", v.name)
+		p.note(v.line, "%s is left out: all shares use a fixed set of modules (ACLs, streams, macOS support and previous versions)", v.name)
 	case !restricts:
 		if whyHarmless(key) == "" {
-			p.fail(v.line, "%s is not known to be harmless and may restrict access: correct its spelling, or remove the line", v.name)
+			p.fail(v.line, "unknown parameter %s may restrict access: correct its spelling, or remove the line", v.name)
 		}
 	case r.isOpen(v.value):
 		p.note(v.line, "%s is left out: this value restricts nothing", v.name)
 	case r.matters == nil || r.matters(share):
-		p.fail(v.line, "%s keeps clients out, and shares do not support it: %s", v.name, r.advice)
+		p.fail(v.line, "%s restricts access and cannot be imported: %s", v.name, r.advice)
 	default:
 		p.note(v.line, "%s is left out: if you need it, %s", v.name, moveLine)
 	}

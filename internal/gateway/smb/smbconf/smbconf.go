@@ -76,11 +76,11 @@ func Read(r io.Reader) (f File, err error) {
 		return f, err
 	}
 	if len(b) > fileMax {
-		return f, ashlar.E("read", ashlar.TooBig, "", fmt.Errorf("an smb.conf has at most %d bytes", fileMax))
+		return f, ashlar.E("read", ashlar.TooBig, "", fmt.Errorf("the file is larger than the limit of %d bytes for an smb.conf", fileMax))
 	}
 	text, err := decode(b)
 	if err != nil || strings.ContainsRune(text, 0) {
-		return f, ashlar.E("read", ashlar.Invalid, "", errors.New("the file is no text: save it as UTF-8"))
+		return f, ashlar.E("read", ashlar.Invalid, "", errors.New("the file is not text: save it as UTF-8"))
 	}
 	p := &parser{global: &section{own: map[string]parameter{}}, byName: map[string]*section{}, omitted: map[string]parameter{}}
 	p.read(text)
@@ -95,7 +95,7 @@ func Read(r io.Reader) (f File, err error) {
 	}
 	if len(p.sections) > 0 { // otherwise this is no smb.conf at all
 		for _, line := range p.malformed {
-			p.fail(line, "want [SECTION] or NAME = VALUE; a comment begins with # or ;")
+			p.fail(line, "expected [SECTION] or NAME = VALUE; a comment begins with # or ;")
 		}
 	}
 	f.Notes = byLine(p.notes)
@@ -109,7 +109,7 @@ func Read(r io.Reader) (f File, err error) {
 func (p *parser) serverName(key string) string {
 	v := p.global.get(key)
 	if strings.Contains(v.value, "%") {
-		p.note(v.line, "%s is left out: it is the same for all gateways and clients", v.name)
+		p.note(v.line, "%s is left out: it contains a %% variable, but must be the same for all gateways and clients", v.name)
 		return ""
 	}
 	return unquoted(v.value)
@@ -128,7 +128,7 @@ func (p *parser) flag(s *section, key string, unset bool) bool {
 	case "no", "false", "off", "0":
 		return inverse
 	}
-	p.fail(v.line, "%s = %.40s: want yes or no; a comment needs a line of its own", v.name, v.value)
+	p.fail(v.line, "%s = %.40s: expected yes or no; a comment needs a line of its own", v.name, v.value)
 	return unset
 }
 
@@ -136,16 +136,16 @@ func (p *parser) flag(s *section, key string, unset bool) bool {
 func (p *parser) leftOut(s *section) string {
 	switch name := strings.ToLower(s.name); {
 	case name == "homes":
-		return "share the directory that has the homes, or each by `ashlar share add USER PATH --users USER`"
+		return "share the parent of the home directories, or share each one with `ashlar share add USER PATH --users USER`"
 	case name == "printers" || name == "print$" || p.flag(s, "printable", false):
-		return "there are no printers"
+		return "printing is not supported"
 	case name == "ipc$":
 		p.checkIPC(s)
 		return "Samba provides it automatically"
 	case !p.flag(s, "available", true) || !p.flag(s, "-valid", true):
-		return "it is not available"
+		return "the share is disabled"
 	case s.get("msdfsproxy").value != "":
-		return "it stands for a share of another server"
+		return "it is a DFS proxy for a share on another server"
 	case s.get("path").value == "":
 		return "it has no path"
 	}
@@ -160,7 +160,7 @@ func (p *parser) entry(s *section) Entry {
 		Mode: admin.ShareLocks, Options: map[string]string{},
 	}}
 	if e.Dir = strings.ReplaceAll(e.Dir, "%S", s.name); !path.IsAbs(e.Dir) || strings.Contains(e.Dir, "%") {
-		p.fail(dir.line, "%s: want one directory for all clients, which begins with / and has no %%", dir.name)
+		p.fail(dir.line, "%s must be an absolute path without %% variables, the same for all clients", dir.name)
 	}
 	if !p.flag(s, "posixlocking", true) && p.flag(s, "durablehandles", true) {
 		e.Share.Mode = admin.ShareDurable

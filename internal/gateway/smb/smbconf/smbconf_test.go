@@ -89,19 +89,19 @@ func TestWhatCanNotBeTakenOverIsRefusedByLine(t *testing.T) {
 	}
 	const share = "[a]\npath=/a\n"
 	for _, c := range [][2]string{
-		{"[a", "line 1: a ] is missing"},
-		{"[a]\npath=/srv/%U", "line 2: path: want one directory"},
-		{"[a]\npath=srv", "line 2: path: want one directory"},
-		{share + "writable = no ; for now", "line 3: writable = no ; for now: want yes or no"},
+		{"[a", "line 1: the section name has no closing ]"},
+		{"[a]\npath=/srv/%U", "line 2: path must be an absolute path"},
+		{"[a]\npath=srv", "line 2: path must be an absolute path"},
+		{share + "writable = no ; for now", "line 3: writable = no ; for now: expected yes or no"},
 		{share + "include = users.conf", "line 3: include"},
-		{share + "copy = b", "line 3: there is no [b]"},
-		{share + "root preexec close = yes", "line 3: root preexec close keeps clients out"},
-		{share + "[global]\nServer Signing = Mandatory", "line 4: Server Signing keeps clients out"},
-		{share + "[global]\nhosts deny = 10.", "line 4: hosts deny holds for [a]"},
-		{"[global]\nsmb encrypt = required\n" + share + "smb encrypt = off", "line 2: smb encrypt holds for [a]"},
-		{"[\x00a\x00]\x00", "no text"},
-		{many.String(), "there may be 1024 shares"},
-		{strings.Repeat("a\\\n", lineMax+1), "line 1: a line has at most"},
+		{share + "copy = b", "line 3: cannot copy [b]"},
+		{share + "root preexec close = yes", "line 3: root preexec close restricts access and cannot be imported"},
+		{share + "[global]\nServer Signing = Mandatory", "line 4: Server Signing restricts access and cannot be imported"},
+		{share + "[global]\nhosts deny = 10.", "line 4: hosts deny applies to [a]"},
+		{"[global]\nsmb encrypt = required\n" + share + "smb encrypt = off", "line 2: smb encrypt applies to [a]"},
+		{"[\x00a\x00]\x00", "not text"},
+		{many.String(), "too many shares: the limit is 1024"},
+		{strings.Repeat("a\\\n", lineMax+1), "line 1: the line is longer than"},
 		{strings.Repeat("\n", fileMax+1), "too large"},
 	} {
 		if _, err := Read(strings.NewReader(c[0])); err == nil || !strings.Contains(err.Error(), c[1]) {

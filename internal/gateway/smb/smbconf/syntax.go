@@ -99,16 +99,16 @@ func (p *parser) read(text string) {
 	in := p.global
 	for n, line := range lines(text) {
 		if len(line) > lineMax {
-			p.fail(n, "a line has at most %d bytes", lineMax)
+			p.fail(n, "the line is longer than the limit of %d bytes", lineMax)
 			return
 		}
 		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "["); ok {
 			name, _, closed := strings.Cut(rest, "]")
 			if !closed {
-				p.fail(n, "a ] is missing")
+				p.fail(n, "the section name has no closing ]")
 			}
 			if in = p.begin(n, squeeze(name)); len(p.sections) > admin.SharesMax {
-				p.fail(n, "there may be %d shares", admin.SharesMax)
+				p.fail(n, "too many shares: the limit is %d", admin.SharesMax)
 				return
 			}
 		} else if name, value, ok := strings.Cut(line, "="); ok && name != "" {
@@ -136,11 +136,11 @@ func (p *parser) set(in *section, v parameter) {
 	switch key := keyOf(v.name); {
 	case v.value == "" && (key == "include" || key == "configfile" || key == "copy"): // as `testparm -v` prints them
 	case key == "include" || key == "configfile" || key == "configbackend" && bare(v.value) != "file":
-		p.fail(v.line, "%s = %s: put what that has in the place of this line (`net conf list` prints the registry)", v.name, v.value)
+		p.fail(v.line, "%s = %s is not followed: replace this line with the configuration that it refers to (`net conf list` prints the registry)", v.name, v.value)
 	case key == "copy":
 		from := p.byName[strings.ToLower(v.value)]
 		if from == nil {
-			p.fail(v.line, "there is no [%s] before this line to copy", v.value)
+			p.fail(v.line, "cannot copy [%s]: no such section appears before this line", v.value)
 			return
 		}
 		in.inherited = maps.Clone(from.inherited)
@@ -151,7 +151,7 @@ func (p *parser) set(in *section, v parameter) {
 			p.omitted[key] = v
 		}
 	case len(in.own)+len(in.inherited) > parametersMax:
-		p.fail(in.line, "a section has at most %d parameters", parametersMax)
+		p.fail(in.line, "too many parameters in this section: the limit is %d", parametersMax)
 	default:
 		if key == "serversmbencrypt" && nameList("required, mandatory, force, forced, enforced").has(bare(v.value)) {
 			v.value = "required"

@@ -40,7 +40,7 @@ const (
 	nameMax = 1024
 )
 
-var errToken = errors.New("the token is none of Kerberos 5")
+var errToken = errors.New("the GSS token is not a valid Kerberos 5 token")
 
 // Principal is who a KDC says that a client is.
 type Principal struct {
@@ -76,9 +76,9 @@ func (k *Keytab) accept(token []byte, from netip.Addr) (c *Context, reply []byte
 	c = &Context{Principal: Principal{unparse(ticket.CName, ticket.CRealm), ticket.CRealm == m.Ticket.Realm}, Ends: ticket.EndTime.Add(skewMax)}
 	switch {
 	case !usable(ticket.Key) || !usable(key):
-		return nil, nil, fmt.Errorf("the session's keys are of types %d and %d: only AES is taken", ticket.Key.KeyType, key.KeyType)
+		return nil, nil, fmt.Errorf("the session keys have encryption types %d and %d, but only AES is supported", ticket.Key.KeyType, key.KeyType)
 	case len(c.Name) > nameMax:
-		return nil, nil, fmt.Errorf("the principal has more than %d bytes", nameMax)
+		return nil, nil, fmt.Errorf("the principal name is longer than %d bytes", nameMax)
 	}
 	c.sent.Store(uint64(uint32(a.SeqNumber)))
 	if m.APOptions.At(flags.APOptionMutualRequired) != 0 || binary.LittleEndian.Uint32(a.Cksum.Checksum[flagsAt:])&flagMutual != 0 {
@@ -104,13 +104,13 @@ func (k *Keytab) verify(token []byte, from netip.Addr) (*messages.APReq, error) 
 		return nil, errToken
 	}
 	if valid, err := m.Verify(k.table, skewMax, types.HostAddressFromNetIP(from.AsSlice()), nil); !valid {
-		return nil, fmt.Errorf("the ticket is refused: %.500s", fmt.Sprint(err))
+		return nil, fmt.Errorf("cannot verify the Kerberos ticket: %.500s", fmt.Sprint(err))
 	}
 	switch ticket, a := &m.Ticket.DecryptedEncPart, &m.Authenticator; {
 	case a.CRealm != ticket.CRealm || a.Cksum.CksumType != chksumtype.GSSAPI || len(a.Cksum.Checksum) < flagsAt+4:
 		return nil, errToken
 	case len(ticket.Transited.Contents) > 0 && ticket.Flags.At(flags.TransitedPolicyChecked) == 0: // RFC 4120, 2.7
-		return nil, errors.New("the ticket has come through realms that the KDC has not checked")
+		return nil, errors.New("the cross-realm ticket passed through realms that the KDC did not check")
 	}
 	return m, nil
 }

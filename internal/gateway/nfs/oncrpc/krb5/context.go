@@ -30,7 +30,7 @@ const (
 	byAcceptor, sealed, acceptorSubkey = 1, 2, 4
 )
 
-var errDamaged = errors.New("the token is damaged, or of another context")
+var errDamaged = errors.New("the Kerberos token is corrupt or belongs to another security context")
 
 // Context signs and encrypts for one client. It may be used by many at a time, and does not look at the order of
 // tokens (RFC 2203, 5.2.2).

@@ -46,7 +46,7 @@ const NFSService = "nfs"
 func ParseKeytab(file []byte, service string) (*Keytab, error) {
 	all, own := keytab.New(), keytab.New()
 	if len(file) > KeytabMax || !bytes.HasPrefix(file, []byte(keytabMagic)) || all.Unmarshal(file) != nil { // its errors quote the keys
-		return nil, errors.New("it is no keytab, or a damaged one")
+		return nil, errors.New("the file is not a keytab, or is corrupt")
 	}
 	for _, e := range all.Entries {
 		if p := e.Principal; p.NumComponents == 2 && len(p.Components) == 2 && p.Components[0] == service && usable(e.Key) {
@@ -54,7 +54,7 @@ func ParseKeytab(file []byte, service string) (*Keytab, error) {
 		}
 	}
 	if len(own.Entries) == 0 {
-		return nil, fmt.Errorf("none of its %d keys is one of AES for a principal %s/HOST", len(all.Entries), service)
+		return nil, fmt.Errorf("none of the keytab's %d keys is an AES key for a principal %s/HOST", len(all.Entries), service)
 	}
 	return &Keytab{own}, nil
 }

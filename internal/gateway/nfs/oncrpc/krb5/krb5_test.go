@@ -53,7 +53,7 @@ func TestTicketsAreChecked(t *testing.T) {
 	k, file := newKeytab(t)
 	for want, o := range map[string]krb5test.Ticket{
 		"expired": {Age: 2 * time.Hour}, "not yet valid": {Age: -time.Hour}, "clock skew": {Skew: 10 * time.Minute},
-		"key not found": {Service: "host/nas"}, "only AES": {Encryption: 23, KeyBytes: 16}, "more than": {Name: []string{strings.Repeat("a", nameMax)}},
+		"key not found": {Service: "host/nas"}, "only AES": {Encryption: 23, KeyBytes: 16}, "longer than": {Name: []string{strings.Repeat("a", nameMax)}},
 	} {
 		if _, _, err := k.accept(krb5test.Begin(t, file, o).Token, somewhere); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)

@@ -32,7 +32,7 @@ func Lookup(ctx context.Context, c *oncrpc.Client, host netip.Addr, network stri
 		port = portOf(string(r.Opaque(textMax)))
 	}
 	if port == 0 {
-		return 0, fmt.Errorf("%s has no program %d of version %d over %s", host, p.Number, p.Version, network)
+		return 0, fmt.Errorf("%s has not registered RPC program %d version %d over %s", host, p.Number, p.Version, network)
 	}
 	return port, nil
 }
@@ -84,7 +84,7 @@ func (m Map) Register(ctx context.Context, socket string) error {
 		return nil
 	})
 	if err == nil && len(taken) > 0 {
-		err = fmt.Errorf("rpcbind has other servers for the programs %d: `rpcinfo -p` names them; stop them", taken)
+		err = fmt.Errorf("other servers have registered the RPC programs %d with rpcbind: find them with `rpcinfo -p` and stop them", taken)
 	}
 	return err
 }
@@ -126,7 +126,7 @@ func (m Map) each(ctx context.Context, socket string, f func(c *oncrpc.Client, b
 func tell(ctx context.Context, c *oncrpc.Client, procedure uint32, b binding) error {
 	r, err := c.Do(ctx, &oncrpc.Call{Program: program, Version: 3, Procedure: procedure}, b.encode(3))
 	if err == nil && !r.Bool() {
-		err = fmt.Errorf("rpcbind refuses program %d of version %d", b.Number, b.Version)
+		err = fmt.Errorf("rpcbind rejected the request for RPC program %d version %d", b.Number, b.Version)
 	}
 	return err
 }
