@@ -1,9 +1,11 @@
 #!/bin/sh
-# Routes a floating address of IPv4, which is in no subnet of the network, to this instance of Compute
-# Engine. Instances are named as their gateways, may forward IP, and may change routes.
-# For /etc/ashlar/address.d, called with: take|taken|release ADDRESS/LENGTH INTERFACE GATEWAY
+# Routes a floating IPv4 address to this Compute Engine instance. The address must be outside
+# all subnets of the network. Each instance must have the same name as its gateway, must have
+# IP forwarding enabled, and needs permission to change routes.
+# Install this hook in /etc/ashlar/address.d.
+# Arguments: take|taken|release ADDRESS/LENGTH INTERFACE GATEWAY
 set -eu
-[ "$1" = take ] || exit 0 # at release it may be another's already
+[ "$1" = take ] || exit 0 # on release, another gateway may already hold the address
 address=${2%/*}
 network=default
 route=ashlar-$(echo "$address" | tr . -)

@@ -1,9 +1,10 @@
 #!/bin/sh
-# Assigns a floating IP of Hetzner Cloud, of IPv4, to this server. Servers are named as their gateways;
-# the token is in the node's HCLOUD_TOKEN.
-# For /etc/ashlar/address.d, called with: take|taken|release ADDRESS/LENGTH INTERFACE GATEWAY
+# Assigns a Hetzner Cloud floating IPv4 address to this server. Each server must have the same
+# name as its gateway. Set the API token in HCLOUD_TOKEN in the node's environment.
+# Install this hook in /etc/ashlar/address.d.
+# Arguments: take|taken|release ADDRESS/LENGTH INTERFACE GATEWAY
 set -eu
-[ "$1" = take ] || exit 0 # at release it may be another's already
+[ "$1" = take ] || exit 0 # on release, another gateway may already hold the address
 address=${2%/*}
 all=$(hcloud floating-ip list --output noheader --output columns=id,ip)
 id=$(echo "$all" | awk -v ip="$address" '$2 == ip { print $1 }')
