@@ -18,9 +18,11 @@ import (
 )
 
 func newAddressCmd(g *global) *cobra.Command {
-	return newNoun("address", "addresses that move between gateways",
-		`A floating address is at one gateway, and within a second at another when that is lost:
-whoever uses it needs to know no other. It serves what the gateway does that has it.`,
+	return newNoun("address", "manage floating addresses (virtual IPs) that fail over between gateways",
+		`Manages floating addresses. A floating address is a virtual IP address that one
+gateway holds at a time. If that gateway fails, another gateway takes the
+address over, so clients need to know only this one address. Clients can use it
+for every protocol that the gateway serves.`,
 		`  ashlar address add 192.0.2.100/24 --interface eth0
   ashlar address list`,
 		newAddressListCmd(g), newAddressAddCmd(g), newAddressSetCmd(g), newAddressMoveCmd(g), newAddressRemoveCmd(g), newAddressImportCmd(g))
@@ -28,8 +30,12 @@ whoever uses it needs to know no other. It serves what the gateway does that has
 
 func newAddressListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list the floating addresses: who has which, and why",
-		Long: "Lists the floating addresses. WHY says, of one that nobody has, what keeps each gateway from it.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "list", Short: "list the floating addresses and their gateways",
+		Long: `Lists the floating addresses and the gateway that holds each one. The column WHY
+explains the choice of gateway. For an address that no gateway holds, it shows
+what prevents each gateway from taking it.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar address list
   ashlar address list -json`,
 		Args: args(0, 0),
@@ -61,17 +67,24 @@ func newAddressAddCmd(g *global) *cobra.Command {
 	var a admin.Address
 	var o sharing
 	c := &cobra.Command{
-		Use: "add ADDRESS/LENGTH", Short: "have an address always be at one of the gateways",
-		Long: `Adds a floating address, of IPv4 or IPv6. LENGTH is that of its network's prefix. Every
-gateway that has the interface, with a link and an address of that network, can have it;
-no machine may have it in its own configuration. Returns when a gateway has it.
+		Use: "add ADDRESS/LENGTH", Short: "add a floating address",
+		Long: `Adds an IPv4 or IPv6 floating address (virtual IP), and returns when a gateway
+holds it. LENGTH is the prefix length of the network.
 
-With --home it is at that gateway whenever that can. Otherwise it stays where it is until
-it has to go, or another gateway has two fewer of its pool and network. With --failback
-never it goes only when it has to, or is moved.
+A gateway can hold the address if the interface has a link and already has an
+address in the same network. Do not configure the floating address on any
+machine yourself.
 
-With --routed a cloud or a router brings its packets, told by a program in address.d: it
-need be in no network of the interface, and nobody there is asked whether he has it.
+With --home, the address returns to that gateway whenever the gateway is
+available. Without it, the address moves only if its gateway cannot keep it, or
+to balance the load. Balancing starts when another gateway holds at least two
+fewer addresses of the same address pool and network. With "--failback never",
+the address moves only if its gateway cannot keep it, or if you move it.
+
+Use --routed if a cloud provider or a router decides where the address's packets
+go. A hook program in address.d on each gateway must then update the route. A
+routed address does not have to be in the interface's network, and gateways do
+not check whether another machine is using it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar address add 192.0.2.100/24 --interface eth0
@@ -82,7 +95,7 @@ need be in no network of the interface, and nobody there is asked whether he has
 				return exitError{exitUsage, err}
 			}
 			if !address.InterfaceRE.MatchString(a.Interface) {
-				return usagef("--interface %q: name the interface that gateways have it on, as `ip link` shows it", a.Interface)
+				return usagef("invalid --interface %q: give the name of the gateways' network interface, as `ip link` shows it", a.Interface)
 			}
 			if err := o.check(); err != nil {
 				return err
@@ -91,9 +104,9 @@ need be in no network of the interface, and nobody there is asked whether he has
 			return g.admin(func(s *admin.Conn) error { return runAddressAdd(c.Context(), g, s, a) })
 		},
 	}
-	c.Flags().StringVar(&a.Interface, "interface", "", "interface of the gateways that it is on")
-	c.Flags().StringVar(&a.Home, "home", "", "gateway that has it whenever it can")
-	c.Flags().BoolVar(&a.Routed, "routed", false, "a cloud or a router says where it is, not ARP")
+	c.Flags().StringVar(&a.Interface, "interface", "", "network interface on which the gateways configure the address (required)")
+	c.Flags().StringVar(&a.Home, "home", "", "preferred gateway, which holds the address whenever it is available")
+	c.Flags().BoolVar(&a.Routed, "routed", false, "a cloud provider or router directs traffic to the address, instead of ARP")
 	o.flags(g, c)
 	g.completeFlag(c, "home", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return g.gatewayNames(c.Context()), cobra.ShellCompDirectiveNoFileComp
@@ -104,7 +117,7 @@ need be in no network of the interface, and nobody there is asked whether he has
 func runAddressAdd(ctx context.Context, g *global, s *admin.Conn, a admin.Address) error {
 	err := s.AddAddress(ctx, a)
 	if errors.Is(err, ashlar.Exist) {
-		return hintf(err, "`ashlar address list` shows where it is, `ashlar address move` moves it")
+		return hintf(err, "`ashlar address list` shows which gateway holds it, and `ashlar address move` moves it")
 	}
 	if err != nil {
 		return gatewayHint(err)
@@ -115,7 +128,7 @@ func runAddressAdd(ctx context.Context, g *global, s *admin.Conn, a admin.Addres
 // gatewayHint says how to find the gateways there are.
 func gatewayHint(err error) error {
 	if e := (*ashlar.Error)(nil); errors.As(err, &e) && e.Op == "gateway" {
-		return hintf(err, "`ashlar gateway list` shows the gateways there are")
+		return hintf(err, "run `ashlar gateway list` to see the gateways")
 	}
 	return err
 }
@@ -129,24 +142,28 @@ func awaitAddress(ctx context.Context, g *global, s *admin.Conn, addr netip.Addr
 	if g.json {
 		return printJSON(g.Out, a)
 	}
-	g.sayf("%s is at %s", addr, a.Gateway)
+	g.sayf("%s is on gateway %s", addr, a.Gateway)
 	return nil
 }
 
 func newAddressMoveCmd(g *global) *cobra.Command {
 	auto := false
 	c := &cobra.Command{
-		Use: "move ADDRESS [GATEWAY]", Short: "choose the gateway that has an address",
-		Long: `Has a floating address be at one gateway whenever that can, and returns when it is
-there. Connections by it are reset, so that clients come back at once. With --auto it is
-left to the gateways again, and stays where it is.
+		Use: "move ADDRESS [GATEWAY]", Short: "move a floating address to a gateway",
+		Long: `Moves a floating address to GATEWAY, and returns when that gateway holds it.
+Connections to the address are reset, so that clients reconnect immediately.
+GATEWAY becomes the preferred gateway: the address returns to it whenever it is
+available.
+
+With --auto, the preference is removed. The address stays where it is, and the
+gateways place it automatically from then on.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar address move 192.0.2.100 n2\n  ashlar address move 192.0.2.100 --auto",
 		Args:    args(1, 2), ValidArgsFunction: g.completeAddresses,
 		RunE: func(c *cobra.Command, a []string) error {
 			if auto == (len(a) == 2) {
-				return usagef("name a gateway, or give --auto")
+				return usagef("give either a gateway or --auto")
 			}
 			addr, err := address.ParseAddr(a[0])
 			if err != nil {
@@ -164,22 +181,22 @@ left to the gateways again, and stays where it is.
 			})
 		},
 	}
-	c.Flags().BoolVar(&auto, "auto", false, "leave it to the gateways")
+	c.Flags().BoolVar(&auto, "auto", false, "remove the preferred gateway and place the address automatically")
 	return c
 }
 
 func addressHint(err error) error {
 	if errors.Is(err, ashlar.NotExist) && next(err) == "" {
-		return hintf(err, "`ashlar address list` shows the addresses there are")
+		return hintf(err, "run `ashlar address list` to see the floating addresses")
 	}
 	return err
 }
 
 func newAddressRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove ADDRESS...", Short: "have no gateway have an address any more",
-		Long: `Removes floating addresses. Connections by them are reset. Returns when no gateway
-that answers has them.
+		Use: "remove ADDRESS...", Short: "remove floating addresses",
+		Long: `Removes floating addresses from the cluster. Connections to these addresses are
+reset. The command returns when all reachable gateways have released them.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar address remove 192.0.2.100\n  ashlar address remove 192.0.2.100 2001:db8::100",
@@ -194,7 +211,7 @@ that answers has them.
 					if err := removeAddress(c.Context(), s, addr); err != nil {
 						return err
 					}
-					g.sayf("%s is removed", addr)
+					g.sayf("removed %s", addr)
 				}
 				return nil
 			})
@@ -228,7 +245,7 @@ func removeAddress(ctx context.Context, s *client.Client, addr netip.Addr) error
 	a := admin.Address{Net: netip.PrefixFrom(addr, addr.BitLen())}
 	l, err := s.Lock(ctx, a.Lock(), client.EX) // nobody has it then
 	if err != nil {
-		return fmt.Errorf("%s goes when its gateway answers: %w", addr, err)
+		return fmt.Errorf("%s was removed from the configuration, but its gateway has not released it yet (check `ashlar gateway list`): %w", addr, err)
 	}
 	return l.Unlock(ctx)
 }

@@ -18,14 +18,17 @@ import (
 func newAddressImportCmd(g *global) *cobra.Command {
 	dir := filepath.Dir(config.DefaultServeFile)
 	c := &cobra.Command{
-		Use: "import FILE", Short: "take over the addresses of CTDB or keepalived",
-		Long: `Reads CTDB's public_addresses or a keepalived.conf (- is standard input), and adds the
-addresses in it that are not there yet. What keepalived runs by track_script, notify and
-notify_* becomes programs below --programs, which every gateway needs; those that are
-there stay. What else the file says is named, and left.
+		Use: "import FILE", Short: "import floating addresses from CTDB or keepalived",
+		Long: `Reads CTDB's public_addresses file or a keepalived.conf, and adds the floating
+addresses that do not exist yet. Use - as FILE to read standard input.
 
-No gateway takes an address as long as CTDB or keepalived has it somewhere: stop that, or
-take the address out of its configuration, on all machines.
+The scripts that keepalived runs through track_script, notify and notify_*
+become health checks and hooks under the --programs directory. Existing programs
+are not overwritten. Copy the new programs to every gateway. Settings that
+cannot be imported are listed on lines that begin with "left:".
+
+No gateway takes an address while CTDB or keepalived still holds it. Stop that
+service on all machines, or remove the address from its configuration.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar address import /etc/ctdb/public_addresses
@@ -50,7 +53,7 @@ take the address out of its configuration, on all machines.
 			})
 		},
 	}
-	c.Flags().StringVar(&dir, "programs", dir, "directory of the gateway's configuration, for checks.d and address.d")
+	c.Flags().StringVar(&dir, "programs", dir, "gateway configuration directory, in which checks.d and address.d are created")
 	return c
 }
 
@@ -77,18 +80,18 @@ func runAddressImport(ctx context.Context, g *global, s *admin.Conn, in *address
 	for _, a := range in.Addresses {
 		err := s.AddAddress(ctx, a)
 		if errors.Is(err, ashlar.Exist) {
-			g.sayf("%s is there already", a.Net)
+			g.sayf("%s already exists", a.Net)
 			continue
 		}
 		if err != nil {
 			return err
 		}
 		added = append(added, a)
-		g.sayf("%s on %s is added", a.Net, a.Interface)
+		g.sayf("added %s on %s", a.Net, a.Interface)
 	}
 	if g.json {
 		return printJSON(g.Out, added)
 	}
-	g.sayf("`ashlar address list` shows who has them")
+	g.sayf("run `ashlar address list` to see which gateways hold the addresses")
 	return nil
 }

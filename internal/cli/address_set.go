@@ -14,18 +14,18 @@ var addressPoolRE = regexp.MustCompile(`^[A-Za-z0-9._-]{0,63}$`)
 type sharing struct{ pool, failback string }
 
 func (o *sharing) flags(g *global, c *cobra.Command) {
-	c.Flags().StringVar(&o.pool, "pool", "", "name of addresses that are shared out together")
-	c.Flags().StringVar(&o.failback, "failback", "auto", "whether it goes to a gateway that has come back: auto or never")
+	c.Flags().StringVar(&o.pool, "pool", "", "address pool: a name for a set of addresses that are balanced across the gateways together")
+	c.Flags().StringVar(&o.failback, "failback", "auto", "whether the address may move to a gateway that has recovered: auto or never")
 	g.completeFlag(c, "pool", g.completeAddressPools)
 	g.completeFlag(c, "failback", cobra.FixedCompletions([]string{"auto", "never"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
 func (o *sharing) check() error {
 	if !addressPoolRE.MatchString(o.pool) {
-		return usagef("--pool %q: want at most 63 letters, digits, dots, hyphens and underscores", o.pool)
+		return usagef("invalid --pool %q: use at most 63 letters, digits, dots, hyphens and underscores", o.pool)
 	}
 	if o.failback != "auto" && o.failback != "never" {
-		return usagef("--failback %q: want auto or never", o.failback)
+		return usagef("invalid --failback %q: must be auto or never", o.failback)
 	}
 	return nil
 }
@@ -43,8 +43,13 @@ func (o *sharing) apply(c *cobra.Command, a *admin.Address) {
 func newAddressSetCmd(g *global) *cobra.Command {
 	var o sharing
 	c := &cobra.Command{
-		Use: "set ADDRESS...", Short: "change the pool of addresses, or whether they are given back",
-		Long: `Changes what is given, as "ashlar address add" takes it. --pool "" is no pool.
+		Use: "set ADDRESS...", Short: "change the pool or failback policy of floating addresses",
+		Long: `Changes the address pool or the failback policy of floating addresses. Settings
+that you do not give stay unchanged. The addresses of one pool are balanced
+across the gateways together. Use --pool "" to remove an address from its pool.
+
+With "--failback never", an address moves only if its gateway cannot keep it, or
+if you move it. This avoids interrupting clients when a gateway recovers.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar address set 192.0.2.100 192.0.2.101 --pool nas\n  ashlar address set 192.0.2.100 --failback never",
@@ -55,7 +60,7 @@ func newAddressSetCmd(g *global) *cobra.Command {
 				return err
 			}
 			if !c.Flags().Changed("pool") && !c.Flags().Changed("failback") {
-				return usagef("give --pool or --failback")
+				return usagef("nothing to set; give --pool or --failback")
 			}
 			if err := o.check(); err != nil {
 				return err

@@ -103,8 +103,8 @@ func TestConsoleCommandsLeaveFilesAlone(t *testing.T) {
 		{console.Call{Name: "man", Args: []string{dir}}, "no command of the console"},
 		{console.Call{Name: "key create", Args: []string{"k"}, Flags: map[string][]string{"output": {dir + "/k"}}}, "no flag of the console"},
 		{console.Call{Name: "key create", Args: []string{"--output=" + dir + "/k"}}, "begins with a dash"},
-		{console.Call{Name: "quota get", Args: []string{dir}}, "write VOLUME:/path"},
-		{console.Call{Name: "quota get", Args: []string{dir + "/missing"}}, "write VOLUME:/path"},
+		{console.Call{Name: "quota get", Args: []string{dir}}, "write it as VOLUME:/path"},
+		{console.Call{Name: "quota get", Args: []string{dir + "/missing"}}, "write it as VOLUME:/path"},
 		{console.Call{Name: "why", Args: []string{dir}}, "say what"},
 		{console.Call{Name: "why", Args: []string{"image", "main:/private"}}, "nothing of files"},
 		{console.Call{Name: "image own", Args: []string{"main:/private", "n1"}}, "nothing of files"},
@@ -131,10 +131,10 @@ func TestConsoleReadsOnlyWhatCameWithTheForm(t *testing.T) {
 	}
 	for name, c := range offered() {
 		if len(c.Args) > 0 && c.Args[0].File {
-			refused(console.Call{Name: name, Args: []string{own}}, "has not come with the form")
+			refused(console.Call{Name: name, Args: []string{own}}, "was not uploaded")
 		}
 	}
-	refused(console.Call{Name: "alert add webhook", Args: []string{"https://127.0.0.1/"}, Flags: map[string][]string{"ca-file": {own}}}, "has not come with the form")
+	refused(console.Call{Name: "alert add webhook", Args: []string{"https://127.0.0.1/"}, Flags: map[string][]string{"ca-file": {own}}}, "was not uploaded")
 	for _, name := range []string{"target apply", "target import"} {
 		for text, want := range map[string]string{
 			"include " + own:         "in a terminal",

@@ -17,41 +17,79 @@ import (
 // newCtdbCmd offers the commands of ctdb(1) for nodes and addresses.
 func newCtdbCmd(g *global) *cobra.Command {
 	none := args(0, 0)
-	c := newNoun("ctdb", "gateways and floating addresses, in the words of ctdb",
-		`Says of gateways what ctdb says of its nodes, as ctdb prints it. The number of a node (PNN) is
-one below that of the gateway's port group, and stays the same. No real CTDB is asked.
-Without -n a command is for the node on this machine; ip and ping are for all.`,
+	c := newNoun("ctdb", "manage gateways and floating addresses with ctdb-compatible commands",
+		`Provides the node and address commands of ctdb(1), with the same output, for
+administrators and scripts that are used to CTDB. The commands work on Ashlar's
+gateways and floating addresses. They do not contact a CTDB daemon.
+
+Each gateway appears as a CTDB node. Its node number (PNN) is its PORT in
+"ashlar gateway list" minus one, and never changes. Without -n, a command
+applies to the gateway on this machine, except that ip and ping apply to all
+gateways.`,
 		`  ashlar ctdb status
   ashlar ctdb ip`,
-		ctdbCmd(g, "status", "show the state of the nodes", "ashlar ctdb status", none, ctdbStatus),
-		ctdbCmd(g, "nodestatus [all|PNN,...]", "show the state of some nodes, and exit with the sum of their flags", "ashlar ctdb nodestatus all", args(0, 1), ctdbNodeStatus),
-		ctdbCmd(g, "pnn", "show the number of this node", "ashlar ctdb pnn", none, ctdbPNN),
-		ctdbCmd(g, "leader", "show the number of the node that leads", "ashlar ctdb leader", none, ctdbLeader),
-		ctdbCmd(g, "ip [all]", "show which node has which address", "ashlar ctdb ip all", args(0, 1), ctdbIP),
-		ctdbCmd(g, "listnodes", "show the nodes' own addresses", "ashlar ctdb listnodes", none, ctdbListNodes),
-		ctdbCmd(g, "ping", "ask every node for an answer", "ashlar ctdb ping", none, ctdbPing),
-		ctdbCmd(g, "moveip ADDRESS PNN", "have an address be at a node", "ashlar ctdb moveip 192.0.2.100 1", args(2, 2), ctdbMoveIP),
-		ctdbCmd(g, "disable [PNN]", "have a node serve nobody", "ashlar ctdb disable -n 1", args(0, 1), ctdbDisable(true)),
-		ctdbCmd(g, "enable [PNN]", "have a node serve again", "ashlar ctdb enable -n 1", args(0, 1), ctdbDisable(false)))
+		ctdbCmd(g, "status", "show the state of all gateways",
+			`Shows the node number, address and state of every gateway.`,
+			"ashlar ctdb status", none, ctdbStatus),
+		ctdbCmd(g, "nodestatus [all|PNN,...]", "show the state of selected gateways, and exit with the sum of their state flags",
+			`Shows the state of the gateways with the given node numbers, of all gateways, or
+by default of the gateway on this machine. The exit status combines their CTDB
+state flags, and is 0 if all of them are healthy.`,
+			"ashlar ctdb nodestatus all", args(0, 1), ctdbNodeStatus),
+		ctdbCmd(g, "pnn", "show the node number (PNN) of the gateway on this machine",
+			`Prints the node number of the gateway on this machine.`,
+			"ashlar ctdb pnn", none, ctdbPNN),
+		ctdbCmd(g, "leader", "show the node number (PNN) of the leader",
+			`Prints the node number of the gateway that runs on the same node as the leading
+master. If there is no such gateway, it prints the first active gateway.`,
+			"ashlar ctdb leader", none, ctdbLeader),
+		ctdbCmd(g, "ip [all]", "show which gateway holds each floating address",
+			`Lists the floating addresses, and the node number of the gateway that holds each
+address.`,
+			"ashlar ctdb ip all", args(0, 1), ctdbIP),
+		ctdbCmd(g, "listnodes", "list the fixed addresses of the gateways",
+			`Lists the fixed IP address of each gateway. Floating addresses are not included.`,
+			"ashlar ctdb listnodes", none, ctdbListNodes),
+		ctdbCmd(g, "ping", "check that the gateways respond",
+			`Sends a request to every gateway, or to the gateway that you select with -n, and
+reports the response time.`,
+			"ashlar ctdb ping", none, ctdbPing),
+		ctdbCmd(g, "moveip ADDRESS PNN", "move a floating address to a gateway",
+			`Moves a floating address to the gateway with the node number PNN, like "ashlar
+address move". Connections to the address are reset.`,
+			"ashlar ctdb moveip 192.0.2.100 1", args(2, 2), ctdbMoveIP),
+		ctdbCmd(g, "disable [PNN]", "disable a gateway, so that it serves no clients",
+			`Drains a gateway, like "ashlar gateway drain". Its floating addresses and
+clients move to other gateways.`,
+			"ashlar ctdb disable -n 1", args(0, 1), ctdbDisable(true)),
+		ctdbCmd(g, "enable [PNN]", "enable a disabled gateway, so that it serves clients again",
+			`Returns a disabled gateway to service, like "ashlar gateway undrain".`,
+			"ashlar ctdb enable -n 1", args(0, 1), ctdbDisable(false)))
 	f := c.PersistentFlags()
-	f.StringP("node", "n", "", "number of the node that is meant")
-	f.BoolP("machine-parsable", "X", false, "print fields between |")
-	f.BoolP("machine-readable", "Y", false, "print fields between :")
-	f.StringP("separator", "x", "", "print fields between these")
-	f.BoolP("verbose", "v", false, "show the interfaces of addresses")
-	f.UintP("timelimit", "t", 0, "fail after so many seconds")
-	f.UintP("maxruntime", "T", 0, "the same")
-	f.StringP("debug", "d", "", "has no effect")
+	f.StringP("node", "n", "", "node number (PNN) of the gateway to which the command applies")
+	f.BoolP("machine-parsable", "X", false, "separate the output fields with |")
+	f.BoolP("machine-readable", "Y", false, "separate the output fields with a colon")
+	f.StringP("separator", "x", "", "separate the output fields with this string")
+	f.BoolP("verbose", "v", false, "also show the network interface of each address")
+	f.UintP("timelimit", "t", 0, "fail after this number of seconds")
+	f.UintP("maxruntime", "T", 0, "same as --timelimit")
+	f.StringP("debug", "d", "", "accepted for compatibility with ctdb; has no effect")
 	return c
 }
 
 // ctdbFunc runs a subcommand of ctdb.
 type ctdbFunc func(ctx context.Context, n *ctdb.Nodes, args []string) error
 
-func ctdbCmd(g *global, use, short, example string, count cobra.PositionalArgs, run ctdbFunc) *cobra.Command {
+// ctdbHelp ends the description of every subcommand.
+const ctdbHelp = `This command imitates the ctdb(1) command of the same name. Each gateway appears
+as a CTDB node with a node number (PNN). No CTDB daemon is contacted.
+
+`
+
+func ctdbCmd(g *global, use, short, long, example string, count cobra.PositionalArgs, run ctdbFunc) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: count,
-		Long:    strings.ToUpper(short[:1]) + short[1:] + ", as ctdb does.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long:    long + "\n\n" + ctdbHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  " + example + "\n  ashlar gateway list",
 		RunE: func(c *cobra.Command, a []string) error {
 			ctx := c.Context()
@@ -96,7 +134,7 @@ func ctdbNodeStatus(ctx context.Context, n *ctdb.Nodes, a []string) error {
 
 func ctdbIP(ctx context.Context, n *ctdb.Nodes, a []string) error {
 	if len(a) > 0 && a[0] != "all" {
-		return usagef("%q: want all, or nothing", a[0])
+		return usagef("invalid argument %q: give `all` or no argument", a[0])
 	}
 	return n.IP(ctx, len(a) > 0)
 }

@@ -24,18 +24,32 @@ const devTimeout = 90 * time.Second
 
 func newDevCmd(g *global) *cobra.Command {
 	dir := ""
-	c := newNoun("dev", "run a cluster of real processes on this machine",
-		`A local cluster for trying things out and for tests: nodes n1, n2, ... are
-processes of their own under one directory, each with a port and a disk there.
-All copies are on one machine, and its disks keep only 64 MiB free, so it is
-not for data you need.`,
+	c := newNoun("dev", "run a test cluster on this machine",
+		`Runs a local cluster for evaluation and tests. The nodes n1, n2, ... are
+separate processes. Each node has its own port, and keeps its data under the
+directory that you give with --dir.
+
+Do not store important data in a local cluster. All replicas are on one machine,
+and its disks reserve only 64 MiB of free space.`,
 		`  ashlar dev up --dir ./try --mount ./try/mnt
   ashlar dev kill --dir ./try n1`,
 		newDevUpCmd(g, &dir),
-		newDevNodeCmd(g, &dir, "kill", "kill a node at once (SIGKILL)", "is killed", (*devcluster.Cluster).Kill),
-		newDevNodeCmd(g, &dir, "pause", "stop a node from running (SIGSTOP)", "is paused", (*devcluster.Cluster).Pause),
-		newDevNodeCmd(g, &dir, "resume", "let a paused node run again (SIGCONT)", "runs again", (*devcluster.Cluster).Resume),
-		newDevNodeCmd(g, &dir, "start", "start a node that does not run", "is started", (*devcluster.Cluster).Start),
+		newDevNodeCmd(g, &dir, "kill", "kill a node with SIGKILL, to simulate a crash",
+			`Kills one node of a local cluster with SIGKILL, as if its process had crashed.
+Use it to try a failover. "ashlar dev start" starts the node again.`,
+			"was killed", (*devcluster.Cluster).Kill),
+		newDevNodeCmd(g, &dir, "pause", "pause a node with SIGSTOP, to simulate a hang",
+			`Pauses one node of a local cluster with SIGSTOP, as if its machine had hung. The
+other nodes fail over after a timeout. "ashlar dev resume" resumes the node.`,
+			"is paused", (*devcluster.Cluster).Pause),
+		newDevNodeCmd(g, &dir, "resume", "resume a paused node with SIGCONT",
+			`Resumes a node that "ashlar dev pause" has paused, by sending it SIGCONT. The
+node rejoins the local cluster and catches up.`,
+			"is running again", (*devcluster.Cluster).Resume),
+		newDevNodeCmd(g, &dir, "start", "start a node that is stopped or was killed",
+			`Starts a node of a local cluster that is not running. The node keeps its data,
+rejoins the cluster and catches up.`,
+			"was started", (*devcluster.Cluster).Start),
 		newDevAddCmd(g, &dir), newDevDownCmd(g, &dir), newDevStatusCmd(g, &dir))
 	c.PersistentFlags().StringVar(&dir, "dir", "", "directory of the local cluster")
 	return c
@@ -44,7 +58,7 @@ not for data you need.`,
 // devCluster makes the local cluster that --dir names.
 func devCluster(g *global, dir string) (*devcluster.Cluster, error) {
 	if dir == "" {
-		return nil, usagef("give --dir, the directory of the local cluster")
+		return nil, usagef("--dir is required: give the directory of the local cluster")
 	}
 	path, err := filepath.Abs(dir)
 	if err != nil {
@@ -71,24 +85,29 @@ type devUpOptions struct {
 func newDevUpCmd(g *global, dir *string) *cobra.Command {
 	var o devUpOptions
 	c := &cobra.Command{
-		Use: "up --dir DIR", Short: "start a local cluster and stay until interrupted",
-		Long: `Starts a local cluster under DIR, making it first if there is none, and stays
-in the foreground. It writes DIR/client.toml and prints one line beginning with
-"ready" when the volume is usable: all disks registered, all copies there, a
-leader, the volume made and, with --mount, the mount answering. Started again
-on the same DIR it finds its data. On standard error it prints a link to the console.
+		Use: "up --dir DIR", Short: "start a local cluster in the foreground",
+		Long: `Starts a local cluster under DIR and runs in the foreground. The first run
+creates the cluster. Later runs with the same DIR reuse its data. The command
+writes the client file DIR/client.toml, and prints a login link for the web
+console on standard error.
 
-If the volume cannot be mounted, the command fails. With --mount-optional it says
-what is missing, shows how to use "ashlar fs" instead, and runs without a mount.
+When the volume is usable, the command prints one line that begins with "ready".
+At that point a leader is elected, all disks are registered, all replicas are in
+place, and the volume exists. With --mount, the volume is also mounted.
 
-On an interrupt it unmounts, then stops the nodes. It never starts a node again
-that ended by itself or was killed: "dev start" does.
+If the volume cannot be mounted, the command fails. With --mount-optional, it
+explains the cause, shows how to use "ashlar fs" instead, and runs without a
+mount.
 
-Of N nodes the first 1, 3 or 5 are masters; all are chunkservers. With --gateways
-some serve iSCSI, each on a port of its own that the line "ready" ends with, as
-portal=127.0.0.1:PORT; "ashlar target" says what they serve. With --portal a gateway
-is at an address that virtual machines or others reach. --target makes a small image
-and serves it to this machine, as target=iscsi://... says.
+Press Ctrl-C to unmount the volume and stop the nodes. The command does not
+restart a node that exits or is killed. Use "ashlar dev start" for that.
+
+All nodes are chunkservers, and the first 1, 3 or 5 nodes are also masters. With
+--gateways, some nodes are also gateways. Each gateway serves iSCSI on its own
+port, which the "ready" line shows as portal=127.0.0.1:PORT. Use --portal to
+choose an address that virtual machines or other hosts can reach. Create targets
+with "ashlar target", or add --target to serve a small test image to this
+machine. The "ready" line then includes target=iscsi://...
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar dev up --dir ./try --mount ./try/mnt
@@ -99,17 +118,17 @@ and serves it to this machine, as target=iscsi://... says.
 		RunE: func(c *cobra.Command, _ []string) error { return runDevUp(c.Context(), g, o, *dir) },
 	}
 	f := c.Flags()
-	f.IntVar(&o.Nodes, "nodes", 0, fmt.Sprintf("nodes of a new cluster (default %d)", devcluster.NodesDefault))
-	f.IntVar(&o.BasePort, "base-port", 0, "port of n1, the others follow (default: free ports)")
-	f.IntVar(&o.Replicas, "replicas", 0, fmt.Sprintf("copies in a new cluster (default %d)", config.DefaultReplicas))
-	f.IntVar(&o.Gateways, "gateways", 0, "nodes of a new cluster that are gateways for iSCSI, NFS and SMB")
-	f.StringSliceVar(&o.Portals, "portal", nil, "address host:port at which one of the gateways serves iSCSI; may be repeated")
-	f.StringVar(&o.Console, "console", "", "address host:port of the console of n1 (default: a free port)")
-	f.BoolVar(&o.target, "target", false, "serve a small image over iSCSI")
-	f.StringVar(&o.Volume, "volume", "", fmt.Sprintf("volume, made if missing (default %q)", devcluster.VolumeDefault))
-	f.StringVar(&o.mount, "mount", "", "directory to mount the volume at")
-	f.BoolVar(&o.mountOptional, "mount-optional", false, "run without the mount if this machine or user cannot mount")
-	f.DurationVar(&o.Timeout, "timeout", devcluster.ReadyTimeout, "give up if not ready after this long")
+	f.IntVar(&o.Nodes, "nodes", 0, fmt.Sprintf("number of nodes in a new cluster (default %d)", devcluster.NodesDefault))
+	f.IntVar(&o.BasePort, "base-port", 0, "port of node n1; the other nodes use the following ports (default: free ports)")
+	f.IntVar(&o.Replicas, "replicas", 0, fmt.Sprintf("number of replicas in a new cluster (default %d)", config.DefaultReplicas))
+	f.IntVar(&o.Gateways, "gateways", 0, "number of nodes in a new cluster that are gateways for iSCSI, NFS and SMB")
+	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which one gateway serves iSCSI; may be repeated")
+	f.StringVar(&o.Console, "console", "", "host:port of the web console of n1 (default: a free port)")
+	f.BoolVar(&o.target, "target", false, "create a small test image and serve it over iSCSI")
+	f.StringVar(&o.Volume, "volume", "", fmt.Sprintf("name of the volume, which is created if it does not exist (default %q)", devcluster.VolumeDefault))
+	f.StringVar(&o.mount, "mount", "", "directory on which to mount the volume")
+	f.BoolVar(&o.mountOptional, "mount-optional", false, "continue without a mount if the volume cannot be mounted")
+	f.DurationVar(&o.Timeout, "timeout", devcluster.ReadyTimeout, "fail if the cluster is not ready after this time")
 	return c
 }
 
@@ -146,7 +165,7 @@ func runDevUp(ctx context.Context, g *global, o devUpOptions, dir string) error 
 		}
 		if o.target {
 			if err := serveTry(ctx, g, c.ClientFile()); err != nil {
-				fmt.Fprintf(g.Err, "dev: no target is made: %v\n", err)
+				fmt.Fprintf(g.Err, "dev: cannot create the test target: %v\n", err)
 			} else {
 				line += fmt.Sprintf(" target=iscsi://%s/%s/1", s.Portals()[0], tryTarget)
 			}
@@ -175,20 +194,20 @@ func sayConsole(ctx context.Context, g *global, cluster string) {
 	err := to.admin(func(a *admin.Conn) error {
 		link, err := a.ConsoleLink(ctx, "", loginName(), string(access.Admin))
 		if err == nil {
-			fmt.Fprintf(g.Err, "dev: console: %s\ndev: that link signs in once; another: ashlar --cluster %s console login\n", link, cluster)
+			fmt.Fprintf(g.Err, "dev: console: %s\ndev: the link works once. To get a new link, run: ashlar --cluster %s console login\n", link, cluster)
 		}
 		return err
 	})
 	if err != nil {
-		fmt.Fprintf(g.Err, "dev: no console: %v\n", err)
+		fmt.Fprintf(g.Err, "dev: cannot create a login link for the console: %v\n", err)
 	}
 }
 
 // newDevNodeCmd makes a command that does one thing to one node.
-func newDevNodeCmd(g *global, dir *string, verb, short, done string, do func(*devcluster.Cluster, context.Context, string) error) *cobra.Command {
+func newDevNodeCmd(g *global, dir *string, verb, short, long, done string, do func(*devcluster.Cluster, context.Context, string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: verb + " --dir DIR NODE", Short: short,
-		Long:    strings.ToUpper(short[:1]) + short[1:] + ".\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long:    long + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: fmt.Sprintf("  ashlar dev %s --dir ./try n1\n  ashlar dev %s --dir ./try n2 && ashlar dev status --dir ./try", verb, verb),
 		Args:    args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -210,9 +229,10 @@ func newDevNodeCmd(g *global, dir *string, verb, short, done string, do func(*de
 func newDevAddCmd(g *global, dir *string) *cobra.Command {
 	master := false
 	c := &cobra.Command{
-		Use: "add --dir DIR", Short: "add a node",
-		Long: `Makes a new node and starts it: a chunkserver, and with --master also a voting
-master (at most five). The masters must be up to agree to a new one.
+		Use: "add --dir DIR", Short: "add a node to a local cluster",
+		Long: `Creates a new chunkserver node in a local cluster and starts it. With --master,
+the node is also a voting master. A cluster can have at most five masters, and
+the existing masters must be running to accept a new one.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar dev add --dir ./try
@@ -232,18 +252,19 @@ master (at most five). The masters must be up to agree to a new one.
 			if g.json {
 				return printJSON(g.Out, n)
 			}
-			g.sayf("%s is started at %s", n.Name, n.Addr)
+			g.sayf("started %s at %s", n.Name, n.Addr)
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&master, "master", false, "also make it a master")
+	c.Flags().BoolVar(&master, "master", false, "make the new node a master as well")
 	return c
 }
 
 func newDevDownCmd(g *global, dir *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "down --dir DIR", Short: "stop everything",
-		Long: `Stops the mount, then all nodes, and ends "dev up" if it runs. Data stays.
+		Use: "down --dir DIR", Short: "stop a local cluster",
+		Long: `Unmounts the volume and then stops all nodes of a local cluster. If "ashlar dev
+up" is running, it exits. The data remains in DIR.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
 		Example: `  ashlar dev down --dir ./try
@@ -259,7 +280,7 @@ func newDevDownCmd(g *global, dir *string) *cobra.Command {
 			if err := cl.Down(ctx); err != nil {
 				return err
 			}
-			g.sayf("all stopped")
+			g.sayf("stopped the local cluster")
 			return nil
 		},
 	}
@@ -268,7 +289,10 @@ func newDevDownCmd(g *global, dir *string) *cobra.Command {
 func newDevStatusCmd(g *global, dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "status --dir DIR", Short: "show the processes of a local cluster",
-		Long: "Shows every node with its process, address, roles and who leads.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound),
+		Long: `Shows each node of a local cluster with its state, process ID, address and
+roles, and shows which master is the leader.\n\n
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
 		Example: `  ashlar dev status --dir ./try
   ashlar dev status --dir ./try -json`,
 		Args: args(0, 0),

@@ -16,9 +16,13 @@ import (
 )
 
 func newDiskCmd(g *global) *cobra.Command {
-	return newNoun("disk", "look after disks",
-		`A disk is a directory on a local file system that a chunkserver keeps chunks
-in. It gets its number when its node first registers it; name it by that.`,
+	return newNoun("disk", "manage disks",
+		`Manages the disks that store file and image data. In Ashlar, a disk is a
+directory on a local file system of a chunkserver. To add a disk, add a [[disk]]
+section to the node's ashlar.toml and restart the node.
+
+A disk gets a number when its node first registers it. The disk commands take
+this number, which "ashlar disk list" shows.`,
 		`  ashlar disk list
   ashlar disk scrub --wait`,
 		newDiskListCmd(g), newDiskInfoCmd(g), newDiskSetCmd(g), newDiskDrainCmd(g), newDiskUndrainCmd(g), newDiskAcceptCmd(g), newDiskRemoveCmd(g), newDiskScrubCmd(g))
@@ -27,7 +31,7 @@ in. It gets its number when its node first registers it; name it by that.`,
 func parseDisk(s string) (ashlar.DiskID, error) {
 	n, err := strconv.ParseUint(s, 10, 32)
 	if err != nil || n == 0 {
-		return 0, usagef("%q is not the number of a disk; `ashlar disk list` shows them", s)
+		return 0, usagef("%q is not a disk number; run `ashlar disk list` to see the numbers", s)
 	}
 	return ashlar.DiskID(n), nil
 }
@@ -35,7 +39,10 @@ func parseDisk(s string) (ashlar.DiskID, error) {
 func newDiskListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the disks",
-		Long: "Lists every disk with its state, fill and damage found.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Long: `Lists every disk with its node, path, state and free space, and the number of
+damaged blocks that were found on it.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar disk list
   ashlar disk list -json`,
 		Args: args(0, 0),
@@ -75,7 +82,7 @@ func printDisks(g *global, ds []ashlar.DiskStatus) {
 			unknown := table.Of("?")
 			used, free, total, chunks, damaged = table.Cell{}, unknown, unknown, unknown, unknown
 		case d.Age > oldFigures.Seconds():
-			state.Text += " (figures of " + ago(d.Age) + " ago)"
+			state.Text += " (last reported " + ago(d.Age) + " ago)"
 		}
 		t.Add(table.Ref(table.Disk, d.ID), table.Ref(table.Node, d.Node), d.Path, state, used, free, total, chunks, d.Groups, damaged, strings.Join(d.Labels, ","))
 	}
@@ -84,8 +91,11 @@ func printDisks(g *global, ds []ashlar.DiskStatus) {
 
 func newDiskInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "info DISK", Short: "show one disk and the placement groups on it",
-		Long: "Shows a disk and every placement group that has a member on it.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "info DISK", Short: "show a disk and its placement groups",
+		Long: `Shows the state of a disk and lists the placement groups that have a replica on
+it. A placement group is a set of disks that store replicas of the same data.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk info 2
   ashlar disk info 2 -json`,
 		Args: args(1, 1),
@@ -121,7 +131,7 @@ func runDiskInfo(ctx context.Context, g *global, arg string) error {
 		if d.Error != "" {
 			g.sayf("error: %s", d.Error)
 		}
-		g.sayf("uuid %s; %d blocks found damaged, %d mended\n", d.UUID, d.Damaged, d.Repaired)
+		g.sayf("uuid %s; %d damaged blocks found, %d repaired\n", d.UUID, d.Damaged, d.Repaired)
 		printGroups(g, on)
 		return nil
 	})
@@ -135,7 +145,9 @@ func newDiskSetCmd(g *global) *cobra.Command {
 	var o diskSetOptions
 	c := &cobra.Command{
 		Use: "set DISK --labels LABEL,...", Short: "replace the labels of a disk",
-		Long: `Replaces the labels by which pools choose disks. An empty list takes all away.
+		Long: `Replaces all labels of a disk. Pools use labels to select their disks. Give an
+empty list to remove all labels. From then on, the labels for this disk in the
+node's ashlar.toml are ignored.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk set 2 --labels ssd,shelf-1
@@ -148,12 +160,12 @@ func newDiskSetCmd(g *global) *cobra.Command {
 			if err := checkLabels(o.labels); err != nil {
 				return err
 			}
-			return changeDisk(g, a[0], "disk %d has new labels", func(conn *admin.Conn, id ashlar.DiskID) error {
+			return changeDisk(g, a[0], "changed the labels of disk %d", func(conn *admin.Conn, id ashlar.DiskID) error {
 				return conn.SetDiskLabels(c.Context(), id, o.labels)
 			})
 		},
 	}
-	c.Flags().StringSliceVar(&o.labels, "labels", nil, "labels, separated by commas")
+	c.Flags().StringSliceVar(&o.labels, "labels", nil, "new labels, separated by commas")
 	return c
 }
 
@@ -161,7 +173,7 @@ func newDiskSetCmd(g *global) *cobra.Command {
 func checkLabels(labels []string) error {
 	for _, l := range labels {
 		if !config.ValidName(l) {
-			return usagef("label %q: %s", l, config.NameRule)
+			return usagef("invalid label %q: %s", l, config.NameRule)
 		}
 	}
 	return nil
@@ -186,8 +198,12 @@ func newDiskDrainCmd(g *global) *cobra.Command {
 	var o drainOptions
 	c := &cobra.Command{
 		Use: "drain DISK", Short: "move all data off a disk",
-		Long: `Moves the data of a disk to others, keeping every copy on the way. It is
-refused if too few others are left to take the copies.
+		Long: `Moves all data from a disk to other disks, so that you can remove the disk. Each
+new replica is complete before the old one is dropped, so redundancy is never
+reduced and clients keep working. The command fails if too few other disks
+remain to hold all replicas.
+
+The data moves in the background. Add --wait to wait until the disk is empty.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk drain 2
@@ -209,7 +225,7 @@ func runDiskDrain(ctx context.Context, g *global, o drainOptions, arg string) er
 			return err
 		}
 		if !o.wait {
-			g.sayf("disk %d is draining; `ashlar status` shows how far it is", id)
+			g.sayf("disk %d is draining; `ashlar status` shows the progress", id)
 			return nil
 		}
 		return o.await(ctx, g, fmt.Sprintf("disk %d", id), func(ctx context.Context, progress admin.DrainProgress) error {
@@ -220,13 +236,15 @@ func runDiskDrain(ctx context.Context, g *global, o drainOptions, arg string) er
 
 func newDiskUndrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "undrain DISK", Short: "let a disk take data again",
-		Long: "Stops draining a disk and lets it take data again.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "undrain DISK", Short: "stop draining a disk",
+		Long: `Cancels "ashlar disk drain", so that the disk accepts data again.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk undrain 2
   ashlar disk undrain 2 && ashlar disk info 2`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return changeDisk(g, a[0], "disk %d takes data again", func(conn *admin.Conn, id ashlar.DiskID) error {
+			return changeDisk(g, a[0], "disk %d accepts data again", func(conn *admin.Conn, id ashlar.DiskID) error {
 				return conn.UndrainDisk(c.Context(), id)
 			})
 		},
@@ -235,19 +253,25 @@ func newDiskUndrainCmd(g *global) *cobra.Command {
 
 func newDiskAcceptCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "accept DISK", Short: "go on with a disk that is older than it was",
-		Long: `A disk that was put back from an image lacks what was written since. Where others
-have its data it is copied anew. If it had the last copy of anything its node is
-refused, and says so in its log: the disk may still be as it was somewhere. If it is
-not, this has the cluster go on with what it has. What it lacks is lost then, though
-whoever wrote it was told that it is safe.
+		Use: "accept DISK", Short: "accept an outdated disk that was restored from a backup or snapshot",
+		Long: `Tells the cluster to continue with the outdated contents of a restored disk.
+This loses data, so use it only as a last resort.
+
+A disk that was restored from a backup or snapshot lacks the data that was
+written later. If other disks have that data, the restored disk is
+resynchronized automatically and you do not need this command.
+
+If the disk held the last current replica of any data, the masters refuse its
+node, and the node logs the reason. Bring back the current version of the disk
+if it still exists. Otherwise run this command. The writes that the disk lacks
+are then lost permanently, even though they were acknowledged as durable.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk accept 2
   ashlar disk accept 2 && ashlar status --wait`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return changeDisk(g, a[0], "disk %d is gone on with as it is when its node registers next", func(conn *admin.Conn, id ashlar.DiskID) error {
+			return changeDisk(g, a[0], "disk %d will be accepted with its outdated contents when its node next registers", func(conn *admin.Conn, id ashlar.DiskID) error {
 				return conn.AcceptDisk(c.Context(), id)
 			})
 		},
@@ -261,28 +285,30 @@ type diskRemoveOptions struct {
 func newDiskRemoveCmd(g *global) *cobra.Command {
 	var o diskRemoveOptions
 	c := &cobra.Command{
-		Use: "remove DISK", Short: "forget a drained or dead disk",
-		Long: `Forgets a disk for good. It is refused while placement groups have a member
-there; --force removes a dead disk all the same. It is refused even then for a
-disk with the last copy of anything.
+		Use: "remove DISK", Short: "remove a drained or failed disk from the cluster",
+		Long: `Removes a disk from the cluster permanently. Drain the disk first: the command
+fails while the disk still holds replicas.
+
+Use --force to remove a failed disk that still holds replicas. Even with
+--force, you cannot remove a disk that has the last replica of any data.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk drain 2 --wait && ashlar disk remove 2
   ashlar disk remove --force 2`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			err := changeDisk(g, a[0], "disk %d is forgotten", func(conn *admin.Conn, id ashlar.DiskID) error {
+			err := changeDisk(g, a[0], "removed disk %d", func(conn *admin.Conn, id ashlar.DiskID) error {
 				return conn.RemoveDisk(c.Context(), id, o.force)
 			})
 			switch {
 			case ashlar.KindOf(err) == ashlar.Busy && o.force:
-				err = hintf(err, "`ashlar why disk %s` shows what it holds", a[0])
+				err = hintf(err, "run `ashlar why disk %s` to see which data the disk holds", a[0])
 			case ashlar.KindOf(err) == ashlar.Busy:
-				err = hintf(err, "first move its data away: `ashlar disk drain %s --wait`", a[0])
+				err = hintf(err, "move the data off the disk first: `ashlar disk drain %s --wait`", a[0])
 			}
 			return err
 		},
 	}
-	c.Flags().BoolVar(&o.force, "force", false, "although placement groups have members there; those copies are given up")
+	c.Flags().BoolVar(&o.force, "force", false, "remove the disk even if it holds replicas, and discard those replicas")
 	return c
 }

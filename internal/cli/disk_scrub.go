@@ -21,13 +21,15 @@ type scrubOptions struct {
 func newDiskScrubCmd(g *global) *cobra.Command {
 	var o scrubOptions
 	c := &cobra.Command{
-		Use: "scrub [DISK]", Short: "verify every chunk now",
-		Long: `Verifies the checksum of every block on one disk, or on all, now rather than
-when the background pass comes to it. Damage is mended from another copy,
-counted and shown.
+		Use: "scrub [DISK]", Short: "verify the checksums of all data now",
+		Long: `Starts a scrub of one disk, or of all disks if you omit DISK. A scrub verifies
+the checksum of every block to detect silent corruption (bit rot). Damaged
+blocks are counted and repaired from another replica. Scrubs also run
+automatically in the background.
 
-With --wait it waits for the end of the pass, and fails if damage was found
-that could not be mended, or if not every chunk could be compared with its copies.
+With --wait, the command waits until the scrub ends. It then fails if a damaged
+block could not be repaired, or if a chunk could not be compared with its other
+replicas.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk scrub --wait
@@ -35,8 +37,8 @@ that could not be mended, or if not every chunk could be compared with its copie
 		Args: args(0, 1),
 		RunE: func(c *cobra.Command, a []string) error { return runDiskScrub(c.Context(), g, o, a) },
 	}
-	c.Flags().BoolVar(&o.wait, "wait", false, "wait until every chunk is verified")
-	c.Flags().DurationVar(&o.timeout, "timeout", 0, "give up waiting after this long (0: never)")
+	c.Flags().BoolVar(&o.wait, "wait", false, "wait until the scrub ends")
+	c.Flags().DurationVar(&o.timeout, "timeout", 0, "stop waiting after this time (0 means no limit)")
 	return c
 }
 
@@ -90,14 +92,14 @@ func reportScrubs(g *global, passes []*admin.Scrub, waited bool) error {
 		g.printTable(t)
 	}
 	if waited && bad > 0 {
-		return hintf(ashlar.E("scrub", ashlar.Corrupt, "", errors.New(fmt.Sprint(bad, " damaged blocks could not be mended"))),
-			"`ashlar status` says which groups lack a good copy; bring back nodes that are down")
+		return hintf(ashlar.E("scrub", ashlar.Corrupt, "", errors.New(fmt.Sprint(bad, " damaged blocks could not be repaired"))),
+			"start any nodes that are down; `ashlar status` shows which placement groups have no intact replica")
 	}
 	if waited && broken != "" {
-		return hintf(ashlar.E("scrub", ashlar.Unreachable, "node "+broken, errors.New("it lost its connection to the masters, or was restarted")), "run it again")
+		return hintf(ashlar.E("scrub", ashlar.Unreachable, "node "+broken, errors.New("the scrub was interrupted because the node restarted or lost its connection to the masters")), "run the scrub again")
 	}
 	if waited && skipped > 0 {
-		return hintf(ashlar.E("scrub", ashlar.NotReady, "", errors.New(fmt.Sprint(skipped, " chunks could not be compared: their groups changed hands"))), "run it again")
+		return hintf(ashlar.E("scrub", ashlar.NotReady, "", errors.New(fmt.Sprint(skipped, " chunks could not be compared, because their placement groups changed primary during the scrub"))), "run the scrub again")
 	}
 	return nil
 }

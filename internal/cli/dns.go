@@ -23,13 +23,15 @@ const (
 	// zoneServersMax is at how many addresses a zone may be answered, and zoneTTLMax for how many seconds.
 	zoneServersMax = 8
 	zoneTTLMax     = 86400
-	zonesHint      = "`ashlar dns list` shows the names there are"
+	zonesHint      = "run `ashlar dns list` to see the DNS names"
 )
 
 func newDNSCmd(g *global) *cobra.Command {
-	return newNoun("dns", "one name for all gateways",
-		`Your DNS delegates a name to a floating address. The gateway that has that tells each client
-one floating address, of a gateway that works and has less to do than others.`,
+	return newNoun("dns", "balance clients across the gateways with one DNS name",
+		`Manages DNS names that spread clients across the gateways. You delegate a name
+from your own DNS to a floating address (virtual IP). The gateway that holds
+this address then acts as the name server. It answers each query with one
+floating address of a healthy, lightly loaded gateway.`,
 		`  ashlar dns add nas.example.com
   ashlar dns test nas.example.com`,
 		newDNSAddCmd(g), newDNSListCmd(g), newDNSTestCmd(g), newDNSRemoveCmd(g))
@@ -40,9 +42,16 @@ func newDNSAddCmd(g *global) *cobra.Command {
 	var at []string
 	policies := []string{string(admin.ZoneConnections), string(admin.ZoneRoundRobin)}
 	c := &cobra.Command{
-		Use: "add NAME", Short: "answer for a name, or otherwise",
-		Long: `Has the gateways answer for a name, at port 53 of a floating address, and prints the
-records by which your DNS delegates it. Of a name that is there, what is given changes.
+		Use: "add NAME", Short: "add a DNS name, or change its settings",
+		Long: `Makes the gateways answer DNS queries for NAME, on port 53 of a floating
+address. The command prints the records that you must add to your own DNS to
+delegate the name.
+
+If the name already exists, only the settings that you give are changed.
+
+With the policy connections, clients are sent to the gateway with the fewest
+connections, weighted by its CPU load. With round-robin, they get each floating
+address in turn.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar dns add nas.example.com
@@ -57,20 +66,20 @@ records by which your DNS delegates it. Of a name that is there, what is given c
 			}
 			switch {
 			case !slices.Contains(policies, string(z.Policy)):
-				return usagef("--policy %q: want %s", z.Policy, strings.Join(policies, " or "))
+				return usagef("invalid --policy %q: must be %s", z.Policy, strings.Join(policies, " or "))
 			case z.TTL > zoneTTLMax:
-				return usagef("--ttl %d: want at most %d seconds", z.TTL, zoneTTLMax)
+				return usagef("invalid --ttl %d: must be at most %d seconds", z.TTL, zoneTTLMax)
 			case len(z.Servers) > zoneServersMax:
-				return usagef("--at: want at most %d addresses", zoneServersMax)
+				return usagef("too many addresses in --at: the limit is %d", zoneServersMax)
 			}
 			return g.admin(func(s *admin.Conn) error { return runDNSAdd(c.Context(), g, s, z, c.Flags().Changed) })
 		},
 	}
 	f := c.Flags()
-	f.StringSliceVar(&at, "at", nil, "floating address that is asked; may be repeated (default the first of the pool that a gateway has)")
-	f.StringVar(&z.Pool, "pool", "", "answer with the addresses of this pool (default all)")
-	f.StringVar((*string)(&z.Policy), "policy", policies[0], "which address a client is told: "+strings.Join(policies, " or "))
-	f.Uint32Var(&z.TTL, "ttl", 0, "seconds for which an answer may be remembered")
+	f.StringSliceVar(&at, "at", nil, "floating address on which to answer queries; may be repeated (default: the first active address of the pool)")
+	f.StringVar(&z.Pool, "pool", "", "answer only with floating addresses of this address pool (default: all addresses)")
+	f.StringVar((*string)(&z.Policy), "policy", policies[0], "how to choose the address for a client: "+strings.Join(policies, " or "))
+	f.Uint32Var(&z.TTL, "ttl", 0, "time in seconds for which resolvers may cache an answer")
 	g.completeFlag(c, "at", g.completeAddresses)
 	g.completeFlag(c, "pool", g.completeAddressPools)
 	g.completeFlag(c, "policy", cobra.FixedCompletions(policies, cobra.ShellCompDirectiveNoFileComp))
@@ -103,7 +112,7 @@ func runDNSAdd(ctx context.Context, g *global, s *admin.Conn, z admin.Zone, give
 	if g.json {
 		return printJSON(g.Out, z)
 	}
-	g.sayf("%s is answered for. Have your DNS delegate it:\n", z.Name)
+	g.sayf("The gateways now answer queries for %s. Add these records to your DNS to delegate it:\n", z.Name)
 	g.sayf("%s. IN NS %s%[1]s.", z.Name, dns.ServerLabel)
 	for _, addr := range z.Servers {
 		g.sayf("%s%s. IN %s %s", dns.ServerLabel, z.Name, map[bool]string{true: "A", false: "AAAA"}[addr.Is4()], addr)
@@ -120,8 +129,8 @@ func placeZone(ctx context.Context, s *admin.Conn, z *admin.Zone) error {
 	pooled := func(a admin.Address) bool { return z.Pool == "" || a.Pool == z.Pool }
 	first := slices.IndexFunc(all.List, pooled)
 	if first < 0 {
-		return hintf(ashlar.E("add zone", ashlar.NotExist, z.Name, errors.New("there is no floating address to answer with")),
-			"`ashlar address add` adds one; `ashlar address list` shows their pools")
+		return hintf(ashlar.E("add zone", ashlar.NotExist, z.Name, errors.New("there is no floating address to return to clients")),
+			"add one with `ashlar address add`, or check the address pools with `ashlar address list`")
 	}
 	if len(z.Servers) == 0 {
 		had := func(a admin.Address) bool { return pooled(a) && all.Turn(a.Net.Addr()) > 0 }
@@ -130,7 +139,7 @@ func placeZone(ctx context.Context, s *admin.Conn, z *admin.Zone) error {
 	}
 	for _, addr := range z.Servers {
 		if all.Find(addr) == nil {
-			return addressHint(ashlar.E("add zone", ashlar.NotExist, z.Name, fmt.Errorf("%s is no floating address", addr)))
+			return addressHint(ashlar.E("add zone", ashlar.NotExist, z.Name, fmt.Errorf("%s is not a floating address", addr)))
 		}
 	}
 	return nil
@@ -144,7 +153,7 @@ func findZone(ctx context.Context, docs ashlar.DocumentReader, name string) (*ad
 	if i := slices.IndexFunc(all, func(z admin.Zone) bool { return z.Name == name }); i >= 0 {
 		return &all[i], nil
 	}
-	return nil, hintf(ashlar.E("zone", ashlar.NotExist, name, errors.New("there is none of that name")), zonesHint)
+	return nil, hintf(ashlar.E("zone", ashlar.NotExist, name, errors.New("the gateways do not serve this DNS name")), zonesHint)
 }
 
 // notAsked fails if a zone is answered at an address.
@@ -152,8 +161,8 @@ func notAsked(ctx context.Context, docs ashlar.DocumentReader, addr netip.Addr) 
 	all, _, err := admin.ReadZones(ctx, docs)
 	for _, z := range all {
 		if slices.Contains(z.Servers, addr) {
-			return hintf(ashlar.E("remove address", ashlar.Busy, addr.String(), errors.New(z.Name+" is answered at it")),
-				"`ashlar dns add %s --at ADDRESS` names another, `ashlar dns remove %[1]s` gives the name up", z.Name)
+			return hintf(ashlar.E("remove address", ashlar.Busy, addr.String(), errors.New(z.Name+" uses this address for its name server")),
+				"choose another address with `ashlar dns add %s --at ADDRESS`, or remove the name with `ashlar dns remove %[1]s`", z.Name)
 		}
 	}
 	return err
@@ -161,8 +170,11 @@ func notAsked(ctx context.Context, docs ashlar.DocumentReader, addr netip.Addr) 
 
 func newDNSListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list the names that gateways answer for",
-		Long:    "Lists the names. AT are the addresses that your DNS delegates each to.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "list", Short: "list the DNS names that the gateways serve",
+		Long: `Lists the DNS names that the gateways serve. The column AT shows the floating
+addresses that answer queries. Your own DNS must delegate the name to them.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar dns list\n  ashlar dns list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -195,8 +207,11 @@ func joinAddrs(all []netip.Addr) string {
 
 func newDNSRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME", Short: "answer for a name no more",
-		Long:    "Removes a name. Its addresses stay, and so do clients that know one.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "remove NAME", Short: "remove a DNS name",
+		Long: `Stops answering DNS queries for NAME. The floating addresses remain, so clients
+that have already resolved the name keep working.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar dns remove nas.example.com\n  ashlar dns list",
 		Args:    args(1, 1), ValidArgsFunction: g.completeZones,
 		RunE: func(c *cobra.Command, a []string) error {
@@ -215,7 +230,7 @@ func newDNSRemoveCmd(g *global) *cobra.Command {
 				if g.json {
 					return printJSON(g.Out, z)
 				}
-				g.sayf("%s is removed", name)
+				g.sayf("removed %s", name)
 				return nil
 			})
 		},

@@ -44,11 +44,14 @@ type zoneAnswer struct {
 func newDNSTestCmd(g *global) *cobra.Command {
 	resolver := ""
 	c := &cobra.Command{
-		Use: "test NAME", Short: "show where clients of a name would be sent, and ask for it",
-		Long: `Shows which addresses the next 100 clients of IPv4, and of IPv6, would be told, and why:
-CONNECTIONS and LOAD are those of the gateway. Then asks for the name where it is answered,
-and with --resolver your DNS, which shows whether that delegates it. Fails if one of them
-gives no address of the name's.
+		Use: "test NAME", Short: "test a DNS name and show how clients would be distributed",
+		Long: `Shows which floating addresses the next 100 IPv4 clients and the next 100 IPv6
+clients would get, and why. CONNECTIONS and LOAD refer to the gateway that holds
+the address.
+
+The command then queries each name server address of NAME. With --resolver, it
+also queries your own DNS server, which tests the delegation. The command fails
+if any server does not return one of the name's floating addresses.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar dns test nas.example.com\n  ashlar dns test nas.example.com --resolver 192.0.2.1",
@@ -75,7 +78,7 @@ gives no address of the name's.
 			})
 		},
 	}
-	c.Flags().StringVar(&resolver, "resolver", "", "ADDRESS or ADDRESS:PORT of a server that your clients ask")
+	c.Flags().StringVar(&resolver, "resolver", "", "also query this DNS server, which your clients use, as ADDRESS or ADDRESS:PORT")
 	return c
 }
 
@@ -100,9 +103,9 @@ func tryZone(ctx context.Context, a *admin.Conn, name string, resolver netip.Add
 	for _, addr := range z.Servers {
 		at := netip.AddrPortFrom(addr, dns.Port)
 		if slices.ContainsFunc(all, func(s address.Status) bool { return s.Address.Addr() == addr && s.Gateway != "" }) {
-			t.ask(ctx, at, "this machine has to reach port 53 there; the gateway's log says if another program has that")
+			t.ask(ctx, at, "check that this machine can reach port 53 of that address, and check the gateway's log for another program that uses the port")
 		} else {
-			t.Answers = append(t.Answers, zoneAnswer{Server: at, Error: "no gateway has the address", next: "`ashlar address list` says why"})
+			t.Answers = append(t.Answers, zoneAnswer{Server: at, Error: "no gateway holds this address", next: "`ashlar address list` shows the reason"})
 		}
 	}
 	if resolver.IsValid() {
@@ -115,7 +118,7 @@ func (t *zoneTrial) ask(ctx context.Context, server netip.AddrPort, next string)
 	got, err := dns.Ask(ctx, server, t.Name)
 	for _, addr := range got {
 		if !slices.ContainsFunc(t.Addresses, func(s zoneShare) bool { return s.Address == addr }) {
-			err = fmt.Errorf("it answers %s, which is none of the name's", addr)
+			err = fmt.Errorf("returned %s, which is not a floating address of this name", addr)
 		}
 	}
 	a := zoneAnswer{Server: server, Addresses: got, next: next}
@@ -131,16 +134,16 @@ func (t *zoneTrial) print(g *global) error {
 	}
 	list := table.New("address", "gateway", "connections", "load", "clients", "why")
 	for _, s := range t.Addresses {
-		why := "its share"
+		why := "gets its share of clients"
 		if s.Clients == 0 {
-			why = "others come first"
+			why = "other addresses are preferred"
 		}
 		list.Add(s.Address, s.Gateway, s.Connections, fmt.Sprintf("%d%%", s.Load), s.Clients, cmp.Or(s.Unfit, why))
 	}
 	g.printTable(list)
 	g.sayf("")
 	for _, a := range t.Answers {
-		g.sayf("%s: %s", a.Server, cmp.Or(a.Error, "it answers "+joinAddrs(a.Addresses)))
+		g.sayf("%s: %s", a.Server, cmp.Or(a.Error, "returned "+joinAddrs(a.Addresses)))
 	}
 	return nil
 }
@@ -148,7 +151,7 @@ func (t *zoneTrial) print(g *global) error {
 func (t *zoneTrial) verdict() error {
 	for _, a := range t.Answers {
 		if a.Error != "" {
-			return hintf(errors.New(a.Server.String()+" does not answer for "+t.Name), "%s", a.next)
+			return hintf(errors.New(a.Server.String()+" did not return a valid address for "+t.Name), "%s", a.next)
 		}
 	}
 	return nil

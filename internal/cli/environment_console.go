@@ -89,7 +89,7 @@ func (e *consoleEnv) gateways(ctx context.Context, a *admin.Conn) []admin.Gatewa
 func (e *consoleEnv) open(file string) (io.ReadCloser, error) {
 	b, ok := e.call.Files[file]
 	if !ok {
-		return nil, usagef("the file %q has not come with the form: choose it", file)
+		return nil, usagef("the file %q was not uploaded: choose it in the form", file)
 	}
 	return io.NopCloser(bytes.NewReader(b)), nil
 }
@@ -124,7 +124,7 @@ func (*consoleEnv) locate(arg, _ string) (string, error) {
 
 // writeProgram only reports that it skips the program.
 func (e *consoleEnv) writeProgram(_ string, p address.Program) error {
-	fmt.Fprintln(e.out, "left:", p.Name, "is a program, which the console does not write: run `ashlar address import` on a terminal of each gateway")
+	fmt.Fprintln(e.out, "left:", p.Name, "is a program, which the console cannot install: run `ashlar address import` in a terminal on each gateway")
 	return nil
 }
 

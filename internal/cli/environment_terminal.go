@@ -141,7 +141,7 @@ func (e terminalEnv) writeProgram(dir string, p address.Program) error {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o755)
 	if errors.Is(err, os.ErrExist) {
 		if there, _ := os.ReadFile(file); string(there) != p.Text {
-			fmt.Fprintln(e.g.Err, "left:", ashlar.Printable(file), "is another program: rename or remove it, and import again")
+			fmt.Fprintln(e.g.Err, "left:", ashlar.Printable(file), "already exists with different content: rename or remove it, and run the import again")
 		}
 		return nil
 	}
@@ -152,7 +152,7 @@ func (e terminalEnv) writeProgram(dir string, p address.Program) error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	e.g.sayf("%s is written; the other gateways need it, too", file)
+	e.g.sayf("wrote %s; copy it to the other gateways", file)
 	return nil
 }
 

@@ -26,14 +26,14 @@ const (
 )
 
 var exitText = map[int]string{
-	exitOK:          "done",
-	exitFailed:      "failed; the message says why",
-	exitUsage:       "wrong usage or configuration; nothing was done",
-	exitNotFound:    "what was named does not exist",
-	exitUnavailable: "the cluster could not be reached, or not in time",
-	exitAtRisk:      "status only: data is at risk or unavailable",
-	exitDamaged:     "inspect only: damage was found, or not everything was recovered",
-	exitLockLost:    "lock only: the lock was lost while it was held",
+	exitOK:          "success",
+	exitFailed:      "the command failed; the error message gives the cause",
+	exitUsage:       "invalid usage or configuration; nothing was changed",
+	exitNotFound:    "the named object does not exist",
+	exitUnavailable: "the cluster was unreachable, or the operation timed out",
+	exitAtRisk:      "data is at risk or unavailable (\"ashlar status\" only)",
+	exitDamaged:     "damage was found, or recovery was incomplete (\"ashlar inspect\" only)",
+	exitLockLost:    "the lock was lost while it was held (\"ashlar lock\" only)",
 }
 
 // exits is the help text on exit statuses.
@@ -101,21 +101,22 @@ func next(err error) string {
 	}
 	switch ashlar.KindOf(err) {
 	case ashlar.Unreachable, ashlar.Timeout, ashlar.NotLeader, ashlar.NotReady:
-		return "is a majority of the masters running? `ashlar status` shows which answer. A local cluster: `ashlar dev status --dir DIR`; a service: `systemctl status ashlar` on each"
+		return "check that a majority of the masters is running: `ashlar status` shows which masters respond. Run `systemctl status" +
+			" ashlar` on each master, or `ashlar dev status --dir DIR` for a local cluster"
 	case ashlar.Auth:
 		if said := err.Error(); strings.Contains(said, "key ") || strings.Contains(said, "certificate") { // a refusal comes as text
-			return "on a node `ashlar key list` shows what each key may do, and `ashlar key create` writes a client file with a new one"
+			return "on a node, run `ashlar key list` to see the rights of each key, or `ashlar key create` to write a client file with a new key"
 		}
-		return "the secret is not this cluster's: `ashlar key create` on one of its nodes writes a client file"
+		return "the secret does not match this cluster: run `ashlar key create` on one of its nodes to get a client file"
 	case ashlar.WrongCluster:
-		return "another cluster answers at these addresses: check masters in the client file"
+		return "these addresses belong to a different cluster: check masters in the client file"
 	case ashlar.Quota:
-		return "`ashlar quota get PATH` shows the quotas that apply, and `ashlar quota set` raises one"
+		return "`ashlar quota get PATH` shows the quotas that apply, and `ashlar quota set` raises a limit"
 	case ashlar.NoSpace:
-		return "see `ashlar status` for what is full; add a disk or delete something"
+		return "run `ashlar status` to see which pool or disk is full, then add a disk or delete data"
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return "see `ashlar status` for what is missing, or give it longer with --timeout"
+		return "run `ashlar status` to check for problems, or allow more time with --timeout"
 	}
 	return ""
 }

@@ -19,15 +19,17 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
-const exportUsage = "name a directory: VOLUME:/PATH, or a path on a mounted volume"
+const exportUsage = "give a directory as VOLUME:/PATH, or as a path on a mounted volume"
 
 func newExportCmd(g *global) *cobra.Command {
-	return newNoun("export", "serve directories over NFS",
-		`An exported directory is served by every gateway, over NFS 3, 4.1 and 4.2, to the clients
-that its rules name. Of several rules that match, the one for the fewest addresses holds.
+	return newNoun("export", "export directories over NFS",
+		`Manages NFS exports. Every gateway serves every export, over NFS 3, 4.1 and 4.2.
+Each export has rules that list the allowed clients. If several rules match a
+client, the rule with the smallest address range applies.
 
-Without Kerberos clients say by themselves who their users are: export only to machines
-whose administrators you trust with all files below the directory.`,
+Without Kerberos, the server trusts the user IDs that clients send. In that
+case, export a directory only to machines whose administrators you trust with
+all files in it.`,
 		`  ashlar export add main:/projects --to 10.0.0.0/24
   mount -t nfs -o vers=4.2 10.0.0.1:/main/projects /mnt      # on a client
   ashlar export list`,
@@ -47,18 +49,30 @@ type exportOptions struct {
 func newExportAddCmd(g *global) *cobra.Command {
 	var o exportOptions
 	c := &cobra.Command{
-		Use: "add PATH --to CLIENTS", Short: "export a directory, or to others, or otherwise",
-		Long: `Exports a directory with all that is below it. CLIENTS are an address, a range such as
-10.0.0.0/24, or ALL. A rule that the directory has for the same clients is replaced,
-others stay. It is in force at once, also for who has mounted the directory.
+		Use: "add PATH --to CLIENTS", Short: "export a directory, or add or change a rule of an export",
+		Long: `Exports a directory, including all its subdirectories, over NFS. PATH is
+VOLUME:/PATH or a path on a mounted volume. CLIENTS is an IP address, a network
+such as 10.0.0.0/24, or ALL.
 
---squash says whose users are not believed: root's (the default), all, or none's. They
-are taken for --uid and --gid.
+If the export already has a rule for the same clients, that rule is replaced.
+Other rules remain. The change applies immediately, even to clients that have
+already mounted the directory.
 
---sec lists how users say who they are, the preferred way first: sys (their machine says
-it), krb5 (Kerberos does), krb5i (calls are signed, too), krb5p (and encrypted).
---xprtsec lists what connections may be: none, tls, or mtls (with a key of the cluster,
-whose rules hold besides).
+--squash selects the users that are mapped to --uid and --gid: root (the
+default, like root_squash), all (like all_squash) or none (like no_root_squash).
+
+--sec lists the allowed authentication flavors, with the preferred flavor first:
+
+  sys    trust the user IDs that the client machine sends
+  krb5   authenticate users with Kerberos
+  krb5i  like krb5, and also sign each request
+  krb5p  like krb5i, and also encrypt each request
+
+--xprtsec lists the allowed kinds of connection:
+
+  none   no TLS
+  tls    TLS with a server certificate
+  mtls   mutual TLS with an Ashlar key, whose own restrictions also apply
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export add main:/projects --to 10.0.0.0/24
@@ -70,15 +84,15 @@ whose rules hold besides).
 		RunE: func(c *cobra.Command, a []string) error { return runExportAdd(c.Context(), g, &o, a[0]) },
 	}
 	f := c.Flags()
-	f.StringSliceVar(&o.to, "to", nil, "address, range or ALL; may be repeated")
-	f.BoolVar(&o.rule.ReadOnly, "read-only", false, "refuse every change")
-	f.StringVar(&o.squash, "squash", string(admin.SquashRoot), "users that are not believed: root, all or none")
-	f.Uint32Var(&o.rule.UID, "uid", ashlar.Nobody, "whom they are taken for")
-	f.Uint32Var(&o.rule.GID, "gid", ashlar.Nobody, "and their group")
-	f.BoolVar(&o.rule.AnyPort, "any-port", false, "let in programs of others than root, which may say that they are anybody")
-	f.StringVar(&o.mount, "mount", "", "path by which clients mount it (default /VOLUME/PATH)")
-	f.StringSliceVar(&o.sec, "sec", nil, "some of sys:krb5:krb5i:krb5p (default sys)")
-	f.StringSliceVar(&o.xprtsec, "xprtsec", nil, "some of none:tls:mtls (default all)")
+	f.StringSliceVar(&o.to, "to", nil, "allowed clients: an IP address, a network or ALL; may be repeated")
+	f.BoolVar(&o.rule.ReadOnly, "read-only", false, "export the directory read-only")
+	f.StringVar(&o.squash, "squash", string(admin.SquashRoot), "users to map to --uid and --gid: root, all or none")
+	f.Uint32Var(&o.rule.UID, "uid", ashlar.Nobody, "user ID for squashed users, like anonuid")
+	f.Uint32Var(&o.rule.GID, "gid", ashlar.Nobody, "group ID for squashed users, like anongid")
+	f.BoolVar(&o.rule.AnyPort, "any-port", false, "accept unprivileged source ports, like insecure; any user on a client can then claim any user ID")
+	f.StringVar(&o.mount, "mount", "", "path that clients use to mount the export (default /VOLUME/PATH)")
+	f.StringSliceVar(&o.sec, "sec", nil, "allowed authentication flavors, from sys:krb5:krb5i:krb5p (default sys)")
+	f.StringSliceVar(&o.xprtsec, "xprtsec", nil, "allowed kinds of connection, from none:tls:mtls (default: all three)")
 	for flag, words := range map[string][]string{
 		"sec": {admin.SecSys, admin.SecKrb5, admin.SecKrb5i, admin.SecKrb5p}, "xprtsec": {admin.XprtsecNone, admin.XprtsecTLS, admin.XprtsecMTLS},
 	} {
@@ -89,7 +103,7 @@ whose rules hold besides).
 
 func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) error {
 	if len(o.to) == 0 {
-		return usagef("--to is missing: to whom? an address, a range such as 10.0.0.0/24, or ALL")
+		return usagef("--to is required: give the allowed clients as an IP address, a network such as 10.0.0.0/24, or ALL")
 	}
 	if err := o.rule.SetSecurity(strings.Join(o.sec, ":"), strings.Join(o.xprtsec, ":")); err != nil {
 		return usagef("--%v", err)
@@ -122,7 +136,7 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 		}
 		for _, now := range all {
 			if now.Volume == r.volume && client.Clean(now.Path) == r.name {
-				g.sayf("%s is exported to %s; `%s` mounts it", now.Source(), strings.Join(o.to, ", "), mountLine(ctx, f.c.Admin(), &now, &o.rule))
+				g.sayf("%s is exported to %s; mount it with `%s`", now.Source(), strings.Join(o.to, ", "), mountLine(ctx, f.c.Admin(), &now, &o.rule))
 			}
 		}
 		g.warnOfNoKeytab(ctx, f, e)
@@ -141,7 +155,7 @@ func exportable(ctx context.Context, f *files, r remote) error {
 		dir = path.Join(dir, name)
 		switch fi, err := v.Lstat(dir); {
 		case errors.Is(err, fs.ErrNotExist):
-			return hintf(err, "make it first: `mkdir` on a mount of volume %s", r.volume)
+			return hintf(err, "create the directory first, with `mkdir` on a mount of volume %s", r.volume)
 		case err != nil:
 			return err
 		case fi.Mode().Type() == fs.ModeSymlink:
@@ -187,8 +201,11 @@ func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.Exp
 
 func newExportListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list exported directories, and to whom",
-		Long: "Lists the exports, a line for each rule.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "list", Short: "list the NFS exports and their rules",
+		Long: `Lists the NFS exports, with one line for each rule. MOUNTED AS is the path that
+clients use to mount the export, and TO shows the allowed clients.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar export list
   ashlar export list -json`,
 		Args: args(0, 0),
@@ -234,9 +251,10 @@ func printExports(g *global, all []admin.Export) {
 func newExportRemoveCmd(g *global) *cobra.Command {
 	var to []string
 	c := &cobra.Command{
-		Use: "remove PATH", Short: "export a directory no more, or not to some",
-		Long: `Takes an export away, or only its rules for some clients. Who has the directory mounted
-gets "Stale file handle" from then on. Files stay.
+		Use: "remove PATH", Short: "remove an NFS export, or some of its rules",
+		Long: `Removes an NFS export. With --to, it removes only the rules for those clients.
+Affected clients that have the directory mounted get the error "Stale file
+handle". No files are deleted.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export remove main:/projects
@@ -254,16 +272,16 @@ gets "Stale file handle" from then on. Files stay.
 			return g.admin(func(s *admin.Conn) error {
 				err := admin.RemoveExport(c.Context(), s, r.volume, r.name, to...)
 				if errors.Is(err, ashlar.NotExist) {
-					return hintf(err, "`ashlar export list` shows the exports there are")
+					return hintf(err, "run `ashlar export list` to see the exports")
 				}
 				if err == nil {
-					g.sayf("%s is not exported any more%s", text, toWhom(to))
+					g.sayf("%s is no longer exported%s", text, toWhom(to))
 				}
 				return err
 			})
 		},
 	}
-	c.Flags().StringSliceVar(&to, "to", nil, "only the rules for these clients; may be repeated")
+	c.Flags().StringSliceVar(&to, "to", nil, "remove only the rules for these clients; may be repeated")
 	return c
 }
 

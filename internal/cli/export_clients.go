@@ -16,10 +16,12 @@ import (
 
 func newExportClientsCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "clients", Short: "list the machines that use exports",
-		Long: `Lists NFS clients: the address that each has mounted, the gateway that serves it, and how many
-files it has open and has locks of. One that has unmounted is listed for some minutes more.
-ID is its session in "ashlar lock list".
+		Use: "clients", Short: "list the NFS clients",
+		Long: `Lists the NFS clients. For each client, it shows the server address that the
+client has mounted, the gateway that serves it, and its numbers of open and
+locked files. A client remains in the list for a few minutes after it unmounts.
+
+ID is the session number of the client in "ashlar lock list".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar export clients
@@ -47,16 +49,22 @@ ID is its session in "ashlar lock list".
 
 func newExportEvictCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "evict CLIENT", Short: "take the locks and open files of a machine that is gone",
-		Long: `Takes away all locks and open files of a client, named by its address or its ID. Those of
-NFS 4 go by themselves a minute after it fell silent; those of NFS 3 only when it starts again.
+		Use: "evict CLIENT", Short: "release the locks and open files of a failed NFS client",
+		Long: `Releases all locks and open files of an NFS client. CLIENT is an IP address, or
+an ID from "ashlar export clients". An address selects all sessions of the
+machine, and an ID selects one.
 
-Be sure that the machine is down. If it is not, its programs that held locks get I/O errors
-(NFS 4), or go on as if they had them still (NFS 3).
+Use this command when a client has failed and other clients wait for its locks.
+NFSv4 locks expire automatically a minute after the client stops responding.
+NFSv3 locks remain until the client restarts.
+
+Make sure that the machine is really down. If it is still running, its programs
+that held locks get I/O errors (NFSv4), or continue as if they still held the
+locks (NFSv3).
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export evict 10.0.0.9
-  ashlar export evict 17       # only at one of the addresses that it has mounted`,
+  ashlar export evict 17       # only the session with ID 17`,
 		Args: args(1, 1), ValidArgsFunction: g.completeExportClients,
 		RunE: func(c *cobra.Command, a []string) error { return runExportEvict(c.Context(), g, a[0]) },
 	}
@@ -66,7 +74,7 @@ func runExportEvict(ctx context.Context, g *global, arg string) error {
 	from, notAddress := netip.ParseAddr(arg)
 	id, notID := strconv.ParseUint(arg, 10, 64)
 	if notAddress != nil && notID != nil {
-		return usagef("%q is neither an address nor an ID: `ashlar export clients` shows both", arg)
+		return usagef("%q is neither an IP address nor a client ID; run `ashlar export clients` to see both", arg)
 	}
 	return g.admin(func(s *admin.Conn) error {
 		all, err := s.ExportClients(ctx)
@@ -75,13 +83,13 @@ func runExportEvict(ctx context.Context, g *global, arg string) error {
 		}
 		all = slices.DeleteFunc(all, func(x admin.ExportClient) bool { return uint64(x.ID) != id && x.From != from.Unmap().String() })
 		if len(all) == 0 {
-			return hintf(ashlar.E("evict", ashlar.NotExist, "client "+arg, nil), "`ashlar export clients` shows the clients there are")
+			return hintf(ashlar.E("evict", ashlar.NotExist, "client "+arg, nil), "run `ashlar export clients` to see the NFS clients")
 		}
 		for _, x := range all {
 			if err := s.EvictExportClient(ctx, x.ID); err != nil {
 				return err
 			}
-			g.sayf("%s (%s at %s) is evicted; files that it had open: %d, locked: %d", x.From, x.Protocol, x.At, x.OpenFiles, x.LockedFiles)
+			g.sayf("evicted %s (%s at %s); open files: %d, locked files: %d", x.From, x.Protocol, x.At, x.OpenFiles, x.LockedFiles)
 		}
 		if g.json {
 			return printJSON(g.Out, all)

@@ -19,19 +19,24 @@ func newExportImportCmd(g *global) *cobra.Command {
 	var places []string
 	var resolve, allowNested bool
 	c := &cobra.Command{
-		Use: "import FILE", Short: "export what another NFS server did, by its /etc/exports",
-		Long: `Reads the exports(5) of a server and exports the same directories to the same clients,
-which go on to mount them by the paths that they know. The files have to be in a volume
-already: a directory that is not on a mounted one is found by --map. All of the file is
-taken over, or nothing. Options that mean nothing here are named.
+		Use: "import FILE", Short: "import NFS exports from an /etc/exports file",
+		Long: `Reads the exports(5) file of another NFS server, and exports the same
+directories to the same clients. Clients can keep using the same mount paths.
+Either all exports are imported or none. Options that do not apply to Ashlar are
+listed.
 
-Clients are addresses and networks; with --resolve the name of a machine stands for the
-addresses that it has now. Netgroups and names with * are refused.
+Copy the data into a volume first. If a directory in the file is not on a
+mounted volume, use --map to give its new location.
 
-An export includes all directories below it, also those that the old server hid because they
-were other file systems. The import therefore fails if clients of one export would reach a
-nested export that does not admit them. Use --map to put the nested directory elsewhere, or
---allow-nested if those clients may reach it.
+Clients must be IP addresses or networks. With --resolve, host names are
+replaced by their current addresses. Netgroups and wildcard names are not
+supported.
+
+An export includes all its subdirectories, even those that the old server hid
+because they were separate file systems. The import therefore fails if the
+clients of one export could reach a nested export that does not allow them. Use
+--map to put the nested directory elsewhere, or --allow-nested to accept this
+access.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export import /etc/exports --map /srv/nfs=main:/nfs
@@ -41,9 +46,9 @@ nested export that does not admit them. Use --map to put the nested directory el
 			return runExportImport(c.Context(), g, a[0], places, resolve, allowNested)
 		},
 	}
-	c.Flags().StringSliceVar(&places, "map", nil, "DIRECTORY=VOLUME:/PATH: where the files of a directory of that server are; may be repeated")
-	c.Flags().BoolVar(&resolve, "resolve", false, "look names of machines up, once, and export to their addresses")
-	c.Flags().BoolVar(&allowNested, "allow-nested", false, "let the clients of an export reach nested exports that do not admit them")
+	c.Flags().StringSliceVar(&places, "map", nil, "new location of a directory of the old server, as DIRECTORY=VOLUME:/PATH; may be repeated")
+	c.Flags().BoolVar(&resolve, "resolve", false, "resolve host names once, and export to their addresses")
+	c.Flags().BoolVar(&allowNested, "allow-nested", false, "let the clients of an export reach nested exports that do not list them")
 	return c
 }
 
@@ -68,7 +73,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 		all = append(all, admin.Export{Volume: r.volume, Path: path.Join("/", r.name), Mount: e.Mount, Rules: e.Rules})
 	}
 	if err := errors.Join(errs...); err != nil {
-		return hintf(exitError{exitUsage, err}, "copy the files into a volume, and say where: --map /srv=main:/srv")
+		return hintf(exitError{exitUsage, err}, "copy the files into a volume, and give their location, as in --map /srv=main:/srv")
 	}
 	return g.files(ctx, func(f *files) error {
 		for _, r := range dirs {
@@ -99,7 +104,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 			return printJSON(g.Out, all)
 		}
 		for i := range all {
-			g.sayf("%s is exported; `%s` mounts it", all[i].Source(), mountLine(ctx, f.c.Admin(), &all[i], &all[i].Rules[0]))
+			g.sayf("%s is exported; mount it with `%s`", all[i].Source(), mountLine(ctx, f.c.Admin(), &all[i], &all[i].Rules[0]))
 		}
 		return nil
 	})
@@ -113,7 +118,7 @@ func (g *global) readExports(file string, resolve exportfs.Resolver) ([]exportfs
 	}
 	entries, notes, err := exportfs.Parse(text, resolve)
 	if err == nil && len(entries) == 0 {
-		notes = append(notes, ashlar.Printable(file)+" exports nothing; a server also reads the files in /etc/exports.d")
+		notes = append(notes, ashlar.Printable(file)+" contains no exports; the old server may also have exports in /etc/exports.d")
 	}
 	for _, n := range notes {
 		fmt.Fprintln(g.Err, n)

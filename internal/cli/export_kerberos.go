@@ -17,16 +17,21 @@ import (
 )
 
 func newKeytabCmd(g *global) *cobra.Command {
-	return newNoun("keytab", "the keys by which gateways read tickets of Kerberos",
-		`All gateways have one keytab, which the cluster keeps encrypted. It needs a principal
-nfs/HOST for each name by which clients mount. Gateways never speak to the KDC.`,
+	return newNoun("keytab", "manage the Kerberos keytab for NFS",
+		`Manages the keytab with which gateways verify the Kerberos tickets of NFS
+clients. All gateways share one keytab, which the cluster stores encrypted. The
+keytab needs a principal nfs/HOST for each host name that clients use to mount.
+Gateways never contact the KDC.`,
 		`  kadmin -q "addprinc -randkey nfs/nas.example.com"
   kadmin -q "ktadd -k nas.keytab nfs/nas.example.com"
   ashlar export keytab set nas.keytab`,
 		&cobra.Command{
-			Use: "set FILE", Short: "give the gateways a keytab, in place of theirs",
-			Long: `Keeps the keys of AES that a keytab has for principals nfs/HOST, and no others. When you
-change keys leave the old ones in it until the tickets for them are over.
+			Use: "set FILE", Short: "install or replace the keytab",
+			Long: `Installs FILE as the Kerberos keytab of all gateways, and replaces the previous
+keytab. Only the AES keys of nfs/HOST principals are stored.
+
+When you rotate keys, keep the old keys in the keytab until their tickets have
+expired.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 			Example: "  ashlar export keytab set nas.keytab\n  ssh old-server cat /etc/krb5.keytab | ashlar export keytab set /dev/stdin",
@@ -34,8 +39,11 @@ change keys leave the old ones in it until the tickets for them are over.
 			RunE:    func(c *cobra.Command, a []string) error { return runKeytabSet(c.Context(), g, a[0]) },
 		},
 		&cobra.Command{
-			Use: "list", Short: "list the principals and versions of its keys",
-			Long:    "Lists the keys that gateways have, but not the keys themselves.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+			Use: "list", Short: "list the principals and key versions in the keytab",
+			Long: `Lists the principal, version and encryption type of each key in the gateways'
+Kerberos keytab. The keys themselves are not shown.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 			Example: "  ashlar export keytab list\n  ashlar export keytab list -json",
 			Args:    args(0, 0),
 			RunE: func(c *cobra.Command, _ []string) error {
@@ -49,15 +57,18 @@ change keys leave the old ones in it until the tickets for them are over.
 			},
 		},
 		&cobra.Command{
-			Use: "remove", Short: "have gateways take no tickets any more",
-			Long:    "Forgets the keytab. Clients that use Kerberos are refused at once.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+			Use: "remove", Short: "remove the keytab",
+			Long: `Removes the gateways' Kerberos keytab. NFS clients that use Kerberos lose access
+immediately.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 			Example: "  ashlar export keytab remove\n  ashlar --cluster ./try/client.toml export keytab remove",
 			Args:    args(0, 0),
 			RunE: func(c *cobra.Command, _ []string) error {
 				return g.admin(func(s *admin.Conn) error {
 					err := admin.RemoveKeytab(c.Context(), s)
 					if err == nil {
-						g.sayf("gateways take no tickets any more")
+						g.sayf("removed the keytab; the gateways no longer accept Kerberos tickets")
 					}
 					return err
 				})
@@ -72,7 +83,7 @@ func runKeytabSet(ctx context.Context, g *global, file string) error {
 	}
 	keytab, err := krb5.ParseKeytab(b, krb5.NFSService)
 	if err != nil {
-		return hintf(ashlar.E("read", ashlar.Invalid, file, err), "`ktadd -k FILE nfs/HOST` in kadmin makes one, and `klist -ke FILE` shows it")
+		return hintf(ashlar.E("read", ashlar.Invalid, file, err), "create a keytab with `ktadd -k FILE nfs/HOST` in kadmin, and check it with `klist -ke FILE`")
 	}
 	if b, err = keytab.Bytes(); err != nil {
 		return err
@@ -126,45 +137,63 @@ func (g *global) warnOfNoKeytab(ctx context.Context, f *files, exports ...admin.
 		return
 	}
 	if keys, err := keytabKeys(ctx, f.c.Admin()); err == nil && len(keys) == 0 {
-		fmt.Fprintln(g.Err, "nobody can mount with Kerberos before `ashlar export keytab set FILE`")
+		fmt.Fprintln(g.Err, "clients cannot mount with Kerberos until you install a keytab with `ashlar export keytab set FILE`")
 	}
 }
 
 func newPrincipalCmd(g *global) *cobra.Command {
-	return newNoun("principal", "whom principals of Kerberos are taken for",
-		`A gateway takes alice@REALM for the account alice of its machine, with all her groups, if the
-realm is the keytab's; else for the account alice@REALM; else for the export's --uid and
---gid. What is added here goes before that, and needs no account.`,
+	return newNoun("principal", "map Kerberos principals to user and group IDs",
+		`Manages explicit mappings from Kerberos principals to user and group IDs for
+NFS. A gateway maps a principal such as alice@REALM to the first of these that
+exists:
+
+  1. The mapping that you added with "ashlar export principal add".
+  2. The account alice on the gateway, with all its groups, if REALM is
+     the realm of the keytab.
+  3. The account alice@REALM on the gateway.
+  4. The --uid and --gid of the export.
+
+An explicit mapping needs no account on the gateways.`,
 		`  ashlar export principal add alice@EXAMPLE.COM 2001:100
   ashlar export principal list`,
 		&cobra.Command{
-			Use: "add PRINCIPAL UID:GID[,GID...]", Short: "take a principal for a user, or for another",
-			Long: "Has all gateways take a principal for a user with some groups, at once. Exports squash\nthat user as any other.\n\n" +
+			Use: "add PRINCIPAL UID:GID[,GID...]", Short: "add or change the mapping of a principal",
+			Long: `Maps a Kerberos principal to a user ID and one or more group IDs. The first GID
+is the primary group. The mapping applies immediately on all gateways. The
+--squash setting of an export applies to this user as to any other.
+
+` +
 				exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 			Example: "  ashlar export principal add alice@EXAMPLE.COM 2001:100,27,44\n  ashlar export principal add host/backup.example.com@EXAMPLE.COM 0:0",
 			Args:    args(2, 2), ValidArgsFunction: g.completePrincipals,
 			RunE: func(c *cobra.Command, a []string) error { return runPrincipalAdd(c.Context(), g, a[0], a[1]) },
 		},
 		&cobra.Command{
-			Use: "list", Short: "list the principals that were added",
-			Long:    "Lists principals with their users and groups.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+			Use: "list", Short: "list the mappings of principals",
+			Long: `Lists the Kerberos principals that have an explicit mapping, with their user and
+group IDs.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 			Example: "  ashlar export principal list\n  ashlar export principal list -json",
 			Args:    args(0, 0),
 			RunE:    func(c *cobra.Command, _ []string) error { return runPrincipalList(c.Context(), g) },
 		},
 		&cobra.Command{
-			Use: "remove PRINCIPAL", Short: "leave a principal to the gateways' accounts again",
-			Long:    "Forgets whom a principal is taken for. Its files stay.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+			Use: "remove PRINCIPAL", Short: "remove the mapping of a principal",
+			Long: `Removes the explicit mapping of a Kerberos principal. The gateways then look the
+principal up in their own user accounts again. The user's files do not change.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 			Example: "  ashlar export principal remove alice@EXAMPLE.COM\n  ashlar export principal remove host/backup.example.com@EXAMPLE.COM",
 			Args:    args(1, 1), ValidArgsFunction: g.completePrincipals,
 			RunE: func(c *cobra.Command, a []string) error {
 				return g.admin(func(s *admin.Conn) error {
 					err := admin.RemovePrincipal(c.Context(), s, a[0])
 					if errors.Is(err, ashlar.NotExist) {
-						return hintf(err, "`ashlar export principal list` shows those there are")
+						return hintf(err, "run `ashlar export principal list` to see the mappings")
 					}
 					if err == nil {
-						g.sayf("%s is left to the gateways' accounts", a[0])
+						g.sayf("removed the mapping of %s; the gateways now look it up in their own accounts", a[0])
 					}
 					return err
 				})
@@ -178,14 +207,14 @@ func runPrincipalAdd(ctx context.Context, g *global, name, who string) error {
 	for _, s := range append([]string{uid}, strings.Split(gids, ",")...) {
 		n, err := strconv.ParseUint(s, 10, 32)
 		if err != nil {
-			return usagef("%q: want the numbers of a user and of groups, such as 2001:100,27", who)
+			return usagef("invalid IDs %q: give numbers as UID:GID[,GID...], such as 2001:100,27", who)
 		}
 		ids = append(ids, uint32(n))
 	}
 	return g.admin(func(s *admin.Conn) error {
 		err := admin.PutPrincipal(ctx, s, admin.Principal{Name: name, UID: ids[0], GID: ids[1], Groups: ids[2:]})
 		if err == nil {
-			g.sayf("%s is taken for %s", name, who)
+			g.sayf("%s is mapped to %s", name, who)
 		}
 		return err
 	})

@@ -17,9 +17,11 @@ import (
 
 func newExportTLSCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "tls-files CLIENT-FILE DIRECTORY", Short: "write the files by which a machine mounts with a key",
-		Long: `Writes what the client file of a key holds as the three files that tlshd wants, and prints
-the section of /etc/tlshd.conf that names them. The cluster is not asked.
+		Use: "tls-files CLIENT-FILE DIRECTORY", Short: "write the client certificate files for NFS over mutual TLS",
+		Long: `Converts the client file of an Ashlar key into the three PEM files that tlshd
+needs for NFS over mutual TLS: the certificate, the CA certificate and the
+private key. The command writes them to DIRECTORY, and prints the matching
+section for /etc/tlshd.conf. It does not contact the cluster.
 
 ` + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar key create web --volume main --output web.toml
@@ -42,7 +44,7 @@ func runExportTLS(g *global, file, dir string) error {
 	}
 	key, _, err := trust.Parse(conf.Key)
 	if err != nil { // one that is there was checked
-		return hintf(ashlar.E("read", ashlar.Invalid, file, errors.New("it holds no key")), "`ashlar key create NAME --output FILE` makes one")
+		return hintf(ashlar.E("read", ashlar.Invalid, file, errors.New("this client file contains no key")), "create a key with `ashlar key create NAME --output FILE`")
 	}
 	text, err := key.Text(nil)
 	if err != nil {

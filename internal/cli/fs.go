@@ -19,8 +19,9 @@ import (
 
 func newFSCmd(g *global) *cobra.Command {
 	return newNoun("fs", "work with files without a mount",
-		`Works on files of a volume without a mount. A path in a volume is written
-VOLUME:/path, or :/path for the volume that the client file names.`,
+		`Lists, copies and removes files in a volume without mounting it. Write a path in
+a volume as VOLUME:/path. If the client file sets a default volume, you can also
+write :/path.`,
 		`  ashlar fs ls main:/
   ashlar fs cp -r ./src main:/src`,
 		newFSLsCmd(g), newFSCpCmd(g), newFSCatCmd(g), newFSStatCmd(g), newFSRmCmd(g), newFSInfoCmd(g), newFSSnapshotCmd(g))
@@ -46,7 +47,7 @@ func parseRemote(s string) (r remote, ok bool) {
 func needRemote(s string) (remote, error) {
 	r, ok := parseRemote(s)
 	if !ok {
-		return r, usagef("%q is not a path in a volume; write VOLUME:/path", s)
+		return r, usagef("%q is not a path in a volume; write it as VOLUME:/path", s)
 	}
 	return r, nil
 }
@@ -98,14 +99,14 @@ func (f *files) volume(ctx context.Context, r remote) (*client.Volume, error) {
 		name = f.usual
 	}
 	if name == "" {
-		return nil, usagef("%q names no volume, and neither does the client file", r.text)
+		return nil, usagef("%q has no volume name, and the client file sets no default volume; write it as VOLUME:/path", r.text)
 	}
 	if v := f.volumes[name]; v != nil {
 		return v, nil
 	}
 	v, err := f.c.Volume(ctx, name)
 	if err != nil {
-		return nil, hintf(err, "`ashlar volume list` shows the volumes there are")
+		return nil, hintf(err, "run `ashlar volume list` to see the volumes")
 	}
 	f.volumes[name] = v.WithContext(ctx)
 	return f.volumes[name], nil
@@ -164,7 +165,10 @@ func (e fileEntry) label() string {
 func newFSLsCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "ls VOLUME:/PATH", Short: "list a directory",
-		Long: "Lists a directory, or shows a file.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long: `Lists the entries of a directory in a volume, with their mode, owner, size and
+modification time. If PATH is a file, only that file is listed.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs ls main:/
   ashlar fs ls main:/src -json`,
 		Args: args(1, 1),
@@ -209,7 +213,10 @@ func runLs(g *global, v *client.Volume, name string) error {
 func newFSStatCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "stat VOLUME:/PATH", Short: "show the attributes of a file",
-		Long: "Shows the attributes of a name; a symbolic link is not followed.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long: `Shows the inode number, link count, mode, owner, size and modification time of a
+file or directory in a volume. Symbolic links are not followed.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs stat main:/src/main.go
   ashlar fs stat main:/src -json`,
 		Args: args(1, 1),
@@ -231,15 +238,15 @@ func runStat(g *global, v *client.Volume, r remote) error {
 	g.sayf("%s\n  inode %d, %d links\n  mode %s, owner %d:%d\n  size %d\n  modified %s",
 		r.text, e.Inode, e.Nlink, e.Mode, e.UID, e.GID, e.Size, e.Mtime.Format(time.RFC3339Nano))
 	if e.Target != "" {
-		g.sayf("  leads to %s", e.Target)
+		g.sayf("  link to %s", e.Target)
 	}
 	return nil
 }
 
 func newFSCatCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "cat VOLUME:/PATH...", Short: "print files",
-		Long: "Prints files to standard output.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "cat VOLUME:/PATH...", Short: "print the contents of files",
+		Long: "Writes the contents of one or more files in a volume to standard output.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs cat main:/etc/motd
   ashlar fs cat main:/a main:/b > both`,
 		Args: args(1, -1),
@@ -281,9 +288,9 @@ type rmOptions struct {
 func newFSRmCmd(g *global) *cobra.Command {
 	var o rmOptions
 	c := &cobra.Command{
-		Use: "rm VOLUME:/PATH...", Short: "remove files",
-		Long: `Removes files and empty directories, with -r whole trees. Space comes back in
-the background.
+		Use: "rm VOLUME:/PATH...", Short: "remove files and directories",
+		Long: `Removes files and empty directories from a volume. With -r, it also removes
+directories with all their contents. The space is freed in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs rm main:/old.txt
@@ -299,8 +306,8 @@ the background.
 			return nil
 		},
 	}
-	c.Flags().BoolVarP(&o.recursive, "recursive", "r", false, "directories with all that is in them")
-	c.Flags().BoolVarP(&o.force, "force", "f", false, "a name that is not there is no error")
+	c.Flags().BoolVarP(&o.recursive, "recursive", "r", false, "remove directories and their contents")
+	c.Flags().BoolVarP(&o.force, "force", "f", false, "ignore paths that do not exist")
 	return c
 }
 
@@ -316,16 +323,16 @@ func (o rmOptions) remove(v *client.Volume, r remote) error {
 	}
 	err = v.Remove(r.name)
 	if ashlar.KindOf(err) == ashlar.NotEmpty {
-		err = hintf(err, "`ashlar fs rm -r %s` removes it with all that is in it", r.text)
+		err = hintf(err, "run `ashlar fs rm -r %s` to remove the directory and its contents", r.text)
 	}
 	return err
 }
 
 func newFSInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "info VOLUME:/PATH", Short: "show where a file's data is",
-		Long: `Shows the layout of a file, its chunks, and for each the placement group and
-the disks that have a copy; the first is the primary.
+		Use: "info VOLUME:/PATH", Short: "show which disks store a file's data",
+		Long: `Shows how a file is divided into chunks. For each chunk, it shows the placement
+group and the disks that hold a replica. The first disk is the primary.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs info main:/video.mp4

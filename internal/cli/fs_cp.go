@@ -13,15 +13,18 @@ func newFSCpCmd(g *global) *cobra.Command {
 	var o copytree.Options
 	c := &cobra.Command{
 		Use: "cp FROM... TO", Short: "copy files into, out of or within volumes",
-		Long: `Copies files between this machine and volumes, or between volumes. A path in a
-volume is VOLUME:/path. With more than one FROM, or if TO is a directory, what
-is copied goes into it.
+		Long: `Copies files between this machine and a volume, or between volumes. Write a path
+in a volume as VOLUME:/path. If TO is a directory, or if you give more than one
+FROM, the files are copied into TO.
 
-Modes are kept; -a also keeps owners, times and symbolic links and implies -r.
-Copies in a volume are on stable storage when the command succeeds. The command
-fails if it misses a file that is moved within FROM meanwhile. Copy a snapshot
-of a tree that is in use. A copy of a file onto itself, or of a directory into
-itself, is refused.
+File modes are preserved. With -a, owners, times and symbolic links are also
+preserved, and directories are copied recursively. When the command succeeds,
+the files that it wrote to a volume are on stable storage.
+
+The command fails if it misses a file because the file was moved within FROM
+during the copy. To copy a directory that is in use, take a snapshot with
+"ashlar fs snapshot" and copy the snapshot. You cannot copy a file onto itself,
+or a directory into itself.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs cp ./report.pdf main:/docs/
@@ -29,8 +32,8 @@ itself, is refused.
 		Args: args(2, -1),
 		RunE: func(c *cobra.Command, a []string) error { return runCp(c.Context(), g, o, a[:len(a)-1], a[len(a)-1]) },
 	}
-	c.Flags().BoolVarP(&o.Recursive, "recursive", "r", false, "directories with all that is in them")
-	c.Flags().BoolVarP(&o.Archive, "archive", "a", false, "keep owners, times and symbolic links; implies -r")
+	c.Flags().BoolVarP(&o.Recursive, "recursive", "r", false, "copy directories and their contents")
+	c.Flags().BoolVarP(&o.Archive, "archive", "a", false, "preserve owners, times and symbolic links; implies -r")
 	return c
 }
 
@@ -40,7 +43,7 @@ func runCp(ctx context.Context, g *global, o copytree.Options, from []string, to
 		return ok
 	}
 	if !inVolume(to) && !slices.ContainsFunc(from, inVolume) {
-		return usagef("neither side is in a volume; write VOLUME:/path for one")
+		return usagef("neither the source nor the destination is in a volume; write one of them as VOLUME:/path")
 	}
 	return g.files(ctx, func(f *files) error {
 		var paths []copytree.Path

@@ -18,20 +18,24 @@ type snapshotOptions struct {
 func newFSSnapshotCmd(g *global) *cobra.Command {
 	var o snapshotOptions
 	c := &cobra.Command{
-		Use: "snapshot VOLUME:/PATH VOLUME:/COPY", Short: "copy a file or tree without copying data",
-		Long: `Makes a second file, or tree, that has what the first has now. No data is
-copied, however much there is: both share it, and whichever is written to gets
-its own blocks. Paths may also be on a mounted volume. With --replace a file goes back
-to what a snapshot of it has. COPY must not exist; if it is a directory, the snapshot goes into
-it. Both are in one volume. Quotas and df count a copy with its full size.
+		Use: "snapshot VOLUME:/PATH VOLUME:/COPY", Short: "take a copy-on-write snapshot of a file or directory tree",
+		Long: `Creates COPY as a copy-on-write snapshot of a file or directory tree. No data is
+copied: the original and the snapshot share their blocks until one of them is
+modified. Quotas and df still count the snapshot at its full size.
 
-A file is that of one moment, whoever writes to it. Of a tree each file is, but
-not the tree as a whole: what is changed while it is being made may be in it or
-not. A file that stays in the tree is always in the snapshot, even if it is
-renamed or moved; otherwise the command fails. The snapshot gets its name when it
-is complete and on stable storage. An interrupted snapshot leaves a
-directory .ashlar-snapshot-... beside it, which --leftovers lists and
-` + "`ashlar fs rm -r`" + ` removes.
+Both paths must be in the same volume. You can also give paths on a mounted
+volume. If COPY is an existing directory, the snapshot is created inside it.
+Otherwise COPY must not exist. To restore a file from its snapshot, give the
+snapshot first and the file second, and add --replace.
+
+Each file is captured at a single point in time, even while clients write to it.
+A tree as a whole is not: changes made while the command runs may or may not be
+included. A file that stays in the tree is always included, even if it is
+renamed or moved. If that is not possible, the command fails.
+
+The snapshot appears under its name when it is complete and on stable storage.
+An interrupted snapshot leaves a directory .ashlar-snapshot-... next to COPY.
+List such directories with --leftovers, and remove them with "ashlar fs rm -r".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs snapshot main:/db/table main:/db/table.monday
@@ -41,7 +45,7 @@ directory .ashlar-snapshot-... beside it, which --leftovers lists and
 		Args: args(1, 2),
 		RunE: func(c *cobra.Command, a []string) error {
 			if o.leftovers != (len(a) == 1) {
-				return usagef("name what to copy and the copy, or with --leftovers one directory")
+				return usagef("give a source and a destination, or --leftovers and one directory")
 			}
 			if o.leftovers {
 				return g.at(c.Context(), a[0], func(v *client.Volume, r remote) error { return runLeftovers(g, v, r) })
@@ -49,14 +53,14 @@ directory .ashlar-snapshot-... beside it, which --leftovers lists and
 			return o.run(c.Context(), g, a[0], a[1])
 		},
 	}
-	c.Flags().BoolVar(&o.replace, "replace", false, "COPY is a file and gets the data in place of its own; nobody may have it open")
-	c.Flags().BoolVar(&o.leftovers, "leftovers", false, "list what interrupted snapshots, and those under way, have in a directory")
+	c.Flags().BoolVar(&o.replace, "replace", false, "replace the contents of the existing file COPY, which must not be open")
+	c.Flags().BoolVar(&o.leftovers, "leftovers", false, "list the temporary directories of interrupted and running snapshots in a directory")
 	return c
 }
 
 // onVolume is needRemote that takes paths on a mount, too.
 func (g *global) onVolume(arg string) (remote, error) {
-	text, err := g.locate(arg, "write VOLUME:/PATH")
+	text, err := g.locate(arg, "write the path as VOLUME:/PATH")
 	if err != nil {
 		return remote{}, err
 	}
@@ -82,7 +86,7 @@ func (o *snapshotOptions) run(ctx context.Context, g *global, from, to string) e
 			return err
 		}
 		if v != w {
-			return hintf(ashlar.E("snapshot", ashlar.CrossVolume, to, nil), "`ashlar fs cp -a` copies between volumes")
+			return hintf(ashlar.E("snapshot", ashlar.CrossVolume, to, nil), "a snapshot must be in the same volume; use `ashlar fs cp -a` to copy between volumes")
 		}
 		if o.replace {
 			return v.Restore(dst.name, src.name)
@@ -90,7 +94,7 @@ func (o *snapshotOptions) run(ctx context.Context, g *global, from, to string) e
 		if fi, err := v.Stat(dst.name); err == nil && fi.IsDir() && src.name != "." {
 			dst.name = path.Join(dst.name, path.Base(src.name))
 		}
-		b := newBar(g, "names", 0, false)
+		b := newBar(g, "files and directories", 0, false)
 		err = v.Snapshot(src.name, dst.name, func(string) { b.add(1) })
 		b.done(err)
 		return err

@@ -20,9 +20,13 @@ import (
 const drainLook = 100 * time.Millisecond
 
 func newGatewayCmd(g *global) *cobra.Command {
-	return newNoun("gateway", "look after gateways: nodes that serve targets",
-		`Every gateway serves every target. Each image is in the hands of one of them; the
-others pass commands on to it, and take its images when it is lost.`,
+	return newNoun("gateway", "manage gateways, the nodes that serve iSCSI, NFS and SMB",
+		`Manages gateways. A gateway is a node that serves the cluster's storage over
+standard protocols such as iSCSI, NFS and SMB.
+
+Every gateway serves every iSCSI target. Each image is owned by one gateway at a
+time, and the other gateways forward SCSI commands to that owner. If the owner
+fails, the other gateways take over its images.`,
 		`  ashlar gateway list
   ashlar gateway drain n2`,
 		newGatewayListCmd(g), newGatewayInfoCmd(g), newGatewayDrainCmd(g), newGatewayUndrainCmd(g))
@@ -30,9 +34,10 @@ others pass commands on to it, and take its images when it is lost.`,
 
 func newGatewayListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list the gateways, with their images and initiators",
-		Long: `Lists all gateways that there have been. PORT is the number of its target port group,
-PATHS how many iSCSI sessions it has.
+		Use: "list", Short: "list the gateways with their images and iSCSI sessions",
+		Long: `Lists every gateway that has ever joined the cluster, with its state, its iSCSI
+portals and the images that it owns. PORT is the number of the gateway's SCSI
+target port group. PATHS is its number of iSCSI sessions.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar gateway list
@@ -74,8 +79,11 @@ func printGateways(g *global, all []admin.GatewayInfo) {
 
 func newGatewayInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "info GATEWAY", Short: "show one gateway: which images it has, who is logged in",
-		Long: "Shows a gateway.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "info GATEWAY", Short: "show a gateway with its images and iSCSI sessions",
+		Long: `Shows the state and the iSCSI portals of a gateway, the images that it owns, and
+the initiators that are logged in to it.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar gateway info n1
   ashlar gateway info n1 -json`,
 		Args: args(1, 1),
@@ -104,11 +112,17 @@ func newGatewayInfoCmd(g *global) *cobra.Command {
 
 func newGatewayDrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "drain GATEWAY", Short: "have a gateway serve nobody, before its node is stopped",
-		Long: `Gives the images and floating addresses of a gateway to others, closes its portals and asks
-initiators to log out, which multipath follows to another gateway without an error. Who has one path
-only is sent on if the target is set to --spread. Returns when nobody is left. It stays
-drained, also when it is started again, until undrain.
+		Use: "drain GATEWAY", Short: "move all clients off a gateway before maintenance",
+		Long: `Moves the images and floating addresses of a gateway to other gateways, closes
+its iSCSI portals, and asks its initiators to log out. The command returns when
+no client uses the gateway.
+
+Initiators with multipath switch to another gateway without I/O errors. An
+initiator with a single path is redirected only if its target has --spread set
+(see "ashlar target set").
+
+The gateway stays drained, even after a restart, until you run "ashlar gateway
+undrain".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar gateway drain n2\n  ashlar gateway undrain n2",
@@ -135,15 +149,18 @@ func awaitGatewayDrained(ctx context.Context, g *global, a *admin.Conn, name str
 
 func newGatewayUndrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "undrain GATEWAY", Short: "have a gateway serve again",
-		Long:    "Opens the portals of a gateway again. Images and addresses come back to it by themselves.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "undrain GATEWAY", Short: "return a drained gateway to service",
+		Long: `Returns a drained gateway to service and reopens its iSCSI portals. Images and
+floating addresses move back to it automatically.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar gateway undrain n2\n  ashlar gateway list",
 		Args:    args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.admin(func(s *admin.Conn) error {
 				err := s.DrainGateway(c.Context(), a[0], false)
 				if err == nil {
-					g.sayf("gateway %s serves again", a[0])
+					g.sayf("gateway %s is back in service", a[0])
 				}
 				return err
 			})
@@ -154,18 +171,21 @@ func newGatewayUndrainCmd(g *global) *cobra.Command {
 func newImageOwnCmd(g *global) *cobra.Command {
 	auto := false
 	c := &cobra.Command{
-		Use: "own IMAGE [GATEWAY]", Short: "choose the gateway that has an image",
-		Long: `Has an image, or a file VOLUME:/path that a target shows, be in the hands of one
-gateway whenever that can: the path through it is the shortest. Initiators go on
-without an error. With --auto the gateways share images out among themselves again,
-and an image follows its use.
+		Use: "own IMAGE [GATEWAY]", Short: "choose the gateway that owns an image",
+		Long: `Makes GATEWAY the preferred owner of an image, or of a file (VOLUME:/path) that
+an iSCSI target serves. The gateway then owns the image whenever it is
+available. The path through the owner is the shortest, because other gateways
+forward commands to it. Initiators see no I/O errors during the move.
+
+With --auto, the preference is removed. The gateways then distribute images
+automatically, and move an image to the gateway through which it is used.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar image own disk1 n2\n  ashlar image own disk1 --auto",
 		Args:    args(1, 2), ValidArgsFunction: g.completeImages,
 		RunE: func(c *cobra.Command, a []string) error {
 			if auto == (len(a) == 2) {
-				return usagef("name a gateway, or give --auto")
+				return usagef("give either a gateway or --auto")
 			}
 			to := ""
 			if len(a) == 2 {
@@ -174,7 +194,7 @@ and an image follows its use.
 			return g.images(c.Context(), func(s *client.Client) error { return runImageOwn(c.Context(), g, s, admin.FullSource(a[0]), to) })
 		},
 	}
-	c.Flags().BoolVar(&auto, "auto", false, "leave it to the gateways")
+	c.Flags().BoolVar(&auto, "auto", false, "remove the preferred gateway and choose the owner automatically")
 	return c
 }
 
@@ -183,7 +203,7 @@ func runImageOwn(ctx context.Context, g *global, s *client.Client, source, to st
 		return err
 	}
 	if to == "" {
-		g.sayf("the gateways choose who has %s", source)
+		g.sayf("the gateways now choose the owner of %s automatically", source)
 		return nil
 	}
 	info, err := s.SourceInfo(ctx, source)
@@ -198,14 +218,14 @@ func runImageOwn(ctx context.Context, g *global, s *client.Client, source, to st
 			return err
 		}
 		if o := all[info.UUID]; o.Gateway == to && o.Life != 0 {
-			g.sayf("%s is at %s", source, to)
+			g.sayf("%s is owned by gateway %s", source, to)
 			return nil
 		}
 		select {
 		case <-time.After(drainLook):
 		case <-ctx.Done():
-			return hintf(ashlar.E("own image", ashlar.Timeout, source, errors.New(to+" has not taken it yet")),
-				"it will when it answers and a target shows the image: see `ashlar gateway list`")
+			return hintf(ashlar.E("own image", ashlar.Timeout, source, errors.New(to+" has not taken over the image yet")),
+				"the gateway takes over when it is reachable and a target serves the image; check `ashlar gateway list`")
 		}
 	}
 }

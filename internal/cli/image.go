@@ -15,12 +15,16 @@ import (
 )
 
 func newImageCmd(g *global) *cobra.Command {
-	return newNoun("image", "look after images: block devices in the cluster",
-		`An image is a block device whose room is taken as it is written and given back
-when it is trimmed. It is called POOL/NAME, or NAME if it is in the pool
-"default". A file of a volume can be used like one: VOLUME:/path.
+	return newNoun("image", "manage block device images",
+		`Manages images. An image is a thinly provisioned block device: it uses space
+only for data that was written, and frees space when blocks are trimmed
+(discarded). Serve an image with "ashlar target" (iSCSI) or "ashlar nbd".
 
-One client at a time writes to an image; sizes and names can be changed meanwhile.`,
+Write an image name as POOL/NAME, or as NAME for the pool "default". You can
+also use a file in a volume as an image, written as VOLUME:/path.
+
+Only one client at a time can write to an image. You can resize and rename an
+image while it is in use.`,
 		`  ashlar image create disk1 --size 10GiB
   ashlar image list`,
 		newImageListCmd(g), newImageInfoCmd(g), newImageCreateCmd(g), newImageResizeCmd(g), newImageRenameCmd(g),
@@ -41,11 +45,11 @@ func imageHint(err error) error {
 	switch ashlar.KindOf(err) {
 	case ashlar.NotExist:
 		if e := (*ashlar.Error)(nil); errors.As(err, &e) && e.Op == "pool" {
-			return hintf(err, "`ashlar pool list` shows the pools there are")
+			return hintf(err, "run `ashlar pool list` to see the pools")
 		}
-		return hintf(err, "`ashlar image list` shows the images there are")
+		return hintf(err, "run `ashlar image list` to see the images")
 	case ashlar.Busy:
-		return hintf(err, "end what uses it first: a target, an NBD server or another command")
+		return hintf(err, "first stop the iSCSI target, NBD server or command that uses the image")
 	}
 	return err
 }
@@ -71,7 +75,11 @@ func (g *global) completeImages(c *cobra.Command, a []string, _ string) ([]strin
 func newImageListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [POOL]", Short: "list the images",
-		Long: "Lists the images of all pools, or of one.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Long: `Lists the images of all pools, or of one pool. For each pool, it also compares
+the free space with the total size of the images, so that you can see whether
+the pool is overcommitted.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar image list
   ashlar image list fast -json`,
 		Args: args(0, 1),
@@ -116,7 +124,7 @@ func printImageSpace(ctx context.Context, g *global, cl *client.Client, all []cl
 		if err != nil {
 			return err
 		}
-		g.sayf("pool %s: %s free of %s; its images and snapshots could take %s", p, size(s.Free), size(s.Total), size(s.Size))
+		g.sayf("pool %s: %s free of %s; its images and snapshots can grow to %s", p, size(s.Free), size(s.Total), size(s.Size))
 	}
 	return nil
 }
@@ -135,9 +143,10 @@ type imageInfo struct {
 
 func newImageInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "info IMAGE", Short: "show one image: its size, what of it is used, who writes to it",
-		Long: `Shows an image. How much of it is used is asked of the chunkservers, which takes
-a while for images with much data.
+		Use: "info IMAGE", Short: "show the size, used space, owner and snapshots of an image",
+		Long: `Shows the size, used space and snapshots of an image, and its owner: the client
+that has it open for writing. The command asks the chunkservers for the used
+space, which can be slow for an image with much data.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image info disk1
@@ -171,7 +180,7 @@ func imageInfoOf(ctx context.Context, cl *client.Client, name string) (*imageInf
 	}
 	if err == nil {
 		if i.Owner, err = cl.ImageOwner(ctx, i.UUID); errors.Is(err, ashlar.Permission) {
-			i.Owner, err = "(shown to administrators)", nil
+			i.Owner, err = "(visible only to administrators)", nil
 		}
 	}
 	if err == nil && i.Parent != "" {
@@ -191,7 +200,7 @@ func printImageInfo(g *global, i *imageInfo) {
 	g.sayf("  owner    %s", orNone(i.Owner))
 	switch {
 	case i.ParentDeleted:
-		g.sayf("  cloned from %s, which was deleted since", i.Parent)
+		g.sayf("  cloned from %s, which has since been deleted", i.Parent)
 	case i.Parent != "":
 		g.sayf("  cloned from %s", i.Parent)
 	}
@@ -204,8 +213,10 @@ func newImageCreateCmd(g *global) *cobra.Command {
 	var bytes string
 	var block uint32
 	c := &cobra.Command{
-		Use: "create IMAGE --size SIZE", Short: "make an image",
-		Long: `Makes an image. It takes no room until it is written.
+		Use: "create IMAGE --size SIZE", Short: "create an image",
+		Long: `Creates an empty block device image. The image is thinly provisioned: it uses no
+space until data is written. Write IMAGE as POOL/NAME, or as NAME for the pool
+"default".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image create disk1 --size 10GiB
@@ -214,7 +225,7 @@ func newImageCreateCmd(g *global) *cobra.Command {
 		RunE: func(c *cobra.Command, a []string) error {
 			n, err := config.ParseSize(bytes)
 			if err != nil {
-				return usagef("--size: want how large it is to be: %v", err)
+				return usagef("--size must give the size of the image: %v", err)
 			}
 			return g.images(c.Context(), func(cl *client.Client) error {
 				i, err := cl.CreateImage(c.Context(), a[0], client.CreateImage{Size: n, BlockSize: block})
@@ -224,25 +235,25 @@ func newImageCreateCmd(g *global) *cobra.Command {
 				if g.json {
 					return printJSON(g.Out, i)
 				}
-				g.sayf("image %s of %s is made", i.Path(), size(i.Size))
+				g.sayf("created image %s (%s)", i.Path(), size(i.Size))
 				return nil
 			})
 		},
 	}
-	c.Flags().StringVar(&bytes, "size", "", "size, such as 10GiB; at most 64TiB")
-	c.Flags().Uint32Var(&block, "block-size", 512, "size of a logical block in bytes, 512 or 4096")
+	c.Flags().StringVar(&bytes, "size", "", "size of the image, such as 10GiB; at most 64TiB")
+	c.Flags().Uint32Var(&block, "block-size", 512, "logical block size in bytes: 512 or 4096")
 	return c
 }
 
 func newImageResizeCmd(g *global) *cobra.Command {
 	var shrink bool
 	c := &cobra.Command{
-		Use: "resize IMAGE SIZE", Short: "make an image larger, or with --shrink smaller",
-		Long: `Changes the size of an image, which may be in use: initiators see the new size
-when they look again (iscsiadm -m session --rescan).
+		Use: "resize IMAGE SIZE", Short: "change the size of an image",
+		Long: `Changes the size of an image, even while it is in use. iSCSI initiators see the
+new size after a rescan (on Linux, "iscsiadm -m session --rescan").
 
-With --shrink what is beyond the new size is lost: make the file system on it
-smaller first.
+To make an image smaller, you must add --shrink. All data beyond the new size is
+lost, so shrink the file system on the image first.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image resize disk1 20GiB
@@ -256,25 +267,27 @@ smaller first.
 			return g.images(c.Context(), func(cl *client.Client) error {
 				if !shrink {
 					if i, err := cl.Image(c.Context(), a[0]); err == nil && n < i.Size {
-						return hintf(usagef("%s has %s: what is beyond %s would be lost", i.Path(), size(i.Size), size(n)), "--shrink does it nevertheless")
+						return hintf(usagef("cannot resize %s: its size is %s, so the data beyond %s would be lost", i.Path(), size(i.Size), size(n)), "add --shrink to discard that data")
 					}
 				}
 				if err := cl.ResizeImage(c.Context(), a[0], n, shrink); err != nil {
 					return err
 				}
-				g.sayf("image %s has %s now", a[0], size(n))
+				g.sayf("resized image %s to %s", a[0], size(n))
 				return nil
 			})
 		},
 	}
-	c.Flags().BoolVar(&shrink, "shrink", false, "allow it to become smaller, and lose what is beyond")
+	c.Flags().BoolVar(&shrink, "shrink", false, "allow a smaller size, and discard the data beyond it")
 	return c
 }
 
 func newImageRenameCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "rename IMAGE NEW", Short: "give an image another name in its pool",
-		Long: "Renames an image, which may be in use.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "rename IMAGE NEW", Short: "rename an image",
+		Long: `Renames an image within its pool. You can rename an image while it is in use.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image rename disk1 mail
   ashlar image rename fast/db fast/db-old`,
 		Args: args(2, 2), ValidArgsFunction: g.completeImages,
@@ -283,7 +296,7 @@ func newImageRenameCmd(g *global) *cobra.Command {
 				if err := cl.RenameImage(c.Context(), a[0], a[1]); err != nil {
 					return err
 				}
-				g.sayf("image %s is called %s now", a[0], a[1])
+				g.sayf("renamed image %s to %s", a[0], a[1])
 				return nil
 			})
 		},
@@ -293,9 +306,10 @@ func newImageRenameCmd(g *global) *cobra.Command {
 func newImageDeleteCmd(g *global) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use: "delete IMAGE", Short: "delete an image that nobody uses",
-		Long: `Deletes an image; its room comes back in the background. It is refused while
-somebody uses the image, and without --force if it has snapshots.
+		Use: "delete IMAGE", Short: "delete an image",
+		Long: `Deletes an image permanently. Its space is freed in the background. The command
+fails while the image is in use. If the image has snapshots, you must add
+--force, which deletes them too.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image delete disk1
@@ -305,16 +319,16 @@ somebody uses the image, and without --force if it has snapshots.
 			return g.images(c.Context(), func(cl *client.Client) error {
 				err := cl.DeleteImage(c.Context(), a[0], force)
 				if ashlar.KindOf(err) == ashlar.NotEmpty {
-					err = hintf(err, "--force deletes them with it")
+					err = hintf(err, "add --force to delete the image together with its snapshots")
 				}
 				if err != nil {
 					return err
 				}
-				g.sayf("image %s is deleted", a[0])
+				g.sayf("deleted image %s", a[0])
 				return nil
 			})
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "with its snapshots")
+	c.Flags().BoolVar(&force, "force", false, "also delete the image's snapshots")
 	return c
 }

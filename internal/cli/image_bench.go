@@ -21,13 +21,15 @@ type imageBenchOptions struct {
 func newImageBenchCmd(g *global) *cobra.Command {
 	var o imageBenchOptions
 	c := &cobra.Command{
-		Use: "bench IMAGE", Short: "measure how fast an image is read and written",
-		Long: `Reads and writes an image and tells requests and bytes a second, and how long a
-request takes. It measures the cluster and its client library, without iSCSI.
+		Use: "bench IMAGE", Short: "measure the read and write performance of an image",
+		Long: `Runs a benchmark on an image, and reports IOPS, throughput and latency. It
+measures the cluster and the client library directly, without iSCSI.
 
-Writing destroys what is on the image: --read below 100 and --fill need
---overwrite. What was never written is read without touching a disk: --fill writes
-the range first.
+Writes destroy the data on the image. You must therefore add --overwrite if you
+use --fill, or if --read is below 100.
+
+Reading a range that was never written does not access a disk. To get realistic
+read results on a new image, use --fill to write the range first.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image bench scratch --fill --overwrite
@@ -37,33 +39,33 @@ the range first.
 		RunE: func(c *cobra.Command, a []string) error { return runImageBench(c.Context(), g, o, a[0]) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.block, "block-size", "4KiB", "size of a request")
-	f.StringVar(&o.span, "span", "1GiB", "how much of the image is used, from its beginning")
-	f.IntVar(&o.Depth, "depth", 1, "requests under way at a time, 1 to 1024")
-	f.IntVar(&o.ReadPercent, "read", 100, "per cent of requests that read; the others write")
-	f.DurationVar(&o.Duration, "time", 10*time.Second, "how long to measure")
-	f.BoolVar(&o.Sequential, "sequential", false, "one request after the other, not at random places")
-	f.BoolVar(&o.Sync, "sync", false, "writes reach stable storage before they are answered")
-	f.BoolVar(&o.fill, "fill", false, "write the range first")
-	f.BoolVar(&o.overwrite, "overwrite", false, "allow what is on the image to be destroyed")
+	f.StringVar(&o.block, "block-size", "4KiB", "size of each request")
+	f.StringVar(&o.span, "span", "1GiB", "size of the range to test, from the start of the image")
+	f.IntVar(&o.Depth, "depth", 1, "queue depth: the number of concurrent requests, 1 to 1024")
+	f.IntVar(&o.ReadPercent, "read", 100, "percentage of requests that are reads; the rest are writes")
+	f.DurationVar(&o.Duration, "time", 10*time.Second, "duration of the benchmark")
+	f.BoolVar(&o.Sequential, "sequential", false, "use sequential instead of random offsets")
+	f.BoolVar(&o.Sync, "sync", false, "wait until each write is on stable storage")
+	f.BoolVar(&o.fill, "fill", false, "write the whole range before the benchmark")
+	f.BoolVar(&o.overwrite, "overwrite", false, "allow the benchmark to destroy the data on the image")
 	return c
 }
 
 func runImageBench(ctx context.Context, g *global, o imageBenchOptions, name string) error {
 	block, err := config.ParseSize(o.block)
 	if err != nil || block == 0 || block > 64<<20 {
-		return usagef("--block-size %q: want at most 64MiB", o.block)
+		return usagef("invalid --block-size %q: must be a size above 0 and at most 64MiB", o.block)
 	}
 	span, err := config.ParseSize(o.span)
 	switch {
 	case err != nil || span < block:
-		return usagef("--span %q: want at least one block", o.span)
+		return usagef("invalid --span %q: must be a size of at least --block-size", o.span)
 	case o.Depth < 1 || o.Depth > 1024:
-		return usagef("--depth %d: want 1 to 1024", o.Depth)
+		return usagef("invalid --depth %d: must be 1 to 1024", o.Depth)
 	case o.ReadPercent < 0 || o.ReadPercent > 100:
-		return usagef("--read %d: want 0 to 100", o.ReadPercent)
+		return usagef("invalid --read %d: must be 0 to 100", o.ReadPercent)
 	case (o.ReadPercent < 100 || o.fill) && !o.overwrite:
-		return usagef("this writes to %s and destroys what is on it: say --overwrite if it may", name)
+		return usagef("this benchmark would destroy the data on %s: add --overwrite to allow that", name)
 	}
 	o.BlockSize, o.Span = block, span
 	var r *imagebench.Result

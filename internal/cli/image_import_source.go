@@ -89,7 +89,7 @@ func (s *importSource) detect(name string) (diskimage.Format, error) {
 		return f, err
 	}
 	if s.format != "auto" && s.format != f.Name {
-		return f, hintf(usagef("%s has the format %s, not %s", s.file, f.Name, s.format), "omit --format")
+		return f, hintf(usagef("%s has the format %s, not %s", s.file, f.Name, s.format), "omit --format to detect the format automatically")
 	}
 	return f, s.accept(f, name == s.file)
 }
@@ -120,7 +120,7 @@ func (s *importSource) reserve(regular bool) (err error) {
 	base := s.file
 	if !regular || stateBeside(s.file) == "" {
 		if s.tempDir, err = os.MkdirTemp(cmp.Or(os.Getenv("TMPDIR"), "/var/tmp"), "ashlar-import-"); err != nil { // /tmp is often memory
-			return hintf(err, "set TMPDIR to a directory with space for the disk's data")
+			return hintf(err, "set TMPDIR to a directory with enough space for the disk's data")
 		}
 		base = filepath.Join(s.tempDir, "disk")
 	}

@@ -15,13 +15,17 @@ import (
 )
 
 func newImageSnapshotCmd(g *global) *cobra.Command {
-	return newNoun("snapshot", "keep images as they are at a moment",
-		`A snapshot is an image as it was, IMAGE@NAME. It is made at once whatever the size,
-also while the image is in use: what was answered before is in it. It takes room
-only for what is changed afterwards, and can be read, exported and cloned.
+	return newNoun("snapshot", "manage snapshots of images",
+		`Manages snapshots of images. A snapshot is a read-only, point-in-time copy of an
+image, written as IMAGE@NAME. You can read, export and clone it. It uses space
+only for data that changes afterwards.
 
-What programs on the image's user have not written yet is not in it: freeze the file
-system first (fsfreeze), or expect what a power failure leaves.`,
+Taking a snapshot is instant for any image size, and works while the image is in
+use. The snapshot contains every write that was acknowledged before it.
+
+Data that is still cached on the machine that uses the image is not included, so
+the snapshot is only crash-consistent. For a clean file system, freeze it with
+fsfreeze first.`,
 		`  ashlar image snapshot create disk1@monday
   ashlar image snapshot rollback disk1@monday`,
 		newSnapshotCreateCmd(g), newSnapshotListCmd(g), newSnapshotDeleteCmd(g), newSnapshotRollbackCmd(g))
@@ -51,8 +55,12 @@ func (g *global) completeSnapshots(n int) func(*cobra.Command, []string, string)
 
 func newSnapshotCreateCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "create IMAGE@NAME", Short: "keep an image as it is now",
-		Long: "Makes a snapshot.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "create IMAGE@NAME", Short: "take a snapshot of an image",
+		Long: `Takes a snapshot of IMAGE and names it NAME. This is instant, and works while
+the image is in use. The snapshot is crash-consistent: it contains every
+acknowledged write, but no data that is still cached on the client.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image snapshot create disk1@monday
   ashlar image snapshot create fast/db@before-upgrade`,
 		Args: args(1, 1), ValidArgsFunction: g.completeImages,
@@ -61,7 +69,7 @@ func newSnapshotCreateCmd(g *global) *cobra.Command {
 				if err := cl.SnapshotImage(c.Context(), a[0]); err != nil {
 					return err
 				}
-				g.sayf("snapshot %s is made", a[0])
+				g.sayf("created snapshot %s", a[0])
 				return nil
 			})
 		},
@@ -97,8 +105,11 @@ func newSnapshotListCmd(g *global) *cobra.Command {
 
 func newSnapshotDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete IMAGE@NAME", Short: "delete a snapshot; its clones stay",
-		Long: "Deletes a snapshot. The room of what nothing else shows comes back in the background.\n\n" +
+		Use: "delete IMAGE@NAME", Short: "delete a snapshot of an image",
+		Long: `Deletes a snapshot of an image. Clones of the snapshot are not affected. Space
+that no other snapshot or image uses is freed in the background.
+
+` +
 			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image snapshot delete disk1@monday
   ashlar image snapshot delete fast/db@before-upgrade`,
@@ -108,7 +119,7 @@ func newSnapshotDeleteCmd(g *global) *cobra.Command {
 				if err := cl.DeleteImageSnapshot(c.Context(), a[0]); err != nil {
 					return err
 				}
-				g.sayf("snapshot %s is deleted", a[0])
+				g.sayf("deleted snapshot %s", a[0])
 				return nil
 			})
 		},
@@ -117,9 +128,12 @@ func newSnapshotDeleteCmd(g *global) *cobra.Command {
 
 func newSnapshotRollbackCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "rollback IMAGE@NAME", Short: "make an image what it was at a snapshot",
-		Long: `Gives an image the size and content that it had at a snapshot. What was written
-since is lost, unless another snapshot has it: those stay. Nobody may use the image.
+		Use: "rollback IMAGE@NAME", Short: "restore an image from one of its snapshots",
+		Long: `Restores the size and contents that an image had when the snapshot was taken.
+The image must not be in use.
+
+Data that was written after the snapshot is lost, unless a later snapshot
+contains it. All snapshots are kept.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image snapshot rollback disk1@monday
@@ -130,7 +144,7 @@ since is lost, unless another snapshot has it: those stay. Nobody may use the im
 				if err := cl.RollbackImage(c.Context(), a[0]); err != nil {
 					return err
 				}
-				g.sayf("it is what it was at %s", a[0])
+				g.sayf("rolled the image back to %s", a[0])
 				return nil
 			})
 		},
@@ -139,10 +153,11 @@ since is lost, unless another snapshot has it: those stay. Nobody may use the im
 
 func newImageCloneCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "clone IMAGE[@SNAPSHOT] NEW", Short: "make an image that begins as another is, or was",
-		Long: `Makes an image of a snapshot, or of an image as it is now, in the same pool. It is
-there at once, and takes room only for what is changed on either. The snapshot can
-be deleted afterwards.
+		Use: "clone IMAGE[@SNAPSHOT] NEW", Short: "create a copy-on-write clone of an image or snapshot",
+		Long: `Creates the image NEW as a writable clone of a snapshot, or of the current
+contents of an image. NEW must be in the same pool. Cloning is instant, and uses
+space only for data that later changes in either image. You can delete the
+snapshot afterwards.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image clone debian@installed web1
@@ -157,7 +172,7 @@ be deleted afterwards.
 				if g.json {
 					return printJSON(g.Out, i)
 				}
-				g.sayf("image %s of %s is made of %s", i.Path(), size(i.Size), i.Parent)
+				g.sayf("created image %s (%s) as a clone of %s", i.Path(), size(i.Size), i.Parent)
 				return nil
 			})
 		},
@@ -166,10 +181,12 @@ be deleted afterwards.
 
 func newImageFlattenCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "flatten IMAGE", Short: "give a clone data of its own",
-		Long: `Copies what a clone shares with its parent, so that it has nothing to do with it any
-more. Nobody may use it meanwhile. There is no need to before the parent is deleted:
-what a clone shows of it stays.
+		Use: "flatten IMAGE", Short: "make a clone independent of its parent",
+		Long: `Copies all data that a clone shares with its parent, so that the clone no longer
+depends on the parent. The clone must not be in use while the command runs.
+
+You do not have to flatten a clone before you delete its parent. Ashlar keeps
+the shared data for as long as a clone needs it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image flatten web1
@@ -184,7 +201,7 @@ what a clone shows of it stays.
 				b := newBar(g, "copying", i.Size, true)
 				err = cl.FlattenImage(c.Context(), a[0], func(done uint64) { b.set(done, i.Size) })
 				if b.done(err); err == nil {
-					g.sayf("image %s has data of its own", a[0])
+					g.sayf("flattened image %s", a[0])
 				}
 				return err
 			})
@@ -200,9 +217,10 @@ type imageRange struct {
 
 func newImageDiffCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "diff IMAGE@OLD IMAGE@NEW", Short: "tell what was written between two snapshots",
-		Long: `Lists the ranges of an image that were written between two of its snapshots, in
-bytes. Nothing is read for it. "ashlar image export --since" copies them.
+		Use: "diff IMAGE@OLD IMAGE@NEW", Short: "list the ranges that changed between two snapshots",
+		Long: `Lists the ranges of an image that were written between two of its snapshots.
+Each line has an offset and a length, in bytes. The command does not read the
+image's data. To copy the changed data, use "ashlar image export --since".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image diff disk1@monday disk1@tuesday
@@ -226,7 +244,7 @@ bytes. Nothing is read for it. "ashlar image export --since" copies them.
 				if g.json {
 					return printJSON(g.Out, all)
 				}
-				g.sayf("%s in all", size(sum))
+				g.sayf("%s in total", size(sum))
 				return nil
 			})
 		},
@@ -237,7 +255,7 @@ bytes. Nothing is read for it. "ashlar image export --since" copies them.
 func exportDiff(ctx context.Context, g *global, since, name, file string) error {
 	image, _, ok := strings.Cut(name, "@")
 	if !ok || since == "" {
-		return usagef("changes lead from one snapshot to another: ashlar image export IMAGE@NEW FILE --format diff --since OLD")
+		return usagef("an incremental export needs two snapshots: ashlar image export IMAGE@NEW FILE --format diff --since OLD")
 	}
 	if file == pipe {
 		return g.images(ctx, func(cl *client.Client) error { return cl.ExportImageDiff(ctx, image+"@"+since, name, g.Out) })
@@ -256,7 +274,7 @@ func exportDiff(ctx context.Context, g *global, since, name, file string) error 
 	if err := publish(file); err != nil {
 		return err
 	}
-	g.sayf("what leads from %s@%s to %s is in %s", image, since, name, file)
+	g.sayf("exported the changes from %s@%s to %s into %s", image, since, name, file)
 	return nil
 }
 
@@ -297,12 +315,12 @@ func importDiff(ctx context.Context, g *global, file, name string) error {
 	return g.images(ctx, func(cl *client.Client) error {
 		d, err := cl.ImportImageDiff(ctx, in, name)
 		if ashlar.KindOf(err) == ashlar.Conflict {
-			err = hintf(err, "`ashlar image snapshot rollback` takes it back to a snapshot")
+			err = hintf(err, "use `ashlar image snapshot rollback` to restore the image to the snapshot on which the changes are based")
 		}
 		if err != nil {
 			return err
 		}
-		g.sayf("image %s is what %s@%s was, and has that snapshot", name, d.Image, d.To.Name)
+		g.sayf("image %s now matches %s@%s, and has a snapshot of that name", name, d.Image, d.To.Name)
 		return nil
 	})
 }

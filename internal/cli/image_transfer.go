@@ -40,11 +40,11 @@ func checkExportFormat(format string) error {
 		return nil
 	case "qcow2":
 		if !diskimage.CanConvert() {
-			return hintf(usagef("qcow2 needs qemu-img, which is not here"), "install qemu-utils (Debian) or qemu-img (RHEL), or use --format raw")
+			return hintf(usagef("the format qcow2 needs qemu-img, which is not installed"), "install qemu-utils (Debian) or qemu-img (RHEL), or use --format raw")
 		}
 		return nil
 	}
-	return usagef("--format %q: want raw, qcow2 or diff", format)
+	return usagef("invalid --format %q: must be raw, qcow2 or diff", format)
 }
 
 // convert has qemu-img convert a file, with a progress bar.
@@ -60,7 +60,7 @@ func publish(file string) error {
 	half := file + halfName
 	switch err := renameNoReplace(half, file); {
 	case errors.Is(err, os.ErrExist):
-		return ashlar.E("export", ashlar.Exist, file, fmt.Errorf("it was made meanwhile: all of the copy is in %s", half))
+		return ashlar.E("export", ashlar.Exist, file, fmt.Errorf("another process created this file during the export; the complete export is in %s", half))
 	case err != nil:
 		return fmt.Errorf("rename %s: %w", half, err)
 	}
@@ -99,7 +99,7 @@ func converted(file, raw string) bool {
 func lockConverted(name string) (io.Closer, error) {
 	l, err := vfs.OS.Lock(name)
 	if vfs.Taken(err) {
-		err = hintf(err, "wait for the command that uses it")
+		err = hintf(err, "wait for the other import or export that uses this file to finish")
 	}
 	return l, err
 }
@@ -122,19 +122,23 @@ func newImageExportCmd(g *global) *cobra.Command {
 	var overwrite bool
 	c := &cobra.Command{
 		Use: "export IMAGE FILE", Short: "copy an image to a file",
-		Long: `Copies an image, or a snapshot IMAGE@SNAPSHOT, to a file that is not there yet.
-Raw files have holes where the image has no data. What was written is read again
-and compared by checksum. Until all of it is there it is FILE` + halfName + `, with which the
-same command goes on if the copy is broken off.
+		Long: `Copies an image, or a snapshot (IMAGE@SNAPSHOT), to a new file. A raw file is
+sparse: it has holes where the image has no data. The command reads the copy
+back and verifies its checksums. For qcow2, you need space for a temporary raw
+copy next to FILE.
 
-FILE may be a block device that nobody uses and that has room, with --overwrite.
+If the image is written to during the export, or before you resume it, the copy
+is not consistent. Export a snapshot instead.
 
-An image that is written to meanwhile, or between a copy that is broken off and the
-next command, is copied as of no single moment: export a snapshot of it. qcow2 takes
-room for a raw copy beside FILE while it is made.
+To resume an interrupted export, run the same command again. Until the export is
+complete, the file is named FILE` + halfName + `.
 
-With --since FILE gets only what was written after an older snapshot (format diff).
-It is imported where that snapshot is. FILE may be - then, for standard output.
+With --overwrite, FILE can be a block device. The device must be large enough,
+and must not be in use.
+
+With --since, the export is incremental: FILE contains only the changes after an
+older snapshot, in the format diff. You can import it into an image that has the
+older snapshot. For an incremental export, FILE can be - for standard output.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image export disk1 /backup/disk1.img
@@ -151,24 +155,24 @@ It is imported where that snapshot is. FILE may be - then, for standard output.
 				return err
 			}
 			if (format == "diff") != (since != "") {
-				return usagef("--format diff and --since go together")
+				return usagef("--format diff requires --since, and --since works only with --format diff")
 			}
 			if overwrite && format != "raw" {
-				return usagef("--overwrite is for raw copies to block devices")
+				return usagef("--overwrite works only for a raw export to a block device")
 			}
 			if format == "diff" {
 				return exportDiff(c.Context(), g, since, a[0], a[1])
 			}
 			if a[1] == pipe {
-				return hintf(usagef("the copy is verified, which needs a file and not a pipe"),
-					"`ashlar nbd serve IMAGE --read-only --socket S`, and nbdcopy 'nbd+unix:///IMAGE?socket=S' - writes to a pipe")
+				return hintf(usagef("cannot export a full image to a pipe, because the copy must be read back for verification"),
+					"to write to a pipe, run `ashlar nbd serve IMAGE --read-only --socket S`, and then nbdcopy 'nbd+unix:///IMAGE?socket=S' -")
 			}
 			return runImageExport(c.Context(), g, format, a[0], a[1], overwrite)
 		},
 	}
-	c.Flags().StringVar(&format, "format", "raw", "raw, qcow2 or diff")
-	c.Flags().StringVar(&since, "since", "", "name of an older snapshot: copy only what was written after it")
-	c.Flags().BoolVar(&overwrite, "overwrite", false, "FILE is a block device: what is on it is lost")
+	c.Flags().StringVar(&format, "format", "raw", "format of FILE: raw, qcow2 or diff")
+	c.Flags().StringVar(&since, "since", "", "export only the changes after the snapshot with this name")
+	c.Flags().BoolVar(&overwrite, "overwrite", false, "allow FILE to be a block device, and destroy its contents")
 	return c
 }
 
@@ -178,12 +182,12 @@ func runImageExport(ctx context.Context, g *global, format, name, file string, o
 	case format == "raw" && serr == nil && st.Mode().Type() == os.ModeDevice:
 		err = exportDevice(ctx, g, name, file, overwrite)
 	case overwrite:
-		err = usagef("--overwrite: %s is not a block device", file)
+		err = usagef("cannot use --overwrite: %s is not a block device", file)
 	default:
 		err = exportFile(ctx, g, format, name, file)
 	}
 	if err == nil {
-		g.sayf("image %s is in %s", name, file)
+		g.sayf("exported image %s to %s", name, file)
 	}
 	return err
 }
@@ -233,7 +237,7 @@ func removeEmpty(name string) error {
 // exportDevice copies an image over what is on a block device.
 func exportDevice(ctx context.Context, g *global, name, file string, overwrite bool) error {
 	if !overwrite {
-		return hintf(ashlar.E("export", ashlar.Exist, file, errors.New("it is a block device")), "--overwrite, if what is on it may be lost")
+		return hintf(ashlar.E("export", ashlar.Exist, file, errors.New("the destination is a block device")), "add --overwrite to replace the contents of the device")
 	}
 	state := stateBeside(file)
 	err := g.images(ctx, func(cl *client.Client) error {
@@ -267,24 +271,31 @@ func newImageImportCmd(g *global) *cobra.Command {
 	var format string
 	var block uint32
 	c := &cobra.Command{
-		Use: "import FILE IMAGE", Short: "make an image of a file",
-		Long: `Creates an image from a file, a block device, or standard input (-). Holes take no
-space. The image is read back and compared by checksum. It is called IMAGE.incoming
-until it is complete. Do not write to FILE during the import.
+		Use: "import FILE IMAGE", Short: "create an image from a file",
+		Long: `Creates an image from a file, a block device, or standard input (-). Holes in
+the file use no space. The command reads the image back and verifies its
+checksums. Until the import is complete, the image is named IMAGE.incoming. Do
+not modify FILE during the import.
 
-The format is detected. Files compressed with gzip, xz, zstd or bzip2 are decompressed.
-qcow2, qcow, qed, vmdk, vhdx, vhd and vdi are converted, which needs qemu-img.
-Archives, and images that refer to other files, are refused with the command to run.
---format raw imports any bytes unchanged: use it for a disk that a guest has written.
+The format is detected automatically. Files compressed with gzip, xz, zstd or
+bzip2 are decompressed. The formats qcow2, qcow, qed, vmdk, vhdx, vhd and vdi
+are converted, which needs qemu-img. Archives, and images that refer to other
+files, are rejected, and the error shows the command that converts them.
 
-Decompressing and converting need space for the disk's data next to FILE. For a pipe, a
-device or a read-only directory that space is in TMPDIR, or in /var/tmp.
+Use "--format raw" to import the bytes unchanged. Always do so for a raw disk
+that a virtual machine has written, because its contents could look like another
+format.
 
-To continue an interrupted import, run the same command again: FILE` + transferState + `
-records the progress. An import from a pipe or a read-only directory must start over.
+Decompression and conversion need space for the disk's data next to FILE. For a
+pipe, a device or a read-only directory, they use TMPDIR, or /var/tmp.
 
-A file that was exported with --since (--format diff) is imported into an image that has
-the older snapshot and has not been written to since. That can be continued, too.
+To resume an interrupted import, run the same command again. An import from a
+pipe or a read-only directory must start over. The progress is recorded in
+FILE` + transferState + `.
+
+With "--format diff", FILE is an incremental export from "ashlar image export
+--since". IMAGE must then exist, must have the older snapshot, and must not have
+been written to since that snapshot. You can also resume an incremental import.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image import debian.raw disk1
@@ -296,8 +307,8 @@ the older snapshot and has not been written to since. That can be continued, too
 			return runImageImport(c.Context(), g, format, block, a[0], a[1])
 		},
 	}
-	c.Flags().StringVar(&format, "format", "auto", "auto, raw, diff, or the format that FILE must have, such as qcow2")
-	c.Flags().Uint32Var(&block, "block-size", 512, "size of a logical block in bytes, 512 or 4096")
+	c.Flags().StringVar(&format, "format", "auto", "format of FILE: auto, raw, diff, or a format that FILE must have, such as qcow2")
+	c.Flags().Uint32Var(&block, "block-size", 512, "logical block size in bytes: 512 or 4096")
 	return c
 }
 
@@ -306,7 +317,7 @@ func runImageImport(ctx context.Context, g *global, format string, block uint32,
 		return importDiff(ctx, g, file, name)
 	}
 	if format != "auto" && format != "raw" && !slices.Contains(diskimage.Containers, format) {
-		return usagef("--format %q: want auto, raw, diff, %s", format, strings.Join(diskimage.Containers, ", "))
+		return usagef("invalid --format %q: must be one of auto, raw, diff, %s", format, strings.Join(diskimage.Containers, ", "))
 	}
 	// Decompressing and converting take long, so a wrong name has to fail first.
 	if err := g.images(ctx, func(cl *client.Client) error { return checkImageAbsent(ctx, cl, name) }); err != nil {
@@ -320,7 +331,7 @@ func runImageImport(ctx context.Context, g *global, format string, block uint32,
 	if cleanErr := source.cleanUp(); err != nil || cleanErr != nil {
 		return cmp.Or(err, cleanErr)
 	}
-	g.sayf("%s is in image %s", file, name)
+	g.sayf("imported %s into image %s", file, name)
 	return nil
 }
 
@@ -384,7 +395,7 @@ func copyIn(ctx context.Context, g *global, cl *client.Client, block uint32, fil
 	_, err = cl.CreateImage(ctx, name+client.ImageIncoming, client.CreateImage{Size: n, BlockSize: block})
 	if err != nil && (broken != nil || !errors.Is(err, ashlar.Exist)) {
 		if errors.Is(err, ashlar.Exist) {
-			err = hintf(err, "another import was broken off, and what it had done is not known: `ashlar image delete %s`", name+client.ImageIncoming)
+			err = hintf(err, "an earlier import was interrupted and cannot be resumed: run `ashlar image delete %s`, then import again", name+client.ImageIncoming)
 		}
 		return nil, err
 	}

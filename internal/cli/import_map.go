@@ -18,7 +18,7 @@ func (g *global) place(volume, dir string, places []string) (r remote, err error
 			from = "/" + source.name
 		}
 		if !ok || !path.IsAbs(from) || !isRemote {
-			return r, usagef("--map %q: want DIRECTORY=VOLUME:/PATH", p)
+			return r, usagef("invalid --map %q: must be DIRECTORY=VOLUME:/PATH", p)
 		}
 		from = path.Clean(from)
 		rest, below := cutDir(dir, from)
@@ -34,7 +34,7 @@ func (g *global) place(volume, dir string, places []string) (r remote, err error
 		return r, nil
 	}
 	if volume != "" {
-		return r, usagef("%s is in volume %s of the old cluster: give --map %[2]s:%[1]s=VOLUME:/PATH", dir, volume)
+		return r, usagef("%s is in volume %s of the old cluster: give its new location with --map %[2]s:%[1]s=VOLUME:/PATH", dir, volume)
 	}
 	text, err := g.locate(dir, "give --map "+dir+"=VOLUME:/PATH")
 	if err != nil {

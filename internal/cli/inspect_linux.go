@@ -22,18 +22,21 @@ type inspectOptions struct {
 func newInspectCmd(g *global) *cobra.Command {
 	var o inspectOptions
 	c := &cobra.Command{
-		Use: "inspect FILE|DIR...", Short: "read and verify the files of nodes that are not running",
-		Long: `Reads files of Ashlar as they lie on a disk, verifies every checksum in them,
-and says what they are: identities, chunks, dirty marks, group records, writes
-in flight, segments of the log, the masters' store, checkpoints. The kind of a
-file is told by its first bytes. Nothing is started and nothing is written.
+		Use: "inspect FILE|DIR...", Short: "verify the on-disk files of a stopped node",
+		Long: `Reads the files that a node has stored on disk, verifies all their checksums,
+and describes them. The command does not start a node or write anything. Stop
+the node first, because files that are being written can appear damaged.
 
-A directory (a disk, a node's data directory, a store) is looked at whole; of
-its files only those with damage, or something worth knowing, are listed,
-unless --all or -v asks for the others too. A torn block of a chunk that is
-marked dirty is no damage: the chunkserver compares such chunks with other
-members before it serves them. Of a node that is running, files that are being
-written may look damaged.
+Each file's type is detected from its first bytes. The types are identity files,
+chunks, dirty marks, placement group records, records of writes in flight, log
+segments, the masters' metadata store, and checkpoints.
+
+You can give a directory, such as a disk or a node's data directory, to check
+everything in it. Only files with damage or a note are listed, unless you add
+--all or -v.
+
+A partly written block in a chunk that is marked dirty does not count as damage.
+The chunkserver compares such a chunk with its other replicas before serving it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitDamaged),
 		Example: `  ashlar inspect /srv/ashlar
@@ -41,8 +44,8 @@ written may look damaged.
 		Args: args(1, -1),
 		RunE: func(c *cobra.Command, a []string) error { return runInspect(c.Context(), g, o, a) },
 	}
-	c.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "list what is in the files too: entries, blocks, records")
-	c.Flags().BoolVar(&o.all, "all", false, "list every file of a directory")
+	c.Flags().BoolVarP(&o.verbose, "verbose", "v", false, "also list the contents of each file: entries, blocks and records")
+	c.Flags().BoolVar(&o.all, "all", false, "list every file of a directory, including undamaged files")
 	c.AddCommand(newRebuildCmd(g))
 	return c
 }
@@ -131,7 +134,7 @@ func (r *inspectResult) print(g *global) {
 	for _, p := range []struct {
 		n    int
 		what string
-	}{{t.Newer, "of a newer format"}, {t.Failed, "not readable"}, {t.Foreign, "not Ashlar's"}} {
+	}{{t.Newer, "in a newer format"}, {t.Failed, "unreadable"}, {t.Foreign, "not Ashlar files"}} {
 		if p.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", p.n, p.what))
 		}
@@ -144,14 +147,14 @@ func (r *inspectResult) verdict() error {
 	t := &r.Totals
 	switch {
 	case t.Damaged > 0:
-		err := ashlar.E("inspect", ashlar.Corrupt, "", fmt.Errorf("%d damaged", t.Damaged))
-		return exitError{exitDamaged, hintf(err, "a running cluster mends chunks by itself: `ashlar disk scrub --wait`; if all masters are lost, see `ashlar inspect rebuild --help`")}
+		err := ashlar.E("inspect", ashlar.Corrupt, "", fmt.Errorf("damaged files: %d", t.Damaged))
+		return exitError{exitDamaged, hintf(err, "a running cluster repairs chunks from other replicas: run `ashlar disk scrub --wait`. If all masters are lost, see `ashlar inspect rebuild --help`")}
 	case t.Newer > 0:
-		return ashlar.E("inspect", ashlar.Version, "", fmt.Errorf("%d files are of a newer format; use the release that wrote them", t.Newer))
+		return ashlar.E("inspect", ashlar.Version, "", fmt.Errorf("%d files are in a newer format; inspect them with the release that wrote them", t.Newer))
 	case t.Failed > 0:
-		return errors.New("some files could not be read; see above")
+		return errors.New("some files could not be read; the output above lists them")
 	case t.Files == 0:
-		return hintf(errors.New("not an Ashlar file, and none below it"), "name a disk (it has a file \"disk\") or a node's data directory")
+		return hintf(errors.New("found no Ashlar files at the given paths"), "give a disk directory (which contains a file named \"disk\") or a node's data directory")
 	}
 	return nil
 }

@@ -27,26 +27,33 @@ type rebuildOptions struct {
 func newRebuildCmd(g *global) *cobra.Command {
 	var o rebuildOptions
 	c := &cobra.Command{
-		Use: "rebuild DISK...", Short: "put files together from disks alone, when all masters are lost",
-		Long: `Reads the chunks of disks whose chunkservers are stopped and puts the files
-together that they are of. Without a target it lists them. The disks are only
-read.
+		Use: "rebuild DISK...", Short: "recover files from the disks after all masters are lost",
+		Long: `Recovers files directly from the chunks on the disks. Use it for disaster
+recovery when the metadata of all masters is lost. Stop the chunkservers first.
+The disks are only read. Without --into-volume or --out, the command only lists
+the files that it finds.
 
---into-volume puts them straight into a volume of a new, running cluster (the
-one that --cluster names, on other disks): files of the lost volume of that
-name, or of the one that --from-volume names, and to lost+found what has no
-name. It may be interrupted and run again, also with more disks: what is there
-whole is left as it is, what is incomplete is written again, and what somebody
-else has put there is not touched. --out writes the files of all volumes to a
-directory instead, as DIR/VOLUME/PATH.
+With --into-volume, the files are written to a volume of a new, running cluster.
+That cluster is the one that --cluster selects, and it must use other disks. The
+command recovers the lost volume of the same name, or the volume that you give
+with --from-volume. Files whose names are unknown go to lost+found.
 
-Name every disk that is left: of each block the newest good copy among the
-disks that were in-sync longest is taken. Names, owners, modes and times are
-those that a file had when its chunks were last written or scrubbed: one that
-was renamed since comes back under its old name. Directories without files,
-empty files, links, attributes and everything else that only the masters knew
-do not come back; files deleted shortly before may. What is incomplete is
-listed.
+You can interrupt --into-volume and run it again, also with more disks. Complete
+files are kept, incomplete files are rewritten, and files that you created in
+the volume are not touched.
+
+With --out, the files of all volumes are written to a local directory instead,
+as DIR/VOLUME/PATH.
+
+Give every disk that remains. For each block, the command uses the newest intact
+replica from the disks that stayed in sync the longest. It lists the files that
+are incomplete.
+
+A file gets the name, owner, mode and times that it had when its chunks were
+last written or scrubbed. A file that was renamed later has its old name, and
+recently deleted files can reappear. Information that only the masters stored is
+not recovered. This includes empty files, directories without files, links and
+extended attributes.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable, exitDamaged),
 		Example: `  ashlar inspect rebuild /mnt/disk1 /mnt/disk2 /mnt/disk3
@@ -55,10 +62,10 @@ listed.
 		Args: args(1, -1),
 		RunE: func(c *cobra.Command, a []string) error { return runRebuild(c.Context(), g, o, a) },
 	}
-	c.Flags().StringVar(&o.out, "out", "", "directory to write the files to; new or empty")
-	c.Flags().StringVar(&o.volume, "into-volume", "", "volume of a running cluster to put the files into")
-	c.Flags().StringVar(&o.from, "from-volume", "", "volume of the lost cluster whose files those are (default: the same name)")
-	c.Flags().BoolVar(&o.stale, "stale", false, "also chunks that only disks out of sync have: data that was cut or deleted, or all that is left")
+	c.Flags().StringVar(&o.out, "out", "", "write the files to this local directory, which must be new or empty")
+	c.Flags().StringVar(&o.volume, "into-volume", "", "write the files to this volume of a running cluster")
+	c.Flags().StringVar(&o.from, "from-volume", "", "volume of the lost cluster to recover (default: the same name as --into-volume)")
+	c.Flags().BoolVar(&o.stale, "stale", false, "also use chunks found only on out-of-sync disks; these may be truncated or deleted data, or the only replica left")
 	return c
 }
 
@@ -73,9 +80,9 @@ type rebuildResult struct {
 func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string) error {
 	switch {
 	case o.out != "" && o.volume != "":
-		return usagef("--out or --into-volume, not both")
+		return usagef("--out cannot be combined with --into-volume")
 	case o.from != "" && o.volume == "":
-		return usagef("--from-volume is for --into-volume: --out writes the files of all volumes")
+		return usagef("--from-volume requires --into-volume; --out always writes the files of all volumes")
 	}
 	var root *os.Root
 	if o.out != "" {
@@ -125,7 +132,7 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 	} else {
 		printRebuild(g, scan, found)
 		for _, v := range others {
-			g.sayf("files of volume %s are left: ashlar inspect rebuild --into-volume NAME --from-volume %s ...", v, v)
+			g.sayf("the files of volume %s were not recovered; to recover them, run: ashlar inspect rebuild --into-volume NAME --from-volume %s ...", v, v)
 		}
 	}
 	return rebuildVerdict(found, root != nil || o.volume != "", scan)
@@ -157,10 +164,10 @@ func printRebuild(g *global, scan *inspect.Scan, files []*inspect.File) {
 	for _, d := range scan.Disks {
 		line := fmt.Sprintf("disk %s: %d chunks", d.Dir, d.Chunks)
 		if d.Broken > 0 {
-			line += fmt.Sprintf(", %d not readable", d.Broken)
+			line += fmt.Sprintf(", %d unreadable", d.Broken)
 		}
 		if d.NoGroups {
-			line += ", its group records can not be read: other disks are believed first"
+			line += "; its placement group records are unreadable, so other disks take precedence"
 		}
 		g.sayf("%s", line)
 	}
@@ -180,14 +187,14 @@ func fileState(f *inspect.File) string {
 		add("%s", f.Why)
 	}
 	if f.Absent > 0 {
-		add("%d chunks absent", f.Absent)
+		add("%d chunks missing", f.Absent)
 	}
 	if f.OnlyStale > 0 {
-		add("%d chunks only on disks out of sync", f.OnlyStale)
+		add("%d chunks only on out-of-sync disks", f.OnlyStale)
 	}
 	if r := f.Result; r != nil {
 		if r.There {
-			add("there already")
+			add("already recovered")
 		}
 		var lost uint64
 		for _, x := range r.Lost {
@@ -197,7 +204,7 @@ func fileState(f *inspect.File) string {
 			add("%d bytes lost", lost)
 		}
 		if r.Stale > 0 {
-			add("%d bytes possibly old", r.Stale)
+			add("%d bytes possibly outdated", r.Stale)
 		}
 		if r.Error != "" {
 			add("%s", r.Error)
@@ -227,5 +234,5 @@ func rebuildVerdict(files []*inspect.File, extracted bool, scan *inspect.Scan) e
 		return nil
 	}
 	err := ashlar.E("rebuild", ashlar.Corrupt, "", errors.Join(fmt.Errorf("%d files are incomplete, %d chunks could not be read", incomplete, broken)))
-	return exitError{exitDamaged, hintf(err, "name every disk that is left; --stale adds what only disks out of sync have")}
+	return exitError{exitDamaged, hintf(err, "give every disk that remains; add --stale to also use chunks found only on out-of-sync disks")}
 }

@@ -19,19 +19,22 @@ func newInstallCmd(g *global) *cobra.Command {
 	var o install.Config
 	c := &cobra.Command{
 		Use:   "install --name NAME --masters NAME=HOST:PORT,... --disk DIR",
-		Short: "write the configuration of a node",
-		Long: `Writes ashlar.toml, client.toml and the cluster's secret into a directory.
-Nothing is started and no configuration that is there is overwritten.
+		Short: "write the configuration files of a new node",
+		Long: `Writes the files of a new node into a directory: ashlar.toml, client.toml and
+the cluster secret. The command does not start the node, and it does not
+overwrite an existing configuration.
 
-The first node makes the cluster. Start it; every other node joins by a token:
+Installing the first node creates the cluster. Start that node, and then create
+a join token on it for each additional node:
 
   n1# ashlar install --name n1 --masters n1=10.0.0.1:9500,n2=10.0.0.2:9500,n3=10.0.0.3:9500 --disk /srv/ashlar
   n1# systemctl enable --now --no-block ashlar
   n1# ashlar node token
   n2# ashlar install --name n2 --disk /srv/ashlar --join ashlar1-...
 
-Until the secret is retired, --join also takes a copy of a node's client.toml
-with the secret beside it. No node has to run for that.
+Until you retire the cluster secret, --join also accepts a copy of a node's
+client.toml, with the secret file in the same directory. This method works even
+when no node is running.
 
 ` + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar install --name n1 --masters n1=10.0.0.1:9500 --disk /srv/ashlar
@@ -42,17 +45,17 @@ with the secret beside it. No node has to run for that.
 	}
 	f := c.Flags()
 	f.StringVar(&o.Name, "name", "", "name of this node")
-	f.StringVar(&o.Addr, "addr", "", "host:port others reach this node at (a master: as in --masters)")
-	f.StringSliceVar(&o.Masters, "masters", nil, "every master, name=host:port")
-	f.StringVar(&o.Join, "join", "", "token of the cluster to join, - to read it; or a node's client.toml")
-	f.StringVar(&o.Dir, "dir", filepath.Dir(config.DefaultServeFile), "where to write")
-	f.StringVar(&o.Data, "data", "/var/lib/ashlar", "directory of the node's identity and metadata")
-	f.StringArrayVar(&o.Disks, "disk", nil, "directory on a disk; repeat for more")
-	f.StringVar(&o.Rack, "rack", "", "rack label")
-	f.IntVar(&o.Replicas, "replicas", 0, "copies in a new cluster (default 2, or 1 with a single master)")
-	f.BoolVar(&o.Gateway, "gateway", false, "also serve iSCSI targets")
-	f.StringSliceVar(&o.Portals, "portal", nil, "host:port to serve them at (default "+config.DefaultPortal+")")
-	f.StringVar(&o.Volume, "volume", "", "default volume in client.toml")
+	f.StringVar(&o.Addr, "addr", "", "host:port at which other machines reach this node (for a master, default: its address in --masters)")
+	f.StringSliceVar(&o.Masters, "masters", nil, "all masters of a new cluster, as name=host:port, separated by commas")
+	f.StringVar(&o.Join, "join", "", "join token, - to read the token from standard input, or a node's client.toml")
+	f.StringVar(&o.Dir, "dir", filepath.Dir(config.DefaultServeFile), "directory for the configuration files")
+	f.StringVar(&o.Data, "data", "/var/lib/ashlar", "data directory, which holds the node's identity and metadata")
+	f.StringArrayVar(&o.Disks, "disk", nil, "directory in which to store file and image data, one per disk; may be repeated")
+	f.StringVar(&o.Rack, "rack", "", "name of this node's rack, for pools with the failure domain rack")
+	f.IntVar(&o.Replicas, "replicas", 0, "number of replicas in a new cluster (default 2, or 1 with a single master)")
+	f.BoolVar(&o.Gateway, "gateway", false, "make this node a gateway, which can serve iSCSI, NFS and SMB")
+	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which the gateway serves iSCSI (default "+config.DefaultPortal+")")
+	f.StringVar(&o.Volume, "volume", "", "default volume to write into client.toml")
 	return c
 }
 
@@ -75,7 +78,7 @@ func runInstall(ctx context.Context, g *global, o install.Config) error {
 	}
 	g.sayf("cluster %s\nwritten: %s, %s and %s\nnext: %s", r.Cluster, r.ServeFile, r.ClientFile, r.SecretFile, start)
 	if o.Join == "" {
-		g.sayf("then, for each other machine: `ashlar node token` here, and `ashlar install --join TOKEN` there")
+		g.sayf("to add another machine: run `ashlar node token` here, then `ashlar install --join TOKEN` on that machine")
 	}
 	return nil
 }

@@ -15,10 +15,12 @@ import (
 )
 
 func newKeyCmd(g *global) *cobra.Command {
-	return newNoun("key", "give clients keys, and take them back",
-		`A key is a client file with a certificate in it, which says what its holder may
-do. Give every machine or job its own: one that is lost is revoked, and nobody
-else notices. Nodes have keys too, named node:NAME.`,
+	return newNoun("key", "create and revoke access keys for clients",
+		`Manages the keys with which clients authenticate. A key is a client file that
+contains a certificate. The certificate states what the client may do.
+
+Give each machine or job its own key. You can then revoke a lost key without
+affecting other clients. Nodes also have keys, named node:NAME.`,
 		`  ashlar key create web --volume main --read-only --from 10.0.0.0/8
   ashlar key revoke web`,
 		newKeyCreateCmd(g), newKeyListCmd(g), newKeyRevokeCmd(g))
@@ -49,7 +51,10 @@ func newKeyListCmd(g *global) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use: "list", Short: "list the keys of clients and nodes",
-		Long: "Lists the keys that are let in, what each may do, and whose key made it.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Long: `Lists the valid keys of clients and nodes. For each key, BY shows who created it
+and MAY shows its rights.\n\n
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar key list
   ashlar key list --all -json`,
 		Args: args(0, 0),
@@ -57,7 +62,7 @@ func newKeyListCmd(g *global) *cobra.Command {
 			return g.admin(func(a *admin.Conn) error { return runKeyList(c.Context(), g, a, all) })
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "also those that were revoked")
+	c.Flags().BoolVar(&all, "all", false, "include revoked keys")
 	return c
 }
 
@@ -85,14 +90,15 @@ func runKeyList(ctx context.Context, g *global, a *admin.Conn, all bool) error {
 func newKeyRevokeCmd(g *global) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use: "revoke NAME|ID", Short: "withdraw a key, for good",
-		Long: `Withdraws a key. Within a second its connections are closed, its sessions lost
-and its locks passed on; what it had not written by then is never written. Its
-name is free for a new key.
+		Use: "revoke NAME|ID", Short: "revoke a key permanently",
+		Long: `Revokes a key permanently. Within a second, the connections that use the key are
+closed, their sessions end and their locks are released. Writes that are still
+buffered on the client are discarded. You can reuse the name for a new key.
 
-node:NAME withdraws the keys of a node, whose machine or disk has left your
-hands. A node that is still part of the cluster takes --force: to the others
-it is then as if it had died. A master that the majority needs is refused.
+Use node:NAME to revoke the keys of a node, for example after its machine or
+disk was stolen or disposed of. If the node is still a member of the cluster,
+you must add --force. The other nodes then treat it as failed. You cannot revoke
+a master that is needed for quorum.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key revoke laptop
@@ -102,7 +108,7 @@ it is then as if it had died. A master that the majority needs is refused.
 			return g.admin(func(a *admin.Conn) error { return runKeyRevoke(c.Context(), g, a, names[0], force) })
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "also a node that is part of the cluster")
+	c.Flags().BoolVar(&force, "force", false, "revoke a node even if it is still a member of the cluster")
 	return c
 }
 
@@ -114,12 +120,12 @@ func runKeyRevoke(ctx context.Context, g *global, a *admin.Conn, name string, fo
 	if g.json {
 		return printJSON(g.Out, map[string]any{"name": r.Name, "revoked": r.IDs})
 	}
-	g.sayf("%s is revoked", r.Name)
+	g.sayf("revoked %s", r.Name)
 	for _, created := range r.Created {
-		g.sayf("it has made %s, which is still let in", created)
+		g.sayf("it was used to create %s, which is still valid", created)
 	}
 	if r.KnowsSecret {
-		g.sayf("its holder could know the secret, which is still let in: `ashlar trust retire-secret`")
+		g.sayf("its holder may know the cluster secret, which still grants access: run `ashlar trust retire-secret`")
 	}
 	return nil
 }

@@ -25,14 +25,18 @@ type keyOptions struct {
 func newKeyCreateCmd(g *global) *cobra.Command {
 	var o keyOptions
 	c := &cobra.Command{
-		Use: "create NAME", Short: "make a key, as a client file",
-		Long: `Writes NAME.toml: a client file with all that a machine needs to use the
-cluster. Its private key is made here, and is nowhere else. Copy it to that
-machine as /etc/ashlar/client.toml, mode 0600, or name it by --cluster.
+		Use: "create NAME", Short: "create a key and write it to a client file",
+		Long: `Creates a key and writes it to the client file NAME.toml. The file contains
+everything that a machine needs to use the cluster. The private key is generated
+locally and is stored only in this file. Copy the file to the client as
+/etc/ashlar/client.toml with mode 0600, or pass it with --cluster.
 
-Without options a key reads and writes all volumes and images, and does not
-administer. With --volume or --images it has only what those name.
-What it may do never changes: make another, and revoke this one.
+By default, a key can read and write all volumes and images, but cannot
+administer the cluster. With --volume or --images, it can use only the volumes
+and pools that you list.
+
+You cannot change the rights of a key. Create a new key and revoke the old one
+instead.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key create web --volume main --read-only --squash --from 10.0.0.0/8
@@ -46,14 +50,14 @@ What it may do never changes: make another, and revoke this one.
 		},
 	}
 	f := c.Flags()
-	f.StringSliceVar(&o.Volumes, "volume", nil, "a volume that it may use; repeat for more (default all)")
-	f.StringSliceVar(&o.Images, "images", nil, "a pool whose images it may use, but not make or remove; repeat for more")
-	f.BoolVar(&o.ReadOnly, "read-only", false, "it changes nothing")
-	f.BoolVar(&o.Squash, "squash", false, "its root is nobody, and the masters check modes")
-	f.StringSliceVar(&o.from, "from", nil, "an address or network that it may come from; repeat for more (default any)")
-	f.BoolVar(&o.Admin, "admin", false, "it may administer, and so do everything")
-	f.BoolVar(&o.Encrypt, "encrypt", false, "its data is encrypted on the wire, whatever the cluster's switch says")
-	f.StringVarP(&o.output, "output", "o", "", "file to write, - for standard output (default NAME.toml)")
+	f.StringSliceVar(&o.Volumes, "volume", nil, "restrict the key to this volume; may be repeated (default: all volumes)")
+	f.StringSliceVar(&o.Images, "images", nil, "allow the key to use, but not create or delete, the images of this pool; may be repeated")
+	f.BoolVar(&o.ReadOnly, "read-only", false, "allow only reads")
+	f.BoolVar(&o.Squash, "squash", false, "map root to nobody, like root_squash in NFS, and have the masters enforce file permissions")
+	f.StringSliceVar(&o.from, "from", nil, "accept the key only from this address or network; may be repeated (default: any address)")
+	f.BoolVar(&o.Admin, "admin", false, "allow everything, including administration")
+	f.BoolVar(&o.Encrypt, "encrypt", false, "always encrypt this client's data in transit, regardless of \"ashlar trust encrypt\"")
+	f.StringVarP(&o.output, "output", "o", "", "file to write, or - for standard output (default NAME.toml)")
 	g.completeFlag(c, "images", g.completeImagePools)
 	g.completeFlag(c, "volume", g.completeVolumeNames)
 	return c
@@ -62,13 +66,13 @@ What it may do never changes: make another, and revoke this one.
 // check refuses what is wrong whatever the cluster has, and fills in the address ranges.
 func (o *keyOptions) check(name string) error {
 	if !config.ValidName(name) {
-		return usagef("key %q: %s", name, config.NameRule)
+		return usagef("invalid key name %q: %s", name, config.NameRule)
 	}
 	if len(o.Images) > 0 && o.Squash {
-		return usagef("--images does not go with --squash: images are root's")
+		return usagef("--images cannot be combined with --squash, because images are owned by root")
 	}
 	if len(o.Volumes)+len(o.Images) > admin.KeyVolumesMax || len(o.from) > admin.KeyRangesMax {
-		return usagef("a key names at most %d volumes and %d address ranges", admin.KeyVolumesMax, admin.KeyRangesMax)
+		return usagef("too many restrictions: a key can list at most %d volumes and pools, and %d address ranges", admin.KeyVolumesMax, admin.KeyRangesMax)
 	}
 	for _, s := range o.from {
 		s = strings.TrimSpace(s)
@@ -77,7 +81,7 @@ func (o *keyOptions) check(name string) error {
 			p, err = a.Unmap().Prefix(a.Unmap().BitLen())
 		}
 		if err != nil || p.Addr().Is4In6() {
-			return usagef("--from %q: want an address, or a network such as 10.0.0.0/8", s)
+			return usagef("invalid --from %q: must be an IP address, or a network such as 10.0.0.0/8", s)
 		}
 		o.From = append(o.From, p.Masked())
 	}
@@ -89,7 +93,7 @@ func runKeyCreate(ctx context.Context, g *global, a *admin.Conn, name string, o 
 	if file != "-" { // first: a key that cannot be written is not made
 		f, ferr := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if errors.Is(ferr, fs.ErrExist) {
-			return hintf(ferr, "remove it, or name another file by --output")
+			return hintf(ferr, "remove the existing file, or choose another file with --output")
 		}
 		if ferr != nil {
 			return ferr
@@ -112,12 +116,12 @@ func runKeyCreate(ctx context.Context, g *global, a *admin.Conn, name string, o 
 		return err
 	}
 	if err := config.WriteFile(file, text, 0o600); err != nil {
-		return hintf(err, "`ashlar key revoke %s` frees the name for another try", name)
+		return hintf(err, "the key was created but not saved: run `ashlar key revoke %s`, then create it again", name)
 	}
 	if g.json {
 		return printJSON(g.Out, map[string]string{"name": name, "id": info.ID, "file": file})
 	}
-	g.sayf("key %s may %s\nwritten: %s\nnext: copy it to its machine as %s, mode 0600", name, keyRights(&info), file, config.DefaultClientFile)
+	g.sayf("key %s may %s\nwritten: %s\nnext: copy the file to the client as %s, with mode 0600", name, keyRights(&info), file, config.DefaultClientFile)
 	return nil
 }
 

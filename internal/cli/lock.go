@@ -16,10 +16,11 @@ import (
 )
 
 func newLockCmd(g *global) *cobra.Command {
-	return newNoun("lock", "hold named locks, and see who holds or waits for which lock",
-		`Locks by name are for programs on different machines that must not do something
-at the same time. A lock is held in one of six modes, which exclude each other
-as those of the classic distributed lock managers do:
+	return newNoun("lock", "use cluster-wide named locks, and list all locks",
+		`Named locks let programs on different machines exclude each other, for example
+so that a job runs on only one machine at a time. A lock is held in one of the
+six modes of a classic distributed lock manager (DLM). In this table, + means
+that two clients can hold the two modes at the same time:
 
         NL  CR  CW  PR  PW  EX       NL  null: interest only
     NL   +   +   +   +   +   +       CR  concurrent read
@@ -29,10 +30,12 @@ as those of the classic distributed lock managers do:
     PW   +   +   -   -   -   -       EX  exclusive
     EX   +   -   -   -   -   -
 
-It survives the death of any master. It is given up with its process, or when
-that can not reach the masters for the dead threshold (3.5 s).
+A lock survives the failure of any master. It is released when its process
+exits, or when the process cannot reach the masters for the time set by
+timing.dead (3.5 s by default).
 
-Files are locked through a mount, with flock(2) and fcntl(2).`,
+To lock files, use flock(2) or fcntl(2) on a mount. "ashlar lock list" also
+shows those locks.`,
 		`  ashlar lock run backup -- /usr/local/bin/backup
   ashlar lock list`,
 		newLockRunCmd(g), newLockHoldCmd(g), newLockListCmd(g), newLockCTDBCmd(g))
@@ -45,8 +48,8 @@ type lockOptions struct {
 }
 
 func (o *lockOptions) addFlags(g *global, c *cobra.Command) {
-	c.Flags().StringVar(&o.mode, "mode", "EX", "NL, CR, CW, PR, PW or EX")
-	c.Flags().StringVar(&o.timeout, "timeout", "", "how long to wait for the lock, such as 30s; 0 does not wait (default: as long as it takes)")
+	c.Flags().StringVar(&o.mode, "mode", "EX", "lock mode: NL, CR, CW, PR, PW or EX (see \"ashlar lock --help\")")
+	c.Flags().StringVar(&o.timeout, "timeout", "", "how long to wait for the lock, such as 30s, before exiting with status 4; 0 does not wait (default: no limit)")
 	g.completeFlag(c, "mode", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		var out []string
 		for m := client.NL; m <= client.EX; m++ {
@@ -60,14 +63,14 @@ func (o *lockOptions) addFlags(g *global, c *cobra.Command) {
 func (o *lockOptions) parse() (client.LockMode, time.Duration, error) {
 	mode, ok := ashlar.ParseLockMode(strings.ToUpper(o.mode))
 	if !ok {
-		return 0, 0, usagef("--mode %q: want NL, CR, CW, PR, PW or EX", o.mode)
+		return 0, 0, usagef("invalid --mode %q: must be NL, CR, CW, PR, PW or EX", o.mode)
 	}
 	if o.timeout == "" {
 		return mode, -1, nil
 	}
 	d, err := time.ParseDuration(o.timeout)
 	if err != nil || d < 0 {
-		return 0, 0, usagef("--timeout %q: want a time such as 30s, or 0", o.timeout)
+		return 0, 0, usagef("invalid --timeout %q: must be a duration such as 30s, or 0", o.timeout)
 	}
 	return mode, d, nil
 }
@@ -95,7 +98,7 @@ func (o *lockOptions) acquire(ctx context.Context, c *client.Client, name string
 	}
 	switch {
 	case ctx.Err() != nil && l == nil:
-		return nil, exitError{exitFailed, fmt.Errorf("lock %s: interrupted before it was granted", name)}
+		return nil, exitError{exitFailed, fmt.Errorf("cannot acquire lock %s: interrupted while waiting", name)}
 	case err != nil || l != nil:
 		return l, err
 	}
@@ -113,7 +116,7 @@ func heldByOthers(ctx context.Context, c *client.Client, name string) error {
 	}
 	var held, waits []string
 	for _, s := range all {
-		switch who := fmt.Sprintf("%s in %v", s.Client, s.Mode); {
+		switch who := fmt.Sprintf("%s in mode %v", s.Client, s.Mode); {
 		case s.Name != name:
 		case s.Waiting:
 			waits = append(waits, who)
@@ -126,13 +129,13 @@ func heldByOthers(ctx context.Context, c *client.Client, name string) error {
 		why = append(why, "held by "+strings.Join(held, ", "))
 	}
 	if len(waits) > 0 {
-		why = append(why, "waited for by "+strings.Join(waits, ", "))
+		why = append(why, "already requested by "+strings.Join(waits, ", "))
 	}
 	if len(why) == 0 {
-		why = append(why, "held by another until just now")
+		why = append(why, "another client held it until just now")
 	}
-	return hintf(exitError{exitUnavailable, fmt.Errorf("lock %s: %s", name, strings.Join(why, "; "))},
-		"`ashlar lock list %s` shows who holds it and who waits; give it longer with --timeout", name)
+	return hintf(exitError{exitUnavailable, fmt.Errorf("cannot acquire lock %s: %s", name, strings.Join(why, "; "))},
+		"wait longer with --timeout, or run `ashlar lock list %s` to see the holders and waiters", name)
 }
 
 // completeLocks offers the locks there are, or one by name before a command.
@@ -159,14 +162,16 @@ func (g *global) completeLocks(names bool) func(*cobra.Command, []string, string
 
 func newLockListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [NAME | VOLUME:PATH]...", Short: "list locks, their owners and who waits",
-		Long: `Lists every lock that is held and everybody who waits for one: named locks, and
-locks of files with class (posix, ofd, flock), type and range of bytes. With
-names or paths, only those are shown.
+		Use: "list [NAME | VOLUME:PATH]...", Short: "list locks with their holders and waiters",
+		Long: `Lists all locks that are held, and all clients that wait for a lock. The list
+includes named locks and file locks. For a file lock, it shows the kind (posix,
+ofd or flock), the mode and the byte range. Give lock names or paths to list
+only those locks.
 
-The kernel does not tell a mount whether a range was locked by a process or
-through an open file description: both are shown as posix, those of programs
-that use the Go SDK as ofd. In JSON a value block is base64.
+The kernel does not tell a mount whether a byte-range lock is a POSIX lock or an
+open file description (OFD) lock, so both appear as posix. Byte-range locks
+taken through the Go SDK appear as ofd. In JSON output, the value block of a
+named lock is encoded in base64.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar lock list
@@ -250,7 +255,7 @@ func runLockList(ctx context.Context, g *global, only []string) error {
 		}
 	}
 	if len(only) > 0 && len(entries) == 0 {
-		return hintf(ashlar.E("lock", ashlar.NotExist, strings.Join(only, ", "), nil), "nobody holds it; `ashlar lock list` shows all locks")
+		return hintf(ashlar.E("lock", ashlar.NotExist, strings.Join(only, ", "), nil), "no client holds or waits for this lock; run `ashlar lock list` to see all locks")
 	}
 	entries = besideEachOther(entries)
 	if g.json {
@@ -280,7 +285,7 @@ func besideEachOther(entries []lockEntry) []lockEntry {
 
 func printLocks(g *global, entries []lockEntry) {
 	if len(entries) == 0 {
-		g.sayf("nothing is locked")
+		g.sayf("no locks are held")
 		return
 	}
 	t := table.New("lock", "kind", "mode", "bytes", "state", "by", "session", "pid", "since", "value")

@@ -11,16 +11,18 @@ import (
 
 func newLockCTDBCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "ctdb NAME", Short: "be CTDB's helper for its cluster lock",
-		Long: `Takes a named lock for ctdbd and holds it until it is told to end, ctdbd is gone,
-or the lock is lost: a mutex helper, as ctdb(7) calls it. In ctdb.conf:
+		Use: "ctdb NAME", Short: "act as the cluster lock helper for CTDB",
+		Long: `Holds a named lock on behalf of ctdbd, as the mutex helper that ctdb(7)
+describes. CTDB then needs no lock file and no mount. The command holds the lock
+until it is told to stop, ctdbd exits, or the lock is lost. Configure it in
+ctdb.conf:
 
   [cluster]
       cluster lock = !/usr/bin/ashlar lock ctdb samba
 
-It prints 0 when the lock is held, 1 when somebody else holds it, 3 when that can
-not be told; ctdbd does not look at the exit status. No file and no mount is
-needed.
+The command prints 0 if it acquired the lock, 1 if another process holds the
+lock, and 3 if it cannot determine the state of the lock. ctdbd ignores the exit
+status.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock ctdb samba

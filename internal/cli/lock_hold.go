@@ -15,24 +15,29 @@ import (
 func newLockHoldCmd(g *global) *cobra.Command {
 	var o lockOptions
 	c := &cobra.Command{
-		Use: "hold NAME", Short: "hold a named lock for a script, and convert it on demand",
-		Long: `Acquires a lock and holds it until standard input ends, or it is interrupted.
-Meanwhile it takes commands from standard input, a line each:
+		Use: "hold NAME", Short: "hold a named lock under the control of a script",
+		Long: `Acquires a named lock, and holds it until standard input ends or the command is
+interrupted. A script controls the lock by writing these commands to standard
+input, one per line:
 
-  convert MODE          wait until the lock can be had in another mode; one
-                        conversion after the other
-  convert MODE VALUE    to one that is no stronger, from PW or EX: write the
-                        value block (64 bytes) with it
-  release               give it up and end; a conversion that waits is refused
+  convert MODE          Change the lock to MODE, and wait if necessary.
+                        Conversions run one at a time.
+  convert MODE VALUE    Also store VALUE (up to 64 bytes) in the lock's value
+                        block. The current mode must be PW or EX, and MODE
+                        must not be stronger.
+  release               Release the lock and exit. A waiting conversion is
+                        refused.
 
-and prints a line for what happens:
+The command prints one line for each event:
 
-  held MODE VALUE       after acquiring and converting; VALUE is quoted, with
-                        "invalid" after it if a writer of it was lost
-  waits MODE            a conversion waits for others
-  wanted MODE           somebody waits for that mode, and this lock is in the way
-  refused WHY           a conversion that can not be
-  lost                  the lock may be another's soon: stop using what it guards
+  held MODE VALUE       The lock was acquired or converted. VALUE is quoted.
+                        "invalid" follows it if a client failed while it was
+                        allowed to change the value.
+  waits MODE            A conversion is waiting for other holders.
+  wanted MODE           This lock blocks another client that requests MODE.
+  refused WHY           A conversion is not possible, for the reason WHY.
+  lost                  The lock was lost, and another client may get it soon.
+                        Stop using the resource that it protects.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock hold config --mode PR

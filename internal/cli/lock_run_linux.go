@@ -20,23 +20,29 @@ func newLockRunCmd(g *global) *cobra.Command {
 	var o lockRunOptions
 	c := &cobra.Command{
 		Use: "run NAME [flags] -- COMMAND [ARG]...", Short: "run a command while holding a named lock",
-		Long: `Waits for the lock, runs the command, and gives the lock up when it ends. The
-exit status is the command's, 128 and the signal's number if one ended it, 127
-if there is no such command, 126 if it can not be run. The command finds the
-lock's name in ASHLAR_LOCK. Signals that would end ashlar are passed on to it.
+		Long: `Waits for the lock NAME, runs COMMAND, and releases the lock when COMMAND exits.
+COMMAND gets the lock's name in the environment variable ASHLAR_LOCK. Signals
+that would terminate ashlar are forwarded to COMMAND.
 
-When no master has renewed the lock for the time of a lease (3 s), others may be
-given it half a second later at the earliest: the command gets SIGTERM, after
---grace SIGKILL, and the exit status is 7. If ashlar is killed, so is the
-command. What it has started is sent the same signals, except on a terminal,
-where they go to the command alone.
+ashlar exits with the status of COMMAND. The status is 128 plus the signal
+number if a signal ended COMMAND, 127 if COMMAND was not found, and 126 if it
+could not be executed.
+
+The lock is lost if no master renews it within timing.lease (3 s by default).
+With the default timing, another client can get the lock half a second later at
+the earliest. ashlar therefore sends SIGTERM to COMMAND, sends SIGKILL after
+--grace, and exits with status 7. If ashlar itself is killed, COMMAND is killed
+too.
+
+Child processes of COMMAND receive the same signals. On a terminal, only COMMAND
+itself receives them.
 
 ` + exits(exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc
   ashlar lock run report --mode PR --timeout 0 -- make report`,
 		Args: func(c *cobra.Command, a []string) error {
 			if at := c.ArgsLenAtDash(); at != 1 || len(a) < 2 {
-				return usagef("usage: %s", c.UseLine())
+				return usagef("give one lock name, then --, then the command; usage: %s", c.UseLine())
 			}
 			return nil
 		},
@@ -44,7 +50,7 @@ where they go to the command alone.
 		RunE:              func(c *cobra.Command, a []string) error { return runLockRun(c.Context(), g, o, a[0], a[1:]) },
 	}
 	o.addFlags(g, c)
-	c.Flags().DurationVar(&o.grace, "grace", 400*time.Millisecond, "from SIGTERM to SIGKILL when the lock is lost")
+	c.Flags().DurationVar(&o.grace, "grace", 400*time.Millisecond, "time between SIGTERM and SIGKILL if the lock is lost")
 	return c
 }
 

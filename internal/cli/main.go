@@ -89,12 +89,15 @@ func singleDashJSON(args []string) []string {
 func newRootCmd(g *global) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "ashlar",
-		Short: "highly available files on ordinary machines",
-		Long: `Ashlar turns a few Linux machines into one highly available store.
+		Short: "highly available file and block storage on ordinary Linux machines",
+		Long: `Ashlar turns a few Linux machines into highly available storage for files and
+block devices. Clients use it through a FUSE mount, NFS, SMB, iSCSI, NBD or the
+Go SDK.
 
-A cluster is named by --cluster: a client file that "ashlar dev up", "ashlar
-install" or "ashlar key create" wrote, or master addresses host:port,host:port.
-Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
+Choose the cluster with --cluster. The value is either a client file, or a list
+of master addresses such as host:port,host:port. "ashlar install", "ashlar key
+create" and "ashlar dev up" write client files. Without --cluster, Ashlar uses
+the environment variable ASHLAR_CLUSTER, and then /etc/ashlar/client.toml.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable, exitAtRisk, exitDamaged, exitLockLost),
 		Example: `  ashlar dev up --dir ./try --mount ./try/mnt
@@ -114,8 +117,8 @@ Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 		}
 		return usagef("%v; see `%s --help`", err, c.CommandPath())
 	})
-	root.PersistentFlags().StringVar(&g.cluster, "cluster", "", "client file, or master addresses host:port,host:port")
-	root.PersistentFlags().BoolVar(&g.json, "json", false, "print JSON (-json does too)")
+	root.PersistentFlags().StringVar(&g.cluster, "cluster", "", "cluster to use: a client file, or master addresses as host:port,host:port")
+	root.PersistentFlags().BoolVar(&g.json, "json", false, "print the output as JSON (-json also works)")
 	root.AddCommand(
 		newServeCmd(g), newMountCmd(g), newDevCmd(g), newInstallCmd(g),
 		newStatusCmd(g), newTopCmd(g), newMonitoringCmd(g), newAlertCmd(g), newWhyCmd(g), newEventsCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
@@ -132,7 +135,7 @@ Without it, ASHLAR_CLUSTER is used, then /etc/ashlar/client.toml.
 func args(minArgs, maxArgs int) cobra.PositionalArgs {
 	return func(c *cobra.Command, a []string) error {
 		if len(a) < minArgs || maxArgs >= 0 && len(a) > maxArgs {
-			return usagef("%d arguments; usage: %s", len(a), c.UseLine())
+			return usagef("wrong number of arguments (%d); usage: %s", len(a), c.UseLine())
 		}
 		return nil
 	}

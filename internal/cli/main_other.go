@@ -27,11 +27,11 @@ func newSMBLeaveCmd(*global) *cobra.Command { return needsLinux("leave") }
 // needsLinux returns a command that fails with any arguments and says why.
 func needsLinux(name string) *cobra.Command {
 	return &cobra.Command{
-		Use: name, Short: "(needs Linux)",
+		Use: name, Short: "(available only on Linux)",
 		DisableFlagParsing: true,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return cmderr.Hintf(cmderr.Usagef("`%s` needs Linux, and this is %s", c.CommandPath(), runtime.GOOS),
-				"run it on a Linux machine; the administrative commands and `ashlar fs` work here")
+			return cmderr.Hintf(cmderr.Usagef("`%s` is available only on Linux, not on %s", c.CommandPath(), runtime.GOOS),
+				"run it on a Linux machine; the administrative commands and `ashlar fs` also work on this system")
 		},
 	}
 }

@@ -12,8 +12,9 @@ import (
 func newManCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use:   "man DIR",
-		Short: "write the manual pages",
-		Long: `Writes a manual page for every command, made from its help, into DIR.
+		Short: "generate the man pages",
+		Long: `Writes a man page for every command into the directory DIR. The pages have the
+same text as the built-in help.
 
 ` + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar man ./man

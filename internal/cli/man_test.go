@@ -17,7 +17,7 @@ func TestManualPagesKeepLists(t *testing.T) {
 		t.Fatalf("ashlar man ends with %d", code)
 	}
 	for page, want := range map[string]string{
-		"ashlar-mount.1":  ".EX\nro, rw            read-only or not\nhard, soft ",
+		"ashlar-mount.1":  ".EX\nro, rw\n    Mount the volume read-only, or read-write (default).\nhard, soft\n",
 		"ashlar-tgtadm.1": "\n--lld iscsi --mode target --op delete [--force] --tid ID\n    delete ",
 		"ashlar.1":        `"Dec 2025"`,
 	} {

@@ -14,65 +14,38 @@ func newMountCmd(g *global) *cobra.Command {
 	var o mount.Options
 	c := &cobra.Command{
 		Use:   "mount CLUSTER:VOLUME DIR",
-		Short: "mount a volume",
-		Long: `Mounts a volume at a directory. CLUSTER is a client file or a list of master
-addresses; without it (":VOLUME", or "VOLUME") the usual cluster is meant. The
-command returns when the volume is mounted, and a process in the background
-serves it until it is unmounted (umount DIR) or gets SIGTERM or SIGINT: then it
-unmounts, syncs and ends; a second signal ends it at once.
+		Short: "mount a volume with FUSE",
+		Long: `Mounts a volume on the directory DIR. CLUSTER is a client file or a list of
+master addresses. If you write only VOLUME or :VOLUME, the default cluster is
+used (see "ashlar --help").
 
-A mount waits for a cluster that is away for as long as it takes; with soft,
-requests fail after the time-out (ETIMEDOUT, or EIO for buffered data). df tells
-what it told last.
+The command returns when the volume is mounted, and a background process then
+serves the mount. To stop it, run "umount DIR", or send it SIGTERM or SIGINT.
+After a signal, the process unmounts the volume, syncs buffered data and exits.
+A second signal ends it immediately.
 
-After umount DIR the process continues until everything that was written is on stable
-storage. Killing it before then may lose data that was not synced. umount -c DIR
-waits for the end of the process, as systemd does when it unmounts, and umount DIR of what
-was mounted with _netdev. If programs wait for the cluster, umount says that the mount is
-busy; umount -f DIR gives up what they wait for: they get an error, and what they had not
-closed or synced is lost. Then umount DIR takes the mount away.
+While the cluster is unreachable, requests wait indefinitely and df shows the
+last known values. With the option soft, requests fail after a timeout instead.
+The error is ETIMEDOUT, or EIO for buffered writes.
 
-As mount.ashlar in /sbin it serves mount -t ashlar and fstab, as mount.fuse.ashlar
-mount -o remount, and as umount.fuse.ashlar it has umount wait:
+After "umount DIR", the process keeps running until all written data is on
+stable storage. If you kill it earlier, you can lose data that was not synced.
+To wait until the process exits, use "umount -c DIR", as systemd does. A plain
+"umount DIR" also waits if the volume was mounted with _netdev.
+
+If programs are blocked waiting for the cluster, umount reports that the mount
+is busy. Run "umount -f DIR" to abort their requests, and then "umount DIR". The
+programs get an error, and data that they had not closed or synced is lost.
+
+Three links to ashlar in /sbin integrate it with mount(8). mount.ashlar handles
+"mount -t ashlar" and /etc/fstab, mount.fuse.ashlar handles "mount -o remount",
+and umount.fuse.ashlar makes umount wait. When it is called through these links,
+ashlar exits like mount(8): 1 for invalid usage and 32 for a failure. An entry
+in /etc/fstab looks like this:
 
   /etc/ashlar/client.toml:main  /srv/main  ashlar  _netdev  0 0
 
-Then its exit statuses are those of mount(8): 1 for wrong usage, 32 if it failed.
-
-Options for -o, separated by commas:
-
-  ro, rw            read-only or not
-  hard, soft        wait for ever, or give up
-  timeout=SECONDS   of soft; default 30
-  attr_timeout=S    the longest that the kernel keeps attributes, and
-  entry_timeout=S   names, without asking this process; they are right for as
-                    long as it does, so there is no need to change this
-  allow_other       other users may enter (default); noallow_other: they may not
-  fsname=TEXT       what df shows; default CLUSTER:VOLUME
-  log=FILE          where to log; default the system log
-  pprof=ADDRESS     serve profiles on a loopback address
-  relatime, noatime, strictatime, nodiratime
-                    which reads change access times: the first after a change or
-                    in a day (default), none, all, or none of directories
-  sync, dirsync     what changes a name or attributes is durable when it returns;
-                    otherwise 50 ms later, or after an fsync
-  closesync         what was written to a file is durable when close returns
-  namesync          as dirsync, but with closesync the attributes that a program
-                    gives a file that it makes are durable when it closes that
-  nodev, nosuid, noexec, nosymfollow
-                    device files, setuid programs and file capabilities, programs,
-                    or symbolic links have no effect. nodev and nosuid always hold
-                    if it is not root who mounts
-  denylinks=FILE    refuse symbolic links whose names match a line of FILE, which
-                    holds shell patterns and may change; SMB gateways use this
-  nofail            a cluster or volume that is not there is no failure
-  remount           change the options ro to nosymfollow of a mount, but for sync
-                    and dirsync of names; what else is given stays as it was
-
-Others of mount(8) and ext4(5) are taken and have no effect, such as defaults, user,
-x-systemd.automount, acl, discard, data=ordered.
-
-` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+` + mountOptionsHelp() + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar mount ./try/client.toml:main /mnt
   mount -t ashlar -o soft,timeout=10 10.0.0.1:9500,10.0.0.2:9500:main /mnt`,
 		Args: args(2, 2),
@@ -83,15 +56,15 @@ x-systemd.automount, acl, discard, data=ordered.
 	}
 	f := c.Flags()
 	f.BoolVarP(&o.Foreground, "foreground", "f", false, "stay in the foreground and log to standard error")
-	f.StringArrayVarP(&o.List, "options", "o", nil, "`strings` of options as mount(8) takes them, see above")
-	f.BoolVar(&o.Soft, "soft", false, "give up requests after --timeout")
-	f.DurationVar(&o.Timeout, "timeout", mount.DefaultTimeout, "how long a request of a soft mount may take")
-	f.DurationVar(&o.ConnectTimeout, "connect-timeout", mount.DefaultConnectTimeout, "how long to try to reach the cluster")
-	f.StringVar(&o.Pprof, "pprof", "", "serve profiles on this loopback address")
-	f.StringVar(&o.LogFile, "log", "", "file to log to")
-	f.BoolVar(&o.ReadOnly, "read-only", false, "refuse changes")
-	f.BoolVar(&o.Fake, "fake", false, "check the options, mount nothing")
-	f.BoolVar(&o.Sloppy, "sloppy", false, "ignore unknown options")
+	f.StringArrayVarP(&o.List, "options", "o", nil, "mount options, as comma-separated `strings` (see above)")
+	f.BoolVar(&o.Soft, "soft", false, "fail requests after --timeout instead of waiting indefinitely")
+	f.DurationVar(&o.Timeout, "timeout", mount.DefaultTimeout, "time after which a request fails on a soft mount")
+	f.DurationVar(&o.ConnectTimeout, "connect-timeout", mount.DefaultConnectTimeout, "time to keep trying to reach the cluster when mounting")
+	f.StringVar(&o.Pprof, "pprof", "", "serve Go profiling data on this loopback address")
+	f.StringVar(&o.LogFile, "log", "", "write the log to this file instead of the system log")
+	f.BoolVar(&o.ReadOnly, "read-only", false, "mount the volume read-only")
+	f.BoolVar(&o.Fake, "fake", false, "check the options without mounting")
+	f.BoolVar(&o.Sloppy, "sloppy", false, "ignore unknown mount options")
 	return c
 }
 
@@ -154,11 +127,11 @@ func locateOnMount(arg, usage string) (cluster, remote string, err error) {
 		return "", "", err
 	}
 	if !ok {
-		return "", "", usagef("%q is on no mounted Ashlar volume; %s", arg, usage)
+		return "", "", usagef("%q is not on a mounted Ashlar volume; %s", arg, usage)
 	}
 	cluster, volume, err := mount.SplitDevice(source)
 	if err != nil {
-		return "", "", usagef("%q is on a mount that does not name its volume (%q, by -o fsname); write VOLUME:/PATH", arg, source)
+		return "", "", usagef("cannot determine the volume of %q, because its mount was renamed to %q with -o fsname; write the path as VOLUME:/PATH", arg, source)
 	}
 	return cluster, volume + ":" + inside, nil
 }

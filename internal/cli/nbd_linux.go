@@ -31,8 +31,9 @@ const nbdPort = "10809"
 const lostOwnerWait = 6 * time.Second
 
 func newNBDCmd(g *global) *cobra.Command {
-	return newNoun("nbd", "serve images to qemu and other NBD clients",
-		"Images as network block devices: for qemu, nbd-client, nbdcopy and nbdkit.",
+	return newNoun("nbd", "serve images to QEMU and other NBD clients",
+		`Serves images over the Network Block Device (NBD) protocol, to clients such as
+QEMU, nbd-client, nbdcopy and nbdkit.`,
 		"  ashlar nbd serve vms/web\n  ashlar nbd serve vms/web@monday --socket /run/monday.sock", newNBDServeCmd(g))
 }
 
@@ -46,21 +47,24 @@ type nbdOptions struct {
 func newNBDServeCmd(g *global) *cobra.Command {
 	var o nbdOptions
 	c := &cobra.Command{
-		Use: "serve IMAGE...", Short: "serve images until interrupted",
-		Long: `Serves images, snapshots (POOL/IMAGE@SNAPSHOT) and files (VOLUME:/path) under
-their names to clients that speak NBD, until it is interrupted. A client that
-names none gets the only one there is. It prints a line for each once it is
-ready, with the address that qemu and libnbd understand.
+		Use: "serve IMAGE...", Short: "run an NBD server in the foreground",
+		Long: `Serves images, snapshots (POOL/IMAGE@SNAPSHOT) and files (VOLUME:/path) over NBD
+until you interrupt the command. Each is exported under its own name. If you
+serve only one, clients can omit the name. When the server is ready, it prints a
+URI for each export, which QEMU and libnbd accept.
 
-An image is opened when its first client comes and given up after its last: in
-between nobody else can write to it. With --read-only it is read beside its
-owner. Clients that can connect again lose nothing when this command is
-stopped and started.
+The server opens an image when the first client connects, and closes it when the
+last client disconnects. During that time, no other process can write to the
+image. With --read-only, you can serve an image while another process writes to
+it. Clients that reconnect automatically lose no data when you restart the
+server.
 
-Whoever reaches the address may read and write the images. By default that is
-every user of this machine; with --socket it is you alone. For a network give the
-server a certificate, and the clients' authority to let in only those who have
-one, too. TLS is then required unless --tls-optional is given.
+Anyone who can connect can read and write the images. By default, that includes
+every user of this machine. With --socket, only your own user can connect.
+
+To serve over a network, give the server a certificate with --tls-cert. TLS is
+then required, unless you add --tls-optional. To authenticate clients, also give
+the certificate of their certificate authority (CA) with --tls-clients.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar nbd serve vms/web --socket /run/web.sock
@@ -73,13 +77,13 @@ one, too. TLS is then required unless --tls-optional is given.
 		RunE: func(c *cobra.Command, a []string) error { return runNBDServe(c.Context(), g, o, a) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.listen, "listen", "", "TCP address (default 127.0.0.1:"+nbdPort+" without --socket)")
-	f.StringVar(&o.socket, "socket", "", "path of a Unix socket, for this user only")
-	f.BoolVar(&o.readOnly, "read-only", false, "refuse writes, and share the images with who writes to them")
-	f.StringVar(&o.cert, "tls-cert", "", "file with the server's certificate")
-	f.StringVar(&o.key, "tls-key", "", "file with its key (default the same file)")
-	f.StringVar(&o.clients, "tls-clients", "", "file with the authority that clients need a certificate of")
-	f.BoolVar(&o.tlsOptional, "tls-optional", false, "let clients in that do not ask for TLS")
+	f.StringVar(&o.listen, "listen", "", "TCP address to listen on (default 127.0.0.1:"+nbdPort+", unless you give --socket)")
+	f.StringVar(&o.socket, "socket", "", "listen on a Unix socket at this path, which only your user can access")
+	f.BoolVar(&o.readOnly, "read-only", false, "reject writes, and allow another process to write to the images")
+	f.StringVar(&o.cert, "tls-cert", "", "PEM file with the server's certificate")
+	f.StringVar(&o.key, "tls-key", "", "PEM file with the server's private key (default: the --tls-cert file)")
+	f.StringVar(&o.clients, "tls-clients", "", "PEM file with a CA certificate; clients must present a certificate from this CA")
+	f.BoolVar(&o.tlsOptional, "tls-optional", false, "also accept clients that do not use TLS")
 	return c
 }
 
@@ -87,7 +91,7 @@ one, too. TLS is then required unless --tls-optional is given.
 func (o *nbdOptions) tls(g *global) (*tls.Config, error) {
 	if o.cert == "" {
 		if o.key != "" || o.clients != "" || o.tlsOptional {
-			return nil, usagef("TLS needs a certificate: --tls-cert")
+			return nil, usagef("--tls-key, --tls-clients and --tls-optional require --tls-cert")
 		}
 		return nil, nil
 	}
@@ -97,22 +101,22 @@ func (o *nbdOptions) tls(g *global) (*tls.Config, error) {
 	g.warnOfReaders(o.key)
 	cert, err := tls.LoadX509KeyPair(o.cert, o.key)
 	if err != nil {
-		return nil, usagef("--tls-cert: %v", err)
+		return nil, usagef("cannot load the certificate and key for --tls-cert: %v", err)
 	}
 	c := &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}
 	if o.clients == "" {
 		return c, nil
 	}
 	if o.tlsOptional {
-		return nil, usagef("--tls-clients is worth nothing with --tls-optional")
+		return nil, usagef("--tls-clients cannot be combined with --tls-optional, because clients could skip authentication")
 	}
 	ca, err := os.ReadFile(o.clients)
 	if err != nil {
-		return nil, usagef("--tls-clients: %v", err)
+		return nil, usagef("cannot read the --tls-clients file: %v", err)
 	}
 	c.ClientCAs, c.ClientAuth = x509.NewCertPool(), tls.RequireAndVerifyClientCert
 	if !c.ClientCAs.AppendCertsFromPEM(ca) {
-		return nil, usagef("--tls-clients: no certificate in %s", o.clients)
+		return nil, usagef("invalid --tls-clients: %s contains no PEM certificate", o.clients)
 	}
 	return c, nil
 }
@@ -152,8 +156,8 @@ func (o *nbdOptions) reached() string {
 	if o.readOnly {
 		what = "read"
 	}
-	return fmt.Sprintf("whoever reaches %s, and so every user of this machine, may %s what is served;\n"+
-		"  next: --socket PATH lets in you alone, --tls-clients FILE those with a certificate", o.listen, what)
+	return fmt.Sprintf("anyone who can connect to %s, including every user of this machine, can %s the images\n"+
+		"  next: use --socket PATH to allow only your user, or --tls-clients FILE to require a client certificate", o.listen, what)
 }
 
 func runNBDServe(ctx context.Context, g *global, o nbdOptions, names []string) error {

@@ -11,8 +11,8 @@ func TestServingToEverybodyIsSaid(t *testing.T) {
 		o    nbdOptions
 		want string
 	}{
-		{nbdOptions{listen: "127.0.0.1:10809"}, "every user of this machine, may read and write what"},
-		{nbdOptions{listen: "127.0.0.1:10809", readOnly: true}, "may read what"},
+		{nbdOptions{listen: "127.0.0.1:10809"}, "every user of this machine, can read and write the images"},
+		{nbdOptions{listen: "127.0.0.1:10809", readOnly: true}, "can read the images"},
 		{nbdOptions{listen: ":10809", cert: "srv.pem"}, "--socket PATH"},
 		{nbdOptions{listen: ":10809", cert: "srv.pem", clients: "ca.pem"}, ""},
 		{nbdOptions{socket: "/run/web.sock"}, ""},

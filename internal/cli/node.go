@@ -17,10 +17,14 @@ import (
 )
 
 func newNodeCmd(g *global) *cobra.Command {
-	return newNoun("node", "look after nodes: masters and chunkservers",
-		`A node is one process of Ashlar on one machine: a master, a chunkserver, a
-gateway, or several of them. Chunkservers and gateways join by being started; a master is
-added here first.`,
+	return newNoun("node", "add, drain and remove nodes",
+		`Manages the nodes of the cluster. A node is one Ashlar process on one machine.
+It has one or more roles: a master stores metadata, a chunkserver stores data,
+and a gateway serves protocols such as iSCSI, NFS and SMB.
+
+To add a node, create a token with "ashlar node token", and run "ashlar install
+--join" on the new machine. A chunkserver or gateway joins when you start it.
+For a master, run "ashlar node add" before you start it.`,
 		`  ashlar node list
   ashlar node drain n3 --wait`,
 		newNodeListCmd(g), newNodeInfoCmd(g), newNodeTokenCmd(g), newNodeJoinCmd(g), newNodeAddCmd(g), newNodeRemoveCmd(g), newNodeDrainCmd(g), newNodeUndrainCmd(g))
@@ -29,7 +33,11 @@ added here first.`,
 func newNodeListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the nodes",
-		Long: "Lists every node with its roles and whether it is up.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Long: `Lists every node with its address, roles, state, rack and number of disks. For a
+chunkserver that is not responding, SILENT shows the time since its last
+contact.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node list
   ashlar node list -json`,
 		Args: args(0, 0),
@@ -124,8 +132,8 @@ func printNodes(g *global, all []admin.Node) {
 
 func newNodeInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "info NODE", Short: "show one node",
-		Long: "Shows a node with its disks.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "info NODE", Short: "show a node and its disks",
+		Long: "Shows the address, roles and state of a node, and lists its disks.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node info n1
   ashlar node info n1 -json`,
 		Args: args(1, 1),
@@ -155,12 +163,14 @@ type nodeAddOptions struct {
 func newNodeAddCmd(g *global) *cobra.Command {
 	var o nodeAddOptions
 	c := &cobra.Command{
-		Use: "add NAME HOST:PORT", Short: "add a master to the consensus group",
-		Long: `Adds a master, online: the group agrees to it, and the new master, started
-with an empty data directory and this name, catches up and then votes. Keep
-the number of masters odd: 1, 3 or 5.
+		Use: "add NAME HOST:PORT", Short: "add a master to the cluster",
+		Long: `Adds a master to the running cluster. After this command, start the new node
+with the same NAME and an empty data directory. It copies the metadata from the
+other masters, and then becomes a voting member. Keep the number of masters odd:
+1, 3 or 5.
 
-A node that is only a chunkserver needs no adding: start it.
+You do not need this command for a chunkserver or gateway, which joins when you
+start it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node add n4 10.0.0.4:9500
@@ -168,7 +178,7 @@ A node that is only a chunkserver needs no adding: start it.
 		Args: args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error { return runNodeAdd(c.Context(), g, o, a[0], a[1]) },
 	}
-	c.Flags().BoolVar(&o.learner, "learner", false, "keep a copy of the log but do not vote")
+	c.Flags().BoolVar(&o.learner, "learner", false, "add a non-voting master, which only replicates the metadata")
 	return c
 }
 
@@ -180,18 +190,21 @@ func runNodeAdd(ctx context.Context, g *global, o nodeAddOptions, name, addr str
 		if err := a.AddMaster(ctx, name, addr, o.learner); err != nil {
 			return err
 		}
-		g.sayf("%s is a member; now start it with an empty data directory: ashlar serve --config FILE", name)
+		g.sayf("added master %s; now start it with an empty data directory: ashlar serve --config FILE", name)
 		return nil
 	})
 }
 
 func newNodeRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NODE", Short: "take a node out of the cluster",
-		Long: `Takes a node out, as a chunkserver and as a master. As a chunkserver it must be
-empty and stopped: drain it, stop its process, then remove it. What is only a
-master is removed while it runs. It can come back until "ashlar key revoke
-node:NODE".
+		Use: "remove NODE", Short: "remove a node from the cluster",
+		Long: `Removes (decommissions) a node, both as a chunkserver and as a master. A
+chunkserver must be empty and stopped: run "ashlar node drain", stop the node,
+and then remove it. You can remove a node that is only a master while it is
+running.
+
+The node's certificate remains valid, so the node can join again. To prevent
+that, run "ashlar key revoke node:NODE".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node drain n3 --wait    # then stop n3
@@ -205,10 +218,10 @@ func runNodeRemove(ctx context.Context, g *global, name string) error {
 	return g.admin(func(a *admin.Conn) error {
 		removed, err := a.RemoveNode(ctx, name)
 		if removed.Chunkserver {
-			g.sayf("%s is no chunkserver any more", name)
+			g.sayf("removed %s as a chunkserver", name)
 		}
 		if removed.Master {
-			g.sayf("%s is no master any more", name)
+			g.sayf("removed %s as a master", name)
 		}
 		return err
 	})
@@ -220,18 +233,24 @@ type drainOptions struct {
 }
 
 func (o *drainOptions) addFlags(c *cobra.Command) {
-	c.Flags().BoolVar(&o.wait, "wait", false, "wait until no data is left there")
-	c.Flags().DurationVar(&o.timeout, "timeout", 0, "give up waiting after this long (0: never)")
+	c.Flags().BoolVar(&o.wait, "wait", false, "wait until all data has been moved")
+	c.Flags().DurationVar(&o.timeout, "timeout", 0, "stop waiting after this time (0 means no limit)")
 }
 
 func newNodeDrainCmd(g *global) *cobra.Command {
 	var o drainOptions
 	c := &cobra.Command{
-		Use: "drain NODE", Short: "move all data and initiators off a node",
-		Long: `Moves the data of all disks of a node to others, keeping every copy on the
-way. It is refused if too few other nodes are up to take the copies. The node serves until it is empty and stays drained until undrained.
+		Use: "drain NODE", Short: "move all data and clients off a node",
+		Long: `Moves the data from all disks of a node to other nodes, so that you can remove
+the node. Redundancy is never reduced, and the node keeps serving its data until
+it is empty. The command fails if too few other nodes are up to hold all
+replicas.
 
-If it is a gateway its images and initiators go to others first, as with "ashlar gateway drain".
+If the node is a gateway, its images and clients first move to other gateways,
+as with "ashlar gateway drain".
+
+The data moves in the background. Add --wait to wait until the node is empty.
+The node stays drained until you run "ashlar node undrain".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node drain n3
@@ -251,13 +270,13 @@ func runNodeDrain(ctx context.Context, g *global, o drainOptions, name string) e
 		case o.wait:
 			err = awaitGatewayDrained(ctx, g, a, name)
 		default:
-			g.sayf("gateway %s gives its images and initiators to others", name)
+			g.sayf("gateway %s is moving its images and initiators to other gateways", name)
 		}
 		if err != nil || !drained.Chunkserver {
 			return err
 		}
 		if !o.wait {
-			g.sayf("%s is draining; `ashlar status` shows how far it is", name)
+			g.sayf("%s is draining; `ashlar status` shows the progress", name)
 			return nil
 		}
 		return o.await(ctx, g, name, func(ctx context.Context, progress admin.DrainProgress) error {
@@ -282,8 +301,8 @@ func (o drainOptions) await(ctx context.Context, g *global, what string, wait fu
 	})
 	b.done(err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return hintf(ashlar.E("drain", ashlar.Timeout, what, fmt.Errorf("after %v %d placement groups are still there", o.timeout, left)),
-			"`ashlar status` says what it waits for: perhaps no other node has room or is in another failure domain")
+		return hintf(ashlar.E("drain", ashlar.Timeout, what, fmt.Errorf("after %v, %d placement groups have not moved yet", o.timeout, left)),
+			"run `ashlar status` to see the cause; other nodes may lack free space, or there may be too few failure domains")
 	}
 	if err == nil {
 		g.sayf("%s is drained", what)
@@ -304,8 +323,11 @@ func drainingLine(what string, st *ashlar.Status) string {
 
 func newNodeUndrainCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "undrain NODE", Short: "let a node take data again",
-		Long: "Stops draining a node and lets it take data again, and initiators if it is a gateway.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "undrain NODE", Short: "stop draining a node",
+		Long: `Cancels "ashlar node drain", so that the node accepts data again. If the node is
+a gateway, it also serves clients again.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar node undrain n3
   ashlar node undrain n3 && ashlar status`,
 		Args: args(1, 1),
@@ -319,10 +341,10 @@ func runNodeUndrain(ctx context.Context, g *global, name string) error {
 	return g.admin(func(a *admin.Conn) error {
 		undrained, err := a.UndrainNode(ctx, name)
 		if undrained.Chunkserver {
-			g.sayf("%s takes data again", name)
+			g.sayf("%s accepts data again", name)
 		}
 		if undrained.Gateway {
-			g.sayf("gateway %s serves again", name)
+			g.sayf("gateway %s is back in service", name)
 		}
 		return err
 	})

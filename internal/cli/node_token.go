@@ -17,12 +17,14 @@ import (
 func newNodeTokenCmd(g *global) *cobra.Command {
 	var valid time.Duration
 	c := &cobra.Command{
-		Use: "token", Short: "make a token by which one node joins",
-		Long: `Prints a token for "ashlar install --join" on a new machine. It works once, and
-makes that machine a node, which may do everything: keep it to yourself.
+		Use: "token", Short: "create a join token for a new node",
+		Long: `Prints a token with which one new machine can join the cluster. Pass the token
+to "ashlar install --join" on that machine. The token works once. Keep it
+secret, because a node has full access to the cluster.
 
-The first master that answers makes it, also while it still waits for the
-others. A token is over when that master restarts.
+The first master that responds issues the token, even if it is still waiting for
+the other masters of a new cluster. The token becomes invalid if that master
+restarts.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node token
@@ -42,7 +44,7 @@ others. A token is over when that master restarts.
 			})
 		},
 	}
-	c.Flags().DurationVar(&valid, "valid", time.Hour, "how long it is good, up to 168h")
+	c.Flags().DurationVar(&valid, "valid", time.Hour, "how long the token is valid, at most 168h")
 	return c
 }
 
@@ -60,22 +62,27 @@ func (g *global) guest(ctx context.Context, token string) (*enrol.Guest, error) 
 	}
 	guest, err := enrol.NewGuest(ctx, token)
 	if err != nil && ashlar.KindOf(err).Retryable() {
-		return nil, hintf(err, "the master that made the token has to run and be reached from here, and the masters need a leader once they have had one")
+		return nil, hintf(err, "check that the master that issued the token is running and reachable from this machine; unless the cluster is new, the masters also need a leader")
 	}
 	return guest, anotherToken(err)
 }
 
-func anotherToken(err error) error { return hintf(err, "`ashlar node token` on a node makes another") }
+func anotherToken(err error) error {
+	return hintf(err, "run `ashlar node token` on an existing node to get a new token")
+}
 
 func newNodeJoinCmd(g *global) *cobra.Command {
 	var file string
 	c := &cobra.Command{
-		Use: "join TOKEN", Short: "give the node of this machine a new certificate",
-		Long: `Is for a node that is installed and is not let in: its certificate was revoked
-or lost, or it was put back from an image that has none. Its data stays. TOKEN
-is from "ashlar node token" on another node; - reads it from standard input.
+		Use: "join TOKEN", Short: "get a new certificate for the node on this machine",
+		Long: `Gets a new certificate for an installed node that can no longer authenticate.
+Use it if the node's certificate was revoked or lost, or if you restored the
+node from a backup that has no certificate. The node keeps its data.
 
-A new machine joins by "ashlar install --join TOKEN".
+Stop the node first. Create TOKEN with "ashlar node token" on another node. Use
+- to read the token from standard input.
+
+To add a new machine, use "ashlar install --join TOKEN" instead.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  systemctl stop ashlar
@@ -92,7 +99,7 @@ A new machine joins by "ashlar install --join TOKEN".
 				return err
 			}
 			if guest.Cluster != s.Cluster {
-				return usagef("the token is of cluster %v, %s of cluster %v", guest.Cluster, file, s.Cluster)
+				return usagef("the token is for cluster %v, but %s belongs to cluster %v", guest.Cluster, file, s.Cluster)
 			}
 			if _, err := guest.Join(c.Context(), s.Name, config.TrustFile(s.Data)); err != nil {
 				return anotherToken(err)
@@ -100,10 +107,10 @@ A new machine joins by "ashlar install --join TOKEN".
 			if g.json {
 				return printJSON(g.Out, map[string]string{"name": s.Name, "cluster": s.Cluster.String()})
 			}
-			g.sayf("%s is let in from its next start", s.Name)
+			g.sayf("%s has a new certificate, which it uses from its next start", s.Name)
 			return nil
 		},
 	}
-	c.Flags().StringVar(&file, "config", config.DefaultServeFile, "the node's configuration file")
+	c.Flags().StringVar(&file, "config", config.DefaultServeFile, "path of the node's configuration file")
 	return c
 }

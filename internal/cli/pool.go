@@ -14,10 +14,13 @@ import (
 )
 
 func newPoolCmd(g *global) *cobra.Command {
-	return newNoun("pool", "look after pools: disks, copies and failure domains",
-		`A pool says which disks hold data (by label), how many copies there are and
-what two copies must not share: a disk, a node or a rack. Volumes and images are
-in pools; a new cluster has one, named "default".`,
+	return newNoun("pool", "manage pools, which control how data is replicated",
+		`Manages pools. A pool defines which disks store its data (selected by label),
+how many replicas it keeps, and its failure domain. The failure domain is disk,
+node or rack. Replicas of the same data are placed in different failure domains.
+
+Every volume and image belongs to one pool. A new cluster has one pool, named
+"default".`,
 		`  ashlar pool list
   ashlar pool create fast --replicas 3 --labels ssd`,
 		newPoolListCmd(g), newPoolInfoCmd(g), newPoolCreateCmd(g), newPoolSetCmd(g), newPoolDeleteCmd(g))
@@ -26,7 +29,11 @@ in pools; a new cluster has one, named "default".`,
 func newPoolListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the pools",
-		Long: "Lists the pools.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Long: `Lists the pools with their replication and repair settings. COPIES is the number
+of replicas, DOMAIN is the failure domain, and GROUPS is the number of placement
+groups.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool list
   ashlar pool list -json`,
 		Args: args(0, 0),
@@ -55,8 +62,12 @@ func printPools(g *global, ps []ashlar.PoolStatus) {
 
 func newPoolInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "info POOL", Short: "show one pool and its placement groups",
-		Long: "Shows a pool and every placement group in it.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "info POOL", Short: "show a pool and its placement groups",
+		Long: `Shows the settings and repair progress of a pool, and lists its placement
+groups. A placement group is a set of disks that store replicas of the same
+data.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool info default
   ashlar pool info default -json`,
 		Args: args(1, 1),
@@ -88,7 +99,7 @@ func runPoolInfo(ctx context.Context, g *global, name string) error {
 			printGroups(g, in)
 			return nil
 		}
-		return hintf(ashlar.E("pool", ashlar.NotExist, name, nil), "`ashlar pool list` shows the pools there are")
+		return hintf(ashlar.E("pool", ashlar.NotExist, name, nil), "run `ashlar pool list` to see the pools")
 	})
 }
 
@@ -107,25 +118,25 @@ func (o *poolOptions) addFlags(c *cobra.Command, creating bool) {
 	if creating {
 		def = config.DefaultReplicas
 	}
-	f.Uint8Var(&o.replicas, "replicas", def, "copies of everything, 1 to 5")
-	f.Uint8Var(&o.writeMin, "write-min", 0, "fewest copies a write needs to be acknowledged (new pools: 1)")
-	f.StringVar(&o.domain, "domain", "", "what two copies must not share: disk, node or rack (new pools: node)")
-	f.StringVar(&o.limit, "repair-bandwidth", "", "bytes a second each node may send for repair and movement, as 50MiB, or default (200MiB)")
-	f.DurationVar(&o.after, "repair-after", 0, "absence after which copies are made elsewhere (default: as configured, 10m)")
-	f.StringSliceVar(&o.labels, "labels", nil, "labels a disk must have to be used, separated by commas")
+	f.Uint8Var(&o.replicas, "replicas", def, "number of replicas, 1 to 5")
+	f.Uint8Var(&o.writeMin, "write-min", 0, "minimum number of replicas that must store a write before it is acknowledged (new pools: 1)")
+	f.StringVar(&o.domain, "domain", "", "failure domain, which two replicas must not share: disk, node or rack (new pools: node)")
+	f.StringVar(&o.limit, "repair-bandwidth", "", "bytes per second that each node may send for repair and rebalancing, such as 50MiB, or default (200MiB)")
+	f.DurationVar(&o.after, "repair-after", 0, "how long a node or disk can be absent before its replicas are recreated elsewhere (new pools: pool.repair_after in ashlar.toml, normally 10m)")
+	f.StringSliceVar(&o.labels, "labels", nil, "use only disks that have these labels, separated by commas")
 }
 
 // parse checks the name of a pool and the flags, and converts the flags.
 func (o *poolOptions) parse(name string) (*admin.PoolOptions, error) {
 	m := &admin.PoolOptions{Replicas: o.replicas, WriteMin: o.writeMin, Labels: o.labels}
 	if !config.ValidName(name) {
-		return nil, usagef("pool %q: %s", name, config.NameRule)
+		return nil, usagef("invalid pool name %q: %s", name, config.NameRule)
 	}
 	if o.replicas > ashlar.ReplicasMax {
-		return nil, usagef("--replicas %d: want 1 to %d", o.replicas, ashlar.ReplicasMax)
+		return nil, usagef("invalid --replicas %d: must be 1 to %d", o.replicas, ashlar.ReplicasMax)
 	}
 	if o.replicas > 0 && o.writeMin > o.replicas {
-		return nil, usagef("--write-min %d is more than the %d copies there are", o.writeMin, o.replicas)
+		return nil, usagef("invalid --write-min %d: must not exceed the number of replicas (%d)", o.writeMin, o.replicas)
 	}
 	if err := o.repair(m); err != nil {
 		return nil, err
@@ -133,7 +144,7 @@ func (o *poolOptions) parse(name string) (*admin.PoolOptions, error) {
 	if o.domain != "" {
 		d, ok := ashlar.ParseDomain(o.domain)
 		if !ok {
-			return nil, usagef("--domain %q: want disk, node or rack", o.domain)
+			return nil, usagef("invalid --domain %q: must be disk, node or rack", o.domain)
 		}
 		m.Domain = d
 	}
@@ -143,7 +154,7 @@ func (o *poolOptions) parse(name string) (*admin.PoolOptions, error) {
 // repair sets what the options say of repair.
 func (o *poolOptions) repair(m *admin.PoolOptions) error {
 	if o.after < 0 || o.after > 0 && o.after < time.Second {
-		return usagef("--repair-after %v: want at least 1s", o.after)
+		return usagef("invalid --repair-after %v: must be at least 1s", o.after)
 	}
 	m.RepairAfter = o.after
 	switch o.limit {
@@ -155,7 +166,7 @@ func (o *poolOptions) repair(m *admin.PoolOptions) error {
 	}
 	n, err := config.ParseSize(o.limit)
 	if err != nil || n == 0 {
-		return usagef("--repair-bandwidth %q: want bytes a second, as 50MiB, or default; to stop repair use `ashlar repair pause`", o.limit)
+		return usagef("invalid --repair-bandwidth %q: must be bytes per second, such as 50MiB, or default; to stop repair, use `ashlar repair pause`", o.limit)
 	}
 	m.RepairBandwidth = n
 	return nil
@@ -164,8 +175,12 @@ func (o *poolOptions) repair(m *admin.PoolOptions) error {
 func newPoolCreateCmd(g *global) *cobra.Command {
 	var o poolOptions
 	c := &cobra.Command{
-		Use: "create POOL", Short: "make a pool",
-		Long: "Makes a pool. Its placement groups appear as soon as disks match.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "create POOL", Short: "create a pool",
+		Long: `Creates a pool, in which you can then create volumes and images. The pool uses
+the disks that have the labels in --labels, or all disks if you give no labels.
+Its placement groups are created as soon as matching disks exist.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool create fast --replicas 3 --labels ssd
   ashlar pool create scratch --replicas 1`,
 		Args: args(1, 1),
@@ -174,7 +189,7 @@ func newPoolCreateCmd(g *global) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return changePool(g, a[0], "made", func(conn *admin.Conn) error { return conn.CreatePool(c.Context(), a[0], *m) })
+			return changePool(g, a[0], "created", func(conn *admin.Conn) error { return conn.CreatePool(c.Context(), a[0], *m) })
 		},
 	}
 	o.addFlags(c, true)
@@ -187,7 +202,7 @@ func changePool(g *global, name, done string, change func(*admin.Conn) error) er
 		if err := change(a); err != nil {
 			return err
 		}
-		g.sayf("pool %s is %s", name, done)
+		g.sayf("%s pool %s", done, name)
 		return nil
 	})
 }
@@ -195,9 +210,10 @@ func changePool(g *global, name, done string, change func(*admin.Conn) error) er
 func newPoolSetCmd(g *global) *cobra.Command {
 	var o poolOptions
 	c := &cobra.Command{
-		Use: "set POOL", Short: "change a pool",
-		Long: `Changes what is given and leaves the rest. Copies are made or dropped in the
-background; "ashlar status --wait" waits for it.
+		Use: "set POOL", Short: "change the settings of a pool",
+		Long: `Changes the settings of a pool while it is in use. Settings that you do not give
+stay unchanged. Replicas are added, moved or removed in the background. Run
+"ashlar status --wait" to wait until that has finished.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool set default --replicas 3
@@ -223,8 +239,11 @@ background; "ashlar status --wait" waits for it.
 
 func newPoolDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete POOL", Short: "delete a pool with nothing in it",
-		Long: "Deletes a pool. It is refused while there are volumes or images in it.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "delete POOL", Short: "delete an empty pool",
+		Long: `Deletes a pool. The command fails if the pool still contains volumes or
+images.\n\n
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool delete scratch
   ashlar volume delete tmp --force && ashlar pool delete scratch`,
 		Args: args(1, 1),
@@ -232,12 +251,12 @@ func newPoolDeleteCmd(g *global) *cobra.Command {
 			return g.admin(func(cl *admin.Conn) error {
 				err := cl.DeletePool(c.Context(), a[0])
 				if ashlar.KindOf(err) == ashlar.Busy {
-					err = hintf(err, "`ashlar volume list` and `ashlar image list %s` show what is in it", a[0])
+					err = hintf(err, "run `ashlar volume list` and `ashlar image list %s` to see the contents of the pool", a[0])
 				}
 				if err != nil {
 					return err
 				}
-				g.sayf("pool %s is deleted", a[0])
+				g.sayf("deleted pool %s", a[0])
 				return nil
 			})
 		},

@@ -15,16 +15,19 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
-const quotaUsage = "name a directory: VOLUME:/PATH, or a path on a mounted volume"
+const quotaUsage = "give a directory as VOLUME:/PATH, or as a path on a mounted volume"
 
 func newQuotaCmd(g *global) *cobra.Command {
-	return newNoun("quota", "limit what directories and volumes hold",
-		`A quota limits the bytes and the inodes (files, directories, links) of a
-directory with all that is below it; that of a volume's root is the volume's.
-Whoever would pass it gets "Disk quota exceeded", root too, and df in the
-directory shows the quota and what is left. Quotas may be within one another.
+	return newNoun("quota", "limit the size of directories and volumes",
+		`Manages directory quotas. A quota limits the bytes and the inodes (files,
+directories and links) in a directory tree. To limit a whole volume, set a quota
+on its root directory. Quotas can be nested.
 
-Bytes are the sizes of files, as ls shows them, not what copies of them take.`,
+An operation that would exceed a quota fails with "Disk quota exceeded", even
+for root. Inside the directory, df shows the quota and the remaining space.
+
+A quota counts file sizes as ls shows them. It does not count the additional
+space for replicas.`,
 		`  ashlar quota set main:/users/anna --bytes 100GiB --inodes 1000000
   ashlar quota get /mnt/main/users/anna/src
   ashlar quota list`,
@@ -45,7 +48,7 @@ func (o *quotaOptions) limits() (l client.Limits, err error) {
 		n := uint64(0)
 		if o.bytes != "none" {
 			if n, err = config.ParseSize(o.bytes); err != nil {
-				return l, usagef("--bytes: %v", err)
+				return l, usagef("invalid --bytes: %v", err)
 			}
 		}
 		l.Bytes = &n
@@ -54,7 +57,7 @@ func (o *quotaOptions) limits() (l client.Limits, err error) {
 		n := uint64(0)
 		if o.inodes != "none" {
 			if n, err = strconv.ParseUint(o.inodes, 10, 64); err != nil {
-				return l, usagef("--inodes %q: want a number, or none", o.inodes)
+				return l, usagef("invalid --inodes %q: must be a number, or none", o.inodes)
 			}
 		}
 		l.Inodes = &n
@@ -65,10 +68,13 @@ func (o *quotaOptions) limits() (l client.Limits, err error) {
 func newQuotaSetCmd(g *global) *cobra.Command {
 	var o quotaOptions
 	c := &cobra.Command{
-		Use: "set PATH", Short: "limit a directory, or with the root a volume",
-		Long: `Sets the limits of a directory with all that is below it. A limit that is not
-given stays as it is. What is in the directory already is counted in the
-background; it may be more than the limit: then nothing can be added.
+		Use: "set PATH", Short: "set the quota of a directory or volume",
+		Long: `Sets the quota of a directory tree. PATH is VOLUME:/PATH or a path on a mounted
+volume. Use VOLUME:/ to limit the whole volume. A limit that you do not give
+stays unchanged.
+
+Existing files are counted in the background. If they already exceed the limit,
+they are kept, but nothing can be added.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar quota set main:/users/anna --bytes 100GiB
@@ -84,20 +90,23 @@ background; it may be more than the limit: then nothing can be added.
 				if err := v.SetQuota(r.name, l); err != nil {
 					return quotaHint(err)
 				}
-				g.sayf("%s is limited; `ashlar quota get %s` shows it", a[0], a[0])
+				g.sayf("set the quota of %s; run `ashlar quota get %s` to see the usage", a[0], a[0])
 				return nil
 			})
 		},
 	}
-	c.Flags().StringVar(&o.bytes, "bytes", "", "most bytes in files, such as 100GiB, or none")
-	c.Flags().StringVar(&o.inodes, "inodes", "", "most files, directories and links, or none")
+	c.Flags().StringVar(&o.bytes, "bytes", "", "maximum total size of the files, such as 100GiB, or none")
+	c.Flags().StringVar(&o.inodes, "inodes", "", "maximum number of files, directories and links, or none")
 	return c
 }
 
 func newQuotaRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove PATH", Short: "take a directory's limits away",
-		Long: "Takes the quota of a directory away, or with the root that of a volume. Quotas\nwithin it and around it stay.\n\n" +
+		Use: "remove PATH", Short: "remove the quota of a directory or volume",
+		Long: `Removes the quota of a directory. Use VOLUME:/ to remove the quota of a whole
+volume. Quotas on parent directories and subdirectories remain.
+
+` +
 			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar quota remove main:/users/anna
   ashlar quota remove /mnt/main/scratch`,
@@ -107,7 +116,7 @@ func newQuotaRemoveCmd(g *global) *cobra.Command {
 				if err := v.RemoveQuota(r.name); err != nil {
 					return quotaHint(err)
 				}
-				g.sayf("%s has no quota any more", a[0])
+				g.sayf("removed the quota of %s", a[0])
 				return nil
 			})
 		},
@@ -116,7 +125,7 @@ func newQuotaRemoveCmd(g *global) *cobra.Command {
 
 func quotaHint(err error) error {
 	if ashlar.KindOf(err) == ashlar.NotExist {
-		return hintf(err, "`ashlar quota list` shows the quotas there are")
+		return hintf(err, "run `ashlar quota list` to see the quotas")
 	}
 	return err
 }
@@ -173,7 +182,10 @@ func printQuotas(g *global, list []quotaEntry) error {
 func newQuotaGetCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "get PATH", Short: "show the quotas that apply to a file or directory",
-		Long: "Shows the quotas that what is written at a path counts towards, the nearest first,\nand what they hold.\n\n" +
+		Long: `Shows every quota that applies to PATH, with its usage and limits. The quota of
+the nearest directory comes first.
+
+` +
 			exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar quota get main:/users/anna
   ashlar quota get /mnt/main/users/anna/src -json`,
@@ -198,8 +210,11 @@ func newQuotaGetCmd(g *global) *cobra.Command {
 
 func newQuotaListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [VOLUME]...", Short: "list the quotas and what they hold",
-		Long: "Lists the quotas of all volumes, or of some.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "list [VOLUME]...", Short: "list the quotas and their usage",
+		Long: `Lists the quotas of all volumes, or of the volumes that you name, with their
+usage and limits.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar quota list
   ashlar quota list main -json`,
 		RunE: func(c *cobra.Command, a []string) error {

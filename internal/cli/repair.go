@@ -13,10 +13,13 @@ import (
 )
 
 func newRepairCmd(g *global) *cobra.Command {
-	return newNoun("repair", "see, slow down or pause the copying that repairs and moves data",
-		`Lost copies are made anew, returning nodes brought up to date, drained disks
-emptied and full ones relieved by copying between nodes, what has the fewest
-copies first. It goes on by itself; these commands show it and hold it back.`,
+	return newNoun("repair", "show, pause and resume the repair and rebalancing of data",
+		`Ashlar automatically copies data between nodes to replace lost replicas, to
+resynchronize nodes that return, to empty drained disks, and to rebalance full
+disks. Data with the fewest remaining replicas is repaired first.
+
+Use these commands to watch or pause this work. To limit its bandwidth, use
+"ashlar pool set --repair-bandwidth".`,
 		`  ashlar repair status
   ashlar repair pause default`,
 		newRepairStatusCmd(g), newRepairPauseCmd(g), newRepairResumeCmd(g))
@@ -24,10 +27,10 @@ copies first. It goes on by itself; these commands show it and hold it back.`,
 
 func newRepairStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "show what is being copied in each pool, and until when",
-		Long: `Shows for each pool how many placement groups are being repaired or moved, how
-much was copied and is left, how fast, and when it will be done. The last two
-are estimates from the speed of the last seconds.
+		Use: "status", Short: "show the progress of repair and rebalancing",
+		Long: `Shows the progress of repair and rebalancing in each pool: the number of
+placement groups that are being copied, the amount copied, and the amount left.
+The speed and the remaining time are estimates from the last few seconds.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar repair status
@@ -86,7 +89,7 @@ func timeLeft(r ashlar.Repair) table.Cell {
 
 // repairLine says in one line what is being copied.
 func repairLine(r ashlar.Repair) string {
-	limit := fmt.Sprintf("at most %s/s a node, elsewhere after %v of absence", size(r.Limit), time.Duration(r.After*float64(time.Second)))
+	limit := fmt.Sprintf("limit %s/s per node; replicas are recreated after %v of absence", size(r.Limit), time.Duration(r.After*float64(time.Second)))
 	switch {
 	case r.Groups == 0 && r.Paused:
 		return "paused; nothing to copy; " + limit
@@ -98,17 +101,19 @@ func repairLine(r ashlar.Repair) string {
 }
 
 func newRepairPauseCmd(g *global) *cobra.Command {
-	return repairVerb(g, "pause", "stop copying in a pool until resumed",
-		`Stops repair and movement in a pool, or in all pools: lost copies are not made
-anew, returning members not brought up to date, disks not emptied. Status says
-so until it is resumed.`,
+	return repairVerb(g, "pause", "pause repair and rebalancing",
+		`Pauses repair and rebalancing in one pool, or in all pools if you omit POOL.
+During the pause, lost replicas are not recreated, returning nodes are not
+resynchronized, and drained disks are not emptied. "ashlar status" reports the
+pause until you run "ashlar repair resume".`,
 		"paused", (*admin.Conn).PauseRepair)
 }
 
 func newRepairResumeCmd(g *global) *cobra.Command {
-	return repairVerb(g, "resume", "go on copying in a pool",
-		"Ends what `ashlar repair pause` began, in a pool or in all.",
-		"going on", (*admin.Conn).ResumeRepair)
+	return repairVerb(g, "resume", "resume repair and rebalancing",
+		`Resumes repair and rebalancing after "ashlar repair pause", in one pool, or in
+all pools if you omit POOL.`,
+		"running again", (*admin.Conn).ResumeRepair)
 }
 
 // repairSwitch pauses or resumes the repair of a pool.
@@ -138,7 +143,7 @@ func setRepair(ctx context.Context, g *global, ad *admin.Conn, pools []string, d
 	}
 	for _, name := range pools {
 		if err := set(ad, ctx, name); err != nil {
-			return hintf(err, "`ashlar pool list` shows the pools there are")
+			return hintf(err, "run `ashlar pool list` to see the pools")
 		}
 		g.sayf("repair of pool %s is %s", name, done)
 	}

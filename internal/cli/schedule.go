@@ -19,12 +19,16 @@ import (
 func newSnapshotCmd(g *global) *cobra.Command {
 	const example = `  ashlar snapshot schedule add hourly main:/projects --every 1h --keep 2d
   ashlar snapshot schedule list`
-	return newNoun("snapshot", "take snapshots by schedule",
-		`Has the cluster take snapshots of files, trees and images by itself. Single ones are taken
-by "ashlar fs snapshot" and "ashlar image snapshot create".`, example,
-		newNoun("schedule", "say when snapshots are taken, and how long they are kept",
-			`A schedule takes one snapshot at each of its times, whichever node fails, and removes its
-own when they are old. Times at which the cluster was down are made up for by one.`, example,
+	return newNoun("snapshot", "take snapshots on a schedule",
+		`Manages scheduled snapshots of files, directory trees and images. To take a
+single snapshot, use "ashlar fs snapshot" or "ashlar image snapshot create".`, example,
+		newNoun("schedule", "manage snapshot schedules and retention",
+			`Manages snapshot schedules. The cluster takes one snapshot at each scheduled
+time, even if a node fails. A schedule deletes its own snapshots when their
+retention time has passed.
+
+If the cluster was down at one or more scheduled times, it takes a single
+snapshot when it is available again.`, example,
 			newScheduleAddCmd(g), newScheduleListCmd(g), newScheduleRemoveCmd(g)))
 }
 
@@ -36,14 +40,19 @@ type scheduleOptions struct {
 func newScheduleAddCmd(g *global) *cobra.Command {
 	var o scheduleOptions
 	c := &cobra.Command{
-		Use: "add NAME VOLUME:/PATH|IMAGE --every TIME --keep TIME", Short: "take snapshots of a file, tree or image from now on",
-		Long: `Takes a snapshot now, and at each time of the schedule. A path that begins with / or . is
-on a mounted volume. Snapshots of files and trees are VOLUME:/.snapshots/@GMT-TIME/PATH,
-which Samba can show as Previous Versions; those of images are IMAGE@NAME-TIME.
+		Use: "add NAME VOLUME:/PATH|IMAGE --every TIME --keep TIME", Short: "add a snapshot schedule for a file, directory tree or image",
+		Long: `Adds a schedule, which takes one snapshot now and one at each scheduled time.
+The source is a path in a volume (VOLUME:/PATH), a path on a mounted volume
+(which must begin with / or .), or an image.
 
-A snapshot that is older than --keep is removed at the schedule's next time, but as many stay
-as fit into --keep: a schedule that fails does not lose what it has. For many recent
-snapshots and a few old ones, add several schedules.
+Snapshots of files and directories are stored as
+VOLUME:/.snapshots/@GMT-TIME/PATH. SMB clients see them as Previous Versions.
+Snapshots of images are named IMAGE@NAME-TIME.
+
+--keep sets the retention time. Older snapshots are deleted at the next
+scheduled time. However, the schedule always keeps as many snapshots as fit into
+the retention time, so an outage does not delete the existing ones. To keep many
+recent snapshots and a few old ones, add several schedules.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot schedule add hourly main:/projects --every 1h --keep 2d
@@ -60,17 +69,17 @@ snapshots and a few old ones, add several schedules.
 		RunE: func(c *cobra.Command, a []string) error { return o.add(c.Context(), g, a[0], a[1]) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.every, "every", "", "time between snapshots: a part of a day (15m, 6h), or whole days (1d, 2w)")
-	f.StringVar(&o.keep, "keep", "", "how long each is kept: 36h, 30d, 8w, 1y")
-	f.StringVar(&o.at, "at", "00:00", `one of the times: 22:30, or with weeks "sun 22:30" (Monday without a day)`)
-	f.StringVar(&o.zone, "time-zone", "UTC", "of --at, such as Europe/Berlin")
-	f.BoolVar(&o.replace, "replace", false, "give the schedule of that name these times; --keep holds for the snapshots that it has, too")
+	f.StringVar(&o.every, "every", "", "interval between snapshots: an even part of a day (15m, 6h), or whole days (1d, 2w)")
+	f.StringVar(&o.keep, "keep", "", "how long to keep each snapshot, such as 36h, 30d, 8w or 1y")
+	f.StringVar(&o.at, "at", "00:00", "time of day to align the schedule to, such as 22:30; for weekly schedules also a day, as in \"sun 22:30\" (Monday if omitted)")
+	f.StringVar(&o.zone, "time-zone", "UTC", "time zone of --at, such as Europe/Berlin")
+	f.BoolVar(&o.replace, "replace", false, "change the times of an existing schedule; --keep then also applies to its existing snapshots")
 	return c
 }
 
 func (o *scheduleOptions) add(ctx context.Context, g *global, name, source string) (err error) {
 	if o.every == "" || o.keep == "" {
-		return usagef("say how often and for how long, as in --every 1h --keep 2d")
+		return usagef("--every and --keep are required, as in --every 1h --keep 2d")
 	}
 	s := admin.Schedule{Name: name, TimeZone: o.zone}
 	if s.Every, err = parseSpan("every", o.every); err != nil {
@@ -83,7 +92,7 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 		return err
 	}
 	if path.IsAbs(source) || strings.HasPrefix(source, ".") {
-		if source, err = g.locate(source, "write VOLUME:/PATH"); err != nil {
+		if source, err = g.locate(source, "write the path as VOLUME:/PATH"); err != nil {
 			return err
 		}
 	}
@@ -99,15 +108,15 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 		}
 		switch s, err = f.c.AddSchedule(ctx, s, o.replace); {
 		case errors.Is(err, ashlar.Exist):
-			return hintf(err, "take another name; --replace changes the times of a schedule, but not what it is of")
+			return hintf(err, "choose another name, or use --replace to change the times of the existing schedule (its source cannot change)")
 		case errors.Is(err, ashlar.NotExist) && s.Image != "":
-			return hintf(err, "`ashlar image list` shows the images there are; a file or tree is written VOLUME:/PATH")
+			return hintf(err, "run `ashlar image list` to see the images; for a file or directory, write VOLUME:/PATH")
 		case err != nil:
 			return err
 		case g.json:
 			return printJSON(g.Out, schedule.Describe(s, time.Now()))
 		}
-		g.sayf("a snapshot of %s is taken every %s and kept for %s; `ashlar snapshot schedule list %s` shows them",
+		g.sayf("a snapshot of %s is taken every %s and kept for %s; run `ashlar snapshot schedule list %s` to see the snapshots",
 			s.Source(), timesText(&s), spanText(s.Keep), s.Name)
 		return nil
 	})
@@ -122,9 +131,14 @@ func localTime(t time.Time) string {
 
 func newScheduleListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [NAME]", Short: "list the schedules, or one with its snapshots",
-		Long: `Lists the schedules, with times as this machine shows them. The state is "ok", "due" (a
-snapshot is being taken), "late" (that takes too long) or "failed" (it is tried again).
+		Use: "list [NAME]", Short: "list the schedules, or the snapshots of one schedule",
+		Long: `Lists the snapshot schedules. If you give NAME, it shows that schedule and its
+snapshots. LAST and NEXT are in the time zone of this machine. STATE is one of:
+
+  ok      The schedule is up to date.
+  due     A snapshot is being taken.
+  late    The snapshot is taking too long.
+  failed  The last attempt failed, and will be retried.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot schedule list
@@ -188,9 +202,10 @@ func printSchedules(g *global, all []schedule.Info) error {
 func newScheduleRemoveCmd(g *global) *cobra.Command {
 	var snapshots bool
 	c := &cobra.Command{
-		Use: "remove NAME", Short: "take no more snapshots by a schedule",
-		Long: `Removes a schedule. Its snapshots stay until they are removed by hand; a later schedule of
-the same name does not take them over.
+		Use: "remove NAME", Short: "remove a snapshot schedule",
+		Long: `Removes a snapshot schedule. Its snapshots remain until you delete them, unless
+you add --delete-snapshots. A new schedule with the same name does not manage
+the old snapshots.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot schedule remove hourly
@@ -202,21 +217,21 @@ the same name does not take them over.
 					return scheduleHint(err)
 				}
 				if snapshots {
-					g.sayf("schedule %s and its snapshots are removed", a[0])
+					g.sayf("removed schedule %s and its snapshots", a[0])
 				} else {
-					g.sayf("schedule %s is removed; its snapshots stay", a[0])
+					g.sayf("removed schedule %s; its snapshots were kept", a[0])
 				}
 				return nil
 			})
 		},
 	}
-	c.Flags().BoolVar(&snapshots, "delete-snapshots", false, "delete the snapshots that it has taken, too")
+	c.Flags().BoolVar(&snapshots, "delete-snapshots", false, "also delete the snapshots that the schedule has taken")
 	return c
 }
 
 func scheduleHint(err error) error {
 	if errors.Is(err, ashlar.NotExist) {
-		return hintf(err, "`ashlar snapshot schedule list` shows the schedules there are")
+		return hintf(err, "run `ashlar snapshot schedule list` to see the schedules")
 	}
 	return err
 }

@@ -20,7 +20,7 @@ var spanUnits = []struct {
 	seconds int64
 }{{"y", 365 * daySeconds}, {"w", weekSeconds}, {"d", daySeconds}, {"h", 3600}, {"m", 60}, {"s", 1}}
 
-const spanWanted = "a whole number with s, m (minutes), h, d, w or y, such as 15m or 30d"
+const spanWanted = "a whole number with the unit s, m (minutes), h, d, w or y, such as 15m or 30d"
 
 // parseSpan reads a number with a unit as seconds. Capitals are refused: 6M is months to many.
 func parseSpan(flag, text string) (int64, error) {
@@ -31,7 +31,7 @@ func parseSpan(flag, text string) (int64, error) {
 			}
 		}
 	}
-	return 0, usagef("--%s %q: want %s", flag, text, spanWanted)
+	return 0, usagef("invalid --%s %q: must be %s", flag, text, spanWanted)
 }
 
 // spanText writes seconds as parseSpan reads them.
@@ -52,14 +52,14 @@ func parseAt(text string, every int64) (int64, error) {
 	for d := range int64(7) {
 		if len(words) == 2 && (strings.EqualFold(words[0], weekday(d)) || strings.EqualFold(words[0], weekday(d)[:3])) {
 			if every%weekSeconds != 0 {
-				return 0, usagef("--at %q: a day of the week goes with --every 1w, or several weeks", text)
+				return 0, usagef("invalid --at %q: a day of the week requires an interval of whole weeks, such as --every 1w", text)
 			}
 			words, days = words[1:], d
 		}
 	}
 	t, err := time.Parse("15:04", strings.Join(words, " "))
 	if err != nil {
-		return 0, usagef("--at %q: want a time such as 22:30, or \"sun 22:30\"", text)
+		return 0, usagef("invalid --at %q: must be a time such as 22:30 or \"sun 22:30\"", text)
 	}
 	return (days*daySeconds + int64(t.Hour()*3600+t.Minute()*60)) % every, nil
 }

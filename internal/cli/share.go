@@ -17,8 +17,9 @@ import (
 )
 
 func newShareCmd(g *global) *cobra.Command {
-	return newNoun("share", "serve directories over SMB, to Windows and Macs",
-		`A shared directory is served by every gateway that serves SMB: see "ashlar smb".`,
+	return newNoun("share", "share directories over SMB with Windows and macOS clients",
+		`Manages SMB shares. Every SMB gateway serves every share. To start the SMB
+service and to manage its users, see "ashlar smb".`,
 		`  ashlar share add projects main:/projects --users @staff
   ashlar share list`,
 		newShareAddCmd(g), newShareListCmd(g), newShareRemoveCmd(g), newShareImportCmd(g))
@@ -29,18 +30,24 @@ func newShareAddCmd(g *global) *cobra.Command {
 	var rule admin.ShareRule
 	var options []string
 	c := &cobra.Command{
-		Use: "add NAME PATH", Short: "share a directory, or otherwise",
-		Long: `Shares a directory with all that is below it, in the place of a share of that name. Owners
-and modes of files hold too. Who may connect no more has the share closed, with the files in
-it; everybody has if it becomes read-only, or gets another directory, mode or options.
+		Use: "add NAME PATH", Short: "create or replace an SMB share",
+		Long: `Shares a directory, including all its subdirectories, over SMB. PATH is
+VOLUME:/PATH or a path on a mounted volume. File owners and permissions apply in
+addition to the restrictions of the share.
 
-Samba lets a share have one of two things, --mode:
+If a share named NAME exists, it is replaced. Users who lose access are
+disconnected from the share, and their open files are closed. All users are
+disconnected if the share becomes read-only, or if its directory, mode or
+options change.
 
-  shared-locks     locks of byte ranges hold against NFS and mounts too
-  durable-handles  files stay open when their address is moved or the network fails for a moment,
-                   but not when their gateway dies
+Samba supports only one of the following features per share. Choose it with
+--mode:
 
-` + text.WrapSoft("--option takes these parameters of smb.conf(5): "+strings.Join(admin.ShareOptions(), ", ")+".", 90) + `
+  shared-locks     Byte-range locks also apply to NFS clients and mounts.
+  durable-handles  Files stay open when a floating address moves or the network
+                   fails briefly, but not when the gateway fails.
+
+` + text.WrapSoft("--option accepts these parameters of smb.conf(5): "+strings.Join(admin.ShareOptions(), ", ")+".", 80) + `
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share add projects main:/projects --users @staff --mode durable-handles
@@ -51,7 +58,7 @@ Samba lets a share have one of two things, --mode:
 			for _, o := range options {
 				name, value, ok := strings.Cut(o, "=")
 				if !ok {
-					return usagef("--option %q: want NAME=VALUE", o)
+					return usagef("invalid --option %q: must be NAME=VALUE", o)
 				}
 				if strings.Trim(value, " \t,;\"") == "" { // Samba reads each of these as an empty list
 					return usagef("--option %q: the value is empty (is a shell variable unset?)", o)
@@ -66,16 +73,16 @@ Samba lets a share have one of two things, --mode:
 		},
 	}
 	f := c.Flags()
-	f.StringSliceVar(&s.Users, "users", nil, "only these users and @groups may connect")
-	f.BoolVar(&s.ReadOnly, "read-only", false, "refuse every change")
-	f.StringSliceVar(&rule.To, "to", nil, "only from this address or range; may be repeated (default ALL)")
-	f.StringVar((*string)(&rule.Squash), "squash", string(admin.SquashNone), "root: keep root out; all: everybody acts as nobody; or none")
-	f.BoolVar(&rule.Encrypt, "encrypt", false, "encrypt names and contents, and refuse clients that can not")
-	f.BoolVar(&s.Guest, "guest", false, "let in who has no account, as nobody")
-	f.BoolVar(&s.Hidden, "hidden", false, "do not show it to who browses")
-	f.StringVar(&s.Comment, "comment", "", "what who browses is told")
-	f.StringVar((*string)(&s.Mode), "mode", string(admin.ShareLocks), "shared-locks or durable-handles")
-	f.StringArrayVar(&options, "option", nil, "`NAME=VALUE` of smb.conf; may be repeated")
+	f.StringSliceVar(&s.Users, "users", nil, "allow only these users and @groups")
+	f.BoolVar(&s.ReadOnly, "read-only", false, "share the directory read-only")
+	f.StringSliceVar(&rule.To, "to", nil, "allow only clients from this IP address or network; may be repeated (default ALL)")
+	f.StringVar((*string)(&rule.Squash), "squash", string(admin.SquashNone), "which users to restrict: root (deny access to root), all (map all users to nobody) or none")
+	f.BoolVar(&rule.Encrypt, "encrypt", false, "require SMB encryption, and reject clients that do not support it")
+	f.BoolVar(&s.Guest, "guest", false, "allow guests without an account, as the user nobody")
+	f.BoolVar(&s.Hidden, "hidden", false, "hide the share from users who browse the server")
+	f.StringVar(&s.Comment, "comment", "", "description that users see when they browse the server")
+	f.StringVar((*string)(&s.Mode), "mode", string(admin.ShareLocks), "feature to enable: shared-locks or durable-handles")
+	f.StringArrayVar(&options, "option", nil, "set an smb.conf parameter, as `NAME=VALUE`; may be repeated")
 	modes := []string{string(admin.ShareLocks), string(admin.ShareDurable)}
 	g.completeFlag(c, "mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
 	squashes := []string{string(admin.SquashRoot), string(admin.SquashAll), string(admin.SquashNone)}
@@ -110,8 +117,12 @@ func runShareAdd(ctx context.Context, g *global, s *admin.Share, rule admin.Shar
 
 func newShareListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list shared directories",
-		Long:    "Lists the shares. --to, --squash and --encrypt of `share add` show as the options that they set.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "list", Short: "list the SMB shares",
+		Long: `Lists the SMB shares with their directories, allowed users and settings. The
+flags --to, --squash and --encrypt of "ashlar share add" appear in the OPTIONS
+column, as the smb.conf parameters that they set.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar share list\n  ashlar share list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -151,8 +162,10 @@ func printShares(g *global, all []admin.Share) {
 
 func newShareRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME", Short: "share a directory no more",
-		Long:    "Takes a share away, also from who is connected. Files stay.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "remove NAME", Short: "remove an SMB share",
+		Long: `Removes an SMB share. Connected clients lose access to it. No files are deleted.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar share remove projects\n  ashlar share remove 'Old Scans'",
 		Args:    args(1, 1),
 		ValidArgsFunction: g.completeSMB(func(all *admin.SMB) (names []string) {
@@ -165,12 +178,12 @@ func newShareRemoveCmd(g *global) *cobra.Command {
 			return g.admin(func(s *admin.Conn) error {
 				err := admin.RemoveShare(c.Context(), s, a[0])
 				if errors.Is(err, ashlar.NotExist) {
-					return hintf(err, "`ashlar share list` shows the shares there are")
+					return hintf(err, "run `ashlar share list` to see the shares")
 				}
 				if err != nil {
 					return err
 				}
-				g.sayf("%s is not shared any more", a[0])
+				g.sayf("removed share %s", a[0])
 				return g.smbInForce(c.Context())
 			})
 		},

@@ -17,22 +17,26 @@ import (
 func newShareImportCmd(g *global) *cobra.Command {
 	var places []string
 	c := &cobra.Command{
-		Use: "import FILE", Short: "share what another Samba did, by its smb.conf",
-		Long: `Reads the smb.conf(5) of a server and shares the same directories with the same users, in the
-place of shares of those names. The files have to be in a volume already: a directory that is
-not on a mounted one is found by --map. All shares are taken over, or none. The cluster gets
-the server's netbios name and workgroup, unless it has joined a domain.
+		Use: "import FILE", Short: "import SMB shares from an smb.conf file",
+		Long: `Reads the smb.conf(5) of another Samba server, and shares the same directories
+with the same users. Existing shares with the same names are replaced. Either
+all shares are imported or none. The cluster also adopts the server's NetBIOS
+name and workgroup, unless it has joined a domain.
 
-The import fails if a share would admit more than the old server did: if the file has a
-parameter or module that may restrict access and that a share cannot have ("ashlar share add
---help"), or an unknown parameter. The error says what to do with each line. [homes], printers
-and harmless parameters are left out and listed.
+Copy the data into a volume first. If a directory in the file is not on a
+mounted volume, use --map to give its new location. For a share that uses the
+VFS module glusterfs or ceph, the path is inside a volume of that system. Map
+each such volume by its name, as in "--map staff:/=main:/staff".
 
-The path of a share with the module glusterfs or ceph is in a volume of that system. Map each
-such volume by its name: --map staff:/=main:/staff.
+The import fails if a share could allow more access than it did on the old
+server. This happens if the file has an unknown parameter, or a parameter or
+module that may restrict access and that Ashlar does not support. The error
+explains what to do with each line. "ashlar share add --help" lists the
+supported parameters. [homes], printers and harmless parameters are skipped and
+listed.
 
-A share with "posix locking = no" gets durable handles.
-Passwords are not in that file: see "ashlar smb user add".
+A share with "posix locking = no" gets the mode durable-handles. smb.conf
+contains no passwords, so add the users with "ashlar smb user add".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share import /etc/samba/smb.conf --map /gluster/share=main:/share
@@ -40,7 +44,7 @@ Passwords are not in that file: see "ashlar smb user add".
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error { return runShareImport(c.Context(), g, a[0], places) },
 	}
-	c.Flags().StringSliceVar(&places, "map", nil, "DIRECTORY=VOLUME:/PATH: where the files of a directory of that server are; may be repeated")
+	c.Flags().StringSliceVar(&places, "map", nil, "new location of a directory of the old server, as DIRECTORY=VOLUME:/PATH; may be repeated")
 	return c
 }
 
@@ -59,7 +63,7 @@ func runShareImport(ctx context.Context, g *global, file string, places []string
 		return err
 	}
 	if len(conf.Entries) == 0 {
-		return hintf(ashlar.E("import", ashlar.Invalid, file, errors.New("it shares no directory")), "`ashlar share add` shares one")
+		return hintf(ashlar.E("import", ashlar.Invalid, file, errors.New("the file defines no share that can be imported")), "create a share with `ashlar share add`")
 	}
 	all, dirs, err := g.placeShares(conf.Entries, places)
 	if err != nil {
@@ -104,7 +108,7 @@ func (g *global) placeShares(entries []smbconf.Entry, places []string) (all []ad
 		all, dirs = append(all, e.Share), append(dirs, r)
 	}
 	if len(lost) > 0 {
-		return nil, nil, hintf(exitError{exitUsage, errors.Join(lost...)}, "copy the files into a volume, and say where: --map /srv=main:/srv")
+		return nil, nil, hintf(exitError{exitUsage, errors.Join(lost...)}, "copy the files into a volume, and give their location, as in --map /srv=main:/srv")
 	}
 	if len(wrong) > 0 {
 		return nil, nil, errors.Join(wrong...)
@@ -123,13 +127,13 @@ func (g *global) checkSharesStayApart(entries []smbconf.Entry, placed []admin.Sh
 			switch {
 			case !is || placed[i].Volume != placed[k].Volume || sameVolume && was:
 			case sameVolume && rest == "": // only two --map flags with one destination do this
-				fmt.Fprintf(g.Err, "line %d: by --map, [%s] shows the same directory as [%s]\n", outer.Line, outer.Share.Name, inner.Share.Name)
+				fmt.Fprintf(g.Err, "line %d: because of --map, share [%s] has the same directory as share [%s]\n", outer.Line, outer.Share.Name, inner.Share.Name)
 			default:
 				from := inner.Dir
 				if inner.Volume != "" {
 					from = inner.Volume + ":" + from
 				}
-				return usagef("[%s] would show the files of [%s] at %s, which it did not on the old server: give them separate directories with --map %s=VOLUME:/PATH",
+				return usagef("share [%s] would expose the files of share [%s] at %s, which it did not on the old server: give them separate directories with --map %s=VOLUME:/PATH",
 					outer.Share.Name, inner.Share.Name, placed[k].Source(), from)
 			}
 		}
@@ -149,7 +153,7 @@ func importServer(ctx context.Context, g *global, c *client.Client, conf *smbcon
 	}
 	now, err := admin.ReadSMB(ctx, c)
 	if err == nil {
-		g.sayf("the server is %s of %s", now.Server.Name, now.Server.Workgroup)
+		g.sayf("the SMB server name is %s, in workgroup %s", now.Server.Name, now.Server.Workgroup)
 	}
 	return err
 }

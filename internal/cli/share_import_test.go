@@ -16,10 +16,10 @@ func TestImportedSharesStayApart(t *testing.T) {
 		local = "[a]\npath = /a\n[b]\npath = /b\n"
 	)
 	for _, c := range [][3]string{
-		{staff + drop, "/=main:/", "[staff] would show the files of [drop] at main:/"},
-		{staff + local, "/=main:/", "[staff] would show the files of [a] at main:/a"},
-		{local, "/a=main:/ /b=main:/b", "[a] would show the files of [b] at main:/b"},
-		{staff + drop, "staff:/=main:/", "give --map drop:/=VOLUME:/PATH"},
+		{staff + drop, "/=main:/", "[staff] would expose the files of share [drop] at main:/"},
+		{staff + local, "/=main:/", "[staff] would expose the files of share [a] at main:/a"},
+		{local, "/a=main:/ /b=main:/b", "[a] would expose the files of share [b] at main:/b"},
+		{staff + drop, "staff:/=main:/", "with --map drop:/=VOLUME:/PATH"},
 		{staff + drop, "staff:/=main:/staff /=main:/rest", "placed main:/staff main:/rest"},
 		{staff + drop, "/=main:/ drop:/=other:/", "placed main:/ other:/"},
 		{staff + "[sub]\ncopy = staff\nglusterfs:volume = staff\npath = /sub", "/=main:/", "placed main:/ main:/sub"},

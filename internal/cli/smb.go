@@ -10,9 +10,13 @@ import (
 )
 
 func newSMBCmd(g *global) *cobra.Command {
-	return newNoun("smb", "have gateways run Samba; its users and its domain",
-		`Gateways are one server of SMB together. Each runs the Samba and CTDB of its machine, and
-leaves floating addresses to others while they do not answer. What is served: "ashlar share".`,
+	return newNoun("smb", "manage the SMB service, its users and its domain membership",
+		`Manages the SMB service. Each gateway runs the Samba and CTDB that are installed
+on its machine, and together the gateways appear as one SMB server. If Samba or
+CTDB stops responding on a gateway, its floating addresses move to other
+gateways.
+
+To choose the directories to serve, see "ashlar share".`,
 		`  apt install ./ashlar-smb_*.deb   # on each gateway
   ashlar smb enable --name MYSERVER
   ashlar smb user add alice
@@ -23,33 +27,41 @@ leaves floating addresses to others while they do not answer. What is served: "a
 func newSMBEnableCmd(g *global) *cobra.Command {
 	var name, workgroup string
 	c := &cobra.Command{
-		Use: "enable", Short: "have all gateways serve SMB",
-		Long: `Has all gateways serve SMB, but those whose configuration has [smb] with enabled = false.
-Another name or workgroup starts Samba anew everywhere, which closes all files.
+		Use: "enable", Short: "start the SMB service on the gateways",
+		Long: `Starts Samba on all gateways, except gateways that have enabled = false in the
+[smb] section of their ashlar.toml. Install the package ashlar-smb on each
+gateway first.
+
+Changing the server name or workgroup restarts Samba on all gateways, which
+closes all open files.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar smb enable\n  ashlar smb enable --name MYSERVER --workgroup OFFICE",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.changeSMBServer(c.Context(), "gateways start Samba; `ashlar smb status --wait` tells when they serve", func(s *admin.SMBServer) {
+			return g.changeSMBServer(c.Context(), "the gateways are starting Samba; run `ashlar smb status --wait` to wait until they are ready", func(s *admin.SMBServer) {
 				s.Enabled, s.Name, s.Workgroup = true, cmp.Or(name, s.Name), cmp.Or(workgroup, s.Workgroup)
 			})
 		},
 	}
-	c.Flags().StringVar(&name, "name", "", "of the server, Samba's netbios name (default as before, at first ASHLAR)")
-	c.Flags().StringVar(&workgroup, "workgroup", "", "its workgroup (default as before, at first WORKGROUP)")
+	c.Flags().StringVar(&name, "name", "", "NetBIOS name of the server (default: unchanged, initially ASHLAR)")
+	c.Flags().StringVar(&workgroup, "workgroup", "", "workgroup of the server (default: unchanged, initially WORKGROUP)")
 	return c
 }
 
 func newSMBDisableCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "disable", Short: "have them stop",
-		Long: "Has gateways stop Samba, but those whose configuration has [smb]. Shares and users are kept.\n\n" +
+		Use: "disable", Short: "stop the SMB service on the gateways",
+		Long: `Stops Samba on all gateways, which disconnects their SMB clients. Gateways that
+have an [smb] section in their ashlar.toml ignore this command. Shares and users
+are kept.
+
+` +
 			exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar smb disable\n  ashlar --cluster ./try/client.toml smb disable",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return g.changeSMBServer(c.Context(), "gateways stop Samba", func(s *admin.SMBServer) { s.Enabled = false })
+			return g.changeSMBServer(c.Context(), "the gateways are stopping Samba", func(s *admin.SMBServer) { s.Enabled = false })
 		},
 	}
 }

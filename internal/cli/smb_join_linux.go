@@ -13,7 +13,7 @@ import (
 
 // administratorFlags gives a command the flags that say who acts in a domain. read refuses where that can not be done.
 func administratorFlags(g *global, c *cobra.Command) (read func(*files) (smb.Administrator, error)) {
-	user, password := c.Flags().String("user", "Administrator", "who may add and remove computers in the domain"), passwordFlag(g, c)
+	user, password := c.Flags().String("user", "Administrator", "domain account that is allowed to add and remove computers"), passwordFlag(g, c)
 	return func(f *files) (by smb.Administrator, err error) {
 		if by.User, err = *user, smb.Here(f.c.Cluster()); err == nil {
 			by.Password, err = password(by.User)
@@ -32,7 +32,7 @@ func (g *global) changeDomain(ctx context.Context, done string, change func(*fil
 		if err := change(f, &all.Server); err != nil {
 			return err
 		}
-		return g.changeSMBServer(ctx, all.Server.Name+" "+done+"; `ashlar smb status --wait` tells when gateways serve again", func(s *admin.SMBServer) {
+		return g.changeSMBServer(ctx, all.Server.Name+" "+done+"; run `ashlar smb status --wait` to wait until the gateways are ready again", func(s *admin.SMBServer) {
 			s.Realm, s.Workgroup = all.Server.Realm, all.Server.Workgroup
 		})
 	})
@@ -40,10 +40,14 @@ func (g *global) changeDomain(ctx context.Context, done string, change func(*fil
 
 func newSMBJoinCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
-		Use: "join DOMAIN", Short: "make the server a member of Active Directory",
-		Long: `Joins a domain, once for all gateways: run it as root on one that serves SMB. Samba starts anew
-everywhere, with winbindd. Each gateway needs the packages winbind and libnss-winbind, and a
-resolver that knows the domain. The server's name is not put into the DNS.
+		Use: "join DOMAIN", Short: "join the SMB server to an Active Directory domain",
+		Long: `Joins the SMB server to an Active Directory domain. Run the command once, as
+root, on any gateway that serves SMB. Samba then restarts on all gateways,
+together with winbindd.
+
+Each gateway needs the packages winbind and libnss-winbind, and a DNS resolver
+that can resolve the domain. The command does not register the server's name in
+DNS, so add those records yourself.
 
 ` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar smb join ad.example.com --user Administrator\n  ashlar smb join ad.example.com --password-file /root/domain.password",
@@ -54,10 +58,10 @@ resolver that knows the domain. The server's name is not put into the DNS.
 		return g.changeDomain(c.Context(), "has joined "+a[0], func(f *files, s *admin.SMBServer) error {
 			was := s.Realm
 			if s.Realm = a[0]; s.Check() != nil || s.Realm == "" {
-				return usagef("domain %q: want its name in the DNS, such as ad.example.com", a[0])
+				return usagef("invalid domain %q: give its DNS name, such as ad.example.com", a[0])
 			}
 			if was != "" && was != s.Realm {
-				return hintf(ashlar.E("join", ashlar.Exist, a[0], errors.New("the server is in "+was)), "`ashlar smb leave` first")
+				return hintf(ashlar.E("join", ashlar.Exist, a[0], errors.New("the server is already a member of "+was)), "run `ashlar smb leave` first")
 			}
 			by, err := read(f)
 			if err == nil {
@@ -71,21 +75,22 @@ resolver that knows the domain. The server's name is not put into the DNS.
 
 func newSMBLeaveCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
-		Use: "leave", Short: "leave the domain",
-		Long: `Removes the server's account from its domain: run it as root on a gateway that serves SMB.
-Samba starts anew everywhere.
+		Use: "leave", Short: "remove the SMB server from its Active Directory domain",
+		Long: `Leaves the Active Directory domain and deletes the server's computer account.
+Run the command as root on a gateway that serves SMB. Samba then restarts on all
+gateways.
 
 ` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar smb leave --user Administrator\n  ashlar smb leave --keep-account",
 		Args:    args(0, 0),
 	}
 	read := administratorFlags(g, c)
-	keep := c.Flags().Bool("keep-account", false, "do not ask the domain: works anywhere, and without a password")
+	keep := c.Flags().Bool("keep-account", false, "leave without contacting the domain, and keep the computer account; works on any machine and needs no password")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return g.changeDomain(c.Context(), "has left its domain", func(f *files, s *admin.SMBServer) error {
 			member := *s
 			if member.Realm == "" {
-				return ashlar.E("leave", ashlar.NotExist, s.Name, errors.New("it is in no domain"))
+				return ashlar.E("leave", ashlar.NotExist, s.Name, errors.New("the server is not a member of a domain"))
 			}
 			if s.Realm = ""; *keep {
 				return nil

@@ -25,9 +25,16 @@ const (
 func newSMBStatusCmd(g *global) *cobra.Command {
 	wait := false
 	c := &cobra.Command{
-		Use: "status", Short: "show which gateways serve SMB, and why not",
-		Long: `Shows each gateway that is to serve SMB: it serves, is behind (the last change is not in force
-yet), starts, fails, or is stopped or silent as a whole.
+		Use: "status", Short: "show the state of the SMB service on each gateway",
+		Long: `Shows the state of the SMB service on each gateway that should run it, and the
+cause of any problem. STATE is one of:
+
+  serves   The gateway is serving SMB.
+  behind   The gateway has not applied the latest change yet.
+  starts   Samba is starting.
+  fails    Samba is not working. PROBLEM shows the cause.
+  stopped  The gateway is stopped.
+  silent   The gateway does not respond.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar smb status\n  ashlar smb status --wait -json",
@@ -41,12 +48,12 @@ yet), starts, fails, or is stopped or silent as a whole.
 				err = printSMB(g, st)
 			}
 			if err == nil && !done(st) {
-				err = exitError{exitUnavailable, errors.New("not all gateways serve SMB")}
+				err = exitError{exitUnavailable, errors.New("not all gateways are serving SMB after one minute; the status above shows their state")}
 			}
 			return err
 		},
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait until all that run serve, and fail if they do not within a minute")
+	c.Flags().BoolVar(&wait, "wait", false, "wait up to one minute until all running gateways serve SMB, and fail otherwise")
 	return c
 }
 
@@ -68,7 +75,7 @@ func printSMB(g *global, st *smb.Status) error {
 
 func sayIfNoSMB(g *global, st *smb.Status) {
 	if len(st.Gateways) == 0 && !st.Enabled {
-		g.sayf("no gateway serves SMB: `ashlar smb enable`")
+		g.sayf("SMB is not enabled on any gateway: run `ashlar smb enable`")
 	}
 }
 
@@ -97,7 +104,7 @@ func (g *global) smbInForce(ctx context.Context) error {
 	}
 	for _, o := range st.Gateways {
 		if o.State == smb.Behind || o.Problem != "" {
-			fmt.Fprintf(g.Err, "ashlar: gateway %s: %s\n", o.Name, ashlar.Printable(cmp.Or(o.Problem, "it is not in force there yet")))
+			fmt.Fprintf(g.Err, "ashlar: gateway %s: %s\n", o.Name, ashlar.Printable(cmp.Or(o.Problem, "the change has not been applied on this gateway yet")))
 		}
 	}
 	sayIfNoSMB(g, st)

@@ -13,22 +13,23 @@ import (
 
 const (
 	passwordEnv  = "ASHLAR_SMB_PASSWORD"
-	passwordHelp = "The password is read from --password-file, from " + passwordEnv + ", or from the terminal\nor standard input.\n\n"
+	passwordHelp = "The password is read from --password-file, or else from the environment variable\n" + passwordEnv + ", or else from the terminal or standard input.\n\n"
 )
 
 // passwordFlag gives a command what passwordHelp tells of.
 func passwordFlag(g *global, c *cobra.Command) (read func(user string) (string, error)) {
-	file := c.Flags().String("password-file", "", "file that has the password")
+	file := c.Flags().String("password-file", "", "read the password from this file")
 	return func(user string) (string, error) {
-		b, err := g.readSecret(*file, passwordEnv, "password of "+user)
+		b, err := g.readSecret(*file, passwordEnv, "password for "+user)
 		return strings.TrimPrefix(string(b), "\ufeff"), err
 	}
 }
 
 func newSMBUserCmd(g *global) *cobra.Command {
-	return newNoun("user", "who may log in without a domain",
-		`A user is an account that every gateway's machine has, with the same number and groups, and a
-password for SMB, which the cluster keeps.`,
+	return newNoun("user", "manage local SMB users",
+		`Manages the users who can log in over SMB without an Active Directory domain.
+Each user needs a Unix account on every gateway, with the same user ID and
+groups. The cluster stores the user's SMB password.`,
 		`  useradd --uid 2001 --shell /usr/sbin/nologin alice   # on each gateway
   ashlar smb user add alice`,
 		newSMBUserAddCmd(g), newSMBUserListCmd(g), newSMBUserRemoveCmd(g))
@@ -36,8 +37,12 @@ password for SMB, which the cluster keeps.`,
 
 func newSMBUserAddCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
-		Use: "add NAME", Short: "give an account a password, or another",
-		Long:    passwordHelp + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "add NAME", Short: "add an SMB user, or change a user's password",
+		Long: `Sets the SMB password of the user NAME, and adds the user if necessary. A Unix
+account with this name must exist on every gateway, with the same user ID and
+groups.
+
+` + passwordHelp + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar smb user add alice\n  ashlar smb user add alice --password-file /root/alice.password",
 		Args:    args(1, 1), ValidArgsFunction: g.completeSMB(smbUserNames),
 	}
@@ -55,7 +60,7 @@ func newSMBUserAddCmd(g *global) *cobra.Command {
 			if err := admin.PutSMBUser(c.Context(), s, secret, a[0], password); err != nil {
 				return err
 			}
-			g.sayf("the password of %s is kept", a[0])
+			g.sayf("set the SMB password of %s", a[0])
 			return g.smbInForce(c.Context())
 		})
 	}
@@ -71,8 +76,11 @@ func smbUserNames(all *admin.SMB) (names []string) {
 
 func newSMBUserListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list users",
-		Long:    "Lists who has a password. Those of a domain are not among them.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "list", Short: "list the local SMB users",
+		Long: `Lists the users who have an SMB password in the cluster. Active Directory users
+are not included.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar smb user list\n  ashlar smb user list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -99,20 +107,23 @@ func newSMBUserListCmd(g *global) *cobra.Command {
 
 func newSMBUserRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME", Short: "let a user log in no more",
-		Long:    "Forgets a password and ends the connections of its user. Account and files stay.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "remove NAME", Short: "remove an SMB user",
+		Long: `Deletes a user's SMB password and closes the user's connections. The Unix
+account and the user's files remain.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar smb user remove alice\n  ashlar --cluster ./try/client.toml smb user remove bob",
 		Args:    args(1, 1), ValidArgsFunction: g.completeSMB(smbUserNames),
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.admin(func(s *admin.Conn) error {
 				err := admin.RemoveSMBUser(c.Context(), s, a[0])
 				if errors.Is(err, ashlar.NotExist) {
-					return hintf(err, "`ashlar smb user list` shows the users there are")
+					return hintf(err, "run `ashlar smb user list` to see the users")
 				}
 				if err != nil {
 					return err
 				}
-				g.sayf("%s can log in no more", a[0])
+				g.sayf("removed SMB user %s", a[0])
 				return g.smbInForce(c.Context())
 			})
 		},

@@ -16,16 +16,19 @@ import (
 )
 
 func newTargetCmd(g *global) *cobra.Command {
-	return newNoun("target", "serve images over iSCSI: targets, logical units, who may use them",
-		`A target is a name that iSCSI initiators log in to; its logical units (LUNs) are
-images, or files of volumes. Targets are configured once for the whole cluster:
-every node with the role "gateway" serves all of them, see "ashlar gateway".
+	return newNoun("target", "serve images over iSCSI",
+		`Manages iSCSI targets. Initiators log in to a target and use its logical units
+(LUNs). Each LUN is backed by an image, or by a file in a volume. You configure
+a target once for the whole cluster, and every gateway serves it (see "ashlar
+gateway").
 
-Nobody may log in until "target acl allow" says who; with "target account" they
-have to prove it, too (CHAP). A change holds at once, also for those logged in.
+No initiator can log in until you allow it with "ashlar target acl allow". To
+require CHAP authentication as well, use "ashlar target account". Changes apply
+immediately, even to initiators that are logged in.
 
-A target is named by its iSCSI name or by its number. Who knows tgt may use
-"ashlar tgtadm", or a link to ashlar that is called tgtadm or tgt-admin.`,
+In these commands, TARGET is the target's iSCSI name (IQN) or its number. If you
+are used to tgt, you can also use "ashlar tgtadm", or a link to ashlar named
+tgtadm or tgt-admin.`,
 		`  ashlar target create iqn.2026-01.com.example:disk1 --lun default/disk1 --allow 10.0.0.0/8
   ashlar target info iqn.2026-01.com.example:disk1`,
 		newTargetCreateCmd(g), newTargetListCmd(g), newTargetClientConfigCmd(g), newTargetInfoCmd(g), newTargetSetCmd(g), newTargetDeleteCmd(g),
@@ -101,13 +104,13 @@ func targetHint(err error) error {
 	}
 	switch {
 	case e.Op == "target":
-		return hintf(err, "`ashlar target list` shows the targets there are")
+		return hintf(err, "run `ashlar target list` to see the targets")
 	case e.Op == "account":
-		return hintf(err, "`ashlar target account list` shows the accounts there are; `ashlar target account add` makes one")
+		return hintf(err, "run `ashlar target account list` to see the accounts, or create one with `ashlar target account add`")
 	case strings.Contains(e.Subject, "LUN") || strings.HasPrefix(e.Op, "unbind"):
-		return hintf(err, "`ashlar target info TARGET` shows what it has")
+		return hintf(err, "run `ashlar target info TARGET` to see the target's LUNs and accounts")
 	case e.Op == "image":
-		return hintf(err, "`ashlar image list` shows the images there are; `ashlar image create %s --size 10GiB` makes this one", e.Subject)
+		return hintf(err, "run `ashlar image list` to see the images, or create this image with `ashlar image create %s --size 10GiB`", e.Subject)
 	}
 	return err
 }
@@ -146,10 +149,10 @@ type targetOptions struct {
 
 func (o *targetOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("most iSCSI sessions at once, at all gateways together; each path is one (0: %d at each gateway)", admin.TargetSessionsMax))
-	f.BoolVar(&o.offline, "offline", false, "refuse logins and commands; --offline=false serves again")
-	f.BoolVar(&o.spread, "spread", false, "send whoever logs in to the gateway with the fewest iSCSI sessions; not for initiators with multipath, which want each portal that they log in to")
-	f.StringVar(&o.redirect, "redirect", "", "send initiators to another portal, ADDR[:PORT]; none: serve them here")
+	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("maximum number of iSCSI sessions on all gateways together; each path is one session (0 means %d per gateway)", admin.TargetSessionsMax))
+	f.BoolVar(&o.offline, "offline", false, "reject logins and SCSI commands; --offline=false brings the target back online")
+	f.BoolVar(&o.spread, "spread", false, "redirect each login to the gateway with the fewest iSCSI sessions; do not use with multipath initiators")
+	f.StringVar(&o.redirect, "redirect", "", "redirect initiators to another portal, ADDR[:PORT]; none removes the redirection")
 }
 
 // apply sets what was given.
@@ -179,11 +182,15 @@ func (o *targetOptions) apply(c *cobra.Command, t *admin.Target) error {
 func newTargetCreateCmd(g *global) *cobra.Command {
 	var o targetOptions
 	c := &cobra.Command{
-		Use: "create NAME", Short: "make a target",
-		Long: `Makes a target. NAME is an iSCSI name: "iqn.", year and month in which you owned
-a domain, the domain backwards, and after a colon what you like.
+		Use: "create NAME", Short: "create an iSCSI target",
+		Long: `Creates an iSCSI target. NAME is an iSCSI qualified name (IQN), such as
+iqn.2026-01.com.example:disk1. It consists of "iqn.", a year and month in which
+you owned a domain, the reversed domain name, a colon, and a name of your
+choice.
 
-Without --allow nobody may log in yet; "target acl allow" says who may.
+Add logical units with --lun, or later with "ashlar target lun add". No
+initiator can log in until you allow it with --allow or "ashlar target acl
+allow".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target create iqn.2026-01.com.example:disk1 --lun default/disk1 --allow 10.0.0.0/8
@@ -198,9 +205,9 @@ Without --allow nobody may log in yet; "target acl allow" says who may.
 		},
 	}
 	o.addFlags(c)
-	c.Flags().Uint32Var(&o.id, "id", 0, "number that tgtadm knows it by (default: the lowest that is free)")
-	c.Flags().StringArrayVar(&o.luns, "lun", nil, "image [POOL/]IMAGE or file VOLUME:/path of a logical unit, from LUN 1 on; repeat for more")
-	c.Flags().StringSliceVar(&o.allow, "allow", nil, "who may log in: addresses, ranges, ALL, or initiator names; see target acl")
+	c.Flags().Uint32Var(&o.id, "id", 0, "target number, which tgtadm calls tid (default: the lowest free number)")
+	c.Flags().StringArrayVar(&o.luns, "lun", nil, "add a LUN backed by an image ([POOL/]IMAGE) or a file (VOLUME:/path), numbered from 1; may be repeated")
+	c.Flags().StringSliceVar(&o.allow, "allow", nil, "initiators that may log in: IP addresses, networks, initiator names or ALL (see \"ashlar target acl\")")
 	return c
 }
 
@@ -226,7 +233,7 @@ func runTargetCreate(ctx context.Context, g *global, t admin.Target, sources []s
 			return err
 		})
 		if errors.Is(err, ashlar.Exist) {
-			return hintf(err, "`ashlar target info %s` shows it, and `ashlar target set` changes it", t.Name)
+			return hintf(err, "show the existing target with `ashlar target info %s`, or change it with `ashlar target set`", t.Name)
 		}
 		if err != nil {
 			return err
@@ -234,9 +241,9 @@ func runTargetCreate(ctx context.Context, g *global, t admin.Target, sources []s
 		if g.json {
 			return printJSON(g.Out, made)
 		}
-		g.sayf("target %d is made: %s", made.ID, made.Name)
+		g.sayf("created target %d: %s", made.ID, made.Name)
 		if made.ACL.Empty() {
-			g.sayf("nobody may log in yet: `ashlar target acl allow %s ADDRESS` says who may", made.Name)
+			g.sayf("no initiator can log in yet: allow one with `ashlar target acl allow %s ADDRESS`", made.Name)
 		}
 		return nil
 	})
@@ -244,8 +251,11 @@ func runTargetCreate(ctx context.Context, g *global, t admin.Target, sources []s
 
 func newTargetListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list the targets",
-		Long: "Lists the targets, with how many initiators are logged in.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "list", Short: "list the iSCSI targets",
+		Long: `Lists the iSCSI targets with their state, their numbers of LUNs and sessions,
+and the initiators that are allowed to log in.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar target list
   ashlar target list -json`,
 		Args: args(0, 0),
@@ -306,8 +316,12 @@ func describeACL(a *admin.ACL) string {
 func newTargetSetCmd(g *global) *cobra.Command {
 	var o targetOptions
 	c := &cobra.Command{
-		Use: "set TARGET", Short: "change a target",
-		Long: "Changes what is given and leaves the rest.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "set TARGET", Short: "change the settings of a target",
+		Long: `Changes the settings of an iSCSI target. Settings that you do not give stay
+unchanged. The change applies immediately on all gateways. TARGET is the
+target's iSCSI name or its number.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target set iqn.2026-01.com.example:disk1 --offline
   ashlar target set 1 --sessions 2 --offline=false`,
 		Args: args(1, 1), ValidArgsFunction: g.completeTargets,
@@ -315,7 +329,7 @@ func newTargetSetCmd(g *global) *cobra.Command {
 			if c.Flags().NFlag() == 0 {
 				return usagef("nothing to set; give --sessions, --offline, --spread or --redirect")
 			}
-			return g.changeTarget(c.Context(), a[0], "target "+a[0]+" is changed", func(t *admin.Target) error { return o.apply(c, t) })
+			return g.changeTarget(c.Context(), a[0], "changed target "+a[0], func(t *admin.Target) error { return o.apply(c, t) })
 		},
 	}
 	o.addFlags(c)
@@ -326,8 +340,9 @@ func newTargetDeleteCmd(g *global) *cobra.Command {
 	force := false
 	c := &cobra.Command{
 		Use: "delete TARGET", Short: "delete a target",
-		Long: `Deletes a target. Images and files behind it stay. While somebody is logged in it
-is refused; with --force they are logged out.
+		Long: `Deletes an iSCSI target. The images and files behind its LUNs are kept. The
+command fails while an initiator is logged in, unless you add --force, which
+logs the initiators out.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target delete iqn.2026-01.com.example:disk1
@@ -335,7 +350,7 @@ is refused; with --force they are logged out.
 		Args: args(1, 1), ValidArgsFunction: g.completeTargets,
 		RunE: func(c *cobra.Command, a []string) error { return runTargetDelete(c.Context(), g, a[0], force) },
 	}
-	c.Flags().BoolVar(&force, "force", false, "also while initiators use it")
+	c.Flags().BoolVar(&force, "force", false, "delete the target even if initiators are logged in")
 	return c
 }
 
@@ -357,7 +372,7 @@ func runTargetDelete(ctx context.Context, g *global, name string, force bool) er
 			for _, s := range in {
 				if s.Target == t.Name {
 					return hintf(ashlar.E("delete target", ashlar.Busy, t.Name, errors.New(s.Initiator+" is logged in")),
-						"log out there, or delete it with --force")
+						"log the initiator out first, or add --force")
 				}
 			}
 		}
@@ -369,7 +384,7 @@ func runTargetDelete(ctx context.Context, g *global, name string, force bool) er
 			return err
 		})
 		if err == nil {
-			g.sayf("target %s is deleted; what was behind it stays", t.Name)
+			g.sayf("deleted target %s; its images and files were kept", t.Name)
 		}
 		return err
 	})

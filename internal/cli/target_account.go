@@ -17,59 +17,78 @@ import (
 const secretEnv = "ASHLAR_TARGET_SECRET"
 
 func newTargetAccountCmd(g *global) *cobra.Command {
-	return newNoun("account", "names and secrets that initiators and targets prove to know (CHAP)",
-		`An account that is bound to a target is one an initiator has to prove it knows;
-with --outgoing the target proves it to initiators that ask (mutual CHAP). Without
-a target it is for discovery.
+	return newNoun("account", "manage CHAP accounts for iSCSI authentication",
+		`Manages CHAP accounts. An account is a name and a secret. When you bind an
+account to a target, initiators must authenticate with it to log in. With
+--outgoing, the target instead uses the account to authenticate itself to
+initiators (mutual CHAP). An account that you bind without a target applies to
+discovery.
 
-Secrets are never given as arguments, which everybody on a machine can read. They
-come from --secret-file, from ASHLAR_TARGET_SECRET, or from the terminal or standard
-input; they are kept encrypted and never shown again.`,
+You cannot pass a secret as an argument, because other users of the machine
+could see it. The secret is read from --secret-file, from the environment
+variable ASHLAR_TARGET_SECRET, or from the terminal or standard input. The
+cluster stores it encrypted and never shows it again.`,
 		`  ashlar target account add host1 --secret-file /root/host1.secret
   ashlar target account bind host1 iqn.2026-01.com.example:disk1`,
-		newTargetAccountAddCmd(g, "add", "add an account", false), newTargetAccountAddCmd(g, "set", "change the secret of an account", true),
+		newTargetAccountAddCmd(g, "add", "add a CHAP account",
+			`Adds a CHAP account for iSCSI authentication. The account has no effect until
+you bind it to a target with "ashlar target account bind".`,
+			false), newTargetAccountAddCmd(g, "set", "change the secret of a CHAP account",
+			`Replaces the secret of an existing CHAP account. Configure the new secret on the
+initiators too, because they need it for their next login.`,
+			true),
 		newTargetAccountListCmd(g),
-		newTargetAccountBindCmd(g, "bind", "have an account be asked for, or proven", (*admin.Targets).Bind),
-		newTargetAccountBindCmd(g, "unbind", "no longer ask for an account, or prove it", (*admin.Targets).Unbind),
+		newTargetAccountBindCmd(g, "bind", "require a CHAP account for a target or for discovery",
+			`Binds the CHAP account NAME to a target. Initiators must then authenticate with
+this account, or with another bound account, to log in.`,
+			(*admin.Targets).Bind),
+		newTargetAccountBindCmd(g, "unbind", "stop using a CHAP account for a target or for discovery",
+			`Unbinds the CHAP account NAME from a target. If you unbind the last account, the
+target no longer requires CHAP authentication.`,
+			(*admin.Targets).Unbind),
 		newTargetAccountDeleteCmd(g))
 }
 
-func newTargetAccountAddCmd(g *global, verb, short string, replace bool) *cobra.Command {
+func newTargetAccountAddCmd(g *global, verb, short, long string, replace bool) *cobra.Command {
 	file := ""
 	c := &cobra.Command{
 		Use: verb + " NAME", Short: short,
-		Long: `Reads the secret from --secret-file, from ASHLAR_TARGET_SECRET, or from the terminal
-or standard input. It should have 12 to 16 characters: fewer can be guessed from a
-login that was overheard, and some initiators take no more.
+		Long: long + "\n\n" + `The secret is read from --secret-file, from the environment variable
+ASHLAR_TARGET_SECRET, or from the terminal or standard input. Use 12 to 16
+characters. An attacker who captures a login can guess a shorter secret, and
+some initiators do not accept a longer one.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar target account " + verb + " host1 --secret-file /root/host1.secret\n  openssl rand -hex 8 | tee host1.secret | ashlar target account " + verb + " host1",
 		Args:    args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			secret, err := g.readSecret(file, secretEnv, "secret of "+a[0])
+			secret, err := g.readSecret(file, secretEnv, "CHAP secret for "+a[0])
 			if err != nil {
 				return err
 			}
 			if len(secret) > 0 && len(secret) < admin.AccountSecretGood {
-				fmt.Fprintf(g.Err, "ashlar: a secret of fewer than %d characters can be guessed from a login that was overheard\n", admin.AccountSecretGood)
+				fmt.Fprintf(g.Err, "ashlar: warning: a secret of fewer than %d characters can be guessed by an attacker who captures a login\n", admin.AccountSecretGood)
 			}
-			err = g.changeTargets(c.Context(), "account "+a[0]+" is kept", func(all *admin.Targets) error {
+			err = g.changeTargets(c.Context(), "saved account "+a[0], func(all *admin.Targets) error {
 				return all.AddAccount(a[0], secret, replace)
 			})
 			if errors.Is(err, ashlar.Exist) {
-				return hintf(err, "`ashlar target account set %s` changes its secret", a[0])
+				return hintf(err, "to change the secret of the existing account, run `ashlar target account set %s`", a[0])
 			}
 			return err
 		},
 	}
-	c.Flags().StringVar(&file, "secret-file", "", "file with the secret")
+	c.Flags().StringVar(&file, "secret-file", "", "read the secret from this file")
 	return c
 }
 
 func newTargetAccountListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list accounts and what they are bound to",
-		Long: "Lists the accounts, without their secrets.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "list", Short: "list the CHAP accounts",
+		Long: `Lists the CHAP accounts and the targets to which each is bound. Secrets are not
+shown.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar target account list
   ashlar target account list -json`,
 		Args: args(0, 0),
@@ -100,12 +119,13 @@ func newTargetAccountListCmd(g *global) *cobra.Command {
 	}
 }
 
-func newTargetAccountBindCmd(g *global, verb, short string, change func(*admin.Targets, *admin.Target, string, bool) error) *cobra.Command {
+func newTargetAccountBindCmd(g *global, verb, short, long string, change func(*admin.Targets, *admin.Target, string, bool) error) *cobra.Command {
 	outgoing := false
 	c := &cobra.Command{
 		Use: verb + " NAME [TARGET]", Short: short,
-		Long: `With --outgoing it is the account that the target proves to initiators. Without a
-target it is that of discovery. Logins after this one are concerned.
+		Long: long + "\n\n" + `If you omit TARGET, the change applies to discovery sessions. With --outgoing,
+it applies to the account with which the target authenticates itself to
+initiators (mutual CHAP). Only new logins are affected.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar target account " + verb + " host1 iqn.2026-01.com.example:disk1\n  ashlar target account " + verb + " san 1 --outgoing",
@@ -115,8 +135,12 @@ target it is that of discovery. Logins after this one are concerned.
 			if len(a) > 1 {
 				where = a[1]
 			}
+			done := fmt.Sprintf("bound account %s to %s", a[0], where)
+			if verb == "unbind" {
+				done = fmt.Sprintf("unbound account %s from %s", a[0], where)
+			}
 			open, shared := false, ""
-			err := g.changeTargets(c.Context(), fmt.Sprintf("account %s: %s %s", a[0], verb, where), func(all *admin.Targets) error {
+			err := g.changeTargets(c.Context(), done, func(all *admin.Targets) error {
 				var t *admin.Target
 				if len(a) > 1 {
 					var err error
@@ -129,33 +153,33 @@ target it is that of discovery. Logins after this one are concerned.
 				return err
 			})
 			if err == nil && shared != "" {
-				fmt.Fprintf(g.Err, "ashlar: what %s proves has the secret of %s: an initiator that has it prove itself is refused\n", where, shared)
+				fmt.Fprintf(g.Err, "ashlar: warning: the outgoing account of %s has the same secret as account %s, so logins with mutual CHAP will be rejected: use different secrets\n", where, shared)
 			}
 			if err == nil && open && !outgoing {
-				g.sayf("%s asks nobody for an account now", where)
+				g.sayf("target %s no longer requires CHAP authentication", where)
 			}
 			return err
 		},
 	}
-	c.Flags().BoolVar(&outgoing, "outgoing", false, "the account that the target proves")
+	c.Flags().BoolVar(&outgoing, "outgoing", false, "apply to the account that authenticates the target to initiators (mutual CHAP)")
 	return c
 }
 
 func newTargetAccountDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Short: "delete an account that is bound to nothing",
-		Long: `Deletes an account. It is refused while the account is bound: a target that asks
-for no other would let everybody in.
+		Use: "delete NAME", Short: "delete a CHAP account",
+		Long: `Deletes a CHAP account. You must unbind the account from all targets first. This
+prevents you from accidentally leaving a target without authentication.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target account delete host1
   ashlar target account unbind host1 1 && ashlar target account delete host1`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return g.changeTargets(c.Context(), "account "+a[0]+" is deleted", func(all *admin.Targets) error {
+			return g.changeTargets(c.Context(), "deleted account "+a[0], func(all *admin.Targets) error {
 				if uses := all.AccountUses(a[0]); len(uses) > 0 {
-					return hintf(ashlar.E("delete account", ashlar.Busy, a[0], errors.New("it is bound to "+strings.Join(uses, ", "))),
-						"`ashlar target account unbind %s TARGET` first", a[0])
+					return hintf(ashlar.E("delete account", ashlar.Busy, a[0], errors.New("the account is still bound to "+strings.Join(uses, ", "))),
+						"run `ashlar target account unbind %s TARGET` first", a[0])
 				}
 				return all.RemoveAccount(a[0])
 			})

@@ -13,16 +13,23 @@ import (
 )
 
 func newTargetACLCmd(g *global) *cobra.Command {
-	return newNoun("acl", "say which initiators may use a target",
-		`A rule is an address, a range such as 10.0.0.0/8, ALL, or the iSCSI name of an
-initiator. Where a target has both addresses and names, an initiator must match one
-of each. (tgt lets in whoever matches any rule.)`,
+	return newNoun("acl", "control which initiators may log in to a target",
+		`Manages the access control list (ACL) of an iSCSI target. A rule is an IP
+address, a network such as 10.0.0.0/8, ALL, or the iSCSI name of an initiator.
+
+If a target has both address rules and name rules, an initiator must match one
+rule of each kind. This differs from tgt, which accepts an initiator that
+matches any rule.`,
 		`  ashlar target acl allow iqn.2026-01.com.example:disk1 10.0.0.0/8
   ashlar target acl allow 1 iqn.1993-08.org.debian:01:abcdef`,
-		newTargetACLChangeCmd(g, "allow", "let initiators log in", "Adds rules; those that are there already stay.",
+		newTargetACLChangeCmd(g, "allow", "allow initiators to log in to a target", `Adds allow rules to a target's ACL, and keeps the existing rules. A rule is an
+IP address, a network, ALL, or the iSCSI name of an initiator. If the ACL has
+both address rules and name rules, an initiator must match one of each kind.`,
 			func(t *admin.Target, rules []string) error { return allow(&t.ACL, rules) }),
-		newTargetACLChangeCmd(g, "deny", "take rules away",
-			"Takes rules away, as they were given. Who matches none that is left is logged out.",
+		newTargetACLChangeCmd(g, "deny", "remove allow rules from a target",
+			`Removes allow rules from a target's ACL. It does not add a deny rule. Give each
+rule exactly as you added it. Initiators that the remaining rules do not allow
+are logged out.`,
 			func(t *admin.Target, rules []string) error { return deny(&t.ACL, rules) }))
 }
 
@@ -46,7 +53,7 @@ func newTargetACLChangeCmd(g *global, verb, short, long string, change func(*adm
 					return err
 				})
 				if err == nil {
-					g.sayf("allowed at %s: %s", a[0], describeACL(&now))
+					g.sayf("target %s now allows: %s", a[0], describeACL(&now))
 				}
 				return err
 			})
@@ -90,13 +97,13 @@ func deny(a *admin.ACL, rules []string) error {
 		}
 		i := slices.Index(*from, r)
 		if i < 0 {
-			return hintf(ashlar.E("deny", ashlar.NotExist, "rule "+r, nil), "allowed are: %s", describeACL(a))
+			return hintf(ashlar.E("deny", ashlar.NotExist, "rule "+r, nil), "give a rule exactly as it was added; the target allows: %s", describeACL(a))
 		}
 		*from = slices.Delete(*from, i, i+1)
 	}
 	if !a.Empty() && (names && len(a.Initiators) == 0 || addrs && len(a.Addresses) == 0) {
-		return hintf(ashlar.E("deny", ashlar.Invalid, "", errors.New("what is left would let in more than before: "+describeACL(a))),
-			"deny that, too, in one command, or allow something else first")
+		return hintf(ashlar.E("deny", ashlar.Invalid, "", errors.New("removing the last rule of one kind would allow more initiators than before: "+describeACL(a))),
+			"remove the remaining rules in the same command, or add a replacement rule first")
 	}
 	return nil
 }

@@ -10,11 +10,15 @@ import (
 
 func newTargetClientConfigCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "client-config TARGET", Short: "print what belongs into multipath.conf and iscsid.conf of initiators",
-		Long: `Prints settings for Linux initiators that use a target through several gateways: the
-path to the gateway that has an image is preferred, and a path that is silent is left
-after 10 s, one that is closed after 5. Other times are as safe.
-docs/operations/multipath.md has the reasons.
+		Use: "client-config TARGET", Short: "print multipath and iSCSI settings for Linux initiators",
+		Long: `Prints the recommended settings for /etc/multipath.conf and
+/etc/iscsi/iscsid.conf on a Linux initiator that uses a target through several
+gateways.
+
+With these settings, the initiator prefers the path to the gateway that owns the
+image. It fails over after 10 seconds if a path stops responding, and after 5
+seconds if the connection is closed. You can choose other timeouts without risk
+to your data. docs/operations/multipath.md explains the settings.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target client-config iqn.2026-01.com.example:disk1

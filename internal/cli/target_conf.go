@@ -14,10 +14,12 @@ import (
 
 func newTargetDumpCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "dump", Short: "print all targets as a targets.conf",
-		Long: `Prints the whole configuration of targets in the format of tgt's targets.conf, as
-"target apply" reads it. Secrets are left out; applied, what stands for them leaves
-those that accounts have.
+		Use: "dump", Short: "print the configuration of all targets in targets.conf format",
+		Long: `Prints the configuration of all iSCSI targets in the format of tgt's
+targets.conf. "ashlar target apply" reads this format.
+
+CHAP secrets are replaced by a placeholder. When you apply the dump, each
+account keeps its current secret.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar target dump >targets.conf
@@ -37,11 +39,14 @@ those that accounts have.
 
 func newTargetApplyCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "apply FILE", Short: "make targets be as a targets.conf says",
-		Long: `Reads a targets.conf of tgt (- is standard input) and makes the targets that it names
-be as it says, all of them or, if anything is wrong, none. Errors have their line.
-Targets that it does not name stay. Nothing in the file is ever run. An option that nobody
-knows is an error here; ` + "`ashlar tgt-admin`" + ` passes over it, as tgt does.
+		Use: "apply FILE", Short: "create or update targets from a targets.conf file",
+		Long: `Reads a file in the format of tgt's targets.conf, and creates or updates the
+targets in it. Use - as FILE to read standard input. Targets that are not in the
+file stay unchanged. Commands in the file are never executed.
+
+If the file has an error, the command reports the line and changes nothing. An
+unknown option is an error here, although "ashlar tgt-admin" ignores it, as tgt
+does.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target apply /etc/tgt/targets.conf
@@ -76,23 +81,25 @@ knows is an error here; ` + "`ashlar tgt-admin`" + ` passes over it, as tgt does
 }
 
 func newTargetPortalCmd(g *global) *cobra.Command {
-	change := func(verb, short, long string, f func(*admin.Targets, string) error) *cobra.Command {
+	change := func(verb, done, short, long string, f func(*admin.Targets, string) error) *cobra.Command {
 		return &cobra.Command{
 			Use: verb + " ADDR[:PORT]", Short: short, Long: long + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 			Example: "  ashlar target portal " + verb + " 10.0.0.1:3261\n  ashlar target portal " + verb + " [fd00::1]",
 			Args:    args(1, 1),
 			RunE: func(c *cobra.Command, a []string) error {
-				err := g.changeTargets(c.Context(), "portal "+a[0]+": "+verb, func(all *admin.Targets) error { return f(all, a[0]) })
+				err := g.changeTargets(c.Context(), done+" portal "+a[0], func(all *admin.Targets) error { return f(all, a[0]) })
 				if errors.Is(err, ashlar.NotExist) {
-					return hintf(err, "portals of a node's configuration are changed there: [gateway] in ashlar.toml")
+					return hintf(err, "if the portal is set in a node's ashlar.toml, remove it from the [gateway] section there")
 				}
 				return err
 			},
 		}
 	}
 	list := &cobra.Command{
-		Use: "list", Short: "list where initiators find the targets",
-		Long: "Lists the portals of the gateway that serves.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "list", Short: "list the iSCSI portals of the gateways",
+		Long: `Lists the addresses (portals) on which the running gateways accept iSCSI logins.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar target portal list
   ashlar target portal list -json`,
 		Args: args(0, 0),
@@ -112,10 +119,17 @@ func newTargetPortalCmd(g *global) *cobra.Command {
 			})
 		},
 	}
-	return newNoun("portal", "addresses at which gateways listen, besides those of their configuration",
-		"A gateway listens at the portals of its configuration, and at these if it has the address.",
+	return newNoun("portal", "manage additional iSCSI listen addresses",
+		`Manages cluster-wide iSCSI portals. A portal is an address and port on which a
+gateway accepts iSCSI logins. Each gateway listens on the portals in its
+ashlar.toml. It also listens on each portal that you add here, if it has that
+address. This is useful for floating addresses.`,
 		`  ashlar target portal list
   ashlar target portal add 10.0.0.1:3261`,
-		list, change("add", "have gateways listen at an address", "Each gateway that has the address listens there, also when it comes later.", (*admin.Targets).AddPortal),
-		change("remove", "no longer listen at an address", "Initiators that came by it are asked to log out, and disconnected after 10 s.", (*admin.Targets).RemovePortal))
+		list, change("add", "added", "add an iSCSI portal", `Adds an iSCSI portal to the cluster. Every gateway that has the IP address
+listens on it. This includes a gateway that gets the address later, as with a
+floating address.`, (*admin.Targets).AddPortal),
+		change("remove", "removed", "remove an iSCSI portal", `Removes a portal that you added with "ashlar target portal add". Initiators that
+are connected through it are asked to log out, and are disconnected after 10
+seconds.`, (*admin.Targets).RemovePortal))
 }

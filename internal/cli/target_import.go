@@ -21,20 +21,24 @@ import (
 func newTargetImportCmd(g *global) *cobra.Command {
 	var pool string
 	c := &cobra.Command{
-		Use: "import FILE", Short: "move what a host serves with tgt here, disks and all",
-		Long: `Reads the targets.conf of the host that it is called on, with what that includes, copies
-the devices and files that are named there into images, and makes the targets with
-their accounts and rules. Initiators find the names, secrets, WWIDs and serial numbers
-that they know. FILE and the disks stay as they are.
+		Use: "import FILE", Short: "migrate the targets and disks of a tgt server",
+		Long: `Migrates the iSCSI targets of a tgt server into the cluster. Run the command on
+that server. It reads targets.conf and its included files, copies the backing
+devices and files into images, and creates the targets with their accounts and
+ACLs. Initiators see the same names, secrets, WWIDs and serial numbers as
+before. FILE and the source disks are not modified.
 
-Stop tgtd first: what is written to a disk while it is copied would be missing, and one
-that is mounted or that somebody has open for writing is refused. Everything is checked
-before anything is copied. Each target is served as soon as its disks are there. If the
-command is broken off, the same one goes on; targets that are there are left alone.
-
-An image is called for its target and LUN. A backing-store that is POOL/IMAGE or
-VOLUME:/path is served as it is. An unknown option is an error, because it may be a
+Stop tgtd first, because writes during the copy would be missed. The command
+rejects a disk that is mounted or open for writing, and it checks everything
+before it starts to copy. An unknown option is an error, because it may be a
 misspelled restriction.
+
+Each target is served as soon as its disks are copied. To resume an interrupted
+import, run the same command again. Existing targets are skipped.
+
+Each image is named after its target and LUN. A backing-store of the form
+POOL/IMAGE or VOLUME:/path is already in the cluster, and is served without
+copying.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  systemctl disable --now tgt && ashlar target import /etc/tgt/targets.conf
@@ -42,7 +46,7 @@ misspelled restriction.
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error { return runTargetImport(c.Context(), g, a[0], pool) },
 	}
-	c.Flags().StringVar(&pool, "pool", "default", "pool of the images")
+	c.Flags().StringVar(&pool, "pool", "default", "pool in which to create the images")
 	return c
 }
 
@@ -87,7 +91,7 @@ func runTargetImport(ctx context.Context, g *global, file, pool string) error {
 		return printJSON(g.Out, all)
 	}
 	if len(all) == 0 {
-		g.sayf("every target of %s is there already", file)
+		g.sayf("all targets in %s already exist", file)
 	}
 	return nil
 }
@@ -112,7 +116,7 @@ func importDisks(ctx context.Context, g *global, disks []tgtadm.Disk) error {
 				return err
 			}
 			all = append(all, in)
-			g.sayf("%s is in image %s", d.Path, d.Image)
+			g.sayf("imported %s into image %s", d.Path, d.Image)
 		}
 		for _, in := range all {
 			if err := in.publish(ctx); err != nil {
@@ -141,7 +145,7 @@ func checkUnused(disk string, by map[string]string) error {
 		return err
 	}
 	if who := by[real]; who != "" {
-		return hintf(ashlar.E("import", ashlar.Busy, disk, fmt.Errorf("%s has it open for writing", who)), "end that first; tgtd by `systemctl stop tgt`")
+		return hintf(ashlar.E("import", ashlar.Busy, disk, fmt.Errorf("%s has the disk open for writing", who)), "stop that process first; for tgtd, run `systemctl stop tgt`")
 	}
 	st, err := os.Stat(real)
 	if err != nil || st.Mode().Type() != os.ModeDevice {
@@ -149,7 +153,7 @@ func checkUnused(disk string, by map[string]string) error {
 	}
 	f, err := os.OpenFile(real, os.O_RDONLY|os.O_EXCL, 0) // of a block device: nobody has mounted it
 	if errors.Is(err, syscall.EBUSY) {
-		return ashlar.E("import", ashlar.Busy, disk, errors.New("it is mounted, or part of another device"))
+		return ashlar.E("import", ashlar.Busy, disk, errors.New("the device is mounted, or is part of another device"))
 	}
 	if err != nil {
 		return err

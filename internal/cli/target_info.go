@@ -16,9 +16,12 @@ import (
 
 func newTargetInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "info TARGET", Short: "show one target: units, accounts, who may and who does use it",
-		Long: `Shows a target. WWID is what multipath calls a unit, and how /dev/disk/by-id names
-it after "scsi-": the same through every gateway, whatever the image is called.
+		Use: "info TARGET", Short: "show a target with its LUNs, access rules and sessions",
+		Long: `Shows an iSCSI target with its ACL, CHAP accounts, portals, LUNs and sessions.
+
+WWID identifies a LUN on the initiator. multipath uses it, and it appears in
+/dev/disk/by-id after "scsi-". The WWID is the same through every gateway, and
+does not change if you rename the image.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target info iqn.2026-01.com.example:disk1
@@ -109,19 +112,19 @@ func describeTarget(ctx context.Context, c configured, name string) (*targetInfo
 
 func printTarget(g *global, t *targetInfo) {
 	g.sayf("target %d: %s\nstate: %s\nallowed: %s", t.ID, t.Name, stateOf(&t.Target).Text, describeACL(&t.ACL))
-	accounts := "none, nobody has to prove who it is"
+	accounts := "none (CHAP authentication is not required)"
 	if len(t.Accounts) > 0 {
 		accounts = strings.Join(t.Accounts, ", ")
 	}
 	if t.Outgoing != "" {
-		accounts += "; the target proves itself as " + t.Outgoing
+		accounts += "; outgoing (mutual CHAP): " + t.Outgoing
 	}
 	g.sayf("accounts: %s\nportals: %s", accounts, orNone(strings.Join(t.Portals, ", ")))
 	if t.SessionsMax > 0 {
-		g.sayf("iSCSI sessions: at most %d, at all gateways together", t.SessionsMax)
+		g.sayf("iSCSI sessions: at most %d on all gateways together", t.SessionsMax)
 	}
 	if t.Spread {
-		g.sayf("logins: sent to the gateway with the fewest iSCSI sessions")
+		g.sayf("logins: redirected to the gateway with the fewest iSCSI sessions")
 	}
 	list := table.New("lun", "source", "size", "gateway", "how", "wwid")
 	for _, u := range t.Units {

@@ -16,10 +16,13 @@ import (
 )
 
 func newTargetLUNCmd(g *global) *cobra.Command {
-	return newNoun("lun", "add, change and remove logical units of a target",
-		`What is behind a logical unit is an image, POOL/IMAGE, a snapshot, POOL/IMAGE@NAME,
-or a file of a volume, VOLUME:/path. Initiators are told of units that come, go or
-change, and need not log in again.`,
+	return newNoun("lun", "add, change and remove the logical units (LUNs) of a target",
+		`Manages the logical units (LUNs) of an iSCSI target. A LUN is backed by an image
+(POOL/IMAGE), a snapshot (POOL/IMAGE@NAME), or a file in a volume
+(VOLUME:/path).
+
+Initiators are notified when a LUN is added, changed or removed. They do not
+have to log in again.`,
 		`  ashlar target lun add iqn.2026-01.com.example:disk1 default/disk1
   ashlar target lun remove iqn.2026-01.com.example:disk1 1`,
 		newTargetLUNAddCmd(g), newTargetLUNSetCmd(g), newTargetLUNRemoveCmd(g))
@@ -36,22 +39,22 @@ type lunOptions struct {
 
 func (o *lunOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.BoolVar(&o.ReadOnly, "read-only", false, "refuse writes")
-	f.BoolVar(&o.Offline, "offline", false, "say that it is not ready")
-	f.BoolVar(&o.Removable, "removable", false, "a drive whose medium initiators may eject; --param path=SOURCE changes it")
-	f.BoolVar(&o.WriteThrough, "write-through", false, "make each write durable before it is answered")
-	f.Uint32Var(&o.BlockSize, "block-size", 0, "512 or 4096 (default: the image's)")
-	f.StringVar(&o.Vendor, "vendor", "", "what it says of itself, up to 8 characters")
-	f.StringVar(&o.Product, "product", "", "up to 16 characters")
-	f.StringVar(&o.Serial, "serial", "", "up to 36 characters (default: from the image's identity)")
-	f.Uint64Var(&o.Limits.IOPS, "iops", 0, "commands a second, of all initiators together; 0 is no limit")
-	f.StringVar(&o.bandwidth, "bandwidth", "", "bytes a second, as 100MiB, of all initiators together; 0 is no limit")
-	f.DurationVar(&o.burst, "burst", 0, "how long's worth may go through at once after a rest (default 1s)")
-	f.Uint64Var(&o.PerInitiator.IOPS, "initiator-iops", 0, "commands a second of each initiator")
-	f.StringVar(&o.eachBandwidth, "initiator-bandwidth", "", "bytes a second of each initiator")
-	f.DurationVar(&o.eachBurst, "initiator-burst", 0, "how long's worth of each may go through at once after a rest")
-	f.StringSliceVar(&o.allow, "allow", nil, "only for these of those who may use the target, as in target acl; ALL lifts the restriction")
-	f.StringArrayVar(&o.params, "param", nil, "KEY=VALUE, a parameter by tgt's name, as optimal_xfer_len=128; repeat for more")
+	f.BoolVar(&o.ReadOnly, "read-only", false, "make the LUN read-only")
+	f.BoolVar(&o.Offline, "offline", false, "report the LUN as not ready")
+	f.BoolVar(&o.Removable, "removable", false, "present a removable medium, which initiators can eject; change it with --param path=SOURCE")
+	f.BoolVar(&o.WriteThrough, "write-through", false, "make each write durable before it is acknowledged")
+	f.Uint32Var(&o.BlockSize, "block-size", 0, "logical block size in bytes: 512 or 4096 (default: the image's block size)")
+	f.StringVar(&o.Vendor, "vendor", "", "SCSI vendor name, up to 8 characters")
+	f.StringVar(&o.Product, "product", "", "SCSI product name, up to 16 characters")
+	f.StringVar(&o.Serial, "serial", "", "SCSI serial number, up to 36 characters (default: derived from the image's identity)")
+	f.Uint64Var(&o.Limits.IOPS, "iops", 0, "maximum commands per second for all initiators together; 0 means no limit")
+	f.StringVar(&o.bandwidth, "bandwidth", "", "maximum bytes per second for all initiators together, such as 100MiB; 0 means no limit")
+	f.DurationVar(&o.burst, "burst", 0, "burst size for --iops and --bandwidth, as the time for which unused allowance accumulates (default 1s)")
+	f.Uint64Var(&o.PerInitiator.IOPS, "initiator-iops", 0, "maximum commands per second for each initiator")
+	f.StringVar(&o.eachBandwidth, "initiator-bandwidth", "", "maximum bytes per second for each initiator")
+	f.DurationVar(&o.eachBurst, "initiator-burst", 0, "like --burst, for the limits of each initiator")
+	f.StringSliceVar(&o.allow, "allow", nil, "restrict the LUN to these initiators among those that the target allows (see \"ashlar target acl\"); ALL removes the restriction")
+	f.StringArrayVar(&o.params, "param", nil, "set a tgt parameter as KEY=VALUE, such as optimal_xfer_len=128; may be repeated")
 }
 
 // apply sets what was given.
@@ -92,7 +95,7 @@ func (o *lunOptions) apply(c *cobra.Command, l *admin.LUN) error {
 	}
 	for _, p := range o.params {
 		if err := tgtadm.SetParam(l, p); err != nil {
-			return usagef("--param %s: %v", p, err)
+			return usagef("invalid --param %s: %v", p, err)
 		}
 	}
 	return allow(&l.ACL, o.allow)
@@ -102,8 +105,13 @@ func newTargetLUNAddCmd(g *global) *cobra.Command {
 	var o lunOptions
 	number := -1
 	c := &cobra.Command{
-		Use: "add TARGET SOURCE", Short: "add a logical unit",
-		Long: "Adds a logical unit to a target, at the lowest free number from 1 on.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "add TARGET SOURCE", Short: "add a LUN to a target",
+		Long: `Adds a logical unit (LUN) to an iSCSI target. SOURCE is an image (POOL/IMAGE), a
+snapshot (POOL/IMAGE@NAME), or a file (VOLUME:/path). Without --lun, the LUN
+gets the lowest free number, starting at 1. Initiators that are logged in are
+notified of the new LUN.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun add iqn.2026-01.com.example:disk1 default/disk2
   ashlar target lun add 1 main:/images/cd.iso --lun 7 --read-only`,
 		Args: args(2, 2), ValidArgsFunction: g.completeTargets,
@@ -113,13 +121,13 @@ func newTargetLUNAddCmd(g *global) *cobra.Command {
 				return err
 			}
 			if number > admin.LUNMax {
-				return usagef("--lun %d: at most %d", number, admin.LUNMax)
+				return usagef("invalid --lun %d: must be at most %d", number, admin.LUNMax)
 			}
 			return runTargetLUNAdd(c.Context(), g, a[0], l, number)
 		},
 	}
 	o.addFlags(c)
-	c.Flags().IntVar(&number, "lun", -1, "its number (default: the lowest that is free)")
+	c.Flags().IntVar(&number, "lun", -1, "LUN number; -1 selects the lowest free number")
 	return c
 }
 
@@ -130,7 +138,7 @@ func runTargetLUNAdd(ctx context.Context, g *global, target string, l admin.LUN,
 			return err
 		}
 		if l.BlockSize != 0 && l.BlockSize < info.BlockSize {
-			return usagef("--block-size %d: the image has blocks of %d", l.BlockSize, info.BlockSize)
+			return usagef("invalid --block-size %d: must be at least the image's block size, which is %d", l.BlockSize, info.BlockSize)
 		}
 		err = c.Change(ctx, func(all *admin.Targets) error {
 			t, err := all.Find(target)
@@ -145,10 +153,10 @@ func runTargetLUNAdd(ctx context.Context, g *global, target string, l admin.LUN,
 			return t.AddLUN(l)
 		})
 		if errors.Is(err, ashlar.Exist) {
-			return hintf(err, "`ashlar target lun set` changes it; without --lun a free number is taken")
+			return hintf(err, "omit --lun to use a free number, or change the existing LUN with `ashlar target lun set`")
 		}
 		if err == nil {
-			g.sayf("LUN %d of %s is %s", l.Number, target, l.Source)
+			g.sayf("added LUN %d to target %s, backed by %s", l.Number, target, l.Source)
 		}
 		return err
 	})
@@ -158,7 +166,7 @@ func runTargetLUNAdd(ctx context.Context, g *global, target string, l admin.LUN,
 func lunArg(s string) (uint8, error) {
 	n, err := strconv.ParseUint(s, 10, 8)
 	if err != nil {
-		return 0, usagef("LUN %q: want a number up to %d", s, admin.LUNMax)
+		return 0, usagef("invalid LUN %q: must be a number from 0 to %d", s, admin.LUNMax)
 	}
 	return uint8(n), nil
 }
@@ -166,8 +174,11 @@ func lunArg(s string) (uint8, error) {
 func newTargetLUNSetCmd(g *global) *cobra.Command {
 	var o lunOptions
 	c := &cobra.Command{
-		Use: "set TARGET LUN", Short: "change a logical unit",
-		Long: "Changes what is given and leaves the rest.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "set TARGET LUN", Short: "change the settings of a LUN",
+		Long: `Changes the settings of a logical unit (LUN), such as its I/O limits. Settings
+that you do not give stay unchanged. Initiators do not have to log in again.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun set iqn.2026-01.com.example:disk1 1 --read-only
   ashlar target lun set 1 1 --iops 500 --burst 10s --initiator-bandwidth 100MiB`,
 		Args: args(2, 2), ValidArgsFunction: g.completeTargets,
@@ -177,9 +188,9 @@ func newTargetLUNSetCmd(g *global) *cobra.Command {
 				return err
 			}
 			if c.Flags().NFlag() == 0 {
-				return usagef("nothing to set; `ashlar target lun set --help` shows what there is")
+				return usagef("nothing to set; `ashlar target lun set --help` lists the settings")
 			}
-			return g.changeTarget(c.Context(), a[0], fmt.Sprintf("LUN %d of %s is changed", n, a[0]), func(t *admin.Target) error {
+			return g.changeTarget(c.Context(), a[0], fmt.Sprintf("changed LUN %d of target %s", n, a[0]), func(t *admin.Target) error {
 				l := t.LUN(n)
 				if l == nil {
 					return ashlar.E("change", ashlar.NotExist, fmt.Sprintf("LUN %d of %s", n, t.Name), nil)
@@ -194,9 +205,10 @@ func newTargetLUNSetCmd(g *global) *cobra.Command {
 
 func newTargetLUNRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove TARGET LUN", Short: "take a logical unit away",
-		Long: `Takes a logical unit away from a target. What is behind it stays. Commands under
-way are aborted, and initiators told; unmount it there first.
+		Use: "remove TARGET LUN", Short: "remove a LUN from a target",
+		Long: `Removes a logical unit (LUN) from an iSCSI target. The image or file behind it
+is kept. Commands in progress are aborted and the initiators are notified, so
+unmount the disk on the initiators first.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target lun remove iqn.2026-01.com.example:disk1 2
@@ -207,7 +219,7 @@ way are aborted, and initiators told; unmount it there first.
 			if err != nil {
 				return err
 			}
-			return g.changeTarget(c.Context(), a[0], fmt.Sprintf("LUN %d of %s is gone; what was behind it stays", n, a[0]),
+			return g.changeTarget(c.Context(), a[0], fmt.Sprintf("removed LUN %d from target %s; its image or file was kept", n, a[0]),
 				func(t *admin.Target) error { return t.RemoveLUN(n) })
 		},
 	}

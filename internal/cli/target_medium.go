@@ -104,7 +104,7 @@ func thatFits(ctx context.Context, about func(context.Context, string) (*client.
 				}
 				if b := l.BlockSize; b != 0 && (b < i.BlockSize || i.Size%uint64(b) != 0) {
 					return ashlar.E("change", ashlar.Invalid, fmt.Sprintf("LUN %d of %s", l.Number, t.Name),
-						fmt.Errorf("no blocks of %d bytes: %s has blocks of %d, and %d bytes", b, l.Source, i.BlockSize, i.Size))
+						fmt.Errorf("cannot use a block size of %d bytes: %s has a block size of %d and a size of %d bytes", b, l.Source, i.BlockSize, i.Size))
 				}
 			}
 		}

@@ -13,8 +13,9 @@ import (
 )
 
 func newTargetSessionCmd(g *global) *cobra.Command {
-	return newNoun("session", "see and end iSCSI sessions",
-		"An iSCSI session is an initiator that is logged in to a target.",
+	return newNoun("session", "list and close iSCSI sessions",
+		`Lists and closes iSCSI sessions. A session is one login of an initiator to a
+target. An initiator with multipath has one session for each path.`,
 		`  ashlar target session list
   ashlar target session close iqn.2026-01.com.example:disk1 3`,
 		newTargetSessionListCmd(g), newTargetSessionCloseCmd(g))
@@ -22,8 +23,11 @@ func newTargetSessionCmd(g *global) *cobra.Command {
 
 func newTargetSessionListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [TARGET]", Short: "list who is logged in",
-		Long: "Lists who is logged in, since when, and what they have read and written.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "list [TARGET]", Short: "list the iSCSI sessions",
+		Long: `Lists the iSCSI sessions of all targets, or of one target. For each session, it
+shows the initiator, the login time, and the amount of data read and written.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target session list
   ashlar target session list 1 -json`,
 		Args: args(0, 1), ValidArgsFunction: g.completeTargets,
@@ -83,9 +87,12 @@ func printSessions(g *global, in []ashlar.TargetSession) {
 
 func newTargetSessionCloseCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "close TARGET SESSION", Short: "end an iSCSI session",
-		Long: `Closes the connections of an initiator. It may log in again, and most do at once:
-to keep it out, take its rule away with "target acl deny".
+		Use: "close TARGET SESSION", Short: "close an iSCSI session",
+		Long: `Closes the connections of an iSCSI session. SESSION is the number that "ashlar
+target session list" shows.
+
+Most initiators log in again immediately. To keep an initiator out, remove its
+rule with "ashlar target acl deny".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target session close iqn.2026-01.com.example:disk1 3
@@ -94,7 +101,7 @@ to keep it out, take its rule away with "target acl deny".
 		RunE: func(c *cobra.Command, a []string) error {
 			id, err := strconv.ParseUint(a[1], 10, 16)
 			if err != nil {
-				return usagef("session %q: want its number", a[1])
+				return usagef("invalid session %q: give its number from `ashlar target session list`", a[1])
 			}
 			return g.onTargets(c.Context(), func(ctx context.Context, s configured) error {
 				in, err := sessionsOf(ctx, s, a[:1])
@@ -111,9 +118,9 @@ to keep it out, take its rule away with "target acl deny".
 					}
 				}
 				if errors.Is(err, ashlar.NotExist) {
-					return hintf(err, "`ashlar target session list` shows those there are")
+					return hintf(err, "run `ashlar target session list` to see the sessions")
 				}
-				g.sayf("iSCSI session %d is closed", id)
+				g.sayf("closed iSCSI session %d", id)
 				return nil
 			})
 		},

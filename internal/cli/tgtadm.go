@@ -116,11 +116,11 @@ func calledAs(args []string) (name string, rest []string, ok bool) {
 }
 
 func newTgtadmCmd(g *global) *cobra.Command {
-	return newTgtCmd(g, "tgtadm", "tgtadm of tgt, for this cluster", tgtadm.Help)
+	return newTgtCmd(g, "tgtadm", "manage iSCSI targets with tgtadm-compatible options", tgtadm.Help)
 }
 
 func newTgtAdminCmd(g *global) *cobra.Command {
-	return newTgtCmd(g, "tgt-admin", "tgt-admin of tgt, for this cluster", tgtadm.AdminHelp)
+	return newTgtCmd(g, "tgt-admin", "manage iSCSI targets with tgt-admin-compatible options", tgtadm.AdminHelp)
 }
 
 // newTgtCmd makes the command that is a program of tgt.
@@ -129,8 +129,9 @@ func newTgtCmd(g *global, name, short, help string) *cobra.Command {
 	examples, rest, _ := strings.Cut(rest, "\n\n")
 	return &cobra.Command{
 		Use: name + " [OPTION]...", Short: short,
-		Long: short + `, with its options, output, messages and exit statuses. A link to ashlar
-that is called ` + name + ` does the same.
+		Long: `Manages the cluster's iSCSI targets with the options, output, messages and exit
+statuses of tgt's ` + name + `. For existing scripts, create a link to ashlar
+that is named ` + name + `.
 
 ` + indented(strings.TrimSpace(help+rest)),
 		Example:            strings.TrimRight(examples, "\n"),

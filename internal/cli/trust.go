@@ -11,10 +11,17 @@ import (
 )
 
 func newTrustCmd(g *global) *cobra.Command {
-	return newNoun("trust", "see who is let in, encrypt data, retire the secret",
-		`Nodes and clients speak TLS 1.3, and know each other by certificates of the
-masters' authority or, until it is retired, by the cluster's secret. The
-contents of files and images are authenticated, and encrypted if you say so.`,
+	return newNoun("trust", "manage authentication and encryption in transit",
+		`Manages how nodes and clients authenticate each other, and whether data is
+encrypted in transit.
+
+Connections use TLS 1.3. Both sides authenticate with a certificate from the
+cluster's certificate authority (CA), which the masters run. Until you retire
+the cluster secret, they can also authenticate with that secret.
+
+The contents of files and images are always protected against tampering in
+transit. They are encrypted only if you run "ashlar trust encrypt on", or for a
+key created with --encrypt.`,
 		`  ashlar trust status
   ashlar trust encrypt on`,
 		newTrustStatusCmd(g), newTrustEncryptCmd(g), newTrustRetireCmd(g), newTrustAuthorityCmd(g))
@@ -44,18 +51,18 @@ func printTrust(g *global, t *admin.Trust) error {
 	g.sayf("you are    %s", t.Caller)
 	g.sayf("nodes      %d of %d have a certificate", len(t.Nodes)-len(t.Uncertified), len(t.Nodes))
 	for _, name := range t.Uncertified {
-		g.sayf("           %s has none", name)
+		g.sayf("           %s has no certificate", name)
 	}
 	if t.EncryptData {
 		g.sayf("data       encrypted")
 	} else {
-		g.sayf("data       authenticated, not encrypted: `ashlar trust encrypt on`")
+		g.sayf("data       authenticated, not encrypted; to encrypt it, run `ashlar trust encrypt on`")
 	}
 	if t.SecretRetired {
-		g.sayf("secret     retired: it lets nobody in")
+		g.sayf("secret     retired: it no longer grants access")
 		return nil
 	}
-	g.sayf("secret     may do everything, by older releases without TLS: `ashlar trust retire-secret`")
+	g.sayf("secret     grants full access, even to older releases without TLS; to disable it, run `ashlar trust retire-secret`")
 	for _, user := range t.BySecret {
 		g.sayf("           in use by %s", user)
 	}
@@ -64,8 +71,11 @@ func printTrust(g *global, t *admin.Trust) error {
 
 func newTrustStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "show what protects the cluster",
-		Long: "Shows whether data is encrypted, which nodes lack a certificate, and who still\nuses the secret.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "status", Short: "show the state of authentication and encryption",
+		Long: `Shows whether data is encrypted in transit, which nodes have no certificate, and
+which nodes and clients still authenticate with the cluster secret.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trust status
   ashlar trust status -json`,
 		Args: args(0, 0),
@@ -75,14 +85,19 @@ func newTrustStatusCmd(g *global) *cobra.Command {
 
 func newTrustEncryptCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "encrypt on|off", Short: "encrypt the contents of files and images on the wire",
-		Long: `Switches, at once and under load, whether data between nodes and with clients is
-encrypted. It is authenticated either way, and all else is always encrypted.
-Programs of a release without TLS do neither, until the secret is retired.
+		Use: "encrypt on|off", Short: "turn encryption of file and image data in transit on or off",
+		Long: `Turns encryption in transit on or off for the contents of files and images, both
+between nodes and between nodes and clients. The change applies immediately, and
+you can make it while the cluster is in use.
 
-On says that the network is not to be believed. A closed connection then no
-longer proves a process dead, so clients wait as long for one that was killed as
-for a machine that fell silent: some seconds.
+The data is protected against tampering in either case, and all other traffic is
+always encrypted. The exception is a program from a release that predates TLS.
+It has neither protection, and can connect until you retire the cluster secret.
+
+Turning encryption on also marks the network as untrusted. A closed connection
+could be forged, so it no longer proves that a process has exited. Failover
+after a process crash then takes a few seconds, as it does after a machine
+fails.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trust encrypt on
@@ -91,7 +106,7 @@ for a machine that fell silent: some seconds.
 		RunE: func(c *cobra.Command, args []string) error {
 			word := strings.ToLower(args[0])
 			if !slices.Contains(c.ValidArgs, word) {
-				return usagef("%q: want on or off", args[0])
+				return usagef("invalid argument %q: must be on or off", args[0])
 			}
 			return showTrust(c.Context(), g, func(a *admin.Conn) error { return a.SetDataEncryption(c.Context(), word == "on") })
 		},
@@ -101,13 +116,17 @@ for a machine that fell silent: some seconds.
 func newTrustRetireCmd(g *global) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use: "retire-secret", Short: "let nobody in by the secret any more",
-		Long: `From now on only certificates are let in, and only by TLS: copies of the secret
-open nothing, and releases without TLS are refused. There is no way back.
+		Use: "retire-secret", Short: "permanently disable authentication with the cluster secret",
+		Long: `Disables authentication with the cluster secret. Afterwards, nodes and clients
+must use TLS and a certificate. Copies of the secret no longer grant access, and
+releases that predate TLS cannot connect. You cannot undo this.
 
-It is refused while a node has no certificate or somebody is connected by the
-secret. Run it as root on a node, or with a key that administers. Nodes keep
-their secret file: what the masters store is sealed under it.
+The command fails if a node has no certificate, or if a client is still
+connected with the secret. "ashlar trust status" lists them. Run the command as
+root on a node, or with an administrator key.
+
+Keep the secret file on the nodes. The masters still use it to encrypt the
+credentials that they store.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trust status
@@ -117,14 +136,18 @@ their secret file: what the masters store is sealed under it.
 			return showTrust(c.Context(), g, func(a *admin.Conn) error { return a.RetireSecret(c.Context(), force) })
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "shut out those who still need it")
+	c.Flags().BoolVar(&force, "force", false, "retire the secret even though nodes or clients still need it, which locks them out")
 	return c
 }
 
 func newTrustAuthorityCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "authority", Short: "print the certificate of the cluster's authority",
-		Long: "Prints it as PEM, for clients of other protocols that are to believe the nodes.\nIt is no secret.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "authority", Short: "print the cluster's CA certificate",
+		Long: `Prints the certificate of the cluster's certificate authority (CA) in PEM
+format. Install it on clients that must verify the nodes' certificates, such as
+browsers and clients of NFS over TLS. The certificate is not secret.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trust authority > ashlar-ca.pem
   ashlar trust authority | openssl x509 -noout -text`,
 		Args: args(0, 0),

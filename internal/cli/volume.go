@@ -13,9 +13,13 @@ import (
 )
 
 func newVolumeCmd(g *global) *cobra.Command {
-	return newNoun("volume", "look after volumes: file systems in the cluster",
-		`A volume is a tree of files with a pool and a layout policy for new files. It
-is mounted as a whole: ashlar mount CLUSTER:VOLUME DIR.`,
+	return newNoun("volume", "manage volumes, the file systems of the cluster",
+		`Manages volumes. A volume is a file system in the cluster. It stores its data in
+one pool, and has a layout policy that controls how new files are divided into
+chunks and striped across disks.
+
+Mount a volume with "ashlar mount CLUSTER:VOLUME DIR", or serve its directories
+with "ashlar export" (NFS) or "ashlar share" (SMB).`,
 		`  ashlar volume list
   ashlar volume create projects`,
 		newVolumeListCmd(g), newVolumeInfoCmd(g), newVolumeCreateCmd(g), newVolumeSetCmd(g), newVolumeDeleteCmd(g))
@@ -24,7 +28,10 @@ is mounted as a whole: ashlar mount CLUSTER:VOLUME DIR.`,
 func newVolumeListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the volumes",
-		Long: "Lists the volumes.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Long: `Lists the volumes with their pool, number of inodes and amount of data. CHUNK,
+WIDTH and UNIT are the chunk size, stripe width and stripe unit for new files.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar volume list
   ashlar volume list -json`,
 		Args: args(0, 0),
@@ -50,8 +57,11 @@ func printVolumes(g *global, vs []ashlar.VolumeStatus) {
 
 func newVolumeInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "info VOLUME", Short: "show one volume",
-		Long: "Shows a volume.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "info VOLUME", Short: "show a volume",
+		Long: `Shows the pool, number of inodes and amount of data of one volume. CHUNK, WIDTH
+and UNIT are the chunk size, stripe width and stripe unit for new files.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume info main
   ashlar volume info main -json`,
 		Args: args(1, 1),
@@ -85,9 +95,9 @@ type volumeOptions struct {
 
 func (o *volumeOptions) addPolicyFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.chunk, "chunk-size", "", "size of a chunk, a power of two from 64KiB to 64MiB (new volumes: 64MiB)")
-	f.Uint8Var(&o.width, "stripe-width", 0, "placement groups a large file goes across, 1 to 8 (new volumes: 4)")
-	f.StringVar(&o.unit, "stripe-unit", "", "bytes in one group before the next, a power of two (new volumes: the chunk size)")
+	f.StringVar(&o.chunk, "chunk-size", "", "chunk size, a power of two from 64KiB to 64MiB (new volumes: 64MiB)")
+	f.Uint8Var(&o.width, "stripe-width", 0, "number of placement groups across which a large file is striped, 1 to 8 (new volumes: 4)")
+	f.StringVar(&o.unit, "stripe-unit", "", "bytes written to one placement group before the next, a power of two (new volumes: the chunk size)")
 }
 
 // apply lays the options over a policy and checks the result.
@@ -96,7 +106,7 @@ func (o *volumeOptions) apply(p ashlar.Policy) (ashlar.Policy, error) {
 	if o.chunk != "" {
 		n, err := config.ParseSize(o.chunk)
 		if err != nil || n > ashlar.ChunkSizeMax {
-			return p, usagef("--chunk-size %q: want 64KiB to 64MiB", o.chunk)
+			return p, usagef("invalid --chunk-size %q: must be from 64KiB to 64MiB", o.chunk)
 		}
 		p.ChunkSize = uint32(n)
 		if follow {
@@ -106,7 +116,7 @@ func (o *volumeOptions) apply(p ashlar.Policy) (ashlar.Policy, error) {
 	if o.unit != "" {
 		n, err := config.ParseSize(o.unit)
 		if err != nil || n > ashlar.ChunkSizeMax {
-			return p, usagef("--stripe-unit %q: want 64KiB to the chunk size", o.unit)
+			return p, usagef("invalid --stripe-unit %q: must be from 64KiB to the chunk size", o.unit)
 		}
 		p.StripeUnit = uint32(n)
 	}
@@ -122,8 +132,12 @@ func (o *volumeOptions) apply(p ashlar.Policy) (ashlar.Policy, error) {
 func newVolumeCreateCmd(g *global) *cobra.Command {
 	var o volumeOptions
 	c := &cobra.Command{
-		Use: "create VOLUME", Short: "make a volume",
-		Long: "Makes a volume with an empty root directory.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "create VOLUME", Short: "create a volume",
+		Long: `Creates a volume, which is an empty file system. Its pool determines the number
+of replicas. By default, the root directory belongs to root. Use --uid, --gid
+and --mode to let other users write to it.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume create projects
   ashlar volume create video --pool fast --stripe-width 8`,
 		Args: args(1, 1),
@@ -131,16 +145,16 @@ func newVolumeCreateCmd(g *global) *cobra.Command {
 	}
 	o.addPolicyFlags(c)
 	f := c.Flags()
-	f.StringVar(&o.pool, "pool", "", `pool that holds its data ("": the default pool)`)
-	f.StringVar(&o.mode, "mode", "0755", "mode of the root directory, octal")
-	f.Uint32Var(&o.uid, "uid", 0, "owner of the root directory")
-	f.Uint32Var(&o.gid, "gid", 0, "group of the root directory")
+	f.StringVar(&o.pool, "pool", "", "pool that stores the volume's data (default: the pool named default)")
+	f.StringVar(&o.mode, "mode", "0755", "permissions of the root directory, in octal")
+	f.Uint32Var(&o.uid, "uid", 0, "user ID that owns the root directory")
+	f.Uint32Var(&o.gid, "gid", 0, "group ID of the root directory")
 	return c
 }
 
 func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name string) error {
 	if !config.ValidName(name) {
-		return usagef("volume %q: %s", name, config.NameRule)
+		return usagef("invalid volume name %q: %s", name, config.NameRule)
 	}
 	policy, err := o.apply(ashlar.DefaultPolicy)
 	if err != nil {
@@ -148,14 +162,14 @@ func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name strin
 	}
 	var mode uint16
 	if _, err := fmt.Sscanf(o.mode, "%o", &mode); err != nil || mode&^ashlar.ModeMask != 0 {
-		return usagef("--mode %q: want an octal mode such as 0755", o.mode)
+		return usagef("invalid --mode %q: must be an octal mode such as 0755", o.mode)
 	}
 	return g.admin(func(a *admin.Conn) error {
 		err := a.CreateVolume(ctx, name, admin.VolumeOptions{Pool: o.pool, Policy: policy, Mode: &mode, UID: o.uid, GID: o.gid})
 		if err != nil {
 			return err
 		}
-		g.sayf("volume %s is made; mount it with: ashlar mount %s:%s DIR", name, g.mountName(), name)
+		g.sayf("created volume %s; mount it with: ashlar mount %s:%s DIR", name, g.mountName(), name)
 		return nil
 	})
 }
@@ -163,9 +177,9 @@ func runVolumeCreate(ctx context.Context, g *global, o volumeOptions, name strin
 func newVolumeSetCmd(g *global) *cobra.Command {
 	var o volumeOptions
 	c := &cobra.Command{
-		Use: "set VOLUME", Short: "change a volume",
-		Long: `Changes the name of a volume, or the layout policy for its new files: files
-that are there stay as they are.
+		Use: "set VOLUME", Short: "rename a volume or change its layout policy",
+		Long: `Renames a volume, or changes its layout policy: the chunk size, stripe width and
+stripe unit. A new policy applies only to files that are created afterwards.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume set main --stripe-width 8
@@ -174,7 +188,7 @@ that are there stay as they are.
 		RunE: func(c *cobra.Command, a []string) error { return runVolumeSet(c.Context(), g, o, a[0]) },
 	}
 	o.addPolicyFlags(c)
-	c.Flags().StringVar(&o.rename, "rename", "", "new name")
+	c.Flags().StringVar(&o.rename, "rename", "", "new name of the volume")
 	return c
 }
 
@@ -184,7 +198,7 @@ func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) 
 		return usagef("nothing to set; give --rename, --chunk-size, --stripe-width or --stripe-unit")
 	}
 	if o.rename != "" && !config.ValidName(o.rename) {
-		return usagef("volume %q: %s", o.rename, config.NameRule)
+		return usagef("invalid volume name %q: %s", o.rename, config.NameRule)
 	}
 	return g.admin(func(a *admin.Conn) error {
 		change := admin.VolumeChange{Rename: o.rename}
@@ -200,7 +214,7 @@ func runVolumeSet(ctx context.Context, g *global, o volumeOptions, name string) 
 		if err := a.UpdateVolume(ctx, name, change); err != nil {
 			return err
 		}
-		g.sayf("volume %s is changed", name)
+		g.sayf("changed volume %s", name)
 		return nil
 	})
 }
@@ -209,8 +223,8 @@ func newVolumeDeleteCmd(g *global) *cobra.Command {
 	var o volumeOptions
 	c := &cobra.Command{
 		Use: "delete VOLUME", Short: "delete a volume",
-		Long: `Deletes an empty volume, or with --force one with all that is in it; space
-comes back in the background.
+		Long: `Deletes a volume permanently. The volume must be empty, unless you add --force,
+which also deletes all its files. The space is freed in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume delete tmp
@@ -220,16 +234,16 @@ comes back in the background.
 			return g.admin(func(ad *admin.Conn) error {
 				err := ad.DeleteVolume(c.Context(), a[0], o.force)
 				if ashlar.KindOf(err) == ashlar.NotEmpty {
-					err = hintf(err, "look at what is in it with `ashlar fs ls %s:/`; --force deletes it all", a[0])
+					err = hintf(err, "list its contents with `ashlar fs ls %s:/`, or add --force to delete the volume with all its files", a[0])
 				}
 				if err != nil {
 					return err
 				}
-				g.sayf("volume %s is deleted", a[0])
+				g.sayf("deleted volume %s", a[0])
 				return nil
 			})
 		},
 	}
-	c.Flags().BoolVar(&o.force, "force", false, "with everything in it")
+	c.Flags().BoolVar(&o.force, "force", false, "also delete all files in the volume")
 	return c
 }

@@ -51,8 +51,8 @@ func FindClient(spec string, lookup func(string) (string, bool)) (*Client, error
 	}
 	if spec == "" {
 		if _, err := os.Stat(DefaultClientFile); err != nil {
-			return nil, &Error{Where: DefaultClientFile, What: "no cluster named, and this file does not exist",
-				Want: "name a cluster with --cluster FILE or " + EnvCluster + ", or start one with `ashlar dev up --dir DIR`"}
+			return nil, &Error{Where: DefaultClientFile, What: "no cluster was specified, and this default client file does not exist",
+				Want: "choose a cluster with --cluster FILE or " + EnvCluster + ", or start a test cluster with `ashlar dev up --dir DIR`"}
 		}
 		spec = DefaultClientFile
 	}
@@ -71,7 +71,7 @@ func LoadClient(spec, secretFile string) (*Client, error) {
 	src, err := decode(spec, &raw)
 	if os.IsNotExist(err) {
 		return nil, &Error{Where: spec, What: "the client file does not exist",
-			Want: "name the client.toml that `ashlar dev up` or `ashlar install` wrote, or master addresses host:port,host:port"}
+			Want: "give a client file written by `ashlar key create`, `ashlar install` or `ashlar dev up`, or master addresses as host:port,host:port"}
 	}
 	if err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func clientFromAddrs(spec, secretFile string) (*Client, error) {
 	}
 	secret, err := ReadSecret(secretFile)
 	if err != nil {
-		return nil, fmt.Errorf("a cluster named by addresses needs the secret in %s: %w", EnvSecretFile, err)
+		return nil, fmt.Errorf("cannot read the cluster secret, which is required when you give master addresses (set %s to its file): %w", EnvSecretFile, err)
 	}
 	c := &Client{Secret: secret}
 	for _, a := range split(spec) {
@@ -117,14 +117,14 @@ func (f *clientFile) validate(src *source, secretFile string) (*Client, error) {
 	if f.Cluster != "" {
 		id, err := ashlar.ParseClusterID(f.Cluster)
 		if err != nil {
-			a.addf(src.at("cluster"), "cluster", "want a UUID, 8-4-4-4-12 hexadecimal digits", "%q", f.Cluster)
+			a.addf(src.at("cluster"), "cluster", "use the cluster's UUID (8-4-4-4-12 hexadecimal digits)", "invalid value %q", f.Cluster)
 		}
 		c.Cluster = id
 	}
 	for _, m := range f.Masters {
 		addr := bare(m)
 		if _, err := checkAddr(addr, false); err != nil {
-			a.addf(src.at("masters"), "masters", `want host:port, such as "10.0.0.1:9500"`, "%v", err)
+			a.addf(src.at("masters"), "masters", `use host:port, such as "10.0.0.1:9500"`, "%v", err)
 		}
 		c.Masters = append(c.Masters, addr)
 		if n, err := ParseMaster(m); err == nil {
@@ -135,10 +135,10 @@ func (f *clientFile) validate(src *source, secretFile string) (*Client, error) {
 		c.Named = nil
 	}
 	if len(f.Masters) == 0 {
-		a.addf(src.at("masters"), "masters", `want masters = ["10.0.0.1:9500"]`, "missing")
+		a.addf(src.at("masters"), "masters", `list the masters, such as masters = ["10.0.0.1:9500"]`, "missing")
 	}
 	if f.Volume != "" && !ValidName(f.Volume) {
-		a.addf(src.at("volume"), "volume", NameRule, "%q", f.Volume)
+		a.addf(src.at("volume"), "volume", NameRule, "invalid value %q", f.Volume)
 	}
 	if f.Key != "" {
 		f.key(c, src, &a)
@@ -158,10 +158,10 @@ func (f *clientFile) key(c *Client, src *source, a *all) {
 	}
 	c.Key = []byte(f.Key)
 	if _, _, err := trust.Parse(c.Key); err != nil {
-		a.addf(src.at("key"), "key", "copy the file that `ashlar key create` wrote again", "%v", err)
+		a.addf(src.at("key"), "key", "make a fresh copy of the file that `ashlar key create` wrote", "%v", err)
 	}
 	if f.Secret != "" || f.SecretFile != "" {
-		a.addf(src.at("key"), "key", "take secret and secret_file out", "it stands beside the secret, which may do more")
+		a.addf(src.at("key"), "key", "remove secret and secret_file from this file", "a key cannot be combined with the cluster secret, which grants more rights")
 	}
 }
 
@@ -198,11 +198,11 @@ func (f *clientFile) secret(c *Client, src *source, override string, a *all) {
 			a.add(Private(src.file, fi))
 		}
 		if len(f.Secret) < SecretMin {
-			a.addf(src.at("secret"), "secret", fmt.Sprintf("at least %d are needed", SecretMin), "%d bytes long", len(f.Secret))
+			a.addf(src.at("secret"), "secret", fmt.Sprintf("it must be at least %d bytes", SecretMin), "the secret is only %d bytes long", len(f.Secret))
 		}
 		c.Secret = []byte(f.Secret)
 	default:
-		a.addf(src.at("secret_file"), "secret_file", "take a file of `ashlar key create`, or name the file with the cluster secret", "missing")
+		a.addf(src.at("secret_file"), "secret_file", "use a client file written by `ashlar key create`, or set secret_file to the file with the cluster secret", "missing")
 	}
 }
 

@@ -31,11 +31,11 @@ func (f consoleFile) validate(c *Serve, src *source, a *all) {
 	}
 	c.Console = Console{Listen: cmp.Or(f.Listen, consoleBeside(c)), ReadOnly: f.ReadOnly}
 	if _, err := checkAddr(c.Console.Listen, true); err != nil {
-		a.addf(src.at("console.listen"), "console.listen", `want host:port, such as ":9425", or "off"`, "%v", err)
+		a.addf(src.at("console.listen"), "console.listen", `use host:port, such as ":9425", or "off"`, "%v", err)
 	}
 	switch {
 	case (f.Certificate == "") != (f.Key == ""):
-		a.addf(src.at("console"), "console", "give both, the same file if it has both; or neither", "only one of certificate and key")
+		a.addf(src.at("console"), "console", "set both or neither (they can name the same file)", "only one of certificate and key is set")
 	case f.Key != "":
 		c.Console.Certificate, c.Console.Key = src.resolve(f.Certificate), src.resolve(f.Key)
 	}

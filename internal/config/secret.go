@@ -30,7 +30,7 @@ func ReadSecret(file string) ([]byte, error) {
 	fi, err := os.Stat(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &Error{Where: file, What: "the secret file does not exist",
-			Want: "copy it from a node of the cluster, or make a new cluster with `ashlar install`"}
+			Want: "copy it from a node of the cluster, or create a new cluster with `ashlar install`"}
 	}
 	if err != nil {
 		return nil, err
@@ -44,8 +44,8 @@ func ReadSecret(file string) ([]byte, error) {
 	}
 	b = bytes.TrimSpace(b)
 	if len(b) < SecretMin {
-		return nil, &Error{Where: file, What: fmt.Sprintf("the secret is %d bytes long", len(b)),
-			Want: fmt.Sprintf("at least %d are needed; `ashlar install` makes a good one", SecretMin)}
+		return nil, &Error{Where: file, What: fmt.Sprintf("the secret is only %d bytes long", len(b)),
+			Want: fmt.Sprintf("it must be at least %d bytes (`ashlar install` generates a suitable secret)", SecretMin)}
 	}
 	return b, nil
 }
@@ -54,7 +54,7 @@ func ReadSecret(file string) ([]byte, error) {
 // access control lists protect files and the mode is always 0666 or 0444.
 func Private(file string, fi fs.FileInfo) error {
 	if runtime.GOOS != "windows" && fi.Mode().Perm()&0o077 != 0 {
-		return &Error{Where: file, What: fmt.Sprintf("holds a secret and has mode %04o", fi.Mode().Perm()),
+		return &Error{Where: file, What: fmt.Sprintf("the file contains a secret, but other users can access it (mode %04o)", fi.Mode().Perm()),
 			Want: fmt.Sprintf("run: chmod 0600 %s", file)}
 	}
 	return nil

@@ -159,17 +159,17 @@ type Override struct {
 // with a line of help each.
 var Settable = []struct{ Key, Help string }{
 	{"cluster", "UUID of the cluster"},
-	{"secret_file", "file with the cluster secret, mode 0600"},
+	{"secret_file", "file that contains the cluster secret, with mode 0600"},
 	{"name", "name of this node"},
-	{"listen", "host:port to listen on"},
-	{"advertise", "host:port others reach this node at"},
-	{"data", "directory of the node's identity and metadata"},
-	{"rack", "rack label, for the failure domain rack"},
-	{"roles", "of master, chunkserver and gateway, separated by commas"},
-	{"masters", "name=host:port of each master, separated by commas"},
-	{"disk", "directory of a disk, or several separated by commas; replaces those of the file"},
-	{"console", "host:port of the console and of metrics, or off"},
-	{"pprof", "host:port of the profiling endpoint"},
+	{"listen", "host:port on which the node listens for nodes and clients"},
+	{"advertise", "host:port at which other machines reach this node"},
+	{"data", "data directory, which holds the node's identity and metadata"},
+	{"rack", "name of this node's rack, for pools with the failure domain rack"},
+	{"roles", "roles of this node, separated by commas: master, chunkserver, gateway"},
+	{"masters", "all masters, as name=host:port, separated by commas"},
+	{"disk", "disk directories, separated by commas; replaces the disks in the configuration file"},
+	{"console", "host:port of the web console and metrics, or off"},
+	{"pprof", "host:port on which to serve Go profiling data"},
 }
 
 // EnvPrefix begins the environment variables that override settings:
@@ -201,7 +201,7 @@ func LoadServe(file string, over ...Override) (*Serve, error) {
 		s, err := decode(file, &raw)
 		if os.IsNotExist(err) {
 			return nil, &Error{Where: file, What: "the configuration file does not exist",
-				Want: "make one with `ashlar install`, or name another with --config"}
+				Want: "create it with `ashlar install`, or choose another file with --config"}
 		}
 		if err != nil {
 			return nil, err
@@ -256,7 +256,7 @@ func (f *serveFile) set(src *source, o Override) error {
 			}{Path: abs(p)})
 		}
 	default:
-		return &Error{Where: o.Where, Key: o.Key, What: "cannot be overridden"}
+		return &Error{Where: o.Where, Key: o.Key, What: "this setting cannot be overridden by a flag or an environment variable"}
 	}
 	for k := range src.places {
 		if k == o.Key || strings.HasPrefix(k, o.Key+"[") {
@@ -283,7 +283,7 @@ var nameRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 func ValidName(s string) bool { return nameRE.MatchString(s) }
 
 // NameRule says in words what ValidName wants.
-const NameRule = "a name is 1 to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit"
+const NameRule = "a name must have 1 to 63 letters, digits, dots, dashes or underscores, and begin with a letter or digit"
 
 func (f *serveFile) validate(src *source) (*Serve, error) {
 	c := &Serve{File: src.file, Rack: f.Rack, Pprof: f.Pprof}
@@ -305,28 +305,28 @@ func (f *serveFile) validate(src *source) (*Serve, error) {
 func (f *serveFile) identity(c *Serve, src *source, a *all) {
 	var err error
 	if f.Cluster == "" {
-		a.addf(src.at("cluster"), "cluster", "give the cluster's UUID; `ashlar install` makes one", "missing")
+		a.addf(src.at("cluster"), "cluster", "set it to the cluster's UUID, which `ashlar install` generates", "missing")
 	} else if c.Cluster, err = ashlar.ParseClusterID(f.Cluster); err != nil || c.Cluster.IsZero() {
-		a.addf(src.at("cluster"), "cluster", "want a UUID, 8-4-4-4-12 hexadecimal digits, not all zero", "%q", f.Cluster)
+		a.addf(src.at("cluster"), "cluster", "use the cluster's UUID (8-4-4-4-12 hexadecimal digits, not all zero)", "invalid value %q", f.Cluster)
 	}
 	if f.SecretFile == "" {
-		a.addf(src.at("secret_file"), "secret_file", "give the file with the cluster secret; `ashlar install` makes one", "missing")
+		a.addf(src.at("secret_file"), "secret_file", "set it to the file with the cluster secret, which `ashlar install` creates", "missing")
 	} else if c.Secret, err = ReadSecret(src.resolve(f.SecretFile)); err != nil {
 		a.addf(src.at("secret_file"), "secret_file", "", "%v", err)
 	}
 	c.Name = f.Name
 	if !ValidName(f.Name) {
-		what := fmt.Sprintf("%q", f.Name)
+		what := fmt.Sprintf("invalid value %q", f.Name)
 		if f.Name == "" {
 			what = "missing"
 		}
 		a.addf(src.at("name"), "name", NameRule, "%s", what)
 	}
 	if len(f.Rack) > 255 {
-		a.addf(src.at("rack"), "rack", "a rack label is at most 255 bytes", "%d bytes long", len(f.Rack))
+		a.addf(src.at("rack"), "rack", "the limit is 255 bytes", "the rack name is %d bytes long", len(f.Rack))
 	}
 	if f.Data == "" {
-		a.addf(src.at("data"), "data", "give a directory on a durable disk, such as /var/lib/ashlar", "missing")
+		a.addf(src.at("data"), "data", "set it to a directory on persistent storage, such as /var/lib/ashlar", "missing")
 	}
 	c.Data = src.resolve(f.Data)
 }
@@ -345,7 +345,7 @@ func (f *serveFile) roles(c *Serve, src *source, a *all) {
 		case "gateway":
 			c.Gateway = &Gateway{}
 		default:
-			a.addf(src.at("roles"), "roles", `want "master", "chunkserver", "gateway" or several of them`, "unknown role %q", r)
+			a.addf(src.at("roles"), "roles", `the roles are "master", "chunkserver" and "gateway"`, "unknown role %q", r)
 		}
 	}
 }
@@ -357,7 +357,7 @@ func (f *serveFile) addresses(c *Serve, src *source, a *all) {
 	}
 	host, err := checkAddr(c.Listen, true)
 	if err != nil {
-		a.addf(src.at("listen"), "listen", `want host:port, such as "0.0.0.0:9500"`, "%v", err)
+		a.addf(src.at("listen"), "listen", `use host:port, such as "0.0.0.0:9500"`, "%v", err)
 	}
 	names := f.masters(c, src, a)
 	c.Advertise = f.Advertise
@@ -371,17 +371,17 @@ func (f *serveFile) addresses(c *Serve, src *source, a *all) {
 	ahost, err := checkAddr(c.Advertise, false)
 	switch {
 	case err != nil && f.Advertise != "":
-		a.addf(src.at("advertise"), "advertise", `want host:port that other machines reach, such as "10.0.0.1:9500"`, "%v", err)
+		a.addf(src.at("advertise"), "advertise", `use a host:port that other machines can reach, such as "10.0.0.1:9500"`, "%v", err)
 	case err != nil || unspecified(ahost):
-		a.addf(src.at("advertise"), "advertise", `want host:port that other machines reach, such as "10.0.0.1:9500"`,
-			"missing, and listen (%q) is no address to reach this node at", host)
+		a.addf(src.at("advertise"), "advertise", `use a host:port that other machines can reach, such as "10.0.0.1:9500"`,
+			"missing, and other machines cannot connect to the listen address (%q)", host)
 	}
 	if addr, ok := names[f.Name]; ok && addr != c.Advertise {
-		a.addf(src.at("advertise"), "advertise", "the two must be equal", "is %q, but masters has this node at %q", c.Advertise, addr)
+		a.addf(src.at("advertise"), "advertise", "the two addresses must be equal", "the address is %q, but masters lists this node at %q", c.Advertise, addr)
 	}
 	if f.Pprof != "" {
 		if _, err := checkAddr(f.Pprof, true); err != nil {
-			a.addf(src.at("pprof"), "pprof", `want host:port, such as "127.0.0.1:6060"`, "%v", err)
+			a.addf(src.at("pprof"), "pprof", `use host:port, such as "127.0.0.1:6060"`, "%v", err)
 		}
 	}
 }
@@ -390,10 +390,10 @@ func (f *serveFile) addresses(c *Serve, src *source, a *all) {
 func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	if c.Gateway == nil {
 		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS+g.NFSCertificate+g.NFSKey)+g.Recovery > 0 || g.Connections != nil || g.NFS3 != nil {
-			a.addf(src.at("gateway"), "gateway", "add gateway to roles, or take the table away", "portals on a node that is no gateway")
+			a.addf(src.at("gateway"), "gateway", "add gateway to roles, or remove the [gateway] section", "this node has gateway settings but not the gateway role")
 		}
 		if f.SMB != nil {
-			a.addf(src.at("smb"), "smb", "add gateway to roles, or take the table away", "SMB on a node that is no gateway")
+			a.addf(src.at("smb"), "smb", "add gateway to roles, or remove the [smb] section", "this node has SMB settings but not the gateway role")
 		}
 		return
 	}
@@ -404,11 +404,11 @@ func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	if n := f.Gateway.Connections; n != nil {
 		c.Gateway.Connections = *n
 		if *n < 1 || *n > ConnectionsMax {
-			a.addf(src.at("gateway.connections"), "gateway.connections", fmt.Sprintf("want 1 to %d", ConnectionsMax), "%d", *n)
+			a.addf(src.at("gateway.connections"), "gateway.connections", fmt.Sprintf("use a number from 1 to %d", ConnectionsMax), "%d is out of range", *n)
 		}
 	}
 	if c.Gateway.Recovery = f.Gateway.Recovery; f.Gateway.Recovery < 0 || f.Gateway.Recovery > 2 {
-		a.addf(src.at("gateway.recovery"), "gateway.recovery", "error recovery levels are 0, 1 and 2", "%d", f.Gateway.Recovery)
+		a.addf(src.at("gateway.recovery"), "gateway.recovery", "the error recovery level must be 0, 1 or 2", "%d is out of range", f.Gateway.Recovery)
 	}
 	if len(c.Gateway.Portals) == 0 {
 		c.Gateway.Portals = []string{DefaultPortal}
@@ -416,21 +416,21 @@ func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	c.Gateway.NoNFS3 = f.Gateway.NFS3 != nil && !*f.Gateway.NFS3
 	c.Gateway.NFS = cmp.Or(f.Gateway.NFS, nfsBeside(c.Gateway.Portals))
 	if _, err := checkAddr(c.Gateway.NFS, true); err != nil {
-		a.addf(src.at("gateway.nfs"), "gateway.nfs", `want host:port, such as ":2049"`, "%v", err)
+		a.addf(src.at("gateway.nfs"), "gateway.nfs", `use host:port, such as ":2049"`, "%v", err)
 	}
 	if g := f.Gateway; g.NFSCertificate != "" {
 		c.Gateway.NFSCertificate, c.Gateway.NFSKey = src.resolve(g.NFSCertificate), src.resolve(cmp.Or(g.NFSKey, g.NFSCertificate))
 	} else if g.NFSKey != "" {
-		a.addf(src.at("gateway.nfs_key"), "gateway.nfs_key", "name its file by nfs_certificate", "a key without a certificate")
+		a.addf(src.at("gateway.nfs_key"), "gateway.nfs_key", "set nfs_certificate to the certificate file", "a key is set without a certificate")
 	}
 	for _, p := range c.Gateway.Portals {
 		if _, err := checkAddr(p, true); err != nil {
-			a.addf(src.at("gateway.portals"), "gateway.portals", `want host:port, such as "10.0.0.1:3260"`, "%v", err)
+			a.addf(src.at("gateway.portals"), "gateway.portals", `use host:port, such as "10.0.0.1:3260"`, "%v", err)
 		}
 	}
 	for _, p := range c.Gateway.Announce {
 		if host, err := checkAddr(p, false); err != nil || unspecified(host) {
-			a.addf(src.at("gateway.announce"), "gateway.announce", `want host:port that initiators reach, such as "10.0.0.1:3260"`, "%q", p)
+			a.addf(src.at("gateway.announce"), "gateway.announce", `use a host:port that initiators can reach, such as "10.0.0.1:3260"`, "invalid value %q", p)
 		}
 	}
 }
@@ -443,7 +443,7 @@ func nfsBeside(portals []string) string {
 
 // masters reads the list of masters and returns addresses by name.
 func (f *serveFile) masters(c *Serve, src *source, a *all) map[string]string {
-	const want = `want masters = ["n1=10.0.0.1:9500", "n2=10.0.0.2:9500", "n3=10.0.0.3:9500"]`
+	const want = `list the masters, such as masters = ["n1=10.0.0.1:9500", "n2=10.0.0.2:9500", "n3=10.0.0.3:9500"]`
 	names, addrs := map[string]string{}, map[string]string{}
 	for _, s := range f.Masters {
 		m, err := ParseMaster(s)
@@ -452,10 +452,10 @@ func (f *serveFile) masters(c *Serve, src *source, a *all) map[string]string {
 			continue
 		}
 		if _, ok := names[m.Name]; ok {
-			a.addf(src.at("masters"), "masters", "every master has its own name", "%q is named twice", m.Name)
+			a.addf(src.at("masters"), "masters", "each master needs a unique name", "%q is listed twice", m.Name)
 		}
 		if other, ok := addrs[m.Addr]; ok {
-			a.addf(src.at("masters"), "masters", "every master has its own address", "%s and %s are both at %s", other, m.Name, m.Addr)
+			a.addf(src.at("masters"), "masters", "each master needs a unique address", "%s and %s both have the address %s", other, m.Name, m.Addr)
 		}
 		names[m.Name], addrs[m.Addr] = m.Addr, m.Name
 		c.Masters = append(c.Masters, m)
@@ -464,7 +464,7 @@ func (f *serveFile) masters(c *Serve, src *source, a *all) map[string]string {
 	case n == 0:
 		a.addf(src.at("masters"), "masters", want, "missing")
 	case n > MastersMax:
-		a.addf(src.at("masters"), "masters", "1, 3 or 5 keep working best", "%d masters; at most %d", n, MastersMax)
+		a.addf(src.at("masters"), "masters", "use 1, 3 or 5 masters", "%d masters are listed, but the limit is %d", n, MastersMax)
 	}
 	return names
 }
@@ -473,7 +473,7 @@ func (f *serveFile) masters(c *Serve, src *source, a *all) map[string]string {
 func ParseMaster(s string) (Master, error) {
 	name, addr, ok := strings.Cut(s, "=")
 	if !ok || !ValidName(name) {
-		return Master{}, fmt.Errorf("%q is not name=host:port", s)
+		return Master{}, fmt.Errorf("%q is not in the form name=host:port", s)
 	}
 	if _, err := checkAddr(addr, false); err != nil {
 		return Master{}, err
@@ -486,13 +486,13 @@ func ParseMaster(s string) (Master, error) {
 func checkAddr(s string, listen bool) (host string, err error) {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil {
-		return "", fmt.Errorf("%q is not host:port", s)
+		return "", fmt.Errorf("%q is not in the form host:port", s)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return "", fmt.Errorf("%q has port %q; want 1 to 65535", s, port)
+		return "", fmt.Errorf("%q has the invalid port %q (must be 1 to 65535)", s, port)
 	}
 	if host == "" && !listen {
-		return "", fmt.Errorf("%q has no host", s)
+		return "", fmt.Errorf("the address %q has no host", s)
 	}
 	return host, nil
 }
@@ -508,9 +508,9 @@ func (f *serveFile) disks(c *Serve, src *source, a *all) {
 		key := fmt.Sprintf("disk[%d]", i)
 		out := Disk{Path: src.resolve(d.Path), Labels: d.Labels}
 		if d.Path == "" {
-			a.addf(src.at(key), "disk.path", "give a directory on the disk", "missing")
+			a.addf(src.at(key), "disk.path", "set it to a directory on the disk", "missing")
 		} else if j, ok := seen[out.Path]; ok {
-			a.addf(src.at(key+".path"), "disk.path", "every disk has its own directory", "%s is disk %d already", out.Path, j+1)
+			a.addf(src.at(key+".path"), "disk.path", "each disk needs its own directory", "%s is already the path of [[disk]] number %d", out.Path, j+1)
 		}
 		seen[out.Path] = i
 		if d.Reserve != "" {
@@ -522,20 +522,20 @@ func (f *serveFile) disks(c *Serve, src *source, a *all) {
 		}
 		for _, l := range d.Labels {
 			if !ValidName(l) {
-				a.addf(src.at(key+".labels"), "disk.labels", "a label is made like a name: "+NameRule, "%q", l)
+				a.addf(src.at(key+".labels"), "disk.labels", "labels follow the rule for names: "+NameRule, "invalid value %q", l)
 			}
 		}
 		c.Disks = append(c.Disks, out)
 	}
 	if c.Chunkserver && len(f.Disk) == 0 {
-		a.addf(src.at("disk"), "disk", "add a [[disk]] with a path, or take chunkserver out of roles", "a chunkserver without a disk")
+		a.addf(src.at("disk"), "disk", "add a [[disk]] section with a path, or remove chunkserver from roles", "this node has the chunkserver role but no disk")
 	}
 	if !c.Chunkserver && len(f.Disk) > 0 {
-		a.addf(src.at("disk"), "disk", "add chunkserver to roles, or take the disks away", "disks on a node that is no chunkserver")
+		a.addf(src.at("disk"), "disk", "add chunkserver to roles, or remove the [[disk]] sections", "this node has disks but not the chunkserver role")
 	}
 	if c.Master && c.Name != "" && !slices.ContainsFunc(c.Masters, func(m Master) bool { return m.Name == c.Name }) && len(c.Masters) > 0 {
-		a.addf(src.at("roles"), "roles", "add "+c.Name+"=host:port to masters, or take master out of roles",
-			"this node is to be a master, but masters does not name %q", c.Name)
+		a.addf(src.at("roles"), "roles", "add "+c.Name+"=host:port to masters, or remove master from roles",
+			"this node has the master role, but masters does not list %q", c.Name)
 	}
 }
 
@@ -556,15 +556,15 @@ func (f *serveFile) timing(c *Serve, src *source, a *all) {
 	if w, ok := f.Timing.Witness.(bool); ok {
 		t.NoWitness = !w
 	} else if f.Timing.Witness != nil {
-		a.addf(src.at("timing.witness"), "timing.witness", "want true or false", "%v", f.Timing.Witness)
+		a.addf(src.at("timing.witness"), "timing.witness", "use true or false", "invalid value %v", f.Timing.Witness)
 	}
 	if t.Renew > t.Lease/3 {
-		a.addf(src.at("timing.renew"), "timing.renew", "a lease must survive two lost renewals: at most a third of lease",
-			"%v with a lease of %v", t.Renew, t.Lease)
+		a.addf(src.at("timing.renew"), "timing.renew", "renew must be at most a third of lease, so that a lease survives two missed renewals",
+			"%v is too long for a lease of %v", t.Renew, t.Lease)
 	}
 	if t.Dead <= t.Lease {
-		a.addf(src.at("timing.dead"), "timing.dead", "a node is given up only after its lease is surely over: more than lease",
-			"%v with a lease of %v", t.Dead, t.Lease)
+		a.addf(src.at("timing.dead"), "timing.dead", "dead must be longer than lease, so that a node's lease expires before the node is declared dead",
+			"%v is too short for a lease of %v", t.Dead, t.Lease)
 	}
 }
 
@@ -575,11 +575,11 @@ func duration(key, text string, to *time.Duration, def, lo, hi time.Duration, sr
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		a.addf(src.at(key), key, `want a duration such as "500ms", "3s" or "10m"`, "%q", text)
+		a.addf(src.at(key), key, `use a duration such as "500ms", "3s" or "10m"`, "invalid value %q", text)
 		return
 	}
 	if d < lo || d > hi {
-		a.addf(src.at(key), key, fmt.Sprintf("want %v to %v", lo, hi), "%v", d)
+		a.addf(src.at(key), key, fmt.Sprintf("use a duration from %v to %v", lo, hi), "%v is out of range", d)
 		return
 	}
 	*to = d
@@ -590,7 +590,7 @@ func (f *serveFile) pool(c *Serve, src *source, a *all) {
 	if r := f.Pool.Replicas; r != nil {
 		c.Pool.Replicas = *r
 		if *r < 1 || *r > ashlar.ReplicasMax {
-			a.addf(src.at("pool.replicas"), "pool.replicas", fmt.Sprintf("want 1 to %d", ashlar.ReplicasMax), "%d", *r)
+			a.addf(src.at("pool.replicas"), "pool.replicas", fmt.Sprintf("use a number from 1 to %d", ashlar.ReplicasMax), "%d is out of range", *r)
 		}
 	}
 	duration("pool.repair_after", f.Pool.RepairAfter, &c.Pool.RepairAfter, DefaultRepairAfter, time.Second, 30*24*time.Hour, src, a)

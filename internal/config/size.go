@@ -20,10 +20,10 @@ func ParseSize(s string) (uint64, error) {
 	mult, ok := units[strings.ToLower(unit)]
 	f, err := strconv.ParseFloat(num, 64)
 	if err != nil || !ok || f < 0 {
-		return 0, fmt.Errorf("%q is not a size; write bytes or a number with a unit, such as 64MiB", s)
+		return 0, fmt.Errorf("%q is not a valid size: use a number of bytes, or a number with a unit such as 64MiB", s)
 	}
 	if f*mult >= math.MaxInt64 {
-		return 0, fmt.Errorf("%q is too large", s)
+		return 0, fmt.Errorf("the size %q is too large", s)
 	}
 	if whole, err := strconv.ParseUint(num, 10, 64); err == nil {
 		return whole * uint64(mult), nil

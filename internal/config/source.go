@@ -50,7 +50,7 @@ func decode(file string, dst any) (*source, error) {
 	}
 	defer f.Close()
 	if fi, err := f.Stat(); err == nil && fi.Size() > fileMax {
-		return nil, &Error{Where: file, What: fmt.Sprintf("%d bytes long", fi.Size()), Want: fmt.Sprintf("a configuration is at most %d", fileMax)}
+		return nil, &Error{Where: file, What: fmt.Sprintf("the file is %d bytes long", fi.Size()), Want: fmt.Sprintf("a configuration file can be at most %d bytes", fileMax)}
 	}
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -61,7 +61,7 @@ func decode(file string, dst any) (*source, error) {
 
 func decodeBytes(file string, b []byte, dst any) (*source, error) {
 	if bytes.HasPrefix(b, []byte("\xff\xfe")) || bytes.HasPrefix(b, []byte("\xfe\xff")) {
-		return nil, &Error{Where: file, What: "is UTF-16", Want: "save it as UTF-8"}
+		return nil, &Error{Where: file, What: "the file is encoded as UTF-16", Want: "save it as UTF-8"}
 	}
 	b = bytes.TrimPrefix(b, []byte("\ufeff"))
 	d := toml.NewDecoder(bytes.NewReader(b))
@@ -81,7 +81,7 @@ func explain(file string, err error, dst any) error {
 			e := &strict.Errors[i]
 			row, col := e.Position()
 			key := strings.Join(e.Key(), ".")
-			want := "see `ashlar help serve` for the settings there are"
+			want := "`ashlar help serve` lists the settings of a node"
 			if near := Nearest(key, keys(reflect.TypeOf(dst), "")); near != "" {
 				want = fmt.Sprintf("did you mean %q?", near)
 			}

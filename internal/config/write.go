@@ -14,7 +14,7 @@ import (
 func ServeText(s *Serve, secretFile string) []byte {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
-	line("# One node of an Ashlar cluster. Settings: `ashlar help serve`.")
+	line("# Configuration of one Ashlar node. `ashlar help serve` describes all settings.")
 	line("cluster     = %q", s.Cluster)
 	line("secret_file = %q", secretFile)
 	line("name        = %q", s.Name)
@@ -36,7 +36,7 @@ func ServeText(s *Serve, secretFile string) []byte {
 	}
 	line("roles       = %s", list(roles))
 	line("")
-	line("# Every master of the cluster, the same on every node.")
+	line("# All masters of the cluster. Use the same list on every node.")
 	line("masters     = %s", list(MasterTexts(s.Masters)))
 	for _, d := range s.Disks {
 		line("")
@@ -46,49 +46,49 @@ func ServeText(s *Serve, secretFile string) []byte {
 			line("labels  = %s", list(d.Labels))
 		}
 		if d.Reserve > 0 {
-			line("reserve = %q # kept free; new data is refused below it", sizeText(d.Reserve))
+			line("reserve = %q # free space below which the disk accepts no new data", sizeText(d.Reserve))
 		}
 	}
 	if g := s.Gateway; g != nil {
 		line("")
-		line("[gateway] # iSCSI; targets: `ashlar target`")
+		line("[gateway] # create iSCSI targets with `ashlar target`")
 		line("portals  = %s", list(g.Portals))
 		if len(g.Announce) > 0 {
-			line("announce = %s # what initiators are told of", list(g.Announce))
+			line("announce = %s # portal addresses reported to initiators", list(g.Announce))
 		}
 		if g.NFS != "" && g.NFS != nfsBeside(g.Portals) {
-			line("nfs      = %q # where directories are served: `ashlar export`", g.NFS)
+			line("nfs      = %q # NFS listen address; create exports with `ashlar export`", g.NFS)
 		}
 		if g.NFSCertificate != "" {
 			line("nfs_certificate = %q # for NFS over TLS", g.NFSCertificate)
 			line("nfs_key = %q", g.NFSKey)
 		}
 		if g.NoNFS3 {
-			line("nfs3     = false # only NFS 4")
+			line("nfs3     = false # serve only NFSv4")
 		}
 		if g.Connections > 1 {
-			line("connections = %d # of an iSCSI session", g.Connections)
+			line("connections = %d # maximum TCP connections per iSCSI session", g.Connections)
 		}
 		if g.Recovery > 0 {
-			line("recovery = %d # highest error recovery level", g.Recovery)
+			line("recovery = %d # highest iSCSI error recovery level", g.Recovery)
 		}
 		if g.SMB != nil {
-			line("\n[smb]\nenabled = %t # whatever `ashlar smb enable` says", *g.SMB)
+			line("\n[smb]\nenabled = %t # overrides `ashlar smb enable` and `ashlar smb disable`", *g.SMB)
 		}
 	}
 	if t := s.Timing; t != (Timing{}) && t != defaultTiming {
 		line("")
-		line("[timing] # the same on every node")
+		line("[timing] # must be the same on every node")
 		line("lease    = %q", t.Lease)
 		line("renew    = %q", t.Renew)
 		line("dead     = %q", t.Dead)
 		line("election = %q", t.Election)
 		if t.NoWitness {
-			line("witness  = false # silence alone tells that a node is dead")
+			line("witness  = false # detect failed nodes by timeout only")
 		}
 	}
 	line("")
-	line("[pool] # of a new cluster; later: `ashlar pool set`")
+	line("[pool] # applies only when the cluster is created; later, use `ashlar pool set`")
 	line("replicas = %d", s.Pool.Replicas)
 	if s.Pool.RepairAfter > 0 && s.Pool.RepairAfter != DefaultRepairAfter {
 		line("repair_after = %q", s.Pool.RepairAfter)
@@ -110,7 +110,7 @@ func sizeText(n uint64) string {
 // ClientText writes a client file that LoadClient reads back.
 func ClientText(cluster ashlar.ClusterID, masters []Master, secretFile, volume string) []byte {
 	var b strings.Builder
-	fmt.Fprintln(&b, "# How to reach an Ashlar cluster: ashlar --cluster THIS-FILE ...")
+	fmt.Fprintln(&b, "# Client file of an Ashlar cluster. Use it with: ashlar --cluster THIS-FILE ...")
 	fmt.Fprintf(&b, "cluster     = %q\n", cluster)
 	fmt.Fprintf(&b, "masters     = %s\n", list(MasterTexts(masters)))
 	if secretFile != "" {
@@ -124,7 +124,7 @@ func ClientText(cluster ashlar.ClusterID, masters []Master, secretFile, volume s
 
 // KeyText writes a client file with the text of a key in it.
 func KeyText(cluster ashlar.ClusterID, masters []Master, volume string, key []byte) []byte {
-	return fmt.Appendf(ClientText(cluster, masters, "", volume), "\n# Whoever can read this is let in, until `ashlar key revoke`.\nkey = '''\n%s'''\n", key)
+	return fmt.Appendf(ClientText(cluster, masters, "", volume), "\n# Anyone who can read this key can use it, until you run `ashlar key revoke`.\nkey = '''\n%s'''\n", key)
 }
 
 // NodeClientText writes a client file for programs that act as the node with a data directory.

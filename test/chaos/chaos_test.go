@@ -138,7 +138,7 @@ func TestAWrongScheduleIsRefusedByLine(t *testing.T) {
 		"1s slow n1 -5ms 1s":     "no delay",
 		"1s far n1 n2 11s 1s":    "no delay",
 		"1s narrow n1 1KiB 1s":   "less than",
-		"1s narrow n1 fast 1s":   "not a size",
+		"1s narrow n1 fast 1s":   "not a valid size",
 	} {
 		if _, err := readSchedule(strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)

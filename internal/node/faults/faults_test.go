@@ -52,7 +52,7 @@ func TestWrongRulesAreRefusedByLine(t *testing.T) {
 		{"disk /a any flip", "flip applies only to reads"},
 		{"disk /a read flip 3", "expected every N"},
 		{"disk /a free", "expected a size after free"},
-		{"disk /a free lots", `"lots" is not a size`},
+		{"disk /a free lots", `"lots" is not a valid size`},
 		{"disk /a free 1 MiB", `unexpected text "MiB"`},
 	} {
 		if _, err := parse([]byte(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -127,7 +127,7 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	if _, err := os.Stat(file); err == nil {
 		t.Error("the node has written", file)
 	}
-	check(t, os.WriteFile(file, []byte(regexp.MustCompile(`(?s)# How to reach.*'''`).FindString(text)), 0o600))
+	check(t, os.WriteFile(file, []byte(regexp.MustCompile(`(?s)# Client file of.*'''`).FindString(text)), 0o600))
 	guest := c.visitor("n3")
 	guest.link("n3", "--cluster", file)
 	c.Ashlar("key", "revoke", "laptop")

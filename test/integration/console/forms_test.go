@@ -91,7 +91,7 @@ func TestFormsTakeFilesAndShowWhatIsThere(t *testing.T) {
 	keepalivedConf := strings.Replace(keepalivedText, "PORT", port, 1)
 	form("address import")
 	b.Choose("#arg1", "keepalived.conf", []byte(keepalivedConf))
-	done("which the console does not write")
+	done("which the console cannot install")
 	form("alert import")
 	b.Choose("#arg1", "keepalived.conf", []byte(keepalivedConf))
 	b.Choose("[name='--ca-file']", "ca.pem", []byte(c.Ashlar("trust", "authority")))

@@ -75,7 +75,7 @@ func TestFilesComeBackFromDisksAlone(t *testing.T) {
 			fresh.interrupted(lost, dir)
 		})
 		out := p.run("ashlar inspect rebuild --into-volume", 6)
-		for _, s := range []string{"bytes lost", "there already", "was not created by this rebuild", "2 files are incomplete"} {
+		for _, s := range []string{"bytes lost", "already recovered", "was not created by this rebuild", "2 files are incomplete"} {
 			if !strings.Contains(out+p.said, s) {
 				t.Errorf("it does not say %q:\n%s\n%s", s, out, p.said)
 			}

@@ -67,10 +67,10 @@ func TestExportsAskForKeysAndTickets(t *testing.T) {
 		{"keytab set " + exports, "not a keytab", true},
 		{"keytab set " + keytab, "aes256", false},
 		{"keytab list -json", "nfs/nas@EXAMPLE.TEST", false},
-		{"keytab remove", "no tickets", false},
+		{"keytab remove", "no longer accept Kerberos tickets", false},
 		{"principal add alice 1:1", "NAME@REALM", true},
 		{"principal add host/a@EXAMPLE.TEST 2001", "2001:100", true},
-		{"principal add host/a@EXAMPLE.TEST 2001:100,27,44", "is taken for", false},
+		{"principal add host/a@EXAMPLE.TEST 2001:100,27,44", "is mapped to", false},
 		{"principal list", "27 44", false},
 		{"principal remove host/a@EXAMPLE.TEST", "accounts", false},
 	} {

@@ -35,7 +35,7 @@ func TestATokenLetsOneNodeIn(t *testing.T) {
 	n5.fails(n5.install("--join "+n1.sh("ashlar node token --valid 1ns")), "the join token has expired")
 	n5.fails(n5.install("--join "+ops.dir+"/etc/client.toml"), "contains a client key")
 	ops.fails("ashlar key revoke ops", "this command is authenticated with it")
-	n1.sh("ashlar key revoke ops | grep 'it has made node:n4, which is still let in'")
+	n1.sh("ashlar key revoke ops | grep 'it was used to create node:n4, which is still valid'")
 	n5.fails(n5.install("--join "+spare), "created by ops, which is no longer authorized")
 	n1.until(`ashlar events --key ops | grep 'token.*created.*ashlar node token'; ashlar events --key token | grep 'used for node n4'
 		ashlar events --key node:n1 | grep 'ops.*revoked.*ashlar key revoke ops'; ashlar events --kind trust | grep 'secret.*retired'`)

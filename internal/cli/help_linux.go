@@ -1,0 +1,95 @@
+package cli
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/text"
+
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/tools/mount"
+	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
+)
+
+// helpEntry is a term with its description in Markdown. Lists of entries appear both in the help and in
+// docs/reference.
+type helpEntry struct{ term, doc string }
+
+// mountOptions documents the options of `mount -o`.
+var mountOptions = []helpEntry{
+	{"ro, rw", "Mount the volume read-only, or read-write (default)."},
+	{"hard, soft", "With `hard` (default), requests wait indefinitely while the cluster is unreachable. With `soft`, they fail after `timeout`."},
+	{"timeout=SECONDS", fmt.Sprintf("The time after which a request fails on a soft mount. The default is %v seconds.", mount.DefaultTimeout.Seconds())},
+	{"attr_timeout=SECONDS, entry_timeout=SECONDS", fmt.Sprintf("The longest time for which the kernel caches file attributes and directory entries. The default is %v seconds. ", fusefs.DefaultTimeout.Seconds()) +
+		"Leases keep these caches consistent between clients, so you do not need to change the values."},
+	{"allow_other, noallow_other", "Allow all users to access the mount (default), or only the user who mounted it."},
+	{"fsname=TEXT", "The name that `df` shows for the mount. The default is CLUSTER:VOLUME."},
+	{"log=FILE", "Write the log to FILE instead of the system log."},
+	{"foreground", "Stay in the foreground and log to standard error."},
+	{"pprof=ADDRESS", "Serve Go profiling data on a loopback address."},
+	{"relatime, noatime, strictatime, nodiratime", "Choose which reads update the access time. With `relatime` (default), the first read after a change updates it, and so does one read per day. " +
+		"With `noatime`, no read updates it. With `strictatime`, every read does. With `nodiratime`, reads of directories do not."},
+	{"sync, dirsync", "Make each change to directory entries or attributes durable before the call returns. By default, such a change is durable 50 ms later, or after an `fsync`."},
+	{"closesync", "Make the data written to a file durable before `close` returns."},
+	{"namesync", "The same as `dirsync`, with one exception if you also set `closesync`: the attributes that a program sets on a file that it has just created become durable when it closes the file."},
+	{"nodev, nosuid, noexec, nosymfollow", "Respectively: do not open device files, ignore setuid bits and file capabilities, do not execute programs, and do not follow symbolic links. " +
+		"`nodev` and `nosuid` always apply if a user other than root mounts the volume."},
+	{"denylinks=FILE", "Deny access to symbolic links whose names match a line of FILE. FILE is an absolute path, and contains one shell pattern per line. " +
+		"You can edit it while the volume is mounted. SMB gateways use this option."},
+	{"nofail", "Report success even if the cluster is unreachable or the volume does not exist."},
+	{"remount", "Change the options of an existing mount. You can change `ro`, `rw`, the access time options, `nodev`, `nosuid`, `noexec` and `nosymfollow`. " +
+		"`sync` and `dirsync` are passed to the kernel, but the durability of directory and attribute changes stays as it was. All other options keep their values."},
+}
+
+// ignoredMountOptions follows the list of mount options.
+const ignoredMountOptions = "Other options of mount(8) and ext4(5) are accepted and have no effect on Ashlar. Examples are " +
+	"`defaults`, `user`, `x-systemd.automount`, `acl`, `discard` and `data=ordered`."
+
+// helpWidth is the line length of help pages.
+const helpWidth = 80
+
+var codeSpanRE = regexp.MustCompile("`[^`]*`")
+
+// plainText converts a paragraph of Markdown for a terminal. It indents and wraps each line.
+func plainText(markdown, indent string) string {
+	plain := codeSpanRE.ReplaceAllStringFunc(markdown, func(span string) string {
+		if strings.Contains(span, " ") {
+			return strings.ReplaceAll(span, "`", `"`)
+		}
+		return strings.Trim(span, "`")
+	})
+	var b strings.Builder
+	for line := range strings.Lines(text.WrapSoft(plain, helpWidth-len(indent))) {
+		b.WriteString(indent + strings.TrimSpace(line) + "\n")
+	}
+	return b.String()
+}
+
+// helpList formats a titled list for a help page.
+func helpList(title string, entries []helpEntry) string {
+	var b strings.Builder
+	b.WriteString(title + "\n\n")
+	for _, e := range entries {
+		b.WriteString("  " + e.term + "\n" + plainText(e.doc, "      "))
+	}
+	return b.String() + "\n"
+}
+
+// mountOptionsHelp is the part of `mount --help` that lists the options.
+func mountOptionsHelp() string {
+	return helpList("Options for -o, separated by commas:", mountOptions) + plainText(ignoredMountOptions, "") + "\n"
+}
+
+// settingsHelp is the part of `serve --help` that lists the keys of ashlar.toml.
+func settingsHelp() string {
+	var entries []helpEntry
+	for _, s := range config.NodeSettings {
+		def := " Required."
+		if s.Default != "" {
+			def = " Default: " + s.Default + "."
+		}
+		entries = append(entries, helpEntry{s.Key + " (" + s.Type + ")", s.Doc + def})
+	}
+	return helpList("Settings (timing.lease means the key lease in the section [timing]):", entries)
+}

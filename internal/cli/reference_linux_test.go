@@ -1,0 +1,406 @@
+package cli
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/ashlarfs/ashlar/internal/config"
+)
+
+var update = flag.Bool("update", false, "write the generated pages in docs/reference")
+
+const (
+	referenceDir = "../../docs/reference/"
+	regenerate   = "go test ./internal/cli -run TestReference -update"
+)
+
+func TestReferencePagesAreUpToDate(t *testing.T) {
+	pages := commandPages(newRootCmd(newGlobal(stdio{})))
+	pages["configuration.md"] = configurationPage()
+	pages["mount-options.md"] = mountOptionsPage()
+	pages["environment.md"] = environmentPage()
+	for name, want := range pages {
+		want = "<!-- Generated from the code. Do not edit. Run: " + regenerate + " -->\n" + want
+		if *update {
+			if err := os.WriteFile(referenceDir+name, []byte(want), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		} else if have, err := os.ReadFile(referenceDir + name); err != nil || string(have) != want {
+			t.Errorf("docs/reference/%s is missing or out of date. Run: %s", name, regenerate)
+		}
+	}
+	files, err := os.ReadDir(referenceDir + "commands")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range files {
+		if _, ok := pages["commands/"+f.Name()]; !ok {
+			t.Errorf("docs/reference/commands/%s describes no command: remove it", f.Name())
+		}
+	}
+}
+
+// commandPages returns the index and one page per top-level command, by file name.
+func commandPages(root *cobra.Command) map[string]string {
+	pages := map[string]string{}
+	var index strings.Builder
+	index.WriteString("# Commands\n\nThese pages describe every `ashlar` command. They have the same text as `ashlar COMMAND --help` and the man pages.\n\n")
+	long, statuses := splitLong(root)
+	index.WriteString(helpToMarkdown(long) + "| Command | Purpose |\n|---|---|\n")
+	for _, c := range root.Commands() {
+		name := "commands/" + c.Name() + ".md"
+		fmt.Fprintf(&index, "| [`%s`](%s) | %s |\n", c.CommandPath(), name, asSentence(c.Short))
+		pages[name] = commandSection(c, "#") + "See also: [all commands](../commands.md), [global flags](../commands.md#global-flags).\n"
+	}
+	index.WriteString("| `ashlar completion SHELL` | Print a completion script for bash, zsh, fish or PowerShell. |\n")
+	index.WriteString("\n## Global flags\n\nYou can use these flags with any command.\n\n" + flagTable(root.PersistentFlags()))
+	index.WriteString("## Exit statuses\n\n| Status | Meaning |\n|---|---|\n")
+	for _, m := range statuses {
+		fmt.Fprintf(&index, "| %s | %s |\n", m[1], asSentence(m[2]))
+	}
+	pages["commands.md"] = index.String()
+	return pages
+}
+
+var exitStatusRE = regexp.MustCompile(`(?m)^  (\d+)  (.*)$`)
+
+// splitLong separates the description of a command from its list of exit statuses.
+func splitLong(c *cobra.Command) (long string, statuses [][]string) {
+	long, rest, ok := strings.Cut(c.Long, "\n\n"+exits())
+	if !ok {
+		return c.Long, nil
+	}
+	return long, exitStatusRE.FindAllStringSubmatch(rest, -1)
+}
+
+// commandSection describes a command and all its subcommands.
+func commandSection(c *cobra.Command, heading string) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s %s\n\n%s\n\n", heading, c.CommandPath(), asSentence(c.Short))
+	if c.HasSubCommands() && c.Use == c.Name() {
+		fmt.Fprintf(&b, "```text\n%s COMMAND\n```\n\n", c.CommandPath())
+	} else {
+		fmt.Fprintf(&b, "```text\n%s %s\n```\n\n", c.Parent().CommandPath(), c.Use)
+	}
+	long, statuses := splitLong(c)
+	for list, link := range map[string]string{
+		settingsHelp():     "[Configuration files](../configuration.md) describes every setting.\n\n",
+		mountOptionsHelp(): "[Mount options](../mount-options.md) describes the options for `-o`.\n\n",
+	} {
+		if before, ok := strings.CutSuffix(long+"\n\n", list); ok {
+			b.WriteString(helpToMarkdown(before) + link)
+			long = ""
+		}
+	}
+	b.WriteString(helpToMarkdown(long))
+	if c.HasSubCommands() {
+		b.WriteString("| Command | Purpose |\n|---|---|\n")
+		for _, sub := range c.Commands() {
+			fmt.Fprintf(&b, "| [`%s`](#%s) | %s |\n", sub.CommandPath(), strings.ReplaceAll(sub.CommandPath(), " ", "-"), asSentence(sub.Short))
+		}
+		b.WriteString("\n")
+	}
+	b.WriteString(flagTable(c.LocalFlags()))
+	fmt.Fprintf(&b, "Examples:\n\n```sh\n%s\n```\n\n", dedent(c.Example))
+	var codes []string
+	for _, m := range statuses {
+		codes = append(codes, m[1])
+	}
+	if len(codes) > 0 && !c.HasSubCommands() {
+		fmt.Fprintf(&b, "[Exit statuses](../commands.md#exit-statuses): %s.\n\n", strings.Join(codes, ", "))
+	}
+	for _, sub := range c.Commands() {
+		b.WriteString(commandSection(sub, "##"))
+	}
+	return b.String()
+}
+
+func flagTable(flags *pflag.FlagSet) string {
+	var rows string
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Hidden {
+			return
+		}
+		value, usage := pflag.UnquoteUsage(f)
+		name := strings.TrimSpace("--" + f.Name + " " + value)
+		if f.Shorthand != "" {
+			name = "-" + f.Shorthand + ", " + name
+		}
+		if usage = asSentence(usage); !slices.Contains([]string{"", "0", "0s", "-1", "false", "[]"}, f.DefValue) {
+			usage += " Default: `" + f.DefValue + "`."
+		}
+		rows += fmt.Sprintf("| `%s` | %s |\n", name, strings.ReplaceAll(usage, "|", `\|`))
+	})
+	if rows == "" {
+		return ""
+	}
+	return "| Flag | Meaning |\n|---|---|\n" + rows + "\n"
+}
+
+var (
+	// codeRE matches text that is code in Markdown: a code span, a quoted command, or a flag.
+	codeRE = regexp.MustCompile("`[^`]*`" + `|"(?:ashlar|umount|mount) [^"]*"|\B--[a-z][a-z0-9-]*`)
+	// literalRE matches the beginning of a phrase whose first word must not be capitalized.
+	literalRE       = regexp.MustCompile(`^(\S*[:=]|iSCSI|tgt)`)
+	markdownEscaper = strings.NewReplacer("*", `\*`, "<", `\<`, `\`, `\\`)
+)
+
+// inlineMarkdown converts running text of the help to Markdown.
+func inlineMarkdown(s string) string {
+	var b strings.Builder
+	end := 0
+	for _, m := range codeRE.FindAllStringIndex(s, -1) {
+		b.WriteString(markdownEscaper.Replace(s[end:m[0]]) + "`" + strings.Trim(s[m[0]:m[1]], "`\"") + "`")
+		end = m[1]
+	}
+	return b.String() + markdownEscaper.Replace(s[end:])
+}
+
+// asSentence turns a summary or the help of a flag into a sentence in Markdown.
+func asSentence(s string) string {
+	if !literalRE.MatchString(s) {
+		s = strings.ToUpper(s[:1]) + s[1:]
+	}
+	return inlineMarkdown(strings.TrimSuffix(s, ".")) + "."
+}
+
+func dedent(s string) string { return strings.ReplaceAll(strings.TrimPrefix(s, "  "), "\n  ", "\n") }
+
+// helpToMarkdown converts the paragraphs of a help page. Indented paragraphs become code blocks.
+func helpToMarkdown(long string) string {
+	var b strings.Builder
+	for p := range strings.SplitSeq(strings.TrimSpace(long), "\n\n") {
+		switch {
+		case strings.HasPrefix(p, "  "):
+			b.WriteString("```text\n" + dedent(p) + "\n```\n\n")
+		case strings.Contains(p, "\n  "):
+			b.WriteString("```text\n" + p + "\n```\n\n")
+		case p != "":
+			b.WriteString(inlineMarkdown(strings.ReplaceAll(p, "\n", " ")) + "\n\n")
+		}
+	}
+	return strings.ReplaceAll(b.String(), "```\n\n```text\n", "\n")
+}
+
+const exampleNodeFile = `cluster     = "0123abcd-4567-89ab-cdef-0123456789ab"
+secret_file = "secret"
+name        = "n1"
+listen      = "10.0.0.1:9500"
+data        = "/var/lib/ashlar"
+roles       = ["master", "chunkserver", "gateway"]
+masters     = ["n1=10.0.0.1:9500", "n2=10.0.0.2:9500", "n3=10.0.0.3:9500"]
+
+[[disk]]
+path    = "/srv/disk1"
+
+[[disk]]
+path    = "/srv/disk2"
+labels  = ["ssd"]
+reserve = "10GiB"
+
+[gateway]
+nfs3 = false
+`
+
+func TestReferenceExampleIsAValidNodeFile(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range map[string]string{"secret": string(config.NewSecret()), "ashlar.toml": exampleNodeFile} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := config.LoadServe(filepath.Join(dir, "ashlar.toml")); err != nil {
+		t.Error(err)
+	}
+}
+
+// markdown lets a raw string contain code spans, which it writes between ‹ and ›.
+var markdown = strings.NewReplacer("‹", "`", "›", "`").Replace
+
+func configurationPage() string {
+	var b strings.Builder
+	b.WriteString(markdown(`# Configuration files
+
+This page describes every key of Ashlar's two configuration files. Both are in [TOML](https://toml.io) format.
+
+| File | Purpose | Written by |
+|---|---|---|
+| [‹`+config.DefaultServeFile+`›](#ashlartoml) | Configures one node. | ‹ashlar install› |
+| [‹`+config.DefaultClientFile+`›](#clienttoml) | Tells commands, mounts and Go programs how to reach a cluster and how to authenticate. | ‹ashlar key create› or ‹ashlar install› |
+
+Pools, volumes, exports, shares, targets and floating addresses are not in these files. The masters store them for the
+whole cluster, and you change them with [commands](commands.md).
+
+An unknown key or an invalid value is an error. The message gives the file, the line and the key. Values have these formats:
+
+| Type | Format |
+|---|---|
+| path | A string. A relative path is relative to the directory of the configuration file. |
+| host:port | A string such as ‹"10.0.0.1:9500"› or ‹"[2001:db8::1]:9500"›. In a listen address, you can omit the host to listen on all addresses. |
+| duration | A string such as ‹"500ms"›, ‹"3s"›, ‹"10m"› or ‹"2h"›. |
+| size | A string such as ‹"4096"› or ‹"64MiB"›. ‹K›, ‹M›, ‹G›, ‹T› and ‹KiB›, ‹MiB›, ‹GiB›, ‹TiB› are powers of 1024. ‹kB›, ‹MB›, ‹GB› and ‹TB› are powers of 1000. |
+
+## ashlar.toml
+
+[‹ashlar serve›](commands/serve.md) reads this file only at startup. After you edit it, restart the node with
+‹systemctl restart ashlar›. Restart one node at a time, so that the cluster stays available.
+
+Some keys can be overridden by an [environment variable](environment.md#node-settings) or by a flag of ‹ashlar serve›.
+A flag takes precedence over a variable.
+
+In the headings below, ‹timing.lease› means the key ‹lease› in the section ‹[timing]›. The sections ‹[gateway]› and ‹[smb]›
+require the role ‹gateway›. This example configures a node with all three roles and two disks:
+
+`) + "```toml\n" + exampleNodeFile + "```\n")
+	for _, s := range config.NodeSettings {
+		b.WriteString(settingSection(s) + "- A change applies: " + cmp.Or(s.Applies, "after a restart of the node") + "\n")
+	}
+	b.WriteString(markdown(`
+## client.toml
+
+A command uses the client file that you give with ‹--cluster›. Without that flag, it uses the file in ‹` + config.EnvCluster + `›,
+and then ‹` + config.DefaultClientFile + `›. Each command reads the file when it starts. To apply a change to a mount,
+unmount the volume and mount it again.
+
+The file must contain one credential: ‹key›, ‹secret_file› or ‹secret›. Prefer a key, because you can
+[restrict and revoke it](../operations/security.md).
+`))
+	for _, s := range config.ClientSettings {
+		b.WriteString(settingSection(s))
+	}
+	return b.String()
+}
+
+func settingSection(s config.Setting) string {
+	return fmt.Sprintf("\n### `%s`\n\n%s\n\n- Type: %s\n- Default: %s\n", s.Key, s.Doc, s.Type, cmp.Or(s.Default, "none, the key is required"))
+}
+
+// entryTable formats entries as a table. An entry can have several terms, separated by commas.
+func entryTable(header string, entries []helpEntry) string {
+	out := "| " + header + " | Meaning |\n|---|---|\n"
+	for _, e := range entries {
+		out += "| `" + strings.ReplaceAll(e.term, ", ", "`, `") + "` | " + markdown(e.doc) + " |\n"
+	}
+	return out
+}
+
+func mountOptionsPage() string {
+	return markdown(`# Mount options
+
+This page lists the options of Ashlar's FUSE mount. Separate them with commas, and pass them with ‹-o› or in ‹/etc/fstab›.
+[‹ashlar mount›](commands/mount.md) describes how to mount and unmount a volume.
+
+‹‹‹sh
+mount -t ashlar -o soft,timeout=10 /etc/ashlar/client.toml:main /mnt
+›››
+
+In ‹/etc/fstab›, add ‹_netdev›, so that the system waits for the network before it mounts the volume:
+
+‹‹‹text
+/etc/ashlar/client.toml:main  /srv/main  ashlar  _netdev,noatime  0 0
+›››
+
+`) + entryTable("Option", mountOptions) + "\n" + ignoredMountOptions +
+		"\n\nAn unknown option is an error, unless you use `mount -s` or `ashlar mount --sloppy`.\n"
+}
+
+// environmentVariables documents the variables other than those of config.Settable, by section.
+var environmentVariables = []struct {
+	title, intro string
+	entries      []helpEntry
+}{
+	{"Choosing a cluster", "These variables apply to commands, mounts and programs that use the Go SDK.", []helpEntry{
+		{config.EnvCluster, "The cluster to use if you omit ‹--cluster›. The value is a client file, or master addresses as ‹host:port,host:port›. The default is ‹" + config.DefaultClientFile + "›."},
+		{config.EnvSecretFile, "The file that contains the cluster secret. It overrides the secret in a client file, but not a key. If you give master addresses instead of a client file, the default is ‹/etc/ashlar/secret›."},
+	}},
+	{"Passwords and secrets", "A command that needs a secret reads it from a file if you name one with a flag. Otherwise it uses the variable below. If the variable is not set, it reads the terminal or standard input.", []helpEntry{
+		{secretEnv, "The CHAP secret for ‹ashlar target account add› and ‹ashlar target account set›."},
+		{passwordEnv, "The password for ‹ashlar smb user add›, ‹ashlar smb join› and ‹ashlar smb leave›."},
+		{consolePasswordEnv, "The password for ‹ashlar console user add›."},
+		{"ASHLAR_SMTP_PASSWORD", "The SMTP password for ‹ashlar alert add mail›."},
+		{"ASHLAR_ALERT_URL", "The URL for ‹ashlar alert add›, if you give ‹-› in place of the URL."},
+	}},
+	{"Standard variables", "Ashlar also reads these variables, which other programs define.", []helpEntry{
+		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›."},
+		{"NO_COLOR", "If it is not empty, ‹ashlar top› uses no colors."},
+		{"TERM", "If it is ‹dumb›, ‹ashlar top› does not use the interactive screen."},
+		{"SUDO_USER", "The user name that ‹ashlar console login› uses instead of the current user's name."},
+		{"SOURCE_DATE_EPOCH", "The date that ‹ashlar man› writes into the man pages. The default is today."},
+		{"GOGC", "The garbage collection target of the Go runtime. If it is not set, a node adjusts the target to the size of its heap."},
+		{"GOMEMLIMIT", "The soft memory limit of the Go runtime. If it is not set, a mount sets its own limit."},
+		{"GOTRACEBACK", "If it is ‹crash› on a chunkserver, clients on the same machine cannot read its chunk files directly, and read through the network connection instead."},
+		{"NOTIFY_SOCKET, WATCHDOG_USEC", "systemd sets these variables. A node uses them to report that it is ready, and to send watchdog notifications."},
+	}},
+	{"Variables that Ashlar sets", "Do not set these variables yourself.", []helpEntry{
+		{"ASHLAR_LOCK", "The name of the lock, in the environment of a command that ‹ashlar lock run› starts."},
+		{"ASHLAR_MOUNT_READY_FD, ASHLAR_MOUNT_GUARD, ASHLAR_ADDRESS_GUARD", "Internal. They identify the background process of a mount, the watchdog of a mount, and the watchdog of floating addresses."},
+	}},
+	{"Testing", "Do not set these variables in production.", []helpEntry{
+		{"ASHLAR_FAULTS", "A file with fault injection rules. A node that has this variable simulates disk errors and clock jumps."},
+		{"ASHLAR_CRASH_SEEDS", "Read only by Ashlar's own crash tests, not by the ‹ashlar› command."},
+	}},
+}
+
+func environmentPage() string {
+	var b strings.Builder
+	b.WriteString("# Environment variables\n\nThis page lists the environment variables that Ashlar reads or sets. All of them are optional. For example, to use a local test cluster:\n\n" +
+		"```sh\nexport " + config.EnvCluster + "=./try/client.toml\nashlar status\n```\n")
+	for i, s := range environmentVariables {
+		fmt.Fprintf(&b, "\n## %s\n\n%s\n\n%s", s.title, s.intro, entryTable("Variable", s.entries))
+		if i == 0 {
+			b.WriteString(nodeVariables())
+		}
+	}
+	return b.String()
+}
+
+func nodeVariables() string {
+	out := markdown(`
+## Node settings
+
+These variables override keys of [‹ashlar.toml›](configuration.md#ashlartoml) for ‹ashlar serve›. They are useful in containers.
+A flag of ‹ashlar serve› takes precedence over the variable.
+
+| Variable | Flag | Meaning |
+|---|---|---|
+`)
+	// FromEnv looks up one variable for each element of Settable, and here gets its name as the value.
+	for i, o := range config.FromEnv(func(name string) (string, bool) { return name, true }) {
+		name := "`--" + flagName(o.Key) + "`"
+		if o.Key == "cluster" {
+			name = "none"
+		}
+		out += fmt.Sprintf("| `%s` | %s | %s |\n", o.Value, name, asSentence(config.Settable[i].Help))
+	}
+	return out
+}
+
+func TestReferenceListsEveryEnvironmentVariable(t *testing.T) {
+	page, variableRE := environmentPage(), regexp.MustCompile(`"(ASHLAR_[A-Z_]+)["=]|os\.(?:Getenv|LookupEnv)\("(\w+)"`)
+	err := filepath.WalkDir("..", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+			return err
+		}
+		source, err := os.ReadFile(name)
+		for _, m := range variableRE.FindAllStringSubmatch(string(source), -1) {
+			if v := m[1] + m[2]; v != "PATH" && !strings.Contains(page, "`"+v+"`") {
+				t.Errorf("%s uses %s: add it to environmentVariables", name, v)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,205 @@
+package config
+
+import (
+	"fmt"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// Setting documents one key of a configuration file. `ashlar serve --help` and
+// docs/reference/configuration.md are generated from these values. Default and Doc are Markdown.
+type Setting struct {
+	Key     string // with its section, such as "timing.lease"
+	Type    string
+	Default string // empty if the key is required
+	Applies string // when a change takes effect; empty for "after a restart"
+	Doc     string
+}
+
+// quoted formats a default value as a TOML string in Markdown.
+func quoted(v any) string { return fmt.Sprintf("`\"%v\"`", v) }
+
+// NodeSettings documents every key of ashlar.toml.
+var NodeSettings = []Setting{
+	{
+		Key: "cluster", Type: "string",
+		Applies: "never, because you must not change this key on an existing node",
+		Doc:     "The UUID of the cluster, which `ashlar install` generates. It is the same on every node.",
+	},
+	{
+		Key: "secret_file", Type: "path",
+		Doc: fmt.Sprintf("The file that contains the cluster secret. The secret is the same on every node, and is at least %d bytes long. "+
+			"Only the owner may have access to the file (mode 0600). Nodes still need the file after `ashlar trust retire-secret`.", SecretMin),
+	},
+	{
+		Key: "name", Type: "string",
+		Applies: "never, because you must not change this key on an existing node",
+		Doc:     "The name of this node, unique in the cluster. It has 1 to 63 letters, digits, dots, dashes or underscores, and begins with a letter or digit.",
+	},
+	{
+		Key: "listen", Type: "host:port", Default: quoted(fmt.Sprint(":", DefaultPort)),
+		Doc: "The address on which the node accepts connections from other nodes, mounts and commands. Without a host, the node listens on all addresses.",
+	},
+	{
+		Key: "advertise", Type: "host:port", Default: "this node's address in `masters`, or else `listen`",
+		Doc: "The address at which other nodes and clients reach this node. On a master, it must equal the node's address in `masters`. " +
+			"You must set it if the node is not in `masters` and listens on all addresses.",
+	},
+	{
+		Key: "data", Type: "path",
+		Doc: "The data directory, such as `/var/lib/ashlar`. It holds the node's identity and certificate. On a master, it also holds the cluster's metadata. " +
+			"File and image data is stored in the `[[disk]]` directories instead.",
+	},
+	{
+		Key: "rack", Type: "string", Default: "none",
+		Doc: "The name of this node's rack, at most 255 bytes. A pool with the failure domain `rack` places each replica in a different rack. " +
+			"A node without a rack name is its own failure domain.",
+	},
+	{
+		Key: "roles", Type: "list of strings", Default: "`master`, and also `chunkserver` if the node has a disk",
+		Doc: "The roles of this node. A `master` stores metadata. A `chunkserver` stores file and image data on its disks. A `gateway` serves network protocols such as iSCSI, NFS and SMB.",
+	},
+	{
+		Key: "masters", Type: "list of strings",
+		Doc: fmt.Sprintf("All masters of the cluster, at most %d, each as `name=host:port`. Use the same list on every node. ", MastersMax) +
+			"To change the masters of an existing cluster, you also need `ashlar node add` or `ashlar node remove`.",
+	},
+	{
+		Key: "pprof", Type: "host:port", Default: "none",
+		Doc: "The address on which the node serves Go profiling data. The endpoint has no authentication, so use a loopback address.",
+	},
+	{
+		Key: "disk.path", Type: "path",
+		Doc: "The directory in which a chunkserver stores data on one disk. Write one `[[disk]]` section for each disk. A chunkserver needs at least one.",
+	},
+	{
+		Key: "disk.labels", Type: "list of strings", Default: "none",
+		Doc: "Labels by which pools select this disk, such as `[\"ssd\"]`. After you have set the disk's labels with `ashlar disk set`, this key is ignored.",
+	},
+	{
+		Key: "disk.reserve", Type: "size", Default: "1 GiB or 2 % of the disk, whichever is larger",
+		Doc: "The space to keep free on the disk. When less space is free, the disk accepts no new data.",
+	},
+	{
+		Key: "gateway.portals", Type: "list of host:port", Default: "`[\"" + DefaultPortal + "\"]`",
+		Doc: "The addresses on which the gateway listens for iSCSI initiators. `ashlar target portal add` adds an address without a restart.",
+	},
+	{
+		Key: "gateway.announce", Type: "list of host:port", Default: "the address to which the initiator connected",
+		Doc: "The portal addresses that the gateway reports to iSCSI initiators. Set it if initiators reach the gateway at a different address than it listens on, for example through NAT.",
+	},
+	{
+		Key: "gateway.connections", Type: "integer", Default: "`1`",
+		Doc: fmt.Sprintf("The maximum number of TCP connections in one iSCSI session (MC/S), from 1 to %d.", ConnectionsMax),
+	},
+	{
+		Key: "gateway.recovery", Type: "integer", Default: "`0`",
+		Doc: "The highest iSCSI error recovery level that the gateway negotiates: 0, 1 or 2.",
+	},
+	{
+		Key: "gateway.nfs", Type: "host:port", Default: "port " + DefaultNFSPort + " on the host of the first portal",
+		Doc: "The address on which the gateway serves NFS. The gateway listens only while at least one directory is exported (`ashlar export add`).",
+	},
+	{
+		Key: "gateway.nfs3", Type: "boolean", Default: "`true`",
+		Doc: "Whether the gateway serves NFSv3 in addition to NFSv4. NFSv3 also uses UDP, and the portmapper on port 111.",
+	},
+	{
+		Key: "gateway.nfs_certificate", Type: "path", Default: "the node's own certificate",
+		Doc: "A PEM file with the certificate that the gateway presents for NFS over TLS. The file is read for each connection, so you can renew it without a restart.",
+	},
+	{
+		Key: "gateway.nfs_key", Type: "path", Default: "the same file as `nfs_certificate`",
+		Doc: "A PEM file with the private key for `nfs_certificate`.",
+	},
+	{
+		Key: "smb.enabled", Type: "boolean", Default: "`true` if the file has an `[smb]` section",
+		Doc: "Whether this gateway runs Samba. Without an `[smb]` section, the gateway follows `ashlar smb enable` and `ashlar smb disable`. With the section, it ignores them.",
+	},
+	{
+		Key: "console.listen", Type: "host:port", Default: "port " + DefaultConsolePort + " on the host of `listen`",
+		Doc: "The address of the web console and of the Prometheus metrics, or `\"off\"` to disable both. " +
+			"On a gateway whose first portal listens on all addresses, the console also listens on all addresses by default.",
+	},
+	{
+		Key: "console.read_only", Type: "boolean", Default: "`false`",
+		Doc: "Whether the console of this node refuses all changes, regardless of the user's role.",
+	},
+	{
+		Key: "console.certificate", Type: "path", Default: "the node's own certificate",
+		Doc: "A PEM file with the console's TLS certificate. If you set it, you must also set `key`. You can renew both files without a restart.",
+	},
+	{
+		Key: "console.key", Type: "path", Default: "none",
+		Doc: "A PEM file with the private key for `certificate`. Both settings can name the same file.",
+	},
+	{
+		Key: "timing.lease", Type: "duration", Default: quoted(DefaultLease),
+		Doc: "How long the lease of a node or client stays valid after it is renewed. A node that cannot renew its lease stops serving data. " +
+			"All `[timing]` settings must be the same on every node, and each duration must be between 10 ms and 10 minutes.",
+	},
+	{
+		Key: "timing.renew", Type: "duration", Default: quoted(DefaultRenew),
+		Doc: "The interval between lease renewals. It must be at most a third of `lease`.",
+	},
+	{
+		Key: "timing.dead", Type: "duration", Default: quoted(DefaultDead),
+		Doc: "How long a node or client can be unresponsive before the masters declare it dead and start a failover. It must be longer than `lease`.",
+	},
+	{
+		Key: "timing.election", Type: "duration", Default: quoted(DefaultElection),
+		Doc: "The election timeout: how long a master waits without hearing from the leader before it starts an election.",
+	},
+	{
+		Key: "timing.witness", Type: "boolean", Default: "`true`",
+		Doc: "Whether to fail over as soon as a closed connection proves that a process has exited, instead of waiting for `dead`. " +
+			"Set it to `false` if there is a proxy or NAT between the nodes.",
+	},
+	{
+		Key: "pool.replicas", Type: "integer", Default: fmt.Sprintf("`%d`", DefaultReplicas),
+		Applies: "only when the cluster is created",
+		Doc: fmt.Sprintf("The number of replicas in the pool `default` of a new cluster, from 1 to %d. ", ashlar.ReplicasMax) +
+			"To change the number later, use `ashlar pool set`.",
+	},
+	{
+		Key: "pool.repair_after", Type: "duration", Default: quoted(DefaultRepairAfter),
+		Applies: "after a restart of the masters",
+		Doc: "How long a node or disk can be absent before its replicas are recreated on other disks, from 1 second to 720 hours. " +
+			"`ashlar pool set --repair-after` overrides the value for one pool, without a restart.",
+	},
+}
+
+// ClientSettings documents every key of a client file.
+var ClientSettings = []Setting{
+	{
+		Key: "cluster", Type: "string", Default: "any cluster that accepts the client's credentials",
+		Doc: "The UUID of the cluster. If it is set, the client refuses to use a different cluster at the same addresses.",
+	},
+	{
+		Key: "masters", Type: "list of strings",
+		Doc: "The addresses of the masters, each as `host:port` or `name=host:port`.",
+	},
+	{
+		Key: "key", Type: "string", Default: "none",
+		Doc: "The client's certificate and private key, as `ashlar key create` writes them. You cannot combine it with `secret` or `secret_file`. " +
+			"Only the owner may have access to a client file that contains a key (mode 0600).",
+	},
+	{
+		Key: "secret_file", Type: "path", Default: "none",
+		Doc: "The file that contains the cluster secret, with mode 0600. The secret grants all rights until you run `ashlar trust retire-secret`. " +
+			"The environment variable `" + EnvSecretFile + "` overrides this key.",
+	},
+	{
+		Key: "secret", Type: "string", Default: "none",
+		Doc: "The cluster secret itself. It is used only if `secret_file` is not set. Only the owner may have access to a client file that contains the secret (mode 0600).",
+	},
+	{
+		Key: "node_data", Type: "path", Default: "`data` from the `ashlar.toml` in the same directory, if that node has the same secret",
+		Doc: "The data directory of a node on this machine. The client can then authenticate with the node's certificate, which is why root on a node needs no key. " +
+			"It is ignored if `key` is set.",
+	},
+	{
+		Key: "volume", Type: "string", Default: "none",
+		Doc: "The default volume. Commands use it for paths without a volume name, as in `ashlar fs ls :/`.",
+	},
+}
