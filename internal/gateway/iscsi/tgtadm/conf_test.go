@@ -139,7 +139,7 @@ func dumpedBack(t *testing.T, f *fake, all *admin.Targets) {
 // A targets.conf is long, and much of it was generated.
 func TestErrorsOfAConfigurationHaveTheirLines(t *testing.T) {
 	for text, want := range map[string]string{
-		"\n<target iqn.2026-01.com.example:disk/1>\n</target>":                  `c:2: iSCSI name "iqn.2026-01.com.example:disk/1": invalid argument: '/' is not allowed`,
+		"\n<target iqn.2026-01.com.example:disk/1>\n</target>":                  `c:2: iSCSI name "iqn.2026-01.com.example:disk/1": invalid argument: the character '/' is not allowed`,
 		"<target iqn.2026-01.x:a>":                                              "c:1: <target> is not closed",
 		"</target>":                                                             "c:1: </target> has no matching opening tag",
 		"<target iqn.2026-01.x:a>\nbacking-store\n</target>":                    "c:2: option backing-store has a missing value",
