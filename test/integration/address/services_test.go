@@ -216,7 +216,7 @@ func (c *cluster) initiate(url string, part int) (step func(when string)) {
 // Another gateway would take it as soon as its machine is away.
 func TestAGatewaysOwnAddressDoesNotFloat(t *testing.T) {
 	c := start(t)
-	if out, _ := c.run("address", "add", private+"2/24", "--interface", "eth1"); !strings.Contains(out, "gateway n2 is reached by it") {
+	if out, _ := c.run("address", "add", private+"2/24", "--interface", "eth1"); !strings.Contains(out, "gateway n2 uses this address as its own") {
 		t.Error(out)
 	}
 	if _, err := c.list(floating(private, 2)); err == nil {
