@@ -9,6 +9,7 @@
 #                            scripts/guest.sh builds its machine with
 #   scripts/deps.sh applications  also the programs that test/integration/applications runs, of which
 #                            none is started
+#   scripts/deps.sh tutorials  also PostgreSQL, which test/integration/tutorials runs
 #   scripts/deps.sh domain   also winbind and a domain controller, for make smb-long
 #   scripts/deps.sh packages  also what make packages tries packages with
 #   scripts/deps.sh peers    also what make bench, bench-iscsi and bench-nfs compare with
@@ -39,6 +40,9 @@ applications)
 	command -v curl >/dev/null || need+=(curl)
 	command -v nginx >/dev/null || need+=(libpcre2-8-0) unpack+=(nginx:usr/sbin/nginx)
 	;;
+tutorials)
+	compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need+=(postgresql)
+	;;
 domain)
 	[ -x /usr/sbin/winbindd ] || need+=(winbind) masked+=(winbind)
 	compgen -G '/lib/*/libnss_winbind.so.2' >/dev/null || need+=(libnss-winbind)
@@ -63,7 +67,7 @@ peers)
 	[ -e /usr/include/iscsi/iscsi.h ] || need+=(libiscsi-dev)
 	;;
 *)
-	echo "deps: unknown package set $1. Use guests, applications, domain, packages or peers" >&2
+	echo "deps: unknown package set $1. Use guests, applications, tutorials, domain, packages or peers" >&2
 	exit 2
 	;;
 esac

@@ -128,6 +128,11 @@ var fullStages = []stage{
 		packages: integration("./test/integration/guests"), setup: guestImage, exclusive: true,
 		areas: map[string]string{"iscsi": "Initiator|Multipath|SCSI", "nfs": "NFS|Kernel|Libnfs"},
 	},
+	{
+		name: "tutorials", subject: "the commands of the tutorials, on three empty hosts and a client", budget: 4 * time.Minute,
+		packages: integration("./test/integration/tutorials"), setup: append([]string{"scripts/deps.sh tutorials"}, guestImage...), exclusive: true,
+		areas: map[string]string{"files": "PostgreSQL", "iscsi": "ISCSI", "nfs": "NFS", "smb": "SMB"},
+	},
 }
 
 func integration(args ...string) []string { return append([]string{"-tags=integration"}, args...) }

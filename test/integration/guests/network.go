@@ -18,6 +18,9 @@ const (
 	bridge = "guests0"
 )
 
+// Bridge connects the guests. A test can connect its own hosts to it.
+var Bridge = harness.Bridge{Name: bridge}
+
 // long says that the tests run which make test has no time for.
 var long = os.Getenv("ASHLAR_GUESTS_LONG") != ""
 
@@ -37,7 +40,7 @@ func runIsolated(m *testing.M) (status int, err error) {
 		return 0, err
 	}
 	if inside {
-		if err := (harness.Bridge{Name: bridge}).Create("stp_state 0 forward_delay 0", Host+"/24"); err != nil {
+		if err := Bridge.Create("stp_state 0 forward_delay 0", Host+"/24"); err != nil {
 			return 0, err
 		}
 		return m.Run(), nil
