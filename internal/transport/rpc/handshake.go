@@ -188,7 +188,7 @@ func checkReply(id *Identity, reply *wire.HelloReply) error {
 func checkHistory(mine, theirs ashlar.History) error {
 	if mine != 0 && theirs != 0 && mine != theirs {
 		return ashlar.E("handshake", ashlar.WrongCluster, "",
-			fmt.Errorf("the two sides belong to different histories of the cluster (%d and %d)", mine, theirs))
+			fmt.Errorf("one side has cluster history %d and the other has history %d, so one of them predates a restore or forced recovery", mine, theirs))
 	}
 	return nil
 }

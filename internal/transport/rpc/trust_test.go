@@ -126,7 +126,7 @@ func TestWhoMayBeWhoAndAskForWhat(t *testing.T) {
 		"a foreign key":          {holding(trusttest.New(t, nil).Key("k", wire.Rights{})), open, ashlar.Auth, "a different cluster"},
 		"a foreign secret":       {Identity{Cluster: ashlar.ClusterID{9}, Secret: []byte("x")}, open, ashlar.WrongCluster, "cluster 09"},
 		"a token":                {holding(trust.TokenRing(token)), &wire.Join{}, nil, ""},
-		"a token for more":       {holding(trust.TokenRing(token)), open, ashlar.Auth, "joining"},
+		"a token for more":       {holding(trust.TokenRing(token)), open, ashlar.Auth, "only to join"},
 		"a token as a node":      {node(trust.TokenRing(token)), &wire.Join{}, ashlar.Auth, "as node"},
 	} {
 		runs := s.runs.Load()

@@ -19,7 +19,7 @@ func TestATokenLetsOneNodeIn(t *testing.T) {
 	ops := n1.keyFor("ops", "--admin")
 	ops.sh(`sed -i '1s/^/\xef\xbb\xbf/; s/$/\r/' etc/client.toml`) // as Notepad saves it
 	ops.fails(`printf '\377\376#\0' >wide.toml; ashlar key list --cluster wide.toml`, "save it as UTF-8")
-	n1.keyFor("web", "").fails("ashlar node token", "administer")
+	n1.keyFor("web", "").fails("ashlar node token", "not an administrator key")
 	n1.until("ashlar trust retire-secret")
 
 	token, spare := ops.sh("ashlar node token"), ops.sh("ashlar node token")
@@ -61,7 +61,7 @@ func TestANodeKeepsOrRegainsItsCertificate(t *testing.T) {
 	ours.sh("ashlar node token | ashlar node join --config etc/ashlar.toml -json - | grep '\"name\"'")
 
 	ours.stop(syscall.SIGTERM)
-	ours.fails("echo damaged | tee data/trust >data/trust.mirror; ashlar serve --config etc/ashlar.toml", "only master remove the file")
+	ours.fails("echo damaged | tee data/trust >data/trust.mirror; ashlar serve --config etc/ashlar.toml", "only master, remove the file")
 	ours.sh("rm data/trust")
 	ours.start()
 	ours.serves()

@@ -94,7 +94,7 @@ func (o office) commands() {
 			}
 		}
 	}
-	if out, _ := o.try(o.keys["writer"], "status"); strings.Contains(out, "administer") {
+	if out, _ := o.try(o.keys["writer"], "status"); strings.Contains(out, "administ") {
 		o.Errorf("what a key may not see is a problem:\n%s", out)
 	}
 }
@@ -209,7 +209,7 @@ func (o office) mounts() {
 			o.Errorf("%s, user %d: %s: %v, want %q:\n%s", row.key, row.uid, row.script, err, row.says, out)
 		}
 	}
-	if out, err := o.try("", "mount", "--foreground", o.keys["writer"]+":other", o.TempDir()); !strings.Contains(out, "not for volume other") {
+	if out, err := o.try("", "mount", "--foreground", o.keys["writer"]+":other", o.TempDir()); !strings.Contains(out, "has no access to volume other") {
 		o.Errorf("a mount of another volume: %v\n%s", err, out)
 	}
 }
