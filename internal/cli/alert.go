@@ -21,10 +21,12 @@ import (
 var alertExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable)
 
 func newAlertCmd(g *global) *cobra.Command {
-	return newNoun("alert", "be told what is wrong, by mail, webhook or program",
-		`Has the cluster tell receivers what "ashlar status" says: one message for one event with all
-that follows from it, and a second when it is over. The leader decides; that there is none is
-said by the nodes that are left.`,
+	return newNoun("alert", "send alerts by mail, webhook or program",
+		`Configures alerts for the problems that "ashlar status" reports. A receiver is a destination
+for alerts: a list of mail addresses, a webhook or a program. It gets one message for each
+incident, including its consequences, and another when the incident is resolved.
+
+The leader decides which alerts to send. If there is no leader, the remaining nodes report that.`,
 		`  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar
   ashlar alert test
   ashlar alert silence n2 2h`,
@@ -51,9 +53,9 @@ func (g *global) changeAlerts(ctx context.Context, change func(context.Context, 
 func alertHint(err error) error {
 	switch ashlar.KindOf(err) {
 	case ashlar.NotExist:
-		return hintf(err, "`ashlar alert list` shows those there are")
+		return hintf(err, "`ashlar alert list` lists the receivers and silences")
 	case ashlar.Conflict:
-		return hintf(err, "somebody has changed it meanwhile: see `ashlar alert list`, and try again")
+		return hintf(err, "another command changed the alert configuration at the same time: check `ashlar alert list` and try again")
 	}
 	return err
 }
@@ -61,8 +63,14 @@ func alertHint(err error) error {
 func newAlertListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "show receivers, alerts, silences and settings",
-		Long: `Shows the receivers, without passwords and with only the host of a URL. An alert is "pending"
-(nobody was told yet), "told", "silenced", "flapping" or "ending" (gone, but not for long).` + alertExits,
+		Long: `Shows the alert receivers, current alerts, silences and settings. Passwords are never shown,
+and URLs are shortened to their host. An alert is in one of these states:
+
+  pending    no message has been sent yet
+  told       a message has been sent
+  silenced   a silence suppresses the alert
+  flapping   the problem keeps appearing and disappearing
+  ending     the problem has just disappeared, and the alert will be resolved` + alertExits,
 		Example: "  ashlar alert list\n  ashlar alert list -json",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -97,7 +105,7 @@ func listAlerts(ctx context.Context, g *global, from *admin.Conn) error {
 		silences.Add(s.What, s.For.Duration())
 	}
 	if len(o.Receivers) == 0 {
-		g.sayf("nobody is told: `ashlar alert add --help`")
+		g.sayf("no alert receivers are configured: see `ashlar alert add --help`")
 	}
 	for _, t := range []*table.Table{receivers, alerts, silences} {
 		if len(t.Rows) > 0 {
@@ -130,8 +138,8 @@ func sayAlertSettings(g *global, s alert.Settings) {
 
 func newAlertRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME", Short: "tell a receiver nothing any more",
-		Long:    "Removes a receiver, with the messages that wait for it." + alertExits,
+		Use: "remove NAME", Short: "remove an alert receiver",
+		Long:    "Removes an alert receiver and discards its undelivered messages." + alertExits,
 		Example: "  ashlar alert remove mail\n  ashlar alert remove pager -json",
 		Args:    args(1, 1), ValidArgsFunction: g.completeAlerts(receiverNames),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -149,16 +157,19 @@ func newAlertRemoveCmd(g *global) *cobra.Command {
 func newAlertTestCmd(g *global) *cobra.Command {
 	every := false
 	c := &cobra.Command{
-		Use: "test [NAME]", Short: "send a message to one receiver, or to all",
-		Long: `Has nodes send a message as they send alerts: one after the other tries, until one gets through.
-With --every-node each sends its own, which shows that whichever is left could.` + alertExits,
+		Use: "test [NAME]", Short: "send a test message to one or all receivers",
+		Long: `Sends a test message to the receiver NAME, or to all receivers. The message takes the same
+path as a real alert: the nodes try in turn until one of them delivers it.
+
+With --every-node, each node sends its own message. Use this to check that alerts still
+arrive whichever nodes fail.` + alertExits,
 		Example: "  ashlar alert test\n  ashlar alert test mail --every-node",
 		Args:    args(0, 1), ValidArgsFunction: g.completeAlerts(receiverNames),
 		RunE: func(c *cobra.Command, names []string) error {
 			return g.admin(func(a *admin.Conn) error { return runAlertTest(c.Context(), g, a, names, every) })
 		},
 	}
-	c.Flags().BoolVar(&every, "every-node", false, "send one from each node")
+	c.Flags().BoolVar(&every, "every-node", false, "send a test message from each node")
 	return c
 }
 
@@ -184,7 +195,7 @@ func runAlertTest(ctx context.Context, g *global, a *admin.Conn, names []string,
 		}
 		receivers = []alert.Receiver{*r}
 	} else if len(receivers) == 0 {
-		return hintf(exitError{exitNotFound, errors.New("there is no receiver")}, "`ashlar alert add --help`")
+		return hintf(exitError{exitNotFound, errors.New("no alert receivers are configured")}, "see `ashlar alert add --help`")
 	}
 	nodes, cluster, err := couriers(ctx, a)
 	if err != nil {
@@ -208,7 +219,7 @@ func runAlertTest(ctx context.Context, g *global, a *admin.Conn, names []string,
 		}
 		if r.Problem != "" {
 			g.sayf("%s: from %s: %s", r.Receiver, r.Node, r.Problem)
-			err = hintf(errors.New("not everybody was reached"), "mend the receiver, or `ashlar alert remove %s` and add it anew", r.Receiver)
+			err = hintf(errors.New("some test messages were not delivered"), "fix the receiver, or run `ashlar alert remove %s` and add it again", r.Receiver)
 		}
 	}
 	if g.json {
@@ -219,21 +230,24 @@ func runAlertTest(ctx context.Context, g *global, a *admin.Conn, names []string,
 
 func newAlertSilenceCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "silence NODE|KIND|all TIME", Short: "say nothing of something for a time",
-		Long: `Keeps the problems of a node, those of a kind ("ashlar alert list" shows it) or all from being
-told. What follows from them is not told either, unless something is no longer served. What is
-still wrong at the end is told then. TIME is a number with s, m, h, d or w.` + alertExits,
+		Use: "silence NODE|KIND|all TIME", Short: "suppress alerts for a limited time",
+		Long: `Suppresses the alerts for one node, for one kind of problem, or all alerts. Use this during
+maintenance. "ashlar alert list" shows the kind of each alert. TIME is a number followed by
+s, m, h, d or w.
+
+The silence also covers the consequences of a silenced problem, unless data or a service
+becomes unavailable. Problems that remain when the silence ends are reported then.` + alertExits,
 		Example: "  ashlar alert silence n2 2h\n  ashlar alert silence repair_paused 3d",
 		Args:    args(2, 2), ValidArgsFunction: g.completeAlerts(silenceable),
 		RunE: func(c *cobra.Command, a []string) error {
 			q := alert.Silence{What: a[0]}
 			if err := (spanFlag{to: &q.For}).Set(a[1]); err != nil {
-				return usagef("time %q: %v", a[1], err)
+				return usagef("invalid time %q: %v", a[1], err)
 			}
 			err := g.admin(func(a *admin.Conn) error {
 				known, err := silenceable(c.Context(), a)
 				if err == nil && !slices.Contains(known, q.What) {
-					return hintf(ashlar.E("silence", ashlar.NotExist, q.What, errors.New("it is neither a node nor a kind of problem")),
+					return hintf(ashlar.E("silence", ashlar.NotExist, q.What, errors.New("this is neither a node name nor a kind of problem")),
 						"`ashlar node list` shows the nodes; the kinds are %s", strings.Join(health.Kinds(), ", "))
 				}
 				return err
@@ -242,7 +256,7 @@ still wrong at the end is told then. TIME is a number with s, m, h, d or w.` + a
 				err = g.changeAlerts(c.Context(), func(ctx context.Context, s *admin.Conn, conf *alert.Config) error { return conf.Silence(ctx, s, q) })
 			}
 			if err == nil {
-				g.sayf("%s is silenced for %s; `ashlar alert unsilence %[1]s` ends that", a[0], a[1])
+				g.sayf("%s is silenced for %s; `ashlar alert unsilence %[1]s` ends the silence", a[0], a[1])
 			}
 			return err
 		},
@@ -252,7 +266,7 @@ still wrong at the end is told then. TIME is a number with s, m, h, d or w.` + a
 func newAlertUnsilenceCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "unsilence NODE|KIND|all", Short: "end a silence",
-		Long:    "Ends one silence before its time." + alertExits,
+		Long:    "Ends a silence early. Give the same node, kind or \"all\" that you gave to\n\"ashlar alert silence\"." + alertExits,
 		Example: "  ashlar alert unsilence n2\n  ashlar alert unsilence all",
 		Args:    args(1, 1), ValidArgsFunction: g.completeAlerts(silenceable),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -260,7 +274,7 @@ func newAlertUnsilenceCmd(g *global) *cobra.Command {
 				return conf.Unsilence(ctx, s, a[0])
 			})
 			if err == nil {
-				g.sayf("the silence of %s is ended", a[0])
+				g.sayf("%s is no longer silenced", a[0])
 			}
 			return err
 		},
@@ -270,8 +284,8 @@ func newAlertUnsilenceCmd(g *global) *cobra.Command {
 func newAlertSetCmd(g *global) *cobra.Command {
 	to := alert.Defaults
 	c := &cobra.Command{
-		Use: "set", Short: "say how long a problem lasts before it is told",
-		Long:    "Changes the settings that are named, for all receivers. Times are a number with s, m, h, d or w." + alertExits,
+		Use: "set", Short: "change alert delays and other settings",
+		Long:    "Changes the alert settings for all receivers. Settings that you do not specify keep their\nvalues. A time is a number followed by s, m, h, d or w." + alertExits,
 		Example: "  ashlar alert set --name berlin\n  ashlar alert set --after 10s --repeat never",
 		Args:    args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -291,7 +305,7 @@ func newAlertSetCmd(g *global) *cobra.Command {
 					}
 				}
 				if !named {
-					return usagef("nothing is to be changed; see `ashlar alert set --help`")
+					return usagef("no setting was specified; see `ashlar alert set --help`")
 				}
 				err := conf.Set(ctx, s, set)
 				if err == nil {
@@ -302,12 +316,12 @@ func newAlertSetCmd(g *global) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&to.Name, "name", "", "what messages call the cluster (default: the beginning of its UUID)")
-	f.Var(spanFlag{to: &to.After}, "after", "how long a critical problem lasts before it is told, and any is gone before it is over")
-	f.Var(spanFlag{to: &to.WarnAfter}, "warn-after", "how long a warning lasts before it is told")
-	f.Var(spanFlag{to: &to.LeaderlessAfter}, "leaderless-after", "how long a node reaches no leader before it says so")
-	f.Var(spanFlag{to: &to.Repeat, never: true}, "repeat", `how often what lasts is told again, or "never"`)
-	f.IntVar(&to.Flapping, "flapping", to.Flapping, "after so many changes in an hour only their sum is told; 0: never")
+	f.StringVar(&to.Name, "name", "", "the cluster's name in messages (default: the start of its UUID)")
+	f.Var(spanFlag{to: &to.After}, "after", "delay before a critical problem is reported, and before any alert is resolved")
+	f.Var(spanFlag{to: &to.WarnAfter}, "warn-after", "delay before a warning is reported")
+	f.Var(spanFlag{to: &to.LeaderlessAfter}, "leaderless-after", "delay before a node reports that it cannot reach a leader")
+	f.Var(spanFlag{to: &to.Repeat, never: true}, "repeat", `interval between reminders of an unresolved alert, or "never"`)
+	f.IntVar(&to.Flapping, "flapping", to.Flapping, "report an alert once as flapping after this many changes in an hour (0: never)")
 	return c
 }
 
@@ -329,7 +343,7 @@ func (f spanFlag) String() string {
 func (f spanFlag) Set(text string) error {
 	n, err := parseSpan("", text)
 	if err != nil && !(f.never && text == "never") {
-		return fmt.Errorf("want %s", spanWanted)
+		return fmt.Errorf("expected %s", spanWanted)
 	}
 	*f.to = alert.Seconds(n)
 	return nil

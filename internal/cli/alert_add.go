@@ -18,11 +18,12 @@ import (
 
 const alertURLHelp = `
 
-The URL is kept encrypted, and only its host is shown again. To keep it out of the shell's
-history give -: it is then read from ASHLAR_ALERT_URL, the terminal or standard input.`
+The URL is stored encrypted, and only its host is shown afterwards. To keep the URL out of
+your shell history, give - instead. The URL is then read from ASHLAR_ALERT_URL, the terminal
+or standard input.`
 
 func newAlertAddCmd(g *global) *cobra.Command {
-	return newNoun("add", "add a receiver", "Adds a receiver. It is told what is wrong now, and what goes wrong later.",
+	return newNoun("add", "add an alert receiver", "Adds a destination for alerts. The new receiver is notified of current problems as well as\nfuture ones.",
 		"  ashlar alert add mail ops@example.com --smtp smtp.example.com:587\n  ashlar alert add webhook https://chat.example.com/hooks/KEY --format slack",
 		newAlertMailCmd(g), newAlertWebhookCmd(g), newAlertProgramCmd(g), newAlertHeartbeatCmd(g))
 }
@@ -43,13 +44,13 @@ func (o *receiverOptions) command(g *global, kind string, c *cobra.Command, comp
 	c.Long += alertExits
 	c.ValidArgsFunction = cobra.NoFileCompletions
 	f := c.Flags()
-	f.StringVar(&o.Name, "name", cmp.Or(o.Name, kind), "what the receiver is called")
+	f.StringVar(&o.Name, "name", cmp.Or(o.Name, kind), "name of the receiver")
 	if kind != alert.Heartbeat {
-		f.BoolVar(&o.Critical, "critical", false, "tell it no warnings")
-		f.BoolVar(&o.Moves, "moves", o.Moves, "tell it when a floating address moves, even if nothing is wrong")
+		f.BoolVar(&o.Critical, "critical", false, "send only critical alerts, no warnings")
+		f.BoolVar(&o.Moves, "moves", o.Moves, "also send a message whenever a floating address moves to another gateway")
 	}
 	if kind != alert.Program {
-		f.StringVar(&o.caFile, "ca-file", "", "certificates in PEM to check the server's by (default: those of each node)")
+		f.StringVar(&o.caFile, "ca-file", "", "PEM file with the CA certificates that verify the server (default: each node's system CAs)")
 	}
 	c.RunE = func(c *cobra.Command, a []string) error {
 		if err := complete(a); err != nil {
@@ -77,9 +78,9 @@ func (o *receiverOptions) add(ctx context.Context, g *global) error {
 		}
 		err = conf.Add(ctx, s, secret, &o.Receiver, o.cred)
 		if errors.Is(err, ashlar.Exist) {
-			return hintf(err, "give this one another --name, or first `ashlar alert remove %s`", o.Name)
+			return hintf(err, "choose another --name, or first run `ashlar alert remove %s`", o.Name)
 		} else if err == nil {
-			g.sayf("receiver %s is added: %s; `ashlar alert test %[1]s` tries it", o.Name, o.Where())
+			g.sayf("receiver %s is added: %s; test it with `ashlar alert test %[1]s`", o.Name, o.Where())
 		}
 		return err
 	})
@@ -98,16 +99,18 @@ func (o *receiverOptions) tlsFlag(g *global, c *cobra.Command, usage string) {
 func newAlertMailCmd(g *global) *cobra.Command {
 	var o receiverOptions
 	c := o.command(g, alert.Mail, &cobra.Command{
-		Use: "mail ADDRESS... --smtp HOST[:PORT]", Short: "send mail through an SMTP server",
-		Long: `Nodes hand mail to the server, over TLS unless --tls none is given. The password of --user is
-read from --password-file, ASHLAR_SMTP_PASSWORD, the terminal or standard input. It is kept
-encrypted, and nothing shows it again.`,
+		Use: "mail ADDRESS... --smtp HOST[:PORT]", Short: "send alerts by mail through an SMTP server",
+		Long: `Adds a receiver that sends alerts to one or more mail addresses. The nodes connect to the
+SMTP server with TLS, unless you specify --tls none.
+
+With --user, the password is read from --password-file, ASHLAR_SMTP_PASSWORD, the terminal
+or standard input. It is stored encrypted and is never shown again.`,
 		Example: `  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar --from ashlar@example.com
   ashlar alert add mail root@localhost --smtp localhost --tls none --name local`,
 		Args: args(1, -1),
 	}, func(a []string) (err error) {
 		if o.Server == "" {
-			return usagef("--smtp is missing: the server that takes the mail, such as smtp.example.com:587")
+			return usagef("--smtp is missing: specify the mail server, such as smtp.example.com:587")
 		}
 		if _, _, err := net.SplitHostPort(o.Server); err != nil {
 			port := "25"
@@ -122,24 +125,24 @@ encrypted, and nothing shows it again.`,
 		if o.To, o.TLS = a, cmp.Or(o.TLS, alert.StartTLS); o.User != "" {
 			o.cred.Password, err = g.readCredential(o.secretFile, "ASHLAR_SMTP_PASSWORD", "password of "+o.User)
 		} else if o.secretFile != "" {
-			return usagef("--password-file goes with --user")
+			return usagef("--password-file requires --user")
 		}
 		return err
 	})
 	f := c.Flags()
-	f.StringVar(&o.Server, "smtp", "", "the mail server, as nodes reach it (default port: 25)")
-	f.StringVar(&o.From, "from", "", "the sender (default: ashlar at the host that sends)")
-	f.StringVar(&o.Hello, "helo", "", "the name that nodes greet the server with (default: that of the host)")
-	f.StringVar(&o.User, "user", "", "who logs in to the server")
-	f.StringVar(&o.secretFile, "password-file", "", "file that has the password")
-	o.tlsFlag(g, c, "starttls, implicit or none (default: implicit at port 465, else starttls)")
+	f.StringVar(&o.Server, "smtp", "", "the mail server, which must be reachable from the nodes (default port: 25)")
+	f.StringVar(&o.From, "from", "", "sender address (default: ashlar@ and the sending node's host name)")
+	f.StringVar(&o.Hello, "helo", "", "host name in the SMTP greeting (default: the sending node's host name)")
+	f.StringVar(&o.User, "user", "", "user name for SMTP authentication")
+	f.StringVar(&o.secretFile, "password-file", "", "read the SMTP password from this file")
+	o.tlsFlag(g, c, "TLS mode: starttls, implicit or none (default: implicit on port 465, otherwise starttls)")
 	return c
 }
 
 // urlCommand is command for receivers whose argument is a URL.
 func (o *receiverOptions) urlCommand(g *global, kind string, c *cobra.Command) *cobra.Command {
 	c.Long, c.Args = c.Long+alertURLHelp, args(1, 1)
-	c.Flags().StringVar(&o.secretFile, "token-file", "", "file that has a bearer token")
+	c.Flags().StringVar(&o.secretFile, "token-file", "", "read a bearer token from this file")
 	return o.command(g, kind, c, func(a []string) (err error) {
 		if o.cred.URL = a[0]; a[0] == "-" {
 			o.cred.URL, err = g.readCredential("", "ASHLAR_ALERT_URL", "URL")
@@ -154,14 +157,17 @@ func (o *receiverOptions) urlCommand(g *global, kind string, c *cobra.Command) *
 func newAlertWebhookCmd(g *global) *cobra.Command {
 	var o receiverOptions
 	c := o.urlCommand(g, alert.Webhook, &cobra.Command{
-		Use: "webhook URL", Short: "post JSON to a URL",
-		Long: `Nodes post each message until the answer is 2xx; redirects are not followed. The format is
-"ashlar", "slack" (for its incoming webhooks and their like) or "alertmanager" (what Prometheus'
-Alertmanager posts, for services that take that).`,
+		Use: "webhook URL", Short: "post alerts as JSON to a URL",
+		Long: `Adds a receiver that posts each alert as JSON to a URL. The nodes retry until the server
+returns a 2xx status. They do not follow redirects. --format selects the JSON format:
+
+  ashlar         Ashlar's own format, with all details
+  slack          for Slack incoming webhooks and compatible services
+  alertmanager   for services that accept webhooks from Prometheus Alertmanager`,
 		Example: `  ashlar alert add webhook https://chat.example.com/hooks/KEY --format slack
   ashlar alert add webhook - --name pager --critical --format alertmanager < pager.url`,
 	})
-	c.Flags().StringVar(&o.Format, "format", alert.Formats[0], strings.Join(alert.Formats, ", "))
+	c.Flags().StringVar(&o.Format, "format", alert.Formats[0], "message format: "+strings.Join(alert.Formats, ", "))
 	g.completeFlag(c, "format", cobra.FixedCompletions(alert.Formats, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
@@ -169,23 +175,28 @@ Alertmanager posts, for services that take that).`,
 func newAlertHeartbeatCmd(g *global) *cobra.Command {
 	o := receiverOptions{Receiver: alert.Receiver{Every: 60}}
 	c := o.urlCommand(g, alert.Heartbeat, &cobra.Command{
-		Use: "heartbeat URL", Short: "get a URL every minute, for who watches from outside",
-		Long: `The URL is fetched as long as a leader decides on alerts, whatever the cluster's health. A service
-elsewhere that notices when that stops is the only way to hear of a site that is dead.`,
+		Use: "heartbeat URL", Short: "request a URL regularly, for an external monitor",
+		Long: `Adds a heartbeat (dead man's switch). The cluster requests the URL at a fixed interval as
+long as it has a leader that evaluates alerts, whatever its health. Configure an external
+service to notify you when the requests stop. This is the only way to be alerted when the
+whole site fails.`,
 		Example: "  ashlar alert add heartbeat https://checks.example.com/ping/KEY\n  ashlar alert add heartbeat - --every 5m < check.url",
 	})
-	c.Flags().Var(spanFlag{to: &o.Every}, "every", "how often")
+	c.Flags().Var(spanFlag{to: &o.Every}, "every", "interval between requests")
 	return c
 }
 
 func newAlertProgramCmd(g *global) *cobra.Command {
 	var o receiverOptions
 	return o.command(g, alert.Program, &cobra.Command{
-		Use: "program NAME", Short: "run a program of /etc/ashlar/alert.d",
-		Long: `A node runs alert.d/NAME beside its configuration, for 30 s at most, with the status (critical,
-warning, resolved, moved or test) and the subject as arguments and the message in JSON as its
-input. If that fails, other nodes try. File and directory have to belong to the user of the node,
-be no symbolic links, and be writable by nobody else.`,
+		Use: "program NAME", Short: "run a program in /etc/ashlar/alert.d for each alert",
+		Long: `Adds a receiver that runs the program alert.d/NAME, next to the node's configuration file.
+Install the program on every node. It gets two arguments: the status (critical, warning,
+resolved, moved or test) and the subject. Its standard input is the message in JSON.
+
+If the program fails or runs for longer than 30 seconds, another node tries. The file and
+the directory must belong to the node's user, must not be symbolic links, and must not be
+writable by group or others.`,
 		Example: "  install -D -m 755 sms /etc/ashlar/alert.d/sms   # on each node\n  ashlar alert add program sms --critical",
 		Args:    args(1, 1),
 	}, func(a []string) error {
@@ -197,10 +208,12 @@ be no symbolic links, and be writable by nobody else.`,
 func newAlertImportCmd(g *global) *cobra.Command {
 	o := receiverOptions{Receiver: alert.Receiver{Name: "keepalived", Moves: true, TLS: alert.NoTLS}}
 	c := o.command(g, alert.Mail, &cobra.Command{
-		Use: "import FILE", Short: "send mail where keepalived did",
-		Long: `Makes a receiver of notification_email, notification_email_from, smtp_server and smtp_helo_name
-in a keepalived.conf (- is standard input). As with keepalived, mail goes without TLS, and tells
-of each floating address that moves.`,
+		Use: "import FILE", Short: "import the mail settings of a keepalived.conf",
+		Long: `Creates a mail receiver from the settings notification_email, notification_email_from,
+smtp_server and smtp_helo_name in a keepalived.conf. Use - to read standard input.
+
+Like keepalived, the receiver by default sends mail without TLS and reports every move of a
+floating address.`,
 		Example: "  ashlar alert import /etc/keepalived/keepalived.conf\n  ashlar alert import keepalived.conf --tls starttls --moves=false",
 		Args:    args(1, 1),
 	}, func(a []string) error {
@@ -222,7 +235,7 @@ of each floating address that moves.`,
 		return nil
 	})
 	c.ValidArgsFunction = nil
-	o.tlsFlag(g, c, "starttls, implicit or none")
+	o.tlsFlag(g, c, "TLS mode: starttls, implicit or none")
 	return c
 }
 

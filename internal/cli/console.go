@@ -20,10 +20,12 @@ import (
 )
 
 func newConsoleCmd(g *global) *cobra.Command {
-	return newNoun("console", "the cluster in a browser",
-		`Every node serves the console at https://NODE:9425, and answers there for the whole cluster.
-One signs in by a link, or as a user with a password. A viewer looks, an operator also does
-what loses nothing (drain, scrub, move, take a snapshot), and an admin does everything.`,
+	return newNoun("console", "manage access to the web console",
+		`Every node serves the web console at https://NODE:9425, and each shows the whole cluster.
+You sign in with a one-time link, or with a user name and password.
+
+There are three roles. A viewer has read-only access. An operator can also run actions that
+cannot lose data, such as drain, scrub, move and snapshot. An admin can do everything.`,
 		`  ashlar console login
   ashlar console user add alice --role operator`,
 		newConsoleLoginCmd(g), newConsoleLogoutCmd(g), newConsoleStatusCmd(g), newConsoleReadOnlyCmd(g), newConsoleUserCmd(g))
@@ -34,10 +36,12 @@ var consoleRoles = []string{string(access.Viewer), string(access.Operator), stri
 func newConsoleLoginCmd(g *global) *cobra.Command {
 	var role string
 	c := &cobra.Command{
-		Use: "login [NODE]", Short: "print a link that signs in once",
-		Long: `Prints a link to the console of a node, by default of the first master that answers. It is good
-once, for five minutes. It needs no leader, unless NODE is a name and not HOST:PORT as in
-"ashlar node list".
+		Use: "login [NODE]", Short: "print a one-time sign-in link",
+		Long: `Prints a link that signs you in to a node's web console. The link works once and expires
+after five minutes. Without NODE, it leads to the first master that responds.
+
+The command also works while the masters have no leader. In that case, omit NODE or give
+it as HOST:PORT, as in "ashlar node list". Looking up a node by name requires a leader.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console login
@@ -61,7 +65,7 @@ once, for five minutes. It needs no leader, unless NODE is a name and not HOST:P
 			})
 		},
 	}
-	c.Flags().StringVar(&role, "role", string(access.Admin), "viewer, operator or admin")
+	c.Flags().StringVar(&role, "role", string(access.Admin), "role of the login: viewer, operator or admin")
 	g.completeFlag(c, "role", cobra.FixedCompletions(consoleRoles, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
@@ -92,7 +96,7 @@ func (g *global) changeAccess(ctx context.Context, fn func(context.Context, acce
 		defer cancel()
 		done, err := fn(ctx, c)
 		if errors.Is(err, ashlar.NotExist) {
-			return hintf(err, "`ashlar console user list` shows the users, `ashlar console status` who is signed in")
+			return hintf(err, "`ashlar console user list` lists the users, and `ashlar console status` lists the current logins")
 		}
 		if err == nil {
 			g.sayf("%s", done)
@@ -111,8 +115,8 @@ type loginInfo struct {
 
 func newConsoleStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "show who is signed in",
-		Long: "Shows who is signed in, and whether the console is read-only.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "status", Short: "list the current console logins",
+		Long: "Lists the users who are signed in to the web console, and shows whether it is read-only.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar console status
   ashlar console status -json`,
 		Args: args(0, 0),
@@ -130,7 +134,7 @@ func newConsoleStatusCmd(g *global) *cobra.Command {
 					return printJSON(g.Out, map[string]any{"read_only": s.ReadOnly, "logins": infos})
 				}
 				if s.ReadOnly {
-					g.sayf("the console is read-only until: ashlar console read-only off")
+					g.sayf("the console is read-only; to allow changes: ashlar console read-only off")
 				}
 				g.printTable(t)
 				return nil
@@ -141,8 +145,8 @@ func newConsoleStatusCmd(g *global) *cobra.Command {
 
 func newConsoleLogoutCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "logout NAME", Short: "sign somebody out",
-		Long: "Signs out of all browsers who has that name in \"ashlar console status\".\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "logout NAME", Short: "sign a user out of the console",
+		Long: "Signs a user out of the web console in all browsers. Give NAME as \"ashlar console status\"\nshows it.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console logout alice
   ashlar console logout root@node:n1`,
 		Args: args(1, 1), ValidArgsFunction: g.completeConsoleUsers,
@@ -156,9 +160,10 @@ func newConsoleLogoutCmd(g *global) *cobra.Command {
 
 func newConsoleReadOnlyCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "read-only on|off", Short: "let nobody change anything in the console",
-		Long: `While it is on, the consoles of all nodes show everything and change nothing, whatever one's
-role. So only the command line switches it off again.
+		Use: "read-only on|off", Short: "block or allow changes through the console",
+		Long: `Turns read-only mode on or off for the web console on all nodes. In read-only mode, users
+can view the cluster but cannot change anything, whatever their role. You can therefore
+turn the mode off only from the command line.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar console read-only on
@@ -166,7 +171,7 @@ role. So only the command line switches it off again.
 		Args: args(1, 1), ValidArgs: []string{"on", "off"},
 		RunE: func(c *cobra.Command, a []string) error {
 			if !slices.Contains(c.ValidArgs, a[0]) {
-				return usagef("%q: want on or off", a[0])
+				return usagef("invalid argument %q: use on or off", a[0])
 			}
 			return g.changeAccess(c.Context(), func(ctx context.Context, s access.Store) (string, error) {
 				return "read-only is " + a[0], access.SetReadOnly(ctx, s, a[0] == "on")

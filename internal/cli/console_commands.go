@@ -31,7 +31,7 @@ type offer struct {
 	check  func(args []string) error // refuses arguments that only a terminal accepts
 }
 
-const bearerToken = "bearer token, if it asks for one"
+const bearerToken = "bearer token, if the server requires one"
 
 const (
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"

@@ -100,7 +100,7 @@ func flagField(c *cobra.Command, flag *pflag.Flag) console.Field {
 func (cc consoleCommands) prepare(call console.Call, out *console.Output) (*global, *cobra.Command, error) {
 	o, ok := offers[call.Name]
 	if !ok {
-		return nil, nil, usagef("%s is no command of the console", call.Name)
+		return nil, nil, usagef("the command %s is not available in the console", call.Name)
 	}
 	g := newConsoleGlobal(cc.n, call, out)
 	c, _, err := newRootCmd(g).Find(strings.Fields(call.Name))
@@ -109,7 +109,7 @@ func (cc consoleCommands) prepare(call console.Call, out *console.Output) (*glob
 	}
 	for name, values := range call.Flags {
 		if !slices.Contains(strings.Fields(o.flags), name) {
-			return nil, nil, usagef("--%s is no flag of the console", name)
+			return nil, nil, usagef("the flag --%s is not available in the console", name)
 		}
 		for _, v := range values {
 			if v == `""` { // a field that is left empty is not given
@@ -122,13 +122,13 @@ func (cc consoleCommands) prepare(call console.Call, out *console.Output) (*glob
 		err = errors.Join(err, c.Flags().Set(name, v))
 	}
 	if i := slices.IndexFunc(call.Args, func(a string) bool { return strings.HasPrefix(a, "-") }); i >= 0 {
-		err = usagef("%q begins with a dash: the command line would take it for a flag", call.Args[i])
+		err = usagef("the argument %q begins with a dash, so it would be mistaken for a flag", call.Args[i])
 	}
 	if o.check != nil {
 		err = cmp.Or(err, o.check(call.Args))
 	}
 	if o.noFile && strings.Contains(strings.Join(call.Args, ""), ":") {
-		err = usagef("the console tells nothing of files in volumes: run `ashlar %s` on a terminal", call.Name)
+		err = usagef("the console does not show information about files in volumes: run `ashlar %s` in a terminal", call.Name)
 	}
 	g.command = loggedCommand(c, call.Args)
 	return g, c, err

@@ -100,15 +100,15 @@ func TestConsoleCommandsLeaveFilesAlone(t *testing.T) {
 		call console.Call
 		want string
 	}{
-		{console.Call{Name: "man", Args: []string{dir}}, "no command of the console"},
-		{console.Call{Name: "key create", Args: []string{"k"}, Flags: map[string][]string{"output": {dir + "/k"}}}, "no flag of the console"},
+		{console.Call{Name: "man", Args: []string{dir}}, "command man is not available in the console"},
+		{console.Call{Name: "key create", Args: []string{"k"}, Flags: map[string][]string{"output": {dir + "/k"}}}, "flag --output is not available in the console"},
 		{console.Call{Name: "key create", Args: []string{"--output=" + dir + "/k"}}, "begins with a dash"},
 		{console.Call{Name: "quota get", Args: []string{dir}}, "write it as VOLUME:/path"},
 		{console.Call{Name: "quota get", Args: []string{dir + "/missing"}}, "write it as VOLUME:/path"},
-		{console.Call{Name: "why", Args: []string{dir}}, "say what"},
-		{console.Call{Name: "why", Args: []string{"image", "main:/private"}}, "nothing of files"},
-		{console.Call{Name: "image own", Args: []string{"main:/private", "n1"}}, "nothing of files"},
-		{console.Call{Name: "image info", Args: []string{"main:/private"}}, "nothing of files"},
+		{console.Call{Name: "why", Args: []string{dir}}, "specify the type"},
+		{console.Call{Name: "why", Args: []string{"image", "main:/private"}}, "does not show information about files"},
+		{console.Call{Name: "image own", Args: []string{"main:/private", "n1"}}, "does not show information about files"},
+		{console.Call{Name: "image info", Args: []string{"main:/private"}}, "does not show information about files"},
 	} {
 		if err := (consoleCommands{}).Run(t.Context(), c.call, &console.Output{}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v, want %q", c.call, err, c.want)
@@ -255,7 +255,7 @@ func (m *madeUp) open(t testing.TB) func(path string) string {
 	return func(path string) string {
 		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "https://n1"+path, nil)
 		r.AddCookie(in.Result().Cookies()[0])
-		if c.ServeHTTP(w, r); w.Code != http.StatusOK || strings.Contains(w.Body.String(), "a fault in Ashlar") {
+		if c.ServeHTTP(w, r); w.Code != http.StatusOK || strings.Contains(w.Body.String(), "internal error in Ashlar") {
 			t.Fatalf("%s: %d %s", path, w.Code, w.Body)
 		}
 		return w.Body.String()

@@ -16,8 +16,8 @@ import (
 const consolePasswordEnv = "ASHLAR_CONSOLE_PASSWORD"
 
 func newConsoleUserCmd(g *global) *cobra.Command {
-	return newNoun("user", "who signs in with a password",
-		"A user has a password and a role, at the consoles of all nodes and for their metrics.",
+	return newNoun("user", "manage console users and their passwords",
+		"Manages the users of the web console. Each user has a password and a role. The account is\nvalid on all nodes, both for the console and for scraping metrics.",
 		`  ashlar console user add alice --role admin
   ashlar console user list`,
 		newConsoleUserAddCmd(g), newConsoleUserSetCmd(g), newConsoleUserListCmd(g), newConsoleUserRemoveCmd(g))
@@ -26,11 +26,12 @@ func newConsoleUserCmd(g *global) *cobra.Command {
 func newConsoleUserAddCmd(g *global) *cobra.Command {
 	var role, file string
 	c := &cobra.Command{
-		Use: "add NAME", Short: "add a user, or give one another password",
-		Long: fmt.Sprintf(`A password has from %d characters to %d bytes. Who gets another is signed out.
+		Use: "add NAME", Short: "add a console user, or change a user's password",
+		Long: fmt.Sprintf(`Adds a user of the web console. If the user exists, the command changes the password and
+signs the user out. A password needs at least %d characters and can have up to %d bytes.
 
-It is read from --password-file, from %s, or from the terminal or
-standard input.
+The password is read from --password-file, from the environment variable
+%s, or from the terminal or standard input.
 
 `, access.PasswordMin, access.PasswordMax, consolePasswordEnv) + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar console user add alice --role admin
@@ -51,8 +52,8 @@ standard input.
 			})
 		},
 	}
-	c.Flags().StringVar(&role, "role", "", "viewer, operator or admin (default as before, at first viewer)")
-	c.Flags().StringVar(&file, "password-file", "", "file that has the password")
+	c.Flags().StringVar(&role, "role", "", "viewer, operator or admin (default: the user's current role, or viewer for a new user)")
+	c.Flags().StringVar(&file, "password-file", "", "read the password from this file")
 	g.completeFlag(c, "role", cobra.FixedCompletions(consoleRoles, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
@@ -60,30 +61,30 @@ standard input.
 func newConsoleUserSetCmd(g *global) *cobra.Command {
 	var role string
 	c := &cobra.Command{
-		Use: "set NAME --role ROLE", Short: "give a user another role",
-		Long: "It holds at once, also where the user is signed in.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "set NAME --role ROLE", Short: "change a console user's role",
+		Long: "Changes the role of a console user. The new role takes effect immediately, even if the\nuser is signed in.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console user set alice --role operator
   ashlar console user set bob --role viewer`,
 		Args: args(1, 1), ValidArgsFunction: g.completeConsoleUsers,
 		RunE: func(c *cobra.Command, a []string) error {
 			r, err := access.ParseRole(role)
 			if err != nil {
-				return hintf(err, "give it by --role")
+				return hintf(err, "specify the role with --role")
 			}
 			return g.changeAccess(c.Context(), func(ctx context.Context, s access.Store) (string, error) {
 				return fmt.Sprintf("%s has the role %s", a[0], r), access.SetRole(ctx, s, a[0], r)
 			})
 		},
 	}
-	c.Flags().StringVar(&role, "role", "", "viewer, operator or admin")
+	c.Flags().StringVar(&role, "role", "", "the new role: viewer, operator or admin")
 	g.completeFlag(c, "role", cobra.FixedCompletions(consoleRoles, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
 func newConsoleUserListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list users",
-		Long: "Lists who has a password, and their roles.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Use: "list", Short: "list console users",
+		Long: "Lists the users of the web console and their roles.\n\n" + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar console user list
   ashlar console user list -json`,
 		Args: args(0, 0),
@@ -108,8 +109,8 @@ func newConsoleUserListCmd(g *global) *cobra.Command {
 
 func newConsoleUserRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME", Short: "remove a user",
-		Long: "Removes a user, who is signed out at once.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Use: "remove NAME", Short: "remove a console user",
+		Long: "Removes a user of the web console and signs the user out immediately.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console user remove alice
   ashlar console user remove prometheus`,
 		Args: args(1, 1), ValidArgsFunction: g.completeConsoleUsers,

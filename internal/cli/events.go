@@ -22,12 +22,12 @@ type eventsOptions struct {
 func newEventsCmd(g *global) *cobra.Command {
 	var o eventsOptions
 	c := &cobra.Command{
-		Use: "events", Short: "who changed what, and what happened to the cluster",
-		Long: `Shows the event log of the last 90 days, oldest first: every change of
-configuration with key, host and command, and what failed, moved and was
-repaired with its cause. It takes the right to administer.
+		Use: "events", Short: "show the audit log of changes and cluster events",
+		Long: `Shows the event log (audit log) of the last 90 days, oldest first. The log records every
+configuration change with the key, host and command that made it. It also records failures,
+failovers and repairs with their causes. You need administrator rights to read it.
 
-With -json it prints a list; with --follow too, one event a line.
+With -json, the output is a JSON array. With -json and --follow, it is one JSON object per line.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar events --since 12h
@@ -37,11 +37,11 @@ With -json it prints a list; with --follow too, one event a line.
 		RunE: func(c *cobra.Command, _ []string) error { return runEvents(c.Context(), g, o) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.since, "since", "", `only those of the last 30m, 12h, 7d, or since "2026-12-24 18:00"`)
-	f.Uint64Var(&o.After, "after", 0, "only those of a higher number, which -json shows")
-	f.StringVar(&o.Key, "key", "", "only what was done by a key: its name or id, node:NAME, or secret")
-	f.StringSliceVar(&o.Kinds, "kind", nil, "only of these kinds, such as volume,image,node")
-	f.BoolVarP(&o.Follow, "follow", "f", false, "go on with events as they come")
+	f.StringVar(&o.since, "since", "", `show events newer than an age (30m, 12h, 7d) or a time ("2026-12-24 18:00")`)
+	f.Uint64Var(&o.After, "after", 0, "show events after this event number (-json prints the numbers)")
+	f.StringVar(&o.Key, "key", "", "show changes made with this key: a key name or ID, node:NAME, or secret")
+	f.StringSliceVar(&o.Kinds, "kind", nil, "show only these kinds of event, such as volume,image,node")
+	f.BoolVarP(&o.Follow, "follow", "f", false, "keep running and print new events as they occur")
 	g.completeFlag(c, "kind", cobra.FixedCompletions(admin.EventKinds(), cobra.ShellCompDirectiveNoFileComp))
 	g.completeFlag(c, "key", g.completeKeys)
 	return c
@@ -52,7 +52,7 @@ func (o *eventsOptions) query() (q admin.EventQuery, err error) {
 	q.Kinds = nil
 	for _, k := range o.Kinds {
 		if k = strings.ToLower(strings.TrimSpace(k)); !slices.Contains(admin.EventKinds(), k) {
-			return q, usagef("--kind %q: want one of %s", k, strings.Join(admin.EventKinds(), ", "))
+			return q, usagef("invalid --kind %q: use one of %s", k, strings.Join(admin.EventKinds(), ", "))
 		}
 		if !slices.Contains(q.Kinds, k) {
 			q.Kinds = append(q.Kinds, k)
@@ -77,7 +77,7 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, usagef(`--since %q: want such as 30m, 12h, 7d, 2026-12-24 or "2026-12-24 18:00"`, text)
+	return time.Time{}, usagef(`invalid --since %q: use an age such as 30m, 12h or 7d, or a time such as 2026-12-24 or "2026-12-24 18:00"`, text)
 }
 
 func runEvents(ctx context.Context, g *global, o eventsOptions) error {

@@ -105,7 +105,7 @@ func TestWhatIsLeftToCopyIsSummed(t *testing.T) {
 	if left, groups := toSync(st); left != 1<<20 || groups != 2 {
 		t.Errorf("%d bytes, %d groups", left, groups)
 	}
-	if s := memberList([]ashlar.MemberStatus{{State: "in-sync", Node: "n1", Disk: 1}}); s != "n1/1 (in-sync, out of reach)" {
+	if s := memberList([]ashlar.MemberStatus{{State: "in-sync", Node: "n1", Disk: 1}}); s != "n1/1 (in-sync, unreachable)" {
 		t.Errorf("member %q", s)
 	}
 	if s := summary([]ashlar.GroupStatus{{State: "read-only"}, {State: "unavailable"}}); s != "1 read-only, 1 unavailable" {

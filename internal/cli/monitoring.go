@@ -19,8 +19,9 @@ import (
 
 func newMonitoringCmd(g *global) *cobra.Command {
 	return newNoun("monitoring", "set up Prometheus and Grafana",
-		`Every node has metrics at the port of its console, 9425: /metrics of itself,
-/metrics/cluster of the whole, and /metrics/clients of each of its clients.`,
+		`Prints configuration files for Prometheus and Grafana. Every node serves metrics on its
+console port, 9425: /metrics for the node itself, /metrics/cluster for the whole cluster,
+and /metrics/clients for each client of the node.`,
 		`  ashlar monitoring print prometheus > prometheus.yml
   ashlar monitoring print grafana > ashlar.json`,
 		newMonitoringPrintCmd(g))
@@ -36,14 +37,15 @@ func newMonitoringPrintCmd(g *global) *cobra.Command {
 	var o monitoringOptions
 	c := &cobra.Command{
 		Use: "print prometheus|rules|grafana", Short: "print a scrape configuration, alerting rules or a dashboard",
-		Long: `Prints one of three files:
+		Long: `Prints one of three files to standard output:
 
-  prometheus   a configuration that scrapes every node at port 9425, or those
-               of --target; it says which other files it needs
+  prometheus   a Prometheus configuration that scrapes every node on port 9425,
+               or only the nodes in --target. A comment at its top lists the
+               other files that it needs.
   rules        alerting rules for Prometheus
-  grafana      a dashboard, to be imported
+  grafana      a dashboard that you can import into Grafana
 
-The first two are YAML, with -json as the field "text".
+The first two files are YAML. With -json, the YAML is in the field "text".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar monitoring print prometheus --label berlin --clients > prometheus.yml
@@ -60,7 +62,7 @@ The first two are YAML, with -json as the field "text".
 					return err
 				}
 			default:
-				return usagef("%q: want prometheus, rules or grafana", a[0])
+				return usagef("unknown file %q: use prometheus, rules or grafana", a[0])
 			}
 			if g.json {
 				return printJSON(g.Out, map[string]string{"text": text})
@@ -69,15 +71,15 @@ The first two are YAML, with -json as the field "text".
 			return err
 		},
 	}
-	c.Flags().StringVar(&o.label, "label", "ashlar", "for prometheus: what the cluster is called in alerts and on the dashboard")
+	c.Flags().StringVar(&o.label, "label", "ashlar", "for prometheus: the cluster's name in alerts and on the dashboard")
 	c.Flags().StringSliceVar(&o.targets, "target", nil, "for prometheus: host or host:port of a node's console; may be repeated")
-	c.Flags().BoolVar(&o.clients, "clients", false, "for prometheus: also scrape what each client does")
+	c.Flags().BoolVar(&o.clients, "clients", false, "for prometheus: also scrape the per-client metrics")
 	return c
 }
 
 func scrapeConfig(ctx context.Context, g *global, o monitoringOptions) (string, error) {
 	if o.label == "" {
-		return "", usagef("--label is empty: want a name for the cluster")
+		return "", usagef("--label is empty: give a name for the cluster")
 	}
 	if len(o.targets) == 0 {
 		if err := g.admin(func(a *admin.Conn) (err error) { o.targets, err = nodeHosts(ctx, a); return err }); err != nil {
@@ -92,7 +94,7 @@ func scrapeConfig(ctx context.Context, g *global, o monitoringOptions) (string, 
 		}
 		addr, _ := netip.ParseAddr(host)
 		if _, err := strconv.ParseUint(port, 10, 16); err != nil || !addr.IsValid() && !scrapedHost.MatchString(host) {
-			return "", usagef("--target %q: want host or host:port", t)
+			return "", usagef("invalid --target %q: use host or host:port", t)
 		}
 		if t = net.JoinHostPort(host, port); !slices.Contains(targets, t) {
 			targets = append(targets, t)

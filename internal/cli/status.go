@@ -31,29 +31,35 @@ func newStatusCmd(g *global) *cobra.Command {
 	var o statusOptions
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "show what is at risk, then nodes, disks, groups and capacity",
-		Long: `Shows the health of the cluster first: what is at risk and until when, or the
-command that helps. Then masters, nodes, disks, placement groups, volumes and
-capacity, as the leader sees them.
+		Short: "show the cluster's health, nodes, disks and capacity",
+		Long: `Shows the health of the cluster and lists its problems, worst first, each with advice.
+It then lists the masters, nodes, disks, placement groups, pools, volumes and capacity.
 
-Health is "ok", "degraded" (a copy is missing), "at risk" (one copy is left,
-or the loss of one more master stops the cluster) or "unavailable" (data cannot
-be served until a disk is back). If no leader answers within --timeout (default
-8s) it is "unknown": then it shows which masters answer, and whom they take for
-the leader. "ashlar why" explains each problem.
+The health state is one of:
 
-With --wait it shows nothing until redundancy is full: every placement group
-has all its copies, and every disk with one is alive. The time to go is an estimate from the speed so far.
+  ok           all data has all its replicas
+  degraded     a replica is missing, or a disk is full or damaged
+  at risk      some data has one replica left, or one more master failure
+               would stop the cluster
+  unavailable  some data cannot be read or written
+  unknown      no leader responded within --timeout (default 8s)
+
+If the state is unknown, the command shows which masters respond and which leader each
+of them follows. For details about a node, disk or placement group, run "ashlar why".
+
+With --wait, the command first waits for full redundancy: every placement group has all
+its replicas, and all their disks are up. The remaining time that it shows is estimated
+from the repair speed so far.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable, exitAtRisk),
 		Example: `  ashlar status
-  ashlar status --wait --timeout 5m && echo redundancy is full`,
+  ashlar status --wait --timeout 5m && echo fully replicated`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error { return runStatus(c.Context(), g, o) },
 	}
 	f := c.Flags()
-	f.BoolVar(&o.wait, "wait", false, "wait until redundancy is full")
-	f.DurationVar(&o.timeout, "timeout", 0, "give up after this long (0: 8s, or never with --wait)")
+	f.BoolVar(&o.wait, "wait", false, "wait until all data is fully replicated")
+	f.DurationVar(&o.timeout, "timeout", 0, "how long to wait (default: 8s, or no limit with --wait)")
 	f.BoolVar(&o.groups, "groups", false, "list every placement group")
 	return c
 }
@@ -95,12 +101,12 @@ func statusOrWait(ctx context.Context, g *global, a *admin.Conn, o statusOptions
 		ctx, cancel = context.WithTimeout(ctx, o.timeout)
 		defer cancel()
 	}
-	b := newBar(g, "making copies", 0, true)
+	b := newBar(g, "replicating", 0, true)
 	var most uint64
 	st, err := a.WaitStatus(ctx, func(st *ashlar.Status) (bool, error) {
 		left, groups := toSync(st)
 		most = max(most, left)
-		b.say(fmt.Sprintf("making copies (%d groups)", groups))
+		b.say(fmt.Sprintf("replicating (%d groups)", groups))
 		b.set(most-left, most)
 		// A leader that has just been elected counts copies before it has heard
 		// from every node: all must be alive, too.
@@ -116,15 +122,15 @@ func statusOrWait(ctx context.Context, g *global, a *admin.Conn, o statusOptions
 // awaited says what keeps redundancy from being full; st is nil if nobody said.
 func awaited(st *ashlar.Status) string {
 	if st == nil {
-		return "no leader answered"
+		return "no leader has responded"
 	}
 	if left, groups := toSync(st); groups > 0 {
-		return fmt.Sprintf("%d placement groups miss a copy, about %s to go", groups, size(left))
+		return fmt.Sprintf("%d placement groups are still missing a replica, with about %s left to copy", groups, size(left))
 	}
 	if len(st.Problems) > 0 { // the worst is first
 		return st.Problems[0].What
 	}
-	return "not every node has been heard of"
+	return "some nodes have not reported to the leader yet"
 }
 
 // toSync tells how many bytes and groups lack a copy.
@@ -198,7 +204,7 @@ func printStatus(g *global, st *ashlar.Status, gateways []admin.GatewayInfo, gro
 	g.sayf("\nVolumes")
 	printVolumes(g, st.Volumes)
 	for _, i := range st.Images {
-		g.sayf("\nImages in %s: %d, of %s with their snapshots", i.Pool, i.Count, size(i.Bytes))
+		g.sayf("\nImages in %s: %d, with a provisioned size of %s including snapshots", i.Pool, i.Count, size(i.Bytes))
 	}
 	if len(gateways) > 0 {
 		g.sayf("\nGateways")
@@ -206,9 +212,9 @@ func printStatus(g *global, st *ashlar.Status, gateways []admin.GatewayInfo, gro
 	}
 	merging := ""
 	if st.Merging > 0 {
-		merging = fmt.Sprintf("; %d files to merge with what they shared with others", st.Merging)
+		merging = fmt.Sprintf("; %d files waiting for a merge of their copy-on-write layers", st.Merging)
 	}
-	g.sayf("\nCapacity: %s free of %s on disks in reach, copies counted; %d client sessions; %d deleted files to clean up%s",
+	g.sayf("\nCapacity: %s free of %s (raw, on reachable disks); %d client sessions; %d deleted files to clean up%s",
 		size(st.Free), size(st.Total), len(st.Sessions), st.Deleting, merging)
 }
 
@@ -287,7 +293,7 @@ func memberList(ms []ashlar.MemberStatus) string {
 		if m.State != ashlar.InSync.String() || !m.Alive {
 			s += " (" + m.State
 			if m.State == ashlar.InSync.String() {
-				s += ", out of reach"
+				s += ", unreachable"
 			}
 			if m.Left > 0 {
 				s += ", " + size(m.Left) + " left"

@@ -33,7 +33,7 @@ func TestStatusWithoutALeader(t *testing.T) {
 	if code != exitUnavailable {
 		t.Errorf("exit status %d", code)
 	}
-	for _, want := range []string{"health: unknown", "none of the 2 masters that are known answers", l.Addr().String(), "no answer: "} {
+	for _, want := range []string{"health: unknown", "none of the 2 known masters responds", l.Addr().String(), "no answer: "} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in\n%s", want, out)
 		}

@@ -17,10 +17,10 @@ func TestStatusWaitSaysWhatItWaitedFor(t *testing.T) {
 		st   *ashlar.Status
 		want string
 	}{
-		{nil, "no leader answered"},
-		{lacking, "1 placement groups miss a copy, about 3 MiB to go"},
+		{nil, "no leader has responded"},
+		{lacking, "1 placement groups are still missing a replica, with about 3 MiB left to copy"},
 		{damaged, "disk 1 has 2 damaged blocks"},
-		{&ashlar.Status{}, "not every node has been heard of"},
+		{&ashlar.Status{}, "some nodes have not reported to the leader yet"},
 	} {
 		if got := awaited(c.st); !strings.HasPrefix(got, c.want) {
 			t.Errorf("it says %q, want %q", got, c.want)

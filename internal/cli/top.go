@@ -26,19 +26,23 @@ type topOptions struct {
 func newTopCmd(g *global) *cobra.Command {
 	var o topOptions
 	c := &cobra.Command{
-		Use: "top [" + strings.Join(top.Views, "|") + "]", Short: "watch what is wrong, and what nodes, disks and clients do",
-		Long: `Shows problems first, then what nodes, clients and disks have done in the last two
-seconds; the bars are the last five minutes. It goes on while nodes and leaders
-come and go. Without a terminal, and with -json, it prints once.
+		Use: "top [" + strings.Join(top.Views, "|") + "]", Short: "watch problems and the load of nodes, disks and clients",
+		Long: `Shows a live view of the cluster: first its problems, then the load of nodes, clients and
+disks over the last two seconds. The bar graphs cover the last five minutes. The view keeps
+running through node failures and leader elections. With -json, or if the output is not a
+terminal, the command prints one sample and exits.
 
-  a p n d c e      all; only problems, nodes, disks, clients or events
-  j k, arrows      scroll in one of those
-  s                sort by something else
-  space            hold the picture
-  q                end
+Keys:
 
-A gateway is a client, too: what it does for initiators and clients of NFS is
-shown for them and for it. With NO_COLOR set there are no colours.
+  a                show all sections
+  p n d c e        show only problems, nodes, disks, clients or events
+  j k, arrows      scroll within a single section
+  s                change the sort order
+  space            pause or resume the display
+  q                quit
+
+A gateway is itself a client of the cluster. iSCSI and NFS traffic therefore appears twice:
+under the initiator or NFS client, and under the gateway. Set NO_COLOR to turn colours off.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar top
@@ -49,18 +53,18 @@ shown for them and for it. With NO_COLOR set there are no colours.
 			o.screen.View, o.screen.Colour = append(a, "all")[0], os.Getenv("NO_COLOR") == ""
 			switch {
 			case !slices.Contains(top.Views, o.screen.View):
-				return usagef("%q: want one of %s", o.screen.View, strings.Join(top.Views, ", "))
+				return usagef("unknown view %q: use one of %s", o.screen.View, strings.Join(top.Views, ", "))
 			case !slices.Contains(top.Orders, o.screen.Order):
-				return usagef("--sort %q: want one of %s", o.screen.Order, strings.Join(top.Orders, ", "))
+				return usagef("invalid --sort %q: use one of %s", o.screen.Order, strings.Join(top.Orders, ", "))
 			case o.interval < time.Second:
-				return usagef("--interval %v: want 1s or more", o.interval)
+				return usagef("invalid --interval %v: the minimum is 1s", o.interval)
 			}
 			return g.admin(func(a *admin.Conn) error { return runTop(c.Context(), g, &top.Watcher{Conn: a}, o) })
 		},
 	}
-	c.Flags().StringVar(&o.screen.Order, "sort", top.Orders[0], "by "+strings.Join(top.Orders, ", "))
-	c.Flags().DurationVar(&o.interval, "interval", activity.Window, "how often the cluster is asked")
-	c.Flags().BoolVar(&o.once, "once", false, "print once, on a terminal too")
+	c.Flags().StringVar(&o.screen.Order, "sort", top.Orders[0], "sort order: "+strings.Join(top.Orders, ", "))
+	c.Flags().DurationVar(&o.interval, "interval", activity.Window, "time between updates")
+	c.Flags().BoolVar(&o.once, "once", false, "print one sample and exit, even on a terminal")
 	g.completeFlag(c, "sort", cobra.FixedCompletions(top.Orders, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }

@@ -22,7 +22,7 @@ var whyNouns = map[string]func(context.Context, *why, string) error{
 	"pg": whyGroup, "disk": whyDisk, "node": whyNode, "image": whyImage,
 }
 
-const whyUsage = "ask about VOLUME:/PATH, a path on a mounted volume, image NAME, pg NUMBER, disk NUMBER or node NAME; or with --if-lost about nothing, for all"
+const whyUsage = "specify VOLUME:/PATH, a path on a mounted volume, image NAME, pg NUMBER, disk NUMBER or node NAME; or use --if-lost alone to check all data"
 
 type whyOptions struct {
 	lost   []string
@@ -33,19 +33,19 @@ func newWhyCmd(g *global) *cobra.Command {
 	var o whyOptions
 	c := &cobra.Command{
 		Use:   "why [VOLUME:/PATH | PATH | POOL/IMAGE | image NAME | pg NUMBER | disk NUMBER | node NAME]",
-		Short: "explain where data is, why it is so, and what a loss would do",
-		Long: `Explains where the data of a file, an image, a placement group, a disk or a node is: who
-has copies, in which state, who is primary, what is being copied or moved and
-why (a lost node, a drain, balance, another number of copies, a member that
-returned), and how much is left.
+		Short: "explain where data is stored and what a failure would affect",
+		Long: `Shows where the data of a file, image, placement group (pg), disk or node is stored. For
+each placement group it lists the replicas, their states and the primary. If data is being
+copied, it shows the amount left and the reason: a failed or returning node, a drain,
+rebalancing, or a changed replica count.
 
-A file is named VOLUME:/path, or by its path on a mounted volume. An image is named
-POOL/IMAGE, unless there is a file of that name here.
+Name a file as VOLUME:/PATH, or by its path on a mounted volume. Name an image as
+POOL/IMAGE. If a local file has that name too, write "image POOL/IMAGE".
 
-With --if-lost, a node's name or a disk's number, as often as needed, it tells what
-would happen if these were lost now: what would stop being served, what would
-be on its last copy, what would be lost, and whether the masters would go on.
-Without anything else, for all data.
+--if-lost simulates the failure of a node or disk and changes nothing. You can repeat it.
+The command reports how much data would become unavailable, be left with one replica or
+be lost, and whether the masters would keep their quorum. Without an argument, it checks
+all data in the cluster.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar why main:/video.mp4
@@ -58,7 +58,7 @@ Without anything else, for all data.
 		ValidArgsFunction: g.completeWhy,
 		RunE:              func(c *cobra.Command, a []string) error { return runWhy(c.Context(), g, o, a) },
 	}
-	c.Flags().StringSliceVar(&o.lost, "if-lost", nil, "suppose that a node (its name) or a disk (its number) is lost now")
+	c.Flags().StringSliceVar(&o.lost, "if-lost", nil, "simulate the failure of this node (by name) or disk (by number)")
 	c.Flags().BoolVar(&o.groups, "groups", false, "list every placement group, not only those that need attention")
 	return c
 }
@@ -78,12 +78,12 @@ func runWhy(ctx context.Context, g *global, o whyOptions, a []string) error {
 			continue
 		}
 		if !config.ValidName(l) {
-			return usagef("--if-lost %q: want the name of a node or the number of a disk", l)
+			return usagef("invalid --if-lost %q: give a node name or a disk number", l)
 		}
 		w.q.LostNodes = append(w.q.LostNodes, l)
 	}
 	if len(w.q.LostNodes) > admin.ExplainLostMax || len(w.q.LostDisks) > admin.ExplainLostMax {
-		return usagef("--if-lost: at most %d nodes and %d disks", admin.ExplainLostMax, admin.ExplainLostMax)
+		return usagef("--if-lost accepts at most %d nodes and %d disks", admin.ExplainLostMax, admin.ExplainLostMax)
 	}
 	switch {
 	case len(a) == 0 && len(o.lost) == 0:
@@ -93,12 +93,12 @@ func runWhy(ctx context.Context, g *global, o whyOptions, a []string) error {
 	case len(a) == 2:
 		ask, ok := whyNouns[a[0]]
 		if !ok {
-			return usagef("%q cannot be asked about; %s", a[0], whyUsage)
+			return usagef("unknown object type %q; %s", a[0], whyUsage)
 		}
 		return ask(ctx, w, a[1])
 	}
 	if _, ok := whyNouns[a[0]]; ok {
-		return usagef("which %s? %s", a[0], whyUsage)
+		return usagef("the name or number after %q is missing; %s", a[0], whyUsage)
 	}
 	if _, err := os.Lstat(a[0]); err != nil && strings.Count(a[0], "/") == 1 && !strings.ContainsAny(a[0][:1]+a[0][len(a[0])-1:], "/.") && !strings.Contains(a[0], ":") {
 		return whyImage(ctx, w, a[0])
@@ -109,7 +109,7 @@ func runWhy(ctx context.Context, g *global, o whyOptions, a []string) error {
 // needWhyNoun refuses a name without a noun. runWhy would look for a local file of that name.
 func needWhyNoun(a []string) error {
 	if len(a) == 1 && whyNouns[a[0]] == nil {
-		return usagef("say what %q is: a node, disk, pg or image", a[0])
+		return usagef("specify the type of %q: node, disk, pg or image", a[0])
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func (w *why) answer(v any, err error) error {
 func whyGroup(ctx context.Context, w *why, arg string) error {
 	n, err := strconv.ParseUint(arg, 10, 32)
 	if err != nil || n == 0 {
-		return usagef("%q is not the number of a placement group; `ashlar status --groups` lists them", arg)
+		return usagef("%q is not a placement group number; `ashlar status --groups` lists them", arg)
 	}
 	e, err := w.explain(ctx, admin.ExplainQuery{Groups: []ashlar.PGID{ashlar.PGID(n)}})
 	if err != nil || w.g.json {
@@ -195,7 +195,7 @@ func whyDisk(ctx context.Context, w *why, arg string) error {
 
 func whyNode(ctx context.Context, w *why, arg string) error {
 	if arg == "" || len(arg) > ashlar.NameMax {
-		return usagef("%q is not the name of a node; `ashlar node list` shows them", arg)
+		return usagef("%q is not a valid node name; `ashlar node list` lists the nodes", arg)
 	}
 	e, err := w.explain(ctx, admin.ExplainQuery{Node: arg})
 	if err != nil || w.g.json {
@@ -242,7 +242,7 @@ func whyPath(ctx context.Context, w *why, arg string) error {
 	var info *client.Info
 	err = w.g.at(ctx, text, func(v *client.Volume, r remote) (err error) {
 		info, err = v.Info(r.name)
-		return hintf(err, "`ashlar fs ls %s` shows what there is", orWord(r.volume, "VOLUME")+":/")
+		return hintf(err, "`ashlar fs ls %s` lists the volume's files", orWord(r.volume, "VOLUME")+":/")
 	})
 	if err != nil {
 		return err

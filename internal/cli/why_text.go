@@ -30,7 +30,7 @@ func count(n int, thing string) string {
 func (w *why) printFile(f *fileWhy) {
 	g := w.g
 	if f.Type != typeWords[ashlar.TypeFile] {
-		g.sayf("%s is a %s (inode %d): the masters keep it; it has no data on disks", f.Path, f.Type, f.Inode)
+		g.sayf("%s is a %s (inode %d): it is stored as metadata on the masters and has no data on the disks", f.Path, f.Type, f.Inode)
 		return
 	}
 	if len(f.Ranges) == 0 {
@@ -70,7 +70,7 @@ var stateOrder = []string{"unavailable", "read-only", "at risk", "degraded", "mo
 
 func (w *why) printGroups(e *ashlar.Explanation) {
 	if len(e.Groups) == 0 {
-		w.g.sayf("no placement group is there")
+		w.g.sayf("no placement groups")
 		return
 	}
 	gs := slices.Clone(e.Groups)
@@ -105,20 +105,20 @@ func (w *why) printGroups(e *ashlar.Explanation) {
 func sentence(gr *ashlar.GroupWhy) string {
 	switch gr.State {
 	case "ok":
-		return fmt.Sprintf("all %d copies are there", gr.Want)
+		return fmt.Sprintf("all %d replicas are in sync", gr.Want)
 	case "moving":
-		return fmt.Sprintf("all %d copies are there; data is on its way elsewhere", gr.Want)
+		return fmt.Sprintf("all %d replicas are in sync; data is moving to another disk", gr.Want)
 	case "degraded":
-		return fmt.Sprintf("%d of %d copies are there", gr.Copies, gr.Want)
+		return fmt.Sprintf("%d of %d replicas are in sync", gr.Copies, gr.Want)
 	case "at risk":
-		return fmt.Sprintf("1 of %d copies is there: it is lost if that disk is", gr.Want)
+		return fmt.Sprintf("1 of %d replicas is in sync: if its disk is lost, the data is lost", gr.Want)
 	case "read-only":
-		return fmt.Sprintf("%d of %d copies are there, fewer than write-min %d: reads are served, writes wait", gr.Copies, gr.Want, gr.WriteMin)
+		return fmt.Sprintf("%d of %d replicas are in sync, fewer than write-min %d: reads work, but writes wait", gr.Copies, gr.Want, gr.WriteMin)
 	case "unavailable":
 		if gr.Copies > 0 {
-			return "its primary does not serve; another is about to take over"
+			return "its primary is unreachable; another replica is about to take over"
 		}
-		return "no in-sync copy can be reached: reads and writes wait"
+		return "no in-sync replica is reachable: reads and writes wait"
 	}
 	return ""
 }
@@ -127,15 +127,15 @@ func (w *why) printGroup(e *ashlar.Explanation, gr *ashlar.GroupWhy) {
 	g := w.g
 	g.sayf("placement group %d of pool %s is %s: %s (epoch %d%s)", gr.ID, gr.Pool, gr.State, sentence(gr), gr.Epoch, bytesOf(gr))
 	if gr.LastCopy {
-		g.sayf("  its last in-sync member was restarted alone; what it has is all there is")
+		g.sayf("  its last in-sync replica was restarted with no other replica to compare against; the group continues with that replica's data")
 	}
 	for _, m := range gr.Members {
-		line := fmt.Sprintf("  disk %d on %s: %s", m.Disk, orWord(m.Node, "a node that is no more"), m.State)
+		line := fmt.Sprintf("  disk %d on %s: %s", m.Disk, orWord(m.Node, "a removed node"), m.State)
 		if m.Primary {
 			line += ", primary"
 		}
 		if !m.Alive {
-			line += ", out of reach"
+			line += ", unreachable"
 		} else if n := nodeOf(e, m.Node); n != nil && n.State == "silent" {
 			line += fmt.Sprintf(", silent for %s", ago(n.Silent))
 		}
@@ -151,7 +151,7 @@ func (w *why) printGroup(e *ashlar.Explanation, gr *ashlar.GroupWhy) {
 	}
 	for _, mv := range gr.Moves {
 		if mv.What == "missing" {
-			g.sayf("  a copy is missing: %s", mv.Text)
+			g.sayf("  a replica is missing: %s", mv.Text)
 		}
 	}
 	if line := ifLost(gr); line != "" {
@@ -196,17 +196,17 @@ func ifLost(gr *ashlar.GroupWhy) string {
 	case gr.IfLost == "":
 		return ""
 	case gr.IfLosesAll:
-		return "if lost: no in-sync copy would be left, its data would be gone"
+		return "if lost: no in-sync replica would be left, and the group's data would be lost"
 	case gr.IfLost == "unavailable":
-		return "if lost: it would stop serving until a member that is out of reach returns"
+		return "if lost: the group would be unavailable until an unreachable replica returns"
 	case gr.IfLost == "read-only":
-		return fmt.Sprintf("if lost: writes would wait, %d copies would be left", gr.IfCopies)
+		return fmt.Sprintf("if lost: writes would wait, because the replica count would drop to %d", gr.IfCopies)
 	case gr.IfLost == "at risk":
-		return "if lost: it would go on, on its last copy"
+		return "if lost: the group would continue with its last replica"
 	case gr.IfLost == gr.State && gr.IfCopies == gr.Copies:
 		return "if lost: nothing would change"
 	}
-	return fmt.Sprintf("if lost: it would go on with %d copies", gr.IfCopies)
+	return fmt.Sprintf("if lost: the group would continue with %d replicas", gr.IfCopies)
 }
 
 // printLeft sums up what is to be copied.
@@ -223,10 +223,10 @@ func (w *why) printLeft(e *ashlar.Explanation) {
 	switch {
 	case n == 0:
 	case e.Rate > 0 && left > 0:
-		w.g.sayf("%s being copied, %s left; all that is copied goes at %s/s, at least %s to go", count(n, "member")+isAre(n), size(left), size(e.Rate),
+		w.g.sayf("%s being copied, %s left; the cluster copies %s/s in total, so this takes at least %s", count(n, "replica")+isAre(n), size(left), size(e.Rate),
 			time.Duration(float64(left)/float64(e.Rate)*float64(time.Second)).Round(time.Second))
 	default:
-		w.g.sayf("%s being copied, %s left", count(n, "member")+isAre(n), size(left))
+		w.g.sayf("%s being copied, %s left", count(n, "replica")+isAre(n), size(left))
 	}
 }
 
@@ -239,32 +239,32 @@ func isAre(n int) string {
 
 // diskWords say what the state of a disk means.
 var diskWords = map[string]string{
-	"ok":       "serves",
-	"silent":   "counts as serving, but its node has not been heard of lately",
-	"full":     "serves, but has no room: writes to it fail",
-	"draining": "serves while it is being emptied",
-	"drained":  "is empty and may be removed: ashlar disk remove",
+	"ok":       "is in service",
+	"silent":   "is still in service, but its node has not reported recently",
+	"full":     "is in service, but has no free space, so writes to it fail",
+	"draining": "stays in service while its data is moved to other disks",
+	"drained":  "is empty, and you can remove it with ashlar disk remove",
 	"offline":  "cannot be reached",
-	"stalled":  "does not answer, and is taken back when it does",
-	"failed":   "failed and is not used any more",
+	"stalled":  "does not respond, and returns to service when it does",
+	"failed":   "is no longer used",
 }
 
 func (w *why) printDisk(e *ashlar.Explanation, d *ashlar.DiskStatus) {
 	g := w.g
 	g.sayf("disk %d (%s on %s) is %s: it %s", d.ID, d.Path, orWord(d.Node, "no node"), d.State, diskWords[d.State])
 	if d.Drained != "" {
-		g.sayf("  it was drained by itself: %s", d.Drained)
+		g.sayf("  it was drained automatically: %s", d.Drained)
 	}
 	if d.Error != "" {
 		g.sayf("  error: %s", d.Error)
 	}
 	if n := nodeOf(e, d.Node); n != nil && n.State != "up" {
-		g.sayf("  node %s is %s for %s: ashlar why node %s", n.Name, n.State, ago(n.Silent), n.Name)
+		g.sayf("  node %s has been %s for %s; for details: ashlar why node %s", n.Name, n.State, ago(n.Silent), n.Name)
 	}
 	if d.Age < 0 {
-		g.sayf("  how full it is has not been reported to this leader")
+		g.sayf("  its usage has not been reported to the current leader")
 	} else {
-		g.sayf("  %s free of %s, %d chunks; %d blocks found damaged, %d of them mended (as of %s ago)",
+		g.sayf("  %s free of %s, %d chunks; %d blocks found damaged, %d of them repaired (as of %s ago)",
 			size(d.Free), size(d.Total), d.Chunks, d.Damaged, d.Repaired, ago(d.Age))
 	}
 	coming, going, left := 0, 0, uint64(0)
@@ -283,10 +283,10 @@ func (w *why) printDisk(e *ashlar.Explanation, d *ashlar.DiskStatus) {
 		}
 	}
 	if coming > 0 {
-		g.sayf("  coming: %s, %s left", count(coming, "member"), size(left))
+		g.sayf("  incoming: %s, %s left", count(coming, "replica"), size(left))
 	}
 	if going > 0 {
-		g.sayf("  leaving: %s", count(going, "member"))
+		g.sayf("  outgoing: %s", count(going, "replica"))
 	}
 }
 
@@ -297,10 +297,10 @@ func (w *why) printNode(e *ashlar.Explanation, name string) {
 	}
 	line := fmt.Sprintf("node %s at %s is %s", n.Name, n.Addr, n.State)
 	if n.State != "up" {
-		line += " for " + ago(n.Silent)
+		line += " (for " + ago(n.Silent) + ")"
 	}
 	if n.Drain {
-		line += ", and being drained"
+		line += ", and is being drained"
 	}
 	w.g.sayf("%s", line)
 	for i := range e.Disks {
@@ -326,14 +326,14 @@ func (w *why) printLost(e *ashlar.Explanation) {
 		n    int
 		text string
 	}{
-		{l.Gone, "would lose their last in-sync copy: their data would be gone"},
-		{l.Unavailable, "would not be served until a member that is out of reach returns"},
-		{l.ReadOnly, "would take no writes (fewer copies than write-min)"},
-		{l.AtRisk, "would go on, on their last copy"},
-		{l.Degraded, "would go on, with a copy missing"},
-		{l.Whole, "would keep all their copies"},
-		{l.Groups - l.Touched, "have nothing there"},
-		{l.Homeless, "could not be made whole again: there would be no fit disk for another copy"},
+		{l.Gone, "would lose their last in-sync replica: their data would be lost"},
+		{l.Unavailable, "would be unavailable until an unreachable replica returns"},
+		{l.ReadOnly, "would accept no writes (fewer replicas than write-min)"},
+		{l.AtRisk, "would continue with their last replica"},
+		{l.Degraded, "would continue with a replica missing"},
+		{l.Whole, "would keep all their replicas"},
+		{l.Groups - l.Touched, "would not be affected"},
+		{l.Homeless, "could not be repaired: no suitable disk would be left for a new replica"},
 	} {
 		if line.n > 0 {
 			w.g.sayf("  %d %s", line.n, line.text)
@@ -341,10 +341,10 @@ func (w *why) printLost(e *ashlar.Explanation) {
 	}
 	switch {
 	case !l.Majority:
-		w.g.sayf("  the masters would stand still: %d of %d would be left, %d are needed; nothing would be served until one returns", l.Left, l.Voters, l.Needed)
+		w.g.sayf("  the masters would lose their quorum: %d of %d would be left, %d are needed; the cluster would stop until enough return", l.Left, l.Voters, l.Needed)
 	case !l.HasLeader:
-		w.g.sayf("  the masters would go on after electing a leader: %d of %d would be left", l.Left, l.Voters)
+		w.g.sayf("  the masters would keep their quorum and elect a new leader: %d of %d would be left", l.Left, l.Voters)
 	default:
-		w.g.sayf("  the masters would go on: %d of %d would be left", l.Left, l.Voters)
+		w.g.sayf("  the masters would keep their quorum: %d of %d would be left", l.Left, l.Voters)
 	}
 }

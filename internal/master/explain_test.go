@@ -86,9 +86,9 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 	// What no copy has whole says nothing of the disk that it was copied to: it is not
 	// emptied for it.
 	s2.report(func(d *wire.DiskInfo) { d.Damaged, d.Inherited = 103, 100 })
-	c.says(degraded, "disk 2 (/disk on s2) has 100 blocks that no copy has whole: reading them fails", "delete their files")
+	c.says(degraded, "disk 2 (/disk on s2) has 100 blocks with no intact replica: reads of this data fail", "delete the affected files")
 	s2.report(func(d *wire.DiskInfo) { d.Repaired = 101 })
-	c.says(degraded, "has 2 blocks that no copy has whole", "")
+	c.says(degraded, "has 2 blocks with no intact replica", "")
 	if d := c.status().Disks[1]; d.State != healthy {
 		t.Errorf("the disk is %s: %s", d.State, d.Drained)
 	}
@@ -98,7 +98,7 @@ func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
 	// Both are lost: nobody is the last to have written, so both are waited for.
 	s1.stop()
 	s2.stop()
-	c.says(unavailable, "placement groups have no copy that can be reached", "they wait for node s")
+	c.says(unavailable, "placement groups have no reachable replica", "these groups are waiting for node s")
 	s := c.status()
 	if s.Health != unavailable || s.Total != 0 {
 		t.Errorf("health %q, %d bytes in reach", s.Health, s.Total)
@@ -130,8 +130,8 @@ func TestStatusTellsOfNodesThatDoNotReachEachOther(t *testing.T) {
 	c.well()
 	s1.deaf.Store(true)
 	s1.ack(c.ctx())
-	c.says(warning, "node s2 is up, but not reached by s1", "look at the network between them")
-	c.says(atRisk, "placement groups have one copy left", "repaired as soon as their members reach each other")
+	c.says(warning, "node s2 is up, but is unreachable from s1", "check the network, firewalls and MTU")
+	c.says(atRisk, "placement groups have one replica left", "repair starts when the nodes can reach each other")
 	s1.deaf.Store(false)
 	s1.ack(c.ctx())
 	c.well()
@@ -145,7 +145,7 @@ func TestStatusTellsOfDataDirectoriesWithoutRoom(t *testing.T) {
 	c.fakeServer("s1", 1, 1)
 	s2 := c.fakeServer("s2", 1, 2)
 	s2.snapshot(func() { s2.room = 100 << 20 })
-	c.says(warning, "node s2 has 100 MiB left for its data directory", "make room there")
+	c.says(warning, "node s2 has only 100 MiB free for its data directory", "free some space")
 	s2.snapshot(func() { s2.room = 1 << 30 })
 	eventually(t, "nothing is said of it", func() bool {
 		return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "data directory") })
@@ -163,15 +163,15 @@ func TestStatusTellsOfClocks(t *testing.T) {
 	s2 := c.fakeServer("s2", 1, 2)
 	c.well()
 	s2.snapshot(func() { s2.ahead = -time.Hour })
-	c.says(warning, "the clock of node s2 is 1h0m0s behind that of m1, which leads", "data is safe")
+	c.says(warning, "the clock of node s2 is 1h0m0s behind the clock of the leader, m1", "data is safe")
 	s2.snapshot(func() { s2.ahead = 0 })
 	eventually(t, "it is right again", func() bool {
 		return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "clock") })
 	})
 	wall.off.Store(int64(time.Hour))
-	c.says(warning, "the clock of node s1 is 1h0m0s behind that of m1, which leads", "timedatectl")
+	c.says(warning, "the clock of node s1 is 1h0m0s behind the clock of the leader, m1", "timedatectl")
 	wall.off.Store(0)
-	c.says(warning, "new files get times that are ", "does not go back")
+	c.says(warning, "file timestamps are ", "never goes backwards")
 }
 
 func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
@@ -181,17 +181,17 @@ func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
 	s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
 	c.well()
 	s2.report(func(d *wire.DiskInfo) { d.Error = wire.StalledPrefix + "no answer" })
-	c.says(warning, "disk 2 (/disk on s2) stalled: no answer", "it is taken back when it answers")
+	c.says(warning, "disk 2 (/disk on s2) stalled: no answer", "the disk returns to service when it responds again")
 	if d := c.status().Disks[1]; d.State != diskStalled {
 		t.Errorf("a disk that stalls is called %q", d.State)
 	}
 	s2.report(func(d *wire.DiskInfo) { d.Error = "smoke" })
 	c.says(warning, "disk 2 (/disk on s2) failed: smoke", "ashlar disk remove 2")
-	c.says(atRisk, "16 of 16 placement groups have one copy left", "for instance: ashlar why pg 1")
+	c.says(atRisk, "16 of 16 placement groups have one replica left", "for an example: ashlar why pg 1")
 	s1.stop()
-	c.says(warning, "node s1 is down for", "ashlar why node s1")
+	c.says(warning, "node s1 has been down for", "ashlar why node s1")
 	c.fakeServer("s1", 2, 3) // another disk was put in
-	c.says(warning, "disk 1 (/disk on s1) is not attached, though its node is up", "ashlar why disk 1")
+	c.says(warning, "disk 1 (/disk on s1) is offline, although its node is up", "ashlar why disk 1")
 	if s := c.status(); s.Disks[0].State != diskOffline {
 		t.Errorf("a disk that is not there is %+v", s.Disks[0])
 	}
@@ -205,8 +205,8 @@ func TestANodeNotHeardOfIsNotCalledUp(t *testing.T) {
 	s2 := c.fakeServer("s2", 1, 2)
 	c.well()
 	s2.cancel() // it renews no more, and its connection stands
-	c.says(degraded, "node s2 has been silent for", "it counts as down if it is not heard of for")
-	c.says(warning, "node s2 is down for", "ashlar why node s2")
+	c.says(degraded, "node s2 has not reported for", "the node is marked down if it does not report for")
+	c.says(warning, "node s2 has been down for", "ashlar why node s2")
 }
 
 func TestExplanationsArePagedAndRefuseWhatIsNotThere(t *testing.T) {

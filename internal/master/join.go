@@ -61,7 +61,7 @@ func (m *Master) place() (*identity, *wire.Risk, error) {
 	}
 	if existing {
 		return nil, c.waitingProblem("its directory is empty, and the cluster has no leader to rebuild it from",
-			"start the masters that have metadata; if they are no majority, see docs/operations/lose-quorum.md"), nil
+			"start the masters that have metadata; if they are not a majority, see docs/operations/lose-quorum.md"), nil
 	}
 	first := m.firstMembers()
 	if !slices.ContainsFunc(first, func(mem consensus.Member) bool { return mem.Name == c.Name }) {
@@ -75,7 +75,7 @@ func (m *Master) place() (*identity, *wire.Risk, error) {
 		}
 	}
 	if len(absent) > 0 {
-		return nil, c.waitingProblem("its directory is empty, and a cluster is founded only when all its masters respond",
+		return nil, c.waitingProblem("its directory is empty, and a new cluster is created only when all its masters respond",
 			"start the master at "+strings.Join(absent, ", ")), nil
 	}
 	if waiting := m.checkDisksUnused(); waiting != nil {
@@ -122,7 +122,7 @@ func (m *Master) placeIn(leader string) (*identity, *wire.Risk, error) {
 			return &identity{ID: uint64(a.ID)}, nil, nil
 		}
 	}
-	return nil, c.waitingProblem("it is not a member", fmt.Sprintf("add it with: ashlar node add %s %s", c.Name, c.Addr)), nil
+	return nil, c.waitingProblem("it has not been added to the cluster's masters", fmt.Sprintf("add it with: ashlar node add %s %s", c.Name, c.Addr)), nil
 }
 
 // askLeader asks a master who leads. It returns nil without a response.

@@ -32,10 +32,10 @@ const (
 	rebuildPage  = "docs/operations/rebuild-from-disks.md"
 	recoveryPage = "docs/operations/master-recovery.md"
 	behindNext   = "start a master that has the current metadata; if none is left, recover the files as " + rebuildPage + " describes"
-	damagedNext  = "it is rebuilt automatically from another master; check its disk. " +
-		"If no other master has a copy, keep its directory and see " + recoveryPage
-	onlyMasterNext = "no other master has a copy, so its files are kept as they are; " +
-		"copy the data out while it serves, otherwise see " + rebuildPage
+	damagedNext  = "the master rebuilds itself from another master; check its disk; " +
+		"if no other master has the metadata, keep this master's directory and see " + recoveryPage
+	onlyMasterNext = "no other master has the metadata, so the damaged files are left unchanged; " +
+		"copy your data out while the master still serves, or see " + rebuildPage
 )
 
 // errStoreDamaged marks the errors that a checkpoint from any master repairs.

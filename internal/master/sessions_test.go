@@ -210,7 +210,7 @@ func TestAPoolBelowItsWriteMinSaysThatItTakesNoWrites(t *testing.T) {
 	s2.stop()
 	eventually(t, "it says so", func() bool {
 		s := c.status()
-		return s.Health == unavailable && s.Groups[0].State == readOnly && strings.Contains(s.Problems[0].What, "take no writes")
+		return s.Health == unavailable && s.Groups[0].State == readOnly && strings.Contains(s.Problems[0].What, "accept no writes")
 	})
 }
 

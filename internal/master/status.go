@@ -140,8 +140,8 @@ func (r *report) risk(t topic, severity, what, next string) {
 
 func (r *report) masters() {
 	if ahead := time.Duration(r.now - r.l.m.clk.Wall()); ahead > wire.ClockSkewMax {
-		r.risk(topic{kind: wire.RiskTimeAhead}, warning, fmt.Sprintf("new files get times that are %s ahead: a node led whose clock was", ahead.Round(time.Second)),
-			"the cluster's time does not go back, but more slowly until the clock has come up with it")
+		r.risk(topic{kind: wire.RiskTimeAhead}, warning, fmt.Sprintf("file timestamps are %s in the future, because an earlier leader's clock was ahead", ahead.Round(time.Second)),
+			"no action is needed: cluster time never goes backwards, and runs slowly until the real time has caught up")
 	}
 	voters, alive := 0, 0
 	for _, m := range r.cons.Members {
@@ -162,15 +162,15 @@ func (r *report) masters() {
 			explained = explained || p.Kind != wire.RiskMasterRepaired
 		}
 		if why := r.stopped[m.ID]; !up && why != "" {
-			r.risk(ofNode(wire.RiskMasterStopped, m.Name), warning, fmt.Sprintf("node %s is no master for now: %s", m.Name, why),
-				"it retries automatically: free some space for its data directory, or repair the disk; "+
-					"on a new disk it rebuilds itself from the other masters")
+			r.risk(ofNode(wire.RiskMasterStopped, m.Name), warning, fmt.Sprintf("the master on node %s has stopped: %s", m.Name, why),
+				"the master retries automatically: free some space for its data directory, or repair the disk; "+
+					"on a new disk the master rebuilds itself from the other masters")
 		} else if !up && !explained {
-			r.risk(ofNode(wire.RiskMasterDown, m.Name), warning, fmt.Sprintf("master %s does not answer", m.Name),
-				"start it, or replace it: ashlar node remove "+m.Name)
+			r.risk(ofNode(wire.RiskMasterDown, m.Name), warning, fmt.Sprintf("master %s does not respond", m.Name),
+				"start the node; if it is permanently lost, remove it and add another master: ashlar node remove "+m.Name)
 		} else if up && m.Stuck {
-			r.risk(ofNode(wire.RiskMasterStuck, m.Name), warning, fmt.Sprintf("master %s answers, but stores nothing that it is sent", m.Name),
-				"it is being sent a whole checkpoint, or the disk with its data directory does not answer: look for errors in the kernel's log")
+			r.risk(ofNode(wire.RiskMasterStuck, m.Name), warning, fmt.Sprintf("master %s responds, but does not store new metadata changes", m.Name),
+				"the master is receiving a full checkpoint, or the disk with its data directory hangs; check the node's kernel log for disk errors")
 		}
 		r.s.Masters = append(r.s.Masters, wire.MasterStatus{
 			ID: m.ID, Name: m.Name, Addr: m.Addr, Leader: self, Learner: m.Learner, Alive: up, Match: m.Match,
@@ -178,11 +178,12 @@ func (r *report) masters() {
 	}
 	switch {
 	case voters > 2 && alive == voters/2+1:
-		r.risk(topic{kind: wire.RiskMastersNoSpare}, atRisk, fmt.Sprintf("%d of %d masters are up: one more lost stops the cluster", alive, voters), "start the others")
+		r.risk(topic{kind: wire.RiskMastersNoSpare}, atRisk, fmt.Sprintf("%d of %d masters are up: one more failure stops the cluster", alive, voters), "start the other masters")
 	case voters == 1:
-		r.risk(topic{kind: wire.RiskMastersCount}, warning, "there is one master: without it the cluster stands still", "add two: ashlar node add")
+		r.risk(topic{kind: wire.RiskMastersCount}, warning, "there is only one master: if it fails, the cluster stops", "add two more masters: ashlar node add")
 	case voters%2 == 0:
-		r.risk(topic{kind: wire.RiskMastersCount}, warning, fmt.Sprintf("there are %d masters: an even number survives no more losses than one less", voters), "ashlar node add")
+		r.risk(topic{kind: wire.RiskMastersCount}, warning, fmt.Sprintf("there are %d masters, which tolerate no more failures than %d would", voters, voters-1),
+			"add a master to get an odd number: ashlar node add")
 	}
 }
 
@@ -195,14 +196,14 @@ func (r *report) pools() {
 			}
 		}
 		if n == 0 && len(r.v.Disks) > 0 {
-			r.risk(topic{kind: wire.RiskPoolEmpty, subject: p.Name}, warning, fmt.Sprintf("pool %s has no placement groups yet", p.Name), "it needs disks with its labels, on enough nodes")
+			r.risk(topic{kind: wire.RiskPoolEmpty, subject: p.Name}, warning, fmt.Sprintf("pool %s has no placement groups yet", p.Name), "add disks that have the pool's labels, on enough nodes for its replicas")
 		}
 		r.s.Pools = append(r.s.Pools, wire.PoolStatus{
 			ID: p.ID, Name: p.Name, Replicas: int(p.Replicas), WriteMin: int(p.WriteMin),
 			Domain: p.Domain.String(), Labels: p.Labels, Groups: n, Repair: r.rules(p),
 		})
 		if p.Paused {
-			r.risk(topic{kind: wire.RiskRepairPaused, subject: p.Name}, warning, fmt.Sprintf("repair of pool %s is paused: lost copies are not made anew", p.Name), "ashlar repair resume "+p.Name)
+			r.risk(topic{kind: wire.RiskRepairPaused, subject: p.Name}, warning, fmt.Sprintf("repair of pool %s is paused: missing replicas are not recreated", p.Name), "to continue the repair: ashlar repair resume "+p.Name)
 		}
 	}
 }
@@ -243,7 +244,7 @@ func (r *report) sessions() {
 			ID: uint64(id), Name: s.name, Silent: now.Sub(s.renewed).Seconds(), Opens: l.opens.count(id),
 		})
 		if s.losing {
-			r.risk(topic{kind: wire.RiskClientLost, subject: s.name}, warning, fmt.Sprintf("client %s is lost and being fenced", s.name), "it returns by itself under a new session")
+			r.risk(topic{kind: wire.RiskClientLost, subject: s.name}, warning, fmt.Sprintf("the session of client %s has ended and is being fenced", s.name), "no action is needed: if the client still runs, it reconnects with a new session")
 		}
 	}
 	slices.SortFunc(r.s.Sessions, func(a, b wire.SessionState) int { return int(int64(a.ID) - int64(b.ID)) })

@@ -25,10 +25,10 @@ type tally struct {
 
 // groupNotes are how the states that are bad are told.
 var groupNotes = []struct{ kind, state, severity, what string }{
-	{wire.RiskGroupsUnavailable, unavailable, unavailable, "have no copy that can be reached"},
-	{wire.RiskGroupsReadOnly, readOnly, unavailable, "take no writes: they have fewer copies than their pool's write-min"},
-	{wire.RiskGroupsOneCopy, atRisk, atRisk, "have one copy left"},
-	{wire.RiskGroupsDegraded, degraded, degraded, "lack a copy"},
+	{wire.RiskGroupsUnavailable, unavailable, unavailable, "have no reachable replica"},
+	{wire.RiskGroupsReadOnly, readOnly, unavailable, "accept no writes: they have fewer replicas than their pool's write-min"},
+	{wire.RiskGroupsOneCopy, atRisk, atRisk, "have one replica left"},
+	{wire.RiskGroupsDegraded, degraded, degraded, "are missing a replica"},
 }
 
 func (r *report) groups() {
@@ -61,13 +61,13 @@ func (r *report) groups() {
 		r.s.Groups = append(r.s.Groups, st)
 	}
 	for _, name := range slices.Sorted(maps.Keys(apart)) {
-		r.risk(ofNode(wire.RiskNodeUnreached, name), warning, fmt.Sprintf("node %s is up, but not reached by %s", name, nodesShown(apart[name])),
-			"look at the network between them, firewalls and the MTU too; what it holds: ashlar why node "+name)
+		r.risk(ofNode(wire.RiskNodeUnreached, name), warning, fmt.Sprintf("node %s is up, but is unreachable from %s", name, nodesShown(apart[name])),
+			"check the network, firewalls and MTU between these nodes; for details: ashlar why node "+name)
 	}
 	for _, n := range groupNotes {
 		if t := bad[n.state]; t != nil {
 			r.risk(topic{kind: n.kind}, n.severity, fmt.Sprintf("%d of %d placement groups %s", t.groups, len(r.v.Groups), n.what),
-				fmt.Sprintf("%s; for instance: ashlar why pg %d", r.nextFor(n.state, t), t.first))
+				fmt.Sprintf("%s; for an example: ashlar why pg %d", r.nextFor(n.state, t), t.first))
 		}
 	}
 }
@@ -122,27 +122,27 @@ func (r *report) nextFor(state string, t *tally) string {
 	who := strings.Join(t.awaits, ", ")
 	switch {
 	case state == unavailable && who != "":
-		return "they wait for " + who
+		return "these groups are waiting for " + who
 	case state == unavailable:
-		return "their primaries are about to change"
+		return "these groups are failing over to new primaries"
 	case state == readOnly:
-		return "bring back " + orWords(who, "a copy") + ", or lower it: ashlar pool set POOL --write-min 1"
+		return "bring back " + orWords(who, "a replica") + ", or lower write-min: ashlar pool set POOL --write-min 1"
 	case t.paused:
-		return "repair is paused: ashlar repair resume"
+		return "repair is paused; to continue it: ashlar repair resume"
 	case t.left > 0 && r.done > 0:
 		part := min(1, float64(t.left)/float64(max(r.left, 1)))
-		return fmt.Sprintf("being repaired: about %d MiB to copy, done in about %s", t.left>>20,
+		return fmt.Sprintf("repair is in progress: about %d MiB to copy, done in about %s", t.left>>20,
 			time.Duration(part*float64(r.done)).Round(time.Second))
 	case t.left > 0:
-		return fmt.Sprintf("being repaired: about %d MiB to copy", t.left>>20)
+		return fmt.Sprintf("repair is in progress: about %d MiB to copy", t.left>>20)
 	case !t.lack:
-		return "being repaired"
+		return "repair is in progress"
 	case who != "":
-		return "repaired as soon as " + who + " returns or another has room"
+		return "repair is waiting for " + who + " to return, or for a replacement disk with free space"
 	case t.apart:
-		return "repaired as soon as their members reach each other, or elsewhere after repair-after"
+		return "repair starts when the nodes can reach each other again, or on other disks after the repair-after time"
 	}
-	return "repaired as soon as there is a disk with room for another copy"
+	return "repair is waiting for a suitable disk with free space for another replica"
 }
 
 func orWords(s, none string) string {

@@ -88,9 +88,9 @@ func (r *report) silence(id ashlar.NodeID) string {
 	case h.closed:
 		return "has closed its connection"
 	case h.never:
-		return "has not been heard of since this leader leads"
+		return "has not reported since the last leader election"
 	case h.silent > r.l.m.cfg.Dead/2:
-		return fmt.Sprintf("has been silent for %.1f s", h.silent.Seconds())
+		return fmt.Sprintf("has not reported for %.1f s", h.silent.Seconds())
 	}
 	return ""
 }
@@ -112,8 +112,8 @@ func (r *report) nodes() {
 			r.room(n.Name, r.hearing[id].room)
 		} else {
 			st.State, st.Silent = nodeDown, time.Duration(r.now-n.Since).Seconds()
-			r.risk(ofNode(wire.RiskNodeDown, n.Name), warning, fmt.Sprintf("node %s is down for %s", n.Name, r.ago(n.Since)),
-				fmt.Sprintf("start it; %s; what it holds: ashlar why node %s", r.replaced(n), n.Name))
+			r.risk(ofNode(wire.RiskNodeDown, n.Name), warning, fmt.Sprintf("node %s has been down for %s", n.Name, r.ago(n.Since)),
+				fmt.Sprintf("start the node; %s; for details: ashlar why node %s", r.replaced(n), n.Name))
 		}
 		r.s.Nodes = append(r.s.Nodes, st)
 	}
@@ -128,8 +128,8 @@ func (r *report) clock(node string, ahead time.Duration) {
 	if ahead < 0 {
 		where = "behind"
 	}
-	r.risk(ofNode(wire.RiskClockSkew, node), warning, fmt.Sprintf("the clock of node %s is %s %s that of %s, which leads", node, ahead.Abs().Round(time.Second), where, r.l.m.cfg.Name),
-		"data is safe, but times of files may be wrong: is each synchronised? `timedatectl`, `chronyc tracking`")
+	r.risk(ofNode(wire.RiskClockSkew, node), warning, fmt.Sprintf("the clock of node %s is %s %s the clock of the leader, %s", node, ahead.Abs().Round(time.Second), where, r.l.m.cfg.Name),
+		"data is safe, but file timestamps may be wrong; check NTP on both nodes with `timedatectl` or `chronyc tracking`")
 }
 
 // roomLow is how little room for a node's data directory is told of: less than this, and
@@ -139,8 +139,8 @@ const roomLow = 512 << 20
 // room tells of a node whose data directory will soon have no room.
 func (r *report) room(node string, u placement.Usage) {
 	if u.Free < min(roomLow, u.Total/10) {
-		r.risk(ofNode(wire.RiskNodeRoom, node), warning, fmt.Sprintf("node %s has %d MiB left for its data directory", node, u.Free>>20),
-			"make room there: without it a node is no master, and all masters need the same")
+		r.risk(ofNode(wire.RiskNodeRoom, node), warning, fmt.Sprintf("node %s has only %d MiB free for its data directory", node, u.Free>>20),
+			"free some space on that file system: a master stops when its data directory is full, and all masters need about the same space")
 	}
 }
 
@@ -153,8 +153,8 @@ func (r *report) doubt(n *placement.Node, why string) {
 		h := r.hearing[n.ID]
 		r.s.Redundant = r.s.Redundant && !h.closed && !h.never
 	}
-	r.risk(ofNode(wire.RiskNodeSilent, n.Name), severity, fmt.Sprintf("node %s %s: its copies may be out of reach", n.Name, why),
-		fmt.Sprintf("it counts as down if it is not heard of for %s", r.l.m.cfg.Dead))
+	r.risk(ofNode(wire.RiskNodeSilent, n.Name), severity, fmt.Sprintf("node %s %s: its replicas may be unreachable", n.Name, why),
+		fmt.Sprintf("the node is marked down if it does not report for %s", r.l.m.cfg.Dead))
 }
 
 // ago writes how long ago something was.
@@ -174,7 +174,7 @@ func (r *report) replaced(n *placement.Node) string {
 			}
 			p := r.v.Pool(g.Pool)
 			if p != nil && p.Paused {
-				return fmt.Sprintf("its data is not copied elsewhere, because repair of pool %s is paused", p.Name)
+				return fmt.Sprintf("its data is not re-replicated, because repair of pool %s is paused", p.Name)
 			}
 			if t := f.RepairTime(p); seats == 0 || t < after {
 				after = t
@@ -186,9 +186,9 @@ func (r *report) replaced(n *placement.Node) string {
 		return "it holds no data"
 	}
 	if left := after - time.Duration(r.now-n.Since); left > 0 {
-		return fmt.Sprintf("its data is copied elsewhere in %s", left.Round(time.Second))
+		return fmt.Sprintf("otherwise re-replication of its data starts in %s", left.Round(time.Second))
 	}
-	return "its data is being copied elsewhere where there is room"
+	return "its data is being re-replicated, if other nodes can take it"
 }
 
 // diskState is the word for a disk. in is what was last said of it.
@@ -254,44 +254,46 @@ func (r *report) diskList() {
 // diskRisks says what is wrong with a disk.
 func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 	name := fmt.Sprintf("disk %d (%s on %s)", d.ID, d.Path, st.Node)
-	why := fmt.Sprintf("; what it holds: ashlar why disk %d", d.ID)
+	why := fmt.Sprintf("; for details: ashlar why disk %d", d.ID)
 	switch st.State {
 	case diskFailed:
 		r.risk(ofDisk(wire.RiskDiskFailed, st), warning, fmt.Sprintf("%s failed: %s", name, st.Error),
-			fmt.Sprintf("look for its errors in the kernel's log; if it is good: mend its file system, mount it and restart the node; "+
-				"if not: replace it, then: ashlar disk remove %d%s", d.ID, why))
+			fmt.Sprintf("check the kernel log; if the disk is healthy, repair and mount its file system and restart the node; "+
+				"otherwise replace the disk and run: ashlar disk remove %d%s", d.ID, why))
 	case diskStalled:
 		r.risk(ofDisk(wire.RiskDiskStalled, st), warning, fmt.Sprintf("%s %s", name, st.Error),
-			fmt.Sprintf("it is taken back when it answers; if it does not: look for its errors in the kernel's log, replace it, then: ashlar disk remove %d%s", d.ID, why))
+			fmt.Sprintf("the disk returns to service when it responds again; otherwise check the kernel log, replace the disk and run: ashlar disk remove %d%s", d.ID, why))
 	case diskOffline:
 		if n := r.v.Nodes[d.Node]; n != nil && n.Up { // otherwise the node is what is said
-			r.risk(ofDisk(wire.RiskDiskOffline, st), warning, name+" is not attached, though its node is up", "its log says why; it joins when it can be read"+why)
+			r.risk(ofDisk(wire.RiskDiskOffline, st), warning, name+" is offline, although its node is up",
+				"check the node's log and that the disk is mounted; the disk rejoins as soon as it is readable"+why)
 		}
 	case diskFull:
 		r.risk(ofDisk(wire.RiskDiskFull, st), degraded, name+" is full", "delete files or add a disk"+why)
 	case diskDraining:
 		if d.Why != "" {
-			r.risk(ofDisk(wire.RiskDiskDraining, st), warning, fmt.Sprintf("%s is being emptied: %s", name, d.Why),
-				fmt.Sprintf("replace it when it is empty; if it is good: ashlar disk undrain %d%s", d.ID, why))
+			r.risk(ofDisk(wire.RiskDiskDraining, st), warning, fmt.Sprintf("%s is being drained automatically: %s", name, d.Why),
+				fmt.Sprintf("replace the disk when it is empty; to keep using it: ashlar disk undrain %d%s", d.ID, why))
 		}
 	case diskDrained:
-		text, next := name+" is empty", fmt.Sprintf("ashlar disk remove %d", d.ID)
+		text, next := name+" is drained and empty", fmt.Sprintf("to remove the disk: ashlar disk remove %d", d.ID)
 		if d.Why != "" {
 			text += ", because " + d.Why
-			next += fmt.Sprintf(", and replace it; if it is good: ashlar disk undrain %d", d.ID)
+			next += fmt.Sprintf(", then replace it; to keep using it: ashlar disk undrain %d", d.ID)
 		}
 		r.risk(ofDisk(wire.RiskDiskDrained, st), warning, text, next)
 	}
 	own := st.Damaged - min(st.Repaired, st.Damaged)
 	if lost := min(st.Inherited, own); lost > 0 { // no fault of this disk's
 		own -= lost
-		r.risk(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s that no copy has whole: reading them fails", name, blocks(lost)),
-			"restore or delete their files, which the node logs name (\"no member has a good copy\"); a disk may have older data in chunk files named *.old"+why)
+		r.risk(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s with no intact replica: reads of this data fail", name, blocks(lost)),
+			"restore or delete the affected files (search the node logs for \"no replica has an intact copy\"); "+
+				"a disk may have older data in chunk files named *.old"+why)
 	}
 	if own > 0 {
-		next := fmt.Sprintf("replace it: ashlar disk drain %d%s", d.ID, why)
+		next := fmt.Sprintf("drain the disk, then replace it: ashlar disk drain %d%s", d.ID, why)
 		if d.Drain {
-			next = "it is being emptied already" + why
+			next = "the disk is already being drained" + why
 		}
 		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), next)
 	}

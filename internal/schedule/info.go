@@ -38,9 +38,9 @@ func Describe(s admin.Schedule, now time.Time) Info {
 func (i *Info) Trouble() string {
 	switch i.State {
 	case "failed":
-		return fmt.Sprintf("snapshot schedule %s has failed since %s: %s", i.Name, i.Failing.Local().Format(time.DateTime), ashlar.Printable(i.Error))
+		return fmt.Sprintf("snapshot schedule %s has been failing since %s: %s", i.Name, i.Failing.Local().Format(time.DateTime), ashlar.Printable(i.Error))
 	case "late":
-		return fmt.Sprintf("snapshot schedule %s is not done with what was due at %s", i.Name, i.Next.Local().Format(time.DateTime))
+		return fmt.Sprintf("snapshot schedule %s is late: the snapshot that was due at %s is not finished", i.Name, i.Next.Local().Format(time.DateTime))
 	}
 	return ""
 }

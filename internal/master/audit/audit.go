@@ -47,7 +47,7 @@ func Before(log event.Log, by *wire.Holder, o *wire.Operation) (after func(reply
 			if gone, ok := reply.(*wire.TenantAnswer); err != nil || own || !ok || !gone.Yes {
 				return err
 			}
-			return log.Add(wire.Event{Kind: wire.EventClient, Subject: t.Label, What: "evicted from " + t.At + ": its locks are broken"})
+			return log.Add(wire.Event{Kind: wire.EventClient, Subject: t.Label, What: "evicted from " + t.At + ": its locks were released"})
 		}
 	}
 	return func(wire.Message) error { return log.Add(operation(log.Tx, o.Body)) }
@@ -103,7 +103,7 @@ func operation(tx meta.Tx, body wire.Message) wire.Event {
 		d.addf(p.ChunkSize != 0 && (m.Update || p != ashlar.DefaultPolicy), "chunk size %d, stripe width %d, stripe unit %d", p.ChunkSize, p.StripeWidth, p.StripeUnit)
 		return d.event(wire.EventVolume, m.Name, verb(!m.Update, created))
 	case *wire.DeleteVolume:
-		d.addf(m.Force, "with all in it")
+		d.addf(m.Force, "with all its contents")
 		return d.event(wire.EventVolume, m.Name, deleted)
 	case *wire.SetPool:
 		return pool(m)
@@ -114,7 +114,7 @@ func operation(tx meta.Tx, body wire.Message) wire.Event {
 		d.addf(m.Undrain, "undrain")
 		d.addf(m.Force, "by force")
 		d.addf(m.Relabel, "labels %v", m.Labels)
-		d.addf(m.Accept, "accepted though older than it was")
+		d.addf(m.Accept, "accepted after a restore from an older state")
 		return d.event(wire.EventDisk, fmt.Sprint(uint32(m.Disk)), verb(m.Remove, "removed"))
 	case *wire.SetNode:
 		d.addf(m.Drain, "drain")

@@ -97,7 +97,7 @@ func TestWhatDocumentsSay(t *testing.T) {
 		{"", "image/p/i", image(), "image p/i created: size 512"},
 		{"schedule s n1", "image/p/i", image(client.ImageSnapshot{Name: "hourly"}), ""},
 		{"", "image/p/i", image(client.ImageSnapshot{Name: "mine"}), "snapshot p/i@hourly deleted; snapshot p/i@mine created"},
-		{"schedule s n1", "schedule/s", admin.ScheduleState{Error: "full"}, "schedule s fails: full"},
+		{"schedule s n1", "schedule/s", admin.ScheduleState{Error: "full"}, "schedule s is failing: full"},
 		{"schedule s n1", "schedule/s", admin.ScheduleState{Error: "fuller"}, ""},
 		{"schedule s n1", "schedule/s", admin.ScheduleState{Kept: 1}, "schedule s works again"},
 		{"gateway n1", "owner/u", state.ImageOwner{Wanted: "n1", Followed: true}, ""},
@@ -106,10 +106,10 @@ func TestWhatDocumentsSay(t *testing.T) {
 		{"gateway n1", "gateway/n1", admin.Gateway{}, "gateway n1 started"},
 		{"", "gateway/n1", admin.Gateway{Drained: true}, "gateway n1 changed: drained true"},
 		{"", "address/192.0.2.1", admin.Address{Net: net, Home: "n1"}, "address 192.0.2.1 created: address 192.0.2.1/24, home n1"},
-		{"gateway n1", "address-node/n1", has(live.ID, 1), "address 192.0.2.1 is at n1"},
-		{"gateway n1", "address-node/n1", state.AddressNode{Ailing: "NFS"}, "gateway n1 is unfit for addresses: NFS"},
-		{"gateway n2", "address-node/n2", has(99, 2), "address 192.0.2.1 is at n2: n1 gave it up"},
-		{"gateway n3", "address-node/n3", has(98, 3), "address 192.0.2.1 is at n3: n2 had it and is gone"},
+		{"gateway n1", "address-node/n1", has(live.ID, 1), "address 192.0.2.1 is held by n1"},
+		{"gateway n1", "address-node/n1", state.AddressNode{Ailing: "NFS"}, "gateway n1 cannot hold floating addresses: NFS"},
+		{"gateway n2", "address-node/n2", has(99, 2), "address 192.0.2.1 is held by n2: n1 released it"},
+		{"gateway n3", "address-node/n3", has(98, 3), "address 192.0.2.1 is held by n3: n2 held it, and its session ended"},
 	} {
 		s.put(cmp.Or(x.host, "desk:1"), x.name, x.value)
 		s.want(x.want)
@@ -129,7 +129,7 @@ func TestAClientThatLeavesIsNotEvicted(t *testing.T) {
 			s.check(Before(s.log(host), &s.holder, o)(&wire.TenantAnswer{Yes: gone}))
 		}
 	}
-	s.want("client NFSv4 desk evicted from 192.0.2.1: its locks are broken")
+	s.want("client NFSv4 desk evicted from 192.0.2.1: its locks were released")
 }
 
 func TestOneHappeningIsOneEventForAllGroups(t *testing.T) {
@@ -153,10 +153,10 @@ func TestOneHappeningIsOneEventForAllGroups(t *testing.T) {
 	}
 	each(ashlar.InSync, "")
 	v.Disks[2].Failed = "EIO"
-	each(ashlar.Offline, "disk 2 has failed (n:/d): EIO; pool p lacks copies (10 of 10 groups): disk 2 is out of service")
+	each(ashlar.Offline, "disk 2 has failed (n:/d): EIO; pool p is missing replicas (10 of 10 groups): disk 2 is out of service")
 	v.Disks[2].Failed = ""
-	each(ashlar.Syncing, "disk 2 is in order again (n:/d); pool p is being repaired (10 of 10 groups): disk 2 is behind")
-	each(ashlar.InSync, "pool p has all copies in their places")
+	each(ashlar.Syncing, "disk 2 is healthy again (n:/d); pool p is being repaired (10 of 10 groups): disk 2 is out of date")
+	each(ashlar.InSync, "pool p has all its replicas")
 }
 
 // No value of a document fails its commit.

@@ -180,7 +180,7 @@ func (c *change) events() (out []wire.Event) {
 		}
 	}
 	if c.prefix == imagePrefix && c.verb == changed {
-		d.addf(!bytes.Equal(was["inode"], now["inode"]), "its data is replaced")
+		d.addf(!bytes.Equal(was["inode"], now["inode"]), "its data was replaced")
 		out = c.snapshots()
 	}
 	if len(d) > 0 || c.verb == created {

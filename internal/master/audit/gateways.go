@@ -31,7 +31,7 @@ func (c *change) happened(log event.Log) error {
 		}
 	case schedulePrefix:
 		was, now := decode[struct{ Error string }](c)
-		return log.Add(trouble(c.kind, c.subject, was.Error, now.Error, "fails", "works again")...)
+		return log.Add(trouble(c.kind, c.subject, was.Error, now.Error, "is failing", "works again")...)
 	}
 	return nil
 }
@@ -55,7 +55,7 @@ func (c *change) addresses(log event.Log) error {
 		Failed, Ailing string
 	}](c)
 	events := trouble(wire.EventGateway, c.subject, cmp.Or(was.Failed, was.Ailing), cmp.Or(now.Failed, now.Ailing),
-		"is unfit for addresses", "is fit for addresses")
+		"cannot hold floating addresses", "can hold floating addresses again")
 	for _, addr := range slices.Sorted(maps.Keys(now.Has)) {
 		if old, had := was.Has[addr]; had && old == now.Has[addr] {
 			continue
@@ -69,7 +69,7 @@ func (c *change) addresses(log event.Log) error {
 			return err
 		}
 		events = append(events, wire.Event{
-			Kind: wire.EventAddress, Subject: addr, What: "is at " + c.subject, Cause: cause, Epoch: ashlar.Epoch(now.Has[addr].Turn),
+			Kind: wire.EventAddress, Subject: addr, What: "is held by " + c.subject, Cause: cause, Epoch: ashlar.Epoch(now.Has[addr].Turn),
 		})
 	}
 	return log.Add(events...)
@@ -84,7 +84,7 @@ func whyMoved(tx meta.Tx, last string) (string, error) {
 	id, _ := strconv.ParseUint(life, 10, 64) // 0 is no session
 	_, err := session.Live(tx, ashlar.SessionID(id))
 	if errors.Is(err, ashlar.NoSession) {
-		return name + " had it and is gone", nil
+		return name + " held it, and its session ended", nil
 	}
-	return name + " gave it up", err
+	return name + " released it", err
 }

@@ -20,7 +20,7 @@ func Registration(q *wire.Register, got *placement.Registered) []wire.Event {
 	case got.First:
 		e.What = "has joined at " + q.Addr
 	case got.Replaced != 0:
-		e.Cause = "it began anew before it was missed"
+		e.Cause = "it restarted before it was marked down"
 	}
 	out := []wire.Event{e}
 	for _, d := range got.Added {
@@ -83,14 +83,14 @@ func findings(v *placement.View) (out []finding) {
 }
 
 func ofDisk(v *placement.View, d *placement.Disk) finding {
-	f := finding{Event: wire.Event{Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(d.ID)), What: "is in order again"}}
+	f := finding{Event: wire.Event{Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(d.ID)), What: "is healthy again"}}
 	switch {
 	case d.Stalled():
-		f.condition, f.What, f.Cause = "stalled", "does not answer", d.Failed
+		f.condition, f.What, f.Cause = "stalled", "does not respond", d.Failed
 	case d.Failed != "":
 		f.condition, f.What, f.Cause = "failed", "has failed", d.Failed
 	case !d.Attached:
-		f.condition, f.What, f.Cause = "missing", "is missing", "its node came without it"
+		f.condition, f.What, f.Cause = "missing", "is missing", "its node registered without it"
 	case d.Drain && d.Why != "":
 		f.condition, f.What, f.Cause = "drained", "is being drained", d.Why
 	}
@@ -112,11 +112,11 @@ const (
 )
 
 var healths = [...]struct{ condition, what string }{
-	whole:       {"", "has all copies in their places"},
-	moving:      {"moving", "moves data"},
-	degraded:    {"degraded", "lacks copies"},
+	whole:       {"", "has all its replicas"},
+	moving:      {"moving", "is moving data"},
+	degraded:    {"degraded", "is missing replicas"},
 	repairing:   {"repairing", "is being repaired"},
-	unavailable: {"unavailable", "has data out of reach"},
+	unavailable: {"unavailable", "has unavailable data"},
 }
 
 func healthOf(v *placement.View, p *placement.Pool, g *placement.Group) health {
@@ -180,11 +180,11 @@ func causesOf(v *placement.View, p *placement.Pool, g *placement.Group) []string
 		case !v.Serves(m.Disk):
 			d.addf(true, "disk %d is out of service", m.Disk)
 		case v.Draining(m.Disk):
-			d.addf(true, "disk %d is drained", m.Disk)
+			d.addf(true, "disk %d is being drained", m.Disk)
 		case g.Seats[i].Leave:
-			d.addf(true, "disk %d gives up groups", m.Disk)
+			d.addf(true, "disk %d is being rebalanced", m.Disk)
 		default:
-			d.addf(m.State != ashlar.InSync && len(g.Members) <= int(p.Replicas), "disk %d is behind", m.Disk)
+			d.addf(m.State != ashlar.InSync && len(g.Members) <= int(p.Replicas), "disk %d is out of date", m.Disk)
 		}
 	}
 	d.addf(len(g.Members) < int(p.Replicas), "too few disks are assigned")

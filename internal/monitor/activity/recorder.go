@@ -71,7 +71,7 @@ func (r *Recorder) getActivity(context.Context, *rpc.Request) (wire.Message, err
 func (r *Recorder) getHistory(ctx context.Context, q *rpc.Request) (wire.Message, error) {
 	m, f := q.Msg.(*wire.GetHistory), r.file.Load()
 	if f == nil {
-		return nil, ashlar.E("read history", ashlar.NotReady, r.cfg.File, errors.New("it is not open"))
+		return nil, ashlar.E("read history", ashlar.NotReady, r.cfg.File, errors.New("the chart history file is not open"))
 	}
 	select {
 	case r.reading <- struct{}{}:
@@ -123,7 +123,7 @@ func (r *Recorder) record(ctx context.Context) {
 			err = r.file.Load().Add(time.Unix(0, r.cfg.Clock.Wall()).Add(-over/2), over, s.means(last))
 		}
 		if err != nil && !failed {
-			r.cfg.Logger.Warn("the history is not written: charts will lack this node", "file", r.cfg.File, "err", err)
+			r.cfg.Logger.Warn("cannot write the chart history: the console's charts will omit this node", "file", r.cfg.File, "err", err)
 		}
 		last, failed = s, err != nil
 	})

@@ -31,7 +31,7 @@ func (s *Service) recall() {
 		err = json.Unmarshal(b, &k)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		s.node.Logger.Warn("receivers of alerts are not known until a leader answers", "file", s.node.File, "err", err)
+		s.node.Logger.Warn("cannot read the saved alert receivers: this node sends no alerts until it reaches a leader", "file", s.node.File, "err", err)
 	}
 	if err != nil || k.Cluster != s.node.ClusterID {
 		k = kept{}
@@ -55,7 +55,7 @@ func (s *Service) keepFile() (stop func()) {
 				return
 			}
 			if err := config.WriteFile(s.node.File, b, 0o600); err != nil {
-				s.node.Logger.Warn("receivers of alerts are not kept for the next start", "err", err)
+				s.node.Logger.Warn("cannot save the alert receivers: after a restart, this node may be unable to report a missing leader", "err", err)
 				again = time.After(retryMax)
 			}
 		}
@@ -97,9 +97,9 @@ func (s *Service) standAlone(ctx context.Context, answers bool, err error) {
 	if err != nil && len(s.conf.Receivers) > 0 && !s.yields(ctx) {
 		p := s.node.Cluster.Leaderless(ctx)
 		if answers {
-			p.What, p.Next = fmt.Sprintf("it leads, but can not decide on alerts: %v", err), "ashlar status; see its log"
+			p.What, p.Next = fmt.Sprintf("this node is the leader, but cannot evaluate alerts: %v", err), "check the node's log and run: ashlar status"
 		}
-		p.What = fmt.Sprintf("%s says: %s", s.node.Name, p.What)
+		p.What = fmt.Sprintf("%s reports: %s", s.node.Name, p.What)
 		look.Problems = []wire.Risk{p}
 	}
 	left := maps.Clone(d.Left)

@@ -59,11 +59,11 @@ func (s *Settings) lookEvery() time.Duration {
 func (s *Settings) check() error {
 	switch {
 	case len(s.Name) > 64 || ashlar.Printable(s.Name) != s.Name:
-		return errors.New("a name is one line of at most 64 bytes")
+		return errors.New("the cluster name must be one line of at most 64 bytes")
 	case min(s.After, s.WarnAfter, s.LeaderlessAfter) < 1 || s.Repeat < 0 || max(s.After, s.WarnAfter, s.LeaderlessAfter, s.Repeat) > spanMax:
-		return errors.New("times are from a second to a year")
+		return errors.New("each time must be between one second and one year")
 	case s.Flapping != 0 && (s.Flapping < 3 || s.Flapping > 20):
-		return errors.New("flapping begins at 3 to 20 changes, or with 0 never")
+		return errors.New("the flapping threshold must be 3 to 20 changes, or 0 to turn flapping detection off")
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (c *Config) Add(ctx context.Context, w Writer, secret []byte, r *Receiver, 
 		return ashlar.E("receiver", ashlar.Exist, r.Name, nil)
 	}
 	if len(c.Receivers) >= ReceiversMax {
-		return ashlar.E("receiver", ashlar.TooBig, r.Name, fmt.Errorf("there are %d, which is the limit", ReceiversMax))
+		return ashlar.E("receiver", ashlar.TooBig, r.Name, fmt.Errorf("the cluster already has the maximum of %d receivers; remove one first", ReceiversMax))
 	}
 	return c.put(ctx, w, receiverPrefix+r.Name, r)
 }
@@ -190,7 +190,7 @@ func (c *Config) Set(ctx context.Context, w Writer, s Settings) error {
 // Silence begins a silence, anew if there is one.
 func (c *Config) Silence(ctx context.Context, w Writer, s Silence) error {
 	if s.For < 1 || s.For > spanMax {
-		return ashlar.E("silence", ashlar.Invalid, s.What, errors.New("one lasts from a second to a year"))
+		return ashlar.E("silence", ashlar.Invalid, s.What, errors.New("a silence must last between one second and one year"))
 	}
 	return c.put(ctx, w, silencePrefix+s.What, s)
 }

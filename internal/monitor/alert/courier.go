@@ -52,7 +52,7 @@ func parseParcel(b []byte) (*parcel, error) {
 	if !nameSyntax.MatchString(p.Message.ID) || slices.ContainsFunc(p.Message.Alerts, func(i Item) bool {
 		return len(i.Problems) == 0 || i.Severity != warning.String() && i.Severity != critical.String()
 	}) {
-		return nil, errors.New("this is no message")
+		return nil, errors.New("the request does not contain a valid alert message")
 	}
 	return p, p.Receiver.check()
 }
@@ -109,7 +109,7 @@ func (s *Service) carry(ctx context.Context, p *parcel) *errand {
 		defer cancel()
 		done, err := s.send(ctx, &p.Receiver, &p.Message)
 		if !done && ctx.Err() != nil {
-			err = fmt.Errorf("no answer within %v", sendMax)
+			err = fmt.Errorf("the receiver did not respond within %v", sendMax)
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -143,7 +143,7 @@ func (n *Node) send(ctx context.Context, r *Receiver, m *Message) (done bool, er
 // not to be root on its nodes.
 func (n *Node) runProgram(ctx context.Context, name string, m *Message) error {
 	if n.ConfigFile == "" {
-		return errors.New("the node has no configuration file, beside which programs would be")
+		return errors.New("cannot find the alert program: the node has no configuration file, and therefore no alert.d directory")
 	}
 	dir, err := filepath.Abs(filepath.Join(filepath.Dir(n.ConfigFile), ProgramsDir))
 	file := filepath.Join(dir, name)

@@ -50,7 +50,7 @@ var (
 func parseAddress(text string) (*mail.Address, error) {
 	a, err := mail.ParseAddress(text)
 	if err != nil || len(text) > 254 || strings.ContainsFunc(text+a.Name, unicode.IsControl) || !mailboxSyntax.MatchString(a.Address) {
-		return nil, fmt.Errorf("address %.80q: want one such as ops@example.com, in ASCII", text)
+		return nil, fmt.Errorf("invalid mail address %.80q: use an ASCII address such as ops@example.com", text)
 	}
 	return a, nil
 }
@@ -59,17 +59,17 @@ func (r *Receiver) checkMail() error {
 	host, port, _ := net.SplitHostPort(r.Server)
 	switch n, err := strconv.ParseUint(port, 10, 16); {
 	case err != nil || n == 0 || !hostSyntax.MatchString(host):
-		return errors.New("want the mail server as HOST:PORT, such as smtp.example.com:587")
+		return errors.New("the mail server must be given as HOST:PORT, such as smtp.example.com:587")
 	case len(r.To) == 0 || len(r.To) > recipientsMax:
-		return fmt.Errorf("mail goes to between 1 and %d addresses", recipientsMax)
+		return fmt.Errorf("a mail receiver needs 1 to %d recipient addresses", recipientsMax)
 	case !slices.Contains(MailTLS, r.TLS):
-		return fmt.Errorf("TLS %q: want one of %s", r.TLS, strings.Join(MailTLS, ", "))
+		return fmt.Errorf("unknown TLS mode %q: use one of %s", r.TLS, strings.Join(MailTLS, ", "))
 	case r.User != "" && r.TLS == NoTLS:
-		return errors.New("a password is not sent without TLS")
+		return errors.New("an SMTP login requires TLS: omit --user or --tls none")
 	case len(r.User) > 255 || strings.ContainsFunc(r.User, unicode.IsControl):
-		return errors.New("a user is one line of at most 255 bytes")
+		return errors.New("the SMTP user name must be one line of at most 255 bytes")
 	case r.Hello != "" && !hostSyntax.MatchString(r.Hello):
-		return fmt.Errorf("%.80q is no name of a host", r.Hello)
+		return fmt.Errorf("the HELO name %.80q is not a valid host name", r.Hello)
 	}
 	_, _, err := r.addresses()
 	return err
@@ -140,7 +140,7 @@ func sendMail(ctx context.Context, r *Receiver, cred Credentials, m *Message) (d
 		return false, err
 	}
 	if err := c.Mail(from.Address); err != nil {
-		return false, fmt.Errorf("sender %s: %w", from.Address, err)
+		return false, fmt.Errorf("the mail server did not accept the sender %s: %w", from.Address, err)
 	}
 	var refused []error
 	for _, a := range to {
@@ -188,7 +188,7 @@ func greet(conn net.Conn, r *Receiver, cred Credentials) (*smtp.Client, error) {
 	}
 	if r.TLS == StartTLS {
 		if ok, _ := c.Extension("STARTTLS"); !ok {
-			return nil, errors.New("the server does not offer STARTTLS; a receiver that is added with --tls none does without")
+			return nil, errors.New("the mail server does not offer STARTTLS; to send mail unencrypted, add the receiver with --tls none")
 		}
 		if err := c.StartTLS(r.tlsConfig(host)); err != nil {
 			return nil, err
@@ -203,9 +203,9 @@ func greet(conn net.Conn, r *Receiver, cred Credentials) (*smtp.Client, error) {
 	}
 	err = c.Auth(auth)
 	if reply, ok := errors.AsType[*textproto.Error](err); ok { // its words may repeat what was sent
-		return nil, fmt.Errorf("the server does not let %s log in (%d)", r.User, reply.Code)
+		return nil, fmt.Errorf("the mail server rejected the login of %s (SMTP status %d)", r.User, reply.Code)
 	} else if err != nil {
-		return nil, fmt.Errorf("the server broke off while %s logged in", r.User)
+		return nil, fmt.Errorf("the mail server aborted the login of %s", r.User)
 	}
 	return c, nil
 }
@@ -220,7 +220,7 @@ func (a *loginAuth) Next(_ []byte, more bool) (answer []byte, err error) {
 		return nil, nil
 	}
 	if len(*a) == 0 {
-		return nil, errors.New("more is asked than a name and a password")
+		return nil, errors.New("the mail server asked for more than a user name and a password")
 	}
 	answer, *a = []byte((*a)[0]), (*a)[1:]
 	return answer, nil

@@ -128,7 +128,7 @@ func (m *Message) Status() string {
 
 // Subject is the message in one line.
 func (m *Message) Subject() string {
-	what, more := "test: alerts arrive here", 0
+	what, more := "test: this receiver gets Ashlar alerts", 0
 	if len(m.Alerts) > 0 {
 		what, more = m.Alerts[0].headline(), len(m.Alerts)-1
 	} else if len(m.Moves) > 0 {
@@ -146,7 +146,7 @@ func (m *Message) Text() string {
 	say := func(format string, a ...any) { b.WriteString(ashlar.Escaped(fmt.Sprintf(format, a...)) + "\n") }
 	for _, i := range m.Alerts {
 		if i.Change == Over {
-			say("%s is resolved after %v. It was:", i.Key, i.Lasted.Duration())
+			say("%s is resolved after %v. The problem was:", i.Key, i.Lasted.Duration())
 		} else {
 			say("%s: %s, first seen %v ago", i.Key, i.Severity, i.Lasted.Duration())
 		}
@@ -156,9 +156,9 @@ func (m *Message) Text() string {
 			}
 		}
 		if i.Change == Flaps {
-			say("  It comes and goes. It is resolved when it has been gone for an hour.")
+			say("  This problem keeps recurring. It counts as resolved after an hour without it.")
 		} else if i.Times > 1 {
-			say("  It came %d times.", i.Times)
+			say("  The problem occurred %d times.", i.Times)
 		}
 		if page := i.Problems[0].Runbook; page != "" && i.Change != Over {
 			say("  %s", page)
@@ -169,15 +169,15 @@ func (m *Message) Text() string {
 		say("%v", move)
 	}
 	if m.Omitted > 0 {
-		say("%d more are left out.", m.Omitted)
+		say("%d more details are omitted.", m.Omitted)
 	}
 	if m.Lost > 0 {
-		say("Earlier messages that could not be delivered and were given up: %d.", m.Lost)
+		say("Earlier messages that could not be delivered and were discarded: %d.", m.Lost)
 	}
 	if m.Test {
-		say("Somebody ran `ashlar alert test`.")
+		say("This test message was requested with `ashlar alert test`.")
 	}
-	say("Said by %s at %s. `ashlar status` shows how it is now.", m.Node, m.Time.UTC().Format("2006-01-02 15:04:05 MST"))
+	say("Reported by %s at %s. Run `ashlar status` for the current state.", m.Node, m.Time.UTC().Format("2006-01-02 15:04:05 MST"))
 	return b.String()
 }
 

@@ -72,7 +72,7 @@ type Credentials struct {
 func (r *Receiver) Where() string {
 	switch r.Kind {
 	case Mail:
-		return strings.Join(r.To, ", ") + " by " + r.Server
+		return strings.Join(r.To, ", ") + " via " + r.Server
 	case Program:
 		return ProgramsDir + "/" + r.Program
 	}
@@ -84,29 +84,29 @@ var nameSyntax = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 // check is run by who adds a receiver, and again by the node that delivers to it.
 func (r *Receiver) check() error {
 	if !nameSyntax.MatchString(r.Name) {
-		return fmt.Errorf("name %q: want at most 63 letters, digits, dots, dashes and underscores", r.Name)
+		return fmt.Errorf("invalid receiver name %q: use at most 63 letters, digits, dots, dashes and underscores", r.Name)
 	}
 	if len(r.Authorities) > authoritiesMax || strings.Contains(r.Authorities, "PRIVATE KEY") ||
 		r.Authorities != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(r.Authorities)) {
-		return fmt.Errorf("authorities are certificates in PEM, of at most %d KiB and without a key", authoritiesMax>>10)
+		return fmt.Errorf("the CA file must contain at most %d KiB of PEM certificates, and no private key", authoritiesMax>>10)
 	}
 	switch r.Kind {
 	case Mail:
 		return r.checkMail()
 	case Webhook:
 		if !slices.Contains(Formats, r.Format) {
-			return fmt.Errorf("format %q: want one of %s", r.Format, strings.Join(Formats, ", "))
+			return fmt.Errorf("unknown webhook format %q: use one of %s", r.Format, strings.Join(Formats, ", "))
 		}
 	case Program:
 		if !nameSyntax.MatchString(r.Program) {
-			return fmt.Errorf("program %q: want the name of a file in %s beside each node's configuration, without a directory", r.Program, ProgramsDir)
+			return fmt.Errorf("invalid program %q: give only the name of a file in %s, the directory next to each node's configuration file", r.Program, ProgramsDir)
 		}
 	case Heartbeat:
 		if r.Every < 1 || r.Every > spanMax {
-			return errors.New("heartbeats are from a second to a year apart")
+			return errors.New("the heartbeat interval must be between one second and one year")
 		}
 	default:
-		return fmt.Errorf("this release knows no receiver of kind %q", r.Kind)
+		return fmt.Errorf("this release does not support receivers of kind %q", r.Kind)
 	}
 	return nil
 }
@@ -114,12 +114,12 @@ func (r *Receiver) check() error {
 // seal checks r, and gives it its credentials. No error shows them.
 func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
 	if max(len(cred.URL), len(cred.Password)) > CredentialMax || strings.ContainsFunc(cred.URL+cred.Password, unicode.IsControl) {
-		return fmt.Errorf("a URL, password or token is one line of at most %d bytes", CredentialMax)
+		return fmt.Errorf("a URL, password or token must be one line of at most %d bytes", CredentialMax)
 	}
 	if r.Kind == Webhook || r.Kind == Heartbeat {
 		u, err := url.Parse(cred.URL)
 		if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" {
-			return errors.New("want a URL such as https://example.com/path")
+			return errors.New("invalid URL: use the form https://example.com/path")
 		}
 		r.Server = u.Scheme + "://" + u.Host
 	}
@@ -139,7 +139,7 @@ func (r *Receiver) unseal(secret []byte) (cred Credentials, err error) {
 	}
 	b, err := state.Unseal(secret, sealLabel, r.Server, r.Sealed)
 	if err != nil || json.Unmarshal(b, &cred) != nil {
-		return cred, errors.New("its credentials were sealed under another secret, or for another server: remove it and add it anew")
+		return cred, errors.New("cannot decrypt the receiver's credentials, which were encrypted with another cluster secret or for another server: remove the receiver and add it again")
 	}
 	return cred, nil
 }

@@ -56,7 +56,7 @@ func TestMail(t *testing.T) {
 		{&alerttest.Server{}, Receiver{TLS: NoTLS}, 2, ""},
 		{&alerttest.Server{TLS: cert, Mechanism: "PLAIN", Login: "u:" + hidden}, Receiver{TLS: StartTLS, Authorities: ca, User: "u"}, 2, ""},
 		{&alerttest.Server{TLS: cert, Implicit: true, Mechanism: "LOGIN", Login: "u:" + hidden}, Receiver{TLS: ImplicitTLS, Authorities: ca, User: "u"}, 2, ""},
-		{&alerttest.Server{TLS: cert, Mechanism: "PLAIN", Login: "u:other"}, Receiver{TLS: StartTLS, Authorities: ca, User: "u"}, 0, "log in (535)"},
+		{&alerttest.Server{TLS: cert, Mechanism: "PLAIN", Login: "u:other"}, Receiver{TLS: StartTLS, Authorities: ca, User: "u"}, 0, "login of u (SMTP status 535)"},
 		{&alerttest.Server{}, Receiver{TLS: StartTLS}, 0, "does not offer STARTTLS"},
 		{&alerttest.Server{TLS: cert}, Receiver{TLS: StartTLS}, 0, "certificate"},
 		{&alerttest.Server{Unknown: "b@example.com"}, Receiver{TLS: NoTLS}, 1, "b@example.com: 550"},
@@ -136,7 +136,7 @@ func TestWebhooks(t *testing.T) {
 			}
 		}
 	}
-	for query, problem := range map[string]string{"moved": "307", "broken": "502", "gone": "no answer"} {
+	for query, problem := range map[string]string{"moved": "307", "broken": "502", "gone": "did not send a valid HTTP response"} {
 		send(t, Node{}, Receiver{Kind: Webhook, Format: "ashlar", Authorities: authorityOf(s)}, Credentials{URL: url + "?" + query}, m, problem)
 	}
 	send(t, Node{}, Receiver{Kind: Webhook, Format: "ashlar"}, Credentials{URL: url}, m, "certificate")
@@ -161,7 +161,7 @@ func TestOnlyProgramsOfTheNodesOwnerRun(t *testing.T) {
 	run("sms", "other users can modify", os.Chmod(file, 0o775))
 	run("sms", "other users can modify", os.Chmod(file, 0o755), os.Chmod(dir, 0o777))
 	r, _ := New(n).Deliver(t.Context(), &wire.DeliverAlert{JSON: encode(parcel{Receiver{Name: "r", Kind: Program, Program: "../" + ProgramsDir + "/sms"}, *m})})
-	if r.Done || !strings.Contains(r.Problem, "without a directory") {
+	if r.Done || !strings.Contains(r.Problem, "only the name of a file") {
 		t.Errorf("a path is answered %+v", r)
 	}
 	if b, _ := os.ReadFile(file + ".out"); string(b) != "critical|"+m.Subject()+"\n"+string(m.json()) {

@@ -240,7 +240,7 @@ func (s *Service) decide(d *desk, look *Look) {
 func (s *Service) settle(d *desk, r *Receiver, l *line, result Result) {
 	l.result = nil
 	if _, was := d.Failing[r.ID]; result.Problem != "" {
-		s.node.Logger.Warn("an alert does not reach its receiver", "receiver", r.Name, "from", result.Node, "err", result.Problem)
+		s.node.Logger.Warn("cannot deliver an alert to its receiver", "receiver", r.Name, "from", result.Node, "err", result.Problem)
 		if d.Failing == nil {
 			d.Failing = map[uint64]string{}
 		}
@@ -259,7 +259,7 @@ func (s *Service) settle(d *desk, r *Receiver, l *line, result Result) {
 	}
 	l.pause = 0
 	if i := d.next(r.ID); i >= 0 && d.Outbox[i].Message.ID == l.id {
-		s.node.Logger.Info("an alert is delivered", "receiver", r.Name, "from", result.Node, "subject", d.Outbox[i].Message.Subject())
+		s.node.Logger.Info("delivered an alert", "receiver", r.Name, "from", result.Node, "subject", d.Outbox[i].Message.Subject())
 		d.Outbox, d.changed = slices.Delete(d.Outbox, i, i+1), true
 	}
 }

@@ -212,7 +212,7 @@ func TestOfWhatFlapsTheSumIsTold(t *testing.T) {
 	inWorld(t, func(w *world) {
 		flap(w, 2*minute)
 		w.within(55*minute, "disk/4 begins", "disk/4 over", "disk/4 begins", "disk/4 over", "disk/4 flaps")
-		if m := w.within(2*hour, "disk/4 over")[0]; !strings.Contains(m.Text(), "It came 10 times") {
+		if m := w.within(2*hour, "disk/4 over")[0]; !strings.Contains(m.Text(), "occurred 10 times") {
 			w.t.Error(m.Text())
 		}
 		flap(w, 10*second) // never for long enough

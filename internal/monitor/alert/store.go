@@ -117,7 +117,7 @@ func Risks(ctx context.Context, from ashlar.DocumentReader) (out []wire.Risk, er
 	for _, r := range c.Receivers {
 		if why := s.Failing[r.ID]; why != "" {
 			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskAlertUndelivered, Subject: r.Name,
-				What: fmt.Sprintf("alerts do not reach receiver %s: %s", r.Name, why), Next: "mend it, or remove it; to try: ashlar alert test " + r.Name})
+				What: fmt.Sprintf("cannot deliver alerts to receiver %s: %s", r.Name, why), Next: "fix or remove the receiver; to test it: ashlar alert test " + r.Name})
 		}
 	}
 	return out, nil

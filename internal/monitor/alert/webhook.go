@@ -25,7 +25,7 @@ func sendHTTP(ctx context.Context, r *Receiver, cred Credentials, m *Message) er
 	}
 	q, err := http.NewRequestWithContext(ctx, method, cred.URL, bytes.NewReader(body))
 	if err != nil {
-		return errors.New("its URL is none")
+		return errors.New("the receiver's URL is invalid")
 	}
 	q.Header.Set("User-Agent", "ashlar")
 	if body != nil {
@@ -46,11 +46,11 @@ func sendHTTP(ctx context.Context, r *Receiver, cred Credentials, m *Message) er
 	} else if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return e
 	} else if err != nil { // it may quote the server, which may quote the request
-		return fmt.Errorf("%s gives no answer in that protocol", r.Server)
+		return fmt.Errorf("%s did not send a valid HTTP response", r.Server)
 	}
 	defer reply.Body.Close()
 	if reply.StatusCode/100 != 2 {
-		return fmt.Errorf("%s answers %d %s", r.Server, reply.StatusCode, http.StatusText(reply.StatusCode))
+		return fmt.Errorf("%s returned HTTP %d %s", r.Server, reply.StatusCode, http.StatusText(reply.StatusCode))
 	}
 	return nil
 }

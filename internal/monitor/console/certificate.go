@@ -28,7 +28,7 @@ func CertificateFiles(certificate, key string, log *slog.Logger) func() (*tls.Ce
 			if c, err = tls.LoadX509KeyPair(certificate, key); err == nil {
 				last = &c
 			} else {
-				log.Warn("the console's certificate cannot be read; see certificate and key in [console]", "err", err)
+				log.Warn("cannot read the console's certificate; check the settings certificate and key in [console]", "err", err)
 			}
 		}
 		if last == nil {

@@ -91,7 +91,7 @@ type block struct {
 func (o *Output) Write(b []byte) (int, error) {
 	if o.size += len(b); o.size > outputTextMax {
 		o.cut = true
-		return 0, errors.New("that is more than a page shows: ask for less, or use the command line")
+		return 0, errors.New("the output is too large for the console: narrow the request, or use the command line")
 	}
 	if n := len(o.blocks); n == 0 || o.blocks[n-1].table != nil {
 		o.blocks = append(o.blocks, block{})

@@ -23,11 +23,11 @@ const confirmTimeout = 8 * time.Second
 func (v *visit) denial(c *Command) string {
 	switch {
 	case !v.who.Role.Includes(c.Role):
-		return fmt.Sprintf("That takes the role %s, and yours is %s.", c.Role, v.who.Role)
+		return fmt.Sprintf("This action requires the role %s. Your role is %s.", c.Role, v.who.Role)
 	case c.Effect != Reads && v.conf.ReadOnly:
-		return "The console of this node is read-only, by read_only in its configuration."
+		return "This node's console is read-only, because read_only is set in its configuration file."
 	case c.Effect != Reads && v.readOnly():
-		return "The console is read-only until somebody runs: ashlar console read-only off"
+		return "The console is read-only. To allow changes, run: ashlar console read-only off"
 	}
 	return ""
 }
@@ -158,7 +158,7 @@ func (in *input) fill(typed string) (values []string) {
 func (v *visit) command() *Command {
 	c := v.conf.Commands.List()[strings.ReplaceAll(v.r.PathValue("command"), "/", " ")]
 	if c == nil {
-		v.refuse(http.StatusNotFound, "The console has no such command. Those that are about the machine they are typed on are for its terminal.")
+		v.refuse(http.StatusNotFound, "The console has no such command. Commands that act on the local machine are available only in a terminal.")
 		return nil
 	}
 	if why := v.denial(c); why != "" {
@@ -264,7 +264,7 @@ func (v *visit) run(f *form) (id string, err error) {
 		return "", f.missing
 	}
 	if f.Destroys() && !f.sure {
-		return "", errors.New("nothing was done: confirm that this cannot be undone")
+		return "", errors.New("nothing was done: tick the box to confirm that this action cannot be undone")
 	}
 	if f.Effect != Reads {
 		if err := v.confirm(f.Command); err != nil {
@@ -279,7 +279,7 @@ func (v *visit) confirm(c *Command) error {
 	ctx, cancel := context.WithTimeout(v.r.Context(), confirmTimeout)
 	defer cancel()
 	if err := v.conf.Gate.Refresh(ctx); err != nil {
-		return fmt.Errorf("no leader answers: %w", err)
+		return fmt.Errorf("no leader responds: %w", err)
 	}
 	who, ok := v.conf.Gate.Who(v.token(v.r))
 	if !ok {

@@ -93,7 +93,7 @@ func (v *visit) start(f *form) (string, error) {
 		}
 		j.err = contain(func() error { return c.conf.Commands.Run(ctx, f.call, &j.out) })
 		if f.Effect != Reads {
-			c.conf.Logger.Info("a command was run", "by", f.call.By, "command", j.text, "failed", j.err != nil)
+			c.conf.Logger.Info("ran a command from the console", "by", f.call.By, "command", j.text, "failed", j.err != nil)
 			c.answers.outdate()
 		}
 		time.AfterFunc(resultKept, func() { c.jobs.remove(id) })
@@ -118,7 +118,7 @@ type result struct {
 func (v *visit) showResult() {
 	j := v.jobs.find(v.r.PathValue("id"), v.token(v.r))
 	if j == nil {
-		v.refuse(http.StatusNotFound, "This result is not kept any more, or is at another node. The events say what was changed.")
+		v.refuse(http.StatusNotFound, "This result has expired, or the command ran on another node. The Events page lists all changes.")
 		return
 	}
 	r, over := &result{section{ID: "result", Title: "Running", Command: j.text}, "busy", j.back}, j.over()
@@ -129,7 +129,7 @@ func (v *visit) showResult() {
 		}
 		v.fill(&r.section, &panel{title: "Result"}, &j.out)
 	} else {
-		r.Parts = []part{{Empty: "It goes on if you leave this page."}}
+		r.Parts = []part{{Empty: "The command continues if you leave this page."}}
 	}
 	v.show(http.StatusOK, "result", frame{Title: j.title, Under: pageAt(j.back), Detail: true, Live: true, Reload: !over, Body: r})
 }

@@ -61,7 +61,7 @@ func (v *visit) listGroups() (*Output, time.Time, error) {
 			if m.State != ashlar.InSync.String() {
 				s += " (" + m.State + ")"
 			} else if !m.Alive {
-				s += " (out of reach)"
+				s += " (unreachable)"
 			}
 			members, why = append(members, s), cmp.Or(why, m.Why)
 		}
@@ -112,7 +112,7 @@ func without(silent []string) string {
 	if len(silent) == 0 {
 		return ""
 	}
-	return "Without the part of " + strings.Join(silent, ", ") + ": no answer."
+	return "These figures omit nodes that do not respond: " + strings.Join(silent, ", ") + "."
 }
 
 func (v *visit) listClients() (*Output, time.Time, error) {

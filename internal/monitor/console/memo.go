@@ -17,8 +17,8 @@ const (
 )
 
 var (
-	errNoAnswer = errors.New("the cluster has not answered yet")
-	errBusy     = errors.New("this node's console has too much to do; try again soon")
+	errNoAnswer = errors.New("the cluster has not responded yet")
+	errBusy     = errors.New("this node's console is overloaded; try again in a moment")
 )
 
 // memo has the last answer to each question that pages put to the cluster. A question is under
@@ -133,7 +133,7 @@ func (m *memo) put(ctx context.Context, q *question, ask func(context.Context) (
 func contain(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("a fault in Ashlar, please report it: %v\n%s", p, debug.Stack())
+			err = fmt.Errorf("internal error in Ashlar, please report it: %v\n%s", p, debug.Stack())
 		}
 	}()
 	return f()

@@ -23,12 +23,12 @@ const (
 
 // verdicts says what each health means; "warning" is "ok" with problems.
 var verdicts = map[string][2]string{
-	"ok":          {"All is well", "Everything has all its copies, and the masters have a leader."},
-	"warning":     {"Something needs attention", "No copy of the data is known to be missing."},
-	"degraded":    {"The cluster is degraded", "Everything is served, with less to spare than it should have."},
-	"at risk":     {"The cluster is at risk", "One more failure can take data out of reach."},
-	"unavailable": {"Some data is unavailable", "Clients that need it wait until it is back."},
-	"unknown":     {"No leader answers", "Clients wait until the masters have one. This is what can be seen from this node."},
+	"ok":          {"The cluster is healthy", "All data has all its replicas, and the masters have a leader."},
+	"warning":     {"Something needs attention", "No replicas are known to be missing. See the warnings below."},
+	"degraded":    {"The cluster is degraded", "All data is available, but redundancy is reduced or a disk needs attention."},
+	"at risk":     {"The cluster is at risk", "One more failure can make data unavailable."},
+	"unavailable": {"Some data is unavailable", "Clients that need this data wait until it is available again."},
+	"unknown":     {"No leader responds", "Clients wait until the masters elect a leader. This page shows only this node's view."},
 }
 
 type overview struct {
@@ -151,7 +151,7 @@ func capacity(st *wire.Status) figure {
 	m := meterOf(table.Percent(st.Total-min(st.Free, st.Total), st.Total))
 	return figure{
 		Title: "Capacity", URL: "/disks", Value: config.FormatSize(st.Free), Of: "free",
-		Below: fmt.Sprintf("%d%% of %s in reach is used", m.Percent, config.FormatSize(st.Total)), Parts: []stretch{{0, float64(m.Percent), m.Tone}},
+		Below: fmt.Sprintf("%d%% of %s used on reachable disks", m.Percent, config.FormatSize(st.Total)), Parts: []stretch{{0, float64(m.Percent), m.Tone}},
 	}
 }
 
@@ -160,7 +160,7 @@ func redundancy(groups []wire.GroupStatus) figure {
 	for _, g := range groups {
 		count[g.State]++
 	}
-	f := figure{Title: "Placement groups", URL: "/pools", Value: fmt.Sprint(count["ok"] + count["moving"]), Of: fmt.Sprintf("of %d whole", len(groups))}
+	f := figure{Title: "Placement groups", URL: "/pools", Value: fmt.Sprint(count["ok"] + count["moving"]), Of: fmt.Sprintf("of %d fully replicated", len(groups))}
 	var words []string
 	from := 0.0
 	for _, state := range slices.SortedFunc(maps.Keys(count), func(a, b string) int {

@@ -6,28 +6,28 @@ const noQuota = "No directory has a quota."
 var pages = []*page{
 	{Path: "/", Title: "Overview", template: "overview", body: (*visit).overview, charts: []string{"throughput", "requests", "latency"}},
 	{Path: "/charts", Title: "Charts", charts: allCharts},
-	{Path: "/events", Title: "Events", actions: []action{{"Search older ones", "events: --since=7d"}}, panels: []panel{
-		{title: "Latest events", make: (*visit).listEvents, empty: "Nothing has happened yet."},
+	{Path: "/events", Title: "Events", actions: []action{{"Search older events", "events: --since=7d"}}, panels: []panel{
+		{title: "Latest events", make: (*visit).listEvents, empty: "No events have been recorded yet."},
 	}},
 
 	{Heading: "Storage", Path: "/nodes", Title: "Nodes", actions: []action{{"Invite a node", "node token"}}, panels: []panel{
 		{title: "Nodes", command: "node list"},
 		{title: "Load", make: (*visit).listLoads},
 		{title: "Masters", make: (*visit).listMasters, actions: []action{{"Add a master", "node add"}}},
-		{title: "Gateways", command: "gateway list", every: seldom, empty: "No node has the role gateway."},
+		{title: "Gateways", command: "gateway list", every: seldom, empty: "No node has the gateway role."},
 	}},
 	{
 		Path: "/node", Title: "Node", under: "/nodes", charts: []string{"throughput", "latency", "disks", "syncs", "cpu", "memory"},
 		actions: []action{{"Drain", "node drain: {}"}, {"Undrain", "node undrain: {}"}, {"Remove", "node remove: {}"}},
 		panels: []panel{
 			{title: "Roles and disks", command: "node info: {}"},
-			{title: "How it stands", command: "why: node {}", every: often, actions: []action{{"What if it is lost?", "why: --if-lost={}"}}},
+			{title: "Current state", command: "why: node {}", every: often, actions: []action{{"What if it fails?", "why: --if-lost={}"}}},
 		},
 	},
 	{
 		Path: "/gateway", Title: "Gateway", under: "/nodes", charts: []string{"iscsi", "nfs", "gateways"},
 		actions: []action{{"Drain", "gateway drain: {}"}, {"Undrain", "gateway undrain: {}"}},
-		panels:  []panel{{title: "What it serves", command: "gateway info: {}", every: seldom}},
+		panels:  []panel{{title: "Services and sessions", command: "gateway info: {}", every: seldom}},
 	},
 	{Path: "/disks", Title: "Disks", actions: []action{{"Scrub all", "disk scrub"}}, panels: []panel{
 		{title: "Disks", command: "disk list", empty: "No node has a disk yet."},
@@ -40,8 +40,8 @@ var pages = []*page{
 			{"Accept", "disk accept: {}"}, {"Remove", "disk remove: {}"},
 		},
 		panels: []panel{
-			{title: "How it stands", command: "why: disk {}", every: often, actions: []action{{"What if it is lost?", "why: --if-lost={}"}}},
-			{title: "What it holds", command: "disk info: {}"},
+			{title: "Current state", command: "why: disk {}", every: often, actions: []action{{"What if it fails?", "why: --if-lost={}"}}},
+			{title: "Contents", command: "disk info: {}"},
 		},
 	},
 	{Path: "/pools", Title: "Pools and groups", actions: []action{{"New pool", "pool create"}}, panels: []panel{
@@ -53,13 +53,13 @@ var pages = []*page{
 		{title: "Policy and groups", command: "pool info: {}"},
 	}},
 	{Path: "/group", Title: "Placement group", under: "/pools", panels: []panel{
-		{title: "How it stands", command: "why: pg {}", every: often},
+		{title: "Current state", command: "why: pg {}", every: often},
 	}},
 
 	{Heading: "Data", Path: "/volumes", Title: "Volumes", actions: []action{{"New volume", "volume create"}}, panels: []panel{
 		{title: "Volumes", command: "volume list", empty: "No volume yet. A volume is a tree of files that clients mount."},
 		{
-			title: "Snapshot schedules", command: "snapshot schedule list", every: seldom, empty: "No snapshots are taken by the clock.",
+			title: "Snapshot schedules", command: "snapshot schedule list", every: seldom, empty: "No snapshot schedule yet. A schedule takes snapshots automatically.",
 			actions: []action{{"New schedule", "snapshot schedule add"}},
 		},
 	}},
@@ -92,7 +92,7 @@ var pages = []*page{
 		panels: []panel{
 			{title: "Size and origin", command: "image info: {}", every: seldom},
 			{
-				title: "Snapshots", command: "image snapshot list: {}", every: seldom, empty: "No snapshot yet. One is made at once, also while the image is in use.",
+				title: "Snapshots", command: "image snapshot list: {}", every: seldom, empty: "No snapshot yet. Snapshots are instant, and you can take them while the image is in use.",
 				actions: []action{{"New snapshot", "image snapshot create: {}@"}},
 				each:    []action{{"Clone", "image clone: {snapshot}"}, {"Roll back", "image snapshot rollback: {snapshot}"}, {"Delete", "image snapshot delete: {snapshot}"}},
 			},
@@ -102,7 +102,7 @@ var pages = []*page{
 	{Heading: "Serving", Path: "/targets", Title: "iSCSI targets", actions: []action{{"New target", "target create"}, {"Apply a targets.conf", "target apply"}}, panels: []panel{
 		{title: "Targets", command: "target list", every: seldom, empty: "No target yet. A target serves images to initiators."},
 		{
-			title: "CHAP accounts", command: "target account list", every: seldom, empty: "No account yet. Initiators have to prove who they are to a target that one is bound to.",
+			title: "CHAP accounts", command: "target account list", every: seldom, empty: "No account yet. Bind an account to a target to make initiators authenticate.",
 			actions: []action{{"New account", "target account add"}},
 			each:    []action{{"Bind", "target account bind: {account}"}, {"Unbind", "target account unbind: {account}"}, {"Delete", "target account delete: {account}"}},
 		},
@@ -127,28 +127,28 @@ var pages = []*page{
 		},
 		{title: "SMB server", command: "smb status", every: seldom, actions: []action{{"Enable", "smb enable"}, {"Disable", "smb disable"}}},
 		{
-			title: "SMB users", command: "smb user list", every: seldom, empty: "Nobody has a password for SMB. Users of a domain need none here.",
+			title: "SMB users", command: "smb user list", every: seldom, empty: "No SMB user yet. Domain users do not need to be added here.",
 			actions: []action{{"New user", "smb user add"}}, each: []action{{"Remove", "smb user remove: {name}"}},
 		},
 	}},
 	{Path: "/addresses", Title: "Addresses", actions: []action{{"New address", "address add"}, {"Import", "address import"}}, panels: []panel{
 		{
-			title: "Floating addresses", command: "address list", every: often, empty: "No address floats between gateways. Clients that come by one go on when a gateway dies.",
+			title: "Floating addresses", command: "address list", every: often, empty: "No floating address yet. A floating address (virtual IP) moves to another gateway when its gateway fails.",
 			each: []action{{"Move", "address move: {address}"}, {"Change", "address set: {address}"}, {"Remove", "address remove: {address}"}},
 		},
 		{
-			title: "Names", command: "dns list", every: seldom, empty: "No name yet. Gateways can answer for one in the DNS, with their floating addresses.",
+			title: "DNS names", command: "dns list", every: seldom, empty: "No DNS name yet. Gateways can answer DNS queries for a name with their floating addresses.",
 			actions: []action{{"New name", "dns add"}}, each: []action{{"Remove", "dns remove: {name}"}},
 		},
 	}},
 	{Path: "/clients", Title: "Clients", panels: []panel{
-		{title: "What they do", make: (*visit).listClients, empty: "No client has read or written for ten minutes."},
+		{title: "Activity", make: (*visit).listClients, empty: "No client has read or written for ten minutes."},
 		{title: "Mounts and programs", make: (*visit).listSessions, empty: "Nothing is mounted, and no program is connected."},
 		{title: "iSCSI sessions", command: "target session list", every: seldom, empty: "No initiator is logged in.", each: []action{{"Close", "target session close: {target} {session}"}}},
-		{title: "NFS clients", command: "export clients", every: seldom, empty: "No gateway has a client of NFS.", each: []action{{"Evict", "export evict: {id}"}}},
+		{title: "NFS clients", command: "export clients", every: seldom, empty: "No NFS client is connected.", each: []action{{"Evict", "export evict: {id}"}}},
 	}},
 	{Path: "/locks", Title: "Locks", panels: []panel{
-		{title: "Held and waited for", command: "lock list", every: seldom, empty: "Nobody holds a lock, or waits for one."},
+		{title: "Holders and waiters", command: "lock list", every: seldom, empty: "No client holds or waits for a lock."},
 	}},
 
 	{Heading: "Settings", Path: "/alerts", Title: "Alerts", actions: []action{{"Add mail", "alert add mail"}}, panels: []panel{{
@@ -158,13 +158,13 @@ var pages = []*page{
 	}}},
 	{Path: "/access", Title: "Access", actions: []action{{"New user", "console user add"}}, panels: []panel{
 		{
-			title: "Users of the console", command: "console user list", every: often, empty: "Nobody has a password: one signs in by a link.",
+			title: "Console users", command: "console user list", every: often, empty: "No console user yet. You can sign in only with a link from `ashlar console login`.",
 			actions: []action{{"Make the console read-only", "console read-only: on"}},
 			each:    []action{{"Role", "console user set: {user}"}, {"Password", "console user add: {user}"}, {"Remove", "console user remove: {user}"}},
 		},
 		{title: "Signed in", command: "console status", every: often, each: []action{{"Sign out", "console logout: {name}"}}},
 		{title: "Keys", command: "key list", every: seldom, actions: []action{{"New key", "key create"}}, each: []action{{"Revoke", "key revoke: {id}"}}},
-		{title: "Trust", command: "trust status", every: seldom, actions: []action{{"Encryption", "trust encrypt"}, {"Retire the secret", "trust retire-secret"}}},
+		{title: "Authentication and encryption", command: "trust status", every: seldom, actions: []action{{"Encryption", "trust encrypt"}, {"Retire the secret", "trust retire-secret"}}},
 	}},
 	{Path: "/commands", Title: "All commands", template: "commands", body: (*visit).families},
 }

@@ -154,14 +154,14 @@ func (v *visit) section(p *panel) *section {
 	out, at, err := source(v)
 	switch {
 	case err != nil && !v.led():
-		s.Parts = []part{{Empty: "Not known while no leader answers."}}
+		s.Parts = []part{{Empty: "This information is unavailable while the masters have no leader."}}
 	case errors.Is(err, errNoAnswer):
-		s.Parts = []part{{Empty: "Waiting for the cluster to answer."}}
+		s.Parts = []part{{Empty: "Waiting for the cluster to respond."}}
 	case err != nil:
 		s.Error = err.Error()
 	default:
 		if time.Since(at) > staleAfter || !v.led() && !at.After(v.knownAt.Add(fresh)) {
-			s.Note = "As last known, at " + at.Format(time.DateTime) + "."
+			s.Note = "This information may be out of date. Last updated: " + at.Format(time.DateTime) + "."
 		}
 		v.fill(s, p, out)
 	}
@@ -208,12 +208,12 @@ func (v *visit) fill(s *section, p *panel, out *Output) {
 		case len(b.table.Rows) == 0:
 			s.Parts = append(s.Parts, part{Empty: cmp.Or(p.empty, "None.")})
 		case t.Total == 0:
-			s.Parts = append(s.Parts, part{Empty: "Nothing here passes the filter."})
+			s.Parts = append(s.Parts, part{Empty: "No rows match the filter."})
 		default:
 			s.Parts = append(s.Parts, part{Table: t})
 		}
 	}
 	if out.cut {
-		s.Note = "This is only the beginning: the command shows all of it."
+		s.Note = "The output is truncated. Run the command in a terminal to see all of it."
 	}
 }

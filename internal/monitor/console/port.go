@@ -59,7 +59,7 @@ func (p *Port) Run(ctx context.Context) {
 		}
 		if !said && ctx.Err() == nil {
 			said = true
-			p.Logger.Warn("no console and no metrics until their port can be had; or set another listen in [console]", "err", err)
+			p.Logger.Warn("cannot open the console's port: the console and metrics are unavailable until it is free, or until you change listen in [console]", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -93,7 +93,7 @@ func (p *Port) serve(ctx context.Context, ln net.Listener) error {
 // handle keeps a fault of the handler from being lost among what the server logs of its clients.
 func (p *Port) handle(w http.ResponseWriter, r *http.Request) {
 	if err := contain(func() error { p.Handler.ServeHTTP(w, r); return nil }); err != nil {
-		p.Logger.Error("a request failed", "path", r.URL.Path, "err", err)
+		p.Logger.Error("a console request failed", "path", r.URL.Path, "err", err)
 		panic(http.ErrAbortHandler)
 	}
 }

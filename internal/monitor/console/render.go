@@ -56,8 +56,8 @@ var compressors = sync.Pool{New: func() any {
 func (c *Console) render(w http.ResponseWriter, r *http.Request, status int, name string, data any) {
 	var b bytes.Buffer
 	if err := templates().ExecuteTemplate(&b, name, data); err != nil {
-		c.conf.Logger.Error("a page of the console cannot be made", "path", r.URL.Path, "err", err)
-		http.Error(w, "This page cannot be made; the node's log says why.", http.StatusInternalServerError)
+		c.conf.Logger.Error("cannot render a console page", "path", r.URL.Path, "err", err)
+		http.Error(w, "Cannot render this page. See the node's log for the cause.", http.StatusInternalServerError)
 		return
 	}
 	h, page := w.Header(), visible(b.Bytes())

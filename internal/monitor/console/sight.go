@@ -46,7 +46,7 @@ func (v *visit) look() {
 	var err error
 	if v.sight, _, err = recall(v, "report", need{fresh, 2 * answerTimeout}, v.see); err != nil {
 		v.sight = &sight{report: &health.Report{Status: &wire.Status{Health: "unknown", Problems: []wire.Risk{{
-			Severity: "unavailable", Kind: wire.RiskOther, What: fmt.Sprintf("%s cannot ask the masters: %v", v.conf.Node.Name, err), Next: "try the console of another node",
+			Severity: "unavailable", Kind: wire.RiskOther, What: fmt.Sprintf("%s cannot query the masters: %v", v.conf.Node.Name, err), Next: "try the console of another node",
 		}}}}}
 	}
 }

@@ -45,7 +45,7 @@ func (c *Console) Guard(h http.Handler) http.Handler {
 			return
 		}
 		if _, ok := c.conf.Gate.Who(c.token(r)); !ok && !ownMachine(r) {
-			err := errors.New("give the name and password of a user: `ashlar console user add prometheus` makes one")
+			err := errors.New("metrics require the name and password of a console user: create one with `ashlar console user add prometheus`")
 			if name, password, ok := r.BasicAuth(); ok {
 				_, err = c.conf.Gate.Verify(r.Context(), name, password, remote(r))
 			}
@@ -62,7 +62,7 @@ func (c *Console) Guard(h http.Handler) http.Handler {
 
 // refused notes that somebody was not let in, and returns the status: usual, unless they are to wait.
 func (c *Console) refused(r *http.Request, err error, usual int) int {
-	c.refusals.Warn("somebody was not let in to the console", "addr", remote(r), "err", err)
+	c.refusals.Warn("rejected a login to the console", "addr", remote(r), "err", err)
 	if errors.Is(err, access.ErrGuesses) {
 		return http.StatusTooManyRequests
 	}

@@ -18,7 +18,7 @@ const (
 
 var (
 	errForm      = fmt.Errorf("the form cannot be read, or is larger than %d KiB", formMax>>10)
-	errLargeFile = fmt.Errorf("the console takes files of up to %d MiB", fileMax>>20)
+	errLargeFile = fmt.Errorf("the file is too large: the console accepts files of up to %d MiB", fileMax>>20)
 )
 
 // TakesFiles tells whether its form has a field for one.

@@ -115,7 +115,7 @@ func probe(ctx context.Context, c *admin.Conn) []MasterWord {
 // plainCause is why a master did not answer, in a few words.
 func plainCause(err error) string {
 	if ashlar.KindOf(err) == ashlar.Timeout || errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Sprintf("nothing for %v", probeTimeout)
+		return fmt.Sprintf("timed out after %v", probeTimeout)
 	}
 	return err.Error()
 }
@@ -146,31 +146,31 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 	}
 	switch {
 	case len(missing) == voters:
-		risk(fmt.Sprintf("none of the %d masters that are known answers", voters),
-			"are they running, and is their port open from here? `systemctl status ashlar` on each")
+		risk(fmt.Sprintf("none of the %d known masters responds", voters),
+			"run `systemctl status ashlar` on each master, and check that no firewall blocks their port from this machine")
 	case answer < s.Needed:
-		next := "see what they say of themselves"
+		next := "see the problems that the masters report"
 		if len(missing) > 0 {
 			next = "start " + strings.Join(missing, ", ")
 		}
-		risk(fmt.Sprintf("there is no leader: %d of %d masters answer, %d are needed", answer, voters, s.Needed),
-			next+"; docs/operations/lose-quorum.md if that cannot be")
+		risk(fmt.Sprintf("there is no leader: %d of %d masters respond, %d are needed", answer, voters, s.Needed),
+			next+"; if you cannot restore a majority, see docs/operations/lose-quorum.md")
 	case len(leaders) > 0:
-		risk(fmt.Sprintf("masters follow %s, which does not answer in time", strings.Join(leaders, ", ")),
-			"they elect another in seconds if it is gone; if this stays, look at its log and at the network from here to it")
+		risk(fmt.Sprintf("the masters report %s as their leader, but it does not respond in time", strings.Join(leaders, ", ")),
+			"if the leader has failed, another is elected within seconds; if the problem persists, check the leader's log and the network from this machine to it")
 	case slices.ContainsFunc(masters, func(m MasterWord) bool { return len(m.problems()) > 0 }):
-		risk(fmt.Sprintf("%d of %d masters answer, and none knows a leader", answer, voters), "see the problems that the masters report")
+		risk(fmt.Sprintf("%d of %d masters respond, but they have no leader", answer, voters), "see the problems that the masters report")
 	default:
-		risk(fmt.Sprintf("%d of %d masters answer, and none knows a leader", answer, voters),
-			"they elect one within seconds if they can reach each other and write to their disks; if this stays, see their logs")
+		risk(fmt.Sprintf("%d of %d masters respond, but they have no leader", answer, voters),
+			"the masters elect a leader within seconds if they can reach each other and write to their disks; if the problem persists, check their logs")
 	}
 	for _, m := range masters {
 		s.Problems = append(s.Problems, m.problems()...)
 		if m.stopped && len(m.problems()) == 0 {
 			name := cmp.Or(m.Name, m.Addr)
 			s.Problems = append(s.Problems, wire.Risk{Severity: "unavailable", Kind: wire.RiskMasterStopped, Subject: name, Node: name,
-				What: fmt.Sprintf("node %s is no master for now: %s", name, m.Error),
-				Next: "it tries again by itself: make room where its data directory is, or mend the disk; its kernel's log says what is wrong"})
+				What: fmt.Sprintf("the master on node %s has stopped: %s", name, m.Error),
+				Next: "the master retries automatically: free some space for its data directory, or repair the disk; check the node's kernel log for disk errors"})
 		}
 	}
 	if cause != nil {

@@ -21,19 +21,19 @@ func TestWithoutALeaderStatusSaysWhatMastersSay(t *testing.T) {
 		masters    []MasterWord
 		what, next string
 	}{
-		{[]MasterWord{down("a"), down("b"), down("c")}, "none of the 3 masters that are known answers", "systemctl status ashlar"},
-		{[]MasterWord{up("a", ""), down("b"), down("c"), learner}, "there is no leader: 1 of 3 masters answer, 2 are needed", "start b, c"},
-		{[]MasterWord{up("a", ""), down("b"), stopped}, "there is no leader: 1 of 3 masters answer, 2 are needed", "start b;"},
-		{[]MasterWord{stopped}, "there is no leader: 0 of 1 masters answer, 1 are needed", "see what they say"},
-		{[]MasterWord{up("a", "c:1"), up("b", "c:1"), down("c")}, "masters follow c:1, which does not answer in time", "elect another"},
-		{[]MasterWord{up("a", ""), up("b", ""), up("c", "")}, "3 of 3 masters answer, and none knows a leader", "elect one within seconds"},
+		{[]MasterWord{down("a"), down("b"), down("c")}, "none of the 3 known masters responds", "systemctl status ashlar"},
+		{[]MasterWord{up("a", ""), down("b"), down("c"), learner}, "there is no leader: 1 of 3 masters respond, 2 are needed", "start b, c"},
+		{[]MasterWord{up("a", ""), down("b"), stopped}, "there is no leader: 1 of 3 masters respond, 2 are needed", "start b;"},
+		{[]MasterWord{stopped}, "there is no leader: 0 of 1 masters respond, 1 are needed", "see the problems that the masters report"},
+		{[]MasterWord{up("a", "c:1"), up("b", "c:1"), down("c")}, "the masters report c:1 as their leader, but it does not respond in time", "another is elected"},
+		{[]MasterWord{up("a", ""), up("b", ""), up("c", "")}, "3 of 3 masters respond, but they have no leader", "elect a leader within seconds"},
 	} {
 		s := judge(c.masters, context.DeadlineExceeded)
 		if s.Health != "unknown" || len(s.Problems) == 0 || !strings.HasPrefix(s.Problems[0].What, c.what) || !strings.Contains(s.Problems[0].Next, c.next) {
 			t.Errorf("%+v: %+v", c.masters, s)
 		}
 		last := s.Problems[len(s.Problems)-1].What
-		if slices.Contains(c.masters, stopped) != (last == "node s is no master for now: input/output error") {
+		if slices.Contains(c.masters, stopped) != (last == "the master on node s has stopped: input/output error") {
 			t.Errorf("%+v: %+v", c.masters, s)
 		}
 		b, err := json.Marshal(s)

@@ -22,18 +22,18 @@ func gatewayRisks(all []admin.GatewayInfo) (out []wire.Risk) {
 			serve = append(serve, o.Name)
 		case "silent":
 			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewaySilent, Subject: o.Name, Node: o.Name,
-				What: fmt.Sprintf("gateway %s does not answer", o.Name),
-				Next: "start its node; if it is no more: ashlar node remove " + o.Name})
+				What: fmt.Sprintf("gateway %s does not respond", o.Name),
+				Next: "start the node; if it is permanently lost: ashlar node remove " + o.Name})
 		}
 	}
 	switch {
 	case len(all) > 0 && len(serve) == 0:
 		out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewaysNone,
-			What: "no gateway serves: initiators reach no target", Next: "ashlar gateway list"})
+			What: "no gateway is in service: iSCSI, NFS and SMB clients cannot connect", Next: "start or undrain a gateway; for their states: ashlar gateway list"})
 	case len(all) > 1 && len(serve) == 1:
 		out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewaysNoSpare,
-			What: fmt.Sprintf("of %d gateways only %s serves: without it initiators reach no target", len(all), serve[0]),
-			Next: "start the others, or undrain them: ashlar gateway list"})
+			What: fmt.Sprintf("of %d gateways, only %s is in service: if it fails, iSCSI, NFS and SMB clients cannot connect", len(all), serve[0]),
+			Next: "start or undrain the other gateways; for their states: ashlar gateway list"})
 	}
 	return out
 }
@@ -47,18 +47,18 @@ func addressRisks(v *address.View) (out []wire.Risk) {
 		}
 	}
 	if len(homeless) > 0 {
-		what := "no gateway has the floating address " + homeless[0]
+		what := "no gateway holds the floating address " + homeless[0]
 		if len(homeless) > 1 {
-			what += fmt.Sprintf(", nor %d more", len(homeless)-1)
+			what += fmt.Sprintf(" (and %d more)", len(homeless)-1)
 		}
 		out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskAddressHomeless,
-			What: what, Next: "ashlar address list"})
+			What: what, Next: "for the reason: ashlar address list"})
 	}
 	for _, name := range v.Willing {
 		if why := cmp.Or(v.Nodes[name].Failed, v.Nodes[name].Ailing); why != "" {
 			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewayCheck, Subject: name, Node: name,
-				What: fmt.Sprintf("gateway %s fails a check: %s", name, why),
-				Next: "floating addresses come back to it when the check succeeds"})
+				What: fmt.Sprintf("gateway %s fails a health check: %s", name, why),
+				Next: "fix the cause: the gateway can take floating addresses again when the check succeeds"})
 		}
 	}
 	return out
@@ -69,7 +69,7 @@ func smbRisks(st *smb.Status) (out []wire.Risk) {
 	for _, o := range st.Gateways {
 		if o.Problem != "" {
 			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskSMB, Subject: o.Name, Node: o.Name,
-				What: fmt.Sprintf("SMB at gateway %s: %s", o.Name, o.Problem), Next: "ashlar smb status"})
+				What: fmt.Sprintf("SMB problem on gateway %s: %s", o.Name, o.Problem), Next: "for details: ashlar smb status"})
 		}
 	}
 	return out
@@ -79,12 +79,12 @@ func smbRisks(st *smb.Status) (out []wire.Risk) {
 func scheduleRisks(all []schedule.Info, err error) (out []wire.Risk) {
 	if errors.Is(err, ashlar.Corrupt) {
 		return []wire.Risk{{Severity: "warning", Kind: wire.RiskSchedule,
-			What: "no snapshot schedule runs: " + err.Error()}}
+			What: "snapshot schedules cannot run: " + err.Error()}}
 	}
 	for _, i := range all {
 		if what := i.Trouble(); what != "" {
 			out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskSchedule, Subject: i.Name,
-				What: what, Next: "it goes on by itself when it can: ashlar snapshot schedule list " + i.Name})
+				What: what, Next: "the schedule retries automatically; for details: ashlar snapshot schedule list " + i.Name})
 		}
 	}
 	return out

@@ -22,9 +22,9 @@ func TestStatusWarnsOfGatewaysThatDoNotServe(t *testing.T) {
 		{nil, ""},
 		{[]admin.GatewayInfo{serves}, ""},
 		{[]admin.GatewayInfo{serves, other, drained}, ""},
-		{[]admin.GatewayInfo{serves, other, silent}, "gateway n3 does not answer"},
-		{[]admin.GatewayInfo{serves, drained}, "of 2 gateways only n1 serves: without it initiators reach no target"},
-		{[]admin.GatewayInfo{silent}, "gateway n3 does not answer, no gateway serves: initiators reach no target"},
+		{[]admin.GatewayInfo{serves, other, silent}, "gateway n3 does not respond"},
+		{[]admin.GatewayInfo{serves, drained}, "of 2 gateways, only n1 is in service: if it fails, iSCSI, NFS and SMB clients cannot connect"},
+		{[]admin.GatewayInfo{silent}, "gateway n3 does not respond, no gateway is in service: iSCSI, NFS and SMB clients cannot connect"},
 	} {
 		var got []string
 		for _, r := range gatewayRisks(c.all) {

@@ -9,10 +9,10 @@ import (
 var (
 	ofClients catalogue
 
-	clientRequests = ofClients.counter("ashlar_client_requests_total", "Requests of a client at this node.", "protocol", "client", "uses")
-	clientErrors   = ofClients.counter("ashlar_client_errors_total", "Those of them that were answered with an error.", "protocol", "client", "uses")
-	clientTime     = ofClients.counter("ashlar_client_request_seconds_total", "How long all of them took together.", "protocol", "client", "uses")
-	clientBytes    = ofClients.counter("ashlar_client_bytes_total", "Data that they read and wrote.", "protocol", "client", "uses", "operation")
+	clientRequests = ofClients.counter("ashlar_client_requests_total", "Number of requests that the client sent to this node.", "protocol", "client", "uses")
+	clientErrors   = ofClients.counter("ashlar_client_errors_total", "Number of the client's requests that returned an error.", "protocol", "client", "uses")
+	clientTime     = ofClients.counter("ashlar_client_request_seconds_total", "Total time spent on the client's requests.", "protocol", "client", "uses")
+	clientBytes    = ofClients.counter("ashlar_client_bytes_total", "Amount of data that the client read and wrote.", "protocol", "client", "uses", "operation")
 )
 
 // clients shows all that the meter tells apart. Were the less busy ones added up, that sum would

@@ -132,7 +132,8 @@ func TestRulesNameProblemsAndPagesThatExist(t *testing.T) {
 	}
 	for _, m := range regexp.MustCompile(`runbook_url: "([^"#{]*)#?([^"{]*)"`).FindAllStringSubmatch(Rules, -1) {
 		b, err := os.ReadFile("../../../docs/" + strings.TrimPrefix(m[1], health.DocsURL))
-		if err != nil || !strings.Contains(strings.ToLower(string(b)), "# "+strings.ReplaceAll(m[2], "-", " ")) {
+		heading := regexp.MustCompile(`(?im)^#+ ` + strings.ReplaceAll(m[2], "-", " ") + `|<a id="` + m[2] + `">`)
+		if err != nil || !heading.Match(b) {
 			t.Errorf("%s leads nowhere", m[0])
 		}
 	}
@@ -147,7 +148,7 @@ func TestThePageOfMetricsIsUpToDate(t *testing.T) {
 	want, _, _ := strings.Cut(string(have), mark)
 	want += mark
 	for _, p := range paths {
-		want += "\n## " + p.path + "\n\n| name | type | labels | what |\n|---|---|---|---|\n"
+		want += "\n## " + p.path + "\n\n| name | type | labels | description |\n|---|---|---|---|\n"
 		for _, f := range *p.families {
 			want += fmt.Sprintf("| `%s` | %s | %s | %s |\n", f.name, f.kind, strings.Join(f.labels, ", "), f.help)
 		}

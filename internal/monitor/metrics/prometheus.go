@@ -14,10 +14,10 @@ var Rules string
 // clusterTargets is how many nodes are asked for ClusterPath: each scrape is work for the leader.
 const clusterTargets = 3
 
-const configHead = `# Beside this file:
+const configHead = `# Put these files in the same directory as this file:
 #   ashlar-rules.yml   from "ashlar monitoring print rules"
 #   ashlar-ca.pem      from "ashlar trust authority"
-#   ashlar-password    the one given to "ashlar console user add prometheus"
+#   ashlar-password    the password that you gave to "ashlar console user add prometheus"
 rule_files:
   - ashlar-rules.yml
 scrape_configs:

@@ -1,5 +1,5 @@
-# Alerting rules of Prometheus for Ashlar. They tell clusters apart by the label "cluster" that
-# "ashlar monitoring print prometheus" sets, and hold however many nodes are asked for /metrics/cluster.
+# Prometheus alerting rules for Ashlar. They identify a cluster by the label "cluster", which
+# "ashlar monitoring print prometheus" sets. They work with any number of /metrics/cluster targets.
 groups:
   - name: ashlar
     rules:
@@ -8,28 +8,28 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node finds a leader: nothing is served."
+          summary: "The masters have no leader. The cluster serves no requests."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-quorum.md"
       - alert: AshlarUnreachable
         expr: max by (cluster) (up{job="ashlar-cluster"}) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "No node tells Prometheus how the cluster is."
+          summary: "Prometheus cannot scrape the cluster's metrics from any node."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md"
       - alert: AshlarDataUnavailable
         expr: max by (cluster, pool) (ashlar_groups{state=~"unavailable|read_only"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Data of pool {{ $labels.pool }} cannot be read, or not be written."
+          summary: "Some data in pool {{ $labels.pool }} is unavailable for reading or writing."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"
       - alert: AshlarOneCopyLeft
         expr: max by (cluster, subject) (ashlar_problem{kind="groups_one_copy"}) > 0
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "Data has had only one copy for 15 minutes."
+          summary: "Some data has had only one replica for 15 minutes."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"
       - alert: AshlarPoolFillsUp
         expr: max by (cluster, pool) (predict_linear(ashlar_pool_free_bytes[6h], 86400)) < 0 and max by (cluster, pool) (ashlar_pool_free_bytes / ashlar_pool_capacity_bytes) < 0.3
@@ -37,76 +37,76 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Pool {{ $labels.pool }} will be full within a day."
-          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#add-a-disk"
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/capacity.md"
       - alert: AshlarAddressHomeless
         expr: min by (cluster, address) (ashlar_address_homeless) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No gateway has the address {{ $labels.address }}."
+          summary: "No gateway holds the floating address {{ $labels.address }}."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/addresses.md#who-gets-which"
       - alert: AshlarDiskFailed
         expr: max by (cluster, node) (ashlar_disks{state=~"failed|stalled"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A disk of {{ $labels.node }} has failed or does not answer."
+          summary: "A disk on {{ $labels.node }} has failed or does not respond."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#a-disk-fails"
       - alert: AshlarBlocksLost
         expr: max by (cluster) (ashlar_problem{kind="blocks_lost"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "There are blocks of which no copy is whole."
+          summary: "Some blocks have no intact replica and cannot be read."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#damage"
       - alert: AshlarDiskErrors
         expr: sum by (cluster, instance, path) (increase(ashlar_disk_errors_total[1h])) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.path }} at {{ $labels.instance }} has had errors within an hour."
+          summary: "{{ $labels.path }} at {{ $labels.instance }} has had I/O errors in the last hour."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#a-disk-fails"
       - alert: AshlarDegraded
         expr: max by (cluster, pool) (ashlar_groups{state="degraded"}) > 0
         for: 60m
         labels: {severity: warning}
         annotations:
-          summary: "Pool {{ $labels.pool }} has lacked copies for an hour."
+          summary: "Pool {{ $labels.pool }} has been missing replicas for an hour."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"
       - alert: AshlarNodeAway
         expr: min by (cluster, node) ({__name__=~"ashlar_node_up|ashlar_master_up"}) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node }} is away."
+          summary: "{{ $labels.node }} is down or unresponsive."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"
       - alert: AshlarLeaderChanges
         expr: max by (cluster) (changes(ashlar_master_term[30m])) > 5
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The masters have elected more than five times in half an hour."
+          summary: "The masters have held more than five leader elections in 30 minutes."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#slow-masters"
       - alert: AshlarCommitsSlow
         expr: histogram_quantile(0.9, sum by (cluster, instance, le) (rate(ashlar_master_commit_duration_seconds_bucket[5m]))) > 0.25
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A tenth of the changes at {{ $labels.instance }} take over 250 ms to be stored."
+          summary: "Over 10 % of the metadata commits on {{ $labels.instance }} take longer than 250 ms."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#slow-masters"
       - alert: AshlarClockSkew
         expr: max by (cluster, instance) (abs(ashlar_clock_skew_seconds)) > 5
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} is off by over 5 s."
-          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/failure-model.md"
+          summary: "The clock of {{ $labels.instance }} differs from the masters' clock by more than 5 s."
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/troubleshoot/problems.md#clock_skew"
       - alert: AshlarCertificateEnds
         expr: min by (cluster, instance) (ashlar_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
         for: 60m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends within 14 days."
+          summary: "The certificate of {{ $labels.instance }} expires within 14 days."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/security.md"
       - alert: AshlarQuotaNear
         expr: max by (cluster, volume, path) (ashlar_quota_used_bytes / ashlar_quota_limit_bytes > 0.9 or ashlar_quota_used_inodes / ashlar_quota_limit_inodes > 0.9)
@@ -115,11 +115,11 @@ groups:
         annotations:
           summary: "{{ $labels.volume }}:{{ $labels.path }} has used over 90 % of its quota."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#a-quota-is-near"
-      # All else that "ashlar status" shows.
+      # Every other problem that "ashlar status" reports.
       - alert: AshlarProblem
         expr: max by (cluster, kind, subject, runbook) (ashlar_problem{kind!~"no_leader|groups_.*|address_homeless|disk_(failed|stalled|draining)|(node|master)_down|node_silent|clock_skew|blocks_lost"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "ashlar status shows {{ $labels.kind }} {{ $labels.subject }}."
+          summary: "ashlar status reports the problem {{ $labels.kind }} {{ $labels.subject }}."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/{{ $labels.runbook }}"

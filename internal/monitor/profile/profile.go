@@ -33,6 +33,6 @@ func Serve(ctx context.Context, ln net.Listener, log *slog.Logger) {
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
 	err := socket.NewAcceptor(connectionsMax, connectionsMax, socket.NewLog(log)).ServeHTTP(ctx, ln, s)
 	if !errors.Is(err, http.ErrServerClosed) {
-		log.Error("profiling endpoint ended", "err", err)
+		log.Error("the profiling endpoint failed and has stopped", "err", err)
 	}
 }

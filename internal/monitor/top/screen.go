@@ -74,9 +74,9 @@ func (s *Screen) fit(f *Frame, width, height int) []line {
 		lines = append(append(lines, parts[i].heading), rows[:n]...)
 	}
 	lines = append(lines, make([]line, height)...)[:height]
-	lines[height-1] = linef(bold, "q quit  a all  p problems  n nodes  d disks  c clients  e events  s by %s", s.Order)
+	lines[height-1] = linef(bold, "q quit  a all  p problems  n nodes  d disks  c clients  e events  s sort: %s", s.Order)
 	if s.paused {
-		lines[height-1] = line{inverse, "PAUSED: space goes on"}
+		lines[height-1] = line{inverse, "PAUSED: press space to resume"}
 	}
 	for i := range lines {
 		if lines[i].text = cut(lines[i].text, width); lines[i].style == inverse {

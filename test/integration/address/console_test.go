@@ -46,7 +46,7 @@ func TestALoginToTheConsoleFollowsItsAddress(t *testing.T) {
 			return nil
 		})
 	}
-	shows("/metrics", "give the name and password")
+	shows("/metrics", "require the name and password")
 	file := filepath.Join(t.TempDir(), "password")
 	c.Check(os.WriteFile(file, []byte("\ufeffcorrect horse\r\n"), 0o600))
 	c.must("console", "user", "add", "alice", "--role", "admin", "--password-file", file)
@@ -64,7 +64,7 @@ func TestALoginToTheConsoleFollowsItsAddress(t *testing.T) {
 	shows("/shares", public+"0/24")
 	shows("/addresses", "Node n1")
 	c.Check(c.Hosts[0].Node.Signal(syscall.SIGKILL))
-	shows("/", "node n1 is down")
+	shows("/", "node n1 has been down")
 
 	// The button of a row names the address as its command takes it.
 	shows("/addresses", "/run/address/move?arg1="+addr.String()+"%2F24")

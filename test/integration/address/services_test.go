@@ -123,7 +123,7 @@ func TestAGatewayWhoseServiceFailsLeavesAddressesToOthers(t *testing.T) {
 		}))
 	})
 	c.says("preferred gateway n1: NFS: cannot listen", "address", "list")
-	c.says("gateway n1 fails a check", "status")
+	c.says("gateway n1 fails a health check", "status")
 	c.says(" UNHEALTHY", "ctdb", "nodestatus", "all")
 	c.Check(other.Close())
 	harness.EventuallySucceeds(c.T, "the address is given back", func() error {

@@ -90,24 +90,24 @@ func TestRolesChangeWhatTheyMayAndTheLogSaysWho(t *testing.T) {
 	c := start(t)
 	root, alice := c.visitor("n1"), c.visitor("n1")
 	alice.send("/run/volume/create", http.StatusOK, "No password?", "arg1", "never")
-	alice.send("/sign-in", http.StatusForbidden, "link was used", "link", root.link("n1"))
+	alice.send("/sign-in", http.StatusForbidden, "link was already used", "link", root.link("n1"))
 
 	root.run("console user add", "arg1", "alice", "secret", password)
 	root.run("volume create", "arg1", "scratch")
 	alice.send("/sign-in", http.StatusForbidden, "is wrong", "name", "alice", "password", "battery staple")
 	alice.send("/sign-in", http.StatusOK, "alice, viewer", "name", "alice", "password", password)
 	alice.base = c.url("n2") // as when a floating address has moved
-	if text := alice.expect("/volumes", "scratch") + alice.expect("/access", "Trust"); regexp.MustCompile("New volume|Users of").MatchString(text) {
+	if text := alice.expect("/volumes", "scratch") + alice.expect("/access", "Authentication and encryption"); regexp.MustCompile("New volume|Console users").MatchString(text) {
 		t.Errorf("a viewer is shown %s", text)
 	}
-	alice.send("/run/repair/pause", http.StatusForbidden, "takes the role operator")
+	alice.send("/run/repair/pause", http.StatusForbidden, "requires the role operator")
 
 	c.Ashlar("console", "user", "set", "alice", "--role", "operator")
 	alice.expect("/", "alice, operator")
 	alice.run("repair pause", "arg1", "default")
 	c.logged(`node:n2.* pool default .*\[console alice from 127.0.0.1 ashlar repair pause default\]`)
-	alice.expect("/", "Making copies in pool default: paused")
-	alice.send("/run/volume/delete", http.StatusForbidden, "takes the role admin", "arg1", "scratch", "sure", "on")
+	alice.expect("/", "Repairing pool default: paused")
+	alice.send("/run/volume/delete", http.StatusForbidden, "requires the role admin", "arg1", "scratch", "sure", "on")
 
 	root.send("/run/volume/delete", http.StatusUnprocessableEntity, "confirm", "arg1", "scratch")
 	root.run("volume delete", "arg1", "scratch", "sure", "on")

@@ -56,7 +56,7 @@ func TestAlertsComeWhenTheyAreDue(t *testing.T) {
 	if took := m.At.Sub(killed); took < after/2 || !strings.HasPrefix(m.Subject, "[ashlar main] critical: ") {
 		t.Errorf("after %v: %s", took, m.Subject)
 	}
-	downFor := regexp.MustCompile(`is down for \S+`)
+	downFor := regexp.MustCompile(`has been down for \S+`)
 	first := downFor.FindString(c.Ashlar("alert", "list"))
 	c.Eventually("the list does not stay at "+first, func() bool { return downFor.FindString(c.Ashlar("alert", "list")) != first })
 	c.Dev("start", others[0])
@@ -99,7 +99,7 @@ func TestAlertsOutliveTheirLeader(t *testing.T) {
 	c.Dev("kill", leader)
 	answer()
 	c.Eventually("the next leader tells of the last", func() bool { return len(mail.Mails("node/"+leader+": ")) > 0 })
-	c.Eventually("a mail tells of the webhook", func() bool { return len(mail.Mails("alerts do not reach receiver webhook")) > 0 })
+	c.Eventually("a mail tells of the webhook", func() bool { return len(mail.Mails("cannot deliver alerts to receiver webhook")) > 0 })
 	open.Store(true)
 	beats.Store(0)
 	c.Ashlar("repair", "resume", "default")
@@ -151,7 +151,7 @@ func TestAlertsOfANodeThatStartsAlone(t *testing.T) {
 		c.Dev("kill", node)
 	}
 	c.Dev("start", "n1")
-	c.Eventually("n1 says that it is alone", func() bool { return len(mail.Mails("n1 says: there is no leader: 1 of 3 masters answer")) > 0 })
+	c.Eventually("n1 says that it is alone", func() bool { return len(mail.Mails("n1 reports: there is no leader: 1 of 3 masters respond")) > 0 })
 	c.Dev("start", "n2")
 	c.oneMail(mail, "no_leader is resolved")
 }

@@ -108,13 +108,13 @@ func lightPart(t *testing.T, picture []byte) float64 {
 
 // tour is every page, with something that it shows of a furnished cluster.
 var tour = [][2]string{
-	{"", "Placement groups"}, {"charts", "Time to stable storage"}, {"events", markup},
+	{"", "Placement groups"}, {"charts", "Sync latency"}, {"events", markup},
 	{"nodes", "leader"}, {"node?name=n2", "n2/disk"}, {"gateway?name=n1", "serves"}, {"disks", "n3/disk"}, {"disk?name=1", "default"},
 	{"pools", "default"}, {"pool?name=default", "copies"}, {"group?name=1", "epoch"},
 	{"volumes", "nightly"}, {"volume?name=main", markup}, {"schedule?name=nightly", "default/try"}, {"quotas", markup},
 	{"images", "default/try"}, {"image?name=default/try", "try@first"}, {"targets", target}, {"target?name=" + target, "default/try"},
-	{"shares", markup}, {"addresses", "No address"}, {"clients", markup}, {"locks", markup},
-	{"alerts", "nobody is told"}, {"access", "127.0.0.1"}, {"commands", "undrain"}, {"run/export/add", "ashlar export add"}, {"sign-in", "Password"},
+	{"shares", markup}, {"addresses", "No floating address"}, {"clients", markup}, {"locks", markup},
+	{"alerts", "no alert receivers are configured"}, {"access", "127.0.0.1"}, {"commands", "undrain"}, {"run/export/add", "ashlar export add"}, {"sign-in", "Password"},
 }
 
 // samples have between them the parts that pages are made of. Inspecting one takes a second.
@@ -195,28 +195,28 @@ func TestAnOpenPageShowsWhatBreaks(t *testing.T) {
 	leader, others := c.leader()
 	here := others[0]
 	b := c.browse(here)
-	b.Sees("h1", "All is well")
+	b.Sees("h1", "The cluster is healthy")
 	b.Eval("window.same = true")
 
 	c.Dev("kill", leader)
 	b.Sees("#health", "at risk")
-	b.Sees("[data-kind=node_down]", "node "+leader+" is down")
-	b.Sees(".problem", "copied elsewhere in")
+	b.Sees("[data-kind=node_down]", "node "+leader+" has been down")
+	b.Sees(".problem", "re-replication of its data starts in")
 	b.Sees(".tiles .bad", "down")
 	b.Sees(".events", leader)
 	inspect(t, b, "at-risk", screens[:2]...)
 
 	c.Dev("kill", others[1])
-	b.Sees("[data-kind=no_leader]", "1 of 3 masters answer, 2 are needed")
+	b.Sees("[data-kind=no_leader]", "1 of 3 masters respond, 2 are needed")
 	b.Sees("#masters", "no answer")
 	inspect(t, b, "no-leader", screens[0])
 	late := c.visitor(here)
 	late.link()
-	late.expect("/disks", "As last known", leader+"/disk")
-	late.expect("/images", "Not known while no leader answers")
+	late.expect("/disks", "may be out of date", leader+"/disk")
+	late.expect("/images", "unavailable while the masters have no leader")
 
 	c.Dev("kill", here)
-	b.Sees("#lost", here+" does not answer")
+	b.Sees("#lost", here+" does not respond")
 	inspect(t, b, "lost", screens[1])
 
 	for _, n := range []string{here, leader, others[1]} {

@@ -73,9 +73,9 @@ func TestDisksAreLevelledAndABadOneIsEmptied(t *testing.T) {
 		}
 		c.told("disk", "scrub", "--wait")
 		c.says(anyStatus, "disk "+disk+" (", "damaged blocks were found on the disk", "ashlar disk undrain "+disk)
-		c.why("it was drained by itself", "disk", disk)
-		c.says(anyStatus, "is empty, because", "ashlar disk remove "+disk+", and replace it")
-		c.why("is drained: it is empty and may be removed", "disk", disk)
+		c.why("it was drained automatically", "disk", disk)
+		c.says(anyStatus, "is drained and empty, because", "ashlar disk remove "+disk+", then replace it")
+		c.why("is drained: it is empty, and you can remove it", "disk", disk)
 	})
 	stop()
 	if rounds.Load() == was {

@@ -62,7 +62,7 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 			// Its copies are made elsewhere at once, so for how long one is left is
 			// nobody's promise.
 			c.says(anyStatus, "disk "+disk+" ("+path+" on "+victim+") failed: ", "ashlar disk remove "+disk)
-			c.why("failed and is not used any more", "disk", disk)
+			c.why("is failed: it is no longer used", "disk", disk)
 			w.see(wire.RiskDiskFailed, "disk/"+disk)
 			fault()
 			c.Dev("kill", victim)
@@ -73,8 +73,8 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 	step(t, "a disk does not answer", func() {
 		victim, disk, path := c.holder()
 		fault("disk " + path + " any stall 10m") // or until the rule is lifted
-		c.says(anyStatus, "disk "+disk+" ("+path+" on "+victim+") stalled: ", "it is taken back when it answers")
-		c.why("does not answer, and is taken back when it does", "disk", disk)
+		c.says(anyStatus, "disk "+disk+" ("+path+" on "+victim+") stalled: ", "the disk returns to service when it responds again")
+		c.why("does not respond, and returns to service when it does", "disk", disk)
 		w.see(wire.RiskDiskStalled, "disk/"+disk)
 		fault()
 		w.well()
@@ -83,8 +83,8 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 		victim, disk, _ := c.holder()
 		c.Ashlar("pool", "set", "default", "--write-min", "2")
 		c.Dev("kill", victim)
-		c.says(5, "health: unavailable", "take no writes: they have fewer copies than their pool's write-min", " read-only", "--write-min 1")
-		c.why("fewer than write-min 2: reads are served, writes wait", "disk", disk)
+		c.says(5, "health: unavailable", "accept no writes: they have fewer replicas than their pool's write-min", " read-only", "--write-min 1")
+		c.why("fewer than write-min 2: reads work, but writes wait", "disk", disk)
 		w.see(wire.RiskGroupsReadOnly, "node/"+victim)
 		c.Dev("start", victim)
 		w.well()
@@ -94,10 +94,10 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 		victim, _, _ := c.holder()
 		c.Ashlar("repair", "pause", "default")
 		c.Dev("kill", victim)
-		c.says(5, "its data is not copied elsewhere, because repair of pool default is paused", "node "+victim+" is down")
+		c.says(5, "its data is not re-replicated, because repair of pool default is paused", "node "+victim+" has been down")
 		c.write("third")
 		c.Dev("start", victim)
-		c.says(5, "repair of pool default is paused", "repair is paused: ashlar repair resume")
+		c.says(5, "repair of pool default is paused", "repair is paused; to continue it: ashlar repair resume")
 		c.why("waiting (paused)", "node", victim)
 		w.see(wire.RiskRepairPaused, "repair_paused/default")
 		c.Ashlar("repair", "resume", "default")
@@ -117,13 +117,13 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 			}
 			return false
 		})
-		c.why("of them mended", "disk", disk)
+		c.why("of them repaired", "disk", disk)
 		c.well()
 	})
 	step(t, "a disk is drained", func() {
 		victim, disk, path := c.holder()
 		c.Ashlar("disk", "drain", disk)
-		c.says(0, "disk "+disk+" ("+path+" on "+victim+") is empty", "drained", "ashlar disk remove "+disk)
+		c.says(0, "disk "+disk+" ("+path+" on "+victim+") is drained and empty", "drained", "ashlar disk remove "+disk)
 		w.see(wire.RiskDiskDrained, "disk_drained/"+disk)
 		c.Ashlar("disk", "undrain", disk)
 		w.well()

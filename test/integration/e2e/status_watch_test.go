@@ -56,7 +56,7 @@ func (w *watchers) mails(then string) (subjects []string) {
 func (w *watchers) well() {
 	w.T.Helper()
 	w.cluster.well()
-	w.page.Sees("h1", "All is well")
+	w.page.Sees("h1", "The cluster is healthy")
 	w.Eventually("the metrics show that all is well", func() bool { return w.hasSeries(`ashlar_health{state="ok"} 1`) })
 	w.Eventually("the end of "+w.key+" is told, and nothing is left to tell", func() bool {
 		if len(w.mails(" is resolved")) == 0 {

@@ -80,7 +80,7 @@ func (e *Explainer) Suppose(nodes []string, disks []ashlar.DiskID, masters []str
 	for _, name := range nodes {
 		id := v.NodeByName(name)
 		if id == 0 && !slices.Contains(masters, name) {
-			return fail("suppose lost", ashlar.NotExist, "node "+name, "there are "+v.nodeNames(masters))
+			return fail("simulate the loss of", ashlar.NotExist, "node "+name, "known nodes: "+v.nodeNames(masters))
 		}
 		for d, disk := range v.Disks {
 			if id != 0 && disk.Node == id {
@@ -90,7 +90,7 @@ func (e *Explainer) Suppose(nodes []string, disks []ashlar.DiskID, masters []str
 	}
 	for _, d := range disks {
 		if v.Disks[d] == nil {
-			return fail("suppose lost", ashlar.NotExist, fmt.Sprintf("disk %d", d), "there are "+v.diskNames())
+			return fail("simulate the loss of", ashlar.NotExist, fmt.Sprintf("disk %d", d), "known disks: "+v.diskNames())
 		}
 		e.lost[d] = true
 	}
@@ -157,11 +157,11 @@ func (v *View) Choose(q *wire.Explain) ([]*Group, error) {
 	node := ashlar.NodeID(0)
 	if q.Node != "" {
 		if node = v.NodeByName(q.Node); node == 0 {
-			return nil, fail("explain", ashlar.NotExist, "node "+q.Node, "there are "+v.nodeNames(nil))
+			return nil, fail("explain", ashlar.NotExist, "node "+q.Node, "known nodes: "+v.nodeNames(nil))
 		}
 	}
 	if q.Disk != 0 && v.Disks[q.Disk] == nil {
-		return nil, fail("explain", ashlar.NotExist, fmt.Sprintf("disk %d", q.Disk), "there are "+v.diskNames())
+		return nil, fail("explain", ashlar.NotExist, fmt.Sprintf("disk %d", q.Disk), "known disks: "+v.diskNames())
 	}
 	var out []*Group
 	for _, g := range v.Groups {
@@ -177,9 +177,9 @@ func (v *View) Choose(q *wire.Explain) ([]*Group, error) {
 
 func (v *View) groupNames() string {
 	if len(v.Groups) == 0 {
-		return "there is none yet"
+		return "the cluster has no placement groups yet"
 	}
-	return fmt.Sprintf("they are numbered %d to %d", v.Groups[0].ID, v.Groups[len(v.Groups)-1].ID)
+	return fmt.Sprintf("placement groups are numbered %d to %d", v.Groups[0].ID, v.Groups[len(v.Groups)-1].ID)
 }
 
 // Group explains one group.

@@ -38,13 +38,13 @@ func (e *Explainer) move(p *Pool, g *Group, i int) *wire.MoveWhy {
 	switch {
 	case v.mayPromote(g, m.Disk):
 		return &wire.MoveWhy{What: moveWaiting, Why: "lost", Text: fmt.Sprintf(
-			"it missed no write and takes over automatically, unless it lost power or had a write in flight; "+
+			"this replica missed no write and takes over automatically, unless it lost power or had a write in flight; "+
 				"in that case, to continue without disk %[1]d and possibly lose unsynced writes: ashlar disk remove --force %[1]d",
 			g.Members[g.Primary()].Disk)}
 	case m.State == ashlar.Offline:
 		return e.away(p, g, i)
 	case m.State == ashlar.Syncing && p.Paused:
-		return &wire.MoveWhy{What: moveWaiting, Why: "paused", Text: "it lacks changes and is not brought up to date, because repair of pool " +
+		return &wire.MoveWhy{What: moveWaiting, Why: "paused", Text: "this replica is out of date and is not resynchronized, because repair of pool " +
 			p.Name + " is paused: ashlar repair resume " + p.Name}
 	case m.State == ashlar.Syncing:
 		return e.copying(p, g, i)
@@ -52,13 +52,13 @@ func (e *Explainer) move(p *Pool, g *Group, i int) *wire.MoveWhy {
 		return e.unreached(g, i)
 	case !e.t.stays(p, g, i):
 		why, because := e.leaves(p, g, i)
-		text := "it stays until another has its data: " + because
+		text := "this replica is kept until its replacement is complete: " + because
 		if p.Paused {
 			text += "; repair of the pool is paused"
 		}
 		return &wire.MoveWhy{What: moveLeaving, Why: why, Text: text}
 	case len(g.Members) > int(p.Replicas) && !slices.ContainsFunc(g.Seats, func(s Seat) bool { return s.Leave }) && i >= int(p.Replicas):
-		return &wire.MoveWhy{What: moveLeaving, Why: "replicas", Text: fmt.Sprintf("the pool asks for %d copies, and there are more", p.Replicas)}
+		return &wire.MoveWhy{What: moveLeaving, Why: "replicas", Text: fmt.Sprintf("the group has more than the %d replicas that the pool requires", p.Replicas)}
 	}
 	return nil
 }
@@ -91,17 +91,17 @@ func (e *Explainer) leaves(p *Pool, g *Group, i int) (why, because string) {
 	case d.Failed != "":
 		return "lost", "the disk " + failure(d)
 	case d.Drain && d.Why != "":
-		return "drain", "the disk is being emptied: " + brief(d.Why)
+		return "drain", "the disk is being drained automatically: " + brief(d.Why)
 	case v.Draining(d.ID):
-		return "drain", "an operator is emptying it"
+		return "drain", "an administrator is draining the disk"
 	case !v.fits(p, d):
 		return "labels", fmt.Sprintf("the disk lacks a label of pool %s (%s)", p.Name, strings.Join(p.Labels, ", "))
 	case g.Seats[i].Leave:
-		return "balance", "another disk is less used"
+		return "balance", "data is being rebalanced to a less used disk"
 	case e.t.cutOff(p, g, i):
-		return "lost", "its primary has not reached it for " + e.t.f.silent(g, i).Round(time.Second).String()
+		return "lost", "the primary has been unable to reach the disk for " + e.t.f.silent(g, i).Round(time.Second).String()
 	}
-	return "lost", "it is away for " + e.ago(d.Away)
+	return "lost", "the disk has been unreachable for " + e.ago(d.Away)
 }
 
 // copying says why a member is being brought up to date.
@@ -110,17 +110,17 @@ func (e *Explainer) copying(p *Pool, g *Group, i int) *wire.MoveWhy {
 	out := &wire.MoveWhy{What: moveCopying}
 	node, d := v.Nodes[m.Node], v.Disks[m.Disk]
 	if !v.Serves(m.Disk) {
-		out.What, out.Why, out.Text = moveWaiting, "lost", "it was being brought up to date and cannot be reached"
+		out.What, out.Why, out.Text = moveWaiting, "lost", "this replica became unreachable during its resynchronization"
 		return out
 	}
 	if _, up := v.Primary(g); !up {
-		out.What, out.Why, out.Text = moveWaiting, "lost", "there is nobody to copy from: no in-sync member can be reached"
+		out.What, out.Why, out.Text = moveWaiting, "lost", "no in-sync replica is reachable to copy from"
 		return out
 	}
 	if silent := e.t.f.silent(g, i); silent > 0 {
-		out.What, out.Why, out.Text = moveWaiting, "lost", fmt.Sprintf("it is up, but its primary has not reached it for %s", silent.Round(time.Second))
+		out.What, out.Why, out.Text = moveWaiting, "lost", fmt.Sprintf("the node is up, but the primary has been unable to reach it for %s", silent.Round(time.Second))
 		if left := e.t.f.RepairTime(p) - silent; left > 0 {
-			out.Text += fmt.Sprintf("; another copy is made in %s unless it does", left.Round(time.Second))
+			out.Text += fmt.Sprintf("; if this continues, the replica is replaced in %s", left.Round(time.Second))
 		}
 		return out
 	}
@@ -129,7 +129,7 @@ func (e *Explainer) copying(p *Pool, g *Group, i int) *wire.MoveWhy {
 			continue
 		}
 		why, because := e.leaves(p, g, j)
-		out.Why, out.Text = why, fmt.Sprintf("it takes the place of disk %d: %s", g.Members[j].Disk, because)
+		out.Why, out.Text = why, fmt.Sprintf("this replica replaces the one on disk %d: %s", g.Members[j].Disk, because)
 		if why == "lost" {
 			out.Why = "repair"
 		}
@@ -137,11 +137,11 @@ func (e *Explainer) copying(p *Pool, g *Group, i int) *wire.MoveWhy {
 	}
 	switch {
 	case s.Failures > 0:
-		out.Why, out.Text = "return", fmt.Sprintf("it did not answer its primary (%d times in a row) and is brought up to date again", s.Failures)
+		out.Why, out.Text = "return", fmt.Sprintf("this replica did not respond to the primary (%d times in a row) and is being resynchronized", s.Failures)
 	case node != nil && d != nil && d.Added < node.Since && s.Since >= node.Since && s.Since-node.Since < int64(RetryMax):
-		out.Why, out.Text = "return", "its node came back "+e.ago(node.Since)+" ago; it receives what changed meanwhile"
+		out.Why, out.Text = "return", "its node came back "+e.ago(node.Since)+" ago; it is receiving the changes that it missed"
 	default:
-		out.Why, out.Text = "repair", "it is a new copy: there were fewer than the pool asks for, "+fmt.Sprint(p.Replicas)
+		out.Why, out.Text = "repair", "this is a new replica: the group had fewer than the required "+fmt.Sprint(p.Replicas)
 	}
 	return out
 }
@@ -155,28 +155,28 @@ func (e *Explainer) away(p *Pool, g *Group, i int) *wire.MoveWhy {
 	case d == nil || d.Failed != "" && !d.Stalled() || v.Draining(m.Disk) && !v.Serves(m.Disk):
 		_, out.Text = e.leaves(p, g, i)
 	case !v.Serves(m.Disk):
-		out.Text = fmt.Sprintf("the disk is not attached for %s", e.ago(d.Away))
+		out.Text = fmt.Sprintf("the disk has been offline for %s", e.ago(d.Away))
 		switch {
 		case n != nil && !n.Up:
-			out.Text = fmt.Sprintf("node %s is down for %s", n.Name, e.ago(n.Since))
+			out.Text = fmt.Sprintf("node %s has been down for %s", n.Name, e.ago(n.Since))
 		case d.Stalled():
 			out.Text = fmt.Sprintf("the disk %s, %s ago", failure(d), e.ago(d.Away))
 		}
 		left := e.t.f.RepairTime(p) - time.Duration(e.t.f.Now-d.Away)
 		if left > 0 && !p.Paused {
-			out.Text += fmt.Sprintf("; another copy is made in %s unless it returns", left.Round(time.Second))
+			out.Text += fmt.Sprintf("; unless it returns, the replica is replaced in %s", left.Round(time.Second))
 		}
 	case p.Paused:
-		out.Why, out.Text = "paused", "it is reached and lacks changes; repair of the pool is paused"
+		out.Why, out.Text = "paused", "this replica is reachable but out of date; repair of the pool is paused"
 	case s.Failures > 0:
 		out.Why = "return"
 		wait := min(RetryTime<<min(s.Failures, 10), RetryMax) - time.Duration(e.t.f.Now-s.Since)
-		out.Text = fmt.Sprintf("it did not answer its primary (%d times in a row) and is tried again in %s",
+		out.Text = fmt.Sprintf("this replica did not respond to the primary (%d times in a row); the next attempt is in %s",
 			s.Failures, max(0, wait).Round(time.Second))
 	default:
-		out.Why, out.Text = "return", "it is back and will be brought up to date"
+		out.Why, out.Text = "return", "this replica is back and will be resynchronized"
 		if _, up := v.Primary(g); !up {
-			out.Text = "it is back, but there is nobody to copy from: no in-sync member can be reached"
+			out.Text = "this replica is back, but no in-sync replica is reachable to copy from"
 		}
 	}
 	return out
@@ -190,11 +190,11 @@ func (e *Explainer) unreached(g *Group, i int) *wire.MoveWhy {
 	case d != nil && d.Failed != "":
 		because = "the disk " + failure(d)
 	case n != nil && !n.Up:
-		because = fmt.Sprintf("node %s is down for %s: start it", n.Name, e.ago(n.Since))
+		because = fmt.Sprintf("node %s has been down for %s: start it", n.Name, e.ago(n.Since))
 	case d != nil:
-		because = fmt.Sprintf("the disk is not attached for %s", e.ago(d.Away))
+		because = fmt.Sprintf("the disk has been offline for %s", e.ago(d.Away))
 	}
-	return &wire.MoveWhy{What: moveWaiting, Why: "lost", Text: "it has all that was acknowledged, and is waited for; " + because}
+	return &wire.MoveWhy{What: moveWaiting, Why: "lost", Text: "the group is waiting for this replica, which has all acknowledged writes; " + because}
 }
 
 // missing says why a group has fewer seats than it should, nil if it has
@@ -213,18 +213,18 @@ func (e *Explainer) missing(p *Pool, g *Group) *wire.MoveWhy {
 	out := &wire.MoveWhy{What: moveMissing}
 	switch {
 	case p.Paused:
-		out.Why, out.Text = "paused", "a copy is missing and not made, because repair of the pool is paused: ashlar repair resume "+p.Name
+		out.Why, out.Text = "paused", "the replica is not recreated, because repair of the pool is paused: ashlar repair resume "+p.Name
 	case len(g.Members) >= seatsMax:
-		out.Why, out.Text = "room", "members must be brought up to date before there is room for others"
+		out.Why, out.Text = "room", "the group cannot take another replica until its current ones are resynchronized"
 	case len(e.t.candidates(p, g, -1)) > 0:
-		out.Why, out.Text = "repair", "another copy is about to be made"
+		out.Why, out.Text = "repair", "a new replica is about to be created"
 	default:
 		out.Why = "room"
-		out.Text = fmt.Sprintf("no disk is fit for another copy: it takes one that is up, not full, not draining, on another %s than the copies there are", p.Domain)
+		out.Text = fmt.Sprintf("no disk is suitable for another replica: it must be up, not full, not draining, and on a different %s from the other replicas", p.Domain)
 		if len(p.Labels) > 0 {
 			out.Text += ", with the labels " + strings.Join(p.Labels, ", ")
 		}
-		out.Text += "; add one, or ask for fewer copies: ashlar pool set " + p.Name + " --replicas N"
+		out.Text += "; add such a disk, or lower the replica count: ashlar pool set " + p.Name + " --replicas N"
 	}
 	return out
 }

@@ -71,17 +71,17 @@ func TestEveryCopyThatComesOrGoesHasAReason(t *testing.T) {
 	}
 	must(w.lose("n3"))
 	w.now += int64(time.Minute)
-	expect("a node is down", "waiting (lost): node n3 is down for 1m0s; another copy is made in 9m0s unless it returns")
+	expect("a node is down", "waiting (lost): node n3 has been down for 1m0s; unless it returns, the replica is replaced in 9m0s")
 	w.now += int64(10 * time.Minute)
-	expect("for long", "missing (repair): another copy is about to be made")
+	expect("for long", "missing (repair): a new replica is about to be created")
 	must(w.tick())
-	expect("it is replaced", "copying (repair): it takes the place of disk 3: it is away for 11m0s", "waiting (lost): node n3 is down for 11m0s")
+	expect("it is replaced", "copying (repair): this replica replaces the one on disk 3: the disk has been unreachable for 11m0s", "waiting (lost): node n3 has been down for 11m0s")
 	must(w.settle())
 
 	must(w.lose("n2"))
 	w.now += int64(11 * time.Minute)
 	must(w.tick())
-	expect("nobody is left to take its place", "missing (room): no disk is fit for another copy: it takes one that is up")
+	expect("nobody is left to take its place", "missing (room): no disk is suitable for another replica: it must be up")
 	g.register(t, "n2", 2) // the same incarnation again is refused elsewhere; here it is back
 	must(w.tick())
 	expect("it returns", "copying (return): its node came back 0s ago")
@@ -93,17 +93,17 @@ func TestEveryCopyThatComesOrGoesHasAReason(t *testing.T) {
 	g.register(t, "n4", 4)
 	must(SetDisk(&w.mem, w.now, &wire.SetDisk{Disk: 2, Drain: true}))
 	must(w.tick())
-	expect("a disk is drained", "copying (drain): it takes the place of disk 2: an operator is emptying it",
-		"leaving (drain): it stays until another has its data: an operator is emptying it")
+	expect("a disk is drained", "copying (drain): this replica replaces the one on disk 2: an administrator is draining the disk",
+		"leaving (drain): this replica is kept until its replacement is complete: an administrator is draining the disk")
 	must(w.settle())
 	must(SetPool(&w.mem, &wire.SetPool{Name: DefaultPool, Update: true, Replicas: 1}))
-	expect("fewer copies are asked for", "leaving (replicas): the pool asks for 1 copies")
+	expect("fewer copies are asked for", "leaving (replicas): the group has more than the 1 replicas")
 	must(w.settle())
 
 	n1 := w.node("n1")
 	_, err := DiskFailed(&w.mem, w.now, n1.ID, 1, "smoke")
 	must(err)
-	expect("a disk with a last copy failed", "waiting (lost): it has all that was acknowledged, and is waited for; the disk failed: smoke")
+	expect("a disk with a last copy failed", "waiting (lost): the group is waiting for this replica, which has all acknowledged writes; the disk failed: smoke")
 }
 
 // Two nodes do not reach each other, though the masters reach both: their groups get
@@ -137,7 +137,7 @@ func TestAMemberThatItsPrimaryDoesNotReachIsReplaced(t *testing.T) {
 	w.now += int64(9 * time.Minute)
 	must(w.tick())
 	must(w.tick())
-	if got := w.moves(nil); !strings.Contains(got, "waiting (lost): it is up, but its primary has not reached it for 9m0s; another copy is made in 1m0s unless it does") {
+	if got := w.moves(nil); !strings.Contains(got, "waiting (lost): the node is up, but the primary has been unable to reach it for 9m0s; if this continues, the replica is replaced in 1m0s") {
 		t.Errorf("it is not said that they do not reach each other:\n%s", got)
 	}
 	for _, id := range cut {
@@ -147,7 +147,7 @@ func TestAMemberThatItsPrimaryDoesNotReachIsReplaced(t *testing.T) {
 	}
 	w.now += int64(2 * time.Minute)
 	must(w.tick())
-	if got := w.moves(nil); !strings.Contains(got, "copying (repair): it takes the place of disk 2: its primary has not reached it for 11m0s") {
+	if got := w.moves(nil); !strings.Contains(got, "copying (repair): this replica replaces the one on disk 2: the primary has been unable to reach the disk for 11m0s") {
 		t.Errorf("it is not said why there is another copy:\n%s", got)
 	}
 	for _, id := range cut {
@@ -185,13 +185,13 @@ func TestADiskThatStallsIsAwayAndNotLost(t *testing.T) {
 	tell(stalled, true)
 	tell(stalled, false)
 	w.now += int64(time.Minute)
-	expect("waiting (lost): the disk stalled: no answer, 1m0s ago; another copy is made in 9m0s unless it returns")
+	expect("waiting (lost): the disk stalled: no answer, 1m0s ago; unless it returns, the replica is replaced in 9m0s")
 	if w.view().Disks[3].Away == w.now || w.view().Serves(3) {
 		t.Error("it serves, or has just begun not to")
 	}
 	tell("smoke", true)
 	tell(stalled, false)
-	expect("copying (repair): it takes the place of disk 3: the disk failed: smoke")
+	expect("copying (repair): this replica replaces the one on disk 3: the disk failed: smoke")
 	must(w.settle())
 	g.register(t, "n3", 3)
 	if d := w.view().Disks[3]; d.Failed != "" || d.Away != 0 {

@@ -34,7 +34,7 @@ const (
 )
 
 // ErrLink is the refusal of a link.
-var ErrLink = errors.New("this link was used, is too old, or is of another node")
+var ErrLink = errors.New("this sign-in link was already used, has expired, or belongs to another node")
 
 // Gate lets people in at one node.
 type Gate struct {
@@ -116,7 +116,7 @@ func (g *Gate) Link(name string, role Role, key wire.KeyID) (string, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if forgetOver(g.links); len(g.links) >= linksMax {
-		return "", ashlar.E("link", ashlar.Busy, "", fmt.Errorf("%d were made within %v and not used, which is the limit", linksMax, LinkValid))
+		return "", ashlar.E("link", ashlar.Busy, "", fmt.Errorf("the limit of %d unused sign-in links within %v is reached; use one, or wait until one expires", linksMax, LinkValid))
 	}
 	token := rand.Text()
 	g.links[digest(token)] = Login{Name: name, Role: role, Key: key, Until: time.Now().Add(LinkValid)}

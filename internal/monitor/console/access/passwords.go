@@ -17,7 +17,7 @@ const turnTimeout = 5 * time.Second
 // The refusals of a password. None tells whether there is such a user.
 var (
 	ErrPassword   = errors.New("the name or the password is wrong")
-	ErrUninformed = errors.New("this node has reached no leader since it started, and knows no user; a link still signs in")
+	ErrUninformed = errors.New("this node cannot check passwords, because it has not reached a leader since it started; sign in with a link from `ashlar console login`")
 	ErrGuesses    = errors.New("too many wrong passwords: try again in a moment")
 )
 

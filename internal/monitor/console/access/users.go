@@ -55,7 +55,7 @@ func ParseRole(s string) (Role, error) {
 	if r := Role(strings.ToLower(s)); slices.Contains(roles, r) {
 		return r, nil
 	}
-	return "", ashlar.E("role", ashlar.Invalid, s, errors.New("want viewer, operator or admin"))
+	return "", ashlar.E("role", ashlar.Invalid, s, errors.New("the role must be viewer, operator or admin"))
 }
 
 // Includes tells whether r may do what another role may.
@@ -181,7 +181,7 @@ func PutUser(ctx context.Context, store Store, name string, role Role, password 
 		return "", ashlar.E("user", ashlar.Invalid, name, errors.New(config.NameRule))
 	}
 	if utf8.RuneCountInString(password) < PasswordMin || len(password) > PasswordMax || !utf8.ValidString(password) || strings.ContainsAny(password, "\r\n\x00") {
-		return "", ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("a password is one line of UTF-8, from %d characters to %d bytes", PasswordMin, PasswordMax))
+		return "", ashlar.E("user", ashlar.Invalid, name, fmt.Errorf("the password must be one line of UTF-8, with at least %d characters and at most %d bytes", PasswordMin, PasswordMax))
 	}
 	u := User{Role: Viewer, Salt: rand.Text()}
 	var err error
@@ -217,7 +217,7 @@ func changeUser(ctx context.Context, store Store, name string, to func(User) any
 	return change(ctx, store, func(s *State, e edits) error {
 		u, ok := s.Users[name]
 		if !ok {
-			return ashlar.E("user", ashlar.NotExist, name, errors.New("the console has none of that name"))
+			return ashlar.E("user", ashlar.NotExist, name, errors.New("the console has no user with this name"))
 		}
 		e[userPrefix+name] = to(u)
 		return nil
@@ -244,7 +244,7 @@ func Logout(ctx context.Context, store Store, name string) error {
 			}
 		}
 		if len(e) == 0 {
-			return ashlar.E("logout", ashlar.NotExist, name, errors.New("nobody of that name is signed in"))
+			return ashlar.E("logout", ashlar.NotExist, name, errors.New("no user with this name is signed in"))
 		}
 		return nil
 	})

@@ -12,7 +12,7 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical, cluster: a}
-            exp_annotations: {summary: "No node finds a leader: nothing is served.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-quorum.md"}
+            exp_annotations: {summary: "The masters have no leader. The cluster serves no requests.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-quorum.md"}
   - interval: 1m
     input_series:
       - {series: 'up{job="ashlar-cluster",cluster="a",instance="n1"}', values: 0x300}
@@ -24,7 +24,7 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: critical, cluster: a}
-            exp_annotations: {summary: "No node tells Prometheus how the cluster is.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md"}
+            exp_annotations: {summary: "Prometheus cannot scrape the cluster's metrics from any node.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_groups{pool="a",state="read_only"}', values: 2x300}
@@ -35,7 +35,7 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical, pool: a}
-            exp_annotations: {summary: "Data of pool a cannot be read, or not be written.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"}
+            exp_annotations: {summary: "Some data in pool a is unavailable for reading or writing.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/lose-a-node.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_problem{kind="groups_one_copy",subject="a",runbook="operations/node-away.md"}', values: 1x300}
@@ -46,7 +46,7 @@ tests:
         eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: critical, subject: a}
-            exp_annotations: {summary: "Data has had only one copy for 15 minutes.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"}
+            exp_annotations: {summary: "Some data has had only one replica for 15 minutes.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_pool_free_bytes{pool="a"}', values: 1000-1x300}
@@ -59,7 +59,7 @@ tests:
         eval_time: 40m
         exp_alerts:
           - exp_labels: {severity: critical, pool: a}
-            exp_annotations: {summary: "Pool a will be full within a day.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#add-a-disk"}
+            exp_annotations: {summary: "Pool a will be full within a day.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/capacity.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_address_homeless{address="192.0.2.1"}', values: 1x300}
@@ -70,7 +70,7 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical, address: 192.0.2.1}
-            exp_annotations: {summary: "No gateway has the address 192.0.2.1.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/addresses.md#who-gets-which"}
+            exp_annotations: {summary: "No gateway holds the floating address 192.0.2.1.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/addresses.md#who-gets-which"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_disks{node="n1",state="stalled"}', values: 1x300}
@@ -81,7 +81,7 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical, node: n1}
-            exp_annotations: {summary: "A disk of n1 has failed or does not answer.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#a-disk-fails"}
+            exp_annotations: {summary: "A disk on n1 has failed or does not respond.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#a-disk-fails"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_problem{cluster="a",kind="blocks_lost"}', values: 1x300}
@@ -92,7 +92,7 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical, cluster: a}
-            exp_annotations: {summary: "There are blocks of which no copy is whole.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#damage"}
+            exp_annotations: {summary: "Some blocks have no intact replica and cannot be read.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#damage"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_disk_errors_total{instance="n1",path="/a"}', values: 0 1x300}
@@ -103,7 +103,7 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: warning, instance: n1, path: /a}
-            exp_annotations: {summary: "/a at n1 has had errors within an hour.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#a-disk-fails"}
+            exp_annotations: {summary: "/a at n1 has had I/O errors in the last hour.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/disks.md#a-disk-fails"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_groups{pool="a",state="degraded"}', values: 1x300}
@@ -114,7 +114,7 @@ tests:
         eval_time: 70m
         exp_alerts:
           - exp_labels: {severity: warning, pool: a}
-            exp_annotations: {summary: "Pool a has lacked copies for an hour.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"}
+            exp_annotations: {summary: "Pool a has been missing replicas for an hour.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_node_up{node="n1"}', values: 1x300}
@@ -126,7 +126,7 @@ tests:
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: warning, node: n1}
-            exp_annotations: {summary: "n1 is away.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"}
+            exp_annotations: {summary: "n1 is down or unresponsive.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/node-away.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_master_term{cluster="a"}', values: 1+1x300}
@@ -137,7 +137,7 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: warning, cluster: a}
-            exp_annotations: {summary: "The masters have elected more than five times in half an hour.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#slow-masters"}
+            exp_annotations: {summary: "The masters have held more than five leader elections in 30 minutes.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#slow-masters"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_master_commit_duration_seconds_bucket{instance="n1",le="0.25"}', values: 0+80x300}
@@ -152,7 +152,7 @@ tests:
         eval_time: 25m
         exp_alerts:
           - exp_labels: {severity: warning, instance: n1}
-            exp_annotations: {summary: "A tenth of the changes at n1 take over 250 ms to be stored.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#slow-masters"}
+            exp_annotations: {summary: "Over 10 % of the metadata commits on n1 take longer than 250 ms.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#slow-masters"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_clock_skew_seconds{instance="n1"}', values: -7+0x300}
@@ -163,7 +163,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, instance: n1}
-            exp_annotations: {summary: "The clock of n1 is off by over 5 s.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/failure-model.md"}
+            exp_annotations: {summary: "The clock of n1 differs from the masters' clock by more than 5 s.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/troubleshoot/problems.md#clock_skew"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_certificate_expiry_timestamp_seconds{instance="n1"}', values: 1000000x300}
@@ -174,7 +174,7 @@ tests:
         eval_time: 70m
         exp_alerts:
           - exp_labels: {severity: warning, instance: n1}
-            exp_annotations: {summary: "The certificate of n1 ends within 14 days.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/security.md"}
+            exp_annotations: {summary: "The certificate of n1 expires within 14 days.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/security.md"}
   - interval: 1m
     input_series:
       - {series: 'ashlar_quota_used_bytes{volume="v",path="/a"}', values: 1x300}
@@ -200,4 +200,4 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: {severity: warning, kind: smb, subject: n1, runbook: smb.md}
-            exp_annotations: {summary: "ashlar status shows smb n1.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/smb.md"}
+            exp_annotations: {summary: "ashlar status reports the problem smb n1.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/smb.md"}
