@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -24,8 +23,11 @@ func newDiskScrubCmd(g *global) *cobra.Command {
 		Use: "scrub [DISK]", Short: "verify the checksums of all data now",
 		Long: `Starts a scrub of one disk, or of all disks if you omit DISK. A scrub verifies
 the checksum of every block to detect silent corruption (bit rot). Damaged
-blocks are counted and repaired from another replica. Scrubs also run
-automatically in the background.
+blocks are counted and repaired from another replica.
+
+Ashlar verifies checksums whenever it reads data, but it does not scrub disks
+automatically. Run this command regularly to find damage in data that is rarely
+read.
 
 With --wait, the command waits until the scrub ends. It then fails if a damaged
 block could not be repaired, or if a chunk could not be compared with its other
@@ -92,14 +94,14 @@ func reportScrubs(g *global, passes []*admin.Scrub, waited bool) error {
 		g.printTable(t)
 	}
 	if waited && bad > 0 {
-		return hintf(ashlar.E("scrub", ashlar.Corrupt, "", errors.New(fmt.Sprint(bad, " damaged blocks could not be repaired"))),
+		return hintf(failf(ashlar.Corrupt, "the scrub found %d damaged blocks that could not be repaired", bad),
 			"start any nodes that are down; `ashlar status` shows which placement groups have no intact replica")
 	}
 	if waited && broken != "" {
-		return hintf(ashlar.E("scrub", ashlar.Unreachable, "node "+broken, errors.New("the scrub was interrupted because the node restarted or lost its connection to the masters")), "run the scrub again")
+		return hintf(failf(ashlar.Unreachable, "the scrub of node %s was interrupted: the node restarted, or lost its connection to the masters", broken), "run the scrub again")
 	}
 	if waited && skipped > 0 {
-		return hintf(ashlar.E("scrub", ashlar.NotReady, "", errors.New(fmt.Sprint(skipped, " chunks could not be compared, because their placement groups changed primary during the scrub"))), "run the scrub again")
+		return hintf(failf(ashlar.NotReady, "the scrub is incomplete: %d chunks could not be compared, because their placement groups changed meanwhile", skipped), "run the scrub again")
 	}
 	return nil
 }

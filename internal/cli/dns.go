@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -129,7 +128,7 @@ func placeZone(ctx context.Context, s *admin.Conn, z *admin.Zone) error {
 	pooled := func(a admin.Address) bool { return z.Pool == "" || a.Pool == z.Pool }
 	first := slices.IndexFunc(all.List, pooled)
 	if first < 0 {
-		return hintf(ashlar.E("add zone", ashlar.NotExist, z.Name, errors.New("there is no floating address to return to clients")),
+		return hintf(failf(ashlar.NotExist, "cannot add the DNS name %s: there is no floating address to return to clients", z.Name),
 			"add one with `ashlar address add`, or check the address pools with `ashlar address list`")
 	}
 	if len(z.Servers) == 0 {
@@ -139,7 +138,7 @@ func placeZone(ctx context.Context, s *admin.Conn, z *admin.Zone) error {
 	}
 	for _, addr := range z.Servers {
 		if all.Find(addr) == nil {
-			return addressHint(ashlar.E("add zone", ashlar.NotExist, z.Name, fmt.Errorf("%s is not a floating address", addr)))
+			return addressHint(failf(ashlar.NotExist, "cannot add the DNS name %s: %s is not a floating address", z.Name, addr))
 		}
 	}
 	return nil
@@ -153,7 +152,7 @@ func findZone(ctx context.Context, docs ashlar.DocumentReader, name string) (*ad
 	if i := slices.IndexFunc(all, func(z admin.Zone) bool { return z.Name == name }); i >= 0 {
 		return &all[i], nil
 	}
-	return nil, hintf(ashlar.E("zone", ashlar.NotExist, name, errors.New("the gateways do not serve this DNS name")), zonesHint)
+	return nil, hintf(failf(ashlar.NotExist, "the gateways do not serve the DNS name %s", name), zonesHint)
 }
 
 // notAsked fails if a zone is answered at an address.
@@ -161,7 +160,7 @@ func notAsked(ctx context.Context, docs ashlar.DocumentReader, addr netip.Addr) 
 	all, _, err := admin.ReadZones(ctx, docs)
 	for _, z := range all {
 		if slices.Contains(z.Servers, addr) {
-			return hintf(ashlar.E("remove address", ashlar.Busy, addr.String(), errors.New(z.Name+" uses this address for its name server")),
+			return hintf(failf(ashlar.Busy, "cannot remove %s: %s uses this address for its name server", addr, z.Name),
 				"choose another address with `ashlar dns add %s --at ADDRESS`, or remove the name with `ashlar dns remove %[1]s`", z.Name)
 		}
 	}

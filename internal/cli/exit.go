@@ -91,6 +91,20 @@ var errSaid = errors.New("")
 // usagef is an error of the command line.
 func usagef(format string, a ...any) error { return cmderr.Usagef(format, a...) }
 
+// kindError is an error of a kind, with a message that does not name the kind.
+type kindError struct {
+	kind    ashlar.Kind
+	message string
+}
+
+func (e kindError) Error() string { return e.message }
+func (e kindError) Unwrap() error { return e.kind }
+
+// failf returns an error with a complete message. The kind selects the exit status, and appears in JSON output.
+func failf(kind ashlar.Kind, format string, a ...any) error {
+	return kindError{kind, fmt.Sprintf(format, ashlar.PrintableArgs(a)...)}
+}
+
 // hintf adds what to do next to an error; nil stays nil.
 func hintf(err error, format string, a ...any) error { return cmderr.Hintf(err, format, a...) }
 

@@ -31,6 +31,8 @@ func TestEveryErrorHasItsExitStatus(t *testing.T) {
 		{os.ErrNotExist, exitNotFound},
 		{ashlar.E("x", ashlar.NotExist, "y", nil), exitNotFound},
 		{hintf(ashlar.E("x", ashlar.NotExist, "y", nil), "look"), exitNotFound},
+		{hintf(failf(ashlar.NotExist, "no %s", "y"), "look"), exitNotFound},
+		{failf(ashlar.Invalid, "wrong"), exitUsage},
 		{ashlar.E("x", ashlar.Invalid, "y", nil), exitUsage},
 		{ashlar.E("x", ashlar.Unreachable, "y", nil), exitUnavailable},
 		{ashlar.E("x", ashlar.Timeout, "y", context.DeadlineExceeded), exitUnavailable},

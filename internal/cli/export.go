@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"net"
 	"path"
@@ -89,7 +88,7 @@ default, like root_squash), all (like all_squash) or none (like no_root_squash).
 	f.StringVar(&o.squash, "squash", string(admin.SquashRoot), "users to map to --uid and --gid: root, all or none")
 	f.Uint32Var(&o.rule.UID, "uid", ashlar.Nobody, "user ID for squashed users, like anonuid")
 	f.Uint32Var(&o.rule.GID, "gid", ashlar.Nobody, "group ID for squashed users, like anongid")
-	f.BoolVar(&o.rule.AnyPort, "any-port", false, "accept unprivileged source ports, like insecure; any user on a client can then claim any user ID")
+	f.BoolVar(&o.rule.AnyPort, "any-port", false, "accept unprivileged source ports, like insecure in exports(5); any user on a client can then claim any user ID")
 	f.StringVar(&o.mount, "mount", "", "path that clients use to mount the export (default /VOLUME/PATH)")
 	f.StringSliceVar(&o.sec, "sec", nil, "allowed authentication flavors, from sys:krb5:krb5i:krb5p (default sys)")
 	f.StringSliceVar(&o.xprtsec, "xprtsec", nil, "allowed kinds of connection, from none:tls:mtls (default: all three)")
@@ -159,9 +158,9 @@ func exportable(ctx context.Context, f *files, r remote) error {
 		case err != nil:
 			return err
 		case fi.Mode().Type() == fs.ModeSymlink:
-			return hintf(ashlar.E("export", ashlar.NotDir, r.text, fmt.Errorf("%s:/%s is a symbolic link", r.volume, dir)), "give the path that the link points to")
+			return hintf(failf(ashlar.NotDir, "cannot serve %s: %s:/%s is a symbolic link", r.text, r.volume, dir), "give the path that the link points to")
 		case !fi.IsDir():
-			return ashlar.E("export", ashlar.NotDir, r.text, nil)
+			return failf(ashlar.NotDir, "cannot serve %s: not a directory", r.text)
 		}
 	}
 	return nil

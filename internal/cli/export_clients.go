@@ -83,7 +83,7 @@ func runExportEvict(ctx context.Context, g *global, arg string) error {
 		}
 		all = slices.DeleteFunc(all, func(x admin.ExportClient) bool { return uint64(x.ID) != id && x.From != from.Unmap().String() })
 		if len(all) == 0 {
-			return hintf(ashlar.E("evict", ashlar.NotExist, "client "+arg, nil), "run `ashlar export clients` to see the NFS clients")
+			return hintf(failf(ashlar.NotExist, "cannot evict %s: no NFS client has this address or ID", arg), "run `ashlar export clients` to see the NFS clients")
 		}
 		for _, x := range all {
 			if err := s.EvictExportClient(ctx, x.ID); err != nil {

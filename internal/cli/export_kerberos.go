@@ -83,7 +83,7 @@ func runKeytabSet(ctx context.Context, g *global, file string) error {
 	}
 	keytab, err := krb5.ParseKeytab(b, krb5.NFSService)
 	if err != nil {
-		return hintf(ashlar.E("read", ashlar.Invalid, file, err), "create a keytab with `ktadd -k FILE nfs/HOST` in kadmin, and check it with `klist -ke FILE`")
+		return hintf(ashlar.E("read keytab", ashlar.Invalid, file, err), "create a keytab with `ktadd -k FILE nfs/HOST` in kadmin, and check it with `klist -ke FILE`")
 	}
 	if b, err = keytab.Bytes(); err != nil {
 		return err

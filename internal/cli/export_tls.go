@@ -44,7 +44,7 @@ func runExportTLS(g *global, file, dir string) error {
 	}
 	key, _, err := trust.Parse(conf.Key)
 	if err != nil { // one that is there was checked
-		return hintf(ashlar.E("read", ashlar.Invalid, file, errors.New("this client file contains no key")), "create a key with `ashlar key create NAME --output FILE`")
+		return hintf(failf(ashlar.Invalid, "cannot write the TLS files: the client file %s contains no key", file), "create a key with `ashlar key create NAME --output FILE`")
 	}
 	text, err := key.Text(nil)
 	if err != nil {

@@ -86,7 +86,7 @@ func (o *snapshotOptions) run(ctx context.Context, g *global, from, to string) e
 			return err
 		}
 		if v != w {
-			return hintf(ashlar.E("snapshot", ashlar.CrossVolume, to, nil), "a snapshot must be in the same volume; use `ashlar fs cp -a` to copy between volumes")
+			return hintf(failf(ashlar.CrossVolume, "cannot create the snapshot %s: it must be in the same volume as %s", to, from), "use `ashlar fs cp -a` to copy between volumes")
 		}
 		if o.replace {
 			return v.Restore(dst.name, src.name)

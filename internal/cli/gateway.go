@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -224,7 +223,7 @@ func runImageOwn(ctx context.Context, g *global, s *client.Client, source, to st
 		select {
 		case <-time.After(drainLook):
 		case <-ctx.Done():
-			return hintf(ashlar.E("own image", ashlar.Timeout, source, errors.New(to+" has not taken over the image yet")),
+			return hintf(failf(ashlar.Timeout, "timed out: gateway %s has not taken over %s yet", to, source),
 				"the gateway takes over when it is reachable and a target serves the image; check `ashlar gateway list`")
 		}
 	}

@@ -32,8 +32,8 @@ var mountOptions = []helpEntry{
 		"With `noatime`, no read updates it. With `strictatime`, every read does. With `nodiratime`, reads of directories do not."},
 	{"sync, dirsync", "Make each change to directory entries or attributes durable before the call returns. By default, such a change is durable 50 ms later, or after an `fsync`."},
 	{"closesync", "Make the data written to a file durable before `close` returns."},
-	{"namesync", "The same as `dirsync`, with one exception if you also set `closesync`: the attributes that a program sets on a file that it has just created become durable when it closes the file."},
-	{"nodev, nosuid, noexec, nosymfollow", "Respectively: do not open device files, ignore setuid bits and file capabilities, do not execute programs, and do not follow symbolic links. " +
+	{"namesync", "Like `dirsync`, but faster for new files if you also set `closesync`. Attributes that a program sets on a file that it has just created then become durable when it closes the file."},
+	{"nodev, nosuid, noexec, nosymfollow", "`nodev` blocks device files. `nosuid` ignores setuid bits and file capabilities. `noexec` prevents running programs. `nosymfollow` prevents following symbolic links. " +
 		"`nodev` and `nosuid` always apply if a user other than root mounts the volume."},
 	{"denylinks=FILE", "Deny access to symbolic links whose names match a line of FILE. FILE is an absolute path, and contains one shell pattern per line. " +
 		"You can edit it while the volume is mounted. SMB gateways use this option."},

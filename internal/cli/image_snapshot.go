@@ -79,7 +79,7 @@ acknowledged write, but no data that is still cached on the client.
 func newSnapshotListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list IMAGE", Short: "list the snapshots of an image",
-		Long: "Lists the snapshots of an image, oldest first.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Long: "Lists the snapshots of an image with their size and creation time, oldest first.\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image snapshot list disk1
   ashlar image snapshot list disk1 -json`,
 		Args: args(1, 1), ValidArgsFunction: g.completeImages,
@@ -261,7 +261,7 @@ func exportDiff(ctx context.Context, g *global, since, name, file string) error 
 		return g.images(ctx, func(cl *client.Client) error { return cl.ExportImageDiff(ctx, image+"@"+since, name, g.Out) })
 	}
 	if _, err := os.Lstat(file); err == nil {
-		return ashlar.E("export", ashlar.Exist, file, nil)
+		return failf(ashlar.Exist, "cannot export to %s: the file already exists", file)
 	}
 	l, err := lockConverted(file + halfName)
 	if err != nil {

@@ -60,7 +60,7 @@ func publish(file string) error {
 	half := file + halfName
 	switch err := renameNoReplace(half, file); {
 	case errors.Is(err, os.ErrExist):
-		return ashlar.E("export", ashlar.Exist, file, fmt.Errorf("another process created this file during the export; the complete export is in %s", half))
+		return failf(ashlar.Exist, "cannot export to %s: another process created the file during the export; the complete export is in %s", file, half)
 	case err != nil:
 		return fmt.Errorf("rename %s: %w", half, err)
 	}
@@ -195,7 +195,7 @@ func runImageExport(ctx context.Context, g *global, format, name, file string, o
 // exportFile copies an image to a file that is not there yet, and is when it is whole.
 func exportFile(ctx context.Context, g *global, format, name, file string) error {
 	if _, err := os.Lstat(file); err == nil {
-		return ashlar.E("export", ashlar.Exist, file, nil)
+		return failf(ashlar.Exist, "cannot export to %s: the file already exists", file)
 	}
 	half := file + halfName
 	l, err := lockConverted(half)
@@ -237,7 +237,7 @@ func removeEmpty(name string) error {
 // exportDevice copies an image over what is on a block device.
 func exportDevice(ctx context.Context, g *global, name, file string, overwrite bool) error {
 	if !overwrite {
-		return hintf(ashlar.E("export", ashlar.Exist, file, errors.New("the destination is a block device")), "add --overwrite to replace the contents of the device")
+		return hintf(failf(ashlar.Exist, "cannot export to %s: the destination is a block device", file), "add --overwrite to replace the contents of the device")
 	}
 	state := stateBeside(file)
 	err := g.images(ctx, func(cl *client.Client) error {
@@ -339,7 +339,7 @@ func checkImageAbsent(ctx context.Context, cl *client.Client, name string) error
 	_, err := cl.Image(ctx, name)
 	switch {
 	case err == nil:
-		return ashlar.E("import", ashlar.Exist, name, nil)
+		return failf(ashlar.Exist, "cannot import into image %s: the image already exists", name)
 	case errors.Is(err, ashlar.NotExist):
 		return nil
 	}

@@ -147,10 +147,10 @@ func (r *inspectResult) verdict() error {
 	t := &r.Totals
 	switch {
 	case t.Damaged > 0:
-		err := ashlar.E("inspect", ashlar.Corrupt, "", fmt.Errorf("damaged files: %d", t.Damaged))
+		err := failf(ashlar.Corrupt, "the inspection found damage in %d of %d files", t.Damaged, t.Files)
 		return exitError{exitDamaged, hintf(err, "a running cluster repairs chunks from other replicas: run `ashlar disk scrub --wait`. If all masters are lost, see `ashlar inspect rebuild --help`")}
 	case t.Newer > 0:
-		return ashlar.E("inspect", ashlar.Version, "", fmt.Errorf("%d files are in a newer format; inspect them with the release that wrote them", t.Newer))
+		return failf(ashlar.Version, "cannot verify %d files, which are in a newer format: inspect them with the release that wrote them", t.Newer)
 	case t.Failed > 0:
 		return errors.New("some files could not be read; the output above lists them")
 	case t.Files == 0:

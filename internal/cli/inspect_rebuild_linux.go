@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -233,6 +232,6 @@ func rebuildVerdict(files []*inspect.File, extracted bool, scan *inspect.Scan) e
 	if incomplete == 0 && broken == 0 {
 		return nil
 	}
-	err := ashlar.E("rebuild", ashlar.Corrupt, "", errors.Join(fmt.Errorf("%d files are incomplete, %d chunks could not be read", incomplete, broken)))
+	err := failf(ashlar.Corrupt, "not all data was recovered: %d files are incomplete, and %d chunks could not be read", incomplete, broken)
 	return exitError{exitDamaged, hintf(err, "give every disk that remains; add --stale to also use chunks found only on out-of-sync disks")}
 }

@@ -255,7 +255,7 @@ func runLockList(ctx context.Context, g *global, only []string) error {
 		}
 	}
 	if len(only) > 0 && len(entries) == 0 {
-		return hintf(ashlar.E("lock", ashlar.NotExist, strings.Join(only, ", "), nil), "no client holds or waits for this lock; run `ashlar lock list` to see all locks")
+		return hintf(failf(ashlar.NotExist, "no client holds or waits for the lock %s", strings.Join(only, ", ")), "run `ashlar lock list` to see all locks")
 	}
 	entries = besideEachOther(entries)
 	if g.json {

@@ -24,7 +24,7 @@ and a gateway serves protocols such as iSCSI, NFS and SMB.
 
 To add a node, create a token with "ashlar node token", and run "ashlar install
 --join" on the new machine. A chunkserver or gateway joins when you start it.
-For a master, run "ashlar node add" before you start it.`,
+For an additional master, run "ashlar node add" before you start it.`,
 		`  ashlar node list
   ashlar node drain n3 --wait`,
 		newNodeListCmd(g), newNodeInfoCmd(g), newNodeTokenCmd(g), newNodeJoinCmd(g), newNodeAddCmd(g), newNodeRemoveCmd(g), newNodeDrainCmd(g), newNodeUndrainCmd(g))
@@ -301,7 +301,7 @@ func (o drainOptions) await(ctx context.Context, g *global, what string, wait fu
 	})
 	b.done(err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return hintf(ashlar.E("drain", ashlar.Timeout, what, fmt.Errorf("after %v, %d placement groups have not moved yet", o.timeout, left)),
+		return hintf(failf(ashlar.Timeout, "%s is still draining after %v: %d placement groups have not moved yet", what, o.timeout, left),
 			"run `ashlar status` to see the cause; other nodes may lack free space, or there may be too few failure domains")
 	}
 	if err == nil {

@@ -264,7 +264,7 @@ require the role ‹gateway›. This example configures a node with all three ro
 
 `) + "```toml\n" + exampleNodeFile + "```\n")
 	for _, s := range config.NodeSettings {
-		b.WriteString(settingSection(s) + "- A change applies: " + cmp.Or(s.Applies, "after a restart of the node") + "\n")
+		b.WriteString(settingSection(s) + "- To apply a change: " + cmp.Or(s.Applies, "restart the node") + "\n")
 	}
 	b.WriteString(markdown(`
 ## client.toml

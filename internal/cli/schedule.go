@@ -69,7 +69,7 @@ recent snapshots and a few old ones, add several schedules.
 		RunE: func(c *cobra.Command, a []string) error { return o.add(c.Context(), g, a[0], a[1]) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.every, "every", "", "interval between snapshots: an even part of a day (15m, 6h), or whole days (1d, 2w)")
+	f.StringVar(&o.every, "every", "", "interval between snapshots; it must divide a day evenly (15m, 6h) or be whole days (1d, 2w)")
 	f.StringVar(&o.keep, "keep", "", "how long to keep each snapshot, such as 36h, 30d, 8w or 1y")
 	f.StringVar(&o.at, "at", "00:00", "time of day to align the schedule to, such as 22:30; for weekly schedules also a day, as in \"sun 22:30\" (Monday if omitted)")
 	f.StringVar(&o.zone, "time-zone", "UTC", "time zone of --at, such as Europe/Berlin")

@@ -63,7 +63,7 @@ func runShareImport(ctx context.Context, g *global, file string, places []string
 		return err
 	}
 	if len(conf.Entries) == 0 {
-		return hintf(ashlar.E("import", ashlar.Invalid, file, errors.New("the file defines no share that can be imported")), "create a share with `ashlar share add`")
+		return hintf(failf(ashlar.Invalid, "cannot import %s: the file defines no share that can be imported", file), "create a share with `ashlar share add`")
 	}
 	all, dirs, err := g.placeShares(conf.Entries, places)
 	if err != nil {

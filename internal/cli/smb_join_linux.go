@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 
 	"github.com/spf13/cobra"
 
@@ -61,7 +60,7 @@ DNS, so add those records yourself.
 				return usagef("invalid domain %q: give its DNS name, such as ad.example.com", a[0])
 			}
 			if was != "" && was != s.Realm {
-				return hintf(ashlar.E("join", ashlar.Exist, a[0], errors.New("the server is already a member of "+was)), "run `ashlar smb leave` first")
+				return hintf(failf(ashlar.Exist, "cannot join %s: the SMB server is already a member of %s", a[0], was), "run `ashlar smb leave` first")
 			}
 			by, err := read(f)
 			if err == nil {
@@ -90,7 +89,7 @@ gateways.
 		return g.changeDomain(c.Context(), "has left its domain", func(f *files, s *admin.SMBServer) error {
 			member := *s
 			if member.Realm == "" {
-				return ashlar.E("leave", ashlar.NotExist, s.Name, errors.New("the server is not a member of a domain"))
+				return failf(ashlar.NotExist, "cannot leave the domain: the SMB server %s is not a member of one", s.Name)
 			}
 			if s.Realm = ""; *keep {
 				return nil

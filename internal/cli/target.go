@@ -371,7 +371,7 @@ func runTargetDelete(ctx context.Context, g *global, name string, force bool) er
 			}
 			for _, s := range in {
 				if s.Target == t.Name {
-					return hintf(ashlar.E("delete target", ashlar.Busy, t.Name, errors.New(s.Initiator+" is logged in")),
+					return hintf(failf(ashlar.Busy, "cannot delete target %s: the initiator %s is logged in", t.Name, s.Initiator),
 						"log the initiator out first, or add --force")
 				}
 			}

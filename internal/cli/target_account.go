@@ -178,7 +178,7 @@ prevents you from accidentally leaving a target without authentication.
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.changeTargets(c.Context(), "deleted account "+a[0], func(all *admin.Targets) error {
 				if uses := all.AccountUses(a[0]); len(uses) > 0 {
-					return hintf(ashlar.E("delete account", ashlar.Busy, a[0], errors.New("the account is still bound to "+strings.Join(uses, ", "))),
+					return hintf(failf(ashlar.Busy, "cannot delete account %s: it is still bound to %s", a[0], strings.Join(uses, ", ")),
 						"run `ashlar target account unbind %s TARGET` first", a[0])
 				}
 				return all.RemoveAccount(a[0])

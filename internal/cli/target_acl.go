@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -97,12 +96,12 @@ func deny(a *admin.ACL, rules []string) error {
 		}
 		i := slices.Index(*from, r)
 		if i < 0 {
-			return hintf(ashlar.E("deny", ashlar.NotExist, "rule "+r, nil), "give a rule exactly as it was added; the target allows: %s", describeACL(a))
+			return hintf(failf(ashlar.NotExist, "cannot remove the rule %s: the target has no such rule", r), "give a rule exactly as it was added; the target allows: %s", describeACL(a))
 		}
 		*from = slices.Delete(*from, i, i+1)
 	}
 	if !a.Empty() && (names && len(a.Initiators) == 0 || addrs && len(a.Addresses) == 0) {
-		return hintf(ashlar.E("deny", ashlar.Invalid, "", errors.New("removing the last rule of one kind would allow more initiators than before: "+describeACL(a))),
+		return hintf(failf(ashlar.Invalid, "cannot remove the last address rule or the last name rule: the remaining rules (%s) would allow more initiators than before", describeACL(a)),
 			"remove the remaining rules in the same command, or add a replacement rule first")
 	}
 	return nil

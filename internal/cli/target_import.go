@@ -145,7 +145,7 @@ func checkUnused(disk string, by map[string]string) error {
 		return err
 	}
 	if who := by[real]; who != "" {
-		return hintf(ashlar.E("import", ashlar.Busy, disk, fmt.Errorf("%s has the disk open for writing", who)), "stop that process first; for tgtd, run `systemctl stop tgt`")
+		return hintf(failf(ashlar.Busy, "cannot import %s: %s has the disk open for writing", disk, who), "stop that process first; for tgtd, run `systemctl stop tgt`")
 	}
 	st, err := os.Stat(real)
 	if err != nil || st.Mode().Type() != os.ModeDevice {
@@ -153,7 +153,7 @@ func checkUnused(disk string, by map[string]string) error {
 	}
 	f, err := os.OpenFile(real, os.O_RDONLY|os.O_EXCL, 0) // of a block device: nobody has mounted it
 	if errors.Is(err, syscall.EBUSY) {
-		return ashlar.E("import", ashlar.Busy, disk, errors.New("the device is mounted, or is part of another device"))
+		return failf(ashlar.Busy, "cannot import %s: the device is mounted, or is part of another device", disk)
 	}
 	if err != nil {
 		return err
@@ -181,7 +181,7 @@ func writers() map[string]string {
 			continue
 		}
 		comm, _ := os.ReadFile(filepath.Join(process, "comm")) // its number does
-		out[name] = fmt.Sprintf("%s, process %s,", strings.TrimSpace(string(comm)), filepath.Base(process))
+		out[name] = fmt.Sprintf("%s (process %s)", strings.TrimSpace(string(comm)), filepath.Base(process))
 	}
 	return out
 }

@@ -12,7 +12,7 @@ type Setting struct {
 	Key     string // with its section, such as "timing.lease"
 	Type    string
 	Default string // empty if the key is required
-	Applies string // when a change takes effect; empty for "after a restart"
+	Applies string // how to apply a change; empty for "restart the node"
 	Doc     string
 }
 
@@ -23,17 +23,17 @@ func quoted(v any) string { return fmt.Sprintf("`\"%v\"`", v) }
 var NodeSettings = []Setting{
 	{
 		Key: "cluster", Type: "string",
-		Applies: "never, because you must not change this key on an existing node",
+		Applies: "not possible on an existing node",
 		Doc:     "The UUID of the cluster, which `ashlar install` generates. It is the same on every node.",
 	},
 	{
 		Key: "secret_file", Type: "path",
 		Doc: fmt.Sprintf("The file that contains the cluster secret. The secret is the same on every node, and is at least %d bytes long. "+
-			"Only the owner may have access to the file (mode 0600). Nodes still need the file after `ashlar trust retire-secret`.", SecretMin),
+			"Only the owner may have access to the file (mode 0600). Keep the file even after `ashlar trust retire-secret`, because the masters encrypt stored credentials with the secret.", SecretMin),
 	},
 	{
 		Key: "name", Type: "string",
-		Applies: "never, because you must not change this key on an existing node",
+		Applies: "not possible on an existing node",
 		Doc:     "The name of this node, unique in the cluster. It has 1 to 63 letters, digits, dots, dashes or underscores, and begins with a letter or digit.",
 	},
 	{
@@ -157,13 +157,13 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "pool.replicas", Type: "integer", Default: fmt.Sprintf("`%d`", DefaultReplicas),
-		Applies: "only when the cluster is created",
+		Applies: "use `ashlar pool set` instead",
 		Doc: fmt.Sprintf("The number of replicas in the pool `default` of a new cluster, from 1 to %d. ", ashlar.ReplicasMax) +
-			"To change the number later, use `ashlar pool set`.",
+			"The key is used only when the cluster is created. To change the number later, use `ashlar pool set`.",
 	},
 	{
 		Key: "pool.repair_after", Type: "duration", Default: quoted(DefaultRepairAfter),
-		Applies: "after a restart of the masters",
+		Applies: "restart the masters",
 		Doc: "How long a node or disk can be absent before its replicas are recreated on other disks, from 1 second to 720 hours. " +
 			"`ashlar pool set --repair-after` overrides the value for one pool, without a restart.",
 	},

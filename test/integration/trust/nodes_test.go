@@ -88,7 +88,7 @@ func TestARetiredSecretOpensNothing(t *testing.T) {
 	ops := n1.keyFor("ops", "--admin")
 	ops.sh("echo twelve-letters | ashlar target account add in")
 	n1.sh(`echo twelve-letters | ashlar target account add out; ashlar target create iqn.2026-01.com.example:a
-		ashlar target account bind in 1; ashlar target account bind --outgoing out 1 2>&1 | grep 'has the secret of in'`)
+		ashlar target account bind in 1; ashlar target account bind --outgoing out 1 2>&1 | grep 'has the same secret as account in'`)
 }
 
 func TestANodeIsPutBackFromAnOldImage(t *testing.T) {
