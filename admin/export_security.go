@@ -64,7 +64,7 @@ func parseList(option, list string, known ...string) (string, error) {
 	var words []string
 	for w := range strings.SplitSeq(strings.ReplaceAll(strings.ToLower(list), ",", ":"), ":") {
 		if list != "" && !slices.Contains(known, w) {
-			return "", fmt.Errorf("%s %q: want some of %s", option, list, strings.Join(known, ":"))
+			return "", fmt.Errorf("invalid %s %q: expected one or more of %s", option, list, strings.Join(known, ":"))
 		}
 		if !slices.Contains(words, w) {
 			words = append(words, w)

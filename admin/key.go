@@ -191,7 +191,7 @@ func (o *KeyOptions) rights(st *ashlar.Status) (wire.Rights, error) {
 	for _, pool := range o.Images {
 		i := slices.IndexFunc(st.Images, func(i ashlar.ImagesStatus) bool { return i.Pool == strings.TrimSpace(pool) })
 		if i < 0 {
-			return r, cmderr.Hintf(ashlar.E("images of pool", ashlar.NotExist, pool, nil), "the pool has no images yet; create one with `ashlar image create` first")
+			return r, cmderr.Hintf(ashlar.E("find images in pool", ashlar.NotExist, pool, nil), "the pool has no images yet; create one with `ashlar image create` first")
 		}
 		r.Volumes = append(r.Volumes, ashlar.VolumeID(st.Images[i].Volume))
 	}

@@ -100,7 +100,7 @@ func (t *seat) fromReturning(k chunkstore.Key, e ashlar.Epoch, err error, repair
 	starting := t.l.s.clk.Now().Sub(t.made) < t.l.s.cfg.patience
 	t.mu.Unlock()
 	if starting && (errors.Is(again, ashlar.NotReady) || len(t.others(e, ashlar.Offline)) > 0) {
-		return ashlar.E("mend", ashlar.NotReady, k.String(), errors.New("another replica may still be starting"))
+		return ashlar.E("repair", ashlar.NotReady, k.String(), errors.New("another replica may still be starting"))
 	}
 	return err
 }
@@ -288,7 +288,7 @@ func (t *seat) findBlock(ctx context.Context, from *source, in, k chunkstore.Key
 		return err
 	}
 	if int(b) >= len(states) || states[b] != chunkstore.Data {
-		return ashlar.E("mend", ashlar.Corrupt, k.String(), errNoCopy)
+		return ashlar.E("repair", ashlar.Corrupt, k.String(), errNoCopy)
 	}
 	off, sum := b*ashlar.BlockSize, sums[b]
 	return t.fetch(ctx, from, in, off, ashlar.BlockSize, e, func(rep *wire.FetchReply) error {
@@ -310,7 +310,7 @@ func (t *seat) describe(k chunkstore.Key, c *wire.Copy) error {
 		return err
 	}
 	if !ok || info.Damaged {
-		return ashlar.E("mend", ashlar.Corrupt, k.String(), errors.New("the chunk header is damaged"))
+		return ashlar.E("repair", ashlar.Corrupt, k.String(), errors.New("the chunk header is damaged"))
 	}
 	c.ChunkSize, c.Origin = info.ChunkSize, info.Origin
 	return nil

@@ -58,11 +58,11 @@ func (s *Server) handleScrub(_ context.Context, r *rpc.Request) (wire.Message, e
 		if m.Disk != 0 {
 			what = fmt.Sprintf("of disk %d", m.Disk)
 		}
-		l.reportScrub(r.Peer.Actor(), what+" begun")
+		l.reportScrub(r.Peer.Actor(), what+" started")
 		started := l.spawn(func() {
 			l.scrub(m.Disk)
 			if n := b.damaged.Load(); n > 0 {
-				l.reportScrub(wire.Actor{}, fmt.Sprintf("%s found %d damaged blocks and mended %d", what, n, b.repaired.Load()))
+				l.reportScrub(wire.Actor{}, fmt.Sprintf("%s found %d damaged blocks and repaired %d", what, n, b.repaired.Load()))
 			}
 			b.mu.Lock()
 			b.running = false

@@ -115,9 +115,9 @@ func (l *lead) whyLost(process ashlar.Incarnation, renewed clock.Time) string {
 	case l.m.witnesses.isDead(process):
 		return "its process has ended"
 	case l.m.clk.Now().Sub(renewed) > l.m.cfg.Dead:
-		return "it was silent for " + l.m.cfg.Dead.String()
+		return "it did not respond for " + l.m.cfg.Dead.String()
 	}
-	return "it did not end in order"
+	return "it did not shut down cleanly"
 }
 
 // addLosses adds an event for each session that is about to be lost, and is not yet.

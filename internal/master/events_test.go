@@ -58,7 +58,7 @@ func TestAChangeThatIsSentAgainToTheNextLeaderIsOneEvent(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	ask(&wire.RemoveMaster{Name: first}, &wire.Empty{})
-	if got := fmt.Sprint(eventsOf(ask, wire.EventMaster)); !strings.Contains(got, "leads after") || strings.Count(got, first+" is to be removed") != 1 {
+	if got := fmt.Sprint(eventsOf(ask, wire.EventMaster)); !strings.Contains(got, "leads after") || strings.Count(got, first+" is being removed") != 1 {
 		t.Error(got)
 	}
 }

@@ -167,7 +167,7 @@ func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.A
 	id := memberID(m.cfg.Cluster, q.Name, l.opTime())
 	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
 		key.Store(tx, key.Master(ashlar.MemberID(id)), &masterRecord{Name: q.Name, Vote: !q.Learner})
-		return "add master " + q.Name, l.masterEvent(tx, by, q.Name, "is to be added at "+q.Addr)
+		return "add master " + q.Name, l.masterEvent(tx, by, q.Name, "is being added at "+q.Addr)
 	})
 	if err != nil {
 		return err
@@ -193,7 +193,7 @@ func (m *Master) removeMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wir
 		}
 		if active > voters/2 {
 			err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
-				return "remove master " + q.Name, l.masterEvent(tx, by, q.Name, "is to be removed")
+				return "remove master " + q.Name, l.masterEvent(tx, by, q.Name, "is being removed")
 			})
 			if err != nil {
 				return err
@@ -240,7 +240,7 @@ func (m *Master) transferLeader(ctx context.Context, l *lead, by *rpc.Peer, q *w
 			errors.New("a target cannot be specified: leadership always goes to the most up-to-date master"))
 	}
 	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
-		return "transfer leadership", l.masterEvent(tx, by, m.cfg.Name, fmt.Sprintf("is to hand on the lead of term %d", l.term))
+		return "transfer leadership", l.masterEvent(tx, by, m.cfg.Name, fmt.Sprintf("is transferring the leadership of term %d", l.term))
 	})
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ func (n *Node) ExportCheckpoint(ctx context.Context, to uint64, send func(io.Rea
 		return err
 	}
 	if !n.beginSending(to) {
-		return ashlar.E("send checkpoint", ashlar.Busy, "", errors.New("another transfer is in progress"))
+		return ashlar.E("send checkpoint", ashlar.Busy, "", errors.New("another checkpoint transfer is in progress"))
 	}
 	defer n.endSending(to, false)
 	return n.makeAndSend(to, term, send)

@@ -431,7 +431,7 @@ func (x *file) record(r *Report, rec *wal.Record) string {
 		return fmt.Sprintf("%d/%d change of members", e.Term, e.Index)
 	}
 	if len(e.Data) == 0 {
-		return fmt.Sprintf("%d/%d empty: a new leader", e.Term, e.Index)
+		return fmt.Sprintf("%d/%d empty entry from a new leader", e.Term, e.Index)
 	}
 	c, err := master.ReadChange(e.Data)
 	if err != nil {

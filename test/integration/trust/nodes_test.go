@@ -45,7 +45,7 @@ func TestATokenLetsOneNodeIn(t *testing.T) {
 func TestTheMajorityOfMastersIsNotRevoked(t *testing.T) {
 	n1, _, _ := found(t)
 	n1.until("ashlar key revoke node:n3 --force")
-	n1.until("ashlar key revoke node:n2 --force 2>&1 | grep 'too few masters'")
+	n1.until("ashlar key revoke node:n2 --force 2>&1 | grep 'would have no quorum'")
 	n1.until("ashlar key list | grep ^node:n2")
 }
 

@@ -454,7 +454,7 @@ func after(k []byte) []byte {
 			return n[:i+1]
 		}
 	}
-	panic("key: partition and kind are never all ones")
+	panic("key: no key follows a prefix whose partition and kind bits are all set")
 }
 
 // Tail returns what follows the partition and the kind: the parts of a key

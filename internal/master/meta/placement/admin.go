@@ -145,7 +145,7 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 		return fail("accept", ashlar.Busy, subject, "the disk is already in service")
 	}
 	if m.Drain {
-		if err := v.mayDrain("drain disk", subject, func(o *Disk) bool { return o == d }); err != nil {
+		if err := v.mayDrain("drain", subject, func(o *Disk) bool { return o == d }); err != nil {
 			return err
 		}
 	}
@@ -169,18 +169,18 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 	subject := fmt.Sprintf("disk %d", d.ID)
 	if v.Serves(d.ID) && !v.Draining(d.ID) {
-		return fail("remove disk", ashlar.Busy, subject, "the disk is in service; drain it first with `ashlar disk drain`")
+		return fail("remove", ashlar.Busy, subject, "the disk is in service; drain it first with `ashlar disk drain`")
 	}
 	for _, g := range v.Groups {
 		i := g.Index(d.ID)
 		switch {
 		case i < 0:
 		case !force:
-			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("the disk still has a replica of pg %d; wait until its replicas have moved to other disks", g.ID))
+			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk still has a replica of pg %d; wait until its replicas have moved to other disks", g.ID))
 		case v.Serves(d.ID) && g.Group.Primary() == i:
-			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("the disk is the active primary of pg %d", g.ID))
+			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk is the active primary of pg %d", g.ID))
 		case g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyMember) && v.successor(g, v.serving) < 0:
-			return fail("remove disk", ashlar.Busy, subject, fmt.Sprintf("the disk has the last up-to-date replica of pg %d", g.ID))
+			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk has the last up-to-date replica of pg %d", g.ID))
 		}
 	}
 	for _, g := range v.Groups {
@@ -214,7 +214,7 @@ func (v *View) mayDrain(op, subject string, which func(*Disk) bool) error {
 			continue
 		}
 		return fail(op, ashlar.Busy, subject, fmt.Sprintf(
-			"pool %s needs %d replicas, but only %s would remain to store them; add capacity first, or reduce the replicas with `ashlar pool set %s --replicas %d`",
+			"pool %s has replicas set to %d, but only %s would remain to store them; add capacity first, or reduce the replicas with `ashlar pool set %s --replicas %d`",
 			p.Name, p.Replicas, count(after, p.Domain.String()), p.Name, max(1, after)))
 	}
 	return nil
