@@ -23,6 +23,8 @@ func TestExamplesRunOnACluster(t *testing.T) {
 	ExampleDial()
 	ExampleVolume()
 	ExampleVolume_walkDir()
+	ExampleFile_Sync()
+	ExampleVolume_WithContext()
 	ExampleImage()
 	ExampleClient_Lock()
 
@@ -33,6 +35,9 @@ func TestExamplesRunOnACluster(t *testing.T) {
 	f.Check(err)
 	if data, err := v.ReadFile("reports/2026/q1.txt"); string(data) != "all is well" {
 		t.Errorf("the file has %q, %v", data, err)
+	}
+	if data, err := v.ReadFile("orders.log"); string(data) != "order 1 paid\n" {
+		t.Errorf("the synced file has %q, %v", data, err)
 	}
 	snapshot, err := c.OpenImage(f.Ctx, "disk1@installed", client.OpenImage{ReadOnly: true})
 	f.Check(err)

@@ -2,11 +2,13 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 )
 
@@ -76,6 +78,60 @@ func ExampleVolume_walkDir() {
 	}
 }
 
+// Write a file so that it survives a power loss.
+func ExampleFile_Sync() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, "")
+	if err != nil {
+		panic(err)
+	}
+	defer c.Close(ctx)
+
+	v, err := c.Volume(ctx, "main")
+	if err != nil {
+		panic(err)
+	}
+	f, err := v.Create("orders.log")
+	if err != nil {
+		panic(err)
+	}
+	if _, err := f.WriteString("order 1 paid\n"); err != nil {
+		panic(err)
+	}
+	if err := f.Sync(); err != nil {
+		panic(err)
+	}
+	if err := f.Close(); err != nil {
+		panic(err)
+	}
+}
+
+// Limit how long a call waits for the cluster, and test the kind of its error.
+func ExampleVolume_WithContext() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, "")
+	if err != nil {
+		panic(err)
+	}
+	defer c.Close(ctx)
+
+	v, err := c.Volume(ctx, "main")
+	if err != nil {
+		panic(err)
+	}
+	limited, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	data, err := v.WithContext(limited).ReadFile("settings.json")
+	switch {
+	case errors.Is(err, ashlar.NotExist):
+		fmt.Println("using the default settings")
+	case err != nil:
+		panic(err)
+	default:
+		fmt.Println(string(data))
+	}
+}
+
 // Create an image, write to it, and take a snapshot.
 func ExampleImage() {
 	ctx := context.Background()
@@ -134,7 +190,7 @@ func ExampleClient_Lock() {
 		}
 	}()
 
-	fmt.Println("holding", lock.Name(), "in mode", lock.Mode()) // do the work here, with the context job
+	fmt.Println("holding", lock.Name(), "in mode", lock.Mode()) // do the work here, using job as its context
 
 	// Unlock fails if the lock was lost in the meantime.
 	if err := lock.Unlock(ctx); err != nil {
