@@ -25,7 +25,8 @@ const (
 	regenerate   = "go test ./internal/cli -run TestReference -update"
 )
 
-func TestReferencePagesAreUpToDate(t *testing.T) {
+// TestReference checks that the generated pages are up to date, or writes them with -update.
+func TestReference(t *testing.T) {
 	pages := commandPages(newRootCmd(newGlobal(stdio{})))
 	pages["configuration.md"] = configurationPage()
 	pages["mount-options.md"] = mountOptionsPage()
