@@ -77,10 +77,10 @@ type (
 	// PGID identifies a placement group.
 	PGID uint32
 	// Epoch is the version of a placement group's membership. Chunkservers reject requests that
-	// carry another epoch (I-4).
+	// carry another epoch.
 	Epoch uint64
 	// Generation is the version of an object. It increases when the object changes its owner, is
-	// truncated, or is frozen for a snapshot (I-10).
+	// truncated, or is frozen for a snapshot.
 	Generation uint64
 	// Inode identifies a file, directory or special file.
 	Inode uint64

@@ -35,10 +35,10 @@ const (
 	IO                          // a disk failed or data is damaged (EIO)
 	NotLeader                   // the master is not the leader; clients retry with another master
 	NotReady                    // the server cannot serve the request yet; clients retry
-	WrongEpoch                  // the placement group has a different epoch (I-4); clients retry
-	WrongGeneration             // the object has a different generation (I-10)
-	NoLease                     // the server's lease has expired (I-6); clients retry
-	NoSession                   // the session is unknown, has expired or is fenced (I-7)
+	WrongEpoch                  // the placement group has a different epoch; clients retry
+	WrongGeneration             // the object has a different generation
+	NoLease                     // the server's lease has expired; clients retry
+	NoSession                   // the session is unknown, has expired or is fenced
 	OutcomeUnknown              // it is no longer known whether a retried request took effect
 	Overloaded                  // a queue is full; clients retry after a pause
 	Unreachable                 // there is no connection to the server; clients retry

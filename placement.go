@@ -5,7 +5,7 @@ type MemberState uint8
 
 // The states of a replica.
 const (
-	// InSync replicas hold every acknowledged write (I-5).
+	// InSync replicas hold every acknowledged write.
 	InSync MemberState = 1
 	// Syncing replicas are being resynchronized. They receive every new write, and writes wait for
 	// them, but reads never use them.

@@ -221,7 +221,7 @@ func (c *Client) Cluster() ashlar.ClusterID {
 }
 
 // LeaseValid reports whether the client's lease with the masters is valid. A server built on this
-// package may serve cached data, or images that it owns, only while the lease is valid (I-6).
+// package may serve cached data, or images that it owns, only while the lease is valid.
 func (c *Client) LeaseValid() bool { return c.conn.LeaseValid() }
 
 // openFS returns the inode-level view of a volume. The view calls drop, unless it is nil, to

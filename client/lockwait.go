@@ -129,7 +129,7 @@ func (l *Lock) guard() {
 	}
 }
 
-// Wanted waits until another holder or client is blocked by this lock, and returns the strongest
+// Wanted waits until another request is blocked by this lock, and returns the strongest
 // mode that is being waited for. It returns immediately if a request is already blocked. It fails
 // with [ashlar.NoSession] if the lock is lost, and with [ashlar.Invalid] if the lock was released.
 func (l *Lock) Wanted(ctx context.Context) (LockMode, error) {
