@@ -29,10 +29,10 @@ func gatewayRisks(all []admin.GatewayInfo) (out []wire.Risk) {
 	switch {
 	case len(all) > 0 && len(serve) == 0:
 		out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewaysNone,
-			What: "no gateway is in service: iSCSI, NFS and SMB clients cannot connect", Next: "start or undrain a gateway; for their states: ashlar gateway list"})
+			What: "no gateway is in service: iSCSI targets and floating addresses are unreachable", Next: "start or undrain a gateway; for their states: ashlar gateway list"})
 	case len(all) > 1 && len(serve) == 1:
 		out = append(out, wire.Risk{Severity: "warning", Kind: wire.RiskGatewaysNoSpare,
-			What: fmt.Sprintf("of %d gateways, only %s is in service: if it fails, iSCSI, NFS and SMB clients cannot connect", len(all), serve[0]),
+			What: fmt.Sprintf("of %d gateways, only %s is in service: if it fails, iSCSI targets and floating addresses become unreachable", len(all), serve[0]),
 			Next: "start or undrain the other gateways; for their states: ashlar gateway list"})
 	}
 	return out

@@ -23,8 +23,8 @@ func TestStatusWarnsOfGatewaysThatDoNotServe(t *testing.T) {
 		{[]admin.GatewayInfo{serves}, ""},
 		{[]admin.GatewayInfo{serves, other, drained}, ""},
 		{[]admin.GatewayInfo{serves, other, silent}, "gateway n3 does not respond"},
-		{[]admin.GatewayInfo{serves, drained}, "of 2 gateways, only n1 is in service: if it fails, iSCSI, NFS and SMB clients cannot connect"},
-		{[]admin.GatewayInfo{silent}, "gateway n3 does not respond, no gateway is in service: iSCSI, NFS and SMB clients cannot connect"},
+		{[]admin.GatewayInfo{serves, drained}, "of 2 gateways, only n1 is in service: if it fails, iSCSI targets and floating addresses become unreachable"},
+		{[]admin.GatewayInfo{silent}, "gateway n3 does not respond, no gateway is in service: iSCSI targets and floating addresses are unreachable"},
 	} {
 		var got []string
 		for _, r := range gatewayRisks(c.all) {
