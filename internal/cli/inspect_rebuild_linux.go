@@ -33,9 +33,9 @@ The disks are only read. Without --into-volume or --out, the command only lists
 the files that it finds.
 
 With --into-volume, the files are written to a volume of a new, running cluster.
-That cluster is the one that --cluster selects, and it must use other disks. The
-command recovers the lost volume of the same name, or the volume that you give
-with --from-volume. Files whose names are unknown go to lost+found.
+Select that cluster with --cluster. It must use different disks. The command
+recovers the lost volume of the same name, or the volume that you give with
+--from-volume. Files whose names are unknown go to lost+found.
 
 You can interrupt --into-volume and run it again, also with more disks. Complete
 files are kept, incomplete files are rewritten, and files that you created in
