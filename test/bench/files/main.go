@@ -136,7 +136,9 @@ func run(ctx context.Context, o options) error {
 	}
 	var res figures.Results
 	for rep := range o.reps {
-		for _, t := range targets {
+		for k := range targets {
+			// The order rotates, because a target pays for the writeback of the one before it.
+			t := targets[(k+rep)%len(targets)]
 			fmt.Fprintf(os.Stderr, "bench: round %d of %d: %s\n", rep+1, o.reps, t.name())
 			w := &workload{
 				dir: t.dir(), client: t.client, size: o.size, files: o.files, small: o.small, run: o.run, tar: tree,
