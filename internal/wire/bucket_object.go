@@ -1,0 +1,432 @@
+package wire
+
+import "github.com/ashlarfs/ashlar"
+
+// Messages about the objects in a bucket.
+
+const (
+	kindBucketObject Kind = 430
+	kindStageFiles   Kind = 431
+	kindStagedFiles  Kind = 432
+	kindPutObject    Kind = 433
+	kindGetObject    Kind = 434
+	kindDeleteObject Kind = 435
+	kindSetObject    Kind = 436
+	kindListObjects  Kind = 437
+	kindObjectPage   Kind = 438
+)
+
+var (
+	_ = register[BucketObject]()
+	_ = register[StageFiles]()
+	_ = register[StagedFiles]()
+	_ = register[PutObject]()
+	_ = register[GetObject]()
+	_ = register[DeleteObject]()
+	_ = register[SetObject]()
+	_ = register[ListObjects]()
+	_ = register[ObjectPage]()
+)
+
+// Limits of objects.
+const (
+	StageMax      = 64   // files in one StageFiles
+	ObjectPageMax = 1000 // entries in one ObjectPage
+	// PairsBytesMax bounds the names and values of all headers of an object, and of all its tags.
+	PairsBytesMax = 16 << 10
+	// PartTableMax bounds the part table of an object, in bytes.
+	PartTableMax = 60 << 10
+
+	pairsMax = 1024
+	tokenMax = 128 // an ETag, or a field of a Checksum
+)
+
+// VersionID identifies a version of a key. The masters never reuse one.
+type VersionID uint64
+
+// The reserved version IDs.
+const (
+	// LatestVersion selects the newest version in a request.
+	LatestVersion VersionID = 0
+	// NullVersion is the ID of a version that was written without versioning, or by another protocol.
+	NullVersion VersionID = 1
+)
+
+// Pair is a header or a tag of an object.
+type Pair struct{ Name, Value string }
+
+func codePairs(c *Codec, pairs *[]Pair) {
+	size := 0
+	List(c, pairs, pairsMax, func(c *Codec, p *Pair) {
+		Text(c, &p.Name, PairsBytesMax)
+		Text(c, &p.Value, PairsBytesMax)
+		size += len(p.Name) + len(p.Value)
+	})
+	if size > PairsBytesMax {
+		c.Fail("%d bytes of headers or tags, limit %d", size, PairsBytesMax)
+	}
+}
+
+// Checksum is the checksum of an object in the words of the S3 API, such as
+// {"CRC32", "FULL_OBJECT", "AAAAAA=="}. The masters do not interpret it.
+type Checksum struct{ Algorithm, Type, Value string }
+
+// ObjectInfo is the S3 metadata of an object.
+//
+// If another protocol changes the file, the masters report the ETag "INODE-VERSION" and clear
+// Checksum, Parts and Upload. Headers and Tags remain.
+type ObjectInfo struct {
+	ETag     string // without quotes
+	Checksum Checksum
+	Parts    uint32       // the number of parts of a multipart upload, otherwise 0
+	Upload   ashlar.Inode // the multipart upload that created the object, otherwise 0
+	Headers  []Pair
+	Tags     []Pair
+}
+
+// CodeObjectInfo codes the metadata of an object.
+func CodeObjectInfo(c *Codec, i *ObjectInfo) {
+	Text(c, &i.ETag, tokenMax)
+	Text(c, &i.Checksum.Algorithm, tokenMax)
+	Text(c, &i.Checksum.Type, tokenMax)
+	Text(c, &i.Checksum.Value, tokenMax)
+	U32(c, &i.Parts)
+	U64(c, &i.Upload)
+	codePairs(c, &i.Headers)
+	codePairs(c, &i.Tags)
+}
+
+// RetentionMode is the mode of a retention period.
+type RetentionMode uint8
+
+// The retention modes.
+const (
+	NoRetention RetentionMode = iota
+	// Governance retention can be shortened or ignored by a request with Bypass.
+	Governance
+	// Compliance retention can only be extended.
+	Compliance
+)
+
+// LegalHold is the legal hold status of a version.
+type LegalHold uint8
+
+// The legal hold states.
+const (
+	LegalHoldUnset LegalHold = iota
+	LegalHoldOn
+	LegalHoldOff
+)
+
+// ObjectLock is the retention period and the legal hold of a version.
+type ObjectLock struct {
+	Mode      RetentionMode
+	Until     int64 // nanoseconds since 1970
+	LegalHold LegalHold
+}
+
+// CodeObjectLock codes the lock of a version.
+func CodeObjectLock(c *Codec, l *ObjectLock) {
+	U8(c, &l.Mode)
+	I64(c, &l.Until)
+	U8(c, &l.LegalHold)
+}
+
+// Condition is the precondition of a change. A change whose precondition is false fails with
+// Conflict. If ETag or Modified is set and there is no such object, it fails with NotExist.
+type Condition struct {
+	Absent   bool   // the key has no current object
+	ETag     string // unless empty, the object has this ETag; "*" matches any
+	Modified int64  // unless 0, the object has this modification time
+}
+
+func (w *Condition) fields(c *Codec) {
+	Bool(c, &w.Absent)
+	Text(c, &w.ETag, tokenMax)
+	I64(c, &w.Modified)
+}
+
+// BucketObject is one version of a key, a delete marker, or an unfinished upload.
+type BucketObject struct {
+	Key     string
+	Version VersionID // of an upload, its ID
+	// Versioned reports that the bucket has or had versioning, so that clients are shown Version.
+	Versioned bool
+	Latest    bool
+	Marker    bool // a delete marker
+	Size      uint64
+	Modified  int64
+	// Superseded is the time at which an old version stopped being the current object.
+	Superseded int64
+	Info       ObjectInfo
+	Lock       ObjectLock
+
+	// The following fields are set only in the reply to GetObject.
+
+	Inode     ashlar.Inode
+	Content   uint64 // the content version of the inode
+	Data      Object
+	PartTable []byte
+}
+
+// Kind implements Message.
+func (*BucketObject) Kind() Kind { return kindBucketObject }
+
+// Fields implements Message.
+func (m *BucketObject) Fields(c *Codec) {
+	m.summary(c)
+	U64(c, &m.Inode)
+	U64(c, &m.Content)
+	CodeObject(c, &m.Data)
+	Blob(c, &m.PartTable, PartTableMax)
+}
+
+func (m *BucketObject) summary(c *Codec) {
+	Text(c, &m.Key, KeyMax)
+	U64(c, &m.Version)
+	Bool(c, &m.Versioned)
+	Bool(c, &m.Latest)
+	Bool(c, &m.Marker)
+	U64(c, &m.Size)
+	I64(c, &m.Modified)
+	I64(c, &m.Superseded)
+	CodeObjectInfo(c, &m.Info)
+	CodeObjectLock(c, &m.Lock)
+}
+
+// StageFiles creates files without names, which the session has open until it passes them to
+// PutObject or CommitPart, or releases them. The reply is StagedFiles.
+type StageFiles struct {
+	BucketRef
+	// Count is the most files to create. A quota may allow fewer.
+	Count uint32
+	// Size is the expected size of each file. It is checked against quotas, but not charged.
+	Size uint64
+	// Wide extends the layout beyond the first chunk, whatever Size is.
+	Wide bool
+	// Source, unless 0, makes the only file a clone. The operation fails with Conflict if the
+	// content version of the source is not Content. With OfUpload the source is an upload.
+	Source   ashlar.Inode
+	Content  uint64
+	OfUpload bool
+}
+
+// Kind implements Message.
+func (*StageFiles) Kind() Kind { return kindStageFiles }
+
+// Fields implements Message.
+func (m *StageFiles) Fields(c *Codec) {
+	m.BucketRef.fields(c)
+	U32(c, &m.Count)
+	U64(c, &m.Size)
+	Bool(c, &m.Wide)
+	U64(c, &m.Source)
+	U64(c, &m.Content)
+	Bool(c, &m.OfUpload)
+}
+
+// StagedFile is a file without a name.
+type StagedFile struct {
+	Inode ashlar.Inode
+	Data  Object
+}
+
+// StagedFiles is the reply to StageFiles. Hint, UID and GID are for the headers of chunks.
+type StagedFiles struct {
+	Files    []StagedFile
+	Hint     string // "volume:/path" of the bucket
+	UID, GID uint32
+}
+
+// Kind implements Message.
+func (*StagedFiles) Kind() Kind { return kindStagedFiles }
+
+// Fields implements Message.
+func (m *StagedFiles) Fields(c *Codec) {
+	List(c, &m.Files, StageMax, func(c *Codec, f *StagedFile) {
+		U64(c, &f.Inode)
+		CodeObject(c, &f.Data)
+	})
+	Text(c, &m.Hint, HintMax)
+	U32(c, &m.UID)
+	U32(c, &m.GID)
+}
+
+// PutObject makes a staged file the current object of a key, in one commit. The data must be on
+// stable storage. The reply is a BucketObject without headers and tags.
+//
+// If Info.Upload is set, the same commit ends that upload. The operation fails with Busy if the
+// upload has changed since Revision.
+type PutObject struct {
+	BucketRef
+	Key       string
+	Inode     ashlar.Inode // 0 for an empty object
+	Size      uint64
+	Info      ObjectInfo
+	PartTable []byte // not interpreted by the masters
+	Lock      ObjectLock
+	If        Condition
+	Revision  uint64
+}
+
+// Kind implements Message.
+func (*PutObject) Kind() Kind { return kindPutObject }
+
+// Fields implements Message.
+func (m *PutObject) Fields(c *Codec) {
+	m.BucketRef.fields(c)
+	Text(c, &m.Key, KeyMax)
+	U64(c, &m.Inode)
+	U64(c, &m.Size)
+	CodeObjectInfo(c, &m.Info)
+	Blob(c, &m.PartTable, PartTableMax)
+	CodeObjectLock(c, &m.Lock)
+	m.If.fields(c)
+	U64(c, &m.Revision)
+}
+
+// GetObject looks up a version of a key. The reply is a BucketObject, which may be a delete marker.
+type GetObject struct {
+	BucketRef
+	Key       string
+	Version   VersionID
+	PartTable bool
+}
+
+// Kind implements Message.
+func (*GetObject) Kind() Kind { return kindGetObject }
+
+// Fields implements Message.
+func (m *GetObject) Fields(c *Codec) {
+	m.BucketRef.fields(c)
+	Text(c, &m.Key, KeyMax)
+	U64(c, &m.Version)
+	Bool(c, &m.PartTable)
+}
+
+// DeleteObject deletes a version permanently. With LatestVersion it deletes the current object,
+// or adds a delete marker if the bucket is versioned. Deleting a missing key or version succeeds.
+// A locked version is refused with NotOwner. The reply is a BucketObject with Version and Marker
+// of the version that was deleted or added.
+type DeleteObject struct {
+	BucketRef
+	Key     string
+	Version VersionID
+	If      Condition
+	Bypass  bool // ignore governance retention
+	// OnlyVersion fails with Conflict unless the version is the only one of its key.
+	OnlyVersion bool
+	// Noncurrent fails with Conflict if the version is the latest of its key.
+	Noncurrent bool
+}
+
+// Kind implements Message.
+func (*DeleteObject) Kind() Kind { return kindDeleteObject }
+
+// Fields implements Message.
+func (m *DeleteObject) Fields(c *Codec) {
+	m.BucketRef.fields(c)
+	Text(c, &m.Key, KeyMax)
+	U64(c, &m.Version)
+	m.If.fields(c)
+	Bool(c, &m.Bypass)
+	Bool(c, &m.OnlyVersion)
+	Bool(c, &m.Noncurrent)
+}
+
+// SetObject changes the tags, the retention or the legal hold of a version. A change that would
+// weaken a retention is refused with NotOwner. The reply is a BucketObject. If that is a delete
+// marker, nothing was changed.
+type SetObject struct {
+	BucketRef
+	Key          string
+	Version      VersionID
+	SetTags      bool
+	SetRetention bool
+	SetLegalHold bool
+	Tags         []Pair
+	Lock         ObjectLock
+	Bypass       bool // allow weakening governance retention
+}
+
+// Kind implements Message.
+func (*SetObject) Kind() Kind { return kindSetObject }
+
+// Fields implements Message.
+func (m *SetObject) Fields(c *Codec) {
+	m.BucketRef.fields(c)
+	Text(c, &m.Key, KeyMax)
+	U64(c, &m.Version)
+	Bool(c, &m.SetTags)
+	Bool(c, &m.SetRetention)
+	Bool(c, &m.SetLegalHold)
+	codePairs(c, &m.Tags)
+	CodeObjectLock(c, &m.Lock)
+	Bool(c, &m.Bypass)
+}
+
+// Listing selects the entries of a ListObjects.
+type Listing uint8
+
+// The kinds of listing.
+const (
+	ListCurrent  Listing = iota // current objects
+	ListVersions                // all versions and delete markers, the newest of each key first
+	ListUploads                 // unfinished uploads, the oldest of each key first
+)
+
+// ListObjects lists a bucket in byte order of the keys. The reply is an ObjectPage.
+type ListObjects struct {
+	BucketRef
+	Of        Listing
+	Prefix    string
+	Delimiter string
+	// After is the last key or common prefix of the previous page. If AfterVersion is not 0, the
+	// listing continues within that key, after that version or upload.
+	After        string
+	AfterVersion VersionID
+	// From is the Next of the previous reply, if it had one.
+	From  string
+	Limit uint32 // of objects and prefixes together, 1 to ObjectPageMax
+	Tags  bool   // include the tags. A listing never includes headers
+}
+
+// Kind implements Message.
+func (*ListObjects) Kind() Kind { return kindListObjects }
+
+// Fields implements Message.
+func (m *ListObjects) Fields(c *Codec) {
+	m.BucketRef.fields(c)
+	U8(c, &m.Of)
+	Text(c, &m.Prefix, KeyMax)
+	Text(c, &m.Delimiter, KeyMax)
+	Text(c, &m.After, KeyMax)
+	U64(c, &m.AfterVersion)
+	Text(c, &m.From, 2*KeyMax)
+	U32(c, &m.Limit)
+	Bool(c, &m.Tags)
+}
+
+// ObjectPage is a part of a listing.
+type ObjectPage struct {
+	Objects  []BucketObject
+	Prefixes []string
+	// More reports that the listing may continue after the last object or prefix.
+	More bool
+	// Next is set if the masters stopped at their limit of work. The caller repeats the request
+	// with it as From.
+	Next string
+	Now  int64 // the leader's time
+}
+
+// Kind implements Message.
+func (*ObjectPage) Kind() Kind { return kindObjectPage }
+
+// Fields implements Message.
+func (m *ObjectPage) Fields(c *Codec) {
+	List(c, &m.Objects, ObjectPageMax, func(c *Codec, o *BucketObject) { o.summary(c) })
+	List(c, &m.Prefixes, ObjectPageMax, func(c *Codec, p *string) { Text(c, p, KeyMax) })
+	Bool(c, &m.More)
+	Text(c, &m.Next, 2*KeyMax)
+	I64(c, &m.Now)
+}
