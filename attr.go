@@ -55,6 +55,11 @@ const (
 	// Denied is set if a client of a gateway may hold a share reservation on the file, which denies
 	// other clients read or write access.
 	Denied = 1 << 5
+	// WriteOnce marks a regular file whose content cannot change, because it is or was protected
+	// by S3 object lock. Use [Attr.IsWriteOnce], because the bit has another meaning for a directory.
+	WriteOnce = 1 << 6
+	// Held marks an inode that an S3 bucket depends on, such as an old version of an object.
+	Held = 1 << 7
 )
 
 // Attr holds the attributes of an inode, like the result of stat(2). Times are in nanoseconds since
@@ -80,6 +85,9 @@ type Attr struct {
 	// equal contents, so a cache can compare the version when a file is opened.
 	Version uint64
 }
+
+// IsWriteOnce reports whether the inode is a regular file with the flag [WriteOnce].
+func (a *Attr) IsWriteOnce() bool { return a.Type == TypeFile && a.Flags&WriteOnce != 0 }
 
 // Cred identifies the user on whose behalf an operation runs.
 type Cred struct {

@@ -135,6 +135,8 @@ func (l *lead) driveReaping() {
 		if l.untidy.Swap(false) {
 			l.reapTrees()
 			l.recount()
+			l.reapUploads()
+			l.storeUptime()
 			l.expireTenants(&tenants)
 		}
 	}

@@ -28,7 +28,8 @@ type lead struct {
 	record   termRecord
 	previous uint64 // term of the last log entry before this term
 
-	began clock.Time
+	began        clock.Time
+	uptimeBefore int64 // see uptime
 
 	timeMu sync.Mutex
 	now    int64      // last operation time given out
@@ -113,6 +114,9 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 		return nil, err
 	}
 	l.now, l.nowAt, l.began = last, m.clk.Now(), m.clk.Now()
+	if l.uptimeBefore, _, err = meta.Uptime(tx); err != nil {
+		return nil, err
+	}
 	if err := l.documents.init(tx); err != nil {
 		return nil, err
 	}

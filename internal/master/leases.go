@@ -3,9 +3,11 @@ package master
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -14,9 +16,11 @@ import (
 // raiseLeases serves wire.RaiseLeases.
 func (l *lead) raiseLeases(o *wire.Operation, m *wire.RaiseLeases) (wire.Message, error) {
 	r := &wire.RaiseLeasesReply{}
+	// The lease on a file that is locked after this read is recalled first, so its holder ignores the reply.
+	writeOnce := namespace.WriteOnceAmong(&plain{store: l.m.store}, m.Inodes)
 	err := l.admitted(o, func() {
 		for _, ino := range m.Inodes {
-			if l.leases.Raise(o.Session, ino) {
+			if !slices.Contains(writeOnce, ino) && l.leases.Raise(o.Session, ino) {
 				r.Inodes = append(r.Inodes, ino)
 			}
 		}

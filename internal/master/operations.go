@@ -69,6 +69,8 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.watchTenants(ctx, o, body)
 	case *wire.ListLocks:
 		return l.allLocks(ctx, body)
+	case *wire.GetObject, *wire.ListObjects, *wire.ListParts:
+		return l.readBucket(ctx, o)
 	case *wire.Open, *wire.TestLock:
 		return l.evaluated(ctx, o)
 	}
@@ -172,7 +174,7 @@ func (l *lead) request(o *wire.Operation) *request {
 		return reply, note, err
 	})
 	r.settled = func(reply wire.Message) {
-		if ino := leasing.Opened(o.Body, reply); ino != 0 {
+		for _, ino := range leasing.Opened(o.Body, reply) {
 			l.opens.add(o.Session, ino)
 		}
 		if fresh {
@@ -188,7 +190,11 @@ func (l *lead) after(o *wire.Operation, err error) {
 	if err != nil {
 		return
 	}
-	switch o.Body.(type) {
+	switch m := o.Body.(type) {
+	case *wire.PutObject:
+		l.opens.release(o.Session, []ashlar.Inode{m.Inode})
+	case *wire.CommitPart:
+		l.opens.release(o.Session, []ashlar.Inode{m.Part.Inode})
 	case *wire.SetPool, *wire.SetDisk, *wire.SetNode, *wire.DeletePool:
 		l.kickBackground()
 	case *wire.DeleteVolume, *wire.SetQuota:
@@ -221,7 +227,7 @@ func (l *lead) read(ctx context.Context, o *wire.Operation) (wire.Message, error
 			}
 			end()
 		}
-		reply, err := l.readOnce(o)
+		reply, err := l.readOnce(o, nil)
 		if cerr := l.confirm(ctx); cerr != nil {
 			return nil, cerr
 		}
@@ -237,7 +243,8 @@ func (l *lead) read(ctx context.Context, o *wire.Operation) (wire.Message, error
 	}
 }
 
-func (l *lead) readOnce(o *wire.Operation) (wire.Message, error) {
+// readOnce evaluates a read on a snapshot. If visited is not nil, it receives the inodes that were read.
+func (l *lead) readOnce(o *wire.Operation, visited *leasing.Visited) (wire.Message, error) {
 	snap, err := l.m.store.Snapshot()
 	if err != nil {
 		return nil, ashlar.E("read", ashlar.NotReady, "", err)
@@ -245,8 +252,12 @@ func (l *lead) readOnce(o *wire.Operation) (wire.Message, error) {
 	defer snap.Close()
 	tx := &plain{store: snap}
 	var reply wire.Message
+	var from meta.Tx = tx
+	if visited != nil {
+		visited.Tx, from = tx, visited
+	}
 	if err = permitted(tx, o); err == nil {
-		reply, _, err = meta.Evaluate(tx, l.env(), o)
+		reply, _, err = meta.Evaluate(from, l.env(), o)
 	}
 	if tx.err != nil {
 		return nil, l.unreadable("read", tx.err)
@@ -257,7 +268,7 @@ func (l *lead) readOnce(o *wire.Operation) (wire.Message, error) {
 // env is what an evaluation knows beyond the state.
 func (l *lead) env() *meta.Env {
 	return &meta.Env{
-		Now: l.opTime(), Term: l.term, Opens: l.leasing.OpenFiles(), Placer: placer{l}, Space: spaceOf{l}, Cluster: evaluateCluster,
+		Now: l.opTime(), Uptime: l.uptime(), Term: l.term, Opens: l.leasing.OpenFiles(), Placer: placer{l}, Space: spaceOf{l}, Cluster: evaluateCluster,
 	}
 }
 

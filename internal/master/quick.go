@@ -43,12 +43,20 @@ func (m *Master) quickOperation(r *rpc.Request, alone bool) (wire.Message, error
 		if l.leases.Blocked(o.Session, named, ashlar.LeaseShared) {
 			return nil, nil, rpc.Declined
 		}
-		reply, err := l.readOnce(o)
+		reply, err := l.readOnce(o, nil)
 		if !l.confirmed() || slices.ContainsFunc(leasing.Shown(reply), func(ino ashlar.Inode) bool { return !slices.Contains(named, ino) }) {
 			return nil, nil, rpc.Declined // what was read may be old: read it again (I-2)
 		}
 		reply, err = l.show(r, reply, err)
 		return reply, err, rpc.Answered
+	case *wire.GetObject:
+		if l.admit(o) != nil || l.permit(r) != nil {
+			return nil, nil, rpc.Declined
+		}
+		if reply, current, err := l.readSnapshot(o); current && l.confirmed() {
+			reply, err = l.show(r, reply, err)
+			return reply, err, rpc.Answered
+		}
 	case *wire.Open, *wire.Make, *wire.Remove, *wire.Rename, *wire.Link, *wire.SetAttr, *wire.Commit, *wire.Commits, *wire.SetLock, *wire.SetName,
 		*wire.DelegateLocks, *wire.ReturnLocks:
 		if l.admit(o) == nil && l.permit(r) == nil && l.changeNow(r, o) {

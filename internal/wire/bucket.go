@@ -227,3 +227,16 @@ func (m *BucketList) Fields(c *Codec) {
 	})
 	Text(c, &m.Next, BucketNameMax)
 }
+
+// DocumentsOf returns the documents that an operation writes if it ends with reply, or nil.
+func DocumentsOf(body, reply Message) *PutDocuments {
+	switch m := body.(type) {
+	case *CreateBucket:
+		return &m.Documents
+	case *DeleteBucket:
+		if r, ok := reply.(*DeleteBucketReply); ok && r.Done {
+			return &m.Documents
+		}
+	}
+	return nil
+}

@@ -135,12 +135,28 @@ func Changes(m Message) bool {
 	switch m := m.(type) {
 	case *SetAttr, *Make, *Link, *Remove, *Rename, *SetXattr, *RemoveXattr, *Reserve, *Commit, *Commits, *Grow, *Accessed,
 		*Journal, *Replay, *ReserveInodes, *Clone, *CloneInto, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *ReclaimLocks, *SetQuota,
-		*TakeTenant, *LeaveTenant, *ClearTenant, *PutNotes, *PutDocuments:
+		*TakeTenant, *LeaveTenant, *ClearTenant, *PutNotes, *PutDocuments,
+		*CreateBucket, *SetBucket, *DeleteBucket, *StageFiles, *PutObject, *DeleteObject, *SetObject, *BeginUpload, *ClaimPart, *CommitPart, *AbortUpload:
 		return true
 	case *Open:
 		return m.Truncate
 	}
 	return false
+}
+
+// Unnamed returns the files without names that an operation has created and opened.
+func Unnamed(body, reply Message) (inodes []ashlar.Inode) {
+	switch r := reply.(type) {
+	case *Entry:
+		if m, ok := body.(*Make); ok && m.Unnamed {
+			inodes = append(inodes, r.Attr.Inode)
+		}
+	case *StagedFiles:
+		for _, f := range r.Files {
+			inodes = append(inodes, f.Inode)
+		}
+	}
+	return inodes
 }
 
 // Outlives tells whether the outcome of a change must be found out after its session is lost:

@@ -28,6 +28,7 @@ package lease
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -46,6 +47,8 @@ const (
 
 // Table is the leases of all sessions.
 type Table struct {
+	ended atomic.Uint64 // see ExclusiveEnded
+
 	mu       sync.Mutex
 	inodes   map[ashlar.Inode]*inode
 	sessions map[ashlar.SessionID]*holder
@@ -165,6 +168,18 @@ func (t *Table) hold(s ashlar.SessionID, ino ashlar.Inode, m ashlar.LeaseMode) {
 	t.total++
 }
 
+// lower reduces a lease to at most mode. t.mu must be held.
+func (t *Table) lower(h *hold, mode ashlar.LeaseMode) {
+	if h.mode == ashlar.LeaseExclusive && mode != ashlar.LeaseExclusive {
+		t.ended.Add(1)
+	}
+	h.mode = min(h.mode, mode)
+}
+
+// ExclusiveEnded returns how many exclusive leases have ended in this term. A read from a snapshot
+// has missed no buffered change if this number is the same before the snapshot and after Blocked.
+func (t *Table) ExclusiveEnded() uint64 { return t.ended.Load() }
+
 // drop removes a lease. t.mu must be held.
 func (t *Table) drop(s ashlar.SessionID, ino ashlar.Inode) {
 	i := t.inodes[ino]
@@ -175,6 +190,7 @@ func (t *Table) drop(s ashlar.SessionID, ino ashlar.Inode) {
 	for k := range i.held {
 		if i.held[k].session == s {
 			delete(h.recalls, i.held[k].recall)
+			t.lower(&i.held[k], ashlar.LeaseNone)
 			i.held = append(i.held[:k], i.held[k+1:]...)
 			t.total--
 			break
@@ -476,7 +492,7 @@ func (t *Table) Return(s ashlar.SessionID, leases []wire.HeldLease) {
 			if h.session != s {
 				continue
 			}
-			h.mode = min(h.mode, l.Mode)
+			t.lower(h, l.Mode)
 			if h.recall != 0 && h.mode <= h.keep {
 				delete(t.of(s).recalls, h.recall)
 				h.recall, h.returned = 0, h.returned || h.locks

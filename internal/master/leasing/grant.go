@@ -5,22 +5,22 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Opened returns the file that an operation has opened, 0 if none: it is to be
-// registered before anything else is evaluated.
-func Opened(body, reply wire.Message) ashlar.Inode {
+// Opened returns the files that an operation has opened. They must be registered before anything
+// else is evaluated.
+func Opened(body, reply wire.Message) []ashlar.Inode {
 	e, ok := reply.(*wire.Entry)
 	if !ok {
-		return 0
+		return wire.Unnamed(body, reply)
 	}
 	switch m := body.(type) {
 	case *wire.Open:
-		return e.Attr.Inode
+		return []ashlar.Inode{e.Attr.Inode}
 	case *wire.Make:
 		if m.Open && e.Attr.Type == ashlar.TypeFile {
-			return e.Attr.Inode
+			return []ashlar.Inode{e.Attr.Inode}
 		}
 	}
-	return 0
+	return nil
 }
 
 // Grant gives leases with an answer; it is called as soon as that is evaluated, so that
@@ -95,7 +95,7 @@ func (t *Tables) grantOne(s ashlar.SessionID, a *ashlar.Attr, unsettled bool, m 
 	switch {
 	case unsettled || a.Nlink == 0:
 		m = ashlar.LeaseNone
-	case a.Type != ashlar.TypeFile:
+	case a.Type != ashlar.TypeFile || a.IsWriteOnce():
 		m = min(m, ashlar.LeaseShared)
 	}
 	if m == ashlar.LeaseNone {

@@ -109,7 +109,13 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 		read.Body = &wire.GetAttr{Inode: a.Inode}
 		o = &read
 	}
-	reply, note, err := meta.Evaluate(tx, env, o)
+	reply, note, err := t.evaluate(tx, env, o)
+	if AsRecall(err) != nil {
+		return nil, "", err
+	}
+	if e, ok := reply.(*wire.Entry); ok && mode == ashlar.LeaseExclusive {
+		err = namespace.CheckContent("acquire lease", &e.Attr)
+	}
 	if n := meta.AsNeedCut(err); n != nil && t.Leases.Blocked(o.Session, []ashlar.Inode{n.Inode}, ashlar.LeaseNone) {
 		// What others have buffered comes before the cut.
 		return nil, "", &Recall{Inodes: []ashlar.Inode{n.Inode}, Keep: ashlar.LeaseNone}

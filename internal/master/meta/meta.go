@@ -60,6 +60,8 @@ type Env struct {
 	CutDone func(ashlar.LayerID, ashlar.Generation) bool
 	// Together has new files lie together with others of their client.
 	Together bool
+	// Uptime is the time for which the cluster has had a leader, in nanoseconds. It never jumps.
+	Uptime int64
 	// Term is the leader's term.
 	Term uint64
 	// Locks is who waits for locks; nil for a read, which sees nobody wait.
@@ -117,13 +119,12 @@ func Evaluate(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note stri
 // gone. Its maker has not had the answer, told the next leader of no such file, and so
 // nobody had it open. As nobody can have seen it, it is made anew.
 func vanished(tx Tx, body, reply wire.Message) bool {
-	m, made := body.(*wire.Make)
-	e, ok := reply.(*wire.Entry)
-	if !made || !m.Unnamed || !ok {
-		return false
+	for _, ino := range wire.Unnamed(body, reply) {
+		if _, there := tx.Get(key.Inode(ino)); !there {
+			return true
+		}
 	}
-	_, there := tx.Get(key.Inode(e.Attr.Inode))
-	return !there
+	return false
 }
 
 func evaluate(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) {
@@ -134,8 +135,11 @@ func evaluate(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) 
 }
 
 func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) {
-	ns := namespace.Env{Now: env.Now, Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together}
+	ns := namespace.Env{Now: env.Now, Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together, Uptime: env.Uptime}
 	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By}
+	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {
+		return changeBucket(tx, &ns, &call)
+	}
 	reply, note, handled, err := namespace.Evaluate(tx, &ns, &call)
 	if handled {
 		return reply, note, err

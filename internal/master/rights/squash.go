@@ -49,7 +49,7 @@ func reach(h *wire.Holder, a *ashlar.Attr) uint16 {
 		}
 		may &= mode
 	}
-	if h.ReadOnly {
+	if h.ReadOnly || a != nil && a.IsWriteOnce() {
 		may &^= mayWrite
 	}
 	return may

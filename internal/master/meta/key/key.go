@@ -92,6 +92,8 @@ const (
 	KindDocuments    Kind = 0x3b // revision and number of documents
 	KindAuthority    Kind = 0x3c // the authority and its switches
 	KindHolder       Kind = 0x3d // key of a client or node
+	KindBucket       Kind = 0x3e // name -> an S3 bucket
+	KindUptime       Kind = 0x3f // the clock that bounds retention periods
 )
 
 // Kinds in a volume's partition.
@@ -116,6 +118,14 @@ const (
 	KindReserved Kind = 0x53 // key, last of the numbers that it was given -> the first
 
 	KindExpiredLock Kind = 0x54 // inode -> the expired session that held its locks last
+
+	KindHold        Kind = 0x55 // inode -> how a bucket depends on it
+	KindUnmapped    Kind = 0x56 // bucket root, key that is not a path -> inode
+	KindVersion     Kind = 0x57 // bucket root, key, inverted position -> old version or delete marker
+	KindVersionID   Kind = 0x58 // bucket root, key, version ID -> position
+	KindUpload      Kind = 0x59 // bucket root, key, upload -> multipart upload
+	KindPart        Kind = 0x5a // upload, part number -> part
+	KindEndedUpload Kind = 0x5b // upload whose parts are still to be deleted
 )
 
 // The counters. Each is the next id to give out.

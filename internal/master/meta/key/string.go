@@ -8,7 +8,8 @@ import (
 )
 
 // shape tells how the parts of a kind's keys are written: 8 and 4 are
-// integers of as many bytes, 1 a byte, x the ID of a key, u a uuid, s the rest as a string.
+// integers of as many bytes, 1 a byte, x the ID of a key, u a uuid, o the key of an object,
+// s the rest as a string.
 type shape struct{ name, parts string }
 
 var shapes = map[Kind]shape{
@@ -32,6 +33,9 @@ var shapes = map[Kind]shape{
 	KindTenant: {"tenant", "8"}, KindTenantName: {"tenant-name", "s"}, KindNote: {"note", "88"}, KindShare: {"share", "8"},
 	KindUpToDate: {"up-to-date", "4"}, KindTracking: {"tracking", "4"},
 	KindDocument: {"document", "s"}, KindDocuments: {"documents", ""}, KindExpiredLock: {"expired-lock", "8"}, KindLockTerms: {"lock-terms", ""},
+	KindBucket: {"bucket", "s"}, KindUptime: {"uptime", ""}, KindHold: {"hold", "8"}, KindUnmapped: {"unmapped", "8o8"},
+	KindVersion: {"version", "8o8"}, KindVersionID: {"version-id", "8o8"}, KindUpload: {"upload", "8o8"},
+	KindPart: {"part", "84"}, KindEndedUpload: {"ended-upload", "8"},
 }
 
 // partitionMask takes the partition off an id, for reading.
@@ -65,6 +69,9 @@ func String(k []byte) string {
 			out, rest = append(out, strconv.Itoa(int(rest[0]))), rest[1:]
 		case p == 'u' && len(rest) >= 16:
 			out, rest = append(out, hex.EncodeToString(rest[:16])), rest[16:]
+		case p == 'o' && len(rest) >= 10:
+			object, _ := IndexedParts(k)
+			out, rest = append(out, strconv.Quote(object)), rest[len(rest)-8:]
 		case p == 's':
 			out, rest = append(out, strconv.Quote(string(rest))), nil
 		default:

@@ -234,7 +234,7 @@ func (o *op) copyInode(src, dir *Inode) (*Inode, error) {
 	a := &i.Attr
 	a.Inode, a.Gen, a.Nlink, a.Project, a.Version = ashlar.InPartition[ashlar.Inode](p, id), 1, 1, dir.Attr.Project, 1
 	a.Ctime, a.Btime = o.env.Now, o.env.Now
-	a.Flags &^= ashlar.Linkable | ashlar.HasCapability | ashlar.Denied
+	a.Flags &^= ashlar.Linkable | ashlar.HasCapability | ashlar.Denied | ashlar.WriteOnce | ashlar.Held
 	owner := o.cred.UID == 0 || o.cred.UID == a.UID
 	if !owner {
 		a.UID, a.GID = o.cred.UID, o.cred.GID

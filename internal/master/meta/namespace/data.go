@@ -54,6 +54,11 @@ func (o *op) open(m *wire.Open) (wire.Message, error) {
 	if err := o.may(i, mask); err != nil {
 		return nil, err
 	}
+	if mask&mayWrite != 0 {
+		if err := o.checkContent(i); err != nil {
+			return nil, err
+		}
+	}
 	if !m.Truncate || i.Attr.Type != ashlar.TypeFile {
 		if m.Write {
 			return o.named(i), nil
@@ -71,10 +76,13 @@ func (o *op) open(m *wire.Open) (wire.Message, error) {
 // writable reads a file whose data is being changed, which waits for a cut.
 func (o *op) writable(ino ashlar.Inode) (*Inode, error) {
 	i, err := o.file(ino)
-	if err == nil && i.Cutting {
+	if err != nil {
+		return nil, err
+	}
+	if i.Cutting {
 		return nil, o.reject(ashlar.NotReady, "a truncation or snapshot of the file is in progress")
 	}
-	return i, err
+	return i, o.checkContent(i)
 }
 
 // reserve evaluates wire.Reserve.
@@ -196,27 +204,37 @@ func (o *op) grow(m *wire.Grow) (wire.Message, error) {
 	if covers(l, m.Chunk) {
 		return o.named(i), nil
 	}
-	vol, err := o.volumeOf(i)
-	if err != nil {
+	if err := o.extend(i, m.Chunk); err != nil {
 		return nil, err
-	}
-	if len(l.Segments) == 0 {
-		if err := o.firstSegment(l, i.Object.Layer, vol); err != nil {
-			return nil, err
-		}
-	}
-	if !covers(l, m.Chunk) {
-		groups, err := o.choose(vol, int(vol.Policy.StripeWidth), uint64(i.Object.Layer)+1)
-		if err != nil {
-			return nil, err
-		}
-		unit := min(vol.Policy.StripeUnit, l.ChunkSize)
-		l.Segments = append(l.Segments, ashlar.Segment{First: l.Limit, StripeUnit: unit, Groups: groups})
-		l.Limit = 0
 	}
 	o.put(i)
 	o.say("grow").sayInode(m.Inode).say("segments").sayNumber(uint64(len(l.Segments)))
 	return o.named(i), nil
+}
+
+// extend makes the layout of a file cover a chunk. The caller writes the inode.
+func (o *op) extend(i *Inode, chunk uint32) error {
+	l := &i.Object.Layout
+	if covers(l, chunk) {
+		return nil
+	}
+	vol, err := o.volumeOf(i)
+	if err != nil {
+		return err
+	}
+	if len(l.Segments) == 0 {
+		if err := o.firstSegment(l, i.Object.Layer, vol); err != nil || covers(l, chunk) {
+			return err
+		}
+	}
+	groups, err := o.choose(vol, int(vol.Policy.StripeWidth), uint64(i.Object.Layer)+1)
+	if err != nil {
+		return err
+	}
+	unit := min(vol.Policy.StripeUnit, l.ChunkSize)
+	l.Segments = append(l.Segments, ashlar.Segment{First: l.Limit, StripeUnit: unit, Groups: groups})
+	l.Limit = 0
+	return nil
 }
 
 func covers(l *ashlar.Layout, chunk uint32) bool {

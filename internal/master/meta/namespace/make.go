@@ -224,6 +224,9 @@ func (o *op) link(m *wire.Link) (wire.Message, error) {
 	case i.Attr.Nlink >= ashlar.LinkMax:
 		return nil, o.fail(ashlar.TooManyLinks, "")
 	}
+	if err := o.checkUnlocked(i); err != nil {
+		return nil, err
+	}
 	if err := o.moveLink(i, dir); err != nil {
 		return nil, err
 	}

@@ -133,6 +133,17 @@ func (o *op) unlink(i *Inode, dir ashlar.Inode, cookie uint64) {
 			o.followHome(i)
 		}
 		o.put(i)
+	default:
+		o.release(i)
+	}
+}
+
+// release writes an inode that has lost a reference. If that was the last one, the inode becomes
+// an orphan while it is open, and is destroyed otherwise.
+func (o *op) release(i *Inode) {
+	switch {
+	case i.Attr.Nlink > 0 || o.holdOf(i).Entries > 0:
+		o.put(i)
 	case o.env.Opens.IsOpen(i.Attr.Inode) || i.Attr.Type == ashlar.TypeFile && Shared(o.tx, i.Attr.Inode):
 		key.StoreMark(o.tx, key.Orphan(i.Attr.Inode))
 		o.put(i)
@@ -146,6 +157,7 @@ func (o *op) unlink(i *Inode, dir ashlar.Inode, cookie uint64) {
 func (o *op) destroy(i *Inode) {
 	ino := i.Attr.Inode
 	o.tx.Delete(key.Inode(ino))
+	o.setHold(i, hold{})
 	if i.Xattrs > 0 {
 		lo, hi := key.Range64(key.KindXattr, ino)
 		var gone [][]byte

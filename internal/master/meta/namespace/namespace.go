@@ -11,7 +11,7 @@
 // Local invariants:
 //
 //	N-1  An operation that fails has written nothing: every function checks
-//	     first and writes last.
+//	     first and writes last. Operations on buckets run on a key.Buffer instead.
 //	N-2  A name is one dentry key and one cookie key that agree on inode, type
 //	     and cookie.
 //	N-3  An inode's Nlink is its names (of a directory: 2 plus its
@@ -27,6 +27,8 @@
 //	N-7  A layer with a record lies over its parent's, which names it. It is the
 //	     head of one file, or frozen with one or two layers over it; with one it
 //	     is marked to be merged.
+//	N-8  A file without a name is an orphan, an entry in an index of a bucket, or a
+//	     file of a multipart upload. Its hold counts its index entries.
 //
 // Errors follow the precedence of Linux's VFS, so that a program sees the
 // errno it would see on a local file system.
@@ -85,6 +87,8 @@ type Env struct {
 	// Together has new files lie in the same group as those that their client made before
 	// them: TogetherMax at most.
 	Together bool
+	// Uptime is the time for which the cluster has had a leader, in nanoseconds. It never jumps.
+	Uptime int64
 }
 
 // TogetherMax is how many files lie together: those of one directory on a disk (internal/chunkserver/chunkstore).
@@ -189,7 +193,7 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 	case *wire.SetQuota:
 		reply, err = o.setQuota(m)
 	default:
-		return nil, false, nil
+		return o.dispatchBucket(body)
 	}
 	return reply, true, err
 }

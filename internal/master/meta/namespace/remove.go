@@ -48,6 +48,9 @@ func (o *op) remove(m *wire.Remove) (wire.Message, error) {
 	case m.Dir && i.Entries > 0:
 		return nil, o.fail(ashlar.NotEmpty, m.Name)
 	}
+	if err := o.checkRemovable(i); err != nil {
+		return nil, err
+	}
 	o.dropName(dir, m.Name, d)
 	o.unlink(i, dir.Attr.Inode, d.Cookie)
 	o.put(dir)

@@ -39,6 +39,9 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 	if err := o.renameAllowed(v); err != nil {
 		return nil, err
 	}
+	if err := o.renameHolds(v); err != nil {
+		return nil, err
+	}
 	if err := o.renameProjects(v); err != nil {
 		return nil, err
 	}
@@ -182,6 +185,17 @@ func (o *op) renameAllowed(v *move) error {
 		return o.fail(ashlar.NotEmpty, v.NewName)
 	}
 	return nil
+}
+
+// renameHolds refuses a rename that would move or replace a locked object, or replace a bucket.
+func (o *op) renameHolds(v *move) error {
+	switch err := o.checkMovable(v.from); {
+	case err != nil || v.to == nil:
+		return err
+	case v.exchange():
+		return o.checkMovable(v.to)
+	}
+	return o.checkRemovable(v.to)
 }
 
 // whiteout makes what a whiteout leaves under the old name.

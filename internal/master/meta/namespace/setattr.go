@@ -21,6 +21,12 @@ func (o *op) setAttr(m *wire.SetAttr) (wire.Message, error) {
 	if err := o.maySetAttr(m, i); err != nil {
 		return nil, err
 	}
+	if err := o.checkUnlocked(i); err != nil {
+		return nil, err
+	}
+	if m.Valid&(wire.SetMode|wire.SetUID|wire.SetGID) != 0 {
+		makeExplicit(i)
+	}
 	if m.Valid&wire.SetSize != 0 {
 		if err := o.resize(i, m.Size); err != nil {
 			return nil, err
@@ -54,6 +60,9 @@ func (o *op) maySetAttr(m *wire.SetAttr, i *Inode) error {
 			return o.fail(ashlar.IsDir, "")
 		case a.Type != ashlar.TypeFile:
 			return o.reject(ashlar.Invalid, "the file is not a regular file")
+		}
+		if err := o.checkContent(i); err != nil {
+			return err
 		}
 		if err := o.checkSize(i, m.Size); err != nil {
 			return err

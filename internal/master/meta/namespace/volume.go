@@ -203,6 +203,9 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	if !ok {
 		return nil, o.fail(ashlar.NotExist, m.Name)
 	}
+	if err := o.checkNoBuckets(id, m.Name); err != nil {
+		return nil, err
+	}
 	root, err := o.inode(v.Root)
 	if err != nil {
 		return nil, err

@@ -21,6 +21,11 @@ func (o *op) checkXattr(i *Inode, name string, write bool) error {
 	if name == "" || len(name) > ashlar.XattrNameMax || strings.IndexByte(name, 0) >= 0 {
 		return o.reject(ashlar.Range, "the attribute name is empty, too long or contains a NUL byte")
 	}
+	if write {
+		if err := o.checkUnlocked(i); err != nil {
+			return err
+		}
+	}
 	if aclFlags[name] != 0 {
 		if i.Attr.Type == ashlar.TypeSymlink {
 			return o.fail(ashlar.Unsupported, name)
@@ -162,6 +167,7 @@ func (o *op) setXattr(m *wire.SetXattr) (wire.Message, error) {
 
 // xattrsChanged ends a change of an attribute.
 func (o *op) xattrsChanged(i *Inode, name string) (wire.Message, error) {
+	makeExplicit(i)
 	o.stamp(i)
 	o.put(i)
 	o.say(o.name).sayName(i.Attr.Inode, name)

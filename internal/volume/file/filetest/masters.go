@@ -189,7 +189,7 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 	if c.waits.settle(err); err != nil {
 		return nil, err
 	}
-	if ino := leasing.Opened(o.Body, r); ino != 0 {
+	for _, ino := range leasing.Opened(o.Body, r) {
 		c.opens.Open(ino, o.Session)
 	}
 	if !wire.Changes(o.Body) || len(c.tx.Touched()) > 0 {

@@ -83,7 +83,7 @@ func (t *Tree) OpenKnown(ino ashlar.Inode, write bool) (e wire.Entry, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.firm(ino)
-	if x == nil || !x.known || x.going || x.giving != nil || x.attr.Nlink == 0 || write && x.hint == "" {
+	if x == nil || !x.known || x.going || x.giving != nil || x.attr.Nlink == 0 || write && (x.hint == "" || x.attr.IsWriteOnce()) {
 		return e, false
 	}
 	x.used = true

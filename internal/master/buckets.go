@@ -1,0 +1,74 @@
+package master
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// uptimeInterval is how often the leader stores its uptime. A change of leader loses at most this
+// much of it, and extends the running retention periods by as much.
+const uptimeInterval = 10 * time.Second
+
+// readBucket serves a read of a bucket from a snapshot, beside the evaluator. If a mount may have
+// buffered changes that the read must show, the evaluator serves it and recalls the leases.
+func (l *lead) readBucket(ctx context.Context, o *wire.Operation) (wire.Message, error) {
+	if err := l.confirm(ctx); err != nil {
+		return nil, err
+	}
+	reply, current, err := l.readSnapshot(o)
+	if !current {
+		return l.evaluated(ctx, o)
+	}
+	if err := l.confirm(ctx); err != nil {
+		return nil, err
+	}
+	return reply, err
+}
+
+// readSnapshot evaluates a read of a bucket. current is false if another session has or had an
+// exclusive lease that may hide a change from it.
+func (l *lead) readSnapshot(o *wire.Operation) (reply wire.Message, current bool, err error) {
+	var visited leasing.Visited
+	ended := l.leases.ExclusiveEnded()
+	reply, err = l.readOnce(o, &visited)
+	return reply, !l.leases.Blocked(o.Session, visited.Inodes, ashlar.LeaseShared) && l.leases.ExclusiveEnded() == ended, err
+}
+
+// uptime returns the clock that bounds retention periods. It counts monotonic time while the
+// cluster has a leader.
+func (l *lead) uptime() int64 { return l.uptimeBefore + int64(l.m.clk.Now().Sub(l.began)) }
+
+// storeUptime stores the uptime when that is due. A cluster without locked objects stores none.
+func (l *lead) storeUptime() {
+	stored, used, err := meta.Uptime(&plain{store: l.m.store})
+	if err == nil && used && l.uptime()-stored >= int64(uptimeInterval) {
+		err = l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+			meta.SetUptime(tx, l.uptime())
+			return "", nil
+		})
+	}
+	l.logged("store the uptime for object lock", err)
+}
+
+// reapUploads deletes the parts that did not fit into the commit that ended their upload.
+func (l *lead) reapUploads() {
+	for l.ctx.Err() == nil {
+		id := namespace.EndedUpload(&plain{store: l.m.store})
+		if id == 0 {
+			return
+		}
+		err := l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
+			return "parts of an ended upload deleted", namespace.ReapUpload(tx, now, l.leasing.OpenFiles(), id)
+		})
+		if err != nil {
+			l.logged("delete the parts of an ended upload", err)
+			return
+		}
+	}
+}

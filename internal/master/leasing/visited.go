@@ -1,0 +1,38 @@
+package leasing
+
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// Visited is a transaction that records the inodes that are read through it. An operation on a
+// bucket walks paths, so its message does not name the inodes that decide its result.
+type Visited struct {
+	meta.Tx
+	Inodes []ashlar.Inode
+}
+
+// Get implements meta.Tx.
+func (v *Visited) Get(k []byte) ([]byte, bool) {
+	if ino, ok := key.InodeOf(k); ok {
+		v.Inodes = append(v.Inodes, ino)
+	}
+	return v.Tx.Get(k)
+}
+
+// evaluate is meta.Evaluate. An operation on a bucket is taken back if it has read an inode that
+// another session may have changed under an exclusive lease.
+func (t *Tables) evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
+	if _, ok := o.Body.(wire.BucketMessage); !ok {
+		return meta.Evaluate(tx, env, o)
+	}
+	visited := &Visited{Tx: tx}
+	reply, note, err := meta.Evaluate(visited, env, o)
+	if t.Leases.Blocked(o.Session, visited.Inodes, ashlar.LeaseShared) {
+		tx.Rollback()
+		return nil, "", &Recall{Inodes: visited.Inodes, Keep: ashlar.LeaseShared}
+	}
+	return reply, note, err
+}

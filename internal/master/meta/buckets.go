@@ -1,0 +1,35 @@
+package meta
+
+import (
+	"github.com/ashlarfs/ashlar/internal/master/meta/document"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// changeBucket evaluates a change of a bucket together with the documents that it carries. Such a
+// change has many steps, and none of them may remain if a later one fails.
+func changeBucket(tx Tx, env *namespace.Env, call *namespace.Call) (wire.Message, string, error) {
+	buffer := key.NewBuffer(tx)
+	reply, note, _, err := namespace.Evaluate(buffer, env, call)
+	if err != nil {
+		return nil, "", err
+	}
+	if documents := wire.DocumentsOf(call.Body, reply); documents != nil {
+		if _, _, _, err := document.Evaluate(buffer, documents); err != nil {
+			return nil, "", err
+		}
+	}
+	buffer.Flush()
+	return reply, note, nil
+}
+
+// Uptime returns the stored value of the clock that bounds retention periods. ok is false if no
+// object was ever locked.
+func Uptime(tx Tx) (uptime int64, ok bool, err error) {
+	n, ok, err := key.LoadNumber(tx, key.Uptime())
+	return int64(n), ok, err
+}
+
+// SetUptime stores the clock that bounds retention periods.
+func SetUptime(tx Tx, uptime int64) { key.StoreNumber(tx, key.Uptime(), uint64(uptime)) }

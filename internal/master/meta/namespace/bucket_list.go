@@ -1,0 +1,272 @@
+package namespace
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The limits of one ListObjects.
+const (
+	listKeysMax  = 4 * wire.ObjectPageMax // keys that are visited, whether they are listed or not
+	listBytesMax = 2 << 20                // of keys and tags
+	listBatchMax = 256
+)
+
+// errPageFull ends a listing that has another entry and no space for it.
+var errPageFull = errors.New("the page is full")
+
+// lister is the evaluation of a ListObjects.
+type lister struct {
+	*bucketOp
+	m     *wire.ListObjects
+	page  *wire.ObjectPage
+	bytes int
+
+	tree     treeCursor
+	unmapped indexCursor
+	index    indexCursor // of versions or of uploads
+
+	// lastDir and lastVisible remember the last result of visible.
+	lastDir     string
+	lastVisible bool
+}
+
+// listObjects evaluates wire.ListObjects.
+func (b *bucketOp) listObjects(m *wire.ListObjects) (*wire.ObjectPage, error) {
+	if m.Limit == 0 || m.Limit > wire.ObjectPageMax || m.Of > wire.ListUploads {
+		return nil, b.fail(ashlar.Invalid, "listing")
+	}
+	if err := b.may(b.root, mayRead|mayExec); err != nil {
+		return nil, err
+	}
+	size := min(int(m.Limit)+2, listBatchMax)
+	l := &lister{
+		bucketOp: b, m: m, page: &wire.ObjectPage{Now: b.env.Now}, lastVisible: true,
+		tree:     treeCursor{b: b, size: size},
+		unmapped: indexCursor{b: b, kind: key.KindUnmapped, size: size, drained: b.Unmapped == 0 || m.Of == wire.ListUploads},
+		index:    indexCursor{b: b, kind: key.KindVersion, size: size, drained: b.Versions == 0 || m.Of == wire.ListCurrent},
+	}
+	if m.Of == wire.ListUploads {
+		l.index.kind, l.index.drained = key.KindUpload, b.Uploads == 0
+	} else {
+		l.tree.enter(b.root, "")
+	}
+	err := l.run()
+	if errors.Is(err, errPageFull) {
+		l.page.More, err = true, nil
+	}
+	return l.page, err
+}
+
+func (l *lister) run() error {
+	lo := l.m.After
+	if lo != "" && (l.m.AfterVersion == 0 || l.m.Of == wire.ListCurrent) {
+		lo += "\x00"
+	}
+	lo = max(lo, l.m.Prefix, l.m.From)
+	for visited := 0; ; visited++ {
+		k, err := l.nextKey(lo)
+		switch {
+		case err != nil || k.name == "" || !strings.HasPrefix(k.name, l.m.Prefix):
+			return err
+		case visited == listKeysMax:
+			l.page.Next = k.name
+			return errPageFull
+		}
+		if lo, err = l.visit(k); err != nil {
+			return err
+		}
+	}
+}
+
+// listedKey is a key with the entries that the cursors have for it.
+type listedKey struct {
+	name     string
+	tree     *treeEntry
+	unmapped *indexEntry
+	indexed  bool
+}
+
+// nextKey returns the lowest key that is not below lo. Its name is empty at the end.
+func (l *lister) nextKey(lo string) (k listedKey, err error) {
+	tree, err := l.tree.seek(lo)
+	unmapped, indexed := l.unmapped.seek(lo, 0), l.index.seek(lo, 0)
+	if tree != nil {
+		k.name = tree.key
+	}
+	for _, e := range []*indexEntry{unmapped, indexed} {
+		if e != nil && (k.name == "" || e.key < k.name) {
+			k.name = e.key
+		}
+	}
+	if tree != nil && tree.key == k.name && tree.listable() {
+		k.tree = tree
+	}
+	if unmapped != nil && unmapped.key == k.name {
+		k.unmapped = unmapped
+	}
+	k.indexed = indexed != nil && indexed.key == k.name
+	return k, err
+}
+
+// visit lists a key or its common prefix, and returns the bound for the next key.
+func (l *lister) visit(k listedKey) (lo string, err error) {
+	if k.tree == nil && (k.unmapped == nil && !k.indexed || !l.visible(k.name)) {
+		return k.name + "\x00", nil
+	}
+	if n := strings.Index(k.name[len(l.m.Prefix):], l.m.Delimiter); n >= 0 && l.m.Delimiter != "" {
+		prefix := k.name[:len(l.m.Prefix)+n+len(l.m.Delimiter)]
+		if prefix > l.m.After {
+			if l.full() {
+				return "", errPageFull
+			}
+			l.page.Prefixes = append(l.page.Prefixes, prefix)
+		}
+		next := []byte(prefix)
+		next[len(next)-1]++ // keys are UTF-8, so the byte is not 0xff
+		return string(next), nil
+	}
+	if l.m.Of == wire.ListUploads {
+		return k.name + "\x00", l.listUploads(k.name)
+	}
+	return k.name + "\x00", l.listVersions(k)
+}
+
+// visible reports whether the caller may see a key that is only in an index. It may if it could
+// list a file at that path.
+func (l *lister) visible(name string) bool {
+	dir := name[:strings.LastIndexByte(name, '/')+1]
+	if l.cred.UID != 0 && dir != l.lastDir {
+		l.lastDir, l.lastVisible = dir, true
+		if dir != "" {
+			s, err := l.resolve(dir)
+			l.lastVisible = err == nil && l.may(s.dir(), mayRead|mayExec) == nil
+		}
+	}
+	return l.lastVisible
+}
+
+func (l *lister) full() bool {
+	return len(l.page.Objects)+len(l.page.Prefixes) == int(l.m.Limit) || l.bytes > listBytesMax
+}
+
+func (l *lister) emit(o wire.BucketObject) error {
+	if l.full() {
+		return errPageFull
+	}
+	if o.Info.Headers = nil; !l.m.Tags {
+		o.Info.Tags = nil
+	}
+	l.bytes += len(o.Key)
+	for _, t := range o.Info.Tags {
+		l.bytes += 8 + len(t.Name) + len(t.Value)
+	}
+	if l.page.Objects == nil {
+		l.page.Objects = make([]wire.BucketObject, 0, min(uint64(l.m.Limit), l.root.Entries+16))
+	}
+	l.page.Objects = append(l.page.Objects, o)
+	return nil
+}
+
+// currentOf returns the current objects of a key.
+func (l *lister) currentOf(k listedKey) (_ []*version, err error) {
+	s := slot{key: k.name}
+	switch {
+	case k.tree == nil:
+	case k.tree.Type == ashlar.TypeDir:
+		s.folder, err = l.child(&k.tree.Dentry)
+	default:
+		s.file, err = l.child(&k.tree.Dentry)
+	}
+	if err == nil && k.unmapped != nil {
+		s.unmapped, err = l.decodeUnmapped(k.unmapped.value)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return l.current(&s)
+}
+
+// listVersions lists the current object of a key, and its other versions if they were asked for.
+func (l *lister) listVersions(k listedKey) error {
+	current, err := l.currentOf(k)
+	if err != nil {
+		return err
+	}
+	newest := len(current) == 0 // the first old version is the latest, if it is a delete marker
+	if l.m.Of == wire.ListCurrent || !l.versioned() {
+		current = current[:min(len(current), 1)]
+	}
+	from, below := uint64(0), wire.VersionID(math.MaxUint64)
+	if k.name == l.m.After {
+		if current, from, below, err = l.resume(current); err != nil {
+			return err
+		}
+	}
+	for _, v := range current {
+		if v.id < below {
+			if err := l.emit(l.describe(k.name, v)); err != nil {
+				return err
+			}
+		}
+	}
+	newest = newest && from == 0
+	for e := l.index.seek(k.name, from); e != nil && e.key == k.name; e = l.index.seek(k.name, e.number+1) {
+		v, err := l.decodeVersion(*e)
+		if err == nil && v.id < below {
+			v.latest = newest && v.inode == nil
+			err = l.emit(l.describe(k.name, v))
+		}
+		if err != nil {
+			return err
+		}
+		newest = false
+	}
+	return nil
+}
+
+// resume finds the place after the version at which the previous page ended. It returns the current
+// objects that remain, the first number in the index, and a bound on the IDs to list.
+//
+// Clients often delete the versions of a page before they ask for the next. The last version has no
+// position then, and the listing continues with the lower IDs.
+func (l *lister) resume(current []*version) (_ []*version, from uint64, below wire.VersionID, err error) {
+	last := l.m.AfterVersion
+	if n := slices.IndexFunc(current, func(v *version) bool { return v.id == last }); n >= 0 {
+		return current[n+1:], 0, math.MaxUint64, nil
+	}
+	position, ok, err := key.LoadNumber(l.tx, key.Indexed(key.KindVersionID, l.Root, l.m.After, uint64(last)))
+	switch {
+	case ok:
+		return nil, ^position + 1, math.MaxUint64, nil
+	case last == wire.NullVersion: // it has no place in the order of IDs, so no version may be left out
+		return current, 0, math.MaxUint64, err
+	}
+	return current, 0, last, err
+}
+
+// listUploads lists the unfinished uploads of a key.
+func (l *lister) listUploads(name string) error {
+	from := uint64(0)
+	if name == l.m.After {
+		if from = uint64(l.m.AfterVersion) + 1; from == 0 {
+			return nil
+		}
+	}
+	for e := l.index.seek(name, from); e != nil && e.key == name; e = l.index.seek(name, e.number+1) {
+		var u upload
+		if err := key.Decode(e.value, &u); err != nil {
+			return err
+		}
+		if err := l.emit(wire.BucketObject{Key: name, Version: wire.VersionID(e.number), Modified: u.Began, Info: u.Info, Lock: u.Lock}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

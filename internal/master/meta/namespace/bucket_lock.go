@@ -1,0 +1,149 @@
+package namespace
+
+import (
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// checkLock refuses a lock that the bucket does not allow or that is malformed.
+func (b *bucketOp) checkLock(l wire.ObjectLock) error {
+	switch {
+	case l == wire.ObjectLock{}:
+		return nil
+	case !b.Settings.ObjectLock:
+		return b.reject(ashlar.Unsupported, "the bucket has no object lock")
+	case l.Mode > wire.Compliance || l.LegalHold > wire.LegalHoldOff || l.Mode == wire.NoRetention && l.Until != 0:
+		return b.fail(ashlar.Invalid, "object lock")
+	case l.Mode != wire.NoRetention && l.Until <= b.env.Now:
+		return b.reject(ashlar.Invalid, "the end of the retention period is in the past")
+	}
+	return nil
+}
+
+// lockNew gives a new version its lock, or the default retention of the bucket. checked says that
+// the lock was valid when its upload began.
+func (b *bucketOp) lockNew(i *Inode, l wire.ObjectLock, checked bool) error {
+	if !checked {
+		if err := b.checkLock(l); err != nil {
+			return err
+		}
+	}
+	if s := &b.Settings; l.Mode == wire.NoRetention && s.DefaultMode != wire.NoRetention {
+		l.Mode, l.Until = s.DefaultMode, time.Unix(0, b.env.Now).UTC().AddDate(int(s.DefaultYears), 0, int(s.DefaultDays)).UnixNano()
+	}
+	if l != (wire.ObjectLock{}) {
+		b.storeLock(i, hold{Lock: l, Deadline: b.deadline(l)})
+	}
+	return nil
+}
+
+// deadline converts the end of a retention period to the clock of Env.Uptime.
+func (b *bucketOp) deadline(l wire.ObjectLock) int64 {
+	if l.Mode == wire.NoRetention {
+		return 0
+	}
+	return b.env.Uptime + (l.Until - b.env.Now)
+}
+
+// storeLock stores a hold with a new lock. The caller writes the inode.
+func (b *bucketOp) storeLock(i *Inode, h hold) {
+	h.LockedIn = b.Root
+	b.setHold(i, h)
+	if protects(h.Lock) {
+		i.Attr.Flags |= ashlar.WriteOnce
+	}
+	if h.Lock.Mode != wire.NoRetention {
+		key.StoreNumber(b.tx, key.Uptime(), uint64(b.env.Uptime))
+	}
+}
+
+func protects(l wire.ObjectLock) bool {
+	return l.Mode != wire.NoRetention || l.LegalHold == wire.LegalHoldOn
+}
+
+// changeLock changes the retention or the legal hold of a version. The caller writes the inode.
+func (b *bucketOp) changeLock(s *slot, v *version, m *wire.SetObject) error {
+	if !b.Settings.ObjectLock {
+		return b.reject(ashlar.Unsupported, "the bucket has no object lock")
+	}
+	if err := b.checkLock(m.Lock); err != nil {
+		return err
+	}
+	h, err := b.changedHold(b.holdOf(v.inode), m)
+	if err != nil {
+		return err
+	}
+	if v.at == inFolder {
+		if !protects(h.Lock) {
+			return nil
+		}
+		return b.lockFolder(s, v, h)
+	}
+	if protects(h.Lock) && !v.inode.Attr.IsWriteOnce() {
+		if err := b.revokeGrants(v.inode); err != nil {
+			return err
+		}
+	}
+	b.storeLock(v.inode, h)
+	if v.at != inVersions {
+		v.record.Version = v.id // so that the ID of a locked version never changes
+		b.storeRecord(v.inode, &v.record)
+	}
+	if v.at == atPath && protects(h.Lock) {
+		b.pin(s)
+	}
+	return nil
+}
+
+// changedHold applies a change to a hold. It refuses to weaken a running retention period.
+func (b *bucketOp) changedHold(h hold, m *wire.SetObject) (hold, error) {
+	if b.locked(h, false) && h.LockedIn != b.Root {
+		return h, ashlar.E(b.name, ashlar.NotOwner, "", errLocked)
+	}
+	if m.SetLegalHold {
+		h.Lock.LegalHold = m.Lock.LegalHold
+	}
+	if !m.SetRetention {
+		return h, nil
+	}
+	deadline := b.deadline(m.Lock)
+	switch {
+	case !b.retained(h):
+	case m.Lock.Mode == h.Lock.Mode && m.Lock.Until >= h.Lock.Until:
+		deadline = max(deadline, h.Deadline)
+	case h.Lock.Mode == wire.Compliance || !m.Bypass:
+		return h, ashlar.E(b.name, ashlar.NotOwner, "", errLocked)
+	}
+	h.Lock.Mode, h.Lock.Until, h.Deadline = m.Lock.Mode, m.Lock.Until, deadline
+	return h, nil
+}
+
+// revokeGrants moves a file to a new layer. Write grants do not expire, but they name the old
+// layer, which is frozen. It fails with a NeedCut until every group has frozen it.
+func (b *bucketOp) revokeGrants(i *Inode) error {
+	heads, err := b.freeze(i)
+	if err != nil || len(heads) == 0 {
+		return err
+	}
+	return b.endFreeze(i, &cutRecord{Heads: heads})
+}
+
+// lockFolder moves a folder object from its directory into a file, which can be locked.
+func (b *bucketOp) lockFolder(s *slot, v *version, h hold) error {
+	i, err := b.folderFile(v)
+	if err != nil {
+		return err
+	}
+	if err := b.vacate(s, v); err != nil {
+		return err
+	}
+	b.storeLock(i, hold{Lock: h.Lock, Deadline: h.Deadline})
+	v.inode, v.at, v.record.Version = i, inUnmapped, v.id
+	if s.unmapped != nil {
+		return b.reject(ashlar.Busy, "the key has two current objects")
+	}
+	return b.place(s, i, &v.record)
+}

@@ -1,0 +1,267 @@
+package namespace
+
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// openKey returns the slot of a key and its current objects.
+func (b *bucketOp) openKey(name string) (*slot, []*version, error) {
+	s, err := b.resolve(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	current, err := b.current(s)
+	return s, current, err
+}
+
+// openVersion returns a version that must exist.
+func (b *bucketOp) openVersion(name string, id wire.VersionID) (*slot, *version, error) {
+	s, current, err := b.openKey(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	v, err := b.findVersion(s, current, id)
+	switch {
+	case err != nil || v != nil:
+		return s, v, err
+	case id == wire.LatestVersion:
+		return nil, nil, b.fail(ashlar.NotExist, wire.SubjectKey)
+	}
+	return nil, nil, b.fail(ashlar.NotExist, wire.SubjectVersion)
+}
+
+// getObject evaluates wire.GetObject.
+func (b *bucketOp) getObject(m *wire.GetObject) (*wire.BucketObject, error) {
+	_, v, err := b.openVersion(m.Key, m.Version)
+	if err != nil {
+		return nil, err
+	}
+	out := b.describe(m.Key, v)
+	i := v.inode
+	if i == nil || v.at == inFolder {
+		return &out, nil
+	}
+	if err := b.may(i, mayRead); err != nil {
+		return nil, err
+	}
+	out.Inode, out.Content, out.Data = i.Attr.Inode, i.Attr.Version, i.Object
+	if m.PartTable && out.Info.Parts > 0 {
+		x, _, err := b.findXattr(i, partTableXattr)
+		if err != nil {
+			return nil, err
+		}
+		if len(x.Value) <= wire.PartTableMax {
+			out.PartTable = x.Value
+		}
+	}
+	return &out, nil
+}
+
+// checkCondition tests a precondition against a version, which is nil if there is none.
+func (b *bucketOp) checkCondition(c *wire.Condition, v *version) error {
+	exists := v != nil && v.inode != nil
+	switch {
+	case !exists && (c.ETag != "" || c.Modified != 0):
+		return b.fail(ashlar.NotExist, wire.SubjectKey)
+	case !exists:
+	case c.Absent, c.ETag != "" && c.ETag != "*" && c.ETag != v.record.Info.ETag, c.Modified != 0 && c.Modified != v.record.Modified:
+		return b.reject(ashlar.Conflict, "the precondition is false")
+	}
+	return nil
+}
+
+func latestOf(current []*version) *version {
+	if len(current) == 0 {
+		return nil
+	}
+	return current[0]
+}
+
+// putObject evaluates wire.PutObject.
+func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
+	s, current, err := b.openKey(m.Key)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.mayCreate(s.dir()); err != nil {
+		return nil, err
+	}
+	if m.Info.Upload != 0 {
+		if err := b.completeUpload(m); err != nil {
+			return nil, err
+		}
+	}
+	if err := b.checkCondition(&m.If, latestOf(current)); err != nil {
+		return nil, err
+	}
+	id, err := b.supersede(s, current) // first, so that the quota counts only the difference
+	if err != nil {
+		return nil, err
+	}
+	if err := b.makeParents(s); err != nil {
+		return nil, err
+	}
+	i, err := b.adopt(m, s.dir())
+	if err != nil {
+		return nil, err
+	}
+	if err := b.lockNew(i, m.Lock, m.Info.Upload != 0); err != nil {
+		return nil, err
+	}
+	b.replaceXattr(i, partTableXattr, m.PartTable)
+	v := &version{id: id, inode: i, latest: true, record: objectRecord{Version: id, Modified: i.Attr.Mtime, Info: m.Info}}
+	if err := b.place(s, i, &v.record); err != nil {
+		return nil, err
+	}
+	out := b.describe(m.Key, v)
+	out.Info.Headers, out.Info.Tags = nil, nil
+	if i.Attr.Nlink == 0 {
+		b.release(i)
+	}
+	b.sayKey(m.Key).say("inode").sayInode(i.Attr.Inode)
+	return &out, nil
+}
+
+func (b *bucketOp) sayKey(name string) *op { return b.say(b.name).sayName(b.Root, name) }
+
+// adopt returns the file of a new object, with the size, owner and mode that it has in dir.
+func (b *bucketOp) adopt(m *wire.PutObject, dir *Inode) (i *Inode, err error) {
+	switch {
+	case m.Inode != 0:
+		i, err = b.takeStaged(m.Inode)
+	case m.Size == 0:
+		i, err = b.newFile(dir)
+	default:
+		err = b.reject(ashlar.Invalid, "data without a file")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := b.checkSize(i, m.Size); err != nil {
+		return nil, err
+	}
+	if err := b.chargeTo(i, dir); err != nil {
+		return nil, err
+	}
+	if err := b.resize(i, m.Size); err != nil {
+		return nil, err
+	}
+	a := &i.Attr
+	a.Flags &^= ashlar.WriteOnce
+	a.Mode, a.UID, a.GID, a.Atime, a.Btime = objectMode, b.cred.UID, b.cred.GID, a.Mtime, a.Mtime
+	if dir.Attr.Mode&ashlar.ModeSetgid != 0 {
+		a.GID = dir.Attr.GID
+	}
+	return i, b.inheritACL(i, dir, objectUmask)
+}
+
+// deleteObject evaluates wire.DeleteObject.
+func (b *bucketOp) deleteObject(m *wire.DeleteObject) (*wire.BucketObject, error) {
+	s, current, err := b.openKey(m.Key)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.may(s.dir(), mayWrite); err != nil {
+		return nil, err
+	}
+	b.done = true // no quota refuses a deletion
+	out := &wire.BucketObject{Key: m.Key, Version: m.Version, Versioned: b.versioned()}
+	if m.Version == wire.LatestVersion {
+		err = b.deleteCurrent(s, current, m, out)
+	} else {
+		err = b.deleteVersion(s, current, m, out)
+	}
+	if err != nil {
+		return nil, err
+	}
+	b.sayKey(m.Key)
+	return out, nil
+}
+
+// deleteCurrent deletes the current object of a key, or hides it behind a delete marker.
+func (b *bucketOp) deleteCurrent(s *slot, current []*version, m *wire.DeleteObject, out *wire.BucketObject) (err error) {
+	if err := b.checkCondition(&m.If, latestOf(current)); err != nil {
+		return err
+	}
+	if out.Version, err = b.supersede(s, current); err != nil {
+		return err
+	}
+	if out.Marker = b.versioned(); out.Marker {
+		if err := b.addVersion(s.key, out.Version, 0); err != nil {
+			return err
+		}
+	}
+	return b.tidyPath(s, latestOf(current))
+}
+
+// deleteVersion deletes one version permanently.
+func (b *bucketOp) deleteVersion(s *slot, current []*version, m *wire.DeleteObject, out *wire.BucketObject) error {
+	v, err := b.findVersion(s, current, m.Version)
+	if err != nil {
+		return err
+	}
+	if err := b.checkCondition(&m.If, v); err != nil || v == nil {
+		return err
+	}
+	if m.Noncurrent && v.latest || m.OnlyVersion && len(current)+len(b.newestEntries(s.key, 2)) > 1 {
+		return b.reject(ashlar.Conflict, "the precondition is false")
+	}
+	out.Marker = v.inode == nil
+	if err := b.erase(s, v, m.Bypass); err != nil {
+		return err
+	}
+	if v.latest && len(current) <= 1 {
+		if err := b.promote(s); err != nil {
+			return err
+		}
+	}
+	return b.tidyPath(s, v)
+}
+
+// tidyPath removes the directories that existed only for a version that is gone from its path.
+func (b *bucketOp) tidyPath(s *slot, gone *version) error {
+	if gone == nil || gone.at != atPath && gone.at != inFolder {
+		return nil
+	}
+	if gone.at == inFolder {
+		gone.inode.Attr.Flags |= implicit
+		b.put(gone.inode)
+	}
+	return b.prune(s)
+}
+
+// setObject evaluates wire.SetObject.
+func (b *bucketOp) setObject(m *wire.SetObject) (*wire.BucketObject, error) {
+	s, v, err := b.openVersion(m.Key, m.Version)
+	if err != nil {
+		return nil, err
+	}
+	if v.inode != nil {
+		if err := b.changeVersion(s, v, m); err != nil {
+			return nil, err
+		}
+		b.sayKey(m.Key)
+	}
+	out := b.describe(m.Key, v)
+	out.Info.Headers, out.Info.Tags = nil, nil
+	return &out, nil
+}
+
+func (b *bucketOp) changeVersion(s *slot, v *version, m *wire.SetObject) error {
+	if err := b.may(v.inode, mayWrite); err != nil {
+		return err
+	}
+	if m.SetRetention || m.SetLegalHold {
+		if err := b.changeLock(s, v, m); err != nil {
+			return err
+		}
+	}
+	if m.SetTags {
+		v.record.Info.Tags = m.Tags
+		b.storeRecord(v.inode, &v.record)
+	}
+	b.stamp(v.inode)
+	b.put(v.inode)
+	return nil
+}

@@ -1,0 +1,90 @@
+package namespace
+
+import (
+	"strconv"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The extended attributes of an object. Tools that copy attributes carry them to other files, so
+// nothing in them is trusted without a check.
+const (
+	recordXattr    = "trusted.ashlar.s3"
+	partTableXattr = "trusted.ashlar.s3.parts"
+)
+
+// emptyETag is the MD5 digest of no bytes.
+const emptyETag = "d41d8cd98f00b204e9800998ecf8427e"
+
+// objectRecord is the value of recordXattr.
+type objectRecord struct {
+	// Inode and Content say for which file and content version the record was written.
+	Inode    ashlar.Inode
+	Content  uint64
+	Version  wire.VersionID
+	Modified int64 // of a folder, whose directory changes with every name in it
+	Info     wire.ObjectInfo
+}
+
+// Fields implements key.Record.
+func (r *objectRecord) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	wire.U64(c, &r.Inode)
+	wire.U64(c, &r.Content)
+	wire.U64(c, &r.Version)
+	wire.I64(c, &r.Modified)
+	wire.CodeObjectInfo(c, &r.Info)
+}
+
+// loadRecord returns the S3 metadata of a file or directory, corrected for changes by other
+// protocols. own reports that S3 wrote a record for this inode.
+func (o *op) loadRecord(i *Inode) (r objectRecord, own bool, err error) {
+	x, ok, err := o.findXattr(i, recordXattr)
+	if err != nil {
+		return r, false, err
+	}
+	if ok && key.Decode(x.Value, &r) != nil {
+		r = objectRecord{}
+	}
+	a := &i.Attr
+	if own = r.Inode == a.Inode; !own || r.Version == wire.LatestVersion {
+		r.Version = wire.NullVersion
+	}
+	switch {
+	case a.Type == ashlar.TypeDir && own:
+		return r, own, nil
+	case a.Type == ashlar.TypeDir:
+		r.Info = wire.ObjectInfo{ETag: emptyETag, Headers: r.Info.Headers, Tags: r.Info.Tags}
+	case !own || r.Content != a.Version:
+		// The dash tells clients that this ETag is not an MD5 digest.
+		etag := strconv.FormatUint(uint64(a.Inode), 10) + "-" + strconv.FormatUint(a.Version, 10)
+		r.Info = wire.ObjectInfo{ETag: etag, Headers: r.Info.Headers, Tags: r.Info.Tags}
+	}
+	r.Modified = a.Mtime
+	return r, own, nil
+}
+
+// storeRecord writes the S3 metadata of an inode for its current content. The caller writes the inode.
+func (o *op) storeRecord(i *Inode, r *objectRecord) {
+	r.Inode, r.Content = i.Attr.Inode, i.Attr.Version
+	o.replaceXattr(i, recordXattr, key.EncodeSize(r, 192))
+}
+
+// replaceXattr sets an extended attribute, or removes it if value is empty. The caller writes the inode.
+func (o *op) replaceXattr(i *Inode, name string, value []byte) {
+	exists := i.Xattrs > 0
+	if exists {
+		_, exists = o.tx.Get(key.Xattr(i.Attr.Inode, name))
+	}
+	switch {
+	case len(value) > 0:
+		if !exists {
+			i.Xattrs++
+		}
+		o.storeXattr(i, name, value)
+	case exists:
+		o.deleteXattr(i, name)
+	}
+}

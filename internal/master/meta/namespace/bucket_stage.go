@@ -1,0 +1,115 @@
+package namespace
+
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A staged file is an orphan that its gateway has open. It has the flag ashlar.WriteOnce, so no
+// client that guesses its number can get a write grant or an exclusive lease for it.
+
+// newFile returns an empty file without a name that counts towards the quota of dir. The caller
+// writes it.
+func (b *bucketOp) newFile(dir *Inode) (*Inode, error) {
+	vol, err := b.volumeOf(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.countNew(dir); err != nil {
+		return nil, err
+	}
+	bare := &Inode{Volume: dir.Volume, Attr: ashlar.Attr{Inode: dir.Attr.Inode, Project: dir.Attr.Project}} // to inherit no ACL
+	i, err := b.newInode(&wire.Make{Type: ashlar.TypeFile, Mode: 0o600}, bare, vol)
+	if err != nil {
+		return nil, err
+	}
+	i.Attr.Nlink = 0
+	return i, nil
+}
+
+// stageFiles evaluates wire.StageFiles.
+func (b *bucketOp) stageFiles(m *wire.StageFiles) (*wire.StagedFiles, error) {
+	switch {
+	case m.Count == 0 || m.Count > wire.StageMax || m.Source != 0 && m.Count != 1:
+		return nil, b.fail(ashlar.Invalid, "count")
+	case m.Size > ashlar.FileSizeMax:
+		return nil, b.fail(ashlar.TooBig, "")
+	}
+	b.env.Together = m.Count > 1
+	b.done = m.OfUpload // its parts were charged
+	if err := b.charge(b.root.Attr.Project, 0, int64(m.Size)); err != nil {
+		return nil, err
+	}
+	b.add(b.root.Attr.Project, 0, -int64(m.Size))
+	out := &wire.StagedFiles{Hint: FullPath(b.tx, b.Root), UID: b.cred.UID, GID: b.cred.GID}
+	for range m.Count {
+		i, err := b.newFile(b.root)
+		if ashlar.KindOf(err) == ashlar.Quota && len(out.Files) > 0 {
+			break
+		}
+		if err == nil {
+			err = b.stage(i, m)
+		}
+		if err != nil {
+			return nil, err
+		}
+		out.Files = append(out.Files, wire.StagedFile{Inode: i.Attr.Inode, Data: i.Object})
+	}
+	b.say(b.name).sayInode(out.Files[0].Inode).say("count").sayNumber(uint64(len(out.Files)))
+	return out, nil
+}
+
+func (b *bucketOp) stage(i *Inode, m *wire.StageFiles) error {
+	if m.Source != 0 {
+		if err := b.cloneStaged(i, m); err != nil {
+			return err
+		}
+	}
+	last := uint32(0)
+	if m.Wide || m.Size > uint64(i.Object.Layout.ChunkSize) {
+		last = 1
+	}
+	if err := b.extend(i, last); err != nil {
+		return err
+	}
+	i.Attr.Flags |= ashlar.WriteOnce
+	key.StoreMark(b.tx, key.Orphan(i.Attr.Inode))
+	b.put(i)
+	return nil
+}
+
+func (b *bucketOp) cloneStaged(i *Inode, m *wire.StageFiles) error {
+	src, err := b.file(m.Source)
+	switch {
+	case err != nil:
+		return err
+	case src.Volume != i.Volume:
+		return b.fail(ashlar.CrossVolume, "")
+	case !m.OfUpload && src.Attr.Version != m.Content:
+		return b.reject(ashlar.Conflict, "the source has changed")
+	}
+	if err := b.setSize(i, src.Attr.Size); err != nil {
+		return err
+	}
+	heads, err := b.freeze(src)
+	if err != nil {
+		return err
+	}
+	return b.share(src, i, heads)
+}
+
+// takeStaged returns a staged file, which is no longer an orphan. It is Stale if the masters have
+// reclaimed the file.
+func (b *bucketOp) takeStaged(ino ashlar.Inode) (*Inode, error) {
+	i, err := b.file(ino)
+	if err != nil {
+		return nil, err
+	}
+	_, orphan := b.tx.Get(key.Orphan(ino))
+	if !orphan || i.Volume != b.Volume || !i.Attr.IsWriteOnce() || i.Xattrs > 0 {
+		return nil, b.reject(ashlar.Stale, "not a staged file")
+	}
+	b.tx.Delete(key.Orphan(ino))
+	return i, nil
+}

@@ -1,0 +1,325 @@
+package namespace
+
+import (
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// The index of versions has two entries for each old version and delete marker:
+//
+//	KindVersion    key, ^position -> oldVersion
+//	KindVersionID  key, ID        -> position
+//
+// Positions come from the counter of inodes, so the newest version of a key sorts first. An ID
+// alone cannot give the order: the null version has none, and a file can be renamed to another key.
+
+// oldVersion is the record of an old version or a delete marker.
+type oldVersion struct {
+	ID    wire.VersionID
+	Inode ashlar.Inode // 0 for a delete marker
+	Time  int64        // when the version was superseded, or the marker added
+}
+
+// Fields implements key.Record.
+func (v *oldVersion) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	wire.U64(c, &v.ID)
+	wire.U64(c, &v.Inode)
+	wire.I64(c, &v.Time)
+}
+
+// location says where a version is stored.
+type location uint8
+
+const (
+	atPath location = iota
+	inFolder
+	inUnmapped
+	inVersions
+)
+
+// version is one version of a key.
+type version struct {
+	id     wire.VersionID
+	inode  *Inode // nil for a delete marker
+	record objectRecord
+	at     location
+	latest bool
+	// position and time are those of an entry in the index of versions.
+	position uint64
+	time     int64
+}
+
+// current returns the current objects of a slot, the latest first. There are two only if another
+// protocol has created a file at the path of an unmapped object.
+func (b *bucketOp) current(s *slot) ([]*version, error) {
+	var out []*version
+	for _, c := range []version{{inode: s.unmapped, at: inUnmapped}, {inode: s.folder, at: inFolder}, {inode: s.file, at: atPath}} {
+		if c.inode == nil {
+			continue
+		}
+		r, own, err := b.loadRecord(c.inode)
+		if err != nil {
+			return nil, err
+		}
+		if c.at == inFolder && !own && (c.inode.Entries > 0 || len(out) > 0) {
+			continue
+		}
+		c.record, c.id = r, r.Version
+		switch {
+		case !b.versioned():
+			c.id = wire.NullVersion
+		case len(out) > 0 && out[0].id == c.id || b.hasOldVersion(s.key, c.id):
+			// Another protocol has put the file here. Its inode number is an ID that no other version has.
+			c.id = wire.VersionID(c.inode.Attr.Inode)
+		}
+		out = slices.Insert(out, 0, &c)
+	}
+	if len(out) > 0 {
+		out[0].latest = true
+	}
+	return out, nil
+}
+
+func (b *bucketOp) hasOldVersion(name string, id wire.VersionID) bool {
+	if b.Versions == 0 {
+		return false
+	}
+	_, ok := b.tx.Get(key.Indexed(key.KindVersionID, b.Root, name, uint64(id)))
+	return ok
+}
+
+// findVersion returns a version of a key, or nil. The latest version may be a delete marker.
+func (b *bucketOp) findVersion(s *slot, current []*version, id wire.VersionID) (*version, error) {
+	for _, v := range current {
+		if id == wire.LatestVersion || id == v.id {
+			return v, nil
+		}
+	}
+	newest := b.newestEntries(s.key, 1)
+	if id == wire.LatestVersion {
+		if len(newest) == 0 {
+			return nil, nil
+		}
+		v, err := b.decodeVersion(newest[0])
+		if err != nil || v.inode != nil { // another protocol has removed the current object
+			return nil, err
+		}
+		v.latest = true
+		return v, nil
+	}
+	v, err := b.oldVersion(s.key, id)
+	if v != nil {
+		v.latest = len(current) == 0 && v.inode == nil && v.position == ^newest[0].number
+	}
+	if v != nil || err != nil {
+		return v, err
+	}
+	for _, v := range current { // the ID that current gave it while its own was taken
+		if id == wire.VersionID(v.inode.Attr.Inode) {
+			return v, nil
+		}
+	}
+	return nil, nil
+}
+
+// oldVersion returns a version from the index, or nil.
+func (b *bucketOp) oldVersion(name string, id wire.VersionID) (*version, error) {
+	if b.Versions == 0 {
+		return nil, nil
+	}
+	position, ok, err := key.LoadNumber(b.tx, key.Indexed(key.KindVersionID, b.Root, name, uint64(id)))
+	if err != nil || !ok {
+		return nil, err
+	}
+	value, _ := b.tx.Get(key.Indexed(key.KindVersion, b.Root, name, ^position))
+	return b.decodeVersion(indexEntry{key: name, number: ^position, value: value})
+}
+
+// newestEntries returns the n newest entries of a key in the index of versions.
+func (b *bucketOp) newestEntries(name string, n int) []indexEntry {
+	if b.Versions == 0 {
+		return nil
+	}
+	lo, hi := key.IndexRange(key.KindVersion, b.Root, name)
+	return scanIndex(b.tx, lo, hi, n)
+}
+
+func (b *bucketOp) decodeVersion(e indexEntry) (*version, error) {
+	var old oldVersion
+	if err := key.Decode(e.value, &old); err != nil {
+		return nil, err
+	}
+	v := &version{id: old.ID, at: inVersions, position: ^e.number, time: old.Time}
+	if old.Inode == 0 {
+		return v, nil
+	}
+	var err error
+	if v.inode, err = b.child(&Dentry{Inode: old.Inode}); err != nil {
+		return nil, err
+	}
+	v.record, _, err = b.loadRecord(v.inode)
+	return v, err
+}
+
+// nextID returns a number that is higher than all earlier version IDs, positions and inodes.
+func (b *bucketOp) nextID() (uint64, error) {
+	n, err := key.Next(b.tx, b.partition, key.CounterID)
+	return ashlar.InPartition[uint64](b.partition, n), err
+}
+
+// supersede frees a slot for a new version or delete marker, and returns its ID. With versioning
+// the current object becomes an old version. Otherwise the null version is deleted.
+func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error) {
+	enabled := b.Settings.Versioning == wire.VersioningEnabled
+	for _, v := range slices.Backward(current) {
+		var err error
+		if v.id == wire.NullVersion && !enabled {
+			err = b.erase(s, v, false)
+		} else {
+			err = b.retire(s, v)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	if enabled {
+		id, err := b.nextID()
+		return wire.VersionID(id), err
+	}
+	null, err := b.oldVersion(s.key, wire.NullVersion)
+	if null != nil && err == nil {
+		err = b.erase(s, null, false)
+	}
+	return wire.NullVersion, err
+}
+
+// retire moves a current object into the index of versions.
+func (b *bucketOp) retire(s *slot, v *version) error {
+	i := v.inode
+	if h := b.holdOf(i); b.locked(h, false) && h.LockedIn != b.Root { // the lock of a nested bucket
+		return ashlar.E(b.name, ashlar.NotOwner, "", errLocked)
+	}
+	if b.hasOldVersion(s.key, v.id) { // a hard link has brought this old version back
+		return b.vacate(s, v)
+	}
+	if v.at == inFolder {
+		var err error
+		if i, err = b.folderFile(v); err != nil {
+			return err
+		}
+	}
+	h := b.holdOf(i)
+	h.Entries++
+	b.setHold(i, h)
+	b.put(i)
+	if err := b.addVersion(s.key, v.id, i.Attr.Inode); err != nil {
+		return err
+	}
+	return b.vacate(s, v)
+}
+
+// folderFile returns an empty file without a name that has the metadata of a folder object.
+func (b *bucketOp) folderFile(v *version) (*Inode, error) {
+	i, err := b.newFile(v.inode)
+	if err != nil {
+		return nil, err
+	}
+	a, dir := &i.Attr, &v.inode.Attr
+	a.UID, a.GID, a.Mode, a.Mtime = dir.UID, dir.GID, dir.Mode&objectMode, v.record.Modified
+	b.storeRecord(i, &v.record)
+	return i, nil
+}
+
+// addVersion adds the newest entry of a key to the index of versions.
+func (b *bucketOp) addVersion(name string, id wire.VersionID, ino ashlar.Inode) error {
+	position, err := b.nextID()
+	if err != nil {
+		return err
+	}
+	key.Store(b.tx, key.Indexed(key.KindVersion, b.Root, name, ^position), &oldVersion{ID: id, Inode: ino, Time: b.env.Now})
+	key.StoreNumber(b.tx, key.Indexed(key.KindVersionID, b.Root, name, uint64(id)), position)
+	b.Versions++
+	return nil
+}
+
+// erase deletes a version permanently, unless it is locked.
+func (b *bucketOp) erase(s *slot, v *version, bypass bool) error {
+	if v.inode != nil {
+		h := b.holdOf(v.inode)
+		if b.locked(h, bypass && h.LockedIn == b.Root) {
+			return ashlar.E(b.name, ashlar.NotOwner, "", errLocked)
+		}
+	}
+	return b.vacate(s, v)
+}
+
+// vacate takes a version out of its location. Its file is deleted if nothing else refers to it.
+func (b *bucketOp) vacate(s *slot, v *version) error {
+	i := v.inode
+	switch v.at {
+	case atPath:
+		dir := s.dir()
+		if err := b.mayDelete(dir, i); err != nil {
+			return err
+		}
+		b.dropName(dir, s.name, s.entry)
+		b.unlink(i, dir.Attr.Inode, s.entry.Cookie)
+		b.put(dir)
+		return nil
+	case inFolder:
+		b.replaceXattr(i, recordXattr, nil)
+		b.stamp(i)
+		b.put(i)
+		return nil
+	case inUnmapped:
+		b.tx.Delete(key.Indexed(key.KindUnmapped, b.Root, s.key, 0))
+		b.Unmapped--
+	case inVersions:
+		b.tx.Delete(key.Indexed(key.KindVersion, b.Root, s.key, ^v.position))
+		b.tx.Delete(key.Indexed(key.KindVersionID, b.Root, s.key, uint64(v.id)))
+		b.Versions--
+	}
+	if i != nil {
+		h := b.holdOf(i)
+		h.Entries--
+		b.setHold(i, h)
+		b.release(i)
+	}
+	return nil
+}
+
+// promote makes the newest old version of a free slot current again, unless that is a delete marker.
+func (b *bucketOp) promote(s *slot) error {
+	newest := b.newestEntries(s.key, 1)
+	if len(newest) == 0 {
+		return nil
+	}
+	v, err := b.decodeVersion(newest[0])
+	if err != nil || v.inode == nil {
+		return err
+	}
+	if err := b.makeParents(s); err != nil {
+		return err
+	}
+	v.record.Version = v.id
+	if err := b.place(s, v.inode, &v.record); err != nil {
+		return err
+	}
+	return b.vacate(s, v)
+}
+
+// describe returns a version as a reply shows it.
+func (b *bucketOp) describe(name string, v *version) wire.BucketObject {
+	out := wire.BucketObject{Key: name, Version: v.id, Versioned: b.versioned(), Latest: v.latest}
+	if v.inode == nil {
+		out.Marker, out.Modified = true, v.time
+		return out
+	}
+	out.Size, out.Modified, out.Superseded = uint64(bytesOf(v.inode)), v.record.Modified, v.time
+	out.Info, out.Lock = v.record.Info, b.holdOf(v.inode).Lock
+	return out
+}

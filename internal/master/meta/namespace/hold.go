@@ -1,0 +1,141 @@
+package namespace
+
+import (
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// hold is the record of an inode that a bucket depends on. The inode has the flag ashlar.Held
+// while the record exists, so that other inodes cost no lookup.
+type hold struct {
+	// Entries counts the index entries that refer to the file. It outlives its last name for them.
+	Entries uint32
+	// BucketRoot marks the directory of a bucket, which cannot be removed.
+	BucketRoot bool
+	// Pinned marks a directory that has had a locked object below it. It cannot be renamed, because
+	// that would change the key of the object.
+	Pinned bool
+
+	// LockedIn is the root of the bucket that set Lock.
+	LockedIn ashlar.Inode
+	Lock     wire.ObjectLock
+	// Deadline is the end of the retention period on the clock of Env.Uptime. The period ends only
+	// when both clocks have passed, so a wall clock that jumps forward does not end it.
+	Deadline int64
+}
+
+// Fields implements key.Record.
+func (h *hold) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	wire.U32(c, &h.Entries)
+	wire.Bool(c, &h.BucketRoot)
+	wire.Bool(c, &h.Pinned)
+	wire.U64(c, &h.LockedIn)
+	wire.CodeObjectLock(c, &h.Lock)
+	wire.I64(c, &h.Deadline)
+}
+
+// holdOf returns the hold of an inode, or the zero value. A damaged record fails the operation
+// in settle.
+func (o *op) holdOf(i *Inode) hold {
+	if i.Attr.Flags&ashlar.Held == 0 {
+		return hold{}
+	}
+	h := new(hold)
+	if _, err := key.Load(o.tx, key.Hold(i.Attr.Inode), h); err != nil {
+		o.damage = err
+	}
+	return *h
+}
+
+// setHold stores the hold of an inode. The caller writes the inode.
+func (o *op) setHold(i *Inode, h hold) {
+	if h != (hold{}) {
+		i.Attr.Flags |= ashlar.Held
+		key.Store(o.tx, key.Hold(i.Attr.Inode), &h)
+	} else if i.Attr.Flags&ashlar.Held != 0 {
+		i.Attr.Flags &^= ashlar.Held
+		o.tx.Delete(key.Hold(i.Attr.Inode))
+	}
+}
+
+// retained reports whether the retention period of a hold is still running.
+func (o *op) retained(h hold) bool {
+	return h.Lock.Mode != wire.NoRetention && (o.env.Now < h.Lock.Until || o.env.Uptime < h.Deadline)
+}
+
+// locked reports whether a hold forbids deleting its file. bypass ignores governance retention.
+func (o *op) locked(h hold, bypass bool) bool {
+	return h.Lock.LegalHold == wire.LegalHoldOn || o.retained(h) && (!bypass || h.Lock.Mode == wire.Compliance)
+}
+
+var (
+	errLocked    = errors.New("the file is protected by S3 object lock")
+	errWriteOnce = errors.New("the content cannot change, because the file is or was protected by S3 object lock")
+	errPinned    = errors.New("the directory is part of the key of an object that is or was protected by S3 object lock")
+	errIsBucket  = errors.New("the directory is an S3 bucket: remove the bucket first with `ashlar bucket remove`")
+)
+
+// checkUnlocked refuses to change the names or attributes of a locked file.
+func (o *op) checkUnlocked(i *Inode) error {
+	if o.locked(o.holdOf(i), false) {
+		return ashlar.E(o.name, ashlar.NotOwner, "", errLocked)
+	}
+	return o.damage
+}
+
+// checkContent refuses to change the data of a write-once file.
+func (o *op) checkContent(i *Inode) error { return CheckContent(o.name, &i.Attr) }
+
+// CheckContent returns the error for a change of the data of a write-once file, otherwise nil.
+func CheckContent(operation string, a *ashlar.Attr) error {
+	if a.IsWriteOnce() {
+		return ashlar.E(operation, ashlar.NotOwner, "", errWriteOnce)
+	}
+	return nil
+}
+
+// checkRemovable refuses to remove a name of a locked file, or the directory of a bucket.
+func (o *op) checkRemovable(i *Inode) error {
+	if o.holdOf(i).BucketRoot {
+		return ashlar.E(o.name, ashlar.Busy, "", errIsBucket)
+	}
+	return o.checkUnlocked(i)
+}
+
+// checkMovable refuses a rename that would change the key of a locked object.
+func (o *op) checkMovable(i *Inode) error {
+	if o.holdOf(i).Pinned {
+		return ashlar.E(o.name, ashlar.NotOwner, "", errPinned)
+	}
+	return o.checkUnlocked(i)
+}
+
+// WriteOnceAmong returns the write-once files among some inodes. It costs one seek if no bucket
+// depends on an inode in their range.
+func WriteOnceAmong(tx key.Tx, inodes []ashlar.Inode) (found []ashlar.Inode) {
+	if len(inodes) == 0 {
+		return nil
+	}
+	lo, hi, held := inodes[0], inodes[0], false
+	for _, ino := range inodes {
+		lo, hi = min(lo, ino), max(hi, ino)
+	}
+	tx.Scan(key.Hold(lo), append(key.Hold(hi), 0), func(_, _ []byte) bool {
+		held = true
+		return false
+	})
+	if !held {
+		return nil
+	}
+	o := &op{tx: tx}
+	for _, ino := range inodes {
+		if i, err := o.inode(ino); err == nil && i.Attr.IsWriteOnce() {
+			found = append(found, ino)
+		}
+	}
+	return found
+}
