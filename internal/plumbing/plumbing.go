@@ -16,7 +16,10 @@ import (
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/volume/bucket"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // InNode returns conf for a client inside a node. The client calls the servers in local without
@@ -74,4 +77,20 @@ func caller(conf client.Config) adminconn.Caller {
 		Process: conf.Process, Logger: conf.Logger,
 		Local: conf.Local, Ring: conf.Ring, //nolint:staticcheck // see the package comment
 	}
+}
+
+// DialBuckets opens a session for the objects in buckets. conf must authenticate as an
+// administrator. openFile enables direct reads of chunks on this machine, and may be nil.
+func DialBuckets(ctx context.Context, conf client.Config, openFile func(string, *wire.FilesBeside) (object.ChunkFile, error)) (*bucket.Store, error) {
+	c, clk := caller(conf), conf.Clock //nolint:staticcheck // see the package comment
+	if c.Ring == nil {
+		var err error
+		if c.Ring, err = trust.OpenRing(conf.Secret, conf.Key, conf.NodeFile); err != nil {
+			return nil, err
+		}
+	}
+	return bucket.Dial(ctx, bucket.Config{
+		RPC: c.NewClient(clk, conf.Dial), Masters: conf.Masters, Name: conf.Name, Process: conf.Process,
+		Clock: clk, Logger: conf.Logger, OpenFile: openFile, ObjectLifetime: conf.ObjectLifetime,
+	})
 }

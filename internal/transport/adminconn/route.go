@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"time"
@@ -82,14 +83,20 @@ func do(ctx context.Context, r Route, req, reply wire.Message) error {
 	return r.WithSession(ctx, func(s *masterconn.Conn) error { return s.Do(ctx, ashlar.Cred{Checked: true}, req, reply) })
 }
 
+// NewClient returns an RPC client with the caller's identity. A simulation passes its clock and
+// its network. Otherwise both are nil.
+func (c Caller) NewClient(clk clock.Clock, dial func(ctx context.Context, addr string) (net.Conn, error)) *rpc.Client {
+	return rpc.NewClient(rpc.Identity{
+		Cluster: c.Cluster, Role: wire.RoleClient, Name: c.Name, Incarnation: NewIncarnation(), Secret: c.Secret, Ring: c.Ring,
+		Command: wire.Clip(c.Command, wire.EventTextMax),
+	}, rpc.ClientOptions{Local: c.Local, Logger: c.Logger, Clock: clk, Dial: dial})
+}
+
 // Dedicated returns a route with connections of its own. It dials on the first request. It opens
 // a session for the first change and keeps the session until Close.
 func Dedicated(c Caller) Route {
 	c.Name, c.Command = cmp.Or(c.Name, DefaultName()), cmp.Or(c.Command, DefaultCommand())
-	client := rpc.NewClient(rpc.Identity{
-		Cluster: c.Cluster, Role: wire.RoleClient, Name: c.Name, Incarnation: NewIncarnation(), Secret: c.Secret, Ring: c.Ring,
-		Command: wire.Clip(c.Command, wire.EventTextMax),
-	}, rpc.ClientOptions{Local: c.Local, Logger: c.Logger})
+	client := c.NewClient(nil, nil)
 	leader := masterconn.NewLeader(client, c.Masters, clock.Real, c.Logger)
 	return &dedicated{sessionless: sessionless{client, leader}, caller: c, busy: make(chan struct{}, 1)}
 }
