@@ -139,3 +139,12 @@ func TestOfMountOptionsThatExcludeEachOtherTheLaterOneHolds(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLaterOfTwoOpposingOptionsWins(t *testing.T) {
+	for list, want := range map[string]bool{"soft,noallow_other,hard,allow_other": false, "hard,allow_other,soft,noallow_other": true} {
+		o := Options{List: []string{list}, Timeout: DefaultTimeout}
+		if err := o.parseList(); err != nil || (o.fuse.Timeout != 0) != want || o.fuse.OwnerOnly != want {
+			t.Errorf("%s: timeout %v, owner only %v, error %v", list, o.fuse.Timeout, o.fuse.OwnerOnly, err)
+		}
+	}
+}

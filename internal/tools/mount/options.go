@@ -82,9 +82,8 @@ var withoutEffect = words(`
 	defaults auto noauto user nouser users nousers owner noowner group nogroup _netdev
 	comment uhelper helper silent loud mand nomand iversion noiversion lazytime nolazytime
 	norelatime
-	hard
 
-	allow_other default_permissions user_id group_id rootmode max_read blksize subtype nonempty
+	default_permissions user_id group_id rootmode max_read blksize subtype nonempty
 
 	abort acl noacl auto_da_alloc noauto_da_alloc barrier nobarrier bh nobh block_validity
 	noblock_validity bsddf minixdf bsdgroups grpid nogrpid sysvgroups check nocheck commit
@@ -128,16 +127,16 @@ func (o *Options) parseList() error {
 		switch key {
 		case "ro", "rw":
 			readOnly = key == "ro"
-		case "soft":
-			o.Soft = true
+		case "soft", "hard":
+			o.Soft = key == "soft"
 		case "timeout":
 			o.Timeout, err = seconds(value)
 		case "attr_timeout":
 			o.fuse.AttrTimeout, err = seconds(value)
 		case "entry_timeout":
 			o.fuse.EntryTimeout, err = seconds(value)
-		case "noallow_other":
-			o.fuse.OwnerOnly = true
+		case "noallow_other", "allow_other":
+			o.fuse.OwnerOnly = key == "noallow_other"
 		case "denylinks":
 			if o.fuse.DenyLinks = value; !filepath.IsAbs(value) {
 				err = errors.New("expected the absolute path of a file")
