@@ -16,7 +16,27 @@
 #                            (MooseFS 3, GlusterFS, tgt, NFS-Ganesha); on a machine with systemd, stop and
 #                            mask their services afterwards: the benchmark runs
 #                            its own
+#   scripts/deps.sh s3       also the S3 clients that test/integration/s3 runs. With micromamba, it installs
+#                            current versions from conda-forge in ~/.cache/ashlar, or in ASHLAR_CACHE. Otherwise
+#                            it installs Debian's versions, which lack OpenTofu and DuckDB.
+#   scripts/deps.sh s3-peers  also MinIO and SeaweedFS for make bench-s3. This needs micromamba.
 set -euo pipefail
+
+# conda NAME PACKAGE... installs conda-forge packages in the directory NAME of the cache. It fails without micromamba.
+conda() (
+	cache=${ASHLAR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/ashlar}
+	dir=$cache/$1
+	shift
+	mkdir -p "$cache"
+	exec 9>"$dir.lock"
+	flock 9
+	[ "$(cat "$dir/installed" 2>/dev/null)" != "$*" ] || exit 0
+	command -v micromamba >/dev/null || exit 1
+	echo "deps: installing $* in $dir"
+	rm -rf "$dir"
+	micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$@" >/dev/null || exit
+	echo "$*" >"$dir/installed"
+)
 
 need=()
 unpack=() # PACKAGE:PROGRAM: programs of packages that are services, without the service
@@ -66,8 +86,24 @@ peers)
 	command -v cc >/dev/null || need+=(gcc libc6-dev)
 	[ -e /usr/include/iscsi/iscsi.h ] || need+=(libiscsi-dev)
 	;;
+s3)
+	if ! conda s3-clients 'awscli>=2' boto3 rclone s3cmd restic 'opentofu>=1.10' duckdb-cli duckdb-extension-httpfs; then
+		echo "deps: the S3 clients are not installed from conda-forge, so the tests use Debian's older versions" >&2
+		[ -x /usr/bin/aws ] || need+=(awscli)
+		[ -d /usr/lib/python3/dist-packages/boto3 ] || need+=(python3-boto3)
+		command -v rclone >/dev/null || need+=(rclone)
+		command -v s3cmd >/dev/null || need+=(s3cmd)
+		command -v restic >/dev/null || need+=(restic)
+	fi
+	command -v curl >/dev/null || need+=(curl)
+	;;
+s3-peers)
+	conda s3-peers minio-server seaweedfs ||
+		echo "deps: cannot install MinIO and SeaweedFS from conda-forge. Install micromamba, or put minio and weed in PATH" >&2
+	command -v strace >/dev/null || need+=(strace)
+	;;
 *)
-	echo "deps: unknown package set $1. Use guests, applications, tutorials, domain, packages or peers" >&2
+	echo "deps: unknown package set $1. Use guests, applications, tutorials, domain, packages, peers, s3 or s3-peers" >&2
 	exit 2
 	;;
 esac
