@@ -17,10 +17,10 @@ const Native = "ashlar"
 
 // Who tells a client from others.
 type Who struct {
-	Protocol string     // Native, "iscsi" or "nfs"
+	Protocol string     // Native, "iscsi", "nfs" or "s3"
 	Name     string     // of the session or initiator
 	Addr     netip.Addr // of one that has no name
-	Uses     string     // a target or an export
+	Uses     string     // a target, an export or a bucket
 }
 
 // Called returns the name, or the address of who has none.

@@ -47,13 +47,14 @@ const (
 	Metadata                // a master, for clients
 	ISCSI
 	NFS
-	Replica  // a chunkserver, for primaries
+	Replica // a chunkserver, for primaries
+	S3
 	Services // how many there are
 )
 
 // String returns the name that metrics have for it.
 func (s Service) String() string {
-	return [Services]string{"data", "metadata", "iscsi", "nfs", "replica"}[s]
+	return [Services]string{"data", "metadata", "iscsi", "nfs", "replica", "s3"}[s]
 }
 
 // Bounds are the upper ends of the buckets that durations are counted in.

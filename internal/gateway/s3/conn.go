@@ -1,0 +1,149 @@
+package s3
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/meter"
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
+	"github.com/ashlarfs/ashlar/internal/volume/bucket"
+)
+
+// sessionTimeout bounds how long a new connection waits for a session with the masters.
+const sessionTimeout = 10 * time.Second
+
+// conn is a client's connection, below TLS. It belongs to the session in which it was accepted, and
+// is closed when that expires. So a request that a paused gateway finds in its socket buffers cannot
+// take effect after the client has repeated it elsewhere (I-7).
+type conn struct {
+	net.Conn
+	server  *Server
+	slot    *socket.Slot
+	session *bucket.Session // nil if there was none: the only request gets a 503
+	remote  netip.Addr
+	ctx     context.Context // has the conn as the value of connKey
+	served  chan struct{}   // closed when net/http is done with the connection
+
+	// The requests of a connection run one after another, and share these fields.
+	admitted  bool
+	anonymous bool // it counts towards Server.anonymous
+	who       meter.Who
+	tab       meter.Tab
+}
+
+type connKey struct{}
+
+func connOf(c net.Conn) *conn {
+	if t, ok := c.(*tls.Conn); ok {
+		c = t.NetConn()
+	}
+	return c.(*conn)
+}
+
+// serveConn passes a connection to net/http, and returns when it is closed.
+func (s *Server) serveConn(ctx context.Context, raw net.Conn, slot *socket.Slot, secure *tls.Config, queue *connQueue) {
+	defer slot.Release()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() { _ = raw.Close() })
+
+	c := &conn{Conn: raw, server: s, slot: slot, served: make(chan struct{})}
+	c.ctx = context.WithValue(ctx, connKey{}, c)
+	if addr, err := netip.ParseAddrPort(raw.RemoteAddr().String()); err == nil {
+		c.remote = addr.Addr().Unmap().WithZone("")
+	}
+	wait, stop := context.WithTimeout(ctx, sessionTimeout)
+	session, err := s.conf.Store.Session(wait)
+	stop()
+	if err == nil {
+		c.session = session
+		defer context.AfterFunc(session.Context(), cancel)()
+	}
+
+	outer := net.Conn(c)
+	if secure != nil {
+		outer = tls.Server(c, secure)
+	}
+	select {
+	case queue.conns <- outer:
+		<-c.served
+	case <-ctx.Done():
+	}
+	if c.anonymous {
+		s.anonymous.Add(-1)
+	}
+}
+
+// admit protects the connection from being closed to make room for new ones. It reports false at
+// the connection limit. Anonymous clients get only a part of the connections.
+func (c *conn) admit(anonymous bool) bool {
+	if c.admitted {
+		return true
+	}
+	if anonymous && !c.anonymous {
+		c.anonymous = true
+		if c.server.anonymous.Add(1) > c.server.anonymousMax {
+			return false
+		}
+	}
+	c.admitted = c.slot.Admit()
+	return c.admitted
+}
+
+// Write implements net.Conn. It fails if the client accepts nothing for clientTimeout.
+func (c *conn) Write(p []byte) (total int, err error) {
+	for {
+		if err := c.SetWriteDeadline(time.Now().Add(clientTimeout)); err != nil {
+			return total, err
+		}
+		n, err := c.Conn.Write(p[total:])
+		total += n
+		if n == 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+			return total, err
+		}
+	}
+}
+
+// CloseWrite lets net/http deliver an error reply before it closes a connection with unread data.
+func (c *conn) CloseWrite() error {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		return tcp.CloseWrite()
+	}
+	return nil
+}
+
+// reset aborts the connection, so that the client cannot take a partial reply for a complete one.
+func (c *conn) reset() {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // without it the client still sees a short body
+	}
+	_ = c.Close()
+}
+
+// connQueue is the listener from which net/http takes prepared connections.
+type connQueue struct {
+	ctx   context.Context
+	addr  net.Addr
+	conns chan net.Conn
+}
+
+// Accept implements net.Listener.
+func (q *connQueue) Accept() (net.Conn, error) {
+	select {
+	case c := <-q.conns:
+		return c, nil
+	case <-q.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener. The queue ends with its context.
+func (q *connQueue) Close() error { return nil }
+
+// Addr implements net.Listener.
+func (q *connQueue) Addr() net.Addr { return q.addr }
