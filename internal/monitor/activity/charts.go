@@ -161,7 +161,7 @@ func charts(periods []period) []Chart {
 		{"iscsi", "iSCSI", BytesPerSecond, []Line{of("read", iscsiReadBytes), of("written", iscsiWriteBytes)}},
 		{"nfs", "NFS", BytesPerSecond, []Line{of("read", nfsReadBytes), of("written", nfsWriteBytes)}},
 		{"gateways", "Gateway latency", Seconds, []Line{mean("iSCSI", iscsiTime, iscsiRequests), mean("NFS", nfsTime, nfsRequests)}},
-		{"cpu", "Processors", Cores, []Line{of("used", cpuTime)}},
+		{"cpu", "CPU", Cores, []Line{of("used", cpuTime)}},
 		{"memory", "Memory", Bytes, []Line{of("resident", memoryBytes)}},
 	}
 }

@@ -192,12 +192,12 @@ tests:
             exp_annotations: {summary: "v:/a has used over 90 % of its quota.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#a-quota-is-near"}
   - interval: 1m
     input_series:
-      - {series: 'ashlar_problem{kind="smb",subject="n1",runbook="smb.md"}', values: 1x300}
+      - {series: 'ashlar_problem{kind="smb",subject="n1",runbook="operations/smb.md"}', values: 1x300}
       - {series: 'ashlar_problem{kind="node_down",subject="n2",runbook="operations/node-away.md"}', values: 1x300}
     alert_rule_test:
       - {alertname: AshlarProblem, eval_time: 9m}
       - alertname: AshlarProblem
         eval_time: 20m
         exp_alerts:
-          - exp_labels: {severity: warning, kind: smb, subject: n1, runbook: smb.md}
+          - exp_labels: {severity: warning, kind: smb, subject: n1, runbook: operations/smb.md}
             exp_annotations: {summary: "ashlar status reports the problem smb n1.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/smb.md"}
