@@ -151,3 +151,24 @@ func ExampleConn_RemoveNode() {
 	}
 	fmt.Println("n3 is removed")
 }
+
+// Serve a directory over S3, and create a key that can use only this bucket.
+func ExampleConn_CreateBucket() {
+	ctx := context.Background()
+	conn, err := admin.Connect("")
+	if err != nil {
+		panic(err)
+	}
+	defer conn.Close()
+
+	bucket, err := conn.CreateBucket(ctx, "backups", admin.BucketOptions{Volume: "main", Path: "/backups", Versioning: true})
+	if err != nil {
+		panic(err)
+	}
+	key := admin.S3Key{Name: "restic", Buckets: []string{bucket.Name}}
+	secret, err := conn.CreateS3Key(ctx, &key, "")
+	if err != nil {
+		panic(err)
+	}
+	fmt.Printf("AWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n", key.AccessKey, secret)
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -88,6 +89,7 @@ func volumeName(st *ashlar.Status, id ashlar.VolumeID) string {
 }
 
 // Keys lists the keys of clients and then of nodes, by name and age. It includes revoked keys.
+// [ReadS3Keys] lists the S3 keys.
 func (c *Conn) Keys(ctx context.Context) ([]Key, error) {
 	list, err := c.listKeys(ctx)
 	if err != nil {
@@ -134,6 +136,13 @@ func (c *Conn) CreateKey(ctx context.Context, name string, o KeyOptions) (_ Key,
 	t, err := c.Trust(ctx)
 	if err != nil {
 		return Key{}, nil, err
+	}
+	s3, err := state.Find(ctx, c, S3KeyDocuments+name)
+	if err != nil {
+		return Key{}, nil, err
+	}
+	if s3.Version != 0 {
+		return Key{}, nil, keyNameTaken(name)
 	}
 	rights, err := o.rights(t.status)
 	if err != nil {
@@ -226,10 +235,13 @@ type Revocation struct {
 	// KnowsSecret is set if the key could read the cluster secret and the cluster still accepts
 	// that secret. See [Conn.RetireSecret].
 	KnowsSecret bool
+	// S3 is set if the key was an S3 key. IDs then has its access key.
+	S3 bool
 }
 
 // RevokeKey permanently revokes a key, given by name or ID. Within a second the cluster closes its
-// connections and ends its sessions. The name becomes free.
+// connections and ends its sessions. The name becomes free. The ID of an S3 key is its access key.
+// The record of an S3 key is deleted, and the gateways refuse its further requests.
 //
 // RevokeKey refuses the caller's own key. It fails with [ashlar.Busy] for a master that the quorum
 // needs and, unless force is set, for any node that is still part of the cluster.
@@ -244,6 +256,17 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 	named := slices.DeleteFunc(slices.Clone(t.keys.Keys), func(k wire.Key) bool {
 		return k.Holder.String() != key && k.Holder.ID.String() != strings.ToLower(key)
 	})
+	s3Keys, _, err := ReadS3Keys(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	valid := slices.ContainsFunc(named, func(k wire.Key) bool { return k.Revoked == 0 })
+	if k := findS3Key(s3Keys, key); k != nil && !valid {
+		if err := state.Remove(ctx, c, "revoke", S3KeyDocuments, k.Name); err != nil {
+			return nil, err
+		}
+		return &Revocation{Name: k.Name, IDs: []string{k.AccessKey}, S3: true}, nil
+	}
 	if len(named) == 0 {
 		return nil, cmderr.Hintf(ashlar.E("key", ashlar.NotExist, key, nil), "`ashlar key list` lists all keys")
 	}
@@ -268,6 +291,11 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 	for _, k := range t.keys.Keys {
 		if k.By == r.Name && k.Holder.String() != r.Name && k.Revoked == 0 {
 			r.Created = append(r.Created, k.Holder.String())
+		}
+	}
+	for i := range s3Keys {
+		if s3Keys[i].By == r.Name {
+			r.Created = append(r.Created, s3Keys[i].Name)
 		}
 	}
 	return r, nil

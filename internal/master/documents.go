@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -106,6 +107,14 @@ func (l *lead) listDocuments(ctx context.Context, r *rpc.Request) (wire.Message,
 	return l.readConfirmed(ctx, "list configuration records", func(tx *plain) (wire.Message, error) {
 		reply, _, _, err := document.Evaluate(tx, r.Msg)
 		return reply, err
+	})
+}
+
+// listBuckets serves wire.ListBuckets without a session. Clients also send it to every master
+// before they create a bucket, to find the masters of older releases.
+func (l *lead) listBuckets(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	return l.readConfirmed(ctx, "list buckets", func(tx *plain) (wire.Message, error) {
+		return namespace.ListBuckets(tx, r.Msg.(*wire.ListBuckets))
 	})
 }
 

@@ -73,6 +73,7 @@ func (m *Master) handle(s registry) {
 	led(&wire.GetQuotas{}, (*lead).getQuotas)
 	led(&wire.ListLocks{}, (*lead).listLocks)
 	led(&wire.ListDocuments{}, (*lead).listDocuments)
+	led(&wire.ListBuckets{}, (*lead).listBuckets)
 	led(&wire.WatchDocuments{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		return l.watchDocuments(ctx, r.Msg.(*wire.WatchDocuments))
 	})

@@ -94,3 +94,9 @@ func DialBuckets(ctx context.Context, conf client.Config, openFile func(string, 
 		Clock: clk, Logger: conf.Logger, OpenFile: openFile, ObjectLifetime: conf.ObjectLifetime,
 	})
 }
+
+// BucketConn returns an administrator's connection that shares the session of a store. Its requests
+// have no timeout. It needs no Close.
+func BucketConn(s *bucket.Store, secret []byte) *admin.Conn {
+	return (*admin.Conn)(adminconn.New(s.Route(), adminconn.Options{Secret: secret}))
+}

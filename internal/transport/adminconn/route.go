@@ -173,3 +173,24 @@ func (s shared) WithSession(ctx context.Context, fn func(*masterconn.Conn) error
 }
 
 func (shared) Close() {}
+
+// InSession returns a route that sends changes through an open session, and reads over the same
+// connections. The route needs no Close.
+func InSession(client *rpc.Client, session *masterconn.Conn) Route {
+	return inSession{sessionless{client, session.Leader()}, session}
+}
+
+type inSession struct {
+	sessionless
+	session *masterconn.Conn
+}
+
+func (s inSession) Do(ctx context.Context, req, reply wire.Message) error {
+	return do(ctx, s, req, reply)
+}
+
+func (s inSession) WithSession(_ context.Context, fn func(*masterconn.Conn) error) error {
+	return fn(s.session)
+}
+
+func (inSession) Close() {}

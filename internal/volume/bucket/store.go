@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/bufpool"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
@@ -94,6 +95,9 @@ func (s *Store) LeaseValid() bool { return s.conn.LeaseValid() }
 func (s *Store) Do(ctx context.Context, body, reply wire.Message) error {
 	return s.conn.Do(ctx, ashlar.Cred{}, body, reply)
 }
+
+// Route returns a route for administrative requests through the Store's session.
+func (s *Store) Route() adminconn.Route { return adminconn.InSession(s.conf.RPC, s.conn) }
 
 // Session returns the current session. It waits while an expired session is being replaced.
 func (s *Store) Session(ctx context.Context) (*Session, error) {

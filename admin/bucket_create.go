@@ -1,0 +1,178 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const (
+	// bucketIDMax keeps IDs exact in programs that read JSON numbers as floating point.
+	bucketIDMax = 1<<53 - 1
+	// masterProbeTimeout bounds the question whether a master supports buckets.
+	masterProbeTimeout = 3 * time.Second
+)
+
+// BucketOptions configure a new bucket. Either Volume or Creator is required.
+type BucketOptions struct {
+	// Volume and Path locate the directory, which may already contain files. A missing directory
+	// is created with the owner and the group of its parent.
+	Volume, Path string
+	// Creator is the key that asks for the bucket through the S3 API, and becomes its owner. The
+	// bucket gets a new directory in Creator.CreateIn, which is removed again with the bucket.
+	Creator *S3Key
+
+	Versioning bool              // keep old versions of objects
+	ObjectLock bool              // allow locking objects; this implies Versioning and is permanent
+	Retention  Retention         // default retention of new objects; this requires ObjectLock
+	PublicRead bool              // see Bucket
+	Tags       map[string]string // see Bucket
+}
+
+// CreateBucket makes a directory a bucket. It fails with:
+//
+//   - [ashlar.Exist] if the name is in use,
+//   - [ashlar.Busy] if the directory belongs to another bucket, or exists although Creator is set,
+//   - [ashlar.TooBig] if the cluster has [BucketsMax] buckets,
+//   - [ashlar.Version] if a master runs a release without buckets, and [ashlar.NotReady] if a master
+//     does not respond. Such a master might become the leader and then ignore object lock.
+func (c *Conn) CreateBucket(ctx context.Context, name string, o BucketOptions) (*BucketInfo, error) {
+	b, m, cred, err := o.request(name)
+	if err != nil {
+		return nil, err
+	}
+	existing, _, err := c.Documents(ctx, BucketDocuments)
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range existing {
+		if d.Name == BucketDocuments+name {
+			return nil, ashlar.E("create bucket", ashlar.Exist, name, nil)
+		}
+	}
+	if len(existing) >= BucketsMax {
+		return nil, ashlar.E("create bucket", ashlar.TooBig, name, fmt.Errorf("the cluster can have at most %d buckets", BucketsMax))
+	}
+	if err := c.checkMastersKnowBuckets(ctx, name); err != nil {
+		return nil, err
+	}
+	ctx, cancel := c.wire().WithTimeout(ctx)
+	defer cancel()
+	var list wire.BucketList
+	if err := c.wire().WithSession(ctx, func(s *masterconn.Conn) error { return s.Do(ctx, cred, m, &list) }); err != nil {
+		return nil, err
+	}
+	return describeReply(b, &list)
+}
+
+// request returns the record of a new bucket, the operation that creates it, and its credential.
+func (o *BucketOptions) request(name string) (b *Bucket, m *wire.CreateBucket, cred ashlar.Cred, err error) {
+	if err := CheckBucketName(name); err != nil {
+		return nil, nil, cred, err
+	}
+	b = &Bucket{
+		Name: name, ID: 1 + rand.Uint64N(bucketIDMax), Volume: o.Volume, Path: rooted(o.Path), Created: time.Now().UTC(),
+		PublicRead: o.PublicRead, Tags: o.Tags,
+	}
+	m = &wire.CreateBucket{BucketRef: b.ref(), Settings: wire.BucketSettings{ObjectLock: o.ObjectLock}}
+	m.AsOwner = true
+	if k := o.Creator; k != nil {
+		if k.CreateIn == "" || k.ReadOnly {
+			return nil, nil, cred, ashlar.E("create bucket", ashlar.Permission, name, fmt.Errorf("the key %s may not create buckets", k.Name))
+		}
+		volume, parent, _ := strings.Cut(k.CreateIn, ":")
+		b.Volume, b.Path, b.Owner, m.NewDirectory = volume, path.Join("/", parent, name), k.Name, true
+		cred, m.AsOwner = k.Cred()
+	}
+	if err := checkName("volume", b.Volume); err != nil {
+		return nil, nil, cred, err
+	}
+	if len(b.Path) > ashlar.PathMax {
+		return nil, nil, cred, ashlar.E("create bucket", ashlar.Invalid, name, fmt.Errorf("the path is longer than %d bytes", ashlar.PathMax))
+	}
+	if o.Versioning || o.ObjectLock {
+		m.Settings.Versioning = wire.VersioningEnabled
+	}
+	if err := o.Retention.apply(name, &m.Settings); err != nil {
+		return nil, nil, cred, err
+	}
+	value, err := b.encode()
+	m.Volume, m.Path = b.Volume, b.Path
+	m.Documents = *adminconn.PutMessage([]ashlar.Document{{Name: BucketDocuments + name, Value: value}})
+	return b, m, cred, err
+}
+
+// checkMastersKnowBuckets asks every master for a list of buckets. A master of an older release
+// does not know the request. Any other master answers it or refers to the leader.
+func (c *Conn) checkMastersKnowBuckets(ctx context.Context, bucket string) error {
+	st, err := c.Status(ctx)
+	if err != nil {
+		return err
+	}
+	for _, m := range st.Masters {
+		probe, cancel := context.WithTimeout(ctx, masterProbeTimeout)
+		err := c.wire().Ask(probe, m.Addr, &wire.ListBuckets{Limit: 1}, &wire.BucketList{})
+		cancel()
+		switch {
+		case err == nil || errors.Is(err, ashlar.NotLeader):
+		case errors.Is(err, ashlar.Unsupported):
+			err = fmt.Errorf("master %s runs an older release, which would not enforce object lock", m.Name)
+			return cmderr.Hintf(ashlar.E("create bucket", ashlar.Version, bucket, err), "upgrade every master first")
+		default:
+			err = fmt.Errorf("cannot check that master %s supports buckets: %s", m.Name, err.Error())
+			return cmderr.Hintf(ashlar.E("create bucket", ashlar.NotReady, bucket, err), "start the master, or remove it with `ashlar node remove %s`", m.Name)
+		}
+	}
+	return nil
+}
+
+// RemoveBucketOptions permit the removal of a bucket that is not empty.
+type RemoveBucketOptions struct {
+	// KeepFiles leaves the files in the directory. A bucket with object lock must be empty anyway.
+	KeepFiles bool
+	// Purge permanently deletes the old versions, and the objects whose keys are not valid paths.
+	// It fails with [ashlar.NotOwner] at the first locked version.
+	Purge bool
+	// Progress, unless it is nil, is called after each step of a removal that takes several.
+	Progress func(remaining *BucketInfo)
+}
+
+// RemoveBucket removes the bucket b and aborts its unfinished uploads. It fails with
+// [ashlar.NotEmpty] if the bucket has objects that the options do not cover.
+//
+// The keys that name the bucket get no access to a later bucket with the same name.
+func (c *Conn) RemoveBucket(ctx context.Context, b *Bucket, o RemoveBucketOptions) error {
+	for conflicts := 0; conflicts < state.ChangeTries; {
+		_, d, err := findBucket(ctx, c, b.Name)
+		if err != nil {
+			return err
+		}
+		d.Value = nil
+		m := &wire.DeleteBucket{BucketRef: b.ref(), KeepFiles: o.KeepFiles, Purge: o.Purge, Documents: *adminconn.PutMessage([]ashlar.Document{d})}
+		var r wire.DeleteBucketReply
+		switch err := c.wire().Do(ctx, m, &r); {
+		case errors.Is(err, ashlar.Conflict):
+			conflicts++
+		case err != nil || r.Done:
+			return err
+		case o.Progress != nil:
+			remaining, err := c.doBucket(ctx, b, &wire.ListBuckets{From: b.Name, Limit: 1})
+			if err != nil {
+				return err
+			}
+			o.Progress(remaining)
+		}
+	}
+	return bucketContended("remove bucket", b.Name)
+}

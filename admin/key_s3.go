@@ -1,0 +1,245 @@
+package admin
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// S3KeyDocuments is the name prefix of the documents s3key/NAME. Each of them holds an [S3Key].
+const S3KeyDocuments = "s3key/"
+
+// AllBuckets is the entry of S3Key.Buckets that covers every present and future bucket.
+const AllBuckets = "*"
+
+// Limits of S3 keys.
+const (
+	S3KeysMax       = 10000 // S3 keys in a cluster
+	S3KeyBucketsMax = 256   // entries of S3Key.Buckets
+)
+
+// s3VaultLabel derives the key for the secrets of S3 keys. It is part of the stored format.
+const s3VaultLabel = "ashlar s3 key 1"
+
+var (
+	s3AccessKey = regexp.MustCompile(`^[A-Za-z0-9._@+-]{3,128}$`)
+	s3Secret    = regexp.MustCompile(`^[!-~]{8,128}$`)
+)
+
+// S3Key is an access key for the S3 API, with its rights. You cannot change a key after its creation.
+type S3Key struct {
+	Name      string `json:"name"`       // unique among the valid keys of all kinds
+	AccessKey string `json:"access_key"` // access key ID that clients send
+	Sealed    []byte `json:"sealed"`     // secret access key, encrypted with the cluster's secret
+	// Buckets lists the buckets that the key may use, each as BUCKET, BUCKET/PREFIX or [AllBuckets].
+	Buckets []string `json:"buckets"`
+	// BucketIDs has the ID of each bucket that Buckets names. An entry of Buckets does not apply
+	// to a later bucket with the same name.
+	BucketIDs map[string]uint64 `json:"bucket_ids,omitempty"`
+	ReadOnly  bool              `json:"read_only"` // the key cannot modify anything
+	From      []netip.Prefix    `json:"from"`      // allowed networks; empty allows all
+	// UID and GID are the identity for file permissions. Set both or neither. Without them, the
+	// key acts as the owner of each bucket's directory.
+	UID *uint32 `json:"uid,omitempty"`
+	GID *uint32 `json:"gid,omitempty"` // see UID
+	// CreateIn is a directory, as VOLUME:/path, in which the key may create buckets through the
+	// S3 API. The key has all rights on those buckets.
+	CreateIn string `json:"create_in,omitempty"`
+	// BypassGovernance allows the key to delete objects under governance retention.
+	BypassGovernance bool      `json:"bypass_governance"`
+	Created          time.Time `json:"created"`    // time of creation
+	By               string    `json:"created_by"` // name of the creator's key, or "secret"
+}
+
+// Secret decrypts the secret access key with the cluster's secret from [Conn.Secret].
+func (k *S3Key) Secret(clusterSecret []byte) (string, error) {
+	secret, err := state.Unseal(clusterSecret, s3VaultLabel, k.Name, k.Sealed)
+	if err != nil {
+		return "", ashlar.E("key", ashlar.Auth, k.Name, errors.New("the key was encrypted with a different cluster secret; revoke it and create it again"))
+	}
+	return string(secret), nil
+}
+
+// Owns reports whether the key may create buckets, and a key with its name has created b. A key
+// that replaces a revoked key under the same name therefore takes over the buckets.
+func (k *S3Key) Owns(b *Bucket) bool { return k.CreateIn != "" && b.Owner == k.Name }
+
+// Prefixes returns the prefixes of the objects in b that the key may use. The result contains ""
+// if the key may use the whole bucket. Prefixes ignores the bucket's policy.
+func (k *S3Key) Prefixes(b *Bucket) (prefixes []string) {
+	if k.Owns(b) {
+		return []string{""}
+	}
+	for _, entry := range k.Buckets {
+		if name, prefix, _ := strings.Cut(entry, "/"); entry == AllBuckets || name == b.Name && k.BucketIDs[name] == b.ID {
+			prefixes = append(prefixes, prefix)
+		}
+	}
+	return prefixes
+}
+
+// Admits reports whether a client at addr may use the key.
+func (k *S3Key) Admits(addr netip.Addr) bool {
+	addr = addr.Unmap().WithZone("")
+	return len(k.From) == 0 || slices.ContainsFunc(k.From, func(p netip.Prefix) bool { return p.Contains(addr) })
+}
+
+// Cred returns the identity for file permissions. If asOwner is true, the key has no identity and
+// acts as the owner of the bucket's directory.
+func (k *S3Key) Cred() (cred ashlar.Cred, asOwner bool) {
+	if k.UID == nil || k.GID == nil {
+		return ashlar.Cred{}, true
+	}
+	return ashlar.Cred{UID: *k.UID, GID: *k.GID}, false
+}
+
+// ReadS3Keys lists the S3 keys by name. It also returns the revision from which to watch
+// [S3KeyDocuments].
+func ReadS3Keys(ctx context.Context, docs ashlar.DocumentReader) ([]S3Key, uint64, error) {
+	return readRecords[S3Key](ctx, docs, S3KeyDocuments)
+}
+
+// CreateS3Key stores the key k and returns its secret access key. It generates the access key and
+// the secret, unless you pass both to keep the credentials of another S3 server. It also sets
+// Sealed, BucketIDs, Created and By. The named buckets must exist. [Conn.RevokeKey] revokes the key.
+//
+// CreateS3Key fails with [ashlar.Exist] if a valid key has the same name or access key.
+func (c *Conn) CreateS3Key(ctx context.Context, k *S3Key, secret string) (string, error) {
+	if err := k.check(secret); err != nil {
+		return "", err
+	}
+	if secret == "" {
+		k.AccessKey, secret = "ASH"+rand.Text()[:17], (rand.Text() + rand.Text())[:40]
+	}
+	if err := c.resolveS3Key(ctx, k); err != nil {
+		return "", err
+	}
+	clusterSecret, err := c.Secret(ctx)
+	if err != nil {
+		return "", err
+	}
+	if k.Sealed, err = state.Seal(clusterSecret, s3VaultLabel, k.Name, []byte(secret)); err != nil {
+		return "", err
+	}
+	k.Created = time.Now().UTC()
+	value, err := json.Marshal(k)
+	if err != nil {
+		return "", err
+	}
+	if len(value) > wire.DocumentMax {
+		return "", ashlar.E("key", ashlar.TooBig, k.Name, fmt.Errorf("the buckets and prefixes of a key must fit into %d bytes", wire.DocumentMax))
+	}
+	return secret, c.PutDocuments(ctx, ashlar.Document{Name: S3KeyDocuments + k.Name, Value: value})
+}
+
+// check refuses a key that is wrong in every cluster, and normalizes the others.
+func (k *S3Key) check(secret string) error {
+	if err := (&KeyOptions{From: k.From}).check(k.Name); err != nil {
+		return err
+	}
+	volume, dir, _ := strings.Cut(k.CreateIn, ":")
+	imported := k.AccessKey != "" || secret != ""
+	var rule string
+	switch {
+	case len(k.Buckets) == 0 && k.CreateIn == "":
+		rule = "an S3 key needs a bucket, or a directory in which to create buckets"
+	case len(k.Buckets) > S3KeyBucketsMax:
+		rule = fmt.Sprintf("an S3 key can name at most %d buckets and prefixes", S3KeyBucketsMax)
+	case slices.ContainsFunc(k.Buckets, func(entry string) bool { return !utf8.ValidString(entry) || len(entry) > wire.KeyMax }):
+		rule = fmt.Sprintf("a bucket with its prefix must be at most %d bytes of UTF-8", wire.KeyMax)
+	case k.ReadOnly && (k.CreateIn != "" || k.BypassGovernance):
+		rule = "a read-only key can neither create buckets nor bypass governance retention"
+	case (k.UID == nil) != (k.GID == nil):
+		rule = "the user ID and the group ID must be set together"
+	case k.CreateIn != "" && (volume == "" || !strings.HasPrefix(dir, "/") || !utf8.ValidString(dir)):
+		rule = "the directory for new buckets must have the form VOLUME:/PATH"
+	case imported && !s3AccessKey.MatchString(k.AccessKey):
+		rule = "an access key must have 3 to 128 letters, digits and characters of ._@+-"
+	case imported && !s3Secret.MatchString(secret):
+		rule = "a secret access key must have 8 to 128 printable ASCII characters, without spaces"
+	}
+	if rule != "" {
+		return ashlar.E("key", ashlar.Invalid, k.Name, errors.New(rule))
+	}
+	if k.CreateIn != "" {
+		k.CreateIn = volume + ":" + rooted(dir)
+	}
+	k.Buckets, k.From = append([]string{}, k.Buckets...), append([]netip.Prefix{}, k.From...)
+	for i, p := range k.From {
+		k.From[i] = p.Masked()
+	}
+	return nil
+}
+
+// resolveS3Key checks a new key against the cluster, and sets BucketIDs and By.
+func (c *Conn) resolveS3Key(ctx context.Context, k *S3Key) error {
+	certified, err := c.listKeys(ctx)
+	if err != nil {
+		return err
+	}
+	others, _, err := ReadS3Keys(ctx, c)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(certified.Keys, func(o wire.Key) bool { return o.Revoked == 0 && o.Holder.String() == k.Name }) ||
+		slices.ContainsFunc(others, func(o S3Key) bool { return o.Name == k.Name }) {
+		return keyNameTaken(k.Name)
+	}
+	if i := slices.IndexFunc(others, func(o S3Key) bool { return o.AccessKey == k.AccessKey }); i >= 0 {
+		return ashlar.E("key", ashlar.Exist, k.Name, fmt.Errorf("the key %s has the same access key", others[i].Name))
+	}
+	if len(others) >= S3KeysMax {
+		return ashlar.E("key", ashlar.TooBig, k.Name, fmt.Errorf("the cluster can have at most %d S3 keys", S3KeysMax))
+	}
+	if volume, _, ok := strings.Cut(k.CreateIn, ":"); ok {
+		if _, err := c.Volume(ctx, volume); err != nil {
+			return err
+		}
+	}
+	k.BucketIDs, k.By = map[string]uint64{}, certified.Caller.String()
+	for _, entry := range k.Buckets {
+		if entry == AllBuckets {
+			continue
+		}
+		name, _, _ := strings.Cut(entry, "/")
+		if err := CheckBucketName(name); err != nil {
+			return err
+		}
+		b, err := ReadBucket(ctx, c, name)
+		if err != nil {
+			return err
+		}
+		k.BucketIDs[name] = b.ID
+	}
+	return nil
+}
+
+func keyNameTaken(name string) error {
+	return cmderr.Hintf(ashlar.E("key", ashlar.Exist, name, nil), "choose another name, or revoke the existing key first with `ashlar key revoke %s`", name)
+}
+
+// findS3Key returns the key with a name, or else the key with that access key, or nil.
+func findS3Key(keys []S3Key, key string) (found *S3Key) {
+	for i := range keys {
+		switch key {
+		case keys[i].Name:
+			return &keys[i]
+		case keys[i].AccessKey:
+			found = &keys[i]
+		}
+	}
+	return found
+}
