@@ -17,6 +17,7 @@ var libraries = map[string][]string{
 	"github.com/anishathalye/porcupine": {"test"},
 	"golang.org/x/crypto":               {"admin"},
 	"github.com/chromedp":               {"test/harness/browser"},
+	"github.com/minio/crc64nvme":        {"internal/gateway/s3/checksum"},
 	"github.com/miekg/dns":              {"internal/gateway/dns"},
 	"github.com/vishvananda/netlink":    {"internal/gateway/address", "internal/sys/socket/diag"},
 }

@@ -16,7 +16,7 @@ var (
 	InternalError                     = Code{"InternalError", http.StatusInternalServerError}
 	InvalidAccessKeyID                = Code{"InvalidAccessKeyId", http.StatusForbidden}
 	InvalidArgument                   = Code{"InvalidArgument", http.StatusBadRequest}
-	InvalidChunkSizeError             = Code{"InvalidChunkSizeError", http.StatusForbidden}
+	InvalidChunkSizeError             = Code{"InvalidChunkSizeError", http.StatusBadRequest}
 	InvalidDigest                     = Code{"InvalidDigest", http.StatusBadRequest}
 	InvalidPart                       = Code{"InvalidPart", http.StatusBadRequest}
 	InvalidPolicyDocument             = Code{"InvalidPolicyDocument", http.StatusBadRequest}
