@@ -77,6 +77,15 @@ func normal(m Message) {
 		m.Data = nil
 	case *Entry:
 		m.Object.Layout.Segments = nil
+	case *BucketObject:
+		m.Data.Layout.Segments = nil
+	case *ObjectPage:
+		o := &m.Objects[0]
+		o.Inode, o.Content, o.Data, o.PartTable = 0, 0, Object{}, nil
+	case *StagedFiles:
+		m.Files[0].Data.Layout.Segments = nil
+	case *Upload:
+		m.Data.Layout.Segments = nil
 	case *ReserveReply:
 		m.Entry.Object.Layout.Segments = nil
 	case *ReaddirReply:
