@@ -40,6 +40,23 @@ func (l *lead) readSnapshot(o *wire.Operation) (reply wire.Message, current bool
 	return reply, !l.leases.Blocked(o.Session, visited.Inodes, ashlar.LeaseShared) && l.leases.ExclusiveEnded() == ended, err
 }
 
+// lowerWriteOnce lowers the exclusive leases on write-once files that a hello claims. No leader has
+// granted such a lease.
+func (l *lead) lowerWriteOnce(claimed []wire.HeldLease) {
+	var exclusive []ashlar.Inode
+	for _, h := range claimed {
+		if h.Mode == ashlar.LeaseExclusive {
+			exclusive = append(exclusive, h.Inode)
+		}
+	}
+	writeOnce := namespace.WriteOnceAmong(&plain{store: l.m.store}, exclusive)
+	for n := range claimed {
+		if h := &claimed[n]; writeOnce[h.Inode] {
+			h.Mode = min(h.Mode, ashlar.LeaseShared)
+		}
+	}
+}
+
 // uptime returns the clock that bounds retention periods. It counts monotonic time while the
 // cluster has a leader.
 func (l *lead) uptime() int64 { return l.uptimeBefore + int64(l.m.clk.Now().Sub(l.began)) }

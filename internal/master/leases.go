@@ -3,7 +3,6 @@ package master
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
@@ -20,7 +19,7 @@ func (l *lead) raiseLeases(o *wire.Operation, m *wire.RaiseLeases) (wire.Message
 	writeOnce := namespace.WriteOnceAmong(&plain{store: l.m.store}, m.Inodes)
 	err := l.admitted(o, func() {
 		for _, ino := range m.Inodes {
-			if !slices.Contains(writeOnce, ino) && l.leases.Raise(o.Session, ino) {
+			if !writeOnce[ino] && l.leases.Raise(o.Session, ino) {
 				r.Inodes = append(r.Inodes, ino)
 			}
 		}

@@ -209,6 +209,7 @@ func (l *lead) sessionRenew(_ context.Context, r *rpc.Request) (wire.Message, er
 
 func (l *lead) sessionHello(_ context.Context, r *rpc.Request) (wire.Message, error) {
 	q := r.Msg.(*wire.SessionHello)
+	l.lowerWriteOnce(q.Leases)
 	l.sessMu.Lock()
 	defer l.sessMu.Unlock()
 	s, err := l.live(q.Session)

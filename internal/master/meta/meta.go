@@ -60,8 +60,10 @@ type Env struct {
 	CutDone func(ashlar.LayerID, ashlar.Generation) bool
 	// Together has new files lie together with others of their client.
 	Together bool
-	// Uptime is the time for which the cluster has had a leader, in nanoseconds. It never jumps.
+	// Uptime is the time for which the cluster has had a leader, in nanoseconds. It never jumps forward.
 	Uptime int64
+	// StepsMax, unless 0, lowers the limits on the work of one operation on a bucket. Tests set it.
+	StepsMax int
 	// Term is the leader's term.
 	Term uint64
 	// Locks is who waits for locks; nil for a read, which sees nobody wait.
@@ -135,7 +137,10 @@ func evaluate(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) 
 }
 
 func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, error) {
-	ns := namespace.Env{Now: env.Now, Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together, Uptime: env.Uptime}
+	ns := namespace.Env{
+		Now: env.Now, Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together,
+		Uptime: env.Uptime, StepsMax: env.StepsMax,
+	}
 	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By}
 	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {
 		return changeBucket(tx, &ns, &call)

@@ -1,6 +1,8 @@
 package namespace
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -50,6 +52,9 @@ type bucketOp struct {
 	bucketName string
 	root       *Inode
 }
+
+// steps returns a limit on the work of the operation.
+func (o *op) steps(limit int) int { return min(limit, cmp.Or(o.env.StepsMax, limit)) }
 
 // inBucket opens a bucket, calls evaluate, and stores the record of the bucket if that changed it.
 func inBucket[M any, R wire.Message](o *op, name string, ref *wire.BucketRef, m M, evaluate func(*bucketOp, M) (R, error)) (wire.Message, error) {
@@ -139,7 +144,7 @@ func (o *op) createBucket(m *wire.CreateBucket) (wire.Message, error) {
 	}
 	h := o.holdOf(root)
 	if h.BucketRoot {
-		return nil, ashlar.E(o.name, ashlar.Busy, m.Name, fmt.Errorf("%s:%s is the directory of another bucket", m.Volume, m.Path))
+		return nil, ashlar.E(o.name, ashlar.Busy, m.Volume+":"+m.Path, errors.New("the directory belongs to another bucket"))
 	}
 	h.BucketRoot = true
 	o.setHold(root, h)
@@ -188,7 +193,7 @@ func (o *op) bucketDirectory(m *wire.CreateBucket) (*Inode, error) {
 		}
 	}
 	if m.NewDirectory && !created {
-		return nil, ashlar.E(o.name, ashlar.Busy, m.Name, fmt.Errorf("the directory %s:%s already exists", m.Volume, m.Path))
+		return nil, ashlar.E(o.name, ashlar.Busy, m.Volume+":"+m.Path, errors.New("the directory already exists"))
 	}
 	return dir, nil
 }
@@ -235,10 +240,11 @@ func (b *bucketOp) setBucket(m *wire.SetBucket) (*wire.BucketList, error) {
 // versioned reports whether the bucket has or had versioning.
 func (b *Bucket) versioned() bool { return b.Settings.Versioning != wire.VersioningOff }
 
-// The work of one DeleteBucket.
+// The work of one DeleteBucket. Its writes must fit into one log entry.
 const (
 	purgeEntriesMax = 256
 	purgeUploadsMax = 16
+	purgeBytesMax   = 256 << 10
 )
 
 // deleteBucket evaluates wire.DeleteBucket.
@@ -269,29 +275,42 @@ func (b *bucketOp) deleteBucket(m *wire.DeleteBucket) (*wire.DeleteBucketReply, 
 	return &wire.DeleteBucketReply{Done: true}, nil
 }
 
-// purge deletes a bounded part of the indexes.
+// purge deletes a bounded part of one index.
 func (b *bucketOp) purge() error {
-	for _, e := range b.firstEntries(key.KindUpload, purgeUploadsMax) {
-		if err := b.endUpload(e.key, ashlar.Inode(e.number), reapPartsMax/purgeUploadsMax); err != nil {
-			return err
+	switch {
+	case b.Uploads > 0:
+		for _, e := range b.firstEntries(key.KindUpload, b.steps(purgeUploadsMax)) {
+			if err := b.endUpload(e.key, ashlar.Inode(e.number), reapPartsMax/purgeUploadsMax); err != nil {
+				return err
+			}
 		}
+		return nil
+	case b.Versions > 0:
+		return b.purgeVersions(key.KindVersion, b.decodeVersion)
 	}
-	for _, e := range b.firstEntries(key.KindVersion, purgeEntriesMax) {
-		v, err := b.decodeVersion(e)
+	return b.purgeVersions(key.KindUnmapped, func(e indexEntry) (*version, error) {
+		i, err := b.decodeUnmapped(e.value)
+		return &version{inode: i, at: inUnmapped}, err
+	})
+}
+
+// purgeVersions deletes the first versions of an index.
+func (b *bucketOp) purgeVersions(kind key.Kind, decode func(indexEntry) (*version, error)) error {
+	written := 0 // an upper bound, in bytes
+	for _, e := range b.firstEntries(kind, b.steps(purgeEntriesMax)) {
+		v, err := decode(e)
 		if err == nil {
 			err = b.erase(&slot{key: e.key}, v, false)
 		}
 		if err != nil {
 			return err
 		}
-	}
-	for _, e := range b.firstEntries(key.KindUnmapped, purgeEntriesMax) {
-		i, err := b.decodeUnmapped(e.value)
-		if err == nil {
-			err = b.erase(&slot{key: e.key}, &version{inode: i, at: inUnmapped}, false)
+		written += 512 + 4*len(e.key) // two index keys, in which a byte may be escaped
+		if v.inode != nil {
+			written += int(v.inode.Xattrs) * (32 + ashlar.XattrNameMax)
 		}
-		if err != nil {
-			return err
+		if written > purgeBytesMax {
+			break
 		}
 	}
 	return nil

@@ -45,7 +45,7 @@ func (b *bucketOp) listObjects(m *wire.ListObjects) (*wire.ObjectPage, error) {
 	if err := b.may(b.root, mayRead|mayExec); err != nil {
 		return nil, err
 	}
-	size := min(int(m.Limit)+2, listBatchMax)
+	size := min(int(m.Limit)+2, b.steps(listBatchMax))
 	l := &lister{
 		bucketOp: b, m: m, page: &wire.ObjectPage{Now: b.env.Now}, lastVisible: true,
 		tree:     treeCursor{b: b, size: size},
@@ -75,7 +75,7 @@ func (l *lister) run() error {
 		switch {
 		case err != nil || k.name == "" || !strings.HasPrefix(k.name, l.m.Prefix):
 			return err
-		case visited == listKeysMax:
+		case visited == l.steps(listKeysMax):
 			l.page.Next = k.name
 			return errPageFull
 		}
@@ -203,6 +203,7 @@ func (l *lister) listVersions(k listedKey) error {
 	if l.m.Of == wire.ListCurrent || !l.versioned() {
 		current = current[:min(len(current), 1)]
 	}
+	all := current
 	from, below := uint64(0), wire.VersionID(math.MaxUint64)
 	if k.name == l.m.After {
 		if current, from, below, err = l.resume(current); err != nil {
@@ -219,7 +220,8 @@ func (l *lister) listVersions(k listedKey) error {
 	newest = newest && from == 0
 	for e := l.index.seek(k.name, from); e != nil && e.key == k.name; e = l.index.seek(k.name, e.number+1) {
 		v, err := l.decodeVersion(*e)
-		if err == nil && v.id < below {
+		// A hard link can make an old version current again. Its ID must not appear twice.
+		if err == nil && v.id < below && !slices.ContainsFunc(all, func(c *version) bool { return c.id == v.id }) {
 			v.latest = newest && v.inode == nil
 			err = l.emit(l.describe(k.name, v))
 		}

@@ -23,21 +23,13 @@ func (b *bucketOp) checkLock(l wire.ObjectLock) error {
 	return nil
 }
 
-// lockNew gives a new version its lock, or the default retention of the bucket. checked says that
-// the lock was valid when its upload began.
-func (b *bucketOp) lockNew(i *Inode, l wire.ObjectLock, checked bool) error {
-	if !checked {
-		if err := b.checkLock(l); err != nil {
-			return err
-		}
-	}
+// newLock returns the lock of a new version. Its retention is the default of the bucket if the
+// request names none.
+func (b *bucketOp) newLock(l wire.ObjectLock) wire.ObjectLock {
 	if s := &b.Settings; l.Mode == wire.NoRetention && s.DefaultMode != wire.NoRetention {
 		l.Mode, l.Until = s.DefaultMode, time.Unix(0, b.env.Now).UTC().AddDate(int(s.DefaultYears), 0, int(s.DefaultDays)).UnixNano()
 	}
-	if l != (wire.ObjectLock{}) {
-		b.storeLock(i, hold{Lock: l, Deadline: b.deadline(l)})
-	}
-	return nil
+	return l
 }
 
 // deadline converts the end of a retention period to the clock of Env.Uptime.
@@ -133,6 +125,9 @@ func (b *bucketOp) revokeGrants(i *Inode) error {
 
 // lockFolder moves a folder object from its directory into a file, which can be locked.
 func (b *bucketOp) lockFolder(s *slot, v *version, h hold) error {
+	if s.unmapped != nil {
+		return b.reject(ashlar.Busy, "the key has two current objects")
+	}
 	i, err := b.folderFile(v)
 	if err != nil {
 		return err
@@ -142,8 +137,9 @@ func (b *bucketOp) lockFolder(s *slot, v *version, h hold) error {
 	}
 	b.storeLock(i, hold{Lock: h.Lock, Deadline: h.Deadline})
 	v.inode, v.at, v.record.Version = i, inUnmapped, v.id
-	if s.unmapped != nil {
-		return b.reject(ashlar.Busy, "the key has two current objects")
+	s.mappable = false
+	if err := b.place(s, i, &v.record); err != nil {
+		return err
 	}
-	return b.place(s, i, &v.record)
+	return b.tidyPath(s)
 }

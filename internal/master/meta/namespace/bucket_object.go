@@ -88,9 +88,12 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 		return nil, err
 	}
 	if m.Info.Upload != 0 {
-		if err := b.completeUpload(m); err != nil {
-			return nil, err
-		}
+		err = b.completeUpload(m) // the lock was checked when the upload began
+	} else {
+		err = b.checkLock(m.Lock)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if err := b.checkCondition(&m.If, latestOf(current)); err != nil {
 		return nil, err
@@ -99,15 +102,16 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := b.makeParents(s); err != nil {
+	lock := b.newLock(m.Lock)
+	if err := b.fit(s, m.Size, protects(lock)); err != nil {
 		return nil, err
 	}
 	i, err := b.adopt(m, s.dir())
 	if err != nil {
 		return nil, err
 	}
-	if err := b.lockNew(i, m.Lock, m.Info.Upload != 0); err != nil {
-		return nil, err
+	if lock != (wire.ObjectLock{}) {
+		b.storeLock(i, hold{Lock: lock, Deadline: b.deadline(lock)})
 	}
 	b.replaceXattr(i, partTableXattr, m.PartTable)
 	v := &version{id: id, inode: i, latest: true, record: objectRecord{Version: id, Modified: i.Attr.Mtime, Info: m.Info}}
@@ -118,6 +122,11 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 	out.Info.Headers, out.Info.Tags = nil, nil
 	if i.Attr.Nlink == 0 {
 		b.release(i)
+	}
+	if !s.mappable && len(current) > 0 {
+		if err := b.tidyPath(s); err != nil {
+			return nil, err
+		}
 	}
 	b.sayKey(m.Key).say("inode").sayInode(i.Attr.Inode)
 	return &out, nil
@@ -192,7 +201,10 @@ func (b *bucketOp) deleteCurrent(s *slot, current []*version, m *wire.DeleteObje
 			return err
 		}
 	}
-	return b.tidyPath(s, latestOf(current))
+	if len(current) == 0 {
+		return nil
+	}
+	return b.tidyPath(s)
 }
 
 // deleteVersion deletes one version permanently.
@@ -216,17 +228,21 @@ func (b *bucketOp) deleteVersion(s *slot, current []*version, m *wire.DeleteObje
 			return err
 		}
 	}
-	return b.tidyPath(s, v)
-}
-
-// tidyPath removes the directories that existed only for a version that is gone from its path.
-func (b *bucketOp) tidyPath(s *slot, gone *version) error {
-	if gone == nil || gone.at != atPath && gone.at != inFolder {
+	if v.at == inVersions {
 		return nil
 	}
-	if gone.at == inFolder {
-		gone.inode.Attr.Flags |= implicit
-		b.put(gone.inode)
+	return b.tidyPath(s)
+}
+
+// tidyPath removes the directories that existed only for the former current object of a slot. The
+// directory of a folder key goes with its last entry, because an empty directory is an object.
+func (b *bucketOp) tidyPath(s *slot) error {
+	switch {
+	case s.folder != nil:
+		s.folder.Attr.Flags |= implicit
+		b.put(s.folder)
+	case s.file == nil:
+		return nil
 	}
 	return b.prune(s)
 }

@@ -37,7 +37,7 @@ type slot struct {
 	name  string   // of the file; empty for a folder
 	// dirs is the root of the bucket and the directories of names, as far as they exist.
 	dirs []*Inode
-	// mappable reports that the object can be stored at its path.
+	// mappable reports that the object can be stored at its path. See also fit.
 	mappable bool
 
 	file     *Inode // the regular file at the path
@@ -126,8 +126,12 @@ func (b *bucketOp) decodeUnmapped(value []byte) (*Inode, error) {
 	return b.child(&Dentry{Inode: ashlar.Inode(n)})
 }
 
-// makeParents creates the missing directories of a mappable slot.
-func (b *bucketOp) makeParents(s *slot) error {
+// fit prepares a slot for an object, and creates the missing directories of its path. A directory
+// cannot hold data or a lock, so such a folder object is unmapped.
+func (b *bucketOp) fit(s *slot, size uint64, writeOnce bool) error {
+	if s.name == "" && (size > 0 || writeOnce) {
+		s.mappable = false
+	}
 	for s.mappable && len(s.dirs) <= len(s.names) {
 		dir, err := b.makeDirectory(s.dir(), s.names[len(s.dirs)-1], implicit)
 		if err != nil {
@@ -183,19 +187,18 @@ func (b *bucketOp) prune(s *slot) error {
 	return nil
 }
 
-// place makes a file the current object of a free slot whose parents exist, and writes the inode.
-// An empty, unlocked folder object is stored in its directory, and the file is not used.
+// place makes a file the current object of a free slot after fit, and writes the inode. A mappable
+// folder object is stored in its directory, and the file is not used.
 func (b *bucketOp) place(s *slot, i *Inode, r *objectRecord) error {
 	h, dir := b.holdOf(i), s.dir()
-	folder := s.name == "" && i.Attr.Size == 0 && !i.Attr.IsWriteOnce()
-	if s.mappable && folder {
+	if s.mappable && s.name == "" {
 		b.storeRecord(dir, r)
 		b.stamp(dir)
 		b.put(dir)
 		return nil
 	}
 	b.storeRecord(i, r)
-	if !s.mappable || s.name == "" {
+	if !s.mappable {
 		key.StoreNumber(b.tx, key.Indexed(key.KindUnmapped, b.Root, s.key, 0), i.Attr.Inode)
 		b.Unmapped++
 		h.Entries++

@@ -13,8 +13,8 @@ const (
 	// slotGapMax bounds how far a slot may lie beyond the number of claimed slots. The holes before it
 	// count towards quotas.
 	slotGapMax = 256
-	// reapPartsMax is how many parts one commit deletes.
-	reapPartsMax = 4096
+	// reapPartsMax is how many parts one commit deletes. A part whose file is open writes about 300 bytes.
+	reapPartsMax = 1024
 )
 
 // upload is the record of an unfinished upload.
@@ -148,13 +148,17 @@ func (b *bucketOp) claimPart(m *wire.ClaimPart) (*wire.Upload, error) {
 		if staging.Cutting {
 			return nil, b.reject(ashlar.NotReady, "the upload is being completed")
 		}
-		if err := b.setSize(staging, max(staging.Attr.Size, uint64(m.Number-1)*u.SlotSize+m.Size)); err != nil {
+		switch err := b.setSize(staging, max(staging.Attr.Size, uint64(m.Number-1)*u.SlotSize+m.Size)); {
+		case ashlar.KindOf(err) == ashlar.Quota: // the part may fit without the holes before its slot
+			claim = wire.ClaimRefused
+		case err != nil:
 			return nil, err
+		default:
+			b.put(staging)
+			p.Claimed = m.Size
+			u.Slots++
+			key.Store(b.tx, key.Part(m.Upload, m.Number), p)
 		}
-		b.put(staging)
-		p.Claimed = m.Size
-		u.Slots++
-		key.Store(b.tx, key.Part(m.Upload, m.Number), p)
 	}
 	key.Store(b.tx, b.uploadKey(m.Key, m.Upload), u)
 	b.say(b.name).sayInode(m.Upload).sayNumber(uint64(m.Number))
@@ -292,7 +296,7 @@ func (b *bucketOp) endUpload(name string, id ashlar.Inode, limit int) error {
 	if err := b.dropPartFile(id); err != nil {
 		return err
 	}
-	more, err := b.dropParts(id, limit)
+	more, err := b.dropParts(id, b.steps(limit))
 	if more {
 		key.StoreMark(b.tx, key.EndedUpload(id))
 	}

@@ -171,6 +171,17 @@ func (b *bucketOp) nextID() (uint64, error) {
 	return ashlar.InPartition[uint64](b.partition, n), err
 }
 
+// newVersionID returns an ID that no old version of a key has. Root on a mount can write any ID
+// into the record of a file, also one that the counter has yet to reach.
+func (b *bucketOp) newVersionID(name string) (wire.VersionID, error) {
+	for {
+		n, err := b.nextID()
+		if id := wire.VersionID(n); err != nil || !b.hasOldVersion(name, id) {
+			return id, err
+		}
+	}
+}
+
 // supersede frees a slot for a new version or delete marker, and returns its ID. With versioning
 // the current object becomes an old version. Otherwise the null version is deleted.
 func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error) {
@@ -187,8 +198,7 @@ func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error
 		}
 	}
 	if enabled {
-		id, err := b.nextID()
-		return wire.VersionID(id), err
+		return b.newVersionID(s.key)
 	}
 	null, err := b.oldVersion(s.key, wire.NullVersion)
 	if null != nil && err == nil {
@@ -203,14 +213,20 @@ func (b *bucketOp) retire(s *slot, v *version) error {
 	if h := b.holdOf(i); b.locked(h, false) && h.LockedIn != b.Root { // the lock of a nested bucket
 		return ashlar.E(b.name, ashlar.NotOwner, "", errLocked)
 	}
-	if b.hasOldVersion(s.key, v.id) { // a hard link has brought this old version back
+	old, err := b.oldVersion(s.key, v.id)
+	switch {
+	case err != nil:
+	case old == nil:
+	case old.inode != nil && old.inode.Attr.Inode == i.Attr.Inode: // a hard link has brought it back
 		return b.vacate(s, v)
+	default:
+		v.id, err = b.newVersionID(s.key)
 	}
-	if v.at == inFolder {
-		var err error
-		if i, err = b.folderFile(v); err != nil {
-			return err
-		}
+	if err == nil && v.at == inFolder {
+		i, err = b.folderFile(v)
+	}
+	if err != nil {
+		return err
 	}
 	h := b.holdOf(i)
 	h.Entries++
@@ -302,7 +318,7 @@ func (b *bucketOp) promote(s *slot) error {
 	if err != nil || v.inode == nil {
 		return err
 	}
-	if err := b.makeParents(s); err != nil {
+	if err := b.fit(s, v.inode.Attr.Size, v.inode.Attr.IsWriteOnce()); err != nil {
 		return err
 	}
 	v.record.Version = v.id

@@ -116,7 +116,7 @@ func (o *op) checkMovable(i *Inode) error {
 
 // WriteOnceAmong returns the write-once files among some inodes. It costs one seek if no bucket
 // depends on an inode in their range.
-func WriteOnceAmong(tx key.Tx, inodes []ashlar.Inode) (found []ashlar.Inode) {
+func WriteOnceAmong(tx key.Tx, inodes []ashlar.Inode) map[ashlar.Inode]bool {
 	if len(inodes) == 0 {
 		return nil
 	}
@@ -131,10 +131,10 @@ func WriteOnceAmong(tx key.Tx, inodes []ashlar.Inode) (found []ashlar.Inode) {
 	if !held {
 		return nil
 	}
-	o := &op{tx: tx}
+	o, found := &op{tx: tx}, map[ashlar.Inode]bool{}
 	for _, ino := range inodes {
 		if i, err := o.inode(ino); err == nil && i.Attr.IsWriteOnce() {
-			found = append(found, ino)
+			found[ino] = true
 		}
 	}
 	return found

@@ -87,8 +87,10 @@ type Env struct {
 	// Together has new files lie in the same group as those that their client made before
 	// them: TogetherMax at most.
 	Together bool
-	// Uptime is the time for which the cluster has had a leader, in nanoseconds. It never jumps.
+	// Uptime is the time for which the cluster has had a leader, in nanoseconds. It never jumps forward.
 	Uptime int64
+	// StepsMax, unless 0, lowers the limits on the work of one operation on a bucket. Tests set it.
+	StepsMax int
 }
 
 // TogetherMax is how many files lie together: those of one directory on a disk (internal/chunkserver/chunkstore).
