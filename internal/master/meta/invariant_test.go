@@ -27,6 +27,8 @@ type census struct {
 
 	layers  map[ashlar.LayerID]*namespace.Layer
 	merging map[ashlar.LayerID]bool
+
+	buckets *bucketCensus
 }
 
 // listed is a name found in a directory.
@@ -36,14 +38,14 @@ func (c *census) wrong(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
-// checkInvariants walks a whole state and returns what breaks N-2 to N-7.
+// checkInvariants walks a whole state and returns what breaks N-2 to N-8.
 func checkInvariants(tx key.Tx) []string {
 	c := &census{
 		map[ashlar.Inode]*namespace.Inode{}, map[ashlar.Inode]int{}, map[ashlar.Inode]uint32{}, map[ashlar.Inode]uint64{},
 		map[string]ashlar.Inode{}, map[ashlar.Inode]int{}, map[ashlar.Inode]bool{},
 		map[ashlar.VolumeID]namespace.Usage{}, map[ashlar.VolumeID]namespace.Usage{},
 		map[uint32]*namespace.Quota{}, nil, map[ashlar.Inode]bool{}, nil,
-		map[ashlar.LayerID]*namespace.Layer{}, map[ashlar.LayerID]bool{},
+		map[ashlar.LayerID]*namespace.Layer{}, map[ashlar.LayerID]bool{}, newBucketCensus(),
 	}
 	type pair struct{ k, v []byte }
 	var all []pair
@@ -53,6 +55,7 @@ func checkInvariants(tx key.Tx) []string {
 	})
 	for _, p := range all {
 		c.take(tx, p.k, p.v)
+		c.takeBucket(tx, p.k, p.v)
 	}
 	for ino, i := range c.inodes {
 		c.checkInode(ino, i)
@@ -64,6 +67,7 @@ func checkInvariants(tx key.Tx) []string {
 	}
 	c.checkProjects()
 	c.checkLayers()
+	c.checkBuckets()
 	return c.problems
 }
 
@@ -165,7 +169,7 @@ func (c *census) take(tx key.Tx, k, v []byte) {
 func (c *census) checkInode(ino ashlar.Inode, i *namespace.Inode) {
 	root := i.Parent == ino
 	switch {
-	case i.Attr.Nlink == 0 && !c.orphans[ino]:
+	case i.Attr.Nlink == 0 && !c.orphans[ino] && c.buckets.entries[ino]+c.buckets.uploadFiles[ino] == 0:
 		c.wrong("N-3: inode %d has no names and is no orphan", short(ino))
 	case i.Attr.Nlink == 0 && c.names[ino] != 0:
 		c.wrong("N-3: orphan %d has names", short(ino))

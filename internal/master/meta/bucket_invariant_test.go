@@ -1,0 +1,154 @@
+package meta_test
+
+import (
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// bucketCensus is the part of a census that concerns buckets. It decodes the records as
+// docs/internals/format/metadata.md describes them.
+type bucketCensus struct {
+	records     map[ashlar.Inode]*namespace.Bucket // by root
+	indexed     map[bucketIndex]uint64
+	holds       map[ashlar.Inode]holdRecord
+	entries     map[ashlar.Inode]uint32 // references from the indexes of versions and unmapped keys
+	uploadFiles map[ashlar.Inode]uint32 // references from uploads and parts
+	uploads     map[ashlar.Inode]bool   // unfinished or ended
+	withParts   map[ashlar.Inode]bool
+	xattrs      map[ashlar.Inode]uint32
+}
+
+type bucketIndex struct {
+	root ashlar.Inode
+	kind key.Kind
+}
+
+type holdRecord struct {
+	entries uint32
+	root    bool
+	lock    wire.ObjectLock
+}
+
+func newBucketCensus() *bucketCensus {
+	return &bucketCensus{
+		map[ashlar.Inode]*namespace.Bucket{}, map[bucketIndex]uint64{}, map[ashlar.Inode]holdRecord{}, map[ashlar.Inode]uint32{},
+		map[ashlar.Inode]uint32{}, map[ashlar.Inode]bool{}, map[ashlar.Inode]bool{}, map[ashlar.Inode]uint32{},
+	}
+}
+
+func (c *census) takeBucket(tx key.Tx, k, v []byte) {
+	b, kind, d := c.buckets, key.Kind(k[2]), wire.Decoder(v)
+	var ino ashlar.Inode
+	var number uint64
+	var flag bool
+	if kind == key.KindXattr {
+		b.xattrs[ashlar.Inode(key.Tail64(k, 0))]++
+	}
+	if kind == key.KindBucket {
+		r := new(namespace.Bucket)
+		r.Fields(d)
+		b.records[r.Root] = r
+	}
+	if kind < key.KindHold || kind > key.KindEndedUpload {
+		return
+	}
+	first := ashlar.Inode(key.Tail64(k, 0))
+	if kind >= key.KindUnmapped && kind <= key.KindUpload {
+		b.indexed[bucketIndex{first, kind}]++
+	}
+	switch key.Version(d, 1); kind {
+	case key.KindHold:
+		var h holdRecord
+		wire.U32(d, &h.entries)
+		wire.Bool(d, &h.root)
+		wire.Bool(d, &flag)
+		wire.U64(d, &ino)
+		wire.CodeObjectLock(d, &h.lock)
+		b.holds[first] = h
+	case key.KindUnmapped:
+		wire.U64(d, &ino)
+		b.entries[ino]++
+	case key.KindVersion:
+		wire.U64(d, &number)
+		wire.U64(d, &ino)
+		b.entries[ino]++
+		name, inverted := key.IndexedParts(k)
+		if position, _, _ := key.LoadNumber(tx, key.Indexed(key.KindVersionID, first, name, number)); position != ^inverted {
+			c.wrong("%s is not found by its ID", key.String(k))
+		}
+	case key.KindUpload:
+		_, id := key.IndexedParts(k)
+		b.uploads[ashlar.Inode(id)] = true
+		b.uploadFiles[ashlar.Inode(id)]++
+	case key.KindPart:
+		var p wire.Part
+		wire.U64(d, &number)
+		wire.CodePart(d, &p)
+		b.withParts[first] = true
+		b.uploadFiles[p.Inode]++
+	case key.KindEndedUpload:
+		b.uploads[first] = true
+	}
+	if d.Err() != nil {
+		c.wrong("%s: %v", key.String(k), d.Err())
+	}
+}
+
+// checkBuckets checks N-8, and the counts in the records of buckets and inodes.
+func (c *census) checkBuckets() {
+	b := c.buckets
+	for root, r := range b.records {
+		for kind, want := range map[key.Kind]uint64{key.KindUnmapped: r.Unmapped, key.KindVersion: r.Versions, key.KindVersionID: r.Versions, key.KindUpload: r.Uploads} {
+			if got := b.indexed[bucketIndex{root, kind}]; got != want {
+				c.wrong("bucket %d counts %d entries of kind %x, has %d", short(root), want, kind, got)
+			}
+		}
+		if i := c.inodes[root]; i == nil || i.Attr.Nlink == 0 {
+			c.wrong("bucket %d has no directory", short(root))
+		}
+	}
+	for index := range b.indexed {
+		if b.records[index.root] == nil {
+			c.wrong("%d has an index and is no bucket", short(index.root))
+		}
+	}
+	for _, references := range []map[ashlar.Inode]uint32{b.entries, b.uploadFiles, b.xattrs} {
+		for ino := range references {
+			if ino != 0 && c.inodes[ino] == nil {
+				c.wrong("N-8: a record refers to the missing inode %d", short(ino))
+			}
+		}
+	}
+	for ino := range b.holds {
+		if c.inodes[ino] == nil {
+			c.wrong("N-8: the missing inode %d has a hold", short(ino))
+		}
+	}
+	for id := range b.withParts {
+		if !b.uploads[id] {
+			c.wrong("N-8: the missing upload %d has parts", short(id))
+		}
+	}
+	for ino, i := range c.inodes {
+		c.checkHold(ino, i)
+	}
+}
+
+func (c *census) checkHold(ino ashlar.Inode, i *namespace.Inode) {
+	b := c.buckets
+	h, held := b.holds[ino]
+	switch {
+	case held != (i.Attr.Flags&ashlar.Held != 0), h.entries != b.entries[ino], h.root != (b.records[ino] != nil):
+		c.wrong("N-8: inode %d has the flags %b, the hold %+v and %d index entries", short(ino), i.Attr.Flags, h, b.entries[ino])
+	case (h.lock.Mode != wire.NoRetention || h.lock.LegalHold == wire.LegalHoldOn || b.uploadFiles[ino] > 0) && !i.Attr.IsWriteOnce():
+		c.wrong("inode %d is locked or in an upload, and can be written", short(ino))
+	case c.orphans[ino] && i.Attr.Nlink+b.entries[ino]+b.uploadFiles[ino] > 0:
+		c.wrong("N-8: the orphan %d is in use", short(ino))
+	case b.uploadFiles[ino] > 0 && i.Attr.Nlink+b.entries[ino]+b.uploadFiles[ino] > 1:
+		c.wrong("N-8: the file %d of an upload has another use", short(ino))
+	case i.Xattrs != b.xattrs[ino]:
+		c.wrong("inode %d counts %d extended attributes, has %d", short(ino), i.Xattrs, b.xattrs[ino])
+	}
+}
