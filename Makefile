@@ -32,9 +32,9 @@ help: ## list the targets
 build: ## build bin/ashlar
 	$(BUILD) build -ldflags '$(LDFLAGS)' -o $(ASHLAR) ./cmd/ashlar
 
-run: build ## start a three-node cluster in ./run, mounted at ./run/mnt, with an iSCSI target
+run: build ## start a three-node cluster in ./run, mounted at ./run/mnt, with an iSCSI target and S3
 	@echo "Starting $(NODES) nodes in ./$(RUN). Ctrl-C stops them and keeps the data. For things to try, see docs/start/quick-start.md."
-	exec $(ASHLAR) dev up --dir $(RUN) --nodes $(NODES) --mount $(RUN)/mnt --mount-optional --target --console 127.0.0.1:9425
+	exec $(ASHLAR) dev up --dir $(RUN) --nodes $(NODES) --mount $(RUN)/mnt --mount-optional --target --s3 --console 127.0.0.1:9425
 
 test: ## run the unit tests, command scripts, simulation and a mounted cluster (one stage: STAGE=unit)
 	$(BUILD) run ./test/runner $(STAGE)

@@ -109,10 +109,18 @@ choose an address that virtual machines or other hosts can reach. Create targets
 with "ashlar target", or add --target to serve a small test image to this
 machine. The "ready" line then includes target=iscsi://...
 
+With --s3, every node is a gateway and serves S3 on its own HTTP and HTTPS
+ports. The command creates the bucket "demo", and a key that may use all buckets
+and create more. The buckets are directories under /buckets in the volume. The
+"ready" line shows the endpoint of n1 and the key, which stay the same after a
+restart. To set the AWS environment variables in a shell, run ". DIR/s3.env".
+"ashlar dev status -json" shows the endpoints of all nodes.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar dev up --dir ./try --mount ./try/mnt
   ashlar dev up --dir ./try --nodes 5 --replicas 3 --volume scratch
   ashlar dev up --dir ./try --gateways 1
+  ashlar dev up --dir ./try --s3
   ashlar dev up --dir ./try --portal 192.168.122.1:3260 --portal 192.168.122.1:3261`,
 		Args: args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error { return runDevUp(c.Context(), g, o, *dir) },
@@ -125,6 +133,7 @@ machine. The "ready" line then includes target=iscsi://...
 	f.StringSliceVar(&o.Portals, "portal", nil, "host:port on which one gateway serves iSCSI; may be repeated")
 	f.StringVar(&o.Console, "console", "", "host:port of the web console of n1 (default: a free port)")
 	f.BoolVar(&o.target, "target", false, "create a small test image and serve it over iSCSI")
+	f.BoolVar(&o.S3, "s3", false, "serve S3 on every node, and create a bucket and a key")
 	f.StringVar(&o.Volume, "volume", "", fmt.Sprintf("name of the volume, which is created if it does not exist (default %q)", devcluster.VolumeDefault))
 	f.StringVar(&o.mount, "mount", "", "directory on which to mount the volume")
 	f.BoolVar(&o.mountOptional, "mount-optional", false, "continue without a mount if the volume cannot be mounted")
@@ -171,6 +180,11 @@ func runDevUp(ctx context.Context, g *global, o devUpOptions, dir string) error 
 			}
 		}
 		sayConsole(ctx, g, c.ClientFile())
+		if o.S3 {
+			s3 := c.S3Access(s)
+			line += fmt.Sprintf(" s3=%s access_key=%s secret_key=%s", s3.Endpoint, s3.AccessKey, s3.SecretKey)
+			fmt.Fprintf(g.Err, "dev: to use S3, run: . %s && aws s3 ls s3://%s\n", s3.EnvFile, s3.Bucket)
+		}
 		if mountErr != nil {
 			sayNotMounted(g, c.ClientFile(), s.Volume, mountErr)
 		}
@@ -290,7 +304,7 @@ func newDevStatusCmd(g *global, dir *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "status --dir DIR", Short: "show the processes of a local cluster",
 		Long: `Shows each node of a local cluster with its state, process ID, address and
-roles, and shows which master is the leader.\n\n
+roles, and shows which master is the leader.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound),
 		Example: `  ashlar dev status --dir ./try
@@ -324,6 +338,9 @@ func runDevStatus(ctx context.Context, g *global, dir string) error {
 	g.sayf("health: %s; client file %s", orNone(st.Health), st.Client)
 	if st.Mount != "" {
 		g.sayf("volume %s mounted at %s by pid %d", st.Volume, st.Mount, st.MountID)
+	}
+	if st.S3 != nil {
+		g.sayf("S3 at %s and %s; the key is in %s", st.S3.Endpoint, st.S3.HTTPSEndpoint, st.S3.EnvFile)
 	}
 	return nil
 }

@@ -83,6 +83,7 @@ type Gateway struct {
 	// an iSCSI session, and the error recovery level.
 	Connections int
 	Recovery    int
+	S3          S3
 }
 
 // Timing is how fast death is noticed. All nodes of a cluster must agree.
@@ -130,6 +131,8 @@ type serveFile struct {
 
 		Connections *int `toml:"connections"`
 		Recovery    int  `toml:"recovery"`
+
+		S3
 	} `toml:"gateway"`
 	SMB *struct {
 		Enabled *bool `toml:"enabled"`
@@ -389,7 +392,7 @@ func (f *serveFile) addresses(c *Serve, src *source, a *all) {
 // gateway reads where targets are served.
 func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	if c.Gateway == nil {
-		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS+g.NFSCertificate+g.NFSKey)+g.Recovery > 0 || g.Connections != nil || g.NFS3 != nil {
+		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS+g.NFSCertificate+g.NFSKey)+g.Recovery > 0 || g.Connections != nil || g.NFS3 != nil || g.isSet() {
 			a.addf(src.at("gateway"), "gateway", "add gateway to roles, or remove the [gateway] section", "this node has gateway settings but not the gateway role")
 		}
 		if f.SMB != nil {
@@ -423,6 +426,7 @@ func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	} else if g.NFSKey != "" {
 		a.addf(src.at("gateway.nfs_key"), "gateway.nfs_key", "set nfs_certificate to the certificate file", "a key is set without a certificate")
 	}
+	f.Gateway.validate(c.Gateway, src, a)
 	for _, p := range c.Gateway.Portals {
 		if _, err := checkAddr(p, true); err != nil {
 			a.addf(src.at("gateway.portals"), "gateway.portals", `use host:port, such as "10.0.0.1:3260"`, "%v", err)

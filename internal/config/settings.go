@@ -57,7 +57,7 @@ var NodeSettings = []Setting{
 	},
 	{
 		Key: "roles", Type: "list of strings", Default: "`master`, and also `chunkserver` if the node has a disk",
-		Doc: "The roles of this node. A `master` stores metadata. A `chunkserver` stores file and image data on its disks. A `gateway` serves network protocols such as iSCSI, NFS and SMB.",
+		Doc: "The roles of this node. A `master` stores metadata. A `chunkserver` stores file and image data on its disks. A `gateway` serves network protocols such as iSCSI, NFS, SMB and S3.",
 	},
 	{
 		Key: "masters", Type: "list of strings",
@@ -111,6 +111,26 @@ var NodeSettings = []Setting{
 	{
 		Key: "gateway.nfs_key", Type: "path", Default: "the same file as `nfs_certificate`",
 		Doc: "A PEM file with the private key for `nfs_certificate`.",
+	},
+	{
+		Key: "gateway.s3", Type: "host:port or `off`", Default: "port " + DefaultS3Port + " on the host of the first portal",
+		Doc: "The address on which the gateway serves S3 over HTTP. The gateway listens only while the cluster has a bucket or an S3 key. It also serves this port on its floating addresses.",
+	},
+	{
+		Key: "gateway.s3_https", Type: "host:port or `off`", Default: "port " + DefaultS3HTTPSPort + " on the host of the first portal",
+		Doc: "The address on which the gateway serves S3 over HTTPS. Set both `s3` and `s3_https` to `off` to turn S3 off on this gateway.",
+	},
+	{
+		Key: "gateway.s3_certificate", Type: "path", Default: "the node's own certificate",
+		Doc: "A PEM file with the certificate that the gateway presents for S3 over HTTPS. The gateway rereads the file every 10 seconds, so you can renew it without a restart. Clients verify the default certificate with the output of `ashlar trust authority`.",
+	},
+	{
+		Key: "gateway.s3_key", Type: "path", Default: "the same file as `s3_certificate`",
+		Doc: "A PEM file with the private key for `s3_certificate`.",
+	},
+	{
+		Key: "gateway.s3_domains", Type: "list of strings", Default: "none",
+		Doc: "DNS names under which `BUCKET.NAME` addresses a bucket (virtual-hosted style). The zones of `ashlar dns` are always included. The node's certificate covers each `NAME` and `*.NAME`.",
 	},
 	{
 		Key: "smb.enabled", Type: "boolean", Default: "`true` if the file has an `[smb]` section",

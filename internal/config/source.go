@@ -146,6 +146,9 @@ func keys(t reflect.Type, prefix string) []string {
 	for i := range t.NumField() {
 		f := t.Field(i)
 		name, _, _ := strings.Cut(f.Tag.Get("toml"), ",")
+		if f.Anonymous {
+			out = append(out, keys(f.Type, prefix)...)
+		}
 		if name == "" || name == "-" {
 			continue
 		}

@@ -66,6 +66,7 @@ func ServeText(s *Serve, secretFile string) []byte {
 		if g.NoNFS3 {
 			line("nfs3     = false # serve only NFSv4")
 		}
+		g.S3.write(line)
 		if g.Connections > 1 {
 			line("connections = %d # maximum TCP connections per iSCSI session", g.Connections)
 		}

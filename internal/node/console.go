@@ -57,8 +57,14 @@ func (n *Node) startConsole(ctx context.Context) (stop func()) {
 }
 
 func (n *Node) consoleCertificate() func() (*tls.Certificate, error) {
-	if c := n.conf.Console; c.Key != "" {
-		return console.CertificateFiles(c.Certificate, c.Key, n.log)
+	return n.certificate(n.conf.Console.Certificate, n.conf.Console.Key)
+}
+
+// certificate returns a source of the certificate in two PEM files, or of the node's own certificate
+// if there is no key file.
+func (n *Node) certificate(certificateFile, keyFile string) func() (*tls.Certificate, error) {
+	if keyFile != "" {
+		return console.CertificateFiles(certificateFile, keyFile, n.log)
 	}
 	return func() (*tls.Certificate, error) {
 		if c := n.ring.Certificate(); c != nil {

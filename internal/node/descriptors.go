@@ -18,10 +18,14 @@ type descriptors struct {
 	chunks                int // of each disk
 	tables                int // of the masters' store
 	sessions              int // of initiators
+	s3                    int // connections of S3 clients; half as many more may be half-open
 }
 
 // ownDescriptors is the most that is reserved for outgoing connections, logs and briefly opened files.
 const ownDescriptors = 1024
+
+// s3Connections is the most connections of S3 clients.
+const s3Connections = 2048
 
 // share divides limit among the roles of a node. The remainder goes to incoming connections.
 func share(limit int, c *config.Serve) descriptors {
@@ -39,7 +43,8 @@ func share(limit int, c *config.Serve) descriptors {
 	if c.Gateway != nil {
 		each := max(c.Gateway.Connections, 1)
 		d.sessions = min(iscsi.SessionsDefault, max(rest/8/each, 1))
-		left -= each * d.sessions
+		d.s3 = min(s3Connections, max(rest/16, 2))
+		left -= each*d.sessions + d.s3 + d.s3/2
 	}
 	d.connections = min(rpc.ConnectionsMax, max(left, 1))
 	return d

@@ -12,7 +12,7 @@ func TestEverythingANodeKeepsOpenFitsItsLimit(t *testing.T) {
 		for _, disks := range []int{0, 1, 12, 256} {
 			c := &config.Serve{Master: true, Disks: make([]config.Disk, disks), Gateway: &config.Gateway{Connections: 4}}
 			d := share(limit, c)
-			if sum := d.connections + d.halfOpen + disks*d.chunks + d.tables + 4*d.sessions; sum > limit && disks < limit/4 {
+			if sum := d.connections + d.halfOpen + disks*d.chunks + d.tables + 4*d.sessions + d.s3*3/2; sum > limit && disks < limit/4 {
 				t.Errorf("%d of %d descriptors with %d disks: %+v", sum, limit, disks, d)
 			}
 			if d.connections < limit/8 && d.connections < rpc.ConnectionsMax && disks < limit/4 {

@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/dns"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi/service"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs"
+	s3service "github.com/ashlarfs/ashlar/internal/gateway/s3/service"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -86,19 +87,21 @@ func (r *gateway) run(ctx context.Context, n *Node) error {
 	r.iscsi = g
 	r.mu.Unlock()
 	samba := smb.Start(n.conf, c, n.log)
-	addresses, ready := startAddresses(n, c, g, samba, dir)
+	objects := n.newS3(c)
+	addresses, ready := startAddresses(n, c, g, samba, objects, dir)
 	nfsConf := nfsConfig(n, conf, c)
 	nfsConf.Network, nfsConf.Ready = addresses, ready
-	nfsCtx, stopNFS := context.WithCancel(context.WithoutCancel(ctx))
-	nfsEnded := make(chan struct{})
+	serversCtx, stopServers := context.WithCancel(context.WithoutCancel(ctx))
+	serversEnded := make(chan struct{})
 	go func() {
-		defer close(nfsEnded)
-		var names sync.WaitGroup
-		defer names.Wait()
-		names.Go(func() {
-			dns.Run(nfsCtx, dns.Config{Name: n.conf.Name, Documents: c, Addresses: addresses, Logger: n.log})
+		defer close(serversEnded)
+		var others sync.WaitGroup
+		defer others.Wait()
+		others.Go(func() {
+			dns.Run(serversCtx, dns.Config{Name: n.conf.Name, Documents: c, Addresses: addresses, ServesS3: objects.InUse, Logger: n.log})
 		})
-		nfs.Run(nfsCtx, nfsConf)
+		others.Go(func() { objects.Run(serversCtx, addresses) })
+		nfs.Run(serversCtx, nfsConf)
 	}()
 	<-ctx.Done()
 	sctx, stop := context.WithTimeout(context.Background(), gatewayStopTimeout)
@@ -106,32 +109,32 @@ func (r *gateway) run(ctx context.Context, n *Node) error {
 	if err := addresses.Stop(sctx); err != nil { // their clients fail over to another gateway
 		n.log.Warn("cannot release the floating addresses cleanly while stopping the gateway", "err", err)
 	}
-	stopNFS() // after the addresses have moved, so that no client is refused
+	stopServers() // after the addresses have moved, so that no client is refused
 	samba.Stop()
 	defer samba.Wait(sctx)
 	if err := g.Stop(sctx); err != nil {
 		n.log.Warn("cannot stop the iSCSI gateway cleanly", "err", err)
 	}
 	select {
-	case <-nfsEnded:
+	case <-serversEnded:
 	case <-sctx.Done():
 	}
 	return nil
 }
 
 // startAddresses starts the floating address service. The gateway takes no address until NFS has called
-// ready with its health check.
-func startAddresses(n *Node, c *client.Client, g *service.Gateway, samba *smb.Service, dir string) (s *address.Service, ready func(check func(context.Context) error)) {
+// ready with its health check, and S3 has started.
+func startAddresses(n *Node, c *client.Client, g *service.Gateway, samba *smb.Service, objects *s3service.Service, dir string) (s *address.Service, ready func(check func(context.Context) error)) {
 	var checkNFS atomic.Pointer[func(context.Context) error]
 	began := time.Now()
 	return address.Start(address.Config{
 		Name: n.conf.Name, Cluster: address.Of(c), Grace: n.conf.Timing.Dead - n.conf.Timing.Lease, Logger: n.log, Dir: dir,
 		Gateways: func() (willing, settled []string, ok bool) {
 			willing, settled, ok = g.Willing()
-			return willing, settled, ok && samba.Known() && (checkNFS.Load() != nil || time.Since(began) > 2*nfsStartTimeout) // by then the NFS check has failed
+			return willing, settled, ok && samba.Known() && (checkNFS.Load() != nil && objects.Started() || time.Since(began) > 2*nfsStartTimeout) // by then the NFS check has failed
 		},
 		SMB: samba.State,
-		Services: map[string]address.Check{"iSCSI": g.Check, "NFS": func(ctx context.Context) error {
+		Services: map[string]address.Check{"iSCSI": g.Check, "S3": objects.Check, "NFS": func(ctx context.Context) error {
 			if check := checkNFS.Load(); check != nil {
 				return (*check)(ctx)
 			}

@@ -56,7 +56,7 @@ func (n *Node) followHosts(ctx context.Context, prefix string) {
 }
 
 // hostSyntax matches the names and addresses that a certificate can hold.
-var hostSyntax = regexp.MustCompile(`^[a-z0-9:][a-z0-9:_-]*(\.[a-z0-9_-]+)*$`)
+var hostSyntax = regexp.MustCompile(`^(\*\.)?[a-z0-9:][a-z0-9:_-]*(\.[a-z0-9_-]+)*$`)
 
 // hosts returns the names and addresses at which clients may reach this node.
 func (n *Node) hosts(ctx context.Context) ([]string, error) {
@@ -86,6 +86,7 @@ func (n *Node) hosts(ctx context.Context) ([]string, error) {
 				hosts = append(hosts, a.IP.String())
 			}
 		}
+		hosts = append(hosts, n.s3Hosts(zones)...)
 	}
 	var out []string
 	for _, h := range hosts {

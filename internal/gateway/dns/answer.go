@@ -2,6 +2,7 @@ package dns
 
 import (
 	"net/netip"
+	"strings"
 	"sync"
 
 	"github.com/miekg/dns"
@@ -22,6 +23,8 @@ const (
 
 // authority answers for zones.
 type authority struct {
+	servesS3 func() bool // may be nil
+
 	mu        sync.Mutex
 	zones     map[string]*zone // by name with its last dot
 	balancers [2]*balancer
@@ -119,6 +122,8 @@ func (a *authority) resolve(q dns.Question, r *dns.Msg) {
 	switch {
 	case name == ServerLabel+apex:
 		r.Answer = z.servers(q.Name, q.Qtype)
+	case a.namesBucket(name, apex):
+		r.Answer = a.choose(z, q)
 	case name != apex:
 	case q.Qtype == dns.TypeSOA:
 		r.Answer = z.start()
@@ -131,6 +136,13 @@ func (a *authority) resolve(q dns.Question, r *dns.Msg) {
 	if len(r.Answer) == 0 {
 		r.Ns = z.start() // RFC 2308 §2.2
 	}
+}
+
+// namesBucket reports whether name has the form BUCKET.ZONE in a cluster that serves S3. The bucket
+// need not exist, because clients also create buckets under this name.
+func (a *authority) namesBucket(name, apex string) bool {
+	bucket, ok := strings.CutSuffix(name, "."+apex)
+	return ok && a.servesS3 != nil && a.servesS3() && admin.CheckBucketName(bucket) == nil
 }
 
 // choose returns an address of each family that is asked for. mu must be held.

@@ -33,7 +33,9 @@ type Config struct {
 	Name      string // of the gateway
 	Documents ashlar.DocumentStore
 	Addresses Addresses
-	Logger    *slog.Logger
+	// ServesS3 reports whether the cluster serves S3, so that BUCKET.ZONE must resolve. It may be nil.
+	ServesS3 func() bool
+	Logger   *slog.Logger
 }
 
 // service is Run.
@@ -59,7 +61,7 @@ type post struct {
 
 // Run answers for all zones until ctx ends. While there are none it listens nowhere.
 func Run(ctx context.Context, conf Config) {
-	s := &service{Config: conf, authority: authority{balancers: newBalancers()}, log: socket.NewLog(conf.Logger)}
+	s := &service{Config: conf, authority: authority{balancers: newBalancers(), servesS3: conf.ServesS3}, log: socket.NewLog(conf.Logger)}
 	s.acceptor = socket.NewAcceptor(0, connectionsMax, s.log)
 	defer s.tasks.Wait()
 	s.Addresses.At(ctx, func(ctx context.Context, addr netip.Addr) {

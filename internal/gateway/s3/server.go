@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -45,6 +46,8 @@ type Config struct {
 	// Domains returns the host names under which BUCKET.NAME addresses a bucket, besides "localhost".
 	// It is called for every request. It may be nil.
 	Domains func() []string
+	// Connections, unless 0, lowers the limit of connections. Half as many more may be half-open.
+	Connections int
 }
 
 // Server is an S3 server. Its methods may be called concurrently.
@@ -69,7 +72,7 @@ func New(conf Config) *Server {
 	if conf.Logger == nil {
 		conf.Logger = slog.New(slog.DiscardHandler)
 	}
-	admitted := min(connectionsMax, socket.OpenFilesMax()/4)
+	admitted := min(connectionsMax, cmp.Or(conf.Connections, socket.OpenFilesMax()/4))
 	s := &Server{conf: conf, log: socket.NewLog(conf.Logger), anonymousMax: int32(admitted / 2)}
 	s.acceptor = socket.NewAcceptor(admitted, min(halfOpenMax, admitted/2), s.log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())

@@ -47,6 +47,7 @@ var families = []family{
 	{prefix: "lun/"},
 	{prefix: ownerPrefix, kind: wire.EventImage, shared: true},
 	{prefix: "portal/", kind: wire.EventTarget, label: "portal ", quiet: []string{"addr", "made"}},
+	{prefix: "s3gateway/"},
 	{prefix: schedulePrefix, kind: wire.EventSchedule, quiet: []string{"name", "id", "changed", "last", "kept", "error", "failing_since"}, shared: true},
 	{prefix: "smb/nodes"},
 	{prefix: "smb/server", kind: wire.EventSMB, label: "server"},

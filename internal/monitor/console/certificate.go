@@ -28,7 +28,7 @@ func CertificateFiles(certificate, key string, log *slog.Logger) func() (*tls.Ce
 			if c, err = tls.LoadX509KeyPair(certificate, key); err == nil {
 				last = &c
 			} else {
-				log.Warn("cannot read the console's certificate; check the settings certificate and key in [console]", "err", err)
+				log.Warn("cannot load a TLS certificate; check the files that the node's configuration names", "certificate", certificate, "key", key, "err", err)
 			}
 		}
 		if last == nil {

@@ -166,6 +166,9 @@ type Node struct {
 	mu      sync.RWMutex
 	disks   map[string]*Disk
 	clients map[Who]*client
+
+	s3Mu      sync.Mutex
+	s3Replies map[S3Reply]uint64
 }
 
 // Disk returns what counts for the disk at path, nil if n is.

@@ -77,8 +77,12 @@ func (f *fakeAdmin) Status(context.Context) (*wire.Status, error) {
 	return st, nil
 }
 
-func (f *fakeAdmin) EnsureVolume(context.Context, string) error  { return nil }
-func (f *fakeAdmin) Close()                                      {}
+func (f *fakeAdmin) EnsureVolume(context.Context, string) error { return nil }
+func (f *fakeAdmin) Close()                                     {}
+func (f *fakeAdmin) EnsureS3(context.Context, string, S3Credentials) ([]byte, error) {
+	return nil, ashlar.Unsupported
+}
+
 func (f *fakeAdmin) Enrol(context.Context, string, string) error { return ashlar.Unsupported }
 
 func (f *fakeAdmin) AddMaster(_ context.Context, name, _ string) error {

@@ -38,6 +38,8 @@ type State struct {
 	Volume   string `json:"volume"`
 	Mount    string `json:"mount,omitempty"`
 	Nodes    []Node `json:"nodes"`
+	// S3 is nil unless the cluster was started with S3.
+	S3 *S3Credentials `json:"s3,omitempty"`
 }
 
 // Node is one process of the cluster.
@@ -49,6 +51,9 @@ type Node struct {
 	Portal string `json:"portal,omitempty"`
 	// Console is where it serves its console and metrics.
 	Console string `json:"console,omitempty"`
+	// S3 and S3HTTPS are the addresses at which the node serves S3, or empty.
+	S3      string `json:"s3,omitempty"`
+	S3HTTPS string `json:"s3_https,omitempty"`
 }
 
 // Masters returns the nodes that are masters.
@@ -110,7 +115,11 @@ func (s *State) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	return config.WriteFile(filepath.Join(dir, "dev.json"), append(b, '\n'), 0o644)
+	mode := fs.FileMode(0o644)
+	if s.S3 != nil {
+		mode = 0o600
+	}
+	return config.WriteFile(filepath.Join(dir, "dev.json"), append(b, '\n'), mode)
 }
 
 // lockFile takes an exclusive lock on a file, waiting for it or not.
@@ -188,6 +197,11 @@ func (s *State) writeFiles(dir string) error {
 		if n.Portal != "" {
 			c.Gateway = &config.Gateway{Portals: []string{n.Portal}}
 			if err := becomeGateway(file, plain, config.ServeText(c, "../secret")); err != nil {
+				return err
+			}
+		}
+		if n.S3 != "" {
+			if err := addS3Settings(file, n); err != nil {
 				return err
 			}
 		}

@@ -18,6 +18,7 @@ type Status struct {
 	Mount   string       `json:"mount,omitempty"`
 	MountID int          `json:"mount_pid,omitempty"`
 	Nodes   []NodeStatus `json:"nodes"`
+	S3      *S3Access    `json:"s3,omitempty"`
 }
 
 // NodeStatus is one node as its process and the masters show it.
@@ -26,9 +27,11 @@ type NodeStatus struct {
 	PID     int      `json:"pid"` // 0 if it does not run
 	Addr    string   `json:"addr"`
 	Roles   []string `json:"roles"`
-	Portal  string   `json:"portal,omitempty"`  // of iSCSI
-	Console string   `json:"console,omitempty"` // and of metrics
-	State   string   `json:"state"`             // "running", "paused", "stopped"
+	Portal  string   `json:"portal,omitempty"`   // of iSCSI
+	Console string   `json:"console,omitempty"`  // and of metrics
+	S3      string   `json:"s3,omitempty"`       // URL
+	S3HTTPS string   `json:"s3_https,omitempty"` // URL
+	State   string   `json:"state"`              // "running", "paused", "stopped"
 	Leader  bool     `json:"leader"`
 	Dir     string   `json:"dir"`
 	Log     string   `json:"log"`
@@ -43,7 +46,7 @@ func (c *Cluster) Status(ctx context.Context) (*Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := &Status{Dir: c.Dir, Client: c.ClientFile(), Cluster: s.Cluster, Volume: s.Volume, Mount: s.Mount}
+	st := &Status{Dir: c.Dir, Client: c.ClientFile(), Cluster: s.Cluster, Volume: s.Volume, Mount: s.Mount, S3: c.S3Access(s)}
 	up, err := readPID(filepath.Join(c.Dir, "up.pid"))
 	if err != nil {
 		return nil, err
@@ -62,6 +65,9 @@ func (c *Cluster) Status(ctx context.Context) (*Status, error) {
 		}
 		if ns.Portal = n.Portal; n.Portal != "" {
 			ns.Roles = append(ns.Roles, "gateway")
+		}
+		if n.S3 != "" {
+			ns.S3, ns.S3HTTPS = "http://"+n.S3, "https://"+n.S3HTTPS
 		}
 		p, err := readPID(c.nodeFile(n.Name, "pid"))
 		if err != nil {

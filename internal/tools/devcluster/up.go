@@ -33,6 +33,8 @@ type Options struct {
 	// Portals are addresses, host:port, at each of which one of the gateways serves;
 	// the others have ports of the loopback.
 	Portals []string
+	// S3 makes every node a gateway with S3 ports, and creates a key and a bucket.
+	S3      bool
 	Console string // host:port of the first node's console
 	Volume  string
 	Mount   string
@@ -100,8 +102,10 @@ func (c *Cluster) prepare(o Options, kept ports) (s *State, err error) {
 		for _, n := range s.Nodes {
 			_ = kept.keep(n.Addr) // or the node runs, or says who has its port
 			_ = kept.keep(n.Console)
-			if n.Portal != "" {
-				_ = kept.keep(n.Portal)
+			for _, addr := range []string{n.Portal, n.S3, n.S3HTTPS} {
+				if addr != "" {
+					_ = kept.keep(addr)
+				}
 			}
 		}
 		return errors.Join(s.writeFiles(c.Dir), s.save(c.Dir))
@@ -176,6 +180,7 @@ func (s *State) taken() map[string]bool {
 	taken := map[string]bool{}
 	for _, n := range s.Nodes {
 		taken[n.Addr], taken[n.Portal], taken[n.Console] = true, true, true
+		taken[n.S3], taken[n.S3HTTPS] = true, true
 	}
 	return taken
 }
@@ -209,8 +214,16 @@ func (s *State) merge(dir string, o Options, kept ports) error {
 	if o.Replicas != 0 && o.Replicas != s.Replicas {
 		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the existing cluster was created with %d replicas; omit --replicas, and change the number with `ashlar pool set`", s.Replicas))
 	}
+	if o.S3 {
+		o.Gateways = max(o.Gateways, len(s.Nodes))
+	}
 	if err := s.addGateways(o.Gateways, o.Portals, kept); err != nil {
 		return err
+	}
+	if o.S3 {
+		if err := s.addS3(kept); err != nil {
+			return err
+		}
 	}
 	if o.BasePort != 0 && s.Nodes[0].Addr != loopback(o.BasePort) {
 		return ashlar.E("dev up", ashlar.Invalid, dir, fmt.Errorf("the existing cluster already has its ports (%s); omit --base-port", s.Nodes[0].Addr))
@@ -316,6 +329,11 @@ func (c *Cluster) stages(ctx context.Context, a Admin, s *State, o Options, ende
 	for _, p := range s.Portals() {
 		if err := wait(ctx, func() bool { return answers(p) }); err != nil {
 			return "the iSCSI portal " + p, err
+		}
+	}
+	if o.S3 {
+		if at, err := c.readyS3(ctx, a, s); err != nil {
+			return at, err
 		}
 	}
 	if s.Mount == "" {

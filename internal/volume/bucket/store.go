@@ -85,7 +85,7 @@ func (s *Store) Close(ctx context.Context) error {
 	s.cancel()
 	s.data.Close()
 	defer s.conf.RPC.Close()
-	return s.conn.Close(ctx, true) // a write may be in flight
+	return s.conn.Close(ctx, s.data.Unsure())
 }
 
 // LeaseValid reports whether the session is certainly still alive (I-6).
