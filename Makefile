@@ -24,7 +24,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD       := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 INTEGRATION := $(BUILD) test -tags integration
 
-.PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
@@ -95,6 +95,10 @@ bench-iscsi: deps build ## benchmark iSCSI against tgt (fail on a missed target:
 bench-nfs: deps build ## benchmark NFS against Ganesha and knfsd, and measure the gateway's memory (fail on a missed target: BENCH=-bars)
 	scripts/deps.sh peers
 	$(BUILD) run ./test/bench/nfs -bin $(ASHLAR) $(BENCH)
+
+bench-s3: deps build ## benchmark S3 against MinIO, SeaweedFS and a mount (fail on a missed target: BENCH=-bars)
+	scripts/deps.sh s3-peers
+	$(BUILD) run ./test/bench/s3 -bin $(ASHLAR) $(BENCH)
 
 smb-long: deps ## run the long SMB tests: smbtorture, every gateway failure, and Active Directory
 	scripts/deps.sh domain

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -62,4 +63,23 @@ func Require(t testing.TB, requirements ...string) {
 	if err := Missing(requirements...); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// FindTool returns the path of a program that scripts/deps.sh installs in the cache for a package
+// set, such as "s3-clients". If the cache lacks the program, FindTool searches /usr/bin and PATH.
+func FindTool(set, program string) (string, error) {
+	cache := os.Getenv("ASHLAR_CACHE")
+	if cache == "" {
+		dir, err := os.UserCacheDir()
+		if err != nil {
+			return "", err
+		}
+		cache = filepath.Join(dir, "ashlar")
+	}
+	for _, dir := range []string{filepath.Join(cache, set, "bin"), "/usr/bin"} {
+		if path, err := exec.LookPath(filepath.Join(dir, program)); err == nil {
+			return path, nil
+		}
+	}
+	return exec.LookPath(program)
 }

@@ -1,0 +1,182 @@
+// Command s3 runs one load generator against Ashlar's S3 gateway, MinIO and SeaweedFS in turn, and
+// prints a table of medians and ratios. It also compares a cluster with two replicas with a mount of
+// the same cluster, and reports which servers sync a PUT. `make bench-s3` runs it, and
+// docs/reference/performance.md explains the figures. With -bars it fails if a target is missed.
+//
+// It needs root. All servers run in a private network namespace that has only a loopback interface.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/ashlarfs/ashlar/test/bench/figures"
+	"github.com/ashlarfs/ashlar/test/harness"
+)
+
+type options struct {
+	bin, dir        string
+	targets, phases string
+	reps, callers   int
+	largeMiB        int64
+	hugeMiB         int64
+	small           int
+	fewKeys, keys   int
+	bars            bool
+}
+
+func (o *options) wants(phase string) bool {
+	return slices.Contains(strings.Split(o.phases, ","), phase)
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
+	flag.StringVar(&o.dir, "dir", "", "directory for all data (default: a temporary directory)")
+	flag.StringVar(&o.targets, "targets", strings.Join(allTargets, ","), "the systems to measure")
+	flag.StringVar(&o.phases, "phases", strings.Join(phaseNames(), ","), "the parts of the work")
+	flag.IntVar(&o.reps, "reps", 3, "rounds")
+	flag.IntVar(&o.callers, "callers", 16, "concurrent requests in the phase small")
+	flag.Int64Var(&o.largeMiB, "mib", 1024, "MiB of the object in the phase large")
+	flag.Int64Var(&o.hugeMiB, "huge-mib", 2048, "MiB of the object in the phases complete and memory")
+	flag.IntVar(&o.small, "small", 4000, "objects of 16 KiB")
+	flag.IntVar(&o.fewKeys, "few-keys", 10_000, "keys in the small directory of the phase list")
+	flag.IntVar(&o.keys, "keys", 1_000_000, "keys in the large directory of the phase list, which only the target ashlar gets")
+	figures.TargetsFlag(&o.bars)
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	inside, err := harness.Isolated()
+	switch {
+	case !inside:
+		err = enter(ctx, &o)
+	case err == nil:
+		err = run(ctx, &o)
+	}
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "bench-s3:", err)
+		os.Exit(1)
+	}
+}
+
+// enter checks the options, and runs this program again in private namespaces.
+func enter(ctx context.Context, o *options) (err error) {
+	for name := range strings.SplitSeq(o.phases, ",") {
+		if !slices.Contains(phaseNames(), name) {
+			return fmt.Errorf("unknown phase %q; choose from %s", name, strings.Join(phaseNames(), ", "))
+		}
+	}
+	if min(o.reps, o.callers, o.small, int(o.largeMiB), int(o.hugeMiB)) < 1 || o.fewKeys <= pageKeys || o.keys <= o.fewKeys {
+		return fmt.Errorf("all counts must be positive, -few-keys must exceed %d, and -keys must exceed -few-keys", pageKeys)
+	}
+	if err := harness.Missing(harness.Root, "ip"); err != nil {
+		return err
+	}
+	if o.dir == "" {
+		if o.dir, err = os.MkdirTemp("", "ashlar-bench-s3-"); err != nil {
+			return err
+		}
+		defer os.RemoveAll(o.dir)
+	}
+	return harness.Isolate(ctx, append(os.Args[1:], "-dir", o.dir)...).Run()
+}
+
+func run(ctx context.Context, o *options) error {
+	all, err := startTargets(ctx, o)
+	defer func() {
+		for _, t := range slices.Backward(all) {
+			t.stop()
+		}
+	}()
+	if err != nil {
+		return err
+	}
+	var results figures.Results
+	for _, p := range phases {
+		if !o.wants(p.name) {
+			continue
+		}
+		rounds := o.reps
+		if p.once {
+			rounds = 1
+		}
+		for round := range rounds {
+			for k := range all {
+				// The order rotates, because a target pays for the writeback of the target before it.
+				t := all[(k+round)%len(all)]
+				if !slices.Contains(p.targets, t.name) {
+					continue
+				}
+				fmt.Fprintf(os.Stderr, "bench-s3: %s, round %d of %d: %s\n", p.name, round+1, rounds, t.name)
+				syscall.Sync()
+				w := &work{options: o, target: t, round: round}
+				if err := p.run(w, ctx); err != nil {
+					return fmt.Errorf("phase %s failed on %s: %w", p.name, t.name, err)
+				}
+				results.Add(t.name, w.figures)
+			}
+		}
+	}
+	report(all, &results)
+	return figures.Verdict(os.Stdout, missed(o, &results), o.bars)
+}
+
+func report(all []*target, results *figures.Results) {
+	var names []string
+	for _, t := range all {
+		names = append(names, t.name)
+	}
+	pairs := slices.DeleteFunc([]figures.Pair{versusMinIO, versusSeaweedFS, versusMount}, func(p figures.Pair) bool {
+		return !slices.Contains(names, p.Subject) || !slices.Contains(names, p.Other)
+	})
+	if !results.Empty() {
+		results.Print(os.Stdout, names, pairs)
+		fmt.Println()
+	}
+	for _, t := range all {
+		fmt.Printf("%s: %s\n", t.name, strings.Join(t.notes, " "))
+	}
+}
+
+var (
+	versusMinIO     = figures.Pair{Subject: oneReplica, Other: minio}
+	versusSeaweedFS = figures.Pair{Subject: oneReplica, Other: seaweedfs}
+	versusMount     = figures.Pair{Subject: twoReplicas, Other: mount}
+)
+
+// Performance targets that are not comparisons with another system.
+const (
+	pageGrowthMax   = 1.5     // times the duration of a page in the small directory
+	completeMax     = 500_000 // microseconds
+	memoryGrowthMax = 64      // MiB
+)
+
+// missed lists the performance targets that were not reached.
+func missed(o *options, r *figures.Results) []string {
+	var bars []figures.Bar
+	for _, name := range []string{largePut, largeGet} {
+		bars = append(bars,
+			figures.Bar{Figure: name, Pair: versusMinIO, Least: 1},
+			figures.Bar{Figure: name, Pair: versusSeaweedFS, Least: 1},
+			figures.Bar{Figure: name, Pair: versusMount, Least: 0.7})
+	}
+	for _, name := range []string{smallPut, smallGet} {
+		bars = append(bars, figures.Bar{Figure: name, Pair: versusMinIO, Least: 1.2})
+	}
+	text := append(r.Missed(bars), r.Exceeded([]figures.Limit{{Figure: completeName(o.hugeMiB), Subject: oneReplica, Most: completeMax}})...)
+	if few := r.Values(pageName(o.fewKeys), oneReplica); len(few) > 0 {
+		if times := figures.Median(r.Values(pageName(o.keys), oneReplica)) / figures.Median(few); times > pageGrowthMax {
+			text = append(text, fmt.Sprintf("%s: %.2f times as long as among %d, want %v at most", pageName(o.keys), times, o.fewKeys, pageGrowthMax))
+		}
+	}
+	if before := r.Values(memoryName(memorySizes(o)[0]), oneReplica); len(before) > 0 {
+		text = append(text, r.Exceeded([]figures.Limit{{Figure: memoryName(o.hugeMiB), Subject: oneReplica, Most: before[0] + memoryGrowthMax}})...)
+	}
+	return text
+}
