@@ -86,3 +86,23 @@ func TestAJournalIsCountedAndNotLimited(t *testing.T) {
 		t.Errorf("one more: %v", err)
 	}
 }
+
+func TestARefusedChangeInAJournalCountsNothing(t *testing.T) {
+	w := newWorld(t)
+	must := func(body wire.Message) wire.Message {
+		r, err := w.do(body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	must(&wire.Make{Parent: w.root, Name: "limited", Type: ashlar.TypeDir})
+	must(&wire.Make{Parent: w.root, Name: "d", Type: ashlar.TypeDir})
+	must(&wire.Make{Parent: w.at("/d"), Name: "f", Type: ashlar.TypeFile})
+	must(&wire.SetQuota{Inode: w.at("/limited"), Set: wire.QuotaInodes, Inodes: 9})
+	rename := &wire.Rename{OldParent: w.root, OldName: "d", NewParent: w.at("/limited"), NewName: "d", Flags: wire.RenameWhiteout}
+	r := must(&wire.Journal{List: []wire.Journaled{{Inode: w.at("/d"), Body: rename}}}).(*wire.JournalReply)
+	if p := checkInvariants(&w.mem); r.Results[0].What != ashlar.CrossVolume || len(p) > 0 {
+		t.Errorf("%v: %q", r.Results[0].What, p)
+	}
+}

@@ -41,6 +41,27 @@ type account struct {
 	changed bool  // other than in what it counts
 }
 
+// savepoint is the state of the accounts before a change in a journal. A refused change may have
+// counted already, and the journal continues after it.
+type savepoint struct {
+	accounts []account
+	marks    int
+}
+
+func (s *savepoint) take(o *op) {
+	s.accounts, s.marks = s.accounts[:0], len(o.marks)
+	for _, a := range o.accounts {
+		s.accounts = append(s.accounts, *a)
+	}
+}
+
+func (s *savepoint) restore(o *op) {
+	o.accounts, o.marks = o.accounts[:len(s.accounts)], o.marks[:s.marks]
+	for n, a := range o.accounts {
+		*a = s.accounts[n]
+	}
+}
+
 // account returns the account of a project, nil if it is damaged: settle fails
 // then. A client has none.
 func (o *op) account(project uint32) *account {

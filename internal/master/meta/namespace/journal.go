@@ -21,18 +21,21 @@ func (o *op) applyChanges(m *wire.Journal, apply func(k int) (*wire.Entry, error
 	env, cred := *o.env, ashlar.Cred{Checked: true}
 	o.env, o.cred, o.done = &env, &cred, true
 	var dir ashlar.Inode // that the last file was made in
+	var before savepoint
 	for k := range m.List {
 		j, res := &m.List[k], &r.Results[k]
 		env.Now, cred.UID, cred.GID = j.At, j.UID, j.GID
 		if len(o.note) > 0 {
 			o.note = append(o.note, '\n')
 		}
+		before.take(o)
 		e, err := apply(k)
 		switch kind := ashlar.KindOf(err); {
 		case err == nil:
 		case kind == ashlar.Corrupt || kind == ashlar.IO || kind == ashlar.Other:
 			return nil, err
 		default:
+			before.restore(o)
 			res.What = kind
 			continue
 		}
