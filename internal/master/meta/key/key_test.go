@@ -30,6 +30,8 @@ var every = map[string][]byte{
 	"1/deletion/5": key.Deletion(ashlar.LayerID(ino)), "1/cut/5": key.Cut(ashlar.LayerID(ino)), "1/reaping/5": key.Reaping(ino),
 	"1/lock/5/1/3/18446744073709551615": key.Lock(ino, 1, 3, 1<<64-1), "1/locker/3/5": key.Locker(3, ino),
 	`0/name/"n"`: key.Name("n"), `0/namer/3/"n"`: key.Namer(3, "n"),
+	`0/bucket/"b"`: key.Bucket("b"), "0/uptime": key.Uptime(), "1/hold/5": key.Hold(ino), "1/part/5/2": key.Part(ino, 2),
+	`1/version/5/"a\x00"/7`: key.Indexed(key.KindVersion, ino, "a\x00", 7), "1/ended-upload/5": key.EndedUpload(ino),
 }
 
 func TestKeysReadAsTheyAreWritten(t *testing.T) {

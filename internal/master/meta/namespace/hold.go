@@ -8,7 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// hold is the record of an inode that a bucket depends on. The inode has the flag ashlar.Held
+// hold is the record of an inode that a bucket depends on (I-13). The inode has the flag ashlar.Held
 // while the record exists, so that other inodes cost no lookup.
 type hold struct {
 	// Entries counts the index entries that refer to the file. It outlives its last name for them.
