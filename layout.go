@@ -69,7 +69,7 @@ type Extent struct {
 
 // ErrBeyondLayout is returned by [Layout.Locate] for an offset that no segment covers. The caller
 // must ask the masters to extend the layout.
-var ErrBeyondLayout = errors.New("the offset is beyond the end of the file's layout")
+var ErrBeyondLayout = errors.New("the offset is beyond the end of the file's layout (its map of data locations)")
 
 // segment returns the segment of the byte at off, the index of the first
 // chunk after it (the limit, or ^0, for the last) and the byte where it starts.

@@ -107,7 +107,7 @@ func (e *Export) check() error {
 	e.Mount = rooted(cmp.Or(e.Mount, "/"+e.Volume+e.Path))
 	switch {
 	case e.Volume == "":
-		return fail(ashlar.Invalid, "a volume is required")
+		return fail(ashlar.Invalid, "the export names no volume; specify the volume that contains the exported directory")
 	case len(ExportDocuments)+len(e.Source()) > wire.DocumentNameMax || len(e.Mount) > wire.DocumentNameMax:
 		return fail(ashlar.NameTooLong, fmt.Sprintf("an export path can have at most %d bytes", wire.DocumentNameMax-len(ExportDocuments)))
 	case len(e.Rules) == 0 || len(e.Rules) > ExportRulesMax:

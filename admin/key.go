@@ -179,7 +179,7 @@ func (o *KeyOptions) check(name string) error {
 	case len(o.Volumes)+len(o.Images) > KeyVolumesMax || len(o.From) > KeyRangesMax:
 		return ashlar.E("key", ashlar.TooBig, name, fmt.Errorf("a key can be restricted to at most %d volumes and %d address ranges", KeyVolumesMax, KeyRangesMax))
 	case slices.ContainsFunc(o.From, func(p netip.Prefix) bool { return !p.IsValid() || p.Addr().Is4In6() }):
-		return ashlar.E("key", ashlar.Invalid, name, errors.New("an address range is not an IPv4 or IPv6 network"))
+		return ashlar.E("key", ashlar.Invalid, name, errors.New("one of the key's address ranges is not a valid IPv4 or IPv6 network"))
 	}
 	return checkName("key", name)
 }
@@ -278,7 +278,7 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New(noQuorum)),
 			"first start the masters that are down, or add masters with `ashlar node add`")
 	case h.Kind == wire.HolderNode && slices.Contains(t.Nodes, h.Name) && !force:
-		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New("the node is part of the cluster")),
+		return nil, cmderr.Hintf(ashlar.E("revoke", ashlar.Busy, h.String(), errors.New("the node is still a member of the cluster, and revoking its certificate would disconnect it")),
 			"check the effect with `ashlar why --if-lost %s`, then run this command with --force", h.Name)
 	}
 	r := &Revocation{Name: h.String(), KnowsSecret: h.Administers() && !t.SecretRetired}

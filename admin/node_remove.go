@@ -129,7 +129,7 @@ func (c *Conn) removeChunkserver(ctx context.Context, n *Node) error {
 		return drainFirst(ashlar.E("remove node", ashlar.Busy, n.Name, fmt.Errorf("%d placement groups still have a replica on this node", groups)))
 	}
 	if n.Chunkserver.Alive {
-		err := ashlar.E("remove node", ashlar.Busy, n.Name, errors.New("the node is still running and would register again"))
+		err := ashlar.E("remove node", ashlar.Busy, n.Name, errors.New("the node is still running and would register again after its removal; stop it first"))
 		return cmderr.Hintf(err, "the node holds no data; stop its process, then run this command again")
 	}
 	for _, d := range n.Disks {

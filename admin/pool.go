@@ -50,7 +50,7 @@ func (c *Conn) setPool(ctx context.Context, name string, o PoolOptions, update b
 		return err
 	}
 	if o.RepairAfter < 0 {
-		return ashlar.E("pool", ashlar.Invalid, name, errors.New("RepairAfter must not be negative"))
+		return ashlar.E("pool", ashlar.Invalid, name, errors.New("the pool's repair delay (RepairAfter) must not be negative"))
 	}
 	return c.wire().Do(ctx, &wire.SetPool{
 		Name: name, Update: update, Replicas: o.Replicas, WriteMin: o.WriteMin, Domain: o.Domain,

@@ -94,7 +94,7 @@ func decodeSchedule(d ashlar.Document) (s Schedule, err error) {
 		return s, ashlar.E("schedule", ashlar.NotExist, strings.TrimPrefix(d.Name, ScheduleDocuments), nil)
 	}
 	if err = json.Unmarshal(d.Value, &s); err == nil && (s.ID == "" || s.Every <= 0 || s.Keep < s.Every || s.Keep > state.ScheduleKeepMax) {
-		err = errors.New("the schedule has no ID, or its interval or retention time is invalid")
+		err = errors.New("the snapshot schedule has no ID, or its interval or retention time is invalid")
 	}
 	if err != nil {
 		return s, ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)

@@ -105,13 +105,13 @@ func (s *Share) Check() error {
 	case s.Name == "" || utf8.RuneCountInString(s.Name) > ShareNameMax || !confValue(s.Name) || strings.ContainsAny(s.Name, notInNames) || strings.Contains(s.Name, "  "):
 		return fail("a share name must have 1 to %d characters, no consecutive spaces, and none of %s", ShareNameMax, notInNames)
 	case slices.Contains([]string{"global", "globals", "homes", "printers", "ipc$"}, shareKey(s.Name)):
-		return fail("this name is reserved by Samba")
+		return fail("this share name is reserved by Samba; choose another name")
 	case s.Volume == "" || strings.Contains(s.Volume, "/") || strings.Trim(s.Volume, ".") == "":
-		return fail("a volume is required")
+		return fail("the share names no volume; specify the volume that contains the shared directory")
 	case !confValue(s.Source()) || strings.ContainsAny(s.Source(), `%"`) || strings.Contains(s.Path, "  "):
 		return fail("Samba cannot use the path %q: it must not contain %%, \" or consecutive spaces, or end with a space", s.Source())
 	case !confValue(s.Comment):
-		return fail("the comment must be a single line and must not end with a backslash")
+		return fail("the share's comment must be a single line and must not end with a backslash")
 	case s.Mode != ShareLocks && s.Mode != ShareDurable:
 		return fail("invalid mode %q: expected %s or %s", s.Mode, ShareLocks, ShareDurable)
 	}

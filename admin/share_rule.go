@@ -43,7 +43,7 @@ func (s *Share) Confine(r ShareRule) error {
 	case "", SquashNone:
 	case SquashRoot, SquashAll:
 		if s.Options["admin users"] != "" || strings.EqualFold(s.Options["force user"], "root") {
-			return fail(errors.New("squashing cannot be combined with `admin users` or `force user = root`"))
+			return fail(errors.New("a share that squashes users cannot also set `admin users` or `force user = root`"))
 		}
 		if r.Squash == SquashAll {
 			add["force user"] = "nobody"

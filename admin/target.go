@@ -173,7 +173,7 @@ func (t *Target) check() error {
 		return ashlar.E("target", ashlar.TooBig, t.Name, fmt.Errorf("a target can have at most %d incoming accounts", TargetAccountsMax))
 	}
 	if t.SessionsMax > TargetSessionsMax {
-		return ashlar.E("target", ashlar.Invalid, t.Name, fmt.Errorf("a limit of %d sessions exceeds the maximum of %d", t.SessionsMax, TargetSessionsMax))
+		return ashlar.E("target", ashlar.Invalid, t.Name, fmt.Errorf("the target's limit of %d iSCSI sessions exceeds the maximum of %d", t.SessionsMax, TargetSessionsMax))
 	}
 	if r := t.Redirect; r != nil {
 		if _, err := ParsePortal(r.Addr); err != nil {
@@ -268,7 +268,7 @@ func (l *IOLimits) check() error {
 		return ashlar.E("", ashlar.Invalid, "", errors.New("the IOPS or bandwidth limit is too large, or the burst is longer than one hour; use 0 for no limit"))
 	}
 	if l.IOPS == 0 && l.Bandwidth == 0 && l.BurstMS > 0 {
-		return ashlar.E("", ashlar.Invalid, "", errors.New("a burst requires an IOPS or bandwidth limit"))
+		return ashlar.E("", ashlar.Invalid, "", errors.New("a burst setting requires an IOPS or bandwidth limit on the same LUN"))
 	}
 	return nil
 }

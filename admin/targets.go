@@ -161,7 +161,7 @@ func (t *Targets) Check() error {
 			continue
 		}
 		if other := ids[x.ID]; other != "" || names[x.Name] {
-			errs = append(errs, ashlar.E("target", ashlar.Exist, x.Name, fmt.Errorf("the name or the target ID %d is already in use", x.ID)))
+			errs = append(errs, ashlar.E("target", ashlar.Exist, x.Name, fmt.Errorf("another target already uses this name or the target ID %d", x.ID)))
 		}
 		names[x.Name], ids[x.ID] = true, x.Name
 	}

@@ -118,7 +118,7 @@ func (o *OpenImage) check(uuid, name string) error {
 }
 
 func otherImage(name string) error {
-	return ashlar.E("open image", ashlar.Busy, name, errors.New("the name now refers to a different image; open it again"))
+	return ashlar.E("open image", ashlar.Busy, name, errors.New("the image was deleted or renamed, and its name now refers to a different image; open it again"))
 }
 
 // ownImage has the client's session own an image: its named lock passes on only

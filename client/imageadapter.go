@@ -26,7 +26,7 @@ func (a *ImageIO) Size() int64 { return int64(a.image.Size()) }
 // ReadAt implements [io.ReaderAt]. It returns io.EOF if the range exceeds the image.
 func (a *ImageIO) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 {
-		return 0, ashlar.E("read", ashlar.Invalid, "", errors.New("the offset is negative"))
+		return 0, ashlar.E("read", ashlar.Invalid, "", errors.New("the offset in the image must not be negative"))
 	}
 	inside := p[:min(int64(len(p)), max(a.Size()-off, 0))]
 	n, err := a.split(inside, uint64(off), a.image.ReadAt, a.readPart)
@@ -40,7 +40,7 @@ func (a *ImageIO) ReadAt(p []byte, off int64) (int, error) {
 // ashlar.Range.
 func (a *ImageIO) WriteAt(p []byte, off int64) (int, error) {
 	if off < 0 {
-		return 0, ashlar.E("write", ashlar.Invalid, "", errors.New("the offset is negative"))
+		return 0, ashlar.E("write", ashlar.Invalid, "", errors.New("the offset in the image must not be negative"))
 	}
 	if size := a.Size(); int64(len(p)) > size-off {
 		return 0, ashlar.E("write", ashlar.Range, "", fmt.Errorf("the range of %d bytes at offset %d extends past the image size of %d bytes", len(p), off, size))

@@ -107,7 +107,7 @@ func checkGeometry(name string, size uint64, block uint32) error {
 	case block != 512 && block != 4096:
 		return ashlar.E("image", ashlar.Invalid, name, fmt.Errorf("invalid block size %d: must be 512 or 4096", block))
 	case size == 0:
-		return ashlar.E("image", ashlar.Invalid, name, errors.New("the size must be greater than 0"))
+		return ashlar.E("image", ashlar.Invalid, name, errors.New("the image size must be greater than 0"))
 	case size%uint64(block) != 0:
 		return ashlar.E("image", ashlar.Invalid, name, fmt.Errorf("the size of %d bytes is not a multiple of the block size %d", size, block))
 	case size > ashlar.ImageSizeMax:

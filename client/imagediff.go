@@ -16,7 +16,7 @@ func (i *Image) Changed(ctx context.Context, since *Image, off, n uint64) ([][2]
 	a, ok1 := i.d.(*blockdev.Device)
 	b, ok2 := since.d.(*blockdev.Device)
 	if !ok1 || !ok2 {
-		return nil, ashlar.E("diff", ashlar.Unsupported, "", errors.New("a file that is used as an image has no snapshots to compare"))
+		return nil, ashlar.E("diff", ashlar.Unsupported, "", errors.New("the image is a file in a volume, so it has no image snapshots to compare"))
 	}
 	return a.Changed(ctx, b, off, n)
 }

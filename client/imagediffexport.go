@@ -39,7 +39,8 @@ func (c *Client) ExportImageDiffFile(ctx context.Context, from, to string, f *os
 			case has.whole:
 				return syncFile(f) // who wrote it may have been killed before
 			case try > transferTries:
-				return ashlar.E("export", ashlar.Corrupt, f.Name(), fmt.Errorf("verification failed repeatedly: the data at offset %d differs from the data that was written", has.size))
+				return ashlar.E("export", ashlar.Corrupt, f.Name(), fmt.Errorf("verification of the exported diff file failed repeatedly: the data read back at"+
+					" offset %d differs from the data that was written", has.size))
 			}
 			if err := has.goOn(ctx, f, older, newer, d, progress); err != nil {
 				return err

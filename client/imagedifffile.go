@@ -100,7 +100,7 @@ func (in *diffReader) header() (*ImageDiff, error) {
 	}
 	n := binary.LittleEndian.Uint32(head[12:])
 	if n > diffHeaderMax {
-		return nil, badDiff("the header of the diff file is too long")
+		return nil, badDiff("the diff file is damaged: its header exceeds the maximum length")
 	}
 	rest := make([]byte, n+4)
 	if _, err := io.ReadFull(in.r, rest); err != nil {
@@ -128,7 +128,7 @@ func (in *diffReader) next() (off uint64, n uint32, p []byte, err error) {
 	zeros := n&diffZeros != 0
 	n &^= diffZeros
 	if n > diffRecordMax {
-		return 0, 0, nil, badDiff("a record in the diff file is too long")
+		return 0, 0, nil, badDiff("the diff file is damaged: a record exceeds the maximum length")
 	}
 	if !zeros {
 		if cap(in.buf) < int(n) {

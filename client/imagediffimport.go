@@ -187,7 +187,8 @@ func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff) er
 	s := r.Snapshot(from.snapshot)
 	switch {
 	case s == nil:
-		return ashlar.E("import diff", ashlar.NotExist, from.String(), fmt.Errorf("the diff of %s starts from this snapshot; import the snapshot first", d.Image))
+		return ashlar.E("import diff", ashlar.NotExist, from.String(), fmt.Errorf("the diff of %s is based on this snapshot, which the destination image does not"+
+			" have; import the snapshot first", d.Image))
 	case s.Origin != "" && s.Origin != d.From.UUID && s.Origin != d.From.Origin || r.BlockSize != d.BlockSize || s.Size != d.From.Size:
 		return ashlar.E("import diff", ashlar.Invalid, from.String(), fmt.Errorf("this snapshot differs from the snapshot of %s that the diff starts from; export a diff from a snapshot that both images have", d.Image))
 	}
@@ -201,7 +202,7 @@ func (c *Client) mayChange(ctx context.Context, from imageName, d *ImageDiff) er
 	return err
 }
 
-var errChanged = errors.New("the image was modified")
+var errChanged = errors.New("the image was modified after the snapshot that the diff is based on")
 
 // changedSince tells whether an image may be another than it was at a snapshot.
 func (c *Client) changedSince(ctx context.Context, since imageName) (bool, error) {
@@ -269,7 +270,8 @@ func (c *Client) replaceImage(ctx context.Context, l *Lock, n imageName, by *Ima
 		case err != nil:
 			return err
 		case fresh.UUID != was.UUID || l.name != imageLock(r.UUID):
-			return ashlar.E("import diff", ashlar.Busy, n.String(), errors.New("the name now refers to a different image; import the diff again"))
+			return ashlar.E("import diff", ashlar.Busy, n.String(), errors.New("the image was replaced during the import, and its name now refers to a different"+
+				" image; import the diff again"))
 		case l.session != by.owner.session:
 			return l.wasLost()
 		}

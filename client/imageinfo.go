@@ -78,7 +78,7 @@ func (r *imageRecord) document() (ashlar.Document, error) {
 	r.Format = imageFormat
 	b, err := json.Marshal(r)
 	if err == nil && len(b) > wire.DocumentMax {
-		err = ashlar.E("image", ashlar.TooBig, r.Path(), errors.New("the image has too many snapshots"))
+		err = ashlar.E("image", ashlar.TooBig, r.Path(), errors.New("the image has too many snapshots to fit in its metadata record; delete a snapshot first"))
 	}
 	return ashlar.Document{Name: ashlar.ImageDocument(r.Pool, r.Name), Version: r.version, Value: b}, err
 }

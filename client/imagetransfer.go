@@ -202,7 +202,8 @@ func (t *transfer) run(ctx context.Context) error {
 			break
 		}
 		if try == transferTries {
-			return ashlar.E(t.what, ashlar.Corrupt, "", fmt.Errorf("verification failed repeatedly: %d pieces of %d bytes differ from the data that was written", bad, transferPiece))
+			return ashlar.E(t.what, ashlar.Corrupt, "", fmt.Errorf("verification of the copy failed repeatedly: %d pieces of %d bytes, when read back, differ from"+
+				" the data that was written", bad, transferPiece))
 		}
 	}
 	if t.state != nil && !t.o.KeepState {
@@ -355,7 +356,7 @@ func (t *transfer) open() error {
 		return err
 	}
 	if s.Text() != t.header() {
-		return ashlar.E(t.what, ashlar.Exist, t.o.State, errors.New("this state file belongs to a different transfer; remove it to start again"))
+		return ashlar.E(t.what, ashlar.Exist, t.o.State, errors.New("this file records the progress of a different image transfer; remove it to start again"))
 	}
 	t.resumed = true
 	for s.Scan() {

@@ -25,17 +25,17 @@ func checkSchedule(s *admin.Schedule) error {
 	s.TimeZone = cmp.Or(s.TimeZone, "UTC")
 	switch _, err := time.LoadLocation(s.TimeZone); {
 	case !imageWord(s.Name) || len(s.Name) > admin.ScheduleNameMax:
-		return fail("the name must consist of letters, digits, '.', '_' and '-', and have at most %d characters", admin.ScheduleNameMax)
+		return fail("the schedule name must consist of letters, digits, '.', '_' and '-', and have at most %d characters", admin.ScheduleNameMax)
 	case err != nil || strings.HasPrefix(strings.ToLower(s.TimeZone), "local"): // that is not the same on all nodes
 		return fail("invalid time zone %q: expected a name such as UTC or Europe/Berlin", s.TimeZone)
 	case s.Every <= 0 || daySeconds%s.Every != 0 && s.Every%daySeconds != 0:
-		return fail("the interval must divide a day evenly (for example, 15m or 6h) or be a whole number of days")
+		return fail("the snapshot interval must divide a day evenly (for example, 15m or 6h) or be a whole number of days")
 	case s.Keep < s.Every || s.Keep > state.ScheduleKeepMax:
-		return fail("the retention time must be at least one interval and at most 100 years")
+		return fail("the retention time of snapshots must be at least one schedule interval and at most 100 years")
 	case s.Offset < 0 || s.Offset >= s.Every:
-		return fail("the offset must be at least 0 and less than the interval")
+		return fail("the schedule's time offset must be at least 0 and less than its interval")
 	case (s.Image == "") == (s.Volume == ""):
-		return fail("specify either a path in a volume or an image")
+		return fail("a snapshot schedule needs either a path in a volume or an image, but not both")
 	case s.Image != "":
 		n, err := parseWhole(s.Image)
 		s.Image, s.Path = n.String(), ""
@@ -53,7 +53,7 @@ func within(p, dir string) bool { return dir == "/" || strings.HasPrefix(p+"/", 
 // checkCounts refuses schedules that together retain too many snapshots of one file or image.
 func checkCounts(all []admin.Schedule) error {
 	if len(all) > admin.SchedulesMax {
-		return ashlar.E("schedule", ashlar.TooBig, "", fmt.Errorf("the cluster can have at most %d schedules", admin.SchedulesMax))
+		return ashlar.E("schedule", ashlar.TooBig, "", fmt.Errorf("the cluster can have at most %d snapshot schedules", admin.SchedulesMax))
 	}
 	for _, s := range all {
 		var n, most int64 = 0, admin.ScheduledFileMax

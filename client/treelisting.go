@@ -31,7 +31,7 @@ const (
 )
 
 var errTreeKeepsChanging = ashlar.E("list", ashlar.Busy, "",
-	errors.New("the tree changes too fast to be listed completely; try again, or snapshot its subdirectories separately"))
+	errors.New("the directory tree changes too fast to be listed completely; try again, or snapshot its subdirectories separately"))
 
 // treeListing is the names of a tree, by directory.
 type treeListing struct {

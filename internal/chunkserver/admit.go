@@ -106,11 +106,11 @@ func (s *Server) handleAttach(_ context.Context, r *rpc.Request) (wire.Message, 
 func (l *life) check(a *attached, id ashlar.SessionID) error {
 	switch {
 	case a == nil || a.session != id:
-		return ashlar.E("request", ashlar.Auth, "", errors.New("the client has not presented a ticket for this session"))
+		return ashlar.E("request", ashlar.Auth, "", errors.New("the client has not presented a session ticket, the masters' proof that the session belongs to it"))
 	case a.expires <= l.lease.mastersTime(l.lease.clk.Now()):
-		return ashlar.E("request", ashlar.Auth, "", errors.New("the session ticket has expired"))
+		return ashlar.E("request", ashlar.Auth, "", errors.New("the client's session ticket (the masters' proof that the session belongs to it) has expired"))
 	case l.fenced(id):
-		return ashlar.E("request", ashlar.NoSession, "", errors.New("the session has expired and is fenced"))
+		return ashlar.E("request", ashlar.NoSession, "", errors.New("the client's session has expired and is fenced, so the chunkserver rejects its requests"))
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (l *life) admit(ctx context.Context, r *rpc.Request, a *wire.Address) (*sea
 	}
 	if r.Peer.Role == wire.RoleNode { // on behalf of a session that showed its ticket there
 		if l.fenced(a.Session) {
-			return nil, ashlar.E("request", ashlar.NoSession, "", errors.New("the session has expired and is fenced"))
+			return nil, ashlar.E("request", ashlar.NoSession, "", errors.New("the client's session has expired and is fenced, so the chunkserver rejects its requests"))
 		}
 	} else {
 		have, _ := r.Conn.Value().(*attached)

@@ -90,7 +90,7 @@ func (s *Server) serve() (done func()) {
 }
 
 // errPaused says that nothing may be sent for a pool now.
-var errPaused = ashlar.E("repair", ashlar.NotReady, "", errors.New("repair of the pool is paused"))
+var errPaused = ashlar.E("repair", ashlar.NotReady, "", errors.New("repair of the pool is paused; `ashlar repair resume` resumes it"))
 
 // spend waits until n bytes may be sent for a pool. It is called with no range
 // locked, so that no client waits with it.

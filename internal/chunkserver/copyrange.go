@@ -26,7 +26,7 @@ func (s *Server) handleCopyRange(ctx context.Context, r *rpc.Request) (wire.Mess
 	defer cancel()
 	defer s.serve()()
 	if m.Len == 0 || m.Len > ashlar.IOMax || uint64(m.SourceOff)+uint64(m.Len) > ashlar.ChunkSizeMax || m.Source.Session != m.Session {
-		return nil, ashlar.E("copy", ashlar.Invalid, fmt.Sprintf("pg %d", m.Group), fmt.Errorf("invalid range of %d bytes at offset %d", m.Len, m.SourceOff))
+		return nil, ashlar.E("copy", ashlar.Invalid, fmt.Sprintf("pg %d", m.Group), fmt.Errorf("the request has an invalid range of %d bytes at offset %d in the chunk", m.Len, m.SourceOff))
 	}
 	t, err := l.admit(ctx, r, &m.Address)
 	if err != nil {
@@ -98,7 +98,7 @@ func (l *life) readSource(ctx context.Context, r *rpc.Request, q *wire.Read, add
 		return zero, err
 	}
 	if !l.knows(addr) {
-		return false, ashlar.E("copy", ashlar.Unreachable, addr, errors.New("the address does not belong to a known node"))
+		return false, ashlar.E("copy", ashlar.Unreachable, addr, errors.New("the address of the source chunkserver does not belong to a known node"))
 	}
 	rep := wire.ReadReply{Data: buf[:0:len(buf)]}
 	if err := l.s.cfg.RPC.Call(ctx, addr, q, &rep); err != nil {
@@ -108,7 +108,7 @@ func (l *life) readSource(ctx context.Context, r *rpc.Request, q *wire.Read, add
 		return true, nil
 	}
 	if len(rep.Data) != len(buf) || &rep.Data[0] != &buf[0] || len(rep.Sums) == 0 || checksum.Verify(rep.Sums, uint64(q.Off), buf) >= 0 {
-		return false, ashlar.E("copy", ashlar.Corrupt, addr, errors.New("the data received from the source does not match its checksums"))
+		return false, ashlar.E("copy", ashlar.Corrupt, addr, errors.New("the data received from the source chunkserver does not match its checksums"))
 	}
 	return false, nil
 }

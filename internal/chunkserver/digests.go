@@ -43,7 +43,7 @@ func (c *catchup) digests(keys []wire.ChunkKey) (*wire.ChunkDigestsReply, error)
 	rep := &wire.ChunkDigestsReply{}
 	err := c.call(&wire.ChunkDigests{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Chunks: keys}, rep)
 	if err == nil && len(rep.Digests) != len(keys) {
-		err = ashlar.E("compare chunks", ashlar.Invalid, c.t.subject(), fmt.Errorf("received %d digests for %d chunks", len(rep.Digests), len(keys)))
+		err = ashlar.E("compare chunks", ashlar.Invalid, c.t.subject(), fmt.Errorf("another replica sent %d digests for %d chunks (a bug or version mismatch in the sender)", len(rep.Digests), len(keys)))
 	}
 	return rep, err
 }

@@ -192,8 +192,8 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 		Handles: cfg.Handles, Clock: d.s.clk, Logger: d.s.log, Labels: c.Labels, OnFail: d.onFail,
 	})
 	if errors.Is(err, ashlar.Corrupt) {
-		return nil, fmt.Errorf("%w; other disks take over its replicas. When `ashlar status` shows full redundancy, "+
-			"run `ashlar disk remove` for it, empty %s, remove its line from %s and restart the node", err, c.Path, d.s.known.name)
+		return nil, fmt.Errorf("%w; other disks take over this disk's replicas. When `ashlar status` shows full redundancy, run `ashlar disk remove` for the disk,"+
+			" empty %s, remove its line from %s and restart the node", err, c.Path, d.s.known.name)
 	}
 	if err != nil {
 		return nil, err
@@ -215,7 +215,7 @@ func (d *disk) close() error {
 }
 
 // errReopened ends a life: the next has a disk more.
-var errReopened = errors.New("a disk that could not be opened is available again")
+var errReopened = errors.New("the chunkserver is registering again to add a disk that has become available")
 
 // present returns the disks that are open, which are those of a life. One that
 // opened since the last is among them. Only run calls it.

@@ -84,7 +84,7 @@ func (s *Server) handleFetchIntact(_ context.Context, r *rpc.Request) (wire.Mess
 	defer l.leave()
 	store, k := t.d.store, fetchedKey(&m.Fetch)
 	if store.IsSuspect(k) || store.Unverified(m.Group) && !store.Has(k) {
-		return nil, ashlar.E("fetch", ashlar.Stale, k.String(), errors.New("this replica may have lost unsynced writes"))
+		return nil, ashlar.E("fetch", ashlar.Stale, k.String(), errors.New("this replica may have lost unsynced writes, so it cannot be the source of a repair"))
 	}
 	return t.readForRepair(r, &m.Fetch)
 }
@@ -92,10 +92,11 @@ func (s *Server) handleFetchIntact(_ context.Context, r *rpc.Request) (wire.Mess
 // readForRepair reads the blocks that a primary asks for.
 func (t *seat) readForRepair(r *rpc.Request, m *wire.Fetch) (wire.Message, error) {
 	if m.Len > fetchMax {
-		return nil, ashlar.E("fetch", ashlar.Invalid, t.subject(), fmt.Errorf("the request for %d bytes exceeds the limit", m.Len))
+		return nil, ashlar.E("fetch", ashlar.Invalid, t.subject(), fmt.Errorf("the request for %d bytes of chunk data exceeds the size limit (a bug or version"+
+			" mismatch in the sender)", m.Len))
 	}
 	if rec, _ := t.d.store.Group(m.Group); rec.LastInSync < m.Since {
-		return nil, ashlar.E("fetch", ashlar.Stale, t.subject(), fmt.Errorf("this replica was last in sync in epoch %d", rec.LastInSync))
+		return nil, ashlar.E("fetch", ashlar.Stale, t.subject(), fmt.Errorf("this replica is outdated: it was last in sync in epoch %d of the placement group", rec.LastInSync))
 	}
 	k, rep := fetchedKey(m), &wire.FetchReply{}
 	info, ok, err := t.d.store.Info(k)

@@ -109,7 +109,8 @@ func (s *Server) register() (*life, error) {
 	l.every = time.Duration(rep.RenewMs) * time.Millisecond
 	l.long = time.Duration(rep.LeaseMs) * time.Millisecond
 	if l.every <= 0 || l.long <= l.every {
-		return nil, ashlar.E("register", ashlar.Other, s.cfg.Name, fmt.Errorf("the masters returned invalid timing: a lease of %v with a renewal interval of %v", l.long, l.every))
+		return nil, ashlar.E("register", ashlar.Other, s.cfg.Name, fmt.Errorf("the masters returned invalid timing: a lease of %v with a renewal interval of %v (a"+
+			" bug or version mismatch in the sender)", l.long, l.every))
 	}
 	s.heardTerm(rep.Term)
 	s.firstSession.CompareAndSwap(0, uint64(rep.Session))

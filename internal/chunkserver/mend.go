@@ -100,7 +100,7 @@ func (t *seat) fromReturning(k chunkstore.Key, e ashlar.Epoch, err error, repair
 	starting := t.l.s.clk.Now().Sub(t.made) < t.l.s.cfg.patience
 	t.mu.Unlock()
 	if starting && (errors.Is(again, ashlar.NotReady) || len(t.others(e, ashlar.Offline)) > 0) {
-		return ashlar.E("repair", ashlar.NotReady, k.String(), errors.New("another replica may still be starting"))
+		return ashlar.E("repair", ashlar.NotReady, k.String(), errors.New("cannot repair the chunk yet, because a replica that may have an intact copy is still starting or offline"))
 	}
 	return err
 }

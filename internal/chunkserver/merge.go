@@ -43,10 +43,11 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 	if len(t.others(m.Epoch, ashlar.Syncing)) > 0 {
 		// A catch-up looks for chunks in the order of layers, and would miss one that
 		// goes from a layer before it to one behind it.
-		return nil, ashlar.E("merge", ashlar.NotReady, t.subject(), errors.New("a replica is being resynchronized"))
+		return nil, ashlar.E("merge", ashlar.NotReady, t.subject(), errors.New("cannot merge snapshot data while a replica of the placement group is being resynchronized"))
 	}
 	if t.expireTombstones() >= s.cfg.Limits.TombstonesMax {
-		return nil, ashlar.E("merge", ashlar.Overloaded, t.subject(), errors.New("the placement group is tracking too many recent merges; the request will be retried later"))
+		return nil, ashlar.E("merge", ashlar.Overloaded, t.subject(), errors.New("the placement group is tracking too many recent merges of snapshot data; the"+
+			" request will be retried later"))
 	}
 	if err := t.mergesAway(ctx, m); err != nil {
 		return nil, err
@@ -61,7 +62,8 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 			return nil, err
 		}
 		if err = t.mergeOnAll(ctx, step); err == nil && t.gateHole(m.Into) != nil {
-			err = ashlar.E("merge", ashlar.Stale, t.subject(), errors.New("the upper layer was deleted or is itself being merged"))
+			err = ashlar.E("merge", ashlar.Stale, t.subject(), errors.New("cannot merge snapshot data, because the destination layer (the newer copy-on-write data)"+
+				" was deleted or is itself being merged"))
 		}
 		if err != nil || next.Done {
 			return next, err

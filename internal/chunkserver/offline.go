@@ -27,11 +27,11 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (uuid wire.
 		return uuid, of, err
 	}
 	if len(b) < identitySize {
-		return uuid, of, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the size is %d bytes, expected %d", len(b), identitySize))
+		return uuid, of, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the chunkserver's identity file has %d bytes, expected %d", len(b), identitySize))
 	}
 	copy(uuid[:], b[header.Size:])
 	if uuid == (wire.UUID{}) {
-		return uuid, of, ashlar.E("read", ashlar.Corrupt, name, errors.New("the UUID in the file is all zeros"))
+		return uuid, of, ashlar.E("read", ashlar.Corrupt, name, errors.New("the chunkserver's identity file is damaged: its UUID is all zeros"))
 	}
 	return uuid, h.Cluster, nil
 }

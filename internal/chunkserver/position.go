@@ -105,7 +105,7 @@ func (s *Server) loadPosition(fsys vfs.FS, store *chunkstore.Disk) *positionFile
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("cannot read the Raft log position recorded on a disk; it will be rewritten", "file", p.name, "err", err)
+		s.log.Warn("cannot read a disk's record of the masters' Raft log position, which detects outdated masters; the record will be rewritten", "file", p.name, "err", err)
 	}
 	return p
 }
@@ -150,7 +150,7 @@ func (s *Server) keepPosition(w *watch) {
 			err := p.write(at)
 			close(written)
 			if err != nil && !failing {
-				s.log.Warn("cannot record the Raft log position on a disk", "file", p.name, "err", err)
+				s.log.Warn("cannot write a disk's record of the masters' Raft log position, which detects outdated masters", "file", p.name, "err", err)
 			}
 			failing = err != nil
 		}

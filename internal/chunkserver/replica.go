@@ -117,7 +117,7 @@ func (s *Server) handleAdopt(ctx context.Context, r *rpc.Request) (wire.Message,
 	}
 	defer l.leave()
 	if m.Group.Index(m.Disk) < 0 {
-		return nil, ashlar.E("adopt", ashlar.Invalid, fmt.Sprintf("pg %d on disk %d", m.Group.ID, m.Disk), errors.New("the disk is not a member of the placement group"))
+		return nil, ashlar.E("adopt", ashlar.Invalid, fmt.Sprintf("pg %d on disk %d", m.Group.ID, m.Disk), errors.New("the disk is not assigned to store a replica of this placement group"))
 	}
 	t := l.seat(seatKey{m.Disk, m.Group.ID}, true)
 	if t == nil {

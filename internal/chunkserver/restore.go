@@ -97,7 +97,7 @@ func (t *seat) recoverHolesFrom(ctx context.Context, m ashlar.DiskID, e ashlar.E
 	case member.Disk == 0: // it was removed
 		return nil
 	case member.State == ashlar.Offline:
-		return ashlar.E("compare chunks", ashlar.NotReady, t.subject(), fmt.Errorf("disk %d is still offline", m))
+		return ashlar.E("compare chunks", ashlar.NotReady, t.subject(), fmt.Errorf("disk %d, which stores a replica of the placement group, is still offline", m))
 	}
 	// This asks only whether the member is as current as this one: layer 0 has no chunks.
 	probe := chunkstore.Key{Group: t.group}

@@ -28,7 +28,7 @@ func (t *seat) room(ctx context.Context, w *wire.Write) error {
 	if w.Flags&(wire.WriteZero|wire.WriteAllowed) != 0 || !t.full(ctx) && t.d.store.Fits(uint64(w.Len)) || t.holds(w) {
 		return nil
 	}
-	return ashlar.E("write", ashlar.NoSpace, fmt.Sprintf("pg %d", t.group), errors.New("the disk of one replica is full"))
+	return ashlar.E("write", ashlar.NoSpace, fmt.Sprintf("pg %d", t.group), errors.New("the disk that stores one of the replicas is full"))
 }
 
 // holds tells whether the blocks that a write changes have room already.
@@ -101,7 +101,7 @@ func (t *seat) awaitRoom(a *replication.Action, err error) error {
 	ctx := t.job(a.Disk, a.Epoch)
 	for told := false; errors.Is(err, ashlar.NoSpace) && ctx.Err() == nil && len(t.peers(a.Epoch)) == 0; told = true {
 		if !told {
-			t.l.s.log.Error("a write is waiting for free space on the last in-sync disk of its placement group; free space on that disk", "group", t.group, "disk", t.d.path, "err", err)
+			t.l.s.log.Error("a write is blocked because the last in-sync disk of its placement group is full; free some space on that disk", "group", t.group, "disk", t.d.path, "err", err)
 			t.step(nil, func(g *replication.Group) { g.Park(a.Op) })
 			a.Op.Wait.(*waiter).parked = true
 		}

@@ -20,7 +20,7 @@ func (s *Server) handleRuns(ctx context.Context, r *rpc.Request) (wire.Message, 
 	}
 	defer l.leave()
 	if m.Len == 0 || uint64(m.Off)+uint64(m.Len) > ashlar.ChunkSizeMax {
-		return nil, ashlar.E("runs", ashlar.Invalid, fmt.Sprintf("pg %d", m.Group), fmt.Errorf("invalid range of %d bytes at offset %d", m.Len, m.Off))
+		return nil, ashlar.E("runs", ashlar.Invalid, fmt.Sprintf("pg %d", m.Group), fmt.Errorf("the request has an invalid range of %d bytes at offset %d in the chunk", m.Len, m.Off))
 	}
 	t, err := l.admit(ctx, r, &m.Address)
 	if err != nil {

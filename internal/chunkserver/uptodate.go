@@ -73,7 +73,7 @@ func (t *seat) reportChange(e ashlar.Epoch) {
 		case errors.Is(err, ashlar.Unsupported):
 			// The promise cannot be kept with this leader. A new registration raises the
 			// epochs, which voids the lists that a later leader would rely on.
-			l.cancel(fmt.Errorf("the new leader runs an older release: %w", err))
+			l.cancel(fmt.Errorf("the chunkserver must register again, because the new leading master runs an older release: %w", err))
 			return
 		case errors.Is(err, ashlar.WrongEpoch), l.lost(err):
 			return

@@ -58,9 +58,10 @@ func checkWrite(w *wire.Write) error {
 	case w.Flags&^(wire.WriteSync|wire.WriteRetry|wire.WriteZero|wire.WriteAllowed) != 0,
 		w.Len == 0, w.Seq == 0, uint64(w.Off)+uint64(w.Len) > uint64(size), !zero && len(w.Data) != int(w.Len), zero && len(w.Data) != 0,
 		size < ashlar.ChunkSizeMin || size > ashlar.ChunkSizeMax || size&(size-1) != 0:
-		return ashlar.E("write", ashlar.Invalid, subject(), fmt.Errorf("invalid write of %d bytes at offset %d with chunk size %d, %d bytes of data and sequence number %d", w.Len, w.Off, size, len(w.Data), w.Seq))
+		return ashlar.E("write", ashlar.Invalid, subject(), fmt.Errorf("invalid write of %d bytes at offset %d with chunk size %d, %d bytes of data and sequence"+
+			" number %d (a bug or version mismatch in the sender)", w.Len, w.Off, size, len(w.Data), w.Seq))
 	case !zero && checksum.Verify(w.Sums, uint64(w.Off), w.Data) >= 0:
-		return ashlar.E("write", ashlar.Corrupt, subject(), errors.New("the data does not match its checksums"))
+		return ashlar.E("write", ashlar.Corrupt, subject(), errors.New("the data of the write does not match its checksums, so it was corrupted before it reached the disk"))
 	}
 	return nil
 }

@@ -60,11 +60,11 @@ func decodeBatch(data []byte) (*batch, error) {
 	}
 	switch {
 	case len(data) < entryHead || data[0] != entryMagic:
-		return bad(ashlar.Corrupt, "the entry is not a batch of metadata changes")
+		return bad(ashlar.Corrupt, "the Raft log entry is damaged: it is not a batch of metadata changes")
 	case data[1] != entryVersion:
-		return bad(ashlar.Version, fmt.Sprintf("unsupported format version %d", data[1]))
+		return bad(ashlar.Version, fmt.Sprintf("the Raft log entry has the unsupported format version %d; a newer release may have written it", data[1]))
 	case data[2] != 0 || data[3] != 0:
-		return bad(ashlar.Version, "the entry belongs to another metadata partition")
+		return bad(ashlar.Version, "the Raft log entry belongs to a metadata partition that this master does not store")
 	}
 	b := &batch{
 		Time:  int64(binary.LittleEndian.Uint64(data[4:])),
@@ -74,7 +74,7 @@ func decodeBatch(data []byte) (*batch, error) {
 	rest := data[entryHead:]
 	n, k := binary.Uvarint(rest)
 	if k <= 0 || n > noteMax || n > uint64(len(rest)-k) {
-		return bad(ashlar.Corrupt, "the change description extends past the end of the entry")
+		return bad(ashlar.Corrupt, "the Raft log entry is damaged: its change description extends past its end")
 	}
 	b.Note, rest = string(rest[k:k+int(n)]), rest[k+int(n):]
 	var err error
@@ -82,7 +82,7 @@ func decodeBatch(data []byte) (*batch, error) {
 		return nil, err
 	}
 	if len(rest) != 0 {
-		return bad(ashlar.Corrupt, fmt.Sprintf("%d unexpected bytes after the last change", len(rest)))
+		return bad(ashlar.Corrupt, fmt.Sprintf("the batch of metadata changes is damaged: it has %d unexpected bytes after the last change", len(rest)))
 	}
 	return b, nil
 }

@@ -29,7 +29,7 @@ const (
 
 // errDropped is answered when it is not known whether a change took effect:
 // the client asks again under the same sequence (I-3).
-var errDropped error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the change was not committed because another Raft log entry took its position"))
+var errDropped error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the metadata change was not committed, because another entry took its position in the Raft log"))
 
 // request is something for the evaluator. eval writes to tx and says what to
 // answer; for a client's operation it is meta.Evaluate.
@@ -290,7 +290,7 @@ func (e *evaluator) one(r *request, env *meta.Env) {
 	if e.tx.bytes > entryMax {
 		e.tx.Rollback()
 		undone = true
-		err = ashlar.E("evaluate", ashlar.TooBig, "", errors.New("the change is too large for one Raft log entry"))
+		err = ashlar.E("evaluate", ashlar.TooBig, "", errors.New("the metadata change is too large for one Raft log entry"))
 	}
 	if note != "" && e.tx.wrote() && e.notes.Len()+len(note) < noteMax {
 		if e.notes.Len() > 0 {

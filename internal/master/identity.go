@@ -127,7 +127,7 @@ func decodeIdentity(b []byte, want header.Header, name string) (*identity, error
 	}
 	b = b[header.Size:]
 	if len(b) < 4 {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("the file is too short"))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("the master's identity file is truncated"))
 	}
 	body, sum := b[:len(b)-4], binary.LittleEndian.Uint32(b[len(b)-4:])
 	if got := crc32.Checksum(body, castagnoli); got != sum {

@@ -62,7 +62,7 @@ func (l *lead) awaitChange(ctx context.Context, ch <-chan struct{}) error {
 func (l *lead) acquire(ctx context.Context, o *wire.Operation) (wire.Message, error) {
 	m := o.Body.(*wire.AcquireLease)
 	if m.Mode == ashlar.LeaseNone {
-		return nil, ashlar.E("acquire lease", ashlar.Invalid, "", errors.New("the request does not specify a lease mode"))
+		return nil, ashlar.E("acquire lease", ashlar.Invalid, "", errors.New("the request does not specify a lease mode (a bug or version mismatch in the sender)"))
 	}
 	for {
 		_, changed := l.leases.Busy(o.Session, m.Inode)

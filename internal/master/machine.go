@@ -48,7 +48,7 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 			return err
 		}
 		if b.Term != e.Term || b.Index != e.Index {
-			m.log.Warn("skipping a batch of changes that was prepared for a different Raft log position",
+			m.log.Warn("skipping a batch of metadata changes, because it was prepared for a different position in the Raft log",
 				"index", e.Index, "term", e.Term, "for_index", b.Index, "for_term", b.Term)
 			continue
 		}

@@ -162,11 +162,11 @@ func (c *Config) setDefaults() error {
 	bad := func(what string) error { return ashlar.E("start master", ashlar.Invalid, c.Name, errors.New(what)) }
 	switch {
 	case c.Name == "" || c.Addr == "" || c.Dir == "":
-		return bad("a name, an address and a directory are required")
+		return bad("a master needs a name, an address and a metadata directory")
 	case c.Cluster.IsZero() || len(c.Secret) == 0:
-		return bad("a cluster ID and a cluster secret are required")
+		return bad("a master needs a cluster ID and a cluster secret")
 	case c.Server == nil || c.RPC == nil:
-		return bad("an RPC server and an RPC client are required")
+		return bad("a master needs an RPC server and an RPC client (a bug in Ashlar)")
 	case c.Lease >= c.Dead:
 		return bad("the lease duration must be shorter than the time after which a node is declared dead")
 	case c.Replicas > ashlar.ReplicasMax:

@@ -150,7 +150,7 @@ func (m *Master) findLeader(ctx context.Context, r *rpc.Request) (wire.Message, 
 // vote from careForMembers once it has caught up.
 func (m *Master) addMaster(ctx context.Context, l *lead, by *rpc.Peer, q *wire.AddMaster) error {
 	if q.Name == "" || q.Addr == "" {
-		return ashlar.E("add master", ashlar.Invalid, q.Name, errors.New("a name and an address are required"))
+		return ashlar.E("add master", ashlar.Invalid, q.Name, errors.New("a new master needs a name and an address"))
 	}
 	members := *m.members.Load()
 	for _, mem := range members {
@@ -237,7 +237,7 @@ func (m *Master) transferLeader(ctx context.Context, l *lead, by *rpc.Peer, q *w
 			return ashlar.E("transfer leadership", ashlar.NotExist, q.Name, nil)
 		}
 		return ashlar.E("transfer leadership", ashlar.Unsupported, q.Name,
-			errors.New("a target cannot be specified: leadership always goes to the most up-to-date master"))
+			errors.New("you cannot choose the new leader: leadership always goes to the most up-to-date master"))
 	}
 	err := l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
 		return "transfer leadership", l.masterEvent(tx, by, m.cfg.Name, fmt.Sprintf("is transferring the leadership of term %d", l.term))

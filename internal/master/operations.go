@@ -108,7 +108,7 @@ func (l *lead) admitted(o *wire.Operation, f func()) error {
 	case o.Generation < s.generation:
 		return noSession(o.Session)
 	case !s.hello:
-		return ashlar.E("operation", ashlar.NotReady, "", errors.New("the session has not reconnected to the current leader yet"))
+		return ashlar.E("operation", ashlar.NotReady, "", errors.New("the client's session has not reconnected to the current leader yet"))
 	}
 	f()
 	return nil

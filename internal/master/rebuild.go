@@ -28,7 +28,7 @@ const (
 )
 
 // errNoDonor says that a rebuild failed before any data was transferred.
-var errNoDonor = errors.New("no other master can send a metadata checkpoint")
+var errNoDonor = errors.New("cannot rebuild this master, because no other master can send a metadata checkpoint")
 
 func needsRepair(cause error) bool {
 	return errors.Is(cause, consensus.ErrLogLost) || errors.Is(cause, consensus.ErrStateLost) || errors.Is(cause, errStoreDamaged)
@@ -137,7 +137,7 @@ func (r *Role) fetch(addr string, q *wire.RequestCheckpoint, dir string) (cp *co
 	cancel()
 	in.close()
 	if cp == nil {
-		return nil, began, errors.Join(err, errors.New("no metadata checkpoint was received"))
+		return nil, began, errors.Join(err, errors.New("the other master did not send a metadata checkpoint"))
 	}
 	return cp, true, kv.Verify(c.storeOptions(), dir)
 }
@@ -153,7 +153,7 @@ func (m *Master) sendRequested(ctx context.Context, r *rpc.Request) (wire.Messag
 	q := r.Msg.(*wire.RequestCheckpoint)
 	node := m.node.Load()
 	if node == nil || m.store.Applied() < q.MinIndex {
-		return nil, ashlar.E("send checkpoint", ashlar.NotReady, "", errors.New("the metadata on this master is not recent enough"))
+		return nil, ashlar.E("send checkpoint", ashlar.NotReady, "", errors.New("the metadata on this master is not recent enough to rebuild another master from it"))
 	}
 	mem, ok := m.memberNamed(q.Name)
 	if !ok || mem.ID == m.id.Load() {

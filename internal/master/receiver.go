@@ -61,7 +61,7 @@ func (t *receiver) begin(q *wire.SnapshotBegin) error {
 	}
 	old := t.now
 	if old != nil { // its sender has given up
-		old.w.CloseWithError(errors.New("a newer checkpoint transfer has started"))
+		old.w.CloseWithError(errors.New("this transfer of a metadata checkpoint was replaced by a newer transfer"))
 	}
 	pr, pw := io.Pipe()
 	in := &incoming{stream: q.Stream, w: pw, done: make(chan struct{})}
@@ -83,7 +83,7 @@ func (t *receiver) incoming(stream uint64) (*incoming, error) {
 	if t.now != nil && t.now.stream == stream {
 		return t.now, nil
 	}
-	return nil, ashlar.E("receive checkpoint", ashlar.NotExist, "", errors.New("the checkpoint transfer was aborted"))
+	return nil, ashlar.E("receive checkpoint", ashlar.NotExist, "", errors.New("the transfer of the metadata checkpoint was aborted"))
 }
 
 func (t *receiver) data(ctx context.Context, q *wire.SnapshotData) error {
@@ -92,7 +92,7 @@ func (t *receiver) data(ctx context.Context, q *wire.SnapshotData) error {
 		return err
 	}
 	if q.Off != in.off {
-		return ashlar.E("receive checkpoint", ashlar.Invalid, "", errors.New("a part of the checkpoint is missing"))
+		return ashlar.E("receive checkpoint", ashlar.Invalid, "", errors.New("a part of the metadata checkpoint is missing from the transfer"))
 	}
 	stop := context.AfterFunc(ctx, func() { in.w.CloseWithError(context.Cause(ctx)) })
 	defer stop()

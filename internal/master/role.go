@@ -160,7 +160,7 @@ func (r *Role) repair(cause error) error {
 	err := r.rebuild(cause)
 	switch {
 	case err == nil:
-		r.cfg.Logger.Warn("this master was rebuilt from another master", "dir", r.cfg.Dir, "cause", cause)
+		r.cfg.Logger.Warn("this master's metadata was unusable and was rebuilt from another master", "dir", r.cfg.Dir, "cause", cause)
 		r.cfg.recovery.noteRepair(cause, r.cfg.Clock.Now())
 		r.repairFailure = ""
 	case r.ctx.Err() == nil && err.Error() != r.repairFailure:

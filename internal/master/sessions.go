@@ -324,7 +324,7 @@ func (l *lead) loseSilent() {
 			return "", err
 		}
 		if room := max(most-len(fences), 0); room < len(lost) {
-			l.m.log.Warn("the fence list is full; expired sessions keep their locks until the list has space", "fences", len(fences), "waiting", len(lost)-room)
+			l.m.log.Warn("too many expired sessions are being fenced at once; further expired sessions keep their locks until the fence list has space", "fences", len(fences), "waiting", len(lost)-room)
 			for _, id := range lost[room:] {
 				delete(causes, id)
 			}

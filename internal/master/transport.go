@@ -170,7 +170,7 @@ func (t *transport) sendStream(ctx context.Context, begin *wire.SnapshotBegin, r
 	begin.From = t.m.id.Load()
 	addr, id := t.addr(begin.To), begin.Stream
 	if addr == "" {
-		return ashlar.E("send checkpoint", ashlar.Unreachable, "", errors.New("the address of the receiving master is unknown"))
+		return ashlar.E("send checkpoint", ashlar.Unreachable, "", errors.New("cannot send a Raft packet, because the address of the receiving master is unknown"))
 	}
 	call := func(m wire.Message, wait time.Duration) error {
 		ctx, cancel := context.WithTimeout(ctx, wait)

@@ -186,7 +186,8 @@ func (l *lead) listKeys(ctx context.Context, r *rpc.Request) (wire.Message, erro
 // getSecret serves wire.GetSecret.
 func (l *lead) getSecret(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	if r.Peer.Holder.Kind == wire.HolderSecret { // perhaps without TLS
-		return nil, ashlar.E("get cluster secret", ashlar.Invalid, "", errors.New("a node that authenticates with the cluster secret cannot request it"))
+		return nil, ashlar.E("get cluster secret", ashlar.Invalid, "", errors.New("a node that already authenticates with the cluster secret is not allowed to"+
+			" request the secret from the masters"))
 	}
 	return &wire.Secret{Secret: l.m.cfg.Secret}, l.confirm(ctx)
 }

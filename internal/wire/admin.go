@@ -92,7 +92,7 @@ func (m *StatusReply) unpacked() ([]byte, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(z, StatusMax+1))
 	if err == nil && len(b) > StatusMax {
-		err = fmt.Errorf("the decompressed status exceeds the limit of %d bytes", StatusMax)
+		err = fmt.Errorf("the decompressed cluster status exceeds the limit of %d bytes", StatusMax)
 	}
 	return b, err
 }

@@ -46,7 +46,7 @@ func (c *Codec) Fail(format string, args ...any) {
 // Finish returns the first error, or one if input is left over.
 func (c *Codec) Finish() error {
 	if c.err == nil && c.reading && len(c.b) != 0 {
-		c.Fail("%d unexpected bytes after the last field", len(c.b))
+		c.Fail("the encoded message has %d unexpected bytes after its last field", len(c.b))
 	}
 	return c.err
 }
@@ -56,7 +56,7 @@ func (c *Codec) take(n int) []byte {
 		return nil
 	}
 	if len(c.b) < n {
-		c.Fail("truncated data: expected %d bytes, found %d", n, len(c.b))
+		c.Fail("the encoded message is truncated: expected %d bytes, found %d", n, len(c.b))
 		return nil
 	}
 	b := c.b[:n]
@@ -118,7 +118,7 @@ func Bool(c *Codec, v *bool) {
 	U8(c, &u)
 	if c.reading {
 		if u > 1 {
-			c.Fail("invalid boolean value %d", u)
+			c.Fail("the encoded message has the invalid boolean value %d", u)
 		}
 		*v = u == 1
 	}

@@ -70,6 +70,6 @@ func codeGrants(c *Codec, m Message) {
 	}
 	eachGrant(m, func(g *Grant) { Text(c, (*string)(g), grantMax) })
 	if !hasGrants(m) {
-		c.Fail("%d unexpected bytes after the last field", left)
+		c.Fail("the encoded message has %d unexpected bytes after its last field", left)
 	}
 }

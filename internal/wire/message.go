@@ -128,7 +128,7 @@ func Any(c *Codec, m *Message) {
 	var k Kind
 	if !c.reading {
 		if *m == nil {
-			c.Fail("the embedded message is missing")
+			c.Fail("a message that must contain another message is empty")
 			return
 		}
 		k = (*m).Kind()

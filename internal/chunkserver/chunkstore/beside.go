@@ -54,12 +54,12 @@ type seenPage struct {
 	metaPage
 }
 
-var errOtherFile = errors.New("the file is not the requested chunk file")
+var errOtherFile = errors.New("the file that was opened for a direct read contains a different chunk than the one requested")
 
 // OpenBeside opens the file that a chunkserver told of, by the name that its descriptor has here.
 func OpenBeside(name string, m *wire.FilesBeside) (*Reader, error) {
 	if !validChunkSize(m.ChunkSize) {
-		return nil, ashlar.E("open", ashlar.Invalid, name, errors.New("invalid chunk size"))
+		return nil, ashlar.E("open", ashlar.Invalid, name, errors.New("the chunkserver reported an invalid chunk size for a direct read (a bug in Ashlar)"))
 	}
 	f, err := vfs.ReadOnly.Open(name)
 	if err != nil {

@@ -49,7 +49,8 @@ func (d *Disk) importCopy(k Key, in *wire.Copy, epoch ashlar.Epoch, repair bool)
 	}
 	if c.state.Load() == opened && c.hdr.size != in.ChunkSize {
 		d.unlock(c)
-		return ashlar.E("import chunk", ashlar.Invalid, k.String(), fmt.Errorf("the request has chunk size %d, but the stored chunk has size %d", in.ChunkSize, c.hdr.size))
+		return ashlar.E("import chunk", ashlar.Invalid, k.String(), fmt.Errorf("the request has chunk size %d, but the stored chunk has size %d (a bug or version"+
+			" mismatch in the sender)", in.ChunkSize, c.hdr.size))
 	}
 	err = d.importBlocks(c, in, epoch, repair)
 	lo, n := int64(0), int64(0)
@@ -70,18 +71,18 @@ func checkCopy(k Key, in *wire.Copy) error {
 	}
 	n := uint64(len(in.States)) * block
 	if !validChunkSize(in.ChunkSize) || in.Off%block != 0 || uint64(in.Off)+n > uint64(in.ChunkSize) {
-		return bad("invalid range of %d blocks at offset %d for chunk size %d", len(in.States), in.Off, in.ChunkSize)
+		return bad("invalid range of %d blocks at offset %d for chunk size %d (a bug or version mismatch in the sender)", len(in.States), in.Off, in.ChunkSize)
 	}
 	data := 0
 	for _, s := range in.States {
 		if s == Data {
 			data++
 		} else if s != Absent && s != Zero && s != Lost {
-			return bad("unknown block state %d", s)
+			return bad("the received chunk data has the unknown block state %d (a bug or version mismatch in the sender)", s)
 		}
 	}
 	if len(in.Sums) != data || len(in.Data) != data*block {
-		return bad("the request lists %d data blocks, but has %d checksums and %d bytes of data", data, len(in.Sums), len(in.Data))
+		return bad("the request lists %d data blocks, but has %d checksums and %d bytes of data (a bug or version mismatch in the sender)", data, len(in.Sums), len(in.Data))
 	}
 	if i := checksum.Verify(in.Sums, 0, in.Data); i >= 0 {
 		return ashlar.E("import chunk", ashlar.Corrupt, k.String(), fmt.Errorf("checksum mismatch in block %d of the received data", i))
@@ -185,7 +186,8 @@ func (d *Disk) discard(k Key) error {
 // chunk is to be synced before it is written to, or what was given up could come back.
 func (d *Disk) Accept(k Key, off, n uint32, epoch ashlar.Epoch) (blocks int, err error) {
 	if off%block != 0 || n%block != 0 || n == 0 {
-		return 0, ashlar.E("accept chunk", ashlar.Invalid, k.String(), fmt.Errorf("invalid range of %d bytes at offset %d", n, off))
+		return 0, ashlar.E("accept chunk", ashlar.Invalid, k.String(), fmt.Errorf("the range of %d bytes at offset %d is not valid for this chunk (a bug or version"+
+			" mismatch in the sender)", n, off))
 	}
 	c, err := d.lockForWrite(k)
 	if err != nil {

@@ -222,7 +222,8 @@ func (d *Disk) SetHistory(h ashlar.History) error {
 		return nil
 	}
 	if h < d.id.history {
-		return ashlar.E("set history", ashlar.WrongCluster, d.dir, fmt.Errorf("cannot set cluster history %d on a disk that already has history %d", h, d.id.history))
+		return ashlar.E("set history", ashlar.WrongCluster, d.dir, fmt.Errorf("cannot lower the disk's cluster history number, which counts restores and forced"+
+			" recoveries, to %d from %d", h, d.id.history))
 	}
 	next := d.id
 	next.history = h

@@ -161,7 +161,7 @@ func (h *chunkHeader) decodeOrigin(b []byte) {
 
 // errForsaken is of a header without a chunk size: no copy had one that could be read
 // when this one was made.
-var errForsaken = errors.New("no replica of the chunk had a readable header")
+var errForsaken = errors.New("the chunk is marked as damaged, because no replica had a readable header when it was copied to this disk")
 
 // decodeChunkHeader reads the header of a chunk of a cluster. A hint that is
 // damaged, or was being changed when power was lost, is dropped: it is only a
@@ -176,11 +176,11 @@ func decodeChunkHeader(b []byte, cluster ashlar.ClusterID, name string) (chunkHe
 		return h, ashlar.E("read header of", ashlar.Corrupt, name, fmt.Errorf(format, args...))
 	}
 	if len(b) < recordsOff {
-		return bad("the size is %d bytes, expected %d", len(b), recordsOff)
+		return bad("the chunk header is truncated: it has %d bytes, expected %d", len(b), recordsOff)
 	}
 	le := binary.LittleEndian
 	if got, want := checksum.Of(b[fixedOff:124]), le.Uint32(b[124:]); got != want {
-		return bad("checksum mismatch: found %08x, expected %08x", got, want)
+		return bad("the chunk header is damaged: checksum mismatch: found %08x, expected %08x", got, want)
 	}
 	h.cluster = fh.Cluster
 	h.key = Key{Group: ashlar.PGID(le.Uint32(b[64:])), Index: le.Uint32(b[68:]), Layer: ashlar.LayerID(le.Uint64(b[72:]))}
@@ -192,7 +192,7 @@ func decodeChunkHeader(b []byte, cluster ashlar.ClusterID, name string) (chunkHe
 		return h, ashlar.E("read header of", ashlar.Corrupt, name, errForsaken)
 	}
 	if !validChunkSize(h.size) || n > HintMax || le.Uint16(b[84:]) != 0 {
-		return bad("invalid header fields: chunk size %d, name hint of %d bytes, shard %d", h.size, n, le.Uint16(b[84:]))
+		return bad("the chunk header has invalid fields: chunk size %d, name hint of %d bytes, shard %d", h.size, n, le.Uint16(b[84:]))
 	}
 	if checksum.Of(b[fixedEnd:hintOff+n]) == le.Uint32(b[104:]) {
 		h.origin.Hint, h.origin.Mtime = string(b[hintOff:hintOff+n]), int64(le.Uint64(b[fixedEnd:]))

@@ -85,7 +85,7 @@ func (e *groupEntry) fields(c *wire.Codec) {
 		wire.CodeStacked(c, &e.stack)
 		e.layer = e.stack.Layer
 	default:
-		c.Fail("unknown kind %d of placement group record", e.kind)
+		c.Fail("the disk's journal of placement groups has a record of the unknown kind %d", e.kind)
 	}
 }
 
@@ -256,7 +256,7 @@ func (s *groups) add(entries []groupEntry) (ticket uint64, err error) {
 		b, err := e.encode()
 		if old, ok := s.recs[e.rec.Config.ID]; ok && e.kind == groupSet && old.Config.Epoch > e.rec.Config.Epoch {
 			err = ashlar.E("record placement group", ashlar.WrongEpoch, fmt.Sprintf("pg %d", e.rec.Config.ID),
-				fmt.Errorf("cannot record epoch %d after the later epoch %d", e.rec.Config.Epoch, old.Config.Epoch))
+				fmt.Errorf("cannot record epoch %d of the placement group, because the disk has already recorded the later epoch %d", e.rec.Config.Epoch, old.Config.Epoch))
 		}
 		if err != nil {
 			return 0, err

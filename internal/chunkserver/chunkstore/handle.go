@@ -315,7 +315,7 @@ func (d *Disk) open(c *chunk) error {
 	}
 	hdr, err := decodeChunkHeader(b[:n], d.id.cluster, name)
 	if err == nil && hdr.key != c.key && !d.took(c.key, hdr.key) {
-		err = fmt.Errorf("the header of the file identifies it as %v", hdr.key)
+		err = fmt.Errorf("the chunk file is misplaced or damaged: its header belongs to a different chunk, %v", hdr.key)
 	}
 	if err != nil {
 		if isZero(b[:min(n, fixedEnd)]) && !hadHeader(f) && d.isUnborn(c.key) {

@@ -184,7 +184,7 @@ func (d *Disk) setAside(c *chunk) error {
 	}
 	nd.changes++
 	d.healed.Add(d.rot.gone(c.key))
-	d.log.Warn("a chunk that no other replica has may be outdated; its file was renamed and kept", "chunk", c.key.String(), "file", name+asideSuffix)
+	d.log.Warn("the only replica of a chunk may be outdated; its file was renamed and kept for manual recovery", "chunk", c.key.String(), "file", name+asideSuffix)
 	return nil
 }
 

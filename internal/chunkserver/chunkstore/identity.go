@@ -80,7 +80,7 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (identity, 
 		return id, err
 	}
 	if len(b) < identitySize || checksum.Of(b[64:120]) != binary.LittleEndian.Uint32(b[120:]) {
-		return id, ashlar.E("read identity", ashlar.Corrupt, name, errors.New("checksum mismatch"))
+		return id, ashlar.E("read identity", ashlar.Corrupt, name, errors.New("the disk's identity file is truncated or has a checksum mismatch"))
 	}
 	id.cluster = h.Cluster
 	copy(id.uuid[:], b[64:])
@@ -107,11 +107,11 @@ func (id *identity) write(fsys vfs.FS, dir string) error {
 // Exist, a directory that has an identity or chunks already.
 func Format(fsys vfs.FS, dir string, cluster ashlar.ClusterID) error {
 	if cluster.IsZero() {
-		return ashlar.E("format disk", ashlar.Invalid, dir, errors.New("a cluster ID is required"))
+		return ashlar.E("format disk", ashlar.Invalid, dir, errors.New("a cluster ID is required to format a disk (a bug in Ashlar)"))
 	}
 	for _, name := range []string{identityName, identityName + MirrorSuffix, chunksName} {
 		if _, err := fsys.Stat(path.Join(dir, name)); err == nil {
-			return ashlar.E("format disk", ashlar.Exist, dir, fmt.Errorf("the directory already contains %q", name))
+			return ashlar.E("format disk", ashlar.Exist, dir, fmt.Errorf("the directory must be empty to be formatted as a disk, but it already contains %q", name))
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return ashlar.E("format disk", ashlar.IO, dir, err)
 		}
@@ -162,7 +162,8 @@ func claim(c *Config) (identity, io.Closer, error) {
 	id, err := readIdentity(c)
 	if err == nil && c.History != 0 && c.History < id.history {
 		err = ashlar.E("open disk", ashlar.WrongCluster, c.Dir,
-			fmt.Errorf("the disk belongs to history %d of the cluster, but the masters have the earlier history %d", id.history, c.History))
+			fmt.Errorf("the disk belongs to history %d of the cluster, but the masters have the earlier history %d; the number rises with each restore or forced"+
+				" recovery, so the masters have outdated metadata", id.history, c.History))
 	}
 	if err == nil {
 		id.owner++

@@ -78,7 +78,7 @@ func (r *inventoryRecord) fields(c *wire.Codec) {
 			wire.U32(c, &t.versions)
 		})
 	default:
-		c.Fail("unknown kind %d of inventory record", r.kind)
+		c.Fail("the disk's chunk inventory has a record of the unknown kind %d", r.kind)
 	}
 }
 
@@ -119,7 +119,7 @@ func (v *inventory) replay(b []byte, cluster ashlar.ClusterID, name string) (out
 		return out, err
 	}
 	if len(b) < inventoryStart || checksum.Of(b[64:68]) != binary.LittleEndian.Uint32(b[68:]) {
-		return out, ashlar.E("read", ashlar.Corrupt, name, errors.New("the nonce in the file header is missing or damaged"))
+		return out, ashlar.E("read", ashlar.Corrupt, name, errors.New("the disk's chunk inventory file has a truncated or damaged header"))
 	}
 	out.nonce, out.removed = binary.LittleEndian.Uint32(b[64:]), map[Key]bool{}
 	frames := 0

@@ -108,7 +108,7 @@ func readWhole(fsys vfs.FS, name string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	if size > limit {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the file size of %d bytes exceeds the limit of %d", size, limit))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the file is damaged: its size of %d bytes exceeds the limit of %d for this kind of file", size, limit))
 	}
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, 0); err != nil && !(errors.Is(err, io.EOF) && n == len(b)) {
@@ -122,10 +122,10 @@ func decodeJournal(b []byte, want header.Header, name string) (bodies [][]byte, 
 		return nil, false, err
 	}
 	if len(b) < journalStart || checksum.Of(b[64:72]) != binary.LittleEndian.Uint32(b[72:]) {
-		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("the nonce in the file header is missing or damaged"))
+		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("the disk's journal file has a truncated or damaged header"))
 	}
 	if _, ok := decodeStamp(b); !ok {
-		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("checksum mismatch in the stamp of the journal"))
+		return nil, false, ashlar.E("read", ashlar.Corrupt, name, errors.New("the disk's journal file has a checksum mismatch in its header"))
 	}
 	nonce, born := binary.LittleEndian.Uint32(b[64:]), binary.LittleEndian.Uint32(b[68:])
 	last, at := uint32(0), journalStart
@@ -171,11 +171,11 @@ func decodeFrame(b []byte, nonce uint32) (records []byte, number uint32, n int) 
 func splitRecords(bodies [][]byte, b []byte) ([][]byte, error) {
 	for len(b) > 0 {
 		if len(b) < 4 {
-			return bodies, errors.New("a record is truncated")
+			return bodies, errors.New("a record in the disk's journal file is truncated")
 		}
 		n := binary.LittleEndian.Uint32(b)
 		if n > bodyMax || int(n) > len(b)-4 {
-			return bodies, fmt.Errorf("invalid record length of %d bytes with %d bytes remaining", n, len(b)-4)
+			return bodies, fmt.Errorf("a record in the disk's journal file has an invalid length of %d bytes, with %d bytes remaining", n, len(b)-4)
 		}
 		bodies, b = append(bodies, b[4:4+n]), b[4+n:]
 	}

@@ -80,19 +80,19 @@ func (m *mark) encode() []byte {
 
 func decodeMark(b []byte) (mark, error) {
 	if len(b) < 4 {
-		return mark{}, errors.New("a dirty mark is truncated")
+		return mark{}, errors.New("a record in the journal of unsynced chunks is truncated")
 	}
 	m := mark{kind: b[0]}
 	switch m.kind {
 	case markBoot:
 		if len(b) > 4+bootIDMax {
-			return m, fmt.Errorf("a boot ID of %d bytes is too long", len(b)-4)
+			return m, fmt.Errorf("the journal of unsynced chunks has a boot ID of %d bytes, which is too long", len(b)-4)
 		}
 		m.boot = string(b[4:])
 		return m, nil
 	case markChunk, markLayers, markSuspect, markUnsuspect:
 		if len(b) != markBytes {
-			return m, fmt.Errorf("invalid dirty mark length of %d bytes", len(b))
+			return m, fmt.Errorf("a record in the journal of unsynced chunks has an invalid length of %d bytes", len(b))
 		}
 		m.key.Group = ashlar.PGID(binary.LittleEndian.Uint32(b[4:]))
 		m.key.Layer = ashlar.LayerID(binary.LittleEndian.Uint64(b[8:]))
@@ -100,7 +100,7 @@ func decodeMark(b []byte) (mark, error) {
 		m.key.Index = binary.LittleEndian.Uint32(b[24:])
 		return m, nil
 	}
-	return m, fmt.Errorf("unknown kind %d of dirty mark", m.kind)
+	return m, fmt.Errorf("a record in the journal of unsynced chunks has the unknown kind %d", m.kind)
 }
 
 // marks is the log of dirty marks and what it adds up to. A chunk that is in

@@ -185,7 +185,8 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 	case info.Damaged:
 		return false, headerError(from, nil)
 	case d.IsSuspect(from):
-		return false, ashlar.E("merge", ashlar.Corrupt, from.String(), errors.New("the chunk could not be verified after a power loss"))
+		return false, ashlar.E("merge", ashlar.Corrupt, from.String(), errors.New("the chunk may have lost writes in a power loss, and has not been verified against"+
+			" the other replicas"))
 	}
 	if _, ok, err := d.Info(into); err != nil || ok {
 		if err == nil {

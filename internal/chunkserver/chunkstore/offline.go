@@ -183,7 +183,7 @@ func ReadInflightFile(b []byte, name string) (*InflightFile, error) {
 		return nil, err
 	}
 	if len(b) != inflightSize {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the size is %d bytes, expected %d", len(b), inflightSize))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the table of in-flight writes has %d bytes, expected %d", len(b), inflightSize))
 	}
 	out := &InflightFile{}
 	for i := range slotCount {

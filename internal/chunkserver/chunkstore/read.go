@@ -12,7 +12,7 @@ import (
 
 func (d *Disk) checkRange(op string, k Key, off, n uint32, dst []byte) error {
 	if off%block != 0 || n%block != 0 || n == 0 || uint64(off)+uint64(n) > ashlar.ChunkSizeMax || uint32(len(dst)) < n {
-		return ashlar.E(op, ashlar.Invalid, k.String(), fmt.Errorf("invalid range of %d bytes at offset %d for a buffer of %d bytes", n, off, len(dst)))
+		return ashlar.E(op, ashlar.Invalid, k.String(), fmt.Errorf("invalid range of %d bytes at offset %d for a buffer of %d bytes (a bug in Ashlar)", n, off, len(dst)))
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (d *Disk) ReadNow(k Key, off, n uint32, dst []byte) (sums []uint32, zero, o
 	return sums, sums == nil && err == nil, err == nil
 }
 
-var errNotNow = errors.New("the data is not in the page cache")
+var errNotNow = errors.New("the chunk data is not in the page cache, so it cannot be read without waiting for the disk")
 
 // view is blocks that were read, with their records.
 type view struct {

@@ -100,7 +100,7 @@ func (s *space) take(n uint64, c Claim) error {
 		return err
 	}
 	if left := s.left(c); s.free < left+n {
-		return ashlar.E("write", ashlar.NoSpace, s.d.dir, fmt.Errorf("the disk has %d bytes free, and %d bytes must stay in reserve", s.free, left))
+		return ashlar.E("write", ashlar.NoSpace, s.d.dir, fmt.Errorf("the disk is full: it has %d bytes free, and %d bytes must stay in reserve", s.free, left))
 	}
 	s.free -= n
 	s.since += n

@@ -151,7 +151,7 @@ func (d *Disk) Write(k Key, w *Write) error {
 func (w *Write) check(k Key) error {
 	if !validChunkSize(w.ChunkSize) || uint64(w.Off)+uint64(w.Len) > uint64(w.ChunkSize) || !w.Zero && len(w.Data) != int(w.Len) {
 		return ashlar.E("write chunk", ashlar.Invalid, k.String(),
-			fmt.Errorf("invalid write: %d bytes of data for a range of %d bytes at offset %d, with chunk size %d", len(w.Data), w.Len, w.Off, w.ChunkSize))
+			fmt.Errorf("invalid write: %d bytes of data for a range of %d bytes at offset %d, with chunk size %d (a bug or version mismatch in the sender)", len(w.Data), w.Len, w.Off, w.ChunkSize))
 	}
 	if !w.Zero && !(w.Verified && w.Off%block == 0 && w.Len%block == 0) {
 		if i := checksum.Verify(w.Sums, uint64(w.Off), w.Data); i >= 0 {

@@ -250,7 +250,7 @@ func (w *ward) note(words []string, control []byte) error {
 			_ = unix.Close(fd) // it is gone whatever this says
 		}
 	default:
-		return fmt.Errorf("the floating address watchdog received the unknown command %q", words)
+		return fmt.Errorf("the floating address watchdog received the unknown command %q (a bug in Ashlar)", words)
 	}
 	return nil
 }

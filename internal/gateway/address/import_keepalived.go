@@ -44,7 +44,7 @@ func (in *Imported) keepalived(words []token) error {
 	for _, w := range words {
 		switch m := definitionRE.FindStringSubmatch(w.text); {
 		case w.text == `\`:
-			return badLine(w.line, errors.New("multi-line parameters are not supported: replace each use of the parameter with its text"))
+			return badLine(w.line, errors.New("multi-line keepalived parameters are not supported: replace each use of the parameter with its text"))
 		case m != nil:
 			k.parameters[m[1]] = true
 		case includes(w):

@@ -108,7 +108,7 @@ func TestAddressesOfOthersAreImported(t *testing.T) {
 		"\xff\xfe" + strings.Join(strings.Split("192.0.2.1/24 eth0\r\n", ""), "\x00") + "\x00": "192.0.2.1/24 eth0; ",
 		many.String():                           "! the limit is 800",
 		"include /etc/keepalived/conf.d/*.conf": "! import each included file",
-		"$I= \\\nvrrp_instance a { \\\n}":       "! multi-line parameters",
+		"$I= \\\nvrrp_instance a { \\\n}":       "! multi-line keepalived parameters",
 		"192.0.2.100/24":                        "! expected ADDRESS/LENGTH INTERFACE",
 		"\n192.0.2.300/24 eth0":                 "! line 2",
 		"vrrp_instance a {\nno_accept\n}":       "! no_accept blocks traffic",

@@ -99,7 +99,7 @@ func statements(words []token) ([]*statement, error) {
 		outer := open[len(open)-1]
 		switch {
 		case w.text == "{" && now == nil:
-			return nil, badLine(w.line, errors.New("expected a keyword before {"))
+			return nil, badLine(w.line, errors.New("invalid keepalived syntax: expected a keyword before {"))
 		case w.text == "{":
 			open, now = append(open, now), nil
 		case w.text == "}" && len(open) == 1:

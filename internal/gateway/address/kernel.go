@@ -224,7 +224,7 @@ func (k *kernel) Announce(a *admin.Address) error {
 			return l.Tell()
 		}
 	}
-	return errors.New("the address is not on the interface")
+	return errors.New("the floating address is not assigned to the network interface")
 }
 
 // discard closes a link without waiting the tens of milliseconds that the kernel takes for that.

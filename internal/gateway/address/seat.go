@@ -118,7 +118,7 @@ func (s *seat) have(ctx context.Context, l Lock) {
 	k.release()
 	gone()
 	if err := s.hook(context.Background(), "release", &s.a, s.cause(l)); err != nil {
-		log.Warn("an address.d hook failed for the event `release`", "err", err)
+		log.Warn("an address.d hook failed for the event `release`, which runs when the gateway gives up a floating address", "err", err)
 	}
 	s.set(&s.a, false)
 	log.Info("floating address released")

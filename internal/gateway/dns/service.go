@@ -146,6 +146,6 @@ func (s *service) staff() {
 
 func (s *service) complain(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
-		s.log.Warn("dns: the name service failed in part; some queries may get no answer or an outdated one", "err", err)
+		s.log.Warn("dns: part of the gateway's DNS service failed; some queries may get no answer or an outdated one", "err", err)
 	}
 }

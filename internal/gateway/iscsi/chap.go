@@ -84,7 +84,7 @@ func (s *security) handle(ctx context.Context, pairs []pdu.Pair, out *[]byte) (r
 	}
 	switch {
 	case !s.chap || s.proven:
-		err = refuse(pdu.InitiatorError, "the initiator sent CHAP keys outside a CHAP exchange")
+		err = refuse(pdu.InitiatorError, "the initiator sent CHAP login parameters although no CHAP authentication was in progress")
 	case s.challenge == nil:
 		err = s.ask(chap["CHAP_A"], out)
 	default:
@@ -102,7 +102,7 @@ func (s *security) handle(ctx context.Context, pairs []pdu.Pair, out *[]byte) (r
 // choose agrees to a method.
 func (s *security) choose(list string, out *[]byte) error {
 	if s.chap {
-		return refuse(pdu.InitiatorError, "the initiator sent the key AuthMethod twice")
+		return refuse(pdu.InitiatorError, "the initiator sent the key AuthMethod twice during login, which iSCSI does not allow")
 	}
 	method := first(list, "None")
 	if len(s.in) > 0 {
@@ -173,7 +173,7 @@ func (s *security) prove(account *Account, chap map[string]string, out *[]byte) 
 		return refuse(pdu.AuthFailure, "the initiator's CHAP challenge is malformed")
 	}
 	if _, ours := s.server.challenges.Load(string(challenge)); ours {
-		return refuse(pdu.AuthFailure, "the initiator sent back a CHAP challenge that this gateway issued")
+		return refuse(pdu.AuthFailure, "the initiator reused this gateway's CHAP challenge as its own, which is rejected as a possible reflection attack")
 	}
 	if s.own == nil {
 		return refuse(pdu.AuthFailure, "the initiator requested mutual CHAP, but the target has no outgoing account; bind one with `ashlar target account bind --outgoing`")

@@ -105,7 +105,7 @@ func (c *conn) run() {
 var errMadeRoom = errors.New("connection closed because too many logins were in progress")
 
 // errRelieved ends a reader in whose place another one reads.
-var errRelieved = errors.New("another goroutine took over reading the connection")
+var errRelieved = errors.New("another goroutine took over reading the iSCSI connection (an internal signal, not a failure)")
 
 // serve is the reader in full feature phase.
 func (c *conn) serve() {
@@ -206,8 +206,8 @@ func (c *conn) readHeader(h *pdu.Header) (extra []byte, err error) {
 // The errors of digests. After a wrong header digest it is not known where the
 // next PDU begins (RFC 7143 §7.8).
 var (
-	errHeaderDigest = wrong("header digest mismatch")
-	errDataDigest   = wrong("data digest mismatch")
+	errHeaderDigest = wrong("the iSCSI header digest does not match, so the PDU was corrupted in transit")
+	errDataDigest   = wrong("the iSCSI data digest does not match, so the data was corrupted in transit")
 )
 
 // readData fills p with the data of a PDU and checks padding and digest.

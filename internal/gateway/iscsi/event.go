@@ -30,7 +30,7 @@ func (s *Server) established(match func(*conn) bool) []*conn {
 	return s.connections(func(c *conn) bool { return c.phase == fullFeature && match(c) })
 }
 
-var errLeaving = errors.New("the portal is being taken out of service")
+var errLeaving = errors.New("the iSCSI portal is being taken out of service, so the initiator must reconnect")
 
 // leaveLook is how often Leave looks whether everybody has gone.
 const leaveLook = 20 * time.Millisecond

@@ -92,7 +92,7 @@ func (s *session) describe() Session {
 	return out
 }
 
-var errEnded = errors.New("closed by an administrator")
+var errEnded = errors.New("the iSCSI connection was closed by an administrator")
 
 // EndSession closes an iSCSI session and returns when no command of it runs any
 // more. It fails with ashlar.NotExist.

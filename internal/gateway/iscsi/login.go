@@ -165,12 +165,12 @@ func (l *login) handle(h *pdu.Header) (next byte, err error) {
 		copy(l.isid[:], h[8:14])
 		l.tsih, l.cid = uint16(h[14])<<8|uint16(h[15]), uint16(h[20])<<8|uint16(h[21])
 	} else if l.isid != [6]byte(h[8:14]) || l.cid != uint16(h[20])<<8|uint16(h[21]) {
-		return 0, wrong("the ISID or CID changed during the login")
+		return 0, wrong("the initiator changed its session ID (ISID) or connection ID (CID) during the login")
 	}
 	transit := h[1]&pdu.Transit != 0
 	switch {
 	case csg != l.stage || csg > stageOperational:
-		return 0, refuse(pdu.InvalidRequest, "received a request for login stage %d during stage %d", csg, l.stage)
+		return 0, refuse(pdu.InvalidRequest, "the initiator sent a request for login stage %d during stage %d", csg, l.stage)
 	case h[3] > 0:
 		return 0, refuse(pdu.UnsupportedVersion, "the initiator supports iSCSI versions %d to %d, but the target supports only version 0", h[3], h[2])
 	case h[1]&pdu.Continue != 0:
@@ -179,7 +179,7 @@ func (l *login) handle(h *pdu.Header) (next byte, err error) {
 		}
 		return csg, nil
 	case transit && (nsg <= csg || nsg == 2):
-		return 0, refuse(pdu.InvalidRequest, "invalid transition from login stage %d to stage %d", csg, nsg)
+		return 0, refuse(pdu.InvalidRequest, "the initiator requested an invalid transition from login stage %d to stage %d", csg, nsg)
 	}
 	pairs, err := pdu.ParseText(l.text)
 	l.text = l.text[:0]
@@ -207,7 +207,7 @@ func (l *login) handle(h *pdu.Header) (next byte, err error) {
 		ready = ready && !await
 	}
 	if len(l.out) > loginDataMax {
-		return 0, wrong("the replies to the login keys do not fit in one PDU")
+		return 0, wrong("the target's replies to the initiator's login parameters do not fit in one PDU")
 	}
 	if transit && ready {
 		return nsg, nil
@@ -230,13 +230,13 @@ func (l *login) begin(_ *pdu.Header, pairs []pdu.Pair) error {
 			l.target = strings.ToLower(p.Value)
 		case "SessionType":
 			if p.Value != "Normal" && p.Value != "Discovery" {
-				return refuse(pdu.SessionType, "unknown session type %q", p.Value)
+				return refuse(pdu.SessionType, "the initiator requested the unknown session type %q; expected Normal or Discovery", p.Value)
 			}
 			l.discovery = p.Value == "Discovery"
 		}
 	}
 	if !validName(l.who.Name) {
-		return refuse(pdu.MissingParameter, "InitiatorName is missing or invalid")
+		return refuse(pdu.MissingParameter, "InitiatorName is missing or invalid in the iSCSI login request")
 	}
 	if l.discovery {
 		l.target = "" // whichever it names, it has shown no right to that
@@ -248,7 +248,7 @@ func (l *login) begin(_ *pdu.Header, pairs []pdu.Pair) error {
 		return nil
 	}
 	if l.target == "" {
-		return refuse(pdu.MissingParameter, "TargetName is missing")
+		return refuse(pdu.MissingParameter, "TargetName is missing from the iSCSI login request")
 	}
 	a, err := l.c.server.dir.Access(l.ctx, l.target, &l.who)
 	if err != nil {

@@ -19,7 +19,7 @@ func (c *conn) other(h *pdu.Header) error {
 	switch op {
 	case pdu.NopOut, pdu.TaskRequest, pdu.TextRequest, pdu.LogoutRequest:
 	case pdu.LoginRequest:
-		return wrong("received a login request in the full feature phase")
+		return wrong("the initiator sent a login request although the login was already complete")
 	case pdu.SNACK:
 		c.out.waitRoom()
 		if c.sess.p.errorRecovery == 0 {

@@ -141,7 +141,7 @@ func (r *request) parse(extra []byte) error {
 	r.cmd.Attr = scsi.TaskAttribute(h[1] & 7)
 	r.cmd.Since, r.cmd.Waiter = r.conn.date(h.Get(pdu.ExpStatSN)), r
 	if r.cmd.Attr > scsi.ACA {
-		return wrong("unknown task attribute %d", r.cmd.Attr)
+		return wrong("a SCSI command has the unknown task attribute %d", r.cmd.Attr)
 	}
 	reads := h[1]&pdu.Read != 0
 	if reads {

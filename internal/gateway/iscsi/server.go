@@ -55,7 +55,7 @@ func NewServer(dir Directory, o Options) *Server {
 	return s
 }
 
-var errServerClosed = errors.New("the portal is closed")
+var errServerClosed = errors.New("the gateway has stopped accepting iSCSI connections on this portal")
 
 // Serve accepts connections from ln until ctx ends or the server is closed. It
 // closes ln; connections live on.

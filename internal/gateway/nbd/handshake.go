@@ -40,11 +40,11 @@ type handshake struct {
 
 var (
 	// errBye ends a handshake as the client wishes.
-	errBye = errors.New("the client ended the handshake")
+	errBye = errors.New("the NBD client ended the handshake without selecting an export")
 	// errRules ends it because the protocol leaves no other answer.
-	errRules = errors.New("protocol violation")
+	errRules = errors.New("NBD protocol violation")
 	// errFull turns a client away.
-	errFull = errors.New("the server has reached its limit of connected clients")
+	errFull = errors.New("the NBD server has reached its limit of connected clients")
 )
 
 func newHandshake(ctx context.Context, s *Server, c net.Conn, admit func() bool) *handshake {
@@ -96,7 +96,7 @@ func (h *handshake) option(opt option, n uint32) (bool, error) {
 		if opt == optExportName {
 			return false, fmt.Errorf("%w: the export name is too long (%d bytes)", errRules, n)
 		}
-		h.refuse(opt, repErrTooBig, fmt.Sprintf("the option is larger than %d bytes", optionMax))
+		h.refuse(opt, repErrTooBig, fmt.Sprintf("the NBD option is larger than the limit of %d bytes", optionMax))
 		return false, h.flush()
 	}
 	data := make([]byte, n)
@@ -132,7 +132,7 @@ func (h *handshake) answer(opt option, data []byte) bool {
 		return false
 	case optList, optStartTLS, optStructuredReply:
 		if len(data) > 0 {
-			h.refuse(opt, repErrInvalid, "this option takes no data")
+			h.refuse(opt, repErrInvalid, "the client sent data with an NBD option that takes no data")
 			return false
 		}
 	}
@@ -149,7 +149,7 @@ func (h *handshake) answer(opt option, data []byte) bool {
 	case optListMeta, optSetMeta:
 		h.metaContext(opt, data)
 	default:
-		h.refuse(opt, repErrUnsup, "unknown option")
+		h.refuse(opt, repErrUnsup, "the server does not support this NBD option")
 	}
 	return false
 }
@@ -189,7 +189,7 @@ func (h *handshake) offerTLS() bool {
 	case h.server.tls == nil:
 		h.refuse(optStartTLS, repErrPolicy, "TLS is not configured on this server")
 	case h.secure:
-		h.refuse(optStartTLS, repErrInvalid, "TLS is already active")
+		h.refuse(optStartTLS, repErrInvalid, "the client requested STARTTLS, but TLS is already active on this connection")
 	default:
 		h.reply(optStartTLS, repAck, nil)
 		return true
@@ -278,7 +278,7 @@ func (h *handshake) metaContext(opt option, data []byte) {
 	}
 	name, queries, found, ok := parseMeta(data, opt == optListMeta)
 	if !ok || !h.structured {
-		h.refuse(opt, repErrInvalid, "malformed metadata context query, or structured replies were not negotiated")
+		h.refuse(opt, repErrInvalid, "the NBD metadata context query is malformed, or the client has not negotiated structured replies")
 		return
 	}
 	s := h.server.find(name)

@@ -42,7 +42,7 @@ func New(c Config) (*Server, error) {
 	s.refused = socket.NewLog(s.log)
 	s.acceptor = socket.NewAcceptor(min(cmp.Or(c.ConnectionsMax, connectionsMax), connectionsMax), handshakesMax, s.refused)
 	if len(c.Exports) == 0 || c.TLSRequired && c.TLS == nil {
-		return nil, ashlar.E("nbd", ashlar.Invalid, "", errors.New("the server needs at least one export, and a certificate if TLS is required"))
+		return nil, ashlar.E("nbd", ashlar.Invalid, "", errors.New("the NBD server needs at least one export, and a certificate if TLS is required"))
 	}
 	for _, e := range c.Exports {
 		if e.Name == "" || !validString(e.Name) || !validString(e.Description) || s.named(e.Name) != nil {
@@ -72,7 +72,7 @@ func (s *Server) find(name string) *share {
 
 func noExport(name string) error {
 	if name == "" {
-		return ashlar.E("open", ashlar.NotExist, "the default export", errors.New("the server has several exports; specify one by name"))
+		return ashlar.E("open", ashlar.NotExist, "the default export", errors.New("the NBD server has several exports; specify one by name"))
 	}
 	return ashlar.E("open", ashlar.NotExist, fmt.Sprintf("export %q", name), nil)
 }

@@ -29,7 +29,7 @@ func (c *request) visit(who host.Who) (*host.Tenant, status) {
 	case errors.Is(err, ashlar.NotExist):
 		return nil, errStaleClientID
 	case masterconn.OldLeader(err):
-		c.s.log.Warn("nfs: cannot serve clients until the masters are upgraded", "err", masterconn.ErrOldLeader)
+		c.s.log.Warn("nfs: cannot serve clients, because the masters run an older release; upgrade the masters", "err", masterconn.ErrOldLeader)
 		return nil, errDelay
 	}
 	return t, c.statusOf(err)

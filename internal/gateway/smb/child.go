@@ -71,7 +71,7 @@ func spawn(name string, orphaned syscall.Signal, log io.Writer, args ...string) 
 			_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // or none is left
 		}
 		_ = cmd.Wait() // its state says it
-		c.err = fmt.Errorf("%s exited (%s); see the node's log for the cause", name, cmd.ProcessState)
+		c.err = fmt.Errorf("the SMB service process %s exited (%s); its output is in the node's log", name, cmd.ProcessState)
 		close(c.gone)
 	}()
 	if err := <-started; err != nil {

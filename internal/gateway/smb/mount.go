@@ -68,7 +68,7 @@ func (m *mount) answers(ctx context.Context) error {
 		if err := unix.Statfs(m.dir, &st); err != nil || st.Type == unix.FUSE_SUPER_MAGIC {
 			return nil, err
 		}
-		return nil, errors.New("the volume is not mounted")
+		return nil, errors.New("the share's volume is not mounted on this gateway")
 	}):
 		if r.Err != nil {
 			return fmt.Errorf("%s: %w", m.name, r.Err)

@@ -20,7 +20,7 @@ var (
 	// ErrLogLost: the log is damaged, missing or older than it was. ReplaceLog repairs it.
 	ErrLogLost = errors.New("the Raft log is damaged or incomplete")
 	// ErrStateLost: the state machine is behind the start of the log.
-	ErrStateLost = errors.New("the metadata store is older than the start of the Raft log")
+	ErrStateLost = errors.New("the metadata store is older than the start of the Raft log, so changes between the two are missing")
 	// ErrDiverged: the leader lacks entries that this member has applied.
 	ErrDiverged = errors.New("the leader is missing changes that this master has committed")
 )
@@ -157,7 +157,7 @@ func (n *Node) checkHeartbeat(m *raftpb.Message) error {
 	term, err := n.storage.Term(commit)
 	switch {
 	case errors.Is(err, raft.ErrUnavailable):
-		return fmt.Errorf("%w: it ends at entry %d, but this master had acknowledged entry %d", ErrLogLost, n.lastIndex, commit)
+		return fmt.Errorf("%w: the log ends at entry %d, but this master had acknowledged entry %d", ErrLogLost, n.lastIndex, commit)
 	case err == nil && term == m.GetTerm():
 		mem.matched = true
 		n.becomeCurrent()

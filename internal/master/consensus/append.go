@@ -171,7 +171,7 @@ func (n *Node) install(s *raftpb.Snapshot) error {
 	n.received = nil
 	n.mu.Unlock()
 	if r == nil || r.index != index || r.term != term {
-		return ashlar.E("install checkpoint", ashlar.Corrupt, "", fmt.Errorf("the received checkpoint with index %d is no longer available", index))
+		return ashlar.E("install checkpoint", ashlar.Corrupt, "", fmt.Errorf("the metadata checkpoint received from another master (Raft index %d) is no longer available", index))
 	}
 	mark := &wal.Mark{Index: index, Term: term, Data: s.Data}
 	if err := n.wal.Append(wal.Batch{Pending: mark}); err != nil {

@@ -151,7 +151,7 @@ func (a *applier) restore(r *received) error {
 		return err
 	}
 	if index != r.index {
-		return ashlar.E("restore checkpoint", ashlar.Corrupt, "", fmt.Errorf("the checkpoint has index %d, expected %d", index, r.index))
+		return ashlar.E("restore checkpoint", ashlar.Corrupt, "", fmt.Errorf("the metadata checkpoint is at Raft index %d, but index %d was expected", index, r.index))
 	}
 	n := a.n
 	a.members = r.members
@@ -181,5 +181,5 @@ func decodeConfChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 		}
 		return cc, nil
 	}
-	return nil, ashlar.E("decode", ashlar.Corrupt, "entry", fmt.Errorf("unexpected entry type %v", e.GetType()))
+	return nil, ashlar.E("decode", ashlar.Corrupt, "entry", fmt.Errorf("the Raft log entry has the unexpected type %v (a bug in Ashlar)", e.GetType()))
 }

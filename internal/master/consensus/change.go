@@ -134,7 +134,7 @@ func (n *Node) proposeChange(change func(*membership) (*raftpb.ConfChangeV2, err
 		return ErrNotLeader
 	}
 	if n.confIndex > n.rn.BasicStatus().Applied {
-		return ashlar.E("change members", ashlar.Busy, "", errors.New("another membership change is in progress; try again when it has finished"))
+		return ashlar.E("change members", ashlar.Busy, "", errors.New("another change to the set of masters is in progress; try again when it has finished"))
 	}
 	cc, err := change(n.members)
 	if err != nil {
@@ -314,7 +314,7 @@ func (n *Node) beginTransfer(changed chan struct{}) error {
 		}
 	}
 	if best == 0 {
-		return ashlar.E("transfer leadership", ashlar.Unreachable, "", errors.New("no other voting master responds"))
+		return ashlar.E("transfer leadership", ashlar.Unreachable, "", errors.New("no other voting master responds, so none can become the leader"))
 	}
 	n.leadWaits = append(n.leadWaits, changed)
 	n.lease.block(best)

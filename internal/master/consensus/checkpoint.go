@@ -119,7 +119,7 @@ func (n *Node) makeAndSend(to, leaderTerm uint64, send func(io.Reader) error) er
 	}
 	term, err := n.storage.Term(index)
 	if err != nil {
-		return fmt.Errorf("cannot find the term of the checkpoint with index %d: %w", index, err)
+		return fmt.Errorf("cannot find the Raft term of the metadata checkpoint with index %d: %w", index, err)
 	}
 	m := meta{from: n.cfg.ID, to: to, leaderTerm: leaderTerm, index: index, term: term, members: n.membershipAt(index).encode()}
 	r, w := io.Pipe()
@@ -203,7 +203,7 @@ func readFrame(r io.Reader, buf []byte) ([]byte, error) {
 	}
 	n := binary.LittleEndian.Uint32(h[:])
 	if n > checkpointFrameMax || int(n) > len(buf) {
-		return nil, ashlar.E("read checkpoint", ashlar.Corrupt, "", fmt.Errorf("frame size of %d bytes exceeds the limit", n))
+		return nil, ashlar.E("read checkpoint", ashlar.Corrupt, "", fmt.Errorf("the checkpoint stream is damaged: a frame size of %d bytes exceeds the limit", n))
 	}
 	if _, err := io.ReadFull(r, buf[:n]); err != nil {
 		return nil, err
@@ -225,7 +225,8 @@ func (n *Node) ReceiveCheckpoint(ctx context.Context, from uint64, r io.Reader) 
 	dir := n.dir(path.Join(snapDir, fmt.Sprintf("recv-%d", n.receiveSeq)))
 	m, members, err := readCheckpoint(stoppable{n, r}, n.cfg.FS, dir, n.cfg.Cluster)
 	if err == nil && (m.from != from || m.to != n.cfg.ID) {
-		err = ashlar.E("receive checkpoint", ashlar.Invalid, "", fmt.Errorf("the checkpoint is marked as sent by member %d to member %d, but member %d sent it to member %d", m.from, m.to, from, n.cfg.ID))
+		err = ashlar.E("receive checkpoint", ashlar.Invalid, "", fmt.Errorf("the metadata checkpoint is misaddressed: its header says from Raft member %d to member"+
+			" %d, but member %d sent it to member %d", m.from, m.to, from, n.cfg.ID))
 	}
 	if err == nil && n.cfg.Verify != nil {
 		err = n.cfg.Verify(dir)
@@ -302,7 +303,7 @@ func readCheckpoint(r io.Reader, fsys vfs.FS, dir string, cluster ashlar.Cluster
 		return m, nil, err
 	}
 	if m.index == 0 || m.term == 0 || m.leaderTerm < m.term || len(members.voters()) == 0 {
-		return m, nil, ashlar.E("read checkpoint", ashlar.Corrupt, "", fmt.Errorf("invalid checkpoint header: index %d, term %d, leader term %d", m.index, m.term, m.leaderTerm))
+		return m, nil, ashlar.E("read checkpoint", ashlar.Corrupt, "", fmt.Errorf("the metadata checkpoint has an invalid header: index %d, term %d, leader term %d", m.index, m.term, m.leaderTerm))
 	}
 	if err := fsys.MkdirAll(dir); err != nil {
 		return m, nil, err
@@ -318,7 +319,7 @@ func readCheckpoint(r io.Reader, fsys vfs.FS, dir string, cluster ashlar.Cluster
 			return m, nil, err
 		}
 	}
-	return m, nil, ashlar.E("read checkpoint", ashlar.TooBig, "", errors.New("the checkpoint contains too many files"))
+	return m, nil, ashlar.E("read checkpoint", ashlar.TooBig, "", errors.New("the metadata checkpoint contains too many files (a bug or version mismatch in the sender)"))
 }
 
 func readCheckpointFile(r io.Reader, info, buf []byte, fsys vfs.FS, dir string) error {
@@ -329,7 +330,7 @@ func readCheckpointFile(r io.Reader, info, buf []byte, fsys vfs.FS, dir string) 
 		return err
 	}
 	if f.name == "" || f.name == "." || f.name == ".." || strings.ContainsAny(f.name, "/\x00") {
-		return ashlar.E("read checkpoint", ashlar.Corrupt, "", fmt.Errorf("invalid file name %q", f.name))
+		return ashlar.E("read checkpoint", ashlar.Corrupt, "", fmt.Errorf("the metadata checkpoint contains the invalid file name %q", f.name))
 	}
 	out, err := fsys.Create(path.Join(dir, f.name))
 	if err != nil {
@@ -341,7 +342,7 @@ func readCheckpointFile(r io.Reader, info, buf []byte, fsys vfs.FS, dir string) 
 			break
 		}
 		if len(p) == 0 || uint64(len(p)) > f.size-off {
-			err = ashlar.E("read checkpoint", ashlar.Corrupt, f.name, errors.New("the received data does not match the announced file size"))
+			err = ashlar.E("read checkpoint", ashlar.Corrupt, f.name, errors.New("the data received for a checkpoint file does not match the size that the sending master announced"))
 			break
 		}
 		_, err = out.WriteAt(p, int64(off))

@@ -161,10 +161,10 @@ var (
 	ErrNotLeader error = ashlar.E("propose", ashlar.NotLeader, "", nil)
 	// ErrMoved: the index is not the next. Earlier proposals stand; take
 	// NextIndex and evaluate again.
-	ErrMoved error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the Raft log has advanced since the change was prepared"))
+	ErrMoved error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the metadata change was not applied, because the Raft log has advanced since the change was prepared"))
 	// ErrDropped: earlier proposals lost their place. Discard everything
 	// evaluated on top of them; NextIndex begins anew.
-	ErrDropped error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the proposal was dropped"))
+	ErrDropped error = ashlar.E("propose", ashlar.NotReady, "", errors.New("Raft dropped the proposed metadata change without applying it, for example because the leader changed"))
 	// ErrOverloaded: too much is proposed and not applied.
 	ErrOverloaded error = ashlar.E("propose", ashlar.Overloaded, "", nil)
 	// ErrStopped: the member was stopped or has failed.

@@ -43,7 +43,7 @@ func newMembership(members []Member) (*membership, error) {
 			return nil, err
 		}
 		if i > 0 && m.members[i-1].ID == mem.ID {
-			return nil, ashlar.E("create Raft group", ashlar.Invalid, mem.Name, errors.New("two members have the same ID"))
+			return nil, ashlar.E("create Raft group", ashlar.Invalid, mem.Name, errors.New("two masters have the same Raft member ID"))
 		}
 		if mem.Learner {
 			m.conf.Learners = append(m.conf.Learners, mem.ID)
@@ -66,7 +66,7 @@ func compare(a, b uint64) int {
 
 func checkMember(m Member) error {
 	if m.ID == 0 || m.ID >= 1<<63 || len(m.Name) > memberTextMax || len(m.Addr) > memberTextMax {
-		return ashlar.E("check member", ashlar.Invalid, m.Name, fmt.Errorf("invalid member ID %d, or name or address too long", m.ID))
+		return ashlar.E("check member", ashlar.Invalid, m.Name, fmt.Errorf("the master's Raft member ID %d is invalid, or its name or address is too long", m.ID))
 	}
 	return nil
 }

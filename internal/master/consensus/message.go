@@ -164,27 +164,27 @@ func decodePacket(b []byte) (from, to uint64, messages []message, err error) {
 		return 0, 0, nil, ashlar.E("decode", ashlar.Corrupt, "packet", fmt.Errorf(format, args...))
 	}
 	if len(b) > PacketMax {
-		return bad("packet size of %d bytes exceeds the limit", len(b))
+		return bad("the Raft packet size of %d bytes exceeds the limit (a bug or version mismatch in the sender)", len(b))
 	}
 	r := &reader{b: b}
 	if v := r.byte(); v != packetVersion {
-		return bad("unsupported packet version %d", v)
+		return bad("the Raft packet has the unsupported version %d; the sending master may run a newer release", v)
 	}
 	from, to = r.uvarint(), r.uvarint()
 	count := r.uvarint()
 	if r.bad || count > packetMessagesMax || count > uint64(len(r.b))/messageMin {
-		return bad("invalid message count %d", count)
+		return bad("the Raft packet has the invalid message count %d (a bug or version mismatch in the sender)", count)
 	}
 	messages = make([]message, 0, count)
 	for range count {
 		m, ok := decodeMessage(r, from, to)
 		if !ok {
-			return bad("malformed message")
+			return bad("the Raft packet contains a malformed message (a bug or version mismatch in the sender)")
 		}
 		messages = append(messages, m)
 	}
 	if len(r.b) != 0 {
-		return bad("%d unexpected bytes after the last message", len(r.b))
+		return bad("the Raft packet has %d unexpected bytes after the last message (a bug or version mismatch in the sender)", len(r.b))
 	}
 	return from, to, messages, nil
 }

@@ -22,7 +22,7 @@ func (n *Node) ExportCheckpoint(ctx context.Context, to uint64, send func(io.Rea
 		return err
 	}
 	if !n.beginSending(to) {
-		return ashlar.E("send checkpoint", ashlar.Busy, "", errors.New("another checkpoint transfer is in progress"))
+		return ashlar.E("send checkpoint", ashlar.Busy, "", errors.New("another transfer of a metadata checkpoint is in progress"))
 	}
 	defer n.endSending(to, false)
 	return n.makeAndSend(to, term, send)
@@ -41,7 +41,7 @@ func ImportCheckpoint(fsys vfs.FS, dir string, cluster ashlar.ClusterID, r io.Re
 		return nil, err
 	}
 	if _, ok := members.find(m.to); !ok {
-		return nil, ashlar.E("read checkpoint", ashlar.NotReady, "", errors.New("the checkpoint was created before this master joined the cluster"))
+		return nil, ashlar.E("read checkpoint", ashlar.NotReady, "", errors.New("the metadata checkpoint is too old: it was created before this master joined the cluster"))
 	}
 	return &Checkpoint{Member: m.to, meta: m}, nil
 }
@@ -63,7 +63,7 @@ func (cp *Checkpoint) KeepLog(c Config) (err error) {
 	case st.Empty:
 		return fmt.Errorf("%w: the log files are missing", ErrLogLost)
 	case cp.meta.index < st.Mark.Index:
-		return fmt.Errorf("the checkpoint ends at entry %d, before the start of the log at %d", cp.meta.index, st.Mark.Index)
+		return fmt.Errorf("the metadata checkpoint is too old: it ends at entry %d, before the start of the Raft log at entry %d", cp.meta.index, st.Mark.Index)
 	case holds(st, cp.mark()):
 		return nil
 	}

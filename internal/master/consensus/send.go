@@ -89,7 +89,8 @@ func (n *Node) Receive(from uint64, packet []byte) error {
 		return err
 	}
 	if sender != from || to != n.cfg.ID || from == n.cfg.ID {
-		return ashlar.E("receive", ashlar.Invalid, "packet", fmt.Errorf("the packet is marked as sent by member %d to member %d, but member %d sent it to member %d", sender, to, from, n.cfg.ID))
+		return ashlar.E("receive", ashlar.Invalid, "packet", fmt.Errorf("the Raft packet is misaddressed: its header says from member %d to member %d, but member %d"+
+			" sent it to member %d", sender, to, from, n.cfg.ID))
 	}
 	if n.ctx.Err() != nil {
 		return ErrStopped

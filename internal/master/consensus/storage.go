@@ -131,7 +131,7 @@ func (n *Node) firstMark(st *wal.State, index uint64) error {
 			return err
 		}
 		if len(m.voters()) == 0 {
-			return ashlar.E("create Raft group", ashlar.Invalid, "", fmt.Errorf("the group has no voting member"))
+			return ashlar.E("create Raft group", ashlar.Invalid, "", fmt.Errorf("the Raft group of the masters has no voting member"))
 		}
 		st.Mark = wal.Mark{Index: index, Term: bootstrapTerm, Data: m.encode()}
 		st.Hard = wal.Hard{Term: bootstrapTerm, Commit: index}

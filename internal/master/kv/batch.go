@@ -95,7 +95,7 @@ func DecodeOps(b []byte) (ops []Op, rest []byte, err error) {
 	}
 	n, k := binary.Uvarint(b)
 	if k <= 0 || n > uint64(len(b)-k)/opMin {
-		return bad("the number of changes exceeds the size of the input")
+		return bad("the batch of metadata changes is damaged: it announces more changes than it can contain")
 	}
 	b = b[k:]
 	str := func(limit uint64) ([]byte, bool) {
@@ -110,17 +110,17 @@ func DecodeOps(b []byte) (ops []Op, rest []byte, err error) {
 	ops = make([]Op, 0, n)
 	for range n {
 		if len(b) == 0 || b[0] > opDelete {
-			return bad("unknown kind of change")
+			return bad("the batch of metadata changes contains an unknown kind of change")
 		}
 		op := Op{Delete: b[0] == opDelete}
 		b = b[1:]
 		var ok bool
 		if op.Key, ok = str(KeyMax); !ok {
-			return bad("a key is truncated or too long")
+			return bad("a key in the batch of metadata changes is truncated or too long")
 		}
 		if !op.Delete {
 			if op.Value, ok = str(ValueMax); !ok {
-				return bad("a value is truncated or too long")
+				return bad("a value in the batch of metadata changes is truncated or too long")
 			}
 		}
 		ops = append(ops, op)

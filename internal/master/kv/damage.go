@@ -96,7 +96,7 @@ func (s *Store) checkManifest(dir string) error {
 		}
 		unnamed, err := unnamedTables(s.o.FS, dir, db)
 		if err == nil && len(unnamed) > 0 && s.o.MinApplied != nil && applied < s.o.MinApplied() {
-			err = fmt.Errorf("the manifest is incomplete: it does not list table %s", unnamed[0])
+			err = fmt.Errorf("the manifest of the metadata store is incomplete: it does not list table %s", unnamed[0])
 		}
 		return err
 	})

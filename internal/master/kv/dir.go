@@ -61,7 +61,8 @@ func (s *Store) prepareDir() (string, error) {
 		name = dbName(1)
 		err = s.writeCurrent(name)
 	case errors.Is(err, fs.ErrNotExist), err == nil && hasDB && !slices.Contains(names, name):
-		err = ashlar.E("open metadata store", ashlar.Corrupt, path.Join(s.o.Dir, currentName), errors.New("the file is missing or refers to a database that does not exist"))
+		err = ashlar.E("open metadata store", ashlar.Corrupt, path.Join(s.o.Dir, currentName), errors.New("the file that names the current metadata database is"+
+			" missing, or names a database that does not exist"))
 	}
 	if err != nil {
 		return "", err
@@ -88,7 +89,7 @@ func (s *Store) checkIdentity(dir string, make bool) error {
 	b, err := readFile(s.o.FS, name, header.Size)
 	if errors.Is(err, fs.ErrNotExist) && make {
 		if _, err := s.o.FS.Stat(path.Join(dir, currentName)); err == nil {
-			return ashlar.E("open metadata store", ashlar.Corrupt, name, errors.New("the header is missing"))
+			return ashlar.E("open metadata store", ashlar.Corrupt, name, errors.New("the header file of the metadata database is missing"))
 		}
 		return writeFile(s.o.FS, dir, identityName, s.headerWanted().Encode())
 	}
@@ -104,7 +105,7 @@ func dbName(n uint64) string { return fmt.Sprintf("%s%06d", dbPrefix, n) }
 func dbNumber(name string) (uint64, error) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(name, dbPrefix), 10, 63)
 	if err != nil || dbName(n) != name {
-		return 0, ashlar.E("open metadata store", ashlar.Corrupt, currentName, fmt.Errorf("invalid database name %q", name))
+		return 0, ashlar.E("open metadata store", ashlar.Corrupt, currentName, fmt.Errorf("the file that names the current metadata database contains the invalid database name %q", name))
 	}
 	return n, nil
 }
@@ -157,7 +158,8 @@ func (s *Store) Checkpoint(dir string) (index uint64, err error) {
 		index, err = s.checkpointIndex(dir)
 	}
 	if err == nil && index < flushed && s.isCurrent(in) { // the manifest has lost its last records
-		err = ashlar.E("checkpoint metadata store", ashlar.Corrupt, s.o.Dir, fmt.Errorf("the checkpoint has index %d, but the store was already flushed up to index %d", index, flushed))
+		err = ashlar.E("checkpoint metadata store", ashlar.Corrupt, s.o.Dir, fmt.Errorf("the metadata checkpoint is outdated: it has index %d, but the store was"+
+			" already flushed up to index %d", index, flushed))
 	}
 	if errors.Is(err, ashlar.Corrupt) {
 		return 0, s.damaged(err)
@@ -270,7 +272,7 @@ func readFile(fsys vfs.FS, name string, limit int) ([]byte, error) {
 		err = cerr
 	}
 	if err == nil && n > limit {
-		err = ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the file is longer than the limit of %d bytes", limit))
+		err = ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the metadata store's file is damaged: it is longer than the limit of %d bytes", limit))
 	}
 	return bytes.Clone(b[:n]), err
 }

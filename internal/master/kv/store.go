@@ -249,7 +249,8 @@ func readApplied(r pebble.Reader) (uint64, error) {
 		return 0, err
 	}
 	if len(v) != 8 {
-		return 0, ashlar.E("open metadata store", ashlar.Corrupt, "applied index", fmt.Errorf("the value has %d bytes, expected 8", len(v)))
+		return 0, ashlar.E("open metadata store", ashlar.Corrupt, "applied index", fmt.Errorf("the stored index of the last applied Raft entry is damaged: it has %d"+
+			" bytes, expected 8", len(v)))
 	}
 	return binary.LittleEndian.Uint64(v), nil
 }
@@ -295,7 +296,7 @@ func (s *Store) Apply(ops []Op, appliedIndex uint64) error {
 	}
 	defer in.release()
 	if at := s.applied.Load(); appliedIndex <= at {
-		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("cannot apply index %d, because index %d is already applied", appliedIndex, at))
+		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("cannot apply Raft index %d to the metadata store, because index %d is already applied (a bug in Ashlar)", appliedIndex, at))
 	}
 	b := in.db.NewBatch()
 	defer b.Close()
@@ -325,9 +326,9 @@ func (s *Store) Apply(ops []Op, appliedIndex uint64) error {
 func checkKey(key []byte) error {
 	switch {
 	case len(key) == 0 || len(key) > KeyMax:
-		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("invalid key length of %d bytes", len(key)))
+		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("a metadata key has the invalid length of %d bytes (a bug in Ashlar)", len(key)))
 	case len(key) >= 2 && key[0] == systemPrefix[0] && key[1] == systemPrefix[1]:
-		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("key %q is reserved for internal use by the store", key))
+		return ashlar.E("apply", ashlar.Invalid, "", fmt.Errorf("key %q is reserved for internal use by the metadata store (a bug in Ashlar)", key))
 	}
 	return nil
 }

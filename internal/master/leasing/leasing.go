@@ -46,7 +46,9 @@ type Recall struct {
 }
 
 // Error implements error.
-func (*Recall) Error() string { return "leases must first be recalled from other clients" }
+func (*Recall) Error() string {
+	return "the operation must wait until other clients have returned their cache leases"
+}
 
 // AsRecall returns the Recall in an error's chain, nil if there is none.
 func AsRecall(err error) *Recall {

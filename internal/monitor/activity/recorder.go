@@ -71,7 +71,7 @@ func (r *Recorder) getActivity(context.Context, *rpc.Request) (wire.Message, err
 func (r *Recorder) getHistory(ctx context.Context, q *rpc.Request) (wire.Message, error) {
 	m, f := q.Msg.(*wire.GetHistory), r.file.Load()
 	if f == nil {
-		return nil, ashlar.E("read history", ashlar.NotReady, r.cfg.File, errors.New("the chart history file is not open"))
+		return nil, ashlar.E("read history", ashlar.NotReady, r.cfg.File, errors.New("this node has not opened its chart history file, so it has no data for the console's charts"))
 	}
 	select {
 	case r.reading <- struct{}{}:

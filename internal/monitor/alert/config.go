@@ -61,7 +61,7 @@ func (s *Settings) check() error {
 	case len(s.Name) > 64 || ashlar.Printable(s.Name) != s.Name:
 		return errors.New("the cluster name must be one line of at most 64 bytes")
 	case min(s.After, s.WarnAfter, s.LeaderlessAfter) < 1 || s.Repeat < 0 || max(s.After, s.WarnAfter, s.LeaderlessAfter, s.Repeat) > spanMax:
-		return errors.New("each time must be between one second and one year")
+		return errors.New("each alert delay and the repeat interval must be between one second and one year")
 	case s.Flapping != 0 && (s.Flapping < 3 || s.Flapping > 20):
 		return errors.New("the flapping threshold must be 3 to 20 changes, or 0 to turn flapping detection off")
 	}
@@ -166,7 +166,7 @@ func (c *Config) Add(ctx context.Context, w Writer, secret []byte, r *Receiver, 
 		return ashlar.E("receiver", ashlar.Exist, r.Name, nil)
 	}
 	if len(c.Receivers) >= ReceiversMax {
-		return ashlar.E("receiver", ashlar.TooBig, r.Name, fmt.Errorf("the cluster already has the maximum of %d receivers; remove one first", ReceiversMax))
+		return ashlar.E("receiver", ashlar.TooBig, r.Name, fmt.Errorf("the cluster already has the maximum of %d alert receivers; remove one first", ReceiversMax))
 	}
 	return c.put(ctx, w, receiverPrefix+r.Name, r)
 }

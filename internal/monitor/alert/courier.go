@@ -52,7 +52,7 @@ func parseParcel(b []byte) (*parcel, error) {
 	if !nameSyntax.MatchString(p.Message.ID) || slices.ContainsFunc(p.Message.Alerts, func(i Item) bool {
 		return len(i.Problems) == 0 || i.Severity != warning.String() && i.Severity != critical.String()
 	}) {
-		return nil, errors.New("the request does not contain a valid alert message")
+		return nil, errors.New("the request to deliver an alert does not contain a valid alert message (a bug or version mismatch in the sender)")
 	}
 	return p, p.Receiver.check()
 }
@@ -109,7 +109,7 @@ func (s *Service) carry(ctx context.Context, p *parcel) *errand {
 		defer cancel()
 		done, err := s.send(ctx, &p.Receiver, &p.Message)
 		if !done && ctx.Err() != nil {
-			err = fmt.Errorf("the receiver did not respond within %v", sendMax)
+			err = fmt.Errorf("the alert receiver did not respond within %v", sendMax)
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -220,7 +220,7 @@ func (a *loginAuth) Next(_ []byte, more bool) (answer []byte, err error) {
 		return nil, nil
 	}
 	if len(*a) == 0 {
-		return nil, errors.New("the mail server asked for more than a user name and a password")
+		return nil, errors.New("cannot log in to the mail server: it asked for more than a user name and a password")
 	}
 	answer, *a = []byte((*a)[0]), (*a)[1:]
 	return answer, nil

@@ -124,7 +124,7 @@ func (r *Receiver) seal(secret []byte, cred Credentials) (err error) {
 		r.Server = u.Scheme + "://" + u.Host
 	}
 	if r.User != "" && cred.Password == "" {
-		return errors.New("the password is empty")
+		return errors.New("the password for the alert receiver is empty")
 	}
 	if err := r.check(); err != nil || cred == (Credentials{}) {
 		return err

@@ -25,7 +25,7 @@ func sendHTTP(ctx context.Context, r *Receiver, cred Credentials, m *Message) er
 	}
 	q, err := http.NewRequestWithContext(ctx, method, cred.URL, bytes.NewReader(body))
 	if err != nil {
-		return errors.New("the receiver's URL is invalid")
+		return errors.New("the URL of the webhook receiver is invalid")
 	}
 	q.Header.Set("User-Agent", "ashlar")
 	if body != nil {

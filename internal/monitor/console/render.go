@@ -57,7 +57,7 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, status int, nam
 	var b bytes.Buffer
 	if err := templates().ExecuteTemplate(&b, name, data); err != nil {
 		c.conf.Logger.Error("cannot render a console page", "path", r.URL.Path, "err", err)
-		http.Error(w, "Cannot render this page. See the node's log for the cause.", http.StatusInternalServerError)
+		http.Error(w, "Cannot render this page because of an internal error in the console. The node's log has the details.", http.StatusInternalServerError)
 		return
 	}
 	h, page := w.Header(), visible(b.Bytes())

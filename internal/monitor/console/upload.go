@@ -17,7 +17,7 @@ const (
 )
 
 var (
-	errForm      = fmt.Errorf("the form cannot be read, or is larger than %d KiB", formMax>>10)
+	errForm      = fmt.Errorf("the submitted form cannot be read, or is larger than %d KiB", formMax>>10)
 	errLargeFile = fmt.Errorf("the file is too large: the console accepts files of up to %d MiB", fileMax>>20)
 )
 
@@ -62,7 +62,7 @@ func posted(r *http.Request) (values url.Values, files map[string][]byte, _ erro
 		case len(b) > fileMax:
 			return nil, nil, errLargeFile
 		case twice && !bytes.Equal(b, other):
-			return nil, nil, errors.New("two files have the same name: rename one")
+			return nil, nil, errors.New("two uploaded files have the same name: rename one")
 		default:
 			files[value], value = b, quoted(value)
 		}

@@ -50,7 +50,7 @@ func Invite(s *rpc.Server, node *config.Serve, ring *trust.Ring, leader Leader, 
 func (i *inviter) makeToken(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	valid := time.Duration(r.Msg.(*wire.MakeToken).Valid)
 	if valid <= 0 || valid > ValidMax {
-		return nil, ashlar.E("token", ashlar.Invalid, valid.String(), fmt.Errorf("the validity period must be greater than 0 and at most %v", ValidMax))
+		return nil, ashlar.E("token", ashlar.Invalid, valid.String(), fmt.Errorf("the validity period of a join token must be greater than 0 and at most %v", ValidMax))
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -96,7 +96,7 @@ func read(file string) ([]byte, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, FileMax+1))
 	if err == nil && len(b) > FileMax {
-		err = fmt.Errorf("the rules exceed the limit of %d bytes", FileMax)
+		err = fmt.Errorf("the fault injection rules exceed the limit of %d bytes", FileMax)
 	}
 	return b, err
 }

@@ -136,12 +136,12 @@ func (p *plan) line(w []string) error {
 		p.rules = append(p.rules, r)
 		return err
 	}
-	return fmt.Errorf("unknown rule %q: expected clock or disk", w[0])
+	return fmt.Errorf("unknown fault injection rule %q: expected clock or disk", w[0])
 }
 
 func (p *plan) clock(w []string) error {
 	if len(w) != 1 {
-		return errors.New("a clock rule needs one offset, for example: clock +1h")
+		return errors.New("a fault injection rule for the clock needs one offset, for example: clock +1h")
 	}
 	d, err := time.ParseDuration(w[0])
 	if err != nil {
@@ -156,7 +156,7 @@ func (p *plan) clock(w []string) error {
 
 func parseDisk(w []string) (*rule, error) {
 	if len(w) < 2 {
-		return nil, errors.New("a disk rule needs an absolute path and a fault, for example: disk /srv/d1 full")
+		return nil, errors.New("a fault injection rule for a disk needs an absolute path and a fault, for example: disk /srv/d1 full")
 	}
 	if !strings.HasPrefix(w[0], "/") {
 		return nil, fmt.Errorf("%q is not an absolute path", w[0])
@@ -175,7 +175,7 @@ func parseDisk(w []string) (*rule, error) {
 	}
 	var ok bool
 	if r.kinds, ok = operations[w[0]]; !ok {
-		return nil, fmt.Errorf("unknown fault %q: expected full, free, readonly, or an operation (read, write, sync or any) followed by error, stall or flip", w[0])
+		return nil, fmt.Errorf("unknown disk fault %q: expected full, free, readonly, or an operation (read, write, sync or any) followed by error, stall or flip", w[0])
 	}
 	return r, r.operation(w[1:])
 }
@@ -183,11 +183,11 @@ func parseDisk(w []string) (*rule, error) {
 // least parses what follows free.
 func (r *rule) least(w []string) (err error) {
 	if len(w) == 0 {
-		return errors.New("expected a size after free, for example: free 1MiB")
+		return errors.New("the simulated fault \"free\" needs the amount of free space, for example: free 1MiB")
 	}
 	r.scarce = true
 	if r.free, err = config.ParseSize(w[0]); err != nil {
-		return fmt.Errorf("invalid size after free: %w", err)
+		return fmt.Errorf("the simulated fault \"free\" has an invalid size: %w", err)
 	}
 	return surplus(w[1:])
 }
@@ -195,27 +195,27 @@ func (r *rule) least(w []string) (err error) {
 // operation parses what follows OPS.
 func (r *rule) operation(w []string) error {
 	if len(w) == 0 {
-		return errors.New("expected error, stall or flip after the operation")
+		return errors.New("the fault injection rule names an operation but no fault: add error, stall or flip, for example: write error")
 	}
 	switch w[0] {
 	case "error":
 		r.err, w = syscall.EIO, w[1:]
 	case "stall":
 		if len(w) < 2 {
-			return errors.New("expected a duration after stall, for example: stall 300ms")
+			return errors.New("the simulated fault \"stall\" needs a duration, for example: stall 300ms")
 		}
 		d, err := time.ParseDuration(w[1])
 		if err != nil || d <= 0 || d > StallMax {
-			return fmt.Errorf("invalid stall time %q: expected a positive duration of at most %v", w[1], StallMax)
+			return fmt.Errorf("the simulated fault \"stall\" has the invalid duration %q: expected a positive duration of at most %v", w[1], StallMax)
 		}
 		r.stall, w = d, w[2:]
 	case "flip":
 		if r.kinds != errfs.Read {
-			return errors.New("flip applies only to reads: use read flip")
+			return errors.New("the simulated fault \"flip\" corrupts a bit of the data that is read, so it applies only to reads: use \"read flip\"")
 		}
 		r.flip, w = true, w[1:]
 	default:
-		return fmt.Errorf("unknown fault %q after the operation: expected error, stall or flip", w[0])
+		return fmt.Errorf("the fault injection rule has the unknown fault %q after the operation: expected error, stall or flip", w[0])
 	}
 	if len(w) == 0 {
 		return nil
@@ -226,20 +226,20 @@ func (r *rule) operation(w []string) error {
 // often parses how often a rule strikes.
 func (r *rule) often(w []string) error {
 	if len(w) < 2 || w[0] != "every" && w[0] != "chance" {
-		return fmt.Errorf("invalid frequency %q: expected every N, chance P%%, or nothing", strings.Join(w, " "))
+		return fmt.Errorf("the fault injection rule has the invalid frequency %q: expected \"every N\", \"chance P%%\", or nothing", strings.Join(w, " "))
 	}
 	if w[0] == "chance" {
 		text, ok := strings.CutSuffix(w[1], "%")
 		p, err := strconv.ParseFloat(text, 64)
 		if !ok || err != nil || !(p > 0 && p <= 100) {
-			return fmt.Errorf("invalid chance %q: expected a percentage above 0%% and up to 100%%", w[1])
+			return fmt.Errorf("the fault injection rule has the invalid chance %q: expected a percentage above 0%% and up to 100%%", w[1])
 		}
 		r.every, r.chance = 0, p/100
 		return surplus(w[2:])
 	}
 	n, err := strconv.ParseInt(w[1], 10, 64)
 	if err != nil || n < 1 || n > everyMax {
-		return fmt.Errorf("invalid count %q after every: expected a number from 1 to %d", w[1], everyMax)
+		return fmt.Errorf("the fault injection rule has the invalid count %q after \"every\": expected a number from 1 to %d", w[1], everyMax)
 	}
 	r.every = n
 	return surplus(w[2:])
@@ -250,5 +250,5 @@ func surplus(w []string) error {
 	if len(w) == 0 {
 		return nil
 	}
-	return fmt.Errorf("unexpected text %q at the end of the rule", strings.Join(w, " "))
+	return fmt.Errorf("unexpected text %q at the end of the fault injection rule", strings.Join(w, " "))
 }

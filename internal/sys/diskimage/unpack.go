@@ -86,7 +86,7 @@ func (c *xzFooterCheck) Read(p []byte) (int, error) {
 		c.last = [2]byte{c.last[1], b}
 	}
 	if errors.Is(err, io.EOF) && string(c.last[:]) != "YZ" {
-		err = errors.New("the footer is missing")
+		err = errors.New("the xz stream ends without its footer")
 	}
 	return n, err
 }

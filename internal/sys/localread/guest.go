@@ -16,7 +16,7 @@ type Guest struct{ page page }
 
 // errOther is of a page that is not the one that was meant: its host runs on another machine, or
 // where its descriptors are not seen.
-var errOther = errors.New("the shared memory page belongs to a different chunkserver process")
+var errOther = errors.New("cannot read chunk files directly: the shared memory page belongs to a different chunkserver process")
 
 // Name is what a process opens a descriptor of another by (proc(5)).
 func Name(process, fd uint32) string { return fmt.Sprintf("/proc/%d/fd/%d", process, fd) }

@@ -27,7 +27,7 @@ type Token [16]byte
 
 // errCore is of a process that may close its files before its threads end: to dump core takes long
 // (coredump_wait in fs/coredump.c).
-var errCore = errors.New("the process is configured to dump core on a crash (GOTRACEBACK)")
+var errCore = errors.New("direct reads of chunk files are disabled, because the process is configured to dump core on a crash (GOTRACEBACK)")
 
 // NewHost makes a page.
 func NewHost() (*Host, error) {

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrGuard is returned by a reader whose guard said no.
-var ErrGuard = errors.New("the connection's read guard rejected the read")
+var ErrGuard = errors.New("the read from the network connection was stopped by the caller's own check (an internal signal, not a network failure)")
 
 // NewReader returns a reader of c, which is used by one goroutine at a time. If
 // guard is not nil it is asked whenever bytes have arrived, before they are handed

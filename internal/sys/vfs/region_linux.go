@@ -68,7 +68,7 @@ func (r *osRegion) take(size int) error {
 		return err
 	}
 	if int(st.Uid) != os.Geteuid() || st.Mode&^unix.S_IFMT&^fileMode != 0 || st.Mode&unix.S_IFMT != unix.S_IFREG {
-		return fmt.Errorf("the file has the wrong owner, mode or type; remove it and restart the node")
+		return fmt.Errorf("the shared memory file has the wrong owner, mode or type; remove it and restart the node")
 	}
 	// Two copies of one disk may be open.
 	if err := unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB); err != nil {

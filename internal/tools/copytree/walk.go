@@ -55,7 +55,7 @@ func (c *Copier) checkComplete(src Path) error {
 		if !c.left[statOf(fi).id] {
 			return nil
 		}
-		err := ashlar.E("cp", ashlar.Busy, s.text, errors.New("the file was moved to this path during the copy and was not copied"))
+		err := ashlar.E("cp", ashlar.Busy, s.text, errors.New("another process moved the file to this path during the copy, so the file was not copied"))
 		return cmderr.Hintf(err, "run the command again, or create a snapshot with `ashlar fs snapshot` and copy that")
 	})
 }

@@ -238,7 +238,8 @@ func becomeGateway(file string, plain, gateway []byte) error {
 	case bytes.Equal(old, plain):
 		return config.WriteFile(file, gateway, 0o644)
 	case !bytes.Contains(old, []byte("[gateway]")):
-		return ashlar.E("dev up", ashlar.Invalid, file, errors.New("the file was edited manually, so it cannot be updated; add gateway to its roles and add a [gateway] table with the portals"))
+		return ashlar.E("dev up", ashlar.Invalid, file, errors.New("the node's configuration file was edited manually, so it cannot be updated automatically; add"+
+			" gateway to its roles and add a [gateway] table with the portals"))
 	}
 	return nil
 }

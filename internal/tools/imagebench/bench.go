@@ -133,7 +133,7 @@ func (b *Bench) Run(ctx context.Context) (*Result, error) {
 	took := time.Since(began).Seconds()
 	n := b.times.count()
 	if n == 0 {
-		return nil, ashlar.E("bench", ashlar.Timeout, "", errors.New("no request completed during the benchmark"))
+		return nil, ashlar.E("bench", ashlar.Timeout, "", errors.New("no I/O request completed during the benchmark, so there are no results"))
 	}
 	us := func(q float64) float64 { return float64(b.times.quantile(q)) / 1e3 }
 	return &Result{

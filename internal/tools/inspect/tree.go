@@ -312,7 +312,7 @@ func ReadFile(fsys vfs.FS, name string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	if n > limit {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the file has %d bytes, but the limit is %d", n, limit))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, fmt.Errorf("the file is too large to inspect: it has %d bytes, but the limit is %d", n, limit))
 	}
 	b := make([]byte, n)
 	if got, err := f.ReadAt(b, 0); int64(got) != n {

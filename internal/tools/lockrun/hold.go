@@ -102,7 +102,7 @@ func (h *holder) feed(ctx context.Context, in io.Reader, commands chan<- string)
 			select {
 			case commands <- line:
 			default:
-				h.refused(fmt.Sprintf("%d conversions are already waiting", conversionsMax))
+				h.refused(fmt.Sprintf("cannot queue another lock conversion: %d conversions are already waiting", conversionsMax))
 			}
 		case <-h.lock.Lost():
 			return h.lost()
@@ -161,7 +161,7 @@ func (h *holder) execute(ctx, waiting context.Context, line string) {
 	}
 	mode, ok := ashlar.ParseLockMode(strings.ToUpper(word))
 	if !ok {
-		h.refused("unknown mode: the modes are NL, CR, CW, PR, PW, EX")
+		h.refused("unknown lock mode: the modes are NL, CR, CW, PR, PW, EX")
 		return
 	}
 	var err error

@@ -238,7 +238,7 @@ func (c *Conn) Close(ctx context.Context, unsure bool) error {
 
 var (
 	errClosed    = ashlar.E("session", ashlar.Canceled, "", errors.New("the connection to the masters is closed"))
-	errNoSession = ashlar.E("session", ashlar.NotReady, "", errors.New("no leader has accepted the session yet"))
+	errNoSession = ashlar.E("session", ashlar.NotReady, "", errors.New("the client is not connected yet: no leading master has accepted its session"))
 )
 
 // change wakes whoever waits for a change. mu must be held.

@@ -230,7 +230,7 @@ func (c *Client) begin() bool {
 }
 
 // ErrClosed is returned by a Client after Close. Its kind is Canceled.
-var ErrClosed = ashlar.E("call", ashlar.Canceled, "", errors.New("the client is closed"))
+var ErrClosed = ashlar.E("call", ashlar.Canceled, "", errors.New("cannot send the request, because the RPC client is closed"))
 
 func (c *Client) target(addr string) (*target, error) {
 	c.mu.Lock()

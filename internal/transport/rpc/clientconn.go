@@ -263,7 +263,7 @@ func (r *replyReader) next() error {
 		return err
 	}
 	if h.flags&wire.FlagResponse == 0 || h.flags&^(wire.FlagResponse|wire.FlagError) != 0 {
-		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("the reply has invalid flags %#x", h.flags))
+		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("the reply has invalid flags %#x (a bug or version mismatch in the sender)", h.flags))
 	}
 	n := int(h.body)
 	if n > cap(r.scratch) {
@@ -296,7 +296,7 @@ func (r *replyReader) unasked(h *header, body []byte) error {
 		}
 	}
 	if h.kind != kindAlive || h.body != 0 || h.payload != 0 {
-		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("received a reply of kind %d without a matching request", h.kind))
+		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("received a reply of kind %d without a matching request (a bug or version mismatch in the sender)", h.kind))
 	}
 	return nil
 }
@@ -329,7 +329,7 @@ func decodeReply(reply wire.Message, h *header, body []byte) (dst []byte, answer
 	if h.flags&wire.FlagError != 0 {
 		m := new(wire.ErrorMessage)
 		if h.kind != m.Kind() {
-			return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("the error reply has unexpected message kind %d", h.kind))
+			return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("the error reply has unexpected message kind %d (a bug or version mismatch in the sender)", h.kind))
 		}
 		if err := wire.Decode(body, m); err != nil {
 			return nil, err
@@ -340,7 +340,7 @@ func decodeReply(reply wire.Message, h *header, body []byte) (dst []byte, answer
 		return nil, nil
 	}
 	if h.kind != reply.Kind() {
-		return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("received message kind %d, expected %T", h.kind, reply))
+		return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("received a reply of message kind %d, expected %T (a bug or version mismatch in the sender)", h.kind, reply))
 	}
 	if err := wire.Decode(body, reply); err != nil {
 		return nil, err
@@ -353,7 +353,7 @@ func decodeReply(reply wire.Message, h *header, body []byte) (dst []byte, answer
 		dst = p.PayloadBuffer(int(h.payload))
 	}
 	if len(dst) != int(h.payload) {
-		return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("%T cannot hold a payload of %d bytes", reply, h.payload))
+		return nil, ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("a message of type %T cannot hold a payload of %d bytes (a bug or version mismatch in the sender)", reply, h.payload))
 	}
 	return dst, nil
 }

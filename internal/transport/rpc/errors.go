@@ -12,7 +12,7 @@ import (
 
 // ErrNotSent is in the chain of an Unreachable error if the request surely
 // did not reach the server.
-var ErrNotSent = errors.New("the request was not sent")
+var ErrNotSent = errors.New("the request was not sent to the server")
 
 // NotLeaderError is returned by a handler that is not the leader, and found
 // with errors.As in what Call returns. Leader is the leader's address, "" if

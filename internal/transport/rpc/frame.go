@@ -39,7 +39,7 @@ func (h *header) parse(b []byte) error {
 	h.deadline = binary.LittleEndian.Uint32(b[20:])
 	if h.body > wire.BodyMax || h.payload > wire.PayloadMax {
 		return ashlar.E("frame", ashlar.Corrupt, "",
-			fmt.Errorf("a body of %d bytes and a payload of %d bytes exceed the limits of %d and %d", h.body, h.payload, wire.BodyMax, wire.PayloadMax))
+			fmt.Errorf("the received message has a body of %d bytes and a payload of %d bytes, which exceed the limits of %d and %d", h.body, h.payload, wire.BodyMax, wire.PayloadMax))
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ func newFrame(h header, m wire.Message) (*frame, error) {
 		f.payload = nil
 		f.recycle()
 		return nil, ashlar.E("encode", ashlar.TooBig, "",
-			fmt.Errorf("%T has a body of %d bytes and a payload of %d bytes, but the limits are %d and %d", m, n, p, wire.BodyMax, wire.PayloadMax))
+			fmt.Errorf("the message %T is too large to send: it has a body of %d bytes and a payload of %d bytes, but the limits are %d and %d", m, n, p, wire.BodyMax, wire.PayloadMax))
 	}
 	h.put(b)
 	if len(f.payload) <= inlinePayload {

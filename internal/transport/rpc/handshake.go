@@ -204,7 +204,8 @@ func checkHello(id *Identity, hello *wire.Hello) (version uint16, err error) {
 			fmt.Errorf("the client is configured for cluster %v, but the server belongs to cluster %v", hello.Cluster, id.Cluster))
 	}
 	if hello.Role != wire.RoleClient && hello.Role != wire.RoleNode {
-		return 0, ashlar.E("handshake", ashlar.Invalid, "", fmt.Errorf("unknown role %d", hello.Role))
+		return 0, ashlar.E("handshake", ashlar.Invalid, "", fmt.Errorf("the peer announced the unknown role %d, which is neither client nor node (a bug or version"+
+			" mismatch in the sender)", hello.Role))
 	}
 	return version, checkHistory(id.History, hello.History)
 }

@@ -108,7 +108,7 @@ func (c *ServerConn) serves(r *Request) bool {
 }
 
 // errRelieved ends a reader in whose place another one reads.
-var errRelieved = errors.New("another goroutine has taken over reading from the connection")
+var errRelieved = errors.New("another goroutine has taken over reading from the connection (an internal signal, not a failure)")
 
 // serveHere serves a request in the goroutine of the reader.
 func (c *ServerConn) serveHere(r *Request) error {

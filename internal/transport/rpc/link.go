@@ -36,7 +36,7 @@ type sealer interface {
 // Errors of a link. They have no kind: they say nothing of the peer or of what it stores.
 var (
 	errForged   = errors.New("the received data failed its integrity check, so it was corrupted or modified in transit")
-	errCutShort = errors.New("the connection was closed in the middle of a record")
+	errCutShort = errors.New("the connection was closed in the middle of a message, so the received data is incomplete")
 )
 
 // newLink returns a plain link.

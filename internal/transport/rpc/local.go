@@ -265,7 +265,7 @@ func copyReply(reply, m wire.Message) error {
 		m = new(wire.Empty)
 	}
 	if m.Kind() != reply.Kind() {
-		return ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("received %T, expected %T", m, reply))
+		return ashlar.E("answer", ashlar.Corrupt, "", fmt.Errorf("received a message of type %T, expected %T (a bug in Ashlar)", m, reply))
 	}
 	if err := recode(reply, m); err != nil {
 		return err
@@ -279,7 +279,7 @@ func copyReply(reply, m wire.Message) error {
 	}
 	dst := reply.(wire.Payloader).PayloadBuffer(len(src.Payload()))
 	if len(dst) != len(src.Payload()) {
-		return ashlar.E("answer", ashlar.Corrupt, "", errors.New("the payload does not match the size of the reply buffer"))
+		return ashlar.E("answer", ashlar.Corrupt, "", errors.New("the payload of the reply does not match the size of the reply buffer (a bug in Ashlar)"))
 	}
 	copy(dst, src.Payload())
 	return nil

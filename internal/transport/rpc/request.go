@@ -122,7 +122,7 @@ func (r *Request) handle() (wire.Message, error) {
 
 // ErrLater is returned by a Handler that leaves it to somebody else to call
 // Request.Answer, who may have done so already.
-var ErrLater = errors.New("the reply will be sent later")
+var ErrLater = errors.New("the request handler will send its reply later (an internal signal, not a failure)")
 
 // Answer ends a request that a Quick took for Later, or a Handler by ErrLater. It does
 // not block.

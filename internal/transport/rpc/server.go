@@ -166,10 +166,10 @@ func (s *Server) begin(c net.Conn, slot *socket.Slot) {
 	}()
 }
 
-var errServerClosed = ashlar.E("serve", ashlar.Canceled, "", errors.New("the server is closed"))
+var errServerClosed = ashlar.E("serve", ashlar.Canceled, "", errors.New("the node's RPC server is closed and accepts no more requests"))
 
 // errNoRoom has no kind, and is not told: such a server is as one that is down.
-var errNoRoom = errors.New("too many connections")
+var errNoRoom = errors.New("the server has too many connections to accept another")
 
 func (s *Server) serveConn(c net.Conn, number uint64, slot *socket.Slot) {
 	tune(c)

@@ -203,7 +203,7 @@ func (c *ServerConn) readRequest() error {
 		return err
 	}
 	if h.flags != 0 {
-		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("the request has invalid flags %#x", h.flags))
+		return ashlar.E("frame", ashlar.Corrupt, "", fmt.Errorf("the request has invalid flags %#x (a bug or version mismatch in the sender)", h.flags))
 	}
 	if _, err := br.Discard(wire.HeaderSize); err != nil {
 		return err
@@ -225,7 +225,7 @@ func (c *ServerConn) readRequest() error {
 	var dst []byte
 	if err == nil && h.payload > 0 {
 		if dst = r.payloadBuffer(int(h.payload)); len(dst) != int(h.payload) {
-			err = ashlar.E("request", ashlar.Corrupt, "", fmt.Errorf("message kind %d has an unexpected payload", h.kind))
+			err = ashlar.E("request", ashlar.Corrupt, "", fmt.Errorf("message kind %d has an unexpected payload (a bug or version mismatch in the sender)", h.kind))
 		}
 	}
 	if err != nil {

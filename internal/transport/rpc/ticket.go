@@ -44,7 +44,7 @@ func OpenTicket(secret, b []byte) (*wire.Ticket, error) {
 	}
 	want := ticketMAC(secret, t)
 	if !hmac.Equal(want[:], t.MAC[:]) {
-		return nil, ashlar.E("ticket", ashlar.Auth, "", errors.New("the signature of the ticket is invalid"))
+		return nil, ashlar.E("ticket", ashlar.Auth, "", errors.New("the session ticket (the masters' proof that a session belongs to a client) has an invalid signature"))
 	}
 	return t, nil
 }

@@ -67,7 +67,7 @@ func (s *tlsSocket) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.out == nil {
-		return 0, errors.New("only frames can be sent after the handshake")
+		return 0, errors.New("cannot write raw data to the connection after the TLS handshake (a bug in Ashlar)")
 	}
 	s.out.bytes = append(s.out.bytes, p...)
 	return len(p), nil

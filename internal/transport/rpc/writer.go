@@ -41,7 +41,7 @@ type writer struct {
 	out   *output // of active
 }
 
-var errQueueFull = errors.New("the send queue is full")
+var errQueueFull = errors.New("the connection's send queue is full, because the peer is not reading fast enough")
 
 // newWriter returns a writer whose run method must be running.
 func newWriter(l *link, failed func(error)) *writer {

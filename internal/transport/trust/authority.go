@@ -131,7 +131,7 @@ func OpenAuthority(certificate, sealed, secret []byte) (*Authority, error) {
 	}
 	der, err := aead.Open(nil, nil, sealed, certificate)
 	if err != nil {
-		return nil, ashlar.E("decrypt the CA key", ashlar.Auth, "", errors.New("it was encrypted with a different cluster secret than this master has"))
+		return nil, ashlar.E("decrypt the CA key", ashlar.Auth, "", errors.New("this master's cluster secret differs from the secret that was used for the encryption"))
 	}
 	a := new(Authority)
 	if a.certificate, err = x509.ParseCertificate(certificate); err != nil {

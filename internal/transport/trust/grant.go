@@ -65,7 +65,7 @@ func (r *Ring) TicketSecret(of wire.KeyID) ([]byte, error) { return r.sign(signs
 func (r *Ring) sign(what byte, id wire.KeyID, b []byte) ([]byte, error) {
 	secret := r.Trust().GrantKey
 	if len(secret) == 0 {
-		return nil, ashlar.E("grant", ashlar.NotReady, "", errors.New("the node has not contacted the masters yet"))
+		return nil, ashlar.E("grant", ashlar.NotReady, "", errors.New("the node cannot check access to data yet, because it has not contacted the masters"))
 	}
 	h := hmac.New(sha256.New, secret)
 	h.Write(binary.LittleEndian.AppendUint64([]byte{what}, uint64(id)))

@@ -165,7 +165,7 @@ func (d *Device) Close(ctx context.Context) error {
 	case <-done:
 		return nil
 	case <-ctx.Done():
-		return ashlar.E("close image", ashlar.Timeout, "", errors.New("writes are still in progress"))
+		return ashlar.E("close image", ashlar.Timeout, "", errors.New("timed out waiting for the writes to the image that are still in progress"))
 	}
 }
 

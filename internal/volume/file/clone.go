@@ -146,7 +146,8 @@ func (i *inode) cloneIn(ctx context.Context, t *term, src *inode, srcOff, off, n
 		}
 	}
 	if n > copyMax {
-		return ashlar.E("clone", ashlar.Invalid, "", fmt.Errorf("the range cannot be shared, and its %d bytes exceed the limit of %d bytes for copying it instead", n, copyMax))
+		return ashlar.E("clone", ashlar.Invalid, "", fmt.Errorf("the file range cannot be cloned by sharing its data, and its %d bytes exceed the limit of %d bytes"+
+			" for copying it instead", n, copyMax))
 	}
 	err := i.copyRange(ctx, src, srcOff, off, n)
 	i.changedInPlace()

@@ -229,7 +229,8 @@ func (t *files) mayOpen(flags Flags) error {
 	if flags&Write == 0 || t.untoldErrors() < untoldLimit {
 		return nil
 	}
-	err := fmt.Errorf("%d closed files have unreported write errors; read or remove the files listed in the client's log, or mount the volume again", untoldLimit)
+	err := fmt.Errorf("writing failed for %d files after they were closed, and no program has received those errors yet; read or remove the files listed in the"+
+		" client's log, or mount the volume again", untoldLimit)
 	return ashlar.E("open", ashlar.IO, "", err)
 }
 

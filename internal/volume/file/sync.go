@@ -31,7 +31,7 @@ func (i *inode) commitFor(ctx context.Context, ofSync bool) error {
 	}
 }
 
-var errSuspended = errors.New("the file is suspended until it is reopened in a new session")
+var errSuspended = errors.New("the file cannot be used yet: the client's session expired, and the file has not been reopened in the new session")
 
 // commitActive is commit, but fails with errSuspended instead of waiting.
 func (i *inode) commitActive(ctx context.Context, ofSync bool) error {

@@ -98,7 +98,7 @@ func IsGuard() bool { return os.Getenv(guardEnv) != "" }
 func RunGuard() error {
 	of := strings.SplitN(os.Getenv(guardEnv), " ", 3)
 	if len(of) < 3 {
-		return fmt.Errorf("invalid arguments for the mount watchdog: %q", of)
+		return fmt.Errorf("invalid arguments for the mount watchdog: %q (a bug in Ashlar)", of)
 	}
 	thread, device, dir := filepath.Join("/proc", strconv.Itoa(os.Getppid()), "task", of[0]), of[1], of[2]
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) // they are for the server

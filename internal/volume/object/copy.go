@@ -46,8 +46,8 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 }
 
 var (
-	errSourceEnds    = errors.New("the layout of the source file does not cover the range to copy")
-	errSourceExpired = errors.New("the location of the source file must be looked up again")
+	errSourceEnds    = errors.New("the range to copy extends past the end of the source file's layout (its map of data locations)")
+	errSourceExpired = errors.New("the client's cached location of the source file's data has expired, and the masters have not confirmed it yet")
 )
 
 // copyPiece is what one message copies.

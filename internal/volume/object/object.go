@@ -88,7 +88,8 @@ type Ref struct {
 // Expired tells whether the masters must confirm the object before it is used.
 func (r *Ref) Expired(now clock.Time) bool { return r.Expires != 0 && !now.Before(r.Expires) }
 
-var errExpired = ashlar.E("data", ashlar.WrongGeneration, "", errors.New("the location of the object must be looked up again"))
+var errExpired = ashlar.E("data", ashlar.WrongGeneration, "", errors.New("the client's cached location of the file or image data has expired, and the masters have"+
+	" not confirmed it yet"))
 
 // origin is what a chunk of the object notes.
 func (r *Ref) origin(chunk uint32) wire.Origin {

@@ -100,10 +100,10 @@ func (r *readRequest) done() error {
 		return ashlar.E("read", ashlar.Corrupt, fmt.Sprintf("layer %x chunk %d", uint64(r.ref.Layer), r.chunk), err)
 	}
 	if len(r.reply.Data) != len(r.buf) || &r.reply.Data[0] != &r.buf[0] {
-		return bad(fmt.Errorf("received %d bytes, but requested %d", len(r.reply.Data), len(r.buf)))
+		return bad(fmt.Errorf("the chunkserver returned %d bytes, but the client requested %d", len(r.reply.Data), len(r.buf)))
 	}
 	if len(r.reply.Sums) == 0 {
-		return bad(errors.New("the reply contains no checksums"))
+		return bad(errors.New("the chunkserver's reply contains data but no checksums"))
 	}
 	if i := checksum.Verify(r.reply.Sums, uint64(r.off), r.buf); i >= 0 {
 		block := r.off/ashlar.BlockSize + uint32(i)

@@ -17,7 +17,7 @@ type piece struct {
 // of an extent with n bytes left goes into one piece. p is nil or n long.
 func split(ref *Ref, p []byte, n, off uint64, cut func(e *ashlar.Extent, n uint64) uint64) ([]piece, error) {
 	if off+n < off {
-		return nil, ashlar.E("data", ashlar.TooBig, "", errors.New("the end of the range overflows a 64-bit offset"))
+		return nil, ashlar.E("data", ashlar.TooBig, "", errors.New("the requested byte range ends beyond the largest 64-bit offset"))
 	}
 	out := make([]piece, 0, 1)
 	for n > 0 {

@@ -126,7 +126,7 @@ func TestANodeIsPutBackFromAnOldImage(t *testing.T) {
 	putBack(n4, "rm data/trust") // as in an image of a release without certificates
 	n4.until("grep 'secret was retired.*ashlar node token' log")
 
-	n1.fails("ashlar key revoke node:n4", "part of the cluster")
+	n1.fails("ashlar key revoke node:n4", "still a member of the cluster")
 	n1.sh("ashlar key revoke node:n4 --force")
 	putBack(n4, all)
 	n4.until("grep 'certificate of node n4 was revoked' log")

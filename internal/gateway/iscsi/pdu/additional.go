@@ -18,7 +18,7 @@ type Additional struct {
 	HasRead    bool
 }
 
-var errAdditional = errors.New("malformed additional header segment")
+var errAdditional = errors.New("the iSCSI PDU has a malformed additional header segment")
 
 // ParseAdditional reads the additional headers of a command:
 //

@@ -28,8 +28,8 @@ const (
 
 var (
 	errText   = errors.New("malformed text segment: expected key=value pairs, each ending with a zero byte")
-	errNumber = errors.New("not a number")
-	errBinary = errors.New("not a binary value")
+	errNumber = errors.New("the value of an iSCSI parameter is not a number")
+	errBinary = errors.New("the value of an iSCSI parameter is not a binary value in hexadecimal or base64")
 )
 
 // ParseText reads "key=value\0key=value\0…".

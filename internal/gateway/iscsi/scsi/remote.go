@@ -224,7 +224,7 @@ func (u *Unit) serveCommand(ctx context.Context, r *Request) (*Answer, func(), e
 		return nil, func() {}, ErrMoved
 	case !ok:
 		t.Release()
-		return nil, func() {}, ashlar.E("logical unit", ashlar.Canceled, "", errors.New("the command was aborted"))
+		return nil, func() {}, ashlar.E("logical unit", ashlar.Canceled, "", errors.New("the SCSI command was aborted before it could run"))
 	}
 	return &Answer{Result: result}, t.Release, nil
 }

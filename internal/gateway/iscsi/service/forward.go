@@ -72,7 +72,7 @@ func (r *route) do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 		// that has slept between is refused here, or by its pass (I-9).
 		w, ok := f.way(r.i.uuid, since)
 		if r.i.reach(ok); !r.Reaches() {
-			return nil, ashlar.E("forward", ashlar.Unreachable, r.i.name(), errors.New("no reachable gateway owns the image"))
+			return nil, ashlar.E("forward", ashlar.Unreachable, r.i.name(), errors.New("cannot forward the SCSI command, because no reachable gateway owns the image"))
 		}
 		if ok && f.valid() {
 			var a wire.Forwarded
@@ -118,7 +118,7 @@ func (r *route) do(ctx context.Context, q *scsi.Request) (*scsi.Answer, error) {
 			return nil, ctx.Err()
 		}
 		if time.Now().After(end) {
-			return nil, ashlar.E("forward", ashlar.Busy, r.i.name(), errors.New("no gateway accepted the command in time"))
+			return nil, ashlar.E("forward", ashlar.Busy, r.i.name(), errors.New("timed out forwarding the SCSI command: no gateway accepted it as the owner of the image"))
 		}
 	}
 }
@@ -190,7 +190,7 @@ var whole = map[byte]byte{
 
 // errHalfDone is the error of a write of which a part was done when the rest could not be.
 // Nobody but the initiator does it again: others may have written there since (I-9).
-var errHalfDone = ashlar.E("forward", ashlar.OutcomeUnknown, "", errors.New("only part of the write was completed"))
+var errHalfDone = ashlar.E("forward", ashlar.OutcomeUnknown, "", errors.New("the gateway that owns the image completed only part of the forwarded write; the initiator must retry it"))
 
 // doInPieces sends a command with more data than a message has as several, each
 // with an IOMax of it. ok is false if it is none that can be.

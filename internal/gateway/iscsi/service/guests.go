@@ -33,7 +33,7 @@ type guest struct {
 	idle    sync.Cond // signalled when a command has ended, or a life begun
 }
 
-var errOldLife = ashlar.E("gateway", ashlar.Stale, "", errors.New("the request is from an earlier session of the sending gateway"))
+var errOldLife = ashlar.E("gateway", ashlar.Stale, "", errors.New("the request is outdated: the gateway that sent it has since started a new session with the masters"))
 
 // greet begins a life of another gateway, if it is later than what is known: when all
 // that came in an earlier one has ended, begin is called. Nobody is answered before that,

@@ -364,7 +364,7 @@ func (i *image) copy(ctx context.Context, op byte, p []byte, off uint64, sync bo
 		return err
 	}
 	if a.Status != scsi.Good {
-		return ashlar.E("copy", ashlar.IO, i.name(), errors.New("the command failed on the gateway that owns the image"))
+		return ashlar.E("copy", ashlar.IO, i.name(), errors.New("a SCSI command that is part of a copy between logical units failed on the gateway that owns the image"))
 	}
 	copy(p, a.In)
 	return nil

@@ -46,7 +46,7 @@ func (g *Gateway) powerOn(ctx context.Context) (next func(), err error) {
 		next()
 		pause(ctx, lookAgain)
 		if err == nil && ctx.Err() != nil {
-			err = ashlar.E("start gateway", ashlar.Timeout, g.conf.Name, errors.New("cannot determine whether another gateway is still running"))
+			err = ashlar.E("start gateway", ashlar.Timeout, g.conf.Name, errors.New("timed out while checking whether any other gateway is still running"))
 		}
 		if err != nil {
 			return nil, err

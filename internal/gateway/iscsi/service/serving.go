@@ -184,7 +184,7 @@ func (s *serving) apply(ctx context.Context, all *admin.Targets) {
 	s.applied = make(chan struct{})
 	for what, why := range s.missing {
 		if was[what] != why {
-			s.conf.Logger.Warn("cannot serve part of the iSCSI configuration", "what", what, "why", why)
+			s.conf.Logger.Warn("cannot serve part of the iSCSI configuration; some targets or LUNs may be unavailable on this gateway", "what", what, "why", why)
 		}
 	}
 }

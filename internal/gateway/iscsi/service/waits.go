@@ -82,7 +82,8 @@ func (s *sent) waits(ctx context.Context, id uint64) bool {
 	return o.Waiter == nil || o.Waits(ctx)
 }
 
-var errGivenUp = ashlar.E("forward", ashlar.Canceled, "", errors.New("cannot confirm that the initiator is still waiting for the command"))
+var errGivenUp = ashlar.E("forward", ashlar.Canceled, "", errors.New("the forwarded SCSI command was canceled, because the gateway cannot confirm that the initiator"+
+	" is still waiting for it"))
 
 // stillWaits answers the owner of an image. What it says is true of the time after it
 // was asked, however late it arrives.

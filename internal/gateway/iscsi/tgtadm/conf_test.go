@@ -146,7 +146,7 @@ func TestErrorsOfAConfigurationHaveTheirLines(t *testing.T) {
 		"<target iqn.2026-01.x:a>\nbacking-store /dev/sdb\n</target>":           "c:2: source",
 		"<target iqn.2026-01.x:a>\nincominguser joe\n</target>":                 "c:2: incominguser needs a user name and a secret",
 		"<target iqn.2026-01.x:a>\nnaa 12\n\nbacking-store p/a\n</target>":      "c:4: NAA designator \"12\": invalid argument: expected 16 hexadecimal digits",
-		"<target iqn.2026-01.x:a>\nbacking-store p/a\nburst-ms 5\n</target>":    "c:2: invalid argument: a burst requires an IOPS or bandwidth limit",
+		"<target iqn.2026-01.x:a>\nbacking-store p/a\nburst-ms 5\n</target>":    "c:2: invalid argument: a burst setting requires an IOPS or bandwidth limit on the same LUN",
 		"<target iqn.2026-01.x:a>\nbacking-store p/a\nbsopts conf=x\n</target>": "c:3: bsopts is not supported",
 		"<target iqn.2026-01.x:a>\n<backing-store p/a>\nlun 1\n</backing-store>\n<backing-store p/b>\nlun 1\n</backing-store>\n</target>": "c:5: LUN 1 is already defined at c:2",
 		"include nowhere.conf": "c:1: cannot include nowhere.conf",

@@ -32,10 +32,10 @@ const FileMax = 1 << 20
 // taken over. Without resolve that is names of machines, too.
 func Parse(text []byte, resolve Resolver) (entries []Entry, notes []string, err error) {
 	if len(text) > FileMax {
-		return nil, nil, ashlar.E("exports", ashlar.TooBig, "", fmt.Errorf("the file is larger than the limit of %d bytes", FileMax))
+		return nil, nil, ashlar.E("exports", ashlar.TooBig, "", fmt.Errorf("the exports file is larger than the limit of %d bytes", FileMax))
 	}
 	if bytes.IndexByte(text, 0) >= 0 {
-		return nil, nil, ashlar.E("exports", ashlar.Invalid, "", errors.New("the file is binary or UTF-16: save it as UTF-8 text"))
+		return nil, nil, ashlar.E("exports", ashlar.Invalid, "", errors.New("the exports file is binary or UTF-16: save it as UTF-8 text"))
 	}
 	p := &parser{resolve: resolve, noted: map[string]bool{}, byPath: map[string]int{}}
 	s := strings.TrimPrefix(string(text), "\ufeff")

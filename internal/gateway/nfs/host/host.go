@@ -54,7 +54,7 @@ const (
 )
 
 // ErrMoved says that a call must not be answered: its client is to send it again, through a new connection.
-var ErrMoved = errors.New("the client may have failed over to another gateway")
+var ErrMoved = errors.New("the NFS request was dropped, because the client may have failed over to another gateway")
 
 // Host is the tenants of a gateway.
 type Host struct {

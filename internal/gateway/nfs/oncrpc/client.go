@@ -21,7 +21,7 @@ const (
 )
 
 // ErrRefused says that a server did not accept a call, or who made it.
-var ErrRefused = errors.New("the server rejected the RPC call")
+var ErrRefused = errors.New("the remote server rejected the ONC RPC call or its credentials")
 
 // StatusError is a status other than Success.
 type StatusError struct{ Status Status }

@@ -99,7 +99,7 @@ func (c *Call) decode(r *xdr.Reader) error {
 	version := r.Uint32()
 	c.Program, c.Version, c.Procedure = r.Uint32(), r.Uint32(), r.Uint32()
 	if r.Err() != nil || kind != msgCall {
-		return errors.New("the message is not an RPC call")
+		return errors.New("the received message is not an ONC RPC call, so the sender may not be an NFS client")
 	}
 	if version != rpcVersion {
 		return &refusal{fmt.Sprintf("unsupported RPC version %d", version), [3]uint32{deniedVersion, rpcVersion, rpcVersion}, 3}

@@ -25,7 +25,7 @@ func (r *reader) startTLS(call *Call, buf []byte) error {
 	}
 	// Nothing that came in the clear may count as protected: neither what follows the call, nor what is under way.
 	if r.in.Buffered() > 0 {
-		return errors.New("the client sent more data before the reply to its TLS request")
+		return errors.New("the NFS client violated the protocol: it sent more data before the reply to its TLS request")
 	}
 	for range CallsMax {
 		r.places <- struct{}{}

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrMalformed says that a message ends too early, or has a value that can not be.
-var ErrMalformed = errors.New("malformed XDR")
+var ErrMalformed = errors.New("malformed XDR: the RPC message is truncated or contains an invalid value")
 
 // unit is what everything is a multiple of, in bytes.
 const unit = 4

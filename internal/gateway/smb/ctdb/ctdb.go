@@ -188,7 +188,7 @@ func (n *Nodes) Ping(ctx context.Context) error {
 		n.printf("response from %d time=%.6f sec  (%d clients)", pnn(o), time.Since(began).Seconds(), len(o.Sessions))
 	}
 	if silent > 0 {
-		return fmt.Errorf("%d nodes did not respond", silent)
+		return fmt.Errorf("%d SMB gateways did not respond", silent)
 	}
 	return nil
 }

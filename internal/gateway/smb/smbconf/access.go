@@ -118,7 +118,7 @@ var orderIsHarmless = nameList(`netbios name, workgroup, map to guest, comment, 
 // depends on how often Samba has read the file.
 func (p *parser) checkLateDefault(key string, v parameter, s *section) {
 	if imported.has(key) && !orderIsHarmless.has(key) {
-		p.fail(v.line, "%s in [global] follows [%s] and may restrict it: move [global] to the top of the file", v.name, s.name)
+		p.fail(v.line, "%s in [global] appears after [%s] and may restrict access to that share: move [global] to the top of the file", v.name, s.name)
 	}
 }
 
@@ -126,7 +126,7 @@ func (p *parser) checkLateDefault(key string, v parameter, s *section) {
 func (p *parser) checkIPC(s *section) {
 	for _, key := range []string{"hostsallow", "hostsdeny", "validusers", "invalidusers"} {
 		if v := s.own[key]; v.value != "" {
-			p.fail(v.line, "%s of [%s] restricts access: move the section to smb-extra.conf on each gateway", v.name, s.name)
+			p.fail(v.line, "%s of [%s] restricts access and cannot be imported: move the section to smb-extra.conf on each gateway", v.name, s.name)
 		}
 	}
 }

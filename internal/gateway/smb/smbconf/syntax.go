@@ -136,7 +136,7 @@ func (p *parser) set(in *section, v parameter) {
 	switch key := keyOf(v.name); {
 	case v.value == "" && (key == "include" || key == "configfile" || key == "copy"): // as `testparm -v` prints them
 	case key == "include" || key == "configfile" || key == "configbackend" && bare(v.value) != "file":
-		p.fail(v.line, "%s = %s is not followed: replace this line with the configuration that it refers to (`net conf list` prints the registry)", v.name, v.value)
+		p.fail(v.line, "cannot import the configuration that %s = %s refers to: replace this line with that configuration (`net conf list` prints the registry)", v.name, v.value)
 	case key == "copy":
 		from := p.byName[strings.ToLower(v.value)]
 		if from == nil {

@@ -103,7 +103,7 @@ func (l *Log) append(b Batch) error {
 	w.begin()
 	for _, e := range b.Entries {
 		if len(e.Data) > EntryMax {
-			return ashlar.E("append to Raft log", ashlar.TooBig, "", fmt.Errorf("entry size of %d bytes exceeds the limit", len(e.Data)))
+			return ashlar.E("append to Raft log", ashlar.TooBig, "", fmt.Errorf("the Raft log entry size of %d bytes exceeds the limit", len(e.Data)))
 		}
 		w.buf = appendEntry(w.buf, e)
 		w.last = max(w.last, e.GetIndex())

@@ -57,7 +57,7 @@ func ReadSegment(b []byte, name string, newest bool) (*Segment, error) {
 		return nil, err
 	}
 	if len(b) < sector || crc32.Checksum(b[64:80], castagnoli) != binary.LittleEndian.Uint32(b[80:]) {
-		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("segment header is damaged"))
+		return nil, ashlar.E("read", ashlar.Corrupt, name, errors.New("the Raft log segment header is damaged"))
 	}
 	s := &Segment{Cluster: h.Cluster, Sequence: binary.LittleEndian.Uint64(b[64:]), PrevEnd: binary.LittleEndian.Uint64(b[72:]), End: sector}
 	for s.End < len(b) {

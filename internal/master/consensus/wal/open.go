@@ -111,7 +111,8 @@ func scanSegments(o Options) (out, unneeded []uint64, left []string, err error) 
 			continue
 		}
 		if _, err := fmt.Sscanf(name, "log-%016x.wal", &sequence); err != nil || segmentName(sequence) != name {
-			return nil, nil, nil, ashlar.E("open Raft log", ashlar.Corrupt, path.Join(o.Dir, name), errors.New("the file name is not a valid log segment name"))
+			return nil, nil, nil, ashlar.E("open Raft log", ashlar.Corrupt, path.Join(o.Dir, name), errors.New("the Raft log directory contains a file whose name is not a"+
+				" valid segment name"))
 		}
 		if n := len(out); n > 0 && out[n-1]+1 != sequence {
 			out, unneeded = nil, append(unneeded, out...)
@@ -134,7 +135,7 @@ func (l *Log) readSegment(sequence uint64, newest bool, r *replay) (seg segment,
 	}
 	if n := len(l.segments); n > 0 && l.segments[n-1].size != int64(prevEnd) {
 		// The previous one was read up to its first broken frame.
-		return seg, nil, corrupt("the previous segment ends at offset %d, expected %d", l.segments[n-1].size, prevEnd)
+		return seg, nil, corrupt("the Raft log is incomplete: the previous segment file ends at offset %d, expected %d", l.segments[n-1].size, prevEnd)
 	}
 	r.last = 0
 	end, durable, err := readFrames(b, sequence, newest, r)
@@ -155,7 +156,7 @@ func decodeSegmentHeader(b []byte, sequence uint64, cluster ashlar.ClusterID) (p
 		return 0, corrupt("segment header is damaged")
 	}
 	if got := binary.LittleEndian.Uint64(b[64:]); got != sequence {
-		return 0, corrupt("the header contains sequence number %d, which does not match the file name", got)
+		return 0, corrupt("the header of the Raft log segment contains sequence number %d, which does not match the file name", got)
 	}
 	return binary.LittleEndian.Uint64(b[72:]), nil
 }
@@ -180,14 +181,14 @@ func readFrames(b []byte, sequence uint64, newest bool, r *replay) (end, durable
 		at = min(at+size, len(b))
 	}
 	if at == sector {
-		return 0, 0, corrupt("the first frame is damaged")
+		return 0, 0, corrupt("the first frame (batch of records) of the Raft log segment is damaged")
 	}
 	if !newest {
 		return at, durable, nil
 	}
 	for later := at + sector; later < len(b); later += sector {
 		if _, _, synced, ok := decodeFrame(b[later:], sequence); ok && synced > uint64(at) {
-			return 0, 0, corrupt("the frame at offset %d is damaged, although it had been synced before the frame at offset %d was written", at, later)
+			return 0, 0, corrupt("the Raft log frame at offset %d is damaged; a crash cannot explain this, because it was synced before the frame at offset %d was written", at, later)
 		}
 	}
 	return at, durable, nil
@@ -204,7 +205,7 @@ func readAll(fsys vfs.FS, name string) ([]byte, error) {
 		return nil, err
 	}
 	if n > segmentMax {
-		return nil, corrupt("segment size of %d bytes exceeds the limit", n)
+		return nil, corrupt("the Raft log segment is damaged: its size of %d bytes exceeds the limit", n)
 	}
 	b := make([]byte, n)
 	if got, err := f.ReadAt(b, 0); err != nil && !(errors.Is(err, io.EOF) && int64(got) == n) {
@@ -234,7 +235,7 @@ func (r *replay) visitor() visitor {
 func (r *replay) entry(e *raftpb.Entry) error {
 	i := e.GetIndex()
 	if i == 0 || e.GetTerm() == 0 {
-		return corrupt("invalid entry with index %d and term %d", i, e.GetTerm())
+		return corrupt("the Raft log contains an invalid entry with index %d and term %d", i, e.GetTerm())
 	}
 	r.last = max(r.last, i)
 	e.Data = append([]byte(nil), e.Data...) // not the whole segment
@@ -272,7 +273,7 @@ func (r *replay) finish() (*State, error) {
 		r.entries = r.entries[1:]
 	}
 	if len(r.entries) > 0 && r.entries[0].GetIndex() != st.Mark.Index+1 {
-		return nil, corrupt("the log starts at entry %d, but it was compacted up to entry %d", r.entries[0].GetIndex(), st.Mark.Index)
+		return nil, corrupt("the Raft log is missing entries: it starts at entry %d, but it was compacted only up to entry %d", r.entries[0].GetIndex(), st.Mark.Index)
 	}
 	st.Entries = append([]*raftpb.Entry(nil), r.entries...)
 	return st, nil

@@ -129,7 +129,7 @@ func decodeRecords(b []byte, v visitor) error {
 		for i := range fields {
 			n, k := binary.Uvarint(b)
 			if k <= 0 {
-				return corrupt("a number in a record is truncated")
+				return corrupt("a Raft log record is damaged: one of its numbers is truncated")
 			}
 			f[i], b = n, b[k:]
 		}
@@ -141,7 +141,7 @@ func decodeRecords(b []byte, v visitor) error {
 				limit = EntryMax
 			}
 			if n > limit || n > uint64(len(b)) {
-				return corrupt("invalid data length of %d bytes in a record", n)
+				return corrupt("a Raft log record is damaged: it has an invalid data length of %d bytes", n)
 			}
 			data, b = b[:n:n], b[n:]
 		}
@@ -158,7 +158,7 @@ func (v visitor) visit(kind byte, f [4]uint64, data []byte) error {
 		e := &raftpb.Entry{Index: &f[0], Term: &f[1], Data: data}
 		switch t := raftpb.EntryType(f[2]); {
 		case f[2] > uint64(raftpb.EntryConfChangeV2):
-			return corrupt("unknown entry type %d", f[2])
+			return corrupt("a Raft log entry has the unknown entry type %d; the log is damaged or was written by a newer release", f[2])
 		case t != raftpb.EntryNormal:
 			e.Type = t.Enum()
 		}
@@ -170,7 +170,7 @@ func (v visitor) visit(kind byte, f [4]uint64, data []byte) error {
 	case recPending:
 		return v.pending(Mark{f[0], f[1], data})
 	}
-	return corrupt("unknown record kind %d", kind)
+	return corrupt("a Raft log record has the unknown record kind %d; the log is damaged or was written by a newer release", kind)
 }
 
 func corrupt(format string, args ...any) error {

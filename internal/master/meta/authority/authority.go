@@ -84,7 +84,7 @@ func Set(tx key.Tx, now int64, m *wire.SetTrust) (changed bool, err error) {
 		return false, nil
 	}
 	if s.Version != m.Version { // or a request that comes late would undo a later one
-		return false, ashlar.E("change trust settings", ashlar.Conflict, "", errors.New("the settings were changed by another request; try again"))
+		return false, ashlar.E("change trust settings", ashlar.Conflict, "", errors.New("the trust settings were changed by another request at the same time; try again"))
 	}
 	s.publish(tx, now)
 	return true, nil

@@ -150,12 +150,12 @@ func check(m *wire.PutDocuments) error {
 			return err
 		}
 		if seen[d.Name] {
-			return ashlar.E("write configuration record", ashlar.Invalid, d.Name, errors.New("the request contains this record twice"))
+			return ashlar.E("write configuration record", ashlar.Invalid, d.Name, errors.New("the request changes the same configuration record twice"))
 		}
 		seen[d.Name] = true
 	}
 	if size > wire.DocumentsBytesMax {
-		return ashlar.E("write configuration record", ashlar.TooBig, "", fmt.Errorf("the request contains %d bytes, but the limit is %d", size, wire.DocumentsBytesMax))
+		return ashlar.E("write configuration record", ashlar.TooBig, "", fmt.Errorf("the request contains %d bytes of configuration records, but the limit is %d", size, wire.DocumentsBytesMax))
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func check(m *wire.PutDocuments) error {
 func checkName(name string) error {
 	bad := func(r rune) bool { return r < ' ' || r == 0x7f }
 	if name == "" || !utf8.ValidString(name) || strings.ContainsFunc(name, bad) {
-		return ashlar.E("write configuration record", ashlar.Invalid, fmt.Sprintf("%q", name), errors.New("the name must be a single non-empty line of text"))
+		return ashlar.E("write configuration record", ashlar.Invalid, fmt.Sprintf("%q", name), errors.New("the name of a configuration record must be a single non-empty line of text"))
 	}
 	return nil
 }
@@ -179,9 +179,10 @@ func compare(tx key.Tx, d *wire.Document) (there bool, err error) {
 	case there && d.Version == 0:
 		return there, ashlar.E("write configuration record", ashlar.Exist, d.Name, nil)
 	case !there && d.Version != 0:
-		return there, ashlar.E("write configuration record", ashlar.Conflict, d.Name, errors.New("another request has deleted the record"))
+		return there, ashlar.E("write configuration record", ashlar.Conflict, d.Name, errors.New("another client has deleted the configuration record since it was read"))
 	case d.Version != old.Version:
-		return there, ashlar.E("write configuration record", ashlar.Conflict, d.Name, fmt.Errorf("the record is now at version %d, but the request expected version %d", old.Version, d.Version))
+		return there, ashlar.E("write configuration record", ashlar.Conflict, d.Name, fmt.Errorf("another client has changed the configuration record: it is now at"+
+			" version %d, but the request expected version %d", old.Version, d.Version))
 	}
 	return there, nil
 }

@@ -19,7 +19,7 @@ func Version(c *wire.Codec, v uint8) {
 	got := v
 	wire.U8(c, &got)
 	if c.Err() == nil && got != v {
-		c.Fail("unsupported record version %d, expected %d", got, v)
+		c.Fail("the metadata record has the unsupported version %d, expected %d", got, v)
 	}
 }
 
@@ -29,7 +29,7 @@ func VersionSince(c *wire.Codec, oldest, v uint8) uint8 {
 	got := v
 	wire.U8(c, &got)
 	if c.Err() == nil && (got < oldest || got > v) {
-		c.Fail("unsupported record version %d, expected %d to %d", got, oldest, v)
+		c.Fail("the metadata record has the unsupported version %d, expected %d to %d", got, oldest, v)
 	}
 	return got
 }

@@ -57,7 +57,7 @@ func (o *op) giveBack(s ashlar.SessionID, m *wire.ReturnLocks) (wire.Message, er
 		return nil, err
 	}
 	if !t.delegated(s) {
-		return nil, ashlar.E("return locks", ashlar.Stale, "", errors.New("the locks of this file are not delegated to this session"))
+		return nil, ashlar.E("return locks", ashlar.Stale, "", errors.New("the session cannot return the locks of this file, because the masters have not delegated them to it"))
 	}
 	o.clear(t, s)
 	for _, x := range m.Held {

@@ -181,7 +181,7 @@ func (o *op) set(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
 	q, s, id, l := o.env.Queue, call.holder(), WaitID{call.Session, m.ID}, whole(&m.Lock)
 	if l.Type == wire.Unlocked {
-		return nil, ashlar.E("lock", ashlar.Invalid, "", errors.New("an unlock request cannot wait"))
+		return nil, ashlar.E("lock", ashlar.Invalid, "", errors.New("an unlock request must not ask to wait (a bug or version mismatch in the sender)"))
 	}
 	t, err := o.load(l.Inode)
 	if err != nil {

@@ -35,7 +35,7 @@ func (o *op) list(m *wire.ListLocks) (wire.Message, error) {
 		part, after = after[0], after[1:]
 	}
 	if part < partNames || part > partWaiters || len(m.After) > 0 && len(after) < 4 {
-		return nil, ashlar.E("list locks", ashlar.Invalid, "", errors.New("invalid pagination cursor"))
+		return nil, ashlar.E("list locks", ashlar.Invalid, "", errors.New("the request for the next page of locks has an invalid cursor (a bug or version mismatch in the sender)"))
 	}
 	for _, f := range []func(*page, []byte) error{o.listNames, o.listFiles, o.listWaiters}[part-1:] {
 		if err := f(p, after); err != nil {
@@ -109,7 +109,7 @@ func (o *op) listFiles(p *page, after []byte) error {
 	lo, hi := key.Range(key.VolumePartition, key.KindLock)
 	if from != nil {
 		if bytes.Compare(from, lo) < 0 || bytes.Compare(from, hi) >= 0 {
-			return ashlar.E("list locks", ashlar.Invalid, "", errors.New("invalid pagination cursor"))
+			return ashlar.E("list locks", ashlar.Invalid, "", errors.New("the request for the next page of locks has an invalid cursor (a bug or version mismatch in the sender)"))
 		}
 		lo = from
 	}

@@ -229,7 +229,7 @@ func (o *op) setName(s ashlar.SessionID, w *wire.SetName) (wire.Message, error) 
 func (o *op) waitName(s ashlar.SessionID, m *wire.WaitName) (wire.Message, error) {
 	q, id, w := o.env.Queue, WaitID{s, m.ID}, &m.Want
 	if w.Mode == wire.NoLock || w.SetValue {
-		return nil, ashlar.E("lock", ashlar.Invalid, w.Name, errors.New("a request that releases a lock or sets its value cannot wait"))
+		return nil, ashlar.E("lock", ashlar.Invalid, w.Name, errors.New("a request that releases a lock or sets its value must not ask to wait"))
 	}
 	n, err := o.admitName(s, w)
 	if err != nil {
@@ -259,7 +259,8 @@ func (o *op) waitName(s ashlar.SessionID, m *wire.WaitName) (wire.Message, error
 		return reply, o.regrantName(n)
 	}
 	if o.conversionDeadlock(n, s, w) {
-		return nil, ashlar.E("lock", ashlar.Deadlock, w.Name, errors.New("another holder is waiting to convert the lock, and each of the two holders blocks the other"))
+		return nil, ashlar.E("lock", ashlar.Deadlock, w.Name, errors.New("converting the lock would deadlock: another holder is also waiting to convert it, and each"+
+			" holder blocks the other"))
 	}
 	if q.all[id] == nil && !q.roomName(s, w.Name) {
 		return nil, ashlar.E("lock", ashlar.NoLocks, w.Name, errors.New("too many lock requests are waiting"))

@@ -91,7 +91,7 @@ func (o *op) reclaim(s ashlar.SessionID, m *wire.ReclaimLocks) (wire.Message, er
 		return nil, err
 	}
 	if t.holds(m.From) {
-		return nil, ashlar.E("reclaim locks", ashlar.Busy, "", errors.New("the expired session has not been fenced yet"))
+		return nil, ashlar.E("reclaim locks", ashlar.Busy, "", errors.New("the locks cannot be reclaimed yet, because the expired session that held them has not been fenced"))
 	}
 	if ok, err := o.untouched(m.Inode, m.From); !ok {
 		return &wire.LockReply{}, err

@@ -64,7 +64,7 @@ func TestLocksAreReclaimedOnlyIfNoneWasGrantedSince(t *testing.T) {
 		if c.before != nil {
 			c.before(w)
 		}
-		if got := w.do(3, claim(1, 0)); !strings.Contains(got, "not been fenced yet") {
+		if got := w.do(3, claim(1, 0)); !strings.Contains(got, "has not been fenced") {
 			t.Errorf("%s: before the release: %s", name, got)
 		}
 		env := w.env()

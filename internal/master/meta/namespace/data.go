@@ -128,7 +128,7 @@ func (o *op) committable(m *wire.Commit) (*Inode, error) {
 	case m.Layer != i.Object.Layer || m.Gen != i.Object.Gen:
 		return nil, o.fail(ashlar.WrongGeneration, "")
 	case m.Set.Valid&^(wire.SetBehind|wire.CommitClosed) != 0:
-		return nil, o.reject(ashlar.Invalid, "the request contains attributes that cannot be set in a commit")
+		return nil, o.reject(ashlar.Invalid, "the request to record a file's new size and times also sets other attributes (a bug or version mismatch in the sender)")
 	}
 	if err := o.maySetAttr(behind(&m.Set), i); err != nil {
 		return nil, err
@@ -172,7 +172,7 @@ func (o *op) commits(m *wire.Commits) (wire.Message, error) {
 		case err != nil:
 			return nil, err
 		case seen[i.Attr.Inode] || k > 0 && i.Volume != files[0].Volume:
-			return nil, o.reject(ashlar.Invalid, "the request contains a file twice, or files from several volumes")
+			return nil, o.reject(ashlar.Invalid, "the request contains a file twice, or files from several volumes (a bug or version mismatch in the sender)")
 		}
 		seen[i.Attr.Inode] = true
 		files[k] = i

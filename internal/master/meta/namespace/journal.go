@@ -67,7 +67,8 @@ func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 	case *wire.Make:
 		_, there := o.tx.Get(key.Inode(j.Inode))
 		if there || m.Open || m.Unnamed || !m.Exclusive {
-			return nil, o.reject(ashlar.Invalid, "a batched create must be exclusive, must use a new inode, and must not open the file or leave it unnamed")
+			return nil, o.reject(ashlar.Invalid, "a batched file creation must be exclusive, must use a new inode, and must not open the file or leave it unnamed (a"+
+				" bug or version mismatch in the sender)")
 		}
 		if err := o.mayNumber(j.Inode); err != nil {
 			return nil, err
@@ -89,12 +90,12 @@ func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 		reply, err = o.rename(m)
 	case *wire.Link:
 		if m.Inode != j.Inode {
-			return nil, o.reject(ashlar.Invalid, "the change refers to a different inode than its batch entry")
+			return nil, o.reject(ashlar.Invalid, "a batched metadata change refers to a different inode than its batch entry (a bug or version mismatch in the sender)")
 		}
 		reply, err = o.link(m)
 	case *wire.SetAttr:
 		if m.Valid&wire.SetSize != 0 || m.Inode != j.Inode {
-			return nil, o.reject(ashlar.Invalid, "a batched change cannot set the file size or refer to a different inode")
+			return nil, o.reject(ashlar.Invalid, "a batched metadata change must not set the file size or refer to a different inode (a bug or version mismatch in the sender)")
 		}
 		if err := o.unchanged(j); err != nil {
 			return nil, err
@@ -102,12 +103,12 @@ func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 		reply, err = o.setAttr(m)
 	case *wire.SetXattr:
 		if err := o.unchanged(j); err != nil || m.Inode != j.Inode {
-			return nil, cmp.Or(err, o.reject(ashlar.Invalid, "the change refers to a different inode than its batch entry"))
+			return nil, cmp.Or(err, o.reject(ashlar.Invalid, "a batched metadata change refers to a different inode than its batch entry (a bug or version mismatch in the sender)"))
 		}
 		reply, err = o.setXattr(m)
 	case *wire.RemoveXattr:
 		if err := o.unchanged(j); err != nil || m.Inode != j.Inode {
-			return nil, cmp.Or(err, o.reject(ashlar.Invalid, "the change refers to a different inode than its batch entry"))
+			return nil, cmp.Or(err, o.reject(ashlar.Invalid, "a batched metadata change refers to a different inode than its batch entry (a bug or version mismatch in the sender)"))
 		}
 		reply, err = o.removeXattr(m)
 	}
@@ -122,7 +123,7 @@ func (o *op) journaled(j *wire.Journaled) (e *wire.Entry, err error) {
 func (o *op) unchanged(j *wire.Journaled) error {
 	i, err := o.inode(j.Inode)
 	if err == nil && i.Attr.Ctime != j.Was {
-		err = o.reject(ashlar.Stale, "the inode was modified after the client prepared this change")
+		err = o.reject(ashlar.Stale, "the inode was modified after the client buffered this metadata change")
 	}
 	return err
 }
@@ -146,7 +147,7 @@ func (o *op) numbers(p ashlar.Partition, n uint64) (uint64, error) {
 	}
 	next, _, err := key.LoadNumber(o.tx, key.Counter(p, key.CounterID))
 	if err == nil && (ashlar.PartitionOf(o.given) != p || id == 0 || id+n > next) {
-		err = o.reject(ashlar.Invalid, "the inode number was not reserved for this session")
+		err = o.reject(ashlar.Invalid, "the client chose an inode number that the masters had not reserved for its session")
 	}
 	return id, err
 }
@@ -159,7 +160,7 @@ func (o *op) reserveInodes(m *wire.ReserveInodes) (wire.Message, error) {
 		return nil, err
 	}
 	if m.N == 0 || m.N > wire.ReserveInodesMax {
-		return nil, o.reject(ashlar.Invalid, "the number of inodes is 0 or exceeds the limit")
+		return nil, o.reject(ashlar.Invalid, "the number of inode numbers to reserve is 0 or exceeds the limit (a bug or version mismatch in the sender)")
 	}
 	p := ashlar.PartitionOf(i.Attr.Inode)
 	id, err := key.NextN(o.tx, p, key.CounterID, uint64(m.N))

@@ -54,7 +54,7 @@ func (o *op) record() *Inode {
 }
 
 // ErrUnknown is the error of an evaluation that needs more than is known.
-var ErrUnknown = errors.New("the client does not have the metadata that this operation needs")
+var ErrUnknown = errors.New("the client has not cached enough metadata to perform this operation without the masters")
 
 // Evaluate evaluates a change as the masters do. The answer is good until the next one; of a
 // change that they answer with nothing it is what was changed.

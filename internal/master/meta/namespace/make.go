@@ -139,7 +139,7 @@ func (o *op) checkMake(m *wire.Make, dir *Inode) error {
 		}
 	case ashlar.TypeFile, ashlar.TypeFIFO, ashlar.TypeSocket:
 	default:
-		return o.reject(ashlar.Invalid, "unknown file type")
+		return o.reject(ashlar.Invalid, "cannot create a file of an unknown file type")
 	}
 	return nil
 }

@@ -154,7 +154,7 @@ func (o *op) setQuota(m *wire.SetQuota) (wire.Message, error) {
 	case i.Attr.Nlink == 0:
 		return nil, o.reject(ashlar.NotExist, "the directory was removed")
 	case m.Set == 0 || m.Set&wire.QuotaRemove != 0 && m.Set != wire.QuotaRemove || m.Set > wire.QuotaRemove:
-		return nil, o.reject(ashlar.Invalid, "the request must either set limits or remove the quota")
+		return nil, o.reject(ashlar.Invalid, "a quota request must either set limits or remove the quota")
 	}
 	o.in(i)
 	a := o.heads(i)
@@ -201,7 +201,7 @@ func (o *op) newProject(i *Inode) (*account, error) {
 		return nil, err
 	}
 	if n > math.MaxUint32 {
-		return nil, o.reject(ashlar.NoSpace, "all quota project numbers are in use")
+		return nil, o.reject(ashlar.NoSpace, "no more quotas can be created, because the cluster has used all of its quota IDs")
 	}
 	a := &account{project: uint32(n), changed: true}
 	a.Dir, a.Volume, a.Parent = i.Attr.Inode, i.Volume, i.Attr.Project

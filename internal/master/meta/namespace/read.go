@@ -73,7 +73,7 @@ func (o *op) access(m *wire.Access) (wire.Message, error) {
 	case err != nil:
 		return nil, err
 	case m.Mask > mayRead|mayWrite|mayExec:
-		return nil, o.reject(ashlar.Invalid, "unknown bits in the access mask")
+		return nil, o.reject(ashlar.Invalid, "the permission check has unknown bits in its access mask")
 	}
 	if err := o.check(i, uint16(m.Mask)); err != nil {
 		return nil, err

@@ -71,7 +71,7 @@ func (o *op) renameDirs(v *move) (err error) {
 	switch v.Flags {
 	case 0, wire.RenameNoReplace, wire.RenameExchange, wire.RenameWhiteout, wire.RenameWhiteout | wire.RenameNoReplace:
 	default:
-		return o.reject(ashlar.Invalid, "unsupported combination of flags")
+		return o.reject(ashlar.Invalid, "the rename request has an unsupported combination of flags")
 	}
 	if v.oldDir, err = o.directory(v.OldParent); err != nil {
 		return err

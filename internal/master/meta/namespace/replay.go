@@ -13,12 +13,12 @@ import (
 func (o *op) replay(m *wire.Replay) (wire.Message, error) {
 	o.name = "replay"
 	if len(m.Expect) != len(m.List) {
-		return nil, o.reject(ashlar.Invalid, "a replayed change has no preconditions")
+		return nil, o.reject(ashlar.Invalid, "a metadata change that the client resent after its session expired has no preconditions (a bug or version mismatch in the sender)")
 	}
 	stopped := false
 	return o.applyChanges(&m.Journal, func(k int) (e *wire.Entry, err error) {
 		if stopped {
-			return nil, o.reject(ashlar.Stale, "an earlier change in the same batch was rejected")
+			return nil, o.reject(ashlar.Stale, "this metadata change was skipped, because an earlier change in the same batch was rejected")
 		}
 		if err = o.checkExpected(&m.Expect[k], m.List[k].Body); err == nil {
 			e, err = o.journaled(&m.List[k])

@@ -43,7 +43,7 @@ func (o *op) mayNumber(ino ashlar.Inode) (err error) {
 		}
 	}
 	if _, stacked := o.tx.Get(key.Layer(ashlar.LayerID(ino + 1))); stacked || !o.reserved.Has(ino) {
-		return o.reject(ashlar.Invalid, "the inode number was not reserved for this session")
+		return o.reject(ashlar.Invalid, "the client chose an inode number that the masters had not reserved for its session")
 	}
 	return nil
 }

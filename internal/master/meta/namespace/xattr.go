@@ -19,7 +19,7 @@ const capability = "security.capability"
 // system. there are the access control lists, which setACL checks.
 func (o *op) checkXattr(i *Inode, name string, write bool) error {
 	if name == "" || len(name) > ashlar.XattrNameMax || strings.IndexByte(name, 0) >= 0 {
-		return o.reject(ashlar.Range, "the attribute name is empty, too long or contains a NUL byte")
+		return o.reject(ashlar.Range, "the extended attribute name is empty, too long or contains a NUL byte")
 	}
 	if write {
 		if err := o.checkUnlocked(i); err != nil {

@@ -54,9 +54,9 @@ func SetPool(tx Tx, m *wire.SetPool) error {
 	case p.WriteMin > p.Replicas:
 		return fail("set pool", ashlar.Invalid, m.Name, "write-min cannot be greater than the number of replicas")
 	case p.Domain > ashlar.DomainRack:
-		return fail("set pool", ashlar.Invalid, m.Name, "unknown failure domain")
+		return fail("set pool", ashlar.Invalid, m.Name, "unknown failure domain: expected disk, node or rack")
 	case len(p.Labels) > wire.LabelsMax:
-		return fail("set pool", ashlar.Invalid, m.Name, "too many labels")
+		return fail("set pool", ashlar.Invalid, m.Name, "too many labels are specified")
 	}
 	if !ok {
 		if v, err := Load(tx); err != nil {
@@ -178,7 +178,7 @@ func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 		case !force:
 			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk still has a replica of pg %d; wait until its replicas have moved to other disks", g.ID))
 		case v.Serves(d.ID) && g.Group.Primary() == i:
-			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk is the active primary of pg %d", g.ID))
+			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk is still the active primary of pg %d; wait until another disk has taken over that placement group", g.ID))
 		case g.Members[i].State == ashlar.InSync && !otherInSync(g, i, anyMember) && v.successor(g, v.serving) < 0:
 			return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk has the last up-to-date replica of pg %d", g.ID))
 		}

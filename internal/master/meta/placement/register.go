@@ -120,7 +120,8 @@ func (v *View) claimNode(m *wire.Register) (*Node, error) {
 	case m.Name == "" || len(m.Name) > ashlar.NameMax:
 		return nil, fail("register", ashlar.Invalid, m.Name, "a node name must be 1 to 255 bytes long")
 	case m.Addr == "" || m.Incarnation == 0 || m.UUID == (wire.UUID{}):
-		return nil, fail("register", ashlar.Invalid, m.Name, "the request must contain an address, an incarnation and a data directory ID")
+		return nil, fail("register", ashlar.Invalid, m.Name, "the node's registration lacks its address, its process incarnation or its data directory ID (a bug or"+
+			" version mismatch in the sender)")
 	}
 	for _, id := range v.NodeIDs() {
 		n := v.Nodes[id]

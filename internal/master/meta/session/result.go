@@ -33,11 +33,11 @@ func (r *result) Fields(c *wire.Codec) {
 func Begin(tx key.Tx, s *Session, seq, lowest uint64) (reply wire.Message, failure error, done bool, err error) {
 	switch {
 	case seq == 0:
-		err = ashlar.E("session", ashlar.Invalid, "", errors.New("the request has no sequence number"))
+		err = ashlar.E("session", ashlar.Invalid, "", errors.New("the request has no sequence number (a bug or version mismatch in the sender)"))
 	case seq < s.Floor || seq < lowest:
 		err = ashlar.E("session", ashlar.OutcomeUnknown, "", nil)
 	case seq-max(lowest, s.Floor) >= ashlar.SessionWindow:
-		err = ashlar.E("session", ashlar.Overloaded, "", errors.New("the session has too many requests in progress"))
+		err = ashlar.E("session", ashlar.Overloaded, "", errors.New("the client's session has too many requests in progress"))
 	}
 	if err != nil {
 		return nil, nil, false, err
@@ -64,7 +64,7 @@ func Outcome(tx key.Tx, m *wire.Outcome) (*wire.OutcomeReply, error) {
 	case err != nil:
 		return nil, err
 	case s != nil && s.State == Open:
-		return nil, ashlar.E("outcome", ashlar.NotReady, "", errors.New("the session is still open"))
+		return nil, ashlar.E("outcome", ashlar.NotReady, "", errors.New("the outcome of the request is not final yet, because the session that sent it is still open"))
 	case s == nil || m.Seq < s.Floor:
 		return nil, ashlar.E("outcome", ashlar.OutcomeUnknown, "", nil)
 	}

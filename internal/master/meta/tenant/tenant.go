@@ -101,7 +101,7 @@ func (t Table) Take(host ashlar.SessionID, m *wire.TakeTenant) (*wire.Tenant, er
 	case err != nil:
 		return nil, err
 	case x.Host != 0 && x.Host != host:
-		return nil, ashlar.E("tenant", ashlar.Busy, x.Label, errors.New("another gateway session is serving this client"))
+		return nil, ashlar.E("tenant", ashlar.Busy, x.Label, errors.New("another gateway session is serving this NFS client"))
 	}
 	x.Host = host
 	x.Number++
@@ -113,7 +113,7 @@ func (t Table) Take(host ashlar.SessionID, m *wire.TakeTenant) (*wire.Tenant, er
 func (t Table) Hosted(host ashlar.SessionID, turn wire.Turn) (*wire.Tenant, error) {
 	r, err := t.load(turn.ID)
 	if errors.Is(err, ashlar.NotExist) || err == nil && (r.Host != host || r.Turn != turn) {
-		err = ashlar.E("tenant", ashlar.Fenced, r.Label, errors.New("this gateway session no longer serves the client"))
+		err = ashlar.E("tenant", ashlar.Fenced, r.Label, errors.New("this gateway session no longer serves the NFS client"))
 	}
 	return &r.Tenant, err
 }

@@ -153,7 +153,7 @@ func (s Span) ring() (ring, error) {
 		}
 	}
 	return ring{}, ashlar.E("read history", ashlar.Invalid, "",
-		fmt.Errorf("invalid range of %d periods of %d s from %d: the count must be 1 to %d, and the times must be multiples of %d s", s.Count, s.Step, s.From, PeriodsMax, rings[0].step))
+		fmt.Errorf("invalid chart history range of %d periods of %d s from %d: the count must be 1 to %d, and the times must be multiples of %d s", s.Count, s.Step, s.From, PeriodsMax, rings[0].step))
 }
 
 // Read returns a record for each period of which something is known, the oldest first.

@@ -55,7 +55,7 @@ func ParseRole(s string) (Role, error) {
 	if r := Role(strings.ToLower(s)); slices.Contains(roles, r) {
 		return r, nil
 	}
-	return "", ashlar.E("role", ashlar.Invalid, s, errors.New("the role must be viewer, operator or admin"))
+	return "", ashlar.E("role", ashlar.Invalid, s, errors.New("the role of a console user must be viewer, operator or admin"))
 }
 
 // Includes tells whether r may do what another role may.

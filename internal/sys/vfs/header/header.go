@@ -63,12 +63,12 @@ func Decode(b []byte, want Header, name string) (Header, error) {
 		return Header{}, ashlar.E("read header of", kind, name, fmt.Errorf(format, args...))
 	}
 	if len(b) < Size {
-		return bad(ashlar.Corrupt, "the size is %d bytes, expected %d", len(b), Size)
+		return bad(ashlar.Corrupt, "the file header is truncated: it has %d bytes, expected %d", len(b), Size)
 	}
 	var h Header
 	copy(h.Magic[:], b)
 	if h.Magic != want.Magic {
-		return bad(ashlar.Corrupt, "wrong magic number %q, expected %q", h.Magic[:], want.Magic[:])
+		return bad(ashlar.Corrupt, "the file is damaged or of another type: wrong magic number %q, expected %q", h.Magic[:], want.Magic[:])
 	}
 	if got, stored := crc32.Checksum(b[:60], castagnoli), binary.LittleEndian.Uint32(b[60:]); got != stored {
 		return bad(ashlar.Corrupt, "checksum mismatch: found %08x, expected %08x", got, stored)

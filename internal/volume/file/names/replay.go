@@ -32,7 +32,7 @@ func (r *replay) dropped(number uint64) bool {
 func (j *journal) replaying() bool { return j.done < j.replay.upTo }
 
 // errChangeLost is the cause of every error that reports a dropped change.
-var errChangeLost = errors.New("a buffered metadata change was lost; see the client's log for details")
+var errChangeLost = errors.New("a buffered metadata change, such as a create or rename, was lost because it could not be applied on the masters; the client's log has the cause")
 
 // expect records the state on which the change just evaluated is based. It must be called before
 // the result is taken in. leases.mu must be held.
