@@ -71,15 +71,17 @@ func newAddressAddCmd(g *global) *cobra.Command {
 		Long: `Adds an IPv4 or IPv6 floating address (virtual IP), and returns when a gateway
 holds it. LENGTH is the prefix length of the network.
 
-A gateway can hold the address if the interface has a link and already has an
-address in the same network. Do not configure the floating address on any
-machine yourself.
+A gateway can hold the floating address if its network interface (--interface)
+is connected and already has a fixed address in the same network. Do not
+configure the floating address on any machine yourself.
 
-With --home, the address returns to that gateway whenever the gateway is
-available. Without it, the address moves only if its gateway cannot keep it, or
-to balance the load. Balancing starts when another gateway holds at least two
-fewer addresses of the same address pool and network. With "--failback never",
-the address moves only if its gateway cannot keep it, or if you move it.
+An address always moves if its gateway can no longer hold it. By default, it
+also moves to balance the load, when another gateway holds at least two fewer
+addresses of the same address pool and network.
+
+With --home, the address has a preferred gateway instead, and returns to that
+gateway whenever it is available. With "--failback never", the address moves
+only if its gateway can no longer hold it, or if you move it.
 
 Use --routed if a cloud provider or a router decides where the address's packets
 go. A hook program in address.d on each gateway must then update the route. A
@@ -163,7 +165,7 @@ gateways place it automatically from then on.
 		Args:    args(1, 2), ValidArgsFunction: g.completeAddresses,
 		RunE: func(c *cobra.Command, a []string) error {
 			if auto == (len(a) == 2) {
-				return usagef("give either a gateway or --auto")
+				return usagef("give either the name of a gateway or --auto, but not both")
 			}
 			addr, err := address.ParseAddr(a[0])
 			if err != nil {

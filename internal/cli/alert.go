@@ -22,11 +22,18 @@ var alertExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exi
 
 func newAlertCmd(g *global) *cobra.Command {
 	return newNoun("alert", "send alerts by mail, webhook or program",
-		`Configures alerts for the problems that "ashlar status" reports. A receiver is a destination
-for alerts: a list of mail addresses, a webhook or a program. It gets one message for each
-incident, including its consequences, and another when the incident is resolved.
+		`Configures alerts, which notify you of the problems that "ashlar status"
+reports. Alerts go to receivers. A receiver is a list of mail addresses, a
+webhook or a program.
 
-The leader decides which alerts to send. If there is no leader, the remaining nodes report that.`,
+Each receiver gets one message when an incident begins, and another when it is
+resolved. Problems with a common cause count as one incident. For example, a
+failed node and the replicas that are missing because of it are reported in the
+same message.
+
+The leading master normally decides which alerts to send. If the cluster has no
+leading master, the nodes that are still running send an alert about the missing
+leader.`,
 		`  ashlar alert add mail ops@example.com --smtp smtp.example.com:587 --user ashlar
   ashlar alert test
   ashlar alert silence n2 2h`,
@@ -219,7 +226,7 @@ func runAlertTest(ctx context.Context, g *global, a *admin.Conn, names []string,
 		}
 		if r.Problem != "" {
 			g.sayf("%s: from %s: %s", r.Receiver, r.Node, r.Problem)
-			err = hintf(errors.New("some test messages were not delivered"), "fix the receiver, or run `ashlar alert remove %s` and add it again", r.Receiver)
+			err = hintf(errors.New("some test messages were not delivered to their alert receivers"), "fix the receiver, or run `ashlar alert remove %s` and add it again", r.Receiver)
 		}
 	}
 	if g.json {
@@ -235,8 +242,10 @@ func newAlertSilenceCmd(g *global) *cobra.Command {
 maintenance. "ashlar alert list" shows the kind of each alert. TIME is a number followed by
 s, m, h, d or w.
 
-The silence also covers the consequences of a silenced problem, unless data or a service
-becomes unavailable. Problems that remain when the silence ends are reported then.` + alertExits,
+A silence also suppresses alerts for problems that the silenced problem causes,
+such as the missing replicas of a silenced node. You still get an alert if data
+or a service becomes unavailable. When the silence ends, any remaining problems
+are reported.` + alertExits,
 		Example: "  ashlar alert silence n2 2h\n  ashlar alert silence repair_paused 3d",
 		Args:    args(2, 2), ValidArgsFunction: g.completeAlerts(silenceable),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -317,11 +326,11 @@ func newAlertSetCmd(g *global) *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar(&to.Name, "name", "", "the cluster's name in messages (default: the start of its UUID)")
-	f.Var(spanFlag{to: &to.After}, "after", "delay before a critical problem is reported, and before any alert is resolved")
+	f.Var(spanFlag{to: &to.After}, "after", "how long a critical problem must last before it is reported; also how long any problem must be gone before its alert is resolved")
 	f.Var(spanFlag{to: &to.WarnAfter}, "warn-after", "delay before a warning is reported")
 	f.Var(spanFlag{to: &to.LeaderlessAfter}, "leaderless-after", "delay before a node reports that it cannot reach a leader")
 	f.Var(spanFlag{to: &to.Repeat, never: true}, "repeat", `interval between reminders of an unresolved alert, or "never"`)
-	f.IntVar(&to.Flapping, "flapping", to.Flapping, "report an alert once as flapping after this many changes in an hour (0: never)")
+	f.IntVar(&to.Flapping, "flapping", to.Flapping, "if a problem appears or disappears this many times in an hour, send one \"flapping\" alert instead of further messages (0 turns this off)")
 	return c
 }
 

@@ -18,9 +18,10 @@ import (
 
 const alertURLHelp = `
 
-The URL is stored encrypted, and only its host is shown afterwards. To keep the URL out of
-your shell history, give - instead. The URL is then read from ASHLAR_ALERT_URL, the terminal
-or standard input.`
+The URL is stored encrypted, and only its host is shown afterwards. To keep the
+URL out of your shell history, give a dash (-) in place of URL. The URL is then
+read from the environment variable ASHLAR_ALERT_URL, the terminal or standard
+input.`
 
 func newAlertAddCmd(g *global) *cobra.Command {
 	return newNoun("add", "add an alert receiver", "Adds a destination for alerts. The new receiver is notified of current problems as well as\nfuture ones.",
@@ -176,10 +177,12 @@ func newAlertHeartbeatCmd(g *global) *cobra.Command {
 	o := receiverOptions{Receiver: alert.Receiver{Every: 60}}
 	c := o.urlCommand(g, alert.Heartbeat, &cobra.Command{
 		Use: "heartbeat URL", Short: "request a URL regularly, for an external monitor",
-		Long: `Adds a heartbeat (dead man's switch). The cluster requests the URL at a fixed interval as
-long as it has a leader that evaluates alerts, whatever its health. Configure an external
-service to notify you when the requests stop. This is the only way to be alerted when the
-whole site fails.`,
+		Long: `Adds a heartbeat (dead man's switch). The cluster sends an HTTP request to URL
+at a fixed interval. The requests continue as long as the cluster has a leading
+master that can send alerts, even if the cluster has other problems.
+
+Configure an external service to notify you when the requests stop. This is the
+only way to be alerted when the whole site fails.`,
 		Example: "  ashlar alert add heartbeat https://checks.example.com/ping/KEY\n  ashlar alert add heartbeat - --every 5m < check.url",
 	})
 	c.Flags().Var(spanFlag{to: &o.Every}, "every", "interval between requests")
@@ -190,13 +193,17 @@ func newAlertProgramCmd(g *global) *cobra.Command {
 	var o receiverOptions
 	return o.command(g, alert.Program, &cobra.Command{
 		Use: "program NAME", Short: "run a program in /etc/ashlar/alert.d for each alert",
-		Long: `Adds a receiver that runs the program alert.d/NAME, next to the node's configuration file.
-Install the program on every node. It gets two arguments: the status (critical, warning,
-resolved, moved or test) and the subject. Its standard input is the message in JSON.
+		Long: `Adds a receiver that runs a program for each alert. The program is the file NAME
+in the directory alert.d, which is next to the node's configuration file
+(normally /etc/ashlar/alert.d). Install the program on every node.
 
-If the program fails or runs for longer than 30 seconds, another node tries. The file and
-the directory must belong to the node's user, must not be symbolic links, and must not be
-writable by group or others.`,
+The program gets two arguments: the alert's status (critical, warning, resolved,
+moved or test) and its subject line. It receives the full message as JSON on
+standard input.
+
+If the program fails or runs for longer than 30 seconds, another node runs its
+own copy. The program and the directory alert.d must belong to the node's user,
+must not be symbolic links, and must not be writable by group or others.`,
 		Example: "  install -D -m 755 sms /etc/ashlar/alert.d/sms   # on each node\n  ashlar alert add program sms --critical",
 		Args:    args(1, 1),
 	}, func(a []string) error {

@@ -37,11 +37,12 @@ func newConsoleLoginCmd(g *global) *cobra.Command {
 	var role string
 	c := &cobra.Command{
 		Use: "login [NODE]", Short: "print a one-time sign-in link",
-		Long: `Prints a link that signs you in to a node's web console. The link works once and expires
-after five minutes. Without NODE, it leads to the first master that responds.
+		Long: `Prints a link that signs you in to a node's web console. The link works once and
+expires after five minutes. Without NODE, the link opens the console of the
+first master that responds.
 
-The command also works while the masters have no leader. In that case, omit NODE or give
-it as HOST:PORT, as in "ashlar node list". Looking up a node by name requires a leader.
+You can also sign in while the masters have no leader. Node names cannot be
+looked up in that state, so omit NODE, or give the node's address as HOST:PORT.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar console login

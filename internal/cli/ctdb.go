@@ -22,26 +22,30 @@ func newCtdbCmd(g *global) *cobra.Command {
 administrators and scripts that are used to CTDB. The commands work on Ashlar's
 gateways and floating addresses. They do not contact a CTDB daemon.
 
-Each gateway appears as a CTDB node. Its node number (PNN) is its PORT in
-"ashlar gateway list" minus one, and never changes. Without -n, a command
-applies to the gateway on this machine, except that ip and ping apply to all
-gateways.`,
+Each gateway appears as a CTDB node. Its node number (PNN) never changes. It is
+one less than the number in the PORT column of "ashlar gateway list".
+
+Use -n to select a gateway by its node number. Without -n, "ip" and "ping" apply
+to all gateways, and the other commands apply to the gateway on this machine.`,
 		`  ashlar ctdb status
   ashlar ctdb ip`,
 		ctdbCmd(g, "status", "show the state of all gateways",
 			`Shows the node number, address and state of every gateway.`,
 			"ashlar ctdb status", none, ctdbStatus),
 		ctdbCmd(g, "nodestatus [all|PNN,...]", "show the state of selected gateways, and exit with the sum of their state flags",
-			`Shows the state of the gateways with the given node numbers, of all gateways, or
-by default of the gateway on this machine. The exit status combines their CTDB
-state flags, and is 0 if all of them are healthy.`,
+			`Shows the state of gateways. Give a list of node numbers, or "all" for all
+gateways. Without an argument, the command shows the gateway on this machine.
+
+The exit status is 0 if all selected gateways are healthy. Otherwise it is the
+combination of their CTDB state flags.`,
 			"ashlar ctdb nodestatus all", args(0, 1), ctdbNodeStatus),
 		ctdbCmd(g, "pnn", "show the node number (PNN) of the gateway on this machine",
 			`Prints the node number of the gateway on this machine.`,
 			"ashlar ctdb pnn", none, ctdbPNN),
 		ctdbCmd(g, "leader", "show the node number (PNN) of the leader",
 			`Prints the node number of the gateway that runs on the same node as the leading
-master. If there is no such gateway, it prints the first active gateway.`,
+master. If that node is not a gateway, the command prints the node number of the
+first active gateway.`,
 			"ashlar ctdb leader", none, ctdbLeader),
 		ctdbCmd(g, "ip [all]", "show which gateway holds each floating address",
 			`Lists the floating addresses, and the node number of the gateway that holds each

@@ -25,12 +25,16 @@ const devTimeout = 90 * time.Second
 func newDevCmd(g *global) *cobra.Command {
 	dir := ""
 	c := newNoun("dev", "run a test cluster on this machine",
-		`Runs a local cluster for evaluation and tests. The nodes n1, n2, ... are
-separate processes. Each node has its own port, and keeps its data under the
-directory that you give with --dir.
+		`Runs a complete Ashlar cluster on this machine, for evaluation and tests. Start
+it with "ashlar dev up". You can then use the other commands to simulate node
+failures.
 
-Do not store important data in a local cluster. All replicas are on one machine,
-and its disks reserve only 64 MiB of free space.`,
+Each node (n1, n2 and so on) is a separate process with its own port. All nodes
+keep their data under the directory that you give with --dir.
+
+Do not store important data in this local cluster, because all replicas are on
+one machine. The cluster can also fill the local file system almost completely:
+it stops writing only when 64 MiB of free space is left.`,
 		`  ashlar dev up --dir ./try --mount ./try/mnt
   ashlar dev kill --dir ./try n1`,
 		newDevUpCmd(g, &dir),
@@ -102,12 +106,17 @@ mount.
 Press Ctrl-C to unmount the volume and stop the nodes. The command does not
 restart a node that exits or is killed. Use "ashlar dev start" for that.
 
-All nodes are chunkservers, and the first 1, 3 or 5 nodes are also masters. With
---gateways, some nodes are also gateways. Each gateway serves iSCSI on its own
-port, which the "ready" line shows as portal=127.0.0.1:PORT. Use --portal to
-choose an address that virtual machines or other hosts can reach. Create targets
-with "ashlar target", or add --target to serve a small test image to this
-machine. The "ready" line then includes target=iscsi://...
+All nodes are chunkservers, which store the data. The first 1, 3 or 5 nodes,
+depending on the size of the cluster, are also masters, which store the
+metadata.
+
+With --gateways, some nodes are also gateways. Each gateway serves iSCSI on its
+own port, which the "ready" line shows as portal=127.0.0.1:PORT. Use --portal to
+choose an address that virtual machines or other hosts can reach.
+
+To try iSCSI, add --target, which serves a small test image to this machine. The
+"ready" line then includes its URL as target=iscsi://... You can create more
+targets with "ashlar target".
 
 With --s3, every node is a gateway and serves S3 on its own HTTP and HTTPS
 ports. The command creates the bucket "demo", and a key that may use all buckets

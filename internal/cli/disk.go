@@ -146,8 +146,8 @@ func newDiskSetCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set DISK --labels LABEL,...", Short: "replace the labels of a disk",
 		Long: `Replaces all labels of a disk. Pools use labels to select their disks. Give an
-empty list to remove all labels. From then on, the labels for this disk in the
-node's ashlar.toml are ignored.
+empty list to remove all labels. After you run this command, Ashlar ignores the
+labels that the node's ashlar.toml sets for this disk.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk set 2 --labels ssd,shelf-1
@@ -261,10 +261,10 @@ A disk that was restored from a backup or snapshot lacks the data that was
 written later. If other disks have that data, the restored disk is
 resynchronized automatically and you do not need this command.
 
-If the disk held the last current replica of any data, the masters refuse its
-node, and the node logs the reason. Bring back the current version of the disk
-if it still exists. Otherwise run this command. The writes that the disk lacks
-are then lost permanently, even though they were acknowledged as durable.
+If no other disk has the newer data, the masters do not let the restored disk's
+node join the cluster, and the node logs the reason. If the up-to-date disk
+still exists, put it back. Otherwise run this command. The writes that the disk
+lacks are then lost permanently, even though they were acknowledged as durable.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk accept 2

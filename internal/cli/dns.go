@@ -48,9 +48,10 @@ delegate the name.
 
 If the name already exists, only the settings that you give are changed.
 
-With the policy connections, clients are sent to the gateway with the fewest
-connections, weighted by its CPU load. With round-robin, they get each floating
-address in turn.
+--policy controls which floating address a client gets. With "connections", the
+client is sent to the gateway with the fewest connections, weighted by the
+gateway's CPU load. With "round-robin", clients get each floating address in
+turn.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar dns add nas.example.com
@@ -129,7 +130,7 @@ func placeZone(ctx context.Context, s *admin.Conn, z *admin.Zone) error {
 	first := slices.IndexFunc(all.List, pooled)
 	if first < 0 {
 		return hintf(failf(ashlar.NotExist, "cannot add the DNS name %s: there is no floating address to return to clients", z.Name),
-			"add one with `ashlar address add`, or check the address pools with `ashlar address list`")
+			"add a floating address with `ashlar address add`, or check the address pools with `ashlar address list`")
 	}
 	if len(z.Servers) == 0 {
 		had := func(a admin.Address) bool { return pooled(a) && all.Turn(a.Net.Addr()) > 0 }

@@ -46,8 +46,8 @@ func newDNSTestCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "test NAME", Short: "test a DNS name and show how clients would be distributed",
 		Long: `Shows which floating addresses the next 100 IPv4 clients and the next 100 IPv6
-clients would get, and why. CONNECTIONS and LOAD refer to the gateway that holds
-the address.
+clients would get, and why. The columns CONNECTIONS and LOAD describe the
+gateway that holds each address.
 
 The command then queries each name server address of NAME. With --resolver, it
 also queries your own DNS server, which tests the delegation. The command fails
@@ -118,7 +118,7 @@ func (t *zoneTrial) ask(ctx context.Context, server netip.AddrPort, next string)
 	got, err := dns.Ask(ctx, server, t.Name)
 	for _, addr := range got {
 		if !slices.ContainsFunc(t.Addresses, func(s zoneShare) bool { return s.Address == addr }) {
-			err = fmt.Errorf("returned %s, which is not a floating address of this name", addr)
+			err = fmt.Errorf("the name server returned %s, which is not a floating address of this DNS name", addr)
 		}
 	}
 	a := zoneAnswer{Server: server, Addresses: got, next: next}

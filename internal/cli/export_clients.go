@@ -21,7 +21,8 @@ func newExportClientsCmd(g *global) *cobra.Command {
 client has mounted, the gateway that serves it, and its numbers of open and
 locked files. A client remains in the list for a few minutes after it unmounts.
 
-ID is the session number of the client in "ashlar lock list".
+The ID column shows the session number of each client. The same number
+identifies the client in "ashlar lock list".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar export clients

@@ -32,11 +32,11 @@ Clients must be IP addresses or networks. With --resolve, host names are
 replaced by their current addresses. Netgroups and wildcard names are not
 supported.
 
-An export includes all its subdirectories, even those that the old server hid
-because they were separate file systems. The import therefore fails if the
-clients of one export could reach a nested export that does not allow them. Use
---map to put the nested directory elsewhere, or --allow-nested to accept this
-access.
+In Ashlar, an export includes all its subdirectories, even those that the old
+server hid because they were separate file systems. For example, the clients of
+/srv could also reach a separate export /srv/private that does not list them.
+The import fails in that case. Use --map to put the nested directory elsewhere,
+or --allow-nested to accept this access.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export import /etc/exports --map /srv/nfs=main:/nfs

@@ -144,8 +144,8 @@ func (g *global) warnOfNoKeytab(ctx context.Context, f *files, exports ...admin.
 func newPrincipalCmd(g *global) *cobra.Command {
 	return newNoun("principal", "map Kerberos principals to user and group IDs",
 		`Manages explicit mappings from Kerberos principals to user and group IDs for
-NFS. A gateway maps a principal such as alice@REALM to the first of these that
-exists:
+NFS. To find the IDs for a principal such as alice@REALM, a gateway tries these
+sources in order and uses the first match:
 
   1. The mapping that you added with "ashlar export principal add".
   2. The account alice on the gateway, with all its groups, if REALM is

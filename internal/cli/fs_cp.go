@@ -21,10 +21,10 @@ File modes are preserved. With -a, owners, times and symbolic links are also
 preserved, and directories are copied recursively. When the command succeeds,
 the files that it wrote to a volume are on stable storage.
 
-The command fails if it misses a file because the file was moved within FROM
-during the copy. To copy a directory that is in use, take a snapshot with
-"ashlar fs snapshot" and copy the snapshot. You cannot copy a file onto itself,
-or a directory into itself.
+If another program moves a file within FROM during the copy, and the file is
+missed as a result, the command fails. To copy a directory that is in use, take
+a snapshot with "ashlar fs snapshot" and copy the snapshot. You cannot copy a
+file onto itself, or a directory into itself.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs cp ./report.pdf main:/docs/

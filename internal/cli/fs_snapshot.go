@@ -29,9 +29,9 @@ Otherwise COPY must not exist. To restore a file from its snapshot, give the
 snapshot first and the file second, and add --replace.
 
 Each file is captured at a single point in time, even while clients write to it.
-A tree as a whole is not: changes made while the command runs may or may not be
-included. A file that stays in the tree is always included, even if it is
-renamed or moved. If that is not possible, the command fails.
+A directory tree is captured file by file, so changes made while the command
+runs may or may not be included. A file that is renamed or moved within the tree
+meanwhile is still included. If the command cannot guarantee this, it fails.
 
 The snapshot appears under its name when it is complete and on stable storage.
 An interrupted snapshot leaves a directory .ashlar-snapshot-... next to COPY.

@@ -35,8 +35,9 @@ func newGatewayListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the gateways with their images and iSCSI sessions",
 		Long: `Lists every gateway that has ever joined the cluster, with its state, its iSCSI
-portals and the images that it owns. PORT is the number of the gateway's SCSI
-target port group. PATHS is its number of iSCSI sessions.
+portals and the images that it owns. The PORT column shows the number of the
+gateway's SCSI target port group, not a TCP port. The PATHS column shows the
+number of iSCSI sessions on the gateway.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar gateway list
@@ -172,19 +173,20 @@ func newImageOwnCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "own IMAGE [GATEWAY]", Short: "choose the gateway that owns an image",
 		Long: `Makes GATEWAY the preferred owner of an image, or of a file (VOLUME:/path) that
-an iSCSI target serves. The gateway then owns the image whenever it is
-available. The path through the owner is the shortest, because other gateways
-forward commands to it. Initiators see no I/O errors during the move.
+an iSCSI target serves. The owner is the gateway that performs the image's I/O.
+Other gateways forward commands to it, so the path through the owner is the
+shortest. GATEWAY owns the image whenever GATEWAY is available. Initiators see
+no I/O errors during the move.
 
 With --auto, the preference is removed. The gateways then distribute images
-automatically, and move an image to the gateway through which it is used.
+automatically, and move each image to the gateway that its initiators use.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar image own disk1 n2\n  ashlar image own disk1 --auto",
 		Args:    args(1, 2), ValidArgsFunction: g.completeImages,
 		RunE: func(c *cobra.Command, a []string) error {
 			if auto == (len(a) == 2) {
-				return usagef("give either a gateway or --auto")
+				return usagef("give either the name of a gateway or --auto, but not both")
 			}
 			to := ""
 			if len(a) == 2 {
@@ -224,7 +226,7 @@ func runImageOwn(ctx context.Context, g *global, s *client.Client, source, to st
 		case <-time.After(drainLook):
 		case <-ctx.Done():
 			return hintf(failf(ashlar.Timeout, "timed out: gateway %s has not taken over %s yet", to, source),
-				"the gateway takes over when it is reachable and a target serves the image; check `ashlar gateway list`")
+				"the gateway takes over the image when the gateway is reachable and a target serves the image; check `ashlar gateway list`")
 		}
 	}
 }

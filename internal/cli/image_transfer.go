@@ -127,8 +127,9 @@ sparse: it has holes where the image has no data. The command reads the copy
 back and verifies its checksums. For qcow2, you need space for a temporary raw
 copy next to FILE.
 
-If the image is written to during the export, or before you resume it, the copy
-is not consistent. Export a snapshot instead.
+To get a consistent copy of an image that is in use, export a snapshot. A direct
+export is inconsistent if a client writes to the image before the export is
+complete, even while the export is interrupted.
 
 To resume an interrupted export, run the same command again. Until the export is
 complete, the file is named FILE` + halfName + `.
@@ -137,8 +138,9 @@ With --overwrite, FILE can be a block device. The device must be large enough,
 and must not be in use.
 
 With --since, the export is incremental: FILE contains only the changes after an
-older snapshot, in the format diff. You can import it into an image that has the
-older snapshot. For an incremental export, FILE can be - for standard output.
+older snapshot, in Ashlar's "diff" format. You can import this file into an
+image that has the older snapshot. For an incremental export, FILE can be - for
+standard output.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image export disk1 /backup/disk1.img
@@ -286,8 +288,9 @@ Use "--format raw" to import the bytes unchanged. Always do so for a raw disk
 that a virtual machine has written, because its contents could look like another
 format.
 
-Decompression and conversion need space for the disk's data next to FILE. For a
-pipe, a device or a read-only directory, they use TMPDIR, or /var/tmp.
+Decompression and conversion need temporary space for the disk's data in the
+directory that contains FILE. If FILE is a pipe, a device or in a read-only
+directory, the command uses $TMPDIR instead, or /var/tmp if TMPDIR is not set.
 
 To resume an interrupted import, run the same command again. An import from a
 pipe or a read-only directory must start over. The progress is recorded in
@@ -307,7 +310,7 @@ been written to since that snapshot. You can also resume an incremental import.
 			return runImageImport(c.Context(), g, format, block, a[0], a[1])
 		},
 	}
-	c.Flags().StringVar(&format, "format", "auto", "format of FILE: auto, raw, diff, or a format that FILE must have, such as qcow2")
+	c.Flags().StringVar(&format, "format", "auto", "format of FILE: auto (detect it), raw, diff, or a disk format such as qcow2, which FILE is checked against")
 	c.Flags().Uint32Var(&block, "block-size", 512, "logical block size in bytes: 512 or 4096")
 	return c
 }

@@ -27,16 +27,18 @@ func newInspectCmd(g *global) *cobra.Command {
 and describes them. The command does not start a node or write anything. Stop
 the node first, because files that are being written can appear damaged.
 
-Each file's type is detected from its first bytes. The types are identity files,
-chunks, dirty marks, placement group records, records of writes in flight, log
-segments, the masters' metadata store, and checkpoints.
+Each file's type is detected from its first bytes. On a chunkserver, the command
+checks identity files, data chunks, and the records of placement groups,
+unsynced chunks (dirty marks) and writes in flight. On a master, it checks Raft
+log segments, the metadata store and its checkpoints.
 
 You can give a directory, such as a disk or a node's data directory, to check
 everything in it. Only files with damage or a note are listed, unless you add
 --all or -v.
 
-A partly written block in a chunk that is marked dirty does not count as damage.
-The chunkserver compares such a chunk with its other replicas before serving it.
+A crash can leave a partly written block in a chunk that had unsynced writes.
+This does not count as damage. The chunkserver compares such a chunk with its
+other replicas before serving it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitDamaged),
 		Example: `  ashlar inspect /srv/ashlar

@@ -33,9 +33,10 @@ The disks are only read. Without --into-volume or --out, the command only lists
 the files that it finds.
 
 With --into-volume, the files are written to a volume of a new, running cluster.
-Select that cluster with --cluster. It must use different disks. The command
-recovers the lost volume of the same name, or the volume that you give with
---from-volume. Files whose names are unknown go to lost+found.
+Select that cluster with --cluster. The new cluster must not use the disks that
+you recover from. The command recovers the lost volume of the same name, or the
+volume that you give with --from-volume. Files whose names are unknown go to
+lost+found.
 
 You can interrupt --into-volume and run it again, also with more disks. Complete
 files are kept, incomplete files are rewritten, and files that you created in
@@ -44,9 +45,10 @@ the volume are not touched.
 With --out, the files of all volumes are written to a local directory instead,
 as DIR/VOLUME/PATH.
 
-Give every disk that remains. For each block, the command uses the newest intact
-replica from the disks that stayed in sync the longest. It lists the files that
-are incomplete.
+List all surviving disks as arguments. If several disks have an intact replica
+of a block, the command prefers the disks that stayed in sync the longest, and
+uses the newest replica on them. The command lists any files that it cannot
+recover completely.
 
 A file gets the name, owner, mode and times that it had when its chunks were
 last written or scrubbed. A file that was renamed later has its old name, and
@@ -64,7 +66,7 @@ extended attributes.
 	c.Flags().StringVar(&o.out, "out", "", "write the files to this local directory, which must be new or empty")
 	c.Flags().StringVar(&o.volume, "into-volume", "", "write the files to this volume of a running cluster")
 	c.Flags().StringVar(&o.from, "from-volume", "", "volume of the lost cluster to recover (default: the same name as --into-volume)")
-	c.Flags().BoolVar(&o.stale, "stale", false, "also use chunks found only on out-of-sync disks; these may be truncated or deleted data, or the only replica left")
+	c.Flags().BoolVar(&o.stale, "stale", false, "also use chunks that exist only on out-of-sync disks; such a chunk may be the last replica, but may also contain data that was since deleted or truncated")
 	return c
 }
 

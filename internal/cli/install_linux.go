@@ -32,9 +32,10 @@ a join token on it for each additional node:
   n1# ashlar node token
   n2# ashlar install --name n2 --disk /srv/ashlar --join ashlar1-...
 
-Until you retire the cluster secret, --join also accepts a copy of a node's
+Instead of a token, you can give --join a copy of an existing node's
 client.toml, with the secret file in the same directory. This method works even
-when no node is running.
+when no node is running. It stops working after you run "ashlar trust
+retire-secret".
 
 ` + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar install --name n1 --masters n1=10.0.0.1:9500 --disk /srv/ashlar

@@ -51,8 +51,8 @@ func newKeyListCmd(g *global) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use: "list", Short: "list the keys of clients and nodes",
-		Long: `Lists the valid keys of clients and nodes. For each key, BY shows who created it
-and MAY shows its rights.\n\n
+		Long: `Lists the valid keys of clients and nodes. The BY column shows who created each
+key, and the MAY column shows its rights.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar key list

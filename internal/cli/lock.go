@@ -30,9 +30,9 @@ that two clients can hold the two modes at the same time:
     PW   +   +   -   -   -   -       EX  exclusive
     EX   +   -   -   -   -   -
 
-A lock survives the failure of any master. It is released when its process
-exits, or when the process cannot reach the masters for the time set by
-timing.dead (3.5 s by default).
+A lock survives the failure of any master. It is released when the process that
+holds it exits. It is also released if that process cannot reach the masters for
+3.5 seconds (the default of the setting timing.dead).
 
 To lock files, use flock(2) or fcntl(2) on a mount. "ashlar lock list" also
 shows those locks.`,
@@ -164,9 +164,9 @@ func newLockListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [NAME | VOLUME:PATH]...", Short: "list locks with their holders and waiters",
 		Long: `Lists all locks that are held, and all clients that wait for a lock. The list
-includes named locks and file locks. For a file lock, it shows the kind (posix,
-ofd or flock), the mode and the byte range. Give lock names or paths to list
-only those locks.
+includes named locks and file locks. For a file lock, the list shows the kind
+(posix, ofd or flock), the mode and the byte range. Give lock names or paths to
+list only those locks.
 
 The kernel does not tell a mount whether a byte-range lock is a POSIX lock or an
 open file description (OFD) lock, so both appear as posix. Byte-range locks

@@ -12,10 +12,10 @@ import (
 func newLockCTDBCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "ctdb NAME", Short: "act as the cluster lock helper for CTDB",
-		Long: `Holds a named lock on behalf of ctdbd, as the mutex helper that ctdb(7)
-describes. CTDB then needs no lock file and no mount. The command holds the lock
-until it is told to stop, ctdbd exits, or the lock is lost. Configure it in
-ctdb.conf:
+		Long: `Acts as a cluster mutex helper for CTDB, as described in ctdb(7): it holds the
+named lock NAME on behalf of ctdbd. CTDB then needs no lock file and no mount.
+The command holds the lock until it is told to stop, ctdbd exits, or the lock is
+lost. Configure it in ctdb.conf:
 
   [cluster]
       cluster lock = !/usr/bin/ashlar lock ctdb samba

@@ -28,14 +28,15 @@ ashlar exits with the status of COMMAND. The status is 128 plus the signal
 number if a signal ended COMMAND, 127 if COMMAND was not found, and 126 if it
 could not be executed.
 
-The lock is lost if no master renews it within timing.lease (3 s by default).
-With the default timing, another client can get the lock half a second later at
-the earliest. ashlar therefore sends SIGTERM to COMMAND, sends SIGKILL after
---grace, and exits with status 7. If ashlar itself is killed, COMMAND is killed
-too.
+ashlar renews the lock with the masters while COMMAND runs. If it cannot do so
+for 3 seconds (the default of the setting timing.lease), the lock is lost.
+ashlar then stops COMMAND: it sends SIGTERM, waits for the --grace time, sends
+SIGKILL, and exits with status 7. Keep --grace short. With the default settings,
+another client can acquire the lock half a second after it is lost.
 
-Child processes of COMMAND receive the same signals. On a terminal, only COMMAND
-itself receives them.
+ashlar sends these signals to COMMAND and to its child processes. However, if
+you run ashlar on a terminal, it sends them only to COMMAND. If ashlar itself is
+killed, COMMAND is killed too.
 
 ` + exits(exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc

@@ -62,7 +62,7 @@ The first two files are YAML. With -json, the YAML is in the field "text".
 					return err
 				}
 			default:
-				return usagef("unknown file %q: use prometheus, rules or grafana", a[0])
+				return usagef("unknown monitoring file %q: use prometheus, rules or grafana", a[0])
 			}
 			if g.json {
 				return printJSON(g.Out, map[string]string{"text": text})

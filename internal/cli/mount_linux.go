@@ -37,11 +37,15 @@ If programs are blocked waiting for the cluster, umount reports that the mount
 is busy. Run "umount -f DIR" to abort their requests, and then "umount DIR". The
 programs get an error, and data that they had not closed or synced is lost.
 
-Three links to ashlar in /sbin integrate it with mount(8). mount.ashlar handles
-"mount -t ashlar" and /etc/fstab, mount.fuse.ashlar handles "mount -o remount",
-and umount.fuse.ashlar makes umount wait. When it is called through these links,
-ashlar exits like mount(8): 1 for invalid usage and 32 for a failure. An entry
-in /etc/fstab looks like this:
+Three links to ashlar in /sbin let you use the standard mount tools:
+
+  mount.ashlar        handles "mount -t ashlar" and /etc/fstab
+  mount.fuse.ashlar   handles "mount -o remount"
+  umount.fuse.ashlar  makes umount wait for the mount process
+
+When ashlar is called through these links, it uses the exit statuses of
+mount(8): 1 for invalid usage and 32 for a failure. An entry in /etc/fstab looks
+like this:
 
   /etc/ashlar/client.toml:main  /srv/main  ashlar  _netdev  0 0
 

@@ -33,9 +33,9 @@ For an additional master, run "ashlar node add" before you start it.`,
 func newNodeListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the nodes",
-		Long: `Lists every node with its address, roles, state, rack and number of disks. For a
-chunkserver that is not responding, SILENT shows the time since its last
-contact.
+		Long: `Lists every node with its address, roles, state, rack and number of disks. If a
+chunkserver is not responding, the SILENT column shows how long ago the masters
+last heard from it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar node list
@@ -200,8 +200,8 @@ func newNodeRemoveCmd(g *global) *cobra.Command {
 		Use: "remove NODE", Short: "remove a node from the cluster",
 		Long: `Removes (decommissions) a node, both as a chunkserver and as a master. A
 chunkserver must be empty and stopped: run "ashlar node drain", stop the node,
-and then remove it. You can remove a node that is only a master while it is
-running.
+and then remove it. A node that has only the master role does not have to be
+stopped first.
 
 The node's certificate remains valid, so the node can join again. To prevent
 that, run "ashlar key revoke node:NODE".

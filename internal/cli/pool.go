@@ -29,9 +29,9 @@ Every volume and image belongs to one pool. A new cluster has one pool, named
 func newPoolListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the pools",
-		Long: `Lists the pools with their replication and repair settings. COPIES is the number
-of replicas, DOMAIN is the failure domain, and GROUPS is the number of placement
-groups.
+		Long: `Lists the pools with their replication and repair settings. The column COPIES is
+the number of replicas, DOMAIN is the failure domain, and GROUPS is the number
+of placement groups.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool list
@@ -119,10 +119,11 @@ func (o *poolOptions) addFlags(c *cobra.Command, creating bool) {
 		def = config.DefaultReplicas
 	}
 	f.Uint8Var(&o.replicas, "replicas", def, "number of replicas, 1 to 5")
-	f.Uint8Var(&o.writeMin, "write-min", 0, "minimum number of replicas that must store a write before it is acknowledged (new pools: 1)")
-	f.StringVar(&o.domain, "domain", "", "failure domain, which two replicas must not share: disk, node or rack (new pools: node)")
-	f.StringVar(&o.limit, "repair-bandwidth", "", "bytes per second that each node may send for repair and rebalancing, such as 50MiB, or default (200MiB)")
-	f.DurationVar(&o.after, "repair-after", 0, "how long a node or disk can be absent before its replicas are recreated elsewhere (new pools: pool.repair_after in ashlar.toml, normally 10m)")
+	f.Uint8Var(&o.writeMin, "write-min", 0, "minimum number of replicas that must store a write before it is acknowledged"+createDefault(c, "1"))
+	f.StringVar(&o.domain, "domain", "", "failure domain: put each replica on a different disk, node or rack"+createDefault(c, "node"))
+	f.StringVar(&o.limit, "repair-bandwidth", "", "bytes per second that each node may send for repair and rebalancing, such as 50MiB; \"default\" selects 200MiB")
+	f.DurationVar(&o.after, "repair-after", 0, "how long a node or disk can be absent before its replicas are recreated elsewhere"+
+		createDefault(c, "pool.repair_after in ashlar.toml, normally 10m"))
 	f.StringSliceVar(&o.labels, "labels", nil, "use only disks that have these labels, separated by commas")
 }
 
@@ -178,7 +179,8 @@ func newPoolCreateCmd(g *global) *cobra.Command {
 		Use: "create POOL", Short: "create a pool",
 		Long: `Creates a pool, in which you can then create volumes and images. The pool uses
 the disks that have the labels in --labels, or all disks if you give no labels.
-Its placement groups are created as soon as matching disks exist.
+As soon as matching disks exist, Ashlar creates the pool's placement groups, the
+sets of disks that store replicas of the same data.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar pool create fast --replicas 3 --labels ssd
@@ -241,7 +243,7 @@ func newPoolDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete POOL", Short: "delete an empty pool",
 		Long: `Deletes a pool. The command fails if the pool still contains volumes or
-images.\n\n
+images.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool delete scratch

@@ -50,9 +50,10 @@ VOLUME:/.snapshots/@GMT-TIME/PATH. SMB clients see them as Previous Versions.
 Snapshots of images are named IMAGE@NAME-TIME.
 
 --keep sets the retention time. Older snapshots are deleted at the next
-scheduled time. However, the schedule always keeps as many snapshots as fit into
-the retention time, so an outage does not delete the existing ones. To keep many
-recent snapshots and a few old ones, add several schedules.
+scheduled time. However, the schedule always keeps a full set of snapshots: with
+"--every 1h --keep 2d", it keeps the newest 48, whatever their age. A long
+outage therefore does not cause the existing snapshots to be deleted. To keep
+many recent snapshots and a few old ones, add several schedules.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot schedule add hourly main:/projects --every 1h --keep 2d
@@ -133,7 +134,8 @@ func newScheduleListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [NAME]", Short: "list the schedules, or the snapshots of one schedule",
 		Long: `Lists the snapshot schedules. If you give NAME, it shows that schedule and its
-snapshots. LAST and NEXT are in the time zone of this machine. STATE is one of:
+snapshots. The columns LAST and NEXT show the times of the last and next
+snapshot, in the time zone of this machine. The STATE column is one of:
 
   ok      The schedule is up to date.
   due     A snapshot is being taken.

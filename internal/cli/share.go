@@ -40,8 +40,8 @@ disconnected from the share, and their open files are closed. All users are
 disconnected if the share becomes read-only, or if its directory, mode or
 options change.
 
-Samba supports only one of the following features per share. Choose it with
---mode:
+A share can have either shared locks or durable handles, because Samba cannot
+combine them. Choose one with --mode:
 
   shared-locks     Byte-range locks also apply to NFS clients and mounts.
   durable-handles  Files stay open when a floating address moves or the network

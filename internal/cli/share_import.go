@@ -24,16 +24,19 @@ all shares are imported or none. The cluster also adopts the server's NetBIOS
 name and workgroup, unless it has joined a domain.
 
 Copy the data into a volume first. If a directory in the file is not on a
-mounted volume, use --map to give its new location. For a share that uses the
-VFS module glusterfs or ceph, the path is inside a volume of that system. Map
-each such volume by its name, as in "--map staff:/=main:/staff".
+mounted volume, use --map to give its new location. If a share uses the VFS
+module glusterfs or ceph, its path refers to a GlusterFS or Ceph volume. Map
+such a volume by its name. For a volume named staff, use "--map
+staff:/=main:/staff".
 
 The import fails if a share could allow more access than it did on the old
 server. This happens if the file has an unknown parameter, or a parameter or
 module that may restrict access and that Ashlar does not support. The error
 explains what to do with each line. "ashlar share add --help" lists the
-supported parameters. [homes], printers and harmless parameters are skipped and
-listed.
+supported parameters.
+
+The import skips the [homes] section, printer shares, and unsupported parameters
+that do not affect access. It lists everything that it skips.
 
 A share with "posix locking = no" gets the mode durable-handles. smb.conf
 contains no passwords, so add the users with "ashlar smb user add".

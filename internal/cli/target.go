@@ -149,7 +149,7 @@ type targetOptions struct {
 
 func (o *targetOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("maximum number of iSCSI sessions on all gateways together; each path is one session (0 means %d per gateway)", admin.TargetSessionsMax))
+	f.Uint32Var(&o.sessions, "sessions", 0, fmt.Sprintf("maximum number of iSCSI sessions on all gateways together; each path is one session (0 leaves only the built-in limit of %d per gateway)", admin.TargetSessionsMax))
 	f.BoolVar(&o.offline, "offline", false, "reject logins and SCSI commands; --offline=false brings the target back online")
 	f.BoolVar(&o.spread, "spread", false, "redirect each login to the gateway with the fewest iSCSI sessions; do not use with multipath initiators")
 	f.StringVar(&o.redirect, "redirect", "", "redirect initiators to another portal, ADDR[:PORT]; none removes the redirection")

@@ -21,8 +21,8 @@ func newTargetAccountCmd(g *global) *cobra.Command {
 		`Manages CHAP accounts. An account is a name and a secret. When you bind an
 account to a target, initiators must authenticate with it to log in. With
 --outgoing, the target instead uses the account to authenticate itself to
-initiators (mutual CHAP). An account that you bind without a target applies to
-discovery.
+initiators (mutual CHAP). If you bind an account without naming a target,
+initiators must use it for discovery sessions.
 
 You cannot pass a secret as an argument, because other users of the machine
 could see it. The secret is read from --secret-file, from the environment
@@ -123,9 +123,9 @@ func newTargetAccountBindCmd(g *global, verb, short, long string, change func(*a
 	outgoing := false
 	c := &cobra.Command{
 		Use: verb + " NAME [TARGET]", Short: short,
-		Long: long + "\n\n" + `If you omit TARGET, the change applies to discovery sessions. With --outgoing,
-it applies to the account with which the target authenticates itself to
-initiators (mutual CHAP). Only new logins are affected.
+		Long: long + "\n\n" + `If you omit TARGET, the command applies to discovery sessions instead of a
+target. With --outgoing, NAME is the account that the target uses to
+authenticate itself to initiators (mutual CHAP). Only new logins are affected.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar target account " + verb + " host1 iqn.2026-01.com.example:disk1\n  ashlar target account " + verb + " san 1 --outgoing",

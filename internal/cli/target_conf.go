@@ -45,8 +45,8 @@ targets in it. Use - as FILE to read standard input. Targets that are not in the
 file stay unchanged. Commands in the file are never executed.
 
 If the file has an error, the command reports the line and changes nothing. An
-unknown option is an error here, although "ashlar tgt-admin" ignores it, as tgt
-does.
+unknown option in the file counts as an error. To ignore unknown options, as tgt
+does, use "ashlar tgt-admin" instead.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar target apply /etc/tgt/targets.conf
@@ -122,8 +122,9 @@ func newTargetPortalCmd(g *global) *cobra.Command {
 	return newNoun("portal", "manage additional iSCSI listen addresses",
 		`Manages cluster-wide iSCSI portals. A portal is an address and port on which a
 gateway accepts iSCSI logins. Each gateway listens on the portals in its
-ashlar.toml. It also listens on each portal that you add here, if it has that
-address. This is useful for floating addresses.`,
+ashlar.toml. With these commands, you add portals for the whole cluster. A
+gateway listens on such a portal whenever its machine has that IP address, so
+the portal can follow a floating address from one gateway to another.`,
 		`  ashlar target portal list
   ashlar target portal add 10.0.0.1:3261`,
 		list, change("add", "added", "add an iSCSI portal", `Adds an iSCSI portal to the cluster. Every gateway that has the IP address

@@ -49,11 +49,11 @@ func (o *lunOptions) addFlags(c *cobra.Command) {
 	f.StringVar(&o.Serial, "serial", "", "SCSI serial number, up to 36 characters (default: derived from the image's identity)")
 	f.Uint64Var(&o.Limits.IOPS, "iops", 0, "maximum commands per second for all initiators together; 0 means no limit")
 	f.StringVar(&o.bandwidth, "bandwidth", "", "maximum bytes per second for all initiators together, such as 100MiB; 0 means no limit")
-	f.DurationVar(&o.burst, "burst", 0, "burst size for --iops and --bandwidth, as the time for which unused allowance accumulates (default 1s)")
+	f.DurationVar(&o.burst, "burst", 0, "allow bursts above --iops and --bandwidth, by saving up unused I/O for at most this time (default 1s)")
 	f.Uint64Var(&o.PerInitiator.IOPS, "initiator-iops", 0, "maximum commands per second for each initiator")
 	f.StringVar(&o.eachBandwidth, "initiator-bandwidth", "", "maximum bytes per second for each initiator")
 	f.DurationVar(&o.eachBurst, "initiator-burst", 0, "like --burst, for the limits of each initiator")
-	f.StringSliceVar(&o.allow, "allow", nil, "restrict the LUN to these initiators among those that the target allows (see \"ashlar target acl\"); ALL removes the restriction")
+	f.StringSliceVar(&o.allow, "allow", nil, "allow only these initiators to use the LUN; the target must also allow them (see \"ashlar target acl\"); ALL removes the restriction")
 	f.StringArrayVar(&o.params, "param", nil, "set a tgt parameter as KEY=VALUE, such as optimal_xfer_len=128; may be repeated")
 }
 

@@ -90,14 +90,16 @@ func newTrustEncryptCmd(g *global) *cobra.Command {
 between nodes and between nodes and clients. The change applies immediately, and
 you can make it while the cluster is in use.
 
-The data is protected against tampering in either case, and all other traffic is
-always encrypted. The exception is a program from a release that predates TLS.
-It has neither protection, and can connect until you retire the cluster secret.
+Even with encryption off, file and image data is protected against tampering,
+and all other traffic is encrypted. The only exception is a node or client from
+an old release without TLS support. Its connections have neither protection.
+Such programs can connect until you run "ashlar trust retire-secret".
 
-Turning encryption on also marks the network as untrusted. A closed connection
-could be forged, so it no longer proves that a process has exited. Failover
-after a process crash then takes a few seconds, as it does after a machine
-fails.
+Turning encryption on makes failover after a process crash slower: it takes a
+few seconds, as it does after a machine fails. Ashlar normally treats a closed
+connection as proof that a process has exited. With encryption on, it assumes
+that an attacker could have closed the connection, and waits for a timeout
+instead.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar trust encrypt on

@@ -12,6 +12,17 @@ import (
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
+// layoutHelp explains the layout flags that "volume create" and "volume set" share.
+const layoutHelp = `The layout policy controls how files are spread over the disks. The defaults suit
+most workloads. A file is split into chunks of --chunk-size bytes. Each chunk is
+stored in a placement group, a set of disks that hold replicas of the same data.
+
+The first chunk of a file uses one placement group. The rest of the file is
+striped over --stripe-width groups, as in RAID 0: --stripe-unit bytes go to one
+group, the next --stripe-unit bytes to the next group, and so on.
+
+`
+
 func newVolumeCmd(g *global) *cobra.Command {
 	return newNoun("volume", "manage volumes, the file systems of the cluster",
 		`Manages volumes. A volume is a file system in the cluster. It stores its data in
@@ -28,8 +39,9 @@ with "ashlar export" (NFS) or "ashlar share" (SMB).`,
 func newVolumeListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the volumes",
-		Long: `Lists the volumes with their pool, number of inodes and amount of data. CHUNK,
-WIDTH and UNIT are the chunk size, stripe width and stripe unit for new files.
+		Long: `Lists the volumes with their pool, number of inodes and amount of data. The
+columns CHUNK, WIDTH and UNIT show the chunk size, stripe width and stripe unit
+for new files. "ashlar volume create --help" explains these settings.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar volume list
@@ -58,8 +70,9 @@ func printVolumes(g *global, vs []ashlar.VolumeStatus) {
 func newVolumeInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "info VOLUME", Short: "show a volume",
-		Long: `Shows the pool, number of inodes and amount of data of one volume. CHUNK, WIDTH
-and UNIT are the chunk size, stripe width and stripe unit for new files.
+		Long: `Shows the pool, number of inodes and amount of data of one volume. The columns
+CHUNK, WIDTH and UNIT show the chunk size, stripe width and stripe unit for new
+files. "ashlar volume create --help" explains these settings.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume info main
@@ -95,9 +108,18 @@ type volumeOptions struct {
 
 func (o *volumeOptions) addPolicyFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.chunk, "chunk-size", "", "chunk size, a power of two from 64KiB to 64MiB (new volumes: 64MiB)")
-	f.Uint8Var(&o.width, "stripe-width", 0, "number of placement groups across which a large file is striped, 1 to 8 (new volumes: 4)")
-	f.StringVar(&o.unit, "stripe-unit", "", "bytes written to one placement group before the next, a power of two (new volumes: the chunk size)")
+	f.StringVar(&o.chunk, "chunk-size", "", "size of the chunks into which files are split: a power of two from 64KiB to 64MiB"+createDefault(c, "64MiB"))
+	f.Uint8Var(&o.width, "stripe-width", 0, "number of placement groups over which a large file is striped, 1 to 8"+createDefault(c, "4"))
+	f.StringVar(&o.unit, "stripe-unit", "", "size of each piece of a stripe: a power of two from 64KiB to the chunk size"+createDefault(c, "the chunk size"))
+}
+
+// createDefault returns the note on a flag's default for a "create" command. It returns nothing for
+// a "set" command that shares the flag, because there an omitted flag leaves the setting unchanged.
+func createDefault(c *cobra.Command, value string) string {
+	if c.Name() != "create" {
+		return ""
+	}
+	return " (default: " + value + ")"
 }
 
 // apply lays the options over a policy and checks the result.
@@ -137,7 +159,7 @@ func newVolumeCreateCmd(g *global) *cobra.Command {
 of replicas. By default, the root directory belongs to root. Use --uid, --gid
 and --mode to let other users write to it.
 
-` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+` + layoutHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume create projects
   ashlar volume create video --pool fast --stripe-width 8`,
 		Args: args(1, 1),
@@ -178,10 +200,11 @@ func newVolumeSetCmd(g *global) *cobra.Command {
 	var o volumeOptions
 	c := &cobra.Command{
 		Use: "set VOLUME", Short: "rename a volume or change its layout policy",
-		Long: `Renames a volume, or changes its layout policy: the chunk size, stripe width and
-stripe unit. A new policy applies only to files that are created afterwards.
+		Long: `Renames a volume, or changes its layout policy. Settings that you do not give
+stay unchanged. A new layout policy applies only to files that are created
+afterwards.
 
-` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+` + layoutHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume set main --stripe-width 8
   ashlar volume set main --rename old`,
 		Args: args(1, 1),

@@ -42,10 +42,11 @@ rebalancing, or a changed replica count.
 Name a file as VOLUME:/PATH, or by its path on a mounted volume. Name an image as
 POOL/IMAGE. If a local file has that name too, write "image POOL/IMAGE".
 
---if-lost simulates the failure of a node or disk and changes nothing. You can repeat it.
-The command reports how much data would become unavailable, be left with one replica or
-be lost, and whether the masters would keep their quorum. Without an argument, it checks
-all data in the cluster.
+--if-lost simulates the failure of a node or disk and changes nothing. Repeat
+the flag to simulate several failures at once. The command reports how much data
+would become unavailable, be left with one replica or be lost, and whether the
+masters would keep their quorum. If you do not name a file, image or other
+object, --if-lost checks all data in the cluster.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar why main:/video.mp4
