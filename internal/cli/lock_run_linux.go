@@ -32,11 +32,11 @@ ashlar renews the lock with the masters while COMMAND runs. If it cannot do so
 for 3 seconds (the default of the setting timing.lease), the lock is lost.
 ashlar then stops COMMAND: it sends SIGTERM, waits for the --grace time, sends
 SIGKILL, and exits with status 7. Keep --grace short. With the default settings,
-another client can acquire the lock half a second after it is lost.
+another client can acquire the lock as soon as half a second after it is lost.
 
-ashlar sends these signals to COMMAND and to its child processes. However, if
-you run ashlar on a terminal, it sends them only to COMMAND. If ashlar itself is
-killed, COMMAND is killed too.
+All signals that ashlar sends or forwards go to COMMAND and to its child
+processes. However, if you run ashlar on a terminal, they go only to COMMAND. If
+ashlar itself is killed, COMMAND is killed too.
 
 ` + exits(exitFailed, exitUsage, exitUnavailable, exitLockLost),
 		Example: `  ashlar lock run backup -- tar cf /mnt/main/backup.tar /etc

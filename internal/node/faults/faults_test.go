@@ -257,7 +257,7 @@ func TestChangesOfTheFileComeIntoForce(t *testing.T) {
 	}
 
 	write("disk " + dir + " fill\n")
-	poll(t, "a wrong rule is said", func() bool { return strings.Contains(log.String(), `unknown fault \"fill\"`) })
+	poll(t, "a wrong rule is said", func() bool { return strings.Contains(log.String(), `unknown disk fault \"fill\"`) })
 	if _, err := fsys.Create(name); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("after a rule that cannot be read: %v", err)
 	}

@@ -37,7 +37,7 @@ func TestARestrictionIsImportedOrRefused(t *testing.T) {
 		share + "valid user = alice":                                 "line 3: unknown parameter valid user",
 		share + "valid users alice":                                  "line 3: expected [SECTION] or NAME = VALUE",
 		share + `valid users = ""`:                                   "line 3: valid users lists no user",
-		share + "[global]\ninvalid users = bob":                      "line 4: invalid users in [global] follows [a]",
+		share + "[global]\ninvalid users = bob":                      "line 4: invalid users in [global] appears after [a]",
 		share + "[IPC$]\nhosts deny = ALL":                           "line 4: hosts deny of [IPC$]",
 		share + "invalid users = Andr\xe9":                           "line 3: invalid users is not in UTF-8",
 	} {

@@ -93,7 +93,7 @@ func TestWhatCanNotBeTakenOverIsRefusedByLine(t *testing.T) {
 		{"[a]\npath=/srv/%U", "line 2: path must be an absolute path"},
 		{"[a]\npath=srv", "line 2: path must be an absolute path"},
 		{share + "writable = no ; for now", "line 3: writable = no ; for now: expected yes or no"},
-		{share + "include = users.conf", "line 3: include"},
+		{share + "include = users.conf", "line 3: cannot import the configuration that include"},
 		{share + "copy = b", "line 3: cannot copy [b]"},
 		{share + "root preexec close = yes", "line 3: root preexec close restricts access and cannot be imported"},
 		{share + "[global]\nServer Signing = Mandatory", "line 4: Server Signing restricts access and cannot be imported"},

@@ -123,7 +123,7 @@ func (o *op) setXattr(m *wire.SetXattr) (wire.Message, error) {
 		return nil, err
 	}
 	if m.Flags&^(wire.XattrCreate|wire.XattrReplace|wire.XattrKillSetgid) != 0 {
-		return nil, o.reject(ashlar.Invalid, "unsupported combination of flags")
+		return nil, o.reject(ashlar.Invalid, "the request to set an extended attribute has an unsupported combination of flags")
 	}
 	if err := o.checkXattr(i, m.Name, true); err != nil {
 		return nil, err
