@@ -264,3 +264,20 @@ func TestAReplacedObjectStaysWhileAnNFSClientHasItOpen(t *testing.T) {
 	w.background(namespace.Reap(&w.mem, ino))
 	w.expect(ashlar.Stale, &wire.GetAttr{Inode: ino})
 }
+
+// I-13: the directory of a quota cannot be removed, so it is the current object again after each deletion.
+func TestAReturningObjectNeverTakesTheIDOfAnOldVersion(t *testing.T) {
+	w := newBucketWorld(t, 0, withLock)
+	w.put("d/", 0)
+	w.must(&wire.SetQuota{Inode: w.at("/b/d"), Set: wire.QuotaBytes, Bytes: 9})
+	for range 5 {
+		w.must(&wire.DeleteObject{BucketRef: w.ref, Key: "d/"})
+	}
+	ids := map[wire.VersionID]bool{}
+	for _, r := range w.listAll(wire.ListVersions) {
+		ids[r.Version] = true
+	}
+	if len(ids) != 11 {
+		t.Errorf("%d IDs for 6 versions and 5 delete markers", len(ids))
+	}
+}

@@ -203,7 +203,6 @@ func (l *lister) listVersions(k listedKey) error {
 	if l.m.Of == wire.ListCurrent || !l.versioned() {
 		current = current[:min(len(current), 1)]
 	}
-	all := current
 	from, below := uint64(0), wire.VersionID(math.MaxUint64)
 	if k.name == l.m.After {
 		if current, from, below, err = l.resume(current); err != nil {
@@ -220,8 +219,7 @@ func (l *lister) listVersions(k listedKey) error {
 	newest = newest && from == 0
 	for e := l.index.seek(k.name, from); e != nil && e.key == k.name; e = l.index.seek(k.name, e.number+1) {
 		v, err := l.decodeVersion(*e)
-		// A hard link can make an old version current again. Its ID must not appear twice.
-		if err == nil && v.id < below && !slices.ContainsFunc(all, func(c *version) bool { return c.id == v.id }) {
+		if err == nil && v.id < below {
 			v.latest = newest && v.inode == nil
 			err = l.emit(l.describe(k.name, v))
 		}

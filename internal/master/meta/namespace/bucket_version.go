@@ -68,20 +68,43 @@ func (b *bucketOp) current(s *slot) ([]*version, error) {
 		if c.at == inFolder && !own && (c.inode.Entries > 0 || len(out) > 0) {
 			continue
 		}
-		c.record, c.id = r, r.Version
-		switch {
-		case !b.versioned():
-			c.id = wire.NullVersion
-		case len(out) > 0 && out[0].id == c.id || b.hasOldVersion(s.key, c.id):
-			// Another protocol has put the file here. Its inode number is an ID that no other version has.
-			c.id = wire.VersionID(c.inode.Attr.Inode)
-		}
-		out = slices.Insert(out, 0, &c)
+		v := c // only an object that exists is allocated
+		v.record, v.id = r, wire.NullVersion
+		out = slices.Insert(out, 0, &v)
 	}
-	if len(out) > 0 {
-		out[0].latest = true
+	if len(out) == 0 {
+		return nil, nil
+	}
+	out[0].latest = true
+	if b.versioned() {
+		first, second := out[len(out)-1], out[0]
+		if first != second && b.locked(b.holdOf(second.inode), false) { // its ID must not change
+			first, second = second, first
+		}
+		if first.id = b.freeID(s.key, first, 0); first != second {
+			second.id = b.freeID(s.key, second, first.id)
+		}
 	}
 	return out, nil
+}
+
+// freeID returns an ID for a current object that is neither other nor the ID of an old version.
+// That is the ID in its record, unless another protocol has put the file or directory here.
+func (b *bucketOp) freeID(name string, v *version, other wire.VersionID) wire.VersionID {
+	taken := func(id wire.VersionID) bool { return id == other || b.hasOldVersion(name, id) }
+	if !taken(v.record.Version) {
+		return v.record.Version
+	}
+	id := wire.VersionID(v.inode.Attr.Inode)
+	if taken(id) { // the inode was current before. No version has a position as its ID
+		for _, newest := range b.newestEntries(name, 1) {
+			id = wire.VersionID(^newest.number)
+		}
+	}
+	for taken(id) {
+		id++
+	}
+	return id
 }
 
 func (b *bucketOp) hasOldVersion(name string, id wire.VersionID) bool {
@@ -213,20 +236,11 @@ func (b *bucketOp) retire(s *slot, v *version) error {
 	if h := b.holdOf(i); b.locked(h, false) && h.LockedIn != b.Root { // the lock of a nested bucket
 		return ashlar.E(b.name, ashlar.NotOwner, "", errLocked)
 	}
-	old, err := b.oldVersion(s.key, v.id)
-	switch {
-	case err != nil:
-	case old == nil:
-	case old.inode != nil && old.inode.Attr.Inode == i.Attr.Inode: // a hard link has brought it back
-		return b.vacate(s, v)
-	default:
-		v.id, err = b.newVersionID(s.key)
-	}
-	if err == nil && v.at == inFolder {
-		i, err = b.folderFile(v)
-	}
-	if err != nil {
-		return err
+	if v.at == inFolder {
+		var err error
+		if i, err = b.folderFile(v); err != nil {
+			return err
+		}
 	}
 	h := b.holdOf(i)
 	h.Entries++
