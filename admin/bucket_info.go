@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -188,4 +189,25 @@ func (c *Conn) UpdateBucket(ctx context.Context, b *Bucket, change BucketChange)
 		}
 	}
 	return c.doBucket(ctx, b, m)
+}
+
+// S3Endpoints lists the URLs at which the gateways serve S3, by gateway. It omits floating addresses,
+// and the gateways that are drained or were stopped cleanly. The gateways open their ports shortly
+// after the first bucket or S3 key is created.
+func (c *Conn) S3Endpoints(ctx context.Context) ([]string, error) {
+	gateways, err := Gateways(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	reports, err := state.S3Gateways(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	endpoints := []string{}
+	for _, g := range gateways {
+		if !g.Away && !g.Drained {
+			endpoints = append(endpoints, reports[g.Name].Endpoints...)
+		}
+	}
+	return endpoints, nil
 }

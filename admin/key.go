@@ -235,8 +235,6 @@ type Revocation struct {
 	// KnowsSecret is set if the key could read the cluster secret and the cluster still accepts
 	// that secret. See [Conn.RetireSecret].
 	KnowsSecret bool
-	// S3 is set if the key was an S3 key. IDs then has its access key.
-	S3 bool
 }
 
 // RevokeKey permanently revokes a key, given by name or ID. Within a second the cluster closes its
@@ -265,7 +263,7 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 		if err := state.Remove(ctx, c, "revoke", S3KeyDocuments, k.Name); err != nil {
 			return nil, err
 		}
-		return &Revocation{Name: k.Name, IDs: []string{k.AccessKey}, S3: true}, nil
+		return &Revocation{Name: k.Name, IDs: []string{k.AccessKey}}, nil
 	}
 	if len(named) == 0 {
 		return nil, cmderr.Hintf(ashlar.E("key", ashlar.NotExist, key, nil), "`ashlar key list` lists all keys")

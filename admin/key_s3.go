@@ -160,6 +160,8 @@ func (k *S3Key) check(secret string) error {
 		rule = fmt.Sprintf("an S3 key can name at most %d buckets and prefixes", S3KeyBucketsMax)
 	case slices.ContainsFunc(k.Buckets, func(entry string) bool { return !utf8.ValidString(entry) || len(entry) > wire.KeyMax }):
 		rule = fmt.Sprintf("a bucket with its prefix must be at most %d bytes of UTF-8", wire.KeyMax)
+	case slices.ContainsFunc(k.Buckets, hasEmptyPrefix):
+		rule = "a prefix is empty; to allow a whole bucket, write its name without a slash"
 	case k.ReadOnly && (k.CreateIn != "" || k.BypassGovernance):
 		rule = "a read-only key can neither create buckets nor bypass governance retention"
 	case (k.UID == nil) != (k.GID == nil):
@@ -182,6 +184,13 @@ func (k *S3Key) check(secret string) error {
 		k.From[i] = p.Masked()
 	}
 	return nil
+}
+
+// hasEmptyPrefix reports whether an entry has the form "BUCKET/", which is usually the result of an
+// unset shell variable.
+func hasEmptyPrefix(entry string) bool {
+	_, prefix, ok := strings.Cut(entry, "/")
+	return ok && prefix == ""
 }
 
 // resolveS3Key checks a new key against the cluster, and sets BucketIDs and By.

@@ -35,6 +35,7 @@ const bearerToken = "bearer token, if the server requires one"
 
 const (
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
+	keyFlagNames    = "volume images read-only squash from admin encrypt s3 bucket uid gid create-in bypass-governance access-key"
 	layoutFlagNames = "chunk-size stripe-unit stripe-width"
 	targetFlagNames = "offline redirect sessions spread"
 	lunFlagNames    = "read-only write-through offline removable allow block-size iops bandwidth burst initiator-iops initiator-bandwidth initiator-burst vendor product serial param"
@@ -63,6 +64,12 @@ var offers = map[string]offer{
 	"alert silence":       {grant: operates},
 	"alert test":          {grant: operates, flags: "every-node"},
 	"alert unsilence":     {grant: operates},
+
+	"bucket create": {grant: changes, flags: "versioning object-lock retention public-read"},
+	"bucket info":   {grant: shows},
+	"bucket list":   {grant: shows},
+	"bucket remove": {grant: destroys, flags: "force"},
+	"bucket set":    {grant: changes, flags: "versioning object-lock retention public-read policy-file remove-policy"},
 
 	"console logout":      {grant: changes, silent: true},
 	"console read-only":   {grant: changes},
@@ -122,7 +129,7 @@ var offers = map[string]offer{
 	"image snapshot list":     {grant: shows, noFile: true},
 	"image snapshot rollback": {grant: destroys},
 
-	"key create": {grant: changes, flags: "volume images read-only squash from admin encrypt", fixed: map[string]string{"output": "-"}},
+	"key create": {grant: changes, flags: keyFlagNames, secret: "S3 secret, only with an existing access key", fixed: map[string]string{"output": "-"}},
 	"key list":   {grant: confides, flags: "all"},
 	"key revoke": {grant: destroys, flags: "force"},
 

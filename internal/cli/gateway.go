@@ -19,9 +19,9 @@ import (
 const drainLook = 100 * time.Millisecond
 
 func newGatewayCmd(g *global) *cobra.Command {
-	return newNoun("gateway", "manage gateways, the nodes that serve iSCSI, NFS and SMB",
+	return newNoun("gateway", "manage gateways, the nodes that serve iSCSI, NFS, SMB and S3",
 		`Manages gateways. A gateway is a node that serves the cluster's storage over
-standard protocols such as iSCSI, NFS and SMB.
+standard protocols such as iSCSI, NFS, SMB and S3.
 
 Every gateway serves every iSCSI target. Each image is owned by one gateway at a
 time, and the other gateways forward SCSI commands to that owner. If the owner

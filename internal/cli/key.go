@@ -20,7 +20,9 @@ func newKeyCmd(g *global) *cobra.Command {
 contains a certificate. The certificate states what the client may do.
 
 Give each machine or job its own key. You can then revoke a lost key without
-affecting other clients. Nodes also have keys, named node:NAME.`,
+affecting other clients. Nodes also have keys, named node:NAME.
+
+An S3 key is an access key with a secret, and works only with the S3 API.`,
 		`  ashlar key create web --volume main --read-only --from 10.0.0.0/8
   ashlar key revoke web`,
 		newKeyCreateCmd(g), newKeyListCmd(g), newKeyRevokeCmd(g))
@@ -51,8 +53,8 @@ func newKeyListCmd(g *global) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use: "list", Short: "list the keys of clients and nodes",
-		Long: `Lists the valid keys of clients and nodes. The BY column shows who created each
-key, and the MAY column shows its rights.
+		Long: `Lists the valid keys of clients and nodes. For each key, BY shows who created it
+and MAY shows its rights. The ID of an S3 key is its access key.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar key list
@@ -62,7 +64,7 @@ key, and the MAY column shows its rights.
 			return g.admin(func(a *admin.Conn) error { return runKeyList(c.Context(), g, a, all) })
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "include revoked keys")
+	c.Flags().BoolVar(&all, "all", false, "include revoked keys, except S3 keys")
 	return c
 }
 
@@ -71,17 +73,24 @@ func runKeyList(ctx context.Context, g *global, a *admin.Conn, all bool) error {
 	if err != nil {
 		return err
 	}
-	keys = slices.DeleteFunc(keys, func(k admin.Key) bool { return !all && !k.Revoked.IsZero() })
-	if g.json {
-		return printJSON(g.Out, keys)
+	entries := []keyEntry{}
+	for _, k := range keys {
+		if k.Revoked.IsZero() {
+			entries = append(entries, keyEntry{Key: k, rights: keyRights(&k)})
+		} else if all {
+			entries = append(entries, keyEntry{Key: k, rights: "nothing: revoked " + k.Revoked.Format(time.DateTime)})
+		}
+	}
+	s3Keys, err := listS3Keys(ctx, a)
+	if err != nil {
+		return err
+	}
+	if entries = append(entries, s3Keys...); g.json {
+		return printJSON(g.Out, entries)
 	}
 	t := table.New("name", "id", "created", "by", "may")
-	for _, k := range keys {
-		may := keyRights(&k)
-		if !k.Revoked.IsZero() {
-			may = "nothing: revoked " + k.Revoked.Format(time.DateTime)
-		}
-		t.Add(k.Name, k.ID, k.Created.Format(time.DateTime), k.By, may)
+	for _, k := range entries {
+		t.Add(k.Name, k.ID, k.Created.Format(time.DateTime), k.By, k.rights)
 	}
 	g.printTable(t)
 	return nil
@@ -94,6 +103,9 @@ func newKeyRevokeCmd(g *global) *cobra.Command {
 		Long: `Revokes a key permanently. Within a second, the connections that use the key are
 closed, their sessions end and their locks are released. Writes that are still
 buffered on the client are discarded. You can reuse the name for a new key.
+
+For an S3 key, the gateways refuse all further requests, including those with
+presigned URLs. The key's buckets and objects remain.
 
 Use node:NAME to revoke the keys of a node, for example after its machine or
 disk was stolen or disposed of. If the node is still a member of the cluster,
@@ -143,7 +155,11 @@ func (g *global) completeKeys(c *cobra.Command, _ []string, _ string) (names []s
 				names = append(names, k.Name)
 			}
 		}
-		return nil
+		s3Keys, _, err := admin.ReadS3Keys(ctx, a)
+		for i := range s3Keys {
+			names = append(names, s3Keys[i].Name)
+		}
+		return err
 	})
 	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
 }

@@ -20,12 +20,13 @@ type keyOptions struct {
 	admin.KeyOptions
 	from   []string
 	output string
+	s3     s3KeyOptions
 }
 
 func newKeyCreateCmd(g *global) *cobra.Command {
 	var o keyOptions
 	c := &cobra.Command{
-		Use: "create NAME", Short: "create a key and write it to a client file",
+		Use: "create NAME", Short: "create a key for a client file or for S3",
 		Long: `Creates a key and writes it to the client file NAME.toml. The file contains
 everything that a machine needs to use the cluster. The private key is generated
 locally and is stored only in this file. Copy the file to the client as
@@ -38,12 +39,17 @@ and pools that you list.
 You cannot change the rights of a key. Create a new key and revoke the old one
 instead.
 
-` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+` + s3KeyHelp + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key create web --volume main --read-only --squash --from 10.0.0.0/8
-  ashlar key create ops --admin --output ~/ashlar.toml`,
+  ashlar key create ops --admin --output ~/ashlar.toml
+  ashlar key create restic --s3 --bucket backups/host1/ --output restic.env
+  ashlar key create team --s3 --create-in main:/buckets --uid 2001 --gid 2001`,
 		Args: args(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, names []string) error {
 			if err := o.check(names[0]); err != nil {
+				return err
+			}
+			if err := o.s3.check(g, c); err != nil {
 				return err
 			}
 			return g.admin(func(a *admin.Conn) error { return runKeyCreate(c.Context(), g, a, names[0], &o) })
@@ -57,7 +63,8 @@ instead.
 	f.StringSliceVar(&o.from, "from", nil, "accept the key only from this address or network; may be repeated (default: any address)")
 	f.BoolVar(&o.Admin, "admin", false, "allow everything, including administration")
 	f.BoolVar(&o.Encrypt, "encrypt", false, "always encrypt this client's data in transit, regardless of \"ashlar trust encrypt\"")
-	f.StringVarP(&o.output, "output", "o", "", "file to write, or - for standard output (default NAME.toml)")
+	f.StringVarP(&o.output, "output", "o", "", "file to write, or - for standard output (default NAME.toml, or - with --s3)")
+	o.s3.addFlags(g, c)
 	g.completeFlag(c, "images", g.completeImagePools)
 	g.completeFlag(c, "volume", g.completeVolumeNames)
 	return c
@@ -90,6 +97,9 @@ func (o *keyOptions) check(name string) error {
 
 func runKeyCreate(ctx context.Context, g *global, a *admin.Conn, name string, o *keyOptions) (err error) {
 	file := cmp.Or(o.output, name+".toml")
+	if o.s3.enabled {
+		file = cmp.Or(o.output, "-")
+	}
 	if file != "-" { // first: a key that cannot be written is not made
 		f, ferr := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if errors.Is(ferr, fs.ErrExist) {
@@ -103,6 +113,9 @@ func runKeyCreate(ctx context.Context, g *global, a *admin.Conn, name string, o 
 				_ = os.Remove(file)
 			}
 		}()
+	}
+	if o.s3.enabled {
+		return runS3KeyCreate(ctx, g, a, name, file, o)
 	}
 	info, text, err := a.CreateKey(ctx, name, o.KeyOptions)
 	if err != nil {

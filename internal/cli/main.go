@@ -91,8 +91,8 @@ func newRootCmd(g *global) *cobra.Command {
 		Use:   "ashlar",
 		Short: "highly available file and block storage on ordinary Linux machines",
 		Long: `Ashlar turns a few Linux machines into highly available storage for files and
-block devices. Clients use it through a FUSE mount, NFS, SMB, iSCSI, NBD or the
-Go SDK.
+block devices. Clients use it through a FUSE mount, NFS, SMB, S3, iSCSI, NBD or
+the Go SDK.
 
 Choose the cluster with --cluster. The value is either a client file, or a list
 of master addresses such as host:port,host:port. "ashlar install", "ashlar key
@@ -124,7 +124,7 @@ the environment variable ASHLAR_CLUSTER, and then /etc/ashlar/client.toml.
 		newStatusCmd(g), newTopCmd(g), newMonitoringCmd(g), newAlertCmd(g), newWhyCmd(g), newEventsCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
 		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
-	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
+	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newBucketCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))
 	root.AddCommand(newKeyCmd(g), newTrustCmd(g), newConsoleCmd(g))
 	checkFlagValues(root)
 	return root

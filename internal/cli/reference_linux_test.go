@@ -328,6 +328,7 @@ var environmentVariables = []struct {
 	{"Passwords and secrets", "A command that needs a secret reads it from a file if you name one with a flag. Otherwise it uses the variable below. If the variable is not set, it reads the terminal or standard input.", []helpEntry{
 		{secretEnv, "The CHAP secret for ‹ashlar target account add› and ‹ashlar target account set›."},
 		{passwordEnv, "The password for ‹ashlar smb user add›, ‹ashlar smb join› and ‹ashlar smb leave›."},
+		{s3SecretEnv, "The secret access key for ‹ashlar key create --s3 --access-key›."},
 		{consolePasswordEnv, "The password for ‹ashlar console user add›."},
 		{"ASHLAR_SMTP_PASSWORD", "The SMTP password for ‹ashlar alert add mail›."},
 		{"ASHLAR_ALERT_URL", "The URL for ‹ashlar alert add›, if you give ‹-› in place of the URL."},

@@ -33,7 +33,8 @@ func newStatusCmd(g *global) *cobra.Command {
 		Use:   "status",
 		Short: "show the cluster's health, nodes, disks and capacity",
 		Long: `Shows the health of the cluster and lists its problems, worst first, each with advice.
-It then lists the masters, nodes, disks, placement groups, pools, volumes and capacity.
+It then lists the masters, nodes, disks, placement groups, pools, volumes, buckets and
+capacity.
 
 The health state is one of:
 
@@ -76,7 +77,7 @@ func runStatus(ctx context.Context, g *global, o statusOptions) error {
 		if r := health.Complete(ctx, a, st); g.json {
 			err = printJSON(g.Out, r)
 		} else {
-			printStatus(g, r.Status, r.Gateways, o.groups)
+			printStatus(g, r, o.groups)
 		}
 		if err == nil && (st.Health == "at risk" || st.Health == "unavailable") {
 			return exitError{exitAtRisk, errors.New("")}
@@ -175,7 +176,11 @@ func leaderless(ctx context.Context, g *global, a *admin.Conn, cause error) erro
 	return exitError{exitUnavailable, errors.New("")}
 }
 
-func printStatus(g *global, st *ashlar.Status, gateways []admin.GatewayInfo, groups bool) {
+// bucketsShown is the most buckets that status lists.
+const bucketsShown = 20
+
+func printStatus(g *global, r *health.Report, groups bool) {
+	st, gateways := r.Status, r.Gateways
 	g.sayf("health: %s", st.Health)
 	for _, p := range st.Problems {
 		g.sayf("  %s: %s", p.Severity, p.What)
@@ -205,6 +210,13 @@ func printStatus(g *global, st *ashlar.Status, gateways []admin.GatewayInfo, gro
 	printVolumes(g, st.Volumes)
 	for _, i := range st.Images {
 		g.sayf("\nImages in %s: %d, with a provisioned size of %s including snapshots", i.Pool, i.Count, size(i.Bytes))
+	}
+	if n := len(r.Buckets); n > 0 {
+		g.sayf("\nBuckets")
+		printBuckets(g, r.Buckets[:min(n, bucketsShown)])
+		if n > bucketsShown {
+			g.sayf("and %d more; run `ashlar bucket list` to see all", n-bucketsShown)
+		}
 	}
 	if len(gateways) > 0 {
 		g.sayf("\nGateways")

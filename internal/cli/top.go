@@ -41,8 +41,9 @@ Keys:
   space            pause or resume the display
   q                quit
 
-A gateway is itself a client of the cluster. iSCSI and NFS traffic therefore appears twice:
-under the initiator or NFS client, and under the gateway. Set NO_COLOR to turn colours off.
+A gateway is itself a client of the cluster. iSCSI, NFS and S3 traffic therefore appears
+twice: under the initiator, NFS client or S3 key, and under the gateway. Set NO_COLOR to turn
+colours off.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: `  ashlar top

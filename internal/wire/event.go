@@ -28,6 +28,7 @@ const (
 	EventAccount  = "account"
 	EventAddress  = "address"
 	EventAlert    = "alert"
+	EventBucket   = "bucket"
 	EventClient   = "client"
 	EventConsole  = "console"
 	EventDisk     = "disk"
@@ -54,7 +55,7 @@ const (
 // EventKinds returns all kinds of events.
 func EventKinds() []string {
 	return []string{
-		EventAccount, EventAddress, EventAlert, EventClient, EventConsole, EventDisk, EventDNS, EventDocument,
+		EventAccount, EventAddress, EventAlert, EventBucket, EventClient, EventConsole, EventDisk, EventDNS, EventDocument,
 		EventExport, EventGateway, EventImage, EventKey, EventMaster, EventNode, EventPool, EventQuota,
 		EventSchedule, EventScrub, EventShare, EventSMB, EventSnapshot, EventTarget, EventTrust, EventVolume,
 	}

@@ -40,6 +40,8 @@ const (
 	RiskGatewayCheck      = "gateway_check"
 	RiskAddressHomeless   = "address_homeless"
 	RiskSMB               = "smb"
+	RiskS3                = "s3"
+	RiskS3Lifecycle       = "s3_lifecycle"
 	RiskAlertUndelivered  = "alert_undelivered"
 	RiskOther             = "other" // said by a leader of a release without kinds
 )

@@ -68,6 +68,26 @@ func TestWhatIsAnswered(t *testing.T) {
 	}
 }
 
+func TestBucketNamesResolveOnlyWhileS3IsServed(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		s3      bool
+		answers int
+	}{
+		{"photos.nas.test.", true, 1},
+		{"My.Photos.nas.test.", true, 1},
+		{"photos.nas.test.", false, 0},
+		{"_ldap._tcp.nas.test.", true, 0},
+	} {
+		a := example()
+		a.servesS3 = func() bool { return c.s3 }
+		var r dns.Msg
+		if err := r.Unpack(a.answer(question(t, c.name, dns.TypeA, nil), byUDP)); err != nil || len(r.Answer) != c.answers {
+			t.Errorf("%+v: got %v, %v", c, r.Answer, err)
+		}
+	}
+}
+
 func TestWhereClientsAreSent(t *testing.T) {
 	one := netip.MustParseAddr("192.0.2.1")
 	for _, c := range []struct {

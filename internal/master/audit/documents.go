@@ -20,6 +20,7 @@ type family struct {
 	kind   string   // "" if they are no configuration
 	label  string   // begins the subject; the rest of the name follows
 	quiet  []string // fields that say nothing to people
+	long   []string // fields whose changes are shown without their values
 	secret bool     // no value is shown
 	// shared: what nodes write to them by themselves is no change of configuration.
 	shared bool
@@ -32,6 +33,7 @@ var families = []family{
 	{prefix: addressNodePrefix},
 	{prefix: "alert/", kind: wire.EventAlert, secret: true},
 	{prefix: "alerted/"},
+	{prefix: "bucket/", kind: wire.EventBucket, long: []string{"policy", "cors", "lifecycle"}},
 	{prefix: "clients/"},
 	{prefix: "clients-more/"},
 	{prefix: loginPrefix, kind: wire.EventConsole},
@@ -48,6 +50,7 @@ var families = []family{
 	{prefix: ownerPrefix, kind: wire.EventImage, shared: true},
 	{prefix: "portal/", kind: wire.EventTarget, label: "portal ", quiet: []string{"addr", "made"}},
 	{prefix: "s3gateway/"},
+	{prefix: s3KeyPrefix, kind: wire.EventKey, quiet: []string{"name", "sealed", "bucket_ids", "created", "created_by"}},
 	{prefix: schedulePrefix, kind: wire.EventSchedule, quiet: []string{"name", "id", "changed", "last", "kept", "error", "failing_since"}, shared: true},
 	{prefix: "smb/nodes"},
 	{prefix: "smb/server", kind: wire.EventSMB, label: "server"},
@@ -67,6 +70,7 @@ const (
 	iscsiSettings     = "iscsi"
 	loginPrefix       = "console/login/"
 	ownerPrefix       = "owner/"
+	s3KeyPrefix       = "s3key/"
 	schedulePrefix    = "schedule/"
 )
 
@@ -132,7 +136,8 @@ func documents(log event.Log, changes []change, own bool) error {
 	if err := signedOut(log, changes); err != nil {
 		return err
 	}
-	if log.Source == event.Administrators && !slices.ContainsFunc(events, func(e wire.Event) bool { return e.Kind != wire.EventDocument }) {
+	byS3Client := own && slices.ContainsFunc(events, func(e wire.Event) bool { return e.Kind == wire.EventBucket })
+	if byS3Client || log.Source == event.Administrators && !slices.ContainsFunc(events, func(e wire.Event) bool { return e.Kind != wire.EventDocument }) {
 		log.Source = event.Programs
 	}
 	return log.Add(events...)
@@ -169,6 +174,9 @@ func (c *change) events() (out []wire.Event) {
 		return c.owner()
 	}
 	var d details
+	if c.prefix == s3KeyPrefix && c.verb == deleted {
+		return []wire.Event{d.event(c.kind, c.subject, "revoked")}
+	}
 	if c.secret || c.verb == deleted || !json.Valid(c.now) {
 		return []wire.Event{d.event(c.kind, c.subject, c.verb)}
 	}
@@ -176,7 +184,11 @@ func (c *change) events() (out []wire.Event) {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(was)), maps.Keys(now))
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if !slices.Contains(c.quiet, name) {
+		switch {
+		case slices.Contains(c.long, name):
+			d.addf(now[name] == nil, "%s removed", name)
+			d.addf(now[name] != nil && !bytes.Equal(was[name], now[name]), "%s set", name)
+		case !slices.Contains(c.quiet, name):
 			d.field(name, was[name], now[name])
 		}
 	}

@@ -102,12 +102,13 @@ func (r *Rates) add(o Rates) {
 	r.WriteBytes += o.WriteBytes
 }
 
-// Load is the work of a node, or of all. What gateways do for ISCSI and NFS is in Data and Metadata, too.
+// Load is the work of a node, or of all. What gateways do for ISCSI, NFS and S3 is in Data and Metadata, too.
 type Load struct {
 	Data     Rates   `json:"data"`
 	Metadata Rates   `json:"metadata"`
 	ISCSI    Rates   `json:"iscsi"`
 	NFS      Rates   `json:"nfs"`
+	S3       Rates   `json:"s3"`
 	Repair   float64 `json:"repair_bytes_per_second"`
 	CPU      float64 `json:"cpu_cores"`
 	Memory   uint64  `json:"memory_bytes"`
@@ -118,6 +119,7 @@ func (l *Load) add(o *Load) {
 	l.Metadata.add(o.Metadata)
 	l.ISCSI.add(o.ISCSI)
 	l.NFS.add(o.NFS)
+	l.S3.add(o.S3)
 	l.Repair += o.Repair
 	l.CPU += o.CPU
 	l.Memory += o.Memory
@@ -138,9 +140,9 @@ type Disk struct {
 
 // Client is one that has done something within ten minutes.
 type Client struct {
-	Protocol string   `json:"protocol"`       // "ashlar", "iscsi" or "nfs"
+	Protocol string   `json:"protocol"`       // "ashlar", "iscsi", "nfs" or "s3"
 	Name     string   `json:"name"`           // of the session or initiator; the address of a client of NFS
-	Uses     string   `json:"uses,omitempty"` // a target or an export
+	Uses     string   `json:"uses,omitempty"` // a target, an export or a bucket
 	Nodes    []string `json:"nodes"`          // that have served it
 	Rates
 	// Read and Written are bytes, as far as those remember.

@@ -11,8 +11,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The columns of a history: part of its format. Those before levels are amounts in a second; a
-// time is that of all requests together.
+// The columns of a history: part of its format. A column is an amount per second, unless
+// isLevel reports it. A time is that of all requests together.
 const (
 	dataReadBytes = iota
 	dataWriteBytes
@@ -40,9 +40,12 @@ const (
 	memoryBytes
 	usedBytes
 	capacityBytes
-
-	levels = memoryBytes
+	s3ReadBytes
+	s3WriteBytes
 )
+
+// isLevel reports whether a column holds a current value instead of a rate.
+func isLevel(column int) bool { return memoryBytes <= column && column <= capacityBytes }
 
 // row is a value for each column.
 type row = [history.Columns]float64
@@ -115,7 +118,7 @@ type period struct {
 func (p *period) add(r *history.Record) {
 	p.covered = max(p.covered, r.Covered)
 	for c, v := range r.Means {
-		if c < levels {
+		if !isLevel(c) {
 			v *= r.Covered
 		}
 		p.sums[c] += v
@@ -123,7 +126,7 @@ func (p *period) add(r *history.Record) {
 }
 
 func (p *period) value(column int) float64 {
-	if column >= levels && p.covered > 0 {
+	if isLevel(column) && p.covered > 0 {
 		return p.sums[column]
 	}
 	return quotient(p.sums[column], p.covered)
@@ -160,6 +163,7 @@ func charts(periods []period) []Chart {
 		{"syncs", "Sync latency", Seconds, []Line{mean("disk sync", diskSyncTime, diskSyncs), mean("metadata commit", commitTime, commits)}},
 		{"iscsi", "iSCSI", BytesPerSecond, []Line{of("read", iscsiReadBytes), of("written", iscsiWriteBytes)}},
 		{"nfs", "NFS", BytesPerSecond, []Line{of("read", nfsReadBytes), of("written", nfsWriteBytes)}},
+		{"s3", "S3", BytesPerSecond, []Line{of("read", s3ReadBytes), of("written", s3WriteBytes)}},
 		{"gateways", "Gateway latency", Seconds, []Line{mean("iSCSI", iscsiTime, iscsiRequests), mean("NFS", nfsTime, nfsRequests)}},
 		{"cpu", "CPU", Cores, []Line{of("used", cpuTime)}},
 		{"memory", "Memory", Bytes, []Line{of("resident", memoryBytes)}},

@@ -45,6 +45,7 @@ func take(m *meter.Node, now clock.Time) *sample {
 	timed(iscsi.Sum(), iscsiRequests, iscsiTime)
 	moved(nfs, nfsReadBytes, nfsWriteBytes)
 	timed(nfs.Sum(), nfsRequests, nfsTime)
+	moved(s.services[meter.S3], s3ReadBytes, s3WriteBytes)
 	timed(m.Commits.Count(), commits, commitTime)
 	for path, d := range m.Disks() {
 		c := d.Counts()
@@ -76,8 +77,10 @@ func (s *sample) seconds(before *sample) float64 { return max(s.at.Sub(before.at
 // means returns the row of a history for the time since an earlier sample.
 func (s *sample) means(before *sample) row {
 	out := s.totals
-	for c := range levels {
-		out[c] = max(out[c]-before.totals[c], 0) / s.seconds(before)
+	for c := range out {
+		if !isLevel(c) {
+			out[c] = max(out[c]-before.totals[c], 0) / s.seconds(before)
+		}
 	}
 	return out
 }
@@ -87,7 +90,7 @@ func (s *sample) report(before *sample) *report {
 	seconds, means := s.seconds(before), s.means(before)
 	of := func(v meter.Service) Rates { return rates(s.services[v], before.services[v], seconds) }
 	r := &report{Load: Load{
-		Data: of(meter.Data), Metadata: of(meter.Metadata), ISCSI: of(meter.ISCSI), NFS: of(meter.NFS),
+		Data: of(meter.Data), Metadata: of(meter.Metadata), ISCSI: of(meter.ISCSI), NFS: of(meter.NFS), S3: of(meter.S3),
 		Repair: means[repairBytes], CPU: means[cpuTime], Memory: uint64(means[memoryBytes]),
 	}}
 	for _, path := range slices.Sorted(maps.Keys(s.disks)) {

@@ -25,7 +25,7 @@ var pages = []*page{
 		},
 	},
 	{
-		Path: "/gateway", Title: "Gateway", under: "/nodes", charts: []string{"iscsi", "nfs", "gateways"},
+		Path: "/gateway", Title: "Gateway", under: "/nodes", charts: []string{"iscsi", "nfs", "s3", "gateways"},
 		actions: []action{{"Drain", "gateway drain: {}"}, {"Undrain", "gateway undrain: {}"}},
 		panels:  []panel{{title: "Services and sessions", command: "gateway info: {}", every: seldom}},
 	},
@@ -131,6 +131,14 @@ var pages = []*page{
 			actions: []action{{"New user", "smb user add"}}, each: []action{{"Remove", "smb user remove: {name}"}},
 		},
 	}},
+	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"New bucket", "bucket create"}, {"New S3 key", "key create: --s3=true"}}, panels: []panel{
+		{title: "Buckets", command: "bucket list", every: seldom, empty: "No bucket yet. A bucket serves a directory to S3 clients."},
+	}},
+	{
+		Path: "/bucket", Title: "Bucket", under: "/buckets",
+		actions: []action{{"New S3 key", "key create: --s3=true --bucket={}"}, {"Change", "bucket set: {}"}, {"Remove", "bucket remove: {}"}},
+		panels:  []panel{{title: "Settings, keys and endpoints", command: "bucket info: {}", every: seldom}},
+	},
 	{Path: "/addresses", Title: "Addresses", actions: []action{{"New address", "address add"}, {"Import", "address import"}}, panels: []panel{
 		{
 			title: "Floating addresses", command: "address list", every: often, empty: "No floating address yet. A floating address (virtual IP) moves to another gateway when its gateway fails.",

@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/schedule"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -22,10 +23,12 @@ const partTimeout = time.Second
 // As JSON it is what "ashlar status -json" prints.
 type Report struct {
 	*wire.Status
-	Gateways  []admin.GatewayInfo `json:"gateways,omitempty"`
-	Addresses *address.View       `json:"-"` // nil if there are none
-	SMB       *smb.Status         `json:"-"` // nil if it is not known
-	Schedules []schedule.Info     `json:"-"`
+	Gateways  []admin.GatewayInfo        `json:"gateways,omitempty"`
+	Addresses *address.View              `json:"-"`                 // nil if there are none
+	SMB       *smb.Status                `json:"-"`                 // nil if it is not known
+	Buckets   []admin.BucketInfo         `json:"buckets,omitempty"` // without their CORS and lifecycle rules
+	S3        map[string]state.S3Gateway `json:"-"`                 // by gateway
+	Schedules []schedule.Info            `json:"-"`
 	// Leaderless is set if no leader answered: Status has Health, Problems and Masters only.
 	Leaderless *Leaderless `json:"-"`
 	// Partial: something could not be read, so a problem that is missing may not be over.
@@ -52,7 +55,7 @@ type check func(context.Context, *admin.Conn, *Report) ([]wire.Risk, error)
 // Complete adds the state of gateways, schedules and alerts to a leader's status, as far as they respond.
 func Complete(ctx context.Context, c *admin.Conn, st *wire.Status) *Report {
 	r := &Report{Status: st}
-	for _, part := range []check{checkSchedules, checkGateways, checkAddresses, checkSMB, checkAlerts} {
+	for _, part := range []check{checkSchedules, checkGateways, checkAddresses, checkSMB, checkS3, checkAlerts} {
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
 		risks, err := part(ctx, c, r)
 		cancel()

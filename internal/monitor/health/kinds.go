@@ -51,6 +51,8 @@ var runbooks = map[string]string{
 	wire.RiskGatewayCheck:      "operations/addresses.md#your-own-checks-and-programs-that-are-told",
 	wire.RiskAddressHomeless:   "operations/addresses.md#who-gets-which",
 	wire.RiskSMB:               "operations/smb.md",
+	wire.RiskS3:                "troubleshoot/problems.md#s3",
+	wire.RiskS3Lifecycle:       "troubleshoot/problems.md#s3_lifecycle",
 	wire.RiskAlertUndelivered:  "operations/alerts.md#delivery",
 	wire.RiskOther:             "troubleshoot/problems.md#other",
 }

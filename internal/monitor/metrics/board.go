@@ -45,7 +45,7 @@ var board = []struct {
 	{"Latency, 99th percentile", []panel{
 		graph("Data", "s", "{{operation}}", slowest("operation", `ashlar_request_duration_seconds_bucket{C, service="data"}`)),
 		graph("Metadata", "s", "{{operation}}", slowest("operation", `ashlar_request_duration_seconds_bucket{C, service="metadata"}`)),
-		graph("Gateways", "s", "{{service}} {{operation}}", slowest("service, operation", `ashlar_request_duration_seconds_bucket{C, service=~"iscsi|nfs"}`)),
+		graph("Gateways", "s", "{{service}} {{operation}}", slowest("service, operation", `ashlar_request_duration_seconds_bucket{C, service=~"iscsi|nfs|s3"}`)),
 	}},
 	{"Disks", []panel{
 		graph("Fullest disks", "percentunit", "{{node}} {{path}}", `topk(10, max by (node, path) (1 - ashlar_disk_free_bytes{C} / ashlar_disk_capacity_bytes{C}))`),
@@ -58,7 +58,7 @@ var board = []struct {
 		graph("Log entries behind the leader", "none", "{{node}}", `max by (node) (ashlar_master_lag_entries{C})`),
 	}},
 	{"Gateways", []panel{
-		graph("Throughput", "binBps", "{{service}} {{operation}}", `sum by (service, operation) (rate(ashlar_request_bytes_total{C, service=~"iscsi|nfs"}[R]))`),
+		graph("Throughput", "binBps", "{{service}} {{operation}}", `sum by (service, operation) (rate(ashlar_request_bytes_total{C, service=~"iscsi|nfs|s3"}[R]))`),
 		graph("iSCSI sessions", "none", "{{node}}", `max by (node) (ashlar_gateway_iscsi_sessions{C})`),
 		graph("Floating addresses", "none", "{{node}}", `count by (node) (max by (address, node) (ashlar_address_held{C})) or label_replace(sum(min by (address) (ashlar_address_homeless{C})), "node", "unassigned", "", "")`),
 	}},

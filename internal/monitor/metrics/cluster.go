@@ -65,6 +65,10 @@ var (
 	gatewaySessions = ofCluster.gauge("ashlar_gateway_iscsi_sessions", "Number of iSCSI sessions on the gateway.", "node")
 	gatewayImages   = ofCluster.gauge("ashlar_gateway_images", "Number of images that the gateway owns.", "node")
 	gatewaySMB      = ofCluster.gauge("ashlar_gateway_smb_up", "1 if the gateway serves SMB, 0 if it should but does not.", "node")
+	gatewayS3       = ofCluster.gauge("ashlar_gateway_s3_up", "1 if the gateway serves S3, 0 if it should but cannot serve all its ports.", "node")
+	buckets         = ofCluster.gauge("ashlar_buckets", "Number of S3 buckets in the volume.", "volume")
+	bucketVersions  = ofCluster.gauge("ashlar_bucket_versions", "Number of old versions and delete markers in the bucket.", "bucket")
+	bucketUploads   = ofCluster.gauge("ashlar_bucket_uploads", "Number of unfinished multipart uploads in the bucket.", "bucket")
 	addressHeld     = ofCluster.gauge("ashlar_address_held", "1 for the gateway that holds the floating address.", "address", "node")
 	addressHomeless = ofCluster.gauge("ashlar_address_homeless", "1 if no gateway holds the floating address.", "address")
 )
@@ -85,6 +89,7 @@ func (c *Config) cluster(ctx context.Context, s *scrape) error {
 	s.nodes(r.Status)
 	s.pools(r.Status)
 	s.gateways(r)
+	s.s3(r)
 	s.flag(partial, c.quotas(ctx, s, r.Volumes) != nil || r.Partial)
 	return nil
 }
@@ -167,6 +172,20 @@ func (s *scrape) gateways(r *health.Report) {
 				s.add(addressHeld, 1, addr.String(), owner)
 			}
 		}
+	}
+}
+
+func (s *scrape) s3(r *health.Report) {
+	for _, g := range r.Gateways {
+		if report := r.S3[g.Name]; len(report.Endpoints) > 0 || report.Problem != "" {
+			s.flag(gatewayS3, g.Answers && report.Problem == "", g.Name)
+		}
+	}
+	for i := range r.Buckets {
+		b := &r.Buckets[i]
+		s.add(buckets, 1, b.Volume)
+		s.count(bucketVersions, b.Versions, b.Name)
+		s.count(bucketUploads, b.Uploads, b.Name)
 	}
 }
 

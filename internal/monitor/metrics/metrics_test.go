@@ -38,6 +38,7 @@ var paths = []struct {
 func everything() (Config, *health.Report) {
 	m := new(meter.Node)
 	m.Disk("/d\xff")
+	m.CountS3Reply("GetObject", 404)
 	m.Operations[new(wire.Lookup).Kind()].Add(1)
 	for _, name := range []string{"\"a\n\xfe", "\"a\n\xff"} {
 		m.Add(meter.Who{Protocol: meter.Native, Name: name}, meter.Request{Bytes: 5, Began: meter.Now()})
@@ -54,6 +55,7 @@ func everything() (Config, *health.Report) {
 			Volumes: []wire.VolumeStatus{{Name: "v"}}, Images: []wire.ImagesStatus{{Pool: "all"}},
 		},
 		Gateways: []admin.GatewayInfo{{}}, SMB: &smb.Status{Gateways: []smb.GatewayStatus{{}}},
+		Buckets: []admin.BucketInfo{{Bucket: admin.Bucket{Name: "photos", Volume: "v"}, Uploads: 3}}, S3: map[string]state.S3Gateway{"": {Problem: "port in use"}},
 		Addresses: &address.View{Willing: []string{"n1"}, Table: &address.Table{
 			List: []admin.Address{{Net: floats}}, Nodes: map[string]state.AddressNode{"n1": {Has: map[netip.Addr]state.AddressClaim{floats.Addr(): {}}}},
 		}},
@@ -109,6 +111,8 @@ func TestSeriesSayWhatTheReportSays(t *testing.T) {
 		`ashlar_problem{kind="client_lost",runbook="",severity="at_risk",subject="twin"} 2`, `ashlar_master_lag_entries{node="n1"} 2`,
 		`ashlar_pool_free_bytes{pool="all"} 3`, `ashlar_pool_free_bytes{pool="fast"} 1`, `ashlar_groups{pool="all",state="read_only"} 1`,
 		`ashlar_quota_limit_bytes{path="/1",volume="v"} 8`, `ashlar_address_held{address="192.0.2.1",node="n1"} 1`)
+	wantSeries(t, c, ClusterPath, `ashlar_buckets{volume="v"} 1`, `ashlar_bucket_uploads{bucket="photos"} 3`, `ashlar_gateway_s3_up{node=""} 0`)
+	wantSeries(t, c, NodePath, `ashlar_s3_requests_total{operation="GetObject",status="404"} 1`)
 	wantSeries(t, c, ClientsPath, `ashlar_client_bytes_total{client="\"\\\"a\\n\\xfe\"",operation="read",protocol="ashlar",uses=""} 5`)
 }
 

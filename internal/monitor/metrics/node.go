@@ -3,6 +3,7 @@ package metrics
 import (
 	"context"
 	"reflect"
+	"strconv"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
@@ -18,6 +19,7 @@ var (
 	requestErrors   = ofNode.counter("ashlar_request_errors_total", "Number of requests that returned an error. This includes routine errors, such as a missing file or a redirect to another node.", "service", "operation")
 	requestBytes    = ofNode.counter("ashlar_request_bytes_total", "Amount of data that requests read and wrote.", "service", "operation")
 	operations      = ofNode.counter("ashlar_master_operations_total", "Number of metadata requests, by message type.", "operation")
+	s3Requests      = ofNode.counter("ashlar_s3_requests_total", "Number of S3 requests, by operation of the S3 API and HTTP status of the reply.", "operation", "status")
 	commitDuration  = ofNode.histogram("ashlar_master_commit_duration_seconds", "Time until a majority of the masters has stored a Raft log entry and the leader has applied it.")
 	recallDuration  = ofNode.histogram("ashlar_lease_recall_duration_seconds", "Time that operations waited for other clients to return their cache leases.")
 	logEntries      = ofNode.gauge("ashlar_master_log_entries", "Number of entries in this master's Raft log.")
@@ -64,6 +66,10 @@ func (c *Config) node(ctx context.Context, s *scrape) error {
 	if st.Gateway {
 		s.service(m, meter.ISCSI, meter.Read, meter.Write, meter.Sync, meter.Other)
 		s.service(m, meter.NFS, meter.Read, meter.Write, meter.Sync, meter.Other)
+		s.service(m, meter.S3, meter.Read, meter.Write, meter.Other)
+		for reply, n := range m.S3Replies() {
+			s.count(s3Requests, n, reply.Operation, strconv.Itoa(reply.Status))
+		}
 	}
 	return nil
 }

@@ -36,6 +36,7 @@ const (
 	Schedule Page = "schedule"
 	Image    Page = "image"
 	Target   Page = "target"
+	Bucket   Page = "bucket"
 )
 
 // Cell is one value of a table.

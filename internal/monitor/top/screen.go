@@ -124,7 +124,7 @@ func summary(f *Frame) []line {
 		first,
 		linef("", "read    %9s/s %6s requests/s  %s", size(t.Data.ReadBytes), number(t.Data.Reads), spark(past.Lines[0].Values)),
 		linef("", "written %9s/s %6s requests/s  %s", size(t.Data.WriteBytes), number(t.Data.Writes), spark(past.Lines[1].Values)),
-		linef("", "metadata %17s requests/s  iSCSI %s/s  NFS %s/s", number(t.Metadata.Requests()), size(t.ISCSI.Bytes()), size(t.NFS.Bytes())),
+		linef("", "metadata %17s requests/s  iSCSI %s/s  NFS %s/s  S3 %s/s", number(t.Metadata.Requests()), size(t.ISCSI.Bytes()), size(t.NFS.Bytes()), size(t.S3.Bytes())),
 	}
 	for _, p := range st.Pools {
 		if r := p.Repair; r.Groups > 0 {

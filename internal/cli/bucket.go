@@ -1,0 +1,205 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
+)
+
+func newBucketCmd(g *global) *cobra.Command {
+	return newNoun("bucket", "serve directories over S3",
+		`Manages S3 buckets. A bucket is a directory in a volume, and the key of an
+object is its path below that directory. The same files are visible over S3, on
+mounts, over NFS and over SMB.
+
+Every gateway serves every bucket, by default on port 9000 for HTTP and port
+9443 for HTTPS. Clients need a key from "ashlar key create --s3". To verify the
+gateways' certificates, give them the output of "ashlar trust authority".`,
+		`  ashlar bucket create backups main:/backups
+  ashlar key create restic --s3 --bucket backups`,
+		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRemoveCmd(g))
+}
+
+func newBucketListCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "list the buckets",
+		Long: `Lists the buckets with their directories and settings. OWNER is the key that
+created the bucket through the S3 API.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: "  ashlar bucket list\n  ashlar bucket list -json",
+		Args:    args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.admin(func(a *admin.Conn) error {
+				all, err := a.Buckets(c.Context())
+				if err != nil {
+					return err
+				}
+				if g.json {
+					return printJSON(g.Out, all)
+				}
+				printBuckets(g, all)
+				return nil
+			})
+		},
+	}
+}
+
+func printBuckets(g *global, all []admin.BucketInfo) {
+	t := table.New("bucket", "directory", "versioning", "object lock", "access", "owner")
+	for i := range all {
+		b := &all[i]
+		t.Add(table.Ref(table.Bucket, b.Name), b.Source(), b.Versioning, objectLockText(b), bucketAccess(b), b.Owner)
+	}
+	g.printTable(t)
+}
+
+func objectLockText(b *admin.BucketInfo) string {
+	switch {
+	case !b.ObjectLock:
+		return "off"
+	case b.Retention == admin.Retention{}:
+		return "on"
+	}
+	return "on, " + b.Retention.String()
+}
+
+// bucketAccess lists the ways in which clients get access to a bucket.
+func bucketAccess(b *admin.BucketInfo) string {
+	access := "keys"
+	if b.Policy != "" {
+		access += ", policy"
+	}
+	if b.PublicRead {
+		access += ", public read"
+	}
+	return access
+}
+
+func newBucketInfoCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "info NAME", Short: "show the settings, keys and endpoints of a bucket",
+		Long: `Shows the directory and the settings of a bucket, the keys that may use it, and
+the URLs at which the gateways serve it. It also prints the bucket's policy,
+CORS rules and lifecycle rules.
+
+An unmapped object has a key that is not a valid path, such as a//b. It is
+visible only over S3.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar bucket info backups\n  ashlar bucket info backups -json",
+		Args:    args(1, 1), ValidArgsFunction: g.completeBuckets,
+		RunE: func(c *cobra.Command, names []string) error {
+			return g.admin(func(a *admin.Conn) error { return runBucketInfo(c.Context(), g, a, names[0]) })
+		},
+	}
+}
+
+// bucketDetails is the output of "bucket info" and "bucket create" with -json.
+type bucketDetails struct {
+	*admin.BucketInfo
+	Keys      []string `json:"keys"`      // names of the keys that may use the bucket or a part of it
+	Endpoints []string `json:"endpoints"` // URLs of the gateways
+}
+
+func detailsOfBucket(ctx context.Context, a *admin.Conn, b *admin.BucketInfo) (*bucketDetails, error) {
+	keys, _, err := admin.ReadS3Keys(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	d := &bucketDetails{BucketInfo: b, Keys: []string{}}
+	for i := range keys {
+		if len(keys[i].Prefixes(&b.Bucket)) > 0 {
+			d.Keys = append(d.Keys, keys[i].Name)
+		}
+	}
+	d.Endpoints, err = a.S3Endpoints(ctx)
+	return d, err
+}
+
+func runBucketInfo(ctx context.Context, g *global, a *admin.Conn, name string) error {
+	b, err := a.Bucket(ctx, name)
+	if err != nil {
+		return err
+	}
+	d, err := detailsOfBucket(ctx, a, b)
+	if err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, d)
+	}
+	g.sayf("bucket: %s\ndirectory: %s\ncreated: %s", b.Name, b.Source(), b.Created.Local().Format(time.DateTime))
+	if b.Owner != "" {
+		g.sayf("owner: %s", b.Owner)
+	}
+	g.sayf("versioning: %s\nobject lock: %s\naccess: %s", b.Versioning, objectLockText(b), bucketAccess(b))
+	g.sayf("keys: %s\nendpoints: %s", orNone(strings.Join(d.Keys, ", ")), orNone(strings.Join(d.Endpoints, " ")))
+	g.sayf("old versions and delete markers: %d\nunfinished uploads: %d\nunmapped objects: %d", b.Versions, b.Uploads, b.Unmapped)
+	for _, tag := range slices.Sorted(maps.Keys(b.Tags)) {
+		g.sayf("tag: %s=%s", tag, b.Tags[tag])
+	}
+	sayDocument(g, "policy", b.Policy)
+	sayDocument(g, "CORS rules", b.CORS)
+	sayDocument(g, "lifecycle rules", b.Lifecycle)
+	return nil
+}
+
+// sayDocument prints an indented text under a title, unless the text is empty.
+func sayDocument(g *global, title, text string) {
+	if text == "" {
+		return
+	}
+	g.sayf("%s:", title)
+	for line := range strings.Lines(text) {
+		fmt.Fprintf(g.Out, "  %s\n", ashlar.Escaped(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "  ")))
+	}
+}
+
+// s3StartTimeout is how long a command waits for a gateway to open its S3 ports.
+const s3StartTimeout = 2 * time.Second
+
+// awaitS3 returns the endpoints of the gateways, which open their ports only after the first bucket or
+// S3 key is created. If there are none, it prints the next step on standard error. It does not
+// fail, because the command's change has already taken effect.
+func awaitS3(ctx context.Context, g *global, a *admin.Conn) []string {
+	ctx, cancel := context.WithTimeout(ctx, s3StartTimeout)
+	defer cancel()
+	if gateways, err := admin.Gateways(ctx, a); err == nil && len(gateways) == 0 {
+		fmt.Fprintln(g.Err, "ashlar: S3 is not served yet, because no node has the gateway role; add gateway to the roles of a node")
+		return []string{}
+	}
+	for {
+		if endpoints, _ := a.S3Endpoints(ctx); len(endpoints) > 0 {
+			return endpoints
+		}
+		select {
+		case <-time.After(pollEvery / 4):
+		case <-ctx.Done():
+			fmt.Fprintln(g.Err, "ashlar: no gateway serves S3 yet; run `ashlar status` to see the reason")
+			return []string{}
+		}
+	}
+}
+
+func (g *global) completeBuckets(c *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+	_ = g.admin(func(a *admin.Conn) error { // nothing is offered then
+		ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+		defer cancel()
+		all, _, err := admin.ReadBuckets(ctx, a)
+		for i := range all {
+			names = append(names, all[i].Name)
+		}
+		return err
+	})
+	return names, cobra.ShellCompDirectiveNoFileComp
+}

@@ -1,0 +1,211 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+)
+
+const retentionHelp = `--retention locks every new object for a period, unless the client asks for
+another. Write it as MODE:PERIOD, such as compliance:30d or governance:1y.
+
+  governance  A key with --bypass-governance can delete the object early.
+  compliance  Nobody can delete the object early, not even an administrator.
+`
+
+var retentionSyntax = regexp.MustCompile(`^(governance|compliance):([1-9][0-9]{0,5})([dy])$`)
+
+// parseRetention reads the value of --retention.
+func parseRetention(s string) (admin.Retention, error) {
+	if s == "" || s == "none" {
+		return admin.Retention{}, nil
+	}
+	m := retentionSyntax.FindStringSubmatch(strings.ToLower(s))
+	if m == nil {
+		return admin.Retention{}, usagef("invalid --retention %q: must be none, or a mode and a period such as compliance:30d or governance:1y", s)
+	}
+	n, _ := strconv.ParseUint(m[2], 10, 32) // at most six digits
+	if m[3] == "y" {
+		return admin.Retention{Mode: admin.RetentionMode(m[1]), Years: uint32(n)}, nil
+	}
+	return admin.Retention{Mode: admin.RetentionMode(m[1]), Days: uint32(n)}, nil
+}
+
+func completeRetention(g *global, c *cobra.Command) {
+	g.completeFlag(c, "retention", cobra.FixedCompletions([]string{"governance:", "compliance:", "none"}, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace))
+}
+
+func newBucketCreateCmd(g *global) *cobra.Command {
+	var o admin.BucketOptions
+	var retention string
+	c := &cobra.Command{
+		Use: "create NAME PATH", Short: "serve a directory as a bucket",
+		Long: `Creates the bucket NAME for a directory. PATH is VOLUME:/PATH or a path on a
+mounted volume. Files that are already in the directory become objects. A
+missing directory is created, with the owner and group of its parent. The bucket
+follows its directory if you rename that.
+
+NAME must have 3 to 63 lowercase letters, digits, dots or hyphens.
+
+With --versioning, an overwrite or delete over S3 keeps the old version. Changes
+on a mount, over NFS or over SMB keep no version. --object-lock turns versioning
+on, and lets clients lock objects against changes by any protocol. You cannot
+turn object lock off again.
+
+` + retentionHelp + `
+All masters must be running, and must have a release that supports buckets.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar bucket create photos main:/photos --public-read
+  ashlar bucket create backups main:/backups --object-lock --retention compliance:30d`,
+		Args: args(2, 2),
+		RunE: func(c *cobra.Command, a []string) (err error) {
+			if err := admin.CheckBucketName(a[0]); err != nil {
+				return err
+			}
+			if o.Retention, err = parseRetention(retention); err != nil {
+				return err
+			}
+			if o.Retention != (admin.Retention{}) && !o.ObjectLock {
+				return usagef("--retention requires --object-lock")
+			}
+			dir, err := locateDirectory(g, a[1])
+			if err != nil {
+				return err
+			}
+			o.Volume, o.Path = dir.volume, dir.name
+			return g.admin(func(conn *admin.Conn) error { return runBucketCreate(c.Context(), g, conn, a[0], o) })
+		},
+	}
+	f := c.Flags()
+	f.BoolVar(&o.Versioning, "versioning", false, "keep the old versions of objects")
+	f.BoolVar(&o.ObjectLock, "object-lock", false, "allow locking objects against changes and deletion; this is permanent")
+	f.StringVar(&retention, "retention", "", "lock new objects by default, as `MODE:PERIOD`; requires --object-lock")
+	f.BoolVar(&o.PublicRead, "public-read", false, "allow anyone to read objects without a key, but not to list them")
+	completeRetention(g, c)
+	return c
+}
+
+// locateDirectory reads an argument that names a directory in a volume.
+func locateDirectory(g *global, arg string) (remote, error) {
+	where, err := g.locate(arg, exportUsage)
+	if err != nil {
+		return remote{}, err
+	}
+	dir, err := needRemote(where)
+	if err == nil && dir.volume == "" {
+		err = usagef("%q names no volume: %s", arg, exportUsage)
+	}
+	return dir, err
+}
+
+func runBucketCreate(ctx context.Context, g *global, a *admin.Conn, name string, o admin.BucketOptions) error {
+	if _, err := a.Volume(ctx, o.Volume); err != nil {
+		return err
+	}
+	b, err := a.CreateBucket(ctx, name, o)
+	if errors.Is(err, ashlar.Exist) {
+		return hintf(err, "choose another name, or run `ashlar bucket info %s` to see the existing bucket", name)
+	}
+	if err != nil {
+		return err
+	}
+	awaitS3(ctx, g, a)
+	d, err := detailsOfBucket(ctx, a, b)
+	if err != nil {
+		return hintf(err, "the bucket was created: run `ashlar bucket info %s` to see it", name)
+	}
+	if g.json {
+		return printJSON(g.Out, d)
+	}
+	g.sayf("created bucket %s for %s", name, b.Source())
+	if len(d.Keys) > 0 {
+		g.sayf("these keys may use all buckets, including this one: %s", strings.Join(d.Keys, ", "))
+	}
+	g.sayf("next: create a key with `ashlar key create NAME --s3 --bucket %s`", name)
+	return nil
+}
+
+func newBucketRemoveCmd(g *global) *cobra.Command {
+	var force bool
+	c := &cobra.Command{
+		Use: "remove NAME", Short: "remove a bucket and keep its files",
+		Long: `Removes a bucket. Its files stay in the directory. Its policy, its rules and its
+unfinished uploads are deleted. If the bucket was created through the S3 API and
+is empty, its directory is removed too.
+
+Some data of a bucket is not a file: old versions, delete markers, and objects
+whose keys are not valid paths. If the bucket has such data, the command fails.
+With --force, it deletes that data permanently. It still keeps the files.
+
+A bucket with object lock must have no current objects. Even --force cannot
+delete a locked version, and stops when it reaches one.
+
+Keys that name the bucket get no access to a later bucket with the same name.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: "  ashlar bucket remove photos\n  ashlar bucket remove backups --force",
+		Args:    args(1, 1), ValidArgsFunction: g.completeBuckets,
+		RunE: func(c *cobra.Command, names []string) error {
+			return g.admin(func(a *admin.Conn) error { return runBucketRemove(c.Context(), g, a, names[0], force) })
+		},
+	}
+	c.Flags().BoolVar(&force, "force", false, "permanently delete old versions, and objects whose keys are not valid paths")
+	return c
+}
+
+func runBucketRemove(ctx context.Context, g *global, a *admin.Conn, name string, force bool) error {
+	b, err := a.Bucket(ctx, name)
+	if err != nil {
+		return err
+	}
+	keys, _, err := admin.ReadS3Keys(ctx, a)
+	if err != nil {
+		return err
+	}
+	if err := removeBucket(ctx, g, a, b, force); err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, map[string]any{"name": name, "volume": b.Volume, "path": b.Path})
+	}
+	g.sayf("removed bucket %s; any files remain in %s", name, b.Source())
+	for i := range keys {
+		if keys[i].BucketIDs[name] == b.ID {
+			g.sayf("key %s named this bucket, and will not have access to a new bucket with the same name", keys[i].Name)
+		}
+	}
+	return nil
+}
+
+// removeBucket removes a bucket with a progress bar, and explains a refusal.
+func removeBucket(ctx context.Context, g *global, a *admin.Conn, b *admin.BucketInfo, force bool) error {
+	entries := func(b *admin.BucketInfo) uint64 { return b.Versions + b.Unmapped + b.Uploads }
+	total, progress := entries(b), &bar{}
+	err := a.RemoveBucket(ctx, &b.Bucket, admin.RemoveBucketOptions{KeepFiles: true, Purge: force, Progress: func(remaining *admin.BucketInfo) {
+		if progress.t == nil {
+			progress = newBar(g, "deleting versions and uploads", total, false)
+		}
+		progress.set(total-min(total, entries(remaining)), total)
+	}})
+	progress.done(err)
+	switch {
+	case errors.Is(err, ashlar.NotEmpty) && b.ObjectLock && (force || b.Versions+b.Unmapped == 0):
+		return hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: it has object lock and still contains files", b.Name),
+			"delete its objects first; a locked version can be deleted only after its retention has ended")
+	case errors.Is(err, ashlar.NotEmpty):
+		return hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: it has data that is not stored as files (old versions and delete markers: %d, unmapped objects: %d)", b.Name, b.Versions, b.Unmapped),
+			"copy the data that you need over S3, then add --force to delete it permanently")
+	case errors.Is(err, ashlar.NotOwner):
+		return hintf(failf(ashlar.NotOwner, "cannot remove bucket %s: it has a version that is under retention or legal hold", b.Name),
+			"wait until the retention has ended or remove the legal hold, then run the command again")
+	}
+	return err
+}

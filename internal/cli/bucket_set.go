@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/s3/policy"
+)
+
+type bucketSetOptions struct {
+	versioning, retention, policyFile    string
+	objectLock, publicRead, removePolicy bool
+
+	hasObjectLock, hasPublicRead bool // the flag was given, possibly as false
+	parsedRetention              admin.Retention
+}
+
+func newBucketSetCmd(g *global) *cobra.Command {
+	var o bucketSetOptions
+	c := &cobra.Command{
+		Use: "set NAME", Short: "change the settings or the policy of a bucket",
+		Long: `Changes the settings that you give, and keeps the others.
+
+Once versioning was enabled, you can only suspend it. Existing versions then
+remain. --object-lock also enables versioning, and you cannot undo either.
+
+` + retentionHelp + `
+A change of --retention does not affect existing objects.
+
+A bucket policy never restricts this command. If a policy denies access to every
+key, replace it with --policy-file or delete it with --remove-policy.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar bucket set photos --versioning enabled --public-read=false
+  ashlar bucket set backups --retention governance:90d
+  ashlar bucket set photos --remove-policy`,
+		Args: args(1, 1), ValidArgsFunction: g.completeBuckets,
+		RunE: func(c *cobra.Command, names []string) error {
+			o.hasObjectLock, o.hasPublicRead = c.Flags().Changed("object-lock"), c.Flags().Changed("public-read")
+			if err := o.check(); err != nil {
+				return err
+			}
+			text, err := o.readPolicy(g, names[0])
+			if err != nil {
+				return err
+			}
+			return g.admin(func(a *admin.Conn) error { return runBucketSet(c.Context(), g, a, names[0], &o, text) })
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&o.versioning, "versioning", "", "set versioning to enabled or suspended")
+	f.BoolVar(&o.objectLock, "object-lock", false, "allow locking objects against changes and deletion; this is permanent")
+	f.StringVar(&o.retention, "retention", "", "lock new objects by default, as `MODE:PERIOD`, or none")
+	f.BoolVar(&o.publicRead, "public-read", false, "allow anyone to read objects without a key, but not to list them; turn it off with --public-read=false")
+	f.StringVar(&o.policyFile, "policy-file", "", "replace the bucket policy with the JSON in this file")
+	f.BoolVar(&o.removePolicy, "remove-policy", false, "delete the bucket policy")
+	states := []string{string(admin.VersioningEnabled), string(admin.VersioningSuspended)}
+	g.completeFlag(c, "versioning", cobra.FixedCompletions(states, cobra.ShellCompDirectiveNoFileComp))
+	completeRetention(g, c)
+	return c
+}
+
+// check refuses flags that are wrong for every bucket, and parses the retention.
+func (o *bucketSetOptions) check() (err error) {
+	switch v := admin.Versioning(o.versioning); {
+	case *o == bucketSetOptions{}:
+		return usagef("nothing to change: give at least one flag; see `ashlar bucket set --help`")
+	case v != "" && v != admin.VersioningEnabled && v != admin.VersioningSuspended:
+		return usagef("invalid --versioning %q: must be enabled or suspended", o.versioning)
+	case o.policyFile != "" && o.removePolicy:
+		return usagef("--policy-file cannot be combined with --remove-policy")
+	}
+	o.parsedRetention, err = parseRetention(o.retention)
+	return err
+}
+
+// readPolicy returns the validated contents of --policy-file, or "" without that flag.
+func (o *bucketSetOptions) readPolicy(g *global, bucket string) (string, error) {
+	if o.policyFile == "" {
+		return "", nil
+	}
+	text, err := g.readFile(o.policyFile, admin.BucketRecordMax)
+	if err != nil {
+		return "", err
+	}
+	if _, err := policy.Parse(text, bucket); err != nil {
+		return "", failf(ashlar.Invalid, "invalid bucket policy in %s: %v", o.policyFile, err)
+	}
+	return string(text), nil
+}
+
+// change returns the change of the settings that the masters enforce.
+func (o *bucketSetOptions) change(b *admin.BucketInfo) (admin.BucketChange, error) {
+	change := admin.BucketChange{Versioning: admin.Versioning(o.versioning)}
+	switch locks := b.ObjectLock || o.objectLock; {
+	case b.ObjectLock && o.hasObjectLock && !o.objectLock:
+		return change, failf(ashlar.Conflict, "cannot turn off object lock of bucket %s: it is permanent; --retention none stops locking new objects", b.Name)
+	case locks && change.Versioning == admin.VersioningSuspended:
+		return change, failf(ashlar.Conflict, "cannot suspend versioning of bucket %s: object lock requires versioning", b.Name)
+	case !locks && o.parsedRetention != admin.Retention{}:
+		return change, usagef("bucket %s has no object lock: add --object-lock to turn it on permanently", b.Name)
+	case locks && o.retention != "", o.objectLock && !b.ObjectLock:
+		change.Versioning, change.Lock = admin.VersioningEnabled, &o.parsedRetention
+	}
+	return change, nil
+}
+
+func runBucketSet(ctx context.Context, g *global, a *admin.Conn, name string, o *bucketSetOptions, policyText string) error {
+	b, err := a.Bucket(ctx, name)
+	if err != nil {
+		return err
+	}
+	change, err := o.change(b)
+	if err != nil {
+		return err
+	}
+	if change != (admin.BucketChange{}) {
+		if _, err := a.UpdateBucket(ctx, &b.Bucket, change); err != nil {
+			return err
+		}
+	}
+	_, err = admin.ChangeBucket(ctx, a, &b.Bucket, func(b *admin.Bucket) {
+		if o.hasPublicRead {
+			b.PublicRead = o.publicRead
+		}
+		if o.removePolicy || policyText != "" {
+			b.Policy = policyText
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if b, err = a.Bucket(ctx, name); err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, b)
+	}
+	g.sayf("changed bucket %s: versioning %s; object lock %s; access by %s", name, b.Versioning, objectLockText(b), bucketAccess(b))
+	return nil
+}

@@ -1,0 +1,242 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/config"
+)
+
+// s3SecretEnv holds the secret for --access-key.
+const s3SecretEnv = "ASHLAR_S3_SECRET_KEY"
+
+const s3KeyHelp = `With --s3, the command creates a key for the S3 API instead. It prints the access
+key and the secret as shell commands, which you can also write to a file with
+--output. The secret is shown only once.
+
+An S3 key may use the buckets that you list with --bucket. Its rights include
+changing their settings and policies. With BUCKET/PREFIX, it may only use the
+objects whose keys begin with PREFIX. '*' means all present and future buckets.
+If you remove a bucket and reuse its name, create new keys for the new bucket.
+
+File permissions apply to an S3 key. By default it acts as the owner of each
+bucket's directory. With --create-in, it may create buckets through the S3 API,
+and owns them. Ownership goes by the key's name, so a new key with the same name
+and --create-in takes over the buckets of a revoked key.
+
+To keep the credentials of another S3 server, give --access-key. The secret is
+read from --secret-file, or else from ` + s3SecretEnv + `, or else from the
+terminal or standard input.
+
+`
+
+// The flags of "key create" that apply to only one kind of key.
+var (
+	s3KeyFlags     = []string{"bucket", "uid", "gid", "create-in", "bypass-governance", "access-key", "secret-file"}
+	clientKeyFlags = []string{"volume", "images", "squash", "admin", "encrypt"}
+)
+
+// s3KeyOptions are the flags of "key create" for an S3 key.
+type s3KeyOptions struct {
+	enabled    bool
+	key        admin.S3Key
+	uid, gid   string
+	secretFile string
+	secret     string
+}
+
+func (o *s3KeyOptions) addFlags(g *global, c *cobra.Command) {
+	f := c.Flags()
+	f.BoolVar(&o.enabled, "s3", false, "create an access key and a secret for the S3 API")
+	f.StringArrayVar(&o.key.Buckets, "bucket", nil, "with --s3: allow `BUCKET[/PREFIX]`, or '*' for all buckets; may be repeated")
+	f.StringVar(&o.uid, "uid", "", "with --s3: act as this numeric user `ID` (default: the owner of the bucket's directory)")
+	f.StringVar(&o.gid, "gid", "", "with --s3: act as this numeric group `ID`; required with --uid")
+	f.StringVar(&o.key.CreateIn, "create-in", "", "with --s3: allow creating buckets, as directories in `VOLUME:/PATH`")
+	f.BoolVar(&o.key.BypassGovernance, "bypass-governance", false, "with --s3: allow deleting objects that are under governance retention")
+	f.StringVar(&o.key.AccessKey, "access-key", "", "with --s3: use this existing access key `ID` and its secret")
+	f.StringVar(&o.secretFile, "secret-file", "", "with --access-key: read the secret from this file")
+	g.completeFlag(c, "bucket", g.completeBuckets)
+}
+
+// check refuses flags that are wrong in every cluster, completes the key, and reads its secret.
+func (o *s3KeyOptions) check(g *global, c *cobra.Command) (err error) {
+	wrong, reason := s3KeyFlags, "requires --s3"
+	if o.enabled {
+		wrong, reason = clientKeyFlags, "cannot be combined with --s3"
+	}
+	for _, name := range wrong {
+		if c.Flags().Changed(name) {
+			return usagef("--%s %s", name, reason)
+		}
+	}
+	switch {
+	case !o.enabled:
+		return nil
+	case len(o.key.Buckets) == 0 && o.key.CreateIn == "":
+		return usagef("--s3 requires --bucket or --create-in; use --bucket '*' to allow all buckets")
+	case (o.uid == "") != (o.gid == ""):
+		return usagef("--uid and --gid must be given together")
+	case o.secretFile != "" && o.key.AccessKey == "":
+		return usagef("--secret-file requires --access-key")
+	}
+	for _, entry := range o.key.Buckets {
+		if entry != admin.AllBuckets && strings.HasSuffix(entry, "*") {
+			return usagef("invalid --bucket %q: wildcards are not supported; write a prefix without *, such as backups/host1/", entry)
+		}
+	}
+	if o.key.UID, err = parseUnixID("uid", o.uid); err != nil {
+		return err
+	}
+	if o.key.GID, err = parseUnixID("gid", o.gid); err != nil {
+		return err
+	}
+	if o.key.CreateIn != "" {
+		dir, err := locateDirectory(g, o.key.CreateIn)
+		if err != nil {
+			return err
+		}
+		o.key.CreateIn = dir.volume + ":/" + dir.name
+	}
+	prompt := ""
+	if o.key.AccessKey != "" {
+		prompt = "secret for " + o.key.AccessKey
+	}
+	secret, err := g.readSecret(o.secretFile, s3SecretEnv, prompt)
+	o.secret = string(secret)
+	return err
+}
+
+// parseUnixID reads the value of --uid or --gid. It returns nil for an absent flag.
+func parseUnixID(flag, value string) (*uint32, error) {
+	if value == "" {
+		return nil, nil
+	}
+	n, err := strconv.ParseUint(value, 10, 32)
+	if err != nil || n == math.MaxUint32 {
+		return nil, usagef("invalid --%s %q: must be a number from 0 to %d", flag, value, uint32(math.MaxUint32-1))
+	}
+	return new(uint32(n)), nil
+}
+
+// runS3KeyCreate creates an S3 key. It writes the credentials to file, or prints them if that is "-".
+func runS3KeyCreate(ctx context.Context, g *global, a *admin.Conn, name, file string, o *keyOptions) error {
+	buckets, _, err := admin.ReadBuckets(ctx, a)
+	if err != nil {
+		return err
+	}
+	k := &o.s3.key
+	k.Name, k.ReadOnly, k.From = name, o.ReadOnly, o.From
+	secret, err := a.CreateS3Key(ctx, k, o.s3.secret)
+	if err != nil {
+		return err
+	}
+	endpoints := awaitS3(ctx, g, a)
+	rights := s3KeyRights(k, buckets)
+	text := fmt.Appendf(nil, "# key %s may %s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\n",
+		name, ashlar.Escaped(rights), shellQuoted(k.AccessKey), shellQuoted(secret))
+	if len(endpoints) > 0 {
+		text = fmt.Appendf(text, "export AWS_ENDPOINT_URL=%s\n", shellQuoted(endpoints[0]))
+	}
+	result := map[string]any{"name": name, "id": k.AccessKey, "access_key": k.AccessKey, "endpoints": endpoints}
+	if file == "-" {
+		if result["secret_key"] = secret; g.json {
+			return printJSON(g.Out, result)
+		}
+		_, err = g.Out.Write(text)
+		return err
+	}
+	if err := config.WriteFile(file, text, 0o600); err != nil {
+		return hintf(err, "the key was created but not saved: run `ashlar key revoke %s`, then create it again", name)
+	}
+	if result["file"] = file; g.json {
+		return printJSON(g.Out, result)
+	}
+	g.sayf("key %s may %s\nwritten: %s\nnext: load the file into a shell with the command `.`, or copy its values to the S3 client", name, rights, file)
+	return nil
+}
+
+// s3KeyRights describes the rights of an S3 key in a cluster with the given buckets.
+func s3KeyRights(k *admin.S3Key, buckets []admin.Bucket) string {
+	exists := map[uint64]bool{}
+	var scope, owned []string
+	for i := range buckets {
+		if exists[buckets[i].ID] = true; k.Owns(&buckets[i]) {
+			owned = append(owned, buckets[i].Name)
+		}
+	}
+	for _, entry := range k.Buckets {
+		switch name, _, _ := strings.Cut(entry, "/"); {
+		case entry == admin.AllBuckets:
+			scope = append(scope, "all buckets")
+		case !exists[k.BucketIDs[name]]:
+			scope = append(scope, entry+" (removed)")
+		default:
+			scope = append(scope, entry)
+		}
+	}
+	var rights []string
+	add := func(applies bool, format string, a ...any) {
+		if applies {
+			rights = append(rights, fmt.Sprintf(format, a...))
+		}
+	}
+	add(len(scope) > 0 && k.ReadOnly, "read %s", strings.Join(scope, " "))
+	add(len(scope) > 0 && !k.ReadOnly, "read and write %s", strings.Join(scope, " "))
+	add(k.CreateIn != "", "create buckets in %s", k.CreateIn)
+	add(len(owned) > 0, "manage its own buckets (%d)", len(owned))
+	add(k.BypassGovernance, "bypass governance retention")
+	cred, asOwner := k.Cred()
+	add(!asOwner, "as %d:%d", cred.UID, cred.GID)
+	add(len(k.From) > 0, "from %s", strings.Trim(fmt.Sprint(k.From), "[]"))
+	return "use S3: " + strings.Join(rights, ", ")
+}
+
+// keyEntry is an entry of "key list".
+type keyEntry struct {
+	admin.Key
+	S3     *s3KeyEntry `json:"s3,omitempty"` // nil unless the key is an S3 key
+	rights string
+}
+
+// s3KeyEntry has the additional fields of an S3 key. It omits the encrypted secret.
+type s3KeyEntry struct {
+	AccessKey        string   `json:"access_key"`
+	Buckets          []string `json:"buckets"`
+	UID              *uint32  `json:"uid,omitempty"`
+	GID              *uint32  `json:"gid,omitempty"`
+	CreateIn         string   `json:"create_in,omitempty"`
+	BypassGovernance bool     `json:"bypass_governance"`
+}
+
+// listS3Keys returns the entries of "key list" for the S3 keys.
+func listS3Keys(ctx context.Context, a *admin.Conn) ([]keyEntry, error) {
+	keys, _, err := admin.ReadS3Keys(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	buckets, _, err := admin.ReadBuckets(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	entries := make([]keyEntry, len(keys))
+	for i := range keys {
+		k := &keys[i]
+		entries[i] = keyEntry{
+			Key: admin.Key{
+				Name: k.Name, ID: k.AccessKey, Volumes: []string{}, ReadOnly: k.ReadOnly, From: append([]netip.Prefix{}, k.From...),
+				Created: k.Created.Local(), By: k.By,
+			},
+			S3:     &s3KeyEntry{k.AccessKey, k.Buckets, k.UID, k.GID, k.CreateIn, k.BypassGovernance},
+			rights: s3KeyRights(k, buckets),
+		}
+	}
+	return entries, nil
+}
