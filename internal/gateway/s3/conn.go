@@ -9,13 +9,19 @@ import (
 	"os"
 	"time"
 
-	"github.com/ashlarfs/ashlar/internal/sys/meter"
+	"github.com/ashlarfs/ashlar/internal/sys/bufpool"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/volume/bucket"
 )
 
-// sessionTimeout bounds how long a new connection waits for a session with the masters.
-const sessionTimeout = 10 * time.Second
+const (
+	// sessionTimeout bounds how long a new connection waits for a session with the masters.
+	sessionTimeout = 10 * time.Second
+	// batchBytesMax is the largest body that is sent in one write with its headers.
+	batchBytesMax = 60 << 10
+)
+
+var batches = bufpool.New(bufpool.Size(batchBytesMax), 0)
 
 // conn is a client's connection, below TLS. It belongs to the session in which it was accepted, and
 // is closed when that expires. So a request that a paused gateway finds in its socket buffers cannot
@@ -31,9 +37,8 @@ type conn struct {
 
 	// The requests of a connection run one after another, and share these fields.
 	admitted  bool
-	anonymous bool // it counts towards Server.anonymous
-	who       meter.Who
-	tab       meter.Tab
+	anonymous bool   // it counts towards Server.anonymous
+	batch     []byte // the writes since beginBatch, or nil
 }
 
 type connKey struct{}
@@ -85,18 +90,23 @@ func (c *conn) admit(anonymous bool) bool {
 	if c.admitted {
 		return true
 	}
-	if anonymous && !c.anonymous {
-		c.anonymous = true
-		if c.server.anonymous.Add(1) > c.server.anonymousMax {
-			return false
-		}
+	if anonymous && c.server.anonymous.Add(1) > c.server.anonymousMax {
+		c.server.anonymous.Add(-1)
+		return false
 	}
 	c.admitted = c.slot.Admit()
+	if c.anonymous = anonymous && c.admitted; anonymous && !c.admitted {
+		c.server.anonymous.Add(-1)
+	}
 	return c.admitted
 }
 
 // Write implements net.Conn. It fails if the client accepts nothing for clientTimeout.
 func (c *conn) Write(p []byte) (total int, err error) {
+	if c.batch != nil {
+		c.batch = append(c.batch, p...)
+		return len(p), nil
+	}
 	for {
 		if err := c.SetWriteDeadline(time.Now().Add(clientTimeout)); err != nil {
 			return total, err
@@ -107,6 +117,23 @@ func (c *conn) Write(p []byte) (total int, err error) {
 			return total, err
 		}
 	}
+}
+
+// beginBatch holds back all writes until endBatch. Otherwise net/http needs two system calls for a
+// reply above 4 KiB. It is not for TLS, which may write from another goroutine.
+func (c *conn) beginBatch() { c.batch = batches.Get(batchBytesMax)[:0] }
+
+func (c *conn) endBatch() error {
+	batch := c.batch
+	c.batch = nil
+	defer batches.Put(batch)
+	_, err := c.Write(batch)
+	return err
+}
+
+// expectData makes reads fail after d.
+func (c *conn) expectData(d time.Duration) {
+	_ = c.SetReadDeadline(time.Now().Add(d)) // it fails only on a closed connection, as the read will
 }
 
 // CloseWrite lets net/http deliver an error reply before it closes a connection with unread data.

@@ -5,8 +5,7 @@
 //	conn.go       the connection, which ends with the session that accepted it
 //	request.go    the bucket and key, time limits and the reply
 //	route.go      the operation, and the refusal of unsupported parameters
-//	auth.go       the signature
-//	access.go     the rights of the key and the bucket policy
+//	access.go     the signature, the rights of the key and the bucket policy
 //	other files   one handler for each operation
 //
 // The server caches only the configuration records of buckets and keys (catalog.go). The masters

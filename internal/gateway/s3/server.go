@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
@@ -21,7 +23,7 @@ import (
 
 // Limits of connections.
 const (
-	connectionsMax = 2048 // that have had an authorized request
+	connectionsMax = 2048 // that have had an authenticated or authorized request
 	halfOpenMax    = 1024 // that have had none
 	headerBytesMax = 32 << 10
 
@@ -55,6 +57,9 @@ type Server struct {
 	conf     Config
 	log      *socket.Log
 	acceptor *socket.Acceptor
+	admin    *admin.Conn
+	catalog  *catalog
+	requests atomic.Uint64 // the last request ID
 	ctx      context.Context
 	cancel   context.CancelFunc
 	tasks    sync.WaitGroup
@@ -76,6 +81,12 @@ func New(conf Config) *Server {
 	s := &Server{conf: conf, log: socket.NewLog(conf.Logger), anonymousMax: int32(admitted / 2)}
 	s.acceptor = socket.NewAcceptor(admitted, min(halfOpenMax, admitted/2), s.log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.requests.Store(uint64(conf.Clock.Wall()))
+	s.admin = plumbing.BucketConn(conf.Store, conf.Secret)
+	s.catalog = newCatalog(&s.conf, s.admin)
+	s.tasks.Go(func() { s.catalog.run(s.ctx) })
+	s.tasks.Go(func() { s.catalog.watch(s.ctx, admin.BucketDocuments) })
+	s.tasks.Go(func() { s.catalog.watch(s.ctx, admin.S3KeyDocuments) })
 	return s
 }
 
@@ -142,5 +153,6 @@ func (s *Server) Check(ctx context.Context) error {
 	if !s.conf.Store.LeaseValid() {
 		return errors.New("the S3 gateway has no session with the masters")
 	}
-	return ctx.Err()
+	_, err := s.catalog.recent(ctx)
+	return err
 }
