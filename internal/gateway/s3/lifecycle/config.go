@@ -3,11 +3,13 @@
 package lifecycle
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/xml"
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -41,7 +43,7 @@ type configXML struct {
 
 type ruleXML struct {
 	ID                          []string
-	Prefix                      []string
+	Prefix                      []prefixXML
 	Filter                      []filterXML
 	Status                      []string
 	Expiration                  []expirationXML
@@ -53,11 +55,18 @@ type ruleXML struct {
 }
 
 type filterXML struct {
-	Prefix  []string
+	Prefix  []prefixXML
 	Tags    []tagXML `xml:"Tag"`
 	Above   []int64  `xml:"ObjectSizeGreaterThan"`
 	Below   []int64  `xml:"ObjectSizeLessThan"`
 	And     []filterXML
+	Text    string        `xml:",chardata"`
+	Unknown s3xml.Unknown `xml:",any"`
+}
+
+// prefixXML notices child elements, which would otherwise leave a prefix that selects every object.
+type prefixXML struct {
+	Text    string        `xml:",chardata"`
 	Unknown s3xml.Unknown `xml:",any"`
 }
 
@@ -118,6 +127,7 @@ func Parse(text []byte) (*Config, error) {
 		if err != nil {
 			return nil, err
 		}
+		dropSpace(x.Filter)
 		if ids[r.id] {
 			return nil, s3err.InvalidArgument.New("Rule ID must be unique. Found same ID for more than one rule").With("ArgumentName", "ID").With("ArgumentValue", r.id)
 		}
@@ -136,11 +146,19 @@ func Parse(text []byte) (*Config, error) {
 	return c, nil
 }
 
+// dropSpace removes the white space between the elements of filters.
+func dropSpace(filters []filterXML) {
+	for i := range filters {
+		filters[i].Text = ""
+		dropSpace(filters[i].And)
+	}
+}
+
 // XML returns the configuration as a document without an XML declaration.
 func (c *Config) XML() []byte { return c.text }
 
 func (x *ruleXML) parse() (rule, error) {
-	r := rule{id: only(x.ID), prefix: only(x.Prefix), above: -1, below: math.MaxInt64}
+	r := rule{id: only(x.ID), above: -1, below: math.MaxInt64}
 	switch status := only(x.Status); {
 	case x.Unknown != nil:
 		return r, x.Unknown.Check()
@@ -165,23 +183,32 @@ func (x *ruleXML) parse() (rule, error) {
 	return r, nil
 }
 
+func (f *filterXML) check() error {
+	if strings.TrimSpace(f.Text) != "" {
+		return s3xml.Malformed("a Filter cannot contain text; put a prefix in the element Prefix")
+	}
+	return f.Unknown.Check()
+}
+
 func (r *rule) parseFilter(x *ruleXML) error {
 	f := only(x.Filter)
 	if len(f.Prefix)+len(f.Tags)+len(f.Above)+len(f.Below)+len(f.And) > 1 {
 		return s3xml.Malformed("a Filter with more than one condition needs And")
 	}
-	if f.And != nil && f.Unknown == nil {
+	if err := f.check(); err != nil {
+		return err
+	}
+	if f.And != nil {
 		f = f.And[0]
 	}
-	if err := f.Unknown.Check(); err != nil {
+	prefix := only(slices.Concat(x.Prefix, f.Prefix))
+	if err := cmp.Or(f.check(), prefix.Unknown.Check()); err != nil {
 		return err
 	}
 	if f.And != nil || max(len(f.Prefix), len(f.Above), len(f.Below)) > 1 {
 		return s3xml.Malformed("And can repeat only the element Tag")
 	}
-	if f.Prefix != nil {
-		r.prefix = f.Prefix[0]
-	}
+	r.prefix = prefix.Text
 	if f.Above != nil {
 		r.above = f.Above[0]
 	}
