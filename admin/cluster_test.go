@@ -46,6 +46,7 @@ func TestWorkflowsOnACluster(t *testing.T) {
 		{"volumes and pools", cluster.testVolumesAndPools},
 		{"gateway configuration", cluster.testGatewayConfiguration},
 		{"keys", cluster.testKeys},
+		{"buckets", cluster.testBuckets},
 		{"explain and scrub", cluster.testExplainAndScrub},
 		{"transfer the leadership", cluster.testTransferLeader},
 		{"remove a node", cluster.testRemoveNode},
@@ -170,6 +171,30 @@ func (c cluster) testKeys(t *testing.T) {
 	}
 	_, err = c.conn.RevokeKey(c.Ctx, "node:n3", false)
 	wantKind(t, "revoke a node of the cluster", err, ashlar.Busy)
+}
+
+func (c cluster) testBuckets(t *testing.T) {
+	ExampleConn_CreateBucket()
+	c.Ashlar("fs", "cp", "web.toml", "main:/backups/")
+	b, err := c.conn.Bucket(c.Ctx, "backups")
+	c.Check(err)
+	if b.Source() != "main:/backups" || b.Versioning != admin.VersioningEnabled || b.ObjectLock {
+		t.Errorf("bucket: %+v", b)
+	}
+	keys, _, err := admin.ReadS3Keys(c.Ctx, c.conn)
+	c.Check(err)
+	secret, err := c.conn.Secret(c.Ctx)
+	c.Check(err)
+	if s, err := keys[0].Secret(secret); err != nil || len(s) != 40 {
+		t.Errorf("the secret has %d characters: %v", len(s), err)
+	}
+	_, err = keys[0].Secret([]byte("the secret of another cluster"))
+	wantKind(t, "decrypt a key with the wrong secret", err, ashlar.Auth)
+
+	wantKind(t, "remove a bucket with a file", c.conn.RemoveBucket(c.Ctx, &b.Bucket, admin.RemoveBucketOptions{}), ashlar.NotEmpty)
+	c.Check(c.conn.RemoveBucket(c.Ctx, &b.Bucket, admin.RemoveBucketOptions{KeepFiles: true}))
+	_, err = c.conn.RevokeKey(c.Ctx, "restic", false) // frees the S3 ports of this machine
+	c.Check(err)
 }
 
 func (c cluster) testExplainAndScrub(t *testing.T) {

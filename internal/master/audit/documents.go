@@ -51,6 +51,7 @@ var families = []family{
 	{prefix: "portal/", kind: wire.EventTarget, label: "portal ", quiet: []string{"addr", "made"}},
 	{prefix: "s3gateway/"},
 	{prefix: s3KeyPrefix, kind: wire.EventKey, quiet: []string{"name", "sealed", "bucket_ids", "created", "created_by"}},
+	{prefix: "s3lifecycle"},
 	{prefix: schedulePrefix, kind: wire.EventSchedule, quiet: []string{"name", "id", "changed", "last", "kept", "error", "failing_since"}, shared: true},
 	{prefix: "smb/nodes"},
 	{prefix: "smb/server", kind: wire.EventSMB, label: "server"},

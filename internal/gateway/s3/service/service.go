@@ -1,6 +1,6 @@
 // Package service runs the S3 server of a gateway. It opens a session and the ports only while the
-// cluster has a bucket or an S3 key, follows the floating addresses, and reports the gateway's
-// endpoints and problems to the masters.
+// cluster has a bucket or an S3 key, follows the floating addresses, applies the lifecycle rules,
+// and reports the gateway's endpoints and problems to the masters.
 package service
 
 import (
@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/s3"
+	"github.com/ashlarfs/ashlar/internal/gateway/s3/lifecycle"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/volume/bucket"
@@ -71,7 +72,8 @@ type Service struct {
 	hasBuckets, hasKeys atomic.Pointer[bool]
 	domains             atomic.Pointer[[]string]
 
-	status atomic.Pointer[status] // nil until Run has first acted on the records
+	lifecycle atomic.Pointer[string] // the failure of the last pass of the lifecycle rules, or nil
+	status    atomic.Pointer[status] // nil until Run has first acted on the records
 
 	// These fields belong to Run.
 	store    *bucket.Store
@@ -127,8 +129,8 @@ func (s *Service) Check(ctx context.Context) error {
 // Run serves S3 on the network until ctx ends.
 func (s *Service) Run(ctx context.Context, network Network) {
 	defer s.close()
-	s.tasks.Go(func() { s.follow(ctx, admin.BucketDocuments, s.noteAny(&s.hasBuckets)) })
-	s.tasks.Go(func() { s.follow(ctx, admin.S3KeyDocuments, s.noteAny(&s.hasKeys)) })
+	s.tasks.Go(func() { s.follow(ctx, admin.BucketDocuments, noteAny(&s.hasBuckets)) })
+	s.tasks.Go(func() { s.follow(ctx, admin.S3KeyDocuments, noteAny(&s.hasKeys)) })
 	s.tasks.Go(func() { s.follow(ctx, admin.ZoneDocuments, s.noteZones) })
 	for {
 		var again <-chan time.Time
@@ -173,7 +175,8 @@ func (s *Service) follow(ctx context.Context, prefix string, note func([]ashlar.
 	}
 }
 
-func (*Service) noteAny(exist *atomic.Pointer[bool]) func([]ashlar.Document) {
+// noteAny returns a function that records whether any document exists.
+func noteAny(exist *atomic.Pointer[bool]) func([]ashlar.Document) {
 	return func(docs []ashlar.Document) { exist.Store(new(len(docs) > 0)) }
 }
 
@@ -200,6 +203,9 @@ func (s *Service) update(ctx context.Context, network Network) (report state.S3G
 	} else {
 		report.Endpoints, problems = s.openPorts(ctx, network)
 	}
+	if failure := s.lifecycle.Load(); failure != nil {
+		report.Lifecycle = *failure
+	}
 	st := &status{server: s.server}
 	if report.Problem = strings.Join(problems, "; "); report.Problem != "" {
 		st.problem = errors.New(report.Problem)
@@ -210,7 +216,7 @@ func (s *Service) update(ctx context.Context, network Network) (report state.S3G
 	return report
 }
 
-// connect opens the session and creates the server, unless that is done.
+// connect opens the session, creates the server and starts the lifecycle rules, unless that is done.
 func (s *Service) connect(ctx context.Context) (err error) {
 	if s.store != nil {
 		return nil
@@ -226,7 +232,18 @@ func (s *Service) connect(ctx context.Context) (err error) {
 			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.conf.Certificate() },
 		},
 	})
+	rules := lifecycle.Options{Store: s.store, Gateway: s.conf.Name, Logger: s.conf.Logger, Report: s.noteLifecycle}
+	s.tasks.Go(func() { lifecycle.Run(ctx, rules) })
 	return nil
+}
+
+func (s *Service) noteLifecycle(err error) {
+	var failure *string
+	if err != nil {
+		failure = new(err.Error())
+	}
+	s.lifecycle.Store(failure)
+	s.wake()
 }
 
 // publish stores the gateway's report if it has changed. It returns false if that fails.
