@@ -13,7 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3err"
 )
 
-// The requests and signatures in this file are the examples of the Amazon S3 API reference.
+// These requests and their signatures are the examples of the Amazon S3 API reference.
 const (
 	exampleSecret = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
 	exampleHost   = "Host: examplebucket.s3.amazonaws.com\n"
@@ -241,4 +241,18 @@ func FuzzRequest(f *testing.F) {
 			t.Fatalf("%v is not an S3 error", err)
 		}
 	})
+}
+
+func TestDefaultPresignedURLsOfBoto3AreAccepted(t *testing.T) {
+	for _, line := range []string{
+		"GET /bucket/a%20b%2B%C3%A4?versionId=7&response-content-disposition=attachment%3B%20filename%3D%22a%20b%22&AWSAccessKeyId=A&Signature=f%2BX0n79WIOEf0eYsZDz5Uv2azkE%3D&Expires=1798291879",
+		"PUT /bucket/k?AWSAccessKeyId=A&Signature=taDe90bkIKUrHtEIpdsYhsMp8Fo%3D&content-type=text%2Fplain&x-amz-meta-a=1%202&Expires=1798291879",
+		"PUT /bucket/k?uploadId=9&partNumber=2&AWSAccessKeyId=A&Signature=Z3q%2FxHrUg1IbfpyRgn2sUmtgY%2FM%3D&Expires=1798291879",
+		"POST /bucket/k?uploads&AWSAccessKeyId=A&Signature=Zxek%2FTzavIFeEfF8FQMYl7OYaXc%3D&Expires=1798291879",
+		"HEAD /bucket?AWSAccessKeyId=A&Signature=wqCMogk5sKYy34sweSpTvKrrhKk%3D&Expires=1798291879",
+	} {
+		if err := receive(request(t, line+" HTTP/1.1\nHost: h\n\n"), timeV2); err != nil {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
 }
