@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -86,6 +88,40 @@ func (l *lead) reapUploads() {
 		if err != nil {
 			l.logged("delete the parts of an ended upload", err)
 			return
+		}
+	}
+}
+
+// listingReader reads a snapshot for a listing, which looks up an inode and an extended attribute
+// for every key. It keeps a cursor for each of the two kinds.
+type listingReader struct {
+	*kv.Snap
+	inodes, xattrs *kv.Cursor
+}
+
+// Get implements reader.
+func (r *listingReader) Get(k []byte) (value []byte, ok bool, err error) {
+	var c **kv.Cursor
+	switch key.KindOf(k) {
+	case key.KindInode:
+		c = &r.inodes
+	case key.KindXattr:
+		c = &r.xattrs
+	default:
+		return r.Snap.Get(k)
+	}
+	if *c == nil {
+		if *c, err = r.Cursor(); err != nil {
+			return nil, false, err
+		}
+	}
+	return (*c).Get(k)
+}
+
+func (r *listingReader) closeCursors() {
+	for _, c := range []*kv.Cursor{r.inodes, r.xattrs} {
+		if c != nil {
+			c.Close()
 		}
 	}
 }

@@ -251,6 +251,11 @@ func (l *lead) readOnce(o *wire.Operation, visited *leasing.Visited) (wire.Messa
 	}
 	defer snap.Close()
 	tx := &plain{store: snap}
+	if _, ok := o.Body.(*wire.ListObjects); ok {
+		r := &listingReader{Snap: snap}
+		defer r.closeCursors()
+		tx.store = r
+	}
 	var reply wire.Message
 	var from meta.Tx = tx
 	if visited != nil {

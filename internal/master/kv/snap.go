@@ -47,3 +47,33 @@ func (v *Snap) Close() error {
 	})
 	return v.err
 }
+
+// Cursor looks up many keys of a view with one iterator. That is faster than Snap.Get, most of all
+// if each key closely follows the one before. It must be closed before its view.
+type Cursor struct {
+	view *Snap
+	it   *pebble.Iterator
+}
+
+// Cursor returns a new cursor.
+func (v *Snap) Cursor() (*Cursor, error) {
+	it, err := v.snap.NewIter(nil)
+	if err != nil {
+		return nil, v.in.s.checkRead(err)
+	}
+	return &Cursor{v, it}, nil
+}
+
+// Get is Snap.Get.
+func (c *Cursor) Get(key []byte) (value []byte, ok bool, err error) {
+	if !c.it.SeekPrefixGE(key) { // the prefix of a key is the whole key
+		return nil, false, c.view.in.s.checkRead(c.it.Error())
+	}
+	if value, err = c.it.ValueAndErr(); err != nil {
+		return nil, false, c.view.in.s.checkRead(err)
+	}
+	return append([]byte{}, value...), true, nil
+}
+
+// Close releases the iterator. Get has already returned any error of it.
+func (c *Cursor) Close() { _ = c.it.Close() }

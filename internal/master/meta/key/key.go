@@ -304,6 +304,9 @@ func InodeOf(k []byte) (ashlar.Inode, bool) {
 	return ashlar.Inode(binary.BigEndian.Uint64(k[want-8:])), true
 }
 
+// KindOf returns the kind of a key.
+func KindOf(k []byte) Kind { return Kind(k[head-1]) }
+
 // Dentry is a name in a directory.
 func Dentry(dir ashlar.Inode, name string) []byte {
 	return append(u64key(KindDentry, dir, len(name)), name...)

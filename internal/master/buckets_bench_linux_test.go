@@ -1,0 +1,113 @@
+package master
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/master/lease"
+	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// collected is a transaction that reads a store and collects its writes.
+type collected struct {
+	plain
+	ops []kv.Op
+}
+
+func (c *collected) Set(k, v []byte) { c.ops = append(c.ops, kv.Op{Key: k, Value: v}) }
+func (c *collected) Delete(k []byte) { c.ops = append(c.ops, kv.Op{Key: k, Delete: true}) }
+
+func benchKey(n int) string { return fmt.Sprintf("object-%08d", n) }
+
+// fillBucket creates a bucket with objects in the given order, and returns a session.
+func fillBucket(b *testing.B, store *kv.Store, order []int) ashlar.SessionID {
+	must := func(err error) {
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	under := &collected{plain: plain{store: store}}
+	tx := key.NewBuffer(under)
+	env := &namespace.Env{Opens: metatest.Opens{}, Placer: metatest.Groups(64)}
+	do := func(body wire.Message) {
+		env.Now = time.Now().UnixNano()
+		_, _, _, err := namespace.Evaluate(tx, env, &namespace.Call{Cred: &root, Body: body})
+		must(err)
+	}
+	key.StoreNumber(tx, key.PoolName(namespace.DefaultPool), uint32(1))
+	s, _, err := session.Make(tx, 0, &session.Request{Incarnation: 1})
+	must(err)
+	do(&wire.SetVolume{Name: "vol"})
+	do(&wire.CreateBucket{BucketRef: testBucket, Volume: "vol"})
+	for done, n := range order {
+		do(&wire.PutObject{BucketRef: testBucket, Key: benchKey(n), Info: wire.ObjectInfo{
+			ETag:     fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()),
+			Checksum: wire.Checksum{Algorithm: "CRC32", Type: "FULL_OBJECT", Value: fmt.Sprintf("%08x", rand.Uint32())},
+			Headers:  []wire.Pair{{Name: "content-type", Value: "application/octet-stream"}},
+		}})
+		if done%500 == 0 || done == len(order)-1 {
+			tx.Flush()
+			must(store.Apply(under.ops, store.Applied()+1))
+			under.ops = nil
+		}
+	}
+	_, err = store.Checkpoint(b.TempDir() + "/checkpoint") // flushes, so that a small bucket is read from tables too
+	must(err)
+	return s.ID
+}
+
+func cpuTime() time.Duration {
+	var u syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // it fails only for wrong arguments
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
+// BenchmarkListObjects measures the leader's CPU time for a page of 1,000 keys at a random place
+// in one directory, with the default cache of the store. Filling the largest bucket takes a minute.
+func BenchmarkListObjects(b *testing.B) {
+	for _, objects := range []int{10_000, 1_000_000} {
+		for _, created := range []string{"sorted", "random"} {
+			b.Run(fmt.Sprintf("%d/%s", objects, created), func(b *testing.B) {
+				order := rand.Perm(objects)
+				for n := 0; created == "sorted" && n < objects; n++ {
+					order[n] = n
+				}
+				store, err := kv.Open(kv.Options{Dir: b.TempDir()})
+				if err != nil {
+					b.Fatal(err)
+				}
+				b.Cleanup(func() { _ = store.Close() })
+				l := &lead{m: &Master{store: store, clk: clock.Real}, leases: lease.New(1)}
+				l.leasing = leasing.Tables{Leases: l.leases}
+				id := fillBucket(b, store, order)
+				page := func() {
+					m := &wire.ListObjects{BucketRef: testBucket, After: benchKey(rand.IntN(objects - wire.ObjectPageMax)), Limit: wire.ObjectPageMax}
+					r, _, err := l.readSnapshot(&wire.Operation{Session: id, Body: m})
+					if err != nil || len(r.(*wire.ObjectPage).Objects) != wire.ObjectPageMax {
+						b.Fatal("short page: ", err)
+					}
+				}
+				for range 100 { // warms the cache while the compactions end
+					page()
+				}
+				b.ReportAllocs()
+				began := cpuTime()
+				for b.Loop() {
+					page()
+				}
+				b.ReportMetric((cpuTime()-began).Seconds()*1000/float64(b.N), "cpu-ms/page")
+			})
+		}
+	}
+}
