@@ -281,7 +281,7 @@ func TestALossIsSummedOverAllGroups(t *testing.T) {
 	}
 	x := NewExplainer(g.view(), g.facts())
 	err := errors.Join(x.Suppose([]string{"n7"}, nil, []string{"m"}), x.Suppose(nil, []ashlar.DiskID{9}, nil))
-	if !errors.Is(err, ashlar.NotExist) || !strings.Contains(err.Error(), "there are m, n1, n2, n3") || !strings.Contains(err.Error(), "there are 1, 2, 3") {
+	if !errors.Is(err, ashlar.NotExist) || !strings.Contains(err.Error(), "known nodes: m, n1, n2, n3") || !strings.Contains(err.Error(), "known disks: 1, 2, 3") {
 		t.Errorf("unknown names: %v", err)
 	}
 }
