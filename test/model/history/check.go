@@ -26,7 +26,7 @@ const (
 // neither right nor wrong.
 var ErrUndecided = errors.New("undecided in time")
 
-// Part is a part of a history that is true or not by itself: a block, a lock, or a
+// Part is a part of a history that is true or not by itself: a block, a lock, an object, or a
 // tree of names.
 type Part struct {
 	Key     string
@@ -73,10 +73,13 @@ func Divide(ops []Op) ([]*Part, error) {
 			continue
 		}
 		k := "names " + o.Key
-		if o.Kind.block() {
+		switch {
+		case o.Kind.block():
 			k = "block " + o.Key
-		} else if o.Kind == Hold {
+		case o.Kind == Hold:
 			k = "lock " + o.Key
+		case o.Kind.OfObject():
+			k = "object " + o.Key
 		}
 		if byKey[k] == nil {
 			byKey[k] = &Part{Key: o.Key}
@@ -100,6 +103,9 @@ func (p *Part) choose(dark []Op) error {
 	switch {
 	case p.Ops[0].Kind == Hold:
 		p.model = lockModel
+		return nil
+	case p.Ops[0].Kind.OfObject():
+		p.model = objectModel
 		return nil
 	case !p.Ops[0].Kind.block():
 		n, err := newNumbers(p.Ops)
@@ -228,5 +234,6 @@ func lastTries(ops []Op) []Op {
 // boundNames is bound for changes of names, in whatever tree: a session's later
 // request tells that it does not wait for the earlier one any more.
 func boundNames(ops []Op) []Op {
-	return bound(ops, func(given, later *Op) bool { return !given.Kind.block() && !later.Kind.block() })
+	ofNames := func(o *Op) bool { return !o.Kind.block() && !o.Kind.OfObject() }
+	return bound(ops, func(given, later *Op) bool { return ofNames(given) && ofNames(later) })
 }

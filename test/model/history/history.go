@@ -7,7 +7,7 @@
 // without effect is not recorded, except where the refusal itself is checked
 // (a name that exists already).
 //
-// Check divides a history by key, a block, lock or tree of names, and asks porcupine
+// Check divides a history by key, a block, lock, object or tree of names, and asks porcupine
 // whether each part is linearizable. A durable system's history goes on after
 // a crash: reads of the end, recorded as any other, show what was lost.
 //
@@ -39,7 +39,8 @@ const LineMax = 1 << 20
 // Kind is what an operation does.
 type Kind string
 
-// The kinds. The first five are of blocks, the last is of locks, the others are of names.
+// The kinds. The first five are of blocks, Hold is of locks, the last three are of S3 objects, and
+// the others are of names.
 const (
 	BlockRead  Kind = "read"
 	BlockWrite Kind = "write"
@@ -62,12 +63,16 @@ const (
 	ClientLoss Kind = "client"     // of the one client that changes the tree, with what it had not synced
 	Fence      Kind = "fence"      // of Process, whatever the key: what it was not answered took effect before this returned, or never
 	Hold       Kind = "hold"       // the client was sure to have the lock Key from Return to Until
+	ObjectGet  Kind = "get"        // Value is 0 if the key has no object
+	ObjectPut  Kind = "put"        // with Value 0 it deletes the object
+	ObjectSwap Kind = "put-if"     // a put if the key holds Old
 )
 
 // kinds tells of each kind whether it changes something.
 var kinds = map[Kind]bool{
 	BlockRead: false, BlockWrite: true, BlockSync: false, BlockSwap: true, PowerLoss: true, Create: true, Mkdir: true, Unlink: true, Rmdir: true, Rename: true, RenameNew: true,
 	Exchange: true, Link: true, Lookup: false, Stat: false, List: false, NamesSync: false, ClientLoss: true, Fence: false, Remove: true, Hold: false,
+	ObjectGet: false, ObjectPut: true, ObjectSwap: true,
 }
 
 // Changes tells whether an operation of the kind may change something.
@@ -77,6 +82,9 @@ func (k Kind) Changes() bool { return kinds[k] }
 func (k Kind) block() bool {
 	return k == BlockRead || k == BlockWrite || k == BlockSync || k == BlockSwap || k == PowerLoss
 }
+
+// OfObject reports whether the kind is an operation on an S3 object.
+func (k Kind) OfObject() bool { return k == ObjectGet || k == ObjectPut || k == ObjectSwap }
 
 // Op is one request and its answer. Key is the block or the tree. Directories
 // are told by identity, 0 is the top of the tree. Times are nanoseconds on one
@@ -179,7 +187,7 @@ func (o *Op) String() string {
 	if o.Value != 0 {
 		s += fmt.Sprintf(" value %d", o.Value)
 	}
-	if o.Kind == BlockSwap {
+	if o.Kind == BlockSwap || o.Kind == ObjectSwap {
 		s += fmt.Sprintf(" for %d", o.Old)
 	}
 	if o.Differs {
