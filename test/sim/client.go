@@ -19,6 +19,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/history"
 	"github.com/ashlarfs/ashlar/test/model/names"
+	"github.com/ashlarfs/ashlar/test/model/s3work"
 )
 
 // What clients do.
@@ -164,6 +165,7 @@ var workloads = []struct {
 	{"standby", (*worker).serve},
 	{"private", (*worker).usePrivate},
 	{"", (*worker).audit},
+	{withS3, (*worker).useBuckets},
 }
 
 // run starts the client's workers.
@@ -243,7 +245,8 @@ type worker struct {
 	image  *ownedImage
 	view   *view // see ownMount
 	names  *names.Worker
-	leader string // that the client followed when names were last looked at
+	s3     *s3work.Worker // see onS3
+	leader string         // that the client followed when names were last looked at
 }
 
 // value returns an identity that no other operation has.

@@ -79,6 +79,7 @@ type Cluster struct {
 	reserved   reservation
 	takeovers  takeovers
 	lan        lan
+	s3         s3State
 	afresh     atomic.Int64 // reads of names answered by a leader new to the client
 
 	items        []*item                 // of the oracle
@@ -105,6 +106,7 @@ func newCluster(conf Config) *Cluster {
 		conf: conf, id: ashlar.ClusterID{0x51, byte(conf.Seed)}, secret: []byte("the secret of a simulated cluster"),
 		trace: newTrace(conf.Events), rng: rand.New(rand.NewPCG(conf.Seed, 1)), byName: map[string]*Machine{},
 		before: map[string][]int{}, private: map[string]ashlar.Inode{}, service: standbyService{renamed: make(chan string)},
+		s3: newS3State(),
 	}
 	for _, l := range workloads {
 		if conf.has(l.feature) {

@@ -78,7 +78,7 @@ func draw(conf Config) Schedule {
 	if conf.has(withLone) {
 		return ofMachine(conf.dice(withLone), power)
 	}
-	out := slices.Concat(lostPaths(conf, faultsFor), lostHeads(conf, faultsFor))
+	out := slices.Concat(lostPaths(conf, faultsFor), lostHeads(conf, faultsFor), lostS3Gateways(conf))
 	for _, name := range conf.Swarm {
 		if x, ok := drawers[name]; ok {
 			d := conf.dice(name)

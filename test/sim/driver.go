@@ -18,6 +18,7 @@ func (r *run) disturb() error {
 	for _, k := range r.mounters {
 		k.run(r.schedule)
 	}
+	r.startS3Clients()
 	r.watchHeads()
 	if err := r.injectAll(); err != nil {
 		return err

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	sdk "github.com/ashlarfs/ashlar/client"
@@ -150,13 +152,17 @@ func (g *gatewayRole) run(ctx context.Context, m *Machine, conf sdk.Config) erro
 		Cluster: watched{service.Of(k), m}, Store: store, Logger: conf.Logger, Clock: m.clock, Listen: m.listen,
 	}))
 	addresses := g.float(m, k)
+	var served errgroup.Group
+	if m.c.conf.has(withS3) {
+		served.Go(func() error { return m.serveS3(ctx, conf) })
+	}
 	if m.c.conf.Mounters > 0 {
 		m.serveNFS(ctx, conf, k)
 	}
 	<-ctx.Done()
 	sctx, stop := context.WithTimeout(context.Background(), gatewayStop)
 	defer stop()
-	return errors.Join(addresses.Stop(sctx), g.now.Load().Stop(sctx), k.Close(sctx))
+	return errors.Join(addresses.Stop(sctx), g.now.Load().Stop(sctx), k.Close(sctx), served.Wait())
 }
 
 // stopGateway ends the role cleanly, while the process serves.

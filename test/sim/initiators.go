@@ -343,4 +343,7 @@ func (r *run) everyOutsider(f func(*client)) {
 	for _, k := range r.mounters {
 		f(k.client)
 	}
+	for _, k := range r.c.s3.clients {
+		f(k)
+	}
 }

@@ -146,7 +146,7 @@ func forget(o *history.Op) bool {
 		return false
 	}
 	switch o.Kind {
-	case history.Create, history.Mkdir, history.Link, history.BlockWrite:
+	case history.Create, history.Mkdir, history.Link, history.BlockWrite, history.ObjectPut:
 	default:
 		o.Value = 0 // what was removed or moved
 	}

@@ -39,6 +39,7 @@ type Result struct {
 	Afresh   int   // reads of names answered by a leader new to the client
 	Paths    Paths // what came to pass with gateways
 	NFS      Recoveries
+	S3       S3Counts
 	Took     time.Duration // virtual
 	Repaired time.Duration // virtual, from the last fault to full redundancy
 }
@@ -74,7 +75,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	err := conf.Limits.Set()
 	for _, step := range []func() error{
 		r.setup, r.disturb, func() error { return r.settle(res) }, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
-		r.readDisk, r.endAddresses, r.closeClients, r.finalFaults, r.readAll, r.stopAndCheckReplicas,
+		r.readDisk, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.readAll, r.stopAndCheckReplicas,
 	} {
 		if err == nil {
 			err = step()
@@ -83,7 +84,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	res.Locks, res.Replicas = int(r.c.lockUses.Load()), r.c.replicaReads
 	res.Hash, res.Events = r.c.trace.Sum()
 	res.Took, res.Afresh = r.c.trace.Now(), int(r.c.afresh.Load())
-	res.Paths = r.c.takeovers.sum()
+	res.Paths, res.S3 = r.c.takeovers.sum(), r.recordGivenUp()
 	ops, rerr := r.rec.Ops()
 	for i := range ops {
 		if res.Ops++; !ops[i].Unknown() {

@@ -27,6 +27,8 @@ func (r *run) setup() error {
 		if id == 0 {
 			r.admin = k
 			k.newWorker(1)
+			r.c.s3.admin = k
+			close(r.c.s3.ready)
 		} else {
 			r.clients = append(r.clients, k)
 		}
@@ -34,7 +36,7 @@ func (r *run) setup() error {
 	if err := eventually(setupTimeout, r.redundant); err != nil {
 		return fmt.Errorf("before any fault: %w", err)
 	}
-	return errors.Join(r.makeVolume(ctx), r.makeDisk(ctx), r.makeExport(ctx))
+	return errors.Join(r.makeVolume(ctx), r.makeDisk(ctx), r.makeExport(ctx), r.makeBuckets(ctx))
 }
 
 // makeVolume makes the volume and the files and directories of all workloads.

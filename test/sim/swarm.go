@@ -20,6 +20,7 @@ const (
 	withGateways = "gateways"  // iSCSI gateways, initiators and floating addresses
 	withNFS      = "nfs"       // NFS clients, and gateways for them
 	withNFSCache = "nfs-cache" // these also check what their caches would rely on
+	withS3       = "s3"        // S3 clients, gateways for them, and mounts that use the same files
 	withLimits   = "limits"    // small tables and short timeouts (package limits)
 	withLone     = "lone"      // the only fault is one power failure of one machine
 )
@@ -37,7 +38,7 @@ const (
 
 // percent is the share of runs that have each feature or fault.
 var percent = map[string]int{
-	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 60, withLimits: 50, withLone: 5,
+	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 60, withS3: 30, withLimits: 50, withLone: 5,
 
 	"blocks": 50, "names": 35, "locks": 30, "image": 40, "files": 55, "clones": 50, "leased": 30, "own": 25, "documents": 35,
 	"file-locks": 25, "unmount": 40, "trees": 30, "idle-image": 40, "standby": 40, "private": 35,
@@ -91,7 +92,7 @@ func Shape(seed uint64, force Force) (Config, error) {
 		RepairAfter: []time.Duration{5 * time.Second, time.Hour}[rng.IntN(2)], NoWitness: rng.IntN(5) == 0,
 		SyncOneIn: []int{3, 12, 60}[rng.IntN(3)],
 	}
-	if conf.has(withGateways) || conf.has(withNFS) {
+	if conf.has(withGateways) || conf.has(withNFS) || conf.has(withS3) {
 		conf.Gateways, conf.Apart = 2+rng.IntN(2), rng.IntN(2) == 0
 	}
 	if conf.has(withGateways) {
@@ -108,6 +109,9 @@ func Shape(seed uint64, force Force) (Config, error) {
 	}
 	if conf.has(withLimits) {
 		conf.shrink(newRand(seed, withLimits+" values"))
+	}
+	if conf.has(withS3) {
+		conf.shrinkS3()
 	}
 	return conf, err
 }

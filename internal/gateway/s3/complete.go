@@ -259,7 +259,7 @@ func (c *completion) selectParts(u *wire.Upload) ([]wire.Part, error) {
 	for i, p := range parts {
 		if size += p.Size; p.Size < partSizeMin && i < len(parts)-1 {
 			return nil, s3err.EntityTooSmall.New("Your proposed upload is smaller than the minimum allowed size").
-				With("ProposedSize", strconv.FormatUint(p.Size, 10)).With("MinSizeAllowed", strconv.Itoa(partSizeMin)).
+				With("ProposedSize", strconv.FormatUint(p.Size, 10)).With("MinSizeAllowed", strconv.FormatUint(partSizeMin, 10)).
 				With("PartNumber", strconv.Itoa(int(p.Number))).With("ETag", p.ETag)
 		}
 	}

@@ -68,6 +68,9 @@ func SetUserTimeout(c net.Conn, d time.Duration) {
 // HungUp reports whether either end has closed a connection, even if unread data remains. It
 // reports false for a connection that is not a socket.
 func HungUp(c net.Conn) (yes bool) {
+	if s, ok := c.(interface{ Stands() bool }); ok { // a connection of the simulation
+		return !s.Stands()
+	}
 	sc, ok := c.(syscall.Conn)
 	if !ok {
 		return false

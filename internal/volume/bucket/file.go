@@ -106,7 +106,7 @@ func (f *file) copyFrom(ctx context.Context, src *file, srcOff, off, n uint64) e
 	if !errors.Is(err, ashlar.Unsupported) {
 		return err
 	}
-	buf := buffers.Get(pieceSize)
+	buf := buffers.Get(int(pieceSize))
 	defer buffers.Put(buf)
 	for done := uint64(0); done < n; done += pieceSize {
 		p := buf[:min(n-done, pieceSize)]

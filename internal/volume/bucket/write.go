@@ -173,9 +173,9 @@ func fill(body io.Reader, p []byte) (n int, end bool, err error) {
 // readPiece reads the next piece of a body that has left bytes to go. It makes sure that a body of
 // a known size ends after its last piece, before that is written.
 func readPiece(body io.Reader, left int64) (p []byte, last bool, err error) {
-	want := pieceSize
+	want := int(pieceSize)
 	if left >= 0 {
-		want = int(min(left, pieceSize))
+		want = int(min(left, int64(want)))
 	}
 	p = buffers.Get(want)
 	n, last, err := fill(body, p)
