@@ -28,7 +28,7 @@ func TestWorkflowsOnACluster(t *testing.T) {
 		f.Binary = filepath.Join(f.Dir, "ashlar")
 		f.Check(harness.Build(f.Ctx, "cmd/ashlar", f.Binary))
 	}
-	f.Up("--nodes", "3", "--gateways", "3")
+	f.Up("--nodes", "3", "--gateways", "3", "--s3")
 	t.Setenv("ASHLAR_CLUSTER", f.ClientFile())
 	t.Chdir(t.TempDir())
 	conf, err := admin.LoadConfig("")
@@ -193,7 +193,7 @@ func (c cluster) testBuckets(t *testing.T) {
 
 	wantKind(t, "remove a bucket with a file", c.conn.RemoveBucket(c.Ctx, &b.Bucket, admin.RemoveBucketOptions{}), ashlar.NotEmpty)
 	c.Check(c.conn.RemoveBucket(c.Ctx, &b.Bucket, admin.RemoveBucketOptions{KeepFiles: true}))
-	_, err = c.conn.RevokeKey(c.Ctx, "restic", false) // frees the S3 ports of this machine
+	_, err = c.conn.RevokeKey(c.Ctx, "restic", false)
 	c.Check(err)
 }
 
