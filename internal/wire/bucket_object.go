@@ -156,6 +156,9 @@ type BucketObject struct {
 	Marker    bool // a delete marker
 	Size      uint64
 	Modified  int64
+	// Arrived is set for a file that another protocol has written. It is the time of the last change
+	// of the inode. Modified may be much earlier, because tools such as cp -p set it.
+	Arrived int64
 	// Superseded is the time at which an old version stopped being the current object.
 	Superseded int64
 	Info       ObjectInfo
@@ -189,6 +192,7 @@ func (m *BucketObject) summary(c *Codec) {
 	Bool(c, &m.Marker)
 	U64(c, &m.Size)
 	I64(c, &m.Modified)
+	I64(c, &m.Arrived)
 	I64(c, &m.Superseded)
 	CodeObjectInfo(c, &m.Info)
 	CodeObjectLock(c, &m.Lock)

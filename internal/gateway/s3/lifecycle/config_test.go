@@ -85,6 +85,9 @@ func TestTheEarliestMatchingRuleSetsTheDate(t *testing.T) {
 			t.Errorf("%+v: %s", o, got)
 		}
 	}
+	if got := c.ExpirationHeader(&wire.BucketObject{Key: "a", Modified: 1, Arrived: created.UnixNano()}); got != threeDays {
+		t.Errorf("a file that was copied in with an old mtime: %s", got)
+	}
 	if date, id := c.AbortDate("a", created); id != "three days" || date.Format(time.DateTime) != "2014-01-17 00:00:00" {
 		t.Errorf("the upload is aborted at %v by %q", date, id)
 	}

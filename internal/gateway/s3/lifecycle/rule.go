@@ -69,7 +69,7 @@ func (c *Config) currentDue(o *wire.BucketObject, day time.Duration) (time.Time,
 		case o.Marker && r.markers:
 			return time.Unix(0, 0)
 		case r.days > 0:
-			return after(o.Modified, r.days, day)
+			return after(max(o.Modified, o.Arrived), r.days, day)
 		}
 		return r.date
 	})

@@ -25,6 +25,7 @@ type objectRecord struct {
 	Content  uint64
 	Version  wire.VersionID
 	Modified int64 // of a folder, whose directory changes with every name in it
+	Arrived  int64 // see wire.BucketObject.Arrived
 	Info     wire.ObjectInfo
 }
 
@@ -35,6 +36,7 @@ func (r *objectRecord) Fields(c *wire.Codec) {
 	wire.U64(c, &r.Content)
 	wire.U64(c, &r.Version)
 	wire.I64(c, &r.Modified)
+	wire.I64(c, &r.Arrived)
 	wire.CodeObjectInfo(c, &r.Info)
 }
 
@@ -56,11 +58,11 @@ func (o *op) loadRecord(i *Inode) (r objectRecord, own bool, err error) {
 	case a.Type == ashlar.TypeDir && own:
 		return r, own, nil
 	case a.Type == ashlar.TypeDir:
-		r.Info = wire.ObjectInfo{ETag: emptyETag, Headers: r.Info.Headers, Tags: r.Info.Tags}
+		r.Info, r.Arrived = wire.ObjectInfo{ETag: emptyETag, Headers: r.Info.Headers, Tags: r.Info.Tags}, a.Ctime
 	case !own || r.Content != a.Version:
 		// The dash tells clients that this ETag is not an MD5 digest.
 		etag := strconv.FormatUint(uint64(a.Inode), 10) + "-" + strconv.FormatUint(a.Version, 10)
-		r.Info = wire.ObjectInfo{ETag: etag, Headers: r.Info.Headers, Tags: r.Info.Tags}
+		r.Info, r.Arrived = wire.ObjectInfo{ETag: etag, Headers: r.Info.Headers, Tags: r.Info.Tags}, a.Ctime
 	}
 	r.Modified = a.Mtime
 	return r, own, nil

@@ -350,6 +350,7 @@ func (b *bucketOp) describe(name string, v *version) wire.BucketObject {
 		return out
 	}
 	out.Size, out.Modified, out.Superseded = uint64(bytesOf(v.inode)), v.record.Modified, v.time
+	out.Arrived = v.record.Arrived
 	out.Info, out.Lock = v.record.Info, b.holdOf(v.inode).Lock
 	return out
 }
