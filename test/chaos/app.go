@@ -45,6 +45,7 @@ type app struct {
 	errsMu *sync.Mutex
 	id     int
 	file   string // its own
+	reads  bool   // one application reads what S3 clients write
 	shares bool   // some applications use a file with clients of NFS
 	rng    *rand.Rand
 	count  uint64
@@ -72,6 +73,7 @@ func appMain(args []string) int {
 	f.StringVar(&historyFile, "history", "", "where operations are noted")
 	f.StringVar(&errorsFile, "errors", "", "where errors are noted")
 	f.BoolVar(&a.shares, "share", false, "also use the file that clients of NFS use")
+	f.BoolVar(&a.reads, "s3", false, "also read a key that S3 clients change")
 	f.IntVar(&proc, "proc", 0, "number of the process, different for all of a round")
 	f.Uint64Var(&seed, "seed", 0, "seed")
 	_ = f.Parse(args) // ends the process
@@ -100,6 +102,9 @@ func runApps(common app, historyFile, errorsFile string, proc int, seed uint64) 
 	steps := append(slices.Repeat([]func(*app) error{(*app).step}, appFiles), (*app).changeNames)
 	if common.shares {
 		steps = append(steps, (*app).share, (*app).lock)
+	}
+	if common.reads {
+		steps = append(steps, (*app).readObject)
 	}
 	for i, step := range steps {
 		a := common

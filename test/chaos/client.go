@@ -36,6 +36,8 @@ type work struct {
 	First int
 	// NFS says that clients use it, too.
 	NFS bool
+	// S3 is nil if clients do not use S3.
+	S3 *s3Work
 }
 
 // clientMain works until its input ends, or it is killed.
@@ -107,6 +109,9 @@ func runClient(cluster, workFile, historyFile, name string, proc int, seed uint6
 	if w.NFS {
 		steps = steps[1:] // so that there are no more than workersMax
 		done.Go(func() { notes.wrong(w.useNFS(name, stop, func(i int) *worker { return newWorker(len(steps) + i) })) })
+	}
+	if w.S3 != nil {
+		done.Go(func() { notes.wrong(w.S3.use(cluster, stop, func(i int) *worker { return newWorker(len(steps) + i) })) })
 	}
 	for i, step := range steps {
 		last = newWorker(i)

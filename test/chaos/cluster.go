@@ -95,15 +95,14 @@ func (p *process) pause() (end func() error) {
 // cluster is the nodes, on a bridge, and a session of the driver.
 type cluster struct {
 	*harness.Cluster
-	nodes    []*node
-	admin    *session
-	mount    *mount
-	stopped  bool
-	lives    map[string]*process // by what they call themselves in logs
-	proofs   int                 // deaths that masters took as proven
-	rounds   int                 // that have begun
-	gateways bool                // every node is one
-	owned    string              // begins the name of the lock that the "owner" has
+	nodes   []*node
+	admin   *session
+	mount   *mount
+	stopped bool
+	lives   map[string]*process // by what they call themselves in logs
+	proofs  int                 // deaths that masters took as proven
+	rounds  int                 // that have begun
+	owned   string              // begins the name of the lock that the "owner" has
 }
 
 // newCluster makes a cluster in a directory of the given name.
@@ -112,7 +111,7 @@ func newCluster(ctx context.Context, o *options, name string) (*cluster, error) 
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{Cluster: &harness.Cluster{Binary: bin, Dir: filepath.Join(o.dir, name)}, lives: map[string]*process{}, gateways: o.gateways(), owned: imageLock}
+	c := &cluster{Cluster: &harness.Cluster{Binary: bin, Dir: filepath.Join(o.dir, name)}, lives: map[string]*process{}, owned: imageLock}
 	if err := c.build(o); err != nil {
 		c.stop()
 		return nil, err
@@ -161,9 +160,7 @@ func (c *cluster) build(o *options) error {
 	}
 	return c.Configure(func(h *harness.Host, conf *config.Serve) {
 		conf.Disks[0].Path = "chunks"
-		if c.gateways {
-			conf.Gateway = &config.Gateway{Portals: []string{portal(h)}}
-		}
+		conf.Gateway = &config.Gateway{Portals: []string{portal(h)}}
 	})
 }
 

@@ -10,7 +10,7 @@
 //	chaos -bin bin/ashlar -nfs                 clients of NFS at addresses that move (make chaos-nfs)
 //	chaos -bin bin/ashlar -disks -clusters 4   disks that fail, under several clusters (make chaos-disks)
 //
-// Three nodes, each master and chunkserver in one process, run in network
+// Three nodes, each master, chunkserver and gateway in one process, run in network
 // namespaces of their own on a bridge; clients and a mount are beside it, and
 // all of it is in namespaces of the command, so that nothing outside is touched. It needs root, ip and iptables. Processes
 // are killed and stopped by signals, links are cut and refused by iptables and
@@ -140,7 +140,10 @@ func (o *options) sort() (flags string) {
 	return flags
 }
 
-// gateways tells whether every node is one.
+// s3 reports whether the clients use S3.
+func (o *options) s3() bool { return !o.gateways() }
+
+// gateways reports whether the clients use iSCSI or NFS, whose gateways have an owner that faults can name.
 func (o *options) gateways() bool { return o.iscsi || o.nfs }
 
 // shorten sets what the short form has by itself and was not asked for

@@ -128,7 +128,7 @@ func (r *round) startApps() (err error) {
 	k := &clientProc{name: "applications on " + mountName}
 	cmd := exec.Command("/proc/self/exe", appVerb, "-dir", filepath.Join(r.c.mount.dir, r.work.Dir, mountName), "-name", mountName,
 		"-history", r.file(fmt.Sprintf("history-%d", r.procs)), "-errors", r.file("errors"), "-share="+strconv.FormatBool(r.o.nfs),
-		"-proc", strconv.Itoa(r.procs), "-seed", strconv.FormatUint(r.seed, 10))
+		"-s3="+strconv.FormatBool(r.o.s3()), "-proc", strconv.Itoa(r.procs), "-seed", strconv.FormatUint(r.seed, 10))
 	if k.stdin, err = cmd.StdinPipe(); err != nil {
 		return err
 	}

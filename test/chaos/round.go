@@ -195,10 +195,11 @@ func (r *round) finish(ctx context.Context) error {
 		return err
 	}
 	defer out.Close()
-	k := &worker{session: r.c.admin, work: &r.work, notes: &notes{out: out}, rng: rand.New(rand.NewPCG(r.seed, 0))}
+	k := r.newWorker(out)
 	for _, step := range []func() error{
 		func() error { return r.readAll(ctx, k) },
 		func() error { return r.readNFS(k) },
+		func() error { return r.readS3(ctx, k) },
 		func() error { return r.scrub(ctx) },
 		func() error { return r.readAll(ctx, k) },
 		func() error { return r.quietAfter(ctx) },
@@ -209,6 +210,11 @@ func (r *round) finish(ctx context.Context) error {
 		}
 	}
 	return errors.Join(k.notes.errs...)
+}
+
+// newWorker returns a worker of the driver, which writes its history to out.
+func (r *round) newWorker(out io.Writer) *worker {
+	return &worker{session: r.c.admin, work: &r.work, notes: &notes{out: out}, rng: rand.New(rand.NewPCG(r.seed, 0))}
 }
 
 // prepare makes what the clients work on and writes down the schedule.
@@ -283,6 +289,9 @@ func (r *round) makeWork(ctx context.Context) error {
 		if _, err := a.make(ctx, &wire.Make{Parent: top.Attr.Inode, Name: fmt.Sprintf("c%d", i+1), Type: ashlar.TypeFile, Mode: 0o666}); err != nil {
 			return err
 		}
+	}
+	if r.o.s3() {
+		return r.makeBuckets(ctx, top.Attr.Inode)
 	}
 	return nil
 }

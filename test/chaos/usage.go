@@ -98,7 +98,7 @@ func (c *cluster) subjects(ctx context.Context) ([]subject, error) {
 func (c *cluster) subjectsOf(leader string) []subject {
 	out := []subject{{name: mountName, proc: c.mount.proc, pprof: mountPprof}}
 	for _, n := range c.nodes {
-		out = append(out, subject{n.Name, n.proc, net.JoinHostPort(n.IP, pprofPort), n.File("chunks"), leader == n.Name, c.gateways})
+		out = append(out, subject{n.Name, n.proc, net.JoinHostPort(n.IP, pprofPort), n.File("chunks"), leader == n.Name, true})
 	}
 	return out
 }
