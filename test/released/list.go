@@ -64,7 +64,7 @@ func List(ctx context.Context, binary, dir string) (string, error) {
 }
 
 // List describes all that a cluster has, a line for each thing: files of its volumes, contents
-// of images, reservations, what keys may do, and what commands answer, which begins with "ashlar".
+// of images, reservations, objects, what keys may do, and what commands answer, which begins with "ashlar".
 func (c *Cluster) List(ctx context.Context) (string, error) {
 	if _, err := c.Run(ctx, "status", "--wait"); err != nil {
 		return "", err
@@ -73,7 +73,7 @@ func (c *Cluster) List(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, describe := range []func(context.Context) ([]string, error){c.contents, c.reservations, c.rights, c.answers} {
+	for _, describe := range []func(context.Context) ([]string, error){c.contents, c.reservations, c.rights, c.objects, c.answers} {
 		more, err := describe(ctx)
 		if err != nil {
 			return "", err
@@ -111,6 +111,9 @@ func (c *Cluster) answers(ctx context.Context) (lines []string, err error) {
 	asked, going := asked, going
 	if c.HasKeys() {
 		asked, going = slices.Concat(asked, askedWithKeys), slices.Concat(going, goingWithKeys)
+	}
+	if c.HasBuckets() {
+		asked = slices.Concat(asked, askedWithBuckets)
 	}
 	for _, a := range asked {
 		v, err := c.ask(ctx, a)

@@ -60,6 +60,9 @@ func opens(t *testing.T, archive string) {
 	if t.Failed() {
 		t.Logf("with %s a copy can be opened by hand; docs/operations/upgrade.md has the rule", archive)
 	}
+	if c.HasBuckets() {
+		bucketsStillWork(t, c)
+	}
 	inFlight(t, c.MountDir, filepath.Join(filepath.Dir(archive), "acknowledged.txt"))
 	if _, err := c.Run(t.Context(), "lock", "run", "stored", "--timeout", "30s", "--", "true"); err != nil {
 		t.Errorf("the lock of a holder that died with the cluster: %v", err)

@@ -62,6 +62,9 @@ func fill(ctx context.Context, binary, dir string) ([]byte, error) {
 	if err := c.services(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.buckets(ctx); err != nil {
+		return nil, err
+	}
 	c.Stop()
 	if up, err = released.Open(ctx, binary, dir); err != nil {
 		return nil, err
@@ -143,7 +146,15 @@ func (c *making) stall(ctx context.Context, acked *[released.Writers]atomic.Int6
 	if err := harness.Await(ctx, "every file is written", begun); err != nil {
 		return err
 	}
-	if err := send(filepath.Join(c.Dir, "n2/pid"), syscall.SIGSTOP); err != nil {
+	status, err := c.Status(ctx)
+	if err != nil {
+		return err
+	}
+	node := "n2"
+	if status.Leader == node { // every writer would wait for the election
+		node = "n3"
+	}
+	if err := send(filepath.Join(c.Dir, node, "pid"), syscall.SIGSTOP); err != nil {
 		return err
 	}
 	var before [released.Writers]int64
