@@ -123,7 +123,7 @@ func (r *request) readBucketConfiguration() (map[string]string, error) {
 		return nil, err
 	}
 	if len(doc.Unknown) > 0 {
-		return nil, s3err.NotImplemented.New("The element %.64q of a bucket's configuration is not implemented.", doc.Unknown[0].XMLName.Local)
+		return nil, s3err.NotImplemented.New("The element %.64q of a bucket's configuration is not supported.", doc.Unknown[0].XMLName.Local)
 	}
 	tags, err := checkTags(doc.Tags, bucketTagsMax)
 	return tagMap(tags), err

@@ -16,7 +16,7 @@ var (
 	errNoPublicAccessBlock = s3err.NoSuchPublicAccessBlockConfiguration.New("The public access block configuration was not found")
 	errNoReplication       = s3err.ReplicationConfigurationNotFoundError.New("The replication configuration was not found")
 	errNoWebsite           = s3err.NoSuchWebsiteConfiguration.New("The specified bucket does not have a website configuration")
-	errACL                 = s3err.NotImplemented.New("ACLs are not implemented. Use a bucket policy.")
+	errACL                 = s3err.NotImplemented.New("ACLs are not supported. Use a bucket policy.")
 )
 
 func noConfiguration(e *s3err.Error) func(*request) error {

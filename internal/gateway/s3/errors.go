@@ -55,7 +55,7 @@ func methodNotAllowed(method, resource string) error {
 }
 
 func headerNotImplemented(name string) error {
-	return s3err.NotImplemented.New("A header you provided implies functionality that is not implemented").With("Header", name)
+	return s3err.NotImplemented.New("A header you provided implies functionality that is not supported").With("Header", name)
 }
 
 // isMissing reports whether the masters have found no bucket, key, version or upload, as subject says.

@@ -295,7 +295,7 @@ func (r *request) putVersioning() error {
 	state, _ := valueOf[wire.Versioning](versioningStates, doc.Status)
 	switch {
 	case doc.MfaDelete == "Enabled":
-		return s3err.NotImplemented.New("MFA delete is not implemented.")
+		return s3err.NotImplemented.New("MFA delete is not supported.")
 	case state == wire.VersioningOff || doc.MfaDelete != "" && doc.MfaDelete != "Disabled" || len(doc.Unknown) > 0:
 		return errMalformedXML
 	}

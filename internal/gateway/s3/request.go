@@ -256,9 +256,6 @@ var errHungUp = errors.New("the client has closed the connection")
 // mayCommit is the last check before a change. A client that has hung up may have repeated the
 // request at another gateway and made further changes, which this one would overwrite.
 func (r *request) mayCommit() error {
-	if socket.HungUp(r.conn.Conn) {
-		return errHungUp
-	}
 	if r.caller != nil { // the key may have been revoked during a long upload
 		s, err := r.server.catalog.recent(r.ctx)
 		if err != nil {
@@ -267,6 +264,9 @@ func (r *request) mayCommit() error {
 		if s.keys[r.caller.AccessKey] == nil {
 			return invalidAccessKey(r.caller.AccessKey)
 		}
+	}
+	if socket.HungUp(r.conn.Conn) {
+		return errHungUp
 	}
 	return r.ctx.Err()
 }

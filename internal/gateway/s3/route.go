@@ -182,7 +182,7 @@ func (r *request) route() (*operation, error) {
 	case r.key != "" && sub == "versions":
 		return nil, s3err.InvalidRequest.New("There is no such thing as the ?versions sub-resource for a key")
 	}
-	return nil, s3err.NotImplemented.New("%s with the subresource %.64q is not implemented.", method, sub)
+	return nil, s3err.NotImplemented.New("%s with the subresource %.64q is not supported.", method, sub)
 }
 
 // copySourceHeader returns the values of x-amz-copy-source. A presigned URL may have it in its query.
@@ -210,7 +210,7 @@ func (r *request) subresource() (found string, err error) {
 			continue
 		}
 		if found != "" {
-			return "", s3err.NotImplemented.New("This combination of query parameters is not implemented.")
+			return "", s3err.NotImplemented.New("This combination of query parameters is not supported.")
 		}
 		found = name
 	}

@@ -1,0 +1,120 @@
+package s3
+
+import (
+	"bytes"
+	"mime/multipart"
+	"net/http"
+	"net/netip"
+	"strings"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3err"
+	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3test"
+)
+
+// withBucket returns the bucket for a new key that may use it. A suffix such as "/a/" limits the key.
+func (w *world) withBucket(suffix string) *world {
+	return w.as(w.newKey(admin.S3Key{Buckets: []string{w.Name + suffix}}))
+}
+
+// policy returns a policy of statements about the bucket and all its objects.
+func (w *world) policy(statements ...string) string {
+	for i, s := range statements {
+		statements[i] = `{` + s + `,"Resource":["arn:aws:s3:::` + w.Name + `","arn:aws:s3:::` + w.Name + `/*"]}`
+	}
+	return `{"Version":"2012-10-17","Statement":[` + strings.Join(statements, ",") + `]}`
+}
+
+func (w *world) keyRights() {
+	w.ok(put, "secret", "data")
+	whole, part := w.withBucket(""), w.withBucket("/mine/")
+	whole.ok(put, "?versioning", enableVersioning)
+	whole.fails(s3err.AccessDenied, del, "", "")
+
+	part.ok(head, "", "")
+	part.ok(put, "mine/k", "data")
+	part.ok(get, "?prefix=mine/", "").contains("<Key>mine/k<")
+	part.fails(s3err.NoSuchKey, get, "mine/missing", "")
+	part.fails(s3err.NoSuchKey, get, "mine/../secret", "")
+	for _, target := range []string{"secret", "missing", "", "?prefix=mine", "?versions", "?uploads", "?policy&prefix=mine/"} {
+		part.fails(s3err.AccessDenied, get, target, "")
+	}
+	part.fails(s3err.AccessDenied, put, "mine/k", "", "X-Amz-Copy-Source", w.Name+"/secret")
+	part.fails(s3err.AccessDenied, put, "?versioning", enableVersioning)
+	part.ok(post, "?delete", "<Delete><Object><Key>secret</Key></Object></Delete>").contains("<Code>AccessDenied<")
+
+	w.ok(put, "?policy", w.policy(`"Effect":"Allow","Principal":"*","Action":"s3:*"`))
+	reader := w.as(w.newKey(admin.S3Key{Buckets: []string{w.Name}, ReadOnly: true}))
+	reader.holds("secret", "data")
+	reader.fails(s3err.AccessDenied, del, "secret", "")
+	far := w.as(w.newKey(admin.S3Key{Buckets: []string{w.Name}, From: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}))
+	far.fails(s3err.AccessDenied, get, "secret", "")
+	user := uint32(1000)
+	w.as(w.newKey(admin.S3Key{Buckets: []string{w.Name}, UID: &user, GID: &user})).fails(s3err.AccessDenied, put, "secret", "other")
+
+	wrong := *w.Client
+	wrong.Secret += "x"
+	w.as(&wrong).fails(s3err.SignatureDoesNotMatch, get, "secret", "")
+	wrong.AccessKey += "X"
+	w.as(&wrong).fails(s3err.InvalidAccessKeyID, get, "secret", "")
+}
+
+func (w *world) policies() {
+	stranger, anonymous := w.as(w.newKey(admin.S3Key{CreateIn: "main:/"})), w.anonymous()
+	w.ok(put, "open", "data", "X-Amz-Tagging", "level=open")
+	w.ok(put, "closed", "data")
+	stranger.fails(s3err.AccessDenied, get, "open", "")
+	w.ok(put, "?policy", w.policy(
+		`"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Condition":{"StringEquals":{"s3:ExistingObjectTag/level":"open"}}`,
+		`"Effect":"Allow","Principal":{"AWS":"`+stranger.Client.AccessKey+`"},"Action":"s3:PutObject"`,
+		`"Effect":"Deny","Principal":"*","Action":["s3:DeleteObject","s3:DeleteBucketPolicy"]`))
+	anonymous.holds("open", "data")
+	anonymous.fails(s3err.AccessDenied, get, "closed", "")
+	stranger.ok(put, "new", "data")
+	stranger.fails(s3err.AccessDenied, put, "new", "data", "X-Amz-Tagging", "level=open")
+	w.fails(s3err.AccessDenied, del, "open", "")
+	w.withBucket("").fails(s3err.AccessDenied, del, "?policy", "")
+	w.ok(del, "?policy", "")
+	w.ok(del, "open", "")
+}
+
+func (w *world) publicRead() {
+	w.ok(put, "k", "data")
+	w.ok(put, "private", "data")
+	w.must(w.volume.Chmod(w.Name+"/private", 0o600))
+	anonymous, stranger := w.anonymous(), w.as(w.newKey(admin.S3Key{CreateIn: "main:/"}))
+	anonymous.fails(s3err.AccessDenied, get, "k", "")
+	b, err := admin.ReadBucket(w.ctx, w.admin, w.Name)
+	w.must(err)
+	_, err = admin.ChangeBucket(w.ctx, w.admin, b, func(b *admin.Bucket) { b.PublicRead = true })
+	w.must(err)
+	w.ok(get, "?policyStatus", "").contains("<IsPublic>true")
+	for _, caller := range []*world{anonymous, stranger} {
+		caller.holds("k", "data")
+		for _, target := range []string{"", "k?versionId=null", "k?tagging", "missing", "private"} {
+			caller.fails(s3err.AccessDenied, get, target, "")
+		}
+		caller.fails(s3err.AccessDenied, put, "k", "other")
+	}
+	r, err := w.Client.Do(w.ctx, s3test.Request{Method: get, Key: "k", Header: s3test.Header("Host", w.Name+".localhost:9000")})
+	w.must(err)
+	reply{r, w.t}.is(http.StatusOK, "data")
+}
+
+func (w *world) forms() {
+	var body bytes.Buffer
+	form := multipart.NewWriter(&body)
+	for name, value := range map[string]string{"key": "up/${filename}", "Content-Type": "a/b", "success_action_status": "201"} {
+		w.must(form.WriteField(name, value))
+	}
+	file, err := form.CreateFormFile("file", "name")
+	w.must(err)
+	_, err = file.Write([]byte("data"))
+	w.must(err)
+	w.must(form.Close())
+	w.anonymous().fails(s3err.AccessDenied, post, "", body.String(), "Content-Type", form.FormDataContentType())
+	w.ok(put, "?policy", w.policy(`"Effect":"Allow","Principal":"*","Action":"s3:PutObject"`))
+	w.must(w.volume.Chmod(w.Name, 0o777))
+	w.anonymous().ok(post, "", body.String(), "Content-Type", form.FormDataContentType()).contains("<Key>up/name</Key>")
+	w.ok(get, "up/name", "").is(http.StatusOK, "data").has("Content-Type", "a/b")
+}
