@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // When a process is killed its addresses would stay until their lifetimes end, seconds after
@@ -38,6 +39,10 @@ const (
 	guardName = "ashlar address guard"
 	// guardTimeout is how long a guard may take to make room for a message.
 	guardTimeout = time.Second
+	// guardTickleApart is the pause before each of the guard's tickles. A client answers only two per
+	// second, so an earlier tickle would make it ignore the next owner's.
+	guardTickleApart = time.Second
+	guardTickles     = 3
 )
 
 // guard is what the process has of its guard, which is started for the first address.
@@ -194,11 +199,33 @@ func RunGuard() error {
 	}
 	w := ward{map[admin.Address]bool{}, map[string]int{}}
 	err := w.follow()
+	stranded := map[netip.Addr][]state.AddressClient{}
 	for a := range w.addresses {
-		err = errors.Join(err, remove(&a))
+		removeErr := remove(&a)
+		all, listErr := clientsOf(&a)
+		if err = errors.Join(err, removeErr, listErr); len(all) > 0 {
+			stranded[a.Net.Addr()] = all
+		}
 	}
 	for _, fd := range w.sockets {
 		abandon(fd)
+		_ = unix.Close(fd) // A restarted gateway needs the ports.
+	}
+	return errors.Join(err, tickleStranded(stranded))
+}
+
+// tickleStranded makes the clients of a killed gateway notice that their connections are gone. The
+// next owner of the address does that too, but it knows nothing of the newest connections. An HTTP
+// client that waits for a response on such a connection would otherwise wait for its own timeout.
+func tickleStranded(stranded map[netip.Addr][]state.AddressClient) (err error) {
+	if len(stranded) == 0 {
+		return nil
+	}
+	for range guardTickles {
+		time.Sleep(guardTickleApart)
+		for addr, all := range stranded {
+			err = errors.Join(err, tickle(addr, all))
+		}
 	}
 	return err
 }

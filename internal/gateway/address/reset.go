@@ -34,7 +34,10 @@ func (k *kernel) Reset(a *admin.Address) error {
 }
 
 // Clients implements Machine.
-func (k *kernel) Clients(a *admin.Address) (out []state.AddressClient, err error) {
+func (k *kernel) Clients(a *admin.Address) ([]state.AddressClient, error) { return clientsOf(a) }
+
+// clientsOf lists the established connections of an address, including those that are not accepted yet.
+func clientsOf(a *admin.Address) (out []state.AddressClient, err error) {
 	all, err := connections(a)
 	for _, c := range all {
 		if c.Established {
@@ -51,16 +54,21 @@ func (k *kernel) Clients(a *admin.Address) (out []state.AddressClient, err error
 // last owner had. Who is at the other end answers with what it expects, and the kernel, which
 // knows of no such connection, with a reset that is right.
 func (k *kernel) Tickle(a *admin.Address, all []state.AddressClient) error {
-	addr := a.Net.Addr()
-	family := unix.AF_INET
+	return tickle(a.Net.Addr(), all)
+}
+
+// tickle also works if the address is no longer on this machine.
+func tickle(addr netip.Addr, all []state.AddressClient) error {
+	family, level, transparent := unix.AF_INET, unix.SOL_IP, unix.IP_TRANSPARENT
 	if addr.Is6() {
-		family = unix.AF_INET6
+		family, level, transparent = unix.AF_INET6, unix.SOL_IPV6, unix.IPV6_TRANSPARENT
 	}
 	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_TCP)
 	if err != nil {
 		return os.NewSyscallError("socket", err)
 	}
 	defer unix.Close(fd)
+	_ = unix.SetsockoptInt(fd, level, transparent, 1) // Without it, Bind reports a missing address.
 	if err := unix.Bind(fd, sockaddr(addr)); err != nil {
 		return os.NewSyscallError("bind", err)
 	}
