@@ -33,6 +33,7 @@ const hangTimeout = 30 * time.Minute
 
 var (
 	systemPackages = []string{"scripts/deps.sh"}
+	s3Clients      = []string{"scripts/deps.sh s3"}
 	guestImage     = []string{"scripts/deps.sh guests", "scripts/guest.sh"}
 )
 
@@ -119,6 +120,10 @@ var fullStages = []stage{
 		packages: integration("-short", "./test/integration/smb"), setup: systemPackages, exclusive: true,
 	},
 	{
+		name: "s3", subject: "real S3 clients while gateways are killed, and objects as files", budget: 4 * time.Minute,
+		packages: integration("./test/integration/s3"), setup: s3Clients, exclusive: true,
+	},
+	{
 		name: "faults", subject: "real processes under faults of processes, networks, disks and clocks", budget: 5 * time.Minute,
 		packages: integration("-p=1", "./test/chaos", "./test/bench/stall", "./test/harness/device"), setup: systemPackages, exclusive: true,
 		areas: map[string]string{"iscsi": "ThroughAllGateways", "nfs": "NFS"},
@@ -131,7 +136,7 @@ var fullStages = []stage{
 	{
 		name: "tutorials", subject: "the commands of the tutorials, on three empty hosts and a client", budget: 4 * time.Minute,
 		packages: integration("./test/integration/tutorials"), setup: append([]string{"scripts/deps.sh tutorials"}, guestImage...), exclusive: true,
-		areas: map[string]string{"files": "PostgreSQL", "iscsi": "ISCSI", "nfs": "NFS", "smb": "SMB"},
+		areas: map[string]string{"files": "PostgreSQL", "iscsi": "ISCSI", "nfs": "NFS", "s3": "S3", "smb": "SMB"},
 	},
 }
 
