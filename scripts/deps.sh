@@ -9,7 +9,7 @@
 #                            scripts/guest.sh builds its machine with
 #   scripts/deps.sh applications  also the programs that test/integration/applications runs, of which
 #                            none is started
-#   scripts/deps.sh tutorials  also PostgreSQL, which test/integration/tutorials runs
+#   scripts/deps.sh tutorials  also PostgreSQL and the AWS CLI, which test/integration/tutorials runs
 #   scripts/deps.sh domain   also winbind and a domain controller, for make smb-long
 #   scripts/deps.sh packages  also what make packages tries packages with
 #   scripts/deps.sh peers    also what make bench, bench-iscsi and bench-nfs compare with
@@ -62,6 +62,7 @@ applications)
 	;;
 tutorials)
 	compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need+=(postgresql)
+	[ -x /usr/bin/aws ] || need+=(awscli)
 	;;
 domain)
 	[ -x /usr/sbin/winbindd ] || need+=(winbind) masked+=(winbind)

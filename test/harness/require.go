@@ -18,6 +18,7 @@ const (
 
 // debianPackages names the package that installs a program, where the two names differ.
 var debianPackages = map[string]string{
+	"aws":                "awscli",
 	"ctdbd":              "ctdb",
 	"dpkg-deb":           "dpkg",
 	"ip":                 "iproute2",

@@ -2,7 +2,7 @@
 //
 // Each test follows cluster.md and one other page on three empty nodes and a client. The nodes are
 // network and mount namespaces. The NFS and iSCSI client is a virtual machine, so that Linux's own
-// clients are used. The SMB and PostgreSQL client is another namespace. Each machine has one shell
+// clients are used. The SMB, S3 and PostgreSQL client is another namespace. Each machine has one shell
 // that lasts for the whole tutorial.
 //
 // # Page format

@@ -33,6 +33,16 @@ func TestSMBTutorial(t *testing.T) {
 	r.awaitFailback("10.0.0.101")
 }
 
+func TestS3Tutorial(t *testing.T) {
+	harness.Require(t, harness.FUSE, "aws")
+	client := newHost(t, "client", clientAddress)
+	client.must(t, "export AWS_EC2_METADATA_DISABLED=true")
+	r := newReader(t, client)
+	r.follow("s3.md")
+	r.checkStored("/tmp/data", "objects:/backups/before", "objects:/backups/after")
+	r.awaitFailback("10.0.0.102")
+}
+
 func TestISCSITutorial(t *testing.T) {
 	r := newReader(t, newGuest(t))
 	r.follow("iscsi.md")
