@@ -25,6 +25,8 @@ const (
 	s3Pause = 700 * time.Millisecond
 	// s3Burst is the most operations in a burst.
 	s3Burst = 4
+	// inPlaceOneIn is how rarely a burst is about the files that mounts write in place.
+	inPlaceOneIn = 4
 	// partSizeMin is the limit on the size of the parts of a multipart upload.
 	partSizeMin = "gateway/s3.partSizeMin"
 	// leakTime is how long files without a name may outlive the last client.
@@ -146,27 +148,34 @@ func (r *run) startS3Clients() {
 	for _, k := range r.c.s3.clients {
 		old := setNode(k.node)
 		k.newWorker(0).repeat(func(w *worker) {
-			w.awaitBurst()
-			for range 1 + w.rng.IntN(s3Burst) {
-				w.onS3().Step()
+			step, steps := w.onS3().Step, 1+w.rng.IntN(s3Burst)
+			if w.awaitBurst() {
+				step, steps = w.onS3().ReadShared, 2*s3Burst
+			}
+			for range steps {
+				step()
 			}
 		})
 		setNode(old)
 	}
 }
 
-// awaitBurst waits until the next multiple of s3Pause, and a few milliseconds more.
-func (w *worker) awaitBurst() {
+// awaitBurst waits until the next multiple of s3Pause, and a few milliseconds more. It reports
+// whether mounts write the shared files in place during this burst, while the S3 clients read them.
+func (w *worker) awaitBurst() (inPlace bool) {
 	time.Sleep(s3Pause - w.c.trace.Now()%s3Pause)
 	w.linger(10 * time.Millisecond)
+	return w.c.conf.has("files") && w.c.trace.Now()/s3Pause%inPlaceOneIn == 0
 }
 
 // useBuckets works on the files of the buckets through a mount.
 func (w *worker) useBuckets() {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
-	if v := w.ownMount(ctx); v != nil {
-		w.awaitBurst()
+	if v := w.ownMount(ctx); w.awaitBurst() {
+		w.linger(stallMax)
+		w.writeShared()
+	} else if v != nil {
 		w.onS3().StepOn(s3work.Mount{FS: v.fs, Objects: w.c.s3.objects, Versions: w.c.s3.versions})
 	}
 }

@@ -19,6 +19,9 @@ import (
 
 const (
 	s3Port = 9000
+	// One in stallOneIn requests of a gateway to the cluster is delayed by up to stallMax.
+	stallOneIn = 10
+	stallMax   = 50 * time.Millisecond
 	// Lifecycle rules run with these times, so that they delete versions during a run.
 	lifecycleDay      = time.Second
 	lifecycleInterval = 4 * time.Second
@@ -28,7 +31,7 @@ func (m *Machine) s3Addr() string { return fmt.Sprintf("%s:%d", m.name, s3Port) 
 
 // serveS3 serves the buckets until ctx ends.
 func (m *Machine) serveS3(ctx context.Context, conf sdk.Config) error {
-	conf.Name = "s3 " + m.name
+	conf.Name, conf.Dial = "s3 "+m.name, m.dialStalling
 	store, err := plumbing.DialBuckets(ctx, conf, nil)
 	if err != nil {
 		return nil // the gateway was stopped before it began
@@ -50,6 +53,28 @@ func (m *Machine) serveS3(ctx context.Context, conf sdk.Config) error {
 	defer cancel()
 	_ = store.Close(closing) // otherwise the session expires
 	return err
+}
+
+// dialStalling connects the S3 gateway with the cluster.
+func (m *Machine) dialStalling(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := m.c.net.dial(ctx, m.name, addr)
+	if err != nil {
+		return nil, err
+	}
+	return stallingConn{conn.(*endpoint), m.c}, nil
+}
+
+// stallingConn delays some requests, so that other clients can act between the steps of one S3 request.
+type stallingConn struct {
+	*endpoint
+	c *Cluster
+}
+
+func (s stallingConn) Write(p []byte) (int, error) {
+	if n := s.c.random() / 2; n%stallOneIn == 0 {
+		time.Sleep(time.Duration(n / stallOneIn % uint64(stallMax)))
+	}
+	return s.endpoint.Write(p)
 }
 
 // sessionProcess returns the number of a gateway's session in the history.

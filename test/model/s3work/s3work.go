@@ -84,12 +84,17 @@ func (w *Worker) Step() {
 	case n < 3:
 		w.useVersions()
 	case n < 5:
-		_ = w.getShared(w.Shared[w.Rand.IntN(len(w.Shared))]) // a read without an answer shows nothing
+		w.ReadShared()
 	case n < 12 || w.Notes.Full(key):
 		w.read(key)
 	default:
 		w.change(key)
 	}
+}
+
+// ReadShared reads one of the files that other workloads write in place.
+func (w *Worker) ReadShared() {
+	_ = w.getShared(w.Shared[w.Rand.IntN(len(w.Shared))]) // a read without an answer shows nothing
 }
 
 // ReadAll reads every key, shared file and version. It fails if a read gets no answer.
