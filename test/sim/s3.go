@@ -204,6 +204,7 @@ func (r *run) endS3() error {
 
 // checkUsage aborts all uploads. Then the quota of the bucket must count exactly its objects.
 func (r *run) checkUsage(w *s3work.Worker) error {
+	w.Disconnect()          // a gateway may close an idle connection
 	time.Sleep(time.Second) // the gateways release files once a second
 	aerr := w.AbortUploads()
 	entries, err := w.List("", wire.ObjectPageMax)
