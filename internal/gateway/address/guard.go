@@ -3,6 +3,7 @@
 package address
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -222,7 +223,7 @@ func tickleStranded(stranded map[netip.Addr][]state.AddressClient) (err error) {
 		return nil
 	}
 	for range guardTickles {
-		time.Sleep(guardTickleApart)
+		pause(context.Background(), guardTickleApart)
 		for addr, all := range stranded {
 			err = errors.Join(err, tickle(addr, all))
 		}
