@@ -99,7 +99,7 @@ func (o *BucketOptions) request(name string) (b *Bucket, m *wire.CreateBucket, c
 		return nil, nil, cred, err
 	}
 	if len(b.Path) > ashlar.PathMax {
-		return nil, nil, cred, ashlar.E("create bucket", ashlar.Invalid, name, fmt.Errorf("the path is longer than %d bytes", ashlar.PathMax))
+		return nil, nil, cred, ashlar.E("create bucket", ashlar.Invalid, name, fmt.Errorf("the path of the bucket's directory is longer than %d bytes", ashlar.PathMax))
 	}
 	if o.Versioning || o.ObjectLock {
 		m.Settings.Versioning = wire.VersioningEnabled

@@ -178,7 +178,8 @@ func (t *Targets) changes() ([]ashlar.Document, error) {
 			return nil, err
 		}
 		if len(b) > wire.DocumentMax {
-			return nil, ashlar.E("change", ashlar.TooBig, name, fmt.Errorf("the target's LUNs and rules need %d bytes, but the limit is %d", len(b), wire.DocumentMax))
+			return nil, ashlar.E("save iSCSI configuration", ashlar.TooBig, name,
+				fmt.Errorf("the record would take %d bytes, but the limit is %d; give the target fewer LUNs or access rules", len(b), wire.DocumentMax))
 		}
 		if old := t.docs[name]; !bytes.Equal(old.Value, b) {
 			out = append(out, ashlar.Document{Name: name, Version: old.Version, Value: b})

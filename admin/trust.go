@@ -181,7 +181,8 @@ func (c *Conn) JoinToken(ctx context.Context, valid time.Duration) (string, erro
 			return "", hintUpgrade(err)
 		}
 		if pause(ctx, pollInterval) != nil {
-			return "", cmderr.Hintf(err, "only a running master can create a join token; start a master")
+			err = fmt.Errorf("cannot get a join token from any master (tried %s); the last error was: %w", strings.Join(masters, ", "), err)
+			return "", cmderr.Hintf(err, "only a running master can create a join token; if you have just installed this node, start it first")
 		}
 	}
 }

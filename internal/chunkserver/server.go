@@ -260,7 +260,7 @@ func (s *Server) run() {
 			continue
 		}
 		pause.Reset()
-		s.log.Info("chunkserver registered with the masters", "node", l.node, "session", uint64(l.session), "groups", len(l.seats))
+		s.log.Info("chunkserver registered with the masters", "id", l.node, "session", uint64(l.session), "groups", len(l.seats))
 		err = l.serve()
 		s.life.Store(nil)
 		l.end()

@@ -22,8 +22,9 @@ object is its path below that directory. The same files are visible over S3, on
 mounts, over NFS and over SMB.
 
 Every gateway serves every bucket, by default on port 9000 for HTTP and port
-9443 for HTTPS. Clients need a key from "ashlar key create --s3". To verify the
-gateways' certificates, give them the output of "ashlar trust authority".`,
+9443 for HTTPS. Clients need an S3 key (an access key and a secret) from "ashlar
+key create --s3". For HTTPS, they also need the CA certificate that "ashlar
+trust authority" prints.`,
 		`  ashlar bucket create backups main:/backups
   ashlar key create restic --s3 --bucket backups`,
 		newBucketCreateCmd(g), newBucketListCmd(g), newBucketInfoCmd(g), newBucketSetCmd(g), newBucketRemoveCmd(g))
@@ -32,8 +33,8 @@ gateways' certificates, give them the output of "ashlar trust authority".`,
 func newBucketListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the buckets",
-		Long: `Lists the buckets with their directories and settings. OWNER is the key that
-created the bucket through the S3 API.
+		Long: `Lists the buckets with their directories and settings. If a bucket was created
+through the S3 API, OWNER shows the name of the S3 key that created it.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar bucket list\n  ashlar bucket list -json",
@@ -88,12 +89,12 @@ func bucketAccess(b *admin.BucketInfo) string {
 func newBucketInfoCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "info NAME", Short: "show the settings, keys and endpoints of a bucket",
-		Long: `Shows the directory and the settings of a bucket, the keys that may use it, and
-the URLs at which the gateways serve it. It also prints the bucket's policy,
+		Long: `Shows the directory and the settings of a bucket, the S3 keys that may use it,
+and the URLs at which the gateways serve it. It also prints the bucket's policy,
 CORS rules and lifecycle rules.
 
-An unmapped object has a key that is not a valid path, such as a//b. It is
-visible only over S3.
+The line "unmapped objects" counts the objects whose names are not valid file
+paths, such as a//b. These objects are visible only over S3, and not as files.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar bucket info backups\n  ashlar bucket info backups -json",

@@ -13,10 +13,11 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 )
 
-const retentionHelp = `--retention locks every new object for a period, unless the client asks for
-another. Write it as MODE:PERIOD, such as compliance:30d or governance:1y.
+const retentionHelp = `--retention protects every new object against changes and deletion for a period.
+A client can set a different retention when it uploads an object. Write the
+value as MODE:PERIOD, such as compliance:30d or governance:1y. The modes are:
 
-  governance  A key with --bypass-governance can delete the object early.
+  governance  An S3 key with --bypass-governance can delete the object early.
   compliance  Nobody can delete the object early, not even an administrator.
 `
 
@@ -47,17 +48,19 @@ func newBucketCreateCmd(g *global) *cobra.Command {
 	var retention string
 	c := &cobra.Command{
 		Use: "create NAME PATH", Short: "serve a directory as a bucket",
-		Long: `Creates the bucket NAME for a directory. PATH is VOLUME:/PATH or a path on a
+		Long: `Serves a directory as the S3 bucket NAME. PATH is VOLUME:/PATH or a path on a
 mounted volume. Files that are already in the directory become objects. A
-missing directory is created, with the owner and group of its parent. The bucket
-follows its directory if you rename that.
+missing directory is created, with the owner and group of its parent. If you
+rename the directory later, the bucket serves it under its new path.
 
 NAME must have 3 to 63 lowercase letters, digits, dots or hyphens.
 
 With --versioning, an overwrite or delete over S3 keeps the old version. Changes
-on a mount, over NFS or over SMB keep no version. --object-lock turns versioning
-on, and lets clients lock objects against changes by any protocol. You cannot
-turn object lock off again.
+on a mount, over NFS or over SMB do not keep the old version.
+
+With --object-lock, S3 clients can lock objects, so that they cannot be changed
+or deleted over any protocol. It also turns versioning on. You cannot turn
+object lock off again.
 
 ` + retentionHelp + `
 All masters must be running, and must have a release that supports buckets.
@@ -137,18 +140,21 @@ func newBucketRemoveCmd(g *global) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "remove NAME", Short: "remove a bucket and keep its files",
-		Long: `Removes a bucket. Its files stay in the directory. Its policy, its rules and its
-unfinished uploads are deleted. If the bucket was created through the S3 API and
-is empty, its directory is removed too.
+		Long: `Stops serving a directory as an S3 bucket. The files stay in the directory. The
+bucket's policy, CORS and lifecycle rules, and unfinished uploads are deleted.
+If the bucket was created through the S3 API and is empty, its directory is
+removed too.
 
-Some data of a bucket is not a file: old versions, delete markers, and objects
-whose keys are not valid paths. If the bucket has such data, the command fails.
-With --force, it deletes that data permanently. It still keeps the files.
+Some data exists only in S3, and not as files in the directory: old versions,
+delete markers, and objects whose keys are not valid paths, such as a//b. If the
+bucket has such data, the command fails. With --force, it deletes that data
+permanently, and still keeps the files.
 
-A bucket with object lock must have no current objects. Even --force cannot
-delete a locked version, and stops when it reaches one.
+To remove a bucket that has object lock, delete its objects first. Even --force
+cannot delete a locked version. The command fails when it reaches one.
 
-Keys that name the bucket get no access to a later bucket with the same name.
+If you later create a bucket with the same name, the S3 keys that were created
+for the old bucket have no access to the new one.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar bucket remove photos\n  ashlar bucket remove backups --force",
@@ -179,7 +185,7 @@ func runBucketRemove(ctx context.Context, g *global, a *admin.Conn, name string,
 	g.sayf("removed bucket %s; any files remain in %s", name, b.Source())
 	for i := range keys {
 		if keys[i].BucketIDs[name] == b.ID {
-			g.sayf("key %s named this bucket, and will not have access to a new bucket with the same name", keys[i].Name)
+			g.sayf("key %s was created for this bucket, and will not have access to a new bucket with the same name", keys[i].Name)
 		}
 	}
 	return nil
@@ -201,7 +207,8 @@ func removeBucket(ctx context.Context, g *global, a *admin.Conn, b *admin.Bucket
 		return hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: it has object lock and still contains files", b.Name),
 			"delete its objects first; a locked version can be deleted only after its retention has ended")
 	case errors.Is(err, ashlar.NotEmpty):
-		return hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: it has data that is not stored as files (old versions and delete markers: %d, unmapped objects: %d)", b.Name, b.Versions, b.Unmapped),
+		return hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: some of its data exists only in S3 and would be lost "+
+			"(old versions and delete markers: %d; objects whose keys are not valid file paths: %d)", b.Name, b.Versions, b.Unmapped),
 			"copy the data that you need over S3, then add --force to delete it permanently")
 	case errors.Is(err, ashlar.NotOwner):
 		return hintf(failf(ashlar.NotOwner, "cannot remove bucket %s: it has a version that is under retention or legal hold", b.Name),

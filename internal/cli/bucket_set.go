@@ -22,16 +22,17 @@ func newBucketSetCmd(g *global) *cobra.Command {
 	var o bucketSetOptions
 	c := &cobra.Command{
 		Use: "set NAME", Short: "change the settings or the policy of a bucket",
-		Long: `Changes the settings that you give, and keeps the others.
+		Long: `Changes the settings of an S3 bucket. Settings that you omit keep their values.
 
-Once versioning was enabled, you can only suspend it. Existing versions then
-remain. --object-lock also enables versioning, and you cannot undo either.
+After you enable versioning, you can suspend it, but not turn it off. Suspending
+keeps the existing versions. --object-lock also enables versioning. It is
+permanent, and you can then no longer suspend versioning.
 
 ` + retentionHelp + `
 A change of --retention does not affect existing objects.
 
-A bucket policy never restricts this command. If a policy denies access to every
-key, replace it with --policy-file or delete it with --remove-policy.
+A bucket policy never restricts this command. If a policy locks out all S3
+clients, replace it with --policy-file or delete it with --remove-policy.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar bucket set photos --versioning enabled --public-read=false

@@ -21,9 +21,13 @@ func newDiskScrubCmd(g *global) *cobra.Command {
 	var o scrubOptions
 	c := &cobra.Command{
 		Use: "scrub [DISK]", Short: "verify the checksums of all data now",
-		Long: `Starts a scrub of one disk, or of all disks if you omit DISK. A scrub verifies
-the checksum of every block to detect silent corruption (bit rot). Damaged
-blocks are counted and repaired from another replica.
+		Long: `Starts a scrub, which verifies the checksum of every block to detect silent
+corruption (bit rot). Damaged blocks are counted and repaired from another
+replica.
+
+With DISK, the scrub covers only the placement groups whose primary replica is
+on that disk. It verifies all replicas of those groups, but skips the other data
+on DISK. To verify everything on a disk, omit DISK and scrub the whole cluster.
 
 Ashlar verifies checksums whenever it reads data, but it does not scrub disks
 automatically. Run this command regularly to find damage in data that is rarely

@@ -135,7 +135,11 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 		}
 		for _, now := range all {
 			if now.Volume == r.volume && client.Clean(now.Path) == r.name {
-				g.sayf("%s is exported to %s; mount it with `%s`", now.Source(), strings.Join(o.to, ", "), mountLine(ctx, f.c.Admin(), &now, &o.rule))
+				line, fixed := mountLine(ctx, f.c.Admin(), &now, &o.rule)
+				g.sayf("%s is exported to %s; mount it with `%s`", now.Source(), strings.Join(o.to, ", "), line)
+				if fixed {
+					g.sayf("this address does not fail over; for high availability, mount a floating address from `ashlar address add`")
+				}
 			}
 		}
 		g.warnOfNoKeytab(ctx, f, e)
@@ -154,7 +158,8 @@ func exportable(ctx context.Context, f *files, r remote) error {
 		dir = path.Join(dir, name)
 		switch fi, err := v.Lstat(dir); {
 		case errors.Is(err, fs.ErrNotExist):
-			return hintf(err, "create the directory first, with `mkdir` on a mount of volume %s", r.volume)
+			return hintf(failf(ashlar.NotExist, "cannot serve %s: the directory %s:/%s does not exist", r.text, r.volume, dir),
+				"create the directory first, with `mkdir` on a mount of volume %s", r.volume)
 		case err != nil:
 			return err
 		case fi.Mode().Type() == fs.ModeSymlink:
@@ -166,9 +171,10 @@ func exportable(ctx context.Context, f *files, r remote) error {
 	return nil
 }
 
-// mountLine is how a client with a rule mounts an export.
-func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.ExportRule) string {
-	host := "GATEWAY"
+// mountLine returns the command with which a client mounts an export. It prefers a floating address.
+// fixed reports that the command names a gateway's own address instead.
+func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.ExportRule) (line string, fixed bool) {
+	host, fixed := "GATEWAY", true
 	all, err := admin.Gateways(ctx, c) // without an answer the reader knows one
 	all = slices.DeleteFunc(all, func(o admin.Gateway) bool { return o.Away || o.Drained })
 	if err == nil && len(all) > 0 {
@@ -182,7 +188,7 @@ func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.Exp
 	}
 	if floating, err := address.ReadTable(ctx, c); err == nil { // which outlive gateways
 		if i := slices.IndexFunc(floating.List, func(a admin.Address) bool { return floating.Turn(a.Net.Addr()) > 0 }); i >= 0 {
-			host = floating.List[i].Net.Addr().String()
+			host, fixed = floating.List[i].Net.Addr().String(), false
 		}
 	}
 	if strings.Contains(host, ":") {
@@ -191,11 +197,12 @@ func mountLine(ctx context.Context, c *admin.Conn, e *admin.Export, r *admin.Exp
 	options := "vers=4.2"
 	if !r.TakesSec(admin.SecSys) {
 		options, host = options+",sec="+r.Flavors()[0], "HOST" // of the principal nfs/HOST
+		fixed = false
 	}
 	if first, _, _ := strings.Cut(r.Xprtsec, ":"); !r.TakesXprtsec(admin.XprtsecNone) {
 		options += ",xprtsec=" + first
 	}
-	return "mount -t nfs -o " + options + " " + host + ":" + e.Mount + " /mnt"
+	return "mount -t nfs -o " + options + " " + host + ":" + e.Mount + " /mnt", fixed
 }
 
 func newExportListCmd(g *global) *cobra.Command {

@@ -104,7 +104,8 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 			return printJSON(g.Out, all)
 		}
 		for i := range all {
-			g.sayf("%s is exported; mount it with `%s`", all[i].Source(), mountLine(ctx, f.c.Admin(), &all[i], &all[i].Rules[0]))
+			line, _ := mountLine(ctx, f.c.Admin(), &all[i], &all[i].Rules[0])
+			g.sayf("%s is exported; mount it with `%s`", all[i].Source(), line)
 		}
 		return nil
 	})

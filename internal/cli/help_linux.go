@@ -32,14 +32,15 @@ var mountOptions = []helpEntry{
 		"With `noatime`, no read updates it. With `strictatime`, every read does. With `nodiratime`, reads of directories do not."},
 	{"sync, dirsync", "Make each change to directory entries or attributes durable before the call returns. By default, such a change is durable 50 ms later, or after an `fsync`."},
 	{"closesync", "Make the data written to a file durable before `close` returns."},
-	{"namesync", "Like `dirsync`, but faster for new files if you also set `closesync`. Attributes that a program sets on a file that it has just created then become durable when it closes the file."},
+	{"namesync", "Make each change to directory entries or attributes durable before the call returns, like `dirsync`. " +
+		"Together with `closesync`, there is one exception, which speeds up copying: if a program creates a file and sets its attributes, such as the mode, those become durable only when it closes the file."},
 	{"nodev, nosuid, noexec, nosymfollow", "`nodev` blocks device files. `nosuid` ignores setuid bits and file capabilities. `noexec` prevents running programs. `nosymfollow` prevents following symbolic links. " +
 		"`nodev` and `nosuid` always apply if a user other than root mounts the volume."},
 	{"denylinks=FILE", "Deny access to symbolic links whose names match a line of FILE. FILE is an absolute path, and contains one shell pattern per line. " +
 		"You can edit it while the volume is mounted. SMB gateways use this option."},
 	{"nofail", "Report success even if the cluster is unreachable or the volume does not exist."},
 	{"remount", "Change the options of an existing mount. You can change `ro`, `rw`, the access time options, `nodev`, `nosuid`, `noexec` and `nosymfollow`. " +
-		"`sync` and `dirsync` are passed to the kernel, but the durability of directory and attribute changes stays as it was. All other options keep their values."},
+		"A remount also accepts `sync` and `dirsync`, but does not change when directory and attribute changes become durable. To change that, or any other option, unmount the volume and mount it again."},
 }
 
 // ignoredMountOptions follows the list of mount options.

@@ -2,8 +2,11 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -66,9 +69,20 @@ func runInstall(ctx context.Context, g *global, o install.Config) error {
 			return err
 		}
 	}
+	missing := slices.DeleteFunc(slices.Clone(o.Disks), func(dir string) bool {
+		_, err := os.Stat(dir)
+		return err == nil
+	})
 	r, err := install.Run(ctx, o)
 	if err != nil {
 		return err
+	}
+	for _, dir := range missing {
+		fmt.Fprintf(g.Err, "ashlar: created the disk directory %s, which did not exist\n", dir)
+		if sameFileSystem(dir, "/") {
+			fmt.Fprintf(g.Err, "ashlar: warning: %s is on the root file system; to use a dedicated disk, mount it there or correct the path in %s before you start the node\n",
+				dir, r.ServeFile)
+		}
 	}
 	if g.json {
 		return printJSON(g.Out, map[string]string{"config": r.ServeFile, "client": r.ClientFile, "secret": r.SecretFile, "cluster": r.Cluster.String()})
@@ -82,4 +96,10 @@ func runInstall(ctx context.Context, g *global, o install.Config) error {
 		g.sayf("to add another machine: run `ashlar node token` here, then `ashlar install --join TOKEN` on that machine")
 	}
 	return nil
+}
+
+// sameFileSystem reports whether two paths exist and are on the same file system.
+func sameFileSystem(a, b string) bool {
+	var x, y syscall.Stat_t
+	return syscall.Stat(a, &x) == nil && syscall.Stat(b, &y) == nil && x.Dev == y.Dev
 }

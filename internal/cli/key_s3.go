@@ -22,17 +22,20 @@ const s3KeyHelp = `With --s3, the command creates a key for the S3 API instead. 
 key and the secret as shell commands, which you can also write to a file with
 --output. The secret is shown only once.
 
-An S3 key may use the buckets that you list with --bucket. Its rights include
-changing their settings and policies. With BUCKET/PREFIX, it may only use the
-objects whose keys begin with PREFIX. '*' means all present and future buckets.
-If you remove a bucket and reuse its name, create new keys for the new bucket.
+An S3 key may use the buckets that you list with --bucket, and may also change
+their settings and policies. "--bucket BUCKET/PREFIX" allows only the objects
+whose names begin with PREFIX. "--bucket '*'" allows all present and future
+buckets. If you remove a bucket and reuse its name, create new keys for the new
+bucket.
 
-File permissions apply to an S3 key. By default it acts as the owner of each
-bucket's directory. With --create-in, it may create buckets through the S3 API,
-and owns them. Ownership goes by the key's name, so a new key with the same name
-and --create-in takes over the buckets of a revoked key.
+File permissions also apply to S3 requests. By default, an S3 key acts as the
+user who owns the bucket's directory. Use --uid and --gid to choose another user.
 
-To keep the credentials of another S3 server, give --access-key. The secret is
+With --create-in, the key may create buckets through the S3 API, and owns those
+buckets. A bucket records only the name of its owner. If you revoke the key and
+create another with the same name and --create-in, the new key owns the buckets.
+
+To reuse credentials from another S3 server, give --access-key. Its secret is
 read from --secret-file, or else from ` + s3SecretEnv + `, or else from the
 terminal or standard input.
 

@@ -17,22 +17,30 @@ func newLockHoldCmd(g *global) *cobra.Command {
 	c := &cobra.Command{
 		Use: "hold NAME", Short: "hold a named lock under the control of a script",
 		Long: `Acquires a named lock, and holds it until standard input ends or the command is
-interrupted. A script controls the lock by writing these commands to standard
-input, one per line:
+interrupted.
+
+MODE is one of the six lock modes that "ashlar lock --help" describes, such as
+PR (protected read), PW (protected write) or EX (exclusive). Each lock also has
+a value block: up to 64 bytes that one holder can store for later holders to
+read, for example a version number.
+
+A script controls the lock by writing these commands to standard input, one per
+line:
 
   convert MODE          Change the lock to MODE, and wait if necessary.
                         Conversions run one at a time.
-  convert MODE VALUE    Also store VALUE (up to 64 bytes) in the lock's value
-                        block. The current mode must be PW or EX, and MODE
-                        must not be stronger.
+  convert MODE VALUE    Change the lock to MODE, and store VALUE in the value
+                        block. You must hold the lock in mode PW or EX, and
+                        MODE must be the same mode or a weaker one.
   release               Release the lock and exit. A waiting conversion is
                         refused.
 
 The command prints one line for each event:
 
-  held MODE VALUE       The lock was acquired or converted. VALUE is quoted.
-                        "invalid" follows it if a client failed while it was
-                        allowed to change the value.
+  held MODE VALUE       The lock was acquired or converted. VALUE is the value
+                        block, in quotes. The word "invalid" follows if a
+                        holder in mode PW or EX failed, so that the value may
+                        be out of date.
   waits MODE            A conversion is waiting for other holders.
   wanted MODE           This lock blocks another client that requests MODE.
   refused WHY           A conversion is not possible, for the reason WHY.

@@ -28,10 +28,13 @@ While the cluster is unreachable, requests wait indefinitely and df shows the
 last known values. With the option soft, requests fail after a timeout instead.
 The error is ETIMEDOUT, or EIO for buffered writes.
 
-After "umount DIR", the process keeps running until all written data is on
-stable storage. If you kill it earlier, you can lose data that was not synced.
-To wait until the process exits, use "umount -c DIR", as systemd does. A plain
-"umount DIR" also waits if the volume was mounted with _netdev.
+A plain "umount DIR" can return before all written data is on stable storage.
+The background process finishes writing and then exits. If you kill it earlier,
+you can lose data that was not synced. To make umount wait for that process, do
+one of the following. Both need the link umount.fuse.ashlar (see below).
+
+  - Unmount with "umount -c DIR", as systemd does.
+  - Mount with the option _netdev. A plain "umount DIR" then waits too.
 
 If programs are blocked waiting for the cluster, umount reports that the mount
 is busy. Run "umount -f DIR" to abort their requests, and then "umount DIR". The

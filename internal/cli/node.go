@@ -164,10 +164,13 @@ func newNodeAddCmd(g *global) *cobra.Command {
 	var o nodeAddOptions
 	c := &cobra.Command{
 		Use: "add NAME HOST:PORT", Short: "add a master to the cluster",
-		Long: `Adds a master to the running cluster. After this command, start the new node
-with the same NAME and an empty data directory. It copies the metadata from the
-other masters, and then becomes a voting member. Keep the number of masters odd:
-1, 3 or 5.
+		Long: `Adds a master to the running cluster. NAME can be a new node, or an existing
+chunkserver or gateway, which keeps its data.
+
+After this command, edit ashlar.toml on that node: add "master" to roles, and
+add the node to masters. Then start or restart the node. It copies the metadata
+from the other masters, and then becomes a voting member. Keep the number of
+masters odd: 1, 3 or 5.
 
 You do not need this command for a chunkserver or gateway, which joins when you
 start it.
@@ -190,7 +193,7 @@ func runNodeAdd(ctx context.Context, g *global, o nodeAddOptions, name, addr str
 		if err := a.AddMaster(ctx, name, addr, o.learner); err != nil {
 			return err
 		}
-		g.sayf("added master %s; now start it with an empty data directory: ashlar serve --config FILE", name)
+		g.sayf("added master %s\nnext: in ashlar.toml on that node, add \"master\" to roles and %s=%s to masters; then start or restart the node", name, name, addr)
 		return nil
 	})
 }

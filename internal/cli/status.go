@@ -21,6 +21,10 @@ import (
 // another if the first fails.
 const statusTimeout = 8 * time.Second
 
+// firstGroupsTimeout is how long status --wait waits for the first placement groups. The wait is
+// limited, because a cluster that has only masters looks like one whose disks are about to register.
+const firstGroupsTimeout = 15 * time.Second
+
 type statusOptions struct {
 	wait    bool
 	timeout time.Duration
@@ -50,7 +54,8 @@ of them follows. For details about a node, disk or placement group, run "ashlar 
 
 With --wait, the command first waits for full redundancy: every placement group has all
 its replicas, and all their disks are up. The remaining time that it shows is estimated
-from the repair speed so far.
+from the repair speed so far. In a new cluster, --wait also waits up to 15 seconds for
+the disks to register and the first placement groups to be created.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable, exitAtRisk),
 		Example: `  ashlar status
@@ -104,6 +109,7 @@ func statusOrWait(ctx context.Context, g *global, a *admin.Conn, o statusOptions
 	}
 	b := newBar(g, "replicating", 0, true)
 	var most uint64
+	groupsDue := firstGroupsWait(o.timeout)
 	st, err := a.WaitStatus(ctx, func(st *ashlar.Status) (bool, error) {
 		left, groups := toSync(st)
 		most = max(most, left)
@@ -111,13 +117,29 @@ func statusOrWait(ctx context.Context, g *global, a *admin.Conn, o statusOptions
 		b.set(most-left, most)
 		// A leader that has just been elected counts copies before it has heard
 		// from every node: all must be alive, too.
-		return st.Redundant && st.Health == "ok", nil
+		return st.Redundant && st.Health == "ok" && (len(st.Groups) > 0 || groupsDue(time.Now())), nil
 	})
 	b.done(err)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return nil, ashlar.E("status --wait", ashlar.Timeout, "", fmt.Errorf("after %v %s", o.timeout, awaited(st)))
 	}
 	return st, err
+}
+
+// firstGroupsWait returns a function that reports whether the wait for the first placement groups
+// is over. The wait begins at the first call, and takes at most half of a timeout that is not 0.
+func firstGroupsWait(timeout time.Duration) func(now time.Time) bool {
+	limit := firstGroupsTimeout
+	if timeout > 0 {
+		limit = min(limit, timeout/2)
+	}
+	var start time.Time
+	return func(now time.Time) bool {
+		if start.IsZero() {
+			start = now
+		}
+		return now.Sub(start) >= limit
+	}
 }
 
 // awaited says what keeps redundancy from being full; st is nil if nobody said.

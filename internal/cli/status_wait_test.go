@@ -3,6 +3,7 @@ package cli
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 )
@@ -24,6 +25,15 @@ func TestStatusWaitSaysWhatItWaitedFor(t *testing.T) {
 	} {
 		if got := awaited(c.st); !strings.HasPrefix(got, c.want) {
 			t.Errorf("it says %q, want %q", got, c.want)
+		}
+	}
+}
+
+func TestStatusWaitGivesUpOnTheFirstGroups(t *testing.T) {
+	for timeout, limit := range map[time.Duration]time.Duration{0: firstGroupsTimeout, time.Hour: firstGroupsTimeout, 4 * time.Second: 2 * time.Second} {
+		over, start := firstGroupsWait(timeout), time.Now()
+		if over(start) || over(start.Add(limit-1)) || !over(start.Add(limit)) {
+			t.Errorf("with --timeout %v, the wait does not last %v", timeout, limit)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func FindClient(spec string, lookup func(string) (string, bool)) (*Client, error
 	if spec == "" {
 		if _, err := os.Stat(DefaultClientFile); err != nil {
 			return nil, &Error{Where: DefaultClientFile, What: "no cluster was specified, and this default client file does not exist",
-				Want: "choose a cluster with --cluster FILE or " + EnvCluster + ", or start a test cluster with `ashlar dev up --dir DIR`"}
+				Want: "choose a cluster with --cluster FILE or " + EnvCluster + ", set up a node with `ashlar install`, or start a test cluster with `ashlar dev up --dir DIR`"}
 		}
 		spec = DefaultClientFile
 	}

@@ -84,7 +84,8 @@ func (m *Master) identify() (*identity, error) {
 	}
 	f, err := consensus.ReadIdentityFile(b, name)
 	if err != nil {
-		return nil, fmt.Errorf("%w: cannot read the member ID from %s or from %s", consensus.ErrLogLost, identityName, name)
+		return nil, fmt.Errorf("%w: this master cannot tell which cluster member it is, because both of its identity files, %s and %s, are damaged or missing",
+			consensus.ErrLogLost, path.Join(c.Dir, identityName), name)
 	}
 	if f.Cluster != c.Cluster {
 		return nil, ashlar.E("read", ashlar.WrongCluster, name, nil)

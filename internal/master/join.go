@@ -75,7 +75,7 @@ func (m *Master) place() (*identity, *wire.Risk, error) {
 		}
 	}
 	if len(absent) > 0 {
-		return nil, c.waitingProblem("its directory is empty, and a new cluster is created only when all its masters respond",
+		return nil, c.waitingProblem(wire.WaitingForNewCluster,
 			"start the master at "+strings.Join(absent, ", ")), nil
 	}
 	if waiting := m.checkDisksUnused(); waiting != nil {

@@ -311,12 +311,12 @@ func (m *Master) boot(id *identity, founder bool) error {
 		select {
 		case <-node.Done():
 			if m.ctx.Err() == nil {
-				m.log.Error("this master has stopped because of an error", "err", node.Err())
 				m.leadership.Store(nil) // or it would name itself for ever
 				if l := m.lead.Swap(nil); l != nil {
 					l.stop()
 				}
-				if err := node.Err(); !errors.Is(err, consensus.ErrStopped) { // it was not removed
+				if err := node.Err(); !errors.Is(err, consensus.ErrStopped) { // it was neither stopped nor removed
+					m.log.Error("this master has stopped because of an error", "err", err)
 					m.fail(err)
 				}
 			}

@@ -154,7 +154,7 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 	}
 	s.renewed = l.m.clk.Now()
 	l.kickBackground()
-	l.m.log.Info("registered a chunkserver", "node", q.Name, "id", uint32(got.Node), "disks", len(got.Disks))
+	l.m.log.Info("registered a chunkserver", "peer", q.Name, "id", uint32(got.Node), "disks", len(got.Disks))
 	return &wire.RegisterReply{
 		Node: got.Node, Session: got.Session,
 		LeaseMs: ms(l.m.cfg.Lease), DeadMs: ms(l.m.cfg.Dead), RenewMs: ms(l.m.cfg.Renew),

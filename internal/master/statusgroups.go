@@ -19,6 +19,7 @@ type tally struct {
 	left   uint64
 	lack   bool // somewhere nobody is being caught up
 	paused bool
+	timer  bool     // a node is down, and its repair-after time has not passed
 	awaits []string // nodes and disks whose return would help
 	apart  bool     // somewhere a member is up and its primary does not reach it
 }
@@ -55,6 +56,7 @@ func (r *report) groups() {
 			t.lack = t.lack || !syncing || unheard
 			t.paused = t.paused || pool != nil && pool.Paused
 			t.apart = t.apart || unheard
+			t.timer = t.timer || pool != nil && r.downForLessThan(g, f.RepairTime(pool))
 			r.awaited(t, g, st.State)
 			r.s.Redundant = false
 		}
@@ -117,6 +119,14 @@ func (r *report) awaited(t *tally, g *placement.Group, state string) {
 	}
 }
 
+// downForLessThan reports whether a member of the group is on a node that went down less than d ago.
+func (r *report) downForLessThan(g *placement.Group, d time.Duration) bool {
+	return slices.ContainsFunc(g.Members, func(m ashlar.Member) bool {
+		n := r.v.Nodes[m.Node]
+		return n != nil && !n.Up && time.Duration(r.now-n.Since) < d
+	})
+}
+
 func (r *report) nextFor(state string, t *tally) string {
 	slices.Sort(t.awaits)
 	who := strings.Join(t.awaits, ", ")
@@ -137,6 +147,8 @@ func (r *report) nextFor(state string, t *tally) string {
 		return fmt.Sprintf("repair is in progress: about %d MiB to copy", t.left>>20)
 	case !t.lack:
 		return "repair is in progress"
+	case who != "" && t.timer:
+		return "repair is waiting for " + who + " to return, or for the pool's repair-after time to pass"
 	case who != "":
 		return "repair is waiting for " + who + " to return, or for a replacement disk with free space"
 	case t.apart:

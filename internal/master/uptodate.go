@@ -175,7 +175,7 @@ func (l *lead) promote(n *placement.Node, candidates []wire.CheckReplica) {
 			confirmed = append(confirmed, q)
 			continue
 		}
-		l.m.log.Debug("cannot promote a replica", "pg", uint32(q.Group), "node", n.Name, "err", err)
+		l.m.log.Debug("cannot promote a replica", "pg", uint32(q.Group), "peer", n.Name, "err", err)
 		if k := ashlar.KindOf(err); k == ashlar.Timeout || k == ashlar.Unreachable {
 			break
 		}
@@ -183,7 +183,7 @@ func (l *lead) promote(n *placement.Node, candidates []wire.CheckReplica) {
 	if len(confirmed) == 0 {
 		return
 	}
-	l.m.log.Warn("promoting replicas that missed no write, because no in-sync replica is reachable", "node", n.Name, "groups", len(confirmed))
+	l.m.log.Warn("promoting replicas that missed no write, because no in-sync replica is reachable", "peer", n.Name, "groups", len(confirmed))
 	l.logged("cannot promote up-to-date replicas", l.change(l.ctx, func(tx meta.Tx, now int64) (string, error) {
 		return fmt.Sprintf("up-to-date replicas on node %s are promoted", n.Name), placement.Promote(tx, now, confirmed)
 	}))

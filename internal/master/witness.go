@@ -69,7 +69,7 @@ func (m *Master) witness(_ context.Context, r *rpc.Request) (wire.Message, error
 	}
 	if !sameAddr(q.From, r.Peer.Addr) {
 		m.log.Info("a node connects through NAT or a proxy, so a crash of its process is detected only after a timeout",
-			"node", r.Peer.Name, "from", q.From, "seen", r.Peer.Addr)
+			"peer", r.Peer.Name, "from", q.From, "seen", r.Peer.Addr)
 		return &wire.Empty{}, nil
 	}
 	m.witnesses.take(r.Peer, &q, r.Conn)
@@ -163,7 +163,7 @@ func (w *witnesses) prove(p *process) {
 	if !dead {
 		return
 	}
-	w.m.log.Warn("the process of a node has exited", "node", p.name, "addr", p.last.Addr, "process", p.id)
+	w.m.log.Warn("the process of a node has exited", "peer", p.name, "addr", p.last.Addr, "process", p.id)
 	if n := w.m.node.Load(); n != nil && p.last.Member != 0 {
 		n.LeaderIsDead(uint64(p.last.Member), p.last.Life)
 	}

@@ -164,3 +164,6 @@ func (*PositionReply) Kind() Kind { return kindPositionReply }
 
 // Fields implements Message.
 func (m *PositionReply) Fields(c *Codec) { CodePosition(c, &m.Position) }
+
+// WaitingForNewCluster ends the text of a RiskMasterWaiting from a master that cannot create the cluster yet.
+const WaitingForNewCluster = "its directory is empty, and a new cluster is created only when all its masters respond"

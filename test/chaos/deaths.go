@@ -80,7 +80,7 @@ func (n *node) readDeaths(log io.ReadSeeker, lives map[string]*process) (proofs 
 			return nil, fmt.Errorf("%q: no process, or no time: %w", l, err)
 		}
 		if !starting {
-			proofs = append(proofs, proof{by: n.Name, of: value(l, "node"), process: process, at: at})
+			proofs = append(proofs, proof{by: n.Name, of: value(l, "peer"), process: process, at: at})
 			continue
 		}
 		for _, p := range n.lives {

@@ -25,7 +25,7 @@ func TestALivingProcessTakenForDeadIsFound(t *testing.T) {
 	n := &node{Host: &harness.Host{Name: "n1"}, lives: []*process{first, second}}
 	const log = `time=2026-01-02T03:04:01.000Z level=INFO msg="node is starting" node=n1 process=111
 other words
-time=2026-01-02T03:04:05.000Z level=WARN msg="the process of a node has exited" node=n1 master=n1 node=n2 addr=10.98.0.2:9500 process=333
+time=2026-01-02T03:04:05.000Z level=WARN msg="the process of a node has exited" node=n1 master=n1 peer=n2 addr=10.98.0.2:9500 process=333
 time=2026-01-02T03:04:12.100Z level=INFO msg="node is starting" node=n1 process=222
 time=2026-01-02T03:04:13.000Z level=WARN msg="the process of a n`
 	lives := map[string]*process{}

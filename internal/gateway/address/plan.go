@@ -69,7 +69,7 @@ func (v *View) share(gone string) map[netip.Addr]Place {
 		case a.Home != "" && slices.Contains(able, a.Home) && (owner == a.Home || !slices.Contains(able, owner) || slices.Contains(v.Settled, a.Home)):
 			p = Place{Node: a.Home, Why: "preferred gateway"}
 		case slices.Contains(able, owner):
-			p = Place{Node: owner, Why: "no reason to move"}
+			p = Place{Node: owner, Why: whyStays}
 		case len(able) == 0:
 			p.Why = v.whyNobody(addr)
 		default:
@@ -196,3 +196,6 @@ func (v *View) whyNobody(addr netip.Addr) string {
 	}
 	return strings.Join(out, "; ")
 }
+
+// whyStays is the reason for an address that stays on its current gateway.
+const whyStays = "no reason to move"

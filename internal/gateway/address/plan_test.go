@@ -1,6 +1,7 @@
 package address
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
@@ -241,5 +243,22 @@ func TestAnAddressStaysUntilItIsAwaited(t *testing.T) {
 	}
 	if v.Nodes["n2"] = (state.AddressNode{Awaits: v.awaits("n2", v.Plan())}); s.lingers(v, "n2") {
 		t.Error("it stays though it is awaited")
+	}
+}
+
+// noDocuments is a cluster in which no address has clients.
+type noDocuments struct{ ashlar.DocumentReader }
+
+func (noDocuments) Documents(context.Context, string) ([]ashlar.Document, uint64, error) {
+	return nil, 0, nil
+}
+
+func TestAnAddressSaysWhyItIsNotOnItsPreferredGateway(t *testing.T) {
+	v := world(1, "n2")
+	v.List[0].Home = "n1"
+	v.settle(t)
+	all, err := v.Describe(t.Context(), noDocuments{})
+	if err != nil || len(all) != 1 || !strings.HasPrefix(all[0].Why, "not on its preferred gateway n1: ") {
+		t.Errorf("got %+v, %v", all, err)
 	}
 }

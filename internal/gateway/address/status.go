@@ -85,7 +85,12 @@ func (v *View) Describe(ctx context.Context, c ashlar.DocumentReader) ([]Status,
 			s.Why = "moving to " + p.Node + ": " + p.Why
 		}
 		if p.Node != "" && a.Home != "" && !slices.Contains(v.able(addr, ""), a.Home) {
-			s.Why += "; not on its preferred gateway " + a.Home + ": " + v.whyNotAt(a.Home, addr)
+			away := "not on its preferred gateway " + a.Home + ": " + v.whyNotAt(a.Home, addr)
+			if s.Why == whyStays {
+				s.Why = away
+			} else {
+				s.Why += "; " + away
+			}
 		}
 		if s.Ailing != "" {
 			s.Why += "; " + s.Gateway + ": " + s.Ailing

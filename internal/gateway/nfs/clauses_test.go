@@ -122,7 +122,7 @@ func TestTheLogSaysThatAClientIsRefusedForItsPort(t *testing.T) {
 	strict := exportOf("main", "/", "/main")
 	strict.Rules[0].AnyPort = false
 	said := make(lines, 1)
-	s := newSetting(t).another(func(s *setting) { s.server.log = socket.NewLog(slog.New(slog.NewTextHandler(said, nil))) })
+	s := newSetting(t).another(func(s *setting) { s.server.refusals = socket.NewLog(slog.New(slog.NewTextHandler(said, nil))) })
 	s.export(strict)
 	s.dial(0).ask(exchange("one", "life", 0)).want(42, errAccess)
 	if len(said) == 0 || !strings.Contains(<-said, "--any-port") {

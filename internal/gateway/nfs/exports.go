@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -31,6 +32,7 @@ type export struct {
 // they may use.
 type above struct {
 	id       uint64
+	path     string
 	up       *above
 	children map[string]*above
 	export   *export // that is mounted here, nil if none is
@@ -89,7 +91,7 @@ func newExports(revision uint64, list []*export) *exports {
 // directory makes a directory whose number depends on its path alone.
 func (t *exports) directory(up *above, path string) *above {
 	sum := sha256.Sum256([]byte(path))
-	p := &above{id: binary.BigEndian.Uint64(sum[:]) | 1, up: up, children: map[string]*above{}}
+	p := &above{id: binary.BigEndian.Uint64(sum[:]) | 1, path: path, up: up, children: map[string]*above{}}
 	t.above[p.id] = p
 	return p
 }
@@ -154,15 +156,31 @@ func (x *export) lets(from netip.AddrPort) *admin.ExportRule {
 // privilegedPorts are those that only root may use.
 const privilegedPorts = 1024
 
-// tellOfPort is called for a client that is refused. It logs that if the port may be why: the client only learns that it is.
-func (c *request) tellOfPort() {
+// logRefusal logs why a mount failed with a status, because the client learns only the status.
+// The path is empty if an NFS 4 client is refused before it has sent one.
+func (c *request) logRefusal(path string, st status) {
 	from := c.call.Conn.Remote
 	for _, x := range c.exports.roots {
-		if x.Rule(from.Addr()) != nil && x.lets(from) == nil {
-			c.s.log.Info("nfs: refused a mount from an unprivileged port (above 1023)", "client", from, "next", "mount with -o resvport, or export with --any-port")
+		if st == errAccess && x.Rule(from.Addr()) != nil && x.lets(from) == nil {
+			c.s.refusals.Info("nfs: refused a mount from an unprivileged port (above 1023)", "client", from, "path", path,
+				"next", "mount with -o resvport, or export with --any-port")
 			return
 		}
 	}
+	var reason string
+	switch {
+	case st == errNoEnt, st == errStale:
+		reason = "no export or directory has this path"
+	case st == errNotDir:
+		reason = "the path is not a directory"
+	case st != errAccess:
+		reason = fmt.Sprintf("the lookup of the path failed with NFS status %d", st)
+	case c.stranger():
+		reason = "no export allows this client's address and kind of connection"
+	default:
+		reason = "the export rules or directory permissions do not allow this client to use the path"
+	}
+	c.s.refusals.Info("nfs: refused a mount", "client", from, "path", path, "reason", reason)
 }
 
 // enter returns what a client finds at a place in the tree above exports.

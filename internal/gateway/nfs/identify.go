@@ -48,7 +48,7 @@ func (c *compound) exchangeID() status {
 	case protect > protectSSV, protect == protectMachine && !c.signed():
 		return errInval
 	case c.stranger():
-		c.tellOfPort()
+		c.logRefusal("", errAccess)
 		return errAccess
 	}
 	if passImplementation(c.r); c.r.Err() != nil {

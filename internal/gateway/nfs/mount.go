@@ -98,11 +98,10 @@ func (c *request) mount(x mounting) oncrpc.Status {
 	case errDelay:
 		return oncrpc.HangUp
 	case errStale:
+		c.logRefusal(x.path, st)
 		c.w.Uint32(uint32(errNoEnt))
 	default:
-		if st == errAccess {
-			c.tellOfPort()
-		}
+		c.logRefusal(x.path, st)
 		c.w.Uint32(uint32(st))
 	}
 	return oncrpc.Success

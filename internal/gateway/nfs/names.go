@@ -2,6 +2,7 @@ package nfs
 
 import (
 	"golang.org/x/sys/unix"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -69,7 +70,11 @@ func (c *compound) lookup() status {
 	if st != ok {
 		return st
 	}
-	return c.setCurrent(c.child(name))
+	n, st := c.child(name)
+	if p := c.cur.above; p != nil && (st == errNoEnt || st == errAccess) { // above the exports, a lookup is part of a mount
+		c.logRefusal(strings.TrimSuffix(p.path, "/")+"/"+name, st)
+	}
+	return c.setCurrent(n, st)
 }
 
 // lookupParent implements LOOKUPP.

@@ -68,6 +68,8 @@ type Server struct {
 	v3      *server3
 	census  census
 
+	refusals *socket.Log // has its own rate limit, so that refused mounts do not crowd out errors
+
 	tls      TLS
 	kerberos atomic.Pointer[kerberos]
 	accounts *idmap.Map
@@ -83,7 +85,7 @@ func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error
 		return nil, err
 	}
 	s := &Server{
-		cluster: cluster, log: socket.NewLog(log), slog: log, seals: seals, scope: cluster.Cluster().String(),
+		cluster: cluster, log: socket.NewLog(log), refusals: socket.NewLog(log), slog: log, seals: seals, scope: cluster.Cluster().String(),
 		host: host.New(cluster.Masters(), log), v3: newServer3(), volumes: map[ashlar.VolumeID]*file.FS{},
 		census: census{most: allStatesMax}, accounts: idmap.New(),
 	}

@@ -85,7 +85,7 @@ func parseChanged[T any](conf *Config, old map[string]parsed[T], docs []ashlar.D
 		if p.version != d.Version {
 			value, err := parse(conf, d)
 			if err != nil {
-				conf.Logger.Warn("cannot use all of an S3 configuration record; replace it", "record", d.Name, "err", err)
+				conf.Logger.Warn("the stored configuration of an S3 bucket or key is partly or wholly unusable; set it again", "record", d.Name, "err", err)
 			}
 			p = parsed[T]{d.Version, value}
 		}

@@ -123,7 +123,7 @@ func plainCause(err error) string {
 // judge draws from what masters say what is wrong and what to do.
 func judge(masters []MasterWord, cause error) *Leaderless {
 	s := &Leaderless{Health: "unknown", Masters: masters}
-	voters, answer := 0, 0
+	voters, answer, empty := 0, 0, 0
 	var missing, leaders []string
 	for _, m := range masters {
 		if m.Answers && m.Leader != "" && !slices.Contains(leaders, m.Leader) {
@@ -133,6 +133,9 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 			continue
 		}
 		voters++
+		if slices.ContainsFunc(m.problems(), func(p wire.Risk) bool { return strings.HasSuffix(p.What, wire.WaitingForNewCluster) }) {
+			empty++
+		}
 		switch {
 		case m.Answers:
 			answer++
@@ -148,6 +151,10 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 	case len(missing) == voters:
 		risk(fmt.Sprintf("none of the %d known masters responds", voters),
 			"run `systemctl status ashlar` on each master, and check that no firewall blocks their port from this machine")
+	case len(missing) > 0 && empty+len(missing) == voters:
+		s.Needed = voters
+		risk(fmt.Sprintf("there is no leader: %d of %d masters respond, and the first start of a cluster needs all of them", empty, voters),
+			"start "+strings.Join(missing, ", ")+"; if this cluster is not new, see docs/operations/lose-quorum.md")
 	case answer < s.Needed:
 		next := "see the problems that the masters report"
 		if len(missing) > 0 {
@@ -173,7 +180,8 @@ func judge(masters []MasterWord, cause error) *Leaderless {
 				Next: "the master retries automatically: free some space for its data directory, or repair the disk; check the node's kernel log for disk errors"})
 		}
 	}
-	if cause != nil {
+	// The cause names only the last master that was tried. It would contradict a count of masters that respond.
+	if cause != nil && (len(missing) == voters || answer >= s.Needed && len(leaders) > 0) {
 		s.Problems[0].What += " (" + cause.Error() + ")"
 	}
 	// Restored masters are the cause of everything else, so they come first.

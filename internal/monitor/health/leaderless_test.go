@@ -51,3 +51,16 @@ func TestRestoredMastersAreNamedFirst(t *testing.T) {
 		t.Errorf("problems: %+v", got)
 	}
 }
+
+func TestMastersThatRespondAreCountedWithoutContradiction(t *testing.T) {
+	waiting := &wire.MasterState{Problems: []wire.Risk{{Severity: "warning", What: "master a is waiting: " + wire.WaitingForNewCluster}}}
+	for state, want := range map[*wire.MasterState]string{
+		nil:     "there is no leader: 1 of 3 masters respond, 2 are needed",
+		waiting: "there is no leader: 1 of 3 masters respond, and the first start of a cluster needs all of them",
+	} {
+		masters := []MasterWord{{Addr: "a:1", Answers: true, state: state}, {Addr: "b:1"}, {Addr: "c:1"}}
+		if got := judge(masters, context.DeadlineExceeded).Problems[0].What; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

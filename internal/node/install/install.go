@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
@@ -152,7 +153,12 @@ func (o *Config) serveConfig() (*config.Serve, []byte, error) {
 		s.Advertise = o.Addr
 	}
 	if s.Advertise == "" {
-		return nil, nil, cmderr.Usagef("node %s is not one of the masters, so you must specify its address with --addr HOST:PORT", o.Name)
+		var names []string
+		for _, m := range s.Masters {
+			names = append(names, m.Name)
+		}
+		return nil, nil, cmderr.Usagef("node %s is not one of the masters (%s); correct --name, or specify this node's address with --addr HOST:PORT",
+			o.Name, strings.Join(names, ", "))
 	}
 	if o.Gateway || len(o.Portals) > 0 {
 		s.Gateway = &config.Gateway{Portals: o.Portals}
@@ -201,6 +207,10 @@ func (o *Config) setCluster(s *config.Serve) (secret []byte, err error) {
 	if o.Guest != nil {
 		s.Cluster, s.Masters = o.Guest.Cluster, o.Guest.Masters
 		return nil, nil
+	}
+	if _, err := os.Stat(o.Join); errors.Is(err, fs.ErrNotExist) {
+		return nil, cmderr.Hintf(cmderr.Usagef("invalid --join: the value is neither a join token nor an existing client file"),
+			"run `ashlar node token` on an existing node, and pass its output, which begins with ashlar1-, to --join")
 	}
 	c, err := config.LoadClient(o.Join, "")
 	if err != nil {

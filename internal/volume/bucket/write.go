@@ -143,7 +143,7 @@ func (b *Bucket) Write(ctx context.Context, key string, body io.Reader, size int
 // placement group.
 const smallMax = ashlar.ChunkSizeMin
 
-var errLongBody = errors.New("the body is longer than its declared size")
+var errLongBody = errors.New("the uploaded data is longer than the size that the request declared")
 
 func expectEnd(body io.Reader) error {
 	var one [1]byte

@@ -47,7 +47,7 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 
 var (
 	errSourceEnds    = errors.New("the range to copy extends past the end of the source file's layout (its map of data locations)")
-	errSourceExpired = errors.New("the client's cached location of the source file's data has expired, and the masters have not confirmed it yet")
+	errSourceExpired = errors.New("the chunkservers cannot copy the data directly, because the client's information on where the source file is stored has expired")
 )
 
 // copyPiece is what one message copies.

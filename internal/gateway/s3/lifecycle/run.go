@@ -104,7 +104,7 @@ func (r *runner) run(ctx context.Context) {
 	for {
 		err := r.poll(ctx)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errTakenOver) {
-			r.Logger.Warn("applying the lifecycle rules was interrupted and will be retried", "err", err)
+			r.Logger.Warn("cannot finish applying the lifecycle rules of the S3 buckets; retrying later", "err", err)
 		}
 		if r.pause(ctx, min(pollInterval, r.Interval)) != nil {
 			return
@@ -203,7 +203,7 @@ func (r *runner) load(ctx context.Context) error {
 	return nil
 }
 
-var errTakenOver = errors.New("another gateway has taken over")
+var errTakenOver = errors.New("another gateway has taken over applying the lifecycle rules")
 
 // save records the progress, unless another gateway has changed it.
 func (r *runner) save(ctx context.Context) error {

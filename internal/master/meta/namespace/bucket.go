@@ -173,7 +173,7 @@ func (o *op) bucketDirectory(m *wire.CreateBucket) (*Inode, error) {
 	created := false
 	for name := range strings.FieldsFuncSeq(m.Path, func(r rune) bool { return r == '/' }) {
 		if !isFileName(name) {
-			return nil, o.fail(ashlar.Invalid, m.Path)
+			return nil, ashlar.E(o.name, ashlar.Invalid, m.Path, errors.New("the path contains a component that is not a valid directory name"))
 		}
 		if m.AsOwner {
 			o.cred = &ashlar.Cred{UID: dir.Attr.UID, GID: dir.Attr.GID}
@@ -210,7 +210,8 @@ func (o *op) checkSettings(s *wire.BucketSettings) error {
 		return o.reject(ashlar.Conflict, "object lock requires versioning")
 	case period != (s.DefaultMode != wire.NoRetention), period && !s.ObjectLock, s.DefaultDays != 0 && s.DefaultYears != 0,
 		s.DefaultYears > retentionYearsMax, s.DefaultDays > 365*retentionYearsMax:
-		return o.fail(ashlar.Invalid, "default retention")
+		return o.reject(ashlar.Invalid, fmt.Sprintf(
+			"a default retention requires object lock, a mode, and a period in either days or years, of at most %d years", retentionYearsMax))
 	}
 	return nil
 }

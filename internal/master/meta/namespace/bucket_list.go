@@ -40,7 +40,7 @@ type lister struct {
 // listObjects evaluates wire.ListObjects.
 func (b *bucketOp) listObjects(m *wire.ListObjects) (*wire.ObjectPage, error) {
 	if m.Limit == 0 || m.Limit > wire.ObjectPageMax || m.Of > wire.ListUploads {
-		return nil, b.fail(ashlar.Invalid, "listing")
+		return nil, b.reject(ashlar.Invalid, "the page size or the kind of listing is out of range")
 	}
 	if err := b.may(b.root, mayRead|mayExec); err != nil {
 		return nil, err

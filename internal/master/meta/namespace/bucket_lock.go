@@ -14,9 +14,9 @@ func (b *bucketOp) checkLock(l wire.ObjectLock) error {
 	case l == wire.ObjectLock{}:
 		return nil
 	case !b.Settings.ObjectLock:
-		return b.reject(ashlar.Unsupported, "the bucket has no object lock")
+		return b.reject(ashlar.Unsupported, "object lock is not enabled for the bucket")
 	case l.Mode > wire.Compliance || l.LegalHold > wire.LegalHoldOff || l.Mode == wire.NoRetention && l.Until != 0:
-		return b.fail(ashlar.Invalid, "object lock")
+		return b.reject(ashlar.Invalid, "the retention mode or legal hold status is unknown, or a retention date was given without a mode")
 	case l.Mode != wire.NoRetention && l.Until <= b.env.Now:
 		return b.reject(ashlar.Invalid, "the end of the retention period is in the past")
 	}
@@ -59,7 +59,7 @@ func protects(l wire.ObjectLock) bool {
 // changeLock changes the retention or the legal hold of a version. The caller writes the inode.
 func (b *bucketOp) changeLock(s *slot, v *version, m *wire.SetObject) error {
 	if !b.Settings.ObjectLock {
-		return b.reject(ashlar.Unsupported, "the bucket has no object lock")
+		return b.reject(ashlar.Unsupported, "object lock is not enabled for the bucket")
 	}
 	if err := b.checkLock(m.Lock); err != nil {
 		return err
@@ -126,7 +126,7 @@ func (b *bucketOp) revokeGrants(i *Inode) error {
 // lockFolder moves a folder object from its directory into a file, which can be locked.
 func (b *bucketOp) lockFolder(s *slot, v *version, h hold) error {
 	if s.unmapped != nil {
-		return b.reject(ashlar.Busy, "the key has two current objects")
+		return b.reject(ashlar.Busy, "cannot lock the folder object, because both a directory and a separately stored object have its key")
 	}
 	i, err := b.folderFile(v)
 	if err != nil {

@@ -66,7 +66,7 @@ func (b *bucketOp) checkCondition(c *wire.Condition, v *version) error {
 		return b.fail(ashlar.NotExist, wire.SubjectKey)
 	case !exists:
 	case c.Absent, c.ETag != "" && c.ETag != "*" && c.ETag != v.record.Info.ETag, c.Modified != 0 && c.Modified != v.record.Modified:
-		return b.reject(ashlar.Conflict, "the precondition is false")
+		return b.reject(ashlar.Conflict, "the existing object does not meet the request's condition, such as If-Match or If-None-Match")
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func (b *bucketOp) adopt(m *wire.PutObject, dir *Inode) (i *Inode, err error) {
 	case m.Size == 0:
 		i, err = b.newFile(dir)
 	default:
-		err = b.reject(ashlar.Invalid, "data without a file")
+		err = b.reject(ashlar.Invalid, "the request gives a nonzero object size, but names no file with the uploaded data; this is a bug in the client")
 	}
 	if err != nil {
 		return nil, err
@@ -217,7 +217,7 @@ func (b *bucketOp) deleteVersion(s *slot, current []*version, m *wire.DeleteObje
 		return err
 	}
 	if m.Noncurrent && v.latest || m.OnlyVersion && len(current)+len(b.newestEntries(s.key, 2)) > 1 {
-		return b.reject(ashlar.Conflict, "the precondition is false")
+		return b.reject(ashlar.Conflict, "the request applies only to a noncurrent version or to an object's only version, and this version no longer qualifies")
 	}
 	out.Marker = v.inode == nil
 	if err := b.erase(s, v, m.Bypass); err != nil {

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -61,7 +62,7 @@ func isKey(s string) bool { return s != "" && len(s) <= wire.KeyMax && utf8.Vali
 // bucket. It fails if the caller may not search a directory on the path.
 func (b *bucketOp) resolve(name string) (*slot, error) {
 	if !isKey(name) {
-		return nil, b.fail(ashlar.Invalid, wire.SubjectKey)
+		return nil, ashlar.E(b.name, ashlar.Invalid, wire.SubjectKey, fmt.Errorf("an object key must be valid UTF-8 of 1 to %d bytes", wire.KeyMax))
 	}
 	parts := strings.Split(name, "/")
 	s := &slot{key: name, names: parts[:len(parts)-1], name: parts[len(parts)-1], dirs: []*Inode{b.root}}

@@ -32,9 +32,9 @@ func (b *bucketOp) newFile(dir *Inode) (*Inode, error) {
 func (b *bucketOp) stageFiles(m *wire.StageFiles) (*wire.StagedFiles, error) {
 	switch {
 	case m.Count == 0 || m.Count > wire.StageMax || m.Source != 0 && m.Count != 1:
-		return nil, b.fail(ashlar.Invalid, "count")
+		return nil, b.reject(ashlar.Invalid, "the number of temporary upload files requested is out of range; this is a bug in the client")
 	case m.Size > ashlar.FileSizeMax:
-		return nil, b.fail(ashlar.TooBig, "")
+		return nil, b.reject(ashlar.TooBig, "the object is larger than the maximum file size")
 	}
 	b.env.Together = m.Count > 1
 	b.done = m.OfUpload // its parts were charged
@@ -85,9 +85,9 @@ func (b *bucketOp) cloneStaged(i *Inode, m *wire.StageFiles) error {
 	case err != nil:
 		return err
 	case src.Volume != i.Volume:
-		return b.fail(ashlar.CrossVolume, "")
+		return b.reject(ashlar.CrossVolume, "the source object is in another volume, so its data cannot be shared with the copy")
 	case !m.OfUpload && src.Attr.Version != m.Content:
-		return b.reject(ashlar.Conflict, "the source has changed")
+		return b.reject(ashlar.Conflict, "the source object changed during the copy")
 	}
 	if err := b.setSize(i, src.Attr.Size); err != nil {
 		return err
@@ -108,7 +108,7 @@ func (b *bucketOp) takeStaged(ino ashlar.Inode) (*Inode, error) {
 	}
 	_, orphan := b.tx.Get(key.Orphan(ino))
 	if !orphan || i.Volume != b.Volume || !i.Attr.IsWriteOnce() || i.Xattrs > 0 {
-		return nil, b.reject(ashlar.Stale, "not a staged file")
+		return nil, b.reject(ashlar.Stale, "the file with the uploaded data is not an unused temporary file of this bucket's volume")
 	}
 	b.tx.Delete(key.Orphan(ino))
 	return i, nil

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"fmt"
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -121,7 +122,7 @@ func (b *bucketOp) beginUpload(m *wire.BeginUpload) (*wire.Upload, error) {
 // openPart returns an upload, the record of a part number, and the staging file.
 func (b *bucketOp) openPart(ref *wire.UploadRef, number uint32) (u *upload, p *part, staging *Inode, err error) {
 	if number == 0 || number > wire.PartsMax {
-		return nil, nil, nil, b.fail(ashlar.Invalid, "part number")
+		return nil, nil, nil, b.reject(ashlar.Invalid, fmt.Sprintf("the part number must be between 1 and %d", wire.PartsMax))
 	}
 	if u, err = b.openUpload(ref); err != nil {
 		return nil, nil, nil, err
@@ -141,12 +142,12 @@ func (b *bucketOp) claimPart(m *wire.ClaimPart) (*wire.Upload, error) {
 		return nil, err
 	}
 	if m.Size > ashlar.FileSizeMax {
-		return nil, b.fail(ashlar.TooBig, "")
+		return nil, b.reject(ashlar.TooBig, "the part is larger than the maximum file size")
 	}
 	claim := u.claim(m, p)
 	if claim == wire.ClaimGranted {
 		if staging.Cutting {
-			return nil, b.reject(ashlar.NotReady, "the upload is being completed")
+			return nil, b.reject(ashlar.NotReady, "the multipart upload is being completed, and accepts no parts meanwhile")
 		}
 		switch err := b.setSize(staging, max(staging.Attr.Size, uint64(m.Number-1)*u.SlotSize+m.Size)); {
 		case ashlar.KindOf(err) == ashlar.Quota: // the part may fit without the holes before its slot
@@ -200,7 +201,7 @@ func (b *bucketOp) commitPart(m *wire.CommitPart) (*wire.Empty, error) {
 	if m.Part.Inode != 0 {
 		err = b.keepPartFile(&m.Part, staging)
 	} else if m.Part.Size != 0 && m.Part.Size != p.Claimed {
-		err = b.reject(ashlar.Invalid, "the slot of the part was not claimed")
+		err = b.reject(ashlar.Invalid, "no space in the multipart upload was reserved for this part")
 	}
 	if err != nil {
 		return nil, err
@@ -283,7 +284,7 @@ func (b *bucketOp) completeUpload(m *wire.PutObject) error {
 		return err
 	}
 	if u.Revision != m.Revision {
-		return b.reject(ashlar.Busy, "a part was uploaded meanwhile")
+		return b.reject(ashlar.Busy, "another part was uploaded while the multipart upload was being completed")
 	}
 	b.done = true // the parts were charged
 	return b.endUpload(m.Key, m.Info.Upload, reapPartsMax)

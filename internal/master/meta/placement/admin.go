@@ -213,9 +213,12 @@ func (v *View) mayDrain(op, subject string, which func(*Disk) bool) error {
 		if !used || after >= int(p.Replicas) || after == before {
 			continue
 		}
+		if after == 0 {
+			return fail(op, ashlar.Busy, subject, fmt.Sprintf("no disk would remain to store the data of pool %s; add a disk to the pool first", p.Name))
+		}
 		return fail(op, ashlar.Busy, subject, fmt.Sprintf(
 			"pool %s has replicas set to %d, but only %s would remain to store them; add capacity first, or reduce the replicas with `ashlar pool set %s --replicas %d`",
-			p.Name, p.Replicas, count(after, p.Domain.String()), p.Name, max(1, after)))
+			p.Name, p.Replicas, count(after, p.Domain.String()), p.Name, after))
 	}
 	return nil
 }
