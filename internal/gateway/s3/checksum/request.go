@@ -83,6 +83,9 @@ type Reader struct {
 // byte of the body, trailer must return its trailing headers. It may be nil unless want.Trailing is set.
 func NewReader(body io.Reader, size int64, want Request, trailer func(name string) string) *Reader {
 	r := &Reader{source: body, left: size, want: want, trailer: trailer, md5: md5.New()}
+	if size >= backgroundMin {
+		r.md5 = &background{Hash: r.md5}
+	}
 	if want.Algorithm == MD5 {
 		r.sum = r.md5
 	} else if want.Algorithm != "" {
