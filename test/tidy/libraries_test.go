@@ -18,6 +18,7 @@ var libraries = map[string][]string{
 	"golang.org/x/crypto":               {"admin"},
 	"github.com/chromedp":               {"test/harness/browser"},
 	"github.com/minio/crc64nvme":        {"internal/gateway/s3/checksum"},
+	"github.com/zeebo/xxh3":             {"internal/gateway/s3/checksum"},
 	"github.com/miekg/dns":              {"internal/gateway/dns"},
 	"github.com/vishvananda/netlink":    {"internal/gateway/address", "internal/sys/socket/diag"},
 }

@@ -8,12 +8,14 @@ import (
 	"crypto/sha256"
 	"crypto/sha512"
 	"encoding/base64"
+	"fmt"
 	"hash"
 	"hash/crc32"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/minio/crc64nvme"
+	"github.com/zeebo/xxh3"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/s3/s3err"
 )
@@ -32,10 +34,12 @@ const (
 	SHA256    Algorithm = "SHA256"
 	SHA512    Algorithm = "SHA512"
 	XXHASH64  Algorithm = "XXHASH64"
+	XXHASH3   Algorithm = "XXHASH3"
+	XXHASH128 Algorithm = "XXHASH128"
 )
 
 // Algorithms lists the supported algorithms.
-var Algorithms = []Algorithm{CRC32, CRC32C, CRC64NVME, MD5, SHA1, SHA256, SHA512, XXHASH64}
+var Algorithms = []Algorithm{CRC32, CRC32C, CRC64NVME, MD5, SHA1, SHA256, SHA512, XXHASH128, XXHASH3, XXHASH64}
 
 const headerPrefix = "x-amz-checksum-"
 
@@ -52,6 +56,8 @@ var properties = map[Algorithm]struct {
 	SHA256:    {sha256.Size, 0, sha256.New},
 	SHA512:    {sha512.Size, 0, sha512.New},
 	XXHASH64:  {8, 0, func() hash.Hash { return xxhash.New() }},
+	XXHASH3:   {8, 0, func() hash.Hash { return xxh3.New() }},
+	XXHASH128: {16, 0, func() hash.Hash { return xxh3.New128() }},
 }
 
 // Parse returns the algorithm with a name in upper or lower case. It accepts the empty name.
@@ -60,10 +66,8 @@ func Parse(name string) (Algorithm, error) {
 	if _, ok := properties[a]; ok || a == "" {
 		return a, nil
 	}
-	if a == "XXHASH3" || a == "XXHASH128" {
-		return "", s3err.NotImplemented.New("The checksum algorithm %s is not supported. Use one of %v.", a, Algorithms)
-	}
-	return "", s3err.InvalidRequest.New("Checksum algorithm provided is unsupported. Please try again with any of the valid types: %v", Algorithms)
+	return "", s3err.InvalidRequest.New("Checksum algorithm provided is unsupported. Please try again with any of the valid types: %s",
+		strings.ReplaceAll(fmt.Sprint(Algorithms), " ", ", "))
 }
 
 // Header returns the name of the header that carries a checksum, in lower case.

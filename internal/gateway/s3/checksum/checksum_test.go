@@ -16,6 +16,7 @@ import (
 func TestAlgorithmsGiveKnownValues(t *testing.T) {
 	known := map[Algorithm]string{
 		CRC32: "MSpqpg==", CRC32C: "5if0QQ==", CRC64NVME: "SmzZ/LTp1CA=", XXHASH64: "GGCUDikCgi0=",
+		XXHASH3: "WkDcP9RMBS8=", XXHASH128: "Kq/YOGmlnDE/55jA7aptxg==",
 		MD5: "esZsDxSN6VGbi9JkMSxNZA==", SHA1: "L7XhNBn8iSRoZeejJPR27GJOh0A=", SHA256: "fRpUEnsiJQL1t5tfsIAwYRUqRPkrN+I8ZSe69mXU2po=",
 		SHA512: "1xakGIVptoqxtt+sF45XARTN8Oo6HMDjFIbD5BJBvGp2Qk6MN6sm8Jb8he+YhsjLY0GH9P3f9kX7CZ8f9UxrjA==",
 	}
@@ -106,7 +107,6 @@ var requests = map[string]error{
 	"x-amz-checksum-crc32:MSpqpg==|x-amz-checksum-crc32c:5if0QQ==":     s3err.InvalidRequest,
 	"x-amz-checksum-crc32:MSpqpg==|x-amz-sdk-checksum-algorithm:SHA1":  s3err.InvalidRequest,
 	"x-amz-sdk-checksum-algorithm:CRC32":                               s3err.InvalidRequest,
-	"x-amz-checksum-xxhash3:WkDcP9RMBS8=":                              s3err.NotImplemented,
 }
 
 func newReader(lines string, size int64) (*Reader, error) {
