@@ -12,10 +12,10 @@ import (
 )
 
 var (
-	errAccessDenied   = s3err.AccessDenied.New("Access Denied")
+	errAccessDenied   = s3err.AccessDenied.New("Access Denied.")
 	errIncompleteBody = s3err.IncompleteBody.New("You did not provide the number of bytes specified by the Content-Length HTTP header")
 	errInvalidURI     = s3err.InvalidURI.New("Couldn't parse the specified URI.")
-	errMalformedXML   = s3err.MalformedXML.New("The XML you provided was not well-formed or did not validate against our published schema")
+	errMalformedXML   = s3err.MalformedXML.New("The XML you provided was not well-formed or did not validate against our published schema.")
 	errMissingBody    = s3err.MissingRequestBodyError.New("Request Body is empty")
 	errMissingLength  = s3err.MissingContentLength.New("You must provide the Content-Length HTTP header.")
 	errPrecondition   = s3err.PreconditionFailed.New("At least one of the pre-conditions you specified did not hold")
@@ -45,7 +45,7 @@ func noSuchKey(key string) *s3err.Error {
 }
 
 func noSuchUpload(id string) *s3err.Error {
-	return s3err.NoSuchUpload.New("The specified upload does not exist. The upload ID may be invalid, or the upload may have been aborted or completed.").
+	return s3err.NoSuchUpload.New("The specified multipart upload does not exist. The upload ID may be invalid, or the upload may have been aborted or completed.").
 		With("UploadId", id)
 }
 

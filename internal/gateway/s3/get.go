@@ -198,6 +198,7 @@ func (r *request) describeObject(o *wire.BucketObject, sel selection) {
 			r.set(h.Name, h.Value)
 		}
 	}
+	r.set("x-amz-storage-class", storageClass)
 	r.setVersion(o)
 	if o.Latest {
 		r.setIf("x-amz-expiration", r.config.lifecycle.ExpirationHeader(o))

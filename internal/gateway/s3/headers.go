@@ -48,13 +48,21 @@ var (
 
 // checkHeaders refuses the headers that ask for something the operation does not do.
 func (r *request) checkHeaders() error {
-	size := 0
 	for name, values := range r.header {
 		for _, v := range values {
-			size += len(name) + len(v)
 			if err := r.checkHeader(name, v); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+func checkHeaderSize(h http.Header) error {
+	size := 0
+	for name, values := range h {
+		for _, v := range values {
+			size += len(name) + len(v)
 		}
 	}
 	if size > headerSectionMax {

@@ -54,6 +54,19 @@ func notInID(c rune) bool {
 	return (c < '0' || c > '9') && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && c != '-' && c != '.'
 }
 
+// versionID returns the version that the request names. Some clients send an empty ID for the latest
+// version. A DELETE refuses that, because it may also come from an unset variable.
+func (r *request) versionID() (wire.VersionID, error) {
+	switch id := r.query["versionId"]; {
+	case id == nil || id[0] == "" && r.in.Method != del:
+		return wire.LatestVersion, nil
+	case r.op.versionAction == "":
+		return 0, invalidArgument("versionId", id[0], "This operation does not accept a version-id.")
+	default:
+		return parseVersion(id[0])
+	}
+}
+
 // uploadID returns the upload that the request names.
 func (r *request) uploadID() (ashlar.Inode, error) {
 	s := r.query.Get("uploadId")

@@ -41,7 +41,7 @@ func valueOf[T ~uint8](names []string, name string) (v T, ok bool) {
 
 var (
 	errNoBucketLock = s3err.InvalidRequest.New("Bucket is missing Object Lock Configuration")
-	errNoObjectLock = s3err.NoSuchObjectLockConfiguration.New("The specified object does not have a ObjectLock configuration")
+	errNoObjectLock = s3err.NoSuchObjectLockConfiguration.New("The specified object does not have a ObjectLock configuration.")
 )
 
 // parseRetainUntil parses the end of a retention period. It keeps milliseconds, as replies do.

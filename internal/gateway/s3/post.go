@@ -54,6 +54,9 @@ func (r *request) readForm() (*postform.Form, error) {
 	if err := r.authenticate(); err != nil {
 		return nil, err
 	}
+	if err := r.findOwnBucket(); err != nil {
+		return nil, err
+	}
 	if err := form.Check(r.bucketName, r.now()); err != nil {
 		return nil, err
 	}
@@ -64,6 +67,9 @@ func (r *request) readForm() (*postform.Form, error) {
 		}
 	}
 	if err := checkKey(r.key); err != nil {
+		return nil, err
+	}
+	if err := checkHeaderSize(r.header); err != nil {
 		return nil, err
 	}
 	return form, r.checkHeaders()

@@ -87,6 +87,9 @@ func (r *request) serve() (err error) {
 		r.set("Connection", "close")
 		return errUnavailable
 	}
+	if err := checkHeaderSize(r.header); err != nil {
+		return err
+	}
 	if err := r.parseTarget(); err != nil {
 		return err
 	}
@@ -125,20 +128,15 @@ func (r *request) prepare() (err error) {
 		}
 	}
 	if r.op.traits&noBucket == 0 {
-		if r.config, err = r.findBucket(r.bucketName, r.header.Get("X-Amz-Expected-Bucket-Owner")); err != nil {
+		if err := r.findOwnBucket(); err != nil {
 			return err
 		}
 	}
 	if err := r.checkHeaders(); err != nil {
 		return err
 	}
-	if id, ok := r.query["versionId"]; ok {
-		if r.op.versionAction == "" {
-			return invalidArgument("versionId", id[0], "This operation does not accept a version-id.")
-		}
-		if r.version, err = parseVersion(id[0]); err != nil {
-			return err
-		}
+	if r.version, err = r.versionID(); err != nil {
+		return err
 	}
 	if r.op.traits&authorizesItself != 0 {
 		return nil
@@ -217,6 +215,12 @@ func (r *request) refresh() (err error) {
 	if err == nil {
 		r.snapshot = s
 	}
+	return err
+}
+
+// findOwnBucket sets the configuration of the bucket that the request addresses.
+func (r *request) findOwnBucket() (err error) {
+	r.config, err = r.findBucket(r.bucketName, r.header.Get("X-Amz-Expected-Bucket-Owner"))
 	return err
 }
 

@@ -22,7 +22,7 @@ type trait uint16
 
 const (
 	unsigned         trait = 1 << iota // the headers and the query have no signature
-	noBucket                           // the bucket need not exist
+	noBucket                           // the handler looks up the bucket, if it needs one
 	authorizesItself                   // the permission depends on the body or on parsed headers
 	fresh                              // needs the latest configuration
 	ifMatch                            // a change that evaluates If-Match
@@ -63,7 +63,7 @@ var (
 		{get, ""}:         {"ListObjects", (*request).listObjects, actionList, "", 0},
 		{get, "versions"}: {"ListObjectVersions", (*request).listVersions, actionListVersions, "", 0},
 		{get, "uploads"}:  {"ListMultipartUploads", (*request).listUploads, actionListUploads, "", 0},
-		{post, ""}:        {"PostObject", (*request).postObject, actionPut, "", unsigned | createsObject | writesData},
+		{post, ""}:        {"PostObject", (*request).postObject, actionPut, "", unsigned | noBucket | createsObject | writesData},
 		{post, "delete"}:  {"DeleteObjects", (*request).deleteObjects, "", "", authorizesItself},
 
 		{get, "versioning"}:  {"GetBucketVersioning", (*request).getVersioning, "s3:GetBucketVersioning", "", 0},
