@@ -151,6 +151,9 @@ type s3Notes struct{ nfsNotes }
 // PowerLostSince implements s3work.Notes. At most one node loses power while clients work.
 func (s3Notes) PowerLostSince(int64) bool { return false }
 
+// ClockJumped implements s3work.Notes. Clocks jump by hours, so the masters then refuse a short retention.
+func (s3Notes) ClockJumped() bool { return false }
+
 // readObject reads a contended key as a file on the mount.
 func (a *app) readObject() error {
 	o := history.Op{Client: a.id, Kind: history.ObjectGet, Key: s3work.FirstFileKey, Call: now()}

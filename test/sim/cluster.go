@@ -97,6 +97,7 @@ type Cluster struct {
 	slow        bool      // the run only waits for the cluster, so clients work less
 	lastOutage  int64     // when power last failed, in a run in which that may lose unsynced data
 	disksFailed bool      // some disk has returned errors, or had no free space
+	clockJumped bool      // some wall clock was set ahead
 	damages     []string  // where stored data was damaged
 }
 

@@ -40,7 +40,8 @@
 // the cluster stops in order and leaves no goroutine. What initiators read, write and
 // compare and write through several gateways is part of the history (I-9), and nobody
 // writes to a logical unit while another is sure to have it reserved. Clients of NFS share
-// histories and locks with all others, while their addresses move (package nfswork).
+// histories and locks with all others, while their addresses move (package nfswork). S3 clients share
+// keys with mounts (package s3work).
 //
 // One oracle knows every file, image and snapshot (oracle.go). A snapshot never changes. At the
 // end each replica alone has the right data, and no healthy disk is drained.

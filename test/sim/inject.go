@@ -97,6 +97,7 @@ func (r *run) begin(f Fault) (end func()) {
 		}
 	case setting:
 		if m != nil {
+			r.c.clockJumped = true
 			m.clock.wall.Add(int64(f.For) * 100)
 			return func() { m.clock.wall.Add(-int64(f.For) * 100) }
 		}

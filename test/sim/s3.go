@@ -199,6 +199,9 @@ func (r *run) endS3() error {
 	if err := r.asS3Client(repairTimeout, (*s3work.Worker).ReadAll); err != nil {
 		return fmt.Errorf("S3 at the end: %w", err)
 	}
+	if r.c.clockJumped { // a leader whose clock is ahead keeps abandoned files for that much longer
+		return nil
+	}
 	return r.asS3Client(leakTime, r.checkUsage)
 }
 
@@ -283,3 +286,6 @@ func (n *s3Notes) Record(o *history.Op) {
 
 // PowerLostSince implements s3work.Notes.
 func (n *s3Notes) PowerLostSince(t int64) bool { return n.c.outageSince(t) }
+
+// ClockJumped implements s3work.Notes.
+func (n *s3Notes) ClockJumped() bool { return n.c.clockJumped }

@@ -59,6 +59,8 @@ type Notes interface {
 	Full(key string) bool
 	// PowerLostSince reports whether a power loss since that time may have destroyed unsynced data.
 	PowerLostSince(t int64) bool
+	// ClockJumped reports whether the masters' time may be a few seconds ahead.
+	ClockJumped() bool
 	// Wrong fails the test.
 	Wrong(err error)
 }

@@ -89,6 +89,9 @@ func (w *Worker) putVersion(key string, period time.Duration) error {
 		return err
 	}
 	v.id, v.lockedUntil = r.header.Get("X-Amz-Version-Id"), until.Add(-period/10)
+	if period < forever && w.Notes.ClockJumped() { // the masters measured the period from a wrong time
+		v.lockedUntil = time.Time{}
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.versions = append(w.versions, v)
