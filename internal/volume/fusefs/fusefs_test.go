@@ -581,7 +581,7 @@ func TestBadMountPointsAreRefused(t *testing.T) {
 	used := mount(t, c)
 	plain := filepath.Join(t.TempDir(), "file")
 	ok(t, os.WriteFile(plain, nil, 0o600))
-	for dir, say := range map[string]string{used: "umount", plain: "not a directory", plain + "/none": "directory"} {
+	for dir, say := range map[string]string{used: "unmount it first", plain: "not a directory", plain + "/none": "directory"} {
 		n := fusefs.New(fusefs.Options{Dir: dir})
 		cl := c.Client()
 		if _, err := n.Mount(file.New(file.Options{Meta: cl, Data: cl, Volume: c.Volume()})); err == nil || !strings.Contains(err.Error(), say) {
