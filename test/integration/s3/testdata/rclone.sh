@@ -7,6 +7,7 @@ configure() {
 		access_key_id = $AWS_ACCESS_KEY_ID
 		secret_access_key = $AWS_SECRET_ACCESS_KEY
 	END
+	unset AWS_CA_BUNDLE # rclone 1.60 fails if it is set.
 	rclone() { "$CLIENT" --config rclone.conf --ca-cert "$CA" "$@"; }
 }
 
