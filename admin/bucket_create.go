@@ -64,7 +64,7 @@ func (c *Conn) CreateBucket(ctx context.Context, name string, o BucketOptions) (
 	if len(existing) >= BucketsMax {
 		return nil, ashlar.E("create bucket", ashlar.TooBig, name, fmt.Errorf("the cluster can have at most %d buckets", BucketsMax))
 	}
-	if err := c.checkMastersKnowBuckets(ctx, name); err != nil {
+	if err := c.checkMastersKnowBuckets(ctx, name, len(existing) == 0); err != nil {
 		return nil, err
 	}
 	ctx, cancel := c.wire().WithTimeout(ctx)
@@ -114,8 +114,9 @@ func (o *BucketOptions) request(name string) (b *Bucket, m *wire.CreateBucket, c
 }
 
 // checkMastersKnowBuckets asks every master for a list of buckets. A master of an older release
-// does not know the request. Any other master answers it or refers to the leader.
-func (c *Conn) checkMastersKnowBuckets(ctx context.Context, bucket string) error {
+// does not know the request. Any other master answers it or refers to the leader. Only the first
+// bucket needs an answer from all of them, so that later ones can be created while a master is down.
+func (c *Conn) checkMastersKnowBuckets(ctx context.Context, bucket string, first bool) error {
 	st, err := c.Status(ctx)
 	if err != nil {
 		return err
@@ -129,7 +130,7 @@ func (c *Conn) checkMastersKnowBuckets(ctx context.Context, bucket string) error
 		case errors.Is(err, ashlar.Unsupported):
 			err = fmt.Errorf("master %s runs an older release, which would not enforce object lock", m.Name)
 			return cmderr.Hintf(ashlar.E("create bucket", ashlar.Version, bucket, err), "upgrade every master first")
-		default:
+		case first:
 			err = fmt.Errorf("cannot check that master %s supports buckets: %s", m.Name, err.Error())
 			return cmderr.Hintf(ashlar.E("create bucket", ashlar.NotReady, bucket, err), "start the master, or remove it with `ashlar node remove %s`", m.Name)
 		}

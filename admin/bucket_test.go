@@ -92,7 +92,7 @@ func (p probedMasters) Ask(_ context.Context, addr string, _, _ wire.Message) er
 	return p.answers[addr]
 }
 
-func TestCreateBucketNeedsEveryMaster(t *testing.T) {
+func TestTheFirstBucketNeedsEveryMaster(t *testing.T) {
 	status := &ashlar.Status{Masters: []ashlar.MasterStatus{{Name: "n1", Addr: "leader"}, {Name: "n2", Addr: "follower"}, {Name: "n3", Addr: "third"}}}
 	for answer, want := range map[ashlar.Kind]ashlar.Kind{ashlar.Unsupported: ashlar.Version, ashlar.Unreachable: ashlar.NotReady} {
 		route := probedMasters{answers: map[string]error{"follower": ashlar.NotLeader, "third": answer}}
@@ -100,6 +100,10 @@ func TestCreateBucketNeedsEveryMaster(t *testing.T) {
 		_, err := c.CreateBucket(t.Context(), "abc", BucketOptions{Volume: "main"})
 		if !errors.Is(err, want) || !strings.Contains(err.Error(), "master n3") {
 			t.Errorf("a master answers %v: got %v, want %v", answer, err, want)
+		}
+		err = c.checkMastersKnowBuckets(t.Context(), "abc", false)
+		if refused := answer == ashlar.Unsupported; (err != nil) != refused {
+			t.Errorf("a master answers %v for a later bucket: got %v", answer, err)
 		}
 	}
 }

@@ -63,7 +63,8 @@ or deleted over any protocol. It also turns versioning on. You cannot turn
 object lock off again.
 
 ` + retentionHelp + `
-All masters must be running, and must have a release that supports buckets.
+All masters must have a release that supports buckets. For the first bucket of
+a cluster, they must also all be running.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar bucket create photos main:/photos --public-read
