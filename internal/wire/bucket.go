@@ -50,6 +50,8 @@ type BucketRef struct {
 	// AsOwner replaces the credential of the operation with the owner and the group of the
 	// bucket's directory.
 	AsOwner bool
+	// Time is the sender's time of day in a request that may begin a retention period, otherwise 0.
+	Time int64
 }
 
 func (*BucketRef) bucketMessage() {}
@@ -58,6 +60,7 @@ func (r *BucketRef) fields(c *Codec) {
 	Text(c, &r.Name, BucketNameMax)
 	U64(c, &r.ID)
 	Bool(c, &r.AsOwner)
+	I64(c, &r.Time)
 }
 
 // Versioning is the versioning state of a bucket.

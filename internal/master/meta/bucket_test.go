@@ -209,20 +209,42 @@ func TestABucketAndItsDocumentsChangeTogether(t *testing.T) {
 // I-13
 func TestAnOuterBucketCannotWeakenTheLockOfAnInnerOne(t *testing.T) {
 	w := newBucketWorld(t, 0, withLock)
-	lock := wire.ObjectLock{Mode: wire.Governance, Until: int64(time.Hour)}
-	w.putLocked("a", lock)
+	w.putLocked("a", wire.ObjectLock{})
+	w.must(&wire.Link{Inode: w.at("/b/a"), Parent: w.at("/"), Name: "link"})
+	w.must(&wire.SetObject{BucketRef: w.ref, Key: "a", SetRetention: true, Lock: wire.ObjectLock{Mode: wire.Governance, Until: int64(time.Hour)}})
 	outer := wire.BucketRef{Name: "outer", ID: 1}
 	w.must(&wire.CreateBucket{BucketRef: outer, Volume: "main", Path: "/", Settings: withLock})
 	inner := w.ref
 	w.ref = outer
-	id := w.get("b/a", wire.LatestVersion).Version
+	w.expect(ashlar.NotExist, &wire.GetObject{BucketRef: w.ref, Key: "b/a"})
+	id := w.get("link", wire.LatestVersion).Version
 	for _, m := range []wire.Message{
-		w.putOf("b/a", 0), &wire.DeleteObject{BucketRef: w.ref, Key: "b/a"}, &wire.DeleteObject{BucketRef: w.ref, Key: "b/a", Version: id, Bypass: true},
-		&wire.SetObject{BucketRef: w.ref, Key: "b/a", SetRetention: true, Bypass: true},
+		w.putOf("link", 0), &wire.DeleteObject{BucketRef: w.ref, Key: "link"}, &wire.DeleteObject{BucketRef: w.ref, Key: "link", Version: id, Bypass: true},
+		&wire.SetObject{BucketRef: w.ref, Key: "link", SetRetention: true, Bypass: true},
 	} {
 		w.expect(ashlar.NotOwner, m)
 	}
 	w.must(&wire.DeleteObject{BucketRef: inner, Key: "a", Version: id, Bypass: true})
+}
+
+// I-13
+func TestANewBucketCannotHideLockedObjects(t *testing.T) {
+	w := newBucketWorld(t, 0, withLock)
+	w.putLocked("dir/a", wire.ObjectLock{LegalHold: wire.LegalHoldOn})
+	w.expect(ashlar.Busy, &wire.CreateBucket{BucketRef: wire.BucketRef{Name: "inner", ID: 1}, Volume: "main", Path: "/b/dir"})
+}
+
+// I-13
+func TestALeaderWhoseClockIsAheadDoesNotShortenANewRetention(t *testing.T) {
+	w := newBucketWorld(t, 0, withLock)
+	w.ref.Time = w.env.Now + 1
+	w.env.Now += int64(2 * time.Hour)
+	o := w.putLocked("a", wire.ObjectLock{Mode: wire.Compliance, Until: w.ref.Time + int64(time.Hour)})
+	remove := &wire.DeleteObject{BucketRef: w.ref, Key: "a", Version: o.Version}
+	w.env.Uptime += int64(59 * time.Minute)
+	w.expect(ashlar.NotOwner, remove)
+	w.env.Uptime += int64(2 * time.Minute)
+	w.must(remove)
 }
 
 // I-13

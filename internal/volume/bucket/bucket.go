@@ -23,6 +23,13 @@ func (b *Bucket) object(ctx context.Context, m wire.Message) (*wire.BucketObject
 	return out, nil
 }
 
+// timedRef returns the reference for a request that may begin a retention period.
+func (b *Bucket) timedRef() wire.BucketRef {
+	ref := b.ref
+	ref.Time = b.s.store.conf.Clock.Wall()
+	return ref
+}
+
 // Head returns the metadata of a version, which may be a delete marker.
 func (b *Bucket) Head(ctx context.Context, m wire.GetObject) (*wire.BucketObject, error) {
 	m.BucketRef = b.ref
@@ -37,7 +44,7 @@ func (b *Bucket) Delete(ctx context.Context, m wire.DeleteObject) (*wire.BucketO
 
 // Set changes the tags or the lock of a version.
 func (b *Bucket) Set(ctx context.Context, m wire.SetObject) (*wire.BucketObject, error) {
-	m.BucketRef = b.ref
+	m.BucketRef = b.timedRef()
 	return b.object(ctx, &m)
 }
 

@@ -25,6 +25,7 @@ const mib = 1 << 20
 type world struct {
 	*harness.Fixture
 	t      *testing.T
+	store  *bucket.Store
 	b      *bucket.Bucket
 	volume *client.Volume
 }
@@ -64,8 +65,11 @@ func TestOnACluster(t *testing.T) {
 		{"a clone keeps the content of its moment", (*world).clone},
 		{"parts are assembled", (*world).multipart},
 		{"a stalled part cannot write into the object", (*world).stalledPart},
+		{"a bucket ends at the directory of another", (*world).nested},
+		{"an old version cannot be changed through a file", (*world).oldVersions},
+		{"a hard link does not stall an upload that is cut", (*world).linkedAndCut},
 	} {
-		t.Run(c.name, func(t *testing.T) { c.run(&world{f, t, session.Bucket(ref, ashlar.Cred{}), volume}) })
+		t.Run(c.name, func(t *testing.T) { c.run(&world{f, t, store, session.Bucket(ref, ashlar.Cred{}), volume}) })
 	}
 }
 
@@ -299,4 +303,84 @@ func (w *world) stalledPart() {
 		w.t.Errorf("commit after the completion: %v", err)
 	}
 	w.expect("stalled", data)
+}
+
+// versioned returns the world of a new bucket with versioning in main:/b/NAME.
+func (w world) versioned(name string) *world {
+	w.t.Helper()
+	m := &wire.CreateBucket{BucketRef: wire.BucketRef{Name: name, ID: 2}, Volume: "main", Path: "/b/" + name}
+	m.Settings.Versioning = wire.VersioningEnabled
+	w.must(w.store.Do(w.Ctx, m, &wire.BucketList{}))
+	session, err := w.store.Session(w.Ctx)
+	w.must(err)
+	w.b = session.Bucket(m.BucketRef, ashlar.Cred{})
+	return &w
+}
+
+// expectVersion compares a version of an object with want.
+func (w *world) expectVersion(key string, id wire.VersionID, want string) {
+	w.t.Helper()
+	r, err := w.b.Open(w.Ctx, wire.GetObject{Key: key, Version: id}, func(o *wire.BucketObject) (uint64, uint64, error) { return 0, o.Size, nil })
+	w.must(err)
+	defer r.Close()
+	if got, err := io.ReadAll(r); err != nil || string(got) != want {
+		w.t.Errorf("version %d of %s has %q, want %q: %v", id, key, got, want, err)
+	}
+}
+
+func (w *world) nested() {
+	inner := w.versioned("inner")
+	inner.put("key", []byte("precious"))
+	if _, err := w.b.Head(w.Ctx, wire.GetObject{Key: "inner/key"}); !errors.Is(err, ashlar.NotExist) {
+		w.t.Errorf("read through the outer bucket: %v", err)
+	}
+	if page, err := w.b.List(w.Ctx, wire.ListObjects{Prefix: "inner", Limit: 10}); err != nil || len(page.Objects) > 0 {
+		w.t.Errorf("listing of the outer bucket: %+v, %v", page, err)
+	}
+	w.put("inner/key", []byte("outer"))
+	w.expectVersion("inner/key", wire.LatestVersion, "outer")
+	_, err := w.b.Delete(w.Ctx, wire.DeleteObject{Key: "inner/key"})
+	w.must(err)
+	inner.expectVersion("key", wire.LatestVersion, "precious")
+}
+
+func (w *world) oldVersions() {
+	v := w.versioned("old")
+	v.put("open", []byte("first"))
+	first := v.open("open", 0).Object.Version
+	f, err := w.volume.OpenFile("b/old/open", os.O_WRONLY, 0)
+	w.must(err)
+	v.put("open", []byte("second"))
+	if _, err := f.WriteAt([]byte("XX"), 0); !errors.Is(errors.Join(err, f.Close()), ashlar.NotOwner) {
+		w.t.Errorf("write to an old version: %v", err)
+	}
+	v.expectVersion("open", first, "first")
+
+	// The version is writable again when it becomes current.
+	_, err = v.b.Delete(w.Ctx, wire.DeleteObject{Key: "open", Version: v.open("open", 0).Object.Version})
+	w.must(err)
+	w.overwrite("old/open", 0)
+	v.expectVersion("open", first, "changed")
+
+	v.put("linked", []byte("first"))
+	first = v.open("linked", 0).Object.Version
+	w.must(w.volume.Link("b/old/linked", "b/link"))
+	v.put("linked", []byte("second"))
+	w.overwrite("link", 0)
+	w.expect("link", []byte("changed"))
+	v.expectVersion("linked", first, "first")
+}
+
+// linkedAndCut completes an upload that needs both a truncation and a clone in the masters.
+func (w *world) linkedAndCut() {
+	v := w.versioned("cut")
+	v.put("key", []byte("first"))
+	first := v.open("key", 0).Object.Version
+	w.must(w.volume.Link("b/cut/key", "b/link to cut"))
+	id := v.begin("key")
+	v.part("key", id, 1, []byte("second"))
+	v.part("key", id, 2, []byte("unused"))
+	v.complete("key", id, 1)
+	v.expectVersion("key", first, "first")
+	v.expectVersion("key", wire.LatestVersion, "second")
 }

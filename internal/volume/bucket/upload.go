@@ -30,7 +30,7 @@ func (b *Bucket) upload(ctx context.Context, m wire.Message) (*wire.Upload, erro
 
 // BeginUpload starts a multipart upload. Only ID and Began of the result are set.
 func (b *Bucket) BeginUpload(ctx context.Context, m wire.BeginUpload) (*wire.Upload, error) {
-	m.BucketRef = b.ref
+	m.BucketRef = b.timedRef()
 	return b.upload(ctx, &m)
 }
 

@@ -34,7 +34,7 @@ func (s *Staged) Publish(ctx context.Context, m wire.PutObject) (*wire.BucketObj
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	m.BucketRef, m.Key, m.Size, m.Inode = s.b.ref, s.key, s.size, 0
+	m.BucketRef, m.Key, m.Size, m.Inode = s.b.timedRef(), s.key, s.size, 0
 	if s.file != nil {
 		m.Inode = s.file.inode
 	}

@@ -51,6 +51,9 @@ type bucketOp struct {
 	Bucket
 	bucketName string
 	root       *Inode
+	// lockTime is the time at which a new retention period begins. It is the earlier of the leader's
+	// and the gateway's time, so that one clock that is ahead cannot shorten the period.
+	lockTime int64
 }
 
 // steps returns a limit on the work of the operation.
@@ -59,7 +62,7 @@ func (o *op) steps(limit int) int { return min(limit, cmp.Or(o.env.StepsMax, lim
 // inBucket opens a bucket, calls evaluate, and stores the record of the bucket if that changed it.
 func inBucket[M any, R wire.Message](o *op, name string, ref *wire.BucketRef, m M, evaluate func(*bucketOp, M) (R, error)) (wire.Message, error) {
 	o.name = name
-	b := &bucketOp{op: o, bucketName: ref.Name}
+	b := &bucketOp{op: o, bucketName: ref.Name, lockTime: min(o.env.Now, cmp.Or(ref.Time, o.env.Now))}
 	ok, err := key.Load(o.tx, key.Bucket(ref.Name), &b.Bucket)
 	if err != nil {
 		return nil, err
@@ -145,6 +148,9 @@ func (o *op) createBucket(m *wire.CreateBucket) (wire.Message, error) {
 	h := o.holdOf(root)
 	if h.BucketRoot {
 		return nil, ashlar.E(o.name, ashlar.Busy, m.Volume+":"+m.Path, errors.New("the directory belongs to another bucket"))
+	}
+	if h.Pinned { // the objects below it would disappear from their bucket
+		return nil, ashlar.E(o.name, ashlar.Busy, m.Name, fmt.Errorf("%s:%s holds objects that are or were locked in another bucket", m.Volume, m.Path))
 	}
 	h.BucketRoot = true
 	o.setHold(root, h)

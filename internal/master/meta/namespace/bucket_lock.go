@@ -17,7 +17,7 @@ func (b *bucketOp) checkLock(l wire.ObjectLock) error {
 		return b.reject(ashlar.Unsupported, "object lock is not enabled for the bucket")
 	case l.Mode > wire.Compliance || l.LegalHold > wire.LegalHoldOff || l.Mode == wire.NoRetention && l.Until != 0:
 		return b.reject(ashlar.Invalid, "the retention mode or legal hold status is unknown, or a retention date was given without a mode")
-	case l.Mode != wire.NoRetention && l.Until <= b.env.Now:
+	case l.Mode != wire.NoRetention && l.Until <= b.lockTime:
 		return b.reject(ashlar.Invalid, "the end of the retention period is in the past")
 	}
 	return nil
@@ -27,7 +27,7 @@ func (b *bucketOp) checkLock(l wire.ObjectLock) error {
 // request names none.
 func (b *bucketOp) newLock(l wire.ObjectLock) wire.ObjectLock {
 	if s := &b.Settings; l.Mode == wire.NoRetention && s.DefaultMode != wire.NoRetention {
-		l.Mode, l.Until = s.DefaultMode, time.Unix(0, b.env.Now).UTC().AddDate(int(s.DefaultYears), 0, int(s.DefaultDays)).UnixNano()
+		l.Mode, l.Until = s.DefaultMode, time.Unix(0, b.lockTime).UTC().AddDate(int(s.DefaultYears), 0, int(s.DefaultDays)).UnixNano()
 	}
 	return l
 }
@@ -37,12 +37,12 @@ func (b *bucketOp) deadline(l wire.ObjectLock) int64 {
 	if l.Mode == wire.NoRetention {
 		return 0
 	}
-	return b.env.Uptime + (l.Until - b.env.Now)
+	return b.env.Uptime + (l.Until - b.lockTime)
 }
 
 // storeLock stores a hold with a new lock. The caller writes the inode.
 func (b *bucketOp) storeLock(i *Inode, h hold) {
-	h.LockedIn = b.Root
+	h.LockedIn, h.Frozen = b.Root, h.Frozen && !protects(h.Lock)
 	b.setHold(i, h)
 	if protects(h.Lock) {
 		i.Attr.Flags |= ashlar.WriteOnce
@@ -74,7 +74,7 @@ func (b *bucketOp) changeLock(s *slot, v *version, m *wire.SetObject) error {
 		}
 		return b.lockFolder(s, v, h)
 	}
-	if protects(h.Lock) && !v.inode.Attr.IsWriteOnce() {
+	if protects(h.Lock) && (h.Frozen || !v.inode.Attr.IsWriteOnce()) {
 		if err := b.revokeGrants(v.inode); err != nil {
 			return err
 		}

@@ -98,6 +98,9 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 	if err := b.checkCondition(&m.If, latestOf(current)); err != nil {
 		return nil, err
 	}
+	if err := b.trimStaged(m); err != nil {
+		return nil, err
+	}
 	id, err := b.supersede(s, current) // first, so that the quota counts only the difference
 	if err != nil {
 		return nil, err
@@ -133,6 +136,23 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 }
 
 func (b *bucketOp) sayKey(name string) *op { return b.say(b.name).sayName(b.Root, name) }
+
+// trimStaged cuts a staged clone that is longer than its object. This comes before the freeze that
+// supersede may need: a finished cut remains if the operation has to wait again, but a freeze does not.
+func (b *bucketOp) trimStaged(m *wire.PutObject) error {
+	if m.Info.Upload == 0 || m.Inode == 0 {
+		return nil
+	}
+	i, err := b.staged(m.Inode)
+	if err != nil || i.Attr.Size <= m.Size {
+		return err
+	}
+	if err := b.resize(i, m.Size); err != nil {
+		return err
+	}
+	b.put(i)
+	return nil
+}
 
 // adopt returns the file of a new object, with the size, owner and mode that it has in dir.
 func (b *bucketOp) adopt(m *wire.PutObject, dir *Inode) (i *Inode, err error) {

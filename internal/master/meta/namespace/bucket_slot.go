@@ -116,7 +116,17 @@ func (b *bucketOp) step(s *slot, name string, want ashlar.FileType) (*Inode, Den
 		return nil, d, nil
 	}
 	i, err := b.child(&d)
+	if err == nil && b.isOtherBucket(i) {
+		s.mappable = false
+		return nil, d, nil
+	}
 	return i, d, err
+}
+
+// isOtherBucket reports whether a directory below the root is itself a bucket. A bucket ends there,
+// because the other has its own keys, versioning and locks.
+func (b *bucketOp) isOtherBucket(dir *Inode) bool {
+	return dir.Attr.Inode != b.Root && b.holdOf(dir).BucketRoot
 }
 
 func (b *bucketOp) decodeUnmapped(value []byte) (*Inode, error) {
@@ -177,7 +187,7 @@ func (o *op) removeDirectory(parent *Inode, name string, dir *Inode) {
 func (b *bucketOp) prune(s *slot) error {
 	for n := len(s.dirs) - 1; n > 0; n-- {
 		dir, parent := s.dirs[n], s.dirs[n-1]
-		if dir.Entries > 0 || dir.Attr.Flags&implicit == 0 || b.heads(dir) != nil || b.holdOf(dir).BucketRoot || b.mayDelete(parent, dir) != nil {
+		if dir.Entries > 0 || dir.Attr.Flags&implicit == 0 || b.heads(dir) != nil || b.mayDelete(parent, dir) != nil {
 			break
 		}
 		if _, explicit, err := b.loadRecord(dir); err != nil || explicit {

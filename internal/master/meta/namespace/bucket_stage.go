@@ -99,9 +99,17 @@ func (b *bucketOp) cloneStaged(i *Inode, m *wire.StageFiles) error {
 	return b.share(src, i, heads)
 }
 
-// takeStaged returns a staged file, which is no longer an orphan. It is Stale if the masters have
-// reclaimed the file.
+// takeStaged returns a staged file, which is no longer an orphan.
 func (b *bucketOp) takeStaged(ino ashlar.Inode) (*Inode, error) {
+	i, err := b.staged(ino)
+	if err == nil {
+		b.tx.Delete(key.Orphan(ino))
+	}
+	return i, err
+}
+
+// staged returns a staged file. It is Stale if the masters have reclaimed the file.
+func (b *bucketOp) staged(ino ashlar.Inode) (*Inode, error) {
 	i, err := b.file(ino)
 	if err != nil {
 		return nil, err
@@ -110,6 +118,5 @@ func (b *bucketOp) takeStaged(ino ashlar.Inode) (*Inode, error) {
 	if !orphan || i.Volume != b.Volume || !i.Attr.IsWriteOnce() || i.Xattrs > 0 {
 		return nil, b.reject(ashlar.Stale, "the file with the uploaded data is not an unused temporary file of this bucket's volume")
 	}
-	b.tx.Delete(key.Orphan(ino))
 	return i, nil
 }

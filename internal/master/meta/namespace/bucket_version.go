@@ -65,7 +65,7 @@ func (b *bucketOp) current(s *slot) ([]*version, error) {
 		if err != nil {
 			return nil, err
 		}
-		if c.at == inFolder && !own && (c.inode.Entries > 0 || len(out) > 0) {
+		if c.at == inFolder && (b.isOtherBucket(c.inode) || !own && (c.inode.Entries > 0 || len(out) > 0)) {
 			continue
 		}
 		v := c // only an object that exists is allocated
@@ -233,23 +233,52 @@ func (b *bucketOp) supersede(s *slot, current []*version) (wire.VersionID, error
 // retire moves a current object into the index of versions.
 func (b *bucketOp) retire(s *slot, v *version) error {
 	i := v.inode
-	if h := b.holdOf(i); b.locked(h, false) && h.LockedIn != b.Root { // the lock of a nested bucket
+	if h := b.holdOf(i); b.locked(h, false) && h.LockedIn != b.Root { // a hard link leads into another bucket
 		return ashlar.E(b.name, ashlar.NotOwner, "", errLocked)
 	}
-	if v.at == inFolder {
-		var err error
-		if i, err = b.folderFile(v); err != nil {
-			return err
-		}
+	var err error
+	switch {
+	case v.at == inFolder:
+		i, err = b.folderFile(v)
+	case v.at == atPath && i.Attr.Nlink > 1 && !i.Attr.IsWriteOnce():
+		i, err = b.cloneVersion(v)
+	}
+	if err != nil {
+		return err
 	}
 	h := b.holdOf(i)
 	h.Entries++
+	if !i.Attr.IsWriteOnce() { // a program may still have the file open
+		h.Frozen, i.Attr.Flags = true, i.Attr.Flags|ashlar.WriteOnce
+	}
 	b.setHold(i, h)
 	b.put(i)
 	if err := b.addVersion(s.key, v.id, i.Attr.Inode); err != nil {
 		return err
 	}
 	return b.vacate(s, v)
+}
+
+// cloneVersion returns a file without a name that has the content and the metadata of a current
+// object. The file of that object has other names, through which it stays writable.
+func (b *bucketOp) cloneVersion(v *version) (*Inode, error) {
+	src := v.inode
+	if err := b.charge(src.Attr.Project, 1, bytesOf(src)); err != nil {
+		return nil, err
+	}
+	heads, err := b.freeze(src)
+	if err != nil {
+		return nil, err
+	}
+	caller := b.cred
+	b.cred = &ashlar.Cred{} // to keep the owner and all attributes
+	i, err := b.copyInode(src, src)
+	if b.cred = caller; err != nil {
+		return nil, err
+	}
+	i.Attr.Nlink = 0
+	b.storeRecord(i, &v.record)
+	return i, b.share(src, i, heads)
 }
 
 // folderFile returns an empty file without a name that has the metadata of a folder object.
@@ -331,6 +360,10 @@ func (b *bucketOp) promote(s *slot) error {
 	v, err := b.decodeVersion(newest[0])
 	if err != nil || v.inode == nil {
 		return err
+	}
+	if h := b.holdOf(v.inode); h.Frozen {
+		h.Frozen, v.inode.Attr.Flags = false, v.inode.Attr.Flags&^ashlar.WriteOnce
+		b.setHold(v.inode, h)
 	}
 	if err := b.fit(s, v.inode.Attr.Size, v.inode.Attr.IsWriteOnce()); err != nil {
 		return err

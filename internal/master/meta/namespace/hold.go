@@ -18,6 +18,8 @@ type hold struct {
 	// Pinned marks a directory that has had a locked object below it. It cannot be renamed, because
 	// that would change the key of the object.
 	Pinned bool
+	// Frozen marks a file that is write-once only while it is an old version.
+	Frozen bool
 
 	// LockedIn is the root of the bucket that set Lock.
 	LockedIn ashlar.Inode
@@ -33,6 +35,7 @@ func (h *hold) Fields(c *wire.Codec) {
 	wire.U32(c, &h.Entries)
 	wire.Bool(c, &h.BucketRoot)
 	wire.Bool(c, &h.Pinned)
+	wire.Bool(c, &h.Frozen)
 	wire.U64(c, &h.LockedIn)
 	wire.CodeObjectLock(c, &h.Lock)
 	wire.I64(c, &h.Deadline)
@@ -74,7 +77,7 @@ func (o *op) locked(h hold, bypass bool) bool {
 
 var (
 	errLocked    = errors.New("the file is protected by S3 object lock")
-	errWriteOnce = errors.New("the content cannot change, because the file is or was protected by S3 object lock")
+	errWriteOnce = errors.New("the content cannot change, because the file is an old version of an S3 object, or is or was protected by S3 object lock")
 	errPinned    = errors.New("the directory is part of the key of an object that is or was protected by S3 object lock")
 	errIsBucket  = errors.New("the directory is an S3 bucket: remove the bucket first with `ashlar bucket remove`")
 )
