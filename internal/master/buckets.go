@@ -39,6 +39,7 @@ func (l *lead) readSnapshot(o *wire.Operation) (reply wire.Message, current bool
 	var visited leasing.Visited
 	ended := l.leases.ExclusiveEnded()
 	reply, err = l.readOnce(o, &visited)
+	visited.AddListed(reply)
 	return reply, !l.leases.Blocked(o.Session, visited.Inodes, ashlar.LeaseShared) && l.leases.ExclusiveEnded() == ended, err
 }
 

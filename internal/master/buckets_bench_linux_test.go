@@ -92,7 +92,7 @@ func BenchmarkListObjects(b *testing.B) {
 				l.leasing = leasing.Tables{Leases: l.leases}
 				id := fillBucket(b, store, order)
 				page := func() {
-					m := &wire.ListObjects{BucketRef: testBucket, After: benchKey(rand.IntN(objects - wire.ObjectPageMax)), Limit: wire.ObjectPageMax}
+					m := &wire.ListObjects{BucketRef: testBucket, After: benchKey(rand.IntN(objects - wire.ObjectPageMax)), Limit: wire.ObjectPageMax, Brief: true}
 					r, _, err := l.readSnapshot(&wire.Operation{Session: id, Body: m})
 					if err != nil || len(r.(*wire.ObjectPage).Objects) != wire.ObjectPageMax {
 						b.Fatal("short page: ", err)

@@ -102,7 +102,7 @@ func TestAReadOfABucketShowsWhatAMountHasBuffered(t *testing.T) {
 	for _, ino := range []ashlar.Inode{g.root, dir.Attr.Inode, file.Inode} {
 		var o wire.BucketObject
 		var page wire.ObjectPage
-		for _, read := range [][2]wire.Message{{&wire.GetObject{BucketRef: testBucket, Key: "d/f"}, &o}, {&wire.ListObjects{BucketRef: testBucket, Limit: 9}, &page}} {
+		for _, read := range [][2]wire.Message{{&wire.GetObject{BucketRef: testBucket, Key: "d/f"}, &o}, {&wire.ListObjects{BucketRef: testBucket, Limit: 9, Brief: true}, &page}} {
 			if !h.tryRaise(ino) {
 				t.Fatal("no exclusive lease")
 			}
@@ -117,6 +117,25 @@ func TestAReadOfABucketShowsWhatAMountHasBuffered(t *testing.T) {
 		if o.Size != size-1 || len(page.Objects) != 1 || page.Objects[0].Size != size {
 			t.Fatalf("read %+v and %+v after the sizes %d and %d", o, page, size-1, size)
 		}
+	}
+}
+
+// A listing shows an unchanged file from its summary, and does not read its inode.
+func TestAListingFromSummariesRecallsLeases(t *testing.T) {
+	t.Parallel()
+	g := newS3Gateway(t, 1, nil)
+	h, file := g.c.holder("mount"), g.put("f", wire.ObjectLock{})
+	if !h.tryRaise(file.Inode) {
+		t.Fatal("no exclusive lease")
+	}
+	var page wire.ObjectPage
+	reading := g.begin(&wire.ListObjects{BucketRef: testBucket, Limit: 9, Brief: true}, &page)
+	h.awaitRecall(file.Inode)
+	g.c.do(h.Conn, &wire.Commit{Inode: file.Inode, Layer: file.Data.Layer, Gen: file.Data.Gen, Size: file.Size + 1}, &wire.Entry{})
+	h.give(file.Inode, ashlar.LeaseShared, false)
+	ended(t, "the listing", reading)
+	if len(page.Objects) != 1 || page.Objects[0].Size != file.Size+1 {
+		t.Errorf("listed %+v after a mount has extended the file", page)
 	}
 }
 

@@ -393,6 +393,9 @@ type ListObjects struct {
 	From  string
 	Limit uint32 // of objects and prefixes together, 1 to ObjectPageMax
 	Tags  bool   // include the tags. A listing never includes headers
+	// Brief makes a listing of current objects faster. Only Key, Size, Modified and Info of its objects
+	// are reliable, and Info has no tags.
+	Brief bool
 }
 
 // Kind implements Message.
@@ -409,6 +412,7 @@ func (m *ListObjects) Fields(c *Codec) {
 	Text(c, &m.From, 2*KeyMax)
 	U32(c, &m.Limit)
 	Bool(c, &m.Tags)
+	Bool(c, &m.Brief)
 }
 
 // ObjectPage is a part of a listing.

@@ -36,7 +36,7 @@ func (r *request) newListing(root string, of wire.Listing, limitName string) (*l
 	}
 	return &listing{
 		xmlWriter:   newXML(root),
-		ListObjects: wire.ListObjects{Of: of, Prefix: r.query.Get("prefix"), Delimiter: r.query.Get("delimiter"), Limit: min(limit, pageMax)},
+		ListObjects: wire.ListObjects{Of: of, Prefix: r.query.Get("prefix"), Delimiter: r.query.Get("delimiter"), Limit: min(limit, pageMax), Brief: true},
 		encoded:     encoding != nil, bucketOwner: r.snapshot.ownerOf(r.config),
 	}, nil
 }

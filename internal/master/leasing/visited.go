@@ -22,6 +22,17 @@ func (v *Visited) Get(k []byte) ([]byte, bool) {
 	return v.Tx.Get(k)
 }
 
+// AddListed records the files that a listing has shown from their summaries, without reading their inodes.
+func (v *Visited) AddListed(reply wire.Message) {
+	if page, ok := reply.(*wire.ObjectPage); ok {
+		for n := range page.Objects {
+			if ino := page.Objects[n].Inode; ino != 0 {
+				v.Inodes = append(v.Inodes, ino)
+			}
+		}
+	}
+}
+
 // evaluate is meta.Evaluate. An operation on a bucket is taken back if it has read an inode that
 // another session may have changed under an exclusive lease.
 func (t *Tables) evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
@@ -30,7 +41,7 @@ func (t *Tables) evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	}
 	visited := &Visited{Tx: tx}
 	reply, note, err := meta.Evaluate(visited, env, o)
-	if t.Leases.Blocked(o.Session, visited.Inodes, ashlar.LeaseShared) {
+	if visited.AddListed(reply); t.Leases.Blocked(o.Session, visited.Inodes, ashlar.LeaseShared) {
 		tx.Rollback()
 		return nil, "", &Recall{Inodes: visited.Inodes, Keep: ashlar.LeaseShared}
 	}

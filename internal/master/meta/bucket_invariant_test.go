@@ -51,6 +51,15 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 		r.Fields(d)
 		b.records[r.Root] = r
 	}
+	if kind == key.KindSummary {
+		key.Version(d, 1)
+		wire.U64(d, &number)
+		wire.U64(d, &ino)
+		var entry namespace.Dentry
+		if ok, _ := key.Load(tx, key.Dentry(ashlar.Inode(key.Tail64(k, 0)), string(key.Tail(k)[8:])), &entry); !ok || entry.Inode != ino {
+			c.wrong("%s has outlived its name", key.String(k))
+		}
+	}
 	if kind < key.KindHold || kind > key.KindEndedUpload {
 		return
 	}
@@ -63,6 +72,7 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 		var h holdRecord
 		wire.U32(d, &h.entries)
 		wire.Bool(d, &h.root)
+		wire.Bool(d, &flag)
 		wire.Bool(d, &flag)
 		wire.U64(d, &ino)
 		wire.CodeObjectLock(d, &h.lock)

@@ -243,6 +243,12 @@ func (w *bucketWorld) checkListings(of wire.Listing, all []row, delimiters ...st
 		if got, want := w.list(m), selectRows(all, &m); !slices.Equal(got, want) {
 			w.fatalf("%+v with %d steps:\n got %+v\nwant %+v", m, w.env.StepsMax, got, want)
 		}
+		if brief := m; of == wire.ListCurrent {
+			brief.Brief = true
+			if got, want := briefRows(w.list(brief)), briefRows(selectRows(all, &m)); !slices.Equal(got, want) {
+				w.fatalf("%+v with %d steps:\n got %+v\nwant %+v", brief, w.env.StepsMax, got, want)
+			}
+		}
 		m.Prefix, m.After, m.Delimiter = pick(w, "", part()), pick(w, "", part()), pick(w, delimiters...)
 		m.Limit = pick[uint32](w, 1, 1, 2, 3, 7, wire.ObjectPageMax)
 	}
@@ -318,4 +324,13 @@ func forSeeds(t *testing.T, test func(w *bucketWorld, s wire.BucketSettings)) {
 			return
 		}
 	}
+}
+
+// briefRows clears the fields that a brief listing does not report.
+func briefRows(rows []row) []row {
+	rows = slices.Clone(rows)
+	for n := range rows {
+		rows[n].Version = 0
+	}
+	return rows
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -223,7 +224,7 @@ func (w *work) memory(ctx context.Context) error {
 }
 
 // list records the median duration of pages that start all over a directory. The first round fills
-// the directories with empty objects.
+// the directories with empty objects in random order, as keys that are hashes arrive.
 func (w *work) list(ctx context.Context) error {
 	const fillers, pages = 64, 15
 	counts := []int{w.fewKeys}
@@ -236,8 +237,9 @@ func (w *work) list(ctx context.Context) error {
 		if w.round > 0 {
 			break
 		}
+		order := rand.Perm(count)
 		if err := w.target.each(ctx, count, fillers, func(c *client, i int) error {
-			_, err := c.put(key(count, i), nil, 0)
+			_, err := c.put(key(count, order[i]), nil, 0)
 			return err
 		}); err != nil {
 			return err

@@ -16,6 +16,11 @@ func Uptime() []byte { return make0(KindUptime, 0) }
 // Hold is the record of an inode that a bucket depends on.
 func Hold(ino ashlar.Inode) []byte { return u64key(KindHold, ino, 0) }
 
+// Summary is the summary of the object that a name in a directory leads to.
+func Summary(dir ashlar.Inode, name string) []byte {
+	return append(u64key(KindSummary, dir, len(name)), name...)
+}
+
 // Part is a part of a multipart upload.
 func Part(upload ashlar.Inode, number uint32) []byte {
 	return binary.BigEndian.AppendUint32(u64key(KindPart, upload, 4), number)

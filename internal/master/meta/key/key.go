@@ -126,6 +126,7 @@ const (
 	KindUpload      Kind = 0x59 // bucket root, key, upload -> multipart upload
 	KindPart        Kind = 0x5a // upload, part number -> part
 	KindEndedUpload Kind = 0x5b // upload whose parts are still to be deleted
+	KindSummary     Kind = 0x5c // directory, name -> the fields that a listing shows of an object
 )
 
 // The counters. Each is the next id to give out.

@@ -35,7 +35,7 @@ var shapes = map[Kind]shape{
 	KindDocument: {"document", "s"}, KindDocuments: {"documents", ""}, KindExpiredLock: {"expired-lock", "8"}, KindLockTerms: {"lock-terms", ""},
 	KindBucket: {"bucket", "s"}, KindUptime: {"uptime", ""}, KindHold: {"hold", "8"}, KindUnmapped: {"unmapped", "8o8"},
 	KindVersion: {"version", "8o8"}, KindVersionID: {"version-id", "8o8"}, KindUpload: {"upload", "8o8"},
-	KindPart: {"part", "84"}, KindEndedUpload: {"ended-upload", "8"},
+	KindPart: {"part", "84"}, KindEndedUpload: {"ended-upload", "8"}, KindSummary: {"summary", "8s"},
 }
 
 // partitionMask takes the partition off an id, for reading.

@@ -62,6 +62,7 @@ func (c *indexCursor) seek(name string, number uint64) *indexEntry {
 type treeEntry struct {
 	key string
 	Dentry
+	summary *summary // or nil
 }
 
 // listable reports whether the entry can be an object. Symbolic links and special files cannot.
@@ -73,7 +74,8 @@ func (e *treeEntry) listable() bool {
 // contents, and enters it only if the next bound lies inside.
 type treeCursor struct {
 	b      *bucketOp
-	size   int // of a batch
+	size   int  // of a batch
+	brief  bool // it reads summaries
 	frames []*treeFrame
 	head   *treeEntry
 }
@@ -150,7 +152,7 @@ func (c *treeCursor) take(f *treeFrame, rest string) (*treeEntry, error) {
 		if e.Type != ashlar.TypeDir {
 			return e, nil
 		}
-		f.pending = append(f.pending, treeEntry{e.key + "/", e.Dentry})
+		f.pending = append(f.pending, treeEntry{key: e.key + "/", Dentry: e.Dentry})
 	}
 }
 
@@ -169,6 +171,9 @@ func (c *treeCursor) fill(f *treeFrame, rest string) (err error) {
 			err = key.Decode(v, &f.batch[len(f.batch)-1].Dentry)
 			return err == nil && len(f.batch) < c.size
 		})
+	}
+	if c.brief && len(f.batch) > 0 && err == nil {
+		err = c.addSummaries(f)
 	}
 	if f.drained = len(f.batch) < c.size; !f.drained {
 		f.next = f.batch[len(f.batch)-1].key[len(f.base):] + "\x00"
@@ -189,7 +194,7 @@ func (c *treeCursor) skip(f *treeFrame, rest string) error {
 			return err
 		}
 		if ok && d.Type == ashlar.TypeDir {
-			f.pending = append(f.pending, treeEntry{f.base + rest[:n] + "/", d})
+			f.pending = append(f.pending, treeEntry{key: f.base + rest[:n] + "/", Dentry: d})
 		}
 	}
 	return nil

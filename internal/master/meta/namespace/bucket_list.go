@@ -48,7 +48,7 @@ func (b *bucketOp) listObjects(m *wire.ListObjects) (*wire.ObjectPage, error) {
 	size := min(int(m.Limit)+2, b.steps(listBatchMax))
 	l := &lister{
 		bucketOp: b, m: m, page: &wire.ObjectPage{Now: b.env.Now}, lastVisible: true,
-		tree:     treeCursor{b: b, size: size},
+		tree:     treeCursor{b: b, size: size, brief: m.Brief && m.Of == wire.ListCurrent},
 		unmapped: indexCursor{b: b, kind: key.KindUnmapped, size: size, drained: b.Unmapped == 0 || m.Of == wire.ListUploads},
 		index:    indexCursor{b: b, kind: key.KindVersion, size: size, drained: b.Versions == 0 || m.Of == wire.ListCurrent},
 	}
@@ -134,6 +134,10 @@ func (l *lister) visit(k listedKey) (lo string, err error) {
 	}
 	if l.m.Of == wire.ListUploads {
 		return k.name + "\x00", l.listUploads(k.name)
+	}
+	if k.tree != nil && k.tree.summary != nil {
+		s := k.tree.summary
+		return k.name + "\x00", l.emit(wire.BucketObject{Key: k.name, Latest: true, Size: s.Size, Modified: s.Modified, Info: s.Info, Inode: s.Inode})
 	}
 	return k.name + "\x00", l.listVersions(k)
 }

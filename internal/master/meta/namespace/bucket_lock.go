@@ -84,6 +84,9 @@ func (b *bucketOp) changeLock(s *slot, v *version, m *wire.SetObject) error {
 		v.record.Version = v.id // so that the ID of a locked version never changes
 		b.storeRecord(v.inode, &v.record)
 	}
+	if v.at == atPath {
+		b.storeSummary(s, v.inode, &v.record)
+	}
 	if v.at == atPath && protects(h.Lock) {
 		b.pin(s)
 	}

@@ -299,5 +299,8 @@ func (b *bucketOp) changeVersion(s *slot, v *version, m *wire.SetObject) error {
 	}
 	b.stamp(v.inode)
 	b.put(v.inode)
+	if v.at == atPath && m.SetTags {
+		b.storeSummary(s, v.inode, &v.record)
+	}
 	return nil
 }

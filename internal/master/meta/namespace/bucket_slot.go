@@ -228,6 +228,7 @@ func (b *bucketOp) place(s *slot, i *Inode, r *objectRecord) error {
 	b.stamp(i)
 	b.put(i)
 	b.put(dir)
+	b.storeSummary(s, i, r)
 	if i.Attr.IsWriteOnce() {
 		b.pin(s)
 	}

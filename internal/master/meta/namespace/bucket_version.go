@@ -325,6 +325,7 @@ func (b *bucketOp) vacate(s *slot, v *version) error {
 		if err := b.mayDelete(dir, i); err != nil {
 			return err
 		}
+		b.dropSummary(i)
 		b.dropName(dir, s.name, s.entry)
 		b.unlink(i, dir.Attr.Inode, s.entry.Cookie)
 		b.put(dir)

@@ -23,7 +23,7 @@ func (o *op) inode(ino ashlar.Inode) (*Inode, error) {
 	if !ok {
 		return nil, o.fail(ashlar.Stale, "")
 	}
-	i.Attr.Inode = ino
+	i.Attr.Inode, i.stored = ino, i.Attr.Version
 	i.derive()
 	return i, nil
 }
@@ -82,6 +82,10 @@ func (o *op) put(i *Inode) {
 		o.known.StoreInode(i)
 		return
 	}
+	if i.stored != i.Attr.Version && i.stored != 0 {
+		o.dropSummary(i)
+	}
+	i.stored = i.Attr.Version
 	o.tx.Set(key.Inode(i.Attr.Inode), key.EncodeSize(i, 160))
 }
 

@@ -26,6 +26,8 @@ type Inode struct {
 	Cutting bool
 
 	Target string // of a symbolic link
+
+	stored uint64 // the content version in the store
 }
 
 // Fields implements key.Record.

@@ -48,6 +48,9 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 	if err := o.whiteout(v); err != nil {
 		return nil, err
 	}
+	if o.dropSummary(v.from); v.to != nil {
+		o.dropSummary(v.to)
+	}
 	if v.exchange() {
 		o.exchange(v)
 		o.say("exchange")

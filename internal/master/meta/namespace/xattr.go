@@ -81,12 +81,18 @@ func (o *op) storeXattr(i *Inode, name string, value []byte) {
 		o.known.StoreXattr(i.Attr.Inode, name, value, true)
 		return
 	}
+	if name == recordXattr {
+		o.dropSummary(i)
+	}
 	x := Xattr{Value: value}
 	o.tx.Set(key.Xattr(i.Attr.Inode, name), key.EncodeSize(&x, 8+len(value)))
 }
 
 // deleteXattr removes an attribute that there is. The caller writes the inode.
 func (o *op) deleteXattr(i *Inode, name string) {
+	if name == recordXattr {
+		o.dropSummary(i)
+	}
 	i.Xattrs--
 	if o.known != nil {
 		o.known.StoreXattr(i.Attr.Inode, name, nil, false)
