@@ -39,7 +39,7 @@ func (b *clientBody) Read(p []byte) (int, error) {
 	b.r.progress()
 	switch {
 	case err == nil:
-	case err == io.EOF: //nolint:errorlint // a reader returns io.EOF unwrapped
+	case err == io.EOF:
 		b.ended = true
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = errRequestTimeout

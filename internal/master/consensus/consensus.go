@@ -164,7 +164,7 @@ var (
 	ErrMoved error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the metadata change was not applied, because the Raft log has advanced since the change was prepared"))
 	// ErrDropped: earlier proposals lost their place. Discard everything
 	// evaluated on top of them; NextIndex begins anew.
-	ErrDropped error = ashlar.E("propose", ashlar.NotReady, "", errors.New("Raft dropped the proposed metadata change without applying it, for example because the leader changed"))
+	ErrDropped error = ashlar.E("propose", ashlar.NotReady, "", errors.New("the proposed metadata change was dropped from the Raft log without being applied, for example because the leader changed"))
 	// ErrOverloaded: too much is proposed and not applied.
 	ErrOverloaded error = ashlar.E("propose", ashlar.Overloaded, "", nil)
 	// ErrStopped: the member was stopped or has failed.

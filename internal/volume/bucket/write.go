@@ -150,7 +150,7 @@ func expectEnd(body io.Reader) error {
 	switch _, err := io.ReadFull(body, one[:]); {
 	case err == nil:
 		return errLongBody
-	case err == io.EOF: //nolint:errorlint // a reader returns io.EOF unwrapped
+	case err == io.EOF:
 		return nil
 	default:
 		return err
@@ -164,7 +164,7 @@ func fill(body io.Reader, p []byte) (n int, end bool, err error) {
 		k, err = body.Read(p[n:])
 		n += k
 	}
-	if err == io.EOF { //nolint:errorlint // a reader returns io.EOF unwrapped
+	if err == io.EOF {
 		return n, true, nil
 	}
 	return n, false, err
