@@ -40,7 +40,8 @@ func TestKeyRightsDependOnTheIdentityOfTheBucket(t *testing.T) {
 		"whole bucket":           {named, Bucket{Name: "data", ID: 2}, []string{""}},
 		"reused name":            {named, Bucket{Name: "data", ID: 3}, nil},
 		"all buckets":            {S3Key{Buckets: []string{AllBuckets}}, Bucket{Name: "new", ID: 4}, []string{""}},
-		"owner":                  {creator, Bucket{Name: "own", ID: 5, Owner: "k"}, []string{""}},
+		"owner":                  {creator, Bucket{Name: "own", ID: 5, Owner: "k", Volume: "main", Path: "/own"}, []string{""}},
+		"reused key name":        {creator, Bucket{Name: "own", ID: 5, Owner: "k", Volume: "main", Path: "/team/own"}, nil},
 		"other owner":            {creator, Bucket{Name: "own", ID: 5, Owner: "j"}, nil},
 		"owner without CreateIn": {named, Bucket{Name: "own", ID: 5, Owner: "k"}, nil},
 	} {

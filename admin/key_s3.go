@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -73,9 +74,12 @@ func (k *S3Key) Secret(clusterSecret []byte) (string, error) {
 	return string(secret), nil
 }
 
-// Owns reports whether the key may create buckets, and a key with its name has created b. A key
-// that replaces a revoked key under the same name therefore takes over the buckets.
-func (k *S3Key) Owns(b *Bucket) bool { return k.CreateIn != "" && b.Owner == k.Name }
+// Owns reports whether a key with the same name and the same CreateIn has created b. A key that
+// replaces a revoked key with both unchanged therefore takes over the buckets.
+func (k *S3Key) Owns(b *Bucket) bool {
+	volume, parent, creates := strings.Cut(k.CreateIn, ":")
+	return creates && b.Owner == k.Name && b.Volume == volume && path.Dir(b.Path) == parent
+}
 
 // Prefixes returns the prefixes of the objects in b that the key may use. The result contains ""
 // if the key may use the whole bucket. Prefixes ignores the bucket's policy.

@@ -32,8 +32,8 @@ File permissions also apply to S3 requests. By default, an S3 key acts as the
 user who owns the bucket's directory. Use --uid and --gid to choose another user.
 
 With --create-in, the key may create buckets through the S3 API, and owns those
-buckets. A bucket records only the name of its owner. If you revoke the key and
-create another with the same name and --create-in, the new key owns the buckets.
+buckets. If you revoke the key and create another with the same name and the
+same --create-in directory, the new key owns the buckets.
 
 To reuse credentials from another S3 server, give --access-key. Its secret is
 read from --secret-file, or else from ` + s3SecretEnv + `, or else from the

@@ -86,6 +86,8 @@ func (r *request) explain(err error) *s3err.Error {
 	switch ashlar.KindOf(err) {
 	case ashlar.Permission:
 		return s3err.AccessDenied.New("Access Denied by the permissions of the file or its directory.")
+	case ashlar.CrossVolume:
+		return s3err.AccessDenied.New("Access Denied because the key lies in the directory of another bucket. Use that bucket instead.")
 	case ashlar.ReadOnly:
 		return s3err.AccessDenied.New("Access Denied because the volume is read-only.")
 	case ashlar.NotOwner:

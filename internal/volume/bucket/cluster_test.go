@@ -337,10 +337,16 @@ func (w *world) nested() {
 	if page, err := w.b.List(w.Ctx, wire.ListObjects{Prefix: "inner", Limit: 10}); err != nil || len(page.Objects) > 0 {
 		w.t.Errorf("listing of the outer bucket: %+v, %v", page, err)
 	}
-	w.put("inner/key", []byte("outer"))
-	w.expectVersion("inner/key", wire.LatestVersion, "outer")
-	_, err := w.b.Delete(w.Ctx, wire.DeleteObject{Key: "inner/key"})
+	empty, err := w.b.Write(w.Ctx, "inner/key", bytes.NewReader(nil), 0)
 	w.must(err)
+	_, putErr := empty.Publish(w.Ctx, wire.PutObject{})
+	_, uploadErr := w.b.BeginUpload(w.Ctx, wire.BeginUpload{Key: "inner/key"})
+	_, deleteErr := w.b.Delete(w.Ctx, wire.DeleteObject{Key: "inner/key"})
+	for _, err := range []error{putErr, uploadErr, deleteErr} {
+		if !errors.Is(err, ashlar.CrossVolume) {
+			w.t.Errorf("change through the outer bucket: %v", err)
+		}
+	}
 	inner.expectVersion("key", wire.LatestVersion, "precious")
 }
 

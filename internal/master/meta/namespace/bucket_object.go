@@ -1,6 +1,8 @@
 package namespace
 
 import (
+	"cmp"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -84,7 +86,7 @@ func (b *bucketOp) putObject(m *wire.PutObject) (*wire.BucketObject, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := b.mayCreate(s.dir()); err != nil {
+	if err := cmp.Or(b.checkOwnKey(s), b.mayCreate(s.dir())); err != nil {
 		return nil, err
 	}
 	if m.Info.Upload != 0 {
@@ -210,7 +212,7 @@ func (b *bucketOp) deleteObject(m *wire.DeleteObject) (*wire.BucketObject, error
 
 // deleteCurrent deletes the current object of a key, or hides it behind a delete marker.
 func (b *bucketOp) deleteCurrent(s *slot, current []*version, m *wire.DeleteObject, out *wire.BucketObject) (err error) {
-	if err := b.checkCondition(&m.If, latestOf(current)); err != nil {
+	if err := cmp.Or(b.checkOwnKey(s), b.checkCondition(&m.If, latestOf(current))); err != nil {
 		return err
 	}
 	if out.Version, err = b.supersede(s, current); err != nil {

@@ -40,6 +40,8 @@ type slot struct {
 	dirs []*Inode
 	// mappable reports that the object can be stored at its path. See also fit.
 	mappable bool
+	// foreign reports that the path leads into the directory of another bucket.
+	foreign bool
 
 	file     *Inode // the regular file at the path
 	entry    Dentry // of file
@@ -117,10 +119,19 @@ func (b *bucketOp) step(s *slot, name string, want ashlar.FileType) (*Inode, Den
 	}
 	i, err := b.child(&d)
 	if err == nil && b.isOtherBucket(i) {
-		s.mappable = false
+		s.mappable, s.foreign = false, true
 		return nil, d, nil
 	}
 	return i, d, err
+}
+
+// checkOwnKey refuses to change a key inside another bucket. When that bucket is removed, its
+// older files would hide the change.
+func (b *bucketOp) checkOwnKey(s *slot) error {
+	if s.foreign {
+		return b.reject(ashlar.CrossVolume, "the key lies in the directory of another bucket")
+	}
+	return nil
 }
 
 // isOtherBucket reports whether a directory below the root is itself a bucket. A bucket ends there,

@@ -1,6 +1,8 @@
 package namespace
 
 import (
+	"cmp"
+
 	"fmt"
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -81,29 +83,29 @@ func (b *bucketOp) openUpload(ref *wire.UploadRef) (*upload, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = b.writableDir(ref.Key)
+	_, err = b.writableSlot(ref.Key)
 	return u, err
 }
 
-// writableDir returns the deepest directory on the path of a key, if the caller may write to it.
-func (b *bucketOp) writableDir(name string) (*Inode, error) {
+// writableSlot returns the slot of a key, if the caller may write to its deepest directory.
+func (b *bucketOp) writableSlot(name string) (*slot, error) {
 	s, err := b.resolve(name)
 	if err != nil {
 		return nil, err
 	}
-	return s.dir(), b.mayCreate(s.dir())
+	return s, b.mayCreate(s.dir())
 }
 
 // beginUpload evaluates wire.BeginUpload.
 func (b *bucketOp) beginUpload(m *wire.BeginUpload) (*wire.Upload, error) {
-	dir, err := b.writableDir(m.Key)
+	s, err := b.writableSlot(m.Key)
 	if err != nil {
 		return nil, err
 	}
-	if err := b.checkLock(m.Lock); err != nil {
+	if err := cmp.Or(b.checkOwnKey(s), b.checkLock(m.Lock)); err != nil {
 		return nil, err
 	}
-	i, err := b.newFile(dir)
+	i, err := b.newFile(s.dir())
 	if err != nil {
 		return nil, err
 	}
