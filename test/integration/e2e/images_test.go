@@ -247,7 +247,7 @@ func TestAnImageIsTakenOverFromAnOwnerThatWasStopped(t *testing.T) {
 	t.Logf("taken over after %v", time.Since(began))
 	c.Check(i.WriteAt(c.Ctx, letter('b', 1<<20), 0, false))
 	c.Check(w.Process.Signal(syscall.SIGCONT))
-	if !said.Scan() || !strings.Contains(said.Text(), "lost") {
+	if !said.Scan() || !strings.Contains(said.Text(), "has expired") {
 		t.Errorf("the first owner says %q", said.Text())
 	}
 	c.is(i, 0, letter('b', 1<<20))
