@@ -20,7 +20,7 @@ func newNodeCmd(g *global) *cobra.Command {
 	return newNoun("node", "add, drain and remove nodes",
 		`Manages the nodes of the cluster. A node is one Ashlar process on one machine.
 It has one or more roles: a master stores metadata, a chunkserver stores data,
-and a gateway serves protocols such as iSCSI, NFS and SMB.
+and a gateway serves protocols such as iSCSI, NFS, SMB and S3.
 
 To add a node, create a token with "ashlar node token", and run "ashlar install
 --join" on the new machine. A chunkserver or gateway joins when you start it.
