@@ -580,16 +580,13 @@ func TestAServerThatReadsNothingForAWhileKeepsItsConnections(t *testing.T) {
 	}
 	<-conns
 	var conn *clientConn
-	waitFor(t, func() bool {
-		l := cli.targets[addr].live(classData)
-		if len(l) > 0 {
-			conn = l[0]
+	waitFor(t, func() bool { // the calls spread over several connections, and the first may get few of them
+		for _, conn = range cli.targets[addr].live(classData) {
+			if _, busy := conn.w.queued(); busy {
+				return true
+			}
 		}
-		if conn == nil {
-			return false
-		}
-		_, busy := conn.w.queued()
-		return busy
+		return false
 	})
 	raw, err := conn.conn.(*net.TCPConn).SyscallConn()
 	if err != nil {

@@ -139,7 +139,7 @@ func (u *unsyncedFiles) keep(i *inode) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if lost != nil {
-		u.err = fmt.Errorf("cannot write inode %d after it was closed: %w", i.id, lost)
+		u.err = fmt.Errorf("cannot store the buffered writes of the closed file with inode %d: %w", i.id, lost)
 	}
 	if i.stored.synced == i.stored.plain || i.known.attr.Nlink == 0 {
 		return
