@@ -104,7 +104,7 @@ func (r *request) authorize(p permission) (err error) {
 }
 
 // reauthorize checks a permission again with the version that is actually read. Its tags may differ
-// from those of the version that the first check has seen.
+// from the tags that the first check has seen.
 func (r *request) reauthorize(c *bucketConfig, p permission, o *wire.BucketObject) error {
 	if p.object = o; c.policy.NeedsExistingTags() && !r.allows(c, p) {
 		return errAccessDenied

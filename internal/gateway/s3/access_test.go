@@ -60,18 +60,18 @@ func (w *world) keyRights() {
 }
 
 func (w *world) policies() {
-	stranger, anonymous := w.as(w.newKey(admin.S3Key{CreateIn: "main:/"})), w.anonymous()
+	outsider, anonymous := w.as(w.newKey(admin.S3Key{CreateIn: "main:/"})), w.anonymous()
 	w.ok(put, "open", "data", "X-Amz-Tagging", "level=open")
 	w.ok(put, "closed", "data")
-	stranger.fails(s3err.AccessDenied, get, "open", "")
+	outsider.fails(s3err.AccessDenied, get, "open", "")
 	w.ok(put, "?policy", w.policy(
 		`"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Condition":{"StringEquals":{"s3:ExistingObjectTag/level":"open"}}`,
-		`"Effect":"Allow","Principal":{"AWS":"`+stranger.Client.AccessKey+`"},"Action":"s3:PutObject"`,
+		`"Effect":"Allow","Principal":{"AWS":"`+outsider.Client.AccessKey+`"},"Action":"s3:PutObject"`,
 		`"Effect":"Deny","Principal":"*","Action":["s3:DeleteObject","s3:DeleteBucketPolicy"]`))
 	anonymous.holds("open", "data")
 	anonymous.fails(s3err.AccessDenied, get, "closed", "")
-	stranger.ok(put, "new", "data")
-	stranger.fails(s3err.AccessDenied, put, "new", "data", "X-Amz-Tagging", "level=open")
+	outsider.ok(put, "new", "data")
+	outsider.fails(s3err.AccessDenied, put, "new", "data", "X-Amz-Tagging", "level=open")
 	w.fails(s3err.AccessDenied, del, "open", "")
 	w.withBucket("").fails(s3err.AccessDenied, del, "?policy", "")
 	w.ok(del, "?policy", "")
@@ -82,14 +82,14 @@ func (w *world) publicRead() {
 	w.ok(put, "k", "data")
 	w.ok(put, "private", "data")
 	w.must(w.volume.Chmod(w.Name+"/private", 0o600))
-	anonymous, stranger := w.anonymous(), w.as(w.newKey(admin.S3Key{CreateIn: "main:/"}))
+	anonymous, outsider := w.anonymous(), w.as(w.newKey(admin.S3Key{CreateIn: "main:/"}))
 	anonymous.fails(s3err.AccessDenied, get, "k", "")
 	b, err := admin.ReadBucket(w.ctx, w.admin, w.Name)
 	w.must(err)
 	_, err = admin.ChangeBucket(w.ctx, w.admin, b, func(b *admin.Bucket) { b.PublicRead = true })
 	w.must(err)
 	w.ok(get, "?policyStatus", "").contains("<IsPublic>true")
-	for _, caller := range []*world{anonymous, stranger} {
+	for _, caller := range []*world{anonymous, outsider} {
 		caller.holds("k", "data")
 		for _, target := range []string{"", "k?versionId=null", "k?tagging", "missing", "private"} {
 			caller.fails(s3err.AccessDenied, get, target, "")

@@ -48,7 +48,7 @@ type version struct {
 	record objectRecord
 	at     location
 	latest bool
-	// position and time are those of an entry in the index of versions.
+	// position and time are set only for an entry in the index of versions.
 	position uint64
 	time     int64
 }
