@@ -29,7 +29,7 @@ first=(virtio_pci virtio_blk crc32c_generic ext4 overlay)
 modules=("${first[@]}" virtio_net virtio_console virtio_rng configfs
 	iscsi_tcp sd_mod sg xfs crc32c_intel
 	dm_multipath dm_service_time dm_round_robin scsi_dh_alua
-	ocfs2 ocfs2_stack_o2cb ocfs2_dlmfs gfs2 dlm fuse autofs4 nfsv3 nfsv4 nfsd loop
+	ocfs2 ocfs2_stack_o2cb ocfs2_dlmfs gfs2 dlm fuse autofs4 nfsv3 nfsv4 nfsd loop macvlan
 	rpcsec_gss_krb5 cts cbc ecb)
 
 release=bookworm newer=${1:-}

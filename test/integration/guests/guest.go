@@ -43,6 +43,18 @@ type Guest struct {
 	Address string
 	number  int // the last part of Address
 	t       testing.TB
+	*machine
+}
+
+// For returns the same guest for use in a subtest. A command that fails then fails that subtest.
+func (g *Guest) For(t testing.TB) *Guest {
+	same := *g
+	same.t = t
+	return &same
+}
+
+// machine is the QEMU process of a guest and the commands that run in it.
+type machine struct {
 	qemu    *exec.Cmd
 	ended   chan struct{} // closed when qemu has
 	console string
@@ -81,7 +93,8 @@ func Boot(t testing.TB, name string, o Options) *Guest {
 		t.Fatalf("building the machine: %v", err)
 	}
 	n := int(machines.Add(1))
-	g := &Guest{Name: name, Address: fmt.Sprint(network, 100+n), number: 100 + n, t: t, ended: make(chan struct{}), jobs: map[int]*Job{}}
+	g := &Guest{Name: name, Address: fmt.Sprint(network, 100+n), number: 100 + n, t: t}
+	g.machine = &machine{ended: make(chan struct{}), jobs: map[int]*Job{}}
 	dir := t.TempDir()
 	if o.Units != "" {
 		own := filepath.Join(dir, "own")
