@@ -177,6 +177,10 @@ const (
 	RenameWhiteout = 1 << 2
 )
 
+// RenameAcrossQuotas is a flag of Rename that renameat2(2) does not have. It allows a move between quotas that would
+// otherwise fail with ashlar.CrossVolume. A leader before 0.8.0 rejects it as ashlar.Invalid.
+const RenameAcrossQuotas = 1 << 16
+
 // Rename moves a name. Answer: Entry of the inode moved.
 type Rename struct {
 	OldParent ashlar.Inode
