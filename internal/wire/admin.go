@@ -212,7 +212,7 @@ type SetDisk struct {
 	Drain   bool
 	Undrain bool
 	Remove  bool
-	Force   bool // remove although groups still name it
+	Force   bool // remove although groups still name it, or accept although it missed a restore
 	Relabel bool
 	Labels  []string
 	Accept  bool

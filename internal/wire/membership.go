@@ -9,6 +9,7 @@ const (
 	kindMembership    Kind = 581
 	kindForceQuorum   Kind = 582
 	kindForcedQuorum  Kind = 583
+	kindGetForceState Kind = 584
 )
 
 var (
@@ -16,6 +17,7 @@ var (
 	_ = register[Membership]()
 	_ = register[ForceQuorum]()
 	_ = register[ForcedQuorum]()
+	_ = register[GetForceState]()
 )
 
 // GetMembership asks a master who it is and which masters it knows. Answer: Membership.
@@ -93,3 +95,13 @@ func (m *ForcedQuorum) Fields(c *Codec) {
 	List(c, &m.Dropped, MastersMax, masterAddr)
 	List(c, &m.Silent, SilentMax, func(c *Codec, s *string) { Text(c, s, ashlar.NameMax) })
 }
+
+// GetForceState asks a master for the progress of a ForceQuorum. It exists since 0.8.0. Answer: JobState,
+// which is empty if none is running.
+type GetForceState struct{}
+
+// Kind implements Message.
+func (*GetForceState) Kind() Kind { return kindGetForceState }
+
+// Fields implements Message.
+func (*GetForceState) Fields(*Codec) {}

@@ -26,6 +26,7 @@ const (
 	RiskDiskStalled       = "disk_stalled"
 	RiskDiskSlow          = "disk_slow"
 	RiskDiskOffline       = "disk_offline"
+	RiskDiskRefused       = "disk_refused"
 	RiskDiskFull          = "disk_full"
 	RiskDiskFilling       = "disk_filling"
 	RiskDiskInodes        = "disk_inodes"

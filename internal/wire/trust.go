@@ -112,6 +112,8 @@ const (
 	EncryptData TrustChange = iota + 1
 	AuthenticateData
 	RetireSecret
+	// RevokeUnlisted revokes the client keys of which the masters have no record. It exists since 0.8.0.
+	RevokeUnlisted
 )
 
 // SetTrust changes Trust if that is of Version, or is as asked already; otherwise the

@@ -41,7 +41,7 @@ func levelOf(p wire.Risk) level {
 // The kinds of a family are ways to see one thing, the most telling first.
 var (
 	nodeAway = []string{wire.RiskNodeDown, wire.RiskMasterDown, wire.RiskNodeSilent, wire.RiskGatewaySilent}
-	diskAway = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskOffline}
+	diskAway = []string{wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskRefused, wire.RiskDiskOffline}
 	copies   = []string{wire.RiskGroupsUnavailable, wire.RiskGroupsReadOnly, wire.RiskGroupsOneCopy, wire.RiskGroupsDegraded}
 	families = map[string][]string{"node": nodeAway, "disk": diskAway, "groups": copies}
 )

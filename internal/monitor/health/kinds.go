@@ -36,6 +36,7 @@ var runbooks = map[string]string{
 	wire.RiskDiskFailed:        "operations/disks.md#a-disk-fails",
 	wire.RiskDiskStalled:       "operations/disks.md#a-disk-does-not-answer",
 	wire.RiskDiskSlow:          "operations/slow.md#a-slow-disk",
+	wire.RiskDiskRefused:       "troubleshoot/problems.md#disk_refused",
 	wire.RiskDiskOffline:       "operations/disks.md#a-disk-fails",
 	wire.RiskDiskFull:          "operations/capacity.md",
 	wire.RiskDiskFilling:       "operations/capacity.md#one-disk-is-fuller-than-the-others",

@@ -11,7 +11,8 @@ var (
 	nodeAway     = []string{wire.RiskNodeDown, wire.RiskNodeSilent}
 	masterAway   = []string{wire.RiskMasterDown, wire.RiskMasterStopped, wire.RiskMasterStuck, wire.RiskMasterDamaged, wire.RiskMasterWaiting}
 	replicasAway = slices.Concat(nodeAway, []string{
-		wire.RiskNodeUnreached, wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskOffline, wire.RiskMastersBehind, wire.RiskRepairPaused,
+		wire.RiskNodeUnreached, wire.RiskDiskFailed, wire.RiskDiskStalled, wire.RiskDiskOffline, wire.RiskDiskRefused,
+		wire.RiskMastersBehind, wire.RiskRepairPaused,
 	})
 )
 

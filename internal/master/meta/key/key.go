@@ -57,6 +57,7 @@ const (
 	KindBackup       Kind = 0x08 // settings and result of metadata backups
 	KindRestore      Kind = 0x09 // the last restore of the metadata
 	KindChanged      Kind = 0x0a // number -> a file that the last restore found changed
+	KindUnlisted     Kind = 0x0b // present if client keys without a record count as revoked
 	KindSession      Kind = 0x10 // a session
 	KindSessionNonce Kind = 0x11 // incarnation and nonce of an open -> session
 	KindResult       Kind = 0x12 // kept result of an operation (I-3)
@@ -125,6 +126,7 @@ const (
 	KindRecount  Kind = 0x4b // directory whose names are to go to its project
 	KindLayer    Kind = 0x4c // layer that lies in a stack -> its place there
 	KindMerge    Kind = 0x4d // frozen layer that shows in one other alone
+	KindMerged   Kind = 0x4e // layer -> the layers that were merged into it while a replica was out of sync
 	KindLock     Kind = 0x50 // inode, class, session, owner -> locked ranges
 	KindLocker   Kind = 0x51 // session, inode: the session holds a lock there
 	KindShare    Kind = 0x52 // inode -> how tenants have it open
@@ -210,6 +212,9 @@ func Term(term uint64) []byte { return binary.BigEndian.AppendUint64(make0(KindT
 
 // Backup holds the settings of metadata backups and the result of the last one.
 func Backup() []byte { return make0(KindBackup, 0) }
+
+// Unlisted is present if client keys without a record count as revoked.
+func Unlisted() []byte { return make0(KindUnlisted, 0) }
 
 // Restore describes the last restore of the metadata.
 func Restore() []byte { return make0(KindRestore, 0) }
@@ -381,6 +386,9 @@ func Cut(layer ashlar.LayerID) []byte { return u64key(KindCut, layer, 0) }
 
 // Layer is the place of a layer in a stack.
 func Layer(layer ashlar.LayerID) []byte { return u64key(KindLayer, layer, 0) }
+
+// Merged lists the layers that were merged into a layer while a replica was out of sync.
+func Merged(layer ashlar.LayerID) []byte { return u64key(KindMerged, layer, 0) }
 
 // Merge marks a frozen layer that is to be merged into the one over it.
 func Merge(layer ashlar.LayerID) []byte { return u64key(KindMerge, layer, 0) }

@@ -34,6 +34,7 @@ var shapes = map[Kind]shape{
 	KindAuthority: {"authority", ""}, KindHolder: {"holder", "x"}, KindHolderName: {"holder-name", "s"},
 	KindTenant: {"tenant", "8"}, KindTenantName: {"tenant-name", "s"}, KindNote: {"note", "88"}, KindShare: {"share", "8"},
 	KindScrubSettings: {"scrub-settings", ""}, KindScrub: {"scrub", "4"}, KindLoss: {"loss", "4"}, KindLostFile: {"lost-file", "48x"}, KindLostGroup: {"lost-group", "4"},
+	KindMerged: {"merged", "8"}, KindUnlisted: {"unlisted", ""},
 	KindUpToDate: {"up-to-date", "4"}, KindTracking: {"tracking", "4"},
 	KindDocument: {"document", "s"}, KindDocuments: {"documents", ""}, KindExpiredLock: {"expired-lock", "8"}, KindLockTerms: {"lock-terms", ""},
 	KindBucket: {"bucket", "s"}, KindUptime: {"uptime", ""}, KindHold: {"hold", "8"}, KindUnmapped: {"unmapped", "8o8"},
