@@ -12,6 +12,7 @@ type Status struct {
 	History uint32 `json:"history"`
 	// Health is "ok", "degraded" (a replica is missing), "at risk" (one more failure of a replica
 	// or a master stops service) or "unavailable". Commands show "unknown" if no leader responds.
+	// It is also "ok" if the cluster is configured without redundancy: see Headline.
 	Health string `json:"health"`
 	// Problems lists the current problems, worst first.
 	Problems []Risk `json:"problems"`

@@ -350,7 +350,7 @@ func runDevStatus(ctx context.Context, g *global, dir string) error {
 		t.Add(n.Name, n.State, n.PID, n.Addr, strings.Join(n.Roles, ", "), lead)
 	}
 	g.printTable(t)
-	g.sayf("health: %s; client file %s", orNone(st.Health), st.Client)
+	g.sayf("health: %s; client file %s", orNone(st.Headline), st.Client)
 	if st.Mount != "" {
 		g.sayf("volume %s mounted at %s by pid %d", st.Volume, st.Mount, st.MountID)
 	}

@@ -210,7 +210,7 @@ const bucketsShown = 20
 
 func printStatus(g *global, r *health.Report, groups bool) {
 	st, gateways := r.Status, r.Gateways
-	g.sayf("health: %s", st.Health)
+	g.sayf("health: %s", st.Headline())
 	for _, p := range health.CausesFirst(st.Problems) {
 		g.sayf("  %s: %s", p.Severity, p.What)
 		if p.Next != "" {

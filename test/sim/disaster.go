@@ -25,10 +25,10 @@ func (r *run) awaitQuiet() error {
 	return eventually(repairTimeout, r.mastersCurrent)
 }
 
-// promised returns an error unless a status promises that one failure domain can be lost.
+// promised returns an error unless the health line is a bare "ok", which promises that one failure domain can be lost.
 func promised(st *wire.Status) error {
-	if st.Health != "ok" || slices.ContainsFunc(st.Problems, func(p wire.Risk) bool { return p.Kind == wire.RiskPoolOneReplica }) {
-		return fmt.Errorf("%s: %v", st.Health, st.Problems)
+	if st.Headline() != "ok" {
+		return fmt.Errorf("%s: %v", st.Headline(), st.Problems)
 	}
 	return nil
 }

@@ -93,6 +93,9 @@ func (v *visit) overview() any {
 		state = "warning"
 	}
 	o := &overview{State: state, Verdict: verdicts[state]}
+	if _, causes, found := strings.Cut(v.report.Headline(), ": "); found {
+		o.State, o.Verdict = "warning", [2]string{"The cluster works, but has no redundancy", "One failure can lose data: " + causes + "."}
+	}
 	for _, p := range health.CausesFirst(v.report.Problems) {
 		o.Problems = append(o.Problems, problem{p, pageOf(p), v.advice(p.Next)})
 	}

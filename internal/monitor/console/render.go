@@ -97,6 +97,7 @@ type frame struct {
 
 	Menu          []*page
 	Health        string
+	Headline      string // Health for a person to read
 	Problems      []wire.Risk
 	Who           access.Login
 	ReadOnly      bool
@@ -118,6 +119,7 @@ type link struct {
 func (v *visit) show(status int, name string, f frame) {
 	v.look()
 	f.Health, f.Problems = v.report.Health, v.report.Problems
+	f.Headline, _, _ = strings.Cut(v.report.Headline(), ":") // the overview has the causes
 	f.Who, f.ReadOnly, f.Node, f.Version = v.who, v.readOnly(), v.conf.Node.Name, v.conf.Version
 	f.Theme, f.Zone, f.Here = theme(v.r), time.Now().Format("MST"), v.r.URL.RequestURI()
 	if f.Reloads = v.with("reload", "1"); f.Live && v.query.Has("reload") {

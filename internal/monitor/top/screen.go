@@ -113,7 +113,7 @@ func styleOf(severity string) string {
 
 func summary(f *Frame) []line {
 	st, t := f.status, f.Total
-	first := linef(styleOf(f.Health), "%s  health: %s", f.Time.Format(time.TimeOnly), f.Health)
+	first := linef(styleOf(f.Health), "%s  health: %s", f.Time.Format(time.TimeOnly), f.status.Headline())
 	if f.Leader != "" {
 		first.text += linef("", "  leader: %s", f.Leader).text
 	}

@@ -21,8 +21,9 @@ func busy(t *testing.T, words string) *Frame {
 		Health: "at risk", Leader: words, Problems: []wire.Risk{{Severity: "at risk", What: words, Next: words}},
 		Live: &activity.Live{Nodes: []activity.Node{{Name: "n1"}}, Silent: []string{words}},
 		status: &wire.Status{
-			Disks: []wire.DiskStatus{{Node: "n1", Path: words, State: "ok"}},
-			Pools: []wire.PoolStatus{{Name: words, Repair: wire.Repair{Groups: 1, Time: 90}}},
+			Health: "at risk",
+			Disks:  []wire.DiskStatus{{Node: "n1", Path: words, State: "ok"}},
+			Pools:  []wire.PoolStatus{{Name: words, Repair: wire.Repair{Groups: 1, Time: 90}}},
 		},
 		Events: []admin.Event{{Subject: words, Cause: words}},
 		past:   activity.History(t.Context(), nil, nil, time.Minute, 6),

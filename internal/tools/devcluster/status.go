@@ -8,17 +8,18 @@ import (
 
 // Status is what dev status shows.
 type Status struct {
-	Dir     string       `json:"dir"`
-	Client  string       `json:"client"`
-	Cluster string       `json:"cluster"`
-	Leader  string       `json:"leader"` // name, "" if none answers
-	Health  string       `json:"health"` // as `ashlar status` says, "" if no leader answers
-	Up      int          `json:"up_pid"` // supervisor in the foreground, 0 if none
-	Volume  string       `json:"volume"`
-	Mount   string       `json:"mount,omitempty"`
-	MountID int          `json:"mount_pid,omitempty"`
-	Nodes   []NodeStatus `json:"nodes"`
-	S3      *S3Access    `json:"s3,omitempty"`
+	Dir      string       `json:"dir"`
+	Client   string       `json:"client"`
+	Cluster  string       `json:"cluster"`
+	Leader   string       `json:"leader"` // name, "" if none answers
+	Health   string       `json:"health"` // as `ashlar status` says, "" if no leader answers
+	Headline string       `json:"-"`      // Health for a person to read
+	Up       int          `json:"up_pid"` // supervisor in the foreground, 0 if none
+	Volume   string       `json:"volume"`
+	Mount    string       `json:"mount,omitempty"`
+	MountID  int          `json:"mount_pid,omitempty"`
+	Nodes    []NodeStatus `json:"nodes"`
+	S3       *S3Access    `json:"s3,omitempty"`
 }
 
 // NodeStatus is one node as its process and the masters show it.
@@ -102,7 +103,7 @@ func (c *Cluster) askLeader(ctx context.Context, st *Status) {
 	if err != nil {
 		return
 	}
-	st.Leader, st.Health = ws.Leader, ws.Health
+	st.Leader, st.Health, st.Headline = ws.Leader, ws.Health, ws.Headline()
 	for i := range st.Nodes {
 		st.Nodes[i].Leader = st.Nodes[i].Name == ws.Leader
 	}

@@ -142,7 +142,7 @@ func (d *Doctor) checkHealth(ctx context.Context, f *hostcheck.Findings, c *admi
 		f.Addf(hostcheck.Error, "for the reason: ashlar status", "cannot read the cluster's status: %v", err)
 		return
 	case st.Health == "ok":
-		f.OKf("the cluster's health is ok")
+		f.OKf("the cluster's health is %s", st.Headline())
 	default:
 		what := "the cluster's health is " + st.Health
 		if len(st.Problems) > 0 {
