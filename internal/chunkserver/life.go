@@ -188,6 +188,9 @@ func (l *life) serve() error {
 	loops.Go(l.queue.run)
 	loops.Go(l.commitLoop)
 	loops.Go(l.joinLoop)
+	if l.s.cfg.Locate != nil {
+		go l.reportDevices()
+	}
 	l.spawn(l.sizeLoop) // as a task: these wait for disks
 	for _, d := range l.present {
 		l.spawn(func() { l.lookLoop(d) })

@@ -109,6 +109,8 @@ type Config struct {
 	Meter  *meter.Node // nil: nothing is counted
 	// Rotational reports whether a path is on a spinning disk; nil if none is.
 	Rotational func(path string) bool
+	// Locate returns the file system and the drives under a path; nil if every disk has its own.
+	Locate func(path string) Location
 
 	// aging is how often the number of a disk's registration is raised while that
 	// lasts, 0 for agingDefault.

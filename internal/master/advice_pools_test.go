@@ -187,3 +187,31 @@ func TestAdviceForASlowLinkBetweenTwoNodesLeadsToAHealthyCluster(t *testing.T) {
 	repaired.Store(true)
 	a.Healthy(wire.RiskMastersCount)
 }
+
+func TestAdviceForDisksOnOneDriveLeadsToAHealthyCluster(t *testing.T) {
+	t.Parallel()
+	c, servers := newPool(t, wire.SetPool{Replicas: 2, Domain: ashlar.DomainDisk}, 1, 2)
+	a := c.administrator()
+	share := func(s *fakeServer) {
+		first, second := s.reg.Disks[0], s.reg.Disks[1]
+		m := &wire.ReportDevices{Session: s.reg.Session, Shared: []wire.SharedDisk{
+			{Disk: first, FileSystem: first, Drive: first}, {Disk: second, FileSystem: first, Drive: first},
+		}}
+		if err := s.leader.Call(c.ctx(), m, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	share(servers[0])
+	problem := a.Problem(wire.RiskDomainShared, `the drive of disk 1 on s1\)\n.*needs 2 drives and has 1.*add a disk on another drive`)
+	if st := c.status(); st.Health != atRisk || st.Total != st.Disks[0].Total {
+		t.Errorf("the health is %s, and the raw capacity is %d", st.Health, st.Total)
+	}
+	a.Follow(problem.Next)
+	a.Healthy(wire.RiskMastersCount, wire.RiskPoolOneReplica)
+
+	c.setPool(wire.SetPool{Replicas: 2})
+	a.Problem(wire.RiskDomainShared, "\n.*add a disk on another drive")
+	servers[0].stop()
+	share(c.fakeServerAt("s1", servers[0].addr, 2, 1, 2, 3))
+	a.Healthy(wire.RiskMastersCount)
+}

@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -107,6 +108,21 @@ func (l *lead) reportSpace(_ context.Context, r *rpc.Request) (wire.Message, err
 		s.space[d.UUID] = d
 	}
 	return &wire.Empty{}, nil
+}
+
+// reportDevices serves wire.ReportDevices.
+func (l *lead) reportDevices(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	if err := nodeOnly(r); err != nil {
+		return nil, err
+	}
+	q := r.Msg.(*wire.ReportDevices)
+	node, err := l.reporter(q.Session)
+	if err != nil {
+		return nil, err
+	}
+	return &wire.Empty{}, l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
+		return fmt.Sprintf("node %d: %d disks share a drive", node, len(q.Shared)), placement.SetDevices(tx, node, q)
+	})
 }
 
 // usage returns the last figures of one of a chunkserver's disks, which are of the operation time at.

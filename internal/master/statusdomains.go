@@ -28,6 +28,7 @@ func (r *report) domains(ctx context.Context) {
 			r.oneReplica(p)
 		case p.Domain == ashlar.DomainDisk:
 			r.domainDisk(p)
+			r.sharedDrives(p, x.Sharing(p))
 		default:
 			r.sharedDomains(p, x.Sharing(p))
 			if p.Domain == ashlar.DomainRack && racked == nil {
@@ -71,6 +72,16 @@ func (r *report) domainDisk(p *placement.Pool) {
 	}
 }
 
+// sharedDrives is sharedDomains for a pool with the failure domain disk. It also reports a pool that
+// never got all its replicas, because its disks have always shared a drive.
+func (r *report) sharedDrives(p *placement.Pool, s placement.Sharing) {
+	r.sharedDomains(p, s)
+	if drives := r.v.SharedDrives(p); s.Groups == 0 && len(drives) > 0 && r.v.UsableDomains(p, p.Domain) < int(p.Replicas) {
+		r.risk(topic{kind: wire.RiskDomainShared, subject: p.Name}, warning,
+			fmt.Sprintf("several disks of pool %s are in one failure domain (%s)", p.Name, strings.Join(drives, ", ")), r.whyStuck(p))
+	}
+}
+
 // sharedDomains reports replicas that share a failure domain. Like a node that is down, this is
 // a cause. The state of the groups sets the health.
 func (r *report) sharedDomains(p *placement.Pool, s placement.Sharing) {
@@ -100,7 +111,7 @@ func (r *report) whyStuck(p *placement.Pool) string {
 	if have >= want {
 		return fmt.Sprintf("the disks of the other %ss are full or unreachable; delete data, or add a disk there", p.Domain)
 	}
-	lower := "--domain disk"
+	lower := "--replicas 1 --write-min 1"
 	switch {
 	case r.v.UsableDomains(p, ashlar.DomainNode) >= want:
 		lower = "--domain node"
@@ -108,6 +119,14 @@ func (r *report) whyStuck(p *placement.Pool) string {
 		lower = fmt.Sprintf("--replicas %d", have)
 	case have >= 2:
 		lower = fmt.Sprintf("--replicas %[1]d --write-min %[1]d", have)
+	case r.v.UsableDomains(p, ashlar.DomainDisk) >= want:
+		lower = "--domain disk"
+	case r.v.UsableDomains(p, ashlar.DomainDisk) >= 2:
+		lower = "--replicas 2 --write-min 1 --domain disk"
+	}
+	if p.Domain == ashlar.DomainDisk {
+		return fmt.Sprintf("the pool needs %d drives and has %d; disks on one file system or drive count as one; add a disk on another drive, or accept less protection: ashlar pool set %s %s",
+			want, have, p.Name, lower)
 	}
 	return fmt.Sprintf("the pool needs %d %ss with a usable disk and has %d; start or add a node with a disk in another failure domain, or accept less protection: ashlar pool set %s %s",
 		want, p.Domain, have, p.Name, lower)

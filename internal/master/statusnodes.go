@@ -227,10 +227,12 @@ func (r *report) diskStatus(d *placement.Disk) (wire.DiskStatus, figures) {
 }
 
 func (r *report) diskList() {
+	counted := map[placement.FileSystemID]bool{}
 	for _, id := range r.v.DiskIDs() {
 		d := r.v.Disks[id]
 		st, in := r.diskStatus(d)
-		if r.v.Serves(id) { // what nobody can reach is no capacity
+		if fs := r.v.FileSystem(id); r.v.Serves(id) && !counted[fs] { // an unreachable disk is no capacity
+			counted[fs] = true
 			r.s.Total += in.Total
 			r.s.Free += in.Free
 		}

@@ -20,7 +20,7 @@ func (n *Node) startChunkserver(ctx context.Context) (err error) {
 		Name: c.Name, Addr: c.Advertise, Rack: c.Rack, DataDir: filepath.Join(c.Data, "chunkserver"),
 		Cluster: c.Cluster, Secret: c.Secret, Ring: n.ring, FS: n.fs, Server: n.server, RPC: n.client,
 		Leader:  supervised{n.leader, n.supervisor},
-		Process: n.process, Handles: n.files.chunks, Meter: &n.meter, Rotational: vfs.Rotational,
+		Process: n.process, Handles: n.files.chunks, Meter: &n.meter, Rotational: vfs.Rotational, Locate: locate,
 		Clock: n.clock, Logger: n.log,
 	}
 	boot, err := os.ReadFile(bootIDFile)

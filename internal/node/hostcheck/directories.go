@@ -142,12 +142,12 @@ func (h Host) checkSharing(_ context.Context, f *Findings) {
 		if err != nil {
 			continue // the directory's own check reports it
 		}
-		if other, ok := first[m.Number]; ok {
+		if other, ok := first[m.Space()]; ok {
 			f.Addf(Warning, "mount a separate drive on each directory",
-				"the disk directories %s and %s are on the same file system, so they fail together and its free space is counted twice", other, d.Path)
+				"the disk directories %s and %s are on the same file system, so they fail together and count as one failure domain", other, d.Path)
 			continue
 		}
-		first[m.Number] = d.Path
+		first[m.Space()] = d.Path
 	}
 }
 

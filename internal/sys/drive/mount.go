@@ -24,6 +24,15 @@ type Mount struct {
 	Options []string // of the mount and of the file system
 }
 
+// Space names the free space that a file system uses. The datasets of one ZFS pool have the same name.
+func (m Mount) Space() string {
+	if m.Type == "zfs" {
+		pool, _, _ := strings.Cut(m.Source, "/")
+		return "zfs " + pool
+	}
+	return m.Number
+}
+
 // MountOf returns the file system that holds an existing directory.
 func MountOf(dir string) (Mount, error) {
 	path, err := filepath.Abs(dir)

@@ -110,6 +110,9 @@ const (
 	KindLostGroup     Kind = 0x6c // group that was given up
 )
 
+// KindDevices is in partition 0, since 0.8.0: node -> its disks that share a file system or a drive.
+const KindDevices Kind = 0x78
+
 // Kinds in a volume's partition.
 const (
 	KindUsage    Kind = 0x40 // inodes and bytes of a volume
@@ -271,6 +274,9 @@ func Pool(id uint32) []byte { return u32key(KindPool, id) }
 
 // Growth is the history of a pool's free space.
 func Growth(pool uint32) []byte { return u32key(KindGrowth, pool) }
+
+// Devices is the key of a node's disks that share a file system or a drive.
+func Devices(id ashlar.NodeID) []byte { return u32key(KindDevices, id) }
 
 // PoolName finds a pool by name.
 func PoolName(name string) []byte { return append(make0(KindPoolName, len(name)), name...) }

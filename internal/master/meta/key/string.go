@@ -21,6 +21,7 @@ var shapes = map[Kind]shape{
 	KindNodeName: {"node-name", "s"}, KindDisk: {"disk", "4"}, KindDiskUUID: {"disk-uuid", "u"},
 	KindGroup: {"group", "4"}, KindDiskGroup: {"disk-group", "44"}, KindPoolGroup: {"pool-group", "44"},
 	KindPoolVolume: {"pool-volume", "44"}, KindNodeUUID: {"node-uuid", "u"}, KindNodeDisk: {"node-disk", "44"},
+	KindDevices:   {"devices", "4"},
 	KindGrowth:    {"growth", "4"},
 	KindPlacement: {"placement", "1"}, KindVolume: {"volume", "4"}, KindVolumeName: {"volume-name", "s"},
 	KindUsage: {"usage", "4"}, KindInode: {"inode", "8"}, KindDentry: {"dentry", "8s"},

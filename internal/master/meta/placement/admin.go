@@ -270,6 +270,7 @@ func SetNode(tx Tx, m *wire.SetNode) error {
 		}
 		tx.Delete(key.Node(id))
 		tx.Delete(key.Tracking(id))
+		tx.Delete(key.Devices(id))
 		tx.Delete(key.NodeName(n.Name))
 		return nil
 	}

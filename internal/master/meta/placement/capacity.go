@@ -4,6 +4,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -20,7 +21,8 @@ type Capacity struct {
 	Disks       uint32 // the disks that were counted
 	// Partial says that a disk of the pool has not reported its figures yet.
 	Partial bool
-	// Relocating says that Free is reduced by replicas that must still move to the pool's disks.
+	// Relocating says that replicas are being copied to the pool's disks, or must still move there. A
+	// change of Free is then no sign of growth.
 	Relocating bool
 }
 
@@ -63,28 +65,33 @@ func (v *View) Capacities(f *Facts) map[uint32]Capacity {
 	for _, p := range v.Pools {
 		v.addIncoming(f, p, ids, incoming)
 	}
-	out := make(map[uint32]Capacity, len(v.Pools))
+	out, copying := make(map[uint32]Capacity, len(v.Pools)), v.copying(f)
 	for _, p := range v.Pools {
-		out[p.ID] = v.capacity(f, p, ids, incoming)
+		out[p.ID] = v.capacity(f, p, ids, incoming, copying)
 	}
 	return out
 }
 
-func (v *View) capacity(f *Facts, p *Pool, ids []ashlar.DiskID, incoming map[ashlar.DiskID]float64) (c Capacity) {
+func (v *View) capacity(f *Facts, p *Pool, ids []ashlar.DiskID, incoming map[ashlar.DiskID]float64, copying map[ashlar.DiskID]bool) (c Capacity) {
 	const plenty = 1 << 48 // inodes of a disk without a limit
 	total, free, inodes := map[domainKey]uint64{}, map[domainKey]uint64{}, map[domainKey]uint64{}
 	stuck, replicas := v.stuckReplicas(p)
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id ashlar.DiskID) bool {
+		return stuck == nil && !v.usable(p, id) || stuck != nil && !stuck[id]
+	})
+	sharers := map[FileSystemID]uint64{}
 	for _, id := range ids {
-		if stuck == nil && !v.usable(p, id) || stuck != nil && !stuck[id] {
-			continue
-		}
+		sharers[v.FileSystem(id)]++
+	}
+	for _, id := range ids {
 		u, ok := f.usage(id)
 		if !ok {
 			c.Partial = true
 			continue
 		}
+		u = u.part(sharers[v.FileSystem(id)])
 		c.Disks++
-		c.Relocating = c.Relocating || incoming[id] > 0
+		c.Relocating = c.Relocating || incoming[id] > 0 || copying[id]
 		d := v.domain(p, id)
 		if stuck != nil {
 			d = domainKey{disk: id}
@@ -99,6 +106,10 @@ func (v *View) capacity(f *Facts, p *Pool, ids []ashlar.DiskID, incoming map[ash
 	}
 	replicas = min(replicas, len(total))
 	c.Total, c.Free = replicated(total, replicas), replicated(free, replicas)
+	if stuck == nil {
+		wasted := c.Free - min(c.Free, v.fitsInGroups(f, p, largeDomains(total, replicas), free, replicas))
+		c.Total, c.Free = c.Total-min(c.Total, wasted), c.Free-wasted
+	}
 	if c.FreeInodes = replicated(inodes, replicas); c.FreeInodes >= plenty/ashlar.ReplicasMax {
 		c.FreeInodes = NoLimit
 	}
@@ -143,6 +154,63 @@ func replicated(space map[domainKey]uint64, replicas int) uint64 {
 		sum, replicas = sum-largest, replicas-1
 	}
 	return sum / uint64(max(1, replicas))
+}
+
+// largeDomains returns the failure domains that have space for one replica of everything and more.
+func largeDomains(space map[domainKey]uint64, replicas int) (large []domainKey) {
+	fits := replicated(space, replicas)
+	for d, n := range space {
+		if n > fits {
+			large = append(large, d)
+		}
+	}
+	return large
+}
+
+// fitsInGroups returns how much new data fits into the small failure domains with the current groups.
+// A group without a replica in a large domain puts one more replica into the small ones, until
+// rebalancing has moved it.
+func (v *View) fitsInGroups(f *Facts, p *Pool, large []domainKey, free map[domainKey]uint64, replicas int) uint64 {
+	if len(large) == 0 {
+		return NoLimit
+	}
+	var weights, extra, smallFree float64
+	for _, g := range v.Groups {
+		if g.Pool != p.ID {
+			continue
+		}
+		w := float64(v.room(f, g))
+		inLarge := v.domainsOf(p, g, func(i int) bool { return slices.Contains(large, v.domain(p, g.Members[i].Disk)) })
+		weights, extra = weights+w, extra+w*float64(len(large)-inLarge)
+	}
+	if extra == 0 {
+		return NoLimit
+	}
+	for d, n := range free {
+		if !slices.Contains(large, d) {
+			smallFree += float64(n)
+		}
+	}
+	return uint64(smallFree / (float64(replicas-len(large)) + extra/weights))
+}
+
+// copyLag is how long a finished copy can still change the reported free space. It is longer than the
+// interval at which the leader observes growth, so that no copy falls between two observations.
+const copyLag = 10 * time.Second
+
+// copying returns the disks that receive a replica from a repair or a move, or have just received one.
+func (v *View) copying(f *Facts) map[ashlar.DiskID]bool {
+	out := map[ashlar.DiskID]bool{}
+	for _, g := range v.Groups {
+		p := v.Pool(g.Pool)
+		_, up := v.Primary(g)
+		for i, m := range g.Members {
+			if m.State == ashlar.Syncing && up && p != nil && !p.Paused || m.State == ashlar.InSync && g.Epoch > 1 && !f.since(g.Seats[i].Since, copyLag) {
+				out[m.Disk] = true
+			}
+		}
+	}
+	return out
 }
 
 // addIncoming adds the bytes that each disk will receive because replicas of a pool are replaced or

@@ -112,6 +112,7 @@ func TestADrainLowersTheFreeSpaceOfAllPoolsAtOnce(t *testing.T) {
 	w.mem.Commit()
 	before := w.view().Capacities(w.measured())
 	w.settle(t)
+	w.now += int64(copyLag)
 	for id, after := range w.view().Capacities(w.measured()) {
 		if math.Abs(float64(before[id].Free)-float64(after.Free)) > gib || !before[id].Relocating || after.Relocating {
 			t.Errorf("pool %d has %+v before the drain and %+v after it", id, before[id], after)
@@ -224,4 +225,71 @@ func FuzzAStoredGrowthHistoryIsSafeToUse(f *testing.F) {
 			t.Errorf("the forecast is %+v", f)
 		}
 	})
+}
+
+func TestTheFreeSpaceOfASharedFileSystemCountsOnce(t *testing.T) {
+	w := newGrown(t, 2, []uint64{100, 100}, []uint64{400})
+	n := w.node("n1")
+	shared := []wire.SharedDisk{{Disk: 1, FileSystem: 1, Drive: 1}, {Disk: 2, FileSystem: 1, Drive: 1}}
+	for _, x := range []struct {
+		name   string
+		report wire.ReportDevices
+		want   uint64
+	}{
+		{"a report of an earlier session", wire.ReportDevices{Session: n.Session + 100, Shared: shared}, 200},
+		{"one file system", wire.ReportDevices{Session: n.Session, Shared: shared}, 100},
+		{"separate file systems again", wire.ReportDevices{Session: n.Session}, 200},
+	} {
+		if err := SetDevices(&w.mem, n.ID, &x.report); err != nil {
+			t.Fatal(err)
+		}
+		w.mem.Commit()
+		v := w.view()
+		if c := v.Capacities(w.measured())[v.Pools[0].ID]; c.Total != x.want*gib || c.Free != c.Total {
+			t.Errorf("%s: %+v, want %d GiB", x.name, c, x.want)
+		}
+	}
+}
+
+// A node has just got a larger disk, and many groups still have both replicas on the small nodes.
+func TestThePromisedCapacityCanBeWrittenBeforeRebalancing(t *testing.T) {
+	w := newGrown(t, 2, []uint64{300}, []uint64{300}, []uint64{300})
+	w.total[3] = 3000 * gib
+	pool := w.view().Pools[0].ID
+	c, written := w.view().Capacities(w.measured())[pool], uint64(0)
+	for more := true; more; {
+		more = w.writeFiles(pool, c.Free/2000, &written)
+	}
+	if written < c.Free/100*95 || written > c.Free/100*110 || c.Total != c.Free {
+		t.Errorf("%d of the promised %d GiB were written, and the size was %d GiB", written/gib, c.Free/gib, c.Total/gib)
+	}
+}
+
+// The copy to a replacement disk can begin and end between two observations of the pool.
+func TestTheRebuildOfAReplacedDiskIsNoGrowth(t *testing.T) {
+	w := newGrown(t, 2, []uint64{100}, []uint64{100})
+	w.now += int64(time.Minute)
+	pool := w.view().Pools[0].ID
+	var growth Growth
+	for i := range 24 {
+		w.now += int64(5 * time.Second)
+		v, f := w.view(), w.measured()
+		f.Usage = func(d ashlar.DiskID) (Usage, bool) {
+			if d == 2 { // it fills during the first 8 intervals, and again in one interval
+				return Usage{Total: 100 * gib, Free: (100 - 5*uint64(min(i, 8)+i/20*8)) * gib}, true
+			}
+			return Usage{Total: 100 * gib, Free: 100 * gib}, true
+		}
+		g := v.Groups[0]
+		if i < 8 {
+			g.Members[1].State = ashlar.Syncing
+		}
+		if i == 20 {
+			g.Epoch, g.Seats[g.Index(2)].Since = g.Epoch+1, w.now-int64(time.Second)
+		}
+		growth = growth.Observe(w.now, v.Capacities(f)[pool])
+	}
+	if f := growth.extrapolate(time.Hour, 20*gib); f.Rate != 0 || f.Period == 0 {
+		t.Errorf("the forecast is %+v", f)
+	}
 }

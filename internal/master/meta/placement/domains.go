@@ -47,15 +47,19 @@ func (v *View) sameDomain(p *Pool, g *Group, i, j int) bool {
 	return v.domain(p, g.Members[i].Disk) == v.domain(p, g.Members[j].Disk)
 }
 
-func (v *View) domainName(p *Pool, id ashlar.DiskID) string {
-	d := v.domain(p, id)
-	if d.rack != "" {
+func (v *View) domainName(p *Pool, id ashlar.DiskID) string { return v.nameOf(v.domain(p, id)) }
+
+func (v *View) nameOf(d domainKey) string {
+	switch n := v.Nodes[d.node]; {
+	case d.rack != "":
 		return "rack " + d.rack
-	}
-	if n := v.Nodes[d.node]; n != nil {
+	case n == nil:
+		return fmt.Sprintf("disk %d", d.disk)
+	case d.disk != 0:
+		return fmt.Sprintf("the drive of disk %d on %s", d.disk, n.Name)
+	default:
 		return "node " + n.Name
 	}
-	return fmt.Sprintf("disk %d", id)
 }
 
 // UsableDomains returns how many failure domains of a kind can take replicas of a pool now.

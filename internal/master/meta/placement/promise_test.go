@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -26,6 +27,7 @@ type hardware struct {
 	domain   ashlar.Domain          // as the administrator has set it
 	replicas uint8                  // likewise
 	written  map[ashlar.PGID]uint64 // the last acknowledged write of each group
+	masters  int                    // each on a machine of its own
 	log      []string
 }
 
@@ -37,7 +39,9 @@ type modelMachine struct {
 type modelDisk struct {
 	uuid wire.UUID
 	in   *modelMachine // nil if the disk is gone
-	data map[ashlar.PGID]uint64
+	// drive is the number of the first disk on the same drive.
+	drive byte
+	data  map[ashlar.PGID]uint64
 }
 
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
@@ -45,6 +49,7 @@ func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))]
 func newHardware(seed uint64) *hardware {
 	h := &hardware{world: newWorld(), rng: rand.New(rand.NewPCG(seed, 2)), written: map[ashlar.PGID]uint64{}}
 	h.domain, h.replicas = pick(h.rng, ashlar.DomainDisk, ashlar.DomainNode, ashlar.DomainNode, ashlar.DomainRack), pick[uint8](h.rng, 1, 2, 2, 3)
+	h.masters = pick(h.rng, 1, 3, 3, 5)
 	h.must(SetPool(&h.mem, &wire.SetPool{Name: DefaultPool, Replicas: h.replicas, Domain: h.domain}))
 	for range 2 + h.rng.IntN(3) {
 		h.addMachine()
@@ -76,7 +81,12 @@ func (h *hardware) addMachine() {
 }
 
 func (h *hardware) addDisk(m *modelMachine) {
-	h.disks = append(h.disks, &modelDisk{uuid: wire.UUID{byte(len(h.disks) + 1)}, in: m, data: map[ashlar.PGID]uint64{}})
+	n := byte(len(h.disks) + 1)
+	d := &modelDisk{uuid: wire.UUID{n}, in: m, drive: n, data: map[ashlar.PGID]uint64{}}
+	if i := slices.IndexFunc(h.disks, func(o *modelDisk) bool { return o.in == m }); i >= 0 && h.rng.IntN(2) == 0 {
+		d.drive = h.disks[i].drive
+	}
+	h.disks = append(h.disks, d)
 	h.start(m)
 }
 
@@ -91,8 +101,15 @@ func (h *hardware) start(m *modelMachine) {
 			r.Disks, numbers = append(r.Disks, wire.DiskInfo{UUID: d.uuid, Owner: h.session}), append(numbers, d.uuid[0])
 		}
 	}
-	_, err := Register(&h.mem, h.now, func(ashlar.NodeID) (ashlar.SessionID, error) { return ashlar.SessionID(h.session), nil }, r)
+	reg, err := Register(&h.mem, h.now, func(ashlar.NodeID) (ashlar.SessionID, error) { return ashlar.SessionID(h.session), nil }, r)
 	h.must(err)
+	devices, first := &wire.ReportDevices{Session: reg.Session}, map[byte]ashlar.DiskID{}
+	for i, id := range reg.Disks {
+		drive := h.disks[numbers[i]-1].drive
+		first[drive] = cmp.Or(first[drive], id)
+		devices.Shared = append(devices.Shared, wire.SharedDisk{Disk: id, FileSystem: id, Drive: first[drive]})
+	}
+	h.must(SetDevices(&h.mem, reg.Node, devices))
 	m.on = h.try(nil, "start %s in rack %q with disks %d", m.name, m.rack, numbers)
 }
 
@@ -115,7 +132,11 @@ func (h *hardware) act() {
 	case action == 2 && d.in != nil && d.in != m:
 		from := d.in
 		h.stop(from)
-		d.in = m
+		for _, o := range h.disks {
+			if o.drive == d.drive && o.in != nil {
+				o.in = m
+			}
+		}
 		h.start(m)
 		h.start(from)
 	case action == 3:
@@ -215,31 +236,38 @@ func (h *hardware) write(v *View, g *Group) {
 	}
 }
 
-// saysOK reports whether the status says ok, without the warning about a pool with one replica.
-func (h *hardware) saysOK() bool {
+// headline returns the health line of the status, or "" if that does not begin with "ok".
+func (h *hardware) headline() string {
 	v := h.view()
-	return h.replicas > 1 && len(v.Groups) > 0 && !slices.ContainsFunc(v.Groups, func(g *Group) bool {
+	if len(v.Groups) == 0 || slices.ContainsFunc(v.Groups, func(g *Group) bool {
 		state, _ := v.State(g, v.Pools[0], nil)
 		return state != StateOK && state != StateMoving
-	})
+	}) {
+		return ""
+	}
+	st := ashlar.Status{
+		Health: StateOK, Masters: make([]ashlar.MasterStatus, h.masters),
+		Pools: []ashlar.PoolStatus{{Name: DefaultPool, Replicas: int(v.Pools[0].Replicas), Groups: len(v.Groups)}},
+	}
+	return st.Headline()
 }
 
-// exposed returns a group whose acknowledged data the loss of one failure domain would destroy.
-func (h *hardware) exposed() (id ashlar.PGID, domains []string, found bool) {
+// exposed returns a group whose acknowledged data is in fewer failure domains than wanted.
+func (h *hardware) exposed(want int) (id ashlar.PGID, domains []string, found bool) {
 	for _, id := range slices.Sorted(maps.Keys(h.written)) {
 		holders := map[string]bool{}
 		for _, d := range h.disks {
 			switch {
 			case d.in == nil || !d.in.on || d.data[id] != h.written[id]:
 			case h.domain == ashlar.DomainDisk:
-				holders[fmt.Sprint("disk ", d.uuid[0])] = true
+				holders[fmt.Sprint("drive ", d.drive)] = true
 			case h.domain == ashlar.DomainRack && d.in.rack != "":
 				holders[d.in.rack] = true
 			default:
 				holders[d.in.name] = true
 			}
 		}
-		if len(holders) < int(h.replicas) {
+		if len(holders) < want {
 			return id, slices.Sorted(maps.Keys(holders)), true
 		}
 	}
@@ -247,7 +275,7 @@ func (h *hardware) exposed() (id ashlar.PGID, domains []string, found bool) {
 }
 
 // While all groups are ok, every acknowledged write is in as many failure domains as the pool has
-// replicas. So the loss of any one domain loses nothing.
+// replicas. The loss of any one domain then loses nothing, or the status says that there is no redundancy.
 func TestWhileAllGroupsAreOKNoFailureDomainHasTheOnlyReplica(t *testing.T) {
 	t.Parallel()
 	promises, steps := 0, 0
@@ -259,13 +287,17 @@ func TestWhileAllGroupsAreOKNoFailureDomainHasTheOnlyReplica(t *testing.T) {
 			} else {
 				h.work()
 			}
-			if !h.saysOK() {
+			headline := h.headline()
+			if headline == "" {
 				continue
 			}
 			promises++
-			if id, domains, found := h.exposed(); found {
+			if id, domains, found := h.exposed(int(h.replicas)); found {
 				t.Fatalf("seed %d: all groups are ok with %d replicas per %v, but the data of pg %d is only in %q\n%s",
 					seed, h.replicas, h.domain, id, domains, strings.Join(h.log, "\n"))
+			}
+			if _, _, found := h.exposed(2); (found || h.masters == 1) && !strings.Contains(headline, "no redundancy") {
+				t.Fatalf("seed %d: one failure would lose data, but the status says %q\n%s", seed, headline, strings.Join(h.log, "\n"))
 			}
 		}
 	}

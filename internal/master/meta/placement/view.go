@@ -19,7 +19,8 @@ type View struct {
 	seats map[ashlar.DiskID]int // seats not about to be left
 	heads map[ashlar.DiskID]int // seats that are primary
 
-	upToDate map[ashlar.PGID][]ashlar.DiskID // as of Load
+	upToDate map[ashlar.PGID][]ashlar.DiskID   // as of Load
+	shared   map[ashlar.DiskID]wire.SharedDisk // disks that share a file system or a drive
 }
 
 // Load reads the state. Damage of it is an error of kind Corrupt.
@@ -55,6 +56,9 @@ func Load(tx Tx) (*View, error) {
 	}
 	for _, g := range v.Groups {
 		v.count(g, 1)
+	}
+	if err := v.loadDevices(tx); err != nil {
+		return nil, err
 	}
 	if err := v.loadUpToDate(tx); err != nil {
 		return nil, err
@@ -210,11 +214,12 @@ func (v *View) domain(p *Pool, id ashlar.DiskID) domainKey {
 	case p.Domain == ashlar.DomainRack && n != nil && n.Rack != "":
 		return domainKey{rack: n.Rack}
 	case p.Domain == ashlar.DomainDisk:
-		return domainKey{disk: id}
+		return v.driveDomain(d)
 	}
 	return domainKey{node: d.Node}
 }
 
+// domainKey is a rack, a node or a disk. With both a node and a disk, it is a drive with several disks.
 type domainKey struct {
 	rack string
 	node ashlar.NodeID
