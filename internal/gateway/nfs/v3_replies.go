@@ -3,11 +3,13 @@ package nfs
 import (
 	"bytes"
 	"crypto/sha256"
+	"net/netip"
 	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
+	"github.com/ashlarfs/ashlar/internal/sys/fair"
 )
 
 const (
@@ -42,7 +44,7 @@ func (c *request) identify(xid uint32) callID {
 type replies struct {
 	mu   sync.Mutex
 	by   map[callID]*reply
-	kept []*reply // the oldest first
+	kept fair.Cache[netip.Addr, *reply] // a busy client does not evict the replies to others
 }
 
 // reply is the answer to a call, once done is closed.
@@ -58,9 +60,9 @@ type reply struct {
 func (t *replies) begin(id callID) (_ *reply, first bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for len(t.kept) > repliesMax || len(t.kept) > 0 && time.Since(t.kept[0].at) > replyAge {
-		delete(t.by, t.kept[0].id)
-		t.kept[0], t.kept = nil, t.kept[1:]
+	for e := t.kept.Oldest(); e != nil && time.Since(e.Value.at) > replyAge; e = t.kept.Oldest() {
+		delete(t.by, e.Value.id)
+		t.kept.Remove(e)
 	}
 	if r := t.by[id]; r != nil {
 		return r, false
@@ -70,13 +72,13 @@ func (t *replies) begin(id callID) (_ *reply, first bool) {
 	return r, true
 }
 
-func (t *replies) end(r *reply, keep bool) {
+func (t *replies) end(r *reply, client netip.Addr, keep bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if r.at = time.Now(); keep {
-		t.kept = append(t.kept, r)
-	} else {
+	if r.at = time.Now(); !keep {
 		delete(t.by, r.id)
+	} else if _, evicted := t.kept.Add(client, r, repliesMax); evicted != nil {
+		delete(t.by, evicted.Value.id)
 	}
 	close(r.done)
 }
@@ -91,7 +93,7 @@ func (c *request) single(id callID, keep bool, do func() status) oncrpc.Status {
 			st := do()
 			r.status = c.outcome()
 			r.results = bytes.Clone(c.w.Bytes()[start:])
-			c.s.v3.replies.end(r, keep && r.status == oncrpc.Success && st != errDelay && !c.stranger())
+			c.s.v3.replies.end(r, c.call.Conn.Remote.Addr(), keep && r.status == oncrpc.Success && st != errDelay && !c.stranger())
 			return r.status
 		}
 		select {

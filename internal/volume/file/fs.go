@@ -12,6 +12,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/fair"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -101,6 +102,8 @@ type FS struct {
 	rooms  rooms
 	grants grants
 
+	clientBuffers *fair.Pool[ashlar.SessionID] // replaces dirty for the clients of a gateway
+
 	unsynced    unsyncedFiles
 	powerLosses atomic.Uint32 // see Handle.PowerLosses
 	showsTimes  atomic.Bool   // see ShowTimesRemotely
@@ -121,7 +124,7 @@ func New(o Options) *FS {
 	}
 	o.WriteBehind = o.WriteBehind && !o.Rights.Squash && !o.Rights.ReadOnly // it would be refused afterwards
 	o.UnsyncedMax = cmp.Or(o.UnsyncedMax, UnsyncedMax)
-	fs := &FS{o: o, work: background.New(o.Clock, o.Timeout), dirty: semaphore.NewWeighted(DirtyMax)}
+	fs := &FS{o: o, work: background.New(o.Clock, o.Timeout), dirty: semaphore.NewWeighted(DirtyMax), clientBuffers: newClientBuffers()}
 	fs.files = files{fs: fs, m: map[ashlar.Inode]*inode{}, untold: map[ashlar.Inode]error{}}
 	fs.releases = releases{fs: fs, telling: map[ashlar.Inode]chan struct{}{}}
 	fs.behind.fs, fs.grants.fs = fs, fs

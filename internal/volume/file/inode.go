@@ -19,13 +19,14 @@ import (
 //
 // Local invariants, with mu held: extents do not overlap; runs that overlap
 // are started in the order they were made; dirty.bytes plus the bytes of
-// unfinished runs have been acquired from room and FS.dirty.
+// unfinished runs have been acquired from room and by takeBuffer.
 type inode struct {
 	fs     *FS
 	id     ashlar.Inode
 	room   *semaphore.Weighted // FileDirtyMax
 	opens  opens               // guarded by files.mu
 	caches caches
+	charge charge
 	fatal  atomic.Uint64 // failed.n at the last failure that write handles report until they are closed
 
 	appending sync.Mutex   // one Append at a time

@@ -21,21 +21,16 @@ func (i *inode) reserve(ctx context.Context, n int64) error {
 			return err
 		}
 	}
-	if !i.fs.dirty.TryAcquire(n) {
-		for _, other := range i.fs.files.all() {
-			other.push()
-		}
-		if err := i.fs.dirty.Acquire(ctx, n); err != nil {
-			i.room.Release(n)
-			return err
-		}
+	if err := i.takeBuffer(ctx, n); err != nil {
+		i.room.Release(n)
+		return err
 	}
 	return nil
 }
 
 func (i *inode) unreserve(n int64) {
 	i.room.Release(n)
-	i.fs.dirty.Release(n)
+	i.giveBuffer(n)
 }
 
 // push starts writing all dirty data.

@@ -1,7 +1,6 @@
 package oncrpc
 
 import (
-	"context"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -16,21 +15,12 @@ const (
 	// connectionsMax is how many are let in, and machineMax how many of one address.
 	connectionsMax = 8192
 	machineMax     = 1024
-	// sharedCallsMax is how many calls are carried out at a time besides one of each connection.
-	sharedCallsMax = 4096
-	// arrivingMax is how many records above recordStep are read at a time.
-	arrivingMax = 512
 )
 
 // Welcomer is a Handler that has strangers. To others every call is welcome.
 type Welcomer interface {
 	Welcomes(*Call) bool
 }
-
-// turnstile lets so many pass at a time as it has room for.
-type turnstile chan struct{}
-
-func (g turnstile) leave() { <-g }
 
 // machines counts the connections that were let in, by their addresses.
 type machines struct {
@@ -54,7 +44,7 @@ func (m *machines) add(a netip.Addr, by int) bool {
 // admission is whether a connection was let in.
 type admission struct {
 	slot    *socket.Slot
-	own     turnstile // for one call
+	own     chan struct{} // holds the one call of a half-open connection
 	in      atomic.Bool
 	entered chan struct{} // is closed after that is set
 }
@@ -74,30 +64,4 @@ func (s *Server) admit(call *Call) {
 	}
 	a.in.Store(true)
 	close(a.entered)
-}
-
-// turn waits until the connection may have one more call, and returns what that has to leave; nil if ctx ends first.
-func (a *admission) turn(ctx context.Context, shared turnstile) turnstile {
-	select {
-	case a.own <- struct{}{}:
-		return a.own
-	default:
-	}
-	if !a.in.Load() {
-		select {
-		case a.own <- struct{}{}:
-			return a.own
-		case <-a.entered:
-		case <-ctx.Done():
-			return nil
-		}
-	}
-	select {
-	case a.own <- struct{}{}:
-		return a.own
-	case shared <- struct{}{}:
-		return shared
-	case <-ctx.Done():
-		return nil
-	}
 }

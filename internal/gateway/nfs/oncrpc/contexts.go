@@ -1,17 +1,17 @@
 package oncrpc
 
 import (
-	"container/list"
 	"crypto/rand"
 	"sync"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
+	"github.com/ashlarfs/ashlar/internal/sys/fair"
 )
 
 const (
 	// contextsMax is how many contexts of RPCSEC_GSS a server keeps that were used, and unusedMax how many that
 	// were not yet: whoever has overheard a token can have those made. The one goes that has been idle for longest,
-	// and its client makes another.
+	// and its client makes another. A principal that has its share of them evicts only its own.
 	contextsMax = 1 << 15
 	unusedMax   = 1 << 10
 	// windowCalls is by how many later ones a call may be overtaken.
@@ -24,22 +24,25 @@ type gssContext struct {
 	keytab *krb5.Keytab // with which it ends
 	// handle is random and signed with each call, which is so of no use in another context or at another server.
 	handle string
+	owner  string // the name of its principal
 
 	// Guarded by contexts.mu.
-	in     *list.List // nil once it has gone
-	at     *list.Element
+	in     *contextCache // nil once it has gone
+	at     *fair.Entry[string, *gssContext]
 	window window
 }
+
+type contextCache = fair.Cache[string, *gssContext]
 
 // contexts is those of a server.
 type contexts struct {
 	mu           sync.Mutex
 	byHandle     map[string]*gssContext
-	unused, used list.List // the latest first
+	unused, used contextCache
 }
 
-func (t *contexts) add(c *krb5.Context, k *krb5.Keytab) *gssContext {
-	x := &gssContext{Context: c, keytab: k, handle: rand.Text()}
+func (t *contexts) add(c *krb5.Context, owner string, k *krb5.Keytab) *gssContext {
+	x := &gssContext{Context: c, keytab: k, handle: rand.Text(), owner: owner}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byHandle == nil {
@@ -49,13 +52,15 @@ func (t *contexts) add(c *krb5.Context, k *krb5.Keytab) *gssContext {
 	return x
 }
 
-// put makes a context the first of a list. mu must be held.
-func (t *contexts) put(x *gssContext, l *list.List, most int) {
+// put makes a context the newest of a cache. mu must be held.
+func (t *contexts) put(x *gssContext, l *contextCache, most int) {
 	t.drop(x)
-	if l.Len() >= most {
-		t.drop(l.Back().Value.(*gssContext))
+	at, evicted := l.Add(x.owner, x, most)
+	if evicted != nil {
+		evicted.Value.in = nil
+		delete(t.byHandle, evicted.Value.handle)
 	}
-	t.byHandle[x.handle], x.in, x.at = x, l, l.PushFront(x)
+	t.byHandle[x.handle], x.in, x.at = x, l, at
 }
 
 // drop is remove with mu held.
@@ -90,7 +95,7 @@ func (t *contexts) use(x *gssContext, seq uint32) bool {
 	case &t.unused:
 		t.put(x, &t.used, contextsMax)
 	case &t.used:
-		t.used.MoveToFront(x.at)
+		t.used.Touch(x.at)
 	}
 	return true
 }

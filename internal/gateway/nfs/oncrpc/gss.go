@@ -81,7 +81,7 @@ func (s *Server) createContext(keytab *krb5.Keytab, call *Call, args *xdr.Reader
 	var w xdr.Writer
 	handle, major := "", uint32(gssFailure)
 	if err == nil {
-		handle, major = s.contexts.add(c, keytab).handle, gssComplete
+		handle, major = s.contexts.add(c, c.Name, keytab).handle, gssComplete
 		w = accepted(buf, call.XID, AuthGSS, signNumber(c, windowCalls))
 	} else {
 		s.log.Info("rpc: Kerberos authentication of a client failed", "client", call.Conn.Remote, "err", err)

@@ -73,9 +73,9 @@ type Call struct {
 	Principal                   krb5.Principal
 	Service                     Service
 
-	Conn   *Conn
-	memory *share
-	gss    *gssCall
+	Conn  *Conn
+	share *share
+	gss   *gssCall
 }
 
 // refusal is a call that is not accepted; it is answered with reply.

@@ -82,13 +82,13 @@ func (r *reader) next() (do func()) {
 		if _, err := r.in.Peek(4); err != nil { // however long it is silent
 			return nil
 		}
-		turn := r.c.admission.turn(r.ctx, r.s.calls)
-		if turn == nil {
+		held := r.s.newShare(r.ctx, r.c)
+		if held == nil {
 			return nil
 		}
 		var err error
-		if do, err = r.receive(turn); do == nil {
-			turn.leave()
+		if do, err = r.receive(held); do == nil {
+			held.release()
 		}
 		if err != nil {
 			if !errors.Is(err, io.EOF) && r.ctx.Err() == nil && !r.c.admission.slot.Evicted() {
@@ -100,23 +100,20 @@ func (r *reader) next() (do func()) {
 	return do
 }
 
-// receive reads a call whose first four bytes have come. It returns what carries it out and leaves turn, nil if
+// receive reads a call whose first four bytes have come. It returns what carries it out and releases held, nil if
 // it is answered already.
-func (r *reader) receive(turn turnstile) (do func(), err error) {
+func (r *reader) receive(held *share) (do func(), err error) {
 	s := r.s
-	if head, _ := r.in.Peek(4); binary.BigEndian.Uint32(head)^lastFragment >= recordStep && r.c.admission.in.Load() {
-		select {
-		case s.arriving <- struct{}{}:
-			defer s.arriving.leave()
-		case <-r.ctx.Done():
-			return nil, r.ctx.Err()
-		}
+	head, _ := r.in.Peek(4)
+	// The size of a record in several fragments is not known yet: it counts as the largest.
+	if size := min(binary.BigEndian.Uint32(head)^lastFragment, uint32(s.recordMax)); !held.take(r.ctx, int(size)) {
+		return nil, r.ctx.Err()
 	}
 	b := s.buffers.Get().(*buffers)
 	if err := r.record(b); err != nil {
 		return nil, err
 	}
-	call, args := &Call{Conn: r.c, memory: &share{all: s.memory, of: r.c.admission}}, xdr.NewReader(b.in)
+	call, args := &Call{Conn: r.c, share: held}, xdr.NewReader(b.in)
 	err = call.decode(&args)
 	switch no, refused := errors.AsType[*refusal](err); {
 	case refused:
@@ -126,20 +123,14 @@ func (r *reader) receive(turn turnstile) (do func(), err error) {
 		return nil, err
 	case call.Flavor == authTLS:
 		return nil, r.startTLS(call, b.out)
-	case !call.memory.take(r.work, len(b.in)):
-		return nil, r.work.Err()
 	}
-	return func() {
-		r.carryOut(call, args, b)
-		turn.leave()
-	}, nil
+	return func() { r.carryOut(call, args, b) }, nil
 }
 
 // record reads one that has begun.
 func (r *reader) record(b *buffers) (err error) {
 	if !hasRecord(r.in) {
-		_ = r.c.c.SetReadDeadline(time.Now().Add(slowMax))
-		defer func() { _ = r.c.c.SetReadDeadline(time.Time{}) }()
+		defer r.s.watchTransfer(r.c)()
 	}
 	b.in, err = readRecord(r.in, b.in, r.s.recordMax)
 	return err
@@ -147,12 +138,12 @@ func (r *reader) record(b *buffers) (err error) {
 
 func (r *reader) carryOut(call *Call, args xdr.Reader, b *buffers) {
 	defer r.running.Done()
-	if took := r.s.answer(r.work, call, args, b); took > shortMax || call.memory.held > 0 {
+	if took := r.s.answer(r.work, call, args, b); took > shortMax || call.share.memory > 0 {
 		r.short.Store(0)
 	} else {
 		r.short.Add(1)
 	}
 	r.s.buffers.Put(b)
-	call.memory.release()
+	call.share.release()
 	<-r.places
 }

@@ -183,7 +183,7 @@ func TestAContextEndsWithItsTicket(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Ends = c.Ends.Add(-70 * time.Minute)
-	x.handle = []byte(s.contexts.add(c, h.Keytab()).handle)
+	x.handle = []byte(s.contexts.add(c, "", h.Keytab()).handle)
 	expect(t, "late", ask(t, x.c, x.call(gssData, 1, Authentication, nil)), words(replyDenied, deniedByAuth, contextProblem))
 }
 
@@ -204,17 +204,17 @@ func FuzzWindow(f *testing.F) {
 
 func TestContextsMakeRoom(t *testing.T) {
 	var all contexts
-	busy, idle := all.add(nil, nil), all.add(nil, nil)
+	busy, idle := all.add(nil, "", nil), all.add(nil, "", nil)
 	all.use(busy, 0)
 	all.use(idle, 0)
 	for range 2 * unusedMax {
-		all.add(nil, nil)
+		all.add(nil, "", nil)
 	}
 	if len(all.byHandle) != unusedMax+2 || all.find([]byte(idle.handle)) == nil {
 		t.Errorf("%d contexts after many that are never used", len(all.byHandle))
 	}
 	for n := range uint32(contextsMax) {
-		all.use(all.add(nil, nil), 0)
+		all.use(all.add(nil, "", nil), 0)
 		all.use(busy, n+1)
 	}
 	if len(all.byHandle) > contextsMax+unusedMax || all.find([]byte(busy.handle)) == nil || all.find([]byte(idle.handle)) != nil {
@@ -274,19 +274,5 @@ func TestStrangersAndHandshakesMakeRoom(t *testing.T) {
 			expect(t, "who was let in", ask(t, known, welcome), want)
 			expect(t, "who comes now", ask(t, dial(), welcome), want)
 		})
-	}
-}
-
-func TestEachConnectionHasACallWhenOthersHaveAllTheRest(t *testing.T) {
-	s := NewServer(echo{}, 1<<20, slog.New(slog.DiscardHandler))
-	for range sharedCallsMax {
-		s.calls <- struct{}{}
-	}
-	c := connect(t, s)
-	c.Write(bytes.Repeat(welcome, 50))
-	for r, n := bufio.NewReader(c), 0; n < 50; n++ {
-		if _, err := readRecord(r, nil, 1<<20); err != nil {
-			t.Fatal(err)
-		}
 	}
 }

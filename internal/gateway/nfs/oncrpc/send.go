@@ -4,7 +4,6 @@ import (
 	"net"
 	"runtime"
 	"sync"
-	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
@@ -28,9 +27,10 @@ func (c *Conn) send(b []byte) {
 // call, which takes longer than to make them.
 type sender struct {
 	c      net.Conn
-	others func() bool // tells whether more calls than one are being carried out
+	others func() bool          // tells whether more calls than one are being carried out
+	watch  func() (done func()) // bounds the time of a write that blocks
 
-	writing sync.Mutex     // guards the next two, and is taken before mu
+	writing chan struct{}  // a mutex: it guards the next two, and is taken before mu
 	now     *socket.Writer // nil if c is no socket
 	parts   [1][]byte
 
@@ -38,9 +38,7 @@ type sender struct {
 	gathered []byte // is written by who began it
 }
 
-func (s *sender) init(c net.Conn, others func() bool) {
-	s.c, s.others, s.now = c, others, socket.NewWriter(c)
-}
+func (s *sender) use(c net.Conn) { s.c, s.now = c, socket.NewWriter(c) }
 
 // send returns when b is written, or will be before another call of send returns. What b has room for
 // beyond its end may be written to.
@@ -60,8 +58,8 @@ func (s *sender) send(b []byte) {
 	if gathers {
 		runtime.Gosched() // to those that wait for nothing else
 	}
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writing <- struct{}{}
+	defer func() { <-s.writing }()
 	if gathers {
 		s.mu.Lock()
 		b, s.gathered = s.gathered, nil
@@ -79,9 +77,8 @@ func (s *sender) write(b []byte) {
 	if len(b) == 0 {
 		return
 	}
-	_ = s.c.SetWriteDeadline(time.Now().Add(slowMax))
+	defer s.watch()()
 	if _, err := s.c.Write(b); err != nil {
 		_ = s.c.Close()
 	}
-	_ = s.c.SetWriteDeadline(time.Time{})
 }

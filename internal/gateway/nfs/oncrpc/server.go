@@ -11,10 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc/krb5"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
+	"github.com/ashlarfs/ashlar/internal/sys/fair"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 )
 
@@ -22,9 +21,6 @@ import (
 const (
 	// CallsMax is how many calls of one connection are carried out at a time.
 	CallsMax = 128
-	// MemoryMax is what calls and answers take in all, in bytes. Those below recordStep
-	// do not count.
-	MemoryMax = 256 << 20
 
 	// slowMax is how long a client may take to send a record that it has begun, or to
 	// take an answer.
@@ -89,16 +85,15 @@ func (c *Conn) Close() {
 
 // Server answers calls.
 type Server struct {
-	handler         Handler
-	recordMax       int
-	log             *socket.Log
-	acceptor        *socket.Acceptor
-	memory          *semaphore.Weighted
-	buffers         sync.Pool
-	calls, arriving turnstile
-	machines        machines
-	contexts        contexts
-	numbers         atomic.Uint64
+	handler                  Handler
+	recordMax                int
+	log                      *socket.Log
+	acceptor                 *socket.Acceptor
+	buffers                  sync.Pool
+	calls, memory, datagrams *pool
+	machines                 machines
+	contexts                 contexts
+	numbers                  atomic.Uint64
 }
 
 // NewServer returns a server that takes records of at most so many bytes.
@@ -106,8 +101,8 @@ func NewServer(h Handler, recordMax int, log *slog.Logger) *Server {
 	l := socket.NewLog(log)
 	return &Server{
 		handler: h, recordMax: recordMax, log: l, acceptor: socket.NewAcceptor(connectionsMax, halfOpenMax, l),
-		memory: semaphore.NewWeighted(MemoryMax), buffers: sync.Pool{New: func() any { return new(buffers) }},
-		calls: make(turnstile, sharedCallsMax), arriving: make(turnstile, arrivingMax), machines: machines{in: map[netip.Addr]int{}},
+		buffers: sync.Pool{New: func() any { return new(buffers) }}, machines: machines{in: map[netip.Addr]int{}},
+		calls: fair.NewPool[netip.Addr](callLimits), memory: fair.NewPool[netip.Addr](memoryLimits), datagrams: fair.NewPool[netip.Addr](datagramLimits),
 	}
 }
 
@@ -120,35 +115,6 @@ func (s *Server) epoch() uint64 {
 
 // buffers are what a call and its answer lie in.
 type buffers struct{ in, out []byte }
-
-// share is what a call has of the server's memory.
-type share struct {
-	all  *semaphore.Weighted
-	held int64
-	of   *admission
-}
-
-// take waits for memory if the call has none yet: whoever has some waits for nobody.
-func (m *share) take(ctx context.Context, n int) bool {
-	if m == nil || n < recordStep || !m.of.in.Load() { // nil: of no connection
-		return true
-	}
-	if m.held > 0 && !m.all.TryAcquire(int64(n)) || m.held == 0 && m.all.Acquire(ctx, int64(n)) != nil {
-		return false
-	}
-	m.held += int64(n)
-	return true
-}
-
-func (m *share) release() {
-	if m.held > 0 {
-		m.all.Release(m.held)
-	}
-}
-
-// Room takes n bytes of the server's memory for results, until they are sent. It is false if there
-// are none: the client is to ask again.
-func (c *Call) Room(ctx context.Context, n int) bool { return c.memory.take(ctx, n) }
 
 // Serve serves clients of a listener until ctx ends, and closes it. Then calls that were read are
 // finished and answered, within stopMax, and connections closed.
@@ -185,12 +151,15 @@ func (s *Server) converse(ctx, work context.Context, raw net.Conn, slot *socket.
 		_ = t.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 2 * time.Second, Count: 5})
 	}
 	c := &Conn{c: raw, Local: addrPort(raw.LocalAddr()), Remote: addrPort(raw.RemoteAddr()), Epoch: s.epoch(), Number: s.numbers.Add(1)}
-	c.admission = &admission{slot: slot, own: make(turnstile, 1), entered: make(chan struct{})}
+	c.admission = &admission{slot: slot, own: make(chan struct{}, 1), entered: make(chan struct{})}
 	r := &reader{
 		s: s, c: c, ctx: ctx, work: work, crew: crew,
 		in: bufio.NewReaderSize(socket.NewReader(raw, nil), 8<<10), places: make(chan struct{}, CallsMax),
 	}
-	c.out.init(raw, func() bool { return len(r.places) > 1 })
+	c.out = sender{
+		others: func() bool { return len(r.places) > 1 }, watch: func() func() { return s.watchTransfer(c) }, writing: make(chan struct{}, 1),
+	}
+	c.out.use(raw)
 	r.running.Add(1)
 	r.read()
 	r.running.Wait()

@@ -80,7 +80,7 @@ func connect(t *testing.T, s *Server) net.Conn {
 			t.Error(err)
 		}
 		_ = c.Close()
-		if !s.memory.TryAcquire(MemoryMax) || len(s.arriving)+len(s.machines.in)+len(s.calls)%sharedCallsMax > 0 {
+		if s.memory.Used()+s.calls.Used() > 0 || len(s.machines.in) > 0 {
 			t.Error("memory was not given back")
 		}
 	})

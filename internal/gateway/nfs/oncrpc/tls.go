@@ -54,6 +54,6 @@ func (r *reader) startTLS(call *Call, buf []byte) error {
 	}
 	c.TLS, c.Peer = true, peer
 	r.in.Reset(t)
-	c.out.init(t, c.out.others)
+	c.out.use(t)
 	return nil
 }

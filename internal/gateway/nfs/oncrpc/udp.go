@@ -16,10 +16,7 @@ import (
 const (
 	// DatagramMax is the largest call and answer over UDP, in bytes.
 	DatagramMax = 65507
-	// datagramsMax is how many calls to one socket are carried out at a time. More wait in the kernel, or
-	// are lost there and sent again.
-	datagramsMax = 256
-	// datagramRoom is how much the kernel is asked to keep of those, in bytes.
+	// datagramRoom is how much the kernel is asked to keep of calls that were not read yet, in bytes.
 	datagramRoom = 4 << 20
 )
 
@@ -84,7 +81,7 @@ func (s *Server) ServeUDP(ctx context.Context, socket *net.UDPConn) error {
 	work, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
 	var calls sync.WaitGroup
-	err := s.receive(ctx, work, socket, &calls)
+	err := s.receive(work, socket, &calls)
 	if ctx.Err() != nil {
 		err = nil
 	}
@@ -93,14 +90,13 @@ func (s *Server) ServeUDP(ctx context.Context, socket *net.UDPConn) error {
 	return err
 }
 
-// receive has calls be carried out under work until ctx ends.
-func (s *Server) receive(ctx, work context.Context, socket *net.UDPConn, calls *sync.WaitGroup) error {
+// receive has calls be carried out under work until reading fails.
+func (s *Server) receive(work context.Context, socket *net.UDPConn, calls *sync.WaitGroup) error {
 	if err := tellDestinations(socket); err != nil {
 		return err
 	}
 	_ = socket.SetReadBuffer(datagramRoom)
 	port := socket.LocalAddr().(*net.UDPAddr).AddrPort().Port()
-	places := make(chan struct{}, datagramsMax)
 	in, control := make([]byte, DatagramMax), make([]byte, unix.CmsgSpace(unix.SizeofInet6Pktinfo))
 	for {
 		n, told, _, sender, err := socket.ReadMsgUDPAddrPort(in, control)
@@ -125,13 +121,12 @@ func (s *Server) receive(ctx, work context.Context, socket *net.UDPConn, calls *
 			s.buffers.Put(b)
 			continue
 		}
-		select {
-		case places <- struct{}{}:
-		case <-ctx.Done():
-			return nil
+		if !s.datagrams.TryTake(c.user(), 1) { // waiting would block all clients; this one retransmits
+			s.buffers.Put(b)
+			continue
 		}
 		calls.Go(func() {
-			defer func() { <-places }()
+			defer s.datagrams.Give(c.user(), 1)
 			s.answer(work, call, args, b)
 			s.buffers.Put(b)
 		})
