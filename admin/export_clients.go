@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
@@ -23,10 +24,17 @@ type ExportClient struct {
 	Gateway     string `json:"gateway"`
 	OpenFiles   int    `json:"open_files"`   // files that have been open for more than a moment
 	LockedFiles int    `json:"locked_files"` // files on which the client holds locks
+	// LeaseExpired is when an unresponsive NFS 4 client's lease expired, and zero if it has not.
+	// Such a client keeps its locks and open files until another client needs one of them.
+	LeaseExpired time.Time `json:"lease_expired,omitzero"`
 }
 
 // ExportClients lists the NFS clients by ID.
 func (c *Conn) ExportClients(ctx context.Context) ([]ExportClient, error) {
+	lapses, err := c.listLapses(ctx)
+	if err != nil {
+		return nil, err
+	}
 	all := []ExportClient{}
 	for from := ashlar.SessionID(0); ; {
 		r, err := c.listTenants(ctx, from)
@@ -40,6 +48,7 @@ func (c *Conn) ExportClients(ctx context.Context) ([]ExportClient, error) {
 			t := &r.List[i]
 			x := ExportClient{ID: t.ID, At: t.At, Gateway: strings.TrimPrefix(t.HostName, state.ExportSessions), OpenFiles: int(t.Opens), LockedFiles: int(t.Locked)}
 			x.Protocol, x.From, _ = strings.Cut(t.Label, " ")
+			x.LeaseExpired = lapses[t.Turn]
 			all, from = append(all, x), t.ID+1
 		}
 	}
@@ -56,6 +65,28 @@ func (c *Conn) listTenants(ctx context.Context, from ashlar.SessionID) (r wire.T
 		err = masterconn.ErrOldLeader
 	}
 	return r, err
+}
+
+// listLapses returns when the leases of unresponsive NFS clients expired.
+func (c *Conn) listLapses(ctx context.Context) (map[wire.Turn]time.Time, error) {
+	ctx, cancel := c.wire().WithTimeout(ctx)
+	defer cancel()
+	all := map[wire.Turn]time.Time{}
+	err := c.wire().WithSession(ctx, func(s *masterconn.Conn) error {
+		for from := ashlar.SessionID(0); ; {
+			var r wire.LapseList
+			if err := s.Do(ctx, ashlar.Cred{Checked: true}, &wire.ListLapses{From: from}, &r); err != nil || len(r.List) == 0 {
+				return err
+			}
+			for _, l := range r.List {
+				all[l.Turn], from = time.Unix(0, l.Since).UTC(), l.ID+1
+			}
+		}
+	})
+	if masterconn.OldLeader(err) { // it keeps no such clients
+		err = nil
+	}
+	return all, err
 }
 
 // EvictExportClient waits for an NFS client's requests in progress, and then releases its locks and

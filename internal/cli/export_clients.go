@@ -37,15 +37,26 @@ identifies the client in "ashlar lock list".
 				if g.json {
 					return printJSON(g.Out, all)
 				}
-				t := table.New("id", "client", "protocol", "address", "gateway", "open", "locked")
+				t := table.New("id", "client", "protocol", "address", "gateway", "open", "locked", "lease")
 				for _, x := range all {
-					t.Add(uint64(x.ID), x.From, x.Protocol, x.At, cmp.Or(table.Ref(table.Gateway, x.Gateway), table.Of("-")), x.OpenFiles, x.LockedFiles)
+					t.Add(uint64(x.ID), x.From, x.Protocol, x.At, cmp.Or(table.Ref(table.Gateway, x.Gateway), table.Of("-")), x.OpenFiles, x.LockedFiles, leaseOf(x))
 				}
 				g.printTable(t)
 				return nil
 			})
 		},
 	}
+}
+
+// leaseOf returns the state of a client's lease. NFS 3 has no leases.
+func leaseOf(x admin.ExportClient) string {
+	switch {
+	case x.Protocol == "nfs3":
+		return "-"
+	case x.LeaseExpired.IsZero():
+		return "valid"
+	}
+	return "expired"
 }
 
 func newExportEvictCmd(g *global) *cobra.Command {
@@ -56,7 +67,8 @@ an ID from "ashlar export clients". An address selects all sessions of the
 machine, and an ID selects one.
 
 Use this command when a client has failed and other clients wait for its locks.
-NFSv4 locks expire automatically a minute after the client stops responding.
+A minute after an NFSv4 client stops responding, its locks are released
+automatically as soon as another client needs one of them.
 NFSv3 locks remain until the client restarts.
 
 Make sure that the machine is really down. If it is still running, its programs

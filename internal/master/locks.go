@@ -132,6 +132,12 @@ func (l *lead) waitLock(ctx context.Context, o *wire.Operation, id uint64) (wire
 			return evaluate(tx, env)
 		}
 		reply, err = l.do(ctx, req)
+		if h := meta.AsLapsedHolder(err); h != nil {
+			if err := l.removeLapsed(ctx, h.Turn, lapsedInTheWay); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		n := leasing.AsRecall(err)
 		if n == nil {
 			break

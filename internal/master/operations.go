@@ -26,6 +26,9 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 	if err := l.admit(o); err != nil {
 		return nil, err
 	}
+	if err := l.removeLapsedRivals(ctx, o); err != nil {
+		return nil, err
+	}
 	switch body := o.Body.(type) {
 	case *wire.GetGroups:
 		return l.getGroups(ctx, body)
@@ -134,6 +137,12 @@ func (l *lead) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, 
 func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire.Operation) *request) (wire.Message, error) {
 	for begun := false; ; begun = true {
 		reply, err := l.do(ctx, as(o))
+		if h := meta.AsLapsedHolder(err); h != nil {
+			if err := l.removeLapsed(ctx, h.Turn, lapsedInTheWay); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		if n := leasing.AsRecall(err); n != nil {
 			end, err := l.awaitLeases(ctx, o.Session, n)
 			if err != nil {

@@ -73,7 +73,7 @@ func (l *lead) confirmed() bool { return l.m.node.Load().LeaseValid() && l.m.lea
 func (l *lead) changeNow(r *rpc.Request, o *wire.Operation) bool {
 	q := l.request(o)
 	q.then = func(a answer) {
-		if meta.AsNeedCut(a.err) == nil && leasing.AsRecall(a.err) == nil && (!a.bare || l.confirmed()) {
+		if meta.AsNeedCut(a.err) == nil && leasing.AsRecall(a.err) == nil && meta.AsLapsedHolder(a.err) == nil && (!a.bare || l.confirmed()) {
 			r.Answer(l.show(r, a.reply, a.err))
 			return
 		}

@@ -5,13 +5,14 @@ import (
 	"math"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 const (
-	// TenantTime is how long a tenant stays without a host under one leader. It is above the lease of NFS clients,
+	// TenantTime is after how long without a host, under one leader, a tenant's lease ends. It is above the lease of NFS clients,
 	// within which one that lives asks some gateway.
 	TenantTime = 90 * time.Second
 	// findWait and tenantsWait are how long FindTenant and WatchTenants wait at most.
@@ -48,9 +49,10 @@ func (l *lead) watchTenants(ctx context.Context, o *wire.Operation, m *wire.Watc
 type unhosted struct {
 	looked clock.Time
 	since  map[wire.Turn]clock.Time
+	lapsed map[wire.Lapse]lapsedTenant
 }
 
-// expireTenants removes tenants that nobody has taken for TenantTime.
+// expireTenants ends the leases of tenants that nobody has taken for TenantTime, and sweeps the lapsed ones.
 func (l *lead) expireTenants(u *unhosted) {
 	now := l.m.clk.Now()
 	switch gap := now.Sub(u.looked); {
@@ -66,9 +68,13 @@ func (l *lead) expireTenants(u *unhosted) {
 	}
 	was := u.since
 	u.looked, u.since = now, map[wire.Turn]clock.Time{}
+	lapsed := map[wire.Turn]bool{}
+	for lapse := range u.lapsed {
+		lapsed[lapse.Turn] = true
+	}
 	for _, x := range all {
 		switch since, seen := was[x.Turn]; {
-		case x.Host != 0:
+		case x.Host != 0 || lapsed[x.Turn]:
 		case !seen:
 			u.since[x.Turn] = now
 		case now.Sub(since) < TenantTime:
@@ -79,19 +85,29 @@ func (l *lead) expireTenants(u *unhosted) {
 			}))
 		}
 	}
+	u.lapsed, err = l.sweepLapsed(u.lapsed)
+	l.logged("cannot release the locks of NFS clients whose leases have expired", err)
 }
 
 // tenants returns all that there are.
-func (l *lead) tenants() ([]*wire.Tenant, error) {
+func (l *lead) tenants() (all []*wire.Tenant, err error) {
+	err = l.onSnapshot(func(tx meta.Tx) (err error) {
+		all, err = meta.Tenants(tx).List(0, math.MaxInt)
+		return err
+	})
+	return all, err
+}
+
+// onSnapshot calls read with a view of the committed state.
+func (l *lead) onSnapshot(read func(meta.Tx) error) error {
 	snap, err := l.m.store.Snapshot()
 	if err != nil {
-		return nil, err
+		return ashlar.E("read", ashlar.NotReady, "", err)
 	}
 	defer snap.Close()
 	tx := &plain{store: snap}
-	all, err := meta.Tenants(tx).List(0, math.MaxInt)
-	if tx.err != nil {
-		return nil, tx.err
+	if err = read(tx); tx.err != nil {
+		return l.unreadable("read", tx.err)
 	}
-	return all, err
+	return err
 }

@@ -7,7 +7,7 @@ import (
 
 const (
 	// allStatesMax is how many opens, owners of locks, reservations and waits the clients of a gateway may have
-	// together. Beyond it only those get more that have fewer than statesMin.
+	// together. Beyond it a client gets more only up to an equal share of that number, or up to statesMin.
 	allStatesMax = 1 << 20
 	statesMin    = 128
 	// censusAge is for how long a count of them holds.
@@ -16,8 +16,9 @@ const (
 
 // census is whether clients have all that they may. They are counted now and then, as they come and go with all they have.
 type census struct {
-	most        int
-	fresh, full atomic.Bool
+	most  int
+	fresh atomic.Bool
+	share atomic.Int64 // of each client while the gateway is full; otherwise 0
 }
 
 // keeper is a host.Guest that tells how much it has.
@@ -34,20 +35,28 @@ func (s *Server) roomFor(has, most int) bool {
 			time.AfterFunc(censusAge, func() { s.census.fresh.Store(false) })
 		}()
 	}
-	return has < most && !s.census.full.Load()
+	share := s.census.share.Load()
+	return has < most && (share == 0 || int64(has) < share)
 }
 
 func (s *Server) count() {
-	n := 0
-	for _, t := range s.host.Tenants() {
+	n, tenants := 0, s.host.Tenants()
+	for _, t := range tenants {
 		if k, is := t.Guest.(keeper); is {
 			n += k.kept()
 		}
 	}
-	if s.census.full.Store(n >= s.census.most); n >= s.census.most {
-		s.log.Warn("nfs: the gateway has reached its limit of open files; clients with many open files cannot open more", "limit", s.census.most, "next", "run `ashlar export clients` to see which clients hold them")
+	if n < s.census.most {
+		s.census.share.Store(0)
+		return
 	}
+	s.census.share.Store(int64(max(s.census.most/len(tenants), statesMin)))
+	s.host.LeaveLapsed()
+	s.log.Warn("nfs: the gateway has reached its limit of open files; clients with many open files cannot open more", "limit", s.census.most, "next", "run `ashlar export clients` to see which clients hold them")
 }
+
+// HasState implements host.Holder.
+func (l *lives) HasState() bool { return l.kept() > 0 }
 
 func (l *lives) kept() int {
 	x := l.now.Load()

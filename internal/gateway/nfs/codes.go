@@ -138,7 +138,7 @@ func (c *request) statusOf(err error) status {
 	kind := ashlar.KindOf(err)
 	st, known := statuses[kind]
 	if c.tenant != nil && (!known || kind == ashlar.NoSpace || kind == ashlar.Quota) {
-		c.tenant.Unwritten() // it may be the error of an earlier write, which is told once
+		c.tenant.Unwritten(c.cur.ino) // it may be the error of an earlier write, which is told once
 	}
 	switch {
 	case host.Unsure(err):

@@ -110,7 +110,9 @@ func (c *request) writeData(h *file.Handle, off uint64, stable uint32, data []by
 	data = data[:min(uint64(len(data)), ashlar.FileSizeMax-off)]
 	verifier, told := c.tenant.Verifier(h), h.Told() // before: if the session ends meanwhile, the client is to send it again
 	room, err := h.Room(c.ctx, off, uint64(len(data)))
-	if err != nil {
+	if errors.Is(err, ashlar.Quota) { // nothing was written, so the verifier stays
+		return errDQuot
+	} else if err != nil {
 		return c.statusOf(err)
 	}
 	data = data[:room]

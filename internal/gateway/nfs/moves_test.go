@@ -73,7 +73,12 @@ func (s *setting) expire() {
 	for range host.Ticks + 1 {
 		s.server.host.Tick()
 	}
-	s.eventually("silent clients go", func() bool { return len(s.server.host.Tenants()) == 0 })
+	s.eventually("silent clients go or lapse", func() bool {
+		lapses := s.lapses()
+		return !slices.ContainsFunc(s.server.host.Tenants(), func(t *host.Tenant) bool {
+			return !slices.ContainsFunc(lapses, func(l wire.Lapse) bool { return l.ID == t.ID() })
+		})
+	})
 }
 
 // follow goes on at another gateway as Linux does.

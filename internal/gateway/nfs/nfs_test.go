@@ -436,17 +436,17 @@ func TestLocksExcludeMounts(t *testing.T) {
 	p.do(putFH(f), unlockOp(lock, 0, ^uint64(0)), free(currentState)).want(22, ok).want(14, ok)
 	p.do(putFH(f), lockOp(id, "process", 1, 100, 0)).want(22, ok).want(12, errInval)
 
-	// A client that falls silent loses what it had.
+	// A client that falls silent loses what another wants.
 	p.do(putFH(f), lockOp(id, "second", writeLock, 20, 1)).want(22, ok).want(12, ok)
 	for range host.Ticks {
 		s.server.host.Tick()
 	}
 	p.do(root).want(24, ok)
 	s.expire()
-	p.ask(p.sequence(0, 99, false)).want(opSequence, errBadSession)
 	if got, err := h.SetLock(t.Context(), mine(0, wire.LockEnd, wire.Exclusive)); !got || err != nil {
 		t.Errorf("locks outlive their client: %v", err)
 	}
+	p.ask(p.sequence(0, 99, false)).want(opSequence, errBadSession)
 }
 
 // RFC 7862: holes, and copies that do not pass through the client.

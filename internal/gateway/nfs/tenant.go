@@ -23,7 +23,7 @@ const farewell = time.Second
 // visit returns the tenant of a client at the address that was called; its Exit must follow. The status is
 // errStaleClientID if there is none.
 func (c *request) visit(who host.Who) (*host.Tenant, status) {
-	who.At, who.Epoch = c.call.Conn.Local.Addr(), c.call.Conn.Epoch
+	who.At, who.From, who.Epoch = c.call.Conn.Local.Addr(), c.call.Conn.Remote.Addr(), c.call.Conn.Epoch
 	t, err := c.s.host.Enter(c.ctx, who)
 	switch {
 	case errors.Is(err, ashlar.NotExist):

@@ -42,7 +42,7 @@ func RegrantLocks(tx Tx, env *Env) (note string, err error) {
 
 func lockEnv(tx Tx, env *Env) *lock.Env {
 	return &lock.Env{
-		Now: env.Timestamp(), Ahead: env.Ahead, Term: env.Term, Queue: env.Locks,
+		Now: env.Timestamp(), Ahead: env.Ahead, Term: env.Term, Queue: env.Locks, Lapsed: Tenants(tx).Lapsed,
 		Live: func(s ashlar.SessionID) bool {
 			_, err := session.Live(tx, s)
 			return err == nil

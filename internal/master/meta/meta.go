@@ -87,7 +87,7 @@ func (e *Env) Timestamp() int64 { return e.Now - e.Ahead }
 // When err is not nil, tx holds no write but the kept result of a change whose
 // refusal is a result (EEXIST); the caller proposes tx's writes either way. Of
 // an error of kind ashlar.Corrupt it discards them: a record is damaged. A
-// *NeedCut asks for a cut; see there.
+// *NeedCut asks for a cut, and a *lock.LapsedHolder for the removal of a tenant; see there.
 func Evaluate(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note string, err error) {
 	s, err := session.Live(tx, o.Session)
 	if err != nil {

@@ -49,6 +49,9 @@ func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note s
 			t.Leave(x)
 		}
 		return &wire.Empty{}, fmt.Sprintf("tenant %d left", uint64(x.ID)), err
+	case *wire.LapseTenant:
+		note, err := lapseTenant(tx, env, x.Turn, m.Lapsed)
+		return &wire.Empty{}, note, err
 	case *wire.ClearTenant:
 		more, note, err := clearTenant(tx, env, x, m.Forget)
 		return &wire.TenantAnswer{Yes: !more}, note, err
@@ -82,6 +85,10 @@ func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string,
 		}
 	case *wire.ListTenants:
 		reply, err = listTenants(t, m)
+	case *wire.ListLapses:
+		r := new(wire.LapseList)
+		r.List, _, err = t.Lapses(m.From, wire.TenantsMax)
+		reply = r
 	case *wire.TestShare:
 		r := new(wire.TenantAnswer)
 		r.Yes, err = t.Denies(m.Inode, m.Access)
@@ -154,7 +161,8 @@ func clearTenant(tx Tx, env *Env, x *wire.Tenant, forget bool) (more bool, note 
 	return more, note, addEntries(tx, env)
 }
 
-// ExpireTenant removes some of a tenant that has had no host since a turn, and tells whether more is to go.
+// ExpireTenant ends the lease of a tenant that has had no host since a turn. A tenant with locks or
+// open files lapses. Of any other it removes a part, and reports whether more is left.
 func ExpireTenant(tx Tx, env *Env, turn wire.Turn) (more bool, note string, err error) {
 	t := Tenants(tx)
 	x, err := t.Get(turn.ID)
@@ -163,10 +171,13 @@ func ExpireTenant(tx Tx, env *Env, turn wire.Turn) (more bool, note string, err 
 		return false, "", nil
 	case err != nil || x.Turn != turn || x.Host != 0:
 		return false, "", err
-	case x.Keep:
-		if s, err := tenantStatus(t, x); err != nil || s.Opens+s.Locked > 0 {
-			return false, "", err
-		}
+	}
+	switch n, err := StateOf(tx, x); {
+	case err != nil || n > 0 && x.Keep:
+		return false, "", err
+	case n > 0:
+		note, err := lapseTenant(tx, env, turn, true)
+		return false, note, err
 	}
 	return clearTenant(tx, env, x, true)
 }

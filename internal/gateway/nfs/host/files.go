@@ -38,6 +38,7 @@ type handles struct {
 	users   int
 	used    time.Time
 	closing bool // for not being used
+	watched []watched
 
 	turn        gate // guards the rest, and is had while they are opened and closed
 	read, write *file.Handle
@@ -47,7 +48,7 @@ type handles struct {
 // of it failed. done must be called.
 func (t *Tenant) File(ctx context.Context, fs *file.FS, ino ashlar.Inode, write bool) (h *file.Handle, done func(), err error) {
 	f := t.use(ino)
-	if h, err = f.open(ctx, fs, write); err != nil {
+	if h, err = t.open(ctx, f, fs, write); err != nil {
 		t.unuse(f)
 		return nil, nil, err
 	}
@@ -62,6 +63,7 @@ func (t *Tenant) Made(ctx context.Context, h *file.Handle) {
 		defer f.turn.leave()
 		if f.write == nil {
 			f.write = h
+			t.watch(f, h)
 			return
 		}
 	}
@@ -89,7 +91,7 @@ func (t *Tenant) unuse(f *handles) {
 	f.used = time.Now()
 }
 
-func (f *handles) open(ctx context.Context, fs *file.FS, write bool) (h *file.Handle, err error) {
+func (t *Tenant) open(ctx context.Context, f *handles, fs *file.FS, write bool) (h *file.Handle, err error) {
 	if !f.turn.enter(ctx) {
 		return nil, ctx.Err()
 	}
@@ -99,7 +101,9 @@ func (f *handles) open(ctx context.Context, fs *file.FS, write bool) (h *file.Ha
 		at, flags = &f.write, WriteFlags
 	}
 	if *at == nil {
-		*at, err = fs.Open(ctx, ashlar.Cred{Checked: true}, f.ino, flags)
+		if *at, err = fs.Open(ctx, ashlar.Cred{Checked: true}, f.ino, flags); err == nil {
+			t.watch(f, *at)
+		}
 	}
 	return *at, err
 }
@@ -123,15 +127,19 @@ func (t *Tenant) release(ctx context.Context, f *handles) {
 	t.h.mu.Unlock()
 	if !used {
 		if f.write != nil && f.write.Close(ctx) != nil {
-			t.Unwritten()
+			t.Unwritten(f.ino)
 		}
 		if f.read != nil {
-			_ = f.read.Close(ctx) // it tells nothing that the other does not
+			_ = f.read.Close(ctx) // noteFailures sees a failure that it reports
 		}
 		f.read, f.write = nil, nil
 	}
 	t.h.mu.Lock()
 	defer t.h.mu.Unlock()
+	if !used {
+		t.noteFailures(f)
+		f.watched = nil
+	}
 	if f.closing = false; !used && f.users == 0 && t.files[f.ino] == f {
 		delete(t.files, f.ino)
 		t.term.files--

@@ -5,7 +5,7 @@
 // last host leave it, or wait until that is fenced:
 //
 //	Enter --> take, read notes --> calls --> wanted by another --> calls end, last notes, leave
-//	                                 |-----> silent for a lease --> all that it had goes
+//	                                 |-----> silent for a lease --> it lapses, or goes if it has no state
 //	                                 +-----> session lost --> nothing is answered, all is forgotten
 //
 // A call that was under way when its tenant went may have been sent again and answered elsewhere. So none is taken
@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/fair"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
@@ -45,7 +46,7 @@ const (
 	TenantsMax = 4096
 	// machineMax is how many of them one machine may make: it names them itself.
 	machineMax = TenantsMax / 4
-	// movesMax is how many tenants are taken at a time, and how many left.
+	// movesMax is how many tenants are left, or lapse, at a time.
 	movesMax = 128
 	// pause is how long it is waited before something is looked at again that tells nobody when it changes, and
 	// failPause before the masters are asked again after an error.
@@ -61,12 +62,14 @@ type Host struct {
 	// Local tells whether an address is this machine's now. It may be set before the first call.
 	Local func(netip.Addr) bool
 
-	masters         masterconn.Sessions
-	log             *slog.Logger
-	epoch           atomic.Uint64
-	verifiers       atomic.Uint32
-	taking, leaving gate
-	tasks           sync.WaitGroup
+	masters   masterconn.Sessions
+	log       *slog.Logger
+	epoch     atomic.Uint64
+	verifiers atomic.Uint32
+	taking    *fair.Pool[netip.Addr]
+	waits     *fair.Pool[string] // by label
+	leaving   gate
+	tasks     sync.WaitGroup
 
 	mu      sync.Mutex
 	now     *term  // nil before the first call in a session
@@ -102,7 +105,7 @@ type name struct {
 func New(m masterconn.Sessions, log *slog.Logger) *Host {
 	return &Host{
 		Local: func(netip.Addr) bool { return true }, masters: m, log: log,
-		taking: make(gate, movesMax), leaving: make(gate, movesMax),
+		taking: fair.NewPool[netip.Addr](takingLimits), waits: fair.NewPool[string](waitLimits), leaving: make(gate, movesMax),
 	}
 }
 
@@ -188,11 +191,13 @@ func (h *Host) Tick() {
 		if _, known := local[t.name.at]; !known {
 			local[t.name.at] = h.Local(t.name.at)
 		}
+		hasState := t.hasState()
 		h.mu.Lock()
+		t.ageVerifiers()
 		if t.idle++; !local[t.name.at] {
 			t.depart(handOver)
-		} else if t.idle > Ticks && t.calls == 0 {
-			t.depart(expire)
+		} else if t.idle > Ticks {
+			t.endLease(hasState)
 		}
 		h.mu.Unlock()
 	}

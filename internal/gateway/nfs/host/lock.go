@@ -31,6 +31,11 @@ func (t *Tenant) SetLock(ctx context.Context, l wire.Lock, n wire.Note) (granted
 // WaitLock sets a lock as soon as nobody is in the way, unless patience ends first, or too many wait. If the tenant is
 // to go first the error is ErrMoved.
 func (t *Tenant) WaitLock(ctx, patience context.Context, l wire.Lock) (granted bool, err error) {
+	done, ok := t.mayWait()
+	if !ok {
+		return false, nil
+	}
+	defer done()
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(patience, cancel)()

@@ -46,7 +46,7 @@ func (h *Host) Attach(fs *file.FS) {
 func (t *Tenant) Open(ctx context.Context, fs *file.FS, n wire.Note) error {
 	f := t.use(n.Inode)
 	defer t.unuse(f)
-	if _, err := f.open(ctx, fs, n.Access&wire.ShareWrite != 0); err != nil {
+	if _, err := t.open(ctx, f, fs, n.Access&wire.ShareWrite != 0); err != nil {
 		return err
 	}
 	if n.Deny == 0 && t.putOff(fs, f, n) {

@@ -15,6 +15,8 @@ type Who struct {
 	// At is the address that was called, and Epoch that of the connection.
 	At    netip.Addr
 	Epoch uint64
+	// From is the client's address.
+	From netip.Addr
 	// Name is who the client is there. With an ID it is only how that begins.
 	Name string
 	ID   ashlar.SessionID
@@ -70,10 +72,10 @@ func (h *Host) resolve(ctx context.Context, m *term, who *Who) error {
 	if t != nil {
 		n = t.name
 	} else {
-		if !h.taking.enter(ctx) {
+		if h.taking.Take(ctx, who.machine(), 1) != nil {
 			return ErrMoved
 		}
-		defer h.taking.leave()
+		defer h.taking.Give(who.machine(), 1)
 		var r wire.Tenant
 		if err := h.ask(ctx, m, &wire.FindTenant{ID: who.ID}, &r); err != nil {
 			return err
@@ -99,13 +101,20 @@ func (h *Host) enter(ctx context.Context, m *term, who *Who) (*Tenant, error) {
 		return nil, ErrMoved
 	case t != nil && who.ID != 0 && t.ID() != who.ID:
 		return nil, errUnknown
+	case t != nil && t.going.Err() == nil && t.lapsed:
+		if t.recording == nil {
+			t.recordLapse(false)
+		}
+		a = &arrival{over: t.recording}
 	case t != nil && t.going.Err() == nil:
 		t.calls++
+		t.entered++
 		return t, nil
 	case t != nil:
 		a = &arrival{over: t.gone}
 	case a != nil:
 	case len(m.byName)+len(m.coming) >= TenantsMax, m.hasAll(who.Label):
+		m.leaveLapsed() // for the client's next attempt
 		return nil, errFull
 	default:
 		a, mine = h.arrive(m, *who), true
@@ -160,10 +169,10 @@ func (h *Host) arrive(m *term, who Who) *arrival {
 
 // take makes this session the host of a tenant. One that it returns with an error is to be left.
 func (h *Host) take(m *term, who *Who) (*Tenant, error) {
-	if !h.taking.enter(m.ctx) {
+	if h.taking.Take(m.ctx, who.machine(), 1) != nil {
 		return nil, ErrMoved
 	}
-	defer h.taking.leave()
+	defer h.taking.Give(who.machine(), 1)
 	for at := who.At.String(); h.Local(who.At); {
 		var r wire.Tenant
 		err := h.ask(m.ctx, m, &wire.FindTenant{At: at, Name: who.Name, Want: true}, &r)
@@ -180,7 +189,7 @@ func (h *Host) take(m *term, who *Who) (*Tenant, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		t := newTenant(h, m, who, r.Turn)
+		t := newTenant(h, m, who, &r)
 		notes, err := t.load()
 		switch {
 		case err != nil:

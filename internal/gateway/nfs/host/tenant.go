@@ -2,15 +2,12 @@ package host
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"math/bits"
 	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
-	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -19,15 +16,14 @@ import (
 type Tenant struct {
 	Guest Guest
 
-	h        *Host
-	term     *term
-	name     name
-	label    string // "" if it was taken by its ID
-	keep     bool
-	acting   masterconn.Acting
-	numbers  atomic.Uint64
-	verifier atomic.Uint32
-	logging  gate // is had while notes are sent that were put off
+	h       *Host
+	term    *term
+	name    name
+	label   string
+	keep    bool
+	acting  masterconn.Acting
+	numbers atomic.Uint64
+	logging gate // is had while notes are sent that were put off
 
 	going   context.Context // ends when it is to go
 	dismiss context.CancelFunc
@@ -35,23 +31,27 @@ type Tenant struct {
 	gone    chan struct{}
 
 	// Guarded by Host.mu.
-	calls    int
-	idle     int // ticks since it was heard
-	traces   map[uint32]Trace
-	files    map[ashlar.Inode]*handles
-	unlogged map[uint64]*unlogged
-	dropped  []wire.Note
-	chores   *time.Timer // nil while there are none
+	calls     int
+	entered   int           // how many of the calls are the client's
+	idle      int           // ticks since it was heard
+	lapsed    bool          // the masters may have recorded a lapse
+	recording chan struct{} // closed when they have answered about the lapse; nil while they are not asked
+	verifiers verifiers
+	traces    map[uint32]Trace
+	files     map[ashlar.Inode]*handles
+	unlogged  map[uint64]*unlogged
+	dropped   []wire.Note
+	chores    *time.Timer // nil while there are none
 }
 
-func newTenant(h *Host, m *term, who *Who, turn wire.Turn) *Tenant {
+func newTenant(h *Host, m *term, who *Who, r *wire.Tenant) *Tenant {
 	t := &Tenant{
-		h: h, term: m, name: name{who.At, who.Name}, label: who.Label, keep: who.Keep, acting: masterconn.Acting{Host: m.session, Tenancy: wire.Tenancy{Turn: turn}},
+		h: h, term: m, name: name{who.At, who.Name}, label: r.Label, keep: who.Keep, acting: masterconn.Acting{Host: m.session, Tenancy: wire.Tenancy{Turn: r.Turn}},
 		logging: make(gate, 1), drained: make(chan struct{}), gone: make(chan struct{}),
 		traces: map[uint32]Trace{}, files: map[ashlar.Inode]*handles{}, unlogged: map[uint64]*unlogged{},
 	}
 	t.going, t.dismiss = context.WithCancel(context.Background())
-	t.Unwritten()
+	t.resetVerifiers()
 	return t
 }
 
@@ -90,6 +90,7 @@ func (t *Tenant) Exit() bool {
 	t.h.mu.Lock()
 	defer t.h.mu.Unlock()
 	t.idle = 0
+	t.entered--
 	t.part()
 	return !background.IsClosed(t.term.lost)
 }
@@ -114,17 +115,6 @@ func (t *Tenant) Inherited(number uint64) bool {
 	turn := number >> countBits
 	return turn != t.turn() && turn < min(uint64(t.acting.Number), 1<<turnBits)
 }
-
-// Verifier is another whenever something may be lost that the tenant wrote through a handle and did not have made
-// durable: from the moment in which that tells a failure to any call.
-func (t *Tenant) Verifier(h *file.Handle) (v [8]byte) {
-	binary.BigEndian.PutUint32(v[:], uint32(t.term.session)^bits.Reverse32(uint32(h.Told())))
-	binary.BigEndian.PutUint32(v[4:], t.verifier.Load()+h.PowerLosses()) // a power loss is reported to only one of the writers
-	return v
-}
-
-// Unwritten is told that this may be so.
-func (t *Tenant) Unwritten() { t.verifier.Store(t.h.verifiers.Add(1)) }
 
 // ask has the masters do something for the tenant.
 func (t *Tenant) ask(ctx context.Context, body, reply wire.Message) error {
@@ -163,7 +153,7 @@ type reason int
 
 const (
 	handOver reason = iota // it may go on elsewhere
-	expire                 // it was silent for a lease
+	expire                 // it was silent for a lease, and its state is not kept
 )
 
 // depart has the tenant go once its calls have ended. Host.mu must be held.

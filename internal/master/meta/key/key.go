@@ -67,6 +67,7 @@ const (
 	KindTenantName   Kind = 0x16 // address and name -> tenant
 	KindNote         Kind = 0x17 // tenant, key -> what its host keeps
 	KindSessionKey   Kind = 0x18 // session -> the key that it was opened with
+	KindLapse        Kind = 0x1c // tenant -> since when its client's lease has lapsed
 	KindPool         Kind = 0x20
 	KindPoolName     Kind = 0x21 // name -> pool
 	KindNode         Kind = 0x22
@@ -265,6 +266,9 @@ func TenantName(at, name string) []byte {
 func Note(id ashlar.SessionID, k uint64) []byte {
 	return binary.BigEndian.AppendUint64(u64key(KindNote, id, 8), k)
 }
+
+// Lapse records that the lease of a tenant's client has lapsed.
+func Lapse(id ashlar.SessionID) []byte { return u64key(KindLapse, id, 0) }
 
 // Share is there while tenants have an inode open.
 func Share(ino ashlar.Inode) []byte { return u64key(KindShare, ino, 0) }

@@ -170,6 +170,9 @@ func (o *op) set(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 	if l.Type == wire.Unlocked && l.Owner != wire.LockDelegate && t.delegated(s) {
 		return &wire.LockReply{}, nil // what is to be given up is not known here
 	}
+	if err := o.checkLapsed(t, s, l); err != nil {
+		return nil, err
+	}
 	in, err := o.try(t, s, l)
 	if err != nil {
 		return nil, err
@@ -194,6 +197,9 @@ func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
 		return &wire.LockReply{Granted: held}, nil
 	}
 	if err := q.over(id, ""); err != nil && !held {
+		return nil, err
+	}
+	if err := o.checkLapsed(t, s, l); err != nil {
 		return nil, err
 	}
 	if in, _ := t.conflicts(s, l); len(in) > 0 {
@@ -249,6 +255,9 @@ func (o *op) test(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 	l = whole(l)
 	t, err := o.load(l.Inode)
 	if err != nil {
+		return nil, err
+	}
+	if err := o.checkLapsed(t, s, l); err != nil {
 		return nil, err
 	}
 	who, what := t.conflicts(s, l)

@@ -34,6 +34,7 @@ package lock
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/ashlarfs/ashlar"
@@ -67,6 +68,8 @@ type Env struct {
 	Live func(ashlar.SessionID) bool
 	// Expired tells whether a session has ended without being closed; nil for no.
 	Expired func(ashlar.SessionID) bool
+	// Lapsed tells whether a holder is a lapsed tenant; nil for no.
+	Lapsed func(ashlar.SessionID) (wire.Lapse, bool, error)
 	// Term is the leader's term.
 	Term uint64
 }
@@ -100,7 +103,8 @@ func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string,
 	case *wire.SetLock:
 		reply, err = o.set(call.holder(), &m.Lock)
 	case *wire.WaitLock:
-		if reply, err = o.wait(call, m); err != nil {
+		reply, err = o.wait(call, m)
+		if _, again := errors.AsType[*LapsedHolder](err); err != nil && !again {
 			env.Queue.end(WaitID{call.Session, m.ID})
 		}
 	case *wire.TestLock:

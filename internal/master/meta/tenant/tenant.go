@@ -8,6 +8,7 @@
 //	     only when that has left it, or can do nothing any more (I-7).
 //	T-2  The Share record of an inode counts the notes that name it, and is there exactly if any does.
 //	T-3  No note is for an access that another note of its inode denies.
+//	T-4  A tenant that has a host loses locks and notes against the host's will only while it has lapsed.
 package tenant
 
 import (
@@ -105,6 +106,7 @@ func (t Table) Take(host ashlar.SessionID, m *wire.TakeTenant) (*wire.Tenant, er
 	}
 	x.Host = host
 	x.Number++
+	t.DeleteLapse(x.ID)
 	key.Store(t.Tx, key.Tenant(x.ID), &record{*x})
 	return x, nil
 }
@@ -126,6 +128,7 @@ func (t Table) Leave(x *wire.Tenant) {
 
 // Forget removes a tenant that has neither notes nor locks.
 func (t Table) Forget(x *wire.Tenant) {
+	t.DeleteLapse(x.ID)
 	t.Tx.Delete(key.Tenant(x.ID))
 	t.Tx.Delete(key.TenantName(x.At, x.Name))
 }

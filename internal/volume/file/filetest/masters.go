@@ -179,7 +179,7 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 		c.seq++
 		o.Seq, o.Lowest = c.seq, c.seq
 	}
-	r, _, err := c.leasing.Evaluate(&c.tx, env, o)
+	r, err := c.evaluatePastLapsed(env, o)
 	for n := meta.AsNeedCut(err); n != nil; n = meta.AsNeedCut(err) {
 		if inos, _ := leasing.AsksOf(o.Body); c.leases.Blocked(o.Session, inos, ashlar.LeaseNone) {
 			return nil, &leasing.Recall{Inodes: inos} // here nothing can wait once the cut has begun
@@ -201,13 +201,35 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 	return r, nil
 }
 
+// evaluatePastLapsed evaluates an operation, and removes the lapsed tenants in its way. c.mu must be held.
+func (c *Cluster) evaluatePastLapsed(env *meta.Env, o *wire.Operation) (wire.Message, error) {
+	lapsed, err := meta.Tenants(&c.tx).LapsedRivals(o.For.ID, meta.OpensOf(o.Body))
+	for err == nil {
+		if len(lapsed) == 0 {
+			r, _, err := c.leasing.Evaluate(&c.tx, env, o)
+			h := meta.AsLapsedHolder(err)
+			if h == nil {
+				return r, err
+			}
+			lapsed = append(lapsed, h.Turn)
+		}
+		var more bool
+		if _, more, _, err = meta.RemoveLapsed(&c.tx, env, lapsed[0]); !more {
+			lapsed = lapsed[1:]
+		}
+		c.waits.settle(err)
+		c.commit()
+	}
+	return nil, err
+}
+
 // unknown refuses what the leader's release does not know. c.mu must be held.
 func (c *Cluster) unknown(body wire.Message) error {
 	if c.Allowance > 0 {
 		return nil
 	}
 	switch m := body.(type) {
-	case *wire.GetAllowance, *wire.StatSpace, *wire.DelegateLocks, *wire.ReturnLocks, *wire.ReclaimLocks, *wire.GetJournalKinds, *wire.Replay, *wire.GetXattrs, *wire.FindTenant:
+	case *wire.GetAllowance, *wire.StatSpace, *wire.DelegateLocks, *wire.ReturnLocks, *wire.ReclaimLocks, *wire.GetJournalKinds, *wire.Replay, *wire.GetXattrs, *wire.LapseTenant, *wire.FindTenant:
 		return e(ashlar.Corrupt, "unknown message")
 	case *wire.Journal:
 		for k := range m.List {

@@ -1,0 +1,97 @@
+package host
+
+import (
+	"encoding/binary"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+)
+
+// A client repeats its uncommitted writes if COMMIT returns another write verifier than WRITE did.
+// A failure changes the verifier of its own file only. A file's verifier never returns to an
+// earlier value.
+
+const (
+	// failedFilesMax is how many files of a tenant have a verifier of their own.
+	failedFilesMax = 4096
+	// failedTicks is for how long after the last failure they keep it: five minutes. The protocol
+	// expects one verifier per server (RFC 8881, 18.32.3), so a client may compare those of two files.
+	failedTicks = 5 * Ticks
+)
+
+// verifiers is the state of a tenant's write verifiers. Host.mu guards it.
+type verifiers struct {
+	common uint32
+	failed map[ashlar.Inode]uint32 // the files that do not use common
+	age    int                     // ticks since the last failure
+}
+
+// watched is an open handle, and the number of its failures that the verifier reflects.
+type watched struct {
+	h    *file.Handle
+	told uint64
+}
+
+// Verifier returns the write verifier of a handle's file. The handle must be in use. The verifier
+// changes from the moment in which any handle of the file reports a failure to any call.
+func (t *Tenant) Verifier(h *file.Handle) (v [8]byte) {
+	t.h.mu.Lock()
+	defer t.h.mu.Unlock()
+	t.noteFailures(t.files[h.Inode()])
+	n, failed := t.verifiers.failed[h.Inode()]
+	if !failed {
+		n = t.verifiers.common
+	}
+	binary.BigEndian.PutUint32(v[:], uint32(t.term.session))
+	binary.BigEndian.PutUint32(v[4:], n+h.PowerLosses()) // a power loss is reported to only one of the writers
+	return v
+}
+
+// Unwritten changes the verifier of a file that is in use, because writes to it may be lost.
+func (t *Tenant) Unwritten(ino ashlar.Inode) {
+	t.h.mu.Lock()
+	defer t.h.mu.Unlock()
+	if t.files[ino] != nil {
+		t.changeVerifier(ino)
+	}
+}
+
+// watch makes the failures that a new handle reports change its file's verifier.
+func (t *Tenant) watch(f *handles, h *file.Handle) {
+	t.h.mu.Lock()
+	defer t.h.mu.Unlock()
+	f.watched = append(f.watched, watched{h, h.Told()})
+}
+
+// noteFailures changes a file's verifier if a handle has reported a new failure. Host.mu must be held.
+func (t *Tenant) noteFailures(f *handles) {
+	for i := range f.watched {
+		if w, told := &f.watched[i], f.watched[i].h.Told(); told != w.told {
+			w.told = told
+			t.changeVerifier(f.ino)
+		}
+	}
+}
+
+// changeVerifier gives a file a new verifier. Host.mu must be held.
+func (t *Tenant) changeVerifier(ino ashlar.Inode) {
+	v := &t.verifiers
+	if len(v.failed) >= failedFilesMax {
+		t.resetVerifiers()
+		return
+	}
+	if v.failed == nil {
+		v.failed = map[ashlar.Inode]uint32{}
+	}
+	v.failed[ino], v.age = t.h.verifiers.Add(1), 0
+}
+
+// ageVerifiers handles a tick. Host.mu must be held.
+func (t *Tenant) ageVerifiers() {
+	if t.verifiers.age++; len(t.verifiers.failed) > 0 && t.verifiers.age > failedTicks {
+		t.resetVerifiers()
+	}
+}
+
+// resetVerifiers gives all files the same new verifier.
+func (t *Tenant) resetVerifiers() { t.verifiers = verifiers{common: t.h.verifiers.Add(1)} }

@@ -1,0 +1,55 @@
+package lock
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// LapsedHolder is the error of a request that conflicts with a lock of a lapsed tenant. Nothing was
+// done. The caller removes the tenant and evaluates the request again.
+type LapsedHolder struct{ wire.Turn }
+
+// Error implements error.
+func (e *LapsedHolder) Error() string {
+	return fmt.Sprintf("the lock is held by NFS client %d, whose lease has expired", uint64(e.ID))
+}
+
+// checkLapsed returns a *LapsedHolder if a lock conflicts with a lock of another, lapsed tenant.
+func (o *op) checkLapsed(t *table, s ashlar.SessionID, l *wire.Lock) error {
+	if o.env.Lapsed == nil {
+		return nil
+	}
+	in, _ := t.conflicts(s, l)
+	for _, h := range in {
+		switch lapse, lapsed, err := o.env.Lapsed(h.session); {
+		case err != nil:
+			return err
+		case lapsed && h.session != s:
+			return &LapsedHolder{lapse.Turn}
+		}
+	}
+	return nil
+}
+
+// Blockers returns the sessions and tenants whose locks of files keep another one waiting.
+func Blockers(tx key.Tx, q *Queue) (map[ashlar.SessionID]bool, error) {
+	o, blockers := &op{tx: tx}, map[ashlar.SessionID]bool{}
+	for _, ino := range slices.Sorted(maps.Keys(q.inodes)) {
+		t, err := o.load(ino)
+		if err != nil {
+			return nil, err
+		}
+		for _, w := range q.inodes[ino] {
+			in, _ := t.conflicts(w.holder(), w.Lock)
+			for _, h := range in {
+				blockers[h.session] = blockers[h.session] || h.session != w.holder()
+			}
+		}
+	}
+	return blockers, nil
+}
