@@ -22,8 +22,9 @@ func newCtdbCmd(g *global) *cobra.Command {
 administrators and scripts that are used to CTDB. The commands work on Ashlar's
 gateways and floating addresses. They do not contact a CTDB daemon.
 
-Each gateway appears as a CTDB node. Its node number (PNN) never changes. It is
-one less than the number in the PORT column of "ashlar gateway list".
+Each gateway appears as a CTDB node. A gateway that serves SMB has the same node
+number (PNN) as in the output of ctdb(1) on that gateway. Run "ashlar ctdb
+status" to list the numbers.
 
 Use -n to select a gateway by its node number. Without -n, "ip" and "ping" apply
 to all gateways, and the other commands apply to the gateway on this machine.`,

@@ -36,6 +36,8 @@ cause of any problem. STATE is one of:
   stopped  The gateway is stopped.
   silent   The gateway does not respond.
 
+With -json, the output also has the Samba version of each gateway.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar smb status\n  ashlar smb status --wait -json",
 		Args:    args(0, 0),

@@ -15,13 +15,24 @@ const (
 	smbHeadPrefix = "smbhead/"
 )
 
-// AddSMBNode appends the address of a gateway to SMBNodesDocument, unless it is there.
-func AddSMBNode(ctx context.Context, docs ashlar.DocumentStore, addr netip.Addr) error {
+// AddSMBNode appends those addresses of gateways to SMBNodesDocument that are not in it yet.
+func AddSMBNode(ctx context.Context, docs ashlar.DocumentStore, addrs ...netip.Addr) error {
 	return Change(ctx, docs, SMBNodesDocument, func(all *[]netip.Addr) {
-		if !slices.Contains(*all, addr) {
-			*all = append(*all, addr)
+		for _, addr := range addrs {
+			if !slices.Contains(*all, addr) {
+				*all = append(*all, addr)
+			}
 		}
 	})
+}
+
+// ReadSMBNodes returns the content of SMBNodesDocument.
+func ReadSMBNodes(ctx context.Context, docs ashlar.DocumentReader) (nodes []netip.Addr, err error) {
+	d, err := Find(ctx, docs, SMBNodesDocument)
+	if err == nil && d.Version != 0 {
+		err = Decode(d, &nodes)
+	}
+	return nodes, err
 }
 
 // SMBHead is the latest report of a gateway that is configured to serve SMB.
@@ -34,6 +45,8 @@ type SMBHead struct {
 	Accounts map[string]uint32 `json:"accounts"`
 	// Edition is the admin.SMB.Edition that the gateway has applied.
 	Edition string `json:"edition"`
+	// SambaVersion is the version that is installed on the gateway's machine. It is empty if it is unknown.
+	SambaVersion string `json:"samba_version,omitempty"`
 }
 
 // PutSMBHead writes the report of a gateway.

@@ -190,7 +190,7 @@ func (h *head) applyNodes(ctx context.Context) error {
 	if err := h.writeNodes(nodes); err != nil {
 		return err
 	}
-	_, err := tool(ctx, "ctdb", "reloadnodes")
+	err := ctdbTool(ctx, "reloadnodes")
 	if err == nil {
 		h.nodes = len(nodes)
 	}

@@ -31,10 +31,10 @@ type child struct {
 	err     error // why
 }
 
-// command is a program that finds the head's CTDB, and does not speak to systemd in the node's name.
+// command is a program that does not speak to systemd in the node's name.
 func command(ctx context.Context, args ...string) *exec.Cmd {
 	c := exec.CommandContext(ctx, args[0], args[1:]...)
-	c.Dir, c.Env, c.WaitDelay = "/", []string{"PATH=" + os.Getenv("PATH"), "CTDB_BASE=" + ctdbDir}, stopPatience
+	c.Dir, c.Env, c.WaitDelay = "/", []string{"PATH=" + os.Getenv("PATH")}, stopPatience
 	return c
 }
 
@@ -45,10 +45,28 @@ func tool(ctx context.Context, args ...string) (string, error) {
 	return output(command(ctx, args...))
 }
 
-func output(c *exec.Cmd) (string, error) {
+// withCTDBConfig returns a command line that runs a program with ctdbDir in the place of /etc/ctdb. CTDB's
+// programs read no other directory, and the machine's /etc/ctdb belongs to the administrator.
+func withCTDBConfig(args ...string) []string {
+	const script = "mount -n --bind " + ctdbDir + ` /etc/ctdb && exec "$0" "$@"`
+	return append([]string{"unshare", "--mount", "--propagation=slave", "sh", "-c", script}, args...)
+}
+
+// ctdbTool runs a command of ctdb(1).
+func ctdbTool(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, toolMax)
+	defer cancel()
+	_, err := outputOf("ctdb "+name, command(ctx, withCTDBConfig("ctdb", name)...))
+	return err
+}
+
+func output(c *exec.Cmd) (string, error) { return outputOf(c.Args[0], c) }
+
+// outputOf runs a command whose errors begin with name.
+func outputOf(name string, c *exec.Cmd) (string, error) {
 	out, err := c.CombinedOutput()
 	if err != nil {
-		err = fmt.Errorf("%s: %w: %.400s", c.Args[0], err, strings.Join(strings.Fields(string(out)), " "))
+		err = fmt.Errorf("%s: %w: %.400s", name, err, strings.Join(strings.Fields(string(out)), " "))
 	}
 	return string(out), err
 }

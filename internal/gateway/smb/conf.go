@@ -33,11 +33,8 @@ const (
 	deniedLinksDir = runDir + "/denied-links" // see denyLinks
 )
 
-// Sockets are where Samba has them by itself, so that ctdb(1) and libnss_winbind find them.
-const (
-	ctdbSocket    = "/run/ctdb/ctdbd.socket"
-	winbindSocket = "/run/samba/winbindd/pipe"
-)
+// winbindSocket is at Samba's default path, so that libnss_winbind finds it.
+const winbindSocket = "/run/samba/winbindd/pipe"
 
 // extraName is the administrator's file of parameters, beside the node's configuration.
 const extraName = "smb-extra.conf"
@@ -76,7 +73,6 @@ func ctdbConf(addr netip.Addr, state string) string {
 // head. fileid has a file be the same at all heads, whose device numbers differ. The kernel knows only of changes
 // by this head's smbd, and would tell of those a second time, and as other ones.
 const common = `	clustering = yes
-	ctdbd socket = ` + ctdbSocket + `
 	lock directory = ` + runDir + `/lock
 	pid directory = ` + runDir + `/lock
 	cache directory = ` + runDir + `/cache
@@ -140,6 +136,7 @@ func smbConf(server admin.SMBServer, shares []admin.Share, extra string) string 
 	b.WriteString(extra + "\n\n[global]\n")
 	set("log level", level+" auth_json_audit:2")
 	set("include", barredDir+"/%I")
+	set("include", probeConfDir+"/%i") // the file defines a share, so this line must end the section
 	for _, s := range shares {
 		fmt.Fprintf(&b, "\n[%s]\n", s.Name)
 		set("path", sharePath(&s))

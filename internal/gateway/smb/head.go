@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -21,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb/samba"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
@@ -40,13 +40,16 @@ var errOutdated = errors.New("the SMB configuration has changed")
 // head is one life of Samba at a gateway. One goroutine uses it.
 type head struct {
 	*Service
-	session ashlar.SessionID
-	server  admin.SMBServer
-	claim   *os.File
-	daemons []*child // in the order of their start
-	probes  []func(context.Context) error
-	mounts  map[string]*mount // by volume
-	finding singleflight.Group
+	session  ashlar.SessionID
+	server   admin.SMBServer
+	claim    *os.File
+	programs programFiles
+	build    samba.Build
+	version  *versionClaim // nil if the administrator allows mixed versions
+	daemons  []*child      // in the order of their start
+	probes   []func(context.Context) error
+	mounts   map[string]*mount // by volume
+	finding  singleflight.Group
 
 	// What is in force.
 	files    map[string]string
@@ -68,16 +71,19 @@ func newHead(s *Service) *head {
 
 // run serves, and returns why it does no more.
 func (h *head) run(ctx context.Context) (err error) {
-	if h.claim, err = claimMachine(ctx, h.server.Realm != ""); err != nil {
+	if err := h.inspectSamba(ctx); err != nil {
+		return err
+	}
+	if h.claim, err = claimMachine(ctx, h.build, h.server.Realm != ""); err != nil {
+		return err
+	}
+	if err := h.claimVersion(ctx); err != nil {
 		return err
 	}
 	if err := h.prepare(ctx); err != nil {
 		return err
 	}
-	// ctdbd reads nothing but /etc/ctdb, which stays the administrator's.
-	err = h.start(ctx, "ctdbd", ctdbAnswers, "unshare", "--mount", "--propagation=slave",
-		"sh", "-c", "mount -n --bind "+ctdbDir+" /etc/ctdb && exec ctdbd --interactive")
-	if err != nil {
+	if err := h.start(ctx, "ctdbd", ctdbAnswers, withCTDBConfig("ctdbd", "--interactive")...); err != nil {
 		return err
 	}
 	if err := h.apply(ctx); h.files[confFile] == "" || h.files[usersFile] == "" {
@@ -94,11 +100,17 @@ func (h *head) run(ctx context.Context) (err error) {
 	if err := h.startSamba(ctx, "smbd", smbdAnswers); err != nil {
 		return err
 	}
-	var room sync.WaitGroup
-	defer room.Wait()
+	if err := h.awaitStart(ctx, smbdOpensShare); err != nil {
+		return err
+	}
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	room.Go(func() { h.watchStrangers(ctx) })
+	share := new(shareProbe)
+	h.probes = append(h.probes, share.result)
+	tasks.Go(func() { share.run(ctx) })
+	tasks.Go(func() { h.watchStrangers(ctx) })
 	return h.watch(ctx)
 }
 
@@ -133,30 +145,15 @@ func (h *head) prepare(ctx context.Context) error {
 	nodes := h.wanted.Load().Nodes
 	h.nodes = len(nodes)
 	return cmp.Or(err, os.Symlink(self, selfLink),
-		openDirs(filepath.Dir(ctdbSocket), filepath.Dir(winbindSocket), barredDir, runDir+"/lock", runDir+"/cache", runDir+"/state"),
+		openDirs(filepath.Dir(winbindSocket), barredDir, runDir+"/lock", runDir+"/cache", runDir+"/state"),
+		openDirs(ctdbRunDirs(h.build)...),
+		h.writeProbeShare(),
 		h.write(runDir+"/secret", string(h.node.Secret), 0o600),
 		h.write(clientFile, string(config.NodeClientText(h.node.Cluster, h.node.Masters, "secret", "", h.node.Data)), 0o600),
 		h.write(ctdbDir+"/ctdb.conf", ctdbConf(addr, state), 0o600),
 		h.write(ctdbDir+"/ctdb.tunables", tunables, 0o600),
 		os.Symlink("/bin/true", ctdbDir+"/notify.sh"),
 		h.writeNodes(nodes))
-}
-
-// enrol returns the node's address when that is in CTDB's list.
-func (h *head) enrol(ctx context.Context) (netip.Addr, error) {
-	ctx, cancel := context.WithTimeout(ctx, startMax)
-	defer cancel()
-	own, err := net.ResolveTCPAddr("tcp", h.node.Advertise)
-	if err != nil {
-		return netip.Addr{}, err
-	}
-	addr := own.AddrPort().Addr().Unmap()
-	return addr, await(ctx, h.over, func(ctx context.Context) error {
-		if slices.Contains(h.wanted.Load().Nodes, addr) {
-			return nil
-		}
-		return cmp.Or(state.AddSMBNode(ctx, h.cluster, addr), errOutdated)
-	})
 }
 
 // start starts a daemon and waits until it answers.
@@ -170,6 +167,11 @@ func (h *head) start(ctx context.Context, name string, answers func(context.Cont
 		return err
 	}
 	h.daemons, h.probes = append(h.daemons, c), append(h.probes, answers)
+	return h.awaitStart(ctx, answers)
+}
+
+// awaitStart waits until a probe succeeds for the first time.
+func (h *head) awaitStart(ctx context.Context, answers func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startMax)
 	defer cancel()
 	return await(ctx, func() error {
@@ -194,6 +196,15 @@ func (h *head) over() (err error) {
 	}
 	if h.cluster.Session() != h.session {
 		return errors.New("the gateway's session with the masters ended; restarting Samba")
+	}
+	if h.programs.replaced() {
+		h.log.Info("Samba's programs were updated; restarting Samba")
+		return errOutdated
+	}
+	if h.version != nil {
+		if conflict := h.version.conflict.Load(); conflict != nil {
+			return conflict
+		}
 	}
 	for _, c := range h.daemons {
 		err = cmp.Or(err, c.ended())
@@ -223,7 +234,7 @@ func (h *head) watch(ctx context.Context) error {
 			return err
 		}
 		useless := len(h.shares) == 0 && lacks != nil
-		h.say(state.SMBHead{Serves: err == nil && !useless, Accounts: h.accounts, Edition: h.edition}, cmp.Or(err, lacks))
+		h.say(state.SMBHead{Serves: err == nil && !useless, Accounts: h.accounts, Edition: h.edition, SambaVersion: h.build.Version}, cmp.Or(err, lacks))
 		select {
 		case <-time.After(probeEvery):
 		case <-h.changed:
@@ -252,6 +263,9 @@ func (h *head) probe(ctx context.Context, patience time.Duration) error {
 func (h *head) stop() {
 	for _, c := range slices.Backward(h.daemons) {
 		c.stop()
+	}
+	if h.version != nil {
+		h.version.release()
 	}
 	var mounts sync.WaitGroup
 	for _, m := range h.mounts {

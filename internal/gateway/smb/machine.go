@@ -16,16 +16,40 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/gateway/smb/samba"
 )
 
-// claimMachine makes sure that the machine has Samba and that nobody else runs it, until the file is closed.
-func claimMachine(ctx context.Context, domain bool) (*os.File, error) {
+// inspectSamba checks that the machine can run Samba, and notes which Samba it has.
+func (h *head) inspectSamba(ctx context.Context) (err error) {
 	if os.Geteuid() != 0 {
-		return nil, errors.New("the node must run as root to serve SMB")
+		return errors.New("the node must run as root to serve SMB")
 	}
-	if err := installed(domain); err != nil {
-		return nil, err
+	if err := installed(h.server.Realm != ""); err != nil {
+		return err
 	}
+	// The files come first, so that an update between the two steps is noticed.
+	if h.programs, err = statPrograms("smbd", "ctdbd"); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, toolMax)
+	defer cancel()
+	if h.build, err = samba.Installed(ctx); err != nil {
+		return fmt.Errorf("cannot run Samba; complete the update of its packages, or reinstall them: %w", err)
+	}
+	if h.build.CTDBSocket == "" {
+		return fmt.Errorf("the installed Samba %s was built without cluster support: install a build that has it", h.build.Version)
+	}
+	return nil
+}
+
+// ctdbRunDirs returns the directories for ctdbd's sockets and PID file, which its masked systemd unit would
+// create. Since Samba 4.25 they are subdirectories of Samba's own directories.
+func ctdbRunDirs(b samba.Build) []string {
+	return []string{filepath.Dir(b.CTDBSocket), filepath.Join(b.PIDDir, "ctdb"), "/run/ctdb", "/run/samba/ctdb"}
+}
+
+// claimMachine makes sure that no other gateway or service runs Samba on this machine, until the file is closed.
+func claimMachine(ctx context.Context, build samba.Build, domain bool) (*os.File, error) {
 	if err := openDirs(filepath.Dir(runDir), runDir, volumesDir, viewsDir, deniedLinksDir); err != nil {
 		return nil, err
 	}
@@ -34,7 +58,7 @@ func claimMachine(ctx context.Context, domain bool) (*os.File, error) {
 		return nil, err
 	}
 	if err = errors.New("another gateway on this machine already serves SMB"); unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-		err = alone(ctx, domain)
+		err = alone(ctx, build, domain)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -64,7 +88,7 @@ func installed(domain bool) error {
 }
 
 // alone refuses a machine on which the distribution's own services run.
-func alone(ctx context.Context, domain bool) error {
+func alone(ctx context.Context, build samba.Build, domain bool) error {
 	const advice = "the machine runs its own %[1]s: stop it with `systemctl mask --now %[1]s`"
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", ":445")
 	if errors.Is(err, unix.EADDRINUSE) {
@@ -74,7 +98,7 @@ func alone(ctx context.Context, domain bool) error {
 		return err
 	}
 	defer ln.Close()
-	sockets := map[string]string{"ctdb": ctdbSocket}
+	sockets := map[string]string{"ctdb": build.CTDBSocket}
 	if domain {
 		sockets["winbind"] = winbindSocket
 	}

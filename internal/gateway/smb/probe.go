@@ -4,11 +4,8 @@ package smb
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"time"
 )
 
@@ -44,11 +41,11 @@ var errHangs = errors.New("ctdbd is not responding")
 
 // ctdbAnswers tells whether this node takes part in CTDB's cluster.
 func ctdbAnswers(ctx context.Context) error {
-	_, err := tool(ctx, "ctdb", "nodestatus")
+	err := ctdbTool(ctx, "nodestatus")
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) && err != nil { // it may have waited for another node
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), againMax)
 		defer cancel()
-		if _, err := tool(ctx, "ctdb", "pnn"); err != nil {
+		if ctdbTool(ctx, "pnn") != nil {
 			return errHangs
 		}
 	}
@@ -63,24 +60,11 @@ func winbindAnswers(ctx context.Context) error {
 	return err
 }
 
-// smbdAnswers sends NEGOTIATE ([MS-SMB2] 2.2.3). A refusal is an answer too.
+// smbdAnswers sends NEGOTIATE. A refusal is an answer too.
 func smbdAnswers(ctx context.Context) error {
-	const magic, header, body = "\xfeSMB", 64, 36
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", "127.0.0.1:445")
-	if err != nil {
-		return errors.New("smbd is not listening on 127.0.0.1:445")
+	err := withSMB(ctx, "127.0.0.1", (*smbConn).negotiate)
+	if _, refused := errors.AsType[ntStatus](err); refused {
+		return nil
 	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // which ends the wait
-	m := make([]byte, header+body)
-	copy(m, magic)
-	m[4], m[header], m[header+2] = header, body, 1 // two sizes, and how many dialects
-	m = binary.LittleEndian.AppendUint16(m, 0x0302)
-	if _, err = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(m))), m...)); err == nil {
-		_, err = io.ReadFull(conn, m[:8])
-	}
-	if err != nil || string(m[4:8]) != magic {
-		return errors.New("smbd is not responding")
-	}
-	return nil
+	return err
 }

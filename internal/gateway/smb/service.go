@@ -15,6 +15,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
@@ -30,6 +31,8 @@ const (
 type Cluster interface {
 	ashlar.DocumentStore
 	Session() ashlar.SessionID
+	Lock(ctx context.Context, name string, mode client.LockMode) (*client.Lock, error)
+	TryLock(ctx context.Context, name string, mode client.LockMode) (*client.Lock, error)
 }
 
 // Service runs Samba while the gateway is to serve SMB.
@@ -104,7 +107,7 @@ func (s *Service) run(ctx context.Context) {
 			}
 			h := newHead(s)
 			if err := h.run(ctx); ctx.Err() == nil {
-				s.say(state.SMBHead{}, err)
+				s.say(state.SMBHead{SambaVersion: h.build.Version}, err)
 			}
 			h.stop()
 			again = time.After(againAfter)

@@ -22,6 +22,8 @@ type GatewayStatus struct {
 	// State is one of the constants here, or "stopped" or "silent" as the whole gateway is.
 	State   string `json:"state"`
 	Problem string `json:"problem"`
+	// SambaVersion is the installed version. It is empty if the gateway has not reported one.
+	SambaVersion string `json:"samba_version"`
 }
 
 // States of a gateway's SMB.
@@ -45,7 +47,7 @@ func ReadStatus(ctx context.Context, docs ashlar.DocumentReader, gateways []admi
 	st, numbers := &Status{all.Server, []GatewayStatus{}}, map[string]uint32{}
 	for _, h := range heads {
 		i := slices.IndexFunc(gateways, func(g admin.GatewayInfo) bool { return g.Name == h.Gateway })
-		g := GatewayStatus{h.Gateway, Serves, h.Problem}
+		g := GatewayStatus{h.Gateway, Serves, h.Problem, h.SambaVersion}
 		switch {
 		case i < 0:
 			continue

@@ -70,7 +70,7 @@ func (h Host) Checks() []Check {
 		{"kernel", "the kernel", h.checkKernel},
 		{"fuse", "the FUSE device", h.checkFUSE},
 		{"clock", "the clock", checkClock},
-	}, h.configurationChecks(), h.driveChecks())
+	}, h.configurationChecks(), h.driveChecks(), h.sambaChecks())
 }
 
 // configurationChecks returns the checks that compare the configuration with the machine.

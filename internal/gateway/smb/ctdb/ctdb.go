@@ -21,6 +21,7 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -42,10 +43,11 @@ type Options struct {
 
 // Nodes is a snapshot of the gateways. Its methods are the commands of ctdb(1).
 type Nodes struct {
-	conn *admin.Conn
-	o    Options
-	all  []admin.GatewayInfo // sorted by number
-	node string              // the number of the current node; empty if there is none
+	conn    *admin.Conn
+	o       Options
+	all     []admin.GatewayInfo // sorted by number
+	numbers map[string]int      // by name
+	node    string              // the number of the current node; empty if there is none
 }
 
 // Load reads the gateways of a cluster.
@@ -54,8 +56,13 @@ func Load(ctx context.Context, conn *admin.Conn, o Options) (*Nodes, error) {
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(all, func(a, b admin.GatewayInfo) int { return pnn(&a) - pnn(&b) })
-	n := &Nodes{conn: conn, o: o, all: all, node: o.Node}
+	nodes, err := state.ReadSMBNodes(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(all, func(a, b admin.GatewayInfo) int { return cmp.Compare(a.Port, b.Port) })
+	n := &Nodes{conn: conn, o: o, all: all, numbers: numberGateways(ctx, all, nodes), node: o.Node}
+	slices.SortFunc(all, func(a, b admin.GatewayInfo) int { return n.pnn(&a) - n.pnn(&b) })
 	if n.node == "" {
 		n.node = n.own(ctx)
 	} else if _, err := n.some(""); err != nil {
@@ -77,14 +84,14 @@ func (n *Nodes) printJSON(v any) error {
 	return e.Encode(v)
 }
 
-// pnn returns the physical node number of a gateway, which never changes.
-func pnn(o *admin.GatewayInfo) int { return int(o.Port) - 1 }
+// pnn returns the physical node number of a gateway.
+func (n *Nodes) pnn(o *admin.GatewayInfo) int { return n.numbers[o.Name] }
 
 // find returns the node with a number, or the current node for "".
 func (n *Nodes) find(number string) (*admin.GatewayInfo, error) {
 	number = cmp.Or(number, n.node)
 	for i := range n.all {
-		if o := &n.all[i]; strconv.Itoa(pnn(o)) == number {
+		if o := &n.all[i]; strconv.Itoa(n.pnn(o)) == number {
 			return o, nil
 		}
 	}
@@ -111,8 +118,8 @@ func (n *Nodes) some(list string) (out []admin.GatewayInfo, err error) {
 
 // number returns the number of a gateway, or -1.
 func (n *Nodes) number(name string) int {
-	if i := slices.IndexFunc(n.all, func(o admin.GatewayInfo) bool { return o.Name == name }); i >= 0 {
-		return pnn(&n.all[i])
+	if number, ok := n.numbers[name]; ok {
+		return number
 	}
 	return -1
 }
@@ -132,7 +139,7 @@ func (n *Nodes) own(ctx context.Context) string {
 		addrs, _ := net.DefaultResolver.LookupHost(ctx, host(&n.all[i])) // the same
 		for _, addr := range addrs {
 			if slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), addr+"/") }) {
-				return strconv.Itoa(pnn(&n.all[i]))
+				return strconv.Itoa(n.pnn(&n.all[i]))
 			}
 		}
 	}
@@ -159,7 +166,7 @@ func (n *Nodes) ListNodes() error {
 	}
 	for i, h := range out {
 		if n.o.Separator != "" {
-			n.row(pnn(&n.all[i]), h)
+			n.row(n.pnn(&n.all[i]), h)
 		} else {
 			n.printf("%s", h)
 		}
@@ -182,10 +189,10 @@ func (n *Nodes) Ping(ctx context.Context) error {
 		cancel()
 		if err != nil {
 			silent++
-			fmt.Fprintf(n.o.Err, "Unable to get ping response from node %d\n", pnn(o))
+			fmt.Fprintf(n.o.Err, "Unable to get ping response from node %d\n", n.pnn(o))
 			continue
 		}
-		n.printf("response from %d time=%.6f sec  (%d clients)", pnn(o), time.Since(began).Seconds(), len(o.Sessions))
+		n.printf("response from %d time=%.6f sec  (%d clients)", n.pnn(o), time.Since(began).Seconds(), len(o.Sessions))
 	}
 	if silent > 0 {
 		return fmt.Errorf("%d SMB gateways did not respond", silent)
@@ -225,7 +232,7 @@ func (n *Nodes) SetDisabled(ctx context.Context, number string, disabled bool) e
 		return err
 	}
 	if o.Drained == disabled {
-		fmt.Fprintf(n.o.Err, "Node %d is %s disabled\n", pnn(o), map[bool]string{true: "already", false: "not"}[disabled])
+		fmt.Fprintf(n.o.Err, "Node %d is %s disabled\n", n.pnn(o), map[bool]string{true: "already", false: "not"}[disabled])
 	}
 	if err := n.conn.DrainGateway(ctx, o.Name, disabled); err != nil || !disabled {
 		return err

@@ -57,7 +57,7 @@ func (n *Nodes) print(ctx context.Context, nodes []admin.GatewayInfo, count bool
 	}
 	for i := range nodes {
 		o, claims, this, yes := &nodes[i], all.Nodes[nodes[i].Name], "", "N"
-		if strconv.Itoa(pnn(o)) == n.node {
+		if strconv.Itoa(n.pnn(o)) == n.node {
 			this, yes = " (THIS NODE)", "Y"
 		}
 		flags, text := flagsOf(o, &claims)
@@ -65,9 +65,9 @@ func (n *Nodes) print(ctx context.Context, nodes []admin.GatewayInfo, count bool
 		switch sum |= flags; {
 		case n.o.JSON:
 		case n.o.Separator != "":
-			n.row(pnn(o), host(o), bit(flagDisconnected), 0, 0, bit(flagDisabled), bit(flagUnhealthy), 0, bit(flagDisconnected), 0, yes)
+			n.row(n.pnn(o), host(o), bit(flagDisconnected), 0, 0, bit(flagDisabled), bit(flagUnhealthy), 0, bit(flagDisconnected), 0, yes)
 		default:
-			n.printf("pnn:%d %-16s %s%s", pnn(o), host(o), text, this)
+			n.printf("pnn:%d %-16s %s%s", n.pnn(o), host(o), text, this)
 		}
 	}
 	return sum, err
@@ -84,7 +84,7 @@ func (n *Nodes) leader(master string) (leader any) {
 	leader = "UNKNOWN"
 	for i, o := range n.active() {
 		if i == 0 || o.Name == master {
-			leader = pnn(&o)
+			leader = n.pnn(&o)
 		}
 	}
 	return leader
@@ -102,7 +102,7 @@ func (n *Nodes) Status(ctx context.Context) error {
 	active := n.active()
 	n.printf("Generation:%d\nSize:%d", st.Term, len(active))
 	for i := range active {
-		n.printf("hash:%d lmaster:%d", i, pnn(&active[i]))
+		n.printf("hash:%d lmaster:%d", i, n.pnn(&active[i]))
 	}
 	n.printf("Recovery mode:NORMAL (0)\nLeader:%v", n.leader(st.Leader))
 	return nil
@@ -142,7 +142,7 @@ func (n *Nodes) PNN() error {
 	if err != nil {
 		return err
 	}
-	return n.printWord(pnn(o))
+	return n.printWord(n.pnn(o))
 }
 
 // IP prints the node that holds each floating address. allNodes affects only the heading.
