@@ -48,7 +48,6 @@ guests)
 	command -v cpio >/dev/null || need+=(cpio)
 	command -v xz >/dev/null || need+=(xz-utils)
 	command -v mke2fs >/dev/null || need+=(e2fsprogs)
-	[ "$(. /etc/os-release && echo "$ID")" = debian ] || command -v debootstrap >/dev/null || need+=(debootstrap debian-archive-keyring)
 	;;
 applications)
 	compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need+=(postgresql)
@@ -70,7 +69,6 @@ domain)
 	[ -d /usr/share/samba/setup ] || need+=(samba-ad-provision samba-dsdb-modules)
 	;;
 packages)
-	command -v debootstrap >/dev/null || need+=(debootstrap debian-archive-keyring)
 	command -v skopeo >/dev/null || need+=(skopeo)
 	[ -d /usr/share/ca-certificates/mozilla ] || need+=(ca-certificates)
 	command -v umoci >/dev/null || need+=(umoci)
@@ -135,6 +133,7 @@ command -v make >/dev/null || need+=(make)
 [ -x /usr/sbin/smbd ] || need+=(samba python3-samba) masked+=(smbd nmbd samba-ad-dc)
 compgen -G '/usr/lib*/*/samba/vfs/fruit.so' >/dev/null || need+=(samba-vfs-modules)
 command -v smbclient >/dev/null || need+=(smbclient)
+command -v debootstrap >/dev/null || need+=(debootstrap debian-archive-keyring) # for scripts/samba.sh
 command -v smbtorture >/dev/null || need+=(samba-testsuite)
 [ ${#need[@]} -eq 0 ] && [ ${#unpack[@]} -eq 0 ] && exit 0
 

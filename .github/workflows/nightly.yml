@@ -35,6 +35,7 @@ jobs:
           - { run: make stall, minutes: 90 }
           - { run: make stall-nfs, minutes: 90 }
           - { run: make smb-long, minutes: 90 }
+          - { run: make smb-long SAMBA=backports, minutes: 90 }
           - { run: make soak SOAK=1h, minutes: 100 }
           - { run: make fuzz FUZZ=1m, minutes: 150 }
     steps:

@@ -35,6 +35,7 @@ var (
 	systemPackages = []string{"scripts/deps.sh"}
 	s3Clients      = []string{"scripts/deps.sh s3"}
 	guestImage     = []string{"scripts/deps.sh guests", "scripts/guest.sh"}
+	newerSamba     = []string{"scripts/deps.sh", "scripts/samba.sh"}
 )
 
 // mountedTests are the end-to-end tests that `make test` runs.
@@ -120,8 +121,13 @@ var fullStages = []stage{
 		packages: integration("./test/integration/address"), setup: systemPackages, exclusive: true,
 	},
 	{
-		name: "smb", subject: "Samba and CTDB on three gateways", budget: 2 * time.Minute,
-		packages: integration("-short", "./test/integration/smb"), setup: systemPackages, exclusive: true,
+		name: "smb", subject: "Samba and CTDB on three gateways, and an update of Samba", budget: 4 * time.Minute,
+		packages: integration("-short", "-skip=NodeNumbers", "./test/integration/smb"), setup: newerSamba, exclusive: true,
+	},
+	{
+		name: "smb-debian13", subject: "the Samba of Debian 13 on three gateways", budget: 3 * time.Minute,
+		packages: integration("-short", "-skip=SambaIsUpdated", "./test/integration/smb", "-samba=debian13"), setup: newerSamba, exclusive: true,
+		areas: map[string]string{"smb": ""},
 	},
 	{
 		name: "s3", subject: "real S3 clients while gateways are killed, and objects as files", budget: 4 * time.Minute,

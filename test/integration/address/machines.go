@@ -29,8 +29,8 @@ type Machine struct {
 }
 
 // StartMachines starts them, with further files and directories of their own: by path, a file's text or "" for a
-// directory. They end with the test.
-func StartMachines(t *testing.T, own map[string]string) *Machines {
+// directory. They end with the test. Each function in prepare is called for each machine before its node starts.
+func StartMachines(t *testing.T, own map[string]string, prepare ...func(Machine) error) *Machines {
 	t.Helper()
 	m := new(Machines)
 	start(t, func(c *cluster) {
@@ -39,6 +39,11 @@ func StartMachines(t *testing.T, own map[string]string) *Machines {
 		for i, h := range c.Hosts {
 			m.Nodes = append(m.Nodes, Machine{h.Name, h.Dir, floating(public, i+1), h, c})
 			c.Check(m.Nodes[i].furnish(own))
+		}
+		for _, f := range prepare {
+			for _, machine := range append(m.Nodes, m.Client) {
+				c.Check(f(machine))
+			}
 		}
 	})
 	return m
@@ -66,6 +71,9 @@ func (m Machine) Command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd.Env = m.c.Environ()
 	return cmd
 }
+
+// NodePID returns the process ID of the machine's node.
+func (m Machine) NodePID() int { return m.h.Node.PID }
 
 // Inside calls f in the machine's network.
 func (m Machine) Inside(f func() error) error { return m.h.Namespace.Inside(f) }

@@ -229,7 +229,7 @@ func TestHeadsComeOneByOne(t *testing.T) {
 	s.whole()
 	s.has(s.sh("! smbclient //$N3/locks -c 'get report.docx -'"), "SHARING_VIOLATION")
 
-	s.on(n1, "echo 'getwd cache = perhaps' >smb-extra.conf")
+	s.on(n1, "echo 'host msdfs = perhaps' >smb-extra.conf")
 	s.says("check smb-extra.conf", "ashlar smb status")
 	s.on(n1, "echo 'bind interfaces only = yes' >smb-extra.conf")
 	s.says("would stop smbd from listening on floating addresses", "ashlar smb status")

@@ -54,7 +54,7 @@ func configure(t *testing.T) *site {
 	m := address.StartMachines(t, map[string]string{
 		"/etc/passwd": passwd, "/etc/nsswitch.conf": "passwd: files winbind\ngroup: files winbind\nhosts: files dns\n",
 		"/var/lib/samba": "", "/var/cache/samba": "", "/etc/samba": "",
-	})
+	}, useSamba(sambaRoot(t, *sambaFlag)))
 	s := &site{t, m, m.Floating(101), m.Floating(102)}
 	for _, o := range append(m.Nodes, m.Client) {
 		s.on(o, "mkdir /var/log/samba /var/lib/samba/private; touch /etc/samba/smb.conf")

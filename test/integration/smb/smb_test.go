@@ -40,6 +40,7 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 		})
 		s.has(s.sh(fmt.Sprintf("smbtorture //127.0.0.1/durable -p %d smb2.durable-v2-open.reopen2", port)), "success: reopen2")
 	})
+	s.run("a missing module", missingModule)
 	s.run("power loss", func(s *site) {
 		s.says("", "ashlar address move $A n1")
 		s.copyThrough(&failures[0], s.Nodes[0])
