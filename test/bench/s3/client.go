@@ -181,8 +181,8 @@ func (c *client) call(method, key string, query url.Values, body []byte, result 
 }
 
 // page lists pageKeys keys after a key. It only counts them, because decoding takes longer than listing.
-func (c *client) page(prefix, after string) error {
-	resp, err := c.do(http.MethodGet, "", url.Values{"list-type": {"2"}, "prefix": {prefix}, "start-after": {after}}, nil, 0)
+func (c *client) page(query url.Values) error {
+	resp, err := c.do(http.MethodGet, "", query, nil, 0)
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (c *client) page(prefix, after string) error {
 		return err
 	}
 	if n := bytes.Count(text.Bytes(), []byte("<Key>")); n != pageKeys {
-		return fmt.Errorf("the page after %s has %d keys, want %d", after, n, pageKeys)
+		return fmt.Errorf("the page for %s has %d keys, want %d", query.Encode(), n, pageKeys)
 	}
 	return nil
 }

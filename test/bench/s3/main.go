@@ -46,8 +46,8 @@ func main() {
 	flag.Int64Var(&o.largeMiB, "mib", 1024, "MiB of the object in the phase large")
 	flag.Int64Var(&o.hugeMiB, "huge-mib", 2048, "MiB of the object in the phases complete and memory")
 	flag.IntVar(&o.small, "small", 4000, "objects of 16 KiB")
-	flag.IntVar(&o.fewKeys, "few-keys", 10_000, "keys in the small directory of the phase list")
-	flag.IntVar(&o.keys, "keys", 1_000_000, "keys in the large directory of the phase list, which only the target ashlar gets")
+	flag.IntVar(&o.fewKeys, "few-keys", 10_000, "keys in the small directory of the list phases")
+	flag.IntVar(&o.keys, "keys", 1_000_000, "keys in the large directory of the list phases, which only the target ashlar gets")
 	figures.TargetsFlag(&o.bars)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -72,8 +72,8 @@ func enter(ctx context.Context, o *options) (err error) {
 			return fmt.Errorf("unknown phase %q; choose from %s", name, strings.Join(phaseNames(), ", "))
 		}
 	}
-	if min(o.reps, o.callers, o.small, int(o.largeMiB), int(o.hugeMiB)) < 1 || o.fewKeys <= pageKeys || o.keys <= o.fewKeys {
-		return fmt.Errorf("all counts must be positive, -few-keys must exceed %d, and -keys must exceed -few-keys", pageKeys)
+	if min(o.reps, o.callers, o.small, int(o.largeMiB), int(o.hugeMiB)) < 1 || o.fewKeys <= pageKeys+1 || o.keys <= o.fewKeys {
+		return fmt.Errorf("all counts must be positive, -few-keys must exceed %d, and -keys must exceed -few-keys", pageKeys+1)
 	}
 	if err := harness.Missing(harness.Root, "ip"); err != nil {
 		return err
@@ -170,9 +170,11 @@ func missed(o *options, r *figures.Results) []string {
 		bars = append(bars, figures.Bar{Figure: name, Pair: versusMinIO, Least: 1.2})
 	}
 	text := append(r.Missed(bars), r.Exceeded([]figures.Limit{{Figure: completeName(o.hugeMiB), Subject: oneReplica, Most: completeMax}})...)
-	if few := r.Values(pageName(o.fewKeys), oneReplica); len(few) > 0 {
-		if times := figures.Median(r.Values(pageName(o.keys), oneReplica)) / figures.Median(few); times > pageGrowthMax {
-			text = append(text, fmt.Sprintf("%s: %.2f times as long as among %d, want %v at most", pageName(o.keys), times, o.fewKeys, pageGrowthMax))
+	for _, l := range []listing{ofObjects, ofFiles, ofVersions} {
+		if few := r.Values(l.figure(o.fewKeys), oneReplica); len(few) > 0 {
+			if times := figures.Median(r.Values(l.figure(o.keys), oneReplica)) / figures.Median(few); times > pageGrowthMax {
+				text = append(text, fmt.Sprintf("%s: %.2f times as long as among %d, want %v at most", l.figure(o.keys), times, o.fewKeys, pageGrowthMax))
+			}
 		}
 	}
 	if before := r.Values(memoryName(memorySizes(o)[0]), oneReplica); len(before) > 0 {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -25,12 +24,8 @@ const (
 	smallGet = "16 KiB GET"
 )
 
-const (
-	smallSize = 16 << 10
-	pageKeys  = 1000
-)
+const smallSize = 16 << 10
 
-func pageName(keys int) string          { return fmt.Sprintf("page of %d keys among %d", pageKeys, keys) }
 func completeName(sizeMiB int64) string { return fmt.Sprintf("Complete of %d MiB", sizeMiB) }
 func memoryName(sizeMiB int64) string   { return fmt.Sprintf("peak memory, object of %d MiB", sizeMiB) }
 
@@ -50,7 +45,9 @@ var phases = []phase{
 	{name: "large", targets: allTargets, run: (*work).large},
 	{name: "small", targets: []string{oneReplica, minio, seaweedfs, twoReplicas}, run: (*work).smallObjects},
 	{name: "complete", targets: singleServers, run: (*work).complete},
-	{name: "list", targets: singleServers, run: (*work).list},
+	{name: "list", targets: singleServers, run: (*work).listObjects},
+	{name: "list-files", targets: []string{oneReplica}, run: (*work).listFiles},
+	{name: "list-versions", targets: []string{oneReplica}, run: (*work).listVersions},
 }
 
 func phaseNames() (names []string) {
@@ -221,43 +218,4 @@ func (w *work) memory(ctx context.Context) error {
 		w.add(memoryName(sizeMiB), "MiB", harness.Memory(w.target.pid))
 	}
 	return w.remove(ctx, "memory")
-}
-
-// list records the median duration of pages that start all over a directory. The first round fills
-// the directories with empty objects in random order, as keys that are hashes arrive.
-func (w *work) list(ctx context.Context) error {
-	const fillers, pages = 64, 15
-	counts := []int{w.fewKeys}
-	if w.target.name == oneReplica {
-		counts = append(counts, w.keys)
-	}
-	prefix := func(count int) string { return fmt.Sprintf("list%d/", count) }
-	key := func(count, i int) string { return fmt.Sprintf("%s%09d", prefix(count), i) }
-	for _, count := range counts {
-		if w.round > 0 {
-			break
-		}
-		order := rand.Perm(count)
-		if err := w.target.each(ctx, count, fillers, func(c *client, i int) error {
-			_, err := c.put(key(count, order[i]), nil, 0)
-			return err
-		}); err != nil {
-			return err
-		}
-	}
-	for _, count := range counts {
-		var took []float64
-		if err := w.target.each(ctx, pages, 1, func(c *client, i int) error {
-			// Each round reads other pages, so that the large directory is not served from a cache.
-			start := (count - pageKeys - 1) * (i*w.reps + w.round) / (pages * w.reps)
-			began := time.Now()
-			err := c.page(prefix(count), key(count, start))
-			took = append(took, float64(time.Since(began).Microseconds()))
-			return err
-		}); err != nil {
-			return err
-		}
-		w.add(pageName(count), "us", figures.Median(took))
-	}
-	return nil
 }

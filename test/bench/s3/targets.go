@@ -31,6 +31,7 @@ var allTargets = []string{oneReplica, minio, seaweedfs, twoReplicas, mount}
 type target struct {
 	name string
 	endpoint
+	cluster    *harness.Cluster // or nil
 	mountPoint string
 	data       string   // the directory with the server's files
 	pid        int      // of the server, if it is one process
@@ -84,7 +85,7 @@ func (t *target) startAshlar(ctx context.Context, bin string, nodes, replicas in
 	if err != nil {
 		return nil, err
 	}
-	t.stop = c.Stop
+	t.cluster, t.stop = c, c.Stop
 	t.notes = append(t.notes, fmt.Sprintf("Nodes: %d. Replicas: %d.", nodes, replicas))
 	if t.pid, err = c.PID("n1"); err != nil {
 		return nil, err
