@@ -93,6 +93,27 @@ func (l *lead) reapUploads() {
 	}
 }
 
+// backfillMax is the number of names whose summaries are written in one commit.
+const backfillMax = 256
+
+// requestSummaries notes a large directory in which a listing had to read inodes. A request that
+// another one replaces is repeated by the next listing.
+func (l *lead) requestSummaries(dir ashlar.Inode) {
+	l.unsummarized.Store(uint64(dir))
+	l.tidy()
+}
+
+// summarize writes the summaries of large directories, in small commits.
+func (l *lead) summarize() {
+	const failure = "cannot index a large directory for S3 listings"
+	if dir := ashlar.Inode(l.unsummarized.Swap(0)); dir != 0 {
+		l.logged(failure, l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+			return "directory summarized", namespace.Summarize(tx, dir)
+		}))
+	}
+	l.littleByLittle(failure, key.KindBackfill, func(tx meta.Tx) (bool, error) { return namespace.Backfill(tx, backfillMax) })
+}
+
 // listingReader reads a snapshot for a listing, which looks up an inode and an extended attribute
 // for every key. It keeps a cursor for each of the two kinds.
 type listingReader struct {

@@ -31,8 +31,9 @@ func (c *collected) Delete(k []byte) { c.ops = append(c.ops, kv.Op{Key: k, Delet
 
 func benchKey(n int) string { return fmt.Sprintf("object-%08d", n) }
 
-// fillBucket creates a bucket with objects in the given order, and returns a session.
-func fillBucket(b *testing.B, store *kv.Store, order []int, asFiles bool) ashlar.SessionID {
+// fillBucket creates a bucket with objects in the given order, and returns a session. The writer
+// "versioned" uploads each key twice.
+func fillBucket(b *testing.B, store *kv.Store, order []int, writer string) ashlar.SessionID {
 	must := func(err error) {
 		if err != nil {
 			b.Fatal(err)
@@ -51,18 +52,26 @@ func fillBucket(b *testing.B, store *kv.Store, order []int, asFiles bool) ashlar
 	s, _, err := session.Make(tx, 0, &session.Request{Incarnation: 1})
 	must(err)
 	dir := do(&wire.SetVolume{Name: "vol"}).(*wire.VolumeReply).Root
-	do(&wire.CreateBucket{BucketRef: testBucket, Volume: "vol"})
+	var settings wire.BucketSettings
+	if writer == "versioned" {
+		settings.Versioning, order = wire.VersioningEnabled, slices.Concat(order, order)
+	}
+	do(&wire.CreateBucket{BucketRef: testBucket, Volume: "vol", Settings: settings})
 	for done, n := range order {
 		var create wire.Message = &wire.PutObject{BucketRef: testBucket, Key: benchKey(n), Info: wire.ObjectInfo{
 			ETag:     fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()),
 			Checksum: wire.Checksum{Algorithm: "CRC32", Type: "FULL_OBJECT", Value: fmt.Sprintf("%08x", rand.Uint32())},
 			Headers:  []wire.Pair{{Name: "content-type", Value: "application/octet-stream"}},
 		}}
-		if asFiles {
+		if writer == "mount" {
 			create = &wire.Make{Parent: dir, Name: benchKey(n), Type: ashlar.TypeFile, Mode: 0o644}
 		}
 		do(create)
 		if done%500 == 0 || done == len(order)-1 {
+			for more := true; more; {
+				more, err = namespace.Backfill(tx, backfillMax)
+				must(err)
+			}
 			tx.Flush()
 			must(store.Apply(under.ops, store.Applied()+1))
 			under.ops = nil
@@ -82,7 +91,7 @@ func cpuTime() time.Duration {
 // BenchmarkListObjects measures the leader's CPU time for a page of 1,000 keys at a random place
 // in one directory, with the default cache of the store. Filling the largest bucket takes a minute.
 func BenchmarkListObjects(b *testing.B) {
-	for _, writer := range []string{"s3", "mount"} {
+	for _, writer := range []string{"s3", "versioned", "mount"} {
 		for _, created := range []string{"sorted", "random"} {
 			for _, objects := range []int{10_000, 1_000_000} {
 				b.Run(fmt.Sprintf("%s/%s/%d", writer, created, objects), func(b *testing.B) {
@@ -90,7 +99,7 @@ func BenchmarkListObjects(b *testing.B) {
 					if created == "sorted" {
 						slices.Sort(order)
 					}
-					benchmarkPages(b, order, writer == "mount")
+					benchmarkPages(b, order, writer)
 				})
 			}
 		}
@@ -98,7 +107,7 @@ func BenchmarkListObjects(b *testing.B) {
 }
 
 // benchmarkPages reports the CPU time of a page of current objects, and of a page of versions.
-func benchmarkPages(b *testing.B, order []int, asFiles bool) {
+func benchmarkPages(b *testing.B, order []int, writer string) {
 	store, err := kv.Open(kv.Options{Dir: b.TempDir()})
 	if err != nil {
 		b.Fatal(err)
@@ -106,7 +115,7 @@ func benchmarkPages(b *testing.B, order []int, asFiles bool) {
 	b.Cleanup(func() { _ = store.Close() })
 	l := &lead{m: &Master{store: store, clk: clock.Real}, leases: lease.New(1)}
 	l.leasing = leasing.Tables{Leases: l.leases}
-	id := fillBucket(b, store, order, asFiles)
+	id := fillBucket(b, store, order, writer)
 	page := func(m wire.ListObjects) time.Duration {
 		began := cpuTime()
 		m.BucketRef, m.After, m.Limit = testBucket, benchKey(rand.IntN(len(order)-wire.ObjectPageMax)), wire.ObjectPageMax
@@ -122,7 +131,7 @@ func benchmarkPages(b *testing.B, order []int, asFiles bool) {
 	var current, versions time.Duration
 	for b.Loop() {
 		current += page(wire.ListObjects{Brief: true})
-		versions += page(wire.ListObjects{Of: wire.ListVersions})
+		versions += page(wire.ListObjects{Of: wire.ListVersions, Brief: true})
 	}
 	b.ReportMetric(current.Seconds()*1000/float64(b.N), "cpu-ms/page")
 	b.ReportMetric(versions.Seconds()*1000/float64(b.N), "cpu-ms/version-page")

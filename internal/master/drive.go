@@ -139,6 +139,7 @@ func (l *lead) driveReaping() {
 			l.reapTrees()
 			l.recount()
 			l.reapUploads()
+			l.summarize()
 			l.storeUptime()
 			l.expireTenants(&tenants)
 		}

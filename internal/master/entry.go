@@ -29,7 +29,7 @@ const (
 // Limits of a log entry, in bytes: what is proposed together stops growing at
 // entryTarget; one operation may take it to entryMax. It fits one frame.
 const (
-	entryTarget = 256 << 10
+	entryTarget = 96 << 10
 	entryMax    = 900 << 10
 	noteMax     = 64 << 10
 )

@@ -31,6 +31,8 @@ type lead struct {
 	began        clock.Time
 	uptimeBefore int64 // see uptime
 
+	unsummarized atomic.Uint64 // see requestSummaries
+
 	timeMu sync.Mutex
 	now    int64      // last operation time given out
 	nowAt  clock.Time // and when

@@ -393,8 +393,8 @@ type ListObjects struct {
 	From  string
 	Limit uint32 // of objects and prefixes together, 1 to ObjectPageMax
 	Tags  bool   // include the tags. A listing never includes headers
-	// Brief makes a listing of current objects faster. Only Key, Size, Modified and Info of its objects
-	// are reliable, and Info has no tags.
+	// Brief makes a listing faster. Only Key, Size, Modified and Info of its objects are reliable, and
+	// Info has no tags. A listing of versions also has Version, Latest and Marker.
 	Brief bool
 }
 

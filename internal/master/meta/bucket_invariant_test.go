@@ -60,6 +60,12 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 			c.wrong("%s has outlived its name", key.String(k))
 		}
 	}
+	if kind == key.KindVersionSummary {
+		name, inverted := key.IndexedParts(k)
+		if _, ok := tx.Get(key.Indexed(key.KindVersion, ashlar.Inode(key.Tail64(k, 0)), name, inverted)); !ok {
+			c.wrong("%s has outlived its version", key.String(k))
+		}
+	}
 	if kind < key.KindHold || kind > key.KindEndedUpload {
 		return
 	}

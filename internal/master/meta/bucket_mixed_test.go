@@ -231,6 +231,9 @@ func TestABucketStaysConsistentUnderFileOperations(t *testing.T) {
 		m := &mixed{bucketWorld: w, dir: w.at("/b"), lockable: s.ObjectLock, keys: w.randomKeys()}
 		for n := range 150 {
 			pick(w, m.stepFile, m.stepFile, m.stepBucket)()
+			if w.one(4) {
+				w.backfill(1)
+			}
 			if m.checkLocked(); n%15 == 14 {
 				m.check()
 				m.reap()

@@ -27,10 +27,13 @@ type bucketWorld struct {
 	ref     wire.BucketRef
 	etags   int
 	history []string // of the changes, for the report of a failure
+
+	unsummarized []ashlar.Inode // as listings have reported
 }
 
 func newBucketWorld(t *testing.T, seed uint64, s wire.BucketSettings) *bucketWorld {
 	w := &bucketWorld{world: newWorld(t), t: t, rng: rand.New(rand.NewPCG(seed, 0)), ref: wire.BucketRef{Name: "b", ID: 7}}
+	w.env.Summarize = func(dir ashlar.Inode) { w.unsummarized = append(w.unsummarized, dir) }
 	w.must(&wire.CreateBucket{BucketRef: w.ref, Volume: "main", Path: "/b", NewDirectory: true, Settings: s})
 	return w
 }
@@ -243,11 +246,10 @@ func (w *bucketWorld) checkListings(of wire.Listing, all []row, delimiters ...st
 		if got, want := w.list(m), selectRows(all, &m); !slices.Equal(got, want) {
 			w.fatalf("%+v with %d steps:\n got %+v\nwant %+v", m, w.env.StepsMax, got, want)
 		}
-		if brief := m; of == wire.ListCurrent {
-			brief.Brief = true
-			if got, want := briefRows(w.list(brief)), briefRows(selectRows(all, &m)); !slices.Equal(got, want) {
-				w.fatalf("%+v with %d steps:\n got %+v\nwant %+v", brief, w.env.StepsMax, got, want)
-			}
+		brief := m
+		brief.Brief = true
+		if got, want := briefRows(of, w.list(brief)), briefRows(of, selectRows(all, &m)); !slices.Equal(got, want) {
+			w.fatalf("%+v with %d steps:\n got %+v\nwant %+v", brief, w.env.StepsMax, got, want)
 		}
 		m.Prefix, m.After, m.Delimiter = pick(w, "", part()), pick(w, "", part()), pick(w, delimiters...)
 		m.Limit = pick[uint32](w, 1, 1, 2, 3, 7, wire.ObjectPageMax)
@@ -266,6 +268,19 @@ func (w *bucketWorld) reap() {
 	}
 	_, err := namespace.Recount(&w.mem, math.MaxInt32)
 	w.background(err)
+	for w.backfill(3) {
+	}
+}
+
+// backfill does one step of the leader's work on summarized directories.
+func (w *bucketWorld) backfill(limit int) (more bool) {
+	for _, dir := range w.unsummarized {
+		w.background(namespace.Summarize(&w.mem, dir))
+	}
+	w.unsummarized = nil
+	more, err := namespace.Backfill(&w.mem, limit)
+	w.background(err)
+	return more
 }
 
 func (w *bucketWorld) checkInvariants() {
@@ -327,7 +342,10 @@ func forSeeds(t *testing.T, test func(w *bucketWorld, s wire.BucketSettings)) {
 }
 
 // briefRows clears the fields that a brief listing does not report.
-func briefRows(rows []row) []row {
+func briefRows(of wire.Listing, rows []row) []row {
+	if of != wire.ListCurrent {
+		return rows
+	}
 	rows = slices.Clone(rows)
 	for n := range rows {
 		rows[n].Version = 0

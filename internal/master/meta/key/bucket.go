@@ -21,6 +21,15 @@ func Summary(dir ashlar.Inode, name string) []byte {
 	return append(u64key(KindSummary, dir, len(name)), name...)
 }
 
+// Summarized marks a directory in which every file has a summary.
+func Summarized(dir ashlar.Inode) []byte { return u64key(KindSummarized, dir, 0) }
+
+// Backfill is the progress of writing the summaries of a directory's existing files.
+func Backfill(dir ashlar.Inode) []byte { return u64key(KindBackfill, dir, 0) }
+
+// SummaryTerms is the TermSpan of the summarized directories.
+func SummaryTerms() []byte { return make0(KindSummaryTerms, 0) }
+
 // Part is a part of a multipart upload.
 func Part(upload ashlar.Inode, number uint32) []byte {
 	return binary.BigEndian.AppendUint32(u64key(KindPart, upload, 4), number)

@@ -58,6 +58,7 @@ const (
 	KindRestore      Kind = 0x09 // the last restore of the metadata
 	KindChanged      Kind = 0x0a // number -> a file that the last restore found changed
 	KindUnlisted     Kind = 0x0b // present if client keys without a record count as revoked
+	KindSummaryTerms Kind = 0x0f // the terms whose leaders have all maintained summarized directories
 	KindSession      Kind = 0x10 // a session
 	KindSessionNonce Kind = 0x11 // incarnation and nonce of an open -> session
 	KindResult       Kind = 0x12 // kept result of an operation (I-3)
@@ -146,6 +147,10 @@ const (
 	KindPart        Kind = 0x5a // upload, part number -> part
 	KindEndedUpload Kind = 0x5b // upload whose parts are still to be deleted
 	KindSummary     Kind = 0x5c // directory, name -> the fields that a listing shows of an object
+
+	KindVersionSummary Kind = 0x5d // bucket root, key, inverted position -> the same of an old version
+	KindSummarized     Kind = 0x5e // directory in which every file has a summary
+	KindBackfill       Kind = 0x5f // summarized directory -> the first name that may still lack its summary
 )
 
 // The counters. Each is the next id to give out.

@@ -41,6 +41,8 @@ var shapes = map[Kind]shape{
 	KindBucket: {"bucket", "s"}, KindUptime: {"uptime", ""}, KindHold: {"hold", "8"}, KindUnmapped: {"unmapped", "8o8"},
 	KindVersion: {"version", "8o8"}, KindVersionID: {"version-id", "8o8"}, KindUpload: {"upload", "8o8"},
 	KindPart: {"part", "84"}, KindEndedUpload: {"ended-upload", "8"}, KindSummary: {"summary", "8s"},
+	KindVersionSummary: {"version-summary", "8o8"}, KindSummarized: {"summarized", "8"}, KindBackfill: {"backfill", "8"},
+	KindSummaryTerms: {"summary-terms", ""},
 }
 
 // partitionMask takes the partition off an id, for reading.

@@ -33,31 +33,10 @@ func (e *expired) Fields(c *wire.Codec) {
 	wire.I64(c, &e.Until)
 }
 
-// termSpan is the latest run of terms whose leaders have all maintained the expired records.
-// A leader of an earlier release grants locks without deleting them, so its term ends the run.
-type termSpan struct{ First, Last uint64 }
-
-// Fields implements key.Record.
-func (s *termSpan) Fields(c *wire.Codec) {
-	key.Version(c, 1)
-	wire.U64(c, &s.First)
-	wire.U64(c, &s.Last)
-}
-
-// BeginTerm records that the leader of a term maintains the expired records. previous is the
-// term of the last log entry before it. Elections without a winner may lie between the two.
+// BeginTerm records that the leader of a term maintains the expired records. A leader of an earlier
+// release grants locks without deleting them. previous is as for key.ExtendSpan.
 func BeginTerm(tx key.Tx, term, previous uint64) error {
-	var span termSpan
-	found, err := key.Load(tx, key.LockTerms(), &span)
-	if err != nil {
-		return err
-	}
-	if !found || span.Last != previous {
-		span.First = term
-	}
-	span.Last = term
-	key.Store(tx, key.LockTerms(), &span)
-	return nil
+	return key.ExtendSpan(tx, key.LockTerms(), term, previous)
 }
 
 // allowReclaim records that an expired session has lost its locks of a file.
@@ -79,9 +58,9 @@ func (o *op) untouched(ino ashlar.Inode, s ashlar.SessionID) (bool, error) {
 	if ok, err := key.Load(o.tx, key.ExpiredLock(ino), &e); !ok || err != nil || e.Session != s {
 		return false, err
 	}
-	var span termSpan
+	var span key.TermSpan
 	_, err := key.Load(o.tx, key.LockTerms(), &span)
-	return err == nil && (e.Term == o.env.Term || span.First <= e.Term && span.Last == o.env.Term), err
+	return err == nil && (e.Term == o.env.Term || span.Covers(e.Term, o.env.Term)), err
 }
 
 // reclaim evaluates wire.ReclaimLocks.

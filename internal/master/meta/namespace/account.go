@@ -198,6 +198,9 @@ func (o *op) settle() error {
 	if err := o.setMarks(); err != nil {
 		return err
 	}
+	if err := o.updateSummaries(); err != nil {
+		return err
+	}
 	for _, a := range o.accounts {
 		if !a.changed && a.Usage == a.was || o.damage != nil {
 			continue

@@ -312,7 +312,7 @@ func (b *bucketOp) purgeVersions(kind key.Kind, decode func(indexEntry) (*versio
 		if err != nil {
 			return err
 		}
-		written += 512 + 4*len(e.key) // two index keys, in which a byte may be escaped
+		written += 512 + 6*len(e.key) // three index keys, in which a byte may be escaped
 		if v.inode != nil {
 			written += int(v.inode.Xattrs) * (32 + ashlar.XattrNameMax)
 		}

@@ -31,6 +31,10 @@ type lister struct {
 	tree     treeCursor
 	unmapped indexCursor
 	index    indexCursor // of versions or of uploads
+	// summaries is the cursor over the summaries of old versions.
+	summaries indexCursor
+	// unread lists the entries of the page that wait for readFiles.
+	unread []unreadFile
 
 	// lastDir and lastVisible remember the last result of visible.
 	lastDir     string
@@ -48,10 +52,11 @@ func (b *bucketOp) listObjects(m *wire.ListObjects) (*wire.ObjectPage, error) {
 	size := min(int(m.Limit)+2, b.steps(listBatchMax))
 	l := &lister{
 		bucketOp: b, m: m, page: &wire.ObjectPage{Now: b.env.Now}, lastVisible: true,
-		tree:     treeCursor{b: b, size: size, brief: m.Brief && m.Of == wire.ListCurrent},
+		tree:     treeCursor{b: b, size: size, brief: m.Brief},
 		unmapped: indexCursor{b: b, kind: key.KindUnmapped, size: size, drained: b.Unmapped == 0 || m.Of == wire.ListUploads},
 		index:    indexCursor{b: b, kind: key.KindVersion, size: size, drained: b.Versions == 0 || m.Of == wire.ListCurrent},
 	}
+	l.summaries = indexCursor{b: b, kind: key.KindVersionSummary, size: size, drained: !m.Brief}
 	if m.Of == wire.ListUploads {
 		l.index.kind, l.index.drained = key.KindUpload, b.Uploads == 0
 	} else {
@@ -60,6 +65,9 @@ func (b *bucketOp) listObjects(m *wire.ListObjects) (*wire.ObjectPage, error) {
 	err := l.run()
 	if errors.Is(err, errPageFull) {
 		l.page.More, err = true, nil
+	}
+	if err == nil {
+		err = l.readFiles()
 	}
 	return l.page, err
 }
@@ -135,9 +143,11 @@ func (l *lister) visit(k listedKey) (lo string, err error) {
 	if l.m.Of == wire.ListUploads {
 		return k.name + "\x00", l.listUploads(k.name)
 	}
-	if k.tree != nil && k.tree.summary != nil {
-		s := k.tree.summary
-		return k.name + "\x00", l.emit(wire.BucketObject{Key: k.name, Latest: true, Size: s.Size, Modified: s.Modified, Info: s.Info, Inode: s.Inode})
+	if l.m.Brief && k.tree != nil && k.tree.Type == ashlar.TypeFile && k.unmapped == nil && k.name != l.m.After {
+		if err := l.listFile(k); err != nil {
+			return "", err
+		}
+		return k.name + "\x00", l.listOld(k.name, 0, math.MaxUint64, false)
 	}
 	return k.name + "\x00", l.listVersions(k)
 }
@@ -220,12 +230,17 @@ func (l *lister) listVersions(k listedKey) error {
 			}
 		}
 	}
-	newest = newest && from == 0
-	for e := l.index.seek(k.name, from); e != nil && e.key == k.name; e = l.index.seek(k.name, e.number+1) {
-		v, err := l.decodeVersion(*e)
-		if err == nil && v.id < below {
-			v.latest = newest && v.inode == nil
-			err = l.emit(l.describe(k.name, v))
+	return l.listOld(k.name, from, below, newest && from == 0)
+}
+
+// listOld lists the old versions of a key from a number in the index on, if their IDs are below a
+// bound. newest reports that the key has no newer version than the first of them.
+func (l *lister) listOld(name string, from uint64, below wire.VersionID, newest bool) error {
+	for e := l.index.seek(name, from); e != nil && e.key == name; e = l.index.seek(name, e.number+1) {
+		o, err := l.describeOld(e)
+		if err == nil && o.Version < below {
+			o.Latest = newest && o.Marker
+			err = l.emit(o)
 		}
 		if err != nil {
 			return err

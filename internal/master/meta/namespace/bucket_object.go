@@ -219,7 +219,7 @@ func (b *bucketOp) deleteCurrent(s *slot, current []*version, m *wire.DeleteObje
 		return err
 	}
 	if out.Marker = b.versioned(); out.Marker {
-		if err := b.addVersion(s.key, out.Version, 0); err != nil {
+		if _, err := b.addVersion(s.key, out.Version, 0); err != nil {
 			return err
 		}
 	}

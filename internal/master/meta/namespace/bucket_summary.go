@@ -1,6 +1,9 @@
 package namespace
 
 import (
+	"slices"
+	"strconv"
+
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -10,16 +13,47 @@ import (
 // Inodes are stored in order of creation, so without summaries a page of hashed keys would read
 // a thousand scattered inodes.
 //
-// Only a file that S3 has written, and that has one name, has a summary. Every change of its name,
-// its content version or its S3 metadata deletes the summary. The listing then reads the inode.
+// A current object has a summary only if S3 has written it and it has one name. Every change of its
+// name, its content version or its S3 metadata deletes the summary. The listing then reads the inode.
+// Files in a summarized directory are the exception: see summarizedDirectory. The summary of an old
+// version never changes.
 type summary struct {
 	// Bucket is the ID of the bucket. After a bucket is removed, an older release may change its
-	// files without deleting their summaries, so a later bucket must not trust them.
+	// files without deleting their summaries, so a later bucket must not trust them. It is 0 if
+	// the summary was written for a summarized directory.
 	Bucket   uint64
 	Inode    ashlar.Inode
 	Size     uint64
 	Modified int64
-	Info     wire.ObjectInfo // without headers and tags
+	Info     wire.ObjectInfo // without tags, and with no header but versionHeader
+}
+
+// versionHeader holds the version ID in the summary of a current object. It is a header and not a
+// field, so that masters of releases 0.6.0 and 0.7.0 can read the record.
+const versionHeader = "version"
+
+func newSummary(bucket uint64, i *Inode, r *objectRecord) *summary {
+	s := &summary{Bucket: bucket, Inode: i.Attr.Inode, Size: i.Attr.Size, Modified: i.Attr.Mtime, Info: r.Info}
+	s.Info.Headers, s.Info.Tags = nil, nil
+	return s
+}
+
+func (s *summary) setVersion(id wire.VersionID) {
+	s.Info.Headers = []wire.Pair{{Name: versionHeader, Value: strconv.FormatUint(uint64(id), 16)}}
+}
+
+// version returns the version ID of a current object, if its summary has it.
+func (s *summary) version() (_ wire.VersionID, ok bool) {
+	if len(s.Info.Headers) != 1 || s.Info.Headers[0].Name != versionHeader {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(s.Info.Headers[0].Value, 16, 64)
+	return wire.VersionID(n), err == nil
+}
+
+// object returns the entry of a listing, without its version.
+func (s *summary) object(name string) wire.BucketObject {
+	return wire.BucketObject{Key: name, Size: s.Size, Modified: s.Modified, Info: s.Info, Inode: s.Inode}
 }
 
 // Fields implements key.Record.
@@ -37,33 +71,62 @@ func (b *bucketOp) storeSummary(s *slot, i *Inode, r *objectRecord) {
 	if i.Attr.Nlink != 1 {
 		return
 	}
-	sum := &summary{Bucket: b.ID, Inode: i.Attr.Inode, Size: i.Attr.Size, Modified: i.Attr.Mtime, Info: r.Info}
-	sum.Info.Headers, sum.Info.Tags = nil, nil
+	sum := newSummary(b.ID, i, r)
+	if r.Version != wire.LatestVersion && !b.hasOldVersion(s.key, r.Version) { // otherwise freeID chooses the ID
+		sum.setVersion(r.Version)
+	}
 	b.tx.Set(key.Summary(s.dir().Attr.Inode, s.name), key.EncodeSize(sum, 160))
+}
+
+// versionSummaryKey returns the key of the summary of an old version.
+func (b *bucketOp) versionSummaryKey(name string, position uint64) []byte {
+	return key.Indexed(key.KindVersionSummary, b.Root, name, ^position)
+}
+
+// applySummary gives an old version the time and the ETag that listings show. A program that still
+// has the file open can set its modification time, which would otherwise change both.
+func (b *bucketOp) applySummary(name string, v *version) error {
+	var s summary
+	ok, err := key.Load(b.tx, b.versionSummaryKey(name, v.position), &s)
+	if ok {
+		s.Info.Headers, s.Info.Tags = v.record.Info.Headers, v.record.Info.Tags
+		v.record.Info, v.record.Modified = s.Info, s.Modified
+	}
+	return err
 }
 
 // dropSummary deletes the summary of a file, if it has one. It comes before a change of its name.
 func (o *op) dropSummary(i *Inode) {
-	if o.known != nil || i.Attr.Type != ashlar.TypeFile || i.Xattrs == 0 || i.Attr.Nlink != 1 {
+	if o.known != nil || !hasOneName(i) || i.Xattrs == 0 && !o.isSummarized(i.Parent) {
 		return
 	}
+	if k := o.summaryKey(i); k != nil {
+		if _, ok := o.tx.Get(k); ok {
+			o.tx.Delete(k)
+		}
+	}
+}
+
+// summaryKey returns the key for the summary of a file with one name, or nil while that name changes.
+func (o *op) summaryKey(i *Inode) []byte {
 	var name Listed
 	ok, err := key.Load(o.tx, key.Cookie(i.Parent, i.Cookie), &name)
 	if err != nil {
 		o.damage = err
 	}
 	if !ok || name.Inode != i.Attr.Inode {
-		return
+		return nil
 	}
-	k := key.Summary(i.Parent, name.Name)
-	if _, ok := o.tx.Get(k); ok {
-		o.tx.Delete(k)
-	}
+	return key.Summary(i.Parent, name.Name)
 }
 
 // addSummaries attaches their summaries to the entries in the batch of a frame.
-func (c *treeCursor) addSummaries(f *treeFrame) (err error) {
+func (c *treeCursor) addSummaries(f *treeFrame) error {
 	rest, dir := f.batch, f.dir.Attr.Inode
+	trusted, summarized, err := c.b.summarizedBelow(dir)
+	if err != nil {
+		return err
+	}
 	nameOf := func(e *treeEntry) string { return e.key[len(f.base):] }
 	start := len(key.Summary(dir, ""))
 	lo, hi := key.Summary(dir, nameOf(&rest[0])), key.Summary(dir, nameOf(&rest[len(rest)-1])+"\x00")
@@ -71,11 +134,15 @@ func (c *treeCursor) addSummaries(f *treeFrame) (err error) {
 		for len(rest) > 1 && nameOf(&rest[0]) < string(k[start:]) {
 			rest = rest[1:]
 		}
-		s := new(summary)
-		if err = key.Decode(v, s); err == nil && s.Bucket == c.b.ID && s.Inode == rest[0].Inode && nameOf(&rest[0]) == string(k[start:]) {
+		s, name := new(summary), nameOf(&rest[0])
+		if err = key.Decode(v, s); err == nil && (s.Bucket == c.b.ID || name < trusted) && s.Inode == rest[0].Inode && name == string(k[start:]) {
 			rest[0].summary = s
 		}
 		return err == nil
 	})
+	lacking := func(e treeEntry) bool { return e.Type == ashlar.TypeFile && e.summary == nil }
+	if request := c.b.env.Summarize; request != nil && !summarized && f.dir.Entries >= uint64(c.b.steps(summarizedMin)) && slices.ContainsFunc(f.batch, lacking) {
+		request(dir)
+	}
 	return err
 }

@@ -8,10 +8,11 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// The index of versions has two entries for each old version and delete marker:
+// The index of versions has these entries for each old version and delete marker:
 //
-//	KindVersion    key, ^position -> oldVersion
-//	KindVersionID  key, ID        -> position
+//	KindVersion         key, ^position -> oldVersion
+//	KindVersionID       key, ID        -> position
+//	KindVersionSummary  key, ^position -> summary, optional
 //
 // Positions come from the counter of inodes, so the newest version of a key sorts first. An ID
 // alone cannot give the order: the null version has none, and a file can be renamed to another key.
@@ -184,8 +185,10 @@ func (b *bucketOp) decodeVersion(e indexEntry) (*version, error) {
 	if v.inode, err = b.child(&Dentry{Inode: old.Inode}); err != nil {
 		return nil, err
 	}
-	v.record, _, err = b.loadRecord(v.inode)
-	return v, err
+	if v.record, _, err = b.loadRecord(v.inode); err != nil {
+		return nil, err
+	}
+	return v, b.applySummary(e.key, v)
 }
 
 // nextID returns a number that is higher than all earlier version IDs, positions and inodes.
@@ -253,8 +256,12 @@ func (b *bucketOp) retire(s *slot, v *version) error {
 	}
 	b.setHold(i, h)
 	b.put(i)
-	if err := b.addVersion(s.key, v.id, i.Attr.Inode); err != nil {
+	position, err := b.addVersion(s.key, v.id, i.Attr.Inode)
+	if err != nil {
 		return err
+	}
+	if v.at == atPath && h.Entries == 1 { // through another entry, the file could become writable again
+		b.tx.Set(b.versionSummaryKey(s.key, position), key.EncodeSize(newSummary(b.ID, i, &v.record), 160))
 	}
 	return b.vacate(s, v)
 }
@@ -294,15 +301,14 @@ func (b *bucketOp) folderFile(v *version) (*Inode, error) {
 }
 
 // addVersion adds the newest entry of a key to the index of versions.
-func (b *bucketOp) addVersion(name string, id wire.VersionID, ino ashlar.Inode) error {
-	position, err := b.nextID()
-	if err != nil {
-		return err
+func (b *bucketOp) addVersion(name string, id wire.VersionID, ino ashlar.Inode) (position uint64, err error) {
+	if position, err = b.nextID(); err != nil {
+		return 0, err
 	}
 	key.Store(b.tx, key.Indexed(key.KindVersion, b.Root, name, ^position), &oldVersion{ID: id, Inode: ino, Time: b.env.Now})
 	key.StoreNumber(b.tx, key.Indexed(key.KindVersionID, b.Root, name, uint64(id)), position)
 	b.Versions++
-	return nil
+	return position, nil
 }
 
 // erase deletes a version permanently, unless it is locked.
@@ -341,6 +347,9 @@ func (b *bucketOp) vacate(s *slot, v *version) error {
 	case inVersions:
 		b.tx.Delete(key.Indexed(key.KindVersion, b.Root, s.key, ^v.position))
 		b.tx.Delete(key.Indexed(key.KindVersionID, b.Root, s.key, uint64(v.id)))
+		if i != nil {
+			b.tx.Delete(b.versionSummaryKey(s.key, v.position))
+		}
 		b.Versions--
 	}
 	if i != nil {

@@ -85,6 +85,9 @@ func (o *op) put(i *Inode) {
 	if i.stored != i.Attr.Version && i.stored != 0 {
 		o.dropSummary(i)
 	}
+	if hasOneName(i) && o.isSummarized(i.Parent) {
+		o.summaries.files = append(o.summaries.files, i.Attr.Inode)
+	}
 	i.stored = i.Attr.Version
 	o.tx.Set(key.Inode(i.Attr.Inode), key.EncodeSize(i, 160))
 }

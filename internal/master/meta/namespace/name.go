@@ -50,6 +50,7 @@ func (o *op) addName(dir *Inode, name string, i *Inode) (cookie uint64) {
 	cookie = dir.NextCookie
 	dir.NextCookie++
 	dir.Entries++
+	o.noteGrowth(dir)
 	if i.Attr.Type == ashlar.TypeDir {
 		dir.Attr.Nlink++
 	}
@@ -158,6 +159,9 @@ func (o *op) destroy(i *Inode) {
 	ino := i.Attr.Inode
 	o.tx.Delete(key.Inode(ino))
 	o.setHold(i, hold{})
+	if i.Attr.Type == ashlar.TypeDir {
+		o.endSummarized(ino)
+	}
 	if i.Xattrs > 0 {
 		lo, hi := key.Range64(key.KindXattr, ino)
 		var gone [][]byte

@@ -95,6 +95,10 @@ type Env struct {
 	StepsMax int
 	// Quotas, unless nil, records quotas that disappear with their directories.
 	Quotas QuotaLog
+	// Term is the leader's term.
+	Term uint64
+	// Summarize, unless nil, asks the leader to call the function Summarize for a directory soon.
+	Summarize func(ashlar.Inode)
 }
 
 // TogetherMax is how many files lie together: those of one directory on a disk (internal/chunkserver/chunkstore).
@@ -137,6 +141,7 @@ type op struct {
 	memory    *memory // nil: what is needed is allocated
 
 	quotaChanges []QuotaChange
+	summaries    summaryWork
 }
 
 // Evaluate evaluates a call. handled is false, and nothing was done, for a
