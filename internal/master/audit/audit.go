@@ -22,7 +22,7 @@ import (
 func Concerns(body wire.Message) bool {
 	switch body.(type) {
 	case *wire.SetVolume, *wire.DeleteVolume, *wire.SetPool, *wire.DeletePool, *wire.SetDisk, *wire.SetNode,
-		*wire.SetScrub, *wire.SetQuota, *wire.ClearTenant, *wire.PutDocuments, *wire.CreateBucket, *wire.SetBucket, *wire.DeleteBucket:
+		*wire.SetScrub, *wire.SetQuota, *wire.ClearTenant, *wire.LabelTenant, *wire.PutDocuments, *wire.CreateBucket, *wire.SetBucket, *wire.DeleteBucket:
 		return true
 	}
 	return false
@@ -43,6 +43,8 @@ func Before(log event.Log, by *wire.Holder, o *wire.Operation) (after func(reply
 		}
 	case *wire.CreateBucket, *wire.SetBucket, *wire.DeleteBucket:
 		return func(reply wire.Message) error { return bucket(log, m, reply, own) }
+	case *wire.LabelTenant:
+		return displaced(log, o.For.ID, m)
 	case *wire.ClearTenant:
 		t, err := meta.Tenants(log.Tx).Get(o.For.ID)
 		return func(reply wire.Message) error {

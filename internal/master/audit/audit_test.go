@@ -138,6 +138,18 @@ func TestAClientThatLeavesIsNotEvicted(t *testing.T) {
 	s.want("client NFSv4 desk evicted from 192.0.2.1: its locks were released")
 }
 
+func TestAMachineThatTakesTheNameOfAnNFSClientIsReported(t *testing.T) {
+	s := newState(t)
+	x, err := meta.Tenants(&s.tx).Take(1, &wire.TakeTenant{At: "192.0.2.1", Name: "4/Linux NFSv4.2 localhost", Label: "nfs4 192.0.2.11"})
+	s.check(err)
+	for _, displaced := range []bool{false, true} {
+		o := &wire.Operation{For: wire.Tenancy{Turn: x.Turn}, Body: &wire.LabelTenant{Label: "nfs4 192.0.2.12", Displaced: displaced}}
+		s.check(Before(s.log(state.ExportSessions+"n1"), &s.holder, o)(&wire.Empty{}))
+	}
+	s.want(`client nfs4 192.0.2.12 took over the NFS client name "Linux NFSv4.2 localhost" from 192.0.2.11, which lost its locks and open files: ` +
+		"two machines use one name; if both are running, give each a unique host name or nfs4_unique_id, and mount again")
+}
+
 func TestOneHappeningIsOneEventForAllGroups(t *testing.T) {
 	s := newState(t)
 	v := &placement.View{

@@ -44,6 +44,9 @@ func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note s
 		return &wire.TenantAnswer{Yes: lock.Holds(tx, x.ID, m.Inode, m.Owner)}, "", nil
 	case *wire.PutNotes:
 		return &wire.Empty{}, fmt.Sprintf("%d notes of tenant %d", len(m.List), uint64(x.ID)), t.Put(x.ID, m.List)
+	case *wire.LabelTenant:
+		t.Relabel(x, m.Label)
+		return &wire.Empty{}, fmt.Sprintf("tenant %d is now %q", uint64(x.ID), m.Label), nil
 	case *wire.LeaveTenant:
 		if err = t.Put(x.ID, m.List); err == nil {
 			t.Leave(x)

@@ -223,6 +223,8 @@ func (o *op) read(body wire.Message) (reply wire.Message, ok bool, err error) {
 		reply, err = o.lookup(m)
 	case *wire.GetAttr:
 		reply, err = o.getAttr(m)
+	case *wire.FindHome:
+		reply, err = o.findHome(m)
 	case *wire.Readlink:
 		reply, err = o.readlink(m)
 	case *wire.Readdir:

@@ -52,6 +52,23 @@ func (o *op) getAttr(m *wire.GetAttr) (wire.Message, error) {
 	return o.entry(i), nil
 }
 
+// findHome evaluates wire.FindHome.
+func (o *op) findHome(m *wire.FindHome) (wire.Message, error) {
+	o.name = "find directory"
+	i, err := o.inode(m.Inode)
+	if err != nil {
+		return nil, err
+	}
+	if _, named := Path(o.tx, m.Inode); !named || isVolumeRoot(i) {
+		return nil, o.fail(ashlar.NotExist, "")
+	}
+	dir, err := o.inode(i.Parent)
+	if err != nil {
+		return nil, err
+	}
+	return &wire.Entry{Attr: dir.Attr}, nil
+}
+
 // readlink evaluates wire.Readlink.
 func (o *op) readlink(m *wire.Readlink) (wire.Message, error) {
 	o.name = "readlink"

@@ -161,7 +161,7 @@ func (o *op) makeRoot(m *wire.SetVolume, id ashlar.VolumeID) (ashlar.Inode, erro
 	ino, now := ashlar.InPartition[ashlar.Inode](key.VolumePartition, n), o.env.Now
 	i := &Inode{Volume: id, Parent: ino, NextCookie: CookieFirst, Attr: ashlar.Attr{
 		Inode: ino, Gen: 1, Type: ashlar.TypeDir, Mode: mode, Nlink: 2, UID: m.UID, GID: m.GID, Size: ashlar.DirectorySize,
-		Atime: now, Mtime: now, Ctime: now, Btime: now, Version: 1,
+		Atime: now, Mtime: now, Ctime: now, Btime: now, Version: 1, Flags: wire.CompactInodes,
 	}}
 	o.put(i)
 	o.in(i)

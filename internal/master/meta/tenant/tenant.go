@@ -126,6 +126,12 @@ func (t Table) Leave(x *wire.Tenant) {
 	key.Store(t.Tx, key.Tenant(x.ID), &record{*x})
 }
 
+// Relabel changes the label under which a tenant is listed.
+func (t Table) Relabel(x *wire.Tenant, label string) {
+	x.Label = label
+	key.Store(t.Tx, key.Tenant(x.ID), &record{*x})
+}
+
 // Forget removes a tenant that has neither notes nor locks.
 func (t Table) Forget(x *wire.Tenant) {
 	t.DeleteLapse(x.ID)
