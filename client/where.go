@@ -80,9 +80,13 @@ func (i *Image) Where(ctx context.Context) (*Info, error) {
 }
 
 // InfoInode is like [Volume.Info], but takes an inode number. Use it for a file that you found
-// through a mount.
+// through a mount. The mount must not have the option ino32.
 func (v *Volume) InfoInode(inode ashlar.Inode) (*Info, error) {
-	i, err := v.infoInode(inode)
+	var i *Info
+	numbering, err := v.fs.Numbering(v.ctx)
+	if err == nil {
+		i, err = v.infoInode(numbering.Inode(uint64(inode)))
+	}
 	if err != nil {
 		return nil, pathError("info", fmt.Sprintf("inode %d", inode), err)
 	}

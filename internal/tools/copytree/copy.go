@@ -183,7 +183,7 @@ func truncateCopy(out writableFile, in fs.File, src, dst Path) error {
 	if err != nil {
 		return err
 	}
-	if sameFile(source, existing) {
+	if sameFile(src, dst, source, existing) {
 		return sameFileError(src, dst)
 	}
 	return out.Truncate(0)

@@ -142,6 +142,8 @@ func (o *Options) parseList() error {
 			if o.fuse.DenyLinks = value; !filepath.IsAbs(value) {
 				err = errors.New("expected the absolute path of a file")
 			}
+		case "ino32":
+			o.fuse.Ino32 = true
 		case "closesync":
 			o.fuse.CloseSync = true
 		case "namesync":

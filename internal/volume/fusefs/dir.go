@@ -45,14 +45,14 @@ func (f *filesystem) FsyncDir(_ <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 // ReadDir implements fuse.RawFileSystem.
 func (f *filesystem) ReadDir(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	return f.readdir(in, false, func(d *wire.DirEntry, off uint64) bool {
-		return out.AddDirEntry(dirent(d, off))
+		return out.AddDirEntry(f.dirent(d, off))
 	})
 }
 
 // ReadDirPlus implements fuse.RawFileSystem.
 func (f *filesystem) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	return f.readdir(in, true, func(d *wire.DirEntry, off uint64) bool {
-		e := out.AddDirLookupEntry(dirent(d, off))
+		e := out.AddDirLookupEntry(f.dirent(d, off))
 		if e == nil {
 			return false
 		}
@@ -66,8 +66,8 @@ func (f *filesystem) ReadDirPlus(_ <-chan struct{}, in *fuse.ReadIn, out *fuse.D
 	})
 }
 
-func dirent(d *wire.DirEntry, off uint64) fuse.DirEntry {
-	return fuse.DirEntry{Name: d.Name, Ino: uint64(d.Inode), Mode: uint32(d.Type) << 12, Off: off}
+func (f *filesystem) dirent(d *wire.DirEntry, off uint64) fuse.DirEntry {
+	return fuse.DirEntry{Name: d.Name, Ino: f.numbering.Show(d.Inode), Mode: uint32(d.Type) << 12, Off: off}
 }
 
 // readdir gives add the entries from a position on, until it has no room.

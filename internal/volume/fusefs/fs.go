@@ -29,6 +29,8 @@ type Options struct {
 	EntryTimeout time.Duration
 	// AccessTimes says which reads change access times.
 	AccessTimes AccessTimes
+	// Ino32 folds inode numbers into 32 bits, see file.Numbering.
+	Ino32 bool
 	// OwnerOnly refuses users other than the one who mounts.
 	OwnerOnly bool
 	// DenyLinks names a local file with one pattern of path.Match per line, or is empty. Looking up a
@@ -62,9 +64,10 @@ const (
 // filesystem answers the kernel's requests.
 type filesystem struct {
 	fuse.RawFileSystem
-	o      Options
-	direct bool // root mounts, without fusermount(1)
-	fs     *file.FS
+	o         Options
+	direct    bool // root mounts, without fusermount(1)
+	fs        *file.FS
+	numbering file.Numbering
 	// server is where the kernel is told things, nil before and after the mount.
 	server  atomic.Pointer[fuse.Server]
 	files   table[*openFile]

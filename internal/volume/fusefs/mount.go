@@ -63,6 +63,12 @@ func (n *Filesystem) Mount(fs *file.FS) (*Mount, error) {
 	if _, err := f.room(ashlar.Cred{Checked: true}, fs.Root()); err != nil { // df may ask when no master answers
 		return nil, fmt.Errorf("cannot mount %s: %w", dir, err)
 	}
+	ctx, cancel := f.context()
+	defer cancel()
+	if f.numbering, err = fs.Numbering(ctx); err != nil {
+		return nil, fmt.Errorf("cannot mount %s: %w", dir, err)
+	}
+	f.numbering.Fold = f.o.Ino32
 	var server *fuse.Server
 	err = f.device.open(func() (err error) {
 		server, err = fuse.NewServer(f, dir, f.mountOptions())

@@ -114,7 +114,7 @@ func (f *filesystem) lookAhead(to movingTo) error {
 		var st unix.Stat_t
 		err := unix.Fstatat(parent, to.at.name, &st, unix.AT_SYMLINK_NOFOLLOW)
 		switch {
-		case err == nil && st.Ino != uint64(to.dir): // what is to be replaced: the kernel is yet to drop the name
+		case err == nil && st.Ino != f.numbering.Show(to.dir): // what is to be replaced: the kernel is yet to drop the name
 			f.device.expire(f.node(to.at.dir), to.at.name)
 		case !errors.Is(err, unix.ESTALE):
 			return err

@@ -13,9 +13,9 @@ import (
 )
 
 // fill converts attributes.
-func fill(out *fuse.Attr, a *ashlar.Attr) {
+func (f *filesystem) fill(out *fuse.Attr, a *ashlar.Attr) {
 	*out = fuse.Attr{
-		Ino: uint64(a.Inode), Size: a.Size, Blocks: a.Blocks,
+		Ino: f.numbering.Show(a.Inode), Size: a.Size, Blocks: a.Blocks,
 		Mode: uint32(a.Type)<<12 | uint32(a.Mode), Nlink: a.Nlink,
 		Owner: fuse.Owner{Uid: a.UID, Gid: a.GID}, Rdev: a.Rdev, Blksize: blockSize,
 	}
@@ -41,7 +41,7 @@ func (f *filesystem) entry(by *fuse.InHeader, op string, dir ashlar.Inode, name 
 	}
 	f.fs.Shown(&a)
 	out.NodeId, out.Generation = f.node(a.Inode), uint64(a.Gen)
-	fill(&out.Attr, &a)
+	f.fill(&out.Attr, &a)
 	v := f.fs.View()
 	out.SetAttrTimeout(f.keepNewAttr(v, &a))
 	var d time.Duration
@@ -108,7 +108,7 @@ func (f *filesystem) attr(by *fuse.InHeader, op string, out *fuse.AttrOut, a ash
 		return f.refused(by, op, err)
 	}
 	f.fs.Shown(&a)
-	fill(&out.Attr, &a)
+	f.fill(&out.Attr, &a)
 	if !isTwin(by.NodeId) {
 		out.SetTimeout(f.keepShownAttr(f.fs.View(), &a))
 	}

@@ -15,21 +15,21 @@ func (f *filesystem) Statx(_ <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxO
 		return f.refused(&in.InHeader, "statx", err)
 	}
 	f.fs.Shown(&a)
-	fillStatx(&out.Statx, &a)
+	f.fillStatx(&out.Statx, &a)
 	if !isTwin(in.NodeId) {
 		out.SetTimeout(f.keepShownAttr(f.fs.View(), &a))
 	}
 	return fuse.OK
 }
 
-func fillStatx(out *fuse.Statx, a *ashlar.Attr) {
+func (f *filesystem) fillStatx(out *fuse.Statx, a *ashlar.Attr) {
 	at := func(ns int64) fuse.SxTime {
 		s, n := split(ns)
 		return fuse.SxTime{Sec: s, Nsec: n}
 	}
 	*out = fuse.Statx{
 		Mask: unix.STATX_BASIC_STATS | unix.STATX_BTIME, Blksize: blockSize, Nlink: a.Nlink, Uid: a.UID, Gid: a.GID,
-		Mode: uint16(a.Type)<<12 | a.Mode, Ino: uint64(a.Inode), Size: a.Size, Blocks: a.Blocks,
+		Mode: uint16(a.Type)<<12 | a.Mode, Ino: f.numbering.Show(a.Inode), Size: a.Size, Blocks: a.Blocks,
 		Atime: at(a.Atime), Btime: at(a.Btime), Ctime: at(a.Ctime), Mtime: at(a.Mtime),
 		RdevMajor: unix.Major(uint64(a.Rdev)), RdevMinor: unix.Minor(uint64(a.Rdev)),
 	}

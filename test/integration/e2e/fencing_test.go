@@ -202,13 +202,11 @@ func TestPausedPrimariesAndLeadersAnswerNothingWhenTheyWake(t *testing.T) {
 	c := start(t)
 	name := filepath.Join(c.mnt, "g")
 	c.put(name, letter('a', 8192))
-	var st syscall.Stat_t
-	if err := syscall.Stat(name, &st); err != nil {
-		t.Fatal(err)
-	}
+	var st struct{ Inode ashlar.Inode }
+	c.JSON(&st, "fs", "stat", "main:/g")
 	s := c.stranger()
 	var e wire.Entry
-	if err := s.conn.Do(c.Ctx, ashlar.Cred{}, &wire.GetAttr{Inode: ashlar.Inode(st.Ino)}, &e); err != nil {
+	if err := s.conn.Do(c.Ctx, ashlar.Cred{}, &wire.GetAttr{Inode: st.Inode}, &e); err != nil {
 		t.Fatal(err)
 	}
 	pg, _ := e.Object.Layout.Group(0)

@@ -66,6 +66,13 @@ func (t *Tree) Entry(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode) (w
 	return e, err
 }
 
+// Home returns the directory that holds the first name of an inode. It fails as wire.FindHome does.
+func (t *Tree) Home(ctx context.Context, ino ashlar.Inode) (ashlar.Attr, error) {
+	var e wire.Entry
+	err := t.o.Meta.Do(ctx, ashlar.Cred{Checked: true}, &wire.FindHome{Inode: ino}, &e)
+	return e.Attr, err
+}
+
 // Link gives an inode another name.
 func (t *Tree) Link(ctx context.Context, cred ashlar.Cred, ino, parent ashlar.Inode, name string) (ashlar.Attr, error) {
 	m := &wire.Link{Inode: ino, Parent: parent, Name: name}
