@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/state"
@@ -60,6 +61,12 @@ type ExportRule struct {
 	Sec string `json:"sec,omitempty"`
 	// Xprtsec lists the accepted transport security modes in the same way. Empty accepts all.
 	Xprtsec string `json:"xprtsec,omitempty"`
+	// ManageGIDs replaces the supplementary groups that a client sends by the user's groups on the
+	// gateway's machine, like manage-gids in nfs.conf(5). Releases before 0.8.0 ignore it.
+	ManageGIDs bool `json:"manage_gids,omitempty"`
+	// Ino32 shows these clients only inode numbers that fit into 32 bits. Two files can then show
+	// the same number. Releases before 0.8.0 ignore it.
+	Ino32 bool `json:"ino32,omitempty"`
 }
 
 // Squash selects the users that a gateway maps to the anonymous user.
@@ -74,6 +81,11 @@ const (
 
 // Source returns the exported directory as VOLUME:/path.
 func (e *Export) Source() string { return e.Volume + ":" + e.Path }
+
+// Contains reports whether inner is a directory below e.
+func (e *Export) Contains(inner *Export) bool {
+	return e.Volume == inner.Volume && e.Path != inner.Path && strings.HasPrefix(inner.Path, strings.TrimSuffix(e.Path, "/")+"/")
+}
 
 // Rule returns the rule that applies to a client, or nil if the client has no access.
 func (e *Export) Rule(from netip.Addr) *ExportRule {

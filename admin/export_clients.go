@@ -17,7 +17,7 @@ import (
 type ExportClient struct {
 	ID       ashlar.SessionID `json:"id"`       // the session under which its locks are listed
 	Protocol string           `json:"protocol"` // "nfs3" or "nfs4"
-	From     string           `json:"from"`     // the client's address at its first call
+	From     string           `json:"from"`     // the client's address when it last connected
 	At       string           `json:"at"`       // the server address that it has mounted
 	// Gateway is the name of the gateway that serves the client. It is empty if the client has sent
 	// no request since its previous gateway stopped serving it.

@@ -94,10 +94,10 @@ var offers = map[string]offer{
 
 	"events": {grant: shows, flags: "since kind key after"},
 
-	"export add":              {grant: changes, flags: "to mount read-only squash uid gid any-port sec xprtsec"},
+	"export add":              {grant: changes, flags: "to mount read-only squash uid gid any-port manage-gids ino32 sec xprtsec"},
 	"export clients":          {grant: shows},
 	"export evict":            {grant: destroys},
-	"export import":           {grant: changes, flags: "map resolve allow-nested"},
+	"export import":           {grant: changes, flags: "map resolve allow-nested manage-gids"},
 	"export keytab list":      {grant: shows},
 	"export keytab remove":    {grant: destroys},
 	"export keytab set":       {grant: changes},

@@ -60,6 +60,13 @@ already mounted the directory.
 --squash selects the users that are mapped to --uid and --gid: root (the
 default, like root_squash), all (like all_squash) or none (like no_root_squash).
 
+A client sends at most 16 groups for a user. With --manage-gids, the gateway
+looks up the user's groups on its own machine instead. Every gateway must then
+know the users, for example through LDAP, SSSD or winbind.
+
+--ino32 is for clients that run 32-bit programs without large file support.
+These clients must unmount the export before you turn the option on or off.
+
 --sec lists the allowed authentication flavors, with the preferred flavor first:
 
   sys    trust the user IDs that the client machine sends
@@ -76,6 +83,7 @@ default, like root_squash), all (like all_squash) or none (like no_root_squash).
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export add main:/projects --to 10.0.0.0/24
   ashlar export add main:/projects --to 10.0.0.9 --squash none
+  ashlar export add main:/projects --to 10.0.0.0/24 --manage-gids
   ashlar export add homes:/ --to ALL --sec krb5p:krb5i
   ashlar export add main:/web --to 10.0.0.0/8 --xprtsec mtls
   ashlar export add /mnt/main/pub --to ALL --read-only --squash all --mount /pub`,
@@ -89,6 +97,8 @@ default, like root_squash), all (like all_squash) or none (like no_root_squash).
 	f.Uint32Var(&o.rule.UID, "uid", ashlar.Nobody, "user ID for squashed users, like anonuid")
 	f.Uint32Var(&o.rule.GID, "gid", ashlar.Nobody, "group ID for squashed users, like anongid")
 	f.BoolVar(&o.rule.AnyPort, "any-port", false, "accept unprivileged source ports, like insecure in exports(5); any user on a client can then claim any user ID")
+	f.BoolVar(&o.rule.ManageGIDs, "manage-gids", false, "look up each user's groups on the gateway, like manage-gids in nfs.conf(5)")
+	f.BoolVar(&o.rule.Ino32, "ino32", false, "show only inode numbers that fit into 32 bits; two files can then show the same number")
 	f.StringVar(&o.mount, "mount", "", "path that clients use to mount the export (default /VOLUME/PATH)")
 	f.StringSliceVar(&o.sec, "sec", nil, "allowed authentication flavors, from sys:krb5:krb5i:krb5p (default sys)")
 	f.StringSliceVar(&o.xprtsec, "xprtsec", nil, "allowed kinds of connection, from none:tls:mtls (default: all three)")
@@ -243,6 +253,12 @@ func printExports(g *global, all []admin.Export) {
 			if r.AnyPort {
 				access += ", any port"
 			}
+			if r.ManageGIDs {
+				access += ", manage-gids"
+			}
+			if r.Ino32 {
+				access += ", ino32"
+			}
 			if r.Sec != "" {
 				access += ", sec=" + r.Sec
 			}
@@ -261,7 +277,8 @@ func newExportRemoveCmd(g *global) *cobra.Command {
 		Use: "remove PATH", Short: "remove an NFS export, or some of its rules",
 		Long: `Removes an NFS export. With --to, it removes only the rules for those clients.
 Affected clients that have the directory mounted get the error "Stale file
-handle". No files are deleted.
+handle", unless another export still gives them access to it. No files are
+deleted.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export remove main:/projects

@@ -15,9 +15,13 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/exportfs"
 )
 
+type exportImportOptions struct {
+	places, nfsConf                  []string
+	resolve, allowNested, manageGIDs bool
+}
+
 func newExportImportCmd(g *global) *cobra.Command {
-	var places []string
-	var resolve, allowNested bool
+	var o exportImportOptions
 	c := &cobra.Command{
 		Use: "import FILE", Short: "import NFS exports from an /etc/exports file",
 		Long: `Reads the exports(5) file of another NFS server, and exports the same
@@ -38,23 +42,33 @@ server hid because they were separate file systems. For example, the clients of
 The import fails in that case. Use --map to put the nested directory elsewhere,
 or --allow-nested to accept this access.
 
+The setting manage-gids is not in the exports file, and Debian turns it on by
+default. Give the old server's nfs.conf with --nfs-conf, or use --manage-gids.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar export import /etc/exports --map /srv/nfs=main:/nfs
+  ashlar export import /etc/exports --nfs-conf /etc/nfs.conf --map /srv=main:/srv
   ashlar export import old-server.exports --map /home=homes:/ --map /srv=main:/srv`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
-			return runExportImport(c.Context(), g, a[0], places, resolve, allowNested)
+			return runExportImport(c.Context(), g, a[0], &o)
 		},
 	}
-	c.Flags().StringSliceVar(&places, "map", nil, "new location of a directory of the old server, as DIRECTORY=VOLUME:/PATH; may be repeated")
-	c.Flags().BoolVar(&resolve, "resolve", false, "resolve host names once, and export to their addresses")
-	c.Flags().BoolVar(&allowNested, "allow-nested", false, "let the clients of an export reach nested exports that do not list them")
+	c.Flags().StringSliceVar(&o.places, "map", nil, "new location of a directory of the old server, as DIRECTORY=VOLUME:/PATH; may be repeated")
+	c.Flags().BoolVar(&o.resolve, "resolve", false, "resolve host names once, and export to their addresses")
+	c.Flags().BoolVar(&o.allowNested, "allow-nested", false, "let the clients of an export reach nested exports that do not list them")
+	c.Flags().StringArrayVar(&o.nfsConf, "nfs-conf", nil, "nfs.conf of the old server, from which to take manage-gids; may be repeated")
+	c.Flags().BoolVar(&o.manageGIDs, "manage-gids", false, "look up each user's groups on the gateway, in all imported rules")
 	return c
 }
 
-func runExportImport(ctx context.Context, g *global, file string, places []string, resolve, allowNested bool) error {
+func runExportImport(ctx context.Context, g *global, file string, o *exportImportOptions) error {
+	conf, err := g.readNFSConf(o.nfsConf)
+	if err != nil {
+		return err
+	}
 	var resolver exportfs.Resolver
-	if resolve {
+	if o.resolve {
 		resolver = func(name string) ([]netip.Addr, error) { return net.DefaultResolver.LookupNetIP(ctx, "ip", name) }
 	}
 	entries, err := g.readExports(file, resolver)
@@ -64,10 +78,13 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 	var errs []error
 	all, dirs := []admin.Export{}, []remote{}
 	for _, e := range entries {
-		r, err := g.place("", e.Path, places)
+		r, err := g.place("", e.Path, o.places)
 		if err != nil {
 			errs = append(errs, err)
 			continue
+		}
+		for i := range e.Rules {
+			e.Rules[i].ManageGIDs = o.manageGIDs || conf.ManageGIDs
 		}
 		dirs = append(dirs, r)
 		all = append(all, admin.Export{Volume: r.volume, Path: path.Join("/", r.name), Mount: e.Mount, Rules: e.Rules})
@@ -86,7 +103,7 @@ func runExportImport(ctx context.Context, g *global, file string, places []strin
 		if err != nil {
 			return err
 		}
-		notes, err := exportfs.CheckOverlaps(entries, all, existing, allowNested)
+		notes, err := exportfs.CheckOverlaps(entries, all, existing, o.allowNested)
 		for _, n := range notes {
 			fmt.Fprintln(g.Err, n)
 		}
@@ -126,4 +143,22 @@ func (g *global) readExports(file string, resolve exportfs.Resolver) ([]exportfs
 		fmt.Fprintln(g.Err, n)
 	}
 	return entries, err
+}
+
+// readNFSConf reads nfs.conf files in order, and prints their notes.
+func (g *global) readNFSConf(files []string) (conf exportfs.Conf, err error) {
+	for _, file := range files {
+		text, err := g.readFile(file, exportfs.FileMax)
+		if err != nil {
+			return conf, err
+		}
+		notes, err := conf.Read(text)
+		if err != nil {
+			return conf, fmt.Errorf("cannot read %s: %w", ashlar.Printable(file), err)
+		}
+		for _, n := range notes {
+			fmt.Fprintf(g.Err, "%s: %s\n", ashlar.Printable(file), n)
+		}
+	}
+	return conf, nil
 }

@@ -1,15 +1,27 @@
 package nfs
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/ace"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
 )
 
 // aclStatuses is what clients are told of a list that can not be kept.
 var aclStatuses = map[error]status{nil: ok, ace.ErrUnsupported: errAttrNotSupp, ace.ErrWho: errBadOwner, ace.ErrTooMany: errFBig}
+
+// readACL reads an access control list, whose users and groups may be given by name.
+func (c *request) readACL(r *xdr.Reader) (ace.List, status) {
+	st := ok
+	list, err := ace.Read(r, func(name string, group bool) (id uint32, known bool) {
+		id, st = c.ownerID(name, group)
+		return id, st == ok
+	})
+	return list, cmp.Or(st, aclStatuses[err])
+}
 
 // aclOf returns the access control list of a node that has the attributes a. Anybody may read it.
 func (c *request) aclOf(n *node, a *ashlar.Attr) (ace.List, status) {

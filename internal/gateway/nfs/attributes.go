@@ -235,13 +235,9 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space, list ac
 	case attrHandle:
 		w.Opaque(c.s.handle(n))
 	case attrFileID:
-		w.Uint64(uint64(a.Inode))
-	case attrMountedOn: // what was there before something was mounted
-		if n.export != nil && n.ino == n.export.root {
-			w.Uint64(n.export.at.id)
-			return
-		}
-		w.Uint64(uint64(a.Inode))
+		w.Uint64(n.fileID(a.Inode))
+	case attrMountedOn:
+		w.Uint64(n.mountedOn(a.Inode))
 	case 21, 22:
 		w.Uint64(space.filesFree)
 	case 23:

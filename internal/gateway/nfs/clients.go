@@ -17,8 +17,9 @@ type lives struct {
 	tenant *host.Tenant
 	now    atomic.Pointer[caller] // nil before a CREATE_SESSION has confirmed one
 
-	mu   sync.Mutex // held while it is decided who it is; guards next, and the identity of each
-	next *caller    // that none has confirmed. The masters do not know it.
+	mu        sync.Mutex // held while it is decided who it is; guards next, and the identity of each
+	next      *caller    // that none has confirmed. The masters do not know it.
+	takeovers takeovers
 }
 
 // identity is who a client says it is, in one of its lives.
@@ -131,17 +132,23 @@ func (l *lives) closeUnexported(ctx context.Context, now *exports) error {
 	}
 	x.busy.RLock()
 	defer x.busy.RUnlock()
-	var refused []*open
+	var opens []*open
 	x.mu.Lock()
 	for _, s := range x.states {
 		if o, isOpen := s.(*open); isOpen && x.ended.Err() == nil {
-			if e := now.roots[o.below]; e == nil || e.lets(o.from) == nil {
-				refused = append(refused, o)
-			}
+			opens = append(opens, o)
 		}
 	}
 	x.mu.Unlock()
-	for _, o := range refused {
+	for _, o := range opens {
+		if e := now.roots[o.below]; e != nil && e.lets(o.from) != nil {
+			continue
+		}
+		if e, err := now.successor(ctx, o.from, o.below, o.key.ino); err != nil {
+			return err
+		} else if e != nil {
+			continue
+		}
 		o.mu.Lock()
 		err := x.close(ctx, o)
 		o.mu.Unlock()

@@ -5,6 +5,8 @@
 //
 //	service     which directories there are, to whom; listens while there are any
 //	exports     the tree that clients see, and what a client may do where
+//	nested      exports inside exports, and handles whose export was removed
+//	users       who calls, with which groups, and the owners that clients name
 //	flavors     how calls have to be protected there: by kerberos, by tls; protect is that for a client's state
 //	handle      file handles, the same from every gateway
 //	compound    carries out the operations of a call, one after the other

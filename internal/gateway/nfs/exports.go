@@ -20,12 +20,13 @@ import (
 // export is a directory that is served.
 type export struct {
 	admin.Export
-	fs     *file.FS
-	volume ashlar.VolumeID
-	root   ashlar.Inode
-	gen    uint32 // of the root
-	at     *above // where clients mount it
-	space  atomic.Pointer[recentSpace]
+	fs        *file.FS
+	volume    ashlar.VolumeID
+	root      ashlar.Inode
+	gen       uint32 // of the root
+	numbering file.Numbering
+	at        *above // where clients mount it
+	space     atomic.Pointer[recentSpace]
 }
 
 // above is a directory of the tree that leads to exports. Clients see of it what leads to those that
@@ -51,7 +52,8 @@ type exports struct {
 	above    map[uint64]*above
 	roots    map[place]*export
 	// partial says that some could not be looked up yet. Their clients may come from another gateway.
-	partial bool
+	partial    bool
+	successors successors
 }
 
 // missing is what a client is told whose handle is of none.
@@ -116,6 +118,9 @@ type node struct {
 
 	export *export
 	rule   *admin.ExportRule
+	// origin is the export root that the file handle names. It is that of export, unless that has
+	// succeeded an export that was removed (nested.go).
+	origin ashlar.Inode
 	ino    ashlar.Inode
 	gen    uint32
 	// cred is who asks, as the rule and the client's key have it; squashed, that this is another than who calls.
@@ -127,6 +132,27 @@ type node struct {
 }
 
 func (n *node) none() bool { return n.above == nil && n.export == nil }
+
+// fileID returns the inode number that the client sees for an inode at or next to the node.
+func (n *node) fileID(ino ashlar.Inode) uint64 {
+	if n.export == nil {
+		return uint64(ino)
+	}
+	numbering := n.export.numbering
+	numbering.Fold = n.rule.Ino32
+	return numbering.Show(ino)
+}
+
+// mountedOn returns the number of the directory that the node covers, which clients show in listings.
+func (n *node) mountedOn(ino ashlar.Inode) uint64 {
+	switch {
+	case n.export == nil || n.ino != n.export.root:
+		return n.fileID(ino)
+	case n.export.numbering.Compact || n.rule.Ino32:
+		return uint64(uint32(n.export.at.id))
+	}
+	return n.export.at.id
+}
 
 // checked is on whose behalf something is done that was found to be allowed.
 func (n *node) checked() ashlar.Cred {
@@ -186,7 +212,7 @@ func (c *request) logRefusal(path string, st status) {
 // enter returns what a client finds at a place in the tree above exports.
 func (c *request) enter(p *above) (node, status) {
 	if c.lets(p) {
-		return c.within(p.export, p.export.root, p.export.gen)
+		return c.within(p.export, p.export.root, p.export.root, p.export.gen)
 	}
 	if p.up == nil || c.leads(p) {
 		return node{above: p}, ok
@@ -207,24 +233,29 @@ func (c *request) leads(p *above) bool {
 	return false
 }
 
+// inside returns an inode that was found in a directory of an export.
+func (c *request) inside(dir *node, ino ashlar.Inode, gen uint32) (node, status) {
+	return c.within(dir.export, dir.origin, ino, gen)
+}
+
 // within returns an inode of an export. The nearest export that the client may use decides what it
 // may do.
-func (c *request) within(x *export, ino ashlar.Inode, gen uint32) (node, status) {
-	if nearer := c.exports.roots[place{x.volume, ino}]; nearer != nil && c.rule(nearer) != nil {
-		x = nearer
+func (c *request) within(x *export, origin, ino ashlar.Inode, gen uint32) (node, status) {
+	if nearer := c.exports.roots[place{x.volume, ino}]; nearer != nil && c.differs(x, nearer) {
+		x, origin = nearer, nearer.root
 	}
 	r := c.rule(x)
 	if r == nil {
 		return node{}, errAccess
 	}
-	n := node{export: x, rule: r, ino: ino, gen: gen, cred: ashlar.Cred{UID: ashlar.Nobody, GID: ashlar.Nobody}, readOnly: true, barred: true}
+	n := node{export: x, rule: r, origin: origin, ino: ino, gen: gen, cred: ashlar.Cred{UID: ashlar.Nobody, GID: ashlar.Nobody}, readOnly: true, barred: true}
 	if !c.carries(x, r) { // SECINFO could not tell what would do
 		return n, errAccess
 	}
 	if !r.TakesSec(flavors[c.call.Service]) {
 		return n, errWrongSec
 	}
-	user, st := c.user()
+	user, st := c.user(r)
 	if st != ok {
 		return node{}, st
 	}

@@ -59,7 +59,7 @@ func (s *Server) handle(n *node) []byte {
 		binary.BigEndian.PutUint64(h[16:], n.above.id)
 	} else {
 		binary.BigEndian.PutUint32(h[4:], uint32(n.export.volume))
-		binary.BigEndian.PutUint64(h[8:], uint64(n.export.root))
+		binary.BigEndian.PutUint64(h[8:], uint64(n.origin))
 		binary.BigEndian.PutUint64(h[16:], uint64(n.ino))
 		binary.BigEndian.PutUint32(h[24:], n.gen)
 	}
@@ -87,9 +87,21 @@ func (c *request) find(h []byte) (node, status) {
 		}
 		return c.enter(p)
 	}
-	x := c.exports.roots[place{ashlar.VolumeID(binary.BigEndian.Uint32(h[4:])), ashlar.Inode(binary.BigEndian.Uint64(h[8:]))}]
-	if x == nil {
-		return node{}, c.exports.missing()
+	origin := place{ashlar.VolumeID(binary.BigEndian.Uint32(h[4:])), ashlar.Inode(binary.BigEndian.Uint64(h[8:]))}
+	x := c.exports.roots[origin]
+	if x == nil && c.exports.partial {
+		return node{}, errDelay
 	}
-	return c.within(x, ino, binary.BigEndian.Uint32(h[24:]))
+	if x == nil || c.rule(x) == nil {
+		next, err := c.exports.successor(c.ctx, c.call.Conn.Remote, origin, ino)
+		switch {
+		case err != nil:
+			return node{}, c.statusOf(err)
+		case next != nil:
+			x = next
+		case x == nil:
+			return node{}, errStale
+		}
+	}
+	return c.within(x, origin.ino, ino, binary.BigEndian.Uint32(h[24:]))
 }

@@ -54,7 +54,7 @@ func (c *compound) exchangeID() status {
 	if passImplementation(c.r); c.r.Err() != nil {
 		return errBadXDR
 	}
-	who := host.Who{Name: c.tenantPrefix() + name, Label: "nfs4 " + c.call.Conn.Remote.Addr().String(), Load: loadLives}
+	who := host.Who{Name: c.tenantPrefix() + name, Label: c.label(), Load: loadLives}
 	return c.with(who, func(l *lives) status {
 		if was := l.now.Load(); was != nil && !c.speaksFor(was) {
 			if flags&flagUpdate != 0 {
@@ -199,6 +199,9 @@ func (c *compound) createSession() status {
 		sid, room := x.nextSession(seq)
 		if !room {
 			return errNoSpc
+		}
+		if st := c.noteMachine(l, x); st != ok {
+			return st
 		}
 		at := c.w.Len()
 		sid.write(c.w)

@@ -58,7 +58,7 @@ func (c *request) child(name string) (node, status) {
 		return c.enter(next)
 	}
 	next := c.mounted(name)
-	if next != nil && c.lets(next) {
+	if c.covers(next, name) {
 		return c.enter(next)
 	}
 	a, err := c.cur.export.fs.Lookup(c.ctx, c.cur.checked(), c.cur.ino, name)
@@ -68,7 +68,7 @@ func (c *request) child(name string) (node, status) {
 	if err != nil {
 		return node{}, c.statusOf(err)
 	}
-	return c.within(c.cur.export, a.Inode, a.Gen)
+	return c.inside(&c.cur, a.Inode, a.Gen)
 }
 
 // mounted returns what clients mount below the current directory, which is one of an export, by a name in it:
@@ -111,7 +111,10 @@ func (c *request) parent() (node, status) {
 	if err != nil {
 		return node{}, c.statusOf(err)
 	}
-	return c.within(x, a.Inode, a.Gen)
+	if c.cur.ino == c.cur.origin { // it leaves an export that was removed
+		return c.within(x, x.root, a.Inode, a.Gen)
+	}
+	return c.inside(&c.cur, a.Inode, a.Gen)
 }
 
 // names of a directory are numbered from here on: clients keep those before for themselves.
@@ -169,8 +172,8 @@ func (c *request) listIn(cookie uint64, most int, full *bool, add func(uint64, s
 		for k := range r.Entries {
 			e := &r.Entries[k]
 			m.Cookie = e.Cookie
-			n, st := c.within(c.cur.export, e.Inode, e.Attr.Gen)
-			if p := c.mounted(e.Name); p != nil && c.lets(p) {
+			n, st := c.inside(&c.cur, e.Inode, e.Attr.Gen)
+			if p := c.mounted(e.Name); c.covers(p, e.Name) {
 				if n, st = c.enter(p); st == ok || st == errWrongSec {
 					e.Attr, st = c.attr(&n)
 				}

@@ -6,10 +6,8 @@ import (
 	"net/netip"
 	"path"
 	"slices"
-	"strings"
 	"sync"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 )
@@ -60,14 +58,16 @@ func (m *mounts) list() []mounting {
 // serveMount carries out a call of MOUNT.
 func (c *request) serveMount() oncrpc.Status {
 	x := mounting{by: c.call.Conn.Remote.Addr()}
+	var sent string
 	if c.call.Procedure == procMount || c.call.Procedure == procUnmount {
-		if x.path = path.Clean("/" + string(c.r.Opaque(mountPathMax))); c.r.Err() != nil {
+		if sent = string(c.r.Opaque(mountPathMax)); c.r.Err() != nil {
 			return oncrpc.MalformedArgs
 		}
+		x.path = path.Clean("/" + sent)
 	}
 	switch c.call.Procedure {
 	case procMount:
-		return c.mount(x)
+		return c.mount(x, sent)
 	case procDump:
 		c.listMounts()
 	case procUnmount, procUnmountAll:
@@ -80,12 +80,12 @@ func (c *request) serveMount() oncrpc.Status {
 	return oncrpc.Success
 }
 
-// mount implements MNT.
-func (c *request) mount(x mounting) oncrpc.Status {
+// mount implements MNT for a path as the client sent it.
+func (c *request) mount(x mounting, sent string) oncrpc.Status {
 	if c.call.Version != mountProgram.Version {
 		return oncrpc.NoProcedure
 	}
-	switch st := status3(c.walk(x.path)); st {
+	switch st := status3(c.walk(sent)); st {
 	case ok:
 		c.s.v3.mounts.add(x)
 		c.w.Uint32(uint32(ok))
@@ -105,38 +105,6 @@ func (c *request) mount(x mounting) oncrpc.Status {
 		c.w.Uint32(uint32(st))
 	}
 	return oncrpc.Success
-}
-
-// walk makes an export, or a directory in one, the current file. The path leads where it does in version 4.
-// Clients protect no call of MOUNT: of an export that wants that they get the root, and nothing below.
-func (c *request) walk(path string) (st status) {
-	c.cur, st = c.enter(c.exports.top)
-	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' }) {
-		if st != ok && !c.cur.barred {
-			return st
-		}
-		if _, st = nameOf([]byte(name)); st != ok {
-			return st
-		}
-		dir := c.cur
-		if c.cur, st = c.child(name); dir.barred && c.cur.export == dir.export {
-			return errAccess
-		}
-	}
-	if c.cur.barred {
-		return ok
-	}
-	if st != ok {
-		return st
-	}
-	if c.cur.above != nil {
-		return errAccess
-	}
-	a, st := c.attr(&c.cur)
-	if st == ok && a.Type != ashlar.TypeDir {
-		return errNotDir
-	}
-	return st
 }
 
 // fromHere tells whether the call is made on the gateway's own machine.

@@ -41,7 +41,7 @@ func (c *request) makeName(m *wire.Make, set *change) (node, status) {
 	if st != ok {
 		return node{}, st
 	}
-	return c.within(dir.export, made.Inode, made.Gen)
+	return c.inside(dir, made.Inode, made.Gen)
 }
 
 // rest sets what is to be set of the current file, which was just made with its mode, and returns what of it was.
@@ -102,7 +102,7 @@ func (c *request) findOrCreate(o *creation) (made bool, set bitmap, st status) {
 			if o.how != createUnchecked && !mine {
 				return false, set, errExist
 			}
-			c.cur, st = c.within(dir.export, a.Inode, a.Gen)
+			c.cur, st = c.inside(&dir, a.Inode, a.Gen)
 			return false, set, st
 		case !o.create || !errors.Is(err, ashlar.NotExist):
 			return false, set, c.statusOf(err)
@@ -112,7 +112,7 @@ func (c *request) findOrCreate(o *creation) (made bool, set bitmap, st status) {
 			return false, set, st
 		}
 	}
-	if c.cur, st = c.within(dir.export, f.Inode, f.Gen); st != ok {
+	if c.cur, st = c.inside(&dir, f.Inode, f.Gen); st != ok {
 		return false, set, st
 	}
 	if o.set.Size == 0 {
@@ -171,8 +171,7 @@ func (c *request) removeName(name string, dir bool) status {
 	})
 }
 
-// beside is nameable for a change that is about another file, too: that must be of the same export, in all of which a
-// client is the same user.
+// beside is nameable for a change that is about another file, too.
 func (c *request) beside(other *node) status {
 	if other.none() {
 		return errNoFileHandle
@@ -180,7 +179,7 @@ func (c *request) beside(other *node) status {
 	if st := c.nameable(); st != ok {
 		return st
 	}
-	if other.export != c.cur.export {
+	if !joined(other, &c.cur) {
 		return errXDev
 	}
 	return ok

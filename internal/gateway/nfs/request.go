@@ -19,8 +19,9 @@ type request struct {
 	r       *xdr.Reader
 	w       *xdr.Writer
 	exports *exports
-	cur     node        // the file that it is about
-	claimed ashlar.Cred // by AUTH_SYS
+	cur     node         // the file that it is about
+	claimed ashlar.Cred  // by AUTH_SYS
+	managed *ashlar.Cred // the same with the groups of its account, once they are looked up
 
 	tenant    *host.Tenant // once it is admitted
 	trace     host.Trace   // which call it is, and what was done for it, here or elsewhere

@@ -72,7 +72,8 @@ type Server struct {
 
 	tls      TLS
 	kerberos atomic.Pointer[kerberos]
-	accounts *idmap.Map
+	accounts accounts
+	unknown  unknownUsers
 
 	mu      sync.Mutex
 	volumes map[ashlar.VolumeID]*file.FS
@@ -116,16 +117,20 @@ func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint6
 		if err == nil {
 			a, err = findRoot(ctx, fs, e.Path)
 		}
+		var numbering file.Numbering
+		if err == nil {
+			numbering, err = fs.Numbering(ctx)
+		}
 		if err != nil {
 			errs = append(errs, ashlar.E("export", ashlar.KindOf(err), e.Source(), err))
 			if old := was.find(e.Source()); old != nil && !gone(err) {
-				found = append(found, &export{Export: e, fs: old.fs, volume: old.volume, root: old.root, gen: old.gen})
+				found = append(found, &export{Export: e, fs: old.fs, volume: old.volume, root: old.root, gen: old.gen, numbering: old.numbering})
 			} else if !gone(err) {
 				partial = true
 			}
 			continue
 		}
-		found = append(found, &export{Export: e, fs: fs, volume: fs.Volume().ID, root: a.Inode, gen: a.Gen})
+		found = append(found, &export{Export: e, fs: fs, volume: fs.Volume().ID, root: a.Inode, gen: a.Gen, numbering: numbering})
 	}
 	now := newExports(revision, found)
 	now.partial = partial

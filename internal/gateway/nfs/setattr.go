@@ -3,12 +3,10 @@ package nfs
 import (
 	"cmp"
 	"math"
-	"strconv"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/ace"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -51,9 +49,7 @@ func (m *change) read(c *request, r *xdr.Reader, i int) (st status) {
 			st = errFBig
 		}
 	case attrACL:
-		var err error
-		m.acl, err = ace.Read(r)
-		st = aclStatuses[err]
+		m.acl, st = c.readACL(r)
 	case attrMode, attrModeMask, attrModeUmask:
 		if m.Valid&wire.SetMode != 0 { // one of them at most (RFC 8881, 6.2.5; RFC 8275)
 			st = errInval
@@ -84,19 +80,13 @@ func (m *change) read(c *request, r *xdr.Reader, i int) (st status) {
 	return st
 }
 
-// readID reads a user or a group, which is a number where clients say by numbers who they are (RFC 8881, 5.9).
+// readID reads a user or a group.
 func (c *request) readID(r *xdr.Reader, group bool) (uint32, status) {
 	name := r.Opaque(opaqueMax)
-	id, err := strconv.ParseUint(string(name), 10, 32)
-	switch {
-	case len(name) == 0:
+	if len(name) == 0 {
 		return 0, errInval
-	case err != nil && c.call.Flavor == oncrpc.AuthGSS:
-		return c.namedID(string(name), group)
-	case err != nil || id == math.MaxUint32:
-		return 0, errBadOwner
 	}
-	return uint32(id), ok
+	return c.ownerID(string(name), group)
 }
 
 // readSetTime reads a time that is given, or that it is to be now.

@@ -41,7 +41,7 @@ func (c *call3) putAttrs(n *node, a *ashlar.Attr) {
 	} else {
 		w.Uint64(c.s.fsid ^ uint64(n.export.volume)<<1)
 	}
-	w.Uint64(uint64(a.Inode))
+	w.Uint64(n.fileID(a.Inode))
 	putTime3(w, a.Atime)
 	putTime3(w, a.Mtime)
 	putTime3(w, a.Ctime)

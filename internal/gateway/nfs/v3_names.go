@@ -86,7 +86,7 @@ func (c *call3) readDir(plus bool) status {
 	add := func(cookie uint64, name string, n *node, a *ashlar.Attr) status {
 		at := c.w.Len()
 		c.w.Bool(true)
-		c.w.Uint64(uint64(a.Inode))
+		c.w.Uint64(cmp.Or(n, &c.cur).fileID(a.Inode))
 		c.w.Text(name)
 		c.w.Uint64(cookie)
 		if shown := searchable && n != nil; plus {

@@ -50,7 +50,7 @@ func TestV3ExportsAndWhatIsInThemAreMounted(t *testing.T) {
 	s.export(exportOf("main", "/", "/main"), admin.Export{Volume: "main", Path: "/e", Mount: "/theirs", Rules: []admin.ExportRule{{To: "192.0.2.0/24"}}})
 	p := s.mount3("udp")
 	p.of(mountProgram, ok, procMount, "main//d/").rest(p.do(ok, lookup3, p.root, "d").text(), 1, authSys)
-	for path, want := range map[string]status{"/": errAccess, "/main/..": errAccess, "/theirs": errAccess, "/main/none": errNoEnt, "/main/f": errNotDir} {
+	for path, want := range map[string]status{"/": errAccess, "/main/..": errAccess, "/theirs": errAccess, "/main/none": errNoEnt, "/main/f/g": errNotDir} {
 		p.of(mountProgram, want, procMount, path).rest()
 	}
 	p.call(mount1Program, procExport).rest(true, "/main", false, true, "/theirs", true, "192.0.2.0/24", false, false)

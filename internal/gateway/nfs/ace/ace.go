@@ -45,7 +45,7 @@ const (
 // Why entries are refused.
 var (
 	ErrUnsupported = errors.New("the ACL entry has no POSIX ACL equivalent")
-	ErrWho         = errors.New("the ACL entry must give its user or group as a number")
+	ErrWho         = errors.New("the ACL entry names an unknown user or group")
 	ErrTooMany     = errors.New("the ACL has too many entries")
 )
 
@@ -73,8 +73,11 @@ type entry struct {
 // List is the attribute acl.
 type List []entry
 
+// Resolver returns the number of a user or group that an entry names.
+type Resolver func(name string, group bool) (id uint32, known bool)
+
 // Read reads a list: to its end, also if it is refused. Whether that is there r tells.
-func Read(r *xdr.Reader) (l List, err error) {
+func Read(r *xdr.Reader, resolve Resolver) (l List, err error) {
 	n := r.Count(entryMin)
 	if n > entriesMax {
 		err = ErrTooMany
@@ -87,27 +90,27 @@ func Read(r *xdr.Reader) (l List, err error) {
 			err = ErrUnsupported
 		default:
 			e := entry{deny: kind == 1, flags: flags &^ isGroup, mask: mask}
-			e.who, err = parseWho(string(name), flags&isGroup != 0)
+			e.who, err = parseWho(string(name), flags&isGroup != 0, resolve)
 			l = append(l, e)
 		}
 	}
 	return l, err
 }
 
-func parseWho(name string, isGroup bool) (who, error) {
+func parseWho(name string, isGroup bool, resolve Resolver) (who, error) {
 	for w, s := range special {
 		if s == name {
 			return w, nil
 		}
 	}
-	id, err := strconv.ParseUint(name, 10, 32)
+	id, known := resolve(name, isGroup)
 	switch {
-	case err != nil || uint32(id) == acl.NoID:
+	case !known || id == acl.NoID:
 		return who{}, ErrWho
 	case isGroup:
-		return who{acl.NamedGroup, uint32(id)}, nil
+		return who{acl.NamedGroup, id}, nil
 	}
-	return who{acl.User, uint32(id)}, nil
+	return who{acl.User, id}, nil
 }
 
 // Write writes the list.

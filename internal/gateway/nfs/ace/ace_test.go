@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -36,7 +37,10 @@ func encode(text string) []byte {
 
 func stored(b []byte, dir bool) (access, deflt acl.List, err error) {
 	r := xdr.NewReader(b)
-	l, err := Read(&r)
+	l, err := Read(&r, func(name string, _ bool) (uint32, bool) {
+		id, err := strconv.ParseUint(name, 10, 32)
+		return uint32(id), err == nil
+	})
 	if err = errors.Join(err, r.Err()); err != nil {
 		return nil, nil, err
 	}

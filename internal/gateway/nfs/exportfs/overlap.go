@@ -45,7 +45,7 @@ func CheckOverlaps(entries []Entry, placed, existing []admin.Export, allowNested
 	}
 	for i, outer := range all {
 		for k, inner := range all {
-			if min(i, k) >= len(placed) || !contains(&outer.Export, &inner.Export) || len(notes)+len(errs) >= reportsMax {
+			if min(i, k) >= len(placed) || !outer.Contains(&inner.Export) || len(notes)+len(errs) >= reportsMax {
 				continue
 			}
 			clients := bypassing(outer.Rules, inner.Rules)
@@ -62,11 +62,6 @@ func CheckOverlaps(entries []Entry, placed, existing []admin.Export, allowNested
 		}
 	}
 	return notes, errors.Join(errs...)
-}
-
-// contains reports whether inner is a directory below outer.
-func contains(outer, inner *admin.Export) bool {
-	return outer.Volume == inner.Volume && outer.Path != inner.Path && strings.HasPrefix(inner.Path, strings.TrimSuffix(outer.Path, "/")+"/")
 }
 
 // bypassing returns the clients of an outer export of which some have no usable rule in a nested export. The

@@ -1,4 +1,4 @@
-// Package idmap finds users and groups by their names among the accounts of this machine, wherever it has them from.
+// Package idmap finds users and groups by their names or numbers among the accounts of this machine, wherever it has them from.
 // It asks getent(1): a program without the C library would see only the files.
 package idmap
 
@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -36,7 +37,10 @@ type Map struct {
 	known map[question]*answer
 }
 
-type question struct{ database, name string }
+type question struct {
+	database, name string
+	byID           bool // name is the number of a user
+}
 
 // answer is guarded by Map.mu.
 type answer struct {
@@ -53,12 +57,17 @@ func New() *Map {
 
 // User returns a user with all groups, nil if there is none. It must not be changed.
 func (m *Map) User(ctx context.Context, name string) (*ashlar.Cred, error) {
-	return m.find(ctx, question{"passwd", name})
+	return m.find(ctx, question{database: "passwd", name: name})
+}
+
+// UserByID is User for the number of a user.
+func (m *Map) UserByID(ctx context.Context, uid uint32) (*ashlar.Cred, error) {
+	return m.find(ctx, question{database: "passwd", name: strconv.FormatUint(uint64(uid), 10), byID: true})
 }
 
 // Group is User for a group, of which GID is set.
 func (m *Map) Group(ctx context.Context, name string) (*ashlar.Cred, error) {
-	return m.find(ctx, question{"group", name})
+	return m.find(ctx, question{database: "group", name: name})
 }
 
 func (m *Map) find(ctx context.Context, q question) (*ashlar.Cred, error) {
@@ -122,7 +131,7 @@ func (m *Map) ask(q question) (*ashlar.Cred, error) {
 	line, err := m.getent(ctx, q.database, q.name)
 	fields := strings.Split(line, ":")
 	// getent takes "0" for a number. A directory may answer with a name in another case, or with its domain.
-	if err != nil || len(fields) < 4 || numeric(q.name) && fields[0] != q.name {
+	if err != nil || len(fields) < 4 || !q.byID && numeric(q.name) && fields[0] != q.name {
 		return nil, err
 	}
 	number := func(s string) uint32 {
@@ -139,6 +148,9 @@ func (m *Map) ask(q question) (*ashlar.Cred, error) {
 	groups := strings.Fields(strings.TrimPrefix(line, fields[0]))
 	for _, g := range groups[:min(len(groups), ashlar.GroupsMax)] {
 		cred.Groups = append(cred.Groups, number(g))
+	}
+	if q.byID && !slices.Contains(cred.Groups, cred.GID) { // as getgrouplist(3), because the caller keeps another primary group
+		cred.Groups = append(cred.Groups[:min(len(cred.Groups), ashlar.GroupsMax-1)], cred.GID)
 	}
 	return cred, err
 }

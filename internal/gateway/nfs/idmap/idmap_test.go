@@ -50,3 +50,16 @@ func TestAnswersAreKeptForAWhile(t *testing.T) {
 		after(stale, "down")
 	})
 }
+
+func TestAUserIsFoundByNumberWithThePrimaryGroup(t *testing.T) {
+	m := New()
+	m.getent = func(_ context.Context, database, name string) (string, error) {
+		return map[string]string{"passwd 7": "alice:x:7:8::/:/bin/sh", "initgroups alice": "alice  20 21"}[database+" "+name], nil
+	}
+	if cred, err := m.UserByID(t.Context(), 7); err != nil || cred == nil || fmt.Sprint(cred.Groups) != "[20 21 8]" {
+		t.Errorf("user 7 is %+v: %v", cred, err)
+	}
+	if cred, err := m.UserByID(t.Context(), 9); err != nil || cred != nil {
+		t.Errorf("user 9 is %+v: %v", cred, err)
+	}
+}

@@ -1,0 +1,49 @@
+package nfs
+
+import (
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+)
+
+// An NFS 4 client names itself, and Linux derives that name from its host name. To a server, a second machine
+// with the same name is the first machine after a reboot, which loses its locks (RFC 8881, 18.35.4).
+
+// reportEvery limits the reports about one name. Two running machines take it from each other all the time.
+const reportEvery = 10 * time.Minute
+
+// takeovers is what a gateway remembers about the machines that used one client name. lives.mu guards it.
+type takeovers struct {
+	previous *[verifierBytes]byte // of the life that was replaced last
+	reported time.Time
+}
+
+// label is how the client of the call is listed.
+func (c *compound) label() string { return "nfs4 " + c.call.Conn.Remote.Addr().String() }
+
+// noteMachine is called before a life gets a session. It has the client listed under its present address, and
+// reports a machine that displaces another. Behind NAT both have one address. There, only the return of a
+// replaced life tells two machines from a reboot.
+func (c *compound) noteMachine(l *lives, x *caller) status {
+	was, moved, displaces := l.now.Load(), l.tenant.Label() != c.label(), false
+	if x == l.next && was != nil {
+		returned := l.takeovers.previous != nil && *l.takeovers.previous == x.verifier
+		displaces = (moved || returned) && time.Since(l.takeovers.reported) >= reportEvery
+		l.takeovers.previous = new(was.verifier)
+	}
+	if displaces {
+		l.takeovers.reported = time.Now()
+		c.s.log.Warn("nfs: two machines use one client name, so the previous machine loses its locks and open files",
+			"name", strings.TrimPrefix(l.tenant.Name(), c.tenantPrefix()), "client", c.call.Conn.Remote.Addr(),
+			"previous", strings.TrimPrefix(l.tenant.Label(), "nfs4 "),
+			"next", "if both are running, give each a unique host name or nfs4_unique_id, and mount again")
+	}
+	if !moved && !displaces {
+		return ok
+	}
+	if err := l.tenant.Relabel(c.ctx, c.label(), displaces); !masterconn.OldLeader(err) {
+		return c.statusOf(err)
+	}
+	return ok
+}
