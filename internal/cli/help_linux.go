@@ -38,7 +38,9 @@ var mountOptions = []helpEntry{
 		"`nodev` and `nosuid` always apply if a user other than root mounts the volume."},
 	{"ino32", "Show only inode numbers that fit into 32 bits, for 32-bit programs that were built without large file support. Two files can then show the same number."},
 	{"denylinks=FILE", "Deny access to symbolic links whose names match a line of FILE. FILE is an absolute path, and contains one shell pattern per line. " +
-		"You can edit it while the volume is mounted. SMB gateways use this option."},
+		"You can edit it while the volume is mounted. The names of the entries in the directory FILE.d, if it exists, are denied too. SMB gateways use this option."},
+	{"quotamove", "Let `rename` move a directory tree or a file with hard links from one quota to another, instead of failing with `EXDEV`. " +
+		"A tree with more than 4,096 entries can exceed the destination's quota. SMB gateways use this option."},
 	{"nofail", "Report success even if the cluster is unreachable or the volume does not exist."},
 	{"remount", "Change the options of an existing mount. You can change `ro`, `rw`, the access time options, `nodev`, `nosuid`, `noexec` and `nosymfollow`. " +
 		"A remount also accepts `sync` and `dirsync`, but does not change when directory and attribute changes become durable. To change that, or any other option, unmount the volume and mount it again."},

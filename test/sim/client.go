@@ -167,6 +167,7 @@ var workloads = []struct {
 	{"", (*worker).audit},
 	{withS3, (*worker).useBuckets},
 	{withMerges, (*worker).changeAndMerge},
+	{withQuotaMoves, (*worker).moveAcrossQuotas},
 }
 
 // run starts the client's workers.

@@ -87,6 +87,7 @@ type Cluster struct {
 	private      map[string]ashlar.Inode // a directory for each host
 	idleImage    *item
 	home         home
+	quotaTop     ashlar.Inode // contains the quotas between which directories move
 	service      standbyService
 	replicaReads int // blocks that were read from one replica alone
 

@@ -54,6 +54,9 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has("trees") {
 		steps = append(steps, r.makeHome)
 	}
+	if r.c.conf.has(withQuotaMoves) {
+		steps = append(steps, r.makeQuotaTrees)
+	}
 	if r.c.conf.has("idle-image") {
 		steps = append(steps, r.makeIdleImage)
 	}

@@ -52,7 +52,7 @@ func quotaStep(t *rapid.T, w *world) {
 	case 4:
 		body = &wire.Remove{Parent: dir(), Name: name(), Dir: rapid.Bool().Draw(t, "rmdir")}
 	case 5, 6:
-		flags := rapid.SampledFrom([]uint32{0, 0, wire.RenameExchange, wire.RenameWhiteout}).Draw(t, "flags")
+		flags := rapid.SampledFrom([]uint32{0, 0, wire.RenameExchange, wire.RenameWhiteout, wire.RenameAcrossQuotas, wire.RenameAcrossQuotas | wire.RenameExchange}).Draw(t, "flags")
 		body = &wire.Rename{OldParent: dir(), OldName: name(), NewParent: dir(), NewName: name(), Flags: flags}
 	case 7:
 		body = &wire.Link{Inode: file(), Parent: dir(), Name: name()}

@@ -144,6 +144,8 @@ func (o *Options) parseList() error {
 			}
 		case "ino32":
 			o.fuse.Ino32 = true
+		case "quotamove":
+			o.fuse.QuotaMove = true
 		case "closesync":
 			o.fuse.CloseSync = true
 		case "namesync":

@@ -3,6 +3,7 @@ package fusefs
 import (
 	"os"
 	"path"
+	"path/filepath"
 	"strings"
 )
 
@@ -10,6 +11,9 @@ import (
 // each time, so a change applies to the next path walk. An unreadable file or a malformed pattern
 // forbids every link.
 func (f *filesystem) deniesLink(name string) bool {
+	if _, err := os.Lstat(filepath.Join(f.o.DenyLinks+".d", name)); err == nil {
+		return true
+	}
 	patterns, err := os.ReadFile(f.o.DenyLinks)
 	if err != nil {
 		return true

@@ -34,8 +34,11 @@ type Options struct {
 	// OwnerOnly refuses users other than the one who mounts.
 	OwnerOnly bool
 	// DenyLinks names a local file with one pattern of path.Match per line, or is empty. Looking up a
-	// symbolic link whose name matches a pattern fails with EACCES.
+	// symbolic link whose name matches a pattern fails with EACCES. So does looking up a link that has the
+	// name of an entry in the optional directory DenyLinks+".d".
 	DenyLinks string
+	// QuotaMove lets rename(2) move a directory tree between quotas, instead of failing with EXDEV.
+	QuotaMove bool
 	// CloseSync has close(2) of what is open for writing do what fsync(2) does.
 	CloseSync bool
 	// NameSync has a change of a name or of attributes be durable when it returns. With CloseSync the

@@ -262,9 +262,15 @@ func (f *filesystem) Rename(_ <-chan struct{}, in *fuse.RenameIn, old, name stri
 	defer f.shown.change(from)()
 	defer f.shown.change(to)()
 	defer f.gone.dig()()
-	a, replaced, err := f.fs.Rename(ctx, f.cred(&in.InHeader), &wire.Rename{
-		OldParent: from, OldName: old, NewParent: to, NewName: name, Flags: in.Flags,
-	})
+	m := wire.Rename{OldParent: from, OldName: old, NewParent: to, NewName: name, Flags: in.Flags}
+	a, replaced, err := f.fs.Rename(ctx, f.cred(&in.InHeader), &m)
+	if refusal := err; f.o.QuotaMove && errors.Is(err, ashlar.CrossVolume) {
+		across := m
+		across.Flags |= wire.RenameAcrossQuotas
+		if a, replaced, err = f.fs.Rename(ctx, f.cred(&in.InHeader), &across); errors.Is(err, ashlar.Invalid) {
+			err = refusal // the leader is older than the flag
+		}
+	}
 	f.gone.bury(&replaced)
 	if err == nil {
 		f.moved(&a, place{from, old}, place{to, name}, in.Flags&wire.RenameExchange != 0)

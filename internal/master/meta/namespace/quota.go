@@ -57,8 +57,9 @@ func (o *op) recharge(i *Inode, project uint32) error {
 // moveTo counts an inode towards the project of the directory that it goes to,
 // as far as that can be done at once: a directory with something in it stays in
 // its project (as on ext4 and XFS, whoever moves it copies), unless it is counted
-// as a whole, being a project's, and so does a file that has other names.
-func (o *op) moveTo(i, dir *Inode) error {
+// as a whole, being a project's, and so does a file that has other names. With
+// force both move nevertheless, and Recount charges the directory's contents later.
+func (o *op) moveTo(i, dir *Inode, force bool) error {
 	o.in(dir)
 	to := dir.Attr.Project
 	if a := o.heads(i); a != nil {
@@ -68,14 +69,19 @@ func (o *op) moveTo(i, dir *Inode) error {
 	if from == to {
 		return nil
 	}
-	anyway := o.recounting(from) || o.recounting(to)
+	if force {
+		if err := o.checkTreeFits(i, to); err != nil {
+			return err
+		}
+	}
+	anyway := force || o.recounting(from) || o.recounting(to)
 	if (i.Entries > 0 || i.Attr.Type != ashlar.TypeDir && i.Attr.Nlink > 1) && !anyway {
 		return o.reject(ashlar.CrossVolume, "the source and destination directories are under different quotas")
 	}
 	if err := o.recharge(i, to); err != nil {
 		return err
 	}
-	if !o.recounting(to) {
+	if !o.recounting(to) && (!force || to == 0) {
 		to = from
 	}
 	o.mark(i, to)
@@ -106,7 +112,7 @@ func (o *op) moveLink(i, dir *Inode) error {
 	case i.Attr.Project == dir.Attr.Project:
 		return nil
 	case i.Attr.Nlink == 0:
-		return o.moveTo(i, dir)
+		return o.moveTo(i, dir, false)
 	}
 	o.in(dir)
 	if o.recounting(i.Attr.Project) || o.recounting(dir.Attr.Project) {
@@ -131,12 +137,13 @@ func (o *op) renameProjects(v *move) error {
 		}
 		return nil
 	}
+	force := v.has(wire.RenameAcrossQuotas)
 	if v.exchange() {
-		if err := o.moveTo(v.to, v.oldDir); err != nil {
+		if err := o.moveTo(v.to, v.oldDir, force); err != nil {
 			return err
 		}
 	}
-	return o.moveTo(v.from, v.newDir)
+	return o.moveTo(v.from, v.newDir, force)
 }
 
 // setQuota evaluates wire.SetQuota. What is in a directory already is counted in

@@ -74,7 +74,7 @@ func (o *op) rename(m *wire.Rename) (wire.Message, error) {
 
 // renameDirs reads the two directories and refuses names that are none.
 func (o *op) renameDirs(v *move) (err error) {
-	switch v.Flags {
+	switch v.Flags &^ wire.RenameAcrossQuotas {
 	case 0, wire.RenameNoReplace, wire.RenameExchange, wire.RenameWhiteout, wire.RenameWhiteout | wire.RenameNoReplace:
 	default:
 		return o.reject(ashlar.Invalid, "the rename request has an unsupported combination of flags")

@@ -1,0 +1,70 @@
+package namespace
+
+import (
+	"cmp"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+)
+
+// measuredMax is the number of entries that one rename reads to check a quota. Other operations wait meanwhile.
+const measuredMax = 4096
+
+// checkTreeFits fails with ashlar.Quota if a directory tree does not fit into a project. It changes no account.
+// Of a large tree it measures only a part, so the move may still exceed the limit. A full quota therefore
+// accepts no such tree.
+func (o *op) checkTreeFits(top *Inode, project uint32) error {
+	inodes, bytes, complete, err := o.measureTree(top)
+	if err != nil {
+		return err
+	}
+	if !complete {
+		bytes++
+	}
+	fits := true
+	o.around(project, func(a *account) {
+		if counted, _ := o.within(top.Attr.Project, a.project); !counted {
+			fits = fits && inodes <= left(a.Inodes, a.InodesLimit) && bytes <= left(a.Bytes, a.BytesLimit)
+		}
+	})
+	if !fits {
+		return o.fail(ashlar.Quota, "")
+	}
+	return o.damage
+}
+
+// measureTree sums the usage of an inode and of up to measuredMax entries below it.
+func (o *op) measureTree(top *Inode) (inodes, bytes uint64, complete bool, _ error) {
+	queue, seen, budget := []*Inode{top}, map[ashlar.Inode]bool{}, measuredMax
+	for ; len(queue) > 0; queue = queue[1:] {
+		i := queue[0]
+		if a := o.heads(i); a != nil {
+			inodes, bytes = inodes+a.Inodes, bytes+a.Bytes
+			continue
+		}
+		inodes, bytes = inodes+1, bytes+uint64(bytesOf(i))
+		if i.Entries == 0 || budget == 0 {
+			continue
+		}
+		var listed []Listed
+		var failed error
+		lo, hi := key.Range64(key.KindCookie, i.Attr.Inode)
+		o.tx.Scan(lo, hi, func(_, v []byte) bool {
+			var l Listed
+			failed = key.Decode(v, &l)
+			listed, budget = append(listed, l), budget-1
+			return failed == nil && budget > 0
+		})
+		for _, l := range listed {
+			if seen[l.Inode] { // a hard link
+				continue
+			}
+			child, err := o.child(&Dentry{Inode: l.Inode})
+			if err = cmp.Or(failed, err); err != nil {
+				return 0, 0, false, err
+			}
+			queue, seen[l.Inode] = append(queue, child), true
+		}
+	}
+	return inodes, bytes, budget > 0, nil
+}

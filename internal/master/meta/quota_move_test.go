@@ -1,0 +1,55 @@
+package meta_test
+
+import (
+	"errors"
+	"math"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func TestATreeMovesIntoAQuotaOnRequestIfItFits(t *testing.T) {
+	w := newWorld(t)
+	expect := func(want error, body wire.Message) {
+		t.Helper()
+		if _, err := w.do(body); !errors.Is(err, want) {
+			t.Fatalf("%+v: %v, want %v", body, err, want)
+		}
+	}
+	for _, p := range []string{"/in", "/tree", "/tree/sub"} {
+		dir, name := w.split(p)
+		expect(nil, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeDir})
+	}
+	expect(nil, &wire.Make{Parent: w.at("/tree/sub"), Name: "f", Type: ashlar.TypeFile})
+	expect(nil, &wire.SetAttr{Inode: w.at("/tree/sub/f"), Valid: wire.SetSize, Size: 100})
+	expect(nil, &wire.Link{Inode: w.at("/tree/sub/f"), Parent: w.at("/tree"), Name: "link"})
+	limit := func(bytes, inodes uint64) {
+		expect(nil, &wire.SetQuota{Inode: w.at("/in"), Set: wire.QuotaBytes | wire.QuotaInodes, Bytes: bytes, Inodes: inodes})
+	}
+	counts := func(bytes, inodes uint64) {
+		t.Helper()
+		_, err := namespace.Recount(&w.mem, math.MaxInt32)
+		w.mem.Commit()
+		var q namespace.Quota
+		if _, loadErr := key.Load(&w.mem, key.Quota(key.VolumePartition, 1), &q); errors.Join(err, loadErr) != nil || q.Bytes != bytes || q.Inodes != inodes {
+			t.Fatalf("%+v, %v, %v; want %d bytes and %d inodes", q, err, loadErr, bytes, inodes)
+		}
+	}
+	move := &wire.Rename{OldParent: w.root, OldName: "tree", NewParent: w.at("/in"), NewName: "tree"}
+	limit(99, 4)
+	expect(ashlar.CrossVolume, move)
+	move.Flags = wire.RenameAcrossQuotas
+	expect(ashlar.Quota, move)
+	limit(100, 3)
+	expect(ashlar.Quota, move)
+	counts(0, 1)
+	limit(100, 4)
+	expect(nil, move)
+	counts(100, 4)
+	move.OldParent, move.NewParent = move.NewParent, move.OldParent
+	expect(nil, move)
+	counts(0, 1)
+}
