@@ -32,7 +32,7 @@
 // take an [ashlar.DocumentStore]. Pass the Conn.
 //
 //   - NFS: [AddExports], [ReadExports], [RemoveExport], [SetKeytab], [PutPrincipal].
-//   - SMB: [AddShares], [ReadShares], [RemoveShare], [ChangeSMBServer], [PutSMBUser].
+//   - SMB: [AddShares], [ReadShares], [RemoveShare], [ChangeSMBServer], [PutSMBUser], [GrantSMBPrivileges].
 //   - S3: [Conn.CreateBucket], [Conn.Buckets], [ChangeBucket], [Conn.CreateS3Key], [ReadS3Keys].
 //   - iSCSI: [Conn.TargetStore], [TargetStore.Change], [Conn.AwaitTargets].
 //   - Floating addresses (virtual IPs) and DNS: [Conn.AddAddress], [ReadAddresses], [PutZone].

@@ -7,13 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/state"
 )
 
@@ -25,9 +28,9 @@ const (
 
 // Share is a directory that the gateways serve over SMB.
 type Share struct {
-	Name     string `json:"name"`      // name of the share; case-insensitive
+	Name     string `json:"name"`      // name of the share; case-insensitive; see also HomesShare
 	Volume   string `json:"volume"`    // volume that contains the directory
-	Path     string `json:"path"`      // absolute path in the volume; empty is the root
+	Path     string `json:"path"`      // absolute path in the volume; empty is the root; see also SplitPath
 	Comment  string `json:"comment"`   // description that clients see
 	ReadOnly bool   `json:"read_only"` // deny write access
 	Guest    bool   `json:"guest"`     // require no password
@@ -56,6 +59,7 @@ const (
 	confBool = "yes|no|true|false|on|off|1|0"
 	confMode = "[0-7]{1,5}"
 	confText = ".*"
+	confSize = "[0-9]{1,19}" // Check converts a size with a unit
 )
 
 // shareOptions maps the allowed parameters to their patterns. None of them runs a program, names a
@@ -68,6 +72,7 @@ var shareOptions = map[string]string{
 	"admin users": confText, "force group": confText, "force user": confText, "hide files": confText, "hosts allow": confText,
 	"hosts deny": confText, "invalid users": confText, "read list": confText, "veto files": confText, "write list": confText,
 	"case sensitive": "auto|" + confBool, "default case": "lower|upper", "inherit owner": "no|yes|windows and unix|unix only",
+	TimeMachineOption: confBool, TimeMachineSizeOption: confSize,
 	"max connections": "[0-9]{1,9}", "server smb encrypt": "default|if_required|desired|required|mandatory|auto|enabled|disabled|" + confBool,
 }
 
@@ -101,19 +106,25 @@ func (s *Share) Check() error {
 	}
 	const notInNames = `"\/[]:|<>+=;,*?%`
 	s.Path, s.Mode, s.Comment = rooted(s.Path), cmp.Or(s.Mode, ShareLocks), strings.TrimSpace(s.Comment)
+	if s.IsHomes() && !s.PerUser() {
+		s.Path = path.Join(s.Path, "%S")
+	}
 	switch {
 	case s.Name == "" || utf8.RuneCountInString(s.Name) > ShareNameMax || !confValue(s.Name) || strings.ContainsAny(s.Name, notInNames) || strings.Contains(s.Name, "  "):
 		return fail("a share name must have 1 to %d characters, no consecutive spaces, and none of %s", ShareNameMax, notInNames)
-	case slices.Contains([]string{"global", "globals", "homes", "printers", "ipc$"}, shareKey(s.Name)):
+	case slices.Contains([]string{"global", "globals", HomesShare, "printers", "ipc$"}, shareKey(s.Name)) && !s.IsHomes():
 		return fail("this share name is reserved by Samba; choose another name")
 	case s.Volume == "" || strings.Contains(s.Volume, "/") || strings.Trim(s.Volume, ".") == "":
 		return fail("the share names no volume; specify the volume that contains the shared directory")
-	case !confValue(s.Source()) || strings.ContainsAny(s.Source(), `%"`) || strings.Contains(s.Path, "  "):
-		return fail("Samba cannot use the path %q: it must not contain %%, \" or consecutive spaces, or end with a space", s.Source())
+	case !confValue(s.Source()) || strings.Contains(s.Volume, "%") || strings.Contains(s.Source(), `"`) || strings.Contains(s.Path, "  "):
+		return fail("Samba cannot use the path %q: it must not contain \" or consecutive spaces or end with a space, and the volume's name must not contain %%", s.Source())
 	case !confValue(s.Comment):
 		return fail("the share's comment must be a single line and must not end with a backslash")
 	case s.Mode != ShareLocks && s.Mode != ShareDurable:
 		return fail("invalid mode %q: expected %s or %s", s.Mode, ShareLocks, ShareDurable)
+	}
+	if err := s.checkVariables(); err != nil {
+		return fail("%w", err)
 	}
 	for _, u := range s.Users {
 		if u == "" || !confValue(u) || strings.Contains(u, `"`) {
@@ -129,11 +140,21 @@ func (s *Share) Check() error {
 		if options[name] = strings.TrimSpace(value); !confValue(options[name]) {
 			return fail("the value of %s must be a single line and must not end with a backslash", name)
 		}
+		if shareOptions[name] == confSize {
+			n, err := config.ParseSize(value)
+			if err != nil {
+				return fail("invalid option %s: %w", name, err)
+			}
+			options[name] = strconv.FormatUint(n, 10)
+		}
 		if !regexp.MustCompile("(?i)^(" + shareOptions[name] + ")$").MatchString(options[name]) {
 			return fail("invalid option %s = %s: expected %s", name, options[name], shareOptions[name])
 		}
 	}
 	s.Users, s.Options = append([]string{}, s.Users...), options
+	if err := s.checkTimeMachine(); err != nil {
+		return fail("%w", err)
+	}
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -31,6 +32,9 @@ func (s *Share) Confine(r ShareRule) error {
 		return err
 	}
 	fail := func(err error) error { return ashlar.E("share", ashlar.Invalid, s.Name, err) }
+	if err := s.checkPercentSigns(); err != nil {
+		return fail(err)
+	}
 	add := map[string]string{}
 	hosts, err := sambaHosts(r.To)
 	if err != nil {
@@ -65,6 +69,24 @@ func (s *Share) Confine(r ShareRule) error {
 		}
 	}
 	maps.Copy(s.Options, add)
+	return nil
+}
+
+// SambaVariables are the characters that make a variable of smb.conf(5) when they follow a percent sign.
+// Samba has no way to quote the percent sign.
+const SambaVariables = "$DGHIJLMNPRSTUVadghijmptuvw"
+
+// variableInWord matches a variable that more letters or digits follow, as in "100%done".
+var variableInWord = regexp.MustCompile(`%[` + SambaVariables + `][\pL\pN]`)
+
+// checkPercentSigns refuses a user name or an option that was probably meant as text, but in which
+// Samba would replace a variable. The rule would then apply to other users or files.
+func (s *Share) checkPercentSigns() error {
+	for _, text := range slices.Concat(s.Users, slices.Sorted(maps.Values(s.Options))) {
+		if found := variableInWord.FindString(text); found != "" {
+			return fmt.Errorf("%s in %q would be replaced as a Samba variable: write ? for the percent sign in a file pattern, and name a user or group by its SID", found[:2], text)
+		}
+	}
 	return nil
 }
 

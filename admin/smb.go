@@ -17,15 +17,17 @@ import (
 
 // SMBDocuments is the common name prefix of the SMB documents:
 //
-//	smb/server      an SMBServer
-//	smb/share/NAME  a Share, by its name in lower case and without spaces
-//	smb/user/NAME   an SMBUser, by its name in lower case
-//	smb/nodes       the addresses of CTDB's nodes
+//	smb/server          an SMBServer
+//	smb/share/NAME      a Share, by its name in lower case and without spaces
+//	smb/user/NAME       an SMBUser, by its name in lower case
+//	smb/privilege/NAME  an SMBGrant, by its name in lower case (since 0.8.0)
+//	smb/nodes           the addresses of CTDB's nodes
 const (
 	SMBDocuments      = "smb/"
 	smbServerDocument = SMBDocuments + "server"
 	sharePrefix       = SMBDocuments + "share/"
 	smbUserPrefix     = SMBDocuments + "user/"
+	smbGrantPrefix    = SMBDocuments + "privilege/"
 )
 
 // SMBServer is the single SMB server that all gateways present to clients.
@@ -77,9 +79,10 @@ func ChangeSMBServer(ctx context.Context, docs ashlar.DocumentStore, edit func(*
 
 // SMB is a consistent snapshot of the SMB configuration.
 type SMB struct {
-	Server SMBServer // settings of the server
-	Shares []Share   // sorted by name
-	Users  []SMBUser // sorted by name
+	Server SMBServer  // settings of the server
+	Shares []Share    // sorted by name
+	Users  []SMBUser  // sorted by name
+	Grants []SMBGrant // sorted by name
 	// Nodes is CTDB's list of nodes. It only grows, because a node's number is its index.
 	Nodes []netip.Addr
 	// Revision is the revision from which to watch SMBDocuments.
@@ -108,6 +111,9 @@ func ReadSMB(ctx context.Context, docs ashlar.DocumentReader) (*SMB, error) {
 		case strings.HasPrefix(d.Name, smbUserPrefix):
 			all.Users = append(all.Users, SMBUser{})
 			err = json.Unmarshal(d.Value, &all.Users[len(all.Users)-1])
+		case strings.HasPrefix(d.Name, smbGrantPrefix):
+			all.Grants = append(all.Grants, SMBGrant{})
+			err = json.Unmarshal(d.Value, &all.Grants[len(all.Grants)-1])
 		}
 		if err != nil {
 			return nil, ashlar.E("read", ashlar.Corrupt, "configuration record "+d.Name, err)

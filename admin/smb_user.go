@@ -73,8 +73,13 @@ func PutSMBUser(ctx context.Context, docs ashlar.DocumentStore, secret []byte, n
 	return state.Change(ctx, docs, smbUserPrefix+strings.ToLower(name), func(u *SMBUser) { *u = SMBUser{name, v.Seal(name, hash.Sum(nil))} })
 }
 
-// RemoveSMBUser deletes the password of a user, which prevents new logins. It fails with
-// [ashlar.NotExist] if there is no such user.
+// RemoveSMBUser deletes the password and the privileges of a user, which prevents new logins. It
+// fails with [ashlar.NotExist] if there is no such user.
 func RemoveSMBUser(ctx context.Context, docs ashlar.DocumentStore, name string) error {
+	if smbUserName.MatchString(name) { // otherwise it may name a group
+		if err := RevokeSMBPrivileges(ctx, docs, name); err != nil && !errors.Is(err, ashlar.NotExist) {
+			return err
+		}
+	}
 	return state.Remove(ctx, docs, "remove user", smbUserPrefix, strings.ToLower(name))
 }

@@ -77,6 +77,8 @@ var sourcesByCommand = map[string]choiceSource{
 	"quota PATH": either(completed((*global).completeQuotas), pathChoices),
 
 	"share add mode": fixedChoices("shared-locks", "durable-handles"), "share remove NAME": smbChoices(shareNames), "smb user remove NAME": smbChoices(smbUserNames),
+	"smb privilege grant NAME": orOther(smbChoices(smbUserNames)), "smb privilege revoke NAME": smbChoices(smbGrantNames),
+	"smb privilege PRIVILEGE": fixedChoices(admin.SMBPrivileges()...),
 
 	"snapshot schedule NAME": completed((*global).completeSchedules), "snapshot schedule add NAME": nil,
 

@@ -24,6 +24,9 @@ func newLockRunCmd(*global) *cobra.Command  { return needsLinux("run") }
 func newLockCTDBCmd(*global) *cobra.Command { return needsLinux("ctdb") }
 func newSMBJoinCmd(*global) *cobra.Command  { return needsLinux("join") }
 func newSMBLeaveCmd(*global) *cobra.Command { return needsLinux("leave") }
+func newSMBUserDirCmd() *cobra.Command {
+	return &cobra.Command{Use: "prepare-user-directory", Hidden: true}
+}
 
 // needsLinux returns a command that fails with any arguments and says why.
 func needsLinux(name string) *cobra.Command {

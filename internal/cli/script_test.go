@@ -272,7 +272,7 @@ func TestEveryCommandHelpsItsUser(t *testing.T) {
 		if c.Short == "" || !strings.Contains(c.Long, "Exit statuses:") {
 			t.Errorf("%s: help lacks a summary or the exit statuses", c.CommandPath())
 		}
-		if n := strings.Count("\n"+c.Example, "\n"); n < 2 {
+		if n := strings.Count("\n"+c.Example, "\n"); n < 2 && !c.Hidden {
 			t.Errorf("%s: help has %d examples, want two", c.CommandPath(), n)
 		}
 	}

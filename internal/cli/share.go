@@ -13,6 +13,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
 
@@ -29,6 +30,8 @@ func newShareAddCmd(g *global) *cobra.Command {
 	var s admin.Share
 	var rule admin.ShareRule
 	var options []string
+	var timeMachine bool
+	var timeMachineSize string
 	c := &cobra.Command{
 		Use: "add NAME PATH", Short: "create or replace an SMB share",
 		Long: `Shares a directory, including all its subdirectories, over SMB. PATH is
@@ -39,6 +42,12 @@ If a share named NAME exists, it is replaced. Users who lose access are
 disconnected from the share, and their open files are closed. All users are
 disconnected if the share becomes read-only, or if its directory, mode or
 options change.
+
+The share named homes serves home directories. Each user opens it under the
+user's own name, and gets the subdirectory of PATH with that name. Only that
+user may open it, unless --users lists others. In any other share, put %U in
+PATH to give each user a separate directory. A missing directory is created when
+its user first connects. A change of homes can disconnect all SMB clients.
 
 A share can have either shared locks or durable handles, because Samba cannot
 combine them. Choose one with --mode:
@@ -51,7 +60,9 @@ combine them. Choose one with --mode:
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share add projects main:/projects --users @staff --mode durable-handles
-  ashlar share add pub /mnt/main/pub --guest --read-only --to 10.0.0.0/24`,
+  ashlar share add pub /mnt/main/pub --guest --read-only --to 10.0.0.0/24
+  ashlar share add homes main:/home
+  ashlar share add backups main:/backups/%U --time-machine --time-machine-size 1TiB`,
 		Args: args(2, 2),
 		RunE: func(c *cobra.Command, a []string) error {
 			s.Name, s.Options = a[0], map[string]string{}
@@ -69,6 +80,22 @@ combine them. Choose one with --mode:
 				}
 				s.Options[name] = value
 			}
+			if timeMachine {
+				s.Options[admin.TimeMachineOption] = "yes"
+			}
+			if timeMachineSize != "" {
+				if _, err := config.ParseSize(timeMachineSize); err != nil {
+					return usagef("invalid --time-machine-size: %v", err)
+				}
+				s.Options[admin.TimeMachineSizeOption] = timeMachineSize
+			}
+			if s.TimeMachine() && !c.Flags().Changed("mode") {
+				s.Mode = admin.ShareDurable
+			}
+			if s.IsHomes() && len(s.Users) == 0 {
+				s.Users = []string{"%S", "%D%w%S"} // the local or domain user after whom the share is named
+			}
+			s.Hidden = s.Hidden || s.IsHomes() // users still see the share that has their own name
 			return runShareAdd(c.Context(), g, &s, rule, a[1])
 		},
 	}
@@ -82,6 +109,8 @@ combine them. Choose one with --mode:
 	f.BoolVar(&s.Hidden, "hidden", false, "hide the share from users who browse the server")
 	f.StringVar(&s.Comment, "comment", "", "description that users see when they browse the server")
 	f.StringVar((*string)(&s.Mode), "mode", string(admin.ShareLocks), "feature to enable: shared-locks or durable-handles")
+	f.BoolVar(&timeMachine, "time-machine", false, "offer the share to macOS as a Time Machine disk; implies --mode durable-handles")
+	f.StringVar(&timeMachineSize, "time-machine-size", "", "size of the Time Machine disk, such as 1TiB; macOS deletes old backups to stay within it")
 	f.StringArrayVar(&options, "option", nil, "set an smb.conf parameter, as `NAME=VALUE`; may be repeated")
 	modes := []string{string(admin.ShareLocks), string(admin.ShareDurable)}
 	g.completeFlag(c, "mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
@@ -103,6 +132,8 @@ func runShareAdd(ctx context.Context, g *global, s *admin.Share, rule admin.Shar
 	if err := s.Confine(rule); err != nil {
 		return err
 	}
+	fixed, _ := s.SplitPath()
+	r, _ = parseRemote(s.Volume + ":" + fixed)
 	return g.files(ctx, func(f *files) error {
 		if err := exportable(ctx, f, r); err != nil {
 			return err
@@ -120,8 +151,8 @@ func newShareListCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the SMB shares",
 		Long: `Lists the SMB shares with their directories, allowed users and settings. The
-flags --to, --squash and --encrypt of "ashlar share add" appear in the OPTIONS
-column, as the smb.conf parameters that they set.
+flags --to, --squash, --encrypt and --time-machine of "ashlar share add" appear
+in the OPTIONS column, as the smb.conf parameters that they set.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
 		Example: "  ashlar share list\n  ashlar share list -json",

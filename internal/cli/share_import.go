@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -35,8 +37,11 @@ module that may restrict access and that Ashlar does not support. The error
 explains what to do with each line. "ashlar share add --help" lists the
 supported parameters.
 
-The import skips the [homes] section, printer shares, and unsupported parameters
-that do not affect access. It lists everything that it skips.
+The [homes] section is imported if its directories are in a volume. Without a
+path, it refers to /home, so give --map /home=VOLUME:/PATH.
+
+The import skips printer shares, and unsupported parameters that do not affect
+access. It lists everything that it skips.
 
 A share with "posix locking = no" gets the mode durable-handles. smb.conf
 contains no passwords, so add the users with "ashlar smb user add".
@@ -65,6 +70,16 @@ func runShareImport(ctx context.Context, g *global, file string, places []string
 	if err := errors.Join(err, server.Check()); err != nil {
 		return err
 	}
+	conf.Entries = slices.DeleteFunc(conf.Entries, func(e smbconf.Entry) bool {
+		if !e.Share.IsHomes() {
+			return false
+		}
+		err := g.checkHomes(ctx, e, places)
+		if err != nil {
+			fmt.Fprintf(g.Err, "line %d: [%s] is left out: %s\n", e.Line, e.Share.Name, ashlar.Printable(err.Error()))
+		}
+		return err != nil
+	})
 	if len(conf.Entries) == 0 {
 		return hintf(failf(ashlar.Invalid, "cannot import %s: the file defines no share that can be imported", file), "create a share with `ashlar share add`")
 	}
@@ -96,6 +111,22 @@ func runShareImport(ctx context.Context, g *global, file string, places []string
 	})
 }
 
+// checkHomes returns the reason why the section [homes] cannot be imported. Most distributions ship the section
+// whether or not it is used, so it must not make the import fail.
+func (g *global) checkHomes(ctx context.Context, e smbconf.Entry, places []string) error {
+	_, dirs, err := g.placeShares([]smbconf.Entry{e}, places)
+	if err != nil {
+		return err
+	}
+	_ = g.files(ctx, func(f *files) error { // the import itself reports an unreachable cluster
+		if missing := exportable(ctx, f, dirs[0]); errors.Is(missing, ashlar.NotExist) || errors.Is(missing, ashlar.NotDir) {
+			err = missing
+		}
+		return nil
+	})
+	return err
+}
+
 // placeShares finds the directories of another server's shares, and checks the shares.
 func (g *global) placeShares(entries []smbconf.Entry, places []string) (all []admin.Share, dirs []remote, _ error) {
 	var lost, wrong []error
@@ -105,7 +136,7 @@ func (g *global) placeShares(entries []smbconf.Entry, places []string) (all []ad
 			lost = append(lost, err)
 			continue
 		}
-		e.Share.Volume, e.Share.Path = r.volume, r.name
+		e.Share.Volume, e.Share.Path = r.volume, path.Join(r.name, e.UserDir)
 		if err := e.Share.Check(); err != nil {
 			wrong = append(wrong, fmt.Errorf("line %d: %w", e.Line, err))
 		}
@@ -126,8 +157,13 @@ func (g *global) checkSharesStayApart(entries []smbconf.Entry, placed []admin.Sh
 	for i, outer := range entries {
 		for k, inner := range entries {
 			sameVolume := outer.Volume == inner.Volume && outer.Cluster == inner.Cluster
-			_, was := cutDir(inner.Dir, outer.Dir)
+			_, was := cutDir(path.Join(inner.Dir, inner.UserDir), path.Join(outer.Dir, outer.UserDir))
 			rest, is := cutDir(placed[k].Path, placed[i].Path)
+			if outer.UserDir != "" && !is { // a user's directory may be that of another share
+				fixed, _ := placed[i].SplitPath()
+				_, was = cutDir(inner.Dir, outer.Dir)
+				rest, is = cutDir(placed[k].Path, fixed)
+			}
 			switch {
 			case !is || placed[i].Volume != placed[k].Volume || sameVolume && was:
 			case sameVolume && rest == "": // only two --map flags with one destination do this

@@ -19,6 +19,8 @@ func TestImportedSharesStayApart(t *testing.T) {
 		{staff + drop, "/=main:/", "[staff] would expose the files of share [drop] at main:/"},
 		{staff + local, "/=main:/", "[staff] would expose the files of share [a] at main:/a"},
 		{local, "/a=main:/ /b=main:/b", "[a] would expose the files of share [b] at main:/b"},
+		{local + "[homes]", "/=main:/ /home=main:/", "[homes] would expose the files of share [a] at main:/a"},
+		{local + "[homes]", "/=main:/", "placed main:/a main:/b main:/home/%S"},
 		{staff + drop, "staff:/=main:/", "with --map drop:/=VOLUME:/PATH"},
 		{staff + drop, "staff:/=main:/staff /=main:/rest", "placed main:/staff main:/rest"},
 		{staff + drop, "/=main:/ drop:/=other:/", "placed main:/ other:/"},

@@ -21,7 +21,8 @@ To choose the directories to serve, see "ashlar share".`,
   ashlar smb enable --name MYSERVER
   ashlar smb user add alice
   ashlar smb status --wait`,
-		newSMBEnableCmd(g), newSMBDisableCmd(g), newSMBStatusCmd(g), newSMBUserCmd(g), newSMBJoinCmd(g), newSMBLeaveCmd(g))
+		newSMBEnableCmd(g), newSMBDisableCmd(g), newSMBStatusCmd(g), newSMBUserCmd(g), newSMBPrivilegeCmd(g),
+		newSMBJoinCmd(g), newSMBLeaveCmd(g), newSMBUserDirCmd())
 }
 
 func newSMBEnableCmd(g *global) *cobra.Command {

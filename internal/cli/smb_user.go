@@ -107,8 +107,8 @@ are not included.
 func newSMBUserRemoveCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "remove an SMB user",
-		Long: `Deletes a user's SMB password and closes the user's connections. The Unix
-account and the user's files remain.
+		Long: `Deletes a user's SMB password and privileges, and closes the user's connections.
+The Unix account and the user's files remain.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: "  ashlar smb user remove alice\n  ashlar --cluster ./try/client.toml smb user remove bob",

@@ -37,7 +37,7 @@ func (h *head) apply(ctx context.Context) error {
 	all := h.wanted.Load()
 	h.edition = all.Edition
 	shares, err := h.mountShares(ctx, all.Shares)
-	return errors.Join(err, h.applyUsers(ctx, all.Users), h.applyShares(ctx, shares), h.findDirs(shares))
+	return errors.Join(err, h.applyUsers(ctx, all.Users), h.applyShares(ctx, shares), h.applyPrivileges(ctx, all.Grants), h.findDirs(shares))
 }
 
 // applyUsers writes smbpasswd(5), which smbd reads at each login.
@@ -87,6 +87,7 @@ func (h *head) findDirs(shares []admin.Share) error {
 	case r := <-h.finding.DoChan("", func() (_ any, lacks error) {
 		for _, s := range shares {
 			info, err := os.Stat(sharePath(&s))
+			s.Path, _ = s.SplitPath()
 			if errors.Is(err, syscall.EACCES) { // root gets EACCES only for a denied link
 				lacks = errors.Join(lacks, fmt.Errorf("share %s is closed because %s or one of its parents is a symbolic link: restore the directory, or run `ashlar share remove '%[1]s'`", s.Name, s.Source()))
 			} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ESTALE) || err == nil && !info.IsDir() {
@@ -116,10 +117,8 @@ func (h *head) applyShares(ctx context.Context, shares []admin.Share) error {
 		}
 	}
 	for _, was := range h.shares {
-		if message := closing(&was, shares); message != "" {
-			if err := h.control(ctx, message, was.Name); err != nil {
-				return err
-			}
+		if err := h.withdraw(ctx, &was, shares); err != nil {
+			return err
 		}
 	}
 	h.shares = shares
@@ -158,13 +157,21 @@ func (h *head) reload(ctx context.Context, text string) error {
 	if err = cmp.Or(err, checkGlobals(read)); err != nil {
 		return fmt.Errorf("cannot apply the new Samba configuration; check %s: %w", extraName, err)
 	}
-	if err := h.write(confFile, text, 0o644); err != nil || h.daemons[len(h.daemons)-1].name != "smbd" {
+	if err := h.write(confFile, text, 0o644); err != nil || h.smbd() == nil {
 		return err
 	}
 	if err = h.control(ctx, "reload-config"); err != nil {
 		h.files[confFile] = "" // so it is tried again
 	}
 	return err
+}
+
+// smbd returns the daemon, or nil if it has not been started yet.
+func (h *head) smbd() *child {
+	if i := slices.IndexFunc(h.daemons, func(c *child) bool { return c.name == "smbd" }); i >= 0 {
+		return h.daemons[i]
+	}
+	return nil
 }
 
 // control sends a message to smbd and its children.

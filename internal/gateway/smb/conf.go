@@ -73,6 +73,7 @@ func ctdbConf(addr netip.Addr, state string) string {
 // head. fileid has a file be the same at all heads, whose device numbers differ. The kernel knows only of changes
 // by this head's smbd, and would tell of those a second time, and as other ones.
 const common = `	clustering = yes
+	ctdb:` + privilegesDB + ` = no
 	lock directory = ` + runDir + `/lock
 	pid directory = ` + runDir + `/lock
 	cache directory = ` + runDir + `/cache
@@ -139,11 +140,16 @@ func smbConf(server admin.SMBServer, shares []admin.Share, extra string) string 
 	set("include", probeConfDir+"/%i") // the file defines a share, so this line must end the section
 	for _, s := range shares {
 		fmt.Fprintf(&b, "\n[%s]\n", s.Name)
-		set("path", sharePath(&s))
+		_, variable := s.SplitPath()
+		set("path", filepath.Join(sharePath(&s), variable))
+		if s.PerUser() {
+			set("root preexec", userDirCommand(&s))
+			set("root preexec close", true)
+		}
 		set("vfs objects", modules)
 		set("shadow:mountpoint", filepath.Join(volumesDir, s.Volume))
 		set("shadow:snapdir", filepath.Join(viewsDir, s.Volume, client.SnapshotsDir))
-		set("comment", s.Comment)
+		set("comment", plainComment(s.Comment))
 		set("read only", s.ReadOnly)
 		set("guest ok", s.Guest)
 		set("browseable", !s.Hidden)
@@ -162,7 +168,24 @@ func smbConf(server admin.SMBServer, shares []admin.Share, extra string) string 
 	return b.String()
 }
 
-func sharePath(s *admin.Share) string { return filepath.Join(volumesDir, s.Volume, s.Path) }
+// sharePath is the shared directory, or the directory that contains the users' directories.
+func sharePath(s *admin.Share) string {
+	fixed, _ := s.SplitPath()
+	return filepath.Join(volumesDir, s.Volume, fixed)
+}
+
+var sambaVariable = regexp.MustCompile(`%([` + admin.SambaVariables + `])`)
+
+// plainComment keeps Samba from replacing variables in a comment and from removing quotes at its ends. smb.conf has
+// no escape character, so a zero-width space takes that role.
+func plainComment(text string) string {
+	const invisible = "\u200b"
+	text = sambaVariable.ReplaceAllString(text, "%"+invisible+"$1")
+	if strings.HasPrefix(text, `"`) || strings.HasSuffix(text, `"`) {
+		return invisible + text + invisible
+	}
+	return text
+}
 
 // checkGlobals refuses, in what testparm(1) prints, what a head can not work with.
 func checkGlobals(read string) error {

@@ -57,6 +57,8 @@ type head struct {
 	shares   []admin.Share
 	accounts map[string]uint32
 	admitted map[string]uint32 // accounts that may have sessions
+	granted  map[string]grant  // privileges, by user or group
+	revoked  []grant           // whose users may still have sessions with these privileges
 	edition  string
 	// protected has the shares in whose paths symbolic links are denied, by source.
 	protected map[string]admin.Share

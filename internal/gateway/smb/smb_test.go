@@ -73,6 +73,7 @@ func TestStatusTellsWhatEachHeadLacks(t *testing.T) {
 
 func FuzzAShareIsOneSection(f *testing.F) {
 	f.Add("pub", "/a b", "text", "@staff", "/*.tmp/")
+	f.Add("homes", "/it's/%D/%U", `%U"`, "%S", "")
 	f.Add("a]", "/a\n[b]", `c\`, `"`, "\r")
 	f.Fuzz(func(t *testing.T, name, path, comment, user, value string) {
 		s := admin.Share{Name: name, Volume: "v", Path: path, Comment: comment, Users: []string{user}, Options: map[string]string{"hide files": value}}

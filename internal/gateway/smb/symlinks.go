@@ -5,6 +5,7 @@ package smb
 import (
 	"errors"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -21,7 +22,12 @@ import (
 // rule ignores where the link is: a rule by location could be evaded by renaming a parent during a path walk.
 
 // deniedLinksFile is the value of the mount option denylinks for a volume.
-func deniedLinksFile(volume string) string { return filepath.Join(deniedLinksDir, volume) }
+func deniedLinksFile(volume string) string { return filepath.Join(deniedLinksDir, volume+".patterns") }
+
+// denyLink protects one more name until the machine restarts. Any process may call it.
+func denyLink(volume, name string) error {
+	return os.MkdirAll(filepath.Join(deniedLinksFile(volume)+".d", name), 0o700)
+}
 
 // denyLinks protects the paths of shares, in addition to the paths that Samba may still be serving.
 func (h *head) denyLinks(shares []admin.Share) (err error) {
@@ -41,7 +47,8 @@ func deniedLinks(shares []admin.Share) map[string]string {
 	patterns := map[string][]string{}
 	for _, s := range shares {
 		patterns[s.Volume] = append(patterns[s.Volume], client.SnapshotsDir, "@GMT-*")
-		for name := range strings.FieldsFuncSeq(s.Path, func(r rune) bool { return r == '/' }) {
+		fixed, _ := s.SplitPath()
+		for name := range strings.FieldsFuncSeq(fixed, func(r rune) bool { return r == '/' }) {
 			patterns[s.Volume] = append(patterns[s.Volume], quotePattern.Replace(name))
 		}
 	}

@@ -3,16 +3,54 @@
 package smb
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/ashlarfs/ashlar/admin"
 )
 
 // Samba looks at who may do what when a client connects. Who may do less than before has to connect again.
+
+// withdraw disconnects the clients that a change of a share has taken rights from.
+func (h *head) withdraw(ctx context.Context, was *admin.Share, shares []admin.Share) error {
+	switch message := closing(was, shares); {
+	case message == "":
+		return nil
+	case was.IsHomes():
+		// Each smbd process copies [homes] at login, and keeps the copy when it reloads the configuration.
+		return h.endSessions(ctx, func(session) bool { return true })
+	default:
+		return h.control(ctx, message, was.Name)
+	}
+}
+
+// endSessions closes the connections to this gateway that have a matching session.
+func (h *head) endSessions(ctx context.Context, matches func(session) bool) error {
+	smbd := h.smbd()
+	if smbd == nil {
+		return nil
+	}
+	out, err := tool(ctx, withCTDBConfig("ctdb", "pnn")...)
+	node, parseErr := strconv.Atoi(strings.TrimSpace(out))
+	if err = cmp.Or(err, parseErr); err != nil {
+		return fmt.Errorf("cannot disconnect the SMB clients that have lost access: %w", err)
+	}
+	all, err := sessions(ctx)
+	for _, s := range all {
+		number, here := strings.CutPrefix(s.process, strconv.Itoa(node)+":")
+		pid, _ := strconv.Atoi(number)
+		if group, _ := syscall.Getpgid(pid); here && group == smbd.process.Pid && matches(s) {
+			_ = syscall.Kill(pid, syscall.SIGTERM) // or it has ended
+		}
+	}
+	return err
+}
 
 // closing returns the message of smbcontrol(1) for the clients of a share as it was, "" if they may all stay.
 func closing(was *admin.Share, shares []admin.Share) string {

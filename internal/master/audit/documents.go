@@ -56,6 +56,7 @@ var families = []family{
 	{prefix: "s3lifecycle"},
 	{prefix: schedulePrefix, kind: wire.EventSchedule, quiet: []string{"name", "id", "changed", "last", "kept", "error", "failing_since"}, shared: true},
 	{prefix: "smb/nodes"},
+	{prefix: "smb/privilege/", kind: wire.EventSMB, label: "privileges of ", quiet: []string{"name"}},
 	{prefix: "smb/server", kind: wire.EventSMB, label: "server"},
 	{prefix: "smb/share/", kind: wire.EventShare, quiet: []string{"name"}},
 	{prefix: "smb/user/", kind: wire.EventSMB, label: "user ", secret: true},

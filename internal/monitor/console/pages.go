@@ -139,6 +139,10 @@ var pages = []*page{
 			title: "SMB users", command: "smb user list", every: seldom, empty: "No SMB user yet. Domain users do not need to be added here.",
 			actions: []action{{"New user", "smb user add"}}, each: []action{{"Remove", "smb user remove: {name}"}},
 		},
+		{
+			title: "SMB privileges", command: "smb privilege list", every: seldom, empty: "No user or group has Windows privileges. Tools such as robocopy need them to copy owners and audit lists.",
+			actions: []action{{"Grant", "smb privilege grant"}}, each: []action{{"Revoke", "smb privilege revoke: {name}"}},
+		},
 	}},
 	{Path: "/buckets", Title: "S3 buckets", charts: []string{"s3"}, actions: []action{{"New bucket", "bucket create"}, {"New S3 key", "key create: --s3=true"}}, panels: []panel{
 		{title: "Buckets", command: "bucket list", every: seldom, empty: "No bucket yet. A bucket serves a directory to S3 clients."},

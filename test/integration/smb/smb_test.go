@@ -18,6 +18,13 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("who may no more", whoMayNoMore)
 	s.run("rules", rules)
 	s.run("symbolic links", symbolicLinks)
+	s.run("home directories", homeDirectories)
+	s.run("imported home directories", importedHomes)
+	s.run("Time Machine", timeMachine)
+	s.run("comments", comments)
+	s.run("folders move between quotas", movesBetweenQuotas)
+	s.run("privileges", privileges)
+	s.run("a deleted folder is restored", deletedFolder)
 	s.run("wrong passwords", wrongPasswords)
 	s.run("strangers", strangers)
 	s.run("an open document", openDocument)
@@ -44,6 +51,9 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("power loss", func(s *site) {
 		s.says("", "ashlar address move $A n1")
 		s.copyThrough(&failures[0], s.Nodes[0])
+		hasPrivileges(s, "A")
+		boot(s, s.Nodes[0])
+		hasPrivileges(s, "N1")
 	})
 }
 

@@ -5,6 +5,7 @@ package smb
 import (
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -30,4 +31,18 @@ func TestScheduledSnapshotsArePreviousVersions(t *testing.T) {
 	} {
 		s.has(s.sh(fmt.Sprintf("smbclient //$N3/"+c[0]+" || true", versions[len(versions)-1])), c[1])
 	}
+}
+
+// Samba 4.17 resolves the folders of a previous version in the current tree (Samba bug 15544), so they have to be
+// created again first.
+func deletedFolder(s *site) {
+	s.sh(`echo monday >old; smbclient //$N1/durable -c 'mkdir gone; mkdir gone/sub; put old gone/sub/report'
+		ashlar snapshot schedule add folders main:/durable/gone --every 1d --keep 1w`)
+	s.says("@GMT", "ashlar snapshot schedule list folders")
+	version := regexp.MustCompile(`@GMT[-.0-9]+`).FindString(s.sh("ashlar snapshot schedule list folders"))
+	s.sh("smbclient //$N2/durable -c 'deltree gone'")
+	if strings.HasPrefix(s.sambaVersion(s.Nodes[0]), "4.17.") {
+		s.sh("smbclient //$N2/durable -c 'mkdir gone; mkdir gone/sub'")
+	}
+	s.has(s.sh(fmt.Sprintf("smbclient //$N3/durable -c 'ls %s/*; ls %[1]s/gone/sub/*; get %[1]s/gone/sub/report -'", version)), " gone ", " report ", "monday")
 }

@@ -112,7 +112,7 @@ func modules(v parameter) (all []string) {
 
 // orderIsHarmless are the imported parameters that restrict nothing, or that do not belong to a share.
 var orderIsHarmless = nameList(`netbios name, workgroup, map to guest, comment, guest ok, posix locking, durable handles, oplocks,
-	level2 oplocks, hosts allow, hosts deny, glusterfs:*, ceph*`)
+	level2 oplocks, hosts allow, hosts deny, glusterfs:*, ceph*, fruit:*`)
 
 // checkLateDefault refuses a default that is set after a share has begun. Whether it applies to that share
 // depends on how often Samba has read the file.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -28,6 +27,8 @@ type File struct {
 type Entry struct {
 	Line int
 	Dir  string // on the server, or in Volume
+	// UserDir is the rest of the path, from its first variable on, if each user has a separate directory.
+	UserDir string
 	// Volume is the GlusterFS or CephFS volume that has Dir, and Cluster says how Samba reached it. Both are
 	// empty for a directory of the server itself.
 	Volume, Cluster string
@@ -89,6 +90,8 @@ func Read(r io.Reader) (f File, err error) {
 	for _, s := range p.sections {
 		if why := p.leftOut(s); why != "" {
 			p.note(s.line, "[%s] is left out: %s", s.name, why)
+		} else if strings.EqualFold(s.name, admin.HomesShare) {
+			f.Entries = append(f.Entries, p.homes(s)...)
 		} else {
 			f.Entries = append(f.Entries, p.entry(s))
 		}
@@ -135,8 +138,6 @@ func (p *parser) flag(s *section, key string, unset bool) bool {
 // leftOut says why a section is no shared directory, "" if it is one.
 func (p *parser) leftOut(s *section) string {
 	switch name := strings.ToLower(s.name); {
-	case name == "homes":
-		return "share the parent of the home directories, or share each one with `ashlar share add USER PATH --users USER`"
 	case name == "printers" || name == "print$" || p.flag(s, "printable", false):
 		return "printing is not supported"
 	case name == "ipc$":
@@ -146,29 +147,33 @@ func (p *parser) leftOut(s *section) string {
 		return "the share is disabled"
 	case s.get("msdfsproxy").value != "":
 		return "it is a DFS proxy for a share on another server"
-	case s.get("path").value == "":
+	case s.get("path").value == "" && name != admin.HomesShare:
 		return "it has no path"
 	}
 	return ""
 }
 
 func (p *parser) entry(s *section) Entry {
-	dir := s.get("path")
-	e := Entry{Line: s.line, Dir: path.Clean(unquoted(dir.value)), Share: admin.Share{
+	e := Entry{Line: s.line, Share: admin.Share{
 		Name: s.name, Comment: unquoted(s.get("comment").value), Users: list(s.get("validusers").value),
 		ReadOnly: p.flag(s, "readonly", true), Guest: p.flag(s, "guestok", false), Hidden: !p.flag(s, "browseable", true),
 		Mode: admin.ShareLocks, Options: map[string]string{},
 	}}
-	if e.Dir = strings.ReplaceAll(e.Dir, "%S", s.name); !path.IsAbs(e.Dir) || strings.Contains(e.Dir, "%") {
-		p.fail(dir.line, "%s must be an absolute path without %% variables, the same for all clients", dir.name)
-	}
-	if !p.flag(s, "posixlocking", true) && p.flag(s, "durablehandles", true) {
-		e.Share.Mode = admin.ShareDurable
+	p.setDir(s, &e)
+	if v := s.get("comment"); strings.Contains(v.value, "%") {
+		p.note(v.line, "%s is imported as text: variables in it are not replaced", v.name)
 	}
 	for _, name := range admin.ShareOptions() {
 		if v := s.get(keyOf(name)); v.value != "" {
 			e.Share.Options[name] = v.value
 		}
+	}
+	if !p.flag(s, keyOf(admin.TimeMachineOption), false) {
+		delete(e.Share.Options, admin.TimeMachineOption)
+		delete(e.Share.Options, admin.TimeMachineSizeOption)
+	}
+	if e.Share.TimeMachine() || !p.flag(s, "posixlocking", true) && p.flag(s, "durablehandles", true) {
+		e.Share.Mode = admin.ShareDurable
 	}
 	for _, params := range []map[string]parameter{s.inherited, s.own} {
 		for key := range params {

@@ -35,9 +35,34 @@ func has(t *testing.T, text string, want ...Entry) File {
 
 func TestTheFileOfAClusterWithCTDBIsTakenOver(t *testing.T) {
 	f := has(t, sample(t, "ctdb.conf"),
+		Entry{Dir: "/home", UserDir: "%S", Share: admin.Share{Name: "homes", Hidden: true, Mode: admin.ShareLocks}},
 		Entry{Dir: "/gluster/share", Share: admin.Share{Name: "resource", Guest: true, Users: []string{"centostest"}, Mode: admin.ShareLocks}})
-	if f.Name != "MYSERVER" || f.Workgroup != "MYGROUP" || len(f.Notes) != 9 || !strings.HasPrefix(f.Notes[7], "line 14: [homes] is left out") {
+	if f.Name != "MYSERVER" || f.Workgroup != "MYGROUP" || !strings.Contains(strings.Join(f.Notes, ""), "line 11: [homes] does not allow guests") {
 		t.Errorf("%+v", f)
+	}
+}
+
+func TestDirectoriesOfUsersAndTimeMachineAreImported(t *testing.T) {
+	has(t, `[homes]
+		path = /gluster/home/%D/%S
+		valid users = %S, %D%w%S
+		root preexec = /usr/local/bin/mkhome %U
+		[backup]
+		path = /srv/%S/%U/mac
+		fruit:time machine = yes
+		fruit:time machine max size = 1T
+		[other]
+		path = %H
+		fruit:time machine max size = 1T`,
+		Entry{Dir: "/gluster/home", UserDir: "%D/%S", Share: admin.Share{Name: "homes", ReadOnly: true, Users: []string{"%S", "%D%w%S"}, Mode: admin.ShareLocks}},
+		Entry{Dir: "/srv/backup", UserDir: "%U/mac", Share: admin.Share{
+			Name: "backup", ReadOnly: true, Mode: admin.ShareDurable, Options: map[string]string{admin.TimeMachineOption: "yes", admin.TimeMachineSizeOption: "1T"},
+		}},
+		Entry{Dir: "/home", UserDir: "%U", Share: admin.Share{Name: "other", ReadOnly: true, Mode: admin.ShareLocks}})
+	for _, line := range []string{"path = /same", "path = /home/%m/%U", "vfs objects = worm"} {
+		if f := has(t, "[homes]\n"+line); !strings.Contains(strings.Join(f.Notes, ""), "line 2: [homes] is left out") {
+			t.Errorf("%s: %q", line, f.Notes)
+		}
 	}
 }
 
@@ -96,7 +121,7 @@ func TestWhatCanNotBeTakenOverIsRefusedByLine(t *testing.T) {
 	const share = "[a]\npath=/a\n"
 	for _, c := range [][2]string{
 		{"[a", "line 1: the section name has no closing ]"},
-		{"[a]\npath=/srv/%U", "line 2: path must be an absolute path"},
+		{"[a]\npath=/srv/%m", "line 2: path must be an absolute path"},
 		{"[a]\npath=srv", "line 2: path must be an absolute path"},
 		{share + "writable = no ; for now", "line 3: writable = no ; for now: expected yes or no"},
 		{share + "include = users.conf", "line 3: cannot import the configuration that include"},
