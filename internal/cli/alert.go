@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -337,7 +336,7 @@ func newAlertSetCmd(g *global) *cobra.Command {
 	return c
 }
 
-// spanFlag is a flag for what parseSpan reads.
+// spanFlag is a flag for what parseSeconds reads.
 type spanFlag struct {
 	to    *alert.Seconds
 	never bool // that word stands for 0
@@ -353,9 +352,9 @@ func (f spanFlag) String() string {
 }
 
 func (f spanFlag) Set(text string) error {
-	n, err := parseSpan("", text)
+	n, err := parseSeconds(text)
 	if err != nil && !(f.never && text == "never") {
-		return fmt.Errorf("expected %s", spanWanted)
+		return err
 	}
 	*f.to = alert.Seconds(n)
 	return nil

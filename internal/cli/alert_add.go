@@ -64,14 +64,14 @@ func (o *receiverOptions) command(g *global, kind string, c *cobra.Command, comp
 
 func (o *receiverOptions) add(ctx context.Context, g *global) error {
 	if o.caFile != "" {
-		b, err := g.readFile(o.caFile, caFileMax)
+		b, err := g.readTextFile(o.caFile, caFileMax)
 		if err != nil {
 			return err
 		}
 		if len(b) > caFileMax {
 			return usagef("--ca-file %s is larger than %s: give only the CAs that the server needs", o.caFile, size(caFileMax))
 		}
-		if o.Authorities = strings.TrimPrefix(string(b), "\ufeff"); o.Authorities == "" {
+		if o.Authorities = string(b); o.Authorities == "" {
 			return usagef("--ca-file %s is empty", o.caFile)
 		}
 	}
@@ -92,7 +92,7 @@ func (o *receiverOptions) add(ctx context.Context, g *global) error {
 
 func (g *global) readCredential(file, env, prompt string) (string, error) {
 	b, err := g.readSecret(file, env, prompt)
-	return strings.TrimPrefix(string(b), "\ufeff"), err
+	return string(b), err
 }
 
 func (o *receiverOptions) tlsFlag(g *global, c *cobra.Command, usage string) {

@@ -83,7 +83,7 @@ func (o *bucketSetOptions) readPolicy(g *global, bucket string) (string, error) 
 	if o.policyFile == "" {
 		return "", nil
 	}
-	text, err := g.readFile(o.policyFile, admin.BucketRecordMax)
+	text, err := g.readTextFile(o.policyFile, admin.BucketRecordMax)
 	if err != nil {
 		return "", err
 	}

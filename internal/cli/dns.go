@@ -79,7 +79,7 @@ turn.
 	f.StringSliceVar(&at, "at", nil, "floating address on which to answer queries; may be repeated (default: the first active address of the pool)")
 	f.StringVar(&z.Pool, "pool", "", "answer only with floating addresses of this address pool (default: all addresses)")
 	f.StringVar((*string)(&z.Policy), "policy", policies[0], "how to choose the address for a client: "+strings.Join(policies, " or "))
-	f.Uint32Var(&z.TTL, "ttl", 0, "time in seconds for which resolvers may cache an answer")
+	f.Uint32Var(&z.TTL, "ttl", 0, "time for which resolvers may cache an answer, in seconds or with a unit such as 1m")
 	g.completeFlag(c, "at", g.completeAddresses)
 	g.completeFlag(c, "pool", g.completeAddressPools)
 	g.completeFlag(c, "policy", cobra.FixedCompletions(policies, cobra.ShellCompDirectiveNoFileComp))

@@ -61,3 +61,13 @@ func (g *global) readFile(file string, limit int64) ([]byte, error) {
 	defer f.Close()
 	return io.ReadAll(io.LimitReader(f, limit+1))
 }
+
+// readTextFile is readFile for a text, which it returns in UTF-8 and without a byte order mark.
+func (g *global) readTextFile(file string, limit int64) ([]byte, error) {
+	f, err := g.open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(withoutByteOrderMark(f), limit+1))
+}

@@ -67,9 +67,6 @@ func (o *eventsOptions) query() (q admin.EventQuery, err error) {
 
 // parseSince reads a time, or how long before now it is.
 func parseSince(text string, now time.Time) (time.Time, error) {
-	if seconds, err := parseSpan("since", text); err == nil {
-		return time.Unix(now.Unix()-seconds, 0), nil
-	}
 	if d, err := config.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}

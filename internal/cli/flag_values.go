@@ -4,6 +4,7 @@ import (
 	"encoding/csv"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -78,6 +79,8 @@ func checkFlagValues(c *cobra.Command) {
 			if f.DefValue == "0s" {
 				f.DefValue = "0" // pflag hides the default "0s" only for its own type
 			}
+		} else if parse := numberUnits[f.Name]; parse != nil {
+			f.Value = numberValue{f.Value, parse}
 		}
 	}
 	c.Flags().VisitAll(wrap)
@@ -116,6 +119,40 @@ func (v durationValue) Set(s string) error {
 		return err
 	}
 	return v.Value.Set(d.String())
+}
+
+// numberUnits has, by name, the integer flags that count bytes or seconds, with the parser for a value with a unit.
+var numberUnits = map[string]func(string) (uint64, error){
+	"block-size": config.ParseSize, "ttl": unsignedSeconds, "timelimit": unsignedSeconds, "maxruntime": unsignedSeconds,
+}
+
+func unsignedSeconds(text string) (uint64, error) {
+	if d, err := config.ParseDuration(text); err == nil && d == 0 {
+		return 0, nil
+	}
+	n, err := parseSeconds(text)
+	return uint64(n), err
+}
+
+// numberValue is the value of an integer flag that may also be written with a unit.
+type numberValue struct {
+	pflag.Value
+	parse func(string) (uint64, error)
+}
+
+// Set implements pflag.Value.
+func (v numberValue) Set(s string) error {
+	if v.Value.Set(s) == nil {
+		return nil
+	}
+	if strings.ContainsAny(s, "\r\n") {
+		return errLineBreak
+	}
+	n, err := v.parse(s)
+	if err != nil {
+		return err
+	}
+	return v.Value.Set(strconv.FormatUint(n, 10))
 }
 
 // listValue is the value of a flag that may be repeated.

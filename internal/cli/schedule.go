@@ -83,11 +83,11 @@ func (o *scheduleOptions) add(ctx context.Context, g *global, name, source strin
 		return usagef("--every and --keep are required, as in --every 1h --keep 2d")
 	}
 	s := admin.Schedule{Name: name, TimeZone: o.zone}
-	if s.Every, err = parseSpan("every", o.every); err != nil {
-		return err
+	if s.Every, err = parseSeconds(o.every); err != nil {
+		return usagef("invalid --every: %v", err)
 	}
-	if s.Keep, err = parseSpan("keep", o.keep); err != nil {
-		return err
+	if s.Keep, err = parseSeconds(o.keep); err != nil {
+		return usagef("invalid --keep: %v", err)
 	}
 	if s.Offset, err = parseAt(o.at, s.Every); err != nil {
 		return err

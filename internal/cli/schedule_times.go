@@ -2,11 +2,11 @@ package cli
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/config"
 )
 
 const (
@@ -14,27 +14,25 @@ const (
 	weekSeconds = 7 * daySeconds
 )
 
-// spanUnits are those of --every and --keep, longest first.
+// spanUnits are the units that spanText writes, longest first.
 var spanUnits = []struct {
 	letter  string
 	seconds int64
 }{{"y", 365 * daySeconds}, {"w", weekSeconds}, {"d", daySeconds}, {"h", 3600}, {"m", 60}, {"s", 1}}
 
-const spanWanted = "a whole number with the unit s, m (minutes), h, d, w or y, such as 15m or 30d"
-
-// parseSpan reads a number with a unit as seconds. Capitals are refused: 6M is months to many.
-func parseSpan(flag, text string) (int64, error) {
-	for _, u := range spanUnits {
-		if number, ok := strings.CutSuffix(text, u.letter); ok {
-			if n, err := strconv.ParseUint(number, 10, 32); err == nil && n > 0 {
-				return int64(n) * u.seconds, nil
-			}
-		}
+// parseSeconds reads a duration for a setting that is stored in whole seconds.
+func parseSeconds(text string) (int64, error) {
+	d, err := config.ParseDuration(text)
+	if err != nil {
+		return 0, err
 	}
-	return 0, usagef("invalid --%s %q: must be %s", flag, text, spanWanted)
+	if d <= 0 || d%time.Second != 0 {
+		return 0, fmt.Errorf("the duration %q must be one second or more, in whole seconds", text)
+	}
+	return int64(d / time.Second), nil
 }
 
-// spanText writes seconds as parseSpan reads them.
+// spanText writes seconds as parseSeconds reads them.
 func spanText(seconds int64) string {
 	u := spanUnits
 	for seconds%u[0].seconds != 0 {

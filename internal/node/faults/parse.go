@@ -143,7 +143,7 @@ func (p *plan) clock(w []string) error {
 	if len(w) != 1 {
 		return errors.New("a fault injection rule for the clock needs one offset, for example: clock +1h")
 	}
-	d, err := time.ParseDuration(w[0])
+	d, err := config.ParseDuration(w[0])
 	if err != nil {
 		return fmt.Errorf("invalid clock offset %q: expected a duration such as +1h or -90s", w[0])
 	}
@@ -204,7 +204,7 @@ func (r *rule) operation(w []string) error {
 		if len(w) < 2 {
 			return errors.New("the simulated fault \"stall\" needs a duration, for example: stall 300ms")
 		}
-		d, err := time.ParseDuration(w[1])
+		d, err := config.ParseDuration(w[1])
 		if err != nil || d <= 0 || d > StallMax {
 			return fmt.Errorf("the simulated fault \"stall\" has the invalid duration %q: expected a positive duration of at most %v", w[1], StallMax)
 		}
