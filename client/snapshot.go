@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -22,6 +24,8 @@ const (
 	snapshotPrefix = ".ashlar-snapshot-"
 	// snapshotsAtOnce is how many names of a tree are made at a time.
 	snapshotsAtOnce = 32
+	// discardTime is how long a canceled snapshot may take to remove its incomplete tree.
+	discardTime = 5 * time.Second
 )
 
 // Snapshot creates dst as a copy-on-write snapshot of the file or directory tree src. It copies no
@@ -34,7 +38,8 @@ const (
 // fails with [ashlar.Busy].
 //
 // A tree is built under a hidden name next to dst and renamed at the end, so dst is never
-// incomplete. [Volume.SnapshotLeftovers] finds the remains of an interrupted call.
+// incomplete. A call that fails or is canceled removes the hidden tree. If the process dies or the
+// cluster is unreachable, the tree remains, and [Volume.SnapshotLeftovers] finds it.
 //
 // If made is not nil, it is called with the name of each created file, from several goroutines.
 func (v *Volume) Snapshot(src, dst string, made func(name string)) error {
@@ -61,8 +66,26 @@ func (v *Volume) Snapshot(src, dst string, made func(name string)) error {
 	if err == nil {
 		err = pathError("snapshot", dst, v.move(hidden, to))
 	}
-	if err != nil && v.ctx.Err() == nil {
-		err = errors.Join(err, v.removeTree(hidden, path.Join(path.Dir(dst), hidden.name)))
+	if err != nil {
+		err = errors.Join(err, s.discard(hidden, path.Join(path.Dir(dst), hidden.name)))
+	}
+	return err
+}
+
+// discard removes an incomplete tree. If the snapshot is canceled, it continues for discardTime.
+func (s *snapshot) discard(tree entry, name string) (err error) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(s.v.ctx))
+	defer cancel()
+	defer context.AfterFunc(s.v.ctx, func() { time.AfterFunc(discardTime, cancel) })()
+	v := s.v.WithContext(ctx)
+	for _, d := range s.dirs[len(s.dirs)-s.finished:] { // their final modes may forbid removals
+		_, _ = v.fs.SetAttr(ctx, v.cred, &wire.SetAttr{Inode: d.dst, Valid: wire.SetMode, Mode: 0o700}) // the removal reports a failure
+	}
+	// A request that was abandoned after the failure can still add a name.
+	for range state.ChangeTries {
+		if err = v.removeTree(tree, name); !errors.Is(err, ashlar.NotEmpty) {
+			break
+		}
 	}
 	return err
 }
@@ -111,6 +134,8 @@ type snapshot struct {
 	made func(string)
 	skip ashlar.Inode // a directory of the source that is left out, or 0
 	dirs []fromTo
+	// finished counts the directories at the end of dirs that may have their final attributes.
+	finished int
 
 	mu    sync.Mutex
 	links map[ashlar.Inode]*linked // files with several names
@@ -156,6 +181,7 @@ func (s *snapshot) tree(a *ashlar.Attr, src string, dst entry) error {
 // those, and the inner ones first: nobody gets in before.
 func (s *snapshot) finish() error {
 	for _, d := range slices.Backward(s.dirs) {
+		s.finished++
 		err := s.xattrs(d.a.Inode, d.dst)
 		if isGone(err) { // and with it the list that says who may enter: it stays closed
 			continue

@@ -34,7 +34,8 @@ runs may or may not be included. A file that is renamed or moved within the tree
 meanwhile is still included. If the command cannot guarantee this, it fails.
 
 The snapshot appears under its name when it is complete and on stable storage.
-An interrupted snapshot leaves a directory .ashlar-snapshot-... next to COPY.
+A snapshot that fails removes its files. If the command is killed or cannot
+reach the cluster, it leaves a directory .ashlar-snapshot-... next to COPY.
 List such directories with --leftovers, and remove them with "ashlar fs rm -r".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
