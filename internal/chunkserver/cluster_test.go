@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -317,6 +318,7 @@ type node struct {
 	budget   uint64        // for catch-ups, 0 for the default
 	patience time.Duration // with damaged blocks, 0 for the default
 	aging    time.Duration // of its disks, 0 for the default
+	audit    time.Duration // between searches for deleted files, 0 for none during the test
 
 	limits Limits
 
@@ -401,7 +403,7 @@ func (n *node) start() {
 	conf := Config{
 		Name: n.name, Addr: n.addr, DataDir: n.dir + "node", Disks: n.disks, Cluster: testCluster, Secret: testSecret,
 		BootID: n.boot, Reserve: testReserve, Budget: n.budget, Server: n.srv, RPC: n.cli, Leader: client{n.c.leader, n.name}, FS: n.shown, Clock: n.clk, Logger: n.logger(),
-		patience: n.patience, aging: n.aging, Limits: n.limits,
+		patience: n.patience, aging: n.aging, audit: cmp.Or(n.audit, time.Hour), Limits: n.limits,
 	}
 	if conf.FS == nil {
 		conf.FS = n.fs

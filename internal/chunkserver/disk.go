@@ -35,6 +35,8 @@ type disk struct {
 	// diverged says that a group here has begun to change without one of its members. That member
 	// could not correct a snapshot of this disk, so the registration number is raised at once.
 	diverged atomic.Bool
+	// vanished counts the deleted chunk files that ended the previous life.
+	vanished atomic.Int64
 
 	// differed counts blocks that a scrub of the groups led here found to differ
 	// between members although each was good by itself, and made equal.
@@ -69,6 +71,7 @@ func (d *disk) lookNow() {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+		d.store.CloseMissing()
 		_ = d.store.BeginLife() // an error has lost the disk, or there is no room and the last number does
 		d.look(d.store)
 	}()

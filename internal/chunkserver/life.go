@@ -195,6 +195,7 @@ func (l *life) serve() error {
 	for _, d := range l.present {
 		l.spawn(func() { l.lookLoop(d) })
 		l.spawn(func() { l.scrubLoop(d) })
+		l.spawn(func() { l.auditLoop(d) })
 	}
 	loops.Wait()
 	return context.Cause(l.ctx)

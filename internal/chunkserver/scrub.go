@@ -168,12 +168,14 @@ func (g *groupScrub) report(pass uint64) error {
 	return err
 }
 
-// logScrub adds an event to the event log, in the background.
+// logScrub adds an event about a scrub to the event log.
 func (l *life) logScrub(by wire.Actor, what string) {
-	m := &wire.ReportEvent{
-		Nonce: uint64(l.session)<<32 + l.s.scrub.events.Add(1),
-		Event: wire.Event{Kind: wire.EventScrub, Subject: l.s.cfg.Name, What: what, By: by},
-	}
+	l.logEvent(wire.Event{Kind: wire.EventScrub, Subject: l.s.cfg.Name, What: what, By: by})
+}
+
+// logEvent adds an event to the event log, in the background.
+func (l *life) logEvent(e wire.Event) {
+	m := &wire.ReportEvent{Nonce: uint64(l.session)<<32 + l.s.scrub.events.Add(1), Event: e}
 	m.Event.Clip()
 	l.spawn(func() { _ = l.s.cfg.Leader.Call(l.ctx, m, nil) }) // a leader of an older release has no log
 }

@@ -115,6 +115,8 @@ type Config struct {
 	// aging is how often the number of a disk's registration is raised while that
 	// lasts, 0 for agingDefault.
 	aging time.Duration
+	// audit is how often each disk is searched for deleted chunk files, 0 for auditDefault.
+	audit time.Duration
 	// patience is how long a catch-up waits for a member that may have blocks which are
 	// damaged on all that are in-sync, before it copies them as lost; 0 for vetPatience.
 	patience time.Duration
@@ -171,6 +173,9 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	c.Limits.setDefaults()
 	if c.aging == 0 {
 		c.aging = agingDefault
+	}
+	if c.audit == 0 {
+		c.audit = auditDefault
 	}
 	if c.patience == 0 {
 		c.patience = vetPatience

@@ -99,6 +99,7 @@ type Disk struct {
 	handles     handles
 	unborn      sync.Map // by Key: chunks that have a file, and no header in it
 	space       space
+	audit       audit
 
 	damaged   atomic.Uint64
 	inherited atomic.Uint64 // of those

@@ -30,6 +30,7 @@
 //
 // # Lock order
 //
+//	audit.mu            one call of Audit
 //	chunk.wmu           one writer of a chunk; opening it; second reads
 //	  chunk.wmu         of the chunk in the layer below
 //	  nameDir.syncMu    one sync of a directory

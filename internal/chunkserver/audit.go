@@ -1,0 +1,48 @@
+package chunkserver
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A chunkserver that finds deleted chunk files registers again. Its replicas then leave the in-sync
+// sets, and the missing chunks are restored as they are after a restart (restore.go).
+
+const (
+	// auditDefault is how often each disk continues its search for deleted chunk files.
+	auditDefault = time.Second
+	// auditPause is the number of these periods between two registrations for one disk. Deleting a
+	// large directory takes a while.
+	auditPause = 10
+)
+
+// errFilesMissing ends a life.
+var errFilesMissing = errors.New("the chunkserver is registering again to restore deleted chunk files")
+
+// auditLoop searches a disk for deleted chunk files, and ends the life when it finds any.
+func (l *life) auditLoop(d *disk) {
+	pause := l.s.cfg.audit
+	if n := d.vanished.Swap(0); n > 0 {
+		l.logEvent(wire.Event{
+			Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(d.number())),
+			What: fmt.Sprintf("is missing %d chunk files, which are restored from other replicas", n),
+		})
+		pause *= auditPause
+	}
+	for ; clock.Sleep(l.ctx, l.s.clk, pause); pause = l.s.cfg.audit {
+		n, err := d.store.Audit()
+		if err != nil { // the disk has failed
+			return
+		}
+		if n > 0 {
+			l.s.log.Error("chunk files are missing from a disk and will be restored from other replicas", "disk", d.path, "files", n)
+			d.vanished.Add(int64(n))
+			l.cancel(errFilesMissing)
+			return
+		}
+	}
+}

@@ -1,0 +1,179 @@
+package chunkstore
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"sync"
+	"time"
+)
+
+// The audit finds files that were deleted while the disk is open. It visits the directories of chunks
+// in turn, and compares a directory with the inventory if its modification time has changed.
+
+const (
+	// auditBudget is the average work of one call of Audit, in names that are listed.
+	auditBudget = 4096
+	// auditVisit is the cost of reading the modification time of a directory.
+	auditVisit = 16
+	// auditListings is how often a directory is listed while it has the same modification time. A
+	// deletion just after the first listing may leave that time unchanged, because clocks are coarse.
+	auditListings = 2
+)
+
+// audit is the progress of the audit.
+type audit struct {
+	mu      sync.Mutex
+	credit  int       // work that may be done now; negative after a large directory
+	pending []slotKey // directories that the current pass has not visited
+	// seen has the directories of the current pass, and before those of the previous pass.
+	seen, before map[slotKey]listing
+}
+
+// listing says how often a directory was listed with one modification time.
+type listing struct {
+	modified time.Time
+	count    int
+}
+
+// Audit does a bounded amount of work to find deleted chunk files. If it finds one, it checks all
+// directories at once. It returns the number of files that are newly known to be missing. Incomplete
+// lists them. The caller must call CloseMissing before it has them repaired.
+//
+// If the disk's own records are gone too, the disk was emptied or unmounted, and fails.
+func (d *Disk) Audit() (missing int, err error) {
+	a := &d.audit
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := d.checkPresent(); err != nil {
+		return 0, err
+	}
+	if len(a.pending) == 0 {
+		a.pending, a.seen, a.before = d.inventory.directories(), map[slotKey]listing{}, a.seen
+		slices.SortFunc(a.pending, func(x, y slotKey) int { return cmp.Or(cmp.Compare(x.group, y.group), cmp.Compare(x.slot, y.slot)) })
+	}
+	for a.credit = min(a.credit, 0) + auditBudget; a.credit > 0 && len(a.pending) > 0 && missing == 0; a.pending = a.pending[1:] {
+		missing = d.visit(a.pending[0])
+	}
+	if missing == 0 {
+		return 0, nil
+	}
+	for _, dir := range d.inventory.directories() {
+		n, _ := d.findMissing(dir)
+		missing += n
+	}
+	if err := d.checkPresent(); err != nil {
+		return 0, err
+	}
+	// The directory of all chunks may be gone too. Writers would recreate it, but not durably.
+	if err = d.fs.MkdirAll(d.chunksDir); err == nil {
+		err = d.fs.SyncDir(d.dir)
+	}
+	if err != nil {
+		return 0, d.lose(err)
+	}
+	return missing, nil
+}
+
+// checkPresent fails the disk if both copies of its identity or of its group records are gone.
+func (d *Disk) checkPresent() error {
+	for _, name := range []string{identityName, groupsName} {
+		if name = path.Join(d.dir, name); d.isGone(name) && d.isGone(name+MirrorSuffix) {
+			return d.lose(fmt.Errorf("the files of the disk have disappeared; check that it is still mounted: %s does not exist", name))
+		}
+	}
+	return d.Failed()
+}
+
+// isGone reports whether a file is known not to exist. Other errors are left to reads and writes.
+func (d *Disk) isGone(name string) bool {
+	_, err := d.fs.Stat(name)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// visit returns the number of newly missing files of a directory, which it lists only if it may have
+// changed. d.audit.mu must be held.
+func (d *Disk) visit(dir slotKey) int {
+	a := &d.audit
+	a.credit -= auditVisit
+	var now listing
+	if info, err := d.fs.Stat(d.slotDir(dir.group, dir.slot)); err == nil {
+		now.modified = info.ModTime()
+	}
+	if last := a.before[dir]; !now.modified.IsZero() && now.modified.Equal(last.modified) {
+		now = last
+	}
+	missing := 0
+	if now.count < auditListings {
+		var listed int
+		missing, listed = d.findMissing(dir)
+		a.credit -= listed
+		now.count++
+	}
+	a.seen[dir] = now
+	return missing
+}
+
+// findMissing marks the chunks of a directory whose files are gone. It returns how many were not marked
+// before, and how many chunks it compared.
+func (d *Disk) findMissing(dir slotKey) (missing, compared int) {
+	keys := d.inventory.keys(dir)
+	names, err := d.fs.List(d.slotDir(dir.group, dir.slot))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, len(keys)
+	}
+	for _, k := range keys {
+		if _, found := slices.BinarySearch(names, chunkName(k)); !found && d.markMissing(k) {
+			missing++
+		}
+	}
+	return missing, len(keys)
+}
+
+// markMissing marks a chunk that must have a file and has none. It reports whether that is new. The
+// disk's own removals do not count, because they release the entry before they remove the file.
+func (d *Disk) markMissing(k Key) bool {
+	nd := d.nameDir(k.Group, slotOf(k.Layer))
+	nd.mu.Lock() // no file is created meanwhile
+	defer nd.mu.Unlock()
+	v := d.inventory
+	found := v.entries([]Key{k})
+	if len(found) == 0 || !d.isGone(d.chunkPath(k)) {
+		return false
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	e := found[0].entry
+	if e.removed || e.missing {
+		return false
+	}
+	e.missing = true
+	return true
+}
+
+// CloseMissing closes the chunks whose files were deleted while they were open. They would otherwise
+// still be read and written, and look intact. No request may be in progress.
+func (d *Disk) CloseMissing() {
+	h, v := &d.handles, d.inventory
+	h.mu.Lock()
+	open := slices.Collect(maps.Keys(h.m))
+	h.mu.Unlock()
+	for _, e := range v.entries(open) {
+		v.mu.Lock()
+		missing := e.missing
+		v.mu.Unlock()
+		if !missing {
+			continue
+		}
+		if c := h.acquireNow(e.key); c != nil {
+			h.mu.Lock()
+			h.remove(c) // a background sync that still uses it closes it afterwards
+			h.mu.Unlock()
+			h.release(c)
+		}
+	}
+}

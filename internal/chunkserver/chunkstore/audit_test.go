@@ -1,0 +1,60 @@
+package chunkstore_test
+
+import (
+	"io/fs"
+	"path"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore/chunkstoretest"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+)
+
+// countingFS counts the calls that the audit makes.
+type countingFS struct {
+	vfs.FS
+	stats, lists int
+}
+
+func (c *countingFS) Stat(name string) (fs.FileInfo, error) { c.stats++; return c.FS.Stat(name) }
+func (c *countingFS) List(name string) ([]string, error)    { c.lists++; return c.FS.List(name) }
+
+func TestTheAuditFindsADeletedFileWithBoundedWork(t *testing.T) {
+	const directories = 400
+	counted := &countingFS{FS: vfs.OS}
+	place := chunkstoretest.Place{FS: counted, Dir: t.TempDir()}
+	place.Format(t).Close()
+	d := chunkstoretest.Open(t, place.Config())
+	for i := range directories {
+		k := chunkstore.Key{Group: ashlar.PGID(1 + i/200), Layer: ashlar.LayerID(i%200<<8 | 1)}
+		if err := chunkstoretest.Write(d, k, 0, make([]byte, 4096), 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	pass := func() (missing, lists int) {
+		for range 2 {
+			counted.stats, counted.lists = 0, 0
+			n, err := d.Audit()
+			if err != nil || n == 0 && counted.stats >= directories {
+				t.Fatalf("one call looked at %d files: %v", counted.stats, err)
+			}
+			missing, lists = missing+n, lists+counted.lists
+		}
+		return missing, lists
+	}
+	pass()
+	pass()
+	if missing, lists := pass(); missing != 0 || lists != 0 {
+		t.Errorf("the third pass over an idle disk found %d missing files in %d listings", missing, lists)
+	}
+	if err := vfs.OS.Remove(path.Join(place.Dir, "chunks/00000001/00/0000000000000001.00000000")); err != nil {
+		t.Fatal(err)
+	}
+	if missing, _ := pass(); missing != 1 || len(d.Incomplete(1)) != 1 {
+		t.Errorf("the audit found %d missing files, and %v are incomplete", missing, d.Incomplete(1))
+	}
+	if missing, _ := pass(); missing != 0 {
+		t.Error("the audit reported the file again")
+	}
+}
