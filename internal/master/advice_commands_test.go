@@ -78,6 +78,8 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 			return err
 		}
 		return conn.WaitDiskDrained(ctx, ashlar.DiskID(disk), nil)
+	case command == "repair resume":
+		return conn.ResumeRepair(ctx, object)
 	case command == "disk remove":
 		return conn.RemoveDisk(ctx, ashlar.DiskID(disk), false)
 	case len(args) == 4 && strings.HasPrefix(command, "node add "):

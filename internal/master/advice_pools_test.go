@@ -59,7 +59,7 @@ func TestAdviceForAPoolWithOneReplicaLeadsToAHealthyCluster(t *testing.T) {
 			t.Parallel()
 			c, _ := newPool(t, wire.SetPool{Replicas: 1, Domain: x.domain}, x.nodes, x.disks)
 			a := c.administrator()
-			a.Follow(a.Problem(wire.RiskPoolOneReplica, x.flags+"$").Next)
+			a.Follow(a.Problem(wire.RiskPoolOneReplica, "to keep two replicas( on different disks)?: .*"+x.flags+"$").Next)
 			a.Healthy(wire.RiskMastersCount)
 		})
 	}
@@ -81,7 +81,7 @@ func TestAdviceForTooFewFailureDomainsLeadsToAHealthyCluster(t *testing.T) {
 			c, _ := newPool(t, wire.SetPool{Replicas: x.replicas, WriteMin: x.writeMin, Domain: ashlar.DomainDisk}, x.nodes, 2)
 			c.setPool(wire.SetPool{Domain: ashlar.DomainNode})
 			a := c.administrator()
-			a.Follow(a.Problem(wire.RiskDomainShared, "accept less protection: ashlar pool set default "+x.flags+"$").Next)
+			a.Follow(a.Problem(wire.RiskDomainShared, "cannot be moved apart, because .*accept less protection: ashlar pool set default "+x.flags+"$").Next)
 			a.Healthy(wire.RiskMastersCount)
 		})
 	}
@@ -149,7 +149,7 @@ func TestAdviceForASlowNodeThatCannotBeDrainedLeadsToAHealthyCluster(t *testing.
 		f.reportSlowLink("s2")
 	}
 	a := c.administrator()
-	problem := a.Problem(wire.RiskLinkSlow, "node s2 .*\n.*add another node that can take its replicas")
+	problem := a.Problem(wire.RiskLinkSlow, "node s2 .*\nreads avoid the node where possible.*check the node's cable.*add another node that can take its replicas")
 	c.fakeServer("s4", 1, 4).reportSlowLink("s2")
 	a.Follow(problem.Next)
 	a.Healthy(wire.RiskMastersCount, wire.RiskDiskDrained)

@@ -15,6 +15,9 @@ import (
 // This file is the leader's part in the scrub of the data disks. The primaries ask for work and
 // report their progress. scrub.go verifies the master's own store.
 
+// scrubChunkCost estimates the least that a chunkserver counts for a chunk against the bandwidth.
+const scrubChunkCost = 256 << 10
+
 // scheduleScrubs gives new groups their place in the schedule. Only the background goroutine calls it.
 func (l *lead) scheduleScrubs() {
 	v, err := l.current()
@@ -91,11 +94,22 @@ func (r *report) scrubs() error {
 	if d := overdue[0]; len(overdue) == 1 {
 		what, scrub = fmt.Sprintf("disk %d (%s on %s)", d.ID, d.Path, d.Node), fmt.Sprintf("ashlar disk scrub %d --wait", d.ID)
 	}
-	next := "the automatic scrub is behind; to see its period and bandwidth: ashlar scrub status"
+	next := fmt.Sprintf("the automatic scrub is behind; to raise its bandwidth: ashlar scrub set --bandwidth %dMiB", neededBandwidth(s.ScrubSettings, overdue)>>20+1)
 	if s.Paused {
 		next = "the automatic scrub is paused; to continue it: ashlar scrub resume"
 	}
 	r.risk(topic{kind: wire.RiskScrubOverdue}, warning, "the scrub of "+what+" is overdue: bit rot may go unnoticed",
 		next+"; to scrub now at full speed: "+scrub)
 	return tx.err
+}
+
+// neededBandwidth returns the bytes per second that scrub each of the disks in half a period. It is at
+// least twice the current bandwidth.
+func neededBandwidth(s placement.ScrubSettings, disks []*wire.DiskStatus) uint64 {
+	need := 2 * s.Bandwidth
+	for _, d := range disks {
+		work := max(d.Total-min(d.Free+d.Reserve, d.Total), d.Chunks*scrubChunkCost)
+		need = max(need, uint64(2*float64(work)/s.Every.Seconds()))
+	}
+	return need
 }

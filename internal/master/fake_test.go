@@ -35,6 +35,8 @@ type fakeServer struct {
 	room    uint64        // beside its data directory, of 1 TiB
 	deaf    atomic.Bool   // it gets no answer from other members
 	renewed atomic.Int64  // how many renewals succeeded
+	toCopy  uint64        // bytes that each of its syncing replicas still needs
+	copied  uint64        // bytes that it has sent to them
 	autoAck bool          // acknowledge fences and catch-ups at once
 
 	mu       sync.Mutex
@@ -148,9 +150,13 @@ func (f *fakeServer) renew(ctx context.Context) {
 		m := &wire.ServerRenew{Session: f.reg.Session, Incarnation: f.inc, Wall: clock.Real.Wall()}
 		f.snapshot(func() {
 			m.Disks, m.Wall = slices.Clone(f.disks), m.Wall+int64(f.ahead)
-			m.Total, m.Free = 1<<40, f.room
+			m.Total, m.Free, m.Synced = 1<<40, f.room, f.copied
 			for _, g := range f.groups {
 				for _, x := range g.Members {
+					if f.toCopy > 0 && x.State == ashlar.Syncing && x.Node != f.reg.Node {
+						f.copied += 1 << 20
+						m.Progress = append(m.Progress, wire.SyncProgress{Group: g.ID, Disk: x.Disk, Left: f.toCopy})
+					}
 					if f.deaf.Load() && x.Node != f.reg.Node {
 						m.Silent = append(m.Silent, wire.Silence{Group: g.ID, Disk: x.Disk, Ms: 5000})
 					}

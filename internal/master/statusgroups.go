@@ -63,7 +63,7 @@ func (r *report) groups() {
 			t.apart = t.apart || unheard
 			t.shared = t.shared || pool != nil && r.v.SharedDomain(pool, g) != ""
 			t.timer = t.timer || pool != nil && r.downForLessThan(g, f.RepairTime(pool))
-			r.awaited(t, g, st.State)
+			r.awaited(t, g, st.State, failing)
 			r.s.Redundant = false
 		}
 		r.s.Groups = append(r.s.Groups, st)
@@ -121,9 +121,9 @@ func nodesShown(names []string) string {
 }
 
 // awaited notes what an unreachable group waits for: those who have its data.
-func (r *report) awaited(t *tally, g *placement.Group, state string) {
+func (r *report) awaited(t *tally, g *placement.Group, state string, failing map[ashlar.DiskID]bool) {
 	for _, m := range g.Members {
-		if r.v.Serves(m.Disk) || state == unavailable && m.State != ashlar.InSync {
+		if r.v.Serves(m.Disk) && !failing[m.Disk] || state == unavailable && m.State != ashlar.InSync {
 			continue
 		}
 		name := fmt.Sprintf("disk %d", m.Disk)
@@ -148,11 +148,9 @@ func (r *report) nextFor(state string, t *tally) string {
 	slices.Sort(t.awaits)
 	who := strings.Join(t.awaits, ", ")
 	switch {
-	case state == unavailable && who != "":
+	case state == unavailable:
 		return "these groups are waiting for " + who + "; if their disks are permanently lost, " +
 			"`ashlar lost list` lists the affected files, and `ashlar lost accept DISK...` continues without the disks"
-	case state == unavailable:
-		return "these groups are failing over to new primaries"
 	case state == readOnly:
 		return "bring back " + orWords(who, "a replica") + ", or lower write-min: ashlar pool set " + t.pool + " --write-min 1"
 	case t.paused:

@@ -277,17 +277,10 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 	if lost := min(st.Inherited, own); lost > 0 { // no fault of this disk's
 		own -= lost
 		r.risk(ofDisk(wire.RiskBlocksLost, st), degraded, fmt.Sprintf("%s has %s with no intact replica: reads of this data fail", name, blocks(lost)),
-			"restore or delete the affected files (search the node logs for \"no replica has an intact copy\"); "+
-				"a disk may have older data in chunk files named *.old"+why)
+			lostBlocksAdvice+"; a disk may have older data in chunk files named *.old"+why)
 	}
 	if own > 0 {
-		next := fmt.Sprintf("start any node that is down, then repair the blocks from other replicas: ashlar disk scrub %d --wait; ", d.ID)
-		if d.Drain {
-			next += "the disk is already being drained" + why
-		} else {
-			next += fmt.Sprintf("then drain the disk and replace it: ashlar disk drain %d%s", d.ID, why)
-		}
-		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), next)
+		r.risk(ofDisk(wire.RiskDiskDamaged, st), degraded, fmt.Sprintf("%s has %d damaged blocks", name, own), r.damageAdvice(d)+why)
 	}
 }
 

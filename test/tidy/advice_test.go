@@ -35,8 +35,7 @@ func resolved(stepRE *regexp.Regexp, test string) (kinds []string) {
 }
 
 func TestTheAdviceForEveryKindOfProblemIsFollowedByATest(t *testing.T) {
-	// Only leaders of earlier releases report these kinds, so the advice is theirs.
-	followed := []string{"RiskOther", "RiskTimeAhead"}
+	var followed []string
 	walk(t, func(name string) {
 		if path.Ext(name) == ".txtar" {
 			followed = append(followed, resolved(scriptStepRE, readFile(t, name))...)

@@ -86,5 +86,8 @@ func label(problems []wire.Risk) {
 		p := &problems[i]
 		p.Kind = cmp.Or(p.Kind, wire.RiskOther)
 		p.Runbook = runbook(p.Kind)
+		if p.Kind == wire.RiskTimeAhead { // the old leader that reports it names no way out
+			p.Next = "correct the clocks of all nodes, then upgrade the masters to 0.7.0 or later"
+		}
 	}
 }

@@ -139,7 +139,7 @@ func TestAdviceForDamagedAndDrainedDisksLeadsToAHealthyCluster(t *testing.T) {
 		d.Problem(wire.RiskNodeDown, "n3")
 		corrupt(t, n1, 20)
 		n1.Refused("timeout 20 ashlar fs cp -r main:/data /tmp/")
-		problem := d.Problem(wire.RiskDiskDamaged, "on n1.*\nstart any node that is down")
+		problem := d.Problem(wire.RiskDiskDamaged, "on n1.*\nstart any node that is down.*then drain the disk and replace it")
 		n3.Serve()
 		harness.Eventually(t, "n3 has caught up", func() bool { return d.status().Redundant })
 		d.Follow(problem.Next)

@@ -177,7 +177,7 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 func (v *View) removeDisk(tx Tx, now int64, d *Disk, force bool) error {
 	subject := fmt.Sprintf("disk %d", d.ID)
 	if v.Serves(d.ID) && !v.Draining(d.ID) {
-		return fail("remove", ashlar.Busy, subject, "the disk is in service; drain it first with `ashlar disk drain`")
+		return fail("remove", ashlar.Busy, subject, fmt.Sprintf("the disk is in service; drain it first with `ashlar disk drain %d`", d.ID))
 	}
 	for _, g := range v.Groups {
 		i := g.Index(d.ID)
