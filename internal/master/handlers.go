@@ -84,6 +84,7 @@ func (m *Master) handle(s registry) {
 		return l.getGroups(ctx, r.Msg.(*wire.GetGroups))
 	})
 	led(&wire.GetQuotas{}, (*lead).getQuotas)
+	led(&wire.CountDelegations{}, (*lead).countDelegations)
 	led(&wire.ListLocks{}, (*lead).listLocks)
 	led(&wire.ListDocuments{}, (*lead).listDocuments)
 	led(&wire.ListBuckets{}, (*lead).listBuckets)

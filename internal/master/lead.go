@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/delegation"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
@@ -72,6 +73,8 @@ type lead struct {
 	wanted     wanted.Table
 	eventLog   eventLog
 
+	delegations delegations
+
 	documents documents
 	trusted   atomic.Pointer[trusted]
 
@@ -121,6 +124,7 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 	l.opens.init()
 	l.locks.init()
 	l.leases = lease.New(term)
+	l.delegations.Table = delegation.New(m.clk)
 	l.leasing = leasing.Tables{Leases: l.leases, Opens: &l.opens}
 	tx := &plain{store: m.store}
 	last, err := meta.Time(tx)

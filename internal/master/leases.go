@@ -3,9 +3,11 @@ package master
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -13,24 +15,31 @@ import (
 )
 
 // raiseLeases serves wire.RaiseLeases.
-func (l *lead) raiseLeases(o *wire.Operation, m *wire.RaiseLeases) (wire.Message, error) {
+func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.RaiseLeases) (wire.Message, error) {
 	r := &wire.RaiseLeasesReply{}
 	// The lease on a file that is locked after this read is recalled first, so its holder ignores the reply.
 	writeOnce := namespace.WriteOnceAmong(&plain{store: l.m.store}, m.Inodes)
-	err := l.admitted(o, func() {
-		for _, ino := range m.Inodes {
-			if !writeOnce[ino] && l.leases.Raise(o.Session, ino) {
-				r.Inodes = append(r.Inodes, ino)
-			}
-		}
-	})
-	return r, err
+	inos := slices.DeleteFunc(slices.Clone(m.Inodes), func(ino ashlar.Inode) bool { return writeOnce[ino] })
+	return l.do(ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
+		inos = leasing.WithoutDelegations(tx, inos) // in the evaluator, which also grants delegations
+		return r, "", l.admitted(o, func() {
+			r.Inodes = slices.DeleteFunc(inos, func(ino ashlar.Inode) bool { return !l.leases.Raise(o.Session, ino) })
+		})
+	}))
 }
 
 // awaitLeases returns when others' leases do not stand against an operation any
 // more. End must be called when it was evaluated again.
 func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.Recall) (end func(), err error) {
+	if n.Delegated != nil {
+		return func() {}, l.awaitDelegations(ctx, n.Delegated)
+	}
 	defer l.countRecall(meter.Now())
+	if n.Own { // a delegation is optional, and not worth a long wait
+		var cancel func()
+		ctx, cancel = l.atMost(ctx, delegateWait)
+		defer cancel()
+	}
 	defer l.leases.Moving(n.Moving)()
 	w := l.leasing.Recall(s, n)
 	for {
@@ -39,7 +48,9 @@ func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.R
 			return w.End, nil
 		}
 		if err := l.awaitChange(ctx, changed); err != nil {
-			w.End()
+			if w.End(); n.Own {
+				err = meta.ErrNotDelegable
+			}
 			return nil, err
 		}
 	}

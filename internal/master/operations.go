@@ -54,7 +54,13 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 	case *wire.AcquireLease:
 		return l.acquire(ctx, o)
 	case *wire.RaiseLeases:
-		return l.raiseLeases(o, body)
+		return l.raiseLeases(ctx, o, body)
+	case *wire.WatchLock:
+		return l.waitLock(ctx, o, body.ID)
+	case *wire.Delegate:
+		return l.delegate(ctx, o, body)
+	case *wire.WatchDelegations:
+		return l.watchDelegations(ctx, o, body)
 	case *wire.WaitName:
 		if !body.Cancel {
 			return l.waitLock(ctx, o, body.ID)
@@ -74,7 +80,7 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.allLocks(ctx, body)
 	case *wire.GetObject, *wire.ListObjects, *wire.ListParts:
 		return l.readBucket(ctx, o)
-	case *wire.Open, *wire.TestLock:
+	case *wire.Open, *wire.TestLock, *wire.RecallDelegations:
 		return l.evaluated(ctx, o)
 	}
 	if audit.Concerns(o.Body) {
@@ -211,6 +217,7 @@ func (l *lead) after(o *wire.Operation, err error) {
 	case *wire.LeaveTenant, *wire.ClearTenant:
 		l.wanted.Left(o.Session, o.For.ID)
 	case *wire.PutNotes:
+		l.delegations.Returned()
 		l.kickReaping()
 	}
 }

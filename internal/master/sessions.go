@@ -34,6 +34,7 @@ type clientSession struct {
 	ticket      clock.Time   // when the last was given, 0 for never
 	expires     int64        // when that one does, in operation time
 	mayReturn   bool         // its client keeps files open across a lost session, and has not closed it
+	recalls     bool         // it has asked this leader for recalls of NFS delegations
 	losing      bool         // it is lost, or about to be: nothing of it is taken
 	fence       uint64       // revision, once the loss is logged
 }

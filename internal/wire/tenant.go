@@ -147,7 +147,7 @@ func codeTenancy(c *Codec, t *Tenancy) {
 func OfTenant(body Message) bool {
 	switch body.(type) {
 	case *Make, *Link, *Remove, *Rename, *SetAttr, *SetXattr, *RemoveXattr, *Clone, *CloneInto, *SetLock, *WaitLock, *TestLock,
-		*LeaveTenant, *LapseTenant, *ClearTenant, *GetNotes, *PutNotes, *LabelTenant, *TestHeld:
+		*LeaveTenant, *LapseTenant, *ClearTenant, *GetNotes, *PutNotes, *LabelTenant, *TestHeld, *Delegate, *WatchLock:
 		return true
 	}
 	return false

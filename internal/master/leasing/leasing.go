@@ -43,6 +43,10 @@ type Recall struct {
 	Moving []wire.Moving
 	// Locks is locks that they grant, if those are waited for and no leases.
 	Locks []lease.Locks
+	// Own says that the leases of the operation's own session are recalled too.
+	Own bool
+	// Delegated is the files whose NFS delegations are waited for, instead of any lease.
+	Delegated []ashlar.Inode
 }
 
 // Error implements error.
@@ -97,6 +101,9 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	if inos, keep := AsksOf(o.Body); t.Leases.Blocked(o.Session, inos, ashlar.LeaseShared) {
 		return nil, "", &Recall{Inodes: inos, Keep: keep} // whoever has them may have changed them
 	}
+	if err := t.checkIntent(tx, env, o.Body); err != nil {
+		return nil, "", err
+	}
 	if m, ok := o.Body.(*wire.Clone); ok && m.Replace {
 		// A lease may stand for an open file; given back, it says whether it did.
 		if old := named(tx, m.Parent, m.Name); t.Leases.Blocked(o.Session, old, ashlar.LeaseNone) {
@@ -117,6 +124,11 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	}
 	if e, ok := reply.(*wire.Entry); ok && mode == ashlar.LeaseExclusive {
 		err = namespace.CheckContent("acquire lease", &e.Attr)
+	}
+	if n := meta.AsNeedCut(err); n != nil {
+		if err := CheckChange(tx, o.Body, n.Inode); err != nil {
+			return nil, "", err
+		}
 	}
 	if n := meta.AsNeedCut(err); n != nil && t.Leases.Blocked(o.Session, []ashlar.Inode{n.Inode}, ashlar.LeaseNone) {
 		// What others have buffered comes before the cut.
@@ -150,6 +162,10 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	}
 	keep := ashlar.LeaseNone
 	inos := tx.Touched()
+	if err := CheckChange(tx, o.Body, inos...); err != nil {
+		tx.Rollback()
+		return nil, "", err
+	}
 	if len(inos) == 0 {
 		if inos, keep = Shown(reply), ashlar.LeaseShared; len(inos) == 0 {
 			return reply, note, nil
@@ -186,6 +202,9 @@ func (t *Tables) Recall(s ashlar.SessionID, r *Recall) *lease.Wait {
 	if r.Locks != nil {
 		return t.Leases.RecallLocks(r.Locks)
 	}
+	if r.Own {
+		s = 0
+	}
 	return t.Leases.Recall(s, r.Inodes, r.Keep)
 }
 
@@ -198,6 +217,10 @@ func barred(body, reply wire.Message) ashlar.Inode {
 		}
 	case *wire.WaitLock:
 		if reply == nil || m.Cancel && !reply.(*wire.LockReply).Granted {
+			return m.Lock.Inode
+		}
+	case *wire.WatchLock:
+		if reply == nil {
 			return m.Lock.Inode
 		}
 	case *wire.TestLock:

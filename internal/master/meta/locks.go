@@ -69,6 +69,9 @@ func evaluateLock(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note 
 		if _, err = entryOf(tx, env, m.Inode); err != nil {
 			return nil, "", true, err
 		}
+		if IsDelegated(tx, m.Inode) { // the leader must see every write lock
+			return &wire.DelegatedLocks{}, "", true, nil
+		}
 	}
 	if waits(o.Body) && env.Locks == nil {
 		return nil, "", true, ashlar.E("lock", ashlar.NotReady, "", nil)
@@ -98,7 +101,7 @@ func evaluateLock(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note 
 // waits tells whether an operation needs the queue.
 func waits(body wire.Message) bool {
 	switch body.(type) {
-	case *wire.WaitLock, *wire.WaitName, *wire.WatchName, *wire.ListLocks:
+	case *wire.WaitLock, *wire.WatchLock, *wire.WaitName, *wire.WatchName, *wire.ListLocks:
 		return true
 	}
 	return false
@@ -141,7 +144,7 @@ func describeLocks(tx Tx, r *wire.ListLocksReply) {
 // file that is gone meanwhile has no entry, and its lock no meaning.
 func addEntries(tx Tx, env *Env) error {
 	for _, g := range env.Locks.Granted() {
-		if g.Reply == nil {
+		if g.Reply == nil || !g.Reply.Granted {
 			continue
 		}
 		e, err := entryOf(tx, env, g.Waiter.Lock.Inode)

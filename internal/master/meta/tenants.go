@@ -42,6 +42,8 @@ func evaluateFor(tx Tx, env *Env, o *wire.Operation) (reply wire.Message, note s
 		return &wire.Notes{List: list}, "", err
 	case *wire.TestHeld:
 		return &wire.TenantAnswer{Yes: lock.Holds(tx, x.ID, m.Inode, m.Owner)}, "", nil
+	case *wire.Delegate:
+		return delegate(tx, env, x.ID, m)
 	case *wire.PutNotes:
 		return &wire.Empty{}, fmt.Sprintf("%d notes of tenant %d", len(m.List), uint64(x.ID)), t.Put(x.ID, m.List)
 	case *wire.LabelTenant:
@@ -83,9 +85,13 @@ func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string,
 		}
 	case *wire.TakeTenant:
 		var x *wire.Tenant
-		if x, err = t.Take(o.Session, m); err == nil {
-			reply, note = x, fmt.Sprintf("tenant %d taken, turn %d: %q", uint64(x.ID), x.Number, x.Label)
+		if x, note, err = takeTenant(t, o.Session, m); err == nil {
+			reply, err = x, t.Disown(x.ID)
 		}
+	case *wire.AdoptTenant:
+		reply, note, err = takeTenant(t, o.Session, &m.TakeTenant)
+	case *wire.RecallDelegations: // package leasing has waited for them
+		reply = &wire.Empty{}
 	case *wire.ListTenants:
 		reply, err = listTenants(t, m)
 	case *wire.ListLapses:
@@ -103,6 +109,13 @@ func evaluateTenants(tx Tx, o *wire.Operation) (reply wire.Message, note string,
 		return nil, "", true, err
 	}
 	return reply, note, true, nil
+}
+
+func takeTenant(t tenant.Table, host ashlar.SessionID, m *wire.TakeTenant) (x *wire.Tenant, note string, err error) {
+	if x, err = t.Take(host, m); err != nil {
+		return nil, "", err
+	}
+	return x, fmt.Sprintf("tenant %d taken, turn %d: %q", uint64(x.ID), x.Number, x.Label), nil
 }
 
 // someNotes returns as many as a message takes.

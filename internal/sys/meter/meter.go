@@ -158,6 +158,8 @@ type Node struct {
 	Commits Flow
 	// Recalls are the waits of operations for leases that others have.
 	Recalls Flow
+	// Delegations counts the NFS read delegations of a gateway.
+	Delegations Delegations
 	// Repaired counts bytes received for members that are being brought up to date.
 	Repaired atomic.Uint64
 	// Skew is by how many nanoseconds the clock was last seen to be ahead of the masters'.

@@ -88,6 +88,14 @@ func (c *Conn) doIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, 
 		if err == nil {
 			return nil
 		}
+		if wire.IsDelegated(err) && (!o.maybe || !o.changes) {
+			// No attempt has had an effect. A recall can take a minute, so the operation gives up its
+			// sequence number, which would hold up the session's window. NFS clients retry by themselves.
+			if o.settle(); ActingIn(ctx) != nil || !b.Wait(ctx, c.clock) {
+				return endOf(ctx, err)
+			}
+			continue
+		}
 		if !o.again(ctx, s, m.Generation, v, err) {
 			return endOf(ctx, err)
 		}

@@ -69,6 +69,7 @@ const (
 	KindNote         Kind = 0x17 // tenant, key -> what its host keeps
 	KindSessionKey   Kind = 0x18 // session -> the key that it was opened with
 	KindLapse        Kind = 0x1c // tenant -> since when its client's lease has lapsed
+	KindDelegating   Kind = 0x1f // present once all masters support NFS delegations
 	KindPool         Kind = 0x20
 	KindPoolName     Kind = 0x21 // name -> pool
 	KindNode         Kind = 0x22
@@ -151,6 +152,8 @@ const (
 	KindVersionSummary Kind = 0x5d // bucket root, key, inverted position -> the same of an old version
 	KindSummarized     Kind = 0x5e // directory in which every file has a summary
 	KindBackfill       Kind = 0x5f // summarized directory -> the first name that may still lack its summary
+
+	KindDelegations Kind = 0x7f // inode -> its NFS read delegations
 )
 
 // The counters. Each is the next id to give out.
@@ -277,6 +280,12 @@ func Lapse(id ashlar.SessionID) []byte { return u64key(KindLapse, id, 0) }
 
 // Share is there while tenants have an inode open.
 func Share(ino ashlar.Inode) []byte { return u64key(KindShare, ino, 0) }
+
+// Delegations lists the NFS read delegations of a file.
+func Delegations(ino ashlar.Inode) []byte { return u64key(KindDelegations, ino, 0) }
+
+// Delegating is present once all masters support NFS delegations.
+func Delegating() []byte { return make0(KindDelegating, 0) }
 
 // Pool is a pool's record.
 func Pool(id uint32) []byte { return u32key(KindPool, id) }

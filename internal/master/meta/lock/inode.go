@@ -180,7 +180,7 @@ func (o *op) set(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 	return &wire.LockReply{Granted: len(in) == 0}, nil
 }
 
-// wait evaluates wire.WaitLock. A reply of nil: it waits.
+// wait evaluates wire.WaitLock and wire.WatchLock. A reply of nil: it waits.
 func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
 	q, s, id, l := o.env.Queue, call.holder(), WaitID{call.Session, m.ID}, whole(&m.Lock)
 	if l.Type == wire.Unlocked {
@@ -196,7 +196,10 @@ func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
 		q.withdraw(id)
 		return &wire.LockReply{Granted: held}, nil
 	}
-	if err := q.over(id, ""); err != nil && !held {
+	_, watches := call.Body.(*wire.WatchLock)
+	if err := q.over(id, ""); err != nil && watches {
+		return &wire.LockReply{}, nil // the first answer may have been lost
+	} else if err != nil && !held {
 		return nil, err
 	}
 	if err := o.checkLapsed(t, s, l); err != nil {
@@ -209,13 +212,16 @@ func (o *op) wait(call *Call, m *wire.WaitLock) (wire.Message, error) {
 		if q.all[id] == nil && !q.room(id.Session, l.Inode) {
 			return nil, ashlar.E("lock", ashlar.NoLocks, "", errors.New("too many lock requests are waiting"))
 		}
-		q.parked = &Waiter{WaitID: id, Tenant: call.Tenant, Lock: l, Since: o.env.Now}
+		q.parked = &Waiter{WaitID: id, Tenant: call.Tenant, Lock: l, Since: o.env.Now, Watches: watches}
 	}
-	if _, err = o.try(t, s, l); err != nil || q.parked != nil {
+	if !watches {
+		_, err = o.try(t, s, l)
+	}
+	if err != nil || q.parked != nil {
 		return nil, err
 	}
 	q.finished = append(q.finished, id)
-	return &wire.LockReply{Granted: true}, nil
+	return &wire.LockReply{Granted: !watches}, nil
 }
 
 // regrant gives waiters, in order, what nothing keeps from them any more. One
@@ -233,6 +239,10 @@ func (o *op) regrant(t *table) error {
 				continue
 			}
 			if in, _ := t.conflicts(w.holder(), w.Lock); len(in) > 0 {
+				continue
+			}
+			if w.Watches {
+				q.outcomes = append(q.outcomes, Outcome{Waiter: w, Reply: &wire.LockReply{}})
 				continue
 			}
 			if err := o.put(t, w.holder(), w.Lock); err != nil {
@@ -275,6 +285,16 @@ func (o *op) test(s ashlar.SessionID, l *wire.Lock) (wire.Message, error) {
 func Holds(tx key.Tx, s ashlar.SessionID, ino ashlar.Inode, owner uint64) bool {
 	_, ok := tx.Get(key.Lock(ino, uint8(wire.LockPOSIX), s, owner))
 	return ok
+}
+
+// IsLocked reports whether a file has any lock.
+func IsLocked(tx key.Tx, ino ashlar.Inode) (locked bool) {
+	lo, hi := key.Range64(key.KindLock, ino)
+	tx.Scan(lo, hi, func(_, _ []byte) bool {
+		locked = true
+		return false
+	})
+	return locked
 }
 
 // Files returns of how many files a session holds locks (L-3).

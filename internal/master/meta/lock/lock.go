@@ -107,6 +107,10 @@ func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string,
 		if _, again := errors.AsType[*LapsedHolder](err); err != nil && !again {
 			env.Queue.end(WaitID{call.Session, m.ID})
 		}
+	case *wire.WatchLock:
+		if reply, err = o.wait(call, &m.WaitLock); err != nil {
+			env.Queue.end(WaitID{call.Session, m.ID})
+		}
 	case *wire.TestLock:
 		reply, err = o.test(call.holder(), &m.Lock)
 	case *wire.SetName:

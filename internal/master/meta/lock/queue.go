@@ -26,6 +26,8 @@ type Waiter struct {
 	Lock   *wire.Lock       // of a file,
 	Name   *wire.SetName    // or of a name
 	Since  int64            // operation time since when
+	// Watches says that the waiter is only told when the lock is available (wire.WatchLock).
+	Watches bool
 }
 
 func (w *Waiter) holder() ashlar.SessionID { return cmp.Or(w.Tenant, w.Session) }

@@ -70,6 +70,7 @@ func (t Table) Notes(id ashlar.SessionID, from uint64, f func(wire.Note) bool) (
 // Put puts and deletes notes, all or none (T-3).
 func (t Table) Put(id ashlar.SessionID, list []wire.Note) error {
 	files := counting{tx: t.Tx}
+	var returned []*wire.Note // delegations
 	for i := range list {
 		was, err := t.before(id, list[:i], list[i].Key)
 		if err == nil {
@@ -79,6 +80,14 @@ func (t Table) Put(id ashlar.SessionID, list []wire.Note) error {
 			err = files.count(&list[i], 1)
 		}
 		if err != nil {
+			return err
+		}
+		if was.Delegated() != 0 {
+			returned = append(returned, was)
+		}
+	}
+	for _, n := range returned {
+		if err := t.undelegate(n.Delegated(), wire.Delegation{Tenant: id, Key: n.Key}); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@
 //	T-2  The Share record of an inode counts the notes that name it, and is there exactly if any does.
 //	T-3  No note is for an access that another note of its inode denies.
 //	T-4  A tenant that has a host loses locks and notes against the host's will only while it has lapsed.
+//	T-5  The Delegations record of a file lists every note that is a delegation of the file.
 package tenant
 
 import (

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/delegation"
 	"github.com/ashlarfs/ashlar/internal/master/lease"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -21,6 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/master/wanted"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -31,6 +33,8 @@ type Cluster struct {
 	leases  *lease.Table
 	leasing leasing.Tables
 	wanted  wanted.Table
+
+	delegations *delegation.Table
 
 	mu      sync.Mutex
 	tx      tx
@@ -61,6 +65,7 @@ func New() *Cluster {
 		Allowance: 64 << 20, count: map[string]int{},
 		waits: waits{lock.NewQueue(), map[lock.WaitID]chan lock.Outcome{}},
 	}
+	c.delegations = delegation.New(clock.Real)
 	c.leasing = leasing.Tables{Leases: c.leases, Opens: c.opens}
 	meta.InitCluster(&c.tx, &meta.Cluster{ID: ashlar.ClusterID{1}, History: 1})
 	key.StoreNumber(&c.tx, key.PoolName(namespace.DefaultPool), uint32(1))

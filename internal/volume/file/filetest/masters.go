@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -58,6 +59,14 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 		if !m.Cancel {
 			return c.waitLock(ctx, o, m)
 		}
+	case *wire.WatchLock:
+		return c.waitLock(ctx, o, &m.WaitLock)
+	case *wire.WatchDelegations:
+		return c.delegations.Watch(ctx, o.Session, m), nil
+	case *wire.Delegate:
+		if c.delegations.Contended(m.Note.Delegated()) {
+			return nil, meta.ErrNotDelegable
+		}
 	case *wire.FindTenant:
 		if m.Want {
 			return c.wanted.Await(ctx, o.Session, func() (wire.Message, error) { return c.evaluate(o) })
@@ -65,11 +74,14 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 	case *wire.WatchTenants:
 		return c.wanted.Watch(ctx, o.Session, m.Known.Turns), nil
 	case *wire.LeaveTenant, *wire.ClearTenant, *wire.PutNotes:
+		defer c.delegations.Returned()
 		defer c.wanted.Left(o.Session, o.For.ID)
 		defer func() { _ = c.back(o.Session, nil, nil) }() // for files that were closed
 	case *wire.RaiseLeases:
 		r := &wire.RaiseLeasesReply{}
-		for _, ino := range m.Inodes {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for _, ino := range leasing.WithoutDelegations(&c.tx, m.Inodes) {
 			if c.leases.Raise(o.Session, ino) {
 				r.Inodes = append(r.Inodes, ino)
 			}
@@ -129,6 +141,14 @@ func (c *Cluster) evaluated(ctx context.Context, o *wire.Operation) (wire.Messag
 		n := leasing.AsRecall(err)
 		if n == nil {
 			return r, err
+		}
+		if n.Delegated != nil { // as masterconn does, only an NFS client's operation gives up
+			if err := c.delegations.Await(ctx, state{c}, n.Delegated); wire.IsDelegated(err) && masterconn.ActingIn(ctx) == nil {
+				time.Sleep(10 * time.Millisecond)
+			} else if err != nil {
+				return nil, err
+			}
+			continue
 		}
 		defer c.leases.Moving(n.Moving)()
 		w := c.leasing.Recall(o.Session, n)

@@ -237,6 +237,9 @@ func unsure(ctx context.Context, err error) bool {
 	if ctx.Err() != nil {
 		return true
 	}
+	if wire.IsDelegated(err) {
+		return false
+	}
 	k := ashlar.KindOf(err)
 	return k == ashlar.Other || k == ashlar.IO || k >= ashlar.NotLeader && k < ashlar.TooManySymlinks
 }

@@ -1,0 +1,110 @@
+package tenant
+
+import (
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// HoldersMax is how many delegations a file can have.
+const HoldersMax = 256
+
+// identityKey is the key of the note by which a gateway recognizes an NFS 4 client.
+const identityKey = 0
+
+// holders is the index of a file's delegations (T-5).
+type holders struct{ list []wire.Delegation }
+
+// Fields implements key.Record.
+func (h *holders) Fields(c *wire.Codec) {
+	key.Version(c, 1)
+	wire.List(c, &h.list, HoldersMax, wire.CodeDelegation)
+}
+
+// Delegations returns the delegations of a file.
+func (t Table) Delegations(ino ashlar.Inode) ([]wire.Delegation, error) {
+	var h holders
+	_, err := key.Load(t.Tx, key.Delegations(ino), &h)
+	return h.list, err
+}
+
+// MayDelegate reports whether a file's opens and delegations allow one more delegation.
+func (t Table) MayDelegate(ino ashlar.Inode) (bool, error) {
+	var s shares
+	if _, err := key.Load(t.Tx, key.Share(ino), &s); err != nil {
+		return false, err
+	}
+	list, err := t.Delegations(ino)
+	return s.access.write == 0 && !s.denied() && len(list) < HoldersMax, err
+}
+
+// Delegate stores the note of a new delegation. MayDelegate must have allowed it.
+func (t Table) Delegate(id ashlar.SessionID, n wire.Note) error {
+	if err := t.Put(id, []wire.Note{n}); err != nil {
+		return err
+	}
+	list, err := t.Delegations(n.Delegated())
+	if err == nil {
+		key.Store(t.Tx, key.Delegations(n.Delegated()), &holders{append(list, wire.Delegation{Tenant: id, Key: n.Key})})
+	}
+	return err
+}
+
+// undelegate removes a delegation from the index of its file.
+func (t Table) undelegate(ino ashlar.Inode, d wire.Delegation) error {
+	list, err := t.Delegations(ino)
+	if err != nil {
+		return err
+	}
+	if list = slices.DeleteFunc(list, func(x wire.Delegation) bool { return x == d }); len(list) == 0 {
+		t.Tx.Delete(key.Delegations(ino))
+	} else {
+		key.Store(t.Tx, key.Delegations(ino), &holders{list})
+	}
+	return nil
+}
+
+// Stands reports whether the note of an indexed delegation exists. A leader older than 0.8.0
+// deletes notes without updating the index.
+func (t Table) Stands(d wire.Delegation) bool {
+	_, ok := t.Tx.Get(key.Note(d.Tenant, d.Key))
+	return ok
+}
+
+// Revoke ends a delegation. Its note stays without the mark, so that the next host tells the client.
+func (t Table) Revoke(ino ashlar.Inode, d wire.Delegation) error {
+	var n note
+	found, err := key.Load(t.Tx, key.Note(d.Tenant, d.Key), &n)
+	if err != nil {
+		return err
+	}
+	if found {
+		n.Access = 0
+		key.Store(t.Tx, key.Note(d.Tenant, d.Key), &n)
+	}
+	return t.undelegate(ino, d)
+}
+
+// CountDelegations returns how many delegations a tenant holds.
+func (t Table) CountDelegations(id ashlar.SessionID) (n uint32, err error) {
+	err = t.Notes(id, 0, func(x wire.Note) bool {
+		if x.Delegated() != 0 {
+			n++
+		}
+		return true
+	})
+	return n, err
+}
+
+// Disown is called when a host without support for delegations takes a tenant. That host would renew
+// the client's lease and never recall anything. If the client holds delegations, Disown makes it
+// unknown to the host, which then tells it that all its state is lost.
+func (t Table) Disown(id ashlar.SessionID) error {
+	n, err := t.CountDelegations(id)
+	if n > 0 {
+		t.Tx.Delete(key.Note(id, identityKey))
+	}
+	return err
+}

@@ -1,0 +1,29 @@
+package filetest
+
+import (
+	"context"
+
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+)
+
+// state implements delegation.State.
+type state struct{ c *Cluster }
+
+// Read implements delegation.State.
+func (s state) Read(f func(meta.Tx) error) error {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	return f(&s.c.tx)
+}
+
+// Change implements delegation.State.
+func (s state) Change(_ context.Context, f func(meta.Tx) (string, error)) error {
+	return s.Read(func(tx meta.Tx) error {
+		defer s.c.commit()
+		_, err := f(tx)
+		return err
+	})
+}
+
+// SetDelegationsOff has gateways recall all delegations, as when an older node has joined.
+func (c *Cluster) SetDelegationsOff(off bool) { c.delegations.SetOff(off) }
