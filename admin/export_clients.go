@@ -24,6 +24,7 @@ type ExportClient struct {
 	Gateway     string `json:"gateway"`
 	OpenFiles   int    `json:"open_files"`   // files that have been open for more than a moment
 	LockedFiles int    `json:"locked_files"` // files on which the client holds locks
+	Delegations int    `json:"delegations"`  // files of which the client holds a read delegation
 	// LeaseExpired is when an unresponsive NFS 4 client's lease expired, and zero if it has not.
 	// Such a client keeps its locks and open files until another client needs one of them.
 	LeaseExpired time.Time `json:"lease_expired,omitzero"`
@@ -44,14 +45,34 @@ func (c *Conn) ExportClients(ctx context.Context) ([]ExportClient, error) {
 		if len(r.List) == 0 {
 			return all, nil
 		}
+		delegations, err := c.countDelegations(ctx, r.List)
+		if err != nil {
+			return nil, err
+		}
 		for i := range r.List {
 			t := &r.List[i]
 			x := ExportClient{ID: t.ID, At: t.At, Gateway: strings.TrimPrefix(t.HostName, state.ExportSessions), OpenFiles: int(t.Opens), LockedFiles: int(t.Locked)}
+			x.Delegations = int(delegations[i])
 			x.Protocol, x.From, _ = strings.Cut(t.Label, " ")
 			x.LeaseExpired = lapses[t.Turn]
 			all, from = append(all, x), t.ID+1
 		}
 	}
+}
+
+// countDelegations returns how many delegations each client holds. Masters before 0.8.0 have none.
+func (c *Conn) countDelegations(ctx context.Context, clients []wire.TenantStatus) ([]uint32, error) {
+	var m wire.CountDelegations
+	for i := range clients {
+		m.Tenants = append(m.Tenants, clients[i].ID)
+	}
+	var r wire.DelegationCounts
+	if err := c.wire().Call(ctx, &m, &r); err != nil && !errors.Is(err, ashlar.Unsupported) {
+		return nil, err
+	}
+	counts := make([]uint32, len(clients))
+	copy(counts, r.Counts)
+	return counts, nil
 }
 
 // listTenants returns one page of NFS client records.

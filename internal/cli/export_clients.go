@@ -18,8 +18,10 @@ func newExportClientsCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "clients", Short: "list the NFS clients",
 		Long: `Lists the NFS clients. For each client, it shows the server address that the
-client has mounted, the gateway that serves it, and its numbers of open and
-locked files. A client remains in the list for a few minutes after it unmounts.
+client has mounted, the gateway that serves it, and its numbers of open, locked
+and delegated files. A delegated file is one that the client may read from its
+cache without asking. A client remains in the list for a few minutes after it
+unmounts.
 
 The ID column shows the session number of each client. The same number
 identifies the client in "ashlar lock list".
@@ -37,9 +39,9 @@ identifies the client in "ashlar lock list".
 				if g.json {
 					return printJSON(g.Out, all)
 				}
-				t := table.New("id", "client", "protocol", "address", "gateway", "open", "locked", "lease")
+				t := table.New("id", "client", "protocol", "address", "gateway", "open", "locked", "delegated", "lease")
 				for _, x := range all {
-					t.Add(uint64(x.ID), x.From, x.Protocol, x.At, cmp.Or(table.Ref(table.Gateway, x.Gateway), table.Of("-")), x.OpenFiles, x.LockedFiles, leaseOf(x))
+					t.Add(uint64(x.ID), x.From, x.Protocol, x.At, cmp.Or(table.Ref(table.Gateway, x.Gateway), table.Of("-")), x.OpenFiles, x.LockedFiles, x.Delegations, leaseOf(x))
 				}
 				g.printTable(t)
 				return nil

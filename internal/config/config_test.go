@@ -183,7 +183,7 @@ func TestWhatIsWrittenReadsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Rack, c.Timing.Dead, c.Pool.RepairAfter = "r", 5*time.Second, time.Minute
-	c.Gateway = &Gateway{Portals: []string{":3260", "10.0.0.1:3261"}, Announce: []string{"10.0.0.1:3260"}, NFS: "10.0.0.1:2050", NoNFS3: true, NFSCertificate: "/etc/nfs.pem", NFSKey: "/etc/nfs.key", Connections: 4, Recovery: 2}
+	c.Gateway = &Gateway{Portals: []string{":3260", "10.0.0.1:3261"}, Announce: []string{"10.0.0.1:3260"}, NFS: "10.0.0.1:2050", NoNFS3: true, NoNFSDelegations: true, NFSCertificate: "/etc/nfs.pem", NFSKey: "/etc/nfs.key", Connections: 4, Recovery: 2}
 	c.Gateway.S3 = S3{HTTP: "off", HTTPS: ":443", Certificate: "/etc/s3.pem", Key: "/etc/s3.key", Domains: []string{"s3.example.com"}}
 	c.Console.Listen = ":9425" // beside the portals
 	write(t, file, string(ServeText(c, "secret")), 0o644)

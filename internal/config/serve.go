@@ -77,7 +77,9 @@ type Gateway struct {
 	Announce []string // host:port that initiators are told of; none: by which they came
 	NFS      string   // host:port to listen at while something is exported
 	NoNFS3   bool     // only NFS 4 is served: no UDP, no portmap
-	SMB      *bool    // whether it serves SMB; nil: as `ashlar smb enable` says
+	// NoNFSDelegations stops the gateway from granting NFS read delegations.
+	NoNFSDelegations bool
+	SMB              *bool // whether it serves SMB; nil: as `ashlar smb enable` says
 	// NFSCertificate and NFSKey are files that clients of NFS over TLS are shown; "" for the node's own.
 	NFSCertificate, NFSKey string
 	// Connections and Recovery are the most that is agreed to: TCP connections of
@@ -126,6 +128,8 @@ type serveFile struct {
 		Announce []string `toml:"announce"`
 		NFS      string   `toml:"nfs"`
 		NFS3     *bool    `toml:"nfs3"`
+
+		NFSDelegations *bool `toml:"nfs_delegations"`
 
 		NFSCertificate string `toml:"nfs_certificate"`
 		NFSKey         string `toml:"nfs_key"`
@@ -393,7 +397,7 @@ func (f *serveFile) addresses(c *Serve, src *source, a *all) {
 // gateway reads where targets are served.
 func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 	if c.Gateway == nil {
-		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS+g.NFSCertificate+g.NFSKey)+g.Recovery > 0 || g.Connections != nil || g.NFS3 != nil || g.isSet() {
+		if g := f.Gateway; len(g.Portals)+len(g.Announce)+len(g.NFS+g.NFSCertificate+g.NFSKey)+g.Recovery > 0 || g.Connections != nil || g.NFS3 != nil || g.NFSDelegations != nil || g.isSet() {
 			a.addf(src.at("gateway"), "gateway", "add gateway to roles, or remove the [gateway] section", "this node has gateway settings but not the gateway role")
 		}
 		if f.SMB != nil {
@@ -418,6 +422,7 @@ func (f *serveFile) gateway(c *Serve, src *source, a *all) {
 		c.Gateway.Portals = []string{DefaultPortal}
 	}
 	c.Gateway.NoNFS3 = f.Gateway.NFS3 != nil && !*f.Gateway.NFS3
+	c.Gateway.NoNFSDelegations = f.Gateway.NFSDelegations != nil && !*f.Gateway.NFSDelegations
 	c.Gateway.NFS = cmp.Or(f.Gateway.NFS, nfsBeside(c.Gateway.Portals))
 	if _, err := checkAddr(c.Gateway.NFS, true); err != nil {
 		a.addf(src.at("gateway.nfs"), "gateway.nfs", `use host:port, such as ":2049"`, "%v", err)

@@ -106,6 +106,10 @@ var NodeSettings = []Setting{
 		Doc: "Whether the gateway serves NFSv3 in addition to NFSv4. NFSv3 also uses UDP, and the portmapper on port 111.",
 	},
 	{
+		Key: "gateway.nfs_delegations", Type: "boolean", Default: "`true`",
+		Doc: "Whether the gateway grants read delegations, which let NFSv4 clients open and read unchanged files from their caches. With `false`, the gateway also recalls the delegations of clients that move to it. Since 0.8.0.",
+	},
+	{
 		Key: "gateway.nfs_certificate", Type: "path", Default: "the node's own certificate",
 		Doc: "A PEM file with the certificate that the gateway presents for NFS over TLS. The file is read for each connection, so you can renew it without a restart.",
 	},

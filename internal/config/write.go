@@ -63,6 +63,9 @@ func ServeText(s *Serve, secretFile string) []byte {
 			line("nfs_certificate = %q # for NFS over TLS", g.NFSCertificate)
 			line("nfs_key = %q", g.NFSKey)
 		}
+		if g.NoNFSDelegations {
+			line("nfs_delegations = false")
+		}
 		if g.NoNFS3 {
 			line("nfs3     = false # serve only NFSv4")
 		}

@@ -2,11 +2,13 @@ package nfs
 
 import (
 	"context"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // A client id is the tenant's number, then so many bits for its life.
@@ -51,10 +53,16 @@ type caller struct {
 	opens    map[opened]*open
 	lockers  map[opened]int  // through how many opens an owner of locks has a state of a file
 	closed   map[uint64]bool // opens of earlier hosts
+	waiters  map[wire.Lock]*lockWaiter
+	recalls
+
+	calling chan struct{} // held during a callback
 }
 
 func newCaller(t *host.Tenant, who identity) *caller {
 	x := &caller{identity: who, tenant: t, states: map[uint64]state{}, opens: map[opened]*open{}, lockers: map[opened]int{}, closed: map[uint64]bool{}}
+	x.waiters, x.calling = map[wire.Lock]*lockWaiter{}, make(chan struct{}, 1)
+	x.recalls.init()
 	x.ended, x.end = context.WithCancel(context.Background())
 	return x
 }
@@ -123,6 +131,15 @@ func (x *caller) hasState() bool {
 	return len(x.states) > 0
 }
 
+// refuses reports whether a client may no longer use a file that it has reached through an export.
+func (x *exports) refuses(ctx context.Context, from netip.AddrPort, root place, ino ashlar.Inode) (bool, error) {
+	if e := x.roots[root]; e != nil && e.lets(from) != nil {
+		return false, nil
+	}
+	e, err := x.successor(ctx, from, root, ino)
+	return e == nil, err
+}
+
 // closeUnexported closes what a client has open in exports that it may not use any more: it can not, as their handles
 // are refused.
 func (l *lives) closeUnexported(ctx context.Context, now *exports) error {
@@ -141,12 +158,9 @@ func (l *lives) closeUnexported(ctx context.Context, now *exports) error {
 	}
 	x.mu.Unlock()
 	for _, o := range opens {
-		if e := now.roots[o.below]; e != nil && e.lets(o.from) != nil {
-			continue
-		}
-		if e, err := now.successor(ctx, o.from, o.below, o.key.ino); err != nil {
+		if refused, err := now.refuses(ctx, o.from, o.below, o.key.ino); err != nil {
 			return err
-		} else if e != nil {
+		} else if !refused {
 			continue
 		}
 		o.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // What clients call.
@@ -97,6 +98,7 @@ const (
 	errNotOnlyOp       status = 10081
 	errWrongCred       status = 10082
 	errWrongType       status = 10083
+	errDelegRevoked    status = 10087
 	errUnionNotSupp    status = 10090
 	errNoXattr         status = 10095
 	errXattrTooBig     status = 10096
@@ -134,6 +136,9 @@ var statuses = map[ashlar.Kind]status{
 func (c *request) statusOf(err error) status {
 	if err == nil {
 		return ok
+	}
+	if wire.IsDelegated(err) {
+		return errDelay
 	}
 	kind := ashlar.KindOf(err)
 	st, known := statuses[kind]

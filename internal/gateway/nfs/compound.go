@@ -47,7 +47,7 @@ var operations = [...]operation{
 	5:  {do: (*compound).commit, minor: 1, changes: true},
 	6:  {do: (*compound).create, minor: 1, changes: true},
 	7:  {minor: 1}, // DELEGPURGE
-	8:  {minor: 1}, // DELEGRETURN
+	8:  {do: (*compound).returnDelegation, minor: 1, changes: true},
 	9:  {do: (*compound).getAttr, minor: 1},
 	10: {do: (*compound).getFH, minor: 1},
 	11: {do: (*compound).link, minor: 1, changes: true},
@@ -79,7 +79,7 @@ var operations = [...]operation{
 	37: {do: func(c *compound) status { return c.verify(true) }, minor: 1},
 	38: {do: (*compound).write, minor: 1, changes: true, untraced: true},
 	39: {minor: 1}, // RELEASE_LOCKOWNER
-	40: {do: (*compound).backChannel, minor: 1},
+	40: {do: (*compound).backChannelCtl, minor: 1},
 	41: {do: (*compound).bindConn, minor: 1, alone: true},
 	42: {do: (*compound).exchangeID, minor: 1, alone: true, changes: true},
 	43: {do: (*compound).createSession, minor: 1, alone: true, changes: true},

@@ -14,6 +14,8 @@
 //	clients     who there is, and in which life
 //	session     each call once: slots keep answers
 //	state       the state ids that stand for open files (share) and locks (lock)
+//	backchannel calls to clients: lockwait notifies waiters for locks, recall takes delegations back
+//	delegation  read delegations, which the masters enforce
 //	notes       what the masters keep of all that
 //
 // The operations are in files by what they are about: names, attributes, open, data, lock. Version 3
@@ -39,7 +41,7 @@
 //
 //	lives.mu
 //	    caller.busy
-//	        open.mu
+//	        open.mu, delegation.mu, delegating.mu
 //	            locking.mu
 //	                caller.mu
 //	                    session.mu

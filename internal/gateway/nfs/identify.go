@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
-	"github.com/ashlarfs/ashlar/internal/gateway/nfs/oncrpc"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
 )
 
@@ -23,8 +22,9 @@ const (
 	flagFencing   = 0x00000004 // EXCHGID4_FLAG_SUPP_FENCE_OPS, of minor version 2
 	flagsOfClient = flagUpdate | flagFencing | 0x00070103
 
-	flagPersist    = 1 // CREATE_SESSION4_FLAG_PERSIST
-	flagsOfSession = 7
+	flagPersist     = 1 // CREATE_SESSION4_FLAG_PERSIST
+	flagBackChannel = 2 // CREATE_SESSION4_FLAG_CONN_BACK_CHAN
+	flagsOfSession  = 7
 )
 
 // exchangeID implements EXCHANGE_ID: a client says who it is (RFC 8881, 18.35.4).
@@ -167,7 +167,7 @@ func (c *compound) createSession() status {
 	var fore, back channel
 	fore.read(c.r)
 	back.read(c.r)
-	passCallbacks(c.r)
+	header := readCallbackHeader(c.r)
 	if c.r.Err() != nil {
 		return errBadXDR
 	}
@@ -203,14 +203,18 @@ func (c *compound) createSession() status {
 		if st := c.noteMachine(l, x); st != ok {
 			return st
 		}
+		s, granted := newSession(x, sid, fore), flags&flagPersist
+		s.bind(c.call.Conn)
+		s.back = backChannel{fits: back.slots > 0 && back.operations >= 2 && back.request >= callbackMin, header: header, minor: c.minor}
+		if flags&flagBackChannel != 0 && s.bindBack(c.call.Conn) {
+			granted |= flagBackChannel
+		}
 		at := c.w.Len()
 		sid.write(c.w)
 		c.w.Uint32(seq)
-		c.w.Uint32(flags & flagPersist) // and no callbacks
+		c.w.Uint32(granted)
 		fore.write(c.w)
 		back.write(c.w)
-		s := newSession(x, sid, fore)
-		s.bind(c.call.Conn)
 		return c.statusOf(l.confirm(c.ctx, s, slices.Clone(c.w.Bytes()[at:])))
 	})
 }
@@ -248,37 +252,6 @@ func (l *lives) confirm(ctx context.Context, s *session, answer []byte) error {
 	defer x.mu.Unlock()
 	x.sessions[s.id.place()] = s
 	return nil
-}
-
-// backChannel implements BACKCHANNEL_CTL.
-func (c *compound) backChannel() status {
-	passCallbacks(c.r)
-	return ok
-}
-
-// passCallbacks passes over the program of callbacks, and credentials for them: nobody is called back.
-func passCallbacks(r *xdr.Reader) {
-	r.Uint32()
-	for range r.Count(4) {
-		passCallbackCredentials(r)
-	}
-}
-
-func passCallbackCredentials(r *xdr.Reader) {
-	switch r.Uint32() {
-	case 0:
-	case authSys:
-		r.Uint32()
-		r.Opaque(opaqueMax)
-		r.Uint64()
-		r.Fixed(4 * r.Count(4))
-	case oncrpc.AuthGSS:
-		r.Uint32()
-		r.Opaque(opaqueMax)
-		r.Opaque(opaqueMax)
-	default:
-		r.Fail()
-	}
 }
 
 // withSession calls f, with caller.mu held, for the client of a session that an operation names.
@@ -339,17 +312,12 @@ func (c *compound) destroyClientID() status {
 	})
 }
 
-// bindConn implements BIND_CONN_TO_SESSION. One that is bound for callbacks gets none.
+// bindConn implements BIND_CONN_TO_SESSION.
 func (c *compound) bindConn() status {
-	const fore, back, foreOrBoth, backOrBoth = 1, 2, 3, 7
+	const fore, back, both, foreOrBoth, backOrBoth = 1, 2, 3, 3, 7
 	id, direction := readSessionID(c.r), c.r.Uint32()
 	c.r.Bool()
-	switch direction {
-	case fore, foreOrBoth:
-		direction = fore
-	case back, backOrBoth:
-		direction = back
-	default:
+	if !slices.Contains([]uint32{fore, back, foreOrBoth, backOrBoth}, direction) {
 		return errBadXDR
 	}
 	return c.withSession(id, func(x *caller) status {
@@ -357,7 +325,13 @@ func (c *compound) bindConn() status {
 		if s == nil {
 			return errBadSession
 		}
-		if direction == fore {
+		switch calls := direction != fore && s.bindBack(c.call.Conn); {
+		case direction == foreOrBoth && !calls:
+			direction = fore
+		case direction == backOrBoth:
+			direction = both
+		}
+		if direction != back {
 			s.bind(c.call.Conn)
 		}
 		id.write(c.w)

@@ -3,16 +3,11 @@ package nfs
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
-
-// lockWait is how long a lock is waited for that others have, if the client wants to wait: it asks again, but
-// pauses for long between.
-const lockWait = 20 * time.Second
 
 // The types of locks, as the RFC numbers them: some say that the client waits.
 const (
@@ -23,6 +18,7 @@ const (
 type locking struct {
 	number uint64
 	owner  uint64 // by host.Owner
+	name   string // of the owner, for CB_NOTIFY_LOCK; empty if a gateway before 0.8.0 noted the state
 	open   *open
 	seq    uint32 // 0 until one was granted; guarded by caller.mu
 
@@ -36,8 +32,8 @@ func (l *locking) id(x *caller) stateID { return x.stateID(l.open.key, l.number,
 func (l *locking) key() opened { return opened{l.open.key.ino, l.owner} }
 
 // addLocking adds a state for an owner. mu must be held.
-func (x *caller) addLocking(o *open, owner, number uint64) *locking {
-	l := &locking{number: number, owner: owner, open: o}
+func (x *caller) addLocking(o *open, owner uint64, name string, number uint64) *locking {
+	l := &locking{number: number, owner: owner, name: name, open: o}
 	l.ended, l.end = context.WithCancel(x.ended)
 	if o.locks == nil {
 		o.locks = map[uint64]*locking{}
@@ -132,12 +128,14 @@ func (c *compound) lock() status {
 	first := c.r.Bool()
 	var id stateID
 	var owner uint64
+	var name []byte
 	if first {
 		c.r.Uint32()
 		id = readStateID(c.r)
 		c.r.Uint32()
 		c.r.Uint64()
-		owner = host.Owner(c.r.Opaque(opaqueMax))
+		name = c.r.Opaque(opaqueMax)
+		owner = host.Owner(name)
 	} else {
 		id = readStateID(c.r)
 		c.r.Uint32()
@@ -152,7 +150,7 @@ func (c *compound) lock() status {
 	case reclaim:
 		return errNoGrace
 	}
-	l, st := c.lockingOf(id, owner)
+	l, st := c.lockingOf(id, owner, string(name))
 	if st != ok {
 		return st
 	}
@@ -179,9 +177,10 @@ func (c *compound) setLock(l *locking, want wire.Lock, wait bool) status {
 		}
 		note = l.note()
 	}
+	patience := x.stopWaiting(want)
 	granted, err := x.tenant.SetLock(c.ctx, want, note)
 	if err == nil && !granted && wait {
-		granted, err = c.await(l, want)
+		granted, err = c.await(l, want, patience)
 	}
 	switch {
 	case err != nil:
@@ -199,21 +198,9 @@ func (c *compound) setLock(l *locking, want wire.Lock, wait bool) status {
 	return ok
 }
 
-// await waits for a lock for a while.
-func (c *compound) await(l *locking, want wire.Lock) (granted bool, err error) {
-	over, yes := c.session.mayWait()
-	if !yes {
-		return false, nil
-	}
-	defer over()
-	patience, cancel := context.WithTimeout(l.ended, lockWait)
-	defer cancel()
-	return c.tenant.WaitLock(c.ctx, patience, want)
-}
-
 // lockingOf returns, with its mu shared, the state that an id stands for. With an owner the id is that of the open file,
 // and the state is made if need be.
-func (c *compound) lockingOf(id stateID, owner uint64) (*locking, status) {
+func (c *compound) lockingOf(id stateID, owner uint64, name string) (*locking, status) {
 	for x := c.session.caller; x.ended.Err() == nil; {
 		o, l, st := c.stateOf(id)
 		if st != ok {
@@ -229,7 +216,7 @@ func (c *compound) lockingOf(id stateID, owner uint64) (*locking, status) {
 		case !c.s.roomFor(len(x.states), statesMax):
 			st = errDelay
 		default:
-			l = x.addLocking(o, owner, x.tenant.Number()<<accessBits)
+			l = x.addLocking(o, owner, name, x.tenant.Number()<<accessBits)
 		}
 		x.mu.Unlock()
 		if st != ok {
@@ -301,7 +288,7 @@ func (c *compound) unlock() status {
 	if st != ok {
 		return st
 	}
-	l, st := c.lockingOf(id, 0)
+	l, st := c.lockingOf(id, 0, "")
 	if st != ok {
 		return st
 	}

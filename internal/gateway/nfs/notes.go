@@ -1,6 +1,8 @@
 package nfs
 
 import (
+	"net/netip"
+
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -8,9 +10,10 @@ import (
 // What the masters keep of a client of NFS 4 (docs/internals/format/metadata.md): who it is under key 0, and each state under its
 // number. A value begins with its sort; what follows the fields that are known is passed over.
 const (
-	noteClient uint8 = 1
-	noteOpen   uint8 = 2
-	noteLocks  uint8 = 3
+	noteClient     uint8 = 1
+	noteOpen       uint8 = 2
+	noteLocks      uint8 = 3
+	noteDelegation uint8 = 4
 )
 
 func encodeNote(sort uint8, fields func(*wire.Codec)) []byte {
@@ -46,10 +49,15 @@ func (o *open) fields(c *wire.Codec, how *sharing) {
 	wire.U32(c, &how.seq)
 	wire.U64(c, &how.by)
 	wire.U64(c, &o.key.owner)
-	wire.U32(c, &o.below.volume)
-	wire.U64(c, &o.below.ino)
-	from, _ := o.from.MarshalBinary() // never fails
-	if wire.Blob(c, &from, opaqueMax); c.Reading() && o.from.UnmarshalBinary(from) != nil {
+	codeOrigin(c, &o.below, &o.from)
+}
+
+// codeOrigin codes the export through which a client got some state, and the client's address.
+func codeOrigin(c *wire.Codec, below *place, from *netip.AddrPort) {
+	wire.U32(c, &below.volume)
+	wire.U64(c, &below.ino)
+	b, _ := from.MarshalBinary() // never fails
+	if wire.Blob(c, &b, opaqueMax); c.Reading() && from.UnmarshalBinary(b) != nil {
 		c.Fail("invalid client address")
 	}
 }
@@ -61,15 +69,21 @@ func (o *open) note(how sharing) wire.Note {
 }
 
 // lockNote is whose locks a state stands for. Which those are the masters know.
-type lockNote struct{ open, owner uint64 }
+type lockNote struct {
+	open, owner uint64
+	name        string // since 0.8.0; the zeros that end an older note read as an empty name
+}
 
 func (n *lockNote) fields(c *wire.Codec) {
 	wire.U64(c, &n.open)
 	wire.U64(c, &n.owner)
+	if !c.Reading() || len(c.Bytes()) > 0 {
+		wire.Text(c, &n.name, opaqueMax)
+	}
 }
 
 func (l *locking) note() wire.Note {
-	return wire.Note{Key: l.number, Value: encodeNote(noteLocks, (&lockNote{l.open.number, l.owner}).fields)}
+	return wire.Note{Key: l.number, Value: encodeNote(noteLocks, (&lockNote{l.open.number, l.owner, l.name}).fields)}
 }
 
 // loadLives makes a client of what its last host has noted.
@@ -81,6 +95,7 @@ func loadLives(t *host.Tenant, notes []wire.Note) host.Guest {
 	}
 	x := newCaller(t, who)
 	for _, n := range notes {
+		x.loadDelegation(n)
 		o := &open{number: n.Key, key: opened{ino: n.Inode}, sharing: sharing{access: n.Access, deny: n.Deny}}
 		if decodeNote(n.Value, noteOpen, func(c *wire.Codec) { o.fields(c, &o.sharing) }) {
 			x.states[o.number], x.opens[o.key] = o, o
@@ -99,7 +114,7 @@ func loadLives(t *host.Tenant, notes []wire.Note) host.Guest {
 		if old := o.locks[of.owner]; old != nil { // likewise
 			x.dropLocking(old)
 		}
-		x.addLocking(o, of.owner, n.Key).seq = 1
+		x.addLocking(o, of.owner, of.name, n.Key).seq = 1
 	}
 	l.now.Store(x)
 	return l

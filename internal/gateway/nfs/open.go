@@ -7,14 +7,13 @@ import (
 // What an OPEN says and is told, as the RFC numbers it.
 const (
 	shareBoth = 3
-	// wantMask is what the client says of delegations, of which there are none.
-	wantMask, wantNone, wantCancel = 0xff00, 0x0400, 0x0500
-	wantSignals                    = 0x30000
+	// wantMask is what the client says of delegations.
+	wantMask, wantWrite, wantNone, wantCancel = 0xff00, 0x0200, 0x0400, 0x0500
+	wantSignals                               = 0x30000
 
 	claimNull, claimPrevious, claimDelegateCur, claimDelegatePrev, claimFH, claimDelegCurFH, claimDelegPrevFH = 0, 1, 2, 3, 4, 5, 6
 
-	resultPOSIXLocks                  = 4
-	delegateNone, delegateNoneBecause = 0, 3
+	resultPOSIXLocks, resultMayNotifyLock = 4, 0x20
 )
 
 // opening is an OPEN.
@@ -22,8 +21,12 @@ type opening struct {
 	access, deny uint32
 	owner        []byte
 	claim        uint32
+	delegation   stateID // if it is returning
 	creation
 }
+
+// returning reports whether the client registers an open that it has granted itself under a delegation.
+func (o *opening) returning() bool { return o.claim == claimDelegateCur || o.claim == claimDelegCurFH }
 
 // readOpen reads the arguments of OPEN.
 func (c *compound) readOpen() (o opening, st status) {
@@ -52,10 +55,10 @@ func (c *compound) readOpen() (o opening, st status) {
 	case claimPrevious:
 		r.Uint32()
 	case claimDelegateCur:
-		r.Fixed(16)
+		o.delegation = readStateID(r)
 		o.name, named = c.name()
 	case claimDelegCurFH:
-		r.Fixed(16)
+		o.delegation = readStateID(r)
 	case claimFH, claimDelegPrevFH:
 	default:
 		return o, errBadXDR
@@ -71,9 +74,11 @@ func (c *compound) readOpen() (o opening, st status) {
 		return o, errInval
 	case o.exclusive() && o.set.which.and(byVerifier) != (bitmap{}):
 		return o, errInval
+	case o.returning() && o.create:
+		return o, errInval
 	case o.claim == claimPrevious:
 		return o, errNoGrace
-	case o.claim != claimNull && o.claim != claimFH:
+	case o.claim == claimDelegatePrev || o.claim == claimDelegPrevFH:
 		return o, errNotSupp
 	}
 	return o, ok
@@ -95,7 +100,7 @@ func (c *compound) open() status {
 		c.w.Uint64(0)
 	}
 	made, set := false, bitmap{}
-	if o.claim == claimNull {
+	if o.claim == claimNull || o.claim == claimDelegateCur {
 		if _, st := c.directory(); st != ok && !c.begun() {
 			return st
 		}
@@ -108,7 +113,10 @@ func (c *compound) open() status {
 		st = c.named()
 	}
 	if st == ok && !made { // also by its handle: Linux leaves the check to the server
-		st = c.mayOpen(wire.Share(o.access&shareBoth), o.exclusive())
+		st = c.mayOpen(wire.Share(o.access&shareBoth), o.exclusive() || o.returning())
+	}
+	if st == ok && !made {
+		st = c.clearForOpen(&o)
 	}
 	if st == errWrongType { // Linux makes EIO of that. After this it looks the name up, and opens a device or a pipe by itself.
 		st = errSymlink
@@ -124,23 +132,13 @@ func (c *compound) open() status {
 		set = bitsOf(attrSize)
 	}
 	told()
-	c.w.Uint32(resultPOSIXLocks)
-	set.write(c.w)
-	switch want := o.access & wantMask; want {
-	case 0:
-		c.w.Uint32(delegateNone)
-	default:
-		c.w.Uint32(delegateNoneBecause)
-		switch want {
-		case wantNone:
-			c.w.Uint32(0) // WND4_NOT_WANTED
-		case wantCancel:
-			c.w.Uint32(7) // WND4_CANCELLED
-		default:
-			c.w.Uint32(3) // WND4_NOT_SUPP_FTYPE
-		}
+	flags := uint32(resultPOSIXLocks)
+	if c.session.caller.reachable() {
+		flags |= resultMayNotifyLock
 	}
-	return ok
+	c.w.Uint32(flags)
+	set.write(c.w)
+	return c.writeDelegation(&o, &dir)
 }
 
 // named checks that the current file has a name. Linux opens a name by the handle that it had, and looks it up anew only

@@ -68,6 +68,8 @@ type Server struct {
 	v3      *server3
 	census  census
 
+	delegating delegating
+
 	refusals *socket.Log // has its own rate limit, so that refused mounts do not crowd out errors
 
 	tls      TLS
@@ -94,6 +96,7 @@ func NewServer(cluster Cluster, secret []byte, log *slog.Logger) (*Server, error
 	s.fsid = binary.BigEndian.Uint64(id[:]) | 1 // 0 is what leads to exports
 	s.exports.Store(newExports(0, nil))
 	s.kerberos.Store(new(kerberos))
+	s.startDelegating()
 	s.rpc = oncrpc.NewServer(s, messageMax, log)
 	return s, nil
 }
@@ -137,7 +140,7 @@ func (s *Server) Export(ctx context.Context, list []admin.Export, revision uint6
 	s.exports.Store(now)
 	for _, t := range s.host.Tenants() {
 		if l, is := t.Guest.(*lives); is && !partial && t.Join() {
-			errs = append(errs, l.closeUnexported(ctx, now))
+			errs = append(errs, l.closeUnexported(ctx, now), s.revokeUnexported(ctx, l.now.Load(), now))
 			t.Part()
 		}
 	}
@@ -180,6 +183,7 @@ func (s *Server) Close(ctx context.Context) {
 	leaving, cancel := context.WithTimeout(ctx, closeMax)
 	defer cancel()
 	s.host.Close(leaving)
+	s.delegating.stop()
 	s.v3.callbacks.close()
 
 	syncing, cancel := context.WithTimeout(ctx, syncMax)

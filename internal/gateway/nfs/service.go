@@ -31,6 +31,8 @@ type Config struct {
 	Listen string
 	// Version3 has NFS 3 served, too: also over UDP, and with portmap.
 	Version3 bool
+	// NoDelegations stops the gateway from granting read delegations.
+	NoDelegations bool
 	// Network is what is listened by; nil for a machine without floating addresses.
 	Network Network
 	// Local tells whether an address is this machine's now; nil if all are that it is called at.
@@ -131,7 +133,11 @@ func (r *service) serve(ctx context.Context, list []admin.Export, revision uint6
 			r.server.host.Local = r.Local
 		}
 		r.server.v3.off, r.server.tls = !r.Version3, r.TLS
-		r.server.meter = r.Meter
+		r.server.meter, r.server.delegating.disabled = r.Meter, r.NoDelegations
+		if r.Meter != nil {
+			r.server.delegating.counts = &r.Meter.Delegations
+			r.Meter.Delegations.CountWith(r.server.heldDelegations)
+		}
 		r.done = done
 	}
 	amiss, err := r.readKerberos(ctx)

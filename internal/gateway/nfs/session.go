@@ -56,6 +56,7 @@ type session struct {
 	slots   []slot
 	waiting int      // locks that are waited for
 	bound   []uint64 // the numbers of its connections, if its client is protected
+	back    backChannel
 }
 
 // slot is the last call of one place. session.mu guards it.
@@ -67,6 +68,8 @@ type slot struct {
 	sum    uint32
 	answer []byte
 	left   *host.Trace // of a former session: the one call that is answered
+
+	revocations uint64 // that the answer reports
 }
 
 // session returns one of this host, nil if there is none. mu must be held.
@@ -167,13 +170,14 @@ func (c *compound) begin(size int) status {
 	case c.left > s.operationsMax:
 		return errTooManyOps
 	}
+	flags, revocations := c.s.renew(s)
 	answer := func(w *xdr.Writer) {
 		id.write(w)
 		w.Uint32(seq)
 		w.Uint32(at)
 		w.Uint32(uint32(len(s.slots) - 1))
 		w.Uint32(uint32(len(s.slots) - 1))
-		w.Uint32(0) // nothing is amiss
+		w.Uint32(flags)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,6 +189,10 @@ func (c *compound) begin(size int) status {
 		if answer(c.w); keep && c.w.Len()-c.start > int(s.cachedMax) { // before the slot changes
 			return errRepTooBigCache
 		}
+		if x.revocations > s.caller.seen.Load() { // the client has received the slot's last answer
+			s.caller.seen.Store(x.revocations)
+		}
+		x.revocations = revocations
 		x.seq, x.busy, x.keep, x.sum = seq, true, keep, sum
 		x.answer = x.answer[:0]
 		c.session, c.slot = s, x

@@ -259,6 +259,7 @@ func (x *caller) close(ctx context.Context, o *open) (err error) {
 	}()
 	x.mu.Lock()
 	o.closed = true
+	x.stopWaitersOf(o)
 	locks := slices.Collect(maps.Values(o.locks))
 	x.mu.Unlock()
 	for _, l := range locks {

@@ -47,10 +47,14 @@ func readStateID(r *xdr.Reader) stateID {
 	return stateID{binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint64(b[8:])}
 }
 
+func (id stateID) write(w *xdr.Writer) {
+	w.Uint32(id.seq)
+	w.Uint32(id.mark)
+	w.Uint64(id.number)
+}
+
 func (c *compound) writeStateID(id stateID) {
-	c.w.Uint32(id.seq)
-	c.w.Uint32(id.mark)
-	c.w.Uint64(id.number)
+	id.write(c.w)
 	c.curState = id
 }
 
@@ -70,7 +74,7 @@ func (x *caller) stateID(of opened, number uint64, seq uint32) stateID {
 // following returns the next seq of a state.
 func following(seq uint32) uint32 { return max(seq+1, 1) }
 
-// state is an *open or a *locking.
+// state is an *open, a *locking or a *delegation.
 type state interface {
 	// id returns what stands for it now. caller.mu must be held.
 	id(x *caller) stateID
@@ -87,6 +91,8 @@ func (x *caller) find(id stateID) (state, status) {
 	switch {
 	case id.mark != now.mark || now.seq == 0:
 		return nil, errBadStateID
+	case x.revoked[id.number] != nil:
+		return s, errDelegRevoked
 	case id.seq != 0 && id.seq < now.seq:
 		return nil, errOldStateID
 	case id.seq > now.seq && isLock && x.tenant.Inherited(id.number>>accessBits):
@@ -134,7 +140,7 @@ func (c *compound) stateOf(id stateID) (*open, *locking, status) {
 	if isLock {
 		o = l.open
 	}
-	if o.key.ino != c.cur.ino {
+	if o == nil || o.key.ino != c.cur.ino {
 		return nil, nil, errBadStateID
 	}
 	return o, l, ok
@@ -144,6 +150,14 @@ func (c *compound) stateOf(id stateID) (*open, *locking, status) {
 func (c *compound) file(id stateID, write bool) (h *file.Handle, done func(), st status) {
 	if id = c.actual(id); id == anonymous || id == bypass {
 		return c.fileOnce(write)
+	}
+	switch d, st := c.delegationOf(id); {
+	case st != ok:
+		return nil, nil, st
+	case d != nil && write:
+		return nil, nil, errOpenMode
+	case d != nil: // it belongs to the machine, so the user's rights are checked
+		return c.fileOnce(false)
 	}
 	o, _, st := c.stateOf(id)
 	if st != ok {
@@ -190,6 +204,8 @@ func (c *compound) freeStateID() status {
 	x.mu.Unlock()
 	l, isLock := s.(*locking)
 	switch {
+	case st == errDelegRevoked:
+		return c.statusOf(x.endDelegation(c.ctx, s.(*delegation)))
 	case st != ok:
 		return st
 	case !isLock || !l.mu.TryLock():

@@ -44,7 +44,7 @@ func (t *Tenant) WaitLock(ctx, patience context.Context, l wire.Lock) (granted b
 	id := file.NextWait()
 	err = t.ask(waiting, &wire.WaitLock{ID: id, Lock: l}, &r)
 	switch {
-	case errors.Is(err, ashlar.NoLocks), errors.Is(err, ashlar.OutcomeUnknown): // it is not granted under this number
+	case errors.Is(err, ashlar.NoLocks), errors.Is(err, ashlar.OutcomeUnknown), wire.IsDelegated(err): // it is not granted under this number
 		return false, nil
 	case err == nil || waiting.Err() == nil:
 		return r.Granted, err
@@ -78,4 +78,24 @@ func (t *Tenant) Holds(ctx context.Context, ino ashlar.Inode, owner uint64) (boo
 	var r wire.TenantAnswer
 	err := t.ask(ctx, &wire.TestHeld{Inode: ino, Owner: owner}, &r)
 	return r.Yes, err
+}
+
+// WatchLock waits until a lock is available, without taking it. It returns false if ctx ends first,
+// if the tenant is leaving, or if the masters cannot watch the lock.
+func (t *Tenant) WatchLock(ctx context.Context, l wire.Lock) (available bool) {
+	done, ok := t.mayWait()
+	if !ok {
+		return false
+	}
+	defer done()
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(t.going, cancel)()
+	m := wire.WaitLock{ID: file.NextWait(), Lock: l}
+	err := t.ask(waiting, &wire.WatchLock{WaitLock: m}, &wire.LockReply{})
+	if err != nil && waiting.Err() != nil {
+		m.Cancel = true
+		go func() { _ = t.h.ask(t.term.ctx, t.term, &m, &wire.LockReply{}) }() // otherwise it ends with the session
+	}
+	return err == nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -183,7 +184,10 @@ func (h *Host) take(m *term, who *Who) (*Tenant, error) {
 		case r.Host != 0 && r.Host != m.session:
 			continue
 		}
-		err = h.ask(m.ctx, m, &wire.TakeTenant{At: at, Name: who.Name, Label: who.Label, Keep: who.Keep}, &r)
+		take := wire.TakeTenant{At: at, Name: who.Name, Label: who.Label, Keep: who.Keep}
+		if err = h.ask(m.ctx, m, &wire.AdoptTenant{TakeTenant: take}, &r); masterconn.OldLeader(err) {
+			err = h.ask(m.ctx, m, &take, &r)
+		}
 		if errors.Is(err, ashlar.Busy) {
 			continue
 		} else if err != nil {

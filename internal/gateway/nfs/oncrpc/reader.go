@@ -44,6 +44,7 @@ func (r *reader) read() {
 	for {
 		do := r.next()
 		if do == nil {
+			r.c.callbacks.end()
 			r.running.Done()
 			return
 		}
@@ -112,6 +113,9 @@ func (r *reader) receive(held *share) (do func(), err error) {
 	b := s.buffers.Get().(*buffers)
 	if err := r.record(b); err != nil {
 		return nil, err
+	}
+	if r.c.callbacks.deliver(b.in) {
+		return nil, nil
 	}
 	call, args := &Call{Conn: r.c, share: held}, xdr.NewReader(b.in)
 	err = call.decode(&args)

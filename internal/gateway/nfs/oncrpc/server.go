@@ -71,6 +71,8 @@ type Conn struct {
 	out       sender
 
 	udp *way // if it is of a datagram
+
+	callbacks callbacks
 }
 
 // Close ends the connection.
