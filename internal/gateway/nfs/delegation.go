@@ -22,6 +22,9 @@ const (
 	clientDelegationsMax  = 1 << 14
 	gatewayDelegationsMax = 1 << 18
 
+	// leaseMargin allows for a client whose clock runs slower than the gateway's.
+	leaseMargin = 3 * time.Second
+
 	// The delegation types in the reply to OPEN, and the reasons for granting none.
 	delegateNone, delegateRead, delegateNoneBecause                = 0, 1, 3
 	whyNotWanted, whyContention, whyResource, whyType, whyCanceled = 0, 1, 2, 3, 7
@@ -100,7 +103,7 @@ func (x *caller) loadDelegation(n wire.Note) {
 // startDelegating sets the defaults, and starts to watch for recalls.
 func (s *Server) startDelegating() {
 	g := &s.delegating
-	g.clientMax, g.gatewayMax, g.lease, g.returnTime = clientDelegationsMax, gatewayDelegationsMax, host.Lease, host.Lease/2
+	g.clientMax, g.gatewayMax, g.lease, g.returnTime = clientDelegationsMax, gatewayDelegationsMax, host.Lease+leaseMargin, host.Lease/2
 	g.counts = new(meter.Delegations)
 	ctx, cancel := context.WithCancel(context.Background())
 	var watch sync.WaitGroup
@@ -141,8 +144,11 @@ func (s *Server) roomForDelegation() bool {
 	if time.Since(g.counted) > censusAge {
 		g.held, g.counted = s.heldDelegations(), time.Now()
 	}
+	if g.held >= g.gatewayMax {
+		return false
+	}
 	g.held++
-	return g.held <= g.gatewayMax
+	return true
 }
 
 // writeDelegation ends the reply to an OPEN in a directory, with a delegation if possible.
@@ -206,12 +212,19 @@ func (c *compound) delegate(o *opening, dir *node) (_ *delegation, why uint32, _
 // may not have one. A client that has one gets no second, because it may be returning the first.
 func (c *compound) addDelegation() *delegation {
 	x := c.session.caller
-	if !x.reachable() || !c.s.roomForDelegation() {
+	allowed := func() bool {
+		return x.callbackSession() != nil && x.delegations[c.cur.ino] == nil && len(x.revoked) == 0 &&
+			len(x.delegations) < c.s.delegating.clientMax && c.s.roomFor(len(x.states), statesMax/2)
+	}
+	x.mu.Lock()
+	may := allowed()
+	x.mu.Unlock()
+	if !may || !c.s.roomForDelegation() {
 		return nil
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.delegations[c.cur.ino] != nil || len(x.revoked) > 0 || len(x.delegations) >= c.s.delegating.clientMax || !c.s.roomFor(len(x.states), statesMax/2) {
+	if !allowed() {
 		return nil
 	}
 	d := &delegation{

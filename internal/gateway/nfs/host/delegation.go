@@ -49,11 +49,7 @@ func (t *Tenant) RecallDelegations(ctx context.Context, ino ashlar.Inode) error 
 // setOff when the cluster stops or starts to support delegations. Neither function may block.
 func (h *Host) WatchRecalls(ctx context.Context, recall func(t *Tenant, key uint64), setOff func(bool)) {
 	for off := false; ctx.Err() == nil; {
-		var r wire.DelegationRecalls
-		session, _, err := h.masters.WaitSession(ctx)
-		if err == nil {
-			err = h.masters.DoIn(ctx, session, ashlar.Cred{Checked: true}, &wire.WatchDelegations{Gateways: state.ExportSessions, Off: off}, &r)
-		}
+		r, err := h.nextRecalls(ctx, off)
 		if now := r.Off || masterconn.OldLeader(err); now != off && (now || err == nil) {
 			off = now
 			setOff(off)
@@ -67,6 +63,22 @@ func (h *Host) WatchRecalls(ctx context.Context, recall func(t *Tenant, key uint
 			sleep(ctx, failPause/2)
 		}
 	}
+}
+
+// nextRecalls waits for the masters' recalls, at most until the session is lost.
+func (h *Host) nextRecalls(ctx context.Context, off bool) (r wire.DelegationRecalls, err error) {
+	session, lost, err := h.masters.WaitSession(ctx)
+	if err != nil {
+		return r, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		await(ctx, lost)
+		cancel()
+	}()
+	err = h.masters.DoIn(ctx, session, ashlar.Cred{Checked: true}, &wire.WatchDelegations{Gateways: state.ExportSessions, Off: off}, &r)
+	return r, err
 }
 
 // tenant returns the tenant with an ID, or nil if it is not here.

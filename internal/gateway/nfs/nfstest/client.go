@@ -1,5 +1,5 @@
 // Package nfstest is a client of NFS 4.1 (RFC 8881) for tests and benchmarks, of any server. It shares
-// no code with package nfs and caches nothing. It recovers as a hard mount of Linux does:
+// no code with package nfs and caches only in ReadCached. It recovers as a hard mount of Linux does:
 //
 //   - When a connection ends, calls without an answer are sent by the next, in the same slots and with the
 //     same numbers.
@@ -38,6 +38,8 @@ type Config struct {
 	Slots int
 	// Timeout is how long an answer is waited for before the connection is given up for another; 0 is for ever.
 	Timeout time.Duration
+	// Callbacks gives the client a back channel. Lock then waits to be notified, and ReadCached asks for delegations.
+	Callbacks bool
 }
 
 // Counts says what a client has recovered from.
@@ -68,6 +70,9 @@ type mount struct {
 	id         uint64
 	createSeq  uint32
 
+	cache   cache
+	waiters sync.Map // of lockWaiter to chan struct{}
+
 	delayed, sessions, rewritten atomic.Int64
 
 	mu     sync.Mutex
@@ -80,6 +85,7 @@ func Mount(ctx context.Context, conf Config) (*Client, error) {
 	conf.Slots = min(cmp.Or(conf.Slots, slotsMax), slotsMax)
 	c := &Client{mount: &mount{recovering: make(chan struct{}, 1)}}
 	c.init(conf)
+	c.serve = c.calledBack
 	rand.Read(c.verifier[:]) // never fails
 	err := c.establish(ctx)
 	if err == nil {
@@ -111,7 +117,7 @@ func (c *Client) findRoot(ctx context.Context) error {
 // renew keeps the lease.
 func (c *Client) renew() {
 	for pause(c.life, renewEvery) == nil {
-		_ = c.do(c.life, reads, func(*call) {}, func(*reply) {}) // the next call is told the same
+		_ = c.Renew(c.life) // the next call is told the same
 	}
 }
 
@@ -129,6 +135,9 @@ func (c *Client) Counts() Counts {
 // Unmount has the server forget the client, all of whose files must be closed.
 func (c *Client) Unmount(ctx context.Context) error {
 	defer c.Abandon()
+	if err := c.returnAll(ctx); err != nil {
+		return err
+	}
 	if err := acquire(ctx, c.recovering); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package nfstest
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 // ToEnd is the length of a lock that reaches to the end of every file.
@@ -41,14 +42,24 @@ func (f *File) TryLock(ctx context.Context, t LockType, off, n uint64) error {
 
 func (f *File) locked(r *reply) { copy(f.lock[:], r.Fixed(len(f.lock))) }
 
-// Lock locks n bytes, and asks again for as long as others have them.
+// Lock locks n bytes, and asks again for as long as others have them. With a back channel it asks
+// when it is notified, and otherwise as seldom as Linux does.
 func (f *File) Lock(ctx context.Context, t LockType, off, n uint64) error {
+	poll, wake, key := delayFirst, make(chan struct{}, 1), lockWaiter{f.Attr.Handle, f.owner}
+	if f.c.conf.Callbacks {
+		poll = 30 * time.Second
+	}
+	f.c.waiters.Store(key, wake)
+	defer f.c.waiters.Delete(key)
 	for {
 		if err := f.TryLock(ctx, t+waited, off, n); !errors.Is(err, ErrDenied) {
 			return err
 		}
-		if err := pause(ctx, delayFirst); err != nil {
-			return err
+		select {
+		case <-wake:
+		case <-time.After(poll):
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 }

@@ -33,6 +33,8 @@ type How struct {
 	Access, Deny Share
 	Create       Create
 	Mode         uint32 // of one that is made; 0 is 0o644
+
+	delegable bool // the file is opened by its handle, and a delegation is welcome
 }
 
 // ChangeInfo is a change_info4: a directory's change attribute before and after an operation.
@@ -89,13 +91,17 @@ func (q *call) owner(owner uint64) {
 func (c *Client) Open(ctx context.Context, at Handle, name string, how How) (*File, error) {
 	const wantNoDelegation, claimNull, claimFH = 0x400, 0, 4
 	f := &File{c: c, owner: c.takeOwner()}
+	want := uint32(wantNoDelegation)
+	if how.delegable {
+		want = 0
+	}
 	var verifier [8]byte
 	if how.Create == Exclusive {
 		rand.Read(verifier[:]) // never fails
 	}
 	err := c.do(ctx, changes, func(q *call) {
 		f.clientID = q.clientID
-		q.at(at).op(opOpen).words(0, uint32(cmp.Or(how.Access, Read|Write))|wantNoDelegation, uint32(how.Deny))
+		q.at(at).op(opOpen).words(0, uint32(cmp.Or(how.Access, Read|Write))|want, uint32(how.Deny))
 		q.owner(f.owner)
 		if q.Bool(how.Create != Existing); how.Create != Existing {
 			if q.Uint32([...]uint32{Unchecked: 0, Guarded: 1, Exclusive: 3}[how.Create]); how.Create == Exclusive {
@@ -116,27 +122,13 @@ func (c *Client) Open(ctx context.Context, at Handle, name string, how How) (*Fi
 		f.Dir = ChangeInfo{r.Bool(), r.Uint64(), r.Uint64()}
 		r.Uint32() // flags
 		r.bitmap()
-		r.noDelegation()
+		c.cache.readDelegation(r, at, how.delegable)
 		f.Attr = r.made()
 	})
 	if err != nil {
 		return nil, err
 	}
 	return f, nil
-}
-
-// noDelegation reads an open_delegation4.
-func (r *reply) noDelegation() {
-	const none, noneBecause, contention, resource = 0, 3, 1, 2
-	switch r.Uint32() {
-	case none:
-	case noneBecause:
-		if why := r.Uint32(); why == contention || why == resource {
-			r.Bool()
-		}
-	default:
-		r.fail(errors.New("a delegation that was not wanted"))
-	}
 }
 
 // do makes a call of one operation on the file. read is called if that has succeeded.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/bits"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -27,8 +28,11 @@ type session struct {
 	drained  int           // places that who recovers has taken
 	seq      [slotsMax]uint32
 
-	mu   sync.Mutex
-	used uint64
+	binding atomic.Bool // a connection is being bound to the back channel
+
+	mu        sync.Mutex
+	used      uint64
+	callbacks uint32 // the sequence number of the last
 }
 
 // take returns the lowest free slot and the highest in use, or errBadSession.
@@ -91,6 +95,7 @@ func (c *Client) doIn(ctx context.Context, s *session, keep bool, write func(*ca
 	q.words(s.seq[slot]+1, slot, highest)
 	q.Bool(keep)
 	write(q)
+	sent := time.Now()
 	r, err := c.ask(ctx, q, opSequence)
 	if err != nil {
 		s.spoil() // if the call was given up, nobody knows the number of its slot
@@ -100,8 +105,11 @@ func (c *Client) doIn(ctx context.Context, s *session, keep bool, write func(*ca
 	if string(r.Fixed(len(s.id))) != string(s.id[:]) || r.Uint32() != s.seq[slot] || r.Uint32() != slot {
 		r.fail(errors.New("the answer is that of another call"))
 	}
-	r.Fixed(12) // highest slots and flags
+	r.Fixed(8) // highest slots
+	flags := r.Uint32()
+	c.renewedAt(s, sent, flags)
 	read(r)
+	c.repairBackChannel(ctx, s, flags)
 	return r.end()
 }
 
@@ -221,16 +229,20 @@ func (m *mount) introduce(ctx context.Context) error {
 	return nil
 }
 
-// createSession makes a session without callbacks.
+// createSession makes a session.
 func (m *mount) createSession(ctx context.Context) (*session, error) {
 	const keptMax, operationsMax, callbackProgram = 2 << 10, 8, 0x40000000
 	s := &session{clientID: m.id, bad: make(chan struct{})}
+	var flags uint32
+	if m.conf.Callbacks {
+		flags = 2 // CREATE_SESSION4_FLAG_CONN_BACK_CHAN
+	}
 	s.spoil = sync.OnceFunc(func() { close(s.bad) })
 	err := m.alone(ctx, opCreateSession, func(q *call) {
 		q.Uint64(m.id)
-		q.words(m.createSeq, 0)
+		q.words(m.createSeq, flags)
 		q.words(0, messageMax, messageMax, keptMax, operationsMax, uint32(m.conf.Slots), 0)
-		q.words(0, 4096, 4096, 0, 2, 1, 0) // the back channel, which no connection is bound to
+		q.words(0, 4096, 4096, 0, 2, 1, 0) // the back channel
 		q.words(callbackProgram, 1, 0)     // with AUTH_NONE
 	}, func(r *reply) {
 		m.createSeq++

@@ -25,6 +25,7 @@ type transport struct {
 	life  context.Context
 	end   context.CancelFunc
 	tasks sync.WaitGroup
+	serve func(c *conn, record []byte) // answers a callback
 
 	xid           atomic.Uint32
 	retransmitted atomic.Int64
@@ -128,14 +129,14 @@ func (t *transport) connect(ctx context.Context) error {
 		if last = err; err == nil {
 			c := &conn{Conn: raw, ended: make(chan struct{}), waiting: map[uint32]chan *reply{}}
 			t.conn = c
-			t.tasks.Go(func() { c.receive(t.life) })
+			t.tasks.Go(func() { c.receive(t.life, t.serve) })
 			return nil
 		}
 	}
 }
 
 // receive hands answers to who waits for them, until the connection or ctx ends.
-func (c *conn) receive(ctx context.Context) {
+func (c *conn) receive(ctx context.Context, serve func(*conn, []byte)) {
 	defer close(c.ended)
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
@@ -145,6 +146,10 @@ func (c *conn) receive(ctx context.Context) {
 		var err error
 		if r.record, err = readRecord(in, r.record[:0]); err != nil || len(r.record) < 4 {
 			return
+		}
+		if isCall(r.record) {
+			go serve(c, r.record)
+			continue
 		}
 		xid := binary.BigEndian.Uint32(r.record)
 		c.mu.Lock()
