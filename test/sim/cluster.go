@@ -71,6 +71,7 @@ type Cluster struct {
 	before     map[string][]int // processes that had a lock, until it is granted to another
 	deaths     []death
 	shared     []*item      // files that clients cache
+	delegated  []*item      // files that NFS clients cache
 	leased     []names.Tree // directories that clients cache
 	own        []names.Tree // cached directories that only one host changes
 	documents  []*document

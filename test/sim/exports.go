@@ -35,6 +35,7 @@ type mounter struct {
 type Recoveries struct {
 	Retransmitted, Rewritten int64 // as in nfstest.Counts
 	Outlived                 int   // locks and denying opens that were held from one session to another
+	CacheHits, Recalled      int   // as in nfstest.CacheCounts
 }
 
 // makeExport exports the volume, and has clients mount it.
@@ -50,7 +51,7 @@ func (r *run) makeExport(ctx context.Context) error {
 	for _, t := range r.c.leased {
 		work.Trees = append(work.Trees, nfswork.Tree{Path: t.Key, Key: t.Key})
 	}
-	if err := r.export(ctx, work.Denied); err != nil {
+	if err := errors.Join(r.makeDelegated(ctx), r.export(ctx, work.Denied)); err != nil {
 		return fmt.Errorf("export: %w", err)
 	}
 	for n := range r.c.conf.Mounters {
@@ -88,7 +89,8 @@ func (k *mounter) open(ctx context.Context, work nfswork.Work) (err error) {
 	defer setNode(setNode(k.node))
 	k.mount, err = nfswork.NewMount(ctx, nfstest.Config{
 		Name: k.name, Path: "/v", Timeout: []time.Duration{time.Second, 30 * time.Second}[k.rng.IntN(2)],
-		Dial: func(ctx context.Context) (net.Conn, error) { return k.server.dial(ctx, k.name) },
+		Callbacks: k.c.conf.has(withNFSDelegations),
+		Dial:      func(ctx context.Context) (net.Conn, error) { return k.server.dial(ctx, k.name) },
 	}, work)
 	return err
 }
@@ -112,6 +114,12 @@ func (k *mounter) run(schedule Schedule) {
 	for i, job := range nfswork.Jobs {
 		start(k.newWorker(i), job)
 	}
+	if k.c.conf.has(withNFSDelegations) {
+		for _, job := range []func(*worker) nfswork.Job{k.readDelegated, k.writeDelegated} {
+			w := k.newWorker(len(k.workers))
+			start(w, job(w))
+		}
+	}
 	if k.c.conf.has(withNFSCache) {
 		for _, job := range []func(*worker) nfswork.Job{k.revalidate, k.reopen, k.overwrite} {
 			w := k.newWorker(len(k.workers))
@@ -134,6 +142,8 @@ func (r *run) endMounts(sum *Recoveries) (err error) {
 		n := k.mount.Counts()
 		sum.Retransmitted += n.Retransmitted
 		sum.Rewritten += n.Rewritten
+		sum.CacheHits += k.mount.CacheCounts().Hits
+		sum.Recalled += k.mount.CacheCounts().Recalled
 		for _, w := range k.jobs {
 			sum.Outlived += w.Outlived
 		}

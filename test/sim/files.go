@@ -99,13 +99,16 @@ func (j *journal) saw(size uint64) {
 
 // useFiles reads, writes, appends to or looks at a file.
 func (w *worker) useFiles() {
+	if w.writesDelegated() {
+		return
+	}
 	switch w.rng.IntN(8) {
 	case 0:
 		w.append()
 	case 1:
 		w.look()
 	case 2, 3, 4:
-		w.writeShared()
+		w.writeBlock(w.c.shared[w.rng.IntN(sharedFiles)], w.rng.IntN(sharedBlocks))
 	default:
 		f, b := w.rng.IntN(sharedFiles), w.rng.IntN(sharedBlocks)
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
@@ -137,12 +140,12 @@ func shut(h *file.Handle) error {
 
 // op begins an operation on a block of a shared file. Its session is not that of
 // the client's other operations.
-func (w *worker) op(kind history.Kind, f, b int) history.Op {
-	return history.Op{Client: w.id, Process: w.filesProcess(), Kind: kind, Key: fmt.Sprintf("shared%d/%d", f, b), Call: w.now()}
+func (w *worker) op(kind history.Kind, f *item, b int) history.Op {
+	return history.Op{Client: w.id, Process: w.filesProcess(), Kind: kind, Key: fmt.Sprintf("%s/%d", f.key, b), Call: w.now()}
 }
 
 func (w *worker) readShared(ctx context.Context, f, b int) error {
-	o := w.op(history.BlockRead, f, b)
+	o := w.op(history.BlockRead, w.c.shared[f], b)
 	h, err := w.open(ctx, w.c.shared[f].inode, file.Read)
 	if err != nil {
 		return err
@@ -157,20 +160,19 @@ func (w *worker) readShared(ctx context.Context, f, b int) error {
 	return err
 }
 
-// writeShared writes a block and syncs it some time later, or closes the file at once:
+// writeBlock writes a block and syncs it some time later, or closes the file at once:
 // either keeps it if the process is killed. The write counts from when it returned, if
 // nothing was lost until then; and in any case others must see it from there on, or never
 // have seen it. If the session ended meanwhile, the next one may have sent it: then it counts
 // from the fsync or close.
-func (w *worker) writeShared() {
-	f, b := w.rng.IntN(sharedFiles), w.rng.IntN(sharedBlocks)
+func (w *worker) writeBlock(f *item, b int) {
 	o := w.op(history.BlockWrite, f, b)
 	if w.c.unanswered.full(o.Key) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
-	h, err := w.open(ctx, w.c.shared[f].inode, file.Read|file.Write)
+	h, err := w.open(ctx, f.inode, file.Read|file.Write)
 	if err != nil {
 		return
 	}

@@ -27,7 +27,7 @@ func TestConnectionsAreBoundAsIsAsked(t *testing.T) {
 	bind := func(direction uint32) op {
 		return func(w *xdr.Writer) { w.Uint32(41); w.Fixed(p.session); numbers(direction, 0)(w) }
 	}
-	for asked, want := range map[uint32]uint32{1: 1, 2: 2, 3: 1, 7: 2} {
+	for asked, want := range map[uint32]uint32{1: 1, 2: 2, 3: 3, 7: 3} {
 		r := p.ask(bind(asked)).want(41, ok)
 		if r.Fixed(16); r.Uint32() != want {
 			t.Errorf("direction %d is not answered by %d", asked, want)
@@ -76,9 +76,9 @@ func TestAFileWithoutANameIsUsedButNotOpenedAnew(t *testing.T) {
 }
 
 // RFC 8881, 18.16.3: to say that resources are short would have the client hope for one later.
-func TestNoFileIsOneForDelegations(t *testing.T) {
+func TestNoFileIsOneForWriteDelegations(t *testing.T) {
 	p := newSetting(t).client("one", 0)
-	r := p.on(p.at(), openOp("f", "o", 0x101, createUnchecked), ok)
+	r := p.on(p.at(), openOp("f", "o", 0x203, createUnchecked), ok)
 	r.Fixed(16 + 20 + 4)
 	if readBitmap(&r.Reader); !bytes.Equal(r.Left(), xdrOf(delegateNoneBecause, 3)) {
 		t.Errorf("the client is told %x", r.Left())

@@ -236,6 +236,14 @@ func (c *compound) addDelegation() *delegation {
 	return d
 }
 
+// hasOpens reports whether the client has state other than delegations. A client cannot return a
+// delegation whose grant it never received, so delegations alone do not keep it from unmounting.
+func (x *caller) hasOpens() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return len(x.states) > len(x.delegations)+len(x.revoked)
+}
+
 // removeDelegation forgets a delegation.
 func (x *caller) removeDelegation(d *delegation) {
 	x.mu.Lock()

@@ -305,7 +305,7 @@ func (c *compound) destroyClientID() status {
 		case x == l.next:
 			l.next = nil
 			return ok
-		case x.sessions != [sessionsMax]*session{} || x.hasState():
+		case x.sessions != [sessionsMax]*session{} || x.hasOpens():
 			return errClientIDBusy
 		}
 		return c.statusOf(l.bury(c.ctx))

@@ -22,7 +22,7 @@ func (w *Worker) useBlocks(ctx context.Context) error {
 	path := w.anyFile()
 	return w.with(ctx, path, nfstest.How{}, func(f *nfstest.File) error {
 		for range 1 + w.Rand.IntN(usesMax) {
-			use, block := w.write, w.Rand.IntN(w.Mount.work.Blocks)
+			use, block := w.WriteBlock, w.Rand.IntN(w.Mount.work.Blocks)
 			if w.Rand.IntN(2) == 0 || w.Notes.Full(blockKey(path, block)) {
 				use = w.read
 			}
@@ -46,9 +46,9 @@ func (w *Worker) read(ctx context.Context, f *nfstest.File, path string, block i
 	return nil
 }
 
-// write writes a block to stable storage, at once or by a commit some time later. It counts from the
+// WriteBlock writes a block to stable storage, at once or by a commit some time later. It counts from the
 // answer to its WRITE, unless the commit had it sent again.
-func (w *Worker) write(ctx context.Context, f *nfstest.File, path string, block int) error {
+func (w *Worker) WriteBlock(ctx context.Context, f *nfstest.File, path string, block int) error {
 	o := history.Op{Kind: history.BlockWrite, Key: blockKey(path, block), Value: w.NewID(), Sync: true, Again: true}
 	p := make([]byte, history.BlockSize)
 	history.Fill(p, o.Value)
