@@ -111,6 +111,8 @@ func normal(m Message) {
 		normalLock(&m.Lock)
 	case *WaitLock:
 		normalLock(&m.Lock)
+	case *WatchLock:
+		normalLock(&m.Lock)
 	case *TestLock:
 		normalLock(&m.Lock)
 	case *DelegatedLocks:

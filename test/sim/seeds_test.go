@@ -77,6 +77,8 @@ var surely = map[string]struct {
 	"resent":    {70, "a client of NFS sent a call again by another connection"},
 	"rewritten": {70, "an NFS client resent uncommitted writes"},
 	"outlived":  {70, "a lock of a client of NFS outlived its session"},
+	"cached":    {120, "an NFS client read a delegated file from its cache"},
+	"recalled":  {120, "a delegation was recalled"},
 	"objects":   {30, "an object was changed"},
 	"fenced":    {70, "the session of an S3 gateway ended after a client had given up a change"},
 	"abandoned": {70, "an S3 gateway read a change after its client had hung up"},

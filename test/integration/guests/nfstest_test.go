@@ -29,7 +29,7 @@ type excuse struct {
 // Without a second machine the second process has a mount by another version, which makes it another client.
 const lockFlags = "--runtest btest01,nptest,optest --opentype rdwr --opentype2 rdwr --unlock-delay 0.3 --nfsopts nfsversion="
 
-// Not run are the programs for what the server has not (delegation, pnfs, rdma), and nfstest_cache, which tests the
+// Not run are the programs for what the server has not (write delegations, pnfs, rdma), and nfstest_cache, which tests the
 // client with a second machine.
 var suiteRuns = []suiteRun{
 	{"posix", "posix", "4.2", "--runtest ^open,chmod", 426, nil},
