@@ -108,7 +108,7 @@ func (w *worker) useFiles() {
 	case 1:
 		w.look()
 	case 2, 3, 4:
-		w.writeBlock(w.c.shared[w.rng.IntN(sharedFiles)], w.rng.IntN(sharedBlocks))
+		w.writeShared()
 	default:
 		f, b := w.rng.IntN(sharedFiles), w.rng.IntN(sharedBlocks)
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
@@ -158,6 +158,11 @@ func (w *worker) readShared(ctx context.Context, f, b int) error {
 	}
 	w.answerRead(&o, p, err)
 	return err
+}
+
+// writeShared writes a random block of a shared file.
+func (w *worker) writeShared() {
+	w.writeBlock(w.c.shared[w.rng.IntN(sharedFiles)], w.rng.IntN(sharedBlocks))
 }
 
 // writeBlock writes a block and syncs it some time later, or closes the file at once:
