@@ -20,7 +20,7 @@ const (
 	patience = 2 * time.Minute
 	password = "Sésame 1"
 	// passwd is what all machines have as /etc/passwd.
-	passwd = "root:x:0:0::/:/bin/sh\nnobody:x:65534:65534::/:/bin/false\nalice:x:2001:100::/home/alice:/bin/false\nbob:x:2002:100::/home/bob:/bin/false\n"
+	passwd = "root:x:0:0::/:/bin/sh\nnobody:x:65534:65534::/:/bin/false\nalice:x:2001:100::/absent:/bin/false\nbob:x:2002:100::/absent:/bin/false\n"
 	// volume is where the client has it mounted, within withMount.
 	volume = "/run/main"
 )

@@ -168,7 +168,7 @@ func (p *parser) entry(s *section) Entry {
 			e.Share.Options[name] = v.value
 		}
 	}
-	if !p.flag(s, keyOf(admin.TimeMachineOption), false) {
+	if !slices.Contains(modules(s.get("vfsobjects")), "fruit") || !p.flag(s, keyOf(admin.TimeMachineOption), false) {
 		delete(e.Share.Options, admin.TimeMachineOption)
 		delete(e.Share.Options, admin.TimeMachineSizeOption)
 	}

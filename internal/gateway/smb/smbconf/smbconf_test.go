@@ -49,10 +49,12 @@ func TestDirectoriesOfUsersAndTimeMachineAreImported(t *testing.T) {
 		root preexec = /usr/local/bin/mkhome %U
 		[backup]
 		path = /srv/%S/%U/mac
+		vfs objects = fruit streams_xattr
 		fruit:time machine = yes
 		fruit:time machine max size = 1T
 		[other]
 		path = %H
+		fruit:time machine = yes
 		fruit:time machine max size = 1T`,
 		Entry{Dir: "/gluster/home", UserDir: "%D/%S", Share: admin.Share{Name: "homes", ReadOnly: true, Users: []string{"%S", "%D%w%S"}, Mode: admin.ShareLocks}},
 		Entry{Dir: "/srv/backup", UserDir: "%U/mac", Share: admin.Share{
