@@ -124,6 +124,10 @@ func TestEveryConflictRecallsADelegationBeforeItSucceeds(t *testing.T) {
 			p.on(p.at("f"), writeOp(anonymous, 0, fileSync, "new"), ok)
 			return nil
 		},
+		"write over NFS 3": func(s *setting) error {
+			s.mount3("tcp").write(ok, string(s.client("other", 0).at("f")), fileSync, "new")
+			return nil
+		},
 		"truncation": byMount(func(ino ashlar.Inode) wire.Message { return &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 1} }),
 		"chmod":      byMount(func(ino ashlar.Inode) wire.Message { return &wire.SetAttr{Inode: ino, Valid: wire.SetMode} }),
 		"link":       byMount(func(ino ashlar.Inode) wire.Message { return &wire.Link{Inode: ino, Parent: filetest.Root, Name: "h"} }),
@@ -324,6 +328,27 @@ func TestAWaiterIsNotifiedWhenItsLockIsFree(t *testing.T) {
 	s.eventually("the call is denied", func() bool { return s.here.c.Count("WatchLock") == 1 })
 	set(wire.Unlocked)
 	c.check(<-locked)
+}
+
+func TestWaitersThatAreToBeNotifiedCountInADeadlock(t *testing.T) {
+	t.Parallel()
+	s := newSetting(t)
+	c := s.calledClient("waiter")
+	h := c.create("f")
+	var files [2]*nfstest.File
+	for i := range files {
+		f, err := c.Open(t.Context(), h, "", nfstest.How{})
+		c.check(err)
+		c.check(f.TryLock(t.Context(), nfstest.WriteLock, uint64(i), 1))
+		files[i] = f
+	}
+	locked := make(chan error, 1)
+	go func() { locked <- files[0].Lock(t.Context(), nfstest.WriteLock, 1, 1) }()
+	s.eventually("the call is denied", func() bool { return s.here.c.Count("WatchLock") == 1 })
+	if err := files[1].Lock(t.Context(), nfstest.WriteLock, 0, 1); !errors.Is(err, nfstest.Status(errDeadlock)) {
+		t.Fatalf("the lock that closes the cycle: %v", err)
+	}
+	c.check(errors.Join(files[1].Close(t.Context()), <-locked))
 }
 
 func FuzzCallbackReply(f *testing.F) {

@@ -18,9 +18,9 @@ type cluster struct {
 	demo     s3test.Bucket    // the directory main:/buckets/demo, at the first gateway
 }
 
-func startCluster(t *testing.T) *cluster {
+func startCluster(t *testing.T, flags ...string) *cluster {
 	t.Helper()
-	c := &cluster{Fixture: harness.StartFixture(t, "--s3")}
+	c := &cluster{Fixture: harness.StartFixture(t, append(flags, "--s3")...)}
 	status := c.DevStatus()
 	for _, n := range status.Nodes {
 		c.gateways = append(c.gateways, &s3test.Client{Endpoint: n.S3, AccessKey: status.S3.AccessKey, Secret: status.S3.SecretKey, Unsigned: true})

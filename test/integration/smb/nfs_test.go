@@ -19,7 +19,7 @@ func locksOfNFS(s *site) {
 	s.sh("ashlar export add main:/locks --to ALL --any-port --squash none; echo record >f; smbclient //$N1/locks -c 'put f both'")
 	var c *nfstest.Client
 	harness.EventuallySucceeds(s, "an NFS client mounts the share", func() (err error) {
-		c, err = nfstest.Mount(ctx, nfstest.Config{Name: "editor", Path: "/main/locks", Dial: func(context.Context) (conn net.Conn, err error) {
+		c, err = nfstest.Mount(ctx, nfstest.Config{Name: "editor", Path: "/main/locks", Callbacks: true, Dial: func(context.Context) (conn net.Conn, err error) {
 			err = s.Client.Inside(func() (err error) {
 				conn, err = net.Dial("tcp", s.Nodes[1].Addr.String()+":2049")
 				return err
@@ -28,6 +28,7 @@ func locksOfNFS(s *site) {
 		}})
 		return err
 	})
+	recallBySMB(ctx, s, c)
 	f, err := c.Open(ctx, c.Root(), "both", nfstest.How{})
 	s.check(err)
 	s.check(f.TryLock(ctx, nfstest.WriteLock, 0, 4))
@@ -49,4 +50,21 @@ func locksOfNFS(s *site) {
 		return nil
 	})
 	s.check(errors.Join(f.Close(ctx), c.Unmount(ctx)))
+}
+
+// recallBySMB overwrites a file over SMB while an NFS client holds a delegation of it.
+func recallBySMB(ctx context.Context, s *site, c *nfstest.Client) {
+	s.sh("echo old >f; smbclient //$N1/locks -c 'put f cached'")
+	a, err := c.Lookup(ctx, c.Root(), "cached")
+	s.check(err)
+	harness.EventuallySucceeds(s, "the file is delegated", func() error {
+		if _, err := c.ReadCached(ctx, a.Handle, 3); err != nil || c.CacheCounts().Hits > 0 {
+			return err
+		}
+		return errors.New("no delegation")
+	})
+	s.sh("echo new >f; smbclient //$N1/locks -c 'put f cached'")
+	data, err := c.ReadCached(ctx, a.Handle, 3)
+	s.check(err)
+	s.has(string(data), "new")
 }
