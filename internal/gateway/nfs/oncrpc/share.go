@@ -12,8 +12,9 @@ import (
 // until its connection times out. So each client address gets only a fair share of the server's
 // calls and memory, and each connection is guaranteed enough to make progress.
 var (
-	// callLimits bounds the calls in progress over TCP.
-	callLimits = fair.Limits{Shared: 4096, Guaranteed: 32, Reserve: 8192}
+	// callLimits bounds the calls in progress over TCP. One client's share is too small to fill the
+	// gateway's connection to the masters (rpc.InflightMax).
+	callLimits = fair.Limits{Shared: 1024, Guaranteed: 32, Reserve: 8192}
 	// memoryLimits bounds the bytes of calls and replies. Those below recordStep do not count.
 	memoryLimits = fair.Limits{Shared: 256 << 20, Guaranteed: 3 << 20, Reserve: 512 << 20}
 	// datagramLimits bounds the calls in progress over UDP.
