@@ -56,6 +56,12 @@ func (c *compound) exchangeID() status {
 	}
 	who := host.Who{Name: c.tenantPrefix() + name, Label: c.label(), Load: loadLives}
 	return c.with(who, func(l *lives) status {
+		// An expired lease does not protect a name from another principal (RFC 8881, 18.35.4).
+		if was := l.now.Load(); was != nil && was.principal != c.principal() && l.tenant.Revived() {
+			if err := l.bury(c.ctx); err != nil {
+				return c.statusOf(err)
+			}
+		}
 		if was := l.now.Load(); was != nil && !c.speaksFor(was) {
 			if flags&flagUpdate != 0 {
 				return errPerm

@@ -60,8 +60,9 @@ func TestASilentClientKeepsWhatNobodyWants(t *testing.T) {
 
 func TestASilentClientLosesEverythingWhenAnotherWantsSomeOfIt(t *testing.T) {
 	for name, want := range map[string]func(s *setting, f []byte){
-		"a lock of a mount": func(s *setting, _ []byte) { s.wantUnlocked("f") },
-		"a test of a lock":  func(s *setting, f []byte) { s.client("other", 0).on(f, testLockOp, ok) },
+		"a lock of a mount":          func(s *setting, _ []byte) { s.wantUnlocked("f") },
+		"its name, for another user": func(s *setting, _ []byte) { s.client("silent", 5) },
+		"a test of a lock":           func(s *setting, f []byte) { s.client("other", 0).on(f, testLockOp, ok) },
 		"a lock at another gateway": func(s *setting, f []byte) {
 			q := s.another().client("other", 0)
 			q.on(f, lockOp(q.on(f, shareOp("o", 1, 0), ok).stateID(), "process", readLockWait, 0, 1), ok)

@@ -28,6 +28,13 @@ func (t *Tenant) Lapsed() bool {
 	return t.lapsed
 }
 
+// Revived reports whether the tenant had lapsed until the calls that are in progress.
+func (t *Tenant) Revived() bool {
+	t.h.mu.Lock()
+	defer t.h.mu.Unlock()
+	return t.revived
+}
+
 // hasState reports whether the tenant is worth keeping after its lease. Host.mu must not be held.
 func (t *Tenant) hasState() bool {
 	g, is := t.Guest.(Holder)
@@ -67,7 +74,7 @@ func (t *Tenant) recordLapse(lapsed bool) {
 		t.part()
 		switch {
 		case err == nil && !lapsed:
-			t.lapsed, t.idle = false, 0
+			t.lapsed, t.revived, t.idle = false, true, 0
 		case err == nil:
 		case errors.Is(err, ashlar.Fenced), lapsed && masterconn.OldLeader(err): // that leader would never release its locks
 			t.depart(expire)

@@ -35,6 +35,7 @@ type Tenant struct {
 	entered   int           // how many of the calls are the client's
 	idle      int           // ticks since it was heard
 	lapsed    bool          // the masters may have recorded a lapse
+	revived   bool          // no call has ended since the lapse
 	recording chan struct{} // closed when they have answered about the lapse; nil while they are not asked
 	verifiers verifiers
 	traces    map[uint32]Trace
@@ -89,7 +90,7 @@ func (t *Tenant) part() {
 func (t *Tenant) Exit() bool {
 	t.h.mu.Lock()
 	defer t.h.mu.Unlock()
-	t.idle = 0
+	t.idle, t.revived = 0, false
 	t.entered--
 	t.part()
 	return !background.IsClosed(t.term.lost)
