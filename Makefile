@@ -78,7 +78,7 @@ chaos-iscsi: deps build ## inject faults while iSCSI initiators use one image th
 	$(BUILD) run ./test/chaos -iscsi -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 
 chaos-nfs: deps build ## inject faults while NFS clients use floating addresses on three gateways
-	$(BUILD) run ./test/chaos -nfs -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
+	$(BUILD) run ./test/chaos -nfs -silent -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)
 
 race: ## run the unit tests and command scripts under the race detector
 	$(GO) test -race -timeout 30m ./...

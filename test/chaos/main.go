@@ -68,6 +68,7 @@ type options struct {
 	short    bool
 	iscsi    bool
 	nfs      bool
+	silent   bool
 	disks    bool
 	clusters int
 	// number of this process, from 0, among the clusters that run side by side.
@@ -100,6 +101,7 @@ func main() {
 	flag.BoolVar(&o.short, "short", false, fmt.Sprintf("many schedules: faults begin for %v in a round, which prints one line; a failed one does not end the run", shortFaults))
 	flag.BoolVar(&o.iscsi, "iscsi", false, "every node is a gateway, and clients are initiators that share an image through all of them")
 	flag.BoolVar(&o.nfs, "nfs", false, "every node is a gateway, and clients also use NFS at floating addresses")
+	flag.BoolVar(&o.silent, "silent", false, "with -nfs: two more clients hold locks and let their leases expire, so a round takes up to 3 minutes")
 	flag.BoolVar(&o.disks, "disks", false, "every node has file systems of its own, on disks that fail, hang and lose power, in turn")
 	flag.IntVar(&o.clusters, "clusters", 1, "clusters that run side by side, and share the rounds")
 	flag.Parse()
@@ -133,6 +135,9 @@ func (o *options) sort() (flags string) {
 	}
 	if o.nfs {
 		flags += " -nfs"
+	}
+	if o.silent {
+		flags += " -silent"
 	}
 	if o.disks {
 		flags += " -disks"

@@ -26,11 +26,12 @@ import (
 // two floating addresses. There it shares a file and its locks with applications on the mount, reads their
 // names, and changes those that other clients change.
 const (
-	sharedFile  = "shared"
-	deniedFile  = "denied"
-	mountNames  = mountName + "/" + namesDir
-	lockedBytes = 2
-	holdMax     = 200 * time.Millisecond // of a lock on the mount
+	sharedFile    = "shared"
+	deniedFile    = "denied"
+	truncatedFile = "truncated"
+	mountNames    = mountName + "/" + namesDir
+	lockedBytes   = 2
+	holdMax       = 200 * time.Millisecond // of a lock on the mount
 	// addressLock begins the names of the locks that say who has an address.
 	addressLock = "address/"
 )
@@ -74,24 +75,32 @@ func withMoves(s Schedule, seed uint64, length time.Duration) Schedule {
 	return s
 }
 
-// mountNFS mounts the round's directory. A client that is started anew has its name, and so its address.
+// mountNFS mounts the round's directory.
 func (w *work) mountNFS(name string) (*nfswork.Mount, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), openTimeout)
 	defer cancel()
 	all := nfswork.Work{
 		Files: []string{mountName + "/" + sharedFile}, Blocks: blocksEach, Bytes: lockedBytes, Denied: mountName + "/" + deniedFile,
+		Truncated: mountName + "/" + truncatedFile, Silent: mountName + "/" + silentFile,
 		Trees: []nfswork.Tree{{Path: mountNames, Key: mountNames}},
 	}
 	for i, t := range w.Trees {
 		all.Trees = append(all.Trees, nfswork.Tree{Path: treeName(i), Key: t.Key})
 	}
-	addr := net.JoinHostPort(floating[int(name[len(name)-1]-'1')%len(floating)], config.DefaultNFSPort)
-	return nfswork.NewMount(ctx, nfstest.Config{
-		Name: name, Path: volume + "/" + w.Dir, Timeout: patience,
+	return nfswork.NewMount(ctx, w.nfsConfig(name), all)
+}
+
+// nfsConfig derives a client's address and version from the digit that ends its name: every third
+// client speaks NFS 3. A client that is started anew has the same name.
+func (w *work) nfsConfig(name string) nfstest.Config {
+	n := int(name[len(name)-1] - '0')
+	addr := net.JoinHostPort(floating[(n+1)%len(floating)], config.DefaultNFSPort)
+	return nfstest.Config{
+		Name: name, Path: "/" + volume + "/" + w.Dir, Timeout: patience, Version3: n%3 == 0,
 		Dial: func(ctx context.Context) (net.Conn, error) {
 			return (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", addr)
 		},
-	}, all)
+	}
 }
 
 // useNFS mounts, has a worker do each of nfswork.Jobs until stop is closed, and unmounts.
@@ -217,7 +226,7 @@ func (a *app) lock() error {
 
 // makeShared makes the files that are used by NFS, in the directory of the applications.
 func (r *round) makeShared(ctx context.Context, dir ashlar.Inode) error {
-	for _, name := range []string{sharedFile, deniedFile} {
+	for _, name := range []string{sharedFile, deniedFile, truncatedFile, silentFile} {
 		e, err := r.c.admin.make(ctx, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeFile, Mode: 0o666})
 		if err == nil {
 			err = r.c.admin.do(ctx, &wire.SetAttr{Inode: e.Attr.Inode, Valid: wire.SetSize, Size: blocksEach * history.BlockSize}, &e)

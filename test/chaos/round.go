@@ -144,6 +144,10 @@ func (r *round) run(ctx context.Context) error {
 	if err := r.startApps(); err != nil {
 		return err
 	}
+	endSilence, err := r.startSilence(ctx)
+	if err != nil {
+		return err
+	}
 	disturb := r.disturb
 	if r.o.disks {
 		disturb = r.disturbInTurn
@@ -151,7 +155,7 @@ func (r *round) run(ctx context.Context) error {
 	err = disturb(ctx)
 	err = errors.Join(err, r.lift(ctx), errors.Join(r.errs...))
 	if err == nil {
-		err = r.finish(ctx)
+		err = r.finish(ctx, endSilence)
 	}
 	return errors.Join(err, r.judge(), r.check())
 }
@@ -174,7 +178,7 @@ func (r *round) close() {
 }
 
 // finish lets the clients end and looks whether all is well again.
-func (r *round) finish(ctx context.Context) error {
+func (r *round) finish(ctx context.Context, endSilence func() error) error {
 	last := time.Now()
 	if err := r.stopClients(); err != nil {
 		return err
@@ -198,6 +202,7 @@ func (r *round) finish(ctx context.Context) error {
 	k := r.newWorker(out)
 	for _, step := range []func() error{
 		func() error { return r.readAll(ctx, k) },
+		endSilence,
 		func() error { return r.readNFS(k) },
 		func() error { return r.readS3(ctx, k) },
 		func() error { return r.scrub(ctx) },

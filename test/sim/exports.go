@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -29,6 +30,10 @@ type mounter struct {
 	server *serverAddress
 	mount  *nfswork.Mount
 	jobs   []*nfswork.Worker
+
+	version3 bool
+	timeout  time.Duration  // of its calls
+	silence  sync.WaitGroup // of startSilence
 }
 
 // Recoveries is what came to pass in a run with clients of NFS.
@@ -43,7 +48,7 @@ func (r *run) makeExport(ctx context.Context) error {
 	if r.c.conf.Mounters == 0 {
 		return nil
 	}
-	work := nfswork.Work{Blocks: sharedBlocks, Bytes: lockedBytes, Denied: "denied"}
+	work := nfswork.Work{Blocks: sharedBlocks, Bytes: lockedBytes, Denied: "denied", Truncated: "truncated", Silent: silentFile}
 	for f := range sharedFiles {
 		work.Files = append(work.Files, sharedName(f))
 	}
@@ -51,12 +56,13 @@ func (r *run) makeExport(ctx context.Context) error {
 	for _, t := range r.c.leased {
 		work.Trees = append(work.Trees, nfswork.Tree{Path: t.Key, Key: t.Key})
 	}
-	if err := errors.Join(r.makeDelegated(ctx), r.export(ctx, work.Denied)); err != nil {
+	if err := errors.Join(r.makeDelegated(ctx), r.export(ctx, work.Denied, work.Truncated, work.Silent)); err != nil {
 		return fmt.Errorf("export: %w", err)
 	}
 	for n := range r.c.conf.Mounters {
 		k := &mounter{client: r.c.newClient(firstMounter+n, r.rec), server: r.c.servers[n%len(r.c.servers)]}
 		k.name, k.stop = fmt.Sprintf("f%d", n+1), make(chan struct{})
+		k.version3 = n == serverAddresses && r.c.conf.has(withNFS3)
 		k.server.clients = append(k.server.clients, k.name)
 		r.mounters = append(r.mounters, k)
 		if err := k.open(ctx, work); err != nil {
@@ -67,32 +73,38 @@ func (r *run) makeExport(ctx context.Context) error {
 }
 
 // export exports the volume, with the files that only NFS clients use.
-func (r *run) export(ctx context.Context, file string) error {
+func (r *run) export(ctx context.Context, files ...string) error {
 	defer setNode(setNode(r.admin.node))
 	k, err := sdk.DialConfig(ctx, r.c.session("administrator", r.admin.name, r.admin.clock))
 	if err != nil {
 		return err
 	}
 	rule := admin.ExportRule{To: admin.AllAddresses, Squash: admin.SquashNone, AnyPort: true}
-	m := &wire.Make{Parent: r.c.volume.Root, Name: file, Type: ashlar.TypeFile, Mode: 0o666}
 	busy, err := r.makeDir(ctx, r.c.volume.Root, busyDir)
 	for n := range r.c.conf.Mounters {
-		err = errors.Join(err, r.administer(&wire.Make{Parent: r.c.volume.Root, Name: overwrittenName(n), Type: ashlar.TypeFile, Mode: 0o666}))
+		files = append(files, overwrittenName(n))
+	}
+	for _, name := range files {
+		err = errors.Join(err, r.administer(&wire.Make{Parent: r.c.volume.Root, Name: name, Type: ashlar.TypeFile, Mode: 0o666}))
 	}
 	existing := &wire.Make{Parent: busy, Name: busyFile, Type: ashlar.TypeFile, Mode: 0o666}
-	return errors.Join(err, r.administer(m), r.administer(existing),
+	return errors.Join(err, r.administer(existing),
 		admin.AddExports(ctx, k, admin.Export{Volume: "v", Rules: []admin.ExportRule{rule}, AnonymousRoot: true}), k.Close(ctx))
 }
 
 // open mounts. Some clients soon give up a connection that is silent, and so send again what is under way.
 func (k *mounter) open(ctx context.Context, work nfswork.Work) (err error) {
 	defer setNode(setNode(k.node))
-	k.mount, err = nfswork.NewMount(ctx, nfstest.Config{
-		Name: k.name, Path: "/v", Timeout: []time.Duration{time.Second, 30 * time.Second}[k.rng.IntN(2)],
-		Callbacks: k.c.conf.has(withNFSDelegations),
-		Dial:      func(ctx context.Context) (net.Conn, error) { return k.server.dial(ctx, k.name) },
-	}, work)
+	k.timeout = []time.Duration{time.Second, 30 * time.Second}[k.rng.IntN(2)]
+	k.mount, err = nfswork.NewMount(ctx, k.config(), work)
 	return err
+}
+
+func (k *mounter) config() nfstest.Config {
+	return nfstest.Config{
+		Name: k.name, Path: "/v", Timeout: k.timeout, Version3: k.version3, Callbacks: !k.version3 && k.c.conf.has(withNFSDelegations),
+		Dial: func(ctx context.Context) (net.Conn, error) { return k.server.dial(ctx, k.name) },
+	}
 }
 
 // run starts the workers. They are busy around faults of addresses, and otherwise take their time.
@@ -131,6 +143,7 @@ func (k *mounter) run(schedule Schedule) {
 // endMounts has every client of NFS read everything once more, and then all unmount.
 func (r *run) endMounts(sum *Recoveries) (err error) {
 	for _, k := range r.mounters {
+		k.silence.Wait()
 		k.jobs[0].Do((*nfswork.Worker).Last)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), readTimeout)

@@ -163,7 +163,7 @@ func lostHeads(conf Config, length time.Duration) (out Schedule) {
 func (m *Machine) serveNFS(ctx context.Context, conf sdk.Config, documents ashlar.DocumentStore) {
 	conf.Name = "nfs " + m.name
 	nfs.Run(ctx, nfs.Config{
-		Listen: fmt.Sprintf(":%d", nfsPort), Network: headNetwork{m}, Local: m.has, Secret: conf.Secret, Documents: documents, Logger: conf.Logger,
+		Listen: fmt.Sprintf(":%d", nfsPort), Version3: true, Network: headNetwork{m}, Local: m.has, Secret: conf.Secret, Documents: documents, Logger: conf.Logger,
 		Dial: func(ctx context.Context) (nfs.Cluster, func(), error) {
 			k, err := sdk.DialConfig(ctx, conf)
 			return nfs.Of(k), func() {
@@ -201,6 +201,8 @@ type headListener struct {
 	net.Listener
 	m *Machine
 }
+
+func (l headListener) Addr() net.Addr { return tcpAddr(l.Listener.Addr()) }
 
 func (l headListener) Accept() (net.Conn, error) {
 	raw, err := l.Listener.Accept()

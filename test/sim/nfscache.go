@@ -111,6 +111,6 @@ func (k *mounter) reopen(w *worker) nfswork.Job {
 		if merr := <-made; merr != nil {
 			return errors.Join(err, merr)
 		}
-		return errors.Join(err, k.mount.Remove(ctx, dir.Handle, name))
+		return errors.Join(err, k.mount.Rmdir(ctx, dir.Handle, name))
 	}
 }

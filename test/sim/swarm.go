@@ -21,6 +21,8 @@ const (
 	withNFS            = "nfs"             // NFS clients, and gateways for them
 	withNFSCache       = "nfs-cache"       // these also check what their caches would rely on
 	withNFSDelegations = "nfs-delegations" // they have back channels, and read from their caches
+	withNFS3           = "nfs3"            // one of them speaks NFS 3
+	withNFSSilence     = "nfs-silence"     // two more hold locks and let their leases expire
 	withS3             = "s3"              // S3 clients, gateways for them, and mounts that use the same files
 	withLimits         = "limits"          // small tables and short timeouts (package limits)
 	withLone           = "lone"            // the only fault is one power failure of one machine
@@ -40,8 +42,8 @@ const (
 // percent is the share of runs that have each feature or fault.
 var percent = map[string]int{
 	withDurable: 35, withGateways: 30, withNFS: 22, withNFSCache: 60, withS3: 30, withLimits: 50, withLone: 5,
-	withNFSDelegations: 60,
-	withScrub:          35, withLoss: 12, withBackups: 20, withActions: 20,
+	withNFSDelegations: 60, withNFS3: 70, withNFSSilence: 40,
+	withScrub: 35, withLoss: 12, withBackups: 20, withActions: 20,
 
 	"blocks": 50, "names": 35, "locks": 30, "image": 40, "files": 55, "clones": 50, "leased": 30, "own": 25, "documents": 35,
 	"file-locks": 25, "unmount": 40, "trees": 30, "idle-image": 40, "standby": 40, "private": 35,

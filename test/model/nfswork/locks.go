@@ -55,8 +55,12 @@ func (w *Worker) lockByte(ctx context.Context, f *nfstest.File, path string, at 
 	return failed("unlock", f.Unlock(ctx, at, 1))
 }
 
-// deny has a file open for a while in a way that denies others, unless another has.
+// deny has a file open for a while in a way that denies others, unless another has. NFS 3 has no opens,
+// so such a client uses blocks instead.
 func (w *Worker) deny(ctx context.Context) error {
+	if w.Mount.Version3() {
+		return w.useBlocks(ctx)
+	}
 	path, how := w.Mount.work.Denied, alone
 	if w.Rand.IntN(3) == 0 {
 		how = reading

@@ -46,7 +46,9 @@ var kinds = map[nfstest.Status]ashlar.Kind{
 func (a *asker) Begin(o *history.Op) {
 	switch o.Kind {
 	case history.Unlink, history.Rmdir:
-		o.Kind = history.Remove
+		if !a.w.Mount.Version3() {
+			o.Kind = history.Remove
+		}
 	case history.RenameNew, history.Exchange:
 		o.Kind = history.Rename
 	case history.Lookup:
@@ -81,7 +83,11 @@ func (a *asker) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Messa
 	case *wire.Make:
 		told.Handle, err = a.make(ctx, c, m)
 	case *wire.Remove:
-		err = c.Remove(ctx, h[m.Parent], m.Name)
+		if m.Dir {
+			err = c.Rmdir(ctx, h[m.Parent], m.Name)
+		} else {
+			err = c.Remove(ctx, h[m.Parent], m.Name)
+		}
 	case *wire.Rename:
 		err = c.Rename(ctx, h[m.OldParent], m.OldName, h[m.NewParent], m.NewName)
 	case *wire.Link:

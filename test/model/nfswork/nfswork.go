@@ -1,6 +1,6 @@
 // Package nfswork is what clients of NFS do for whoever records histories: they read and write blocks,
-// change names, and hold locks and opens that deny, at random and where other clients work too. Simulated
-// and real ones do it alike.
+// truncate, change names, and hold locks and opens that deny, at random and where other clients work too.
+// Some let their leases expire (silence.go). Simulated and real clients, of NFS 3 and 4, do it alike.
 //
 // They are hard mounts. Nothing is given up, and whatever becomes of gateways they may be told no error
 // that the files themselves do not explain, but that there is no space.
@@ -32,6 +32,10 @@ type Work struct {
 	Blocks, Bytes int
 	// Denied is a file that is opened in ways that deny others, and not used otherwise.
 	Denied string
+	// Truncated is a file of at most Blocks blocks that only NFS clients read, write and truncate.
+	Truncated string
+	// Silent is the file of the clients whose leases expire.
+	Silent string
 	Trees  []Tree
 }
 
@@ -70,7 +74,7 @@ func NewMount(ctx context.Context, conf nfstest.Config, work Work) (*Mount, erro
 		return nil, err
 	}
 	m := &Mount{c, work, map[string]nfstest.Handle{}}
-	paths := append([]string{work.Denied}, work.Files...)
+	paths := append([]string{work.Denied, work.Truncated, work.Silent}, work.Files...)
 	for _, t := range work.Trees {
 		paths = append(paths, t.Path)
 	}
@@ -121,8 +125,11 @@ func (w *Worker) judge(err error) {
 
 // Last is the job for when nobody works any more: it reads everything, and finds every lock free.
 func (w *Worker) Last(ctx context.Context) error {
-	errs := []error{w.namesWorker().ReadAll(ctx), w.with(ctx, w.Mount.work.Denied, alone, func(*nfstest.File) error { return nil })}
-	for _, path := range w.Mount.work.Files {
+	errs := []error{w.namesWorker().ReadAll(ctx)}
+	if !w.Mount.Version3() {
+		errs = append(errs, w.with(ctx, w.Mount.work.Denied, alone, func(*nfstest.File) error { return nil }))
+	}
+	for _, path := range append([]string{w.Mount.work.Truncated}, w.Mount.work.Files...) {
 		errs = append(errs, w.with(ctx, path, nfstest.How{}, func(f *nfstest.File) (err error) {
 			for block := range w.Mount.work.Blocks {
 				err = errors.Join(err, w.read(ctx, f, path, block))

@@ -1,4 +1,4 @@
-// Package nfstest is a client of NFS 4.1 (RFC 8881) for tests and benchmarks, of any server. It shares
+// Package nfstest is a client of NFS 4.1 (RFC 8881) and NFS 3 (v3.go) for tests and benchmarks, of any server. It shares
 // no code with package nfs and caches only in ReadCached. It recovers as a hard mount of Linux does:
 //
 //   - When a connection ends, calls without an answer are sent by the next, in the same slots and with the
@@ -40,6 +40,10 @@ type Config struct {
 	Timeout time.Duration
 	// Callbacks gives the client a back channel. Lock then waits to be notified, and ReadCached asks for delegations.
 	Callbacks bool
+	// Version3 makes the client speak NFS 3.
+	Version3 bool
+	// NoRenewal makes the client send nothing by itself, so its lease expires while it is idle.
+	NoRenewal bool
 }
 
 // Counts says what a client has recovered from.
@@ -87,15 +91,19 @@ func Mount(ctx context.Context, conf Config) (*Client, error) {
 	c.init(conf)
 	c.serve = c.calledBack
 	rand.Read(c.verifier[:]) // never fails
-	err := c.establish(ctx)
-	if err == nil {
+	var err error
+	if conf.Version3 {
+		err = c.mount3(ctx)
+	} else if err = c.establish(ctx); err == nil {
 		err = c.findRoot(ctx)
 	}
 	if err != nil {
 		c.Abandon()
 		return nil, fmt.Errorf("mount %s: %w", conf.Path, err)
 	}
-	c.tasks.Go(c.renew)
+	if !conf.Version3 && !conf.NoRenewal {
+		c.StartRenewal()
+	}
 	return c, nil
 }
 
@@ -113,6 +121,9 @@ func (c *Client) findRoot(ctx context.Context) error {
 	}
 	return err
 }
+
+// StartRenewal undoes Config.NoRenewal.
+func (c *Client) StartRenewal() { c.tasks.Go(c.renew) }
 
 // renew keeps the lease.
 func (c *Client) renew() {
@@ -135,6 +146,9 @@ func (c *Client) Counts() Counts {
 // Unmount has the server forget the client, all of whose files must be closed.
 func (c *Client) Unmount(ctx context.Context) error {
 	defer c.Abandon()
+	if c.Version3() {
+		return c.freeAll(ctx)
+	}
 	if err := c.returnAll(ctx); err != nil {
 		return err
 	}

@@ -23,15 +23,53 @@ func (f *File) state(q *call) {
 	q.Fixed(id[4:])
 }
 
+// ioMax returns the size of the largest READ and WRITE.
+func (c *Client) ioMax() int {
+	if c.Version3() {
+		return ioMax
+	}
+	return c.session.Load().ioMax
+}
+
+// doRead, doWrite and doCommit make one call. read gets the results that both versions have in common.
+
+func (f *File) doRead(ctx context.Context, off uint64, n uint32, read func(*reply)) error {
+	args := func(q *call) { q.Uint64(off); q.Uint32(n) }
+	if f.c.Version3() {
+		return f.c.do3(ctx, procRead, f.Attr.Handle, args, func(r *reply) { r.postOp(""); r.Uint32(); read(r) })
+	}
+	return f.do(ctx, reads, opRead, func(q *call) { f.state(q); args(q) }, read)
+}
+
+func (f *File) doWrite(ctx context.Context, off uint64, stable uint32, p []byte, read func(*reply)) error {
+	if f.c.Version3() {
+		return f.c.do3(ctx, procWrite, f.Attr.Handle, func(q *call) {
+			q.Uint64(off)
+			q.words(uint32(len(p)), stable, uint32(len(p)))
+			q.data = p
+		}, func(r *reply) { r.wcc(); read(r) })
+	}
+	return f.do(ctx, reads, opWrite, func(q *call) { // Linux does not have the answer kept
+		f.state(q)
+		q.Uint64(off)
+		q.words(stable, uint32(len(p)))
+		q.data = p
+	}, read)
+}
+
+func (f *File) doCommit(ctx context.Context, read func(*reply)) error {
+	whole := func(q *call) { q.words(0, 0, 0) }
+	if f.c.Version3() {
+		return f.c.do3(ctx, procCommit, f.Attr.Handle, whole, func(r *reply) { r.wcc(); read(r) })
+	}
+	return f.do(ctx, changes, opCommit, whole, read)
+}
+
 // ReadAt reads from the server. It returns less than len(p), and no error, at the end of the file.
 func (f *File) ReadAt(ctx context.Context, p []byte, off uint64) (n int, err error) {
 	for eof := false; n < len(p) && !eof && err == nil; {
-		want := min(len(p)-n, f.c.session.Load().ioMax)
-		err = f.do(ctx, reads, opRead, func(q *call) {
-			f.state(q)
-			q.Uint64(off + uint64(n))
-			q.Uint32(uint32(want))
-		}, func(r *reply) {
+		want := min(len(p)-n, f.c.ioMax())
+		err = f.doRead(ctx, off+uint64(n), uint32(want), func(r *reply) {
 			eof = r.Bool()
 			got := copy(p[n:], r.Opaque(want))
 			if n += got; got == 0 && !eof {
@@ -62,13 +100,8 @@ func (f *File) WriteDataSync(ctx context.Context, p []byte, off uint64) error {
 
 func (f *File) write(ctx context.Context, p []byte, off uint64, stable uint32) (err error) {
 	for len(p) > 0 && err == nil {
-		part := p[:min(len(p), f.c.session.Load().ioMax)]
-		err = f.do(ctx, reads, opWrite, func(q *call) { // Linux does not have the answer kept
-			f.state(q)
-			q.Uint64(off)
-			q.words(stable, uint32(len(part)))
-			q.data = part
-		}, func(r *reply) {
+		part := p[:min(len(p), f.c.ioMax())]
+		err = f.doWrite(ctx, off, stable, part, func(r *reply) {
 			n, committed, verifier := r.Uint32(), r.Uint32(), r.Uint64()
 			if n == 0 || n > uint32(len(part)) || committed < stable {
 				r.fail(io.ErrShortWrite)
@@ -96,7 +129,7 @@ func (f *File) Sync(ctx context.Context) error {
 			return nil
 		}
 		var verifier uint64
-		if err := f.do(ctx, changes, opCommit, func(q *call) { q.words(0, 0, 0) }, func(r *reply) { verifier = r.Uint64() }); err != nil {
+		if err := f.doCommit(ctx, func(r *reply) { verifier = r.Uint64() }); err != nil {
 			return err
 		}
 		first := slices.IndexFunc(all, func(w written) bool { return w.verifier != verifier })
@@ -116,6 +149,9 @@ func (f *File) Sync(ctx context.Context) error {
 func (f *File) Truncate(ctx context.Context, size uint64) error {
 	if err := f.Sync(ctx); err != nil {
 		return err
+	}
+	if f.c.Version3() {
+		return f.truncate3(ctx, size)
 	}
 	return f.do(ctx, changes, opSetAttr, func(q *call) {
 		f.state(q)

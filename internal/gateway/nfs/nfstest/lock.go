@@ -22,6 +22,9 @@ const (
 
 // TryLock locks n bytes, or returns ErrDenied.
 func (f *File) TryLock(ctx context.Context, t LockType, off, n uint64) error {
+	if f.c.Version3() {
+		return f.lock3(ctx, t, off, n)
+	}
 	return f.do(ctx, changes, opLock, func(q *call) {
 		q.words(uint32(t), 0) // not reclaimed
 		q.Uint64(off)
@@ -66,7 +69,11 @@ func (f *File) Lock(ctx context.Context, t LockType, off, n uint64) error {
 
 // Unlock commits what was written, and unlocks n bytes.
 func (f *File) Unlock(ctx context.Context, off, n uint64) error {
-	if err := f.Sync(ctx); err != nil || f.lock == (stateID{}) {
+	err := f.Sync(ctx)
+	if f.c.Version3() {
+		return errors.Join(err, f.unlock3(ctx, off, n))
+	}
+	if err != nil || f.lock == (stateID{}) {
 		return err
 	}
 	return f.do(ctx, changes, opUnlock, func(q *call) {

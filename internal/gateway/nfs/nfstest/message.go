@@ -189,6 +189,14 @@ var replies = sync.Pool{New: func() any { return new(reply) }}
 
 // begin reads what comes before the first operation.
 func (r *reply) begin() {
+	r.accepted()
+	r.status = Status(r.Uint32())
+	r.Opaque(opaqueMax)
+	r.Uint32()
+}
+
+// accepted reads the RPC header.
+func (r *reply) accepted() {
 	r.Reader, r.failed = xdr.NewReader(r.record[4:]), nil
 	kind, denied := r.Uint32(), r.Uint32()
 	r.Uint32()
@@ -196,9 +204,6 @@ func (r *reply) begin() {
 	if st := r.Uint32(); kind != 1 || denied != 0 || st != 0 {
 		r.fail(fmt.Errorf("the call was not accepted: % x", r.record[4:min(len(r.record), 24)]))
 	}
-	r.status = Status(r.Uint32())
-	r.Opaque(opaqueMax)
-	r.Uint32()
 }
 
 func (r *reply) fail(err error) {

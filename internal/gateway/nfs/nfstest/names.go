@@ -80,6 +80,9 @@ func (r *reply) made() Attr {
 
 // GetAttr returns attributes.
 func (c *Client) GetAttr(ctx context.Context, h Handle) (a Attr, err error) {
+	if c.Version3() {
+		return c.getAttr3(ctx, h)
+	}
 	err = c.do(ctx, reads, func(q *call) { q.at(h).getAttr() }, func(r *reply) {
 		r.op(opPutFH, opGetAttr)
 		a = r.attr(h)
@@ -89,6 +92,9 @@ func (c *Client) GetAttr(ctx context.Context, h Handle) (a Attr, err error) {
 
 // Lookup looks up a name, which may be "..".
 func (c *Client) Lookup(ctx context.Context, dir Handle, name string) (a Attr, err error) {
+	if c.Version3() {
+		return c.lookup3(ctx, dir, name)
+	}
 	op := uint32(opLookup)
 	if name == ".." {
 		op = opLookupParent
@@ -109,6 +115,9 @@ func (c *Client) Lookup(ctx context.Context, dir Handle, name string) (a Attr, e
 
 // Mkdir makes a directory. If that is gone at once, only its handle is told.
 func (c *Client) Mkdir(ctx context.Context, dir Handle, name string, mode uint32) (a Attr, err error) {
+	if c.Version3() {
+		return c.mkdir3(ctx, dir, name, mode)
+	}
 	err = c.do(ctx, changes, func(q *call) {
 		q.at(dir).op(opCreate).Uint32(typeDir)
 		q.Text(name)
@@ -123,13 +132,19 @@ func (c *Client) Mkdir(ctx context.Context, dir Handle, name string, mode uint32
 	return a, err
 }
 
-// Remove removes a name of a file, or an empty directory.
+// Remove removes a name of a file, or in NFS 4 an empty directory.
 func (c *Client) Remove(ctx context.Context, dir Handle, name string) error {
+	if c.Version3() {
+		return c.remove3(ctx, procRemove, dir, name)
+	}
 	return c.do(ctx, changes, func(q *call) { q.at(dir).op(opRemove).Text(name) }, func(r *reply) { r.op(opPutFH, opRemove) })
 }
 
 // Rename moves a name, and replaces what is there.
 func (c *Client) Rename(ctx context.Context, dir Handle, name string, toDir Handle, to string) error {
+	if c.Version3() {
+		return c.rename3(ctx, dir, name, toDir, to)
+	}
 	return c.do(ctx, changes, func(q *call) {
 		q.at(dir).op(opSaveFH).at(toDir).op(opRename).Text(name)
 		q.Text(to)
@@ -138,6 +153,9 @@ func (c *Client) Rename(ctx context.Context, dir Handle, name string, toDir Hand
 
 // Link gives a file another name.
 func (c *Client) Link(ctx context.Context, file, dir Handle, name string) error {
+	if c.Version3() {
+		return c.link3(ctx, file, dir, name)
+	}
 	return c.do(ctx, changes, func(q *call) {
 		q.at(file).op(opSaveFH).at(dir).op(opLink).Text(name)
 	}, func(r *reply) { r.op(opPutFH, opSaveFH, opPutFH, opLink) })
@@ -145,6 +163,9 @@ func (c *Client) Link(ctx context.Context, file, dir Handle, name string) error 
 
 // ReadDir lists a directory, in the server's order.
 func (c *Client) ReadDir(ctx context.Context, dir Handle) (all []Entry, err error) {
+	if c.Version3() {
+		return c.readDir3(ctx, dir)
+	}
 	var cookie, verifier uint64
 	for eof := false; !eof && err == nil; {
 		err = c.do(ctx, reads, func(q *call) {

@@ -58,6 +58,7 @@ type File struct {
 	clientID   uint64
 	owner      uint64
 	open, lock stateID // the second is zero before the first lock
+	locked3    bool    // it has asked for an NLM lock
 
 	mu          sync.Mutex
 	uncommitted []written
@@ -89,6 +90,9 @@ func (q *call) owner(owner uint64) {
 
 // Open opens a file of a directory or, if name is "", the file whose handle at is.
 func (c *Client) Open(ctx context.Context, at Handle, name string, how How) (*File, error) {
+	if c.Version3() {
+		return c.open3(ctx, at, name, how)
+	}
 	const wantNoDelegation, claimNull, claimFH = 0x400, 0, 4
 	f := &File{c: c, owner: c.takeOwner()}
 	want := uint32(wantNoDelegation)
@@ -131,6 +135,9 @@ func (c *Client) Open(ctx context.Context, at Handle, name string, how How) (*Fi
 	return f, nil
 }
 
+// Counts returns what the file's mount has recovered from so far.
+func (f *File) Counts() Counts { return f.c.Counts() }
+
 // do makes a call of one operation on the file. read is called if that has succeeded.
 func (f *File) do(ctx context.Context, keep bool, op uint32, write func(*call), read func(*reply)) error {
 	lost := false
@@ -149,6 +156,9 @@ func (f *File) do(ctx context.Context, keep bool, op uint32, write func(*call), 
 
 // Close commits what was written, gives up locks, and closes the file.
 func (f *File) Close(ctx context.Context) error {
+	if f.c.Version3() {
+		return f.close3(ctx)
+	}
 	err := errors.Join(f.Sync(ctx), f.freeLocks(ctx), f.do(ctx, changes, opClose, func(q *call) {
 		q.Uint32(0)
 		q.Fixed(f.open[:])
