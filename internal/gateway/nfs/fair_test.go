@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/volume/file/filetest"
@@ -105,4 +106,34 @@ func TestAClientWhoseDataCannotBeStoredLeavesBufferSpaceForOthers(t *testing.T) 
 	p.send(p.sequence(1, 1, false), putFH(files[0]), writeOp(ids[0], share*file.PieceSize, unstable, piece))
 	q.on(f, writeOp(id, 0, fileSync, "other"), ok)
 	p.do(root).want(24, ok) // fails if the reply to the last write comes first
+}
+
+// The masters allow the session of a gateway only 512 waiting locks.
+func TestOneMachineCannotTakeAllPlacesForWaitingLocks(t *testing.T) {
+	const asked = 600
+	s := newSetting(t)
+	holder := s.client("holder", 0)
+	id, f := holder.open(holder.at(), "f", "o")
+	lock := holder.on(f, lockOp(id, "process", writeLock, 0, 2), ok).stateID()
+	wait := func(machine string, owner, at uint64, granted chan<- bool) {
+		x, err := s.server.host.Enter(t.Context(), host.Who{Name: machine, Label: machine, Epoch: s.server.Epoch(), Load: loadVisitor})
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer x.Exit()
+		got, _ := x.WaitLock(t.Context(), t.Context(), span{at, at}.lock(inodeOf(f), owner, wire.Shared)) // the test ends the others
+		granted <- got
+	}
+	greedy, other := make(chan bool, asked), make(chan bool, 1)
+	for owner := range uint64(asked) {
+		go wait("greedy", 1+owner, 0, greedy)
+	}
+	s.eventually("each request waits or is refused", func() bool { return len(greedy)+s.here.c.Count("WaitLock") >= asked })
+	waiting := s.here.c.Count("WaitLock")
+	go wait("other", 1, 1, other)
+	s.eventually("the other machine asks", func() bool { return s.here.c.Count("WaitLock") > waiting })
+	if holder.on(f, unlockOp(lock, 1, 1), ok); waiting > asked/3 || !<-other {
+		t.Errorf("one machine has %d waiting locks, or the other did not get its lock", waiting)
+	}
 }
