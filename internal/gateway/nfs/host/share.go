@@ -19,6 +19,6 @@ func (w *Who) machine() fair.User[netip.Addr] { return fair.User[netip.Addr]{Cli
 // mayWait reports whether one more lock request of the tenant may wait at the masters. If so, done
 // must be called at the end of the wait.
 func (t *Tenant) mayWait() (done func(), ok bool) {
-	machine := fair.User[string]{Client: t.label}
+	machine := fair.User[string]{Client: t.Label()}
 	return func() { t.h.waits.Give(machine, 1) }, t.h.waits.TryTake(machine, 1)
 }
