@@ -56,8 +56,8 @@ func (c *compound) exchangeID() status {
 	}
 	who := host.Who{Name: c.tenantPrefix() + name, Label: c.label(), Load: loadLives}
 	return c.with(who, func(l *lives) status {
-		// An expired lease does not protect a name from another principal (RFC 8881, 18.35.4).
-		if was := l.now.Load(); was != nil && was.principal != c.principal() && l.tenant.Revived() {
+		// An expired lease does not protect a name from another principal or a later boot (RFC 8881, 18.35.4).
+		if was := l.now.Load(); was != nil && (was.principal != c.principal() || was.verifier != verifier) && l.tenant.Revived() {
 			if err := l.bury(c.ctx); err != nil {
 				return c.statusOf(err)
 			}
