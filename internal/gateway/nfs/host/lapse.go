@@ -21,13 +21,6 @@ type Holder interface {
 	HasState() bool
 }
 
-// Lapsed reports whether the client has been silent for longer than a lease.
-func (t *Tenant) Lapsed() bool {
-	t.h.mu.Lock()
-	defer t.h.mu.Unlock()
-	return t.lapsed
-}
-
 // Revived reports whether the tenant had lapsed until the calls that are in progress.
 func (t *Tenant) Revived() bool {
 	t.h.mu.Lock()
