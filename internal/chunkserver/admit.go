@@ -70,6 +70,7 @@ func (s *Server) handlers() {
 	node((*wire.GetNodeContents)(nil).Kind(), s.handleGetNodeContents)
 	node((*wire.ListLayers)(nil).Kind(), s.handleListLayers)
 	node((*wire.ListChunks)(nil).Kind(), s.handleListChunks)
+	node((*wire.ListStacks)(nil).Kind(), s.handleListStacks)
 	node((*wire.Yield)(nil).Kind(), s.handleYield)
 }
 

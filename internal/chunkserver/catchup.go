@@ -249,6 +249,9 @@ func (c *catchup) all() error {
 		return err
 	}
 	t.l.estimates.sentAll(seatKey{c.member, t.group}, t.l.s.clk.Now())
+	if err := c.dropDeleted(); err != nil {
+		return err
+	}
 	if err := c.completed(); err != nil {
 		return err
 	}

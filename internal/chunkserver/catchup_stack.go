@@ -1,9 +1,13 @@
 package chunkserver
 
 import (
+	"context"
 	"slices"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -22,6 +26,73 @@ func (c *catchup) hidden(told []wire.Stacked) error {
 		}
 	}
 	return nil
+}
+
+// dropDeleted has the member delete its records of the layers that were deleted without it. Comparing
+// the chunks does not find these records, and the member would pass them on as a primary.
+func (c *catchup) dropDeleted() error {
+	for q := (&wire.ListStacks{Disk: c.member, Group: c.t.group, Epoch: c.epoch}); ; {
+		var page wire.LayerPage
+		if err := c.call(q, &page); ashlar.KindOf(err) == ashlar.Unsupported {
+			return nil // a member before 0.8.0 keeps them
+		} else if err != nil {
+			return err
+		}
+		unknown := slices.DeleteFunc(slices.Clone(page.Stacks), func(e wire.Stacked) bool {
+			_, known := c.t.d.store.Stacked(c.t.group, e.Layer)
+			return known
+		})
+		for some := range slices.Chunk(unknown, dropMax) {
+			if err := c.dropLayers(some); err != nil {
+				return err
+			}
+		}
+		if len(page.Stacks) < wire.LayerPageMax {
+			return nil
+		}
+		q.After = page.Stacks[len(page.Stacks)-1].Layer
+	}
+}
+
+// dropMax is the number of layers that one call of dropLayers gets.
+const dropMax = 256
+
+// dropLayers deletes on the member those of some layers of which this replica has nothing. It keeps
+// freezes out meanwhile, because one may have reached the member and not yet this replica.
+func (c *catchup) dropLayers(candidates []wire.Stacked) error {
+	t, d := c.t, c.t.d.store
+	orders := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
+	if err := t.lock(c.ctx, c.epoch, orders); err != nil {
+		return err
+	}
+	defer t.unlock(orders)
+	m := &wire.DeleteLayers{Disk: c.member, Group: t.group, Epoch: c.epoch}
+	for _, e := range candidates {
+		chunks, err := d.ChunksOf(t.group, e.Layer, 0, 1)
+		if err != nil {
+			return err
+		}
+		_, stacked := d.Stacked(t.group, e.Layer)
+		if gen := d.Generation(t.group, e.Layer); !stacked && len(chunks) == 0 && (gen == 1 || gen == wire.GenerationMerged) {
+			m.Layers = append(m.Layers, e.Layer)
+		}
+	}
+	if len(m.Layers) == 0 {
+		return nil
+	}
+	return c.call(m, nil)
+}
+
+// handleListStacks returns a page of a member's stack records to its primary.
+func (s *Server) handleListStacks(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ListStacks)
+	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	rest := slices.DeleteFunc(t.d.store.Stacks(m.Group), func(e wire.Stacked) bool { return e.Layer <= m.After })
+	return &wire.LayerPage{Stacks: layerPage(rest, 0)}, nil
 }
 
 // completed sends again what was written in this epoch to layers over others.

@@ -79,5 +79,5 @@ func (r *run) checkDisk(m *Machine, dir string, groups map[ashlar.PGID]bool, blo
 			break
 		}
 	}
-	return errors.Join(err, d.Close())
+	return errors.Join(err, checkStacks(d, groups), d.Close())
 }

@@ -96,20 +96,11 @@ func (r *Run) follow(id ashlar.LayerID, ino ashlar.Inode, own bool) ashlar.Layer
 		return id
 	}
 	for _, c := range children {
-		if r.isLeftOver(c, l) {
-			continue
-		}
 		if top := r.follow(c, ino, false); top != 0 {
 			return top
 		}
 	}
 	return 0
-}
-
-// isLeftOver reports whether a layer is the remainder of a deleted snapshot. Its parent was merged
-// into the other layer over it, so it shows no data.
-func (r *Run) isLeftOver(id ashlar.LayerID, parent *layer) bool {
-	return parent.gen() == wire.GenerationMerged && !parent.present() && !r.layer(id).hasChunks() && len(r.children(id)) == 0
 }
 
 // ownedTop returns the top layer over the newest layer whose chunks name a file, or 0. It finds a file
@@ -146,7 +137,7 @@ func (r *Run) isClone(id, source ashlar.LayerID) bool {
 func (r *Run) successor(i *namespace.Inode, depth int) ashlar.LayerID {
 	for id := r.storedLayer(i.Object.Layer).Parent; id != 0 && depth > 0; id, depth = r.storedLayer(id).Parent, depth-1 {
 		for _, c := range r.children(id) {
-			if c < r.FirstNew || r.isLeftOver(c, r.layer(id)) {
+			if c < r.FirstNew {
 				continue
 			}
 			if top := r.follow(c, i.Attr.Inode, false); top != 0 {

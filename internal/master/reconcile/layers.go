@@ -227,6 +227,22 @@ func (r *Run) indexLayers() {
 	})
 }
 
+// dropLeftOvers deletes the records of deleted snapshots that a disk has kept. A resynchronization
+// before 0.8.0 did not remove them. Such a layer has no data, and its parent was merged into another.
+func (r *Run) dropLeftOvers() {
+	r.eachLayer(func(id ashlar.LayerID, l *layer) {
+		if l.parent() == 0 || l.hasChunks() || len(r.children(id)) > 0 {
+			return
+		}
+		parent := r.layer(l.parent())
+		mayShowData := func(p part) bool { return r.unavailable(p.group) || p.stacked && p.parent != l.parent() }
+		if parent.gen() == wire.GenerationMerged && !parent.present() && !slices.ContainsFunc(l.parts, mayShowData) {
+			r.forgetHeads(l.parent(), []ashlar.LayerID{id})
+			key.Store(r.Meta, key.Deletion(id), &namespace.Deletion{Groups: l.groups()})
+		}
+	})
+}
+
 // linked returns the layers that a table lists under a number, in ascending order.
 func (r *Run) linked(t table, n uint64) (out []ashlar.LayerID) {
 	lo, hi := t.under(n)
@@ -270,7 +286,7 @@ func (r *Run) unfinishedFreeze(id ashlar.LayerID, l *layer) (heads []ashlar.Laye
 	return heads
 }
 
-// forgetHeads drops the layers of an unfinished freeze. The leader records them when it has finished.
+// forgetHeads drops layers over a layer. The leader records those of an unfinished freeze when it has finished.
 func (r *Run) forgetHeads(id ashlar.LayerID, heads []ashlar.LayerID) {
 	for _, h := range heads {
 		r.Scratch.Delete(layerTable.key(uint64(h)))
@@ -293,6 +309,7 @@ func (r *Run) take(id ashlar.LayerID, by ashlar.Inode) {
 func (r *Run) storeLayers() {
 	r.eachMeta(key.VolumePartition, key.KindLayer, func(k, _ []byte) { r.Meta.Delete(k) })
 	r.eachMeta(key.VolumePartition, key.KindMerge, func(k, _ []byte) { r.Meta.Delete(k) })
+	r.eachMeta(key.VolumePartition, key.KindMerged, func(k, _ []byte) { r.Meta.Delete(k) })
 	r.eachLayer(func(id ashlar.LayerID, l *layer) {
 		if r.mergedAway(id, l) {
 			if l.present() {

@@ -78,6 +78,7 @@ func (r *Run) Finish() (map[string]uint64, error) {
 	}
 	r.indexImages()
 	r.indexLayers()
+	r.dropLeftOvers()
 	r.matchFiles()
 	r.recoverLayers()
 	r.storeLayers()

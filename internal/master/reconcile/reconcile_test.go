@@ -247,7 +247,10 @@ func TestAFileDoesNotTakeTheEmptyLayerOfADeletedSnapshot(t *testing.T) {
 	w.gen(1, f.Object.Layer, wire.GenerationMerged)
 	w.chunk(1, head, 0, 10, f.Attr.Inode, 1)
 	w.stack(1, f.Object.Layer, head+1) // the group still has the record of the snapshot's layer
-	w.reconcile(map[string]uint64{ashlar.ChangeRecovered: 1})
+	w.reconcile(nil)
+	if _, deleted := w.meta.Get(key.Deletion(head + 1)); !deleted {
+		t.Error("the record is not deleted")
+	}
 	w.want(w.lookup("f"), head, 1, 10)
 }
 
