@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -21,6 +22,7 @@ type rebuildOptions struct {
 	volume string
 	from   string
 	stale  bool
+	prefer []string
 }
 
 func newRebuildCmd(g *global) *cobra.Command {
@@ -50,6 +52,10 @@ of a block, the command prefers the disks that stayed in sync the longest, and
 uses the newest replica on them. The command lists any files that it cannot
 recover completely.
 
+A disk that missed a metadata restore or a forced quorum can have newer data
+than the disks that stayed in sync. To save that data, give each such disk with
+--prefer, and the cluster's other disks as arguments.
+
 A file gets the name, owner, mode and times that it had when its chunks were
 last written or scrubbed. A file that was renamed later has its old name, and
 recently deleted files can reappear. Information that only the masters stored is
@@ -59,13 +65,15 @@ extended attributes.
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable, exitDamaged),
 		Example: `  ashlar inspect rebuild /mnt/disk1 /mnt/disk2 /mnt/disk3
   ashlar inspect rebuild --into-volume main /mnt/disk*
-  ashlar inspect rebuild --out /backup/rescued /mnt/disk*`,
-		Args: args(1, -1),
+  ashlar inspect rebuild --out /backup/rescued /mnt/disk*
+  ashlar inspect rebuild --out /backup/newer --prefer /mnt/disk3 /mnt/disk1`,
+		Args: args(0, -1),
 		RunE: func(c *cobra.Command, a []string) error { return runRebuild(c.Context(), g, o, a) },
 	}
 	c.Flags().StringVar(&o.out, "out", "", "write the files to this local directory, which must be new or empty")
 	c.Flags().StringVar(&o.volume, "into-volume", "", "write the files to this volume of a running cluster")
 	c.Flags().StringVar(&o.from, "from-volume", "", "volume of the lost cluster to recover (default: the same name as --into-volume)")
+	c.Flags().StringArrayVar(&o.prefer, "prefer", nil, "also read this disk, and prefer its replicas to those of the other disks (repeatable)")
 	c.Flags().BoolVar(&o.stale, "stale", false, "also use chunks that exist only on out-of-sync disks; such a chunk may be the last replica, but may also contain data that was since deleted or truncated")
 	return c
 }
@@ -79,7 +87,10 @@ type rebuildResult struct {
 }
 
 func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string) error {
+	disks = slices.Concat(o.prefer, disks)
 	switch {
+	case len(disks) == 0:
+		return usagef("give the directory of at least one disk")
 	case o.out != "" && o.volume != "":
 		return usagef("--out cannot be combined with --into-volume")
 	case o.from != "" && o.volume == "":
@@ -102,7 +113,7 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 		}
 	}
 	b := newBar(g, "reading chunks", uint64(total), false)
-	scan, err := inspect.ScanDisks(ctx, vfs.ReadOnly, dirs, func(n int) { b.set(uint64(n), uint64(max(n, total))) })
+	scan, err := inspect.ScanDisks(ctx, vfs.ReadOnly, dirs, func(n int) { b.set(uint64(n), uint64(max(n, total))) }, dirs[:len(o.prefer)]...)
 	b.done(err)
 	if err != nil {
 		return err

@@ -68,14 +68,15 @@ type Scan struct {
 }
 
 // ScanDisks looks at every chunk of the disks. It refuses directories that are
-// no disks, disks of different clusters, and one disk given twice.
-func ScanDisks(ctx context.Context, fsys vfs.FS, dirs []string, progress func(chunks int)) (*Scan, error) {
+// no disks, disks of different clusters, and one disk given twice. The complete replicas
+// on the preferred disks, which must be among dirs, count as newer than those on the others.
+func ScanDisks(ctx context.Context, fsys vfs.FS, dirs []string, progress func(chunks int), preferred ...string) (*Scan, error) {
 	s := &Scan{
 		fs: fsys, copies: map[chunkID][]*chunkCopy{}, stacks: map[layerIn]wire.Stacked{}, stacked: map[ashlar.PGID]ashlar.Epoch{},
 	}
 	seen := map[string]string{}
 	for _, dir := range dirs {
-		d, err := s.openDisk(dir)
+		d, err := s.openDisk(dir, slices.Contains(preferred, dir))
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +107,10 @@ func ScanDisks(ctx context.Context, fsys vfs.FS, dirs []string, progress func(ch
 	return s, nil
 }
 
-func (s *Scan) openDisk(dir string) (*Disk, error) {
+// preferredEpochs is added to the epochs of a preferred disk. No real epoch comes near it.
+const preferredEpochs = 1 << 63
+
+func (s *Scan) openDisk(dir string, preferred bool) (*Disk, error) {
 	id, err := chunkstore.ReadDiskIdentity(s.fs, dir)
 	if isNotExist(err) {
 		return nil, ashlar.E("scan disks", ashlar.NotExist, dir, errors.New("the directory is not an Ashlar disk: it has no file named \"disk\""))
@@ -121,7 +125,9 @@ func (s *Scan) openDisk(dir string) (*Disk, error) {
 	}
 	if g != nil {
 		for _, r := range g.Groups {
-			d.synced[r.Config.ID] = r.LastInSync
+			if d.synced[r.Config.ID] = r.LastInSync; preferred && r.LastInSync > 0 {
+				d.synced[r.Config.ID] += preferredEpochs
+			}
 		}
 		s.stackDisk(d, g.Stacks)
 	}
