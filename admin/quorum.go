@@ -5,16 +5,21 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // masterSearchTimeout bounds the search for a master by its name.
 const masterSearchTimeout = 5 * time.Second
+
+// forcePoll is the pause between two requests for the progress of a forced quorum.
+const forcePoll = 200 * time.Millisecond
 
 // ForcedQuorum describes the possible losses when one master restarts the cluster alone.
 type ForcedQuorum struct {
@@ -35,7 +40,7 @@ type ForcedQuorum struct {
 func (c *Conn) PlanForceQuorum(ctx context.Context, master string) (*ForcedQuorum, error) {
 	ctx, cancel := c.wire().WithTimeout(ctx)
 	defer cancel()
-	return c.forceQuorum(ctx, master, true)
+	return c.forceQuorum(ctx, master, true, nil)
 }
 
 // ForceQuorum restarts a cluster that has permanently lost a majority of its masters. The given
@@ -46,13 +51,40 @@ func (c *Conn) PlanForceQuorum(ctx context.Context, master string) (*ForcedQuoru
 // responds, or if another master that responds has newer metadata. It compares the metadata with all
 // disks, which can take long, so Config.Timeout does not apply.
 func (c *Conn) ForceQuorum(ctx context.Context, master string) (*ForcedQuorum, error) {
-	return c.forceQuorum(ctx, master, false)
+	return c.forceQuorum(ctx, master, false, nil)
 }
 
-func (c *Conn) forceQuorum(ctx context.Context, master string, dryRun bool) (*ForcedQuorum, error) {
+// ForceQuorumWithProgress is [Conn.ForceQuorum] with progress. A master before 0.8.0 reports none.
+func (c *Conn) ForceQuorumWithProgress(ctx context.Context, master string, progress StepProgress) (*ForcedQuorum, error) {
+	return c.forceQuorum(ctx, master, false, progress)
+}
+
+// watchForceQuorum reports the progress of the master at addr until stop is called.
+func (c *Conn) watchForceQuorum(ctx context.Context, addr string, progress StepProgress) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for clock.Sleep(ctx, clock.Real, forcePoll) {
+			var state wire.JobState
+			if c.askOnce(ctx, addr, &wire.GetForceState{}, &state) == nil && state.Step != "" {
+				progress(state.Step, state.Done, state.Total)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+func (c *Conn) forceQuorum(ctx context.Context, master string, dryRun bool, progress StepProgress) (*ForcedQuorum, error) {
 	m, addr, err := c.findMaster(ctx, master)
 	if err != nil {
 		return nil, err
+	}
+	if progress != nil {
+		progress("stopping master "+m.Name, 0, 0)
+		defer c.watchForceQuorum(ctx, addr, progress)()
 	}
 	var r wire.ForcedQuorum
 	if err := c.wire().Ask(ctx, addr, &wire.ForceQuorum{Name: m.Name, DryRun: dryRun}, &r); err != nil {

@@ -52,9 +52,11 @@ func runForceQuorum(ctx context.Context, g *global, a *admin.Conn, master string
 		printForcedQuorum(g, plan)
 	}
 	if accept {
-		b := newBar(g, "comparing the metadata of "+plan.Master+" with the disks", 0, false)
-		plan, err = a.ForceQuorum(ctx, master)
-		if b.done(err); err != nil {
+		err := withSteps(g, func(p admin.StepProgress) (err error) {
+			plan, err = a.ForceQuorumWithProgress(ctx, master, p)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}
@@ -68,7 +70,7 @@ func runForceQuorum(ctx context.Context, g *global, a *admin.Conn, master string
 			"if the other masters are permanently lost, run `ashlar node force-quorum %s --accept-data-loss`", master)
 	}
 	if !g.json {
-		g.sayf("restarted the cluster with %s as its only master\nnext: run `ashlar metadata changes` to list the affected files, and `ashlar status` to see which masters to add", plan.Master)
+		g.sayf("restarted the cluster with %s as its only master\nnext: run `ashlar metadata changes` to see the affected files, pools and keys, and `ashlar status` to see which masters to add", plan.Master)
 	}
 	return nil
 }
@@ -84,7 +86,7 @@ func printForcedQuorum(g *global, p *admin.ForcedQuorum) {
 		g.sayf("masters to remove:    %s", strings.Join(p.DroppedMasters, ", "))
 	}
 	if len(p.SilentNodes) > 0 {
-		g.sayf("silent chunkservers:  %s (start them first if their disks still exist)", strings.Join(p.SilentNodes, ", "))
+		g.sayf("silent chunkservers:  %s (start them first if their disks still exist, or the cluster continues without their newer data)", strings.Join(p.SilentNodes, ", "))
 	}
 	g.sayf("Changes that %s has not received are lost. Newer files move to lost+found, deleted files return empty,\n"+
 		"and newer renames and settings are undone. All clients lose their locks and unsynced writes.", p.Master)

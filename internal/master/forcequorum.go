@@ -45,15 +45,27 @@ func (r *Role) forceQuorum(ctx context.Context, req *rpc.Request) (wire.Message,
 	defer context.AfterFunc(r.ctx, cancel)()
 	c.Logger.Warn("restarting the cluster with this master alone", "by", req.Peer.Name, "missing_changes", losses.Missing)
 	return losses, r.restart(ctx, t, func() error {
+		j := newJob()
+		r.forcing.Store(j)
+		defer r.forcing.Store(nil)
+		j.progress("copying the metadata", 0, 0)
 		dir := path.Join(c.Dir, forcedDir)
 		defer func() { _ = c.FS.RemoveAll(dir) }() // otherwise the next attempt does
 		checkpoint, err := c.checkpointWholeLog(ctx, dir)
 		if err != nil {
 			return err
 		}
-		_, err = c.restartFrom(ctx, checkpoint, restartOptions{why: "the Raft log of master " + c.Name, by: req.Peer.Actor(), withoutMissing: true})
+		_, err = c.restartFrom(ctx, checkpoint, restartOptions{why: "the Raft log of master " + c.Name, by: req.Peer.Actor(), withoutMissing: true, progress: j.progress})
 		return err
 	})
+}
+
+// getForceState serves wire.GetForceState.
+func (r *Role) getForceState(context.Context, *rpc.Request) (wire.Message, error) {
+	if j := r.forcing.Load(); j != nil {
+		return j.current()
+	}
+	return new(wire.JobState), nil
 }
 
 // checkQuorumLost returns an error if there is a better way to continue than with this master alone.

@@ -58,6 +58,11 @@ func (j *job) poll(ctx context.Context, clk clock.Clock) (wire.Message, error) {
 	case <-t.c:
 	case <-ctx.Done():
 	}
+	return j.current()
+}
+
+// current returns the state of the job.
+func (j *job) current() (wire.Message, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	state := j.state

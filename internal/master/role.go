@@ -46,6 +46,7 @@ type Role struct {
 	active   atomic.Bool
 	restarts chan restartRequest // served by keep
 	restore  restoreState
+	forcing  atomic.Pointer[job] // the forced quorum that is running, or nil
 	// receiver takes the checkpoint of a rebuild; nil at other times.
 	receiver atomic.Pointer[receiver]
 	// repairFailure is the last error of a rebuild that was logged. Only keep uses it.
@@ -338,6 +339,7 @@ func (r *Role) handle() {
 	r.cfg.Server.Handle((&wire.GetMembership{}).Kind(), r.whenActive(r.getMembership))
 	r.cfg.Server.Handle((&wire.RestoreMetadata{}).Kind(), r.whenActive(r.restoreMetadata))
 	r.cfg.Server.Handle((&wire.ForceQuorum{}).Kind(), r.whenActive(r.forceQuorum))
+	r.cfg.Server.Handle((&wire.GetForceState{}).Kind(), r.whenActive(r.getForceState))
 	known := handlers{}
 	(&Master{}).handle(known)
 	for k, h := range known {
