@@ -298,3 +298,13 @@ func (c *Conn) RevokeKey(ctx context.Context, key string, force bool) (*Revocati
 	}
 	return r, nil
 }
+
+// RevokeUnlistedKeys permanently revokes the client keys that [Conn.Keys] does not return. These were
+// created after the backup that a restore has used, and have not been used since that restore.
+func (c *Conn) RevokeUnlistedKeys(ctx context.Context) error {
+	err := c.wire().Call(ctx, &wire.SetTrust{Change: wire.RevokeUnlisted}, nil)
+	if errors.Is(err, ashlar.Unsupported) {
+		return cmderr.Hintf(err, "upgrade all masters to 0.8.0 or later first")
+	}
+	return err
+}

@@ -97,7 +97,7 @@ func runKeyList(ctx context.Context, g *global, a *admin.Conn, all bool) error {
 }
 
 func newKeyRevokeCmd(g *global) *cobra.Command {
-	var force bool
+	var force, unlisted bool
 	c := &cobra.Command{
 		Use: "revoke NAME|ID", Short: "revoke a key permanently",
 		Long: `Revokes a key permanently. Within a second, the connections that use the key are
@@ -112,16 +112,40 @@ disk was stolen or disposed of. If the node is still a member of the cluster,
 you must add --force. The other nodes then treat it as failed. You cannot revoke
 a master that is needed for quorum.
 
+After a metadata restore, the keys that were created since the backup are missing
+from "ashlar key list" until they are next used. Give --unlisted instead of a
+name to revoke all client keys that are still missing. This also applies to the
+keys that a later restore loses.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar key revoke laptop
-  ashlar key revoke node:n4`,
-		Args: args(1, 1), ValidArgsFunction: g.completeKeys,
+  ashlar key revoke node:n4
+  ashlar key revoke --unlisted`,
+		Args: args(0, 1), ValidArgsFunction: g.completeKeys,
 		RunE: func(c *cobra.Command, names []string) error {
+			if unlisted == (len(names) == 1) {
+				return usagef("give either the name or ID of a key, or --unlisted")
+			}
+			if unlisted {
+				return g.admin(func(a *admin.Conn) error { return runKeyRevokeUnlisted(c.Context(), g, a) })
+			}
 			return g.admin(func(a *admin.Conn) error { return runKeyRevoke(c.Context(), g, a, names[0], force) })
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "revoke a node even if it is still a member of the cluster")
+	c.Flags().BoolVar(&unlisted, "unlisted", false, "revoke the client keys that a metadata restore has dropped from the list")
 	return c
+}
+
+func runKeyRevokeUnlisted(ctx context.Context, g *global, a *admin.Conn) error {
+	if err := a.RevokeUnlistedKeys(ctx); err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, map[string]any{"unlisted": true})
+	}
+	g.sayf("revoked all client keys that `ashlar key list` does not show")
+	return nil
 }
 
 func runKeyRevoke(ctx context.Context, g *global, a *admin.Conn, name string, force bool) error {

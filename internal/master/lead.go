@@ -89,7 +89,8 @@ type lead struct {
 	slow  slowness
 	racks sync.Map // by member ID, of the masters that are not chunkservers
 
-	refused sync.Map // refusedNode by node name
+	refused    sync.Map // refusedNode by node name
+	listedKeys sync.Map // the IDs of the keys that listKey has seen
 
 	scrubsScheduled ashlar.PGID // the newest group that scheduleScrubs has seen
 

@@ -90,11 +90,7 @@ func (l *lead) changeTrust(ctx context.Context, r *rpc.Request, eval func(meta.T
 		return err
 	}
 	return l.change(ctx, func(tx meta.Tx, _ int64) (string, error) {
-		s, err := authority.Load(tx)
-		if err == nil && !r.Peer.Local {
-			err = trust.Admits(&s.Trust, &r.Peer.Holder, r.Peer.Addr)
-		}
-		if err != nil {
+		if err := admits(tx, r.Peer); err != nil {
 			return "", err
 		}
 		e, err := eval(tx)
@@ -105,11 +101,21 @@ func (l *lead) changeTrust(ctx context.Context, r *rpc.Request, eval func(meta.T
 	})
 }
 
+// admits fails if the stored trust settings shut a peer out.
+func admits(tx meta.Tx, p *rpc.Peer) error {
+	s, err := authority.Load(tx)
+	if err != nil || p.Local {
+		return err
+	}
+	return trust.Admits(&s.Trust, &p.Holder, p.Addr)
+}
+
 // trustEvents are the events of changes.
 var trustEvents = map[wire.TrustChange]*wire.Event{
 	wire.EncryptData:      {Kind: wire.EventTrust, Subject: "data", What: "encrypted"},
 	wire.AuthenticateData: {Kind: wire.EventTrust, Subject: "data", What: "not encrypted"},
 	wire.RetireSecret:     {Kind: wire.EventTrust, Subject: "secret", What: "retired"},
+	wire.RevokeUnlisted:   {Kind: wire.EventKey, Subject: "unlisted keys", What: "revoked"},
 }
 
 // setTrust serves wire.SetTrust.

@@ -77,6 +77,10 @@ func Set(tx key.Tx, now int64, m *wire.SetTrust) (changed bool, err error) {
 		changed, s.EncryptData = s.EncryptData != want, want
 	case wire.RetireSecret:
 		changed, s.SecretRetired = !s.SecretRetired, true
+	case wire.RevokeUnlisted: // nothing undoes it, and nodes do not need to know
+		changed = !RevokesUnlisted(tx)
+		key.StoreMark(tx, key.Unlisted())
+		return changed, nil
 	default:
 		return false, ashlar.E("change trust settings", ashlar.Unsupported, fmt.Sprint("change ", m.Change), nil)
 	}
@@ -160,7 +164,10 @@ func Revoke(tx key.Tx, now int64, id wire.KeyID) (*wire.Holder, error) {
 	}
 	r.Revoked = max(now, 1)
 	key.Store(tx, key.Holder(uint64(id)), &r)
-	if r.Holder.Kind == wire.HolderKey {
+	// A key that Adopt has recorded may share its name with another.
+	if named, _, err := key.LoadNumber(tx, key.HolderName(r.Holder.Name)); err != nil {
+		return nil, err
+	} else if wire.KeyID(named) == id {
 		tx.Delete(key.HolderName(r.Holder.Name))
 	}
 	i, _ := slices.BinarySearch(s.Revoked, id)

@@ -94,3 +94,27 @@ func TestKeysAreListedInPages(t *testing.T) {
 		}
 	}
 }
+
+func TestRevokingAnUnlistedKeyLeavesItsNameToTheListedKey(t *testing.T) {
+	tx := founded(t)
+	web := func(id wire.KeyID) wire.Holder { return wire.Holder{Kind: wire.HolderKey, ID: id, Name: "web"} }
+	adopt := func(h wire.Holder, wantAdopted, wantRevoked bool) {
+		t.Helper()
+		if adopted, revoked, err := Adopt(tx, 5, &h); adopted != wantAdopted || revoked != wantRevoked || err != nil {
+			t.Errorf("key %v: adopted %v, revoked %v, %v", h.ID, adopted, revoked, err)
+		}
+	}
+	adopt(web(1), true, false)
+	if changed, err := Set(tx, 5, &wire.SetTrust{Change: wire.RevokeUnlisted}); !changed || err != nil {
+		t.Fatal(changed, err)
+	}
+	adopt(web(1), false, false)
+	adopt(web(2), true, true)
+	adopt(wire.Holder{Kind: wire.HolderNode, ID: 3, Name: "n3"}, true, false)
+	if _, err := Add(tx, &wire.Key{Holder: web(4)}); !errors.Is(err, ashlar.Exist) {
+		t.Errorf("a third key with the name: %v", err)
+	}
+	if s, _ := Load(tx); !slices.Equal(s.Revoked, []wire.KeyID{2}) {
+		t.Errorf("revoked: %v", s.Revoked)
+	}
+}

@@ -42,7 +42,7 @@ func Reconcile(tx key.Tx, now int64, remembered []wire.Trust, allowSecret bool) 
 
 // Reset discards the authority and all keys. The next leader creates a new authority.
 func Reset(tx key.Tx) {
-	gone := [][]byte{key.Authority()}
+	gone := [][]byte{key.Authority(), key.Unlisted()}
 	for _, kind := range []key.Kind{key.KindHolder, key.KindHolderName} {
 		lo, hi := key.Range(0, kind)
 		tx.Scan(lo, hi, func(k, _ []byte) bool {

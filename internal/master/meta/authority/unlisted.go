@@ -1,0 +1,41 @@
+package authority
+
+import (
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A key that was created after a metadata backup is unlisted after its restore. It has a valid
+// certificate, but no record. The masters learn of such a key only when it is used.
+
+// unknownCreator stands in wire.Key.By for a key that Adopt has recorded.
+const unknownCreator = "(unknown)"
+
+// Adopt records an unlisted key, so that it can be listed and revoked. It reports whether it did.
+// A client key is revoked at once after the change wire.RevokeUnlisted.
+func Adopt(tx key.Tx, now int64, h *wire.Holder) (adopted, revoked bool, err error) {
+	s, err := Load(tx)
+	if _, listed := tx.Get(key.Holder(uint64(h.ID))); err != nil || listed || s.Version == 0 || s.Keys >= wire.KeysMax {
+		return false, false, err
+	}
+	s.Keys++
+	key.Store(tx, key.Authority(), s)
+	key.Store(tx, key.Holder(uint64(h.ID)), &record{wire.Key{Holder: *h, Created: now, By: unknownCreator}})
+	if h.Kind != wire.HolderKey {
+		return true, false, nil
+	}
+	if RevokesUnlisted(tx) {
+		_, err = Revoke(tx, now, h.ID)
+		return true, true, err
+	}
+	if _, taken := tx.Get(key.HolderName(h.Name)); !taken {
+		key.StoreNumber(tx, key.HolderName(h.Name), h.ID)
+	}
+	return true, false, nil
+}
+
+// RevokesUnlisted reports whether unlisted client keys count as revoked.
+func RevokesUnlisted(tx key.Tx) bool {
+	_, ok := tx.Get(key.Unlisted())
+	return ok
+}
