@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -84,10 +85,25 @@ func (c *Conn) waitDrained(ctx context.Context, selected func(ashlar.DiskStatus)
 // AcceptDisk lets the cluster continue with a disk that was restored from an older snapshot or
 // backup, although the disk held the last replica of some data. Acknowledged writes that are
 // missing from the disk are lost. AcceptDisk first records the affected files: see [Conn.Losses].
-// The change takes effect when the disk's node next registers.
+// The change takes effect when the disk's node next registers. AcceptDisk fails with [ashlar.Conflict]
+// for a disk that needs [Conn.AcceptNewerDisk].
 func (c *Conn) AcceptDisk(ctx context.Context, id ashlar.DiskID) error {
 	_, err := c.AcceptRestoredDisk(ctx, id, nil)
 	return err
+}
+
+// AcceptNewerDisk admits a disk that was missing during a metadata restore or a forced quorum. The disk
+// deletes its replicas of the groups that other disks serve, although they may have newer data.
+func (c *Conn) AcceptNewerDisk(ctx context.Context, id ashlar.DiskID) error {
+	_, err := c.callLoss(ctx, &wire.PlanLoss{Disks: []ashlar.DiskID{id}, Restored: true})
+	if err == nil { // the consent must not admit an outdated disk without a record of the loss
+		return cmderr.Hintf(ashlar.E("accept", ashlar.Conflict, fmt.Sprintf("disk %d", id), errors.New("the masters do not know of a metadata restore that the disk has missed")),
+			"if the disk was restored from a backup or snapshot, see `ashlar disk accept --help`")
+	}
+	if !errors.Is(err, ashlar.Conflict) {
+		return err
+	}
+	return c.wire().Do(ctx, &wire.SetDisk{Disk: id, Accept: true, Force: true}, nil)
 }
 
 // RemoveDisk permanently removes a drained disk. It fails with [ashlar.Busy] while the disk holds

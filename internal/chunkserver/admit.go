@@ -71,6 +71,7 @@ func (s *Server) handlers() {
 	node((*wire.ListLayers)(nil).Kind(), s.handleListLayers)
 	node((*wire.ListChunks)(nil).Kind(), s.handleListChunks)
 	node((*wire.ListStacks)(nil).Kind(), s.handleListStacks)
+	node((*wire.RestoreStacks)(nil).Kind(), s.handleRestoreStacks)
 	node((*wire.Yield)(nil).Kind(), s.handleYield)
 }
 

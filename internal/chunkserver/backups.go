@@ -84,7 +84,7 @@ func (s *Server) handleReadBackupFile(ctx context.Context, r *rpc.Request) (wire
 func (s *Server) handleRemoveBackupFile(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	m := r.Msg.(*wire.RemoveBackupFile)
 	w, err := s.workingDisk(m.Disk)
-	if err != nil {
+	if err != nil || s.isRefused(m.Disk) { // its backups may be the only ones of other metadata
 		return nil, err
 	}
 	return nil, w.backups().Remove(ctx, m.ID)

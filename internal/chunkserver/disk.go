@@ -325,6 +325,9 @@ func (d *disk) onFail(cause error) {
 		return // the next registration tells
 	}
 	defer l.leave()
+	if slices.Contains(l.refused, d) {
+		return // it has no seats
+	}
 	for _, t := range l.all() {
 		if t.d == d {
 			l.remove(seatKey{d.number(), t.group})

@@ -37,7 +37,8 @@ type life struct {
 	tasks   sync.WaitGroup
 	queue   *catchups
 	passes  atomic.Uint64 // attempts at catch-ups
-	present []*disk       // those that were open at its beginning
+	present []*disk       // those that were open at its beginning, and not refused
+	refused []*disk       // those that the masters refused then
 
 	mu       sync.RWMutex
 	ending   bool
@@ -78,7 +79,10 @@ func (s *Server) register() (*life, error) {
 	l := &life{
 		s: s, inc: ashlar.Incarnation(binary.LittleEndian.Uint64(b[:]) | 1), lease: lease{clk: s.clk},
 		disks: map[ashlar.DiskID]*disk{}, seats: map[seatKey]*seat{}, byGroup: map[ashlar.PGID][]*seat{}, gone: map[ashlar.PGID]bool{},
-		news: make(chan struct{}), deleting: map[seatKey]bool{}, present: s.present(),
+		news: make(chan struct{}), deleting: map[seatKey]bool{},
+	}
+	if err := l.chooseDisks(); err != nil {
+		return nil, err
 	}
 	l.fences.Store(&map[ashlar.SessionID]bool{})
 	l.rules.Store(&map[uint32]wire.PoolRule{})
@@ -191,6 +195,7 @@ func (l *life) serve() error {
 	if l.s.cfg.Locate != nil {
 		go l.reportDevices()
 	}
+	loops.Go(l.refusedLoop)
 	l.spawn(l.sizeLoop) // as a task: these wait for disks
 	for _, d := range l.present {
 		l.spawn(func() { l.lookLoop(d) })

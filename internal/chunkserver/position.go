@@ -243,7 +243,7 @@ func (s *Server) handleGetDiskPositions(context.Context, *rpc.Request) (wire.Mes
 func (s *Server) exchangePositions(ctx context.Context, writeWait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, positionCall)
 	defer cancel()
-	have, open := s.positions()
+	have, open := s.admittedPositions()
 	var reply wire.PositionReply
 	if err := s.cfg.Leader.Call(ctx, &wire.CheckPositions{DiskPositions: have}, &reply); err != nil {
 		if ashlar.KindOf(err) == ashlar.Unsupported { // the leader is of an earlier release
@@ -276,7 +276,7 @@ func (s *Server) exchangePositions(ctx context.Context, writeWait time.Duration)
 // confirmMasters is exchangePositions before a step that must not happen under
 // masters that are behind the disks. Disks without a position prove nothing.
 func (s *Server) confirmMasters(ctx context.Context) error {
-	have, _ := s.positions()
+	have, _ := s.admittedPositions()
 	for _, d := range have.Disks {
 		if d.Position.Term != 0 {
 			return s.exchangePositions(ctx, positionWriteWait)
@@ -289,7 +289,7 @@ func (s *Server) confirmMasters(ctx context.Context) error {
 // at most wait for that. Call it only after the masters have accepted the disks:
 // the position of a foreign history would later stop the right masters.
 func (s *Server) recordFirstPositions(wait time.Duration) {
-	have, _ := s.positions()
+	have, _ := s.admittedPositions()
 	if !slices.ContainsFunc(have.Disks, func(d wire.DiskPosition) bool { return d.Position.Term == 0 }) {
 		return
 	}

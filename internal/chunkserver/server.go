@@ -124,18 +124,19 @@ type Config struct {
 
 // Server is a running chunkserver.
 type Server struct {
-	cfg    Config
-	clk    clock.Clock
-	log    *slog.Logger
-	id     *identity
-	known  *known
-	openMu sync.Mutex // guards disk.opened, disk.broken, and disks once it runs
-	disks  []*disk
-	joins  chan struct{} // a disk has opened that no life has yet
-	budget *budget
-	ctx    context.Context
-	cancel context.CancelFunc
-	tasks  sync.WaitGroup
+	cfg     Config
+	clk     clock.Clock
+	log     *slog.Logger
+	id      *identity
+	known   *known
+	openMu  sync.Mutex // guards disk.opened, disk.broken, and disks once it runs
+	disks   []*disk
+	joins   chan struct{} // a disk has opened that no life has yet
+	refused sync.Map      // wire.RefusedDisk by UUID
+	budget  *budget
+	ctx     context.Context
+	cancel  context.CancelFunc
+	tasks   sync.WaitGroup
 	// keepers watch disks, and open those that are left out. They may have to wait for
 	// a disk that stalls.
 	keepers sync.WaitGroup
@@ -262,7 +263,7 @@ func (s *Server) run() {
 	for s.ctx.Err() == nil {
 		l, err := s.register()
 		if err != nil {
-			if s.ctx.Err() == nil {
+			if s.ctx.Err() == nil && !s.explainRefusal(err) {
 				s.log.Warn("cannot register the chunkserver with the masters; retrying", "err", err)
 			}
 			pause.Wait(s.ctx, s.clk)

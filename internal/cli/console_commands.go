@@ -79,7 +79,7 @@ var offers = map[string]offer{
 	"console user remove": {grant: changes},
 	"console user set":    {grant: changes, flags: "role"},
 
-	"disk accept":  {grant: destroys},
+	"disk accept":  {grant: destroys, flags: "discard-newer"},
 	"disk drain":   {grant: operates},
 	"disk info":    {grant: shows},
 	"disk list":    {grant: shows},

@@ -259,17 +259,18 @@ func newDiskUndrainCmd(g *global) *cobra.Command {
 }
 
 func newDiskAcceptCmd(g *global) *cobra.Command {
-	return &cobra.Command{
-		Use: "accept DISK", Short: "accept an outdated disk that was restored from a backup or snapshot",
-		Long: `Tells the cluster to continue with the outdated contents of a restored disk.
-This loses data, so use it only as a last resort.
+	var discardNewer bool
+	c := &cobra.Command{
+		Use: "accept DISK", Short: "admit a disk that is older or newer than the masters expect",
+		Long: `Admits a disk that the masters refuse, because it is older or newer than they
+expect. This loses data, so use it only as a last resort.
 
 A disk that was restored from a backup or snapshot lacks the data that was
 written later. If other disks have that data, the restored disk is
 resynchronized automatically and you do not need this command.
 
-If no other disk has the newer data, the masters do not let the restored disk's
-node join the cluster, and the node logs the reason. If the up-to-date disk
+If no other disk has the newer data, the masters refuse the restored disk.
+"ashlar status" and the node's log give the reason. If the up-to-date disk
 still exists, put it back. Otherwise run this command. The writes that the disk
 lacks are then lost permanently, even though they were acknowledged as durable.
 
@@ -277,16 +278,23 @@ lacks are then lost permanently, even though they were acknowledged as durable.
 records that list, and "ashlar lost list LOSS" prints it afterwards.
 
 The masters also refuse a disk that was missing during "ashlar metadata restore"
-or "ashlar node force-quorum", if it is newer than the metadata. This command
-admits such a disk too, and deletes its replicas of the groups that other disks
-serve. To recover its newer files afterwards, see
+or "ashlar node force-quorum", if it is newer than the metadata. To admit such a
+disk, you must add --discard-newer. The disk then deletes its replicas of the
+groups that other disks serve, with all writes that only these replicas have.
+To save its files first, see
 docs/operations/metadata-backup.md#a-disk-returns-after-the-restore.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar disk accept 2
-  ashlar disk accept 2 && ashlar status --wait`,
+  ashlar disk accept 2 && ashlar status --wait
+  ashlar disk accept 3 --discard-newer`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
+			if discardNewer {
+				return changeDisk(g, a[0], "disk %d will join the cluster, and delete its replicas of the groups that other disks serve", func(conn *admin.Conn, id ashlar.DiskID) error {
+					return conn.AcceptNewerDisk(c.Context(), id)
+				})
+			}
 			return changeDisk(g, a[0], "disk %d will be accepted with its outdated contents when its node next registers", func(conn *admin.Conn, id ashlar.DiskID) error {
 				b := newBar(g, "recording the affected files", 0, false)
 				loss, err := conn.AcceptRestoredDisk(c.Context(), id, b.set)
@@ -297,6 +305,8 @@ docs/operations/metadata-backup.md#a-disk-returns-after-the-restore.
 			})
 		},
 	}
+	c.Flags().BoolVar(&discardNewer, "discard-newer", false, "admit a disk that missed a metadata restore, and delete its newer replicas")
+	return c
 }
 
 type diskRemoveOptions struct {

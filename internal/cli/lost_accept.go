@@ -108,8 +108,7 @@ func (o lostAcceptOptions) refuse(g *global, plan *ashlar.Loss, undecided bool) 
 		g.sayf("%d placement groups would be given up: their data could never be read again", n)
 	}
 	if older > 0 {
-		g.sayf("%d placement groups have an older replica: their files could contain older contents or zeros", older)
-		g.sayf("a file that was snapshotted or cloned since that replica went offline would read as zeros in these groups, even if it has not changed")
+		g.sayf("%d placement groups have an older replica: data that was written after it went offline would read as older contents or zeros", older)
 	}
 	if partial > 0 {
 		g.sayf("%d of these replicas were still being created, so they lack old data too", partial)

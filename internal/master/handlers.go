@@ -46,6 +46,7 @@ func (m *Master) handle(s registry) {
 	s.HandleQuick((&wire.Operation{}).Kind(), m.quickOperation)
 	led(&wire.Register{}, (*lead).register)
 	led(&wire.CheckPositions{}, (*lead).checkPositions)
+	led(&wire.CheckDisks{}, (*lead).checkDisks)
 	led(&wire.ServerRenew{}, (*lead).serverRenew)
 	led(&wire.Watch{}, (*lead).watch)
 	led(&wire.WatchLeases{}, (*lead).watchLeases)

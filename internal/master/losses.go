@@ -1,6 +1,7 @@
 package master
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,9 @@ func (l *lead) planLoss(ctx context.Context, r *rpc.Request) (wire.Message, erro
 		return nil, ashlar.E("plan a loss", ashlar.Invalid, "", errors.New("the request must name one restored disk, or at least one lost disk"))
 	}
 	groups, err := v.LostGroups(&plan)
+	if err == nil && plan.Restored {
+		err = l.reading(func(tx meta.Tx) error { return placement.CheckNotNewer(tx, v.Disks[plan.Disks[0]]) })
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -126,9 +130,14 @@ func (l *lead) continueLoss(ctx context.Context, r *rpc.Request) (wire.Message, 
 	}
 	var rec *dataloss.Record
 	var page *wire.AffectedPage
+	var stacks *dataloss.StackPage
 	err := l.readLosses(ctx, func(tx meta.Tx) (err error) {
-		if rec, err = dataloss.Get(tx, q.ID); err == nil && rec.Stage == dataloss.Searching {
+		switch rec, err = dataloss.Get(tx, q.ID); {
+		case err != nil:
+		case rec.Stage == dataloss.Searching:
 			page, err = rec.Search(tx)
+		case rec.Stage == dataloss.Preparing:
+			stacks, err = rec.Stacks(tx)
 		}
 		return err
 	})
@@ -141,13 +150,40 @@ func (l *lead) continueLoss(ctx context.Context, r *rpc.Request) (wire.Message, 
 			return dataloss.AddPage(tx, q.ID, rec.Cursor, page)
 		})
 	case dataloss.Preparing:
-		return l.changeLoss(ctx, func(tx meta.Tx, now int64) (*dataloss.Record, error) { return dataloss.Prepare(tx, now, q.ID) })
+		if err := l.restoreStacks(ctx, stacks); err != nil {
+			return nil, err
+		}
+		return l.changeLoss(ctx, func(tx meta.Tx, now int64) (*dataloss.Record, error) { return dataloss.Prepare(tx, now, q.ID, stacks) })
 	case dataloss.Accepting:
 		return l.acceptLoss(ctx, r.Peer, &rec.Loss)
 	case dataloss.Forgetting:
 		return nil, dataloss.ErrForgetting(q.ID)
 	}
 	return &wire.LossReply{Loss: rec.Loss}, nil
+}
+
+// restoreStacks sends a page to the older replicas, and adds their answers to it.
+func (l *lead) restoreStacks(ctx context.Context, page *dataloss.StackPage) error {
+	v, err := l.current()
+	if err != nil {
+		return err
+	}
+	return cmp.Or(askEachWithin(ctx, driveCall, page.Replicas, func(ctx context.Context, r *dataloss.ReplicaStacks) error {
+		const op = "restore the snapshots in the older replicas on"
+		d, subject := v.Disks[r.Older], fmt.Sprintf("disk %d", r.Older)
+		if d == nil {
+			return ashlar.E(op, ashlar.NotExist, subject, nil)
+		}
+		node, reply := v.Nodes[d.Node], new(wire.LayerPage)
+		switch err := l.m.cfg.RPC.Call(ctx, node.Addr, &wire.RestoreStacks{Disk: d.UUID, Group: r.ID, Epoch: r.Epoch, Layers: r.Layers}, reply); {
+		case errors.Is(err, ashlar.Unsupported):
+			return ashlar.E(op, ashlar.Version, subject, fmt.Errorf("upgrade node %s to 0.8.0 or later first", node.Name))
+		case err != nil:
+			return ashlar.E(op, ashlar.Busy, subject, fmt.Errorf("%s; make sure that node %s runs with this disk, and repeat the command", oneLine(err), node.Name))
+		}
+		r.Unmerged = reply.Stacks
+		return nil
+	})...)
 }
 
 // acceptLoss makes the last step, as soon as the dropped replicas are deleted.

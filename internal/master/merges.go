@@ -74,8 +74,16 @@ func (l *lead) merge(m *namespace.Merging) bool {
 			return false
 		}
 	}
-	err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
-		return fmt.Sprintf("layer %d is merged into %d", m.Layer, m.Into), namespace.MergeDone(tx, m)
+	v, err := l.current()
+	if err != nil {
+		return false
+	}
+	lags := func(id ashlar.PGID) bool {
+		g := v.Group(id)
+		return g != nil && g.Count(ashlar.InSync) < len(g.Members)
+	}
+	err = l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+		return fmt.Sprintf("layer %d is merged into %d", m.Layer, m.Into), namespace.MergeDone(tx, m, lags)
 	})
 	l.logged("cannot complete the merge of a snapshot layer", err)
 	return err == nil

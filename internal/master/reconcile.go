@@ -238,6 +238,12 @@ func (r *reconciliation) keepTrust(now int64) error {
 	for _, n := range r.nodes {
 		remembered = append(remembered, n.Trust)
 	}
+	if authority.RevokesUnlisted(r.tx) {
+		r.note("client keys that were created after the restored metadata are revoked, because of an earlier `ashlar key revoke --unlisted`; create them again")
+	} else {
+		r.note("client keys that were created after the restored metadata still work, and appear in `ashlar key list` when they are next used; " +
+			"to revoke all that have not appeared yet, run `ashlar key revoke --unlisted`")
+	}
 	reopened, err := authority.Reconcile(r.tx, now, remembered, r.c.Ring.Credential() == nil)
 	if reopened {
 		r.note("the cluster secret admits nodes and clients again; when all nodes have certificates, run `ashlar trust retire-secret`")
@@ -268,6 +274,10 @@ func (r *reconciliation) placeGroups(now int64, firstNew ashlar.PGID) ([]placeme
 	for _, name := range placed.Pools {
 		r.note(fmt.Sprintf("the disks hold a pool that the metadata lacks; it is now called %s, and you must set its labels and rules again", name))
 	}
+	for _, p := range placed.Raised {
+		r.note(fmt.Sprintf("pool %s keeps the %d replicas that the disks hold, although the restored metadata had %d; to return to that number, run `ashlar pool set %[1]s --replicas %[3]d`",
+			p.Name, p.To, p.From))
+	}
 	if len(placed.Missing) > 0 && !r.withoutMissing && !r.check {
 		return nil, ashlar.E("reconcile metadata", ashlar.Invalid, "", fmt.Errorf(
 			"these data disks do not respond: %s; start their nodes, or add --without-missing to give up the changes that only they hold",
@@ -297,7 +307,7 @@ func (r *reconciliation) newMembers(now int64) (members []consensus.Member) {
 
 // record stores the report, and the disks whose newer state the metadata now includes.
 func (r *reconciliation) record(now int64) (err error) {
-	rec := &restoreRecord{Term: r.term}
+	rec := &placement.Restore{Term: r.term}
 	for _, n := range r.nodes {
 		for _, d := range n.Disks {
 			rec.Disks = append(rec.Disks, d.UUID)

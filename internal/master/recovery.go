@@ -33,6 +33,7 @@ const (
 	recoveryPage      = "docs/operations/master-recovery.md"
 	restorePage       = "docs/operations/metadata-backup.md#restore-the-metadata"
 	missedRestorePage = "docs/operations/metadata-backup.md#a-disk-returns-after-the-restore"
+	lostDiskPage      = "docs/operations/lost-data.md#a-lost-disk-returns"
 	setAsideNext      = "to give that metadata up, stop every master, rename master/ in its data directory, and start it again"
 	restoreNext       = setAsideNext + "; then run `ashlar metadata restore`; see " + restorePage
 	behindNext        = "start a master that has the current metadata, if one is left; if a majority of the masters is lost, see docs/operations/lose-quorum.md; " + restoreNext

@@ -42,12 +42,11 @@ type server struct {
 
 // heard tells whether the connection of the last renewal stands: a process
 // that was killed loses it at once, long before its lease.
-func (s *server) heard() bool {
-	if s.conn == nil {
-		return false
-	}
+func (s *server) heard() bool { return s.conn != nil && isOpen(s.conn) }
+
+func isOpen(c *rpc.ServerConn) bool {
 	select {
-	case <-s.conn.Closed():
+	case <-c.Closed():
 		return false
 	default:
 		return true
@@ -122,6 +121,9 @@ func (l *lead) register(ctx context.Context, r *rpc.Request) (wire.Message, erro
 		}
 		if err == nil && got.Replaced != 0 {
 			err = session.Close(tx, got.Replaced)
+		}
+		if err == nil {
+			err = placement.JoinRestore(tx, q.Disks)
 		}
 		if err == nil {
 			err = fencedAtStart(tx, got)

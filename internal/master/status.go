@@ -41,6 +41,7 @@ type report struct {
 	stopped map[uint64]string
 	// reported are the problems that masters report about themselves.
 	reported map[uint64][]wire.Risk
+	refused  map[string][]refusedDisk // by node
 
 	// As of the report, from the chunkservers' renewals.
 	silent   map[ashlar.NodeID]time.Duration
@@ -83,6 +84,7 @@ func (l *lead) status(ctx context.Context) (*wire.Status, error) {
 	r.masters()
 	r.nodes()
 	r.diskList()
+	r.refusals()
 	r.drives()
 	r.pools()
 	r.capacity()

@@ -47,9 +47,6 @@ func (r *report) member(name string) *consensus.MemberStatus {
 
 // downAdvice returns the first step for a chunkserver that is down. Its node may still run as a master.
 func (r *report) downAdvice(name string) string {
-	if advice := r.l.refusalAdvice(name); advice != "" {
-		return advice
-	}
 	if m := r.member(name); m != nil && (m.Active || m.ID == r.cons.ID) {
 		return fmt.Sprintf("the node runs as a master, so check its log; if it has given up the chunkserver role, run `ashlar node drain %s --wait`", name)
 	}

@@ -42,6 +42,7 @@ type hearing struct {
 
 func (r *report) gather() {
 	l, now := r.l, r.l.m.clk.Now()
+	r.refused = l.refusedDisks()
 	r.hearing = map[ashlar.NodeID]hearing{}
 	r.disks = map[wire.UUID]figures{}
 	r.progress = map[seat]wire.SyncProgress{}
@@ -112,6 +113,8 @@ func (r *report) nodes() {
 			r.room(n.Name, r.hearing[id].room)
 		} else {
 			st.State, st.Silent = nodeDown, time.Duration(r.now-n.Since).Seconds()
+		}
+		if !n.Up && len(r.refused[n.Name]) == 0 { // otherwise the node runs, and its disks are the problem
 			r.risk(ofNode(wire.RiskNodeDown, n.Name), warning, fmt.Sprintf("node %s has been down for %s", n.Name, r.ago(n.Since)),
 				fmt.Sprintf("%s; %s; for details: ashlar why node %s", r.downAdvice(n.Name), r.replaced(n), n.Name))
 		}
@@ -253,7 +256,7 @@ func (r *report) diskRisks(d *placement.Disk, st *wire.DiskStatus) {
 		r.risk(ofDisk(wire.RiskDiskStalled, st), warning, fmt.Sprintf("%s %s", name, st.Error),
 			"the disk returns to service when it responds again; check the kernel log; "+r.lostDiskAdvice(d.ID)+why)
 	case diskOffline:
-		if n := r.v.Nodes[d.Node]; n != nil && n.Up { // otherwise the node is what is said
+		if n := r.v.Nodes[d.Node]; n != nil && n.Up && !r.isRefused(d.ID) { // otherwise another problem names the cause
 			r.risk(ofDisk(wire.RiskDiskOffline, st), warning, name+" is offline, although its node is up",
 				"check the node's log and that the disk is mounted; the disk rejoins as soon as it is readable; "+r.lostDiskAdvice(d.ID)+why)
 		}

@@ -104,7 +104,7 @@ func (s *survey) round(ctx context.Context) (*consensus.Limit, error) {
 	if _, inUse := tx.Get(key.Positions()); !inUse {
 		absentNodes, enough = nil, true // the chunkservers are of an earlier release
 	}
-	var restored restoreRecord
+	var restored placement.Restore
 	if ok, err := key.Load(tx, key.Restore(), &restored); err != nil {
 		return nil, err
 	} else if ok && restored.Term == own.LastTerm {
@@ -241,7 +241,7 @@ func (s *survey) newestPosition(tx *plain) (newest *behindError, contradicted bo
 			if d.Position.Term == 0 || !knowsDisk(tx, &d) {
 				continue
 			}
-			if before, _, err := beforeRestore(tx, &d); err != nil {
+			if before, _, err := beforeRestore(tx, d.UUID, d.Position); err != nil {
 				return nil, false, err
 			} else if before {
 				continue

@@ -1,8 +1,8 @@
 package master
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 
@@ -88,6 +88,15 @@ func contradicts(tx meta.Tx, p wire.Position) (ruledOut, known bool, err error) 
 	return !known || own.Nonce != p.Nonce || p.Index >= next.Start, known, nil
 }
 
+// isForeign reports whether a disk has recorded a position that a log with the given last index lacks.
+func isForeign(tx meta.Tx, p wire.Position, last uint64) (bool, error) {
+	if p.Term == 0 {
+		return false, nil
+	}
+	ruledOut, known, err := contradicts(tx, p)
+	return ruledOut || !known || p.Index > last, err
+}
+
 // behindError says that a disk has seen a committed entry that this master lacks.
 type behindError struct {
 	node string
@@ -129,21 +138,22 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 	var missed error // of a disk that missed a restore
 	registered := false
 	for _, d := range q.Disks {
-		if d.Position.Term == 0 {
-			continue
-		}
-		ruledOut, known, err := contradicts(tx, d.Position)
+		foreign, err := isForeign(tx, d.Position, now.Index)
 		if err != nil {
 			return nil, err
 		}
-		if !ruledOut && known && d.Position.Index <= now.Index || registered {
+		if !foreign || registered {
 			continue
 		}
-		before, refusal, err := beforeRestore(tx, &d)
+		before, absent, err := beforeRestore(tx, d.UUID, d.Position)
 		if err != nil {
 			return nil, err
 		}
-		if missed = cmp.Or(missed, refusal); before {
+		if absent {
+			missed = ashlar.E("check disks", ashlar.Fenced, d.Path, errors.New(
+				"the disk was missing when the metadata was restored, and may have newer data than the cluster; see "+missedRestorePage))
+		}
+		if before {
 			continue
 		}
 		if registered = knowsDisk(tx, &d); registered || d.Used {
@@ -156,7 +166,6 @@ func (l *lead) checkPositions(ctx context.Context, r *rpc.Request) (wire.Message
 	if err := l.confirm(ctx); err != nil { // a deposed leader is behind, too
 		return nil, err
 	}
-	l.noteRefusal(q.Node, missed)
 	switch {
 	case behind == nil && missed != nil:
 		return nil, missed

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -24,7 +25,7 @@ const (
 )
 
 // loseGroups destroys a disk, accepts the loss while the leader changes, and checks that every file
-// is either intact or in the list.
+// is either intact or in the list. A file in an older replica must have its first or its last contents.
 func (r *run) loseGroups() error {
 	if !r.c.conf.has(withLoss) {
 		return nil
@@ -33,8 +34,7 @@ func (r *run) loseGroups() error {
 	if err := errors.Join(r.awaitRedundancy(withLoss), r.awaitMerges(), r.makeFragile(replicas)); err != nil {
 		return err
 	}
-	content := blockOf(1)
-	if err := r.writeFragile(content); err != nil {
+	if err := r.writeFragile(); err != nil {
 		return err
 	}
 	disks, err := r.disksOfFragileFile()
@@ -42,12 +42,12 @@ func (r *run) loseGroups() error {
 		return err
 	}
 	victim := r.c.byName[disks[0].Node]
-	if len(disks) > 1 { // one replica misses a write
+	if len(disks) > 1 { // one replica misses the changes
 		r.terminate(r.c.byName[disks[1].Node])
-		content = blockOf(2)
-		if err := r.writeFragile(content); err != nil {
-			return err
-		}
+	}
+	want, err := r.changeFragile()
+	if err != nil {
+		return err
 	}
 	victim.kill()
 	d := victim.disks[slices.IndexFunc(victim.disks, func(d *Disk) bool { return d.path == disks[0].Path })]
@@ -63,7 +63,7 @@ func (r *run) loseGroups() error {
 		err = r.awaitRedundancy("the check of the lost files")
 	}
 	if err == nil {
-		err = r.checkFragile(loss, content)
+		err = r.checkFragile(loss, want)
 	}
 	if err != nil {
 		return fmt.Errorf("after the loss of a disk of %s: %w", victim.name, err)
@@ -105,16 +105,49 @@ func (r *run) eachFragile(f func(v *sdk.Volume, name string) error) error {
 	})
 }
 
-// writeFragile overwrites every file in place, so that it stays in its group.
-func (r *run) writeFragile(content []byte) error {
-	return r.eachFragile(func(v *sdk.Volume, name string) error {
-		f, err := v.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o666)
-		if err != nil {
-			return err
+// writeFragile gives every file its first contents.
+func (r *run) writeFragile() error {
+	return r.eachFragile(func(v *sdk.Volume, name string) error { return overwrite(v, name, blockOf(1)) })
+}
+
+// overwrite writes a file in place, so that it stays in its group.
+func overwrite(v *sdk.Volume, name string, content []byte) error {
+	f, err := v.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o666)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	return errors.Join(err, f.Sync(), f.Close())
+}
+
+// changeFragile overwrites and snapshots the files at random, and deletes some files and snapshots. It
+// returns the contents by name.
+func (r *run) changeFragile() (map[string][]byte, error) {
+	rng, want := newRand(r.c.conf.Seed, withLoss+" changes"), map[string][]byte{}
+	err := r.eachFragile(func(v *sdk.Volume, name string) (err error) {
+		names := []string{name}
+		want[name] = blockOf(1)
+		for step := 0; step < 4 && err == nil; step++ {
+			switch i := rng.IntN(len(names)); rng.IntN(4) {
+			case 0:
+				want[names[i]] = blockOf(2)
+				err = overwrite(v, names[i], blockOf(2))
+			case 1, 2:
+				clone := fmt.Sprint(name, ".", step)
+				want[clone], names = want[names[i]], append(names, clone)
+				err = v.Clone(names[i], clone)
+			case 3:
+				if len(names) > 1 {
+					err = v.Remove(names[i])
+					delete(want, names[i])
+					names = slices.Delete(names, i, i+1)
+				}
+			}
 		}
-		_, err = f.Write(content)
-		return errors.Join(err, f.Sync(), f.Close())
+		return err
 	})
+	time.Sleep(time.Duration(rng.Int64N(int64(noticeTime)))) // some merges finish
+	return want, err
 }
 
 // disksOfFragileFile returns the disks that store one of the files.
@@ -168,7 +201,7 @@ func (r *run) acceptLoss(disk ashlar.DiskID) (loss *ashlar.Loss, err error) {
 }
 
 // checkFragile reads, restores and deletes every file. loss is nil if no group was lost.
-func (r *run) checkFragile(loss *ashlar.Loss, want []byte) error {
+func (r *run) checkFragile(loss *ashlar.Loss, contents map[string][]byte) error {
 	listed := map[string]ashlar.AffectedFile{}
 	if loss != nil {
 		err := r.withAdministrator(func(ctx context.Context, c *sdk.Client) error {
@@ -182,7 +215,8 @@ func (r *run) checkFragile(loss *ashlar.Loss, want []byte) error {
 		}
 		r.c.trace.add("loss of %d groups, %d with an older replica, and %d files", len(loss.Groups), loss.OlderReplicas(), loss.Files)
 	}
-	return r.eachFragile(func(v *sdk.Volume, name string) error {
+	partial := loss != nil && slices.ContainsFunc(loss.Groups, func(g ashlar.LostGroup) bool { return g.Partial })
+	check := func(v *sdk.Volume, name string, want []byte) error {
 		got, err := v.ReadFile(name)
 		switch f := listed[fragile+":/"+name]; {
 		case f.Lost > 0 && err == nil:
@@ -191,6 +225,8 @@ func (r *run) checkFragile(loss *ashlar.Loss, want []byte) error {
 			return fmt.Errorf("%s was not given up: %w", name, err)
 		case f.Lost+f.Outdated == 0 && !bytes.Equal(got, want):
 			return fmt.Errorf("%s is not in the list, but has other contents", name)
+		case f.Outdated > 0 && !partial && !bytes.Equal(got, want) && !bytes.Equal(got, blockOf(1)):
+			return fmt.Errorf("%s has neither its first nor its last contents", name)
 		}
 		if err := v.WriteFile(name, want, 0o666); err != nil {
 			return fmt.Errorf("restore: %w", err)
@@ -199,5 +235,14 @@ func (r *run) checkFragile(loss *ashlar.Loss, want []byte) error {
 			return errors.Join(fmt.Errorf("%s is not restored", name), err)
 		}
 		return v.Remove(name)
+	}
+	return r.withAdministrator(func(ctx context.Context, c *sdk.Client) error {
+		v, err := c.Volume(ctx, fragile)
+		for _, name := range slices.Sorted(maps.Keys(contents)) {
+			if err == nil {
+				err = check(v, name, contents[name])
+			}
+		}
+		return err
 	})
 }

@@ -45,6 +45,13 @@ func (d *Disk) Over(g ashlar.PGID, l ashlar.LayerID) []ashlar.LayerID {
 	return out
 }
 
+// HasOver reports whether a layer lies over l.
+func (d *Disk) HasOver(g ashlar.PGID, l ashlar.LayerID) bool {
+	d.groups.mu.Lock()
+	defer d.groups.mu.Unlock()
+	return len(d.groups.over[layerKey{g, l}]) > 0
+}
+
 // under returns the chunk that shows where a chunk is absent, false if zeros do.
 // It is that of the layer below, on the same disk.
 func (d *Disk) under(k Key) (Key, bool) {

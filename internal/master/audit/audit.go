@@ -116,9 +116,10 @@ func operation(tx meta.Tx, body wire.Message) wire.Event {
 	case *wire.SetDisk:
 		d.addf(m.Drain, "drain")
 		d.addf(m.Undrain, "undrain")
-		d.addf(m.Force, "by force")
+		d.addf(m.Force && !m.Accept, "by force")
 		d.addf(m.Relabel, "labels %v", m.Labels)
-		d.addf(m.Accept, "accepted after a restore from an older state")
+		d.addf(m.Accept && !m.Force, "accepted after a restore from an older state")
+		d.addf(m.Accept && m.Force, "accepted after a metadata restore, without its newer replicas")
 		return d.event(wire.EventDisk, fmt.Sprint(uint32(m.Disk)), verb(m.Remove, "removed"))
 	case *wire.SetScrub:
 		d.addf(m.EveryMs != 0, "every %v", time.Duration(m.EveryMs)*time.Millisecond)

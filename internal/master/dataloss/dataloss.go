@@ -3,7 +3,8 @@
 //
 //  1. Begin stores the plan.
 //  2. Record.Search and AddPage find and store the affected files, one page at a time.
-//  3. Prepare deletes the surviving replicas that are not chosen.
+//  3. Record.Stacks and Prepare tell the older replicas of the snapshots that they have missed, one page
+//     at a time. Prepare then deletes the surviving replicas that are not chosen.
 //  4. Accept changes the groups and removes the disks.
 //
 // Every step can be repeated, also under another leader. The package is as pure as package meta.
@@ -38,7 +39,7 @@ const (
 type Record struct {
 	ashlar.Loss
 	Stage  Stage
-	Cursor []byte // of the search
+	Cursor []byte // of the search, and then of Stacks
 }
 
 // Fields implements key.Record.
@@ -117,7 +118,10 @@ func (r *Record) check(tx key.Tx) (*placement.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v, v.CheckLoss(&r.Loss)
+	if err = v.CheckLoss(&r.Loss); err == nil && r.Restored {
+		err = placement.CheckNotNewer(tx, v.Disks[r.Disks[0]])
+	}
+	return v, err
 }
 
 // AddPage stores a page that Search has found at a cursor, unless that page is stored already.
@@ -133,22 +137,6 @@ func AddPage(tx key.Tx, id uint32, cursor []byte, page *wire.AffectedPage) (*Rec
 	if r.Cursor = page.Next; len(r.Cursor) == 0 {
 		r.Stage = Preparing
 	}
-	r.store(tx)
-	return r, nil
-}
-
-// Prepare makes the step of the stage Preparing. It does nothing in another stage.
-func Prepare(tx key.Tx, now int64, id uint32) (*Record, error) {
-	r, err := Get(tx, id)
-	if err != nil || r.Stage != Preparing {
-		return r, err
-	}
-	v, err := r.check(tx)
-	if err != nil {
-		return nil, err
-	}
-	v.DropOldestReplicas(tx, now, &r.Loss)
-	r.Stage = Accepting
 	r.store(tx)
 	return r, nil
 }

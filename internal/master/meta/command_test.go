@@ -265,7 +265,7 @@ func (w *world) background(a args) (string, bool) {
 		var m namespace.Merging
 		m, _, err = namespace.MergeOf(&w.mem, ashlar.InPartition[ashlar.LayerID](key.VolumePartition, a.num("layer")))
 		if err == nil {
-			err = namespace.MergeDone(&w.mem, &m)
+			err = namespace.MergeDone(&w.mem, &m, func(ashlar.PGID) bool { return false })
 		}
 	case "cut-done":
 		w.cut = a.str("is") != "false"

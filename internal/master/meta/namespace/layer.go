@@ -56,6 +56,9 @@ func (o *op) drop(id ashlar.LayerID, groups []ashlar.PGID) error {
 		if len(groups) > 0 {
 			key.Store(o.tx, key.Deletion(id), &Deletion{Groups: groups})
 		}
+		if _, err := takeHistory(o.tx, id); err != nil {
+			return err
+		}
 		l, ok, err := o.layer(id)
 		if err != nil || !ok {
 			return err
@@ -147,12 +150,12 @@ func MergeOf(tx key.Tx, id ashlar.LayerID) (Merging, bool, error) {
 }
 
 // MergeDone notes that every group has merged a layer: the one over it takes its
-// place in the stack.
-func MergeDone(tx key.Tx, m *Merging) error {
+// place in the stack. lags reports whether a group has a replica that is out of sync.
+func MergeDone(tx key.Tx, m *Merging, lags func(ashlar.PGID) bool) error {
 	o := &op{tx: tx, name: "merge"}
 	now, ok, err := MergeOf(tx, m.Layer)
-	if err != nil || !ok || now.Into != m.Into {
-		return err // the file was deleted meanwhile
+	if err != nil || !ok || now.Into != m.Into || !slices.Equal(now.Groups, m.Groups) {
+		return err // the file was deleted meanwhile, or RepeatMerge has added work
 	}
 	l, _, err := o.layer(m.Layer)
 	if err != nil {
@@ -162,13 +165,8 @@ func MergeDone(tx key.Tx, m *Merging) error {
 	if err != nil {
 		return err
 	}
-	if l.Parent != 0 {
-		p, _, err := o.layer(l.Parent)
-		if err != nil {
-			return err
-		}
-		p.Children[slices.Index(p.Children, m.Layer)] = m.Into
-		key.Store(tx, key.Layer(l.Parent), &p)
+	if err := o.replaceChild(l.Parent, m.Layer, m.Into); err != nil {
+		return err
 	}
 	if upper.Parent = l.Parent; upper.Parent == 0 && len(upper.Children) == 0 {
 		tx.Delete(key.Layer(m.Into)) // a file with one layer again
@@ -178,5 +176,19 @@ func MergeDone(tx key.Tx, m *Merging) error {
 	tx.Delete(key.Layer(m.Layer))
 	tx.Delete(key.Merge(m.Layer))
 	key.Store(tx, key.Deletion(m.Layer), &Deletion{Groups: m.Groups})
+	return recordMerge(tx, m, upper.Inode, lags)
+}
+
+// replaceChild puts one layer in the place of another over a parent. The parent may be 0.
+func (o *op) replaceChild(parent, old, id ashlar.LayerID) error {
+	if parent == 0 {
+		return nil
+	}
+	p, _, err := o.layer(parent)
+	if err != nil {
+		return err
+	}
+	p.Children[slices.Index(p.Children, old)] = id
+	key.Store(o.tx, key.Layer(parent), &p)
 	return nil
 }

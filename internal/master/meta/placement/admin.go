@@ -152,6 +152,11 @@ func SetDisk(tx Tx, now int64, m *wire.SetDisk) error {
 	case m.Accept && v.Serves(d.ID):
 		return fail("accept", ashlar.Busy, subject, "the disk is already in service")
 	}
+	if m.Accept && !m.Force {
+		if err := CheckNotNewer(tx, d); err != nil {
+			return err
+		}
+	}
 	if m.Drain {
 		if err := v.mayDrain("drain", subject, func(o *Disk) bool { return o == d }); err != nil {
 			return err

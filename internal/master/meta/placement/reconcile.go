@@ -16,6 +16,13 @@ type Reconciled struct {
 	Groups  []GroupSource // in the order of their IDs
 	Missing []string      // disks that hold a replica and did not respond
 	Pools   []string      // pools that the metadata did not have
+	Raised  []RaisedPool
+}
+
+// RaisedPool is a pool that has more replicas on the disks than the metadata said.
+type RaisedPool struct {
+	Name     string
+	From, To uint8
 }
 
 // GroupSource says where the data of a placement group can be read.
@@ -80,7 +87,9 @@ func Reconcile(tx Tx, now int64, nodes []*wire.NodeContents, firstNew ashlar.PGI
 		ids = append(ids, g.ID)
 	}
 	slices.Sort(ids)
-	for _, id := range slices.Compact(ids) {
+	ids = slices.Compact(ids)
+	r.keepRedundancy(ids)
+	for _, id := range ids {
 		r.group(id, epochSkip)
 	}
 	for _, id := range slices.Sorted(maps.Keys(r.missing)) {
@@ -152,22 +161,26 @@ func (r *reconciler) nodeOf(in *wire.NodeContents) (ashlar.NodeID, error) {
 	return n.ID, err
 }
 
+// newest returns the last configuration of a group that is known anywhere.
+func (r *reconciler) newest(id ashlar.PGID) (newest ashlar.Group) {
+	if known := r.v.Group(id); known != nil {
+		newest = known.Group
+	}
+	for _, f := range r.replicas[id] {
+		if f.Config.Epoch > newest.Epoch {
+			newest = f.Config
+		}
+	}
+	return newest
+}
+
 // group rewrites the record of one group.
 func (r *reconciler) group(id ashlar.PGID, epochSkip ashlar.Epoch) {
 	found := r.replicas[id]
 	slices.SortStableFunc(found, func(a, b foundReplica) int {
 		return cmp.Or(cmp.Compare(b.LastInSync, a.LastInSync), cmp.Compare(rank(a.Unverified), rank(b.Unverified)))
 	})
-	var newest ashlar.Group // the last configuration that is known anywhere
-	known := r.v.Group(id)
-	if known != nil {
-		newest = known.Group
-	}
-	for _, f := range found {
-		if f.Config.Epoch > newest.Epoch {
-			newest = f.Config
-		}
-	}
+	newest, known := r.newest(id), r.v.Group(id)
 	src := GroupSource{ID: id, Pool: r.pool(&newest)}
 	inSync := r.inSync(known, found, &src)
 	g := &Group{Group: ashlar.Group{ID: id, Pool: newest.Pool, Epoch: newest.Epoch + epochSkip}}

@@ -63,3 +63,43 @@ func TestReconciliationChoosesTheReplicasThatWereInSyncLast(t *testing.T) {
 		}
 	}
 }
+
+func TestReconciliationKeepsTheReplicasThatAPoolHasGained(t *testing.T) {
+	const groups = 40
+	for name, c := range map[string]struct {
+		withThird int // groups
+		third     ashlar.MemberState
+		inSync    ashlar.Epoch // when the third replica last was
+		want      uint8
+	}{
+		"all groups have a third replica":   {groups, ashlar.InSync, 6, 3},
+		"the third disk has just restarted": {groups, ashlar.Syncing, 5, 3},
+		"a quarter has a third replica":     {groups / 4, ashlar.InSync, 6, 3},
+		"two groups have just moved":        {2, ashlar.InSync, 6, 2},
+		"all groups have begun to move":     {groups, ashlar.Syncing, 0, 2},
+	} {
+		w := &grown{world: newWorld()}
+		w.register(t, "n1", 1, 2, 3)
+		putPool(&w.mem, &Pool{ID: 1, Name: "p", Replicas: 2})
+		node := &wire.NodeContents{Name: "n1", Disks: make([]wire.DiskContents, 3)}
+		for id := range ashlar.PGID(groups) {
+			g := ashlar.Group{ID: id + 1, Pool: 1, Epoch: 4, Members: []ashlar.Member{{Disk: 1, State: ashlar.InSync}, {Disk: 2, State: ashlar.InSync}}}
+			key.Store(&w.mem, key.Group(g.ID), &Group{Group: g, Seats: make([]Seat, 2)})
+			if g.Epoch = 6; int(id) < c.withThird {
+				g.Members = append(g.Members, ashlar.Member{Disk: 3, State: c.third})
+			}
+			for i := range g.Members {
+				d := &node.Disks[i]
+				copy(d.UUID[:], fmt.Sprint("disk ", i+1))
+				d.Replicas = append(d.Replicas, wire.Replica{Config: g, LastInSync: []ashlar.Epoch{6, 6, c.inSync}[i]})
+			}
+		}
+		if _, err := Reconcile(&w.mem, w.now, []*wire.NodeContents{node}, groups+1, 1000); err != nil {
+			t.Fatal(err)
+		}
+		w.mem.Commit()
+		if v := w.view(); v.Pool(1).Replicas != c.want || len(v.Group(1).Members) < int(c.want) {
+			t.Errorf("%s: the pool has %d replicas and pg 1 has %d, want %d", name, v.Pool(1).Replicas, len(v.Group(1).Members), c.want)
+		}
+	}
+}
