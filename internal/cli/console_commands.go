@@ -131,7 +131,7 @@ var offers = map[string]offer{
 
 	"key create": {grant: changes, flags: keyFlagNames, secret: "S3 secret, only with an existing access key", fixed: map[string]string{"output": "-"}},
 	"key list":   {grant: confides, flags: "all"},
-	"key revoke": {grant: destroys, flags: "force"},
+	"key revoke": {grant: destroys, flags: "force unlisted"},
 
 	"lock list": {grant: shows, noFile: true, args: "[LOCK]..."},
 
