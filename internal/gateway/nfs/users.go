@@ -76,7 +76,7 @@ func (c *request) namedID(name string, group bool) (uint32, status) {
 }
 
 // managedUser returns the user of an AUTH_SYS call with the supplementary groups of its account. As with
-// mountd's manage-gids, the primary group stays the client's, and a user without an account has no other group.
+// manage-gids on Debian 12, the primary group stays the client's, and so do all groups of a user without an account.
 func (c *request) managedUser() (*ashlar.Cred, status) {
 	if c.managed != nil { // the groups must not change, or become unavailable, in the middle of a call
 		return c.managed, ok
@@ -86,15 +86,18 @@ func (c *request) managedUser() (*ashlar.Cred, status) {
 		c.s.log.Warn("nfs: cannot look up the groups of a user on this machine; the client is asked to retry", "uid", c.call.UID, "err", err)
 		return nil, errDelay
 	}
-	c.managed = &ashlar.Cred{UID: c.call.UID, GID: c.call.GID}
+	c.managed = &ashlar.Cred{UID: c.call.UID, GID: c.call.GID, Groups: c.call.Groups}
 	if account != nil {
 		c.managed.Groups = account.Groups
-	} else if slices.ContainsFunc(c.call.Groups, func(g uint32) bool { return g != c.call.GID }) && c.s.unknown.add(c.call.UID) {
-		c.s.slog.Warn("nfs: a user has no account on this machine, so an export with --manage-gids ignores its supplementary groups",
+	} else if len(c.call.Groups) >= sentGroupsMax && c.s.unknown.add(c.call.UID) {
+		c.s.slog.Warn("nfs: a user has no account on this machine, so only the first 16 of its groups apply despite --manage-gids",
 			"uid", c.call.UID, "client", c.call.Conn.Remote.Addr(), "next", "make sure that `getent passwd UID` finds the user on every gateway")
 	}
 	return c.managed, ok
 }
+
+// sentGroupsMax is how many supplementary groups AUTH_SYS carries. A user with that many may have more.
+const sentGroupsMax = 16
 
 // unknownUsersMax is how many users without an account are logged.
 const unknownUsersMax = 256
