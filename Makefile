@@ -101,9 +101,9 @@ bench-s3: deps build ## benchmark S3 against MinIO, SeaweedFS and a mount (fail 
 	scripts/deps.sh s3-peers
 	$(BUILD) run ./test/bench/s3 -bin $(ASHLAR) $(BENCH)
 
-smb-long: deps ## run the long SMB tests: smbtorture, every gateway failure, and Active Directory (a newer Samba: SAMBA=debian13 or SAMBA=backports)
+smb-long: deps ## run the long SMB tests: smbtorture, every gateway failure, and Active Directory (a newer Samba, without smbtorture: SAMBA=debian13 or SAMBA=backports)
 	scripts/deps.sh domain
-	$(INTEGRATION) -count 1 -v -timeout 1h -parallel 6 -skip 'Speed|HundredThousand' ./test/integration/smb -samba '$(SAMBA)'
+	$(INTEGRATION) -count 1 -v -timeout 1h -parallel 6 -skip 'Speed|HundredThousand$(if $(SAMBA),|Smbtorture)' ./test/integration/smb -samba '$(SAMBA)'
 
 bench-smb: deps ## benchmark SMB against Samba on a local disk, and measure failover. Fails on a missed target
 	$(INTEGRATION) -count 1 -v -timeout 1h -run 'Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained' ./test/integration/smb -bars

@@ -34,6 +34,9 @@ func (h *head) inspectSamba(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, toolMax)
 	defer cancel()
 	if h.build, err = samba.Installed(ctx); err != nil {
+		if ctx.Err() != nil {
+			return fmt.Errorf("smbd did not print its version within %v: check whether the machine is overloaded", toolMax)
+		}
 		return fmt.Errorf("cannot run Samba; complete the update of its packages, or reinstall them: %w", err)
 	}
 	if h.build.CTDBSocket == "" {

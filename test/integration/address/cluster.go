@@ -46,7 +46,7 @@ func start(t *testing.T, prepare ...func(*cluster)) *cluster {
 			log, _ := os.ReadFile(h.File("log")) // "" says enough
 			var said []string
 			for l := range strings.Lines(string(log)) {
-				if strings.Contains(l, "address") || strings.Contains(l, "session") || strings.Contains(l, "answers=") {
+				if strings.Contains(l, "address") || strings.Contains(l, "session") || strings.Contains(l, "answers=") || strings.Contains(l, "SMB status") {
 					said = append(said, l)
 				}
 			}

@@ -49,12 +49,15 @@ func start(t *testing.T) *site {
 }
 
 // configure is start without SMB being enabled.
-func configure(t *testing.T) *site {
+func configure(t *testing.T) *site { return configureWith(t, *sambaFlag) }
+
+// configureWith is configure with a value of the flag -samba.
+func configureWith(t *testing.T, samba string) *site {
 	harness.Require(t, "ctdbd")
 	m := address.StartMachines(t, map[string]string{
 		"/etc/passwd": passwd, "/etc/nsswitch.conf": "passwd: files winbind\ngroup: files winbind\nhosts: files dns\n",
 		"/var/lib/samba": "", "/var/cache/samba": "", "/etc/samba": "",
-	}, useSamba(sambaRoot(t, *sambaFlag)))
+	}, useSamba(sambaRoot(t, samba)))
 	s := &site{t, m, m.Floating(101), m.Floating(102)}
 	for _, o := range append(m.Nodes, m.Client) {
 		s.on(o, "mkdir /var/log/samba /var/lib/samba/private; touch /etc/samba/smb.conf")

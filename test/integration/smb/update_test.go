@@ -37,9 +37,12 @@ func (s *site) admin() *advice.Administrator {
 	}}
 }
 
-// The test follows docs/operations/update-samba.md, to a later release of Samba.
+// The test follows docs/operations/update-samba.md, from this machine's Samba to that of Debian 13. With the flag
+// -samba, or on Debian 13, it updates from there to the backports.
 func TestSambaIsUpdatedOneGatewayAtATime(t *testing.T) {
-	s := start(t)
+	s := configureWith(t, strings.Replace(*sambaFlag, "backports", "debian13", 1))
+	s.sh("ashlar smb enable --name myserver")
+	s.whole()
 	n1, n2, n3 := s.Nodes[0], s.Nodes[1], s.Nodes[2]
 	old, root := s.sambaVersion(n1), sambaRoot(t, "debian13")
 	if s.sh("chroot "+root+" smbd --version") == s.sh("smbd --version") {
