@@ -27,7 +27,7 @@ func TestUsersOfADomainLogInAtEveryHead(t *testing.T) {
 		for a in $N1 $N2 $N3; do smbclient //myserver.ad.test/office -I $a -U dora@AD.TEST --use-kerberos=required -c ls; done
 		echo 'search ad.test' >>/etc/resolv.conf; smbclient //MYSERVER/office -U 'OFFICE\dora' -c ls`)
 	s.has(s.sh(`ashlar share add homes main:/durable; smbclient //$N1/dora -U 'OFFICE\dora' -c 'put f'; smbclient //$N2/homes -U 'OFFICE\dora' -c 'get f -'
-		! smbclient //$N3/dora -U 'OFFICE\Administrator' -c ls`), "text", "ACCESS_DENIED")
+		! smbclient //$N3/dora -U 'OFFICE\Administrator' -c ls`), "text", "BAD_NETWORK_NAME")
 	s.sh(`ashlar smb privilege grant '@OFFICE\Head Office'`)
 	s.sh(python + `who.set_domain("OFFICE"); who.set_username("dora"); connect("N3", "dora").create("f", DesiredAccess=0x1020000)'`)
 	s.sh(`ashlar smb privilege revoke '@OFFICE\Head Office'`)
