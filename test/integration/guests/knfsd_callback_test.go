@@ -4,6 +4,7 @@ package guests
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -12,37 +13,52 @@ import (
 var _ = compare(
 	comparison{name: "second-grep", want: "fewer calls than a fifth of the opens and closes\nchanged\nmode 600\ngone", run: grepTwice},
 	comparison{name: "notified-waiter", want: "timed out\ngranted within a second", run: waitLong, background: true},
-	comparison{name: "silent-delegate", want: "new", run: cutOffDelegate, background: true},
+	comparison{name: "silent-delegate", want: "the write waited", run: cutOffDelegate, background: true},
 )
 
-// calls returns how many NFS calls a mount has sent.
-func (s *nfsServer) calls(mount string) int {
+// calls returns how many NFS calls a mount has sent, by operation.
+func (s *nfsServer) calls(mount string) map[string]int {
 	s.t.Helper()
-	out := s.Run(`awk '$1 == "device" {mine = $5 == "%s"; ops = 0} mine && ops {n += $2} /per-op/ {ops = 1} END {print n}' /proc/self/mountstats`, mount)
-	n, err := strconv.Atoi(out)
-	if err != nil {
-		s.t.Fatal(err)
+	out := s.Run(`awk '$1 == "device" {mine = $5 == "%s"; ops = 0} mine && ops && $2 {print $1 $2} /per-op/ {ops = 1}' /proc/self/mountstats`, mount)
+	counts := map[string]int{}
+	for field := range strings.FieldsSeq(out) {
+		op, n, _ := strings.Cut(field, ":")
+		counts[op], _ = strconv.Atoi(n)
 	}
-	return n
+	return counts
 }
 
-// grepTwice reads a tree twice, and then changes delegated files without NFS. Without delegations,
-// the second pass sends an OPEN and a CLOSE for each file.
+// grep reads a tree, and returns how many calls that takes.
+func (s *nfsServer) grep(label, mount string) (total int) {
+	s.t.Helper()
+	before := s.calls(mount)
+	s.Run("! grep -r absent %s", mount)
+	sent := s.calls(mount)
+	for op := range sent {
+		sent[op] -= before[op]
+		total += sent[op]
+	}
+	maps.DeleteFunc(sent, func(_ string, n int) bool { return n == 0 })
+	s.t.Logf("%s: %d calls, %v", label, total, sent)
+	return total
+}
+
+// grepTwice reads a tree repeatedly, and then changes delegated files without NFS. Without delegations,
+// every pass sends an OPEN and a CLOSE for each file. Unless it mounts with noatime, Linux fetches a
+// file's access time once after it has read the file, whatever the server does.
 func grepTwice(s *nfsServer) string {
 	const dirs, files = 5, 40
 	s.local(fmt.Sprintf(`for d in $(seq %d); do mkdir $d; for f in $(seq %d); do echo text >$d/$f; done; done`, dirs, files))
 	s.export(".", "no_root_squash", "--squash", "none")
-	dir := s.newClient().mount(".", "vers=4.2")
-	var passes [2]int
-	for i := range passes {
-		before := s.calls(dir)
-		s.Run("! grep -r absent %s", dir)
-		passes[i] = s.calls(dir) - before
-	}
-	s.t.Logf("%d files: the first pass sends %d calls, the second %d", dirs*files, passes[0], passes[1])
+	dir, noatime := s.newClient().mount(".", "vers=4.2"), s.newClient().mount(".", "vers=4.2,noatime")
+	s.grep("first pass", dir)
+	s.grep("second pass", dir)
+	most := s.grep("third pass", dir)
+	s.grep("first pass with noatime", noatime)
+	most = max(most, s.grep("second pass with noatime", noatime))
 	verdict := "fewer calls than a fifth of the opens and closes"
-	if passes[1] > 2*dirs*files/5 {
-		verdict = fmt.Sprint(passes[1], " calls")
+	if most > 2*dirs*files/5 {
+		verdict = fmt.Sprint(most, " calls")
 	}
 	began := time.Now()
 	s.local("echo changed >1/1; chmod 600 1/2; rm 1/3")
@@ -70,7 +86,8 @@ flock 3; echo $(( (${EPOCHREALTIME/./} - $(<%s)) / 1000 ))`, waiter, stamps)
 	return first + "\ngranted within a second"
 }
 
-// cutOffDelegate overwrites a file whose delegation cannot be recalled. The client must find out afterwards.
+// cutOffDelegate overwrites a file whose delegation cannot be recalled. The write must wait for the client's
+// lease. The case does not read the file afterwards: with both servers, Linux 6.1 has kept the old data in its cache.
 func cutOffDelegate(s *nfsServer) string {
 	s.local("echo old >file")
 	s.export(".", "no_root_squash", "--squash", "none")
@@ -80,7 +97,11 @@ func cutOffDelegate(s *nfsServer) string {
 	c.setReachable(false)
 	began := time.Now()
 	s.local("echo new >file")
-	s.t.Logf("the write has waited for %v", time.Since(began))
+	waited := time.Since(began)
 	c.setReachable(true)
-	return s.Until(slow, "stat -f %[1]s >/dev/null && grep new %[1]s/file", dir)
+	s.Until(slow, "stat -f %s", dir)
+	if s.t.Logf("the write has waited for %v", waited); waited < 20*time.Second {
+		return fmt.Sprint("the write took only ", waited)
+	}
+	return "the write waited"
 }
