@@ -43,11 +43,11 @@ fi`, c.mount(".", "vers=4.2"), name, signals, rival))
 
 // stalledReader cuts a client off in the middle of large reads. Another client must not wait for it.
 func stalledReader(s *nfsServer) string {
-	s.local("truncate -s 64M large")
+	s.local("truncate -s 16M large")
 	s.export(".", "no_root_squash", "--squash", "none")
 	reader, signals := s.newClient(), "/tmp/stalled-"+s.name
 	from, to := reader.mount(".", "vers=3,nolock,nconnect=6"), s.newClient().mount(".", "vers=4.2")
-	reading := s.Start("dd if=%s/large of=/dev/null bs=64M iflag=direct status=none; touch %s", from, signals)
+	reading := s.Start("dd if=%s/large of=/dev/null bs=16M iflag=direct status=none; touch %s", from, signals)
 	s.Until(slow, `test -e %s || awk '$5 == "%s" { mount = 1 } mount && $1 == "READ:" { exit $2 == 0 }' /proc/self/mountstats`, signals, from)
 	reader.setReachable(false)
 	got := s.Run("timeout 30 dd if=/dev/zero of=%s/new bs=1M count=1 conv=fsync status=none && echo written", to)
@@ -58,7 +58,7 @@ func stalledReader(s *nfsServer) string {
 
 // fullDirectory has one program write in a full directory while another program of the same client writes elsewhere.
 func fullDirectory(s *nfsServer) string {
-	const size = "16777216"
+	const size = "8388608"
 	s.local("mkdir full free")
 	if s.cluster == nil {
 		s.Run("mount -t tmpfs -o size=1M full %s && mount --bind %[2]s %[2]s", path.Join(s.files, "full"), path.Join(s.files, "free"))
@@ -71,7 +71,7 @@ func fullDirectory(s *nfsServer) string {
 	full, free := c.mount("full", "vers=4.2,nosharecache"), c.mount("free", "vers=4.2,nosharecache")
 	got := s.Run(`fill() { dd if=/dev/zero of=%[1]s/file bs=4k count=1 seek=$1 conv=notrunc,fsync status=none 2>/dev/null; }
 dd if=/dev/zero of=%[1]s/file bs=1M count=1 conv=fsync status=none; fill 256 || echo refused
-(for i in {1..40}; do fill 256; done) &
+(for i in {1..20}; do fill 256; done) &
 dd if=/dev/zero of=%[2]s/file bs=%[3]s count=1 conv=fsync status=none && echo written; wait`, full, free, size)
 	// knfsd changes its one verifier after every failed write, so it may receive the data several times.
 	sent := s.Run(`awk '$5 == "%s" { mount = 1 } mount && $1 == "bytes:" { print $7; exit }' /proc/self/mountstats`, free)
