@@ -67,11 +67,21 @@ func Reconcile(tx Tx, now int64, nodes []*wire.NodeContents, firstNew ashlar.PGI
 	r := &reconciler{
 		tx: tx, now: now, v: v, present: map[ashlar.DiskID]bool{}, replicas: map[ashlar.PGID][]foundReplica{}, missing: map[ashlar.DiskID]bool{},
 	}
+	type foundDisk struct {
+		*wire.DiskContents
+		node *wire.NodeContents
+	}
+	var disks []foundDisk
 	for _, n := range nodes {
 		for i := range n.Disks {
-			if err := r.addDisk(n, &n.Disks[i], firstNew); err != nil {
-				return nil, err
-			}
+			disks = append(disks, foundDisk{&n.Disks[i], n})
+		}
+	}
+	// Otherwise numberOf could give a disk the number of a larger disk that shares all its groups.
+	slices.SortStableFunc(disks, func(a, b foundDisk) int { return cmp.Compare(len(b.Replicas), len(a.Replicas)) })
+	for _, d := range disks {
+		if err := r.addDisk(d.node, d.DiskContents, firstNew); err != nil {
+			return nil, err
 		}
 	}
 	for _, id := range v.NodeIDs() {

@@ -103,3 +103,23 @@ func TestReconciliationKeepsTheReplicasThatAPoolHasGained(t *testing.T) {
 		}
 	}
 }
+
+func TestANewDiskDoesNotGetTheNumberOfAnotherThatSharesAllItsGroups(t *testing.T) {
+	w := &grown{world: newWorld()}
+	w.register(t, "n1", 1)
+	putPool(&w.mem, &Pool{ID: 1, Name: "p", Replicas: 2})
+	replica := func(id ashlar.PGID, disks ...ashlar.DiskID) wire.Replica {
+		r := wire.Replica{Config: ashlar.Group{ID: id, Pool: 1, Epoch: 1}, LastInSync: 1}
+		for _, d := range disks {
+			r.Config.Members = append(r.Config.Members, ashlar.Member{Disk: d, State: ashlar.InSync})
+		}
+		return r
+	}
+	node := &wire.NodeContents{Name: "n1", Disks: []wire.DiskContents{
+		{DiskInfo: wire.DiskInfo{UUID: wire.UUID{6}}, Replicas: []wire.Replica{replica(1, 5, 6)}},
+		{DiskInfo: wire.DiskInfo{UUID: wire.UUID{5}}, Replicas: []wire.Replica{replica(1, 5, 6), replica(2, 5)}},
+	}}
+	if r, err := Reconcile(&w.mem, w.now, []*wire.NodeContents{node}, 1, 1000); err != nil || len(r.Missing) > 0 {
+		t.Errorf("%+v, %v", r, err)
+	}
+}
