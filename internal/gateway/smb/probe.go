@@ -6,7 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/socket/diag"
 )
 
 const (
@@ -61,9 +64,17 @@ func winbindAnswers(ctx context.Context) error {
 }
 
 // smbdAnswers sends NEGOTIATE. A refusal is an answer too.
+//
+// With Samba 4.25, the process for a new connection replies only when CTDB is available. That takes long when
+// another gateway hangs, and must not restart this one. It is therefore enough that smbd accepts the connection.
+// The share probe notices processes that never reply.
 func smbdAnswers(ctx context.Context) error {
-	err := withSMB(ctx, "127.0.0.1", (*smbConn).negotiate)
-	if _, refused := errors.AsType[ntStatus](err); refused {
+	var from netip.AddrPort
+	err := withSMB(ctx, "127.0.0.1", func(c *smbConn) error {
+		from = c.local
+		return c.negotiate()
+	})
+	if _, refused := errors.AsType[ntStatus](err); refused || err != nil && ctx.Err() != nil && diag.Accepted(port, from) {
 		return nil
 	}
 	return err

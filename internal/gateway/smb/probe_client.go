@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 )
 
 // This file is the SMB 2 client of the health probes. Section numbers refer to [MS-SMB2]. The Go libraries for
@@ -44,6 +45,7 @@ func (s ntStatus) Error() string {
 // smbConn is a connection with at most one request in flight.
 type smbConn struct {
 	io.ReadWriter
+	local            netip.AddrPort
 	message, session uint64
 }
 
@@ -56,7 +58,7 @@ func withSMB(ctx context.Context, host string, f func(*smbConn) error) error {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // which ends the wait
-	err = f(&smbConn{ReadWriter: conn})
+	err = f(&smbConn{ReadWriter: conn, local: conn.LocalAddr().(*net.TCPAddr).AddrPort()})
 	if _, ok := errors.AsType[*net.OpError](err); ok || errors.Is(err, io.EOF) {
 		return errors.New("smbd is not responding") // without the port number, which would change the status each time
 	}

@@ -63,8 +63,8 @@ var failures = []failure{
 	{"killed", 0, signal("ashlar serve", syscall.SIGKILL), boot},
 	{"paused", 0, signal("", syscall.SIGSTOP), signal("", syscall.SIGCONT)},
 	{"the node alone paused", 0, signal("ashlar serve", syscall.SIGSTOP), signal("", syscall.SIGCONT)},
-	{"smbd killed", 0, signal("smbd ", syscall.SIGKILL), byItself},
-	{"smbd hangs", 0, signal("smbd ", syscall.SIGSTOP), byItself},
+	{"smbd killed", 0, signal("smbd", syscall.SIGKILL), byItself},
+	{"smbd hangs", 0, signal("smbd", syscall.SIGSTOP), byItself}, // newer releases name the children "smbd: client"
 	{"ctdbd killed", 0, signal("ctdbd ", syscall.SIGKILL), byItself},
 	{"ctdbd hangs", 0, signal("ctdbd ", syscall.SIGSTOP), byItself},
 	{"mount killed", 0, signal("mount --foreground", syscall.SIGKILL), byItself},

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -32,6 +33,15 @@ func Connections(wanted func(local netip.AddrPort) bool) (out []Conn, err error)
 		}
 	}
 	return out, err
+}
+
+// Accepted reports whether a process has accepted the IPv4 connection from remote to a local port, and still has
+// it open. A connection in the queue of a listening socket has no inode yet.
+func Accepted(localPort uint16, remote netip.AddrPort) bool {
+	all, _ := netlink.SocketDiagTCP(unix.AF_INET) // after an error, the connection is not in the list
+	return slices.ContainsFunc(all, func(s *netlink.Socket) bool {
+		return s.ID.SourcePort == localPort && end(s.ID.Destination, s.ID.DestinationPort) == remote && s.INode != 0
+	})
 }
 
 func end(ip net.IP, port uint16) netip.AddrPort {
