@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -134,6 +135,9 @@ func (c *Cluster) back(s ashlar.SessionID, leases []wire.HeldLease, closed []ash
 	return nil
 }
 
+// retryPause is the pause before an operation that a delegation has refused is tried again.
+const retryPause = 10 * time.Millisecond
+
 // evaluated evaluates an operation until no lease stands against it.
 func (c *Cluster) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, error) {
 	for {
@@ -144,7 +148,9 @@ func (c *Cluster) evaluated(ctx context.Context, o *wire.Operation) (wire.Messag
 		}
 		if n.Delegated != nil { // as masterconn does, only an NFS client's operation gives up
 			if err := c.delegations.Await(ctx, state{c}, n.Delegated); wire.IsDelegated(err) && masterconn.ActingIn(ctx) == nil {
-				time.Sleep(10 * time.Millisecond)
+				if !clock.Sleep(ctx, clock.Real, retryPause) {
+					return nil, ctx.Err()
+				}
 			} else if err != nil {
 				return nil, err
 			}
