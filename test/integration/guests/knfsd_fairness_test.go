@@ -59,16 +59,16 @@ func stalledReader(s *nfsServer) string {
 // fullDirectory has one program write in a full directory while another program of the same client writes elsewhere.
 func fullDirectory(s *nfsServer) string {
 	const size = "8388608"
-	s.local("mkdir full free")
+	s.local("mkdir full")
 	if s.cluster == nil {
-		s.Run("mount -t tmpfs -o size=1M full %s && mount --bind %[2]s %[2]s", path.Join(s.files, "full"), path.Join(s.files, "free"))
+		s.Run("mount -t tmpfs -o size=1M full %s", path.Join(s.files, "full"))
 	} else {
 		s.ashlar("quota", "set", s.exportName("full"), "--bytes", "1MiB")
 	}
 	s.export("full", "no_root_squash,fsid=31", "--squash", "none")
-	s.export("free", "no_root_squash", "--squash", "none")
+	s.export(".", "no_root_squash", "--squash", "none")
 	c := s.newClient()
-	full, free := c.mount("full", "vers=4.2,nosharecache"), c.mount("free", "vers=4.2,nosharecache")
+	full, free := c.mount("full", "vers=4.2,nosharecache"), c.mount(".", "vers=4.2,nosharecache")
 	got := s.Run(`fill() { dd if=/dev/zero of=%[1]s/file bs=4k count=1 seek=$1 conv=notrunc,fsync status=none 2>/dev/null; }
 dd if=/dev/zero of=%[1]s/file bs=1M count=1 conv=fsync status=none; fill 256 || echo refused
 (for i in {1..20}; do fill 256; done) &
