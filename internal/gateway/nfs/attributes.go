@@ -92,8 +92,8 @@ var (
 		26, 27, 28, 29, 30, 31, attrMode, 34, 35, attrOwner, attrGroup, 41, 42, 43, 44, 45, attrAccessed, attrCreated, 51, 52, attrModified, attrMountedOn, attrExclusive)
 	writable = bitsOf(attrSize, attrACL, attrCreated, attrMode, attrOwner, attrGroup, attrSetAccessed, attrSetModified, attrModeMask)
 	// Those of minor version 2.
-	readable2 = bitsOf(77, 79, 82)
-	writable2 = bitsOf(attrModeUmask)
+	readable2 = bitsOf(77, 79, 82, attrOpenArguments)
+	writable2 = bitsOf(attrModeUmask, attrDelegatedAccess, attrDelegatedModify)
 	// ofSpace are those that the masters count for.
 	ofSpace = bitsOf(21, 22, 23, 42, 43, 44)
 	// ofEntry are those that a directory has with a name.
@@ -150,9 +150,9 @@ func (c *compound) putAttrs(want bitmap, n *node, a *ashlar.Attr) status {
 	want = want.and(read)
 	var space space
 	var list ace.List
-	st := ok
+	st := c.checkCachedAttrs(want, a.Inode)
 	switch {
-	case want.and(ofSpace) == (bitmap{}) || n.export == nil:
+	case st != ok || want.and(ofSpace) == (bitmap{}) || n.export == nil:
 	case want.has(attrChange):
 		space, st = c.spaceBeside(n, a)
 	default:
@@ -281,7 +281,9 @@ func (c *compound) putAttr(i int, n *node, a *ashlar.Attr, space *space, list ac
 		putTime(w, a.Mtime)
 	case attrExclusive:
 		_, set := c.supported()
-		set.without(byVerifier).write(w)
+		set.without(byVerifier).without(delegatedTimes).write(w)
+	case attrOpenArguments:
+		c.putOpenArguments()
 	case 77:
 		w.Uint32(cloneBlock)
 	case 79:
@@ -304,6 +306,9 @@ func (c *compound) getAttr() status {
 	a, st := c.attr(&c.cur)
 	if st != ok {
 		return st
+	}
+	if c.returnsLostDelegation() {
+		return errAccess
 	}
 	if c.cur.barred {
 		want = want.and(ofServer)

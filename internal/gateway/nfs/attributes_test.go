@@ -74,7 +74,7 @@ func TestEveryAttributeThatIsSupportedIsTold(t *testing.T) {
 		p.attrs(f, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 19, 75) // the required ones
 		r := xdr.NewReader(p.attrs(f, attrSupported))
 		all, _ := readBitmap(&r)
-		all.without(bitsOf(attrSetAccessed, attrSetModified, attrModeMask, attrModeUmask)).each(func(i int) {
+		all.without(bitsOf(attrSetAccessed, attrSetModified, attrModeMask, attrModeUmask)).without(delegatedTimes).each(func(i int) {
 			if len(p.attrs(f, i)) == 0 {
 				t.Errorf("attribute %d has no value", i)
 			}

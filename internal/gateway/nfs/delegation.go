@@ -159,7 +159,11 @@ func (c *compound) writeDelegation(o *opening, dir *node) status {
 	case st != ok:
 		return st
 	case d != nil:
-		c.w.Uint32(delegateRead)
+		if o.access&wantTimestamps != 0 && c.minor >= 2 {
+			c.w.Uint32(delegateReadAttrs)
+		} else {
+			c.w.Uint32(delegateRead)
+		}
 		d.id(c.session.caller).write(c.w)
 		for range 5 { // not recalled; an ACE that allows nobody anything, so clients ask with ACCESS
 			c.w.Uint32(0)

@@ -184,7 +184,7 @@ func (c *compound) create() status {
 		return errBadType
 	}
 	name, st := c.name()
-	set, st2 := c.readChange()
+	set, st2 := c.readInitial()
 	switch {
 	case c.r.Err() != nil:
 		return errBadXDR

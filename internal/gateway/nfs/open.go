@@ -8,8 +8,8 @@ import (
 const (
 	shareBoth = 3
 	// wantMask is what the client says of delegations.
-	wantMask, wantWrite, wantNone, wantCancel = 0xff00, 0x0200, 0x0400, 0x0500
-	wantSignals                               = 0x30000
+	wantMask, wantWrite, wantAny, wantNone, wantCancel = 0xff00, 0x0200, 0x0300, 0x0400, 0x0500
+	wantSignals                                        = 0x30000
 
 	claimNull, claimPrevious, claimDelegateCur, claimDelegatePrev, claimFH, claimDelegCurFH, claimDelegPrevFH = 0, 1, 2, 3, 4, 5, 6
 
@@ -41,7 +41,7 @@ func (c *compound) readOpen() (o opening, st status) {
 			o.readVerifier(r)
 		}
 		if o.how != createExclusive {
-			o.set, st = c.readChange()
+			o.set, st = c.readInitial()
 		}
 		if o.how > createExclusive41 {
 			return o, errBadXDR
@@ -70,7 +70,7 @@ func (c *compound) readOpen() (o opening, st status) {
 		return o, st
 	case named != ok:
 		return o, named
-	case o.access&shareBoth == 0, o.access&^(shareBoth|wantMask|wantSignals) != 0, o.deny > shareBoth:
+	case o.access&shareBoth == 0, o.access&^(shareBoth|wantMask|wantSignals|wantTimestamps) != 0, o.deny > shareBoth:
 		return o, errInval
 	case o.exclusive() && o.set.which.and(byVerifier) != (bitmap{}):
 		return o, errInval

@@ -41,6 +41,14 @@ func (c *compound) readChange() (m change, st status) {
 	return m, st
 }
 
+// readInitial reads the attributes of a new file.
+func (c *compound) readInitial() (m change, st status) {
+	if m, st = c.readChange(); st == ok && m.which.and(delegatedTimes) != (bitmap{}) {
+		st = errInval
+	}
+	return m, st
+}
+
 // read reads one attribute.
 func (m *change) read(c *request, r *xdr.Reader, i int) (st status) {
 	switch i {
@@ -72,6 +80,10 @@ func (m *change) read(c *request, r *xdr.Reader, i int) (st status) {
 		m.Atime, st = m.readSetTime(r, wire.SetAtime, wire.SetAtimeNow)
 	case attrSetModified:
 		m.Mtime, st = m.readSetTime(r, wire.SetMtime, wire.SetMtimeNow)
+	case attrDelegatedAccess:
+		m.Atime, st = readTime(r)
+	case attrDelegatedModify:
+		m.Mtime, st = readTime(r)
 	case attrCreated:
 		// macOS sets it, with the mode and the other times, at every server that tells it (nfs_vattr_set_bitmap).
 		// It stays as it is, and the answer says so.
@@ -125,15 +137,18 @@ func (c *compound) setAttr() status {
 	if m.which.has(attrModeUmask) {
 		return errInval // it is for what is made
 	}
-	var open opener
-	if id = c.actual(id); id != anonymous && id != bypass {
-		open = func(write bool) (*file.Handle, func(), status) { return c.file(id, write) }
+	switch id = c.actual(id); {
+	case m.which.and(delegatedTimes) != (bitmap{}):
+		st = c.setDelegatedTimes(id, &m)
+	case id == anonymous || id == bypass:
+		st = c.change(&m, nil)
+	default:
+		st = c.change(&m, func(write bool) (*file.Handle, func(), status) { return c.file(id, write) })
 	}
-	if st := c.change(&m, open); st != ok {
-		return st
+	if st == ok {
+		m.which.write(c.w)
 	}
-	m.which.write(c.w)
-	return ok
+	return st
 }
 
 // opener returns the current file, open, if the client may have it so. done must be called.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"strconv"
 	"strings"
+	"testing"
 	"time"
 )
 
@@ -45,7 +46,8 @@ func (s *nfsServer) grep(label, mount string) (total int) {
 
 // grepTwice reads a tree repeatedly, and then changes delegated files without NFS. Without delegations,
 // every pass sends an OPEN and a CLOSE for each file. Unless it mounts with noatime, Linux fetches a
-// file's access time once after it has read the file, whatever the server does.
+// file's access time once after it has read the file. Linux 6.11 and later can avoid that: see
+// TestANewerKernelRereadsATreeWithoutCalls.
 func grepTwice(s *nfsServer) string {
 	const dirs, files = 5, 40
 	s.local(fmt.Sprintf(`for d in $(seq %d); do mkdir $d; for f in $(seq %d); do echo text >$d/$f; done; done`, dirs, files))
@@ -87,7 +89,8 @@ flock 3; echo $(( (${EPOCHREALTIME/./} - $(<%s)) / 1000 ))`, waiter, stamps)
 }
 
 // cutOffDelegate overwrites a file whose delegation cannot be recalled. The write must wait for the client's
-// lease. The case does not read the file afterwards: with both servers, Linux 6.1 has kept the old data in its cache.
+// lease. The client must then see the new data. With knfsd it does not, because knfsd sends the new change
+// attribute in the reply to the late DELEGRETURN.
 func cutOffDelegate(s *nfsServer) string {
 	s.local("echo old >file")
 	s.export(".", "no_root_squash", "--squash", "none")
@@ -103,5 +106,26 @@ func cutOffDelegate(s *nfsServer) string {
 	if s.t.Logf("the write has waited for %v", waited); waited < 20*time.Second {
 		return fmt.Sprint("the write took only ", waited)
 	}
+	if s.cluster != nil {
+		s.Until(slow, "grep new %s/file", dir)
+	}
 	return "the write waited"
+}
+
+// Since Linux 6.11, a delegation includes the access time.
+func TestANewerKernelRereadsATreeWithoutCalls(t *testing.T) {
+	const files = 200
+	site, g := newBareSite(t, newer(t))
+	site.export("tree", "--squash", "none")
+	s := &nfsServer{Guest: g, t: t}
+	dir := site.here + "/tree"
+	shell(t, dir, fmt.Sprintf("for f in $(seq %d); do echo text >$f; done", files))
+	g.Until(slow, "mount -o vers=4.2 %s:/main/tree /mnt", site.Address)
+	s.grep("first pass", "/mnt")
+	if calls := s.grep("second pass", "/mnt"); calls > 2*files/5 {
+		t.Errorf("the second pass has sent %d calls for %d files", calls, files)
+	}
+	shell(t, dir, "echo changed >1; rm 2")
+	g.Run("grep changed /mnt/1 && ! cat /mnt/2 && echo written >/mnt/3 && grep text /mnt/4 && umount /mnt")
+	shell(t, dir, "grep written 3")
 }
