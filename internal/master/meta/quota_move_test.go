@@ -53,3 +53,28 @@ func TestATreeMovesIntoAQuotaOnRequestIfItFits(t *testing.T) {
 	expect(nil, move)
 	counts(0, 1)
 }
+
+func TestTheSecondOfTwoQuickMovesMustFitBesideTheFirst(t *testing.T) {
+	w := newWorld(t)
+	expect := func(want error, body wire.Message) {
+		t.Helper()
+		if _, err := w.do(body); !errors.Is(err, want) {
+			t.Fatalf("%+v: %v, want %v", body, err, want)
+		}
+	}
+	for _, p := range []string{"/in", "/a", "/a/sub", "/b", "/b/sub"} {
+		dir, name := w.split(p)
+		expect(nil, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeDir})
+	}
+	for _, p := range []string{"/a/sub", "/b/sub"} {
+		expect(nil, &wire.Make{Parent: w.at(p), Name: "f", Type: ashlar.TypeFile})
+		expect(nil, &wire.SetAttr{Inode: w.at(p + "/f"), Valid: wire.SetSize, Size: 100})
+	}
+	expect(nil, &wire.SetQuota{Inode: w.at("/in"), Set: wire.QuotaBytes, Bytes: 150})
+	move := func(name string, flags uint32) *wire.Rename {
+		return &wire.Rename{OldParent: w.root, OldName: name, NewParent: w.at("/in"), NewName: name, Flags: flags}
+	}
+	expect(nil, move("a", wire.RenameAcrossQuotas))
+	expect(ashlar.CrossVolume, move("b", 0)) // a mount tries this first
+	expect(ashlar.Quota, move("b", wire.RenameAcrossQuotas))
+}

@@ -152,11 +152,17 @@ func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string,
 	if !handled || err != nil {
 		return nil, "", handled, err
 	}
+	marks := o.marks
 	if err := o.settle(); err != nil {
 		return nil, "", true, err
 	}
 	if err := o.logQuotaChanges(); err != nil {
 		return nil, "", true, err
+	}
+	if m, ok := call.Body.(*wire.Rename); ok && m.Flags&wire.RenameAcrossQuotas != 0 {
+		if err := recountMoved(tx, marks); err != nil {
+			return nil, "", true, err
+		}
 	}
 	if e, ok := reply.(*wire.Entry); ok {
 		o.also(e)

@@ -10,6 +10,27 @@ import (
 // measuredMax is the number of entries that one rename reads to check a quota. Other operations wait meanwhile.
 const measuredMax = 4096
 
+// countedAtOnceMax is the number of entries that one rename charges to their new quota. Their records must
+// fit into one Raft log entry, even if all are symbolic links with long targets.
+const countedAtOnceMax = 128
+
+// recountMoved charges the contents of moved directories to their new quota, so that the next move is
+// checked against the new usage. It leaves the rest of a large tree to Recount.
+func recountMoved(tx key.Tx, queue []marking) error {
+	for budget := countedAtOnceMax; budget > 0 && len(queue) > 0; queue = queue[1:] {
+		o := &op{tx: tx, name: "recount"}
+		n, err := o.recountDirectory(queue[0].dir, budget)
+		if err != nil {
+			return err
+		}
+		queue, budget = append(queue, o.marks...), budget-n
+		if err := o.settle(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // checkTreeFits fails with ashlar.Quota if a directory tree does not fit into a project. It changes no account.
 // Of a large tree it measures only a part, so the move may still exceed the limit. A full quota therefore
 // accepts no such tree.
