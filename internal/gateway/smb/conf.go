@@ -72,6 +72,7 @@ func ctdbConf(addr netip.Addr, state string) string {
 // Channels would tie a client to addresses that part. A password that a client changed would be so at one
 // head. fileid has a file be the same at all heads, whose device numbers differ. The kernel knows only of changes
 // by this head's smbd, and would tell of those a second time, and as other ones.
+// With ignore_zero_aces, newer versions of fruit would silently drop a change of only the owner.
 const common = `	clustering = yes
 	ctdb:` + privilegesDB + ` = no
 	lock directory = ` + runDir + `/lock
@@ -97,6 +98,7 @@ const common = `	clustering = yes
 	map acl inherit = yes
 	map archive = no
 	fileid:algorithm = fsname
+	fruit:ignore_zero_aces = no
 	fruit:metadata = stream
 	fruit:nfs_aces = no
 	fruit:veto_appledouble = no

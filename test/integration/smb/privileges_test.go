@@ -30,6 +30,11 @@ while not fails(held.list, ""): assert time.time() < end'`)
 	s.has(s.withMount("stat -c %U locks/copied"), "bob")
 	s.has(s.sh(copyAll+`print(fails(check, connect("N2", "restore"), "copied"))'`), notHeld)
 
+	// A request without an ACL changes only the owner.
+	s.sh(copyAll + `c = connect("N2", "restore"); f = c.create("given", DesiredAccess=0xc0003, CreateDisposition=3)
+c.set_sd(f, security.descriptor.from_sddl(f"O:{bob}", security.dom_sid(bob)), 1); c.close(f)'`)
+	s.has(s.withMount("stat -c %U locks/given"), "bob")
+
 	s.has(s.sh("ashlar smb privilege grant @absent"), "cannot grant privileges to @absent")
 	s.sh("ashlar smb privilege revoke @absent; ashlar smb privilege grant alice; ashlar status --wait")
 }
