@@ -58,5 +58,8 @@ func (s *Share) checkVariables() error {
 	if s.PerUser() && s.Guest { // a guest could claim any unknown user name
 		return errors.New("a share with a directory for each user cannot allow guests")
 	}
+	if s.PerUser() && s.Options["force user"] == "nobody" { // Samba would deny access to the private directories
+		return errors.New("a share with a directory for each user cannot map all users to nobody: remove `--squash all` or `force user`")
+	}
 	return nil
 }
