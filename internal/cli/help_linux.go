@@ -5,8 +5,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/text"
-
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/tools/mount"
 	"github.com/ashlarfs/ashlar/internal/volume/fusefs"
@@ -50,9 +48,6 @@ var mountOptions = []helpEntry{
 const ignoredMountOptions = "Other options of mount(8) and ext4(5) are accepted and have no effect on Ashlar. Examples are " +
 	"`defaults`, `user`, `x-systemd.automount`, `acl`, `discard` and `data=ordered`."
 
-// helpWidth is the line length of help pages.
-const helpWidth = 80
-
 var codeSpanRE = regexp.MustCompile("`[^`]*`")
 
 // plainText converts a paragraph of Markdown for a terminal. It indents and wraps each line.
@@ -63,11 +58,7 @@ func plainText(markdown, indent string) string {
 		}
 		return strings.Trim(span, "`")
 	})
-	var b strings.Builder
-	for line := range strings.Lines(text.WrapSoft(plain, helpWidth-len(indent))) {
-		b.WriteString(indent + strings.TrimSpace(line) + "\n")
-	}
-	return b.String()
+	return wrap(plain, indent)
 }
 
 // helpList formats a titled list for a help page.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
 
 	"github.com/ashlarfs/ashlar"
@@ -56,8 +55,7 @@ combine them. Choose one with --mode:
   durable-handles  Files stay open when a floating address moves or the network
                    fails briefly, but not when the gateway fails.
 
-` + text.WrapSoft("--option accepts these parameters of smb.conf(5): "+strings.Join(admin.ShareOptions(), ", ")+".", 80) + `
-
+` + wrap("--option accepts these parameters of smb.conf(5): "+strings.Join(admin.ShareOptions(), ", ")+".", "") + `
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar share add projects main:/projects --users @staff --mode durable-handles
   ashlar share add pub /mnt/main/pub --guest --read-only --to 10.0.0.0/24
