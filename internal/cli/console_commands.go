@@ -180,9 +180,9 @@ var offers = map[string]offer{
 
 	"smb disable":          {grant: changes},
 	"smb enable":           {grant: changes, flags: "name workgroup"},
-	"smb privilege grant":  {grant: changes},
+	"smb privilege grant":  {grant: changes, args: "NAME [PRIVILEGE]..."},
 	"smb privilege list":   {grant: shows},
-	"smb privilege revoke": {grant: changes},
+	"smb privilege revoke": {grant: changes, args: "NAME [PRIVILEGE]..."},
 	"smb status":           {grant: shows},
 	"smb user add":         {grant: changes, secret: "password"},
 	"smb user list":        {grant: shows},

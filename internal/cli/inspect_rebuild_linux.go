@@ -90,7 +90,7 @@ func runRebuild(ctx context.Context, g *global, o rebuildOptions, disks []string
 	disks = slices.Concat(o.prefer, disks)
 	switch {
 	case len(disks) == 0:
-		return usagef("give the directory of at least one disk")
+		return usagef("no disk was given; usage: ashlar inspect rebuild DISK... [flags]")
 	case o.out != "" && o.volume != "":
 		return usagef("--out cannot be combined with --into-volume")
 	case o.from != "" && o.volume == "":

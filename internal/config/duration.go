@@ -24,7 +24,7 @@ var splitNumberRE = regexp.MustCompile(`[0-9.]\s+[0-9.]`)
 // time.ParseDuration accepts, and also days (d), weeks (w) and years of 365 days (y). Units are
 // lowercase, because "6M" often means months.
 func ParseDuration(text string) (time.Duration, error) {
-	invalid := fmt.Errorf("%q is not a valid duration: use a number with a unit, such as 500ms, 30s, 10m, 12h or 7d", text)
+	invalid := fmt.Errorf("%q is not a valid duration: use a number with the unit ms, s, m (minutes), h, d, w or y, such as 30s or 7d", text)
 	if splitNumberRE.MatchString(text) {
 		return 0, invalid
 	}
