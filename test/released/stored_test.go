@@ -67,6 +67,11 @@ func opens(t *testing.T, archive string) {
 	if len(backups) > 0 {
 		backupsStillWork(t, c, backups)
 	}
+	if strings.Contains(read(t, filepath.Join(filepath.Dir(archive), "commands.txt")), "smb privilege grant") {
+		if out, err := c.Run(t.Context(), "smb", "privilege", "list"); err != nil || !strings.Contains(out, "SeBackupPrivilege") {
+			t.Errorf("the stored privilege is missing from %q: %v", out, err)
+		}
+	}
 	inFlight(t, c.MountDir, filepath.Join(filepath.Dir(archive), "acknowledged.txt"))
 	if _, err := c.Run(t.Context(), "lock", "run", "stored", "--timeout", "30s", "--", "true"); err != nil {
 		t.Errorf("the lock of a holder that died with the cluster: %v", err)

@@ -15,7 +15,8 @@ import (
 
 // services makes keys, and by one of them all else that the first release had not.
 func (c *making) services(ctx context.Context) error {
-	if has, err := released.Commands(ctx, c.Binary); err != nil || !slices.Contains(has, "key create") {
+	has, err := released.Commands(ctx, c.Binary)
+	if err != nil || !slices.Contains(has, "key create") {
 		return err
 	}
 	pass := filepath.Join(c.dir, "pass")
@@ -40,6 +41,13 @@ func (c *making) services(ctx context.Context) error {
 		"snapshot schedule add rarely default/disk2 --every 100y --keep 100y",
 	} {
 		lines = append(lines, "--cluster "+c.Key("ops")+" "+l)
+	}
+	if slices.Contains(has, "smb privilege grant") {
+		lines = append(lines,
+			"smb privilege grant alice SeBackupPrivilege",
+			"share add homes main:/tree",
+			"share add macs main:/tree/group --time-machine --time-machine-size 1GiB",
+			"export add small:/ --to 198.51.100.0/24 --manage-gids --ino32")
 	}
 	return c.commands(ctx, lines...)
 }
