@@ -23,7 +23,7 @@ const (
 	driveCall  = 5 * time.Second        // that a chunkserver has to answer
 	driveMax   = 8                      // requests of one sort under way
 	reapMax    = 128                    // orphans or names removed in one batch
-	recountMax = 512                    // names counted in one batch for quotas
+	recountMax = 128                    // names counted in one batch for quotas. Each can be a symbolic link of 4 KiB
 	steadyGap  = time.Second            // without a look: everybody counts as renewed
 	sweepEvery = 5 * time.Second
 )

@@ -20,7 +20,8 @@ func TestMemoryDoesNotGrowWithWhatWasDone(t *testing.T) {
 		tries  = 5
 		more   = 2 << 20 // the log at its shortest is not always as short
 	)
-	c := newCluster(t, 1, func(cfg *Config) { cfg.SnapshotThresholdBytes = 1 << 20 })
+	// The store sizes its memtable for the writes between two cuts of the log, so those must be few.
+	c := newCluster(t, 1, func(cfg *Config) { cfg.SnapshotThresholdBytes = 256 << 10 })
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
 	conn := c.dial("client")
