@@ -5,6 +5,8 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"net/netip"
+	"syscall"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/admin"
@@ -32,5 +34,27 @@ func TestAnAddressThatIsTakenIsToldOnce(t *testing.T) {
 	}
 	if n := bytes.Count(log.Bytes(), []byte("level=WARN")); n != 1 {
 		t.Errorf("%d warnings:\n%s", n, &log)
+	}
+}
+
+// oneFloating is a Network that holds one floating address.
+type oneFloating struct{ fixed }
+
+func (oneFloating) At(ctx context.Context, listen func(context.Context, netip.Addr)) {
+	listen(ctx, netip.MustParseAddr("192.0.2.100"))
+}
+
+func TestAFloatingAddressIsServedOnceItsPortIsFree(t *testing.T) {
+	r := &service{Config: Config{Network: oneFloating{}, Logger: slog.New(slog.DiscardHandler)}}
+	attempts, served := 0, ""
+	r.float(t.Context(), "192.0.2.1:2049", func(_ context.Context, addr string) (func() error, error) {
+		if attempts++; attempts < 3 {
+			return nil, syscall.EADDRINUSE
+		}
+		return func() error { served = addr; return nil }, nil
+	})
+	r.tasks.Wait()
+	if served != "192.0.2.100:2049" {
+		t.Errorf("served %q after %d attempts", served, attempts)
 	}
 }

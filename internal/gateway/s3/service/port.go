@@ -6,6 +6,10 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 )
 
 // port is the HTTP or the HTTPS port of a gateway.
@@ -50,6 +54,7 @@ func (s *Service) openPorts(ctx context.Context, network Network) (endpoints, pr
 }
 
 // openPort listens on the gateway's own address, and on the same port of each floating address.
+// If the port of a floating address is taken, it keeps trying while the address is here.
 func (s *Service) openPort(ctx context.Context, network Network, p *port) error {
 	ln, err := network.Listen(ctx, p.addr)
 	if err != nil {
@@ -77,12 +82,19 @@ func (s *Service) openPort(ctx context.Context, network Network, p *port) error 
 		if floating == own {
 			return
 		}
-		ln, err := network.Listen(ctx, net.JoinHostPort(floating.String(), number))
+		addr := net.JoinHostPort(floating.String(), number)
+		ln, err := network.Listen(ctx, addr)
 		s.tasks.Go(func() {
-			if err == nil {
-				err = serve(ctx, ln)
-			}
 			if err != nil {
+				s.conf.Logger.Warn("s3: cannot listen on a floating address; retrying", "address", floating, "err", err)
+			}
+			for pause := (backoff.Backoff{Min: 100 * time.Millisecond, Max: 10 * time.Second}); err != nil; {
+				if !pause.Wait(ctx, clock.Real) {
+					return
+				}
+				ln, err = network.Listen(ctx, addr)
+			}
+			if err := serve(ctx, ln); err != nil {
 				s.conf.Logger.Warn("s3: cannot serve clients on a floating address", "address", floating, "err", err)
 			}
 		})

@@ -54,6 +54,9 @@ func TestServiceFollowsTheConfiguration(t *testing.T) {
 	defer reserved.Release()
 	other, err := loopback{}.Listen(f.Ctx, reserved.Addr) // another program has the port
 	f.Check(err)
+	floatingAddr := strings.Replace(reserved.Addr, "127.0.0.1", "127.0.0.2", 1)
+	otherFloating, err := loopback{}.Listen(f.Ctx, floatingAddr)
+	f.Check(err)
 	s := New(Config{
 		Name: "g1", HTTP: reserved.Addr, Secret: cluster.Secret, Documents: conn, Logger: slog.New(slog.DiscardHandler),
 		Domains:     []string{"s3.test"},
@@ -100,9 +103,14 @@ func TestServiceFollowsTheConfiguration(t *testing.T) {
 	if got := report().Endpoints; !slices.Equal(got, []string{"http://" + reserved.Addr}) {
 		t.Errorf("endpoints: %q", got)
 	}
+	f.Check(otherFloating.Close())
+	f.Eventually("the floating address is served once its port is free", func() bool {
+		c, err := net.Dial("tcp", floatingAddr)
+		return err == nil && c.Close() == nil
+	})
 	floating := &s3test.Client{
 		HTTP: &http.Client{Transport: &http.Transport{}}, AccessKey: key.AccessKey, Secret: secret,
-		Endpoint: "http://" + strings.Replace(reserved.Addr, "127.0.0.1", "127.0.0.2", 1),
+		Endpoint: "http://" + floatingAddr,
 	}
 	_, err = floating.Do(f.Ctx, s3test.Request{Method: http.MethodPut, Key: "a", Header: s3test.Header("Host", "photos.s3.test"), Body: []byte("data")})
 	f.Check(err)
