@@ -55,7 +55,9 @@ such as 10.0.0.0/24, or ALL.
 
 If the export already has a rule for the same clients, that rule is replaced.
 Other rules remain. The change applies immediately, even to clients that have
-already mounted the directory.
+already mounted the directory. Nested exports are an exception: if you give the
+inner and the outer export different rules, mount the inner directory again on
+its clients. Until then, the outer rule can still apply to them.
 
 --squash selects the users that are mapped to --uid and --gid: root (the
 default, like root_squash), all (like all_squash) or none (like no_root_squash).
