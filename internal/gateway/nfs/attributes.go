@@ -307,11 +307,10 @@ func (c *compound) getAttr() status {
 	if st != ok {
 		return st
 	}
-	if c.returnsLostDelegation() {
-		return errAccess
-	}
 	if c.cur.barred {
 		want = want.and(ofServer)
+	} else if c.returnsLostDelegation() {
+		return errAccess
 	}
 	return c.putAttrs(want, &c.cur, &a)
 }
