@@ -9,7 +9,10 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/ashlarfs/ashlar"
 )
 
 // The audit finds files that were deleted while the disk is open. It visits the directories of chunks
@@ -32,6 +35,8 @@ type audit struct {
 	pending []slotKey // directories that the current pass has not visited
 	// seen has the directories of the current pass, and before those of the previous pass.
 	seen, before map[slotKey]listing
+	// noticed counts the missing files that requireFiles has found since the last call of Audit.
+	noticed atomic.Int64
 }
 
 // listing says how often a directory was listed with one modification time.
@@ -56,6 +61,7 @@ func (d *Disk) Audit() (missing int, err error) {
 		a.pending, a.seen, a.before = d.inventory.directories(), map[slotKey]listing{}, a.seen
 		slices.SortFunc(a.pending, func(x, y slotKey) int { return cmp.Or(cmp.Compare(x.group, y.group), cmp.Compare(x.slot, y.slot)) })
 	}
+	missing = int(a.noticed.Swap(0))
 	for a.credit = min(a.credit, 0) + auditBudget; a.credit > 0 && len(a.pending) > 0 && missing == 0; a.pending = a.pending[1:] {
 		missing = d.visit(a.pending[0])
 	}
@@ -153,6 +159,21 @@ func (d *Disk) markMissing(k Key) bool {
 	}
 	e.missing = true
 	return true
+}
+
+// requireFiles fails if the file of one of the chunks was deleted, which reads and writes of an open
+// chunk do not notice. The next call of Audit reports that file.
+func (d *Disk) requireFiles(keys []Key) error {
+	for _, k := range keys {
+		if !d.isGone(d.chunkPath(k)) {
+			continue
+		}
+		if d.markMissing(k) {
+			d.audit.noticed.Add(1)
+		}
+		return ashlar.E("merge", ashlar.NotReady, k.String(), errors.New("the chunk file is missing, and must first be restored from another replica"))
+	}
+	return nil
 }
 
 // CloseMissing closes the chunks whose files were deleted while they were open. They would otherwise

@@ -1,6 +1,7 @@
 package chunkstore_test
 
 import (
+	"errors"
 	"io/fs"
 	"path"
 	"testing"
@@ -56,5 +57,18 @@ func TestTheAuditFindsADeletedFileWithBoundedWork(t *testing.T) {
 	}
 	if missing, _ := pass(); missing != 0 {
 		t.Error("the audit reported the file again")
+	}
+}
+
+func TestAMergeThatMeetsADeletedFileDoesNotFailTheDisk(t *testing.T) {
+	place := chunkstoretest.Place{FS: vfs.OS, Dir: t.TempDir()}
+	d := place.Format(t)
+	stacked(t, d)
+	check(t, vfs.OS.Remove(path.Join(place.Dir, "chunks/00000001/00/000000000000000a.00000000")))
+	if err := d.Take(1, 10, 20, 0, 1, 2, nil); !errors.Is(err, ashlar.NotReady) || d.Failed() != nil {
+		t.Fatalf("the merge returned %v, and the disk's failure is %v", err, d.Failed())
+	}
+	if missing, err := d.Audit(); missing != 1 || err != nil || len(d.Incomplete(1)) != 1 {
+		t.Errorf("the audit found %d missing files, and %v are incomplete: %v", missing, d.Incomplete(1), err)
 	}
 }

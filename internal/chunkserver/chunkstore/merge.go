@@ -165,6 +165,9 @@ func (d *Disk) moveUp(g ashlar.PGID, from, into ashlar.LayerID, moving []uint32)
 	for _, i := range moving {
 		lower, upper = append(lower, Key{g, from, i}), append(upper, Key{g, into, i})
 	}
+	if err := d.requireFiles(lower); err != nil {
+		return err
+	}
 	if err := d.inventory.release(slices.Concat(lower, upper)...); err != nil {
 		return err
 	}
