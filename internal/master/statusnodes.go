@@ -1,11 +1,13 @@
 package master
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -172,6 +174,9 @@ func (r *report) replaced(n *placement.Node) string {
 			seats++
 		}
 	}
+	if seats == 0 && r.missedRestore(n) {
+		return "do not empty its disks: they were missing when the metadata was restored, and may have newer data than the cluster (see " + missedRestorePage + ")"
+	}
 	if seats == 0 {
 		return "it holds no data"
 	}
@@ -179,6 +184,16 @@ func (r *report) replaced(n *placement.Node) string {
 		return fmt.Sprintf("otherwise re-replication of its data starts in %s", left.Round(time.Second))
 	}
 	return "its data is being re-replicated, if other nodes can take it"
+}
+
+// missedRestore reports whether a disk of a node has been missing since before the last restore.
+func (r *report) missedRestore(n *placement.Node) bool {
+	for _, d := range r.v.Disks {
+		if d.Node == n.ID && errors.Is(r.l.reading(func(tx meta.Tx) error { return placement.CheckNotNewer(tx, d) }), ashlar.Conflict) {
+			return true
+		}
+	}
+	return false
 }
 
 // diskState is the word for a disk. in is what was last said of it.
