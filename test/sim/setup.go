@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/names"
@@ -36,7 +38,13 @@ func (r *run) setup() error {
 	if err := eventually(setupTimeout, r.redundant); err != nil {
 		return fmt.Errorf("before any fault: %w", err)
 	}
-	return errors.Join(r.makeVolume(ctx), r.makeDisk(ctx), r.makeExport(ctx), r.makeBuckets(ctx))
+	err := errors.Join(r.makeVolume(ctx), r.makeDisk(ctx), r.makeExport(ctx), r.makeBuckets(ctx))
+	if r.c.conf.has(decay) {
+		// A chunk keeps its dirty mark for a while. After a power loss, a replica with that mark is no
+		// source for a repair, so damage of the other replica would be a second failure.
+		time.Sleep(2 * chunkstore.WriteBackAge)
+	}
+	return err
 }
 
 // makeVolume makes the volume and the files and directories of all workloads.
