@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net"
 	"path"
@@ -154,10 +155,26 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 				}
 			}
 		}
+		g.warnOfNesting(all, r.volume, path.Join("/", r.name))
 		g.warnOfNoKeytab(ctx, f, e)
 		g.warnOfNoGateway(ctx, f.c, "NFS")
 		return nil
 	})
+}
+
+// warnOfNesting prints a warning if an exported directory contains another one, or lies in one.
+// The file handles that clients already have may then name the outer export.
+func (g *global) warnOfNesting(all []admin.Export, volume, dir string) {
+	below := func(inner, outer string) bool {
+		return inner != outer && strings.HasPrefix(inner, strings.TrimSuffix(outer, "/")+"/")
+	}
+	for _, e := range all {
+		if other := path.Join("/", e.Path); e.Volume == volume && (below(dir, other) || below(other, dir)) {
+			fmt.Fprintf(g.Err, "ashlar: warning: this export and %s are nested, so the outer rule can still apply to clients that already use the inner directory\n"+
+				"  next: if the two rules differ, unmount and mount again on those clients\n", e.Source())
+			return
+		}
+	}
 }
 
 // exportable refuses a path that is not a directory, or that leads through a symbolic link.
