@@ -49,7 +49,7 @@ func (s *Server) explainRefusal(refusal error) bool {
 	if ashlar.KindOf(err) == ashlar.Unsupported { // a leader before 0.8.0 judges only whole registrations
 		s.refused.Clear()
 	}
-	return err == nil && (changed || refusal == error(errAllRefused))
+	return err == nil && (changed || errors.Is(refusal, errAllRefused))
 }
 
 // checkDisks asks the leader which of some disks it refuses. It logs and reports any change.

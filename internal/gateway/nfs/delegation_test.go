@@ -75,7 +75,7 @@ func (c *calledClient) read(h nfstest.Handle) string {
 func (c *calledClient) delegated() nfstest.Handle {
 	c.t.Helper()
 	h := c.create("f")
-	if c.read(h) != "old" || c.read(h) != "old" || c.CacheCounts() != (nfstest.CacheCounts{Granted: 1, Hits: 1}) {
+	if first, second := c.read(h), c.read(h); first != "old" || second != "old" || c.CacheCounts() != (nfstest.CacheCounts{Granted: 1, Hits: 1}) {
 		c.t.Fatalf("the second read is not served from the cache: %+v", c.CacheCounts())
 	}
 	return h
