@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"bytes"
 	"fmt"
 	"io/fs"
 	"os"
@@ -95,7 +96,11 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 		c.Ashlar("repair", "pause", "default")
 		c.Dev("kill", victim)
 		c.says(5, "its data is not re-replicated, because repair of pool default is paused", "node "+victim+" has been down")
-		c.write("third")
+		source := filepath.Join(t.TempDir(), "source")
+		c.Check(os.WriteFile(source, bytes.Repeat([]byte("data"), 16<<10), 0o644))
+		for i := range 32 { // each is synced, and lands in a random group: the node must miss one
+			c.Ashlar("fs", "cp", source, fmt.Sprint("main:/missed", i))
+		}
 		c.Dev("start", victim)
 		c.says(5, "repair of pool default is paused", "repair is paused; to continue it: ashlar repair resume")
 		c.why("waiting (paused)", "node", victim)
