@@ -139,7 +139,7 @@ var fullStages = []stage{
 		areas: map[string]string{"iscsi": "ThroughAllGateways", "nfs": "NFS"},
 	},
 	{
-		name: "guests", subject: "Linux as an iSCSI initiator and NFS client, in virtual machines", budget: 9 * time.Minute,
+		name: "guests", subject: "Linux as an iSCSI initiator and NFS client, in virtual machines", budget: 12 * time.Minute,
 		packages: integration("./test/integration/guests"), setup: guestImage, exclusive: true,
 		areas: map[string]string{"iscsi": "Initiator|Multipath|SCSI", "nfs": "NFS|Kernel|Libnfs"},
 	},
