@@ -153,9 +153,9 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 				if fixed {
 					g.sayf("this address does not fail over; for high availability, mount a floating address from `ashlar address add`")
 				}
+				g.warnOfNesting(all, &now)
 			}
 		}
-		g.warnOfNesting(all, r.volume, path.Join("/", r.name))
 		g.warnOfNoKeytab(ctx, f, e)
 		g.warnOfNoGateway(ctx, f.c, "NFS")
 		return nil
@@ -164,12 +164,9 @@ func runExportAdd(ctx context.Context, g *global, o *exportOptions, arg string) 
 
 // warnOfNesting prints a warning if an exported directory contains another one, or lies in one.
 // The file handles that clients already have may then name the outer export.
-func (g *global) warnOfNesting(all []admin.Export, volume, dir string) {
-	below := func(inner, outer string) bool {
-		return inner != outer && strings.HasPrefix(inner, strings.TrimSuffix(outer, "/")+"/")
-	}
+func (g *global) warnOfNesting(all []admin.Export, added *admin.Export) {
 	for _, e := range all {
-		if other := path.Join("/", e.Path); e.Volume == volume && (below(dir, other) || below(other, dir)) {
+		if e.Contains(added) || added.Contains(&e) {
 			fmt.Fprintf(g.Err, "ashlar: warning: this export and %s are nested, so the outer rule can still apply to clients that already use the inner directory\n"+
 				"  next: if the two rules differ, unmount and mount again on those clients\n", e.Source())
 			return

@@ -203,15 +203,3 @@ func readCallbackReply(r *xdr.Reader, op uint32) (sequence, st status) {
 	}
 	return ok, errRetryUncached // the cached reply to an earlier callback
 }
-
-// pause waits for a time, and reports false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -96,7 +97,7 @@ func (x *caller) startWaiting(l *locking, want wire.Lock, handle []byte, wait ti
 			x.mu.Lock()
 			w.wait = min(2*wait, lockWait)
 			x.mu.Unlock()
-		} else if pause(x.tenant.Staying(), lockPoll); ctx.Err() != nil {
+		} else if clock.Sleep(x.tenant.Staying(), clock.Real, lockPoll); ctx.Err() != nil {
 			return
 		}
 		x.notifyLock(ctx, handle, l.name) // if the client is moving, it then asks its next gateway
@@ -111,7 +112,7 @@ func (x *caller) notifyLock(ctx context.Context, handle []byte, owner string) {
 			w.Uint64(x.id)
 			w.Text(owner)
 		})
-		if err == nil && st != errDelay || !pause(x.tenant.Staying(), callbackPause) {
+		if err == nil && st != errDelay || !clock.Sleep(x.tenant.Staying(), clock.Real, callbackPause) {
 			return
 		}
 	}

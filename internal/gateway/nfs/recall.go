@@ -10,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/xdr"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -134,7 +135,7 @@ func (x *caller) sendRecalls() {
 			x.unsent = append(x.unsent, d)
 		}
 		x.mu.Unlock()
-		if again && !pause(ctx, callbackPause) {
+		if again && !clock.Sleep(ctx, clock.Real, callbackPause) {
 			return
 		}
 	}
@@ -174,7 +175,7 @@ func (s *Server) supervise(x *caller) {
 		for _, d := range due {
 			x.tenant.Go(func(ctx context.Context) error { return x.release(ctx, d) })
 		}
-		if !more || !pause(x.tenant.Staying(), superviseEvery) {
+		if !more || !clock.Sleep(x.tenant.Staying(), clock.Real, superviseEvery) {
 			return
 		}
 	}
