@@ -203,7 +203,7 @@ func TestAClientIsListedUnderTheAddressThatHasItsNameNow(t *testing.T) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 12)}}
 	conn, err := dialer.Dial("tcp", s.addr)
 	if err != nil {
-		t.Skip("this machine has only one loopback address:", err)
+		t.Fatal(err)
 	}
 	defer conn.Close()
 	(&peer{t: t, c: conn, minor: 2}).begin("localhost", "a clone")
