@@ -55,7 +55,7 @@ func (g *SMBGrant) Check() error {
 	return nil
 }
 
-// GrantSMBPrivileges adds privileges to those of a user or group. Without privileges it grants all
+// GrantSMBPrivileges grants more privileges to a user or group. Without privileges it grants all
 // of SMBPrivileges. It fails with [ashlar.NotExist] for a local user who has no SMB password.
 func GrantSMBPrivileges(ctx context.Context, docs ashlar.DocumentStore, name string, privileges ...string) error {
 	add := SMBGrant{name, privileges}

@@ -57,8 +57,8 @@ func (c *catchup) dropDeleted() error {
 // dropMax is the number of layers that one call of dropLayers gets.
 const dropMax = 256
 
-// dropLayers deletes on the member those of some layers of which this replica has nothing. It keeps
-// freezes out meanwhile, because one may have reached the member and not yet this replica.
+// dropLayers has the member delete each candidate for which this replica has no record and no chunk. It blocks
+// freezes meanwhile, because one may have reached the member and not yet this replica.
 func (c *catchup) dropLayers(candidates []wire.Stacked) error {
 	t, d := c.t, c.t.d.store
 	orders := &replication.Span{Scope: replication.ScopeGroup, Shared: true}

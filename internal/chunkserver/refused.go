@@ -24,7 +24,7 @@ func (s *Server) isRefused(uuid wire.UUID) bool {
 	return refused
 }
 
-// chooseDisks divides the open disks into those of the life and those that the masters refuse.
+// chooseDisks sorts the open disks into l.present and l.refused.
 func (l *life) chooseDisks() error {
 	for _, d := range l.s.present() {
 		if l.s.isRefused(d.store.UUID()) {

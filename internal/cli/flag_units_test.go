@@ -61,7 +61,7 @@ func TestEverySizeAndDurationFlagAcceptsUnits(t *testing.T) {
 	})
 }
 
-// A command that accepts its arguments goes on to read the client file, which does not exist.
+// A command that accepts its arguments then reads the client file, which does not exist.
 func TestCommandsParseSizesAndDurationsWithUnits(t *testing.T) {
 	absent := t.TempDir() + "/absent.toml"
 	accepts := func(line, size, duration string) (bool, string) {

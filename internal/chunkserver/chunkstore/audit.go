@@ -33,7 +33,7 @@ type audit struct {
 	mu      sync.Mutex
 	credit  int       // work that may be done now; negative after a large directory
 	pending []slotKey // directories that the current pass has not visited
-	// seen has the directories of the current pass, and before those of the previous pass.
+	// seen holds the current pass's listings. before holds the previous pass's.
 	seen, before map[slotKey]listing
 	// noticed counts the missing files that requireFiles has found since the last call of Audit.
 	noticed atomic.Int64

@@ -118,8 +118,8 @@ type node struct {
 
 	export *export
 	rule   *admin.ExportRule
-	// origin is the export root that the file handle names. It is that of export, unless that has
-	// succeeded an export that was removed (nested.go).
+	// origin is the export root that the file handle names. It differs from export.root only
+	// if the handle's export was removed (nested.go).
 	origin ashlar.Inode
 	ino    ashlar.Inode
 	gen    uint32

@@ -436,7 +436,7 @@ func TestLocksExcludeMounts(t *testing.T) {
 	p.do(putFH(f), unlockOp(lock, 0, ^uint64(0)), free(currentState)).want(22, ok).want(14, ok)
 	p.do(putFH(f), lockOp(id, "process", 1, 100, 0)).want(22, ok).want(12, errInval)
 
-	// A client that falls silent loses what another wants.
+	// An unresponsive client loses a lock when another client requests it.
 	p.do(putFH(f), lockOp(id, "second", writeLock, 20, 1)).want(22, ok).want(12, ok)
 	for range host.Ticks {
 		s.server.host.Tick()

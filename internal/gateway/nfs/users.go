@@ -20,7 +20,7 @@ type accounts interface {
 	Group(ctx context.Context, name string) (*ashlar.Cred, error)
 }
 
-// user returns who makes the call under a rule, before any squash; nil if that is nobody who is known.
+// user returns the caller's credentials under a rule, before squashing. It returns nil for an unknown user.
 func (c *request) user(r *admin.ExportRule) (*ashlar.Cred, status) {
 	switch c.call.Flavor {
 	case oncrpc.AuthSys:

@@ -21,7 +21,7 @@ func IsDelegated(tx Tx, ino ashlar.Inode) bool {
 }
 
 // CheckDelegate returns ErrNotDelegable unless the stored state allows a delegation. Any lock
-// prevents it, because a client grants read locks on a delegated file by itself.
+// prevents it, because a client grants read locks on a delegated file locally.
 func CheckDelegate(tx Tx, env *Env, m *wire.Delegate) error {
 	ino := m.Note.Delegated()
 	if ino == 0 || m.Note.Inode != 0 {

@@ -110,7 +110,7 @@ func (w *Worker) displace(ctx context.Context, rival, silent *nfstest.File) erro
 	return w.read(ctx, rival, path, wanted)
 }
 
-// comeBack has a silent client use the lock that nobody has asked for.
+// comeBack has a silent client use its lock again, which no other client has requested.
 func (w *Worker) comeBack(ctx context.Context, rival, silent *nfstest.File) error {
 	path := w.Mount.work.Silent
 	if err := w.WriteBlock(ctx, silent, path, unwanted); err != nil {

@@ -15,7 +15,7 @@ const (
 	// failedFilesMax is how many files of a tenant have a verifier of their own.
 	failedFilesMax = 4096
 	// failedTicks is for how long after the last failure they keep it: five minutes. The protocol
-	// expects one verifier per server (RFC 8881, 18.32.3), so a client may compare those of two files.
+	// expects one verifier per server (RFC 8881, 18.32.3), so a client may compare two files' verifiers.
 	failedTicks = 5 * Ticks
 )
 
