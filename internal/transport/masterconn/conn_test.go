@@ -341,3 +341,35 @@ func TestASleepingRetryWakesWhenALeaderIsFound(t *testing.T) {
 		t.Errorf("%v, leader %q", err, l.Addr())
 	}
 }
+
+// pauseCounter is a real clock that counts the shortest pauses of a retry loop.
+type pauseCounter struct {
+	clock.Clock
+	pauses atomic.Int64
+}
+
+func (c *pauseCounter) AfterFunc(d time.Duration, f func()) func() bool {
+	if d == backoffMin {
+		c.pauses.Add(1)
+	}
+	return c.Clock.AfterFunc(d, f)
+}
+
+func TestALeaderThatJustFailedIsTriedAgainOnlyAfterAPause(t *testing.T) {
+	t.Parallel()
+	f := newFakes(t, 1)
+	cli := rpc.NewClient(rpc.Identity{Role: wire.RoleClient, Secret: []byte("s")}, rpc.ClientOptions{})
+	defer cli.Close()
+	clk := &pauseCounter{Clock: clock.Real}
+	l := NewLeader(cli, f.addrs(), clk, nil)
+	for failures := range int64(3) {
+		v, err := l.find(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := clk.pauses.Load(); got < failures {
+			t.Fatalf("%d pauses after %d failures", got, failures)
+		}
+		l.drop(v)
+	}
+}

@@ -293,6 +293,11 @@ func (l *Leader) search(ctx context.Context) error {
 			continue
 		}
 		if l.believable(&a) {
+			// A master that is stepping down can name itself and still refuse every request. Each
+			// new view wakes all callers, so without this pause they would retry in a busy loop.
+			if l.justFailed(&a) && !clock.Sleep(ctx, l.clock, backoffMin) {
+				return ashlar.E("find leader", ashlar.NotReady, a.reply.Leader, errNoLonger)
+			}
 			l.adopt(a.reply.Leader, a.reply.Term, nil)
 			l.notifyFirst(ctx, &a)
 			return nil
@@ -325,6 +330,13 @@ func (l *Leader) believable(a *told) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return a.reply.Leader != l.suspect || a.by == a.reply.Leader || a.reply.Term > l.term
+}
+
+// justFailed reports whether an answer names the leader and the term of the view that failed last.
+func (l *Leader) justFailed(a *told) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return a.reply.Leader == l.suspect && a.reply.Term <= l.term
 }
 
 // doubt asks the masters, as long as ctx lives, whether v holds. One caller
