@@ -29,6 +29,8 @@ type entry struct {
 	// A repair does not raise it.
 	epoch  ashlar.Epoch
 	synced []tally // by page
+	// header is at least the changed epoch in the header, or 0 if that is unknown.
+	header ashlar.Epoch
 
 	durable bool // the name of the file was synced
 	partial bool // the file may be ahead of the bounds, and has not been surveyed
@@ -65,10 +67,13 @@ type inventory struct {
 	// memory is the Disk.memory of this opening. memoryQueued says that it is not logged yet.
 	memory       string
 	memoryQueued bool
+	// deletions are complete above the horizon.
+	deletions map[ashlar.PGID][]Change
+	horizon   map[ashlar.PGID]ashlar.Epoch
 }
 
 func newInventory() *inventory {
-	return &inventory{dirs: map[slotKey]map[wire.ChunkKey]*entry{}, latest: map[*entry][]tally{}, rebuilt: map[ashlar.PGID]bool{}}
+	return &inventory{deletions: map[ashlar.PGID][]Change{}, horizon: map[ashlar.PGID]ashlar.Epoch{}, dirs: map[slotKey]map[wire.ChunkKey]*entry{}, latest: map[*entry][]tally{}, rebuilt: map[ashlar.PGID]bool{}}
 }
 
 func (k Key) dir() slotKey           { return slotKey{k.Group, slotOf(k.Layer)} }

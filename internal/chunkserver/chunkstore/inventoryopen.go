@@ -169,6 +169,7 @@ func (d *Disk) startInventory(r *inventoryReading) error {
 	l.absent = r.lost || r.records == 0
 	for _, g := range d.Groups() {
 		v.rebuilt[g.Config.ID] = r.unproven
+		v.horizon[g.Config.ID] = g.Config.Epoch + 1
 	}
 	if err := v.maintain(); err != nil {
 		return err

@@ -134,6 +134,7 @@ func (d *Disk) removeFile(k Key) error {
 		return err
 	}
 	d.inventory.forget(k)
+	d.noteDeleted(k)
 	d.unborn.Delete(k)
 	return nil
 }
@@ -164,6 +165,8 @@ func (d *Disk) moveFile(from, to Key) error {
 		nd.mu.Unlock()
 	}
 	d.inventory.renamed(from, to)
+	d.inventory.noteChanged(to, d.nextEpoch(to.Group))
+	d.noteDeleted(from)
 	return nil
 }
 

@@ -115,6 +115,7 @@ func (d *Disk) noteWritten(e *edit) error {
 	if !d.modified.Load() {
 		d.modified.Store(true)
 	}
+	d.inventory.noteChanged(e.c.key, e.c.hdr.changed)
 	epoch := e.epoch
 	if e.repair {
 		epoch = 0
