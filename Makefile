@@ -86,7 +86,8 @@ race: ## run the unit tests and command scripts under the race detector
 lint: ## run golangci-lint, which is built into bin/ on first use
 	scripts/lint.sh
 
-bench: deps build ## benchmark a mounted volume against a local directory, MooseFS and GlusterFS
+bench: deps build ## benchmark a mount over a network against MooseFS, GlusterFS and the previous commit (without the network: BENCH=-one-machine)
+	scripts/deps.sh peers
 	$(BUILD) run ./test/bench/files -bin $(ASHLAR) $(BENCH)
 
 bench-iscsi: deps build ## benchmark iSCSI against tgt (fail on a missed target: BENCH=-bars)

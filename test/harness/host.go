@@ -28,6 +28,9 @@ type Host struct {
 	IP        string // the address of its node
 	Namespace Namespace
 	Node      *Process // the latest node process, nil before the first start
+
+	// PrivatePIDs gives each command its own PID and mount namespaces. Only SIGKILL then reaches the program.
+	PrivatePIDs bool
 }
 
 // NewHost creates a host without network links.
@@ -57,7 +60,11 @@ func (h *Host) Overlay(path string) string {
 // Command returns a command that runs on the host and sees the host's overlays.
 func (h *Host) Command(ctx context.Context, args ...string) *exec.Cmd {
 	const script = `for f in "$0"/*; do [ ! -e "$f" ] || mount -n --bind "$f" "/$(echo "${f##*/}" | tr - /)" || exit; done; exec "$@"`
-	return h.Namespace.Command(ctx, append([]string{"sh", "-c", script, h.File("own")}, args...)...)
+	args = append([]string{"sh", "-c", script, h.File("own")}, args...)
+	if h.PrivatePIDs {
+		args = append([]string{"unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "--propagation", "slave"}, args...)
+	}
+	return h.Namespace.Command(ctx, args...)
 }
 
 // Remove kills all processes of the host and deletes its namespace. The directory stays.

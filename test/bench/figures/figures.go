@@ -1,5 +1,5 @@
 // Package figures collects what benchmarks measure of several subjects in one
-// run, prints medians and ratios, and says which bars were missed.
+// run, prints medians and ratios, and reports missed targets and regressions.
 //
 // Results are used by one goroutine.
 package figures
@@ -57,9 +57,11 @@ func (r *Results) Empty() bool { return len(r.order) == 0 }
 // Values returns what was measured.
 func (r *Results) Values(figure, subject string) []float64 { return r.vals[figure][subject] }
 
+func lowerIsBetter(unit string) bool { return unit == "s" || unit == "us" || unit == "MiB" }
+
 // ratio is how many times better a is than b.
 func ratio(unit string, a, b float64) float64 {
-	if unit == "s" || unit == "us" || unit == "MiB" {
+	if lowerIsBetter(unit) {
 		a, b = b, a
 	}
 	if b == 0 {
@@ -182,23 +184,4 @@ func Verdict(w io.Writer, missed []string, strict bool) error {
 	}
 	fmt.Fprintln(w, "warning:", text)
 	return nil
-}
-
-// regressionRatio is the fraction of the baseline's median below which a figure can be a regression.
-const regressionRatio = 0.8
-
-// Regressions lists the figures in which the subject is clearly worse than the other of a pair. To
-// exclude noise, the subject's best value must also be worse than the other's worst value.
-func (r *Results) Regressions(p Pair) (text []string) {
-	for _, f := range r.order {
-		times, ok := r.Ratio(f.Name, p.Subject, p.Other)
-		if !ok || times == 0 || times >= regressionRatio {
-			continue
-		}
-		a, b := r.Values(f.Name, p.Subject), r.Values(f.Name, p.Other)
-		if slices.Max(a) < slices.Min(b) || slices.Min(a) > slices.Max(b) {
-			text = append(text, fmt.Sprintf("%s: %s is %.2f times %s", f.Name, p.Subject, times, p.Other))
-		}
-	}
-	return text
 }

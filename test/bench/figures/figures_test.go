@@ -39,29 +39,6 @@ func TestTheWorstValueIsHeldToALimit(t *testing.T) {
 	}
 }
 
-func TestOnlyAClearLossIsARegression(t *testing.T) {
-	for _, c := range []struct {
-		name, unit    string
-		now, baseline []float64
-		want          int
-	}{
-		{"lower rate", "MiB/s", []float64{50, 60, 70}, []float64{90, 100, 110}, 1},
-		{"longer time", "s", []float64{9, 10, 11}, []float64{5, 6, 7}, 1},
-		{"shorter time", "s", []float64{5, 6, 7}, []float64{9, 10, 11}, 0},
-		{"small loss", "MiB/s", []float64{90, 91, 92}, []float64{99, 100, 101}, 0},
-		{"noise", "MiB/s", []float64{50, 60, 95}, []float64{90, 100, 110}, 0},
-	} {
-		var r Results
-		for i := range c.now {
-			r.Add("now", []Figure{{c.name, c.unit, c.now[i]}})
-			r.Add("baseline", []Figure{{c.name, c.unit, c.baseline[i]}})
-		}
-		if got := r.Regressions(Pair{"now", "baseline"}); len(got) != c.want {
-			t.Errorf("%s: got %q, want %d regressions", c.name, got, c.want)
-		}
-	}
-}
-
 func TestAMissedTargetFailsOnlyOnRequest(t *testing.T) {
 	var out strings.Builder
 	if err := Verdict(&out, []string{"slow"}, false); err != nil || !strings.Contains(out.String(), "slow") {

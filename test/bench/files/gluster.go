@@ -4,28 +4,20 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// gluster is GlusterFS with one volume of two copies, from the distribution's
-// packages.
+// gluster is GlusterFS with one volume of two replicas, from the distribution's packages.
 type gluster struct {
-	root   string
-	server *harness.Process
-	mount  *harness.Process
+	root    string
+	servers []*harness.Host
+	mount   *harness.Process
 }
 
-const (
-	// glusterHost is a loopback address that the command line takes for that
-	// of a peer: it refuses localhost and 127.0.0.1.
-	glusterHost   = "127.1.1.1"
-	glusterVolume = "ashlarbench"
-)
+const glusterPort = "24007"
 
 var glusterPrograms = []string{"glusterd", "gluster", "glusterfs"}
 
@@ -33,61 +25,50 @@ func (g *gluster) name() string { return "gluster" }
 func (g *gluster) mnt() string  { return filepath.Join(g.root, "mnt") }
 func (g *gluster) dir() string  { return filepath.Join(g.mnt(), "w") }
 
-// start runs glusterd and, through it, two bricks, all of them listening on a
-// loopback address alone.
+// start runs glusterd on every server. Each server has a brick whose replica is on the next server.
 func (g *gluster) start(ctx context.Context) error {
-	state := filepath.Join(g.root, "glusterd")
-	for _, d := range []string{state, g.mnt(), "/var/run/gluster", "/var/log/glusterfs"} {
-		if err := os.MkdirAll(d, 0o755); err != nil {
+	if err := os.MkdirAll(g.mnt(), 0o755); err != nil {
+		return err
+	}
+	create := []string{"volume", "create", volume, "replica", "2"}
+	for i, h := range g.servers {
+		if err := g.serve(ctx, h); err != nil {
 			return err
 		}
-	}
-	conf := filepath.Join(g.root, "glusterd.vol")
-	err := os.WriteFile(conf, fmt.Appendf(nil, `volume management
-    type mgmt/glusterd
-    option working-directory %s
-    option transport-type socket
-    option transport.socket.bind-address %s
-    option transport.socket.keepalive-time 10
-    option transport.socket.keepalive-interval 2
-    option transport.socket.read-fail-log off
-    option transport.socket.listen-port 24007
-    option ping-timeout 0
-    option event-threads 1
-    option max-port 60999
-end-volume
-`, state, glusterHost), 0o644)
-	if err != nil {
-		return err
-	}
-	g.server, err = daemon(filepath.Join(g.root, "glusterd.log"), "glusterd", "--no-daemon", "-f", conf,
-		"-l", filepath.Join(g.root, "glusterd-own.log"), "-p", filepath.Join(g.root, "glusterd.pid"))
-	if err != nil {
-		return err
-	}
-	if err := harness.Await(ctx, "glusterd", func() bool { return g.cli("volume", "list") == nil }); err != nil {
-		return err
-	}
-	create := []string{"volume", "create", glusterVolume, "replica", "2"}
-	for i := 1; i <= 2; i++ {
-		b := filepath.Join(g.root, fmt.Sprintf("brick%d", i))
-		if err := os.MkdirAll(b, 0o755); err != nil {
-			return err
+		if i > 0 {
+			if err := g.cli(ctx, "peer", "probe", h.IP); err != nil {
+				return err
+			}
 		}
-		create = append(create, glusterHost+":"+b)
+		next := g.servers[(i+1)%len(g.servers)]
+		create = append(create, h.IP+":"+h.File("brick1"), next.IP+":"+next.File("brick2"))
 	}
-	if err := g.cli(append(create, "force")...); err != nil {
+	// A peer joins some time after the probe has returned.
+	if err := harness.Poll(ctx, harness.HangTimeout, func() error { return g.cli(ctx, append(create, "force")...) }); err != nil {
 		return err
 	}
-	if err := g.cli("volume", "start", glusterVolume); err != nil {
+	if err := g.cli(ctx, "volume", "start", volume); err != nil {
 		return err
 	}
 	return g.remount(ctx)
 }
 
-// cli runs a command of the administrator's tool.
-func (g *gluster) cli(args ...string) error {
-	out, err := exec.Command("gluster", append([]string{"--mode=script"}, args...)...).CombinedOutput()
+// serve starts glusterd with the distribution's settings, in the server's own directories.
+func (g *gluster) serve(ctx context.Context, h *harness.Host) error {
+	for _, dir := range []string{h.Overlay("/run") + "/gluster", h.Overlay("/var/log") + "/glusterfs", h.Overlay("/var/lib") + "/glusterd"} {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return err
+		}
+	}
+	if _, err := harness.StartProcess(h.Command(context.Background(), "glusterd", "--no-daemon"), h.File("glusterd.log")); err != nil {
+		return err
+	}
+	return harness.Await(ctx, "glusterd", func() bool { return listens(h.IP, glusterPort) })
+}
+
+// cli runs a command of the administrator's tool on the first server.
+func (g *gluster) cli(ctx context.Context, args ...string) error {
+	out, err := g.servers[0].Command(ctx, append([]string{"gluster", "--mode=script"}, args...)...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("gluster %s: %w: %s", strings.Join(args, " "), err, out)
 	}
@@ -98,7 +79,7 @@ func (g *gluster) remount(ctx context.Context) error {
 	unmount(g.mnt(), g.mount)
 	var err error
 	g.mount, err = daemon(filepath.Join(g.root, "mount.log"), "glusterfs", "--no-daemon", "--process-name", "fuse",
-		"--volfile-server="+glusterHost, "--volfile-id="+glusterVolume, "-l", filepath.Join(g.root, "mount-own.log"), g.mnt())
+		"--volfile-server="+g.servers[0].IP, "--volfile-id="+volume, "-l", filepath.Join(g.root, "mount-own.log"), g.mnt())
 	if err != nil {
 		return err
 	}
@@ -110,14 +91,4 @@ func (g *gluster) remount(ctx context.Context) error {
 
 func (g *gluster) client() int { return pid(g.mount) }
 
-func (g *gluster) stop() {
-	unmount(g.mnt(), g.mount)
-	if g.server == nil {
-		return
-	}
-	// It started the bricks, and only it can end them.
-	if err := g.cli("volume", "stop", glusterVolume, "force"); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-	}
-	g.server.Stop(syscall.SIGTERM)
-}
+func (g *gluster) stop() { unmount(g.mnt(), g.mount) }

@@ -1,19 +1,19 @@
-// Command files runs a fixed set of work on mounted file systems in one run,
-// in turn, and prints a table of medians and ratios: a plain local directory,
-// the same directory through a FUSE mount that does nothing, a three-node
-// cluster of Ashlar, and MooseFS and GlusterFS with two copies where their
-// packages are installed. `make bench` runs it; docs/reference/performance.md says what
-// the figures mean. With -baseline it also measures an older binary, and fails on a
-// regression. With -bars it fails if a target is missed.
+// Command files runs a fixed set of work on mounted file systems in turn, and prints a table of
+// medians and ratios. It compares Ashlar with its previous commit, and with MooseFS and GlusterFS
+// where their packages are installed. Each system has three servers and two replicas, and the client
+// reaches it through a switch that delays every frame. With -one-machine there is no such network.
+//
+// A regression fails the run. A missed target fails it only with -bars. `make bench` runs the
+// command, and docs/reference/performance.md explains the figures. It needs root.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
@@ -22,195 +22,222 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar/test/bench/figures"
+	"github.com/ashlarfs/ashlar/test/bench/network"
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 type options struct {
-	bin      string
-	before   string
-	baseline string
-	dir      string
-	reps     int
-	size     int64
-	files    int
-	small    int
-	run      time.Duration
-	targets  string
-	phases   string
-	keep     bool
-	bars     bool
+	bin        string
+	before     string
+	dir        string
+	oneMachine bool
+	delay      time.Duration
+	reps       int
+	size       int64
+	files      int
+	small      int
+	tree       int
+	run        time.Duration
+	targets    []string
+	phases     []string
+	keep       bool
+	bars       bool
 }
 
 func main() {
+	network.RunSwitch()
+	var err error
 	if len(os.Args) == 4 && os.Args[1] == passthroughWord {
-		if err := servePassthrough(os.Args[2], os.Args[3]); err != nil {
-			fmt.Fprintln(os.Stderr, "bench:", err)
-			os.Exit(1)
-		}
-		return
+		err = servePassthrough(os.Args[2], os.Args[3])
+	} else {
+		err = benchmark()
 	}
-	var o options
-	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
-	flag.StringVar(&o.before, "before", "bin/ashlar-before", "the binary of the target before: one that knows no TLS")
-	flag.StringVar(&o.dir, "dir", "", "where everything is kept (default: a new temporary directory)")
-	flag.IntVar(&o.reps, "reps", 3, "repetitions of each target, interleaved")
-	flag.Int64Var(&o.size, "size", 1<<30, "bytes of the data file")
-	flag.IntVar(&o.files, "files", 10000, "files of the metadata figures")
-	flag.IntVar(&o.small, "small", 2000, "files of 16 KiB")
-	flag.DurationVar(&o.run, "time", 4*time.Second, "length of each random I/O figure")
-	flag.StringVar(&o.targets, "targets", "local,passthrough,ashlar,moosefs,gluster", "what to measure, in this order")
-	flag.StringVar(&o.phases, "phases", "", "parts of the work, of seq,rand,meta,small,tree,everyday (default: all; rand needs seq)")
-	flag.BoolVar(&o.keep, "keep", false, "keep the directory")
-	flag.StringVar(&o.baseline, "baseline", "", "an older binary to compare with; a regression is a failure")
-	figures.TargetsFlag(&o.bars)
-	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, o); err != nil {
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, o options) error {
-	if o.baseline != "" && o.reps < 3 {
-		return errors.New("cannot tell a regression from noise: -baseline needs -reps 3 or more")
+func parseFlags() (*options, error) {
+	o := new(options)
+	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
+	figures.BeforeFlag(&o.before)
+	flag.StringVar(&o.before, "baseline", "", "the same as -before")
+	flag.StringVar(&o.dir, "dir", "", "directory for all data (default: a temporary directory)")
+	flag.BoolVar(&o.oneMachine, "one-machine", false, "run the servers on the client's host, where a mount reads the chunk files directly")
+	flag.DurationVar(&o.delay, "delay", 250*time.Microsecond, "time for which the switch holds each frame")
+	flag.IntVar(&o.reps, "reps", 3, "rounds, each of which measures all targets")
+	flag.Int64Var(&o.size, "size", 256<<20, "bytes of the data file")
+	flag.IntVar(&o.files, "files", 5000, "most files of the phase meta")
+	flag.IntVar(&o.small, "small", 2000, "most files of the phase small")
+	flag.IntVar(&o.tree, "tree", 500, "files of the phase tree")
+	flag.DurationVar(&o.run, "time", time.Second, "length of each random I/O figure. Creating files stops after twice this time")
+	targets := flag.String("targets", "", "the systems to measure, of "+strings.Join(targetNames, ",")+" (default: ashlar,moosefs,gluster, and with -one-machine also local,passthrough)")
+	names := flag.String("phases", "", "parts of the work, of seq,rand,meta,small,tree,everyday (default: all, but everyday only with -one-machine)")
+	flag.BoolVar(&o.keep, "keep", false, "keep the temporary directory")
+	figures.TargetsFlag(&o.bars)
+	flag.Parse()
+
+	defaultTargets, defaultPhases := "ashlar,moosefs,gluster", "seq,rand,meta,small,tree"
+	if o.oneMachine {
+		defaultTargets, defaultPhases = "local,passthrough,"+defaultTargets, defaultPhases+",everyday"
 	}
+	o.targets, o.phases = strings.Split(cmp.Or(*targets, defaultTargets), ","), strings.Split(cmp.Or(*names, defaultPhases), ",")
+	for _, name := range o.targets {
+		if !slices.Contains(targetNames, name) {
+			return nil, fmt.Errorf("unknown target %q; choose from %s", name, strings.Join(targetNames, ", "))
+		}
+	}
+	for _, name := range o.phases {
+		if !slices.ContainsFunc(phases, func(p phase) bool { return p.name == name }) {
+			return nil, fmt.Errorf("unknown phase %q; -help lists the phases", name)
+		}
+	}
+	if min(o.reps, o.files, o.small, o.tree) < 1 || o.run <= 0 || o.size < mib || o.size%mib != 0 {
+		return nil, errors.New("all counts and -time must be positive, and -size must be a multiple of 1 MiB")
+	}
+	if slices.Contains(o.targets, before) { // This binary shows the cost of TLS, which is no regression.
+		o.before, o.oneMachine = cmp.Or(o.before, "bin/ashlar-before"), true
+	} else if !slices.Contains(o.targets, self) {
+		o.before = figures.NoPrevious
+	} else if o.before != figures.NoPrevious {
+		o.targets = append(o.targets, previous)
+	}
+	var err error
+	o.bin, err = filepath.Abs(o.bin)
+	return o, err
+}
+
+func benchmark() error {
+	o, err := parseFlags()
+	if err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if inside, err := harness.Isolated(); inside {
+		if err := cmp.Or(err, mountPrivateDirectories()); err != nil {
+			return err
+		}
+		return run(ctx, o)
+	}
+	binary, err := figures.PreviousBinary(ctx, o.before)
+	if err != nil {
+		return err
+	}
+	o.before = cmp.Or(binary, figures.NoPrevious)
 	if o.dir == "" {
-		d, err := os.MkdirTemp("", "ashlar-bench")
-		if err != nil {
+		if o.dir, err = os.MkdirTemp("", "ashlar-bench"); err != nil {
 			return err
 		}
-		if err := os.Chmod(d, 0o755); err != nil { // PostgreSQL is not root
-			return err
-		}
-		o.dir = d
 		if !o.keep {
-			defer os.RemoveAll(d)
+			defer os.RemoveAll(o.dir)
+		}
+		if err := os.Chmod(o.dir, 0o755); err != nil { // PostgreSQL is not root.
+			return err
 		}
 	}
-	bin, err := filepath.Abs(o.bin)
-	if err != nil {
+	if o.dir, err = filepath.Abs(o.dir); err != nil {
 		return err
 	}
-	tree, err := archive(o.dir)
-	if err != nil {
+	if err := os.MkdirAll(o.dir, 0o755); err != nil {
 		return err
 	}
-	var targets []target
+	return enter(ctx, o)
+}
+
+// session is one run of the benchmark.
+type session struct {
+	*options
+	tar     string
+	results figures.Results
+	origin  map[string]string // the phase of each figure
+	rounds  int
+}
+
+func run(ctx context.Context, o *options) (err error) {
+	s := &session{options: o, origin: map[string]string{}}
+	if s.tar, err = archive(o.dir, o.tree); err != nil {
+		return err
+	}
+	var targets, compared []target
 	var names []string
-	for _, n := range strings.Split(o.targets, ",") {
-		root := filepath.Join(o.dir, n)
-		switch n {
-		case "local":
-			targets = append(targets, &local{root})
-		case passthroughWord:
-			targets = append(targets, &passthrough{root: root})
-		case before:
-			targets = append(targets, &ashlarTarget{column: n, bin: o.before, root: root})
-		case self, encrypted:
-			targets = append(targets, &ashlarTarget{column: n, bin: bin, root: root})
-		case "moosefs":
-			if !installed("MooseFS", moosefsPrograms) {
-				continue
-			}
-			targets = append(targets, &moosefs{root: root})
-		case "gluster":
-			if !installed("GlusterFS", glusterPrograms) {
-				continue
-			}
-			targets = append(targets, &gluster{root: root})
-		default:
-			return fmt.Errorf("unknown target %q; there are local, passthrough, ashlar, encrypted, before, moosefs and gluster", n)
+	var pairs []figures.Pair
+	for i, name := range o.targets {
+		t, err := newTarget(ctx, o, name, i)
+		if t != nil {
+			defer t.stop()
+			err = t.start(ctx)
 		}
-		names = append(names, n)
+		if err != nil {
+			return fmt.Errorf("cannot start %s: %w", name, err)
+		}
+		if t == nil {
+			continue
+		}
+		targets, names = append(targets, t), append(names, name)
+		if name == self || name == previous {
+			compared = append(compared, t)
+		}
+		if name == encrypted && slices.Contains(o.targets, before) {
+			pairs = append(pairs, figures.Pair{Subject: name, Other: before})
+		} else if name != self {
+			pairs = append(pairs, figures.Pair{Subject: self, Other: name})
+		}
 	}
-	if o.baseline != "" {
-		targets = append(targets, &ashlarTarget{column: baseline, bin: o.baseline, root: filepath.Join(o.dir, baseline)})
-		names = append(names, baseline)
+	for range o.reps {
+		if err := s.round(ctx, targets, o.phases); err != nil {
+			return err
+		}
 	}
-	for _, t := range targets {
-		defer t.stop()
-		if err := t.start(ctx); err != nil {
+	fmt.Println()
+	s.results.Print(os.Stdout, names, pairs)
+	fmt.Println()
+	verdict := figures.Verdict(os.Stdout, missed(&s.results, o.oneMachine), o.bars)
+	return errors.Join(verdict, s.results.CheckRegressions(os.Stdout, []figures.Pair{{Subject: self, Other: previous}}, func(suspects []string) error {
+		return s.round(ctx, compared, s.phasesOf(suspects))
+	}))
+}
+
+// phasesOf returns the phases that measure some figures.
+func (s *session) phasesOf(figureNames []string) (names []string) {
+	if slices.Contains(figureNames, memoryFigure) {
+		return s.phases
+	}
+	for _, f := range figureNames {
+		names = append(names, s.origin[f])
+	}
+	return names
+}
+
+// round runs some phases once on each target.
+func (s *session) round(ctx context.Context, targets []target, names []string) error {
+	s.rounds++
+	for k := range targets {
+		// The order rotates, because a target pays for the writeback of the target before it.
+		t := targets[(k+s.rounds-1)%len(targets)]
+		began := time.Now()
+		w := &workload{
+			dir: t.dir(), client: t.client, size: s.size, files: s.files, small: s.small, run: s.run, tar: s.tar,
+			cold: func() error {
+				if err := ctx.Err(); err != nil {
+					return err
+				}
+				syscall.Sync()
+				if err := t.remount(ctx); err != nil {
+					return err
+				}
+				return os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0)
+			},
+		}
+		if err := w.do(names, s.origin); err != nil {
 			return fmt.Errorf("%s: %w", t.name(), err)
 		}
-	}
-	var res figures.Results
-	for rep := range o.reps {
-		for k := range targets {
-			// The order rotates, because a target pays for the writeback of the one before it.
-			t := targets[(k+rep)%len(targets)]
-			fmt.Fprintf(os.Stderr, "bench: round %d of %d: %s\n", rep+1, o.reps, t.name())
-			w := &workload{
-				dir: t.dir(), client: t.client, size: o.size, files: o.files, small: o.small, run: o.run, tar: tree,
-				cold: func() error {
-					syscall.Sync()
-					if err := t.remount(ctx); err != nil {
-						return err
-					}
-					return os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0)
-				},
-			}
-			if err := w.do(o.phases); err != nil {
-				return fmt.Errorf("%s: %w", t.name(), err)
-			}
-			res.Add(t.name(), w.out)
+		if w.peak > 0 && slices.Equal(names, s.phases) {
+			w.emit(memoryFigure, "MiB", w.peak)
 		}
+		s.results.Add(t.name(), w.out)
+		fmt.Fprintf(os.Stderr, "bench: round %d of %s took %.0f s\n", s.rounds, t.name(), time.Since(began).Seconds())
 	}
-	var pairs []figures.Pair
-	for _, n := range names {
-		if n == encrypted && slices.Contains(names, before) {
-			pairs = append(pairs, figures.Pair{Subject: n, Other: before})
-		} else if n != self {
-			pairs = append(pairs, figures.Pair{Subject: self, Other: n})
-		}
-	}
-	res.Print(os.Stdout, names, pairs)
-	err = figures.Verdict(os.Stdout, missed(&res), o.bars)
-	if worse := res.Regressions(figures.Pair{Subject: self, Other: baseline}); len(worse) > 0 {
-		err = errors.Join(err, fmt.Errorf("%d regressions:\n  %s", len(worse), strings.Join(worse, "\n  ")))
-	}
-	return err
-}
-
-// installed tells whether a peer's programs are there, and says so if not.
-func installed(peer string, programs []string) bool {
-	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil {
-			fmt.Fprintf(os.Stderr, "bench: %s is not installed; leaving it out (scripts/deps.sh peers installs it)\n", peer)
-			return false
-		}
-	}
-	return true
-}
-
-// archive makes a tar file of 2,000 files of the Go source tree.
-func archive(dir string) (string, error) {
-	root, err := exec.Command("go", "env", "GOROOT").Output()
-	if err != nil {
-		return "", fmt.Errorf("go env GOROOT: %w", err)
-	}
-	src := filepath.Join(strings.TrimSpace(string(root)), "src")
-	var list strings.Builder
-	n := 0
-	for _, top := range []string{"cmd/compile", "cmd/go", "crypto"} {
-		err := filepath.WalkDir(filepath.Join(src, top), func(p string, d os.DirEntry, err error) error {
-			if err != nil || !d.Type().IsRegular() || n >= 2000 {
-				return err
-			}
-			rel, err := filepath.Rel(src, p)
-			list.WriteString(rel + "\n")
-			n++
-			return err
-		})
-		if err != nil {
-			return "", err
-		}
-	}
-	out := filepath.Join(dir, "tree.tar")
-	c := exec.Command("tar", "cf", out, "-C", src, "-T", "-")
-	c.Stdin = strings.NewReader(list.String())
-	if b, err := c.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("tar: %v: %s", err, b)
-	}
-	return out, nil
+	return nil
 }

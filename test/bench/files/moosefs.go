@@ -3,25 +3,23 @@ package main
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-// moosefs is MooseFS 3 with three chunkservers and two copies, from the
+// moosefs is MooseFS 3 with three chunkservers and two replicas, from the
 // distribution's packages.
 type moosefs struct {
 	root    string
-	daemons []*harness.Process
+	servers []*harness.Host // Each runs a chunkserver, and the first also runs the master.
 	mount   *harness.Process
 }
 
-const moosePort = 19519
+const moosefsClientPort = "9421"
 
 var moosefsPrograms = []string{"mfsmaster", "mfschunkserver", "mfsmount", "mfscli", "mfssetgoal", "mfssettrashtime"}
 
@@ -29,83 +27,48 @@ func (m *moosefs) name() string { return "moosefs" }
 func (m *moosefs) mnt() string  { return filepath.Join(m.root, "mnt") }
 func (m *moosefs) dir() string  { return filepath.Join(m.mnt(), "w") }
 
-// start works round MooseFS's refusal of loopback addresses: chunkservers
-// dial 0.0.0.0, which Linux routes to loopback, and the master tells clients
-// the same. Everything listens on 127.0.0.1 alone.
-func (m *moosefs) start(ctx context.Context) error {
-	master := filepath.Join(m.root, "master")
-	for _, d := range []string{master, m.mnt()} {
-		if err := os.MkdirAll(d, 0o755); err != nil {
+func (m *moosefs) master() string { return m.servers[0].IP }
+
+// serve writes the files of a daemon to a new directory of a server, and starts the daemon. In the
+// settings, $DIR stands for that directory.
+func (m *moosefs) serve(h *harness.Host, program, settings string, files map[string]string) error {
+	dir := h.File(program)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	// MooseFS raises its own priority by default, which the other systems do not.
+	files["daemon.cfg"] = strings.ReplaceAll("WORKING_USER = root\nWORKING_GROUP = root\nNICE_LEVEL = 0\nDATA_PATH = $DIR\n"+settings, "$DIR", dir)
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return err
 		}
+	}
+	_, err := harness.StartProcess(h.Command(context.Background(), program, "-f", "-c", filepath.Join(dir, "daemon.cfg"), "start"), dir+".log")
+	return err
+}
+
+func (m *moosefs) start(ctx context.Context) error {
+	if err := os.MkdirAll(m.mnt(), 0o755); err != nil {
+		return err
 	}
 	empty, err := os.ReadFile("/var/lib/mfs/metadata.mfs.empty")
 	if err != nil {
 		return err
 	}
-	write := func(name, text string) string {
-		p := filepath.Join(m.root, name)
-		if e := os.WriteFile(p, []byte(text), 0o644); e != nil {
-			err = e
-		}
-		return p
-	}
-	write("master/metadata.mfs", string(empty))
-	exports := write("mfsexports.cfg", "127.0.0.0/8 / rw,alldirs,admin,maproot=0:0\n127.0.0.0/8 . rw\n")
-	topology := write("mfstopology.cfg", "")
-	cfg := write("mfsmaster.cfg", fmt.Sprintf(`WORKING_USER = root
-WORKING_GROUP = root
-DATA_PATH = %s
-EXPORTS_FILENAME = %s
-TOPOLOGY_FILENAME = %s
-MATOML_LISTEN_HOST = 127.0.0.1
-MATOML_LISTEN_PORT = %d
-MATOCS_LISTEN_HOST = 127.0.0.1
-MATOCS_LISTEN_PORT = %d
-MATOCL_LISTEN_HOST = 127.0.0.1
-MATOCL_LISTEN_PORT = %d
-REMAP_BITS = 32
-REMAP_SOURCE_IP_CLASS = 127.0.0.1
-REMAP_DESTINATION_IP_CLASS = 0.0.0.0
-`, master, exports, topology, moosePort, moosePort+1, moosePort+2))
+	err = m.serve(m.servers[0], "mfsmaster", "EXPORTS_FILENAME = $DIR/exports\nTOPOLOGY_FILENAME = $DIR/topology\n",
+		map[string]string{"metadata.mfs": string(empty), "exports": "* / rw,alldirs,admin,maproot=0:0\n", "topology": ""})
 	if err != nil {
 		return err
 	}
-	if err := m.daemon("mfsmaster", "mfsmaster", "-f", "-c", cfg, "start"); err != nil {
+	if err := harness.Await(ctx, "MooseFS master", func() bool { return listens(m.master(), moosefsClientPort) }); err != nil {
 		return err
 	}
-	if err := harness.Await(ctx, "MooseFS master", func() bool {
-		c, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", moosePort+2))
-		if err == nil {
-			c.Close()
-		}
-		return err == nil
-	}); err != nil {
-		return err
-	}
-	for i := 1; i <= 3; i++ {
-		cs := fmt.Sprintf("cs%d", i)
-		for _, d := range []string{"data", "hdd"} {
-			if err := os.MkdirAll(filepath.Join(m.root, cs, d), 0o755); err != nil {
-				return err
-			}
-		}
-		hdd := write(cs+"/mfshdd.cfg", filepath.Join(m.root, cs, "hdd")+"\n")
-		cfg := write(cs+"/mfschunkserver.cfg", fmt.Sprintf(`WORKING_USER = root
-WORKING_GROUP = root
-DATA_PATH = %s
-HDD_CONF_FILENAME = %s
-HDD_LEAVE_SPACE_DEFAULT = 1GiB
-MASTER_HOST = 0.0.0.0
-MASTER_PORT = %d
-MASTER_RECONNECTION_DELAY = 1
-CSSERV_LISTEN_HOST = 127.0.0.1
-CSSERV_LISTEN_PORT = %d
-`, filepath.Join(m.root, cs, "data"), hdd, moosePort+1, moosePort+10+i))
-		if err != nil {
+	for _, h := range m.servers {
+		if err := os.MkdirAll(h.File("disk"), 0o755); err != nil {
 			return err
 		}
-		if err := m.daemon(cs, "mfschunkserver", "-f", "-c", cfg, "start"); err != nil {
+		settings := fmt.Sprintf("HDD_CONF_FILENAME = $DIR/disks\nMASTER_HOST = %s\nBIND_HOST = %s\nCSSERV_LISTEN_HOST = %[2]s\n", m.master(), h.IP)
+		if err := m.serve(h, "mfschunkserver", settings, map[string]string{"disks": h.File("disk") + "\n"}); err != nil {
 			return err
 		}
 	}
@@ -126,7 +89,7 @@ CSSERV_LISTEN_PORT = %d
 // spaceReported tells whether three chunkservers report room: before that,
 // files get fewer copies than they should.
 func (m *moosefs) spaceReported() bool {
-	out, err := exec.Command("mfscli", "-H", "127.0.0.1", "-P", fmt.Sprint(moosePort+2), "-SCS", "-s", "|").Output()
+	out, err := exec.Command("mfscli", "-H", m.master(), "-SCS", "-s", "|").Output()
 	if err != nil {
 		return false
 	}
@@ -140,19 +103,10 @@ func (m *moosefs) spaceReported() bool {
 	return n >= 3
 }
 
-func (m *moosefs) daemon(name string, argv ...string) error {
-	c, err := daemon(filepath.Join(m.root, name+".log"), argv...)
-	if err == nil {
-		m.daemons = append(m.daemons, c)
-	}
-	return err
-}
-
 func (m *moosefs) remount(ctx context.Context) error {
 	unmount(m.mnt(), m.mount)
 	var err error
-	m.mount, err = daemon(filepath.Join(m.root, "mount.log"), "mfsmount", "-f", m.mnt(),
-		"-o", fmt.Sprintf("mfsmaster=127.0.0.1,mfsport=%d", moosePort+2))
+	m.mount, err = daemon(filepath.Join(m.root, "mount.log"), "mfsmount", "-f", m.mnt(), "-o", "mfsnice=0,mfsmaster="+m.master())
 	if err != nil {
 		return err
 	}
@@ -164,9 +118,4 @@ func (m *moosefs) remount(ctx context.Context) error {
 
 func (m *moosefs) client() int { return pid(m.mount) }
 
-func (m *moosefs) stop() {
-	unmount(m.mnt(), m.mount)
-	for i := len(m.daemons) - 1; i >= 0; i-- {
-		m.daemons[i].Stop(syscall.SIGTERM)
-	}
-}
+func (m *moosefs) stop() { unmount(m.mnt(), m.mount) }

@@ -7,9 +7,17 @@ import (
 	"github.com/ashlarfs/ashlar/test/bench/figures"
 )
 
-// bars are the least that figures must be as a multiple of others': MooseFS's and GlusterFS's, both
-// with two copies, those of a FUSE mount that does nothing, and of a local directory, as
-// docs/reference/performance.md explains; 0 is no bar.
+// networkTargets are the least ratios to MooseFS over the network.
+var networkTargets = map[string]float64{
+	"seq_write": 1.2, "seq_read_cold": 1.5,
+	"randread_4k_1t_direct": 1.05, "randread_4k_16t_direct": 3,
+	"randwrite_4k_1t_fdatasync": 2.5,
+	"create_1t":                 9, "tar_x": 9,
+	"small_write_1t": 10, "small_write_8t": 4,
+}
+
+// bars are the targets on one machine: the least ratios to MooseFS, GlusterFS, a FUSE mount that
+// does nothing, and a local directory. A zero means no target.
 var bars = []struct {
 	figure                        string
 	moosefs, gluster, fuse, local float64
@@ -38,23 +46,28 @@ const keepAll = 2
 // memoryBar is the most that a mount may hold in memory, in MiB.
 const memoryBar = 256
 
-// missed returns the bars that were not reached.
-func missed(r *figures.Results) []string {
+// missed returns the targets that were not reached.
+func missed(r *figures.Results, oneMachine bool) []string {
+	memory := r.Exceeded([]figures.Limit{{Figure: memoryFigure, Subject: self, Most: memoryBar}})
 	var all []figures.Bar
+	add := func(figure, peer string, least float64) {
+		all = append(all, figures.Bar{Figure: figure, Pair: figures.Pair{Subject: self, Other: peer}, Least: least})
+	}
+	if !oneMachine {
+		for figure, least := range networkTargets {
+			add(figure, "moosefs", least)
+		}
+		return append(r.Missed(all), memory...)
+	}
 	for _, b := range bars {
 		all = append(all, trustBars(b.figure)...)
 		for peer, least := range map[string]float64{"moosefs": b.moosefs, "gluster": b.gluster, passthroughWord: b.fuse, "local": b.local} {
-			if least > 0 {
-				all = append(all, figures.Bar{Figure: b.figure, Pair: figures.Pair{Subject: self, Other: peer}, Least: least})
-			}
+			add(b.figure, peer, least)
 		}
 	}
-	out := append(r.Missed(all), r.Exceeded(limits)...)
+	out := slices.Concat(r.Missed(all), r.Exceeded(limits), memory)
 	if a, p := r.Values("cp_a", self), r.Values("cp_r", self); len(a) > 0 && figures.Median(a) > keepAll*figures.Median(p) {
 		out = append(out, fmt.Sprintf("cp_a: %.0f us, want at most %d times cp_r, %.0f us", figures.Median(a), keepAll, figures.Median(p)))
-	}
-	if v := r.Values("mount_memory_peak", self); len(v) > 0 && slices.Max(v) > memoryBar {
-		out = append(out, fmt.Sprintf("mount_memory_peak: %.0f MiB, want at most %d", slices.Max(v), memoryBar))
 	}
 	return out
 }

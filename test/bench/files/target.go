@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,8 +15,8 @@ import (
 // self names the column that the others are compared with.
 const self = "ashlar"
 
-// baseline names the column of the binary that the flag -baseline names.
-const baseline = "baseline"
+// previous names the column of the binary that the flag -before selects.
+const previous = "previous"
 
 // target is a mounted file system to measure.
 type target interface {
@@ -26,6 +28,7 @@ type target interface {
 	remount(ctx context.Context) error
 	// client is the process that serves the mount, 0 if there is none.
 	client() int
+	// stop unmounts. Servers that it leaves running end with the PID namespace of the benchmark.
 	stop()
 }
 
@@ -52,6 +55,15 @@ func daemon(logFile string, argv ...string) (*harness.Process, error) {
 	return harness.StartProcess(exec.Command(argv[0], argv[1:]...), logFile)
 }
 
+// listens reports whether a TCP port of a server accepts connections.
+func listens(ip, port string) bool {
+	c, err := net.Dial("tcp", net.JoinHostPort(ip, port))
+	if err == nil {
+		c.Close()
+	}
+	return err == nil
+}
+
 // local is a plain directory.
 type local struct{ root string }
 
@@ -62,14 +74,17 @@ func (l *local) remount(context.Context) error { return nil }
 func (l *local) client() int                   { return 0 }
 func (l *local) stop()                         {}
 
-// ashlarTarget is a cluster of three nodes on this machine.
+// ashlarTarget is a cluster of three nodes.
 type ashlarTarget struct {
-	column string
-	bin    string
-	root   string
-	up     *harness.Cluster
-	mount  *harness.Process
+	column  string
+	bin     string
+	root    string
+	servers []*harness.Host // nil for the nodes of `ashlar dev up`
+	up      *harness.Cluster
+	mount   *harness.Process
 }
+
+const volume = "bench"
 
 func (a *ashlarTarget) name() string { return a.column }
 func (a *ashlarTarget) mnt() string  { return filepath.Join(a.root, "mnt") }
@@ -77,7 +92,12 @@ func (a *ashlarTarget) dir() string  { return filepath.Join(a.mnt(), "w") }
 
 func (a *ashlarTarget) start(ctx context.Context) error {
 	var err error
-	if a.up, err = harness.Start(ctx, a.bin, filepath.Join(a.root, "cluster"), "--volume", "bench"); err != nil {
+	if a.servers == nil {
+		a.up, err = harness.Start(ctx, a.bin, filepath.Join(a.root, "cluster"), "--volume", volume)
+	} else {
+		err = a.startOnServers(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	if a.column == encrypted {
@@ -88,9 +108,33 @@ func (a *ashlarTarget) start(ctx context.Context) error {
 	return a.remount(ctx)
 }
 
+func (a *ashlarTarget) startOnServers(ctx context.Context) error {
+	a.up = &harness.Cluster{Binary: a.bin, Dir: a.root, Hosts: a.servers}
+	if err := a.up.Configure(nil); err != nil {
+		return err
+	}
+	for _, h := range a.servers {
+		if err := a.up.StartNode(h); err != nil {
+			return err
+		}
+	}
+	err := harness.Poll(ctx, harness.HangTimeout, func() error {
+		status, err := a.up.Status(ctx)
+		if err != nil {
+			return err
+		}
+		return a.up.CheckRecovered(&status)
+	})
+	if err != nil {
+		return fmt.Errorf("%w\n%s", err, a.up.Logs())
+	}
+	_, err = a.up.Run(ctx, "volume", "create", volume)
+	return err
+}
+
 func (a *ashlarTarget) remount(ctx context.Context) error {
 	unmount(a.mnt(), a.mount)
-	m, err := a.up.Mount(ctx, "bench", a.mnt())
+	m, err := a.up.Mount(ctx, volume, a.mnt())
 	if err != nil {
 		return err
 	}

@@ -1,15 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -58,58 +59,81 @@ func (w *workload) timed(name string, f func() error) error {
 
 // parallel runs op(i) for i in [0,n) on t threads and reports the rate.
 func (w *workload) parallel(name string, n, t int, op func(i int) error) error {
+	_, err := w.parallelFor(name, n, t, math.MaxInt64, op)
+	return err
+}
+
+// createFiles is parallel for an op that creates file i. It stops early on a slow file system, and
+// returns the number of files.
+func (w *workload) createFiles(name string, n, t int, op func(i int) error) (int, error) {
+	return w.parallelFor(name, n, t, 2*w.run, op)
+}
+
+// parallelFor is parallel with a time limit. It has run op for [0,done).
+func (w *workload) parallelFor(name string, n, t int, limit time.Duration, op func(i int) error) (done int, err error) {
 	errs := make([]error, t)
+	var next atomic.Int64
 	var wg sync.WaitGroup
 	start := time.Now()
 	for k := range t {
 		wg.Go(func() {
 			runtime.LockOSThread()
-			for i := n * k / t; i < n*(k+1)/t && errs[k] == nil; i++ {
+			defer runtime.UnlockOSThread()
+			for errs[k] == nil && time.Since(start) < limit {
+				i := int(next.Add(1)) - 1
+				if i >= n {
+					return
+				}
 				errs[k] = op(i)
 			}
 		})
 	}
 	wg.Wait()
 	elapsed := time.Since(start).Seconds()
-	for _, err := range errs {
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
+	if err := cmp.Or(errs...); err != nil {
+		return 0, fmt.Errorf("%s: %w", name, err)
 	}
-	w.emit(name, "ops/s", float64(n)/elapsed)
-	return nil
+	done = min(n, int(next.Load()))
+	w.emit(name, "ops/s", float64(done)/elapsed)
+	return done, nil
 }
 
-// phases are the parts of the work, in order.
-var phases = []struct {
+// phase is a part of the work.
+type phase struct {
 	name string
 	run  func(*workload) error
-}{
+}
+
+var phases = []phase{
 	{"seq", (*workload).sequential}, {"rand", (*workload).random}, {"meta", (*workload).metadata},
 	{"small", (*workload).smallFiles}, {"tree", (*workload).tree}, {"everyday", (*workload).everyday},
 }
 
-// do runs the phases that are named, all for "".
-func (w *workload) do(names string) error {
+// do runs the named phases, and notes in origin which phase measures each figure.
+func (w *workload) do(names []string, origin map[string]string) error {
 	for _, p := range phases {
-		if names != "" && !slices.Contains(strings.Split(names, ","), p.name) {
+		if !slices.Contains(names, p.name) {
 			continue
 		}
+		first := len(w.out)
 		if err := p.run(w); err != nil {
 			return err
 		}
+		for _, f := range w.out[first:] {
+			origin[f.Name] = p.name
+		}
 		w.peak = max(w.peak, harness.Memory(w.client()))
 	}
-	if w.peak > 0 {
-		w.emit("mount_memory_peak", "MiB", w.peak)
-	}
-	return nil
+	return os.RemoveAll(w.data())
 }
+
+// memoryFigure is the only figure that depends on all phases.
+const memoryFigure = "mount_memory_peak"
 
 func (w *workload) data() string { return filepath.Join(w.dir, "data") }
 
-func (w *workload) sequential() error {
-	os.Remove(w.data())
+// writeData creates the data file and syncs it.
+func (w *workload) writeData() (took time.Duration, err error) {
 	buf := make([]byte, mib)
 	for i := range buf {
 		buf[i] = byte(rand.Uint32())
@@ -117,28 +141,28 @@ func (w *workload) sequential() error {
 	start := time.Now()
 	f, err := os.Create(w.data())
 	if err != nil {
-		return err
+		return 0, err
 	}
-	for n := int64(0); n < w.size; n += mib {
-		if _, err := f.Write(buf); err != nil {
-			f.Close()
-			return fmt.Errorf("seq_write: %w", err)
-		}
+	for n := int64(0); n < w.size && err == nil; n += mib {
+		_, err = f.Write(buf)
 	}
-	if err := f.Sync(); err != nil {
-		f.Close()
-		return fmt.Errorf("seq_write: fsync: %w", err)
+	err = cmp.Or(err, f.Sync(), f.Close())
+	return time.Since(start), err
+}
+
+func (w *workload) sequential() error {
+	took, err := w.writeData()
+	if err != nil {
+		return fmt.Errorf("seq_write: %w", err)
 	}
-	if err := f.Close(); err != nil {
-		return err
-	}
-	w.emit("seq_write", "MiB/s", float64(w.size)/mib/time.Since(start).Seconds())
+	w.emit("seq_write", "MiB/s", float64(w.size)/mib/took.Seconds())
+	buf := make([]byte, mib)
 	if err := w.cold(); err != nil {
 		return err
 	}
 	for _, name := range []string{"seq_read_cold", "seq_read_warm"} {
 		before := harness.CPU(w.client())
-		start = time.Now()
+		start := time.Now()
 		f, err := os.Open(w.data())
 		if err != nil {
 			return err
@@ -184,6 +208,7 @@ func (w *workload) blocks(name string, flags, t int, limit int64, op func(f *os.
 	for k := range t {
 		wg.Go(func() {
 			runtime.LockOSThread()
+			defer runtime.UnlockOSThread()
 			raw := make([]byte, 2*blockSize)
 			a := blockSize - int(addr(raw)%blockSize)
 			buf := raw[a : a+blockSize]
@@ -207,6 +232,11 @@ func (w *workload) blocks(name string, flags, t int, limit int64, op func(f *os.
 }
 
 func (w *workload) random() error {
+	if _, err := os.Stat(w.data()); err != nil {
+		if _, err := w.writeData(); err != nil {
+			return err
+		}
+	}
 	read := func(f *os.File, buf []byte, off int64) error { _, err := f.ReadAt(buf, off); return err }
 	write := func(f *os.File, buf []byte, off int64) error { _, err := f.WriteAt(buf, off); return err }
 	synced := func(f *os.File, buf []byte, off int64) error {
@@ -235,6 +265,11 @@ func (w *workload) random() error {
 	} {
 		if s.cold {
 			if err := w.cold(); err != nil {
+				return err
+			}
+		}
+		if s.name == "randread_4k_1t_direct" { // Fill the servers' caches.
+			if err := exec.Command("cat", w.data()).Run(); err != nil {
 				return err
 			}
 		}
@@ -282,23 +317,23 @@ func (w *workload) metadata() error {
 		cold bool
 		run  func(figure string) error
 	}
-	n := w.files
+	var inA, inB int
 	for _, s := range []step{
-		{"create_1t", true, func(f string) error { return w.parallel(f, n, 1, create(a)) }},
-		{"create_8t", false, func(f string) error { return w.parallel(f, n, 8, create(b)) }},
-		{"stat_1t_cold", true, func(f string) error { return w.parallel(f, n, 1, stat(a)) }},
-		{"stat_8t_cold", true, func(f string) error { return w.parallel(f, n, 8, stat(b)) }},
-		{"stat_1t_warm", false, func(f string) error { return w.parallel(f, n, 1, stat(b)) }},
-		{"ls_l_cold", true, func(f string) error { return w.timed(f, list) }},
-		{"ls_l_warm", false, func(f string) error { return w.timed(f, list) }},
+		{"create_1t", true, func(f string) (err error) { inA, err = w.createFiles(f, w.files, 1, create(a)); return err }},
+		{"create_8t", false, func(f string) (err error) { inB, err = w.createFiles(f, w.files, 8, create(b)); return err }},
+		{"stat_1t_cold", true, func(f string) error { return w.parallel(f, inA, 1, stat(a)) }},
+		{"stat_8t_cold", true, func(f string) error { return w.parallel(f, inB, 8, stat(b)) }},
+		{"stat_1t_warm", false, func(f string) error { return w.parallel(f, inB, 1, stat(b)) }},
+		{"ls_l_cold", true, func(f string) error { return w.each(f, inA, list) }},
+		{"ls_l_warm", false, func(f string) error { return w.each(f, inA, list) }},
 		{"rename_1t", false, func(f string) error {
-			return w.parallel(f, n, 1, func(i int) error { return syscall.Rename(name(a, "f", i), name(a, "r", i)) })
+			return w.parallel(f, inA, 1, func(i int) error { return syscall.Rename(name(a, "f", i), name(a, "r", i)) })
 		}},
 		{"unlink_1t", false, func(f string) error {
-			return w.parallel(f, n, 1, func(i int) error { return syscall.Unlink(name(a, "r", i)) })
+			return w.parallel(f, inA, 1, func(i int) error { return syscall.Unlink(name(a, "r", i)) })
 		}},
 		{"unlink_8t", false, func(f string) error {
-			return w.parallel(f, n, 8, func(i int) error { return syscall.Unlink(name(b, "f", i)) })
+			return w.parallel(f, inB, 8, func(i int) error { return syscall.Unlink(name(b, "f", i)) })
 		}},
 	} {
 		if s.cold {
@@ -338,22 +373,24 @@ func (w *workload) smallFiles() error {
 	if err := w.cold(); err != nil {
 		return err
 	}
-	if err := w.parallel("small_write_1t", w.small, 1, write("a")); err != nil {
+	inA, err := w.createFiles("small_write_1t", w.small, 1, write("a"))
+	if err != nil {
 		return err
 	}
-	if err := w.parallel("small_write_8t", w.small, 8, write("b")); err != nil {
+	inB, err := w.createFiles("small_write_8t", w.small, 8, write("b"))
+	if err != nil {
 		return err
 	}
 	if err := w.cold(); err != nil {
 		return err
 	}
-	if err := w.parallel("small_read_1t_cold", w.small, 1, read("a")); err != nil {
+	if err := w.parallel("small_read_1t_cold", inA, 1, read("a")); err != nil {
 		return err
 	}
-	if err := w.parallel("small_read_8t_cold", w.small, 8, read("b")); err != nil {
+	if err := w.parallel("small_read_8t_cold", inB, 8, read("b")); err != nil {
 		return err
 	}
-	if err := w.parallel("small_read_1t_warm", w.small, 1, read("a")); err != nil {
+	if err := w.parallel("small_read_1t_warm", inA, 1, read("a")); err != nil {
 		return err
 	}
 	return os.RemoveAll(dir)

@@ -1,7 +1,7 @@
 // Command iscsi puts the same load on LUNs of Ashlar and of tgt, in turn, in
 // one run, and prints tables of medians and ratios. `make bench-iscsi` runs it;
-// docs/reference/performance.md says what the figures mean. With -bars it fails if a target is
-// missed.
+// docs/reference/performance.md says what the figures mean. It fails on a regression from the previous
+// commit. With -bars it also fails if a target is missed.
 //
 // tgt serves files on the local disk (bs-type rdwr), without a second copy.
 // Ashlar is a cluster of three nodes on this machine, each with a gateway; those that
@@ -10,6 +10,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -47,6 +48,12 @@ type load struct {
 	subjects []string
 }
 
+// measures reports whether a figure comes from this load.
+func (l load) measures(figure string) bool {
+	suffix, ok := strings.CutPrefix(figure, l.name)
+	return ok && slices.Contains([]string{"", "_p50", "_p99", "_cpu"}, suffix)
+}
+
 // table is what is compared with each other.
 type table struct {
 	subjects []string
@@ -54,6 +61,7 @@ type table struct {
 	loads    []load
 	bars     []figures.Bar
 	results  figures.Results
+	rounds   int
 }
 
 var (
@@ -116,6 +124,7 @@ func bar(figure, subject, other string, least float64) figures.Bar {
 
 type options struct {
 	bin       string
+	before    string
 	dir       string
 	reps      int
 	run       time.Duration
@@ -139,6 +148,7 @@ func main() {
 	flag.Int64Var(&o.size, "size", 512<<20, "bytes of each LUN, all of them written first")
 	flag.StringVar(&o.only, "only", "", "figures to measure, separated by commas (default: all)")
 	flag.IntVar(&o.takeovers, "takeovers", 10, "gateways that are killed, and as many that are stopped")
+	figures.BeforeFlag(&o.before)
 	figures.TargetsFlag(&o.bars)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -165,6 +175,10 @@ func run(ctx context.Context, o *options) error {
 	if err != nil {
 		return err
 	}
+	before, err := figures.PreviousBinary(ctx, o.before)
+	if err != nil {
+		return err
+	}
 	iload, err := compile(ctx, o.dir)
 	if err != nil {
 		return err
@@ -175,19 +189,38 @@ func run(ctx context.Context, o *options) error {
 		return err
 	}
 	defer t.stop()
-	c, err := startCluster(ctx, bin, o, luns)
+	c, err := startCluster(ctx, bin, filepath.Join(o.dir, "cluster"), o, luns)
 	if err != nil {
 		return err
 	}
 	defer c.Stop()
-	var missed []string
 	all := tables()
+	var compared []figures.Pair
+	if before != "" {
+		old := map[string][]lun{}
+		oldCluster, err := startCluster(ctx, before, filepath.Join(o.dir, "previous"), o, old)
+		if err != nil {
+			return fmt.Errorf("cannot start the previous version: %w", err)
+		}
+		defer oldCluster.Stop()
+		for _, s := range []string{one, two} {
+			pair := figures.Pair{Subject: s, Other: "previous-" + strings.TrimPrefix(s, "ashlar-")}
+			luns[pair.Other], compared = old[s], append(compared, pair)
+			all[0].add(pair)
+		}
+	}
 	if err := measure(ctx, o, iload, luns, all); err != nil {
 		return err
 	}
+	var missed []string
 	for _, t := range all {
 		missed = append(missed, t.judge()...)
 	}
+	regressions := all[0].results.CheckRegressions(os.Stdout, compared, func(suspects []string) error {
+		return all[0].round(ctx, o, iload, luns, func(l load) bool {
+			return slices.ContainsFunc(suspects, l.measures)
+		})
+	})
 	if o.takeovers > 0 && o.wants(takeoverFigure) {
 		late, err := c.takeovers(ctx, o.takeovers)
 		if err != nil {
@@ -195,7 +228,17 @@ func run(ctx context.Context, o *options) error {
 		}
 		missed = append(missed, late...)
 	}
-	return figures.Verdict(os.Stdout, missed, o.bars)
+	return errors.Join(regressions, figures.Verdict(os.Stdout, missed, o.bars))
+}
+
+// add makes the other of a pair a subject of all loads that the pair's subject has.
+func (t *table) add(p figures.Pair) {
+	t.subjects, t.pairs = append(t.subjects, p.Other), append(t.pairs, p)
+	for i, l := range t.loads {
+		if slices.Contains(l.subjects, p.Subject) {
+			t.loads[i].subjects = append(slices.Clone(l.subjects), p.Other)
+		}
+	}
 }
 
 // measure puts every load on all its subjects in turn, again and again.
@@ -211,17 +254,32 @@ func measure(ctx context.Context, o *options, iload string, luns map[string][]lu
 		}
 	}
 	for rep := range o.reps {
+		fmt.Fprintf(os.Stderr, "benchiscsi: round %d of %d\n", rep+1, o.reps)
 		for _, t := range all {
-			for _, l := range t.loads {
-				fmt.Fprintf(os.Stderr, "benchiscsi: round %d of %d: %s\n", rep+1, o.reps, l.name)
-				for _, s := range l.subjects {
-					figs, err := l.measure(ctx, iload, luns[s], o.run)
-					if err != nil {
-						return fmt.Errorf("%s on %s: %w", l.name, s, err)
-					}
-					t.results.Add(s, figs)
-				}
+			if err := t.round(ctx, o, iload, luns, func(load) bool { return true }); err != nil {
+				return err
 			}
+		}
+	}
+	return nil
+}
+
+// round puts the wanted loads once on each of their subjects.
+func (t *table) round(ctx context.Context, o *options, iload string, luns map[string][]lun, wanted func(load) bool) error {
+	t.rounds++
+	for _, l := range t.loads {
+		if !wanted(l) {
+			continue
+		}
+		fmt.Fprintln(os.Stderr, "benchiscsi:", l.name)
+		for k := range l.subjects {
+			// The order rotates, because a subject pays for the writeback of the subject before it.
+			s := l.subjects[(k+t.rounds-1)%len(l.subjects)]
+			figs, err := l.measure(ctx, iload, luns[s], o.run)
+			if err != nil {
+				return fmt.Errorf("%s on %s: %w", l.name, s, err)
+			}
+			t.results.Add(s, figs)
 		}
 	}
 	return nil

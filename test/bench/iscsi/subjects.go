@@ -101,8 +101,8 @@ var images = []struct{ pool, copies, label, gateway string }{
 }
 
 // startCluster makes the images.
-func startCluster(ctx context.Context, bin string, o *options, luns map[string][]lun) (*cluster, error) {
-	up, err := harness.Start(ctx, bin, filepath.Join(o.dir, "cluster"), "--gateways", "3")
+func startCluster(ctx context.Context, bin, dir string, o *options, luns map[string][]lun) (*cluster, error) {
+	up, err := harness.Start(ctx, bin, dir, "--gateways", "3")
 	if err != nil {
 		return nil, err
 	}

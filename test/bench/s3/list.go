@@ -87,7 +87,7 @@ func (w *work) createEmpty(ctx context.Context, keys []string) error {
 func (w *work) list(ctx context.Context, l listing, fill func(context.Context, []string) error) error {
 	const pages = 15
 	counts := []int{w.fewKeys}
-	if w.target.name == oneReplica {
+	if w.target.kind == oneReplica {
 		counts = append(counts, w.keys)
 	}
 	for _, count := range counts {
@@ -107,7 +107,7 @@ func (w *work) list(ctx context.Context, l listing, fill func(context.Context, [
 	if err := w.target.each(ctx, pages, 1, func(c *client, i int) error {
 		for n, count := range counts {
 			// Each round reads other pages, so that the large directory is not served from a cache.
-			start := (count - pageKeys - 2) * (i*w.reps + w.round) / (pages * w.reps)
+			start := (count - pageKeys - 2) * (i*w.reps + w.round%w.reps) / (pages * w.reps)
 			began := time.Now()
 			if err := c.page(l.query(count, start)); err != nil {
 				return err

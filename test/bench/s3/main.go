@@ -1,13 +1,16 @@
 // Command s3 runs one load generator against Ashlar's S3 gateway, MinIO and SeaweedFS in turn, and
 // prints a table of medians and ratios. It also compares a cluster with two replicas with a mount of
 // the same cluster, and reports which servers sync a PUT. `make bench-s3` runs it, and
-// docs/reference/performance.md explains the figures. With -bars it fails if a target is missed.
+// docs/reference/performance.md explains the figures. It fails on a regression from the previous
+// commit. With -bars it also fails if a target is missed.
 //
 // It needs root. All servers run in a private network namespace that has only a loopback interface.
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -21,14 +24,14 @@ import (
 )
 
 type options struct {
-	bin, dir        string
-	targets, phases string
-	reps, callers   int
-	largeMiB        int64
-	hugeMiB         int64
-	small           int
-	fewKeys, keys   int
-	bars            bool
+	bin, before, dir string
+	targets, phases  string
+	reps, callers    int
+	largeMiB         int64
+	hugeMiB          int64
+	small            int
+	fewKeys, keys    int
+	bars             bool
 }
 
 func (o *options) wants(phase string) bool {
@@ -48,6 +51,7 @@ func main() {
 	flag.IntVar(&o.small, "small", 4000, "objects of 16 KiB")
 	flag.IntVar(&o.fewKeys, "few-keys", 10_000, "keys in the small directory of the list phases")
 	flag.IntVar(&o.keys, "keys", 1_000_000, "keys in the large directory of the list phases, which only the target ashlar gets")
+	figures.BeforeFlag(&o.before)
 	figures.TargetsFlag(&o.bars)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -78,13 +82,17 @@ func enter(ctx context.Context, o *options) (err error) {
 	if err := harness.Missing(harness.Root, "ip"); err != nil {
 		return err
 	}
+	before, err := figures.PreviousBinary(ctx, o.before)
+	if err != nil {
+		return err
+	}
 	if o.dir == "" {
 		if o.dir, err = os.MkdirTemp("", "ashlar-bench-s3-"); err != nil {
 			return err
 		}
 		defer os.RemoveAll(o.dir)
 	}
-	return harness.Isolate(ctx, append(os.Args[1:], "-dir", o.dir)...).Run()
+	return harness.Isolate(ctx, append(os.Args[1:], "-dir", o.dir, "-before", cmp.Or(before, figures.NoPrevious))...).Run()
 }
 
 func run(ctx context.Context, o *options) error {
@@ -97,7 +105,7 @@ func run(ctx context.Context, o *options) error {
 	if err != nil {
 		return err
 	}
-	var results figures.Results
+	s := &session{options: o, origin: map[string]string{}, rounds: map[string]int{}}
 	for _, p := range phases {
 		if !o.wants(p.name) {
 			continue
@@ -106,25 +114,57 @@ func run(ctx context.Context, o *options) error {
 		if p.once {
 			rounds = 1
 		}
-		for round := range rounds {
-			for k := range all {
-				// The order rotates, because a target pays for the writeback of the target before it.
-				t := all[(k+round)%len(all)]
-				if !slices.Contains(p.targets, t.name) {
-					continue
-				}
-				fmt.Fprintf(os.Stderr, "bench-s3: %s, round %d of %d: %s\n", p.name, round+1, rounds, t.name)
-				syscall.Sync()
-				w := &work{options: o, target: t, round: round}
-				if err := p.run(w, ctx); err != nil {
-					return fmt.Errorf("phase %s failed on %s: %w", p.name, t.name, err)
-				}
-				results.Add(t.name, w.figures)
+		for range rounds {
+			if err := s.round(ctx, p, all); err != nil {
+				return err
 			}
 		}
 	}
-	report(all, &results)
-	return figures.Verdict(os.Stdout, missed(o, &results), o.bars)
+	report(all, &s.results)
+	verdict := figures.Verdict(os.Stdout, missed(o, &s.results), o.bars)
+	compared := slices.DeleteFunc(slices.Clone(all), func(t *target) bool { return t.cluster == nil })
+	return errors.Join(verdict, s.results.CheckRegressions(os.Stdout, versusPrevious, func(suspects []string) error {
+		for _, p := range phases {
+			if slices.ContainsFunc(suspects, func(f string) bool { return s.origin[f] == p.name }) {
+				if err := s.round(ctx, p, compared); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}))
+}
+
+// session is one run of the benchmark.
+type session struct {
+	*options
+	results figures.Results
+	origin  map[string]string // the phase of each figure
+	rounds  map[string]int    // by phase
+}
+
+// round runs a phase once on each of its targets.
+func (s *session) round(ctx context.Context, p phase, all []*target) error {
+	round := s.rounds[p.name]
+	s.rounds[p.name]++
+	for k := range all {
+		// The order rotates, because a target pays for the writeback of the target before it.
+		t := all[(k+round)%len(all)]
+		if !slices.Contains(p.targets, t.kind) {
+			continue
+		}
+		fmt.Fprintf(os.Stderr, "bench-s3: %s, round %d: %s\n", p.name, round+1, t.name)
+		syscall.Sync()
+		w := &work{options: s.options, target: t, round: round}
+		if err := p.run(w, ctx); err != nil {
+			return fmt.Errorf("phase %s failed on %s: %w", p.name, t.name, err)
+		}
+		for _, f := range w.figures {
+			s.origin[f.Name] = p.name
+		}
+		s.results.Add(t.name, w.figures)
+	}
+	return nil
 }
 
 func report(all []*target, results *figures.Results) {
@@ -132,7 +172,7 @@ func report(all []*target, results *figures.Results) {
 	for _, t := range all {
 		names = append(names, t.name)
 	}
-	pairs := slices.DeleteFunc([]figures.Pair{versusMinIO, versusSeaweedFS, versusMount}, func(p figures.Pair) bool {
+	pairs := slices.DeleteFunc(append([]figures.Pair{versusMinIO, versusSeaweedFS, versusMount}, versusPrevious...), func(p figures.Pair) bool {
 		return !slices.Contains(names, p.Subject) || !slices.Contains(names, p.Other)
 	})
 	if !results.Empty() {
@@ -148,6 +188,7 @@ var (
 	versusMinIO     = figures.Pair{Subject: oneReplica, Other: minio}
 	versusSeaweedFS = figures.Pair{Subject: oneReplica, Other: seaweedfs}
 	versusMount     = figures.Pair{Subject: twoReplicas, Other: mount}
+	versusPrevious  = []figures.Pair{{Subject: oneReplica, Other: "previous"}, {Subject: twoReplicas, Other: "previous-2"}}
 )
 
 // Performance targets that are not comparisons with another system.

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/ashlarfs/ashlar/test/bench/figures"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
@@ -30,6 +31,7 @@ var allTargets = []string{oneReplica, minio, seaweedfs, twoReplicas, mount}
 // target is a running system with an empty bucket, or a mount.
 type target struct {
 	name string
+	kind string // the name, or for the previous version the name of the target that it is compared with
 	endpoint
 	cluster    *harness.Cluster // or nil
 	mountPoint string
@@ -56,12 +58,12 @@ func startTargets(ctx context.Context, o *options) (all []*target, err error) {
 		if !slices.Contains(names, name) {
 			continue
 		}
-		t := &target{name: name, data: filepath.Join(o.dir, name), stop: func() {}}
+		t := &target{name: name, kind: name, data: filepath.Join(o.dir, name), stop: func() {}}
 		switch name {
 		case oneReplica:
-			_, err = t.startAshlar(ctx, o.bin, 1, 1)
+			_, err = t.startAshlar(ctx, o.bin)
 		case twoReplicas:
-			cluster, err = t.startAshlar(ctx, o.bin, 3, 2)
+			cluster, err = t.startAshlar(ctx, o.bin)
 		case mount:
 			err = t.startMount(ctx, cluster)
 		case minio:
@@ -77,10 +79,24 @@ func startTargets(ctx context.Context, o *options) (all []*target, err error) {
 			return all, fmt.Errorf("cannot start %s: %w", name, err)
 		}
 	}
+	for _, p := range versusPrevious {
+		if o.before == figures.NoPrevious || !slices.Contains(names, p.Subject) {
+			continue
+		}
+		t := &target{name: p.Other, kind: p.Subject, data: filepath.Join(o.dir, p.Other), stop: func() {}}
+		all = append(all, t)
+		if _, err := t.startAshlar(ctx, o.before); err != nil {
+			return all, fmt.Errorf("cannot start %s: %w", t.name, err)
+		}
+	}
 	return all, nil
 }
 
-func (t *target) startAshlar(ctx context.Context, bin string, nodes, replicas int) (*harness.Cluster, error) {
+func (t *target) startAshlar(ctx context.Context, bin string) (*harness.Cluster, error) {
+	nodes, replicas := 1, 1
+	if t.kind == twoReplicas {
+		nodes, replicas = 3, 2
+	}
 	c, err := harness.Start(ctx, bin, t.data, "--nodes", fmt.Sprint(nodes), "--replicas", fmt.Sprint(replicas), "--s3")
 	if err != nil {
 		return nil, err

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/ashlarfs/ashlar/test/bench/network"
+	"github.com/ashlarfs/ashlar/test/harness"
+)
+
+const serverCount = 3
+
+var targetNames = []string{"local", passthroughWord, self, encrypted, before, "moosefs", "gluster"}
+
+// enter runs this program again in private network, mount and PID namespaces. When that process
+// exits, the kernel ends all servers and removes all mounts.
+func enter(ctx context.Context, o *options) error {
+	if err := harness.Missing(harness.Root, harness.FUSE, "/dev/net/tun", "ip", "unshare"); err != nil {
+		return err
+	}
+	cmd := harness.Isolate(ctx, append(os.Args[1:], "-dir", o.dir, "-before", o.before)...)
+	cmd.SysProcAttr.Cloneflags |= syscall.CLONE_NEWPID
+	return cmd.Run()
+}
+
+// mountPrivateDirectories gives the process that enter started a /proc for its PID namespace, and
+// an empty /run for the names of its network namespaces.
+func mountPrivateDirectories() error {
+	for dir, kind := range map[string]string{"/proc": "proc", "/run": "tmpfs"} {
+		if err := syscall.Mount(kind, dir, kind, 0, ""); err != nil {
+			return fmt.Errorf("cannot mount a private %s: %w", dir, err)
+		}
+	}
+	return nil
+}
+
+// newTarget prepares a target and its servers. It returns nil for a peer that is not installed.
+func newTarget(ctx context.Context, o *options, name string, subnet int) (target, error) {
+	root := filepath.Join(o.dir, name)
+	switch {
+	case name == "local":
+		return &local{root}, nil
+	case name == passthroughWord:
+		return &passthrough{root: root}, nil
+	case name == "moosefs" && !installed("MooseFS", moosefsPrograms), name == "gluster" && !installed("GlusterFS", glusterPrograms):
+		return nil, nil
+	}
+	var servers []*harness.Host
+	var err error
+	if !o.oneMachine {
+		servers, err = remoteServers(ctx, o, name, subnet)
+	} else if name == "moosefs" || name == "gluster" {
+		servers, err = localServers(root, subnet)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case name == "moosefs":
+		return &moosefs{root: root, servers: servers}, nil
+	case name == "gluster" && o.oneMachine: // A machine can run only one glusterd.
+		return &gluster{root: root, servers: servers[:1]}, nil
+	case name == "gluster":
+		return &gluster{root: root, servers: servers}, nil
+	case slices.Contains([]string{previous, before}, name):
+		return &ashlarTarget{column: name, bin: o.before, root: root, servers: servers}, nil
+	}
+	return &ashlarTarget{column: name, bin: o.bin, root: root, servers: servers}, nil
+}
+
+// remoteServers returns servers behind a switch, and prints the round trip to them.
+func remoteServers(ctx context.Context, o *options, name string, subnet int) ([]*harness.Host, error) {
+	servers, err := network.New(filepath.Join(o.dir, name), subnet, serverCount, o.delay)
+	if err != nil {
+		return nil, err
+	}
+	roundTrip, err := servers.RoundTrip(ctx)
+	if err != nil {
+		return nil, err
+	}
+	fmt.Printf("The round trip to the servers of %s takes %.2f ms.\n", name, roundTrip.Seconds()*1000)
+	return servers.Servers, nil
+}
+
+// localServers returns servers that share the client's loopback interface. Their addresses are not
+// in 127.0.0.0/8, which MooseFS and GlusterFS refuse.
+func localServers(root string, subnet int) (servers []*harness.Host, err error) {
+	for i := 1; i <= serverCount; i++ {
+		h := &harness.Host{Dir: filepath.Join(root, fmt.Sprint("n", i)), IP: network.Address(subnet, i), PrivatePIDs: true}
+		if err := harness.ExecLines("ip address add " + h.IP + "/32 dev lo"); err != nil {
+			return nil, err
+		}
+		servers = append(servers, h)
+	}
+	return servers, nil
+}
+
+// installed tells whether a peer's programs are there, and says so if not.
+func installed(peer string, programs []string) bool {
+	for _, p := range programs {
+		if _, err := exec.LookPath(p); err != nil {
+			fmt.Fprintf(os.Stderr, "bench: %s is not installed; leaving it out (scripts/deps.sh peers installs it)\n", peer)
+			return false
+		}
+	}
+	return true
+}
