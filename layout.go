@@ -3,6 +3,7 @@ package ashlar
 import (
 	"errors"
 	"fmt"
+	"sort"
 )
 
 // Layout maps the bytes of an object (a file or image) to chunks and placement groups. The object
@@ -71,23 +72,25 @@ type Extent struct {
 // must ask the masters to extend the layout.
 var ErrBeyondLayout = errors.New("the offset is beyond the end of the file's layout (its map of data locations)")
 
+// segmentIndex returns the index of the segment that contains a chunk, or -1 if there is none.
+func (l *Layout) segmentIndex(chunk uint64) int {
+	return sort.Search(len(l.Segments), func(i int) bool { return uint64(l.Segments[i].First) > chunk }) - 1
+}
+
 // segment returns the segment of the byte at off, the index of the first
 // chunk after it (the limit, or ^0, for the last) and the byte where it starts.
 func (l *Layout) segment(off uint64) (s *Segment, end uint32, start uint64) {
-	for i := range l.Segments {
-		seg := &l.Segments[i]
-		end = ^uint32(0)
-		if i+1 < len(l.Segments) {
-			end = l.Segments[i+1].First
-		} else if l.Limit > 0 {
-			end = l.Limit
-		}
-		start = uint64(seg.First) * uint64(l.ChunkSize)
-		if off < uint64(end)*uint64(l.ChunkSize) || i+1 == len(l.Segments) {
-			return seg, end, start
-		}
+	if len(l.Segments) == 0 {
+		return nil, 0, 0
 	}
-	return nil, 0, 0
+	i := max(0, l.segmentIndex(off/uint64(l.ChunkSize)))
+	s, end = &l.Segments[i], ^uint32(0)
+	if i+1 < len(l.Segments) {
+		end = l.Segments[i+1].First
+	} else if l.Limit > 0 {
+		end = l.Limit
+	}
+	return s, end, uint64(s.First) * uint64(l.ChunkSize)
 }
 
 // Locate returns the extent that starts at offset off of the object. The extent is at most n bytes
@@ -122,57 +125,52 @@ func (l *Layout) Locate(off, n uint64) (Extent, error) {
 
 // SegmentOf returns the segment that contains a chunk, and reports whether there is one.
 func (l *Layout) SegmentOf(chunk uint32) (s Segment, ok bool) {
-	for i := len(l.Segments) - 1; i >= 0; i-- {
-		if l.Segments[i].First <= chunk {
-			return l.Segments[i], true
-		}
+	i := l.segmentIndex(uint64(chunk))
+	if i < 0 {
+		return Segment{}, false
 	}
-	return Segment{}, false
+	return l.Segments[i], true
 }
 
 // Group returns the placement group that stores a chunk, and reports whether there is one.
 func (l *Layout) Group(chunk uint32) (PGID, bool) {
-	for i := len(l.Segments) - 1; i >= 0; i-- {
-		if s := &l.Segments[i]; chunk >= s.First {
-			return s.Groups[(chunk-s.First)%uint32(len(s.Groups))], true
-		}
+	s, ok := l.SegmentOf(chunk)
+	if !ok {
+		return 0, false
 	}
-	return 0, false
+	return s.Groups[(chunk-s.First)%uint32(len(s.Groups))], true
 }
 
 // ChunkLen returns the number of bytes that an object of the given size uses in a chunk. It returns
 // 0 if the chunk lies beyond the end of the object.
 func (l *Layout) ChunkLen(chunk uint32, size uint64) uint32 {
-	for i := len(l.Segments) - 1; i >= 0; i-- {
-		s := &l.Segments[i]
-		if chunk < s.First {
-			continue
-		}
-		c, u, w := uint64(l.ChunkSize), uint64(s.StripeUnit), uint64(len(s.Groups))
-		start := uint64(s.First) * c
-		if size <= start {
-			return 0
-		}
-		rel, index := size-start, uint64(chunk-s.First)
-		if u == c || w == 1 {
-			if rel <= index*c {
-				return 0
-			}
-			return uint32(min(rel-index*c, c))
-		}
-		set := index / w
-		if rel <= set*c*w {
-			return 0
-		}
-		in := min(rel-set*c*w, c*w) // bytes of this stripe set
-		full, rest := in/(u*w), in%(u*w)
-		n, lane := full*u, index%w
-		if rest > lane*u {
-			n += min(rest-lane*u, u)
-		}
-		return uint32(n)
+	s, ok := l.SegmentOf(chunk)
+	if !ok {
+		return 0
 	}
-	return 0
+	c, u, w := uint64(l.ChunkSize), uint64(s.StripeUnit), uint64(len(s.Groups))
+	start := uint64(s.First) * c
+	if size <= start {
+		return 0
+	}
+	rel, index := size-start, uint64(chunk-s.First)
+	if u == c || w == 1 {
+		if rel <= index*c {
+			return 0
+		}
+		return uint32(min(rel-index*c, c))
+	}
+	set := index / w
+	if rel <= set*c*w {
+		return 0
+	}
+	in := min(rel-set*c*w, c*w) // bytes of this stripe set
+	full, rest := in/(u*w), in%(u*w)
+	n, lane := full*u, index%w
+	if rest > lane*u {
+		n += min(rest-lane*u, u)
+	}
+	return uint32(n)
 }
 
 // Chunks returns the number of chunks that an object of the given size can use. All chunks with
