@@ -151,7 +151,7 @@ func (c *Cluster) newPath() string {
 // insertDisk gives a stopped machine an empty disk.
 func (m *Machine) insertDisk(path string) error {
 	d := newDisk(m.name, path, newRand(m.c.conf.Seed, m.name+path+m.bootID()), m.c.trace)
-	m.disks = append(m.disks, d)
+	m.attach(d)
 	return errors.Join(d.mem.MkdirAll(path), d.mem.SyncDir("/"))
 }
 
@@ -159,11 +159,17 @@ func (r *run) addDisk(_ Fault, m *Machine) error {
 	return r.reconfigure(func() error { return m.insertDisk(r.c.newPath()) }, m)
 }
 
-func (r *run) addNode(Fault, *Machine) error {
-	c := r.c
+// addMachine adds a machine without disks or roles.
+func (c *Cluster) addMachine() *Machine {
 	m := &Machine{c: c, name: fmt.Sprint("new", len(c.machines)), on: true, clock: newHostClock(0, 1)}
 	m.addr = m.name + ":9500"
 	c.machines, c.byName[m.name] = append(c.machines, m), m
+	return m
+}
+
+func (r *run) addNode(Fault, *Machine) error {
+	c := r.c
+	m := c.addMachine()
 	return r.reconfigure(func() error { return errors.Join(m.insertDisk("/data"), m.insertDisk(c.newPath())) }, m)
 }
 

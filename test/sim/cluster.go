@@ -17,6 +17,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/names"
+	"github.com/ashlarfs/ashlar/test/sim/harddisk"
 	"github.com/ashlarfs/ashlar/test/sim/limits"
 )
 
@@ -36,8 +37,11 @@ type Config struct {
 	SyncOneIn    int   // how rarely a write is synced, unless all are
 	LogBytes     int64 // at which masters cut their logs
 	RepairAfter  time.Duration
-	NoWitness    bool     // no proof of death
-	Swarm        []string // the features and kinds of fault, sorted
+	NoWitness    bool             // no proof of death
+	Swarm        []string         // the features and kinds of fault, sorted
+	HardDisk     *harddisk.Config // of the chunkservers' disks; nil for disks that take time only to sync
+	DiskBytes    uint64           // the capacity of these disks; 0 for 1 TiB
+	Handles      int              // chunks that each of them keeps open; 0 for the default
 	// Tables and ObjectLifetime are the limits that the product lets its callers set.
 	Tables         chunkserver.Limits
 	ObjectLifetime time.Duration
@@ -58,11 +62,10 @@ type Cluster struct {
 	servers  []*serverAddress
 	byName   map[string]*Machine
 
-	mu    sync.Mutex
-	rng   *rand.Rand
-	nodes uint32 // numbers given to processes
-	errs  []error
-	torn  []torn
+	mu   sync.Mutex
+	rng  *rand.Rand
+	errs []error
+	torn []torn
 
 	unanswered unanswered
 	holders    holders
@@ -92,9 +95,10 @@ type Cluster struct {
 	service      standbyService
 	replicaReads int // blocks that were read from one replica alone
 
-	chunkserverStarts int // processes with that role that were started
-	addedDisks        int // disks that the administrator has added or moved
-	disasters         int // failure domains that were destroyed
+	chunkserverStarts int                 // processes with that role that were started
+	addedDisks        int                 // disks that the administrator has added or moved
+	dropped           []wire.ReportMember // replicas that a primary has reported as failed
+	disasters         int                 // failure domains that were destroyed
 
 	origin      time.Time // from which the times of faults count; it moves while a fault waits
 	load        int       // how many workloads the run has
@@ -141,7 +145,7 @@ func newCluster(conf Config) *Cluster {
 			if err := errors.Join(d.mem.MkdirAll(path), d.mem.SyncDir("/")); err != nil {
 				panic(err) // an empty disk takes a directory
 			}
-			m.disks = append(m.disks, d)
+			m.attach(d)
 		}
 		c.machines = append(c.machines, m)
 		c.byName[m.name] = m
@@ -156,13 +160,12 @@ func (c *Cluster) slowDown() (resume func()) {
 	return func() { c.slow = false }
 }
 
+// lastNode is shared by all clusters of a run, because the runtime holds the number of a killed
+// process for ever.
+var lastNode atomic.Uint32
+
 // newNode returns a number for a process's goroutines.
-func (c *Cluster) newNode() uint32 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.nodes++
-	return c.nodes
-}
+func (c *Cluster) newNode() uint32 { return lastNode.Add(1) }
 
 func (c *Cluster) random() uint64 {
 	c.mu.Lock()

@@ -138,6 +138,7 @@ func (e *endpoint) send(s *segment) {
 	s.at, e.last = at, at
 	e.queue = append(e.queue, s)
 	e.flying += len(s.data)
+	l.sent += int64(len(s.data))
 	if e.blockedNow() {
 		if len(e.queue) == 1 {
 			e.keepalive()

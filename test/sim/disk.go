@@ -11,6 +11,7 @@ import (
 
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
+	"github.com/ashlarfs/ashlar/test/sim/harddisk"
 )
 
 // Times of a disk.
@@ -26,12 +27,14 @@ const (
 type Disk struct {
 	host, path string
 	trace      *Trace
+	model      *harddisk.Disk // nil unless it is a hard disk
 
 	mu      sync.Mutex
 	rng     *rand.Rand
 	mem     *vfs.Mem
 	trouble Trouble
 	damaged bool // it has returned errors or wrong bytes, or lost data
+	calls   diskCalls
 }
 
 // Trouble is what is wrong with a disk. Rates are of a thousand operations.
@@ -53,7 +56,11 @@ func newDisk(host, path string, rng *rand.Rand, trace *Trace) *Disk {
 func (d *Disk) FS() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &shown{errfs.Wrap(d.mem, d.inject), d}
+	var inner vfs.FS = d.mem
+	if d.model != nil {
+		inner = d.model.Wrap(inner)
+	}
+	return &shown{errfs.Wrap(inner, d.inject), d}
 }
 
 // scarceFree is what is shown as free when space is scarce, in bytes: less than
@@ -102,6 +109,9 @@ func (d *Disk) PowerLoss() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mem = d.mem.CrashClone(d.rng)
+	if d.model != nil {
+		d.model.PowerLoss()
+	}
 }
 
 // Replace puts an empty disk in its place.
@@ -131,6 +141,7 @@ func (d *Disk) inject(op errfs.Op) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.calls.add(op)
 	t := &d.trouble
 	once := func(rate int) bool { return rate > 0 && d.rng.IntN(1000) < rate }
 	switch {

@@ -117,7 +117,8 @@ func (p *process) start() error {
 		conf := chunkserver.Config{
 			Name: m.name, Addr: m.addr, Rack: m.rack, DataDir: m.disks[0].path + "/chunkserver", Cluster: c.id, Secret: c.secret,
 			BootID: m.bootID(), Server: p.server, RPC: p.client,
-			Leader: leader, FS: fsys, Clock: m.clock, Logger: log, Limits: c.conf.Tables,
+			Leader: observedLeader{leader, c}, FS: fsys, Clock: m.clock, Logger: log, Limits: c.conf.Tables,
+			Handles: c.conf.Handles, Reserve: c.conf.DiskBytes / reserveShare, Rotational: func(string) bool { return c.conf.HardDisk != nil },
 		}
 		if !c.conf.NoWitness {
 			conf.Process = id.Incarnation

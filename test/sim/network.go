@@ -55,6 +55,7 @@ type link struct {
 	cut   bool
 	slow  time.Duration // more latency
 	lossy bool          // loses, repeats and reorders consensus packets
+	sent  int64         // bytes
 }
 
 func newNetwork(rng *rand.Rand, trace *Trace) *Network {
