@@ -15,7 +15,7 @@ const lostBlocksAdvice = `restore or delete the affected files (search the node 
 // is damaged on every replica, because it would only copy the damage.
 func (r *report) damageAdvice(d *placement.Disk) string {
 	scrub := fmt.Sprintf("ashlar disk scrub %d --wait", d.ID)
-	repair := "start any node that is down, then repair the blocks from other replicas: " + scrub
+	repair := "start any node that is down and wait until its replicas are in sync, then repair the blocks from other replicas: " + scrub
 	switch {
 	case r.mayLackIntactReplica(d.ID):
 		return "the blocks may be damaged on every replica; first try to repair them: " + scrub + "; if they remain, " + lostBlocksAdvice
