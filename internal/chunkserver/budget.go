@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -11,9 +12,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// A copy waits for a moment in which no client is served here, looking each
-// clientsLook, but for clientsFirst at most: catch-ups go on under any load,
-// with copyUnit for each of them in that time.
+// Repair has two budgets. The node's budget is the pool's repair bandwidth, and protects the network.
+// Each disk also has a pace, which protects the clients of that disk. A busy disk therefore does not
+// slow down the copies from the node's other disks.
+
+// A copy waits for a moment in which its disk serves no client. It checks every clientsLook and
+// waits for at most clientsFirst, so that repair continues under any load.
 const (
 	clientsLook  = time.Millisecond
 	clientsFirst = 20 * time.Millisecond
@@ -24,7 +28,6 @@ const (
 type budget struct {
 	clk  clock.Clock
 	rate uint64 // bytes a second, of pools that set none
-	pace pace
 
 	mu    sync.Mutex
 	rules map[uint32]wire.PoolRule
@@ -55,11 +58,8 @@ func (b *budget) take(pool uint32, n int) (wait time.Duration, paused bool) {
 	}
 	now := b.clk.Now()
 	pay := func(next clock.Time, rate uint64) clock.Time {
-		if next.Before(now) {
-			next = now
-		}
-		wait = next.Sub(now)
-		return next.Add(time.Duration(uint64(n) * uint64(time.Second) / b.pace.limit(now, rate)))
+		wait, next = schedule(now, next, n, rate)
+		return next
 	}
 	if rule.RepairBytes > 0 {
 		b.own[pool] = pay(b.own[pool], rule.RepairBytes)
@@ -69,39 +69,82 @@ func (b *budget) take(pool uint32, n int) (wait time.Duration, paused bool) {
 	return wait, false
 }
 
-// letClients waits until no client is being served here, or for as long as
-// copying may be held up by clients.
-func (s *Server) letClients(ctx context.Context) {
-	for waited := time.Duration(0); waited < clientsFirst && s.serving.Load() > 0 && ctx.Err() == nil; waited += clientsLook {
-		s.sleep(ctx, clientsLook)
+// bandwidth returns the repair bandwidth of a pool in bytes per second.
+func (b *budget) bandwidth(pool uint32) uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return cmp.Or(b.rules[pool].RepairBytes, b.rate)
+}
+
+// schedule adds n bytes to a rate limiter that is busy until next. It returns how long the bytes must
+// wait, and until when the limiter is busy with them.
+func schedule(now, next clock.Time, n int, rate uint64) (time.Duration, clock.Time) {
+	if next.Before(now) {
+		next = now
+	}
+	return next.Sub(now), next.Add(time.Duration(uint64(n) * uint64(time.Second) / max(rate, 1)))
+}
+
+// catchupsPerDisk is how many groups each disk of a node with several disks catches up at a time. More
+// streams would make a hard disk seek, and a single one could be blocked by an unreachable member.
+const catchupsPerDisk = 2
+
+// mayStart reports whether a waiting catch-up may begin. Catch-ups of groups with more replicas never
+// delay it, because a move can take hours. It waits while several groups with fewer replicas use the
+// node's bandwidth. q.mu must be held.
+func (q *catchups) mayStart(c *catchup) bool {
+	onDisk, moreUrgent := 0, 0
+	for r := range q.running {
+		if r.copies <= c.copies && r.t.d == c.t.d {
+			onDisk++
+		}
+		if r.copies < c.copies && r.t.d.failed() == nil { // a stalled disk uses no bandwidth
+			moreUrgent++
+		}
+	}
+	return onDisk < max(catchupsPerDisk, catchupParallel/max(1, len(q.l.disks))) && moreUrgent < catchupParallel
+}
+
+// letClients waits until the disk serves no client, or for clientsFirst.
+func (d *disk) letClients(ctx context.Context) {
+	for waited := time.Duration(0); waited < clientsFirst && d.serving.Load() > 0 && ctx.Err() == nil; waited += clientsLook {
+		d.s.sleep(ctx, clientsLook)
 	}
 }
 
-// serve notes that a client is being served, until the function it returns is
-// called.
-func (s *Server) serve() (done func()) {
-	began := s.clk.Now()
-	s.serving.Add(1)
+// serveClient records that the disk serves a client request, until done is called.
+func (d *disk) serveClient() (done func()) {
+	began := d.s.clk.Now()
+	d.serving.Add(1)
 	return func() {
-		s.serving.Add(-1)
-		now := s.clk.Now()
-		s.budget.pace.waited(now, now.Sub(began))
+		d.serving.Add(-1)
+		now := d.s.clk.Now()
+		d.pace.waited(now, now.Sub(began))
 	}
+}
+
+// serveClient is disk.serveClient for the disk that serves a group, if the node has the group.
+func (l *life) serveClient(g ashlar.PGID) (done func()) {
+	if t := l.primary(g); t != nil {
+		return t.d.serveClient()
+	}
+	return func() {}
 }
 
 // errPaused says that nothing may be sent for a pool now.
 var errPaused = ashlar.E("repair", ashlar.NotReady, "", errors.New("repair of the pool is paused; `ashlar repair resume` resumes it"))
 
-// spend waits until n bytes may be sent for a pool. It is called with no range
+// spend waits until n bytes of a pool may be copied from the disk. It is called with no range
 // locked, so that no client waits with it.
-func (s *Server) spend(ctx context.Context, pool uint32, n int) error {
+func (d *disk) spend(ctx context.Context, pool uint32, n int) error {
+	s := d.s
 	wait, paused := s.budget.take(pool, n)
 	if paused {
 		return errPaused
 	}
-	if wait > 0 {
+	if wait = max(wait, d.pace.take(s.clk.Now(), n, s.budget.bandwidth(pool))); wait > 0 {
 		s.sleep(ctx, wait)
 	}
-	s.letClients(ctx)
+	d.letClients(ctx)
 	return ctx.Err()
 }

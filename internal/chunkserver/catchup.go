@@ -127,17 +127,11 @@ func (q *catchups) pick() *catchup {
 		if c.paused && rules[c.pool].Paused && c.ctx.Err() == nil {
 			continue
 		}
-		if best < 0 || c.copies < q.waiting[best].copies {
+		if (best < 0 || c.copies < q.waiting[best].copies) && q.mayStart(c) {
 			best = i
 		}
 	}
-	running := 0
-	for c := range q.running {
-		if c.t.d.failed() == nil { // or it waits for a disk that stalls
-			running++
-		}
-	}
-	if best < 0 || running >= catchupParallel {
+	if best < 0 {
 		return nil
 	}
 	c := q.waiting[best]
@@ -400,7 +394,7 @@ func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region
 			}
 			// What is sent counts: a small file in a large chunk is mostly holes.
 			full := overlap(used, off, n)
-			if err := c.t.l.s.spend(c.ctx, c.pool, int(full)); err != nil {
+			if err := c.t.d.spend(c.ctx, c.pool, int(full)); err != nil {
 				return err
 			}
 			done := c.copied

@@ -143,7 +143,7 @@ func (c *catchup) resend(k chunkstore.Key) error {
 	for _, r := range regions {
 		for off, n := r.Off, uint32(0); off < r.Off+r.Len; off += n {
 			n = min(r.Off+r.Len-off, copyUnit)
-			if err := c.t.l.s.spend(c.ctx, c.pool, int(n)); err != nil {
+			if err := c.t.d.spend(c.ctx, c.pool, int(n)); err != nil {
 				return err
 			}
 			if _, err := c.copyRange(k, off, n, 0); err != nil {

@@ -24,7 +24,7 @@ func (s *Server) handleCopyRange(ctx context.Context, r *rpc.Request) (wire.Mess
 	defer l.leave()
 	ctx, cancel := l.within(ctx) // the source may be a node that does not answer
 	defer cancel()
-	defer s.serve()()
+	defer l.serveClient(m.Group)()
 	if m.Len == 0 || m.Len > ashlar.IOMax || uint64(m.SourceOff)+uint64(m.Len) > ashlar.ChunkSizeMax || m.Source.Session != m.Session {
 		return nil, ashlar.E("copy", ashlar.Invalid, fmt.Sprintf("pg %d", m.Group), fmt.Errorf("the request has an invalid range of %d bytes at offset %d in the chunk", m.Len, m.SourceOff))
 	}

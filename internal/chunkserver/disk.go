@@ -27,11 +27,14 @@ type disk struct {
 	watch  *watch           // of store
 	broken error            // why it did not; guarded by Server.openMu
 	opened *watch           // since, for the next life; likewise
-	id     atomic.Uint32    // its number, 0 before the first registration
-	stalls int              // in a row, before it was opened
-	slots  slots
-	size   atomic.Pointer[figures]
-	beside lent
+
+	serving atomic.Int64  // client reads and writes in progress
+	pace    pace          // of the copies that are read from this disk
+	id      atomic.Uint32 // its number, 0 before the first registration
+	stalls  int           // in a row, before it was opened
+	slots   slots
+	size    atomic.Pointer[figures]
+	beside  lent
 	// diverged says that a group here has begun to change without one of its members. That member
 	// could not correct a snapshot of this disk, so the registration number is raised at once.
 	diverged atomic.Bool

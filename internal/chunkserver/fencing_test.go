@@ -112,7 +112,7 @@ func TestAReadThatWaitsWhenItsSessionIsFencedIsNotAnswered(t *testing.T) {
 	go func() {
 		read <- reader.Call(t.Context(), g.Members[0].Addr, &wire.Read{Address: a, Len: 8192}, &wire.ReadReply{})
 	}()
-	c.eventually("the read waits", func() bool { return c.nodes[0].cs.serving.Load() == 2 })
+	c.eventually("the read waits", func() bool { return c.nodes[0].cs.life.Load().primary(1).d.serving.Load() == 2 })
 	c.fence(8)
 	r.release()
 	wantKind(t, <-read, ashlar.NoSession)

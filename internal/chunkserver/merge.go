@@ -68,7 +68,7 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 		if at = step.next; at.Done {
 			break
 		}
-		if err := s.spend(ctx, t.pool(), int(step.bytes)); err != nil { // and let clients go first
+		if err := t.d.spend(ctx, t.pool(), int(step.bytes)); err != nil { // and let clients go first
 			return nil, err
 		}
 	}

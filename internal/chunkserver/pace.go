@@ -21,9 +21,8 @@ const (
 	paceSlower = 1.5
 )
 
-// pace slows copying down when clients wait longer for it than they would
-// without, and lets it go faster when they do not. It knows what they wait from
-// the reads and writes that this server answers.
+// pace is the adaptive rate limit of the copies from one disk. It falls when the latency of the
+// disk's client requests rises, and grows when it does not.
 //
 // mu is a leaf.
 type pace struct {
@@ -35,6 +34,7 @@ type pace struct {
 	most   float64 // that any pool may have since copying began
 	copied clock.Time
 	looked clock.Time
+	next   clock.Time // when the bytes taken so far are paid for
 }
 
 // waited notes what a client has waited.
@@ -53,14 +53,21 @@ func (p *pace) waited(now clock.Time, took time.Duration) {
 	p.served++
 }
 
-// limit returns the rate to copy at now, of at most most bytes a second.
-func (p *pace) limit(now clock.Time, most uint64) uint64 {
+// take returns how long to wait before copying n more bytes for a pool with the bandwidth most.
+func (p *pace) take(now clock.Time, n int, most uint64) (wait time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	wait, p.next = schedule(now, p.next, n, p.limit(now, most))
+	return wait
+}
+
+// limit returns the current rate in bytes per second. The node's budget enforces the bandwidth most
+// of a slow pool, which must not delay the other pools on the disk. p.mu must be held.
+func (p *pace) limit(now clock.Time, most uint64) uint64 {
 	if p.rate == 0 || now.Sub(p.copied) > paceQuiet { // copying begins
 		p.rate, p.most, p.looked, p.served, p.busy = paceStart, 0, now, 0, p.quiet
 	}
-	p.most = max(p.most, float64(most), 1)
+	p.most = max(p.most, float64(most), paceLeast)
 	p.copied = now
 	if now.Sub(p.looked) >= paceEvery {
 		switch {
@@ -74,5 +81,5 @@ func (p *pace) limit(now clock.Time, most uint64) uint64 {
 		p.looked, p.served = now, 0
 	}
 	p.rate = min(max(p.rate, paceLeast), p.most)
-	return min(uint64(p.rate), max(most, 1))
+	return uint64(p.rate)
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -80,5 +81,51 @@ func TestAPoolThatIsRepairedSlowlySlowsNoOther(t *testing.T) {
 	}
 	if n := sent[fast]; n < seconds*100<<20 {
 		t.Errorf("only %d bytes of the other in %d s", n, seconds)
+	}
+}
+
+func TestEachDiskHasItsOwnCatchups(t *testing.T) {
+	t.Parallel()
+	l := &life{disks: map[ashlar.DiskID]*disk{}}
+	for id := range ashlar.DiskID(12) {
+		l.disks[id] = &disk{}
+	}
+	q := newCatchups(l)
+	start := func(d ashlar.DiskID, copies int) bool {
+		c := &catchup{t: &seat{d: l.disks[d]}, copies: copies}
+		if !q.mayStart(c) {
+			return false
+		}
+		q.running[c] = struct{}{}
+		return true
+	}
+	for id := range l.disks {
+		if !start(id, 2) || !start(id, 2) || start(id, 2) {
+			t.Fatalf("disk %d does not run exactly two moves", id)
+		}
+	}
+	if !start(0, 1) {
+		t.Error("a group with one replica waits for moves")
+	}
+}
+
+func TestClientsOfOneDiskDoNotSlowTheCopiesFromAnother(t *testing.T) {
+	t.Parallel()
+	clk := &still{Clock: clock.Real}
+	s := &Server{clk: clk}
+	busy, idle := &disk{s: s}, &disk{s: s}
+	request := func(latency time.Duration) {
+		done := busy.serveClient()
+		clk.now = clk.now.Add(latency)
+		done()
+	}
+	request(time.Millisecond)
+	for range 300 {
+		busy.pace.take(clk.now, 0, budgetDefault)
+		idle.pace.take(clk.now, 0, budgetDefault)
+		request(10 * time.Millisecond)
+	}
+	if busy.pace.rate != paceLeast || idle.pace.rate != budgetDefault {
+		t.Errorf("the busy disk copies %.0f bytes per second, and the idle disk %.0f", busy.pace.rate, idle.pace.rate)
 	}
 }

@@ -28,8 +28,6 @@ func (s *Server) directRead(r *rpc.Request, _ bool) (wire.Message, error, rpc.Ou
 	if r.Msg.(*wire.Read).Len > ashlar.IOMax {
 		return nil, nil, rpc.Declined
 	}
-	s.serving.Add(1) // copying makes way, as for what handleRead answers
-	defer s.serving.Add(-1)
 	return s.readAtOnce(r)
 }
 
@@ -61,7 +59,7 @@ func (s *Server) readAtOnce(r *rpc.Request) (wire.Message, error, rpc.Outcome) {
 	if have.expires <= l.lease.mastersTime(now) || l.fenced(m.Session) || !t.stillAt(now, m.Epoch) {
 		return nil, nil, rpc.Declined
 	}
-	s.budget.pace.waited(now, time.Since(began))
+	t.d.pace.waited(now, time.Since(began))
 	return rep, nil, rpc.Answered
 }
 
@@ -130,7 +128,7 @@ func (s *Server) directWrite(r *rpc.Request, _ bool) (wire.Message, error, rpc.O
 	if !ok || !alone && !t.plain(w) {
 		return nil, nil, rpc.Declined
 	}
-	defer s.serve()()
+	defer t.d.serveClient()()
 	if alone { // if the disk hangs the caller does, who could go nowhere else
 		return nil, again(t.write(l.ctx, w)), rpc.Answered
 	}

@@ -20,7 +20,7 @@ func (s *Server) handleRead(ctx context.Context, r *rpc.Request) (wire.Message, 
 		return nil, err
 	}
 	defer l.leave()
-	defer s.serve()()
+	defer l.serveClient(m.Group)()
 	if m.Off%ashlar.BlockSize != 0 || m.Len%ashlar.BlockSize != 0 || m.Len == 0 || m.Len > ashlar.IOMax ||
 		uint64(m.Off)+uint64(m.Len) > ashlar.ChunkSizeMax {
 		return nil, ashlar.E("read", ashlar.Invalid, fmt.Sprintf("pg %d", m.Group), fmt.Errorf("the request has an invalid range of %d bytes at offset %d in the chunk", m.Len, m.Off))

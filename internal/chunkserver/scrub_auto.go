@@ -76,7 +76,7 @@ func (a *autoScrub) work(bandwidth uint64) error {
 	l, g := a.l, a.walk
 	end := l.s.clk.Now().Add(scrubTurn * l.every)
 	for !g.done() && l.s.clk.Now().Before(end) && l.ctx.Err() == nil {
-		l.s.letClients(l.ctx)
+		a.d.letClients(l.ctx)
 		began, before := l.s.clk.Now(), g.counts.bytes.Load()
 		if err := g.step(1); err != nil {
 			return err

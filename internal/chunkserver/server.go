@@ -40,7 +40,7 @@ const (
 	// commitIdle is how long after the last write members are told that it
 	// is committed.
 	commitIdle = 100 * time.Millisecond
-	// catchupParallel is how many groups are caught up at a time.
+	// catchupParallel is how many groups a node with one disk catches up at a time; see mayStart.
 	catchupParallel = 4
 	// equaliseParallel is how many ranges of a group are made equal at a time.
 	equaliseParallel = 8
@@ -150,9 +150,7 @@ type Server struct {
 	// term is the latest of a leader that this process has heard of.
 	term   atomic.Uint64
 	synced atomic.Uint64 // bytes sent to syncing members
-	// serving counts the reads and writes of clients that are being served.
-	serving atomic.Int64
-	beside  besideHost
+	beside besideHost
 
 	scrub scrubber
 }

@@ -25,7 +25,7 @@ func (s *Server) handleWrite(ctx context.Context, r *rpc.Request) (wire.Message,
 		return nil, err
 	}
 	defer l.leave()
-	served := s.serve()
+	served := l.serveClient(w.Group)
 	err = l.write(ctx, r, w, served)
 	if err != rpc.ErrLater { //nolint:errorlint // it is this very one
 		served()
