@@ -258,7 +258,7 @@ func TestAClientMayNotSpeakAsANode(t *testing.T) {
 	client := c.clientRPC("intruder")
 	for _, m := range []wire.Message{
 		&wire.Register{Name: "x"}, &wire.ServerRenew{}, &wire.Watch{}, &wire.Fenced{}, &wire.ReportMember{},
-		&wire.ReportSynced{}, &wire.ReportDisk{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}, &wire.Raft{},
+		&wire.ReportSynced{}, &wire.RenewEpoch{}, &wire.ReportDisk{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}, &wire.Raft{},
 	} {
 		if err := client.Call(c.ctx(), c.peers[0].Addr, m, nil); ashlar.KindOf(err) != ashlar.Auth {
 			t.Errorf("%T: %v", m, err)

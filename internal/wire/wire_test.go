@@ -72,6 +72,8 @@ func normal(m Message) {
 		m.Write.Data = nil
 	case *ReadReply:
 		m.Data = nil
+	case *CopyBatch:
+		m.Data = nil
 	case *Copy:
 		m.Data = nil
 	case *FetchReply:

@@ -55,9 +55,9 @@ func (r *Request) countOfNode(n *meter.Node, failed bool) {
 		n.Services[meter.Replica][meter.Write].Add(len(m.Payload()), meter.Since(r.began), failed)
 	case *wire.ReplicaSync:
 		n.Services[meter.Replica][meter.Sync].Add(0, meter.Since(r.began), failed)
-	case *wire.Copy:
+	case *wire.Copy, *wire.CopyBatch:
 		if !failed {
-			n.Repaired.Add(uint64(len(m.Payload())))
+			n.Repaired.Add(uint64(len(m.(wire.Payloader).Payload())))
 		}
 	}
 }

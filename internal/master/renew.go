@@ -1,0 +1,26 @@
+package master
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// renewEpoch serves wire.RenewEpoch.
+func (l *lead) renewEpoch(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	if err := nodeOnly(r); err != nil {
+		return nil, err
+	}
+	q := r.Msg.(*wire.RenewEpoch)
+	node, err := l.reporter(q.Session)
+	if err != nil {
+		return nil, err
+	}
+	return &wire.Empty{}, l.change(ctx, func(tx meta.Tx, now int64) (string, error) {
+		return fmt.Sprintf("pg %d: epoch %d is renewed", q.Group, q.Epoch), placement.RenewEpoch(tx, now, node, q.Group, q.Epoch)
+	})
+}
