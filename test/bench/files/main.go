@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -156,6 +157,12 @@ type session struct {
 }
 
 func run(ctx context.Context, o *options) (err error) {
+	// Without spare processors, the Go runtime would spend CPU time on each blocking call of the load.
+	runtime.GOMAXPROCS(2 * threadsMax)
+	// The data file passes through the page caches of the client and of two servers.
+	if err := keepMemoryResident(int(min(10*o.size, residentMax))); err != nil {
+		return err
+	}
 	s := &session{options: o, origin: map[string]string{}}
 	if s.tar, err = archive(o.dir, o.tree); err != nil {
 		return err

@@ -37,8 +37,9 @@ type workload struct {
 }
 
 const (
-	mib       = 1 << 20
-	blockSize = 4096
+	mib        = 1 << 20
+	blockSize  = 4096
+	threadsMax = 16 // of any figure
 )
 
 func addr(b []byte) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(b))) }
@@ -151,6 +152,9 @@ func (w *workload) writeData() (took time.Duration, err error) {
 }
 
 func (w *workload) sequential() error {
+	if err := w.cold(); err != nil {
+		return err
+	}
 	took, err := w.writeData()
 	if err != nil {
 		return fmt.Errorf("seq_write: %w", err)
