@@ -144,6 +144,14 @@ type DiskStatus struct {
 	Age float64 `json:"figures_age_seconds"`
 	// Drives lists the drives under the disk's file system, as far as its node has found them.
 	Drives []Drive `json:"drives,omitempty"`
+	// CatalogRebuild is zero unless the disk is rebuilding its catalog of chunks.
+	CatalogRebuild CatalogRebuild `json:"catalog_rebuild,omitzero"`
+}
+
+// CatalogRebuild is the work that is left until a disk's catalog is complete. The disk serves meanwhile.
+type CatalogRebuild struct {
+	Directories uint64 `json:"directories_left"` // directories of chunk files to list
+	Chunks      uint64 `json:"chunks_left"`      // chunk files to read, of the listed directories
 }
 
 // PoolStatus describes a pool.

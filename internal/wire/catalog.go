@@ -1,0 +1,33 @@
+package wire
+
+import "github.com/ashlarfs/ashlar"
+
+const kindReportCatalogs Kind = 499
+
+var _ = register[ReportCatalogs]()
+
+// DiskCatalog is the work that is left of the rebuild of a disk's catalog.
+type DiskCatalog struct {
+	UUID UUID
+	ashlar.CatalogRebuild
+}
+
+// ReportCatalogs tells the leader which disks of a chunkserver are rebuilding their catalogs, whenever
+// that or their progress changes (since 0.9.0). Answer: Empty.
+type ReportCatalogs struct {
+	Session ashlar.SessionID
+	Disks   []DiskCatalog
+}
+
+// Kind implements Message.
+func (*ReportCatalogs) Kind() Kind { return kindReportCatalogs }
+
+// Fields implements Message.
+func (m *ReportCatalogs) Fields(c *Codec) {
+	U64(c, &m.Session)
+	List(c, &m.Disks, DisksMax, func(c *Codec, d *DiskCatalog) {
+		Fixed(c, d.UUID[:])
+		U64(c, &d.Directories)
+		U64(c, &d.Chunks)
+	})
+}
