@@ -8,7 +8,7 @@ import (
 // libraries lists the directories that may import each library, so that it can be replaced there.
 var libraries = map[string][]string{
 	"go.etcd.io/raft":                   {"internal/master/consensus"},
-	"github.com/cockroachdb/pebble":     {"internal/master/kv", "internal/master/consensus"},
+	"github.com/cockroachdb/pebble":     {"internal/master/kv", "internal/master/consensus", "internal/sys/pebbleenv"},
 	"github.com/hanwen/go-fuse":         {"internal/volume/fusefs", "test/bench", "test/harness/device"},
 	"github.com/spf13/cobra":            {"internal/cli"},
 	"github.com/jedib0t/go-pretty":      {"internal/cli"},

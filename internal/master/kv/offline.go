@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
 )
@@ -62,7 +63,7 @@ func Read(fsys vfs.FS, dir string, f func(k, v []byte) error) (applied uint64, u
 	s.cache = pebble.NewCache(8 << 20)
 	defer s.cache.Unref()
 	o, _ := s.engineOptions()
-	o.FS = adapter{fsys} // also for the real disk: nothing may be written
+	o.FS = pebbleenv.Adapt(fsys) // also for the real disk: nothing may be written
 	o.ReadOnly, o.ErrorIfNotExists = true, true
 	db, err := pebble.Open(live, o)
 	if err != nil {

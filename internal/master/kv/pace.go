@@ -6,6 +6,8 @@ import (
 	"time"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 )
 
 // failedPause is how long a flush or compaction that failed waits before it is
@@ -16,7 +18,7 @@ const failedPause = 100 * time.Millisecond
 // engine tells of failures with its lock held, which every reader needs: so a flush
 // waits where it makes its table, and a compaction is not granted.
 type pace struct {
-	scheduler *scheduler
+	scheduler *pebbleenv.Scheduler
 
 	mu    sync.Mutex
 	again time.Time
@@ -27,7 +29,7 @@ func (p *pace) failed() {
 	p.mu.Lock()
 	p.again = time.Now().Add(failedPause)
 	p.mu.Unlock()
-	p.scheduler.pause(failedPause)
+	p.scheduler.Pause(failedPause)
 }
 
 // wait returns when a table may be made again.

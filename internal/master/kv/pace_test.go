@@ -7,10 +7,26 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	ashlarvfs "github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
+
+// engine has compactions waiting.
+type engine struct{ waiting, ran int }
+
+func (e *engine) GetAllowedWithoutPermission() int { return 1 }
+
+func (e *engine) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
+	return e.waiting > 0, pebble.WaitingCompaction{}
+}
+
+func (e *engine) Schedule(pebble.CompactionGrantHandle) bool {
+	e.waiting--
+	e.ran++
+	return true
+}
 
 // The engine tells of what failed with its lock held: readers wait for as long as that
 // takes. What it tries again waits elsewhere.
@@ -18,11 +34,10 @@ func TestAFailedFlushWaitsWithoutTheEnginesLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Store{o: Options{FS: ashlarvfs.NewMem()}, log: slog.New(slog.DiscardHandler)}
 		o, c := s.engineOptions()
-		e := &engine{waiting: 1}
+		e := &engine{}
 		c.Register(1, e)
-		c.mu.Lock()
-		c.begun = true
-		c.mu.Unlock()
+		c.Begin()
+		e.waiting = 1
 		begin := time.Now()
 		o.EventListener.BackgroundError(errors.New("the disk is full"))
 		if took := time.Since(begin); took != 0 {

@@ -35,6 +35,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
@@ -191,12 +192,12 @@ func (s *Store) openCurrent() error {
 }
 
 // engineOptions returns the engine's options, and what allows it compactions: none before
-// begin is called.
-func (s *Store) engineOptions() (*pebble.Options, *scheduler) {
-	c := newScheduler()
+// Begin is called.
+func (s *Store) engineOptions() (*pebble.Options, *pebbleenv.Scheduler) {
+	c := pebbleenv.NewScheduler()
 	p := &pace{scheduler: c}
 	o := &pebble.Options{
-		FS:                          paced{pebbleFS(s.o.FS), p},
+		FS:                          paced{pebbleenv.FS(s.o.FS), p},
 		Cache:                       s.cache,
 		MaxOpenFiles:                cmp.Or(s.o.Tables, TablesDefault),
 		FormatMajorVersion:          formatMajor,
@@ -231,7 +232,7 @@ func (s *Store) openInstance(name string) (*instance, uint64, error) {
 	if err != nil {
 		return nil, 0, openError(path.Join(s.o.Dir, name), err)
 	}
-	c.begin()
+	c.Begin()
 	in := &instance{db: db, name: name, s: s}
 	in.refs.Store(1)
 	s.open.Add(1)

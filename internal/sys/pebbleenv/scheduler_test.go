@@ -1,4 +1,4 @@
-package kv
+package pebbleenv
 
 import (
 	"testing"
@@ -31,7 +31,7 @@ func (e *engine) Schedule(pebble.CompactionGrantHandle) bool {
 // A compaction of an engine that does not open, as its disk fails, would panic, or go on
 // beside the next one.
 func TestAnEngineRunsCompactionsFromWhenItIsOpenUntilItCloses(t *testing.T) {
-	e, c := &engine{waiting: 4}, newScheduler()
+	e, c := &engine{waiting: 4}, NewScheduler()
 	ran := func(when string, want int) {
 		t.Helper()
 		if e.ran != want {
@@ -44,7 +44,7 @@ func TestAnEngineRunsCompactionsFromWhenItIsOpenUntilItCloses(t *testing.T) {
 	}
 	c.grant()
 	ran("before it is open", 0)
-	c.begin()
+	c.Begin()
 	ran("when it is open, as many as it allows", 2)
 	if ok, _ := c.TrySchedule(); ok {
 		t.Error("a third runs")
@@ -58,9 +58,9 @@ func TestAnEngineRunsCompactionsFromWhenItIsOpenUntilItCloses(t *testing.T) {
 
 // What the engine wants to run is not forgotten because it is being asked at that time.
 func TestACompactionThatIsRefusedMeanwhileRunsThen(t *testing.T) {
-	e, c := &engine{}, newScheduler()
+	e, c := &engine{}, NewScheduler()
 	c.Register(1, e)
-	c.begin()
+	c.Begin()
 	if ok, _ := c.TrySchedule(); !ok {
 		t.Fatal("the first does not run")
 	}

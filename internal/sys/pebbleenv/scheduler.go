@@ -1,4 +1,4 @@
-package kv
+package pebbleenv
 
 import (
 	"sync"
@@ -7,14 +7,14 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// scheduler says when the engine may run compactions: as many at once as it allows
-// itself, from begin on. The engine's own scheduler grants them as soon as it is known to
+// Scheduler says when the engine may run compactions: as many at once as it allows
+// itself, from Begin on. The engine's own scheduler grants them as soon as it is known to
 // it, and goes on when an open fails after that: such a compaction found its tables closed
 // and ended the process, or might have written to a store that was open again.
 //
 // Its mutex is a leaf but for GetAllowedWithoutPermission: it is not held while the engine
 // is asked anything else, which takes the engine's own.
-type scheduler struct {
+type Scheduler struct {
 	db pebble.DBForCompaction // set by Register, before anything else is called
 
 	mu      sync.Mutex
@@ -27,24 +27,25 @@ type scheduler struct {
 	pauses  int  // that are not over
 }
 
-var _ pebble.CompactionScheduler = (*scheduler)(nil)
+var _ pebble.CompactionScheduler = (*Scheduler)(nil)
 
-func newScheduler() *scheduler {
-	c := &scheduler{}
+// NewScheduler returns a scheduler for one engine.
+func NewScheduler() *Scheduler {
+	c := &Scheduler{}
 	c.idle = sync.NewCond(&c.mu)
 	return c
 }
 
-// begin allows compactions, of an engine that is open.
-func (c *scheduler) begin() {
+// Begin allows compactions, of an engine that is open.
+func (c *Scheduler) Begin() {
 	c.mu.Lock()
 	c.begun = true
 	c.mu.Unlock()
 	c.grant()
 }
 
-// pause allows no compaction for a while, except those that run.
-func (c *scheduler) pause(d time.Duration) {
+// Pause allows no compaction for a while, except those that run.
+func (c *Scheduler) Pause(d time.Duration) {
 	c.mu.Lock()
 	c.pauses++
 	c.mu.Unlock()
@@ -56,8 +57,15 @@ func (c *scheduler) pause(d time.Duration) {
 	})
 }
 
+// stop allows no further compaction. It does not wait.
+func (c *Scheduler) stop() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ended = true
+}
+
 // take counts one more as running, if it may. mu must be held.
-func (c *scheduler) take() bool {
+func (c *Scheduler) take() bool {
 	if !c.begun || c.ended || c.pauses > 0 || c.running >= c.db.GetAllowedWithoutPermission() {
 		return false
 	}
@@ -66,7 +74,7 @@ func (c *scheduler) take() bool {
 }
 
 // grant has the engine run what waits.
-func (c *scheduler) grant() {
+func (c *Scheduler) grant() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.grants++
@@ -89,10 +97,10 @@ func (c *scheduler) grant() {
 }
 
 // Register implements pebble.CompactionScheduler.
-func (c *scheduler) Register(_ int, db pebble.DBForCompaction) { c.db = db }
+func (c *Scheduler) Register(_ int, db pebble.DBForCompaction) { c.db = db }
 
 // Unregister implements pebble.CompactionScheduler: the engine is not asked any more.
-func (c *scheduler) Unregister() {
+func (c *Scheduler) Unregister() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ended = true
@@ -102,7 +110,7 @@ func (c *scheduler) Unregister() {
 }
 
 // TrySchedule implements pebble.CompactionScheduler.
-func (c *scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+func (c *Scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ok := c.take()
@@ -112,19 +120,19 @@ func (c *scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 
 // UpdateGetAllowedWithoutPermission implements pebble.CompactionScheduler. The engine
 // calls it with its locks held.
-func (c *scheduler) UpdateGetAllowedWithoutPermission() { go c.grant() }
+func (c *Scheduler) UpdateGetAllowedWithoutPermission() { go c.grant() }
 
 // Started implements pebble.CompactionGrantHandle, as the next two do.
-func (c *scheduler) Started() {}
+func (c *Scheduler) Started() {}
 
 // MeasureCPU does nothing: nobody shares processors by it.
-func (c *scheduler) MeasureCPU(pebble.CompactionGoroutineKind) {}
+func (c *Scheduler) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
 // CumulativeStats does nothing either.
-func (c *scheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+func (c *Scheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
 // Done is called when a compaction has ended.
-func (c *scheduler) Done() {
+func (c *Scheduler) Done() {
 	c.mu.Lock()
 	c.running--
 	c.mu.Unlock()

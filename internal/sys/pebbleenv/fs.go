@@ -1,4 +1,6 @@
-package kv
+// Package pebbleenv connects the storage engine Pebble to Ashlar's file systems. It has the parts that
+// the masters' store and the disks' catalogs share, and it implements package sorted.
+package pebbleenv
 
 import (
 	"errors"
@@ -13,14 +15,17 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
-// pebbleFS shows a vfs.FS to the engine. The real disk goes past it: the
+// FS shows a vfs.FS to the engine. The real disk goes past it: the
 // engine's own file system knows more about it.
-func pebbleFS(fsys vfs.FS) pebblevfs.FS {
+func FS(fsys vfs.FS) pebblevfs.FS {
 	if fsys == vfs.OS {
 		return inOrder{patient{pebblevfs.Default}}
 	}
 	return inOrder{adapter{fsys}}
 }
+
+// Adapt is like FS, but all operations go through fsys, even if that is the real disk.
+func Adapt(fsys vfs.FS) pebblevfs.FS { return adapter{fsys} }
 
 // inOrder makes what the engine's markers stand for durable in order. The
 // engine names its manifest by a marker: it makes the manifest, makes a new
