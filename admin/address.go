@@ -147,7 +147,7 @@ func (c *Conn) checkNotOfNode(ctx context.Context, addr netip.Addr) error {
 	if err != nil {
 		return err
 	}
-	st, err := c.Status(ctx)
+	st, err := c.Summary(ctx)
 	if err != nil {
 		return err
 	}

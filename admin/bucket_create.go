@@ -117,7 +117,7 @@ func (o *BucketOptions) request(name string) (b *Bucket, m *wire.CreateBucket, c
 // does not know the request. Any other master answers it or refers to the leader. Only the first
 // bucket needs an answer from all of them, so that later ones can be created while a master is down.
 func (c *Conn) checkMastersKnowBuckets(ctx context.Context, bucket string, first bool) error {
-	st, err := c.Status(ctx)
+	st, err := c.Summary(ctx)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@
 //
 // The masters manage these objects, and the methods of Conn change them:
 //
-//   - Health: [Conn.Status], [Conn.Explain], [Conn.Events], [Conn.Locks].
+//   - Health: [Conn.Status], [Conn.Summary], [Conn.Explain], [Conn.Events], [Conn.Locks].
 //   - Volumes and pools: [Conn.CreateVolume], [Conn.CreatePool], [Conn.PauseRepair].
 //   - Nodes: [Conn.Nodes], [Conn.JoinToken], [Conn.AddMaster], [Conn.DrainNode], [Conn.RemoveNode],
 //     [Conn.ForceQuorum].

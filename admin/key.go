@@ -95,7 +95,7 @@ func (c *Conn) Keys(ctx context.Context) ([]Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	st, err := c.Status(ctx)
+	st, err := c.Summary(ctx)
 	if err != nil {
 		return nil, err
 	}

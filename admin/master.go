@@ -21,7 +21,7 @@ func (c *Conn) AddMaster(ctx context.Context, name, addr string, learner bool) e
 // master has received metadata. If ctx ends first, it returns ctx.Err().
 func (c *Conn) WaitMasterAdded(ctx context.Context, name string, learner bool) error {
 	for {
-		st, err := c.Status(ctx)
+		st, err := c.Summary(ctx)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

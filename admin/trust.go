@@ -56,7 +56,7 @@ func (c *Conn) Trust(ctx context.Context) (*Trust, error) {
 	if t.keys, err = c.listKeys(ctx); err != nil {
 		return nil, err
 	}
-	if t.status, err = c.Status(ctx); err != nil {
+	if t.status, err = c.Summary(ctx); err != nil {
 		return nil, err
 	}
 	gateways, err := Gateways(ctx, c)

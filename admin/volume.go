@@ -37,7 +37,7 @@ type VolumeChange struct {
 
 // Volumes lists the volumes.
 func (c *Conn) Volumes(ctx context.Context) ([]ashlar.VolumeStatus, error) {
-	st, err := c.Status(ctx)
+	st, err := c.Summary(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (c *Conn) Volumes(ctx context.Context) ([]ashlar.VolumeStatus, error) {
 
 // Volume describes a volume. It fails with [ashlar.NotExist] if there is no such volume.
 func (c *Conn) Volume(ctx context.Context, name string) (ashlar.VolumeStatus, error) {
-	st, err := c.Status(ctx)
+	st, err := c.Summary(ctx)
 	if err != nil {
 		return ashlar.VolumeStatus{}, err
 	}

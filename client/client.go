@@ -270,7 +270,7 @@ func (c *Client) findVolume(ctx context.Context, name string) (r wire.VolumeRepl
 
 // noVolume adds the names there are to the refusal of one.
 func (c *Client) noVolume(ctx context.Context, name string, err error) error {
-	st, serr := c.Admin().Status(ctx)
+	st, serr := c.Admin().Summary(ctx)
 	if serr != nil {
 		return err
 	}

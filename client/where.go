@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -136,7 +137,29 @@ func (v *Volume) infoInode(inode ashlar.Inode) (*Info, error) {
 
 // Groups describes the given placement groups, or all of them if no ID is given.
 func (c *Client) Groups(ctx context.Context, ids ...ashlar.PGID) ([]ashlar.Group, error) {
-	var r wire.GroupsReply
-	err := c.do(ctx, &wire.GetGroups{Groups: ids}, &r)
-	return r.Groups, err
+	groups, err := c.groups(ctx, ids)
+	if len(ids) > 0 || !errors.Is(err, ashlar.TooBig) {
+		return groups, err
+	}
+	st, err := c.Admin().Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range st.Groups {
+		ids = append(ids, ashlar.PGID(g.ID))
+	}
+	return c.groups(ctx, ids)
+}
+
+// groups asks for the groups in as many requests as they need.
+func (c *Client) groups(ctx context.Context, ids []ashlar.PGID) (out []ashlar.Group, err error) {
+	for first := true; first || len(ids) > 0; first = false {
+		var r wire.GroupsReply
+		page := ids[:min(len(ids), wire.GroupsMax)]
+		if err := c.do(ctx, &wire.GetGroups{Groups: page}, &r); err != nil {
+			return nil, err
+		}
+		out, ids = append(out, r.Groups...), ids[len(page):]
+	}
+	return out, nil
 }

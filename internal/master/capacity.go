@@ -74,7 +74,22 @@ func (l *lead) storeGrowth(list []placement.Growth) {
 // spaceOf tells evaluations the capacity of pools.
 type spaceOf struct{ l *lead }
 
+// capacityExact is up to how many groups the capacity is computed for each request.
+const capacityExact = 512
+
+// cacheCapacities computes the capacities of a large cluster ahead of the requests.
+func (l *lead) cacheCapacities(v *placement.View, f *placement.Facts) {
+	var all map[uint32]placement.Capacity
+	if len(v.Groups) > capacityExact {
+		all = v.Capacities(f)
+	}
+	l.capacities.Store(&all)
+}
+
 func (s spaceOf) capacity(pool uint32) placement.Capacity {
+	if all := s.l.capacities.Load(); all != nil && *all != nil {
+		return (*all)[pool]
+	}
 	v, err := s.l.current()
 	if err != nil {
 		return placement.Capacity{}

@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,18 +19,41 @@ import (
 // scrubChunkCost estimates the least that a chunkserver counts for a chunk against the bandwidth.
 const scrubChunkCost = 256 << 10
 
-// scheduleScrubs gives new groups their place in the schedule. Only the background goroutine calls it.
+// scheduleBatch is how many groups one change adds to the schedule.
+const scheduleBatch = 512
+
+// groupSet tells sets of groups apart. Group numbers are never reused, so a count and the highest number suffice.
+type groupSet struct {
+	count  int
+	newest ashlar.PGID
+}
+
+// scheduleScrubs adds new groups to the schedule, and removes deleted ones. Only the background
+// goroutine calls it.
 func (l *lead) scheduleScrubs() {
 	v, err := l.current()
-	if err != nil || len(v.Groups) == 0 || v.Groups[len(v.Groups)-1].ID <= l.scrubsScheduled {
+	if err != nil {
 		return
 	}
-	err = l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
-		placement.ScheduleScrubs(tx, l.m.clusterTime(), v.Groups)
-		return "schedule scrubs", nil
-	})
+	set := groupSet{count: len(v.Groups)}
+	if set.count > 0 {
+		set.newest = v.Groups[set.count-1].ID
+	}
+	if set == l.scrubsScheduled {
+		return
+	}
+	tx := &plain{store: l.m.store}
+	groups, err := v.Unscheduled(tx)
+	for err = errors.Join(err, tx.err); err == nil && len(groups) > 0; {
+		batch := groups[:min(len(groups), scheduleBatch)]
+		groups = groups[len(batch):]
+		err = l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
+			placement.ScheduleScrubs(tx, l.m.clusterTime(), batch)
+			return "schedule scrubs", nil
+		})
+	}
 	if l.logged("cannot schedule the scrub of new placement groups", err); err == nil {
-		l.scrubsScheduled = v.Groups[len(v.Groups)-1].ID
+		l.scrubsScheduled = set
 	}
 }
 

@@ -61,9 +61,8 @@ func (l *lead) background() {
 	var caring atomic.Bool
 	var slow, swept clock.Time
 	l.ensureCluster()
-	resumed := false
+	resumed, kicked := false, false
 	for {
-		kicked := false
 		select {
 		case <-l.ctx.Done():
 			return
@@ -82,8 +81,8 @@ func (l *lead) background() {
 		l.finishFences()
 		l.releaseEnded(l.ctx)
 		now := l.m.clk.Now()
-		if kicked || now.Sub(slow) >= l.m.cfg.Tick {
-			slow = now
+		if (kicked || now.Sub(slow) >= l.m.cfg.Tick) && now.Sub(slow) >= l.chorePause() {
+			slow, kicked = now, false
 			l.chore(yields)
 			if caring.CompareAndSwap(false, true) { // it may wait for a member that is slow
 				l.spawn(func() { defer caring.Store(false); l.careForMembers() })
@@ -157,26 +156,6 @@ func (l *lead) keepSteady() bool {
 	}
 	l.ticked = now
 	return l.steady != now
-}
-
-// placement runs the placement rules and asks for the consents they need.
-func (l *lead) placement(y *yielding) {
-	var yields []placement.Yield
-	facts := l.facts()
-	err := l.change(l.ctx, func(tx meta.Tx, now int64) (note string, err error) {
-		facts.Now = now
-		yields, err = placement.Tick(tx, facts)
-		return "placement", err
-	})
-	if err != nil {
-		l.logged("placement", err)
-		return
-	}
-	for _, q := range yields {
-		if y.begin(q.Group) {
-			l.spawn(func() { defer y.end(q.Group); l.yield(q) })
-		}
-	}
 }
 
 // yielding is which primaries are being asked to yield.
@@ -310,13 +289,9 @@ func (l *lead) rotate(q placement.Yield, consented bool) (stays bool, err error)
 					return "", err
 				}
 			}
-			v, err := placement.Load(tx)
-			if err != nil {
-				return "", err
-			}
-			g := v.Group(q.Group)
-			stays = g != nil && g.Epoch == q.Epoch
-			return fmt.Sprintf("pg %d: another primary", q.Group), nil
+			epoch, err := placement.GroupEpoch(tx, q.Group)
+			stays = epoch == q.Epoch
+			return fmt.Sprintf("pg %d: another primary", q.Group), err
 		})
 		if err == nil || !ashlar.KindOf(err).Retryable() {
 			return stays, err
@@ -335,7 +310,9 @@ func (l *lead) rebuildTable() {
 	if err != nil {
 		return
 	}
-	l.table.Store(placement.NewTable(v, l.facts()))
+	f := l.factsOf(v)
+	l.table.Store(placement.NewTable(v, f))
+	l.cacheCapacities(v, f)
 }
 
 // reapTrees empties volumes that were deleted by force, a little at a time.

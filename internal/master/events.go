@@ -147,7 +147,7 @@ func (l *lead) keepEvents() {
 	if hour { // even if the change seems to fail: no hour is counted twice
 		e.aged, e.expiring = now, true
 	}
-	more := e.expiring
+	more, findings := e.expiring, audit.Findings(v)
 	err = l.change(l.ctx, func(tx meta.Tx, _ int64) (note string, err error) {
 		if hour {
 			err = event.PassHour(tx)
@@ -156,7 +156,7 @@ func (l *lead) keepEvents() {
 			more, err = event.Expire(tx, expireMax)
 		}
 		if err == nil {
-			err = audit.Placement(l.events(tx, nil), v)
+			err = audit.Placement(l.events(tx, nil), findings)
 		}
 		return "events", err
 	})

@@ -72,13 +72,8 @@ func (m *Master) handle(s registry) {
 	led(&wire.ContinueLoss{}, (*lead).continueLoss)
 	led(&wire.NextLoss{}, (*lead).nextLoss)
 	led(&wire.ListAffected{}, (*lead).listAffected)
-	led(&wire.GetStatus{}, func(l *lead, ctx context.Context, _ *rpc.Request) (wire.Message, error) {
-		reply, err := l.getStatus(ctx)
-		if errors.Is(err, ashlar.Corrupt) && m.recovery.damage() != nil {
-			err = ashlar.E("status", ashlar.NotReady, "", err) // the client then asks each master about itself
-		}
-		return reply, err
-	})
+	led(&wire.GetStatus{}, (*lead).serveStatus)
+	led(&wire.GetStatusPage{}, (*lead).serveStatus)
 	led(&wire.Explain{}, func(l *lead, ctx context.Context, r *rpc.Request) (wire.Message, error) {
 		return l.explain(ctx, r.Msg.(*wire.Explain))
 	})

@@ -78,11 +78,10 @@ type lead struct {
 	documents documents
 	trusted   atomic.Pointer[trusted]
 
-	viewMu   sync.Mutex
-	view     *placement.View
-	viewRev  uint64
-	table    atomic.Pointer[placement.Table]
-	tableRev uint64
+	views      viewCache
+	planning   planning
+	table      atomic.Pointer[placement.Table]
+	capacities atomic.Pointer[map[uint32]placement.Capacity] // of a large cluster, as of the last chore
 
 	promotions promotions
 
@@ -92,7 +91,7 @@ type lead struct {
 	refused    sync.Map // refusedNode by node name
 	listedKeys sync.Map // the IDs of the keys that listKey has seen
 
-	scrubsScheduled ashlar.PGID // the newest group that scheduleScrubs has seen
+	scrubsScheduled groupSet // as scheduleScrubs has last seen it
 
 	backups      backupQueue
 	backupWanted chan struct{}
@@ -289,30 +288,4 @@ func (l *lead) kickReaping() {
 	case l.reaping <- struct{}{}:
 	default:
 	}
-}
-
-// current returns the placement state as committed, decoded once for every
-// change of it.
-func (l *lead) current() (*placement.View, error) {
-	l.viewMu.Lock()
-	defer l.viewMu.Unlock()
-	rev, _ := l.m.revision()
-	if l.view != nil && l.viewRev >= rev {
-		return l.view, nil
-	}
-	snap, err := l.m.store.Snapshot()
-	if err != nil {
-		return nil, err
-	}
-	defer snap.Close()
-	tx := &plain{store: snap}
-	v, err := placement.Load(tx)
-	if err == nil {
-		err = tx.err
-	}
-	if err != nil {
-		return nil, err
-	}
-	l.view, l.viewRev = v, rev
-	return v, nil
 }

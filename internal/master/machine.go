@@ -60,6 +60,9 @@ func (a *machine) Apply(entries []consensus.Entry) error {
 		now = b.Time
 		if m.concerns(b.Ops) {
 			touched = e.Index
+			if l := m.lead.Load(); l != nil {
+				l.views.note(e.Index, b.Ops)
+			}
 		}
 	}
 	last := entries[len(entries)-1].Index

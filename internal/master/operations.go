@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"fmt"
 	"errors"
 	"slices"
 	"time"
@@ -33,7 +34,7 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 	case *wire.GetGroups:
 		return l.getGroups(ctx, body)
 	case *wire.GetStatus:
-		return l.getStatus(ctx)
+		return l.getStatus(ctx, wholeStatus)
 	case *wire.Explain:
 		return l.explain(ctx, body)
 	case *wire.AddMaster:
@@ -339,6 +340,9 @@ func (l *lead) getGroups(ctx context.Context, q *wire.GetGroups) (wire.Message, 
 		v, err := l.current()
 		if err != nil {
 			return nil, err
+		}
+		if len(q.Groups) == 0 && len(v.Groups) > wire.GroupsMax {
+			return nil, ashlar.E("list placement groups", ashlar.TooBig, "", fmt.Errorf("the cluster has more than %d groups; ask for them by number", wire.GroupsMax))
 		}
 		left := deadline.Sub(l.m.clk.Now())
 		if q.After == 0 || len(q.Groups) == 0 || left <= 0 || newer(v, q) {

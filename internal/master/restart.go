@@ -91,7 +91,7 @@ func (l *lead) unheard(id ashlar.NodeID) bool {
 		return true
 	}
 	beside := map[ashlar.NodeID]bool{}
-	for _, g := range v.Groups {
+	for _, g := range v.GroupsOn(id) {
 		in := false
 		for _, m := range g.Members {
 			in = in || m.Node == id && m.State == ashlar.InSync

@@ -30,11 +30,11 @@ type server struct {
 	room        placement.Usage // where its data directory is
 	kept        uint64          // of each disk's reserve, for what clients have closed and not written
 	synced      uint64
-	speed       speed         // of synced
-	end         time.Duration // after the last byte of its catch-ups
-	sizes       map[ashlar.PGID]uint64
-	ahead       time.Duration // its time of day of the leader's
-	losing      bool          // its lease is over, or about to be declared so
+	speed       speed                  // of synced
+	end         time.Duration          // after the last byte of its catch-ups
+	sizes       map[ashlar.PGID]uint64 // replaced, never changed
+	ahead       time.Duration          // its time of day of the leader's
+	losing      bool                   // its lease is over, or about to be declared so
 	// conn is what its last renewal came on, nil before the first under this
 	// leader. It tells people, never the lease, that the process may be gone.
 	conn *rpc.ServerConn
@@ -261,12 +261,7 @@ func (l *lead) renewServer(q *wire.ServerRenew, conn *rpc.ServerConn) (failed, l
 	s.end = time.Duration(q.EndMs) * time.Millisecond
 	s.ahead, s.silent = time.Duration(q.Wall-l.m.clusterTime()), q.Silent
 	s.room = placement.Usage{Total: q.Total, Free: q.Free}
-	if s.sizes == nil {
-		s.sizes = map[ashlar.PGID]uint64{}
-	}
-	for _, g := range q.Sizes {
-		s.sizes[g.Group] = g.Bytes
-	}
+	s.noteSizes(q.Sizes)
 	for id, d := range s.disks {
 		if d.Error != "" && old[id].Error != d.Error {
 			failed = append(failed, d)
@@ -329,9 +324,13 @@ func (l *lead) watch(ctx context.Context, r *rpc.Request) (wire.Message, error) 
 	}
 	deadline := l.m.clk.Now().Add(l.m.cfg.Lease / 2)
 	for {
-		rev, moved := l.m.revision()
+		_, moved := l.m.revision()
+		changed, err := l.changedFor(node)
+		if err != nil {
+			return nil, err
+		}
 		left := deadline.Sub(l.m.clk.Now())
-		if rev > q.Revision || left <= 0 {
+		if changed > q.Revision || left <= 0 {
 			break
 		}
 		if err := l.await(ctx, moved, left); err != nil {
@@ -478,48 +477,5 @@ func (l *lead) forgetServers(lost []placement.Lost) {
 			}
 			delete(l.servers, d.Node)
 		}
-	}
-}
-
-// facts are what placement decides by.
-func (l *lead) facts() *placement.Facts {
-	v, err := l.current()
-	if err != nil {
-		return &placement.Facts{Now: l.opTime(), RepairAfter: l.m.cfg.RepairAfter}
-	}
-	usage := map[ashlar.DiskID]placement.Usage{}
-	damaged := map[ashlar.DiskID]uint64{}
-	sizes := map[ashlar.PGID]uint64{}
-	silent := map[seat]time.Duration{}
-	at, now := l.opTime(), l.m.clk.Now()
-	l.sessMu.Lock()
-	for id, d := range v.Disks {
-		if s := l.servers[d.Node]; s != nil {
-			if in, ok := s.disks[d.UUID]; ok {
-				usage[id] = s.usage(&in, at-int64(now.Sub(s.renewed)))
-				damaged[id] = in.Damaged - min(in.Inherited, in.Damaged)
-			}
-		}
-	}
-	for node, s := range l.servers {
-		for id, n := range s.sizes {
-			if g := v.Group(id); g != nil && g.On(node) { // or it is from before it moved away
-				sizes[id] = max(sizes[id], n)
-			}
-		}
-		for _, x := range s.silent {
-			if g := v.Group(x.Group); g != nil && g.Members[g.Primary()].Node == node {
-				silent[seat{x.Group, x.Disk}] = time.Duration(x.Ms) * time.Millisecond
-			}
-		}
-	}
-	l.sessMu.Unlock()
-	return &placement.Facts{
-		Now: at, RepairAfter: l.m.cfg.RepairAfter,
-		Usage:   func(id ashlar.DiskID) (placement.Usage, bool) { u, ok := usage[id]; return u, ok },
-		Size:    func(id ashlar.PGID) (uint64, bool) { n, ok := sizes[id]; return n, ok },
-		Damaged: func(id ashlar.DiskID) uint64 { return damaged[id] },
-		Silent:  func(g ashlar.PGID, d ashlar.DiskID) time.Duration { return silent[seat{g, d}] },
-		Slow:    l.slow.current().slowDisks(v),
 	}
 }

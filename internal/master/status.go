@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -53,8 +55,24 @@ type report struct {
 	done     time.Duration // until that is, 0 if it can not be told
 }
 
-func (l *lead) getStatus(ctx context.Context) (wire.Message, error) {
-	s, err := l.status(ctx)
+// wholeStatus is the page that answers GetStatus.
+var wholeStatus = &wire.GetStatusPage{Limit: placement.GroupsMax}
+
+// serveStatus serves wire.GetStatus and wire.GetStatusPage.
+func (l *lead) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	page := wholeStatus
+	if q, ok := r.Msg.(*wire.GetStatusPage); ok {
+		page = &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
+	}
+	reply, err := l.getStatus(ctx, page)
+	if errors.Is(err, ashlar.Corrupt) && l.m.recovery.damage() != nil {
+		err = ashlar.E("status", ashlar.NotReady, "", err) // the client then asks each master about itself
+	}
+	return reply, err
+}
+
+func (l *lead) getStatus(ctx context.Context, page *wire.GetStatusPage) (wire.Message, error) {
+	s, err := l.status(ctx, page)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +84,7 @@ func (l *lead) getStatus(ctx context.Context) (wire.Message, error) {
 }
 
 // status reports the state of the cluster, what is at risk first.
-func (l *lead) status(ctx context.Context) (*wire.Status, error) {
+func (l *lead) status(ctx context.Context, page *wire.GetStatusPage) (*wire.Status, error) {
 	v, err := l.current()
 	if err != nil {
 		return nil, err
@@ -79,8 +97,13 @@ func (l *lead) status(ctx context.Context) (*wire.Status, error) {
 		Cluster: l.m.cfg.Cluster.String(), History: uint32(l.m.history()), Leader: l.m.cfg.Name,
 		Term: l.term, Committed: cons.Commit, Redundant: true, Problems: []wire.Risk{},
 	}}
+	if page.After != 0 {
+		r.gather()
+		return &wire.Status{Groups: r.groupPage(page)}, nil
+	}
 	r.askMasters(ctx)
 	r.gather()
+	r.s.Groups = r.groupPage(page)
 	r.masters()
 	r.nodes()
 	r.diskList()
@@ -197,13 +220,12 @@ func (r *report) masters() {
 }
 
 func (r *report) pools() {
+	groups := map[uint32]int{}
+	for _, g := range r.v.Groups {
+		groups[g.Pool]++
+	}
 	for _, p := range r.v.Pools {
-		n := 0
-		for _, g := range r.v.Groups {
-			if g.Pool == p.ID {
-				n++
-			}
-		}
+		n := groups[p.ID]
 		if n == 0 && len(r.v.Disks) > 0 {
 			r.risk(topic{kind: wire.RiskPoolEmpty, subject: p.Name}, warning, fmt.Sprintf("pool %s has no placement groups yet", p.Name), "add disks that have the pool's labels, on enough nodes for its replicas")
 		}

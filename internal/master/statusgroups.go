@@ -34,39 +34,60 @@ var groupNotes = []struct{ kind, state, severity, what string }{
 	{wire.RiskGroupsDegraded, degraded, degraded, "are missing a replica"},
 }
 
-func (r *report) groups() {
-	bad, apart := map[string]*tally{}, map[string][]string{}
-	f := r.l.facts()
-	x, failing := placement.NewExplainer(r.v, f), r.failingDisks()
-	for _, g := range r.v.Groups {
-		st := wire.GroupStatus{ID: uint32(g.ID), Epoch: uint64(g.Epoch), LastCopy: g.LastCopy}
+// groupPage describes the groups of one page.
+func (r *report) groupPage(page *wire.GetStatusPage) (out []wire.GroupStatus) {
+	x, failing := placement.NewExplainer(r.v, r.l.factsOf(r.v)), r.failingDisks()
+	groups := r.v.GroupsAfter(page.After)
+	for _, g := range groups[:min(len(groups), int(page.Limit))] {
 		pool := r.v.Pool(g.Pool)
+		st := wire.GroupStatus{ID: uint32(g.ID), Epoch: uint64(g.Epoch), LastCopy: g.LastCopy, State: r.groupState(g, pool, failing), Members: r.members(x, g)}
 		if pool != nil {
 			st.Pool = pool.Name
 		}
-		left, syncing := r.members(x, g, &st)
-		st.State, _ = r.v.State(g, pool, nil)
-		if slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return failing[m.Disk] }) && st.State != unavailable {
-			st.State, _ = r.v.State(g, pool, func(d ashlar.DiskID) bool { return failing[d] })
-		}
+		out = append(out, st)
+	}
+	return out
+}
+
+func (r *report) groupState(g *placement.Group, pool *placement.Pool, failing map[ashlar.DiskID]bool) string {
+	state, _ := r.v.State(g, pool, nil)
+	if state != unavailable && slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return failing[m.Disk] }) {
+		state, _ = r.v.State(g, pool, func(d ashlar.DiskID) bool { return failing[d] })
+	}
+	return state
+}
+
+// groups reports the problems of all groups.
+func (r *report) groups() {
+	bad, apart := map[string]*tally{}, map[string][]string{}
+	f, failing := r.l.factsOf(r.v), r.failingDisks()
+	for _, g := range r.v.Groups {
+		pool := r.v.Pool(g.Pool)
+		state := r.groupState(g, pool, failing)
 		unheard := r.unheard(f, g, apart)
-		if st.State != healthy && st.State != moving {
-			t := bad[st.State]
+		if state != healthy && state != moving {
+			t := bad[state]
 			if t == nil {
-				t = &tally{first: g.ID, pool: st.Pool}
-				bad[st.State] = t
+				t = &tally{first: g.ID}
+				if pool != nil {
+					t.pool = pool.Name
+				}
+				bad[state] = t
 			}
 			t.groups++
-			t.left += left
-			t.lack = t.lack || !syncing || unheard
+			for _, m := range g.Members {
+				if m.State == ashlar.Syncing {
+					t.left += r.progress[seat{g.ID, m.Disk}].Left
+				}
+			}
+			t.lack = t.lack || g.Count(ashlar.Syncing) == 0 || unheard
 			t.paused = t.paused || pool != nil && pool.Paused
 			t.apart = t.apart || unheard
 			t.shared = t.shared || pool != nil && r.v.SharedDomain(pool, g) != ""
 			t.timer = t.timer || pool != nil && r.downForLessThan(g, f.RepairTime(pool))
-			r.awaited(t, g, st.State, failing)
+			r.awaited(t, g, state, failing)
 			r.s.Redundant = false
 		}
-		r.s.Groups = append(r.s.Groups, st)
 	}
 	for _, name := range slices.Sorted(maps.Keys(apart)) {
 		r.risk(ofNode(wire.RiskNodeUnreached, name), warning, fmt.Sprintf("node %s is up, but is unreachable from %s", name, nodesShown(apart[name])),
@@ -182,7 +203,7 @@ func orWords(s, none string) string {
 	return s
 }
 
-func (r *report) members(x *placement.Explainer, g *placement.Group, st *wire.GroupStatus) (left uint64, syncing bool) {
+func (r *report) members(x *placement.Explainer, g *placement.Group) (out []wire.MemberStatus) {
 	primary := g.Group.Primary()
 	for i, m := range g.Members {
 		ms := wire.MemberStatus{
@@ -193,11 +214,9 @@ func (r *report) members(x *placement.Explainer, g *placement.Group, st *wire.Gr
 			ms.Node = n.Name
 		}
 		if m.State == ashlar.Syncing {
-			syncing = true
 			ms.Left = r.progress[seat{g.ID, m.Disk}].Left
-			left += ms.Left
 		}
-		st.Members = append(st.Members, ms)
+		out = append(out, ms)
 	}
-	return left, syncing
+	return out
 }

@@ -140,7 +140,7 @@ func (r *report) room(node string, u placement.Usage) {
 // be told that all is well on the word of a process that may be gone.
 func (r *report) doubt(n *placement.Node, why string) {
 	severity := warning
-	if len(r.v.OnNode(n.ID)) > 0 {
+	if len(r.v.GroupsOn(n.ID)) > 0 {
 		severity = degraded
 		h := r.hearing[n.ID]
 		r.s.Redundant = r.s.Redundant && !h.closed && !h.never
@@ -159,7 +159,7 @@ func (r *report) ago(t int64) string {
 func (r *report) replaced(n *placement.Node) string {
 	f := placement.Facts{RepairAfter: r.l.m.cfg.RepairAfter}
 	after, seats := time.Duration(0), 0
-	for _, g := range r.v.Groups {
+	for _, g := range r.v.GroupsOn(n.ID) {
 		for _, m := range g.Members {
 			if m.Node != n.ID {
 				continue

@@ -165,7 +165,7 @@ func TestOneHappeningIsOneEventForAllGroups(t *testing.T) {
 		t.Helper()
 		for _, g := range v.Groups {
 			g.Members[1].State = to
-			s.check(Placement(s.log(""), v))
+			s.check(Placement(s.log(""), Findings(v)))
 		}
 		s.want(want)
 	}

@@ -34,14 +34,14 @@ const placementPrefix = "placement/"
 
 // Placement adds an event for each disk and pool that is not as the log has last said: one,
 // however many groups that concerns, and in however many commits.
-func Placement(log event.Log, v *placement.View) error {
+func Placement(log event.Log, findings []Finding) error {
 	said := map[string]bool{}
 	names := event.Conditions(log.Tx, placementPrefix)
 	for _, name := range names {
 		said[name] = true
 	}
 	var events []wire.Event
-	for _, f := range findings(v) {
+	for _, f := range findings {
 		name := placementPrefix + f.Kind + "/" + f.Subject
 		if f.condition == "" && !said[name] {
 			continue
@@ -66,13 +66,14 @@ func Placement(log event.Log, v *placement.View) error {
 	return log.Add(events...)
 }
 
-// finding is how something is, "" if all is well, and the event for when it has become so.
-type finding struct {
+// Finding is how something is, "" if all is well, and the event for when it has become so.
+type Finding struct {
 	condition string
 	wire.Event
 }
 
-func findings(v *placement.View) (out []finding) {
+// Findings returns the condition of each disk and pool. It looks at every group, so the evaluator must not call it.
+func Findings(v *placement.View) (out []Finding) {
 	for _, id := range v.DiskIDs() {
 		out = append(out, ofDisk(v, v.Disks[id]))
 	}
@@ -82,8 +83,8 @@ func findings(v *placement.View) (out []finding) {
 	return out
 }
 
-func ofDisk(v *placement.View, d *placement.Disk) finding {
-	f := finding{Event: wire.Event{Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(d.ID)), What: "is healthy again"}}
+func ofDisk(v *placement.View, d *placement.Disk) Finding {
+	f := Finding{Event: wire.Event{Kind: wire.EventDisk, Subject: fmt.Sprint(uint32(d.ID)), What: "is healthy again"}}
 	switch {
 	case d.Stalled():
 		f.condition, f.What, f.Cause = "stalled", "does not respond", d.Failed
@@ -136,8 +137,8 @@ func healthOf(v *placement.View, p *placement.Pool, g *placement.Group) health {
 // causesMax is how many causes an event names.
 const causesMax = 4
 
-func ofPool(v *placement.View, p *placement.Pool) finding {
-	f := finding{Event: wire.Event{Kind: wire.EventPool, Subject: p.Name}}
+func ofPool(v *placement.View, p *placement.Pool) Finding {
+	f := Finding{Event: wire.Event{Kind: wire.EventPool, Subject: p.Name}}
 	var count [len(healths)]int
 	var causes []string
 	worst, all := whole, 0

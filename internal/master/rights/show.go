@@ -18,7 +18,7 @@ func Show(tx key.Tx, ring *trust.Ring, h *wire.Holder, request, reply wire.Messa
 		c.op, request = o, o.Body
 	}
 	switch m := request.(type) {
-	case *wire.GetStatus:
+	case *wire.GetStatus, *wire.GetStatusPage:
 		c.showStatus(reply.(*wire.StatusReply))
 	case *wire.ListDocuments:
 		c.showDocuments(m, reply.(*wire.DocumentsPage))

@@ -108,18 +108,6 @@ func (c *Conn) Ask(ctx context.Context, addr string, req, reply wire.Message) er
 	return c.route.Ask(ctx, addr, req, reply)
 }
 
-// Status returns the state of the cluster.
-func (c *Conn) Status(ctx context.Context) (*ashlar.Status, error) {
-	if c.opts.Status != nil {
-		return c.opts.Status, nil
-	}
-	var r wire.StatusReply
-	if err := c.Do(ctx, &wire.GetStatus{}, &r); err != nil {
-		return nil, err
-	}
-	return r.Get()
-}
-
 // Secret returns the cluster's secret. A key that administers gets it from the masters. Any other
 // key gets nil.
 func (c *Conn) Secret(ctx context.Context) ([]byte, error) {

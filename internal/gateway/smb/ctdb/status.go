@@ -95,7 +95,7 @@ func (n *Nodes) Status(ctx context.Context) error {
 	if _, err := n.print(ctx, n.all, true); err != nil || n.o.JSON || n.o.Separator != "" {
 		return err
 	}
-	st, err := n.conn.Status(ctx)
+	st, err := n.conn.Summary(ctx)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (n *Nodes) Status(ctx context.Context) error {
 
 // Leader prints the number of the leading node.
 func (n *Nodes) Leader(ctx context.Context) error {
-	st, err := n.conn.Status(ctx)
+	st, err := n.conn.Summary(ctx)
 	if err != nil {
 		return err
 	}

@@ -121,9 +121,13 @@ func DeletePool(tx Tx, name string) error {
 	if err != nil {
 		return err
 	}
+	groups = slices.DeleteFunc(groups, func(g *Group) bool { return g.Pool != p.ID })
 	for _, g := range groups {
-		if g.Pool == p.ID {
+		if len(groups) <= GroupsMaxOld {
 			deleteGroup(tx, g.ID)
+		} else { // the scrub records would not fit the log entry; ScheduleScrubs deletes them
+			tx.Delete(key.Group(g.ID))
+			dropUpToDate(tx, g.ID)
 		}
 	}
 	tx.Delete(key.Pool(p.ID))

@@ -1,132 +1,299 @@
 package placement
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
 )
 
-// balancer compares how full the disks of one pool are.
+// Rebalancing lowers one objective, which has three terms in order of precedence:
+//
+//  1. Use: the sum of cost over all disks, which is 0 if every disk is within unevenUse/2 of the mean.
+//  2. Seats: the sum of seats²/weight over all disks.
+//  3. Partners: the sum of the squared numbers of groups that each two disks share (partners.go).
+//
+// A move for one term lowers that term and raises no earlier one. There are finitely many placements,
+// so rebalancing ends as long as the data does not change. The terms are the same for all pools, so
+// pools that share disks cannot undo each other's moves.
+//
+// A disk takes part in at most one move as the destination, one as the origin, and one as the primary
+// that is read.
+
+const (
+	// sizeMargin is by which factor a group may be larger than measured without making its move useless.
+	sizeMargin = 1.25
+	// triedDomains is how many failure domains are tried as the destination of a disk's replicas. One
+	// group excludes fewer than that.
+	triedDomains = 2 * ashlar.ReplicasMax
+)
+
+// used returns the bytes that a disk reports as used.
+func (t *ticker) used(d *diskLoad) float64 { return t.size(d) - float64(d.usage.Free) }
+
+// low and high bound the part of a disk that will be in use when its moves are done. The report
+// includes an unknown part of an incoming replica. Moves are judged by low for the origin and by high
+// for the destination.
+func (t *ticker) low(d *diskLoad) float64 { return (t.used(d) - d.leaving - d.undeleted) / t.size(d) }
+
+func (t *ticker) high(d *diskLoad) float64 { return (t.used(d) + d.incoming) / t.size(d) }
+
+// cost is a disk's part in the first term of the objective.
+func (t *ticker) cost(d *diskLoad, use float64) float64 {
+	excess := max(0, use-d.centre-unevenUse/2, d.centre-use-unevenUse/2)
+	return t.size(d) * excess * excess
+}
+
+// gain returns by how much moving bytes between two disks lowers the first term of the objective.
+func (t *ticker) gain(from, to *diskLoad, bytes float64) float64 {
+	a, b := t.low(from), t.high(to)
+	return t.cost(from, a) - t.cost(from, a-bytes/t.size(from)) + t.cost(to, b) - t.cost(to, b+bytes/t.size(to))
+}
+
+// meanUse returns the use that the disks would have if they were level. Moves among them do not change it.
+// Incoming replicas are taken to be half copied.
+func (t *ticker) meanUse(disks []poolDisk) float64 {
+	var used, size float64
+	for _, d := range disks {
+		used, size = used+t.used(d.diskLoad)+d.incoming/2-d.leaving-d.undeleted, size+t.size(d.diskLoad)
+	}
+	return used / size
+}
+
+// setCentres sets the centre of each usable disk. Pools with a common disk have the same centre.
+func (t *ticker) setCentres() {
+	var sets [][]poolDisk
+	setOf := map[*diskLoad]int{}
+	for _, p := range t.v.Pools {
+		var set []poolDisk
+		for _, d := range t.pools[p.ID].disks {
+			if i, ok := setOf[d.diskLoad]; ok {
+				set, sets[i] = append(set, sets[i]...), nil
+			} else {
+				set = append(set, d)
+			}
+		}
+		for _, d := range set {
+			setOf[d.diskLoad] = len(sets)
+		}
+		sets = append(sets, set)
+	}
+	for _, set := range sets {
+		centre := t.meanUse(set)
+		for _, d := range set {
+			d.centre = centre
+		}
+	}
+}
+
+// balancer starts the moves of one pool.
 type balancer struct {
 	*ticker
-	// reserves is set if every disk has reported its reserve. Otherwise the reserves of all disks
-	// count as used, so that an upgraded chunkserver does not look emptier than an older one.
-	reserves bool
+	p *poolLoad
 }
 
-func (t *ticker) balancer(disks []ashlar.DiskID) *balancer {
-	return &balancer{t, !slices.ContainsFunc(disks, func(id ashlar.DiskID) bool {
-		u, _ := t.f.usage(id)
-		return u.Reserve == 0
-	})}
+// balance starts moves in a pool. Moves from disks above the mean use to disks below it are certain
+// to be needed, and start whenever their disks are free. The other moves might turn out to be
+// needless, so they wait until the pool has no more important ones.
+func (t *ticker) balance(p *poolLoad) {
+	if len(p.disks) < 2 || t.f.Usage != nil && slices.ContainsFunc(p.disks, func(d poolDisk) bool { return !d.reported }) {
+		return // after an election, the sizes of the disks are unknown for a moment
+	}
+	b := &balancer{t, p}
+	b.levelUse(true)
+	if !p.moving {
+		b.levelUse(false)
+	}
+	if !p.moving && !slices.ContainsFunc(p.disks, func(d poolDisk) bool { return d.stale }) {
+		b.levelSeats(true)
+		if !p.moving {
+			b.levelSeats(false)
+		}
+		if !p.moving {
+			b.spreadPartners()
+		}
+	}
+	b.levelPrimaries()
 }
 
-// balance starts moves in a pool whose groups are all settled: of a few seats
-// from the disks that are fullest by use to emptier ones, or of one from the disk
-// with the most seats for its size; or else of a primary's role. It waits until
-// every disk has told its use since the last move: on older figures the same
-// data would be moved again, and then back.
-func (t *ticker) balance(p *Pool, groups []*Group) {
-	var disks []ashlar.DiskID
+// levelling describes one kind of move to level.
+type levelling struct {
+	// origin and destination measure how full a disk is in each role.
+	origin, destination func(*diskLoad) float64
+	mean                float64
+	// uneven reports whether two disks differ enough. Then so would a fuller origin or an emptier destination.
+	uneven func(from, to *diskLoad) bool
+	// rate rates the move of a group of a size. A lower rating is better; ok is false if it must not be made.
+	rate func(from, to *diskLoad, bytes float64) (rating float64, ok bool)
+}
+
+// levelUse moves data between disks whose use differs by more than unevenUse.
+func (b *balancer) levelUse(acrossMean bool) {
+	if slices.ContainsFunc(b.p.disks, func(d poolDisk) bool { return d.usage.Total == 0 }) {
+		return
+	}
+	b.level(acrossMean, &levelling{
+		origin: b.low, destination: b.high, mean: b.meanUse(b.p.disks),
+		uneven: func(from, to *diskLoad) bool { return b.low(from)-b.high(to) > unevenUse },
+		rate: func(from, to *diskLoad, bytes float64) (float64, bool) {
+			// All smaller groups of the disk together are within the tolerance.
+			matters := bytes*float64(from.seats) >= b.size(from)*unevenUse/2
+			return -b.gain(from, to, bytes), matters && b.gain(from, to, bytes*sizeMargin) > 0
+		},
+	})
+}
+
+// levelSeats moves the smallest groups between disks whose numbers of seats are far from the mean.
+func (b *balancer) levelSeats(acrossMean bool) {
 	seats, weight := 0, 0.0
-	for _, id := range t.v.DiskIDs() {
-		if t.v.usable(p, id) {
-			disks = append(disks, id)
-			seats += t.v.seats[id]
-			weight += t.weight(id)
-		}
+	for _, d := range b.p.disks {
+		seats, weight = seats+d.seats, weight+d.weight
 	}
-	if len(disks) < 2 || len(groups) == 0 || !t.told(groups, disks) {
-		return
-	}
-	// A group that lacks a failure domain would never drop the seat that it moves from.
-	movable := slices.DeleteFunc(slices.Clone(groups), func(g *Group) bool { return t.staying(p, g) < int(p.Replicas) })
-	b, moved := t.balancer(disks), 0
-	for moved < levelMoves && b.levelUse(p, movable, disks) {
-		moved++
-	}
-	if moved > 0 {
-		return
-	}
-	mean := float64(seats) / weight
-	from, to := disks[0], disks[0]
-	for _, id := range disks {
-		if t.fill(id, 0) > t.fill(from, 0) {
-			from = id
-		}
-		if t.fill(id, 0) < t.fill(to, 0) {
-			to = id
-		}
-	}
-	uneven := t.fill(from, 0) > mean*(100+unevenPercent)/100 || t.fill(to, 0) < mean*(100-unevenPercent)/100
-	if uneven && b.moveSeat(p, movable, from) {
-		return
-	}
-	// The fullest disk may be unable to give a replica away, for example as the only disk of its node.
-	if near := t.fullestBeside(p, disks, to); uneven && near != from && near != to && b.moveSeat(p, movable, near) {
-		return
-	}
-	t.movePrimary(p, groups, disks)
+	mean, fill := float64(seats)/weight, func(d *diskLoad) float64 { return d.fill(0) }
+	b.level(acrossMean, &levelling{
+		origin: fill, destination: fill, mean: mean,
+		uneven: func(from, to *diskLoad) bool {
+			return fill(from) > mean*(100+unevenPercent)/100 || fill(to) < mean*(100-unevenPercent)/100
+		},
+		rate: func(from, to *diskLoad, bytes float64) (float64, bool) {
+			return bytes, to.fill(1) <= from.fill(-1) && b.harmless(from, to, bytes)
+		},
+	})
 }
 
-// fullestBeside returns the disk with the most replicas for its size in the failure domain of a disk.
-func (t *ticker) fullestBeside(p *Pool, disks []ashlar.DiskID, disk ashlar.DiskID) ashlar.DiskID {
-	fullest := disk
-	for _, id := range disks {
-		if t.v.domain(p, id) == t.v.domain(p, disk) && t.fill(id, 0) > t.fill(fullest, 0) {
-			fullest = id
-		}
-	}
-	return fullest
+// harmless reports whether moving bytes does not raise the first term of the objective.
+func (t *ticker) harmless(from, to *diskLoad, bytes float64) bool {
+	return from.usage.Total == 0 || to.usage.Total == 0 || t.gain(from, to, bytes*sizeMargin) >= 0
 }
 
-// told tells whether what the disks say of their use is from after the last
-// move.
-func (t *ticker) told(groups []*Group, disks []ashlar.DiskID) bool {
-	last := int64(0)
-	for _, g := range groups {
-		for i := range g.Seats {
-			last = max(last, g.Seats[i].Since)
+// level gives each free disk, the fullest first, the emptiest destination that can take one of its replicas.
+func (b *balancer) level(acrossMean bool, l *levelling) {
+	var origins, destinations []poolDisk
+	for _, d := range b.p.disks {
+		if d.mayGive() && (!acrossMean || l.origin(d.diskLoad) > l.mean) {
+			origins = append(origins, d)
+		}
+		if b.mayReceive(d.diskLoad) && (!acrossMean || l.destination(d.diskLoad) < l.mean) {
+			destinations = append(destinations, d)
 		}
 	}
-	for _, id := range disks {
-		if u, ok := t.f.usage(id); ok && u.At-last < int64(LevelTime) {
-			return false
-		}
-	}
-	return true
-}
-
-// moveSeat gives one seat of a disk to a better one.
-func (t *balancer) moveSeat(p *Pool, groups []*Group, from ashlar.DiskID) bool {
-	for _, primaries := range []bool{false, true} {
-		for _, g := range groups {
-			i := g.Index(from)
-			if i < 0 || (g.Group.Primary() == i) != primaries || len(g.Members) >= seatsMax {
+	slices.SortStableFunc(origins, func(x, y poolDisk) int { return cmp.Compare(l.origin(y.diskLoad), l.origin(x.diskLoad)) })
+	slices.SortStableFunc(destinations, func(x, y poolDisk) int {
+		return cmp.Compare(l.destination(x.diskLoad), l.destination(y.diskLoad))
+	})
+	for _, from := range origins {
+		var seats []movable
+		var tried []domainKey
+		for _, to := range destinations {
+			if to.receives || slices.Contains(tried, to.domain) && to.domain != from.domain {
 				continue
 			}
-			to := t.candidate(p, g, i)
-			if to == nil || t.fill(to.ID, 1) > t.fill(from, -1) || t.unlevels(g, from, to.ID) || t.f.shortOfInodes(to.ID) {
-				continue
+			if !l.uneven(from.diskLoad, to.diskLoad) || len(tried) >= triedDomains {
+				break
 			}
-			if u, ok := t.f.usage(to.ID); ok && t.f.size(g.ID) >= float64(u.Free) {
-				continue // the move would be canceled
+			if tried == nil {
+				seats = b.movables(from.diskLoad)
 			}
-			t.move(g, i, to)
-			return true
+			if s := b.bestMove(l, seats, to); s != nil {
+				b.move(s, to.diskLoad)
+				break
+			}
+			tried = append(tried, to.domain)
 		}
 	}
-	return false
+}
+
+func (d *diskLoad) mayGive() bool { return !d.gives && !d.stale }
+
+func (t *ticker) mayReceive(d *diskLoad) bool {
+	return !d.receives && !d.stale && !d.full() && !t.f.shortOfInodes(d.ID)
+}
+
+// movable is a seat that could start to move now.
+type movable struct {
+	exclusion
+	i       int // in exclusion.g
+	from    *diskLoad
+	primary *diskLoad
+	bytes   float64
+}
+
+// movables returns the seats of the pool on a disk whose groups are settled and whose primaries are free.
+func (b *balancer) movables(d *diskLoad) (out []movable) {
+	for _, g := range d.groups {
+		if g.Pool != b.p.ID || b.busy[g.ID] {
+			continue
+		}
+		if i, primary := g.Index(d.ID), b.disks[g.Members[g.Primary()].Disk]; !primary.sends {
+			out = append(out, movable{b.exclusion(b.p.Pool, g, i), i, d, primary, b.bytes(g, d)})
+		}
+	}
+	return out
+}
+
+// fits reports whether a seat may move to a disk now.
+func (b *balancer) fits(s *movable, to poolDisk) bool {
+	return s.allows(to.Disk, to.domain, to.node.members) && to.hasRoom(s.bytes) && !b.urgent.holds(b.v, s.g, to.Disk)
+}
+
+// bestMove returns the seat to move to a disk, or nil. Among the moves with about the best rating, it
+// avoids moving a primary, which clients notice. Then it prefers a move that gives the disk new partners.
+func (b *balancer) bestMove(l *levelling, seats []movable, to poolDisk) *movable {
+	type option struct {
+		*movable
+		rating float64
+	}
+	var options []option
+	for i := range seats {
+		s := &seats[i]
+		if rating, ok := l.rate(s.from, to.diskLoad, s.bytes); ok && b.fits(s, to) {
+			options = append(options, option{s, rating})
+		}
+	}
+	if len(options) == 0 {
+		return nil
+	}
+	best := slices.MinFunc(options, func(x, y option) int { return cmp.Compare(x.rating, y.rating) }).rating
+	options = slices.DeleteFunc(options, func(o option) bool { return o.rating > max(best*2, best/2) })
+	b.countShared(to.diskLoad, 1)
+	defer b.countShared(to.diskLoad, -1)
+	penalty := func(o option) int {
+		if o.primary == o.from {
+			return GroupsMax + b.sharedWithOthers(o.movable)
+		}
+		return b.sharedWithOthers(o.movable)
+	}
+	return slices.MinFunc(options, func(x, y option) int {
+		return cmp.Or(penalty(x)-penalty(y), cmp.Compare(x.rating, y.rating))
+	}).movable
+}
+
+// sharedWithOthers sums the field shared of the members that stay when a seat moves.
+func (t *ticker) sharedWithOthers(s *movable) (n int) {
+	for i, m := range s.g.Members {
+		if i != s.i {
+			n += t.disks[m.Disk].shared
+		}
+	}
+	return n
 }
 
 // move begins to give a seat to another disk.
-func (t *ticker) move(g *Group, i int, to *Disk) {
-	t.v.count(g, -1)
-	c := edit(g, t.f.Now)
-	c.g.Seats[i].Leave = true
-	c.add(to, ashlar.Syncing)
-	c.save(t.tx)
-	t.v.count(g, 1)
+func (b *balancer) move(s *movable, to *diskLoad) {
+	c := edit(s.g.clone(), b.f.Now)
+	c.g.Seats[s.i].Leave = true
+	for _, m := range s.g.Members {
+		groups := b.disks[m.Disk].groups
+		groups[slices.Index(groups, s.g)] = c.g
+	}
+	c.add(to.Disk, ashlar.Syncing)
+	b.count(s.g, -1)
+	b.count(c.g, 1)
+	to.groups = append(to.groups, c.g)
+	s.from.gives, s.primary.sends, to.receives, b.p.moving, b.busy[c.g.ID] = true, true, true, true, true
+	s.from.leaving += s.bytes
+	to.incoming += s.bytes
+	b.unsettled, b.plan.changes = append(b.unsettled, c.g), append(b.plan.changes, c)
 }
 
 // cancelMove ends a move whose destination has become full, if the group has all its replicas
@@ -146,140 +313,35 @@ func (t *ticker) cancelMove(p *Pool, c *change) {
 	c.g.Seats[from].Leave = true
 }
 
-// use is which part of a disk is in use, and which part of it one of its seats
-// takes on average; false if that is not known.
-func (t *balancer) use(id ashlar.DiskID) (use, seat float64, ok bool) {
-	u, ok := t.f.usage(id)
-	if !ok || u.Total == 0 || u.Free > u.Total {
-		return 0, 0, false
-	}
-	size := t.size(id)
-	use = (size - float64(u.Free) + t.shifted[id]) / size
-	return use, use / float64(max(1, t.v.seats[id])), true
-}
-
-// levelUse moves a seat from the fullest disk to an emptier one, if disks
-// differ by more than they may once the moves begun before are done.
-func (t *balancer) levelUse(p *Pool, groups []*Group, disks []ashlar.DiskID) bool {
-	from, most, least := disks[0], -1.0, 2.0
-	for _, id := range disks {
-		use, _, ok := t.use(id)
-		if !ok {
-			return false
+// levelPrimaries asks primaries to hand over their role, if that evens out how many groups each disk
+// is primary of. Slow disks take no part, and neither do disks whose roles a repair or a move may change.
+func (b *balancer) levelPrimaries() {
+	disks, sum := 0, 0
+	for _, d := range b.p.disks {
+		if !b.f.slow(d.ID) {
+			disks, sum = disks+1, sum+b.v.heads[d.ID]
 		}
-		if use > most {
-			from, most = id, use
-		}
-		least = min(least, use)
 	}
-	if most-least <= unevenUse {
-		return false
-	}
-	// The move that leaves the fuller of the two disks least full, and less than
-	// the fullest is now, so that no move is ever made back; of primaries, whose
-	// move takes their consent, only if no other will do.
-	var best move
-	for _, g := range groups {
-		i := g.Index(from)
-		if i < 0 || len(g.Members) >= seatsMax || t.unsettled(g) {
+	free := func(d *diskLoad) bool { return !d.yields && !d.degraded && !d.gives && !b.f.slow(d.ID) }
+	for _, from := range b.p.disks {
+		heads := b.v.heads[from.ID]
+		if heads*disks*100 <= sum*(100+unevenPercent) || !free(from.diskLoad) {
 			continue
 		}
-		bytes := t.bytes(g, from)
-		for _, d := range t.candidates(p, g, i) {
-			to, _, _ := t.use(d.ID)
-			after := max(most-bytes/t.size(from), to+bytes/t.size(d.ID))
-			m := move{g: g, i: i, to: d, bytes: bytes, after: after, primary: g.Group.Primary() == i}
-			// Between two disks that are about equally full, moveSeat would undo the move.
-			if after < most-levelStep && most-to > unevenUse && m.better(&best) && !t.f.shortOfInodes(d.ID) {
-				best = m
+		var best Yield
+		for _, g := range from.groups {
+			if g.Pool != b.p.ID || b.busy[g.ID] || g.Members[g.Primary()].Disk != from.ID {
+				continue
+			}
+			for _, m := range g.Members {
+				if n := b.v.heads[m.Disk]; heads-n >= 2 && free(b.disks[m.Disk]) && (best.To == 0 || n < b.v.heads[best.To]) {
+					best = Yield{g.ID, g.Epoch, from.Node, m.Disk}
+				}
 			}
 		}
-	}
-	if best.g == nil {
-		return false
-	}
-	t.move(best.g, best.i, best.to)
-	if t.shifted == nil {
-		t.shifted = map[ashlar.DiskID]float64{}
-	}
-	t.shifted[from] -= best.bytes
-	t.shifted[best.to.ID] += best.bytes
-	return true
-}
-
-// move is one that may be made.
-type move struct {
-	g       *Group
-	i       int // the seat
-	to      *Disk
-	bytes   float64
-	after   float64 // use of the fuller disk
-	primary bool
-}
-
-func (m *move) better(than *move) bool {
-	return than.g == nil || than.primary && !m.primary || m.primary == than.primary && m.after < than.after
-}
-
-// bytes is how much a group has on each of its disks: measured, or a seat's
-// average share of one of them.
-func (t *balancer) bytes(g *Group, on ashlar.DiskID) float64 {
-	if t.f.Size != nil {
-		if n, ok := t.f.Size(g.ID); ok {
-			return float64(n)
+		if best.To != 0 {
+			from.yields, b.disks[best.To].yields, b.busy[best.Group] = true, true, true
+			b.plan.Yields = append(b.plan.Yields, best)
 		}
-	}
-	_, seat, _ := t.use(on)
-	return seat * t.size(on)
-}
-
-// unlevels tells whether moving a group's replica, to even out their number,
-// would make two disks differ in use more than they may.
-func (t *balancer) unlevels(g *Group, from, to ashlar.DiskID) bool {
-	uf, _, ok1 := t.use(from)
-	ut, _, ok2 := t.use(to)
-	bytes := t.bytes(g, from)
-	return ok1 && ok2 && ut+bytes/t.size(to)-(uf-bytes/t.size(from)) > unevenUse/2
-}
-
-// size returns how many bytes a disk can hold.
-func (t *balancer) size(id ashlar.DiskID) float64 {
-	u, _ := t.f.usage(id)
-	if t.reserves {
-		return float64(max(1, u.size()))
-	}
-	return float64(max(1, u.Total))
-}
-
-// movePrimary asks one primary to make room, if that evens out how many
-// groups each disk is primary of. Slow disks take no part.
-func (t *ticker) movePrimary(p *Pool, groups []*Group, disks []ashlar.DiskID) {
-	if disks = slices.DeleteFunc(slices.Clone(disks), t.f.slow); len(disks) == 0 {
-		return
-	}
-	from, sum := disks[0], 0
-	for _, id := range disks {
-		sum += t.v.heads[id]
-		if t.v.heads[id] > t.v.heads[from] {
-			from = id
-		}
-	}
-	if t.v.heads[from]*len(disks)*100 <= sum*(100+unevenPercent) {
-		return
-	}
-	var best *Yield
-	for _, g := range groups { // all members are in-sync
-		i := g.Group.Primary()
-		if g.Members[i].Disk != from {
-			continue
-		}
-		for _, m := range g.Members {
-			if !t.f.slow(m.Disk) && t.v.heads[from]-t.v.heads[m.Disk] >= 2 && (best == nil || t.v.heads[m.Disk] < t.v.heads[best.To]) {
-				best = &Yield{g.ID, g.Epoch, g.Members[i].Node, m.Disk}
-			}
-		}
-	}
-	if best != nil {
-		t.yields = append(t.yields, *best)
 	}
 }

@@ -132,7 +132,7 @@ func (e *Explainer) Sharing(p *Pool) (out Sharing) {
 		if out.Groups++; out.Example == 0 {
 			out.Example = g.ID
 		}
-		if !out.Stuck && t.staying(p, g) < int(p.Replicas) && len(t.candidates(p, g, -1)) == 0 {
+		if !out.Stuck && t.staying(p, g) < int(p.Replicas) && !t.hasCandidate(p, g) {
 			out.Stuck, out.Example = true, g.ID
 		}
 	}

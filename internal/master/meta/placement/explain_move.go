@@ -97,7 +97,7 @@ func (e *Explainer) leaves(p *Pool, g *Group, i int) (why, because string) {
 	case !v.fits(p, d):
 		return "labels", fmt.Sprintf("the disk lacks a label of pool %s (%s)", p.Name, strings.Join(p.Labels, ", "))
 	case g.Seats[i].Leave:
-		return "balance", "data is being rebalanced to a less used disk"
+		return "balance", "data is being rebalanced to another disk"
 	case e.t.duplicate(p, g, i):
 		return "domain", "another replica is in the same failure domain, " + v.domainName(p, d.ID)
 	case e.t.cutOff(p, g, i):
@@ -213,7 +213,7 @@ func (e *Explainer) missing(p *Pool, g *Group) *wire.MoveWhy {
 		out.Why, out.Text = "paused", "the replica is not recreated, because repair of the pool is paused: ashlar repair resume "+p.Name
 	case len(g.Members) >= seatsMax:
 		out.Why, out.Text = "room", "the group cannot take another replica until its current ones are resynchronized"
-	case len(e.t.candidates(p, g, -1)) > 0:
+	case e.t.hasCandidate(p, g):
 		out.Why, out.Text = "repair", "a new replica is about to be created"
 	default:
 		out.Why = "room"

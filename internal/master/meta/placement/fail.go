@@ -39,27 +39,38 @@ func NodesDown(tx Tx, now int64, lost []Lost) error {
 			}
 		}
 	}
+	changed := 0
 	for _, g := range v.Groups {
+		if changed == downBatch && len(v.Groups) > GroupsMaxOld {
+			break
+		}
 		if slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return slices.Contains(down, m.Node) }) {
-			v.dropDead(tx, g, now)
+			c := edit(g, now)
+			if v.dropDead(c); c.save(tx) {
+				changed++
+			}
 		}
 	}
 	return nil
 }
 
+// downBatch is how many groups NodesDown changes in a large cluster, where the groups of a whole rack
+// would not fit a log entry. The next tick changes the rest. Until then they wait for their members, as
+// they did before the nodes were marked down.
+const downBatch = 2048
+
 // dropDead takes every seat of a group offline whose disk does not serve, but
 // only while an in-sync one does; otherwise the in-sync seats wait as they
 // are.
-func (v *View) dropDead(tx Tx, g *Group, now int64) {
+func (v *View) dropDead(c *change) {
+	g := c.g
 	alive := otherInSync(g, -1, v.serving)
-	c := edit(g, now)
 	for i := range g.Members {
 		m := &g.Members[i]
 		if !v.Serves(m.Disk) && (m.State == ashlar.Syncing || alive) {
 			c.set(i, ashlar.Offline)
 		}
 	}
-	c.save(tx)
 }
 
 // MemberFailed is a primary's report against a member of its group. It acts
@@ -76,7 +87,7 @@ func MemberFailed(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoc
 		return false, nil
 	}
 	if i == p {
-		v, err := Load(tx)
+		v, err := loadAround(tx, g)
 		if err != nil || !otherInSync(g, p, v.serving) {
 			return false, err
 		}
@@ -118,7 +129,7 @@ func Synced(tx Tx, now int64, reporter ashlar.NodeID, id ashlar.PGID, epoch ashl
 	if i < p {
 		c.toEnd(i) // the primary stays: its seat is not taken without consent (I-6)
 	}
-	v, err := Load(tx)
+	v, err := loadAround(tx, g)
 	if err != nil {
 		return false, err
 	}
@@ -150,7 +161,9 @@ func DiskFailed(tx Tx, now int64, reporter ashlar.NodeID, disk ashlar.DiskID, re
 	putDisk(tx, d)
 	for _, g := range v.Groups {
 		if g.Index(disk) >= 0 {
-			v.dropDead(tx, g, now)
+			c := edit(g, now)
+			v.dropDead(c)
+			c.save(tx)
 		}
 	}
 	return true, nil
@@ -161,13 +174,13 @@ func DiskFailed(tx Tx, now int64, reporter ashlar.NodeID, disk ashlar.DiskID, re
 // and drops the seat if it is to be left. It tells whether it changed
 // anything; it does not if the epoch has moved on or the other is not in-sync.
 func Rotate(tx Tx, now int64, id ashlar.PGID, epoch ashlar.Epoch, to ashlar.DiskID) (bool, error) {
-	v, err := Load(tx)
-	if err != nil {
+	g, ok, err := getGroup(tx, id)
+	if err != nil || !ok || g.Epoch != epoch {
 		return false, err
 	}
-	g := v.Group(id)
-	if g == nil || g.Epoch != epoch {
-		return false, nil
+	v, err := loadAround(tx, g)
+	if err != nil {
+		return false, err
 	}
 	p := g.Group.Primary()
 	next := func(m *ashlar.Member) bool { return v.Serves(m.Disk) && (to == 0 || m.Disk == to) }

@@ -246,12 +246,13 @@ func TestNothingIsMovedOnFiguresFromBeforeTheLastMove(t *testing.T) {
 		for i := range 400 {
 			w.now += int64(step)
 			if i%10 == 0 {
+				usage := w.measured().Usage
 				for d := range w.total {
-					told[d], _ = w.usage(d)
+					told[d], _ = usage(d)
 				}
 			}
 			f := &Facts{Now: w.now, Usage: func(d ashlar.DiskID) (Usage, bool) { u, ok := told[d]; return u, ok }}
-			yields, err := Tick(&w.mem, f)
+			yields, err := tickWith(&w.planner, &w.mem, f)
 			if err != nil {
 				t.Fatal(err)
 			}

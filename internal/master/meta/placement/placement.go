@@ -5,7 +5,8 @@
 //
 // It is pure: everything it knows comes from the Tx and from Facts, everything
 // it decides goes to the Tx. It sends nothing; what needs a chunkserver's
-// consent is returned as a Yield for the caller to drive.
+// consent is returned as a Yield for the caller to drive. A tick decides from a View
+// and returns a Plan, which the caller applies in small batches.
 //
 // # Rules kept here
 //
@@ -38,11 +39,15 @@ type Tx = key.Tx
 
 // Numbers that decide how groups are made and moved.
 const (
-	// GroupsPerDisk is the number of seats a disk should have.
-	GroupsPerDisk = 16
-	// GroupsMax is the most groups of a cluster; an answer of all of them fits
-	// one message.
-	GroupsMax = 4096
+	// GroupsPerDisk is the number of seats that each pool should have on a disk. A disk with more
+	// than largeDisk bytes has GroupsPerLargeDisk, so that its groups stay small enough to copy.
+	GroupsPerDisk      = 16
+	GroupsPerLargeDisk = 64
+	largeDisk          = 4 << 40
+	// GroupsMax is the most groups of a cluster.
+	GroupsMax = 65536
+	// GroupsMaxOld is the most groups that a master before 0.9.0 can lead.
+	GroupsMaxOld = 4096
 	// SettleTime is how long the set of disks must have been still before
 	// groups are made.
 	SettleTime = 500 * time.Millisecond
@@ -73,12 +78,7 @@ const (
 	// unevenUse is by how much of their size the fullest and the emptiest disk
 	// may differ in use before data is moved.
 	unevenUse = 0.05
-	// levelStep is by how much a move has to lower the fullest disk's use.
-	levelStep = 0.002
-	// levelMoves is how many seats are moved at once to even out use.
-	levelMoves = 4
-	// LevelTime is how long after a seat was moved what a disk says of its use
-	// counts again: the data must be gone from where it was.
+	// LevelTime is how long after a disk has received a replica its reported use counts again.
 	LevelTime = 250 * time.Millisecond
 	// unevenPercent is by how much the fullest disk's seats may exceed the
 	// mean before one is moved.
@@ -105,6 +105,8 @@ type Facts struct {
 	Silent func(ashlar.PGID, ashlar.DiskID) time.Duration
 	// Slow reports whether a disk, or the network link of its node, is slow; nil if nobody knows.
 	Slow func(ashlar.DiskID) bool
+	// OldMasters is set unless all masters are known to run 0.9.0 or later.
+	OldMasters bool
 }
 
 // Usage is the fill of a disk, in bytes; Free has the reserve taken off, of which Kept is

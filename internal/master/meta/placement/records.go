@@ -171,6 +171,13 @@ func (g *Group) On(id ashlar.NodeID) bool {
 	return slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return m.Node == id })
 }
 
+// clone returns a copy that can be edited.
+func (g *Group) clone() *Group {
+	out := *g
+	out.Members, out.Seats = slices.Clone(g.Members), slices.Clone(g.Seats)
+	return &out
+}
+
 // Seat is what the masters note of a member.
 type Seat struct {
 	// Since is when its state last changed; of one that failed while it was

@@ -98,16 +98,23 @@ func Fenced(tx Tx, id ashlar.NodeID, session ashlar.SessionID, revision uint64) 
 
 // Lived notes the numbers that disks were given while the session of their node lasts.
 func Lived(tx Tx, session ashlar.SessionID, disks []wire.DiskInfo) error {
-	v, err := Load(tx)
-	if err != nil {
-		return err
-	}
 	for i := range disks {
-		d := v.diskByUUID(disks[i].UUID)
-		if d == nil || disks[i].Life.N <= d.Life.N {
+		id, _, err := key.LoadNumber(tx, key.DiskUUID(disks[i].UUID))
+		if err != nil {
+			return err
+		}
+		d, ok, err := getDisk(tx, ashlar.DiskID(id))
+		if err != nil {
+			return err
+		}
+		if !ok || disks[i].Life.N <= d.Life.N {
 			continue
 		}
-		if n := v.Nodes[d.Node]; n != nil && n.Session == session {
+		n, ok, err := getNode(tx, d.Node)
+		if err != nil {
+			return err
+		}
+		if ok && n.Session == session {
 			d.Life = disks[i].Life
 			putDisk(tx, d)
 		}

@@ -20,6 +20,7 @@ type world struct {
 	now     int64
 	session uint64
 	free    map[ashlar.DiskID]uint64
+	planner Planner
 	yields  []Yield
 	silent  func(ashlar.PGID, ashlar.DiskID) time.Duration
 	slow    func(ashlar.DiskID) bool
@@ -53,6 +54,21 @@ func (w *world) node(name string) *Node {
 		}
 	}
 	return nil
+}
+
+// Tick plans and applies a tick, as a new leader would.
+func Tick(tx Tx, f *Facts) ([]Yield, error) { return tickWith(new(Planner), tx, f) }
+
+func tickWith(p *Planner, tx Tx, f *Facts) ([]Yield, error) {
+	v, err := Load(tx)
+	if err != nil {
+		return nil, err
+	}
+	plan := p.Plan(v, f)
+	for err == nil && !plan.Done() {
+		err = plan.Apply(tx, f.Now)
+	}
+	return plan.Yields, err
 }
 
 func (w *world) tick() error {
@@ -90,6 +106,9 @@ func (w *world) settle() error {
 }
 
 func (w *world) syncAll(g *Group) error {
+	if g.Count(ashlar.Syncing) == 0 {
+		return nil
+	}
 	v := w.view()
 	p, ok := v.Primary(g)
 	if !ok {

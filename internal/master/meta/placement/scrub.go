@@ -140,14 +140,33 @@ func (s *groupScrub) late(g *Group, every time.Duration, now int64) time.Duratio
 	return late
 }
 
-// ScheduleScrubs creates the records of groups that have none.
-func ScheduleScrubs(tx Tx, now int64, groups []*Group) {
-	for _, g := range groups {
-		if _, ok := tx.Get(key.Scrub(g.ID)); ok {
-			continue
+// Unscheduled returns the groups that have no scrub record, and the deleted groups that have one.
+func (v *View) Unscheduled(tx Tx) ([]ashlar.PGID, error) {
+	records, err := loadAll[groupScrub](tx, key.KindScrub)
+	var out []ashlar.PGID
+	scheduled := make(map[ashlar.PGID]bool, len(records))
+	for _, s := range records {
+		if scheduled[s.Group] = true; v.Group(s.Group) == nil {
+			out = append(out, s.Group)
 		}
-		if _, ok := tx.Get(key.Group(g.ID)); ok {
-			key.Store(tx, key.Scrub(g.ID), &groupScrub{Group: g.ID, Since: now, Pass: 1})
+	}
+	for _, g := range v.Groups {
+		if !scheduled[g.ID] {
+			out = append(out, g.ID)
+		}
+	}
+	return out, err
+}
+
+// ScheduleScrubs creates the missing records of the given groups, and deletes those of deleted groups.
+func ScheduleScrubs(tx Tx, now int64, groups []ashlar.PGID) {
+	for _, id := range groups {
+		_, scheduled := tx.Get(key.Scrub(id))
+		switch _, exists := tx.Get(key.Group(id)); {
+		case exists && !scheduled:
+			key.Store(tx, key.Scrub(id), &groupScrub{Group: id, Since: now, Pass: 1})
+		case scheduled && !exists:
+			tx.Delete(key.Scrub(id))
 		}
 	}
 }
@@ -157,11 +176,11 @@ func ScheduleScrubs(tx Tx, now int64, groups []*Group) {
 func (v *View) NextScrub(tx Tx, now int64, disk ashlar.DiskID) (*wire.ScrubTask, error) {
 	task := &wire.ScrubTask{}
 	set, err := loadScrubSettings(tx)
-	if err != nil || set.Every == 0 || set.Paused {
+	if err != nil || set.Every == 0 || set.Paused || v.Disks[disk] == nil {
 		return task, err
 	}
 	latest := time.Duration(-1)
-	for _, g := range v.Groups {
+	for _, g := range v.GroupsOn(v.Disks[disk].Node) {
 		if g.Members[g.Primary()].Disk != disk || g.Count(ashlar.Syncing) > 0 {
 			continue
 		}

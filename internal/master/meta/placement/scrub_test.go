@@ -12,7 +12,7 @@ const scrubDay = 24 * time.Hour
 
 func newScrubRig(t *testing.T) *rig {
 	r := newRig(t, 3, 2)
-	ScheduleScrubs(&r.mem, r.now, r.view().Groups)
+	ScheduleScrubs(&r.mem, r.now, must(r.view().Unscheduled(&r.mem)))
 	r.ok(nil)
 	return r
 }

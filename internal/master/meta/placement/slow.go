@@ -5,8 +5,9 @@ import "github.com/ashlarfs/ashlar"
 func (f *Facts) slow(d ashlar.DiskID) bool { return f.Slow != nil && f.Slow(d) }
 
 // relieve asks a slow primary to hand its role to the fast in-sync member that is primary of the
-// fewest groups. If there is no such member, the slow primary keeps its role.
-func (t *ticker) relieve(p *Pool, g *Group) {
+// fewest groups. If there is no such member, the slow primary keeps its role. epoch is the
+// group's epoch after the tick.
+func (t *ticker) relieve(p *Pool, g *Group, epoch ashlar.Epoch) {
 	primary := g.Members[g.Group.Primary()]
 	if !t.f.slow(primary.Disk) {
 		return
@@ -18,7 +19,7 @@ func (t *ticker) relieve(p *Pool, g *Group) {
 		}
 	}
 	if to != 0 {
-		t.yields = append(t.yields, Yield{g.ID, g.Epoch, primary.Node, to})
+		t.plan.Yields, t.busy[g.ID] = append(t.plan.Yields, Yield{g.ID, epoch, primary.Node, to}), true
 	}
 }
 

@@ -3,57 +3,59 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 )
 
-// Tick decides what time has made due: groups to create, seats to try again,
-// to replace and to drop, and disks to even out. It returns the primaries
-// whose consent is needed for more.
-func Tick(tx Tx, f *Facts) ([]Yield, error) {
-	v, err := Load(tx)
-	if err != nil {
-		return nil, err
+// Plan is a tick. It decides what time has made due: groups to create, seats to try again, to replace
+// and to drop, and disks to even out. It changes neither v nor the state, so it can run beside other
+// operations.
+func (p *Planner) Plan(v *View, f *Facts) *Plan {
+	t := &ticker{
+		f: f, v: v.clone(), plan: &Plan{view: v}, round: f.Now, groups: len(v.Groups),
+		urgent: urgent{}, busy: map[ashlar.PGID]bool{},
 	}
-	t := &ticker{tx: tx, f: f, v: v, urgent: urgent{}}
-	for _, g := range v.Groups {
-		if p := v.Pool(g.Pool); p != nil && !p.Paused {
-			t.urgent.note(v, g, f.Now)
-		}
+	if len(v.Groups) > 0 {
+		t.plan.newest = v.Groups[len(v.Groups)-1].ID
 	}
 	t.retire()
-	for _, p := range v.Pools {
-		if err := t.create(p); err != nil {
-			return nil, err
+	t.measure()
+	t.reserves = !slices.ContainsFunc(t.all, func(d *diskLoad) bool { return v.Serves(d.ID) && d.usage.Reserve == 0 })
+	p.noteDeletions(t)
+	t.repair()
+	t.setCentres()
+	for _, pool := range v.Pools {
+		if pool := t.pools[pool.ID]; !t.create(pool) && !pool.Paused {
+			t.balance(pool)
 		}
 	}
-	// Repair in order of danger: fewest failure domains first, of all pools.
-	all, copies := slices.Clone(v.Groups), make(map[*Group]int, len(v.Groups))
-	for _, g := range all {
-		copies[g] = v.inSyncDomains(g)
-	}
-	slices.SortStableFunc(all, func(a, b *Group) int { return cmp.Compare(copies[a], copies[b]) })
-	for _, g := range all {
-		if p := v.Pool(g.Pool); p != nil {
-			t.mend(p, g)
-		}
-	}
-	for _, p := range v.Pools {
-		var mine []*Group
-		busy := slices.ContainsFunc(t.yields, func(y Yield) bool { return v.Group(y.Group).Pool == p.ID })
-		for _, g := range all {
-			if g.Pool == p.ID {
-				mine = append(mine, g)
-				busy = busy || t.unsettled(g)
-			}
-		}
-		if !busy && !p.Paused {
-			t.balance(p, mine)
-		}
-	}
-	return t.yields, nil
+	p.noteDepartures(t)
+	return t.plan
+}
+
+// ticker is the working state of a tick. An Explainer uses only f and v.
+type ticker struct {
+	f    *Facts
+	v    *View // its tallies follow the decisions, but its groups do not
+	plan *Plan
+
+	round  int64 // seeds the choices that should vary between ticks
+	groups int   // of all pools, with the new ones
+	// reserves is set if every disk has reported its reserve. Otherwise the reserves of all disks
+	// count as used, so that an upgraded chunkserver does not look emptier than an older one.
+	reserves bool
+
+	all   []*diskLoad // by number
+	disks map[ashlar.DiskID]*diskLoad
+	nodes map[ashlar.NodeID]*nodeLoad
+	pools map[uint32]*poolLoad
+
+	urgent     urgent
+	unsettled  []*Group             // the groups that are not simply in their place, as changed by the tick
+	busy       map[ashlar.PGID]bool // groups that rebalancing must leave alone
+	candidates []*diskLoad          // scratch space of choose
 }
 
 // retire drains disks on which damage keeps being found.
@@ -62,143 +64,44 @@ func (t *ticker) retire() {
 		return
 	}
 	for _, id := range t.v.DiskIDs() {
-		d := t.v.Disks[id]
-		n := t.f.Damaged(id)
+		d, n := *t.v.Disks[id], t.f.Damaged(id)
 		if d.Drain || !t.v.Serves(id) || n < d.Damaged+DamagedMax {
 			continue
 		}
 		d.Drain, d.Damaged = true, n
 		d.Why = fmt.Sprintf("%d damaged blocks were found on the disk", n)
-		putDisk(t.tx, d)
+		t.plan.drains = append(t.plan.drains, &d)
 	}
-}
-
-type ticker struct {
-	tx     Tx
-	f      *Facts
-	v      *View
-	yields []Yield
-	urgent urgent
-	// shifted is how many bytes the moves begun in this tick bring to a disk.
-	shifted map[ashlar.DiskID]float64
-}
-
-// create makes the groups that a pool's disks ask for.
-func (t *ticker) create(p *Pool) error {
-	var disks []ashlar.DiskID
-	newest := int64(0)
-	for _, id := range t.v.DiskIDs() {
-		if t.v.usable(p, id) {
-			disks = append(disks, id)
-			newest = max(newest, t.v.Disks[id].Added)
+	if len(t.plan.drains) > 0 {
+		t.v.Disks = maps.Clone(t.v.Disks)
+		for _, d := range t.plan.drains {
+			t.v.Disks[d.ID] = d
 		}
+		t.plan.view = t.v.clone() // the changes of groups expect the drains
 	}
-	have := 0
+}
+
+// repair mends the groups of all pools that need it, those in the fewest failure domains first.
+func (t *ticker) repair() {
+	var groups []*Group
+	copies := map[*Group]int{}
 	for _, g := range t.v.Groups {
-		if g.Pool == p.ID {
-			have++
-		}
-	}
-	seats := min(int(p.Replicas), t.v.domains(p, nil))
-	short := seats < int(p.Replicas)
-	switch {
-	case seats == 0 || seats < int(p.WriteMin) || short && have > 0:
-		return nil
-	case !t.f.since(newest, SettleTime), short && !t.f.since(newest, ShortTime):
-		return nil
-	}
-	want := (GroupsPerDisk*len(disks) + seats - 1) / seats
-	for ; have < want && len(t.v.Groups) < GroupsMax; have++ {
-		if err := t.createOne(p, seats); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (t *ticker) createOne(p *Pool, seats int) error {
-	id, err := issue(t.tx, key.CounterGroup)
-	if err != nil {
-		return err
-	}
-	g := &Group{Group: ashlar.Group{ID: ashlar.PGID(id), Pool: p.ID}}
-	c := edit(g, t.f.Now)
-	for range seats {
-		d := t.candidate(p, g, -1)
-		if d == nil {
-			break
-		}
-		c.add(d, ashlar.InSync)
-	}
-	if len(g.Members) == 0 {
-		return nil
-	}
-	slices.SortStableFunc(g.Members, func(a, b ashlar.Member) int {
-		return cmp.Compare(t.v.heads[a.Disk], t.v.heads[b.Disk])
-	})
-	c.save(t.tx)
-	t.v.Groups = append(t.v.Groups, g)
-	t.v.count(g, 1)
-	return nil
-}
-
-// candidate returns the best disk for a new seat of a group: usable, in a
-// failure domain that no seat shares that stays (the one at except, which is
-// to be left, aside), with the fewest seats for its size.
-func (t *ticker) candidate(p *Pool, g *Group, except int) *Disk {
-	var best *Disk
-	var bestFill float64
-	for _, d := range t.candidates(p, g, except) {
-		if fill := t.fill(d.ID, 1); best == nil || fill < bestFill {
-			best, bestFill = d, fill
-		}
-	}
-	return best
-}
-
-// candidates returns the disks that a new seat of a group may be on.
-func (t *ticker) candidates(p *Pool, g *Group, except int) (out []*Disk) {
-	taken, cut := map[domainKey]bool{}, map[ashlar.NodeID]bool{}
-	for i := range g.Members {
-		if i != except && t.stays(p, g, i) {
-			taken[t.v.domain(p, g.Members[i].Disk)] = true
-		}
-		if t.cutOff(p, g, i) { // and so is whatever else its node has
-			cut[g.Members[i].Node] = true
-		}
-	}
-	for _, id := range t.v.DiskIDs() {
-		if t.v.usable(p, id) && g.Index(id) < 0 && !taken[t.v.domain(p, id)] && !cut[t.v.Disks[id].Node] && !t.full(id) {
-			out = append(out, t.v.Disks[id])
-		}
-	}
-	return out
-}
-
-func (t *ticker) full(id ashlar.DiskID) bool {
-	u, ok := t.f.usage(id)
-	return ok && u.writable() == 0
-}
-
-// fill is how many seats a disk would have with plus more, for its size.
-func (t *ticker) fill(id ashlar.DiskID, plus int) float64 {
-	return float64(t.v.seats[id]+plus) / t.weight(id)
-}
-
-// weight is a disk's size in GiB; 1 if any disk's size is unknown.
-func (t *ticker) weight(id ashlar.DiskID) float64 {
-	for other := range t.v.Disks {
-		if t.v.Serves(other) {
-			if u, ok := t.f.usage(other); !ok || u.Total == 0 {
-				return 1
+		p := t.pools[g.Pool]
+		switch {
+		case p == nil:
+		case len(g.Members) == int(p.Replicas) && t.v.wholeWithout(p.Pool, g, -1):
+			t.relieve(p.Pool, g, g.Epoch)
+		default:
+			groups, copies[g], t.busy[g.ID] = append(groups, g), t.v.inSyncDomains(g), true
+			if t.noteCopies(p, g); !p.Paused {
+				t.urgent.note(t.v, g, t.f.Now)
 			}
 		}
 	}
-	u, ok := t.f.usage(id)
-	if !ok || u.Total == 0 {
-		return 1
+	slices.SortStableFunc(groups, func(a, b *Group) int { return cmp.Compare(copies[a], copies[b]) })
+	for _, g := range groups {
+		t.mend(t.pools[g.Pool], g)
 	}
-	return float64(u.Total) / (1 << 30)
 }
 
 // stays tells whether a seat counts as one of those the group should have.
@@ -220,49 +123,54 @@ func (t *ticker) cutOff(p *Pool, g *Group, i int) bool {
 	return g.Members[i].State == ashlar.Syncing && t.f.silent(g, i) >= t.f.RepairTime(p)
 }
 
-// unsettled tells whether a group is on its way to something.
-func (t *ticker) unsettled(g *Group) bool {
-	for i := range g.Members {
-		if g.Seats[i].Leave || g.Members[i].State != ashlar.InSync || !t.v.Serves(g.Members[i].Disk) {
-			return true
-		}
+// mend does for one group what is due.
+func (t *ticker) mend(p *poolLoad, old *Group) {
+	c := edit(old.clone(), t.f.Now)
+	g, epoch := c.g, old.Epoch
+	t.count(old, -1)
+	if slices.ContainsFunc(g.Members, t.v.nodeDown) {
+		t.v.dropDead(c) // NodesDown may have left the group to the tick
 	}
-	return false
+	node, alive := t.v.Primary(g)
+	if alive { // otherwise nothing can be caught up
+		t.retry(p.Pool, c)
+	}
+	if alive && !p.Paused {
+		t.cancelMove(p.Pool, c)
+		t.keep(p.Pool, c)
+		t.replace(p, c)
+		t.v.trim(c, p.Pool)
+		t.urgent.note(t.v, g, t.f.Now)
+	}
+	t.count(g, 1)
+	t.unsettled = append(t.unsettled, g)
+	if c.hit {
+		t.plan.changes = append(t.plan.changes, c)
+		epoch++
+	}
+	switch i := g.Primary(); {
+	case !alive:
+	case !p.Paused && !t.stays(p.Pool, g, i) && t.v.wholeWithout(p.Pool, g, i):
+		t.plan.Yields = append(t.plan.Yields, Yield{g.ID, epoch, node.ID, 0})
+	default:
+		t.relieve(p.Pool, g, epoch)
+	}
 }
 
-// mend does for one group what is due.
-func (t *ticker) mend(p *Pool, g *Group) {
-	node, alive := t.v.Primary(g)
-	if !alive {
-		return // nothing can be caught up from it
-	}
-	t.v.count(g, -1)
-	c := edit(g, t.f.Now)
-	t.retry(p, c)
-	if p.Paused {
-		c.save(t.tx)
-		t.v.count(g, 1)
-		t.relieve(p, g)
-		return
-	}
-	t.cancelMove(p, c)
-	t.keep(p, c)
-	for stay := t.staying(p, g); stay < int(p.Replicas) && len(g.Members) < seatsMax; stay++ {
-		d := t.candidate(p, g, -1)
-		if d == nil || t.urgent.holds(t.v, g, d) {
-			break
+// replace adds the seats that a group lacks.
+func (t *ticker) replace(p *poolLoad, c *change) {
+	g := c.g
+	for stay := t.staying(p.Pool, g); stay < int(p.Replicas) && len(g.Members) < seatsMax; stay++ {
+		d := t.choose(p, g, uint64(g.ID), t.v.inSyncDomains(g) < int(p.Replicas))
+		if d == nil || t.urgent.holds(t.v, g, d.Disk) {
+			return
 		}
-		c.add(d, ashlar.Syncing)
+		c.add(d.Disk, ashlar.Syncing)
+		bytes := t.f.size(g.ID)
+		d.receives, d.incoming, d.traffic = true, d.incoming+bytes, d.traffic+bytes
+		t.disks[g.Members[g.Primary()].Disk].sends = true
+		d.groups = append(d.groups, g)
 	}
-	t.v.trim(c, p)
-	c.save(t.tx)
-	t.urgent.note(t.v, g, t.f.Now)
-	t.v.count(g, 1)
-	if i := g.Group.Primary(); !t.stays(p, g, i) && t.v.wholeWithout(p, g, i) {
-		t.yields = append(t.yields, Yield{g.ID, g.Epoch, node.ID, 0})
-		return
-	}
-	t.relieve(p, g)
 }
 
 // keep takes back seats that were to be left for a move, if the group needs them

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -201,7 +202,8 @@ func (c *change) promote(i int) {
 // the node confirms.
 func (v *View) Candidates() map[ashlar.NodeID][]wire.CheckReplica {
 	out := map[ashlar.NodeID][]wire.CheckReplica{}
-	for _, g := range v.Groups {
+	for _, id := range slices.Sorted(maps.Keys(v.upToDate)) {
+		g := v.Group(id)
 		for _, m := range g.Members {
 			if v.mayPromote(g, m.Disk) {
 				out[m.Node] = append(out[m.Node], wire.CheckReplica{Disk: m.Disk, Group: g.ID, Epoch: g.Epoch})
@@ -219,12 +221,19 @@ func (v *View) mayPromote(g *Group, d ashlar.DiskID) bool {
 // those whose group has changed. The members that they replace do not serve, so their
 // leases are over (I-6).
 func Promote(tx Tx, now int64, confirmed []wire.CheckReplica) error {
-	v, err := Load(tx)
-	if err != nil {
-		return err
-	}
 	for _, q := range confirmed {
-		if g := v.Group(q.Group); g != nil && g.Epoch == q.Epoch && v.mayPromote(g, q.Disk) {
+		g, ok, err := getGroup(tx, q.Group)
+		if err != nil {
+			return err
+		}
+		if !ok || g.Epoch != q.Epoch {
+			continue
+		}
+		v, err := loadAround(tx, g)
+		if err != nil {
+			return err
+		}
+		if v.mayPromote(g, q.Disk) {
 			c := edit(g, now)
 			c.promote(g.Index(q.Disk))
 			c.save(tx)

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -19,46 +20,35 @@ type View struct {
 	seats map[ashlar.DiskID]int // seats not about to be left
 	heads map[ashlar.DiskID]int // seats that are primary
 
+	members map[ashlar.NodeID]int // all seats
+
 	upToDate map[ashlar.PGID][]ashlar.DiskID   // as of Load
 	shared   map[ashlar.DiskID]wire.SharedDisk // disks that share a file system or a drive
+
+	index  sync.Once
+	byNode map[ashlar.NodeID][]*Group // see GroupsOn
+}
+
+func newView() *View {
+	return &View{
+		Nodes: map[ashlar.NodeID]*Node{}, Disks: map[ashlar.DiskID]*Disk{},
+		seats: map[ashlar.DiskID]int{}, heads: map[ashlar.DiskID]int{}, members: map[ashlar.NodeID]int{},
+		upToDate: map[ashlar.PGID][]ashlar.DiskID{}, shared: map[ashlar.DiskID]wire.SharedDisk{},
+	}
 }
 
 // Load reads the state. Damage of it is an error of kind Corrupt.
 func Load(tx Tx) (*View, error) {
-	v := &View{
-		Nodes: map[ashlar.NodeID]*Node{},
-		Disks: map[ashlar.DiskID]*Disk{},
-		seats: map[ashlar.DiskID]int{},
-		heads: map[ashlar.DiskID]int{},
-
-		upToDate: map[ashlar.PGID][]ashlar.DiskID{},
-	}
-	var err error
-	if v.Pools, err = loadAll[Pool](tx, key.KindPool); err != nil {
+	v := newView()
+	err := v.loadHardware(tx)
+	if err != nil {
 		return nil, err
 	}
 	if v.Groups, err = loadAll[Group](tx, key.KindGroup); err != nil {
 		return nil, err
 	}
-	nodes, err := loadAll[Node](tx, key.KindNode)
-	if err != nil {
-		return nil, err
-	}
-	disks, err := loadAll[Disk](tx, key.KindDisk)
-	if err != nil {
-		return nil, err
-	}
-	for _, n := range nodes {
-		v.Nodes[n.ID] = n
-	}
-	for _, d := range disks {
-		v.Disks[d.ID] = d
-	}
 	for _, g := range v.Groups {
 		v.count(g, 1)
-	}
-	if err := v.loadDevices(tx); err != nil {
-		return nil, err
 	}
 	if err := v.loadUpToDate(tx); err != nil {
 		return nil, err
@@ -66,9 +56,33 @@ func Load(tx Tx) (*View, error) {
 	return v, nil
 }
 
+// loadHardware replaces the pools, nodes and disks of the view by the stored ones.
+func (v *View) loadHardware(tx Tx) (err error) {
+	if v.Pools, err = loadAll[Pool](tx, key.KindPool); err != nil {
+		return err
+	}
+	nodes, err := loadAll[Node](tx, key.KindNode)
+	if err != nil {
+		return err
+	}
+	disks, err := loadAll[Disk](tx, key.KindDisk)
+	if err != nil {
+		return err
+	}
+	v.Nodes, v.Disks = make(map[ashlar.NodeID]*Node, len(nodes)), make(map[ashlar.DiskID]*Disk, len(disks))
+	for _, n := range nodes {
+		v.Nodes[n.ID] = n
+	}
+	for _, d := range disks {
+		v.Disks[d.ID] = d
+	}
+	return v.loadDevices(tx)
+}
+
 // count adds a group to the tallies, or takes it off with by -1.
 func (v *View) count(g *Group, by int) {
 	for i := range g.Members {
+		v.members[g.Members[i].Node] += by
 		if !g.Seats[i].Leave {
 			v.seats[g.Members[i].Disk] += by
 		}
@@ -80,11 +94,40 @@ func (v *View) count(g *Group, by int) {
 
 // Group returns a group, nil if there is none.
 func (v *View) Group(id ashlar.PGID) *Group {
-	i, ok := slices.BinarySearchFunc(v.Groups, id, func(g *Group, id ashlar.PGID) int { return int(g.ID) - int(id) })
+	i, ok := findGroup(v.Groups, id)
 	if !ok {
 		return nil
 	}
 	return v.Groups[i]
+}
+
+// GroupsAfter returns the groups whose numbers are above id.
+func (v *View) GroupsAfter(id ashlar.PGID) []*Group {
+	i, found := findGroup(v.Groups, id)
+	if found {
+		i++
+	}
+	return v.Groups[i:]
+}
+
+func findGroup(groups []*Group, id ashlar.PGID) (int, bool) {
+	return slices.BinarySearchFunc(groups, id, func(g *Group, id ashlar.PGID) int { return int(g.ID) - int(id) })
+}
+
+// GroupsOn returns the groups that have a seat on a node, by id. The first call builds an index, so
+// it must not be used on a view that is being edited.
+func (v *View) GroupsOn(id ashlar.NodeID) []*Group {
+	v.index.Do(func() {
+		v.byNode = map[ashlar.NodeID][]*Group{}
+		for _, g := range v.Groups {
+			for _, m := range g.Members {
+				if list := v.byNode[m.Node]; len(list) == 0 || list[len(list)-1] != g {
+					v.byNode[m.Node] = append(list, g)
+				}
+			}
+		}
+	})
+	return v.byNode[id]
 }
 
 // Pool returns a pool by id, nil if there is none.
@@ -127,6 +170,9 @@ func (v *View) Serves(id ashlar.DiskID) bool {
 	return n != nil && n.Up
 }
 
+// nodeDown reports whether the node of a member is marked down.
+func (v *View) nodeDown(m ashlar.Member) bool { return v.Nodes[m.Node] != nil && !v.Nodes[m.Node].Up }
+
 // Seats returns how many groups have a seat on a disk.
 func (v *View) Seats(id ashlar.DiskID) int { return v.seats[id] }
 
@@ -160,10 +206,8 @@ func (v *View) Resolved(g *Group) ashlar.Group {
 // OnNode returns the groups that have a seat on a node, resolved, by id.
 func (v *View) OnNode(id ashlar.NodeID) []ashlar.Group {
 	var out []ashlar.Group
-	for _, g := range v.Groups {
-		if g.On(id) {
-			out = append(out, v.Resolved(g))
-		}
+	for _, g := range v.GroupsOn(id) {
+		out = append(out, v.Resolved(g))
 	}
 	return out
 }

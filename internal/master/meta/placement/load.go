@@ -1,0 +1,226 @@
+package placement
+
+import (
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// diskLoad is what a tick knows about one disk. It is computed once, and follows the tick's decisions.
+type diskLoad struct {
+	*Disk
+	usage    Usage
+	reported bool    // usage is known
+	weight   float64 // the size in GiB, or 1 for all disks if the size of one is unknown
+	seats    int     // as View.seats
+	node     *nodeLoad
+	groups   []*Group // that have a member on the disk
+
+	// Bytes of the replicas that are copied to the disk, that will leave it, and that it reads or
+	// writes for any copy.
+	incoming, leaving, traffic float64
+	// undeleted is the bytes of replicas that have left the disk, but still count in its usage.
+	undeleted float64
+	// The disk receives a replica, gives one up in a move, or is read for a copy.
+	receives, gives, sends bool
+	degraded               bool // one of its groups lacks a replica
+	yields                 bool // it gets or gives up a primary role
+	stale                  bool // its usage was reported before its newest replica was complete
+
+	// centre is the mean use of the disks with which it can exchange data, through any pools.
+	centre float64
+	shared int // see countShared
+}
+
+// nodeLoad is what a tick knows about one node.
+type nodeLoad struct {
+	members int // as View.members
+	shared  int // see countShared
+}
+
+// fill is how many seats the disk would have with plus more, for its size.
+func (d *diskLoad) fill(plus float64) float64 { return (float64(d.seats) + plus) / d.weight }
+
+func (d *diskLoad) full() bool { return d.reported && d.usage.writable() == 0 }
+
+// hasRoom reports whether a replica of a size fits, in addition to those that are being copied.
+func (d *diskLoad) hasRoom(bytes float64) bool {
+	return !d.reported || d.incoming+bytes < float64(d.usage.Free)
+}
+
+// poolDisk is a disk that can take replicas of a pool.
+type poolDisk struct {
+	*diskLoad
+	domain domainKey
+}
+
+// poolLoad is what a tick knows about one pool.
+type poolLoad struct {
+	*Pool
+	disks   []poolDisk // by number
+	domains map[domainKey]bool
+	groups  int
+	moving  bool // a move is making progress
+}
+
+// measure asks for the usage of each disk once, and indexes the groups by disk.
+func (t *ticker) measure() {
+	t.disks, t.pools, t.nodes = map[ashlar.DiskID]*diskLoad{}, map[uint32]*poolLoad{}, map[ashlar.NodeID]*nodeLoad{}
+	sized := true
+	for _, id := range t.v.DiskIDs() {
+		d := &diskLoad{Disk: t.v.Disks[id], seats: t.v.seats[id], weight: 1}
+		d.groups = make([]*Group, 0, d.seats)
+		d.usage, d.reported = t.f.usage(id)
+		if t.nodes[d.Node] == nil {
+			t.nodes[d.Node] = &nodeLoad{members: t.v.members[d.Node]}
+		}
+		d.node = t.nodes[d.Node]
+		sized = sized && (!t.v.Serves(id) || d.reported && d.usage.Total > 0)
+		t.disks[id], t.all = d, append(t.all, d)
+	}
+	for _, d := range t.all {
+		if sized && d.usage.Total > 0 {
+			d.weight = float64(d.usage.Total) / (1 << 30)
+		}
+	}
+	for _, p := range t.v.Pools {
+		pool := &poolLoad{Pool: p, domains: map[domainKey]bool{}}
+		for _, d := range t.all {
+			if t.v.usable(p, d.ID) {
+				domain := t.v.domain(p, d.ID)
+				pool.disks, pool.domains[domain] = append(pool.disks, poolDisk{d, domain}), true
+			}
+		}
+		t.pools[p.ID] = pool
+	}
+	for _, g := range t.v.Groups {
+		if p := t.pools[g.Pool]; p != nil {
+			p.groups++
+		}
+		for i, m := range g.Members {
+			if d := t.disks[m.Disk]; d != nil {
+				d.groups = append(d.groups, g)
+				d.stale = d.stale || d.reported && m.State == ashlar.InSync && d.usage.At-g.Seats[i].Since < int64(LevelTime)
+			}
+		}
+	}
+}
+
+// count is View.count, and also updates the tallies of the tick.
+func (t *ticker) count(g *Group, by int) {
+	t.v.count(g, by)
+	for _, m := range g.Members {
+		if d := t.disks[m.Disk]; d != nil {
+			d.seats, d.node.members = t.v.seats[d.ID], t.v.members[d.Node]
+		}
+	}
+}
+
+// noteCopies records the copies of a group that are under way or due.
+func (t *ticker) noteCopies(p *poolLoad, g *Group) {
+	degraded := t.v.Redundancy(p.Pool, g) < int(p.Replicas)
+	_, alive := t.v.Primary(g)
+	bytes, copies := t.f.size(g.ID), false
+	for i, m := range g.Members {
+		d := t.disks[m.Disk]
+		if d == nil {
+			continue
+		}
+		d.degraded = d.degraded || degraded
+		if !alive || p.Paused {
+			continue
+		}
+		if m.State == ashlar.Syncing {
+			copies, d.receives, d.traffic = true, true, d.traffic+bytes
+			if len(g.Members) > int(p.Replicas) { // otherwise a returning member has most of the data
+				d.incoming += bytes
+			}
+		}
+		if g.Seats[i].Leave {
+			d.gives, d.leaving = true, d.leaving+bytes
+			p.moving = p.moving || g.Count(ashlar.Offline) == 0
+		}
+	}
+	if primary := t.disks[g.Members[g.Primary()].Disk]; primary != nil && (copies || degraded) {
+		primary.sends, primary.traffic = primary.sends || copies, primary.traffic+bytes
+	}
+}
+
+// deletionMax is how long a disk may take to delete a replica that has moved away.
+const deletionMax = 30 * time.Minute
+
+// Planner makes the plans of one leader. It remembers the replicas that have just left their disks.
+// Deleting a large replica takes minutes, during which the disk looks fuller than it will be. The
+// zero value is ready for use.
+type Planner struct {
+	leaving   []departure
+	deletions map[ashlar.DiskID]deletion
+}
+
+// departure is a replica that is being moved off a disk.
+type departure struct {
+	group       ashlar.PGID
+	disk        ashlar.DiskID
+	bytes, free float64 // its size, and the free space of the disk while it was there
+}
+
+// deletion is the data that a disk has yet to delete.
+type deletion struct {
+	bytes, free float64 // its size, and the free space of the disk when it is gone
+	since       int64
+}
+
+// noteDeletions sets the undeleted bytes of the disks. Sizes are estimates, so a deletion counts as
+// complete when half of it has shown as free space.
+func (p *Planner) noteDeletions(t *ticker) {
+	if p.deletions == nil {
+		p.deletions = map[ashlar.DiskID]deletion{}
+	}
+	for _, x := range p.leaving {
+		if g := t.v.Group(x.group); g == nil || g.Index(x.disk) < 0 {
+			earlier := p.deletions[x.disk]
+			bytes := x.bytes + max(0, min(earlier.bytes, earlier.free-x.free))
+			p.deletions[x.disk] = deletion{bytes, x.free + bytes, t.f.Now}
+		}
+	}
+	for id, x := range p.deletions {
+		d := t.disks[id]
+		if d == nil || x.free-float64(d.usage.Free) <= x.bytes/2 || t.f.since(x.since, deletionMax) {
+			delete(p.deletions, id)
+			continue
+		}
+		d.undeleted = min(x.bytes, x.free-float64(d.usage.Free))
+	}
+}
+
+// noteDepartures remembers the moves that are under way after a tick.
+func (p *Planner) noteDepartures(t *ticker) {
+	p.leaving = p.leaving[:0]
+	for _, g := range t.unsettled {
+		if i := slices.IndexFunc(g.Seats, func(s Seat) bool { return s.Leave }); i >= 0 {
+			if d := t.disks[g.Members[i].Disk]; d != nil {
+				p.leaving = append(p.leaving, departure{g.ID, d.ID, t.bytes(g, d), float64(d.usage.Free)})
+			}
+		}
+	}
+}
+
+// bytes returns the size of a group's replica on a disk. If the group has not been measured, that is
+// the average of the disk's replicas.
+func (t *ticker) bytes(g *Group, d *diskLoad) float64 {
+	if t.f.Size != nil {
+		if n, ok := t.f.Size(g.ID); ok {
+			return float64(n)
+		}
+	}
+	return (t.size(d) - float64(d.usage.Free)) / float64(max(1, len(d.groups)))
+}
+
+// size returns how many bytes a disk can hold.
+func (t *ticker) size(d *diskLoad) float64 {
+	if t.reserves {
+		return float64(max(1, d.usage.size()))
+	}
+	return float64(max(1, d.usage.Total, d.usage.Free))
+}

@@ -1,0 +1,127 @@
+package placement
+
+import (
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// A disk's partners are the disks with which it shares groups. Only they can be read to rebuild it.
+// Releases before 0.9.0 gave most disks a single partner. Such disks swap replicas with other disks,
+// which changes neither their numbers of seats nor, by much, their use.
+
+const (
+	// partnersWanted is over how many partners a disk's data should be spread at least.
+	partnersWanted = 12
+	// partnersMin is the fewest possible partners for which swaps are worth their cost.
+	partnersMin = 6
+	// disksPerSwap limits swaps, which are not urgent: a pool runs one at a time for every so many disks.
+	disksPerSwap = 32
+	// swapOrigins is how many disks a tick examines, and swapTries how many disks it tries for a swap.
+	swapOrigins = 256
+	swapTries   = 64
+)
+
+// spreadPartners starts swaps for disks that share too much with one partner. It waits for repairs.
+func (b *balancer) spreadPartners() {
+	disks, inDomain := b.p.disks, map[domainKey]int{}
+	for _, d := range disks {
+		inDomain[d.domain]++
+	}
+	swaps, tries := max(1, len(disks)/disksPerSwap), swapTries
+	first := int(mix(uint64(b.round)) % uint64(len(disks)))
+	for i := range min(len(disks), swapOrigins) {
+		from := disks[(first+i)%len(disks)]
+		possible := len(disks) - inDomain[from.domain]
+		if possible < partnersMin || !b.maySwap(from.diskLoad) {
+			continue
+		}
+		seats := b.crowdedSeats(from.diskLoad, possible)
+		for n := 0; len(seats) > 0 && n < swapTries/4 && tries > 0; n++ {
+			tries--
+			to := disks[mix(mix(uint64(b.round))^uint64(from.ID)<<8^uint64(n))%uint64(len(disks))]
+			if to.diskLoad != from.diskLoad && b.maySwap(to.diskLoad) && b.swap(seats, from, to) {
+				swaps--
+				break
+			}
+		}
+		if swaps == 0 || tries == 0 {
+			return
+		}
+	}
+}
+
+func (b *balancer) maySwap(d *diskLoad) bool { return d.mayGive() && b.mayReceive(d) && !d.degraded }
+
+// crowdedSeats returns the movable seats of a disk that are shared with a partner that has too much of
+// the disk: more than 1/partnersWanted, and more than twice its fair share among the possible
+// partners. A group counts by its size, and at least as an equal part of the disk's groups.
+func (b *balancer) crowdedSeats(d *diskLoad, possible int) []movable {
+	type sharing struct {
+		groups int
+		part   float64
+	}
+	partners, crowded := map[ashlar.DiskID]sharing{}, map[ashlar.DiskID]bool{}
+	limit := max(1.0/partnersWanted, 2*float64(b.p.Replicas-1)/float64(possible))
+	for _, g := range d.groups {
+		if g.Pool != b.p.ID {
+			continue
+		}
+		part := 1 / float64(len(d.groups))
+		if d.usage.Total > 0 {
+			part = max(part, b.f.size(g.ID)/b.size(d))
+		}
+		for _, m := range g.Members {
+			s := sharing{partners[m.Disk].groups + 1, partners[m.Disk].part + part}
+			if partners[m.Disk] = s; m.Disk != d.ID && s.groups > 1 && s.part > limit {
+				crowded[m.Disk] = true
+			}
+		}
+	}
+	if len(crowded) == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(b.movables(d), func(s movable) bool {
+		return !slices.ContainsFunc(s.g.Members, func(m ashlar.Member) bool { return crowded[m.Disk] })
+	})
+}
+
+// swap exchanges one of the seats of a disk for a seat of another disk, if that lowers the third term
+// of the objective without raising the first. It reports whether it did.
+func (b *balancer) swap(seats []movable, from, to poolDisk) bool {
+	others := b.movables(to.diskLoad)
+	gains, otherGains := b.partnerGains(seats, from, to), b.partnerGains(others, to, from)
+	var best [2]*movable
+	most := 0
+	for i := range seats {
+		for j := range others {
+			s, o := &seats[i], &others[j]
+			// Groups with a common disk would change each other's gain.
+			apart := !slices.ContainsFunc(s.g.Members, func(m ashlar.Member) bool { return o.g.Index(m.Disk) >= 0 })
+			if gain := gains[i] + otherGains[j]; gain > most && apart && b.fits(s, to) && b.fits(o, from) &&
+				b.harmless(from.diskLoad, to.diskLoad, s.bytes-o.bytes) {
+				best, most = [2]*movable{s, o}, gain
+			}
+		}
+	}
+	if most == 0 {
+		return false
+	}
+	b.move(best[0], to.diskLoad)
+	b.move(best[1], from.diskLoad)
+	return true
+}
+
+// partnerGains returns by how much the move of each seat would lower the third term of the objective,
+// halved: each remaining member shares one group less with the origin, and one more with the destination.
+func (b *balancer) partnerGains(seats []movable, from, to poolDisk) []int {
+	b.countShared(from.diskLoad, 1)
+	b.countShared(to.diskLoad, -1)
+	gains := make([]int, len(seats))
+	for i := range seats {
+		gains[i] = b.sharedWithOthers(&seats[i]) - (len(seats[i].g.Members) - 1)
+	}
+	b.countShared(from.diskLoad, -1)
+	b.countShared(to.diskLoad, 1)
+	return gains
+}
