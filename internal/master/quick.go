@@ -58,13 +58,20 @@ func (m *Master) quickOperation(r *rpc.Request, alone bool) (wire.Message, error
 			return reply, err, rpc.Answered
 		}
 	case *wire.Open, *wire.Make, *wire.Remove, *wire.Rename, *wire.Link, *wire.SetAttr, *wire.Commit, *wire.Commits, *wire.SetLock, *wire.SetName,
-		*wire.DelegateLocks, *wire.ReturnLocks:
+		*wire.DelegateLocks, *wire.ReturnLocks, *wire.Journal, *wire.JournalCommit:
+		if j := wire.JournalOf(o.Body); j != nil && len(j.List) > quickJournalMax {
+			break
+		}
 		if l.admit(o) == nil && l.permit(r) == nil && l.changeNow(r, o) {
 			return nil, nil, rpc.Later
 		}
 	}
 	return nil, nil, rpc.Declined
 }
+
+// quickJournalMax is the length of the longest journal that is evaluated on the goroutine that
+// reads the connection. A longer one would delay the client's other requests.
+const quickJournalMax = 8
 
 // confirmed is confirm for who cannot wait.
 func (l *lead) confirmed() bool { return l.m.node.Load().LeaseValid() && l.m.lead.Load() == l }

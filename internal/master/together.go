@@ -29,6 +29,8 @@ func (l *lead) together(o *wire.Operation) bool {
 	switch m := o.Body.(type) {
 	case *wire.Commit:
 		s.wrote(m)
+	case *wire.JournalCommit:
+		s.wrote(&m.Commit)
 	case *wire.Commits:
 		for k := range m.List {
 			s.wrote(&m.List[k])

@@ -69,12 +69,14 @@ func (m *Replay) Fields(c *Codec) {
 	})
 }
 
-// JournalOf returns the changes of a Journal or a Replay, and nil for any other message.
+// JournalOf returns the changes of a Journal, a Replay or a JournalCommit, and nil for any other message.
 func JournalOf(m Message) *Journal {
 	switch m := m.(type) {
 	case *Journal:
 		return m
 	case *Replay:
+		return &m.Journal
+	case *JournalCommit:
 		return &m.Journal
 	}
 	return nil

@@ -107,6 +107,8 @@ func normal(m Message) {
 		m.List[0].Body = &Remove{Parent: 7, Name: "n"}
 	case *Replay:
 		m.List[0].Body = &Remove{Parent: 7, Name: "n"}
+	case *JournalCommit:
+		m.Journal.List[0].Body = &RemoveXattr{Inode: 7, Name: "user.n"}
 	case *JournalReply:
 		m.Results[0].Object.Layout.Segments = nil
 	case *SetLock:

@@ -122,6 +122,9 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 	if AsRecall(err) != nil {
 		return nil, "", err
 	}
+	if _, ok := o.Body.(*wire.JournalCommit); ok && err != nil {
+		tx.Rollback() // the changes before the refused one
+	}
 	if e, ok := reply.(*wire.Entry); ok && mode == ashlar.LeaseExclusive {
 		err = namespace.CheckContent("acquire lease", &e.Attr)
 	}

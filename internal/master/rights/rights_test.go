@@ -22,7 +22,7 @@ func TestEveryKindIsDecided(t *testing.T) {
 	requests := strings.Fields(both + "GetStatusPage FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchLeases WatchRecalls")
 	reads := strings.Fields(both + `Outcome FindVolume Lookup GetAttr Readlink Readdir GetXattr GetXattrs ListXattr StatFS StatSpace GetQuotas Access Open
 		Release GetJournalKinds GetClock AcquireLease ReturnLeases TestLock SetLock WaitLock ReclaimLocks SetName WaitName WatchName`)
-	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal Replay
+	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal JournalCommit Replay
 		GetAllowance Reserve Grow Commit Commits RaiseLeases DelegateLocks ReturnLocks`)
 	w := newWorld(t)
 	for _, k := range wire.Kinds() {

@@ -84,6 +84,10 @@ var _ = []bool{
 	allow(inSession, func(c *check, m *wire.ReserveInodes) { c.journals(m.Inode) }),
 	allow(inSession, (*check).journal),
 	allow(inSession, (*check).replay),
+	allow(inSession, func(c *check, m *wire.JournalCommit) {
+		c.journal(&m.Journal)
+		c.writes(m.Commit.Inode)
+	}),
 
 	// Changes of data.
 	allow(inSession, func(c *check, m *wire.GetAllowance) { c.changes(m.Inode) }),

@@ -13,6 +13,37 @@ func (o *op) journal(m *wire.Journal) (wire.Message, error) {
 	return o.applyChanges(m, func(k int) (*wire.Entry, error) { return o.journaled(&m.List[k]) })
 }
 
+// journalCommit evaluates wire.JournalCommit. After an error, the caller must roll the transaction back.
+func (o *op) journalCommit(m *wire.JournalCommit) (wire.Message, error) {
+	o.name = "commit"
+	if err := o.applyCarried(m); err != nil {
+		return nil, err
+	}
+	return o.commit(&m.Commit)
+}
+
+// applyCarried applies the journal of a wire.JournalCommit, and stops at the first refusal.
+func (o *op) applyCarried(m *wire.JournalCommit) error {
+	leaderEnv, callerCred := o.env, o.cred
+	defer func() { o.env, o.cred, o.done, o.predicted = leaderEnv, callerCred, false, false }()
+	env, cred := *o.env, ashlar.Cred{Checked: true}
+	o.env, o.cred, o.done, o.predicted = &env, &cred, true, true
+	for k := range m.Journal.List {
+		j := &m.Journal.List[k]
+		if !m.Commit.Carries(j) {
+			return o.reject(ashlar.Invalid, "the request to record a file's new size also changes a name or another file (a bug or version mismatch in the sender)")
+		}
+		env.Now, cred.UID, cred.GID = j.At, j.UID, j.GID
+		if _, err := o.journaled(j); err != nil {
+			return err
+		}
+		if len(o.note) > 0 {
+			o.note = append(o.note, '\n')
+		}
+	}
+	return nil
+}
+
 // applyChanges calls apply for each change in turn, with the time and the user of that change. A
 // refusal is the result of its change. Only a damaged record fails the whole operation, and the
 // caller then rolls the transaction back.

@@ -206,6 +206,8 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 		reply, err = o.accessed(m)
 	case *wire.Journal:
 		reply, err = o.journal(m)
+	case *wire.JournalCommit:
+		reply, err = o.journalCommit(m)
 	case *wire.Replay:
 		reply, err = o.replay(m)
 	case *wire.ReserveInodes:
