@@ -70,6 +70,9 @@ func (g *grants) wait(ctx context.Context, l *wire.Lock) (r *wire.LockReply, err
 // test tells what is in the way of a lock. Of one that was granted here it names no client.
 func (g *grants) test(ctx context.Context, l *wire.Lock) (*wire.TestLockReply, error) {
 	r := new(wire.TestLockReply)
+	if g.neverLocked(l.Inode) {
+		return r, nil
+	}
 	g.mu.Lock()
 	again := g.files[l.Inode] != nil // Samba asks once for each small file, which is not worth two commits
 	g.mu.Unlock()
@@ -79,6 +82,14 @@ func (g *grants) test(ctx context.Context, l *wire.Lock) (*wire.TestLockReply, e
 	}, func(in ashlar.SessionID) (*wire.LockReply, error) {
 		return nil, g.fs.o.Meta.DoIn(ctx, in, ashlar.Cred{Checked: true}, &wire.TestLock{Lock: *l}, r)
 	})
+}
+
+// neverLocked reports whether a file certainly has no locks: this client has none, and no other
+// client has seen the file.
+func (g *grants) neverLocked(ino ashlar.Inode) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.files[ino] == nil && g.fs.Unshared(ino)
 }
 
 // answer has a request for a lock answered: by here, which tells whether it can be, or by the

@@ -187,6 +187,12 @@ func (h *Handle) LocksAtOnce(l *wire.Lock) bool {
 	return h.i.fs.grants.here(h.i.id) && (!gives || alone && !h.i.pending())
 }
 
+// TestsAtOnce reports whether TestLock can probably be answered without waiting.
+func (h *Handle) TestsAtOnce() bool {
+	g := &h.i.fs.grants
+	return g.neverLocked(h.i.id) || g.here(h.i.id)
+}
+
 // givesUp tells whether to set a lock may give up an exclusive one, and whether whoever looks
 // at the file then has to ask for it here.
 func (h *Handle) givesUp(l *wire.Lock) (gives, alone bool) {

@@ -155,6 +155,7 @@ func TestAListingThatIsKeptUpIsAsTheMastersHaveIt(t *testing.T) {
 		}
 		got, err := fs.Readdir(ctx, root, &wire.Readdir{Inode: dir})
 		ok(t, err)
+		ok(t, fs.SyncNames(ctx))
 		var want wire.ReaddirReply
 		ok(t, cl.Do(ctx, root, &wire.Readdir{Inode: dir}, &want))
 		if !slices.EqualFunc(got.Entries, want.Entries, func(a, b wire.DirEntry) bool {
@@ -169,6 +170,11 @@ func TestLocksAreFetchedAtTheSecondLookForOne(t *testing.T) {
 	c := filetest.New()
 	fs, _ := journaling(t, c)
 	h := create(t, fs, "f")
+	other, _ := newFS(c)
+	_, err := other.GetAttr(ctx, root, fs.Root())
+	ok(t, err)
+	_, err = other.GetAttr(ctx, root, h.Inode()) // from now on it could lock the file
+	ok(t, err)
 	for want := range 2 {
 		_, err := h.TestLock(ctx, wire.Lock{Class: wire.LockOFD, Type: wire.Exclusive, Owner: 1, End: 1})
 		if ok(t, err); c.Count("DelegateLocks") != want {

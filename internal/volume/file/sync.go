@@ -179,8 +179,10 @@ func (fs *FS) commitAll(ctx context.Context, all []*inode) {
 // that covers.
 func (i *inode) sync(ctx context.Context, dataOnly bool, foreign uint64) error {
 	i.mu.Lock()
-	// A few small writes go straight to stable storage, if that is all there is.
-	direct := i.stored.whole && i.stored.synced == i.stored.plain && i.dirty.m.Len() <= syncRunsMax
+	// A few small writes go straight to stable storage, if that is all there is. The first content of
+	// a new file does not: its size has to be committed too, and that can run beside the sync.
+	first := i.known.bare && i.known.attr.Size == 0 && !i.stored.rewriting
+	direct := !first && i.stored.whole && i.stored.synced == i.stored.plain && i.dirty.m.Len() <= syncRunsMax
 	if direct {
 		i.dirty.m.Scan(func(_ uint64, e *extent) bool {
 			direct = len(e.data) <= syncRunMax

@@ -10,6 +10,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 )
 
 // Most of what the kernel asks is known here, or is this mount's to change. The
@@ -112,6 +113,14 @@ func (d *requests) known(r *request) bool {
 		return ok && (hasNot(&a, r.name(unsafe.Sizeof(fuse.GetXAttrIn{}))) || f.fs.KnowsXattrs(ino))
 	case opListXAttr:
 		return f.fs.KnowsXattrs(ino)
+	case opSetXAttr:
+		small := (*fuse.SetXAttrIn)(unsafe.Pointer(h)).Size <= names.XattrMax
+		return small && (!f.o.NameSync || f.byMaker(h)) && f.fs.Changes(ino, "") && f.fs.KnowsXattrs(ino)
+	case opReadDir, opReadDirPlus:
+		return f.fs.Lists(ino, readdirBatch)
+	case opGetLk:
+		o, ok := f.files.get((*fuse.LkIn)(unsafe.Pointer(h)).Fh)
+		return ok && o.TestsAtOnce()
 	case opOpen:
 		_, ok := f.fs.Known(ino)
 		return ok && (*fuse.OpenIn)(unsafe.Pointer(h)).Flags&(syscall.O_TRUNC|syscall.O_ACCMODE) == syscall.O_RDONLY

@@ -19,8 +19,14 @@ func (f *filesystem) named(ctx context.Context, by *fuse.InHeader, err error) er
 
 // altered does so for a change of attributes, unless it is by who has made the file and has yet to close it.
 func (f *filesystem) altered(ctx context.Context, by *fuse.InHeader, err error) error {
-	if maker, ok := f.makers.Load(f.inode(by.NodeId)); ok && maker == by.Pid {
+	if f.byMaker(by) {
 		return err
 	}
 	return f.named(ctx, by, err)
+}
+
+// byMaker reports whether a request comes from the thread that has created the file and not yet closed it.
+func (f *filesystem) byMaker(by *fuse.InHeader) bool {
+	maker, ok := f.makers.Load(f.inode(by.NodeId))
+	return ok && maker == by.Pid
 }

@@ -65,12 +65,14 @@ const (
 	opRead        = 15
 	opWrite       = 16
 	opRelease     = 18
+	opSetXAttr    = 21
 	opGetXAttr    = 22
 	opListXAttr   = 23
 	opFlush       = 25
 	opOpenDir     = 27
 	opReadDir     = 28
 	opReleaseDir  = 29
+	opGetLk       = 31
 	opSetLk       = 32
 	opSetLkw      = 33
 	opAccess      = 34

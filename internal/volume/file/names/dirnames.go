@@ -26,6 +26,8 @@ type dir struct {
 	version uint64
 	next    uint64
 	whole   bool
+	// newest says that next is the last cookie that the directory has given out.
+	newest bool
 
 	// The last file of the last listing with attributes, and the cookie that goes on
 	// after.
@@ -171,7 +173,7 @@ func (l *leases) clearNames(x *Lease) {
 // unlist forgets a directory's last listing. mu must be held.
 func (l *leases) unlist(x *Lease) {
 	l.names -= len(x.listed)
-	x.listed, x.version, x.next, x.whole = nil, 0, 0, false
+	x.listed, x.version, x.next, x.whole, x.newest = nil, 0, 0, false, false
 }
 
 // learnDir takes in a part of a listing.
@@ -255,7 +257,30 @@ func (t *Tree) listAdded(ctx context.Context, dir ashlar.Inode) {
 	if to := r.Dir.Attr.Version; l.firm(dir) == x && x.listedWhole(from) && r.EOF && to == from+uint64(len(r.Entries)) {
 		x.version, x.whole = to, false
 		l.list(x, m.Cookie, r)
+		x.newest = x.whole && len(r.Entries) > 0
 	}
+}
+
+// listMade adds a name that was just created here to the last listing of its directory. A directory
+// gives out cookies in sequence, so the new name gets the one after the newest. mu must be held.
+func (l *leases) listMade(m *wire.Make, ino ashlar.Inode) {
+	x := l.m[m.Parent]
+	if !x.newest || !x.listedWhole(x.attr.Version-1) || l.names >= NamesMax {
+		return
+	}
+	l.names++
+	x.version++
+	x.next++
+	x.listed = append(x.listed, listedName{m.Name, ino, x.next, m.Type})
+}
+
+// Lists reports whether a directory can probably be listed in one part without the leader.
+func (t *Tree) Lists(dir ashlar.Inode, most int) bool {
+	l := &t.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	x := l.steady(dir)
+	return x != nil && x.listedWhole(x.attr.Version) && len(x.listed) <= most
 }
 
 // lastListed returns the cookie that a directory ends with, if it is listed whole as it is now.

@@ -133,7 +133,7 @@ func (t *Tree) shed(x *Lease, g *giving) {
 			return
 		}
 		if calm && x.begun == begun && !dirty || t.work.Base.Err() != nil {
-			x.mode, x.announced, g.done = min(x.mode, g.keep), false, true
+			x.mode, x.announced, x.unshared, g.done = min(x.mode, g.keep), false, false, true
 			if x.mode == ashlar.LeaseNone {
 				x.forget(l.asks)
 				l.clearNames(x)
@@ -349,7 +349,7 @@ func (l *leases) lose(x *Lease, end chan struct{}) {
 	if g := x.giving; g != nil {
 		close(g.over)
 	}
-	x.mode, x.announced, x.giving = ashlar.LeaseNone, false, nil
+	x.mode, x.announced, x.unshared, x.giving = ashlar.LeaseNone, false, false, nil
 	if x.suspended == nil {
 		x.giving = &giving{over: make(chan struct{}), lost: end}
 	}

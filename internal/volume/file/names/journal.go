@@ -37,22 +37,24 @@ const (
 // journal is what was changed here and the leader does not know. leases.mu guards
 // it.
 type journal struct {
-	waiting    []*entry
-	since      clock.Time       // when the first of those was made
-	made, done uint64           // numbers of the last change, and of the last that the leader knows
-	told       chan struct{}    // closed and replaced when done rises
-	hurry      chan struct{}    // of capacity 1: somebody waits
-	running    bool             // it is being sent
-	places     map[place]uint64 // names that were changed, by the last change
-	inodes     map[ashlar.Inode]noted
-	free, end  ashlar.Inode // numbers for inodes to be made
-	reserving  bool
-	changing   map[ashlar.Inode]int // by operations under way that the leader makes
-	takes      taken
-	replay     replay
-	apart      uint64                 // changes up to this one are sent as operations of their own
-	err        error                  // of a change that was refused, of which nobody was told
-	lost       map[ashlar.Inode]error // likewise, by what it concerned
+	waiting      []*entry
+	since        clock.Time       // when the first of those was made
+	made, done   uint64           // numbers of the last change, and of the last that the leader knows
+	told         chan struct{}    // closed and replaced when done rises
+	hurry        chan struct{}    // of capacity 1: somebody waits
+	running      bool             // it is being sent
+	places       map[place]uint64 // names that were changed, by the last change
+	inodes       map[ashlar.Inode]noted
+	free, end    ashlar.Inode // numbers for inodes to be made
+	reserving    bool
+	changing     map[ashlar.Inode]int // by operations under way that the leader makes
+	takes        taken
+	replay       replay
+	rider        *rider                 // a commit that may go with the next batch
+	carryRefused clock.Time             // when a leader last did not know wire.JournalCommit; 0 for never
+	apart        uint64                 // changes up to this one are sent as operations of their own
+	err          error                  // of a change that was refused, of which nobody was told
+	lost         map[ashlar.Inode]error // likewise, by what it concerned
 }
 
 // entry is a change with what it concerns.
@@ -200,6 +202,9 @@ func (t *Tree) sendJournal(in ashlar.SessionID, part []*entry) (*wire.JournalRep
 	if t.goApart(part, nil) {
 		return t.sendApart(in, part), nil
 	}
+	if applied, err := t.sendWithCommit(in, part); applied || err != nil {
+		return &wire.JournalReply{Results: make([]wire.JournalResult, len(part))}, err
+	}
 	m, r := journalOf(part), new(wire.JournalReply)
 	err := t.leader.DoIn(t.work.Base, in, ashlar.Cred{Checked: true}, &m, r)
 	if t.goApart(part, err) {
@@ -229,6 +234,9 @@ func (t *Tree) journaled(part []*entry, r *wire.JournalReply) int {
 		if res.What != ashlar.Other {
 			doubtful = append(doubtful, e.inodes...)
 			j.refused(t, e, res.What)
+			if m, ok := e.Body.(*wire.Make); ok && l.m[m.Parent] != nil {
+				l.unlist(l.m[m.Parent]) // see listMade
+			}
 			continue
 		}
 		if e.apart {
@@ -352,12 +360,13 @@ func (t *Tree) SyncNamesOf(ctx context.Context, ino ashlar.Inode) error {
 	return t.StartSyncNames(ino)(ctx)
 }
 
-// StartSyncNames begins SyncNamesOf, for who has data to write meanwhile; wait ends it.
+// StartSyncNames begins SyncNamesOf for a caller that writes and commits the file's data meanwhile.
+// wait ends it. Changes that can go with that commit are left for it.
 func (t *Tree) StartSyncNames(ino ashlar.Inode) (wait func(context.Context) error) {
 	l := &t.leases
 	l.mu.Lock()
 	made := l.journal.made
-	if l.journal.done < made {
+	if l.journal.done < made && !t.mayCarry(ino) {
 		l.journal.kick()
 	}
 	l.mu.Unlock()

@@ -64,6 +64,8 @@ type Lease struct {
 	going  bool    // the file may be being removed: an open asks the leader
 	// announced says that this client has raised the file's version under this exclusive lease.
 	announced bool
+	// unshared says that this client has held the exclusive lease since it created the inode.
+	unshared bool
 	// suspended is closed when a suspension ends (reclaim.go); nil if there is none.
 	suspended chan struct{}
 

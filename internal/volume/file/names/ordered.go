@@ -21,6 +21,15 @@ func (m *ordered) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Mes
 
 // DoIn implements Meta.
 func (m *ordered) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
+	if c, ok := body.(*wire.Commit); ok {
+		e, err := m.t.commitWithJournal(ctx, in, c)
+		if e != nil {
+			*reply.(*wire.Entry) = *e
+		}
+		if e != nil || err != nil {
+			return err
+		}
+	}
 	return m.after(ctx, body, reply, func() error { return m.Meta.DoIn(ctx, in, cred, body, reply) })
 }
 

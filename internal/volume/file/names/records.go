@@ -159,7 +159,7 @@ func (r *records) LoadXattr(ino ashlar.Inode, name string) (value []byte, ok boo
 
 // StoreXattr implements namespace.Known.
 func (r *records) StoreXattr(ino ashlar.Inode, name string, value []byte, there bool) {
-	if x := r.leases.m[ino]; x != nil && !x.knowsXattrs() || len(value) > xattrMax {
+	if x := r.leases.m[ino]; x != nil && !x.knowsXattrs() || len(value) > XattrMax {
 		r.unknown = true
 	}
 	r.xattrs = append(r.xattrs, newXattr{ino, name, value, there})
@@ -187,7 +187,7 @@ func (r *records) take() {
 	for k := range r.inodes {
 		i := &r.inodes[k]
 		if i.x == nil {
-			i.x = &Lease{ino: i.Attr.Inode, mode: ashlar.LeaseExclusive, used: true, announced: true, record: record{known: true}, counted: free}
+			i.x = &Lease{ino: i.Attr.Inode, mode: ashlar.LeaseExclusive, used: true, announced: true, unshared: true, record: record{known: true}, counted: free}
 			i.x.full = i.Attr.Type == ashlar.TypeDir
 			l.m[i.Attr.Inode] = i.x
 		}

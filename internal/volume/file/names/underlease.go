@@ -163,6 +163,9 @@ func (t *Tree) noteChange(j *wire.Journaled) {
 	}
 	r.expect(e)
 	r.take()
+	if m, ok := j.Body.(*wire.Make); ok {
+		l.listMade(m, j.Inode)
+	}
 	for k := range r.inodes {
 		if x := r.inodes[k].x; x.attr.Nlink == 0 && !t.files.IsOpen(x.ino) {
 			x.going = true

@@ -13,8 +13,8 @@ import (
 // Extended attributes are known of what had none when it was leased, or whose were fetched
 // (xattrfetch.go), with those that were set here since.
 
-// xattrMax is how long the value of one that is set here may be, in bytes.
-const xattrMax = 1 << 10
+// XattrMax is how long the value of one that is set here may be, in bytes.
+const XattrMax = 1 << 10
 
 // Capability is what the kernel asks for before it writes to a file, to take
 // it away.
