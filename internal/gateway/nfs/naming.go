@@ -1,9 +1,7 @@
 package nfs
 
 import (
-	"encoding/binary"
 	"errors"
-	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/host"
@@ -62,7 +60,7 @@ type creation struct {
 	create   bool
 	how      uint32
 	set      change
-	verifier [2]int64 // as times
+	verifier createVerifier
 }
 
 func (o *creation) exclusive() bool { return o.how == createExclusive || o.how == createExclusive41 }
@@ -72,21 +70,12 @@ func (o *creation) empties() bool {
 	return o.create && o.how == createUnchecked && o.set.Valid&wire.SetSize != 0 && o.set.Size == 0
 }
 
-func (o *creation) readVerifier(r *xdr.Reader) {
-	if b := r.Fixed(verifierBytes); r.Err() == nil {
-		for i := range o.verifier { // seconds that every time can say
-			o.verifier[i] = int64(binary.BigEndian.Uint32(b[4*i:])&(1<<31-1)) * int64(time.Second)
-		}
-	}
-}
+func (o *creation) readVerifier(r *xdr.Reader) { copy(o.verifier[:], r.Fixed(verifierBytes)) }
 
 // findOrCreate makes what has a name the current file, and returns which attributes it has as they were asked for.
 // If it did not have to be made it may be of any type.
 func (c *request) findOrCreate(o *creation) (made bool, set bitmap, st status) {
 	dir := c.cur
-	if o.exclusive() {
-		set = bitsOf(attrAccessed, attrModified)
-	}
 	f, made := c.done(stepName)
 	if !made && (dir.above != nil || c.mounted(o.name) != nil) {
 		if is, st := c.findMounted(o); is {
@@ -98,12 +87,14 @@ func (c *request) findOrCreate(o *creation) (made bool, set bitmap, st status) {
 		switch {
 		case err == nil:
 			// The client may ask anew because it did not hear the answer.
-			mine := o.exclusive() && a.Type == ashlar.TypeFile && a.Mtime == o.verifier[1] && a.Atime == o.verifier[0]
+			mine := o.exclusive() && o.verifier.created(&a)
 			if o.how != createUnchecked && !mine {
 				return false, set, errExist
 			}
-			c.cur, st = c.inside(&dir, a.Inode, a.Gen)
-			return false, set, st
+			if c.cur, st = c.inside(&dir, a.Inode, a.Gen); st != ok {
+				return false, set, st
+			}
+			return false, c.timesToReset(o), ok
 		case !o.create || !errors.Is(err, ashlar.NotExist):
 			return false, set, c.statusOf(err)
 		}
@@ -118,6 +109,7 @@ func (c *request) findOrCreate(o *creation) (made bool, set bitmap, st status) {
 	if o.set.Size == 0 {
 		o.set.Valid &^= wire.SetSize // it has none
 	}
+	set = c.timesToReset(o)
 	for i, done := range c.rest(&o.set) {
 		set[i] |= done
 	}
@@ -150,7 +142,7 @@ func (c *request) makeFile(o *creation) (ashlar.Attr, status) {
 	}
 	m := &wire.Make{Parent: c.cur.ino, Name: o.name, Mode: o.set.Mode, Umask: o.set.umask, Exclusive: true}
 	if o.exclusive() {
-		m.SetTimes(o.verifier[0], o.verifier[1])
+		m.SetTimes(o.verifier.times(c.cur.export.fs.Now()))
 	}
 	h, _, err := c.cur.export.fs.Create(c.ctx, c.cur.cred, m, host.WriteFlags)
 	if err != nil {

@@ -194,8 +194,8 @@ func TestFilesAreMadeOnce(t *testing.T) {
 	for _, how := range []int{createExclusive41, createExclusive41} { // the answer may have been lost
 		r := p.do(putFH(dir), openOp("x", "o", 2, how)).want(22, ok).want(18, ok)
 		r.Fixed(16 + 20 + 4)
-		if set, _ := readBitmap(&r.Reader); !set.has(attrAccessed) || !set.has(attrModified) {
-			t.Errorf("the client is not told to set times: %x", set)
+		if set, _ := readBitmap(&r.Reader); set.has(attrAccessed) || set.has(attrModified) {
+			t.Errorf("the client is told to set times: %x", set)
 		}
 	}
 	p.do(putFH(dir), openOp("x", "o", 2, createGuarded)).want(22, ok).want(18, errExist)

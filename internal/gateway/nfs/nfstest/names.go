@@ -31,6 +31,8 @@ const (
 	// Attributes, as bits of the first word of a bitmap and of the second.
 	attrType, attrChange, attrSize, attrHandle, attrFileID = 1 << 1, 1 << 3, 1 << 4, 1 << 19, 1 << 20
 	attrMode, attrLinks, attrOwner                         = 1 << (33 - 32), 1 << (35 - 32), 1 << (36 - 32)
+	attrAccessed, attrSetAccessed                          = 1 << (47 - 32), 1 << (48 - 32)
+	attrModified, attrSetModified                          = 1 << (53 - 32), 1 << (54 - 32)
 
 	wanted0, wanted1 = attrType | attrChange | attrSize | attrFileID, attrMode | attrLinks | attrOwner
 

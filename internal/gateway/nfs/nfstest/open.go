@@ -58,6 +58,7 @@ type File struct {
 	clientID   uint64
 	owner      uint64
 	open, lock stateID // the second is zero before the first lock
+	timesUnset bool    // the server keeps the verifier of an exclusive create in the file's times
 	locked3    bool    // it has asked for an NLM lock
 
 	mu          sync.Mutex
@@ -125,7 +126,7 @@ func (c *Client) Open(ctx context.Context, at Handle, name string, how How) (*Fi
 		copy(f.open[:], r.Fixed(len(f.open)))
 		f.Dir = ChangeInfo{r.Bool(), r.Uint64(), r.Uint64()}
 		r.Uint32() // flags
-		r.bitmap()
+		f.timesUnset = r.bitmap()[1]&(attrAccessed|attrModified) != 0
 		c.cache.readDelegation(r, at, how.delegable)
 		f.Attr = r.made()
 	})
@@ -133,6 +134,19 @@ func (c *Client) Open(ctx context.Context, at Handle, name string, how How) (*Fi
 		return nil, err
 	}
 	return f, nil
+}
+
+// ResetTimes sets the times of a new file to the present, if the reply to an exclusive OPEN has asked
+// for that. Linux does so before open(2) returns (nfs4_exclusive_attrset in fs/nfs/nfs4proc.c).
+func (f *File) ResetTimes(ctx context.Context) error {
+	if !f.timesUnset {
+		return nil
+	}
+	const serverTime = 0
+	return f.do(ctx, changes, opSetAttr, func(q *call) {
+		f.state(q)
+		q.words(2, 0, attrSetAccessed|attrSetModified, 8, serverTime, serverTime)
+	}, func(*reply) {})
 }
 
 // Counts returns what the file's mount has recovered from so far.
