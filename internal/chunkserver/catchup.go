@@ -3,8 +3,9 @@ package chunkserver
 import (
 	"context"
 	"errors"
-	"math"
+	"fmt"
 	"sync"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
@@ -13,15 +14,12 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// listPage is how many chunk names go into one ChunkList.
+// listPage is how many chunk names are handled at a time.
 const listPage = 4096
 
-// syncEvery is how much a member receives before it begins to sync it: what is left for
-// its end holds up the group's last step, and clients with it.
-const syncEvery = 8 << 20
-
-// copyUnit is how much is copied at a time: writes to it wait meanwhile.
-const copyUnit = 256 << 10
+// stepTime is how long a member works on one request of a catch-up. It then finishes the current
+// item and answers how far it came.
+const stepTime = 400 * time.Millisecond
 
 // catchups runs the catch-ups of a life: a few at a time, groups with the
 // fewest copies first.
@@ -52,6 +50,16 @@ type catchup struct {
 	// it is the member that knows how far it is: its mark.
 	from   wire.ChunkKey
 	copied uint32
+	// older says that the member's release is before 0.9.0; see catchup_older.go.
+	older bool
+	// full says that all chunks are compared, because the list of changes is unknown or was not enough.
+	full bool
+	// done are the chunks from the list of changes that need nothing more.
+	done map[wire.ChunkKey]bool
+	// unit is how much of a chunk is read at a time.
+	unit uint32
+	// unsynced is what was sent since the last SyncCopies.
+	unsynced backlog
 	// sentAsLost are the chunks that the member was told are lost on every replica.
 	sentAsLost []chunkstore.Key
 	// damaged is where blocks are that no in-sync member has whole, since when.
@@ -72,17 +80,13 @@ func (q *catchups) add(t *seat, a *replication.Action) {
 	copies, pool := t.sm.Config().Count(ashlar.InSync), t.sm.Config().Pool
 	t.mu.Unlock()
 	c := &catchup{t: t, member: a.Disk, epoch: a.Epoch, barrier: a.Committed, attach: a.Num, copies: copies, pool: pool, ctx: t.job(a.Disk, a.Epoch)}
-	k := seatKey{c.member, t.group}
-	q.l.estimates.waits(k, 0)
+	c.unit, c.done = copyUnit, map[wire.ChunkKey]bool{}
+	totals, _ := t.d.store.Totals(t.group)
+	q.l.estimates.waits(seatKey{c.member, t.group}, totals.Bytes)
 	q.mu.Lock()
 	q.waiting = append(q.waiting, c)
 	q.mu.Unlock()
 	q.kick()
-	q.l.spawn(func() { // only people wait for it
-		if n, err := t.d.bytes(t.group, wire.ChunkKey{}, 0, nil); err == nil {
-			q.l.estimates.holds(k, n)
-		}
-	})
 }
 
 func (q *catchups) kick() {
@@ -192,357 +196,88 @@ func (c *catchup) call(req, reply wire.Message) error {
 	return c.t.call(c.ctx, c.member, c.epoch, req, reply)
 }
 
+// attempt addresses the member in the present attempt.
+func (c *catchup) attempt() wire.Attempt {
+	return wire.Attempt{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Pass: c.pass}
+}
+
+// checkProgress fails unless a member's reply covers between one and all items of the request.
+func (c *catchup) checkProgress(done, asked int) error {
+	if done < 1 || done > asked {
+		return ashlar.E("resynchronize", ashlar.Invalid, c.t.subject(),
+			fmt.Errorf("disk %d answered for %d of %d items (a bug or version mismatch in the sender)", c.member, done, asked))
+	}
+	return nil
+}
+
 // all is one attempt. Every write since the barrier goes to the member too,
 // and each range is copied with writes to it kept out, so that a copy never
 // overwrites what is newer.
 func (c *catchup) all() error {
 	t := c.t
-	err := t.until(c.ctx, func(*replication.Group) (bool, error) { return t.vetted, nil })
+	rep, err := c.begin()
 	if err != nil {
 		return err
 	}
-	if err := c.call(&wire.ReplicaCommit{Disk: c.member, Group: t.group, Epoch: c.epoch, Committed: c.barrier}, nil); err != nil {
+	differing, err := c.sendLayers(rep)
+	if err != nil {
 		return err
 	}
-	// A freeze or cut that began before the member was attached does not reach it. It must
-	// end first, so that its generation and layers are among those sent below.
-	orders := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
-	if err := t.lock(c.ctx, c.epoch, orders); err != nil {
-		return err
-	}
-	t.unlock(orders)
-	c.pass = t.l.passes.Add(1)
-	var rep wire.CatchupReply
-	req := &wire.Catchup{Disk: c.member, Group: t.group, Epoch: c.epoch, Pass: c.pass, Gens: t.d.store.Generations(t.group)}
-	t.mu.Lock()
-	req.Inflight, req.Horizons = t.sm.Results()
-	t.mu.Unlock()
-	req.Horizons = req.Horizons[:min(len(req.Horizons), wire.InflightMax)]
-	told := t.d.store.Stacks(t.group)
-	gens, stacks := req.Gens, told
-	for first := true; first || len(gens) > 0 || len(stacks) > 0; first = false {
-		req.Gens = gens[:min(len(gens), wire.GensMax)]
-		gens = gens[len(req.Gens):]
-		req.Stacks = stacks[:min(len(stacks), wire.GensMax)]
-		stacks = stacks[len(req.Stacks):]
-		var r wire.CatchupReply
-		if err := c.call(req, &r); err != nil {
-			return err
-		}
-		if first {
-			rep = r // what it had in flight is told once
-		} else {
-			rep.Layers, rep.Known = append(rep.Layers, r.Layers...), append(rep.Known, r.Known...)
-		}
-		req.Inflight, req.Horizons = nil, nil
-	}
-	if err := c.hidden(told); err != nil {
-		return err
-	}
-	if err := c.chunks(&rep); err != nil {
+	if err := c.chunks(rep); err != nil {
 		return err
 	}
 	t.l.estimates.sentAll(seatKey{c.member, t.group}, t.l.s.clk.Now())
-	if err := c.dropDeleted(); err != nil {
+	if err := c.dropDeleted(differing); err != nil {
 		return err
 	}
 	if err := c.completed(); err != nil {
 		return err
 	}
+	if err := c.syncCopies(); err != nil {
+		return err
+	}
 	return c.call(&wire.CatchupEnd{Disk: c.member, Group: t.group, Epoch: c.epoch, Pass: c.pass}, nil)
 }
 
-// chunks goes through all chunks of the group, a page at a time.
-func (c *catchup) chunks(rep *wire.CatchupReply) error {
-	need := newNeeds(rep)
-	ranges := map[wire.ChunkKey][]chunkstore.Region{}
-	for i := range rep.Ranges {
-		f := &rep.Ranges[i]
-		c.t.mu.Lock()
-		settled := c.t.sm.Settled(f)
-		c.t.mu.Unlock()
-		if settled {
-			continue
-		}
-		k := wire.ChunkKey{Layer: f.Layer, Index: f.Chunk}
-		ranges[k] = append(ranges[k], chunkstore.Region{Off: f.Off, Len: f.Len})
-	}
-	if err := c.rescue(need, ranges); err != nil {
-		return err
-	}
-	from := c.from
-	if keyLess(from, need.mark.At) {
-		from = need.mark.At // what changed before it is little
-	}
-	bytes, err := c.t.d.bytes(c.t.group, from, rep.Since, func(k wire.ChunkKey) bool { return need.of(k).behind.whole })
-	if err != nil {
-		return err
-	}
-	c.t.l.estimates.measured(seatKey{c.member, c.t.group}, bytes)
-	compare, err := c.mustCompare(need)
-	if err != nil {
-		return err
-	}
-	for more := true; more; {
-		var keys []wire.ChunkKey
-		var missing map[wire.ChunkKey]bool
-		var err error
-		keys, missing, more, err = c.list(c.from)
-		if err == nil && compare {
-			err = c.compareChunks(keys, missing, need)
-		}
-		if err != nil {
-			return err
-		}
-		for _, k := range keys {
-			n := need.of(k)
-			n.missing = missing[k]
-			if err := c.chunk(k, &n, ranges[k]); err != nil {
-				return err
-			}
-			c.from, c.copied = k, 0
-			c.from.Index++
-		}
-	}
-	return nil
-}
-
-// list has the member drop the chunks of a page that are not here. No write
-// is in flight meanwhile, so that none makes a chunk that the list lacks.
-func (c *catchup) list(from wire.ChunkKey) (keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, more bool, err error) {
+// begin starts an attempt, and returns what the member says that it lacks.
+func (c *catchup) begin() (*wire.CatchupReply, error) {
 	t := c.t
-	all := &replication.Span{Scope: replication.ScopeGroup}
-	if err := t.lock(c.ctx, c.epoch, all); err != nil {
-		return nil, nil, false, err
-	}
-	defer t.unlock(all)
-	if keys, err = t.d.store.Keys(t.group, from, listPage); err != nil {
-		return nil, nil, false, err
-	}
-	m := &wire.ChunkList{Disk: c.member, Group: t.group, Epoch: c.epoch, Pass: c.pass, From: from, Chunks: keys}
-	if more = len(keys) == listPage; more {
-		m.To = keys[len(keys)-1]
-		m.To.Index++
-	}
-	var rep wire.ChunkListReply
-	if err := c.call(m, &rep); err != nil {
-		return nil, nil, false, err
-	}
-	missing = make(map[wire.ChunkKey]bool, len(rep.Missing))
-	for _, k := range rep.Missing {
-		missing[k] = true
-	}
-	return keys, missing, more, nil
-}
-
-// chunk copies what the member lacks of one chunk, and what it had in flight
-// itself.
-func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region) error {
-	k := chunkstore.Key{Group: c.t.group, Layer: ck.Layer, Index: ck.Index}
-	info, ok, err := c.t.d.store.Info(k)
-	if err == nil && !ok {
-		if ok, err = c.unborn(k); ok { // made since
-			return c.chunk(ck, &lacks{behind: lack{whole: true}}, extra)
-		}
-	}
-	if err != nil || !ok {
-		return err
-	}
-	if c.t.d.store.IsSuspect(k) { // it could not be verified, and may lack what the member has
-		need = &lacks{behind: lack{whole: true}, missing: need.missing, repeated: need.repeated}
-	}
-	if info.Damaged {
-		err := c.t.guarded(c.epoch, func() error { return c.t.mendHeader(c.ctx, k, c.epoch) })
-		if errors.Is(err, ashlar.Corrupt) && c.waited(k, 0) {
-			if need.missing {
-				return c.forsake(k)
-			}
-			if err = c.headerOfOld(k); chunkstore.FileGone(err) {
-				return c.forsake(k)
-			}
-		}
-		if err != nil {
-			return err
-		}
-		if !c.t.d.store.Has(k) { // it had been removed
-			return c.chunk(ck, need, extra)
-		}
-	}
-	if !info.Damaged && need.nothing(info.ChangedEpoch) && len(extra) == 0 {
-		return nil
-	}
-	regions, err := c.regions(k, need)
-	if err != nil {
-		return err
-	}
-	used, err := c.t.d.store.ChangedRegions(k, 0)
-	if err != nil {
-		return err
-	}
-	if c.from != ck {
-		c.from, c.copied = ck, 0
-	}
-	for i, r := range merge(regions, extra) {
-		if i < len(regions) && r.Off < c.copied {
-			done := min(c.copied-r.Off, r.Len)
-			r.Off, r.Len = r.Off+done, r.Len-done
-		}
-		for off, n := r.Off, uint32(0); off < r.Off+r.Len; off += n {
-			n = min(r.Off+r.Len-off, copyUnit)
-			if hole := min(r.Off+r.Len-off, ashlar.IOMax); overlap(used, off, hole) == 0 {
-				n = hole
-			}
-			// What is sent counts: a small file in a large chunk is mostly holes.
-			full := overlap(used, off, n)
-			if err := c.t.d.spend(c.ctx, c.pool, int(full)); err != nil {
-				return err
-			}
-			done := c.copied
-			if i < len(regions) {
-				done = off + n
-			}
-			refused, err := c.copyRange(k, off, n, done)
-			if refused && !need.repeated { // its header was damaged
-				c.copied = 0
-				return c.chunk(ck, &lacks{behind: lack{whole: true}, repeated: true}, nil)
-			}
-			if err != nil {
-				return err
-			}
-			c.copied = done
-			c.t.l.estimates.went(seatKey{c.member, c.t.group}, uint64(full))
-		}
-	}
-	return nil
-}
-
-// forsake has the member note that nobody can read a chunk. What it has of it, which may
-// be old, it sets aside.
-func (c *catchup) forsake(k chunkstore.Key) error {
-	c.t.l.s.log.Error("no replica has an intact header for a chunk; the chunk is marked as damaged on the resynchronized replica", "chunk", k.String())
-	err := c.call(&wire.Copy{
-		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost},
-	}, nil)
-	if err == nil {
-		c.sentAsLost = append(c.sentAsLost, k)
-	}
-	return err
-}
-
-// headerOfOld mends the header of a chunk by what members say that are brought up to
-// date: its size is the same, and what it holds is here. If its file is gone it is not,
-// and that is the error: what they have may be older, or all there is.
-func (c *catchup) headerOfOld(k chunkstore.Key) error {
-	if _, _, err := c.t.d.store.Sums(k); chunkstore.FileGone(err) {
-		return err
-	}
-	return c.t.mendHeaderFrom(c.ctx, &source{members: c.t.others(c.epoch, ashlar.Syncing)}, k, c.epoch)
-}
-
-// unborn empties a chunk on the member of which there is a file here and no more: its
-// first write was lost with the power, and may have reached the disk there. Made says
-// that the chunk has been written since, and is to be copied.
-func (c *catchup) unborn(k chunkstore.Key) (made bool, err error) {
-	s := span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, true)
-	if err := c.t.lock(c.ctx, c.epoch, s); err != nil {
-		return false, err
-	}
-	defer c.t.unlock(s)
-	if _, made, err = c.t.d.store.Info(k); err != nil || made {
-		return made, err
-	}
-	return false, c.call(&wire.Copy{
-		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index,
-		ChunkSize: ashlar.ChunkSizeMin, Replace: true,
-	}, nil)
-}
-
-// regions decides what to copy.
-func (c *catchup) regions(k chunkstore.Key, need *lacks) (out []chunkstore.Region, err error) {
-	if need.missing {
-		return c.t.d.store.ChangedRegions(k, 0)
-	}
-	if need.split > 0 {
-		rs, err := c.lacking(k, need.before)
-		if err != nil {
-			return nil, err
-		}
-		out = clip(rs, 0, need.split)
-	}
-	if need.split < math.MaxUint32 {
-		rs, err := c.lacking(k, need.behind)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, clip(rs, need.split, math.MaxUint32)...)
-	}
-	return out, nil
-}
-
-// lacking returns the regions of a lack. If everything here is newer than what
-// the member has, the chunk was perhaps made since, and the member's is an
-// older one: then all of it is copied, absent blocks too. It is not emptied
-// first: a catch-up that is cut short must leave what no other member would
-// send again.
-func (c *catchup) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error) {
-	t := c.t
-	all, err := t.d.store.ChangedRegions(k, 0)
+	err := t.until(c.ctx, func(*replication.Group) (bool, error) { return t.vetted, nil })
 	if err != nil {
 		return nil, err
 	}
-	if !l.whole {
-		changed, err := t.d.store.ChangedRegions(k, l.since)
-		if err != nil || size(changed) < size(all) {
-			return changed, err
-		}
-	}
-	info, ok, err := t.d.store.Info(k)
-	if err != nil || !ok {
+	if err := c.call(&wire.ReplicaCommit{Disk: c.member, Group: t.group, Epoch: c.epoch, Committed: c.barrier}, nil); err != nil {
 		return nil, err
 	}
-	return []chunkstore.Region{{Len: info.ChunkSize}}, nil
+	// Catchup makes the member open its unsynced chunks. After this it has few.
+	if err := c.syncCopies(); errors.Is(err, ashlar.Unsupported) {
+		c.older, c.full = true, true
+	} else if err != nil {
+		return nil, err
+	}
+	// A freeze or cut that began before the member was attached does not reach it. It must
+	// end first, so that its generation and layers are among those that are sent.
+	orders := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
+	if err := t.lock(c.ctx, c.epoch, orders); err != nil {
+		return nil, err
+	}
+	t.unlock(orders)
+	c.pass = t.l.passes.Add(1)
+	req, rep := &wire.Catchup{Disk: c.member, Group: t.group, Epoch: c.epoch, Pass: c.pass}, new(wire.CatchupReply)
+	t.mu.Lock()
+	req.Inflight, req.Horizons = t.sm.Results()
+	t.mu.Unlock()
+	req.Horizons = req.Horizons[:min(len(req.Horizons), wire.InflightMax)]
+	return rep, c.call(req, rep)
 }
 
-// waited tells whether what is damaged at a place had time to become readable, here or
-// on a member that returns. Each place has its own: of a disk that can not be read at all
-// for a while little is given up.
-func (c *catchup) waited(k chunkstore.Key, off uint32) bool {
-	now, d := c.t.l.s.clk.Now(), &c.damaged
-	if at := (wire.ChunkKey{Layer: k.Layer, Index: k.Index}); d.since == 0 || d.chunk != at || d.off != off {
-		d.chunk, d.off, d.since = at, off, now
+// syncCopies waits until the member has synced nearly all that it was sent. No client waits meanwhile.
+func (c *catchup) syncCopies() error {
+	for rep := (wire.StepReply{}); rep.Done == 0 && !c.older; {
+		if err := c.call(&wire.SyncCopies{Attempt: c.attempt()}, &rep); err != nil {
+			return err
+		}
 	}
-	return now.Sub(d.since) >= c.t.l.s.cfg.patience
-}
-
-// copyRange sends one range as it is now; with it the chunk is done up to done.
-// Damage here is mended first, from a member that has a good copy. What none has is
-// copied as lost, after a while. Refused says
-// that the member has to have all of the chunk.
-func (c *catchup) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool, err error) {
-	t := c.t
-	s := span(k.Layer, k.Index, off, n, true)
-	if err := t.lock(c.ctx, c.epoch, s); err != nil {
-		return false, err
-	}
-	defer t.unlock(s)
-	var m *wire.Copy
-	export := func() (err error) { m, err = t.export(k.Layer, k.Index, off, n, c.epoch); return err }
-	err = export()
-	if damage(err) != nil {
-		err = t.guarded(c.epoch, func() error { return t.mended(c.ctx, c.epoch, export) })
-	}
-	if errors.Is(err, ashlar.Corrupt) && c.waited(k, off) {
-		m, err = t.salvage(c.ctx, k, off, n, c.epoch)
-	}
-	if err != nil || m.ChunkSize == 0 { // deleted meanwhile, there too
-		return false, err
-	}
-	m.Disk, m.Pass, m.Done = c.member, c.pass, done
-	if err := c.call(m, nil); err != nil {
-		return errors.Is(err, ashlar.Corrupt), err
-	}
-	t.l.s.synced.Add(uint64(len(m.Data)))
-	t.l.silences.heard(seatKey{c.member, t.group})
-	t.l.estimates.copied(seatKey{c.member, t.group}, uint64(len(m.Data)))
-	return false, nil
+	c.unsynced = backlog{}
+	return nil
 }

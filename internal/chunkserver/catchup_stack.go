@@ -1,25 +1,119 @@
 package chunkserver
 
 import (
-	"context"
+	"cmp"
+	"iter"
+	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
-	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// hidden tells the member of layers over others again if that is not as it was told. Of a file
-// that was cut before it knew what lies under its layer, it could not hide that.
-func (c *catchup) hidden(told []wire.Stacked) error {
-	same := make(map[wire.Stacked]bool, len(told))
-	for _, e := range told {
-		same[e] = true
+// This file brings a member's layer records up to date: generations, and which layer lies under which.
+
+const (
+	// layerFanout is the number of parts into which a range of differing layer records is divided.
+	layerFanout = 16
+	// dropMax is the number of layers whose records one request removes.
+	dropMax = 256
+)
+
+var allLayers = wire.LayerRange{Last: math.MaxUint64}
+
+// layerRecords yields the records in ranges. It reads them a page at a time.
+func (t *seat) layerRecords(ranges ...wire.LayerRange) iter.Seq[chunkstore.LayerRecord] {
+	return func(yield func(chunkstore.LayerRecord) bool) {
+		for _, r := range ranges {
+			for more := true; more; {
+				page := t.d.store.LayerRecords(t.group, r, listPage)
+				for _, rec := range page {
+					if r.First = rec.Layer + 1; !yield(rec) {
+						return
+					}
+				}
+				more = len(page) == listPage && r.First != 0
+			}
+		}
 	}
-	now := slices.DeleteFunc(c.t.d.store.Stacks(c.t.group), func(e wire.Stacked) bool { return same[e] })
-	for page := range slices.Chunk(now, wire.GensMax) {
+}
+
+// differingLayers returns, in order, ranges outside of which the member has the same records.
+func (c *catchup) differingLayers() (out []wire.LayerRange, err error) {
+	open := []wire.LayerRange{allLayers}
+	if c.older {
+		return open, nil
+	}
+	for store := c.t.d.store; len(open) > 0; {
+		m := &wire.DigestLayers{Attempt: c.attempt(), Ranges: open[:min(len(open), wire.LayerRangesMax)]}
+		var rep wire.DigestLayersReply
+		if err := c.call(m, &rep); err != nil {
+			return nil, err
+		}
+		if err := c.checkProgress(len(rep.Digests), len(m.Ranges)); err != nil {
+			return nil, err
+		}
+		open = open[len(rep.Digests):]
+		for i, theirs := range rep.Digests {
+			switch own := store.LayerDigest(c.t.group, m.Ranges[i]); {
+			case own == theirs:
+			case own.Layers <= uint64(layerFanout) || theirs.Layers == 0:
+				out = append(out, m.Ranges[i])
+			default:
+				open = append(open, store.SplitLayers(c.t.group, m.Ranges[i], layerFanout)...)
+			}
+		}
+	}
+	slices.SortFunc(out, func(a, b wire.LayerRange) int { return cmp.Compare(a.First, b.First) })
+	return out, nil
+}
+
+// sendLayers sends the records that may differ, and returns their ranges. It adds to rep the layers
+// of which the member has missed a truncation.
+func (c *catchup) sendLayers(rep *wire.CatchupReply) ([]wire.LayerRange, error) {
+	ranges, err := c.differingLayers()
+	if err != nil {
+		return nil, err
+	}
+	var gens []wire.ObjectGen
+	var stacks []wire.Stacked
+	for rec := range c.t.layerRecords(ranges...) {
+		if rec.Gen > 1 {
+			gens = append(gens, rec.ObjectGen)
+		}
+		if rec.Stack.Layer != 0 {
+			stacks = append(stacks, rec.Stack)
+		}
+	}
+	// The stacks go first: they tell the member which generations were raised by a freeze.
+	if err := c.sendStacks(stacks); err != nil {
+		return nil, err
+	}
+	for page := range slices.Chunk(gens, wire.GensMax) {
+		var r wire.CatchupReply
+		if err := c.call(&wire.Catchup{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Pass: c.pass, Gens: page}, &r); err != nil {
+			return nil, err
+		}
+		rep.Layers, rep.Known = append(rep.Layers, r.Layers...), append(rep.Known, r.Known...)
+	}
+	// If a file was cut before the member knew the layer below it, the member could not hide that
+	// layer. So records that have changed meanwhile are sent again.
+	stacks = slices.DeleteFunc(stacks, func(told wire.Stacked) bool {
+		now, ok := c.t.d.store.Stacked(c.t.group, told.Layer)
+		return !ok || now == told
+	})
+	for i := range stacks {
+		if now, ok := c.t.d.store.Stacked(c.t.group, stacks[i].Layer); ok {
+			stacks[i] = now
+		}
+	}
+	return ranges, c.sendStacks(stacks)
+}
+
+func (c *catchup) sendStacks(stacks []wire.Stacked) error {
+	for page := range slices.Chunk(stacks, wire.GensMax) {
 		m := &wire.Catchup{Disk: c.member, Group: c.t.group, Epoch: c.epoch, Pass: c.pass, Stacks: page}
 		if err := c.call(m, &wire.CatchupReply{}); err != nil {
 			return err
@@ -28,105 +122,114 @@ func (c *catchup) hidden(told []wire.Stacked) error {
 	return nil
 }
 
-// dropDeleted has the member delete its records of the layers that were deleted without it. Comparing
-// the chunks does not find these records, and the member would pass them on as a primary.
-func (c *catchup) dropDeleted() error {
-	for q := (&wire.ListStacks{Disk: c.member, Group: c.t.group, Epoch: c.epoch}); ; {
-		var page wire.LayerPage
-		if err := c.call(q, &page); ashlar.KindOf(err) == ashlar.Unsupported {
-			return nil // a member before 0.8.0 keeps them
-		} else if err != nil {
-			return err
-		}
-		unknown := slices.DeleteFunc(slices.Clone(page.Stacks), func(e wire.Stacked) bool {
-			_, known := c.t.d.store.Stacked(c.t.group, e.Layer)
-			return known
-		})
-		for some := range slices.Chunk(unknown, dropMax) {
-			if err := c.dropLayers(some); err != nil {
+// dropDeleted has the member delete its records of the layers in ranges that were deleted without it.
+// Comparing the chunks does not find these records, and the member would pass them on as a primary.
+func (c *catchup) dropDeleted(ranges []wire.LayerRange) error {
+	if c.older {
+		return c.dropDeletedStacks()
+	}
+	remove := func(deleted []ashlar.LayerID) wire.Message {
+		return &wire.RemoveLayerRecords{Attempt: c.attempt(), Layers: deleted}
+	}
+	for some := range slices.Chunk(ranges, wire.LayerRangesMax) {
+		for q := (&wire.ListLayersIn{Attempt: c.attempt(), Ranges: some}); ; {
+			var rep wire.ListLayersInReply
+			if err := c.call(q, &rep); err != nil {
+				return err
+			}
+			if len(rep.Layers) == 0 {
+				break
+			}
+			q.After = rep.Layers[len(rep.Layers)-1]
+			if err := c.dropLayers(rep.Layers, remove); err != nil {
 				return err
 			}
 		}
-		if len(page.Stacks) < wire.LayerPageMax {
-			return nil
-		}
-		q.After = page.Stacks[len(page.Stacks)-1].Layer
 	}
+	return nil
 }
 
-// dropMax is the number of layers that one call of dropLayers gets.
-const dropMax = 256
-
-// dropLayers has the member delete each candidate for which this replica has no record and no chunk. It blocks
-// freezes meanwhile, because one may have reached the member and not yet this replica.
-func (c *catchup) dropLayers(candidates []wire.Stacked) error {
-	t, d := c.t, c.t.d.store
-	orders := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
-	if err := t.lock(c.ctx, c.epoch, orders); err != nil {
-		return err
+// dropLayers sends the member a request about those candidates for which this replica has no record and no chunk.
+func (c *catchup) dropLayers(candidates []ashlar.LayerID, request func([]ashlar.LayerID) wire.Message) error {
+	t := c.t
+	drop := func(layers []ashlar.LayerID) error {
+		// A freeze may have reached the member and not yet this replica.
+		orders := &replication.Span{Scope: replication.ScopeGroup, Shared: true}
+		if err := t.lock(c.ctx, c.epoch, orders); err != nil {
+			return err
+		}
+		defer t.unlock(orders)
+		layers, err := t.unknownLayers(layers)
+		if err != nil || len(layers) == 0 {
+			return err
+		}
+		return c.call(request(layers), nil)
 	}
-	defer t.unlock(orders)
-	m := &wire.DeleteLayers{Disk: c.member, Group: t.group, Epoch: c.epoch}
-	for _, e := range candidates {
-		chunks, err := d.ChunksOf(t.group, e.Layer, 0, 1)
+	for some := range slices.Chunk(candidates, dropMax) {
+		unknown, err := t.unknownLayers(some) // reads the catalog while no client waits
+		if err == nil && len(unknown) > 0 {
+			err = drop(unknown)
+		}
 		if err != nil {
 			return err
 		}
-		_, stacked := d.Stacked(t.group, e.Layer)
-		if gen := d.Generation(t.group, e.Layer); !stacked && len(chunks) == 0 && (gen == 1 || gen == wire.GenerationMerged) {
-			m.Layers = append(m.Layers, e.Layer)
-		}
 	}
-	if len(m.Layers) == 0 {
-		return nil
-	}
-	return c.call(m, nil)
+	return nil
 }
 
-// handleListStacks returns a page of a member's stack records to its primary.
-func (s *Server) handleListStacks(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.ListStacks)
-	l, t, err := s.asMemberIn(m.Disk, m.Group, m.Epoch)
-	if err != nil {
-		return nil, err
+// unknownLayers returns the layers of which this replica has nothing, or only a tombstone.
+func (t *seat) unknownLayers(layers []ashlar.LayerID) (out []ashlar.LayerID, err error) {
+	d := t.d.store
+	for _, l := range layers {
+		_, stacked := d.Stacked(t.group, l)
+		if gen := d.Generation(t.group, l); stacked || gen != 1 && gen != wire.GenerationMerged {
+			continue
+		}
+		chunks, err := d.ChunksOf(t.group, l, 0, 1)
+		if err != nil {
+			return nil, err
+		}
+		if len(chunks) == 0 {
+			out = append(out, l)
+		}
 	}
-	defer l.leave()
-	rest := slices.DeleteFunc(t.d.store.Stacks(m.Group), func(e wire.Stacked) bool { return e.Layer <= m.After })
-	return &wire.LayerPage{Stacks: layerPage(rest, 0)}, nil
+	return out, nil
 }
 
 // completed sends again what was written in this epoch to layers over others.
 // While the member lacked those it could not complete a block that was written in
 // part. Now it has them: what is written from now on is right there.
 func (c *catchup) completed() error {
-	d := c.t.d.store
-	if len(d.Stacks(c.t.group)) == 0 {
+	t := c.t
+	if t.d.store.LayerDigest(t.group, allLayers).Layers == 0 {
 		return nil
 	}
-	for from := (wire.ChunkKey{}); ; {
-		keys, err := d.Keys(c.t.group, from, listPage)
-		if err != nil {
-			return err
-		}
-		for _, ck := range keys {
-			if e, _ := d.Stacked(c.t.group, ck.Layer); e.Parent == 0 {
+	resend := func(keys []wire.ChunkKey) error {
+		for _, k := range keys {
+			if e, _ := t.d.store.Stacked(t.group, k.Layer); e.Parent == 0 {
 				continue
 			}
-			k := chunkstore.Key{Group: c.t.group, Layer: ck.Layer, Index: ck.Index}
-			if err := c.resend(k); err != nil {
+			if err := c.resend(t.key(k)); err != nil {
 				return err
 			}
 		}
-		if len(keys) < listPage {
-			return nil
-		}
-		from = keys[len(keys)-1]
-		from.Index++
+		return nil
 	}
+	keys, known, err := t.changedSince(c.epoch-1, false)
+	if err != nil {
+		return err
+	}
+	if known {
+		return resend(keys)
+	}
+	return t.eachPage(wire.ChunkKey{}, lastChunk, resend)
 }
 
 // resend sends what changed of a chunk in this epoch.
 func (c *catchup) resend(k chunkstore.Key) error {
+	if epoch, known := c.t.d.store.ChangedEpoch(k); known && epoch < c.epoch {
+		return nil
+	}
 	info, ok, err := c.t.d.store.Info(k)
 	switch {
 	case err != nil || !ok:
@@ -135,20 +238,15 @@ func (c *catchup) resend(k chunkstore.Key) error {
 		return nil
 	case info.Damaged: // the next attempt repairs it or copies it as damaged
 		c.from, c.copied = wire.ChunkKey{Layer: k.Layer, Index: k.Index}, 0
+		delete(c.done, c.from)
 	}
 	regions, err := c.t.d.store.ChangedRegions(k, c.epoch-1)
 	if err != nil {
 		return err
 	}
 	for _, r := range regions {
-		for off, n := r.Off, uint32(0); off < r.Off+r.Len; off += n {
-			n = min(r.Off+r.Len-off, copyUnit)
-			if err := c.t.d.spend(c.ctx, c.pool, int(n)); err != nil {
-				return err
-			}
-			if _, err := c.copyRange(k, off, n, 0); err != nil {
-				return err
-			}
+		if _, err := c.copyRegion(k, r, regions, false); err != nil {
+			return err
 		}
 	}
 	return nil

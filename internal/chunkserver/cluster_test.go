@@ -52,6 +52,7 @@ type fakeLeader struct {
 	last     map[ashlar.DiskID]wire.Life
 
 	released bool                // it is of a release that does not track changes
+	renews   bool                // it raises epochs on request
 	refuse   bool                // reports of changes fail
 	changes  []wire.ReportChange // that were received
 
@@ -173,6 +174,8 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 		session = m.Session
 	case *wire.ReportChange:
 		session = m.Session
+	case *wire.RenewEpoch:
+		session = m.Session
 	case *wire.Fenced:
 		session = m.Session
 	case *wire.Origins:
@@ -241,6 +244,11 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 		f.bump()
 	case *wire.ReportChange:
 		return f.reportChange(m)
+	case *wire.RenewEpoch:
+		if g := f.groups[m.Group]; f.renews && g != nil && g.Epoch == m.Epoch {
+			g.Epoch++
+			f.bump()
+		}
 	case *wire.Fenced:
 		f.fenced[session] = m.Revision
 	case *wire.NextScrub:
@@ -321,6 +329,8 @@ type node struct {
 	audit    time.Duration // between searches for deleted files, 0 for none during the test
 
 	limits Limits
+	// intercept sees each request first, and answers it by an error; nil for none.
+	intercept func(wire.Message) error
 
 	shown vfs.FS      // what it sees of fs, nil for all
 	clk   clock.Clock // nil for the machine's
@@ -404,6 +414,9 @@ func (n *node) start() {
 		Name: n.name, Addr: n.addr, DataDir: n.dir + "node", Disks: n.disks, Cluster: testCluster, Secret: testSecret,
 		BootID: n.boot, Reserve: testReserve, Budget: n.budget, Server: n.srv, RPC: n.cli, Leader: client{n.c.leader, n.name}, FS: n.shown, Clock: n.clk, Logger: n.logger(),
 		patience: n.patience, aging: n.aging, audit: cmp.Or(n.audit, time.Hour), Limits: n.limits,
+	}
+	if n.intercept != nil {
+		conf.Server = interceptor{n.srv, n.intercept}
 	}
 	if conf.FS == nil {
 		conf.FS = n.fs

@@ -66,29 +66,49 @@ func (c *catchup) compareChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]
 	store := c.t.d.store
 	var doubtful []wire.ChunkKey
 	for _, k := range keys {
+		if epoch, known := store.ChangedEpoch(c.t.key(k)); missing[k] || need.whole[k] || known && epoch < need.since {
+			continue
+		}
 		info, ok, err := store.Info(c.t.key(k))
 		if err != nil {
 			return err
 		}
-		if ok && !missing[k] && !need.whole[k] && info.ChangedEpoch >= need.since {
+		if ok && info.ChangedEpoch >= need.since {
 			doubtful = append(doubtful, k)
 		}
 	}
-	for batch := range slices.Chunk(doubtful, wire.DigestsMax) {
-		rep, err := c.digests(batch)
+	for batch := range slices.Chunk(doubtful, digestsPerStep) {
+		err := c.eachDiffering(batch, func(k wire.ChunkKey, damaged bool) {
+			if damaged {
+				need.whole[k] = true
+			} else {
+				need.differs[k] = true
+			}
+		})
 		if err != nil {
 			return err
 		}
-		for i, k := range batch {
-			sum, whole, err := store.Digest(c.t.key(k))
-			switch theirs := rep.Digests[i]; {
-			case err != nil:
-				return err
-			case theirs.Damaged:
-				need.whole[k] = true
-			case !whole || sum != theirs.Sum:
-				need.differs[k] = true
-			}
+	}
+	return nil
+}
+
+// digestsPerStep is the number of chunks in one ChunkDigests. A hard disk seeks up to three times for each.
+const digestsPerStep = 16
+
+// eachDiffering calls f for each chunk whose content differs on the member. damaged says that its
+// header or records are damaged there.
+func (c *catchup) eachDiffering(keys []wire.ChunkKey, f func(k wire.ChunkKey, damaged bool)) error {
+	rep, err := c.digests(keys)
+	if err != nil {
+		return err
+	}
+	for i, k := range keys {
+		sum, whole, err := c.t.d.store.Digest(c.t.key(k))
+		if err != nil {
+			return err
+		}
+		if theirs := rep.Digests[i]; theirs.Damaged || !whole || sum != theirs.Sum {
+			f(k, theirs.Damaged)
 		}
 	}
 	return nil

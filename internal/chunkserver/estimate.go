@@ -1,6 +1,7 @@
 package chunkserver
 
 import (
+	"bytes"
 	"sync"
 	"time"
 
@@ -13,9 +14,7 @@ import (
 // estimates tells what catch-ups have to copy before they have done so. One
 // that has begun is measured: what changed since its member was in-sync. One
 // that waits is taken for its share of the group by what the measured ones
-// came to, and for all of the group while none has been measured. What is
-// measured is regions, of which a small file fills a part: what is told is how
-// much data will be sent, by how much was sent for the regions gone through.
+// came to, and for all of the group while none has been measured.
 //
 // When all was sent a member has to sync it, and the masters to hear of it. That takes
 // time in which nothing is copied, on a busy disk as much as the copying of a small
@@ -26,8 +25,6 @@ type estimates struct {
 	mu     sync.Mutex
 	whole  uint64        // bytes in the groups that were measured
 	needed uint64        // of these, what had to be copied
-	passed uint64        // of that, what was gone through
-	sent   uint64        // of data, for it
 	ends   int           // how many catch-ups came to their end
 	ending time.Duration // what that took after the last byte, all together
 	by     map[seatKey]*estimate
@@ -50,19 +47,10 @@ func (e *estimates) waits(k seatKey, group uint64) {
 		e.by = map[seatKey]*estimate{}
 	}
 	if len(e.by) == 0 { // a new wave says nothing of the last one
-		e.whole, e.needed, e.passed, e.sent, e.ends, e.ending = 0, 0, 0, 0, 0, 0
+		e.whole, e.needed, e.ends, e.ending = 0, 0, 0, 0
 	}
 	if e.by[k] == nil {
 		e.by[k] = &estimate{group: group}
-	}
-}
-
-// holds notes how many bytes a group has.
-func (e *estimates) holds(k seatKey, group uint64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if x := e.by[k]; x != nil && !x.known {
-		x.group = group
 	}
 }
 
@@ -122,24 +110,9 @@ func (e *estimates) copied(k seatKey, n uint64) {
 	defer e.mu.Unlock()
 	if x := e.by[k]; x != nil {
 		x.done += n
-		e.sent += n
+		x.left -= min(n, x.left)
 	}
 }
-
-// went notes how much of what had to be copied was gone through.
-func (e *estimates) went(k seatKey, n uint64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if x := e.by[k]; x != nil {
-		n = min(n, x.left)
-		x.left -= n
-		e.passed += n
-	}
-}
-
-// filledFrom is how much must have been gone through before it tells how full
-// regions are.
-const filledFrom = 4 << 20
 
 // over forgets a catch-up.
 func (e *estimates) over(k seatKey) {
@@ -152,10 +125,6 @@ func (e *estimates) over(k seatKey) {
 func (e *estimates) list() []wire.SyncProgress {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	filled := 1.0
-	if e.passed >= filledFrom {
-		filled = min(1, float64(e.sent)/float64(e.passed))
-	}
 	out := make([]wire.SyncProgress, 0, len(e.by))
 	for k, x := range e.by {
 		left := x.left
@@ -165,35 +134,38 @@ func (e *estimates) list() []wire.SyncProgress {
 				left = uint64(float64(x.group) * float64(e.needed) / float64(e.whole))
 			}
 		}
-		out = append(out, wire.SyncProgress{Group: k.group, Disk: k.disk, Bytes: x.done, Left: uint64(filled * float64(left))})
+		out = append(out, wire.SyncProgress{Group: k.group, Disk: k.disk, Bytes: x.done, Left: left})
 	}
 	return out
 }
 
-// bytes returns how many bytes a disk holds of a group from a chunk on, in whole
-// regions, that changed after an epoch: 0 for all of them.
-func (d *disk) bytes(g ashlar.PGID, from wire.ChunkKey, since ashlar.Epoch, also func(wire.ChunkKey) bool) (n uint64, err error) {
-	for more := true; more; {
-		keys, err := d.store.Keys(g, from, listPage)
-		if err != nil {
-			return 0, err
-		}
-		for _, ck := range keys {
-			k := chunkstore.Key{Group: g, Layer: ck.Layer, Index: ck.Index}
-			after := since
-			if also != nil && also(ck) {
-				after = 0
-			}
-			rs, err := d.store.ChangedRegions(k, after)
-			if err != nil {
-				continue // it is mended before it is copied, or deleted by now
-			}
-			n += size(rs)
-		}
-		if more = len(keys) == listPage; more {
-			from = keys[len(keys)-1]
-			from.Index++
-		}
+// samplesMax is the number of chunks that are opened to estimate a catch-up.
+const samplesMax = 32
+
+// estimate notes how much data the member lacks of total chunks, by a sample of keys.
+func (c *catchup) estimate(keys []wire.ChunkKey, total uint64, need *needs) {
+	var sum uint64
+	n := min(len(keys), samplesMax)
+	for i := range n {
+		sum += c.lackingBytes(keys[(2*i+1)*len(keys)/(2*n)], need)
 	}
-	return n, nil
+	totals, _ := c.t.d.store.Totals(c.t.group)
+	c.t.l.estimates.measured(seatKey{c.member, c.t.group}, min(sum*total/uint64(max(n, 1)), totals.Bytes))
+}
+
+// lackingBytes returns how much data of a chunk is to be sent, 0 if the chunk cannot be read.
+func (c *catchup) lackingBytes(ck wire.ChunkKey, need *needs) (n uint64) {
+	k, lack := c.t.key(ck), need.of(ck)
+	if c.unchanged(k, &lack) {
+		return 0
+	}
+	regions, err := c.regions(k, &lack)
+	if err != nil {
+		return 0
+	}
+	states, _, _ := c.t.d.store.Sums(k)
+	for _, r := range clip(regions, 0, uint32(len(states))*ashlar.BlockSize) {
+		n += uint64(bytes.Count(states[r.Off/ashlar.BlockSize:(r.Off+r.Len)/ashlar.BlockSize], []byte{chunkstore.Data}))
+	}
+	return n * ashlar.BlockSize
 }

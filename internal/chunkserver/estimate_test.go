@@ -21,8 +21,7 @@ func TestWhatWaitsIsEstimatedByWhatWasMeasured(t *testing.T) {
 	var e estimates
 	key := func(g int) seatKey { return seatKey{1, ashlar.PGID(g)} }
 	for g := range 10 {
-		e.waits(key(g), 0)
-		e.holds(key(g), 1000)
+		e.waits(key(g), 1000)
 	}
 	if got := e.left(); got != 10_000 {
 		t.Errorf("nothing measured: %d left, want all 10000", got)
@@ -33,38 +32,15 @@ func TestWhatWaitsIsEstimatedByWhatWasMeasured(t *testing.T) {
 		t.Errorf("%d left, want 400 and 8 times a fifth of 1000", got)
 	}
 	e.copied(key(0), 60)
-	e.went(key(0), 60)
 	if got := e.left(); got != 40+300+8*200 {
 		t.Errorf("%d left after 60 were copied", got)
 	}
 	for g := range 10 {
 		e.over(key(g))
 	}
-	e.waits(key(3), 0)
-	e.holds(key(3), 1000)
+	e.waits(key(3), 1000)
 	if got := e.left(); got != 1000 {
 		t.Errorf("a new wave: %d left, want 1000", got)
-	}
-}
-
-// Small files fill a part of the regions that are gone through.
-func TestWhatIsLeftIsDataAndNotHoles(t *testing.T) {
-	const mib = 1 << 20
-	var e estimates
-	k := seatKey{1, 1}
-	e.waits(k, 100*mib)
-	e.measured(k, 100*mib)
-	if got := e.left(); got != 100*mib {
-		t.Errorf("nothing is known: %d left", got)
-	}
-	e.copied(k, 5*mib)
-	e.went(k, 20*mib)
-	if got := e.left(); got != 20*mib {
-		t.Errorf("a quarter of it is data: %d MiB left, want 20", got/mib)
-	}
-	e.went(k, 100*mib)
-	if got := e.left(); got != 0 {
-		t.Errorf("all was gone through: %d left", got)
 	}
 }
 

@@ -515,7 +515,7 @@ func (l *life) fence(revision uint64) {
 	}
 }
 
-// commitLoop tells members lazily what is committed when no write does.
+// commitLoop tells members lazily what is committed when no write does, and has epochs renewed.
 func (l *life) commitLoop() {
 	tick := l.s.clk.NewTicker(commitIdle)
 	defer tick.Stop()
@@ -527,6 +527,7 @@ func (l *life) commitLoop() {
 		}
 		for _, t := range l.all() {
 			t.commitIdle()
+			t.renewIfDue()
 		}
 	}
 }

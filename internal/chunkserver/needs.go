@@ -32,6 +32,10 @@ type needs struct {
 	differs map[wire.ChunkKey]bool
 	cut     map[ashlar.LayerID]bool // and whether the cut came after the mark
 	mark    wire.CatchupMark
+	// ranges are those that the member had in flight, and that may differ.
+	ranges map[wire.ChunkKey][]chunkstore.Region
+	// unverified says that the member may lack writes of the epoch since itself.
+	unverified bool
 }
 
 func newNeeds(rep *wire.CatchupReply) *needs {

@@ -192,12 +192,17 @@ func (t *seat) lacks(gens []wire.ObjectGen) (layers, known []ashlar.LayerID, m w
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, o := range gens {
-		if o.Gen > t.d.store.Generation(t.group, o.Layer) {
-			layers = append(layers, o.Layer)
-			t.lacking = append(t.lacking, o)
-			if t.mark.knew[o.Layer] == o.Gen {
-				known = append(known, o.Layer)
-			}
+		own := t.d.store.Generation(t.group, o.Layer)
+		if o.Gen <= own {
+			continue
+		}
+		t.lacking = append(t.lacking, o)
+		if o.Gen == own+1 && t.d.store.HasOver(t.group, o.Layer) {
+			continue // only its freeze was missed, which changes no data
+		}
+		layers = append(layers, o.Layer)
+		if t.mark.knew[o.Layer] == o.Gen {
+			known = append(known, o.Layer)
 		}
 	}
 	return layers, known, t.mark.CatchupMark
@@ -205,62 +210,6 @@ func (t *seat) lacks(gens []wire.ObjectGen) (layers, known []ashlar.LayerID, m w
 
 func keyLess(a, b wire.ChunkKey) bool {
 	return a.Layer < b.Layer || a.Layer == b.Layer && a.Index < b.Index
-}
-
-// handleChunkList deletes the chunks in a part of the group that the primary
-// does not have, and names those that are missing here.
-func (s *Server) handleChunkList(_ context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.ChunkList)
-	l, t, err := s.asMember(m.Disk, m.Group)
-	if err != nil {
-		return nil, err
-	}
-	defer l.leave()
-	rep := &wire.ChunkListReply{}
-	if err := t.inPass(m.Epoch, m.Pass, func() error { return t.compare(m, rep) }); err != nil {
-		return nil, err
-	}
-	return rep, nil
-}
-
-func (t *seat) compare(m *wire.ChunkList, rep *wire.ChunkListReply) error {
-	want := make(map[wire.ChunkKey]bool, len(m.Chunks))
-	for _, k := range m.Chunks {
-		want[k] = true
-	}
-	from := m.From
-	for {
-		keys, err := t.d.store.Keys(m.Group, from, listPage)
-		if err != nil {
-			return err
-		}
-		for _, k := range keys {
-			if m.To.Layer != 0 && !keyLess(k, m.To) {
-				keys = nil
-				break
-			}
-			if want[k] {
-				delete(want, k)
-				continue
-			}
-			if err := t.announceCatchup(m.Epoch); err != nil {
-				return err
-			}
-			if err := t.d.store.Delete(chunkstore.Key{Group: m.Group, Layer: k.Layer, Index: k.Index}); err != nil {
-				return err
-			}
-		}
-		if len(keys) < listPage {
-			break
-		}
-		from = keys[len(keys)-1]
-		from.Index++
-	}
-	for k := range want {
-		rep.Missing = append(rep.Missing, k)
-	}
-	sortKeys(rep.Missing)
-	return nil
 }
 
 // handleCopy overwrites blocks by the primary's.
@@ -271,59 +220,43 @@ func (s *Server) handleCopy(_ context.Context, r *rpc.Request) (wire.Message, er
 		return nil, err
 	}
 	defer l.leave()
-	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
-	return nil, t.inPass(m.Epoch, m.Pass, func() error {
-		if len(m.States) == 0 && !m.Replace {
-			return t.d.store.SetOrigin(k, &m.Origin)
-		}
-		if m.Pass != 0 {
-			if err := t.announceCatchup(m.Epoch); err != nil {
-				return err
-			}
-		}
-		if m.ChunkSize == 0 && !m.Replace {
-			err := t.d.store.Forsake(k, m.Epoch)
-			if err == nil {
-				t.reached(m.Epoch, wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}, 0)
-			}
-			return err
-		}
-		if m.Pass != 0 && !m.Replace {
-			if err := t.wantsAll(k, m); err != nil {
-				return err
-			}
-		}
-		if slices.Contains(m.States, chunkstore.Lost) {
-			if err := t.d.store.Preserve(k, m); err != nil {
-				return err
-			}
-		}
-		err := t.d.store.Import(k, m, m.Epoch)
-		if err == nil && m.Pass != 0 {
-			t.reached(m.Epoch, wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}, m.Done)
-			t.received(len(m.Data))
-		}
-		return err
-	})
+	return nil, t.inPass(m.Epoch, m.Pass, func() error { return t.storeCopy(m) })
 }
 
-// received has what a catch-up brings be synced while more of it comes.
-func (t *seat) received(n int) {
-	t.mu.Lock()
-	t.unsynced += n
-	due := t.unsynced >= syncEvery && !t.syncing
-	if due {
-		t.unsynced, t.syncing = 0, true
+// storeCopy carries out a Copy.
+func (t *seat) storeCopy(m *wire.Copy) error {
+	k := chunkstore.Key{Group: m.Group, Layer: m.Layer, Index: m.Chunk}
+	if len(m.States) == 0 && !m.Replace {
+		return t.d.store.SetOrigin(k, &m.Origin)
 	}
-	t.mu.Unlock()
-	if due {
-		t.l.spawn(func() {
-			_ = t.d.store.SyncGroup(t.group) // an error has lost the disk
-			t.mu.Lock()
-			t.syncing = false
-			t.mu.Unlock()
-		})
+	if m.Pass != 0 {
+		if err := t.announceCatchup(m.Epoch); err != nil {
+			return err
+		}
 	}
+	if m.ChunkSize == 0 && !m.Replace {
+		err := t.d.store.Forsake(k, m.Epoch)
+		if err == nil {
+			t.reached(m.Epoch, wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}, 0)
+		}
+		return err
+	}
+	if m.Pass != 0 && !m.Replace {
+		if err := t.wantsAll(k, m); err != nil {
+			return err
+		}
+	}
+	if slices.Contains(m.States, chunkstore.Lost) {
+		if err := t.d.store.Preserve(k, m); err != nil {
+			return err
+		}
+	}
+	err := t.d.store.Import(k, m, m.Epoch)
+	if err == nil && m.Pass != 0 {
+		t.reached(m.Epoch, wire.ChunkKey{Layer: m.Layer, Index: m.Chunk}, m.Done)
+		t.received(len(m.Data))
+	}
+	return err
 }
 
 // wantsAll refuses, once, a part of a chunk whose header is damaged here: the

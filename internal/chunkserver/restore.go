@@ -159,7 +159,7 @@ func (t *seat) onlyOn(m ashlar.DiskID, e ashlar.Epoch) (out []wire.ChunkKey, err
 // rescue copies to the primary the chunks that only the returning member has, before the catch-up
 // would delete them. It does so only while the primary's inventory is a mere list of the files
 // that it found, which proves no deletion. A chunk whose layer was deleted meanwhile is kept too.
-func (c *catchup) rescue(need *needs, inFlight map[wire.ChunkKey][]chunkstore.Region) error {
+func (c *catchup) rescue(need *needs) error {
 	t := c.t
 	if need.since == 0 || !t.d.store.InventoryRebuilt(t.group) {
 		return nil
@@ -170,7 +170,7 @@ func (c *catchup) rescue(need *needs, inFlight map[wire.ChunkKey][]chunkstore.Re
 	}
 	for _, k := range keys {
 		// A higher generation proves a truncation. A write in flight was never acknowledged.
-		if _, cut := need.cut[k.Layer]; cut || inFlight[k] != nil {
+		if _, cut := need.cut[k.Layer]; cut || need.ranges[k] != nil {
 			continue
 		}
 		if err := c.rescueChunk(t.key(k)); err != nil {

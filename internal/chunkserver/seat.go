@@ -40,14 +40,16 @@ type seat struct {
 	asking  sync.Mutex   // whether it still is; one write asks, and others wait
 	closing bool
 	notices commitNotices
+	renewal renewal
 
 	// pass is that of the last Catchup in its epoch; copying counts what is
 	// being changed for one.
 	pass      uint64
 	passEpoch ashlar.Epoch
 	copying   int
-	unsynced  int  // bytes received and not given to a sync
-	syncing   bool // by received
+	unsynced  int // bytes received and not given to a sync
+	// syncing is closed when the sync of received data ends; nil if none is running.
+	syncing chan struct{}
 	// lacking are the generations of that catch-up that are higher than those
 	// here; they are recorded at its end.
 	lacking []wire.ObjectGen
@@ -292,6 +294,10 @@ func (t *seat) record(e ashlar.Epoch) {
 	if err := t.d.store.SetGroup(rec); err != nil {
 		t.l.s.log.Error("cannot record the new epoch of a placement group on disk", "group", t.group, "epoch", e, "err", err)
 		return // the disk is lost, and with it this seat
+	}
+	if e > 1 && cfg.Count(ashlar.InSync) == len(cfg.Members) {
+		// Not up to e: a member may fail before it has recorded this epoch.
+		t.d.store.ForgetDeletions(t.group, e-1)
 	}
 	t.step(nil, func(g *replication.Group) { g.Recorded(e) })
 }
@@ -554,9 +560,9 @@ func (t *seat) beginPass(ctx context.Context, e ashlar.Epoch, pass uint64) error
 	}
 	if t.passEpoch != e || t.pass != pass {
 		t.lacking = nil
+		t.mark.remember()
 	}
 	t.passEpoch, t.pass = e, pass
-	t.mark.remember()
 	t.mu.Unlock()
 	for {
 		t.mu.Lock()

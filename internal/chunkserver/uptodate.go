@@ -85,7 +85,10 @@ func (t *seat) reportChange(e ashlar.Epoch) {
 // announce returns when a change that is not a write may be made in an epoch.
 func (t *seat) announce(ctx context.Context, e ashlar.Epoch) error {
 	done := false
-	t.step(nil, func(g *replication.Group) { done = g.Epoch() == e && g.Announce() })
+	t.step(nil, func(g *replication.Group) {
+		done = g.Epoch() == e && g.Announce()
+		t.renewal.ordered = max(t.renewal.ordered, e)
+	})
 	if done {
 		return nil
 	}

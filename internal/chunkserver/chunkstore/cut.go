@@ -150,11 +150,18 @@ func (d *Disk) removeAll(keys []Key) error {
 }
 
 // Delete durably removes a chunk. One that is not there is no error.
-func (d *Disk) Delete(k Key) error {
-	if err := d.remove(k); err != nil {
+func (d *Disk) Delete(k Key) error { return d.DeleteChunks(k.Group, []wire.ChunkKey{k.inGroup()}) }
+
+// DeleteChunks is Delete of several chunks, which share the syncs.
+func (d *Disk) DeleteChunks(g ashlar.PGID, chunks []wire.ChunkKey) error {
+	keys, layers := make([]Key, len(chunks)), make([]ashlar.LayerID, len(chunks))
+	for i, k := range chunks {
+		keys[i], layers[i] = Key{g, k.Layer, k.Index}, k.Layer
+	}
+	if err := d.removeAll(keys); err != nil {
 		return err
 	}
-	return d.settle(k.Group, []ashlar.LayerID{k.Layer})
+	return d.settle(g, layers)
 }
 
 // DeleteLayer durably removes all chunks of an object in a group and forgets

@@ -157,6 +157,7 @@ func (d *Disk) prepare(c *chunk, size uint32, origin *wire.Origin, epoch ashlar.
 
 // markDirty returns when a mark of the chunk is durable. c.wmu must be held.
 func (d *Disk) markDirty(c *chunk) error {
+	c.bulk = nil
 	if c.dirty {
 		return nil
 	}

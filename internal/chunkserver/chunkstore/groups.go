@@ -120,6 +120,7 @@ type groups struct {
 	gens    map[ashlar.PGID]map[ashlar.LayerID]ashlar.Generation
 	merged  map[ashlar.PGID][]tombstone // those of generation merged, oldest first
 	stacks  stacks
+	layers  map[ashlar.PGID]layerIndex    // those with a generation or a stack record
 	over    map[layerKey][]ashlar.LayerID // what lies right over a layer
 	stacked atomic.Bool                   // there are any: without, reading needs no lock
 }
@@ -128,7 +129,7 @@ func newGroups(clk clock.Clock) *groups {
 	return &groups{
 		clk:  clk,
 		recs: map[ashlar.PGID]GroupRecord{}, gens: map[ashlar.PGID]map[ashlar.LayerID]ashlar.Generation{}, merged: map[ashlar.PGID][]tombstone{}, stacks: stacks{},
-		over: map[layerKey][]ashlar.LayerID{},
+		over: map[layerKey][]ashlar.LayerID{}, layers: map[ashlar.PGID]layerIndex{},
 	}
 }
 
@@ -145,6 +146,7 @@ func (s *groups) apply(e groupEntry) {
 			s.unstack(e.group, l)
 		}
 		delete(s.stacks, e.group)
+		delete(s.layers, e.group)
 	case groupGen:
 		if s.gens[e.group] == nil {
 			s.gens[e.group] = map[ashlar.LayerID]ashlar.Generation{}
@@ -161,6 +163,9 @@ func (s *groups) apply(e groupEntry) {
 	case groupStack:
 		s.unstack(e.group, e.layer)
 		s.stack(e.group, e.stack)
+	}
+	if e.kind != groupSet && e.kind != groupDrop {
+		s.reindex(e.group, e.layer)
 	}
 }
 

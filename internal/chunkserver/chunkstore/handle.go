@@ -34,6 +34,7 @@ type chunk struct {
 	wmu      sync.Mutex // one writer at a time
 	f        vfs.File   // set before state becomes opened
 	entry    *entry     // in the inventory; set with f
+	bulk     *bulkSync  // wmu: covers all its changes; nil if none does
 	dirty    bool       // wmu: in unsynced, and marked
 	headless bool       // wmu: its file has no header yet
 	restated bool       // wmu: what hdr says of the file is not in its file yet

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -273,11 +274,15 @@ func (d *Disk) syncChunk(k Key) error {
 	f, entry := c.f, c.entry
 	bounds := d.inventory.unsyncedBounds(entry)
 	c.unbacked, c.fresh = nil, nil
+	sync := vfs.File.Sync
+	if c.syncedInBulk() {
+		sync = vfs.File.Flush // only reports the file's errors
+	}
 	c.wmu.Unlock()
 	if f == nil {
 		return nil
 	}
-	if err := f.Sync(); err != nil {
+	if err := sync(f); err != nil {
 		return d.lose(err)
 	}
 	d.inventory.syncedFile(k, entry, bounds)

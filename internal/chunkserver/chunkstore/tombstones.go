@@ -31,6 +31,7 @@ func (d *Disk) ExpireTombstones(g ashlar.PGID, keep int, age time.Duration) (lef
 	list := s.merged[g]
 	for len(list) > keep && now.Sub(list[0].since) >= age {
 		delete(s.gens[g], list[0].layer)
+		s.reindex(g, list[0].layer)
 		list = list[1:]
 		s.merged[g] = list
 	}

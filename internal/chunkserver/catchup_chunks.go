@@ -1,0 +1,248 @@
+package chunkserver
+
+import (
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file decides which chunks a catch-up copies and removes. It has the full comparison, and the
+// steps that this shares with the incremental catch-up (catchup_changes.go).
+
+// removeMax is the number of chunks that one RemoveChunks names.
+const removeMax = 64
+
+// chunks brings the member's chunks up to date.
+func (c *catchup) chunks(rep *wire.CatchupReply) (err error) {
+	t, need := c.t, newNeeds(rep)
+	need.ranges = c.unsettled(rep.Ranges)
+	if err := c.rescue(need); err != nil {
+		return err
+	}
+	if need.unverified, err = c.mustCompare(need); err != nil {
+		return err
+	}
+	if need.since > 0 && !c.full {
+		reason, err := c.sendChanges(need)
+		if err != nil || reason == "" {
+			return err
+		}
+		t.l.s.log.Info("comparing all chunks of a placement group with a returning replica", "group", t.group, "disk", c.member, "reason", reason)
+		c.from, c.copied = wire.ChunkKey{}, 0
+	}
+	c.full = true
+	if err := c.estimateAll(need); err != nil {
+		return err
+	}
+	if c.older {
+		return c.compareByLists(need)
+	}
+	return c.compareAll(need)
+}
+
+// unsettled returns the ranges of those writes in flight that may differ between the replicas.
+func (c *catchup) unsettled(writes []wire.Inflight) map[wire.ChunkKey][]chunkstore.Region {
+	ranges := map[wire.ChunkKey][]chunkstore.Region{}
+	c.t.mu.Lock()
+	defer c.t.mu.Unlock()
+	for i := range writes {
+		if f := &writes[i]; !c.t.sm.Settled(f) {
+			k := wire.ChunkKey{Layer: f.Layer, Index: f.Chunk}
+			ranges[k] = append(ranges[k], chunkstore.Region{Off: f.Off, Len: f.Len})
+		}
+	}
+	return ranges
+}
+
+// estimateAll notes how much a full comparison will send.
+func (c *catchup) estimateAll(need *needs) error {
+	t := c.t
+	own, _ := t.d.store.Totals(t.group)
+	if need.since > 0 {
+		keys, err := t.d.store.Keys(t.group, c.from, listPage)
+		c.estimate(keys, own.Chunks, need)
+		return err
+	}
+	var theirs wire.ChunkTotals
+	if !c.older && need.mark.Epoch != 0 { // it keeps what it has got so far
+		if err := c.call(&wire.GetChunkTotals{Attempt: c.attempt()}, &theirs); err != nil {
+			return err
+		}
+	}
+	t.l.estimates.measured(seatKey{c.member, t.group}, own.Bytes-min(theirs.Bytes, own.Bytes))
+	return nil
+}
+
+// compareAll goes through the chunks that either replica has, a page at a time.
+func (c *catchup) compareAll(need *needs) error {
+	t := c.t
+	var theirs []wire.ChunkKey // the member's next chunks
+	for from, listed := c.from, false; ; {
+		own, err := t.d.store.Keys(t.group, from, listPage)
+		if err == nil && len(theirs) == 0 && !listed {
+			theirs, err = t.keysOn(c.member, c.epoch, from)
+			listed = len(theirs) == 0
+		}
+		if err != nil || len(own)+len(theirs) == 0 {
+			return err
+		}
+		last := lastChunk // up to which both lists are complete
+		if len(own) == listPage {
+			last = own[listPage-1]
+		}
+		if n := min(len(theirs), listPage); n > 0 && keyLess(theirs[n-1], last) {
+			last = theirs[n-1]
+		}
+		own, held := upTo(own, last), upTo(theirs, last)
+		missing := setOf(own)
+		for _, k := range held {
+			delete(missing, k)
+		}
+		keys := slices.Concat(own, held)
+		sortKeys(keys)
+		if err := c.reconcile(slices.Compact(keys), missing, need); err != nil || last == lastChunk {
+			return err
+		}
+		from, theirs = keyAfter(last), theirs[len(held):]
+	}
+}
+
+// reconcile makes some chunks the same on the member. missing are those that the member does not have.
+func (c *catchup) reconcile(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
+	extra := slices.DeleteFunc(slices.Clone(keys), func(k wire.ChunkKey) bool { return missing[k] || c.has(k) })
+	for len(extra) > 0 {
+		n, err := c.remove(extra[:min(len(extra), removeMax)])
+		if err != nil {
+			return err
+		}
+		extra = extra[n:]
+	}
+	return c.sendChunks(slices.DeleteFunc(slices.Clone(keys), func(k wire.ChunkKey) bool { return !c.has(k) }), missing, need)
+}
+
+func (c *catchup) has(k wire.ChunkKey) bool { return c.t.d.store.Has(c.t.key(k)) }
+
+// remove has the member remove some of the first chunks, and returns how many it has dealt with.
+// A chunk that a client has created again meanwhile stays.
+func (c *catchup) remove(keys []wire.ChunkKey) (n int, err error) {
+	err = c.holding(keys, false, func() error {
+		if n = slices.IndexFunc(keys, c.has); n == 0 {
+			n = 1
+			return nil
+		} else if n > 0 {
+			keys = keys[:n]
+		}
+		var rep wire.StepReply
+		if err := c.call(&wire.RemoveChunks{Attempt: c.attempt(), Chunks: keys}, &rep); err != nil {
+			return err
+		}
+		n = int(rep.Done)
+		return c.checkProgress(n, len(keys))
+	})
+	return n, err
+}
+
+// holding calls f while no chunk of keys can be written, or, unless shared, read.
+func (c *catchup) holding(keys []wire.ChunkKey, shared bool, f func() error) error {
+	spans := make([]*replication.Span, len(keys))
+	for i, k := range keys {
+		spans[i] = span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, shared)
+	}
+	if err := c.t.lockAll(c.ctx, c.epoch, spans); err != nil {
+		return err
+	}
+	defer c.t.unlockAll(spans)
+	return f()
+}
+
+// sendChunks sends, in order, what the member lacks of chunks that this replica has.
+func (c *catchup) sendChunks(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
+	if need.unverified {
+		if err := c.compareChunks(keys, missing, need); err != nil {
+			return err
+		}
+	}
+	b := batch{c: c}
+	for _, k := range keys {
+		n := need.of(k)
+		n.missing = missing[k]
+		skip := c.done[k] && !n.missing || len(need.ranges[k]) == 0 && c.unchanged(c.t.key(k), &n)
+		if skip && len(b.chunks) > 0 {
+			continue
+		}
+		if !skip {
+			added, err := b.add(k, &n)
+			if err == nil && (!added || b.full()) {
+				err = b.send()
+			}
+			if err != nil {
+				return err
+			}
+			if added {
+				continue
+			}
+			if err := c.chunk(k, &n, need.ranges[k]); err != nil {
+				return err
+			}
+		}
+		c.passed(k)
+	}
+	if err := b.send(); err != nil || len(keys) == 0 {
+		return err
+	}
+	c.passed(keys[len(keys)-1])
+	return nil
+}
+
+// unchanged reports whether the catalog shows that the member lacks nothing of a chunk.
+func (c *catchup) unchanged(k chunkstore.Key, need *lacks) bool {
+	if !need.nothing(0) {
+		return false
+	}
+	epoch, known := c.t.d.store.ChangedEpoch(k)
+	return known && need.nothing(epoch) && !c.t.d.store.IsSuspect(k)
+}
+
+// passed notes that the member needs nothing more of a chunk.
+func (c *catchup) passed(k wire.ChunkKey) {
+	if c.from, c.copied = keyAfter(k), 0; !c.full {
+		c.done[k] = true
+	}
+}
+
+// eachPage calls f with the chunks of this replica from first to last, a page at a time.
+func (t *seat) eachPage(first, last wire.ChunkKey, f func([]wire.ChunkKey) error) error {
+	for limit := 2; ; limit = min(8*limit, listPage) { // most layers have one chunk
+		keys, err := t.d.store.Keys(t.group, first, limit)
+		if keys = upTo(keys, last); err == nil {
+			err = f(keys)
+		}
+		if err != nil || len(keys) < limit {
+			return err
+		}
+		first = keyAfter(keys[limit-1])
+	}
+}
+
+// upTo returns the part of a sorted list that ends with last.
+func upTo(keys []wire.ChunkKey, last wire.ChunkKey) []wire.ChunkKey {
+	if i := slices.IndexFunc(keys, func(k wire.ChunkKey) bool { return keyLess(last, k) }); i >= 0 {
+		return keys[:i]
+	}
+	return keys
+}
+
+func keyAfter(k wire.ChunkKey) wire.ChunkKey {
+	return wire.ChunkKey{Layer: k.Layer, Index: k.Index + 1}
+}
+
+func setOf(keys []wire.ChunkKey) map[wire.ChunkKey]bool {
+	set := make(map[wire.ChunkKey]bool, len(keys))
+	for _, k := range keys {
+		set[k] = true
+	}
+	return set
+}

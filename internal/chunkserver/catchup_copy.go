@@ -1,0 +1,310 @@
+package chunkserver
+
+import (
+	"bytes"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file copies what a member lacks of one chunk.
+
+const (
+	// copyUnit and copyUnitMax bound how much is read and sent at a time. Writes to that range wait
+	// meanwhile. A hard disk comes near its bandwidth only with large reads.
+	copyUnit    = 256 << 10
+	copyUnitMax = 8 << 20
+	// copyTime is how long a unit should take, including the wait for bandwidth.
+	copyTime = 100 * time.Millisecond
+)
+
+// chunk copies what the member lacks of one chunk, and what it had in flight
+// itself.
+func (c *catchup) chunk(ck wire.ChunkKey, need *lacks, extra []chunkstore.Region) error {
+	k := chunkstore.Key{Group: c.t.group, Layer: ck.Layer, Index: ck.Index}
+	info, ok, err := c.t.d.store.Info(k)
+	if err == nil && !ok {
+		if ok, err = c.unborn(k); ok { // made since
+			return c.chunk(ck, &lacks{behind: lack{whole: true}}, extra)
+		}
+	}
+	if err != nil || !ok {
+		return err
+	}
+	if c.t.d.store.IsSuspect(k) { // it could not be verified, and may lack what the member has
+		need = &lacks{behind: lack{whole: true}, missing: need.missing, repeated: need.repeated}
+	}
+	if info.Damaged {
+		err := c.t.guarded(c.epoch, func() error { return c.t.mendHeader(c.ctx, k, c.epoch) })
+		if errors.Is(err, ashlar.Corrupt) && c.waited(k, 0) {
+			if need.missing {
+				return c.forsake(k)
+			}
+			if err = c.headerOfOld(k); chunkstore.FileGone(err) {
+				return c.forsake(k)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if !c.t.d.store.Has(k) { // it had been removed
+			return c.chunk(ck, need, extra)
+		}
+	}
+	if !info.Damaged && need.nothing(info.ChangedEpoch) && len(extra) == 0 {
+		return nil
+	}
+	regions, err := c.regions(k, need)
+	if err != nil {
+		return err
+	}
+	used, err := c.t.d.store.ChangedRegions(k, 0)
+	if err != nil {
+		return err
+	}
+	if c.from != ck {
+		c.from, c.copied = ck, 0
+	}
+	if err := c.restamp(k, need, used); err != nil {
+		return err
+	}
+	for i, r := range merge(regions, extra) {
+		if i < len(regions) && r.Off < c.copied {
+			done := min(c.copied-r.Off, r.Len)
+			r.Off, r.Len = r.Off+done, r.Len-done
+		}
+		refused, err := c.copyRegion(k, r, used, i < len(regions))
+		if refused && !need.repeated { // its header was damaged
+			c.copied = 0
+			return c.chunk(ck, &lacks{behind: lack{whole: true}, repeated: true}, nil)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restamp labels a chunk that the member does not have as changed in this epoch, unless all of it
+// is to be sent anyway. Otherwise the member would keep a part of it if the copy were interrupted:
+// the next attempt would find the chunk neither missing nor changed.
+func (c *catchup) restamp(k chunkstore.Key, need *lacks, used []chunkstore.Region) error {
+	since := max(need.before.since, need.behind.since)
+	if !need.missing || since == 0 {
+		return nil
+	}
+	changed, err := c.t.d.store.ChangedRegions(k, since)
+	if err != nil || size(changed) == size(used) {
+		return err
+	}
+	return c.t.guarded(c.epoch, func() error { return c.t.d.store.Touch(k, c.epoch, nil) })
+}
+
+// copyRegion sends a region in units. used are the regions of the chunk that hold anything. inOrder
+// says that the chunk is done up to the end of each unit. refused is as in copyRange.
+func (c *catchup) copyRegion(k chunkstore.Key, r chunkstore.Region, used []chunkstore.Region, inOrder bool) (refused bool, err error) {
+	for off, end := r.Off, r.Off+r.Len; off < end; {
+		n := min(end-off, c.unit)
+		if hole := min(end-off, ashlar.IOMax); n < hole && overlap(used, off, hole) == 0 {
+			n = hole
+		}
+		if err := c.limitBacklog(); err != nil {
+			return false, err
+		}
+		began := c.t.l.s.clk.Now()
+		// What is sent counts: a small file in a large chunk is mostly holes.
+		if err := c.t.d.spend(c.ctx, c.pool, int(overlap(used, off, n))); err != nil {
+			return false, err
+		}
+		busy := c.t.d.serving.Load() > 0
+		done := c.copied
+		if inOrder {
+			done = off + n
+		}
+		if refused, err = c.copyRange(k, off, n, done); errors.Is(err, errSmallerUnit) {
+			continue
+		} else if err != nil {
+			return refused, err
+		}
+		c.copied, off = done, off+n
+		switch took := c.t.l.s.clk.Now().Sub(began); {
+		case busy || took > 2*copyTime:
+			c.unit = max(c.unit/2, copyUnit)
+		case took < copyTime && n == c.unit:
+			c.unit = min(c.unit*2, copyUnitMax)
+		}
+	}
+	return false, nil
+}
+
+// forsake has the member note that nobody can read a chunk. What it has of it, which may
+// be old, it sets aside.
+func (c *catchup) forsake(k chunkstore.Key) error {
+	c.t.l.s.log.Error("no replica has an intact header for a chunk; the chunk is marked as damaged on the resynchronized replica", "chunk", k.String())
+	err := c.call(&wire.Copy{
+		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index, States: []byte{chunkstore.Lost},
+	}, nil)
+	if err == nil {
+		c.sentAsLost = append(c.sentAsLost, k)
+	}
+	return err
+}
+
+// headerOfOld mends the header of a chunk by what members say that are brought up to
+// date: its size is the same, and what it holds is here. If its file is gone it is not,
+// and that is the error: what they have may be older, or all there is.
+func (c *catchup) headerOfOld(k chunkstore.Key) error {
+	if _, _, err := c.t.d.store.Sums(k); chunkstore.FileGone(err) {
+		return err
+	}
+	return c.t.mendHeaderFrom(c.ctx, &source{members: c.t.others(c.epoch, ashlar.Syncing)}, k, c.epoch)
+}
+
+// unborn empties a chunk on the member of which there is a file here and no more: its
+// first write was lost with the power, and may have reached the disk there. Made says
+// that the chunk has been written since, and is to be copied.
+func (c *catchup) unborn(k chunkstore.Key) (made bool, err error) {
+	s := span(k.Layer, k.Index, 0, ashlar.ChunkSizeMax, true)
+	if err := c.t.lock(c.ctx, c.epoch, s); err != nil {
+		return false, err
+	}
+	defer c.t.unlock(s)
+	if _, made, err = c.t.d.store.Info(k); err != nil || made {
+		return made, err
+	}
+	return false, c.call(&wire.Copy{
+		Disk: c.member, Group: k.Group, Epoch: c.epoch, Pass: c.pass, Layer: k.Layer, Chunk: k.Index,
+		ChunkSize: ashlar.ChunkSizeMin, Replace: true,
+	}, nil)
+}
+
+// regions decides what to copy.
+func (c *catchup) regions(k chunkstore.Key, need *lacks) (out []chunkstore.Region, err error) {
+	if need.missing {
+		return c.t.d.store.ChangedRegions(k, 0)
+	}
+	if need.split > 0 {
+		rs, err := c.lacking(k, need.before)
+		if err != nil {
+			return nil, err
+		}
+		out = clip(rs, 0, need.split)
+	}
+	if need.split < math.MaxUint32 {
+		rs, err := c.lacking(k, need.behind)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, clip(rs, need.split, math.MaxUint32)...)
+	}
+	return out, nil
+}
+
+// lacking returns the regions of a lack. If everything here is newer than what
+// the member has, the chunk was perhaps made since, and the member's is an
+// older one: then all of it is copied, absent blocks too. It is not emptied
+// first: a catch-up that is cut short must leave what no other member would
+// send again.
+func (c *catchup) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error) {
+	t := c.t
+	all, err := t.d.store.ChangedRegions(k, 0)
+	if err != nil {
+		return nil, err
+	}
+	if !l.whole {
+		changed, err := t.d.store.ChangedRegions(k, l.since)
+		if err != nil || size(changed) < size(all) {
+			return changed, err
+		}
+	}
+	info, ok, err := t.d.store.Info(k)
+	if err != nil || !ok {
+		return nil, err
+	}
+	return []chunkstore.Region{{Len: info.ChunkSize}}, nil
+}
+
+// waited tells whether what is damaged at a place had time to become readable, here or
+// on a member that returns. Each place has its own: of a disk that can not be read at all
+// for a while little is given up.
+func (c *catchup) waited(k chunkstore.Key, off uint32) bool {
+	now, d := c.t.l.s.clk.Now(), &c.damaged
+	if at := (wire.ChunkKey{Layer: k.Layer, Index: k.Index}); d.since == 0 || d.chunk != at || d.off != off {
+		d.chunk, d.off, d.since = at, off, now
+	}
+	return now.Sub(d.since) >= c.t.l.s.cfg.patience
+}
+
+// errSmallerUnit says that a large unit has damage. Damage is dealt with in the smallest units.
+var errSmallerUnit = errors.New("the range must be copied in smaller units")
+
+// copyRange sends one range as it is now; with it the chunk is done up to done.
+// Damage here is mended first, from a member that has a good copy. What none has is
+// copied as lost, after a while. Refused says
+// that the member has to have all of the chunk.
+func (c *catchup) copyRange(k chunkstore.Key, off, n, done uint32) (refused bool, err error) {
+	t := c.t
+	s := span(k.Layer, k.Index, off, n, true)
+	if err := t.lock(c.ctx, c.epoch, s); err != nil {
+		return false, err
+	}
+	defer t.unlock(s)
+	var m *wire.Copy
+	export := func() (err error) { m, err = t.export(k.Layer, k.Index, off, n, c.epoch); return err }
+	err = export()
+	if err != nil && n > copyUnit && c.unit > copyUnit {
+		c.unit = copyUnit
+		return false, errSmallerUnit
+	}
+	if damage(err) != nil {
+		err = t.guarded(c.epoch, func() error { return t.mended(c.ctx, c.epoch, export) })
+	}
+	if errors.Is(err, ashlar.Corrupt) && c.waited(k, off) {
+		m, err = t.salvage(c.ctx, k, off, n, c.epoch)
+	}
+	if err != nil || m.ChunkSize == 0 { // deleted meanwhile, there too
+		return false, err
+	}
+	m.Disk, m.Pass, m.Done = c.member, c.pass, done
+	for m != nil {
+		var first *wire.Copy
+		if first, m, err = c.split(k, m); err != nil {
+			return false, err
+		}
+		if err := c.call(first, nil); err != nil {
+			return errors.Is(err, ashlar.Corrupt), err
+		}
+		c.sent(wire.ChunkKey{Layer: k.Layer, Index: k.Index}, len(first.Data))
+	}
+	return false, nil
+}
+
+// split divides a copy into as much as one message carries, and the rest, which may be nil.
+func (c *catchup) split(k chunkstore.Key, m *wire.Copy) (first, rest *wire.Copy, err error) {
+	const blocks = ashlar.IOMax / ashlar.BlockSize
+	if len(m.States) <= blocks {
+		return m, nil, nil
+	}
+	a, b, n := *m, *m, bytes.Count(m.States[:blocks], []byte{chunkstore.Data})
+	a.States, a.Sums, a.Data = m.States[:blocks], m.Sums[:n], m.Data[:n*ashlar.BlockSize]
+	b.States, b.Sums, b.Data = m.States[blocks:], m.Sums[n:], m.Data[n*ashlar.BlockSize:]
+	b.Off += ashlar.IOMax
+	a.Done = min(m.Done, c.copied) // only the last message completes the unit
+	if a.End, err = c.t.d.store.End(k, a.Off, ashlar.IOMax); err == nil {
+		b.End, err = c.t.d.store.End(k, b.Off, uint32(len(b.States))*ashlar.BlockSize)
+	}
+	return &a, &b, err
+}
+
+// sent notes that the member has taken data of a chunk.
+func (c *catchup) sent(chunk wire.ChunkKey, n int) {
+	l, k := c.t.l, seatKey{c.member, c.t.group}
+	c.unsynced.add(chunk, n)
+	l.s.synced.Add(uint64(n))
+	l.silences.heard(k)
+	l.estimates.copied(k, uint64(n))
+}

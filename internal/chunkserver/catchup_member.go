@@ -1,0 +1,198 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// This file is the member's side of the requests in wire/resync.go.
+
+const (
+	// syncEvery is how much a member receives before it begins to sync it: what is left for
+	// its end holds up the group's last step, and clients with it.
+	syncEvery = 8 << 20
+	// removesPerSync is the number of chunks whose removal is synced together.
+	removesPerSync = 16
+)
+
+// asSyncing answers a request of a catch-up by f.
+func (s *Server) asSyncing(a *wire.Attempt, f func(t *seat) (wire.Message, error)) (wire.Message, error) {
+	l, t, err := s.asMemberIn(a.Disk, a.Group, a.Epoch)
+	if err != nil {
+		return nil, err
+	}
+	defer l.leave()
+	return f(t)
+}
+
+// inSteps answers a request that changes the replica. It calls step, which returns how many items it
+// has carried out, until all n are done or stepTime is over.
+func (s *Server) inSteps(a *wire.Attempt, n int, step func(t *seat, done int) (int, error)) (wire.Message, error) {
+	return s.asSyncing(a, func(t *seat) (wire.Message, error) {
+		done, began := 0, s.clk.Now()
+		err := t.inPass(a.Epoch, a.Pass, func() error {
+			for done < n && (done == 0 || s.clk.Now().Sub(began) < stepTime) {
+				more, err := step(t, done)
+				if err != nil {
+					return err
+				}
+				done += more
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		return &wire.StepReply{Done: uint32(done)}, nil
+	})
+}
+
+func (s *Server) handleGetChunkTotals(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	return s.asSyncing(&r.Msg.(*wire.GetChunkTotals).Attempt, func(t *seat) (wire.Message, error) { return t.totals() })
+}
+
+func (s *Server) handleFindChunks(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.FindChunks)
+	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
+		rep, began := new(wire.FindChunksReply), s.clk.Now()
+		for _, k := range m.Chunks {
+			if rep.Present = append(rep.Present, t.d.store.Has(t.key(k))); s.clk.Now().Sub(began) > stepTime {
+				break
+			}
+		}
+		return rep, t.d.store.Failed()
+	})
+}
+
+func (s *Server) handleRemoveChunks(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.RemoveChunks)
+	return s.inSteps(&m.Attempt, len(m.Chunks), func(t *seat, done int) (int, error) {
+		n := min(len(m.Chunks)-done, removesPerSync)
+		return n, t.removeChunks(m.Epoch, m.Chunks[done:done+n])
+	})
+}
+
+// removeChunks durably removes chunks that the primary does not have.
+func (t *seat) removeChunks(e ashlar.Epoch, keys []wire.ChunkKey) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	if err := t.announceCatchup(e); err != nil {
+		return err
+	}
+	return t.d.store.DeleteChunks(t.group, keys)
+}
+
+func (s *Server) handleCopyBatch(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.CopyBatch)
+	data := m.Data
+	return s.inSteps(&m.Attempt, len(m.Copies), func(t *seat, done int) (int, error) {
+		b := &m.Copies[done]
+		n := len(b.Sums) * ashlar.BlockSize
+		if n > len(data) || len(b.States) == 0 || b.ChunkSize == 0 {
+			return 0, ashlar.E("copy", ashlar.Invalid, t.subject(), errors.New("a chunk of the batch is incomplete (a bug or version mismatch in the sender)"))
+		}
+		err := t.storeCopy(&wire.Copy{
+			Group: m.Group, Epoch: m.Epoch, Pass: m.Pass, Layer: b.Layer, Chunk: b.Index, ChunkSize: b.ChunkSize, Origin: b.Origin,
+			Done: b.Off + uint32(len(b.States))*ashlar.BlockSize, Off: b.Off, End: b.End, States: b.States, Sums: b.Sums, Data: data[:n],
+		})
+		if data = data[n:]; done == len(m.Copies)-1 && len(m.Copies) >= backlogLayerChunks {
+			t.syncReceived()
+		}
+		return 1, err
+	})
+}
+
+// received has what a catch-up brings be synced while more of it comes.
+func (t *seat) received(n int) {
+	t.mu.Lock()
+	t.unsynced += n
+	due := t.unsynced >= syncEvery
+	t.mu.Unlock()
+	if due {
+		t.syncReceived()
+	}
+}
+
+// syncReceived starts a sync of the group unless one is running. The channel is closed when it ends.
+func (t *seat) syncReceived() <-chan struct{} {
+	t.mu.Lock()
+	done, running := t.syncing, t.syncing != nil
+	if !running {
+		done = make(chan struct{})
+		t.unsynced, t.syncing = 0, done
+	}
+	t.mu.Unlock()
+	end := func() {
+		t.mu.Lock()
+		t.syncing = nil
+		t.mu.Unlock()
+		close(done)
+	}
+	sync := func() {
+		_ = t.d.store.SyncMany(t.group) // an error has lost the disk
+		end()
+	}
+	if !running && !t.l.spawn(sync) {
+		end()
+	}
+	return done
+}
+
+func (s *Server) handleSyncCopies(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	return s.asSyncing(&r.Msg.(*wire.SyncCopies).Attempt, func(t *seat) (wire.Message, error) {
+		ctx, cancel := context.WithTimeout(ctx, stepTime)
+		defer cancel()
+		rep := new(wire.StepReply)
+		select {
+		case <-t.syncReceived():
+			t.mu.Lock()
+			if t.unsynced < syncEvery {
+				rep.Done = 1
+			}
+			t.mu.Unlock()
+		case <-ctx.Done():
+		}
+		return rep, t.d.store.Failed()
+	})
+}
+
+func (s *Server) handleDigestLayers(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.DigestLayers)
+	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
+		rep := new(wire.DigestLayersReply)
+		for _, layers := range m.Ranges {
+			rep.Digests = append(rep.Digests, t.d.store.LayerDigest(t.group, layers))
+		}
+		return rep, nil
+	})
+}
+
+func (s *Server) handleListLayersIn(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.ListLayersIn)
+	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
+		ranges := slices.DeleteFunc(m.Ranges, func(r wire.LayerRange) bool { return r.Last <= m.After })
+		if len(ranges) > 0 {
+			ranges[0].First = max(ranges[0].First, m.After+1)
+		}
+		rep := new(wire.ListLayersInReply)
+		for rec := range t.layerRecords(ranges...) {
+			if rep.Layers = append(rep.Layers, rec.Layer); len(rep.Layers) == listPage {
+				break
+			}
+		}
+		return rep, nil
+	})
+}
+
+func (s *Server) handleRemoveLayerRecords(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.RemoveLayerRecords)
+	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
+		return nil, t.inPass(m.Epoch, m.Pass, func() error { return t.d.store.RemoveLayerRecords(t.group, m.Layers) })
+	})
+}

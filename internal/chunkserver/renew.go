@@ -1,0 +1,90 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A returning member is sent what is labelled after its last in-sync epoch. Merges, truncations and
+// deletions carry the epoch after their own, so a member that took part in them would be sent them
+// again. After a power loss it would compare all that changed in its last epoch, which may have lasted
+// for months. So the primary of a group that has changed asks the masters for a new epoch.
+
+const (
+	// renewAfter is how long after the first change of an epoch it is renewed.
+	renewAfter = 30 * time.Minute
+	// mergesOver is how long no merge must have run before the epoch is renewed for the merges.
+	mergesOver = 100 * time.Millisecond
+	// renewPause is the least time between two requests for one group.
+	renewPause = 10 * time.Second
+)
+
+// renewal is what a primary knows of the changes of its epoch. seat.mu guards it.
+type renewal struct {
+	ordered ashlar.Epoch // the last with a change that is not a write
+	changed ashlar.Epoch // the last with any change
+	first   clock.Time   // when that was noticed
+
+	merges   int          // that are running
+	merged   ashlar.Epoch // the last with a merge
+	mergedAt clock.Time
+
+	next clock.Time // before which no request is made
+}
+
+// merging notes that a merge is running until done is called.
+func (t *seat) merging(e ashlar.Epoch) (done func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.renewal.merges++
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		r := &t.renewal
+		r.merges, r.merged, r.mergedAt = r.merges-1, max(r.merged, e), t.l.s.clk.Now()
+	}
+}
+
+// due reports whether to ask for the renewal of an epoch now. written says that it has had a write.
+func (r *renewal) due(e ashlar.Epoch, written bool, now clock.Time) bool {
+	if r.changed != e && (written || r.ordered == e) {
+		r.changed, r.first = e, now
+	}
+	// A new epoch would make a running merge start again.
+	if r.changed != e || r.merges > 0 || now.Before(r.next) || r.merged == e && now.Sub(r.mergedAt) < mergesOver {
+		return false
+	}
+	if r.merged != e && now.Sub(r.first) < renewAfter {
+		return false
+	}
+	r.next = now.Add(renewPause)
+	return true
+}
+
+// renewIfDue asks for a new epoch if that is due, and all members are in sync.
+func (t *seat) renewIfDue() {
+	l := t.l
+	t.mu.Lock()
+	cfg := t.sm.Config()
+	e := cfg.Epoch
+	due := t.sm.Phase() == replication.Serving && cfg.Count(ashlar.InSync) == len(cfg.Members) && t.renewal.due(e, t.sm.Committed() > 0, l.s.clk.Now())
+	t.mu.Unlock()
+	if !due {
+		return
+	}
+	l.spawn(func() {
+		ctx, cancel := context.WithTimeout(l.ctx, renewPause)
+		defer cancel()
+		err := l.s.cfg.Leader.Call(ctx, &wire.RenewEpoch{Session: l.session, Group: t.group, Epoch: e}, nil)
+		// Unsupported comes from a leader before 0.9.0. After any error the request is repeated if it is still due.
+		if err != nil && !l.lost(err) && !errors.Is(err, ashlar.WrongEpoch) && !errors.Is(err, ashlar.Unsupported) {
+			l.s.log.Debug("cannot renew the epoch of a placement group", "group", t.group, "epoch", e, "err", err)
+		}
+	})
+}
