@@ -160,6 +160,7 @@ func (c *catchup) run() (paused bool) {
 			err = c.reportSynced()
 		}
 		if err == nil {
+			l.s.log.Info("resynchronized a replica", "group", c.t.group, "disk", c.member, "incremental", !c.full)
 			l.silences.heard(k)
 			l.estimates.synced(k, l.s.clk.Now())
 		}

@@ -3,7 +3,6 @@ package chunkserver
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -155,10 +154,18 @@ func (p *countedPair) comeBack() (w work, sent uint64) {
 	p.countMu.Lock()
 	w = p.count
 	p.countMu.Unlock()
-	if own, theirs := p.contents(0), p.contents(1); !slices.Equal(own, theirs) {
-		p.tb.Errorf("the replicas differ:\n%.2000v\n%.2000v", fmt.Sprint(own), fmt.Sprint(theirs))
-	}
+	p.wantSameContents()
 	return w, p.sent(0) - before
+}
+
+func (p *countedPair) wantSameContents() {
+	p.tb.Helper()
+	own, theirs := p.contents(0), p.contents(1)
+	for i := range min(len(own), len(theirs)) { // the last entries differ if the lengths do
+		if own[i] != theirs[i] {
+			p.tb.Fatalf("the primary has %.200s, the member has %.200s", own[i], theirs[i])
+		}
+	}
 }
 
 // contents describes the chunks and layer records of a node.
@@ -172,7 +179,8 @@ func (p *countedPair) contents(i int) (out []string) {
 		sum, whole, err := d.Digest(chunkstore.Key{Group: 1, Layer: k.Layer, Index: k.Index})
 		out = append(out, fmt.Sprint(k, sum, whole, err))
 	}
-	return append(out, fmt.Sprint(d.Generations(1), d.Stacks(1)))
+	// Layer 0 only records the last power loss.
+	return append(out, fmt.Sprint(d.LayerRecords(1, wire.LayerRange{First: 1, Last: allLayers.Last}, 1<<20)))
 }
 
 // countChunksListed counts the requests by which a full comparison lists chunks.
@@ -231,14 +239,12 @@ func TestAFullCopySendsAndSyncsSmallChunksInBatches(t *testing.T) {
 	if w, _ := p.comeBack(); w.requests > files/10 || w.syncs > files/10 {
 		t.Errorf("%d small chunks: %+v", files, w)
 	}
-	p.nodes[1].kill()
-	p.nodes[1].fs.Crash(nil)
-	p.nodes[1].boot = "boot 2"
+	n, crashed := p.nodes[1], p.nodes[1].fs.CrashClone(nil)
+	n.kill()
+	n.fs, n.shown, n.boot = crashed, nil, "boot 2"
 	p.dead(0)
 	p.nodes[1].start()
-	if !slices.Equal(p.contents(0), p.contents(1)) {
-		t.Error("the copies did not survive a power loss")
-	}
+	p.wantSameContents()
 }
 
 func TestALargeChunkArrivesWholeInGrowingUnits(t *testing.T) {
