@@ -168,6 +168,7 @@ var workloads = []struct {
 	{withS3, (*worker).useBuckets},
 	{withMerges, (*worker).changeAndMerge},
 	{withQuotaMoves, (*worker).moveAcrossQuotas},
+	{withChurn, (*worker).churn},
 }
 
 // run starts the client's workers.
