@@ -73,19 +73,20 @@ func (l *limit) remove() { _ = syscall.Rmdir(l.dir) }
 
 // memory reads one of the Vm lines of a process, in bytes.
 func memory(pid int, what string) (uint64, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	kb, err := statusNumber(fmt.Sprintf("/proc/%d/status", pid), what)
+	return kb << 10, err
+}
+
+// statusNumber reads the number of one line of a status file in /proc.
+func statusNumber(name, what string) (uint64, error) {
+	b, err := os.ReadFile(name)
 	if err != nil {
 		return 0, err
 	}
 	for line := range bytes.Lines(b) {
-		if rest, ok := bytes.CutPrefix(line, []byte(what+":")); ok {
-			f := strings.Fields(string(rest))
-			if len(f) != 2 || f[1] != "kB" {
-				break
-			}
-			kb, err := strconv.ParseUint(f[0], 10, 64)
-			return kb << 10, err
+		if f := strings.Fields(string(line)); len(f) > 1 && f[0] == what+":" {
+			return strconv.ParseUint(f[1], 10, 64)
 		}
 	}
-	return 0, fmt.Errorf("no %s of process %d", what, pid)
+	return 0, fmt.Errorf("%s has no line %s", name, what)
 }

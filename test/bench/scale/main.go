@@ -6,6 +6,7 @@
 //	checkpoint  how long a checkpoint delays a request
 //	restart     an idle leader with 1 million files: memory, and time to serve
 //	commit      one metadata commit alone on three nodes against fdatasync
+//	serial      the CPU time and thread wake-ups of one commit on three nodes
 //	creates     64 creates at once through the SDK
 //	nodes       what small files cost all nodes, 60 of them beside 3
 //
@@ -35,6 +36,7 @@ type options struct {
 	inTree  int
 	files   int
 	creates int
+	commits int
 	rounds  int
 	bars    bool
 }
@@ -48,13 +50,14 @@ func main() {
 		return
 	}
 	var o options
-	flag.StringVar(&o.run, "run", "inodes,checkpoint,restart,commit,creates,nodes", "what to measure, in this order")
+	flag.StringVar(&o.run, "run", "inodes,checkpoint,restart,commit,serial,creates,nodes", "what to measure, in this order")
 	flag.StringVar(&o.dir, "dir", "", "where everything is kept (default: a new temporary directory, removed)")
 	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
 	flag.IntVar(&o.inodes, "inodes", 10_000_000, "inodes of the capped process")
 	flag.IntVar(&o.inTree, "tree", 1_000_000, "inodes under the checkpoints")
 	flag.IntVar(&o.files, "files", 1_000_000, "files of the leader that restarts")
 	flag.IntVar(&o.creates, "creates", 100_000, "files created at once, per round")
+	flag.IntVar(&o.commits, "commits", 5000, "files created one after another")
 	flag.IntVar(&o.rounds, "rounds", 5, "rounds of which the median counts")
 	figures.TargetsFlag(&o.bars)
 	flag.Parse()
@@ -79,7 +82,7 @@ func run(ctx context.Context, out io.Writer, o options) error {
 	for _, what := range strings.Split(o.run, ",") {
 		measure, ok := measures[what]
 		if !ok {
-			return fmt.Errorf("unknown figure %q; there are inodes, checkpoint, restart, commit, creates and nodes", what)
+			return fmt.Errorf("unknown figure %q; there are inodes, checkpoint, restart, commit, serial, creates and nodes", what)
 		}
 		if err := measure(ctx, r, &o); err != nil {
 			return fmt.Errorf("%s: %w", what, err)
@@ -94,6 +97,7 @@ var measures = map[string]func(context.Context, *report, *options) error{
 	"checkpoint": measureCheckpoint,
 	"restart":    measureRestart,
 	"commit":     measureCommit,
+	"serial":     measureSerial,
 	"creates":    measureCreates,
 	"nodes":      measureNodes,
 }
