@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -24,6 +25,42 @@ type confResult struct {
 	*membership
 }
 
+// queueApply passes committed entries to the apply goroutine. Nobody waits for a follower to apply
+// them. So while more entries keep arriving, a follower collects them and applies them as one batch.
+func (n *Node) queueApply(m *raftpb.Message, more bool) {
+	n.applyq.putQuietly(applyJob{msg: m})
+	n.deferred += entriesSize(m.Entries)
+	changesMembers := slices.ContainsFunc(m.Entries, func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })
+	if n.lead.Self || !more || changesMembers || n.deferred > untoldMax {
+		n.wakeApply()
+	}
+}
+
+// wakeApply has the collected entries applied.
+func (n *Node) wakeApply() {
+	if n.deferred > 0 {
+		n.deferred = 0
+		n.applyq.signal()
+	}
+}
+
+// joinApplies merges each run of jobs with entries into one job.
+func joinApplies(jobs []applyJob) []applyJob {
+	out := jobs[:0]
+	for _, j := range jobs {
+		if k := len(out) - 1; k >= 0 && out[k].msg != nil && j.msg != nil {
+			m := out[k].msg
+			m.Entries, m.Responses = append(m.Entries, j.msg.Entries...), append(m.Responses, j.msg.Responses...)
+			continue
+		}
+		if j.msg != nil {
+			j.msg.Entries = slices.Clip(j.msg.Entries) // the array is shared with raft's log
+		}
+		out = append(out, j)
+	}
+	return out
+}
+
 // runApply is the apply goroutine.
 func (n *Node) runApply() {
 	a := applier{n: n, members: n.membershipAt(n.applied.Load())}
@@ -35,7 +72,7 @@ func (n *Node) runApply() {
 		case <-n.applyq.wake:
 		}
 		jobs = n.applyq.take(jobs)
-		for _, j := range jobs {
+		for _, j := range joinApplies(jobs) {
 			if n.ctx.Err() != nil {
 				return
 			}
@@ -67,7 +104,7 @@ type applier struct {
 	members *membership
 	leads   *Leadership // this member's, until the term's first entry is applied
 	run     []Entry
-	untold  int // bytes applied of which the raft goroutine was told quietly
+	untold  int64 // bytes applied of which the raft goroutine was told quietly
 }
 
 func (a *applier) apply(m *raftpb.Message) error {
@@ -116,9 +153,7 @@ func (a *applier) apply(m *raftpb.Message) error {
 	}
 	// What is applied raft needs to know to hand out more, and to forget what
 	// it holds: neither is worth a turn of its goroutine while that is little.
-	for _, e := range m.Entries {
-		a.untold += len(e.Data) + 128
-	}
+	a.untold += entriesSize(m.Entries)
 	if urgent || a.untold > untoldMax {
 		a.untold = 0
 		n.inbox.put(events...)

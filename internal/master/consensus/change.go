@@ -189,6 +189,7 @@ func (n *Node) confApplied(c *confResult) {
 
 func (n *Node) setMembers(m *membership) {
 	n.members = m
+	clear(n.holder.acks) // a different majority is needed now
 	if n.cfg.MembersChanged != nil {
 		n.cfg.MembersChanged(m.members)
 	}
@@ -364,6 +365,16 @@ func (n *Node) leaveDeadLeader() {
 	// be dead too.
 	n.quiet, n.patience = 0, 1+2*rank
 	if rank == 0 && slices.Contains(n.members.voters(), n.cfg.ID) {
+		_ = n.rn.Campaign()
+	}
+}
+
+// outbid calls an election at once if the leader is known to be dead, and a candidate's log is
+// shorter than this member's. That candidate cannot get this member's vote.
+func (n *Node) outbid(candidate Position) {
+	leaderDead := n.lead.Leader == 0 && n.patience <= n.cfg.ElectionTicks // see leaveDeadLeader
+	if leaderDead && candidate.Compare(Position{n.lastTerm, n.lastIndex}) < 0 && n.rn.BasicStatus().RaftState == raft.StateFollower &&
+		slices.Contains(n.members.voters(), n.cfg.ID) {
 		_ = n.rn.Campaign()
 	}
 }

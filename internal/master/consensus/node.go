@@ -74,6 +74,7 @@ type Node struct {
 	leadWaits []chan struct{}
 	transfer  transfer
 	holder    holder
+	deferred  int64             // size of the entries that are queued for the apply goroutine without waking it
 	behind    map[uint64]behind // by member, while this one leads
 	members   *membership
 	confIndex uint64 // of the last change proposed here
@@ -110,6 +111,7 @@ func Start(cfg Config) (*Node, error) {
 		cutc: make(chan struct{}, 1), current: make(chan struct{}), sending: map[uint64]uint64{}, dead: map[uint64]uint64{},
 	}
 	n.stamps.from = map[uint64]stamp{}
+	n.holder = holder{held: map[uint64]held{}, acks: map[uint64]ack{}, sent: map[uint64]clock.Time{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.begin(fresh); err != nil {
 		n.cancel()
@@ -306,7 +308,12 @@ func (n *Node) stepMessage(m message) {
 		if n.lead.Self && m.GetTerm() == n.lead.Term {
 			n.lease.answered(m.GetFrom(), m.stamp)
 			n.lease.count(n.members.conf, n.cfg.ID, n.cfg.leaseDuration())
+			if m.GetType() == raftpb.MsgAppResp && !m.GetReject() {
+				n.acknowledged(m.GetFrom(), m.GetIndex())
+			}
 		}
+	case raftpb.MsgPreVote:
+		n.outbid(Position{m.GetLogTerm(), m.GetIndex()})
 	}
 }
 
@@ -334,6 +341,7 @@ type leaderLife struct{ term, incarnation uint64 }
 
 func (n *Node) tick() {
 	n.rn.Tick()
+	n.wakeApply()
 	n.quiet++
 	st := n.rn.BasicStatus()
 	switch {
@@ -392,7 +400,7 @@ func (n *Node) ready(rd raft.Ready) {
 		case m.GetTo() == raft.LocalAppendThread:
 			n.appendq.put(appendJob{msg: m})
 		case m.GetTo() == raft.LocalApplyThread:
-			n.applyq.put(applyJob{msg: m})
+			n.queueApply(m, len(rd.Entries) > 0)
 		case m.GetType() == raftpb.MsgSnap:
 			n.sendCheckpoint(m.GetTo(), m.GetTerm())
 		}
@@ -432,6 +440,7 @@ func (n *Node) checkLeadership() {
 	}
 	n.applyq.put(applyJob{lead: &now})
 	n.transfer, n.behind = transfer{}, map[uint64]behind{}
+	clear(n.holder.acks)
 	n.wakeLeadWaits()
 }
 

@@ -17,6 +17,11 @@ func (q *queue[T]) put(items ...T) {
 		return
 	}
 	q.putQuietly(items...)
+	q.signal()
+}
+
+// signal wakes the consumer.
+func (q *queue[T]) signal() {
 	select {
 	case q.wake <- struct{}{}:
 	default:

@@ -72,9 +72,11 @@ func (n *Node) stamped(m *raftpb.Message) message {
 }
 
 // messageSize is about what a received message keeps in memory.
-func messageSize(m message) int64 {
-	size := int64(256)
-	for _, e := range m.Entries {
+func messageSize(m message) int64 { return 256 + entriesSize(m.Entries) }
+
+// entriesSize estimates the memory that entries take.
+func entriesSize(entries []*raftpb.Entry) (size int64) {
+	for _, e := range entries {
 		size += int64(len(e.Data)) + 128
 	}
 	return size
