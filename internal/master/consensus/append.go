@@ -27,17 +27,18 @@ func (n *Node) runAppend() {
 		case <-n.appendq.wake:
 		}
 		jobs = n.appendq.take(jobs)
-		if err := n.appendJobs(jobs); err != nil {
+		err := n.appendJobs(jobs)
+		if err == nil {
+			err = n.storage.evict(n.hard.Commit, n.cfg.SnapshotThresholdBytes/keepFraction)
+		}
+		if err != nil {
 			n.fail(err)
 			return
 		}
 		size := n.wal.Bytes()
 		n.logSize.Store(size)
 		if size >= max(n.cutAt, n.needed.Load()) {
-			select {
-			case n.cutc <- struct{}{}:
-			default:
-			}
+			n.requestCut()
 		}
 	}
 }
@@ -60,6 +61,7 @@ func (n *Node) appendJobs(jobs []appendJob) error {
 			if j.cut.Index <= n.wal.Begins() {
 				continue // a checkpoint was installed meanwhile
 			}
+			n.storage.compact(Position{j.cut.Term, j.cut.Index})
 			batch.Mark = j.cut
 			if err := flush(); err != nil {
 				return err
@@ -130,7 +132,7 @@ func (n *Node) appendBatch(b *wal.Batch) error {
 		if err := n.wal.Append(*b); err != nil {
 			return err
 		}
-		if err := n.storage.Append(b.Entries); err != nil {
+		if err := n.storage.append(b.Entries); err != nil {
 			return err
 		}
 	}
@@ -190,7 +192,7 @@ func (n *Node) install(s *raftpb.Snapshot) error {
 	if err := n.wal.Append(wal.Batch{Mark: mark}); err != nil {
 		return err
 	}
-	if err := n.storage.ApplySnapshot(s); err != nil {
+	if err := n.storage.reset(s); err != nil {
 		return err
 	}
 	return n.wal.Truncate()

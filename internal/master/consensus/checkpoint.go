@@ -81,7 +81,7 @@ func (n *Node) sendCheckpoint(to, leaderTerm uint64) {
 		if err != nil {
 			n.log.Warn("consensus: cannot send a metadata checkpoint to another master", "to", to, "err", err)
 		}
-		n.endSending(to, err == nil)
+		n.endSending(to, err == nil, err == nil)
 	})
 }
 
@@ -92,13 +92,18 @@ func (n *Node) beginSending(to uint64) bool {
 	_, busy := n.sending[to]
 	if !busy {
 		n.sending[to] = n.applied.Load()
+		delete(n.joiners, to)
 	}
 	return !busy
 }
 
-// endSending ends a transfer. delivered says that the member's raft has the checkpoint.
-func (n *Node) endSending(to uint64, delivered bool) {
+// endSending ends a transfer. received says that the member has the checkpoint, and delivered that
+// the member's raft was told of it.
+func (n *Node) endSending(to uint64, received, delivered bool) {
 	n.mu.Lock()
+	if received {
+		n.joiners[to] = joiner{index: n.sending[to]}
+	}
 	delete(n.sending, to)
 	n.mu.Unlock()
 	status := raft.SnapshotFailure

@@ -105,8 +105,8 @@ type Leadership struct {
 }
 
 // StateMachine is what the log drives. Apply, Restore and LeaderChanged are
-// called from one goroutine, in log order; Flush and Checkpoint from others,
-// at any time but one at a time.
+// called from one goroutine, in log order. Flush and Checkpoint are called from
+// others at any time. Neither runs twice at once, but Flush may run during a Checkpoint.
 type StateMachine interface {
 	// Apply applies a run of entries, each index one above the last. The
 	// machine must remember the last index together with the state, also that
@@ -221,7 +221,7 @@ func (c *Config) setDefaults() error {
 }
 
 func (c *Config) logOptions() wal.Options {
-	return wal.Options{Dir: path.Join(c.Dir, logDir), FS: c.FS, Cluster: c.Cluster, SegmentBytes: c.SegmentBytes}
+	return wal.Options{Dir: path.Join(c.Dir, logDir), FS: c.FS, Cluster: c.Cluster, SegmentBytes: c.SegmentBytes, SkipEntries: true}
 }
 
 // leaseDuration is how long after sending a message that a majority answered

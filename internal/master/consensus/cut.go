@@ -11,7 +11,7 @@ import (
 const keepFraction = 4
 
 // logGrowthMax is how many times its threshold the log may grow while a
-// member still needs what would be cut.
+// member still needs what would be cut. See retain.go for the receiver of a checkpoint.
 const logGrowthMax = 4
 
 // runCut is the cut goroutine: when the log has grown it makes the store
@@ -30,10 +30,15 @@ func (n *Node) runCut() {
 	}
 }
 
+func (n *Node) requestCut() {
+	select {
+	case n.cutc <- struct{}{}:
+	default:
+	}
+}
+
 func (n *Node) cut() error {
-	n.checkpointMu.Lock()
 	flushed, err := n.cfg.Machine.Flush()
-	n.checkpointMu.Unlock()
 	if err != nil {
 		return err
 	}
@@ -63,9 +68,6 @@ func (n *Node) cut() error {
 		return nil // a checkpoint took the log's place meanwhile
 	}
 	n.appendq.put(appendJob{cut: &wal.Mark{Index: at, Term: term, Data: n.membershipAt(at).encode()}})
-	if err := n.storage.Compact(at); err != nil {
-		return nil
-	}
 	n.forgetConfs(at)
 	return nil
 }
@@ -73,14 +75,10 @@ func (n *Node) cut() error {
 // neededFrom lowers at so far that members who are catching up still find
 // what they need, unless the log has grown too large.
 func (n *Node) neededFrom(at, first uint64) uint64 {
+	at = n.retainedFrom(at)
 	if n.logSize.Load() > logGrowthMax*n.cfg.SnapshotThresholdBytes {
 		return at
 	}
-	n.mu.Lock()
-	for _, index := range n.sending {
-		at = min(at, index)
-	}
-	n.mu.Unlock()
 	low := at
 	err := n.do(n.ctx, func() {
 		for id, pr := range n.rn.Status().Progress {

@@ -19,7 +19,7 @@
 //
 // # Lock order
 //
-//	Node.checkpointMu       one Flush or Checkpoint of the machine at a time
+//	Node.checkpointMu       one Checkpoint of the machine at a time
 //	Node.receiveMu          one checkpoint received at a time
 //	proposals.mu            the order of places is the order in the queue
 //	  queue.mu

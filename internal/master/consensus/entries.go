@@ -23,11 +23,12 @@ func EntriesAfter(fsys vfs.FS, dir string, index uint64) ([]Entry, error) {
 	if max(index, bootstrapIndex) < st.Mark.Index {
 		return nil, fmt.Errorf("%w: the metadata store is at entry %d, but the log begins at entry %d", ErrStateLost, index, st.Mark.Index+1)
 	}
+	entries, err := st.Index.ReadAll(max(index, st.Mark.Index)+1, st.Last+1)
+	if err != nil {
+		return nil, logError(err)
+	}
 	var out []Entry
-	for _, e := range st.Entries {
-		if e.GetIndex() <= index {
-			continue
-		}
+	for _, e := range entries {
 		entry := Entry{Index: e.GetIndex(), Term: e.GetTerm()}
 		if e.GetType() == raftpb.EntryNormal && len(e.Data) > 0 {
 			entry.Data = e.Data

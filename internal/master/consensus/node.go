@@ -52,7 +52,8 @@ type Node struct {
 	confs    []confAt          // ascending; the first covers the mark
 	received *received         // a checkpoint that raft was told of
 	sending  map[uint64]uint64 // to whom, and below which index the log is kept for it
-	err      error             // why it stopped
+	joiners  map[uint64]joiner
+	err      error // why it stopped
 
 	ctx    context.Context // ends when the node does
 	cancel context.CancelFunc
@@ -79,6 +80,9 @@ type Node struct {
 	members   *membership
 	confIndex uint64 // of the last change proposed here
 	readSeq   uint64
+
+	tickCommit    uint64 // the commit index at the previous call of watchJoiners
+	retainChecked clock.Time
 
 	// The append goroutine's.
 	wal   *wal.Log
@@ -108,7 +112,7 @@ func Start(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg: cfg, log: cfg.Logger, lock: lock, incarnation: incarnation,
 		inbox: newQueue[event](), appendq: newQueue[appendJob](), applyq: newQueue[applyJob](),
-		cutc: make(chan struct{}, 1), current: make(chan struct{}), sending: map[uint64]uint64{}, dead: map[uint64]uint64{},
+		cutc: make(chan struct{}, 1), current: make(chan struct{}), sending: map[uint64]uint64{}, joiners: map[uint64]joiner{}, dead: map[uint64]uint64{},
 	}
 	n.stamps.from = map[uint64]stamp{}
 	n.holder = holder{held: map[uint64]held{}, acks: map[uint64]ack{}, sent: map[uint64]clock.Time{}}
@@ -342,6 +346,7 @@ type leaderLife struct{ term, incarnation uint64 }
 func (n *Node) tick() {
 	n.rn.Tick()
 	n.wakeApply()
+	n.watchJoiners()
 	n.quiet++
 	st := n.rn.BasicStatus()
 	switch {

@@ -24,8 +24,9 @@ func (n *Node) ExportCheckpoint(ctx context.Context, to uint64, send func(io.Rea
 	if !n.beginSending(to) {
 		return ashlar.E("send checkpoint", ashlar.Busy, "", errors.New("another transfer of a metadata checkpoint is in progress"))
 	}
-	defer n.endSending(to, false)
-	return n.makeAndSend(to, term, send)
+	err := n.makeAndSend(to, term, send)
+	n.endSending(to, err == nil, false)
+	return err
 }
 
 // Checkpoint is an exported checkpoint that a stopped member has received.

@@ -10,21 +10,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/consensus/wal"
 )
 
-// storage is what raft reads: the log above the mark, in memory as on disk.
-// Its size is bounded by Config.SnapshotThresholdBytes and what slow members
-// still need.
-type storage struct {
-	*raft.MemoryStorage
-	conf *raftpb.ConfState // as of the applied index at start
-	n    *Node
-}
-
-// InitialState implements raft.Storage.
-func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
-	hs, _, err := s.MemoryStorage.InitialState()
-	return hs, s.conf, err
-}
-
 // Snapshot implements raft.Storage: a promise that a checkpoint at least as
 // new can be made. The real one is made when the message is sent.
 func (s *storage) Snapshot() (*raftpb.Snapshot, error) {
@@ -91,9 +76,9 @@ func (n *Node) loadState(st *wal.State, fresh bool) (applied uint64, err error) 
 		if err := n.wal.Append(wal.Batch{Mark: p}); err != nil {
 			return 0, err
 		}
-		st.Mark, st.Entries = *p, nil
+		st.Mark, st.Last, st.Changes = *p, p.Index, nil
 	}
-	last := st.Mark.Index + uint64(len(st.Entries))
+	last := st.Last
 	if st.Mark.Index == bootstrapIndex {
 		applied = max(applied, bootstrapIndex)
 	}
@@ -115,10 +100,8 @@ func holds(st *wal.State, p *wal.Mark) bool {
 	if p.Index == st.Mark.Index {
 		return p.Term == st.Mark.Term
 	}
-	if p.Index < st.Mark.Index || p.Index-st.Mark.Index > uint64(len(st.Entries)) {
-		return false
-	}
-	return st.Entries[p.Index-st.Mark.Index-1].GetTerm() == p.Term
+	term, ok := st.Index.Term(p.Index)
+	return p.Index > st.Mark.Index && ok && term == p.Term
 }
 
 // firstMark begins the log: with the first membership of a new group, above
@@ -134,7 +117,7 @@ func (n *Node) firstMark(st *wal.State, index uint64) error {
 			return ashlar.E("create Raft group", ashlar.Invalid, "", fmt.Errorf("the Raft group of the masters has no voting member"))
 		}
 		st.Mark = wal.Mark{Index: index, Term: bootstrapTerm, Data: m.encode()}
-		st.Hard = wal.Hard{Term: bootstrapTerm, Commit: index}
+		st.Hard, st.Last = wal.Hard{Term: bootstrapTerm, Commit: index}, index
 		b.Hard, b.Mark = &st.Hard, &st.Mark
 	}
 	return n.wal.Append(b)
@@ -150,17 +133,8 @@ func (n *Node) fill(st *wal.State, applied uint64) error {
 			return err
 		}
 	}
-	s := &storage{MemoryStorage: raft.NewMemoryStorage(), n: n}
-	if st.Mark.Index > 0 {
-		if err := s.ApplySnapshot(snapshotAt(st.Mark.Index, st.Mark.Term, m)); err != nil {
-			return err
-		}
-	}
-	if err := s.Append(st.Entries); err != nil {
-		return err
-	}
 	n.confs = []confAt{{st.Mark.Index, m}}
-	for _, e := range st.Entries {
+	for _, e := range st.Changes {
 		if e.GetIndex() > applied {
 			break
 		}
@@ -168,39 +142,54 @@ func (n *Node) fill(st *wal.State, applied uint64) error {
 		if err != nil {
 			return err
 		}
-		if cc == nil {
-			continue
-		}
 		if m, err = m.apply(cc, e.GetIndex()); err != nil {
 			return err
 		}
 		n.confs = append(n.confs, confAt{e.GetIndex(), m})
 	}
-	s.conf = m.conf
 	h := st.Hard
-	h.Commit = max(h.Commit, applied, provenCommit(st.Entries)) // what was applied was committed
-	h.Commit = min(h.Commit, st.Mark.Index+uint64(len(st.Entries)))
-	n.hard = h
-	n.lastIndex = st.Mark.Index + uint64(len(st.Entries))
-	if n.lastTerm, err = s.Term(n.lastIndex); err != nil {
+	h.Commit = max(h.Commit, st.Mark.Index, applied, provenCommit(st.Changes)) // what was applied was committed
+	h.Commit = min(h.Commit, st.Last)
+	n.hard, n.lastIndex = h, st.Last
+	n.storage = &storage{tail: raft.NewMemoryStorage(), disk: st.Index, conf: m.conf, n: n}
+	if err := n.storage.loadTail(st, h); err != nil {
 		return err
 	}
-	n.storage = s
-	return s.SetHardState(&raftpb.HardState{Term: &h.Term, Vote: &h.Vote, Commit: &h.Commit})
+	n.lastTerm, err = n.storage.Term(n.lastIndex)
+	return err
 }
 
-// provenCommit returns up to where entries themselves tell that they are
-// committed: a change of members is proposed only where the one before is
-// applied. A log may hold a change and a lower commit index if it was written by
-// a release that did not store that with entries (see Node.gather).
-func provenCommit(entries []*raftpb.Entry) (index uint64) {
-	last := uint64(0)
-	for _, e := range entries {
-		if e.GetType() != raftpb.EntryNormal {
-			index, last = last, e.GetIndex()
+// loadTail reads the entries that are not known to be committed into memory.
+func (s *storage) loadTail(st *wal.State, h wal.Hard) error {
+	s.compact(Position{st.Mark.Term, st.Mark.Index})
+	if h.Commit > 0 {
+		term := st.Mark.Term
+		if h.Commit > st.Mark.Index {
+			term, _ = st.Index.Term(h.Commit) // it is at most st.Last
+		}
+		if err := s.tail.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: &h.Commit, Term: &term}}); err != nil {
+			return err
 		}
 	}
-	return index
+	entries, err := st.Index.ReadAll(h.Commit+1, st.Last+1)
+	if err != nil {
+		return logError(err)
+	}
+	if err := s.append(entries); err != nil {
+		return err
+	}
+	return s.tail.SetHardState(&raftpb.HardState{Term: &h.Term, Vote: &h.Vote, Commit: &h.Commit})
+}
+
+// provenCommit returns up to where the changes of members themselves tell that they are
+// committed: a change is proposed only where the one before is
+// applied. A log may hold a change and a lower commit index if it was written by
+// a release that did not store that with entries (see Node.gather).
+func provenCommit(changes []*raftpb.Entry) uint64 {
+	if len(changes) < 2 {
+		return 0
+	}
+	return changes[len(changes)-2].GetIndex()
 }
 
 // confAt is the membership from an index on.

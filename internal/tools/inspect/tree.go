@@ -232,7 +232,7 @@ func (w *Walker) log(dir string) {
 		r.fail(err)
 	} else {
 		r.field("mark", "index %d, term %d", st.Mark.Index, st.Mark.Term)
-		r.field("entries", "%d above it", len(st.Entries))
+		r.field("entries", "%d above it", st.Last-st.Mark.Index)
 		r.field("state", "term %d, vote %x, commit %d", st.Hard.Term, st.Hard.Vote, st.Hard.Commit)
 		if st.Pending != nil {
 			r.note("the installation of a checkpoint with index %d was in progress", st.Pending.Index)

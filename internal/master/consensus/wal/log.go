@@ -21,6 +21,8 @@ type Options struct {
 	Cluster ashlar.ClusterID
 	// SegmentBytes is the size of a segment; 0 means SegmentDefault.
 	SegmentBytes int64
+	// SkipEntries leaves State.Entries empty, so that the log need not fit in memory.
+	SkipEntries bool
 }
 
 // SegmentDefault is the size of a segment, in bytes.
@@ -40,6 +42,9 @@ type State struct {
 	Mark    Mark            // the log begins above it
 	Pending *Mark           // a checkpoint whose installation was not finished
 	Entries []*raftpb.Entry // Mark.Index+1 and on
+	Changes []*raftpb.Entry // those of the entries that change the membership
+	Last    uint64          // index of the last entry, or of the mark if there is none
+	Index   *Index          // follows the log while it is open
 	Empty   bool            // nothing was ever written
 }
 
@@ -56,6 +61,7 @@ type Batch struct {
 // Log is an open log. Its methods are called by one goroutine.
 type Log struct {
 	o        Options
+	index    *Index
 	segments []segment // the oldest first; the last is written if file is set
 	file     vfs.File  // nil until the first Append
 	end      int64     // of what was written to the last segment
@@ -107,6 +113,7 @@ func (l *Log) append(b Batch) error {
 		}
 		w.buf = appendEntry(w.buf, e)
 		w.last = max(w.last, e.GetIndex())
+		w.count++
 		if len(w.buf)-w.start >= frameTarget {
 			w.appendHard(b.Hard, e.GetIndex())
 			if err := w.end(); err != nil {
@@ -120,7 +127,20 @@ func (l *Log) append(b Batch) error {
 		return err
 	}
 	l.keep(&b)
-	return w.flush()
+	if err := w.flush(); err != nil {
+		return err
+	}
+	entries := b.Entries
+	for _, f := range w.frames {
+		for _, e := range entries[:f.count] {
+			l.index.add(e, f.extent)
+		}
+		entries = entries[f.count:]
+	}
+	if b.Mark != nil {
+		l.index.mark(b.Mark)
+	}
+	return nil
 }
 
 // appendHard closes a frame of entries up to last, which others follow: the
@@ -160,11 +180,19 @@ func (l *Log) keep(b *Batch) {
 // frameWriter gathers the frames of one Append, so that they usually take one
 // write and one sync.
 type frameWriter struct {
-	l     *Log
-	buf   []byte
-	start int    // of the frame being filled
-	last  uint64 // highest index in it
-	hard  *Hard  // in it, if there is one
+	l      *Log
+	buf    []byte
+	start  int           // of the frame being filled
+	last   uint64        // highest index in it
+	hard   *Hard         // in it, if there is one
+	count  int           // of the entries in it
+	frames []placedFrame // the closed ones
+}
+
+// placedFrame says where a frame was written, and how many entries it holds.
+type placedFrame struct {
+	extent
+	count int
 }
 
 func (w *frameWriter) begin() {
@@ -196,10 +224,11 @@ func (w *frameWriter) end() error {
 	seg := &l.segments[len(l.segments)-1]
 	w.buf = sealFrame(w.buf, w.start, seg.sequence, uint64(l.end))
 	seg.last = max(seg.last, w.last)
+	w.frames = append(w.frames, placedFrame{extent{seg.sequence, l.end + int64(w.start), l.end + int64(len(w.buf))}, w.count})
 	if w.hard != nil { // from now on: a segment begun for this frame repeats what is before it
 		l.hard = *w.hard
 	}
-	w.last, w.hard = 0, nil
+	w.last, w.hard, w.count = 0, nil, 0
 	return nil
 }
 

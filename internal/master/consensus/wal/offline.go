@@ -97,14 +97,14 @@ func (s *Segment) visitor() visitor {
 }
 
 // Read returns what a log that nobody runs holds, as Open would, and changes
-// nothing.
+// nothing. It leaves State.Entries empty: State.Index reads them.
 func Read(fsys vfs.FS, dir string) (*State, error) {
 	o := Options{FS: fsys, Dir: dir}
 	sequences, _, _, err := scanSegments(o)
 	if err != nil {
 		return nil, err
 	}
-	l, r := &Log{o: o}, replay{}
+	l, r := &Log{o: o}, replay{index: Index{o: o}}
 	for i, sequence := range sequences {
 		seg, _, err := l.readSegment(sequence, i == len(sequences)-1, &r)
 		if err != nil {

@@ -18,6 +18,8 @@ func TestReadTellsWhatOpenWould(t *testing.T) {
 	ok(t, l.Close())
 	got, err := Read(m, "/log")
 	ok(t, err)
+	got.Entries, err = got.Index.ReadAll(got.Mark.Index+1, got.Last+1)
+	ok(t, err)
 	again, want := open(t, m)
 	if len(got.Entries) != 60 || len(want.Entries) != 60 || got.Hard != want.Hard {
 		t.Fatalf("%d and %d entries, %+v and %+v", len(got.Entries), len(want.Entries), got.Hard, want.Hard)

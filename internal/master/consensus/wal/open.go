@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"path"
+	"slices"
 	"strings"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -33,8 +34,8 @@ func Open(o Options) (*Log, *State, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	l := &Log{o: o}
-	r := replay{}
+	r := replay{index: Index{o: o}}
+	l := &Log{o: o, index: &r.index}
 	var unsure []byte // of the newest
 	for i, sequence := range sequences {
 		var seg segment
@@ -59,6 +60,9 @@ func Open(o Options) (*Log, *State, error) {
 		}
 	}
 	if err := o.FS.SyncDir(o.Dir); err != nil {
+		return nil, nil, err
+	}
+	if err := st.readEntries(o); err != nil {
 		return nil, nil, err
 	}
 	st.Empty = len(sequences) == 0
@@ -171,6 +175,7 @@ func readFrames(b []byte, sequence uint64, newest bool, r *replay) (end, durable
 		if !ok {
 			break
 		}
+		r.frame = extent{sequence, int64(at), int64(at + size)}
 		if err := decodeRecords(payload, r.visitor()); err != nil {
 			return 0, 0, err
 		}
@@ -219,7 +224,9 @@ type replay struct {
 	hard    Hard
 	mark    *Mark
 	pending *Mark
-	entries []*raftpb.Entry
+	index   Index
+	changes []*raftpb.Entry
+	frame   extent // the one being read
 	last    uint64 // highest index in this segment
 }
 
@@ -238,43 +245,45 @@ func (r *replay) entry(e *raftpb.Entry) error {
 		return corrupt("the Raft log contains an invalid entry with index %d and term %d", i, e.GetTerm())
 	}
 	r.last = max(r.last, i)
-	e.Data = append([]byte(nil), e.Data...) // not the whole segment
-	if n := len(r.entries); n > 0 {
-		first := r.entries[0].GetIndex()
-		switch {
-		case i > r.entries[n-1].GetIndex()+1, i < first:
-			r.entries = r.entries[:0] // finish checks that a mark covers the gap
-		default:
-			r.entries = r.entries[:i-first]
-		}
+	r.index.add(e, r.frame)
+	for n := len(r.changes); n > 0 && r.changes[n-1].GetIndex() >= i; n-- {
+		r.changes = r.changes[:n-1]
 	}
-	r.entries = append(r.entries, e)
+	if e.GetType() != raftpb.EntryNormal {
+		e.Data = slices.Clone(e.Data) // not the whole segment
+		r.changes = append(r.changes, e)
+	}
 	return nil
 }
 
 func (r *replay) setMark(m Mark) error {
 	m.Data = append([]byte(nil), m.Data...)
 	r.mark, r.pending = &m, nil
-	if n := len(r.entries); n > 0 {
-		first, last := r.entries[0].GetIndex(), r.entries[n-1].GetIndex()
-		if m.Index > last || m.Index >= first && r.entries[m.Index-first].GetTerm() != m.Term {
-			r.entries = nil // a checkpoint replaced the log
-		}
+	if r.index.mark(&m) {
+		r.changes = nil
 	}
 	return nil
 }
 
 func (r *replay) finish() (*State, error) {
-	st := &State{Hard: r.hard, Pending: r.pending}
+	st := &State{Hard: r.hard, Pending: r.pending, Index: &r.index}
 	if r.mark != nil {
 		st.Mark = *r.mark
 	}
-	for len(r.entries) > 0 && r.entries[0].GetIndex() <= st.Mark.Index {
-		r.entries = r.entries[1:]
+	st.Last = st.Mark.Index
+	if spans := r.index.spans; len(spans) > 0 {
+		if first := spans[0].first; first > st.Mark.Index+1 {
+			return nil, corrupt("the Raft log is missing entries: it starts at entry %d, but it was compacted only up to entry %d", first, st.Mark.Index)
+		}
+		st.Last = max(st.Last, spans[len(spans)-1].last)
 	}
-	if len(r.entries) > 0 && r.entries[0].GetIndex() != st.Mark.Index+1 {
-		return nil, corrupt("the Raft log is missing entries: it starts at entry %d, but it was compacted only up to entry %d", r.entries[0].GetIndex(), st.Mark.Index)
-	}
-	st.Entries = append([]*raftpb.Entry(nil), r.entries...)
+	st.Changes = slices.DeleteFunc(r.changes, func(e *raftpb.Entry) bool { return e.GetIndex() <= st.Mark.Index })
 	return st, nil
+}
+
+func (st *State) readEntries(o Options) (err error) {
+	if !o.SkipEntries {
+		st.Entries, err = st.Index.ReadAll(st.Mark.Index+1, st.Last+1)
+	}
+	return err
 }
