@@ -281,3 +281,17 @@ func FuzzServe(f *testing.F) {
 		}
 	})
 }
+
+func TestTheMetadataCacheIsASizeWithinLimits(t *testing.T) {
+	load := func(size string) (*Serve, error) {
+		return LoadServe(dir(t, "ashlar.toml", good+"[metadata]\ncache = \""+size+"\"\n"))
+	}
+	if c, err := load(" 2 gib"); err != nil || c.MetadataCache != 2<<30 {
+		t.Errorf("2 GiB: %+v, %v", c, err)
+	}
+	for size, want := range map[string]string{"512": "512 B is out of range", "2PiB": "out of range", "much": "not a valid size"} {
+		if _, err := load(size); err == nil || !strings.Contains(err.Error(), "metadata.cache") || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", size, err, want)
+		}
+	}
+}

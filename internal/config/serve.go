@@ -55,6 +55,8 @@ type Serve struct {
 	Pool        Pool
 	Console     Console
 	Pprof       string // address of the profiling endpoint, "" for none
+	// MetadataCache is the size of a master's block cache in bytes, or 0 for the default.
+	MetadataCache uint64
 }
 
 // Master names one member of the consensus group and where it is.
@@ -153,6 +155,9 @@ type serveFile struct {
 		Replicas    *int   `toml:"replicas"`
 		RepairAfter string `toml:"repair_after"`
 	} `toml:"pool"`
+	Metadata struct {
+		Cache string `toml:"cache"`
+	} `toml:"metadata"`
 	Console consoleFile `toml:"console"`
 }
 
@@ -304,6 +309,7 @@ func (f *serveFile) validate(src *source) (*Serve, error) {
 	f.disks(c, src, &a)
 	f.timing(c, src, &a)
 	f.pool(c, src, &a)
+	f.metadata(c, src, &a)
 	if err := a.err(); err != nil {
 		return nil, err
 	}

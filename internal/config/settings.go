@@ -159,6 +159,11 @@ var NodeSettings = []Setting{
 		Doc: "A PEM file with the private key for `certificate`. Both settings can name the same file.",
 	},
 	{
+		Key: "metadata.cache", Type: "size", Default: "1/32 of the machine's memory or of the node's cgroup limit, from 64 MiB to 4 GiB",
+		Doc: "The memory in which a master caches metadata, from 8 MiB to 1 TiB. The cache fills only as metadata is read. " +
+			"A full cache can add up to twice this size to the node's memory use. Since 0.9.0.",
+	},
+	{
 		Key: "timing.lease", Type: "duration", Default: quoted(DefaultLease),
 		Doc: "How long the lease of a node or client stays valid after it is renewed. A node that cannot renew its lease stops serving data. " +
 			"All `[timing]` settings must be the same on every node, and each duration must be between 10 ms and 10 minutes.",

@@ -80,6 +80,9 @@ func ServeText(s *Serve, secretFile string) []byte {
 			line("\n[smb]\nenabled = %t # overrides `ashlar smb enable` and `ashlar smb disable`", *g.SMB)
 		}
 	}
+	if s.MetadataCache > 0 {
+		line("\n[metadata]\ncache = %q", sizeText(s.MetadataCache))
+	}
 	if t := s.Timing; t != (Timing{}) && t != defaultTiming {
 		line("")
 		line("[timing] # must be the same on every node")

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -35,6 +36,14 @@ func (r *Role) Log(ctx context.Context) (entries, bytes uint64) {
 		return 0, 0
 	}
 	return max(st.Last+1, st.First) - st.First, uint64(st.LogBytes)
+}
+
+// Store returns the figures of this master's metadata store, or zeros if the node is not a master.
+func (r *Role) Store() kv.Stats {
+	if m := r.now.Load().master; m != nil {
+		return m.store.Stats()
+	}
+	return kv.Stats{}
 }
 
 // getQuotas serves wire.GetQuotas without a session, which a scrape would have to write to the log.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/master"
+	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
@@ -23,6 +25,7 @@ func (n *Node) startMaster() (err error) {
 		Lease: c.Timing.Lease, Dead: c.Timing.Dead, Renew: c.Timing.Renew, Meter: &n.meter,
 		Replicas: c.Pool.Replicas, RepairAfter: c.Pool.RepairAfter, NoWitness: c.Timing.NoWitness, Chunkserver: c.Chunkserver,
 		ConsensusTick: c.Timing.Election / electionTicks, ElectionTicks: electionTicks,
+		CacheBytes: cmp.Or(int64(c.MetadataCache), kv.CacheFor(usableMemory(os.DirFS("/")))),
 		Fatal: func(err error) {
 			n.log.Error("the metadata disk failed, so this node is exiting; repair the disk, or empty "+
 				n.masterDir()+" so that this master is rebuilt from the other masters", "err", err)

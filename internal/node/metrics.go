@@ -43,6 +43,8 @@ func (n *Node) metrics() http.Handler {
 				ctx, cancel := context.WithTimeout(ctx, logTimeout)
 				defer cancel()
 				st.LogEntries, st.LogBytes = n.master.Log(ctx)
+				store := n.master.Store()
+				st.StoreBytes, st.CacheBytes, st.CacheHits, st.CacheMisses = store.DiskBytes, store.CacheBytes, store.CacheHits, store.CacheMisses
 			}
 			return st
 		},

@@ -117,7 +117,8 @@ func Verify(o Options, dir string) error {
 }
 
 func (s *Store) verify(dir string) error {
-	if err := s.readOnly(dir, func(db *pebble.DB) error { return db.CheckLevels(nil) }); err != nil {
+	o, _ := s.engineOptions()
+	if err := s.readOnly(dir, func(db *pebble.DB) error { return checkBlocks(db, o, dir) }); err != nil {
 		var errno syscall.Errno
 		if errors.As(err, &errno) && slices.Contains([]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOSPC}, errno) {
 			return fmt.Errorf("cannot verify metadata store %s: %w", s.o.Dir, err) // a shortage says nothing about the files

@@ -70,7 +70,7 @@ func Read(fsys vfs.FS, dir string, f func(k, v []byte) error) (applied uint64, u
 		return 0, nil, ashlar.E("read metadata store", ashlar.Corrupt, live, err)
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	if err := db.CheckLevels(nil); err != nil {
+	if err := checkBlocks(db, o, live); err != nil {
 		return 0, nil, ashlar.E("read metadata store", ashlar.Corrupt, live, err)
 	}
 	if applied, err = readApplied(db); err != nil {

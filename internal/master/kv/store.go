@@ -41,8 +41,6 @@ import (
 
 // Defaults and fixed sizes, in bytes.
 const (
-	// CacheDefault is the block cache if Options names none.
-	CacheDefault = 64 << 20
 	// TablesDefault is how many of its files the engine keeps open if Options does not say.
 	TablesDefault = 1000
 	// memTableSize is when a table in memory is flushed; there are at most
@@ -209,6 +207,7 @@ func (s *Store) engineOptions() (*pebble.Options, *pebbleenv.Scheduler) {
 		CompactionConcurrencyRange:  func() (int, int) { return 1, compactions },
 		Logger:                      engineLog{s.log, s.o.Fatal},
 	}
+	setFilters(o)
 	listener := pebble.EventListener{
 		// The engine tries again, for ever; reading goes on meanwhile.
 		BackgroundError: func(err error) {
@@ -381,16 +380,6 @@ func (s *Store) Flushed() (uint64, error) {
 			return at, nil
 		}
 	}
-}
-
-// DiskBytes returns what the store takes on disk, about.
-func (s *Store) DiskBytes() uint64 {
-	in, err := s.acquire()
-	if err != nil {
-		return 0
-	}
-	defer in.release()
-	return in.db.Metrics().DiskSpaceUsage()
 }
 
 // Close closes the store. What was applied and not flushed is lost, as in a

@@ -67,7 +67,7 @@ func everything() (Config, *health.Report) {
 	return Config{
 		Meter: m,
 		State: func(context.Context) State {
-			return State{Master: true, Chunkserver: true, Gateway: true, LogBytes: 1, CertificateEnd: time.Now(), Deliveries: map[alert.Try]uint64{{Receiver: "ops"}: 1}}
+			return State{Master: true, Chunkserver: true, Gateway: true, LogBytes: 1, CacheBytes: 1, CertificateEnd: time.Now(), Deliveries: map[alert.Try]uint64{{Receiver: "ops"}: 1}}
 		},
 		Look: func(context.Context, time.Duration) (*health.Report, error) { return r, nil },
 		Leader: func(_ context.Context, m, reply wire.Message) error {

@@ -26,6 +26,9 @@ var (
 	recallDuration   = ofNode.histogram("ashlar_lease_recall_duration_seconds", "Time that operations waited for other clients to return their cache leases.")
 	logEntries       = ofNode.gauge("ashlar_master_log_entries", "Number of entries in this master's Raft log.")
 	logBytes         = ofNode.gauge("ashlar_master_log_bytes", "Size of this master's Raft log.")
+	storeBytes       = ofNode.gauge("ashlar_master_store_bytes", "Size of this master's metadata store on disk.")
+	cacheBytes       = ofNode.gauge("ashlar_master_cache_limit_bytes", "Size limit of this master's metadata cache.")
+	cacheReads       = ofNode.counter("ashlar_master_cache_reads_total", "Number of reads of metadata blocks, by result: hit, or miss if the block was not in the metadata cache.", "result")
 	diskDuration     = ofNode.histogram("ashlar_disk_operation_duration_seconds", "Latency of system calls on the disk's files. Excludes small reads from memory and direct reads by clients on this node.", "path", "operation")
 	diskBytes        = ofNode.counter("ashlar_disk_operation_bytes_total", "Amount of data read from and written to the disk's files, including checksums.", "path", "operation")
 	diskErrors       = ofNode.counter("ashlar_disk_errors_total", "Number of system calls on the disk's files that failed with a disk error.", "path", "operation")
@@ -38,7 +41,9 @@ var (
 // State is what a node is, besides what it counts.
 type State struct {
 	Master, Chunkserver, Gateway bool
-	LogEntries, LogBytes         uint64    // 0 if they are not known
+	LogEntries, LogBytes         uint64 // 0 if they are not known
+	StoreBytes, CacheBytes       uint64 // of the metadata store; 0 if it is not open
+	CacheHits, CacheMisses       uint64
 	CertificateEnd               time.Time // likewise
 	Deliveries                   map[alert.Try]uint64
 }
@@ -103,6 +108,12 @@ func (s *scrape) master(m *meter.Node, st State) {
 	if st.LogBytes > 0 {
 		s.count(logEntries, st.LogEntries)
 		s.count(logBytes, st.LogBytes)
+	}
+	if st.CacheBytes > 0 {
+		s.count(storeBytes, st.StoreBytes)
+		s.count(cacheBytes, st.CacheBytes)
+		s.count(cacheReads, st.CacheHits, "hit")
+		s.count(cacheReads, st.CacheMisses, "miss")
 	}
 }
 

@@ -144,7 +144,7 @@ func (res *inodesResult) fill(dir string, n int) (*tree, error) {
 	if _, err := store.Flushed(); err != nil {
 		return nil, err
 	}
-	res.DiskBytes = store.DiskBytes()
+	res.DiskBytes = store.Stats().DiskBytes
 	return t, store.Close()
 }
 
