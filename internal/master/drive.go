@@ -107,6 +107,7 @@ func (l *lead) ensureCluster() {
 
 // chore does what is not urgent.
 func (l *lead) chore(yields *yielding) {
+	l.checkStoreSize()
 	l.drivePromotions()
 	l.compareLatency()
 	l.placement(yields)

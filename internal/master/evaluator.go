@@ -70,10 +70,12 @@ func (r *request) finish(a answer) {
 
 // do has a request evaluated and returns its answer when that may be given.
 func (l *lead) do(ctx context.Context, r *request) (wire.Message, error) {
-	select {
-	case l.queue <- r:
-	default:
-		return nil, ashlar.E("evaluate", ashlar.Overloaded, "", nil)
+	if !l.evaluateNow(r) {
+		select {
+		case l.queue <- r:
+		default:
+			return nil, ashlar.E("evaluate", ashlar.Overloaded, "", nil)
+		}
 	}
 	select {
 	case a := <-r.done:
@@ -141,7 +143,7 @@ func (l *lead) evaluate() {
 		select {
 		case <-l.ctx.Done():
 			return
-		case <-l.wake:
+		case <-l.voids:
 			e.mu.Lock()
 			if l.voided.Load() {
 				e.discard()
@@ -365,18 +367,15 @@ func (e *evaluator) propose(now int64) {
 				e.tx.index = e.next
 				continue
 			}
-			e.l.voided.Store(true)
 		case errors.Is(err, consensus.ErrOverloaded) && !e.now:
 			select {
 			case <-e.l.wake:
 				continue
 			case <-e.l.ctx.Done():
 			}
-		default:
-			e.l.voided.Store(true)
 		}
+		e.l.void()
 		p.fail(err)
-		e.l.signal()
 		return
 	}
 }

@@ -38,10 +38,12 @@ type lead struct {
 	now    int64      // last operation time given out
 	nowAt  clock.Time // and when
 
-	evaluator evaluator
+	evaluator   evaluator
+	prefetching atomic.Bool // see prefetch
 
 	queue  chan *request
 	wake   chan struct{} // something was applied, or proposals were dropped
+	voids  chan struct{} // proposals were dropped; only this wakes an idle evaluator
 	voided atomic.Bool   // proposals lost their place
 
 	mu       sync.Mutex
@@ -111,6 +113,7 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 	l := &lead{
 		m: m, term: term, previous: previous, done: m.store.Applied(),
 		queue: make(chan *request, queueMax), wake: make(chan struct{}, 1), kick: make(chan struct{}, 1),
+		voids:    make(chan struct{}, 1),
 		reaping:  make(chan struct{}, 1),
 		proof:    make(chan struct{}, 1),
 		sessions: map[ashlar.SessionID]*clientSession{}, servers: map[ashlar.NodeID]*server{}, figures: map[wire.UUID]figures{}, restarts: restarts{},
@@ -120,6 +123,7 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 	l.backupWanted = make(chan struct{}, 1)
 	l.evaluator.l = l
 	l.evaluator.tx.store, l.evaluator.tx.over = m.store, &l.over
+	l.checkStoreSize()
 	l.cuts.init()
 	l.opens.init()
 	l.locks.init()
@@ -258,6 +262,10 @@ func (l *lead) applied(entries []consensusEntry, accepted []bool) {
 func (l *lead) void() {
 	l.voided.Store(true)
 	l.signal()
+	select {
+	case l.voids <- struct{}{}:
+	default:
+	}
 }
 
 func (l *lead) signal() {

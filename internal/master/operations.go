@@ -142,6 +142,7 @@ func (l *lead) evaluated(ctx context.Context, o *wire.Operation) (wire.Message, 
 
 // evaluatedAs is evaluated with the requests that as makes.
 func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire.Operation) *request) (wire.Message, error) {
+	l.prefetch(o)
 	for begun := false; ; begun = true {
 		reply, err := l.do(ctx, as(o))
 		if h := meta.AsLapsedHolder(err); h != nil {

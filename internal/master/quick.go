@@ -78,6 +78,9 @@ func (l *lead) confirmed() bool { return l.m.node.Load().LeaseValid() && l.m.lea
 
 // changeNow is evaluated without a goroutine of its own.
 func (l *lead) changeNow(r *rpc.Request, o *wire.Operation) bool {
+	if l.prefetching.Load() {
+		return false // it may have to wait for the disk
+	}
 	q := l.request(o)
 	q.then = func(a answer) {
 		if meta.AsNeedCut(a.err) == nil && leasing.AsRecall(a.err) == nil && meta.AsLapsedHolder(a.err) == nil && (!a.bare || l.confirmed()) {

@@ -98,7 +98,8 @@ func (p *process) start() error {
 			Chunkserver: m.roles.chunkserver, Masters: c.masterPeers(), Server: p.server, RPC: p.client, Clock: m.clock, Logger: log,
 			Fatal:    func(error) { m.crash() },
 			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoWitness: c.conf.NoWitness, RepairAfter: c.conf.RepairAfter,
-			BucketStepsMax: 3, // the workloads have few keys
+			CacheBytes:     c.conf.LogBytes, // a small one makes the leader prefetch
+			BucketStepsMax: 3,               // the workloads have few keys
 		})
 		if err != nil {
 			return errors.Join(fmt.Errorf("master: %w", err), ln.Close())
