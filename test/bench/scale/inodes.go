@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -31,7 +32,7 @@ const (
 
 // The variables by which the capped process learns what to do.
 const (
-	childEnv  = "ASHLAR_SCALE_CHILD" // the store's directory
+	childEnv  = "ASHLAR_SCALE_CHILD" // the master's directory
 	countEnv  = "ASHLAR_SCALE_INODES"
 	cgroupEnv = "ASHLAR_SCALE_CGROUP"
 )
@@ -44,6 +45,7 @@ type inodesResult struct {
 	Names                float64       // of readdir with attributes, a second
 	DiskBytes, PeakBytes uint64        // the peak is of the resident set
 	Slowest              time.Duration // batch of the fill
+	Master               served
 }
 
 func measureInodes(ctx context.Context, r *report, o *options) error {
@@ -55,6 +57,7 @@ func measureInodes(ctx context.Context, r *report, o *options) error {
 	res.print(r, o.inodes)
 	r.atMost("peak resident memory", mib(res.PeakBytes), mib(uint64(capBytes)), "MiB")
 	r.atMost("reopened and answering", (res.Open + res.First).Seconds(), 5, "s")
+	r.atMost("master started and answering", res.Master.Start.Seconds(), 5, "s")
 	return nil
 }
 
@@ -62,6 +65,8 @@ func (res *inodesResult) print(r *report, n int) {
 	r.say("made at %.0f a second, slowest batch %.1f ms, %.0f MiB on disk", float64(n)/res.Fill.Seconds(), ms(res.Slowest), mib(res.DiskBytes))
 	r.say("random lookup %.0f us, %.0f a second; getattr %.0f us, %.0f a second; readdirplus %.0f names a second",
 		1000*ms(res.Lookup), res.Lookups, 1000*ms(res.GetAttr), res.GetAttrs, res.Names)
+	r.say("a master with %d callers: lookups %v", atOnce, res.Master.Lookups)
+	r.say("creates %v; removals %v", res.Master.Creates, res.Master.Removes)
 }
 
 // inodes runs the capped process and returns what it found, and how hard its
@@ -101,11 +106,18 @@ func child(out io.Writer, dir string) error {
 		return err
 	}
 	res := new(inodesResult)
+	ctx := context.Background()
+	if err := found(ctx, dir); err != nil {
+		return err
+	}
 	t, err := res.fill(dir, n)
 	if err != nil {
 		return err
 	}
-	if err := res.readBack(dir, t); err != nil {
+	if err := res.readBack(storeDir(dir), t); err != nil {
+		return err
+	}
+	if err := res.Master.measure(ctx, dir, t); err != nil {
 		return err
 	}
 	if res.PeakBytes, err = memory(os.Getpid(), "VmHWM"); err != nil {
@@ -127,7 +139,7 @@ type tree struct {
 func fileName(i int) string { return fmt.Sprintf("file-%07d.dat", i) }
 
 func (res *inodesResult) fill(dir string, n int) (*tree, error) {
-	store, err := openStore(dir)
+	store, err := openStore(storeDir(dir))
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +157,7 @@ func (res *inodesResult) fill(dir string, n int) (*tree, error) {
 		return nil, err
 	}
 	res.DiskBytes = store.Stats().DiskBytes
-	return t, store.Close()
+	return t, errors.Join(adopt(dir, store.Applied()), store.Close())
 }
 
 // grow makes a tree of n inodes and tells how long each batch took.

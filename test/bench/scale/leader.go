@@ -9,7 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -36,15 +36,17 @@ type leader struct {
 
 // openStore opens the store at dir with the defaults of a master.
 func openStore(dir string) (*kv.Store, error) {
-	return kv.Open(kv.Options{Dir: dir, Cluster: ashlar.ClusterID{1}})
+	return kv.Open(kv.Options{Dir: dir, Cluster: clusterID})
 }
 
 // newLeader makes a cluster with one session and one volume in an empty store.
 func newLeader(store *kv.Store) (*leader, error) {
 	l := &leader{store: store}
 	l.env = meta.Env{Now: time.Now().UnixNano(), Opens: nobody{}, Placer: groups(48), Space: space{}}
-	meta.InitCluster(l, &meta.Cluster{ID: ashlar.ClusterID{1}, History: 1, Created: l.env.Now})
-	key.StoreNumber(l, key.PoolName("default"), uint32(1))
+	if err := placement.CreateDefaultPool(l, 1, false); err != nil {
+		return nil, err
+	}
+	meta.InitCluster(l, &meta.Cluster{ID: clusterID, History: 1, Created: l.env.Now})
 	s, _, err := session.Make(l, l.env.Now, &session.Request{Name: "scale", Incarnation: 1, Nonce: 1})
 	if err != nil {
 		return nil, err
@@ -65,7 +67,7 @@ func newLeader(store *kv.Store) (*leader, error) {
 func (l *leader) change(body wire.Message) (wire.Message, error) {
 	l.seq++
 	l.env.Now++
-	o := &wire.Operation{Session: l.session, Seq: l.seq, Lowest: 1, Cred: ashlar.Cred{UID: 1000, GID: 1000, Checked: true}, Body: body}
+	o := &wire.Operation{Session: l.session, Seq: l.seq, Lowest: 1, Cred: owner, Body: body}
 	if l.seq > window {
 		o.Lowest = l.seq - window
 	}
@@ -149,7 +151,7 @@ func read(store *kv.Store, env *meta.Env, s ashlar.SessionID, body wire.Message)
 		return nil, err
 	}
 	v := &view{snap: snap}
-	o := &wire.Operation{Session: s, Cred: ashlar.Cred{UID: 1000, GID: 1000, Checked: true}, Body: body}
+	o := &wire.Operation{Session: s, Cred: owner, Body: body}
 	reply, _, err := meta.Evaluate(v, env, o)
 	if cerr := snap.Close(); cerr != nil && v.err == nil {
 		v.err = cerr

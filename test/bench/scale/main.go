@@ -10,8 +10,8 @@
 //	creates     64 creates at once through the SDK
 //	nodes       what small files cost all nodes, 60 of them beside 3
 //
-// inodes and checkpoint drive meta and kv as a leader does, without a cluster;
-// the others run bin/ashlar, every node a process of its own.
+// inodes and checkpoint drive meta and kv as a leader does, without a cluster.
+// inodes then starts a master on the generated store. The others run bin/ashlar, every node a process of its own.
 package main
 
 import (
