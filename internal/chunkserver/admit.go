@@ -48,6 +48,7 @@ func (s *Server) handlers() {
 	s.cfg.Server.HandleHere((*wire.Replicate)(nil).Kind(), func(m wire.Message) bool { return small(&m.(*wire.Replicate).Write) })
 	node((*wire.ReplicaSync)(nil).Kind(), s.handleReplicaSync)
 	node((*wire.ReplicaCommit)(nil).Kind(), s.handleReplicaCommit)
+	node((*wire.MemberProgress)(nil).Kind(), s.handleMemberProgress)
 	node((*wire.MemberRoom)(nil).Kind(), s.handleMemberRoom)
 	node((*wire.Ping)(nil).Kind(), handlePing)
 	node((*wire.Adopt)(nil).Kind(), s.handleAdopt)

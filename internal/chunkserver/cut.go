@@ -4,13 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
+
+// removalTime is how long a member removes chunks for one request. If chunks are left, it answers Busy,
+// and the masters repeat the request. The next step continues at the first chunk that is left.
+const removalTime = 250 * time.Millisecond
 
 // order is a request of the masters that every member of a group is to follow: it comes
 // to the primary, which has the others follow it.
@@ -93,11 +100,35 @@ func (t *seat) cut(m *wire.Cut) error {
 	}
 	if m.Truncate {
 		t.noteOrder(m.Epoch)
-		if err := t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1); err != nil {
+		err := t.d.store.Cut(m.Group, m.Layer, m.From, m.Cuts, m.Epoch+1, removalTime)
+		if errors.Is(err, chunkstore.ErrUnfinished) {
+			t.unfinished.Store(m.Layer, partialRemoval{m.Gen, m.From})
+		}
+		if err != nil {
 			return err
 		}
 	}
-	return t.d.store.SetGeneration(m.Group, m.Layer, m.Gen)
+	if err := t.d.store.SetGeneration(m.Group, m.Layer, m.Gen); err != nil {
+		return err
+	}
+	t.unfinished.CompareAndDelete(m.Layer, partialRemoval{m.Gen, m.From})
+	return nil
+}
+
+// partialRemoval is a truncation or deletion between two of its steps. Some of the chunks from an index
+// on are gone, so requests for all of these need the generation that follows it.
+type partialRemoval struct {
+	gen  ashlar.Generation
+	from uint32
+}
+
+// generation returns the lowest generation that a request for a chunk may have (I-10).
+func (t *seat) generation(l ashlar.LayerID, chunk uint32) ashlar.Generation {
+	gen := t.d.store.Generation(t.group, l)
+	if v, ok := t.unfinished.Load(l); ok && chunk >= v.(partialRemoval).from {
+		return max(gen, v.(partialRemoval).gen)
+	}
+	return gen
 }
 
 // cutDone tells whether the cut that raised an object to a generation is known
@@ -120,28 +151,6 @@ func (t *seat) noteCut(layer ashlar.LayerID, gen ashlar.Generation) {
 		t.cutsEpoch, t.cuts = e, map[ashlar.LayerID]ashlar.Generation{}
 	}
 	t.cuts[layer] = gen
-}
-
-// handleDeleteLayers removes layers for good.
-func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.Message, error) {
-	m := r.Msg.(*wire.DeleteLayers)
-	remove := func(t *seat) error { return t.d.store.DeleteLayers(m.Group, m.Layers) }
-	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, remove, func(ctx context.Context, t *seat) (wire.Message, error) {
-		if err := t.roomForDeleted(); err != nil {
-			return nil, err
-		}
-		local := func() error {
-			t.noteDeleted(m.Layers)
-			return remove(t)
-		}
-		remote := func(d ashlar.DiskID) wire.Message {
-			c := *m
-			c.Disk = d
-			return &c
-		}
-		// One layer at a time is held; the files are removed for all at once.
-		return nil, t.onAll(ctx, m.Epoch, layerSpans(m.Layers...), nil, local, remote)
-	})
 }
 
 // spansMax is how many layers are held one by one: of more the whole group is.
@@ -234,7 +243,11 @@ func (t *seat) onMembers(e ashlar.Epoch, local func() error, remote func(ashlar.
 	errs[len(members)] = t.guarded(e, local)
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
-		return ashlar.E("change object", ashlar.NotReady, t.subject(), err)
+		kind := ashlar.Busy // every member has made a step
+		if slices.ContainsFunc(errs, func(err error) bool { return err != nil && ashlar.KindOf(err) != ashlar.Busy }) {
+			kind = ashlar.NotReady
+		}
+		return ashlar.E("change object", kind, t.subject(), err)
 	}
 	return t.still(e)
 }

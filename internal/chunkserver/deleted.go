@@ -1,11 +1,16 @@
 package chunkserver
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // A primary remembers the layers that were deleted in its epoch. A late write would otherwise
@@ -16,6 +21,47 @@ import (
 type deletedLayer struct {
 	layer ashlar.LayerID
 	at    clock.Time
+}
+
+// handleDeleteLayers makes a step of the deletion of layers. It holds only a few layers at a time, so
+// that the group's other clients do not wait.
+func (s *Server) handleDeleteLayers(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.DeleteLayers)
+	remove := func(t *seat) error { return t.deleteLayers(m.Layers) }
+	return s.follow(ctx, order{m.Disk, m.Group, m.Epoch, m.Term}, remove, func(ctx context.Context, t *seat) (wire.Message, error) {
+		if err := t.roomForDeleted(m.Layers); err != nil {
+			return nil, err
+		}
+		for layers := range slices.Chunk(m.Layers, spansMax) {
+			local := func() error {
+				t.noteDeleted(layers)
+				return t.deleteLayers(layers)
+			}
+			remote := func(d ashlar.DiskID) wire.Message {
+				c := *m
+				c.Disk, c.Layers = d, layers
+				return &c
+			}
+			if err := t.onAll(ctx, m.Epoch, layerSpans(layers...), nil, local, remote); err != nil {
+				return nil, err
+			}
+		}
+		return nil, nil
+	})
+}
+
+// deleteLayers makes a step of a deletion on this disk.
+func (t *seat) deleteLayers(layers []ashlar.LayerID) error {
+	err := t.d.store.DeleteLayers(t.group, layers, removalTime)
+	for _, l := range layers {
+		t.taken.Delete(l)
+		if err != nil {
+			t.unfinished.Store(l, partialRemoval{gen: math.MaxUint64})
+		} else {
+			t.unfinished.Delete(l)
+		}
+	}
+	return err
 }
 
 // noteDeleted remembers layers as deleted.
@@ -37,10 +83,13 @@ func (t *seat) noteDeleted(layers []ashlar.LayerID) {
 
 // roomForDeleted forgets the oldest entries of a full table if no request can name them any
 // more. It refuses while the table stays full. The masters repeat a refused deletion.
-func (t *seat) roomForDeleted() error {
+func (t *seat) roomForDeleted(layers []ashlar.LayerID) error {
 	limits, now := &t.l.s.cfg.Limits, t.l.s.clk.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if !slices.ContainsFunc(layers, func(l ashlar.LayerID) bool { return !t.isDeleted(l) }) {
+		return nil // a further step needs no entry
+	}
 	for t.deletedEpoch == t.sm.Epoch() && len(t.deletedOrder) >= limits.DeletedMax {
 		oldest := t.deletedOrder[0]
 		if now.Sub(oldest.at) < limits.DeletedAge {

@@ -269,11 +269,17 @@ func (t *seat) mergeOnAll(ctx context.Context, m *wire.Merge) error {
 		span := &replication.Span{Layer: m.Into, Chunk: m.Chunk, Off: m.Off, End: m.Off + m.Len, Shared: true}
 		return t.onAll(ctx, m.Epoch, []*replication.Span{span}, gone, local, remote)
 	}
+	if m.Len == wire.MergeSynced || m.Step == wire.MergeEnd {
+		// These steps sync the upper layer. Most of that is done here, while clients continue.
+		if err := t.syncUpper(m); err != nil {
+			return err
+		}
+	}
 	// Who reads a layer over these goes through them; a scrub looks at both.
 	for {
-		over, cloned := t.d.store.Over(m.Group, m.Into), false
+		over, cloned := t.d.store.NearestOver(m.Group, m.Into, spansMax), false
 		done := func() bool {
-			cloned = !slices.Equal(over, t.d.store.Over(m.Group, m.Into))
+			cloned = !slices.Equal(over, t.d.store.NearestOver(m.Group, m.Into, spansMax))
 			return cloned || gone()
 		}
 		var err error
@@ -302,11 +308,8 @@ func (t *seat) syncedOnAll(ctx context.Context, m *wire.Merge, spans []*replicat
 	if done() {
 		return t.still(m.Epoch)
 	}
-	t.mu.Lock()
-	members := t.sm.Members()
-	t.mu.Unlock()
-	if err := t.syncOnce(m.Epoch, members, &wire.Address{Group: m.Group, Epoch: m.Epoch, Layer: m.Into}); err != nil {
-		return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
+	if err := t.syncUpper(m); err != nil {
+		return err
 	}
 	if err := t.onMembers(m.Epoch, func() error { return nil }, remote); err != nil {
 		return err
@@ -315,6 +318,32 @@ func (t *seat) syncedOnAll(ctx context.Context, m *wire.Merge, spans []*replicat
 		return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
 	}
 	return t.still(m.Epoch)
+}
+
+// syncUpper syncs the upper layer of a merge on all members.
+func (t *seat) syncUpper(m *wire.Merge) error {
+	t.mu.Lock()
+	members := t.sm.Members()
+	t.mu.Unlock()
+	if err := t.syncOnce(m.Epoch, members, &wire.Address{Group: m.Group, Epoch: m.Epoch, Layer: m.Into}); err != nil {
+		return ashlar.E("merge", ashlar.NotReady, t.subject(), err)
+	}
+	return nil
+}
+
+// noteTake is called before a step takes chunks. A step begins only when all members have made the
+// earlier ones, so the chunks of the step before are merged everywhere.
+func (t *seat) noteTake(m *wire.Merge) error {
+	before, _ := t.taken.Load(m.Into)
+	chunks, _ := before.([]uint32)
+	for _, i := range chunks {
+		if i < m.Chunk {
+			t.d.store.MergedEverywhere(t.key(wire.ChunkKey{Layer: m.Into, Index: i}), m.Epoch+1)
+		}
+	}
+	chunks, err := t.d.store.ChunksOf(m.Group, m.Layer, m.Chunk, takeMax)
+	t.taken.Store(m.Into, append(chunks, m.Chunk)) // a fold has already removed the lower chunk
+	return err
 }
 
 // merge makes one step here. Regions get the next epoch, as those of a cut.
@@ -339,11 +368,13 @@ func (t *seat) merge(m *wire.Merge) error {
 			return err
 		}
 	}
-	// A step begins only when all members have made the earlier ones.
-	d.MergedEverywhere(m.Group, m.Into, m.Chunk, m.Epoch+1)
+	if err := t.noteTake(m); err != nil {
+		return err
+	}
 	if err := d.Take(m.Group, m.Layer, m.Into, m.Chunk, m.Until, m.Epoch+1, origin); err != nil || m.Step == wire.MergeTake {
 		return err
 	}
+	t.taken.Delete(m.Into)
 	t.expireTombstones()
 	return d.Unstack(m.Group, m.Layer, m.Into)
 }

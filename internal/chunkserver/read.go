@@ -71,7 +71,7 @@ func (t *seat) readUnder(m *wire.Read, buf []byte) (sums []uint32, zero bool, er
 }
 
 func (t *seat) gateRead(a *wire.Address) error {
-	if a.Gen < t.d.store.Generation(t.group, a.Layer) {
+	if a.Gen < t.generation(a.Layer, a.Chunk) {
 		return ashlar.WrongGeneration // I-10
 	}
 	if a.Gen > 1 {

@@ -63,6 +63,9 @@ type seat struct {
 	deletedOrder []deletedLayer
 	deletedEpoch ashlar.Epoch
 
+	unfinished sync.Map // partialRemoval by layer
+	taken      sync.Map // the chunk indexes of the last step of a merge, by its upper layer
+
 	refilling map[chunkstore.Key]bool // to be made whole on all members
 
 	beside  *localread.Slot // for processes that read the files themselves; nil until one asked
@@ -129,7 +132,7 @@ func (t *seat) gate(op *replication.Op) error {
 	if t.l.fenced(op.Write.Session) {
 		return ashlar.NoSession
 	}
-	if op.Write.Gen < t.d.store.Generation(t.group, op.Write.Layer) {
+	if op.Write.Gen < t.generation(op.Write.Layer, op.Write.Chunk) {
 		return ashlar.WrongGeneration // I-10
 	}
 	if t.isDeleted(op.Write.Layer) {

@@ -25,7 +25,7 @@ const (
 	// memberTimeout is how long a member may take to answer before it is
 	// asked whether it is alive, and then reported.
 	memberTimeout = time.Second
-	// memberSlow is how long a member that is alive may take for one request.
+	// memberSlow is how long a member that is alive may take for one request without making progress.
 	memberSlow = 15 * time.Second
 	// admitWait is how long a request waits for a group that is not ready.
 	admitWait = 2 * time.Second

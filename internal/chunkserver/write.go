@@ -375,33 +375,3 @@ func (t *seat) showBlock(c *wire.Copy, w *wire.Write) error {
 	}
 	return err
 }
-
-// call makes a request of a member, patiently.
-func (t *seat) call(ctx context.Context, d ashlar.DiskID, e ashlar.Epoch, req, reply wire.Message) error {
-	addr := t.addr(d)
-	return t.patiently(ctx, d, e, func(ctx context.Context) error {
-		return t.l.s.cfg.RPC.Call(ctx, addr, req, reply)
-	})
-}
-
-// patiently waits for an answer of a member. One that does not answer within
-// memberTimeout is asked whether it is alive; if it is not, or cannot be
-// reached, it is reported. The request itself goes on for memberSlow.
-func (t *seat) patiently(ctx context.Context, d ashlar.DiskID, e ashlar.Epoch, answer func(context.Context) error) error {
-	cctx, cancel := context.WithTimeout(ctx, memberSlow)
-	defer cancel()
-	stop := t.l.s.clk.AfterFunc(memberTimeout, func() {
-		pctx, pcancel := context.WithTimeout(cctx, memberTimeout)
-		defer pcancel()
-		err := t.l.s.cfg.RPC.Call(pctx, t.addr(d), &wire.ReplicaCommit{Disk: d, Group: t.group, Epoch: e}, nil)
-		if cctx.Err() == nil && (errors.Is(err, ashlar.Unreachable) || errors.Is(err, ashlar.Timeout)) {
-			t.failed(d, e, err)
-		}
-	})
-	err := answer(cctx)
-	stop()
-	if err != nil && ctx.Err() == nil && (errors.Is(err, ashlar.Unreachable) || errors.Is(err, ashlar.Timeout)) {
-		t.failed(d, e, err)
-	}
-	return err
-}

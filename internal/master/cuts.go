@@ -186,6 +186,9 @@ func (l *lead) sendCut(c *wire.Cut) {
 			if err == nil {
 				return
 			}
+			if ashlar.KindOf(err) == ashlar.Busy {
+				continue // the group has made a step, and more chunks are left
+			}
 			if !errors.Is(err, ashlar.WrongEpoch) {
 				l.m.log.Debug("cannot send a truncation or snapshot to a placement group", "pg", uint32(c.Group), "err", err)
 			}

@@ -20,6 +20,9 @@ const (
 	deletesMax   = 1024            // layers looked at together
 	deletesNoted = 64 << 10        // layers noted, 8 bytes each
 	deletesAgain = 2 * time.Second // between looks through the whole queue
+
+	deleteStepMax = 64          // layers in one request
+	deleteTime    = time.Second // of one turn of a group
 )
 
 // deletions is which layers have come into the queue of deletions since it was
@@ -35,18 +38,18 @@ type deletions struct {
 // forgotten them.
 func (d *deletions) note(ops []kv.Op) {
 	for i := range ops {
-		layer, ok := key.DeletionOf(ops[i].Key)
-		if !ok || ops[i].Delete {
-			continue
+		if layer, ok := key.DeletionOf(ops[i].Key); ok && !ops[i].Delete {
+			d.add(layer)
 		}
-		d.mu.Lock()
-		if len(d.noted) < deletesNoted {
-			d.noted = append(d.noted, layer)
-		} else {
-			d.all = true
-		}
-		d.mu.Unlock()
 	}
+}
+
+// add notes layers that are in the queue.
+func (d *deletions) add(layers ...ashlar.LayerID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n := min(len(layers), deletesNoted-len(d.noted))
+	d.noted, d.all = append(d.noted, layers[:n]...), d.all || n < len(layers)
 }
 
 // take returns what was noted, in order, and whether there was more.
@@ -156,23 +159,41 @@ func (l *lead) deletePage(list []namespace.Deletion, failed map[ashlar.PGID]bool
 	wg.Wait()
 }
 
+// deleteFrom has a group delete layers for about deleteTime, and reports whether the group made
+// progress. The layers that are left get another turn after the deletions of other groups.
 func (l *lead) deleteFrom(id ashlar.PGID, layers []ashlar.LayerID) bool {
-	g, addr, gone := l.cleanupPrimaryOf(id)
-	if !gone {
-		if addr == "" {
-			return false
-		}
-		ctx, cancel := context.WithTimeout(l.ctx, driveCall)
-		defer cancel()
-		m := &wire.DeleteLayers{Group: id, Epoch: g.Epoch, Layers: layers, Term: l.term}
-		if err := l.m.cfg.RPC.Call(ctx, addr, m, &wire.Empty{}); err != nil {
+	done, ok := 0, true
+	for began := l.m.clk.Now(); ok && done < len(layers) && l.m.clk.Now().Sub(began) < deleteTime; {
+		step := layers[done:min(done+deleteStepMax, len(layers))]
+		if err := l.sendDeletion(id, step); err == nil {
+			done += len(step)
+		} else if ok = ashlar.KindOf(err) == ashlar.Busy; !ok {
 			l.m.log.Debug("cannot remove deleted data from a placement group", "pg", uint32(id), "err", err)
-			return false
 		}
 	}
+	if ok {
+		l.dead.add(layers[done:]...)
+	}
+	if done == 0 {
+		return ok
+	}
 	err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
-		return fmt.Sprintf("pg %d: %d layers deleted", id, len(layers)), namespace.DeletionDone(tx, id, layers)
+		return fmt.Sprintf("pg %d: %d layers deleted", id, done), namespace.DeletionDone(tx, id, layers[:done])
 	})
 	l.logged("cannot record that deleted data was removed from a placement group", err)
-	return err == nil
+	return ok && err == nil
+}
+
+// sendDeletion asks a group's primary for one step of a deletion. It fails with Busy if chunks are left.
+func (l *lead) sendDeletion(id ashlar.PGID, layers []ashlar.LayerID) error {
+	g, addr, gone := l.cleanupPrimaryOf(id)
+	if gone {
+		return nil
+	}
+	if addr == "" {
+		return ashlar.NotReady
+	}
+	ctx, cancel := context.WithTimeout(l.ctx, driveCall)
+	defer cancel()
+	return l.m.cfg.RPC.Call(ctx, addr, &wire.DeleteLayers{Group: id, Epoch: g.Epoch, Layers: layers, Term: l.term}, &wire.Empty{})
 }

@@ -3,6 +3,7 @@ package chunkstore
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -130,7 +131,7 @@ func (d *Disk) remove(k Key) error {
 	}
 	d.handles.forget(c)
 	d.healed.Add(d.rot.gone(k))
-	d.unsynced.drop(k.Group, k.Layer, func(i uint32) bool { return i != k.Index })
+	d.unsynced.drop(k)
 	d.ClearSuspect(k)
 	return nil
 }
@@ -167,52 +168,44 @@ func (d *Disk) DeleteChunks(g ashlar.PGID, chunks []wire.ChunkKey) error {
 // DeleteLayer durably removes all chunks of an object in a group and forgets
 // its generation.
 func (d *Disk) DeleteLayer(g ashlar.PGID, l ashlar.LayerID) error {
-	return d.DeleteLayers(g, []ashlar.LayerID{l})
+	return d.DeleteLayers(g, []ashlar.LayerID{l}, NoTimeLimit)
 }
 
-// DeleteLayers is DeleteLayer of many objects; each directory is
-// synced once.
-func (d *Disk) DeleteLayers(g ashlar.PGID, layers []ashlar.LayerID) error {
+// DeleteLayers is DeleteLayer of many objects; each directory is synced once. After about the given
+// time it stops with ErrUnfinished.
+func (d *Disk) DeleteLayers(g ashlar.PGID, layers []ashlar.LayerID, limit time.Duration) error {
 	if err := d.Failed(); err != nil {
 		return err
 	}
-	bySlot := map[uint8]map[ashlar.LayerID]bool{}
+	r := d.newRemoval(limit)
 	var gens []groupEntry
 	for _, l := range layers {
-		s := slotOf(l)
-		if bySlot[s] == nil {
-			bySlot[s] = map[ashlar.LayerID]bool{}
+		if err := r.addChunks(g, l, 0, nil); err != nil {
+			return err
 		}
-		bySlot[s][l] = true
 		if _, stacked := d.Stacked(g, l); stacked || d.Generation(g, l) > 1 {
 			gens = append(gens, groupEntry{kind: groupNoGen, group: g, layer: l})
 		}
 	}
-	var keys []Key
-	for s, set := range bySlot {
-		keys = append(keys, slices.DeleteFunc(d.inventory.keys(slotKey{g, s}), func(k Key) bool { return !set[k.Layer] })...)
-	}
-	if err := d.removeAll(keys); err != nil {
+	if err := d.removeAll(r.batch); err != nil {
 		return err
 	}
 	if err := d.settle(g, layers); err != nil {
 		return err
 	}
-	for _, l := range layers {
-		d.forgetLayer(g, l)
-	}
+	d.forgetSuspects(g, layers)
 	if len(gens) == 0 {
 		return nil
 	}
 	return d.groups.put(gens...)
 }
 
-// forgetLayer drops suspects of chunks that have no file.
-func (d *Disk) forgetLayer(g ashlar.PGID, l ashlar.LayerID) {
+// forgetSuspects drops the suspects of deleted layers. Their chunks have no file.
+func (d *Disk) forgetSuspects(g ashlar.PGID, layers []ashlar.LayerID) {
 	var keys []Key
 	d.marks.mu.Lock()
 	for k := range d.marks.suspects[g] {
-		if k.Layer == l {
+		if slices.Contains(layers, k.Layer) {
 			keys = append(keys, k)
 		}
 	}
@@ -222,31 +215,30 @@ func (d *Disk) forgetLayer(g ashlar.PGID, l ashlar.LayerID) {
 
 // Cut durably cuts an object in a group: chunks in cuts to their lengths, every
 // other chunk at or above from away (wire.Cut), where nothing shows of the layer
-// below any more.
-func (d *Disk) Cut(g ashlar.PGID, l ashlar.LayerID, from uint32, cuts []wire.ChunkCut, epoch ashlar.Epoch) error {
+// below any more. After about the given time it stops with ErrUnfinished.
+func (d *Disk) Cut(g ashlar.PGID, l ashlar.LayerID, from uint32, cuts []wire.ChunkCut, epoch ashlar.Epoch, limit time.Duration) error {
 	if err := d.Failed(); err != nil {
 		return err
-	}
-	lens := map[uint32]uint32{}
-	for _, c := range cuts {
-		lens[c.Chunk] = c.Len
 	}
 	if err := d.hide(g, l, from); err != nil {
 		return err
 	}
+	// The layer below is hidden there, so nothing has to cover it.
+	r := d.newRemoval(limit)
+	kept := func(index uint32) bool {
+		return slices.ContainsFunc(cuts, func(c wire.ChunkCut) bool { return c.Chunk == index })
+	}
+	if err := r.addChunks(g, l, from, kept); err != nil {
+		return err
+	}
+	if err := d.removeAll(r.batch); err != nil {
+		return err
+	}
 	for _, c := range cuts {
-		if err := d.truncate(Key{g, l, c.Chunk}, lens[c.Chunk], epoch); err != nil {
+		if err := d.truncate(Key{g, l, c.Chunk}, c.Len, epoch); err != nil {
 			return err
 		}
 		d.inventory.lowerEpoch(Key{g, l, c.Chunk}, epoch)
-	}
-	// The layer below is hidden there, so nothing has to cover it.
-	past := slices.DeleteFunc(d.layerKeys(g, l), func(k Key) bool {
-		_, cut := lens[k.Index]
-		return cut || k.Index < from
-	})
-	if err := d.removeAll(past); err != nil {
-		return err
 	}
 	return d.settle(g, []ashlar.LayerID{l})
 }

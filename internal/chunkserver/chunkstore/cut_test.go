@@ -23,7 +23,7 @@ func TestACutMadeAgainIsAChangeOfItsEpoch(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, e := range []ashlar.Epoch{5, 6} {
-		if err := d.Cut(1, 2, 4, []wire.ChunkCut{{Chunk: 3, Len: 100}}, e); err != nil {
+		if err := d.Cut(1, 2, 4, []wire.ChunkCut{{Chunk: 3, Len: 100}}, e, chunkstore.NoTimeLimit); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -77,7 +77,7 @@ func TestATruncationHasTheContentEpochInWhichItIsMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	const epoch = 4
-	if err := d.Cut(1, 2, 1, []wire.ChunkCut{{Len: 5000}}, epoch+1); err != nil {
+	if err := d.Cut(1, 2, 1, []wire.ChunkCut{{Len: 5000}}, epoch+1, chunkstore.NoTimeLimit); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Close(); err != nil {

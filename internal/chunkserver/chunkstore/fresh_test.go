@@ -157,7 +157,7 @@ func (o *overlaid) step() {
 		o.must(chunkstoretest.WriteZero(o.d, k, uint32(off), uint32(n), 2))
 	case 4:
 		o.fs.Do(func() { h.write(off, make([]byte, 8*block-off)) })
-		o.must(o.d.Cut(1, 20, 2, []wire.ChunkCut{{Chunk: k.Index, Len: uint32(off)}}, 2))
+		o.must(o.d.Cut(1, 20, 2, []wire.ChunkCut{{Chunk: k.Index, Len: uint32(off)}}, 2, chunkstore.NoTimeLimit))
 		o.fs.Do(synced)
 	case 5: // a step of a merge, which changes nothing
 		o.must(o.d.Fill(k, 0, 64<<10, 2))

@@ -16,6 +16,9 @@ import (
 // fillUnit is how much Fill copies at a time, in bytes.
 const fillUnit = 256 << 10
 
+// takePage is how many chunks Take lists and renames at a time.
+const takePage = 16
+
 // ChunksOf returns the indexes from one on that a layer, those below it not
 // counted, has chunks of in a group, in order, at most limit of them.
 func (d *Disk) ChunksOf(g ashlar.PGID, l ashlar.LayerID, from uint32, limit int) ([]uint32, error) {
@@ -131,15 +134,26 @@ func (d *Disk) Take(g ashlar.PGID, from, into ashlar.LayerID, lo, hi uint32, epo
 	if e, _ := d.Stacked(g, into); e.Parent != from {
 		return nil // done before
 	}
-	list, err := d.ChunksOf(g, from, lo, int(hi-lo))
-	if err != nil {
-		return err
-	}
-	var moving []uint32
-	for _, i := range list {
-		if i >= hi {
+	for lo < hi {
+		list, err := d.ChunksOf(g, from, lo, takePage)
+		if err != nil {
+			return err
+		}
+		if list = slices.DeleteFunc(list, func(i uint32) bool { return i >= hi }); len(list) == 0 {
 			break
 		}
+		if err := d.takeChunks(g, from, into, list, epoch, origin); err != nil {
+			return err
+		}
+		lo = list[len(list)-1] + 1
+	}
+	return d.syncDir(g, slotOf(from))
+}
+
+// takeChunks is Take of some chunks. Removals are durable after syncDir.
+func (d *Disk) takeChunks(g ashlar.PGID, from, into ashlar.LayerID, list []uint32, epoch ashlar.Epoch, origin *wire.Origin) error {
+	var moving []uint32
+	for _, i := range list {
 		moves, err := d.prepareTake(Key{g, from, i}, Key{g, into, i}, epoch, origin)
 		if err != nil {
 			return err
@@ -149,7 +163,7 @@ func (d *Disk) Take(g ashlar.PGID, from, into ashlar.LayerID, lo, hi uint32, epo
 		}
 	}
 	if len(moving) == 0 {
-		return d.syncDir(g, slotOf(from))
+		return nil
 	}
 	return d.moveUp(g, from, into, moving)
 }
@@ -225,15 +239,9 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 	return true, d.Touch(from, epoch, origin)
 }
 
-// MergedEverywhere notes that all in-sync members have merged the chunks of a layer below an index.
-// next is the epoch that the merge wrote into their records.
-func (d *Disk) MergedEverywhere(g ashlar.PGID, into ashlar.LayerID, below uint32, next ashlar.Epoch) {
-	for _, k := range d.layerKeys(g, into) {
-		if k.Index < below {
-			d.inventory.lowerEpoch(k, next)
-		}
-	}
-}
+// MergedEverywhere notes that all in-sync members have merged a chunk. next is the epoch that the
+// merge wrote into its records.
+func (d *Disk) MergedEverywhere(k Key, next ashlar.Epoch) { d.inventory.lowerEpoch(k, next) }
 
 // renameChunk renames the file of one chunk over the file of another chunk. The change is
 // durable after syncDir of both.

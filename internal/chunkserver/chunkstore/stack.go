@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"math"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -36,10 +37,15 @@ func (s *groups) unstack(g ashlar.PGID, l ashlar.LayerID) {
 // Over returns a layer and all that lie over it, in which it may show, each before
 // those over it.
 func (d *Disk) Over(g ashlar.PGID, l ashlar.LayerID) []ashlar.LayerID {
+	return d.NearestOver(g, l, math.MaxInt)
+}
+
+// NearestOver is Over, but stops when it has found at least n layers.
+func (d *Disk) NearestOver(g ashlar.PGID, l ashlar.LayerID, n int) []ashlar.LayerID {
 	d.groups.mu.Lock()
 	defer d.groups.mu.Unlock()
 	out := []ashlar.LayerID{l}
-	for i := 0; i < len(out); i++ {
+	for i := 0; i < len(out) && len(out) < n; i++ {
 		out = append(out, d.groups.over[layerKey{g, out[i]}]...)
 	}
 	return out

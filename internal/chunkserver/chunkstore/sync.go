@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"sync"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -18,6 +19,8 @@ type unsynced struct {
 	groups map[ashlar.PGID]map[ashlar.LayerID]*layerSync
 	n      int
 	tick   uint64
+
+	progress atomic.Int64 // the clock.Time at which the sync of a chunk last finished
 }
 
 // layerSync is the unsynced chunks of one object in one group.
@@ -138,21 +141,19 @@ func (u *unsynced) older(age uint64, all bool) (out []layerKey) {
 	return out
 }
 
-// drop forgets a layer's chunks from an index on: they are removed.
-func (u *unsynced) drop(g ashlar.PGID, l ashlar.LayerID, keep func(index uint32) bool) {
+// drop forgets a chunk that is removed.
+func (u *unsynced) drop(k Key) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	ls := u.groups[g][l]
+	ls := u.groups[k.Group][k.Layer]
 	if ls == nil {
 		return
 	}
-	for i := range ls.chunks {
-		if !keep(i) {
-			delete(ls.chunks, i)
-			u.n--
-		}
+	if _, ok := ls.chunks[k.Index]; ok {
+		delete(ls.chunks, k.Index)
+		u.n--
 	}
-	u.tidy(g, l, ls)
+	u.tidy(k.Group, k.Layer, ls)
 }
 
 // tidy forgets a layer with nothing to remember. u.mu must be held.
@@ -285,6 +286,7 @@ func (d *Disk) syncChunk(k Key) error {
 	if err := sync(f); err != nil {
 		return d.lose(err)
 	}
+	d.unsynced.progress.Store(int64(d.clk.Now()))
 	d.inventory.syncedFile(k, entry, bounds)
 	return nil
 }

@@ -312,7 +312,7 @@ func cut(t *testing.T, p Place) {
 		k.Index = i
 		must(t, Write(d, k, 0, bytes.Repeat([]byte{byte(i + 1)}, 8192), 1))
 	}
-	must(t, d.Cut(key.Group, key.Layer, 3, []wire.ChunkCut{{Chunk: 1, Len: 10}, {Chunk: 4, Len: 4096}}, 2))
+	must(t, d.Cut(key.Group, key.Layer, 3, []wire.ChunkCut{{Chunk: 1, Len: 10}, {Chunk: 4, Len: 4096}}, 2, chunkstore.NoTimeLimit))
 	for i, want := range []int{8192, 10, 8192, 0, 4096, 0} {
 		k.Index = uint32(i)
 		got := MustRead(t, d, k, 0, 8192)
@@ -332,7 +332,7 @@ func deleteLayers(t *testing.T, p Place) {
 	for l := ashlar.LayerID(1); l < 600; l += 2 {
 		layers = append(layers, l)
 	}
-	must(t, d.DeleteLayers(1, layers))
+	must(t, d.DeleteLayers(1, layers, chunkstore.NoTimeLimit))
 	must(t, d.DeleteLayer(1, 0))
 	must(t, d.DeleteLayer(1, 100000))
 	keys, err := d.Keys(1, wire.ChunkKey{}, 1000)

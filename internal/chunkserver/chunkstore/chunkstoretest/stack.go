@@ -147,7 +147,7 @@ func (f *forest) change(x *tree) {
 		clear(x.model[i][off : off+n])
 	case 1:
 		cut := wire.ChunkCut{Chunk: uint32(i), Len: uint32(off)}
-		must(f.t, f.d.Cut(forestGroup, x.layer, uint32(i+1), []wire.ChunkCut{cut}, f.epoch))
+		must(f.t, f.d.Cut(forestGroup, x.layer, uint32(i+1), []wire.ChunkCut{cut}, f.epoch, chunkstore.NoTimeLimit))
 		clear(x.model[i][off:])
 		for _, m := range x.model[i+1:] {
 			clear(m)
