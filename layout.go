@@ -3,6 +3,7 @@ package ashlar
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 )
 
@@ -33,6 +34,11 @@ type Segment struct {
 	First      uint32 // index of the first chunk
 	StripeUnit uint32 // in bytes; a power of two, at most the chunk size
 	Groups     []PGID // placement groups in striping order
+}
+
+// Equal reports whether two segments place their chunks in the same way.
+func (s Segment) Equal(other Segment) bool {
+	return s.First == other.First && s.StripeUnit == other.StripeUnit && slices.Equal(s.Groups, other.Groups)
 }
 
 // Policy determines the layout of new files in a volume.

@@ -19,7 +19,8 @@ stored in a placement group, a set of disks that hold replicas of the same data.
 
 The first chunk of a file uses one placement group. The rest of the file is
 striped over --stripe-width groups, as in RAID 0: --stripe-unit bytes go to one
-group, the next --stripe-unit bytes to the next group, and so on.
+group, the next --stripe-unit bytes to the next group, and so on. A very
+large file changes to other groups at intervals, so that it can use all disks.
 
 `
 

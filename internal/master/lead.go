@@ -98,6 +98,8 @@ type lead struct {
 	backups      backupQueue
 	backupWanted chan struct{}
 
+	outgrown chan ashlar.Inode // files whose layouts need a limit
+
 	cuts    cuts
 	dead    deletions
 	kick    chan struct{} // background work may be due
@@ -121,6 +123,7 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 	}
 	l.record = termRecord{Start: l.done, Nonce: rand.Uint64()}
 	l.backupWanted = make(chan struct{}, 1)
+	l.outgrown = make(chan ashlar.Inode, outgrownMax)
 	l.evaluator.l = l
 	l.evaluator.tx.store, l.evaluator.tx.over = m.store, &l.over
 	l.checkStoreSize()
@@ -166,6 +169,7 @@ func (l *lead) start() {
 	l.wg.Go(l.driveReaping)
 	l.wg.Go(l.driveDeletes)
 	l.wg.Go(l.driveMerges)
+	l.wg.Go(l.driveLimits)
 	l.wg.Go(l.driveBackups)
 	l.wg.Go(l.trackGrowth)
 }

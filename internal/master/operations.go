@@ -294,6 +294,7 @@ func (l *lead) env() *meta.Env {
 	return &meta.Env{
 		Now: now, Ahead: ahead, Uptime: l.uptime(), Term: l.term, Opens: l.leasing.OpenFiles(), Placer: placer{l}, Space: spaceOf{l},
 		Cluster: evaluateCluster, Quotas: quotaEvents{l}, Summarize: l.requestSummaries, StepsMax: l.m.cfg.BucketStepsMax,
+		Spreader: placer{l}, Outgrown: l.noteOutgrown,
 	}
 }
 

@@ -66,12 +66,11 @@ func (r *Run) layoutOf(chunks []chunk, old ashlar.Layout, groups []ashlar.PGID) 
 	if segments[0] == nil {
 		segments[0] = &ashlar.Segment{StripeUnit: out.ChunkSize, Groups: make([]ashlar.PGID, 1)}
 	}
-	if len(segments) == 1 && len(old.Segments) > 1 && old.ChunkSize == out.ChunkSize { // no chunk describes the later segment
-		s := old.Segments[1]
-		segments[s.First] = &ashlar.Segment{First: s.First, StripeUnit: s.StripeUnit, Groups: make([]ashlar.PGID, len(s.Groups))}
+	if old.ChunkSize == out.ChunkSize {
+		keepSegments(segments, old.Segments, chunks)
 	}
 	for _, first := range slices.Sorted(maps.Keys(segments)) {
-		out.Segments = append(out.Segments, *segments[first])
+		out.Segments = append(endStripeSets(out.Segments, first, out.ChunkSize), *segments[first])
 	}
 	for _, c := range chunks {
 		s, _ := out.SegmentOf(c.Index)
@@ -84,6 +83,42 @@ func (r *Run) layoutOf(chunks []chunk, old ashlar.Layout, groups []ashlar.PGID) 
 		out.Limit = 1 // the file gets a wider stripe when it grows
 	}
 	return out
+}
+
+// keepSegments adds the old segments that no chunk describes, unless a chunk contradicts them. Their
+// chunks may be on a missing disk, or not written yet.
+func keepSegments(segments map[uint32]*ashlar.Segment, old []ashlar.Segment, chunks []chunk) {
+	used := map[uint32]uint32{} // the end of the last stripe set with a chunk, by the first chunk of its segment
+	for _, c := range chunks {
+		if o, width := &c.Origin, uint32(c.Origin.Width); width > 0 && o.First <= c.Index {
+			used[o.First] = max(used[o.First], c.Index-(c.Index-o.First)%width+width)
+		}
+	}
+	described := slices.Sorted(maps.Keys(segments))
+	for _, s := range old {
+		i, found := slices.BinarySearch(described, s.First)
+		if !found && used[described[i-1]] <= s.First {
+			segments[s.First] = &ashlar.Segment{First: s.First, StripeUnit: s.StripeUnit, Groups: make([]ashlar.PGID, len(s.Groups))}
+		}
+	}
+}
+
+// endStripeSets prepares segments for another one that begins at chunk next. If the segment before that
+// one is unknown, the last stripe set can be incomplete. A segment of one group then replaces that set.
+func endStripeSets(segments []ashlar.Segment, next, chunkSize uint32) []ashlar.Segment {
+	if len(segments) == 0 {
+		return segments
+	}
+	s := &segments[len(segments)-1]
+	rest := (next - s.First) % uint32(len(s.Groups))
+	if rest == 0 {
+		return segments
+	}
+	filler := ashlar.Segment{First: next - rest, StripeUnit: chunkSize, Groups: make([]ashlar.PGID, 1)}
+	if filler.First == s.First {
+		segments = segments[:len(segments)-1]
+	}
+	return append(segments, filler)
 }
 
 // fillLanes gives a group to each position of a stripe that has none. The old layout comes first,
@@ -119,9 +154,7 @@ func locates(l *ashlar.Layout, c *chunk) bool {
 }
 
 func sameLayout(a, b *ashlar.Layout) bool {
-	return a.ChunkSize == b.ChunkSize && a.Limit == b.Limit && slices.EqualFunc(a.Segments, b.Segments, func(x, y ashlar.Segment) bool {
-		return x.First == y.First && x.StripeUnit == y.StripeUnit && slices.Equal(x.Groups, y.Groups)
-	})
+	return a.ChunkSize == b.ChunkSize && a.Limit == b.Limit && slices.EqualFunc(a.Segments, b.Segments, ashlar.Segment.Equal)
 }
 
 // dataEnd returns the offset in a file after its last written byte. A chunk with an unreadable header

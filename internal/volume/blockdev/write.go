@@ -150,7 +150,7 @@ func (d *Device) Changed(ctx context.Context, than *Device, off, n uint64) ([][2
 	for {
 		was := than.ref.Load()
 		runs, err := d.runs(ctx, off, n, func(ref *object.Ref) ([][2]uint64, error) {
-			return d.o.Data.Changed(ctx, ref, was, off, n)
+			return d.changed(ctx, ref, was, than.Size(), off, off+n)
 		})
 		if err != nil {
 			return nil, err

@@ -48,6 +48,8 @@ type Data interface {
 	names.Reader
 	WriteAt(ctx context.Context, ref *Ref, p []byte, off uint64, flags uint32) error
 	Sync(ctx context.Context, ref *Ref, size uint64) error
+	// SyncWritten is Sync for only the writes that ref.Unsynced tracks.
+	SyncWritten(ctx context.Context, ref *Ref) error
 	// Zero makes [off, off+n) zeros and gives their room back.
 	Zero(ctx context.Context, ref *Ref, off, n uint64) error
 	// Seek finds data, or a hole, in [off, size); size if there is none.

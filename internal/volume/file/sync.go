@@ -223,6 +223,12 @@ func (i *inode) sync(ctx context.Context, dataOnly bool, foreign uint64) error {
 func (i *inode) syncObject(ctx context.Context, size, plain, foreign uint64) error {
 	if size > 0 {
 		err := i.withObject(ctx, 0, 0, false, func(ref *Ref) error {
+			i.mu.Lock()
+			onlyOwn := i.stored.whole
+			i.mu.Unlock()
+			if onlyOwn && len(ref.Layout.Segments) > 2 { // a large file has up to 256 groups
+				return i.noteLoss(i.fs.o.Data.SyncWritten(ctx, ref))
+			}
 			return i.noteLoss(i.fs.o.Data.Sync(ctx, ref, size))
 		})
 		if err != nil {

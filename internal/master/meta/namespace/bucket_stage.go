@@ -70,7 +70,7 @@ func (b *bucketOp) stage(i *Inode, m *wire.StageFiles) error {
 	if m.Wide || m.Size > uint64(i.Object.Layout.ChunkSize) {
 		last = 1
 	}
-	if err := b.extend(i, last); err != nil {
+	if err := b.extendUpload(i, last, m.Size); err != nil {
 		return err
 	}
 	i.Attr.Flags |= ashlar.WriteOnce

@@ -109,7 +109,7 @@ func (b *bucketOp) beginUpload(m *wire.BeginUpload) (*wire.Upload, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := b.extend(i, 1); err != nil {
+	if err := b.extendUpload(i, 1, 0); err != nil {
 		return nil, err
 	}
 	i.Attr.Flags |= ashlar.WriteOnce
@@ -151,7 +151,11 @@ func (b *bucketOp) claimPart(m *wire.ClaimPart) (*wire.Upload, error) {
 		if staging.Cutting {
 			return nil, b.reject(ashlar.NotReady, "the multipart upload is being completed, and accepts no parts meanwhile")
 		}
-		switch err := b.setSize(staging, max(staging.Attr.Size, uint64(m.Number-1)*u.SlotSize+m.Size)); {
+		end := uint64(m.Number-1)*u.SlotSize + m.Size
+		if err := b.extendUpload(staging, 1, end); err != nil {
+			return nil, err
+		}
+		switch err := b.setSize(staging, max(staging.Attr.Size, end)); {
 		case ashlar.KindOf(err) == ashlar.Quota: // the part may fit without the holes before its slot
 			claim = wire.ClaimRefused
 		case err != nil:

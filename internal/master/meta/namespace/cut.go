@@ -74,8 +74,9 @@ func pendingNeed(i *Inode, r *cutRecord) *NeedCut {
 // resize makes a file size bytes long, or fails with a NeedCut. It changes
 // the record only; the caller writes it.
 func (o *op) resize(i *Inode, size uint64) error {
+	var done cutRecord
 	if i.Cutting {
-		if err := o.joinCut(i, size); err != nil {
+		if err := o.joinCut(i, size, &done); err != nil {
 			return err
 		}
 	} else if size < i.Attr.Size || size == 0 && o.usesLostGroup(i) {
@@ -83,26 +84,32 @@ func (o *op) resize(i *Inode, size uint64) error {
 			return err
 		}
 	}
+	if size > i.Attr.Size {
+		if err := o.enlarge(i, size); err != nil {
+			return err
+		}
+	}
 	if err := o.setSize(i, size); err != nil { // it grows, and nothing is written yet
 		return err
+	}
+	if i.Cutting {
+		o.endCut(i, &done)
 	}
 	o.dropPrivileges(i)
 	o.touch(i)
 	return nil
 }
 
-// joinCut ends a cut that is done and was for this size; any other has to end
-// first.
-func (o *op) joinCut(i *Inode, size uint64) error {
-	var r cutRecord
-	if err := o.loadCut(i, &r); err != nil {
+// joinCut loads a cut that is done and was for this size, or that prepares an image
+// for a larger size. Any other cut has to end first.
+func (o *op) joinCut(i *Inode, size uint64, r *cutRecord) error {
+	if err := o.loadCut(i, r); err != nil {
 		return err
 	}
 	done := o.env.CutDone != nil && o.env.CutDone(i.Object.Layer, r.Gen)
-	if !done || size != r.Size || len(r.Heads) > 0 {
-		return pendingNeed(i, &r)
+	if !done || len(r.Heads) > 0 || size != r.Size && (size < r.Size || !r.keepsSize(i)) {
+		return pendingNeed(i, r)
 	}
-	o.endCut(i, &r)
 	return nil
 }
 
@@ -212,6 +219,9 @@ func FinishCut(tx key.Tx, now int64, layer ashlar.LayerID) error {
 		return o.settle()
 	}
 	o.endCut(i, &r)
+	if r.keepsSize(i) {
+		return o.endLimitCut(i)
+	}
 	if err := o.setSize(i, min(i.Attr.Size, r.Size)); err != nil {
 		return err
 	}

@@ -136,6 +136,7 @@ func (o *op) committable(m *wire.Commit) (*Inode, error) {
 	if err := o.checkSize(i, m.Size); err != nil {
 		return nil, err
 	}
+	o.noteOutgrown(i, m.Size)
 	o.done = m.Set.Valid&wire.CommitClosed != 0
 	defer func() { o.done = false }()
 	return i, o.setSize(i, max(i.Attr.Size, m.Size))
@@ -193,8 +194,8 @@ func (o *op) commits(m *wire.Commits) (wire.Message, error) {
 	return r, nil
 }
 
-// grow evaluates wire.Grow: a file starts with one group for its first chunk
-// and goes on, as wide as the volume's policy says, without an end.
+// grow evaluates wire.Grow. A file starts with one group for its first chunk. Its later
+// segments are as wide as the volume's policy says (segments.go).
 func (o *op) grow(m *wire.Grow) (wire.Message, error) {
 	o.name = "grow"
 	i, err := o.writable(m.Inode)
@@ -219,7 +220,8 @@ func (o *op) grow(m *wire.Grow) (wire.Message, error) {
 	return o.named(i), nil
 }
 
-// extend makes the layout of a file cover a chunk. The caller writes the inode.
+// extend makes the layout of a file cover a chunk. Beyond the first chunk, it also covers the file's
+// size. The caller writes the inode.
 func (o *op) extend(i *Inode, chunk uint32) error {
 	l := &i.Object.Layout
 	if covers(l, chunk) {
@@ -229,10 +231,31 @@ func (o *op) extend(i *Inode, chunk uint32) error {
 	if err != nil {
 		return err
 	}
+	size := max(i.Attr.Size, uint64(chunk)*uint64(l.ChunkSize)+1)
+	if len(l.Segments) > 1 && o.env.Spreader != nil {
+		return o.cover(i, vol, size)
+	}
+	if err := o.widen(i, vol, chunk); err != nil || l.Limit != 0 || o.env.Spreader == nil {
+		return err
+	}
+	if isImageVolume(vol) {
+		o.spread(i, vol, 0, size)
+		return nil
+	}
+	l.Limit = o.env.Spreader.SegmentEnd(vol.Pool, l, size)
+	return o.cover(i, vol, size)
+}
+
+// widen makes a new layout cover a chunk. For any chunk but the first, it adds a segment without a limit.
+func (o *op) widen(i *Inode, vol *Volume, chunk uint32) error {
+	l := &i.Object.Layout
 	if len(l.Segments) == 0 {
-		if err := o.firstSegment(l, i.Object.Layer, vol); err != nil || covers(l, chunk) {
+		if err := o.firstSegment(l, i.Object.Layer, vol); err != nil {
 			return err
 		}
+	}
+	if covers(l, chunk) {
+		return nil
 	}
 	groups, err := o.choose(vol, int(vol.Policy.StripeWidth), uint64(i.Object.Layer)+1)
 	if err != nil {

@@ -99,6 +99,10 @@ type Env struct {
 	Term uint64
 	// Summarize, unless nil, asks the leader to call the function Summarize for a directory soon.
 	Summarize func(ashlar.Inode)
+	// Spreader, unless nil, gives large objects more than two segments.
+	Spreader Spreader
+	// Outgrown, unless nil, asks the leader to make the LimitCut of a file soon.
+	Outgrown func(ashlar.Inode)
 }
 
 // TogetherMax is how many files lie together: those of one directory on a disk (internal/chunkserver/chunkstore).

@@ -165,14 +165,22 @@ func (o *op) list(r *wire.ReaddirReply, m *wire.Readdir) error {
 	return failed
 }
 
+// listAttrs fills in attributes and layouts. It ends the page early if the layouts are large.
 func (o *op) listAttrs(r *wire.ReaddirReply) error {
+	const segmentBytes = 12 + 4*ashlar.StripeWidthMax
+	segments := 0
 	for n := range r.Entries {
+		if segments*segmentBytes > readdirBytes/2 {
+			r.Entries, r.EOF = r.Entries[:n], false
+			break
+		}
 		e := &r.Entries[n]
 		i, err := o.child(&Dentry{Inode: e.Inode})
 		if err != nil {
 			return err
 		}
 		e.Attr, e.Object, e.Unsettled = i.Attr, i.Object, i.Cutting
+		segments += len(i.Object.Layout.Segments)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func (o *op) checkSize(i *Inode, size uint64) error {
 	if err != nil {
 		return err
 	}
-	if _, ok := ashlar.ImagePool(v.Name); !ok || size > ashlar.ImageSizeMax {
+	if !isImageVolume(v) || size > ashlar.ImageSizeMax {
 		return o.fail(ashlar.TooBig, "")
 	}
 	return nil

@@ -20,6 +20,8 @@ type poolTable struct {
 	sums []uint64 // running sums of weights
 	full bool     // none of them has room
 	kept uint64
+
+	spread spread
 }
 
 // NewTable builds the table of a state.
@@ -34,6 +36,7 @@ func NewTable(v *View, f *Facts) *Table {
 		} else {
 			pt.kept = v.kept(f, pt.ids)
 		}
+		pt.prepareSpread(v, f, p)
 	}
 	return t
 }

@@ -134,6 +134,9 @@ func put(b, p []byte, off uint64) []byte {
 	return b
 }
 
+// SyncWritten implements file.Data.
+func (cl *Client) SyncWritten(ctx context.Context, ref *file.Ref) error { return cl.Sync(ctx, ref, 0) }
+
 // Sync implements file.Data.
 func (cl *Client) Sync(ctx context.Context, ref *file.Ref, _ uint64) error {
 	if err := cl.fault(ctx, "sync"); err != nil {
