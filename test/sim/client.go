@@ -169,6 +169,7 @@ var workloads = []struct {
 	{withMerges, (*worker).changeAndMerge},
 	{withQuotaMoves, (*worker).moveAcrossQuotas},
 	{withChurn, (*worker).churn},
+	{withLarge, (*worker).growObject},
 }
 
 // run starts the client's workers.

@@ -29,6 +29,7 @@ var All = []Limit{
 	{"chunkserver", "listPage", "int", 2, 8},
 	{"chunkserver", "renewAfter", duration, second, 10 * second},
 	{"chunkserver", "stallCalm", duration, second, 20 * second},
+	{"chunkserver", "removalTime", duration, 0, 0},
 	{"chunkserver", "syncEvery", "int", 4 << 10, 64 << 10},
 	{"chunkserver/chunkstore", "HandlesDefault", "int", 2, 16},
 	{"chunkserver/chunkstore", "groupsLogMax", "int64", 1 << 10, 8 << 10},
@@ -36,6 +37,7 @@ var All = []Limit{
 	{"chunkserver/chunkstore", "layerBlockMax", "int", 2, 8},
 	{"chunkserver/chunkstore", "marksLogMax", "int64", 1 << 10, 8 << 10},
 	{"chunkserver/chunkstore", "metaPagesMax", "int64", 2, 16},
+	{"chunkserver/chunkstore", "removalBatchMin", "int", 1, 2},
 	{"chunkserver/chunkstore", "rotMax", "int64", 1, 8},
 	{"chunkserver/chunkstore", "syncAllFrom", "int", 1, 2},
 	{"chunkserver/chunkstore", "unsyncedMax", "int", 1, 16},
@@ -59,6 +61,7 @@ var All = []Limit{
 	{"master", "OrphanGraceDefault", duration, 2 * second, 20 * second},
 	{"master", "TicketTime", duration, 10 * second, 20 * second},
 	{"master", "batchMax", "int", 1, 4},
+	{"master", "deleteStepMax", "int", 1, 4},
 	{"master", "deletesMax", "int", 1, 4},
 	{"master", "deletesNoted", "int", 1, 4},
 	{"master", "documentsNews", "int", 1, 4},
@@ -69,6 +72,7 @@ var All = []Limit{
 	{"master/meta/placement", "CalmTime", duration, second, 10 * second},
 	{"master/meta/placement", "DamagedMax", "uint64", 1, 2},
 	{"master/meta/placement", "HoldTime", duration, 2 * second, 20 * second},
+	{"master/meta/placement", "segmentBytesMax", "uint64", 64 << 10, 512 << 10},
 }
 
 // String returns the package and name.
