@@ -31,7 +31,7 @@ const (
 	thinkMax     = 40 * time.Millisecond
 	fullLoad     = 3               // workloads that a run has at most before clients think longer
 	slowThink    = 3 * time.Second // while the run only waits for the cluster
-	workersMax   = 20              // of a process
+	workersMax   = 25              // of a process
 	unansweredIn = 12              // changes with an unknown outcome, per key of the history, at which clients only read it
 )
 
@@ -170,6 +170,7 @@ var workloads = []struct {
 	{withQuotaMoves, (*worker).moveAcrossQuotas},
 	{withChurn, (*worker).churn},
 	{withLarge, (*worker).growObject},
+	{withSmallFiles, (*worker).saveSmallFiles},
 }
 
 // run starts the client's workers.
