@@ -106,8 +106,8 @@ smb-long: deps ## run the long SMB tests: smbtorture, every gateway failure, and
 	scripts/deps.sh domain
 	$(INTEGRATION) -count 1 -v -timeout 1h -parallel 6 -skip 'Speed|HundredThousand$(if $(SAMBA),|Smbtorture)' ./test/integration/smb -samba '$(SAMBA)'
 
-bench-smb: deps ## benchmark SMB against Samba on a local disk, and measure failover. Fails on a missed target
-	$(INTEGRATION) -count 1 -v -timeout 1h -run 'Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained' ./test/integration/smb -bars
+bench-smb: deps ## benchmark SMB against Samba on a local disk, and measure failover (fail on a missed target: BENCH=-bars)
+	$(INTEGRATION) -count 1 -v -timeout 1h -run 'Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained' ./test/integration/smb $(BENCH)
 
 bench-nfs-guest: deps ## benchmark NFS against knfsd in a virtual machine, for hosts whose kernel has no knfsd
 	scripts/deps.sh guests

@@ -1,12 +1,14 @@
 // Command nfs has one client of NFS 4.1 do the same work at a gateway and at other servers that
 // export a mount of the same volume, in turn, in one run, and prints a table of medians and ratios.
 // Then it measures the memory of a gateway with many clients. `make bench-nfs` runs it;
-// docs/reference/performance.md says what the figures mean. With -bars it fails if a target is missed.
+// docs/reference/performance.md says what the figures mean. It fails on a regression from the
+// previous commit, and with -bars also if a target is missed.
 //
 // It needs root: all of it runs in namespaces of its own, and ends with them.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -22,12 +24,12 @@ import (
 )
 
 type options struct {
-	bin, dir       string
-	peers, only    string
-	reps, callers  int
-	mib, files     int
-	clients, holds int
-	bars           bool
+	bin, before, dir string
+	peers, only      string
+	reps, callers    int
+	mib, files       int
+	clients, holds   int
+	bars             bool
 }
 
 // wants tells whether a part of the work is to be done.
@@ -45,6 +47,7 @@ func main() {
 	flag.IntVar(&o.files, "files", 1000, "empty files; half as many are small ones")
 	flag.IntVar(&o.clients, "clients", 1000, "clients when memory is measured")
 	flag.IntVar(&o.holds, "holds", 100, "files that each of them has open")
+	figures.BeforeFlag(&o.before)
 	figures.TargetsFlag(&o.bars)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -73,7 +76,11 @@ func enter(ctx context.Context, o *options) (err error) {
 		}
 		defer os.RemoveAll(o.dir)
 	}
-	c := harness.Isolate(ctx, append(os.Args[1:], "-dir", o.dir)...)
+	before, err := figures.PreviousBinary(ctx, o.before)
+	if err != nil {
+		return err
+	}
+	c := harness.Isolate(ctx, append(os.Args[1:], "-dir", o.dir, "-before", cmp.Or(before, figures.NoPrevious))...)
 	// The servers end with the process namespace. Its first process cannot check its parent for Pdeathsig.
 	c.SysProcAttr.Cloneflags |= syscall.CLONE_NEWPID
 	c.SysProcAttr.Pdeathsig = 0
@@ -106,17 +113,11 @@ func compare(ctx context.Context, o *options) (missed []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	var t tally
-	for rep := range o.reps {
+	t := tally{origin: map[string]string{}, rounds: map[string]int{}}
+	for range o.reps {
 		for _, p := range wanted {
-			fmt.Fprintf(os.Stderr, "benchnfs: round %d of %d: %s\n", rep+1, o.reps, p.name)
-			for _, callers := range slices.Compact([]int{1, o.callers}) {
-				for _, s := range all {
-					w := &work{options: o, server: s, tally: &t, callers: callers, path: fmt.Sprint(s.name, "-", p.name, rep, "-", callers)}
-					if err := w.do(ctx, p); err != nil {
-						return nil, fmt.Errorf("%s: %w", w.path, err)
-					}
-				}
+			if err := t.round(ctx, o, p, all); err != nil {
+				return nil, err
 			}
 		}
 	}
@@ -128,5 +129,34 @@ func compare(ctx context.Context, o *options) (missed []string, err error) {
 		r.Print(os.Stdout, names, pairs)
 		fmt.Println()
 	}
-	return t.rates.Missed(t.bars), nil
+	gateways := slices.DeleteFunc(slices.Clone(all), func(s *server) bool { return s.mount != "" })
+	return t.rates.Missed(t.bars), t.rates.CheckRegressions(os.Stdout, []figures.Pair{{Subject: native, Other: previous}}, func(suspects []string) error {
+		for _, p := range wanted {
+			if !slices.ContainsFunc(suspects, func(f string) bool { return t.origin[f] == p.name }) {
+				continue
+			}
+			if err := t.round(ctx, o, p, gateways); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// round does a part once at each server. The order rotates, because a server pays for the
+// writeback of the one before it.
+func (t *tally) round(ctx context.Context, o *options, p part, all []*server) error {
+	round := t.rounds[p.name]
+	t.rounds[p.name]++
+	fmt.Fprintf(os.Stderr, "benchnfs: round %d: %s\n", round+1, p.name)
+	for _, callers := range slices.Compact([]int{1, o.callers}) {
+		for k := range all {
+			s := all[(k+round)%len(all)]
+			w := &work{options: o, server: s, tally: t, part: p, callers: callers, path: fmt.Sprint(s.name, "-", p.name, round, "-", callers)}
+			if err := w.do(ctx); err != nil {
+				return fmt.Errorf("%s: %w", w.path, err)
+			}
+		}
+	}
+	return nil
 }

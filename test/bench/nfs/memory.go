@@ -20,7 +20,7 @@ const (
 // measureMemory has many clients of a new cluster make files of their own and hold them open; each locks and
 // writes one, and then all read all of theirs at once. The gateway's process is a master and a chunkserver, too.
 func measureMemory(ctx context.Context, o *options) (missed []string, err error) {
-	c, s, err := startCluster(ctx, o.bin, filepath.Join(o.dir, "memory"))
+	c, s, err := startCluster(ctx, o.bin, filepath.Join(o.dir, "memory"), nfsPort)
 	defer c.Stop()
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func measureMemory(ctx context.Context, o *options) (missed []string, err error)
 
 // hold returns the open files of a new client, which stays until this process ends.
 func hold(ctx context.Context, s *server, name string, n int) (files []*nfstest.File, err error) {
-	c, err := s.dial(ctx, name)
+	c, err := s.dial(ctx, name, false)
 	if err != nil {
 		return nil, err
 	}

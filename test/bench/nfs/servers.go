@@ -8,18 +8,22 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/gateway/nfs/nfstest"
+	"github.com/ashlarfs/ashlar/test/bench/figures"
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // The servers: the columns of the tables.
 const (
 	native = "ashlar"
+	// previous is the gateway of the version that -before selects, in a cluster of its own.
+	previous = "previous"
 	// ganeshaSync promises what a gateway does: a change is durable when it is answered, and seen by
 	// every other server.
 	ganeshaSync = "ganesha-sync"
@@ -45,10 +49,10 @@ type server struct {
 }
 
 // dial mounts the volume as a client of some name.
-func (s *server) dial(ctx context.Context, name string) (*nfstest.Client, error) {
+func (s *server) dial(ctx context.Context, name string, callbacks bool) (*nfstest.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, startMax)
 	defer cancel()
-	return nfstest.Mount(ctx, nfstest.Config{Name: name, Path: s.export, Dial: func(ctx context.Context) (net.Conn, error) {
+	return nfstest.Mount(ctx, nfstest.Config{Name: name, Path: s.export, Callbacks: callbacks, Dial: func(ctx context.Context) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", fmt.Sprint("127.0.0.1:", s.port))
 	}})
 }
@@ -74,12 +78,15 @@ func (s *server) settle(ctx context.Context) {
 }
 
 // startCluster starts three nodes, of which the first is a gateway, too. It is to be stopped also after an error.
-func startCluster(ctx context.Context, bin, dir string) (*harness.Cluster, *server, error) {
+func startCluster(ctx context.Context, bin, dir string, port int) (*harness.Cluster, *server, error) {
 	c, err := harness.Start(ctx, bin, filepath.Join(dir, "cluster"), "--gateways", "1")
 	if err != nil {
 		return nil, nil, err
 	}
-	s := &server{name: native, port: nfsPort, export: "/main"}
+	if err := setPort(ctx, c, port); err != nil {
+		return c, nil, err
+	}
+	s := &server{name: native, port: port, export: "/main"}
 	for _, node := range []string{"n1", "n2", "n3"} {
 		pid, err := c.PID(node)
 		if err != nil {
@@ -91,9 +98,25 @@ func startCluster(ctx context.Context, bin, dir string) (*harness.Cluster, *serv
 	return c, s, err
 }
 
+// setPort restarts the gateway with an NFS port. Every cluster goes through this, so that in none
+// of them the gateway is also the leader.
+func setPort(ctx context.Context, c *harness.Cluster, port int) error {
+	file := filepath.Join(c.Dir, "n1", "ashlar.toml")
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	text = regexp.MustCompile(`(?m)^\[gateway\].*\n`).ReplaceAll(text, fmt.Appendf(nil, "${0}nfs = \":%d\"\n", port))
+	if err := errors.Join(os.WriteFile(file, text, 0o644), c.RunDev(ctx, "kill", "n1"), c.RunDev(ctx, "start", "n1")); err != nil {
+		return err
+	}
+	_, err = c.Run(ctx, "status", "--wait")
+	return err
+}
+
 // startServers returns all, the gateway first, each with a client. stop must be called, also after an error.
 func startServers(ctx context.Context, o *options) (all []*server, stop func(), err error) {
-	c, gateway, err := startCluster(ctx, o.bin, o.dir)
+	c, gateway, err := startCluster(ctx, o.bin, o.dir, nfsPort)
 	ends := []func(){c.Stop}
 	stop = func() {
 		for _, end := range slices.Backward(ends) {
@@ -104,6 +127,14 @@ func startServers(ctx context.Context, o *options) (all []*server, stop func(), 
 		return nil, stop, err
 	}
 	all = []*server{gateway}
+	if o.before != figures.NoPrevious {
+		c, s, err := startCluster(ctx, o.before, filepath.Join(o.dir, previous), nfsPort+len(all))
+		if ends = append(ends, c.Stop); err != nil {
+			return nil, stop, fmt.Errorf("%s: %w", previous, err)
+		}
+		s.name = previous
+		all = append(all, s)
+	}
 	for name := range strings.FieldsFuncSeq(o.peers, func(r rune) bool { return r == ',' }) {
 		s := &server{name: name, port: nfsPort + len(all), mount: filepath.Join(o.dir, name)}
 		start, flags := s.startGanesha, []string(nil)
@@ -133,7 +164,7 @@ func startServers(ctx context.Context, o *options) (all []*server, stop func(), 
 		all, ends = append(all, s), append(ends, end)
 	}
 	for _, s := range all {
-		if s.client, err = s.dial(ctx, "bench"); err != nil {
+		if s.client, err = s.dial(ctx, "bench", s.mount == ""); err != nil { // only gateways grant delegations
 			return nil, stop, fmt.Errorf("%s: %w", s.name, err)
 		}
 		ends = append(ends, s.client.Abandon)

@@ -51,6 +51,8 @@ type step struct {
 type tally struct {
 	rates, cpu figures.Results
 	bars       []figures.Bar
+	origin     map[string]string // the part of each figure
+	rounds     map[string]int    // by part
 }
 
 // work is a part that some callers do at a server, in a directory of its own.
@@ -58,6 +60,7 @@ type work struct {
 	*options
 	*server
 	tally   *tally
+	part    part
 	callers int
 	path    string
 	in      nfstest.Handle
@@ -65,7 +68,7 @@ type work struct {
 	room    [][]byte // what each caller reads into
 }
 
-func (w *work) do(ctx context.Context, p part) error {
+func (w *work) do(ctx context.Context) error {
 	a, err := w.client.Mkdir(ctx, w.client.Root(), w.path, 0o755)
 	if err != nil {
 		return err
@@ -77,7 +80,7 @@ func (w *work) do(ctx context.Context, p part) error {
 	}
 	// The first open waits for the end of a grace period.
 	warm := step{n: 1, do: func(int, int) error { return w.create(ctx, "first", nfstest.Unchecked, w.piece(0, small)) }}
-	for _, s := range append([]step{warm}, p.steps(w, ctx)...) {
+	for _, s := range append([]step{warm}, w.part.steps(w, ctx)...) {
 		if s.figure != "" {
 			w.settle(ctx)
 		}
@@ -98,12 +101,13 @@ func (w *work) measure(s step) error {
 		return err
 	}
 	t, name := w.tally, fmt.Sprint(s.figure, "_", w.callers)
+	t.origin[name] = w.part.name
 	t.rates.Add(w.name, []figures.Figure{{Name: name, Unit: s.unit, Value: float64(s.n) / time.Since(began).Seconds()}})
 	if w.pids != nil {
 		t.cpu.Add(w.name, []figures.Figure{{Name: name + "_cpu", Unit: "us", Value: (w.cpu() - cpu) * 1e6 / float64(s.n)}})
 	}
 	bar := figures.Bar{Figure: name, Pair: figures.Pair{Subject: native, Other: w.name}, Least: least[s.unit]}
-	if w.name != native && !slices.Contains(t.bars, bar) {
+	if w.mount != "" && !slices.Contains(t.bars, bar) {
 		t.bars = append(t.bars, bar)
 	}
 	return nil
@@ -147,6 +151,15 @@ func (w *work) create(ctx context.Context, name string, how nfstest.Create, data
 		return err
 	}
 	return errors.Join(f.WriteSync(ctx, data, 0), f.Close(ctx))
+}
+
+// copyIn is create with O_EXCL, with every call that Linux makes for it.
+func (w *work) copyIn(ctx context.Context, name string, data []byte) (nfstest.Handle, error) {
+	f, err := w.client.Open(ctx, w.in, name, nfstest.How{Access: nfstest.Write, Create: nfstest.Exclusive})
+	if err != nil {
+		return "", err
+	}
+	return f.Attr.Handle, errors.Join(f.ResetTimes(ctx), f.WriteSync(ctx, data, 0), f.Close(ctx))
 }
 
 // evict takes a file out of the page cache of the server's mount. Chunkservers keep theirs.
@@ -195,6 +208,7 @@ func (w *work) names(ctx context.Context) []step {
 // small writes small files, which are made with O_EXCL as by cp and tar, and reads them.
 func (w *work) small(ctx context.Context) []step {
 	n := w.files / 2
+	copied := make([]nfstest.Handle, n)
 	return []step{
 		{"small_write", ofFiles, n, func(_, k int) error { return w.create(ctx, fileName(k), nfstest.Exclusive, w.piece(k, small)) }, nil},
 		{n: n, do: w.evict},
@@ -204,6 +218,18 @@ func (w *work) small(ctx context.Context) []step {
 				return err
 			}
 			return errors.Join(w.readPiece(ctx, f, w.room[caller][:small], k, 0), f.Close(ctx))
+		}, nil},
+		{"small_copy", ofFiles, n, func(_, k int) (err error) {
+			copied[k], err = w.copyIn(ctx, fileName(n+k), w.piece(k, small))
+			return err
+		}, nil},
+		{n: n, do: func(caller, k int) error { return w.evict(caller, n+k) }},
+		{"small_first_read", ofFiles, n, func(_, k int) error { // Linux accepts a delegation
+			data, err := w.client.ReadCached(ctx, copied[k], small)
+			if err == nil && !bytes.Equal(data, w.piece(k, small)) {
+				err = fmt.Errorf("file %d is not what was written", n+k)
+			}
+			return err
 		}, nil},
 	}
 }

@@ -64,7 +64,7 @@ func BenchmarkKnfsd(b *testing.B) {
 	g.Put(harness.Binary(), "/tmp/ashlar")
 	g.Put(program, "/tmp/benchnfs")
 	g.Run("modprobe -a nfsd fuse && mount -o remount,size=100G /tmp")
-	status, out := g.Start("/tmp/benchnfs -bin /tmp/ashlar -peers knfsd -only large,names,small -mib 8 -files 96 -reps 1").Status(8 * time.Minute)
+	status, out := g.Start("/tmp/benchnfs -bin /tmp/ashlar -before none -peers knfsd -only large,names,small -mib 8 -files 96 -reps 1").Status(8 * time.Minute)
 	fmt.Fprint(os.Stdout, out)
 	if status != 0 {
 		b.Fail()
