@@ -157,10 +157,10 @@ func (c *catchup) run() (paused bool) {
 	for pause := newBackoff(); c.ctx.Err() == nil; {
 		err := c.all()
 		if err == nil {
+			l.s.log.Info("resynchronized a replica", "group", c.t.group, "disk", c.member, "incremental", !c.full)
 			err = c.reportSynced()
 		}
 		if err == nil {
-			l.s.log.Info("resynchronized a replica", "group", c.t.group, "disk", c.member, "incremental", !c.full)
 			l.silences.heard(k)
 			l.estimates.synced(k, l.s.clk.Now())
 		}

@@ -47,12 +47,7 @@ func (s *Server) handleListLayers(_ context.Context, r *rpc.Request) (wire.Messa
 	if err != nil {
 		return nil, err
 	}
-	return &wire.LayerPage{Generations: layerPage(w.store.Generations(m.Group), m.From), Stacks: layerPage(w.store.Stacks(m.Group), m.From)}, nil
-}
-
-func layerPage[T any](all []T, from uint32) []T {
-	rest := all[min(uint64(from), uint64(len(all))):]
-	return rest[:min(len(rest), wire.LayerPageMax)]
+	return w.store.LayerPage(m.Group, int(m.From)), nil
 }
 
 func (s *Server) handleListChunks(_ context.Context, r *rpc.Request) (wire.Message, error) {

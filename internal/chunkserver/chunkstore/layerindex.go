@@ -22,6 +22,8 @@ const layerBlockMax = 512
 type indexedLayer struct {
 	layer ashlar.LayerID
 	hash  uint64
+	// The records that it has.
+	gen, stack bool
 }
 
 // layerBlock is a run of layers in order. It is never empty.
@@ -134,7 +136,7 @@ func (s *groups) reindex(g ashlar.PGID, l ashlar.LayerID) {
 		b = le.AppendUint32(le.AppendUint64(b, uint64(stack.Parent)), stack.Hidden)
 	}
 	sum := sha256.Sum256(b)
-	s.layers[g] = s.layers[g].put(indexedLayer{l, le.Uint64(sum[:])})
+	s.layers[g] = s.layers[g].put(indexedLayer{l, le.Uint64(sum[:]), gen > 1, stacked})
 }
 
 // LayerDigest returns the digest of the layer records in a range.
@@ -182,6 +184,32 @@ func (d *Disk) LayerRecords(g ashlar.PGID, r wire.LayerRange, limit int) (out []
 		}
 	}
 	return out
+}
+
+// LayerPage returns a page of a group's generations and of its stack records. It skips the first
+// from of each.
+func (d *Disk) LayerPage(g ashlar.PGID, from int) *wire.LayerPage {
+	s, page := d.groups, new(wire.LayerPage)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var gens, stacks int
+	inPage := func(has bool, seen *int) bool {
+		if has {
+			*seen++
+		}
+		return has && *seen > from && *seen-from <= wire.LayerPageMax
+	}
+	for _, b := range s.layers[g] {
+		for _, e := range b.layers {
+			if inPage(e.gen, &gens) {
+				page.Generations = append(page.Generations, wire.ObjectGen{Layer: e.layer, Gen: s.gens[g][e.layer]})
+			}
+			if inPage(e.stack, &stacks) {
+				page.Stacks = append(page.Stacks, s.stacks[g][e.layer])
+			}
+		}
+	}
+	return page
 }
 
 // RemoveLayerRecords durably forgets the records of deleted layers, except for tombstones.

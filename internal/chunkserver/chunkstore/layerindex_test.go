@@ -2,6 +2,7 @@ package chunkstore
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -27,6 +28,9 @@ func TestTheLayerIndexAgreesWithTheRecords(t *testing.T) {
 	}
 	for _, o := range d.Generations(1) {
 		same.groups.apply(groupEntry{kind: groupGen, group: 1, layer: o.Layer, gen: o.Gen})
+	}
+	if page := d.LayerPage(1, 7); !slices.Equal(page.Generations, d.Generations(1)[7:]) || !slices.Equal(page.Stacks, d.Stacks(1)[7:]) {
+		t.Error("the page does not have the records after the first 7")
 	}
 	for range 100 {
 		r := wire.LayerRange{First: ashlar.LayerID(rng.IntN(layers))}
