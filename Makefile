@@ -25,7 +25,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD       := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 INTEGRATION := $(BUILD) test -tags integration
 
-.PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
@@ -119,6 +119,9 @@ scale: build ## benchmark 10 million inodes and 64 concurrent clients (fail on a
 scale-metadata: ## start a master on a generated store of INODES=100000000 inodes, and join a master under 5,000 changes a second
 	$(BUILD) test -count=1 -v -timeout 30m -run TestAMemberJoinsUnderLoad ./internal/master/consensus -full-join
 	$(BUILD) run ./test/bench/scale -run inodes -inodes $(or $(INODES),100000000) $(BENCH)
+
+catalog-scale: ## generate the catalog of a disk with ROWS=50000000 chunks, and check that it opens in 10 s and 256 MiB
+	$(BUILD) test -count 1 -timeout 1h -v -run LargeDiskOpens ./internal/chunkserver/chunkstore -rows $(or $(ROWS),50000000)
 
 stall: deps build ## measure failover times on a mount when a node is killed, paused or unreachable (fail on a missed target: BENCH=-bars)
 	$(BUILD) run ./test/bench/stall -bin $(ASHLAR) $(BENCH)

@@ -247,7 +247,7 @@ func TestACatchupRestoresAVanishedFile(t *testing.T) {
 	c.wantAlone(1, want)
 }
 
-// The last in-sync member loses a file and its inventory, as before an upgrade from a release
+// The last in-sync member loses a file and its catalog, as before an upgrade from a release
 // without one. The returning member's file is copied, and not deleted. I-11.
 func TestAListOfFilesProvesNoDeletion(t *testing.T) {
 	t.Parallel()
@@ -263,7 +263,7 @@ func TestAListOfFilesProvesNoDeletion(t *testing.T) {
 			c.dead(1)
 			last.stop()
 			losses["vanished file"](t, last)
-			last.remove(t, "disk/inventory")
+			last.remove(t, "disk/catalog.log")
 			last.start()
 			away.start()
 			c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
@@ -272,7 +272,7 @@ func TestAListOfFilesProvesNoDeletion(t *testing.T) {
 	}
 }
 
-// All members lose power before the inventory has the last sync, and the next primary loses
+// All members lose power before the catalog has the last sync, and the next primary loses
 // synced data as well. It gets the data from the other member before it serves. I-11.
 func TestALossJustBeforeAPowerFailureIsRecovered(t *testing.T) {
 	t.Parallel()
@@ -281,7 +281,7 @@ func TestALossJustBeforeAPowerFailureIsRecovered(t *testing.T) {
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)
 			c.mustRead(1, 5, 0, 0, make([]byte, 4096))
-			inventory := wholeFile(t, c.nodes[0].fs, "disk/inventory")
+			catalog := wholeFile(t, c.nodes[0].fs, "disk/catalog.log")
 			want := pattern(512<<10, 1)
 			c.mustWrite(1, 5, 0, 0, want)
 			g := c.groupNow(1)
@@ -294,7 +294,7 @@ func TestALossJustBeforeAPowerFailureIsRecovered(t *testing.T) {
 			}
 			c.dead(1)
 			lose(t, c.nodes[0])
-			if err := vfs.ReplaceFile(c.nodes[0].fs, "disk/inventory", inventory); err != nil {
+			if err := vfs.ReplaceFile(c.nodes[0].fs, "disk/catalog.log", catalog); err != nil {
 				t.Fatal(err)
 			}
 			c.nodes[0].start()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -18,10 +19,21 @@ const (
 	// auditPause is the number of these periods between two registrations for one disk. Deleting a
 	// large directory takes a while.
 	auditPause = 10
+	// auditRest is how many times as long as its last step the search pauses, at least.
+	auditRest = 9
 )
 
 // errFilesMissing ends a life.
 var errFilesMissing = errors.New("the chunkserver is registering again to restore deleted chunk files")
+
+// audit does one step of the search, and returns the number of missing files that it has found.
+func (d *disk) audit(store *chunkstore.Disk) (int, error) {
+	n, err := store.Audit()
+	if n > 0 {
+		d.s.log.Error("chunk files are missing from a disk and will be restored from other replicas", "disk", d.path, "files", n)
+	}
+	return n, err
+}
 
 // auditLoop searches a disk for deleted chunk files, and ends the life when it finds any.
 func (l *life) auditLoop(d *disk) {
@@ -33,13 +45,14 @@ func (l *life) auditLoop(d *disk) {
 		})
 		pause *= auditPause
 	}
-	for ; clock.Sleep(l.ctx, l.s.clk, pause); pause = l.s.cfg.audit {
-		n, err := d.store.Audit()
+	for clock.Sleep(l.ctx, l.s.clk, pause) {
+		began := l.s.clk.Now()
+		n, err := d.audit(d.store)
+		pause = max(l.s.cfg.audit, auditRest*l.s.clk.Now().Sub(began))
 		if err != nil { // the disk has failed
 			return
 		}
 		if n > 0 {
-			l.s.log.Error("chunk files are missing from a disk and will be restored from other replicas", "disk", d.path, "files", n)
 			d.vanished.Add(int64(n))
 			l.cancel(errFilesMissing)
 			return

@@ -40,6 +40,8 @@ type disk struct {
 	diverged atomic.Bool
 	// vanished counts the deleted chunk files that ended the previous life.
 	vanished atomic.Int64
+	// rebuilding says that the current rebuild of the catalog has its event.
+	rebuilding atomic.Bool
 
 	// differed counts blocks that a scrub of the groups led here found to differ
 	// between members although each was good by itself, and made equal.
@@ -165,6 +167,8 @@ var errEmpty = errors.New("the directory is empty; mount the disk, or restart th
 func (d *disk) open(w *watch, fresh bool) error {
 	store, err := d.openStore(w.fs, fresh)
 	if err == nil {
+		// The first step comes before the disk serves, so that a large loss is known from the start.
+		_, _ = d.audit(store) // an error has lost the disk
 		d.look(store)
 		w.position = d.s.loadPosition(w.fs, store)
 		if err = w.holds(store); err != nil {
@@ -196,7 +200,7 @@ func (d *disk) openStore(fsys vfs.FS, fresh bool) (*chunkstore.Disk, error) {
 	}
 	store, err := chunkstore.Open(chunkstore.Config{
 		FS: fsys, Dir: c.Path, Cluster: cfg.Cluster, BootID: cfg.BootID, Reserve: cmp.Or(c.Reserve, cfg.Reserve),
-		Handles: cfg.Handles, Clock: d.s.clk, Logger: d.s.log, Labels: c.Labels, OnFail: d.onFail,
+		Handles: cfg.Handles, Clock: d.s.clk, Logger: d.s.log, Labels: c.Labels, OnFail: d.onFail, Engine: d.s.catalogs, CatalogDir: c.Catalog, Checkpoint: cfg.Checkpoint,
 	})
 	if errors.Is(err, ashlar.Corrupt) {
 		return nil, fmt.Errorf("%w; other disks take over this disk's replicas. When `ashlar status` shows full redundancy, run `ashlar disk remove` for the disk,"+

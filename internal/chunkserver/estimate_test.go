@@ -81,20 +81,21 @@ func TestTheEndOfACatchUpIsForetoldByOthers(t *testing.T) {
 
 func TestSizesAreToldInTurn(t *testing.T) {
 	var s sizes
+	var all []wire.GroupSize
 	for g := range ashlar.PGID(150) {
-		s.set(g+1, uint64(g))
+		all = append(all, wire.GroupSize{Group: g+1, Bytes: uint64(g)})
 	}
 	seen := map[ashlar.PGID]int{}
 	for range 3 {
-		for _, g := range s.next() {
+		for _, g := range s.next(all) {
 			seen[g.Group]++
 		}
 	}
 	if len(seen) != 150 {
 		t.Errorf("%d of 150 told in three turns of %d", len(seen), wire.SizesMax)
 	}
-	s.keep(map[ashlar.PGID]bool{7: true})
-	if got := s.next(); len(got) != 1 || got[0].Group != 7 {
+	all = all[6:7]
+	if got := s.next(all); len(got) != 1 || got[0].Group != 7 {
 		t.Errorf("after all but one left: %v", got)
 	}
 }

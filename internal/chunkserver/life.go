@@ -58,6 +58,8 @@ type life struct {
 	reserveTold   uint64      // the leader's term that knows the disks' reserves; renewLoop's
 	spaceReported spaceReport // renewLoop's
 
+	catalogsReported catalogReport // renewLoop's
+
 	promised     atomic.Bool // to report changes to the masters; see uptodate.go
 	promisedTerm uint64      // the leader's term that knows it; renewLoop's
 
@@ -196,7 +198,6 @@ func (l *life) serve() error {
 		go l.reportDevices()
 	}
 	loops.Go(l.refusedLoop)
-	l.spawn(l.sizeLoop) // as a task: these wait for disks
 	for _, d := range l.present {
 		l.spawn(func() { l.lookLoop(d) })
 		l.spawn(func() { l.scrubLoop(d) })
@@ -294,7 +295,7 @@ func (l *life) renew() bool {
 	var rep wire.ServerRenewReply
 	sent := l.s.clk.Now()
 	req := &wire.ServerRenew{
-		Session: l.session, Incarnation: l.inc, Disks: infos(l.present), Progress: l.estimates.list(), Sizes: l.sizes.next(), Synced: l.s.synced.Load(),
+		Session: l.session, Incarnation: l.inc, Disks: infos(l.present), Progress: l.estimates.list(), Sizes: l.sizes.next(l.groupSizes()), Synced: l.s.synced.Load(),
 		EndMs: uint32(l.estimates.end(sent).Milliseconds()), Wall: l.s.clk.Wall(), Silent: l.silences.list(sent),
 	}
 	if u := l.s.room.Load(); u != nil {
@@ -312,6 +313,7 @@ func (l *life) renew() bool {
 	l.reportSpace(ctx, rep.Term) // first: space reservations depend on the free inodes
 	l.reportReserve(ctx, rep.Term)
 	l.renewPromise(ctx, rep.Term)
+	l.reportCatalogs(ctx, rep.Term)
 	return false
 }
 

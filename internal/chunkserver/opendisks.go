@@ -1,10 +1,38 @@
 package chunkserver
 
 import (
+	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	"github.com/ashlarfs/ashlar"
 )
+
+// openDisks opens the configured disks, and keeps their order. Disks that were open before are opened in
+// parallel. The others may need formatting and take turns, because two paths may lead to one directory.
+func (s *Server) openDisks() error {
+	disks, errs := make([]*disk, len(s.cfg.Disks)), make([]error, len(s.cfg.Disks))
+	var opening sync.WaitGroup
+	var fresh []int
+	for i, c := range s.cfg.Disks {
+		if s.known.missing(c.Path) == nil {
+			fresh = append(fresh, i)
+		} else {
+			opening.Go(func() { disks[i], errs[i] = s.openDisk(c) })
+		}
+	}
+	opening.Wait()
+	for _, i := range fresh {
+		if errors.Join(errs...) == nil {
+			disks[i], errs[i] = s.openDisk(s.cfg.Disks[i])
+		}
+	}
+	s.openMu.Lock()
+	defer s.openMu.Unlock()
+	s.disks = slices.DeleteFunc(disks, func(d *disk) bool { return d == nil })
+	return errors.Join(errs...)
+}
 
 // OpenDisk identifies a disk that the chunkserver has opened.
 type OpenDisk struct {

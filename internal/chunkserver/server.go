@@ -14,6 +14,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/sys/meter"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
@@ -78,6 +79,7 @@ type DiskConfig struct {
 	Path    string
 	Labels  []string
 	Reserve uint64 // bytes that new data leaves free on it, 0 for Config.Reserve
+	Catalog string // directory for the tables of its catalog, "" for the disk itself
 }
 
 // Config is a chunkserver's configuration.
@@ -99,6 +101,8 @@ type Config struct {
 	Budget  uint64 // bytes a second for catch-ups, 0 for the default
 	Handles int    // chunks that are kept open on each disk, 0 for the default
 	Limits  Limits
+	// Checkpoint is the number of changes that the catalog of a disk keeps in memory, 0 for the default.
+	Checkpoint int
 
 	Server Handlers
 	RPC    Caller
@@ -124,6 +128,8 @@ type Config struct {
 
 // Server is a running chunkserver.
 type Server struct {
+	catalogs *pebbleenv.Engine
+
 	cfg     Config
 	clk     clock.Clock
 	log     *slog.Logger
@@ -195,15 +201,10 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	}
 	s := &Server{cfg: c, clk: c.Clock, log: c.Logger, id: id, known: known, joins: make(chan struct{}, 1), budget: newBudget(c.Clock, c.Budget)}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	for _, dc := range c.Disks {
-		d, err := s.openDisk(dc)
-		if err != nil {
-			s.cancel()
-			return nil, errors.Join(err, s.closeDisks(ctx), id.lock.Close())
-		}
-		s.openMu.Lock()
-		s.disks = append(s.disks, d)
-		s.openMu.Unlock()
+	s.catalogs = pebbleenv.NewEngine(catalogCache)
+	if err := s.openDisks(); err != nil {
+		s.cancel()
+		return nil, errors.Join(err, s.closeDisks(ctx), id.lock.Close())
 	}
 	s.handlers()
 	s.allowKeys()

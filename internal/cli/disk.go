@@ -93,6 +93,23 @@ func printDisks(g *global, ds []ashlar.DiskStatus) {
 		t.Add(table.Ref(table.Disk, d.ID), table.Ref(table.Node, d.Node), d.Path, state, used, free, total, chunks, d.Groups, damaged, strings.Join(d.Labels, ","), latencyCell(d.Latency, d.Slow), lastScrub(&d))
 	}
 	g.printTable(t)
+	for _, d := range ds {
+		if text := catalogRebuild(d.CatalogRebuild); text != "" {
+			g.sayf("disk %d: %s", d.ID, text)
+		}
+	}
+}
+
+// catalogRebuild describes the progress of a rebuild. It returns "" if there is none.
+func catalogRebuild(left ashlar.CatalogRebuild) string {
+	const text = "the catalog of chunks is being rebuilt in the background; "
+	switch {
+	case left.Directories > 0:
+		return text + fmt.Sprintf("directories left to list: %d", left.Directories)
+	case left.Chunks > 0:
+		return text + fmt.Sprintf("chunks left to read: %d", left.Chunks)
+	}
+	return ""
 }
 
 func newDiskInfoCmd(g *global) *cobra.Command {

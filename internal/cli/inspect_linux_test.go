@@ -102,6 +102,7 @@ var bodies = map[string][]int64{
 	"chunkserver identity": nil,
 	"disk identity":        {64, 81, 90, 119, 121},
 	"chunk":                {65, 73, 90, 97, 106, 130, 1152, 1152 + 65, 1152 + 75, 1152 + 125, 196608, 196608 + 5000},
+	"catalog log":          {64, 69, 72, 76, 80, 84, 90},
 	"dirty marks":          {64, 69, 512, 516, 520, 524, 530},
 	"group records":        {64, 69, 512, 516, 520, 524, 530},
 	"writes in flight":     {4096 + 8, 4096 + 70},

@@ -279,6 +279,9 @@ func (w *why) printDisk(e *ashlar.Explanation, d *ashlar.DiskStatus) {
 	if d.Inodes > 0 {
 		g.sayf("  %d of %d inodes are free", d.FreeInodes, d.Inodes)
 	}
+	if text := catalogRebuild(d.CatalogRebuild); text != "" {
+		g.sayf("  %s", text)
+	}
 	coming, going, left := 0, 0, uint64(0)
 	for _, gr := range e.Groups {
 		for _, m := range gr.Moves {

@@ -70,6 +70,7 @@ type Disk struct {
 	Path    string
 	Labels  []string
 	Reserve uint64 // bytes kept free; 0 for the default
+	Catalog string // directory for the tables of its catalog; "" for the disk itself
 }
 
 // Gateway is how a node serves iSCSI targets, and directories over NFS. Which, and to whom, is
@@ -124,6 +125,7 @@ type serveFile struct {
 		Path    string   `toml:"path"`
 		Labels  []string `toml:"labels"`
 		Reserve string   `toml:"reserve"`
+		Catalog string   `toml:"catalog"`
 	} `toml:"disk"`
 	Gateway struct {
 		Portals  []string `toml:"portals"`
@@ -266,6 +268,7 @@ func (f *serveFile) set(src *source, o Override) error {
 				Path    string   `toml:"path"`
 				Labels  []string `toml:"labels"`
 				Reserve string   `toml:"reserve"`
+				Catalog string   `toml:"catalog"`
 			}{Path: abs(p)})
 		}
 	default:
@@ -529,6 +532,9 @@ func (f *serveFile) disks(c *Serve, src *source, a *all) {
 			a.addf(src.at(key+".path"), "disk.path", "each disk needs its own directory", "%s is already the path of [[disk]] number %d", out.Path, j+1)
 		}
 		seen[out.Path] = i
+		if d.Catalog != "" {
+			out.Catalog = src.resolve(d.Catalog)
+		}
 		if d.Reserve != "" {
 			n, err := ParseSize(d.Reserve)
 			if err != nil {

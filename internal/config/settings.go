@@ -82,6 +82,10 @@ var NodeSettings = []Setting{
 		Doc: "The space to keep free on the disk. When less space is free, the disk accepts no new data. Ashlar also keeps a reserve of inodes.",
 	},
 	{
+		Key: "disk.catalog", Type: "path", Default: "the disk itself",
+		Doc: "An existing directory on an SSD for the disk's catalog of chunks. Several disks may name the same directory. Losing it loses no data. See [The catalog of a disk](../operations/catalog.md).",
+	},
+	{
 		Key: "gateway.portals", Type: "list of host:port", Default: "`[\"" + DefaultPortal + "\"]`",
 		Doc: "The addresses on which the gateway listens for iSCSI initiators. `ashlar target portal add` adds an address without a restart.",
 	},

@@ -45,6 +45,9 @@ func ServeText(s *Serve, secretFile string) []byte {
 		if len(d.Labels) > 0 {
 			line("labels  = %s", list(d.Labels))
 		}
+		if d.Catalog != "" {
+			line("catalog = %q # directory on an SSD for the catalog of chunks", d.Catalog)
+		}
 		if d.Reserve > 0 {
 			line("reserve = %q # free space below which the disk accepts no new data", sizeText(d.Reserve))
 		}

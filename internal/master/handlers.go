@@ -61,6 +61,7 @@ func (m *Master) handle(s registry) {
 	led(&wire.ReportDisk{}, (*lead).reportDisk)
 	led(&wire.ReportReserve{}, (*lead).reportReserve)
 	led(&wire.ReportSpace{}, (*lead).reportSpace)
+	led(&wire.ReportCatalogs{}, (*lead).reportCatalogs)
 	led(&wire.ReportDevices{}, (*lead).reportDevices)
 	led(&wire.ReportEvent{}, (*lead).reportEvent)
 	led(&wire.ListEvents{}, (*lead).listEvents)

@@ -25,6 +25,7 @@ type server struct {
 	renewed     clock.Time
 	disks       map[wire.UUID]wire.DiskInfo
 	space       map[wire.UUID]wire.DiskSpace
+	catalogs    map[wire.UUID]ashlar.CatalogRebuild
 	progress    map[seat]wire.SyncProgress
 	silent      []wire.Silence
 	room        placement.Usage // where its data directory is

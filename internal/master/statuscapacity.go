@@ -58,6 +58,7 @@ func (r *report) addSpace(d *placement.Disk, st *wire.DiskStatus) {
 	if s := r.l.servers[d.Node]; s != nil {
 		x := s.space[d.UUID]
 		st.Reserve, st.Inodes, st.FreeInodes = x.Reserve, x.Inodes, x.FreeInodes
+		st.CatalogRebuild = s.catalogs[d.UUID]
 	}
 	if st.State == healthy && st.Inodes > 0 && st.FreeInodes == 0 {
 		st.State = diskFull

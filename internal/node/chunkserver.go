@@ -32,7 +32,7 @@ func (n *Node) startChunkserver(ctx context.Context) (err error) {
 		if err := makeDisk(d.Path); err != nil {
 			return err
 		}
-		conf.Disks = append(conf.Disks, chunkserver.DiskConfig{Path: d.Path, Labels: d.Labels, Reserve: d.Reserve})
+		conf.Disks = append(conf.Disks, chunkserver.DiskConfig{Path: d.Path, Labels: d.Labels, Reserve: d.Reserve, Catalog: d.Catalog})
 	}
 	n.chunkserver, err = chunkserver.Start(ctx, conf)
 	return err

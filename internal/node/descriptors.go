@@ -7,6 +7,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/gateway/iscsi"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 )
@@ -36,7 +37,7 @@ func share(limit int, c *config.Serve) descriptors {
 	left -= d.tables
 	if n := len(c.Disks); n > 0 {
 		d.chunks = min(chunkstore.HandlesDefault, max(rest/3/n, 1))
-		left -= n * d.chunks
+		left -= n * (d.chunks + min(pebbleenv.OpenFiles, d.chunks/8)) // only large catalogs have many tables
 	}
 	if c.Gateway != nil {
 		each := max(c.Gateway.Connections, 1)

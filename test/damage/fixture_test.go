@@ -23,7 +23,7 @@ const (
 
 	imageSize = 4*mib + 128*kib // two chunks
 	firstBoot = "first-boot"
-	// quietBeforePowerLoss lets the disks record their last syncs in their inventories. Without
+	// quietBeforePowerLoss lets the disks record their last syncs in their catalogs. Without
 	// that, a stale chunk file is a second failure that they cannot detect.
 	quietBeforePowerLoss = 2 * time.Second
 )

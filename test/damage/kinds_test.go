@@ -24,9 +24,10 @@ type kind struct {
 }
 
 const (
-	disk     = `/disk\d`
-	groupDir = disk + `/chunks/[0-9a-f]{8}`
-	storeDir = `/data/master/store/db-\d+`
+	disk       = `/disk\d`
+	groupDir   = disk + `/chunks/[0-9a-f]{8}`
+	catalogDir = disk + `/catalog`
+	storeDir   = `/data/master/store/db-\d+`
 
 	chunkKind = "chunk"
 )
@@ -41,7 +42,14 @@ var kinds = []kind{
 	{"marks-mirror", disk + `/marks\.mirror`, journal},
 	{"groups", disk + `/groups`, journal},
 	{"groups-mirror", disk + `/groups\.mirror`, journal},
-	{"inventory", disk + `/inventory`, inventory},
+	{"catalog-log", disk + `/catalog\.log`, catalogLog},
+	{"catalog-directory", catalogDir, nil},
+	{"catalog-manifest", catalogDir + `/MANIFEST-\d+`, opaque},
+	{"catalog-options", catalogDir + `/OPTIONS-\d+`, opaque},
+	{"catalog-manifest-marker", catalogDir + `/marker\.manifest\..*`, nil},
+	{"catalog-format-marker", catalogDir + `/marker\.format-version\..*`, nil},
+	{"catalog-engine-log", catalogDir + `/\d+\.log`, opaque},
+	{"catalog-table", catalogDir + `/\d+\.sst`, table},
 	{"position", disk + `/position`, withHeader},
 	{"inflight", disk + `/inflight`, inflight},
 	{"chunks-directory", disk + `/chunks`, nil},
@@ -151,7 +159,7 @@ func journal(f *file) []structure {
 	return append([]structure{fileHeader, {"nonce", 64, 12}, {"stamp", 80, 36}}, journalFrames(f, 512)...)
 }
 
-func inventory(f *file) []structure {
+func catalogLog(f *file) []structure {
 	return append([]structure{fileHeader, {"nonce", 64, 8}}, journalFrames(f, 72)...)
 }
 

@@ -138,6 +138,7 @@ func (n *node) start(delay time.Duration) (err error) {
 		Name: n.name, Addr: n.addr(), DataDir: path.Join(dataDir, "chunkserver"), Cluster: clusterID, Secret: secret, Ring: n.ring,
 		BootID: c.bootID, Server: n.server, RPC: n.client, Leader: delayedLeader{leader, time.Now().Add(delay)},
 		FS: fsys, Clock: clk, Logger: n.log, Meter: counters,
+		Checkpoint: 4, // so that the small catalogs have tables
 	}
 	for _, dir := range n.disks {
 		if err := n.fs.MkdirAll(dir); err != nil {

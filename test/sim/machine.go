@@ -127,6 +127,9 @@ func (p *process) start() error {
 		for _, d := range m.disks[1:] {
 			conf.Disks = append(conf.Disks, chunkserver.DiskConfig{Path: d.path})
 		}
+		if err := m.prepareCatalogs(&conf); err != nil {
+			return errors.Join(err, ln.Close())
+		}
 		if p.chunkserver, err = chunkserver.Start(context.Background(), conf); err != nil {
 			return errors.Join(fmt.Errorf("chunkserver: %w", err), ln.Close())
 		}

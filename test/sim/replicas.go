@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/model/history"
 )
@@ -60,7 +61,10 @@ func (r *run) checkReplicas(st *wire.Status, blocks []placedBlock) (err error) {
 }
 
 func (r *run) checkDisk(m *Machine, dir string, groups map[ashlar.PGID]bool, blocks []placedBlock) error {
-	d, err := chunkstore.Open(chunkstore.Config{FS: mount(m.disks), Dir: dir, Cluster: r.c.id, BootID: m.bootID(), Clock: m.clock})
+	d, err := chunkstore.Open(chunkstore.Config{
+		FS: mount(m.disks), Dir: dir, Cluster: r.c.id, BootID: m.bootID(), Clock: m.clock,
+		Engine: pebbleenv.NewEngine(1 << 20), CatalogDir: m.catalogDir(),
+	})
 	if err != nil {
 		return err
 	}
@@ -79,5 +83,5 @@ func (r *run) checkDisk(m *Machine, dir string, groups map[ashlar.PGID]bool, blo
 			break
 		}
 	}
-	return errors.Join(err, checkStacks(d, groups), d.Close())
+	return errors.Join(err, checkStacks(d, groups), checkCatalog(d, groups), d.Close())
 }

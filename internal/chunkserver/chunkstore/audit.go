@@ -1,7 +1,6 @@
 package chunkstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,8 +14,9 @@ import (
 	"github.com/ashlarfs/ashlar"
 )
 
-// The audit finds files that were deleted while the disk is open. It visits the directories of chunks
-// in turn, and compares a directory with the inventory if its modification time has changed.
+// The audit finds files that were deleted or added behind the disk's back. It visits the directories of
+// chunks in turn, and compares a directory with the catalog at the first visits, and whenever its
+// modification time has changed.
 
 const (
 	// auditBudget is the average work of one call of Audit, in names that are listed.
@@ -26,6 +26,8 @@ const (
 	// auditListings is how often a directory is listed while it has the same modification time. A
 	// deletion just after the first listing may leave that time unchanged, because clocks are coarse.
 	auditListings = 2
+	// auditAlarm is the most work of a call that has found a missing file.
+	auditAlarm = 256 * auditBudget
 )
 
 // audit is the progress of the audit.
@@ -45,8 +47,8 @@ type listing struct {
 	count    int
 }
 
-// Audit does a bounded amount of work to find deleted chunk files. If it finds one, it checks all
-// directories at once. It returns the number of files that are newly known to be missing. Incomplete
+// Audit does a bounded amount of work to find deleted chunk files. If it finds one, it checks many
+// more directories at once. It returns the number of files that are newly known to be missing. Incomplete
 // lists them. The caller must call CloseMissing before it has them repaired.
 //
 // If the disk's own records are gone too, the disk was emptied or unmounted, and fails.
@@ -58,8 +60,14 @@ func (d *Disk) Audit() (missing int, err error) {
 		return 0, err
 	}
 	if len(a.pending) == 0 {
-		a.pending, a.seen, a.before = d.inventory.directories(), map[slotKey]listing{}, a.seen
-		slices.SortFunc(a.pending, func(x, y slotKey) int { return cmp.Or(cmp.Compare(x.group, y.group), cmp.Compare(x.slot, y.slot)) })
+		a.pending = d.catalog.directories()
+		if a.seen == nil { // a directory that should be empty is visited once
+			others, _ := d.listDirectories() // the visits find out what is missing
+			a.pending = append(a.pending, others...)
+			slices.SortFunc(a.pending, compareSlots)
+			a.pending = slices.Compact(a.pending)
+		}
+		a.seen, a.before = map[slotKey]listing{}, a.seen
 	}
 	missing = int(a.noticed.Swap(0))
 	for a.credit = min(a.credit, 0) + auditBudget; a.credit > 0 && len(a.pending) > 0 && missing == 0; a.pending = a.pending[1:] {
@@ -68,9 +76,14 @@ func (d *Disk) Audit() (missing int, err error) {
 	if missing == 0 {
 		return 0, nil
 	}
-	for _, dir := range d.inventory.directories() {
-		n, _ := d.findMissing(dir)
-		missing += n
+	dirs := d.catalog.directories()
+	if len(a.pending) > 0 { // the others were visited lately
+		i, _ := slices.BinarySearchFunc(dirs, a.pending[0], compareSlots)
+		dirs = slices.Concat(dirs[i:], dirs[:i])
+	}
+	for work := 0; len(dirs) > 0 && work < auditAlarm; dirs = dirs[1:] {
+		n, compared := d.findMissing(dirs[0])
+		missing, work = missing+n, work+auditVisit+compared
 	}
 	if err := d.checkPresent(); err != nil {
 		return 0, err
@@ -127,17 +140,61 @@ func (d *Disk) visit(dir slotKey) int {
 // findMissing marks the chunks of a directory whose files are gone. It returns how many were not marked
 // before, and how many chunks it compared.
 func (d *Disk) findMissing(dir slotKey) (missing, compared int) {
-	keys := d.inventory.keys(dir)
-	names, err := d.fs.List(d.slotDir(dir.group, dir.slot))
+	v := d.catalog
+	files, _, err := d.listChunks(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return 0, len(keys)
+		return 0, 0
+	}
+	var digest uint64
+	for _, k := range files {
+		digest += NameDigest(k.inGroup())
+	}
+	v.mu.Lock()
+	same := v.isUnlisted(dir) || v.dirs[dir].digest == digest
+	v.mu.Unlock()
+	if same {
+		return 0, len(files)
+	}
+	keys, err := v.keysIn(dir)
+	if err != nil {
+		return 0, 0
 	}
 	for _, k := range keys {
-		if _, found := slices.BinarySearch(names, chunkName(k)); !found && d.markMissing(k) {
+		if _, found := slices.BinarySearchFunc(files, k, compareKeys); !found && d.markMissing(k) {
 			missing++
 		}
 	}
-	return missing, len(keys)
+	for _, k := range files {
+		if _, found := slices.BinarySearchFunc(keys, k, compareKeys); !found {
+			d.noteStray(k)
+		}
+	}
+	return missing, max(len(files), len(keys))
+}
+
+// noteStray handles a file that the catalog does not list. It removes the file if the catalog still has
+// a record of its removal. Otherwise the next opening of the disk takes it for a suspect chunk.
+func (d *Disk) noteStray(k Key) {
+	nd := d.nameDir(k.Group, slotOf(k.Layer))
+	nd.mu.Lock() // no file is created or removed meanwhile
+	defer nd.mu.Unlock()
+	if d.Has(k) || d.isGone(d.chunkPath(k)) {
+		return
+	}
+	v := d.catalog
+	e, err := v.lock(k)
+	unknown := err == nil && e == nil
+	if unknown {
+		v.put(&entry{key: k, state: vacant})
+	}
+	proven := e != nil && e.state == removed
+	if v.unlock(e); unknown {
+		d.log.Warn("ignoring a chunk file that the catalog does not list; it is compared with other replicas after the next restart", "chunk", k.String())
+	}
+	if proven && d.fs.Remove(d.chunkPath(k)) == nil {
+		nd.changes++
+		d.log.Warn("removed a chunk file that reappeared after its deletion", "chunk", k.String())
+	}
 }
 
 // markMissing marks a chunk that must have a file and has none. It reports whether that is new. The
@@ -146,18 +203,21 @@ func (d *Disk) markMissing(k Key) bool {
 	nd := d.nameDir(k.Group, slotOf(k.Layer))
 	nd.mu.Lock() // no file is created meanwhile
 	defer nd.mu.Unlock()
-	v := d.inventory
-	found := v.entries([]Key{k})
-	if len(found) == 0 || !d.isGone(d.chunkPath(k)) {
+	v := d.catalog
+	e, _ := v.lock(k) // the caller's next step reports a failed disk
+	if !e.isLive() || e.missing {
+		v.unlock(e)
 		return false
 	}
+	e.pins++ // a chunk that is removed and created again meanwhile has another entry
+	v.mu.Unlock()
+	gone := d.isGone(d.chunkPath(k))
 	v.mu.Lock()
-	defer v.mu.Unlock()
-	e := found[0].entry
-	if e.removed || e.missing {
+	defer v.unlock(e)
+	if e.pins--; !gone || !e.isLive() || e.missing {
 		return false
 	}
-	e.missing = true
+	v.setMissing(e, true)
 	return true
 }
 
@@ -179,7 +239,7 @@ func (d *Disk) requireFiles(keys []Key) error {
 // CloseMissing closes the chunks whose files were deleted while they were open. They would otherwise
 // still be read and written, and look intact. No request may be in progress.
 func (d *Disk) CloseMissing() {
-	h, v := &d.handles, d.inventory
+	h, v := &d.handles, d.catalog
 	h.mu.Lock()
 	open := slices.Collect(maps.Keys(h.m))
 	h.mu.Unlock()

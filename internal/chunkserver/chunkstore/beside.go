@@ -34,7 +34,7 @@ func (d *Disk) Beside(k Key, to *wire.FilesBeside) bool {
 }
 
 // recordsWhole reports whether no record of a chunk is lost. Another process cannot check
-// records against the inventory.
+// records against the catalog.
 func (d *Disk) recordsWhole(c *chunk) bool {
 	regs, err := d.everyRecord(c)
 	return err == nil && !slices.ContainsFunc(regs, func(r region) bool { return r.states == allLost })

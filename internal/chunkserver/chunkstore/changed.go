@@ -106,10 +106,12 @@ func (d *Disk) NextChanged(g ashlar.PGID, l, than ashlar.LayerID, after uint32) 
 		}
 	}
 	for _, l := range layers {
-		for _, k := range d.layerKeys(g, l) {
-			if k.Index >= after+1 && (!ok || k.Index < index) {
-				index, ok = k.Index, true
-			}
+		next, err := d.ChunksOf(g, l, after+1, 1)
+		if err != nil {
+			return 0, false, err
+		}
+		if len(next) > 0 && (!ok || next[0] < index) {
+			index, ok = next[0], true
 		}
 	}
 	return index, ok, nil

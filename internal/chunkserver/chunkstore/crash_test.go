@@ -433,7 +433,7 @@ func TestADamagedHeaderIsWrittenAnewAndNothingIsTakenForAbsent(t *testing.T) {
 			t.Fatalf("%s: read beside it: %v", name, err)
 		}
 		if got, err := chunkstoretest.Read(d, k, 100*block, block); err != nil || !bytes.Equal(got, make([]byte, block)) {
-			t.Fatalf("%s: the inventory proves that a block was never written, and it reads as %.8q, %v", name, got, err)
+			t.Fatalf("%s: the catalog proves that a block was never written, and it reads as %.8q, %v", name, got, err)
 		}
 		if err := d.Delete(k); err != nil {
 			t.Fatal(err)

@@ -138,7 +138,7 @@ func (d *Disk) remove(k Key) error {
 
 // removeAll unlinks chunks; durable after syncDir.
 func (d *Disk) removeAll(keys []Key) error {
-	if err := d.inventory.release(keys...); err != nil {
+	if err := d.catalog.release(keys...); err != nil {
 		return err
 	}
 	slices.SortFunc(keys, compareKeys)
@@ -238,7 +238,7 @@ func (d *Disk) Cut(g ashlar.PGID, l ashlar.LayerID, from uint32, cuts []wire.Chu
 		if err := d.truncate(Key{g, l, c.Chunk}, c.Len, epoch); err != nil {
 			return err
 		}
-		d.inventory.lowerEpoch(Key{g, l, c.Chunk}, epoch)
+		d.catalog.lowerEpoch(Key{g, l, c.Chunk}, epoch)
 	}
 	return d.settle(g, []ashlar.LayerID{l})
 }
@@ -249,12 +249,23 @@ func (d *Disk) DeleteGroup(g ashlar.PGID) error {
 	if err := d.Failed(); err != nil {
 		return err
 	}
+	d.ForgetDeletions(g, d.nextEpoch(g))
 	if err := d.groups.put(groupEntry{kind: groupDrop, group: g}); err != nil {
 		return err
 	}
 	d.inflight.dropGroup(g)
-	if err := d.removeAll(slices.Collect(d.groupKeys(g))); err != nil {
-		return err
+	for more := true; more; {
+		page, err := d.Keys(g, wire.ChunkKey{}, scanPage)
+		keys := make([]Key, len(page))
+		for i, k := range page {
+			keys[i] = Key{g, k.Layer, k.Index}
+		}
+		if more = len(page) > 0; err == nil {
+			err = d.removeAll(keys)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	var suspects []Key
 	for _, k := range d.Suspect(g) {

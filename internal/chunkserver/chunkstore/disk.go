@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/sorted"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -65,9 +67,16 @@ type Config struct {
 	Reserve uint64
 	// Handles is how many chunks are kept open, 0 for HandlesDefault.
 	Handles int
-	Clock   clock.Clock  // nil for the machine's
-	Logger  *slog.Logger // nil for none
-	Labels  []string
+	// Engine stores the tables of the catalog. If it is nil, the whole catalog stays in memory.
+	Engine sorted.Engine
+	// CatalogDir is an existing directory on a faster disk for those tables, or "". Disks may share it.
+	CatalogDir string
+	// Checkpoint is the number of changes in memory at which they are moved to those tables, or 0 for
+	// the default. A disk with fewer chunks has no tables.
+	Checkpoint int
+	Clock      clock.Clock  // nil for the machine's
+	Logger     *slog.Logger // nil for none
+	Labels     []string
 	// OnFail is called once, in a goroutine of its own, when the disk is lost.
 	OnFail func(error)
 }
@@ -77,22 +86,25 @@ type Config struct {
 // ordered by the caller, as are deletes with everything else on the same
 // layer.
 type Disk struct {
-	fs        vfs.FS
-	dir       string
-	chunksDir string
-	id        identity
-	labels    []string
-	lock      io.Closer
-	log       *slog.Logger
-	clk       clock.Clock
-	onFail    func(error)
-	failure   atomic.Pointer[error]
+	fs            vfs.FS
+	dir           string
+	chunksDir     string
+	id            identity
+	labels        []string
+	engine        sorted.Engine
+	catalogDir    string
+	checkpointMin int
+	lock          io.Closer
+	log           *slog.Logger
+	clk           clock.Clock
+	onFail        func(error)
+	failure       atomic.Pointer[error]
 
 	bootChanged bool
 	marks       *marks
 	groups      *groups
 	table       *table
-	inventory   *inventory
+	catalog     *catalog
 	inflight    *Inflight
 	unsynced    unsynced
 	dirs        dirs
@@ -133,12 +145,14 @@ func Open(c Config) (*Disk, error) {
 	}
 	d := &Disk{
 		fs: c.FS, dir: c.Dir, chunksDir: path.Join(c.Dir, chunksName), id: id, labels: c.Labels, lock: lock,
-		log: c.Logger.With("disk", c.Dir), clk: c.Clock, onFail: c.OnFail,
-		kicks: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
+		log: c.Logger.With("disk", c.Dir), clk: c.Clock, onFail: c.OnFail, engine: c.Engine, catalogDir: c.CatalogDir,
+		checkpointMin: cmp.Or(c.Checkpoint, checkpointDefault),
+		kicks:         make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	d.unsynced.init()
 	d.dirs.m = map[slotKey]*nameDir{}
 	d.handles.init(c.Handles, d.lose)
+	d.handles.unpin = func(e *entry) { d.catalog.unpin(e) }
 	if err := d.start(&c); err != nil {
 		_ = d.release(false) // why it did not start is the error that matters
 		if ashlar.KindOf(err) != ashlar.Other {
@@ -164,15 +178,19 @@ func (d *Disk) start(c *Config) error {
 	if err == nil {
 		err = d.openTable()
 	}
-	var reading *inventoryReading
+	var loaded *loadedMarks
 	if err == nil {
-		reading, err = d.readInventory()
+		loaded, err = d.loadMarks()
+	}
+	var opening *catalogOpening
+	if err == nil {
+		opening, err = d.openCatalog(loaded)
 	}
 	if err == nil {
-		err = d.openMarks(c.BootID, reading.unlisted)
+		err = d.startMarks(c.BootID, loaded, opening)
 	}
 	if err == nil {
-		err = d.startInventory(reading)
+		err = d.startCatalog(opening)
 	}
 	return err
 }
@@ -371,7 +389,7 @@ func (d *Disk) kick() {
 }
 
 // maintain bounds what is unsynced in number and, at a tick, in age, and
-// maintains the inventory and the log of marks.
+// maintains the log of marks.
 func (d *Disk) maintain(tick bool) {
 	if d.Failed() != nil {
 		return
@@ -385,8 +403,7 @@ func (d *Disk) maintain(tick bool) {
 	if tick || d.unsynced.count() > unsyncedMax {
 		_ = d.syncLayers(d.unsynced.older(age, d.unsynced.count() > unsyncedMax))
 	}
-	// A chunk stays marked until the inventory has its last sync.
-	if compact := d.marks.droppable(); (tick || compact) && d.inventory.maintain() == nil && compact {
+	if d.marks.droppable() {
 		_ = d.marks.compact()
 	}
 }
@@ -403,7 +420,7 @@ func (d *Disk) Close() error {
 		err = d.syncLayers(d.unsynced.layers(nil))
 	}
 	if err == nil {
-		err = d.inventory.maintain()
+		err = d.catalog.finish()
 	}
 	if err == nil {
 		d.marks.mu.Lock()
@@ -442,8 +459,8 @@ func (d *Disk) release(saved bool) error {
 	if d.groups != nil {
 		errs = append(errs, d.groups.j.close())
 	}
-	if d.inventory != nil {
-		errs = append(errs, d.inventory.log.close())
+	if d.catalog != nil {
+		errs = append(errs, d.catalog.close())
 	}
 	if d.inflight != nil {
 		d.inflight.close()

@@ -9,7 +9,7 @@
 //	<dir>/lock        held while the disk is open
 //	<dir>/marks       log of dirty marks             marks.go
 //	<dir>/groups      log of group records           groups.go
-//	<dir>/inventory   log of the chunks it must have  inventory.go
+//	<dir>/catalog.log, catalog/   the chunks it must have   catalog.go
 //	<dir>/inflight    table of writes, while the disk is not open   table.go
 //	<dir>/chunks/<group>/<XX>/<layer>.<index>        names.go, format.go
 //
@@ -33,6 +33,7 @@
 //	audit.mu            one call of Audit
 //	chunk.wmu           one writer of a chunk; opening it; second reads
 //	  chunk.wmu         of the chunk in the layer below
+//	  catalog.checkpointMu
 //	  nameDir.syncMu    one sync of a directory
 //	  nameDir.mu        names in one directory
 //	  unsynced.mu       which chunks were written since their last sync
@@ -40,7 +41,9 @@
 //	    unsynced.mu
 //	    journal.mu
 //	    marks.suspectMu, groups.mu   never held while the disk is waited for
-//	  inventoryLog.syncMu, inventoryLog.mu
+//	  catalog.listMu
+//	  catalogLog.syncMu, catalogLog.mu
+//	  catalog.mu        then only groups.mu
 //	  chunk.mu          cached header and records
-//	  handles.mu, dirs.mu, inventory.mu, Inflight.mu, space.mu   leaves
+//	  handles.mu, dirs.mu, Inflight.mu, space.mu   leaves
 package chunkstore

@@ -188,6 +188,11 @@ func (d *Disk) commit(e *edit) error {
 	if err := d.storeLost(c, e.r0, end); err != nil {
 		return err
 	}
+	if c.hdr.changed < e.epoch {
+		if err := d.catalog.changing(c.key, e.epoch, false); err != nil {
+			return err
+		}
+	}
 	hdr := c.hdr
 	fresh := c.headless || c.restated || hdr.changed < e.epoch
 	hdr.changed = max(hdr.changed, e.epoch)

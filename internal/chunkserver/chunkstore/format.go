@@ -42,7 +42,7 @@ import (
 // costs one page besides its data. Everything that changes together lies in
 // one 512-byte sector.
 //
-// A region record; a blank (all-zero) record means 16 absent blocks, unless the inventory
+// A region record; a blank (all-zero) record means 16 absent blocks, unless the catalog
 // says that it was written:
 //
 //	  0  sums      16 x u32, CRC-32C of each block, padded with zeros to 4 KiB

@@ -33,7 +33,7 @@ type chunk struct {
 
 	wmu      sync.Mutex // one writer at a time
 	f        vfs.File   // set before state becomes opened
-	entry    *entry     // in the inventory; set with f
+	entry    *entry     // in the catalog; set with f
 	bulk     *bulkSync  // wmu: covers all its changes; nil if none does
 	dirty    bool       // wmu: in unsynced, and marked
 	headless bool       // wmu: its file has no header yet
@@ -52,7 +52,8 @@ type chunk struct {
 // handles is the table of chunks in use and recently used, with a limit. It
 // holds chunks that have no file too, so that reading holes costs nothing.
 type handles struct {
-	lose func(error) error // Disk.lose
+	lose  func(error) error // Disk.lose
+	unpin func(*entry)      // catalog.unpin
 
 	mu      sync.Mutex
 	m       map[Key]*chunk
@@ -226,6 +227,7 @@ func (h *handles) close(c *chunk) {
 	h.pages.Add(-c.cachedPages())
 	if c.f != nil {
 		c.f.Close() // it is synced, or flushed, or removed
+		h.unpin(c.entry)
 	}
 }
 
@@ -291,23 +293,35 @@ func (d *Disk) open(c *chunk) error {
 	if c.state.Load() != unopened {
 		return nil
 	}
-	if !d.Has(c.key) { // a file that appeared after the disk was opened is not this chunk
+	if !d.Has(c.key) { // a file that the catalog does not list is not this chunk
 		c.state.Store(absent)
 		return nil
 	}
 	name := d.chunkPath(c.key)
 	f, err := d.fs.Open(name)
-	if errors.Is(err, fs.ErrNotExist) && d.inventory.absent(c.key) {
-		return d.vanished(c, err)
-	}
 	if errors.Is(err, fs.ErrNotExist) {
+		if d.catalog.absent(c.key) {
+			return d.vanished(c, err)
+		}
+		if err := d.Failed(); err != nil {
+			return err
+		}
 		c.state.Store(absent)
 		return nil
 	}
 	if err != nil {
 		return d.ioErr("open", c.key, err)
 	}
-	entry := d.inventory.present(c.key, false)
+	entry, err := d.catalog.present(c.key, false)
+	if err != nil {
+		return errors.Join(err, f.Close())
+	}
+	defer func() {
+		if c.f == nil {
+			c.entry = nil
+			d.catalog.unpin(entry)
+		}
+	}()
 	b := make([]byte, pageSize)
 	n, err := f.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -332,11 +346,11 @@ func (d *Disk) open(c *chunk) error {
 	}
 	d.sound(c.key, headerBlock, headerBlock+1)
 	c.f, c.entry, c.hdr, c.salt = f, entry, hdr, recordSalt(hdr.key)
-	if d.inventory.isPartial(entry) {
-		_ = d.survey(c) // whoever needs an unreadable page is told
+	if needed, partial := d.catalog.needsSurvey(entry); needed {
+		_ = d.survey(c, partial) // whoever needs an unreadable page is told
 	}
 	c.pages = make([]*metaPage, c.pageCount())
-	c.pages[0] = d.decodePage(c, 0, b, d.inventory.about(c.key).bounds)
+	c.pages[0] = d.decodePage(c, 0, b, d.catalog.about(c.key).bounds)
 	d.noteDamage(c, c.pages[0])
 	if d.IsSuspect(c.key) {
 		if err := d.clearGaps(c); err != nil {
@@ -360,7 +374,7 @@ func hadHeader(f vfs.File) bool {
 // isUnborn tells whether a chunk without a header was cut short at birth: no write to it was
 // ever complete, and so it was not synced since. Of any other the header is damaged.
 func (d *Disk) isUnborn(k Key) bool {
-	if len(d.inventory.about(k).bounds) > 0 {
+	if len(d.catalog.about(k).bounds) > 0 {
 		return false
 	}
 	if _, known := d.unborn.Load(k); !known && !d.unsynced.has(k) && !d.IsSuspect(k) {

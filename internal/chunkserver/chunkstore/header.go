@@ -40,7 +40,9 @@ func (d *Disk) RestoreHeader(k Key, size uint32, origin wire.Origin, epoch ashla
 	if err := d.markDirty(c); err != nil {
 		return err
 	}
-	d.inventory.restoring(k)
+	if err := d.catalog.changing(k, epoch, true); err != nil {
+		return err
+	}
 	h := chunkHeader{cluster: d.id.cluster, key: k, size: size, origin: origin, changed: epoch}
 	f, err := d.fs.Open(d.chunkPath(k))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -71,7 +73,7 @@ func (d *Disk) loseZeros(c *chunk, f vfs.File, size uint32, epoch ashlar.Epoch) 
 	if _, err := f.ReadAt(b, recordsOff); err != nil && !errors.Is(err, io.EOF) {
 		return d.ioErr("read records of", c.key, err)
 	}
-	lost, known := region{states: allLost, epoch: epoch}, d.inventory.about(c.key)
+	lost, known := region{states: allLost, epoch: epoch}, d.catalog.about(c.key)
 	for i := 0; i < len(b); i += recordSize {
 		if isZero(b[i:i+recordSize]) && known.mayHave(i/recordSize) {
 			lost.encode(b[i:], c.salt, i/recordSize)
@@ -96,7 +98,7 @@ func (d *Disk) vanished(c *chunk, err error) error {
 	return d.headerDamage(c, err)
 }
 
-// ForgetMissing takes a chunk whose file is gone out of the inventory, so that it is absent. It
+// ForgetMissing takes a chunk whose file is gone out of the catalog, so that it is absent. It
 // does nothing if the chunk has a file.
 func (d *Disk) ForgetMissing(k Key) error {
 	c := d.handles.acquire(k)
@@ -127,7 +129,7 @@ func (d *Disk) remake(c *chunk, h *chunkHeader) error {
 	for i := range lost.sums {
 		lost.sums[i] = noData
 	}
-	known, end := d.inventory.about(c.key), 0
+	known, end := d.catalog.about(c.key), 0
 	for i := range regions {
 		if known.mayHave(i) {
 			lost.encode(b[recordOff(i):], c.salt, i)
@@ -170,7 +172,7 @@ func (d *Disk) Forsake(k Key, epoch ashlar.Epoch) error {
 		return err
 	}
 	d.handles.forget(c) // who comes next reads it
-	return nil
+	return d.catalog.changing(k, epoch, false)
 }
 
 // setAside gives a chunk's file a name that is none of a chunk. c.wmu must be held.
@@ -259,9 +261,12 @@ func (d *Disk) place(k Key, b []byte) error {
 		return d.ioErr("recreate file of", k, err)
 	}
 	nd.changes++
-	d.inventory.present(k, false)
 	d.unborn.Delete(k)
-	return nil
+	e, err := d.catalog.present(k, false)
+	if err == nil {
+		d.catalog.unpin(e)
+	}
+	return err
 }
 
 // writeFile makes a file durable, but for its name.

@@ -27,8 +27,9 @@ import (
 //	88  owner        u64, how often the disk was opened
 //	96  life         u32 number and u32 nonce of its last registration, wire.Life
 //	104 known        u8, 1 if the masters answered that
-//	105 inventory    u8, 1 if the last opening maintained the inventory; older releases write 0
-//	106 reserved     14 bytes, zero
+//	105 inventory    u8, 1 if the last opening maintained the inventory (0.6.0 to 0.8.0)
+//	106 reserved     6 bytes, zero
+//	112 catalog      u64, the ID of the catalog that the last opening maintained; older releases write 0
 //	120 crc          u32, CRC-32C of bytes 64-119
 //	124 reserved     u32, zero
 const (
@@ -51,6 +52,7 @@ type identity struct {
 	known   bool
 
 	inventory bool
+	catalog   uint64
 }
 
 func (id *identity) encode() []byte {
@@ -67,6 +69,7 @@ func (id *identity) encode() []byte {
 	if id.inventory {
 		b[105] = 1
 	}
+	binary.LittleEndian.PutUint64(b[112:], id.catalog)
 	binary.LittleEndian.PutUint32(b[120:], checksum.Of(b[64:120]))
 	return b
 }
@@ -88,6 +91,7 @@ func decodeIdentity(b []byte, cluster ashlar.ClusterID, name string) (identity, 
 	id.owner = binary.LittleEndian.Uint64(b[88:])
 	id.life = wire.Life{N: binary.LittleEndian.Uint32(b[96:]), Nonce: binary.LittleEndian.Uint32(b[100:])}
 	id.known, id.inventory = b[104] == 1, b[105] == 1
+	id.catalog = binary.LittleEndian.Uint64(b[112:])
 	return id, nil
 }
 
@@ -116,7 +120,7 @@ func Format(fsys vfs.FS, dir string, cluster ashlar.ClusterID) error {
 			return ashlar.E("format disk", ashlar.IO, dir, err)
 		}
 	}
-	id := identity{cluster: cluster, inventory: true}
+	id := identity{cluster: cluster}
 	_, _ = rand.Read(id.uuid[:])
 	// The identity comes last: a directory without one is not a disk.
 	err := vfs.MakeDir(fsys, dir)

@@ -2,8 +2,7 @@ package chunkstore
 
 import (
 	"cmp"
-	"container/heap"
-	"slices"
+	"math"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -24,31 +23,6 @@ func compareChunkKeys(a, b wire.ChunkKey) int {
 	return cmp.Or(cmp.Compare(a.Layer, b.Layer), cmp.Compare(a.Index, b.Index))
 }
 
-// lowest keeps the lowest keys seen, up to a limit.
-type lowest struct {
-	limit int
-	keys  []wire.ChunkKey // a heap, highest first
-}
-
-func (l *lowest) Len() int           { return len(l.keys) }
-func (l *lowest) Less(i, j int) bool { return compareChunkKeys(l.keys[i], l.keys[j]) > 0 }
-func (l *lowest) Swap(i, j int)      { l.keys[i], l.keys[j] = l.keys[j], l.keys[i] }
-func (l *lowest) Push(x any)         { l.keys = append(l.keys, x.(wire.ChunkKey)) }
-func (l *lowest) Pop() any {
-	k := l.keys[len(l.keys)-1]
-	l.keys = l.keys[:len(l.keys)-1]
-	return k
-}
-
-func (l *lowest) add(k wire.ChunkKey) {
-	if len(l.keys) < l.limit {
-		heap.Push(l, k)
-	} else if compareChunkKeys(k, l.keys[0]) < 0 {
-		l.keys[0] = k
-		heap.Fix(l, 0)
-	}
-}
-
 // Keys returns the chunks of a group from a key on, in order of layer and
 // index, at most limit of them.
 func (d *Disk) Keys(g ashlar.PGID, from wire.ChunkKey, limit int) ([]wire.ChunkKey, error) {
@@ -58,14 +32,20 @@ func (d *Disk) Keys(g ashlar.PGID, from wire.ChunkKey, limit int) ([]wire.ChunkK
 	if limit <= 0 {
 		return nil, nil
 	}
-	l := &lowest{limit: limit}
-	for k := range d.groupKeys(g) {
-		if compareChunkKeys(k.inGroup(), from) >= 0 {
-			l.add(k.inGroup())
-		}
+	return d.catalog.names(g, from, math.MaxUint64, limit)
+}
+
+// ChunksOf returns the indexes from one on that a layer, those below it not
+// counted, has chunks of in a group, in order, at most limit of them.
+func (d *Disk) ChunksOf(g ashlar.PGID, l ashlar.LayerID, from uint32, limit int) (out []uint32, err error) {
+	if err := d.Failed(); err != nil || limit <= 0 {
+		return nil, err
 	}
-	slices.SortFunc(l.keys, compareChunkKeys)
-	return l.keys, nil
+	keys, err := d.catalog.names(g, wire.ChunkKey{Layer: l, Index: from}, l, limit)
+	for _, k := range keys {
+		out = append(out, k.Index)
+	}
+	return out, err
 }
 
 // List is Keys with what is in the chunks' headers. Chunks removed meanwhile

@@ -34,6 +34,9 @@ import (
 //	      the life of the file system that the disk is on (vfs.FS.Life), a space, and
 //	      the name of the table of writes in flight
 //
+// A record of kind 5 for group 0, which no chunk has, says that the catalog with the ID "layer" has
+// synced its log up to the frame "last". Releases before 0.9.0 ignore it.
+//
 // Each journal begins with the time in which its marks were made: while that lasts, what
 // was written and not synced is in the page cache. Dirty
 // layers are those of every group: whoever creates a chunk marks the 4096
@@ -134,14 +137,28 @@ type loadedMarks struct {
 	chunks   []Key
 	ranges   []layerRange
 	suspects map[Key]bool
+	damaged  bool // marks are missing
+	catalog  mark // the last one about the catalog
+}
+
+// catalogFrame returns a frame that the log of a catalog must have, or 0.
+func (l *loadedMarks) catalogFrame(id uint64) uint32 {
+	if uint64(l.catalog.key.Layer) != id {
+		return 0
+	}
+	return uint32(l.catalog.last)
 }
 
 type layerRange struct{ first, last ashlar.LayerID }
 
 func (r layerRange) has(l ashlar.LayerID) bool { return l >= r.first && l <= r.last }
 
+func inRanges(ranges []layerRange, l ashlar.LayerID) bool {
+	return slices.ContainsFunc(ranges, func(r layerRange) bool { return r.has(l) })
+}
+
 func readMarks(bodies [][]byte, damaged bool) (*loadedMarks, error) {
-	l := &loadedMarks{suspects: map[Key]bool{}}
+	l := &loadedMarks{suspects: map[Key]bool{}, damaged: damaged}
 	for _, b := range bodies {
 		m, err := decodeMark(b)
 		if err != nil {
@@ -158,6 +175,9 @@ func readMarks(bodies [][]byte, damaged bool) (*loadedMarks, error) {
 			l.suspects[m.key] = true
 		case markUnsuspect:
 			delete(l.suspects, m.key)
+			if m.key.Group == 0 {
+				l.catalog = m
+			}
 		}
 	}
 	if damaged { // marks are missing: anything may be dirty
@@ -197,13 +217,8 @@ func (d *Disk) remembers(l *loadedMarks, memory string) bool {
 	return true
 }
 
-// openMarks reads the log, turns the marks of what is not remembered into suspects and
-// the others into unsynced chunks, and begins a new log. The unlisted chunks become suspects too.
-func (d *Disk) openMarks(boot string, unlisted []Key) error {
-	memory, err := d.memory(boot, d.table.name())
-	if err != nil {
-		return err
-	}
+// loadMarks reads the log.
+func (d *Disk) loadMarks() (*loadedMarks, error) {
 	m := &marks{d: d, chunks: map[Key]uint64{}, grains: map[ashlar.LayerID]*grainMark{}, suspects: map[ashlar.PGID]map[Key]bool{}}
 	d.marks = m
 	m.j = d.mirroredJournal(marksName, header.Header{Magic: marksMagic, Version: journalVersion, Cluster: d.id.cluster}, mirrorUnsynced)
@@ -222,26 +237,36 @@ func (d *Disk) openMarks(boot string, unlisted []Key) error {
 			loaded, _ = readMarks(nil, true)
 		}
 	default:
+		return nil, err
+	}
+	return loaded, nil
+}
+
+// startMarks turns the marks of what is not remembered into suspects and the others into unsynced
+// chunks, and begins a new log. The unlisted chunks become suspects too.
+func (d *Disk) startMarks(boot string, loaded *loadedMarks, found *catalogOpening) error {
+	m := d.marks
+	memory, err := d.memory(boot, d.table.name())
+	if err != nil {
 		return err
 	}
-	remembered := !damaged && d.remembers(loaded, memory) // lost marks may have named suspects
-	now, err := d.memory(boot, d.table.name())            // another disk of the file system may have been told instead
+	remembered := !loaded.damaged && d.remembers(loaded, memory) // lost marks may have named suspects
+	now, err := d.memory(boot, d.table.name())                   // another disk of the file system may have been told instead
 	if err != nil {
 		return err
 	}
 	remembered = remembered && now == memory
 	d.bootChanged = !remembered && d.id.owner > 1
-	dirty := d.expand(loaded)
 	for k := range loaded.suspects {
 		m.addSuspect(k)
 	}
-	for _, k := range unlisted {
+	for _, k := range found.unlisted {
 		m.addSuspect(k)
 	}
 	if d.bootChanged && (!d.table.saved || len(loaded.ranges) > 0) {
 		d.markUnverified()
 	}
-	for _, k := range dirty {
+	for _, k := range found.dirty {
 		if remembered {
 			d.unsynced.add(k)
 		} else {
@@ -271,30 +296,6 @@ func (m *marks) addSuspect(k Key) {
 		m.suspects[k.Group] = map[Key]bool{}
 	}
 	m.suspects[k.Group][k] = true
-}
-
-// expand returns the chunks that the dirty marks cover: those named, whether
-// or not they have a file, and those that have one in the layers named.
-func (d *Disk) expand(l *loadedMarks) []Key {
-	seen := map[Key]bool{}
-	for _, k := range l.chunks {
-		seen[k] = true
-	}
-	for _, dir := range d.inventory.directories() {
-		if !slices.ContainsFunc(l.ranges, func(r layerRange) bool { return r.meetsSlot(dir.slot) }) {
-			continue
-		}
-		for _, k := range d.inventory.keys(dir) {
-			if slices.ContainsFunc(l.ranges, func(r layerRange) bool { return r.has(k.Layer) }) {
-				seen[k] = true
-			}
-		}
-	}
-	out := make([]Key, 0, len(seen))
-	for k := range seen {
-		out = append(out, k)
-	}
-	return out
 }
 
 // meetsSlot tells whether any layer of the range lies in a directory.
@@ -401,11 +402,34 @@ func (m *marks) rewrite(grains map[ashlar.LayerID]*grainMark) error {
 			bodies = append(bodies, (&mark{kind: markSuspect, key: k}).encode())
 		}
 	}
+	// The catalog has the chunks that were not looked at above, and nothing else would lead to them.
+	if err := m.d.catalog.sync(); err != nil {
+		return err
+	}
+	bodies = append(bodies, m.catalogMark())
 	if err := m.j.rewrite(bodies); err != nil {
 		return err
 	}
 	m.chunks, m.grains, m.base = chunks, grains, m.j.size()
 	return nil
+}
+
+// catalogMark encodes how far the catalog's log is synced.
+func (m *marks) catalogMark() []byte {
+	v := m.d.catalog
+	return (&mark{kind: markUnsuspect, key: Key{Layer: ashlar.LayerID(v.id)}, last: ashlar.LayerID(v.log.synced.Load())}).encode()
+}
+
+// noteCatalog records how far the catalog's log is synced. The record becomes durable in time, unless
+// wait is set.
+func (m *marks) noteCatalog(wait bool) error {
+	m.mu.Lock()
+	ticket := m.j.add(m.catalogMark())
+	m.mu.Unlock()
+	if !wait {
+		return nil
+	}
+	return m.j.wait(ticket)
 }
 
 // droppable tells whether the log holds marks that compact would drop.

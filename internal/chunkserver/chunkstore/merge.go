@@ -19,22 +19,6 @@ const fillUnit = 256 << 10
 // takePage is how many chunks Take lists and renames at a time.
 const takePage = 16
 
-// ChunksOf returns the indexes from one on that a layer, those below it not
-// counted, has chunks of in a group, in order, at most limit of them.
-func (d *Disk) ChunksOf(g ashlar.PGID, l ashlar.LayerID, from uint32, limit int) ([]uint32, error) {
-	if err := d.Failed(); err != nil {
-		return nil, err
-	}
-	var out []uint32
-	for _, k := range d.layerKeys(g, l) {
-		if k.Index >= from {
-			out = append(out, k.Index)
-		}
-	}
-	slices.Sort(out)
-	return out[:min(len(out), limit)], nil
-}
-
 // Fill copies into the absent blocks of [off, off+n) of a chunk what the layer
 // right below has there. The caller keeps writes out.
 func (d *Disk) Fill(k Key, off, n uint32, epoch ashlar.Epoch) error {
@@ -182,23 +166,23 @@ func (d *Disk) moveUp(g ashlar.PGID, from, into ashlar.LayerID, moving []uint32)
 	if err := d.requireFiles(lower); err != nil {
 		return err
 	}
-	if err := d.inventory.release(slices.Concat(lower, upper)...); err != nil {
+	if err := d.catalog.release(slices.Concat(lower, upper)...); err != nil {
 		return err
 	}
 	for i := range moving {
 		if err := d.renameChunk(lower[i], upper[i]); err != nil {
 			// Files that stay released would be removed after the next clean stop.
-			return errors.Join(err, d.inventory.reinstate(slices.Concat(lower, upper)))
+			return errors.Join(err, d.catalog.reinstate(slices.Concat(lower, upper)))
 		}
 	}
-	renamed := d.inventory.entries(upper)
+	renamed := d.catalog.entries(upper)
 	if err := d.syncDir(g, slotOf(into)); err != nil {
 		return err
 	}
 	if err := d.syncDir(g, slotOf(from)); err != nil {
 		return err
 	}
-	return d.inventory.syncedNames(renamed)
+	return d.catalog.syncedNames(renamed)
 }
 
 // prepareTake fills the upper chunk if there is one, and otherwise tells that the
@@ -241,7 +225,7 @@ func (d *Disk) prepareTake(from, into Key, epoch ashlar.Epoch, origin *wire.Orig
 
 // MergedEverywhere notes that all in-sync members have merged a chunk. next is the epoch that the
 // merge wrote into its records.
-func (d *Disk) MergedEverywhere(k Key, next ashlar.Epoch) { d.inventory.lowerEpoch(k, next) }
+func (d *Disk) MergedEverywhere(k Key, next ashlar.Epoch) { d.catalog.lowerEpoch(k, next) }
 
 // renameChunk renames the file of one chunk over the file of another chunk. The change is
 // durable after syncDir of both.

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"iter"
 	"path"
-	"slices"
 	"strconv"
 	"sync"
 
@@ -90,8 +88,8 @@ func (d *Disk) nameDir(g ashlar.PGID, slot uint8) *nameDir {
 	return nd
 }
 
-// createFile makes the file of a chunk, and returns it with its entry in the inventory. An
-// existing file is opened if the inventory lists it, and replaced otherwise.
+// createFile makes the file of a chunk, and returns it with its entry in the catalog. An
+// existing file is opened if the catalog lists it, and replaced otherwise.
 func (d *Disk) createFile(k Key) (vfs.File, *entry, error) {
 	nd := d.nameDir(k.Group, slotOf(k.Layer))
 	nd.mu.Lock()
@@ -115,13 +113,17 @@ func (d *Disk) createFile(k Key) (vfs.File, *entry, error) {
 	if created {
 		nd.changes++
 	}
-	return f, d.inventory.present(k, created), nil
+	e, err := d.catalog.present(k, created)
+	if err != nil {
+		return nil, nil, errors.Join(err, f.Close())
+	}
+	return f, e, nil
 }
 
 // removeFile removes the file of a chunk; durable after syncDir. Callers that remove many
-// files release them all in the inventory first, which takes one sync.
+// files release them all in the catalog first, which takes one sync.
 func (d *Disk) removeFile(k Key) error {
-	if err := d.inventory.release(k); err != nil {
+	if err := d.catalog.release(k); err != nil {
 		return err
 	}
 	nd := d.nameDir(k.Group, slotOf(k.Layer))
@@ -133,8 +135,7 @@ func (d *Disk) removeFile(k Key) error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
-	d.inventory.forget(k)
-	d.noteDeleted(k)
+	d.catalog.forget(k)
 	d.unborn.Delete(k)
 	return nil
 }
@@ -142,7 +143,7 @@ func (d *Disk) removeFile(k Key) error {
 // moveFile gives the file of a chunk the name of another, and replaces that chunk's file. It is
 // durable after syncDir of both.
 func (d *Disk) moveFile(from, to Key) error {
-	if err := d.inventory.release(from, to); err != nil {
+	if err := d.catalog.release(from, to); err != nil {
 		return err
 	}
 	a, b := d.nameDir(from.Group, slotOf(from.Layer)), d.nameDir(to.Group, slotOf(to.Layer))
@@ -164,9 +165,7 @@ func (d *Disk) moveFile(from, to Key) error {
 		nd.changes++
 		nd.mu.Unlock()
 	}
-	d.inventory.renamed(from, to)
-	d.inventory.noteChanged(to, d.nextEpoch(to.Group))
-	d.noteDeleted(from)
+	d.catalog.renamed(from, to)
 	return nil
 }
 
@@ -204,24 +203,6 @@ func (d *Disk) syncDir(g ashlar.PGID, slot uint8) error {
 		nd.mu.Unlock()
 	}
 	return nil
-}
-
-// layerKeys returns the chunks of a layer in no order, including those whose file is missing.
-func (d *Disk) layerKeys(g ashlar.PGID, l ashlar.LayerID) []Key {
-	return slices.DeleteFunc(d.inventory.keys(slotKey{g, slotOf(l)}), func(k Key) bool { return k.Layer != l })
-}
-
-// groupKeys yields the chunks of a group in no order, including those whose file is missing.
-func (d *Disk) groupKeys(g ashlar.PGID) iter.Seq[Key] {
-	return func(yield func(Key) bool) {
-		for slot := range fanout {
-			for _, k := range d.inventory.keys(slotKey{g, uint8(slot)}) {
-				if !yield(k) {
-					return
-				}
-			}
-		}
-	}
 }
 
 // groupDirs returns the groups that have a directory.

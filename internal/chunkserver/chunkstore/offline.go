@@ -142,29 +142,6 @@ func decodeGroups(bodies [][]byte, damaged bool, name string) (*GroupsFile, erro
 	return out, nil
 }
 
-// InventoryFile is the content of the inventory.
-type InventoryFile struct {
-	Records int
-	Chunks  []Key
-	// Damaged tells that parts of the file were skipped.
-	Damaged bool
-}
-
-// ReadInventoryFile reads the file "inventory".
-func ReadInventoryFile(b []byte, name string) (*InventoryFile, error) {
-	v := newInventory()
-	r, err := v.replay(b, ashlar.ClusterID{}, name)
-	if err != nil {
-		return nil, err
-	}
-	out := &InventoryFile{Records: r.records, Damaged: r.damaged}
-	for _, dir := range v.directories() {
-		out.Chunks = append(out.Chunks, v.keys(dir)...)
-	}
-	slices.SortFunc(out.Chunks, compareKeys)
-	return out, nil
-}
-
 // InflightFile is the content of the table of writes in flight.
 type InflightFile struct {
 	Entries  []InflightEntry
@@ -339,12 +316,14 @@ func ParseChunkPath(group, slot, name string) (Key, bool) {
 
 // The names of a disk's files.
 const (
-	IdentityName  = identityName
-	MarksName     = marksName
-	GroupsName    = groupsName
-	InflightName  = inflightName
-	InventoryName = inventoryName
-	ChunksName    = chunksName
+	IdentityName   = identityName
+	MarksName      = marksName
+	GroupsName     = groupsName
+	InflightName   = inflightName
+	InventoryName  = inventoryName
+	CatalogLogName = catalogLogName
+	CatalogName    = catalogName
+	ChunksName     = chunksName
 )
 
 // The magics of a disk's files.
@@ -354,5 +333,6 @@ var (
 	GroupsMagic    = groupsMagic
 	InflightMagic  = inflightMagic
 	InventoryMagic = inventoryMagic
+	CatalogMagic   = catalogMagic
 	ChunkMagic     = chunkMagic
 )

@@ -25,7 +25,7 @@ func (c *chunk) pageCount() int {
 }
 
 // decodePage reads the records in a page of the file, and checks them against the bounds
-// that the inventory had before the page was read.
+// that the catalog had before the page was read.
 func (d *Disk) decodePage(c *chunk, page int, b []byte, bounds []tally) *metaPage {
 	p := &metaPage{}
 	sound := p.decode(b, page, c.regions(), c.salt)
@@ -70,7 +70,7 @@ func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
 	if p != nil {
 		return p, nil
 	}
-	bounds := d.inventory.about(c.key).bounds
+	bounds := d.catalog.about(c.key).bounds
 	b := make([]byte, pageSize)
 	if _, err := c.f.ReadAt(b, int64(page)*pageSize); err != nil && !errors.Is(err, io.EOF) {
 		first, n, _ := pageRegions(page)
@@ -129,7 +129,7 @@ func (d *Disk) records(c *chunk, first, last int, out []region) ([]region, error
 // everyRecord returns the records of all regions. It reads the pages at one go
 // and keeps none: most pages of a small file's chunk are a hole.
 func (d *Disk) everyRecord(c *chunk) ([]region, error) {
-	bounds := d.inventory.about(c.key).bounds
+	bounds := d.catalog.about(c.key).bounds
 	s := scratches.Get().(*scratch)
 	defer s.put()
 	b, err := readPages(c.f, s.bytes(c.pageCount()*pageSize))

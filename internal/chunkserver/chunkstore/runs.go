@@ -77,10 +77,12 @@ func (d *Disk) NextChunk(g ashlar.PGID, layer ashlar.LayerID, after uint32) (ind
 		return 0, false, err
 	}
 	for hidden := uint32(wire.HiddenNone); layer != 0; {
-		for _, k := range d.layerKeys(g, layer) {
-			if k.Index > after && k.Index < hidden && (!ok || k.Index < index) {
-				index, ok = k.Index, true
-			}
+		next, err := d.ChunksOf(g, layer, after+1, 1)
+		if err != nil {
+			return 0, false, err
+		}
+		if len(next) > 0 && next[0] > after && next[0] < hidden && (!ok || next[0] < index) {
+			index, ok = next[0], true
 		}
 		e, _ := d.Stacked(g, layer)
 		layer, hidden = e.Parent, min(hidden, e.Hidden)

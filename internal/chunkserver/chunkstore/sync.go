@@ -227,7 +227,7 @@ func (d *Disk) syncOne(g ashlar.PGID, l ashlar.LayerID) error {
 	return run.err
 }
 
-// syncChunks syncs the files of chunks and then their directory, and logs that in the inventory.
+// syncChunks syncs the files of chunks and then their directory, and logs that in the catalog.
 func (d *Disk) syncChunks(g ashlar.PGID, l ashlar.LayerID, indexes map[uint32]struct{}) error {
 	keys := make([]Key, 0, len(indexes))
 	for i := range indexes {
@@ -239,11 +239,11 @@ func (d *Disk) syncChunks(g ashlar.PGID, l ashlar.LayerID, indexes map[uint32]st
 	if err := d.syncFiles(keys); err != nil {
 		return err
 	}
-	named := d.inventory.entries(keys)
+	named := d.catalog.entries(keys)
 	if err := d.syncDir(g, slotOf(l)); err != nil {
 		return err
 	}
-	return d.inventory.syncedNames(named)
+	return d.catalog.syncedNames(named)
 }
 
 func (d *Disk) syncFiles(keys []Key) error {
@@ -273,7 +273,7 @@ func (d *Disk) syncChunk(k Key) error {
 		d.unborn.Store(k, true)
 	}
 	f, entry := c.f, c.entry
-	bounds := d.inventory.unsyncedBounds(entry)
+	bounds := d.catalog.unsyncedBounds(entry)
 	c.unbacked, c.fresh = nil, nil
 	sync := vfs.File.Sync
 	if c.syncedInBulk() {
@@ -287,7 +287,7 @@ func (d *Disk) syncChunk(k Key) error {
 		return d.lose(err)
 	}
 	d.unsynced.progress.Store(int64(d.clk.Now()))
-	d.inventory.syncedFile(k, entry, bounds)
+	d.catalog.syncedFile(entry, bounds)
 	return nil
 }
 

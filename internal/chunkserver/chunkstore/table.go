@@ -33,7 +33,7 @@ type table struct {
 	mu sync.Mutex
 }
 
-// Where the name is, and the number of the last frame that was written to the inventory.
+// Where the name is, and the number of the last frame that was written to the catalog's log.
 const (
 	tableNameOff  = header.Size
 	tableNameEnd  = tableNameOff + 16
@@ -122,8 +122,8 @@ func (t *table) forget() {
 	}
 }
 
-// setInventoryFrame notes the number of the last frame that was written to the inventory.
-func (t *table) setInventoryFrame(number uint32) {
+// setCatalogFrame notes the number of the last frame that was written to the catalog's log.
+func (t *table) setCatalogFrame(number uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.b != nil {
@@ -131,11 +131,13 @@ func (t *table) setInventoryFrame(number uint32) {
 	}
 }
 
-// isAheadOf reports whether the table has seen a later frame of the inventory than this one. Then
-// the disk has lost writes, or was restored from a copy.
-func (t *table) isAheadOf(frame uint32) bool {
-	seen := binary.LittleEndian.Uint32(t.b[tableFrameOff:])
-	return seen != 0 && int32(seen-frame) > 0
+// catalogFrame returns that number, or 0 if the table is from before a failure of the disk. A log that
+// ends earlier has lost writes, or was restored from a copy.
+func (t *table) catalogFrame() uint32 {
+	if t.name() == "" {
+		return 0
+	}
+	return binary.LittleEndian.Uint32(t.b[tableFrameOff:])
 }
 
 // save leaves the table in the disk's file.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/pebbleenv"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -24,7 +25,7 @@ func must(t *testing.T, err error) {
 
 func openIn(t *testing.T, fsys vfs.FS, dir string) *Disk {
 	t.Helper()
-	d, err := Open(Config{FS: fsys, Dir: dir, Cluster: testCluster, BootID: "b", Reserve: 1})
+	d, err := Open(Config{FS: fsys, Dir: dir, Cluster: testCluster, BootID: "b", Reserve: 1, Engine: pebbleenv.NewEngine(1 << 20)})
 	must(t, err)
 	return d
 }

@@ -4,15 +4,30 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math/bits"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 )
 
-// tally summarizes one page of region records. Both fields only grow while the chunk exists, so
-// the tally of any earlier moment is a lower bound for the page.
+// tally summarizes one page of region records. written and versions only grow while the chunk exists,
+// so the tally of any earlier moment is a lower bound for the page.
 type tally struct {
 	written  uint32 // a bit for each record that is not blank
 	versions uint32 // sum of the records' versions, modulo 2^32
+	blocks   uint16 // number of blocks that have data; it is no bound
+}
+
+func blocksOf(pages []tally) (n uint64) {
+	for _, t := range pages {
+		n += uint64(t.blocks)
+	}
+	return n
+}
+
+// pageRange returns those of n pages from first on that bounds has.
+func pageRange(bounds []tally, first, n int) []tally {
+	return bounds[min(first, len(bounds)):min(first+n, len(bounds))]
 }
 
 // shortfall returns how many writes of records t lacks to reach a bound.
@@ -33,7 +48,7 @@ func raised(bounds []tally, first int, pages []tally) []tally {
 			bounds = append(bounds, make([]tally, n)...)
 		}
 		b := &bounds[first+i]
-		*b = tally{written: b.written | t.written, versions: t.versions + t.shortfall(*b)}
+		*b = tally{written: b.written | t.written, versions: t.versions + t.shortfall(*b), blocks: t.blocks}
 	}
 	return bounds
 }
@@ -46,11 +61,15 @@ func boundOf(bounds []tally, page int) tally {
 	return tally{}
 }
 
+// dataBits selects the bit of each block's state that Data and Lost have.
+const dataBits = 0x55555555
+
 func (p *metaPage) tally() (t tally) {
 	for i := range p.regions {
 		if v := p.regions[i].version; v != 0 {
 			t.written |= 1 << i
 			t.versions += v
+			t.blocks += uint16(bits.OnesCount32(p.regions[i].states & dataBits))
 		}
 	}
 	return t
@@ -115,20 +134,20 @@ func (d *Disk) noteWritten(e *edit) error {
 	if !d.modified.Load() {
 		d.modified.Store(true)
 	}
-	d.inventory.noteChanged(e.c.key, e.c.hdr.changed)
 	epoch := e.epoch
 	if e.repair {
 		epoch = 0
 	}
-	if d.inventory.wrote(e.c, lo, pages, epoch) {
-		return d.inventory.flush()
+	if d.catalog.wrote(e.c, lo, pages, epoch) {
+		return d.catalog.flush()
 	}
 	return nil
 }
 
 // survey takes the bounds of a chunk from its file. It is for chunks that were written by an
-// older release, or just before a crash. c.wmu must be held.
-func (d *Disk) survey(c *chunk) error {
+// older release, or just before a crash. partial says that the catalog's bounds may be too low.
+// c.wmu must be held.
+func (d *Disk) survey(c *chunk, partial bool) error {
 	size, err := c.f.Size()
 	if err != nil {
 		return err
@@ -148,12 +167,16 @@ func (d *Disk) survey(c *chunk) error {
 		first, n, _ := pageRegions(page)
 		for i := range min(n, c.regions()-first) {
 			// Without a crash, data is never left under a blank record: the record was zeroed.
-			if at := c.at((first + i) * perRegion); clean && at < size && p.regions[i].version == 0 && c.hasDataAt(at) {
+			if at := c.at((first + i) * perRegion); clean && partial && at < size && p.regions[i].version == 0 && c.hasDataAt(at) {
 				pages[page].written |= 1 << i
 			}
 		}
 	}
-	d.inventory.surveyed(c, pages, clean)
+	var modified time.Time
+	if info, err := d.fs.Stat(d.chunkPath(c.key)); err == nil {
+		modified = info.ModTime()
+	}
+	d.catalog.surveyed(c, pages, clean, modified)
 	return nil
 }
 

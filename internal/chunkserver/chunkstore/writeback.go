@@ -12,16 +12,21 @@ const (
 	// The background work runs at every tick, and syncs the chunks that are syncTicks ticks old.
 	syncTicks = 6
 	tickEvery = WriteBackAge / syncTicks
-	// inventorySyncEvery bounds how far a power loss sets the inventory back.
-	inventorySyncEvery = time.Second
+	// catalogSyncEvery bounds how far a power loss sets the catalog back.
+	catalogSyncEvery = time.Second
+	// A rebuild of the catalog rests rebuildRest times as long as it has worked, after it has worked
+	// for rebuildBurst.
+	rebuildRest  = 3
+	rebuildBurst = 20 * time.Millisecond
 )
 
 // background runs maintain at every tick and when it is kicked.
 func (d *Disk) background() {
 	defer close(d.done)
-	var inventory sync.WaitGroup
-	defer inventory.Wait()
-	inventory.Go(d.syncInventory)
+	var catalog sync.WaitGroup
+	defer catalog.Wait()
+	catalog.Go(d.syncCatalog)
+	catalog.Go(d.maintainCatalog)
 	began, counted := d.clk.Now(), time.Duration(0)
 	ticks := d.clk.NewTicker(tickEvery)
 	defer ticks.Stop()
@@ -42,16 +47,52 @@ func (d *Disk) background() {
 	}
 }
 
-// syncInventory syncs the inventory regularly, also while maintain is busy.
-func (d *Disk) syncInventory() {
-	ticks := d.clk.NewTicker(inventorySyncEvery)
+// syncCatalog syncs the catalog regularly, also while maintain is busy.
+func (d *Disk) syncCatalog() {
+	ticks := d.clk.NewTicker(catalogSyncEvery)
 	defer ticks.Stop()
 	for {
 		select {
 		case <-d.stop:
 			return
 		case <-ticks.C():
-			_ = d.inventory.sync() // an error has lost the disk
+			_ = d.catalog.sync() // an error has lost the disk
 		}
+	}
+}
+
+// maintainCatalog makes checkpoints and continues a rebuild.
+func (d *Disk) maintainCatalog() {
+	var at Key
+	var worked time.Duration
+	for least := d.checkpointMin; !d.closed(); {
+		began := d.clk.Now()
+		busy, err := d.catalog.checkpoint(least)
+		if err == nil && !busy {
+			busy, err = d.catalog.rebuildStep(&at)
+		}
+		if err != nil { // the disk has failed
+			return
+		}
+		if worked += d.clk.Now().Sub(began); !busy {
+			least, worked = d.checkpointMin, 0
+			d.rest(tickEvery)
+			continue
+		}
+		if least = checkpointMax; worked >= rebuildBurst {
+			d.rest(rebuildRest * worked)
+			worked = 0
+		}
+	}
+}
+
+// rest waits for a time, or until the disk is closed.
+func (d *Disk) rest(length time.Duration) {
+	over := make(chan struct{})
+	stop := d.clk.AfterFunc(length, func() { close(over) })
+	defer stop()
+	select {
+	case <-over:
+	case <-d.stop:
 	}
 }

@@ -53,6 +53,7 @@ var (
 	diskFree        = ofCluster.gauge("ashlar_disk_free_bytes", "Free space on the disk, excluding the reserve.", "node", "disk", "path")
 	diskInodes      = ofCluster.gauge("ashlar_disk_inodes", "Number of inodes of the disk's file system, excluding the reserve. Absent if there is no limit.", "node", "disk", "path")
 	diskFreeInodes  = ofCluster.gauge("ashlar_disk_free_inodes", "Number of free inodes on the disk, excluding the reserve. Absent if there is no limit.", "node", "disk", "path")
+	diskCatalogLeft = ofCluster.gauge("ashlar_disk_catalog_rebuild_chunks", "Number of chunks that the rebuild of the disk's catalog has found and not read yet. 0 if the catalog is complete.", "node", "disk", "path")
 	diskDamaged     = ofCluster.counter("ashlar_disk_damaged_blocks_total", "Number of damaged blocks found on the disk.", "node", "disk", "path")
 	diskRepaired    = ofCluster.counter("ashlar_disk_repaired_blocks_total", "Number of damaged blocks on the disk that were repaired from other replicas.", "node", "disk", "path")
 	diskScrubbed    = ofCluster.gauge("ashlar_disk_last_scrub_timestamp_seconds", "Time since which all data on the disk has been scrubbed. Absent before the first complete scrub.", "node", "disk", "path")
@@ -142,6 +143,7 @@ func (s *scrape) nodes(st *wire.Status) {
 		if d.Age >= 0 {
 			s.count(diskCapacity, d.Total, labels...)
 			s.count(diskFree, d.Free, labels...)
+			s.count(diskCatalogLeft, d.CatalogRebuild.Chunks, labels...)
 			s.count(diskDamaged, d.Damaged, labels...)
 			s.count(diskRepaired, d.Repaired, labels...)
 		}

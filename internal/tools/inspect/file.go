@@ -24,8 +24,6 @@ import (
 const (
 	smallMax   = 64 << 10 // identities
 	journalMax = 1 << 30
-	// inventoryMax is the largest chunk inventory that is read: some 100 million chunks.
-	inventoryMax = 8 << 30
 )
 
 // kind is a kind of file: how it is known and who reads it.
@@ -42,7 +40,8 @@ var kinds = []kind{
 	{"disk identity", chunkstore.DiskMagic, smallMax, readDisk},
 	{"dirty marks", chunkstore.MarksMagic, journalMax, readMarks},
 	{"group records", chunkstore.GroupsMagic, journalMax, readGroups},
-	{"chunk inventory", chunkstore.InventoryMagic, inventoryMax, readInventory},
+	{"catalog log", chunkstore.CatalogMagic, catalogLogMax, readCatalogLog},
+	{"chunk inventory", chunkstore.InventoryMagic, catalogLogMax, readInventory},
 	{"writes in flight", chunkstore.InflightMagic, chunkstore.InflightFileSize + 1, readInflight},
 	{"chunk", chunkstore.ChunkMagic, 0, readChunk},
 	{"log position", chunkserver.PositionMagic, smallMax, readPosition},
@@ -64,6 +63,8 @@ func expected(name string) string {
 		return "dirty marks"
 	case chunkstore.GroupsName:
 		return "group records"
+	case chunkstore.CatalogLogName:
+		return "catalog log"
 	case chunkstore.InventoryName:
 		return "chunk inventory"
 	case chunkstore.InflightName:
@@ -90,7 +91,7 @@ func expected(name string) string {
 // common are names that other programs' files have too.
 var common = map[string]bool{
 	chunkstore.IdentityName: true, chunkstore.MarksName: true, chunkstore.GroupsName: true, chunkstore.InflightName: true,
-	chunkstore.InventoryName: true, "chunkserver": true,
+	chunkstore.InventoryName: true, chunkstore.CatalogLogName: true, "chunkserver": true,
 }
 
 // chunkKeyOf is what the place of a chunk's file says of it.
@@ -267,25 +268,6 @@ func readGroups(x *file, r *Report) {
 			line += fmt.Sprintf(" disk %d %s", m.Disk, m.State)
 		}
 		r.Entries = append(r.Entries, fmt.Sprintf("%s; %d generations, %d layers over others", line, len(g.Generations[rec.Config.ID]), len(g.Stacks[rec.Config.ID])))
-	}
-}
-
-func readInventory(x *file, r *Report) {
-	v, err := chunkstore.ReadInventoryFile(x.b, x.name)
-	if err != nil {
-		r.fail(err)
-		return
-	}
-	r.headerCluster(x.b)
-	r.field("records", "%d", v.Records)
-	r.field("chunks", "%d", len(v.Chunks))
-	if v.Damaged {
-		r.damage("records are damaged or were partly written at a power loss; the next start completes the inventory from the chunk files")
-	}
-	if x.o.Entries {
-		for _, k := range v.Chunks {
-			r.Entries = append(r.Entries, k.String())
-		}
 	}
 }
 

@@ -88,6 +88,9 @@ func (w *Walker) dir(ctx context.Context, dir string, at place, depth int) error
 	if done, err := w.store(ctx, dir, has); done || err != nil {
 		return err
 	}
+	if w.catalogTables(ctx, dir, names) {
+		return ctx.Err()
+	}
 	if has[chunkstore.IdentityName] && has[chunkstore.ChunksName] {
 		at.disk = w.disk(dir, has)
 	}

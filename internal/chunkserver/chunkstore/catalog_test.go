@@ -16,8 +16,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// inventoried is a disk with one chunk whose records fill more than a page.
-type inventoried struct {
+// cataloged is a disk with one chunk whose records fill more than a page.
+type cataloged struct {
 	t    *testing.T
 	fs   *vfs.Mem
 	d    *Disk
@@ -26,10 +26,10 @@ type inventoried struct {
 	old  []byte // the chunk's file before its last write
 }
 
-const inventoriedSize = 4 << 20
+const catalogedSize = 4 << 20
 
-func newInventoried(t *testing.T) *inventoried {
-	x := &inventoried{t: t, fs: vfs.NewMem(), key: Key{1, 5, 0}, want: make([]byte, 2<<20)}
+func newCataloged(t *testing.T) *cataloged {
+	x := &cataloged{t: t, fs: vfs.NewMem(), key: Key{1, 5, 0}, want: make([]byte, 2<<20)}
 	must(t, Format(x.fs, "/disk", testCluster))
 	x.open()
 	t.Cleanup(func() { _ = x.d.Close() }) // it may be closed already
@@ -40,18 +40,46 @@ func newInventoried(t *testing.T) *inventoried {
 	return x
 }
 
-func (x *inventoried) open()        { x.d = openIn(x.t, x.fs, "/disk") }
-func (x *inventoried) name() string { return x.d.chunkPath(x.key) }
+func (x *cataloged) open()        { x.d = openIn(x.t, x.fs, "/disk") }
+func (x *cataloged) name() string { return x.d.chunkPath(x.key) }
 
-func (x *inventoried) write(off, n uint32, epoch ashlar.Epoch) {
+// checkpoint moves the catalog to its tables.
+func (x *cataloged) checkpoint() { checkpointNow(x.t, x.d) }
+
+// checkpointNow moves a catalog to its tables, however small it is.
+func checkpointNow(t *testing.T, d *Disk) {
+	t.Helper()
+	v := d.catalog
+	v.checkpointMu.Lock()
+	defer v.checkpointMu.Unlock()
+	v.removeDropped()
+	c, tables := v.collect()
+	must(t, v.persist(c))
+	if !v.save(c, tables) {
+		t.Fatal("the checkpoint has failed")
+	}
+	must(t, v.rewrite())
+}
+
+// finishRebuild does what is left of a rebuild.
+func finishRebuild(t *testing.T, d *Disk) {
+	t.Helper()
+	for at, busy := (Key{}), true; busy; {
+		var err error
+		busy, err = d.catalog.rebuildStep(&at)
+		must(t, err)
+	}
+}
+
+func (x *cataloged) write(off, n uint32, epoch ashlar.Epoch) {
 	x.t.Helper()
 	data := bytes.Repeat([]byte{byte(epoch)}, int(n))
 	copy(x.want[off:], data)
-	must(x.t, x.d.Write(x.key, &Write{Off: off, Len: n, Data: data, Sums: checksum.Append(nil, 0, data), ChunkSize: inventoriedSize, Epoch: epoch}))
+	must(x.t, x.d.Write(x.key, &Write{Off: off, Len: n, Data: data, Sums: checksum.Append(nil, 0, data), ChunkSize: catalogedSize, Epoch: epoch}))
 	must(x.t, x.d.SyncLayer(1, 5))
 }
 
-func (x *inventoried) file(name string) []byte {
+func (x *cataloged) file(name string) []byte {
 	x.t.Helper()
 	f, err := x.fs.Open(name)
 	must(x.t, err)
@@ -63,7 +91,7 @@ func (x *inventoried) file(name string) []byte {
 	return b
 }
 
-func (x *inventoried) patch(name string, off int64, b []byte) {
+func (x *cataloged) patch(name string, off int64, b []byte) {
 	x.t.Helper()
 	f, err := x.fs.Open(name)
 	must(x.t, err)
@@ -72,7 +100,7 @@ func (x *inventoried) patch(name string, off int64, b []byte) {
 }
 
 // damagedRegions reads every region. Each must be right or an error.
-func (x *inventoried) damagedRegions() (n int) {
+func (x *cataloged) damagedRegions() (n int) {
 	x.t.Helper()
 	for off := 0; off < len(x.want); off += ashlar.RegionSize {
 		got := make([]byte, ashlar.RegionSize)
@@ -87,25 +115,28 @@ func (x *inventoried) damagedRegions() (n int) {
 }
 
 // silentLosses leave no wrong checksum behind.
-var silentLosses = map[string]func(x *inventoried){
-	"zeroed sector in the first page": func(x *inventoried) { x.patch(x.name(), 3*512, make([]byte, 512)) },
-	"zeroed sector in a later page":   func(x *inventoried) { x.patch(x.name(), 8*512, make([]byte, 512)) },
-	"stale sector":                    func(x *inventoried) { x.patch(x.name(), 6*512, x.old[6*512:][:512]) },
-	"stale page":                      func(x *inventoried) { x.patch(x.name(), 0, x.old[:pageSize]) },
-	"stale file":                      func(x *inventoried) { must(x.t, vfs.ReplaceFile(x.fs, x.name(), x.old)) },
-	"truncated file":                  func(x *inventoried) { must(x.t, vfs.ReplaceFile(x.fs, x.name(), x.file(x.name())[:pageSize])) },
-	"emptied file":                    func(x *inventoried) { must(x.t, vfs.ReplaceFile(x.fs, x.name(), nil)) },
-	"vanished file":                   func(x *inventoried) { must(x.t, x.fs.Remove(x.name())) },
-	"vanished directory":              func(x *inventoried) { must(x.t, x.fs.RemoveAll("/disk/chunks")) },
+var silentLosses = map[string]func(x *cataloged){
+	"zeroed sector in the first page": func(x *cataloged) { x.patch(x.name(), 3*512, make([]byte, 512)) },
+	"zeroed sector in a later page":   func(x *cataloged) { x.patch(x.name(), 8*512, make([]byte, 512)) },
+	"stale sector":                    func(x *cataloged) { x.patch(x.name(), 6*512, x.old[6*512:][:512]) },
+	"stale page":                      func(x *cataloged) { x.patch(x.name(), 0, x.old[:pageSize]) },
+	"stale file":                      func(x *cataloged) { must(x.t, vfs.ReplaceFile(x.fs, x.name(), x.old)) },
+	"truncated file":                  func(x *cataloged) { must(x.t, vfs.ReplaceFile(x.fs, x.name(), x.file(x.name())[:pageSize])) },
+	"emptied file":                    func(x *cataloged) { must(x.t, vfs.ReplaceFile(x.fs, x.name(), nil)) },
+	"vanished file":                   func(x *cataloged) { must(x.t, x.fs.Remove(x.name())) },
+	"vanished directory":              func(x *cataloged) { must(x.t, x.fs.RemoveAll("/disk/chunks")) },
 }
 
 // I-11.
 func TestALossWithoutAWrongChecksumIsDamage(t *testing.T) {
 	for name, lose := range silentLosses {
-		for _, how := range []string{"stopped", "killed", "running"} {
+		for _, how := range []string{"stopped", "stopped with tables", "killed", "running"} {
 			t.Run(name+", "+how, func(t *testing.T) {
-				x := newInventoried(t)
+				x := newCataloged(t)
 				switch how {
+				case "stopped with tables":
+					x.checkpoint()
+					fallthrough
 				case "stopped":
 					must(t, x.d.Close())
 					x.fs = x.fs.CrashClone(nil)
@@ -135,15 +166,17 @@ func TestALossWithoutAWrongChecksumIsDamage(t *testing.T) {
 // The other replicas can only repair the blocks if their epoch still counts as current.
 func TestARestoredHeaderDoesNotRaiseTheContentEpochAfterAnUpgrade(t *testing.T) {
 	for _, loss := range []string{"emptied file", "vanished file"} {
-		x := newInventoried(t)
+		x := newCataloged(t)
+		must(t, x.d.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 3}}))
 		must(t, x.d.Close())
 		x.openedByOlderRelease()
 		x.open()
+		x.d.Has(x.key) // lists its directory
 		must(t, x.d.Close())
 		silentLosses[loss](x)
 		x.open()
-		must(t, x.d.RestoreHeader(x.key, inventoriedSize, wire.Origin{}, 9))
-		if n, e := x.damagedRegions(), x.d.ContentEpoch(x.key); n == 0 || e != 1 {
+		must(t, x.d.RestoreHeader(x.key, catalogedSize, wire.Origin{}, 9))
+		if n, e := x.damagedRegions(), x.d.ContentEpoch(x.key); n == 0 || e != 3 {
 			t.Errorf("%s: %d regions are damaged, and the content is of epoch %d", loss, n, e)
 		}
 	}
@@ -151,7 +184,7 @@ func TestARestoredHeaderDoesNotRaiseTheContentEpochAfterAnUpgrade(t *testing.T) 
 
 // The chunk stays open while a misdirected write gives it the valid header of another.
 func TestAScrubFindsTheHeaderOfAnotherChunk(t *testing.T) {
-	x := newInventoried(t)
+	x := newCataloged(t)
 	key := x.key
 	x.key.Index++
 	x.write(0, block, 2)
@@ -165,7 +198,7 @@ func TestAScrubFindsTheHeaderOfAnotherChunk(t *testing.T) {
 
 // Later writes raise a stale page above its bound. Its other records must not become valid by that.
 func TestWritesDoNotHideAStaleRecord(t *testing.T) {
-	x := newInventoried(t)
+	x := newCataloged(t)
 	must(t, x.d.Close())
 	silentLosses["stale sector"](x)
 	x.open()
@@ -182,11 +215,11 @@ func TestWritesDoNotHideAStaleRecord(t *testing.T) {
 func TestARepairedChunkIsWholeAndKeepsItsEpoch(t *testing.T) {
 	for name, lose := range silentLosses {
 		t.Run(name, func(t *testing.T) {
-			x := newInventoried(t)
+			x := newCataloged(t)
 			must(t, x.d.Close())
 			lose(x)
 			x.open()
-			in := &wire.Copy{ChunkSize: inventoriedSize, States: bytes.Repeat([]byte{Data}, len(x.want)/block), Data: x.want, Sums: checksum.Append(nil, 0, x.want)}
+			in := &wire.Copy{ChunkSize: catalogedSize, States: bytes.Repeat([]byte{Data}, len(x.want)/block), Data: x.want, Sums: checksum.Append(nil, 0, x.want)}
 			must(t, x.d.Repair(x.key, in, 9))
 			must(t, x.d.Close())
 			x.open()
@@ -198,8 +231,8 @@ func TestARepairedChunkIsWholeAndKeepsItsEpoch(t *testing.T) {
 }
 
 // openedByOlderRelease does to a closed disk what a release without an inventory does.
-func (x *inventoried) openedByOlderRelease() {
-	x.d.id.inventory = false
+func (x *cataloged) openedByOlderRelease() {
+	x.d.id.catalog = 0
 	must(x.t, x.d.id.write(x.fs, "/disk"))
 	b := x.file(x.name())
 	for i := range len(x.want) / ashlar.RegionSize {
@@ -211,12 +244,13 @@ func (x *inventoried) openedByOlderRelease() {
 	x.patch(x.name(), 0, b[:2*pageSize])
 }
 
-func TestAnInventoryIsNotBelievedAfterAnOlderRelease(t *testing.T) {
-	x := newInventoried(t)
+func TestACatalogIsNotBelievedAfterAnOlderRelease(t *testing.T) {
+	x := newCataloged(t)
+	must(t, x.d.SetGroup(GroupRecord{Config: ashlar.Group{ID: 1, Epoch: 3}}))
 	must(t, x.d.Close())
 	x.openedByOlderRelease()
-	if x.open(); x.d.ContentEpoch(x.key) != 1 {
-		t.Errorf("the content epoch is %d, want the group's last epoch, 1", x.d.ContentEpoch(x.key))
+	if x.open(); x.d.ContentEpoch(x.key) != 3 {
+		t.Errorf("the content epoch is %d, want the group's last epoch, 3", x.d.ContentEpoch(x.key))
 	}
 	if x.damagedRegions() > 0 || !x.d.InventoryRebuilt(1) || x.d.Unverified(1) {
 		t.Errorf("rebuilt %v, unverified %v, %d damaged", x.d.InventoryRebuilt(1), x.d.Unverified(1), x.d.Damaged())
@@ -224,14 +258,14 @@ func TestAnInventoryIsNotBelievedAfterAnOlderRelease(t *testing.T) {
 }
 
 func TestDamageFromBeforeAnUpgradeIsFound(t *testing.T) {
-	for name, lose := range map[string]func(x *inventoried){
+	for name, lose := range map[string]func(x *cataloged){
 		"zeroed sector": silentLosses["zeroed sector in a later page"],
-		"marker of a missing file": func(x *inventoried) {
+		"marker of a missing file": func(x *cataloged) {
 			must(x.t, x.fs.Rename(x.name(), x.name()+goneSuffix))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			x := newInventoried(t)
+			x := newCataloged(t)
 			must(t, x.d.Close())
 			x.openedByOlderRelease()
 			lose(x)
@@ -240,6 +274,7 @@ func TestDamageFromBeforeAnUpgradeIsFound(t *testing.T) {
 				if x.damagedRegions() == 0 {
 					t.Error("no read fails")
 				}
+				finishRebuild(t, x.d)
 				must(t, x.d.Close())
 			}
 			if _, err := x.fs.Stat(x.name() + goneSuffix); !errors.Is(err, fs.ErrNotExist) {
@@ -249,9 +284,9 @@ func TestDamageFromBeforeAnUpgradeIsFound(t *testing.T) {
 	}
 }
 
-func TestADamagedInventoryCostsNoData(t *testing.T) {
-	const name = "/disk/inventory"
-	whole := newInventoried(t)
+func TestADamagedCatalogCostsNoData(t *testing.T) {
+	const name = "/disk/catalog.log"
+	whole := newCataloged(t)
 	must(t, whole.d.Close())
 	b := whole.file(name)
 	for off := 0; off < len(b); off += 24 {
@@ -275,11 +310,11 @@ func TestADamagedInventoryCostsNoData(t *testing.T) {
 
 // The disk's directory is restored from a copy while the machine, and so its shared memory, stays up.
 func TestADiskRestoredUnderARunningMachineIsUnverified(t *testing.T) {
-	x := newInventoried(t)
-	log := x.file("/disk/inventory")
+	x := newCataloged(t)
+	log := x.file("/disk/catalog.log")
 	x.write(0, block, 2)
 	must(t, x.d.Abandon())
-	must(t, vfs.ReplaceFile(x.fs, "/disk/inventory", log))
+	must(t, vfs.ReplaceFile(x.fs, "/disk/catalog.log", log))
 	if x.open(); !x.d.Unverified(1) {
 		t.Error("it is taken for a disk whose process was killed")
 	}
@@ -287,13 +322,13 @@ func TestADiskRestoredUnderARunningMachineIsUnverified(t *testing.T) {
 
 // A file that is restored after its removal must not bring the removed data back.
 func TestARemovedChunkDoesNotReturnWithItsFile(t *testing.T) {
-	for _, how := range []string{"stopped", "stopped with a rewritten log", "killed", "running"} {
+	for _, how := range []string{"stopped", "stopped after a checkpoint", "killed", "running"} {
 		t.Run(how, func(t *testing.T) {
-			x := newInventoried(t)
+			x := newCataloged(t)
 			must(t, x.d.Delete(x.key))
 			switch how {
-			case "stopped with a rewritten log":
-				must(t, x.d.inventory.rewrite())
+			case "stopped after a checkpoint":
+				x.checkpoint()
 				fallthrough
 			case "stopped":
 				must(t, x.d.Close())
@@ -303,7 +338,9 @@ func TestARemovedChunkDoesNotReturnWithItsFile(t *testing.T) {
 			if must(t, vfs.ReplaceFile(x.fs, x.name(), x.old)); how != "running" {
 				x.open()
 			}
-			if how == "killed" || how == "stopped with a rewritten log" { // nothing proves the removal
+			_, err := x.d.Audit()
+			must(t, err)
+			if how == "killed" || how == "stopped after a checkpoint" { // nothing proves the removal
 				must(t, x.d.Close())
 				if x.open(); !x.d.Has(x.key) || !x.d.IsSuspect(x.key) {
 					t.Error("the file is not kept for a comparison with other replicas")
@@ -319,12 +356,12 @@ func TestARemovedChunkDoesNotReturnWithItsFile(t *testing.T) {
 	}
 }
 
-func TestChunksCanBeDeletedWithoutSpaceForTheInventory(t *testing.T) {
-	x := newInventoried(t)
+func TestChunksCanBeDeletedWithoutSpaceForTheCatalog(t *testing.T) {
+	x := newCataloged(t)
 	must(t, x.d.Close())
 	full := false
 	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
-		if full && op.Kind == errfs.Write && strings.Contains(op.Path, inventoryName) {
+		if full && op.Kind == errfs.Write && strings.Contains(op.Path, catalogLogName) {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -339,12 +376,12 @@ func TestChunksCanBeDeletedWithoutSpaceForTheInventory(t *testing.T) {
 }
 
 // Changes that are logged while the log is rewritten are in the new log.
-func TestTheInventoryIsRewrittenWhileChunksChange(t *testing.T) {
-	x := newInventoried(t)
+func TestTheLogIsRewrittenWhileChunksChange(t *testing.T) {
+	x := newCataloged(t)
 	must(t, x.d.Close())
 	var meanwhile func()
 	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
-		if f := meanwhile; f != nil && op.Kind == errfs.Sync && strings.HasSuffix(op.Path, inventoryName+".tmp") {
+		if f := meanwhile; f != nil && op.Kind == errfs.Sync && strings.HasSuffix(op.Path, catalogLogName+".tmp") {
 			meanwhile = nil
 			f()
 		}
@@ -356,7 +393,7 @@ func TestTheInventoryIsRewrittenWhileChunksChange(t *testing.T) {
 		x.key.Index++
 		x.write(0, block, 3)
 	}
-	must(t, x.d.inventory.rewrite())
+	must(t, x.d.catalog.rewrite())
 	x.fs = x.fs.CrashClone(nil)
 	must(t, x.d.Abandon())
 	must(t, x.fs.Remove(x.name()))
@@ -365,7 +402,7 @@ func TestTheInventoryIsRewrittenWhileChunksChange(t *testing.T) {
 	}
 }
 
-func FuzzInventory(f *testing.F) {
+func FuzzCatalogLog(f *testing.F) {
 	m := vfs.NewMem()
 	if err := Format(m, "/disk", testCluster); err != nil {
 		f.Fatal(err)
@@ -376,26 +413,27 @@ func FuzzInventory(f *testing.F) {
 	}
 	data := []byte("data")
 	err = d.Write(Key{1, 5, 0}, &Write{Len: 4, Data: data, Sums: checksum.Append(nil, 0, data), ChunkSize: 1 << 20, Epoch: 1})
-	file, oerr := m.Open("/disk/inventory")
+	file, oerr := m.Open("/disk/catalog.log")
 	if err := errors.Join(err, oerr, d.Close()); err != nil {
 		f.Fatal(err)
 	}
 	seed, _ := readPart(file, 0, 1<<16)
-	f.Add(seed, entryRecord(Key{1, 2, 3}, &entry{epoch: 4, synced: []tally{{1, 1}}}))
+	f.Add(seed, (&entry{key: Key{1, 2, 3}, row: row{epoch: 4, synced: []tally{{1, 1, 1}}}}).record())
 	f.Fuzz(func(t *testing.T, log, record []byte) {
-		if r, err := ReadInventoryFile(log, "inventory"); err == nil && len(r.Chunks) > r.Records {
+		if r, err := ReadCatalogLogFile(log, catalogMagic, "log"); err == nil && len(r.Chunks) > r.Records {
 			t.Errorf("%d chunks from %d records", len(r.Chunks), r.Records)
 		}
-		if v := newInventory(); !v.apply(record, map[Key]bool{}) && v.count > 0 {
+		r := &replayed{entries: map[Key]*entry{}, groups: map[ashlar.PGID]groupState{}}
+		if r.apply(record) != nil && len(r.entries) > 0 {
 			t.Error("a malformed record added a chunk")
 		}
 	})
 }
 
 // A write runs out of space after a part of its data. That part is not taken for data whose record
-// was zeroed, when the inventory is built again.
+// was zeroed, when the catalog is built again.
 func TestAWriteWithoutSpaceLeavesNoDataUnderABlankRecord(t *testing.T) {
-	x := newInventoried(t)
+	x := newCataloged(t)
 	must(t, x.d.Close())
 	writes := 0
 	x.d = openIn(t, errfs.Wrap(x.fs, func(op errfs.Op) error {
@@ -407,7 +445,7 @@ func TestAWriteWithoutSpaceLeavesNoDataUnderABlankRecord(t *testing.T) {
 		return nil
 	}), "/disk")
 	data := bytes.Repeat([]byte{7}, 2*block)
-	in := &wire.Copy{ChunkSize: inventoriedSize, Off: 2 << 20, States: []byte{Data, Absent, Data}, Data: data, Sums: checksum.Append(nil, 0, data)}
+	in := &wire.Copy{ChunkSize: catalogedSize, Off: 2 << 20, States: []byte{Data, Absent, Data}, Data: data, Sums: checksum.Append(nil, 0, data)}
 	if err := x.d.Import(x.key, in, 2); !errors.Is(err, ashlar.NoSpace) {
 		t.Fatalf("import: %v", err)
 	}
@@ -420,7 +458,7 @@ func TestAWriteWithoutSpaceLeavesNoDataUnderABlankRecord(t *testing.T) {
 
 // A truncation covers its range although a merge has taken the lower chunk, which may be restored.
 func TestATruncationDuringAMergeCoversTheLowerLayer(t *testing.T) {
-	x := newInventoried(t)
+	x := newCataloged(t)
 	must(t, x.d.Freeze(1, 5, 2, []ashlar.LayerID{6}))
 	must(t, x.d.Take(1, 5, 6, 0, wire.HiddenNone, 3, nil))
 	upper := Key{1, 6, 0}

@@ -1,0 +1,433 @@
+package chunkstore
+
+import (
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// row is what the catalog stores about a chunk.
+type row struct {
+	// epoch is the last epoch in which the content changed, or a later one; 0 if that is unknown.
+	// A repair does not raise it.
+	epoch ashlar.Epoch
+	// header is at least the changed epoch in the chunk's header; 0 if that is unknown.
+	header   ashlar.Epoch
+	opening  uint64  // the Disk.Owner in which the content last changed
+	modified uint64  // time of the last write that was synced, in seconds since 1970
+	synced   []tally // by page
+
+	durable bool // the name of the file was synced
+	partial bool // the file may be ahead of the bounds, and has not been surveyed
+	unread  bool // a rebuild has yet to read the file
+	missing bool // the file was not found
+}
+
+// entryState says whether a chunk exists.
+type entryState uint8
+
+const (
+	live entryState = iota
+	// released is a chunk whose file is about to be removed or renamed.
+	released
+	// vacant is a name that is not a chunk, but may have a file. The next opening looks for that.
+	vacant
+	// removed is a name whose file was removed or renamed.
+	removed
+)
+
+// entry is the catalog's record of one chunk in memory. catalog.mu guards it.
+type entry struct {
+	key Key
+	row
+	latest []tally // bounds that include unsynced writes; nil if there are none
+	pins   int     // open chunks that point to the entry
+	state  entryState
+
+	stored bool // the tables have this state
+	saving bool // a checkpoint is writing this state
+	queued bool // the entry is in catalog.queue
+	urgent bool // the next sync of the chunk must sync the log
+	// restored says that the header has the epoch of its repair, which is no change of the content.
+	restored bool
+}
+
+func (e *entry) isLive() bool { return e != nil && e.state == live }
+
+// listed reports whether the disk has the chunk.
+func (e *entry) listed() bool { return e != nil && (e.state == live || e.state == released) }
+
+func (e *entry) change() groupChange {
+	return groupChange{e.key.Group, Change{Epoch: e.header, ChunkKey: e.key.inGroup()}}
+}
+
+// bounds returns the current bounds.
+func (e *entry) bounds() []tally {
+	if e.latest != nil {
+		return e.latest
+	}
+	return e.synced
+}
+
+// sums returns the entry's share of the totals.
+func (e *entry) sums() sums {
+	if !e.listed() {
+		return sums{}
+	}
+	s := sums{chunks: 1, blocks: blocksOf(e.bounds()), digest: NameDigest(e.key.inGroup())}
+	if e.unread {
+		s.unread = 1
+	}
+	return s
+}
+
+// put makes e the entry of its chunk. The previous entry must be in memory, if there is one. v.mu must
+// be held.
+func (v *catalog) put(e *entry) {
+	if old := v.find(e.key); old != nil {
+		v.setState(old, removed)
+	}
+	v.insert(e)
+	v.count(e.key.dir(), e.sums())
+	v.enqueue(e)
+}
+
+// setState changes the state of an entry. Only a listed entry may become listed. v.mu must be held.
+func (v *catalog) setState(e *entry, s entryState) {
+	if e.listed() && (s == vacant || s == removed) {
+		v.count(e.key.dir(), e.sums().negated())
+		v.changes.Delete(e.change())
+		e.latest, e.urgent, e.restored = nil, false, false
+	}
+	e.state = s
+}
+
+// setBounds replaces the bounds of a listed entry. v.mu must be held.
+func (v *catalog) setBounds(e *entry, synced, latest []tally) {
+	before := blocksOf(e.bounds())
+	e.synced, e.latest = synced, latest
+	v.count(e.key.dir(), sums{blocks: blocksOf(e.bounds()) - before})
+}
+
+// raise raises the unsynced bounds of the pages from first on. v.mu must be held.
+func (v *catalog) raise(e *entry, first int, pages []tally) {
+	if e.latest == nil {
+		e.latest = append(make([]tally, 0, len(e.synced)), e.synced...)
+	}
+	before := blocksOf(pageRange(e.latest, first, len(pages)))
+	e.latest = raised(e.latest, first, pages)
+	v.count(e.key.dir(), sums{blocks: blocksOf(pageRange(e.latest, first, len(pages))) - before})
+}
+
+// raiseHeader raises the epoch under which Changes lists a listed entry. v.mu must be held.
+func (v *catalog) raiseHeader(e *entry, epoch ashlar.Epoch) {
+	if epoch > e.header {
+		v.changes.Delete(e.change())
+		e.header = epoch
+		v.changes.Set(e.change())
+		v.enqueue(e)
+	}
+}
+
+// setRead notes that a rebuild need not read a listed entry's file. v.mu must be held.
+func (v *catalog) setRead(e *entry, modified time.Time) {
+	if e.unread {
+		e.unread, e.modified = false, uint64(max(0, modified.Unix()))
+		v.count(e.key.dir(), sums{unread: 1}.negated())
+		v.enqueue(e)
+	}
+}
+
+// setMissing notes whether the file of a chunk is missing. v.mu must be held.
+func (v *catalog) setMissing(e *entry, missing bool) {
+	if e.missing != missing {
+		e.missing = missing
+		v.enqueue(e)
+	}
+}
+
+// present returns the entry of a chunk whose file exists, and adds one if there is none. created
+// says that the file is new and empty. The entry stays in memory until unpin is called.
+func (v *catalog) present(k Key, created bool) (*entry, error) {
+	e, err := v.lock(k)
+	defer v.mu.Unlock()
+	switch {
+	case err != nil:
+		return nil, err
+	case !e.listed():
+		e = &entry{key: k, row: row{partial: !created}}
+		v.put(e)
+	case e.state == released: // its removal releases it again
+		e.state = live
+		v.enqueue(e)
+	}
+	v.setMissing(e, false)
+	e.pins++
+	return e, nil
+}
+
+// unpin undoes present.
+func (v *catalog) unpin(e *entry) {
+	v.mu.Lock()
+	defer v.unlock(e)
+	e.pins--
+}
+
+// absent notes that a chunk has no file. It reports whether it must have one.
+func (v *catalog) absent(k Key) (expected bool) {
+	e, _ := v.lock(k) // the caller's next step reports a failed disk
+	defer v.unlock(e)
+	if !e.isLive() {
+		return false
+	}
+	v.setMissing(e, true)
+	return true
+}
+
+// knowledge is a copy of what the catalog has on a chunk.
+type knowledge struct {
+	bounds  []tally
+	exact   bool // no other record was ever written
+	epoch   ashlar.Epoch
+	changed bool
+}
+
+// mayHave reports whether the record of a region may have been written.
+func (k knowledge) mayHave(region int) bool {
+	page, slot := metaPageOf(region)
+	return !k.exact || boundOf(k.bounds, page).written>>slot&1 != 0
+}
+
+// about returns the catalog's knowledge of a chunk.
+func (v *catalog) about(k Key) knowledge {
+	e, _ := v.lock(k) // the caller's next step reports a failed disk
+	defer v.unlock(e)
+	if !e.isLive() {
+		return knowledge{}
+	}
+	return knowledge{bounds: slices.Clone(e.bounds()), exact: !e.partial, epoch: e.epoch, changed: e.opening == v.d.id.owner}
+}
+
+// changing logs that the header of a chunk is about to get an epoch. After a crash of the process,
+// Changes then lists the chunk without a look at its file. restored says that the header is repaired.
+func (v *catalog) changing(k Key, epoch ashlar.Epoch, restored bool) error {
+	e, err := v.lock(k)
+	if e.isLive() {
+		v.raiseHeader(e, epoch)
+		e.restored = e.restored || restored
+	}
+	if v.unlock(e); err != nil {
+		return err
+	}
+	return v.flush()
+}
+
+// wrote notes that pages of a chunk were written, with a change of its content in epoch unless
+// that is 0. It reports whether the log must be flushed. c.wmu must be held.
+func (v *catalog) wrote(c *chunk, first int, pages []tally, epoch ashlar.Epoch) (flush bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	e := c.entry
+	if !e.isLive() {
+		return false
+	}
+	v.raise(e, first, pages)
+	flush = c.hdr.changed > e.header
+	v.raiseHeader(e, c.hdr.changed)
+	if epoch != 0 {
+		e.opening = v.d.id.owner
+	}
+	if epoch <= e.epoch {
+		return flush
+	}
+	// A stale epoch would let a replica that missed this change repair the chunk.
+	e.epoch, e.urgent = epoch, e.durable
+	v.enqueue(e)
+	return true
+}
+
+// lowerEpoch lowers the content epoch after a truncation or a merge. Their records have the epoch
+// after the one in which they are made. A replica that was in sync then has the merge. It also
+// has the truncation, or that is repeated.
+func (v *catalog) lowerEpoch(k Key, next ashlar.Epoch) {
+	e, _ := v.lock(k) // the higher epoch is safe
+	defer v.unlock(e)
+	if e.isLive() && e.epoch == next && next > 1 {
+		e.epoch--
+		v.enqueue(e)
+	}
+}
+
+// needsSurvey reports whether a chunk's file must be read to complete its entry. partial says that
+// the file may be ahead of its bounds.
+func (v *catalog) needsSurvey(e *entry) (needed, partial bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return e.partial || e.unread, e.partial
+}
+
+// surveyed takes the bounds that were found in a chunk's file. clean says that the file has no
+// unsynced writes.
+func (v *catalog) surveyed(c *chunk, pages []tally, clean bool, modified time.Time) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	e := c.entry
+	if !e.isLive() {
+		return
+	}
+	v.raise(e, 0, pages)
+	if clean {
+		v.setBounds(e, e.latest, nil)
+		e.durable = true
+	}
+	if e.partial && !e.restored {
+		e.epoch = max(e.epoch, c.hdr.changed)
+	}
+	e.partial = false
+	v.raiseHeader(e, c.hdr.changed)
+	v.setRead(e, modified)
+	v.enqueue(e)
+}
+
+// unsyncedBounds returns the bounds that a sync which starts now makes durable, or nil.
+func (v *catalog) unsyncedBounds(e *entry) []tally {
+	if e == nil {
+		return nil
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Clone(e.latest)
+}
+
+// syncedFile notes that the file of a chunk was synced with these bounds.
+func (v *catalog) syncedFile(e *entry, pages []tally) {
+	if pages == nil {
+		return
+	}
+	now := uint64(max(0, v.d.clk.Wall()/int64(time.Second)))
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !e.isLive() || e.latest == nil { // a later sync has finished first
+		return
+	}
+	synced, latest := raised(e.synced, 0, pages), e.latest
+	if slices.Equal(synced, latest) {
+		latest = nil
+	}
+	v.setBounds(e, synced, latest)
+	e.modified = now
+	v.enqueue(e)
+}
+
+// entries returns those entries of chunks that are in memory. That includes all that await a sync.
+func (v *catalog) entries(keys []Key) []*entry {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	out := make([]*entry, 0, len(keys))
+	for _, k := range keys {
+		if e := v.find(k); e.listed() {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+// syncedNames notes that the directories of chunks were synced, and logs that.
+func (v *catalog) syncedNames(list []*entry) error {
+	urgent := false
+	v.mu.Lock()
+	for _, e := range list {
+		if !e.durable && e.isLive() {
+			e.durable = true
+			v.enqueue(e)
+		}
+		urgent = urgent || e.urgent
+		e.urgent = false
+		v.evict(e)
+	}
+	v.mu.Unlock()
+	if urgent {
+		return v.sync()
+	}
+	return v.flush()
+}
+
+// release logs that the files of chunks are about to be removed or renamed, or that a file is about to
+// get one of these names. It must return before that happens.
+func (v *catalog) release(keys ...Key) error {
+	logged, durable, newName := false, false, false
+	for _, k := range keys {
+		e, err := v.lock(k)
+		switch {
+		case err != nil:
+			v.mu.Unlock()
+			return err
+		case e.isLive():
+			e.state, logged, durable = released, true, durable || e.durable
+			v.enqueue(e)
+		case e == nil || e.state == removed:
+			v.put(&entry{key: k, state: vacant})
+			logged, newName = true, true
+		}
+		v.mu.Unlock()
+	}
+	if !logged {
+		return nil
+	}
+	if !durable {
+		return v.flush()
+	}
+	if err := v.sync(); err != nil {
+		return err
+	}
+	// Nothing but this record leads to a renamed file, so its loss must be noticed.
+	return v.d.marks.noteCatalog(newName)
+}
+
+// reinstate durably undoes the release of those chunks that still have their file.
+func (v *catalog) reinstate(keys []Key) error {
+	v.mu.Lock()
+	for _, k := range keys {
+		if e := v.find(k); e != nil && e.state == released {
+			e.state = live
+			v.enqueue(e)
+		}
+	}
+	v.mu.Unlock()
+	return v.sync()
+}
+
+// forget notes that the file of a released chunk was removed.
+func (v *catalog) forget(k Key) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if e := v.find(k); e != nil {
+		v.remove(e, e.listed())
+	}
+}
+
+// remove ends an entry. deleted says that Changes is to list that. v.mu must be held.
+func (v *catalog) remove(e *entry, deleted bool) {
+	v.setState(e, removed)
+	v.enqueue(e)
+	if deleted {
+		v.noteDeletion(e.key)
+	}
+}
+
+// renamed gives the entry of a released chunk to the released name that has its file now.
+func (v *catalog) renamed(from, to Key) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	e := &entry{key: to, row: row{partial: true}}
+	if old := v.find(from); old != nil {
+		if old.listed() {
+			e.row = old.row
+			e.opening, e.durable, e.missing = v.d.id.owner, false, false
+		}
+		v.remove(old, old.listed())
+	}
+	e.header = max(e.header, v.d.nextEpoch(to.Group))
+	v.put(e)
+}

@@ -1,0 +1,345 @@
+package chunkstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"path"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/header"
+)
+
+// catalogOpening is what the first steps of opening a catalog have found, for the later ones.
+type catalogOpening struct {
+	// upgrade says that the entries come from the inventory of an older release.
+	upgrade bool
+	// dirty are the chunks that the dirty marks cover: those named, whether or not they have a file, and
+	// the chunks in the layers named.
+	dirty []Key
+	// unlisted are the files that the catalog lacked. An operation on them was interrupted, or they were
+	// restored from a backup after their removal.
+	unlisted []Key
+}
+
+// openCatalog reads the catalog, and compares those chunks with their files that a crash may have
+// changed. After a clean stop it lists no directory of chunks. If the catalog is unusable, a rebuild begins.
+func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
+	v := newCatalog(d)
+	d.catalog, v.id = v, d.id.catalog
+	if v.external = d.catalogDir != ""; v.external {
+		if _, err := d.fs.Stat(d.catalogDir); err != nil {
+			v.external = false
+			d.log.Warn("cannot use the directory of the setting disk.catalog; the chunk catalog is kept on the disk itself", "err", err)
+		}
+	}
+	log, err := d.readCatalogLog(marks)
+	switch {
+	case ashlar.KindOf(err) == ashlar.Version:
+		return nil, err
+	case err != nil:
+		d.log.Warn("the chunk catalog is unusable and is rebuilt from the chunk files; the disk continues to serve", "err", err)
+		// The disk may have lost more. It is treated as after a power loss, and so it is compared with
+		// other replicas.
+		d.table.forget()
+		d.table.saved = false
+	}
+	o := &catalogOpening{upgrade: log != nil && v.id == 0}
+	if log == nil || o.upgrade {
+		v.id = randomID()
+		d.removeTables(d.ownTablesDir())
+		if v.external {
+			d.removeTables(d.externalTablesDir())
+		}
+	} else {
+		v.log.synced.Store(marks.catalogFrame(v.id))
+	}
+	if err := v.restore(log, o.upgrade); err != nil {
+		return nil, err
+	}
+	return o, v.examine(o, marks)
+}
+
+// readCatalogLog reads the catalog's log, or the inventory if an older release has used the disk last.
+// It returns nil if the disk should have neither.
+func (d *Disk) readCatalogLog(marks *loadedMarks) (*replayed, error) {
+	name, magic := catalogLogName, catalogMagic
+	if d.id.catalog == 0 {
+		if name, magic = inventoryName, inventoryMagic; !d.id.inventory {
+			return nil, nil
+		}
+	}
+	name = path.Join(d.dir, name)
+	b, err := readWhole(d.fs, name, math.MaxInt)
+	if errors.Is(err, fs.ErrNotExist) && d.id.owner == 1 {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	log, err := replayLog(b, header.Header{Magic: magic, Version: catalogVersion, Cluster: d.id.cluster}, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case log.state == nil:
+		return nil, fmt.Errorf("%s is truncated or damaged", name)
+	case log.state.id != d.id.catalog:
+		return nil, fmt.Errorf("%s belongs to another disk or to an earlier catalog", name)
+	}
+	for _, frame := range []uint32{marks.catalogFrame(d.id.catalog), d.table.catalogFrame()} {
+		if frame != 0 && precedes(log.last, frame) {
+			return nil, fmt.Errorf("%s is damaged, or was restored from an older copy", name)
+		}
+	}
+	return log, nil
+}
+
+// restore fills a catalog that is not shared yet from its log, which may be nil, and its tables.
+func (v *catalog) restore(log *replayed, upgrade bool) error {
+	complete := log != nil
+	if log != nil {
+		v.memory, v.log.file.number = log.state.memory, log.last
+		for id, state := range log.groups {
+			g := v.group(id)
+			g.groupState, g.unproven = state, !state.allListed()
+		}
+		for _, c := range log.deletions {
+			if c.Epoch > v.group(c.group).horizon {
+				v.deletions.Set(c)
+			}
+		}
+		if log.state.tables.id != 0 {
+			if err := v.restoreTables(log); err != nil {
+				v.d.log.Warn("the chunk catalog is unusable and is rebuilt from the chunk files; the disk continues to serve", "err", err)
+				complete = false
+			}
+		}
+		if err := v.restoreEntries(log); err != nil {
+			return err
+		}
+	}
+	var dirs []slotKey
+	if !complete {
+		var err error
+		if dirs, err = v.d.listDirectories(); err != nil {
+			return fmt.Errorf("cannot list the chunk files: %w", err)
+		}
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !complete {
+		v.beginRebuild(dirs)
+	} else if upgrade {
+		v.forgetHistory()
+	}
+	return nil
+}
+
+func (v *catalog) restoreTables(log *replayed) error {
+	t, err := v.openTables(log)
+	if err != nil {
+		return err
+	}
+	dirs, err := t.directories()
+	if err != nil {
+		return errors.Join(err, t.store.Close())
+	}
+	v.tables = t
+	for dir, r := range dirs {
+		v.count(dir, r.sums)
+		g := v.group(dir.group)
+		g.top = max(g.top, r.top)
+	}
+	return nil
+}
+
+// restoreEntries puts the entries of a log over the tables. It skips those that the tables have already.
+func (v *catalog) restoreEntries(log *replayed) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, k := range slices.SortedFunc(maps.Keys(log.entries), compareKeys) {
+		e := log.entries[k]
+		old, _, err := v.load(k) // it is invalid only if the tables were dropped
+		if err != nil {
+			return err
+		}
+		if old != nil && slices.Equal(old.record(), e.record()) {
+			v.evict(old)
+		} else {
+			v.put(e)
+		}
+	}
+	return nil
+}
+
+// examine looks for the files of the chunks that are in doubt.
+func (v *catalog) examine(o *catalogOpening, marks *loadedMarks) error {
+	d, clean := v.d, v.d.table.saved
+	searched := marks.ranges
+	if o.upgrade && !clean { // the inventory relied on a listing of everything
+		searched = []layerRange{{0, math.MaxUint64}}
+	}
+	exists, err := d.filesIn(searched)
+	if err != nil {
+		return fmt.Errorf("cannot list the chunk files: %w", err)
+	}
+	doubt := func(k Key) {
+		if _, known := exists[k]; !known {
+			exists[k] = !inRanges(searched, k.Layer) && !d.isGone(d.chunkPath(k))
+		}
+	}
+	for _, g := range v.groupIDs() {
+		for _, r := range searched {
+			if err := v.eachName(g, r, doubt); err != nil {
+				return err
+			}
+		}
+	}
+	for _, k := range slices.Concat(marks.chunks, slices.Collect(maps.Keys(marks.suspects))) {
+		doubt(k)
+	}
+	for _, e := range v.recent.Items() {
+		if e.state == vacant || e.state == removed && !clean || e.state == live && (!e.durable || e.missing) {
+			doubt(e.key)
+		}
+	}
+	o.dirty = slices.Clone(marks.chunks)
+	for _, k := range slices.SortedFunc(maps.Keys(exists), compareKeys) {
+		listed, err := v.examineChunk(o, k, exists[k])
+		if err != nil {
+			return err
+		}
+		if listed && inRanges(marks.ranges, k.Layer) {
+			o.dirty = append(o.dirty, k)
+		}
+	}
+	return nil
+}
+
+// filesIn returns the chunk files in ranges of layers.
+func (d *Disk) filesIn(ranges []layerRange) (map[Key]bool, error) {
+	out := map[Key]bool{}
+	if len(ranges) == 0 {
+		return out, nil
+	}
+	dirs, err := d.listDirectories()
+	if err != nil {
+		return nil, err
+	}
+	for _, dir := range dirs {
+		if !slices.ContainsFunc(ranges, func(r layerRange) bool { return r.meetsSlot(dir.slot) }) {
+			continue
+		}
+		files, _, err := d.listChunks(dir)
+		if err != nil {
+			return nil, err
+		}
+		for _, k := range files {
+			if inRanges(ranges, k.Layer) {
+				out[k] = true
+			}
+		}
+	}
+	return out, nil
+}
+
+// examineChunk adjusts the catalog to the presence of a file, and reports whether it lists the chunk now.
+func (v *catalog) examineChunk(o *catalogOpening, k Key, exists bool) (bool, error) {
+	e, err := v.lock(k)
+	defer v.unlock(e)
+	switch {
+	case err != nil:
+		return false, err
+	case e.listed():
+		v.setMissing(e, !exists)
+	case exists:
+		v.put(&entry{key: k, row: row{partial: true}})
+		o.unlisted = append(o.unlisted, k)
+	case e != nil && e.state == vacant:
+		v.remove(e, true)
+	}
+	return exists || e.listed(), nil
+}
+
+// startCatalog adjusts the catalog to the dirty marks, and begins a new log.
+func (d *Disk) startCatalog(o *catalogOpening) error {
+	v := d.catalog
+	survived := v.memory != "" && v.memory == d.marks.memory // the page cache
+	keys := slices.Clone(o.dirty)
+	for _, suspects := range d.marks.suspects {
+		keys = slices.AppendSeq(keys, maps.Keys(suspects))
+	}
+	for _, e := range v.recent.Items() {
+		if e.isLive() && (!e.durable || e.missing || e.epoch == 0) {
+			keys = append(keys, e.key)
+		}
+	}
+	slices.SortFunc(keys, compareKeys)
+	for _, k := range slices.Compact(keys) {
+		if err := v.adjust(k, survived); err != nil {
+			return err
+		}
+	}
+	v.memory = d.marks.memory
+	if err := v.flush(); err != nil { // empties the queue: there is no log yet
+		return err
+	}
+	if err := v.rewrite(); err != nil {
+		return err
+	}
+	if v.started = true; v.log.absent { // there is no space for a new log, and the old one is not continued
+		if err := v.log.remove(); err != nil {
+			return err
+		}
+	}
+	if d.id.catalog != v.id {
+		// Without its flag, an older release rebuilds its inventory from the files.
+		d.id.catalog, d.id.inventory = v.id, false
+		if err := d.id.write(d.fs, d.dir); err != nil {
+			return err
+		}
+	}
+	if err := d.fs.Remove(path.Join(d.dir, inventoryName)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// adjust makes an entry safe to use after the disk was opened. survived says that the page cache
+// outlived the last opening.
+func (v *catalog) adjust(k Key, survived bool) error {
+	d := v.d
+	dirty := d.unsynced.has(k) || d.IsSuspect(k)
+	e, err := v.lock(k)
+	if !e.isLive() {
+		v.unlock(e)
+		return err
+	}
+	if e.missing && !e.durable && !survived { // it was never synced, and other replicas may have it
+		v.remove(e, false)
+		v.unlock(e)
+		return nil
+	}
+	if !e.durable && !survived {
+		v.setBounds(e, nil, nil)
+		e.epoch = 0
+	}
+	// The log may lack the last change. That was not after the last epoch that this disk knows.
+	next, lagging := d.nextEpoch(k.Group), dirty && !survived
+	if e.epoch == 0 || lagging {
+		e.epoch = next - 1
+	}
+	if e.header == 0 && !e.unread || lagging {
+		v.raiseHeader(e, next)
+	}
+	unsyncedName := !e.durable && !dirty // a merge renames files without marking them
+	e.partial = e.partial || dirty || !e.durable
+	e.durable = e.durable || !dirty
+	v.enqueue(e)
+	if v.unlock(e); unsyncedName {
+		return d.syncDir(k.Group, slotOf(k.Layer))
+	}
+	return nil
+}

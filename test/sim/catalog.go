@@ -1,0 +1,110 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"path"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// withCatalog has the disks move their catalogs to tables after a few changes. In half of these runs the
+// tables are on the machine's first disk, as on an SSD. Tables are damaged at many starts, on any number
+// of machines, because that must cost nothing but a rebuild.
+const withCatalog = "catalog"
+
+// catalogDir returns the setting disk.catalog of the machine's disks.
+func (m *Machine) catalogDir() string {
+	if conf := &m.c.conf; !conf.has(withCatalog) || newRand(conf.Seed, withCatalog+" place").IntN(2) == 0 {
+		return ""
+	}
+	return m.disks[0].path + "/catalogs"
+}
+
+// prepareCatalogs configures the catalogs of a chunkserver that is about to start, and may damage them.
+func (m *Machine) prepareCatalogs(conf *chunkserver.Config) error {
+	run := &m.c.conf
+	if !run.has(withCatalog) {
+		return nil
+	}
+	rng := newRand(run.Seed, withCatalog+m.name+m.c.trace.Now().String())
+	conf.Checkpoint = 1 + rng.IntN(8)
+	d, dir := m.disks[0], m.catalogDir()
+	for i := range conf.Disks {
+		conf.Disks[i].Catalog = dir
+	}
+	if dir == "" {
+		d = m.disks[1+rng.IntN(len(m.disks)-1)]
+		dir = path.Join(d.path, chunkstore.CatalogName)
+	} else if vfs.MakeDir(d.mem, dir) != nil {
+		return nil // the disk is full, and the catalogs stay on their own disks
+	}
+	// Without its catalog, a disk cannot notice that chunks were damaged too.
+	if rng.IntN(2) == 0 || slices.ContainsFunc([]string{rot, zero, misdirect, stale, vanish, decay}, run.has) {
+		return nil
+	}
+	var names []string
+	if err := walkFiles(d.mem, dir, func(name string) error { names = append(names, name); return nil }); err != nil {
+		return err
+	}
+	kind := []string{rot, zero, misdirect, vanish}[rng.IntN(4)]
+	where, err := d.Damage(kind, names, nil)
+	m.c.trace.add("damage of a catalog on %s: %s %s", m.name, kind, where)
+	return err
+}
+
+// checkCatalog compares what the catalog of a disk says about groups with the chunk files.
+func checkCatalog(d *chunkstore.Disk, groups map[ashlar.PGID]bool) (err error) {
+	for _, r := range d.Groups() {
+		if g := r.Config.ID; groups[g] {
+			if gerr := checkCatalogOf(d, g); gerr != nil {
+				err = errors.Join(err, fmt.Errorf("the catalog of pg %d: %w", g, gerr))
+			}
+		}
+	}
+	return err
+}
+
+func checkCatalogOf(d *chunkstore.Disk, g ashlar.PGID) error {
+	keys, err := d.Keys(g, wire.ChunkKey{}, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+	var digest uint64
+	for _, k := range keys {
+		digest += chunkstore.NameDigest(k)
+	}
+	if t, known := d.Totals(g); known && (t.Chunks != uint64(len(keys)) || t.Digest != digest) {
+		return fmt.Errorf("it has the totals %+v, but %d chunks with the digest %d", t, len(keys), digest)
+	}
+	changed := map[ashlar.Epoch][]chunkstore.Change{}
+	for _, k := range keys {
+		info, ok, err := d.Info(chunkstore.Key{Group: g, Layer: k.Layer, Index: k.Index})
+		if err != nil {
+			return err
+		}
+		if !ok || info.Damaged || info.ChangedEpoch == 0 {
+			continue
+		}
+		since := info.ChangedEpoch - 1
+		if _, asked := changed[since]; !asked {
+			list, known, err := d.Changes(g, since, chunkstore.Change{}, math.MaxInt32)
+			if err != nil {
+				return err
+			} else if !known {
+				continue
+			}
+			changed[since] = list
+		}
+		if !slices.ContainsFunc(changed[since], func(c chunkstore.Change) bool { return c.ChunkKey == k && !c.Deleted }) {
+			return fmt.Errorf("%v changed in epoch %d, and is not among the changes", info.Key, info.ChangedEpoch)
+		}
+	}
+	return nil
+}
