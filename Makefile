@@ -25,7 +25,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD       := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 INTEGRATION := $(BUILD) test -tags integration
 
-.PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash
+.PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
@@ -132,6 +132,9 @@ stall-nfs: deps ## measure failover times for a Linux NFS client that holds a lo
 
 soak: deps build ## run all kinds of file operations through two mounts for SOAK=30m. Fails on an error, a difference or a leak
 	$(BUILD) run ./test/soak -bin $(ASHLAR) -for $(SOAK)
+
+placement-sites: ## run placement alone at 144 and 1,000 disks, with random growth, losses and group sizes
+	$(BUILD) test -count 1 -timeout 1h -v -run 'LargeSites|RebalancingEnds' ./internal/master/meta/placement -site-seeds 8
 
 entries: deps ## create, list, search and empty a directory of ENTRIES=1000000 files, and check memory use
 	ASHLAR_POSIX_ENTRIES=$(ENTRIES) $(INTEGRATION) -count 1 -timeout 3h -v -run LargeDirectory ./test/integration/posix

@@ -23,6 +23,9 @@ import (
 const (
 	// sizeMargin is by which factor a group may be larger than measured without making its move useless.
 	sizeMargin = 1.25
+	// smallUse says which groups are moved just to even out the seats: a disk with only such groups
+	// would use less than this part of its space. Larger ones are not worth the copy.
+	smallUse = 2 * unevenUse
 	// triedDomains is how many failure domains are tried as the destination of a disk's replicas. One
 	// group excludes fewer than that.
 	triedDomains = 2 * ashlar.ReplicasMax
@@ -156,7 +159,8 @@ func (b *balancer) levelSeats(acrossMean bool) {
 			return fill(from) > mean*(100+unevenPercent)/100 || fill(to) < mean*(100-unevenPercent)/100
 		},
 		rate: func(from, to *diskLoad, bytes float64) (float64, bool) {
-			return bytes, to.fill(1) <= from.fill(-1) && b.harmless(from, to, bytes)
+			small := from.usage.Total == 0 || bytes*float64(from.seats) < b.size(from)*smallUse
+			return bytes, small && to.fill(1) <= from.fill(-1) && b.harmless(from, to, bytes)
 		},
 	})
 }
@@ -237,7 +241,7 @@ func (b *balancer) fits(s *movable, to poolDisk) bool {
 }
 
 // bestMove returns the seat to move to a disk, or nil. Among the moves with about the best rating, it
-// avoids moving a primary, which clients notice. Then it prefers a move that gives the disk new partners.
+// avoids moving a primary, which clients notice. Then it prefers a move that spreads the partners of both disks.
 func (b *balancer) bestMove(l *levelling, seats []movable, to poolDisk) *movable {
 	type option struct {
 		*movable
@@ -255,8 +259,7 @@ func (b *balancer) bestMove(l *levelling, seats []movable, to poolDisk) *movable
 	}
 	best := slices.MinFunc(options, func(x, y option) int { return cmp.Compare(x.rating, y.rating) }).rating
 	options = slices.DeleteFunc(options, func(o option) bool { return o.rating > max(best*2, best/2) })
-	b.countShared(to.diskLoad, 1)
-	defer b.countShared(to.diskLoad, -1)
+	defer b.compareShared(to.diskLoad, seats[0].from)()
 	penalty := func(o option) int {
 		if o.primary == o.from {
 			return GroupsMax + b.sharedWithOthers(o.movable)

@@ -55,12 +55,8 @@ func (t *ticker) create(p *poolLoad) (created bool) {
 func (t *ticker) groupsWanted(p *poolLoad, seats int) int {
 	onNode, sum := map[*nodeLoad]int{}, 0
 	for _, d := range p.disks {
-		n := GroupsPerDisk
-		if d.usage.Total > largeDisk {
-			n = GroupsPerLargeDisk
-		}
-		onNode[d.node] += n
-		sum += n
+		onNode[d.node] += d.seatsWanted()
+		sum += d.seatsWanted()
 	}
 	if p.groups*seats >= sum {
 		return p.groups
@@ -155,7 +151,8 @@ func (t *ticker) full(id ashlar.DiskID) bool {
 
 // choose returns the best disk for a new seat of a group, or nil. In this order, it prefers a disk that:
 //   - has space for the group
-//   - has little else to copy, if the copy is urgent
+//   - has little else to copy and is not fuller than the others, if the copy is urgent
+//   - does not share too many groups with the other members, if the group is new
 //   - has about the fewest seats for its size
 //   - shares the fewest groups with the other members, and whose node does
 //   - has the lowest hash with seed
@@ -169,16 +166,26 @@ func (t *ticker) choose(p *poolLoad, g *Group, seed uint64, urgent bool) *diskLo
 	if free == 0 {
 		return nil
 	}
-	bytes := 0.0
+	t.countPartners(g, 1)
+	defer t.countPartners(g, -1)
+	bytes, sharedMax := 0.0, GroupsMax
 	if g.ID != 0 {
 		bytes = t.f.size(g.ID)
+	} else if len(g.Members) > 0 && len(p.disks) > partnersMin {
+		// Otherwise two new disks would get all new groups, and each other as their only partner.
+		first := t.disks[g.Members[0].Disk]
+		n := max(first.seatsWanted(), first.seats)
+		sharedMax = len(g.Members) * crowdLimit(p.Pool, n, n, len(p.disks)-1)
 	}
 	var rank int
 	var fill float64
 	best := t.candidates[:0]
 	for i := range p.disks {
 		d := &p.disks[i]
-		r := d.rank(bytes, urgent)
+		r := t.rank(d.diskLoad, bytes, urgent)
+		if d.shared >= sharedMax {
+			r++
+		}
 		// The sixteenth of a seat makes equal disks tie only if they have equally many seats.
 		if len(best) > 0 && (r > rank || r == rank && d.fill(1.0/16) > fill) || d.full() || !x.allows(d.Disk, d.domain, d.node.members) {
 			continue
@@ -194,8 +201,6 @@ func (t *ticker) choose(p *poolLoad, g *Group, seed uint64, urgent bool) *diskLo
 	if len(t.candidates) == 0 {
 		return nil
 	}
-	t.countPartners(g, 1)
-	defer t.countPartners(g, -1)
 	return slices.MinFunc(t.candidates, func(a, b *diskLoad) int {
 		if c := cmp.Or(a.shared-b.shared, a.node.shared-b.node.shared); c != 0 || len(p.disks) <= hashedAbove {
 			return c
@@ -204,13 +209,14 @@ func (t *ticker) choose(p *poolLoad, g *Group, seed uint64, urgent bool) *diskLo
 	})
 }
 
-// rank orders disks by how soon they could finish a copy. The lowest rank is the best.
-func (d *diskLoad) rank(bytes float64, urgent bool) int {
+// rank orders disks by how soon they could finish a copy. The lowest rank is the best. Data above the
+// mean use counts like a copy, because rebalancing would have to move it.
+func (t *ticker) rank(d *diskLoad, bytes float64, urgent bool) int {
 	switch {
 	case !d.hasRoom(bytes):
 		return 1 << 30
 	case urgent && d.usage.Total > 0:
-		return int(d.traffic / (float64(d.usage.Total) * trafficStep))
+		return int((d.traffic/t.size(d) + max(0, t.low(d)-d.centre)) / trafficStep)
 	}
 	return 0
 }

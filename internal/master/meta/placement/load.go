@@ -1,9 +1,6 @@
 package placement
 
 import (
-	"slices"
-	"time"
-
 	"github.com/ashlarfs/ashlar"
 )
 
@@ -41,6 +38,14 @@ type nodeLoad struct {
 
 // fill is how many seats the disk would have with plus more, for its size.
 func (d *diskLoad) fill(plus float64) float64 { return (float64(d.seats) + plus) / d.weight }
+
+// seatsWanted is how many seats each pool should have on the disk.
+func (d *diskLoad) seatsWanted() int {
+	if d.usage.Total > largeDisk {
+		return GroupsPerLargeDisk
+	}
+	return GroupsPerDisk
+}
 
 func (d *diskLoad) full() bool { return d.reported && d.usage.writable() == 0 }
 
@@ -147,74 +152,30 @@ func (t *ticker) noteCopies(p *poolLoad, g *Group) {
 	}
 }
 
-// deletionMax is how long a disk may take to delete a replica that has moved away.
-const deletionMax = 30 * time.Minute
-
-// Planner makes the plans of one leader. It remembers the replicas that have just left their disks.
-// Deleting a large replica takes minutes, during which the disk looks fuller than it will be. The
-// zero value is ready for use.
-type Planner struct {
-	leaving   []departure
-	deletions map[ashlar.DiskID]deletion
-}
-
-// departure is a replica that is being moved off a disk.
-type departure struct {
-	group       ashlar.PGID
-	disk        ashlar.DiskID
-	bytes, free float64 // its size, and the free space of the disk while it was there
-}
-
-// deletion is the data that a disk has yet to delete.
-type deletion struct {
-	bytes, free float64 // its size, and the free space of the disk when it is gone
-	since       int64
-}
-
-// noteDeletions sets the undeleted bytes of the disks. Sizes are estimates, so a deletion counts as
-// complete when half of it has shown as free space.
-func (p *Planner) noteDeletions(t *ticker) {
-	if p.deletions == nil {
-		p.deletions = map[ashlar.DiskID]deletion{}
+// measured returns the size of a group's replicas, if that is known.
+func (f *Facts) measured(g ashlar.PGID) (float64, bool) {
+	if f.Size == nil {
+		return 0, false
 	}
-	for _, x := range p.leaving {
-		if g := t.v.Group(x.group); g == nil || g.Index(x.disk) < 0 {
-			earlier := p.deletions[x.disk]
-			bytes := x.bytes + max(0, min(earlier.bytes, earlier.free-x.free))
-			p.deletions[x.disk] = deletion{bytes, x.free + bytes, t.f.Now}
-		}
-	}
-	for id, x := range p.deletions {
-		d := t.disks[id]
-		if d == nil || x.free-float64(d.usage.Free) <= x.bytes/2 || t.f.since(x.since, deletionMax) {
-			delete(p.deletions, id)
-			continue
-		}
-		d.undeleted = min(x.bytes, x.free-float64(d.usage.Free))
-	}
+	n, ok := f.Size(g)
+	return float64(n), ok
 }
 
-// noteDepartures remembers the moves that are under way after a tick.
-func (p *Planner) noteDepartures(t *ticker) {
-	p.leaving = p.leaving[:0]
-	for _, g := range t.unsettled {
-		if i := slices.IndexFunc(g.Seats, func(s Seat) bool { return s.Leave }); i >= 0 {
-			if d := t.disks[g.Members[i].Disk]; d != nil {
-				p.leaving = append(p.leaving, departure{g.ID, d.ID, t.bytes(g, d), float64(d.usage.Free)})
-			}
-		}
-	}
-}
-
-// bytes returns the size of a group's replica on a disk. If the group has not been measured, that is
-// the average of the disk's replicas.
+// bytes returns the size of a group's replica on a disk. The groups that have not been measured share
+// the disk's remaining used bytes, but none is taken to be larger than the average.
 func (t *ticker) bytes(g *Group, d *diskLoad) float64 {
-	if t.f.Size != nil {
-		if n, ok := t.f.Size(g.ID); ok {
-			return float64(n)
+	if n, ok := t.f.measured(g.ID); ok {
+		return n
+	}
+	rest, unmeasured := t.used(d)-d.undeleted, 0
+	for _, other := range d.groups {
+		if n, ok := t.f.measured(other.ID); ok {
+			rest -= n
+		} else {
+			unmeasured++
 		}
 	}
-	return (t.size(d) - float64(d.usage.Free)) / float64(max(1, len(d.groups)))
+	return min(max(0, rest)/float64(max(1, unmeasured)), t.used(d)/float64(max(1, len(d.groups))))
 }
 
 // size returns how many bytes a disk can hold.

@@ -51,39 +51,49 @@ func (b *balancer) spreadPartners() {
 	}
 }
 
-func (b *balancer) maySwap(d *diskLoad) bool { return d.mayGive() && b.mayReceive(d) && !d.degraded }
+func (b *balancer) maySwap(d *diskLoad) bool {
+	return d.mayGive() && b.mayReceive(d) && !d.degraded && d.undeleted == 0
+}
 
-// crowdedSeats returns the movable seats of a disk that are shared with a partner that has too much of
-// the disk: more than 1/partnersWanted, and more than twice its fair share among the possible
-// partners. A group counts by its size, and at least as an equal part of the disk's groups.
+// crowdLimit returns how many groups a disk may share with one partner: a sixth of its large groups,
+// or three times a partner's fair share of all its groups.
+func crowdLimit(p *Pool, all, large, possible int) int {
+	return max(2, large/6, 3*all*int(p.Replicas-1)/possible+1)
+}
+
+// crowdedSeats returns the movable seats of a disk that would make its rebuild slow. These are the
+// seats with a partner above crowdLimit, or with any repeated partner if the disk has too few. Groups
+// of less than half the average size do not count.
 func (b *balancer) crowdedSeats(d *diskLoad, possible int) []movable {
-	type sharing struct {
-		groups int
-		part   float64
+	sum, groups := 0.0, slices.DeleteFunc(slices.Clone(d.groups), func(g *Group) bool { return g.Pool != b.p.ID })
+	for _, g := range groups {
+		sum += b.f.size(g.ID)
 	}
-	partners, crowded := map[ashlar.DiskID]sharing{}, map[ashlar.DiskID]bool{}
-	limit := max(1.0/partnersWanted, 2*float64(b.p.Replicas-1)/float64(possible))
-	for _, g := range d.groups {
-		if g.Pool != b.p.ID {
-			continue
-		}
-		part := 1 / float64(len(d.groups))
-		if d.usage.Total > 0 {
-			part = max(part, b.f.size(g.ID)/b.size(d))
-		}
+	least := sum / float64(max(1, len(groups))) / 2
+	if sum < b.size(d)*unevenUse { // the sizes of a nearly empty disk say nothing about its future
+		least = 0
+	}
+	all := len(groups)
+	groups = slices.DeleteFunc(groups, func(g *Group) bool { return b.f.size(g.ID) < least })
+	shared, pairs := map[ashlar.DiskID]int{}, len(groups)*int(b.p.Replicas-1)
+	for _, g := range groups {
 		for _, m := range g.Members {
-			s := sharing{partners[m.Disk].groups + 1, partners[m.Disk].part + part}
-			if partners[m.Disk] = s; m.Disk != d.ID && s.groups > 1 && s.part > limit {
-				crowded[m.Disk] = true
+			if m.Disk != d.ID {
+				shared[m.Disk]++
 			}
 		}
 	}
-	if len(crowded) == 0 {
+	limit := crowdLimit(b.p.Pool, all, len(groups), possible)
+	if len(shared) < min(partnersWanted, pairs*3/4, possible/3) {
+		limit = 1
+	}
+	crowded := func(g *Group) bool {
+		return b.f.size(g.ID) >= least && slices.ContainsFunc(g.Members, func(m ashlar.Member) bool { return shared[m.Disk] > limit })
+	}
+	if !slices.ContainsFunc(groups, crowded) {
 		return nil
 	}
-	return slices.DeleteFunc(b.movables(d), func(s movable) bool {
-		return !slices.ContainsFunc(s.g.Members, func(m ashlar.Member) bool { return crowded[m.Disk] })
-	})
+	return slices.DeleteFunc(b.movables(d), func(s movable) bool { return !crowded(s.g) })
 }
 
 // swap exchanges one of the seats of a disk for a seat of another disk, if that lowers the third term
@@ -115,13 +125,21 @@ func (b *balancer) swap(seats []movable, from, to poolDisk) bool {
 // partnerGains returns by how much the move of each seat would lower the third term of the objective,
 // halved: each remaining member shares one group less with the origin, and one more with the destination.
 func (b *balancer) partnerGains(seats []movable, from, to poolDisk) []int {
-	b.countShared(from.diskLoad, 1)
-	b.countShared(to.diskLoad, -1)
+	defer b.compareShared(from.diskLoad, to.diskLoad)()
 	gains := make([]int, len(seats))
 	for i := range seats {
 		gains[i] = b.sharedWithOthers(&seats[i]) - (len(seats[i].g.Members) - 1)
 	}
-	b.countShared(from.diskLoad, -1)
-	b.countShared(to.diskLoad, 1)
 	return gains
+}
+
+// compareShared sets the field shared of each disk to how many more groups it shares with a than with
+// b, until reset is called.
+func (t *ticker) compareShared(a, b *diskLoad) (reset func()) {
+	t.countShared(a, 1)
+	t.countShared(b, -1)
+	return func() {
+		t.countShared(a, -1)
+		t.countShared(b, 1)
+	}
 }

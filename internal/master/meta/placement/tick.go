@@ -25,13 +25,12 @@ func (p *Planner) Plan(v *View, f *Facts) *Plan {
 	t.reserves = !slices.ContainsFunc(t.all, func(d *diskLoad) bool { return v.Serves(d.ID) && d.usage.Reserve == 0 })
 	p.noteDeletions(t)
 	t.repair()
-	t.setCentres()
 	for _, pool := range v.Pools {
 		if pool := t.pools[pool.ID]; !t.create(pool) && !pool.Paused {
 			t.balance(pool)
 		}
 	}
-	p.noteDepartures(t)
+	p.noteLeaving(t)
 	return t.plan
 }
 
@@ -98,6 +97,7 @@ func (t *ticker) repair() {
 			}
 		}
 	}
+	t.setCentres()
 	slices.SortStableFunc(groups, func(a, b *Group) int { return cmp.Compare(copies[a], copies[b]) })
 	for _, g := range groups {
 		t.mend(t.pools[g.Pool], g)
