@@ -135,13 +135,19 @@ func (b *balancer) levelUse(acrossMean bool) {
 	if slices.ContainsFunc(b.p.disks, func(d poolDisk) bool { return d.usage.Total == 0 }) {
 		return
 	}
+	mean := b.meanUse(b.p.disks)
 	b.level(acrossMean, &levelling{
-		origin: b.low, destination: b.high, mean: b.meanUse(b.p.disks),
+		origin: b.low, destination: b.high, mean: mean,
 		uneven: func(from, to *diskLoad) bool { return b.low(from)-b.high(to) > unevenUse },
 		rate: func(from, to *diskLoad, bytes float64) (float64, bool) {
 			// All smaller groups of the disk together are within the tolerance.
 			matters := bytes*float64(from.seats) >= b.size(from)*unevenUse/2
-			return -b.gain(from, to, bytes), matters && b.gain(from, to, bytes*sizeMargin) > 0
+			// Bytes that take a disk past the mean, or past the other disk, are copied in vain.
+			needed := (b.low(from) - b.high(to)) / 2 * b.size(to)
+			if acrossMean {
+				needed = min((b.low(from)-mean)*b.size(from), (mean-b.high(to))*b.size(to))
+			}
+			return bytes - 2*min(bytes, needed), matters && b.gain(from, to, bytes*sizeMargin) > 0
 		},
 	})
 }
