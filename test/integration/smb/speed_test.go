@@ -35,9 +35,11 @@ const (
 	defaults = "samba-defaults"
 )
 
-const speedRounds = 3
-
-var before = flag.String("before", "", "the ashlar binary or git revision that the speed tests compare with, or "+figures.NoPrevious+" (default: the previous commit)")
+var (
+	before      = flag.String("before", "", "the ashlar binary or git revision that the speed tests compare with, or "+figures.NoPrevious+" (default: the previous commit)")
+	speedRounds = flag.Int("reps", 3, "how often the speed tests measure each figure")
+	smallFiles  = flag.Int("files", 500, "how many small files the speed tests copy")
+)
 
 // workload is a session of smbclient. Its commands get the number of the round.
 type workload struct {
@@ -117,7 +119,7 @@ func compareSpeed(t *testing.T, prepare string, work []workload, targets []figur
 	subjects := append(slices.Clone(versions), subject{clustered, clustered, s}, subject{synced, synced, s}, subject{defaults, "plain", s})
 	var r figures.Results
 	round := 0
-	for ; round < speedRounds; round++ {
+	for ; round < *speedRounds; round++ {
 		measure(&r, round, subjects, work)
 	}
 	names, pairs := []string{ours}, []figures.Pair{}
@@ -148,10 +150,11 @@ func TestSpeedOfLargeFiles(t *testing.T) {
 }
 
 func TestSpeedOfSmallFiles(t *testing.T) {
-	compareSpeed(t, "mkdir small got; head -c 2000K /dev/urandom | split -b 4K - small/", []workload{
-		{"small_create", "files/s", "$N1", "mkdir %d; cd %[1]d; prompt; recurse; mput small", 500},
-		{"small_list_elsewhere", "files/s", "$N2", "cd %d/small; ls", 500},
-		{"small_read_elsewhere", "files/s", "$N3", "lcd got; cd %d; prompt; recurse; mget small", 500},
+	n := float64(*smallFiles)
+	compareSpeed(t, fmt.Sprintf("mkdir small got; head -c %dK /dev/urandom | split -b 4K - small/", 4**smallFiles), []workload{
+		{"small_create", "files/s", "$N1", "mkdir %d; cd %[1]d; prompt; recurse; mput small", n},
+		{"small_list_elsewhere", "files/s", "$N2", "cd %d/small; ls", n},
+		{"small_read_elsewhere", "files/s", "$N3", "lcd got; cd %d; prompt; recurse; mget small", n},
 	}, []figures.Bar{{Figure: "small_create", Pair: figures.Pair{Subject: ours, Other: clustered}, Least: 0.6}})
 }
 
