@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -18,9 +19,10 @@ const (
 	// mergeUnit is how much of a chunk is filled at a time: writes to it wait
 	// meanwhile.
 	mergeUnit = 1 << 20
-	// takeMax is how many chunks change their layer at a time: who uses a layer in
-	// which they show waits meanwhile.
-	takeMax = 8
+	// takeMax is the most chunks that change their layer in one step. The clients of all layers
+	// in which they show wait meanwhile, so steps that take longer than takeTime get fewer chunks.
+	takeMax  = 8
+	takeTime = 250 * time.Millisecond
 	// mergeTime is how long one request of the masters is worked on: then it is
 	// answered how far that came.
 	mergeTime = time.Second
@@ -58,7 +60,9 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 		if err := t.repairBeforeMerge(ctx, m, &at); err != nil {
 			return nil, err
 		}
+		stepBegan := s.clk.Now()
 		step, err := t.advanceMerge(ctx, m, &at)
+		t.takeSize.adapt(s.clk.Now().Sub(stepBegan))
 		if err == nil && t.gateHole(m.Into) != nil {
 			err = ashlar.E("merge", ashlar.Stale, t.subject(), errors.New("cannot merge snapshot data, because the destination layer (the newer copy-on-write data)"+
 				" was deleted or is itself being merged"))
@@ -74,6 +78,21 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 		}
 	}
 	return &at, nil
+}
+
+// takeSize is the number of chunks in the next step of a merge. The zero value is takeMax.
+type takeSize struct{ halvings atomic.Int32 }
+
+func (s *takeSize) chunks() int { return takeMax >> s.halvings.Load() }
+
+// adapt halves the size after a slow step, and doubles it after a fast one.
+func (s *takeSize) adapt(took time.Duration) {
+	switch n := s.halvings.Load(); {
+	case took > takeTime && takeMax>>n > 1:
+		s.halvings.Store(n + 1)
+	case took < takeTime/2 && n > 0:
+		s.halvings.Store(n - 1)
+	}
 }
 
 // mergeStep is one step of a merge.
@@ -200,15 +219,16 @@ func (t *seat) repairBeforeMerge(ctx context.Context, m *wire.Merge, at *wire.Me
 func (t *seat) nextMerge(m *wire.Merge, at *wire.MergeReply, mayFold bool) (*mergeStep, error) {
 	s := &mergeStep{Merge: *m}
 	s.Step, s.Chunk, s.Until, s.Off, s.Len = wire.MergeTake, at.Chunk, wire.HiddenNone, 0, 0
-	list, err := t.d.store.ChunksOf(m.Group, m.Layer, at.Chunk, takeMax)
+	n := t.takeSize.chunks()
+	list, err := t.d.store.ChunksOf(m.Group, m.Layer, at.Chunk, n)
 	if err != nil {
 		return nil, err
 	}
 	switch {
 	case at.Chunk == wire.HiddenNone: // all members have everything, so that it does not matter which have ended it
 		s.Step = wire.MergeEnd
-	case len(list) == takeMax:
-		s.Until = list[takeMax-1] + 1
+	case len(list) == n:
+		s.Until = list[n-1] + 1
 	}
 	for _, i := range list {
 		_, both, err := t.d.store.Info(chunkstore.Key{Group: m.Group, Layer: m.Into, Index: i})

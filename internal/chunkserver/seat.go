@@ -65,6 +65,7 @@ type seat struct {
 
 	unfinished sync.Map // partialRemoval by layer
 	taken      sync.Map // the chunk indexes of the last step of a merge, by its upper layer
+	takeSize   takeSize
 
 	refilling map[chunkstore.Key]bool // to be made whole on all members
 

@@ -145,3 +145,18 @@ func TestAReplicaIsDroppedInALongSyncOnlyIfItMakesNoProgress(t *testing.T) {
 		})
 	}
 }
+
+func TestTheStepsOfAMergeShrinkOnASlowDisk(t *testing.T) {
+	var s takeSize
+	for _, x := range []struct {
+		perChunk time.Duration
+		want     int
+	}{{time.Millisecond, takeMax}, {100 * time.Millisecond, 2}, {time.Second, 1}} {
+		for range takeMax {
+			s.adapt(x.perChunk * time.Duration(s.chunks()))
+		}
+		if s.chunks() != x.want {
+			t.Errorf("at %v a chunk, a step has %d chunks, want %d", x.perChunk, s.chunks(), x.want)
+		}
+	}
+}
