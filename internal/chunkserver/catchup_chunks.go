@@ -31,9 +31,10 @@ func (c *catchup) chunks(rep *wire.CatchupReply) (err error) {
 			return err
 		}
 		t.l.s.log.Info("comparing all chunks of a placement group with a returning replica", "group", t.group, "disk", c.member, "reason", reason)
-		c.from, c.copied = wire.ChunkKey{}, 0
 	}
-	c.full = true
+	if !c.full { // the position of an incremental attempt skips chunks
+		c.full, c.from, c.copied = true, wire.ChunkKey{}, 0
+	}
 	if err := c.estimateAll(need); err != nil {
 		return err
 	}

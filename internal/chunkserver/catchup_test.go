@@ -230,6 +230,30 @@ func TestTheWorkOfACatchUpFollowsTheChangesAndNotTheSizeOfTheGroup(t *testing.T)
 	}
 }
 
+func TestARestartOpensNoChunkThatDidNotChange(t *testing.T) {
+	t.Parallel()
+	p := newCountedPair(t)
+	p.fill(300, 0, 1)
+	for _, n := range p.nodes {
+		n.stop()
+	}
+	p.dead(1)
+	p.nodes[0].start()
+	p.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+	listed := p.countChunksListed()
+	p.countMu.Lock()
+	p.count = work{}
+	p.countMu.Unlock()
+	p.nodes[1].start()
+	p.eventually("in-sync", func() bool { return p.inSync(1) == 2 })
+	full := listed()
+	p.countMu.Lock()
+	defer p.countMu.Unlock()
+	if p.count.opened > 4 || p.sent(0) != 4096 || full > 0 {
+		t.Errorf("%+v, %d bytes were sent, %d pages of chunks listed", p.count, p.sent(0), full)
+	}
+}
+
 func TestAFullCopySendsAndSyncsSmallChunksInBatches(t *testing.T) {
 	t.Parallel()
 	const files = 4 * backlogChunks

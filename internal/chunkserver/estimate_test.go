@@ -83,7 +83,7 @@ func TestSizesAreToldInTurn(t *testing.T) {
 	var s sizes
 	var all []wire.GroupSize
 	for g := range ashlar.PGID(150) {
-		all = append(all, wire.GroupSize{Group: g+1, Bytes: uint64(g)})
+		all = append(all, wire.GroupSize{Group: g + 1, Bytes: uint64(g)})
 	}
 	seen := map[ashlar.PGID]int{}
 	for range 3 {

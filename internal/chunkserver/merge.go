@@ -54,8 +54,8 @@ func (t *seat) mergeSome(ctx context.Context, m *wire.Merge) (wire.Message, erro
 	if err := t.mergesAway(ctx, m); err != nil {
 		return nil, err
 	}
-	defer t.merging(m.Epoch)()
 	at := wire.MergeReply{Chunk: m.Chunk, Off: m.Off}
+	defer t.merging(m.Epoch, &at)()
 	for began := s.clk.Now(); s.clk.Now().Sub(began) < mergeTime; {
 		if err := t.repairBeforeMerge(ctx, m, &at); err != nil {
 			return nil, err

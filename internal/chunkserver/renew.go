@@ -19,9 +19,10 @@ import (
 const (
 	// renewAfter is how long after the first change of an epoch it is renewed.
 	renewAfter = 30 * time.Minute
-	// mergesOver is how long no merge must have run before the epoch is renewed for the merges.
+	// mergesOver is how long another merge is waited for when one has ended.
 	mergesOver = 100 * time.Millisecond
-	// renewPause is the least time between two requests for one group.
+	// renewPause is the least time between two requests for one group, and how long an
+	// unfinished merge is expected to continue.
 	renewPause = 10 * time.Second
 )
 
@@ -31,23 +32,26 @@ type renewal struct {
 	changed ashlar.Epoch // the last with any change
 	first   clock.Time   // when that was noticed
 
-	merges   int          // that are running
-	merged   ashlar.Epoch // the last with a merge
-	mergedAt clock.Time
+	merges int          // that are running
+	merged ashlar.Epoch // the last with a merge
+	quiet  clock.Time   // from when no further merge is expected
 
 	next clock.Time // before which no request is made
 }
 
-// merging notes that a merge is running until done is called.
-func (t *seat) merging(e ashlar.Epoch) (done func()) {
+// merging notes that a merge is running until done is called. at is how far it came by then.
+func (t *seat) merging(e ashlar.Epoch, at *wire.MergeReply) (done func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.renewal.merges++
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		r := &t.renewal
-		r.merges, r.merged, r.mergedAt = r.merges-1, max(r.merged, e), t.l.s.clk.Now()
+		r, wait := &t.renewal, renewPause
+		if at.Done {
+			wait = mergesOver
+		}
+		r.merges, r.merged, r.quiet = r.merges-1, max(r.merged, e), t.l.s.clk.Now().Add(wait)
 	}
 }
 
@@ -57,7 +61,7 @@ func (r *renewal) due(e ashlar.Epoch, written bool, now clock.Time) bool {
 		r.changed, r.first = e, now
 	}
 	// A new epoch would make a running merge start again.
-	if r.changed != e || r.merges > 0 || now.Before(r.next) || r.merged == e && now.Sub(r.mergedAt) < mergesOver {
+	if r.changed != e || r.merges > 0 || now.Before(r.next) || now.Before(r.quiet) {
 		return false
 	}
 	if r.merged != e && now.Sub(r.first) < renewAfter {

@@ -26,7 +26,7 @@ func TestAnEpochIsRenewedOnlyAfterChanges(t *testing.T) {
 	r = renewal{ordered: 7, merges: 1}
 	expect("a merge is running", 0, false, false)
 	expect("it takes long", 2*renewAfter, false, false)
-	r = renewal{ordered: 7, merged: 7, mergedAt: now}
+	r = renewal{ordered: 7, merged: 7, quiet: now.Add(mergesOver)}
 	expect("another merge may follow", 0, false, false)
 	expect("the merges are over", mergesOver, false, true)
 }
