@@ -74,7 +74,7 @@ func generate(t *testing.T, fsys vfs.FS, dir string, groups ashlar.PGID, each in
 
 // Going through a group page by page reads each part of the catalog a few times, and no directory. What
 // a page or a single chunk costs does not depend on the size of the group.
-func TestPagesOfALargeGroup(t *testing.T) {
+func TestPagingAGroupCostsWhatThePagesHold(t *testing.T) {
 	var whole, single [2]int64
 	for i, n := range []int{5_000, 50_000} {
 		mem := vfs.NewMem()
