@@ -67,9 +67,9 @@ type largeSite struct {
 	moved   float64                // bytes of finished copies
 	sources map[ashlar.DiskID]bool // disks that were read for them
 	lookups int                    // of the facts, in the last tick
-	// The most keys, bytes and time of one change in the evaluator, and the longest planning.
+	// The most keys and bytes of one change in the evaluator.
 	mostKeys, mostWritten int
-	longest, longestPlan  time.Duration
+	plans, batches        []time.Duration // the times of Planner.Plan and Plan.Apply
 }
 
 func newLargeSite(t *testing.T, seed uint64, replicas uint8, nodes, disks int, size float64) *largeSite {
@@ -191,11 +191,11 @@ func (s *largeSite) tick() (busy bool) {
 	}
 	began := time.Now()
 	plan := s.planner.Plan(s.v, f)
-	s.longestPlan = max(s.longestPlan, time.Since(began))
+	s.plans = append(s.plans, time.Since(began))
 	for busy = !plan.Done() || len(plan.Yields) > 0 || len(s.planner.deletions) > 0; !plan.Done(); {
 		began := time.Now()
 		err := plan.Apply(&s.tx, s.now)
-		s.longest = max(s.longest, time.Since(began))
+		s.batches = append(s.batches, time.Since(began))
 		s.commit(err)
 	}
 	for _, y := range plan.Yields {

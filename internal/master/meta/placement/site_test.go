@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -242,10 +243,16 @@ func TestLargeSitesUnderRandomGrowthAndLosses(t *testing.T) {
 			t.Run(fmt.Sprintf("%dx%d/%d", site[0], site[1], seed), func(t *testing.T) {
 				s := newLargeSite(t, seed, uint8(2+seed%2), site[0], site[1], hardDisk)
 				s.history(4, site[1], hardDisk)
-				t.Logf("the longest plan took %v, and its longest batch in the evaluator %v", s.longestPlan, s.longest)
+				t.Logf("planning: %s; a batch in the evaluator: %s", percentiles(s.plans), percentiles(s.batches))
 			})
 		}
 	}
+}
+
+func percentiles(times []time.Duration) string {
+	slices.Sort(times)
+	n := len(times)
+	return fmt.Sprintf("median %v, 99th percentile %v, longest %v", times[n/2], times[n*99/100], times[n-1])
 }
 
 func TestADegradedGroupDoesNotStopMovesOnOtherDisks(t *testing.T) {
