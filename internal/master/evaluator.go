@@ -125,15 +125,16 @@ type evaluator struct {
 	l  *lead
 	mu sync.Mutex // guards everything below; lead.mu is taken inside
 
-	now   bool // it is not its own goroutine that evaluates: nothing may wait
-	tx    layered
-	term  uint64
-	next  uint64
-	known bool   // term and next are
-	last  uint64 // index of the last proposal
-	held  []*request
-	notes strings.Builder
-	p     *proposal
+	now    bool // it is not its own goroutine that evaluates: nothing may wait
+	tx     layered
+	recent *recentKeys // tx.store
+	term   uint64
+	next   uint64
+	known  bool   // term and next are
+	last   uint64 // index of the last proposal
+	held   []*request
+	notes  strings.Builder
+	p      *proposal
 }
 
 // evaluate is the evaluator goroutine.
@@ -250,6 +251,7 @@ func (e *evaluator) discard() {
 		}
 	}
 	e.l.over.clear()
+	e.recent.clear()
 }
 
 // pass evaluates r and what else is waiting into one batch and proposes it.
@@ -354,6 +356,7 @@ func (e *evaluator) propose(now int64) {
 		data := appendBatch(make([]byte, 0, entryHead+len(b.Note)+e.tx.bytes+64), &b)
 		err := e.register(p, data)
 		if err == nil {
+			e.recent.proposed(p.ops)
 			e.last = e.next
 			e.next++
 			return

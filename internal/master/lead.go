@@ -124,8 +124,8 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 	l.record = termRecord{Start: l.done, Nonce: rand.Uint64()}
 	l.backupWanted = make(chan struct{}, 1)
 	l.outgrown = make(chan ashlar.Inode, outgrownMax)
-	l.evaluator.l = l
-	l.evaluator.tx.store, l.evaluator.tx.over = m.store, &l.over
+	l.evaluator.l, l.evaluator.recent = l, newRecentKeys(m.store)
+	l.evaluator.tx.store, l.evaluator.tx.over = l.evaluator.recent, &l.over
 	l.checkStoreSize()
 	l.cuts.init()
 	l.opens.init()
