@@ -165,7 +165,7 @@ func grow(l *leader, n int, batch func(time.Duration)) (*tree, error) {
 	t := &tree{session: l.session, env: l.env, total: n + 1}
 	began := time.Now()
 	step := func(force bool) error {
-		if len(l.ops) == 0 || !force && l.seq%batchMax != 0 {
+		if l.over.Len() == 0 || !force && l.seq%batchMax != 0 {
 			return nil
 		}
 		err := l.apply()

@@ -9,6 +9,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -21,6 +22,9 @@ const (
 	window   = 64
 )
 
+// recentMax is how many keys the leader caches.
+const recentMax = 1 << 15
+
 // leader evaluates operations into batches and applies them to a store, as a
 // leading master does, without a log. It is used by one goroutine.
 type leader struct {
@@ -29,8 +33,8 @@ type leader struct {
 	session ashlar.SessionID
 	root    ashlar.Inode
 	seq     uint64
-	over    btree.Map[string, kv.Op]
-	ops     []kv.Op
+	over    btree.Map[string, kv.Op] // the current batch
+	recent  map[string]kv.Op         // keys that were read, as the store has them
 	err     error
 }
 
@@ -41,7 +45,7 @@ func openStore(dir string) (*kv.Store, error) {
 
 // newLeader makes a cluster with one session and one volume in an empty store.
 func newLeader(store *kv.Store) (*leader, error) {
-	l := &leader{store: store}
+	l := &leader{store: store, recent: map[string]kv.Op{}}
 	l.env = meta.Env{Now: time.Now().UnixNano(), Opens: nobody{}, Placer: groups(48), Space: space{}}
 	if err := placement.CreateDefaultPool(l, 1, false); err != nil {
 		return nil, err
@@ -80,10 +84,18 @@ func (l *leader) change(body wire.Message) (wire.Message, error) {
 
 // apply applies the current batch.
 func (l *leader) apply() error {
-	err := l.store.Apply(l.ops, l.store.Applied()+1)
-	l.ops = l.ops[:0]
+	if len(l.recent) > recentMax {
+		clear(l.recent)
+	}
+	l.over.Scan(func(k string, op kv.Op) bool {
+		if _, ok := l.recent[k]; ok {
+			l.recent[k] = op
+		}
+		return true
+	})
+	ops := l.over.Values()
 	l.over.Clear()
-	return err
+	return l.store.Apply(ops, l.store.Applied()+1)
 }
 
 // mkdir makes a directory.
@@ -109,10 +121,17 @@ func (l *leader) Get(k []byte) ([]byte, bool) {
 	if op, ok := l.over.Get(string(k)); ok {
 		return op.Value, !op.Delete
 	}
+	if op, ok := l.recent[string(k)]; ok {
+		return op.Value, !op.Delete
+	}
+	if kind := key.Kind(k[2]); kind == key.KindDentry || kind == key.KindResult {
+		return nil, false // every name and sequence number is new
+	}
 	v, ok, err := l.store.Get(k)
 	if err != nil {
 		l.err = err
 	}
+	l.recent[string(k)] = kv.Op{Value: v, Delete: !ok}
 	return v, ok
 }
 
@@ -122,14 +141,11 @@ func (l *leader) Set(k, v []byte) { l.write(kv.Op{Key: k, Value: v}) }
 // Delete implements meta.Tx.
 func (l *leader) Delete(k []byte) { l.write(kv.Op{Key: k, Delete: true}) }
 
-func (l *leader) write(op kv.Op) {
-	l.over.Set(string(op.Key), op)
-	l.ops = append(l.ops, op)
-}
+func (l *leader) write(op kv.Op) { l.over.Set(string(op.Key), op) }
 
 // Scan implements meta.Tx; what is measured scans only applied state.
 func (l *leader) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
-	if len(l.ops) > 0 {
+	if l.over.Len() > 0 {
 		panic("scale: a scan within a batch")
 	}
 	if err := l.store.Scan(lo, hi, false, fn); err != nil {
