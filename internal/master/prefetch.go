@@ -38,7 +38,7 @@ func (l *lead) prefetch(o *wire.Operation) {
 	}
 	env := l.env()
 	env.Space, env.Locks = reservingNothing{spaceOf{l}}, lock.NewQueue()
-	env.Cluster, env.Quotas, env.Summarize = nil, nil, nil
+	env.Cluster, env.Quotas, env.Summarize, env.Outgrown = nil, nil, nil, nil
 	if _, _, err := meta.Evaluate(tx, env, o); err == nil {
 		_ = leasing.CheckChange(tx, o.Body, tx.Touched()...)
 	}
