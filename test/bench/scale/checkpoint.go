@@ -93,6 +93,10 @@ func checkpoints(ctx context.Context, dir string, n, rounds int) (*checkpointRes
 	return res, err
 }
 
+// besideFilesMax ends the rounds early. The client's files make each checkpoint take longer than the
+// previous one, so the time would otherwise grow exponentially.
+const besideFilesMax = 1_000_000
+
 // beside is a client that works while checkpoints are made.
 type beside struct {
 	l             *leader
@@ -104,7 +108,7 @@ type beside struct {
 }
 
 func (b *beside) rounds(ctx context.Context, store *kv.Store, dir string, rounds int, res *checkpointResult) error {
-	for i := range rounds {
+	for i := 0; i < rounds && b.answered.Load()*opsPerRequest < besideFilesMax; i++ {
 		from := b.answered.Load()
 		to := filepath.Join(dir, fmt.Sprintf("checkpoint-%d", i))
 		b.busy.Add(1)
