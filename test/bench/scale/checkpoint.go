@@ -70,7 +70,7 @@ func checkpoints(ctx context.Context, dir string, n, rounds int) (*checkpointRes
 	if _, err := grow(l, n, func(time.Duration) {}); err != nil {
 		return nil, err
 	}
-	b := &beside{l: l}
+	b := &beside{l: l, filesMax: 2 * uint64(n)}
 	b.work, err = l.mkdir(l.root, "work")
 	if err != nil {
 		return nil, err
@@ -93,10 +93,6 @@ func checkpoints(ctx context.Context, dir string, n, rounds int) (*checkpointRes
 	return res, err
 }
 
-// besideFilesMax ends the rounds early. The client's files make each checkpoint take longer than the
-// previous one, so the time would otherwise grow exponentially.
-const besideFilesMax = 1_000_000
-
 // beside is a client that works while checkpoints are made.
 type beside struct {
 	l             *leader
@@ -105,10 +101,13 @@ type beside struct {
 	stop          atomic.Bool
 	answered      atomic.Uint64
 	during, alone latencies
+	// filesMax ends the rounds early. The client's files make each checkpoint take longer than the
+	// previous one, so the time would otherwise grow exponentially.
+	filesMax uint64
 }
 
 func (b *beside) rounds(ctx context.Context, store *kv.Store, dir string, rounds int, res *checkpointResult) error {
-	for i := 0; i < rounds && b.answered.Load()*opsPerRequest < besideFilesMax; i++ {
+	for i := 0; i < rounds && b.answered.Load()*opsPerRequest < b.filesMax; i++ {
 		from := b.answered.Load()
 		to := filepath.Join(dir, fmt.Sprintf("checkpoint-%d", i))
 		b.busy.Add(1)
