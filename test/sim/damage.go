@@ -209,14 +209,16 @@ func (r *run) replaceBroken(m *Machine, d *Disk) error {
 	return errors.Join(err, fmt.Errorf("disk %d is %s", broken[0].ID, broken[0].State))
 }
 
-// scrubUntilClean scrubs until a pass finds no damage. A pass can miss a group whose primary
-// changes meanwhile, so such a pass does not count.
+// scrubUntilClean scrubs until a pass finds no damage. A pass can miss a group whose epoch
+// changes meanwhile, so it counts only for the other groups.
 func (r *run) scrubUntilClean() error {
-	epochs := func() (out []uint64, err error) {
+	scrubbed := map[uint32]bool{}
+	epochs := func() (map[uint32]uint64, error) {
+		out := map[uint32]uint64{}
 		st, err := r.status()
 		if err == nil {
 			for _, g := range st.Groups {
-				out = append(out, g.Epoch)
+				out[g.ID] = g.Epoch
 			}
 		}
 		return out, err
@@ -231,8 +233,10 @@ func (r *run) scrubUntilClean() error {
 			return err
 		}
 		after, err := epochs()
-		if err == nil && !slices.Equal(before, after) {
-			err = errors.New("groups changed their primary during the scrub")
+		for id, epoch := range after {
+			if scrubbed[id] = scrubbed[id] || before[id] == epoch; !scrubbed[id] {
+				err = errors.New("groups changed their epoch during the scrub")
+			}
 		}
 		return err
 	})
