@@ -83,6 +83,15 @@ func remoteServers(ctx context.Context, o *options, name string, subnet int) ([]
 		return nil, err
 	}
 	fmt.Printf("The round trip to the servers of %s takes %.2f ms.\n", name, roundTrip.Seconds()*1000)
+	if name == self && slices.Contains(o.phases, "rand") {
+		for _, threads := range []int{1, threadsMax} {
+			rate, err := servers.FetchRate(threads, blockSize, o.run)
+			if err != nil {
+				return nil, err
+			}
+			fmt.Printf("Plain TCP fetches %.0f blocks of 4 KiB per second from them, with %d at once.\n", rate, threads)
+		}
+	}
 	return servers.Servers, nil
 }
 

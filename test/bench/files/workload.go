@@ -67,7 +67,7 @@ func (w *workload) parallel(name string, n, t int, op func(i int) error) error {
 // createFiles is parallel for an op that creates file i. It stops early on a slow file system, and
 // returns the number of files.
 func (w *workload) createFiles(name string, n, t int, op func(i int) error) (int, error) {
-	return w.parallelFor(name, n, t, 2*w.run, op)
+	return w.parallelFor(name, n, t, w.run, op)
 }
 
 // parallelFor is parallel with a time limit. It has run op for [0,done).
