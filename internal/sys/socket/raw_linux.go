@@ -10,9 +10,10 @@ import (
 	"unsafe"
 )
 
-// rawMax is the largest read or write that bypasses the scheduler: 64 KiB of data plus
-// headers. Copying that much takes a few microseconds.
-const rawMax = 68 << 10
+// rawMax is the largest read or write that bypasses the scheduler: 1 MiB of data plus
+// headers. These calls never block, and the copy takes about as long as the data's checksum. A call
+// through the scheduler would start another thread, which only competes for the CPU.
+const rawMax = 1<<20 + 68<<10
 
 // reader reads from a socket with raw system calls.
 type reader struct {
@@ -24,6 +25,8 @@ type reader struct {
 	err   syscall.Errno
 	// waited is set if the last Read found no data at first.
 	waited bool
+	full   bool // see ExpectFull
+	lowat  int  // the socket's SO_RCVLOWAT, or 0 for the default
 }
 
 // newRawReader returns a reader of c, or nil if c is not a socket.
@@ -84,6 +87,7 @@ func (r *reader) try(fd uintptr) bool {
 			continue
 		case syscall.EAGAIN:
 			r.waited = true
+			r.setLowat(fd)
 			return false
 		case 0:
 			r.n = int(n)

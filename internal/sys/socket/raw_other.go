@@ -15,6 +15,9 @@ func newRawReader(net.Conn, func() bool) io.Reader { return nil }
 // Waited reports that the last Read may have waited for data.
 func Waited(io.Reader) bool { return true }
 
+// ExpectFull does nothing.
+func ExpectFull(io.Reader, bool) {}
+
 // Writer writes to a socket without blocking.
 type Writer struct{}
 

@@ -187,6 +187,8 @@ func (c *clientConn) checkSilence(every time.Duration) {
 		c.heard, c.silence = got, 0
 		return
 	}
+	// On a slow link, data may have arrived without waking the reader (socket.ExpectFull).
+	_ = c.conn.SetReadDeadline(time.Unix(1, 0))
 	if c.silence += every; c.silence >= silentMax {
 		c.close(ashlar.E("call", ashlar.Timeout, c.addr, fmt.Errorf("the server has sent nothing for %v", silentMax)))
 	}

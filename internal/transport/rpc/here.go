@@ -89,10 +89,17 @@ func (l *lasting) short() bool {
 
 func (l *lasting) learn(took time.Duration) { *l += (lasting(min(took, relievedLast)) - *l) / 8 }
 
+// herePayloadMax is the largest payload of a request that the reader serves. A larger request is
+// likely part of a stream, which would stall while the reader serves it.
+const herePayloadMax = 128 << 10
+
 // serves tells whether the reader should serve the request that it has just read.
 func (c *ServerConn) serves(r *Request) bool {
 	short := c.server.here[r.Msg.Kind()]
 	if short == nil || c.w.direct == nil { // without a socket nothing is gained
+		return false
+	}
+	if r.held > herePayloadMax {
 		return false
 	}
 	if short(r.Msg) && c.lasts.short() {

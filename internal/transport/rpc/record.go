@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/ashlarfs/ashlar/internal/sys/socket"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -96,7 +97,7 @@ func (p *privacy) untold() bool { return p != nil && p.said.Load() != p.wanted()
 // useRecords has a link go on in records, under a secret for each direction.
 func (l *link) useRecords(in, out []byte, p *privacy) {
 	l.widen(recordBuffer)
-	l.in = &recordReader{raw: l.raw, key: recordKey{secret: in}, privacy: p}
+	l.in = &recordReader{raw: l.raw, socket: l.socket, key: recordKey{secret: in}, privacy: p}
 	l.out = &recordWriter{key: recordKey{secret: out}, privacy: p}
 	l.privacy = p
 }
@@ -140,6 +141,7 @@ func (w *recordWriter) record(o *output, word uint32, plaintext, additional []by
 // recordReader returns the content of records, each when it is verified.
 type recordReader struct {
 	raw     *bufio.Reader
+	socket  io.Reader // below raw
 	key     recordKey
 	privacy *privacy
 	forged  bool
@@ -244,7 +246,9 @@ func (r *recordReader) open(p []byte) (err error) {
 	var sealed, additional []byte
 	if r.word&recordClear != 0 {
 		var n int
+		socket.ExpectFull(r.socket, true) // Large reads bypass the buffer, and end with the record.
 		n, err = io.ReadFull(r.raw, p[r.got:])
+		socket.ExpectFull(r.socket, false)
 		r.got += n
 		sealed, additional = r.tag[:], p
 	} else if sealed, err = r.raw.Peek(len(p) + len(r.tag)); err == nil {
