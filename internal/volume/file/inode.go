@@ -106,6 +106,7 @@ type stored struct {
 	whole   bool   // a Sync covered everything at some time, and no other client changed the file since
 	bounded bool   // nothing of it lies beyond the end of the file
 	foreign uint64 // changes by others seen so far, or that they could make
+	pattern syncPattern
 
 	rewriting bool // it was truncated to zero here, and the new content is to be synced at close
 }

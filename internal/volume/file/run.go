@@ -59,6 +59,9 @@ func (i *inode) buffer(ctx context.Context, t *term, p []byte, off uint64) error
 	spare := n - (i.dirty.bytes - before)
 	i.unsaved.wrote(off+uint64(n), i.stamp())
 	switch {
+	case i.syncsEarly(e):
+		i.sealAll(true)
+		i.start()
 	case e.end()%PieceSize == 0 && len(e.data) >= sealPartMin:
 		i.seal(e, false)
 		i.start()

@@ -179,6 +179,7 @@ func (fs *FS) commitAll(ctx context.Context, all []*inode) {
 // that covers.
 func (i *inode) sync(ctx context.Context, dataOnly bool, foreign uint64) error {
 	i.mu.Lock()
+	i.stored.pattern.synced()
 	// A few small writes go straight to stable storage, if that is all there is. The first content of
 	// a new file does not: its size has to be committed too, and that can run beside the sync.
 	first := i.known.bare && i.known.attr.Size == 0 && !i.stored.rewriting
