@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"sync"
@@ -236,7 +237,13 @@ func (d *Disk) syncChunks(g ashlar.PGID, l ashlar.LayerID, indexes map[uint32]st
 	if len(keys) == 0 {
 		return nil
 	}
-	if err := d.syncFiles(keys); err != nil {
+	// The directory is synced twice. The first sync runs beside those of the files, and usually leaves
+	// nothing for the second. But a write that is still running may create its file after the first.
+	var names errgroup.Group
+	if d.hasUnsyncedNames(g, slotOf(l)) {
+		names.Go(func() error { return d.syncDir(g, slotOf(l)) })
+	}
+	if err := cmp.Or(d.syncFiles(keys), names.Wait()); err != nil {
 		return err
 	}
 	named := d.catalog.entries(keys)
@@ -244,6 +251,20 @@ func (d *Disk) syncChunks(g ashlar.PGID, l ashlar.LayerID, indexes map[uint32]st
 		return err
 	}
 	return d.catalog.syncedNames(named)
+}
+
+// hasUnsyncedNames reports whether syncDir may have work to do. It does not wait for the disk.
+func (d *Disk) hasUnsyncedNames(g ashlar.PGID, slot uint8) bool {
+	nd := d.nameDir(g, slot)
+	if !nd.syncMu.TryLock() {
+		return true
+	}
+	defer nd.syncMu.Unlock()
+	if !nd.mu.TryLock() {
+		return true
+	}
+	defer nd.mu.Unlock()
+	return nd.synced < nd.changes
 }
 
 func (d *Disk) syncFiles(keys []Key) error {
