@@ -19,6 +19,7 @@ func (s *Store) ReadAt(ctx context.Context, ref *Ref, p []byte, off uint64) erro
 	if ref.Expired(s.clock.Now()) {
 		return errExpired
 	}
+	s.prefetch(ref, off, uint64(len(p)))
 	if s.readDirect(ref, p, off) {
 		return nil
 	}
