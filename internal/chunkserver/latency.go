@@ -93,6 +93,7 @@ func (l *diskLatency) figures(id ashlar.DiskID) (wire.DiskLatency, bool) {
 // findMedium notes whether the disk spins. It may wait for the disk.
 func (w *watch) findMedium() {
 	if is := w.d.s.cfg.Rotational; is != nil && is(w.d.path) {
+		w.d.pace.setRotational()
 		w.latency.mu.Lock()
 		defer w.latency.mu.Unlock()
 		w.latency.rotational = true

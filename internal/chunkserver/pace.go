@@ -12,7 +12,11 @@ const (
 	// paceLeast what clients can not press it below: repair goes on.
 	paceStart = 8 << 20
 	paceLeast = 4 << 20
-	paceEvery = 100 * time.Millisecond
+	// paceLeastRotational replaces paceLeast on a hard disk. There a single seek for a copy doubles
+	// the latency of a client, so a few requests a second keep the pace at its minimum. At this rate,
+	// 64 disks rebuild 16 TB in three hours.
+	paceLeastRotational = 24 << 20
+	paceEvery           = 100 * time.Millisecond
 	// paceQuiet without copying, what clients wait is taken for what they wait
 	// when nothing is copied.
 	paceQuiet = time.Second
@@ -35,6 +39,15 @@ type pace struct {
 	copied clock.Time
 	looked clock.Time
 	next   clock.Time // when the bytes taken so far are paid for
+
+	rotational bool
+}
+
+// setRotational notes that the disk is a hard disk.
+func (p *pace) setRotational() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rotational = true
 }
 
 // waited notes what a client has waited.
@@ -67,7 +80,11 @@ func (p *pace) limit(now clock.Time, most uint64) uint64 {
 	if p.rate == 0 || now.Sub(p.copied) > paceQuiet { // copying begins
 		p.rate, p.most, p.looked, p.served, p.busy = paceStart, 0, now, 0, p.quiet
 	}
-	p.most = max(p.most, float64(most), paceLeast)
+	least := float64(paceLeast)
+	if p.rotational {
+		least = paceLeastRotational
+	}
+	p.most = max(p.most, float64(most), least)
 	p.copied = now
 	if now.Sub(p.looked) >= paceEvery {
 		switch {
@@ -80,6 +97,6 @@ func (p *pace) limit(now clock.Time, most uint64) uint64 {
 		}
 		p.looked, p.served = now, 0
 	}
-	p.rate = min(max(p.rate, paceLeast), p.most)
+	p.rate = min(max(p.rate, least), p.most)
 	return uint64(p.rate)
 }

@@ -43,6 +43,10 @@ func TestCopyingIsSlowedDownWhenClientsWaitLonger(t *testing.T) {
 	if got := run(10*time.Second, func(uint64) time.Duration { return time.Second }); got != paceLeast {
 		t.Errorf("it copies at %d, want %d", got, paceLeast)
 	}
+	p.setRotational()
+	if got := run(10*time.Second, func(uint64) time.Duration { return time.Second }); got != paceLeastRotational {
+		t.Errorf("a hard disk copies at %d, want %d", got, paceLeastRotational)
+	}
 	// They are gone.
 	if got := run(3*time.Second, nil); got != most {
 		t.Errorf("it copies at %d again, want %d", got, most)
