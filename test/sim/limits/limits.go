@@ -26,6 +26,7 @@ var All = []Limit{
 	{"chunkserver", "backlogLayerChunks", "int", 1, 3},
 	{"chunkserver", "changesMax", "int", 1, 8},
 	{"chunkserver", "layerFanout", "int", 2, 3},
+	{"chunkserver", "auditDefault", duration, second / 4, second},
 	{"chunkserver", "listPage", "int", 2, 8},
 	{"chunkserver", "renewAfter", duration, second, 10 * second},
 	{"chunkserver", "stallCalm", duration, second, 20 * second},
@@ -76,6 +77,7 @@ var All = []Limit{
 	{"master/meta/placement", "DamagedMax", "uint64", 1, 2},
 	{"master/meta/placement", "HoldTime", duration, 2 * second, 20 * second},
 	{"master/meta/placement", "segmentBytesMax", "uint64", 64 << 10, 512 << 10},
+	{"master/meta/placement", "largeDisk", "uint64", 1 << 39, 1 << 44},
 }
 
 // String returns the package and name.
