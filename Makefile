@@ -17,6 +17,7 @@ SCHEDULES ?=
 PROGRAMS ?= .*
 CASES ?=
 SAMBA ?=
+SCENARIOS ?= large
 
 VERSION ?= $(shell scripts/version.sh)
 LDFLAGS := -s -w -X main.version=$(VERSION)
@@ -25,7 +26,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD       := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 INTEGRATION := $(BUILD) test -tags integration
 
-.PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
+.PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim sim-scale chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
@@ -64,6 +65,9 @@ crash: ## simulate a power loss before every step of the chunk store, log and me
 
 sim: ## simulate clusters under faults (first seed: SEED=1, then RUNS=100 or FOR=5m)
 	scripts/sim.sh -from $(SEED) -runs $(RUNS) -for $(FOR)
+
+sim-scale: ## simulate long jobs and a site of 144 modelled hard disks (other scenarios: SCENARIOS=small or SCENARIOS=doubling)
+	scripts/sim.sh -scale $(SCENARIOS) -jobs 1
 
 chaos: deps build ## inject faults into real processes for DURATION=20m or SCHEDULES=100, then run 12 rounds each of chaos-disks and chaos-nfs (one round: CHAOS="-seed 7 -rounds 1")
 	$(BUILD) run ./test/chaos -bin $(ASHLAR) $(if $(SCHEDULES),-short -rounds $(SCHEDULES),-for $(DURATION)) $(CHAOS)

@@ -9,6 +9,8 @@
 #                                      one run, with its logs, events, faults
 #   scripts/sim.sh -runs 20 -with files,dark -without gateways,nfs
 #                                      force features and faults; also with -seed
+#   scripts/sim.sh -scale small        the scenarios on hard disks: small, large or some names
+#   scripts/sim.sh -scale NAME -log F  one of them, with its logs
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -33,6 +35,7 @@ case " $* " in
 		"-seed=${o[seed]}" "-dir=${o[dir]}" "-schedule=${o[schedule]}" "-log=${o[log]}" "-events=${o[events]}" \
 		"-with=${o[with]}" "-without=${o[without]}"
 	;;
+*" -scale "*) exec "$out/sim.test" -test.v -test.timeout 0 -test.run '^TestScenariosOnHardDisksMeetTheirTargets$' "$@" ;;
 *" -same "*) exec "$out/sim.test" -test.v -test.timeout 0 -test.run '^TestTheSameSeedIsTheSameRun$' ;;
 *) exec "$out/sim.test" -test.v -test.timeout 0 -test.run '^TestSeeds$' "$@" ;;
 esac

@@ -121,6 +121,10 @@ var fullStages = []stage{
 		packages: integration("./test/integration/address"), setup: systemPackages, exclusive: true,
 	},
 	{
+		name: "hard-disks", subject: "the cost of long jobs, rebuilds and rebalancing on modelled hard disks", budget: 2 * time.Minute,
+		simulate: []string{"-scale", "small"}, exclusive: true, // another simulation would rebuild the same binary
+	},
+	{
 		name: "smb", subject: "Samba and CTDB on three gateways, and an update of Samba", budget: 4 * time.Minute,
 		packages: integration("-short", "-skip=NodeNumbers", "./test/integration/smb"), setup: newerSamba, exclusive: true,
 	},

@@ -31,6 +31,11 @@
 // day jump, and lease clocks run at different rates. Machines stop cleanly, in turn or
 // all together. Stored data is damaged, removed or rolled back on one disk at a time (damage.go).
 //
+// # Hard disks
+//
+// Some seeds give the chunkservers modelled hard disks (package harddisk). Scenarios (scenario.go)
+// measure long jobs on such disks, without random faults.
+//
 // # What is checked
 //
 // Every answer that a client got, by package history, what clones of files have

@@ -33,7 +33,7 @@ var (
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(-1)
 	flag.Parse()
-	if *seedFlag == 0 {
+	if *seedFlag == 0 && *scenarioFlag == "" {
 		seedRuntime(1, false)
 	}
 	os.Exit(m.Run())
@@ -47,17 +47,22 @@ const childTimeout = 15 * time.Minute
 // scripts/sim.sh runs alone: they move what the run allocates, and the order of a few things
 // follows from where they are.
 func child(seed uint64, dir, schedule string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), childTimeout)
-	defer cancel()
-	c := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestOneSeed$", fmt.Sprintf("-seed=%d", seed),
+	return runChild(childTimeout, "-test.run=^TestOneSeed$", fmt.Sprintf("-seed=%d", seed),
 		"-dir="+filepath.Join(dir, fmt.Sprint(seed)), "-schedule="+schedule, "-log=", "-events=",
 		"-with="+*withFlag, "-without="+*withoutFlag)
+}
+
+// runChild runs this test binary in the environment that a deterministic run needs.
+func runChild(timeout time.Duration, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	c := exec.CommandContext(ctx, os.Args[0], args...)
 	c.Env = []string{"GOMAXPROCS=1", "GODEBUG=profstackdepth=0"}
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGQUIT) } // prints the stacks
 	c.WaitDelay = time.Minute
 	out, err := c.CombinedOutput()
 	if ctx.Err() != nil {
-		err = fmt.Errorf("no end after %v", childTimeout)
+		err = fmt.Errorf("no end after %v", timeout)
 	}
 	return string(out), err
 }

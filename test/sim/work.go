@@ -70,9 +70,9 @@ func (d *Disk) takeCalls() diskCalls {
 // work is the sum of the counts of all hard disks, and the traffic between the machines.
 type work struct {
 	diskCalls
-	sent      int64 // bytes
-	mostOpens int64 // on one disk
-	sources   int   // disks from which data was read
+	sent      int64   // bytes
+	mostOpens int64   // on one disk
+	sources   []*Disk // from which data was read
 }
 
 // takeWork returns the work since the last call.
@@ -86,7 +86,7 @@ func (c *Cluster) takeWork() (w work) {
 		w.dataWritten += calls.dataWritten
 		w.mostOpens = max(w.mostOpens, calls.opens)
 		if calls.dataRead > 0 {
-			w.sources++
+			w.sources = append(w.sources, d)
 		}
 	}
 	c.net.mu.Lock()
