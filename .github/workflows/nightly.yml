@@ -21,6 +21,7 @@ jobs:
         include:
           # Each run tries new seeds: the run number selects them.
           - { run: "make sim SEED=${{ github.run_number }}00000 FOR=2h", minutes: 180 }
+          - { run: make sim-scale, minutes: 340 }
           - { run: make crash, minutes: 90 }
           - { run: make damage-all, minutes: 90 }
           - { run: make chaos DURATION=40m, minutes: 90 }
@@ -33,6 +34,14 @@ jobs:
           - { run: make placement-sites, minutes: 70 }
           - { run: make entries, minutes: 200 }
           - { run: make scale, minutes: 180 }
+          - { run: make scale-metadata, minutes: 180 }
+          - { run: make catalog-scale, minutes: 90 }
+          - { run: make placement-sites, minutes: 90 }
+          # The benchmarks fail if they are slower than the last commit that the previous run had.
+          - { run: 'make bench BENCH="-before $YESTERDAY"', minutes: 90 }
+          - { run: 'make bench-iscsi BENCH="-before $YESTERDAY"', minutes: 120 }
+          - { run: 'make bench-nfs BENCH="-before $YESTERDAY"', minutes: 120 }
+          - { run: 'make bench-s3 BENCH="-before $YESTERDAY -phases large,small"', minutes: 90 }
           - { run: make stall, minutes: 90 }
           - { run: make stall-nfs, minutes: 90 }
           - { run: make smb-long, minutes: 90 }
@@ -41,6 +50,9 @@ jobs:
           - { run: make fuzz FUZZ=1m, minutes: 150 }
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: echo "YESTERDAY=$(git rev-list -1 --first-parent --before=25.hours.ago HEAD)" >>"$GITHUB_ENV"
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
