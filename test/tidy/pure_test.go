@@ -78,5 +78,6 @@ func TestNobodySleeps(t *testing.T) {
 // sleepAllowed is for tests under testing/synctest and for what test/sim and test/damage run
 // in a bubble, where sleeping moves simulated time and waits for nobody.
 func sleepAllowed(f *file) bool {
-	return f.pkg() == "test/sim" || f.pkg() == "test/damage" || f.test() && strings.Contains(f.text, `"testing/synctest"`)
+	return f.pkg() == "test/sim" || f.pkg() == "test/sim/harddisk" ||
+		f.pkg() == "test/damage" || f.test() && strings.Contains(f.text, `"testing/synctest"`)
 }
