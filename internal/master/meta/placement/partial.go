@@ -120,6 +120,7 @@ func (v *View) Update(tx Tx, groups []ashlar.PGID, hardware bool) (*View, error)
 		}
 	}
 	next.Groups = append(next.Groups, rest...)
+	next.indexByNode()
 	return next, nil
 }
 

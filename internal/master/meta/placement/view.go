@@ -2,7 +2,6 @@ package placement
 
 import (
 	"slices"
-	"sync"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
@@ -25,7 +24,6 @@ type View struct {
 	upToDate map[ashlar.PGID][]ashlar.DiskID   // as of Load
 	shared   map[ashlar.DiskID]wire.SharedDisk // disks that share a file system or a drive
 
-	index  sync.Once
 	byNode map[ashlar.NodeID][]*Group // see GroupsOn
 }
 
@@ -50,6 +48,7 @@ func Load(tx Tx) (*View, error) {
 	for _, g := range v.Groups {
 		v.count(g, 1)
 	}
+	v.indexByNode()
 	if err := v.loadUpToDate(tx); err != nil {
 		return nil, err
 	}
@@ -114,20 +113,22 @@ func findGroup(groups []*Group, id ashlar.PGID) (int, bool) {
 	return slices.BinarySearchFunc(groups, id, func(g *Group, id ashlar.PGID) int { return int(g.ID) - int(id) })
 }
 
-// GroupsOn returns the groups that have a seat on a node, by id. The first call builds an index, so
-// it must not be used on a view that is being edited.
-func (v *View) GroupsOn(id ashlar.NodeID) []*Group {
-	v.index.Do(func() {
-		v.byNode = map[ashlar.NodeID][]*Group{}
-		for _, g := range v.Groups {
-			for _, m := range g.Members {
-				if list := v.byNode[m.Node]; len(list) == 0 || list[len(list)-1] != g {
-					v.byNode[m.Node] = append(list, g)
-				}
+// GroupsOn returns the groups that have a seat on a node, by id. The view must come from Load or Update.
+func (v *View) GroupsOn(id ashlar.NodeID) []*Group { return v.byNode[id] }
+
+// indexByNode builds the index of GroupsOn.
+func (v *View) indexByNode() {
+	v.byNode = make(map[ashlar.NodeID][]*Group, len(v.members))
+	for id, seats := range v.members {
+		v.byNode[id] = make([]*Group, 0, seats)
+	}
+	for _, g := range v.Groups {
+		for _, m := range g.Members {
+			if list := v.byNode[m.Node]; len(list) == 0 || list[len(list)-1] != g {
+				v.byNode[m.Node] = append(list, g)
 			}
 		}
-	})
-	return v.byNode[id]
+	}
 }
 
 // Pool returns a pool by id, nil if there is none.
