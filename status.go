@@ -187,7 +187,7 @@ type Repair struct {
 type GroupStatus struct {
 	ID    uint32 `json:"id"`    // number of the group, a PGID
 	Pool  string `json:"pool"`  // name of its pool
-	Epoch uint64 `json:"epoch"` // rises when the members or their states change
+	Epoch uint64 `json:"epoch"` // rises when the members or their states change, and periodically
 	// State is "ok", "moving", "degraded", "at risk", "read-only" (fewer replicas than write-min)
 	// or "unavailable".
 	State   string         `json:"state"`

@@ -69,12 +69,12 @@ func (s *Server) handleScrub(_ context.Context, r *rpc.Request) (wire.Message, e
 func (l *life) scrub(only ashlar.DiskID) {
 	counts := &l.s.scrub.scrubCounts
 	seats := slices.DeleteFunc(l.all(), func(t *seat) bool {
-		_, inSync := t.leading()
-		return inSync == nil || t.d.failed() != nil || only != 0 && !slices.Contains(inSync, only)
+		return t.d.failed() != nil || !t.isPrimaryWith(only)
 	})
 	slices.SortFunc(seats, func(a, b *seat) int { return cmp.Compare(a.group, b.group) })
 	for _, t := range seats {
-		counts.total.Add(t.countChunks())
+		totals, _ := t.d.store.Totals(t.group) // too low during a rebuild of the catalog
+		counts.total.Add(totals.Chunks)
 	}
 	for _, t := range seats {
 		if g := (&groupScrub{t: t, counts: counts}); g.runToEnd() {
@@ -113,16 +113,12 @@ func (g *groupScrub) runToEnd() (complete bool) {
 	return complete
 }
 
-// countChunks returns the number of the group's chunks on this disk.
-func (t *seat) countChunks() (n uint64) {
-	from := wire.ChunkKey{}
-	for {
-		keys, err := t.d.store.Keys(t.group, from, 1<<20)
-		n += uint64(len(keys))
-		if err != nil || len(keys) < 1<<20 {
-			return n
-		}
-		from = keys[len(keys)-1]
-		from.Index++
-	}
+// isPrimaryWith reports whether this is the group's primary, and a disk is in sync. Disk 0 means any.
+// The primary need not be serving: it pauses briefly whenever the epoch is renewed.
+func (t *seat) isPrimaryWith(d ashlar.DiskID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	cfg := t.sm.Config()
+	i := cfg.Index(d)
+	return t.sm.Primary() && (d == 0 || i >= 0 && cfg.Members[i].State == ashlar.InSync)
 }

@@ -209,22 +209,25 @@ func (r *run) replaceBroken(m *Machine, d *Disk) error {
 	return errors.Join(err, fmt.Errorf("disk %d is %s", broken[0].ID, broken[0].State))
 }
 
-// scrubUntilClean scrubs until a pass finds no damage. A pass can miss a group whose epoch
-// changes meanwhile, so it counts only for the other groups.
+// scrubUntilClean scrubs until a pass finds no damage. A pass can miss a group whose replicas
+// change meanwhile, so it counts only for the other groups. The epoch is no sign of that, because
+// busy groups renew it.
 func (r *run) scrubUntilClean() error {
 	scrubbed := map[uint32]bool{}
-	epochs := func() (map[uint32]uint64, error) {
-		out := map[uint32]uint64{}
+	replicas := func() (map[uint32]string, error) {
+		out := map[uint32]string{}
 		st, err := r.status()
 		if err == nil {
 			for _, g := range st.Groups {
-				out[g.ID] = g.Epoch
+				for _, m := range g.Members {
+					out[g.ID] += fmt.Sprintln(m.Disk, m.State, m.Primary)
+				}
 			}
 		}
 		return out, err
 	}
 	return eventually(repairTimeout, func() error {
-		before, err := epochs()
+		before, err := replicas()
 		if err == nil {
 			err = r.scrub()
 		}
@@ -232,10 +235,10 @@ func (r *run) scrubUntilClean() error {
 			time.Sleep(time.Second)
 			return err
 		}
-		after, err := epochs()
-		for id, epoch := range after {
-			if scrubbed[id] = scrubbed[id] || before[id] == epoch; !scrubbed[id] {
-				err = errors.New("groups changed their epoch during the scrub")
+		after, err := replicas()
+		for id, now := range after {
+			if scrubbed[id] = scrubbed[id] || before[id] == now; !scrubbed[id] {
+				err = errors.New("groups changed their replicas during the scrub")
 			}
 		}
 		return err
