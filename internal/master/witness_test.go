@@ -36,6 +36,7 @@ func (c *cluster) witnessed(name string, inc ashlar.Incarnation, disk byte) *wit
 	l := masterconn.NewLeader(s.client, c.addrs(), clock.Real, testLogger(name))
 	s.w = masterconn.KeepWitnesses(masterconn.WitnessConfig{RPC: s.client, Leader: l, Addr: s.addr})
 	c.t.Cleanup(s.end)
+	<-s.w.Tried() // closing a connection with an unread reply resets it, and a reset proves nothing
 	eventually(c.t, "every master has a witness of "+name, func() bool {
 		for _, n := range c.nodes {
 			if n.master.witnesses.standing(inc) == 0 {
@@ -275,5 +276,6 @@ func (c *cluster) processOf(n *testMaster, inc ashlar.Incarnation) *masterconn.W
 		RPC: client, Leader: l, Addr: c.peer(n.name).Addr, Member: n.master.Member,
 	})
 	c.t.Cleanup(func() { w.Close(); client.Close() })
+	<-w.Tried() // as in witnessed
 	return w
 }

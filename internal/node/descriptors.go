@@ -36,8 +36,10 @@ func share(limit int, c *config.Serve) descriptors {
 	d.tables = min(kv.TablesDefault, rest/8) // every node can become a master while it runs
 	left -= d.tables
 	if n := len(c.Disks); n > 0 {
-		d.chunks = min(chunkstore.HandlesDefault, max(rest/3/n, 1))
-		left -= n * (d.chunks + min(pebbleenv.OpenFiles, d.chunks/8)) // only large catalogs have many tables
+		each := max(rest/3/n, 1)
+		catalog := min(pebbleenv.OpenFiles, each/8) // only large catalogs have many tables
+		d.chunks = min(chunkstore.HandlesDefault, each-catalog)
+		left -= n * (d.chunks + catalog)
 	}
 	if c.Gateway != nil {
 		each := max(c.Gateway.Connections, 1)

@@ -256,7 +256,7 @@ func TestClonesComeBackWithWhatTheyShare(t *testing.T) {
 	put(t, d, chunkstore.Key{Group: 1, Layer: 10}, 5000, []byte("CHANGED"), 5, origin(7, "main:/file"))
 	must(t, d.Freeze(1, 11, 2, []ashlar.LayerID{12, 13})) // a clone of the clone
 	put(t, d, chunkstore.Key{Group: 1, Layer: 13, Index: 1}, 4, []byte("END"), 5, origin(8, "main:/clone"))
-	must(t, d.Cut(1, 13, 2, []wire.ChunkCut{{Chunk: 0, Len: 4999}}, 5))
+	must(t, d.Cut(1, 13, 2, []wire.ChunkCut{{Chunk: 0, Len: 4999}}, 5, chunkstore.NoTimeLimit))
 	must(t, d.Close())
 	later := time.Now().Add(time.Hour) // the cut came last, and tells no name
 	must(t, os.Chtimes(dir+"/chunks/00000001/00/000000000000000d.00000000", later, later))
