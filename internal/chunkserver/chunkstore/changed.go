@@ -7,9 +7,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// apart returns the layers that only one of two shows, each stack down to where
-// they meet; hidden tells that one of them hides what is below from a chunk on, so
-// that where they meet means nothing there.
+// apart returns the layers that show in only one of two stacks at a chunk index. From the first
+// layer that shows in both, the stacks are the same, also in what a truncation has hidden.
+// hidden reports that no layer shows in both, and that more layers may show at lower indexes.
 func (d *Disk) apart(g ashlar.PGID, a, b ashlar.LayerID, index uint32) (layers []ashlar.LayerID, hidden bool) {
 	stack := func(l ashlar.LayerID) (out []ashlar.LayerID, hidden bool) {
 		for l != 0 {
@@ -24,22 +24,12 @@ func (d *Disk) apart(g ashlar.PGID, a, b ashlar.LayerID, index uint32) (layers [
 	}
 	one, h1 := stack(a)
 	other, h2 := stack(b)
-	if h1 || h2 {
-		return append(one, other...), true
-	}
-	for _, l := range one {
-		if slices.Contains(other, l) {
-			break
+	for i, l := range one {
+		if j := slices.Index(other, l); j >= 0 {
+			return append(one[:i], other[:j]...), false
 		}
-		layers = append(layers, l)
 	}
-	for _, l := range other {
-		if slices.Contains(one, l) {
-			break
-		}
-		layers = append(layers, l)
-	}
-	return layers, false
+	return append(one, other...), h1 || h2
 }
 
 // Changed returns where in [off, off+n), widened to whole blocks, a chunk may differ

@@ -2,6 +2,7 @@ package chunkstore_test
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore/chunkstoretest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Of two snapshots only what was written between them is told.
@@ -54,5 +56,25 @@ func TestOnlyWhatWasWrittenBetweenTwoLayersIsToldToDiffer(t *testing.T) {
 	}
 	if next, ok, err := d.NextChanged(1, 31, 21, 2); ok || err != nil {
 		t.Errorf("after the last there is %d, %v", next, err)
+	}
+}
+
+// Enlarging an image truncates it at its old size, which hides the layers of its earlier snapshots.
+func TestATruncationBeforeTwoSnapshotsIsNoChangeBetweenThem(t *testing.T) {
+	d := chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}.Format(t)
+	k := chunkstore.Key{Group: 1, Layer: 20, Index: 5}
+	if err := errors.Join(
+		d.SetStacks(1, []wire.Stacked{{Layer: 20, Parent: 10, Hidden: 2}}),
+		chunkstoretest.Write(d, k, 0, bytes.Repeat([]byte{1}, block), 1),
+		d.Freeze(1, 20, 2, []ashlar.LayerID{30, 31}),
+	); err != nil {
+		t.Fatal(err)
+	}
+	k.Layer = 30
+	if got, err := d.Changed(k, 31, 0, 16*block); len(got) != 0 || err != nil {
+		t.Errorf("changed regions: %v, %v; want none", got, err)
+	}
+	if next, ok, err := d.NextChanged(1, 30, 31, 0); ok || err != nil {
+		t.Errorf("next changed chunk: %d, %v, %v; want none", next, ok, err)
 	}
 }
