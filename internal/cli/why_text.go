@@ -38,7 +38,7 @@ func (w *why) printFile(f *fileWhy) {
 		return
 	}
 	g.sayf("%s: inode %d, %s in chunks of %s, striped over %s; layer %d, generation %d",
-		f.Path, f.Inode, size(f.Size), size(uint64(f.ChunkSize)), count(f.Width, "placement group"), f.Layer, f.Gen)
+		f.Path, f.Inode, size(f.Size), size(uint64(f.ChunkSize)), count(len(f.Ranges), "placement group"), f.Layer, f.Gen)
 	for i, r := range f.Ranges {
 		if i >= notableMax && !w.o.groups {
 			g.sayf("  and %d more: --groups lists them", len(f.Ranges)-i)
