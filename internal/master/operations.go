@@ -169,6 +169,9 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 			l.after(o, err)
 			return reply, err
 		}
+		if need.Enlarges && !l.canCut(need) {
+			return nil, ashlar.E("resize", ashlar.NotReady, "", errors.New("a placement group of the image is unavailable"))
+		}
 		if err := l.cut(ctx, need, o); err != nil {
 			return nil, err
 		}

@@ -1,7 +1,10 @@
 package master
 
 import (
+	"errors"
+	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -140,5 +143,37 @@ func TestUploadsGetSegmentsForTheDataThatTheyAnnounce(t *testing.T) {
 	c.do(conn, &wire.ClaimPart{UploadRef: ref, Number: 2, Size: severalSegments}, &second)
 	if l := &second.Data.Layout; l.Limit != 0 || !keepsPlaces(l, &first.Data.Layout, severalSegments) {
 		t.Errorf("%+v became %+v", first.Data.Layout, l)
+	}
+}
+
+// The cut would block all I/O to the image until the group is back.
+func TestEnlargingAnImageBeginsNoCutWhileAGroupIsUnavailable(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, nil)
+	c.startAll()
+	s := c.fakeServer("s1", 1, 1)
+	conn := c.dial("client")
+	c.makeFile(conn, c.makeVolume(conn), "first")
+	var v wire.VolumeReply
+	c.do(conn, &wire.SetVolume{Name: ashlar.ImageVolume("default"), Policy: ashlar.ImagePolicy}, &v)
+	e := new(wire.Entry)
+	c.do(conn, &wire.Make{Parent: v.Root, Name: "image", Type: ashlar.TypeFile}, e)
+	ino := e.Attr.Inode
+	c.do(conn, &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: severalSegments}, e)
+	c.do(conn, &wire.Grow{Inode: ino, Layer: e.Object.Layer, Chunk: 1}, e)
+	s.stop()
+	l := c.leader().master.lead.Load()
+	eventually(t, "the groups have no primary", func() bool {
+		_, addr, _ := l.primaryOf(e.Object.Layout.Segments[0].Groups[0])
+		return addr == ""
+	})
+	enlarge := &wire.SetAttr{Inode: ino, Valid: wire.SetSize, Size: 2 * severalSegments}
+	// The session's own calls would repeat the request until it succeeds.
+	_, err := l.evaluated(c.ctx(), &wire.Operation{Session: conn.Session(), Generation: math.MaxUint32, Seq: 100, Cred: root, Body: enlarge})
+	if !errors.Is(err, ashlar.NotReady) || !strings.Contains(err.Error(), "is unavailable") {
+		t.Errorf("enlarging returned %v", err)
+	}
+	if c.do(conn, &wire.GetAttr{Inode: ino}, e); e.Unsettled || e.Object.Gen != 1 {
+		t.Errorf("the image has a cut: %+v", e)
 	}
 }

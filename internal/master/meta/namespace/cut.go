@@ -29,6 +29,8 @@ type NeedCut struct {
 	Pending bool
 	Freeze  bool       // nothing is cut: the layer is frozen under two others
 	Cuts    []wire.Cut // one for each group of the layout
+	// Enlarges says that the cut only prepares an image for a larger size.
+	Enlarges bool
 	// Op is the operation that needs the cut; BeginCut logs it, Cuts tells it
 	// to the next leader. It may be nil.
 	Op *wire.Operation

@@ -115,7 +115,9 @@ func (o *op) enlarge(i *Inode, size uint64) error {
 	switch {
 	case i.Attr.Size == 0 || !adopts && !o.outgrows(l, vol, size):
 	case !i.Cutting:
-		return newNeedCut(i, i.Attr.Size, i.Object.Gen+1, false)
+		need := newNeedCut(i, i.Attr.Size, i.Object.Gen+1, false)
+		need.Enlarges = true
+		return need
 	default:
 		*l = longest
 		o.spread(i, vol, used, size)
