@@ -108,10 +108,8 @@ type catalogGroup struct {
 	// top is at least the highest layer of the group in the tables.
 	top ashlar.LayerID
 	// trim says that the tables may have deletions at or below the horizon.
-	trim bool
-	// unproven says that the group was rebuilt, and not compared with other replicas since.
-	unproven bool
-	queued   bool
+	trim   bool
+	queued bool
 }
 
 func newCatalog(d *Disk) *catalog {

@@ -102,8 +102,7 @@ func (v *catalog) restore(log *replayed, upgrade bool) error {
 	if log != nil {
 		v.memory, v.log.file.number = log.state.memory, log.last
 		for id, state := range log.groups {
-			g := v.group(id)
-			g.groupState, g.unproven = state, !state.allListed()
+			v.group(id).groupState = state
 		}
 		for _, c := range log.deletions {
 			if c.Epoch > v.group(c.group).horizon {

@@ -15,7 +15,7 @@ import (
 //	6 in doubt  name
 //	7 removed   name
 //	8 deletion  name, epoch u64
-//	9 group     group u32, horizon u64, rebuilt in u64, unlisted 4 u64, list of epoch u64 and count u32
+//	9 group     group u32, horizon u64, rebuilt in u64, unproven bool, unlisted 4 u64, list of epoch u64 and count u32
 //
 // A name is group u32, layer u64, index u32. Later bodies replace earlier ones. Kinds 1 to 3 are those
 // of the inventory of releases 0.6.0 to 0.8.0, which is read at an upgrade:
@@ -63,6 +63,8 @@ type groupState struct {
 	horizon ashlar.Epoch
 	// rebuiltIn is the group's epoch when its last rebuild from the files began.
 	rebuiltIn ashlar.Epoch
+	// unproven says that the group was rebuilt, and not compared with other replicas since.
+	unproven bool
 	// unlisted has a bit for each directory that may have files which the catalog lacks.
 	unlisted [fanout / 64]uint64
 	deleted  []deletedIn // in order
@@ -141,6 +143,7 @@ func (r *row) inventoryFields(c *wire.Codec) {
 func (g *groupState) fields(c *wire.Codec) {
 	wire.U64(c, &g.horizon)
 	wire.U64(c, &g.rebuiltIn)
+	wire.Bool(c, &g.unproven)
 	for i := range g.unlisted {
 		wire.U64(c, &g.unlisted[i])
 	}

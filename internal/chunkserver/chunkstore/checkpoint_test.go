@@ -272,8 +272,16 @@ func TestLostOrStaleTablesCostOnlyARebuild(t *testing.T) {
 			}
 			checkpointNow(t, m.d)
 			must(t, m.d.Close())
-			if m.open(); !m.check(m.epoch+1) || m.d.InventoryRebuilt(1) {
+			if m.open(); !m.check(m.epoch + 1) {
 				t.Error("the new catalog is not used")
+			}
+			if !m.d.InventoryRebuilt(1) {
+				t.Error("after a restart, the rebuilt list counts as compared with other replicas")
+			}
+			m.d.ConfirmInventory(1)
+			must(t, m.d.Close())
+			if m.open(); m.d.InventoryRebuilt(1) {
+				t.Error("a restart has undone the comparison with other replicas")
 			}
 		})
 	}

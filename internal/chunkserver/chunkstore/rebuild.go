@@ -330,7 +330,8 @@ func (d *Disk) ConfirmInventory(g ashlar.PGID) {
 	d.catalog.mu.Lock()
 	defer d.catalog.mu.Unlock()
 	// A file that disappears before its directory is listed is not noticed either.
-	if s := d.catalog.groups[g]; s != nil && s.allListed() {
+	if s := d.catalog.groups[g]; s != nil && s.unproven && s.allListed() {
 		s.unproven = false
+		d.catalog.enqueueGroup(g)
 	}
 }
