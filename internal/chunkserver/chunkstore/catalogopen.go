@@ -31,7 +31,7 @@ func (d *Disk) openCatalog(marks *loadedMarks) (*catalogOpening, error) {
 	v := newCatalog(d)
 	d.catalog, v.id = v, d.id.catalog
 	if v.external = d.catalogDir != ""; v.external {
-		if _, err := d.fs.Stat(d.catalogDir); err != nil {
+		if err := d.checkCatalogDir(); err != nil {
 			v.external = false
 			d.log.Warn("cannot use the directory of the setting disk.catalog; the chunk catalog is kept on the disk itself", "err", err)
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/sorted"
@@ -195,6 +196,16 @@ func (d *Disk) externalTablesDir() string {
 		return ""
 	}
 	return path.Join(d.catalogDir, FormatUUID(d.id.uuid))
+}
+
+// checkCatalogDir returns why the tables cannot be kept in Config.CatalogDir, or nil.
+func (d *Disk) checkCatalogDir() error {
+	// The disk's own tables are removed after a move, with all that is in their directory.
+	if strings.HasPrefix(path.Clean(d.catalogDir)+"/", d.ownTablesDir()+"/") {
+		return fmt.Errorf("%s is reserved for the disk's own catalog", d.ownTablesDir())
+	}
+	_, err := d.fs.Stat(d.catalogDir)
+	return err
 }
 
 // openTables opens the tables that belong to a log. It moves them to the external directory if there is one.

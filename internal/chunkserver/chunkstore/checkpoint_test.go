@@ -334,6 +334,19 @@ func TestTheCatalogWorksWhileItsTablesCannotBeWritten(t *testing.T) {
 	}
 }
 
+func TestTheTablesAreNotMovedIntoTheirOwnDirectory(t *testing.T) {
+	m := newModelDisk(t)
+	m.fill(10)
+	checkpointNow(t, m.d)
+	m.ssd = "/disk/catalog"
+	for range 2 {
+		must(t, m.d.Close())
+		if m.open(); !m.check(0) || m.d.isGone("/disk/catalog") {
+			t.Fatal("the tables were lost")
+		}
+	}
+}
+
 func TestTheTablesMoveToAnSSDAndOutliveIt(t *testing.T) {
 	m := newModelDisk(t)
 	m.fill(10)
