@@ -35,6 +35,8 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.getGroups(ctx, body)
 	case *wire.GetStatus:
 		return l.getStatus(ctx, wholeStatus)
+	case *wire.GetStatusPage:
+		return l.getStatus(ctx, boundedPage(body))
 	case *wire.Explain:
 		return l.explain(ctx, body)
 	case *wire.AddMaster:

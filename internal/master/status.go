@@ -58,11 +58,16 @@ type report struct {
 // wholeStatus is the page that answers GetStatus.
 var wholeStatus = &wire.GetStatusPage{Limit: placement.GroupsMax}
 
+// boundedPage returns a request for no more groups than a page may have.
+func boundedPage(q *wire.GetStatusPage) *wire.GetStatusPage {
+	return &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
+}
+
 // serveStatus serves wire.GetStatus and wire.GetStatusPage.
 func (l *lead) serveStatus(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 	page := wholeStatus
 	if q, ok := r.Msg.(*wire.GetStatusPage); ok {
-		page = &wire.GetStatusPage{After: q.After, Limit: min(q.Limit, wire.StatusPageMax)}
+		page = boundedPage(q)
 	}
 	reply, err := l.getStatus(ctx, page)
 	if errors.Is(err, ashlar.Corrupt) && l.m.recovery.damage() != nil {

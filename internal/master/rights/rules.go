@@ -42,7 +42,7 @@ var _ = []bool{
 	allow(inSession, (*check).finds),
 	allow(alone|inSession, always[*wire.GetGroups]),
 	allow(alone|inSession, always[*wire.GetStatus]),
-	allow(alone, always[*wire.GetStatusPage]),
+	allow(alone|inSession, always[*wire.GetStatusPage]),
 	allow(alone|inSession, func(c *check, m *wire.ListDocuments) { c.documents(m.Prefix) }),
 	allow(alone|inSession, func(c *check, m *wire.WatchDocuments) { c.documents(m.Prefix) }),
 

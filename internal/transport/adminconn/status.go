@@ -34,10 +34,11 @@ func (c *Conn) firstPage(ctx context.Context, limit uint32) (st *ashlar.Status, 
 		return c.opts.Status, false, nil
 	}
 	st, err = c.status(ctx, &wire.GetStatusPage{Limit: limit})
-	if !errors.Is(err, ashlar.Unsupported) {
+	// A leader before 0.9.0 does not know the request. In a session, it fails to decode the operation.
+	if !errors.Is(err, ashlar.Unsupported) && !errors.Is(err, ashlar.Corrupt) {
 		return st, true, err
 	}
-	st, err = c.status(ctx, &wire.GetStatus{}) // a leader before 0.9.0
+	st, err = c.status(ctx, &wire.GetStatus{})
 	return st, false, err
 }
 

@@ -5,6 +5,7 @@ package e2e
 import (
 	"bytes"
 	"crypto/rand"
+	"encoding/json"
 	mathrand "math/rand/v2"
 	"os"
 	"os/exec"
@@ -145,14 +146,25 @@ func (c *cluster) scrub() {
 		Chunks  uint64 `json:"chunks"`
 		Damaged uint64 `json:"blocks_damaged"`
 	}
-	c.JSON(&passes, "disk", "scrub", "--wait")
 	var chunks uint64
-	for _, p := range passes {
-		chunks += p.Chunks
-		if p.Damaged > 0 {
-			c.T.Errorf("%s: %d damaged blocks", p.Node, p.Damaged)
+	// After a restart the masters move primaries back, and a pass cannot finish a group that moves.
+	// Damage fails the test in any pass.
+	c.Eventually("a scrub has covered every group", func() bool {
+		out, err := c.Run(c.Ctx, "disk", "scrub", "--wait", "-json")
+		incomplete := err != nil && strings.Contains(err.Error(), "the scrub is incomplete")
+		if !incomplete {
+			c.Check(err)
 		}
-	}
+		c.Check(json.Unmarshal([]byte(out), &passes))
+		chunks = 0
+		for _, p := range passes {
+			chunks += p.Chunks
+			if p.Damaged > 0 {
+				c.T.Errorf("%s: %d damaged blocks", p.Node, p.Damaged)
+			}
+		}
+		return !incomplete
+	})
 	if want := len(c.DevStatus().Nodes); len(passes) != want || chunks == 0 {
 		c.T.Errorf("%d of %d nodes verified %d chunks", len(passes), want, chunks)
 	}
