@@ -104,8 +104,10 @@ func TestEachDiskHasItsOwnCatchups(t *testing.T) {
 		return true
 	}
 	for id := range l.disks {
-		if !start(id, 2) || !start(id, 2) || start(id, 2) {
-			t.Fatalf("disk %d does not run exactly two moves", id)
+		for i, want := range []bool{true, true, false} {
+			if got := start(id, 2); got != want {
+				t.Fatalf("move %d of disk %d started: %v, want %v", i+1, id, got, want)
+			}
 		}
 	}
 	if !start(0, 1) {
