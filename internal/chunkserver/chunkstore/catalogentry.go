@@ -209,6 +209,9 @@ func (v *catalog) about(k Key) knowledge {
 	return knowledge{bounds: slices.Clone(e.bounds()), exact: !e.partial, epoch: e.epoch, changed: e.opening == v.d.id.owner}
 }
 
+// wasWritten reports whether a write to a chunk is known to have completed, so that it got a header.
+func (v *catalog) wasWritten(k Key) bool { return len(v.about(k).bounds) > 0 }
+
 // changing logs that the header of a chunk is about to get an epoch. After a crash of the process,
 // Changes then lists the chunk without a look at its file. restored says that the header is repaired.
 func (v *catalog) changing(k Key, epoch ashlar.Epoch, restored bool) error {
@@ -298,6 +301,18 @@ func (v *catalog) unsyncedBounds(e *entry) []tally {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return slices.Clone(e.latest)
+}
+
+// awaitingSync returns the entry of a chunk that has a header and unsynced writes, with the bounds
+// that a sync which starts now makes durable. It returns nil if the file has to be read to know that.
+func (v *catalog) awaitingSync(k Key) (*entry, []tally) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	e := v.find(k)
+	if !e.isLive() || len(e.latest) == 0 || e.partial || e.unread || e.missing {
+		return nil, nil
+	}
+	return e, slices.Clone(e.latest)
 }
 
 // syncedFile notes that the file of a chunk was synced with these bounds.

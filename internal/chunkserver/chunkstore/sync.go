@@ -280,6 +280,10 @@ func (d *Disk) syncFiles(keys []Key) error {
 }
 
 func (d *Disk) syncChunk(k Key) error {
+	if f, entry, bounds := d.openForSync(k); f != nil {
+		defer f.Close()
+		return d.finishSync(f.Sync(), entry, bounds)
+	}
 	c, err := d.lockForWrite(k)
 	if ashlar.KindOf(err) == ashlar.Corrupt {
 		return d.syncRaw(k) // its header is damaged, its data may still matter
@@ -304,7 +308,34 @@ func (d *Disk) syncChunk(k Key) error {
 	if f == nil {
 		return nil
 	}
-	if err := sync(f); err != nil {
+	return d.finishSync(sync(f), entry, bounds)
+}
+
+// openForSync opens the file of a closed chunk without reading it, and without displacing a chunk
+// that is in use. It returns nil if the chunk is open, or if it has to be opened in the usual way.
+func (d *Disk) openForSync(k Key) (vfs.File, *entry, []tally) {
+	c := d.handles.acquire(k)
+	defer d.handles.release(c)
+	c.wmu.Lock()
+	defer c.wmu.Unlock()
+	if c.state.Load() != unopened {
+		return nil, nil, nil
+	}
+	defer d.handles.evictIfSole(c)
+	entry, bounds := d.catalog.awaitingSync(k)
+	if entry == nil {
+		return nil, nil, nil
+	}
+	f, err := d.fs.Open(d.chunkPath(k))
+	if err != nil { // the usual way meets the error again, and deals with it
+		return nil, nil, nil
+	}
+	return f, entry, bounds
+}
+
+// finishSync takes the result of the sync of a chunk's file, which began with these bounds.
+func (d *Disk) finishSync(err error, entry *entry, bounds []tally) error {
+	if err != nil {
 		return d.lose(err)
 	}
 	d.unsynced.progress.Store(int64(d.clk.Now()))

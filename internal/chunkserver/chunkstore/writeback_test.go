@@ -1,13 +1,16 @@
 package chunkstore
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 )
 
 // slowSyncFS delays the next sync of a directory.
@@ -50,5 +53,43 @@ func TestAWriteSurvivesAPowerLossAfterTheWriteBackTime(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestUnsyncedChunksAreNotReadAgainAfterTheyWereClosed(t *testing.T) {
+	t.Parallel()
+	const chunks = 40
+	m := vfs.NewMem()
+	if err := Format(m, "/d", testCluster); err != nil {
+		t.Fatal(err)
+	}
+	var reads atomic.Int64
+	counted := errfs.Wrap(m, func(op errfs.Op) error {
+		if op.Kind == errfs.Read && strings.Contains(op.Path, "/chunks/") {
+			reads.Add(1)
+		}
+		return nil
+	})
+	d, err := Open(Config{FS: counted, Dir: "/d", Cluster: testCluster, BootID: "a", Reserve: 1, Handles: 4})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	for l := range ashlar.LayerID(chunks) {
+		put(t, d, Key{1, 1 + l, 0}, "data")
+	}
+	reads.Store(0)
+	if unborn, err := d.Unborn(1); err != nil || len(unborn) > 0 || reads.Load() > 0 {
+		t.Errorf("the search for chunks without a header made %d reads and found %v: %v", reads.Load(), unborn, err)
+	}
+	if err := d.SyncGroup(1); err != nil || reads.Load() > 0 {
+		t.Errorf("the sync made %d reads: %v", reads.Load(), err)
+	}
+
+	after, p := memDisk(t, m.CrashClone(nil)), make([]byte, block)
+	for l := range ashlar.LayerID(chunks) {
+		if _, _, err := after.Read(Key{1, 1 + l, 0}, 0, block, p); err != nil || string(p[:4]) != "data" {
+			t.Fatalf("read %q from layer %d after a power loss: %v", p[:4], 1+l, err)
+		}
 	}
 }
