@@ -58,6 +58,7 @@ func (s *Server) handlers() {
 	node((*wire.SyncCopies)(nil).Kind(), s.handleSyncCopies)
 	node((*wire.GetChunkTotals)(nil).Kind(), s.handleGetChunkTotals)
 	node((*wire.FindChunks)(nil).Kind(), s.handleFindChunks)
+	node((*wire.GetWrittenRegions)(nil).Kind(), s.handleGetWrittenRegions)
 	node((*wire.RemoveChunks)(nil).Kind(), s.handleRemoveChunks)
 	node((*wire.CopyBatch)(nil).Kind(), s.handleCopyBatch)
 	node((*wire.DigestLayers)(nil).Kind(), s.handleDigestLayers)

@@ -225,7 +225,21 @@ func (c *catchup) lacking(k chunkstore.Key, l lack) ([]chunkstore.Region, error)
 	if err != nil || !ok {
 		return nil, err
 	}
-	return []chunkstore.Region{{Len: info.ChunkSize}}, nil
+	return c.whole(k, info.ChunkSize, all)
+}
+
+// whole returns the regions whose copy replaces all of the member's chunk. used are the regions that
+// were written here. A region that neither side has written is left out, because its copy would take
+// a request, and a record in the member's file.
+func (c *catchup) whole(k chunkstore.Key, chunkSize uint32, used []chunkstore.Region) ([]chunkstore.Region, error) {
+	if c.older || len(used) == 0 || size(used) == uint64(chunkSize) {
+		return []chunkstore.Region{{Len: chunkSize}}, nil
+	}
+	var theirs wire.WrittenRegions
+	if err := c.call(&wire.GetWrittenRegions{Attempt: c.attempt(), Chunk: wire.ChunkKey{Layer: k.Layer, Index: k.Index}}, &theirs); err != nil {
+		return nil, err
+	}
+	return clip(flagged(flagRegions(theirs.Written, used)), 0, chunkSize), nil
 }
 
 // waited tells whether what is damaged at a place had time to become readable, here or

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -66,6 +67,17 @@ func (s *Server) handleFindChunks(_ context.Context, r *rpc.Request) (wire.Messa
 			}
 		}
 		return rep, t.d.store.Failed()
+	})
+}
+
+func (s *Server) handleGetWrittenRegions(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.GetWrittenRegions)
+	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
+		written, err := t.d.store.ChangedRegions(t.key(m.Chunk), 0)
+		if errors.Is(err, ashlar.Corrupt) {
+			written, err = []chunkstore.Region{{Len: ashlar.ChunkSizeMax}}, nil
+		}
+		return &wire.WrittenRegions{Written: flagRegions(nil, written)}, err
 	})
 }
 

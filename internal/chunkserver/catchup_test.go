@@ -3,6 +3,7 @@ package chunkserver
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -269,6 +270,31 @@ func TestAFullCopySendsAndSyncsSmallChunksInBatches(t *testing.T) {
 	p.dead(0)
 	p.nodes[1].start()
 	p.wantSameContents()
+}
+
+// The member has an earlier chunk of the same name, with data where the primary's has none.
+func TestAWholeCopyLeavesOutRegionsThatNeitherReplicaHasWritten(t *testing.T) {
+	t.Parallel()
+	const stale = 40 << 20
+	p, k := newCountedPair(t), chunkstore.Key{Group: 1, Layer: 5}
+	write := func(node int, off uint32, seed byte) {
+		data := pattern(1000, seed)
+		w := &chunkstore.Write{Off: off, Len: 1000, Data: data, Sums: checksum.Append(nil, 0, data), ChunkSize: ashlar.ChunkSizeMax, Epoch: p.groupNow(1).Epoch}
+		if err := p.store(node).Write(k, w); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(1, 0, 1)
+	write(1, stale, 1)
+	p.leave()
+	write(0, 0, 2)
+	if w, _ := p.comeBack(); w.requests > 20 {
+		t.Errorf("one small chunk: %+v", w)
+	}
+	want := []chunkstore.Region{{Len: ashlar.RegionSize}, {Off: stale, Len: ashlar.RegionSize}}
+	if got, err := p.store(1).ChangedRegions(k, 0); err != nil || !slices.Equal(got, want) {
+		t.Errorf("the member has records of %v, want %v: %v", got, want, err)
+	}
 }
 
 func TestALargeChunkArrivesWholeInGrowingUnits(t *testing.T) {

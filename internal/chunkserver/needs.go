@@ -105,6 +105,30 @@ func size(rs []chunkstore.Region) (n uint64) {
 	return n
 }
 
+// flagRegions sets the flag of each region in rs. It extends flags as far as that needs.
+func flagRegions(flags []bool, rs []chunkstore.Region) []bool {
+	for _, r := range rs {
+		first, end := int(r.Off/ashlar.RegionSize), int((r.Off+r.Len)/ashlar.RegionSize)
+		flags = append(flags, make([]bool, max(0, end-len(flags)))...)
+		for i := first; i < end; i++ {
+			flags[i] = true
+		}
+	}
+	return flags
+}
+
+// flagged returns the regions whose flags are set, with neighbors joined.
+func flagged(flags []bool) (rs []chunkstore.Region) {
+	for i, set := range flags {
+		if set && i > 0 && flags[i-1] {
+			rs[len(rs)-1].Len += ashlar.RegionSize
+		} else if set {
+			rs = append(rs, chunkstore.Region{Off: uint32(i) * ashlar.RegionSize, Len: ashlar.RegionSize})
+		}
+	}
+	return rs
+}
+
 // merge adds ranges, widened to whole blocks, to regions in order.
 func merge(regions, extra []chunkstore.Region) []chunkstore.Region {
 	const b = ashlar.BlockSize

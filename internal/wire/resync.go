@@ -19,6 +19,8 @@ const (
 	kindListLayersInReply  Kind = 771
 	kindRemoveLayerRecords Kind = 772
 	kindRenewEpoch         Kind = 773
+	kindGetWrittenRegions  Kind = 774
+	kindWrittenRegions     Kind = 775
 )
 
 var (
@@ -36,6 +38,8 @@ var (
 	_ = register[ListLayersInReply]()
 	_ = register[RemoveLayerRecords]()
 	_ = register[RenewEpoch]()
+	_ = register[GetWrittenRegions]()
+	_ = register[WrittenRegions]()
 )
 
 // Limits of lists in these messages.
@@ -132,6 +136,33 @@ func (*FindChunksReply) Kind() Kind { return kindFindChunksReply }
 
 // Fields implements Message.
 func (m *FindChunksReply) Fields(c *Codec) { List(c, &m.Present, ChunkListMax, Bool) }
+
+// GetWrittenRegions asks a member which regions of a chunk it has ever written. Answer: WrittenRegions.
+type GetWrittenRegions struct {
+	Attempt
+	Chunk ChunkKey
+}
+
+// Kind implements Message.
+func (*GetWrittenRegions) Kind() Kind { return kindGetWrittenRegions }
+
+// Fields implements Message.
+func (m *GetWrittenRegions) Fields(c *Codec) {
+	m.fields(c)
+	CodeChunkKey(c, &m.Chunk)
+}
+
+// WrittenRegions has a flag for each region of a chunk, up to the last written one. A region whose
+// record is damaged or unreadable counts as written.
+type WrittenRegions struct{ Written []bool }
+
+// Kind implements Message.
+func (*WrittenRegions) Kind() Kind { return kindWrittenRegions }
+
+// Fields implements Message.
+func (m *WrittenRegions) Fields(c *Codec) {
+	List(c, &m.Written, RegionsMax, Bool)
+}
 
 // RemoveChunks makes a member durably remove chunks that the primary does not have. Answer: StepReply.
 type RemoveChunks struct {
