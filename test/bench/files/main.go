@@ -220,9 +220,7 @@ func (s *session) phasesOf(figureNames []string) (names []string) {
 // round runs some phases once on each target.
 func (s *session) round(ctx context.Context, targets []target, names []string) error {
 	s.rounds++
-	for k := range targets {
-		// The order rotates, because a target pays for the writeback of the target before it.
-		t := targets[(k+s.rounds-1)%len(targets)]
+	for _, t := range figures.Order(targets, s.rounds-1) {
 		began := time.Now()
 		w := &workload{
 			dir: t.dir(), client: t.client, size: s.size, files: s.files, small: s.small, run: s.run, tar: s.tar,

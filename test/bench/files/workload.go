@@ -116,6 +116,7 @@ func (w *workload) do(names []string, origin map[string]string) error {
 		if !slices.Contains(names, p.name) {
 			continue
 		}
+		settle()
 		first := len(w.out)
 		if err := p.run(w); err != nil {
 			return err

@@ -272,9 +272,7 @@ func (t *table) round(ctx context.Context, o *options, iload string, luns map[st
 			continue
 		}
 		fmt.Fprintln(os.Stderr, "benchiscsi:", l.name)
-		for k := range l.subjects {
-			// The order rotates, because a subject pays for the writeback of the subject before it.
-			s := l.subjects[(k+t.rounds-1)%len(l.subjects)]
+		for _, s := range figures.Order(l.subjects, t.rounds-1) {
 			figs, err := l.measure(ctx, iload, luns[s], o.run)
 			if err != nil {
 				return fmt.Errorf("%s on %s: %w", l.name, s, err)

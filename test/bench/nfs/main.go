@@ -143,15 +143,13 @@ func compare(ctx context.Context, o *options) (missed []string, err error) {
 	})
 }
 
-// round does a part once at each server. The order rotates, because a server pays for the
-// writeback of the one before it.
+// round does a part once at each server.
 func (t *tally) round(ctx context.Context, o *options, p part, all []*server) error {
 	round := t.rounds[p.name]
 	t.rounds[p.name]++
 	fmt.Fprintf(os.Stderr, "benchnfs: round %d: %s\n", round+1, p.name)
 	for _, callers := range slices.Compact([]int{1, o.callers}) {
-		for k := range all {
-			s := all[(k+round)%len(all)]
+		for _, s := range figures.Order(all, round) {
 			w := &work{options: o, server: s, tally: t, part: p, callers: callers, path: fmt.Sprint(s.name, "-", p.name, round, "-", callers)}
 			if err := w.do(ctx); err != nil {
 				return fmt.Errorf("%s: %w", w.path, err)

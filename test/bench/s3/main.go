@@ -147,9 +147,7 @@ type session struct {
 func (s *session) round(ctx context.Context, p phase, all []*target) error {
 	round := s.rounds[p.name]
 	s.rounds[p.name]++
-	for k := range all {
-		// The order rotates, because a target pays for the writeback of the target before it.
-		t := all[(k+round)%len(all)]
+	for _, t := range figures.Order(all, round) {
 		if !slices.Contains(p.targets, t.kind) {
 			continue
 		}
