@@ -59,6 +59,7 @@ func (s *Server) handlers() {
 	node((*wire.GetChunkTotals)(nil).Kind(), s.handleGetChunkTotals)
 	node((*wire.FindChunks)(nil).Kind(), s.handleFindChunks)
 	node((*wire.GetWrittenRegions)(nil).Kind(), s.handleGetWrittenRegions)
+	node((*wire.FindOverlaps)(nil).Kind(), s.handleFindOverlaps)
 	node((*wire.RemoveChunks)(nil).Kind(), s.handleRemoveChunks)
 	node((*wire.CopyBatch)(nil).Kind(), s.handleCopyBatch)
 	node((*wire.DigestLayers)(nil).Kind(), s.handleDigestLayers)

@@ -114,6 +114,9 @@ func (c *catchup) compareAll(need *needs) error {
 // reconcile makes some chunks the same on the member. missing are those that the member does not have.
 func (c *catchup) reconcile(keys []wire.ChunkKey, missing map[wire.ChunkKey]bool, need *needs) error {
 	extra := slices.DeleteFunc(slices.Clone(keys), func(k wire.ChunkKey) bool { return missing[k] || c.has(k) })
+	if err := c.relabelOver(extra, need.latest()); err != nil {
+		return err
+	}
 	for len(extra) > 0 {
 		n, err := c.remove(extra[:min(len(extra), removeMax)])
 		if err != nil {

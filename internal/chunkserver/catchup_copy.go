@@ -97,11 +97,7 @@ func (c *catchup) restamp(k chunkstore.Key, need *lacks, used []chunkstore.Regio
 	if !need.missing || since == 0 {
 		return nil
 	}
-	changed, err := c.t.d.store.ChangedRegions(k, since)
-	if err != nil || size(changed) == size(used) {
-		return err
-	}
-	return c.t.guarded(c.epoch, func() error { return c.t.d.store.Touch(k, c.epoch, nil) })
+	return c.touchUnlessNewer(k, used, since)
 }
 
 // copyRegion sends a region in units. used are the regions of the chunk that hold anything. inOrder

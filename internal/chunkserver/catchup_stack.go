@@ -87,6 +87,9 @@ func (c *catchup) sendLayers(rep *wire.CatchupReply) ([]wire.LayerRange, error) 
 			stacks = append(stacks, rec.Stack)
 		}
 	}
+	if err := c.relabelUnstacked(stacks, newNeeds(rep).latest()); err != nil {
+		return nil, err
+	}
 	// The stacks go first: they tell the member which generations were raised by a freeze.
 	if err := c.sendStacks(stacks); err != nil {
 		return nil, err

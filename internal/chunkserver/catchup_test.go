@@ -433,3 +433,29 @@ func TestAMemberThatMissedAFillBeforeANewEpochIsSentIt(t *testing.T) {
 	p.merge(5, 10)
 	p.comeBack()
 }
+
+// One replica has folded a chunk. The other has not, is in sync in the next epoch, and fails before
+// the merge is repeated. I-5
+func TestAMemberThatMissedAFoldBeforeANewEpochIsSentIt(t *testing.T) {
+	t.Parallel()
+	for name, meanwhile := range map[string]func(p *countedPair){
+		"the merge waits": func(*countedPair) {},
+		"the merge ends":  func(p *countedPair) { p.merge(5, 10) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := newCountedPair(t)
+			p.mustWrite(1, 5, 0, 0, pattern(256<<10, 1))
+			p.freeze(5, 10)
+			p.mustWrite(1, 10, 0, 0, pattern(4096, 2))
+			p.awaitCommits()
+			if err := p.store(0).Fold(chunkstore.Key{Group: 1, Layer: 10}, p.groupNow(1).Epoch+1, nil); err != nil {
+				t.Fatal(err)
+			}
+			p.change(1, func(*ashlar.Group) {})
+			p.leave()
+			meanwhile(p)
+			p.comeBack()
+		})
+	}
+}

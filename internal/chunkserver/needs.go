@@ -52,6 +52,9 @@ func newNeeds(rep *wire.CatchupReply) *needs {
 	return n
 }
 
+// latest returns the last epoch whose changes the member has of any chunk.
+func (n *needs) latest() ashlar.Epoch { return max(n.since, max(n.mark.Epoch, 1)-1) }
+
 // of says what the member lacks of a chunk, beside ranges that it had in
 // flight. See mark for why that is all.
 func (n *needs) of(k wire.ChunkKey) (out lacks) {

@@ -21,6 +21,8 @@ const (
 	kindRenewEpoch         Kind = 773
 	kindGetWrittenRegions  Kind = 774
 	kindWrittenRegions     Kind = 775
+	kindFindOverlaps       Kind = 776
+	kindFindOverlapsReply  Kind = 777
 )
 
 var (
@@ -40,6 +42,8 @@ var (
 	_ = register[RenewEpoch]()
 	_ = register[GetWrittenRegions]()
 	_ = register[WrittenRegions]()
+	_ = register[FindOverlaps]()
+	_ = register[FindOverlapsReply]()
 )
 
 // Limits of lists in these messages.
@@ -162,6 +166,37 @@ func (*WrittenRegions) Kind() Kind { return kindWrittenRegions }
 // Fields implements Message.
 func (m *WrittenRegions) Fields(c *Codec) {
 	List(c, &m.Written, RegionsMax, Bool)
+}
+
+// FindOverlaps shows a member the stack records that it is about to be sent. It asks for the chunks
+// that would lose a lower chunk which a merge has not yet moved into them. Answer: FindOverlapsReply.
+type FindOverlaps struct {
+	Attempt
+	Stacks []Stacked
+}
+
+// Kind implements Message.
+func (*FindOverlaps) Kind() Kind { return kindFindOverlaps }
+
+// Fields implements Message.
+func (m *FindOverlaps) Fields(c *Codec) {
+	m.fields(c)
+	List(c, &m.Stacks, GensMax, CodeStacked)
+}
+
+// FindOverlapsReply answers for the first Done records of the request, at least one.
+type FindOverlapsReply struct {
+	Done   uint32
+	Chunks []ChunkKey
+}
+
+// Kind implements Message.
+func (*FindOverlapsReply) Kind() Kind { return kindFindOverlapsReply }
+
+// Fields implements Message.
+func (m *FindOverlapsReply) Fields(c *Codec) {
+	U32(c, &m.Done)
+	List(c, &m.Chunks, ChunkListMax, CodeChunkKey)
 }
 
 // RemoveChunks makes a member durably remove chunks that the primary does not have. Answer: StepReply.

@@ -1,0 +1,99 @@
+package chunkserver
+
+import (
+	"context"
+	"errors"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A replica can miss a step of a merge, and still be in sync in later epochs, because its lower chunk
+// has the data. The label of the merged chunk then no longer says that the replica lacks it. So before
+// a catch-up takes a lower chunk away from the member, the primary labels its upper chunk again. I-5
+
+// overlapsPage is the number of stack records that one FindOverlaps asks about.
+const overlapsPage = 1024
+
+// relabelOver is called before the member removes chunks. It covers a merge that has not ended here.
+func (c *catchup) relabelOver(lower []wire.ChunkKey, since ashlar.Epoch) error {
+	for _, k := range lower {
+		// A layer is merged only if exactly one layer lies over it.
+		if layers := c.t.d.store.NearestOver(c.t.group, k.Layer, 2); len(layers) == 2 {
+			if err := c.relabel(wire.ChunkKey{Layer: layers[1], Index: k.Index}, since); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// relabelUnstacked is called before the member stores stack records. It covers a merge that has ended here.
+func (c *catchup) relabelUnstacked(stacks []wire.Stacked, since ashlar.Epoch) error {
+	for len(stacks) > 0 && since > 0 && !c.older {
+		req, rep := &wire.FindOverlaps{Attempt: c.attempt(), Stacks: stacks[:min(len(stacks), overlapsPage)]}, new(wire.FindOverlapsReply)
+		if err := c.call(req, rep); err != nil {
+			return err
+		}
+		if err := c.checkProgress(int(rep.Done), len(req.Stacks)); err != nil {
+			return err
+		}
+		for _, k := range rep.Chunks {
+			if err := c.relabel(k, since); err != nil {
+				return err
+			}
+		}
+		stacks = stacks[rep.Done:]
+	}
+	return nil
+}
+
+// relabel labels a chunk as changed in this epoch, unless all of it has changed after since.
+func (c *catchup) relabel(ck wire.ChunkKey, since ashlar.Epoch) error {
+	k := c.t.key(ck)
+	used, err := c.t.d.store.ChangedRegions(k, 0)
+	if err == nil {
+		err = c.touchUnlessNewer(k, used, since)
+	}
+	if errors.Is(err, ashlar.Corrupt) { // the catch-up must not wait for a chunk that cannot be read
+		return nil
+	}
+	return err
+}
+
+// touchUnlessNewer is relabel for a chunk whose written regions are known.
+func (c *catchup) touchUnlessNewer(k chunkstore.Key, used []chunkstore.Region, since ashlar.Epoch) error {
+	changed, err := c.t.d.store.ChangedRegions(k, since)
+	if err != nil || size(changed) == size(used) {
+		return err
+	}
+	return c.t.guarded(c.epoch, func() error { return c.t.d.store.Touch(k, c.epoch, nil) })
+}
+
+// handleFindOverlaps looks at the first chunks of each lower layer only. A step of a merge begins
+// when all in-sync replicas have made the earlier ones, so such a replica lacks at most one.
+func (s *Server) handleFindOverlaps(_ context.Context, r *rpc.Request) (wire.Message, error) {
+	m := r.Msg.(*wire.FindOverlaps)
+	return s.asSyncing(&m.Attempt, func(t *seat) (wire.Message, error) {
+		rep, began := new(wire.FindOverlapsReply), s.clk.Now()
+		for _, next := range m.Stacks[:min(len(m.Stacks), overlapsPage)] {
+			if own, _ := t.d.store.Stacked(t.group, next.Layer); own.Parent != 0 && own.Parent != next.Parent {
+				lower, err := t.d.store.ChunksOf(t.group, own.Parent, 0, takeMax)
+				if err != nil {
+					return nil, err
+				}
+				for _, i := range lower {
+					if k := (wire.ChunkKey{Layer: next.Layer, Index: i}); t.d.store.Has(t.key(k)) {
+						rep.Chunks = append(rep.Chunks, k)
+					}
+				}
+			}
+			if rep.Done++; s.clk.Now().Sub(began) > stepTime {
+				break
+			}
+		}
+		return rep, t.d.store.Failed()
+	})
+}
