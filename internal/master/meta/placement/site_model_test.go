@@ -70,6 +70,7 @@ type largeSite struct {
 	// The most keys and bytes of one change in the evaluator.
 	mostKeys, mostWritten int
 	plans, batches        []time.Duration // the times of Planner.Plan and Plan.Apply
+	losses                []time.Duration // the times of NodesDown and DiskFailed
 }
 
 func newLargeSite(t *testing.T, seed uint64, replicas uint8, nodes, disks int, size float64) *largeSite {
@@ -127,12 +128,17 @@ func (s *largeSite) loseNodes(ids ...ashlar.NodeID) {
 	for _, id := range ids {
 		lost = append(lost, Lost{id, ashlar.SessionID(id)})
 	}
-	s.commit(NodesDown(&s.tx, s.now, lost))
+	began := time.Now()
+	err := NodesDown(&s.tx, s.now, lost)
+	s.losses = append(s.losses, time.Since(began))
+	s.commit(err)
 	s.now += int64(RepairAfterDefault)
 }
 
 func (s *largeSite) loseDisk(id ashlar.DiskID) {
-	_, err := DiskFailed(&s.tx, s.now, s.view().Disks[id].Node, id, "I/O error")
+	node, began := s.view().Disks[id].Node, time.Now()
+	_, err := DiskFailed(&s.tx, s.now, node, id, "I/O error")
+	s.losses = append(s.losses, time.Since(began))
 	s.commit(err)
 }
 

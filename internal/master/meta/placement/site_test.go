@@ -243,7 +243,7 @@ func TestLargeSitesUnderRandomGrowthAndLosses(t *testing.T) {
 			t.Run(fmt.Sprintf("%dx%d/%d", site[0], site[1], seed), func(t *testing.T) {
 				s := newLargeSite(t, seed, uint8(2+seed%2), site[0], site[1], hardDisk)
 				s.history(4, site[1], hardDisk)
-				t.Logf("planning: %s; a batch in the evaluator: %s", percentiles(s.plans), percentiles(s.batches))
+				t.Logf("planning: %s; a batch in the evaluator: %s; each loss in the evaluator: %v", percentiles(s.plans), percentiles(s.batches), s.losses)
 			})
 		}
 	}
