@@ -133,7 +133,7 @@ func newMetadataChangesCmd(g *global) *cobra.Command {
 of the last restore. A file with several names is listed once for each name.
 
   written      the file has its newest data
-  truncated    the file was shortened or rewritten, and has its newest data
+  truncated    the file was resized or rewritten, and has its newest data
   deleted      the disks had no data for it: a file is now empty, and an image
                reads as zeros
   snapshotted  a snapshot or clone was taken of the file
