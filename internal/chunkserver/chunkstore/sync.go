@@ -343,11 +343,11 @@ func (d *Disk) finishSync(err error, entry *entry, bounds []tally) error {
 	return nil
 }
 
-// syncRaw syncs the file of a chunk that can not be used. If that is gone there is
-// nothing to sync: it counts as damaged, and other members sync theirs.
+// syncRaw syncs the file of a chunk that cannot be used. If the file is gone, there is nothing to sync.
+// The chunk was deleted meanwhile, or it counts as damaged and other members sync theirs.
 func (d *Disk) syncRaw(k Key) error {
 	f, err := d.fs.Open(d.chunkPath(k))
-	if errors.Is(err, fs.ErrNotExist) && d.Has(k) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err == nil {

@@ -58,13 +58,18 @@ func (d *Disk) syncInBulk(keys []Key) error {
 	if sample == nil {
 		return nil
 	}
+	f, err := d.fs.Open(d.chunkPath(*sample)) // now, because the chunk may be deleted at any time
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
 	if err := d.fs.SyncAll(d.dir); err != nil { // it may concern any file
 		d.log.Warn("cannot sync the file system of a disk; syncing the chunks one by one", "err", err)
 		return nil
 	}
 	// XFS flushes the drive's cache in syncfs only if it has to write its log. A sync of a file always does.
-	if err := d.syncRaw(*sample); err != nil {
-		return err
+	if err := f.Sync(); err != nil {
+		return d.lose(err)
 	}
 	bulk.done.Store(true)
 	for nd, n := range changes {
