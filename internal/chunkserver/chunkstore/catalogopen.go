@@ -316,8 +316,8 @@ func (v *catalog) adjust(k Key, survived bool) error {
 		v.unlock(e)
 		return err
 	}
-	if e.missing && !e.durable && !survived { // it was never synced, and other replicas may have it
-		v.remove(e, false)
+	if e.missing && !e.durable && !survived { // its creation or the record of its deletion was lost
+		v.remove(e, true)
 		v.unlock(e)
 		return nil
 	}
