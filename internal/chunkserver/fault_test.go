@@ -163,8 +163,10 @@ func TestADifferenceThatStaysIsNotHeldAgainstThePrimary(t *testing.T) {
 	c.makeGroup(1, 0, 1)
 	want := pattern(64<<10, 1)
 	c.mustWrite(1, 5, 0, 0, want)
+	c.mustWrite(1, 5, 0, 512<<10, want)
 	primary, member := c.nodes[0].cs.disks[0], c.nodes[1]
-	if err := member.cs.disks[0].store.Delete(chunkstore.Key{Group: 1, Layer: 5}); err != nil {
+	empty := &wire.Copy{ChunkSize: testChunk, States: make([]byte, 16)}
+	if err := member.cs.disks[0].store.Import(chunkstore.Key{Group: 1, Layer: 5}, empty, c.groupNow(1).Epoch); err != nil {
 		t.Fatal(err)
 	}
 	member.fs.SetCapacity(1)

@@ -199,7 +199,11 @@ func (t *seat) mendHeader(ctx context.Context, k chunkstore.Key, e ashlar.Epoch)
 // removedEverywhere reports whether a chunk has no file here and is unknown to every other member
 // that should have it. Then it was removed, and the inventory here has lost the record of that.
 func (t *seat) removedEverywhere(ctx context.Context, k chunkstore.Key, e ashlar.Epoch) (removed bool) {
-	if _, _, err := t.d.store.Sums(k); !chunkstore.FileGone(err) || len(t.d.store.Over(t.group, k.Layer)) > 1 {
+	if _, _, err := t.d.store.Sums(k); !chunkstore.FileGone(err) {
+		return false
+	}
+	// The others may have merged the chunk into the layer over it. That matters only if it held anything.
+	if len(t.d.store.Over(t.group, k.Layer)) > 1 && t.d.store.WasWritten(k) {
 		return false
 	}
 	from := &source{members: t.peers(e)}

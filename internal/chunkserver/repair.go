@@ -92,12 +92,16 @@ func (t *seat) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, b *
 	if err != nil {
 		return err
 	}
+	// A chunk that only some replicas list is no sign of a bad disk. An interrupted deletion leaves that.
+	listed := t.d.store.Has(k)
 	for _, m := range t.peers(e) {
 		before := b.repaired.Load()
 		if err := t.fillHoles(ctx, k, m, e, blank, b); err != nil {
 			return err
 		}
-		t.d.differed.Add(b.repaired.Load() - before)
+		if listed {
+			t.d.differed.Add(b.repaired.Load() - before)
+		}
 	}
 	for _, m := range t.peers(e) {
 		differs, _, header, err := t.differences(ctx, k, m, e)
@@ -121,7 +125,7 @@ func (t *seat) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, b *
 				return err
 			}
 			b.repaired.Add(n)
-			if !r.lost { // the member's disk counts that
+			if !r.lost && !r.unlisted { // the member's disk counts lost blocks
 				t.d.differed.Add(n)
 			}
 		}
@@ -160,7 +164,7 @@ func apart(differs []difference, bad []chunkstore.Region) (out []difference) {
 			case n > 0 && out[n-1].Off+out[n-1].Len == off && out[n-1].lost == d.lost:
 				out[n-1].Len += ashlar.BlockSize
 			default:
-				out = append(out, difference{chunkstore.Region{Off: off, Len: ashlar.BlockSize}, d.lost})
+				out = append(out, difference{chunkstore.Region{Off: off, Len: ashlar.BlockSize}, d.lost, d.unlisted})
 			}
 		}
 	}
@@ -189,7 +193,8 @@ func (t *seat) push(k chunkstore.Key, m ashlar.DiskID, r chunkstore.Region, e as
 // other knows of lost ones itself that they are damaged there.
 type difference struct {
 	chunkstore.Region
-	lost bool
+	lost     bool
+	unlisted bool // the other member has nothing of the chunk
 }
 
 // shows tells whether a block of a chunk, which is absent here, shows from below what a member
@@ -238,7 +243,7 @@ func (t *seat) differences(ctx context.Context, k chunkstore.Key, m ashlar.DiskI
 		if n := len(out); n > 0 && out[n-1].Off+out[n-1].Len == off && out[n-1].lost == lost {
 			out[n-1].Len += ashlar.BlockSize
 		} else {
-			out = append(out, difference{chunkstore.Region{Off: off, Len: ashlar.BlockSize}, lost})
+			out = append(out, difference{chunkstore.Region{Off: off, Len: ashlar.BlockSize}, lost, len(rep.States) == 0})
 		}
 	}
 	return out, &rep.Origin, false, nil

@@ -272,6 +272,9 @@ func (d *Disk) Has(k Key) bool {
 // unknown. A replica that was in sync in that epoch has the same content.
 func (d *Disk) ContentEpoch(k Key) ashlar.Epoch { return d.catalog.about(k).epoch }
 
+// WasWritten reports whether a write to a chunk is known to have completed, so that it got a header.
+func (d *Disk) WasWritten(k Key) bool { return len(d.catalog.about(k).bounds) > 0 }
+
 // ChangedSinceOpen reports whether the content of a chunk changed since the disk was opened.
 func (d *Disk) ChangedSinceOpen(k Key) bool { return d.catalog.about(k).changed }
 

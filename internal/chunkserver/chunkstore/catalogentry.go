@@ -209,9 +209,6 @@ func (v *catalog) about(k Key) knowledge {
 	return knowledge{bounds: slices.Clone(e.bounds()), exact: !e.partial, epoch: e.epoch, changed: e.opening == v.d.id.owner}
 }
 
-// wasWritten reports whether a write to a chunk is known to have completed, so that it got a header.
-func (v *catalog) wasWritten(k Key) bool { return len(v.about(k).bounds) > 0 }
-
 // changing logs that the header of a chunk is about to get an epoch. After a crash of the process,
 // Changes then lists the chunk without a look at its file. restored says that the header is repaired.
 func (v *catalog) changing(k Key, epoch ashlar.Epoch, restored bool) error {

@@ -374,7 +374,7 @@ func hadHeader(f vfs.File) bool {
 // isUnborn tells whether a chunk without a header was cut short at birth: no write to it was
 // ever complete, and so it was not synced since. Of any other the header is damaged.
 func (d *Disk) isUnborn(k Key) bool {
-	if d.catalog.wasWritten(k) {
+	if d.WasWritten(k) {
 		return false
 	}
 	if _, known := d.unborn.Load(k); !known && !d.unsynced.has(k) && !d.IsSuspect(k) {
@@ -394,7 +394,7 @@ func (d *Disk) Unborn(g ashlar.PGID) (out []wire.ChunkKey, err error) {
 		}
 	})
 	for _, k := range perhaps {
-		if d.catalog.wasWritten(k) {
+		if d.WasWritten(k) {
 			continue
 		}
 		if _, _, err := d.Info(k); err != nil { // finds it
