@@ -81,7 +81,8 @@ func (r *run) restoreBackup() error {
 			break
 		}
 	}
-	if err = errors.Join(err, r.awaitRedundancy("the restore"), eventually(repairTimeout, r.mastersCurrent), r.awaitMerges()); err != nil {
+	// The backup may have pool settings under which the cluster does not repair itself.
+	if err = errors.Join(err, r.restorePool(), r.awaitRedundancy("the restore"), eventually(repairTimeout, r.mastersCurrent), r.awaitMerges()); err != nil {
 		return fmt.Errorf("restore of the metadata: %w", err)
 	}
 	return errors.Join(r.checkRestored(before), r.scrub())

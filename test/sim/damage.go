@@ -226,7 +226,11 @@ func (r *run) scrubUntilClean() error {
 		}
 		return out, err
 	}
-	return eventually(repairTimeout, func() error {
+	within := repairTimeout
+	if r.c.conf.HardDisk != nil {
+		within *= 5 // one pass takes minutes beside the clients
+	}
+	return eventually(within, func() error {
 		before, err := replicas()
 		if err == nil {
 			err = r.scrub()

@@ -152,9 +152,14 @@ func (w *worker) readShared(ctx context.Context, f, b int) error {
 	}
 	defer leave(h)
 	p := make([]byte, history.BlockSize)
+	buffered := w.files.fs.Pending(w.c.shared[f].inode)
 	n, err := h.ReadAt(ctx, p, uint64(b)*history.BlockSize)
 	if err == nil && n < len(p) {
 		w.wrong("%s: a file that is never cut has %d bytes of the block", o.Key, n)
+	}
+	// A write whose fsync or close has timed out stays buffered, and may yet be lost with the session.
+	if v, _ := history.Value(p); err == nil && buffered && slices.Contains(w.unconfirmed, v) {
+		return nil
 	}
 	w.answerRead(&o, p, err)
 	return err
@@ -202,6 +207,7 @@ func (w *worker) writeBlock(f *item, b int) {
 	}
 	if err != nil {
 		o.Return, o.GaveUp = history.Never, w.now()
+		w.unconfirmed = append(w.unconfirmed, o.Value)
 	} else if session == 0 || w.files.conn.Session() != session {
 		o.Return = w.now()
 	}

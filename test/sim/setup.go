@@ -58,6 +58,14 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if err := errors.Join(r.makeDirs(ctx), r.storeFiles(storedFiles), r.noteOldChunks()); err != nil {
 		return err
 	}
+	if r.c.conf.has(decay) {
+		// A new chunk gives a dirty mark to all chunks with nearby inode numbers. Keep later files away
+		// from the old ones.
+		gap := &wire.ReserveInodes{Inode: r.c.archive, N: wire.ReserveInodesMax}
+		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, gap, new(wire.ReserveInodesReply)); err != nil {
+			return fmt.Errorf("skip inode numbers: %w", err)
+		}
+	}
 	steps := []func(context.Context) error{r.makeObjects, r.makeShared, r.makeLeased, r.makeDocuments}
 	if r.c.conf.has("trees") {
 		steps = append(steps, r.makeHome)
