@@ -18,8 +18,8 @@ import (
 )
 
 func TestEveryKindIsDecided(t *testing.T) {
-	const both = " GetGroups GetStatus ListDocuments WatchDocuments "
-	requests := strings.Fields(both + "GetStatusPage FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchLeases WatchRecalls")
+	const both = " GetGroups GetStatus GetStatusPage ListDocuments WatchDocuments "
+	requests := strings.Fields(both + "FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchLeases WatchRecalls")
 	reads := strings.Fields(both + `Outcome FindVolume Lookup GetAttr Readlink Readdir GetXattr GetXattrs ListXattr StatFS StatSpace GetQuotas Access Open
 		Release GetJournalKinds GetClock AcquireLease ReturnLeases TestLock SetLock WaitLock ReclaimLocks SetName WaitName WatchName`)
 	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal JournalCommit Replay
