@@ -202,8 +202,10 @@ func (t *seat) removedEverywhere(ctx context.Context, k chunkstore.Key, e ashlar
 	if _, _, err := t.d.store.Sums(k); !chunkstore.FileGone(err) {
 		return false
 	}
-	// The others may have merged the chunk into the layer over it. That matters only if it held anything.
-	if len(t.d.store.Over(t.group, k.Layer)) > 1 && t.d.store.WasWritten(k) {
+	// A chunk that held data may have been merged into the layer over it, or be on a member that does not
+	// answer. For one that never held any, the members that answer are enough.
+	written := t.d.store.WasWritten(k)
+	if written && len(t.d.store.Over(t.group, k.Layer)) > 1 {
 		return false
 	}
 	from := &source{members: t.peers(e)}
@@ -211,14 +213,15 @@ func (t *seat) removedEverywhere(ctx context.Context, k chunkstore.Key, e ashlar
 		from = t.current(k, e)
 	}
 	for _, m := range from.members {
-		removed = false // unless it answers
-		_ = t.fetch(ctx, &source{members: []ashlar.DiskID{m}, since: from.since}, k, 0, ashlar.BlockSize, e, func(rep *wire.FetchReply) error {
-			removed = rep.ChunkSize == 0
+		has := false
+		err := t.fetch(ctx, &source{members: []ashlar.DiskID{m}, since: from.since}, k, 0, ashlar.BlockSize, e, func(rep *wire.FetchReply) error {
+			has = rep.ChunkSize != 0
 			return nil
 		})
-		if !removed {
-			break
+		if has || err != nil && written {
+			return false
 		}
+		removed = removed || err == nil
 	}
 	return removed
 }
