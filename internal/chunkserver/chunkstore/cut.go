@@ -249,6 +249,8 @@ func (d *Disk) DeleteGroup(g ashlar.PGID) error {
 	if err := d.Failed(); err != nil {
 		return err
 	}
+	d.deleting.Store(g, true)
+	defer d.deleting.Delete(g)
 	d.ForgetDeletions(g, d.nextEpoch(g))
 	if err := d.groups.put(groupEntry{kind: groupDrop, group: g}); err != nil {
 		return err

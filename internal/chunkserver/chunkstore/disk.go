@@ -110,6 +110,7 @@ type Disk struct {
 	dirs        dirs
 	handles     handles
 	unborn      sync.Map // by Key: chunks that have a file, and no header in it
+	deleting    sync.Map // by ashlar.PGID: groups that DeleteGroup is removing
 	space       space
 	audit       audit
 

@@ -34,6 +34,10 @@ type rot struct {
 // Torn blocks are no fault of the disk and do not count. A block that is still damaged
 // after the chunk was recovered counts when it is read again.
 func (d *Disk) spoilt(c *chunk, regions ...Region) uint64 {
+	// A group loses its layer records before its chunks. The header of a merged chunk then looks misplaced.
+	if _, deleting := d.deleting.Load(c.key.Group); deleting {
+		return 0
+	}
 	n := d.rot.found(c, d.withoutTorn(c.key, regions))
 	d.damaged.Add(n)
 	return n
