@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -93,13 +94,22 @@ func TestStatusTellsTheTruthOfDisksAndPools(t *testing.T) {
 	})
 	step(t, "repair is paused while a node returns", func() {
 		victim, _, _ := c.holder()
+		// New files avoid the groups of a node that is down, so these are made first. Each lands in a
+		// random group, and the node must miss a write to one of them.
+		source, missed := filepath.Join(t.TempDir(), "source"), make([]string, 32)
+		c.Check(os.WriteFile(source, bytes.Repeat([]byte("data"), 16<<10), 0o644))
+		for i := range missed {
+			missed[i] = fmt.Sprint("missed", i)
+			c.Ashlar("fs", "cp", source, "main:/"+missed[i])
+		}
 		c.Ashlar("repair", "pause", "default")
 		c.Dev("kill", victim)
 		c.says(5, "its data is not re-replicated, because repair of pool default is paused", "node "+victim+" has been down")
-		source := filepath.Join(t.TempDir(), "source")
-		c.Check(os.WriteFile(source, bytes.Repeat([]byte("data"), 16<<10), 0o644))
-		for i := range 32 { // each is synced, and lands in a random group: the node must miss one
-			c.Ashlar("fs", "cp", source, fmt.Sprint("main:/missed", i))
+		for _, name := range missed {
+			f, err := os.OpenFile(filepath.Join(c.mnt, name), os.O_WRONLY, 0)
+			c.Check(err)
+			_, err = f.WriteString("changed")
+			c.Check(errors.Join(err, f.Sync(), f.Close()))
 		}
 		c.Dev("start", victim)
 		c.says(5, "repair of pool default is paused", "repair is paused; to continue it: ashlar repair resume")
