@@ -113,7 +113,9 @@ func (i *image) activate(ctx context.Context, group uint16) error {
 		case o.Wanted != "" && !o.Followed:
 			refused = ashlar.E("move image", ashlar.Permission, i.name(), errors.New("an administrator has assigned the image to another gateway"))
 		case o.Wanted != "" && lately(o.Since, settledAfter):
-			refused = ashlar.E("move image", ashlar.Busy, i.name(), errors.New("the image moved a moment ago; try again in a few seconds"))
+			// Not Busy: Linux holds all I/O while it repeats the command. Meanwhile multipathd switches to
+			// the other group, and the image goes back and forth for ever. After a failure Linux continues.
+			refused = ashlar.E("move image", ashlar.Permission, i.name(), errors.New("the image moved a moment ago; try again in a few seconds"))
 		default: // from now on, though it may take a while to go
 			o.Wanted, o.Followed, o.Since = name, true, time.Now().Unix()
 		}

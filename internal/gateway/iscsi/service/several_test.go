@@ -373,9 +373,15 @@ func TestAnInitiatorHasTheImageComeToIt(t *testing.T) {
 		poll(t, "the second gateway has it", func() bool { return groups(i) == "1:1 2:0" })
 	}
 	r := do(t, c[0], 1, 0, []byte{0, 0, 0, 0, 0, 0, 0, 1}, 0xa4, 0x0a, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0)
-	if r.Status != byte(scsi.Busy) {
+	if !groupsNotSet(r) {
 		t.Errorf("back at once: %+v", r)
 	}
+}
+
+// groupsNotSet reports whether a command ended with SET TARGET PORT GROUPS COMMAND FAILED. Linux
+// would repeat a command that ends with BUSY, and hold all I/O meanwhile.
+func groupsNotSet(r *iscsitest.Result) bool {
+	return len(r.Sense) > 13 && r.Sense[12] == 0x67 && r.Sense[13] == 0x0a
 }
 
 // Of two initiators that choose at once one does: the image does not go to both in turn.
@@ -396,7 +402,7 @@ func TestOneOfTwoInitiatorsChooses(t *testing.T) {
 		owners, _, err := state.ImageOwners(t.Context(), w)
 		return err == nil && owners[uuid].Wanted != ""
 	})
-	if r := choose(owner, owner); r.Status != byte(scsi.Busy) {
+	if r := choose(owner, owner); !groupsNotSet(r) {
 		t.Errorf("the second is answered %+v", r)
 	}
 	if r := <-done; r.Status != 0 {
