@@ -202,8 +202,7 @@ func (t *seat) removedEverywhere(ctx context.Context, k chunkstore.Key, e ashlar
 	if _, _, err := t.d.store.Sums(k); !chunkstore.FileGone(err) {
 		return false
 	}
-	// A chunk that held data may have been merged into the layer over it, or be on a member that does not
-	// answer. For one that never held any, the members that answer are enough.
+	// The other members may have merged the chunk's data into the layer over it.
 	written := t.d.store.WasWritten(k)
 	if written && len(t.d.store.Over(t.group, k.Layer)) > 1 {
 		return false
@@ -218,10 +217,12 @@ func (t *seat) removedEverywhere(ctx context.Context, k chunkstore.Key, e ashlar
 			has = rep.ChunkSize != 0
 			return nil
 		})
-		if has || err != nil && written {
-			return false
+		if !written && errors.Is(err, ashlar.Stale) { // an outdated or new replica cannot tell
+			continue
 		}
-		removed = removed || err == nil
+		if removed = err == nil && !has; !removed {
+			break
+		}
 	}
 	return removed
 }
