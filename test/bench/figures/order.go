@@ -4,7 +4,7 @@ package figures
 //
 // A subject pays for the background work of the one before it. A plain rotation would give it the same
 // predecessor in every round. These orders form a Williams design: in n rounds, or 2n if n is odd,
-// each subject follows each other subject equally often.
+// each subject follows each other subject equally often within a round.
 func Order[T any](subjects []T, round int) []T {
 	n := len(subjects)
 	out := make([]T, n)
