@@ -62,18 +62,26 @@ func (o *receiverOptions) command(g *global, kind string, c *cobra.Command, comp
 	return c
 }
 
-func (o *receiverOptions) add(ctx context.Context, g *global) error {
-	if o.caFile != "" {
-		b, err := g.readTextFile(o.caFile, caFileMax)
-		if err != nil {
-			return err
-		}
-		if len(b) > caFileMax {
-			return usagef("--ca-file %s is larger than %s: give only the CAs that the server needs", o.caFile, size(caFileMax))
-		}
-		if o.Authorities = string(b); o.Authorities == "" {
-			return usagef("--ca-file %s is empty", o.caFile)
-		}
+// readAuthorities returns the text of a --ca-file, or "" if the flag is not given.
+func (g *global) readAuthorities(file string) (string, error) {
+	if file == "" {
+		return "", nil
+	}
+	b, err := g.readTextFile(file, caFileMax)
+	switch {
+	case err != nil:
+		return "", err
+	case len(b) > caFileMax:
+		return "", usagef("--ca-file %s is larger than %s: give only the CAs that the server needs", file, size(caFileMax))
+	case len(b) == 0:
+		return "", usagef("--ca-file %s is empty", file)
+	}
+	return string(b), nil
+}
+
+func (o *receiverOptions) add(ctx context.Context, g *global) (err error) {
+	if o.Authorities, err = g.readAuthorities(o.caFile); err != nil {
+		return err
 	}
 	return g.changeAlerts(ctx, func(ctx context.Context, s *admin.Conn, conf *alert.Config) error {
 		secret, err := s.Secret(ctx)

@@ -1,7 +1,7 @@
 // Package sigv4 authenticates S3 requests with AWS Signature Version 4.
 //
 // Parse or ParseForm extracts the signature. The caller looks up the secret of its access key and
-// calls Verify. NewBody then verifies the body while the caller reads it.
+// calls Verify. NewBody then verifies the body while the caller reads it. Sign is the client's side.
 //
 // Signature Version 2 is accepted only in presigned URLs and POST forms, because boto3 and s3cmd
 // create those with Version 2 by default.
@@ -130,8 +130,7 @@ func (s *Signature) Verify(r *http.Request, secret *Secret, hostBucket string) e
 			return err
 		}
 		canonical = s.canonicalRequest(r)
-		sum := sha256.Sum256(canonical)
-		text = hex.AppendEncode(s.appendPreamble(make([]byte, 0, 192), V4), sum[:])
+		text = s.stringToSign(canonical)
 	}
 	key := secret.cached(s.scope)
 	known := key != nil
@@ -153,6 +152,11 @@ func (s *Signature) Verify(r *http.Request, secret *Secret, hostBucket string) e
 		return s.copyParameters(r.Header)
 	}
 	return nil
+}
+
+func (s *Signature) stringToSign(canonical []byte) []byte {
+	sum := sha256.Sum256(canonical)
+	return hex.AppendEncode(s.appendPreamble(make([]byte, 0, 192), V4), sum[:])
 }
 
 // appendPreamble appends the first three lines of a string to sign.

@@ -1,0 +1,110 @@
+package store
+
+import (
+	"cmp"
+	"crypto/tls"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"strings"
+)
+
+// serverError is an error response of an S3 server.
+type serverError struct {
+	Code, Message, Region string
+	status                int
+}
+
+func parseError(status int, header http.Header, body []byte) *serverError {
+	e := &serverError{status: status}
+	_ = xml.Unmarshal(body, e) // a proxy may return any text
+	e.Region = cmp.Or(header.Get("X-Amz-Bucket-Region"), e.Region)
+	return e
+}
+
+func (e *serverError) Error() string {
+	text := fmt.Sprintf("the server returned %d %.60s", e.status, cmp.Or(e.Code, http.StatusText(e.status)))
+	if e.Message != "" {
+		text += fmt.Sprintf(" (%.200q)", e.Message)
+	}
+	if advice := e.advice(); advice != "" {
+		text += ": " + advice
+	}
+	return text
+}
+
+func (e *serverError) advice() string {
+	switch e.Code {
+	case "InvalidAccessKeyId":
+		return "check the access key"
+	case "SignatureDoesNotMatch":
+		return "check the secret key"
+	case "AccessDenied":
+		return "check that the access key may list the bucket, and read, write and delete its objects"
+	case "NoSuchBucket":
+		return "create the bucket first"
+	case "RequestTimeTooSkewed":
+		return "synchronize the clocks of this machine and the server"
+	case "InvalidObjectState":
+		return "restore the object from its archive storage class first"
+	}
+	switch {
+	case e.Code == "AuthorizationHeaderMalformed" && e.Region != "":
+		return fmt.Sprintf("use --region %.40q", e.Region)
+	case e.status/100 == 3 && e.Region != "":
+		return fmt.Sprintf("use --region %.40q and the endpoint of that region", e.Region)
+	case e.status/100 == 3, e.Code == "" && e.status < http.StatusInternalServerError:
+		return "check the endpoint"
+	}
+	return ""
+}
+
+// Is matches fs.ErrNotExist only for a missing object. A missing bucket or a wrong endpoint is another error.
+func (e *serverError) Is(target error) bool { return target == fs.ErrNotExist && e.Code == "NoSuchKey" }
+
+// statusOf returns the HTTP status of an error response, or 0.
+func statusOf(err error) int {
+	if e, ok := errors.AsType[*serverError](err); ok {
+		return e.status
+	}
+	return 0
+}
+
+// networkError is a failure to exchange a request and its response, which may not occur again.
+type networkError struct{ error }
+
+// connectionError explains an error of the HTTP client.
+func (b *bucket) connectionError(err error) error {
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		err = e.Err
+	}
+	err = fmt.Errorf("the connection to %s failed: %w", b.config.Endpoint, err)
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return fmt.Errorf("%w: check the host name, or give the server's CA with --ca-file", err)
+	}
+	if errors.Is(err, http.ErrSchemeMismatch) {
+		return fmt.Errorf("%w: begin the endpoint with http://", err)
+	}
+	return networkError{err}
+}
+
+// temporary reports whether a request may succeed if it is repeated.
+func temporary(err error) bool {
+	e, ok := errors.AsType[*serverError](err)
+	if !ok {
+		return errors.As(err, new(networkError))
+	}
+	switch e.status {
+	case http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusInternalServerError,
+		http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	switch e.Code {
+	case "RequestTimeout", "ConditionalRequestConflict", "OperationAborted", "IncompleteBody", "BadDigest":
+		return true
+	}
+	return strings.HasSuffix(e.Code, "SHA256Mismatch")
+}

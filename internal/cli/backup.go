@@ -1,0 +1,15 @@
+package cli
+
+import "github.com/spf13/cobra"
+
+func newBackupCmd(g *global) *cobra.Command {
+	return newNoun("backup", "back up volumes and images to a directory or S3, and restore them",
+		`Copies volumes and images to a store outside the cluster: a directory or an S3
+bucket. Backups are incremental, compressed and encrypted. A restore needs only
+this program, the store and the private key.
+
+"ashlar metadata backup" is different. It saves the masters' metadata and no
+file contents, for a cluster that has lost its masters but still has its disks.`,
+		`  ashlar backup list /mnt/backup`,
+	)
+}
