@@ -334,6 +334,9 @@ var environmentVariables = []struct {
 		{"ASHLAR_ALERT_URL", "The URL for ‹ashlar alert add›, if you give ‹-› in place of the URL."},
 	}},
 	{"Standard variables", "Ashlar also reads these variables, which other programs define.", []helpEntry{
+		{"AWS_ACCESS_KEY_ID", "The access key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--access-key›."},
+		{"AWS_SECRET_ACCESS_KEY", "The secret key of an S3 backup store for ‹ashlar backup›, if you do not give ‹--secret-key-file›."},
+		{"HTTPS_PROXY", "The proxy for an S3 backup store. ‹HTTP_PROXY› and ‹NO_PROXY› apply too."},
 		{"TMPDIR", "The directory for temporary files of ‹ashlar image import›, if they cannot be stored next to the source file. The default is ‹/var/tmp›."},
 		{"XDG_CACHE_HOME", "A client that cannot change its client file stores the list of masters in ‹ashlar› below this directory. The default is ‹~/.cache›, or ‹/var/cache› for root."},
 		{"NO_COLOR", "If it is not empty, ‹ashlar top› uses no colors."},

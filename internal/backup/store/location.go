@@ -48,7 +48,10 @@ func (c Config) Clean() (Config, error) {
 	case c != Config{Location: c.Location}:
 		return c, cmderr.Usagef("backup store %q is a directory, so it takes no S3 options", c.Location)
 	}
-	return Config{Location: filepath.Clean(dir)}, nil
+	if dir = filepath.Clean(dir); dir != strings.TrimSpace(dir) {
+		return c, cmderr.Usagef("the name of the directory %q ends with a space", dir)
+	}
+	return Config{Location: dir}, nil
 }
 
 func (c Config) cleanS3() (Config, error) {
@@ -58,8 +61,8 @@ func (c Config) cleanS3() (Config, error) {
 	}
 	c.Location = s3Scheme + bucket
 	if prefix != "" {
-		if checkName(prefix) != nil {
-			return c, cmderr.Usagef("invalid prefix %q: no part of it may be empty, begin with a dot or contain a backslash", prefix)
+		if checkName(prefix) != nil || prefix != strings.TrimSpace(prefix) {
+			return c, cmderr.Usagef("invalid prefix %q: no part of it may be empty, begin with a dot, end with a space or contain a backslash", prefix)
 		}
 		c.Location += "/" + prefix
 	}
@@ -74,7 +77,7 @@ func (c Config) cleanS3() (Config, error) {
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
 		return c, cmderr.Usagef("invalid --endpoint: write https://HOST or https://HOST:PORT, without a bucket, path or password")
 	}
-	c.Endpoint = u.Scheme + "://" + strings.ToLower(u.Host)
+	c.Endpoint = (&url.URL{Scheme: u.Scheme, Host: strings.ToLower(u.Host)}).String()
 	switch {
 	case c.AccessKey == "":
 		return c, cmderr.Usagef("--access-key is missing: give the access key ID for %s", c.Location)

@@ -21,6 +21,9 @@ type serverError struct {
 func parseError(status int, header http.Header, body []byte) *serverError {
 	e := &serverError{status: status}
 	_ = xml.Unmarshal(body, e) // a proxy may return any text
+	if strings.ContainsFunc(e.Code, notInName) {
+		e.Code = ""
+	}
 	e.Region = cmp.Or(header.Get("X-Amz-Bucket-Region"), e.Region)
 	return e
 }
