@@ -1,0 +1,26 @@
+package repository
+
+import (
+	"errors"
+	"strings"
+
+	"filippo.io/age"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// Identities are the private keys that decrypt backups.
+type Identities = []age.Identity
+
+// ParseIdentities reads a key file in the format of age-keygen. Its error does not quote the file.
+func ParseIdentities(text []byte) (Identities, error) {
+	var lines []string
+	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+		lines = append(lines, strings.ToUpper(strings.TrimSpace(line)))
+	}
+	keys, err := age.ParseIdentities(strings.NewReader(strings.Join(lines, "\n")))
+	if err != nil {
+		return nil, ashlar.E("read private key", ashlar.Invalid, "", errors.New("expected a line that begins with AGE-SECRET-KEY-; a public key (age1...) cannot decrypt a backup"))
+	}
+	return keys, nil
+}

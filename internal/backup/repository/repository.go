@@ -1,0 +1,300 @@
+// Package repository keeps the backups of one job in a store. A backup is a snapshot stream, cut
+// into compressed and encrypted segments. The format is described in docs/internals/format/backup.md.
+//
+// Only [Repository.Read] and a full [Repository.Verify] need the private key. The name of every
+// object contains the checksum of its contents, so concurrent writers cannot overwrite each other.
+package repository
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/backup/store"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
+)
+
+const formatVersion = 1
+
+// An object is named JOB/BACKUP/CHECKSUM, followed by one of these suffixes.
+const (
+	segmentSuffix  = ".segment"
+	receiptSuffix  = ".receipt"
+	manifestSuffix = ".manifest"
+)
+
+// chainMax limits the backups in a chain, because a restore reads the index of each one.
+const chainMax = 1000
+
+// Repository is the set of backups of one job.
+type Repository struct {
+	store store.Store
+	job   string
+}
+
+// Open returns the repository of a job. It does not access the store.
+func Open(s store.Store, job string) *Repository { return &Repository{s, job} }
+
+// Jobs returns the names of the jobs that have a complete backup in a store.
+func Jobs(ctx context.Context, s store.Store) ([]string, error) {
+	objects, err := s.List(ctx, "")
+	jobs := map[string]bool{}
+	for _, o := range objects {
+		if strings.HasSuffix(o.Name, manifestSuffix) && strings.Count(o.Name, "/") >= 2 {
+			jobs[path.Dir(path.Dir(o.Name))] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(jobs)), err
+}
+
+// Backup describes a complete backup.
+type Backup struct {
+	ID         string          `json:"id"`
+	Parent     string          `json:"parent,omitempty"` // empty in a full backup
+	Chain      string          `json:"chain"`            // ID of the full backup
+	Image      bool            `json:"image,omitempty"`
+	Source     string          `json:"source"`
+	Name       string          `json:"name"`
+	Snapshot   stream.Snapshot `json:"snapshot"`
+	Finished   time.Time       `json:"finished"`
+	Recipients []string        `json:"recipients"`
+	Progress
+}
+
+// Progress counts the work of one backup.
+type Progress struct {
+	Files  uint64 `json:"files"`  // new or changed inodes
+	Bytes  uint64 `json:"bytes"`  // file data before compression
+	Stored uint64 `json:"stored"` // size of the segments
+}
+
+func (p *Progress) add(q Progress) {
+	p.Files += q.Files
+	p.Bytes += q.Bytes
+	p.Stored += q.Stored
+}
+
+// manifest is the object that completes a backup.
+type manifest struct {
+	Version  int           `json:"version"`
+	Backup   Backup        `json:"backup"`
+	Header   stream.Header `json:"header"`
+	Segments []segment     `json:"segments"`
+}
+
+// Damage describes an object that is missing or damaged.
+type Damage struct {
+	Backup  string `json:"backup"`
+	Object  string `json:"object"`
+	Problem string `json:"problem"`
+}
+
+func (d *Damage) Error() string {
+	return fmt.Sprintf("backup %s is damaged: %s: %s", d.Backup, d.Object, d.Problem)
+}
+
+// Unwrap makes the error match [ashlar.Corrupt].
+func (d *Damage) Unwrap() error { return ashlar.E("read backup", ashlar.Corrupt, d.Object, nil) }
+
+const (
+	problemMissing  = "the object is missing"
+	problemChecksum = "the checksum does not match"
+)
+
+func damaged(object, problem string) *Damage {
+	return &Damage{Backup: path.Base(path.Dir(object)), Object: object, Problem: problem}
+}
+
+func sumOf(b []byte) string {
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:])
+}
+
+func (r *Repository) name(id, sum, suffix string) string {
+	return r.job + "/" + id + "/" + sum + suffix
+}
+
+// read returns a range of an object, and verifies the checksum of the range.
+func (r *Repository) read(ctx context.Context, name string, offset, length int64, sum string) ([]byte, error) {
+	b, err := r.store.Read(ctx, name, offset, length)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, damaged(name, problemMissing)
+	case err == nil && sumOf(b) != sum:
+		return nil, damaged(name, problemChecksum)
+	}
+	return b, err
+}
+
+func (r *Repository) readJSON(ctx context.Context, name string, v any) error {
+	b, err := r.read(ctx, name, 0, store.ToEnd, strings.TrimSuffix(path.Base(name), path.Ext(name)))
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(b, v); err != nil {
+		return damaged(name, err.Error())
+	}
+	return nil
+}
+
+func (r *Repository) writeJSON(ctx context.Context, id, suffix string, v any) (name string, err error) {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return "", err
+	}
+	name = r.name(id, sumOf(b), suffix)
+	return name, r.store.Create(ctx, name, b)
+}
+
+// catalog is what one listing of the repository found.
+type catalog struct {
+	repo      *Repository
+	sizes     map[string]int64     // by object name
+	objects   map[string][]string  // by backup ID, also of incomplete backups
+	manifests map[string]*manifest // by backup ID
+	ordered   []*manifest          // oldest first
+	damage    []Damage             // unreadable manifests
+}
+
+// load lists the repository and reads its manifests.
+func (r *Repository) load(ctx context.Context) (*catalog, error) {
+	objects, err := r.store.List(ctx, r.job+"/")
+	if err != nil {
+		return nil, err
+	}
+	c := &catalog{repo: r, sizes: map[string]int64{}, objects: map[string][]string{}, manifests: map[string]*manifest{}}
+	for _, o := range objects {
+		id, file, _ := strings.Cut(strings.TrimPrefix(o.Name, r.job+"/"), "/")
+		if strings.Contains(file, "/") || !slices.Contains([]string{segmentSuffix, receiptSuffix, manifestSuffix}, path.Ext(file)) {
+			continue
+		}
+		c.sizes[o.Name], c.objects[id] = o.Size, append(c.objects[id], o.Name)
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.objects)) {
+		for _, name := range c.objects[id] {
+			if strings.HasSuffix(name, manifestSuffix) {
+				if err := c.loadManifest(ctx, id, name); err != nil {
+					return nil, err
+				}
+			}
+		}
+	}
+	c.ordered = slices.SortedFunc(maps.Values(c.manifests), func(a, b *manifest) int {
+		return cmp.Or(a.Backup.Snapshot.Created.Compare(b.Backup.Snapshot.Created), cmp.Compare(a.Backup.ID, b.Backup.ID))
+	})
+	return c, nil
+}
+
+func (c *catalog) loadManifest(ctx context.Context, id, name string) error {
+	m := new(manifest)
+	err := c.repo.readJSON(ctx, name, m)
+	if d, ok := errors.AsType[*Damage](err); ok {
+		if d.Problem != problemMissing { // otherwise it was pruned after the listing
+			c.damage = append(c.damage, *d)
+		}
+		return nil
+	}
+	switch {
+	case err != nil:
+		return err
+	case m.Version > formatVersion:
+		return ashlar.E("read backup", ashlar.Version, name, fmt.Errorf("the backup has format version %d; read it with a newer release", m.Version))
+	case m.Backup.ID != id || slices.ContainsFunc(m.Segments, segment.invalid):
+		c.damage = append(c.damage, *damaged(name, "the manifest does not describe this backup"))
+	case c.manifests[id] == nil || c.missing(c.manifests[id]) != nil:
+		// Concurrent writers can leave several manifests. They describe the same snapshot.
+		c.manifests[id] = m
+	}
+	return nil
+}
+
+// missing returns an error for the first segment of a backup that is absent or has the wrong size.
+func (c *catalog) missing(m *manifest) error {
+	for _, s := range m.Segments {
+		name := c.repo.name(m.Backup.ID, s.Sum, segmentSuffix)
+		if size, ok := c.sizes[name]; !ok {
+			return damaged(name, problemMissing)
+		} else if size != s.Size {
+			return damaged(name, fmt.Sprintf("the object has %d bytes, not %d", size, s.Size))
+		}
+	}
+	return nil
+}
+
+// chain returns the backups that a restore of id needs, starting with the full backup. With an
+// error, it returns those that it found.
+func (c *catalog) chain(id string) (chain []*manifest, err error) {
+	for next := id; next != "" && err == nil; {
+		m := c.manifests[next]
+		bad := slices.IndexFunc(c.damage, func(d Damage) bool { return d.Backup == next })
+		switch {
+		case m == nil && bad >= 0:
+			err = &c.damage[bad]
+		case m == nil && next == id:
+			err = ashlar.E("read backup", ashlar.NotExist, id, fmt.Errorf("job %s has no complete backup with this ID in %s", c.repo.job, c.repo.store))
+		case m == nil:
+			err = &Damage{id, c.repo.name(next, "*", manifestSuffix), "the manifest of an earlier backup in the chain is missing"}
+		case len(chain) == len(c.manifests):
+			err = &Damage{id, c.repo.name(next, "*", manifestSuffix), "the backup depends on itself"}
+		default:
+			chain, next = append(chain, m), m.Backup.Parent
+		}
+	}
+	slices.Reverse(chain)
+	return chain, err
+}
+
+// List returns the complete backups, oldest first. It omits backups whose manifest is damaged,
+// which [Repository.Verify] reports.
+func (r *Repository) List(ctx context.Context) ([]Backup, error) {
+	c, err := r.load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	backups := make([]Backup, len(c.ordered))
+	for i, m := range c.ordered {
+		backups[i] = m.Backup
+	}
+	return backups, nil
+}
+
+// Base returns the backup on which the next incremental backup should build. It returns nil if a
+// full backup is due: there is no backup, the keys have changed, the newest chain lacks an object,
+// or its increments outweigh its full backup.
+func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, error) {
+	c, err := r.load(ctx)
+	if err != nil || len(c.ordered) == 0 {
+		return nil, err
+	}
+	newest := c.ordered[len(c.ordered)-1]
+	chain, ok := c.extensible(newest, recipients)
+	if !ok || len(chain) >= chainMax {
+		return nil, nil
+	}
+	var increments uint64
+	for _, m := range chain[1:] {
+		increments += m.Backup.Stored
+	}
+	if increments > chain[0].Backup.Stored {
+		return nil, nil
+	}
+	return &newest.Backup, nil
+}
+
+// extensible returns the chain of a backup, and reports whether it is whole and has the given keys.
+func (c *catalog) extensible(m *manifest, recipients []string) ([]*manifest, bool) {
+	chain, err := c.chain(m.Backup.ID)
+	return chain, err == nil && slices.Equal(m.Backup.Recipients, slices.Sorted(slices.Values(recipients))) &&
+		!slices.ContainsFunc(chain, func(m *manifest) bool { return c.missing(m) != nil })
+}

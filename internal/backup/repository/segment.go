@@ -1,0 +1,219 @@
+package repository
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// A segment is a sequence of blocks. Each block is compressed and encrypted on its own, so that a
+// ranged read can fetch it. The last block is the index, and the others hold the data of records.
+const (
+	segmentMax = 64 << 20
+	// A block is closed when it has reached blockTarget bytes. A segment is closed when its data or
+	// its index has reached its target. The targets leave room for one more record.
+	blockTarget = 1 << 20
+	dataTarget  = 48 << 20
+	indexTarget = 6 << 20
+	plainMax    = indexTarget + stream.RecordMax + 1<<20 // the largest block before compression
+	blocksMax   = 1 << 10
+)
+
+// segment is the public description of a segment.
+type segment struct {
+	Sum         string `json:"sum"`
+	Size        int64  `json:"size"`
+	IndexOffset int64  `json:"index_offset"`
+	IndexSum    string `json:"index_sum"`
+}
+
+func (s segment) invalid() bool {
+	sum, err := hex.DecodeString(s.Sum)
+	return err != nil || len(sum) != sha256.Size || s.IndexOffset < 0 || s.IndexOffset >= s.Size || s.Size > segmentMax
+}
+
+// block locates a data block in its segment.
+type block struct {
+	offset, size uint32
+	plain        uint32 // size before compression
+	sum          [sha256.Size]byte
+}
+
+func codeBlocks(c *wire.Codec, blocks *[]block) {
+	wire.List(c, blocks, blocksMax, func(c *wire.Codec, b *block) {
+		wire.U32(c, &b.offset)
+		wire.U32(c, &b.size)
+		wire.U32(c, &b.plain)
+		wire.Fixed(c, b.sum[:])
+	})
+}
+
+var (
+	compressor = sync.OnceValues(func() (*zstd.Encoder, error) {
+		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(2), zstd.WithWindowSize(2*blockTarget), zstd.WithZeroFrames(true))
+	})
+	decompressor = sync.OnceValues(func() (*zstd.Decoder, error) {
+		return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(plainMax))
+	})
+)
+
+// segmentBuilder collects records in memory.
+type segmentBuilder struct {
+	recipients []age.Recipient
+	out        bytes.Buffer
+	blocks     []block
+	data       []byte // of the open block
+	records    []byte
+	progress   Progress
+}
+
+func (b *segmentBuilder) add(r *stream.Record) error {
+	encoded, err := r.Encode()
+	if err != nil {
+		return err
+	}
+	b.records, b.data = append(b.records, encoded...), append(b.data, r.Data...)
+	b.progress.Bytes += uint64(len(r.Data))
+	if r.Kind == stream.Attributes {
+		b.progress.Files++
+	}
+	if len(b.data) < blockTarget {
+		return nil
+	}
+	return b.closeBlock()
+}
+
+// full counts data before compression, which bounds the work that an interruption loses.
+func (b *segmentBuilder) full(dataMax uint64) bool {
+	return b.progress.Bytes >= dataMax || len(b.records) >= indexTarget
+}
+
+func (b *segmentBuilder) closeBlock() error {
+	if len(b.data) == 0 {
+		return nil
+	}
+	offset := b.out.Len()
+	if err := b.encrypt(b.data); err != nil {
+		return err
+	}
+	stored := b.out.Bytes()[offset:]
+	b.blocks = append(b.blocks, block{uint32(offset), uint32(len(stored)), uint32(len(b.data)), sha256.Sum256(stored)})
+	b.data = b.data[:0]
+	return nil
+}
+
+func (b *segmentBuilder) encrypt(plain []byte) error {
+	z, err := compressor()
+	if err != nil {
+		return err
+	}
+	w, err := age.Encrypt(&b.out, b.recipients...)
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(z.EncodeAll(plain, nil))
+	return errors.Join(err, w.Close())
+}
+
+// finish appends the index and returns the segment.
+func (b *segmentBuilder) finish() (segment, []byte, error) {
+	if err := b.closeBlock(); err != nil {
+		return segment{}, nil, err
+	}
+	c, offset := wire.Encoder(nil), b.out.Len()
+	codeBlocks(c, &b.blocks)
+	if err := b.encrypt(append(c.Bytes(), b.records...)); err != nil {
+		return segment{}, nil, err
+	}
+	out := b.out.Bytes()
+	b.progress.Stored = uint64(len(out))
+	return segment{sumOf(out), int64(len(out)), int64(offset), sumOf(out[offset:])}, out, nil
+}
+
+// decrypt returns the contents of a block of the given object.
+func decrypt(object string, stored []byte, identities []age.Identity) ([]byte, error) {
+	z, err := decompressor()
+	if err != nil {
+		return nil, err
+	}
+	r, err := age.Decrypt(bytes.NewReader(stored), identities...)
+	if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(identities) == 0 {
+		return nil, ashlar.E("read backup", ashlar.Auth, object, errors.New("the backup is encrypted for another key; use the private key of one of its recipients"))
+	}
+	var b []byte
+	if err == nil {
+		b, err = io.ReadAll(r)
+	}
+	if err == nil {
+		b, err = z.DecodeAll(b, nil)
+	}
+	if err != nil {
+		return nil, damaged(object, err.Error())
+	}
+	return b, nil
+}
+
+// location is the place of a record's data in its segment.
+type location struct {
+	block, offset uint32
+}
+
+// decodeIndex returns the data blocks of a segment, and calls f for each record. The data of the
+// records fills the blocks in order.
+func decodeIndex(object string, index []byte, f func(*stream.Record, location) error) ([]block, error) {
+	var blocks []block
+	var at location
+	c := wire.Decoder(index)
+	for codeBlocks(c, &blocks); c.Err() == nil && len(c.Bytes()) > 0; {
+		r := new(stream.Record)
+		r.Code(c)
+		if err := errors.Join(c.Err(), r.Check()); err != nil {
+			return nil, damaged(object, err.Error())
+		}
+		here := at
+		if r.Kind == stream.Data {
+			if int(at.block) >= len(blocks) || uint64(at.offset)+r.Size > uint64(blocks[at.block].plain) {
+				return nil, damaged(object, "the index refers to data outside its block")
+			}
+			if at.offset += uint32(r.Size); at.offset == blocks[at.block].plain {
+				at = location{block: at.block + 1}
+			}
+		}
+		if err := f(r, here); err != nil {
+			return nil, err
+		}
+	}
+	if c.Err() != nil {
+		return nil, damaged(object, c.Err().Error())
+	}
+	return blocks, nil
+}
+
+// readBlock fetches and decrypts one data block.
+func (r *Repository) readBlock(ctx context.Context, object string, b block, identities []age.Identity) ([]byte, error) {
+	stored, err := r.read(ctx, object, int64(b.offset), int64(min(b.size, segmentMax)), hex.EncodeToString(b.sum[:]))
+	if err != nil {
+		return nil, err
+	}
+	return b.open(object, stored, identities)
+}
+
+func (b block) open(object string, stored []byte, identities []age.Identity) ([]byte, error) {
+	plain, err := decrypt(object, stored, identities)
+	if err == nil && len(plain) != int(b.plain) {
+		return nil, damaged(object, fmt.Sprintf("a block has %d bytes, not %d", len(plain), b.plain))
+	}
+	return plain, err
+}

@@ -1,0 +1,90 @@
+package repository
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"slices"
+
+	"filippo.io/age"
+
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
+)
+
+// VerifyOptions holds the options of [Repository.Verify].
+type VerifyOptions struct {
+	ID         string         // a backup to verify with those that it depends on; empty for all
+	Identities []age.Identity // private keys; without them only the checksums are compared
+	Progress   func(Progress) // may be nil; only Stored is set
+}
+
+// Verify reads backups and returns every object that is missing or damaged. An error means that
+// the verification could not finish.
+func (r *Repository) Verify(ctx context.Context, o VerifyOptions) ([]Damage, error) {
+	c, err := r.load(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var found []Damage
+	note := func(err error) error {
+		d, ok := errors.AsType[*Damage](err)
+		if !ok {
+			return err
+		}
+		if !slices.Contains(found, *d) {
+			found = append(found, *d)
+		}
+		return nil
+	}
+	manifests := c.ordered
+	if o.ID == "" {
+		found = slices.Clone(c.damage)
+	} else if manifests, err = c.chain(o.ID); note(err) != nil {
+		return nil, err
+	}
+	var p Progress
+	for _, m := range manifests {
+		if _, err := c.chain(m.Backup.ID); note(err) != nil {
+			return found, err
+		}
+		for _, s := range m.Segments {
+			if err := note(r.verifySegment(ctx, r.name(m.Backup.ID, s.Sum, segmentSuffix), s, o.Identities)); err != nil {
+				return found, err
+			}
+			if p.Stored += uint64(s.Size); o.Progress != nil {
+				o.Progress(p)
+			}
+		}
+	}
+	return found, nil
+}
+
+func (r *Repository) verifySegment(ctx context.Context, name string, s segment, identities []age.Identity) error {
+	b, err := r.read(ctx, name, 0, s.Size+1, s.Sum)
+	switch {
+	case err != nil:
+		return err
+	case int64(len(b)) != s.Size || sumOf(b[s.IndexOffset:]) != s.IndexSum:
+		return damaged(name, "the segment does not match its manifest")
+	case len(identities) == 0:
+		return nil
+	}
+	index, err := decrypt(name, b[s.IndexOffset:], identities)
+	if err != nil {
+		return err
+	}
+	blocks, err := decodeIndex(name, index, func(*stream.Record, location) error { return nil })
+	if err != nil {
+		return err
+	}
+	for _, block := range blocks {
+		start, end := int64(block.offset), int64(block.offset)+int64(block.size)
+		if end > s.IndexOffset || sha256.Sum256(b[start:end]) != block.sum {
+			return damaged(name, "a block does not match the index")
+		}
+		if _, err := block.open(name, b[start:end], identities); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,35 @@
+package stream
+
+import (
+	"os"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+func TestARestoreDoesNotFollowItsOwnSymbolicLinks(t *testing.T) {
+	outside := t.TempDir()
+	link := list{
+		{Kind: Create, Inode: 2, Dir: 1, Name: "x", Type: ashlar.TypeSymlink, Target: outside},
+		{Kind: Attributes, Inode: 2, Type: ashlar.TypeDir, Mode: 0o777, Nlink: 2},
+	}
+	before, err := os.Stat(outside)
+	check(t, err)
+	for name, rest := range map[string]list{
+		"an entry in the link":    {{Kind: Create, Inode: 3, Dir: 2, Name: "f", Type: ashlar.TypeFile}},
+		"a directory of its name": {{Kind: Create, Inode: 3, Dir: 1, Name: "x", Type: ashlar.TypeDir}, {Kind: Attributes, Inode: 3, Type: ashlar.TypeDir}},
+		"a file of its name":      {{Kind: Create, Inode: 3, Dir: 1, Name: "x", Type: ashlar.TypeFile}, {Kind: Attributes, Inode: 3, Type: ashlar.TypeFile}},
+		"data for the link":       {{Kind: Data, Inode: 2, Size: 1, Data: []byte("x")}},
+	} {
+		if _, err := RestoreDirectory(t.Context(), append(link[:2:2], rest...), t.TempDir()); err == nil {
+			t.Errorf("%s is accepted", name)
+		}
+		entries, err := os.ReadDir(outside)
+		check(t, err)
+		after, err := os.Stat(outside)
+		check(t, err)
+		if len(entries) > 0 || after.Mode() != before.Mode() || !after.ModTime().Equal(before.ModTime()) {
+			t.Fatalf("%s changed a directory outside the target", name)
+		}
+	}
+}

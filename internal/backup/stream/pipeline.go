@@ -1,0 +1,126 @@
+package stream
+
+import (
+	"bytes"
+	"context"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// readsAtOnce is the number of small files or pieces of data that a source reads concurrently.
+const readsAtOnce = 32
+
+// pipeline reads records concurrently and emits them in order.
+type pipeline struct {
+	group *errgroup.Group
+	start Position
+	queue chan chan []*Record
+	item  uint64
+}
+
+// runPipeline emits the records that produce adds, from the position start on.
+func runPipeline(ctx context.Context, start Position, emit func(*Record) error, produce func(context.Context, *pipeline) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	p := &pipeline{group: group, start: start, queue: make(chan chan []*Record, readsAtOnce)}
+	group.Go(func() error {
+		defer close(p.queue)
+		return produce(ctx, p)
+	})
+	group.Go(func() error {
+		for result := range p.queue {
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case records := <-result:
+				for _, r := range records {
+					if r.At.Before(start) {
+						continue
+					}
+					if err := emit(r); err != nil {
+						return err
+					}
+				}
+			}
+		}
+		return nil
+	})
+	return group.Wait()
+}
+
+// next returns the number of a new item.
+func (p *pipeline) next() uint64 {
+	p.item++
+	return p.item
+}
+
+// add starts read, unless the stream resumes after its item.
+func (p *pipeline) add(ctx context.Context, item uint64, read func() ([]*Record, error)) error {
+	if item < p.start.Item {
+		return nil
+	}
+	result := make(chan []*Record, 1)
+	select {
+	case p.queue <- result:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	p.group.Go(func() error {
+		records, err := read()
+		if err == nil {
+			result <- records
+		}
+		return err
+	})
+	return nil
+}
+
+// addRecord adds a record that needs no reading as a new item.
+func (p *pipeline) addRecord(ctx context.Context, r Record) error {
+	r.At.Item = p.next()
+	return p.add(ctx, r.At.Item, func() ([]*Record, error) { return []*Record{&r}, nil })
+}
+
+// addRange adds the bytes [start, end) of a file or image to the item of file, which names the
+// inode. Blocks of zeros become Zero records if zeros is set, and are omitted otherwise.
+func (p *pipeline) addRange(ctx context.Context, file Record, start, end uint64, zeros bool, read func(p []byte, offset uint64) error) error {
+	if file.At.Item == p.start.Item {
+		start = max(start, p.start.Offset)
+	}
+	for offset := start; offset < end && file.At.Item >= p.start.Item; offset += DataMax {
+		err := p.add(ctx, file.At.Item, func() ([]*Record, error) {
+			b := make([]byte, min(DataMax, end-offset))
+			if err := read(b, offset); err != nil {
+				return nil, err
+			}
+			return split(file, b, offset, zeros), nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var zeroBlock [4096]byte
+
+// split divides data into runs of blocks that are all zeros, and runs of other blocks.
+func split(file Record, b []byte, offset uint64, zeros bool) (records []*Record) {
+	var last *Record
+	for at := 0; at < len(b); at += len(zeroBlock) {
+		block, kind := b[at:min(at+len(zeroBlock), len(b))], Data
+		if bytes.Equal(block, zeroBlock[:len(block)]) {
+			kind = Zero
+		}
+		if last == nil || last.Kind != kind {
+			start := offset + uint64(at)
+			last = &Record{Kind: kind, At: Position{file.At.Item, start}, Inode: file.Inode, Offset: start}
+			if kind == Data || zeros {
+				records = append(records, last)
+			}
+		}
+		if last.Size += uint64(len(block)); kind == Data {
+			last.Data = b[last.Offset-offset:][:last.Size]
+		}
+	}
+	return records
+}

@@ -1,0 +1,115 @@
+// Package stream defines the snapshot stream: the contents of a snapshot of a volume or image, or
+// the changes between two snapshots. The format is described in docs/internals/format/stream.md.
+//
+// Records name files by the inode numbers of the source, never by path. Each record describes a
+// state, so applying it twice has the same result as applying it once.
+package stream
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+)
+
+// DataMax is the maximum number of data bytes in one record.
+const DataMax = 1 << 20
+
+// Snapshot identifies a snapshot of the source.
+type Snapshot struct {
+	ID      string    `json:"id"` // unique within the source, and never reused
+	Name    string    `json:"name"`
+	Created time.Time `json:"created"`
+}
+
+// Header describes a stream.
+type Header struct {
+	Image     bool         `json:"image,omitempty"` // the source is an image, not a volume
+	Source    string       `json:"source"`          // identity of the source, which survives a rename
+	Name      string       `json:"name"`            // name of the volume or image
+	From      Snapshot     `json:"from,omitzero"`   // zero in a full stream
+	To        Snapshot     `json:"to"`
+	Root      ashlar.Inode `json:"root,omitempty"`       // root directory of a volume
+	Size      uint64       `json:"size,omitempty"`       // size of an image in To
+	BlockSize uint32       `json:"block_size,omitempty"` // logical block size of an image
+	Start     Position     `json:"start,omitzero"`       // where a resumed stream starts
+}
+
+// Full reports whether the stream holds a whole snapshot, and not the changes since an older one.
+func (h *Header) Full() bool { return h.From.ID == "" }
+
+// Position is the place of a record in a stream. Positions rise from record to record. They depend
+// only on the two snapshots, so another process can resume an interrupted transfer.
+type Position struct {
+	Item   uint64 `json:"item"`
+	Offset uint64 `json:"offset"` // orders the data records of one file, which share an item
+}
+
+// Before reports whether p comes before q.
+func (p Position) Before(q Position) bool {
+	return p.Item < q.Item || p.Item == q.Item && p.Offset < q.Offset
+}
+
+// Kind is the type of a record.
+type Kind uint8
+
+// The kinds of records. Their numbers are part of the format.
+const (
+	// Create makes the new inode Inode with the name Name in the directory Dir. A regular file
+	// consists of Size zero bytes.
+	Create Kind = 1
+	// Link gives the existing inode Inode the name Name in the directory Dir.
+	Link Kind = 2
+	// Unlink removes the name Name of Inode from the directory Dir. Unless Gone is set, the inode
+	// still exists in the newer snapshot, and a later Link may give it a name again.
+	Unlink Kind = 3
+	// Resize truncates or extends a file or image to Size bytes.
+	Resize Kind = 4
+	// Data holds the Size bytes at Offset.
+	Data Kind = 5
+	// Zero says that the Size bytes at Offset are zeros.
+	Zero Kind = 6
+	// Attributes replaces the owner, mode, times and all extended attributes of an inode. It follows
+	// the data of a file and the entries of a directory.
+	Attributes Kind = 7
+	// MoreXattrs adds extended attributes that did not fit into the preceding Attributes record. It
+	// has the same item, and the offsets 1 to More.
+	MoreXattrs Kind = 8
+)
+
+// Record is one element of a stream. Its Kind determines which fields it uses.
+type Record struct {
+	Kind  Kind
+	At    Position
+	Inode ashlar.Inode // 0 for an image
+
+	Dir    ashlar.Inode
+	Name   string
+	Type   ashlar.FileType
+	Rdev   uint32
+	Target string // of a symbolic link
+	Gone   bool
+
+	Offset, Size uint64
+	Data         []byte
+
+	Mode                uint16
+	UID, GID, Nlink     uint32
+	Atime, Mtime, Ctime int64
+	Xattrs              []Xattr // including the POSIX ACLs
+	More                uint32  // number of MoreXattrs records that follow
+}
+
+// Xattr is an extended attribute.
+type Xattr struct {
+	Name  string
+	Value []byte
+}
+
+// Source produces a stream.
+type Source interface {
+	Header() Header
+	// Send calls emit in order for each record from the position start on. It does not use a record
+	// or its data again after it has passed them to emit.
+	Send(ctx context.Context, start Position, emit func(*Record) error) error
+}
