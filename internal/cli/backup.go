@@ -10,6 +10,8 @@ this program, the store and the private key.
 
 "ashlar metadata backup" is different. It saves the masters' metadata and no
 file contents, for a cluster that has lost its masters but still has its disks.`,
-		`  ashlar backup list /mnt/backup`,
+		`  ashlar backup list /mnt/backup
+  ashlar backup verify /mnt/backup nightly`,
+		newBackupListCmd(g), newBackupVerifyCmd(g), newBackupRestoreCmd(g),
 	)
 }
