@@ -84,6 +84,8 @@ func (s *Server) handlers() {
 	node((*wire.ListStacks)(nil).Kind(), s.handleListStacks)
 	node((*wire.RestoreStacks)(nil).Kind(), s.handleRestoreStacks)
 	node((*wire.Yield)(nil).Kind(), s.handleYield)
+	node((*wire.SealGroups)(nil).Kind(), s.handleSealGroups)
+	node((*wire.SyncReplicas)(nil).Kind(), s.handleSyncReplicas)
 }
 
 // again turns what was broken off here, because an epoch, a life or the

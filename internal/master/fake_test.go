@@ -115,6 +115,7 @@ func (f *fakeServer) serve() {
 		}
 		return &wire.Empty{}, ctx.Err()
 	})
+	f.serveSeals()
 	for _, m := range []wire.Message{&wire.GetDiskPositions{}, &wire.CheckReplica{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}} {
 		f.server.Handle(m.Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 			var h rpc.Handler

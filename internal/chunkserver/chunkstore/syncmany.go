@@ -1,6 +1,7 @@
 package chunkstore
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
@@ -13,12 +14,16 @@ const syncAllFrom = 8
 // until the chunk's next change.
 type bulkSync struct{ done atomic.Bool }
 
-// SyncMany is SyncGroup for a group that has received many small chunks. It makes them durable with
+// SyncMany is SyncGroup for groups that may have received many small chunks. It makes them durable with
 // one sync of the file system, instead of one for each file and directory. Other syncs do not wait for it.
-func (d *Disk) SyncMany(g ashlar.PGID) error {
+func (d *Disk) SyncMany(groups ...ashlar.PGID) error {
+	wanted := make(map[ashlar.PGID]bool, len(groups))
+	for _, g := range groups {
+		wanted[g] = true
+	}
 	var keys []Key
 	d.unsynced.each(func(k Key) {
-		if k.Group == g {
+		if wanted[k.Group] {
 			keys = append(keys, k)
 		}
 	})
@@ -27,7 +32,7 @@ func (d *Disk) SyncMany(g ashlar.PGID) error {
 			return err
 		}
 	}
-	return d.SyncGroup(g)
+	return d.syncLayers(slices.DeleteFunc(d.unsynced.layers(nil), func(l layerKey) bool { return !wanted[l.group] }))
 }
 
 // syncInBulk syncs the file system, and notes that the files and directories of unsynced chunks

@@ -1,0 +1,41 @@
+package chunkserver
+
+import (
+	"testing"
+
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func TestSyncedReplicasKeepWritesThroughAPowerLossThatThePrimaryReports(t *testing.T) {
+	t.Parallel()
+	c := newTestbed(t, 1)
+	c.makeGroup(1, 0)
+	n, data := c.nodes[0], pattern(4096, 1)
+	lastLoss := func() (out []wire.GroupEpoch) {
+		c.eventually("the group serves", func() bool {
+			m := &wire.SealGroups{Term: n.cs.term.Load(), Groups: []wire.GroupEpoch{{Group: 1, Epoch: c.groupNow(1).Epoch}}}
+			if reply, err := n.cs.handleSealGroups(t.Context(), &rpc.Request{Msg: m}); err == nil {
+				out = reply.(*wire.SealGroupsReply).LastLoss
+			}
+			return len(out) == 1
+		})
+		return out
+	}
+	c.mustWrite(1, 5, 0, 0, data)
+	before := c.groupNow(1)
+	if loss := lastLoss()[0].Epoch; loss > before.Epoch {
+		t.Errorf("a loss is reported in epoch %d, before any failure", loss)
+	}
+	m := &wire.SyncReplicas{Replicas: []wire.GroupOnDisk{{Group: 1, Disk: before.Members[0].Disk}}}
+	if _, err := n.cs.handleSyncReplicas(t.Context(), &rpc.Request{Msg: m}); err != nil {
+		t.Fatal(err)
+	}
+	n.kill()
+	n.fs, n.boot = n.fs.CrashClone(nil), "boot 2"
+	n.start()
+	if loss := lastLoss()[0].Epoch; loss <= before.Epoch {
+		t.Errorf("the last loss is in epoch %d, but the power failed after epoch %d", loss, before.Epoch)
+	}
+	c.mustRead(1, 5, 0, 0, data)
+}
