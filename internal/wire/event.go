@@ -28,6 +28,7 @@ const (
 	EventAccount  = "account"
 	EventAddress  = "address"
 	EventAlert    = "alert"
+	EventBackup   = "backup"
 	EventBucket   = "bucket"
 	EventClient   = "client"
 	EventConsole  = "console"
@@ -57,7 +58,7 @@ const (
 // EventKinds returns all kinds of events.
 func EventKinds() []string {
 	return []string{
-		EventAccount, EventAddress, EventAlert, EventBucket, EventClient, EventConsole, EventDisk, EventDNS, EventDocument,
+		EventAccount, EventAddress, EventAlert, EventBackup, EventBucket, EventClient, EventConsole, EventDisk, EventDNS, EventDocument,
 		EventExport, EventGateway, EventImage, EventKey, EventLoss, EventMaster, EventMetadata, EventNode, EventPool, EventQuota,
 		EventSchedule, EventScrub, EventShare, EventSMB, EventSnapshot, EventTarget, EventTrust, EventVolume,
 	}

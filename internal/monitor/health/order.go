@@ -36,6 +36,8 @@ var causes = map[string][]string{
 	wire.RiskGroupsOneCopy:     slices.Concat(replicasAway, []string{wire.RiskDomainShared}),
 	wire.RiskGroupsDegraded:    slices.Concat(replicasAway, []string{wire.RiskDomainShared}),
 	wire.RiskSchedule:          {wire.RiskGroupsUnavailable, wire.RiskGroupsReadOnly, wire.RiskDiskFull, wire.RiskDiskInodes},
+	wire.RiskBackupJobFailed:   {wire.RiskGroupsUnavailable, wire.RiskGroupsReadOnly},
+	wire.RiskBackupJobOverdue:  {wire.RiskBackupJobFailed},
 	wire.RiskPoolFilling:       {wire.RiskDiskInodes},
 	wire.RiskBackupFailed:      slices.Concat(nodeAway, []string{wire.RiskDiskFull}),
 	wire.RiskBackupOverdue:     {wire.RiskBackupFailed},
