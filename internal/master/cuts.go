@@ -82,7 +82,7 @@ func (l *lead) makeCut(need *meta.NeedCut, o *wire.Operation) {
 		err := l.change(l.ctx, func(tx meta.Tx, _ int64) (string, error) {
 			// Since the operation was evaluated somebody may have got a lease. What he has
 			// buffered could not be written during the cut, which would wait for him.
-			if l.leases.Blocked(o.Session, []ashlar.Inode{need.Inode}, ashlar.LeaseNone) || leasing.CheckChange(tx, o.Body, need.Inode) != nil {
+			if l.leasing.BeforeCut(tx, o, need) != nil {
 				return "", ashlar.E("begin truncation or snapshot", ashlar.Busy, "", nil)
 			}
 			return fmt.Sprintf("cut of layer %d begins", need.Layer), namespace.BeginCut(tx, need)

@@ -116,7 +116,7 @@ func (l *lead) probeMasters() {
 	d := &l.delegations
 	for {
 		_, stored := (&plain{store: l.m.store}).Get(key.Delegating())
-		old, unknown := l.askMasters()
+		old, unknown := l.askMasters(&wire.CountDelegations{}, &wire.DelegationCounts{})
 		support := !old && (stored || !unknown)
 		d.oldMaster.Store(old)
 		d.mastersSupport.Store(support)
@@ -136,8 +136,8 @@ func (l *lead) probeMasters() {
 	}
 }
 
-// askMasters reports whether another master runs an older release, and whether one did not answer.
-func (l *lead) askMasters() (old, unknown bool) {
+// askMasters reports whether another master is too old to know a request, and whether one did not answer.
+func (l *lead) askMasters(m, reply wire.Message) (old, unknown bool) {
 	st, err := l.m.node.Load().Status(l.ctx)
 	if err != nil {
 		return false, true
@@ -147,7 +147,7 @@ func (l *lead) askMasters() (old, unknown bool) {
 			continue
 		}
 		ctx, cancel := l.atMost(l.ctx, joinAsk)
-		err := l.m.cfg.RPC.Call(ctx, member.Addr, &wire.CountDelegations{}, &wire.DelegationCounts{})
+		err := l.m.cfg.RPC.Call(ctx, member.Addr, m, reply)
 		cancel()
 		old = old || errors.Is(err, ashlar.Unsupported)
 		unknown = unknown || err != nil && !errors.Is(err, ashlar.NotLeader)

@@ -83,6 +83,7 @@ func (m *Master) handle(s registry) {
 	})
 	led(&wire.GetQuotas{}, (*lead).getQuotas)
 	led(&wire.CountDelegations{}, (*lead).countDelegations)
+	led(&wire.ListSnapshots{}, (*lead).listSnapshots)
 	led(&wire.ListLocks{}, (*lead).listLocks)
 	led(&wire.ListDocuments{}, (*lead).listDocuments)
 	led(&wire.ListBuckets{}, (*lead).listBuckets)

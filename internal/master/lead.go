@@ -76,6 +76,7 @@ type lead struct {
 	eventLog   eventLog
 
 	delegations delegations
+	snapshots   snapshots
 
 	documents documents
 	trusted   atomic.Pointer[trusted]
@@ -128,6 +129,7 @@ func newLead(m *Master, term, previous uint64) (*lead, error) {
 	l.evaluator.tx.store, l.evaluator.tx.over = l.evaluator.recent, &l.over
 	l.checkStoreSize()
 	l.cuts.init()
+	l.snapshots.init()
 	l.opens.init()
 	l.locks.init()
 	l.leases = lease.New(term)
@@ -170,6 +172,8 @@ func (l *lead) start() {
 	l.wg.Go(l.driveDeletes)
 	l.wg.Go(l.driveMerges)
 	l.wg.Go(l.driveLimits)
+	l.wg.Go(l.driveSnapshots)
+	l.wg.Go(l.probeSnapshotSupport)
 	l.wg.Go(l.driveBackups)
 	l.wg.Go(l.trackGrowth)
 }

@@ -15,13 +15,13 @@ import (
 )
 
 // raiseLeases serves wire.RaiseLeases.
-func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.RaiseLeases) (wire.Message, error) {
+func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.RaiseLeases, by *rpc.Peer) (wire.Message, error) {
 	r := &wire.RaiseLeasesReply{}
 	// The lease on a file that is locked after this read is recalled first, so its holder ignores the reply.
 	writeOnce := namespace.WriteOnceAmong(&plain{store: l.m.store}, m.Inodes)
 	inos := slices.DeleteFunc(slices.Clone(m.Inodes), func(ino ashlar.Inode) bool { return writeOnce[ino] })
 	return l.do(ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
-		inos = leasing.WithoutDelegations(tx, inos) // in the evaluator, which also grants delegations
+		inos = l.leasing.Raisable(tx, inos, by.Features&wire.FeatureAnnounces != 0) // in the evaluator, which also grants delegations
 		return r, "", l.admitted(o, func() {
 			r.Inodes = slices.DeleteFunc(inos, func(ino ashlar.Inode) bool { return !l.leases.Raise(o.Session, ino) })
 		})
@@ -34,8 +34,11 @@ func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.R
 	if n.Delegated != nil {
 		return func() {}, l.awaitDelegations(ctx, n.Delegated)
 	}
+	if n.Paused != nil {
+		return func() {}, l.awaitChange(ctx, n.Paused)
+	}
 	defer l.countRecall(meter.Now())
-	if n.Own { // a delegation is optional, and not worth a long wait
+	if n.Optional { // a delegation is optional, and not worth a long wait
 		var cancel func()
 		ctx, cancel = l.atMost(ctx, delegateWait)
 		defer cancel()
@@ -48,7 +51,7 @@ func (l *lead) awaitLeases(ctx context.Context, s ashlar.SessionID, n *leasing.R
 			return w.End, nil
 		}
 		if err := l.awaitChange(ctx, changed); err != nil {
-			if w.End(); n.Own {
+			if w.End(); n.Optional {
 				err = meta.ErrNotDelegable
 			}
 			return nil, err

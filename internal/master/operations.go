@@ -57,7 +57,11 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 	case *wire.AcquireLease:
 		return l.acquire(ctx, o)
 	case *wire.RaiseLeases:
-		return l.raiseLeases(ctx, o, body)
+		return l.raiseLeases(ctx, o, body, r.Peer)
+	case *wire.CreateSnapshot:
+		return l.takeSnapshot(ctx, r.Peer, o, body.Volume)
+	case *wire.RollbackSnapshot:
+		return l.takeSnapshot(ctx, r.Peer, o, body.Volume)
 	case *wire.WatchLock:
 		return l.waitLock(ctx, o, body.ID)
 	case *wire.Delegate:
@@ -200,7 +204,7 @@ func (l *lead) request(o *wire.Operation) *request {
 			l.opens.add(o.Session, ino)
 		}
 		if fresh {
-			l.leasing.Grant(o, reply)
+			l.leasing.Grant(&l.evaluator.tx, o, reply)
 		}
 	}
 	return r
@@ -221,6 +225,8 @@ func (l *lead) after(o *wire.Operation, err error) {
 		l.kickBackground()
 	case *wire.DeleteVolume, *wire.SetQuota:
 		l.tidy()
+	case *wire.DeleteSnapshot:
+		l.snapshots.wake()
 	case *wire.LeaveTenant, *wire.ClearTenant:
 		l.wanted.Left(o.Session, o.For.ID)
 	case *wire.PutNotes:

@@ -1,6 +1,7 @@
 package master
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"unsafe"
@@ -10,12 +11,21 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/kv"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 )
 
 // reader is the committed state, or a view of it.
 type reader interface {
 	Get(key []byte) (value []byte, ok bool, err error)
 	Scan(lo, hi []byte, reverse bool, fn func(k, v []byte) bool) error
+}
+
+// getStored reads a key from the store of tx. It derives the key of a volume snapshot from other keys of tx.
+func getStored(tx key.Tx, store reader, k []byte) (value []byte, ok bool, err error) {
+	if key.InSnapshot(k) {
+		return namespace.GetInSnapshot(tx, k)
+	}
+	return store.Get(k)
 }
 
 // overlay is what is proposed and not yet applied, over the committed state.
@@ -164,12 +174,12 @@ func (t *layered) note(it item) {
 }
 
 // Get implements meta.Tx.
-func (t *layered) Get(key []byte) ([]byte, bool) {
-	if it, ok := t.over.get(key); ok {
+func (t *layered) Get(k []byte) ([]byte, bool) {
+	if it, ok := t.over.get(k); ok {
 		t.note(it)
 		return it.value, !it.deleted
 	}
-	v, ok, err := t.store.Get(key)
+	v, ok, err := getStored(t, t.store, k)
 	if err != nil && t.err == nil {
 		t.err = err
 	}
@@ -209,6 +219,11 @@ func (t *layered) batch() []kv.Op {
 
 // Scan implements meta.Tx.
 func (t *layered) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
+	if key.InSnapshot(lo) {
+		err := namespace.ScanInSnapshot(t, lo, hi, fn)
+		t.err = cmp.Or(t.err, err)
+		return
+	}
 	over := t.over.within(lo, hi)
 	i, more := 0, true
 	emit := func(n *namedItem) bool {
@@ -245,8 +260,8 @@ type plain struct {
 }
 
 // Get implements meta.Tx.
-func (t *plain) Get(key []byte) ([]byte, bool) {
-	v, ok, err := t.store.Get(key)
+func (t *plain) Get(k []byte) ([]byte, bool) {
+	v, ok, err := getStored(t, t.store, k)
 	if err != nil && t.err == nil {
 		t.err = err
 	}
@@ -261,7 +276,10 @@ func (*plain) Delete(_ []byte) { panic("master: a read-only transaction tried to
 
 // Scan implements meta.Tx.
 func (t *plain) Scan(lo, hi []byte, fn func(k, v []byte) bool) {
-	if err := t.store.Scan(lo, hi, false, fn); err != nil && t.err == nil {
+	if key.InSnapshot(lo) {
+		err := namespace.ScanInSnapshot(t, lo, hi, fn)
+		t.err = cmp.Or(t.err, err)
+	} else if err := t.store.Scan(lo, hi, false, fn); err != nil && t.err == nil {
 		t.err = err
 	}
 }

@@ -178,7 +178,8 @@ func (n *Node) initRPC() {
 	n.process = randomIncarnation()
 	n.log.Info("node is starting", "process", n.process)
 	id := rpc.Identity{
-		Cluster: n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
+		Features: wire.FeatureAnnounces,
+		Cluster:  n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
 		Incarnation: n.process, Secret: n.conf.Secret, Ring: n.ring,
 	}
 	n.local = rpc.NewLocal()

@@ -141,7 +141,7 @@ func Changes(m Message) bool {
 	case *Open:
 		return m.Truncate
 	}
-	return false
+	return ChangesSnapshots(m)
 }
 
 // Unnamed returns the files without names that an operation has created and opened.

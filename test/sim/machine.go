@@ -82,7 +82,8 @@ func (p *process) start() error {
 	m, c := p.m, p.m.c
 	log := c.logger(m.name)
 	id := rpc.Identity{
-		Cluster: c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret,
+		Features: wire.FeatureAnnounces,
+		Cluster:  c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret,
 	}
 	local := rpc.NewLocal()
 	p.server = rpc.NewServer(id, rpc.ServerOptions{Local: local, Addrs: []string{m.addr}, Clock: m.clock, Logger: log})

@@ -25,7 +25,7 @@ func Concerns(body wire.Message) bool {
 		*wire.SetScrub, *wire.SetQuota, *wire.ClearTenant, *wire.LabelTenant, *wire.PutDocuments, *wire.CreateBucket, *wire.SetBucket, *wire.DeleteBucket:
 		return true
 	}
-	return false
+	return wire.ChangesSnapshots(body)
 }
 
 // Before looks at the state before an operation is evaluated. What it returns adds the events,
@@ -43,6 +43,8 @@ func Before(log event.Log, by *wire.Holder, o *wire.Operation) (after func(reply
 		}
 	case *wire.CreateBucket, *wire.SetBucket, *wire.DeleteBucket:
 		return func(reply wire.Message) error { return bucket(log, m, reply, own) }
+	case *wire.CreateSnapshot, *wire.DeleteSnapshot, *wire.RollbackSnapshot:
+		return snapshot(log, m, own)
 	case *wire.LabelTenant:
 		return displaced(log, o.For.ID, m)
 	case *wire.ClearTenant:

@@ -52,20 +52,23 @@ type Table struct {
 	mu       sync.Mutex
 	inodes   map[ashlar.Inode]*inode
 	sessions map[ashlar.SessionID]*holder
-	awaited  map[ashlar.SessionID]bool
-	total    int
-	changed  chan struct{} // closed and replaced when somebody waiting may go on
-	first    uint64        // number below those of all recalls
-	perMax   int
-	max      int // TotalMax
-	moving   map[ashlar.Inode]wire.Moving
-	asked    ashlar.SessionID // who was asked last for some, to make room
+	// inSnapshots lists the keys of inodes that are in snapshots, by their live numbers.
+	inSnapshots map[ashlar.Inode][]ashlar.Inode
+	awaited     map[ashlar.SessionID]bool
+	total       int
+	changed     chan struct{} // closed and replaced when somebody waiting may go on
+	first       uint64        // number below those of all recalls
+	perMax      int
+	max         int // TotalMax
+	moving      map[ashlar.Inode]wire.Moving
+	asked       ashlar.SessionID // who was asked last for some, to make room
 }
 
 // inode is the leases on one inode.
 type inode struct {
 	held    []hold
 	waiting []ashlar.SessionID // of those who wait for leases on it
+	volume  ashlar.VolumeID    // 0 until Select has asked for it
 }
 
 type hold struct {
@@ -91,7 +94,7 @@ func New(term uint64) *Table {
 	return &Table{
 		first:  term << 32,
 		inodes: map[ashlar.Inode]*inode{}, sessions: map[ashlar.SessionID]*holder{}, awaited: map[ashlar.SessionID]bool{},
-		changed: make(chan struct{}), perMax: wire.LeasesMax, max: TotalMax,
+		changed: make(chan struct{}), inSnapshots: map[ashlar.Inode][]ashlar.Inode{}, perMax: wire.LeasesMax, max: TotalMax,
 	}
 }
 
@@ -152,11 +155,7 @@ func (t *Table) of(s ashlar.SessionID) *holder {
 
 // hold records a lease. t.mu must be held.
 func (t *Table) hold(s ashlar.SessionID, ino ashlar.Inode, m ashlar.LeaseMode) {
-	i := t.inodes[ino]
-	if i == nil {
-		i = &inode{}
-		t.inodes[ino] = i
-	}
+	i := t.entry(ino)
 	for k := range i.held {
 		if i.held[k].session == s {
 			i.held[k].mode = max(i.held[k].mode, m)
@@ -205,12 +204,6 @@ func (t *Table) drop(s ashlar.SessionID, ino ashlar.Inode) {
 // wanted tells whether another session waits for leases on it.
 func (i *inode) wanted(s ashlar.SessionID) bool {
 	return slices.ContainsFunc(i.waiting, func(w ashlar.SessionID) bool { return w != s })
-}
-
-func (t *Table) tidy(ino ashlar.Inode, i *inode) {
-	if len(i.held) == 0 && len(i.waiting) == 0 {
-		delete(t.inodes, ino)
-	}
 }
 
 // Blocked tells whether a session has to wait for others' leases before it
@@ -291,11 +284,7 @@ func (t *Table) Recall(s ashlar.SessionID, inos []ashlar.Inode, keep ashlar.Leas
 	defer t.mu.Unlock()
 	w := &Wait{t: t, s: s, inos: append([]ashlar.Inode(nil), inos...), keep: keep}
 	for _, ino := range w.inos {
-		i := t.inodes[ino]
-		if i == nil {
-			i = &inode{}
-			t.inodes[ino] = i
-		}
+		i := t.entry(ino)
 		i.waiting = append(i.waiting, s)
 		t.recall(w, ino, i)
 	}

@@ -35,7 +35,7 @@ func (t *Tables) checkIntent(tx meta.Tx, env *meta.Env, body wire.Message) error
 			return err
 		}
 		if t.Leases.Blocked(0, inos, ashlar.LeaseShared) {
-			return &Recall{Inodes: inos, Keep: ashlar.LeaseShared, Own: true}
+			return &Recall{Inodes: inos, Keep: ashlar.LeaseShared, Own: true, Optional: true}
 		}
 		return nil
 	}
@@ -82,17 +82,17 @@ func excludesReaders(l *wire.Lock) bool {
 // CheckChange returns a *Recall if an operation that writes these inodes conflicts with delegations.
 // The source of a clone or snapshot is exempt, because an NFS client sees no change in it.
 func CheckChange(tx meta.Tx, body wire.Message, inos ...ashlar.Inode) error {
-	var source ashlar.Inode
-	switch m := body.(type) {
-	case *wire.Clone:
-		source = m.Source
-	case *wire.CloneInto:
-		source = m.Source
-	}
+	source := cloneSource(body)
 	return delegated(tx, slices.DeleteFunc(slices.Clone(inos), func(ino ashlar.Inode) bool { return ino == source })...)
 }
 
-// WithoutDelegations returns those of the files on which a lease may become exclusive.
-func WithoutDelegations(tx meta.Tx, inos []ashlar.Inode) []ashlar.Inode {
-	return slices.DeleteFunc(slices.Clone(inos), func(ino ashlar.Inode) bool { return meta.IsDelegated(tx, ino) })
+// cloneSource returns the file that an operation clones, or 0.
+func cloneSource(body wire.Message) ashlar.Inode {
+	switch m := body.(type) {
+	case *wire.Clone:
+		return m.Source
+	case *wire.CloneInto:
+		return m.Source
+	}
+	return 0
 }

@@ -2,6 +2,7 @@ package leasing
 
 import (
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -25,7 +26,7 @@ func Opened(body, reply wire.Message) []ashlar.Inode {
 
 // Grant gives leases with an answer; it is called as soon as that is evaluated, so that
 // nothing comes between.
-func (t *Tables) Grant(o *wire.Operation, reply wire.Message) {
+func (t *Tables) Grant(tx meta.Tx, o *wire.Operation, reply wire.Message) {
 	if m, ok := o.Body.(*wire.Remove); ok && m.Closed != 0 {
 		if r, ok := reply.(*wire.Entry); ok && r.Attr.Inode == m.Closed && r.Attr.Nlink == 0 {
 			t.Leases.Return(o.Session, []wire.HeldLease{{Inode: m.Closed}})
@@ -43,7 +44,11 @@ func (t *Tables) Grant(o *wire.Operation, reply wire.Message) {
 		if _, ok := o.Body.(*wire.AcquireLease); ok {
 			a.Nlink = max(a.Nlink, 1) // who asks has it open, and gives the lease back at the end
 		}
-		r.Lease = t.grantOne(o.Session, &a, r.Unsettled, wanted(o, r))
+		mode := wanted(o, r)
+		if mode == ashlar.LeaseExclusive && !t.mayWrite(tx, a.Inode) {
+			mode = ashlar.LeaseShared
+		}
+		r.Lease = t.grantOne(o.Session, &a, r.Unsettled, mode)
 		for i := range r.Also {
 			r.Also[i].Lease = t.grantOne(o.Session, &r.Also[i].Attr, r.Also[i].Attr.Type != ashlar.TypeDir, ashlar.LeaseShared)
 		}

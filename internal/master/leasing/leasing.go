@@ -23,6 +23,8 @@ import (
 type Tables struct {
 	Leases *lease.Table
 	Opens  meta.OpenTable // of the files that were registered as open
+
+	pauses pauses
 }
 
 // Tx is what an operation is evaluated on.
@@ -47,6 +49,10 @@ type Recall struct {
 	Own bool
 	// Delegated is the files whose NFS delegations are waited for, instead of any lease.
 	Delegated []ashlar.Inode
+	// Optional says that the operation is refused if the recall takes long.
+	Optional bool
+	// Paused, unless nil, is waited for instead of any lease. It is closed when a Pause ends.
+	Paused <-chan struct{}
 }
 
 // Error implements error.
@@ -126,16 +132,20 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 		tx.Rollback() // the changes before the refused one
 	}
 	if e, ok := reply.(*wire.Entry); ok && mode == ashlar.LeaseExclusive {
-		err = namespace.CheckContent("acquire lease", &e.Attr)
+		if err = namespace.CheckContent("acquire lease", &e.Attr); err == nil {
+			err = t.prepareWrite(tx, e.Attr.Inode)
+		}
 	}
 	if n := meta.AsNeedCut(err); n != nil {
-		if err := CheckChange(tx, o.Body, n.Inode); err != nil {
+		if err := t.BeforeCut(tx, o, n); err != nil {
 			return nil, "", err
 		}
 	}
-	if n := meta.AsNeedCut(err); n != nil && t.Leases.Blocked(o.Session, []ashlar.Inode{n.Inode}, ashlar.LeaseNone) {
-		// What others have buffered comes before the cut.
-		return nil, "", &Recall{Inodes: []ashlar.Inode{n.Inode}, Keep: ashlar.LeaseNone}
+	if wire.ChangesSnapshots(o.Body) && err == nil { // the reply does not describe /.snapshots
+		if err := t.BeforeBackgroundChange(tx); err != nil {
+			tx.Rollback()
+			return nil, "", err
+		}
 	}
 	if err != nil {
 		// The refusal may rest on entries or attributes that another client has changed in its journal.

@@ -75,6 +75,8 @@ type Env struct {
 	// Spreader and Outgrown are as in namespace.Env.
 	Spreader namespace.Spreader
 	Outgrown func(ashlar.Inode)
+	// Sealed is as in namespace.Env.
+	Sealed uint64
 	// Locks is who waits for locks; nil for a read, which sees nobody wait.
 	Locks *lock.Queue
 	// Cluster evaluates what is not the namespace's: pools, disks, nodes,
@@ -152,7 +154,7 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 	ns := namespace.Env{
 		Now: env.Timestamp(), Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together,
 		Uptime: env.Uptime, StepsMax: env.StepsMax, Quotas: env.Quotas, Term: env.Term, Summarize: env.Summarize,
-		Spreader: env.Spreader, Outgrown: env.Outgrown,
+		Spreader: env.Spreader, Outgrown: env.Outgrown, Sealed: env.Sealed,
 	}
 	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By}
 	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {

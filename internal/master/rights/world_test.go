@@ -74,7 +74,7 @@ func (w *world) do(h *wire.Holder, body wire.Message) (wire.Message, error) {
 	}
 	reply, _, err := w.leasing.Evaluate(w, &meta.Env{Now: 1, Placer: metatest.Groups(4), Space: metatest.Free{}, Locks: w.queue}, o)
 	if err == nil && (!wire.Changes(body) || len(w.Touched()) > 0) {
-		w.leasing.Grant(o, reply)
+		w.leasing.Grant(w, o, reply)
 	}
 	w.queue.Settle()
 	return reply, err

@@ -26,6 +26,7 @@ import (
 	"encoding/binary"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Tx is what an evaluation reads and writes: the committed state and, over
@@ -181,6 +182,9 @@ const head = 3
 func make0(kind Kind, n int) []byte { return makeIn(0, kind, n) }
 
 func makeIn(p ashlar.Partition, kind Kind, n int) []byte {
+	if p >= wire.FirstSnapshotSlot { // locks on the files of a snapshot are stored with their volume
+		p = VolumePartition
+	}
 	k := make([]byte, head, head+n)
 	binary.BigEndian.PutUint16(k, uint16(p))
 	k[2] = byte(kind)

@@ -44,6 +44,11 @@ var shapes = map[Kind]shape{
 	KindPart: {"part", "84"}, KindEndedUpload: {"ended-upload", "8"}, KindSummary: {"summary", "8s"},
 	KindVersionSummary: {"version-summary", "8o8"}, KindSummarized: {"summarized", "8"}, KindBackfill: {"backfill", "8"},
 	KindSummaryTerms: {"summary-terms", ""},
+
+	KindSnapshotSupport: {"snapshot-support", ""}, KindSnapshotting: {"snapshotting", ""}, KindSnapshotState: {"snapshot-state", "4"},
+	KindSnapshot: {"snapshot", "44"}, KindSnapshotWork: {"snapshot-work", "44"}, KindRollback: {"rollback", "4"},
+	KindSaved: {"saved", "81s"}, KindSavedIndex: {"saved-index", "4881s"}, KindRetained: {"retained", "8"},
+	KindSharedData: {"shared-data", "8"}, KindLeftXattrs: {"left-xattrs", "8"},
 }
 
 // partitionMask takes the partition off an id, for reading.

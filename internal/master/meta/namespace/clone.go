@@ -73,7 +73,11 @@ func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
 	if err := o.charge(dir.Attr.Project, 0, int64(src.Attr.Size)); err != nil {
 		return nil, err
 	}
-	heads, err := o.freeze(src)
+	from, err := o.cloneSource(src)
+	if err != nil {
+		return nil, err
+	}
+	heads, err := o.freeze(from)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +85,7 @@ func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := o.share(src, i, heads); err != nil {
+	if err := o.share(from, i, heads); err != nil {
 		return nil, err
 	}
 	cookie := o.addName(dir, m.Name, i)
@@ -96,7 +100,7 @@ func (o *op) cloneNew(m *wire.Clone, src, dir *Inode) (wire.Message, error) {
 
 // cloneOver gives a file the source's data in place of its own.
 func (o *op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
-	i, err := o.writable(ino)
+	i, err := o.settledFile(ino)
 	if err != nil {
 		return nil, err
 	}
@@ -114,12 +118,19 @@ func (o *op) cloneOver(src *Inode, ino ashlar.Inode) (wire.Message, error) {
 	if err := o.setSize(i, src.Attr.Size); err != nil {
 		return nil, err
 	}
-	heads, err := o.freeze(src)
+	from, err := o.cloneSource(src)
+	if err != nil {
+		return nil, err
+	}
+	if from.Attr.Inode == ino { // a snapshot of the same file, which still shares its data
+		return nil, o.unshare(i)
+	}
+	heads, err := o.freeze(from)
 	if err != nil {
 		return nil, err
 	}
 	o.discard(i)
-	if err := o.share(src, i, heads); err != nil {
+	if err := o.share(from, i, heads); err != nil {
 		return nil, err
 	}
 	o.dropPrivileges(i)
@@ -190,7 +201,7 @@ func (o *op) share(src, to *Inode, heads []ashlar.LayerID) error {
 		if err != nil {
 			return err
 		}
-		p := ashlar.PartitionOf(src.Attr.Inode)
+		p := ashlar.PartitionOf(to.Attr.Inode)
 		id, err := key.Next(o.tx, p, key.CounterID)
 		to.Object = o.freshObject(ashlar.InPartition[ashlar.LayerID](p, id), vol)
 		return err
@@ -210,15 +221,18 @@ func (o *op) thaw(i *Inode, heads []ashlar.LayerID) {
 	i.Object.Layer, i.Object.Gen, i.Cutting = heads[0], 1, false
 }
 
-// endFreeze ends a freeze whose operation came to nothing: the layer that was
-// meant for the clone goes again.
+// endFreeze ends a freeze that has made no clone. The second head passes to the snapshots that share
+// the file's data, or is deleted.
 func (o *op) endFreeze(i *Inode, r *cutRecord) error {
 	groups := i.Object.Layout.AllGroups()
 	if err := o.stack(i, r.Heads, 0); err != nil {
 		return err
 	}
 	o.thaw(i, r.Heads)
-	o.put(i)
+	passed, err := o.passToHolder(i, wire.Object{Layer: r.Heads[1], Gen: 1, Layout: i.Object.Layout})
+	if o.put(i); passed || err != nil {
+		return err
+	}
 	return o.drop(r.Heads[1], groups)
 }
 
@@ -265,7 +279,7 @@ func (o *op) copyXattrs(src, to *Inode, owner bool) {
 		return true
 	})
 	for _, x := range all {
-		o.tx.Set(key.Xattr(to.Attr.Inode, x.name), x.value)
+		o.set(key.Xattr(to.Attr.Inode, x.name), x.value)
 		to.Xattrs++
 		if x.name == capability {
 			to.Attr.Flags |= ashlar.HasCapability

@@ -76,6 +76,12 @@ func pendingNeed(i *Inode, r *cutRecord) *NeedCut {
 // resize makes a file size bytes long, or fails with a NeedCut. It changes
 // the record only; the caller writes it.
 func (o *op) resize(i *Inode, size uint64) error {
+	// A client takes a new size as its announcement of writes, so even a larger one ends the sharing.
+	if !o.getsFreshLayer(i, size) {
+		if err := o.unshare(i); err != nil {
+			return err
+		}
+	}
 	var done cutRecord
 	if i.Cutting {
 		if err := o.joinCut(i, size, &done); err != nil {
@@ -100,6 +106,11 @@ func (o *op) resize(i *Inode, size uint64) error {
 	o.dropPrivileges(i)
 	o.touch(i)
 	return nil
+}
+
+// getsFreshLayer reports whether a new size replaces the file's layer instead of changing it.
+func (o *op) getsFreshLayer(i *Inode, size uint64) bool {
+	return size == 0 && !i.Cutting && !o.env.Opens.OpenElsewhere(i.Attr.Inode, o.session)
 }
 
 // joinCut loads a cut that is done and was for this size, or that prepares an image
@@ -149,7 +160,7 @@ func (o *op) shrink(i *Inode, size uint64) error {
 	switch {
 	case len(i.Object.Layout.Segments) == 0:
 		return nil // holes only
-	case size > 0 || o.env.Opens.OpenElsewhere(i.Attr.Inode, o.session):
+	case !o.getsFreshLayer(i, size):
 		return newNeedCut(i, size, i.Object.Gen+1, false)
 	}
 	vol, err := o.volumeOf(i)
@@ -176,7 +187,7 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 		return err
 	case i.Object.Layer != n.Layer || i.Object.Gen+1 != n.Gen:
 		return o.fail(ashlar.WrongGeneration, "")
-	case i.Cutting:
+	case i.Cutting, !n.Freeze && n.Size < i.Attr.Size && o.sharesData(i): // a snapshot was taken since n was made
 		return o.fail(ashlar.Busy, "")
 	}
 	r := &cutRecord{Inode: n.Inode, Gen: n.Gen, Size: n.Size}

@@ -73,8 +73,18 @@ func (o *op) open(m *wire.Open) (wire.Message, error) {
 	return o.named(i), nil
 }
 
-// writable reads a file whose data is being changed, which waits for a cut.
+// writable reads a file whose data is about to change in place. If a snapshot shares the data, it fails
+// with a NeedCut.
 func (o *op) writable(ino ashlar.Inode) (*Inode, error) {
+	i, err := o.settledFile(ino)
+	if err != nil {
+		return nil, err
+	}
+	return i, o.unshare(i)
+}
+
+// settledFile reads a file whose content is about to change, which waits for a cut.
+func (o *op) settledFile(ino ashlar.Inode) (*Inode, error) {
 	i, err := o.file(ino)
 	if err != nil {
 		return nil, err

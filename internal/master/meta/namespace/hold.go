@@ -82,8 +82,11 @@ var (
 	errIsBucket  = errors.New("the directory is an S3 bucket: remove the bucket first with `ashlar bucket remove`")
 )
 
-// checkUnlocked refuses to change the names or attributes of a locked file.
+// checkUnlocked refuses to change the names or attributes of a locked file, or of a file in a snapshot.
 func (o *op) checkUnlocked(i *Inode) error {
+	if err := checkLive(o.name, i.Attr.Inode); err != nil {
+		return err
+	}
 	if o.locked(o.holdOf(i), false) {
 		return ashlar.E(o.name, ashlar.NotOwner, "", errLocked)
 	}
@@ -93,12 +96,13 @@ func (o *op) checkUnlocked(i *Inode) error {
 // checkContent refuses to change the data of a write-once file.
 func (o *op) checkContent(i *Inode) error { return CheckContent(o.name, &i.Attr) }
 
-// CheckContent returns the error for a change of the data of a write-once file, otherwise nil.
+// CheckContent returns the error for a change of the data of a write-once file or of a file
+// in a snapshot, otherwise nil.
 func CheckContent(operation string, a *ashlar.Attr) error {
 	if a.IsWriteOnce() {
 		return ashlar.E(operation, ashlar.NotOwner, "", errWriteOnce)
 	}
-	return nil
+	return checkLive(operation, a.Inode)
 }
 
 // checkRemovable refuses to remove a name of a locked file, or the directory of a bucket.

@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -25,6 +26,9 @@ func (o *op) inode(ino ashlar.Inode) (*Inode, error) {
 	}
 	i.Attr.Inode, i.stored = ino, i.Attr.Version
 	i.derive()
+	if err := o.checkAccessible(i); err != nil {
+		return nil, err
+	}
 	return i, nil
 }
 
@@ -89,7 +93,7 @@ func (o *op) put(i *Inode) {
 		o.summaries.files = append(o.summaries.files, i.Attr.Inode)
 	}
 	i.stored = i.Attr.Version
-	o.tx.Set(key.Inode(i.Attr.Inode), key.EncodeSize(i, 160))
+	o.set(key.Inode(i.Attr.Inode), key.EncodeSize(i, 160))
 }
 
 // entry is the answer that shows an inode.
@@ -105,7 +109,7 @@ func (o *op) entry(i *Inode) *wire.Entry {
 func (o *op) also(e *wire.Entry) {
 	for n, i := range o.changed {
 		ino := i.Attr.Inode
-		if ino == e.Attr.Inode || slices.ContainsFunc(o.changed[:n], func(j *Inode) bool { return j.Attr.Inode == ino }) {
+		if ino == e.Attr.Inode || IsHolder(i) || slices.ContainsFunc(o.changed[:n], func(j *Inode) bool { return j.Attr.Inode == ino }) {
 			continue
 		}
 		e.Also = append(e.Also, wire.Leased{Attr: i.Attr})
@@ -236,6 +240,9 @@ func (o *op) owns(i *Inode) bool {
 // mayDelete checks that the caller may take a name of i out of dir: write
 // permission, and under the sticky bit ownership of either.
 func (o *op) mayDelete(dir, i *Inode) error {
+	if err := cmp.Or(checkLive(o.name, i.Attr.Inode), o.checkSnapshotsDir(i)); err != nil {
+		return err
+	}
 	if err := o.may(dir, mayWrite); err != nil {
 		return err
 	}
@@ -249,6 +256,9 @@ func (o *op) mayDelete(dir, i *Inode) error {
 func (o *op) mayCreate(dir *Inode) error {
 	if dir.Attr.Nlink == 0 {
 		return o.reject(ashlar.NotExist, "the directory was removed")
+	}
+	if err := checkLive(o.name, dir.Attr.Inode); err != nil {
+		return err
 	}
 	return o.may(dir, mayWrite)
 }

@@ -82,12 +82,16 @@ func (o *op) drop(id ashlar.LayerID, groups []ashlar.PGID) error {
 	}
 }
 
-// discard puts a file's layer into the delete queue.
+// discard passes a file's layer to the snapshots that share it, or else puts it into the delete queue.
 func (o *op) discard(i *Inode) {
 	if i.Attr.Type != ashlar.TypeFile || len(i.Object.Layout.Segments) == 0 {
 		return
 	}
-	if err := o.drop(i.Object.Layer, i.Object.Layout.AllGroups()); err != nil {
+	passed, err := o.passToHolder(i, i.Object)
+	if !passed && err == nil {
+		err = o.drop(i.Object.Layer, i.Object.Layout.AllGroups())
+	}
+	if err != nil {
 		o.damage = err
 	}
 }

@@ -30,9 +30,9 @@ func (o *op) setName(dir ashlar.Inode, name string, d Dentry) {
 		o.known.StoreName(dir, name, d.Inode)
 		return
 	}
-	key.Store(o.tx, key.Dentry(dir, name), &d)
+	o.set(key.Dentry(dir, name), key.EncodeSize(&d, 18))
 	l := Listed{Inode: d.Inode, Type: d.Type, Name: name}
-	o.tx.Set(key.Cookie(dir, d.Cookie), key.EncodeSize(&l, 16+len(name)))
+	o.set(key.Cookie(dir, d.Cookie), key.EncodeSize(&l, 16+len(name)))
 }
 
 // unsetName deletes the key of a name under which it is found.
@@ -41,7 +41,7 @@ func (o *op) unsetName(dir ashlar.Inode, name string) {
 		o.known.StoreName(dir, name, 0)
 		return
 	}
-	o.tx.Delete(key.Dentry(dir, name))
+	o.unset(key.Dentry(dir, name))
 }
 
 // addName puts a new name into a directory under its next cookie. The caller
@@ -64,7 +64,7 @@ func (o *op) addName(dir *Inode, name string, i *Inode) (cookie uint64) {
 func (o *op) dropName(dir *Inode, name string, d Dentry) {
 	o.unsetName(dir.Attr.Inode, name)
 	if o.known == nil {
-		o.tx.Delete(key.Cookie(dir.Attr.Inode, d.Cookie))
+		o.unset(key.Cookie(dir.Attr.Inode, d.Cookie))
 	}
 	dir.Entries--
 	if d.Type == ashlar.TypeDir {
@@ -79,7 +79,7 @@ func (o *op) attach(i *Inode, dir ashlar.Inode, cookie uint64, first bool) {
 	case first:
 		i.Parent, i.Cookie = dir, cookie
 	case o.known == nil:
-		key.StoreMark(o.tx, key.Link(i.Attr.Inode, dir, cookie))
+		o.set(key.Link(i.Attr.Inode, dir, cookie), key.EncodeSize(&key.Mark{}, 1))
 	}
 }
 
@@ -90,7 +90,7 @@ func (o *op) detach(i *Inode, dir ashlar.Inode, cookie uint64) {
 		return
 	}
 	if i.Parent != dir || i.Cookie != cookie {
-		o.tx.Delete(key.Link(i.Attr.Inode, dir, cookie))
+		o.unset(key.Link(i.Attr.Inode, dir, cookie))
 		return
 	}
 	var next []byte
@@ -103,7 +103,7 @@ func (o *op) detach(i *Inode, dir ashlar.Inode, cookie uint64) {
 		return // its last name
 	}
 	i.Parent, i.Cookie = ashlar.Inode(key.Tail64(next, 1)), key.Tail64(next, 2)
-	o.tx.Delete(next)
+	o.unset(next)
 }
 
 // relocate moves one place of an inode to another.
@@ -112,8 +112,8 @@ func (o *op) relocate(i *Inode, from ashlar.Inode, fromCookie uint64, to ashlar.
 		i.Parent, i.Cookie = to, toCookie
 		return
 	}
-	o.tx.Delete(key.Link(i.Attr.Inode, from, fromCookie))
-	key.StoreMark(o.tx, key.Link(i.Attr.Inode, to, toCookie))
+	o.unset(key.Link(i.Attr.Inode, from, fromCookie))
+	o.set(key.Link(i.Attr.Inode, to, toCookie), key.EncodeSize(&key.Mark{}, 1))
 }
 
 // unlink takes the place (dir, cookie) from an inode whose name there is gone
@@ -157,21 +157,13 @@ func (o *op) release(i *Inode) {
 // goes to the delete queue.
 func (o *op) destroy(i *Inode) {
 	ino := i.Attr.Inode
-	o.tx.Delete(key.Inode(ino))
+	o.unset(key.Inode(ino))
 	o.setHold(i, hold{})
 	if i.Attr.Type == ashlar.TypeDir {
 		o.endSummarized(ino)
 	}
 	if i.Xattrs > 0 {
-		lo, hi := key.Range64(key.KindXattr, ino)
-		var gone [][]byte
-		o.tx.Scan(lo, hi, func(k, _ []byte) bool {
-			gone = append(gone, append([]byte(nil), k...))
-			return true
-		})
-		for _, k := range gone {
-			o.tx.Delete(k)
-		}
+		o.deleteXattrs(ino, xattrsAtOnce)
 	}
 	if i.Cutting {
 		o.abandonCut(i)

@@ -28,7 +28,10 @@
 //	     head of one file, or frozen with one or two layers over it; with one it
 //	     is marked to be merged.
 //	N-8  A file without a name is an orphan, an entry in an index of a bucket, or a
-//	     file of a multipart upload. Its hold counts its index entries.
+//	     file of a multipart upload. Its hold counts its index entries. A holder of
+//	     data for snapshots has no name either, and is not counted.
+//	N-9  Inodes, dentries, cookies, links and extended attributes are written only
+//	     by op.set and op.unset, which save their old values for snapshots.
 //
 // Errors follow the precedence of Linux's VFS, so that a program sees the
 // errno it would see on a local file system.
@@ -103,6 +106,8 @@ type Env struct {
 	Spreader Spreader
 	// Outgrown, unless nil, asks the leader to make the LimitCut of a file soon.
 	Outgrown func(ashlar.Inode)
+	// Sealed, unless 0, is the ID of the pending snapshot that the leader has taken for the operation.
+	Sealed uint64
 }
 
 // TogetherMax is how many files lie together: those of one directory on a disk (internal/chunkserver/chunkstore).
@@ -146,12 +151,14 @@ type op struct {
 
 	quotaChanges []QuotaChange
 	summaries    summaryWork
+	snapshots    snapshotCache
+	client       bool // the operation is a client's, not background work
 }
 
 // Evaluate evaluates a call. handled is false, and nothing was done, for a
 // body that is not namespace's. note is empty when nothing was changed.
 func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
-	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By}
+	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true}
 	reply, handled, err = o.dispatch(call.Body)
 	if !handled || err != nil {
 		return nil, "", handled, err
@@ -223,7 +230,7 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 	case *wire.SetQuota:
 		reply, err = o.setQuota(m)
 	default:
-		return o.dispatchBucket(body)
+		return o.dispatchSnapshot(body)
 	}
 	return reply, true, err
 }

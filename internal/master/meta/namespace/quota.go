@@ -156,6 +156,8 @@ func (o *op) setQuota(m *wire.SetQuota) (wire.Message, error) {
 		return nil, err
 	case i.Attr.Type != ashlar.TypeDir:
 		return nil, o.fail(ashlar.NotDir, "")
+	case wire.InSnapshot(m.Inode):
+		return nil, checkLive(o.name, m.Inode)
 	case !o.cred.Checked && o.cred.UID != 0:
 		return nil, o.fail(ashlar.NotOwner, "")
 	case i.Attr.Nlink == 0:

@@ -92,6 +92,11 @@ func (o *op) access(m *wire.Access) (wire.Message, error) {
 	case m.Mask > mayRead|mayWrite|mayExec:
 		return nil, o.reject(ashlar.Invalid, "the permission check has unknown bits in its access mask")
 	}
+	if m.Mask&mayWrite != 0 {
+		if err := checkLive(o.name, m.Inode); err != nil {
+			return nil, err
+		}
+	}
 	if err := o.check(i, uint16(m.Mask)); err != nil {
 		return nil, err
 	}

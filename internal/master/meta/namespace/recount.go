@@ -82,6 +82,9 @@ func (o *op) countMark(sake uint32, n int64) {
 // whether there are more: what is in a directory comes to count towards its
 // project.
 func Recount(tx key.Tx, limit int) (more bool, err error) {
+	if len(Rollbacks(tx)) > 0 { // entries may lead to inodes that are not restored yet
+		return false, nil
+	}
 	for limit > 0 {
 		o := &op{tx: tx, name: "recount"}
 		dir, ok := o.nextRecount()

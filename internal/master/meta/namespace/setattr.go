@@ -143,6 +143,9 @@ func (o *op) accessed(m *wire.Accessed) (wire.Message, error) {
 	o.name = "accessed"
 	set := uint64(0)
 	for _, a := range m.List {
+		if wire.InSnapshot(a.Inode) {
+			continue
+		}
 		i, err := o.inode(a.Inode)
 		if err == nil {
 			err = o.may(i, mayRead)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // Shared tells whether a tenant has a file open.
@@ -17,7 +18,7 @@ func Shared(tx key.Tx, ino ashlar.Inode) bool {
 func SetDenied(tx key.Tx, ino ashlar.Inode, denied bool) error {
 	o := &op{tx: tx, name: "deny"}
 	i, err := o.inode(ino)
-	if errors.Is(err, ashlar.Stale) {
+	if errors.Is(err, ashlar.Stale) || wire.InSnapshot(ino) {
 		return nil
 	} else if err != nil {
 		return err

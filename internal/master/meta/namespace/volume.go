@@ -213,6 +213,9 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	if root.Entries > 0 && !m.Force {
 		return nil, o.fail(ashlar.NotEmpty, m.Name)
 	}
+	if err := o.retireAll(id); err != nil {
+		return nil, err
+	}
 	o.noteVolumeQuotas(root, v)
 	o.tx.Delete(key.Volume(id))
 	o.tx.Delete(key.VolumeName(v.Name))

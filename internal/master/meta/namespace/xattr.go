@@ -85,7 +85,7 @@ func (o *op) storeXattr(i *Inode, name string, value []byte) {
 		o.dropSummary(i)
 	}
 	x := Xattr{Value: value}
-	o.tx.Set(key.Xattr(i.Attr.Inode, name), key.EncodeSize(&x, 8+len(value)))
+	o.set(key.Xattr(i.Attr.Inode, name), key.EncodeSize(&x, 8+len(value)))
 }
 
 // deleteXattr removes an attribute that there is. The caller writes the inode.
@@ -98,7 +98,7 @@ func (o *op) deleteXattr(i *Inode, name string) {
 		o.known.StoreXattr(i.Attr.Inode, name, nil, false)
 		return
 	}
-	o.tx.Delete(key.Xattr(i.Attr.Inode, name))
+	o.unset(key.Xattr(i.Attr.Inode, name))
 }
 
 // getXattr evaluates wire.GetXattr.

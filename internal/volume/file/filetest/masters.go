@@ -82,7 +82,7 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 		r := &wire.RaiseLeasesReply{}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		for _, ino := range leasing.WithoutDelegations(&c.tx, m.Inodes) {
+		for _, ino := range c.leasing.Raisable(&c.tx, m.Inodes, true) {
 			if c.leases.Raise(o.Session, ino) {
 				r.Inodes = append(r.Inodes, ino)
 			}
@@ -222,7 +222,7 @@ func (c *Cluster) evaluate(o *wire.Operation) (wire.Message, error) {
 		c.opens.Open(ino, o.Session)
 	}
 	if !wire.Changes(o.Body) || len(c.tx.Touched()) > 0 {
-		c.leasing.Grant(o, r)
+		c.leasing.Grant(&c.tx, o, r)
 	}
 	return r, nil
 }

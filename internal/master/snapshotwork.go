@@ -1,0 +1,145 @@
+package master
+
+import (
+	"fmt"
+	"sync"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/lease"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/master/meta/session"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// snapshotBatch is the number of saved values that one batch of a deletion or a rollback handles. Other
+// operations wait meanwhile.
+const snapshotBatch = 256
+
+// snapshotWorkers runs at most one goroutine of a kind for each volume, so that a client that does not
+// return a lease delays only its own volume.
+type snapshotWorkers struct{ running sync.Map }
+
+func (w *snapshotWorkers) start(l *lead, volume ashlar.VolumeID, failure string, work func() error) {
+	if _, running := w.running.LoadOrStore(volume, true); running {
+		return
+	}
+	l.spawn(func() {
+		defer w.running.Delete(volume)
+		l.logged(failure, work())
+	})
+}
+
+// driveSnapshots is the goroutine that starts the background work on volume snapshots.
+func (l *lead) driveSnapshots() {
+	ticker := l.m.clk.NewTicker(l.m.cfg.Tick)
+	defer ticker.Stop()
+	var deletions, rollbacks snapshotWorkers
+	for {
+		select {
+		case <-l.ctx.Done():
+			return
+		case <-l.snapshots.kick:
+		case <-ticker.C():
+		}
+		tx := &plain{store: l.m.store}
+		if _, used := tx.Get(key.Snapshotting()); !used || !l.m.initialised.Load() || !l.m.node.Load().LeaseValid() {
+			continue
+		}
+		work, err := namespace.SnapshotWork(tx)
+		l.logged("cannot list the snapshots to delete", err)
+		for _, s := range work {
+			if s.Phase == namespace.SnapshotDeleting {
+				deletions.start(l, s.Volume, "cannot free the space of a deleted snapshot", func() error { return l.finishDeletions(s.Volume) })
+			} else {
+				l.logged("cannot delete an unfinished or temporary snapshot", l.abandonIfUnused(s))
+			}
+		}
+		for _, volume := range namespace.Rollbacks(tx) {
+			rollbacks.start(l, volume, "cannot continue a rollback", func() error { return l.rollBack(volume) })
+		}
+		l.littleByLittle("cannot delete the extended attributes of deleted files", key.KindLeftXattrs, func(tx meta.Tx) (bool, error) {
+			defer l.snapshots.wake()
+			return namespace.DeleteLeftXattrs(tx)
+		})
+	}
+}
+
+// probeSnapshotSupport finds out early whether all masters support snapshots, while all of them are up.
+func (l *lead) probeSnapshotSupport() {
+	for l.await(l.ctx, nil, masterProbeEvery) == nil {
+		if l.m.initialised.Load() && l.checkSnapshotSupport() == nil {
+			return
+		}
+	}
+}
+
+// abandonIfUnused deletes a pending snapshot that nobody is taking, or a temporary one whose session has ended.
+func (l *lead) abandonIfUnused(s *namespace.Snapshot) error {
+	if s.Phase == namespace.SnapshotPending {
+		unlock, _ := l.snapshots.tryLock(s.Volume)
+		if unlock == nil {
+			return nil
+		}
+		defer unlock()
+	} else if owner, err := session.Get(&plain{store: l.m.store}, s.Session); err != nil || owner != nil && owner.State == session.Open {
+		return err
+	}
+	_, err := l.do(l.ctx, newRequest(func(tx *layered, env *meta.Env) (_ wire.Message, note string, err error) {
+		return nil, fmt.Sprintf("snapshot %d abandoned", s.ID), namespace.AbandonSnapshot(tx, env.Timestamp(), s.Volume, s.ID, s.Phase)
+	}))
+	return err
+}
+
+// finishDeletions frees the saved values of a volume's deleted snapshots, oldest first.
+func (l *lead) finishDeletions(volume ashlar.VolumeID) error {
+	all, err := namespace.Snapshots(&plain{store: l.m.store}, volume)
+	if err != nil {
+		return err
+	}
+	for _, s := range all {
+		if s.Phase != namespace.SnapshotDeleting {
+			continue
+		}
+		// A client with a lease would read the deleted data as zeros.
+		if err := l.recallAll(l.ctx, lease.Selection{Volume: volume, Slot: s.Slot()}); err != nil {
+			return err
+		}
+		for d := (&namespace.SnapshotDeletion{Volume: volume, ID: s.ID}); d != nil; {
+			var next *namespace.SnapshotDeletion
+			err := l.change(l.ctx, func(tx meta.Tx, _ int64) (_ string, err error) {
+				next, err = d.Continue(tx, snapshotBatch)
+				return fmt.Sprintf("snapshot %d is being deleted", s.ID), err
+			})
+			if err != nil {
+				return err
+			}
+			d = next
+		}
+	}
+	return nil
+}
+
+// rollBack completes the rollback of a volume. Clients get no new leases in it meanwhile.
+func (l *lead) rollBack(volume ashlar.VolumeID) error {
+	if err := l.recallAll(l.ctx, lease.Selection{Volume: volume}); err != nil {
+		return err
+	}
+	for {
+		var step namespace.RollbackStep
+		err := l.changeCached(l.ctx, func(tx meta.Tx, env *meta.Env) (_ string, err error) {
+			step, err = namespace.ContinueRollback(tx, &namespace.Env{Now: env.Timestamp(), Opens: env.Opens}, volume, snapshotBatch)
+			return fmt.Sprintf("volume %d is being rolled back", volume), err
+		})
+		if err != nil || step == namespace.RollbackEnded {
+			return err
+		}
+		if step == namespace.RollbackWaiting {
+			l.driveCuts()
+			if err := l.await(l.ctx, nil, driveWait); err != nil {
+				return err
+			}
+		}
+	}
+}
