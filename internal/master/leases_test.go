@@ -97,7 +97,7 @@ func (h *holder) give(ino ashlar.Inode, keep ashlar.LeaseMode, open bool) {
 }
 
 // begin begins an operation; the channel tells how it ended.
-func (c *cluster) begin(conn *masterconn.Conn, m wire.Message, e *wire.Entry) <-chan error {
+func (c *cluster) begin(conn *masterconn.Conn, m wire.Message, e wire.Message) <-chan error {
 	ctx, done := c.ctx(), make(chan error, 1)
 	go func() { done <- conn.Do(ctx, root, m, e) }()
 	return done

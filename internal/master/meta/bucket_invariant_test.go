@@ -44,7 +44,9 @@ func (c *census) takeBucket(tx key.Tx, k, v []byte) {
 	var number uint64
 	var flag bool
 	if kind == key.KindXattr {
-		b.xattrs[ashlar.Inode(key.Tail64(k, 0))]++
+		if _, deleted := tx.Get(key.LeftXattrs(key.Owner(k))); !deleted {
+			b.xattrs[key.Owner(k)]++
+		}
 	}
 	if kind == key.KindBucket {
 		r := new(namespace.Bucket)

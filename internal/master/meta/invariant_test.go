@@ -111,7 +111,9 @@ func (c *census) take(tx key.Tx, k, v []byte) {
 		i := new(namespace.Inode)
 		must(key.Decode(v, i))
 		i.Attr.Inode = ashlar.Inode(key.Tail64(k, 0))
-		c.inodes[i.Attr.Inode] = i
+		if c.inodes[i.Attr.Inode] = i; namespace.IsHolder(i) {
+			return
+		}
 		u := c.counted[i.Volume]
 		u.Inodes++
 		if i.Attr.Type == ashlar.TypeFile {
@@ -169,6 +171,7 @@ func (c *census) take(tx key.Tx, k, v []byte) {
 func (c *census) checkInode(ino ashlar.Inode, i *namespace.Inode) {
 	root := i.Parent == ino
 	switch {
+	case namespace.IsHolder(i):
 	case i.Attr.Nlink == 0 && !c.orphans[ino] && c.buckets.entries[ino]+c.buckets.uploadFiles[ino] == 0:
 		c.wrong("N-3: inode %d has no names and is no orphan", short(ino))
 	case i.Attr.Nlink == 0 && c.names[ino] != 0:

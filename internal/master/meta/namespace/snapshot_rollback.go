@@ -241,7 +241,7 @@ func (o *op) restoreInode(past pastInode) error {
 func (o *op) replaceLive(i, live *Inode) {
 	a := &i.Attr
 	a.Version, a.Ctime = max(a.Version, live.Attr.Version), max(a.Ctime, live.Attr.Ctime)
-	a.Flags |= live.Attr.Flags & (ashlar.Denied | ashlar.Held)
+	a.Flags |= live.Attr.Flags & liveFlags
 	i.NextCookie = max(i.NextCookie, live.NextCookie)
 	if live.Attr.Nlink == 0 {
 		o.tx.Delete(key.Orphan(a.Inode))

@@ -185,7 +185,7 @@ func (o *op) saveNamed(old *Inode) error {
 }
 
 // liveFlags are the flags that describe the live file only.
-const liveFlags = ashlar.Denied | ashlar.Held | ashlar.Linkable
+const liveFlags = ashlar.Denied | ashlar.Held
 
 // snapshotRecord returns a live inode without the fields that snapshots do not keep.
 func (s *snapshotState) snapshotRecord(live *Inode) *Inode {
