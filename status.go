@@ -221,6 +221,7 @@ type VolumeStatus struct {
 	StripeUnit  uint32 `json:"stripe_unit"`  // Policy.StripeUnit for new files
 	Inodes      uint64 `json:"inodes"`       // number of files and directories
 	Bytes       uint64 `json:"bytes"`        // sum of the file sizes
+	Snapshots   int    `json:"snapshots"`    // number of volume snapshots
 }
 
 // ImagesStatus summarizes the images of a pool.

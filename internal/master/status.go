@@ -260,6 +260,7 @@ func (r *report) volumes() error {
 		r.s.Volumes = append(r.s.Volumes, wire.VolumeStatus{
 			ID: uint32(v.ID), Name: v.Name, Root: uint64(v.Root), Pool: v.PoolName, ChunkSize: v.Policy.ChunkSize,
 			StripeWidth: int(v.Policy.StripeWidth), StripeUnit: v.Policy.StripeUnit, Inodes: v.Inodes, Bytes: v.Bytes,
+			Snapshots: namespace.CountSnapshots(tx, v.ID),
 		})
 	}
 	deletions, err := namespace.Deletions(tx, 0, deletingShown)

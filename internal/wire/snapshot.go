@@ -37,9 +37,10 @@ const (
 
 	// FirstSnapshotSlot is the lowest partition number that denotes a snapshot. A file of a snapshot
 	// has the number of the live file, with the snapshot's slot as its partition.
-	FirstSnapshotSlot ashlar.Partition = 2048
-	// SnapshotSlots is the number of slots of each volume.
-	SnapshotSlots = 2048
+	FirstSnapshotSlot ashlar.Partition = 256
+	// SnapshotSlots is the number of slots of each volume. They end below partition 2048, because
+	// mounts use the top bit of an inode number for themselves.
+	SnapshotSlots = 1792
 
 	// FeatureAnnounces is in the Hello of a client that sends a Commit before it first changes a
 	// file's data under an exclusive lease.

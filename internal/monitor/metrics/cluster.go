@@ -69,6 +69,7 @@ var (
 	repairRemaining = ofCluster.gauge("ashlar_repair_remaining_seconds", "Estimated time until repair finishes, or 0 if there is no estimate.", "pool")
 	volumeUsed      = ofCluster.gauge("ashlar_volume_used_bytes", "Total size of the files in the volume.", "volume", "pool")
 	volumeInodes    = ofCluster.gauge("ashlar_volume_inodes", "Number of files and directories in the volume.", "volume", "pool")
+	volumeSnapshots = ofCluster.gauge("ashlar_volume_snapshots", "Number of snapshots of the volume.", "volume", "pool")
 	quotaBytes      = ofCluster.gauge("ashlar_quota_used_bytes", "Total size of the files in a directory that has a quota.", "volume", "path")
 	quotaBytesMax   = ofCluster.gauge("ashlar_quota_limit_bytes", "The quota's size limit. Absent if the quota has none.", "volume", "path")
 	quotaInodes     = ofCluster.gauge("ashlar_quota_used_inodes", "Number of files and directories in a directory that has a quota.", "volume", "path")
@@ -200,6 +201,7 @@ func (s *scrape) pools(st *wire.Status) {
 	for _, v := range st.Volumes {
 		s.count(volumeUsed, v.Bytes, v.Name, v.Pool)
 		s.count(volumeInodes, v.Inodes, v.Name, v.Pool)
+		s.add(volumeSnapshots, float64(v.Snapshots), v.Name, v.Pool)
 	}
 	for _, i := range st.Images {
 		s.add(images, float64(i.Count), i.Pool)

@@ -38,6 +38,7 @@ type Handle struct {
 	i      *inode
 	flags  Flags
 	opened uint64 // failures of the inode before it was opened
+	gen    uint32 // Attr.Gen when it was opened
 
 	broken atomic.Bool // locks held through it are lost
 	stream stream
@@ -137,7 +138,7 @@ func (fs *FS) Create(ctx context.Context, cred ashlar.Cred, m *wire.Make, flags 
 func (fs *FS) handle(i *inode, flags Flags) *Handle {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return &Handle{i: i, flags: flags, opened: i.failed.n, errs: i.failed.told()}
+	return &Handle{i: i, flags: flags, opened: i.failed.n, gen: i.known.attr.Gen, errs: i.failed.told()}
 }
 
 // Inode returns the number of the open file.

@@ -149,6 +149,10 @@ func (i *inode) pending() bool {
 // data, size or mtime made here. mu must not be held.
 func (i *inode) merge(e *wire.Entry, own bool) {
 	i.mu.Lock()
+	if i.known.valid && wire.InSnapshot(i.id) && e.Attr.Gen != i.known.attr.Gen {
+		// The snapshot was deleted, and a new one has its slot. Handle.intact fails for the old handles.
+		i.known.valid, i.known.ref = false, nil
+	}
 	old := i.known.attr.Version
 	newer := !i.known.valid || e.Attr.Version > old || e.Attr.Version == old && e.Attr.Ctime >= i.known.attr.Ctime
 	if newer {

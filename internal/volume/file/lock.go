@@ -93,6 +93,9 @@ func (h *Handle) intact() error {
 	if h.broken.Load() {
 		return errLockLost
 	}
+	if wire.InSnapshot(h.i.id) && h.i.view().Gen != h.gen {
+		return ashlar.E("read", ashlar.Stale, "", errors.New("the file's snapshot has been deleted"))
+	}
 	return nil
 }
 

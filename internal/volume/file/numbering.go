@@ -15,6 +15,7 @@ import (
 type Numbering struct {
 	Root ashlar.Inode
 	// Compact counts from the root, which is 1. The numbers stay unique, and may grow beyond 32 bits.
+	// The files of snapshots keep their own numbers.
 	Compact bool
 	// Fold is Compact, but starts again at 1 after 2^32-1. Two files can then show the same number.
 	Fold bool
@@ -31,7 +32,7 @@ func (n Numbering) Show(ino ashlar.Inode) uint64 {
 	switch {
 	case n.Fold:
 		return uint64(ino-n.Root)%math.MaxUint32 + 1
-	case n.Compact:
+	case n.Compact && !wire.InSnapshot(ino):
 		return uint64(ino-n.Root) + 1
 	}
 	return uint64(ino)

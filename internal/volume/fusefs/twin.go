@@ -29,7 +29,7 @@ import (
 // looked at: whatever else is asked of one is refused with ESTALE, and the kernel
 // walks the path once more and finds the file itself.
 
-// twin is set in the numbers of twins; no partition is so high.
+// twin is set in the numbers of twins; no partition or snapshot slot is so high.
 const twin = 1 << 63
 
 // isTwin tells whether a number of the kernel's is one. The library asks this mount

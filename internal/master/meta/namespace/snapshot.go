@@ -122,6 +122,11 @@ func SnapshotEpoch(tx key.Tx, volume ashlar.VolumeID) uint64 {
 	return (&op{tx: tx}).snapshotsOf(volume).state.Epoch
 }
 
+// CountSnapshots returns the number of snapshots of a volume, without the temporary ones.
+func CountSnapshots(tx key.Tx, volume ashlar.VolumeID) int {
+	return int((&op{tx: tx}).snapshotsOf(volume).state.Subdirs)
+}
+
 // Snapshots returns the snapshots of a volume in all phases, oldest first.
 func Snapshots(tx key.Tx, volume ashlar.VolumeID) (all []*Snapshot, err error) {
 	lo, hi := key.Range32(key.KindSnapshot, volume)
@@ -204,6 +209,8 @@ func (o *op) dispatchSnapshot(body wire.Message) (reply wire.Message, ok bool, e
 	switch m := body.(type) {
 	case *wire.ListSnapshots:
 		reply, err = ListSnapshots(o.tx, m)
+	case *wire.LocateInodes:
+		reply, err = o.locateInodes(m)
 	case *wire.ListChanges:
 		reply, err = o.listChanges(m)
 	case *wire.CreateSnapshot, *wire.RollbackSnapshot:
