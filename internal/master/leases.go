@@ -21,7 +21,7 @@ func (l *lead) raiseLeases(ctx context.Context, o *wire.Operation, m *wire.Raise
 	writeOnce := namespace.WriteOnceAmong(&plain{store: l.m.store}, m.Inodes)
 	inos := slices.DeleteFunc(slices.Clone(m.Inodes), func(ino ashlar.Inode) bool { return writeOnce[ino] })
 	return l.do(ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
-		inos = l.leasing.Raisable(tx, inos, by.Features&wire.FeatureAnnounces != 0) // in the evaluator, which also grants delegations
+		inos = l.leasing.Raisable(tx, inos, by.Features&wire.FeatureSnapshots != 0) // in the evaluator, which also grants delegations
 		return r, "", l.admitted(o, func() {
 			r.Inodes = slices.DeleteFunc(inos, func(ino ashlar.Inode) bool { return !l.leases.Raise(o.Session, ino) })
 		})

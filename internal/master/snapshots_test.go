@@ -50,7 +50,7 @@ func TestASnapshotWaitsForWritersAndThenFreezesTheirFiles(t *testing.T) {
 	writer.ask(ashlar.LeaseShared, &wire.Open{Inode: ino, Write: true})
 	var raised wire.RaiseLeasesReply
 	if c.do(writer.Conn, &wire.RaiseLeases{Inodes: []ashlar.Inode{ino}}, &raised); len(raised.Inodes) > 0 {
-		t.Fatal("a client that does not announce its writes may write to the snapshot's layer")
+		t.Fatal("a client of an earlier release may write to the snapshot's layer")
 	}
 
 	var live wire.Entry

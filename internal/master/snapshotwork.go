@@ -1,6 +1,7 @@
 package master
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 
@@ -10,7 +11,6 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
-	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // snapshotBatch is the number of saved values that one batch of a deletion or a rollback handles. Other
@@ -86,10 +86,19 @@ func (l *lead) abandonIfUnused(s *namespace.Snapshot) error {
 	} else if owner, err := session.Get(&plain{store: l.m.store}, s.Session); err != nil || owner != nil && owner.State == session.Open {
 		return err
 	}
-	_, err := l.do(l.ctx, newRequest(func(tx *layered, env *meta.Env) (_ wire.Message, note string, err error) {
-		return nil, fmt.Sprintf("snapshot %d abandoned", s.ID), namespace.AbandonSnapshot(tx, env.Timestamp(), s.Volume, s.ID, s.Phase)
-	}))
-	return err
+	return l.changeCached(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) {
+		return fmt.Sprintf("snapshot %d abandoned", s.ID), namespace.AbandonSnapshot(tx, env.Timestamp(), s.Volume, s.ID, s.Phase)
+	})
+}
+
+// inOneEntry commits a batch of up to limit steps. Files with large layouts may need a lower limit.
+func (l *lead) inOneEntry(batch func(tx meta.Tx, env *meta.Env, limit int) (note string, err error)) error {
+	for limit := snapshotBatch; ; limit /= 2 {
+		err := l.changeCached(l.ctx, func(tx meta.Tx, env *meta.Env) (string, error) { return batch(tx, env, limit) })
+		if limit == 1 || !errors.Is(err, ashlar.TooBig) {
+			return err
+		}
+	}
 }
 
 // finishDeletions frees the saved values of a volume's deleted snapshots, oldest first.
@@ -108,8 +117,8 @@ func (l *lead) finishDeletions(volume ashlar.VolumeID) error {
 		}
 		for d := (&namespace.SnapshotDeletion{Volume: volume, ID: s.ID}); d != nil; {
 			var next *namespace.SnapshotDeletion
-			err := l.change(l.ctx, func(tx meta.Tx, _ int64) (_ string, err error) {
-				next, err = d.Continue(tx, snapshotBatch)
+			err := l.inOneEntry(func(tx meta.Tx, _ *meta.Env, limit int) (_ string, err error) {
+				next, err = d.Continue(tx, limit)
 				return fmt.Sprintf("snapshot %d is being deleted", s.ID), err
 			})
 			if err != nil {
@@ -128,8 +137,8 @@ func (l *lead) rollBack(volume ashlar.VolumeID) error {
 	}
 	for {
 		var step namespace.RollbackStep
-		err := l.changeCached(l.ctx, func(tx meta.Tx, env *meta.Env) (_ string, err error) {
-			step, err = namespace.ContinueRollback(tx, &namespace.Env{Now: env.Timestamp(), Opens: env.Opens}, volume, snapshotBatch)
+		err := l.inOneEntry(func(tx meta.Tx, env *meta.Env, limit int) (_ string, err error) {
+			step, err = namespace.ContinueRollback(tx, &namespace.Env{Now: env.Timestamp(), Opens: env.Opens}, volume, limit)
 			return fmt.Sprintf("volume %d is being rolled back", volume), err
 		})
 		if err != nil || step == namespace.RollbackEnded {

@@ -178,7 +178,7 @@ func (n *Node) initRPC() {
 	n.process = randomIncarnation()
 	n.log.Info("node is starting", "process", n.process)
 	id := rpc.Identity{
-		Features: wire.FeatureAnnounces,
+		Features: wire.FeatureSnapshots,
 		Cluster:  n.conf.Cluster, Role: wire.RoleNode, Name: n.conf.Name,
 		Incarnation: n.process, Secret: n.conf.Secret, Ring: n.ring,
 	}

@@ -42,9 +42,10 @@ const (
 	// mounts use the top bit of an inode number for themselves.
 	SnapshotSlots = 1792
 
-	// FeatureAnnounces is in the Hello of a client that sends a Commit before it first changes a
-	// file's data under an exclusive lease.
-	FeatureAnnounces = 1 << 0
+	// FeatureSnapshots is in the Hello of a client that can buffer changes in a volume with snapshots. It
+	// sends a Commit before it first changes a file's data under an exclusive lease, and it splits a
+	// Journal that the leader refuses as too large.
+	FeatureSnapshots = 1 << 0
 )
 
 // InSnapshot reports whether an inode belongs to a volume snapshot.

@@ -82,7 +82,7 @@ func (p *process) start() error {
 	m, c := p.m, p.m.c
 	log := c.logger(m.name)
 	id := rpc.Identity{
-		Features: wire.FeatureAnnounces,
+		Features: wire.FeatureSnapshots,
 		Cluster:  c.id, Role: wire.RoleNode, Name: m.name, Incarnation: ashlar.Incarnation(c.random()), Secret: c.secret,
 	}
 	local := rpc.NewLocal()

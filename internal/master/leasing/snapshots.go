@@ -61,13 +61,12 @@ func (t *Tables) mayWrite(tx meta.Tx, ino ashlar.Inode) bool {
 	return pause == nil && !limits.Never && !limits.SharesData
 }
 
-// Raisable returns those of the inodes on which a lease may become exclusive. A client that announces its
-// writes (wire.FeatureAnnounces) may have such a lease on a file that shares its data with a snapshot,
-// because the announcement freezes the data.
-func (t *Tables) Raisable(tx meta.Tx, inos []ashlar.Inode, announces bool) []ashlar.Inode {
+// Raisable returns those of the inodes on which a lease may become exclusive. In a volume with
+// snapshots, that is only for a client that has wire.FeatureSnapshots.
+func (t *Tables) Raisable(tx meta.Tx, inos []ashlar.Inode, feature bool) []ashlar.Inode {
 	return slices.DeleteFunc(slices.Clone(inos), func(ino ashlar.Inode) bool {
 		limits, pause := t.limits(tx, ino)
-		return meta.IsDelegated(tx, ino) || pause != nil || limits.Never || limits.SharesData && !announces
+		return meta.IsDelegated(tx, ino) || pause != nil || limits.Never || (limits.Saves || limits.SharesData) && !feature
 	})
 }
 

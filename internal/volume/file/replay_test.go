@@ -256,3 +256,40 @@ func TestAJournalOfUnknownOutcomeIsAppliedOnce(t *testing.T) {
 		}
 	}
 }
+
+// smallEntries is a leader whose log entries hold at most three changes.
+type smallEntries struct {
+	*filetest.Client
+	refusals atomic.Int32
+}
+
+func (l *smallEntries) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
+	if j := wire.JournalOf(body); j != nil && len(j.List) > 3 {
+		l.refusals.Add(1)
+		return ashlar.E("evaluate", ashlar.TooBig, "", nil)
+	}
+	return l.Client.DoIn(ctx, in, cred, body, reply)
+}
+
+func TestAJournalThatIsTooLargeForALogEntryIsSentInParts(t *testing.T) {
+	c := filetest.New()
+	leader := &smallEntries{Client: c.Client()}
+	fs := file.New(file.Options{Meta: leader, Data: leader, Volume: c.Volume(), Lease: leader.LeaseLeft, WriteBehind: true})
+	leader.Attach(fs)
+	warmJournal(t, c, fs)
+	const directories = 600
+	for n := range directories {
+		_, _ = fs.Lookup(ctx, root, fs.Root(), fmt.Sprint("d", n)) // so that the name is known to be free
+		_, err := fs.Make(ctx, root, dirNamed(fs.Root(), fmt.Sprint("d", n)))
+		ok(t, err)
+	}
+	ok(t, fs.SyncNames(ctx))
+	for n := range directories {
+		if c.Inode(fmt.Sprint("d", n)) == 0 {
+			t.Fatalf("directory %d is missing", n)
+		}
+	}
+	if leader.refusals.Load() == 0 {
+		t.Error("no journal was too large")
+	}
+}

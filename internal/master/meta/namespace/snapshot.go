@@ -265,6 +265,8 @@ type LeaseLimits struct {
 	Never bool
 	// SharesData is set for a file whose data must be frozen before a client writes to it.
 	SharesData bool
+	// Saves is set if the volume has snapshots.
+	Saves bool
 }
 
 // LeaseLimitsOf returns the limits of an inode. They are zero if the inode does not exist.
@@ -277,5 +279,5 @@ func LeaseLimitsOf(tx key.Tx, ino ashlar.Inode) LeaseLimits {
 	if wire.InSnapshot(ino) || o.listsSnapshots(i) || o.snapshotsOf(i.Volume).rollingBack {
 		return LeaseLimits{Volume: i.Volume, Never: true}
 	}
-	return LeaseLimits{Volume: i.Volume, SharesData: o.sharesData(i), Never: o.damage != nil}
+	return LeaseLimits{Volume: i.Volume, SharesData: o.sharesData(i), Saves: o.snapshotsOf(i.Volume).state.Epoch != 0, Never: o.damage != nil}
 }

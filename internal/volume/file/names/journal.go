@@ -121,12 +121,12 @@ func (t *Tree) note(e *entry) {
 // keepJournal sends what is noted, until that is all.
 func (t *Tree) keepJournal() {
 	j := &t.leases.journal
-	for full := false; ; {
+	for full, limit := false, wire.JournalMax; ; {
 		if !full {
 			_ = t.work.WaitAtMost(t.work.Base, j.hurry, JournalDelay)
 		}
 		t.leases.mu.Lock()
-		n := j.batch()
+		n := min(j.batch(), limit)
 		part := j.waiting[:n:n]
 		j.running = n > 0
 		t.leases.mu.Unlock()
@@ -137,7 +137,11 @@ func (t *Tree) keepJournal() {
 		if t.work.Base.Err() != nil {
 			return
 		}
-		full = t.journaled(part, r) >= wire.JournalMax
+		if r == nil {
+			full, limit = true, n/2
+			continue
+		}
+		full, limit = t.journaled(part, r) >= limit, min(2*limit, wire.JournalMax)
 	}
 }
 
@@ -165,7 +169,8 @@ func (j *journal) batch() int {
 }
 
 // send has the leader make some changes, for as long as that takes. They go as a journal only in
-// the session under whose leases they were made.
+// the session under whose leases they were made. It returns nil if the leader has made none of them
+// because their records exceed one log entry, as the old values that snapshots save can.
 func (t *Tree) send(part []*entry) *wire.JournalReply {
 	unsure := false
 	for pause := background.NewBackoff(); ; {
@@ -188,6 +193,8 @@ func (t *Tree) send(part []*entry) *wire.JournalReply {
 			continue
 		case errors.Is(err, ashlar.NoSession) && t.work.Pause(t.work.Base, &pause) == nil:
 			continue
+		case errors.Is(err, ashlar.TooBig) && len(part) > 1:
+			return nil
 		}
 		r = &wire.JournalReply{Results: make([]wire.JournalResult, len(part))}
 		for k := range r.Results {
