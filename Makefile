@@ -140,6 +140,9 @@ soak: deps build ## run all kinds of file operations through two mounts for SOAK
 placement-sites: ## run placement alone at 144 and 1,000 disks, with random growth, losses and group sizes
 	$(BUILD) test -count 1 -timeout 1h -v -run 'LargeSites|RebalancingEnds' ./internal/master/meta/placement -site-seeds 8
 
+backup-scale: deps ## back up 100 changed blocks among ENTRIES=1000000 files, and send and restore 100 random snapshots
+	$(INTEGRATION) -count 1 -timeout 3h -v -run 'IncrementalBackupCosts|EveryReceived' ./test/integration/e2e -backup-files $(ENTRIES) -stream-rounds 100
+
 entries: deps ## create, list, search and empty a directory of ENTRIES=1000000 files, and check memory use
 	ASHLAR_POSIX_ENTRIES=$(ENTRIES) $(INTEGRATION) -count 1 -timeout 3h -v -run LargeDirectory ./test/integration/posix
 

@@ -74,6 +74,11 @@ func unlock(l *Lock) error {
 // CreateImage creates an image. The name is "POOL/NAME", or "NAME" for the default pool. The image
 // is thinly provisioned: it uses no space until you write to it.
 func (c *Client) CreateImage(ctx context.Context, name string, o CreateImage) (*ImageInfo, error) {
+	return c.createImage(ctx, name, o, "")
+}
+
+// createImage is CreateImage with a value for imageRecord.Importing.
+func (c *Client) createImage(ctx context.Context, name string, o CreateImage, importing string) (*ImageInfo, error) {
 	n, err := parseWhole(name)
 	if err != nil {
 		return nil, err
@@ -86,7 +91,7 @@ func (c *Client) CreateImage(ctx context.Context, name string, o CreateImage) (*
 	}
 	r := &imageRecord{ImageInfo: ImageInfo{
 		Pool: n.pool, Name: n.name, UUID: newUUID(), Size: o.Size, BlockSize: o.BlockSize, Created: time.Now().UTC(),
-	}}
+	}, Importing: importing}
 	err = c.changeImages(ctx, n.pool, func(ctx context.Context) error {
 		if err := c.imageFree(ctx, n); err != nil {
 			return err

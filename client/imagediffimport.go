@@ -38,21 +38,35 @@ func (c *Client) ImportImageDiff(ctx context.Context, r io.Reader, name string) 
 	if !imageWord(d.From.Name) || !imageWord(d.To.Name) || d.To.UUID == "" {
 		return nil, badDiff("the header of the diff file does not contain valid snapshot names")
 	}
-	if has, err := c.hasChanges(ctx, n, d); has || err != nil {
-		return d, errors.Join(err, in.rest())
-	}
-	l, err := c.ownChanged(ctx, n, d)
-	if err != nil {
-		return nil, err
-	}
-	err = c.importChanges(ctx, l, n, d, in)
-	if uerr := unlock(l); !errors.Is(uerr, ashlar.NoSession) { // or it went with the session
-		err = errors.Join(err, uerr)
+	applied := false
+	err = c.applyChanges(ctx, n, d, func(img *Image, resumed bool) error {
+		applied = true
+		return applyDiff(ctx, img.d, in, resumed)
+	})
+	if err == nil && !applied {
+		err = in.rest()
 	}
 	if err != nil {
 		return nil, err
 	}
 	return d, nil
+}
+
+// applyChanges calls apply with a clone of the snapshot d.From, which then replaces the image. It
+// does nothing if the image already has the snapshot d.To.
+func (c *Client) applyChanges(ctx context.Context, n imageName, d *ImageDiff, apply func(img *Image, resumed bool) error) error {
+	if has, err := c.hasChanges(ctx, n, d); has || err != nil {
+		return err
+	}
+	l, err := c.ownChanged(ctx, n, d)
+	if err != nil {
+		return err
+	}
+	err = c.importChanges(ctx, l, n, d, apply)
+	if uerr := unlock(l); !errors.Is(uerr, ashlar.NoSession) { // or it went with the session
+		err = errors.Join(err, uerr)
+	}
+	return err
 }
 
 // ownChanged owns the image that changes are made to: what others write until they are
@@ -70,9 +84,9 @@ func (c *Client) ownChanged(ctx context.Context, n imageName, d *ImageDiff) (*Lo
 }
 
 // importChanges makes changes to an image that is owned by a lock.
-func (c *Client) importChanges(ctx context.Context, l *Lock, n imageName, d *ImageDiff, in *diffReader) error {
+func (c *Client) importChanges(ctx context.Context, l *Lock, n imageName, d *ImageDiff, apply func(*Image, bool) error) error {
 	if has, err := c.hasChanges(ctx, n, d); has || err != nil { // whom it was waited for has made them
-		return errors.Join(err, in.rest())
+		return err
 	}
 	from, tmp := imageName{n.pool, n.name, d.From.Name}, n.incoming()
 	if err := c.mayChange(ctx, from, d); err != nil {
@@ -86,7 +100,7 @@ func (c *Client) importChanges(ctx context.Context, l *Lock, n imageName, d *Ima
 	if err != nil {
 		return err
 	}
-	if err = applyDiff(ctx, img.d, in, resumed); err == nil {
+	if err = apply(img, resumed); err == nil {
 		err = c.replaceImage(ctx, l, n, img, d)
 	}
 	return errors.Join(err, img.Close(context.WithoutCancel(ctx)))

@@ -70,6 +70,8 @@ type imageRecord struct {
 	// Importing is the UUID of the snapshot, elsewhere, that it is being made by a file
 	// of changes.
 	Importing string `json:"importing,omitempty"`
+	// Checkpoint says how far the import has come. See ImageChanges.
+	Checkpoint string `json:"checkpoint,omitempty"`
 
 	version uint64 // of the document
 }

@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -89,7 +91,7 @@ func (v *Volume) Rollback(s VolumeSnapshot, safety string, progress func(records
 	if err := v.c.do(v.ctx, &wire.RollbackSnapshot{Volume: id, ID: s.ID, Safety: safety}, &taken); err != nil {
 		return VolumeSnapshot{}, err
 	}
-	ticker := v.c.conf.Clock.NewTicker(rollbackPoll)
+	ticker := cmp.Or(v.c.conf.Clock, clock.Real).NewTicker(rollbackPoll)
 	defer ticker.Stop()
 	for {
 		var list wire.SnapshotList

@@ -31,6 +31,7 @@ jobs:
           - { run: make guests-long, minutes: 90 }
           - { run: make nfstest, minutes: 90 }
           - { run: make applications, minutes: 90 }
+          - { run: make backup-scale, minutes: 90 }
           - { run: make entries, minutes: 200 }
           - { run: make scale, minutes: 180 }
           - { run: make scale-metadata, minutes: 180 }

@@ -80,7 +80,7 @@ func (g *global) verifyBackups(ctx context.Context, r *repository.Repository, o 
 	}
 	if len(damage) > 0 {
 		return hintf(failf(ashlar.Corrupt, "missing or damaged objects: %d", len(damage)),
-			"copy them back from another copy of the store, or delete the damaged objects so that the next backup is a full one")
+			"copy them back from another copy of the store, or make a new full backup with `ashlar backup run JOB --full`")
 	}
 	return err
 }

@@ -37,7 +37,7 @@ import (
 var notOffered = map[string][]string{
 	"uses the files, devices or programs of a machine": {
 		"serve", "mount", "dev", "install", "doctor", "inspect", "man", "nbd", "node join", "smb join", "smb leave",
-		"image import", "image export", "fs cp", "export tls-files", "export import --nfs-conf", "address import --programs", "target import --pool",
+		"image import", "image export", "send", "receive", "fs cp", "export tls-files", "export import --nfs-conf", "address import --programs", "target import --pool",
 		"metadata fetch", "metadata verify", "metadata restore", "metadata set --directory",
 		"--password-file", "--secret-file", "--token-file",
 	},

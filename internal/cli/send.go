@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 
@@ -14,16 +15,19 @@ import (
 
 func newSendCmd(g *global) *cobra.Command {
 	var image bool
+	var from, token string
 	c := &cobra.Command{
 		Use: "send SOURCE@SNAPSHOT", Short: "write a snapshot of a volume or image as a stream",
-		Long: `Writes a whole snapshot to standard output as a stream with checksums. SOURCE is
-a volume, or an image with --image. "ashlar receive" reads the stream. The
-stream is neither compressed nor encrypted.
+		Long: `Writes a snapshot to standard output as a stream with checksums. SOURCE is a
+volume, or an image with --image. With --from, the stream has only the changes
+since an older snapshot. "ashlar receive" reads the stream. The stream is
+neither compressed nor encrypted.
 
 Old versions of S3 objects, and S3 keys that are not paths, are in no snapshot.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar send main@monday | ssh site-b ashlar receive main:/copy
+		Example: `  ashlar send main@monday | ssh site-b ashlar receive copy
+  ashlar send main@tuesday --from monday | ssh site-b ashlar receive copy
   ashlar send --image disk1@monday > disk1.stream`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -34,52 +38,39 @@ Old versions of S3 objects, and S3 keys that are not paths, are in no snapshot.
 			if f, ok := g.Out.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 				return usagef("the stream is binary; redirect the output to a file or a pipe")
 			}
-			ctx := c.Context()
+			start, err := stream.ParsePosition(token)
+			if err != nil {
+				return err
+			}
+			ctx, from := c.Context(), strings.TrimPrefix(from, source+"@")
 			send := func(src stream.Source) error {
 				bar := newBar(g, "sending", 0, true)
-				err := stream.Write(ctx, g.Out, stream.Observe(src, func(r *stream.Record) { bar.add(len(r.Data)) }), stream.Position{})
+				err := stream.Write(ctx, g.Out, stream.Observe(src, func(r *stream.Record) { bar.add(len(r.Data)) }), start)
 				bar.done(err)
 				return err
 			}
 			return g.session(ctx, func(cl *client.Client) error {
 				if image {
-					src, err := stream.OpenImage(ctx, cl, source, "", snapshot)
+					src, err := stream.OpenImage(ctx, cl, source, from, snapshot)
 					if err != nil {
 						return err
 					}
 					return errors.Join(send(src), src.Close(ctx))
 				}
-				src, err := stream.OpenVolumeSnapshot(ctx, cl, source, stream.Snapshot{Name: snapshot})
+				src, err := stream.OpenVolume(ctx, cl, source, from, snapshot)
 				if err != nil {
 					return err
 				}
-				return send(src)
+				for _, w := range src.Warnings() {
+					fmt.Fprintln(g.Err, "warning:", w)
+				}
+				return errors.Join(send(src), src.Close(ctx))
 			})
 		},
 	}
 	c.Flags().BoolVar(&image, "image", false, "SOURCE is an image")
+	c.Flags().StringVar(&from, "from", "", "send only the changes since this snapshot")
+	c.Flags().StringVar(&token, "resume", "", "omit what the target has, as the output of \"ashlar receive --token\" says")
 	return c
 }
 
-func newReceiveCmd(g *global) *cobra.Command {
-	var local bool
-	c := &cobra.Command{
-		Use: "receive TARGET", Short: "create a directory tree or an image from a stream",
-		Long: `Reads a stream of "ashlar send" from standard input, verifies its checksums and
-writes its contents to TARGET.
-
-` + restoreTargetHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar receive main:/copy < main.stream
-  ashlar receive --local disk1.raw < disk1.stream`,
-		Args: args(1, 1),
-		RunE: func(c *cobra.Command, a []string) error {
-			src, err := stream.NewReader(g.In)
-			if err != nil {
-				return err
-			}
-			return g.restoreStream(c.Context(), src, a[0], local)
-		},
-	}
-	c.Flags().BoolVar(&local, "local", false, "write to this machine instead of a cluster")
-	return c
-}

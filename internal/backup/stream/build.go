@@ -43,7 +43,6 @@ type builder struct {
 	stack  []*openDirectory
 	inode  ashlar.Inode // of the file that is receiving records
 	file   chan *Record // nil between files
-	attr   *Record      // an Attributes record that waits for its MoreXattrs records
 	linked map[ashlar.Inode]*linkedFile
 	last   *linkedFile
 }
@@ -66,8 +65,8 @@ func build(ctx context.Context, src Source, root node) error {
 	group.SetLimit(writesAtOnce + 1)
 	b := &builder{group: group, stack: []*openDirectory{{node: root, inode: h.Root}}, linked: map[ashlar.Inode]*linkedFile{}}
 	group.Go(func() error {
-		err := src.Send(groupCtx, Position{}, func(r *Record) error { return b.add(groupCtx, r) })
-		if err == nil && (b.file != nil || b.attr != nil || len(b.stack) > 1) {
+		err := sendJoined(groupCtx, src, Position{}, func(r *Record) error { return b.add(groupCtx, r) })
+		if err == nil && (b.file != nil || len(b.stack) > 1) {
 			return errOrder
 		}
 		return err
@@ -80,16 +79,8 @@ func build(ctx context.Context, src Source, root node) error {
 }
 
 func (b *builder) add(ctx context.Context, r *Record) error {
-	switch {
-	case len(b.stack) == 0 || (r.Kind == MoreXattrs) != (b.attr != nil):
+	if len(b.stack) == 0 {
 		return errOrder
-	case r.Kind == MoreXattrs:
-		b.attr.Xattrs, b.attr.More = append(b.attr.Xattrs, r.Xattrs...), b.attr.More-1
-		r, b.attr = b.attr, nil
-	}
-	if r.Kind == Attributes && r.More > 0 {
-		b.attr = r
-		return nil
 	}
 	if b.file != nil {
 		return b.addToFile(ctx, r)
@@ -172,6 +163,29 @@ func (f *linkedFile) restore(ctx context.Context, dir node, create *Record, reco
 	if err = errors.Join(err, n.close(ctx)); err == nil {
 		f.node = n
 		close(f.done)
+	}
+	return err
+}
+
+// sendJoined is src.Send, but joins MoreXattrs records to their Attributes record.
+func sendJoined(ctx context.Context, src Source, start Position, emit func(*Record) error) error {
+	var waiting *Record
+	err := src.Send(ctx, start, func(r *Record) error {
+		switch {
+		case (r.Kind == MoreXattrs) != (waiting != nil):
+			return errOrder
+		case waiting != nil:
+			waiting.Xattrs, waiting.More = append(waiting.Xattrs, r.Xattrs...), waiting.More-1
+			r, waiting = waiting, nil
+		}
+		if r.More > 0 {
+			waiting = r
+			return nil
+		}
+		return emit(r)
+	})
+	if err == nil && waiting != nil {
+		return errOrder
 	}
 	return err
 }

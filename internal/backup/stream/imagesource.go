@@ -41,6 +41,7 @@ func OpenImage(ctx context.Context, c *client.Client, image, from, to string) (*
 		if s.from, s.header.From, err = open(from); err != nil {
 			return nil, errors.Join(err, s.to.Close(ctx))
 		}
+		s.header.FromSize = s.from.Size()
 	}
 	return s, nil
 }

@@ -179,8 +179,8 @@ func (n *localNode) close(context.Context) error {
 
 // RestoreRawFile writes a full stream of an image to a new sparse file. It deletes the file if it fails.
 func RestoreRawFile(ctx context.Context, src Source, name string) error {
-	if err := checkFullImage(src.Header()); err != nil {
-		return err
+	if h := src.Header(); !h.Image || !h.Full() {
+		return ashlar.E("restore", ashlar.Invalid, h.Name, errors.New("only a full stream of an image can be written to a raw file"))
 	}
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

@@ -15,6 +15,9 @@ const RecordMax = 4 << 20
 // XattrsPerRecord is the maximum number of extended attributes in one record.
 const XattrsPerRecord = 48
 
+// moreMax limits the MoreXattrs records of an inode. It is above what a volume can store.
+const moreMax = 32
+
 // Code encodes or decodes all fields of the record except Data. Call [Record.Check] after decoding.
 func (r *Record) Code(c *wire.Codec) {
 	wire.U8(c, &r.Kind)
@@ -103,6 +106,8 @@ func (r *Record) Check() error {
 		return fmt.Errorf("unknown file type %d", r.Type)
 	case r.Offset >= sizeMax || r.Size >= sizeMax || r.Kind == Data && (r.Size == 0 || r.Size > DataMax):
 		return errors.New("an offset or size is out of range")
+	case r.More > moreMax:
+		return errors.New("an inode has too many extended attributes")
 	case r.Mode > ashlar.ModeMask:
 		return fmt.Errorf("invalid mode %o", r.Mode)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
@@ -36,22 +37,12 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, di
 	if len(entries) > 0 {
 		return ashlar.E("restore", ashlar.NotEmpty, volume+":"+path.Join("/", dir), errors.New("the directory is not empty; restore into a new directory"))
 	}
-	for _, name := range []string{"system.posix_acl_default", "system.posix_acl_access"} { // new files must inherit no ACL
-		if err := v.RemoveXattr(dir, name); err != nil && !errors.Is(err, ashlar.NoAttr) {
-			return err
-		}
-	}
-	if err := v.Sync(); err != nil {
-		return err
-	}
 	files, err := plumbing.OpenFS(ctx, c, volume, nil)
 	if err != nil {
 		return err
 	}
-	if err := build(ctx, src, &volumeNode{fs: files, inode: info.Sys().(*ashlar.Attr).Inode, kind: ashlar.TypeDir}); err != nil {
-		return err
-	}
-	return files.Sync(ctx)
+	err = build(ctx, src, &volumeNode{fs: files, inode: info.Sys().(*ashlar.Attr).Inode, kind: ashlar.TypeDir})
+	return errors.Join(err, files.Close(ctx)) // Close syncs
 }
 
 type volumeNode struct {
@@ -101,12 +92,14 @@ func (n *volumeNode) write(ctx context.Context, r *Record) error {
 
 // setAttributes sets the owner first, because that clears the setuid bit and the capabilities.
 func (n *volumeNode) setAttributes(ctx context.Context, r *Record) error {
-	if n.handle != nil && n.handle.Attr().Size != n.size { // the file ends with a hole
-		if err := n.handle.Truncate(ctx, n.size); err != nil {
-			return err
-		}
+	if err := n.extend(ctx); err != nil {
+		return err
 	}
-	if _, err := n.fs.SetAttr(ctx, superuser, &wire.SetAttr{Inode: n.inode, Valid: wire.SetUID | wire.SetGID, UID: r.UID, GID: r.GID}); err != nil {
+	a, err := n.fs.SetAttr(ctx, superuser, &wire.SetAttr{Inode: n.inode, Valid: wire.SetUID | wire.SetGID, UID: r.UID, GID: r.GID})
+	if err == nil && a.Flags&ashlar.NoXattrs == 0 {
+		err = n.removeXattrs(ctx, r.Xattrs)
+	}
+	if err != nil {
 		return err
 	}
 	for _, x := range r.Xattrs {
@@ -118,74 +111,32 @@ func (n *volumeNode) setAttributes(ctx context.Context, r *Record) error {
 	if n.kind != ashlar.TypeSymlink {
 		m.Valid |= wire.SetMode
 	}
-	_, err := n.fs.SetAttr(ctx, superuser, m)
+	_, err = n.fs.SetAttr(ctx, superuser, m)
 	return err
+}
+
+// removeXattrs removes old and inherited extended attributes, except those with a name in keep.
+func (n *volumeNode) removeXattrs(ctx context.Context, keep []Xattr) error {
+	names, err := n.fs.ListXattr(ctx, superuser, n.inode)
+	for _, name := range names {
+		if err == nil && !slices.ContainsFunc(keep, func(x Xattr) bool { return x.Name == name }) {
+			err = n.fs.RemoveXattr(ctx, superuser, n.inode, name)
+		}
+	}
+	return err
+}
+
+// extend gives a file that ends with a hole its size. Other files get their size from their data.
+func (n *volumeNode) extend(ctx context.Context) error {
+	if n.handle == nil || n.handle.Attr().Size == n.size {
+		return nil
+	}
+	return n.handle.Truncate(ctx, n.size)
 }
 
 func (n *volumeNode) close(ctx context.Context) error {
 	if n.handle == nil {
 		return nil
 	}
-	return n.handle.Close(ctx)
-}
-
-func checkFullImage(h Header) error {
-	if !h.Image || !h.Full() {
-		return ashlar.E("restore", ashlar.Invalid, h.Name, errors.New("only a full stream of an image can be restored as an image"))
-	}
-	return nil
-}
-
-// RestoreImage writes a full stream of an image to a new image. The image has a temporary name
-// until it is complete. It gets a snapshot with the name of the stream's snapshot.
-func RestoreImage(ctx context.Context, c *client.Client, src Source, name string) error {
-	h, temporary := src.Header(), name+client.ImageIncoming
-	if err := checkFullImage(h); err != nil {
-		return err
-	}
-	if _, err := c.Image(ctx, name); err == nil {
-		return ashlar.E("restore", ashlar.Exist, name, errors.New("the image exists; restore under another name"))
-	} else if !errors.Is(err, ashlar.NotExist) {
-		return err
-	}
-	if _, err := c.CreateImage(ctx, temporary, client.CreateImage{Size: h.Size, BlockSize: h.BlockSize}); errors.Is(err, ashlar.Exist) {
-		return ashlar.E("restore", ashlar.Exist, temporary, errors.New("another restore or import uses this temporary image; if none is running, delete the image"))
-	} else if err != nil {
-		return err
-	}
-	err := fillImage(ctx, c, src, temporary)
-	if err == nil {
-		err = c.SnapshotImage(ctx, temporary+"@"+h.To.Name)
-	}
-	if err != nil {
-		return errors.Join(err, c.DeleteImage(ctx, temporary, true))
-	}
-	return c.RenameImage(ctx, temporary, name)
-}
-
-func fillImage(ctx context.Context, c *client.Client, src Source, name string) error {
-	image, err := c.OpenImage(ctx, name, client.OpenImage{})
-	if err != nil {
-		return err
-	}
-	size := image.Size()
-	var written uint64 // the end of the data so far
-	// The stream may pass through other sizes. The image keeps its final size, and drops what lies beyond.
-	err = src.Send(ctx, Position{}, func(r *Record) error {
-		start, end := r.Offset, min(r.Offset+r.Size, size)
-		if r.Kind == Resize {
-			start, end, written = r.Size, written, min(written, r.Size)
-		} else if r.Kind != Data && r.Kind != Zero {
-			return errOrder
-		}
-		switch {
-		case start >= end:
-			return nil
-		case r.Kind == Data:
-			written = max(written, end)
-			return image.WriteAt(ctx, r.Data[:end-start], start, false)
-		}
-		return image.Zero(ctx, start, end-start)
-	})
-	return errors.Join(err, image.Close(ctx))
+	return errors.Join(n.extend(ctx), n.handle.Close(ctx))
 }

@@ -6,7 +6,12 @@
 package stream
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -31,6 +36,7 @@ type Header struct {
 	To        Snapshot     `json:"to"`
 	Root      ashlar.Inode `json:"root,omitempty"`       // root directory of a volume
 	Size      uint64       `json:"size,omitempty"`       // size of an image in To
+	FromSize  uint64       `json:"from_size,omitempty"`  // size of an image in From
 	BlockSize uint32       `json:"block_size,omitempty"` // logical block size of an image
 	Start     Position     `json:"start,omitzero"`       // where a resumed stream starts
 }
@@ -48,6 +54,21 @@ type Position struct {
 // Before reports whether p comes before q.
 func (p Position) Before(q Position) bool {
 	return p.Item < q.Item || p.Item == q.Item && p.Offset < q.Offset
+}
+
+// String returns the position as a resume token.
+func (p Position) String() string { return fmt.Sprintf("%d.%d", p.Item, p.Offset) }
+
+// ParsePosition is the inverse of [Position.String]. An empty token means the start of a stream.
+func ParsePosition(token string) (p Position, err error) {
+	item, offset, _ := strings.Cut(cmp.Or(strings.TrimSpace(token), "0.0"), ".")
+	if p.Item, err = strconv.ParseUint(item, 10, 64); err == nil {
+		p.Offset, err = strconv.ParseUint(offset, 10, 64)
+	}
+	if err != nil {
+		return p, ashlar.E("resume", ashlar.Invalid, token, errors.New("this is not a resume token; get one with `ashlar receive --token`"))
+	}
+	return p, nil
 }
 
 // Kind is the type of a record.

@@ -2,17 +2,15 @@ package blockdev
 
 import (
 	"context"
-	"math"
 	"slices"
 
-	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/object"
 )
 
 // changed returns where in [off, end) an object may differ from another of thanSize bytes. Chunkservers
 // can compare only the chunks that both layouts place in the same group.
 func (d *Device) changed(ctx context.Context, ref, than *object.Ref, thanSize, off, end uint64) (runs [][2]uint64, err error) {
-	common := min(max(commonBytes(&ref.Layout, &than.Layout), off), end)
+	common := min(max(object.CommonBytes(&ref.Layout, &than.Layout), off), end)
 	if runs, err = d.o.Data.Changed(ctx, ref, than, off, common-off); err != nil || common == end {
 		return runs, err
 	}
@@ -31,17 +29,3 @@ func (d *Device) changed(ctx context.Context, ref, than *object.Ref, thanSize, o
 	return runs, nil
 }
 
-// commonBytes returns the offset from which two layouts may place data differently.
-func commonBytes(a, b *ashlar.Layout) uint64 {
-	n := 0
-	for n < len(a.Segments) && n < len(b.Segments) && a.Segments[n].Equal(b.Segments[n]) {
-		n++
-	}
-	common := uint64(math.MaxUint64)
-	for _, l := range []*ashlar.Layout{a, b} {
-		if n < len(l.Segments) {
-			common = min(common, uint64(l.Segments[n].First)*uint64(l.ChunkSize))
-		}
-	}
-	return common
-}

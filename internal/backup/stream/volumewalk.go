@@ -1,72 +1,44 @@
 package stream
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/plumbing"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // inodeMask removes the partition from an inode number. The rest is the same in all snapshots of a volume.
-const inodeMask = 1<<52 - 1
+const inodeMask = 1<<(64-ashlar.PartitionBits) - 1
 
 const entriesPerRequest = 1024
 
 // superuser reads and writes files regardless of their permissions, as far as the client's key allows.
 var superuser = ashlar.Cred{Checked: true}
 
-// TreeSource is the full stream of a directory tree that does not change, such as a snapshot.
-type TreeSource struct {
-	fs     *file.FS
-	root   ashlar.Inode
-	header Header
-}
-
-// Header implements [Source].
-func (s *TreeSource) Header() Header { return s.header }
-
-// Send implements [Source].
-func (s *TreeSource) Send(ctx context.Context, start Position, emit func(*Record) error) error {
-	return runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
-		root, err := s.fs.GetAttr(ctx, superuser, s.root)
-		if err != nil {
-			return err
-		}
-		w := &treeWalk{pipeline: p, fs: s.fs, unsent: map[ashlar.Inode]uint32{}}
-		if err := w.entries(ctx, root.Inode); err != nil {
-			return err
-		}
-		return w.attributes(ctx, root)
-	})
-}
-
+// treeWalk produces the records of a volume snapshot.
 type treeWalk struct {
 	*pipeline
-	fs     *file.FS
+	*VolumeSource
 	unsent map[ashlar.Inode]uint32 // for each file that was sent, the number of names still to come
 }
 
-func (w *treeWalk) entries(ctx context.Context, dir ashlar.Inode) error {
+// eachEntry calls f for the entries of a directory, in an order that is fixed in a snapshot.
+func eachEntry(ctx context.Context, fs *file.FS, dir ashlar.Inode, f func(*wire.DirEntry) error) error {
 	var listing file.Listing
 	for m := (&wire.Readdir{Inode: dir, Limit: entriesPerRequest, Plus: true}); ; {
-		reply, err := w.fs.ReadOn(ctx, superuser, &listing, m)
+		reply, err := fs.ReadOn(ctx, superuser, &listing, m)
 		if err != nil {
 			return err
 		}
 		for i := range reply.Entries {
-			e := &reply.Entries[i]
-			if err := w.entry(ctx, dir, e.Name, e.Attr); err != nil {
+			if err := f(&reply.Entries[i]); err != nil {
 				return err
 			}
-			m.Cookie = e.Cookie
+			m.Cookie = reply.Entries[i].Cookie
 		}
 		if reply.EOF {
 			return nil
@@ -74,6 +46,11 @@ func (w *treeWalk) entries(ctx context.Context, dir ashlar.Inode) error {
 	}
 }
 
+func (w *treeWalk) entries(ctx context.Context, dir ashlar.Inode) error {
+	return eachEntry(ctx, w.fs, dir, func(e *wire.DirEntry) error { return w.entry(ctx, dir, e.Name, e.Attr) })
+}
+
+// entry adds a name of the newer snapshot. If its inode is new, it adds the inode and all below it.
 func (w *treeWalk) entry(ctx context.Context, dir ashlar.Inode, name string, a ashlar.Attr) error {
 	r := Record{Kind: Link, Inode: a.Inode & inodeMask, Dir: dir & inodeMask, Name: name, Type: a.Type}
 	if w.unsent[a.Inode] > 0 {
@@ -81,6 +58,13 @@ func (w *treeWalk) entry(ctx context.Context, dir ashlar.Inode, name string, a a
 			delete(w.unsent, a.Inode)
 		}
 		return w.addRecord(ctx, r)
+	}
+	if !w.header.Full() {
+		if old, err := w.exists(ctx, w.from, a.Inode); err != nil {
+			return err
+		} else if old {
+			return w.addRecord(ctx, r)
+		}
 	}
 	if a.Type != ashlar.TypeDir && a.Nlink > 1 {
 		w.unsent[a.Inode] = a.Nlink - 1
@@ -100,19 +84,17 @@ func (w *treeWalk) entry(ctx context.Context, dir ashlar.Inode, name string, a a
 	case a.Type == ashlar.TypeDir:
 		err = w.entries(ctx, a.Inode)
 	case a.Type == ashlar.TypeFile && a.Size > 0:
-		err = w.data(ctx, a)
+		err = w.data(ctx, w.next(), a, 0)
 	}
 	if err != nil {
 		return err
 	}
-	return w.attributes(ctx, a)
+	return w.attributes(ctx, w.next(), a)
 }
 
-// data adds the contents of a file. It asks for the holes only of a file that needs several reads.
-func (w *treeWalk) data(ctx context.Context, a ashlar.Attr) error {
-	item := Record{At: Position{Item: w.next()}, Inode: a.Inode & inodeMask}
-	read := func(b []byte, offset uint64) error {
-		return w.withFile(ctx, a.Inode, func(h *file.Handle) error {
+func (w *treeWalk) reader(ctx context.Context, ino ashlar.Inode) func([]byte, uint64) error {
+	return func(b []byte, offset uint64) error {
+		return w.withFile(ctx, ino, func(h *file.Handle) error {
 			n, err := h.ReadAt(ctx, b, offset)
 			if err == nil && n < len(b) {
 				return io.ErrUnexpectedEOF
@@ -120,11 +102,17 @@ func (w *treeWalk) data(ctx context.Context, a ashlar.Attr) error {
 			return err
 		})
 	}
-	if a.Size <= DataMax || item.At.Item < w.start.Item {
-		return w.addRange(ctx, item, 0, a.Size, false, read)
+}
+
+// data adds the contents of a file from an offset on, where the receiver has zeros. It asks for the
+// holes only of a file that needs several reads.
+func (w *treeWalk) data(ctx context.Context, number uint64, a ashlar.Attr, from uint64) error {
+	item, read := Record{At: Position{Item: number}, Inode: a.Inode & inodeMask}, w.reader(ctx, a.Inode)
+	if a.Size-from <= DataMax || number < w.start.Item {
+		return w.addRange(ctx, item, from, a.Size, false, read)
 	}
 	return w.withFile(ctx, a.Inode, func(h *file.Handle) error {
-		for end := uint64(0); ; {
+		for end := from; ; {
 			start, found, err := h.Seek(ctx, end, false)
 			if err != nil || !found {
 				return err
@@ -149,8 +137,7 @@ func (w *treeWalk) withFile(ctx context.Context, ino ashlar.Inode, f func(*file.
 	return errors.Join(f(h), h.Close(ctx))
 }
 
-func (w *treeWalk) attributes(ctx context.Context, a ashlar.Attr) error {
-	item := w.next()
+func (w *treeWalk) attributes(ctx context.Context, item uint64, a ashlar.Attr) error {
 	return w.add(ctx, item, func() ([]*Record, error) {
 		first := &Record{
 			Kind: Attributes, At: Position{Item: item}, Inode: a.Inode & inodeMask, Type: a.Type, Mode: a.Mode,
@@ -178,25 +165,4 @@ func (w *treeWalk) attributes(ctx context.Context, a ashlar.Attr) error {
 		}
 		return records, nil
 	})
-}
-
-// OpenVolumeSnapshot returns the full stream of the snapshot /.snapshots/NAME of a volume, where
-// NAME is to.Name. If to.ID is empty, the snapshot's root directory identifies it.
-func OpenVolumeSnapshot(ctx context.Context, c *client.Client, volume string, to Snapshot) (*TreeSource, error) {
-	fs, err := plumbing.OpenFS(ctx, c, volume, nil)
-	if err != nil {
-		return nil, err
-	}
-	root, err := fs.Lookup(ctx, superuser, fs.Root(), client.SnapshotsDir)
-	if err == nil {
-		root, err = fs.Lookup(ctx, superuser, root.Inode, to.Name)
-	}
-	if errors.Is(err, ashlar.NotExist) {
-		return nil, ashlar.E("send", ashlar.NotExist, volume+"@"+to.Name, errors.New("the volume has no such snapshot"))
-	} else if err != nil {
-		return nil, err
-	}
-	to.ID = cmp.Or(to.ID, fmt.Sprintf("%d.%d", root.Inode, root.Gen))
-	h := Header{Source: fmt.Sprintf("%v/%d", c.Cluster(), fs.Volume().ID), Name: volume, To: to, Root: root.Inode & inodeMask}
-	return &TreeSource{fs, root.Inode, h}, nil
 }

@@ -1,0 +1,227 @@
+package stream
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+const (
+	checkpointWork = 256 << 20
+	recordWork     = 16 << 10 // the work of a record, in addition to its data
+	// lockWait is longer than the session of a killed receiver lasts.
+	lockWait = 30 * time.Second
+)
+
+// ReceiveOptions holds the options of [ReceiveVolume] and [ReceiveImage].
+type ReceiveOptions struct {
+	// KeepDiverged accepts a target that has changed since the stream's older snapshot. The changes
+	// are kept in a new snapshot, and the target is rolled back.
+	KeepDiverged bool
+	// CheckpointWork is the number of bytes between two points from which a transfer can resume.
+	// 0 selects the default.
+	CheckpointWork uint64
+}
+
+// Received is the result of a transfer.
+type Received struct {
+	Existed  bool   `json:"existed,omitempty"`  // the target already had the snapshot
+	Diverged string `json:"diverged,omitempty"` // the snapshot that keeps the target's own changes
+}
+
+// checkpoints decides when a receiver saves its position.
+type checkpoints struct {
+	every, work uint64
+	last        Position
+}
+
+func newCheckpoints(o ReceiveOptions, start Position) *checkpoints {
+	return &checkpoints{every: cmp.Or(o.CheckpointWork, checkpointWork), last: start}
+}
+
+// before reports whether a checkpoint is due before a record.
+func (c *checkpoints) before(r *Record) bool {
+	due := c.work >= c.every && c.last.Before(r.At)
+	if due {
+		c.work, c.last = 0, r.At
+	}
+	c.work += recordWork + uint64(len(r.Data))
+	return due
+}
+
+func divergedName() string { return "diverged-" + time.Now().UTC().Format("20060102T150405.000Z") }
+
+func errDiverged(target, base string) error {
+	return ashlar.E("receive", ashlar.Conflict, target, fmt.Errorf("the target has changed since snapshot %q; add --keep-diverged to keep the changes in a snapshot and roll back", base))
+}
+
+// origin returns the Owner of a received snapshot, which identifies the snapshot of the source.
+func origin(source string, s Snapshot) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", source, s.ID))
+	return fmt.Sprintf("receive/%x", sum[:16])
+}
+
+// ReceiveVolume makes a volume a copy of the stream's snapshot, and then takes a snapshot with the
+// same name. A full stream needs an empty volume. An incremental stream needs a volume that has
+// received its older snapshot. A call that was interrupted can be repeated, and then resumes.
+func ReceiveVolume(ctx context.Context, c *client.Client, src Source, volume string, o ReceiveOptions) (result Received, err error) {
+	if src.Header().Image {
+		return result, ashlar.E("receive", ashlar.Invalid, volume, errors.New("the stream holds an image, not a volume"))
+	}
+	v, err := c.Volume(ctx, volume)
+	if err != nil {
+		return result, err
+	}
+	fs, err := plumbing.OpenFS(ctx, c, volume, nil)
+	if err != nil {
+		return result, err
+	}
+	waiting, stop := context.WithTimeout(ctx, lockWait)
+	defer stop()
+	lock, err := c.Lock(waiting, fmt.Sprintf("receive/%d", fs.Volume().ID), client.EX)
+	if err != nil {
+		if waiting.Err() != nil && ctx.Err() == nil {
+			err = ashlar.E("receive", ashlar.Busy, volume, errors.New("another transfer into this volume is running"))
+		}
+		return result, errors.Join(err, fs.Close(ctx))
+	}
+	locked, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-lock.Lost():
+			cancel()
+		case <-locked.Done():
+		}
+	}()
+	t := &transfer{dir: stateName(c, fs.Volume().ID), volume: v.WithContext(locked).WithCred(superuser), fs: fs, src: src, opts: o}
+	err = t.run(locked)
+	// If the lock is lost, the canceled context makes Close drop the writes that are still buffered.
+	err = errors.Join(err, fs.Close(locked))
+	if unlockErr := lock.Unlock(ctx); !errors.Is(unlockErr, ashlar.NoSession) {
+		err = errors.Join(err, unlockErr)
+	}
+	return t.result, err
+}
+
+// transfer is one call of ReceiveVolume.
+type transfer struct {
+	dir    string // see stateName
+	volume *client.Volume
+	fs     *file.FS
+	src    Source
+	opts   ReceiveOptions
+	result Received
+}
+
+func (t *transfer) run(ctx context.Context) error {
+	h, name := t.src.Header(), t.volume.Name()
+	snapshots, err := t.volume.Snapshots()
+	if err != nil {
+		return err
+	}
+	find := func(s Snapshot) int {
+		return slices.IndexFunc(snapshots, func(x client.VolumeSnapshot) bool { return x.Owner == origin(h.Source, s) })
+	}
+	want := progress{From: h.From.ID, To: origin(h.Source, h.To)}
+	saved, err := readProgress(t.volume, t.dir, snapshots)
+	switch {
+	case err != nil:
+		return err
+	case find(h.To) >= 0:
+		t.result.Existed = true
+		return nil
+	case slices.ContainsFunc(snapshots, func(x client.VolumeSnapshot) bool { return x.Name == h.To.Name }):
+		return ashlar.E("receive", ashlar.Exist, name+"@"+h.To.Name, errors.New("the volume has another snapshot with this name; delete it first"))
+	case !h.Full() && find(h.From) < 0:
+		return ashlar.E("receive", ashlar.NotExist, name, fmt.Errorf("the stream starts from snapshot %q, which the volume has not received; send from a snapshot that both sides have", h.From.Name))
+	case saved.From == want.From && saved.To == want.To:
+		want = saved
+	case h.Start != Position{}:
+		return ashlar.E("receive", ashlar.Invalid, name, errors.New("the volume has no interrupted transfer of this stream; send it without --resume"))
+	case h.Full():
+		err = t.checkEmpty()
+	default:
+		err = t.returnTo(ctx, snapshots[find(h.From)])
+	}
+	if err != nil {
+		return err
+	}
+	state, err := openState(ctx, t.fs, t.dir)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(apply(ctx, t.src, state, want, t.opts), state.close(ctx)); err != nil {
+		return err
+	}
+	if _, err := t.volume.CreateSnapshot(client.SnapshotOptions{Name: h.To.Name, Owner: want.To}); err != nil {
+		return err
+	}
+	return state.save(ctx, progress{})
+}
+
+// checkEmpty allows only the directory of the snapshots.
+func (t *transfer) checkEmpty() error {
+	entries, err := t.volume.ReadDir(".")
+	if err == nil && (len(entries) > 1 || len(entries) == 1 && entries[0].Name() != client.SnapshotsDir) {
+		return ashlar.E("receive", ashlar.NotEmpty, t.volume.Name(), errors.New("a full stream needs an empty volume; create a new volume"))
+	}
+	return err
+}
+
+// returnTo makes sure that the volume equals a received snapshot.
+func (t *transfer) returnTo(ctx context.Context, base client.VolumeSnapshot) error {
+	own, err := stateInodes(t.volume, t.dir)
+	if err != nil {
+		return err
+	}
+	diverged := errDiverged(t.volume.Name(), base.Name)
+	err = eachChange(ctx, t.fs, base.ID, 0, func(changes []wire.Change) error {
+		if slices.ContainsFunc(changes, func(c wire.Change) bool { return !slices.Contains(own, c.Inode&inodeMask) }) {
+			return diverged
+		}
+		return nil
+	})
+	if !errors.Is(err, ashlar.Conflict) || !t.opts.KeepDiverged {
+		return err
+	}
+	t.result.Diverged = divergedName()
+	_, err = t.volume.Rollback(base, t.result.Diverged, nil)
+	return err
+}
+
+// ResumePosition returns the position from which an interrupted transfer into a volume or image can resume.
+func ResumePosition(ctx context.Context, c *client.Client, target string, image bool) (Position, error) {
+	if image {
+		token, err := c.ReceiveCheckpoint(ctx, target)
+		if err != nil {
+			return Position{}, err
+		}
+		return ParsePosition(token)
+	}
+	v, err := c.Volume(ctx, target)
+	if err != nil {
+		return Position{}, err
+	}
+	v = v.WithContext(ctx).WithCred(superuser)
+	snapshots, err := v.Snapshots()
+	if err != nil {
+		return Position{}, err
+	}
+	id, err := c.VolumeID(ctx, target)
+	if err != nil {
+		return Position{}, err
+	}
+	saved, err := readProgress(v, stateName(c, id), snapshots)
+	return saved.Next, err
+}

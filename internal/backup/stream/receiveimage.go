@@ -1,0 +1,126 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+// RestoreImage is [ReceiveImage] with the default options.
+func RestoreImage(ctx context.Context, c *client.Client, src Source, name string) error {
+	_, err := ReceiveImage(ctx, c, src, name, ReceiveOptions{})
+	return err
+}
+
+// ReceiveImage creates an image from a full stream, or applies an incremental stream to it. The
+// image changes in one step, and gets a snapshot with the name of the stream's snapshot. A call
+// that was interrupted can be repeated, and then resumes.
+func ReceiveImage(ctx context.Context, c *client.Client, src Source, name string, o ReceiveOptions) (result Received, err error) {
+	h := src.Header()
+	if !h.Image {
+		return result, ashlar.E("receive", ashlar.Invalid, name, errors.New("the stream holds a volume, not an image"))
+	}
+	d := &client.ImageDiff{
+		Image: h.Name, BlockSize: h.BlockSize,
+		From: client.ImageSnapshot{Name: h.From.Name, UUID: h.From.ID, Size: h.FromSize},
+		To:   client.ImageSnapshot{Name: h.To.Name, UUID: h.To.ID, Size: h.Size},
+	}
+	result.Existed = true
+	write := func(image *client.ImageChanges) error {
+		result.Existed = false
+		return fillImage(ctx, src, image, o)
+	}
+	if err = c.ReceiveImage(ctx, name, d, write); !errors.Is(err, ashlar.Conflict) || !result.Existed {
+		return result, err
+	}
+	if !o.KeepDiverged {
+		return result, errDiverged(name, h.From.Name)
+	}
+	result.Diverged = divergedName()
+	if err := c.SnapshotImage(ctx, name+"@"+result.Diverged); err != nil {
+		return result, err
+	}
+	if err := c.RollbackImage(ctx, name+"@"+h.From.Name); err != nil {
+		return result, fmt.Errorf("the changes are kept in snapshot %s, but the rollback failed: %w", result.Diverged, err)
+	}
+	err = c.ReceiveImage(ctx, name, d, write)
+	return result, err
+}
+
+// imageWriter writes ranges concurrently as long as they ascend, and therefore do not overlap.
+type imageWriter struct {
+	image   *client.ImageChanges
+	writes  *errgroup.Group
+	failed  context.Context
+	end     uint64 // of the last range
+	written uint64 // the image has only zeros from here on
+}
+
+func fillImage(ctx context.Context, src Source, image *client.ImageChanges, o ReceiveOptions) error {
+	start, err := ParsePosition(image.Checkpoint)
+	if err != nil {
+		return err
+	}
+	w, due := &imageWriter{image: image}, newCheckpoints(o, start)
+	if h := src.Header(); !h.Full() || image.Checkpoint != "" {
+		w.written = image.Size()
+	}
+	err = src.Send(ctx, start, func(r *Record) error {
+		if due.before(r) {
+			if err := w.wait(); err != nil {
+				return err
+			}
+			if err := image.Save(ctx, r.At.String()); err != nil {
+				return err
+			}
+		}
+		return w.add(ctx, r)
+	})
+	return errors.Join(err, w.wait())
+}
+
+func (w *imageWriter) wait() error {
+	writes := w.writes
+	if w.writes, w.end = nil, 0; writes == nil {
+		return nil
+	}
+	return writes.Wait()
+}
+
+// add starts the write of a record. A restored chain may pass through other sizes. The image keeps
+// its final size, and drops what lies beyond.
+func (w *imageWriter) add(ctx context.Context, r *Record) error {
+	start, end := r.Offset, min(r.Offset+r.Size, w.image.Size())
+	if r.Kind == Resize {
+		start, end, w.written = r.Size, w.written, min(w.written, r.Size)
+	} else if r.Kind != Data && r.Kind != Zero {
+		return errOrder
+	}
+	if start >= end {
+		return nil
+	}
+	if start < w.end || w.writes != nil && w.failed.Err() != nil {
+		if err := w.wait(); err != nil {
+			return err
+		}
+	}
+	if w.writes == nil {
+		w.writes, w.failed = errgroup.WithContext(ctx)
+		w.writes.SetLimit(writesAtOnce)
+	}
+	if w.end = end; r.Kind == Data {
+		w.written = max(w.written, end)
+	}
+	w.writes.Go(func() error {
+		if r.Kind == Data {
+			return w.image.WriteAt(ctx, r.Data[:end-start], start, false)
+		}
+		return w.image.Zero(ctx, start, end-start)
+	})
+	return nil
+}

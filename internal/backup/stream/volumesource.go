@@ -1,0 +1,130 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/plumbing"
+	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// VolumeSource is the stream of a volume snapshot.
+type VolumeSource struct {
+	fs       *file.FS
+	header   Header
+	from, to client.VolumeSnapshot // from is zero in a full stream
+	warnings []string
+}
+
+// OpenVolume returns the changes of a volume between the snapshots with the names from and to, or
+// all of to if from is empty. The caller must close the source.
+func OpenVolume(ctx context.Context, c *client.Client, volume, from, to string) (*VolumeSource, error) {
+	v, err := c.Volume(ctx, volume)
+	if err != nil {
+		return nil, err
+	}
+	snapshots, err := v.WithContext(ctx).Snapshots()
+	if err != nil {
+		return nil, err
+	}
+	find := func(name string) (client.VolumeSnapshot, Snapshot, error) {
+		i := slices.IndexFunc(snapshots, func(s client.VolumeSnapshot) bool { return s.Name == name || s.Directory == name })
+		if i < 0 {
+			return client.VolumeSnapshot{}, Snapshot{}, ashlar.E("send", ashlar.NotExist, volume+"@"+name, errors.New("the volume has no such snapshot"))
+		}
+		s := snapshots[i]
+		return s, Snapshot{ID: strconv.FormatUint(s.ID, 10), Name: s.Name, Created: s.Created}, nil
+	}
+	s := &VolumeSource{header: Header{Name: volume}}
+	if s.to, s.header.To, err = find(to); err == nil && from != "" {
+		s.from, s.header.From, err = find(from)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if s.from.ID >= s.to.ID {
+		return nil, ashlar.E("send", ashlar.Invalid, volume+"@"+to, fmt.Errorf("snapshot %s must be older than this one", from))
+	}
+	if s.warnings, err = bucketWarnings(ctx, c, volume); err != nil {
+		return nil, err
+	}
+	if s.fs, err = plumbing.OpenFS(ctx, c, volume, nil); err != nil {
+		return nil, err
+	}
+	s.header.Source, s.header.Root = fmt.Sprintf("%v/%d", c.Cluster(), s.fs.Volume().ID), s.to.Root&inodeMask
+	return s, nil
+}
+
+// bucketWarnings names the S3 buckets of a volume, if the client's key may list them.
+func bucketWarnings(ctx context.Context, c *client.Client, volume string) ([]string, error) {
+	const namesMax = 5
+	buckets, err := c.Admin().Buckets(ctx)
+	if errors.Is(err, ashlar.Permission) {
+		return nil, nil
+	}
+	var names []string
+	for _, b := range slices.DeleteFunc(buckets, func(b admin.BucketInfo) bool { return b.Volume != volume }) {
+		names = append(names, b.Name)
+	}
+	if len(names) == 0 {
+		return nil, err
+	}
+	if len(names) > namesMax {
+		names = append(names[:namesMax], fmt.Sprintf("%d more", len(names)-namesMax))
+	}
+	return []string{fmt.Sprintf("volume %s has S3 buckets (%s); the copy lacks their old object versions, their keys that are not valid paths,"+
+		" and their settings; use an S3 client to copy those", volume, strings.Join(names, ", "))}, err
+}
+
+// Header implements [Source].
+func (s *VolumeSource) Header() Header { return s.header }
+
+// Warnings describes data of the volume that the stream lacks.
+func (s *VolumeSource) Warnings() []string { return s.warnings }
+
+// Close releases the source.
+func (s *VolumeSource) Close(ctx context.Context) error { return s.fs.Close(ctx) }
+
+// Send implements [Source].
+func (s *VolumeSource) Send(ctx context.Context, start Position, emit func(*Record) error) error {
+	err := runPipeline(ctx, start, emit, func(ctx context.Context, p *pipeline) error {
+		w := &treeWalk{pipeline: p, VolumeSource: s, unsent: map[ashlar.Inode]uint32{}}
+		if !s.header.Full() {
+			return w.changes(ctx)
+		}
+		root, err := s.fs.GetAttr(ctx, superuser, s.to.Root)
+		if err == nil {
+			err = w.entries(ctx, root.Inode)
+		}
+		if err != nil {
+			return err
+		}
+		return w.attributes(ctx, w.next(), root)
+	})
+	if err != nil {
+		return err
+	}
+	return s.checkSnapshots(ctx)
+}
+
+// checkSnapshots fails if a snapshot was deleted during the walk. Its files then looked absent.
+func (s *VolumeSource) checkSnapshots(ctx context.Context) error {
+	var list wire.SnapshotList
+	if err := s.fs.Do(ctx, superuser, &wire.ListSnapshots{Volume: s.fs.Volume().ID}, &list); err != nil {
+		return err
+	}
+	for _, want := range []client.VolumeSnapshot{s.from, s.to} {
+		if want.ID != 0 && !slices.ContainsFunc(list.List, func(x wire.VolumeSnapshot) bool { return x.ID == want.ID }) {
+			return ashlar.E("send", ashlar.NotExist, s.header.Name+"@"+want.Name, errors.New("the snapshot was deleted during the transfer"))
+		}
+	}
+	return nil
+}

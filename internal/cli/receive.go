@@ -1,0 +1,94 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
+)
+
+func newReceiveCmd(g *global) *cobra.Command {
+	var local, token, image bool
+	var o stream.ReceiveOptions
+	c := &cobra.Command{
+		Use: "receive TARGET", Short: "update a volume or image from a stream",
+		Long: `Reads a stream of "ashlar send" from standard input and applies it to TARGET, a
+volume or an image. It then takes a snapshot with the name of the sent one. Read
+the copy through that snapshot: a volume itself changes during a transfer.
+
+A full stream needs an empty volume, or the name of a new image. A stream of
+changes needs a target that has received the older snapshot, and has not changed
+since. If a transfer is interrupted, repeat it. It continues where it stopped.
+
+A full stream can also be unpacked into a new directory VOLUME:/PATH, or with
+--local into a directory or a raw file on this machine. Such a copy cannot
+receive changes later.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar receive copy < main.stream
+  ashlar receive copy --token
+  ashlar receive --local disk1.raw < disk1.stream`,
+		Args: args(1, 1),
+		RunE: func(c *cobra.Command, a []string) error {
+			ctx, target := c.Context(), a[0]
+			if token {
+				return g.session(ctx, func(cl *client.Client) error { return g.printResumeToken(ctx, cl, target, image) })
+			}
+			src, err := stream.NewReader(g.In)
+			if err != nil {
+				return err
+			}
+			if local || strings.Contains(target, ":") {
+				return g.restoreStream(ctx, src, target, local)
+			}
+			return g.session(ctx, func(cl *client.Client) error { return g.receive(ctx, cl, src, target, o) })
+		},
+	}
+	c.Flags().BoolVar(&local, "local", false, "write to this machine instead of a cluster")
+	c.Flags().BoolVar(&o.KeepDiverged, "keep-diverged", false, "if the target has changed, keep its state in a snapshot and roll it back")
+	c.Flags().BoolVar(&token, "token", false, "read no stream, and print the token for \"ashlar send --resume\"")
+	c.Flags().BoolVar(&image, "image", false, "with --token: TARGET is an image")
+	return c
+}
+
+func (g *global) printResumeToken(ctx context.Context, c *client.Client, target string, image bool) error {
+	at, err := stream.ResumePosition(ctx, c, target, image)
+	if err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, map[string]string{"token": at.String()})
+	}
+	_, err = fmt.Fprintln(g.Out, at)
+	return err
+}
+
+func (g *global) receive(ctx context.Context, c *client.Client, src stream.Source, target string, o stream.ReceiveOptions) error {
+	h, receive := src.Header(), stream.ReceiveVolume
+	if h.Image {
+		receive = stream.ReceiveImage
+	}
+	bar := newBar(g, "receiving", 0, true)
+	result, err := receive(ctx, c, stream.Observe(src, func(r *stream.Record) { bar.add(len(r.Data)) }), target, o)
+	bar.done(err)
+	switch {
+	case err != nil:
+		return err
+	case g.json:
+		return printJSON(g.Out, struct {
+			Snapshot string `json:"snapshot"`
+			stream.Received
+		}{h.To.Name, result})
+	case result.Existed:
+		g.sayf("%s already has snapshot %q", target, h.To.Name)
+		return nil
+	case result.Diverged != "":
+		g.sayf("kept the changes of %s in snapshot %s", target, result.Diverged)
+	}
+	g.sayf("received snapshot %q into %s", h.To.Name, target)
+	return nil
+}
