@@ -40,9 +40,17 @@ func (r *Run) matchFile(i *namespace.Inode) {
 		r.take(id, ino)
 		return
 	}
-	if _, inVolume := r.images[i.Volume]; inVolume && i.Attr.Nlink == 0 && i.Attr.Flags&ashlar.Held == 0 {
+	if namespace.IsHolder(i) {
+		if r.takenBy(id) == ino { // this run has made it
+			return
+		}
+		var err error
+		i.Attr.Mtime, err = namespace.ModifiedInSnapshots(r.Meta, i)
+		r.check(err)
+	} else if _, inVolume := r.images[i.Volume]; inVolume && i.Attr.Nlink == 0 && i.Attr.Flags&ashlar.Held == 0 {
 		// The masters would delete this temporary file, although it may have got a name since.
 		if r.live(id, l) || i.Cutting {
+			r.protectSnapshots(i, 0)
 			r.replaceLayer(i, 0)
 		}
 		return
@@ -225,6 +233,7 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	}
 	if len(changes) > 0 {
 		c.Modified = cmp.Or(t.written, r.Now)
+		r.protectSnapshots(i, top)
 	}
 	if t.frozen {
 		changes = append(changes, ashlar.ChangeSnapshotted)
@@ -276,6 +285,7 @@ func (r *Run) updateEmpty(i *namespace.Inode) {
 	if !r.images[i.Volume] { // zeros must not pass for the file's data
 		size = 0
 	}
+	r.protectSnapshots(i, 0)
 	r.replaceLayer(i, size)
 	r.report(i, size, []string{kind})
 }

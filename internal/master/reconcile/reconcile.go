@@ -52,7 +52,9 @@ type Run struct {
 	images  map[ashlar.VolumeID]bool // by volume: whether it holds images
 	imageOf map[ashlar.Inode]image   // by the file that holds its data
 	counts  map[string]uint64
-	err     error // the first; it ends the run at the next flush
+	// deletedSnapshots has the paths of the volume snapshots whose data is gone.
+	deletedSnapshots []string
+	err              error // the first; it ends the run at the next flush
 }
 
 // New begins a run.
@@ -179,6 +181,11 @@ func (r *Run) storeChanges() {
 		return ok
 	}
 	var n uint64
+	for _, path := range r.deletedSnapshots {
+		key.Store(r.Meta, key.Changed(n), &Change{ashlar.ChangedFile{Name: path, Changes: []string{ashlar.ChangeDeleted}}})
+		r.counts[ashlar.ChangeDeleted]++
+		n++
+	}
 	for cursor := []byte{}; cursor != nil && len(r.counts) > 0 && r.flush() == nil; {
 		files, next, _, err := namespace.ScanFiles(r.Meta, cursor, 16*pageSize, changed)
 		r.check(err)

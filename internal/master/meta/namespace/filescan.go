@@ -151,6 +151,11 @@ func (s *fileScan) visitInode(k, _ []byte) error {
 	if i == nil {
 		return err
 	}
+	if IsHolder(i) {
+		name, err := s.holderName(i)
+		s.found = append(s.found, FoundFile{name, i})
+		return err
+	}
 	if i.Attr.Nlink == 0 {
 		s.found = append(s.found, FoundFile{ashlar.FileName{Type: ashlar.NameNone}, i})
 		return nil

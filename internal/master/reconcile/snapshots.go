@@ -1,0 +1,58 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// protectSnapshots is called before a file gets data that differs from what the metadata knew. top is
+// its new top layer, or 0. Volume snapshots that have the old data keep it if the disks still do.
+// Otherwise they are deleted, because a snapshot must never show newer data.
+func (r *Run) protectSnapshots(i *namespace.Inode, top ashlar.LayerID) {
+	if !namespace.IsHolder(i) {
+		if !namespace.SharesData(r.Meta, i.Attr.Inode) {
+			return
+		}
+		if old := r.unchangedTop(i, i.Object.Layer, top); old != 0 {
+			object := wire.Object{Layer: old, Gen: r.layer(old).gen(), Layout: i.Object.Layout}
+			if old == i.Object.Layer {
+				object.Gen = max(object.Gen, i.Object.Gen)
+			}
+			holder, err := namespace.KeepForSnapshots(r.Meta, r.Now, i, object)
+			r.check(err)
+			r.take(old, holder)
+			return
+		}
+	}
+	paths, err := namespace.DeleteSnapshotsWith(r.Meta, r.Now, i)
+	r.check(err)
+	r.deletedSnapshots = append(r.deletedSnapshots, paths...)
+}
+
+// unchangedTop returns a free top layer, at or over a layer, that shows the data that the metadata
+// knows of a file. It returns 0 if there is none. A freeze gives its higher layer to the snapshots.
+func (r *Run) unchangedTop(i *namespace.Inode, id, except ashlar.LayerID) ashlar.LayerID {
+	l := r.layer(id)
+	if id == except || !r.live(id, l) || r.takenBy(id) != 0 || r.unfinishedFreeze(id, l) != nil {
+		return 0
+	}
+	if t := r.trailOf(i, id); !t.complete || t.written != 0 || t.truncated {
+		return 0
+	}
+	children := r.children(id)
+	if len(children) == 0 {
+		return id
+	}
+	if len(children) < wire.HeadsMax { // a merge may have begun to move data between the layers
+		return 0
+	}
+	for _, c := range slices.Backward(children) {
+		if top := r.unchangedTop(i, c, except); top != 0 {
+			return top
+		}
+	}
+	return 0
+}
