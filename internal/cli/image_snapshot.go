@@ -55,21 +55,31 @@ func (g *global) completeSnapshots(n int) func(*cobra.Command, []string, string)
 
 func newSnapshotCreateCmd(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use: "create IMAGE@NAME", Short: "take a snapshot of an image",
+		Use: "create IMAGE@NAME...", Short: "take a snapshot of one or more images",
 		Long: `Takes a snapshot of IMAGE and names it NAME. This is instant, and works while
 the image is in use. The snapshot is crash-consistent: it contains every
 acknowledged write, but no data that is still cached on the client.
 
+With several images, such as the disks of one virtual machine, all snapshots are
+of the same instant. The command creates all of them or none. It takes up to 64
+images, which may be in different pools.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image snapshot create disk1@monday
-  ashlar image snapshot create fast/db@before-upgrade`,
-		Args: args(1, 1), ValidArgsFunction: g.completeImages,
+  ashlar image snapshot create fast/db@before-upgrade
+  ashlar image snapshot create db-data@monday fast/db-log@monday`,
+		Args: args(1, -1),
+		ValidArgsFunction: func(c *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+			return g.completeImages(c, nil, prefix)
+		},
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.images(c.Context(), func(cl *client.Client) error {
-				if err := cl.SnapshotImage(c.Context(), a[0]); err != nil {
+				if err := cl.SnapshotImages(c.Context(), a...); err != nil {
 					return err
 				}
-				g.sayf("created snapshot %s", a[0])
+				for _, name := range a {
+					g.sayf("created snapshot %s", name)
+				}
 				return nil
 			})
 		},

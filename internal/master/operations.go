@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/audit"
 	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
@@ -163,6 +164,12 @@ func (l *lead) evaluatedAs(ctx context.Context, o *wire.Operation, as func(*wire
 				return nil, err
 			}
 			defer end() // until then nobody gets them back
+			continue
+		}
+		if n := (*namespace.NeedFreezes)(nil); errors.As(err, &n) {
+			if err := l.freezeTogether(ctx, n.List, o); err != nil {
+				return nil, err
+			}
 			continue
 		}
 		need := meta.AsNeedCut(err)

@@ -134,7 +134,7 @@ func (m *Operation) Fields(c *Codec) {
 func Changes(m Message) bool {
 	switch m := m.(type) {
 	case *SetAttr, *Make, *Link, *Remove, *Rename, *SetXattr, *RemoveXattr, *Reserve, *Commit, *Commits, *Grow, *Accessed,
-		*Journal, *JournalCommit, *Replay, *ReserveInodes, *Clone, *CloneInto, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetScrub, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *ReclaimLocks, *SetQuota,
+		*Journal, *JournalCommit, *Replay, *ReserveInodes, *Clone, *CloneInto, *CloneTogether, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetScrub, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *ReclaimLocks, *SetQuota,
 		*TakeTenant, *AdoptTenant, *Delegate, *LeaveTenant, *LapseTenant, *ClearTenant, *LabelTenant, *PutNotes, *PutDocuments,
 		*CreateBucket, *SetBucket, *DeleteBucket, *StageFiles, *PutObject, *DeleteObject, *SetObject, *BeginUpload, *ClaimPart, *CommitPart, *AbortUpload:
 		return true

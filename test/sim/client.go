@@ -172,6 +172,7 @@ var workloads = []struct {
 	{withChurn, (*worker).churn},
 	{withLarge, (*worker).growObject},
 	{withSmallFiles, (*worker).saveSmallFiles},
+	{withImageGroups, (*worker).useImageGroup},
 }
 
 // run starts the client's workers.

@@ -76,6 +76,9 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has(withLarge) && !r.c.conf.has(withS3) {
 		steps = append(steps, r.makeLargeBucket)
 	}
+	if r.c.conf.has(withImageGroups) {
+		steps = append(steps, r.makeImageGroup)
+	}
 	if r.c.conf.has("idle-image") {
 		steps = append(steps, r.makeIdleImage)
 	}

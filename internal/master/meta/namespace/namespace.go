@@ -193,6 +193,8 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 		reply, err = o.make(m)
 	case *wire.Link:
 		reply, err = o.link(m)
+	case *wire.CloneTogether:
+		reply, err = o.cloneTogether(m)
 	case *wire.Clone:
 		reply, err = o.clone(m)
 	case *wire.CloneInto:

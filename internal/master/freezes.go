@@ -1,0 +1,104 @@
+package master
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// joinAll is join for several layers. If a cut of any of them is under way, it returns that and starts nothing.
+func (c *cuts) joinAll(needs []*meta.NeedCut, start func()) *cutting {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range needs {
+		if k := c.active[n.Layer]; k != nil {
+			return k
+		}
+	}
+	for _, n := range needs {
+		c.active[n.Layer] = &cutting{ended: make(chan struct{})}
+	}
+	start()
+	return c.active[needs[len(needs)-1].Layer]
+}
+
+// freezeTogether is cut for a namespace.NeedFreezes.
+func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedCut, o *wire.Operation) error {
+	// One image that cannot be frozen would stop the writes to all others.
+	if slices.ContainsFunc(needs, func(n *meta.NeedCut) bool { return !l.canCut(n) }) {
+		return ashlar.E("snapshot images", ashlar.IO, "", errors.New("a placement group of an image is unavailable; run `ashlar status`, follow its advice, and then try again"))
+	}
+	var failure error
+	k := l.cuts.joinAll(needs, func() {
+		l.spawn(func() {
+			failure = l.makeFreezes(needs, o)
+			for _, n := range needs {
+				l.cuts.end(n.Layer)
+			}
+		})
+	})
+	select {
+	case <-k.ended:
+		return failure
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-l.ctx.Done():
+		return l.m.notLeader()
+	}
+}
+
+// makeFreezes is makeCut for freezes that begin and end together. After an error, driveCuts ends them.
+func (l *lead) makeFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
+	_, err := l.do(l.ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
+		for _, n := range needs {
+			if err := namespace.BeginCut(tx, n); err != nil {
+				tx.Rollback()
+				return nil, "", err
+			}
+		}
+		return nil, fmt.Sprintf("freezes of %d layers begin", len(needs)), nil
+	}))
+	if k := ashlar.KindOf(err); k == ashlar.WrongGeneration || k == ashlar.Busy {
+		return nil // the operation looks at the state again
+	} else if err != nil {
+		return err
+	}
+	var wg sync.WaitGroup
+	for _, n := range needs {
+		for i := range n.Cuts {
+			wg.Go(func() { l.sendCut(&n.Cuts[i]) })
+		}
+	}
+	if wg.Wait(); l.ctx.Err() != nil {
+		return l.m.notLeader()
+	}
+	var refusal error
+	_, err = l.do(l.ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+		done := *env
+		done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
+			return slices.ContainsFunc(needs, func(n *meta.NeedCut) bool { return n.Layer == layer && n.Gen == gen })
+		}
+		var note string
+		if _, note, refusal = l.leasing.Evaluate(tx, &done, o); refusal != nil {
+			tx.Rollback()
+		}
+		for _, n := range needs {
+			if err := namespace.FinishCut(tx, env.Timestamp(), n.Layer); err != nil {
+				tx.Rollback()
+				return nil, "", err
+			}
+		}
+		return nil, fmt.Sprintf("freezes of %d layers are done\n%s", len(needs), note), nil
+	}))
+	if err != nil {
+		return err
+	}
+	return refusal
+}

@@ -1,0 +1,58 @@
+package namespace
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// NeedFreezes is the error of a wire.CloneTogether whose sources are not frozen yet. The leader takes the
+// steps of a NeedCut for all of them, and ends all in one batch. No source accepts writes between its
+// freeze and that batch, so the clones are a state that existed.
+//
+// The operation is not stored with the freezes. A new leader ends them one by one without clones,
+// and the client's retry begins again.
+type NeedFreezes struct{ List []*NeedCut }
+
+// Error implements error.
+func (*NeedFreezes) Error() string { return "the images must first be frozen" }
+
+// Unwrap makes a NeedFreezes that reaches a client a refusal to be retried.
+func (*NeedFreezes) Unwrap() error { return ashlar.NotReady }
+
+// cloneTogether evaluates wire.CloneTogether.
+func (o *op) cloneTogether(m *wire.CloneTogether) (wire.Message, error) {
+	o.name = "clone"
+	need := new(NeedFreezes)
+	for n, c := range m.List {
+		src, err := o.file(c.Source)
+		if err != nil {
+			return nil, err
+		}
+		v, err := o.volumeOf(src)
+		if err != nil {
+			return nil, err
+		}
+		// Other files are written under leases, which this operation does not recall.
+		if !isImageVolume(v) || c.Replace || slices.ContainsFunc(m.List[:n], func(x wire.Clone) bool { return x.Source == c.Source }) {
+			return nil, o.reject(ashlar.Invalid, "the request must name different images, and new files for their clones")
+		}
+		var cut *NeedCut
+		if _, err := o.freeze(src); errors.As(err, &cut) && !cut.Pending {
+			need.List = append(need.List, cut)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if len(need.List) > 0 {
+		return nil, need
+	}
+	for n := range m.List {
+		if _, err := o.clone(&m.List[n]); err != nil {
+			return nil, ashlar.E(o.name, ashlar.IO, "", errors.New(err.Error())) // this kind takes the whole operation back
+		}
+	}
+	return &wire.Empty{}, nil
+}
