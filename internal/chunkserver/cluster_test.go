@@ -56,6 +56,7 @@ type fakeLeader struct {
 	refuse   bool                // reports of changes fail
 	changes  []wire.ReportChange // that were received
 
+	shared  ashlar.LayerID // that a snapshot shares
 	rules   []wire.PoolRule
 	origins map[ashlar.Inode]wire.Origin
 
@@ -148,6 +149,12 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	}
 	if _, ok := req.(*wire.TrackChanges); ok {
 		return f.trackChanges()
+	}
+	if m, ok := req.(*wire.CheckWrite); ok {
+		if m.Layer == f.shared {
+			return ashlar.WrongGeneration
+		}
+		return nil
 	}
 	n := f.byName[c.name]
 	if f.deaf[c.name] {

@@ -49,6 +49,12 @@ func (s *Server) handleCopyRange(ctx context.Context, r *rpc.Request) (wire.Mess
 	if err := checkWrite(w); err != nil {
 		return nil, err
 	}
+	if h := &r.Peer.Holder; !h.Administers() {
+		w.By = h
+	}
+	if err := t.askPermit(ctx, w); err != nil {
+		return nil, err
+	}
 	return nil, t.write(ctx, w)
 }
 

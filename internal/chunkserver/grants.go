@@ -39,6 +39,7 @@ func (s *Server) granted(r *rpc.Request) error {
 		}
 		return s.takeGrant(h, &wire.Address{Layer: m.Than, Grant: m.ThanGrant}, read)
 	case *wire.Write:
+		m.By = h
 		return s.takeGrant(h, &m.Address, write)
 	case *wire.CopyRange:
 		return cmp.Or(s.takeGrant(h, &m.Address, write), s.takeGrant(h, &m.Source, read))

@@ -123,7 +123,7 @@ func (s *Server) directWrite(r *rpc.Request, _ bool) (wire.Message, error, rpc.O
 	}
 	t.mu.Lock()
 	free, alone := t.sm.Free(span(w.Layer, w.Chunk, w.Off, w.Len, false))
-	ok := free && t.readyLocked(w.Epoch) == nil
+	ok := free && t.readyLocked(w.Epoch) == nil && t.permitted(w) == nil
 	t.mu.Unlock()
 	if !ok || !alone && !t.plain(w) {
 		return nil, nil, rpc.Declined

@@ -41,6 +41,7 @@ type seat struct {
 	closing bool
 	notices commitNotices
 	renewal renewal
+	permits permits
 
 	// pass is that of the last Catchup in its epoch; copying counts what is
 	// being changed for one.
@@ -140,7 +141,7 @@ func (t *seat) gate(op *replication.Op) error {
 		return ashlar.Stale
 	}
 	t.noteCut(op.Write.Layer, op.Write.Gen)
-	return nil
+	return t.permitted(op.Write)
 }
 
 // step calls f on the state machine and carries out what follows. What is to

@@ -43,6 +43,9 @@ func (l *life) write(ctx context.Context, r *rpc.Request, w *wire.Write, served 
 	if err != nil {
 		return err
 	}
+	if err := t.askPermit(ctx, w); err != nil {
+		return err
+	}
 	if _, limited := ctx.Deadline(); !limited && t.plain(w) {
 		return t.writeLater(ctx, r, w, served)
 	}

@@ -56,6 +56,7 @@ func (m *Master) handle(s registry) {
 	led(&wire.ReportSynced{}, (*lead).reportSynced)
 	led(&wire.TrackChanges{}, (*lead).trackChanges)
 	led(&wire.ReportChange{}, (*lead).reportChange)
+	led(&wire.CheckWrite{}, (*lead).checkWrite)
 	led(&wire.RenewEpoch{}, (*lead).renewEpoch)
 	led(&wire.ReportLatency{}, (*lead).reportLatency)
 	led(&wire.ReportDisk{}, (*lead).reportDisk)

@@ -96,6 +96,9 @@ type Write struct {
 	ChunkSize uint32
 	Sums      []uint32
 	Data      []byte // payload; Len bytes unless WriteZero
+
+	// By is the client key that sent the write, unless that is an administrator key. It is not sent.
+	By *Holder
 }
 
 // Kind implements Message.

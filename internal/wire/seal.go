@@ -8,12 +8,16 @@ const (
 	kindSealGroups      Kind = 940
 	kindSealGroupsReply Kind = 941
 	kindSyncReplicas    Kind = 942
+	kindCheckWrite      Kind = 943
+	kindCheckWriteReply Kind = 944
 )
 
 var (
 	_ = register[SealGroups]()
 	_ = register[SealGroupsReply]()
 	_ = register[SyncReplicas]()
+	_ = register[CheckWrite]()
+	_ = register[CheckWriteReply]()
 )
 
 // GroupEpoch is a placement group with one of its epochs.
@@ -28,7 +32,8 @@ func groupEpoch(c *Codec, g *GroupEpoch) {
 }
 
 // SealGroups asks a chunkserver which of some groups it serves as their primary in the given
-// epochs. It waits briefly for groups that are about to serve. Answer: SealGroupsReply.
+// epochs. It waits briefly for groups that are about to serve. Each group forgets the answers to
+// CheckWrite, and ends the writes that they have permitted. Answer: SealGroupsReply.
 type SealGroups struct {
 	Term   uint64 // as in Cut
 	Groups []GroupEpoch
@@ -77,3 +82,32 @@ func (m *SyncReplicas) Fields(c *Codec) {
 		U32(c, &r.Disk)
 	})
 }
+
+// CheckWrite asks the leader whether a client key may write to a layer without changing a volume
+// snapshot. Answer: CheckWriteReply, or ashlar.WrongGeneration or ashlar.Stale for a refusal.
+type CheckWrite struct {
+	Volumes []ashlar.VolumeID // of the key; empty for all
+	Inode   ashlar.Inode      // that has the layer, according to the client
+	Layer   ashlar.LayerID
+}
+
+// Kind implements Message.
+func (*CheckWrite) Kind() Kind { return kindCheckWrite }
+
+// Fields implements Message.
+func (m *CheckWrite) Fields(c *Codec) {
+	U32s(c, &m.Volumes, BodyMax/4)
+	U64(c, &m.Inode)
+	U64(c, &m.Layer)
+}
+
+// CheckWriteReply permits writes to the layer until the next SealGroups.
+type CheckWriteReply struct {
+	NoSnapshots bool // none of the key's volumes has a snapshot, so the answer applies to all layers
+}
+
+// Kind implements Message.
+func (*CheckWriteReply) Kind() Kind { return kindCheckWriteReply }
+
+// Fields implements Message.
+func (m *CheckWriteReply) Fields(c *Codec) { Bool(c, &m.NoSnapshots) }

@@ -26,10 +26,7 @@ func changeBucket(tx Tx, env *namespace.Env, call *namespace.Call) (wire.Message
 
 // Uptime returns the stored value of the clock that bounds retention periods. ok is false if no
 // object was ever locked.
-func Uptime(tx Tx) (uptime int64, ok bool, err error) {
-	n, ok, err := key.LoadNumber(tx, key.Uptime())
-	return int64(n), ok, err
-}
+func Uptime(tx Tx) (uptime int64, ok bool, err error) { return namespace.Uptime(tx) }
 
 // SetUptime stores the clock that bounds retention periods.
-func SetUptime(tx Tx, uptime int64) { key.StoreNumber(tx, key.Uptime(), uint64(uptime)) }
+func SetUptime(tx Tx, uptime int64) { namespace.SetUptime(tx, uptime) }

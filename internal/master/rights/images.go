@@ -98,6 +98,9 @@ func (c *check) opens(m *wire.Open) {
 
 // shielded tells whether a file in an answer is of an image or a snapshot that is not to be written.
 func (c *check) shielded(reply wire.Message, a *ashlar.Attr) bool {
+	if a != nil && wire.InSnapshot(a.Inode) {
+		return true
+	}
 	if list, ok := reply.(*wire.ReaddirReply); ok { // all are of one volume, and no owner asks so
 		_, hidden := c.imagePool(list.Dir.Attr.Inode)
 		return hidden

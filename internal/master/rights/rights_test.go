@@ -18,12 +18,12 @@ import (
 )
 
 func TestEveryKindIsDecided(t *testing.T) {
-	const both = " GetGroups GetStatus GetStatusPage ListDocuments WatchDocuments "
+	const both = " GetGroups GetStatus GetStatusPage ListDocuments WatchDocuments ListSnapshots "
 	requests := strings.Fields(both + "FindLeader SessionOpen SessionHello SessionRenew SessionClose WatchLeases WatchRecalls")
 	reads := strings.Fields(both + `Outcome FindVolume Lookup GetAttr Readlink Readdir GetXattr GetXattrs ListXattr StatFS StatSpace GetQuotas Access Open
 		Release GetJournalKinds GetClock AcquireLease ReturnLeases TestLock SetLock WaitLock ReclaimLocks SetName WaitName WatchName`)
 	changes := strings.Fields(`Make Link Remove Rename Clone CloneInto SetXattr RemoveXattr SetAttr Accessed ReserveInodes Journal JournalCommit Replay
-		GetAllowance Reserve Grow Commit Commits RaiseLeases DelegateLocks ReturnLocks`)
+		GetAllowance Reserve Grow Commit Commits RaiseLeases DelegateLocks ReturnLocks CreateSnapshot DeleteSnapshot`)
 	w := newWorld(t)
 	for _, k := range wire.Kinds() {
 		m := wire.New(k)
@@ -75,7 +75,9 @@ func walk(v reflect.Value, f func(reflect.Value)) {
 // harmless has a message name only what is ours, and returns where it names inodes.
 func (w *world) harmless(m wire.Message) (inos []*ashlar.Inode) {
 	name := "ours:lock"
-	switch m.(type) {
+	switch m := m.(type) {
+	case *wire.CreateSnapshot:
+		m.Temporary = true
 	case *wire.FindVolume:
 		name = "ours"
 	case *wire.ListDocuments, *wire.WatchDocuments:
@@ -85,6 +87,8 @@ func (w *world) harmless(m wire.Message) (inos []*ashlar.Inode) {
 		switch p := v.Addr().Interface().(type) {
 		case *ashlar.Inode:
 			*p, inos = w.ours.file, append(inos, p)
+		case *ashlar.VolumeID:
+			*p = w.ours.ID
 		case *string:
 			*p = name
 		case *wire.Message:

@@ -101,6 +101,11 @@ var _ = []bool{
 		}
 	}),
 
+	// Volume snapshots.
+	allow(alone|inSession, func(c *check, m *wire.ListSnapshots) { c.seesVolume(m.Volume) }),
+	allow(inSession, (*check).createsSnapshot),
+	allow(inSession, (*check).deletesSnapshot),
+
 	// Leases.
 	allow(alone, always[*wire.WatchLeases]),
 	allow(alone, always[*wire.WatchRecalls]),

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -48,7 +47,7 @@ func (b *bucketOp) storeLock(i *Inode, h hold) {
 		i.Attr.Flags |= ashlar.WriteOnce
 	}
 	if h.Lock.Mode != wire.NoRetention {
-		key.StoreNumber(b.tx, key.Uptime(), uint64(b.env.Uptime))
+		SetUptime(b.tx, b.env.Uptime)
 	}
 }
 

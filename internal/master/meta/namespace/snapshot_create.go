@@ -198,6 +198,7 @@ func BeginSnapshot(tx key.Tx, now int64, n *NeedSnapshot) (*Snapshot, error) {
 	s.Root = ashlar.InPartition[ashlar.Inode](o.snapshotsOf(n.Volume).state.takeSlot(all), uint64(v.Root))
 	o.storeSnapshot(s)
 	o.storeSnapshotState(n.Volume, append(all, s), dir)
+	o.guardSnapshots()
 	if n.Rollback != 0 {
 		key.Store(tx, key.Rollback(n.Volume), &rollback{Target: n.Rollback, Safety: s.ID})
 	}

@@ -173,6 +173,7 @@ func (o *op) passOn(volume ashlar.VolumeID, v key.Versioned, id, previous uint64
 func (o *op) removeSnapshot(s *Snapshot, rest []*Snapshot) {
 	o.tx.Delete(key.Snapshot(s.Volume, s.Slot()))
 	o.tx.Delete(key.SnapshotWork(s.Volume, s.Slot()))
+	o.guardSnapshots()
 	o.storeSnapshotState(s.Volume, rest, o.snapshotsOf(s.Volume).state.Dir)
 	if _, exists := o.tx.Get(key.Volume(s.Volume)); !exists && len(rest) == 0 {
 		o.tx.Delete(key.SnapshotState(s.Volume))

@@ -1,0 +1,142 @@
+package reconcile
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/metatest"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// snapshot takes a snapshot of the volume.
+func (w *world) snapshot(name string) *wire.VolumeSnapshot {
+	m := &wire.CreateSnapshot{Volume: namespace.VolumeOfInode(&w.meta, w.root), Name: name}
+	need := &namespace.NeedSnapshot{CreateSnapshot: *m}
+	w.ok(namespace.PrepareSnapshot(&w.meta, backedUp-1, need))
+	s, err := namespace.BeginSnapshot(&w.meta, backedUp-1, need)
+	w.ok(err)
+	env := &namespace.Env{Now: backedUp - 1, Opens: metatest.Opens{}, Sealed: s.ID}
+	reply, _, _, err := namespace.Evaluate(&w.meta, env, &namespace.Call{Cred: &ashlar.Cred{}, Body: m})
+	w.ok(err)
+	return reply.(*wire.VolumeSnapshot)
+}
+
+// wantInSnapshot checks the data that a snapshot has of a file.
+func (w *world) wantInSnapshot(s *wire.VolumeSnapshot, f *wire.Entry, layer ashlar.LayerID, size uint64) {
+	w.Helper()
+	value, ok, err := namespace.GetInSnapshot(&w.meta, key.Inode(ashlar.InPartition[ashlar.Inode](ashlar.PartitionOf(s.Root), uint64(f.Attr.Inode))))
+	if w.ok(err); !ok {
+		w.Fatalf("snapshot %s lacks the file", s.Name)
+	}
+	var i namespace.Inode
+	w.ok(key.Decode(value, &i))
+	w.want(&wire.Entry{Attr: i.Attr, Object: i.Object}, layer, 1, size)
+}
+
+func TestASnapshotKeepsItsDataWhenAFileWasWrittenAfterTheBackup(t *testing.T) {
+	w := newWorld(t)
+	f := w.file("f", 10)
+	s := w.snapshot("monday")
+	head := w.backUp()
+	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, backedUp-1)
+	w.gen(1, f.Object.Layer, 2)
+	w.stack(1, f.Object.Layer, head, head+1)
+	w.chunk(1, head, 0, 20, f.Attr.Inode, backedUp+1)
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeSnapshotted: 1})
+	w.want(w.lookup("f"), head, 1, 20)
+	w.wantInSnapshot(s, f, head+1, 10)
+}
+
+func TestOnlyTheSnapshotsWhoseDataIsGoneAreDeletedByARestore(t *testing.T) {
+	w := newWorld(t)
+	kept := w.file("kept", 10)
+	first := w.snapshot("first")
+	w.do(&wire.Remove{Parent: w.root, Name: "kept"})
+	w.file("gone", 10)
+	w.snapshot("second")
+	w.do(&wire.Remove{Parent: w.root, Name: "gone"})
+	written := w.file("written", 10)
+	w.snapshot("third")
+	w.backUp()
+	w.chunk(1, kept.Object.Layer, 0, 10, kept.Attr.Inode, backedUp-1)
+	w.chunk(1, written.Object.Layer, 0, 10, written.Attr.Inode, backedUp+1)
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeDeleted: 3}) // two snapshots and a holder
+	w.wantInSnapshot(first, kept, kept.Object.Layer, 10)
+	var listed []string
+	lo, hi := key.Range(0, key.KindChanged)
+	w.meta.Scan(lo, hi, func(_, v []byte) bool {
+		var c Change
+		w.ok(key.Decode(v, &c))
+		listed = append(listed, c.Name)
+		return true
+	})
+	if slices.Sort(listed); !slices.Equal(listed, []string{"v:/.snapshots/second", "v:/.snapshots/third", "v:/written"}) {
+		t.Errorf("the restore lists %q", listed)
+	}
+	list := w.do(&wire.ListSnapshots{Volume: namespace.VolumeOfInode(&w.meta, w.root)}).(*wire.SnapshotList)
+	if len(list.List) != 1 || list.List[0].Name != "first" {
+		t.Errorf("the snapshots are %+v", list.List)
+	}
+}
+
+func TestAScanNamesADeletedFileByItsPathInASnapshot(t *testing.T) {
+	w := newWorld(t)
+	w.file("f", 10)
+	w.snapshot("monday")
+	w.do(&wire.Remove{Parent: w.root, Name: "f"})
+	found, _, _, err := namespace.ScanFiles(&w.meta, nil, 1000, func(*namespace.Inode) bool { return true })
+	if w.ok(err); len(found) != 1 || found[0].Name.Text() != "v:/.snapshots/monday/f" {
+		t.Errorf("the scan finds %+v", found)
+	}
+}
+
+func TestAKeyMayNotWriteToDataThatASnapshotShares(t *testing.T) {
+	w := newWorld(t)
+	shared := w.file("shared", 10)
+	check := func(ino ashlar.Inode, layer ashlar.LayerID, volumes ...ashlar.VolumeID) (*wire.CheckWriteReply, error) {
+		return namespace.CheckWrite(&w.meta, &wire.CheckWrite{Volumes: volumes, Inode: ino, Layer: layer})
+	}
+	if r, err := check(shared.Attr.Inode, shared.Object.Layer); err != nil || !r.NoSnapshots {
+		t.Errorf("without snapshots: %+v, %v", r, err)
+	}
+	w.snapshot("monday")
+	fresh := w.file("fresh", 10)
+	if r, err := check(fresh.Attr.Inode, fresh.Object.Layer); err != nil || r.NoSnapshots {
+		t.Errorf("a new file: %+v, %v", r, err)
+	}
+	if r, err := check(0, 0, 99); err != nil || !r.NoSnapshots {
+		t.Errorf("a key of another volume: %+v, %v", r, err)
+	}
+	for _, claimed := range []ashlar.Inode{shared.Attr.Inode, fresh.Attr.Inode} {
+		if _, err := check(claimed, shared.Object.Layer); ashlar.KindOf(err) != ashlar.WrongGeneration {
+			t.Errorf("the shared layer as that of inode %d: %v", claimed, err)
+		}
+	}
+}
+
+func TestAnOlderMasterCannotReadItsUptimeWhileASnapshotExists(t *testing.T) {
+	w := newWorld(t)
+	olderMaster := func() error {
+		_, _, err := key.LoadNumber(&w.meta, key.Uptime())
+		return err
+	}
+	s, volume := w.snapshot("monday"), namespace.VolumeOfInode(&w.meta, w.root)
+	if _, used, err := namespace.Uptime(&w.meta); used || err != nil || olderMaster() == nil {
+		t.Errorf("with a snapshot: used %v, %v; an older master gets %v", used, err, olderMaster())
+	}
+	if namespace.SetUptime(&w.meta, 7); olderMaster() == nil {
+		t.Error("storing the uptime lets an older master lead")
+	}
+	w.do(&wire.DeleteSnapshot{Volume: volume, ID: s.ID})
+	for d := (&namespace.SnapshotDeletion{Volume: volume, ID: s.ID}); d != nil; {
+		var err error
+		d, err = d.Continue(&w.meta, 100)
+		w.ok(err)
+	}
+	if n, _, err := key.LoadNumber(&w.meta, key.Uptime()); n != 7 || err != nil {
+		t.Errorf("after the last snapshot, an older master reads %d, %v", n, err)
+	}
+}

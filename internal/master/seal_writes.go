@@ -1,0 +1,19 @@
+package master
+
+import (
+	"context"
+
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
+	"github.com/ashlarfs/ashlar/internal/transport/rpc"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// checkWrite serves wire.CheckWrite.
+func (l *lead) checkWrite(ctx context.Context, r *rpc.Request) (wire.Message, error) {
+	if err := nodeOnly(r); err != nil {
+		return nil, err
+	}
+	return l.readConfirmed(ctx, "check write", func(tx *plain) (wire.Message, error) {
+		return namespace.CheckWrite(tx, r.Msg.(*wire.CheckWrite))
+	})
+}
