@@ -26,7 +26,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD       := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 INTEGRATION := $(BUILD) test -tags integration
 
-.PHONY: help build run test test-full stages applications guests-long nfstest smb-long bench-smb damage-all sim sim-scale chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
+.PHONY: help build run test test-full stages applications guests-long nfstest backup-peers smb-long bench-smb damage-all sim sim-scale chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
@@ -105,6 +105,10 @@ bench-nfs: deps build ## benchmark NFS against Ganesha and knfsd, and measure th
 bench-s3: deps build ## benchmark S3 against MinIO, SeaweedFS and a mount (fail on a missed target: BENCH=-bars)
 	scripts/deps.sh s3-peers
 	$(BUILD) run ./test/bench/s3 -bin $(ASHLAR) $(BENCH)
+
+backup-peers: deps ## back up to SeaweedFS, destroy the cluster, and restore
+	scripts/deps.sh s3-peers
+	$(INTEGRATION) -count 1 -v -run 'Backup.*SeaweedFS' ./test/integration/s3 -peers
 
 smb-long: deps ## run the long SMB tests: smbtorture, every gateway failure, and Active Directory (a newer Samba, without smbtorture: SAMBA=debian13 or SAMBA=backports)
 	scripts/deps.sh domain

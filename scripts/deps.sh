@@ -19,7 +19,7 @@
 #   scripts/deps.sh s3       also the S3 clients that test/integration/s3 runs. With micromamba, it installs
 #                            current versions from conda-forge in ~/.cache/ashlar, or in ASHLAR_CACHE. Otherwise
 #                            it installs Debian's versions, which lack OpenTofu and DuckDB.
-#   scripts/deps.sh s3-peers  also MinIO and SeaweedFS for make bench-s3. This needs micromamba.
+#   scripts/deps.sh s3-peers  also MinIO and SeaweedFS for make bench-s3 and make backup-peers. This needs micromamba.
 set -euo pipefail
 
 # conda NAME PACKAGE... installs conda-forge packages in the directory NAME of the cache. It fails without micromamba.

@@ -30,6 +30,7 @@ jobs:
           - { run: make chaos-nfs DURATION=40m, minutes: 90 }
           - { run: make guests-long, minutes: 90 }
           - { run: make nfstest, minutes: 90 }
+          - { run: make backup-peers, minutes: 30 }
           - { run: make applications, minutes: 90 }
           - { run: make backup-scale, minutes: 90 }
           - { run: make entries, minutes: 200 }

@@ -10,8 +10,11 @@ this program, the store and the private key.
 
 "ashlar metadata backup" is different. It saves the masters' metadata and no
 file contents, for a cluster that has lost its masters but still has its disks.`,
-		`  ashlar backup list /mnt/backup
-  ashlar backup verify /mnt/backup nightly`,
+		`  ashlar backup keygen backup.key
+  ashlar backup add nightly main: /mnt/backup --node n1 --key-file backup.key
+  ashlar backup status
+  ashlar backup restore /mnt/backup nightly main:/restored --key-file backup.key`,
+		newBackupKeygenCmd(g), newBackupAddCmd(g), newBackupSetCmd(g), newBackupRemoveCmd(g), newBackupRunCmd(g), newBackupStatusCmd(g),
 		newBackupListCmd(g), newBackupVerifyCmd(g), newBackupRestoreCmd(g),
 	)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
 )
@@ -17,32 +18,36 @@ type listedBackup struct {
 func newBackupListCmd(g *global) *cobra.Command {
 	var so storeOptions
 	c := &cobra.Command{
-		Use: "list STORE [JOB]", Short: "list the backups in a store",
-		Long: `Lists the complete backups of one job or of all jobs, oldest first. It needs
-neither a cluster nor the private key.
+		Use: "list [STORE] [JOB]", Short: "list the backups in a store",
+		Long: `Lists the complete backups of one job or of all jobs, oldest first. It does not
+need the private key. With STORE, it needs no cluster. A single argument is a
+store if it contains a slash, and otherwise a job.
 
-` + storeHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage),
+` + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar backup list /mnt/backup
   ashlar backup list /mnt/backup nightly -json`,
 		Args: args(1, 2),
 		RunE: func(c *cobra.Command, a []string) error {
-			s, err := so.open(c.Context(), g, a[0])
+			open, jobs, all := so.open, a[1:], []listedBackup{}
+			if len(a) == 1 && job.ValidName(a[0]) {
+				open, jobs = so.openOfJob, a
+			}
+			s, err := open(c.Context(), g, a[0])
 			if err != nil {
 				return err
 			}
-			jobs, all := a[1:], []listedBackup{}
 			if len(jobs) == 0 {
 				if jobs, err = repository.Jobs(c.Context(), s); err != nil {
 					return err
 				}
 			}
-			for _, job := range jobs {
-				backups, err := repository.Open(s, job).List(c.Context())
+			for _, name := range jobs {
+				backups, err := repository.Open(s, name).List(c.Context())
 				if err != nil {
 					return err
 				}
 				for _, b := range backups {
-					all = append(all, listedBackup{job, b})
+					all = append(all, listedBackup{name, b})
 				}
 			}
 			return g.printBackups(all)

@@ -28,24 +28,24 @@ func newBackupRestoreCmd(g *global) *cobra.Command {
 	var so storeOptions
 	var o restoreOptions
 	c := &cobra.Command{
-		Use: "restore STORE JOB TARGET", Short: "restore a volume, a part of one, or an image from a backup",
+		Use: "restore [STORE] JOB TARGET", Short: "restore a volume, a part of one, or an image from a backup",
 		Long: `Restores the newest backup of a job, or the one that --backup names. It needs
 only the store and the private key. It keeps an index of the backup in the
 directory for temporary files while it runs.
 
-` + restoreTargetHelp + "\n\n" + storeHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+` + restoreTargetHelp + "\n\n" + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup restore /mnt/backup nightly main:/restored --key-file nightly.key
   ashlar backup restore /mnt/backup nightly out --local --path /etc/hosts --key-file nightly.key`,
-		Args: args(3, 3),
+		Args: args(2, 3),
 		RunE: func(c *cobra.Command, a []string) error {
 			if o.keyFile == "" {
 				return usagef("a restore needs the private key of the backup; give its file with --key-file")
 			}
-			s, err := so.open(c.Context(), g, a[0])
+			r, err := so.openRepository(c.Context(), g, a[:len(a)-1])
 			if err != nil {
 				return err
 			}
-			return g.restoreBackup(c.Context(), repository.Open(s, a[1]), o, a[2])
+			return g.restoreBackup(c.Context(), r, o, a[len(a)-1])
 		},
 	}
 	so.addFlags(c)

@@ -8,6 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 )
 
@@ -15,6 +18,11 @@ import (
 const storeHelp = `STORE is a directory, or s3://BUCKET/PREFIX together with --endpoint and
 --access-key. The secret key is read from --secret-key-file, the environment
 variable AWS_SECRET_ACCESS_KEY, the terminal or standard input.`
+
+// jobStoreHelp describes a command line without STORE.
+const jobStoreHelp = storeHelp + `
+
+If you omit STORE, the cluster supplies the job's store and its credentials.`
 
 // storeOptions are the flags that say how to reach a backup store.
 type storeOptions struct {
@@ -39,14 +47,21 @@ func (o *storeOptions) read(g *global, location string) (c store.Config, secret 
 	if c.Authorities, err = g.readAuthorities(o.caFile); err != nil {
 		return c, "", err
 	}
-	if c.IsS3() && c.AccessKey == "" {
+	switch _, inTerminal := g.environment.(terminalEnv); {
+	case !inTerminal && !c.IsS3():
+		return c, "", usagef("the console accepts only a store of the form s3://BUCKET/PREFIX: for a directory, run the command in a terminal")
+	case inTerminal && c.IsS3() && c.AccessKey == "":
 		c.AccessKey = os.Getenv("AWS_ACCESS_KEY_ID")
 	}
 	if c, err = c.Clean(); err != nil || !c.IsS3() {
 		return c, "", err
 	}
-	secret, err = g.readCredential(o.secretFile, "AWS_SECRET_ACCESS_KEY", "secret key of "+c.AccessKey)
+	secret, err = o.readSecretKey(g)
 	return c, secret, err
+}
+
+func (o *storeOptions) readSecretKey(g *global) (string, error) {
+	return g.readCredential(o.secretFile, "AWS_SECRET_ACCESS_KEY", "S3 secret key")
 }
 
 // open opens the store that an argument names.
@@ -61,4 +76,40 @@ func (o *storeOptions) open(_ context.Context, g *global, arg string) (_ store.S
 		return nil, err
 	}
 	return store.Open(c, secret)
+}
+
+// openRepository opens the backups that the arguments [STORE] JOB name.
+func (o *storeOptions) openRepository(ctx context.Context, g *global, a []string) (*repository.Repository, error) {
+	name := a[len(a)-1]
+	var s store.Store
+	var err error
+	if len(a) == 1 {
+		s, err = o.openOfJob(ctx, g, name)
+	} else {
+		s, err = o.open(ctx, g, a[0])
+	}
+	return repository.Open(s, name), err
+}
+
+// openOfJob opens the store of one of the cluster's jobs.
+func (o *storeOptions) openOfJob(ctx context.Context, g *global, name string) (s store.Store, err error) {
+	switch {
+	case !job.ValidName(name):
+		return nil, usagef("an argument is missing: give the store, and after it the name of the job")
+	case *o != storeOptions{}:
+		return nil, usagef("the S3 options need the argument STORE: give it before the name of the job")
+	}
+	err = g.admin(func(a *admin.Conn) error {
+		j, err := job.Read(ctx, a, name)
+		if err != nil {
+			return err
+		}
+		j.Bandwidth = 0 // which limits only the job's own work
+		if s, err = j.OpenStore(ctx, a); err != nil || j.IsS3() {
+			return err
+		}
+		_, err = s.List(ctx, name+"/")
+		return hintf(err, "the directory is on node %s: run the command there, or use the console of that node", strings.Join(j.Nodes, " and "))
+	})
+	return s, err
 }

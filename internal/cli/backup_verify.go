@@ -14,25 +14,25 @@ func newBackupVerifyCmd(g *global) *cobra.Command {
 	var so storeOptions
 	var id, keyFile string
 	c := &cobra.Command{
-		Use: "verify STORE JOB", Short: "check that the backups of a job are intact",
+		Use: "verify [STORE] JOB", Short: "check that the backups of a job are intact",
 		Long: `Reads the backups of a job and names every object that is missing or damaged.
 Without --key-file it compares checksums. With the private key it also decrypts
-and decodes all data. It needs no cluster.
+and decodes all data. With STORE, it needs no cluster.
 
-` + storeHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound),
+` + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound),
 		Example: `  ashlar backup verify /mnt/backup nightly
   ashlar backup verify /mnt/backup nightly --key-file nightly.key`,
-		Args: args(2, 2),
+		Args: args(1, 2),
 		RunE: func(c *cobra.Command, a []string) error {
 			keys, err := g.readBackupKeys(keyFile)
 			if err != nil {
 				return err
 			}
-			s, err := so.open(c.Context(), g, a[0])
+			r, err := so.openRepository(c.Context(), g, a)
 			if err != nil {
 				return err
 			}
-			return g.verifyBackups(c.Context(), repository.Open(s, a[1]), repository.VerifyOptions{ID: id, Identities: keys})
+			return g.verifyBackups(c.Context(), r, repository.VerifyOptions{ID: id, Identities: keys})
 		},
 	}
 	so.addFlags(c)

@@ -52,6 +52,8 @@ var sourcesByCommand = map[string]choiceSource{
 	"alert add mail ADDRESS": nil, "alert tls": fixedChoices(alert.MailTLS...), "alert add webhook format": fixedChoices(alert.Formats...),
 	"alert remove NAME": alertChoices(receiverNames), "alert test NAME": alertChoices(receiverNames),
 
+	"backup JOB": completed((*global).completeBackupJobs), "backup node": nodeChoices, "backup VOLUME:|IMAGE": either(pathChoices, imageChoices),
+
 	"bucket NAME": bucketChoices, "bucket create NAME": nil, "bucket set versioning": fixedChoices("enabled", "suspended"),
 
 	"console logout NAME": orOther(consoleUserChoices), "console user NAME": consoleUserChoices, "console user add NAME": orOther(consoleUserChoices),

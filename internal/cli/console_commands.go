@@ -34,6 +34,7 @@ type offer struct {
 const bearerToken = "bearer token, if the server requires one"
 
 const (
+	backupFlagNames = "public-key every at time-zone keep full-every verify-every grace bandwidth node endpoint region virtual-hosted access-key ca-file"
 	poolFlagNames   = "replicas write-min domain labels repair-after repair-bandwidth"
 	keyFlagNames    = "volume images read-only squash from admin encrypt s3 bucket uid gid create-in bypass-governance access-key"
 	layoutFlagNames = "chunk-size stripe-unit stripe-width"
@@ -64,6 +65,13 @@ var offers = map[string]offer{
 	"alert silence":       {grant: operates},
 	"alert test":          {grant: operates, flags: "every-node"},
 	"alert unsilence":     {grant: operates},
+
+	"backup add":     {grant: changes, flags: backupFlagNames, secret: "S3 secret key"},
+	"backup remove":  {grant: destroys},
+	"backup restore": {grant: changes, args: "JOB DESTINATION", flags: "backup path key-file", silent: true},
+	"backup run":     {grant: operates, flags: "full verify", fixed: map[string]string{"detach": "true"}},
+	"backup set":     {grant: changes, flags: backupFlagNames, secret: "S3 secret key, only with an access key"},
+	"backup status":  {grant: shows},
 
 	"bucket create": {grant: changes, flags: "versioning object-lock retention public-read"},
 	"bucket info":   {grant: shows},

@@ -39,14 +39,19 @@ var notOffered = map[string][]string{
 		"serve", "mount", "dev", "install", "doctor", "inspect", "man", "nbd", "node join", "smb join", "smb leave",
 		"image import", "image export", "send", "receive", "fs cp", "export tls-files", "export import --nfs-conf", "address import --programs", "target import --pool",
 		"metadata fetch", "metadata verify", "metadata restore", "metadata set --directory",
-		"--password-file", "--secret-file", "--token-file",
+		"backup keygen", "backup list", "backup verify", "backup restore --local", "backup run --new-store",
+		"--secret-key-file", "--password-file", "--secret-file", "--token-file",
 	},
 	"is about the machine that runs it":       {"version", "dns test", "image bench", "lock run", "lock hold", "lock ctdb"},
 	"is another's language for the same":      {"ctdb", "tgtadm", "tgt-admin", "target dump", "monitoring"},
 	"is about what users have in files":       {"fs ls", "fs cat", "fs stat", "fs info", "image diff", "fs snapshot --leftovers", "metadata changes"},
 	"is what the pages are":                   {"status", "top", "--wait", "--timeout", "--follow"},
 	"would outlast the user who asked for it": {"console login"},
-	"is for a cluster without a leader":       {"node force-quorum"},
+	"would give a private key to the cluster": {"backup add --key-file", "backup set --key-file"},
+	"comes from the backup job": {
+		"backup restore --endpoint", "backup restore --region", "backup restore --virtual-hosted", "backup restore --access-key", "backup restore --ca-file",
+	},
+	"is for a cluster without a leader": {"node force-quorum"},
 }
 
 func TestConsoleHasEveryCommandOrSaysWhyNot(t *testing.T) {

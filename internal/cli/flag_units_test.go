@@ -20,6 +20,7 @@ var (
 // unitsReadByCommand has the command lines for the flags whose text is parsed when the command runs.
 var unitsReadByCommand = []string{
 	"bucket create bkt main:/ --object-lock --retention=governance:TIME", "bucket set bkt --retention=governance:TIME",
+	"backup add b i /d --bandwidth=SIZE", "backup set b --bandwidth=SIZE",
 	"events --since=TIME",
 	"image bench i --block-size=SIZE", "image bench i --span=SIZE", "image create i --size=SIZE", "image resize i SIZE",
 	"lock hold l --timeout=TIME", "lock run l --timeout=TIME -- true",

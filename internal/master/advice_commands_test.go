@@ -13,6 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
@@ -93,6 +94,11 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 	case command == "node remove" && *role == "":
 		_, err := conn.RemoveNode(ctx, object)
 		return err
+	case command == "backup run":
+		_, err := job.Request(ctx, conn, object, job.Requests{Backup: 1})
+		return err
+	case command == "backup remove":
+		return c.withClient(func(cl *client.Client) error { return job.Remove(ctx, cl, object) })
 	case command == "snapshot schedule remove":
 		return c.withClient(func(cl *client.Client) error { return cl.RemoveSchedule(ctx, object, false) })
 	}

@@ -128,6 +128,7 @@ func (n *Node) run(ctx context.Context) error {
 	n.renewCertificate(ctx)
 	n.watchDrives(ctx)
 	stopSchedules := n.startSchedules(ctx)
+	stopBackupJobs := n.startBackupJobs(ctx)
 	stopAlerts := n.startAlerts(ctx)
 	stopConsole := n.startConsole(ctx)
 	served := make(chan error, 1)
@@ -140,6 +141,7 @@ func (n *Node) run(ctx context.Context) error {
 	}
 	stopConsole()
 	stopAlerts()
+	stopBackupJobs()
 	stopSchedules()
 	err = errors.Join(err, n.stop())
 	n.log.Info("node has stopped", "err", err)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -25,23 +26,25 @@ const (
 )
 
 // directory is a store with one file for each object.
-type directory struct{ path string }
+type directory struct {
+	path  string
+	pacer pacer
+}
 
 func (d *directory) String() string { return d.path }
 
 // prepare creates the directory if its parent exists, and then the marker.
-func (d *directory) prepare() error {
-	err := checkMounted(d.path)
-	if err == nil {
-		err = d.createMarker()
-	}
-	if err != nil {
+func (d *directory) prepare(ctx context.Context) error {
+	if err := interruptibly(ctx, func() error { return d.createMarker(ctx) }); err != nil {
 		return fmt.Errorf("cannot use %s as a backup store: %w", d, err)
 	}
 	return nil
 }
 
-func (d *directory) createMarker() error {
+func (d *directory) createMarker(ctx context.Context) error {
+	if err := checkMounted(d.path); err != nil {
+		return err
+	}
 	if _, err := os.Stat(path.Dir(d.path)); err != nil {
 		return err
 	}
@@ -53,15 +56,32 @@ func (d *directory) createMarker() error {
 		return err
 	}
 	defer root.Close()
-	return createFile(root, markerName, []byte(markerText))
+	return d.createFile(ctx, root, markerName, []byte(markerText))
+}
+
+// interruptibly calls f, but returns when ctx ends, because a call to a failed NFS server can block forever.
+// After an error, f may therefore still be running.
+func interruptibly(ctx context.Context, f func() error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // use calls f with the open directory, if it has the marker. All access goes through that one
 // descriptor, so an unmount cannot redirect it to the mount point.
 func (d *directory) use(ctx context.Context, f func(*os.Root) error) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
+	return interruptibly(ctx, func() error { return d.withRoot(f) })
+}
+
+func (d *directory) withRoot(f func(*os.Root) error) error {
 	root, err := os.OpenRoot(d.path)
 	if err == nil {
 		defer root.Close()
@@ -83,14 +103,17 @@ func (d *directory) useObject(ctx context.Context, operation, name string, f fun
 }
 
 func (d *directory) Create(ctx context.Context, name string, data []byte) error {
-	return d.useObject(ctx, "write", name, func(root *os.Root) error { return createFile(root, name, data) })
+	return d.useObject(ctx, "write", name, func(root *os.Root) error { return d.createFile(ctx, root, name, data) })
 }
 
-func createFile(root *os.Root, name string, data []byte) error {
+func (d *directory) createFile(ctx context.Context, root *os.Root, name string, data []byte) error {
 	removeAbandoned(root)
 	partial := path.Join(partialDir, rand.Text())
 	defer func() { _ = root.Remove(partial) }() // removeAbandoned tries again
-	if err := writeSynced(root, partial, data); err != nil {
+	if err := writeSynced(root, partial, d.pacer.reader(ctx, bytes.NewReader(data))); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil { // the caller may have reused data
 		return err
 	}
 	err := publish(root, partial, name)
@@ -110,7 +133,7 @@ func createFile(root *os.Root, name string, data []byte) error {
 	return err
 }
 
-func writeSynced(root *os.Root, name string, data []byte) error {
+func writeSynced(root *os.Root, name string, data io.Reader) error {
 	if err := root.MkdirAll(path.Dir(name), 0o700); err != nil {
 		return err
 	}
@@ -118,7 +141,7 @@ func writeSynced(root *os.Root, name string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	if _, err = f.Write(data); err == nil {
+	if _, err = io.Copy(f, data); err == nil {
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
@@ -163,8 +186,9 @@ func removeAbandoned(root *os.Root) {
 	}
 }
 
-func (d *directory) Read(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
-	err = d.useObject(ctx, "read", name, func(root *os.Root) error {
+func (d *directory) Read(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	var data []byte
+	err := d.useObject(ctx, "read", name, func(root *os.Root) error {
 		f, err := root.Open(name)
 		if err != nil {
 			return err
@@ -175,10 +199,13 @@ func (d *directory) Read(ctx context.Context, name string, offset, length int64)
 			return err
 		}
 		data = make([]byte, available(info.Size(), offset, length))
-		_, err = io.ReadFull(io.NewSectionReader(f, offset, int64(len(data))), data)
+		_, err = io.ReadFull(d.pacer.reader(ctx, io.NewSectionReader(f, offset, int64(len(data)))), data)
 		return err
 	})
-	return data, err
+	if err != nil {
+		return nil, err
+	}
+	return data, nil
 }
 
 // available returns how many bytes a Read gets from an object of a size.
@@ -190,8 +217,9 @@ func available(size, offset, length int64) int64 {
 	return min(rest, length)
 }
 
-func (d *directory) List(ctx context.Context, prefix string) (objects []Object, err error) {
-	err = d.use(ctx, func(root *os.Root) error {
+func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
+	var objects []Object
+	err := d.use(ctx, func(root *os.Root) error {
 		return fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
 			var info fs.FileInfo
 			switch {
@@ -216,8 +244,11 @@ func (d *directory) List(ctx context.Context, prefix string) (objects []Object, 
 			return nil
 		})
 	})
+	if err != nil {
+		return nil, describe(d, "list", prefix, err)
+	}
 	slices.SortFunc(objects, byName)
-	return objects, describe(d, "list", prefix, err)
+	return objects, nil
 }
 
 // listed reports whether List returns an object.

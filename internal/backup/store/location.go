@@ -13,6 +13,8 @@ import (
 type Config struct {
 	// Location is an absolute directory, or s3://BUCKET or s3://BUCKET/PREFIX.
 	Location string `json:"location"`
+	// Bandwidth limits the bytes per second that are read and written. 0 is no limit.
+	Bandwidth uint64 `json:"bandwidth,omitempty"`
 
 	// Endpoint is the URL of the S3 server. There is no default.
 	Endpoint string `json:"endpoint,omitempty"`
@@ -45,13 +47,14 @@ func (c Config) Clean() (Config, error) {
 		return c, cmderr.Usagef("a backup store is a directory or s3://BUCKET/PREFIX; give the URL of an S3 server with --endpoint")
 	case !filepath.IsAbs(dir):
 		return c, cmderr.Usagef("backup store %q is neither an absolute directory nor s3://BUCKET/PREFIX", c.Location)
-	case c != Config{Location: c.Location}:
+	case c != Config{Location: c.Location, Bandwidth: c.Bandwidth}:
 		return c, cmderr.Usagef("backup store %q is a directory, so it takes no S3 options", c.Location)
 	}
 	if dir = filepath.Clean(dir); dir != strings.TrimSpace(dir) {
 		return c, cmderr.Usagef("the name of the directory %q ends with a space", dir)
 	}
-	return Config{Location: dir}, nil
+	c.Location = dir
+	return c, nil
 }
 
 func (c Config) cleanS3() (Config, error) {
@@ -103,7 +106,7 @@ func Open(c Config, secret string) (Store, error) {
 		return nil, err
 	}
 	if !c.IsS3() {
-		return &directory{path: c.Location}, nil
+		return &directory{path: c.Location, pacer: newPacer(c.Bandwidth, clock.Real)}, nil
 	}
 	s, err := newBucket(c, secret, clock.Real)
 	if err != nil {

@@ -42,6 +42,7 @@ type bucket struct {
 	secret *sigv4.Secret
 	http   *http.Client
 	clock  clock.Clock
+	pacer  pacer
 	// unconditional is set when the server has refused If-None-Match as unsupported.
 	unconditional atomic.Bool
 }
@@ -74,7 +75,7 @@ func newBucket(c Config, secret string, clk clock.Clock) (*bucket, error) {
 	// A redirect would send the request to a server that the user has not chosen.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return &bucket{
-		config: c, base: *base, prefix: prefix, secret: sigv4.NewSecret(secret), clock: clk,
+		config: c, base: *base, prefix: prefix, secret: sigv4.NewSecret(secret), clock: clk, pacer: newPacer(c.Bandwidth, clk),
 		http: &http.Client{Transport: transport, CheckRedirect: noRedirect},
 	}, nil
 }
@@ -119,6 +120,12 @@ func (b *bucket) attempt(ctx context.Context, r request, digest [sha256.Size]byt
 	defer cancel(nil)
 	watchdog := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
 	defer watchdog.Stop()
+	watched := func(r io.Reader) io.Reader {
+		return b.pacer.reader(ctx, readerFunc(func(p []byte) (int, error) {
+			watchdog.Reset(stallTimeout)
+			return r.Read(p)
+		}))
+	}
 
 	u := b.base
 	if r.key != "" || u.Path == "" {
@@ -130,7 +137,7 @@ func (b *bucket) attempt(ctx context.Context, r request, digest [sha256.Size]byt
 		return response{}, err
 	}
 	if len(r.body) > 0 {
-		req.Body, req.ContentLength = io.NopCloser(watchedReader{bytes.NewReader(r.body), watchdog}), int64(len(r.body))
+		req.Body, req.ContentLength = io.NopCloser(watched(bytes.NewReader(r.body))), int64(len(r.body))
 	}
 	maps.Copy(req.Header, r.header)
 	sigv4.Sign(req, b.config.AccessKey, b.secret, cmp.Or(b.config.Region, "us-east-1"), digest, time.Now())
@@ -142,7 +149,7 @@ func (b *bucket) attempt(ctx context.Context, r request, digest [sha256.Size]byt
 	defer resp.Body.Close()
 	var body bytes.Buffer
 	body.Grow(int(min(max(resp.ContentLength, 0), 128<<20)) + bytes.MinRead)
-	if _, err := body.ReadFrom(io.LimitReader(watchedReader{resp.Body, watchdog}, responseMax)); err != nil {
+	if _, err := body.ReadFrom(io.LimitReader(watched(resp.Body), responseMax)); err != nil {
 		return response{}, b.connectionError(cmp.Or(context.Cause(ctx), err))
 	}
 	if body.Len() == responseMax {
@@ -152,15 +159,4 @@ func (b *bucket) attempt(ctx context.Context, r request, digest [sha256.Size]byt
 		return response{}, parseError(resp.StatusCode, resp.Header, body.Bytes())
 	}
 	return response{resp.StatusCode, body.Bytes()}, nil
-}
-
-// watchedReader restarts a watchdog timer with each read.
-type watchedReader struct {
-	r        io.Reader
-	watchdog *time.Timer
-}
-
-func (w watchedReader) Read(p []byte) (int, error) {
-	w.watchdog.Reset(stallTimeout)
-	return w.r.Read(p)
 }

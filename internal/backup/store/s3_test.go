@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
@@ -147,6 +148,16 @@ func FuzzAnErrorResponseGivesOneShortLine(f *testing.F) {
 	f.Fuzz(func(t *testing.T, status int, body []byte) {
 		if text := parseError(status, nil, body).Error(); len(text) > 4096 || strings.Contains(text, "\n") {
 			t.Errorf("got %q", text)
+		}
+	})
+}
+
+func TestTheBandwidthLimitPacesATransfer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		n, err := io.Copy(io.Discard, newPacer(1<<20, clock.Real).reader(t.Context(), strings.NewReader(strings.Repeat("x", 10<<20))))
+		if took := time.Since(start).Round(time.Second); err != nil || n != 10<<20 || took != 10*time.Second {
+			t.Errorf("%d bytes took %v: %v", n, took, err)
 		}
 	})
 }

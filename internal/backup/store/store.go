@@ -55,7 +55,7 @@ const (
 // chooses the location. Before a scheduled backup it would turn an empty mount point into a store.
 func Prepare(ctx context.Context, s Store) error {
 	if d, ok := s.(*directory); ok {
-		return d.prepare()
+		return d.prepare(ctx)
 	}
 	if err := s.Create(ctx, markerName, []byte(markerText)); err != nil {
 		return err

@@ -63,7 +63,7 @@ func Before(log event.Log, by *wire.Holder, o *wire.Operation) (after func(reply
 // No key is believed that.
 func isOwn(by *wire.Holder, name string) bool {
 	role, _, ok := strings.Cut(name, " ")
-	return ok && by.Kind != wire.HolderKey && (role == "gateway" || role == "nfs" || role == "s3" || role == "schedule")
+	return ok && by.Kind != wire.HolderKey && (role == "gateway" || role == "nfs" || role == "s3" || role == "schedule" || role == "backup")
 }
 
 // What is done to things.

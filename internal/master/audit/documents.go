@@ -34,6 +34,9 @@ var families = []family{
 	{prefix: "alert/", kind: wire.EventAlert, secret: true},
 	{prefix: "alert-ca/"},
 	{prefix: "alerted/"},
+	{prefix: backupPrefix, kind: wire.EventBackup, quiet: []string{"name", "id", "created", "requests", "removing"}, long: []string{"authorities", "sealed"}},
+	{prefix: "backup-history/"},
+	{prefix: backupStatePrefix},
 	{prefix: "bucket/", kind: wire.EventBucket, long: []string{"policy", "cors", "lifecycle"}},
 	{prefix: "clients/"},
 	{prefix: "clients-more/"},
@@ -69,6 +72,8 @@ var families = []family{
 const (
 	addressPrefix     = "address/"
 	addressNodePrefix = "address-node/"
+	backupPrefix      = "backup/"
+	backupStatePrefix = "backup-state/"
 	gatewayPrefix     = "gateway/"
 	imagePrefix       = "image/"
 	iscsiSettings     = "iscsi"
@@ -99,7 +104,7 @@ type change struct {
 func changesOf(tx meta.Tx, m *wire.PutDocuments) (out []change, err error) {
 	for _, d := range m.Documents {
 		c := change{family: familyOf(d.Name), now: d.Value}
-		if c.kind == "" && c.prefix != addressNodePrefix {
+		if c.kind == "" && c.prefix != addressNodePrefix && c.prefix != backupStatePrefix {
 			continue
 		}
 		var there bool
@@ -199,6 +204,9 @@ func (c *change) events() (out []wire.Event) {
 	if c.prefix == imagePrefix && c.verb == changed {
 		d.addf(!bytes.Equal(was["inode"], now["inode"]), "its data was replaced")
 		out = c.snapshots()
+	}
+	if c.prefix == backupPrefix && c.verb == changed {
+		out = c.backupRequests()
 	}
 	if len(d) > 0 || c.verb == created {
 		out = append(out, d.event(c.kind, c.subject, c.verb))

@@ -22,6 +22,8 @@ func (c *change) happened(log event.Log) error {
 	switch c.prefix {
 	case addressNodePrefix:
 		return c.addresses(log)
+	case backupStatePrefix:
+		return log.Add(c.backupOutcomes()...)
 	case gatewayPrefix:
 		switch was, now := decode[struct{ Away bool }](c); {
 		case now.Away && !was.Away:

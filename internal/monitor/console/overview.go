@@ -124,7 +124,7 @@ func (v *visit) overview() any {
 var pagesOf = map[string]string{
 	"node": "/nodes", "master": "/nodes", "masters": "/nodes", "gateway": "/nodes", "gateways": "/nodes", "disk": "/disks", "blocks": "/disks",
 	"groups": "/pools", "pool": "/pools", "repair": "/pools", "client": "/clients", "schedule": "/volumes",
-	"address": "/addresses", "smb": "/shares", "alert": "/alerts", "metadata": "/metadata",
+	"address": "/addresses", "smb": "/shares", "alert": "/alerts", "metadata": "/metadata", "backup": "/backups",
 }
 
 func pageOf(p wire.Risk) string {

@@ -85,6 +85,16 @@ var pages = []*page{
 	{Path: "/schedule", Title: "Schedule", under: "/volumes", actions: []action{{"Remove", "snapshot schedule remove: {}"}}, panels: []panel{
 		{title: "Times and snapshots", command: "snapshot schedule list: {}", every: seldom},
 	}},
+	{Path: "/backups", Title: "Backups", actions: []action{{"New backup job", "backup add"}}, panels: []panel{{
+		title: "Backup jobs", command: "backup status", every: often, empty: "No backup job yet. A job copies a volume or an image to a store outside the cluster.",
+	}}},
+	{
+		Path: "/backup", Title: "Backup job", under: "/backups",
+		actions: []action{
+			{"Back up now", "backup run: {}"}, {"Verify", "backup run: {} --verify=true"}, {"Restore", "backup restore: {}"}, {"Change", "backup set: {}"}, {"Remove", "backup remove: {}"},
+		},
+		panels: []panel{{title: "State and backups", command: "backup status: {}", every: often, each: []action{{"Restore", "backup restore: {} --backup={backup}"}}}},
+	},
 	{Path: "/quotas", Title: "Quotas", actions: []action{{"Set a quota", "quota set"}}, panels: []panel{{
 		title: "Quotas", command: "quota list", every: seldom, empty: noQuota,
 		each: []action{{"Change", "quota set: {path}"}, {"Remove", "quota remove: {path}"}},

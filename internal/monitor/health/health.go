@@ -10,6 +10,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/schedule"
@@ -30,6 +31,8 @@ type Report struct {
 	Buckets   []admin.BucketInfo         `json:"buckets,omitempty"` // without their CORS and lifecycle rules
 	S3        map[string]state.S3Gateway `json:"-"`                 // by gateway
 	Schedules []schedule.Info            `json:"-"`
+	// BackupJobs are the backups of volumes and images. Status has those of the metadata.
+	BackupJobs []job.Status `json:"-"`
 	// Leaderless is set if no leader answered: Status has Health, Problems and Masters only.
 	Leaderless *Leaderless `json:"-"`
 	// Partial: something could not be read, so a problem that is missing may not be over.
@@ -57,7 +60,7 @@ type check func(context.Context, *admin.Conn, *Report) ([]wire.Risk, error)
 func Complete(ctx context.Context, c *admin.Conn, st *wire.Status) *Report {
 	r := &Report{Status: st}
 	adviseRemoval(st)
-	for _, part := range []check{checkSchedules, checkGateways, checkUnserved, checkAddresses, checkSMB, checkS3, checkAlerts} {
+	for _, part := range []check{checkSchedules, checkBackupJobs, checkGateways, checkUnserved, checkAddresses, checkSMB, checkS3, checkAlerts} {
 		ctx, cancel := context.WithTimeout(ctx, partTimeout)
 		risks, err := part(ctx, c, r)
 		cancel()

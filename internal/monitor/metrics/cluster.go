@@ -104,6 +104,7 @@ func (c *Config) cluster(ctx context.Context, s *scrape) error {
 	}
 	s.nodes(r.Status)
 	s.metadataBackup(r.MetadataBackup)
+	s.backupJobs(r.BackupJobs)
 	s.pools(r.Status)
 	s.gateways(r)
 	s.s3(r)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/gateway/address"
 	"github.com/ashlarfs/ashlar/internal/gateway/smb"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
@@ -57,6 +58,8 @@ func everything() (Config, *health.Report) {
 
 			MetadataBackup: &ashlar.MetadataBackupStatus{Last: "b"},
 		},
+		BackupJobs: []job.Status{{State: job.State{Last: job.Entry{ID: "b"}, Verified: time.Unix(1e9, 0)}}},
+
 		Gateways: []admin.GatewayInfo{{}}, SMB: &smb.Status{Gateways: []smb.GatewayStatus{{}}},
 		Buckets: []admin.BucketInfo{{Bucket: admin.Bucket{Name: "photos", Volume: "v"}, Uploads: 3}}, S3: map[string]state.S3Gateway{"": {Problem: "port in use"}},
 		Addresses: &address.View{Willing: []string{"n1"}, Table: &address.Table{

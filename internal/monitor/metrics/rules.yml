@@ -115,9 +115,30 @@ groups:
         annotations:
           summary: "{{ $labels.volume }}:{{ $labels.path }} has used over 90 % of its quota."
           runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/monitoring.md#a-quota-is-near"
+      - alert: AshlarBackupFailed
+        expr: max by (cluster, name) (ashlar_backup_failed) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backup job {{ $labels.name }} fails."
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/backup.md#a-backup-fails"
+      - alert: AshlarBackupOverdue
+        expr: max by (cluster, name) (ashlar_backup_overdue) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A backup of job {{ $labels.name }} is overdue."
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/backup.md#a-backup-is-overdue"
+      - alert: AshlarBackupDamaged
+        expr: max by (cluster, name) (ashlar_backup_damaged) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A backup of job {{ $labels.name }} is damaged."
+          runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/backup.md#a-backup-is-damaged"
       # Every other problem that "ashlar status" reports.
       - alert: AshlarProblem
-        expr: max by (cluster, kind, subject, runbook) (ashlar_problem{kind!~"no_leader|groups_.*|address_homeless|disk_(failed|stalled|draining)|(node|master)_down|node_silent|clock_skew|blocks_lost"}) > 0
+        expr: max by (cluster, kind, subject, runbook) (ashlar_problem{kind!~"no_leader|groups_.*|address_homeless|disk_(failed|stalled|draining)|(node|master)_down|node_silent|clock_skew|blocks_lost|backup_.*"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -34,6 +34,7 @@ const (
 	Pool     Page = "pool"
 	Volume   Page = "volume"
 	Schedule Page = "schedule"
+	Backup   Page = "backup"
 	Image    Page = "image"
 	Target   Page = "target"
 	Bucket   Page = "bucket"

@@ -16,10 +16,10 @@ const (
 // gateways and schedules. The codes are values of -json output, so they never change.
 var severities = map[string]Severity{
 	"ok": Good, "up": Good, "serves": Good,
-	"moving": Busy, "draining": Busy, "drained": Busy, "starts": Busy,
-	"degraded": Warning, "warning": Warning, "silent": Warning, "full": Warning, "late": Warning, "stopped": Warning,
+	"moving": Busy, "draining": Busy, "drained": Busy, "starts": Busy, "running": Busy,
+	"degraded": Warning, "warning": Warning, "silent": Warning, "full": Warning, "late": Warning, "stopped": Warning, "overdue": Warning,
 	"at risk": Bad, "unavailable": Bad, "read-only": Bad, "unknown": Bad, "down": Bad,
-	"offline": Bad, "stalled": Bad, "failed": Bad, "fails": Bad,
+	"offline": Bad, "stalled": Bad, "failed": Bad, "fails": Bad, "damaged": Bad,
 }
 
 // SeverityOf returns the severity of a state code as -json output has it. Any other code is Neutral.

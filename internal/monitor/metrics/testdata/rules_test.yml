@@ -201,3 +201,36 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, kind: smb, subject: n1, runbook: operations/smb.md}
             exp_annotations: {summary: "ashlar status reports the problem smb n1.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/smb.md"}
+  - interval: 1m
+    input_series:
+      - {series: 'ashlar_backup_failed{name="a"}', values: 1x300}
+      - {series: 'ashlar_backup_failed{name="b"}', values: 0x300}
+    alert_rule_test:
+      - {alertname: AshlarBackupFailed, eval_time: 9m}
+      - alertname: AshlarBackupFailed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, name: a}
+            exp_annotations: {summary: "Backup job a fails.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/backup.md#a-backup-fails"}
+  - interval: 1m
+    input_series:
+      - {series: 'ashlar_backup_overdue{name="a"}', values: 1x300}
+      - {series: 'ashlar_backup_overdue{name="b"}', values: 0x300}
+    alert_rule_test:
+      - {alertname: AshlarBackupOverdue, eval_time: 9m}
+      - alertname: AshlarBackupOverdue
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, name: a}
+            exp_annotations: {summary: "A backup of job a is overdue.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/backup.md#a-backup-is-overdue"}
+  - interval: 1m
+    input_series:
+      - {series: 'ashlar_backup_damaged{name="a"}', values: 1x300}
+      - {series: 'ashlar_backup_damaged{name="b"}', values: 0x300}
+    alert_rule_test:
+      - {alertname: AshlarBackupDamaged, eval_time: 0m}
+      - alertname: AshlarBackupDamaged
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, name: a}
+            exp_annotations: {summary: "A backup of job a is damaged.", runbook_url: "https://github.com/ashlarfs/ashlar/blob/main/docs/operations/backup.md#a-backup-is-damaged"}

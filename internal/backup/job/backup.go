@@ -1,0 +1,177 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/repository"
+	"github.com/ashlarfs/ashlar/internal/backup/store"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
+)
+
+const (
+	// historyMax is how many backups the cluster lists. The store may have more.
+	historyMax = 200
+	// warningsMax is how many warnings of a backup the state keeps.
+	warningsMax = 8
+)
+
+// backup completes one backup. Every step can be repeated after a crash.
+func (r *run) backup(ctx context.Context, s State) error {
+	if wanted := r.job.Requests.Prepare; wanted != s.Done.Prepare {
+		if err := store.Prepare(ctx, r.store); err != nil {
+			return err
+		}
+		if err := r.update(ctx, func(s *State) { s.Done.Prepare = wanted }); err != nil {
+			return err
+		}
+	}
+	// The store comes first, so that no snapshot is taken while it is unreachable.
+	backups, err := r.repo.List(ctx)
+	if err != nil {
+		return err
+	}
+	src := sourceOf(r.Client, &r.job.Settings)
+	snapshots, err := src.snapshots(ctx)
+	if err != nil {
+		return err
+	}
+	pending := r.choosePending(&s, snapshots, backups)
+	if err := r.update(ctx, func(s *State) { s.Pending = pending }); err != nil {
+		return err
+	}
+	// That write succeeded under the lock, so the list has no snapshot of a later run.
+
+	var done repository.Backup
+	warnings := s.Warnings
+	if i := slices.IndexFunc(backups, func(b repository.Backup) bool { return b.Snapshot.Name == pending.Snapshot }); i >= 0 {
+		done = backups[i]
+	} else if done, warnings, err = r.write(ctx, src, snapshots, pending); err != nil {
+		return err
+	}
+	if err := r.update(ctx, func(s *State) {
+		s.Last, s.Warnings = entryOf(done), warnings[:min(len(warnings), warningsMax)]
+		s.NeedsFull = s.NeedsFull && (done.Parent != "" || s.isDamaged(done.ID))
+	}); err != nil {
+		return err
+	}
+	cleanup := errors.Join(deleteExcept(ctx, src, snapshots, pending.Snapshot), r.pruneUnlessVerifying(ctx), r.recordHistory(ctx))
+	// A failed cleanup does not leave the backup pending, because it must not block newer backups.
+	r.finish = func(s *State) {
+		s.Pending, s.Done.Backup, s.Done.Full = nil, pending.Requests.Backup, pending.Requests.Full
+	}
+	if cleanup != nil {
+		return fmt.Errorf("backup %s is complete, but old backups or snapshots could not be deleted: %w", done.ID, cleanup)
+	}
+	return nil
+}
+
+// choosePending returns the unfinished backup, or else a new one. A request for a full backup abandons the
+// unfinished one, whose snapshot may be unreadable.
+func (r *run) choosePending(s *State, snapshots []stream.Snapshot, backups []repository.Backup) *Pending {
+	if p := s.Pending; p != nil && p.Requests.Full == r.job.Requests.Full && hasSnapshot(snapshots, p.Snapshot) {
+		return p
+	}
+	now := r.Now()
+	p := &Pending{Snapshot: snapshotName(r.job.Name, now), Requests: r.job.Requests, Full: s.NeedsFull || r.job.Requests.Full != s.Done.Full}
+	if r.job.FullEvery > 0 {
+		p.Full = p.Full || !slices.ContainsFunc(backups, func(b repository.Backup) bool {
+			// Half an interval of tolerance keeps the full backups at the same scheduled time.
+			return b.Parent == "" && now.Sub(b.Snapshot.Created) < time.Duration(r.job.FullEvery-r.job.Every/2)*time.Second
+		})
+	}
+	return p
+}
+
+func hasSnapshot(snapshots []stream.Snapshot, name string) bool {
+	return slices.ContainsFunc(snapshots, func(s stream.Snapshot) bool { return s.Name == name })
+}
+
+// write takes the pending snapshot unless it exists, and stores it.
+func (r *run) write(ctx context.Context, src source, snapshots []stream.Snapshot, p *Pending) (b repository.Backup, warnings []string, err error) {
+	var from string
+	if !p.Full {
+		base, err := r.repo.Base(ctx, r.job.PublicKeys)
+		if err != nil {
+			return b, nil, err
+		}
+		if base != nil && slices.ContainsFunc(snapshots, func(s stream.Snapshot) bool { return s.ID == base.Snapshot.ID && s.Name == base.Snapshot.Name }) {
+			from = base.Snapshot.Name
+		}
+	}
+	if !hasSnapshot(snapshots, p.Snapshot) {
+		// Abandoned snapshots must not pile up while backups fail. A failure here is reported after the backup.
+		_ = deleteExcept(ctx, src, snapshots, from)
+		if err := src.createSnapshot(ctx, p.Snapshot); err != nil {
+			return b, nil, err
+		}
+	}
+	changes, err := src.open(ctx, from, p.Snapshot)
+	if err != nil {
+		return b, nil, err
+	}
+	defer func() { _ = changes.Close(ctx) }() // otherwise the end of the session closes it
+	b, err = r.repo.Write(ctx, changes, repository.WriteOptions{Recipients: r.job.PublicKeys, Now: r.Now, Progress: r.setProgress})
+	if w, ok := changes.(interface{ Warnings() []string }); ok {
+		warnings = w.Warnings()
+	}
+	return b, warnings, err
+}
+
+// pruneUnlessVerifying leaves the pruning to a running verification, which would report the deleted objects as missing.
+func (r *run) pruneUnlessVerifying(ctx context.Context) error {
+	l, err := r.Client.TryLock(ctx, verifyTask.lock+r.job.Name, client.EX)
+	if l == nil {
+		return err
+	}
+	defer unlock(ctx, l)
+	return r.prune(ctx)
+}
+
+func (r *run) prune(ctx context.Context) error {
+	backups, err := r.repo.List(ctx)
+	if err != nil {
+		return err
+	}
+	expired := r.job.expired(backups, r.Now())
+	_, err = r.repo.Prune(ctx, func(b repository.Backup) bool { return !expired[b.ID] })
+	return err
+}
+
+// expired returns the IDs of the backups whose retention has ended. backups are sorted, oldest first.
+//
+// The newest Keep/Every backups never expire, so neither an outage nor a wrong clock deletes the history.
+// Nor do the backups of another volume or image than the newest backup's, such as a deleted one with the same name.
+func (s *Settings) expired(backups []repository.Backup, now time.Time) map[string]bool {
+	ids, newer := map[string]bool{}, int64(0)
+	for _, b := range slices.Backward(backups) {
+		if b.Source == backups[len(backups)-1].Source {
+			ids[b.ID] = newer >= s.Keep/s.Every && now.Unix()-b.Snapshot.Created.Unix() >= s.Keep
+			newer++
+		}
+	}
+	return ids
+}
+
+// recordHistory copies the list of backups to the cluster, for machines that cannot reach the store.
+func (r *run) recordHistory(ctx context.Context) error {
+	backups, err := r.repo.List(ctx)
+	if err != nil {
+		return err
+	}
+	entries, stored := []Entry{}, uint64(0)
+	for i, b := range backups {
+		if stored += b.Stored; i >= len(backups)-historyMax {
+			entries = append(entries, entryOf(b))
+		}
+	}
+	if err := r.replace(ctx, historyDocuments, func(ashlar.Document) any { return entries }); err != nil {
+		return err
+	}
+	return r.update(ctx, func(s *State) { s.Kept, s.Stored = len(backups), stored })
+}

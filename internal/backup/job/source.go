@@ -1,0 +1,87 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/stream"
+)
+
+const snapshotTime = "20060102T150405.000Z"
+
+func snapshotPrefix(job string) string { return "backup-" + job + "-" }
+
+// snapshotName returns the name for a job's snapshot at a time.
+func snapshotName(job string, t time.Time) string {
+	return snapshotPrefix(job) + t.UTC().Format(snapshotTime)
+}
+
+// source is the volume or image of a job. It sees only the snapshots of that job.
+type source interface {
+	snapshots(ctx context.Context) ([]stream.Snapshot, error)
+	createSnapshot(ctx context.Context, name string) error
+	deleteSnapshot(ctx context.Context, name string) error
+	// open returns the changes between two snapshots, or the whole snapshot if from is empty.
+	open(ctx context.Context, from, to string) (openStream, error)
+}
+
+type openStream interface {
+	stream.Source
+	Close(context.Context) error
+}
+
+func sourceOf(c *client.Client, s *Settings) source {
+	if s.Image != "" {
+		return imageSource{c, s.Image, s.Name}
+	}
+	return volumeSource{c, s.Volume, s.Name}
+}
+
+// deleteExcept deletes the listed snapshots other than those with the given names.
+func deleteExcept(ctx context.Context, src source, snapshots []stream.Snapshot, keep ...string) error {
+	for _, s := range snapshots {
+		if !slices.Contains(keep, s.Name) {
+			if err := src.deleteSnapshot(ctx, s.Name); err != nil && !errors.Is(err, ashlar.NotExist) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// imageSource recognizes its snapshots by their names.
+type imageSource struct {
+	c          *client.Client
+	image, job string
+}
+
+func (i imageSource) snapshots(ctx context.Context) (own []stream.Snapshot, err error) {
+	info, err := i.c.Image(ctx, i.image)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range info.Snapshots {
+		stamp, ok := strings.CutPrefix(s.Name, snapshotPrefix(i.job))
+		if _, err := time.Parse(snapshotTime, stamp); ok && err == nil {
+			own = append(own, stream.Snapshot{ID: s.UUID, Name: s.Name, Created: s.Created})
+		}
+	}
+	return own, nil
+}
+
+func (i imageSource) createSnapshot(ctx context.Context, name string) error {
+	return i.c.SnapshotImage(ctx, i.image+"@"+name)
+}
+
+func (i imageSource) deleteSnapshot(ctx context.Context, name string) error {
+	return i.c.DeleteImageSnapshot(ctx, i.image+"@"+name)
+}
+
+func (i imageSource) open(ctx context.Context, from, to string) (openStream, error) {
+	return stream.OpenImage(ctx, i.c, i.image, from, to)
+}

@@ -1,0 +1,172 @@
+package job
+
+import (
+	"context"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/repository"
+	"github.com/ashlarfs/ashlar/internal/state"
+	"github.com/ashlarfs/ashlar/internal/sys/backoff"
+)
+
+const (
+	// A failed task is retried after retryMin, and then after twice as long each time, up to retryMax.
+	retryMin = 10 * time.Second
+	retryMax = 30 * time.Minute
+	// reportEvery is the interval at which a running task records its progress.
+	reportEvery = 2 * time.Second
+	// reportAgeMax is the age of the last report at which other nodes try to take a task over.
+	reportAgeMax = 5 * reportEvery
+)
+
+// State is what the nodes record about a job.
+type State struct {
+	JobID  string    `json:"job_id"`
+	Backup TaskState `json:"backup"`
+	Verify TaskState `json:"verify"`
+	Done   Requests  `json:"done"`
+
+	// Last is the newest complete backup.
+	Last Entry `json:"last,omitzero"`
+	// Pending is the backup that has been started and is not complete.
+	Pending *Pending `json:"pending,omitempty"`
+	// Warnings name data that the last backup does not contain.
+	Warnings []string `json:"warnings,omitempty"`
+	// Kept and Stored are the number and the total size of the backups in the store.
+	Kept   int    `json:"kept"`
+	Stored uint64 `json:"stored_bytes"`
+
+	// Verified is the end of the last complete verification.
+	Verified time.Time `json:"verified,omitzero"`
+	// Damage has one damaged object of each damaged backup, newest first.
+	Damage []repository.Damage `json:"damage,omitempty"`
+	// NeedsFull is set from the discovery of new damage until a full backup is complete.
+	NeedsFull bool `json:"needs_full,omitempty"`
+}
+
+// TaskState is the state of one of the two tasks of a job, which run independently: backup and verification.
+type TaskState struct {
+	// Node runs the task, or ran it last. Updated is the time of its last report.
+	Node    string    `json:"node,omitempty"`
+	Updated time.Time `json:"updated,omitzero"`
+	// Progress is set while the task runs.
+	Progress *repository.Progress `json:"progress,omitempty"`
+
+	Error    string    `json:"error,omitempty"`
+	Failures int       `json:"failures,omitempty"` // in a row
+	Failing  time.Time `json:"failing_since,omitzero"`
+	// Tried is the version of the job's record with which the task last ended.
+	Tried uint64 `json:"tried,omitempty"`
+}
+
+// Running reports whether a node has recently reported progress.
+func (t *TaskState) Running(now time.Time) bool {
+	return t.Progress != nil && now.Sub(t.Updated).Abs() < reportAgeMax
+}
+
+// retryAt returns the end of the pause after a failure.
+func (t *TaskState) retryAt() time.Time {
+	b, pause := backoff.Backoff{Min: retryMin, Max: retryMax}, time.Duration(0)
+	for range min(t.Failures, 16) {
+		pause = b.Next()
+	}
+	return t.Updated.Add(pause)
+}
+
+// Pending records a backup before its snapshot is taken, so that any node can resume it.
+type Pending struct {
+	Snapshot string `json:"snapshot"`
+	Full     bool   `json:"full,omitempty"`
+	// Requests are those that were made before the snapshot, and that the backup therefore satisfies.
+	Requests Requests `json:"requests"`
+}
+
+// Entry describes a complete backup.
+type Entry struct {
+	ID       string    `json:"id"`
+	Full     bool      `json:"full"`
+	Taken    time.Time `json:"taken"` // time of the snapshot
+	Finished time.Time `json:"finished"`
+	repository.Progress
+}
+
+func entryOf(b repository.Backup) Entry {
+	return Entry{ID: b.ID, Full: b.Parent == "", Taken: b.Snapshot.Created, Finished: b.Finished, Progress: b.Progress}
+}
+
+// stateOf decodes the state of a job. A damaged record counts as empty, because the next backup restores it.
+func stateOf(j *Job, d ashlar.Document) (s State) {
+	if d.Version == 0 || state.Decode(d, &s) != nil || s.JobID != j.ID {
+		return State{JobID: j.ID}
+	}
+	return s
+}
+
+func readState(ctx context.Context, docs ashlar.DocumentReader, j *Job) (State, error) {
+	d, err := state.Find(ctx, docs, stateDocuments+j.Name)
+	return stateOf(j, d), err
+}
+
+// Schedule returns the times of a job's backups.
+func (s *Settings) Schedule() *admin.Schedule {
+	return &admin.Schedule{Every: s.Every, Offset: s.Offset, TimeZone: s.TimeZone}
+}
+
+// scheduled returns when the schedule wants the next backup, which may be before now.
+func (j *Job) scheduled(s *State, now time.Time) time.Time {
+	times := j.Schedule()
+	times.Last, times.Changed = s.Last.Taken, j.Created
+	return times.Due(now)
+}
+
+// task is one of the two kinds of work on a job.
+type task struct {
+	name  string
+	lock  string // prefix of the lock that a node holds while it runs the task
+	state func(*State) *TaskState
+	// requested reports whether a user has asked for the task, or an earlier run is unfinished.
+	requested func(*Job, *State) bool
+	// scheduled returns the next scheduled time, or zero.
+	scheduled func(j *Job, s *State, now time.Time) time.Time
+}
+
+var (
+	backupTask = &task{
+		name: "backup", lock: jobDocuments, state: func(s *State) *TaskState { return &s.Backup },
+		requested: func(j *Job, s *State) bool { return s.Pending != nil || j.Requests.Backup != s.Done.Backup },
+		scheduled: (*Job).scheduled,
+	}
+	verifyTask = &task{
+		name: "verification", lock: "backup-verify/", state: func(s *State) *TaskState { return &s.Verify },
+		requested: func(j *Job, s *State) bool { return j.Requests.Verify != s.Done.Verify },
+		scheduled: func(j *Job, s *State, now time.Time) time.Time {
+			if j.VerifyEvery <= 0 {
+				return time.Time{}
+			}
+			last := s.Verified
+			if last.IsZero() || last.Sub(now) > state.ScheduleClockSkew {
+				last = j.Created
+			}
+			return last.Add(time.Duration(j.VerifyEvery) * time.Second)
+		},
+	}
+)
+
+// due returns when a task should run next, or zero for never. A change of the job ends the pause after a failure.
+func (t *task) due(j *Job, s *State, now time.Time) time.Time {
+	ts := t.state(s)
+	switch {
+	case j.Removing:
+		return time.Time{}
+	case ts.Error != "" && ts.Tried == j.version && !ts.Updated.After(now.Add(retryMax)):
+		if next := j.Schedule().After(ts.Updated); ts == &s.Backup && next.Before(ts.retryAt()) {
+			return next
+		}
+		return ts.retryAt()
+	case ts.Error != "" || t.requested(j, s):
+		return now
+	}
+	return t.scheduled(j, s, now)
+}

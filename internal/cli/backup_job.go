@@ -1,0 +1,355 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/config"
+	"github.com/ashlarfs/ashlar/internal/monitor/alert"
+)
+
+// storeCheckTimeout is how long "backup add" waits for a node to check the store. It outlasts the retries of a request.
+const storeCheckTimeout = 40 * time.Second
+
+var backupJobExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable)
+
+func newBackupKeygenCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "keygen FILE", Short: "create the private key that decrypts backups",
+		Long: `Writes a new private key to FILE, and prints its public key. The cluster gets only
+the public key, so it can write backups but cannot read them.
+
+Without the private key, no backup can be restored, and the key cannot be
+recovered. Keep copies in two places that survive the loss of the cluster, such
+as a password manager and a printout. FILE must not exist, and must not be on an
+Ashlar volume. Keys from age-keygen work too.
+
+` + exits(exitOK, exitFailed, exitUsage),
+		Example: "  ashlar backup keygen backup.key\n  ashlar backup keygen /media/usb/second.key -json",
+		Args:    args(1, 1),
+		RunE: func(_ *cobra.Command, a []string) error {
+			if _, remote, _ := locateOnMount(filepath.Dir(a[0]), ""); remote != "" {
+				return usagef("%s is on an Ashlar volume, so the key would be lost with the cluster: choose another place", a[0])
+			}
+			public, err := job.CreateKeyFile(a[0])
+			if errors.Is(err, fs.ErrExist) {
+				return hintf(err, "choose another name: existing backups may need the key in this file")
+			} else if err != nil {
+				return err
+			}
+			if g.json {
+				return printJSON(g.Out, map[string]string{"file": a[0], "public_key": public})
+			}
+			g.sayf("wrote the private key to %s\npublic key: %s", a[0], public)
+			g.sayf("No backup can be restored without this file. Copy it now to two places outside the cluster's machines.")
+			return nil
+		},
+	}
+}
+
+// jobOptions are the flags of "backup add" and "backup set".
+type jobOptions struct {
+	store                  storeOptions
+	settings               job.Settings
+	at, bandwidth, keyFile string
+}
+
+func (o *jobOptions) addFlags(c *cobra.Command) {
+	f, s := c.Flags(), &o.settings
+	seconds := func(to *int64, never bool, name, usage string) {
+		f.Var(spanFlag{(*alert.Seconds)(to), never}, name, usage)
+		if *to == 0 {
+			f.Lookup(name).DefValue = ""
+		}
+	}
+	f.StringVar(&o.keyFile, "key-file", "", "encrypt for the private key in this file; only its public key is sent to the cluster")
+	f.StringSliceVar(&s.PublicKeys, "public-key", nil, "encrypt for this public key (age1...); with several keys, each one can restore")
+	f.StringSliceVar(&s.Nodes, "node", nil, `nodes that may run the job, or "any"; required for a directory`)
+	seconds(&s.Every, false, "every", "interval between backups; it must divide a day evenly (15m, 6h) or be whole days (1d, 1w)")
+	f.StringVar(&o.at, "at", "", `time of day to align the backups to, such as 22:30 or "sun 22:30" (initially 00:00)`)
+	f.StringVar(&s.TimeZone, "time-zone", "", "time zone of --at, such as Europe/Berlin (initially UTC)")
+	seconds(&s.Keep, false, "keep", "how long to keep each backup at least")
+	seconds(&s.FullEvery, true, "full-every", `longest time between full backups, or "never" to take one only when it saves space`)
+	seconds(&s.VerifyEvery, true, "verify-every", `interval between verifications of all the job's backups, or "never"`)
+	seconds(&s.Grace, false, "grace", "how long a backup may be due before it is overdue (initially the interval, between 10m and 1d)")
+	f.StringVar(&o.bandwidth, "bandwidth", "", "bytes per second that a backup or verification may transfer, such as 50MiB, or 0 for no limit")
+	o.store.addFlags(c)
+}
+
+// parse completes the settings from the flags that name files or have units.
+func (o *jobOptions) parse(g *global) (err error) {
+	s := &o.settings
+	if o.bandwidth != "" {
+		if o.store.config.Bandwidth, err = config.ParseSize(o.bandwidth); err != nil {
+			return usagef("invalid --bandwidth: %v", err)
+		}
+	}
+	if len(s.Nodes) == 1 && s.Nodes[0] == "any" {
+		s.Nodes = nil
+	}
+	private, err := g.readBackupKeys(o.keyFile)
+	s.PublicKeys = append(s.PublicKeys, job.PublicKeys(private)...)
+	return err
+}
+
+func newBackupAddCmd(g *global) *cobra.Command {
+	o := jobOptions{settings: job.Settings{Every: daySeconds, Keep: 30 * daySeconds}}
+	c := &cobra.Command{
+		Use: "add NAME VOLUME:|IMAGE STORE", Short: "add a job that backs up a volume or image on a schedule",
+		Long: `Adds a backup job, which takes one backup now and one at each scheduled time.
+The source is a whole volume, written with a colon as in "main:", or an image.
+The job needs a key: see "ashlar backup keygen".
+
+` + storeHelp + `
+The cluster stores the secret key encrypted.
+
+Any node can run a job with an S3 store, and another node continues if it fails.
+A directory is a path on the node that --node names. Name several nodes only if
+they all mount the same shared directory.
+
+A backup is deleted when it is older than --keep and no newer backup depends on
+it. The job always keeps a full set: with "--every 1d --keep 30d", it keeps the
+newest 30 backups, whatever their age.` + backupJobExits,
+		Example: `  ashlar backup add nightly main: /mnt/backup --node n1 --key-file backup.key --at 22:30
+  ashlar backup add db fast/db s3://backups/site-a --endpoint https://s3.example.com --access-key KEY --key-file backup.key --every 1h`,
+		Args: args(3, 3),
+		ValidArgsFunction: func(c *cobra.Command, a []string, word string) ([]string, cobra.ShellCompDirective) {
+			if len(a) == 1 {
+				return g.completeImages(c, nil, word)
+			}
+			return nil, cobra.ShellCompDirectiveFilterDirs
+		},
+		RunE: func(c *cobra.Command, a []string) error { return o.add(c.Context(), g, a[0], a[1], a[2]) },
+	}
+	o.addFlags(c)
+	return c
+}
+
+func (o *jobOptions) add(ctx context.Context, g *global, name, source, location string) error {
+	if err := o.parse(g); err != nil {
+		return err
+	}
+	s := o.settings
+	s.Name = name
+	if volume, path, ok := strings.Cut(source, ":"); !ok {
+		s.Image = source
+	} else if s.Volume = volume; strings.Trim(path, "/") != "" {
+		return usagef("a job backs up a whole volume: write %s: without a path", volume)
+	}
+	var secret string
+	var err error
+	if o.at != "" {
+		if s.Offset, err = parseAt(o.at, s.Every); err != nil {
+			return err
+		}
+	}
+	if s.Config, secret, err = o.store.read(g, location); err != nil {
+		return err
+	}
+	return g.session(ctx, func(c *client.Client) error {
+		j, err := job.Add(ctx, c, s, secret)
+		if err != nil {
+			return err
+		}
+		checking, cancel := context.WithTimeout(ctx, storeCheckTimeout)
+		defer cancel()
+		switch state, err := job.Await(checking, c, j, job.Requests{Prepare: 1}, func(*job.State) {}); {
+		case state.Done.Prepare != 0:
+		case state.Backup.Error != "":
+			return errors.Join(fmt.Errorf("cannot add backup job %s: node %s: %s", name, state.Backup.Node, state.Backup.Error), job.Remove(ctx, c, name))
+		case checking.Err() != nil && ctx.Err() == nil:
+			fmt.Fprintln(g.Err, "warning: no node has checked the store yet; its nodes are busy, down or older than 0.10.0")
+		default:
+			return err
+		}
+		if g.json {
+			return printJSON(g.Out, j.Settings)
+		}
+		g.sayf("added backup job %s: %s is backed up to %s every %s, and each backup is kept for %s", name, sourceText(&j.Settings), j.Location, timesText(j.Schedule()), spanText(j.Keep))
+		g.sayf("The first backup starts now. To see its progress, run `ashlar backup status %s`.", name)
+		g.sayf("A restore needs the private key and access to the store. Keep both outside the cluster.")
+		return nil
+	})
+}
+
+func newBackupSetCmd(g *global) *cobra.Command {
+	var o jobOptions
+	c := &cobra.Command{
+		Use: "set JOB", Short: "change the schedule, retention, keys or credentials of a backup job",
+		Long: `Changes the settings that you give. A running backup continues with the new
+settings. A shorter --keep also applies to the existing backups.
+
+--key-file and --public-key replace all keys of the job, and the next backup is
+then a full one. Keep the old private key for as long as its backups exist.
+
+With --access-key, the secret key is read as for "ashlar backup add". To change
+the source or the store, remove the job and add it again.` + backupJobExits,
+		Example: `  ashlar backup set nightly --keep 90d --verify-every 1w
+  ashlar backup set db --access-key NEWKEY --secret-key-file s3.secret`,
+		Args: args(1, 1), ValidArgsFunction: g.completeBackupJobs,
+		RunE: func(c *cobra.Command, a []string) error { return o.set(c, g, a[0]) },
+	}
+	o.addFlags(c)
+	return c
+}
+
+func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
+	if err := o.parse(g); err != nil {
+		return err
+	}
+	given, changed := &o.settings, c.Flags().Changed
+	given.Config = o.store.config
+	if given.Authorities, err = g.readAuthorities(o.store.caFile); err != nil {
+		return err
+	}
+	var secret string
+	if changed("access-key") || changed("secret-key-file") {
+		if secret, err = o.store.readSecretKey(g); err != nil {
+			return err
+		} else if isBlank(secret) {
+			return usagef("the secret key is empty")
+		}
+	}
+	edit := func(s *job.Settings) (err error) {
+		n := 0
+		for flag, apply := range map[string]func(){
+			"key-file": func() { s.PublicKeys = given.PublicKeys }, "public-key": func() { s.PublicKeys = given.PublicKeys },
+			"node": func() { s.Nodes = given.Nodes }, "bandwidth": func() { s.Bandwidth = given.Bandwidth },
+			"every": func() { s.Every, s.Offset = given.Every, s.Offset%given.Every }, "time-zone": func() { s.TimeZone = given.TimeZone },
+			"keep": func() { s.Keep = given.Keep }, "grace": func() { s.Grace = given.Grace },
+			"full-every": func() { s.FullEvery = given.FullEvery }, "verify-every": func() { s.VerifyEvery = given.VerifyEvery },
+			"endpoint": func() { s.Endpoint = given.Endpoint }, "region": func() { s.Region = given.Region },
+			"virtual-hosted": func() { s.VirtualHosted = given.VirtualHosted },
+			"access-key":     func() { s.AccessKey = given.AccessKey }, "ca-file": func() { s.Authorities = given.Authorities },
+		} {
+			if changed(flag) {
+				apply()
+				n++
+			}
+		}
+		if o.at != "" {
+			s.Offset, err = parseAt(o.at, s.Every)
+		} else if n == 0 && secret == "" {
+			err = usagef("no setting is given; see `ashlar backup set --help`")
+		}
+		return err
+	}
+	return g.admin(func(a *admin.Conn) error {
+		j, err := job.Set(c.Context(), a, name, edit, secret)
+		if err != nil {
+			return err
+		} else if g.json {
+			return printJSON(g.Out, j.Settings)
+		}
+		g.sayf("changed backup job %s", name)
+		if len(given.PublicKeys) > 0 {
+			g.sayf("Keep the old private key: the existing backups need it.")
+		}
+		return nil
+	})
+}
+
+func newBackupRemoveCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "remove JOB", Short: "remove a backup job, and keep its backups",
+		Long: `Stops and removes a backup job, and deletes the snapshots that it holds in the
+cluster. Its backups stay in the store, and you can still restore them. To free
+their space, delete the directory or prefix JOB in the store.` + backupJobExits,
+		Example: "  ashlar backup remove nightly\n  ashlar --cluster site-b.toml backup remove db",
+		Args:    args(1, 1), ValidArgsFunction: g.completeBackupJobs,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.session(c.Context(), func(cl *client.Client) error {
+				if err := job.Remove(c.Context(), cl, a[0]); err != nil {
+					return err
+				}
+				g.sayf("removed backup job %s; its backups remain in the store", a[0])
+				return nil
+			})
+		},
+	}
+}
+
+type backupRunOptions struct{ full, verify, newStore, detach bool }
+
+func newBackupRunCmd(g *global) *cobra.Command {
+	var o backupRunOptions
+	c := &cobra.Command{
+		Use: "run JOB", Short: "take a backup now, or verify the backups now",
+		Long: `Asks the cluster for a backup of the source as it is now, and waits for it. An
+unfinished backup is completed first, unless you give --full. A node does the
+work, so it continues if you interrupt this command.` + backupJobExits,
+		Example: `  ashlar backup run nightly
+  ashlar backup run nightly --verify`,
+		Args: args(1, 1), ValidArgsFunction: g.completeBackupJobs,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.admin(func(conn *admin.Conn) error { return o.run(c.Context(), g, conn, a[0]) })
+		},
+	}
+	f := c.Flags()
+	f.BoolVar(&o.full, "full", false, "take a full backup, which depends on no earlier one")
+	f.BoolVar(&o.verify, "verify", false, "instead of a backup, compare all the job's backups with their checksums")
+	f.BoolVar(&o.newStore, "new-store", false, "accept an empty directory as the store, as after you replaced its disk")
+	f.BoolVar(&o.detach, "detach", false, "do not wait for the result")
+	return c
+}
+
+func (o backupRunOptions) run(ctx context.Context, g *global, a *admin.Conn, name string) error {
+	r, what := job.Requests{Backup: 1}, "backup"
+	if o.full {
+		r.Full = 1
+	}
+	if o.newStore {
+		r.Prepare = 1
+	}
+	if o.verify {
+		if o.full || o.newStore {
+			return usagef("--verify takes no backup, so it excludes --full and --new-store")
+		}
+		r, what = job.Requests{Verify: 1}, "verification"
+	}
+	j, err := job.Request(ctx, a, name, r)
+	if err != nil {
+		return err
+	}
+	if o.detach {
+		g.sayf("requested a %s; to see its progress, run `ashlar backup status %s`", what, name)
+		return nil
+	}
+	bar := newBar(g, "waiting for a node", 0, true)
+	s, err := job.Await(ctx, a, j, r, func(s *job.State) {
+		t := &s.Backup
+		if o.verify {
+			t = &s.Verify
+		}
+		if t.Progress != nil {
+			bar.say(what + " on " + t.Node)
+			bar.set(t.Progress.Stored, 0)
+		}
+	})
+	bar.done(err)
+	switch {
+	case err != nil:
+		return err
+	case o.verify && len(s.Damage) > 0:
+		return hintf(failf(ashlar.Corrupt, "%v", &s.Damage[0]), "run `ashlar backup status %s` to see all damaged backups", name)
+	case g.json:
+		return printJSON(g.Out, s)
+	case o.verify:
+		g.sayf("verified the backups of job %s and found no damage", name)
+	default:
+		g.sayf("%s backup %s is complete: %s of data, %s stored", backupType(s.Last), s.Last.ID, size(s.Last.Bytes), size(s.Last.Stored))
+		g.sayBackupWarnings(&s)
+	}
+	return nil
+}

@@ -1,0 +1,162 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
+)
+
+func newBackupStatusCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "status [JOB]", Short: "show the backup jobs and their progress, or one job and its backups",
+		Long: `Lists the backup jobs. With JOB, it also shows the job's settings and its newest
+200 backups. It asks only the cluster. "ashlar backup list" reads the store.
+
+LAST is the time of the snapshot in the newest backup. STATE is one of:
+
+  ok       The job is up to date.
+  due      A backup is about to start.
+  running  A backup is in progress.
+  overdue  A backup has been due for longer than the job's --grace.
+  damaged  A verification has found damage, and no full backup has followed.
+  failed   The last backup or verification failed, and will be retried.` + backupJobExits,
+		Example: `  ashlar backup status
+  ashlar backup status nightly -json`,
+		Args: args(0, 1), ValidArgsFunction: g.completeBackupJobs,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.admin(func(conn *admin.Conn) error {
+				if len(a) == 1 {
+					return g.showBackupJob(c.Context(), conn, a[0])
+				}
+				all, err := job.List(c.Context(), conn, time.Now())
+				if err != nil {
+					return err
+				} else if g.json {
+					return printJSON(g.Out, all)
+				}
+				g.printBackupJobs(all)
+				return nil
+			})
+		},
+	}
+}
+
+// sourceText writes the source of a job as "backup add" reads it.
+func sourceText(s *job.Settings) string { return cmp.Or(s.Image, s.Volume+":") }
+
+func backupType(e job.Entry) string {
+	if e.Full {
+		return "full"
+	}
+	return "incremental"
+}
+
+func (g *global) printBackupJobs(all []job.Status) {
+	t := table.New("job", "source", "store", "every", "keep", "backups", "stored", "last", "state")
+	for _, s := range all {
+		if s.Corrupt {
+			t.Add(s.Name, "", "", "", "", "", "", "", table.StateOf(s.Health))
+			continue
+		}
+		t.Add(table.Ref(table.Backup, s.Name), sourceText(&s.Settings), s.Location, timesText(s.Schedule()), table.Seconds(float64(s.Keep), spanText(s.Keep)),
+			s.Kept, table.Size(s.Stored), localTime(s.Last.Taken), table.StateOf(s.Health))
+	}
+	g.printTable(t)
+	for _, s := range all {
+		if p := s.Backup.Progress; s.Backup.Running(time.Now()) {
+			g.sayf("%s: node %s has read %d files and %s of data, and has stored %s", s.Name, s.Backup.Node, p.Files, size(p.Bytes), size(p.Stored))
+		}
+		if p := s.Verify.Progress; s.Verify.Running(time.Now()) {
+			g.sayf("%s: node %s has verified %s of %s", s.Name, s.Verify.Node, size(p.Stored), size(s.Stored))
+		}
+		for _, r := range health.BackupRisks(&s) {
+			g.sayf("%s\n  next: %s", r.What, r.Next)
+		}
+	}
+}
+
+func (g *global) showBackupJob(ctx context.Context, a *admin.Conn, name string) error {
+	s, backups, err := job.Describe(ctx, a, name, time.Now())
+	if err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, struct {
+			job.Status
+			Backups []job.Entry `json:"backups"`
+		}{s, backups})
+	}
+	g.printBackupJobs([]job.Status{s})
+	g.sayBackupWarnings(&s.State)
+	for _, d := range s.Damage {
+		g.sayf("%v", &d)
+	}
+	g.sayf("")
+	g.printTable(backupSettingsTable(&s))
+	if len(backups) > 0 {
+		t := table.New("backup", "time", "type", "files", "data", "stored")
+		for _, b := range slices.Backward(backups) {
+			t.Add(b.ID, localTime(b.Taken), backupType(b), b.Files, table.Size(b.Bytes), table.Size(b.Stored))
+		}
+		g.sayf("")
+		g.printTable(t)
+	}
+	return nil
+}
+
+func backupSettingsTable(s *job.Status) *table.Table {
+	t := table.New("setting", "value")
+	t.Add("next backup", localTime(s.Next))
+	t.Add("last verified", localTime(s.Verified))
+	t.Add("nodes", cmp.Or(strings.Join(s.Nodes, ", "), "any"))
+	if s.IsS3() {
+		t.Add("endpoint", s.Endpoint)
+		t.Add("access key", s.AccessKey)
+	}
+	if s.Region != "" {
+		t.Add("region", s.Region)
+	}
+	if s.Bandwidth > 0 {
+		t.Add("bandwidth", table.Rate(s.Bandwidth))
+	}
+	for i, seconds := range []int64{s.FullEvery, s.VerifyEvery, s.Grace} {
+		if seconds > 0 {
+			t.Add([]string{"full backup every", "verify every", "grace"}[i], spanText(seconds))
+		}
+	}
+	for _, key := range s.PublicKeys {
+		t.Add("public key", fmt.Sprintf("%.64s", key)) // a post-quantum key has 2,000 characters
+	}
+	return t
+}
+
+func (g *global) sayBackupWarnings(s *job.State) {
+	for _, w := range s.Warnings {
+		g.sayf("warning: %s", w)
+	}
+}
+
+func (g *global) completeBackupJobs(c *cobra.Command, a []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+	defer cancel()
+	if len(a) == 0 {
+		_ = g.admin(func(a *admin.Conn) error { // without an answer there is nothing to offer
+			all, err := job.List(ctx, a, time.Now())
+			for _, s := range all {
+				names = append(names, s.Name)
+			}
+			return err
+		})
+	}
+	return names, cobra.ShellCompDirectiveNoFileComp
+}
