@@ -106,9 +106,9 @@ bench-s3: deps build ## benchmark S3 against MinIO, SeaweedFS and a mount (fail 
 	scripts/deps.sh s3-peers
 	$(BUILD) run ./test/bench/s3 -bin $(ASHLAR) $(BENCH)
 
-backup-peers: deps ## back up to SeaweedFS, destroy the cluster, and restore
+backup-peers: deps ## back up to Ashlar's S3 and to SeaweedFS, kill a node, destroy the cluster, and restore
 	scripts/deps.sh s3-peers
-	$(INTEGRATION) -count 1 -v -run 'Backup.*SeaweedFS' ./test/integration/s3 -peers
+	$(INTEGRATION) -count 1 -v -run TestBackupsIn ./test/integration/s3 -peers
 
 smb-long: deps ## run the long SMB tests: smbtorture, every gateway failure, and Active Directory (a newer Samba, without smbtorture: SAMBA=debian13 or SAMBA=backports)
 	scripts/deps.sh domain

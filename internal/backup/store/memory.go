@@ -14,6 +14,7 @@ type Memory struct {
 	objects map[string][]byte
 }
 
+// String implements Store.
 func (*Memory) String() string { return "memory" }
 
 // Create implements Store.

@@ -22,7 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar/test/harness"
 )
 
-var peers = flag.Bool("peers", false, "also run the tests that need SeaweedFS")
+var peers = flag.Bool("peers", false, "also run the tests that need SeaweedFS, and kill a node during a backup")
 
 func TestBackupsInALockedBucketOfAnotherClusterOutliveTheirCluster(t *testing.T) {
 	vault := harness.StartFixture(t, "--nodes", "1", "--s3")
@@ -133,18 +133,13 @@ func testBackups(t *testing.T, bucket store.Config, secret string, flags ...stri
 		}
 		f.Ashlar("backup", "run", "files", "--verify")
 
-		// The limit keeps the backup of the image running until its node is killed.
-		f.Ashlar(backup("add", "disk", "disk", location, "--bandwidth", "64KiB")...)
-		f.Eventually("the backup of the image has begun", func() bool {
-			state = job.State{}
-			f.JSON(&state, "backup", "status", "disk")
-			return state.Pending != nil && strings.Contains(f.Ashlar("image", "snapshot", "list", "disk"), state.Pending.Snapshot)
-		})
-		f.Dev("kill", state.Backup.Node)
-		f.Ashlar("backup", "set", "disk", "--bandwidth", "0")
-		f.Eventually("another node has completed the backup", func() bool {
-			return strings.Contains(f.Ashlar("backup", "list", "disk", "-json"), state.Pending.Snapshot)
-		})
+		if *peers {
+			f.Ashlar(backup("add", "disk", "disk", location, "--bandwidth", "64KiB")...)
+			killDuringBackup(f, "disk")
+		} else {
+			f.Ashlar(backup("add", "disk", "disk", location)...)
+			f.Ashlar("backup", "run", "disk")
+		}
 		if shown := f.Ashlar("events", "-json") + f.Ashlar("backup", "status", "-json") + f.Logs(); strings.Contains(shown, secret) || strings.Contains(shown, "AGE-SECRET") {
 			t.Error("a secret is in the events, the status or the logs")
 		}
@@ -161,4 +156,19 @@ func testBackups(t *testing.T, bucket store.Config, secret string, flags ...stri
 	f.Ashlar(backup("restore", location, "disk", "disk")...)
 	f.Ashlar("image", "export", "disk", raw+".restored")
 	sh(dir, "cmp raw raw.restored")
+}
+
+// killDuringBackup kills the node that runs the slow job of an image with the same name, and waits
+// until another node has stored the same snapshot.
+func killDuringBackup(f *harness.Fixture, name string) {
+	var state job.State
+	f.Eventually("the backup has begun", func() bool {
+		f.JSON(&state, "backup", "status", name)
+		return state.Pending != nil && strings.Contains(f.Ashlar("image", "snapshot", "list", name), state.Pending.Snapshot)
+	})
+	f.Dev("kill", state.Backup.Node)
+	f.Ashlar("backup", "set", name, "--bandwidth", "0")
+	f.Eventually("another node has completed the backup", func() bool {
+		return strings.Contains(f.Ashlar("backup", "list", name, "-json"), state.Pending.Snapshot)
+	})
 }
