@@ -8,7 +8,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/backup/job"
+	backupjob "github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -19,11 +19,11 @@ func TestAdviceForOverdueAndCorruptBackupJobsLeadsToAHealthyCluster(t *testing.T
 	t.Parallel()
 	c := newRoles(t, 3, func(cfg *Config) { cfg.Lease, cfg.Dead = 10*time.Second, 20*time.Second })
 	a, conn, backups := c.administrator(), c.adminConn(), new(store.Memory)
-	public, err := job.CreateKeyFile(t.TempDir() + "/key")
+	public, err := backupjob.CreateKeyFile(t.TempDir() + "/key")
 	c.ok(err)
 	addOld := func(name string, nodes ...string) {
-		value, err := json.Marshal(job.Job{
-			Settings: job.Settings{Name: name, Volume: "vol", Nodes: nodes, PublicKeys: []string{public}, Every: 3600, Keep: 3600},
+		value, err := json.Marshal(backupjob.Job{
+			Settings: backupjob.Settings{Name: name, Volume: "vol", Nodes: nodes, PublicKeys: []string{public}, Every: 3600, Keep: 3600},
 			ID:       name, Created: time.Now().Add(-2 * time.Hour),
 		})
 		c.ok(err)
@@ -31,8 +31,8 @@ func TestAdviceForOverdueAndCorruptBackupJobsLeadsToAHealthyCluster(t *testing.T
 	}
 	runOn := func(node, name string) {
 		c.ok(c.withClient(func(cl *client.Client) error {
-			open := func(context.Context, *job.Job) (store.Store, error) { return backups, nil }
-			return job.Worker{Client: cl, Node: node, Now: time.Now, OpenStore: open}.Backup(c.ctx(), name)
+			open := func(context.Context, *backupjob.Job) (store.Store, error) { return backups, nil }
+			return backupjob.Worker{Client: cl, Node: node, Now: time.Now, OpenStore: open}.Backup(c.ctx(), name)
 		}))
 	}
 

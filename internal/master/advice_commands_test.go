@@ -13,7 +13,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
-	"github.com/ashlarfs/ashlar/internal/backup/job"
+	backupjob "github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
@@ -95,10 +95,10 @@ func (c *cluster) runCommand(ctx context.Context, conn *admin.Conn, args []strin
 		_, err := conn.RemoveNode(ctx, object)
 		return err
 	case command == "backup run":
-		_, err := job.Request(ctx, conn, object, job.Requests{Backup: 1})
+		_, err := backupjob.Request(ctx, conn, object, backupjob.Requests{Backup: 1})
 		return err
 	case command == "backup remove":
-		return c.withClient(func(cl *client.Client) error { return job.Remove(ctx, cl, object) })
+		return c.withClient(func(cl *client.Client) error { return backupjob.Remove(ctx, cl, object) })
 	case command == "snapshot schedule remove":
 		return c.withClient(func(cl *client.Client) error { return cl.RemoveSchedule(ctx, object, false) })
 	}
