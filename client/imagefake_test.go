@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
@@ -31,8 +32,10 @@ type mastering struct {
 	session ashlar.SessionID
 	seq     uint64
 	frozen  bool // every cut is done
-	data    *layers
-	locks   *locking // whose sessions are the clients'
+	// snapshots lets it take volume snapshots, with the time of day.
+	snapshots bool
+	data      *layers
+	locks     *locking // whose sessions are the clients'
 	// moved tells whoever watches documents that some were changed, or that it is over.
 	moved *sync.Cond
 	over  bool
@@ -161,7 +164,15 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 		o.Seq, o.Lowest = m.seq, m.seq
 	}
 	m.env.Now += 1000
-	r, _, err := meta.Evaluate(&m.mem, &m.env, o)
+	if m.snapshots {
+		m.env.Now = max(m.env.Now, time.Now().UnixNano())
+	}
+	tx := namespace.WithSnapshots(&m.mem, func(err error) { panic(err) })
+	r, _, err := meta.Evaluate(tx, &m.env, o)
+	if need := new(*namespace.NeedSnapshot); errors.As(err, need) {
+		m.mem.Discard()
+		r, err = m.takeSnapshot(tx, o, *need)
+	}
 	if n := meta.AsNeedCut(err); n != nil {
 		m.mem.Discard()
 		if err := namespace.BeginCut(&m.mem, n); err != nil {
@@ -173,7 +184,7 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 		}
 		m.frozen = true
 		defer func() { m.frozen = false }()
-		if r, _, err = meta.Evaluate(&m.mem, &m.env, o); err == nil {
+		if r, _, err = meta.Evaluate(tx, &m.env, o); err == nil {
 			err = namespace.FinishCut(&m.mem, m.env.Now, n.Layer)
 		}
 	}
@@ -184,6 +195,24 @@ func (m *mastering) evaluate(cred ashlar.Cred, body wire.Message) (wire.Message,
 			m.opens.Open(e.Attr.Inode, m.session)
 		}
 	}
+	return r, err
+}
+
+func (m *mastering) takeSnapshot(tx key.Tx, o *wire.Operation, need *namespace.NeedSnapshot) (wire.Message, error) {
+	if !m.snapshots {
+		return nil, ashlar.Unsupported
+	}
+	if err := namespace.PrepareSnapshot(tx, m.env.Now, need); err != nil {
+		return nil, err
+	}
+	s, err := namespace.BeginSnapshot(tx, m.env.Now, need)
+	if err != nil {
+		return nil, err
+	}
+	m.mem.Commit()
+	sealed := m.env
+	sealed.Sealed = s.ID
+	r, _, err := meta.Evaluate(tx, &sealed, o)
 	return r, err
 }
 

@@ -21,7 +21,8 @@ type ScheduledSnapshot struct {
 	Name  string    `json:"name"`  // VOLUME:/path or POOL/NAME@SNAPSHOT
 	Taken time.Time `json:"taken"` // when it was taken
 
-	top string // its name in SnapshotsDir
+	top string // the name of a cloned tree in SnapshotsDir
+	id  uint64 // of a volume snapshot
 }
 
 // series is the snapshots of one schedule. Each is marked as the schedule's before it can be seen, so
@@ -45,7 +46,7 @@ func (c *Client) series(ctx context.Context, s *admin.Schedule) (series, error) 
 	if err != nil {
 		return nil, err
 	}
-	return treeSeries{v.WithCred(ashlar.Cred{}), s}, nil
+	return volumeSeries{treeSeries{v.WithCred(ashlar.Cred{}), s}}, nil
 }
 
 // ScheduledSnapshots lists the existing snapshots of a schedule, oldest first.

@@ -11,11 +11,11 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// SnapshotsDir is the directory in the root of a volume where schedules store their snapshots of
-// files and directory trees. Each snapshot is a subdirectory that is named after its time. It
-// mirrors the volume's root, but contains only the path to the scheduled file or tree. Samba's
+// SnapshotsDir is the directory in the root of a volume that lists the volume's snapshots. Each
+// snapshot is a subdirectory that is named after its time, and mirrors the volume's root. Samba's
 // vfs_shadow_copy2(8) expects this layout by default, for any shared directory.
 const SnapshotsDir = ".snapshots"
 
@@ -33,7 +33,7 @@ type mark struct {
 	Inode    ashlar.Inode `json:"inode"` // of the directory: a copy of that is nobody's
 }
 
-// treeSeries is snapshots of a file or tree. They are made, and taken apart, in a directory of the
+// treeSeries is cloned trees that contain only the path to a file or tree. They are made, and taken apart, in a directory of the
 // schedule's in SnapshotsDir that only root may enter, the yard, and come and go by one rename.
 type treeSeries struct {
 	v *Volume
@@ -149,6 +149,9 @@ func (t treeSeries) list(ctx context.Context) (out []ScheduledSnapshot, err erro
 	}
 	list, err := v.list(home)
 	for _, d := range list {
+		if wire.InSnapshot(d.(*dirEntry).d.Inode) {
+			continue
+		}
 		m, err := t.own(v, entry{home, d.Name()})
 		if err != nil {
 			return nil, err
@@ -221,13 +224,13 @@ func (t treeSeries) build(v *Volume, home ashlar.Inode, at entry) (ashlar.Inode,
 	}
 	if a := &way[len(names)]; a.Type == ashlar.TypeDir {
 		err = s.tree(a, src, at)
-	} else {
-		_, err = s.leaf(a, src, at)
+	} else if _, err = s.leaf(a, src, at); err == nil {
+		err = s.finish()
 	}
 	if err != nil {
 		return 0, pathError("snapshot", src, err)
 	}
-	return s.dirs[0].dst, s.finish()
+	return s.dirs[0].dst, nil
 }
 
 func (t treeSeries) remove(ctx context.Context, s ScheduledSnapshot) error {

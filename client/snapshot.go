@@ -31,11 +31,10 @@ const (
 // Snapshot creates dst as a copy-on-write snapshot of the file or directory tree src. It copies no
 // data. The path dst must not exist. The snapshot is on stable storage when Snapshot returns.
 //
-// Each file is captured at a single point in time, but a tree as a whole is not. Changes that are
-// made during the call may or may not be included. A file that is in the tree for the whole call is
-// always included, even if it is renamed or moved. To guarantee this, Snapshot delays namespace
-// operations in a busy tree while it lists the tree. If the tree still changes too fast, Snapshot
-// fails with [ashlar.Busy].
+// The whole tree is captured at a single point in time: it is cloned out of a temporary volume
+// snapshot. Until all nodes run release 0.10.0 or later, each file is captured at its own point in
+// time instead. A file that is in the tree for the whole call is then still included, even if it is
+// renamed or moved. If the tree changes too fast to guarantee this, Snapshot fails with [ashlar.Busy].
 //
 // A tree is built under a hidden name next to dst and renamed at the end, so dst is never
 // incomplete. A call that fails or is canceled removes the hidden tree. If the process dies or the
@@ -47,23 +46,25 @@ func (v *Volume) Snapshot(src, dst string, made func(name string)) error {
 	if err != nil {
 		return pathError("snapshot", src, err)
 	}
+	return v.cloneAs(&a, src, dst, made)
+}
+
+// cloneAs is Snapshot for a source that has been looked up.
+func (v *Volume) cloneAs(a *ashlar.Attr, src, dst string, made func(name string)) error {
 	dir, base, err := v.parent(v.ctx, dst)
 	if err != nil {
 		return pathError("snapshot", dst, err)
 	}
 	s, to := v.newSnapshot(made), entry{dir, base}
 	if a.Type != ashlar.TypeDir {
-		_, err := s.leaf(&a, src, to)
+		_, err := s.leaf(a, src, to)
 		return pathError("snapshot", dst, err)
 	}
 	if _, err := v.find(v.ctx, dst, false); err == nil {
 		return pathError("snapshot", dst, refuse(ashlar.Exist))
 	}
 	hidden := entry{dir, snapshotPrefix + newTag()}
-	if err = s.tree(&a, src, hidden); err == nil {
-		err = s.finish()
-	}
-	if err == nil {
+	if err = s.tree(a, src, hidden); err == nil {
 		err = pathError("snapshot", dst, v.move(hidden, to))
 	}
 	if err != nil {
@@ -133,7 +134,9 @@ type snapshot struct {
 	v    *Volume
 	made func(string)
 	skip ashlar.Inode // a directory of the source that is left out, or 0
-	dirs []fromTo
+	// overwrite lets a restore use existing directories, and replace the files in them.
+	overwrite bool
+	dirs      []fromTo
 	// finished counts the directories at the end of dirs that may have their final attributes.
 	finished int
 
@@ -161,17 +164,33 @@ type linked struct {
 	err   error
 }
 
-// tree makes a directory with all below it, for finish to finish.
+// tree clones a directory with everything below it, and calls finish.
 func (s *snapshot) tree(a *ashlar.Attr, src string, dst entry) error {
-	listing, err := s.v.listTree(a.Inode, src, s.skip)
-	if err != nil {
-		return err
-	}
+	return s.v.frozen(a, func(a *ashlar.Attr) error {
+		err := s.inParallel(func(g *errgroup.Group) error {
+			if wire.InSnapshot(a.Inode) {
+				return s.frozenDir(g, a, src, dst)
+			}
+			listing, err := s.v.listTree(a.Inode, src, s.skip)
+			if err != nil {
+				return err
+			}
+			return s.dir(g, listing, a.Inode, src, dst)
+		})
+		if err != nil {
+			return err
+		}
+		return s.finish()
+	})
+}
+
+// inParallel calls walk with a group that clones files, and waits for them. The first failure cancels the rest.
+func (s *snapshot) inParallel(walk func(*errgroup.Group) error) error {
 	g, ctx := errgroup.WithContext(s.v.ctx)
 	g.SetLimit(snapshotsAtOnce)
 	outer := s.v
 	s.v = outer.WithContext(ctx)
-	err = s.dir(g, listing, a.Inode, src, dst)
+	err := walk(g)
 	err = cmp.Or(g.Wait(), err)
 	s.v = outer
 	return err
@@ -183,7 +202,7 @@ func (s *snapshot) finish() error {
 	for _, d := range slices.Backward(s.dirs) {
 		s.finished++
 		err := s.xattrs(d.a.Inode, d.dst)
-		if isGone(err) { // and with it the list that says who may enter: it stays closed
+		if isGone(err) && !wire.InSnapshot(d.a.Inode) { // and with it the list that says who may enter: it stays closed
 			continue
 		}
 		if err == nil {
@@ -277,6 +296,9 @@ func (s *snapshot) file(a *ashlar.Attr, src string, dst entry) error {
 		return l.err
 	}
 	_, err := s.v.fs.Link(s.v.ctx, s.v.cred, l.inode, dst.dir, dst.name)
+	if err == nil {
+		s.made(src)
+	}
 	return err
 }
 
@@ -295,7 +317,10 @@ func (s *snapshot) leaf(a *ashlar.Attr, src string, dst entry) (_ ashlar.Inode, 
 		made, err = v.fs.Make(v.ctx, v.cred, m)
 	}
 	if err == nil && a.Type != ashlar.TypeFile {
-		err = s.attributes(a, made.Inode)
+		if wire.InSnapshot(a.Inode) {
+			err = s.xattrs(a.Inode, made.Inode)
+		}
+		err = cmp.Or(err, s.attributes(a, made.Inode))
 	}
 	if err == nil {
 		s.made(src)
@@ -323,10 +348,13 @@ func (s *snapshot) attributes(a *ashlar.Attr, dst ashlar.Inode) error {
 	return err
 }
 
-// xattrs copies the attributes of a directory that the caller may read and set.
+// xattrs copies the extended attributes that the caller may read and set.
 func (s *snapshot) xattrs(src, dst ashlar.Inode) error {
 	v := s.v
 	names, err := v.fs.ListXattr(v.ctx, v.cred, src)
+	if err == nil && s.overwrite {
+		err = v.removeOtherXattrs(dst, names)
+	}
 	for _, n := range names {
 		value, err := v.fs.GetXattr(v.ctx, v.cred, src, n)
 		if err == nil {

@@ -14,6 +14,8 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// This file is used only while the cluster cannot take volume snapshots, during an upgrade.
+//
 // A walk of a tree misses a file that moves from an unvisited directory into a visited one.
 // So a snapshot first lists the whole tree with a double collect: it sweeps over the directories
 // and lists again those whose version has changed, until one sweep finds no change. All listings

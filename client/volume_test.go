@@ -24,7 +24,7 @@ func newVolume(c *filetest.Cluster) *Volume { return openVolume(c, c.Client()) }
 func openVolume(c *filetest.Cluster, cl *filetest.Client) *Volume {
 	f := file.New(file.Options{Meta: cl, Data: cl, Volume: c.Volume(), Lease: func() time.Duration { return time.Minute }})
 	cl.Attach(f)
-	return &Volume{fs: f, root: f.Root(), ctx: context.Background()}
+	return &Volume{c: &Client{meta: cl}, fs: f, root: f.Root(), ctx: context.Background()}
 }
 
 func ok(t *testing.T, err error) {

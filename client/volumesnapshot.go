@@ -2,10 +2,13 @@ package client
 
 import (
 	"cmp"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -27,6 +30,9 @@ type VolumeSnapshot struct {
 	// Root is the inode of the snapshot's root directory.
 	Root ashlar.Inode `json:"root"`
 }
+
+// String returns VOLUME@NAME. A name that begins with @ does not get a second one.
+func (s VolumeSnapshot) String() string { return s.Volume + "@" + strings.TrimPrefix(s.Name, "@") }
 
 // SnapshotOptions are the options of [Volume.CreateSnapshot].
 type SnapshotOptions struct {
@@ -51,7 +57,9 @@ func (v *Volume) describeSnapshot(s *wire.VolumeSnapshot) VolumeSnapshot {
 func (v *Volume) CreateSnapshot(o SnapshotOptions) (VolumeSnapshot, error) {
 	var s wire.VolumeSnapshot
 	m := &wire.CreateSnapshot{Volume: v.fs.Volume().ID, Name: o.Name, Owner: o.Owner, Temporary: o.Temporary}
-	if err := v.c.do(v.ctx, m, &s); err != nil {
+	if err := v.c.do(v.ctx, m, &s); masterconn.OldLeader(err) {
+		return VolumeSnapshot{}, ashlar.E("create snapshot", ashlar.Unsupported, "", errors.New("a master runs a release before 0.10.0; upgrade all masters first"))
+	} else if err != nil {
 		return VolumeSnapshot{}, err
 	}
 	return v.describeSnapshot(&s), nil
@@ -60,7 +68,7 @@ func (v *Volume) CreateSnapshot(o SnapshotOptions) (VolumeSnapshot, error) {
 // Snapshots returns the snapshots of the volume, oldest first, without the temporary ones.
 func (v *Volume) Snapshots() ([]VolumeSnapshot, error) {
 	var list wire.SnapshotList
-	if err := v.c.do(v.ctx, &wire.ListSnapshots{Volume: v.fs.Volume().ID}, &list); err != nil {
+	if err := v.c.do(v.ctx, &wire.ListSnapshots{Volume: v.fs.Volume().ID}, &list); err != nil && !masterconn.OldLeader(err) {
 		return nil, err
 	}
 	all := []VolumeSnapshot{}
@@ -70,6 +78,21 @@ func (v *Volume) Snapshots() ([]VolumeSnapshot, error) {
 		}
 	}
 	return all, nil
+}
+
+// FindSnapshot returns the snapshot that has a name or a directory name. The leading @ of a directory
+// name is optional. It fails with [ashlar.NotExist] if there is no such snapshot.
+func (v *Volume) FindSnapshot(name string) (VolumeSnapshot, error) {
+	all, err := v.Snapshots()
+	if err != nil {
+		return VolumeSnapshot{}, err
+	}
+	for _, s := range all {
+		if s.Name == name || s.Directory == name || s.Directory == "@"+name {
+			return s, nil
+		}
+	}
+	return VolumeSnapshot{}, ashlar.E("find snapshot", ashlar.NotExist, v.Name()+"@"+name, nil)
 }
 
 // DeleteSnapshot deletes a snapshot. The cluster frees its space in the background.

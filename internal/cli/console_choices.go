@@ -82,6 +82,7 @@ var sourcesByCommand = map[string]choiceSource{
 	"smb privilege grant NAME": orOther(smbChoices(smbUserNames)), "smb privilege revoke NAME": smbChoices(smbGrantNames),
 	"smb privilege PRIVILEGE": fixedChoices(admin.SMBPrivileges()...),
 
+	"snapshot VOLUME@NAME": completed((*global).completeVolumeSnapshots), "snapshot create VOLUME[@NAME]": orOther(volumeChoices), "snapshot restore PATH": nil,
 	"snapshot schedule NAME": completed((*global).completeSchedules), "snapshot schedule add NAME": nil,
 
 	"target account NAME": accountChoices, "target account add NAME": nil, "target create lun": mediumChoices,

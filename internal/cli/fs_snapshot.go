@@ -28,10 +28,9 @@ volume. If COPY is an existing directory, the snapshot is created inside it.
 Otherwise COPY must not exist. To restore a file from its snapshot, give the
 snapshot first and the file second, and add --replace.
 
-Each file is captured at a single point in time, even while clients write to it.
-A directory tree is captured file by file, so changes made while the command
-runs may or may not be included. A file that is renamed or moved within the tree
-meanwhile is still included. If the command cannot guarantee this, it fails.
+The whole file or tree is captured at a single point in time, even while clients
+write to it. COPY is writable, and takes one inode for each file. For a
+read-only snapshot of a whole volume, use "ashlar snapshot create".
 
 The snapshot appears under its name when it is complete and on stable storage.
 A snapshot that fails removes its files. If the command is killed or cannot

@@ -16,20 +16,39 @@ import (
 	"github.com/ashlarfs/ashlar/internal/schedule"
 )
 
-func newSnapshotCmd(g *global) *cobra.Command {
-	const example = `  ashlar snapshot schedule add hourly main:/projects --every 1h --keep 2d
-  ashlar snapshot schedule list`
-	return newNoun("snapshot", "take snapshots on a schedule",
-		`Manages scheduled snapshots of files, directory trees and images. To take a
-single snapshot, use "ashlar fs snapshot" or "ashlar image snapshot create".`, example,
-		newNoun("schedule", "manage snapshot schedules and retention",
-			`Manages snapshot schedules. The cluster takes one snapshot at each scheduled
+func newScheduleCmd(g *global) *cobra.Command {
+	return newNoun("schedule", "manage snapshot schedules and retention",
+		`Manages snapshot schedules. The cluster takes one snapshot at each scheduled
 time, even if a node fails. A schedule deletes its own snapshots when their
 retention time has passed.
 
 If the cluster was down at one or more scheduled times, it takes a single
-snapshot when it is available again.`, example,
-			newScheduleAddCmd(g), newScheduleListCmd(g), newScheduleRemoveCmd(g)))
+snapshot when it is available again.`,
+		`  ashlar snapshot schedule add hourly main:/ --every 1h --keep 2d
+  ashlar snapshot schedule list`,
+		newScheduleAddCmd(g), newScheduleListCmd(g), newScheduleRemoveCmd(g))
+}
+
+// scheduleOwners describes the owners of the snapshots that schedules have taken. It leaves them out
+// if the schedules cannot be read.
+func (g *global) scheduleOwners(ctx context.Context, list []listedSnapshot) map[string]string {
+	owners := map[string]string{}
+	_ = g.admin(func(a *admin.Conn) error {
+		all, err := schedule.List(ctx, a)
+		if err != nil {
+			return err
+		}
+		for _, s := range list {
+			if strings.HasPrefix(s.Owner, "schedule/") {
+				owners[s.Owner] = "a removed schedule"
+			}
+		}
+		for _, s := range all {
+			owners["schedule/"+s.ID] = "schedule " + s.Name
+		}
+		return nil
+	})
+	return owners
 }
 
 type scheduleOptions struct {
@@ -40,14 +59,15 @@ type scheduleOptions struct {
 func newScheduleAddCmd(g *global) *cobra.Command {
 	var o scheduleOptions
 	c := &cobra.Command{
-		Use: "add NAME VOLUME:/PATH|IMAGE --every TIME --keep TIME", Short: "add a snapshot schedule for a file, directory tree or image",
+		Use: "add NAME VOLUME:/PATH|IMAGE --every TIME --keep TIME", Short: "add a snapshot schedule for a volume or an image",
 		Long: `Adds a schedule, which takes one snapshot now and one at each scheduled time.
 The source is a path in a volume (VOLUME:/PATH), a path on a mounted volume
 (which must begin with / or .), or an image.
 
-Snapshots of files and directories are stored as
-VOLUME:/.snapshots/@GMT-TIME/PATH. SMB clients see them as Previous Versions.
-Snapshots of images are named IMAGE@NAME-TIME.
+For a path, the schedule takes snapshots of the whole volume, and fails while
+the path does not exist. The files appear as VOLUME:/.snapshots/@GMT-TIME/PATH.
+SMB clients see them as Previous Versions. Snapshots of images are named
+IMAGE@NAME-TIME.
 
 --keep sets the retention time. Older snapshots are deleted at the next
 scheduled time. However, the schedule always keeps a full set of snapshots: with

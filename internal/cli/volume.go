@@ -258,7 +258,11 @@ which also deletes all its files. The space is freed in the background.
 			return g.admin(func(ad *admin.Conn) error {
 				err := ad.DeleteVolume(c.Context(), a[0], o.force)
 				if ashlar.KindOf(err) == ashlar.NotEmpty {
-					err = hintf(err, "list its contents with `ashlar fs ls %s:/`, or add --force to delete the volume with all its files", a[0])
+					what := "all its files"
+					if v, _ := ad.Volume(c.Context(), a[0]); v.Snapshots > 0 { // the hint is right without this, too
+						what = fmt.Sprintf("all its files and snapshots (see `ashlar snapshot list %s`)", a[0])
+					}
+					err = hintf(err, "list its contents with `ashlar fs ls %s:/`, or add --force to delete the volume with %s", a[0], what)
 				}
 				if err != nil {
 					return err

@@ -75,10 +75,15 @@ var pages = []*page{
 	{
 		Path: "/volume", Title: "Volume", under: "/volumes",
 		actions: []action{
-			{"Snapshot", "fs snapshot: {}:/"}, {"Export", "export add: {}:/"}, {"Share", "share add: {} {}:/"}, {"Change", "volume set: {}"}, {"Delete", "volume delete: {}"},
+			{"Clone a tree", "fs snapshot: {}:/"}, {"Export", "export add: {}:/"}, {"Share", "share add: {} {}:/"}, {"Change", "volume set: {}"}, {"Delete", "volume delete: {}"},
 		},
 		panels: []panel{
 			{title: "Size and layout", command: "volume info: {}"},
+			{
+				title: "Snapshots", command: "snapshot list: {}", every: seldom, empty: "No snapshot yet. Snapshots are instant, and you can take them while the volume is in use.",
+				actions: []action{{"New snapshot", "snapshot create: {}"}},
+				each:    []action{{"Restore files", "snapshot restore: {snapshot}"}, {"Roll back", "snapshot rollback: {snapshot}"}, {"Delete", "snapshot delete: {snapshot}"}},
+			},
 			{title: "Quotas", command: "quota list: {}", every: seldom, empty: noQuota, actions: []action{{"Set a quota", "quota set: {}:/"}}},
 		},
 	},

@@ -88,7 +88,7 @@ func (m lockers) lose(o locker) {
 	}
 }
 
-// intact refuses a handle that lost locks.
+// intact refuses a handle that lost locks, or whose snapshot has been replaced.
 func (h *Handle) intact() error {
 	if h.broken.Load() {
 		return errLockLost

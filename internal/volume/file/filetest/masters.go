@@ -54,6 +54,8 @@ func (c *Cluster) operation(ctx context.Context, o *wire.Operation) (wire.Messag
 	switch m := o.Body.(type) {
 	case *wire.Release:
 		return &wire.Empty{}, c.back(o.Session, nil, m.Inodes)
+	case *wire.CreateSnapshot:
+		return nil, e(ashlar.Unsupported, "these masters take no volume snapshots")
 	case *wire.ReturnLeases:
 		return &wire.Empty{}, c.back(o.Session, m.Leases, nil)
 	case *wire.WaitLock:

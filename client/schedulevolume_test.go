@@ -1,0 +1,130 @@
+package client
+
+import (
+	"fmt"
+	"io/fs"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+func (x *scheduling) hasVolumeSnapshots(want int) {
+	x.t.Helper()
+	if all, err := x.v.Snapshots(); err != nil || len(all) != want {
+		x.t.Fatalf("the volume has the snapshots %v (%v), want %d", all, err, want)
+	}
+}
+
+func TestAfterAnUpgradeAScheduleTakesVolumeSnapshotsAndItsTreesExpire(t *testing.T) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
+		x.runAfter(0, time.Hour)
+		x.snapshots = true
+		x.runAfter(time.Hour, 0)
+		x.has("01:00 02:00")
+		x.hasVolumeSnapshots(1)
+		x.allWhole("@GMT-2000.01.01-01.00.00")
+		_, err := x.v.CreateSnapshot(SnapshotOptions{Name: "mine"})
+		ok(t, err)
+		x.runAfter(time.Hour, time.Hour+time.Second)
+		x.has("03:00 04:00")
+		want(t, "removing a file of a snapshot", x.v.Remove(SnapshotsDir+"/@GMT-2000.01.01-03.00.00/a/tree/one"), ashlar.ReadOnly)
+
+		ok(t, x.v.Rename("a", "b"))
+		<-time.After(5 * time.Hour)
+		want(t, "a run without the source", x.c.RunSchedule(t.Context(), "hourly"), ashlar.NotExist)
+		x.has("03:00 04:00")
+
+		ok(t, x.c.RemoveSchedule(t.Context(), "hourly", true))
+		left, err := fs.Glob(x.v, SnapshotsDir+"/*")
+		if ok(t, err); fmt.Sprint(left) != "[.snapshots/@GMT-2000.01.01-02.00.01 .snapshots/mine]" {
+			t.Errorf("left: %v", left)
+		}
+	})
+}
+
+func TestAnInterruptedScheduleTakesOneVolumeSnapshot(t *testing.T) {
+	for _, how := range []string{"before", "after", "paused"} {
+		for n, hit := 1, true; hit && !t.Failed(); n++ {
+			withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
+				x.snapshots = true
+				x.runAfter(0)
+				<-time.After(time.Hour)
+				c, conn := x.another()
+				x.left, x.last, hit = n, how == "after", false
+				if how == "paused" {
+					x.meanwhile = func() {
+						hit = true
+						conn.lose()
+						_ = x.c.RunSchedule(t.Context(), "hourly") // it is tried again below
+					}
+				}
+				hit = c.RunSchedule(t.Context(), "hourly") != nil && x.left <= 0 || hit
+				x.meanwhile = nil
+				x.gone(false)
+				x.runAfter(5 * time.Second)
+				x.has("00:00 01:00")
+				x.hasVolumeSnapshots(2)
+			})
+		}
+	}
+}
+
+// requests counts the requests that f sends to the masters.
+func (x *scheduling) requests(f func()) int {
+	const many = 1 << 30
+	x.left = many
+	f()
+	defer x.gone(false)
+	return many - x.left
+}
+
+func TestTheCostOfADiffDependsOnTheChangesAlone(t *testing.T) {
+	cost := func(files, changed int) (n int) {
+		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
+			x.snapshots = true
+			for k := range files {
+				ok(t, x.v.make("create", fmt.Sprint("a/tree/", k), &wire.Make{Type: ashlar.TypeFile, Mode: 0o640}))
+			}
+			s, err := x.v.CreateSnapshot(SnapshotOptions{})
+			ok(t, err)
+			for k := range changed {
+				ok(t, x.v.Chmod(fmt.Sprint("a/tree/", k), 0o600))
+			}
+			n = x.requests(func() {
+				if all, err := x.v.DiffSnapshots(s, nil); err != nil || len(all) != changed {
+					t.Errorf("%d changes of %d: %v", len(all), changed, err)
+				}
+			})
+		})
+		return n
+	}
+	if base, larger, busier := cost(100, 10), cost(1000, 10), cost(100, 100); larger > base || busier > 12*base {
+		t.Errorf("%d requests, %d with ten times the files, and %d with ten times the changes", base, larger, busier)
+	}
+}
+
+func TestARestoreFailsIfItsSnapshotIsDeletedAtAnyStep(t *testing.T) {
+	for n, hit := 1, true; hit && !t.Failed(); n++ {
+		withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
+			x.snapshots = true
+			s, err := x.v.CreateSnapshot(SnapshotOptions{})
+			ok(t, err)
+			x.left, hit = n, false
+			x.meanwhile = func() {
+				hit = true
+				ok(t, x.v.DeleteSnapshot(s))
+			}
+			err = x.v.RestoreFrom(s, "a/tree", RestoreOptions{To: "copy"})
+			x.meanwhile = nil
+			x.gone(false)
+			_, top := x.v.Stat("copy")
+			_, one := x.v.Stat("copy/one")
+			_, two := x.v.Stat("copy/deep/two")
+			if err == nil && (one != nil || two != nil) || err != nil && top == nil {
+				t.Errorf("deleted at request %d: the restore ended with %v, and left %v, %v, %v", n, err, top, one, two)
+			}
+		})
+	}
+}

@@ -1,0 +1,229 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// inodeIn returns the number that an inode has in the snapshot, or live volume, of another inode.
+func inodeIn(other, ino ashlar.Inode) ashlar.Inode {
+	return ashlar.InPartition[ashlar.Inode](ashlar.PartitionOf(other), uint64(ino))
+}
+
+// frozen calls f with a directory as it is in a temporary volume snapshot. If the cluster cannot take
+// volume snapshots yet, f gets the live directory.
+func (v *Volume) frozen(dir *ashlar.Attr, f func(*ashlar.Attr) error) error {
+	if wire.InSnapshot(dir.Inode) {
+		return f(dir)
+	}
+	s, err := v.CreateSnapshot(SnapshotOptions{Temporary: true})
+	if errors.Is(err, ashlar.Unsupported) {
+		return f(dir)
+	} else if err != nil {
+		return err
+	}
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(v.ctx), discardTime)
+		defer cancel()
+		_ = v.WithContext(ctx).DeleteSnapshot(s) // otherwise it ends with the session
+	}()
+	a, err := v.fs.GetAttr(v.ctx, v.cred, inodeIn(s.Root, dir.Inode))
+	if err != nil {
+		return err
+	}
+	return f(&a)
+}
+
+// frozenDir clones a directory of a volume snapshot. Nothing in the source can change, so a missing
+// file is an error: the snapshot has been deleted.
+func (s *snapshot) frozenDir(g *errgroup.Group, a *ashlar.Attr, src string, dst entry) error {
+	into, existed, err := s.dirAt(a, src, dst)
+	if err != nil {
+		return err
+	}
+	return s.frozenEntries(g, a, src, into, existed)
+}
+
+// frozenEntries clones the entries of a directory of a volume snapshot into another directory.
+// With overwrite, they replace the entries that have their names.
+func (s *snapshot) frozenEntries(g *errgroup.Group, a *ashlar.Attr, src string, into ashlar.Inode, overwrite bool) error {
+	v := s.v
+	if _, err := v.fs.Lookup(v.ctx, v.cred, a.Inode, "."); err != nil { // checks that the caller may search it
+		return pathError("snapshot", src, err)
+	}
+	entries, err := v.entries(a.Inode)
+	if err != nil {
+		return pathError("snapshot", src, err)
+	}
+	for _, e := range entries {
+		from, to := path.Join(src, e.Name), entry{into, e.Name}
+		switch {
+		case v.ctx.Err() != nil:
+			return v.ctx.Err()
+		case e.Inode == inodeIn(e.Inode, s.skip):
+		case e.Type == ashlar.TypeDir:
+			if err := s.frozenDir(g, &e.Attr, from, to); err != nil {
+				return err
+			}
+		case overwrite:
+			g.Go(func() error { return pathError("restore", from, s.replace(&e.Attr, from, to)) })
+		default:
+			g.Go(func() error { return pathError("snapshot", from, s.file(&e.Attr, from, to)) })
+		}
+	}
+	s.made(src)
+	return nil
+}
+
+// entries returns the entries of a directory with their attributes.
+func (v *Volume) entries(dir ashlar.Inode) ([]*wire.DirEntry, error) {
+	list, err := v.list(dir)
+	all := make([]*wire.DirEntry, len(list))
+	for n, d := range list {
+		all[n] = &d.(*dirEntry).d
+	}
+	return all, err
+}
+
+// dirAt is emptyDir. If the clone may overwrite, it uses a directory that exists.
+func (s *snapshot) dirAt(a *ashlar.Attr, src string, dst entry) (_ ashlar.Inode, existed bool, _ error) {
+	made, err := s.emptyDir(a, src, dst)
+	if !s.overwrite || !errors.Is(err, ashlar.Exist) {
+		return made, false, err
+	}
+	live, err := s.v.fs.Lookup(s.v.ctx, s.v.cred, dst.dir, dst.name)
+	if err == nil && live.Type != ashlar.TypeDir {
+		err = ashlar.E("", ashlar.NotDir, "", errors.New("the snapshot has a directory of this name; rename or remove the file first"))
+	}
+	if err != nil {
+		return 0, false, pathError("restore", src, err)
+	}
+	s.dirs = append(s.dirs, fromTo{src, *a, live.Inode})
+	return live.Inode, true, nil
+}
+
+// replace is file for a name that may exist. The name has its old or its new file at all times.
+func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
+	v := s.v
+	live, err := v.fs.Lookup(v.ctx, v.cred, dst.dir, dst.name)
+	switch {
+	case errors.Is(err, ashlar.NotExist):
+		return s.file(a, src, dst)
+	case err != nil:
+		return err
+	case live.Type == ashlar.TypeDir:
+		return ashlar.E("", ashlar.IsDir, "", errors.New("the snapshot has a file of this name; rename or remove the directory first"))
+	case a.Nlink == 1 && live.Inode == inodeIn(live.Inode, a.Inode) && live.Ctime == a.Ctime && live.Version == a.Version:
+		s.made(src) // it has not changed
+		return nil
+	}
+	hidden := entry{dst.dir, snapshotPrefix + newTag()}
+	if err = s.file(a, src, hidden); err == nil {
+		_, _, err = v.fs.Rename(v.ctx, v.cred, &wire.Rename{OldParent: hidden.dir, OldName: hidden.name, NewParent: dst.dir, NewName: dst.name})
+	}
+	if err != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(v.ctx), discardTime)
+		defer cancel()
+		return errors.Join(err, v.WithContext(ctx).removeTree(hidden, path.Join(path.Dir(src), hidden.name)))
+	}
+	return nil
+}
+
+// removeOtherXattrs removes the extended attributes that are not in a list, as far as the caller may.
+func (v *Volume) removeOtherXattrs(ino ashlar.Inode, keep []string) error {
+	names, err := v.fs.ListXattr(v.ctx, v.cred, ino)
+	for _, name := range names {
+		if err == nil && !slices.Contains(keep, name) {
+			err = unlessRefused(v.fs.RemoveXattr(v.ctx, v.cred, ino, name))
+		}
+	}
+	return err
+}
+
+// RestoreOptions are the options of [Volume.RestoreFrom].
+type RestoreOptions struct {
+	// To is the path of the restored file or tree. By default, it is the original path.
+	To string
+	// Overwrite allows the destination to exist. Its files are replaced one by one with those of
+	// the snapshot. Files that the snapshot does not have are kept.
+	Overwrite bool
+	// Restored, if set, is called with the name of each file and directory, from several goroutines.
+	Restored func(name string)
+}
+
+// RestoreFrom clones a file or a directory tree out of a snapshot. It copies no data, and keeps
+// owners, modes, times, extended attributes and hard links as far as the caller may set them.
+//
+// A destination that did not exist appears only when it is complete. If it is the original path, its
+// missing parent directories are restored too, without their other contents.
+func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions) error {
+	past, dst := v.InSnapshot(from), cmp.Or(o.To, name)
+	a, err := past.find(v.ctx, name, false)
+	if err != nil {
+		return pathError("restore", from.String()+":"+path.Join("/", name), err)
+	}
+	live, err := v.resolve(v.ctx, dst, false)
+	switch {
+	case errors.Is(err, ashlar.NotExist) && dst == name:
+		return v.restoreWithParents(past, &a, name, o.Restored)
+	case err != nil:
+		return pathError("restore", dst, err)
+	case !live.exists:
+		return v.cloneAs(&a, name, dst, o.Restored)
+	case !o.Overwrite:
+		return pathError("restore", dst, refuse(ashlar.Exist))
+	}
+	s := v.newSnapshot(o.Restored)
+	s.overwrite = true
+	if home, err := past.find(v.ctx, SnapshotsDir, false); err == nil && name == "." {
+		s.skip = home.Inode
+	}
+	switch {
+	case a.Type != ashlar.TypeDir:
+		return pathError("restore", dst, s.replace(&a, name, entry{live.parent, cmp.Or(live.base, ".")}))
+	case live.attr.Type != ashlar.TypeDir:
+		return pathError("restore", dst, refuse(ashlar.NotDir))
+	}
+	s.dirs = append(s.dirs, fromTo{name, a, live.attr.Inode})
+	if err := s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) }); err != nil {
+		return err
+	}
+	return s.finish()
+}
+
+// restoreWithParents restores a file or tree whose parent directory is missing.
+func (v *Volume) restoreWithParents(past *Volume, a *ashlar.Attr, name string, restored func(string)) error {
+	s := v.newSnapshot(nil)
+	var makeDir func(name string) error
+	makeDir = func(name string) error {
+		if _, err := v.find(v.ctx, name, false); !errors.Is(err, ashlar.NotExist) {
+			return pathError("restore", name, err)
+		}
+		if err := makeDir(path.Dir(name)); err != nil {
+			return err
+		}
+		was, err := past.find(v.ctx, name, true)
+		if err != nil {
+			return pathError("restore", name, err)
+		}
+		dir, base, err := v.parent(v.ctx, name)
+		if err != nil {
+			return pathError("restore", name, err)
+		}
+		_, err = s.emptyDir(&was, name, entry{dir, base})
+		return err
+	}
+	err := makeDir(path.Dir(name))
+	if err == nil {
+		err = v.cloneAs(a, name, name, restored)
+	}
+	return cmp.Or(err, s.finish())
+}

@@ -1,0 +1,284 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
+)
+
+func newSnapshotCmd(g *global) *cobra.Command {
+	return newNoun("snapshot", "take, restore and schedule snapshots of volumes",
+		`Manages snapshots of volumes. A snapshot is a read-only view of a whole volume
+at one instant, written as VOLUME@NAME. Taking one copies nothing, however many
+files the volume has. Users find the snapshots in the directory /.snapshots of
+the volume, and only an administrator can delete one.
+
+For a writable copy of a file or tree, use "ashlar fs snapshot". For images, use
+"ashlar image snapshot".`,
+		`  ashlar snapshot create main@before-upgrade
+  ashlar snapshot restore main@before-upgrade /projects/report
+  ashlar snapshot schedule add hourly main:/ --every 1h --keep 2d`,
+		newVolumeSnapshotCreateCmd(g), newVolumeSnapshotListCmd(g), newVolumeSnapshotDiffCmd(g), newVolumeSnapshotRestoreCmd(g),
+		newVolumeSnapshotRollbackCmd(g), newVolumeSnapshotDeleteCmd(g), newScheduleCmd(g))
+}
+
+// splitSnapshot splits VOLUME@NAME. It also accepts VOLUME:/ for the volume, and a directory name
+// in /.snapshots, with its own @, for the name.
+func splitSnapshot(arg string) (volume, name string) {
+	volume, name, _ = strings.Cut(strings.TrimSpace(arg), "@")
+	return strings.TrimSuffix(strings.TrimSuffix(volume, "/"), ":"), name
+}
+
+// onSnapshots runs fn with a volume. If the name is that of an image, the error points to imageCommand.
+func (g *global) onSnapshots(ctx context.Context, volume, imageCommand string, fn func(*client.Volume) error) error {
+	if strings.Contains(volume, ":") {
+		return usagef("%q is a path, but a snapshot covers a whole volume; write VOLUME@NAME, or use `ashlar fs snapshot` to clone a tree", volume)
+	}
+	if volume == "" {
+		return usagef("the volume name is missing; write VOLUME@NAME")
+	}
+	return g.session(ctx, func(cl *client.Client) error {
+		v, err := cl.Volume(ctx, volume)
+		if err == nil {
+			return fn(v.WithContext(ctx))
+		}
+		if _, imageErr := cl.Image(ctx, volume); imageErr == nil {
+			return hintf(failf(ashlar.NotExist, "%s is an image, not a volume", volume), "use `ashlar %s`", imageCommand)
+		}
+		return hintf(err, "run `ashlar volume list` to see the volumes")
+	})
+}
+
+// onSnapshot runs fn with the snapshot VOLUME@NAME.
+func (g *global) onSnapshot(ctx context.Context, arg, imageCommand string, fn func(*client.Volume, client.VolumeSnapshot) error) error {
+	volume, name := splitSnapshot(arg)
+	if name == "" {
+		return usagef("%q names no snapshot; write VOLUME@NAME, as shown by `ashlar snapshot list`", arg)
+	}
+	return g.onSnapshots(ctx, volume, imageCommand, func(v *client.Volume) error {
+		s, err := findSnapshot(v, name)
+		if err != nil {
+			return err
+		}
+		return fn(v, s)
+	})
+}
+
+func findSnapshot(v *client.Volume, name string) (client.VolumeSnapshot, error) {
+	s, err := v.FindSnapshot(name)
+	if errors.Is(err, ashlar.NotExist) {
+		err = hintf(err, "run `ashlar snapshot list %s` to see the snapshots", v.Name())
+	}
+	return s, err
+}
+
+// volumeSnapshots calls each for every volume that has snapshots.
+func volumeSnapshots(ctx context.Context, cl *client.Client, each func(*client.Volume, []client.VolumeSnapshot) error) error {
+	st, err := cl.Admin().Status(ctx)
+	if err != nil {
+		return err
+	}
+	for _, info := range st.Volumes {
+		if info.Snapshots == 0 {
+			continue
+		}
+		v, err := cl.Volume(ctx, info.Name)
+		if err != nil {
+			return err
+		}
+		all, err := v.WithContext(ctx).Snapshots()
+		if err == nil {
+			err = each(v.WithContext(ctx), all)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (g *global) completeVolumeSnapshots(c *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
+	defer cancel()
+	_ = g.session(ctx, func(cl *client.Client) error { // without an answer there is nothing to offer
+		return volumeSnapshots(ctx, cl, func(_ *client.Volume, all []client.VolumeSnapshot) error {
+			for _, s := range all {
+				names = append(names, s.String())
+			}
+			return nil
+		})
+	})
+	return names, cobra.ShellCompDirectiveNoFileComp
+}
+
+func newVolumeSnapshotCreateCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "create VOLUME[@NAME]", Short: "take a snapshot of a volume",
+		Long: `Takes a snapshot of a whole volume. The snapshot has every change that any
+client completed before the command, and all its files show the same instant.
+Programs that are writing to the volume pause briefly. The snapshot is on stable
+storage when the command returns.
+
+The snapshot appears as /.snapshots/@GMT-TIME in the volume. If you give a NAME,
+/.snapshots/NAME is a symbolic link to that directory.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar snapshot create main
+  ashlar snapshot create main@before-upgrade`,
+		Args: args(1, 1), ValidArgsFunction: g.completeVolumeNames,
+		RunE: func(c *cobra.Command, a []string) error {
+			volume, name := splitSnapshot(a[0])
+			return g.onSnapshots(c.Context(), volume, "image snapshot create", func(v *client.Volume) error {
+				s, err := v.CreateSnapshot(client.SnapshotOptions{Name: name})
+				switch {
+				case errors.Is(err, ashlar.Exist):
+					return hintf(err, "choose another name; `ashlar snapshot list %s` shows the snapshots", volume)
+				case err != nil:
+					return err
+				case g.json:
+					return printJSON(g.Out, s)
+				}
+				g.sayf("created snapshot %s; its files are in %s:/%s/%s", s, s.Volume, client.SnapshotsDir, s.Name)
+				return nil
+			})
+		},
+	}
+}
+
+// listedSnapshot is what `snapshot list` prints with --json.
+type listedSnapshot struct {
+	client.VolumeSnapshot
+	FreesAtMost *uint64 `json:"frees_at_most_bytes,omitempty"`
+}
+
+func newVolumeSnapshotListCmd(g *global) *cobra.Command {
+	var space bool
+	c := &cobra.Command{
+		Use: "list [VOLUME]", Short: "list the snapshots of volumes",
+		Long: `Lists the snapshots of one volume or of all volumes, oldest first. FILES and
+SIZE are the usage of the volume when the snapshot was taken. TAKEN BY names the
+schedule or backup that manages the snapshot.
+
+With --space, the command also estimates how much space deleting each snapshot
+alone would free, not counting replicas. The estimate is an upper bound: it
+counts a partly changed file with its full size.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar snapshot list
+  ashlar snapshot list main --space`,
+		Args: args(0, 1), ValidArgsFunction: g.completeVolumeNames,
+		RunE: func(c *cobra.Command, a []string) error { return listVolumeSnapshots(c.Context(), g, a, space) },
+	}
+	c.Flags().BoolVar(&space, "space", false, "estimate the space that deleting each snapshot would free")
+	return c
+}
+
+func listVolumeSnapshots(ctx context.Context, g *global, volumes []string, space bool) (err error) {
+	list := []listedSnapshot{}
+	add := func(v *client.Volume, all []client.VolumeSnapshot) (err error) {
+		var sizes []uint64
+		if space {
+			if sizes, err = v.SnapshotSpace(all); err != nil {
+				return err
+			}
+		}
+		for n, s := range all {
+			if list = append(list, listedSnapshot{VolumeSnapshot: s}); space {
+				list[len(list)-1].FreesAtMost = &sizes[n]
+			}
+		}
+		return nil
+	}
+	if len(volumes) == 0 {
+		err = g.session(ctx, func(cl *client.Client) error { return volumeSnapshots(ctx, cl, add) })
+	} else {
+		volume, _ := splitSnapshot(volumes[0])
+		err = g.onSnapshots(ctx, volume, "image snapshot list", func(v *client.Volume) error {
+			all, err := v.Snapshots()
+			if err != nil {
+				return err
+			}
+			return add(v, all)
+		})
+	}
+	if err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, list)
+	}
+	columns := []string{"snapshot", "created", "files", "size", "taken by"}
+	if space {
+		columns = append(columns, "frees at most")
+	}
+	t, schedules := table.New(columns...), g.scheduleOwners(ctx, list)
+	for _, s := range list {
+		owner, isSchedule := schedules[s.Owner]
+		if !isSchedule {
+			owner = strings.Replace(s.Owner, "/", " ", 1)
+		}
+		row := []any{s.String(), localTime(s.Created), s.Files, table.Size(s.Bytes), orNone(owner)}
+		if space {
+			row = append(row, table.Size(*s.FreesAtMost))
+		}
+		t.Add(row...)
+	}
+	g.printTable(t)
+	return nil
+}
+
+func newVolumeSnapshotDeleteCmd(g *global) *cobra.Command {
+	var yes bool
+	c := &cobra.Command{
+		Use: "delete VOLUME@NAME...", Short: "delete snapshots of a volume",
+		Long: `Deletes snapshots permanently. File versions that only these snapshots have are
+lost, and their space is freed in the background. Programs that have files of a
+deleted snapshot open get the error "stale file handle". Without --yes, the
+command deletes nothing.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar snapshot delete main@before-upgrade --yes
+  ashlar snapshot delete main@GMT-2026.12.25-06.00.00 main@monday --yes`,
+		Args: args(1, -1), ValidArgsFunction: g.completeVolumeSnapshots,
+		RunE: func(c *cobra.Command, a []string) error {
+			deleted := []client.VolumeSnapshot{}
+			for _, arg := range a { // check all names first
+				if err := g.onSnapshot(c.Context(), arg, "image snapshot delete", func(_ *client.Volume, s client.VolumeSnapshot) error {
+					if !slices.Contains(deleted, s) {
+						deleted = append(deleted, s)
+					}
+					return nil
+				}); err != nil {
+					return err
+				}
+			}
+			if !yes {
+				names := strings.Trim(fmt.Sprint(deleted), "[]")
+				return hintf(failf(ashlar.Conflict, "nothing was deleted: the file versions that exist only in %s would be lost permanently", names),
+					"to confirm: ashlar snapshot delete %s --yes", names)
+			}
+			for _, s := range deleted {
+				if err := g.onSnapshots(c.Context(), s.Volume, "image snapshot delete", func(v *client.Volume) error { return v.DeleteSnapshot(s) }); err != nil {
+					return err
+				}
+				if !g.json {
+					g.sayf("deleted snapshot %s", s)
+				}
+			}
+			if g.json {
+				return printJSON(g.Out, deleted)
+			}
+			return nil
+		},
+	}
+	c.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
+	return c
+}

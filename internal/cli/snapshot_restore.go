@@ -1,0 +1,206 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"path"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+var changeMarks = map[string]string{client.ChangeAdded: "+", client.ChangeRemoved: "-", client.ChangeModified: "M", client.ChangeRenamed: "R"}
+
+func newVolumeSnapshotDiffCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "diff VOLUME@OLD [VOLUME@NEW]", Short: "list the files that changed since a snapshot",
+		Long: `Lists the paths that differ between two snapshots, or between a snapshot and the
+live volume. The time that this takes depends on the number of changes, not on
+the size of the volume. Each line begins with one of these marks:
+
+  +  The path was added.
+  -  The path was removed.
+  M  The data, owner, mode, modification time or extended attributes changed.
+  R  The path was renamed. The contents of a renamed directory are not listed.
+
+Directories end with a slash. A modified file with several hard links is listed
+under one of its names.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar snapshot diff main@monday
+  ashlar snapshot diff main@monday main@tuesday -json`,
+		Args: args(1, 2), ValidArgsFunction: g.completeVolumeSnapshots,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.onSnapshot(c.Context(), a[0], "image diff", func(v *client.Volume, from client.VolumeSnapshot) error {
+				return diffVolumeSnapshots(g, v, from, a[1:])
+			})
+		},
+	}
+}
+
+func diffVolumeSnapshots(g *global, v *client.Volume, from client.VolumeSnapshot, newer []string) error {
+	var to *client.VolumeSnapshot
+	if len(newer) > 0 {
+		volume, name := splitSnapshot(newer[0])
+		if name == "" || cmp.Or(volume, from.Volume) != from.Volume {
+			return usagef("%q is not a snapshot of volume %s; write %[2]s@NAME", newer[0], from.Volume)
+		}
+		s, err := findSnapshot(v, name)
+		if err != nil {
+			return err
+		}
+		if to = &s; s.ID < from.ID {
+			return usagef("give the older snapshot first: ashlar snapshot diff %s %s", s, from)
+		}
+	}
+	b := newBar(g, "comparing", 0, false)
+	all, err := v.DiffSnapshots(from, to)
+	if b.done(err); err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, all)
+	}
+	for _, c := range all {
+		show := func(p ashlar.Name) string {
+			if c.Directory && p != "/" {
+				p += "/"
+			}
+			return ashlar.Printable(string(p))
+		}
+		if c.OldPath != "" {
+			g.sayf("%s %s -> %s", changeMarks[c.Change], show(c.OldPath), show(c.Path))
+		} else {
+			g.sayf("%s %s", changeMarks[c.Change], show(c.Path))
+		}
+	}
+	return nil
+}
+
+// pathInVolume reads /PATH or VOLUME:/PATH.
+func pathInVolume(volume, arg string) (string, error) {
+	r, ok := parseRemote(arg)
+	if !ok || !strings.HasPrefix(arg, r.volume+":/") {
+		return client.Clean(arg), nil
+	}
+	if r.volume != "" && r.volume != volume {
+		return "", usagef("%s is not in volume %s; to copy to another volume, use `ashlar fs cp -a %[2]s:/.snapshots/NAME/PATH %[1]s`", arg, volume)
+	}
+	return r.name, nil
+}
+
+func newVolumeSnapshotRestoreCmd(g *global) *cobra.Command {
+	var o client.RestoreOptions
+	c := &cobra.Command{
+		Use: "restore VOLUME@NAME PATH", Short: "restore a file or directory tree from a snapshot",
+		Long: `Restores a file or a directory tree from a snapshot, to its original path or to
+the path given by --to. Paths start at the root of the volume. No data is
+copied. Hard links, modes, times and extended attributes are kept. Owners are
+kept if you run the command as root.
+
+The destination must not exist, unless you add --overwrite. Each file in the
+destination is then replaced by its version in the snapshot, and its current
+contents are lost. Files that the snapshot does not have are kept.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar snapshot restore main@monday /projects/report
+  ashlar snapshot restore main@monday /projects --to /projects.monday
+  ashlar snapshot restore main@monday /projects --overwrite`,
+		Args: args(2, 2),
+		ValidArgsFunction: func(c *cobra.Command, a []string, word string) ([]string, cobra.ShellCompDirective) {
+			if len(a) > 0 {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			return g.completeVolumeSnapshots(c, a, word)
+		},
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.onSnapshot(c.Context(), a[0], "image clone", func(v *client.Volume, s client.VolumeSnapshot) error {
+				return restoreFromSnapshot(g, v, s, a[1], o)
+			})
+		},
+	}
+	c.Flags().StringVar(&o.To, "to", "", "restore to this path in the volume instead of the original path")
+	c.Flags().BoolVar(&o.Overwrite, "overwrite", false, "replace existing files with their versions in the snapshot")
+	return c
+}
+
+func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, arg string, o client.RestoreOptions) error {
+	name, err := pathInVolume(s.Volume, arg)
+	if err != nil {
+		return err
+	}
+	if o.To, err = pathInVolume(s.Volume, cmp.Or(o.To, arg)); err != nil {
+		return err
+	}
+	var count atomic.Uint64
+	b := newBar(g, "files and directories", 0, false)
+	o.Restored = func(string) {
+		count.Add(1)
+		b.add(1)
+	}
+	if err = v.RestoreFrom(s, name, o); err == nil {
+		err = v.Sync()
+	}
+	b.done(err)
+	to := s.Volume + ":" + path.Join("/", o.To)
+	switch {
+	case errors.Is(err, ashlar.Exist):
+		return hintf(err, "restore to another path with --to PATH, or add --overwrite to replace the current files")
+	case errors.Is(err, ashlar.NotExist):
+		return hintf(err, "paths start at the root of the volume; to browse the snapshot: ashlar fs ls %s:/%s/%s", s.Volume, client.SnapshotsDir, s.Name)
+	case err != nil:
+		return err
+	case g.json:
+		return printJSON(g.Out, map[string]any{"snapshot": s, "path": ashlar.Name(to), "files": count.Load()})
+	}
+	g.sayf("restored %s from snapshot %s (files and directories: %d)", ashlar.Printable(to), s, count.Load())
+	return nil
+}
+
+func newVolumeSnapshotRollbackCmd(g *global) *cobra.Command {
+	var yes bool
+	var saveAs string
+	c := &cobra.Command{
+		Use: "rollback VOLUME@NAME", Short: "return a whole volume to a snapshot",
+		Long: `Returns all files of a volume to their state in a snapshot. Without --yes, the
+command changes nothing. It first takes a snapshot of the current state, so you
+can undo the rollback. All other snapshots are kept, and quotas do not change.
+
+Stop the programs that use the volume first. Mounts stay connected, but their
+file operations wait during the rollback, and open files change under the
+programs. Once the rollback has begun, the cluster completes it even if you
+interrupt the command. A volume with S3 buckets cannot be rolled back.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar snapshot rollback main@before-upgrade --yes
+  ashlar snapshot rollback main@monday --save-as broken --yes`,
+		Args: args(1, 1), ValidArgsFunction: g.completeVolumeSnapshots,
+		RunE: func(c *cobra.Command, a []string) error {
+			return g.onSnapshot(c.Context(), a[0], "image snapshot rollback", func(v *client.Volume, s client.VolumeSnapshot) error {
+				if !yes {
+					return hintf(failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s", s.Volume, localTime(s.Created)),
+						"`ashlar snapshot diff %s` lists these changes; to confirm, stop the programs that use the volume and add --yes", s)
+				}
+				b := newBar(g, "metadata records restored", 0, false)
+				previous, err := v.Rollback(s, saveAs, func(records uint64) { b.set(records, 0) })
+				switch b.done(err); {
+				case err != nil && previous.ID != 0:
+					return hintf(err, "the cluster continues the rollback; snapshot %s has the previous state", previous)
+				case err != nil:
+					return err
+				case g.json:
+					return printJSON(g.Out, map[string]any{"snapshot": s, "previous": previous})
+				}
+				g.sayf("rolled volume %s back to snapshot %s; to undo this: ashlar snapshot rollback %s --yes", s.Volume, s, previous)
+				return nil
+			})
+		},
+	}
+	c.Flags().BoolVar(&yes, "yes", false, "confirm the rollback")
+	c.Flags().StringVar(&saveAs, "save-as", "", "name for the snapshot of the current state (default: its time)")
+	return c
+}
