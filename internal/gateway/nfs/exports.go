@@ -15,6 +15,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // export is a directory that is served.
@@ -241,7 +242,7 @@ func (c *request) inside(dir *node, ino ashlar.Inode, gen uint32) (node, status)
 // within returns an inode of an export. The nearest export that the client may use decides what it
 // may do.
 func (c *request) within(x *export, origin, ino ashlar.Inode, gen uint32) (node, status) {
-	if nearer := c.exports.roots[place{x.volume, ino}]; nearer != nil && c.differs(x, nearer) {
+	if nearer := c.exports.rootedAt(x, ino); nearer != nil && c.differs(x, nearer) {
 		x, origin = nearer, nearer.root
 	}
 	r := c.rule(x)
@@ -259,7 +260,7 @@ func (c *request) within(x *export, origin, ino ashlar.Inode, gen uint32) (node,
 	if st != ok {
 		return node{}, st
 	}
-	n.readOnly, n.barred = r.ReadOnly, false
+	n.readOnly, n.barred = r.ReadOnly || wire.InSnapshot(ino), false
 	if user == nil || r.Squash == admin.SquashAll {
 		n.cred, n.squashed = ashlar.Cred{UID: r.UID, GID: r.GID}, true
 	} else if n.cred = *user; r.Squash == admin.SquashRoot {

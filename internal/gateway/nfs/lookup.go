@@ -102,7 +102,7 @@ func (c *request) parent() (node, status) {
 	}
 	x := c.cur.export
 	a, err := x.fs.Lookup(c.ctx, c.cur.checked(), c.cur.ino, "..")
-	for up := a; err == nil && up.Inode != x.root; { // a mount may have moved the directory out of the export
+	for up := a; err == nil && x.counterpart(up.Inode) != x.root; { // a mount may have moved the directory out of the export
 		if up.Inode == x.fs.Root() {
 			return node{}, errStale
 		}

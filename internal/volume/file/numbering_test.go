@@ -6,7 +6,16 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
+
+func TestTheNumberOfAFileInASnapshotLeadsBackToIt(t *testing.T) {
+	n := file.Numbering{Root: 1<<52 + 1<<40, Compact: true}
+	past := ashlar.InPartition[ashlar.Inode](wire.FirstSnapshotSlot+wire.SnapshotSlots-1, uint64(n.Root))
+	if shown := n.Show(past); n.Inode(shown) != past || shown > math.MaxInt64 { // mounts use the top bit
+		t.Errorf("inode %d is shown as %d", past, shown)
+	}
+}
 
 func TestInodeNumbersAreUniqueUnlessTheyAreFolded(t *testing.T) {
 	const root = ashlar.Inode(1<<52 + 1<<40)

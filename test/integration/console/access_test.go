@@ -175,6 +175,7 @@ func TestANodeWaitsForItsPortAndThenDoesADaysWork(t *testing.T) {
 		{"target lun set", "arg1 " + target + " arg2 1 --read-only true", "/target?name=" + target, "read-only"},
 		{"target account add", "arg1 host1 secret twelve-letters", "/targets", "host1"},
 		{"snapshot schedule add", "arg1 nightly arg2 main:/ --every 1d --keep 7d", "/volumes", "nightly"},
+		{"snapshot create", "arg1 main@by-hand", "/volume?name=main", "main@by-hand"},
 		{"share add", "arg1 projects arg2 main:/", "/shares", "projects"},
 		{"alert silence", "arg1 n3 arg2 2h", "/alerts", "silenced"},
 		{"node token", "--valid 1m", "/events", "ashlar node token"},

@@ -43,6 +43,24 @@ func TestObjectsAreFilesInEveryProtocol(t *testing.T) {
 		[ "$(find copy -type f | sort | xargs)" = "copy/mount copy/nfs copy/renamed/object copy/smb" ]
 		for f in mount nfs smb renamed/object; do cmp data copy/$f; done`)
 
+	// A snapshot is readable in every file protocol, and is no part of a bucket.
+	s.sh(`
+		ashlar snapshot create main@first
+		ashlar export add main:/ --to ALL --any-port --squash none
+		ashlar bucket create whole main:/
+		echo changed >$FILES/mount`)
+	s.eventually("nfs-ls nfs://$ADDRESS/main/.snapshots/")
+	s.sh(awsFunction + `
+		version=$(readlink $FILES/../.snapshots/first)
+		for v in 3 4; do
+			nfs-cat "nfs://$ADDRESS/main/.snapshots/$version/files/mount?version=$v" | cmp data
+			nfs-cp data "nfs://$ADDRESS/main/.snapshots/$version/files/new?version=$v" 2>&1 | grep ROFS
+		done
+		smbclient -N //$ADDRESS/files -c "get $version/mount previous"
+		cmp data previous
+		aws s3 ls --recursive s3://whole >listed
+		[ "$(grep -c snapshots listed)" = 0 ]`)
+
 	// The AWS CLI would refuse the download if the object had kept its checksum.
 	s.sh(awsFunction + `
 		echo first >note
