@@ -82,7 +82,7 @@ var sourcesByCommand = map[string]choiceSource{
 	"smb privilege grant NAME": orOther(smbChoices(smbUserNames)), "smb privilege revoke NAME": smbChoices(smbGrantNames),
 	"smb privilege PRIVILEGE": fixedChoices(admin.SMBPrivileges()...),
 
-	"snapshot VOLUME@NAME": completed((*global).completeVolumeSnapshots), "snapshot create VOLUME[@NAME]": orOther(volumeChoices), "snapshot restore PATH": nil,
+	"snapshot VOLUME@NAME": volumeSnapshotChoices, "snapshot create VOLUME[@NAME]": orOther(volumeChoices), "snapshot restore PATH": nil,
 	"snapshot schedule NAME": completed((*global).completeSchedules), "snapshot schedule add NAME": nil,
 
 	"target account NAME": accountChoices, "target account add NAME": nil, "target create lun": mediumChoices,
@@ -164,6 +164,14 @@ var (
 func snapshotChoices(l *choiceLookup) console.Offer {
 	values, _ := l.g.completeSnapshots(1)(l.c, nil, "")
 	return offerOf(values)
+}
+
+// volumeSnapshotChoices opens a session only if a volume has snapshots.
+func volumeSnapshotChoices(l *choiceLookup) console.Offer {
+	if !slices.ContainsFunc(l.Status.Volumes, func(v ashlar.VolumeStatus) bool { return v.Snapshots > 0 }) {
+		return console.Offer{Open: true}
+	}
+	return orOther(completed((*global).completeVolumeSnapshots))(l)
 }
 
 // newSnapshotChoices offers the beginning of a snapshot's name.
