@@ -340,10 +340,13 @@ func unlessRefused(err error) error {
 func (s *snapshot) attributes(a *ashlar.Attr, dst ashlar.Inode) error {
 	v := s.v
 	_, err := v.fs.SetAttr(v.ctx, v.cred, &wire.SetAttr{Inode: dst, Valid: wire.SetUID | wire.SetGID, UID: a.UID, GID: a.GID})
-	if err = unlessRefused(err); err != nil || a.Type == ashlar.TypeSymlink {
+	if err = unlessRefused(err); err != nil {
 		return err
 	}
 	m := &wire.SetAttr{Inode: dst, Valid: wire.SetMode | wire.SetAtime | wire.SetMtime, Mode: a.Mode, Atime: a.Atime, Mtime: a.Mtime}
+	if a.Type == ashlar.TypeSymlink {
+		m.Valid, m.Mode = wire.SetAtime|wire.SetMtime, 0
+	}
 	_, err = v.fs.SetAttr(v.ctx, v.cred, m)
 	return err
 }

@@ -54,7 +54,7 @@ func TestObjectsAreFilesInEveryProtocol(t *testing.T) {
 		version=$(readlink $FILES/../.snapshots/first)
 		for v in 3 4; do
 			nfs-cat "nfs://$ADDRESS/main/.snapshots/$version/files/mount?version=$v" | cmp data
-			nfs-cp data "nfs://$ADDRESS/main/.snapshots/$version/files/new?version=$v" 2>&1 | grep ROFS
+			[[ $(nfs-cp data "nfs://$ADDRESS/main/.snapshots/$version/files/new?version=$v" 2>&1) = *ROFS* ]]
 		done
 		smbclient -N //$ADDRESS/files -c "get $version/mount previous"
 		cmp data previous
