@@ -31,7 +31,7 @@ const (
 	thinkMax     = 40 * time.Millisecond
 	fullLoad     = 3               // workloads that a run has at most before clients think longer
 	slowThink    = 3 * time.Second // while the run only waits for the cluster
-	workersMax   = 25              // of a process
+	workersMax   = 32              // of a process
 	unansweredIn = 12              // changes with an unknown outcome, per key of the history, at which clients only read it
 )
 
@@ -173,6 +173,9 @@ var workloads = []struct {
 	{withLarge, (*worker).growObject},
 	{withSmallFiles, (*worker).saveSmallFiles},
 	{withImageGroups, (*worker).useImageGroup},
+	{withVolumeSnapshots, (*worker).useVolumeSnapshots},
+	{withVolumeSnapshots, (*worker).raiseCounters},
+	{withRollbacks, (*worker).rollBackVolume},
 }
 
 // run starts the client's workers.

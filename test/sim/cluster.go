@@ -91,6 +91,7 @@ type Cluster struct {
 	private      map[string]ashlar.Inode // a directory for each host
 	idleImage    *item
 	home         home
+	snapshots    volumeSnapshots
 	quotaTop     ashlar.Inode // contains the quotas between which directories move
 	service      standbyService
 	replicaReads int // blocks that were read from one replica alone

@@ -47,11 +47,16 @@ func disconnect(k *sdk.Client) {
 
 // mount mounts the volume on the client's host.
 func (k *client) mount(ctx context.Context, purpose string) (*view, error) {
+	return k.mountVolume(ctx, volumeName, purpose)
+}
+
+// mountVolume is mount for any volume.
+func (k *client) mountVolume(ctx context.Context, name, purpose string) (*view, error) {
 	c, err := k.dial(ctx, purpose)
 	if err != nil {
 		return nil, err
 	}
-	fs, err := plumbing.OpenFS(ctx, c, volumeName, func(ashlar.Inode, uint64, uint64) {}) // there is no kernel cache
+	fs, err := plumbing.OpenFS(ctx, c, name, func(ashlar.Inode, uint64, uint64) {}) // there is no kernel cache
 	if err != nil {
 		disconnect(c)
 		return nil, err

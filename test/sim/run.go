@@ -43,6 +43,8 @@ type Result struct {
 	Lost     int           // failure domains that were destroyed
 	Took     time.Duration // virtual
 	Repaired time.Duration // virtual, from the last fault to full redundancy
+
+	Snapshots, Rollbacks int // of volumes, that were checked
 }
 
 // run is one run under way.
@@ -76,14 +78,16 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	err := conf.Limits.Set()
 	for _, step := range []func() error{
 		r.setup, r.startSilence, r.startScrub, r.startBackups, r.disturb, func() error { return r.settle(res) }, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
-		r.readDisk, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.endQuotaMoves, r.endScrub, r.loseGroups, r.readAll, r.restoreBackup, r.stopAndCheckReplicas,
+		r.readDisk, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.endQuotaMoves, r.endScrub,
+		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.restoreBackup, r.deleteVolumeSnapshots, r.flushMasters,
+		r.stopAndCheckReplicas, r.checkSnapshotLeftovers,
 	} {
 		if err == nil {
 			err = step()
 		}
 	}
 	res.Locks, res.Replicas = int(r.c.lockUses.Load()), r.c.replicaReads
-	res.Lost = r.c.disasters
+	res.Lost, res.Snapshots, res.Rollbacks = r.c.disasters, r.c.snapshots.judged, r.c.snapshots.rollbacks
 	res.Hash, res.Events = r.c.trace.Sum()
 	res.Took, res.Afresh = r.c.trace.Now(), int(r.c.afresh.Load())
 	res.Paths, res.S3 = r.c.takeovers.sum(), r.recordGivenUp()

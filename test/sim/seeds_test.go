@@ -87,6 +87,8 @@ var surely = map[string]struct {
 	"objects":   {30, "an object was changed"},
 	"fenced":    {70, "the session of an S3 gateway ended after a client had given up a change"},
 	"abandoned": {70, "an S3 gateway read a change after its client had hung up"},
+	"snapshots": {30, "the counters in a volume snapshot were checked"},
+	"rollbacks": {70, "a volume was rolled back"},
 	"disasters": {30, "a failure domain was destroyed while the status said ok"},
 }
 

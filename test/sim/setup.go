@@ -70,6 +70,9 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has("trees") {
 		steps = append(steps, r.makeHome)
 	}
+	if r.c.conf.has(withVolumeSnapshots) {
+		steps = append(steps, r.makeCountersDir)
+	}
 	if r.c.conf.has(withQuotaMoves) {
 		steps = append(steps, r.makeQuotaTrees)
 	}
