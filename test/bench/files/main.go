@@ -43,6 +43,8 @@ type options struct {
 	phases     []string
 	keep       bool
 	bars       bool
+
+	snapshotEvery time.Duration
 }
 
 func main() {
@@ -75,6 +77,7 @@ func parseFlags() (*options, error) {
 	flag.DurationVar(&o.run, "time", time.Second, "length of each random I/O figure. Creating files also stops after this time")
 	targets := flag.String("targets", "", "the systems to measure, of "+strings.Join(targetNames, ",")+" (default: ashlar,moosefs,gluster, and with -one-machine also local,passthrough)")
 	names := flag.String("phases", "", "parts of the work, of seq,rand,meta,small,tree,everyday (default: all, but everyday only with -one-machine)")
+	flag.DurationVar(&o.snapshotEvery, "snapshot-every", time.Minute, "time between two volume snapshots of the target "+snapshots)
 	flag.BoolVar(&o.keep, "keep", false, "keep the temporary directory")
 	figures.TargetsFlag(&o.bars)
 	flag.Parse()
@@ -94,8 +97,8 @@ func parseFlags() (*options, error) {
 			return nil, fmt.Errorf("unknown phase %q; -help lists the phases", name)
 		}
 	}
-	if min(o.reps, o.files, o.small, o.tree) < 1 || o.run <= 0 || o.size < mib || o.size%mib != 0 {
-		return nil, errors.New("all counts and -time must be positive, and -size must be a multiple of 1 MiB")
+	if min(o.reps, o.files, o.small, o.tree) < 1 || min(o.run, o.snapshotEvery) <= 0 || o.size < mib || o.size%mib != 0 {
+		return nil, errors.New("all counts and times must be positive, and -size must be a multiple of 1 MiB")
 	}
 	if slices.Contains(o.targets, before) { // This binary shows the cost of TLS, which is no regression.
 		o.before, o.oneMachine = cmp.Or(o.before, "bin/ashlar-before"), true
@@ -188,6 +191,8 @@ func run(ctx context.Context, o *options) (err error) {
 		}
 		if name == encrypted && slices.Contains(o.targets, before) {
 			pairs = append(pairs, figures.Pair{Subject: name, Other: before})
+		} else if name == snapshots {
+			pairs = append(pairs, figures.Pair{Subject: name, Other: self})
 		} else if name != self {
 			pairs = append(pairs, figures.Pair{Subject: self, Other: name})
 		}
@@ -200,7 +205,7 @@ func run(ctx context.Context, o *options) (err error) {
 	fmt.Println()
 	s.results.Print(os.Stdout, names, pairs)
 	fmt.Println()
-	verdict := figures.Verdict(os.Stdout, missed(&s.results, o.oneMachine), o.bars)
+	verdict := figures.Verdict(os.Stdout, append(missed(&s.results, o.oneMachine), s.costOfSnapshots()...), o.bars)
 	return errors.Join(verdict, s.results.CheckRegressions(os.Stdout, []figures.Pair{{Subject: self, Other: previous}}, func(suspects []string) error {
 		return s.round(ctx, compared, s.phasesOf(suspects))
 	}))

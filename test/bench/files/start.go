@@ -15,7 +15,7 @@ import (
 
 const serverCount = 3
 
-var targetNames = []string{"local", passthroughWord, self, encrypted, before, "moosefs", "gluster"}
+var targetNames = []string{"local", passthroughWord, self, encrypted, snapshots, before, "moosefs", "gluster"}
 
 // enter runs this program again in private network, mount and PID namespaces. When that process
 // exits, the kernel ends all servers and removes all mounts.
@@ -66,6 +66,8 @@ func newTarget(ctx context.Context, o *options, name string, subnet int) (target
 		return &gluster{root: root, servers: servers[:1]}, nil
 	case name == "gluster":
 		return &gluster{root: root, servers: servers}, nil
+	case name == snapshots:
+		return &snapshotTarget{ashlarTarget: ashlarTarget{column: name, bin: o.bin, root: root, servers: servers}, interval: o.snapshotEvery}, nil
 	case slices.Contains([]string{previous, before}, name):
 		return &ashlarTarget{column: name, bin: o.before, root: root, servers: servers}, nil
 	}

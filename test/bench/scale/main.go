@@ -5,6 +5,7 @@
 //	inodes      10 million inodes in a process capped at 1 GiB
 //	checkpoint  how long a checkpoint delays a request
 //	restart     an idle leader with 1 million files: memory, and time to serve
+//	snapshot    a volume snapshot of 1 million idle files
 //	commit      one metadata commit alone on three nodes against fdatasync
 //	serial      the CPU time and thread wake-ups of one commit on three nodes
 //	creates     64 creates at once through the SDK
@@ -50,12 +51,12 @@ func main() {
 		return
 	}
 	var o options
-	flag.StringVar(&o.run, "run", "inodes,checkpoint,restart,commit,serial,creates,nodes", "what to measure, in this order")
+	flag.StringVar(&o.run, "run", "inodes,checkpoint,restart,snapshot,commit,serial,creates,nodes", "what to measure, in this order")
 	flag.StringVar(&o.dir, "dir", "", "where everything is kept (default: a new temporary directory, removed)")
 	flag.StringVar(&o.bin, "bin", "bin/ashlar", "the ashlar binary")
 	flag.IntVar(&o.inodes, "inodes", 10_000_000, "inodes of the capped process")
 	flag.IntVar(&o.inTree, "tree", 1_000_000, "inodes under the checkpoints")
-	flag.IntVar(&o.files, "files", 1_000_000, "files of the leader that restarts")
+	flag.IntVar(&o.files, "files", 1_000_000, "files of the leader that restarts, and of the volume with snapshots")
 	flag.IntVar(&o.creates, "creates", 100_000, "files created at once, per round")
 	flag.IntVar(&o.commits, "commits", 5000, "files created one after another")
 	flag.IntVar(&o.rounds, "rounds", 5, "rounds of which the median counts")
@@ -82,7 +83,7 @@ func run(ctx context.Context, out io.Writer, o options) error {
 	for _, what := range strings.Split(o.run, ",") {
 		measure, ok := measures[what]
 		if !ok {
-			return fmt.Errorf("unknown figure %q; there are inodes, checkpoint, restart, commit, serial, creates and nodes", what)
+			return fmt.Errorf("unknown figure %q; there are inodes, checkpoint, restart, snapshot, commit, serial, creates and nodes", what)
 		}
 		if err := measure(ctx, r, &o); err != nil {
 			return fmt.Errorf("%s: %w", what, err)
@@ -96,6 +97,7 @@ var measures = map[string]func(context.Context, *report, *options) error{
 	"inodes":     measureInodes,
 	"checkpoint": measureCheckpoint,
 	"restart":    measureRestart,
+	"snapshot":   measureSnapshot,
 	"commit":     measureCommit,
 	"serial":     measureSerial,
 	"creates":    measureCreates,

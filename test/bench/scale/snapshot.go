@@ -1,0 +1,39 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar/client"
+)
+
+const (
+	// snapshotBar is how long a snapshot of an idle volume may take.
+	snapshotBar = 100 * time.Millisecond
+	// idleAfter is how long the cluster rests between the last new file and the first snapshot.
+	idleAfter = 5 * time.Second
+)
+
+// measureSnapshot times volume snapshots. The session that created the files stays open, with its leases.
+func measureSnapshot(ctx context.Context, r *report, o *options) error {
+	return with(ctx, o, "snapshot", func(_ *cluster, v *client.Volume) error {
+		rate, err := createFiles(v, "files", o.files)
+		if err != nil {
+			return err
+		}
+		time.Sleep(idleAfter)
+		var took []float64
+		for range o.rounds {
+			began := time.Now()
+			if _, err := v.CreateSnapshot(client.SnapshotOptions{}); err != nil {
+				return err
+			}
+			took = append(took, ms(time.Since(began)))
+		}
+		r.title("snapshots of an idle volume with %d files, made at %.0f a second", o.files, rate)
+		r.say("each snapshot, in order: %.1f ms", took)
+		r.atMost("slowest volume snapshot", slices.Max(took), ms(snapshotBar), "ms")
+		return nil
+	})
+}
