@@ -26,7 +26,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD       := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 INTEGRATION := $(BUILD) test -tags integration
 
-.PHONY: help build run test test-full stages applications guests-long nfstest backup-peers smb-long bench-smb damage-all sim sim-scale chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
+.PHONY: help build run test test-full stages applications database-snapshots guests-long nfstest backup-peers smb-long bench-smb damage-all sim sim-scale chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
@@ -153,6 +153,10 @@ entries: deps ## create, list, search and empty a directory of ENTRIES=1000000 f
 applications: ## run real applications on mounts while nodes are killed, and compare with a local disk (some: PROGRAMS='git|nginx')
 	scripts/deps.sh applications
 	ASHLAR_APPLICATIONS=all $(INTEGRATION) -count 1 -timeout 1h -parallel 4 -v -run 'TestApplications/^($(PROGRAMS))$$' ./test/integration/applications
+
+database-snapshots: ## take 20 volume snapshots of PostgreSQL under load, and start it from each
+	scripts/deps.sh postgresql
+	ASHLAR_APPLICATIONS=all $(INTEGRATION) -count 1 -timeout 30m -v -run StartsFromEachSnapshot ./test/integration/applications
 
 fuzz: ## run each fuzz target for FUZZ=10s
 	scripts/fuzz.sh $(FUZZ)

@@ -9,6 +9,7 @@
 #                            scripts/guest.sh builds its machine with
 #   scripts/deps.sh applications  also the programs that test/integration/applications runs, of which
 #                            none is started
+#   scripts/deps.sh postgresql  also PostgreSQL, which test/integration/applications starts from snapshots
 #   scripts/deps.sh tutorials  also PostgreSQL and the AWS CLI, which test/integration/tutorials runs
 #   scripts/deps.sh domain   also winbind and a domain controller, for make smb-long
 #   scripts/deps.sh packages  also what make packages tries packages with
@@ -59,6 +60,9 @@ applications)
 	command -v curl >/dev/null || need+=(curl)
 	command -v nginx >/dev/null || need+=(libpcre2-8-0) unpack+=(nginx:usr/sbin/nginx)
 	;;
+postgresql)
+	compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need+=(postgresql)
+	;;
 tutorials)
 	compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need+=(postgresql)
 	[ -x /usr/bin/aws ] || need+=(awscli)
@@ -103,7 +107,7 @@ s3-peers)
 	command -v strace >/dev/null || need+=(strace)
 	;;
 *)
-	echo "deps: unknown package set $1. Use guests, applications, tutorials, domain, packages, peers, s3 or s3-peers" >&2
+	echo "deps: unknown package set $1. Use guests, applications, postgresql, tutorials, domain, packages, peers, s3 or s3-peers" >&2
 	exit 2
 	;;
 esac

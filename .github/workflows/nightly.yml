@@ -33,6 +33,7 @@ jobs:
           - { run: make backup-peers, minutes: 30 }
           - { run: make applications, minutes: 90 }
           - { run: make backup-scale, minutes: 90 }
+          - { run: make database-snapshots, minutes: 60 }
           - { run: make entries, minutes: 200 }
           - { run: make scale, minutes: 180 }
           - { run: make scale-metadata, minutes: 180 }

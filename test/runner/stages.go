@@ -97,7 +97,7 @@ var fullStages = []stage{
 	},
 	{
 		name: "applications", subject: "git, SQLite, rsync and others on a mount while nodes are killed", budget: 2 * time.Minute,
-		packages: integration("-parallel=4", "./test/integration/applications"), setup: systemPackages,
+		packages: integration("-parallel=4", "./test/integration/applications"), setup: []string{"scripts/deps.sh postgresql"},
 		areas: map[string]string{"files": ""},
 	},
 	{

@@ -95,10 +95,5 @@ func (db database) outlives(t *testing.T, c *cluster, name string) {
 	t.Logf("it answers %v after its machine died, at another mount", time.Since(died).Round(time.Millisecond))
 	s.compare("after its machine died", s.acknowledged(), true)
 	s.must(db.check, "", "")
-	if err := s.process.Process.Signal(db.stop); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-s.ended; err != nil {
-		t.Errorf("it ended with %v", err)
-	}
+	s.shutDown()
 }

@@ -12,8 +12,10 @@
 //
 // It has a network of its own, so that every port is free. Files that no two runs write alike
 // are named in a line "# not compared: PATTERN...". Databases, which also outlive the machine
-// that they are on, are in database_test.go. This package has no code of its own.
+// that they are on, are in database_test.go. snapshots_test.go starts PostgreSQL from volume
+// snapshots. This package has no code of its own.
 //
 // The tests need root, /dev/fuse and the packages of `scripts/deps.sh applications`. Set
-// ASHLAR_APPLICATIONS to "all" to run every program instead of the short list.
+// ASHLAR_APPLICATIONS to "all" to run every program instead of the short list, and to take
+// 20 snapshots instead of 3.
 package applications

@@ -96,6 +96,17 @@ func (s *server) start(dir string) {
 	}
 }
 
+// shutDown stops the server cleanly.
+func (s *server) shutDown() {
+	s.t.Helper()
+	if err := s.process.Process.Signal(s.stop); err != nil {
+		s.t.Fatal(err)
+	}
+	if err := <-s.ended; err != nil {
+		s.t.Errorf("the server ended with %v", err)
+	}
+}
+
 func (s *server) log() string { return filepath.Join(s.run, "log") }
 
 func (s *server) launch(dir string) {
