@@ -26,7 +26,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD       := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 INTEGRATION := $(BUILD) test -tags integration
 
-.PHONY: help build run test test-full stages applications database-snapshots guests-long nfstest backup-peers smb-long bench-smb damage-all sim sim-scale chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
+.PHONY: help build run test test-full stages applications database-snapshots guests-long nfstest backup-peers smb-long bench-smb damage-all sim sim-scale chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak backup-scale entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18

@@ -45,6 +45,11 @@ const stories = "../../test/script"
 // TestStoriesWithoutACluster runs the scripts that need none.
 func TestStoriesWithoutACluster(t *testing.T) {
 	p := params(filepath.Join(stories, "alone"))
+	p.Setup = func(e *testscript.Env) error {
+		sample, err := filepath.Abs("../backup/repository/testdata/version1")
+		e.Setenv("BACKUP_SAMPLE", sample)
+		return err
+	}
 	testscript.Run(t, p)
 }
 

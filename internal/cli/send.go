@@ -73,4 +73,3 @@ Old versions of S3 objects, and S3 keys that are not paths, are in no snapshot.
 	c.Flags().StringVar(&token, "resume", "", "omit what the target has, as the output of \"ashlar receive --token\" says")
 	return c
 }
-

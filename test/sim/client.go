@@ -176,6 +176,7 @@ var workloads = []struct {
 	{withVolumeSnapshots, (*worker).useVolumeSnapshots},
 	{withVolumeSnapshots, (*worker).raiseCounters},
 	{withRollbacks, (*worker).rollBackVolume},
+	{withStreams, (*worker).sendSnapshots},
 }
 
 // run starts the client's workers.

@@ -48,7 +48,7 @@ var percent = map[string]int{
 
 	"blocks": 50, "names": 35, "locks": 30, "image": 40, "files": 55, "clones": 50, "leased": 30, "own": 25, "documents": 35,
 	"file-locks": 25, "unmount": 40, "trees": 30, "idle-image": 40, "standby": 40, "private": 35,
-	withMerges: 35, withChurn: 30, withInodes: 50, withQuotaMoves: 20, withLarge: 20, withSmallFiles: 35,
+	withMerges: 35, withChurn: 30, withInodes: 50, withQuotaMoves: 20, withLarge: 20, withSmallFiles: 35, withStreams: 15,
 	withVolumeSnapshots: 35, withRollbacks: 20,
 
 	kill: 60, pause: 50, power: 35, dark: 20, darkAfter: 20, cut: 40, deaf: 40, isolate: 40, alone: 30, slow: 25, lossy: 25, reset: 35, onDisk: 40,

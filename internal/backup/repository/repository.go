@@ -100,6 +100,7 @@ type Damage struct {
 	Problem string `json:"problem"`
 }
 
+// Error names the backup and the object.
 func (d *Damage) Error() string {
 	return fmt.Sprintf("backup %s is damaged: %s: %s", d.Backup, d.Object, d.Problem)
 }

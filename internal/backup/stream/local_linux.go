@@ -138,8 +138,9 @@ func writeFile(f *os.File, r *Record) (err error) {
 }
 
 // tolerate counts an error that means that the user or the file system cannot set an attribute.
+// Some file systems report ENOSPC or ERANGE for extended attributes that exceed their limit.
 func (t *localTree) tolerate(what string, err error) error {
-	if !slices.ContainsFunc([]error{unix.EPERM, unix.EACCES, unix.ENOTSUP, unix.EINVAL, unix.E2BIG}, func(e error) bool { return errors.Is(err, e) }) {
+	if !slices.ContainsFunc([]error{unix.EPERM, unix.EACCES, unix.ENOTSUP, unix.EINVAL, unix.E2BIG, unix.ENOSPC, unix.ERANGE}, func(e error) bool { return errors.Is(err, e) }) {
 		return err
 	}
 	t.mu.Lock()

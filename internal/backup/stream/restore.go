@@ -138,5 +138,7 @@ func (n *volumeNode) close(ctx context.Context) error {
 	if n.handle == nil {
 		return nil
 	}
-	return errors.Join(n.extend(ctx), n.handle.Close(ctx))
+	err := errors.Join(n.extend(ctx), n.handle.Close(ctx))
+	n.handle = nil // a restore keeps the nodes of all files that have several names
+	return err
 }

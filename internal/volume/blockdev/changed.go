@@ -28,4 +28,3 @@ func (d *Device) changed(ctx context.Context, ref, than *object.Ref, thanSize, o
 	}
 	return runs, nil
 }
-

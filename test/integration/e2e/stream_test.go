@@ -168,7 +168,7 @@ func describeLocal(root string) (map[string]string, error) {
 }
 
 func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
-	s, random := startStreams(t, "source", "copy", "restored"), rand.New(rand.NewPCG(*streamSeed, 0))
+	s, random := startStreams(t, "source", "copy", "second", "restored"), rand.New(rand.NewPCG(*streamSeed, 0))
 	files, err := plumbing.OpenFS(s.Ctx, s.client, "source", nil)
 	s.Check(err)
 	var from string
@@ -202,6 +202,20 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 			}
 		}
 		s.same("received snapshot "+to, want, s.describe("copy", ".snapshots/"+to))
+
+		// The commands pass the copy on to a third volume.
+		send := s.Command(s.Ctx, "send", "copy@"+to)
+		if from != "" {
+			send.Args = append(send.Args, "--from", from)
+		}
+		receive := s.Command(s.Ctx, "receive", "second")
+		sent, err := send.Output()
+		s.Check(err)
+		receive.Stdin = bytes.NewReader(sent)
+		if out, err := receive.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		s.same("forwarded snapshot "+to, want, s.describe("second", ".snapshots/"+to))
 
 		backup = s.backUp(src)
 		s.Check(stream.RestoreVolume(s.Ctx, s.client, s.read(backup), "restored", to))
