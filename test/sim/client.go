@@ -177,6 +177,7 @@ var workloads = []struct {
 	{withVolumeSnapshots, (*worker).raiseCounters},
 	{withRollbacks, (*worker).rollBackVolume},
 	{withStreams, (*worker).sendSnapshots},
+	{withBackupJobs, (*worker).runBackupJob},
 }
 
 // run starts the client's workers.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/chunkserver"
 	"github.com/ashlarfs/ashlar/internal/master"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -94,6 +95,7 @@ type Cluster struct {
 	snapshots    volumeSnapshots
 	quotaTop     ashlar.Inode // contains the quotas between which directories move
 	service      standbyService
+	backupStore  store.Memory
 	replicaReads int // blocks that were read from one replica alone
 
 	chunkserverStarts int                 // processes with that role that were started

@@ -85,6 +85,9 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has("idle-image") {
 		steps = append(steps, r.makeIdleImage)
 	}
+	if r.c.conf.has(withBackupJobs) {
+		steps = append(steps, r.makeBackupJob)
+	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
