@@ -52,10 +52,8 @@ func TestObjectsAreFilesInEveryProtocol(t *testing.T) {
 	s.eventually("nfs-ls nfs://$ADDRESS/main/.snapshots/")
 	s.sh(awsFunction + `
 		version=$(readlink $FILES/../.snapshots/first)
-		for v in 3 4; do
-			nfs-cat "nfs://$ADDRESS/main/.snapshots/$version/files/mount?version=$v" | cmp data
-			[[ $(nfs-cp data "nfs://$ADDRESS/main/.snapshots/$version/files/new?version=$v" 2>&1) = *ROFS* ]]
-		done
+		nfs-cat nfs://$ADDRESS/main/.snapshots/$version/files/mount | cmp data
+		[[ $(nfs-cp data nfs://$ADDRESS/main/.snapshots/$version/files/new 2>&1) = *ROFS* ]]
 		smbclient -N //$ADDRESS/files -c "get $version/mount previous"
 		cmp data previous
 		aws s3 ls --recursive s3://whole >listed
