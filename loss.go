@@ -50,7 +50,7 @@ const (
 	NameObject  = "object"  // the current version of an S3 object
 	NameVersion = "version" // an old version of an S3 object
 	NameUpload  = "upload"  // an unfinished S3 multipart upload
-	NameNone    = "unnamed" // a deleted file that is still open, or temporary data of an upload
+	NameNone    = "unnamed" // a deleted file that is still open or in the trash, or temporary data of an upload
 )
 
 // FileName is one name under which users know the data of a file.

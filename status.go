@@ -36,6 +36,9 @@ type Status struct {
 	Images   []ImagesStatus `json:"images,omitempty"` // totals of images, by pool
 	Sessions []SessionState `json:"sessions"`         // client sessions
 
+	// DeletedVolumes lists the volumes in the trash. Since 0.10.0.
+	DeletedVolumes []DeletedVolume `json:"deleted_volumes,omitempty"`
+
 	// MetadataBackup is nil if the leader is older than 0.7.0.
 	MetadataBackup *MetadataBackupStatus `json:"metadata_backup,omitempty"`
 
@@ -222,6 +225,8 @@ type VolumeStatus struct {
 	Inodes      uint64 `json:"inodes"`       // number of files and directories
 	Bytes       uint64 `json:"bytes"`        // sum of the file sizes
 	Snapshots   int    `json:"snapshots"`    // number of volume snapshots
+	// Trash is the zero value if the volume's trash is off and empty.
+	Trash TrashStatus `json:"trash,omitzero"`
 }
 
 // ImagesStatus summarizes the images of a pool.
@@ -231,6 +236,8 @@ type ImagesStatus struct {
 	Bytes uint64 `json:"bytes"` // provisioned size of the images and their snapshots
 	// Volume is the ID of the hidden volume that holds the images. Keys refer to it.
 	Volume uint32 `json:"volume_id,omitempty"`
+	// Trash describes the deleted images. Each image and each of its snapshots is one entry.
+	Trash TrashStatus `json:"trash,omitzero"`
 }
 
 // SessionState describes a client session.

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -60,8 +61,16 @@ func (c *Conn) setPool(ctx context.Context, name string, o PoolOptions, update b
 }
 
 // DeletePool deletes a pool. It fails with [ashlar.Busy] if the pool has volumes or images.
+// The pool's deleted volumes and images leave the trash permanently.
 func (c *Conn) DeletePool(ctx context.Context, name string) error {
-	err := c.DeleteVolume(ctx, ashlar.ImageVolume(name), false)
+	volumes, err := c.Volumes(ctx)
+	if err != nil {
+		return err
+	}
+	// A deletion that the masters will refuse must leave the deleted images in the trash.
+	if !slices.ContainsFunc(volumes, func(v ashlar.VolumeStatus) bool { return v.Pool == name }) {
+		err = c.DeleteVolume(ctx, ashlar.ImageVolume(name), false)
+	}
 	if errors.Is(err, ashlar.NotEmpty) {
 		return ashlar.E("delete pool", ashlar.Busy, name, errors.New("the pool still contains images"))
 	}

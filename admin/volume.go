@@ -87,7 +87,8 @@ func (c *Conn) UpdateVolume(ctx context.Context, name string, change VolumeChang
 }
 
 // DeleteVolume deletes a volume. If the volume contains files, it fails with [ashlar.NotEmpty]
-// unless force is set. With force, the cluster deletes the contents in the background.
+// unless force is set. The volume goes to the trash: see [Conn.RestoreVolume]. If its trash is off,
+// the cluster deletes the contents in the background.
 func (c *Conn) DeleteVolume(ctx context.Context, name string, force bool) error {
 	return c.wire().Do(ctx, &wire.DeleteVolume{Name: name, Force: force}, nil)
 }

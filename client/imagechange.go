@@ -245,8 +245,14 @@ func (c *Client) RenameImage(ctx context.Context, from, to string) error {
 }
 
 // DeleteImage deletes an image that is not in use. If the image has snapshots, DeleteImage fails
-// with [ashlar.NotEmpty] unless snapshots is set, in which case it deletes them too.
+// with [ashlar.NotEmpty] unless snapshots is set, in which case it deletes them too. The image goes
+// to the trash of its pool, unless that is off: see [Client.RestoreImage].
 func (c *Client) DeleteImage(ctx context.Context, name string, snapshots bool) error {
+	return c.deleteImage(ctx, name, snapshots, true)
+}
+
+// deleteImage is DeleteImage. Without trash, the deletion is permanent.
+func (c *Client) deleteImage(ctx context.Context, name string, snapshots, trash bool) error {
 	n, err := parseWhole(name)
 	if err != nil {
 		return err
@@ -263,6 +269,11 @@ func (c *Client) DeleteImage(ctx context.Context, name string, snapshots bool) e
 			return err
 		}
 		defer func() { _ = unlock(l) }() // it goes with the session otherwise
+		if trash {
+			if err := c.markForTrash(ctx, r); err != nil {
+				return err
+			}
+		}
 		uuids := []string{r.UUID}
 		for _, s := range r.Snapshots {
 			uuids = append(uuids, s.UUID)

@@ -124,7 +124,7 @@ func (c *Client) beginChanges(ctx context.Context, from, tmp imageName, d *Image
 	case err == nil && left.Importing == "":
 		err = ashlar.E("import diff", ashlar.Exist, tmp.String(), errors.New("the import needs this name for a temporary image, but another image uses it; rename or delete that image"))
 	case err == nil:
-		err = c.DeleteImage(ctx, tmp.String(), true)
+		err = c.deleteImage(ctx, tmp.String(), true, false)
 	case errors.Is(err, ashlar.NotExist):
 		err = nil
 	}

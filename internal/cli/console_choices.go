@@ -88,6 +88,8 @@ var sourcesByCommand = map[string]choiceSource{
 	"target account NAME": accountChoices, "target account add NAME": nil, "target create lun": mediumChoices,
 	"target session close SESSION": sessionChoices, "target lun block-size": blockSizeChoices,
 
+	"trash VOLUME:/PATH": nil, "trash volume": nil, "trash set images": poolChoices,
+
 	"why NAME": whyChoices, "why if-lost": orOther(either(nodeChoices, diskChoices)),
 }
 

@@ -30,6 +30,8 @@ var unitsReadByCommand = []string{
 	"share add s main:/ --time-machine --time-machine-size=SIZE",
 	"snapshot schedule add s main:/ --every=TIME --keep 1y", "snapshot schedule add s main:/ --every 1d --keep=TIME",
 	"target lun add 1 i --bandwidth=SIZE", "target lun add 1 i --initiator-bandwidth=SIZE",
+	"trash set main --keep=TIME", "trash list main --since=TIME", "trash list main --until=TIME", "trash restore main --since=TIME",
+	"trash restore main --until=TIME", "trash empty main --force --since=TIME", "trash empty main --force --until=TIME",
 	"volume create v --chunk-size=SIZE", "volume create v --stripe-unit=SIZE",
 	"alert silence all TIME",
 }

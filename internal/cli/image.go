@@ -307,9 +307,12 @@ func newImageDeleteCmd(g *global) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "delete IMAGE", Short: "delete an image",
-		Long: `Deletes an image permanently. Its space is freed in the background. The command
-fails while the image is in use. If the image has snapshots, you must add
---force, which deletes them too.
+		Long: `Deletes an image. The command fails while the image is in use. If the image has
+snapshots, you must add --force, which deletes them too.
+
+"ashlar trash restore --image" brings the image back until the retention of its
+pool's trash ends. If that trash is off, the deletion is permanent. The space is
+freed in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image delete disk1

@@ -121,7 +121,7 @@ the environment variable ASHLAR_CLUSTER, and then /etc/ashlar/client.toml.
 	root.PersistentFlags().BoolVar(&g.json, "json", false, "print the output as JSON (-json also works)")
 	root.AddCommand(
 		newServeCmd(g), newMountCmd(g), newDevCmd(g), newInstallCmd(g), newDoctorCmd(g),
-		newStatusCmd(g), newTopCmd(g), newMonitoringCmd(g), newAlertCmd(g), newWhyCmd(g), newEventsCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newScrubCmd(g), newLostCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newLockCmd(g),
+		newStatusCmd(g), newTopCmd(g), newMonitoringCmd(g), newAlertCmd(g), newWhyCmd(g), newEventsCmd(g), newNodeCmd(g), newDiskCmd(g), newPoolCmd(g), newRepairCmd(g), newScrubCmd(g), newLostCmd(g), newVolumeCmd(g), newImageCmd(g), newQuotaCmd(g), newTrashCmd(g), newLockCmd(g),
 		newFSCmd(g), newSnapshotCmd(g), newNBDCmd(g), newInspectCmd(g), newVersionCmd(g), newManCmd(g),
 	)
 	root.AddCommand(newTargetCmd(g), newExportCmd(g), newShareCmd(g), newSMBCmd(g), newBucketCmd(g), newGatewayCmd(g), newAddressCmd(g), newDNSCmd(g), newCtdbCmd(g), newTgtadmCmd(g), newTgtAdminCmd(g))

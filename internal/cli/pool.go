@@ -260,7 +260,7 @@ func newPoolDeleteCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete POOL", Short: "delete an empty pool",
 		Long: `Deletes a pool. The command fails if the pool still contains volumes or
-images.
+images. Its deleted volumes and images are removed from the trash permanently.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool delete scratch

@@ -247,8 +247,10 @@ func newVolumeDeleteCmd(g *global) *cobra.Command {
 	var o volumeOptions
 	c := &cobra.Command{
 		Use: "delete VOLUME", Short: "delete a volume",
-		Long: `Deletes a volume permanently. The volume must be empty, unless you add --force,
-which also deletes all its files. The space is freed in the background.
+		Long: `Deletes a volume. The volume must be empty, unless you add --force, which also
+deletes all its files. "ashlar trash restore --volume" brings it back until the
+retention of its trash ends. If its trash is off, the deletion is permanent. The
+space is freed in the background.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar volume delete tmp

@@ -97,10 +97,10 @@ func (s spaceOf) capacity(pool uint32) placement.Capacity {
 	return v.Capacities(s.l.facts())[pool]
 }
 
-// Space implements meta.Space.
+// Space implements meta.Space. The files in the trash count as free space, because they give way.
 func (s spaceOf) Space(pool uint32) (total, free uint64) {
 	c := s.capacity(pool)
-	return c.Total, c.Free
+	return c.Total, max(c.Free, min(c.Total, c.Free+s.l.trashBytes.in(pool)))
 }
 
 // FreeInodes implements meta.Space.

@@ -104,7 +104,7 @@ func (c *cluster) start(p Peer) *testMaster {
 		Name: p.Name, Addr: p.Addr, Cluster: testCluster, Secret: testSecret, Dir: filepath.Join(c.dir, p.Name),
 		Masters: slices.Clone(c.peers), Server: n.server, RPC: n.client, Logger: testLogger(p.Name),
 		Lease: 600 * time.Millisecond, Dead: 800 * time.Millisecond, Renew: 100 * time.Millisecond,
-		ConsensusTick: 20 * time.Millisecond, Replicas: 1,
+		ConsensusTick: 20 * time.Millisecond, Replicas: 1, Trash: TrashConfig{Retention: -1},
 	}
 	if c.tune != nil {
 		c.tune(&cfg)

@@ -71,6 +71,7 @@ type lead struct {
 
 	allowances allowances
 	growth     growth
+	trashBytes trashBytes
 	totals     totals
 	wanted     wanted.Table
 	eventLog   eventLog
@@ -176,6 +177,7 @@ func (l *lead) start() {
 	l.wg.Go(l.probeSnapshotSupport)
 	l.wg.Go(l.driveBackups)
 	l.wg.Go(l.trackGrowth)
+	l.wg.Go(l.driveTrash)
 }
 
 // stop ends everything of the term; who still waits is told that there is

@@ -95,6 +95,8 @@ type Config struct {
 	// OrphanGrace is how long open files without a name outlive a lost session; 0 means
 	// OrphanGraceDefault.
 	OrphanGrace time.Duration
+	// Trash has the settings of the trash.
+	Trash TrashConfig
 
 	Replicas    int           // of the default pool of a new cluster; 0 means ReplicasDefault
 	RepairAfter time.Duration // 0 means placement.RepairAfterDefault
@@ -157,6 +159,7 @@ func (c *Config) setDefaults() error {
 	if c.OrphanGrace == 0 {
 		c.OrphanGrace = OrphanGraceDefault
 	}
+	c.Trash.setDefaults()
 	if c.Renew == 0 {
 		c.Renew = RenewDefault
 	}

@@ -86,7 +86,7 @@ func (l *lead) operation(ctx context.Context, r *rpc.Request) (wire.Message, err
 		return l.watchTenants(ctx, o, body)
 	case *wire.ListLocks:
 		return l.allLocks(ctx, body)
-	case *wire.GetObject, *wire.ListObjects, *wire.ListParts:
+	case *wire.GetObject, *wire.ListObjects, *wire.ListParts, *wire.ListTrash:
 		return l.readBucket(ctx, o)
 	case *wire.Open, *wire.TestLock, *wire.RecallDelegations:
 		return l.evaluated(ctx, o)
@@ -230,7 +230,7 @@ func (l *lead) after(o *wire.Operation, err error) {
 		l.opens.release(o.Session, []ashlar.Inode{m.Part.Inode})
 	case *wire.SetPool, *wire.SetDisk, *wire.SetNode, *wire.DeletePool:
 		l.kickBackground()
-	case *wire.DeleteVolume, *wire.SetQuota:
+	case *wire.DeleteVolume, *wire.EraseVolume, *wire.SetQuota:
 		l.tidy()
 	case *wire.DeleteSnapshot:
 		l.snapshots.wake()
@@ -312,7 +312,7 @@ func (l *lead) env() *meta.Env {
 	return &meta.Env{
 		Now: now, Ahead: ahead, Uptime: l.uptime(), Term: l.term, Opens: l.leasing.OpenFiles(), Placer: placer{l}, Space: spaceOf{l},
 		Cluster: evaluateCluster, Quotas: quotaEvents{l}, Summarize: l.requestSummaries, StepsMax: l.m.cfg.BucketStepsMax,
-		Spreader: placer{l}, Outgrown: l.noteOutgrown,
+		Spreader: placer{l}, Outgrown: l.noteOutgrown, TrashRetention: int64(max(0, l.m.cfg.Trash.Retention)),
 	}
 }
 
@@ -335,7 +335,7 @@ func evaluateCluster(tx meta.Tx, now int64, body wire.Message) (reply wire.Messa
 	case *wire.SetPool:
 		note, err = "set pool "+b.Name, placement.SetPool(tx, b)
 	case *wire.DeletePool:
-		note, err = "delete pool "+b.Name, placement.DeletePool(tx, b.Name)
+		note, err = "delete pool "+b.Name, meta.DeletePool(tx, now, b.Name)
 	case *wire.SetDisk:
 		note, err = "set disk", placement.SetDisk(tx, now, b)
 	case *wire.SetScrub:

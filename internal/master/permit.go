@@ -44,6 +44,9 @@ func (l *lead) serve(ctx context.Context, r *rpc.Request, handle func(*lead, con
 // permit refuses a request in another's session, and one beyond the rights or totals of a key.
 func (l *lead) permit(r *rpc.Request) error {
 	h := &r.Peer.Holder
+	if o, ok := r.Msg.(*wire.Operation); ok {
+		o.SplitsJournals = r.Peer.Features&wire.FeatureSnapshots != 0
+	}
 	if err := l.ownSession(sessionKey(h), r.Msg); err != nil || h.Administers() {
 		return err
 	}

@@ -263,6 +263,9 @@ func (r *report) volumes() error {
 			Snapshots: namespace.CountSnapshots(tx, v.ID),
 		})
 	}
+	if err := r.trash(tx); err != nil {
+		return err
+	}
 	deletions, err := namespace.Deletions(tx, 0, deletingShown)
 	r.s.Deleting = uint64(len(deletions))
 	r.s.Merging = uint64(namespace.CountMerges(tx, deletingShown))

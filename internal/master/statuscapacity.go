@@ -67,7 +67,7 @@ func (r *report) addSpace(d *placement.Disk, st *wire.DiskStatus) {
 
 // poolFilling warns about a pool that is running out of space, and reports whether it did.
 func (r *report) poolFilling(p *placement.Pool, c *ashlar.Capacity) bool {
-	soon := c.FullIn > 0 && c.FullIn < fullSoon.Seconds() && below(c.Free, c.Total, poolFalling)
+	soon := c.FullIn > 0 && c.FullIn < fullSoon.Seconds() && below(c.Free+r.l.trashBytes.in(p.ID), c.Total, poolFalling)
 	if !soon && !below(c.Free, c.Total, poolLow) {
 		return false
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // lostBlocksAdvice is the way out for blocks that are damaged on every replica.
-const lostBlocksAdvice = `restore or delete the affected files (search the node logs for "no replica has an intact copy")`
+const lostBlocksAdvice = `restore or delete the affected files (search the node logs for "no replica has an intact copy"); then remove the damaged files from the trash with ashlar trash empty VOLUME:/PATH --force`
 
 // damageAdvice says what to do about the damaged blocks of a disk. A drain cannot help with a block that
 // is damaged on every replica, because it would only copy the damage.

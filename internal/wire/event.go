@@ -51,6 +51,7 @@ const (
 	EventSMB      = "smb"
 	EventSnapshot = "snapshot"
 	EventTarget   = "target"
+	EventTrash    = "trash"
 	EventTrust    = "trust"
 	EventVolume   = "volume"
 )
@@ -60,7 +61,7 @@ func EventKinds() []string {
 	return []string{
 		EventAccount, EventAddress, EventAlert, EventBackup, EventBucket, EventClient, EventConsole, EventDisk, EventDNS, EventDocument,
 		EventExport, EventGateway, EventImage, EventKey, EventLoss, EventMaster, EventMetadata, EventNode, EventPool, EventQuota,
-		EventSchedule, EventScrub, EventShare, EventSMB, EventSnapshot, EventTarget, EventTrust, EventVolume,
+		EventSchedule, EventScrub, EventShare, EventSMB, EventSnapshot, EventTarget, EventTrash, EventTrust, EventVolume,
 	}
 }
 

@@ -104,6 +104,8 @@ type Operation struct {
 	Body Message
 	// By is not sent. The leader notes here the key that has asked, unless that administers.
 	By *Holder
+	// SplitsJournals is not sent. The leader notes here that the client splits a journal that is too large.
+	SplitsJournals bool
 }
 
 // Kind implements Message.
@@ -137,6 +139,8 @@ func Changes(m Message) bool {
 		*Journal, *JournalCommit, *Replay, *ReserveInodes, *Clone, *CloneInto, *CloneTogether, *SetPool, *DeletePool, *SetVolume, *DeleteVolume, *SetDisk, *SetNode, *SetScrub, *SetLock, *SetName, *DelegateLocks, *ReturnLocks, *ReclaimLocks, *SetQuota,
 		*TakeTenant, *AdoptTenant, *Delegate, *LeaveTenant, *LapseTenant, *ClearTenant, *LabelTenant, *PutNotes, *PutDocuments,
 		*CreateBucket, *SetBucket, *DeleteBucket, *StageFiles, *PutObject, *DeleteObject, *SetObject, *BeginUpload, *ClaimPart, *CommitPart, *AbortUpload:
+		return true
+	case *SetTrash, *RestoreTrash, *EmptyTrash, *RestoreVolume, *EraseVolume:
 		return true
 	case *Open:
 		return m.Truncate

@@ -169,6 +169,7 @@ var workloads = []struct {
 	{withS3, (*worker).useBuckets},
 	{withMerges, (*worker).changeAndMerge},
 	{withQuotaMoves, (*worker).moveAcrossQuotas},
+	{withTrash, (*worker).deleteAndRestore},
 	{withChurn, (*worker).churn},
 	{withLarge, (*worker).growObject},
 	{withSmallFiles, (*worker).saveSmallFiles},

@@ -100,7 +100,8 @@ func (p *process) start() error {
 			Fatal:    func(error) { m.crash() },
 			Replicas: c.conf.Replicas, SnapshotThresholdBytes: c.conf.LogBytes, NoWitness: c.conf.NoWitness, RepairAfter: c.conf.RepairAfter,
 			CacheBytes:     c.conf.LogBytes, // a small one makes the leader prefetch
-			BucketStepsMax: 3,               // the workloads have few keys
+			Trash:          c.conf.trash(),
+			BucketStepsMax: 3, // the workloads have few keys
 		})
 		if err != nil {
 			return errors.Join(fmt.Errorf("master: %w", err), ln.Close())

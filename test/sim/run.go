@@ -78,7 +78,7 @@ func Run(conf Config, schedule Schedule, dir string) (*Result, error) {
 	err := conf.Limits.Set()
 	for _, step := range []func() error{
 		r.setup, r.startSilence, r.startScrub, r.startBackups, r.disturb, func() error { return r.settle(res) }, r.endNames, r.endFiles, func() error { return r.endMounts(&res.NFS) },
-		r.readDisk, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.endQuotaMoves, r.endScrub,
+		r.readDisk, r.endAddresses, r.closeClients, r.finalFaults, r.endS3, r.endQuotaMoves, r.endTrash, r.endScrub,
 		r.endVolumeSnapshots, r.loseGroups, r.readAll, r.restoreBackup, r.deleteVolumeSnapshots, r.flushMasters,
 		r.stopAndCheckReplicas, r.checkSnapshotLeftovers,
 	} {

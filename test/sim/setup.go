@@ -73,6 +73,9 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has(withVolumeSnapshots) {
 		steps = append(steps, r.makeCountersDir)
 	}
+	if r.c.conf.has(withTrash) {
+		steps = append(steps, r.makeTrashTree)
+	}
 	if r.c.conf.has(withQuotaMoves) {
 		steps = append(steps, r.makeQuotaTrees)
 	}

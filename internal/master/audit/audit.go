@@ -24,6 +24,8 @@ func Concerns(body wire.Message) bool {
 	case *wire.SetVolume, *wire.DeleteVolume, *wire.SetPool, *wire.DeletePool, *wire.SetDisk, *wire.SetNode,
 		*wire.SetScrub, *wire.SetQuota, *wire.ClearTenant, *wire.LabelTenant, *wire.PutDocuments, *wire.CreateBucket, *wire.SetBucket, *wire.DeleteBucket:
 		return true
+	case *wire.SetTrash, *wire.RestoreTrash, *wire.EmptyTrash, *wire.RestoreVolume, *wire.EraseVolume:
+		return true
 	}
 	return wire.ChangesSnapshots(body)
 }
@@ -45,6 +47,8 @@ func Before(log event.Log, by *wire.Holder, o *wire.Operation) (after func(reply
 		return func(reply wire.Message) error { return bucket(log, m, reply, own) }
 	case *wire.CreateSnapshot, *wire.DeleteSnapshot, *wire.RollbackSnapshot:
 		return snapshot(log, m, own)
+	case *wire.SetTrash, *wire.RestoreTrash, *wire.EmptyTrash, *wire.RestoreVolume, *wire.EraseVolume:
+		return trash(log, m)
 	case *wire.LabelTenant:
 		return displaced(log, o.For.ID, m)
 	case *wire.ClearTenant:

@@ -33,10 +33,12 @@ func (v *Visited) AddListed(reply wire.Message) {
 	}
 }
 
-// evaluate is meta.Evaluate. An operation on a bucket is taken back if it has read an inode that
+// evaluate is meta.Evaluate. An operation on a bucket or the trash is taken back if it has read an inode that
 // another session may have changed under an exclusive lease.
 func (t *Tables) evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message, string, error) {
-	if _, ok := o.Body.(wire.BucketMessage); !ok {
+	switch o.Body.(type) {
+	case wire.BucketMessage, *wire.ListTrash, *wire.RestoreTrash:
+	default:
 		return meta.Evaluate(tx, env, o)
 	}
 	visited := &Visited{Tx: tx}

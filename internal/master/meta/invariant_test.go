@@ -29,6 +29,7 @@ type census struct {
 	merging map[ashlar.LayerID]bool
 
 	buckets *bucketCensus
+	trashed map[ashlar.Inode]bool
 }
 
 // listed is a name found in a directory.
@@ -45,7 +46,7 @@ func checkInvariants(tx key.Tx) []string {
 		map[string]ashlar.Inode{}, map[ashlar.Inode]int{}, map[ashlar.Inode]bool{},
 		map[ashlar.VolumeID]namespace.Usage{}, map[ashlar.VolumeID]namespace.Usage{},
 		map[uint32]*namespace.Quota{}, nil, map[ashlar.Inode]bool{}, nil,
-		map[ashlar.LayerID]*namespace.Layer{}, map[ashlar.LayerID]bool{}, newBucketCensus(),
+		map[ashlar.LayerID]*namespace.Layer{}, map[ashlar.LayerID]bool{}, newBucketCensus(), map[ashlar.Inode]bool{},
 	}
 	type pair struct{ k, v []byte }
 	var all []pair
@@ -57,6 +58,7 @@ func checkInvariants(tx key.Tx) []string {
 		c.take(tx, p.k, p.v)
 		c.takeBucket(tx, p.k, p.v)
 	}
+	c.checkTrash(tx)
 	for ino, i := range c.inodes {
 		c.checkInode(ino, i)
 	}
@@ -111,7 +113,7 @@ func (c *census) take(tx key.Tx, k, v []byte) {
 		i := new(namespace.Inode)
 		must(key.Decode(v, i))
 		i.Attr.Inode = ashlar.Inode(key.Tail64(k, 0))
-		if c.inodes[i.Attr.Inode] = i; namespace.IsHolder(i) {
+		if c.inodes[i.Attr.Inode] = i; namespace.IsHolder(i) || namespace.IsTrashed(tx, i.Attr.Inode) {
 			return
 		}
 		u := c.counted[i.Volume]
@@ -171,7 +173,7 @@ func (c *census) take(tx key.Tx, k, v []byte) {
 func (c *census) checkInode(ino ashlar.Inode, i *namespace.Inode) {
 	root := i.Parent == ino
 	switch {
-	case namespace.IsHolder(i):
+	case namespace.IsHolder(i) || c.trashed[ino]:
 	case i.Attr.Nlink == 0 && !c.orphans[ino] && c.buckets.entries[ino]+c.buckets.uploadFiles[ino] == 0:
 		c.wrong("N-3: inode %d has no names and is no orphan", short(ino))
 	case i.Attr.Nlink == 0 && c.names[ino] != 0:

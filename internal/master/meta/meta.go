@@ -77,6 +77,8 @@ type Env struct {
 	Outgrown func(ashlar.Inode)
 	// Sealed is as in namespace.Env.
 	Sealed uint64
+	// TrashRetention is as in namespace.Env.
+	TrashRetention int64
 	// Locks is who waits for locks; nil for a read, which sees nobody wait.
 	Locks *lock.Queue
 	// Cluster evaluates what is not the namespace's: pools, disks, nodes,
@@ -155,9 +157,13 @@ func evaluateBody(tx Tx, env *Env, o *wire.Operation) (wire.Message, string, err
 		Now: env.Timestamp(), Opens: env.Opens, Placer: env.Placer, Space: env.Space, CutDone: env.CutDone, Together: env.Together,
 		Uptime: env.Uptime, StepsMax: env.StepsMax, Quotas: env.Quotas, Term: env.Term, Summarize: env.Summarize,
 		Spreader: env.Spreader, Outgrown: env.Outgrown, Sealed: env.Sealed,
+		TrashRetention: env.TrashRetention,
 	}
-	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By}
+	call := namespace.Call{Session: o.Session, Cred: &o.Cred, Body: o.Body, By: o.By, SplitsJournals: o.SplitsJournals}
 	if _, ok := o.Body.(wire.BucketMessage); ok && wire.Changes(o.Body) {
+		return changeBucket(tx, &ns, &call)
+	}
+	if _, ok := o.Body.(*wire.RestoreTrash); ok { // it has many steps too, and may restore objects
 		return changeBucket(tx, &ns, &call)
 	}
 	reply, note, handled, err := namespace.Evaluate(tx, &ns, &call)

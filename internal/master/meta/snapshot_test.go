@@ -349,12 +349,14 @@ func TestSnapshotsNeverChangeUnderRandomOperations(t *testing.T) {
 	for seed := range uint64(24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w, r := newSnapshotWorld(t), rand.New(rand.NewPCG(seed, 1))
+			w.must(&wire.SetTrash{Volume: "v", Retention: int64(seed % 2)})
 			inodes := []ashlar.Inode{w.volume.Root}
 			var snapshots []takenSnapshot
 			for round := range 30 {
 				for range r.IntN(60) {
 					if w.change(r, &inodes, snapshots); r.IntN(10) == 0 {
 						w.background(3)
+						w.useTrash(r)
 					}
 				}
 				switch n := r.IntN(max(len(snapshots), 1)); {

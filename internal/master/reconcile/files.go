@@ -40,6 +40,9 @@ func (r *Run) matchFile(i *namespace.Inode) {
 		r.take(id, ino)
 		return
 	}
+	if r.staysInTrash(i, l) {
+		return
+	}
 	if namespace.IsHolder(i) {
 		if r.takenBy(id) == ino { // this run has made it
 			return

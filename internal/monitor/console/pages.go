@@ -104,6 +104,21 @@ var pages = []*page{
 		title: "Quotas", command: "quota list", every: seldom, empty: noQuota,
 		each: []action{{"Change", "quota set: {path}"}, {"Remove", "quota remove: {path}"}},
 	}}},
+	{Path: "/trash", Title: "Trash", actions: []action{{"Search", "trash list"}, {"Restore", "trash restore"}, {"Empty", "trash empty"}}, panels: []panel{
+		{title: "Retention and size", command: "trash status", empty: "No volume yet.", actions: []action{{"Change", "trash set"}}},
+		{
+			title: "Recently deleted files", command: "trash list", every: seldom, empty: "The trash has no files.",
+			each: []action{{"Restore", "trash restore: {path}"}},
+		},
+		{
+			title: "Deleted images", command: "trash list: --images=true", every: seldom, empty: "The trash has no images.",
+			each: []action{{"Restore", "trash restore: --image={image}"}, {"Delete", "trash empty: --image={image}"}},
+		},
+		{
+			title: "Deleted volumes", command: "trash list: --volumes=true", every: seldom, empty: "The trash has no volumes.",
+			each: []action{{"Restore", "trash restore: --volume={volume}"}, {"Delete", "trash empty: --volume={volume}"}},
+		},
+	}},
 	{Path: "/images", Title: "Images", actions: []action{{"New image", "image create"}}, panels: []panel{
 		{title: "Images", command: "image list", every: seldom, empty: "No image yet. An image is a virtual disk, served by iSCSI or NBD."},
 	}},

@@ -70,6 +70,11 @@ var (
 	volumeUsed      = ofCluster.gauge("ashlar_volume_used_bytes", "Total size of the files in the volume.", "volume", "pool")
 	volumeInodes    = ofCluster.gauge("ashlar_volume_inodes", "Number of files and directories in the volume.", "volume", "pool")
 	volumeSnapshots = ofCluster.gauge("ashlar_volume_snapshots", "Number of snapshots of the volume.", "volume", "pool")
+	trashEntries    = ofCluster.gauge("ashlar_trash_entries", "Number of deleted files and directories in the volume's trash.", "volume", "pool")
+	trashBytes      = ofCluster.gauge("ashlar_trash_bytes", "Total size of the files in the volume's trash.", "volume", "pool")
+	trashRetention  = ofCluster.gauge("ashlar_trash_retention_seconds", "How long the volume's trash keeps deleted files, or 0 if it is off.", "volume", "pool")
+	trashImages     = ofCluster.gauge("ashlar_trash_images_size_bytes", "Provisioned size of the pool's deleted images and their snapshots in the trash.", "pool")
+	trashVolumes    = ofCluster.gauge("ashlar_trash_volumes_bytes", "Total size of the files in the pool's deleted volumes in the trash. Absent if there are none.", "pool")
 	quotaBytes      = ofCluster.gauge("ashlar_quota_used_bytes", "Total size of the files in a directory that has a quota.", "volume", "path")
 	quotaBytesMax   = ofCluster.gauge("ashlar_quota_limit_bytes", "The quota's size limit. Absent if the quota has none.", "volume", "path")
 	quotaInodes     = ofCluster.gauge("ashlar_quota_used_inodes", "Number of files and directories in a directory that has a quota.", "volume", "path")
@@ -203,10 +208,17 @@ func (s *scrape) pools(st *wire.Status) {
 		s.count(volumeUsed, v.Bytes, v.Name, v.Pool)
 		s.count(volumeInodes, v.Inodes, v.Name, v.Pool)
 		s.add(volumeSnapshots, float64(v.Snapshots), v.Name, v.Pool)
+		s.count(trashEntries, v.Trash.Entries, v.Name, v.Pool)
+		s.count(trashBytes, v.Trash.Bytes, v.Name, v.Pool)
+		s.add(trashRetention, v.Trash.Retention, v.Name, v.Pool)
+	}
+	for _, v := range st.DeletedVolumes {
+		s.add(trashVolumes, float64(v.Bytes), v.Pool)
 	}
 	for _, i := range st.Images {
 		s.add(images, float64(i.Count), i.Pool)
 		s.count(imagesSize, i.Bytes, i.Pool)
+		s.count(trashImages, i.Trash.Bytes, i.Pool)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, layout{})
+	c.n(1).Sh("ashlar trash set main --keep off")
 	client := c.addClient("c", "10.0.0.9/24")
 	inMount := func(script string) string { return client.Sh("set -e; cd %s; %s", mountDir, script) }
 	inMount(`head -c 300000 /dev/urandom >/root/data; mkdir dir; touch empty; ln -s dir/same link; truncate -s 1G sparse

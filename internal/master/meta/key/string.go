@@ -43,6 +43,8 @@ var shapes = map[Kind]shape{
 	KindVersion: {"version", "8o8"}, KindVersionID: {"version-id", "8o8"}, KindUpload: {"upload", "8o8"},
 	KindPart: {"part", "84"}, KindEndedUpload: {"ended-upload", "8"}, KindSummary: {"summary", "8s"},
 	KindVersionSummary: {"version-summary", "8o8"}, KindSummarized: {"summarized", "8"}, KindBackfill: {"backfill", "8"},
+	KindTrash: {"trash", "4"}, KindTrashEntry: {"trash-entry", "48"}, KindTrashed: {"trashed", "8"},
+	KindDeletedVolume: {"deleted-volume", "4"}, KindTrashClock: {"trash-clock", ""},
 	KindSummaryTerms: {"summary-terms", ""},
 
 	KindSnapshotSupport: {"snapshot-support", ""}, KindSnapshotting: {"snapshotting", ""}, KindSnapshotState: {"snapshot-state", "4"},

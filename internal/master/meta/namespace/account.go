@@ -201,6 +201,7 @@ func (o *op) settle() error {
 	if err := o.updateSummaries(); err != nil {
 		return err
 	}
+	o.storeTrash()
 	for _, a := range o.accounts {
 		if !a.changed && a.Usage == a.was || o.damage != nil {
 			continue

@@ -206,8 +206,7 @@ func (o *op) makeDirectory(parent *Inode, name string, flags uint8) (*Inode, err
 // removeDirectory removes an empty directory.
 func (o *op) removeDirectory(parent *Inode, name string, dir *Inode) {
 	o.noteQuota(dir, false)
-	o.dropName(parent, name, Dentry{Type: ashlar.TypeDir, Cookie: dir.Cookie})
-	o.unlink(dir, parent.Attr.Inode, dir.Cookie)
+	o.deleteName(parent, name, Dentry{Type: ashlar.TypeDir, Cookie: dir.Cookie}, dir)
 	o.put(parent)
 }
 

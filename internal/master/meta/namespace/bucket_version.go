@@ -332,8 +332,7 @@ func (b *bucketOp) vacate(s *slot, v *version) error {
 			return err
 		}
 		b.dropSummary(i)
-		b.dropName(dir, s.name, s.entry)
-		b.unlink(i, dir.Attr.Inode, s.entry.Cookie)
+		b.deleteName(dir, s.name, s.entry, i)
 		b.put(dir)
 		return nil
 	case inFolder:
@@ -356,6 +355,7 @@ func (b *bucketOp) vacate(s *slot, v *version) error {
 		h := b.holdOf(i)
 		h.Entries--
 		b.setHold(i, h)
+		b.trashKey(s.key, i)
 		b.release(i)
 	}
 	return nil

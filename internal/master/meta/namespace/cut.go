@@ -189,6 +189,8 @@ func BeginCut(tx key.Tx, n *NeedCut) error {
 		return o.fail(ashlar.WrongGeneration, "")
 	case i.Cutting, !n.Freeze && n.Size < i.Attr.Size && o.sharesData(i): // a snapshot was taken since n was made
 		return o.fail(ashlar.Busy, "")
+	case !n.Freeze && i.Attr.Nlink == 0 && IsTrashed(tx, n.Inode):
+		return o.fail(ashlar.Stale, "")
 	}
 	r := &cutRecord{Inode: n.Inode, Gen: n.Gen, Size: n.Size}
 	if n.Freeze {

@@ -72,7 +72,7 @@ func (o *op) applyChanges(m *wire.Journal, apply func(k int) (*wire.Entry, error
 		}
 		if j.Closed != 0 {
 			_, there := o.tx.Get(key.Inode(j.Closed))
-			res.Gone = !there
+			res.Gone = !there || IsTrashed(o.tx, j.Closed)
 		}
 		mk, ok := j.Body.(*wire.Make)
 		if !ok {

@@ -140,7 +140,7 @@ func (o *op) unlink(i *Inode, dir ashlar.Inode, cookie uint64) {
 }
 
 // release writes an inode that has lost a reference. If that was the last one, the inode becomes
-// an orphan while it is open, and is destroyed otherwise.
+// an orphan while it is open, and is trashed or destroyed otherwise.
 func (o *op) release(i *Inode) {
 	switch {
 	case i.Attr.Nlink > 0 || o.holdOf(i).Entries > 0:
@@ -149,7 +149,7 @@ func (o *op) release(i *Inode) {
 		key.StoreMark(o.tx, key.Orphan(i.Attr.Inode))
 		o.put(i)
 	default:
-		o.destroy(i)
+		o.trashOrDestroy(i)
 	}
 }
 

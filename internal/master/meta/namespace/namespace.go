@@ -32,6 +32,8 @@
 //	     data for snapshots has no name either, and is not counted.
 //	N-9  Inodes, dentries, cookies, links and extended attributes are written only
 //	     by op.set and op.unset, which save their old values for snapshots.
+//	N-10 A trashed inode is the other exception to N-8 and N-5. It has an entry in
+//	     the trash, belongs to no project and counts in no usage.
 //
 // Errors follow the precedence of Linux's VFS, so that a program sees the
 // errno it would see on a local file system.
@@ -108,6 +110,8 @@ type Env struct {
 	Outgrown func(ashlar.Inode)
 	// Sealed, unless 0, is the ID of the pending snapshot that the leader has taken for the operation.
 	Sealed uint64
+	// TrashRetention is the retention of a new volume's trash, in nanoseconds. 0 means no trash.
+	TrashRetention int64
 }
 
 // TogetherMax is how many files lie together: those of one directory on a disk (internal/chunkserver/chunkstore).
@@ -121,6 +125,8 @@ type Call struct {
 	By      *wire.Holder // the key that asks, nil for who administers
 	// Given is the number of the inode to be made, 0 for the next one.
 	Given ashlar.Inode
+	// SplitsJournals is as in wire.Operation.
+	SplitsJournals bool
 }
 
 // op is an evaluation under way.
@@ -153,12 +159,14 @@ type op struct {
 	summaries    summaryWork
 	snapshots    snapshotCache
 	client       bool // the operation is a client's, not background work
+	trash        trashWork
 }
 
 // Evaluate evaluates a call. handled is false, and nothing was done, for a
 // body that is not namespace's. note is empty when nothing was changed.
 func Evaluate(tx key.Tx, env *Env, call *Call) (reply wire.Message, note string, handled bool, err error) {
 	o := &op{tx: tx, env: env, session: call.Session, cred: call.Cred, by: call.By, client: true}
+	o.trash.now, o.trash.splitsJournals = env.Now, call.SplitsJournals
 	reply, handled, err = o.dispatch(call.Body)
 	if !handled || err != nil {
 		return nil, "", handled, err
@@ -229,6 +237,8 @@ func (o *op) dispatch(body wire.Message) (wire.Message, bool, error) {
 		reply, err = o.setVolume(m)
 	case *wire.DeleteVolume:
 		reply, err = o.deleteVolume(m)
+	case *wire.SetTrash, *wire.ListTrash, *wire.RestoreTrash, *wire.EmptyTrash, *wire.RestoreVolume, *wire.EraseVolume:
+		reply, err = o.dispatchTrash(m)
 	case *wire.SetQuota:
 		reply, err = o.setQuota(m)
 	default:

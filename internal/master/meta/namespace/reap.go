@@ -31,7 +31,7 @@ func inPartition[T ~uint64](from T) T {
 	return ashlar.InPartition[T](partitionFrom(from), uint64(from))
 }
 
-// Reap removes an orphan that nobody has open any more. It does nothing if
+// Reap trashes or removes an orphan that nobody has open any more. It does nothing if
 // the inode is not one.
 func Reap(tx key.Tx, ino ashlar.Inode) error {
 	o := &op{tx: tx, name: "reap"}
@@ -43,7 +43,7 @@ func Reap(tx key.Tx, ino ashlar.Inode) error {
 		return err
 	}
 	tx.Delete(key.Orphan(ino))
-	o.destroy(i)
+	o.closeOrphan(i)
 	return o.settle()
 }
 

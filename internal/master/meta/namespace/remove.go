@@ -53,8 +53,7 @@ func (o *op) remove(m *wire.Remove) (wire.Message, error) {
 	}
 	o.noteQuota(i, false)
 	o.dropSummary(i)
-	o.dropName(dir, m.Name, d)
-	o.unlink(i, dir.Attr.Inode, d.Cookie)
+	o.deleteName(dir, m.Name, d, i)
 	o.put(dir)
 	o.say(o.name).sayName(m.Parent, m.Name).say("inode").sayInode(d.Inode)
 	return o.entry(i), nil

@@ -250,7 +250,7 @@ func (o *op) checkSnapshotsDir(i *Inode) error {
 func (o *op) checkAccessible(i *Inode) error {
 	switch {
 	case !o.client:
-	case IsHolder(i):
+	case IsHolder(i) || o.inTrash(i):
 		return o.fail(ashlar.Stale, "")
 	case o.snapshotsOf(i.Volume).rollingBack:
 		return o.reject(ashlar.NotReady, rollbackInProgress)

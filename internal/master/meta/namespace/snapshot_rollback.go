@@ -239,7 +239,7 @@ func (o *op) restoreInode(past pastInode) error {
 
 // replaceLive carries the fields that snapshots do not keep over to a restored inode, and stops counting the old one.
 func (o *op) replaceLive(i, live *Inode) {
-	a := &i.Attr
+	a, uncounted := &i.Attr, o.leaveTrash(live)
 	a.Version, a.Ctime = max(a.Version, live.Attr.Version), max(a.Ctime, live.Attr.Ctime)
 	a.Flags |= live.Attr.Flags & liveFlags
 	i.NextCookie = max(i.NextCookie, live.NextCookie)
@@ -247,7 +247,9 @@ func (o *op) replaceLive(i, live *Inode) {
 		o.tx.Delete(key.Orphan(a.Inode))
 	}
 	a.Project = live.Attr.Project
-	o.add(a.Project, -1, -bytesOf(live))
+	if !uncounted {
+		o.add(a.Project, -1, -bytesOf(live))
+	}
 }
 
 // restoreData gives a restored file its layer. The file then shares the layer with the snapshot.

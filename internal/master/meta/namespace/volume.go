@@ -145,6 +145,7 @@ func (o *op) createVolume(m *wire.SetVolume) (wire.Message, error) {
 	key.Store(o.tx, key.Volume(id), v)
 	key.StoreNumber(o.tx, key.VolumeName(m.Name), id)
 	key.StoreMark(o.tx, key.PoolVolume(v.Pool, id))
+	o.trashOf(id).Retention = o.env.TrashRetention
 	o.say("create volume").say(m.Name).say("root").sayInode(root)
 	return v.reply(id), nil
 }
@@ -192,8 +193,7 @@ func (o *op) updateVolume(m *wire.SetVolume, id ashlar.VolumeID, v *Volume) (wir
 	return v.reply(id), nil
 }
 
-// deleteVolume evaluates wire.DeleteVolume. With Force the volume is gone at
-// once and its tree is left to ReapTree.
+// deleteVolume evaluates wire.DeleteVolume. The volume goes to the trash if it has one.
 func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	o.name = "delete volume"
 	id, v, ok, err := o.volumeNamed(m.Name)
@@ -213,12 +213,21 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	if root.Entries > 0 && !m.Force {
 		return nil, o.fail(ashlar.NotEmpty, m.Name)
 	}
-	if err := o.retireAll(id); err != nil {
-		return nil, err
-	}
 	o.noteVolumeQuotas(root, v)
 	o.tx.Delete(key.Volume(id))
 	o.tx.Delete(key.VolumeName(v.Name))
+	o.say("delete volume").say(m.Name)
+	if o.trashVolume(id, v, root) {
+		return &wire.Empty{}, nil
+	}
+	return &wire.Empty{}, o.eraseVolume(id, v, root)
+}
+
+// eraseVolume permanently deletes a volume that has lost its record. It leaves the tree to ReapTree.
+func (o *op) eraseVolume(id ashlar.VolumeID, v *Volume, root *Inode) error {
+	if err := o.retireAll(id); err != nil {
+		return err
+	}
 	o.tx.Delete(key.PoolVolume(v.Pool, id))
 	root.Attr.Nlink = 0
 	if root.Entries > 0 {
@@ -227,8 +236,7 @@ func (o *op) deleteVolume(m *wire.DeleteVolume) (wire.Message, error) {
 	} else {
 		o.destroy(root)
 	}
-	o.say("delete volume").say(m.Name)
-	return &wire.Empty{}, nil
+	return nil
 }
 
 // VolumeInfo is a volume and what it holds.

@@ -1,0 +1,280 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// TrashEntry is a deleted name in the trash of a volume.
+type TrashEntry struct {
+	ID        uint64    `json:"id"`         // rises with each deletion in the volume
+	Path      string    `json:"path"`       // in the volume
+	Type      string    `json:"type"`       // "file", "directory", "symlink" or "special"
+	Size      uint64    `json:"size"`       // of a file, in bytes
+	Owner     uint32    `json:"owner"`      // user ID
+	Deleted   time.Time `json:"deleted"`    // time of deletion
+	DeletedBy uint32    `json:"deleted_by"` // user ID
+	// Damaged is set if part of the file was in a placement group that was given up as lost.
+	Damaged bool `json:"damaged,omitempty"`
+}
+
+// TrashFilter selects entries in the trash of a volume.
+type TrashFilter struct {
+	// Volume is the name of the volume.
+	Volume string
+	// Path selects the entries at or below a path. Empty selects the whole volume.
+	Path string
+	// Since and Until bound the time of deletion. A zero time is no bound.
+	Since, Until time.Time
+}
+
+func (f *TrashFilter) path() string { return path.Clean("/" + f.Path) }
+
+// String returns VOLUME:/PATH.
+func (f TrashFilter) String() string { return f.Volume + ":" + f.path() }
+
+// TrashProgress receives the number of entries that a job has handled so far.
+type TrashProgress func(done, total uint64)
+
+// RestoreOptions are the options of [Conn.RestoreTrash].
+type RestoreOptions struct {
+	// To, if set, is a free path in the same volume. The newest entry at the filter's path is
+	// restored there, a directory together with its deleted contents.
+	To string
+	// Progress may be nil.
+	Progress TrashProgress
+}
+
+// TrashRestore is the result of [Conn.RestoreTrash].
+type TrashRestore struct {
+	Restored uint64 `json:"restored"` // entries that have their names back
+	// Skipped counts the entries that stay in the trash because their path is in use.
+	Skipped      uint64   `json:"skipped"`
+	SkippedPaths []string `json:"skipped_paths,omitempty"` // the first ten of them
+	// Purged counts the entries that were deleted permanently while the restore was running.
+	Purged uint64 `json:"purged"`
+	// Damaged counts the restored files that have lost data.
+	Damaged uint64 `json:"damaged"`
+}
+
+// skippedShown is the length of TrashRestore.SkippedPaths.
+const skippedShown = 10
+
+// trashDo sends an operation on the trash. A read needs a session too, because it may recall leases.
+func (c *Conn) trashDo(ctx context.Context, req, reply wire.Message) error {
+	ctx, cancel := c.wire().WithTimeout(ctx)
+	defer cancel()
+	err := c.wire().WithSession(ctx, func(s *masterconn.Conn) error { return s.Do(ctx, ashlar.Cred{Checked: true}, req, reply) })
+	if errors.Is(err, ashlar.Unsupported) {
+		err = cmderr.Hintf(err, "the trash needs release 0.10.0 or later on the leading master; `ashlar node list` shows the masters")
+	}
+	return err
+}
+
+// SetTrashRetention sets how long a volume keeps deleted files. 0 turns its trash off. The masters
+// permanently delete the entries that are older than the new retention.
+func (c *Conn) SetTrashRetention(ctx context.Context, volume string, retention time.Duration) error {
+	return c.trashDo(ctx, &wire.SetTrash{Volume: volume, Retention: int64(retention)}, &wire.Empty{})
+}
+
+// trashEntries yields the selected entries, newest first.
+func (c *Conn) trashEntries(ctx context.Context, id ashlar.VolumeID, f TrashFilter) iter.Seq2[*wire.TrashEntry, error] {
+	return func(yield func(*wire.TrashEntry, error) bool) {
+		m := wire.ListTrash{Volume: id, Path: f.path()}
+		if !f.Since.IsZero() {
+			m.Since = f.Since.UnixNano()
+		}
+		if !f.Until.IsZero() {
+			m.Until = f.Until.UnixNano()
+		}
+		for {
+			var page wire.TrashPage
+			if err := c.trashDo(ctx, new(m), &page); err != nil {
+				yield(nil, err)
+				return
+			}
+			for n := range page.Entries {
+				if !yield(&page.Entries[n], nil) {
+					return
+				}
+			}
+			if m.Before = page.Next; m.Before == 0 {
+				return
+			}
+		}
+	}
+}
+
+// Trash lists entries in the trash of a volume, newest first. A limit of 0 lists all of them.
+func (c *Conn) Trash(ctx context.Context, f TrashFilter, limit int) ([]TrashEntry, error) {
+	v, err := c.Volume(ctx, f.Volume)
+	if err != nil {
+		return nil, err
+	}
+	list := []TrashEntry{}
+	for e, err := range c.trashEntries(ctx, ashlar.VolumeID(v.ID), f) {
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, TrashEntry{
+			ID: e.ID, Path: e.Path, Type: typeWord(e.Type), Size: e.Size, Owner: e.Owner, Deleted: time.Unix(0, e.Deleted).UTC(),
+			DeletedBy: e.DeletedBy, Damaged: e.Damaged,
+		})
+		if len(list) == limit {
+			break
+		}
+	}
+	return list, nil
+}
+
+func typeWord(t ashlar.FileType) string {
+	switch t {
+	case ashlar.TypeFile:
+		return "file"
+	case ashlar.TypeDir:
+		return "directory"
+	case ashlar.TypeSymlink:
+		return "symlink"
+	}
+	return "special"
+}
+
+// trashJob is a list of entries to restore or delete.
+type trashJob struct {
+	volume  ashlar.VolumeID
+	subject string // for the event log
+	entries []*wire.TrashEntry
+}
+
+func (c *Conn) selectTrash(ctx context.Context, f TrashFilter) (*trashJob, error) {
+	v, err := c.Volume(ctx, f.Volume)
+	if err != nil {
+		return nil, err
+	}
+	job := &trashJob{volume: ashlar.VolumeID(v.ID), subject: f.String()}
+	for e, err := range c.trashEntries(ctx, job.volume, f) {
+		if err != nil {
+			return nil, err
+		}
+		job.entries = append(job.entries, e)
+	}
+	return job, nil
+}
+
+// runTrashJob sends the entries of a job in batches, and passes each result to handle.
+func (c *Conn) runTrashJob(ctx context.Context, job *trashJob, request func(wire.TrashBatch) wire.Message,
+	handle func(*wire.TrashEntry, wire.TrashResult), progress TrashProgress) error {
+	total := uint64(len(job.entries))
+	for left := job.entries; len(left) > 0; {
+		batch := wire.TrashBatch{Volume: job.volume}
+		if len(left) == len(job.entries) {
+			batch.Path, batch.Total = job.subject, total
+		}
+		for _, e := range left[:min(len(left), wire.TrashBatchMax)] {
+			batch.IDs = append(batch.IDs, e.ID)
+		}
+		var reply wire.TrashResults
+		if err := c.trashDo(ctx, request(batch), &reply); err != nil {
+			return err
+		}
+		if len(reply.Results) == 0 || len(reply.Results) > len(batch.IDs) {
+			return ashlar.E("change trash", ashlar.IO, job.subject, errors.New("the leader's reply does not match the request"))
+		}
+		for n, result := range reply.Results {
+			handle(left[n], result)
+		}
+		if left = left[len(reply.Results):]; progress != nil {
+			progress(total-uint64(len(left)), total)
+		}
+	}
+	return nil
+}
+
+// RestoreTrash restores the selected entries, and the deleted directories above them. It never replaces
+// a file: of several entries for one path, the newest is restored. Each batch of entries is restored
+// atomically, so a second call continues an interrupted restore. It fails with [ashlar.NotExist] if no
+// entry matches.
+func (c *Conn) RestoreTrash(ctx context.Context, f TrashFilter, o RestoreOptions) (done TrashRestore, err error) {
+	job, err := c.selectTrash(ctx, f)
+	if err != nil {
+		return done, err
+	}
+	if o.To != "" {
+		job.entries = newestTree(job.entries, f.path())
+	}
+	if len(job.entries) == 0 {
+		err := ashlar.E("restore", ashlar.NotExist, f.String(), errors.New("the trash has no matching entry"))
+		return done, cmderr.Hintf(err, "`ashlar trash list %s` lists the trash of the volume", f.Volume)
+	}
+	err = c.runTrashJob(ctx, job, func(b wire.TrashBatch) wire.Message {
+		m := &wire.RestoreTrash{TrashBatch: b}
+		if b.Total > 0 {
+			m.To = o.To
+		}
+		return m
+	}, done.add, o.Progress)
+	return done, err
+}
+
+func (r *TrashRestore) add(e *wire.TrashEntry, result wire.TrashResult) {
+	switch result {
+	case wire.TrashDone:
+		if r.Restored++; e.Damaged {
+			r.Damaged++
+		}
+	case wire.TrashTaken:
+		if r.Skipped++; len(r.SkippedPaths) < skippedShown {
+			r.SkippedPaths = append(r.SkippedPaths, e.Path)
+		}
+	case wire.TrashMissing:
+		if e.Type != ashlar.TypeDir { // a directory may have been restored for an entry below it
+			r.Purged++
+		}
+	}
+}
+
+// newestTree returns the newest entry at a path, followed by the entries that were below that very directory.
+func newestTree(entries []*wire.TrashEntry, top string) []*wire.TrashEntry {
+	first := slices.IndexFunc(entries, func(e *wire.TrashEntry) bool { return e.Path == top })
+	if first < 0 {
+		return nil
+	}
+	children := map[ashlar.Inode][]*wire.TrashEntry{}
+	for _, e := range entries {
+		children[e.Parent] = append(children[e.Parent], e)
+	}
+	tree := []*wire.TrashEntry{entries[first]}
+	for n := 0; n < len(tree); n++ {
+		tree = append(tree, children[tree[n].Inode]...)
+	}
+	return tree
+}
+
+// EmptyTrash permanently deletes the selected entries, and returns their number. progress may be nil.
+func (c *Conn) EmptyTrash(ctx context.Context, f TrashFilter, progress TrashProgress) (uint64, error) {
+	job, err := c.selectTrash(ctx, f)
+	if err != nil {
+		return 0, err
+	}
+	return c.emptyTrash(ctx, job, progress)
+}
+
+func (c *Conn) emptyTrash(ctx context.Context, job *trashJob, progress TrashProgress) (deleted uint64, err error) {
+	slices.Reverse(job.entries) // oldest first, so that an interruption leaves no file without its directory
+	err = c.runTrashJob(ctx, job, func(b wire.TrashBatch) wire.Message { return &wire.EmptyTrash{TrashBatch: b} },
+		func(_ *wire.TrashEntry, result wire.TrashResult) {
+			if result == wire.TrashDone {
+				deleted++
+			}
+		}, progress)
+	return deleted, err
+}

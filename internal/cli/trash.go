@@ -1,0 +1,335 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/client"
+)
+
+func newTrashCmd(g *global) *cobra.Command {
+	return newNoun("trash", "list and restore deleted files, images and volumes",
+		`Manages the trash. It keeps deleted files and directories of all protocols, files
+that a rename or an S3 upload has replaced, and deleted images and volumes.
+
+A new volume keeps them for one day. The trash counts towards no quota. When a
+pool runs short of space, the oldest entries are deleted early. These commands
+need the cluster secret or an administrator key.`,
+		`  ashlar trash list main:/projects
+  ashlar trash restore main:/projects --since 1h
+  ashlar trash set main --keep 7d`,
+		newTrashStatusCmd(g), newTrashListCmd(g), newTrashRestoreCmd(g), newTrashEmptyCmd(g), newTrashSetCmd(g))
+}
+
+// trashSelection holds the flags that say what a command applies to.
+type trashSelection struct {
+	since, until  string
+	image, volume string
+}
+
+func (s *trashSelection) addTimeFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.StringVar(&s.since, "since", "", `only entries that were deleted after an age (30m, 12h, 7d) or a time ("2026-12-24 18:00")`)
+	f.StringVar(&s.until, "until", "", "only entries that were deleted before an age or a time")
+}
+
+// check refuses anything but one path, one image or one volume.
+func (s *trashSelection) check(a []string) error {
+	given := len(a)
+	for _, name := range []string{s.image, s.volume} {
+		if name != "" {
+			given++
+		}
+	}
+	switch {
+	case given != 1:
+		return usagef("give exactly one of VOLUME:/PATH, --image and --volume")
+	case len(a) == 0 && s.since+s.until != "":
+		return usagef("--since and --until apply only to files")
+	}
+	return nil
+}
+
+// filter returns the filter for VOLUME or VOLUME:/PATH.
+func (s *trashSelection) filter(arg string) (f admin.TrashFilter, err error) {
+	if f.Volume, f.Path, _ = strings.Cut(arg, ":"); f.Volume == "" || strings.Contains(f.Volume, "/") {
+		return f, usagef("invalid path %q: expected VOLUME or VOLUME:/PATH, for example main:/projects", arg)
+	}
+	now := time.Now()
+	if s.since != "" {
+		if f.Since, err = parseSince(s.since, now); err != nil {
+			return f, err
+		}
+	}
+	if s.until != "" {
+		if f.Until, err = parseSince(s.until, now); err != nil {
+			return f, usagef(`invalid --until %q: use an age such as 30m, 12h or 7d, or a time such as "2026-12-24 18:00"`, s.until)
+		}
+	}
+	return f, nil
+}
+
+// completeTrashVolumes completes the name of a volume.
+func (g *global) completeTrashVolumes(c *cobra.Command, a []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+	if len(a) == 0 {
+		_ = g.withStatus(c.Context(), func(st *ashlar.Status) error { // without a cluster there is nothing to offer
+			for _, v := range st.Volumes {
+				names = append(names, v.Name)
+			}
+			return nil
+		})
+	}
+	return names, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+}
+
+func newTrashRestoreCmd(g *global) *cobra.Command {
+	var s trashSelection
+	var to string
+	c := &cobra.Command{
+		Use: "restore [VOLUME:/PATH]", Short: "restore deleted files, an image or a volume",
+		Long: `Restores everything that was deleted at or below a path, with its owners, modes,
+times, extended attributes, ACLs, hard links and quotas. Deleted directories
+above the path are restored too. Use --since to leave out older deletions.
+
+A restore never overwrites. An entry whose path is in use stays in the trash,
+and the command says so. Use --to to restore it under another path. Of several
+entries for one path, the newest is restored. Use --until to get an older one.
+
+If a restore is interrupted, run the command again. If it had --to, give the new
+path as the argument instead.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar trash restore main:/projects --since 1h
+  ashlar trash restore main:/report.odt --to /report.old.odt
+  ashlar trash restore --image disk1
+  ashlar trash restore --volume projects --to projects-old`,
+		Args: args(0, 1), ValidArgsFunction: g.completeTrashVolumes,
+		RunE: func(c *cobra.Command, a []string) error {
+			err := s.check(a)
+			switch {
+			case err != nil:
+			case s.image != "":
+				err = restoreDeletedImage(c.Context(), g, s.image, to)
+			case s.volume != "":
+				if err = g.admin(func(conn *admin.Conn) error { return conn.RestoreVolume(c.Context(), s.volume, to) }); err == nil {
+					g.sayf("restored volume %s", cmp.Or(to, s.volume))
+				}
+			default:
+				err = restoreDeletedFiles(c.Context(), g, &s, a[0], to)
+			}
+			if ashlar.KindOf(err) == ashlar.Exist {
+				err = hintf(err, "a restore never overwrites; give a free name with --to")
+			}
+			return err
+		},
+	}
+	s.addTimeFlags(c)
+	f := c.Flags()
+	f.StringVar(&s.image, "image", "", "restore the deleted image [POOL/]NAME with its snapshots")
+	f.StringVar(&s.volume, "volume", "", "restore the deleted volume of this name with its snapshots")
+	f.StringVar(&to, "to", "", "new path in the same volume, or new name of the image or volume")
+	return c
+}
+
+func restoreDeletedImage(ctx context.Context, g *global, name, to string) error {
+	return g.images(ctx, func(cl *client.Client) error {
+		info, err := cl.RestoreImage(ctx, name, to)
+		if err != nil {
+			return err
+		}
+		if g.json {
+			return printJSON(g.Out, info)
+		}
+		g.sayf("restored image %s (snapshots: %d)", info.Path(), len(info.Snapshots))
+		return nil
+	})
+}
+
+func restoreDeletedFiles(ctx context.Context, g *global, s *trashSelection, arg, to string) error {
+	f, err := s.filter(arg)
+	if err != nil {
+		return err
+	}
+	if volume, path, ok := strings.Cut(to, ":/"); ok && !strings.Contains(volume, "/") {
+		if to = "/" + path; volume != f.Volume {
+			return usagef("invalid --to: files can be restored only in their own volume %s", f.Volume)
+		}
+	}
+	return g.admin(func(conn *admin.Conn) error {
+		b := newBar(g, "restoring", 0, false)
+		done, err := conn.RestoreTrash(ctx, f, admin.RestoreOptions{To: to, Progress: b.set})
+		if b.done(err); err != nil {
+			return err
+		}
+		if g.json {
+			err = printJSON(g.Out, done)
+		} else {
+			printTrashRestore(g, f, &done)
+		}
+		switch {
+		case err != nil:
+		case done.Purged > 0:
+			err = failf(ashlar.IO, "cannot restore %s: they were purged from the trash during the restore; `ashlar events --kind trash` shows why", entriesText(done.Purged))
+		case done.Restored == 0 && done.Skipped > 0:
+			err = failf(ashlar.Exist, "cannot restore %s: the path of every matching entry is in use", f)
+		}
+		return err
+	})
+}
+
+func printTrashRestore(g *global, f admin.TrashFilter, done *admin.TrashRestore) {
+	g.sayf("restored %s", entriesText(done.Restored))
+	if done.Skipped > 0 {
+		g.sayf("left %s in the trash, because the path is in use:", entriesText(done.Skipped))
+		for _, path := range done.SkippedPaths {
+			g.sayf("  %s:%s", f.Volume, ashlar.Printable(path))
+		}
+		if more := done.Skipped - uint64(len(done.SkippedPaths)); more > 0 {
+			g.sayf("  and %d more", more)
+		}
+	}
+	if done.Damaged > 0 {
+		g.sayf("warning: %d of the restored files had data in a placement group that was given up; `ashlar lost history` shows the loss", done.Damaged)
+	}
+}
+
+func newTrashEmptyCmd(g *global) *cobra.Command {
+	var s trashSelection
+	var force bool
+	c := &cobra.Command{
+		Use: "empty [VOLUME:/PATH]", Short: "permanently delete entries of the trash",
+		Long: `Permanently deletes the trash entries at or below a path, or all deleted images
+or volumes of one name. They cannot be restored afterwards, so the command
+requires --force. The space is freed in the background.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar trash empty main --force
+  ashlar trash empty main:/tmp --until 1h --force
+  ashlar trash empty --image disk1 --force`,
+		Args: args(0, 1), ValidArgsFunction: g.completeTrashVolumes,
+		RunE: func(c *cobra.Command, a []string) error {
+			if err := s.check(a); err != nil {
+				return err
+			}
+			if !force {
+				return usagef("emptying the trash deletes its entries permanently; check them with `ashlar trash list`, then add --force")
+			}
+			return g.admin(func(conn *admin.Conn) error { return runTrashEmpty(c.Context(), g, conn, &s, a) })
+		},
+	}
+	s.addTimeFlags(c)
+	f := c.Flags()
+	f.StringVar(&s.image, "image", "", "permanently delete the deleted image [POOL/]NAME")
+	f.StringVar(&s.volume, "volume", "", "permanently delete the deleted volume of this name")
+	f.BoolVar(&force, "force", false, "confirm the permanent deletion")
+	return c
+}
+
+func runTrashEmpty(ctx context.Context, g *global, conn *admin.Conn, s *trashSelection, a []string) (err error) {
+	what := "volume " + s.volume
+	switch {
+	case s.volume != "":
+		err = conn.EraseDeletedVolume(ctx, s.volume)
+	case s.image != "":
+		what, err = "image "+s.image, conn.EraseDeletedImage(ctx, s.image)
+	default:
+		f, err := s.filter(a[0])
+		if err != nil {
+			return err
+		}
+		b := newBar(g, "deleting", 0, false)
+		n, err := conn.EmptyTrash(ctx, f, b.set)
+		if b.done(err); err != nil {
+			return err
+		}
+		if what = entriesText(n); g.json {
+			return printJSON(g.Out, map[string]uint64{"deleted": n})
+		}
+	}
+	if err == nil {
+		g.sayf("permanently deleted %s", what)
+	}
+	return err
+}
+
+func newTrashSetCmd(g *global) *cobra.Command {
+	var keep, pool string
+	var force bool
+	c := &cobra.Command{
+		Use: "set [VOLUME]", Short: "set how long the trash keeps deleted files or images",
+		Long: `Sets the retention of a volume's trash. It also applies if the volume itself is
+deleted. With --images, the command sets the retention of a pool's deleted
+images instead. Volumes that were created before release 0.10.0 have no trash
+until you set a retention.
+
+A shorter retention permanently deletes older entries. If the trash is not
+empty, shortening it therefore requires --force.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar trash set main --keep 7d
+  ashlar trash set scratch --keep off --force
+  ashlar trash set --images default --keep 3d`,
+		Args: args(0, 1), ValidArgsFunction: g.completeTrashVolumes,
+		RunE: func(c *cobra.Command, a []string) error {
+			if (len(a) == 1) == (pool != "") {
+				return usagef("give either a volume or --images POOL")
+			}
+			retention, err := parseTrashRetention(keep)
+			if err != nil {
+				return err
+			}
+			target := trashRow{Pool: pool}
+			if pool == "" {
+				target.Volume = a[0]
+			}
+			return g.admin(func(conn *admin.Conn) error { return runTrashSet(c.Context(), g, conn, target, retention, force) })
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&keep, "keep", "", `how long to keep deleted entries, such as 12h or 7d, or "off"`)
+	f.StringVar(&pool, "images", "", "set the retention of the deleted images in this pool")
+	f.BoolVar(&force, "force", false, "shorten the retention although the trash has entries")
+	return c
+}
+
+func parseTrashRetention(text string) (time.Duration, error) {
+	const secondsMax = 100 * 365 * 24 * 60 * 60
+	switch text = strings.ToLower(strings.TrimSpace(text)); text {
+	case "":
+		return 0, usagef(`--keep is required: give a duration such as 12h or 7d, or "off"`)
+	case "off", "0":
+		return 0, nil
+	}
+	seconds, err := parseSeconds(text)
+	if err != nil || seconds <= 0 || seconds > secondsMax {
+		return 0, usagef(`invalid --keep %q: give a duration from 1s to 100 years, such as 12h or 7d, or "off"`, text)
+	}
+	return time.Duration(seconds) * time.Second, nil
+}
+
+func runTrashSet(ctx context.Context, g *global, conn *admin.Conn, target trashRow, retention time.Duration, force bool) error {
+	st, err := conn.Summary(ctx)
+	if err != nil {
+		return err
+	}
+	for _, r := range trashRows(st) {
+		if r.name() == target.name() && r.Entries > 0 && retention.Seconds() < r.Retention && !force {
+			return usagef("the trash of %s has %s, and a shorter retention deletes the older ones permanently; add --force to confirm", r.name(), entriesText(r.Entries))
+		}
+	}
+	if target.Volume != "" {
+		err = conn.SetTrashRetention(ctx, target.Volume, retention)
+	} else {
+		err = conn.SetImageTrashRetention(ctx, target.Pool, retention)
+	}
+	if err == nil {
+		g.sayf("set the trash retention of %s to %s", target.name(), trashRetentionText(retention.Seconds()))
+	}
+	return err
+}

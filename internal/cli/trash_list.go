@@ -1,0 +1,205 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/admin"
+	"github.com/ashlarfs/ashlar/internal/monitor/table"
+)
+
+// trashRow is the trash of a volume, or without Volume the trash of a pool's images.
+type trashRow struct {
+	Volume string `json:"volume,omitempty"`
+	Pool   string `json:"pool"`
+	ashlar.TrashStatus
+}
+
+func (r *trashRow) name() string {
+	if r.Volume == "" {
+		return "images in pool " + r.Pool
+	}
+	return r.Volume
+}
+
+func trashRows(st *ashlar.Status) []trashRow {
+	rows := []trashRow{}
+	for _, v := range st.Volumes {
+		rows = append(rows, trashRow{v.Name, v.Pool, v.Trash})
+	}
+	for _, i := range st.Images {
+		rows = append(rows, trashRow{"", i.Pool, i.Trash})
+	}
+	return rows
+}
+
+func trashRetentionText(seconds float64) string {
+	if seconds == 0 {
+		return "off"
+	}
+	return spanText(int64(seconds))
+}
+
+func entriesText(n uint64) string {
+	if n == 1 {
+		return "1 entry"
+	}
+	return fmt.Sprint(n, " entries")
+}
+
+func deletionTime(t time.Time) string { return t.Local().Format(time.DateTime) }
+
+func newTrashStatusCmd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "show the retention and size of each trash",
+		Long: `Shows the retention, the number of entries and the size of the trash of each
+volume, and of the images in each pool. The size is the sum of the file sizes,
+including holes.
+
+` + exits(exitOK, exitFailed, exitUsage, exitUnavailable),
+		Example: `  ashlar trash status
+  ashlar trash status -json`,
+		Args: args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return g.withStatus(c.Context(), func(st *ashlar.Status) error {
+				if g.json {
+					return printJSON(g.Out, trashRows(st))
+				}
+				t := table.New("trash of", "keep", "entries", "size")
+				for _, r := range trashRows(st) {
+					var name any = r.name()
+					if r.Volume != "" {
+						name = table.Ref(table.Volume, r.Volume)
+					}
+					t.Add(name, trashRetentionText(r.Retention), r.Entries, table.Size(r.Bytes))
+				}
+				g.printTable(t)
+				return nil
+			})
+		},
+	}
+}
+
+func newTrashListCmd(g *global) *cobra.Command {
+	var s trashSelection
+	var images, volumes bool
+	var limit uint32
+	c := &cobra.Command{
+		Use: "list [VOLUME:/PATH]", Short: "list deleted files, images or volumes",
+		Long: `Lists the files and directories that were deleted at or below a path, newest
+first. BY is the ID of the user who deleted the entry. Without an argument, the
+command lists the trash of every volume. With --images or --volumes, it lists
+the deleted images or volumes instead.
+
+` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
+		Example: `  ashlar trash list main
+  ashlar trash list main:/projects --since 1h
+  ashlar trash list --images
+  ashlar trash list --volumes`,
+		Args: args(0, 1), ValidArgsFunction: g.completeTrashVolumes,
+		RunE: func(c *cobra.Command, a []string) error {
+			if images && volumes || (images || volumes) && (len(a) > 0 || s.since+s.until != "") {
+				return usagef("--images and --volumes cannot be combined with each other, a path, --since or --until")
+			}
+			return g.admin(func(conn *admin.Conn) error {
+				switch {
+				case images:
+					return listDeletedImages(c.Context(), g, conn)
+				case volumes:
+					return listDeletedVolumes(c.Context(), g, conn)
+				}
+				return listDeletedFiles(c.Context(), g, conn, &s, a, int(limit))
+			})
+		},
+	}
+	s.addTimeFlags(c)
+	f := c.Flags()
+	f.BoolVar(&images, "images", false, "list the deleted images")
+	f.BoolVar(&volumes, "volumes", false, "list the deleted volumes")
+	f.Uint32Var(&limit, "limit", 0, "list only this many of the newest entries of each volume (default: all)")
+	return c
+}
+
+func listDeletedFiles(ctx context.Context, g *global, conn *admin.Conn, s *trashSelection, paths []string, limit int) error {
+	st, err := conn.Summary(ctx)
+	if err != nil {
+		return err
+	}
+	if len(paths) == 0 {
+		for _, v := range st.Volumes {
+			if v.Trash.Entries > 0 {
+				paths = append(paths, v.Name)
+			}
+		}
+	}
+	type entry struct {
+		Volume string `json:"volume"`
+		admin.TrashEntry
+	}
+	all := []entry{}
+	for _, path := range paths {
+		f, err := s.filter(path)
+		if err != nil {
+			return err
+		}
+		list, err := conn.Trash(ctx, f, limit)
+		if err != nil {
+			return err
+		}
+		for _, e := range list {
+			all = append(all, entry{f.Volume, e})
+		}
+	}
+	if g.json {
+		return printJSON(g.Out, all)
+	}
+	t := table.New("deleted", "by", "type", "size", "path")
+	for _, e := range all {
+		if e.Damaged {
+			e.Type = "damaged file"
+		}
+		t.Add(deletionTime(e.Deleted), uint64(e.DeletedBy), e.Type, table.Size(e.Size), e.Volume+":"+e.Path)
+	}
+	g.printTable(t)
+	return nil
+}
+
+func listDeletedImages(ctx context.Context, g *global, conn *admin.Conn) error {
+	list, err := conn.DeletedImages(ctx)
+	if err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, list)
+	}
+	t := table.New("image", "deleted", "size", "snapshots", "data")
+	for _, i := range list {
+		data := "intact"
+		if i.Damaged {
+			data = "damaged"
+		}
+		t.Add(i.Path(), deletionTime(i.Deleted), table.Size(i.Size), i.Snapshots, data)
+	}
+	g.printTable(t)
+	return nil
+}
+
+func listDeletedVolumes(ctx context.Context, g *global, conn *admin.Conn) error {
+	list, err := conn.DeletedVolumes(ctx)
+	if err != nil {
+		return err
+	}
+	if g.json {
+		return printJSON(g.Out, list)
+	}
+	t := table.New("volume", "deleted", "pool", "inodes", "data")
+	for _, v := range list {
+		t.Add(v.Name, deletionTime(v.Deleted), table.Ref(table.Pool, v.Pool), v.Inodes, table.Size(v.Bytes))
+	}
+	g.printTable(t)
+	return nil
+}

@@ -1,0 +1,243 @@
+package namespace
+
+import (
+	"path"
+	"strings"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// restorer evaluates wire.RestoreTrash. No quota refuses a restore, so that a tree returns whole.
+type restorer struct {
+	*op
+	id  ashlar.VolumeID
+	vol *Volume
+}
+
+// restoreTrash evaluates wire.RestoreTrash.
+func (o *op) restoreTrash(m *wire.RestoreTrash) (wire.Message, error) {
+	o.name, o.done = "restore from trash", true
+	vol, err := o.liveVolume(m.Volume)
+	if err != nil {
+		return nil, err
+	}
+	r, to := &restorer{o, m.Volume, vol}, m.To
+	var dir *Inode
+	if to != "" {
+		if dir, to, err = r.destination(to); err != nil {
+			return nil, err
+		}
+	}
+	return o.eachEntry(&m.TrashBatch, func(e *trashEntry) (wire.TrashResult, error) {
+		i := o.restorable(e)
+		switch {
+		case i == nil:
+			return wire.TrashMissing, nil
+		case dir != nil && e.id == m.IDs[0]:
+			r.link(e, i, dir, to)
+			return wire.TrashDone, nil
+		case e.IsKey:
+			return r.restoreKey(e, i)
+		}
+		return r.restore(e, i)
+	})
+}
+
+// eachEntry calls fn for as many entries of a batch as fit into the commit.
+func (o *op) eachEntry(b *wire.TrashBatch, fn func(*trashEntry) (wire.TrashResult, error)) (_ wire.Message, err error) {
+	reply := &wire.TrashResults{}
+	for _, id := range b.IDs {
+		if o.trash.bytes > trashBytesMax {
+			break
+		}
+		result := wire.TrashMissing
+		if e := o.entryOf(b.Volume, id); e != nil {
+			if result, err = fn(e); err != nil {
+				return nil, err
+			}
+		}
+		reply.Results = append(reply.Results, result)
+	}
+	o.say(o.name).say("volume").sayNumber(uint64(b.Volume)).say("entries").sayNumber(uint64(len(reply.Results)))
+	return reply, nil
+}
+
+// destination returns the directory and the last name of a path that must be free.
+func (r *restorer) destination(to string) (dir *Inode, last string, err error) {
+	if dir, err = r.inode(r.vol.Root); err != nil {
+		return nil, "", err
+	}
+	names := strings.Split(path.Clean("/" + to)[1:], "/")
+	for n, name := range names {
+		if err := r.checkName(name); err != nil {
+			return nil, "", err
+		}
+		d, taken, err := r.find(dir, name)
+		switch isLast := n == len(names)-1; {
+		case err != nil:
+			return nil, "", err
+		case isLast && taken:
+			return nil, "", r.fail(ashlar.Exist, to)
+		case isLast:
+			last = name
+		case !taken:
+			return nil, "", r.fail(ashlar.NotExist, path.Dir(to))
+		case d.Type != ashlar.TypeDir:
+			return nil, "", r.fail(ashlar.NotDir, path.Dir(to))
+		case ashlar.PartitionOf(d.Inode) != ashlar.PartitionOf(r.vol.Root):
+			return nil, "", r.reject(ashlar.ReadOnly, "the destination is in a snapshot")
+		default:
+			if dir, err = r.child(&d); err != nil {
+				return nil, "", err
+			}
+		}
+	}
+	return dir, last, nil
+}
+
+// restore gives an entry its name back.
+func (r *restorer) restore(e *trashEntry, i *Inode) (wire.TrashResult, error) {
+	dir, err := r.directoryFor(e.Parent)
+	if dir == nil {
+		return wire.TrashTaken, err
+	}
+	d, taken, err := r.find(dir, e.Name)
+	switch {
+	case err != nil:
+		return 0, err
+	case !taken && i.Attr.Nlink < ashlar.LinkMax:
+		r.link(e, i, dir, e.Name)
+	case d.Inode == e.Inode: // another hard link has the name
+		r.dropEntry(r.id, e.id)
+	case d.Type == ashlar.TypeDir && i.Attr.Type == ashlar.TypeDir && ashlar.PartitionOf(d.Inode) == ashlar.PartitionOf(e.Inode):
+		return wire.TrashMerged, nil
+	default:
+		return wire.TrashTaken, nil
+	}
+	return wire.TrashDone, nil
+}
+
+// directoryFor returns the live directory that receives the entries of a directory. It restores a
+// deleted directory, unless another one has its path. It returns nil if a file has that path.
+func (r *restorer) directoryFor(ino ashlar.Inode) (*Inode, error) {
+	dir := r.inodeIfAny(ino)
+	if dir != nil && dir.Attr.Nlink > 0 {
+		return dir, nil
+	}
+	var e *trashEntry
+	if dir != nil {
+		e = r.lastEntry(dir)
+	}
+	if e == nil {
+		root, err := r.inode(r.vol.Root)
+		if err != nil {
+			return nil, err
+		}
+		return r.addUnique(root, r.vol, lostAndFound, ashlar.TypeDir, 0)
+	}
+	parent, err := r.directoryFor(e.Parent)
+	if parent == nil {
+		return nil, err
+	}
+	switch d, taken, err := r.find(parent, e.Name); {
+	case err != nil || taken && (d.Type != ashlar.TypeDir || ashlar.PartitionOf(d.Inode) != ashlar.PartitionOf(ino)):
+		return nil, err
+	case taken:
+		return r.child(&d)
+	}
+	r.link(e, dir, parent, e.Name)
+	return dir, nil
+}
+
+// takeOut removes an entry. If its inode has no name, takeOut counts it towards the quota of dir.
+func (r *restorer) takeOut(e *trashEntry, i, dir *Inode) {
+	r.in(dir)
+	r.trash.bytes += trashEntryBytes + 2*len(e.Name) + variableBytes(i)
+	r.dropEntry(r.id, e.id)
+	m, ok := r.markOf(e.Inode)
+	if !ok {
+		r.dropSummary(i)
+		return
+	}
+	if !r.unmarkTrashed(i, m) {
+		r.tx.Delete(key.Orphan(e.Inode))
+		r.countGone(i)
+		if h := r.holdOf(i); h.Frozen {
+			h.Frozen, i.Attr.Flags = false, i.Attr.Flags&^ashlar.WriteOnce
+			r.setHold(i, h)
+		}
+	}
+	i.Attr.Project = dir.Attr.Project
+	r.add(i.Attr.Project, 1, bytesOf(i))
+}
+
+// link gives the inode of an entry a free name.
+func (r *restorer) link(e *trashEntry, i, dir *Inode, name string) {
+	r.takeOut(e, i, dir)
+	// Entries return in the reverse order of their deletion, so a directory gets its old time back.
+	unchanged := dir.Attr.Inode == e.Parent && name == e.Name && dir.Attr.Mtime == e.MtimeAfter
+	r.attach(i, dir.Attr.Inode, r.addName(dir, name, i), i.Attr.Nlink == 0)
+	if unchanged {
+		dir.Attr.Mtime = e.MtimeBefore
+	}
+	if i.Attr.Nlink++; i.Attr.Type == ashlar.TypeDir {
+		i.Attr.Nlink = 2
+		i.Attr.Gen++ // a kernel that still holds the directory has marked it as removed for good
+		r.restoreQuota(e, i)
+	}
+	r.stamp(i)
+	r.put(i)
+	r.put(dir)
+}
+
+// restoreQuota gives an empty directory its limits back, unless quotas would be nested too deeply.
+func (r *restorer) restoreQuota(e *trashEntry, dir *Inode) {
+	if e.BytesLimit|e.InodesLimit == 0 {
+		return
+	}
+	switch a, err := r.newProject(dir); {
+	case err == nil:
+		a.BytesLimit, a.InodesLimit = e.BytesLimit, e.InodesLimit
+	case ashlar.KindOf(err) == ashlar.Corrupt:
+		r.damage = err
+	}
+}
+
+// restoreKey makes a file the current object of its key, if the bucket exists and the key is free.
+func (r *restorer) restoreKey(e *trashEntry, i *Inode) (wire.TrashResult, error) {
+	b := &bucketOp{op: r.op}
+	err := scanBuckets(r.tx, "", func(name string, found *Bucket) bool {
+		if found.Root == e.Parent {
+			b.Bucket, b.bucketName = *found, name
+		}
+		return b.bucketName == ""
+	})
+	if err != nil || b.bucketName == "" {
+		return wire.TrashTaken, err
+	}
+	if b.root, err = r.inode(e.Parent); err != nil {
+		return 0, err
+	}
+	s, current, err := b.openKey(e.Name)
+	if err != nil || len(current) > 0 || s.foreign {
+		return wire.TrashTaken, err
+	}
+	record, _, err := r.loadRecord(i)
+	if err != nil {
+		return 0, err
+	}
+	r.takeOut(e, i, b.root)
+	if err := b.fit(s, i.Attr.Size, i.Attr.IsWriteOnce()); err != nil {
+		return 0, err
+	}
+	if err := b.place(s, i, &record); err != nil {
+		return 0, err
+	}
+	if i.Attr.Nlink == 0 { // a folder object needs no file
+		b.release(i)
+	}
+	key.Store(r.tx, key.Bucket(b.bucketName), &b.Bucket)
+	return wire.TrashDone, nil
+}
