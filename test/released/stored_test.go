@@ -64,10 +64,14 @@ func opens(t *testing.T, archive string) {
 	if c.HasBuckets() {
 		bucketsStillWork(t, c)
 	}
+	commands := read(t, filepath.Join(filepath.Dir(archive), "commands.txt"))
+	if strings.Contains(commands, "trash restore") {
+		undoStillWorks(t, c)
+	}
 	if len(backups) > 0 {
 		backupsStillWork(t, c, backups)
 	}
-	if strings.Contains(read(t, filepath.Join(filepath.Dir(archive), "commands.txt")), "smb privilege grant") {
+	if strings.Contains(commands, "smb privilege grant") {
 		if out, err := c.Run(t.Context(), "smb", "privilege", "list"); err != nil || !strings.Contains(out, "SeBackupPrivilege") {
 			t.Errorf("the stored privilege is missing from %q: %v", out, err)
 		}

@@ -65,6 +65,9 @@ func fill(ctx context.Context, binary, dir string) ([]byte, error) {
 	if err := c.buckets(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.undo(ctx); err != nil {
+		return nil, err
+	}
 	if err := c.backups(ctx); err != nil {
 		return nil, err
 	}
