@@ -12,7 +12,7 @@ import (
 )
 
 // ImageGroupMax is the maximum number of images in a call of [Client.SnapshotImages].
-const ImageGroupMax = wire.CloneTogetherMax
+const ImageGroupMax = 64
 
 // SnapshotImages takes snapshots of several images at one instant, such as the disks of a virtual
 // machine. Each name is "[POOL/]NAME@SNAPSHOT". The images may be in use, and in different pools.

@@ -8,12 +8,8 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 )
 
-const (
-	// snapshotBar is how long a snapshot of an idle volume may take.
-	snapshotBar = 100 * time.Millisecond
-	// idleAfter is how long the cluster rests between the last new file and the first snapshot.
-	idleAfter = 5 * time.Second
-)
+// snapshotBar is how long a snapshot of an idle volume may take.
+const snapshotBar = 100 * time.Millisecond
 
 // measureSnapshot times volume snapshots. The session that created the files stays open, with its leases.
 func measureSnapshot(ctx context.Context, r *report, o *options) error {
@@ -22,7 +18,9 @@ func measureSnapshot(ctx context.Context, r *report, o *options) error {
 		if err != nil {
 			return err
 		}
-		time.Sleep(idleAfter)
+		if err := v.Sync(); err != nil {
+			return err
+		}
 		var took []float64
 		for range o.rounds {
 			began := time.Now()
