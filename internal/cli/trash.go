@@ -31,6 +31,8 @@ need the cluster secret or an administrator key.`,
 type trashSelection struct {
 	since, until  string
 	image, volume string
+
+	sinceTime, untilTime time.Time // set by parseTimes
 }
 
 func (s *trashSelection) addTimeFlags(c *cobra.Command) {
@@ -53,7 +55,7 @@ func (s *trashSelection) check(a []string) error {
 	case len(a) == 0 && s.since+s.until != "":
 		return usagef("--since and --until apply only to files")
 	}
-	return nil
+	return s.parseTimes()
 }
 
 // filter returns the filter for VOLUME or VOLUME:/PATH.
@@ -61,18 +63,23 @@ func (s *trashSelection) filter(arg string) (f admin.TrashFilter, err error) {
 	if f.Volume, f.Path, _ = strings.Cut(arg, ":"); f.Volume == "" || strings.Contains(f.Volume, "/") {
 		return f, usagef("invalid path %q: expected VOLUME or VOLUME:/PATH, for example main:/projects", arg)
 	}
+	f.Since, f.Until = s.sinceTime, s.untilTime
+	return f, nil
+}
+
+func (s *trashSelection) parseTimes() (err error) {
 	now := time.Now()
 	if s.since != "" {
-		if f.Since, err = parseSince(s.since, now); err != nil {
-			return f, err
+		if s.sinceTime, err = parseSince(s.since, now); err != nil {
+			return err
 		}
 	}
 	if s.until != "" {
-		if f.Until, err = parseSince(s.until, now); err != nil {
-			return f, usagef(`invalid --until %q: use an age such as 30m, 12h or 7d, or a time such as "2026-12-24 18:00"`, s.until)
+		if s.untilTime, err = parseSince(s.until, now); err != nil {
+			return usagef(`invalid --until %q: use an age such as 30m, 12h or 7d, or a time such as "2026-12-24 18:00"`, s.until)
 		}
 	}
-	return f, nil
+	return nil
 }
 
 // completeTrashVolumes completes the name of a volume.

@@ -105,6 +105,9 @@ the deleted images or volumes instead.
 			if images && volumes || (images || volumes) && (len(a) > 0 || s.since+s.until != "") {
 				return usagef("--images and --volumes cannot be combined with each other, a path, --since or --until")
 			}
+			if err := s.parseTimes(); err != nil {
+				return err
+			}
 			return g.admin(func(conn *admin.Conn) error {
 				switch {
 				case images:

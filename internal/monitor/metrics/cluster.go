@@ -74,7 +74,7 @@ var (
 	trashBytes      = ofCluster.gauge("ashlar_trash_bytes", "Total size of the files in the volume's trash.", "volume", "pool")
 	trashRetention  = ofCluster.gauge("ashlar_trash_retention_seconds", "How long the volume's trash keeps deleted files, or 0 if it is off.", "volume", "pool")
 	trashImages     = ofCluster.gauge("ashlar_trash_images_size_bytes", "Provisioned size of the pool's deleted images and their snapshots in the trash.", "pool")
-	trashVolumes    = ofCluster.gauge("ashlar_trash_volumes_bytes", "Total size of the files in the pool's deleted volumes in the trash. Absent if there are none.", "pool")
+	trashVolumes    = ofCluster.gauge("ashlar_trash_volumes_bytes", "Total size of the files in the pool's deleted volumes in the trash.", "pool")
 	quotaBytes      = ofCluster.gauge("ashlar_quota_used_bytes", "Total size of the files in a directory that has a quota.", "volume", "path")
 	quotaBytesMax   = ofCluster.gauge("ashlar_quota_limit_bytes", "The quota's size limit. Absent if the quota has none.", "volume", "path")
 	quotaInodes     = ofCluster.gauge("ashlar_quota_used_inodes", "Number of files and directories in a directory that has a quota.", "volume", "path")
@@ -211,6 +211,9 @@ func (s *scrape) pools(st *wire.Status) {
 		s.count(trashEntries, v.Trash.Entries, v.Name, v.Pool)
 		s.count(trashBytes, v.Trash.Bytes, v.Name, v.Pool)
 		s.add(trashRetention, v.Trash.Retention, v.Name, v.Pool)
+	}
+	for _, p := range st.Pools {
+		s.add(trashVolumes, 0, p.Name)
 	}
 	for _, v := range st.DeletedVolumes {
 		s.add(trashVolumes, float64(v.Bytes), v.Pool)
