@@ -288,7 +288,12 @@ func (r *Run) updateEmpty(i *namespace.Inode) {
 	if !r.images[i.Volume] { // zeros must not pass for the file's data
 		size = 0
 	}
-	r.protectSnapshots(i, 0)
+	if hadData || kind != ashlar.ChangeDeleted {
+		r.protectSnapshots(i, 0)
+	} else if r.keepSnapshots(i); namespace.IsHolder(i) {
+		r.report(i, i.Attr.Size, []string{kind})
+		return
+	}
 	r.replaceLayer(i, size)
 	r.report(i, size, []string{kind})
 }

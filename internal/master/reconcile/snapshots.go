@@ -32,6 +32,16 @@ func (r *Run) protectSnapshots(i *namespace.Inode, top ashlar.LayerID) {
 	r.deletedSnapshots = append(r.deletedSnapshots, paths...)
 }
 
+// keepSnapshots is protectSnapshots for a file without chunks that may never have been written. Such a
+// file must not cost the volume its snapshots, so they keep the empty layer.
+func (r *Run) keepSnapshots(i *namespace.Inode) {
+	if !namespace.IsHolder(i) && namespace.SharesData(r.Meta, i.Attr.Inode) {
+		holder, err := namespace.KeepForSnapshots(r.Meta, r.Now, i, i.Object)
+		r.check(err)
+		r.take(i.Object.Layer, holder)
+	}
+}
+
 // unchangedTop returns a free top layer, at or over a layer, that shows the data that the metadata
 // knows of a file. It returns 0 if there is none. A freeze gives its higher layer to the snapshots.
 func (r *Run) unchangedTop(i *namespace.Inode, id, except ashlar.LayerID) ashlar.LayerID {

@@ -50,7 +50,7 @@ func TestASnapshotKeepsItsDataWhenAFileWasWrittenAfterTheBackup(t *testing.T) {
 	w.wantInSnapshot(s, f, head+1, 10)
 }
 
-func TestOnlyTheSnapshotsWhoseDataIsGoneAreDeletedByARestore(t *testing.T) {
+func TestOnlyTheSnapshotsWhoseDataHasChangedAreDeletedByARestore(t *testing.T) {
 	w := newWorld(t)
 	kept := w.file("kept", 10)
 	first := w.snapshot("first")
@@ -63,7 +63,7 @@ func TestOnlyTheSnapshotsWhoseDataIsGoneAreDeletedByARestore(t *testing.T) {
 	w.backUp()
 	w.chunk(1, kept.Object.Layer, 0, 10, kept.Attr.Inode, backedUp-1)
 	w.chunk(1, written.Object.Layer, 0, 10, written.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeDeleted: 3}) // two snapshots and a holder
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeDeleted: 2}) // a snapshot and a holder
 	w.wantInSnapshot(first, kept, kept.Object.Layer, 10)
 	var listed []string
 	lo, hi := key.Range(0, key.KindChanged)
@@ -73,13 +73,25 @@ func TestOnlyTheSnapshotsWhoseDataIsGoneAreDeletedByARestore(t *testing.T) {
 		listed = append(listed, c.Name)
 		return true
 	})
-	if slices.Sort(listed); !slices.Equal(listed, []string{"v:/.snapshots/second", "v:/.snapshots/third", "v:/written"}) {
+	if slices.Sort(listed); !slices.Equal(listed, []string{"v:/.snapshots/second/gone", "v:/.snapshots/third", "v:/written"}) {
 		t.Errorf("the restore lists %q", listed)
 	}
 	list := w.do(&wire.ListSnapshots{Volume: namespace.VolumeOfInode(&w.meta, w.root)}).(*wire.SnapshotList)
-	if len(list.List) != 1 || list.List[0].Name != "first" {
+	if len(list.List) != 2 || list.List[0].Name != "first" || list.List[1].Name != "second" {
 		t.Errorf("the snapshots are %+v", list.List)
 	}
+}
+
+func TestAFileThatWasNeverWrittenCostsNoSnapshot(t *testing.T) {
+	w := newWorld(t)
+	f := w.file("preallocated", 10)
+	written := w.file("written", 10)
+	s := w.snapshot("monday")
+	w.backUp()
+	w.chunk(1, written.Object.Layer, 0, 10, written.Attr.Inode, backedUp-1)
+	w.reconcile(map[string]uint64{ashlar.ChangeDeleted: 1})
+	w.wantInSnapshot(s, f, f.Object.Layer, 10)
+	w.wantInSnapshot(s, written, written.Object.Layer, 10)
 }
 
 func TestAScanNamesADeletedFileByItsPathInASnapshot(t *testing.T) {
