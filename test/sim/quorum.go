@@ -60,7 +60,10 @@ func (r *run) forceQuorum(f Fault, survivor *Machine) error {
 			return fmt.Errorf("add master %s: %w", m.name, err)
 		}
 	}
-	return r.repairMaster(survivor)
+	if err := r.repairMaster(survivor); err != nil {
+		return err
+	}
+	return r.forgetSnapshotsListedAsDeleted()
 }
 
 // askToForce sends the request from the survivor's own machine, because the administrator's client is paused.
