@@ -276,3 +276,22 @@ func TestTheWorkOfTheTrashIsLinear(t *testing.T) {
 		t.Errorf("%d reads for 50 files, but %d for 500", small, large)
 	}
 }
+
+func TestARollbackLeavesTheNewerVersionOfAFileInTheTrash(t *testing.T) {
+	w := newTrashWorld(t)
+	root := w.volume.Root
+	f := w.make(root, "doc", ashlar.TypeFile)
+	w.write(f, "old")
+	w.must(&wire.SetXattr{Inode: f, Name: "user.a", Value: []byte("x")})
+	s := w.take(&wire.CreateSnapshot{Volume: w.volume.ID})
+	w.write(f, "newer")
+	w.must(&wire.Remove{Parent: root, Name: "doc"})
+	w.rollBack(s, 100)
+	w.must(&wire.Rename{OldParent: root, OldName: "doc", NewParent: root, NewName: "doc.old"})
+	w.restore(w.trash("/doc"))
+	all := w.tree(root)
+	old, newer := all[all[root].Entries["doc.old"]], all[all[root].Entries["doc"]]
+	if old.Content != "old" || newer.Content != "newer" || newer.Xattrs["user.a"] != "x" {
+		t.Errorf("the rollback has brought back %+v, and the trash %+v", old, newer)
+	}
+}

@@ -270,7 +270,11 @@ func (o *op) restoreData(i *Inode, past pastInode, live *Inode) error {
 		return errCutPending
 	}
 	if live != nil {
-		o.discard(live)
+		if kept, err := o.keepInTrash(live); err != nil {
+			return err
+		} else if !kept {
+			o.discard(live)
+		}
 	}
 	if holder == nil {
 		id, err := key.Next(o.tx, key.VolumePartition, key.CounterID)
@@ -281,6 +285,54 @@ func (o *op) restoreData(i *Inode, past pastInode, live *Inode) error {
 	o.tx.Delete(key.Inode(past.data))
 	key.StoreNumber(o.tx, key.SharedData(i.Attr.Inode), past.data)
 	return o.setHead(i.Object.Layer, i.Attr.Inode)
+}
+
+// keepInTrash is called before a rollback replaces the data of a file. If the file is in the trash and no
+// snapshot has that data, the data and the trash entry pass to a new inode. It reports whether they did.
+func (o *op) keepInTrash(live *Inode) (bool, error) {
+	m, marked := o.markOf(live.Attr.Inode)
+	if !marked || !hasData(live) || o.sharesData(live) {
+		return false, o.damage
+	}
+	e := o.entryOf(live.Volume, m.Entry)
+	if e == nil {
+		return false, o.damage
+	}
+	id, err := key.Next(o.tx, key.VolumePartition, key.CounterID)
+	if err != nil {
+		return false, err
+	}
+	if o.in(live); o.unmarkTrashed(live, m) {
+		o.add(live.Attr.Project, 1, bytesOf(live)) // it counts like an orphan until it is replaced
+	}
+	kept := *live
+	kept.Attr.Inode, kept.Xattrs = key.Live(ashlar.Inode(id)), 0
+	kept.Attr.Flags &^= liveFlags | ashlar.HasACL | ashlar.HasCapability
+	o.copySomeXattrs(live, &kept)
+	o.add(kept.Attr.Project, 1, bytesOf(&kept))
+	e.Inode = kept.Attr.Inode
+	key.Store(o.tx, key.TrashEntry(live.Volume, e.id), e)
+	key.Store(o.tx, key.Trashed(e.Inode), &trashMark{Entry: e.id})
+	o.trashOrDestroy(&kept)
+	return true, o.setHead(kept.Object.Layer, e.Inode)
+}
+
+// copySomeXattrs copies as many extended attributes as a batch can hold. Access control lists sort early.
+func (o *op) copySomeXattrs(from, to *Inode) {
+	lo, hi := key.Range64(key.KindXattr, from.Attr.Inode)
+	size := 0
+	for _, k := range indexed(o.tx, lo, hi, XattrsMax) {
+		value, _ := o.tx.Get(k)
+		if size += len(k) + len(value); size > 2*batchBytes {
+			return
+		}
+		name := key.VersionedOf(k).Name()
+		o.set(key.Xattr(to.Attr.Inode, name), slices.Clone(value))
+		to.Xattrs++
+		if to.Attr.Flags |= aclFlags[name]; name == capability {
+			to.Attr.Flags |= ashlar.HasCapability
+		}
+	}
 }
 
 // renewLayer begins a freeze if an open file has got an older layer. A client that has the file open
