@@ -60,10 +60,7 @@ func (r *run) forceQuorum(f Fault, survivor *Machine) error {
 			return fmt.Errorf("add master %s: %w", m.name, err)
 		}
 	}
-	if err := r.repairMaster(survivor); err != nil {
-		return err
-	}
-	return r.forgetSnapshotsListedAsDeleted()
+	return r.repairMaster(survivor)
 }
 
 // askToForce sends the request from the survivor's own machine, because the administrator's client is paused.

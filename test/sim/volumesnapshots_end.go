@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/ashlarfs/ashlar"
 	sdk "github.com/ashlarfs/ashlar/client"
@@ -55,25 +54,6 @@ func (r *run) endVolumeSnapshots() error {
 		return err
 	}
 	return r.deleteVolumeSnapshots()
-}
-
-// forgetSnapshotsListedAsDeleted ends the checks of the snapshots that a restart from older metadata says it
-// has deleted. It deletes those that have a file without chunks, even if that file was never written.
-func (r *run) forgetSnapshotsListedAsDeleted() error {
-	for q := new(wire.ListChangedFiles); r.c.conf.takesVolumeSnapshots(); {
-		var page wire.ChangedFiles
-		if err := r.askLeader(q, &page); err != nil || len(page.Files) == 0 {
-			return err
-		}
-		for _, s := range r.c.snapshots.taken {
-			name := fmt.Sprintf("%s:/%s/%s", s.Volume, wire.SnapshotsDir, s.Name)
-			if slices.ContainsFunc(page.Files, func(f ashlar.ChangedFile) bool { return f.Name == name }) {
-				s.forget()
-			}
-		}
-		q.From += uint64(len(page.Files))
-	}
-	return nil
 }
 
 // deleteVolumeSnapshots deletes the snapshots of all volumes, and waits until their space is free. That
