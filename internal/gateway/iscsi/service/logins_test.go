@@ -80,9 +80,7 @@ func TestALimitOfSessionsHoldsAtAllGateways(t *testing.T) {
 	w.change(t, edit(func(x *admin.Target) error { x.SessionsMax = 3; return nil }))
 	poll(t, "it is asked", func() bool { _, no := enter(t, addrs[0], as("d")); return no != nil && no.Status == pdu.Unavailable })
 	silent.fence()
-	if _, no := enter(t, addrs[0], as("d")); no != nil {
-		t.Errorf("after it is gone: %v", no)
-	}
+	poll(t, "the gateway has learned that it is gone", func() bool { _, no := enter(t, addrs[0], as("d")); return no == nil })
 }
 
 // Of two that come at once, by different gateways, one is let in: no less and no more.
