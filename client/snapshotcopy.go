@@ -193,10 +193,8 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 		return pathError("restore", dst, refuse(ashlar.NotDir))
 	}
 	s.dirs = append(s.dirs, fromTo{name, a, live.attr.Inode})
-	if err := s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) }); err != nil {
-		return err
-	}
-	return s.finish()
+	err = s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) })
+	return cmp.Or(err, s.finish()) // after a failure too, or the new directories would stay closed to their owners
 }
 
 // restoreWithParents restores a file or tree whose parent directory is missing.

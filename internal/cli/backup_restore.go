@@ -62,14 +62,14 @@ func (g *global) restoreBackup(ctx context.Context, r *repository.Repository, o 
 		return err
 	}
 	if o.id == "" {
-		backups, err := r.List(ctx)
-		if err != nil {
+		switch o.id, err = r.Newest(ctx); {
+		case err != nil && o.id != "":
+			return hintf(err, "to restore the newest readable backup instead, add --backup %s", o.id)
+		case err != nil:
 			return err
-		}
-		if len(backups) == 0 {
+		case o.id == "":
 			return errNoBackup()
 		}
-		o.id = backups[len(backups)-1].ID
 	}
 	src, err := r.Read(ctx, o.id, repository.ReadOptions{Identities: keys, Path: o.path})
 	if err != nil {
@@ -112,6 +112,8 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 	bar.done(err)
 	if err != nil && result.Files > 0 {
 		return hintf(err, "%s is incomplete; delete its contents before you try again", target)
+	} else if err != nil && result.Bytes > 0 && !local {
+		return hintf(err, "run the same command to resume, or delete the incomplete image with `ashlar image delete %s%s`", target, client.ImageIncoming)
 	} else if err != nil {
 		return err
 	}

@@ -270,6 +270,24 @@ func (r *Repository) List(ctx context.Context) ([]Backup, error) {
 	return backups, nil
 }
 
+// Newest returns the ID of the newest backup, or "" if there is none. If a damaged manifest may belong to
+// a newer backup, it also returns that [Damage].
+func (r *Repository) Newest(ctx context.Context) (id string, err error) {
+	c, err := r.load(ctx)
+	if err != nil {
+		return "", err
+	}
+	if len(c.ordered) > 0 {
+		id = c.ordered[len(c.ordered)-1].Backup.ID
+	}
+	for _, d := range slices.Backward(c.damage) {
+		if d.Backup > id && c.manifests[d.Backup] == nil { // an ID begins with the time
+			return id, &d
+		}
+	}
+	return id, nil
+}
+
 // Base returns the backup on which the next incremental backup should build. It returns nil if a
 // full backup is due: there is no backup, the keys have changed, the newest chain lacks an object,
 // or its increments outweigh its full backup.

@@ -323,6 +323,20 @@ func TestOneFileIsRestoredByRangedReads(t *testing.T) {
 	}
 }
 
+func TestADamagedNewestManifestIsNotPassedOver(t *testing.T) {
+	f, v := newFixture(t), newVolume(4)
+	first := f.write(v.change(30))
+	last := f.write(v.change(1))
+	if id, err := f.repo.Newest(t.Context()); id != last.ID || err != nil {
+		t.Fatal(id, err)
+	}
+	name := f.objects(manifestSuffix)[1]
+	check(t, errors.Join(f.store.Delete(t.Context(), name), f.store.Create(t.Context(), name, []byte("{"))))
+	if id, err := f.repo.Newest(t.Context()); id != first.ID || !errors.Is(err, ashlar.Corrupt) || !strings.Contains(err.Error(), name) {
+		t.Error(id, err)
+	}
+}
+
 func TestAnotherKeyCannotRestore(t *testing.T) {
 	f := newFixture(t)
 	b := f.write(newVolume(6).change(5))

@@ -16,7 +16,7 @@ import (
 )
 
 // RestoreVolume writes a full stream of a volume into a directory of a volume. The directory must
-// be empty or not exist.
+// be empty or not exist. The root of a volume may have /.snapshots.
 func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, dir string) error {
 	v, err := c.Volume(ctx, volume)
 	if err != nil {
@@ -34,7 +34,7 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, di
 	if err != nil {
 		return err
 	}
-	if len(entries) > 0 {
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return dir != "." || e.Name() != client.SnapshotsDir }) {
 		return ashlar.E("restore", ashlar.NotEmpty, volume+":"+path.Join("/", dir), errors.New("the directory is not empty; restore into a new directory"))
 	}
 	files, err := plumbing.OpenFS(ctx, c, volume, nil)
@@ -66,6 +66,11 @@ func (n *volumeNode) create(ctx context.Context, r *Record) (node, error) {
 		m.Mode, m.Target = ashlar.ModePerm, r.Target
 	}
 	a, err := n.fs.Make(ctx, superuser, m)
+	if errors.Is(err, ashlar.Exist) && r.Type == ashlar.TypeDir && r.Name == client.SnapshotsDir && n.inode == n.fs.Root() {
+		if a, err = n.fs.Lookup(ctx, superuser, n.inode, r.Name); err == nil && a.Type != ashlar.TypeDir {
+			err = ashlar.E("restore", ashlar.NotDir, r.Name, nil)
+		}
+	}
 	return &volumeNode{fs: n.fs, inode: a.Inode, kind: r.Type}, err
 }
 
