@@ -62,6 +62,8 @@ func fill(v reflect.Value, n *uint64, depth int) {
 // would be refused.
 func normal(m Message) {
 	switch m := m.(type) {
+	case *Operation:
+		m.SplitsJournals = false
 	case *Write:
 		m.Data = nil
 	case *Forward:
