@@ -16,7 +16,8 @@ import (
 )
 
 func TestTheConsoleListsBackupsAndRestoresWithAnUploadedKey(t *testing.T) {
-	c, dir := start(t, "--nodes", "1"), harness.TempDir(t)
+	dir := harness.TempDir(t) // first, so that it is removed after the backup job has stopped
+	c := start(t, "--nodes", "1")
 	keyFile, file := filepath.Join(dir, "key"), filepath.Join(dir, "file")
 	c.Check(os.WriteFile(file, []byte("contents"), 0o644))
 	c.Ashlar("fs", "cp", file, "main:/file")
