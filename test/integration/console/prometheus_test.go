@@ -75,7 +75,13 @@ func (c *worked) prometheus() (has func(expr string) bool) {
 }
 
 func TestPrometheusHasSeriesForEveryExpression(t *testing.T) {
+	dir := harness.TempDir(t) // first, so that it is removed after the backup job has stopped
 	c := startWorked(t)
+	keyFile := filepath.Join(dir, "key")
+	c.Ashlar("volume", "create", "saved")
+	c.Ashlar("backup", "keygen", keyFile)
+	c.Ashlar("backup", "add", "nightly", "saved:", filepath.Join(dir, "store"), "--node", "n1", "--key-file", keyFile)
+	c.Ashlar("backup", "run", "nightly")
 	has := c.prometheus()
 	want := func(expr string) {
 		t.Helper()
