@@ -50,7 +50,10 @@ func (r *Run) matchFile(i *namespace.Inode) {
 		var err error
 		i.Attr.Mtime, err = namespace.ModifiedInSnapshots(r.Meta, i)
 		r.check(err)
-	} else if _, inVolume := r.images[i.Volume]; inVolume && i.Attr.Nlink == 0 && i.Attr.Flags&ashlar.Held == 0 {
+		r.update(i, r.holderTop(i))
+		return
+	}
+	if _, inVolume := r.images[i.Volume]; inVolume && i.Attr.Nlink == 0 && i.Attr.Flags&ashlar.Held == 0 {
 		// The masters would delete this temporary file, although it may have got a name since.
 		if r.live(id, l) || i.Cutting {
 			r.protectSnapshots(i, 0)

@@ -42,6 +42,16 @@ func (r *Run) keepSnapshots(i *namespace.Inode) {
 	}
 }
 
+// holderTop returns the top layer of a holder, or 0. Unlike a file, a holder takes no layer that may
+// belong to a newer clone. That clone would be missing from lost+found, and be deleted with the snapshot.
+func (r *Run) holderTop(holder *namespace.Inode) ashlar.LayerID {
+	id := holder.Object.Layer
+	if r.follow(id, holder.Attr.Inode, true) == id {
+		return id
+	}
+	return r.unchangedTop(holder, id, 0)
+}
+
 // unchangedTop returns a free top layer, at or over a layer, that shows the data that the metadata
 // knows of a file. It returns 0 if there is none. A freeze gives its higher layer to the snapshots.
 func (r *Run) unchangedTop(i *namespace.Inode, id, except ashlar.LayerID) ashlar.LayerID {

@@ -94,6 +94,19 @@ func TestAFileThatWasNeverWrittenCostsNoSnapshot(t *testing.T) {
 	w.wantInSnapshot(s, written, written.Object.Layer, 10)
 }
 
+// A file was cloned out of a snapshot after the backup. The snapshot was then deleted.
+func TestAHolderDoesNotTakeTheLayerOfANewerClone(t *testing.T) {
+	w := newWorld(t)
+	f := w.file("f", 10)
+	w.snapshot("monday")
+	w.do(&wire.Remove{Parent: w.root, Name: "f"})
+	clone := w.backUp() + 1
+	w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, backedUp-1)
+	w.gen(1, f.Object.Layer, 2)
+	w.stack(1, f.Object.Layer, clone)
+	w.reconcile(map[string]uint64{ashlar.ChangeRecovered: 1, ashlar.ChangeDeleted: 2}) // the snapshot and its holder
+}
+
 func TestAScanNamesADeletedFileByItsPathInASnapshot(t *testing.T) {
 	w := newWorld(t)
 	w.file("f", 10)
