@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path"
@@ -48,8 +49,10 @@ func RestoreDirectory(ctx context.Context, src Source, dir string) (warnings []s
 		return nil, err
 	}
 	defer top.Close()
-	if names, _ := top.Readdirnames(1); len(names) > 0 {
+	if _, err := top.Readdirnames(1); err == nil {
 		return nil, ashlar.E("restore", ashlar.NotEmpty, dir, errors.New("the directory is not empty; restore into a new directory"))
+	} else if !errors.Is(err, io.EOF) {
+		return nil, err
 	}
 	// Other users must not change the tree during the restore, and new files must inherit no ACL.
 	if err := top.Chmod(0o700); err != nil {
