@@ -37,7 +37,7 @@ func splitSnapshot(arg string) (volume, name string) {
 	return strings.TrimSuffix(strings.TrimSuffix(volume, "/"), ":"), name
 }
 
-// onSnapshots runs fn with a volume. If the name is that of an image, the error points to imageCommand.
+// onSnapshots runs fn with a volume. If the name belongs to an image, the error points to imageCommand.
 func (g *global) onSnapshots(ctx context.Context, volume, imageCommand string, fn func(*client.Volume) error) error {
 	if strings.Contains(volume, ":") {
 		return usagef("%q is a path, but a snapshot covers a whole volume; write VOLUME@NAME, or use `ashlar fs snapshot` to clone a tree", volume)

@@ -75,7 +75,7 @@ func (l *lead) probeSnapshotSupport() {
 	}
 }
 
-// abandonIfUnused deletes a pending snapshot that nobody is taking, or a temporary one whose session has ended.
+// abandonIfUnused deletes a pending snapshot whose request has ended, or a temporary snapshot whose session has ended.
 func (l *lead) abandonIfUnused(s *namespace.Snapshot) error {
 	if s.Phase == namespace.SnapshotPending {
 		unlock, _ := l.snapshots.tryLock(s.Volume)

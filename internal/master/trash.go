@@ -38,7 +38,7 @@ const (
 
 // TrashConfig has the settings of the trash. A zero field selects its default.
 type TrashConfig struct {
-	// Retention is that of new volumes. If it is negative, new volumes have no trash.
+	// Retention applies to new volumes. If it is negative, new volumes have no trash.
 	Retention time.Duration
 	// Entries is the most entries in all trashes together.
 	Entries uint64

@@ -14,7 +14,7 @@ import (
 )
 
 // A serialized stream is the magic string, a version byte and a sequence of frames. The checksum of
-// a frame continues that of the previous frame, so it also detects missing and reordered frames.
+// a frame continues the checksum of the previous frame, so it also detects missing and reordered frames.
 const (
 	magic   = "ASHLARSTREAM"
 	version = 1

@@ -61,7 +61,7 @@ func (t *Tables) mayWrite(tx meta.Tx, ino ashlar.Inode) bool {
 	return pause == nil && !limits.Never && !limits.SharesData
 }
 
-// Raisable returns those of the inodes on which a lease may become exclusive. In a volume with
+// Raisable returns the inodes on which a lease may become exclusive. In a volume with
 // snapshots, that is only for a client that has wire.FeatureSnapshots.
 func (t *Tables) Raisable(tx meta.Tx, inos []ashlar.Inode, feature bool) []ashlar.Inode {
 	return slices.DeleteFunc(slices.Clone(inos), func(ino ashlar.Inode) bool {

@@ -126,7 +126,7 @@ type SnapshotDeletion struct {
 func (d SnapshotDeletion) Continue(tx key.Tx, limit int) (*SnapshotDeletion, error) {
 	o := &op{tx: tx, name: "delete snapshot"}
 	all, err := Snapshots(tx, d.Volume)
-	// The oldest goes first. All snapshots between it and the one that gets its values are then empty.
+	// Deleted snapshots are processed oldest first, so the previous snapshot is never a deleted one.
 	n := slices.IndexFunc(all, func(s *Snapshot) bool { return s.Phase == SnapshotDeleting })
 	if err != nil || n < 0 || all[n].ID != d.ID || o.snapshotsOf(d.Volume).rollingBack {
 		return nil, err

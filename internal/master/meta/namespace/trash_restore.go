@@ -184,7 +184,7 @@ func (r *restorer) link(e *trashEntry, i, dir *Inode, name string) {
 	}
 	if i.Attr.Nlink++; i.Attr.Type == ashlar.TypeDir {
 		i.Attr.Nlink = 2
-		i.Attr.Gen++ // a kernel that still holds the directory has marked it as removed for good
+		i.Attr.Gen++ // a kernel that still holds the directory has marked it as permanently removed
 		r.restoreQuota(e, i)
 	}
 	r.stamp(i)
