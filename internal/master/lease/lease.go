@@ -52,6 +52,8 @@ type Table struct {
 	mu       sync.Mutex
 	inodes   map[ashlar.Inode]*inode
 	sessions map[ashlar.SessionID]*holder
+	// exclusive has the entries of inodes on which a session holds an exclusive lease.
+	exclusive map[ashlar.Inode]*inode
 	// inSnapshots lists the keys of inodes that are in snapshots, by their live numbers.
 	inSnapshots map[ashlar.Inode][]ashlar.Inode
 	awaited     map[ashlar.SessionID]bool
@@ -95,6 +97,7 @@ func New(term uint64) *Table {
 		first:  term << 32,
 		inodes: map[ashlar.Inode]*inode{}, sessions: map[ashlar.SessionID]*holder{}, awaited: map[ashlar.SessionID]bool{},
 		changed: make(chan struct{}), inSnapshots: map[ashlar.Inode][]ashlar.Inode{}, perMax: wire.LeasesMax, max: TotalMax,
+		exclusive: map[ashlar.Inode]*inode{},
 	}
 }
 
@@ -156,6 +159,9 @@ func (t *Table) of(s ashlar.SessionID) *holder {
 // hold records a lease. t.mu must be held.
 func (t *Table) hold(s ashlar.SessionID, ino ashlar.Inode, m ashlar.LeaseMode) {
 	i := t.entry(ino)
+	if m == ashlar.LeaseExclusive {
+		t.exclusive[ino] = i
+	}
 	for k := range i.held {
 		if i.held[k].session == s {
 			i.held[k].mode = max(i.held[k].mode, m)
@@ -167,12 +173,24 @@ func (t *Table) hold(s ashlar.SessionID, ino ashlar.Inode, m ashlar.LeaseMode) {
 	t.total++
 }
 
-// lower reduces a lease to at most mode. t.mu must be held.
-func (t *Table) lower(h *hold, mode ashlar.LeaseMode) {
-	if h.mode == ashlar.LeaseExclusive && mode != ashlar.LeaseExclusive {
-		t.ended.Add(1)
+// lower reduces a lease on an inode to at most mode. t.mu must be held.
+func (t *Table) lower(ino ashlar.Inode, h *hold, mode ashlar.LeaseMode) {
+	if mode >= h.mode {
+		return
 	}
-	h.mode = min(h.mode, mode)
+	was := h.mode
+	if h.mode = mode; was != ashlar.LeaseExclusive {
+		return
+	}
+	t.ended.Add(1)
+	if !t.inodes[ino].heldAbove(ashlar.LeaseShared) {
+		delete(t.exclusive, ino)
+	}
+}
+
+// heldAbove reports whether any session holds a lease that is higher than mode.
+func (i *inode) heldAbove(mode ashlar.LeaseMode) bool {
+	return slices.ContainsFunc(i.held, func(h hold) bool { return h.mode > mode })
 }
 
 // ExclusiveEnded returns how many exclusive leases have ended in this term. A read from a snapshot
@@ -189,7 +207,7 @@ func (t *Table) drop(s ashlar.SessionID, ino ashlar.Inode) {
 	for k := range i.held {
 		if i.held[k].session == s {
 			delete(h.recalls, i.held[k].recall)
-			t.lower(&i.held[k], ashlar.LeaseNone)
+			t.lower(ino, &i.held[k], ashlar.LeaseNone)
 			i.held = append(i.held[:k], i.held[k+1:]...)
 			t.total--
 			break
@@ -444,7 +462,7 @@ func (t *Table) Raise(s ashlar.SessionID, ino ashlar.Inode) bool {
 	if i == nil || len(t.awaited) > 0 || len(i.held) != 1 || i.held[0].session != s || i.held[0].recall != 0 || i.wanted(s) {
 		return false
 	}
-	i.held[0].mode = ashlar.LeaseExclusive
+	t.hold(s, ino, ashlar.LeaseExclusive)
 	return true
 }
 
@@ -481,7 +499,7 @@ func (t *Table) Return(s ashlar.SessionID, leases []wire.HeldLease) {
 			if h.session != s {
 				continue
 			}
-			t.lower(h, l.Mode)
+			t.lower(l.Inode, h, l.Mode)
 			if h.recall != 0 && h.mode <= h.keep {
 				delete(t.of(s).recalls, h.recall)
 				h.recall, h.returned = 0, h.returned || h.locks

@@ -242,8 +242,10 @@ func TestExclusiveMeansAlone(t *testing.T) {
 	for range 20_000 {
 		s, i, m := ashlar.SessionID(1+rng.IntN(4)), ashlar.Inode(1+rng.IntN(3)), ashlar.LeaseMode(rng.IntN(3))
 		switch rng.IntN(6) {
-		case 0, 1:
+		case 0:
 			tb.Grant(s, i, m)
+		case 1:
+			tb.Raise(s, i)
 		case 2:
 			tb.Return(s, keeps(i, m))
 		case 3:
@@ -261,6 +263,9 @@ func TestExclusiveMeansAlone(t *testing.T) {
 		n := 0
 		for i, x := range tb.inodes {
 			n += len(x.held)
+			if listed := tb.exclusive[i] == x; listed != x.heldAbove(shared) {
+				t.Fatalf("inode %d: %+v, listed as exclusive: %v", i, x.held, listed)
+			}
 			for k := range x.held {
 				if x.held[k].mode == exclusive && len(x.held) > 1 {
 					t.Fatalf("inode %d: %+v", i, x.held)

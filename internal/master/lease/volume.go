@@ -23,10 +23,14 @@ func (t *Table) Select(s Selection, volumeOf func(ashlar.Inode) ashlar.VolumeID)
 	var unknown []ashlar.Inode
 	t.mu.Lock()
 	complete = len(t.awaited) == 0
-	for ino, i := range t.inodes {
+	candidates := t.inodes
+	if s.Keep == ashlar.LeaseShared {
+		candidates = t.exclusive
+	}
+	for ino, i := range candidates {
 		switch {
 		case s.Slot != 0 && ashlar.PartitionOf(ino) != s.Slot:
-		case !slices.ContainsFunc(i.held, func(h hold) bool { return h.mode > s.Keep }):
+		case !i.heldAbove(s.Keep):
 		case i.volume == s.Volume:
 			inos = append(inos, ino)
 		case i.volume == 0:
