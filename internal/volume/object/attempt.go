@@ -60,13 +60,15 @@ func (s *Store) run(ctx context.Context, ref *Ref, id ashlar.PGID, r request) er
 				err = r.done()
 			}
 		}
-		switch {
-		case err == nil:
+		if err == nil {
 			return nil
-		case ctx.Err() != nil:
+		}
+		if k.addr != "" {
+			r.failed(err)
+		}
+		if ctx.Err() != nil {
 			return ended(ctx, err)
 		}
-		r.failed(err)
 		if !s.again(&t, k, err) {
 			return err
 		}

@@ -34,15 +34,17 @@ func (s *Store) Copy(ctx context.Context, from *Ref, fromOff uint64, to *Ref, of
 		pieces = append(pieces, copyPiece{src, dst})
 		off, fromOff, n = off+k, fromOff+k, n-k
 	}
-	return parallel(pieces, func(x *copyPiece) error {
+	var late lateWrites
+	return late.mark(parallel(pieces, func(x *copyPiece) error {
 		q := &copyRequest{sequence: sequence{store: s}, copyPiece: *x, from: from, to: to}
 		defer q.settle()
 		err := s.run(ctx, to, x.dst.Group, q)
+		late.note(ctx, &q.sequence, err)
 		if err == nil {
 			to.Unsynced.wrote(x.dst.Group, q.msg.Epoch)
 		}
 		return err
-	})
+	}))
 }
 
 var (

@@ -15,7 +15,8 @@
 // asking the masters.
 //
 // A write that is given up (its context ended) may or may not take effect, but
-// not after a later write of this session was acknowledged.
+// not after a later write of this session was acknowledged. Its error matches
+// ErrAbandoned if it may still arrive.
 //
 // # Lock order
 //
@@ -182,15 +183,15 @@ func (s *Store) Close() {
 	s.besides.sweep(true)
 }
 
-// doubtMax is how long a write may be on its way: as long as a ticket is good
-// (master.TicketTime).
-const doubtMax = time.Minute
+// LateWriteMax is how long after it was sent a chunkserver may accept a write. It is the lifetime of a
+// ticket (master.TicketTime).
+const LateWriteMax = time.Minute
 
 // Unsure tells whether a write may still be on its way to a server, though nobody waits for
 // it: an earlier try of one that was done, or one that was given up.
 func (s *Store) Unsure() bool {
 	at := s.doubted.Load()
-	return at != 0 && s.clock.Now().Sub(clock.Time(at)) < doubtMax
+	return at != 0 && s.clock.Now().Sub(clock.Time(at)) < LateWriteMax
 }
 
 func (s *Store) showTicket() {

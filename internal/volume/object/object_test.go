@@ -329,8 +329,11 @@ func TestARequestEndsWithItsContext(t *testing.T) {
 	}
 	ctx, cancel = context.WithCancel(t.Context())
 	time.AfterFunc(20*time.Millisecond, cancel)
-	if err := s.WriteAt(ctx, o, p, 0, 0); !errors.Is(err, ashlar.Canceled) {
+	if err := s.WriteAt(ctx, o, p, 0, 0); !errors.Is(err, ashlar.Canceled) || !errors.Is(err, ErrAbandoned) {
 		t.Errorf("%v", err)
+	}
+	if !s.Unsure() {
+		t.Error("the session would be closed without a fence, although a write may still arrive")
 	}
 	f.nodes[0].silent.Store(false)
 	if err := s.WriteAt(t.Context(), o, p, 0, 0); err != nil {
@@ -354,7 +357,7 @@ func TestAWriteGivenUpIsNotSentAnyMore(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 20 {
-		if err := s.WriteAt(ctx, o, make([]byte, 10), 0, 0); !errors.Is(err, ashlar.Canceled) {
+		if err := s.WriteAt(ctx, o, make([]byte, 10), 0, 0); !errors.Is(err, ashlar.Canceled) || errors.Is(err, ErrAbandoned) {
 			t.Fatal(err)
 		}
 	}

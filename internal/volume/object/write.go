@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
@@ -37,7 +38,8 @@ func (s *Store) writeRange(ctx context.Context, ref *Ref, p []byte, n, off uint6
 	if err != nil {
 		return err
 	}
-	return parallel(pieces, func(x *piece) error {
+	var late lateWrites
+	return late.mark(parallel(pieces, func(x *piece) error {
 		w := &writeRequest{sequence: sequence{store: s}}
 		w.msg = wire.Write{
 			Flags: flags, Off: x.Off, Len: x.Len, ChunkSize: ref.Layout.ChunkSize, Origin: ref.origin(x.Chunk), Data: x.data,
@@ -48,11 +50,33 @@ func (s *Store) writeRange(ctx context.Context, ref *Ref, p []byte, n, off uint6
 		}
 		defer w.settle()
 		err := s.run(ctx, ref, x.Group, w)
+		late.note(ctx, &w.sequence, err)
 		if err == nil && flags&wire.WriteSync == 0 {
 			ref.Unsynced.wrote(x.Group, w.msg.Epoch)
 		}
 		return err
-	})
+	}))
+}
+
+// ErrAbandoned matches the error of a change whose context has ended, and which a chunkserver may still
+// apply within LateWriteMax.
+var ErrAbandoned = errors.New("the write may still be applied")
+
+// lateWrites notes whether any piece of a change may still be applied.
+type lateWrites struct{ possible atomic.Bool }
+
+func (l *lateWrites) note(ctx context.Context, q *sequence, err error) {
+	if err != nil && q.maybe && ctx.Err() != nil {
+		l.possible.Store(true)
+	}
+}
+
+// mark adds ErrAbandoned to the error of the whole change, if it applies.
+func (l *lateWrites) mark(err error) error {
+	if l.possible.Load() {
+		return fmt.Errorf("%w (%w)", err, ErrAbandoned)
+	}
+	return err
 }
 
 // writePiece returns how much of an extent one write takes: up to the next
