@@ -6,6 +6,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file/background"
+	"github.com/ashlarfs/ashlar/internal/volume/object"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -20,7 +21,11 @@ func (i *inode) changeObject(ctx context.Context, off, n uint64, grow bool, f fu
 		if err := i.announce(ctx, ref, off); err != nil {
 			return err
 		}
-		return f(ref)
+		err := f(ref)
+		if errors.Is(err, object.ErrAbandoned) {
+			i.fs.KeepExclusive(i.id, object.LateWriteMax)
+		}
+		return err
 	})
 }
 

@@ -132,6 +132,12 @@ func (t *Tree) shed(x *Lease, g *giving) {
 			l.mu.Unlock()
 			return
 		}
+		if wait := t.keptFor(x); wait > 0 && t.work.Base.Err() == nil {
+			l.mu.Unlock()
+			t.o.Logger.Warn("other clients must wait for a file, because a write that timed out may still be applied", "inode", x.ino, "wait", wait.Round(time.Second))
+			_ = t.work.WaitAtMost(t.work.Base, g.over, wait)
+			continue
+		}
 		if calm && x.begun == begun && !dirty || t.work.Base.Err() != nil {
 			x.mode, x.announced, x.unshared, g.done = min(x.mode, g.keep), false, false, true
 			if x.mode == ashlar.LeaseNone {
@@ -146,6 +152,25 @@ func (t *Tree) shed(x *Lease, g *giving) {
 		}
 		l.mu.Unlock()
 	}
+}
+
+// KeepExclusive delays the return of an exclusive lease by d, or until the session is fenced. A write that
+// was abandoned under the lease then cannot change the data of another client or of a snapshot (I-7).
+func (t *Tree) KeepExclusive(ino ashlar.Inode, d time.Duration) {
+	l := &t.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if x := l.m[ino]; x != nil && x.mode == ashlar.LeaseExclusive {
+		x.keepUntil = t.o.Clock.Now().Add(d)
+	}
+}
+
+// keptFor returns the rest of the delay of KeepExclusive. leases.mu must be held.
+func (t *Tree) keptFor(x *Lease) time.Duration {
+	if x.keepUntil == 0 {
+		return 0
+	}
+	return max(0, x.keepUntil.Sub(t.o.Clock.Now()))
 }
 
 // gives tells whether a lease is still being given back, and was not lost.
@@ -231,7 +256,10 @@ func (l *leases) remove(x *Lease) {
 
 // GiveBack returns leases that nobody asked for, each as soon as it is ready:
 // whoever uses one that is not may be waiting for another of them.
-func (t *Tree) GiveBack(inos []ashlar.Inode) {
+func (t *Tree) GiveBack(inos []ashlar.Inode) { t.lower(inos, ashlar.LeaseNone) }
+
+// lower is GiveBack, but keeps the leases in the mode keep.
+func (t *Tree) lower(inos []ashlar.Inode, keep ashlar.LeaseMode) {
 	if len(inos) == 0 {
 		return
 	}
@@ -243,7 +271,11 @@ func (t *Tree) GiveBack(inos []ashlar.Inode) {
 		g.SetLimit(DropsMax)
 		for _, ino := range inos {
 			g.Go(func() error {
-				ready <- t.Recall(ino, ashlar.LeaseNone)
+				h := t.Recall(ino, keep)
+				if keep != ashlar.LeaseNone { // the leader may take this return for the answer to a recall of the locks
+					t.files.ReturnLocks(ino)
+				}
+				ready <- h
 				return nil
 			})
 		}
@@ -305,7 +337,7 @@ func (t *Tree) evict() {
 			x.used = false
 			continue
 		}
-		if (!t.files.IsOpen(ino) || full && x.using == 0) && x.giving == nil && x.mode != ashlar.LeaseNone {
+		if (!t.files.IsOpen(ino) || full && x.using == 0) && x.giving == nil && x.mode != ashlar.LeaseNone && t.keptFor(x) == 0 {
 			inos = append(inos, ino)
 		}
 	}
@@ -350,6 +382,7 @@ func (l *leases) lose(x *Lease, end chan struct{}) {
 		close(g.over)
 	}
 	x.mode, x.announced, x.unshared, x.giving = ashlar.LeaseNone, false, false, nil
+	x.keepUntil = 0
 	if x.suspended == nil {
 		x.giving = &giving{over: make(chan struct{}), lost: end}
 	}

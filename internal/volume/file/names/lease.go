@@ -40,6 +40,8 @@ type leases struct {
 	voids    map[ashlar.Inode]uint64
 	allVoid  uint64
 	evicting bool
+	// downgrading says that a scan of downgrade is scheduled.
+	downgrading bool
 	// waiting is accesses that wait for a lease, or for one to be given back.
 	waiting map[ashlar.Inode][]*Demand
 	// changing is names that operations under way take away, by how many.
@@ -66,6 +68,10 @@ type Lease struct {
 	announced bool
 	// unshared says that this client has held the exclusive lease since it created the inode.
 	unshared bool
+	// unchanged says that the inode was not changed, nor its data used, since the last scan of downgrade.
+	unchanged bool
+	// keepUntil is the time before which the exclusive lease must not be returned. See KeepExclusive.
+	keepUntil clock.Time
 	// suspended is closed when a suspension ends (reclaim.go); nil if there is none.
 	suspended chan struct{}
 
@@ -334,7 +340,9 @@ func (t *Tree) learn(asked uint64, a *ashlar.Attr, o *wire.Object, mode ashlar.L
 			if x.mode == ashlar.LeaseNone {
 				x.floor = max(x.floor, a.Version) // what was before is of no use
 			}
-			x.mode = mode
+			if x.mode = mode; mode == ashlar.LeaseExclusive {
+				t.scheduleDowngrade()
+			}
 			if x.first == nil && len(l.waiting[a.Inode]) > 0 {
 				x.first = make(chan struct{})
 			}

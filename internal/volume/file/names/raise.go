@@ -89,5 +89,6 @@ func (t *Tree) askRaise(ctx context.Context, asked uint64, want []ashlar.Inode) 
 			continue
 		}
 		x.mode, x.contended = ashlar.LeaseExclusive, 0
+		t.scheduleDowngrade()
 	}
 }

@@ -191,7 +191,7 @@ func (r *records) take() {
 			i.x.full = i.Attr.Type == ashlar.TypeDir
 			l.m[i.Attr.Inode] = i.x
 		}
-		i.x.attr, i.x.object = i.Attr, i.Object
+		i.x.attr, i.x.object, i.x.unchanged = i.Attr, i.Object, false
 	}
 	for _, n := range r.names {
 		l.name(n.dir, n.name, n.ino, l.m[n.dir].attr.Version)

@@ -180,6 +180,7 @@ func (t *Tree) noteChange(j *wire.Journaled) {
 		}
 	}
 	t.note(e)
+	t.scheduleDowngrade()
 	if len(l.m) > LeasesMax {
 		t.startEvict()
 	}

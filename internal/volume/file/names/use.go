@@ -109,7 +109,7 @@ func (x *Lease) open(cached bool) bool {
 func (x *Lease) begin() {
 	x.using++
 	x.begun++
-	x.used, x.clean = true, false
+	x.used, x.clean, x.unchanged = true, false, false
 	if x.first != nil {
 		close(x.first)
 		x.first = nil
