@@ -12,6 +12,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 const (
@@ -79,10 +80,12 @@ func (r *run) choosePending(s *State, snapshots []stream.Snapshot, backups []rep
 	}
 	now := r.Now()
 	p := &Pending{Snapshot: snapshotName(r.job.Name, now), Requests: r.job.Requests, Full: s.NeedsFull || r.job.Requests.Full != s.Done.Full}
-	if r.job.FullEvery > 0 {
+	if r.job.FullEvery > 0 && len(backups) > 0 {
+		chain := backups[len(backups)-1].Chain
 		p.Full = p.Full || !slices.ContainsFunc(backups, func(b repository.Backup) bool {
 			// Half an interval of tolerance keeps the full backups at the same scheduled time.
-			return b.Parent == "" && now.Sub(b.Snapshot.Created) < time.Duration(r.job.FullEvery-r.job.Every/2)*time.Second
+			age := now.Sub(b.Snapshot.Created)
+			return b.ID == chain && age >= -state.ScheduleClockSkew && age < time.Duration(r.job.FullEvery-r.job.Every/2)*time.Second
 		})
 	}
 	return p
@@ -147,11 +150,15 @@ func (r *run) prune(ctx context.Context) error {
 //
 // The newest Keep/Every backups never expire, so neither an outage nor a wrong clock deletes the history.
 // Nor do the backups of another volume or image than the newest backup's, such as a deleted one with the same name.
+// A backup that is dated in the future is as old as the next newer backup.
 func (s *Settings) expired(backups []repository.Backup, now time.Time) map[string]bool {
-	ids, newer := map[string]bool{}, int64(0)
+	ids, newer, taken := map[string]bool{}, int64(0), now
 	for _, b := range slices.Backward(backups) {
+		if !b.Snapshot.Created.After(now) {
+			taken = b.Snapshot.Created
+		}
 		if b.Source == backups[len(backups)-1].Source {
-			ids[b.ID] = newer >= s.Keep/s.Every && now.Unix()-b.Snapshot.Created.Unix() >= s.Keep
+			ids[b.ID] = newer >= s.Keep/s.Every && now.Unix()-taken.Unix() >= s.Keep
 			newer++
 		}
 	}

@@ -128,3 +128,18 @@ func FuzzAnyRecordsGiveAStatusOrAnError(f *testing.F) {
 		}
 	})
 }
+
+func TestABackupFromTheFutureExpiresAndDoesNotPostponeTheNextFullOne(t *testing.T) {
+	var backups []repository.Backup
+	for i, taken := range []time.Time{midnight.AddDate(50, 0, 0), midnight, midnight.Add(time.Hour)} {
+		backups = append(backups, repository.Backup{ID: fmt.Sprint(i), Chain: "0", Snapshot: stream.Snapshot{Created: taken}})
+	}
+	r := &run{Worker: Worker{Now: func() time.Time { return midnight.Add(2 * time.Hour) }}, job: hourly()}
+	r.job.FullEvery = daySeconds
+	if !r.job.expired(backups, r.Now())["0"] || r.job.expired(backups, midnight.Add(time.Hour))["0"] {
+		t.Error("the backup does not expire with the next newer one")
+	}
+	if p := r.choosePending(&State{}, nil, backups); !p.Full {
+		t.Error("its chain is continued")
+	}
+}

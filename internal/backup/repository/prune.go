@@ -10,7 +10,7 @@ import (
 // Prune deletes every chain in which keep accepts no backup, and returns the deleted backups.
 // It always keeps the newest chain, and the newest chain that lacks no object.
 //
-// It also deletes incomplete backups that are older than the newest complete one. It does not
+// It also deletes incomplete backups that began before a complete one. It does not
 // delete a backup whose manifest is damaged, or one that a kept backup depends on.
 func (r *Repository) Prune(ctx context.Context, keep func(Backup) bool) (deleted []Backup, err error) {
 	c, err := r.load(ctx)
@@ -47,7 +47,7 @@ func (r *Repository) Prune(ctx context.Context, keep func(Backup) bool) (deleted
 		needed[d.Backup] = true
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.objects)) {
-		if !needed[id] && id < newest.Snapshot.Created.UTC().Format(idTime) {
+		if !needed[id] && c.followers[id] != 0 {
 			if err := r.delete(ctx, id); err != nil {
 				return deleted, err
 			}

@@ -6,7 +6,6 @@
 package repository
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -91,6 +90,10 @@ type manifest struct {
 	Backup   Backup        `json:"backup"`
 	Header   stream.Header `json:"header"`
 	Segments []segment     `json:"segments"`
+	// Sequence is higher than in all manifests that the writer has found.
+	Sequence uint64 `json:"sequence,omitempty"`
+	// Follows has the IDs of earlier backups whose own sequence number may be unknown.
+	Follows []string `json:"follows,omitempty"`
 }
 
 // Damage describes an object that is missing or damaged.
@@ -166,6 +169,8 @@ type catalog struct {
 	manifests map[string]*manifest // by backup ID
 	ordered   []*manifest          // oldest first
 	damage    []Damage             // unreadable manifests
+	sequence  uint64               // the highest of all manifests
+	followers map[string]uint64    // by backup ID: the lowest sequence number of a manifest that has it in Follows
 }
 
 // load lists the repository and reads its manifests.
@@ -191,9 +196,7 @@ func (r *Repository) load(ctx context.Context) (*catalog, error) {
 			}
 		}
 	}
-	c.ordered = slices.SortedFunc(maps.Values(c.manifests), func(a, b *manifest) int {
-		return cmp.Or(a.Backup.Snapshot.Created.Compare(b.Backup.Snapshot.Created), cmp.Compare(a.Backup.ID, b.Backup.ID))
-	})
+	c.sort()
 	return c, nil
 }
 
@@ -281,7 +284,7 @@ func (r *Repository) Newest(ctx context.Context) (id string, err error) {
 		id = c.ordered[len(c.ordered)-1].Backup.ID
 	}
 	for _, d := range slices.Backward(c.damage) {
-		if d.Backup > id && c.manifests[d.Backup] == nil { // an ID begins with the time
+		if c.manifests[d.Backup] == nil && !c.superseded(d.Backup) {
 			return id, &d
 		}
 	}

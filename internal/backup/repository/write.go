@@ -96,7 +96,7 @@ func (c *catalog) newManifest(h stream.Header, recipients []string) (*manifest, 
 	}
 	b.ID = h.To.Created.UTC().Format(idTime) + "-" + sumOf(fmt.Appendf(nil, "%q %q %q %q", h.Source, h.To.ID, b.Parent, b.Recipients))[:12]
 	b.Chain = cmp.Or(b.Chain, b.ID)
-	return &manifest{Version: formatVersion, Backup: b, Header: h}, nil
+	return &manifest{Version: formatVersion, Backup: b, Header: h, Sequence: c.sequence + 1, Follows: c.predecessors(b.ID)}, nil
 }
 
 // resume adopts the stored sequence of segments that reaches furthest, and returns where it ends.
