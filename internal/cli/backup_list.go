@@ -1,10 +1,15 @@
 package cli
 
 import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/monitor/table"
@@ -21,33 +26,29 @@ func newBackupListCmd(g *global) *cobra.Command {
 		Use: "list [STORE] [JOB]", Short: "list the backups in a store",
 		Long: `Lists the complete backups of one job or of all jobs, oldest first. It does not
 need the private key. With STORE, it needs no cluster. A single argument is a
-store if it contains a slash, and otherwise a job.
+store if it contains a slash, and otherwise a job. A backup whose manifest is
+damaged causes a warning.
 
 ` + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage),
 		Example: `  ashlar backup list /mnt/backup
   ashlar backup list /mnt/backup nightly -json`,
 		Args: args(1, 2),
 		RunE: func(c *cobra.Command, a []string) error {
-			open, jobs, all := so.open, a[1:], []listedBackup{}
-			if len(a) == 1 && job.ValidName(a[0]) {
-				open, jobs = so.openOfJob, a
-			}
-			s, err := open(c.Context(), g, a[0])
+			repositories, err := so.openListed(c.Context(), g, a)
 			if err != nil {
 				return err
 			}
-			if len(jobs) == 0 {
-				if jobs, err = repository.Jobs(c.Context(), s); err != nil {
-					return err
-				}
-			}
-			for _, name := range jobs {
-				backups, err := repository.Open(s, name).List(c.Context())
+			all := []listedBackup{}
+			for _, name := range slices.Sorted(maps.Keys(repositories)) {
+				backups, damage, err := repositories[name].ListWithDamage(c.Context())
 				if err != nil {
 					return err
 				}
 				for _, b := range backups {
 					all = append(all, listedBackup{name, b})
+				}
+				for _, d := range damage {
+					fmt.Fprintf(g.Err, "warning: %s; it is not listed, and cannot be restored\n", ashlar.Printable(d.Error()))
 				}
 			}
 			return g.printBackups(all)
@@ -55,6 +56,24 @@ store if it contains a slash, and otherwise a job.
 	}
 	so.addFlags(c)
 	return c
+}
+
+// openListed opens the jobs that the arguments [STORE] [JOB] select, by name.
+func (o *storeOptions) openListed(ctx context.Context, g *global, a []string) (map[string]*repository.Repository, error) {
+	if len(a) == 2 || job.ValidName(a[0]) {
+		r, err := o.openRepository(ctx, g, a)
+		return map[string]*repository.Repository{a[len(a)-1]: r}, err
+	}
+	s, err := o.open(g, a[0])
+	if err != nil {
+		return nil, err
+	}
+	jobs, err := repository.Jobs(ctx, s)
+	all := map[string]*repository.Repository{}
+	for _, name := range jobs {
+		all[name] = repository.Open(s, name)
+	}
+	return all, err
 }
 
 func (g *global) printBackups(all []listedBackup) error {

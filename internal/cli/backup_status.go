@@ -28,7 +28,7 @@ LAST is the time of the snapshot in the newest backup. STATE is one of:
   due      A backup is about to start.
   running  A backup is in progress.
   overdue  A backup has been due for longer than the job's --grace.
-  damaged  A verification has found damage, and no full backup has followed.
+  damaged  A backup is damaged or missing, and no full backup has followed.
   failed   The last backup or verification failed, and will be retried.` + backupJobExits,
 		Example: `  ashlar backup status
   ashlar backup status nightly -json`,

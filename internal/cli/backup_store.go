@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +23,8 @@ variable AWS_SECRET_ACCESS_KEY, the terminal or standard input.`
 // jobStoreHelp describes a command line without STORE.
 const jobStoreHelp = storeHelp + `
 
-If you omit STORE, the cluster supplies the job's store and its credentials.`
+If you omit STORE, the cluster supplies the job's store and its credentials.
+It also knows the job's backups, so a deleted backup counts as damage.`
 
 // storeOptions are the flags that say how to reach a backup store.
 type storeOptions struct {
@@ -65,7 +67,7 @@ func (o *storeOptions) readSecretKey(g *global) (string, error) {
 }
 
 // open opens the store that an argument names.
-func (o *storeOptions) open(_ context.Context, g *global, arg string) (_ store.Store, err error) {
+func (o *storeOptions) open(g *global, arg string) (_ store.Store, err error) {
 	if !strings.Contains(arg, "://") {
 		if arg, err = filepath.Abs(arg); err != nil {
 			return nil, err
@@ -80,19 +82,15 @@ func (o *storeOptions) open(_ context.Context, g *global, arg string) (_ store.S
 
 // openRepository opens the backups that the arguments [STORE] JOB name.
 func (o *storeOptions) openRepository(ctx context.Context, g *global, a []string) (*repository.Repository, error) {
-	name := a[len(a)-1]
-	var s store.Store
-	var err error
 	if len(a) == 1 {
-		s, err = o.openOfJob(ctx, g, name)
-	} else {
-		s, err = o.open(ctx, g, a[0])
+		return o.openOfJob(ctx, g, a[0])
 	}
-	return repository.Open(s, name), err
+	s, err := o.open(g, a[0])
+	return repository.Open(s, a[1]), err
 }
 
-// openOfJob opens the store of one of the cluster's jobs.
-func (o *storeOptions) openOfJob(ctx context.Context, g *global, name string) (s store.Store, err error) {
+// openOfJob opens the backups of one of the cluster's jobs.
+func (o *storeOptions) openOfJob(ctx context.Context, g *global, name string) (r *repository.Repository, err error) {
 	switch {
 	case !job.ValidName(name):
 		return nil, usagef("an argument is missing: give the store, and after it the name of the job")
@@ -105,11 +103,16 @@ func (o *storeOptions) openOfJob(ctx context.Context, g *global, name string) (s
 			return err
 		}
 		j.Bandwidth = 0 // which limits only the job's own work
-		if s, err = j.OpenStore(ctx, a); err != nil || j.IsS3() {
+		s, err := j.OpenStore(ctx, a)
+		if err != nil {
+			return err
+		}
+		expected, err := j.ExpectedBackups(ctx, a, time.Now())
+		if r = repository.Open(s, name).Expecting(expected); err != nil || j.IsS3() {
 			return err
 		}
 		_, err = s.List(ctx, name+"/")
 		return hintf(err, "the directory is on node %s: run the command there, or use the console of that node", strings.Join(j.Nodes, " and "))
 	})
-	return s, err
+	return r, err
 }

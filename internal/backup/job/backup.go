@@ -24,16 +24,24 @@ const (
 
 // backup completes one backup. Every step can be repeated after a crash.
 func (r *run) backup(ctx context.Context, s State) error {
-	if wanted := r.job.Requests.Prepare; wanted != s.Done.Prepare {
+	repo, newStore := r.repo, r.job.Requests.Prepare != s.Done.Prepare
+	if newStore {
 		if err := store.Prepare(ctx, r.store); err != nil {
 			return err
 		}
-		if err := r.update(ctx, func(s *State) { s.Done.Prepare = wanted }); err != nil {
+		if err := r.update(ctx, func(s *State) { s.Done.Prepare = r.job.Requests.Prepare }); err != nil {
+			return err
+		}
+	}
+	// This backup replaces the history, so no later verification could notice a deleted backup.
+	if !newStore && s.Pending == nil {
+		var err error
+		if repo, err = r.checkedRepository(ctx); err != nil {
 			return err
 		}
 	}
 	// The store comes first, so that no snapshot is taken while it is unreachable.
-	backups, err := r.repo.List(ctx)
+	backups, lost, err := repo.ListWithDamage(ctx)
 	if err != nil {
 		return err
 	}
@@ -42,8 +50,13 @@ func (r *run) backup(ctx context.Context, s State) error {
 	if err != nil {
 		return err
 	}
+	noteLost := func(s *State) { s.setDamage(summarize(slices.Concat(s.Damage, lost))) }
+	noteLost(&s)
 	pending := r.choosePending(&s, snapshots, backups)
-	if err := r.update(ctx, func(s *State) { s.Pending = pending }); err != nil {
+	if err := r.update(ctx, func(s *State) {
+		noteLost(s)
+		s.Pending = pending
+	}); err != nil {
 		return err
 	}
 	// That write succeeded under the lock, so the list has no snapshot of a later run.

@@ -143,3 +143,10 @@ func TestABackupFromTheFutureExpiresAndDoesNotPostponeTheNextFullOne(t *testing.
 		t.Error("its chain is continued")
 	}
 }
+
+func TestTheStoreMustHaveTheLastBackupAndThoseWithinTheirRetention(t *testing.T) {
+	history := []Entry{{ID: "expired", Taken: midnight.Add(-2 * time.Hour)}, {ID: "future", Taken: midnight.AddDate(1, 0, 0)}, {ID: "kept", Taken: midnight.Add(-time.Hour)}}
+	if got := fmt.Sprint(hourly().expected(history, Entry{ID: "last"}, midnight)); got != "[kept last]" {
+		t.Error(got)
+	}
+}

@@ -2,6 +2,7 @@ package job
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -107,6 +108,41 @@ func stateOf(j *Job, d ashlar.Document) (s State) {
 func readState(ctx context.Context, docs ashlar.DocumentReader, j *Job) (State, error) {
 	d, err := state.Find(ctx, docs, stateDocuments+j.Name)
 	return stateOf(j, d), err
+}
+
+func readHistory(ctx context.Context, docs ashlar.DocumentReader, name string) ([]Entry, error) {
+	backups := []Entry{}
+	d, err := state.Find(ctx, docs, historyDocuments+name)
+	if err == nil && d.Version != 0 {
+		err = state.Decode(d, &backups)
+	}
+	return backups, err
+}
+
+// ExpectedBackups returns the IDs of the backups that the store must have, oldest first. Call it
+// before you read the store.
+func (j *Job) ExpectedBackups(ctx context.Context, docs ashlar.DocumentReader, now time.Time) ([]string, error) {
+	history, err := readHistory(ctx, docs, j.Name)
+	if errors.Is(err, ashlar.Corrupt) { // the next backup replaces the record
+		history = nil
+	} else if err != nil {
+		return nil, err
+	}
+	s, err := readState(ctx, docs, j)
+	return j.expected(history, s.Last, now), err
+}
+
+// expected omits the backups that a node may have pruned without recording it yet.
+func (s *Settings) expected(history []Entry, last Entry, now time.Time) (ids []string) {
+	for _, e := range history {
+		if e.ID != last.ID && !e.Taken.After(now) && now.Unix()-e.Taken.Unix() < s.Keep {
+			ids = append(ids, e.ID)
+		}
+	}
+	if last.ID != "" {
+		ids = append(ids, last.ID)
+	}
+	return ids
 }
 
 // Schedule returns the times of a job's backups.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
-	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 // The values of Status.Health. If several apply, the first counts.
@@ -110,10 +109,6 @@ func Describe(ctx context.Context, docs ashlar.DocumentReader, name string, now 
 	if err != nil {
 		return Status{}, nil, err
 	}
-	backups := []Entry{}
-	d, err := state.Find(ctx, docs, historyDocuments+name)
-	if err == nil && d.Version != 0 {
-		err = state.Decode(d, &backups)
-	}
+	backups, err := readHistory(ctx, docs, name)
 	return statusOf(j, s, now), backups, err
 }

@@ -73,6 +73,9 @@ func (c *catalog) predecessors(id string) []string {
 
 // superseded reports whether a backup without a readable manifest is older than the newest backup.
 func (c *catalog) superseded(id string) bool {
+	if i := slices.Index(c.repo.expected, id); i >= 0 {
+		return i < len(c.repo.expected)-1
+	}
 	if n := len(c.ordered); n > 0 && c.ordered[n-1].Sequence == 0 && id < c.ordered[n-1].Backup.ID {
 		return true // an ID begins with the time, and nothing better is known
 	}

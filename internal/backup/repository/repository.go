@@ -38,12 +38,17 @@ const chainMax = 1000
 
 // Repository is the set of backups of one job.
 type Repository struct {
-	store store.Store
-	job   string
+	store    store.Store
+	job      string
+	expected []string
 }
 
 // Open returns the repository of a job. It does not access the store.
-func Open(s store.Store, job string) *Repository { return &Repository{s, job} }
+func Open(s store.Store, job string) *Repository { return &Repository{store: s, job: job} }
+
+// Expecting returns a repository that treats the absence of the given backups as damage. The store
+// alone cannot tell a backup whose manifest was deleted from an incomplete one. ids are sorted, oldest first.
+func (r *Repository) Expecting(ids []string) *Repository { return &Repository{r.store, r.job, ids} }
 
 // Jobs returns the names of the jobs that have a complete backup in a store.
 func Jobs(ctx context.Context, s store.Store) ([]string, error) {
@@ -168,7 +173,7 @@ type catalog struct {
 	objects   map[string][]string  // by backup ID, also of incomplete backups
 	manifests map[string]*manifest // by backup ID
 	ordered   []*manifest          // oldest first
-	damage    []Damage             // unreadable manifests
+	damage    []Damage             // unreadable manifests, and the missing manifests of expected backups
 	sequence  uint64               // the highest of all manifests
 	followers map[string]uint64    // by backup ID: the lowest sequence number of a manifest that has it in Follows
 }
@@ -194,6 +199,11 @@ func (r *Repository) load(ctx context.Context) (*catalog, error) {
 					return nil, err
 				}
 			}
+		}
+	}
+	for _, id := range r.expected {
+		if c.manifests[id] == nil && !slices.ContainsFunc(c.damage, func(d Damage) bool { return d.Backup == id }) {
+			c.damage = append(c.damage, *damaged(r.name(id, "*", manifestSuffix), problemMissing))
 		}
 	}
 	c.sort()
@@ -259,18 +269,23 @@ func (c *catalog) chain(id string) (chain []*manifest, err error) {
 	return chain, err
 }
 
-// List returns the complete backups, oldest first. It omits backups whose manifest is damaged,
-// which [Repository.Verify] reports.
+// List returns the complete backups, oldest first. It omits backups whose manifest is damaged.
 func (r *Repository) List(ctx context.Context) ([]Backup, error) {
+	backups, _, err := r.ListWithDamage(ctx)
+	return backups, err
+}
+
+// ListWithDamage is like [Repository.List], and also describes the omitted backups.
+func (r *Repository) ListWithDamage(ctx context.Context) ([]Backup, []Damage, error) {
 	c, err := r.load(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	backups := make([]Backup, len(c.ordered))
 	for i, m := range c.ordered {
 		backups[i] = m.Backup
 	}
-	return backups, nil
+	return backups, slices.DeleteFunc(c.damage, func(d Damage) bool { return c.manifests[d.Backup] != nil }), nil
 }
 
 // Newest returns the ID of the newest backup, or "" if there is none. If a damaged manifest may belong to
