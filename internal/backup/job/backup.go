@@ -29,6 +29,9 @@ func (r *run) backup(ctx context.Context, s State) error {
 		if err := store.Prepare(ctx, r.store); err != nil {
 			return err
 		}
+		if err := r.checkStoreIsOutside(ctx); err != nil {
+			return err
+		}
 		if err := r.update(ctx, func(s *State) { s.Done.Prepare = r.job.Requests.Prepare }); err != nil {
 			return err
 		}

@@ -2,9 +2,14 @@ package job
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 )
@@ -52,4 +57,32 @@ func (v volumeSource) deleteSnapshot(ctx context.Context, name string) error {
 
 func (v volumeSource) open(ctx context.Context, from, to string) (openStream, error) {
 	return stream.OpenVolume(ctx, v.c, v.volume, from, to)
+}
+
+// checkStoreIsOutside refuses a directory store on a mount of the job's volume. The name of a mount does
+// not identify its cluster, so it writes a file to the store and looks for that file in the volume.
+func (r *run) checkStoreIsOutside(ctx context.Context) error {
+	if r.job.Volume == "" || r.job.IsS3() {
+		return nil
+	}
+	volume, err := r.Client.Volume(ctx, r.job.Volume)
+	if err != nil {
+		return err
+	}
+	volume = volume.WithContext(ctx).WithCred(ashlar.Cred{Checked: true})
+	dir, probe := r.job.Location, "probe-"+r.job.ID
+	if target, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = target
+	}
+	if err := r.store.Create(ctx, probe, nil); err != nil {
+		return err
+	}
+	var inside error
+	// Each directory in the path may be the mount point.
+	for rest, more := dir+"/"+probe, true; more && inside == nil; _, rest, more = strings.Cut(rest, "/") {
+		if _, err := volume.Lstat(client.Clean(rest)); err == nil {
+			inside = fmt.Errorf("%s is on volume %s, so the backups would be lost with it: choose a store outside the cluster", r.job.Location, r.job.Volume)
+		}
+	}
+	return errors.Join(inside, r.store.Delete(ctx, probe))
 }

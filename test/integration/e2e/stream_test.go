@@ -224,6 +224,8 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 		from = to
 	}
 
+	s.refusesAStoreInsideTheVolume()
+
 	s.Ashlar("volume", "delete", "source", "--force")
 	dir := filepath.Join(s.Dir, "restored")
 	warnings, err := stream.RestoreDirectory(s.Ctx, s.read(backup), dir)
@@ -233,6 +235,17 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 	got, err := describeLocal(dir)
 	s.Check(err)
 	s.same("the local restore", want, got)
+}
+
+func (s *streams) refusesAStoreInsideTheVolume() {
+	link := filepath.Join(s.Dir, "link")
+	s.Check(os.Symlink(s.mnt, link))
+	for _, dir := range []string{s.mnt, link + "/store"} {
+		out, err := s.Command(s.Ctx, "backup", "add", "j", "main:", dir, "--node", "n1", "--public-key", s.key.Recipient().String()).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "is on volume main") {
+			s.T.Errorf("the store %s: %v: %s", dir, err, out)
+		}
+	}
 }
 
 func TestAnIncrementalBackupCostsOnlyTheChange(t *testing.T) {
