@@ -2,6 +2,8 @@ package repository
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"path"
@@ -76,9 +78,11 @@ func (rd *Reader) Close() error { return rd.index.close() }
 func (rd *Reader) Header() stream.Header { return rd.header }
 
 func (rd *Reader) load(ctx context.Context, chain []*manifest) error {
+	objects := sha256.New()
 	for _, m := range chain {
 		for _, s := range m.Segments {
 			object := rd.repo.name(m.Backup.ID, s.Sum, segmentSuffix)
+			objects.Write([]byte(s.Sum))
 			b, err := rd.repo.read(ctx, object, s.IndexOffset, s.Size-s.IndexOffset, s.IndexSum)
 			if err == nil {
 				b, err = decrypt(object, b, rd.identities)
@@ -95,6 +99,7 @@ func (rd *Reader) load(ctx context.Context, chain []*manifest) error {
 			rd.segments = append(rd.segments, indexedSegment{object, blocks})
 		}
 	}
+	rd.header.Numbering = hex.EncodeToString(objects.Sum(nil)[:8])
 	return rd.index.flush()
 }
 

@@ -207,7 +207,8 @@ func ResumePosition(ctx context.Context, c *client.Client, target string, image 
 		if err != nil {
 			return Position{}, err
 		}
-		return ParsePosition(token)
+		at, _, err := parseCheckpoint(token)
+		return at, err
 	}
 	v, err := c.Volume(ctx, target)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -61,13 +62,33 @@ type imageWriter struct {
 	written uint64 // the image has only zeros from here on
 }
 
+// checkpointOf returns the text that records a position in the temporary image.
+func checkpointOf(h Header, p Position) string {
+	return strings.TrimSpace(p.String() + " " + h.Numbering)
+}
+
+// parseCheckpoint is the inverse of checkpointOf.
+func parseCheckpoint(text string) (p Position, numbering string, err error) {
+	token, numbering, _ := strings.Cut(text, " ")
+	p, err = ParsePosition(token)
+	return p, numbering, err
+}
+
 func fillImage(ctx context.Context, src Source, image *client.ImageChanges, o ReceiveOptions) error {
-	start, err := ParsePosition(image.Checkpoint)
+	h, info := src.Header(), image.Info()
+	start, numbering, err := parseCheckpoint(image.Checkpoint)
+	switch {
+	case err != nil:
+	case image.Checkpoint != "" && numbering != h.Numbering:
+		err = ashlar.E("receive", ashlar.Exist, info.Path(), fmt.Errorf("this incomplete image was begun from another stream or backup; delete it with `ashlar image delete %s`", info.Path()))
+	case image.Checkpoint == "" && h.Numbering != "": // a chain writes old data, which another source would not overwrite
+		err = image.Save(ctx, checkpointOf(h, start))
+	}
 	if err != nil {
 		return err
 	}
 	w, due := &imageWriter{image: image}, newCheckpoints(o, start)
-	if h := src.Header(); !h.Full() || image.Checkpoint != "" {
+	if !h.Full() || image.Checkpoint != "" {
 		w.written = image.Size()
 	}
 	err = src.Send(ctx, start, func(r *Record) error {
@@ -75,7 +96,7 @@ func fillImage(ctx context.Context, src Source, image *client.ImageChanges, o Re
 			if err := w.wait(); err != nil {
 				return err
 			}
-			if err := image.Save(ctx, r.At.String()); err != nil {
+			if err := image.Save(ctx, checkpointOf(h, r.At)); err != nil {
 				return err
 			}
 		}

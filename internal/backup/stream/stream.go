@@ -39,6 +39,10 @@ type Header struct {
 	FromSize  uint64       `json:"from_size,omitempty"`  // size of an image in From
 	BlockSize uint32       `json:"block_size,omitempty"` // logical block size of an image
 	Start     Position     `json:"start,omitzero"`       // where a resumed stream starts
+
+	// Numbering identifies the positions of a stream that is read from a backup. They differ from the
+	// positions in the source's own stream, and in other backups of the same snapshot.
+	Numbering string `json:"-"`
 }
 
 // Full reports whether the stream holds a whole snapshot, and not the changes since an older one.

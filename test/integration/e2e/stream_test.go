@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"flag"
@@ -225,6 +226,7 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 	}
 
 	s.refusesAStoreInsideTheVolume()
+	s.restoresEveryBackupOfAnImage(random)
 
 	s.Ashlar("volume", "delete", "source", "--force")
 	dir := filepath.Join(s.Dir, "restored")
@@ -235,6 +237,74 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 	got, err := describeLocal(dir)
 	s.Check(err)
 	s.same("the local restore", want, got)
+}
+
+var errBrokenOff = errors.New("the test has broken off the stream")
+
+// brokenSource fails after a number of records.
+type brokenSource struct {
+	stream.Source
+	records int
+}
+
+func (b *brokenSource) Send(ctx context.Context, start stream.Position, emit func(*stream.Record) error) error {
+	return b.Source.Send(ctx, start, func(r *stream.Record) error {
+		if b.records--; b.records < 0 {
+			return errBrokenOff
+		}
+		return emit(r)
+	})
+}
+
+// restoresEveryBackupOfAnImage backs up an image that is written, zeroed, shrunk and grown.
+func (s *streams) restoresEveryBackupOfAnImage(random *rand.Rand) {
+	const sector = 512
+	_, err := s.client.CreateImage(s.Ctx, "disk", client.CreateImage{Size: 1 << 20})
+	s.Check(err)
+	var want []byte
+	var from string
+	for round, size := range []int{6 << 20, 2 << 20, 5 << 20, 4 << 20} {
+		to := fmt.Sprint("s", round)
+		s.Check(s.client.ResizeImage(s.Ctx, "disk", uint64(size), true))
+		want = append(want, make([]byte, size)...)[:size]
+		disk, err := s.client.OpenImage(s.Ctx, "disk", client.OpenImage{})
+		s.Check(err)
+		for i := range 12 {
+			offset := random.IntN(size/sector) * sector
+			part := want[offset:min(size, offset+sector*(1+random.IntN(1000)))]
+			if clear(part); i%3 == 2 {
+				s.Check(disk.Zero(s.Ctx, uint64(offset), uint64(len(part))))
+				continue
+			}
+			_, _ = rand.NewChaCha8([32]byte{byte(round), byte(i)}).Read(part)
+			s.Check(disk.WriteAt(s.Ctx, part, uint64(offset), false))
+		}
+		s.Check(errors.Join(disk.Close(s.Ctx), s.client.SnapshotImage(s.Ctx, "disk@"+to)))
+		src, err := stream.OpenImage(s.Ctx, s.client, "disk", from, to)
+		s.Check(err)
+		backup, raw := s.read(s.backUp(src)), filepath.Join(s.Dir, to+".raw")
+		s.Check(stream.RestoreRawFile(s.Ctx, backup, raw))
+		if got, err := os.ReadFile(raw); err != nil || !bytes.Equal(got, want) {
+			s.T.Fatalf("the raw file of %s differs: %v", to, err)
+		}
+
+		receive := func(src stream.Source, name string, want error) {
+			s.T.Helper()
+			if _, err := stream.ReceiveImage(s.Ctx, s.client, src, name, stream.ReceiveOptions{CheckpointWork: 100 << 10}); !errors.Is(err, want) {
+				s.T.Fatalf("receive %s: %v, want %v", name, err, want)
+			}
+		}
+		receive(&brokenSource{backup, 3 + 3*round}, to, errBrokenOff)
+		if round == 0 { // A stream and a backup of one snapshot cannot resume each other.
+			receive(src, to, ashlar.Exist)
+			receive(&brokenSource{src, 4}, "mixed", errBrokenOff)
+			receive(backup, "mixed", ashlar.Exist)
+		}
+		receive(backup, to, nil)
+		s.is(s.open(s.client, to, client.OpenImage{ReadOnly: true}), 0, want)
+		s.Check(src.Close(s.Ctx))
+		from = to
+	}
 }
 
 func (s *streams) refusesAStoreInsideTheVolume() {
