@@ -17,7 +17,10 @@ import (
 const restoreTargetHelp = `For a volume, TARGET is VOLUME:/PATH, a directory that is empty or does not
 exist. For an image, it is the name of a new image. With --local, TARGET is a
 directory or a raw image file on this machine, and no cluster is needed. Nothing
-is ever overwritten. Run a local restore as root to keep owners and devices.`
+is ever overwritten. Run a local restore as root to keep owners and devices.
+
+If --path names a file, TARGET may also be a directory that is not empty. If
+TARGET does not exist and has the name of that file, it becomes the file.`
 
 type restoreOptions struct {
 	id, path, keyFile string
@@ -35,6 +38,7 @@ directory for temporary files while it runs.
 
 ` + restoreTargetHelp + "\n\n" + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup restore /mnt/backup nightly main:/restored --key-file nightly.key
+  ashlar backup restore nightly main:/docs/plan.odt --path /docs/plan.odt --key-file nightly.key
   ashlar backup restore /mnt/backup nightly out --local --path /etc/hosts --key-file nightly.key`,
 		Args: args(2, 3),
 		RunE: func(c *cobra.Command, a []string) error {
@@ -110,7 +114,9 @@ func (g *global) restoreStream(ctx context.Context, src stream.Source, target st
 		err = g.session(ctx, func(c *client.Client) error { return stream.RestoreVolume(ctx, c, src, volume, dir) })
 	}
 	bar.done(err)
-	if err != nil && result.Files > 0 {
+	if err != nil && result.Files > 0 && h.File != "" {
+		return hintf(err, "if an incomplete file %q is left, delete it before you try again", h.File)
+	} else if err != nil && result.Files > 0 {
 		return hintf(err, "%s is incomplete; delete its contents before you try again", target)
 	} else if err != nil && result.Bytes > 0 && !local {
 		return hintf(err, "run the same command to resume, or delete the incomplete image with `ashlar image delete %s%s`", target, client.ImageIncoming)

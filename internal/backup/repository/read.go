@@ -23,7 +23,7 @@ const blocksCached = 32
 type ReadOptions struct {
 	Identities []age.Identity // private keys
 	// Path selects one file or directory of a volume. A directory becomes the root of the stream.
-	// Any other file becomes the only entry of a root that has no attributes.
+	// Any other file becomes the only entry of its directory, which becomes the root.
 	Path string
 }
 
@@ -119,7 +119,7 @@ func (rd *Reader) choose(p string) error {
 		if entry.Type == ashlar.TypeDir {
 			rd.header.Root = entry.Inode
 		} else {
-			rd.only = entry
+			rd.only, rd.header.File = entry, name
 		}
 	}
 	rd.header.Source += ":" + p // a part is no base for an incremental stream of the whole
@@ -134,7 +134,10 @@ func (rd *Reader) Send(ctx context.Context, start stream.Position, emit func(*st
 	case rd.header.Image:
 		return w.content(ctx, 0, 0)
 	case rd.only != nil:
-		return w.entry(ctx, rd.only)
+		if err := w.entry(ctx, rd.only); err != nil {
+			return err
+		}
+		return w.directoryAttributes(rd.header.Root)
 	}
 	return w.directory(ctx, rd.header.Root)
 }
@@ -198,6 +201,10 @@ func (w *walker) directory(ctx context.Context, dir ashlar.Inode) error {
 	if err != nil {
 		return err
 	}
+	return w.directoryAttributes(dir)
+}
+
+func (w *walker) directoryAttributes(dir ashlar.Inode) error {
 	attr, err := w.need(dir, key(tableAttributes, dir, 0))
 	if err != nil {
 		return err

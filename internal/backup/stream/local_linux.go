@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
 // localTree is a restore into a directory of this machine.
@@ -33,9 +34,37 @@ type localNode struct {
 	file *os.File // of a directory or regular file
 }
 
-// RestoreDirectory writes a full stream of a volume into a local directory that is empty or does
-// not exist. The warnings count the attributes that the user or the file system could not set.
-func RestoreDirectory(ctx context.Context, src Source, dir string) (warnings []string, err error) {
+// RestoreDirectory writes a full stream of a volume into a local directory. The directory must be empty or not
+// exist, unless the stream has a single file. The warnings count the attributes that the user or the file system could not set.
+func RestoreDirectory(ctx context.Context, src Source, target string) (warnings []string, err error) {
+	switch dir, err := placeFile(src.Header(), target, os.Stat, os.Lstat); {
+	case err != nil:
+		return nil, err
+	case dir != "":
+		return restoreFile(ctx, src, dir)
+	}
+	return restoreTree(ctx, src, target)
+}
+
+// restoreFile builds the file in a private directory, because other users may be able to change dir.
+func restoreFile(ctx context.Context, src Source, dir string) (warnings []string, err error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	private, err := os.MkdirTemp(dir, ".ashlar-restore-")
+	if err != nil {
+		return nil, err
+	}
+	from, to := private+"/"+src.Header().File, dir+"/"+src.Header().File
+	if warnings, err = restoreTree(ctx, existingRoot{src}, private); err == nil {
+		if unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE) != nil {
+			err = os.Link(from, to) // NFS lacks RENAME_NOREPLACE
+		}
+	}
+	return warnings, errors.Join(err, os.RemoveAll(private), vfs.OS.SyncDir(dir))
+}
+
+func restoreTree(ctx context.Context, src Source, dir string) (warnings []string, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}

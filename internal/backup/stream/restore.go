@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,27 +16,65 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// existingRoot is a stream that leaves the attributes of its target directory unchanged.
+type existingRoot struct{ Source }
+
+func (s existingRoot) Send(ctx context.Context, start Position, emit func(*Record) error) error {
+	root := s.Header().Root
+	return s.Source.Send(ctx, start, func(r *Record) error {
+		if r.Inode == root {
+			return nil
+		}
+		return emit(r)
+	})
+}
+
+// placeFile returns the existing directory that gets the only file of a stream. That is the target, or
+// else its parent if the target has the file's name. It returns "" if the restore must create the target.
+func placeFile(h Header, target string, stat, lstat func(string) (fs.FileInfo, error)) (dir string, err error) {
+	if h.File == "" {
+		return "", nil
+	}
+	parent, name := path.Split(target)
+	if info, err := stat(target); err == nil && info.IsDir() {
+		dir = cmp.Or(target, ".")
+	} else if name == h.File {
+		dir = cmp.Or(parent, ".")
+	} else {
+		return "", nil
+	}
+	if _, err := lstat(path.Join(dir, h.File)); err == nil {
+		return "", ashlar.E("restore", ashlar.Exist, path.Join(dir, h.File), errors.New("the file exists; rename it, or restore into a new directory"))
+	}
+	return dir, nil
+}
+
 // RestoreVolume writes a full stream of a volume into a directory of a volume. The directory must
-// be empty or not exist. The root of a volume may have /.snapshots.
-func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, dir string) error {
+// be empty or not exist, unless the stream has a single file. The root of a volume may have /.snapshots.
+func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, target string) error {
 	v, err := c.Volume(ctx, volume)
 	if err != nil {
 		return err
 	}
-	v, dir = v.WithContext(ctx).WithCred(superuser), client.Clean(dir)
-	if err := errors.Join(v.MkdirAll(path.Dir(dir), 0o755), v.MkdirAll(dir, 0o700)); err != nil {
-		return err
-	}
-	var info fs.FileInfo
-	entries, err := v.ReadDir(dir)
-	if err == nil {
-		info, err = v.Stat(dir)
+	v = v.WithContext(ctx).WithCred(superuser)
+	dir, err := placeFile(src.Header(), target,
+		func(name string) (fs.FileInfo, error) { return v.Stat(client.Clean(name)) },
+		func(name string) (fs.FileInfo, error) { return v.Lstat(client.Clean(name)) })
+	switch {
+	case err != nil:
+	case dir != "":
+		src, dir = existingRoot{src}, client.Clean(dir)
+		err = v.MkdirAll(dir, 0o755)
+	default:
+		dir = client.Clean(target)
+		err = makeEmptyDirectory(v, dir)
 	}
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return dir != "." || e.Name() != client.SnapshotsDir }) {
-		return ashlar.E("restore", ashlar.NotEmpty, volume+":"+path.Join("/", dir), errors.New("the directory is not empty; restore into a new directory"))
+	info, err := v.Stat(dir)
+	if err != nil {
+		return err
 	}
 	files, err := plumbing.OpenFS(ctx, c, volume, nil)
 	if err != nil {
@@ -43,6 +82,17 @@ func RestoreVolume(ctx context.Context, c *client.Client, src Source, volume, di
 	}
 	err = build(ctx, src, &volumeNode{fs: files, inode: info.Sys().(*ashlar.Attr).Inode, kind: ashlar.TypeDir})
 	return errors.Join(err, files.Close(ctx)) // Close syncs
+}
+
+func makeEmptyDirectory(v *client.Volume, dir string) error {
+	if err := errors.Join(v.MkdirAll(path.Dir(dir), 0o755), v.MkdirAll(dir, 0o700)); err != nil {
+		return err
+	}
+	entries, err := v.ReadDir(dir)
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return dir != "." || e.Name() != client.SnapshotsDir }) {
+		return ashlar.E("restore", ashlar.NotEmpty, v.Name()+":"+path.Join("/", dir), errors.New("the directory is not empty; restore into a new directory"))
+	}
+	return err
 }
 
 type volumeNode struct {

@@ -43,6 +43,8 @@ type Header struct {
 	// Numbering identifies the positions of a stream that is read from a backup. They differ from the
 	// positions in the source's own stream, and in other backups of the same snapshot.
 	Numbering string `json:"-"`
+	// File is set if a backup is limited to one file. The root is that file's directory, without its other entries.
+	File string `json:"-"`
 }
 
 // Full reports whether the stream holds a whole snapshot, and not the changes since an older one.
