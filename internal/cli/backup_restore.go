@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
@@ -76,7 +77,9 @@ func (g *global) restoreBackup(ctx context.Context, r *repository.Repository, o 
 		}
 	}
 	src, err := r.Read(ctx, o.id, repository.ReadOptions{Identities: keys, Path: o.path})
-	if err != nil {
+	if volume, path, ok := strings.Cut(o.path, ":"); ok && !strings.Contains(volume, "/") && errors.Is(err, ashlar.NotExist) {
+		return hintf(err, "--path takes a path without the volume, such as /%s", strings.TrimLeft(path, "/"))
+	} else if err != nil {
 		return err
 	}
 	return errors.Join(g.restoreStream(ctx, src, target, o.local), src.Close())

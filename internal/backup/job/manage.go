@@ -27,6 +27,11 @@ func Add(ctx context.Context, c *client.Client, s Settings, secretKey string) (*
 		return nil, err
 	}
 	if _, err := sourceOf(c, &j.Settings).snapshots(ctx); err != nil {
+		if s.Image != "" && errors.Is(err, ashlar.NotExist) {
+			if _, missing := c.VolumeID(ctx, s.Image); missing == nil {
+				err = cmderr.Hintf(err, "to back up the volume, write it with a colon: %s:", s.Image)
+			}
+		}
 		return nil, err
 	}
 	if err := checkNodes(ctx, c.Admin(), j.Nodes); err != nil {

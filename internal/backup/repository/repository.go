@@ -59,6 +59,9 @@ func Jobs(ctx context.Context, s store.Store) ([]string, error) {
 			jobs[path.Dir(path.Dir(o.Name))] = true
 		}
 	}
+	if len(jobs) == 0 && slices.ContainsFunc(objects, func(o store.Object) bool { return strings.HasSuffix(o.Name, manifestSuffix) }) {
+		return nil, ashlar.E("list backups", ashlar.Invalid, s.String(), errors.New("this is a part of a store; give the store and the job as two arguments"))
+	}
 	return slices.Sorted(maps.Keys(jobs)), err
 }
 

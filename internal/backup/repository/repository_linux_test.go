@@ -431,3 +431,11 @@ func FuzzAnIndexLocatesDataInsideItsBlocks(f *testing.F) {
 		}
 	})
 }
+
+func TestThePrefixOfAJobIsNotTakenForAnEmptyStore(t *testing.T) {
+	s := new(store.Memory)
+	check(t, s.Create(t.Context(), "backup/sum"+manifestSuffix, nil))
+	if jobs, err := Jobs(t.Context(), s); !errors.Is(err, ashlar.Invalid) {
+		t.Error(jobs, err)
+	}
+}

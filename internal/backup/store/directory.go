@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 )
 
@@ -88,7 +89,11 @@ func (d *directory) withRoot(f func(*os.Root) error) error {
 		_, err = root.Stat(markerName)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s is %w, because the file %s is missing: check the path, and that its file system is mounted", d, ErrNoStore, markerName)
+		err = fmt.Errorf("%s is %w, because the file %s is missing: check the path, and that its file system is mounted", d, ErrNoStore, markerName)
+		if _, missing := os.Stat(path.Join(path.Dir(d.path), markerName)); missing == nil {
+			return cmderr.Hintf(err, "give the store and the job as two arguments: %s %s", path.Dir(d.path), path.Base(d.path))
+		}
+		return err
 	} else if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,11 @@ func ReceiveImage(ctx context.Context, c *client.Client, src Source, name string
 		result.Existed = false
 		return fillImage(ctx, src, image, o)
 	}
-	if err = c.ReceiveImage(ctx, name, d, write); !errors.Is(err, ashlar.Conflict) || !result.Existed {
+	err = c.ReceiveImage(ctx, name, d, write)
+	if errors.Is(err, ashlar.Exist) {
+		err = cmp.Or(errAlreadyReceived(ctx, c, name, h.To), err)
+	}
+	if !errors.Is(err, ashlar.Conflict) || !result.Existed {
 		return result, err
 	}
 	if !o.KeepDiverged {
@@ -51,6 +56,18 @@ func ReceiveImage(ctx context.Context, c *client.Client, src Source, name string
 	}
 	err = c.ReceiveImage(ctx, name, d, write)
 	return result, err
+}
+
+// errAlreadyReceived returns nil unless the image has the snapshot.
+func errAlreadyReceived(ctx context.Context, c *client.Client, name string, want Snapshot) error {
+	if info, err := c.Image(ctx, name); err == nil {
+		for _, s := range info.Snapshots {
+			if cmp.Or(s.Origin, s.UUID) == want.ID {
+				return ashlar.E("receive", ashlar.Exist, info.Path(), fmt.Errorf("the image already has snapshot %s, and was modified after it; roll the image back, or use another name", s.Name))
+			}
+		}
+	}
+	return nil
 }
 
 // imageWriter writes ranges concurrently as long as they ascend, and therefore do not overlap.
