@@ -1,7 +1,9 @@
 package stream
 
 import (
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -31,5 +33,17 @@ func TestARestoreDoesNotFollowItsOwnSymbolicLinks(t *testing.T) {
 		if len(entries) > 0 || after.Mode() != before.Mode() || !after.ModTime().Equal(before.ModTime()) {
 			t.Fatalf("%s changed a directory outside the target", name)
 		}
+	}
+}
+
+func TestARestoreStopsIfItsDirectoryCannotBeListed(t *testing.T) {
+	// A deleted directory can still be opened through its descriptor, but not be listed.
+	name := t.TempDir()
+	dir, err := os.Open(name)
+	check(t, err)
+	defer dir.Close()
+	check(t, os.Remove(name))
+	if _, err := RestoreDirectory(t.Context(), list{}, fmt.Sprint("/proc/self/fd/", dir.Fd())); err == nil || !strings.Contains(err.Error(), "readdirent") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -177,6 +177,12 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 	var backup repository.Backup
 	for round := range *streamRounds {
 		to := fmt.Sprint("s", round)
+		if round%4 == 2 { // Deleted inodes return.
+			snapshots, err := s.volume("source").Snapshots()
+			s.Check(err)
+			_, err = s.volume("source").Rollback(snapshots[0], "before-"+to, nil)
+			s.Check(err)
+		}
 		s.Check(randomtree.Change(s.Ctx, files, random, 60, 3<<20))
 		src := s.snapshot("source", from, to)
 		want = s.describe("source", ".snapshots/"+to)
