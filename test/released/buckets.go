@@ -62,16 +62,22 @@ func (c *Cluster) MakeBuckets(ctx context.Context) (*s3test.Client, error) {
 	return s3, err
 }
 
-// S3 returns a client for the buckets, once the gateway serves them.
-func (c *Cluster) S3(ctx context.Context) (*s3test.Client, error) {
-	var key struct {
-		AccessKey string `json:"access_key"`
-		Secret    string `json:"secret_key"`
-	}
+type s3Key struct {
+	AccessKey string `json:"access_key"`
+	Secret    string `json:"secret_key"`
+}
+
+func (c *Cluster) s3Key() (key s3Key, err error) {
 	text, err := os.ReadFile(c.s3KeyFile())
 	if err == nil {
 		err = json.Unmarshal(text, &key)
 	}
+	return key, err
+}
+
+// S3 returns a client for the buckets, once the gateway serves them.
+func (c *Cluster) S3(ctx context.Context) (*s3test.Client, error) {
+	key, err := c.s3Key()
 	if err != nil {
 		return nil, err
 	}

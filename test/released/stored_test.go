@@ -68,6 +68,9 @@ func opens(t *testing.T, archive string) {
 	if strings.Contains(commands, "trash restore") {
 		undoStillWorks(t, c)
 	}
+	if c.HasBackupJob() {
+		backupJobStillWorks(t, c)
+	}
 	if len(backups) > 0 {
 		backupsStillWork(t, c, backups)
 	}

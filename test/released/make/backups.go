@@ -14,3 +14,11 @@ func (c *making) backups(ctx context.Context) error {
 	}
 	return c.commands(ctx, "scrub set --every 200d --bandwidth 8MiB", "disk scrub --wait", "metadata set --interval 300d --keep 17", "metadata backup")
 }
+
+// backupJob stores a backup job with its backups, if the release has them.
+func (c *making) backupJob(ctx context.Context) error {
+	if has, err := released.Commands(ctx, c.Binary); err != nil || !slices.Contains(has, "backup add") {
+		return err
+	}
+	return c.MakeBackupJob(ctx)
+}
