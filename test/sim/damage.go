@@ -70,7 +70,7 @@ func (r *run) destroy(f Fault, m *Machine) (err error) {
 	time.Sleep(f.For) // clients meet the damage before a scrub does
 	defer r.c.slowDown()()
 	if f.Disk == 0 {
-		err = r.repairMaster(m)
+		err = r.repairMaster(m, f.Arg == whileRunning)
 	} else {
 		err = r.repairDisk(m, d, unusable)
 	}

@@ -61,9 +61,14 @@ func (r *run) masterHealthy(addr string) error {
 	return err
 }
 
-// repairMaster waits until a damaged master has rebuilt itself, without an administrator.
-func (r *run) repairMaster(m *Machine) error {
-	time.Sleep(noticeTime)
+// repairMaster waits until a damaged master has rebuilt itself, without an administrator. A master that
+// was running is also restarted, because only a start reads its log and its identity files. Unnoticed damage would
+// make the next fault a double failure.
+func (r *run) repairMaster(m *Machine, wasRunning bool) error {
+	if time.Sleep(noticeTime); wasRunning {
+		r.restartInTurn([]*Machine{m}, 0)
+		time.Sleep(noticeTime)
+	}
 	if p := m.proc; p != nil && p.failed() {
 		return fmt.Errorf("the whole node does not start: %w", p.err)
 	}

@@ -60,7 +60,7 @@ func (r *run) forceQuorum(f Fault, survivor *Machine) error {
 			return fmt.Errorf("add master %s: %w", m.name, err)
 		}
 	}
-	return r.repairMaster(survivor)
+	return r.repairMaster(survivor, false)
 }
 
 // askToForce sends the request from the survivor's own machine, because the administrator's client is paused.
