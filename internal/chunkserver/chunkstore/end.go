@@ -25,8 +25,12 @@ func (e *edit) regionEnd(i int) uint32 {
 		end = max(end, at)
 	case cut:
 		end = min(end, at)
-	case imported:
-		end = at
+	case imported: // the blocks before and after the range stay
+		offset := func(b int) uint32 { return uint32(min(max(b-(e.r0+i)*perRegion, 0), perRegion)) * block }
+		if end <= offset(e.b1) {
+			end = min(end, offset(e.b0))
+		}
+		end = max(end, at)
 	}
 	// A cut leaves blocks of zeros in a chunk over another.
 	if last := r.blocksEnd(); end > last || end+block <= last && !e.stacked {

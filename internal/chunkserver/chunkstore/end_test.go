@@ -1,8 +1,10 @@
 package chunkstore_test
 
 import (
+	"errors"
 	"testing"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore"
 	"github.com/ashlarfs/ashlar/internal/chunkserver/chunkstore/chunkstoretest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
@@ -50,4 +52,30 @@ func TestAChunkKnowsTheEndOfWhatWasWritten(t *testing.T) {
 	want("a copy", other, 1<<20+4097)
 	check(chunkstoretest.WriteZero(d, other, 1<<20, 8192, 2))
 	want("zeros", other, 1<<20+8192)
+}
+
+// A restore of the metadata takes the size of a recovered file from the ends of its chunks.
+func TestRepairOfABlockKeepsTheEndOfAStackedChunk(t *testing.T) {
+	const size, end = chunkstoretest.Size, 3*ashlar.BlockSize + 100
+	d := chunkstoretest.Place{FS: vfs.NewMem(), Dir: "/disk"}.Format(t)
+	k := chunkstore.Key{Group: 1, Layer: 10}
+	if err := errors.Join(
+		d.Freeze(1, 9, 2, []ashlar.LayerID{10, 11}),
+		chunkstoretest.Write(d, k, 0, make([]byte, ashlar.BlockSize), 1),
+		chunkstoretest.Write(d, k, 3*ashlar.BlockSize, make([]byte, 100), 1),
+	); err != nil {
+		t.Fatal(err)
+	}
+	for off := uint32(0); off < 6*ashlar.BlockSize; off += ashlar.BlockSize {
+		in := &wire.Copy{ChunkSize: size, Off: off}
+		var exported, err error
+		in.States, in.Sums, in.Data, exported = d.Export(k, off, ashlar.BlockSize, make([]byte, ashlar.BlockSize))
+		in.End, err = d.End(k, off, ashlar.BlockSize)
+		if err := errors.Join(exported, err, d.Import(k, in, 2)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := d.End(k, 0, size); err != nil || got != end {
+			t.Fatalf("after a copy of the block at %d, the end is %d (%v), want %d", off, got, err, end)
+		}
+	}
 }

@@ -221,6 +221,17 @@ func (r *region) blocksEnd() uint32 {
 	return uint32((bits.Len32(r.states)+1)/2) * ashlar.BlockSize
 }
 
+// checkedEnd corrects a stored end that contradicts the states. Before 0.11.0, the repair of a block in
+// a stacked chunk could put the end before later data.
+func (r *region) checkedEnd(end uint32) uint32 {
+	for last := r.blocksEnd(); last >= block && last-block >= end; last -= block {
+		if r.state(int(last/block)-1) == Data {
+			return last
+		}
+	}
+	return min(end, r.blocksEnd())
+}
+
 func (r *region) state(block int) State { return State(r.states >> (2 * block) & 3) }
 
 func (r *region) set(block int, s State, sum uint32) {
@@ -284,7 +295,7 @@ func (r *region) decode(b []byte, salt uint32, index int) bool {
 	}
 	r.states = le.Uint32(b[64:])
 	r.epoch = ashlar.Epoch(le.Uint64(b[72:]))
-	r.end = min(le.Uint32(b[80:]), r.blocksEnd())
+	r.end = r.checkedEnd(le.Uint32(b[80:]))
 	r.fresh = le.Uint16(b[84:])
 	r.version = max(1, le.Uint32(b[88:]))
 	return true

@@ -50,7 +50,7 @@ func TestAChunkHeaderReadsBack(t *testing.T) {
 }
 
 func TestARecordIsBelievedOnlyInItsPlace(t *testing.T) {
-	r := region{states: 0x12345678, epoch: 5, version: 7}
+	r := region{states: 0x12345678, epoch: 5, end: 60000, version: 7}
 	for i := range r.sums {
 		r.sums[i] = uint32(i * 1000)
 	}
@@ -488,4 +488,24 @@ func FuzzInflightSlot(f *testing.F) {
 		}
 		_, _, _ = decodeHorizon(b)
 	})
+}
+
+func TestAnEndBeforeLaterDataIsCorrected(t *testing.T) {
+	for _, c := range []struct {
+		third        State
+		stored, want uint32
+	}{
+		{Data, block, 3 * block},
+		{Data, 0, 3 * block},
+		{Data, 2*block + 1, 2*block + 1},
+		{Zero, 100, 100}, // a truncation in a stacked chunk
+	} {
+		r, b := region{end: c.stored}, make([]byte, recordSize)
+		r.set(0, Data, 7)
+		r.set(2, c.third, 0)
+		r.encode(b, 1, 0)
+		if !r.decode(b, 1, 0) || r.end != c.want {
+			t.Errorf("third block %v, stored end %d: the end is %d, want %d", c.third, c.stored, r.end, c.want)
+		}
+	}
 }
