@@ -351,11 +351,12 @@ func (s *snapshot) attributes(a *ashlar.Attr, dst ashlar.Inode) error {
 	return err
 }
 
-// xattrs copies the extended attributes that the caller may read and set.
+// xattrs copies the extended attributes that the caller may read and set. It removes the others from dst,
+// such as the access control lists that dst has inherited from its directory.
 func (s *snapshot) xattrs(src, dst ashlar.Inode) error {
 	v := s.v
 	names, err := v.fs.ListXattr(v.ctx, v.cred, src)
-	if err == nil && s.overwrite {
+	if err == nil {
 		err = v.removeOtherXattrs(dst, names)
 	}
 	for _, n := range names {
