@@ -24,7 +24,7 @@ const (
 	snapshotPrefix = ".ashlar-snapshot-"
 	// snapshotsAtOnce is how many names of a tree are made at a time.
 	snapshotsAtOnce = 32
-	// discardTime is how long a canceled snapshot may take to remove its incomplete tree.
+	// discardTime is how long a canceled snapshot or restore may take to clean up.
 	discardTime = 5 * time.Second
 )
 
@@ -73,14 +73,22 @@ func (v *Volume) cloneAs(a *ashlar.Attr, src, dst string, made func(name string)
 	return err
 }
 
-// discard removes an incomplete tree. If the snapshot is canceled, it continues for discardTime.
+// forCleanup returns the volume with a context that lasts discardTime longer than its own.
+func (v *Volume) forCleanup() (_ *Volume, end func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(v.ctx))
+	stop := context.AfterFunc(v.ctx, func() { time.AfterFunc(discardTime, cancel) })
+	return v.WithContext(ctx), func() {
+		stop()
+		cancel()
+	}
+}
+
+// discard removes an incomplete tree, even if the snapshot is canceled.
 func (s *snapshot) discard(tree entry, name string) (err error) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(s.v.ctx))
-	defer cancel()
-	defer context.AfterFunc(s.v.ctx, func() { time.AfterFunc(discardTime, cancel) })()
-	v := s.v.WithContext(ctx)
+	v, end := s.v.forCleanup()
+	defer end()
 	for _, d := range s.dirs[len(s.dirs)-s.finished:] { // their final modes may forbid removals
-		_, _ = v.fs.SetAttr(ctx, v.cred, &wire.SetAttr{Inode: d.dst, Valid: wire.SetMode, Mode: 0o700}) // the removal reports a failure
+		_, _ = v.fs.SetAttr(v.ctx, v.cred, &wire.SetAttr{Inode: d.dst, Valid: wire.SetMode, Mode: 0o700}) // the removal reports a failure
 	}
 	// A request that was abandoned after the failure can still add a name.
 	for range state.ChangeTries {

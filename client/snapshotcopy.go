@@ -194,7 +194,16 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	}
 	s.dirs = append(s.dirs, fromTo{name, a, live.attr.Inode})
 	err = s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) })
-	return cmp.Or(err, s.finish()) // after a failure too, or the new directories would stay closed to their owners
+	return s.finishAfter(err)
+}
+
+// finishAfter calls finish even if the restore has failed or was canceled. The new directories would
+// otherwise stay closed to their owners.
+func (s *snapshot) finishAfter(err error) error {
+	var end func()
+	s.v, end = s.v.forCleanup()
+	defer end()
+	return cmp.Or(err, s.finish())
 }
 
 // restoreWithParents restores a file or tree whose parent directory is missing.
@@ -223,5 +232,5 @@ func (v *Volume) restoreWithParents(past *Volume, a *ashlar.Attr, name string, r
 	if err == nil {
 		err = v.cloneAs(a, name, name, restored)
 	}
-	return cmp.Or(err, s.finish())
+	return s.finishAfter(err)
 }

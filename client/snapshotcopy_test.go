@@ -1,11 +1,13 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
+	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
 // withSnapshots calls f with a cluster that can take volume snapshots.
@@ -40,4 +42,64 @@ func TestARestoredTreeInheritsNoACL(t *testing.T) {
 			}
 		}
 	})
+}
+
+func (x *scheduling) attr(name string) ashlar.Attr {
+	x.t.Helper()
+	a, err := x.v.find(x.t.Context(), name, false)
+	ok(x.t, err)
+	return a
+}
+
+func (x *scheduling) wantOwnedDirectory(name string) {
+	x.t.Helper()
+	if a := x.attr(name); a.UID != 7 || a.GID != 8 || a.Mode != 0o750 {
+		x.t.Errorf("%s has the owner %d:%d and the mode %o", name, a.UID, a.GID, a.Mode)
+	}
+}
+
+func TestAFailedRestoreGivesItsDirectoriesTheirOwners(t *testing.T) {
+	withSnapshots(t, func(t *testing.T, x *scheduling) {
+		ok(t, x.v.Chown("a/tree/deep", 7, 8))
+		s := x.snapshot()
+		ok(t, errors.Join(x.v.RemoveAll("a/tree/deep"), x.v.Remove("a/tree/one"), x.v.Mkdir("a/tree/one", 0o755)))
+		want(t, "restoring a file over a directory", x.v.RestoreFrom(s, "a/tree", RestoreOptions{Overwrite: true}), ashlar.IsDir)
+		x.wantOwnedDirectory("a/tree/deep")
+	})
+}
+
+// cancelable is a connection to the masters that obeys contexts.
+type cancelable struct{ *mastering }
+
+func (c cancelable) Do(ctx context.Context, cred ashlar.Cred, body, reply wire.Message) error {
+	return c.DoIn(ctx, 0, cred, body, reply)
+}
+
+func (c cancelable) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.Cred, body, reply wire.Message) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return c.mastering.DoIn(ctx, in, cred, body, reply)
+}
+
+func TestACanceledRestoreGivesItsDirectoriesTheirOwners(t *testing.T) {
+	for _, name := range []string{"a/tree", "a/tree/deep/two"} {
+		withSnapshots(t, func(t *testing.T, x *scheduling) {
+			ok(t, x.v.Chown("a/tree/deep", 7, 8))
+			s := x.snapshot()
+			ok(t, x.v.RemoveAll("a/tree/deep"))
+			c, _ := x.another()
+			c.meta = cancelable{x.mastering}
+			v, err := c.Volume(t.Context(), "main")
+			ok(t, err)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			_ = v.WithContext(ctx).RestoreFrom(s, name, RestoreOptions{Overwrite: true, Restored: func(name string) { // it may have ended first
+				if name == "a/tree/deep/two" {
+					cancel()
+				}
+			}})
+			x.wantOwnedDirectory("a/tree/deep")
+		})
+	}
 }
