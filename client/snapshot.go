@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -150,13 +151,15 @@ type snapshot struct {
 
 	mu    sync.Mutex
 	links map[ashlar.Inode]*linked // files with several names
+	// unlinked has the files with several names that a restore has replaced, with one of the replaced names.
+	unlinked map[ashlar.Inode]string
 }
 
 func (v *Volume) newSnapshot(made func(string)) *snapshot {
 	if made == nil {
 		made = func(string) {}
 	}
-	return &snapshot{v: v, made: made, links: map[ashlar.Inode]*linked{}}
+	return &snapshot{v: v, made: made, links: map[ashlar.Inode]*linked{}, unlinked: map[ashlar.Inode]string{}}
 }
 
 type fromTo struct {
@@ -170,6 +173,16 @@ type linked struct {
 	once  sync.Once
 	inode ashlar.Inode
 	err   error
+	kept  atomic.Bool // inode is the live file, which a restore has found unchanged
+}
+
+func (s *snapshot) linkedOf(src ashlar.Inode) *linked {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.links[src] == nil {
+		s.links[src] = new(linked)
+	}
+	return s.links[src]
 }
 
 // tree clones a directory with everything below it, and calls finish.
@@ -288,14 +301,7 @@ func (s *snapshot) file(a *ashlar.Attr, src string, dst entry) error {
 		_, err := s.leaf(a, src, dst)
 		return err
 	}
-	s.mu.Lock()
-	l := s.links[a.Inode]
-	if l == nil {
-		l = new(linked)
-		s.links[a.Inode] = l
-	}
-	s.mu.Unlock()
-	first := false
+	l, first := s.linkedOf(a.Inode), false
 	l.once.Do(func() {
 		first = true
 		l.inode, l.err = s.leaf(a, src, dst)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"path"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -121,8 +122,8 @@ func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
 		return err
 	case live.Type == ashlar.TypeDir:
 		return ashlar.E("", ashlar.IsDir, "", errors.New("the snapshot has a file of this name; rename or remove the directory first"))
-	case a.Nlink == 1 && live.Inode == inodeIn(live.Inode, a.Inode) && live.Ctime == a.Ctime && live.Version == a.Version:
-		s.made(src) // it has not changed
+	case s.keeps(a, &live):
+		s.made(src)
 		return nil
 	}
 	hidden := entry{dst.dir, snapshotPrefix + newTag()}
@@ -134,7 +135,50 @@ func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
 		defer cancel()
 		return errors.Join(err, v.WithContext(ctx).removeTree(hidden, path.Join(path.Dir(src), hidden.name)))
 	}
+	if live.Nlink > 1 {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.unlinked[live.Inode] = src
+	}
 	return nil
+}
+
+// keeps reports whether a live file is the unchanged file of the snapshot, and so stays in place.
+func (s *snapshot) keeps(a, live *ashlar.Attr) bool {
+	if live.Inode != inodeIn(live.Inode, a.Inode) {
+		return false
+	}
+	unchanged := live.Ctime == a.Ctime && live.Version == a.Version
+	if a.Nlink == 1 {
+		return unchanged
+	}
+	// All names of the file get the same answer, although linking a missing name changes its ctime.
+	l := s.linkedOf(a.Inode)
+	if unchanged {
+		l.once.Do(func() {
+			l.inode = live.Inode
+			l.kept.Store(true)
+		})
+	}
+	return l.kept.Load()
+}
+
+// reportSplit calls split for each replaced file that still has a name. The restore has put the path src at dst.
+func (s *snapshot) reportSplit(src, dst string, split func(name string)) {
+	if split == nil {
+		return
+	}
+	v, end := s.v.forCleanup()
+	defer end()
+	for ino, name := range s.unlinked {
+		if e, err := v.fs.Entry(v.ctx, v.cred, ino); isGone(err) || err == nil && e.Attr.Nlink == 0 {
+			continue
+		}
+		if src != "." {
+			name = strings.TrimPrefix(name, src)
+		}
+		split(path.Join(dst, name))
+	}
 }
 
 // removeOtherXattrs removes the extended attributes that are not in a list, as far as the caller may.
@@ -157,6 +201,9 @@ type RestoreOptions struct {
 	Overwrite bool
 	// Restored, if set, is called with the name of each file and directory, from several goroutines.
 	Restored func(name string)
+	// LinkSplit, if set, is called with the path of each replaced file that had a hard link which was not
+	// restored. That link keeps the newer contents, and is a separate file from then on.
+	LinkSplit func(name string)
 }
 
 // RestoreFrom clones a file or a directory tree out of a snapshot. It copies no data, and keeps
@@ -183,6 +230,7 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	}
 	s := v.newSnapshot(o.Restored)
 	s.overwrite = true
+	defer s.reportSplit(name, dst, o.LinkSplit)
 	if home, err := past.find(v.ctx, SnapshotsDir, false); err == nil && name == "." {
 		s.skip = home.Inode
 	}
@@ -200,9 +248,10 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 // finishAfter calls finish even if the restore has failed or was canceled. The new directories would
 // otherwise stay closed to their owners.
 func (s *snapshot) finishAfter(err error) error {
-	var end func()
-	s.v, end = s.v.forCleanup()
+	v, end := s.v.forCleanup()
 	defer end()
+	defer func(outer *Volume) { s.v = outer }(s.v)
+	s.v = v
 	return cmp.Or(err, s.finish())
 }
 

@@ -103,3 +103,22 @@ func TestACanceledRestoreGivesItsDirectoriesTheirOwners(t *testing.T) {
 		})
 	}
 }
+
+func TestARestoreKeepsUnchangedHardLinksAndReportsSplitOnes(t *testing.T) {
+	withSnapshots(t, func(t *testing.T, x *scheduling) {
+		ok(t, x.v.make("create", "a/tree/three", &wire.Make{Type: ashlar.TypeFile, Mode: 0o640}))
+		ok(t, errors.Join(x.v.Link("a/tree/one", "unchanged"), x.v.Link("a/tree/deep/two", "changed"), x.v.Link("a/tree/three", "a/tree/inner")))
+		s := x.snapshot()
+		ok(t, errors.Join(x.v.Chmod("changed", 0o600), x.v.Chmod("a/tree/inner", 0o600)))
+		var split []string
+		ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{Overwrite: true, LinkSplit: func(name string) { split = append(split, name) }}))
+		if len(split) != 1 || split[0] != "a/tree/deep/two" || x.attr("a/tree/deep/two").Mode != 0o640 || x.attr("changed").Mode != 0o600 {
+			t.Errorf("the restore has reported %v as split", split)
+		}
+		for name, link := range map[string]string{"a/tree/one": "unchanged", "a/tree/three": "a/tree/inner"} {
+			if a := x.attr(name); a.Inode != x.attr(link).Inode || a.Mode != 0o640 {
+				t.Errorf("%s is not restored as a hard link of %s", name, link)
+			}
+		}
+	})
+}

@@ -3,7 +3,9 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -103,8 +105,10 @@ copied. Hard links, modes, times and extended attributes are kept. Owners are
 kept if you run the command as root.
 
 The destination must not exist, unless you add --overwrite. Each file in the
-destination is then replaced by its version in the snapshot, and its current
-contents are lost. Files that the snapshot does not have are kept.
+destination that differs is then replaced by its version in the snapshot. The
+replaced file goes to the trash, if the volume has one. Files that the snapshot
+does not have are kept. If a replaced file has a hard link that is not restored,
+that link keeps the newer contents, and the command prints a warning.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar snapshot restore main@monday /projects/report
@@ -142,10 +146,13 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 		count.Add(1)
 		b.add(1)
 	}
+	var split []ashlar.Name
+	o.LinkSplit = func(name string) { split = append(split, ashlar.Name(s.Volume+":/"+name)) }
 	if err = v.RestoreFrom(s, name, o); err == nil {
 		err = v.Sync()
 	}
 	b.done(err)
+	warnOfSplitLinks(g, split)
 	to := s.Volume + ":" + path.Join("/", o.To)
 	switch {
 	case errors.Is(err, ashlar.Exist):
@@ -159,6 +166,18 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 	}
 	g.sayf("restored %s from snapshot %s (files and directories: %d)", ashlar.Printable(to), s, count.Load())
 	return nil
+}
+
+// warnOfSplitLinks lists the restored files that have lost a hard link.
+func warnOfSplitLinks(g *global, names []ashlar.Name) {
+	if len(names) == 0 {
+		return
+	}
+	fmt.Fprintln(g.Err, "ashlar: warning: these files had hard links that were not restored; those links are now separate files with the newer contents")
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		fmt.Fprintln(g.Err, "   ", ashlar.Printable(string(name)))
+	}
+	fmt.Fprintln(g.Err, "  next: link them again with `ln -f`, or restore a directory that contains all their links")
 }
 
 func newVolumeSnapshotRollbackCmd(g *global) *cobra.Command {
