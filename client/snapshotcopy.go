@@ -210,12 +210,16 @@ type RestoreOptions struct {
 // owners, modes, times, extended attributes and hard links as far as the caller may set them.
 //
 // A destination that did not exist appears only when it is complete. If it is the original path, its
-// missing parent directories are restored too, without their other contents.
+// missing parent directories are restored too, without their other contents. A destination in
+// [SnapshotsDir] fails with [ashlar.ReadOnly].
 func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions) error {
 	past, dst := v.InSnapshot(from), cmp.Or(o.To, name)
 	a, err := past.find(v.ctx, name, false)
 	if err != nil {
 		return pathError("restore", from.String()+":"+path.Join("/", name), err)
+	}
+	if err := v.checkOutsideSnapshotsDir(dst); err != nil {
+		return pathError("restore", dst, err)
 	}
 	live, err := v.resolve(v.ctx, dst, false)
 	switch {
@@ -231,7 +235,7 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	s := v.newSnapshot(o.Restored)
 	s.overwrite = true
 	defer s.reportSplit(name, dst, o.LinkSplit)
-	if home, err := past.find(v.ctx, SnapshotsDir, false); err == nil && name == "." {
+	if home, err := past.find(v.ctx, path.Join(name, SnapshotsDir), false); err == nil && live.attr.Inode == v.root {
 		s.skip = home.Inode
 	}
 	switch {
@@ -243,6 +247,30 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	s.dirs = append(s.dirs, fromTo{name, a, live.attr.Inode})
 	err = s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) })
 	return s.finishAfter(err)
+}
+
+// checkOutsideSnapshotsDir refuses a path that is SnapshotsDir or leads into it, even through a symbolic link.
+func (v *Volume) checkOutsideSnapshotsDir(name string) error {
+	home, err := v.fs.Lookup(v.ctx, v.cred, v.root, SnapshotsDir)
+	if err != nil {
+		return unlessGone(err)
+	}
+	p, err := v.resolve(v.ctx, name, false)
+	for ; errors.Is(err, ashlar.NotExist) && name != "."; p, err = v.resolve(v.ctx, name, false) {
+		name = path.Dir(name)
+	}
+	for ino, dir := p.attr.Inode, p.parent; err == nil; {
+		if ino == home.Inode {
+			return ashlar.E("", ashlar.ReadOnly, "", errors.New("/"+SnapshotsDir+" is reserved for snapshots; restore to a path outside it"))
+		}
+		if dir == 0 || dir == v.root {
+			break
+		}
+		var up ashlar.Attr
+		up, err = v.fs.Lookup(v.ctx, v.cred, dir, "..")
+		ino, dir = dir, up.Inode
+	}
+	return err
 }
 
 // finishAfter calls finish even if the restore has failed or was canceled. The new directories would

@@ -122,3 +122,17 @@ func TestARestoreKeepsUnchangedHardLinksAndReportsSplitOnes(t *testing.T) {
 		}
 	})
 }
+
+func TestARestoreWritesNothingIntoTheSnapshotsDirectory(t *testing.T) {
+	withSnapshots(t, func(t *testing.T, x *scheduling) {
+		ok(t, errors.Join(x.v.MkdirAll("a/.snapshots/planted", 0o777), x.v.Mkdir(SnapshotsDir, 0o755), x.v.Mkdir(".snapshots/old", 0o755)))
+		ok(t, x.v.Symlink(".snapshots/old", "link"))
+		s := x.snapshot()
+		for _, to := range []string{".snapshots", ".snapshots/new", ".snapshots/old/new", ".snapshots/missing/new", "link/new"} {
+			want(t, "restoring to "+to, x.v.RestoreFrom(s, "a", RestoreOptions{To: to, Overwrite: true}), ashlar.ReadOnly)
+		}
+		ok(t, x.v.RestoreFrom(s, "a", RestoreOptions{To: ".", Overwrite: true}))
+		_, err := x.v.Stat(".snapshots/planted")
+		want(t, "a directory in /.snapshots", err, ashlar.NotExist)
+	})
+}

@@ -70,6 +70,9 @@ func (r *restorer) destination(to string) (dir *Inode, last string, err error) {
 		return nil, "", err
 	}
 	names := strings.Split(path.Clean("/" + to)[1:], "/")
+	if names[0] == wire.SnapshotsDir {
+		return nil, "", r.reject(ashlar.ReadOnly, "/"+wire.SnapshotsDir+" is reserved for snapshots; restore to a path outside it")
+	}
 	for n, name := range names {
 		if err := r.checkName(name); err != nil {
 			return nil, "", err
@@ -86,8 +89,6 @@ func (r *restorer) destination(to string) (dir *Inode, last string, err error) {
 			return nil, "", r.fail(ashlar.NotExist, path.Dir(to))
 		case d.Type != ashlar.TypeDir:
 			return nil, "", r.fail(ashlar.NotDir, path.Dir(to))
-		case ashlar.PartitionOf(d.Inode) != ashlar.PartitionOf(r.vol.Root):
-			return nil, "", r.reject(ashlar.ReadOnly, "the destination is in a snapshot")
 		default:
 			if dir, err = r.child(&d); err != nil {
 				return nil, "", err
