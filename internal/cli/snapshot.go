@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -35,6 +36,15 @@ For a writable copy of a file or tree, use "ashlar fs snapshot". For images, use
 func splitSnapshot(arg string) (volume, name string) {
 	volume, name, _ = strings.Cut(strings.TrimSpace(arg), "@")
 	return strings.TrimSuffix(strings.TrimSuffix(volume, "/"), ":"), name
+}
+
+// checkNewSnapshotName refuses a name that looks like the directory of a snapshot from another time. The
+// masters accept such a name, because a received snapshot keeps its original time.
+func checkNewSnapshotName(name string) error {
+	if _, err := time.Parse("GMT-2006.01.02-15.04.05", strings.TrimPrefix(name, "@")); err == nil {
+		return usagef("invalid snapshot name %q: names of this form show when a snapshot was taken; choose another name, or omit the name", name)
+	}
+	return nil
 }
 
 // onSnapshots runs fn with a volume. If the name belongs to an image, the error points to imageCommand.
@@ -136,6 +146,9 @@ The snapshot appears as /.snapshots/@GMT-TIME in the volume. If you give a NAME,
 		Args: args(1, 1), ValidArgsFunction: g.completeVolumeNames,
 		RunE: func(c *cobra.Command, a []string) error {
 			volume, name := splitSnapshot(a[0])
+			if err := checkNewSnapshotName(name); err != nil {
+				return err
+			}
 			return g.onSnapshots(c.Context(), volume, "image snapshot create", func(v *client.Volume) error {
 				s, err := v.CreateSnapshot(client.SnapshotOptions{Name: name})
 				switch {

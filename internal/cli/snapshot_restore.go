@@ -199,6 +199,9 @@ interrupt the command. A volume with S3 buckets cannot be rolled back.
   ashlar snapshot rollback main@monday --save-as broken --yes`,
 		Args: args(1, 1), ValidArgsFunction: g.completeVolumeSnapshots,
 		RunE: func(c *cobra.Command, a []string) error {
+			if err := checkNewSnapshotName(saveAs); err != nil {
+				return err
+			}
 			return g.onSnapshot(c.Context(), a[0], "image snapshot rollback", func(v *client.Volume, s client.VolumeSnapshot) error {
 				if !yes {
 					return hintf(failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s", s.Volume, localTime(s.Created)),
