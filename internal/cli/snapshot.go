@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -178,7 +179,8 @@ func newVolumeSnapshotListCmd(g *global) *cobra.Command {
 		Use: "list [VOLUME]", Short: "list the snapshots of volumes",
 		Long: `Lists the snapshots of one volume or of all volumes, oldest first. FILES and
 SIZE are the usage of the volume when the snapshot was taken. TAKEN BY names the
-schedule or backup that manages the snapshot.
+schedule or backup that manages the snapshot. A snapshot that an administrator
+has taken stays until you delete it.
 
 With --space, the command also estimates how much space deleting each snapshot
 alone would free, not counting replicas. The estimate is an upper bound: it
@@ -238,7 +240,7 @@ func listVolumeSnapshots(ctx context.Context, g *global, volumes []string, space
 		if !isSchedule {
 			owner = strings.Replace(s.Owner, "/", " ", 1)
 		}
-		row := []any{s.String(), localTime(s.Created), s.Files, table.Size(s.Bytes), orNone(owner)}
+		row := []any{s.String(), localTime(s.Created), s.Files, table.Size(s.Bytes), cmp.Or(owner, "an administrator")}
 		if space {
 			row = append(row, table.Size(*s.FreesAtMost))
 		}
