@@ -122,6 +122,9 @@ that link keeps the newer contents, and the command prints a warning.
 			return g.completeVolumeSnapshots(c, a, word)
 		},
 		RunE: func(c *cobra.Command, a []string) error {
+			if isBlank(a[1]) {
+				return usagef("the path is empty (is a shell variable unset?): write / to restore the whole volume")
+			}
 			return g.onSnapshot(c.Context(), a[0], "image clone", func(v *client.Volume, s client.VolumeSnapshot) error {
 				return restoreFromSnapshot(g, v, s, a[1], o)
 			})
