@@ -34,8 +34,9 @@ const (
 //
 // The whole tree is captured at a single point in time: it is cloned out of a temporary volume
 // snapshot. Until all nodes run release 0.10.0 or later, each file is captured at its own point in
-// time instead. A file that is in the tree for the whole call is then still included, even if it is
-// renamed or moved. If the tree changes too fast to guarantee this, Snapshot fails with [ashlar.Busy].
+// time instead, and [Volume.SnapshotTree] reports that. A file that is in the tree for the whole call is
+// then still included, even if it is renamed or moved. If the tree changes too fast to guarantee this,
+// Snapshot fails with [ashlar.Busy].
 //
 // A tree is built under a hidden name next to dst and renamed at the end, so dst is never
 // incomplete. A call that fails or is canceled removes the hidden tree. If the process dies or the
@@ -43,20 +44,35 @@ const (
 //
 // If made is not nil, it is called with the name of each created file, from several goroutines.
 func (v *Volume) Snapshot(src, dst string, made func(name string)) error {
+	return v.SnapshotTree(src, dst, TreeOptions{Made: made})
+}
+
+// TreeOptions are the options of [Volume.SnapshotTree].
+type TreeOptions struct {
+	// Made, if set, is called with the name of each created file, from several goroutines.
+	Made func(name string)
+	// NotAtomic, if set, is called once if the files are not captured at a single point in time.
+	// It gets the reason why the cluster cannot take a volume snapshot.
+	NotAtomic func(cause error)
+}
+
+// SnapshotTree is [Volume.Snapshot] with options.
+func (v *Volume) SnapshotTree(src, dst string, o TreeOptions) error {
 	a, err := v.find(v.ctx, src, false)
 	if err != nil {
 		return pathError("snapshot", src, err)
 	}
-	return v.cloneAs(&a, src, dst, made)
+	return v.cloneAs(&a, src, dst, o)
 }
 
 // cloneAs is Snapshot for a source that has been looked up.
-func (v *Volume) cloneAs(a *ashlar.Attr, src, dst string, made func(name string)) error {
+func (v *Volume) cloneAs(a *ashlar.Attr, src, dst string, o TreeOptions) error {
 	dir, base, err := v.parent(v.ctx, dst)
 	if err != nil {
 		return pathError("snapshot", dst, err)
 	}
-	s, to := v.newSnapshot(made), entry{dir, base}
+	s, to := v.newSnapshot(o.Made), entry{dir, base}
+	s.notAtomic = o.NotAtomic
 	if a.Type != ashlar.TypeDir {
 		_, err := s.leaf(a, src, to)
 		return pathError("snapshot", dst, err)
@@ -143,6 +159,8 @@ type snapshot struct {
 	v    *Volume
 	made func(string)
 	skip ashlar.Inode // a directory of the source that is left out, or 0
+	// notAtomic is as in TreeOptions.
+	notAtomic func(cause error)
 	// overwrite lets a restore use existing directories, and replace the files in them.
 	overwrite bool
 	dirs      []fromTo
@@ -187,7 +205,7 @@ func (s *snapshot) linkedOf(src ashlar.Inode) *linked {
 
 // tree clones a directory with everything below it, and calls finish.
 func (s *snapshot) tree(a *ashlar.Attr, src string, dst entry) error {
-	return s.v.frozen(a, func(a *ashlar.Attr) error {
+	return s.frozen(a, func(a *ashlar.Attr) error {
 		err := s.inParallel(func(g *errgroup.Group) error {
 			if wire.InSnapshot(a.Inode) {
 				return s.frozenDir(g, a, src, dst)

@@ -21,12 +21,16 @@ func inodeIn(other, ino ashlar.Inode) ashlar.Inode {
 
 // frozen calls f with a directory as it is in a temporary volume snapshot. If the cluster cannot take
 // volume snapshots yet, f gets the live directory.
-func (v *Volume) frozen(dir *ashlar.Attr, f func(*ashlar.Attr) error) error {
+func (s *snapshot) frozen(dir *ashlar.Attr, f func(*ashlar.Attr) error) error {
 	if wire.InSnapshot(dir.Inode) {
 		return f(dir)
 	}
-	s, err := v.CreateSnapshot(SnapshotOptions{Temporary: true})
+	v := s.v
+	taken, err := v.CreateSnapshot(SnapshotOptions{Temporary: true})
 	if errors.Is(err, ashlar.Unsupported) {
+		if s.notAtomic != nil {
+			s.notAtomic(err)
+		}
 		return f(dir)
 	} else if err != nil {
 		return err
@@ -34,9 +38,9 @@ func (v *Volume) frozen(dir *ashlar.Attr, f func(*ashlar.Attr) error) error {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(v.ctx), discardTime)
 		defer cancel()
-		_ = v.WithContext(ctx).DeleteSnapshot(s) // otherwise it ends with the session
+		_ = v.WithContext(ctx).DeleteSnapshot(taken) // otherwise it ends with the session
 	}()
-	a, err := v.fs.GetAttr(v.ctx, v.cred, inodeIn(s.Root, dir.Inode))
+	a, err := v.fs.GetAttr(v.ctx, v.cred, inodeIn(taken.Root, dir.Inode))
 	if err != nil {
 		return err
 	}
@@ -228,7 +232,7 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	case err != nil:
 		return pathError("restore", dst, err)
 	case !live.exists:
-		return v.cloneAs(&a, name, dst, o.Restored)
+		return v.cloneAs(&a, name, dst, TreeOptions{Made: o.Restored})
 	case !o.Overwrite:
 		return pathError("restore", dst, refuse(ashlar.Exist))
 	}
@@ -307,7 +311,7 @@ func (v *Volume) restoreWithParents(past *Volume, a *ashlar.Attr, name string, r
 	}
 	err := makeDir(path.Dir(name))
 	if err == nil {
-		err = v.cloneAs(a, name, name, restored)
+		err = v.cloneAs(a, name, name, TreeOptions{Made: restored})
 	}
 	return s.finishAfter(err)
 }

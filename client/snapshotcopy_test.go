@@ -136,3 +136,16 @@ func TestARestoreWritesNothingIntoTheSnapshotsDirectory(t *testing.T) {
 		want(t, "a directory in /.snapshots", err, ashlar.NotExist)
 	})
 }
+
+func TestACloneReportsThatItIsNotAtomic(t *testing.T) {
+	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
+		var causes []error
+		o := TreeOptions{NotAtomic: func(cause error) { causes = append(causes, cause) }}
+		ok(t, x.v.SnapshotTree("a/tree", "walked", o))
+		x.snapshots = true
+		ok(t, x.v.SnapshotTree("a/tree", "atomic", o))
+		if len(causes) != 1 || !errors.Is(causes[0], ashlar.Unsupported) {
+			t.Errorf("the clones have reported %v", causes)
+		}
+	})
+}

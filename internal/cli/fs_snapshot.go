@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"path"
 
 	"github.com/spf13/cobra"
@@ -30,7 +31,9 @@ snapshot first and the file second, and add --replace.
 
 The whole file or tree is captured at a single point in time, even while clients
 write to it. COPY is writable, and takes one inode for each file. For a
-read-only snapshot of a whole volume, use "ashlar snapshot create".
+read-only snapshot of a whole volume, use "ashlar snapshot create". While a node
+may run a release before 0.10.0, each file is captured at its own point in time
+instead, and the command prints a warning.
 
 The snapshot appears under its name when it is complete and on stable storage.
 A snapshot that fails removes its files. If the command is killed or cannot
@@ -95,8 +98,13 @@ func (o *snapshotOptions) run(ctx context.Context, g *global, from, to string) e
 			dst.name = path.Join(dst.name, path.Base(src.name))
 		}
 		b := newBar(g, "files and directories", 0, false)
-		err = v.Snapshot(src.name, dst.name, func(string) { b.add(1) })
-		b.done(err)
+		var notAtomic error
+		err = v.SnapshotTree(src.name, dst.name, client.TreeOptions{Made: func(string) { b.add(1) }, NotAtomic: func(cause error) { notAtomic = cause }})
+		if b.done(err); notAtomic != nil {
+			fmt.Fprintf(g.Err, "ashlar: warning: the files of %s were not captured at a single point in time: %s\n"+
+				"  next: if the files must match each other, remove the cause or stop the programs that write to them, and take the snapshot again\n",
+				ashlar.Printable(from), printableError(notAtomic))
+		}
 		return err
 	})
 }
