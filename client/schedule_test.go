@@ -177,7 +177,7 @@ func (x *scheduling) breakOff(how string, n int) (hit bool) {
 	x.allWhole("@*")
 	x.runAfter(5 * time.Second)
 	x.allWhole("*")
-	if s := x.has("01:00 02:00"); s.Error != "" || s.Image != "" && x.files(x.t) != 3 {
+	if s := x.has("01:00 02:00"); s.Error != "" && !strings.HasPrefix(s.Error, clonedText) || s.Image != "" && x.files(x.t) != 3 {
 		x.t.Errorf("%s request %d: %q, and %d files of images", how, n, s.Error, x.files(x.t))
 	}
 	return hit
@@ -222,6 +222,7 @@ func TestAScheduleRemovesOnlyItsOwnSnapshotsOfAnImage(t *testing.T) {
 
 func TestAScheduleThatFailsSaysWhyAndLosesNothing(t *testing.T) {
 	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
+		x.snapshots = true
 		x.runAfter(0, time.Hour)
 		ok(t, x.v.Rename("a", "b"))
 		for range 5 {

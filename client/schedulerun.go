@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -77,12 +78,16 @@ func (c *Client) takeOver(ctx context.Context, s *admin.Schedule) (of series, ha
 
 // RunSchedule takes a schedule's snapshot if one is due, deletes expired snapshots, and records the
 // result. The cluster calls it automatically. Concurrent and interrupted calls are safe: they leave
-// at most one snapshot for each scheduled time, and never an incomplete one.
+// at most one snapshot for each scheduled time, and never an incomplete one. If a run can only
+// make a clone instead of a volume snapshot, it succeeds and records the cause as the schedule's error.
 func (c *Client) RunSchedule(ctx context.Context, name string) error {
 	return c.inTurn(ctx, admin.ScheduleDocuments+name, func(ctx context.Context, l *Lock) error {
 		s, err := admin.ReadSchedule(ctx, c, name)
 		if err != nil {
 			return err
+		}
+		if !strings.HasPrefix(s.Error, clonedText) { // that one lasts until the next snapshot
+			s.Error = ""
 		}
 		of, have, err := c.takeOver(ctx, &s)
 		if err == nil {
@@ -96,10 +101,13 @@ func (c *Client) RunSchedule(ctx context.Context, name string) error {
 		if ctx.Err() != nil { // no failure of the schedule: another goes on
 			return ctx.Err()
 		}
+		if err != nil {
+			s.Error = err.Error()
+		}
 		return cmp.Or(err, state.Change(ctx, c, admin.ScheduleDocuments+name, func(d *admin.Schedule) {
 			if d.ID == s.ID {
 				d.Last, d.Kept = s.Last, s.Kept
-				noteError(&d.ScheduleState, c.now(), err)
+				noteError(&d.ScheduleState, c.now(), s.Error)
 			}
 		}))
 	})
@@ -110,21 +118,22 @@ func (c *Client) now() time.Time {
 	return time.Unix(0, cmp.Or(c.conf.Clock, clock.Real).Wall()).UTC()
 }
 
-// noteError records the outcome of a run.
-func noteError(s *admin.ScheduleState, now time.Time, err error) {
-	if err == nil {
+// noteError records the outcome of a run. text is empty after a success.
+func noteError(s *admin.ScheduleState, now time.Time, text string) {
+	if text == "" {
 		s.Error, s.Failing = "", time.Time{}
 		return
 	}
 	if s.Error == "" {
 		s.Failing = now
 	}
-	if s.Error = err.Error(); len(s.Error) > scheduleErrorMax { // a long path: the reason is at the end
+	if s.Error = text; len(s.Error) > scheduleErrorMax { // a long path: the reason is at the end
 		s.Error = "..." + s.Error[len(s.Error)-scheduleErrorMax:]
 	}
 }
 
-// runDue takes and removes the snapshots that are due, and sets s.Last and s.Kept.
+// runDue takes and removes the snapshots that are due, and sets s.Last and s.Kept. After a new
+// snapshot, s.Error says whether it is only a clone. That is not returned as an error, because no retry is due.
 func runDue(ctx context.Context, s *admin.Schedule, now time.Time, of series, have []ScheduledSnapshot, held func() error) (err error) {
 	if s.Last.Sub(now) > state.ScheduleClockSkew {
 		s.Last = time.Time{}
@@ -135,7 +144,11 @@ func runDue(ctx context.Context, s *admin.Schedule, now time.Time, of series, ha
 		}
 	}
 	if !s.Due(now).After(now) {
-		if err = of.take(ctx, now, held); err == nil {
+		err, s.Error = of.take(ctx, now, held), ""
+		if cloned, ok := errors.AsType[clonedInstead](err); ok {
+			err, s.Error = nil, cloned.Error()
+		}
+		if err == nil {
 			s.Last, have = now, append(have, ScheduledSnapshot{Taken: now})
 		}
 	}

@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"time"
 
@@ -47,13 +49,23 @@ func (t volumeSeries) take(ctx context.Context, now time.Time, held func() error
 	if err != nil {
 		return err
 	}
-	if len(all) < scheduledVolumeMax {
-		if _, err := v.CreateSnapshot(SnapshotOptions{Owner: t.owner()}); !errors.Is(err, ashlar.Unsupported) {
-			return err
-		}
+	if len(all) >= scheduledVolumeMax {
+		err = fmt.Errorf("volume %s has %d snapshots, and schedules stop at %d; delete snapshots, or shorten the retention of its schedules",
+			t.s.Volume, len(all), scheduledVolumeMax)
+	} else if _, err = v.CreateSnapshot(SnapshotOptions{Owner: t.owner()}); !errors.Is(err, ashlar.Unsupported) {
+		return err
 	}
-	return t.treeSeries.take(ctx, now, held)
+	return cmp.Or(t.treeSeries.take(ctx, now, held), error(clonedInstead{err}))
 }
+
+// clonedInstead is the result of a take that has made a cloned tree, because it could not take a volume snapshot.
+type clonedInstead struct{ cause error }
+
+// clonedText begins the text of a clonedInstead.
+const clonedText = "its newest snapshot is only a clone, which is not write-protected: "
+
+// Error implements error.
+func (c clonedInstead) Error() string { return clonedText + c.cause.Error() }
 
 func (t volumeSeries) remove(ctx context.Context, s ScheduledSnapshot) error {
 	if s.id == 0 {

@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 	"io/fs"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,10 +20,15 @@ func (x *scheduling) hasVolumeSnapshots(want int) {
 
 func TestAfterAnUpgradeAScheduleTakesVolumeSnapshotsAndItsTreesExpire(t *testing.T) {
 	withSchedule(t, hourlyTree, func(t *testing.T, x *scheduling) {
-		x.runAfter(0, time.Hour)
+		x.runAfter(0, time.Hour, time.Minute)
+		if s := x.has("00:00 01:00"); !strings.Contains(s.Error, "only a clone") || !strings.Contains(s.Error, "not supported") {
+			t.Errorf("the schedule reports %q", s.Error)
+		}
 		x.snapshots = true
-		x.runAfter(time.Hour, 0)
-		x.has("01:00 02:00")
+		x.runAfter(59*time.Minute, 0)
+		if s := x.has("01:00 02:00"); s.Error != "" {
+			t.Errorf("after the upgrade, the schedule reports %q", s.Error)
+		}
 		x.hasVolumeSnapshots(1)
 		x.allWhole("@GMT-2000.01.01-01.00.00")
 		_, err := x.v.CreateSnapshot(SnapshotOptions{Name: "mine"})
