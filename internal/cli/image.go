@@ -328,6 +328,7 @@ freed in the background.
 					return err
 				}
 				g.sayf("deleted image %s", a[0])
+				sayImageInTrash(c.Context(), g, cl.Admin(), a[0])
 				return nil
 			})
 		},

@@ -11,6 +11,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
+	"github.com/ashlarfs/ashlar/internal/state"
 )
 
 func newTrashCmd(g *global) *cobra.Command {
@@ -142,6 +143,28 @@ path as the argument instead.
 	f.StringVar(&s.volume, "volume", "", "restore the deleted volume of this name with its snapshots")
 	f.StringVar(&to, "to", "", "new path in the same volume, or new name of the image or volume")
 	return c
+}
+
+// sayInTrash says how to get a deleted image or volume back.
+func sayInTrash(g *global, t ashlar.TrashStatus, restoreFlag string) {
+	g.sayf("the trash keeps it for %s, unless its pool is short of space; to get it back: ashlar trash restore %s", trashRetentionText(t.Retention), restoreFlag)
+}
+
+// sayImageInTrash is sayInTrash for the deleted image [POOL/]NAME, if its pool has a trash.
+func sayImageInTrash(ctx context.Context, g *global, conn *admin.Conn, name string) {
+	st, err := conn.Summary(ctx)
+	if err != nil { // the deletion has succeeded even without this note
+		return
+	}
+	pool, _, ok := strings.Cut(name, "/")
+	if !ok {
+		pool = state.DefaultPool
+	}
+	for _, i := range st.Images {
+		if i.Pool == pool && i.Trash.Retention > 0 {
+			sayInTrash(g, i.Trash, "--image "+name)
+		}
+	}
 }
 
 func restoreDeletedImage(ctx context.Context, g *global, name, to string) error {

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -258,10 +259,11 @@ space is freed in the background.
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.admin(func(ad *admin.Conn) error {
+				v, _ := ad.Volume(c.Context(), a[0]) // the deletion reports a failure
 				err := ad.DeleteVolume(c.Context(), a[0], o.force)
 				if ashlar.KindOf(err) == ashlar.NotEmpty {
 					what := "all its files"
-					if v, _ := ad.Volume(c.Context(), a[0]); v.Snapshots > 0 { // the hint is right without this, too
+					if v.Snapshots > 0 {
 						what = fmt.Sprintf("all its files and snapshots (see `ashlar snapshot list %s`)", a[0])
 					}
 					err = hintf(err, "list its contents with `ashlar fs ls %s:/`, or add --force to delete the volume with %s", a[0], what)
@@ -270,6 +272,10 @@ space is freed in the background.
 					return err
 				}
 				g.sayf("deleted volume %s", a[0])
+				deleted, _ := ad.DeletedVolumes(c.Context()) // the deletion has succeeded even without this note
+				if slices.ContainsFunc(deleted, func(d ashlar.DeletedVolume) bool { return d.ID == v.ID }) {
+					sayInTrash(g, v.Trash, "--volume "+a[0])
+				}
 				return nil
 			})
 		},
