@@ -13,8 +13,9 @@ import (
 // The commands are those of docs/operations/metadata-backup.md.
 func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, layout{})
+	c := newCluster(t, layout{sizes: []string{"5G", "5G", "5G"}}) // smaller disks have no space for a trash
 	c.n(1).Sh("ashlar trash set main --keep off")
+	c.n(1).Sh(fillTrash)
 	client := c.addClient("c", "10.0.0.9/24")
 	inMount := func(script string) string { return client.Sh("set -e; cd %s; %s", mountDir, script) }
 	inMount(`head -c 300000 /dev/urandom >/root/data; mkdir dir; touch empty; ln -s dir/same link; truncate -s 1G sparse
@@ -23,6 +24,7 @@ func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 	inMount(`echo more >>appended; truncate -s 1234 shortened; echo X | dd of=overwritten bs=1 seek=5 conv=notrunc; rm deleted
 		head -c 70000000 /dev/urandom >dir/new; sync appended overwritten dir/new; sha256sum dir/same appended shortened overwritten >/root/sums
 		sha256sum dir/new | sed 's,dir/,lost+found/restore-2/files/dir/,' >>/root/sums`)
+	c.n(1).Sh(useTrash)
 	c.n(1).Sh(`until ashlar status -json | grep -q '"layers_deleting": 0'; do sleep 0.1; done`)
 
 	for _, m := range c.nodes {
@@ -40,12 +42,13 @@ func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 	changes := c.n(2).Sh("ashlar metadata changes")
 	for _, want := range []string{
 		`written +.* main:/appended`, `truncated .* main:/shortened`, `written +.* main:/overwritten`, `deleted .* main:/deleted`,
-		`recovered .* main:/lost\+found/restore-2/files/dir/new`, `3 written, 1 truncated, 1 deleted, 0 snapshotted, 1 recovered`,
+		`recovered .* main:/lost\+found/restore-2/files/dir/new`, `3 written, 1 truncated, 1 deleted, 0 snapshotted, 2 recovered`,
 	} {
 		if !regexp.MustCompile(want).MatchString(changes) {
 			t.Errorf("the list of changes lacks %q:\n%s", want, changes)
 		}
 	}
+	c.n(1).Sh(checkTrash)
 	// The client's key still works.
 	client.Sh("umount %s", mountDir)
 	mount(client)
