@@ -25,6 +25,7 @@ func TestAllHeadsAreOneServer(t *testing.T) {
 	s.run("folders move between quotas", movesBetweenQuotas)
 	s.run("privileges", privileges)
 	s.run("a deleted folder is restored", deletedFolder)
+	s.run("the trash", restoredFromTheTrash)
 	s.run("wrong passwords", wrongPasswords)
 	s.run("strangers", strangers)
 	s.run("an open document", openDocument)
