@@ -251,17 +251,17 @@ func listVolumeSnapshots(ctx context.Context, g *global, volumes []string, space
 }
 
 func newVolumeSnapshotDeleteCmd(g *global) *cobra.Command {
-	var yes bool
+	var force bool
 	c := &cobra.Command{
 		Use: "delete VOLUME@NAME...", Short: "delete snapshots of a volume",
 		Long: `Deletes snapshots permanently. File versions that only these snapshots have are
 lost, and their space is freed in the background. Programs that have files of a
-deleted snapshot open get the error "stale file handle". Without --yes, the
-command deletes nothing.
+deleted snapshot open get the error "stale file handle". Without --force,
+the command deletes nothing.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar snapshot delete main@before-upgrade --yes
-  ashlar snapshot delete main@GMT-2026.12.25-06.00.00 main@monday --yes`,
+		Example: `  ashlar snapshot delete main@before-upgrade --force
+  ashlar snapshot delete main@GMT-2026.12.25-06.00.00 main@monday --force`,
 		Args: args(1, -1), ValidArgsFunction: g.completeVolumeSnapshots,
 		RunE: func(c *cobra.Command, a []string) error {
 			deleted := []client.VolumeSnapshot{}
@@ -275,10 +275,10 @@ command deletes nothing.
 					return err
 				}
 			}
-			if !yes {
+			if !force {
 				names := strings.Trim(fmt.Sprint(deleted), "[]")
 				return hintf(failf(ashlar.Conflict, "nothing was deleted: the file versions that exist only in %s would be lost permanently", names),
-					"to confirm: ashlar snapshot delete %s --yes", names)
+					"to confirm: ashlar snapshot delete %s --force", names)
 			}
 			for _, s := range deleted {
 				if err := g.onSnapshots(c.Context(), s.Volume, "image snapshot delete", func(v *client.Volume) error { return v.DeleteSnapshot(s) }); err != nil {
@@ -294,6 +294,12 @@ command deletes nothing.
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
+	addSnapshotConsent(c, &force, "confirm the deletion")
 	return c
+}
+
+// addSnapshotConsent adds --force, and --yes, which is its name in release 0.10.0.
+func addSnapshotConsent(c *cobra.Command, force *bool, usage string) {
+	c.Flags().BoolVar(force, "force", false, usage)
+	c.Flags().BoolVar(force, "yes", false, "same as --force")
 }

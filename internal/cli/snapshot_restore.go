@@ -184,13 +184,14 @@ func warnOfSplitLinks(g *global, names []ashlar.Name) {
 }
 
 func newVolumeSnapshotRollbackCmd(g *global) *cobra.Command {
-	var yes bool
+	var force bool
 	var saveAs string
 	c := &cobra.Command{
 		Use: "rollback VOLUME@NAME", Short: "return a whole volume to a snapshot",
-		Long: `Returns all files of a volume to their state in a snapshot. Without --yes, the
-command changes nothing. It first takes a snapshot of the current state, so you
-can undo the rollback. All other snapshots are kept, and quotas do not change.
+		Long: `Returns all files of a volume to their state in a snapshot. Without --force,
+the command changes nothing. It first takes a snapshot of the current state, so
+you can undo the rollback. All other snapshots are kept, and quotas do not
+change.
 
 Stop the programs that use the volume first. Mounts stay connected, but their
 file operations wait during the rollback, and open files change under the
@@ -198,17 +199,17 @@ programs. Once the rollback has begun, the cluster completes it even if you
 interrupt the command. A volume with S3 buckets cannot be rolled back.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
-		Example: `  ashlar snapshot rollback main@before-upgrade --yes
-  ashlar snapshot rollback main@monday --save-as broken --yes`,
+		Example: `  ashlar snapshot rollback main@before-upgrade --force
+  ashlar snapshot rollback main@monday --save-as broken --force`,
 		Args: args(1, 1), ValidArgsFunction: g.completeVolumeSnapshots,
 		RunE: func(c *cobra.Command, a []string) error {
 			if err := checkNewSnapshotName(saveAs); err != nil {
 				return err
 			}
 			return g.onSnapshot(c.Context(), a[0], "image snapshot rollback", func(v *client.Volume, s client.VolumeSnapshot) error {
-				if !yes {
+				if !force {
 					return hintf(failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s", s.Volume, localTime(s.Created)),
-						"`ashlar snapshot diff %s` lists these changes; to confirm, stop the programs that use the volume and add --yes", s)
+						"`ashlar snapshot diff %s` lists these changes; to confirm, stop the programs that use the volume and add --force", s)
 				}
 				b := newBar(g, "metadata records restored", 0, false)
 				previous, err := v.Rollback(s, saveAs, func(records uint64) { b.set(records, 0) })
@@ -220,12 +221,12 @@ interrupt the command. A volume with S3 buckets cannot be rolled back.
 				case g.json:
 					return printJSON(g.Out, map[string]any{"snapshot": s, "previous": previous})
 				}
-				g.sayf("rolled volume %s back to snapshot %s; to undo this: ashlar snapshot rollback %s --yes", s.Volume, s, previous)
+				g.sayf("rolled volume %s back to snapshot %s; to undo this: ashlar snapshot rollback %s --force", s.Volume, s, previous)
 				return nil
 			})
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "confirm the rollback")
+	addSnapshotConsent(c, &force, "confirm the rollback")
 	c.Flags().StringVar(&saveAs, "save-as", "", "name for the snapshot of the current state (default: its time)")
 	return c
 }
