@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -257,17 +258,24 @@ stay unchanged. Replicas are added, moved or removed in the background. Run
 }
 
 func newPoolDeleteCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	c := &cobra.Command{
 		Use: "delete POOL", Short: "delete an empty pool",
 		Long: `Deletes a pool. The command fails if the pool still contains volumes or
-images. Its deleted volumes and images are removed from the trash permanently.
+images. If the trash has volumes or images of the pool, you must add --force,
+which deletes them permanently.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool delete scratch
-  ashlar volume delete tmp --force && ashlar pool delete scratch`,
+  ashlar volume delete tmp --force && ashlar pool delete scratch --force`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.admin(func(cl *admin.Conn) error {
+				if !force {
+					if err := checkPoolHasNoTrash(c.Context(), cl, a[0]); err != nil {
+						return err
+					}
+				}
 				err := cl.DeletePool(c.Context(), a[0])
 				if ashlar.KindOf(err) == ashlar.Busy {
 					err = hintf(err, "run `ashlar volume list` and `ashlar image list %s` to see the contents of the pool", a[0])
@@ -280,4 +288,28 @@ images. Its deleted volumes and images are removed from the trash permanently.
 			})
 		},
 	}
+	c.Flags().BoolVar(&force, "force", false, "permanently delete the pool's volumes and images that are in the trash")
+	return c
+}
+
+// checkPoolHasNoTrash fails if deleting a pool would erase volumes or images in the trash.
+func checkPoolHasNoTrash(ctx context.Context, conn *admin.Conn, pool string) error {
+	st, err := conn.Summary(ctx)
+	if err != nil || slices.ContainsFunc(st.Volumes, func(v ashlar.VolumeStatus) bool { return v.Pool == pool }) {
+		return err // the masters refuse to delete a pool with volumes
+	}
+	var kinds []string
+	if slices.ContainsFunc(st.DeletedVolumes, func(v ashlar.DeletedVolume) bool { return v.Pool == pool }) {
+		kinds = append(kinds, "volumes")
+	}
+	for _, i := range st.Images {
+		if i.Pool == pool && i.Trash.Entries > 0 {
+			kinds = append(kinds, "images")
+		}
+	}
+	if kinds == nil {
+		return nil
+	}
+	return hintf(failf(ashlar.Busy, "cannot delete pool %s: the trash has deleted %s of the pool", pool, strings.Join(kinds, " and ")),
+		"check them with `ashlar trash list --%s`, then add --force to delete them permanently", strings.Join(kinds, "` and `ashlar trash list --"))
 }
