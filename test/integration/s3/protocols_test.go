@@ -29,7 +29,7 @@ func TestObjectsAreFilesInEveryProtocol(t *testing.T) {
 
 	s.sh(awsFunction + `
 		head -c 20M /dev/urandom >data
-		aws s3 cp --quiet data s3://files/dir/object
+		aws s3 cp --no-progress data s3://files/dir/object
 		cmp data $FILES/dir/object
 		nfs-cat nfs://$ADDRESS/main/files/dir/object | cmp data
 		smbclient -N //$ADDRESS/files -c 'get dir/object by-smb'
@@ -39,8 +39,8 @@ func TestObjectsAreFilesInEveryProtocol(t *testing.T) {
 		nfs-cp data nfs://$ADDRESS/main/files/nfs
 		smbclient -N //$ADDRESS/files -c 'put data smb'
 		mv $FILES/dir $FILES/renamed
-		aws s3 sync --quiet s3://files copy
-		[ "$(find copy -type f | sort | xargs)" = "copy/mount copy/nfs copy/renamed/object copy/smb" ]
+		aws s3 sync --no-progress s3://files copy
+		find copy -type f | sort | diff - <(printf 'copy/%s\n' mount nfs renamed/object smb) || { ls -lR $FILES; aws s3 ls --recursive s3://files; false; }
 		for f in mount nfs smb renamed/object; do cmp data copy/$f; done`)
 
 	// A snapshot is readable in every file protocol, and is no part of a bucket.
