@@ -26,7 +26,7 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 BUILD       := CGO_ENABLED=0 GOFLAGS="-trimpath $$($(GO) env GOFLAGS)" $(GO)
 INTEGRATION := $(BUILD) test -tags integration
 
-.PHONY: help build run test test-full stages applications database-snapshots guests-long nfstest backup-peers smb-long bench-smb damage-all sim sim-scale chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak backup-scale entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
+.PHONY: help build run test test-full stages applications database-snapshots guests-long nfstest backup-peers trash-fill smb-long bench-smb damage-all sim sim-scale chaos chaos-disks chaos-iscsi chaos-nfs race lint bench bench-iscsi bench-nfs bench-nfs-guest bench-s3 scale catalog-scale scale-metadata stall stall-nfs soak backup-scale entries fuzz deps check vulnerabilities man dist packages clean crash placement-sites
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 18
@@ -109,6 +109,9 @@ bench-s3: deps build ## benchmark S3 against MinIO, SeaweedFS and a mount (fail 
 backup-peers: deps ## back up to Ashlar's S3 and to SeaweedFS, kill a node, destroy the cluster, and restore
 	scripts/deps.sh s3-peers
 	$(INTEGRATION) -count 1 -v -run TestBackupsIn ./test/integration/s3 -peers
+
+trash-fill: deps ## write and delete five times the capacity of a 3 GiB pool with the trash on
+	ASHLAR_TRASH_LONG=1 $(INTEGRATION) -count 1 -v -run FiveTimesAPool ./test/integration/operations
 
 smb-long: deps ## run the long SMB tests: smbtorture, every gateway failure, and Active Directory (a newer Samba, without smbtorture: SAMBA=debian13 or SAMBA=backports)
 	scripts/deps.sh domain

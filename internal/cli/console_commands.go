@@ -197,10 +197,10 @@ var offers = map[string]offer{
 	"smb user remove":      {grant: changes},
 
 	"snapshot create":          {grant: operates},
-	"snapshot delete":          {grant: destroys, flags: "yes"},
+	"snapshot delete":          {grant: destroys, flags: "force"},
 	"snapshot list":            {grant: shows, flags: "space"},
 	"snapshot restore":         {grant: destroys, flags: "to overwrite", silent: true},
-	"snapshot rollback":        {grant: destroys, flags: "save-as yes"},
+	"snapshot rollback":        {grant: destroys, flags: "save-as force"},
 	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace"},
 	"snapshot schedule list":   {grant: shows},
 	"snapshot schedule remove": {grant: destroys, flags: "delete-snapshots"},

@@ -52,6 +52,7 @@ var notOffered = map[string][]string{
 		"backup restore --endpoint", "backup restore --region", "backup restore --virtual-hosted", "backup restore --access-key", "backup restore --ca-file",
 	},
 	"is for a cluster without a leader": {"node force-quorum"},
+	"is another name for --force":       {"snapshot delete --yes", "snapshot rollback --yes"},
 }
 
 func TestConsoleHasEveryCommandOrSaysWhyNot(t *testing.T) {
