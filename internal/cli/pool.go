@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -258,24 +257,18 @@ stay unchanged. Replicas are added, moved or removed in the background. Run
 }
 
 func newPoolDeleteCmd(g *global) *cobra.Command {
-	var force bool
-	c := &cobra.Command{
+	return &cobra.Command{
 		Use: "delete POOL", Short: "delete an empty pool",
 		Long: `Deletes a pool. The command fails if the pool still contains volumes or
-images. If the trash has volumes or images of the pool, you must add --force,
-which deletes them permanently.
+images. Its deleted volumes and images are removed from the trash permanently.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar pool delete scratch
-  ashlar volume delete tmp --force && ashlar pool delete scratch --force`,
+  ashlar volume delete tmp --force && ashlar pool delete scratch`,
 		Args: args(1, 1),
 		RunE: func(c *cobra.Command, a []string) error {
 			return g.admin(func(cl *admin.Conn) error {
-				if !force {
-					if err := checkPoolHasNoTrash(c.Context(), cl, a[0]); err != nil {
-						return err
-					}
-				}
+				trashed := trashOfPool(c.Context(), cl, a[0])
 				err := cl.DeletePool(c.Context(), a[0])
 				if ashlar.KindOf(err) == ashlar.Busy {
 					err = hintf(err, "run `ashlar volume list` and `ashlar image list %s` to see the contents of the pool", a[0])
@@ -284,32 +277,30 @@ which deletes them permanently.
 					return err
 				}
 				g.sayf("deleted pool %s", a[0])
+				if len(trashed) > 0 {
+					g.sayf("also deleted from the trash, permanently: %s", strings.Join(trashed, ", "))
+				}
 				return nil
 			})
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "permanently delete the pool's volumes and images that are in the trash")
-	return c
 }
 
-// checkPoolHasNoTrash fails if deleting a pool would erase volumes or images in the trash.
-func checkPoolHasNoTrash(ctx context.Context, conn *admin.Conn, pool string) error {
+// trashOfPool describes the volumes and images of a pool that are in the trash. It returns nil after an error.
+func trashOfPool(ctx context.Context, conn *admin.Conn, pool string) (trashed []string) {
 	st, err := conn.Summary(ctx)
-	if err != nil || slices.ContainsFunc(st.Volumes, func(v ashlar.VolumeStatus) bool { return v.Pool == pool }) {
-		return err // the masters refuse to delete a pool with volumes
+	if err != nil {
+		return nil
 	}
-	var kinds []string
-	if slices.ContainsFunc(st.DeletedVolumes, func(v ashlar.DeletedVolume) bool { return v.Pool == pool }) {
-		kinds = append(kinds, "volumes")
+	for _, v := range st.DeletedVolumes {
+		if v.Pool == pool {
+			trashed = append(trashed, "volume "+v.Name)
+		}
 	}
 	for _, i := range st.Images {
 		if i.Pool == pool && i.Trash.Entries > 0 {
-			kinds = append(kinds, "images")
+			trashed = append(trashed, "the pool's images")
 		}
 	}
-	if kinds == nil {
-		return nil
-	}
-	return hintf(failf(ashlar.Busy, "cannot delete pool %s: the trash has deleted %s of the pool", pool, strings.Join(kinds, " and ")),
-		"check them with `ashlar trash list --%s`, then add --force to delete them permanently", strings.Join(kinds, "` and `ashlar trash list --"))
+	return trashed
 }

@@ -39,13 +39,11 @@ func splitSnapshot(arg string) (volume, name string) {
 	return strings.TrimSuffix(strings.TrimSuffix(volume, "/"), ":"), name
 }
 
-// checkNewSnapshotName refuses a name that looks like the directory of a snapshot from another time. The
-// masters accept such a name, because a received snapshot keeps its original time.
-func checkNewSnapshotName(name string) error {
+// warnOfTimeAsName warns of a name that looks like the directory of a snapshot from another time.
+func warnOfTimeAsName(g *global, name string) {
 	if _, err := time.Parse("GMT-2006.01.02-15.04.05", strings.TrimPrefix(name, "@")); err == nil {
-		return usagef("invalid snapshot name %q: names of this form show when a snapshot was taken; choose another name, or omit the name", name)
+		fmt.Fprintf(g.Err, "ashlar: warning: users will take the name %s for the time of the snapshot; without a name, a snapshot is named after its real time\n", name)
 	}
-	return nil
 }
 
 // onSnapshots runs fn with a volume. If the name belongs to an image, the error points to imageCommand.
@@ -147,9 +145,7 @@ The snapshot appears as /.snapshots/@GMT-TIME in the volume. If you give a NAME,
 		Args: args(1, 1), ValidArgsFunction: g.completeVolumeNames,
 		RunE: func(c *cobra.Command, a []string) error {
 			volume, name := splitSnapshot(a[0])
-			if err := checkNewSnapshotName(name); err != nil {
-				return err
-			}
+			warnOfTimeAsName(g, name)
 			return g.onSnapshots(c.Context(), volume, "image snapshot create", func(v *client.Volume) error {
 				s, err := v.CreateSnapshot(client.SnapshotOptions{Name: name})
 				switch {

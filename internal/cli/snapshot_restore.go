@@ -203,9 +203,7 @@ interrupt the command. A volume with S3 buckets cannot be rolled back.
   ashlar snapshot rollback main@monday --save-as broken --force`,
 		Args: args(1, 1), ValidArgsFunction: g.completeVolumeSnapshots,
 		RunE: func(c *cobra.Command, a []string) error {
-			if err := checkNewSnapshotName(saveAs); err != nil {
-				return err
-			}
+			warnOfTimeAsName(g, saveAs)
 			return g.onSnapshot(c.Context(), a[0], "image snapshot rollback", func(v *client.Volume, s client.VolumeSnapshot) error {
 				if !force {
 					return hintf(failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s", s.Volume, localTime(s.Created)),
