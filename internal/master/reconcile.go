@@ -20,6 +20,7 @@ import (
 	"github.com/ashlarfs/ashlar/internal/master/meta/document"
 	"github.com/ashlarfs/ashlar/internal/master/meta/event"
 	"github.com/ashlarfs/ashlar/internal/master/meta/key"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/master/meta/placement"
 	"github.com/ashlarfs/ashlar/internal/master/meta/session"
 	"github.com/ashlarfs/ashlar/internal/transport/trust"
@@ -167,7 +168,18 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 	}
 	r.report.Applied = true
 	members := r.newMembers(now)
-	return members, errors.Join(r.record(now), tx.Flush())
+	return members, errors.Join(r.noteTrash(), r.record(now), tx.Flush())
+}
+
+// noteTrash warns of entries in the trash. Restoring an entry changes nothing on the disks, so the
+// reconciliation cannot tell which entries were in use again.
+func (r *reconciliation) noteTrash() error {
+	all, err := namespace.Trashes(r.tx)
+	if slices.ContainsFunc(all, func(t namespace.TrashInfo) bool { return t.Entries > 0 || t.Deleted != nil }) {
+		r.note("anything that was restored from the trash after the restored metadata is in the trash again, and will expire; " +
+			"check `ashlar trash list` now, also with --images and with --volumes")
+	}
+	return err
 }
 
 // beginHistory ends the history of the metadata, and begins one that repeats none of the terms, log

@@ -4,6 +4,7 @@ package operations
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -36,7 +37,10 @@ func TestTheClusterIsRestoredAfterAllSystemDisksAreLost(t *testing.T) {
 	}
 	a := c.n(1).Admin()
 	a.Problem(wire.RiskMasterWaiting, "ashlar metadata restore")
-	c.n(1).Sh("until ashlar metadata restore | grep -q '3 responded'; do sleep 0.1; done; ashlar metadata restore --accept-data-loss")
+	report := c.n(1).Sh("until ashlar metadata restore | grep -q '3 responded'; do sleep 0.1; done; ashlar metadata restore --accept-data-loss")
+	if !strings.Contains(report, "is in the trash again") {
+		t.Errorf("the restore does not warn of the trash:\n%s", report)
+	}
 	a.Healthy()
 
 	changes := c.n(2).Sh("ashlar metadata changes")
