@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/leasing"
 	"github.com/ashlarfs/ashlar/internal/master/meta"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -57,6 +58,9 @@ func (l *lead) freezeTogether(ctx context.Context, needs []*meta.NeedCut, o *wir
 // makeFreezes is makeCut for freezes that begin and end together. After an error, driveCuts ends them.
 func (l *lead) makeFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
 	_, err := l.do(l.ctx, newRequest(func(tx *layered, _ *meta.Env) (wire.Message, string, error) {
+		if l.leasing.BeforeFreezes(o, needs) != nil { // a lease was granted after the evaluation
+			return nil, "", ashlar.E("begin snapshots", ashlar.Busy, "", nil)
+		}
 		for _, n := range needs {
 			if err := namespace.BeginCut(tx, n); err != nil {
 				tx.Rollback()
@@ -79,8 +83,24 @@ func (l *lead) makeFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
 	if wg.Wait(); l.ctx.Err() != nil {
 		return l.m.notLeader()
 	}
+	for {
+		err := l.finishFreezes(needs, o)
+		recall := leasing.AsRecall(err)
+		if recall == nil {
+			return err
+		}
+		end, err := l.awaitLeases(l.ctx, o.Session, recall) // on the directory that gets the clones
+		if err != nil {
+			return err
+		}
+		defer end()
+	}
+}
+
+// finishFreezes evaluates the operation and ends its freezes in one batch. After a *leasing.Recall they still last.
+func (l *lead) finishFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
 	var refusal error
-	_, err = l.do(l.ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
+	_, err := l.do(l.ctx, newRequest(func(tx *layered, env *meta.Env) (wire.Message, string, error) {
 		done := *env
 		done.CutDone = func(layer ashlar.LayerID, gen ashlar.Generation) bool {
 			return slices.ContainsFunc(needs, func(n *meta.NeedCut) bool { return n.Layer == layer && n.Gen == gen })
@@ -88,6 +108,9 @@ func (l *lead) makeFreezes(needs []*meta.NeedCut, o *wire.Operation) error {
 		var note string
 		if _, note, refusal = l.leasing.Evaluate(tx, &done, o); refusal != nil {
 			tx.Rollback()
+		}
+		if leasing.AsRecall(refusal) != nil {
+			return nil, "", refusal
 		}
 		for _, n := range needs {
 			if err := namespace.FinishCut(tx, env.Timestamp(), n.Layer); err != nil {

@@ -71,7 +71,12 @@ func (w *worker) useImageGroup() {
 			written <- err
 		}()
 		w.linger(10 * time.Millisecond)
-		err := k.SnapshotImages(ctx, groupImages[0]+tag, groupImages[1]+tag)
+		err := w.command(ctx, func(ctx context.Context, job *sdk.Client, _ *sdk.Volume) error {
+			return job.SnapshotImages(ctx, groupImages[0]+tag, groupImages[1]+tag)
+		})
+		if err != nil && ashlar.KindOf(err) == ashlar.Other && ctx.Err() == nil {
+			w.wrong("the snapshots %s failed with an internal error: %v", tag, err)
+		}
 		close(taken)
 		if werr := <-written; err != nil {
 			return errors.Join(err, werr)

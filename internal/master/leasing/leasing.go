@@ -141,6 +141,11 @@ func (t *Tables) Evaluate(tx Tx, env *meta.Env, o *wire.Operation) (wire.Message
 			return nil, "", err
 		}
 	}
+	if n, ok := errors.AsType[*namespace.NeedFreezes](err); ok {
+		if err := t.BeforeFreezes(o, n.List); err != nil {
+			return nil, "", err
+		}
+	}
 	if wire.ChangesSnapshots(o.Body) && err == nil { // the reply does not describe /.snapshots
 		if err := t.BeforeBackgroundChange(tx); err != nil {
 			tx.Rollback()

@@ -111,6 +111,19 @@ func (t *Tables) BeforeCut(tx meta.Tx, o *wire.Operation, n *meta.NeedCut) error
 	return nil
 }
 
+// BeforeFreezes is BeforeCut for the images of a namespace.NeedFreezes. It recalls the leases on all of them
+// together, so that no owner gets its lease back while another is waited for.
+func (t *Tables) BeforeFreezes(o *wire.Operation, needs []*meta.NeedCut) error {
+	var inos []ashlar.Inode
+	for _, n := range needs {
+		inos = append(inos, n.Inode)
+	}
+	if t.Leases.Blocked(o.Session, inos, ashlar.LeaseNone) {
+		return &Recall{Inodes: inos, Keep: ashlar.LeaseNone}
+	}
+	return nil
+}
+
 // BeforeBackgroundChange returns a *Recall if any client has cached an inode that tx has changed.
 func (t *Tables) BeforeBackgroundChange(tx Tx) error {
 	inos := tx.Touched()

@@ -35,7 +35,7 @@ func (o *op) cloneTogether(m *wire.CloneTogether) (wire.Message, error) {
 		if err != nil {
 			return nil, err
 		}
-		// Other files are written under leases, which this operation does not recall.
+		// Other files may share their data with volume snapshots, whose leases this operation does not recall.
 		if !isImageVolume(v) || c.Replace || slices.ContainsFunc(m.List[:n], func(x wire.Clone) bool { return x.Source == c.Source }) {
 			return nil, o.reject(ashlar.Invalid, "the request must name different images, and new files for their clones")
 		}
