@@ -280,3 +280,30 @@ func TestAFileIsGivenTheSizeThatItHas(t *testing.T) {
 	}
 	ok(t, h.Close(ctx))
 }
+
+func TestOnlyALaterWriteRemovesCapabilities(t *testing.T) {
+	const name = "security.capability"
+	for _, state := range []string{"open", "closed"} {
+		for _, mount := range []func(*filetest.Cluster) (*file.FS, *filetest.Client){newBehind, newFS} {
+			c := filetest.New()
+			fs, _ := mount(c)
+			other, _ := newFS(c)
+			h := create(t, fs, "program")
+			ok(t, h.WriteAt(ctx, []byte("contents"), 0))
+			if state == "closed" {
+				ok(t, h.Close(ctx))
+			}
+			ok(t, fs.SetXattr(ctx, root, h.Inode(), name, make([]byte, 20), 0))
+			_, err := fs.SetAttr(ctx, root, &wire.SetAttr{Inode: h.Inode(), Valid: wire.SetMtime, Mtime: 1})
+			ok(t, errors.Join(err, fs.Sync(ctx)))
+			if _, err := other.GetXattr(ctx, root, h.Inode(), name); err != nil {
+				t.Errorf("%s: an earlier write has removed the capabilities: %v", state, err)
+			}
+			w := open(t, fs, "program", rw)
+			ok(t, errors.Join(w.WriteAt(ctx, []byte("other"), 0), w.Sync(ctx, false)))
+			if _, err := other.GetXattr(ctx, root, h.Inode(), name); !errors.Is(err, ashlar.NoAttr) {
+				t.Errorf("%s: a later write has left the capabilities: %v", state, err)
+			}
+		}
+	}
+}

@@ -132,7 +132,14 @@ func (fs *FS) SetXattr(ctx context.Context, cred ashlar.Cred, ino ashlar.Inode, 
 		return ashlar.E("setxattr", ashlar.TooBig, name, nil)
 	}
 	if i := fs.files.state(ino); i != nil && name == names.Capability {
+		// A commit removes the capabilities, so the earlier writes must be committed first.
 		i.notBare()
+		if err := i.flush(ctx, false); err != nil {
+			return err
+		}
+		if err := i.commit(ctx); err != nil {
+			return err
+		}
 	}
 	m := &wire.SetXattr{Inode: ino, Name: name, Value: slices.Clone(value), Flags: flags}
 	if _, ok := fs.ChangeHere(&cred, m); ok {
