@@ -140,7 +140,9 @@ func (r *reconciliation) matchFiles(ctx context.Context, now int64, groups []pla
 	if err := r.scanDisks(ctx, run, groups); err != nil {
 		return err
 	}
-	r.report.Changes, err = run.Finish()
+	if r.report.Changes, err = run.Finish(); run.DoubtsSnapshots() {
+		r.note("`ashlar metadata changes` lists volume snapshots as written; they are intact unless you had deleted them after the restored metadata, and in that case delete them again")
+	}
 	return err
 }
 

@@ -168,6 +168,7 @@ func (r *Run) successor(i *namespace.Inode, depth int) ashlar.LayerID {
 // trail is what happened on the way from a file's old top layer to its new one.
 type trail struct {
 	written   int64 // time of the last write, or 0
+	newer     bool  // a layer over the old one was written
 	truncated bool
 	frozen    bool
 	complete  bool // no layer of the way is gone
@@ -184,11 +185,11 @@ func (r *Run) trailOf(i *namespace.Inode, top ashlar.LayerID) (t trail) {
 		}
 		t.frozen = t.frozen || !t.complete && slices.ContainsFunc(l.parts, func(p part) bool { return p.stacked })
 		t.truncated = t.truncated || l.gen() > gen && l.gen() != wire.GenerationMerged
-		if t.written = max(t.written, l.written); l.noted != i.Attr.Mtime {
-			t.written = max(t.written, l.noted)
-		} else if l.noted != 0 && r.images[i.Volume] && id == i.Object.Layer { // a write to an image leaves its mtime
-			t.written = max(t.written, l.noted)
+		written := l.written
+		if l.noted != i.Attr.Mtime || r.images[i.Volume] && id == i.Object.Layer { // a write to an image leaves its mtime
+			written = max(written, l.noted)
 		}
+		t.written, t.newer = max(t.written, written), t.newer || written != 0 && !t.complete
 		if parent := l.parent(); parent < id {
 			id = parent
 		} else {
@@ -239,7 +240,11 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	}
 	if len(changes) > 0 {
 		c.Modified = cmp.Or(t.written, r.Now)
-		r.protectSnapshots(i, top)
+		if t.complete && !t.newer && !t.truncated && end <= i.Attr.Size {
+			r.doubtSnapshots(i)
+		} else {
+			r.protectSnapshots(i, top)
+		}
 	}
 	if t.frozen {
 		changes = append(changes, ashlar.ChangeSnapshotted)

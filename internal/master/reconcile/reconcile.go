@@ -8,6 +8,7 @@ package reconcile
 
 import (
 	"encoding/binary"
+	"maps"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -52,16 +53,16 @@ type Run struct {
 	images  map[ashlar.VolumeID]bool // by volume: whether it holds images
 	imageOf map[ashlar.Inode]image   // by the file that holds its data
 	counts  map[string]uint64
-	// deletedSnapshots has the paths of the volume snapshots whose data is gone.
-	deletedSnapshots []string
-	err              error // the first; it ends the run at the next flush
+	// snapshots has the kind of change of the volume snapshots that are deleted or in doubt, by path.
+	snapshots map[string]string
+	err       error // the first; it ends the run at the next flush
 }
 
 // New begins a run.
 func New(c Config) *Run {
 	r := &Run{
 		Config: c, groups: map[ashlar.PGID]*placement.GroupSource{}, pools: map[uint32][]ashlar.PGID{},
-		images: map[ashlar.VolumeID]bool{}, imageOf: map[ashlar.Inode]image{}, counts: map[string]uint64{},
+		images: map[ashlar.VolumeID]bool{}, imageOf: map[ashlar.Inode]image{}, counts: map[string]uint64{}, snapshots: map[string]string{},
 	}
 	for i := range c.Groups {
 		g := &c.Groups[i]
@@ -90,6 +91,11 @@ func (r *Run) Finish() (map[string]uint64, error) {
 	}
 	r.storeChanges()
 	return r.counts, r.flush()
+}
+
+// DoubtsSnapshots reports whether Finish has kept a volume snapshot that may show newer data.
+func (r *Run) DoubtsSnapshots() bool {
+	return slices.Contains(slices.Collect(maps.Values(r.snapshots)), ashlar.ChangeWritten)
 }
 
 func (r *Run) check(err error) {
@@ -181,9 +187,9 @@ func (r *Run) storeChanges() {
 		return ok
 	}
 	var n uint64
-	for _, path := range r.deletedSnapshots {
-		key.Store(r.Meta, key.Changed(n), &Change{ashlar.ChangedFile{Name: path, Changes: []string{ashlar.ChangeDeleted}}})
-		r.counts[ashlar.ChangeDeleted]++
+	for _, path := range slices.Sorted(maps.Keys(r.snapshots)) {
+		key.Store(r.Meta, key.Changed(n), &Change{ashlar.ChangedFile{Name: path, Changes: []string{r.snapshots[path]}}})
+		r.counts[r.snapshots[path]]++
 		n++
 	}
 	for cursor := []byte{}; cursor != nil && len(r.counts) > 0 && r.flush() == nil; {

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
@@ -17,6 +18,9 @@ func (r *Run) protectSnapshots(i *namespace.Inode, top ashlar.LayerID) {
 			return
 		}
 		if old := r.unchangedTop(i, i.Object.Layer, top); old != 0 {
+			if r.trailOf(i, old).written != 0 {
+				r.doubtSnapshots(i)
+			}
 			object := wire.Object{Layer: old, Gen: r.layer(old).gen(), Layout: i.Object.Layout}
 			if old == i.Object.Layer {
 				object.Gen = max(object.Gen, i.Object.Gen)
@@ -29,7 +33,20 @@ func (r *Run) protectSnapshots(i *namespace.Inode, top ashlar.LayerID) {
 	}
 	paths, err := namespace.DeleteSnapshotsWith(r.Meta, r.Now, i)
 	r.check(err)
-	r.deletedSnapshots = append(r.deletedSnapshots, paths...)
+	for _, path := range paths {
+		r.snapshots[path] = ashlar.ChangeDeleted
+	}
+}
+
+// doubtSnapshots lists the snapshots that share a layer whose chunks are newer than the metadata, and keeps
+// them. A repair or a rebalancing makes chunks newer too. A client can have written to the layer only
+// if those snapshots were deleted after the backup.
+func (r *Run) doubtSnapshots(i *namespace.Inode) {
+	paths, err := namespace.SnapshotsWith(r.Meta, i)
+	r.check(err)
+	for _, path := range paths {
+		r.snapshots[path] = cmp.Or(r.snapshots[path], ashlar.ChangeWritten)
+	}
 }
 
 // keepSnapshots is protectSnapshots for a file without chunks that may never have been written. Such a
@@ -52,14 +69,14 @@ func (r *Run) holderTop(holder *namespace.Inode) ashlar.LayerID {
 	return r.unchangedTop(holder, id, 0)
 }
 
-// unchangedTop returns a free top layer, at or over a layer, that shows the data that the metadata
-// knows of a file. It returns 0 if there is none. A freeze gives its higher layer to the snapshots.
+// unchangedTop returns a free top layer, at or over a layer, that adds nothing to the layer that the
+// metadata knows of a file. It returns 0 if there is none. A freeze gives its higher layer to the snapshots.
 func (r *Run) unchangedTop(i *namespace.Inode, id, except ashlar.LayerID) ashlar.LayerID {
 	l := r.layer(id)
 	if id == except || !r.live(id, l) || r.takenBy(id) != 0 || r.unfinishedFreeze(id, l) != nil {
 		return 0
 	}
-	if t := r.trailOf(i, id); !t.complete || t.written != 0 || t.truncated {
+	if t := r.trailOf(i, id); !t.complete || t.newer || t.truncated {
 		return 0
 	}
 	children := r.children(id)

@@ -62,7 +62,7 @@ func TestOnlyTheSnapshotsWhoseDataHasChangedAreDeletedByARestore(t *testing.T) {
 	w.snapshot("third")
 	w.backUp()
 	w.chunk(1, kept.Object.Layer, 0, 10, kept.Attr.Inode, backedUp-1)
-	w.chunk(1, written.Object.Layer, 0, 10, written.Attr.Inode, backedUp+1)
+	w.chunk(1, written.Object.Layer, 0, 20, written.Attr.Inode, backedUp+1)
 	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeDeleted: 2}) // a snapshot and a holder
 	w.wantInSnapshot(first, kept, kept.Object.Layer, 10)
 	var listed []string
@@ -79,6 +79,28 @@ func TestOnlyTheSnapshotsWhoseDataHasChangedAreDeletedByARestore(t *testing.T) {
 	list := w.do(&wire.ListSnapshots{Volume: namespace.VolumeOfInode(&w.meta, w.root)}).(*wire.SnapshotList)
 	if len(list.List) != 2 || list.List[0].Name != "first" || list.List[1].Name != "second" {
 		t.Errorf("the snapshots are %+v", list.List)
+	}
+}
+
+// The chunk files are newer than the backup, because a disk was rebuilt since.
+func TestCopiedChunksCostNoSnapshot(t *testing.T) {
+	w := newWorld(t)
+	files := []*wire.Entry{w.file("unchanged", 10), w.file("deleted", 10), w.file("written", 10)}
+	s := w.snapshot("monday")
+	w.do(&wire.Remove{Parent: w.root, Name: "deleted"})
+	head := w.backUp()
+	for _, f := range files {
+		w.chunk(1, f.Object.Layer, 0, 10, f.Attr.Inode, backedUp+1)
+	}
+	w.gen(1, files[2].Object.Layer, 2)
+	w.stack(1, files[2].Object.Layer, head, head+1)
+	w.chunk(1, head, 0, 20, files[2].Attr.Inode, backedUp+1)
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 4, ashlar.ChangeSnapshotted: 1}) // the files and the snapshot
+	w.wantInSnapshot(s, files[0], files[0].Object.Layer, 10)
+	w.wantInSnapshot(s, files[1], files[1].Object.Layer, 10)
+	w.wantInSnapshot(s, files[2], head+1, 10)
+	if i := w.lookup("unchanged"); !namespace.SharesData(&w.meta, i.Attr.Inode) {
+		t.Error("a write to the unchanged file would change the snapshot")
 	}
 }
 

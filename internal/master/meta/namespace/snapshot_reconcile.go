@@ -102,6 +102,30 @@ func KeepForSnapshots(tx key.Tx, now int64, i *Inode, object wire.Object) (ashla
 	return holder, cmp.Or(err, o.damage)
 }
 
+// SnapshotsWith returns the paths of the named snapshots that have the data of a live file or of a holder.
+func SnapshotsWith(tx key.Tx, i *Inode) ([]string, error) {
+	o := offlineOp(tx, 0)
+	with, _, err := o.snapshotsWithData(i)
+	if err != nil {
+		return nil, err
+	}
+	return o.snapshotPaths(with)
+}
+
+// snapshotPaths omits the snapshots without a name.
+func (o *op) snapshotPaths(list []*Snapshot) (paths []string, err error) {
+	for _, s := range list {
+		if s.Name != "" {
+			path, err := o.snapshotPath(s)
+			if err != nil {
+				return nil, err
+			}
+			paths = append(paths, path)
+		}
+	}
+	return paths, nil
+}
+
 // DeleteSnapshotsWith deletes the snapshots that have the data of a live file or of a holder, because
 // that data is gone. It returns the paths of those that have names.
 func DeleteSnapshotsWith(tx key.Tx, now int64, i *Inode) (paths []string, err error) {
@@ -126,13 +150,10 @@ func DeleteSnapshotsWith(tx key.Tx, now int64, i *Inode) (paths []string, err er
 		if s.ID == r.Target || s.ID == r.Safety {
 			continue // the namespace is inconsistent until the rollback has ended, and the file is listed as changed
 		}
-		if gone = append(gone, s); s.Name != "" {
-			path, err := o.snapshotPath(s)
-			if err != nil {
-				return nil, err
-			}
-			paths = append(paths, path)
-		}
+		gone = append(gone, s)
+	}
+	if paths, err = o.snapshotPaths(gone); err != nil {
+		return nil, err
 	}
 	return paths, o.retire(i.Volume, all, gone...)
 }
