@@ -35,7 +35,7 @@ func (l *leases) learnAnnounced(asked uint64, m wire.Message, e *wire.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ino := e.Attr.Inode
-	if x := l.m[ino]; x != nil && x.mode == ashlar.LeaseExclusive && asked > l.allVoid && asked > l.voids[ino] {
+	if x := l.m[ino]; x != nil && x.mode == ashlar.LeaseExclusive && !l.voids.outdated(ino, asked) {
 		x.announced = true
 	}
 }

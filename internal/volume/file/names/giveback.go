@@ -211,7 +211,7 @@ func (t *Tree) Returned(inos []ashlar.Inode) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, ino := range inos {
-		l.void(ino)
+		l.voids.add(ino, l.asks)
 		x := l.m[ino]
 		if x == nil {
 			continue
@@ -364,8 +364,7 @@ func (t *Tree) LoseLeases(suspended ...ashlar.Inode) {
 			lost = append(lost, x)
 		}
 	}
-	l.allVoid = l.asks
-	clear(l.voids)
+	l.voids.addAll(l.asks)
 	l.journal.replay.upTo = l.journal.made
 	l.mu.Unlock()
 	t.work.Go(func() {

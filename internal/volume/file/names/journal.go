@@ -262,7 +262,7 @@ func (t *Tree) journaled(part []*entry, r *wire.JournalReply) int {
 			born = append(born, e)
 		}
 		if x := l.m[e.Closed]; res.Gone && x != nil && x.giving == nil {
-			l.void(e.Closed)
+			l.voids.add(e.Closed, l.asks)
 			l.remove(x)
 		}
 	}

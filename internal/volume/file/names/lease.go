@@ -21,9 +21,6 @@ const (
 	evictBatch = 1024
 	// evictLook is how many leases are looked at for that.
 	evictLook = 4 * evictBatch
-	// voidsMax is how many inodes are remembered of which answers under way may
-	// give no lease.
-	voidsMax = 4096
 	// ContendedFor is how long no lease is asked to be exclusive after others were
 	// found to have it.
 	ContendedFor = time.Second
@@ -37,8 +34,7 @@ type leases struct {
 	// asks counts operations asked. An answer gives no lease if it was asked
 	// before its inode's lease was given back, or before all were.
 	asks     uint64
-	voids    map[ashlar.Inode]uint64
-	allVoid  uint64
+	voids    voids
 	evicting bool
 	// downgrading says that a scan of downgrade is scheduled.
 	downgrading bool
@@ -118,7 +114,7 @@ type giving struct {
 }
 
 func (l *leases) init() {
-	l.m, l.voids = map[ashlar.Inode]*Lease{}, map[ashlar.Inode]uint64{}
+	l.m = map[ashlar.Inode]*Lease{}
 	l.waiting = map[ashlar.Inode][]*Demand{}
 	l.changing = map[place]int{}
 	l.counts.running = map[ashlar.Inode]int{}
@@ -131,16 +127,6 @@ func (l *leases) ask() uint64 {
 	defer l.mu.Unlock()
 	l.asks++
 	return l.asks
-}
-
-// void makes answers that are under way give no lease on an inode. mu must be
-// held.
-func (l *leases) void(ino ashlar.Inode) {
-	if len(l.voids) >= voidsMax {
-		l.allVoid = l.asks
-		clear(l.voids)
-	}
-	l.voids[ino] = l.asks
 }
 
 // firm returns an inode's lease if answers may be given under it. mu must be
@@ -331,7 +317,7 @@ func (t *Tree) learn(asked uint64, a *ashlar.Attr, o *wire.Object, mode ashlar.L
 	l := &t.leases
 	l.mu.Lock()
 	x := l.m[a.Inode]
-	if mode != ashlar.LeaseNone && asked > l.allVoid && asked > l.voids[a.Inode] {
+	if mode != ashlar.LeaseNone && !l.voids.outdated(a.Inode, asked) {
 		if x == nil {
 			x = &Lease{ino: a.Inode}
 			l.m[a.Inode] = x
@@ -462,8 +448,7 @@ func (t *Tree) Leases() []wire.HeldLease {
 	l := &t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.allVoid = l.asks
-	clear(l.voids)
+	l.voids.addAll(l.asks)
 	out := make([]wire.HeldLease, 0, len(l.m))
 	for ino, x := range l.m {
 		if x.mode != ashlar.LeaseNone {

@@ -85,7 +85,7 @@ func (t *Tree) askRaise(ctx context.Context, asked uint64, want []ashlar.Inode) 
 	}
 	for _, ino := range r.Inodes {
 		x := l.m[ino]
-		if x == nil || x.giving != nil || x.mode != ashlar.LeaseShared || asked <= l.allVoid || asked <= l.voids[ino] {
+		if x == nil || x.giving != nil || x.mode != ashlar.LeaseShared || l.voids.outdated(ino, asked) {
 			continue
 		}
 		x.mode, x.contended = ashlar.LeaseExclusive, 0

@@ -56,7 +56,7 @@ func (l *leases) reclaimed(asked uint64, ino ashlar.Inode, mode ashlar.LeaseMode
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.m[ino]
-	if x.giving != nil || asked <= l.allVoid || asked <= l.voids[ino] {
+	if x.giving != nil || l.voids.outdated(ino, asked) {
 		return false
 	}
 	x.mode = mode
