@@ -171,6 +171,8 @@ type snapshot struct {
 	links map[ashlar.Inode]*linked // files with several names
 	// unlinked has the files with several names that a restore has replaced, with one of the replaced names.
 	unlinked map[ashlar.Inode]string
+	// separated has the names that became separate files, because their hard links are under another quota.
+	separated []string
 }
 
 func (v *Volume) newSnapshot(made func(string)) *snapshot {
@@ -192,6 +194,9 @@ type linked struct {
 	inode ashlar.Inode
 	err   error
 	kept  atomic.Bool // inode is the live file, which a restore has found unchanged
+
+	mu     sync.Mutex
+	others []ashlar.Inode // further clones, one for each other quota that has a name of the file
 }
 
 func (s *snapshot) linkedOf(src ashlar.Inode) *linked {
@@ -327,11 +332,39 @@ func (s *snapshot) file(a *ashlar.Attr, src string, dst entry) error {
 	if l.err != nil || first {
 		return l.err
 	}
-	_, err := s.v.fs.Link(s.v.ctx, s.v.cred, l.inode, dst.dir, dst.name)
+	if err := s.link(l.inode, src, dst); !errors.Is(err, ashlar.CrossVolume) {
+		return err
+	}
+	return s.fileInOtherQuota(l, a, src, dst)
+}
+
+func (s *snapshot) link(ino ashlar.Inode, src string, dst entry) error {
+	_, err := s.v.fs.Link(s.v.ctx, s.v.cred, ino, dst.dir, dst.name)
 	if err == nil {
 		s.made(src)
 	}
 	return err
+}
+
+// fileInOtherQuota makes a name that cannot be a hard link of the first name. The names under one
+// quota share one clone.
+func (s *snapshot) fileInOtherQuota(l *linked, a *ashlar.Attr, src string, dst entry) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, ino := range l.others {
+		if err := s.link(ino, src, dst); !errors.Is(err, ashlar.CrossVolume) {
+			return err
+		}
+	}
+	ino, err := s.leaf(a, src, dst)
+	if err != nil {
+		return err
+	}
+	l.others = append(l.others, ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.separated = append(s.separated, src)
+	return nil
 }
 
 func (s *snapshot) leaf(a *ashlar.Attr, src string, dst entry) (_ ashlar.Inode, err error) {

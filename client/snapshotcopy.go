@@ -167,9 +167,20 @@ func (s *snapshot) keeps(a, live *ashlar.Attr) bool {
 	return l.kept.Load()
 }
 
-// reportSplit calls split for each replaced file that still has a name. The restore has put the path src at dst.
-func (s *snapshot) reportSplit(src, dst string, split func(name string)) {
-	if split == nil {
+// reportSplit reports the files that have lost a hard link. The restore has put the path src at dst.
+func (s *snapshot) reportSplit(src, dst string, o RestoreOptions) {
+	restored := func(name string) string {
+		if src != "." {
+			name = strings.TrimPrefix(name, src)
+		}
+		return path.Join(dst, name)
+	}
+	if o.QuotaSplit != nil {
+		for _, name := range s.separated {
+			o.QuotaSplit(restored(name))
+		}
+	}
+	if o.LinkSplit == nil {
 		return
 	}
 	v, end := s.v.forCleanup()
@@ -178,10 +189,7 @@ func (s *snapshot) reportSplit(src, dst string, split func(name string)) {
 		if e, err := v.fs.Entry(v.ctx, v.cred, ino); isGone(err) || err == nil && e.Attr.Nlink == 0 {
 			continue
 		}
-		if src != "." {
-			name = strings.TrimPrefix(name, src)
-		}
-		split(path.Join(dst, name))
+		o.LinkSplit(restored(name))
 	}
 }
 
@@ -208,6 +216,9 @@ type RestoreOptions struct {
 	// LinkSplit, if set, is called with the path of each replaced file that had a hard link which was not
 	// restored. That link keeps the newer contents, and is a separate file from then on.
 	LinkSplit func(name string)
+	// QuotaSplit, if set, is called with the path of each file that was restored as a separate file,
+	// because its other hard links are under another quota.
+	QuotaSplit func(name string)
 }
 
 // RestoreFrom clones a file or a directory tree out of a snapshot. It copies no data, and keeps
@@ -238,7 +249,7 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	}
 	s := v.newSnapshot(o.Restored)
 	s.overwrite = true
-	defer s.reportSplit(name, dst, o.LinkSplit)
+	defer s.reportSplit(name, dst, o)
 	if home, err := past.find(v.ctx, path.Join(name, SnapshotsDir), false); err == nil && live.attr.Inode == v.root {
 		s.skip = home.Inode
 	}

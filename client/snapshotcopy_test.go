@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/sys/acl"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -146,6 +147,33 @@ func TestACloneReportsThatItIsNotAtomic(t *testing.T) {
 		ok(t, x.v.SnapshotTree("a/tree", "atomic", o))
 		if len(causes) != 1 || !errors.Is(causes[0], ashlar.Unsupported) {
 			t.Errorf("the clones have reported %v", causes)
+		}
+	})
+}
+
+func TestARestoreSplitsHardLinksAtAQuota(t *testing.T) {
+	withSnapshots(t, func(t *testing.T, x *scheduling) {
+		names := []string{"a/tree/one", "a/tree/link", "a/tree/deep/link1", "a/tree/deep/link2"}
+		for _, name := range names[1:] {
+			ok(t, x.v.Link(names[0], name))
+		}
+		ok(t, x.v.SetQuota("a/tree/deep", Limits{Bytes: new(uint64(1 << 30))}))
+		x.mu.Lock()
+		_, err := namespace.Recount(&x.mem, 100)
+		x.mem.Commit()
+		x.mu.Unlock()
+		ok(t, err)
+		s := x.snapshot()
+		ok(t, x.v.Chmod(names[0], 0o600))
+		var split []string
+		ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{Overwrite: true, QuotaSplit: func(name string) { split = append(split, name) }}))
+		for _, name := range names {
+			if a := x.attr(name); a.Mode != 0o640 || a.Nlink != 2 {
+				t.Errorf("%s has the mode %o and %d links", name, a.Mode, a.Nlink)
+			}
+		}
+		if len(split) != 1 {
+			t.Errorf("the restore has reported %v as split", split)
 		}
 	})
 }

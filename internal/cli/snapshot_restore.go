@@ -149,13 +149,17 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 		count.Add(1)
 		b.add(1)
 	}
-	var split []ashlar.Name
+	var split, separated []ashlar.Name
 	o.LinkSplit = func(name string) { split = append(split, ashlar.Name(s.Volume+":/"+name)) }
+	o.QuotaSplit = func(name string) { separated = append(separated, ashlar.Name(s.Volume+":/"+name)) }
 	if err = v.RestoreFrom(s, name, o); err == nil {
 		err = v.Sync()
 	}
 	b.done(err)
-	warnOfSplitLinks(g, split)
+	warnOfFiles(g, split, "these files had hard links that were not restored; those links are now separate files with the newer contents",
+		"link them again with `ln -f`, or restore a directory that contains all their links")
+	warnOfFiles(g, separated, "these files were restored as separate files, because their other hard links are under another quota",
+		"if you need the links, remove the quota with `ashlar quota remove`, restore again, and set the quota again")
 	to := s.Volume + ":" + path.Join("/", o.To)
 	switch {
 	case errors.Is(err, ashlar.Exist):
@@ -171,16 +175,16 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 	return nil
 }
 
-// warnOfSplitLinks lists the restored files that have lost a hard link.
-func warnOfSplitLinks(g *global, names []ashlar.Name) {
+// warnOfFiles prints a warning with a list of files, unless the list is empty.
+func warnOfFiles(g *global, names []ashlar.Name, warning, next string) {
 	if len(names) == 0 {
 		return
 	}
-	fmt.Fprintln(g.Err, "ashlar: warning: these files had hard links that were not restored; those links are now separate files with the newer contents")
+	fmt.Fprintln(g.Err, "ashlar: warning:", warning)
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		fmt.Fprintln(g.Err, "   ", ashlar.Printable(string(name)))
 	}
-	fmt.Fprintln(g.Err, "  next: link them again with `ln -f`, or restore a directory that contains all their links")
+	fmt.Fprintln(g.Err, "  next:", next)
 }
 
 func newVolumeSnapshotRollbackCmd(g *global) *cobra.Command {
