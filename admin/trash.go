@@ -35,6 +35,8 @@ type TrashFilter struct {
 	Path string
 	// Since and Until bound the time of deletion. A zero time is no bound.
 	Since, Until time.Time
+	// ID, unless 0, selects one of the entries at Path. A directory is restored or deleted with its contents.
+	ID uint64
 }
 
 func (f *TrashFilter) path() string { return path.Clean("/" + f.Path) }
@@ -125,6 +127,9 @@ func (c *Conn) Trash(ctx context.Context, f TrashFilter, limit int) ([]TrashEntr
 		if err != nil {
 			return nil, err
 		}
+		if f.ID != 0 && (e.ID != f.ID || e.Path != f.path()) {
+			continue
+		}
 		list = append(list, TrashEntry{
 			ID: e.ID, Path: e.Path, Type: typeWord(e.Type), Size: e.Size, Owner: e.Owner, Deleted: time.Unix(0, e.Deleted).UTC(),
 			DeletedBy: e.DeletedBy, Damaged: e.Damaged,
@@ -166,6 +171,9 @@ func (c *Conn) selectTrash(ctx context.Context, f TrashFilter) (*trashJob, error
 			return nil, err
 		}
 		job.entries = append(job.entries, e)
+	}
+	if f.ID != 0 {
+		job.entries = newestTree(job.entries, f)
 	}
 	return job, nil
 }
@@ -209,7 +217,7 @@ func (c *Conn) RestoreTrash(ctx context.Context, f TrashFilter, o RestoreOptions
 		return done, err
 	}
 	if o.To != "" {
-		job.entries = newestTree(job.entries, f.path())
+		job.entries = newestTree(job.entries, f)
 	}
 	if len(job.entries) == 0 {
 		err := ashlar.E("restore", ashlar.NotExist, f.String(), errors.New("the trash has no matching entry"))
@@ -242,9 +250,10 @@ func (r *TrashRestore) add(e *wire.TrashEntry, result wire.TrashResult) {
 	}
 }
 
-// newestTree returns the newest entry at a path, followed by the entries that were below that very directory.
-func newestTree(entries []*wire.TrashEntry, top string) []*wire.TrashEntry {
-	first := slices.IndexFunc(entries, func(e *wire.TrashEntry) bool { return e.Path == top })
+// newestTree returns the newest entry with the path and ID of a filter, followed by the entries that were below that very directory.
+func newestTree(entries []*wire.TrashEntry, f TrashFilter) []*wire.TrashEntry {
+	top := f.path()
+	first := slices.IndexFunc(entries, func(e *wire.TrashEntry) bool { return e.Path == top && (f.ID == 0 || e.ID == f.ID) })
 	if first < 0 {
 		return nil
 	}

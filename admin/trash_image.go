@@ -16,6 +16,7 @@ import (
 
 // DeletedImage describes an image in the trash. client.Client.RestoreImage restores it.
 type DeletedImage struct {
+	ID        uint64    `json:"id"`        // tells deleted images of one name apart
 	Pool      string    `json:"pool"`      // pool that stores the data
 	Name      string    `json:"name"`      // name at the time of deletion
 	UUID      string    `json:"uuid"`      // identifies the image
@@ -76,7 +77,7 @@ func (c *Conn) DeletedImages(ctx context.Context) ([]DeletedImage, error) {
 				continue
 			}
 			images = append(images, DeletedImage{
-				Pool: pool.Pool, Name: doc.Name, UUID: doc.UUID, Size: doc.Size, Deleted: time.Unix(0, e.Deleted).UTC(), Damaged: e.Damaged,
+				ID: e.ID, Pool: pool.Pool, Name: doc.Name, UUID: doc.UUID, Size: doc.Size, Deleted: time.Unix(0, e.Deleted).UTC(), Damaged: e.Damaged,
 				Entries: map[ashlar.Inode]uint64{e.Inode: e.ID}, Record: e.Image, volume: volume,
 			})
 		}
@@ -95,12 +96,17 @@ func (c *Conn) DeletedImages(ctx context.Context) ([]DeletedImage, error) {
 // DeletedImagesNamed returns the images in the trash that were named [POOL/]NAME, the most recently
 // deleted first. It fails with [ashlar.NotExist] if there is none.
 func (c *Conn) DeletedImagesNamed(ctx context.Context, name string) ([]DeletedImage, error) {
+	return c.DeletedImagesByID(ctx, name, 0)
+}
+
+// DeletedImagesByID is [Conn.DeletedImagesNamed] for the image with an ID. The ID 0 matches all images of the name.
+func (c *Conn) DeletedImagesByID(ctx context.Context, name string, id uint64) ([]DeletedImage, error) {
 	if !strings.Contains(name, "/") {
 		name = state.DefaultPool + "/" + name
 	}
 	list, err := c.DeletedImages(ctx)
-	if list = slices.DeleteFunc(list, func(i DeletedImage) bool { return i.Path() != name }); err == nil && len(list) == 0 {
-		err = ashlar.E("image", ashlar.NotExist, name, errors.New("the trash has no image of this name"))
+	if list = slices.DeleteFunc(list, func(i DeletedImage) bool { return i.Path() != name || id != 0 && i.ID != id }); err == nil && len(list) == 0 {
+		err = ashlar.E("image", ashlar.NotExist, name, notInTrash("image", id))
 		err = cmderr.Hintf(err, "`ashlar trash list --images` lists the deleted images")
 	}
 	return list, err
@@ -108,14 +114,19 @@ func (c *Conn) DeletedImagesNamed(ctx context.Context, name string) ([]DeletedIm
 
 // EraseDeletedImage permanently deletes all images in the trash that were named [POOL/]NAME.
 func (c *Conn) EraseDeletedImage(ctx context.Context, name string) error {
-	list, err := c.DeletedImagesNamed(ctx, name)
+	return c.EraseDeletedImageByID(ctx, name, 0)
+}
+
+// EraseDeletedImageByID is [Conn.EraseDeletedImage] for the image with an ID. The ID 0 matches all images of the name.
+func (c *Conn) EraseDeletedImageByID(ctx context.Context, name string, id uint64) error {
+	list, err := c.DeletedImagesByID(ctx, name, id)
 	if err != nil {
 		return err
 	}
 	job := &trashJob{volume: list[0].volume, subject: "image " + list[0].Path()}
 	for _, i := range list {
-		for _, id := range i.Entries {
-			job.entries = append(job.entries, &wire.TrashEntry{ID: id})
+		for _, entry := range i.Entries {
+			job.entries = append(job.entries, &wire.TrashEntry{ID: entry})
 		}
 	}
 	_, err = c.emptyTrash(ctx, job, nil)

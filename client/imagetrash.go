@@ -34,6 +34,12 @@ func (c *Client) markForTrash(ctx context.Context, r *imageRecord) error {
 // If to is not empty, the image gets that name in the same pool. It fails with [ashlar.Exist] if the
 // name is in use.
 func (c *Client) RestoreImage(ctx context.Context, name, to string) (*ImageInfo, error) {
+	return c.RestoreImageByID(ctx, name, 0, to)
+}
+
+// RestoreImageByID is [Client.RestoreImage] for the deleted image with an ID. The ID 0 means the most
+// recently deleted image.
+func (c *Client) RestoreImageByID(ctx context.Context, name string, id uint64, to string) (*ImageInfo, error) {
 	old, err := parseWhole(name)
 	if err != nil {
 		return nil, err
@@ -53,7 +59,7 @@ func (c *Client) RestoreImage(ctx context.Context, name, to string) (*ImageInfo,
 		if err := c.sweepImages(ctx, n.pool); err != nil { // the files of an interrupted restore return to the trash
 			return err
 		}
-		if r, err = c.restoreImageFiles(ctx, old, n); err != nil {
+		if r, err = c.restoreImageFiles(ctx, old, n, id); err != nil {
 			return err
 		}
 		r.Name = n.name
@@ -73,8 +79,8 @@ func (c *Client) RestoreImage(ctx context.Context, name, to string) (*ImageInfo,
 }
 
 // restoreImageFiles takes the files of an image out of the trash, and returns the image's record.
-func (c *Client) restoreImageFiles(ctx context.Context, old, n imageName) (*imageRecord, error) {
-	deleted, err := c.Admin().DeletedImagesNamed(ctx, old.String())
+func (c *Client) restoreImageFiles(ctx context.Context, old, n imageName, id uint64) (*imageRecord, error) {
+	deleted, err := c.Admin().DeletedImagesByID(ctx, old.String(), id)
 	if err != nil {
 		return nil, err
 	}

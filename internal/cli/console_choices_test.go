@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -80,5 +81,13 @@ func TestConsoleListsACauseBeforeItsConsequence(t *testing.T) {
 	page := []byte(withNodeDown(t, 8).open(t)("/"))
 	if cause := bytes.Index(page, []byte(wire.RiskNodeDown)); cause < 0 || cause > bytes.Index(page, []byte(wire.RiskGroupsOneCopy)) {
 		t.Errorf("the order is wrong:\n%s", page)
+	}
+}
+
+func TestTheButtonsOfTheTrashNameTheirRow(t *testing.T) {
+	page := makeUp(3, 3, "a").open(t)("/trash")
+	buttons := regexp.MustCompile(`href="/run/trash/[^"]*(arg1|--image|--volume)=[^"]*"`).FindAllString(page, -1)
+	if len(buttons) != 5 || slices.ContainsFunc(buttons, func(b string) bool { return !strings.Contains(b, "--id=a") }) {
+		t.Errorf("the buttons are %q", buttons)
 	}
 }

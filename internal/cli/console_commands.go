@@ -230,9 +230,9 @@ var offers = map[string]offer{
 	"target session list":   {grant: shows},
 	"target set":            {grant: changes, flags: targetFlagNames},
 
-	"trash empty":   {grant: destroys, flags: "since until image volume force"},
+	"trash empty":   {grant: destroys, flags: "since until image volume id force"},
 	"trash list":    {grant: confides, flags: "since until images volumes", fixed: map[string]string{"limit": "200"}},
-	"trash restore": {grant: changes, flags: "since until image volume to"},
+	"trash restore": {grant: changes, flags: "since until image volume id to"},
 	"trash set":     {grant: changes, flags: "keep images force"},
 	"trash status":  {grant: shows},
 

@@ -32,6 +32,7 @@ need the cluster secret or an administrator key.`,
 type trashSelection struct {
 	since, until  string
 	image, volume string
+	id            uint64
 
 	sinceTime, untilTime time.Time // set by parseTimes
 }
@@ -64,7 +65,7 @@ func (s *trashSelection) filter(arg string) (f admin.TrashFilter, err error) {
 	if f.Volume, f.Path, _ = strings.Cut(arg, ":"); f.Volume == "" || strings.Contains(f.Volume, "/") {
 		return f, usagef("invalid path %q: expected VOLUME or VOLUME:/PATH, for example main:/projects", arg)
 	}
-	f.Since, f.Until = s.sinceTime, s.untilTime
+	f.Since, f.Until, f.ID = s.sinceTime, s.untilTime, s.id
 	return f, nil
 }
 
@@ -107,7 +108,8 @@ above the path are restored too. Use --since to leave out older deletions.
 
 A restore never overwrites. An entry whose path is in use stays in the trash,
 and the command says so. Use --to to restore it under another path. Of several
-entries for one path, the newest is restored. Use --until to get an older one.
+entries for one path, the newest is restored. To get an older file, image or
+volume, add --id with the ID that "ashlar trash list -json" shows.
 
 If a restore is interrupted, run the command again. If it had --to, give the new
 path as the argument instead.
@@ -123,9 +125,9 @@ path as the argument instead.
 			switch {
 			case err != nil:
 			case s.image != "":
-				err = restoreDeletedImage(c.Context(), g, s.image, to)
+				err = restoreDeletedImage(c.Context(), g, s.image, s.id, to)
 			case s.volume != "":
-				if err = g.admin(func(conn *admin.Conn) error { return conn.RestoreVolume(c.Context(), s.volume, to) }); err == nil {
+				if err = g.admin(func(conn *admin.Conn) error { return conn.RestoreVolumeByID(c.Context(), s.volume, s.id, to) }); err == nil {
 					g.sayf("restored volume %s", cmp.Or(to, s.volume))
 				}
 			default:
@@ -141,6 +143,7 @@ path as the argument instead.
 	f := c.Flags()
 	f.StringVar(&s.image, "image", "", "restore the deleted image [POOL/]NAME with its snapshots")
 	f.StringVar(&s.volume, "volume", "", "restore the deleted volume of this name with its snapshots")
+	f.Uint64Var(&s.id, "id", 0, "restore the entry with this ID instead of the newest of its name")
 	f.StringVar(&to, "to", "", "new path in the same volume, or new name of the image or volume")
 	return c
 }
@@ -167,9 +170,9 @@ func sayImageInTrash(ctx context.Context, g *global, conn *admin.Conn, name stri
 	}
 }
 
-func restoreDeletedImage(ctx context.Context, g *global, name, to string) error {
+func restoreDeletedImage(ctx context.Context, g *global, name string, id uint64, to string) error {
 	return g.images(ctx, func(cl *client.Client) error {
-		info, err := cl.RestoreImage(ctx, name, to)
+		info, err := cl.RestoreImageByID(ctx, name, id, to)
 		if err != nil {
 			return err
 		}
@@ -257,6 +260,7 @@ requires --force. The space is freed in the background.
 	f := c.Flags()
 	f.StringVar(&s.image, "image", "", "permanently delete the deleted image [POOL/]NAME")
 	f.StringVar(&s.volume, "volume", "", "permanently delete the deleted volume of this name")
+	f.Uint64Var(&s.id, "id", 0, "delete only the entry with this ID, not all of its name")
 	f.BoolVar(&force, "force", false, "confirm the permanent deletion")
 	return c
 }
@@ -265,9 +269,9 @@ func runTrashEmpty(ctx context.Context, g *global, conn *admin.Conn, s *trashSel
 	what := "volume " + s.volume
 	switch {
 	case s.volume != "":
-		err = conn.EraseDeletedVolume(ctx, s.volume)
+		err = conn.EraseDeletedVolumeByID(ctx, s.volume, s.id)
 	case s.image != "":
-		what, err = "image "+s.image, conn.EraseDeletedImage(ctx, s.image)
+		what, err = "image "+s.image, conn.EraseDeletedImageByID(ctx, s.image, s.id)
 	default:
 		f, err := s.filter(a[0])
 		if err != nil {

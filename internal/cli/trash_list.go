@@ -53,6 +53,13 @@ func entriesText(n uint64) string {
 
 func deletionTime(t time.Time) string { return t.Local().Format(time.DateTime) }
 
+// newTrashTable returns a table with a last column for the ID, which the buttons of the console need.
+func newTrashTable(columns ...string) *table.Table {
+	t := table.New(append(columns, "id")...)
+	t.Columns[len(columns)].ConsoleOnly = true
+	return t
+}
+
 func newTrashStatusCmd(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "show the retention and size of each trash",
@@ -160,12 +167,12 @@ func listDeletedFiles(ctx context.Context, g *global, conn *admin.Conn, s *trash
 	if g.json {
 		return printJSON(g.Out, all)
 	}
-	t := table.New("deleted", "by", "type", "size", "path")
+	t := newTrashTable("deleted", "by", "type", "size", "path")
 	for _, e := range all {
 		if e.Damaged {
 			e.Type = "damaged file"
 		}
-		t.Add(deletionTime(e.Deleted), uint64(e.DeletedBy), e.Type, table.Size(e.Size), e.Volume+":"+e.Path)
+		t.Add(deletionTime(e.Deleted), uint64(e.DeletedBy), e.Type, table.Size(e.Size), e.Volume+":"+e.Path, e.ID)
 	}
 	g.printTable(t)
 	return nil
@@ -179,13 +186,13 @@ func listDeletedImages(ctx context.Context, g *global, conn *admin.Conn) error {
 	if g.json {
 		return printJSON(g.Out, list)
 	}
-	t := table.New("image", "deleted", "size", "snapshots", "data")
+	t := newTrashTable("image", "deleted", "size", "snapshots", "data")
 	for _, i := range list {
 		data := "intact"
 		if i.Damaged {
 			data = "damaged"
 		}
-		t.Add(i.Path(), deletionTime(i.Deleted), table.Size(i.Size), i.Snapshots, data)
+		t.Add(i.Path(), deletionTime(i.Deleted), table.Size(i.Size), i.Snapshots, data, i.ID)
 	}
 	g.printTable(t)
 	return nil
@@ -199,9 +206,9 @@ func listDeletedVolumes(ctx context.Context, g *global, conn *admin.Conn) error 
 	if g.json {
 		return printJSON(g.Out, list)
 	}
-	t := table.New("volume", "deleted", "pool", "inodes", "data")
+	t := newTrashTable("volume", "deleted", "pool", "inodes", "data")
 	for _, v := range list {
-		t.Add(v.Name, deletionTime(v.Deleted), table.Ref(table.Pool, v.Pool), v.Inodes, table.Size(v.Bytes))
+		t.Add(v.Name, deletionTime(v.Deleted), table.Ref(table.Pool, v.Pool), v.Inodes, table.Size(v.Bytes), v.ID)
 	}
 	g.printTable(t)
 	return nil

@@ -108,15 +108,15 @@ var pages = []*page{
 		{title: "Retention and size", command: "trash status", empty: "No volume yet.", actions: []action{{"Change", "trash set"}}},
 		{
 			title: "Recently deleted files", command: "trash list", every: seldom, empty: "The trash has no files.",
-			each: []action{{"Restore", "trash restore: {path}"}},
+			each: []action{{"Restore", "trash restore: {path} --id={id}"}},
 		},
 		{
 			title: "Deleted images", command: "trash list: --images=true", every: seldom, empty: "The trash has no images.",
-			each: []action{{"Restore", "trash restore: --image={image}"}, {"Delete", "trash empty: --image={image}"}},
+			each: []action{{"Restore", "trash restore: --image={image} --id={id}"}, {"Delete", "trash empty: --image={image} --id={id}"}},
 		},
 		{
 			title: "Deleted volumes", command: "trash list: --volumes=true", every: seldom, empty: "The trash has no volumes.",
-			each: []action{{"Restore", "trash restore: --volume={volume}"}, {"Delete", "trash empty: --volume={volume}"}},
+			each: []action{{"Restore", "trash restore: --volume={volume} --id={id}"}, {"Delete", "trash empty: --volume={volume} --id={id}"}},
 		},
 	}},
 	{Path: "/images", Title: "Images", actions: []action{{"New image", "image create"}}, panels: []panel{
