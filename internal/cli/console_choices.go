@@ -68,7 +68,7 @@ var sourcesByCommand = map[string]choiceSource{
 
 	"fs rm VOLUME:/PATH": nil,
 
-	"image create IMAGE": nil, "image snapshot create IMAGE@NAME": newSnapshotChoices, "image block-size": blockSizeChoices,
+	"image create IMAGE": nil, "image block-size": blockSizeChoices,
 
 	"key images": poolChoices, "key bucket": orOther(bucketChoices), "key create-in": pathChoices,
 
@@ -174,15 +174,6 @@ func volumeSnapshotChoices(l *choiceLookup) console.Offer {
 		return console.Offer{Open: true}
 	}
 	return orOther(completed((*global).completeVolumeSnapshots))(l)
-}
-
-// newSnapshotChoices offers the beginning of a snapshot's name.
-func newSnapshotChoices(l *choiceLookup) console.Offer {
-	o := orOther(imageChoices)(l)
-	for i := range o.Choices {
-		o.Choices[i].Value += "@"
-	}
-	return o
 }
 
 func alertChoices(list func(context.Context, *admin.Conn) ([]string, error)) choiceSource {

@@ -45,6 +45,8 @@ func TestFormsOfferTheKnownValues(t *testing.T) {
 		{"/run/pool/create?--labels=a&--labels=new", `>new</textarea>`},
 		{"/run/pool/create?--labels=a&--labels=new", `--labels a --labels new`},
 		{"/run/export/add", `<datalist id="arg1-known"><option value="a:/">`},
+		{"/run/image/snapshot/create", `name="--name" aria-describedby="--name-help" required`},
+		{"/run/image/snapshot/create?arg1=a&arg1=b&--name=c", `ashlar image snapshot create a b --name c`},
 		{"/run/image/resize", `<input id="arg1"`}, // the images are unknown
 	} {
 		if page := get(x.path); !strings.Contains(page, x.want) {

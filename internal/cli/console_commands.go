@@ -23,6 +23,7 @@ var (
 type offer struct {
 	grant
 	flags  string                    // all that its form has
+	needed string                    // a flag that only its form requires
 	fixed  map[string]string         // flags that it is always given
 	args   string                    // in place of those of its usage
 	secret string                    // what it reads by readSecret
@@ -132,7 +133,7 @@ var offers = map[string]offer{
 	"image own":               {grant: operates, noFile: true, flags: "auto"},
 	"image rename":            {grant: changes},
 	"image resize":            {grant: changes, flags: "shrink"},
-	"image snapshot create":   {grant: operates, noFile: true},
+	"image snapshot create":   {grant: operates, noFile: true, args: "IMAGE...", flags: "name", needed: "name"},
 	"image snapshot delete":   {grant: destroys},
 	"image snapshot list":     {grant: shows, noFile: true},
 	"image snapshot rollback": {grant: destroys},

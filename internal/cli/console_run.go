@@ -38,7 +38,9 @@ func describeOffers() map[string]*console.Command {
 			d.Args = append(d.Args, argField(word))
 		}
 		for flag := range strings.FieldsSeq(o.flags) {
-			d.Flags = append(d.Flags, flagField(c, c.Flag(flag)))
+			f := flagField(c, c.Flag(flag))
+			f.Required = f.Required || flag == o.needed
+			d.Flags = append(d.Flags, f)
 		}
 		all[name] = d
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -54,7 +55,8 @@ func (g *global) completeSnapshots(n int) func(*cobra.Command, []string, string)
 }
 
 func newSnapshotCreateCmd(g *global) *cobra.Command {
-	return &cobra.Command{
+	var name string
+	c := &cobra.Command{
 		Use: "create IMAGE@NAME...", Short: "take a snapshot of one or more images",
 		Long: `Takes a snapshot of IMAGE and names it NAME. This is instant, and works while
 the image is in use. The snapshot is crash-consistent: it contains every
@@ -62,28 +64,41 @@ acknowledged write, but no data that is still cached on the client.
 
 With several images, such as the disks of one virtual machine, all snapshots are
 of the same instant. The command creates all of them or none. It takes up to 64
-images, which may be in different pools.
+images, which may be in different pools. With --name, give the images without
+@NAME.
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar image snapshot create disk1@monday
   ashlar image snapshot create fast/db@before-upgrade
-  ashlar image snapshot create db-data@monday fast/db-log@monday`,
+  ashlar image snapshot create db-data@monday fast/db-log@monday
+  ashlar image snapshot create db-data fast/db-log --name monday`,
 		Args: args(1, -1),
 		ValidArgsFunction: func(c *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			return g.completeImages(c, nil, prefix)
 		},
 		RunE: func(c *cobra.Command, a []string) error {
+			if name != "" {
+				a = slices.Clone(a)
+				for i, image := range a {
+					if strings.Contains(image, "@") {
+						return usagef("%q already names a snapshot: give either IMAGE@NAME or --name", image)
+					}
+					a[i] += "@" + name
+				}
+			}
 			return g.images(c.Context(), func(cl *client.Client) error {
 				if err := cl.SnapshotImages(c.Context(), a...); err != nil {
 					return err
 				}
-				for _, name := range a {
-					g.sayf("created snapshot %s", name)
+				for _, snapshot := range a {
+					g.sayf("created snapshot %s", snapshot)
 				}
 				return nil
 			})
 		},
 	}
+	c.Flags().StringVar(&name, "name", "", "name of the snapshot of every image")
+	return c
 }
 
 func newSnapshotListCmd(g *global) *cobra.Command {

@@ -132,7 +132,7 @@ var pages = []*page{
 			{title: "Size and origin", command: "image info: {}", every: seldom},
 			{
 				title: "Snapshots", command: "image snapshot list: {}", every: seldom, empty: "No snapshot yet. Snapshots are instant, and you can take them while the image is in use.",
-				actions: []action{{"New snapshot", "image snapshot create: {}@"}},
+				actions: []action{{"New snapshot", "image snapshot create: {}"}},
 				each:    []action{{"Clone", "image clone: {snapshot}"}, {"Roll back", "image snapshot rollback: {snapshot}"}, {"Delete", "image snapshot delete: {snapshot}"}},
 			},
 		},

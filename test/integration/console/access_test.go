@@ -169,7 +169,7 @@ func TestANodeWaitsForItsPortAndThenDoesADaysWork(t *testing.T) {
 		{"disk scrub", "", "/events", "ashlar disk scrub"},
 		{"gateway drain", "arg1 n2", "/nodes", "drained"},
 		{"image create", "arg1 vm --size 1GiB", "/images", "default/vm"},
-		{"image snapshot create", "arg1 default/vm@one", "/image?name=vm", "vm@one"},
+		{"image snapshot create", "arg1 default/vm --name one", "/image?name=vm", "vm@one"},
 		{"image clone", "arg1 default/vm@one arg2 copy", "/images", "default/copy"},
 		{"target create", "arg1 " + target + " --lun copy", "/targets", target},
 		{"target lun set", "arg1 " + target + " arg2 1 --read-only true", "/target?name=" + target, "read-only"},
