@@ -92,4 +92,7 @@ func TestTheButtonsOfTheTrashNameTheirRow(t *testing.T) {
 	if len(buttons) != 5 || slices.ContainsFunc(buttons, func(b string) bool { return !strings.Contains(b, "--id=a") }) {
 		t.Errorf("the buttons are %q", buttons)
 	}
+	if !strings.Contains(page, "ashlar trash list --images<") {
+		t.Errorf("the page lacks a valid command for the images:\n%s", page)
+	}
 }

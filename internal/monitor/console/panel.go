@@ -172,7 +172,9 @@ func (v *visit) section(p *panel) *section {
 func (c Call) words() string {
 	words := append([]string{"ashlar", c.Name}, c.Args...)
 	for flag, values := range c.Flags {
-		words = append(words, "--"+flag, values[0])
+		if words = append(words, "--"+flag); values[0] != "true" { // a switch takes no value
+			words = append(words, values[0])
+		}
 	}
 	return strings.Join(words, " ")
 }
