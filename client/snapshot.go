@@ -23,6 +23,8 @@ import (
 const (
 	// snapshotPrefix begins the name of a tree that is being made.
 	snapshotPrefix = ".ashlar-snapshot-"
+	// restorePrefix begins the temporary name of a file that is about to replace another.
+	restorePrefix = snapshotPrefix + "restore-"
 	// snapshotsAtOnce is how many names of a tree are made at a time.
 	snapshotsAtOnce = 32
 	// discardTime is how long a canceled snapshot or restore may take to clean up.
@@ -129,6 +131,24 @@ func (v *Volume) SnapshotLeftovers(dir string) (names []string, err error) {
 	return names, err
 }
 
+// SnapshotLeftoversBelow is [Volume.SnapshotLeftovers] for a whole tree, except for [SnapshotsDir].
+// It also finds the temporary files of restores.
+func (v *Volume) SnapshotLeftoversBelow(dir string) (names []string, err error) {
+	all, err := v.ReadDir(dir)
+	for _, d := range all {
+		switch name := path.Join(dir, d.Name()); {
+		case strings.HasPrefix(d.Name(), snapshotPrefix):
+			names = append(names, name)
+		case d.IsDir() && name != SnapshotsDir:
+			below, err := v.SnapshotLeftoversBelow(name)
+			if names = append(names, below...); unlessGone(err) != nil {
+				return names, err
+			}
+		}
+	}
+	return names, err
+}
+
 // newTag returns a word that nobody else has.
 func newTag() string {
 	var tag [8]byte
@@ -163,7 +183,11 @@ type snapshot struct {
 	notAtomic func(cause error)
 	// overwrite lets a restore use existing directories, and replace the files in them.
 	overwrite bool
-	dirs      []fromTo
+	// tempPrefix begins the temporary names of such a restore.
+	tempPrefix string
+	// stopped returns an error once inParallel must start no more files.
+	stopped func() error
+	dirs    []fromTo
 	// finished counts the directories at the end of dirs that may have their final attributes.
 	finished int
 
@@ -229,11 +253,17 @@ func (s *snapshot) tree(a *ashlar.Attr, src string, dst entry) error {
 }
 
 // inParallel calls walk with a group that clones files, and waits for them. The first failure cancels the rest.
+// A restore that overwrites completes the files that it has begun, so that it leaves no temporary names.
 func (s *snapshot) inParallel(walk func(*errgroup.Group) error) error {
 	g, ctx := errgroup.WithContext(s.v.ctx)
 	g.SetLimit(snapshotsAtOnce)
 	outer := s.v
-	s.v = outer.WithContext(ctx)
+	s.v, s.stopped = outer.WithContext(ctx), ctx.Err
+	if s.overwrite {
+		var end func()
+		s.v, end = s.v.forCleanup()
+		defer end()
+	}
 	err := walk(g)
 	err = cmp.Or(g.Wait(), err)
 	s.v = outer

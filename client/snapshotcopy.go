@@ -68,11 +68,14 @@ func (s *snapshot) frozenEntries(g *errgroup.Group, a *ashlar.Attr, src string, 
 	if err != nil {
 		return pathError("snapshot", src, err)
 	}
+	if overwrite {
+		v.removeAbandoned(into)
+	}
 	for _, e := range entries {
 		from, to := path.Join(src, e.Name), entry{into, e.Name}
 		switch {
-		case v.ctx.Err() != nil:
-			return v.ctx.Err()
+		case s.stopped() != nil:
+			return s.stopped()
 		case e.Inode == inodeIn(e.Inode, s.skip):
 		case e.Type == ashlar.TypeDir:
 			if err := s.frozenDir(g, &e.Attr, from, to); err != nil {
@@ -130,7 +133,7 @@ func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
 		s.made(src)
 		return nil
 	}
-	hidden := entry{dst.dir, snapshotPrefix + newTag()}
+	hidden := entry{dst.dir, s.tempPrefix + newTag()}
 	if err = s.file(a, src, hidden); err == nil {
 		_, _, err = v.fs.Rename(v.ctx, v.cred, &wire.Rename{OldParent: hidden.dir, OldName: hidden.name, NewParent: dst.dir, NewName: dst.name})
 	}
@@ -145,6 +148,44 @@ func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
 		s.unlinked[live.Inode] = src
 	}
 	return nil
+}
+
+// claimTempNames returns a prefix for the temporary names of a restore. A named lock shows that the
+// restore is running, until release is called or the session ends. If the lock is not available, the
+// prefix is one that removeAbandoned ignores.
+func (v *Volume) claimTempNames() (prefix string, release func()) {
+	prefix = restorePrefix + newTag() + "-"
+	if release = v.tryTempLock(prefix); release == nil {
+		return snapshotPrefix, func() {}
+	}
+	return prefix, release
+}
+
+// tryTempLock acquires the lock of the temporary names with a prefix, or returns nil.
+func (v *Volume) tryTempLock(prefix string) (release func()) {
+	l, _ := v.c.TryLock(v.ctx, v.Name()+":"+prefix, EX) // a restore works without the lock
+	if l == nil {
+		return nil
+	}
+	return func() {
+		v, end := v.forCleanup()
+		defer end()
+		_ = l.Unlock(v.ctx) // otherwise it ends with the session
+	}
+}
+
+// removeAbandoned removes the temporary files of ended restores from a directory, as far as the caller may.
+func (v *Volume) removeAbandoned(dir ashlar.Inode) {
+	entries, _ := v.entries(dir) // a restore needs no permission to list its destination
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name, restorePrefix) || e.Type == ashlar.TypeDir {
+			continue
+		}
+		if release := v.tryTempLock(e.Name[:strings.LastIndex(e.Name, "-")+1]); release != nil {
+			_, _ = v.fs.Remove(v.ctx, v.cred, dir, e.Name, false) // otherwise SnapshotLeftovers finds it
+			release()
+		}
+	}
 }
 
 // keeps reports whether a live file is the unchanged file of the snapshot, and so stays in place.
@@ -209,7 +250,8 @@ type RestoreOptions struct {
 	// To is the path of the restored file or tree. By default, it is the original path.
 	To string
 	// Overwrite allows the destination to exist. Its files are replaced one by one with those of
-	// the snapshot. Files that the snapshot does not have are kept.
+	// the snapshot. Files that the snapshot does not have are kept, except for the temporary files
+	// of interrupted restores.
 	Overwrite bool
 	// Restored, if set, is called with the name of each file and directory, from several goroutines.
 	Restored func(name string)
@@ -248,14 +290,17 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 		return pathError("restore", dst, refuse(ashlar.Exist))
 	}
 	s := v.newSnapshot(o.Restored)
-	s.overwrite = true
+	prefix, release := v.claimTempNames()
+	defer release()
+	s.overwrite, s.tempPrefix = true, prefix
 	defer s.reportSplit(name, dst, o)
 	if home, err := past.find(v.ctx, path.Join(name, SnapshotsDir), false); err == nil && live.attr.Inode == v.root {
 		s.skip = home.Inode
 	}
 	switch {
 	case a.Type != ashlar.TypeDir:
-		return pathError("restore", dst, s.replace(&a, name, entry{live.parent, cmp.Or(live.base, ".")}))
+		v.removeAbandoned(live.parent)
+		return pathError("restore", dst, s.inParallel(func(*errgroup.Group) error { return s.replace(&a, name, entry{live.parent, cmp.Or(live.base, ".")}) }))
 	case live.attr.Type != ashlar.TypeDir:
 		return pathError("restore", dst, refuse(ashlar.NotDir))
 	}

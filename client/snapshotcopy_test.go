@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -174,6 +175,45 @@ func TestARestoreSplitsHardLinksAtAQuota(t *testing.T) {
 		}
 		if len(split) != 1 {
 			t.Errorf("the restore has reported %v as split", split)
+		}
+	})
+}
+
+func TestARestoreRemovesOnlyAbandonedTemporaryFiles(t *testing.T) {
+	withSnapshots(t, func(t *testing.T, x *scheduling) {
+		s := x.snapshot()
+		running, release := x.v.claimTempNames()
+		defer release()
+		ended, end := x.v.claimTempNames()
+		end()
+		for _, prefix := range []string{running, ended, snapshotPrefix} {
+			ok(t, x.v.make("create", "a/tree/deep/"+prefix+"1", &wire.Make{Type: ashlar.TypeFile}))
+		}
+		ok(t, x.v.RestoreFrom(s, "a", RestoreOptions{Overwrite: true}))
+		left, err := x.v.SnapshotLeftoversBelow(".")
+		if err != nil || !slices.Equal(left, []string{"a/tree/deep/" + snapshotPrefix + "1", "a/tree/deep/" + running + "1"}) {
+			t.Errorf("left over: %v, %v", left, err)
+		}
+	})
+}
+
+func TestACanceledRestoreCompletesTheFileThatItHasBegun(t *testing.T) {
+	withSnapshots(t, func(t *testing.T, x *scheduling) {
+		s := x.snapshot()
+		ok(t, x.v.Chmod("a/tree/deep/two", 0o600))
+		c, _ := x.another()
+		c.meta = cancelable{x.mastering}
+		v, err := c.Volume(t.Context(), "main")
+		ok(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		_ = v.WithContext(ctx).RestoreFrom(s, "a/tree/deep", RestoreOptions{Overwrite: true, Restored: func(name string) { // it may have ended first
+			if name == "a/tree/deep/two" { // it still has its temporary name
+				cancel()
+			}
+		}})
+		if a := x.attr("a/tree/deep/two"); a.Mode != 0o640 {
+			t.Errorf("the file has the mode %o", a.Mode)
 		}
 	})
 }

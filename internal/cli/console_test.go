@@ -44,7 +44,7 @@ var notOffered = map[string][]string{
 	},
 	"is about the machine that runs it":       {"version", "dns test", "image bench", "lock run", "lock hold", "lock ctdb"},
 	"is another's language for the same":      {"ctdb", "tgtadm", "tgt-admin", "target dump", "monitoring"},
-	"is about what users have in files":       {"fs ls", "fs cat", "fs stat", "fs info", "image diff", "snapshot diff", "fs snapshot --leftovers", "metadata changes"},
+	"is about what users have in files":       {"fs ls", "fs cat", "fs stat", "fs info", "image diff", "snapshot diff", "fs snapshot --leftovers", "fs snapshot --recursive", "metadata changes"},
 	"is what the pages are":                   {"status", "top", "--wait", "--timeout", "--follow"},
 	"would outlast the user who asked for it": {"console login"},
 	"would give a private key to the cluster": {"backup add --key-file", "backup set --key-file"},

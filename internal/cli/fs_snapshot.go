@@ -13,6 +13,7 @@ import (
 
 type snapshotOptions struct {
 	leftovers bool
+	recursive bool
 	replace   bool
 }
 
@@ -39,6 +40,8 @@ The snapshot appears under its name when it is complete and on stable storage.
 A snapshot that fails removes its files. If the command is killed or cannot
 reach the cluster, it leaves a directory .ashlar-snapshot-... next to COPY.
 List such directories with --leftovers, and remove them with "ashlar fs rm -r".
+Add --recursive to search a whole tree, for example for the temporary files of
+a killed "ashlar snapshot restore --overwrite".
 
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar fs snapshot main:/db/table main:/db/table.monday
@@ -50,14 +53,18 @@ List such directories with --leftovers, and remove them with "ashlar fs rm -r".
 			if o.leftovers != (len(a) == 1) {
 				return usagef("give a source and a destination, or --leftovers and one directory")
 			}
+			if o.recursive && !o.leftovers {
+				return usagef("--recursive applies only to --leftovers; a snapshot of a directory always includes its contents")
+			}
 			if o.leftovers {
-				return g.at(c.Context(), a[0], func(v *client.Volume, r remote) error { return runLeftovers(g, v, r) })
+				return g.at(c.Context(), a[0], func(v *client.Volume, r remote) error { return runLeftovers(g, v, r, o.recursive) })
 			}
 			return o.run(c.Context(), g, a[0], a[1])
 		},
 	}
 	c.Flags().BoolVar(&o.replace, "replace", false, "replace the contents of the existing file COPY, which must not be open")
 	c.Flags().BoolVar(&o.leftovers, "leftovers", false, "list the temporary directories of interrupted and running snapshots in a directory")
+	c.Flags().BoolVar(&o.recursive, "recursive", false, "with --leftovers, also search the subdirectories")
 	return c
 }
 
@@ -109,8 +116,12 @@ func (o *snapshotOptions) run(ctx context.Context, g *global, from, to string) e
 	})
 }
 
-func runLeftovers(g *global, v *client.Volume, r remote) error {
-	names, err := v.SnapshotLeftovers(r.name)
+func runLeftovers(g *global, v *client.Volume, r remote, recursive bool) error {
+	find := v.SnapshotLeftovers
+	if recursive {
+		find = v.SnapshotLeftoversBelow
+	}
+	names, err := find(r.name)
 	if err != nil {
 		return err
 	}
