@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"maps"
 	"path"
 	"slices"
 	"time"
@@ -275,6 +276,46 @@ func (c *Conn) EmptyTrash(ctx context.Context, f TrashFilter, progress TrashProg
 		return 0, err
 	}
 	return c.emptyTrash(ctx, job, progress)
+}
+
+// EmptyTrashAndLinks is [Conn.EmptyTrash]. It also returns the paths of the entries outside the filter
+// that were deleted too. If all hard links of a file are in the trash, they end with the link that was deleted last.
+func (c *Conn) EmptyTrashAndLinks(ctx context.Context, f TrashFilter, progress TrashProgress) (deleted uint64, links []string, err error) {
+	job, err := c.selectTrash(ctx, f)
+	if err != nil {
+		return 0, nil, err
+	}
+	others, err := c.olderLinks(ctx, job)
+	if err != nil {
+		return 0, nil, err
+	}
+	if deleted, err = c.emptyTrash(ctx, job, progress); err != nil || len(others) == 0 {
+		return deleted, nil, err
+	}
+	for e, err := range c.trashEntries(ctx, job.volume, TrashFilter{}) { // the links of a file that still has a name remain
+		if err != nil {
+			return deleted, nil, err
+		}
+		delete(others, e.ID)
+	}
+	return deleted, slices.Sorted(maps.Values(others)), nil
+}
+
+// olderLinks returns the paths, by ID, of the entries outside a job whose file has a newer entry in the job.
+func (c *Conn) olderLinks(ctx context.Context, job *trashJob) (map[uint64]string, error) {
+	selected, newest, links := map[uint64]bool{}, map[ashlar.Inode]uint64{}, map[uint64]string{}
+	for _, e := range job.entries {
+		selected[e.ID], newest[e.Inode] = true, max(newest[e.Inode], e.ID)
+	}
+	for e, err := range c.trashEntries(ctx, job.volume, TrashFilter{}) {
+		if err != nil {
+			return nil, err
+		}
+		if e.ID < newest[e.Inode] && !selected[e.ID] {
+			links[e.ID] = e.Path
+		}
+	}
+	return links, nil
 }
 
 func (c *Conn) emptyTrash(ctx context.Context, job *trashJob, progress TrashProgress) (deleted uint64, err error) {

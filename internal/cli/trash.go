@@ -241,6 +241,10 @@ func newTrashEmptyCmd(g *global) *cobra.Command {
 or volumes of one name. They cannot be restored afterwards, so the command
 requires --force. The space is freed in the background.
 
+If all hard links of a file are in the trash, deleting the newest of these
+entries also deletes the others, even outside the path. The command lists them.
+To keep such a file, restore one of its links first.
+
 ` + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar trash empty main --force
   ashlar trash empty main:/tmp --until 1h --force
@@ -251,7 +255,11 @@ requires --force. The space is freed in the background.
 				return err
 			}
 			if !force {
-				return usagef("emptying the trash deletes its entries permanently; check them with `ashlar trash list`, then add --force")
+				what := "its entries permanently"
+				if len(a) > 0 {
+					what += ", and can also delete their hard links elsewhere in the trash"
+				}
+				return usagef("emptying the trash deletes %s; check them with `ashlar trash list`, then add --force", what)
 			}
 			return g.admin(func(conn *admin.Conn) error { return runTrashEmpty(c.Context(), g, conn, &s, a) })
 		},
@@ -278,12 +286,21 @@ func runTrashEmpty(ctx context.Context, g *global, conn *admin.Conn, s *trashSel
 			return err
 		}
 		b := newBar(g, "deleting", 0, false)
-		n, err := conn.EmptyTrash(ctx, f, b.set)
+		n, links, err := conn.EmptyTrashAndLinks(ctx, f, b.set)
 		if b.done(err); err != nil {
 			return err
 		}
+		var names []ashlar.Name
+		for _, path := range links {
+			names = append(names, ashlar.Name(f.Volume+":"+path))
+		}
+		warnOfFiles(g, names, "these entries were also deleted permanently, because they were hard links of the deleted files",
+			"if you need them, restore them from a snapshot or a backup")
 		if what = entriesText(n); g.json {
-			return printJSON(g.Out, map[string]uint64{"deleted": n})
+			return printJSON(g.Out, struct {
+				Deleted uint64        `json:"deleted"`
+				Links   []ashlar.Name `json:"deleted_links,omitempty"`
+			}{n, names})
 		}
 	}
 	if err == nil {
