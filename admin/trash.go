@@ -217,8 +217,11 @@ func (c *Conn) RestoreTrash(ctx context.Context, f TrashFilter, o RestoreOptions
 	if err != nil {
 		return done, err
 	}
-	if o.To != "" {
-		job.entries = newestTree(job.entries, f)
+	if o.To != "" && len(job.entries) > 0 {
+		if job.entries = newestTree(job.entries, f); len(job.entries) == 0 {
+			err := ashlar.E("restore", ashlar.NotExist, f.String(), errors.New("only entries below this directory match, so the directory cannot be restored under a new path"))
+			return done, cmderr.Hintf(err, "omit --to to restore the entries in place, or restore each with its own --to; `ashlar trash list %s` lists them", f)
+		}
 	}
 	if len(job.entries) == 0 {
 		err := ashlar.E("restore", ashlar.NotExist, f.String(), errors.New("the trash has no matching entry"))

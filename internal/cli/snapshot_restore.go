@@ -164,6 +164,9 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 	switch {
 	case errors.Is(err, ashlar.Exist):
 		return hintf(err, "restore to another path with --to PATH, or add --overwrite to replace the current files")
+	case errors.Is(err, ashlar.Quota) && o.Overwrite:
+		return hintf(err, "--overwrite needs quota for a second copy of each changed file until it has replaced that file; "+
+			"raise the limit with `ashlar quota set` (`ashlar quota get %s` shows it) or delete the changed files, then run the command again", ashlar.Printable(to))
 	case errors.Is(err, ashlar.NotExist):
 		return hintf(err, "paths start at the root of the volume; to browse the snapshot: ashlar fs ls %s:/%s/%s", s.Volume, client.SnapshotsDir, s.Name)
 	case err != nil:
