@@ -29,6 +29,8 @@ const (
 	snapshotsAtOnce = 32
 	// discardTime is how long a canceled snapshot or restore may take to clean up.
 	discardTime = 5 * time.Second
+	// abandonTime is how long a restore waits for the session of a killed restore to expire.
+	abandonTime = 20 * time.Second
 )
 
 // Snapshot creates dst as a copy-on-write snapshot of the file or directory tree src. It copies no
@@ -185,6 +187,8 @@ type snapshot struct {
 	overwrite bool
 	// tempPrefix begins the temporary names of such a restore.
 	tempPrefix string
+	// claimed has the temporary names of other restores whose locks were held, by prefix.
+	claimed map[string][]entry
 	// stopped returns an error once inParallel must start no more files.
 	stopped func() error
 	dirs    []fromTo

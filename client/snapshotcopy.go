@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -69,7 +70,7 @@ func (s *snapshot) frozenEntries(g *errgroup.Group, a *ashlar.Attr, src string, 
 		return pathError("snapshot", src, err)
 	}
 	if overwrite {
-		v.removeAbandoned(into)
+		s.removeAbandoned(into)
 	}
 	for _, e := range entries {
 		from, to := path.Join(src, e.Name), entry{into, e.Name}
@@ -175,16 +176,36 @@ func (v *Volume) tryTempLock(prefix string) (release func()) {
 }
 
 // removeAbandoned removes the temporary files of ended restores from a directory, as far as the caller may.
-func (v *Volume) removeAbandoned(dir ashlar.Inode) {
+func (s *snapshot) removeAbandoned(dir ashlar.Inode) {
+	v := s.v
 	entries, _ := v.entries(dir) // a restore needs no permission to list its destination
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name, restorePrefix) || e.Type == ashlar.TypeDir {
 			continue
 		}
-		if release := v.tryTempLock(e.Name[:strings.LastIndex(e.Name, "-")+1]); release != nil {
+		prefix := e.Name[:strings.LastIndex(e.Name, "-")+1]
+		if release := v.tryTempLock(prefix); release != nil {
 			_, _ = v.fs.Remove(v.ctx, v.cred, dir, e.Name, false) // otherwise SnapshotLeftovers finds it
 			release()
+		} else {
+			s.claimed[prefix] = append(s.claimed[prefix], entry{dir, e.Name})
 		}
+	}
+}
+
+// removeClaimed removes the files that removeAbandoned had to leave, if their locks become free soon.
+func (s *snapshot) removeClaimed() {
+	v := s.v
+	for prefix, names := range s.claimed {
+		ctx, cancel := context.WithTimeout(v.ctx, abandonTime)
+		l, err := v.c.Lock(ctx, v.Name()+":"+prefix, EX)
+		if cancel(); err != nil {
+			continue
+		}
+		for _, e := range names {
+			_, _ = v.fs.Remove(v.ctx, v.cred, e.dir, e.name, false) // otherwise SnapshotLeftovers finds it
+		}
+		_ = l.Unlock(v.ctx) // otherwise it ends with the session
 	}
 }
 
@@ -291,22 +312,29 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	}
 	s := v.newSnapshot(o.Restored)
 	prefix, release := v.claimTempNames()
+	release = sync.OnceFunc(release)
 	defer release()
-	s.overwrite, s.tempPrefix = true, prefix
+	s.overwrite, s.tempPrefix, s.claimed = true, prefix, map[string][]entry{}
+	sweep := func(err error) error {
+		if release(); err == nil { // two restores must not wait for each other
+			s.removeClaimed()
+		}
+		return err
+	}
 	defer s.reportSplit(name, dst, o)
 	if home, err := past.find(v.ctx, path.Join(name, SnapshotsDir), false); err == nil && live.attr.Inode == v.root {
 		s.skip = home.Inode
 	}
 	switch {
 	case a.Type != ashlar.TypeDir:
-		v.removeAbandoned(live.parent)
-		return pathError("restore", dst, s.inParallel(func(*errgroup.Group) error { return s.replace(&a, name, entry{live.parent, cmp.Or(live.base, ".")}) }))
+		s.removeAbandoned(live.parent)
+		return pathError("restore", dst, sweep(s.inParallel(func(*errgroup.Group) error { return s.replace(&a, name, entry{live.parent, cmp.Or(live.base, ".")}) })))
 	case live.attr.Type != ashlar.TypeDir:
 		return pathError("restore", dst, refuse(ashlar.NotDir))
 	}
 	s.dirs = append(s.dirs, fromTo{name, a, live.attr.Inode})
 	err = s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) })
-	return s.finishAfter(err)
+	return s.finishAfter(sweep(err))
 }
 
 // checkOutsideSnapshotsDir refuses a path that is SnapshotsDir or leads into it, even through a symbolic link.

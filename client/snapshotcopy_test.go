@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
@@ -186,7 +187,9 @@ func TestARestoreRemovesOnlyAbandonedTemporaryFiles(t *testing.T) {
 		defer release()
 		ended, end := x.v.claimTempNames()
 		end()
-		for _, prefix := range []string{running, ended, snapshotPrefix} {
+		killed, expire := x.v.claimTempNames()
+		time.AfterFunc(abandonTime/2, expire)
+		for _, prefix := range []string{running, ended, killed, snapshotPrefix} {
 			ok(t, x.v.make("create", "a/tree/deep/"+prefix+"1", &wire.Make{Type: ashlar.TypeFile}))
 		}
 		ok(t, x.v.RestoreFrom(s, "a", RestoreOptions{Overwrite: true}))
