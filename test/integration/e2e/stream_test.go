@@ -175,17 +175,24 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 	var from string
 	var want map[string]string
 	var backup repository.Backup
-	for round := range *streamRounds {
-		to := fmt.Sprint("s", round)
-		if round%4 == 2 { // Deleted inodes return.
+	for round := range *streamRounds + 1 {
+		// Random changes may replace the program, so the last round only rewrites it.
+		to, last := fmt.Sprint("s", round), round == *streamRounds
+		if round%4 == 2 && !last { // Deleted inodes return.
 			snapshots, err := s.volume("source").Snapshots()
 			s.Check(err)
 			_, err = s.volume("source").Rollback(snapshots[0], "before-"+to, nil)
 			s.Check(err)
 		}
-		s.Check(randomtree.Change(s.Ctx, files, random, 60, 3<<20))
+		if !last {
+			s.Check(randomtree.Change(s.Ctx, files, random, 60, 3<<20))
+		}
+		s.writeProgram(to)
 		src := s.snapshot("source", from, to)
 		want = s.describe("source", ".snapshots/"+to)
+		if p := want["/program"]; !strings.Contains(p, "mode 4755") || !strings.Contains(p, "security.capability") {
+			t.Fatalf("the source has the program %q", p)
+		}
 
 		o := stream.ReceiveOptions{CheckpointWork: 1 << (16 + random.IntN(6))}
 		if round == 2 {
@@ -243,6 +250,13 @@ func TestEveryReceivedOrRestoredSnapshotEqualsItsSource(t *testing.T) {
 	got, err := describeLocal(dir)
 	s.Check(err)
 	s.same("the local restore", want, got)
+}
+
+// writeProgram creates or rewrites a setuid program with capabilities. A write or a change of owner removes both.
+func (s *streams) writeProgram(contents string) {
+	v, netRaw := s.volume("source"), append([]byte{1, 0, 0, 2, 0, 0x20}, make([]byte, 14)...)
+	s.Check(errors.Join(v.WriteFile("program", []byte(contents), 0o755), v.Sync()))
+	s.Check(errors.Join(v.Chown("program", 5, 5), v.Chmod("program", 0o755|fs.ModeSetuid), v.SetXattr("program", "security.capability", netRaw, 0), v.Sync()))
 }
 
 var errBrokenOff = errors.New("the test has broken off the stream")
