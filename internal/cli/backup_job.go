@@ -166,6 +166,7 @@ func (o *jobOptions) add(ctx context.Context, g *global, name, source, location 
 		defer cancel()
 		switch state, err := job.Await(checking, c, j, job.Requests{Prepare: 1}, func(*job.State) {}); {
 		case state.Done.Prepare != 0:
+			g.warnOfForeignBackup(name, &state)
 		case state.Backup.Error != "":
 			return errors.Join(fmt.Errorf("cannot add backup job %s: node %s: %s", name, state.Backup.Node, state.Backup.Error), job.Remove(ctx, c, name))
 		case checking.Err() != nil && ctx.Err() == nil:
@@ -350,6 +351,7 @@ func (o backupRunOptions) run(ctx context.Context, g *global, a *admin.Conn, nam
 	default:
 		g.sayf("%s backup %s is complete: %s of data, %s stored", backupType(s.Last), s.Last.ID, size(s.Last.Bytes), size(s.Last.Stored))
 		g.sayBackupWarnings(&s)
+		g.warnOfForeignBackup(name, &s)
 	}
 	return nil
 }

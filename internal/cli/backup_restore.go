@@ -35,7 +35,8 @@ func newBackupRestoreCmd(g *global) *cobra.Command {
 		Use: "restore [STORE] JOB TARGET", Short: "restore a volume, a part of one, or an image from a backup",
 		Long: `Restores the newest backup of a job, or the one that --backup names. It needs
 only the store and the private key. It keeps an index of the backup in the
-directory for temporary files while it runs.
+directory for temporary files while it runs. Without STORE, the default is the
+newest backup that this cluster's job has made.
 
 ` + restoreTargetHelp + "\n\n" + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable),
 		Example: `  ashlar backup restore /mnt/backup nightly main:/restored --key-file nightly.key
@@ -49,6 +50,9 @@ directory for temporary files while it runs.
 			r, err := so.openRepository(c.Context(), g, a[:len(a)-1])
 			if err != nil {
 				return err
+			}
+			if len(a) == 2 && o.id == "" && len(r.Expected()) == 0 {
+				fmt.Fprintf(g.Err, "warning: job %s has not completed a backup yet, so the newest backup in the store may come from another cluster\n", a[0])
 			}
 			return g.restoreBackup(c.Context(), r, o, a[len(a)-1])
 		},

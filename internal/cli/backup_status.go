@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
@@ -79,6 +80,7 @@ func (g *global) printBackupJobs(all []job.Status) {
 		if p := s.Verify.Progress; s.Verify.Running(time.Now()) {
 			g.sayf("%s: node %s has verified %s of %s", s.Name, s.Verify.Node, size(p.Stored), size(s.Stored))
 		}
+		g.warnOfForeignBackup(s.Name, &s.State)
 		for _, r := range health.BackupRisks(&s) {
 			g.sayf("%s\n  next: %s", r.What, r.Next)
 		}
@@ -143,6 +145,13 @@ func backupSettingsTable(s *job.Status) *table.Table {
 func (g *global) sayBackupWarnings(s *job.State) {
 	for _, w := range s.Warnings {
 		g.sayf("warning: %s", w)
+	}
+}
+
+func (g *global) warnOfForeignBackup(name string, s *job.State) {
+	if s.Foreign != "" {
+		fmt.Fprintf(g.Err, "warning: job %s has found backup %s of another source under its name in the store; "+
+			"if another cluster still writes there, give one of the two jobs another name or store\n", name, ashlar.Printable(s.Foreign))
 	}
 }
 

@@ -107,8 +107,7 @@ func (o *storeOptions) openOfJob(ctx context.Context, g *global, name string) (r
 		if err != nil {
 			return err
 		}
-		expected, err := j.ExpectedBackups(ctx, a, time.Now())
-		if r = repository.Open(s, name).Expecting(expected); err != nil || j.IsS3() {
+		if r, err = j.Repository(ctx, a, s, time.Now()); err != nil || j.IsS3() {
 			return err
 		}
 		_, err = s.List(ctx, name+"/")

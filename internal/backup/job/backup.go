@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ const (
 // backup completes one backup. Every step can be repeated after a crash.
 func (r *run) backup(ctx context.Context, s State) error {
 	repo, newStore := r.repo, r.job.Requests.Prepare != s.Done.Prepare
+	src := sourceOf(r.Client, &r.job.Settings)
+	source, errSource := src.identity(ctx)
 	if newStore {
 		if err := store.Prepare(ctx, r.store); err != nil {
 			return err
@@ -32,23 +35,26 @@ func (r *run) backup(ctx context.Context, s State) error {
 		if err := r.checkStoreIsOutside(ctx); err != nil {
 			return err
 		}
-		if err := r.update(ctx, func(s *State) { s.Done.Prepare = r.job.Requests.Prepare }); err != nil {
+		// "backup add" waits only for this update, and prints the warning. The next listing reports a failure.
+		backups, _ := repo.List(ctx)
+		if err := r.update(ctx, func(s *State) { s.Done.Prepare, s.Foreign = r.job.Requests.Prepare, s.foreign(backups, source) }); err != nil {
 			return err
 		}
 	}
 	// This backup replaces the history, so no later verification could notice a deleted backup.
 	if !newStore && s.Pending == nil {
 		var err error
-		if repo, err = r.checkedRepository(ctx); err != nil {
+		if repo, err = r.job.Repository(ctx, r.docs, r.store, r.Now()); err != nil {
 			return err
 		}
 	}
 	// The store comes first, so that no snapshot is taken while it is unreachable.
 	backups, lost, err := repo.ListWithDamage(ctx)
-	if err != nil {
+	if err = cmp.Or(err, errSource); err != nil {
 		return err
 	}
-	src := sourceOf(r.Client, &r.job.Settings)
+	foreign := s.foreign(backups, source)
+	backups = slices.DeleteFunc(backups, func(b repository.Backup) bool { return b.Source != source })
 	snapshots, err := src.snapshots(ctx)
 	if err != nil {
 		return err
@@ -58,7 +64,7 @@ func (r *run) backup(ctx context.Context, s State) error {
 	pending := r.choosePending(&s, snapshots, backups)
 	if err := r.update(ctx, func(s *State) {
 		noteLost(s)
-		s.Pending = pending
+		s.Pending, s.Foreign = pending, foreign
 	}); err != nil {
 		return err
 	}
@@ -68,11 +74,11 @@ func (r *run) backup(ctx context.Context, s State) error {
 	warnings := s.Warnings
 	if i := slices.IndexFunc(backups, func(b repository.Backup) bool { return b.Snapshot.Name == pending.Snapshot }); i >= 0 {
 		done = backups[i]
-	} else if done, warnings, err = r.write(ctx, src, snapshots, pending); err != nil {
+	} else if done, warnings, err = r.write(ctx, src, source, snapshots, pending); err != nil {
 		return err
 	}
 	if err := r.update(ctx, func(s *State) {
-		s.Last, s.Warnings = entryOf(done), warnings[:min(len(warnings), warningsMax)]
+		s.Last, s.SourceID, s.Warnings = entryOf(done), done.Source, warnings[:min(len(warnings), warningsMax)]
 		s.NeedsFull = s.NeedsFull && (done.Parent != "" || s.isDamaged(done.ID))
 	}); err != nil {
 		return err
@@ -112,10 +118,10 @@ func hasSnapshot(snapshots []stream.Snapshot, name string) bool {
 }
 
 // write takes the pending snapshot unless it exists, and stores it.
-func (r *run) write(ctx context.Context, src source, snapshots []stream.Snapshot, p *Pending) (b repository.Backup, warnings []string, err error) {
+func (r *run) write(ctx context.Context, src source, identity string, snapshots []stream.Snapshot, p *Pending) (b repository.Backup, warnings []string, err error) {
 	var from string
 	if !p.Full {
-		base, err := r.repo.Base(ctx, r.job.PublicKeys)
+		base, err := r.repo.Of(identity).Base(ctx, r.job.PublicKeys)
 		if err != nil {
 			return b, nil, err
 		}
@@ -157,7 +163,15 @@ func (r *run) prune(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	expired := r.job.expired(backups, r.Now())
+	s, err := readState(ctx, r.docs, r.job)
+	source := s.lastSource(backups)
+	if err == nil && source == "" {
+		source, err = sourceOf(r.Client, &r.job.Settings).identity(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	expired := r.job.expired(backups, source, r.Now())
 	_, err = r.repo.Prune(ctx, func(b repository.Backup) bool { return !expired[b.ID] })
 	return err
 }
@@ -165,18 +179,19 @@ func (r *run) prune(ctx context.Context) error {
 // expired returns the IDs of the backups whose retention has ended. backups are sorted, oldest first.
 //
 // The newest Keep/Every backups never expire, so neither an outage nor a wrong clock deletes the history.
-// Nor do the backups of another volume or image than the newest backup's, such as a deleted one with the same name.
+// Nor do the backups of another source, such as a deleted volume with the same name, or a volume of another cluster.
 // A backup that is dated in the future is as old as the next newer backup.
-func (s *Settings) expired(backups []repository.Backup, now time.Time) map[string]bool {
+func (s *Settings) expired(backups []repository.Backup, source string, now time.Time) map[string]bool {
 	ids, newer, taken := map[string]bool{}, int64(0), now
 	for _, b := range slices.Backward(backups) {
+		if b.Source != source {
+			continue
+		}
 		if !b.Snapshot.Created.After(now) {
 			taken = b.Snapshot.Created
 		}
-		if b.Source == backups[len(backups)-1].Source {
-			ids[b.ID] = newer >= s.Keep/s.Every && now.Unix()-taken.Unix() >= s.Keep
-			newer++
-		}
+		ids[b.ID] = newer >= s.Keep/s.Every && now.Unix()-taken.Unix() >= s.Keep
+		newer++
 	}
 	return ids
 }

@@ -20,11 +20,11 @@ func hourly() *Job {
 
 func TestRetentionKeepsAFullSetAndTheBackupsOfOtherSources(t *testing.T) {
 	var backups []repository.Backup
-	for i, source := range []string{"old", "new", "new", "new", "new"} {
+	for i, source := range []string{"old", "new", "new", "new", "new", "old", "old"} {
 		backups = append(backups, repository.Backup{ID: fmt.Sprint(i), Source: source, Snapshot: stream.Snapshot{Created: midnight.Add(time.Duration(i) * time.Hour)}})
 	}
 	for after, want := range map[time.Duration]string{0: "", 3*time.Hour + time.Minute: "1", 4 * time.Hour: "12", 10000 * time.Hour: "12"} {
-		got, expired := "", hourly().expired(backups, midnight.Add(after))
+		got, expired := "", hourly().expired(backups, "new", midnight.Add(after))
 		for _, b := range backups {
 			if expired[b.ID] {
 				got += b.ID
@@ -136,7 +136,7 @@ func TestABackupFromTheFutureExpiresAndDoesNotPostponeTheNextFullOne(t *testing.
 	}
 	r := &run{Worker: Worker{Now: func() time.Time { return midnight.Add(2 * time.Hour) }}, job: hourly()}
 	r.job.FullEvery = daySeconds
-	if !r.job.expired(backups, r.Now())["0"] || r.job.expired(backups, midnight.Add(time.Hour))["0"] {
+	if !r.job.expired(backups, "", r.Now())["0"] || r.job.expired(backups, "", midnight.Add(time.Hour))["0"] {
 		t.Error("the backup does not expire with the next newer one")
 	}
 	if p := r.choosePending(&State{}, nil, backups); !p.Full {
@@ -148,5 +148,14 @@ func TestTheStoreMustHaveTheLastBackupAndThoseWithinTheirRetention(t *testing.T)
 	history := []Entry{{ID: "expired", Taken: midnight.Add(-2 * time.Hour)}, {ID: "future", Taken: midnight.AddDate(1, 0, 0)}, {ID: "kept", Taken: midnight.Add(-time.Hour)}}
 	if got := fmt.Sprint(hourly().expected(history, Entry{ID: "last"}, midnight)); got != "[kept last]" {
 		t.Error(got)
+	}
+}
+
+func TestTheBackupOfAReplacedSourceIsNotForeign(t *testing.T) {
+	backups := []repository.Backup{{ID: "1", Source: "old"}}
+	for s, want := range map[*State]string{{}: "1", {Last: Entry{ID: "1"}}: "", {SourceID: "old"}: "", {SourceID: "new"}: "1"} {
+		if got := s.foreign(backups, "new"); got != want {
+			t.Errorf("%+v: got %q", s, got)
+		}
 	}
 }

@@ -23,6 +23,8 @@ func snapshotName(job string, t time.Time) string {
 
 // source is the volume or image of a job. It sees only the snapshots of that job.
 type source interface {
+	// identity returns the [stream.Header.Source] of its streams.
+	identity(ctx context.Context) (string, error)
 	snapshots(ctx context.Context) ([]stream.Snapshot, error)
 	createSnapshot(ctx context.Context, name string) error
 	deleteSnapshot(ctx context.Context, name string) error
@@ -58,6 +60,14 @@ func deleteExcept(ctx context.Context, src source, snapshots []stream.Snapshot, 
 type imageSource struct {
 	c          *client.Client
 	image, job string
+}
+
+func (i imageSource) identity(ctx context.Context) (string, error) {
+	info, err := i.c.Image(ctx, i.image)
+	if err != nil {
+		return "", err
+	}
+	return info.UUID, nil
 }
 
 func (i imageSource) snapshots(ctx context.Context) (own []stream.Snapshot, err error) {

@@ -22,6 +22,11 @@ type volumeSource struct {
 
 func (v volumeSource) owner() string { return jobDocuments + v.job }
 
+func (v volumeSource) identity(ctx context.Context) (string, error) {
+	id, err := v.c.VolumeID(ctx, v.volume)
+	return stream.VolumeIdentity(v.c, id), err
+}
+
 func (v volumeSource) list(ctx context.Context) (*client.Volume, []client.VolumeSnapshot, error) {
 	volume, err := v.c.Volume(ctx, v.volume)
 	if err != nil {

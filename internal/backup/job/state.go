@@ -3,11 +3,13 @@ package job
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
+	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/state"
 	"github.com/ashlarfs/ashlar/internal/sys/backoff"
 )
@@ -31,6 +33,10 @@ type State struct {
 
 	// Last is the newest complete backup.
 	Last Entry `json:"last,omitzero"`
+	// SourceID identifies the volume or image of Last. Release 0.10.0 omits it.
+	SourceID string `json:"source_id,omitempty"`
+	// Foreign is the ID of a backup of another source that was the newest in the store when the last backup began.
+	Foreign string `json:"foreign_backup,omitempty"`
 	// Pending is the backup that has been started and is not complete.
 	Pending *Pending `json:"pending,omitempty"`
 	// Warnings name data that the last backup does not contain.
@@ -119,9 +125,25 @@ func readHistory(ctx context.Context, docs ashlar.DocumentReader, name string) (
 	return backups, err
 }
 
-// ExpectedBackups returns the IDs of the backups that the store must have, oldest first. Call it
-// before you read the store.
-func (j *Job) ExpectedBackups(ctx context.Context, docs ashlar.DocumentReader, now time.Time) ([]string, error) {
+// lastSource returns the identity of the source that the job has last backed up, or "" if it is unknown.
+func (s *State) lastSource(backups []repository.Backup) string {
+	if i := slices.IndexFunc(backups, func(b repository.Backup) bool { return b.ID == s.Last.ID }); i >= 0 {
+		return backups[i].Source
+	}
+	return s.SourceID
+}
+
+// foreign returns the ID of the newest backup, unless it belongs to the job's present or last source.
+func (s *State) foreign(backups []repository.Backup, source string) string {
+	if n := len(backups); n > 0 && backups[n-1].Source != source && backups[n-1].Source != s.lastSource(backups) {
+		return backups[n-1].ID
+	}
+	return ""
+}
+
+// Repository returns the job's backups in its store. The repository knows the job's source, and the
+// backups that the store must have.
+func (j *Job) Repository(ctx context.Context, docs ashlar.DocumentReader, in store.Store, now time.Time) (*repository.Repository, error) {
 	history, err := readHistory(ctx, docs, j.Name)
 	if errors.Is(err, ashlar.Corrupt) { // the next backup replaces the record
 		history = nil
@@ -129,7 +151,7 @@ func (j *Job) ExpectedBackups(ctx context.Context, docs ashlar.DocumentReader, n
 		return nil, err
 	}
 	s, err := readState(ctx, docs, j)
-	return j.expected(history, s.Last, now), err
+	return repository.Open(in, j.Name).Of(s.SourceID).Expecting(j.expected(history, s.Last, now)), err
 }
 
 // expected omits the backups that a node may have pruned without recording it yet.

@@ -11,12 +11,6 @@ import (
 // damageMax is how many damaged backups the state lists.
 const damageMax = 32
 
-// checkedRepository returns the repository, which knows the backups that the job has recorded.
-func (r *run) checkedRepository(ctx context.Context) (*repository.Repository, error) {
-	ids, err := r.job.ExpectedBackups(ctx, r.docs, r.Now())
-	return r.repo.Expecting(ids), err
-}
-
 // summarize returns one damaged object of each backup, newest first.
 func summarize(damage []repository.Damage) []repository.Damage {
 	slices.SortStableFunc(damage, func(a, b repository.Damage) int { return strings.Compare(b.Backup, a.Backup) })
@@ -32,7 +26,7 @@ func (s *State) setDamage(damage []repository.Damage) {
 
 // verify compares all objects of the job with their checksums. It needs no private key.
 func (r *run) verify(ctx context.Context, _ State) error {
-	repo, err := r.checkedRepository(ctx)
+	repo, err := r.job.Repository(ctx, r.docs, r.store, r.Now())
 	if err != nil {
 		return err
 	}

@@ -54,6 +54,20 @@ func (c *catalog) rank(m *manifest, known map[*manifest]rank) rank {
 	return r
 }
 
+// newest returns the newest backup of the repository's source, or nil. See [Repository.Of].
+func (c *catalog) newest() *manifest {
+	source, expected := c.repo.source, c.repo.expected
+	if n := len(expected); source == "" && n > 0 && c.manifests[expected[n-1]] != nil {
+		source = c.manifests[expected[n-1]].Backup.Source
+	}
+	for _, m := range slices.Backward(c.ordered) {
+		if source == "" || m.Backup.Source == source {
+			return m
+		}
+	}
+	return nil
+}
+
 // predecessors returns the Follows of a new backup: the newest backup, the chains with unnumbered
 // backups, and the backups without a readable manifest.
 func (c *catalog) predecessors(id string) []string {

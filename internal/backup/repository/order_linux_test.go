@@ -97,3 +97,19 @@ func TestPruneDeletesAnIncompleteBackupOnlyAfterALaterOneIsComplete(t *testing.T
 		t.Errorf("abandoned %s, running %s, left %v", abandoned[0], running[0], left)
 	}
 }
+
+func TestANewerBackupOfAnotherSourceIsNeitherTheDefaultNorTheBase(t *testing.T) {
+	f, other := newFixture(t), newVolume(2).change(10)
+	other.header.Source = "other"
+	own, foreign := f.write(newVolume(1).change(10)), f.write(other)
+	_, err := f.repo.Prune(t.Context(), func(Backup) bool { return false })
+	check(t, err)
+	for r, want := range map[*Repository]string{f.repo: foreign.ID, f.repo.Of(own.Source): own.ID, f.repo.Expecting([]string{own.ID}): own.ID} {
+		if id, err := r.Newest(t.Context()); err != nil || id != want {
+			t.Errorf("%+v: the newest is %s: %v", r, id, err)
+		}
+		if base, err := r.Base(t.Context(), own.Recipients); err != nil || base == nil || base.ID != want {
+			t.Errorf("%+v: the base is %v: %v", r, base, err)
+		}
+	}
+}

@@ -8,7 +8,7 @@ import (
 )
 
 // Prune deletes every chain in which keep accepts no backup, and returns the deleted backups.
-// It always keeps the newest chain, and the newest chain that lacks no object.
+// It always keeps the newest chain, and each source's newest chain that lacks no object.
 //
 // It also deletes incomplete backups that began before a complete one. It does not
 // delete a backup whose manifest is damaged, or one that a kept backup depends on.
@@ -19,10 +19,13 @@ func (r *Repository) Prune(ctx context.Context, keep func(Backup) bool) (deleted
 	}
 	newest := c.ordered[len(c.ordered)-1].Backup
 	kept := map[string]bool{newest.Chain: true}
+	restorable := map[string]bool{} // by source
 	for _, m := range slices.Backward(c.ordered) {
+		if restorable[m.Backup.Source] {
+			continue
+		}
 		if _, whole := c.extensible(m, m.Backup.Recipients); whole {
-			kept[m.Backup.Chain] = true
-			break
+			kept[m.Backup.Chain], restorable[m.Backup.Source] = true, true
 		}
 	}
 	for _, m := range c.ordered {

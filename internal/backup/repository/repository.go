@@ -41,6 +41,7 @@ type Repository struct {
 	store    store.Store
 	job      string
 	expected []string
+	source   string
 }
 
 // Open returns the repository of a job. It does not access the store.
@@ -48,7 +49,18 @@ func Open(s store.Store, job string) *Repository { return &Repository{store: s, 
 
 // Expecting returns a repository that treats the absence of the given backups as damage. The store
 // alone cannot tell a backup whose manifest was deleted from an incomplete one. ids are sorted, oldest first.
-func (r *Repository) Expecting(ids []string) *Repository { return &Repository{r.store, r.job, ids} }
+func (r *Repository) Expecting(ids []string) *Repository {
+	return &Repository{r.store, r.job, ids, r.source}
+}
+
+// Expected returns the argument of [Repository.Expecting].
+func (r *Repository) Expected() []string { return r.expected }
+
+// Of returns a repository whose Newest and Base consider only the backups with the given [Backup.Source].
+// Without a source, they use the source of the last expected backup, or else all sources.
+func (r *Repository) Of(source string) *Repository {
+	return &Repository{r.store, r.job, r.expected, source}
+}
 
 // Jobs returns the names of the jobs that have a complete backup in a store.
 func Jobs(ctx context.Context, s store.Store) ([]string, error) {
@@ -298,8 +310,8 @@ func (r *Repository) Newest(ctx context.Context) (id string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if len(c.ordered) > 0 {
-		id = c.ordered[len(c.ordered)-1].Backup.ID
+	if m := c.newest(); m != nil {
+		id = m.Backup.ID
 	}
 	for _, d := range slices.Backward(c.damage) {
 		if c.manifests[d.Backup] == nil && !c.superseded(d.Backup) {
@@ -314,10 +326,13 @@ func (r *Repository) Newest(ctx context.Context) (id string, err error) {
 // or its increments outweigh its full backup.
 func (r *Repository) Base(ctx context.Context, recipients []string) (*Backup, error) {
 	c, err := r.load(ctx)
-	if err != nil || len(c.ordered) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	newest := c.ordered[len(c.ordered)-1]
+	newest := c.newest()
+	if newest == nil {
+		return nil, nil
+	}
 	chain, ok := c.extensible(newest, recipients)
 	if !ok || len(chain) >= chainMax {
 		return nil, nil

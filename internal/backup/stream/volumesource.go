@@ -59,8 +59,13 @@ func OpenVolume(ctx context.Context, c *client.Client, volume, from, to string) 
 	if s.fs, err = plumbing.OpenFS(ctx, c, volume, nil); err != nil {
 		return nil, err
 	}
-	s.header.Source, s.header.Root = fmt.Sprintf("%v/%d", c.Cluster(), s.fs.Volume().ID), s.to.Root&inodeMask
+	s.header.Source, s.header.Root = VolumeIdentity(c, s.fs.Volume().ID), s.to.Root&inodeMask
 	return s, nil
+}
+
+// VolumeIdentity returns the [Header.Source] of a volume.
+func VolumeIdentity(c *client.Client, id ashlar.VolumeID) string {
+	return fmt.Sprintf("%v/%d", c.Cluster(), id)
 }
 
 // bucketWarnings names the S3 buckets of a volume, if the client's key may list them.
