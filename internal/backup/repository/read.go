@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 // blocksCached is the number of decrypted blocks that a restore keeps in memory.
@@ -52,7 +54,7 @@ func (r *Repository) Read(ctx context.Context, id string, o ReadOptions) (*Reade
 	}
 	chain, err := c.chain(id)
 	if err != nil {
-		return nil, err
+		return nil, c.suggestEarlier(err, id)
 	}
 	if len(chain) == 0 {
 		return nil, ashlar.E("read backup", ashlar.Invalid, r.job, errors.New("the ID of the backup is empty"))
@@ -66,9 +68,24 @@ func (r *Repository) Read(ctx context.Context, id string, o ReadOptions) (*Reade
 		err = rd.choose(o.Path)
 	}
 	if err != nil {
-		return nil, errors.Join(err, rd.Close())
+		return nil, errors.Join(c.suggestEarlier(err, id), rd.Close())
 	}
 	return rd, nil
+}
+
+// suggestEarlier adds the next step to damage that prevents every restore from a backup.
+func (c *catalog) suggestEarlier(err error, id string) error {
+	d, ok := errors.AsType[*Damage](err)
+	if !ok || c.manifests[id] == nil {
+		return err
+	}
+	first := cmp.Or(c.manifests[d.Backup], c.manifests[id]) // that is known to be unusable
+	for _, m := range slices.Backward(c.ordered[:slices.Index(c.ordered, first)]) {
+		if _, whole := c.extensible(m, m.Backup.Recipients); whole && m.Backup.Source == first.Backup.Source {
+			return cmderr.Hintf(err, "no file of backup %s can be restored without this object; to restore the newest backup before the damage, use --backup %s", id, m.Backup.ID)
+		}
+	}
+	return cmderr.Hintf(err, "the store has no intact earlier backup of this source; copy the object back from another copy of the store")
 }
 
 // Close deletes the temporary directory.

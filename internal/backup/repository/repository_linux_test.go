@@ -22,6 +22,7 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
+	"github.com/ashlarfs/ashlar/internal/sys/cmderr"
 )
 
 var update = flag.Bool("update", false, "create the sample in testdata if it does not exist")
@@ -307,6 +308,26 @@ func TestADamagedOrMissingObjectIsNamed(t *testing.T) {
 				t.Errorf("a chain without %s is continued: %v", name, err)
 			}
 		}
+	}
+}
+
+func TestAFailedRestoreNamesTheNewestBackupBeforeTheDamage(t *testing.T) {
+	for _, suffix := range []string{segmentSuffix, manifestSuffix} {
+		f, v := newFixture(t), newVolume(4)
+		f.write(v.change(30))
+		before, want := f.write(v.change(1)), v.contents()
+		victim := f.write(v.change(1))
+		f.write(v.change(1))
+		last, names := f.write(v.change(1)), f.objects(suffix)
+		name := names[slices.IndexFunc(names, func(name string) bool { return strings.Contains(name, victim.ID) })]
+		b, err := f.store.Read(t.Context(), name, 0, store.ToEnd)
+		check(t, errors.Join(err, f.store.Delete(t.Context(), name)))
+		b[len(b)-2] ^= 1
+		check(t, f.store.Create(t.Context(), name, b))
+		if _, err := f.restore(last.ID, "/a"); !errors.Is(err, ashlar.Corrupt) || !strings.HasSuffix(cmderr.Hint(err), "--backup "+before.ID) {
+			t.Errorf("%v: %s", err, cmderr.Hint(err))
+		}
+		f.wantRestore(before.ID, "", want)
 	}
 }
 
