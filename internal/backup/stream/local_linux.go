@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,11 +58,33 @@ func restoreFile(ctx context.Context, src Source, dir string) (warnings []string
 	}
 	from, to := private+"/"+src.Header().File, dir+"/"+src.Header().File
 	if warnings, err = restoreTree(ctx, existingRoot{src}, private); err == nil {
-		if unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE) != nil {
-			err = os.Link(from, to) // NFS lacks RENAME_NOREPLACE
-		}
+		err = renameNoReplace(from, to)
 	}
 	return warnings, errors.Join(err, os.RemoveAll(private), vfs.OS.SyncDir(dir))
+}
+
+func renameNoReplace(from, to string) error {
+	if unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE) == nil {
+		return nil
+	}
+	if os.Link(from, to) == nil { // NFS lacks RENAME_NOREPLACE
+		return os.Remove(from)
+	}
+	// Some FUSE file systems also lack hard links.
+	if err := checkAbsent(to); err != nil {
+		return err
+	}
+	return os.Rename(from, to)
+}
+
+func checkAbsent(name string) error {
+	_, err := os.Lstat(name)
+	if err == nil {
+		return ashlar.E("restore", ashlar.Exist, name, errors.New("the file exists; rename it, or choose another name"))
+	} else if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	return err
 }
 
 func restoreTree(ctx context.Context, src Source, dir string) (warnings []string, err error) {
@@ -210,20 +233,32 @@ func (n *localNode) close(context.Context) error {
 	return n.file.Close()
 }
 
-// RestoreRawFile writes a full stream of an image to a new sparse file. It deletes the file if it fails.
+// RestoreRawFile writes a full stream of an image to a new sparse file. The file gets its name only when it is complete and durable.
 func RestoreRawFile(ctx context.Context, src Source, name string) error {
 	if h := src.Header(); !h.Image || !h.Full() {
 		return ashlar.E("restore", ashlar.Invalid, h.Name, errors.New("only a full stream of an image can be written to a raw file"))
 	}
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err := checkAbsent(name); err != nil {
+		return err
+	}
+	dir, base := path.Split(name)
+	dir = cmp.Or(dir, ".")
+	f, err := os.CreateTemp(dir, fmt.Sprintf("%.50s.incomplete-*", base)) // 50 characters fit into any file name
 	if err != nil {
 		return err
 	}
 	if err = src.Send(ctx, Position{}, func(r *Record) error { return writeFile(f, r) }); err == nil {
-		err = unix.Syncfs(int(f.Fd()))
+		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return errors.Join(err, os.Remove(name))
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = renameNoReplace(f.Name(), name)
 	}
-	return nil
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	if err = vfs.OS.SyncDir(dir); errors.Is(err, os.ErrPermission) || errors.Is(err, unix.EINVAL) {
+		unix.Sync() // the user cannot read the directory, or its file system cannot sync a directory
+		return nil
+	}
+	return err
 }

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -45,5 +46,34 @@ func TestARestoreStopsIfItsDirectoryCannotBeListed(t *testing.T) {
 	check(t, os.Remove(name))
 	if _, err := RestoreDirectory(t.Context(), list{}, fmt.Sprint("/proc/self/fd/", dir.Fd())); err == nil || !strings.Contains(err.Error(), "readdirent") {
 		t.Errorf("got %v", err)
+	}
+}
+
+type imageList struct{ list }
+
+func (imageList) Header() Header { return Header{Image: true} }
+
+func TestARawFileGetsItsNameLastAndReplacesNothing(t *testing.T) {
+	for _, want := range []string{"image", "other"} {
+		dir := t.TempDir()
+		name := dir + "/" + strings.Repeat("x", 255)
+		err := RestoreRawFile(t.Context(), Observe(imageList{list{{Kind: Data, Size: 5, Data: []byte("image")}}}, func(*Record) {
+			if _, err := os.Lstat(name); err == nil {
+				t.Error("the incomplete file has the final name")
+			}
+			if want == "other" {
+				check(t, os.WriteFile(name, []byte(want), 0o600))
+			}
+		}), name)
+		if want == "image" {
+			check(t, err)
+		} else if !errors.Is(err, ashlar.Exist) {
+			t.Errorf("got %v", err)
+		}
+		entries, err := os.ReadDir(dir)
+		check(t, err)
+		if got, err := os.ReadFile(name); string(got) != want || len(entries) != 1 {
+			t.Errorf("got %q in %v: %v", got, entries, err)
+		}
 	}
 }
