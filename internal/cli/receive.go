@@ -23,6 +23,7 @@ the copy through that snapshot: a volume itself changes during a transfer.
 A full stream needs an empty volume, or the name of a new image. A stream of
 changes needs a target that has received the older snapshot, and has not changed
 since. If a transfer is interrupted, repeat it. It continues where it stopped.
+If the input has several streams, they are applied in order.
 
 A full stream can also be unpacked into a new directory VOLUME:/PATH, or with
 --local into a directory or a raw file on this machine. Such a copy cannot
@@ -43,9 +44,16 @@ receive changes later.
 				return err
 			}
 			if local || strings.Contains(target, ":") {
-				return g.restoreStream(ctx, src, target, local)
+				return g.unpack(ctx, src, target, local)
 			}
-			return g.session(ctx, func(cl *client.Client) error { return g.receive(ctx, cl, src, target, o) })
+			return g.session(ctx, func(cl *client.Client) (err error) {
+				for src != nil && err == nil {
+					if err = g.receive(ctx, cl, src, target, o); err == nil {
+						src, err = src.Next(ctx)
+					}
+				}
+				return err
+			})
 		},
 	}
 	c.Flags().BoolVar(&local, "local", false, "write to this machine instead of a cluster")
@@ -53,6 +61,19 @@ receive changes later.
 	c.Flags().BoolVar(&token, "token", false, "read no stream, and print the token for \"ashlar send --resume\"")
 	c.Flags().BoolVar(&image, "image", false, "with --token: TARGET is an image")
 	return c
+}
+
+// unpack writes a full stream to a target that cannot receive changes.
+func (g *global) unpack(ctx context.Context, src *stream.Reader, target string, local bool) error {
+	if err := g.restoreStream(ctx, src, target, local); err != nil {
+		return err
+	}
+	next, err := src.Next(ctx)
+	if next != nil {
+		return hintf(fmt.Errorf("cannot apply the next stream, of snapshot %q: %s has only the first stream, and cannot receive changes", next.Header().To.Name, target),
+			"receive the streams into a volume or an image instead")
+	}
+	return err
 }
 
 func (g *global) printResumeToken(ctx context.Context, c *client.Client, target string, image bool) error {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
@@ -64,6 +65,7 @@ type Reader struct {
 	header Header
 	sum    uint32
 	offset int64 // of the next frame
+	ended  bool  // the last frame was read
 }
 
 // NewReader reads the header of a serialized stream.
@@ -100,7 +102,7 @@ func (r *Reader) Send(ctx context.Context, start Position, emit func(*Record) er
 	}
 	for ctx.Err() == nil {
 		b, err := r.frame()
-		if err != nil || len(b) == 0 {
+		if r.ended = err == nil && len(b) == 0; err != nil || r.ended {
 			return err
 		}
 		rec, err := Decode(b)
@@ -125,6 +127,31 @@ func (r *Reader) Send(ctx context.Context, start Position, emit func(*Record) er
 		}
 	}
 	return ctx.Err()
+}
+
+// Next returns the stream that follows in the same input, or nil if there is none. It first skips this
+// stream, unless Send has read it. Other data, such as padding, is an error only if a stream follows it.
+func (r *Reader) Next(ctx context.Context) (*Reader, error) {
+	if !r.ended {
+		if err := r.Send(ctx, r.header.Start, func(*Record) error { return nil }); err != nil && !errors.Is(err, ashlar.Corrupt) {
+			return nil, err
+		}
+	}
+	for adjacent := r.ended; ctx.Err() == nil; adjacent = false {
+		b, err := r.in.Peek(len(magic))
+		switch {
+		case adjacent && len(b) > 0 && strings.HasPrefix(magic, string(b)):
+			return NewReader(r.in)
+		case errors.Is(err, io.EOF):
+			return nil, nil
+		case err != nil:
+			return nil, err
+		case string(b) == magic:
+			return nil, r.damaged(errors.New("damaged or unknown data precedes the next stream, which was not applied"))
+		}
+		_, _ = r.in.Discard(1) // which Peek has buffered
+	}
+	return nil, ctx.Err()
 }
 
 func (r *Reader) frame() ([]byte, error) {

@@ -98,6 +98,28 @@ func TestEveryTruncationAndChangedByteIsDetected(t *testing.T) {
 	}
 }
 
+func TestNoFollowingStreamIsIgnored(t *testing.T) {
+	one := string(serialize(t))
+	bad := one[:len(one)-20] + "?" + one[len(one)-19:]
+	for i, c := range []struct {
+		input   string
+		streams int
+		fails   bool
+	}{
+		{one, 1, false}, {one + one + one, 3, false}, {one + string(make([]byte, 512)), 1, false}, {one[:len(one)-1], 1, false},
+		{bad, 1, false}, {bad + one, 1, true}, {one + "\n" + one, 1, true}, {one + one[:3], 1, true},
+	} {
+		r, err := NewReader(bytes.NewReader([]byte(c.input)))
+		streams := 0
+		for ; r != nil; r, err = r.Next(t.Context()) {
+			streams++
+		}
+		if streams != c.streams || (err != nil) != c.fails {
+			t.Errorf("input %d: %d streams, %v", i, streams, err)
+		}
+	}
+}
+
 func TestANameIsOnePathComponent(t *testing.T) {
 	for _, name := range []string{"", ".", "..", "../x", "/x", "a\x00"} {
 		if (&Record{Kind: Create, Type: ashlar.TypeFile, Name: name}).Check() == nil {
