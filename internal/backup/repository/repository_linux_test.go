@@ -358,6 +358,20 @@ func TestADamagedNewestManifestIsNotPassedOver(t *testing.T) {
 	}
 }
 
+func TestAMistypedKeyIsReportedAndNotQuoted(t *testing.T) {
+	pair := newFixture(t).key
+	key, public := pair.String(), pair.Recipient().String()
+	wrong := map[string]string{public: "a public key", key + "\n" + public: "a public key"}
+	for i := range key {
+		wrong[key[:i]+key[i+1:]], wrong[key[:i]+"B"+key[i+1:]] = "line 2 is incomplete or mistyped", "line 2 is incomplete or mistyped"
+	}
+	for text, want := range wrong {
+		if _, err := ParseIdentities([]byte("# comment\n" + text)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), text[20:30]) {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
 func TestAnotherKeyCannotRestore(t *testing.T) {
 	f := newFixture(t)
 	b := f.write(newVolume(6).change(5))
