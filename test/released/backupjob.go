@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// A cluster of a commit that has backup jobs has one for the volume BackedUpVolume, with the same name. A directory
+// BackedUpVolume names a volume and its backup job, in the cluster of a commit that has backup jobs. A directory
 // store would need a fixed path, so the store is a bucket of the cluster itself. Its first backup has the file
 // "first", and an increment adds the file "second".
 const BackedUpVolume = "backed-up"
