@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/volume/file"
+	"github.com/ashlarfs/ashlar/internal/volume/file/names"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -38,6 +39,7 @@ func (w *worker) usePrivate() {
 	switch {
 	case w.c.outageSince(began):
 	case want == nil && errors.Is(err, ashlar.OutcomeUnknown): // the create was with the masters when the session ended
+	case errors.Is(err, errFrozenMeanwhile):
 	case err == nil && !bytes.Equal(got, want):
 		w.wrong("%s has %d bytes at %v that differ from the %d written, and no call reported an error", name, len(got), w.c.trace.Now(), len(want))
 	case err != nil && !w.c.disksFailed && !expired:
@@ -46,12 +48,22 @@ func (w *worker) usePrivate() {
 	_, _ = v.fs.Remove(ctx, ashlar.Cred{Checked: true}, dir, name, false) // it may stay
 }
 
+// errFrozenMeanwhile is a reported loss that the failure model allows: the session expired, and a
+// snapshot has frozen the file while its appended data was not committed.
+var errFrozenMeanwhile = errors.New("a snapshot has frozen the file")
+
 func (w *worker) writeAndReadBack(ctx context.Context, fs *file.FS, dir ashlar.Inode, name string, unlink bool) (want, got []byte, err error) {
 	cred := ashlar.Cred{Checked: true}
 	h, _, err := fs.Create(ctx, cred, &wire.Make{Parent: dir, Name: name, Mode: 0o666, Exclusive: true}, file.Read|file.Write)
 	if err != nil {
 		return nil, nil, fmt.Errorf("create: %w", err)
 	}
+	first := h.Object().Layer
+	defer func() {
+		if errors.Is(err, names.ErrSessionLost) && h != nil && h.Object().Layer != first {
+			err = errors.Join(err, errFrozenMeanwhile)
+		}
+	}()
 	records := 1 + w.rng.IntN(8)
 	unlinkAt := w.rng.IntN(records)
 	for i := range records {

@@ -265,7 +265,7 @@ func (r *run) scrub() error {
 		if err := eventually(readTimeout, func() error { return ask(true) }); err != nil {
 			return fmt.Errorf("scrub %s: %w", m.name, err)
 		}
-		if err := eventually(repairTimeout, func() error {
+		finished := func() error {
 			if err := ask(false); err != nil {
 				return err
 			}
@@ -276,7 +276,15 @@ func (r *run) scrub() error {
 				return errors.Join(fmt.Errorf("chunks were not compared: %+v", rep), ask(true))
 			}
 			return nil
-		}); err != nil {
+		}
+		// On hard disks one pass can take longer than the timeout, so it may continue while it makes progress.
+		before := rep
+		err := eventually(repairTimeout, finished)
+		for err != nil && rep.Running && rep.Passes == before.Passes && rep.Chunks > before.Chunks {
+			before = rep
+			err = eventually(repairTimeout, finished)
+		}
+		if err != nil {
 			return fmt.Errorf("scrub %s: %w", m.name, err)
 		}
 		if rep.Damaged > 0 {
