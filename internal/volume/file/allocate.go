@@ -120,7 +120,7 @@ func (i *inode) zero(ctx context.Context, off, n uint64) (found bool, err error)
 				return err
 			}
 			if err := i.fs.o.Data.Zero(ctx, ref, start, stop-start); err != nil {
-				return err
+				return i.guardLateWrite(err)
 			}
 			at, found = stop, true
 		}

@@ -21,12 +21,17 @@ func (i *inode) changeObject(ctx context.Context, off, n uint64, grow bool, f fu
 		if err := i.announce(ctx, ref, off); err != nil {
 			return err
 		}
-		err := f(ref)
-		if errors.Is(err, object.ErrAbandoned) {
-			i.fs.KeepExclusive(i.id, object.LateWriteMax)
-		}
-		return err
+		return i.guardLateWrite(f(ref))
 	})
+}
+
+// guardLateWrite returns the error of a change of the data. If that change may still be applied, the
+// client keeps its exclusive lease until that is no longer possible (I-7).
+func (i *inode) guardLateWrite(err error) error {
+	if errors.Is(err, object.ErrAbandoned) {
+		i.fs.KeepExclusive(i.id, object.LateWriteMax)
+	}
+	return err
 }
 
 // announced tells whether a change at an offset needs no announcement.
