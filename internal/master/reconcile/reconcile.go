@@ -55,14 +55,16 @@ type Run struct {
 	counts  map[string]uint64
 	// snapshots has the kind of change of the volume snapshots that are deleted or in doubt, by path.
 	snapshots map[string]string
-	err       error // the first; it ends the run at the next flush
+	doubted   map[ashlar.VolumeID]bool // volumes whose snapshots doubtSnapshots has listed
+	err       error                    // the first; it ends the run at the next flush
 }
 
 // New begins a run.
 func New(c Config) *Run {
 	r := &Run{
 		Config: c, groups: map[ashlar.PGID]*placement.GroupSource{}, pools: map[uint32][]ashlar.PGID{},
-		images: map[ashlar.VolumeID]bool{}, imageOf: map[ashlar.Inode]image{}, counts: map[string]uint64{}, snapshots: map[string]string{},
+		images: map[ashlar.VolumeID]bool{}, imageOf: map[ashlar.Inode]image{}, counts: map[string]uint64{},
+		snapshots: map[string]string{}, doubted: map[ashlar.VolumeID]bool{},
 	}
 	for i := range c.Groups {
 		g := &c.Groups[i]

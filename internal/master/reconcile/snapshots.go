@@ -38,11 +38,16 @@ func (r *Run) protectSnapshots(i *namespace.Inode, top ashlar.LayerID) {
 	}
 }
 
-// doubtSnapshots lists the snapshots that share a layer whose chunks are newer than the metadata, and keeps
-// them. A repair or a rebalancing makes chunks newer too. A client can have written to the layer only
-// if those snapshots were deleted after the backup.
+// doubtSnapshots is called for a file whose chunks are newer than the metadata. A repair or a rebalancing makes
+// chunks newer too. A client can have written to them only if the snapshots that share them were deleted after
+// the backup, so the snapshots are kept. All snapshots of the volume are listed, because a search of each
+// snapshot for each file would take too long.
 func (r *Run) doubtSnapshots(i *namespace.Inode) {
-	paths, err := namespace.SnapshotsWith(r.Meta, i)
+	if r.doubted[i.Volume] || !namespace.IsHolder(i) && !namespace.SharesData(r.Meta, i.Attr.Inode) {
+		return
+	}
+	r.doubted[i.Volume] = true
+	paths, err := namespace.SnapshotPaths(r.Meta, i.Volume)
 	r.check(err)
 	for _, path := range paths {
 		r.snapshots[path] = cmp.Or(r.snapshots[path], ashlar.ChangeWritten)

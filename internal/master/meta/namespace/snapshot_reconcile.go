@@ -102,14 +102,13 @@ func KeepForSnapshots(tx key.Tx, now int64, i *Inode, object wire.Object) (ashla
 	return holder, cmp.Or(err, o.damage)
 }
 
-// SnapshotsWith returns the paths of the named snapshots that have the data of a live file or of a holder.
-func SnapshotsWith(tx key.Tx, i *Inode) ([]string, error) {
-	o := offlineOp(tx, 0)
-	with, _, err := o.snapshotsWithData(i)
+// SnapshotPaths returns the paths of a volume's named snapshots.
+func SnapshotPaths(tx key.Tx, volume ashlar.VolumeID) ([]string, error) {
+	all, err := Snapshots(tx, volume)
 	if err != nil {
 		return nil, err
 	}
-	return o.snapshotPaths(with)
+	return offlineOp(tx, 0).snapshotPaths(all)
 }
 
 // snapshotPaths omits the snapshots without a name.
