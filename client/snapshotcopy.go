@@ -152,8 +152,8 @@ func (s *snapshot) replace(a *ashlar.Attr, src string, dst entry) error {
 }
 
 // claimTempNames returns a prefix for the temporary names of a restore. A named lock shows that the
-// restore is running, until release is called or the session ends. If the lock is not available, the
-// prefix is one that removeAbandoned ignores.
+// restore is running, until release is called or the session ends. If the lock is not available, it
+// returns snapshotPrefix, which removeAbandoned ignores.
 func (v *Volume) claimTempNames() (prefix string, release func()) {
 	prefix = restorePrefix + newTag() + "-"
 	if release = v.tryTempLock(prefix); release == nil {

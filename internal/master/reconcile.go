@@ -176,7 +176,7 @@ func (r *reconciliation) run(ctx context.Context) ([]consensus.Member, error) {
 func (r *reconciliation) noteTrash() error {
 	all, err := namespace.Trashes(r.tx)
 	if slices.ContainsFunc(all, func(t namespace.TrashInfo) bool { return t.Entries > 0 || t.Deleted != nil }) {
-		r.note("anything that was restored from the trash after the restored metadata is in the trash again, and will expire; " +
+		r.note("if you restored something from the trash after this metadata was saved, it is in the trash again, and will expire; " +
 			"check `ashlar trash list` now, also with --images and with --volumes")
 	}
 	return err

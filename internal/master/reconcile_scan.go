@@ -141,7 +141,7 @@ func (r *reconciliation) matchFiles(ctx context.Context, now int64, groups []pla
 		return err
 	}
 	if r.report.Changes, err = run.Finish(); run.DoubtsSnapshots() {
-		r.note("`ashlar metadata changes` lists volume snapshots as written; they are intact unless you had deleted them after the restored metadata, and in that case delete them again")
+		r.note("`ashlar metadata changes` lists volume snapshots as written; if you deleted such a snapshot after this metadata was saved, delete it again; the others are intact")
 	}
 	return err
 }
