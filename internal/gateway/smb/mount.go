@@ -32,7 +32,7 @@ func mountVolume(ctx context.Context, volume string) (*mount, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := "namesync,closesync,quotamove,nosuid,nodev,denylinks=" + deniedLinksFile(volume) + ",fsname=ashlar:" + volume
+	options := "namesync,closesync,quotamove,keepstreams,nosuid,nodev,denylinks=" + deniedLinksFile(volume) + ",fsname=ashlar:" + volume
 	m.child, err = spawn("the mount of volume "+volume, syscall.SIGTERM, os.Stderr,
 		selfLink, "mount", "--foreground", "-o", options, clientFile+":"+volume, m.dir)
 	if err != nil {

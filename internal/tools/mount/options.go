@@ -146,6 +146,8 @@ func (o *Options) parseList() error {
 			o.fuse.Ino32 = true
 		case "quotamove":
 			o.fuse.QuotaMove = true
+		case "keepstreams":
+			o.fuse.KeepStreams = true
 		case "closesync":
 			o.fuse.CloseSync = true
 		case "namesync":

@@ -39,6 +39,8 @@ type Options struct {
 	DenyLinks string
 	// QuotaMove lets rename(2) move a directory tree between quotas, instead of failing with EXDEV.
 	QuotaMove bool
+	// KeepStreams puts the alternate data streams of a file that Samba deletes into the trash with the file.
+	KeepStreams bool
 	// CloseSync has close(2) of what is open for writing do what fsync(2) does.
 	CloseSync bool
 	// NameSync has a change of a name or of attributes be durable when it returns. With CloseSync the
@@ -87,6 +89,7 @@ type filesystem struct {
 	lately  lately
 	ended   chan struct{} // closed when the kernel asks nothing any more
 	again   again
+	streams removedStreams
 	makers  sync.Map // by inode, the thread that has made a file that was never closed
 }
 

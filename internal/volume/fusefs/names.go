@@ -239,7 +239,7 @@ func (f *filesystem) remove(op string, h *fuse.InHeader, name string, dir bool) 
 	defer cancel()
 	defer f.shown.change(f.inode(h.NodeId))()
 	defer f.gone.dig()()
-	a, err := f.fs.Remove(ctx, f.cred(h), f.inode(h.NodeId), name, dir)
+	a, err := f.removeName(ctx, h, name, dir)
 	f.gone.bury(&a)
 	return f.unnamed(h, op, f.named(ctx, h, err))
 }

@@ -84,5 +84,5 @@ func (f *filesystem) SetXAttr(_ <-chan struct{}, in *fuse.SetXAttrIn, name strin
 func (f *filesystem) RemoveXAttr(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
 	ctx, cancel := f.context()
 	defer cancel()
-	return f.refused(h, "removexattr", f.altered(ctx, h, f.fs.RemoveXattr(ctx, f.cred(h), f.inode(h.NodeId), name)))
+	return f.refused(h, "removexattr", f.altered(ctx, h, f.removeXattr(ctx, h, name)))
 }
