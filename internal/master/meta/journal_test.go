@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
@@ -96,13 +97,46 @@ func TestARefusedChangeInAJournalCountsNothing(t *testing.T) {
 		}
 		return r
 	}
-	must(&wire.Make{Parent: w.root, Name: "limited", Type: ashlar.TypeDir})
-	must(&wire.Make{Parent: w.root, Name: "d", Type: ashlar.TypeDir})
-	must(&wire.Make{Parent: w.at("/d"), Name: "f", Type: ashlar.TypeFile})
-	must(&wire.SetQuota{Inode: w.at("/limited"), Set: wire.QuotaInodes, Inodes: 9})
-	rename := &wire.Rename{OldParent: w.root, OldName: "d", NewParent: w.at("/limited"), NewName: "d", Flags: wire.RenameWhiteout}
+	limited := func(parent ashlar.Inode, name string) ashlar.Inode {
+		dir := must(&wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir}).(*wire.Entry).Attr.Inode
+		must(&wire.SetQuota{Inode: dir, Set: wire.QuotaInodes, Inodes: 99})
+		return dir
+	}
+	limited(w.root, "d")
+	deepest := w.root
+	for range 16 { // no further quota can be nested
+		deepest = limited(deepest, "limited")
+	}
+	rename := &wire.Rename{OldParent: w.root, OldName: "d", NewParent: deepest, NewName: "d", Flags: wire.RenameWhiteout}
 	r := must(&wire.Journal{List: []wire.Journaled{{Inode: w.at("/d"), Body: rename}}}).(*wire.JournalReply)
 	if p := checkInvariants(&w.mem); r.Results[0].What != ashlar.CrossVolume || len(p) > 0 {
 		t.Errorf("%v: %q", r.Results[0].What, p)
+	}
+}
+
+func TestANewQuotaDoesNotUndoBufferedLinksAndRenames(t *testing.T) {
+	w := newSnapshotWorld(t)
+	a, b := w.make(w.volume.Root, "a", ashlar.TypeDir), w.make(w.volume.Root, "b", ashlar.TypeDir)
+	f, tree := w.make(a, "f", ashlar.TypeFile), w.make(b, "tree", ashlar.TypeDir)
+	w.make(tree, "leaf", ashlar.TypeFile)
+	recount := func() {
+		_, err := namespace.Recount(w.tx, 1000)
+		w.check(err)
+		w.mem.Commit()
+	}
+	w.must(&wire.SetQuota{Inode: a, Set: wire.QuotaInodes, Inodes: 3})
+	recount()
+	r := w.must(&wire.Journal{List: []wire.Journaled{
+		{Inode: f, Body: &wire.Link{Inode: f, Parent: b, Name: "link"}},
+		{Inode: tree, Body: &wire.Rename{OldParent: b, OldName: "tree", NewParent: a, NewName: "tree"}},
+	}}).(*wire.JournalReply)
+	for n, result := range r.Results {
+		if result.What != ashlar.Other {
+			t.Errorf("change %d was refused: %v", n, result.What)
+		}
+	}
+	recount()
+	if q, problems := w.quotas(), checkInvariants(&w.mem); len(q) != 1 || q[0].Inodes != 4 || len(problems) > 0 {
+		t.Errorf("quotas %+v, problems %q; want 4 inodes", q, problems)
 	}
 }

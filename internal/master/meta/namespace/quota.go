@@ -69,7 +69,9 @@ func (o *op) moveTo(i, dir *Inode, force bool) error {
 	if from == to {
 		return nil
 	}
-	if force {
+	if o.predicted { // the quota is newer than the change, which the client has reported as done
+		force = true
+	} else if force {
 		if err := o.checkTreeFits(i, to); err != nil {
 			return err
 		}
@@ -115,7 +117,7 @@ func (o *op) moveLink(i, dir *Inode) error {
 		return o.moveTo(i, dir, false)
 	}
 	o.in(dir)
-	if o.recounting(i.Attr.Project) || o.recounting(dir.Attr.Project) {
+	if o.predicted || o.recounting(i.Attr.Project) || o.recounting(dir.Attr.Project) {
 		return nil
 	}
 	return o.reject(ashlar.CrossVolume, "the source and destination directories are under different quotas")
