@@ -197,8 +197,8 @@ func newVolumeSnapshotRollbackCmd(g *global) *cobra.Command {
 		Use: "rollback VOLUME@NAME", Short: "return a whole volume to a snapshot",
 		Long: `Returns all files of a volume to their state in a snapshot. Without --force,
 the command changes nothing. It first takes a snapshot of the current state, so
-you can undo the rollback. All other snapshots are kept, and quotas do not
-change.
+you can undo the rollback. All other snapshots are kept. Quotas keep their
+limits, but a directory that the rollback removes loses its quota.
 
 Stop the programs that use the volume first. Mounts stay connected, but their
 file operations wait during the rollback, and open files change under the
@@ -216,6 +216,10 @@ interrupt the command. A volume with S3 buckets cannot be rolled back.
 					return hintf(failf(ashlar.Conflict, "nothing was changed: a rollback undoes every change in volume %s since %s", s.Volume, localTime(s.Created)),
 						"`ashlar snapshot diff %s` lists these changes; to confirm, stop the programs that use the volume and add --force", s)
 				}
+				quotas, err := v.Quotas()
+				if err != nil {
+					return err
+				}
 				b := newBar(g, "metadata records restored", 0, false)
 				previous, err := v.Rollback(s, saveAs, func(records uint64) { b.set(records, 0) })
 				switch b.done(err); {
@@ -223,7 +227,9 @@ interrupt the command. A volume with S3 buckets cannot be rolled back.
 					return hintf(err, "the cluster continues the rollback; snapshot %s has the previous state", previous)
 				case err != nil:
 					return err
-				case g.json:
+				}
+				warnOfRemovedQuotas(g, v, s.Volume, quotas)
+				if g.json {
 					return printJSON(g.Out, map[string]any{"snapshot": s, "previous": previous})
 				}
 				g.sayf("rolled volume %s back to snapshot %s; to undo this: ashlar snapshot rollback %s --force", s.Volume, s, previous)
@@ -234,4 +240,32 @@ interrupt the command. A volume with S3 buckets cannot be rolled back.
 	addSnapshotConsent(c, &force, "confirm the rollback")
 	c.Flags().StringVar(&saveAs, "save-as", "", "name for the snapshot of the current state (default: its time)")
 	return c
+}
+
+// warnOfRemovedQuotas prints the commands that set the quotas that a rollback has removed.
+func warnOfRemovedQuotas(g *global, v *client.Volume, volume string, before []client.Quota) {
+	after, err := v.Quotas()
+	if err != nil {
+		fmt.Fprintln(g.Err, "ashlar: warning: cannot check whether the rollback has removed quotas:", err)
+		return
+	}
+	remains := map[ashlar.Inode]bool{}
+	for _, q := range after {
+		remains[q.Dir] = true
+	}
+	var commands []ashlar.Name
+	for _, q := range before {
+		if remains[q.Dir] {
+			continue
+		}
+		command := "ashlar quota set " + shellQuoted(volume+":"+q.Path)
+		if q.BytesLimit != 0 {
+			command += fmt.Sprint(" --bytes ", q.BytesLimit)
+		}
+		if q.InodesLimit != 0 {
+			command += fmt.Sprint(" --inodes ", q.InodesLimit)
+		}
+		commands = append(commands, ashlar.Name(command))
+	}
+	warnOfFiles(g, commands, "the rollback has removed directories that had quotas", "if you undo the rollback, run these commands to set the quotas again")
 }

@@ -295,3 +295,25 @@ func TestARollbackLeavesTheNewerVersionOfAFileInTheTrash(t *testing.T) {
 		t.Errorf("the rollback has brought back %+v, and the trash %+v", old, newer)
 	}
 }
+
+func TestARollbackTakesTheQuotasOfDeletedDirectoriesFromTheTrash(t *testing.T) {
+	w := newTrashWorld(t)
+	top := w.make(w.volume.Root, "top", ashlar.TypeDir)
+	dir := top
+	for range 3 {
+		dir = w.make(dir, "dir", ashlar.TypeDir)
+		w.must(&wire.SetQuota{Inode: dir, Set: wire.QuotaBytes, Bytes: 1 << 20})
+		w.write(w.make(dir, "file", ashlar.TypeFile), "data")
+	}
+	want := w.quotas()
+	s := w.take(&wire.CreateSnapshot{Volume: w.volume.ID})
+	w.removeAll(top)
+	w.must(&wire.Remove{Parent: w.volume.Root, Name: "top", Dir: true})
+	w.rollBack(s, 2)
+	_, err := namespace.Recount(w.tx, 1000)
+	w.check(err)
+	w.mem.Commit()
+	if got := w.quotas(); !slices.Equal(got, want) {
+		t.Errorf("the quotas are %+v, want %+v", got, want)
+	}
+}

@@ -216,6 +216,10 @@ func (o *op) restoreInode(past pastInode) error {
 		}
 	}
 	o.in(&i)
+	var deletion *trashEntry // has the quota of a deleted directory
+	if live != nil && live.Attr.Type == ashlar.TypeDir && live.Attr.Nlink == 0 && o.heads(live) == nil {
+		deletion = o.lastEntry(live)
+	}
 	if live == nil {
 		i.Attr.Version += versionGap
 		o.tx.Delete(key.LeftXattrs(ino))
@@ -232,6 +236,9 @@ func (o *op) restoreInode(past pastInode) error {
 		}
 		o.mark(&i, i.Attr.Project) // its entries may have come from under another quota
 		o.endSummarized(ino)
+	}
+	if deletion != nil {
+		o.restoreQuota(deletion, &i)
 	}
 	o.put(&i)
 	return o.renewLayer(&i, live)

@@ -194,15 +194,15 @@ func (r *restorer) link(e *trashEntry, i, dir *Inode, name string) {
 }
 
 // restoreQuota gives an empty directory its limits back, unless quotas would be nested too deeply.
-func (r *restorer) restoreQuota(e *trashEntry, dir *Inode) {
+func (o *op) restoreQuota(e *trashEntry, dir *Inode) {
 	if e.BytesLimit|e.InodesLimit == 0 {
 		return
 	}
-	switch a, err := r.newProject(dir); {
+	switch a, err := o.newProject(dir); {
 	case err == nil:
 		a.BytesLimit, a.InodesLimit = e.BytesLimit, e.InodesLimit
 	case ashlar.KindOf(err) == ashlar.Corrupt:
-		r.damage = err
+		o.damage = err
 	}
 }
 
