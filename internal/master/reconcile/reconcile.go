@@ -85,6 +85,7 @@ func (r *Run) Finish() (map[string]uint64, error) {
 	r.indexLayers()
 	r.dropLeftOvers()
 	r.matchFiles()
+	r.releaseNewLayers()
 	r.recoverLayers()
 	r.storeLayers()
 	for more := true; more && r.flush() == nil; {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/master/meta/key"
 	"github.com/ashlarfs/ashlar/internal/master/meta/namespace"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -72,6 +73,24 @@ func (r *Run) holderTop(holder *namespace.Inode) ashlar.LayerID {
 		return id
 	}
 	return r.unchangedTop(holder, id, 0)
+}
+
+// releaseNewLayers takes the layers that are newer than the metadata from holders whose snapshots are
+// being deleted. The disks do not say whether a freeze made such a layer for a snapshot or for a clone.
+// A clone must not be deleted with the snapshots, so recoverLayers gives it a name.
+func (r *Run) releaseNewLayers() {
+	_, hi := takenTable.all()
+	r.each(r.Scratch, takenTable.key(uint64(r.FirstNew)), hi, func(k, _ []byte) {
+		i, ino := new(namespace.Inode), r.takenBy(ashlar.LayerID(number(k, 0)))
+		_, err := key.Load(r.Meta, key.Inode(ino), i)
+		r.check(err)
+		i.Attr.Inode = ino
+		unused, err := namespace.IsUnusedHolder(r.Meta, i)
+		if r.check(err); unused && !i.Cutting {
+			r.Scratch.Delete(k)
+			r.replaceLayer(i, i.Attr.Size)
+		}
+	})
 }
 
 // unchangedTop returns a free top layer, at or over a layer, that adds nothing to the layer that the

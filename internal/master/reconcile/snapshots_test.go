@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
@@ -127,6 +128,25 @@ func TestAHolderDoesNotTakeTheLayerOfANewerClone(t *testing.T) {
 	w.gen(1, f.Object.Layer, 2)
 	w.stack(1, f.Object.Layer, clone)
 	w.reconcile(map[string]uint64{ashlar.ChangeRecovered: 1, ashlar.ChangeDeleted: 2}) // the snapshot and its holder
+}
+
+// The snapshot was deleted after the backup. One of its files was then cloned and written.
+func TestANewerCloneIsNotDeletedWithASnapshotOfItsSource(t *testing.T) {
+	w := newWorld(t)
+	source, other := w.file("source", 10), w.file("other", 10)
+	w.snapshot("monday")
+	head := w.backUp()
+	w.chunk(1, source.Object.Layer, 0, 10, source.Attr.Inode, backedUp-1)
+	w.gen(1, source.Object.Layer, 2)
+	w.stack(1, source.Object.Layer, head, head+1)
+	w.chunk(1, head, 0, 20, source.Attr.Inode, backedUp+1)
+	w.chunk(1, other.Object.Layer, 0, 20, other.Attr.Inode, backedUp+1)
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 2, ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeRecovered: 1})
+	var clone namespace.Layer
+	_, err := key.Load(&w.meta, key.Layer(head+1), &clone)
+	if w.ok(err); !strings.HasPrefix(namespace.FullPath(&w.meta, clone.Inode), "v:/found/") {
+		t.Errorf("the layer of the clone belongs to inode %d, which was not recovered", clone.Inode)
+	}
 }
 
 func TestAScanNamesADeletedFileByItsPathInASnapshot(t *testing.T) {

@@ -45,6 +45,15 @@ func (o *op) snapshotsWithData(i *Inode) (with []*Snapshot, file ashlar.Inode, e
 	return with, file, nil
 }
 
+// IsUnusedHolder reports whether an inode is a holder whose snapshots are all being deleted.
+func IsUnusedHolder(tx key.Tx, i *Inode) (bool, error) {
+	if !IsHolder(i) {
+		return false, nil
+	}
+	with, _, err := offlineOp(tx, 0).snapshotsWithData(i)
+	return len(with) == 0 && err == nil, err
+}
+
 // snapshotPath returns VOLUME:/.snapshots/NAME.
 func (o *op) snapshotPath(s *Snapshot) (string, error) {
 	var v Volume
