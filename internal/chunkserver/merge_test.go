@@ -116,6 +116,21 @@ func TestAMergeNeedsSpaceForOnlyOneUnit(t *testing.T) {
 	}
 }
 
+func TestAScrubDoesNotBlameADiskForAnInterruptedMerge(t *testing.T) {
+	t.Parallel()
+	p := newCountedPair(t)
+	want := p.snapshotAndChange(64<<10, 5000, 3000)
+	g := p.groupNow(1)
+	p.toMember(1, 0, &wire.Merge{Disk: g.Members[0].Disk, Group: 1, Epoch: g.Epoch, Layer: 5, Into: 10, Step: wire.MergeFill, Len: 64 << 10, Term: 1})
+	if _, repaired := p.scrub(t); repaired == 0 {
+		t.Error("the replicas did not differ")
+	}
+	if damaged := p.nodes[0].cs.disks[0].info().Damaged; damaged > 0 {
+		t.Errorf("the primary's disk counts %d damaged blocks", damaged)
+	}
+	p.mustReadEverywhere(t, want)
+}
+
 // A replica of an older release ignores wire.MergeSynced, and fills the chunk that the others fold.
 func TestReplicasAgreeIfOneFillsAndAnotherFolds(t *testing.T) {
 	t.Parallel()

@@ -125,7 +125,7 @@ func (t *seat) repair(ctx context.Context, k chunkstore.Key, e ashlar.Epoch, b *
 				return err
 			}
 			b.repaired.Add(n)
-			if !r.lost && !r.unlisted { // the member's disk counts lost blocks
+			if !r.lost && !r.interrupted { // the member's disk counts lost blocks
 				t.d.differed.Add(n)
 			}
 		}
@@ -161,10 +161,10 @@ func apart(differs []difference, bad []chunkstore.Region) (out []difference) {
 		for off := d.Off; off < d.Off+d.Len; off += ashlar.BlockSize {
 			switch n := len(out); {
 			case overlap(bad, off, ashlar.BlockSize) > 0:
-			case n > 0 && out[n-1].Off+out[n-1].Len == off && out[n-1].lost == d.lost:
+			case n > 0 && out[n-1].Off+out[n-1].Len == off && out[n-1].lost == d.lost && out[n-1].interrupted == d.interrupted:
 				out[n-1].Len += ashlar.BlockSize
 			default:
-				out = append(out, difference{chunkstore.Region{Off: off, Len: ashlar.BlockSize}, d.lost, d.unlisted})
+				out = append(out, difference{chunkstore.Region{Off: off, Len: ashlar.BlockSize}, d.lost, d.interrupted})
 			}
 		}
 	}
@@ -193,8 +193,9 @@ func (t *seat) push(k chunkstore.Key, m ashlar.DiskID, r chunkstore.Region, e as
 // other knows of lost ones itself that they are damaged there.
 type difference struct {
 	chunkstore.Region
-	lost     bool
-	unlisted bool // the other member has nothing of the chunk
+	lost bool
+	// interrupted says that an interrupted deletion or merge explains the difference, so it is no sign of a bad disk.
+	interrupted bool
 }
 
 // shows tells whether a block of a chunk, which is absent here, shows from below what a member
@@ -240,10 +241,11 @@ func (t *seat) differences(ctx context.Context, k chunkstore.Key, m ashlar.DiskI
 			continue
 		}
 		off, lost := uint32(i)*ashlar.BlockSize, s2 == chunkstore.Lost
-		if n := len(out); n > 0 && out[n-1].Off+out[n-1].Len == off && out[n-1].lost == lost {
+		interrupted := len(rep.States) == 0 || s2 == chunkstore.Absent && under.Parent != 0
+		if n := len(out); n > 0 && out[n-1].Off+out[n-1].Len == off && out[n-1].lost == lost && out[n-1].interrupted == interrupted {
 			out[n-1].Len += ashlar.BlockSize
 		} else {
-			out = append(out, difference{chunkstore.Region{Off: off, Len: ashlar.BlockSize}, lost, len(rep.States) == 0})
+			out = append(out, difference{chunkstore.Region{Off: off, Len: ashlar.BlockSize}, lost, interrupted})
 		}
 	}
 	return out, &rep.Origin, false, nil
