@@ -65,12 +65,14 @@ func (v *Volume) resolve(ctx context.Context, name string, follow bool) (place, 
 }
 
 // resolveChecked is resolve with a check of each symbolic link before it is followed.
+// The check gets the path of the link from the root, which leads through no other link.
 func (v *Volume) resolveChecked(ctx context.Context, name string, follow bool, check func(name string, link *ashlar.Attr) error) (place, error) {
 	left, err := split(name)
 	if err != nil {
 		return place{}, err
 	}
 	at := []ashlar.Inode{v.root} // the directories that led here
+	var names []string           // of at[1:]
 	for links := 0; len(left) > 0; {
 		part := left[0]
 		left = left[1:]
@@ -79,6 +81,7 @@ func (v *Volume) resolveChecked(ctx context.Context, name string, follow bool, c
 			continue
 		case "..":
 			at = at[:max(1, len(at)-1)]
+			names = names[:len(at)-1]
 			continue
 		}
 		dir := at[len(at)-1]
@@ -91,7 +94,7 @@ func (v *Volume) resolveChecked(ctx context.Context, name string, follow bool, c
 			if links++; links > symlinksMax {
 				return place{}, refuse(ashlar.TooManySymlinks)
 			}
-			if err := check(part, &a); err != nil {
+			if err := check(strings.Join(append(names, part), "/"), &a); err != nil {
 				return place{}, err
 			}
 			target, err := v.fs.Readlink(ctx, v.cred, a.Inode)
@@ -99,7 +102,7 @@ func (v *Volume) resolveChecked(ctx context.Context, name string, follow bool, c
 				return place{}, err
 			}
 			if strings.HasPrefix(target, "/") { // rooted in the volume
-				at = at[:1]
+				at, names = at[:1], nil
 			}
 			left = append(strings.Split(target, "/"), left...)
 			continue
@@ -110,7 +113,7 @@ func (v *Volume) resolveChecked(ctx context.Context, name string, follow bool, c
 		if a.Type != ashlar.TypeDir {
 			return place{}, refuse(ashlar.NotDir)
 		}
-		at = append(at, a.Inode)
+		at, names = append(at, a.Inode), append(names, part)
 	}
 	a, err := v.fs.GetAttr(ctx, v.cred, at[len(at)-1])
 	return place{attr: a, exists: true}, err

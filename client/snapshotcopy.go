@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -290,6 +291,9 @@ type RestoreOptions struct {
 // A destination that did not exist appears only when it is complete. If it is the original path, its
 // missing parent directories are restored too, without their other contents. A destination in
 // [SnapshotsDir] fails with [ashlar.ReadOnly].
+//
+// Without To, the restore fails with [ashlar.Conflict] if the original path now leads through a
+// symbolic link that is new or has another target.
 func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions) error {
 	past, dst := v.InSnapshot(from), cmp.Or(o.To, name)
 	a, err := past.find(v.ctx, name, false)
@@ -299,7 +303,12 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	if err := v.checkOutsideSnapshotsDir(dst); err != nil {
 		return pathError("restore", dst, err)
 	}
-	live, err := v.resolve(v.ctx, dst, false)
+	var live place
+	if o.To == "" {
+		live, err = v.resolveOriginal(past, name)
+	} else {
+		live, err = v.resolve(v.ctx, dst, false)
+	}
 	switch {
 	case errors.Is(err, ashlar.NotExist) && dst == name:
 		return v.restoreWithParents(past, &a, name, o.Restored)
@@ -335,6 +344,27 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	s.dirs = append(s.dirs, fromTo{name, a, live.attr.Inode})
 	err = s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) })
 	return s.finishAfter(sweep(err))
+}
+
+// resolveOriginal resolves a path of a snapshot in the live volume. It follows only the symbolic links
+// that the snapshot has too. Any other link would lead the restore to unrelated files.
+func (v *Volume) resolveOriginal(past *Volume, name string) (place, error) {
+	return v.resolveChecked(v.ctx, name, false, func(link string, a *ashlar.Attr) error {
+		target, err := v.fs.Readlink(v.ctx, v.cred, a.Inode)
+		if err != nil {
+			return err
+		}
+		was, err := past.find(v.ctx, link, false)
+		if err == nil && was.Type == ashlar.TypeSymlink {
+			if old, err := past.fs.Readlink(v.ctx, v.cred, was.Inode); err != nil || old == target {
+				return err
+			}
+		} else if err != nil && !errors.Is(err, ashlar.NotExist) && !errors.Is(err, ashlar.NotDir) {
+			return err
+		}
+		return ashlar.E("", ashlar.Conflict, "", fmt.Errorf("%s is now a symbolic link to %s, and the snapshot does not have that link",
+			ashlar.Printable("/"+link), ashlar.Printable(target)))
+	})
 }
 
 // checkOutsideSnapshotsDir refuses a path that is SnapshotsDir or leads into it, even through a symbolic link.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -218,5 +219,29 @@ func TestACanceledRestoreCompletesTheFileThatItHasBegun(t *testing.T) {
 		if a := x.attr("a/tree/deep/two"); a.Mode != 0o640 {
 			t.Errorf("the file has the mode %o", a.Mode)
 		}
+	})
+}
+
+func TestARestoreFollowsOnlyTheSymbolicLinksOfTheSnapshot(t *testing.T) {
+	withSnapshots(t, func(t *testing.T, x *scheduling) {
+		ok(t, errors.Join(x.v.Symlink("/a/../a/tree", "same"), x.v.Symlink("a/tree", "changed"), x.v.Mkdir("victim", 0o755)))
+		ok(t, x.v.make("create", "victim/two", &wire.Make{Type: ashlar.TypeFile}))
+		s, victim := x.snapshot(), x.attr("victim/two")
+		ok(t, errors.Join(x.v.RemoveAll("a/tree/deep"), x.v.Symlink("/victim", "a/tree/deep"), x.v.Remove("changed"), x.v.Symlink("victim", "changed")))
+		for name, link := range map[string]string{
+			"a/tree/deep/two": "/a/tree/deep", "same/deep/two": "/a/tree/deep", "changed/one": "/changed", "changed/deep/two": "/changed",
+		} {
+			for _, overwrite := range []bool{false, true} {
+				err := x.v.RestoreFrom(s, name, RestoreOptions{Overwrite: overwrite})
+				if !errors.Is(err, ashlar.Conflict) || !strings.Contains(err.Error(), " "+link+" is now") {
+					t.Errorf("restoring %s: %v", name, err)
+				}
+			}
+		}
+		if all, err := x.v.ReadDir("victim"); err != nil || len(all) != 1 || x.attr("victim/two").Inode != victim.Inode {
+			t.Errorf("the target of the links has changed: %v, %v", all, err)
+		}
+		ok(t, x.v.RestoreFrom(s, "same/one", RestoreOptions{Overwrite: true}))
+		ok(t, x.v.RestoreFrom(s, "changed/one", RestoreOptions{To: "changed/one"}))
 	})
 }

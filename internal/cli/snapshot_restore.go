@@ -140,8 +140,10 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 	if err != nil {
 		return err
 	}
-	if o.To, err = pathInVolume(s.Volume, cmp.Or(o.To, arg)); err != nil {
-		return err
+	if o.To != "" {
+		if o.To, err = pathInVolume(s.Volume, o.To); err != nil {
+			return err
+		}
 	}
 	var count atomic.Uint64
 	b := newBar(g, "files and directories", 0, false)
@@ -160,8 +162,10 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 		"link them again with `ln -f`, or restore a directory that contains all their links")
 	warnOfFiles(g, separated, "these files were restored as separate files, because their other hard links are under another quota",
 		"if you need the links, remove the quota with `ashlar quota remove`, restore again, and set the quota again")
-	to := s.Volume + ":" + path.Join("/", o.To)
+	to := s.Volume + ":" + path.Join("/", cmp.Or(o.To, name))
 	switch {
+	case errors.Is(err, ashlar.Conflict) && o.To == "":
+		return hintf(err, "restore to another path with --to PATH, or remove the link and run the command again")
 	case errors.Is(err, ashlar.Exist):
 		return hintf(err, "restore to another path with --to PATH, or add --overwrite to replace the current files")
 	case errors.Is(err, ashlar.Quota) && o.Overwrite:
