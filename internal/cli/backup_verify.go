@@ -2,6 +2,8 @@ package cli
 
 import (
 	"context"
+	"errors"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +20,10 @@ func newBackupVerifyCmd(g *global) *cobra.Command {
 		Long: `Reads the backups of a job and names every object that is missing or damaged.
 Without --key-file it compares checksums. With the private key it also decrypts
 and decodes all data. With STORE, it needs no cluster.
+
+A key file may hold several keys, one on each line. If some backups need another
+key, the command compares their checksums, verifies all other backups, lists
+the backups that it could not decrypt, and fails.
 
 ` + jobStoreHelp + "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound),
 		Example: `  ashlar backup verify /mnt/backup nightly
@@ -62,27 +68,52 @@ func (g *global) verifyBackups(ctx context.Context, r *repository.Repository, o 
 	}
 	damage, err := r.Verify(ctx, o)
 	bar.done(err)
+	keyErr, needKey := errors.AsType[*repository.KeyError](err)
 	switch {
-	case err != nil:
+	case err != nil && !needKey:
 		return err
 	case read == 0 && len(damage) == 0:
 		return errNoBackup()
+	}
+	if err := g.printVerification(read, damage, keyErr); err != nil {
+		return err
+	}
+	if len(damage) > 0 {
+		return hintf(errors.Join(failf(ashlar.Corrupt, "missing or damaged objects: %d", len(damage)), err),
+			"copy them back from another copy of the store, or make a new full backup with `ashlar backup run JOB --full`")
+	}
+	return hintf(err, "add the private keys of the listed backups to the key file, and run the command again; a key file may hold several keys, one on each line")
+}
+
+// printVerification prints the result of a verification. keyErr is nil if no backup needs another key.
+func (g *global) printVerification(read uint64, damage []repository.Damage, keyErr *repository.KeyError) error {
+	switch {
 	case g.json:
-		err = printJSON(g.Out, map[string]any{"bytes": read, "damage": append([]repository.Damage{}, damage...)})
-	case len(damage) == 0:
-		g.sayf("verified %s and found no damage", size(read))
-	default:
+		result := map[string]any{"bytes": read, "damage": append([]repository.Damage{}, damage...)}
+		if keyErr != nil {
+			result["need_other_key"] = keyErr.Backups
+		}
+		return printJSON(g.Out, result)
+	case len(damage) > 0:
 		t := table.New("object", "problem")
 		for _, d := range damage {
 			t.Add(d.Object, d.Problem)
 		}
 		g.printTable(t)
+	case keyErr == nil:
+		g.sayf("verified %s and found no damage", size(read))
+	case len(keyErr.Backups) < keyErr.Total:
+		g.sayf("verified %d of %d backups with the key and found no damage", keyErr.Total-len(keyErr.Backups), keyErr.Total)
 	}
-	if len(damage) > 0 {
-		return hintf(failf(ashlar.Corrupt, "missing or damaged objects: %d", len(damage)),
-			"copy them back from another copy of the store, or make a new full backup with `ashlar backup run JOB --full`")
+	if keyErr != nil {
+		g.sayf("these backups need another key:")
+		t := table.New("backup", "public keys")
+		for _, b := range keyErr.Backups {
+			t.Add(b.ID, strings.Join(b.Recipients, ","))
+		}
+		g.printTable(t)
 	}
-	return err
+	return nil
 }
 
 func errNoBackup() error {

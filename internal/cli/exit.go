@@ -121,7 +121,7 @@ func next(err error) string {
 			" ashlar` on each master, or `ashlar dev status --dir DIR` for a local cluster"
 	case ashlar.Auth:
 		if e, ok := errors.AsType[*ashlar.Error](err); ok && e.Op == "read backup" {
-			return "give --key-file the file that `ashlar backup keygen` wrote for this job"
+			return "give --key-file the file that `ashlar backup keygen` wrote for this job; a key file may hold several keys, one on each line"
 		}
 		if said := err.Error(); strings.Contains(said, "key ") || strings.Contains(said, "certificate") { // a refusal comes as text
 			return "on a node, run `ashlar key list` to see the rights of each key, or `ashlar key create` to write a client file with a new key"

@@ -142,6 +142,8 @@ func (b *segmentBuilder) finish() (segment, []byte, error) {
 	return segment{sumOf(out), int64(len(out)), int64(offset), sumOf(out[offset:])}, out, nil
 }
 
+var errOtherKey = errors.New("the backup is encrypted for another key; use the private key of one of its recipients")
+
 // decrypt returns the contents of a block of the given object.
 func decrypt(object string, stored []byte, identities []age.Identity) ([]byte, error) {
 	z, err := decompressor()
@@ -150,7 +152,7 @@ func decrypt(object string, stored []byte, identities []age.Identity) ([]byte, e
 	}
 	r, err := age.Decrypt(bytes.NewReader(stored), identities...)
 	if _, wrongKey := errors.AsType[*age.NoIdentityMatchError](err); wrongKey || len(identities) == 0 {
-		return nil, ashlar.E("read backup", ashlar.Auth, object, errors.New("the backup is encrypted for another key; use the private key of one of its recipients"))
+		return nil, ashlar.E("read backup", ashlar.Auth, object, errOtherKey)
 	}
 	var b []byte
 	if err == nil {

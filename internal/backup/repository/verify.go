@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"slices"
 
 	"filippo.io/age"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/stream"
 )
 
@@ -18,8 +20,23 @@ type VerifyOptions struct {
 	Progress   func(Progress) // may be nil; only Stored is set
 }
 
-// Verify reads backups and returns every object that is missing or damaged. An error means that
-// the verification could not finish.
+// KeyError lists the backups that a verification could not decrypt. Their checksums were compared.
+type KeyError struct {
+	Backups []Backup // oldest first
+	Total   int      // the number of backups in the verification
+}
+
+// Error counts the backups.
+func (e *KeyError) Error() string {
+	return fmt.Sprintf("cannot verify the contents of %d of %d backups, because they are encrypted for another key; only their checksums were compared", len(e.Backups), e.Total)
+}
+
+// Unwrap makes the error match [ashlar.Auth].
+func (e *KeyError) Unwrap() error { return ashlar.Auth }
+
+// Verify reads backups and returns every object that is missing or damaged. If some backups need
+// another key, it verifies all others and also returns a [KeyError]. Any other error means that the
+// verification could not finish.
 func (r *Repository) Verify(ctx context.Context, o VerifyOptions) ([]Damage, error) {
 	c, err := r.load(ctx)
 	if err != nil {
@@ -43,18 +60,26 @@ func (r *Repository) Verify(ctx context.Context, o VerifyOptions) ([]Damage, err
 		return nil, err
 	}
 	var p Progress
+	var needKey []Backup
 	for _, m := range manifests {
 		if _, err := c.chain(m.Backup.ID); note(err) != nil {
 			return found, err
 		}
+		identities := o.Identities
 		for _, s := range m.Segments {
-			if err := note(r.verifySegment(ctx, r.name(m.Backup.ID, s.Sum, segmentSuffix), s, o.Identities)); err != nil {
+			err := note(r.verifySegment(ctx, r.name(m.Backup.ID, s.Sum, segmentSuffix), s, identities))
+			if errors.Is(err, errOtherKey) {
+				needKey, identities = append(needKey, m.Backup), nil
+			} else if err != nil {
 				return found, err
 			}
 			if p.Stored += uint64(s.Size); o.Progress != nil {
 				o.Progress(p)
 			}
 		}
+	}
+	if len(needKey) > 0 {
+		return found, &KeyError{needKey, len(manifests)}
 	}
 	return found, nil
 }
