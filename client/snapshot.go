@@ -23,7 +23,7 @@ import (
 const (
 	// snapshotPrefix begins the name of a tree that is being made.
 	snapshotPrefix = ".ashlar-snapshot-"
-	// restorePrefix begins the temporary name of a file that is about to replace another.
+	// restorePrefix begins the temporary names of a restore: a new tree, or a file that is about to replace another.
 	restorePrefix = snapshotPrefix + "restore-"
 	// snapshotsAtOnce is how many names of a tree are made at a time.
 	snapshotsAtOnce = 32
@@ -66,17 +66,19 @@ func (v *Volume) SnapshotTree(src, dst string, o TreeOptions) error {
 	if err != nil {
 		return pathError("snapshot", src, err)
 	}
-	return v.cloneAs(&a, src, dst, o)
+	s := v.newSnapshot(o.Made)
+	s.notAtomic = o.NotAtomic
+	return s.cloneAs(&a, src, dst)
 }
 
 // cloneAs is Snapshot for a source that has been looked up.
-func (v *Volume) cloneAs(a *ashlar.Attr, src, dst string, o TreeOptions) error {
+func (s *snapshot) cloneAs(a *ashlar.Attr, src, dst string) error {
+	v := s.v
 	dir, base, err := v.parent(v.ctx, dst)
 	if err != nil {
 		return pathError("snapshot", dst, err)
 	}
-	s, to := v.newSnapshot(o.Made), entry{dir, base}
-	s.notAtomic = o.NotAtomic
+	to := entry{dir, base}
 	if a.Type != ashlar.TypeDir {
 		_, err := s.leaf(a, src, to)
 		return pathError("snapshot", dst, err)
@@ -84,7 +86,7 @@ func (v *Volume) cloneAs(a *ashlar.Attr, src, dst string, o TreeOptions) error {
 	if _, err := v.find(v.ctx, dst, false); err == nil {
 		return pathError("snapshot", dst, refuse(ashlar.Exist))
 	}
-	hidden := entry{dir, snapshotPrefix + newTag()}
+	hidden := entry{dir, s.tempPrefix + newTag()}
 	if err = s.tree(a, src, hidden); err == nil {
 		err = pathError("snapshot", dst, v.move(hidden, to))
 	}
@@ -185,7 +187,7 @@ type snapshot struct {
 	notAtomic func(cause error)
 	// overwrite lets a restore use existing directories, and replace the files in them.
 	overwrite bool
-	// tempPrefix begins the temporary names of such a restore.
+	// tempPrefix begins the temporary names of files and trees.
 	tempPrefix string
 	// claimed has the temporary names of other restores whose locks were held, by prefix.
 	claimed map[string][]entry
@@ -207,7 +209,7 @@ func (v *Volume) newSnapshot(made func(string)) *snapshot {
 	if made == nil {
 		made = func(string) {}
 	}
-	return &snapshot{v: v, made: made, links: map[ashlar.Inode]*linked{}, unlinked: map[ashlar.Inode]string{}}
+	return &snapshot{v: v, made: made, tempPrefix: snapshotPrefix, links: map[ashlar.Inode]*linked{}, unlinked: map[ashlar.Inode]string{}}
 }
 
 type fromTo struct {

@@ -8,7 +8,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -163,6 +162,17 @@ func (v *Volume) claimTempNames() (prefix string, release func()) {
 	return prefix, release
 }
 
+// withTempNames calls restore with temporary names that a later restore can remove if this one is killed.
+func (s *snapshot) withTempNames(restore func() error) error {
+	prefix, release := s.v.claimTempNames()
+	s.tempPrefix, s.claimed = prefix, map[string][]entry{}
+	err := restore()
+	if release(); err == nil { // two restores must not wait for each other
+		s.removeClaimed()
+	}
+	return err
+}
+
 // tryTempLock acquires the lock of the temporary names with a prefix, or returns nil.
 func (v *Volume) tryTempLock(prefix string) (release func()) {
 	l, _ := v.c.TryLock(v.ctx, v.Name()+":"+prefix, EX) // a restore works without the lock
@@ -176,21 +186,31 @@ func (v *Volume) tryTempLock(prefix string) (release func()) {
 	}
 }
 
-// removeAbandoned removes the temporary files of ended restores from a directory, as far as the caller may.
+// removeAbandoned removes the temporary files and trees of ended restores from a directory, as far as the caller may.
 func (s *snapshot) removeAbandoned(dir ashlar.Inode) {
 	v := s.v
 	entries, _ := v.entries(dir) // a restore needs no permission to list its destination
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name, restorePrefix) || e.Type == ashlar.TypeDir {
+		if !strings.HasPrefix(e.Name, restorePrefix) {
 			continue
 		}
 		prefix := e.Name[:strings.LastIndex(e.Name, "-")+1]
 		if release := v.tryTempLock(prefix); release != nil {
-			_, _ = v.fs.Remove(v.ctx, v.cred, dir, e.Name, false) // otherwise SnapshotLeftovers finds it
+			v.removeTemp(entry{dir, e.Name}, prefix)
 			release()
 		} else {
 			s.claimed[prefix] = append(s.claimed[prefix], entry{dir, e.Name})
 		}
+	}
+}
+
+// removeTemp removes a temporary file or tree of another restore. The caller holds the lock of prefix.
+//
+// A restore that has lost its lock may still be running. The rename keeps it from moving a partly
+// removed tree to its destination.
+func (v *Volume) removeTemp(e entry, prefix string) {
+	if taken := (entry{e.dir, prefix + newTag()}); v.move(e, taken) == nil {
+		_ = v.removeTree(taken, taken.name) // otherwise SnapshotLeftovers finds it
 	}
 }
 
@@ -204,7 +224,7 @@ func (s *snapshot) removeClaimed() {
 			continue
 		}
 		for _, e := range names {
-			_, _ = v.fs.Remove(v.ctx, v.cred, e.dir, e.name, false) // otherwise SnapshotLeftovers finds it
+			v.removeTemp(e, prefix)
 		}
 		_ = l.Unlock(v.ctx) // otherwise it ends with the session
 	}
@@ -315,35 +335,45 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 	case err != nil:
 		return pathError("restore", dst, err)
 	case !live.exists:
-		return v.cloneAs(&a, name, dst, TreeOptions{Made: o.Restored})
+		return v.restoreNew(&a, name, dst, o.Restored)
 	case !o.Overwrite:
 		return pathError("restore", dst, refuse(ashlar.Exist))
 	}
 	s := v.newSnapshot(o.Restored)
-	prefix, release := v.claimTempNames()
-	release = sync.OnceFunc(release)
-	defer release()
-	s.overwrite, s.tempPrefix, s.claimed = true, prefix, map[string][]entry{}
-	sweep := func(err error) error {
-		if release(); err == nil { // two restores must not wait for each other
-			s.removeClaimed()
-		}
-		return err
-	}
+	s.overwrite = true
 	defer s.reportSplit(name, dst, o)
 	if home, err := past.find(v.ctx, path.Join(name, SnapshotsDir), false); err == nil && live.attr.Inode == v.root {
 		s.skip = home.Inode
 	}
 	switch {
 	case a.Type != ashlar.TypeDir:
-		s.removeAbandoned(live.parent)
-		return pathError("restore", dst, sweep(s.inParallel(func(*errgroup.Group) error { return s.replace(&a, name, entry{live.parent, cmp.Or(live.base, ".")}) })))
+		return pathError("restore", dst, s.withTempNames(func() error {
+			s.removeAbandoned(live.parent)
+			return s.inParallel(func(*errgroup.Group) error { return s.replace(&a, name, entry{live.parent, cmp.Or(live.base, ".")}) })
+		}))
 	case live.attr.Type != ashlar.TypeDir:
 		return pathError("restore", dst, refuse(ashlar.NotDir))
 	}
 	s.dirs = append(s.dirs, fromTo{name, a, live.attr.Inode})
-	err = s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) })
-	return s.finishAfter(sweep(err))
+	return s.finishAfter(s.withTempNames(func() error {
+		return s.inParallel(func(g *errgroup.Group) error { return s.frozenEntries(g, &a, name, live.attr.Inode, true) })
+	}))
+}
+
+// restoreNew restores a file or tree to a path that does not exist. Only a tree needs a temporary name.
+func (v *Volume) restoreNew(a *ashlar.Attr, src, dst string, restored func(string)) error {
+	s := v.newSnapshot(restored)
+	if a.Type != ashlar.TypeDir {
+		return s.cloneAs(a, src, dst)
+	}
+	dir, _, err := v.parent(v.ctx, dst)
+	if err != nil {
+		return pathError("restore", dst, err)
+	}
+	return s.withTempNames(func() error {
+		s.removeAbandoned(dir)
+		return s.cloneAs(a, src, dst)
+	})
 }
 
 // resolveOriginal resolves a path of a snapshot in the live volume. It follows only the symbolic links
@@ -425,7 +455,7 @@ func (v *Volume) restoreWithParents(past *Volume, a *ashlar.Attr, name string, r
 	}
 	err := makeDir(path.Dir(name))
 	if err == nil {
-		err = v.cloneAs(a, name, name, TreeOptions{Made: restored})
+		err = v.restoreNew(a, name, name, restored)
 	}
 	return s.finishAfter(err)
 }

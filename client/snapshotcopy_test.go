@@ -245,3 +245,28 @@ func TestARestoreFollowsOnlyTheSymbolicLinksOfTheSnapshot(t *testing.T) {
 		ok(t, x.v.RestoreFrom(s, "changed/one", RestoreOptions{To: "changed/one"}))
 	})
 }
+
+func TestARestoreToANewPathRemovesOnlyAbandonedTrees(t *testing.T) {
+	withSnapshots(t, func(t *testing.T, x *scheduling) {
+		s := x.snapshot()
+		var temporary []string
+		ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{To: "first", Restored: func(name string) {
+			if name == "a/tree" { // this restore is still running during the second
+				ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{To: "second"}))
+				temporary, _ = x.v.SnapshotLeftovers(".") // the test checks the list
+			}
+		}}))
+		if len(temporary) != 1 {
+			t.Fatalf("a running restore has the temporary names %v", temporary)
+		}
+		x.attr("first/deep/two")
+
+		killed, expire := x.v.claimTempNames()
+		time.AfterFunc(abandonTime/2, expire)
+		ok(t, errors.Join(x.v.Rename("first", temporary[0]), x.v.Rename("second", killed+"1")))
+		ok(t, x.v.RestoreFrom(s, "a/tree", RestoreOptions{To: "first"}))
+		if left, err := x.v.SnapshotLeftovers("."); err != nil || len(left) > 0 {
+			t.Errorf("left over: %v, %v", left, err)
+		}
+	})
+}
