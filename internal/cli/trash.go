@@ -43,8 +43,8 @@ func (s *trashSelection) addTimeFlags(c *cobra.Command) {
 	f.StringVar(&s.until, "until", "", "only entries that were deleted before an age or a time")
 }
 
-// check refuses anything but one path, one image or one volume.
-func (s *trashSelection) check(a []string) error {
+// check refuses anything but one path, one image or one volume. It also refuses --id 0, which would select every ID.
+func (s *trashSelection) check(c *cobra.Command, a []string) error {
 	given := len(a)
 	for _, name := range []string{s.image, s.volume} {
 		if name != "" {
@@ -56,6 +56,8 @@ func (s *trashSelection) check(a []string) error {
 		return usagef("give exactly one of VOLUME:/PATH, --image and --volume")
 	case len(a) == 0 && s.since+s.until != "":
 		return usagef("--since and --until apply only to files")
+	case s.id == 0 && c.Flags().Changed("id"):
+		return usagef("invalid --id 0: IDs start at 1; `ashlar trash list -json` shows them")
 	}
 	return s.parseTimes()
 }
@@ -121,7 +123,7 @@ path as the argument instead.
   ashlar trash restore --volume projects --to projects-old`,
 		Args: args(0, 1), ValidArgsFunction: g.completeTrashVolumes,
 		RunE: func(c *cobra.Command, a []string) error {
-			err := s.check(a)
+			err := s.check(c, a)
 			switch {
 			case err != nil:
 			case s.image != "":
@@ -251,7 +253,7 @@ To keep such a file, restore one of its links first.
   ashlar trash empty --image disk1 --force`,
 		Args: args(0, 1), ValidArgsFunction: g.completeTrashVolumes,
 		RunE: func(c *cobra.Command, a []string) error {
-			if err := s.check(a); err != nil {
+			if err := s.check(c, a); err != nil {
 				return err
 			}
 			if !force {
