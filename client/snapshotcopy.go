@@ -291,6 +291,9 @@ func (v *Volume) removeOtherXattrs(ino ashlar.Inode, keep []string) error {
 type RestoreOptions struct {
 	// To is the path of the restored file or tree. By default, it is the original path.
 	To string
+	// MakeParents creates the missing parent directories of To. They get the attributes of the
+	// original parent directories.
+	MakeParents bool
 	// Overwrite allows the destination to exist. Its files are replaced one by one with those of
 	// the snapshot. Files that the snapshot does not have are kept, except for the temporary files
 	// of interrupted restores.
@@ -330,8 +333,8 @@ func (v *Volume) RestoreFrom(from VolumeSnapshot, name string, o RestoreOptions)
 		live, err = v.resolve(v.ctx, dst, false)
 	}
 	switch {
-	case errors.Is(err, ashlar.NotExist) && dst == name:
-		return v.restoreWithParents(past, &a, name, o.Restored)
+	case errors.Is(err, ashlar.NotExist) && (dst == name || o.MakeParents):
+		return v.restoreWithParents(past, &a, name, dst, o.Restored)
 	case err != nil:
 		return pathError("restore", dst, err)
 	case !live.exists:
@@ -432,17 +435,17 @@ func (s *snapshot) finishAfter(err error) error {
 }
 
 // restoreWithParents restores a file or tree whose parent directory is missing.
-func (v *Volume) restoreWithParents(past *Volume, a *ashlar.Attr, name string, restored func(string)) error {
+func (v *Volume) restoreWithParents(past *Volume, a *ashlar.Attr, src, dst string, restored func(string)) error {
 	s := v.newSnapshot(nil)
-	var makeDir func(name string) error
-	makeDir = func(name string) error {
+	var makeDir func(original, name string) error
+	makeDir = func(original, name string) error {
 		if _, err := v.find(v.ctx, name, false); !errors.Is(err, ashlar.NotExist) {
 			return pathError("restore", name, err)
 		}
-		if err := makeDir(path.Dir(name)); err != nil {
+		if err := makeDir(path.Dir(original), path.Dir(name)); err != nil {
 			return err
 		}
-		was, err := past.find(v.ctx, name, true)
+		was, err := past.find(v.ctx, original, true)
 		if err != nil {
 			return pathError("restore", name, err)
 		}
@@ -453,9 +456,9 @@ func (v *Volume) restoreWithParents(past *Volume, a *ashlar.Attr, name string, r
 		_, err = s.emptyDir(&was, name, entry{dir, base})
 		return err
 	}
-	err := makeDir(path.Dir(name))
+	err := makeDir(path.Dir(src), path.Dir(dst))
 	if err == nil {
-		err = v.restoreNew(a, name, name, restored)
+		err = v.restoreNew(a, src, dst, restored)
 	}
 	return s.finishAfter(err)
 }

@@ -104,6 +104,9 @@ the path given by --to. Paths start at the root of the volume. No data is
 copied. Hard links, modes, times and extended attributes are kept. Owners are
 kept if you run the command as root.
 
+If PATH is a file and --to ends with a slash, the file is restored into that
+directory. The directory is created if it does not exist.
+
 The destination must not exist, unless you add --overwrite. Each file in the
 destination that differs is then replaced by its version in the snapshot. The
 replaced file goes to the trash, if the volume has one. Files that the snapshot
@@ -135,15 +138,33 @@ that link keeps the newer contents, and the command prints a warning.
 	return c
 }
 
+// resolveRestoreTo converts the value of --to to a path in the volume. If the value ends with a slash
+// and name is not a directory, the value is the directory that gets the file.
+func resolveRestoreTo(v *client.Volume, s client.VolumeSnapshot, name string, o *client.RestoreOptions) (err error) {
+	if o.To == "" {
+		return nil
+	}
+	slash := strings.HasSuffix(o.To, "/")
+	if o.To, err = pathInVolume(s.Volume, o.To); err != nil || !slash {
+		return err
+	}
+	info, err := v.InSnapshot(s).Lstat(name)
+	if errors.Is(err, ashlar.NotExist) {
+		return nil // the restore reports it, with a hint
+	}
+	if err == nil && !info.IsDir() {
+		o.To, o.MakeParents = path.Join(o.To, path.Base(name)), true
+	}
+	return err
+}
+
 func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, arg string, o client.RestoreOptions) error {
 	name, err := pathInVolume(s.Volume, arg)
 	if err != nil {
 		return err
 	}
-	if o.To != "" {
-		if o.To, err = pathInVolume(s.Volume, o.To); err != nil {
-			return err
-		}
+	if err := resolveRestoreTo(v, s, name, &o); err != nil {
+		return err
 	}
 	var count atomic.Uint64
 	b := newBar(g, "files and directories", 0, false)
