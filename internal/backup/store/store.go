@@ -51,6 +51,10 @@ const (
 	markerText = "This is a store for Ashlar backups. Do not delete this file.\n"
 )
 
+// IsReserved reports whether a name in the root of a store belongs to the store itself. It ignores case,
+// as some file systems do.
+func IsReserved(name string) bool { return strings.EqualFold(name, markerName) }
+
 // Prepare makes a location a store, and thereby checks that it is writable. Call it only when a user
 // chooses the location. Before a scheduled backup it would turn an empty mount point into a store.
 func Prepare(ctx context.Context, s Store) error {
