@@ -179,8 +179,11 @@ func restoreFromSnapshot(g *global, v *client.Volume, s client.VolumeSnapshot, a
 		err = v.Sync()
 	}
 	b.done(err)
-	warnOfFiles(g, split, "these files had hard links that were not restored; those links are now separate files with the newer contents",
-		"link them again with `ln -f`, or restore a directory that contains all their links")
+	relink := "link them again with `ln -f`"
+	if name != "." && o.To != "." {
+		relink += "; if the snapshot has all their links, you can instead restore a directory that contains them"
+	}
+	warnOfFiles(g, split, "these files had hard links that were not restored; those links are now separate files with the newer contents", relink)
 	warnOfFiles(g, separated, "these files were restored as separate files, because their other hard links are under another quota",
 		"if you need the links, remove the quota with `ashlar quota remove`, restore again, and set the quota again")
 	to := s.Volume + ":" + path.Join("/", cmp.Or(o.To, name))
