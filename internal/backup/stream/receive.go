@@ -104,7 +104,7 @@ func ReceiveVolume(ctx context.Context, c *client.Client, src Source, volume str
 		case <-locked.Done():
 		}
 	}()
-	t := &transfer{dir: stateName(c, fs.Volume().ID), volume: v.WithContext(locked).WithCred(superuser), fs: fs, src: src, opts: o}
+	t := &transfer{dir: stateName(c, fs.Volume().ID), identity: VolumeIdentity(c, fs.Volume().ID), volume: v.WithContext(locked).WithCred(superuser), fs: fs, src: src, opts: o}
 	err = t.run(locked)
 	// If the lock is lost, the canceled context makes Close drop the writes that are still buffered.
 	err = errors.Join(err, fs.Close(locked))
@@ -116,12 +116,13 @@ func ReceiveVolume(ctx context.Context, c *client.Client, src Source, volume str
 
 // transfer is one call of ReceiveVolume.
 type transfer struct {
-	dir    string // see stateName
-	volume *client.Volume
-	fs     *file.FS
-	src    Source
-	opts   ReceiveOptions
-	result Received
+	dir      string // see stateName
+	identity string // see VolumeIdentity
+	volume   *client.Volume
+	fs       *file.FS
+	src      Source
+	opts     ReceiveOptions
+	result   Received
 }
 
 func (t *transfer) run(ctx context.Context) error {
@@ -133,6 +134,9 @@ func (t *transfer) run(ctx context.Context) error {
 	find := func(s Snapshot) int {
 		return slices.IndexFunc(snapshots, func(x client.VolumeSnapshot) bool { return x.Owner == origin(h.Source, s) })
 	}
+	named := func(s Snapshot) bool {
+		return slices.ContainsFunc(snapshots, func(x client.VolumeSnapshot) bool { return x.Name == s.Name })
+	}
 	want := progress{From: h.From.ID, To: origin(h.Source, h.To)}
 	saved, err := readProgress(t.volume, t.dir, snapshots)
 	switch {
@@ -141,8 +145,13 @@ func (t *transfer) run(ctx context.Context) error {
 	case find(h.To) >= 0:
 		t.result.Existed = true
 		return nil
-	case slices.ContainsFunc(snapshots, func(x client.VolumeSnapshot) bool { return x.Name == h.To.Name }):
+	case named(h.To) && h.Source == t.identity:
+		return ashlar.E("receive", ashlar.Exist, name+"@"+h.To.Name, errors.New("the stream came from this volume, and cannot be sent back into it; receive a full stream into a new volume"))
+	case named(h.To):
 		return ashlar.E("receive", ashlar.Exist, name+"@"+h.To.Name, errors.New("the volume has another snapshot with this name; delete it first"))
+	case !h.Full() && find(h.From) < 0 && named(h.From):
+		return ashlar.E("receive", ashlar.NotExist, name, fmt.Errorf("the volume has a snapshot %q, but did not receive it from the stream's source; "+
+			"changes cannot be sent back from a copy to its original, or between unrelated volumes; receive a full stream into a new volume", h.From.Name))
 	case !h.Full() && find(h.From) < 0:
 		return ashlar.E("receive", ashlar.NotExist, name, fmt.Errorf("the stream starts from snapshot %q, which the volume has not received; send from a snapshot that both sides have", h.From.Name))
 	case saved.From == want.From && saved.To == want.To:
