@@ -86,23 +86,29 @@ func (c cancelable) DoIn(ctx context.Context, in ashlar.SessionID, cred ashlar.C
 	return c.mastering.DoIn(ctx, in, cred, body, reply)
 }
 
+// restoreAndCancel restores a path with Overwrite, and cancels the restore when it reports the file cancelAt.
+func (x *scheduling) restoreAndCancel(s VolumeSnapshot, name, cancelAt string) {
+	x.t.Helper()
+	c, _ := x.another()
+	c.meta = cancelable{x.mastering}
+	v, err := c.Volume(x.t.Context(), "main")
+	ok(x.t, err)
+	ctx, cancel := context.WithCancel(x.t.Context())
+	defer cancel()
+	_ = v.WithContext(ctx).RestoreFrom(s, name, RestoreOptions{Overwrite: true, Restored: func(name string) { // it may have ended first
+		if name == cancelAt {
+			cancel()
+		}
+	}})
+}
+
 func TestACanceledRestoreGivesItsDirectoriesTheirOwners(t *testing.T) {
 	for _, name := range []string{"a/tree", "a/tree/deep/two"} {
 		withSnapshots(t, func(t *testing.T, x *scheduling) {
 			ok(t, x.v.Chown("a/tree/deep", 7, 8))
 			s := x.snapshot()
 			ok(t, x.v.RemoveAll("a/tree/deep"))
-			c, _ := x.another()
-			c.meta = cancelable{x.mastering}
-			v, err := c.Volume(t.Context(), "main")
-			ok(t, err)
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			_ = v.WithContext(ctx).RestoreFrom(s, name, RestoreOptions{Overwrite: true, Restored: func(name string) { // it may have ended first
-				if name == "a/tree/deep/two" {
-					cancel()
-				}
-			}})
+			x.restoreAndCancel(s, name, "a/tree/deep/two")
 			x.wantOwnedDirectory("a/tree/deep")
 		})
 	}
@@ -205,17 +211,7 @@ func TestACanceledRestoreCompletesTheFileThatItHasBegun(t *testing.T) {
 	withSnapshots(t, func(t *testing.T, x *scheduling) {
 		s := x.snapshot()
 		ok(t, x.v.Chmod("a/tree/deep/two", 0o600))
-		c, _ := x.another()
-		c.meta = cancelable{x.mastering}
-		v, err := c.Volume(t.Context(), "main")
-		ok(t, err)
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		_ = v.WithContext(ctx).RestoreFrom(s, "a/tree/deep", RestoreOptions{Overwrite: true, Restored: func(name string) { // it may have ended first
-			if name == "a/tree/deep/two" { // it still has its temporary name
-				cancel()
-			}
-		}})
+		x.restoreAndCancel(s, "a/tree/deep", "a/tree/deep/two") // the file still has its temporary name
 		if a := x.attr("a/tree/deep/two"); a.Mode != 0o640 {
 			t.Errorf("the file has the mode %o", a.Mode)
 		}
