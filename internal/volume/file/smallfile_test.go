@@ -77,6 +77,34 @@ func TestASmallFileOfSambaTakesTwoCommitsAndNoQuery(t *testing.T) {
 	})
 }
 
+func TestWaitingForABatchInFlightDoesNotSendLaterChangesEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := filetest.New()
+		fs, cl := journaling(t, c)
+		proceed, done := make(chan struct{}), make(chan error)
+		cl.SetFault(func(op string) error {
+			if op == "Journal" {
+				<-proceed
+			}
+			return nil
+		})
+		before := c.Count("Journal")
+		_, err := fs.Make(ctx, root, dirNamed(fs.Root(), "in flight"))
+		ok(t, err)
+		for range 2 {
+			go func() { done <- fs.SyncNames(ctx) }()
+			synctest.Wait()
+		}
+		_, err = fs.Make(ctx, root, dirNamed(fs.Root(), "later"))
+		ok(t, err)
+		close(proceed)
+		ok(t, errors.Join(<-done, <-done))
+		if synctest.Wait(); c.Count("Journal") != before+1 {
+			t.Errorf("%d batches were sent, want 1", c.Count("Journal")-before)
+		}
+	})
+}
+
 func TestANewFileIsSyncedAndCommittedAtTheSameTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := filetest.New()

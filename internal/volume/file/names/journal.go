@@ -42,6 +42,7 @@ type journal struct {
 	made, done   uint64           // numbers of the last change, and of the last that the leader knows
 	told         chan struct{}    // closed and replaced when done rises
 	hurry        chan struct{}    // of capacity 1: somebody waits
+	urgent       uint64           // number of the last change that hurry was signaled for
 	running      bool             // it is being sent
 	places       map[place]uint64 // names that were changed, by the last change
 	inodes       map[ashlar.Inode]noted
@@ -84,11 +85,23 @@ func (j *journal) init() {
 	j.lost = map[ashlar.Inode]error{}
 }
 
-// kick has what waits sent at once.
-func (j *journal) kick() {
+// kick has the changes up to a number sent at once. leases.mu must be held.
+func (j *journal) kick(number uint64) {
+	j.urgent = max(j.urgent, number)
 	select {
 	case j.hurry <- struct{}{}:
 	default:
+	}
+}
+
+// dropStaleKick withdraws a kick for changes that were already being sent. It would make the next
+// changes go early and in a log entry of their own. leases.mu must be held.
+func (j *journal) dropStaleKick() {
+	if j.urgent <= j.done {
+		select {
+		case <-j.hurry:
+		default:
+		}
 	}
 }
 
@@ -110,7 +123,7 @@ func (t *Tree) note(e *entry) {
 		j.places[p] = j.made
 	}
 	if len(j.waiting) == wire.JournalMax {
-		j.kick()
+		j.kick(j.made)
 	}
 	if !j.running {
 		j.running = true
@@ -293,6 +306,7 @@ func (t *Tree) journaled(part []*entry, r *wire.JournalReply) int {
 	}
 	j.waiting = slices.Delete(j.waiting, 0, len(part))
 	j.since = t.o.Clock.Now()
+	j.dropStaleKick()
 	close(j.told)
 	j.told = make(chan struct{})
 	return len(j.waiting)
@@ -329,11 +343,13 @@ func (t *Tree) settled(ctx context.Context, number uint64) error {
 	for {
 		l.mu.Lock()
 		done, told := l.journal.done >= number, l.journal.told
+		if !done {
+			l.journal.kick(number)
+		}
 		l.mu.Unlock()
 		if done {
 			return nil
 		}
-		l.journal.kick()
 		select {
 		case <-told:
 		case <-ctx.Done():
@@ -374,7 +390,7 @@ func (t *Tree) StartSyncNames(ino ashlar.Inode) (wait func(context.Context) erro
 	l.mu.Lock()
 	made := l.journal.made
 	if l.journal.done < made && !t.mayCarry(ino) {
-		l.journal.kick()
+		l.journal.kick(made)
 	}
 	l.mu.Unlock()
 	return func(ctx context.Context) error {
