@@ -32,7 +32,8 @@ func TestMain(m *testing.M) {
 	fd, t := h.Page()
 	fmt.Println(fd, hex.EncodeToString(t[:]), s.Index(), s.Files())
 	defer runtime.KeepAlive(h) // a finalizer would close its page
-	select {}
+	// An empty select would end the process as a deadlock. The test keeps the input open.
+	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
 func ok(t *testing.T, err error) {
@@ -103,6 +104,8 @@ func TestAKilledHostIsReadNoMoreOnceItsFilesAreClosed(t *testing.T) {
 	for range 20 {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), hosts+"=1")
+		_, err := cmd.StdinPipe()
+		ok(t, err)
 		out, err := cmd.StdoutPipe()
 		ok(t, err)
 		ok(t, cmd.Start())
