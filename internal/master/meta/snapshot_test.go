@@ -403,6 +403,25 @@ func (w *snapshotWorld) make(dir ashlar.Inode, name string, t ashlar.FileType) a
 	return w.must(&wire.Make{Parent: dir, Name: name, Type: t, Mode: 0o755}).(*wire.Entry).Attr.Inode
 }
 
+func TestASnapshotKeepsAFileThatIsDeletedDuringAFreeze(t *testing.T) {
+	w := newSnapshotWorld(t)
+	root := w.volume.Root
+	f := w.make(root, "f", ashlar.TypeFile)
+	w.write(f, "data")
+	s := w.take(&wire.CreateSnapshot{Volume: w.volume.ID})
+	freeze := meta.AsNeedCut(namespace.Unshare(w.tx, f))
+	w.check(namespace.BeginCut(w.tx, freeze))
+	w.cut(freeze)
+	w.must(&wire.Remove{Parent: root, Name: "f"})
+	w.check(namespace.FinishCut(w.tx, w.env.Now, freeze.Layer))
+	w.mem.Commit()
+	w.same("the snapshot", s.tree, w.tree(s.Root))
+	if problems := checkInvariants(&w.mem); len(problems) > 0 {
+		t.Error(problems)
+	}
+	w.rollBack(s, 100)
+}
+
 func TestNoFileOperationChangesASnapshot(t *testing.T) {
 	w := newSnapshotWorld(t)
 	root := w.volume.Root

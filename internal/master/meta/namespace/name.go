@@ -166,9 +166,10 @@ func (o *op) destroy(i *Inode) {
 		o.deleteXattrs(ino, xattrsAtOnce)
 	}
 	if i.Cutting {
-		o.abandonCut(i)
+		o.discardDuringCut(i)
+	} else {
+		o.discard(i)
 	}
-	o.discard(i)
 	o.countGone(i)
 }
 

@@ -161,6 +161,28 @@ func (o *op) passToHolder(i *Inode, object wire.Object) (bool, error) {
 	return true, o.setHead(object.Layer, data)
 }
 
+// discardDuringCut is discard for a destroyed file with a pending cut. If snapshots keep the layer, their
+// holder takes the cut over. Some groups may have recorded the cut, and they would ignore another one
+// with the same generation.
+func (o *op) discardDuringCut(i *Inode) {
+	data, err := o.sharedData(i.Attr.Inode)
+	if o.damage = cmp.Or(o.damage, err); data == 0 {
+		o.abandonCut(i)
+		o.discard(i)
+		return
+	}
+	o.discard(i)
+	var r cutRecord
+	holder, err := loadInode(o.tx, data)
+	if err = cmp.Or(err, o.loadCut(i, &r)); err != nil || holder == nil {
+		o.damage = cmp.Or(o.damage, err)
+		return
+	}
+	holder.Cutting, r.Inode = true, data
+	o.tx.Set(key.Inode(data), key.EncodeSize(holder, 160))
+	key.Store(o.tx, key.Cut(i.Object.Layer), &r)
+}
+
 // setHead records which inode a layer belongs to, if the layer lies in a stack.
 func (o *op) setHead(id ashlar.LayerID, ino ashlar.Inode) error {
 	l, stacked, err := o.layer(id)
