@@ -23,6 +23,7 @@ const (
 	withBackups    = "backups"
 	backupInterval = 3 * time.Second
 	backupsKept    = 100
+	backupsPruned  = 5 // at most, between listing the backups and stopping the masters
 )
 
 // ask sends a request as the administrator to the master of a machine, once.
@@ -74,6 +75,8 @@ func (r *run) restoreBackup() error {
 	}
 	startAll(r.c.machines)
 	time.Sleep(noticeTime)
+	// In a long run, the leader may have pruned the oldest backups since it listed them.
+	backups = backups[:min(len(backups), backupsKept-backupsPruned)]
 	// Most backups are from the idle end of the run, so prefer the older ones.
 	oldest := len(backups) - 1 - r.admin.rng.IntN(min(len(backups), int(faultsFor/backupInterval)))
 	for i := oldest; ; i-- {
