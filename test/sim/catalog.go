@@ -55,6 +55,7 @@ func (m *Machine) prepareCatalogs(conf *chunkserver.Config) error {
 	}
 	kind := []string{rot, zero, misdirect, vanish}[rng.IntN(4)]
 	where, err := d.Damage(kind, names, nil)
+	m.c.catalogDamaged = true
 	m.c.trace.add("damage of a catalog on %s: %s %s", m.name, kind, where)
 	return err
 }

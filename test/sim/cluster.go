@@ -87,15 +87,18 @@ type Cluster struct {
 	s3         s3State
 	afresh     atomic.Int64 // reads of names answered by a leader new to the client
 
-	items        []*item                 // of the oracle
-	archive      ashlar.Inode            // the directory of stored files and snapshots
-	private      map[string]ashlar.Inode // a directory for each host
-	idleImage    *item
-	home         home
-	snapshots    volumeSnapshots
-	quotaTop     ashlar.Inode // contains the quotas between which directories move
-	service      standbyService
-	backupStore  store.Memory
+	items       []*item                 // of the oracle
+	archive     ashlar.Inode            // the directory of stored files and snapshots
+	private     map[string]ashlar.Inode // a directory for each host
+	idleImage   *item
+	home        home
+	snapshots   volumeSnapshots
+	quotaTop    ashlar.Inode // contains the quotas between which directories move
+	service     standbyService
+	backupStore store.Memory
+
+	catalogDamaged bool // a disk may have lost its records of deletions
+
 	replicaReads int // blocks that were read from one replica alone
 
 	chunkserverStarts int                 // processes with that role that were started

@@ -83,5 +83,9 @@ func (r *run) checkDisk(m *Machine, dir string, groups map[ashlar.PGID]bool, blo
 			break
 		}
 	}
-	return errors.Join(err, checkStacks(d, groups), checkCatalog(d, groups), d.Close())
+	// A primary that has lost the record of a deletion must fetch the data from a replica that missed it (I-11).
+	if !r.c.catalogDamaged {
+		err = errors.Join(err, checkStacks(d, groups))
+	}
+	return errors.Join(err, checkCatalog(d, groups), d.Close())
 }
