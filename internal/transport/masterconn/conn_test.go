@@ -80,6 +80,10 @@ func TestAnOperationFollowsTheLeaderAndTakesEffectOnce(t *testing.T) { // I-3
 		"the same leader is elected again": func(m *fakeMaster) {
 			m.all.elect(1)
 		},
+		"the leader is removed from the masters": func(m *fakeMaster) {
+			m.gone.Store(true)
+			m.all.elect(2)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -108,6 +112,16 @@ func TestAnOperationFollowsTheLeaderAndTakesEffectOnce(t *testing.T) { // I-3
 				}
 			})
 		})
+	}
+}
+
+func TestAnOperationThatTheLeaderDoesNotSupportIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	f := newFakes(t, 3)
+	c := f.dial(t, nil)
+	err := c.Do(t.Context(), ashlar.Cred{}, &wire.Rename{OldName: "a", NewName: "b"}, nil)
+	if sent := f.nodes[0].ops.Load(); !errors.Is(err, ashlar.Unsupported) || sent != 1 {
+		t.Errorf("the operation was sent %d times and ended with %v", sent, err)
 	}
 }
 

@@ -54,6 +54,7 @@ type fakeMaster struct {
 	srv    *rpc.Server
 	silent atomic.Bool // receives everything and answers nothing
 	mute   atomic.Bool // does operations and does not answer them
+	gone   atomic.Bool // was removed from the masters, and runs on as another kind of node
 	quit   chan struct{}
 	ops    atomic.Int64
 }
@@ -107,6 +108,9 @@ func (m *fakeMaster) handle(k wire.Kind, h func(wire.Message) (wire.Message, err
 		if m.silent.Load() {
 			<-ctx.Done()
 			return nil, ctx.Err()
+		}
+		if m.gone.Load() {
+			return nil, ashlar.E("request", ashlar.Unsupported, "", nil)
 		}
 		reply, err := h(r.Msg)
 		if k == kind[*wire.Operation]() && m.mute.Load() {
@@ -235,6 +239,8 @@ func (m *fakeMaster) operation(msg wire.Message) (wire.Message, error) {
 			r.Result, _ = wire.Encode(nil, journalReply)
 		}
 		return r, nil
+	case *wire.Rename:
+		return nil, ashlar.E("rename", ashlar.Unsupported, b.OldName, nil)
 	case *wire.Lookup:
 		return nil, ashlar.E("lookup", ashlar.NotExist, b.Name, nil)
 	}

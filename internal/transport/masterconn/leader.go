@@ -162,10 +162,23 @@ func (l *Leader) again(ctx context.Context, v *view, err error) bool {
 	case ashlar.Unreachable, ashlar.Timeout, ashlar.Canceled:
 		l.drop(v)
 	case ashlar.NotReady, ashlar.Overloaded, ashlar.NoLease:
+	case ashlar.Unsupported:
+		if l.isMaster(ctx, v.addr) {
+			return false
+		}
+		l.drop(v)
 	default:
 		return false
 	}
 	return true
+}
+
+// isMaster reports whether the node at addr responds as a master. A former leader that was removed
+// from the masters rejects every request as unsupported, which a master does only for some.
+func (l *Leader) isMaster(ctx context.Context, addr string) bool {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	return l.rpc.Call(ctx, addr, new(wire.FindLeader), new(wire.FindLeaderReply)) == nil
 }
 
 // drop ends a view. Its leader is believed in again when it says itself that
