@@ -17,11 +17,17 @@ import (
 func TestTheEvaluatorReadsNoColdKeysOfAStoreThatExceedsItsCache(t *testing.T) {
 	t.Parallel()
 	var byEvaluator, byPrefetch atomic.Int64
+	var flushed atomic.Bool
+	ended := make(chan struct{})
+	defer close(ended)
 	disk := errfs.Wrap(vfs.NewMem(), func(op errfs.Op) error {
-		if op.Kind != errfs.Read || !strings.HasSuffix(op.Path, ".sst") {
+		if !strings.HasSuffix(op.Path, ".sst") {
 			return nil
 		}
 		switch stack := string(debug.Stack()); {
+		case op.Kind == errfs.Create && (flushed.Load() || !strings.Contains(stack, "(*DB).flush")):
+			<-ended // a table that appears after a dry run is not cached, so compactions and later flushes wait
+		case op.Kind != errfs.Read:
 		case strings.Contains(stack, "leasing.(*Tables).Evaluate"):
 			byEvaluator.Add(1)
 		case strings.Contains(stack, "(*lead).prefetch"):
@@ -42,6 +48,7 @@ func TestTheEvaluatorReadsNoColdKeysOfAStoreThatExceedsItsCache(t *testing.T) {
 	if _, err := m.store.Flushed(); err != nil { // the new table is not cached
 		t.Fatal(err)
 	}
+	flushed.Store(true)
 	eventually(t, "the leader notices the size of the store", m.lead.Load().prefetching.Load)
 	byEvaluator.Store(0)
 	c.do(conn, &wire.Make{Parent: made[100].Attr.Inode, Name: "new", Type: ashlar.TypeDir, Mode: 0o755}, &wire.Entry{})
