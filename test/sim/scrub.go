@@ -10,6 +10,9 @@ import (
 // withScrub has the automatic scrub run all the time, beside the workloads and faults.
 const withScrub = "auto-scrub"
 
+// scrubChunkTime is how long a small chunk takes at the lowest bandwidth that startScrub sets.
+const scrubChunkTime = 250 * time.Millisecond
+
 // startScrub gives the automatic scrub a period of seconds.
 func (r *run) startScrub() error {
 	if !r.c.conf.has(withScrub) {
@@ -26,7 +29,21 @@ func (r *run) endScrub() error {
 		return nil
 	}
 	began := time.Now()
+	var chunks uint64
 	err := eventually(repairTimeout, func() error {
+		st, err := r.status()
+		if err != nil {
+			return err
+		}
+		for _, d := range st.Disks {
+			chunks = max(chunks, d.Chunks)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	err = eventually(repairTimeout+time.Duration(chunks)*scrubChunkTime, func() error {
 		st, err := r.status()
 		if err != nil {
 			return err
