@@ -350,7 +350,7 @@ func (d *Disk) open(c *chunk) error {
 		_ = d.survey(c, partial) // whoever needs an unreadable page is told
 	}
 	c.pages = make([]*metaPage, c.pageCount())
-	c.pages[0] = d.decodePage(c, 0, b, d.catalog.about(c.key).bounds)
+	c.pages[0] = c.decodePage(0, b, d.catalog.about(c.key).bounds)
 	d.noteDamage(c, c.pages[0])
 	if d.IsSuspect(c.key) {
 		if err := d.clearGaps(c); err != nil {

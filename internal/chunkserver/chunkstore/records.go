@@ -25,8 +25,25 @@ func (c *chunk) pageCount() int {
 }
 
 // decodePage reads the records in a page of the file, and checks them against the bounds
-// that the catalog had before the page was read.
-func (d *Disk) decodePage(c *chunk, page int, b []byte, bounds []tally) *metaPage {
+// that the catalog had before the page was read. A page that fails is read once more, as a block is.
+// Otherwise one wrong read would lose intact blocks, because their records are later stored as Lost.
+func (c *chunk) decodePage(page int, b []byte, bounds []tally) *metaPage {
+	p := c.checkPage(page, b, bounds)
+	if !p.damaged {
+		return p
+	}
+	b = make([]byte, pageSize)
+	if _, err := c.f.ReadAt(b, int64(page)*pageSize); err != nil && !errors.Is(err, io.EOF) {
+		return p
+	}
+	if again := c.checkPage(page, b, bounds); !again.damaged {
+		return again
+	}
+	return p
+}
+
+// checkPage is decodePage without the second read.
+func (c *chunk) checkPage(page int, b []byte, bounds []tally) *metaPage {
 	p := &metaPage{}
 	sound := p.decode(b, page, c.regions(), c.salt)
 	p.damaged = !p.enforce(boundOf(bounds, page), sound) || !sound
@@ -78,7 +95,7 @@ func (d *Disk) page(c *chunk, page int) (*metaPage, error) {
 		return nil, ashlar.E("read records of", ashlar.Corrupt, c.key.String(),
 			&Damage{Key: c.key, Regions: []Region{{uint32(first) * ashlar.RegionSize, uint32(n) * ashlar.RegionSize}}, Err: err})
 	}
-	p = d.decodePage(c, page, b, bounds)
+	p = c.decodePage(page, b, bounds)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	// A writer may have read the page and changed it meanwhile: then what was
@@ -143,7 +160,7 @@ func (d *Disk) everyRecord(c *chunk) ([]region, error) {
 		if p == nil {
 			raw := b[page*pageSize : (page+1)*pageSize]
 			if boundOf(bounds, page).written != 0 || !bytes.Equal(raw, emptyPage[:]) {
-				p = d.decodePage(c, page, raw, bounds)
+				p = c.decodePage(page, raw, bounds)
 				d.noteDamage(c, p)
 			}
 		}
