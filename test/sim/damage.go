@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -23,8 +24,8 @@ const (
 	whileStopped = "stopped"
 	whileKilled  = "killed"
 	whileAllDown = "shutdown" // the whole idle cluster was shut down cleanly
-	// anyTime damages only files that were stored before the first fault. Another replica of
-	// these is always complete, so this damage waits for nothing, and no fault waits for it.
+	// anyTime damages only files that were stored before the first fault and not damaged since. Another
+	// replica of these is always complete, so this damage waits for nothing, and no fault waits for it.
 	anyTime = "anytime"
 )
 
@@ -142,6 +143,8 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) (unusable bool, 
 		return false, err
 	}
 	where, err := d.Damage(f.Kind, names, earlier)
+	// A repair writes to the chunk. If that replica then loses power, it cannot prove that it is complete.
+	maps.DeleteFunc(r.oldChunks, func(name string, _ bool) bool { return strings.Contains(where, name) })
 	r.c.trace.add("damage on %s: %s %s", m.name, f.Kind, where)
 	r.c.damages = append(r.c.damages, fmt.Sprintf("at %v on %s: %s %.500s", r.c.trace.Now(), m.name, f.Kind, where))
 	return unusable, err
