@@ -240,7 +240,8 @@ func (r *Run) update(i *namespace.Inode, top ashlar.LayerID) {
 	}
 	if len(changes) > 0 {
 		c.Modified = cmp.Or(t.written, r.Now)
-		if t.complete && !t.newer && !t.truncated && end <= i.Attr.Size {
+		// Data behind the file's end proves no later write: a client that was killed can have left it.
+		if t.complete && !t.newer && !t.truncated {
 			r.doubtSnapshots(i)
 		} else {
 			r.protectSnapshots(i, top)

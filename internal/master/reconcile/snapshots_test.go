@@ -63,8 +63,9 @@ func TestOnlyTheSnapshotsWhoseDataHasChangedAreDeletedByARestore(t *testing.T) {
 	w.snapshot("third")
 	w.backUp()
 	w.chunk(1, kept.Object.Layer, 0, 10, kept.Attr.Inode, backedUp-1)
+	w.gen(1, written.Object.Layer, 2)
 	w.chunk(1, written.Object.Layer, 0, 20, written.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeDeleted: 2}) // a snapshot and a holder
+	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 1, ashlar.ChangeTruncated: 1, ashlar.ChangeDeleted: 2}) // a snapshot and a holder
 	w.wantInSnapshot(first, kept, kept.Object.Layer, 10)
 	var listed []string
 	lo, hi := key.Range(0, key.KindChanged)
@@ -105,6 +106,30 @@ func TestCopiedChunksCostNoSnapshot(t *testing.T) {
 	}
 }
 
+// A client appended to the files and was killed before it reported their sizes.
+func TestDataBehindTheEndOfAFileCostsNoSnapshot(t *testing.T) {
+	for name, modified := range map[string]int64{"old chunks": backedUp - 1, "copied chunks": backedUp + 1} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			files := []*wire.Entry{w.file("live", 10), w.file("deleted", 10)}
+			s := w.snapshot("monday")
+			w.do(&wire.Remove{Parent: w.root, Name: "deleted"})
+			w.backUp()
+			for _, f := range files {
+				w.chunk(1, f.Object.Layer, 0, 20, f.Attr.Inode, modified)
+			}
+			w.reconcile(map[string]uint64{ashlar.ChangeWritten: 3}) // the files and the snapshot
+			for _, f := range files {
+				w.wantInSnapshot(s, f, f.Object.Layer, 10)
+			}
+			live := w.lookup("live")
+			if w.want(live, files[0].Object.Layer, 1, 20); !namespace.SharesData(&w.meta, live.Attr.Inode) {
+				t.Error("a write to the live file would change the snapshot")
+			}
+		})
+	}
+}
+
 func TestAFileThatWasNeverWrittenCostsNoSnapshot(t *testing.T) {
 	w := newWorld(t)
 	f := w.file("preallocated", 10)
@@ -140,8 +165,11 @@ func TestANewerCloneIsNotDeletedWithASnapshotOfItsSource(t *testing.T) {
 	w.gen(1, source.Object.Layer, 2)
 	w.stack(1, source.Object.Layer, head, head+1)
 	w.chunk(1, head, 0, 20, source.Attr.Inode, backedUp+1)
+	w.gen(1, other.Object.Layer, 2)
 	w.chunk(1, other.Object.Layer, 0, 20, other.Attr.Inode, backedUp+1)
-	w.reconcile(map[string]uint64{ashlar.ChangeWritten: 2, ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeRecovered: 1})
+	w.reconcile(map[string]uint64{
+		ashlar.ChangeWritten: 2, ashlar.ChangeTruncated: 1, ashlar.ChangeSnapshotted: 1, ashlar.ChangeDeleted: 1, ashlar.ChangeRecovered: 1,
+	})
 	var clone namespace.Layer
 	_, err := key.Load(&w.meta, key.Layer(head+1), &clone)
 	if w.ok(err); !strings.HasPrefix(namespace.FullPath(&w.meta, clone.Inode), "v:/found/") {
