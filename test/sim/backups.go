@@ -80,7 +80,7 @@ func (r *run) restoreBackup() error {
 	// Most backups are from the idle end of the run, so prefer the older ones.
 	oldest := len(backups) - 1 - r.admin.rng.IntN(min(len(backups), int(faultsFor/backupInterval)))
 	for i := oldest; ; i-- {
-		if err = r.restoreOne(backups[i].ID); err == nil || i == 0 || !errors.Is(err, errCopiesUnusable) {
+		if err = r.restoreOne(backups[i].ID); err == nil || i == 0 || !errors.Is(err, errCopiesUnusable) && !errors.Is(err, errDiskDestroyed) {
 			break
 		}
 	}
@@ -91,7 +91,11 @@ func (r *run) restoreBackup() error {
 	return errors.Join(r.checkRestored(before), r.scrub())
 }
 
-var errCopiesUnusable = errors.New("faults have damaged every copy of the backup")
+// These errors are correct refusals of a backup. A newer backup must then be restorable.
+var (
+	errCopiesUnusable = errors.New("faults have damaged every copy of the backup")
+	errDiskDestroyed  = errors.New("the backup has groups whose last replica was destroyed later")
+)
 
 func (r *run) restoreOne(id string) error {
 	q := &wire.RestoreMetadata{Nonce: r.c.random(), Backup: id, Apply: true}
@@ -101,6 +105,8 @@ func (r *run) restoreOne(id string) error {
 		switch {
 		case err != nil && strings.Contains(err.Error(), "every copy is unusable"):
 			return errors.Join(errCopiesUnusable, err)
+		case err != nil && r.c.conf.has(withLoss) && strings.Contains(err.Error(), "these data disks do not respond"):
+			return errors.Join(errDiskDestroyed, err)
 		case err != nil && ashlar.KindOf(err) == ashlar.Unreachable: // a connection from before the restart
 			time.Sleep(time.Second)
 		case err != nil || len(state.Result) > 0:
