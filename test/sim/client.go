@@ -217,6 +217,9 @@ func (w *worker) think() bool {
 	for end := time.Now().Add(slowThink); w.c.slow && !isClosed(w.stop) && time.Now().Before(end); {
 		w.linger(slowThink / 10)
 	}
+	for w.c.idle() && !isClosed(w.stop) {
+		w.linger(slowThink)
+	}
 	return !isClosed(w.stop)
 }
 

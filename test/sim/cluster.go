@@ -109,6 +109,7 @@ type Cluster struct {
 	origin      time.Time // from which the times of faults count; it moves while a fault waits
 	load        int       // how many workloads the run has
 	slow        bool      // the run only waits for the cluster, so clients work less
+	idleFrom    time.Time // when the clients stop working; zero for never
 	lastOutage  int64     // when power last failed, in a run in which that may lose unsynced data
 	disksFailed bool      // some disk has returned errors, or had no free space
 	clockJumped bool      // some wall clock was set ahead
@@ -165,6 +166,14 @@ func (c *Cluster) slowDown() (resume func()) {
 	c.slow = true
 	return func() { c.slow = false }
 }
+
+// idleAfter has the clients stop working after a while, until the returned function is called.
+func (c *Cluster) idleAfter(d time.Duration) (resume func()) {
+	c.idleFrom = time.Now().Add(d)
+	return func() { c.idleFrom = time.Time{} }
+}
+
+func (c *Cluster) idle() bool { return !c.idleFrom.IsZero() && time.Now().After(c.idleFrom) }
 
 // lastNode is shared by all clusters of a run, because the runtime holds the number of a killed
 // process for ever.

@@ -232,6 +232,8 @@ func (r *run) scrubUntilClean() error {
 	within := repairTimeout
 	if r.c.conf.HardDisk != nil {
 		within *= 5 // one pass takes minutes beside the clients
+		// Their snapshots interrupt the scrub, and their new files make each pass longer than the last.
+		defer r.c.idleAfter(repairTimeout)()
 	}
 	return eventually(within, func() error {
 		before, err := replicas()
