@@ -232,7 +232,7 @@ func (r *run) scrubUntilClean() error {
 	within := repairTimeout
 	if r.c.conf.HardDisk != nil {
 		within *= 5 // one pass takes minutes beside the clients
-		// Their snapshots interrupt the scrub, and their new files make each pass longer than the last.
+		// While the clients work, a pass that skips no chunk can take longer than a run may last.
 		defer r.c.idleAfter(repairTimeout)()
 	}
 	return eventually(within, func() error {
