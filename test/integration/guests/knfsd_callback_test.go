@@ -9,11 +9,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 var _ = compare(
 	comparison{name: "second-grep", want: "fewer calls than a fifth of the opens and closes\nchanged\nmode 600\ngone", run: grepTwice},
-	comparison{name: "notified-waiter", want: "timed out\ngranted within a second", run: waitLong, background: true},
+	comparison{name: "notified-waiter", want: "timed out\ngranted before the next poll", run: waitLong, background: true},
 	comparison{name: "silent-delegate", want: "the write waited", run: cutOffDelegate, background: true},
 )
 
@@ -68,24 +70,28 @@ func grepTwice(s *nfsServer) string {
 	return verdict + "\n" + s.Run("cd %s/1; cat 1; cat 2 >/dev/null; stat -c 'mode %%a' 2; cat 3 2>/dev/null || echo gone", dir)
 }
 
-// waitLong waits for a lock beyond the client's first poll, which comes after 30 s. Both clients run in
-// the guest, so they share a clock.
+// waitLong waits for a lock beyond the client's first poll, which comes after 30 s. Without a
+// notification, the second poll would get the lock 21 s after its release. Both clients run in the
+// guest, so they share a clock.
 func waitLong(s *nfsServer) string {
+	const beforeNextPoll = 15 * time.Second
 	s.local("touch file")
 	s.export(".", "no_root_squash", "--squash", "none")
 	holder, waiter := s.newClient().mount(".", "vers=4.2"), s.newClient().mount(".", "vers=4.1")
 	stamps := "/tmp/waiter-" + s.name
 	holding := s.Start("exec 3<>%s/file; flock 3; touch %[2]s; sleep 40; echo ${EPOCHREALTIME/./} >%[2]s; flock -u 3", holder, stamps)
 	s.Until(slow, "test -e %s", stamps)
-	out := s.Run(`exec 3<>%s/file; SECONDS=0; flock -w 1 3 || { test $SECONDS -lt 10 && echo timed out; }
+	out := s.Run(`exec 3<>%s/file; SECONDS=0; flock -w 1 3 || { test $SECONDS -lt 25 && echo timed out; }
 flock 3; echo $(( (${EPOCHREALTIME/./} - $(<%s)) / 1000 ))`, waiter, stamps)
 	holding.Wait(slow)
 	first, millis, _ := strings.Cut(out, "\n")
 	s.t.Logf("the lock was granted after %s ms", millis)
-	if n, err := strconv.Atoi(millis); err != nil || n > 1000 {
+	took, err := time.ParseDuration(millis + "ms")
+	if err != nil || took > beforeNextPoll {
 		return out
 	}
-	return first + "\ngranted within a second"
+	harness.WarnIfSlow(s.t, "granting the lock", took, time.Second)
+	return first + "\ngranted before the next poll"
 }
 
 // cutOffDelegate overwrites a file whose delegation cannot be recalled. The write must wait for the client's
