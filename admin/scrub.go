@@ -22,7 +22,7 @@ type Scrub struct {
 	Bytes    uint64 `json:"bytes"`           // bytes verified so far
 	Damaged  uint64 `json:"blocks_damaged"`  // blocks found damaged
 	Repaired uint64 `json:"blocks_repaired"` // damaged blocks repaired from another replica
-	Skipped  uint64 `json:"chunks_skipped"`  // chunks not compared, because their primary changed
+	Skipped  uint64 `json:"chunks_skipped"`  // chunks not compared, because their placement group was unavailable
 	// Interrupted is set if the node restarted or its session expired before the scrub finished.
 	Interrupted bool `json:"-"`
 

@@ -71,6 +71,7 @@ func (s *Server) handlers() {
 	node((*wire.ChunkSums)(nil).Kind(), s.handleChunkSums)
 	node((*wire.ChunkDigests)(nil).Kind(), s.handleChunkDigests)
 	node((*wire.ChunkKeys)(nil).Kind(), s.handleChunkKeys)
+	node((*wire.ContinueScrub)(nil).Kind(), s.handleContinueScrub)
 	node((*wire.Cut)(nil).Kind(), s.afterPosition(s.handleCut))
 	node((*wire.DeleteLayers)(nil).Kind(), s.afterPosition(s.handleDeleteLayers))
 	node((*wire.Merge)(nil).Kind(), s.afterPosition(s.handleMerge))

@@ -60,8 +60,8 @@ type fakeLeader struct {
 	rules   []wire.PoolRule
 	origins map[ashlar.Inode]wire.Origin
 
-	scrubTask   wire.ScrubTask   // that every disk gets
-	scrubReport wire.ReportScrub // the last
+	scrubTask    wire.ScrubTask // that every disk gets
+	scrubReports []wire.ReportScrub
 }
 
 type fakeNode struct {
@@ -153,6 +153,12 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	if m, ok := req.(*wire.CheckWrite); ok {
 		if m.Layer == f.shared {
 			return ashlar.WrongGeneration
+		}
+		return nil
+	}
+	if m, ok := req.(*wire.GetGroups); ok {
+		if g := f.groups[m.Groups[0]]; g != nil {
+			reply.(*wire.GroupsReply).Groups = []ashlar.Group{f.fill(g)}
 		}
 		return nil
 	}
@@ -261,7 +267,8 @@ func (c client) Call(ctx context.Context, req, reply wire.Message) error {
 	case *wire.NextScrub:
 		*reply.(*wire.ScrubTask) = f.scrubTask
 	case *wire.ReportScrub:
-		if f.scrubReport, f.scrubTask.From = *m, m.Next; m.Done {
+		f.scrubReports = append(f.scrubReports, *m)
+		if f.scrubTask.From = m.Next; m.Done {
 			f.scrubTask = wire.ScrubTask{}
 		}
 	case *wire.Origins:

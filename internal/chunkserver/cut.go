@@ -280,6 +280,7 @@ func (s *Server) handleYield(ctx context.Context, r *rpc.Request) (wire.Message,
 	ok := false
 	t.step(nil, func(g *replication.Group) {
 		if err = g.Yield(m.Epoch); err == nil {
+			t.yielded = s.clk.Now()
 			ok = g.Line(span)
 		}
 	})

@@ -101,22 +101,26 @@ func TestAWriteIntoADamagedBlockMendsIt(t *testing.T) {
 	}
 }
 
-func (c *testbed) scrub(t *testing.T) (damaged, repaired uint64) {
-	for _, n := range c.nodes {
-		var rep wire.ScrubReply
+// scrubOn runs a manual scrub on one node.
+func (c *testbed) scrubOn(t *testing.T, n *node) (rep wire.ScrubReply) {
+	ask := func(start bool) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		if err := c.nodes[0].cli.Call(ctx, n.addr, &wire.Scrub{Start: true}, &rep); err != nil {
+		defer cancel()
+		if err := c.nodes[0].cli.Call(ctx, n.addr, &wire.Scrub{Start: start}, &rep); err != nil {
 			t.Fatal(err)
 		}
-		cancel()
-		c.eventually("scrub done", func() bool {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-			defer cancel()
-			if err := c.nodes[0].cli.Call(ctx, n.addr, &wire.Scrub{}, &rep); err != nil {
-				t.Fatal(err)
-			}
-			return !rep.Running
-		})
+	}
+	ask(true)
+	c.eventually("scrub done", func() bool {
+		ask(false)
+		return !rep.Running
+	})
+	return rep
+}
+
+func (c *testbed) scrub(t *testing.T) (damaged, repaired uint64) {
+	for _, n := range c.nodes {
+		rep := c.scrubOn(t, n)
 		damaged, repaired = damaged+rep.Damaged, repaired+rep.Repaired
 	}
 	return damaged, repaired

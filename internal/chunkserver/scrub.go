@@ -27,8 +27,11 @@ type scrubCounts struct {
 	tally
 }
 
-// errNotCompared means that a step of a scrub must be repeated.
-var errNotCompared = errors.New("some chunks could not be compared, because the placement group changed or a replica did not respond")
+var (
+	// errNotCompared means that a step of a scrub must be repeated.
+	errNotCompared = errors.New("some chunks could not be compared, because the placement group changed or a replica did not respond")
+	errNotServing  = errors.New("the node is not the serving primary of the placement group")
+)
 
 // groupScrub walks through the chunks of a group in the order of their keys.
 type groupScrub struct {
@@ -62,12 +65,9 @@ func (g *groupScrub) step(n int) error {
 	g.failed = 0
 	e, inSync := t.leading()
 	if inSync == nil {
-		return ashlar.E("scrub", ashlar.NotReady, t.subject(), errors.New("this disk is not the serving primary of the placement group"))
+		return ashlar.E("scrub", ashlar.NotReady, t.subject(), errNotServing)
 	}
-	if g.verified == nil {
-		g.verified = slices.Clone(inSync)
-	}
-	g.verified = slices.DeleteFunc(g.verified, func(d ashlar.DiskID) bool { return !slices.Contains(inSync, d) })
+	g.verified = stillVerified(g.verified, inSync)
 	if len(g.page) == 0 {
 		if err := g.list(e, inSync); err != nil {
 			return err
@@ -94,6 +94,15 @@ func (g *groupScrub) step(n int) error {
 		return errNotCompared
 	}
 	return nil
+}
+
+// stillVerified returns the replicas that took part in all earlier steps and in the current one.
+// earlier is nil before the first step.
+func stillVerified(earlier, current []ashlar.DiskID) []ashlar.DiskID {
+	if earlier == nil {
+		return slices.Clone(current)
+	}
+	return slices.DeleteFunc(earlier, func(d ashlar.DiskID) bool { return !slices.Contains(current, d) })
 }
 
 // drop removes the first n chunks from the page.
@@ -157,13 +166,12 @@ func (t *seat) leading() (e ashlar.Epoch, inSync []ashlar.DiskID) {
 	return t.sm.Epoch(), inSync
 }
 
-// report has the masters record the progress. pass is as in wire.ReportScrub.
-func (g *groupScrub) report(pass uint64) error {
-	l := g.t.l
-	m := &wire.ReportScrub{Session: l.session, Group: g.t.group, Pass: pass, Next: g.cursor(), Done: g.done(), Verified: g.verified}
+// reportScrub has the masters record the progress of a scrub.
+func (l *life) reportScrub(m *wire.ReportScrub) error {
+	m.Session = l.session
 	err := l.s.cfg.Leader.Call(l.ctx, m, nil)
 	if err != nil && !errors.Is(err, ashlar.Unsupported) && !l.lost(err) {
-		l.s.log.Warn("cannot record the progress of a scrub with the masters", "group", g.t.group, "err", err)
+		l.s.log.Warn("cannot record the progress of a scrub with the masters", "group", m.Group, "err", err)
 	}
 	return err
 }

@@ -67,8 +67,11 @@ func (a *autoScrub) turn() bool {
 	if err != nil {
 		l.s.log.Debug("the automatic scrub of a placement group was interrupted", "group", t.group, "err", err)
 	}
-	progressed := g.done() || g.counts.chunks.Load() > 0
-	return progressed && g.report(task.Pass) == nil && err == nil
+	if !g.done() && g.counts.chunks.Load() == 0 {
+		return false
+	}
+	progress := &wire.ReportScrub{Group: t.group, Pass: task.Pass, Next: g.cursor(), Done: g.done(), Verified: g.verified}
+	return l.reportScrub(progress) == nil && err == nil
 }
 
 // work verifies chunks until the group or the turn ends. It yields to clients before each chunk.

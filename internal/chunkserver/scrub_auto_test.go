@@ -36,7 +36,9 @@ func TestTheAutomaticScrubBeginsAtItsCursorAndKeepsToItsBandwidth(t *testing.T) 
 	c.eventually("the scrub ends", func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		last = f.scrubReport
+		if n := len(f.scrubReports); n > 0 {
+			last = f.scrubReports[n-1]
+		}
 		return last.Done
 	})
 	if took, least := time.Since(notYet), (chunks-verified-1)*time.Second/perSecond; took < least {

@@ -3,12 +3,14 @@ package chunkserver
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -18,6 +20,12 @@ const (
 	scrubParallel = 4
 	// scrubTries is how often a manual scrub tries a step, a second apart.
 	scrubTries = 4
+	// scrubPatience is the number of lease renewals for which a manual scrub waits if none of its
+	// remaining groups is available.
+	scrubPatience = 60
+	// scrubOverlap is the number of lease renewals for which a former primary still includes a group in
+	// a new manual scrub. The nodes start one after another, and the new primary may have started earlier.
+	scrubOverlap = 6
 )
 
 // scrubber runs the manual scrubs of a chunkserver, one at a time and at full speed.
@@ -64,61 +72,119 @@ func (s *Server) handleScrub(_ context.Context, r *rpc.Request) (wire.Message, e
 	}, nil
 }
 
-// scrub scrubs the groups that this chunkserver leads. Unless only is 0, it skips the groups that
-// have no in-sync replica on that disk.
+// pendingScrub is a group that a manual scrub has not finished.
+type pendingScrub struct {
+	group    ashlar.PGID
+	next     wire.ChunkKey   // the first chunk that is not verified yet
+	verified []ashlar.DiskID // as in groupScrub
+	left     uint64          // an estimate of the chunks from next on
+	skipped  bool            // some chunks could not be compared
+	err      error           // why the last attempt ended early
+}
+
+// scrub scrubs the groups that this chunkserver leads now. Unless only is 0, it skips the groups that
+// have no in-sync replica on that disk. A group that is interrupted continues after the others.
 func (l *life) scrub(only ashlar.DiskID) {
 	counts := &l.s.scrub.scrubCounts
-	seats := slices.DeleteFunc(l.all(), func(t *seat) bool {
-		return t.d.failed() != nil || !t.isPrimaryWith(only)
-	})
-	slices.SortFunc(seats, func(a, b *seat) int { return cmp.Compare(a.group, b.group) })
-	for _, t := range seats {
-		totals, _ := t.d.store.Totals(t.group) // too low during a rebuild of the catalog
-		counts.total.Add(totals.Chunks)
-	}
-	for _, t := range seats {
-		if g := (&groupScrub{t: t, counts: counts}); g.runToEnd() {
-			_ = g.report(0) // it logs the error, and the group stays due
+	var pending []*pendingScrub
+	for _, t := range l.all() {
+		if t.d.failed() == nil && t.isScrubbedHere(only) {
+			totals, _ := t.d.store.Totals(t.group) // too low during a rebuild of the catalog
+			counts.total.Add(totals.Chunks)
+			pending = append(pending, &pendingScrub{group: t.group, left: totals.Chunks})
 		}
 	}
-	if l.ctx.Err() == nil {
-		l.s.scrub.passes.Add(1)
+	slices.SortFunc(pending, func(a, b *pendingScrub) int { return cmp.Compare(a.group, b.group) })
+
+	var deadline clock.Time
+	for first := true; len(pending) > 0 && (first || l.s.clk.Now().Before(deadline)); first = false {
+		if !first {
+			l.s.sleep(l.ctx, retryMax)
+		}
+		before := counts.chunks.Load()
+		pending = slices.DeleteFunc(pending, l.finishScrub)
+		if l.ctx.Err() != nil {
+			return
+		}
+		if first || counts.chunks.Load() > before {
+			deadline = l.s.clk.Now().Add(scrubPatience * l.every)
+		}
+	}
+	for _, p := range pending {
+		l.s.log.Warn("cannot finish the scrub of a placement group", "group", p.group, "err", p.err)
+		counts.skipped.Add(max(1, p.left))
+	}
+	l.s.scrub.passes.Add(1)
+}
+
+// finishScrub scrubs the rest of a group. It returns false if it was interrupted.
+func (l *life) finishScrub(p *pendingScrub) bool {
+	counts := &l.s.scrub.scrubCounts
+	for done := false; !done; {
+		chunks, skipped := counts.chunks.Load(), counts.skipped.Load()
+		rep, err := l.scrubOnPrimary(p.group, p.next, counts)
+		if p.err = err; err != nil {
+			return errors.Is(err, errGroupDeleted)
+		}
+		chunks, skipped = counts.chunks.Load()-chunks, counts.skipped.Load()-skipped
+		p.left -= min(p.left, chunks+skipped)
+		p.skipped = p.skipped || skipped > 0
+		p.next, p.verified, done = rep.Next, stillVerified(p.verified, rep.Verified), rep.Done
+	}
+	if !p.skipped { // otherwise the group stays due, as it does if the report fails
+		_ = l.reportScrub(&wire.ReportScrub{Group: p.group, Next: p.next, Done: true, Verified: p.verified})
+	}
+	return true
+}
+
+// scrubFrom scrubs the group at full speed from a chunk on, for as long as more returns true. It
+// fails only if it has made no progress. The result has no counts.
+func (t *seat) scrubFrom(from wire.ChunkKey, counts *scrubCounts, more func() bool) (*wire.ScrubProgress, error) {
+	l, g := t.l, &groupScrub{t: t, counts: counts, listed: from}
+	handled := func() uint64 { return counts.chunks.Load() + counts.skipped.Load() }
+	before := handled()
+	for {
+		err := g.stepOrSkip()
+		if err = cmp.Or(err, l.ctx.Err()); err != nil && handled() == before {
+			return nil, err
+		}
+		if err != nil || g.done() || !more() {
+			return &wire.ScrubProgress{Next: g.cursor(), Done: g.done(), Verified: g.verified}, nil
+		}
 	}
 }
 
-// runToEnd scrubs the rest of the group. It returns false if it had to skip chunks.
-func (g *groupScrub) runToEnd() (complete bool) {
+// stepOrSkip verifies the next chunks. It skips those that it repeatedly cannot compare.
+func (g *groupScrub) stepOrSkip() error {
 	l := g.t.l
-	complete = true
-	for tries := 0; !g.done(); {
-		if l.ctx.Err() != nil {
-			return false
-		}
+	for tries := 1; ; tries++ {
 		err := g.step(scrubParallel)
-		switch tries++; {
-		case err == nil:
-			tries = 0
-		case tries < scrubTries:
-			l.s.sleep(l.ctx, retryMax)
-		case g.failed > 0:
+		if !errors.Is(err, errNotCompared) || l.ctx.Err() != nil {
+			return err
+		}
+		if tries == scrubTries {
 			g.counts.skipped.Add(uint64(g.failed))
 			g.drop(g.failed)
-			complete, tries = false, 0
-		default:
-			l.s.log.Warn("cannot finish the scrub of a placement group", "group", g.t.group, "disk", g.t.d.path, "err", err)
-			g.counts.skipped.Add(uint64(max(1, len(g.page))))
-			return false
+			return nil
 		}
+		l.s.sleep(l.ctx, retryMax)
 	}
-	return complete
 }
 
-// isPrimaryWith reports whether this is the group's primary, and a disk is in sync. Disk 0 means any.
-// The primary need not be serving: it pauses briefly whenever the epoch is renewed.
-func (t *seat) isPrimaryWith(d ashlar.DiskID) bool {
+// isPrimary reports whether this is the group's primary. It need not be serving.
+func (t *seat) isPrimary() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.sm.Primary()
+}
+
+// isScrubbedHere reports whether this is the group's primary or has just handed over that role, and
+// whether a disk is in sync. Disk 0 means any.
+func (t *seat) isScrubbedHere(d ashlar.DiskID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	cfg := t.sm.Config()
 	i := cfg.Index(d)
-	return t.sm.Primary() && (d == 0 || i >= 0 && cfg.Members[i].State == ashlar.InSync)
+	justYielded := t.yielded != 0 && t.l.s.clk.Now().Sub(t.yielded) < scrubOverlap*t.l.every
+	return (t.sm.Primary() || justYielded) && (d == 0 || i >= 0 && cfg.Members[i].State == ashlar.InSync)
 }

@@ -41,6 +41,7 @@ type seat struct {
 	closing bool
 	notices commitNotices
 	renewal renewal
+	yielded clock.Time // when it last agreed to hand over the primary's role; 0 for never
 	permits permits
 
 	// pass is that of the last Catchup in its epoch; copying counts what is

@@ -539,8 +539,8 @@ type ScrubReply struct {
 	Bytes    uint64
 	Damaged  uint64 // blocks with a bad checksum, or that differ between members
 	Repaired uint64
-	// Skipped is how many chunks could not be compared, because their group changed
-	// hands or a member did not answer: of those nothing is known.
+	// Skipped is how many chunks could not be compared, because their group was
+	// unavailable or a replica did not answer.
 	Skipped uint64
 }
 

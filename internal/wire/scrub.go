@@ -10,11 +10,19 @@ const (
 	kindReportScrub Kind = 563
 )
 
+// These messages continue a manual scrub on another primary. They exist since 0.11.0.
+const (
+	kindContinueScrub Kind = 982
+	kindScrubProgress Kind = 983
+)
+
 var (
 	_ = register[SetScrub]()
 	_ = register[NextScrub]()
 	_ = register[ScrubTask]()
 	_ = register[ReportScrub]()
+	_ = register[ContinueScrub]()
+	_ = register[ScrubProgress]()
 )
 
 // SetScrub changes the settings of the automatic scrub. Zero values change nothing. Answer: Empty.
@@ -95,4 +103,45 @@ func (m *ReportScrub) Fields(c *Codec) {
 	CodeChunkKey(c, &m.Next)
 	Bool(c, &m.Done)
 	U32s(c, &m.Verified, 2*ashlar.ReplicasMax)
+}
+
+// ContinueScrub asks the primary of a group to scrub it at full speed for a few seconds. A chunkserver
+// sends it if the group's primary changes during its manual scrub. Answer: ScrubProgress.
+type ContinueScrub struct {
+	Group ashlar.PGID
+	From  ChunkKey
+}
+
+// Kind implements Message.
+func (*ContinueScrub) Kind() Kind { return kindContinueScrub }
+
+// Fields implements Message.
+func (m *ContinueScrub) Fields(c *Codec) {
+	U32(c, &m.Group)
+	CodeChunkKey(c, &m.From)
+}
+
+// ScrubProgress is the work that a primary did for one ContinueScrub. The counts are as in ScrubReply.
+type ScrubProgress struct {
+	Next ChunkKey // the first chunk that is not verified yet
+	Done bool
+	// Verified lists the replicas that took part in all the work.
+	Verified []ashlar.DiskID
+
+	Chunks, Bytes, Damaged, Repaired, Skipped uint64
+}
+
+// Kind implements Message.
+func (*ScrubProgress) Kind() Kind { return kindScrubProgress }
+
+// Fields implements Message.
+func (m *ScrubProgress) Fields(c *Codec) {
+	CodeChunkKey(c, &m.Next)
+	Bool(c, &m.Done)
+	U32s(c, &m.Verified, 2*ashlar.ReplicasMax)
+	U64(c, &m.Chunks)
+	U64(c, &m.Bytes)
+	U64(c, &m.Damaged)
+	U64(c, &m.Repaired)
+	U64(c, &m.Skipped)
 }

@@ -1,0 +1,168 @@
+package chunkserver
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/chunkserver/replication"
+	"github.com/ashlarfs/ashlar/internal/wire"
+)
+
+// scrubbedChunks is the number of chunks in each group of an interruptedScrub.
+const scrubbedChunks = 3 * scrubParallel
+
+// interruptedScrub has two groups on three nodes, with their primaries on n1. Each chunk has a damaged
+// block on n3.
+type interruptedScrub struct {
+	*testbed
+	intercept atomic.Pointer[func(wire.Message) error] // sees the requests to n2
+}
+
+func newInterruptedScrub(t *testing.T) *interruptedScrub {
+	c := new(interruptedScrub)
+	c.testbed = newTestbedWith(t, 3, func(n *node) {
+		if n.name != "n2" {
+			return
+		}
+		n.intercept = func(m wire.Message) error {
+			if f := c.intercept.Load(); f != nil {
+				return (*f)(m)
+			}
+			return nil
+		}
+	})
+	for _, g := range []ashlar.PGID{1, 2} {
+		c.makeGroup(g, 0, 1, 2)
+		for i := range uint32(scrubbedChunks) {
+			c.mustWrite(g, 5, i, 0, pattern(4096, 1))
+		}
+	}
+	c.awaitCommits() // a new primary would copy the last write again, which repairs it
+	c.nodes[2].spoil(0)
+	return c
+}
+
+// run scrubs on n1. It calls interrupt in the second step of group 1, and fails that step. It passes
+// all other requests to n2 through others.
+func (c *interruptedScrub) run(t *testing.T, interrupt func(), others func(wire.Message) error) wire.ScrubReply {
+	var once sync.Once
+	first := c.groupNow(1).Epoch
+	seat := c.nodes[0].cs.life.Load().primary(1)
+	intercept := func(m wire.Message) error {
+		if q, ok := m.(*wire.ChunkSums); ok && q.Group == 1 && q.Epoch == first && q.Chunk >= scrubParallel {
+			once.Do(func() {
+				interrupt()
+				_ = seat.until(t.Context(), func(g *replication.Group) (bool, error) { return g.Epoch() > first, nil }) // it fails if the seat is closed
+			})
+			return ashlar.NotReady
+		}
+		return others(m)
+	}
+	c.intercept.Store(&intercept)
+	return c.scrubOn(t, c.nodes[0])
+}
+
+func accept(wire.Message) error { return nil }
+
+// wantComplete checks that both groups were scrubbed and repaired, and which replicas of group 1 were reported.
+func (c *interruptedScrub) wantComplete(t *testing.T, rep wire.ScrubReply, verified ...ashlar.DiskID) {
+	t.Helper()
+	const all = 2 * scrubbedChunks
+	if rep.Chunks != all || rep.Total != all || rep.Skipped != 0 || rep.Damaged != all || rep.Repaired != all {
+		t.Errorf("the scrub ended with %+v, want %d verified and repaired chunks", rep, all)
+	}
+	var reports []wire.ReportScrub
+	c.leader.locked(func() { reports = c.leader.scrubReports })
+	i := slices.IndexFunc(reports, func(r wire.ReportScrub) bool { return r.Group == 1 })
+	if i < 0 || !reports[i].Done || !slices.Equal(slices.Sorted(slices.Values(reports[i].Verified)), verified) {
+		t.Errorf("the reports are %+v, want group 1 verified on the disks %v", reports, verified)
+	}
+}
+
+func TestAManualScrubContinuesOnTheNewPrimary(t *testing.T) {
+	t.Parallel()
+	c := newInterruptedScrub(t)
+	c.wantComplete(t, c.run(t, func() { c.first(1, 1) }, accept), 1, 2, 3)
+}
+
+func TestAManualScrubContinuesAfterItsReplicaWasDrained(t *testing.T) {
+	t.Parallel()
+	c := newInterruptedScrub(t)
+	drain := func() { c.change(1, func(g *ashlar.Group) { g.Members = g.Members[1:] }) }
+	c.wantComplete(t, c.run(t, drain, accept), 2, 3)
+}
+
+func TestAManualScrubReturnsToAGroupThatWasUnavailable(t *testing.T) {
+	t.Parallel()
+	c := newInterruptedScrub(t)
+	var available atomic.Bool
+	renew := func() { c.change(1, func(*ashlar.Group) {}) }
+	rep := c.run(t, renew, func(m wire.Message) error {
+		switch m := m.(type) {
+		case *wire.ChunkSums:
+			if m.Group == 2 {
+				available.Store(true)
+			}
+		case *wire.Adopt:
+			if !available.Load() && m.Group.ID == 1 {
+				return ashlar.NotReady
+			}
+		}
+		return nil
+	})
+	c.wantComplete(t, rep, 1, 2, 3)
+}
+
+func TestAManualScrubCountsTheChunksThatAnOlderPrimaryCannotScrub(t *testing.T) {
+	t.Parallel()
+	c := newInterruptedScrub(t)
+	rep := c.run(t, func() { c.first(1, 1) }, func(m wire.Message) error {
+		if _, ok := m.(*wire.ContinueScrub); ok {
+			return ashlar.Unsupported
+		}
+		return nil
+	})
+	if rep.Chunks != scrubbedChunks+scrubParallel || rep.Skipped != scrubbedChunks-scrubParallel {
+		t.Errorf("the scrub ended with %+v, want all but the first step of group 1 skipped", rep)
+	}
+	c.leader.locked(func() {
+		if r := c.leader.scrubReports; len(r) != 1 || r[0].Group != 2 {
+			t.Errorf("the reports are %+v, want only one of group 2", r)
+		}
+	})
+}
+
+func TestAManualScrubSkipsNothingOfADeletedGroup(t *testing.T) {
+	t.Parallel()
+	c := newInterruptedScrub(t)
+	remove := func() {
+		c.leader.locked(func() {
+			delete(c.leader.groups, 1)
+			c.leader.bump()
+		})
+	}
+	if rep := c.run(t, remove, accept); rep.Chunks != scrubbedChunks+scrubParallel || rep.Skipped != 0 {
+		t.Errorf("the scrub ended with %+v", rep)
+	}
+}
+
+func TestAManualScrubIncludesAGroupThatWasJustHandedOver(t *testing.T) {
+	t.Parallel()
+	c := newInterruptedScrub(t)
+	if err := c.fromLeader(1, &wire.Yield{Group: 1, Epoch: c.groupNow(1).Epoch, Term: 1}); err != nil {
+		t.Fatal(err)
+	}
+	c.first(1, 1)
+	seat := c.nodes[0].cs.life.Load().primary(1)
+	c.eventually("the role is handed over", func() bool { return !seat.isPrimary() })
+	seat.mu.Lock()
+	if seat.yielded != 0 {
+		seat.yielded = seat.yielded.Add(time.Minute) // a slow test must not miss the overlap
+	}
+	seat.mu.Unlock()
+	c.wantComplete(t, c.scrubOn(t, c.nodes[0]), 1, 2, 3)
+}
