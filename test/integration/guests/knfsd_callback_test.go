@@ -81,7 +81,7 @@ func waitLong(s *nfsServer) string {
 	stamps := "/tmp/waiter-" + s.name
 	holding := s.Start("exec 3<>%s/file; flock 3; touch %[2]s; sleep 40; echo ${EPOCHREALTIME/./} >%[2]s; flock -u 3", holder, stamps)
 	s.Until(slow, "test -e %s", stamps)
-	out := s.Run(`exec 3<>%s/file; SECONDS=0; flock -w 1 3 || { test $SECONDS -lt 25 && echo timed out; }
+	out := s.Run(`exec 3<>%s/file; SECONDS=0; flock -w 1 3 || { test $SECONDS -lt 10 && echo timed out; }
 flock 3; echo $(( (${EPOCHREALTIME/./} - $(<%s)) / 1000 ))`, waiter, stamps)
 	holding.Wait(slow)
 	first, millis, _ := strings.Cut(out, "\n")
