@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,16 +12,54 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// Files are made and removed, and nothing is left of them: what a master has in
-// memory goes up until its log is cut, and then down to where it was.
+// sampleHeap starts to sample allocations. It returns a function that estimates
+// the live heap without Pebble's memtables and block cache. Those have their own
+// limits, and a memtable doubles for good whenever a flush is late.
+func sampleHeap(t *testing.T) (inUse func() uint64) {
+	const rate = 4096 // the mean number of bytes between two samples
+	old := runtime.MemProfileRate
+	runtime.MemProfileRate = rate
+	t.Cleanup(func() { runtime.MemProfileRate = old })
+	return func() uint64 {
+		runtime.GC()
+		var records []runtime.MemProfileRecord
+		n, complete := runtime.MemProfile(nil, false)
+		for !complete {
+			records = make([]runtime.MemProfileRecord, 2*n)
+			n, complete = runtime.MemProfile(records, false)
+		}
+		var total float64
+		for _, r := range records[:n] {
+			if r.InUseObjects() == 0 || allocatedIn(r.Stack(), "/pebble/v2/internal/manual.") {
+				continue
+			}
+			size := float64(r.InUseBytes() / r.InUseObjects())
+			total += float64(r.InUseBytes()) / (1 - math.Exp(-size/rate)) // the probability of a sample
+		}
+		return uint64(total)
+	}
+}
+
+// allocatedIn reports whether a function of the stack has pkg in its name.
+func allocatedIn(stack []uintptr, pkg string) bool {
+	frames := runtime.CallersFrames(stack)
+	for {
+		frame, more := frames.Next()
+		if found := strings.Contains(frame.Function, pkg); found || !more {
+			return found
+		}
+	}
+}
+
+// A master keeps nothing in memory for files that were created and removed.
+// Its heap grows until the log is truncated, and then returns to its old size.
 func TestMemoryDoesNotGrowWithWhatWasDone(t *testing.T) {
 	const (
-		files  = 1024 // at once
-		rounds = 8    // after which a minimum is taken: the log is cut several times in them
-		tries  = 5
-		more   = 2 << 20 // the log at its shortest is not always as short
+		files  = 1024    // at once
+		rounds = 8       // for one minimum; the log is truncated several times in them
+		more   = 2 << 20 // allows for log entries and the buffers of a compaction
 	)
-	// The store sizes its memtable for the writes between two cuts of the log, so those must be few.
+	inUse := sampleHeap(t)
 	c := newCluster(t, 1, func(cfg *Config) { cfg.SnapshotThresholdBytes = 256 << 10 })
 	c.startAll()
 	server := c.fakeServer("s1", 1, 1)
@@ -65,22 +104,13 @@ func TestMemoryDoesNotGrowWithWhatWasDone(t *testing.T) {
 			server.mu.Lock()
 			server.deleted = nil // it notes what it was asked for
 			server.mu.Unlock()
-			runtime.GC()
-			var m runtime.MemStats
-			runtime.ReadMemStats(&m)
-			out = min(out, m.HeapAlloc)
+			out = min(out, inUse())
 		}
 		return out
 	}
 	least() // caches and pools are filled
 	was := least()
 	now := least()
-	for range tries { // the store's own buffers come and go; what leaks never goes
-		if now <= was+more {
-			break
-		}
-		now = least()
-	}
 	t.Logf("%d KiB, %d KiB after %d more changes", was>>10, now>>10, 2*files*rounds)
 	if now > was+more {
 		t.Errorf("%d bytes are in use, %d were before %d files were made and removed", now, was, files*rounds)
