@@ -40,6 +40,10 @@ func (r *run) setup() error {
 	}
 	err := errors.Join(r.makeVolume(ctx), r.makeDisk(ctx), r.makeExport(ctx), r.makeBuckets(ctx))
 	if r.c.conf.has(decay) {
+		// The first scrub of a chunk updates its header, which sets a dirty mark like any write.
+		if err == nil {
+			err = r.scrub()
+		}
 		// A chunk keeps its dirty mark for a while. After a power loss, a replica with that mark is no
 		// source for a repair, so damage of the other replica would be a second failure.
 		time.Sleep(2 * chunkstore.WriteBackAge)
