@@ -280,7 +280,10 @@ func (d *Disk) syncFiles(keys []Key) error {
 }
 
 func (d *Disk) syncChunk(k Key) error {
-	if f, entry, bounds := d.openForSync(k); f != nil {
+	// The handle keeps an open chunk from being evicted, and then read again, before it is locked.
+	held := d.handles.acquire(k)
+	defer d.handles.release(held)
+	if f, entry, bounds := d.openForSync(held); f != nil {
 		defer f.Close()
 		return d.finishSync(f.Sync(), entry, bounds)
 	}
@@ -313,20 +316,18 @@ func (d *Disk) syncChunk(k Key) error {
 
 // openForSync opens the file of a closed chunk without reading it, and without displacing a chunk
 // that is in use. It returns nil if the chunk is open, or if it has to be opened in the usual way.
-func (d *Disk) openForSync(k Key) (vfs.File, *entry, []tally) {
-	c := d.handles.acquire(k)
-	defer d.handles.release(c)
+func (d *Disk) openForSync(c *chunk) (vfs.File, *entry, []tally) {
 	c.wmu.Lock()
 	defer c.wmu.Unlock()
 	if c.state.Load() != unopened {
 		return nil, nil, nil
 	}
 	defer d.handles.evictIfSole(c)
-	entry, bounds := d.catalog.awaitingSync(k)
+	entry, bounds := d.catalog.awaitingSync(c.key)
 	if entry == nil {
 		return nil, nil, nil
 	}
-	f, err := d.fs.Open(d.chunkPath(k))
+	f, err := d.fs.Open(d.chunkPath(c.key))
 	if err != nil { // the usual way meets the error again, and deals with it
 		return nil, nil, nil
 	}
