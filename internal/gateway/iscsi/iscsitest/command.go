@@ -57,6 +57,7 @@ func (c *Conn) Do(cmd *Command) (*Result, error) {
 
 // Start sends a command, whose result Wait returns.
 func (c *Conn) Start(cmd *Command) (tag uint32, err error) {
+	c.renewDeadline()
 	p, rest := c.PDU(cmd)
 	tag = p.Get(pdu.TaskTag)
 	w := &pending{cmd: *cmd}

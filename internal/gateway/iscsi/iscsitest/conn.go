@@ -55,12 +55,13 @@ type Conn struct {
 	wreck        byte // added to the next digests
 	pending      map[uint32]*pending
 	iov          net.Buffers
+	ownDeadline  bool // SetDeadline was called
 }
 
 // ErrDigest is returned for a PDU whose digest is wrong.
 var ErrDigest = errors.New("wrong digest")
 
-// timeout is how long a test waits for the target.
+// timeout is how long a test waits for the answer to one command or request.
 const timeout = 20 * time.Second
 
 // Connect opens a connection without logging in.
@@ -84,8 +85,18 @@ func New(nc net.Conn) *Conn {
 // Close closes the connection without a logout.
 func (c *Conn) Close() error { return c.nc.Close() }
 
-// SetDeadline bounds all that follows; at first it is 20 seconds.
-func (c *Conn) SetDeadline(t time.Time) { _ = c.nc.SetDeadline(t) }
+// SetDeadline sets the deadline of all later I/O. Without it, each command or request has 20 seconds.
+func (c *Conn) SetDeadline(t time.Time) {
+	c.ownDeadline = true
+	_ = c.nc.SetDeadline(t)
+}
+
+// renewDeadline starts the timeout of a new command or request.
+func (c *Conn) renewDeadline() {
+	if !c.ownDeadline {
+		_ = c.nc.SetDeadline(time.Now().Add(timeout))
+	}
+}
 
 // Net returns the connection itself, for what is no PDU at all.
 func (c *Conn) Net() net.Conn { return c.nc }

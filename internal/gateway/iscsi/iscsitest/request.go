@@ -25,6 +25,7 @@ func (c *Conn) Request(op pdu.Opcode, immediate bool, data []byte) *PDU {
 
 // Call sends a request and returns its answer.
 func (c *Conn) Call(p *PDU) (*PDU, error) {
+	c.renewDeadline()
 	if err := c.Send(p); err != nil {
 		return nil, err
 	}
