@@ -65,9 +65,8 @@ func (r *run) restoreBackup() error {
 	if err != nil {
 		return err
 	}
-	var list wire.MetadataBackups
-	var backups []ashlar.MetadataBackup
-	if err := errors.Join(r.askLeader(&wire.ListMetadataBackups{}, &list), json.Unmarshal(list.JSON, &backups)); err != nil || len(backups) == 0 {
+	backups, err := r.findableBackups()
+	if err != nil || len(backups) == 0 {
 		return errors.Join(errors.New("no backup of the metadata was taken"), err)
 	}
 	if err := r.restoreMasters(r.c.masters(), make([]*vfs.Mem, r.c.conf.Masters)); err != nil {
@@ -75,8 +74,6 @@ func (r *run) restoreBackup() error {
 	}
 	startAll(r.c.machines)
 	time.Sleep(noticeTime)
-	// In a long run, the leader may have pruned the oldest backups since it listed them.
-	backups = backups[:min(len(backups), backupsKept-backupsPruned)]
 	// Most backups are from the idle end of the run, so prefer the older ones.
 	oldest := len(backups) - 1 - r.admin.rng.IntN(min(len(backups), int(faultsFor/backupInterval)))
 	for i := oldest; ; i-- {
@@ -89,6 +86,31 @@ func (r *run) restoreBackup() error {
 		return fmt.Errorf("restore of the metadata: %w", err)
 	}
 	return errors.Join(r.checkRestored(before), r.scrub())
+}
+
+// findableBackups returns the backups that a restore will find, newest first. Without metadata,
+// it knows only the masters' nodes and the nodes that have replicas.
+func (r *run) findableBackups() (backups []ashlar.MetadataBackup, err error) {
+	var status *wire.Status
+	if err := eventually(repairTimeout, func() (err error) { status, err = r.status(); return err }); err != nil {
+		return nil, err
+	}
+	known := map[string]bool{}
+	for _, m := range r.c.masters() {
+		known[m.name] = true
+	}
+	for _, d := range status.Disks {
+		known[d.Node] = known[d.Node] || d.Groups > 0
+	}
+	var list wire.MetadataBackups
+	if err := errors.Join(r.askLeader(&wire.ListMetadataBackups{}, &list), json.Unmarshal(list.JSON, &backups)); err != nil {
+		return nil, err
+	}
+	// In a long run, the leader may prune the oldest backups after it has listed them.
+	backups = backups[:min(len(backups), backupsKept-backupsPruned)]
+	return slices.DeleteFunc(backups, func(b ashlar.MetadataBackup) bool {
+		return !slices.ContainsFunc(b.Copies, func(c ashlar.MetadataCopy) bool { return known[c.Node] })
+	}), nil
 }
 
 // These errors are correct refusals of a backup. A newer backup must then be restorable.
