@@ -48,12 +48,11 @@ func (c *Traffic) add(t *Task) {
 		c.Reads++
 		c.ReadBytes += uint64(n)
 	}
-	if n := len(t.cmd.Out); n > 0 {
-		c.Writes++
-		c.WroteBytes += uint64(n)
-	}
 	if t.result.Status != Good {
 		c.Failed++
+	} else if n := len(t.cmd.Out); n > 0 {
+		c.Writes++
+		c.WroteBytes += uint64(n)
 	}
 }
 

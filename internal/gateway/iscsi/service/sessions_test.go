@@ -16,6 +16,9 @@ func TestWhatWentThroughASessionIsCounted(t *testing.T) {
 	c := login(t, addr, iscsitest.Options{Target: disk1})
 	do(t, c, 1, 2048, nil, 0x28, 0, 0, 0, 0, 0, 0, 0, 4, 0)
 	do(t, c, 1, 0, make([]byte, 512), 0x2a, 0, 0, 0, 0, 0, 0, 0, 1, 0)
+	if r := do(t, c, 1, 0, make([]byte, 512), 0x2a, 0, 0xff, 0, 0, 0, 0, 0, 1, 0); r.Status == 0 {
+		t.Fatal("a write beyond the end succeeded")
+	}
 	all := g.now.Load().list(0).Sessions
 	if len(all) != 1 || len(all[0].Connections) != 1 || len(all[0].Units) != 2 {
 		t.Fatalf("%+v", all)
