@@ -81,6 +81,7 @@ func abortBeforeData(t *testing.T, c *iscsitest.Conn, function byte) {
 	if err := c.Send(p); err != nil {
 		t.Fatal(err)
 	}
+	synctest.Wait() // until the function waits for the data; otherwise the write may finish first
 	if a, err := c.Ping(nil); err != nil || a.Opcode() != pdu.NopIn { // not answered before the data
 		t.Fatalf("%v, %v", a, err)
 	}

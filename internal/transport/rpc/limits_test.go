@@ -484,15 +484,16 @@ func TestALocalCallSharesNoMemory(t *testing.T) {
 	f := newFixture(t, true)
 	kept := make(chan []byte, 1)
 	hold := make(chan struct{})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	f.srv.handlers[kind[*wire.Copy]()] = func(_ context.Context, r *Request) (wire.Message, error) {
 		m := r.Msg.(*wire.Copy)
+		cancel()
 		<-hold
 		kept <- bytes.Clone(m.Data)
 		return nil, nil
 	}
-	ctx, cancel := context.WithCancel(t.Context())
 	m := &wire.Copy{Data: bytes.Repeat([]byte{5}, 5000)}
-	time.AfterFunc(10*time.Millisecond, cancel)
 	if err := f.cli.Call(ctx, f.addr, m, nil); !errors.Is(err, ashlar.Canceled) {
 		t.Errorf("%v", err)
 	}

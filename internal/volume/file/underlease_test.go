@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -161,7 +162,9 @@ func TestLinksAreMadeByAnEarlierLeader(t *testing.T) {
 
 // What a change here relies on is not changed by others before the masters have it: two
 // directories, each moved below the other by one of two mounts, make no loop.
-func TestDirectoriesThatTwoMoveMakeNoLoop(t *testing.T) {
+func TestDirectoriesThatTwoMoveMakeNoLoop(t *testing.T) { synctest.Test(t, moveBelowEachOther) }
+
+func moveBelowEachOther(t *testing.T) {
 	c := filetest.New()
 	fs, cl := journaling(t, c)
 	other, _ := newFS(c)
@@ -176,12 +179,15 @@ func TestDirectoriesThatTwoMoveMakeNoLoop(t *testing.T) {
 	x, err := fs.Make(ctx, root, dirNamed(a.Inode, "x"))
 	ok(t, err)
 	ok(t, fs.SyncNames(ctx))
+	synctest.Wait()
 	_, err = other.Make(ctx, root, dirNamed(x.Inode, "theirs")) // nothing is known here of x any more
 	ok(t, err)
 	for _, fs := range []*file.FS{other, fs} { // both have a lease on what is above
+		synctest.Wait() // until recalled leases have been returned
 		_, err = fs.Lookup(ctx, root, fs.Root(), "up")
 		ok(t, err)
 	}
+	synctest.Wait()
 	var once sync.Once
 	moved := make(chan error, 1)
 	cl.SetFault(func(op string) error {

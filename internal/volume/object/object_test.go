@@ -327,15 +327,24 @@ func TestARequestEndsWithItsContext(t *testing.T) {
 	if err := s.ReadAt(ctx, o, p, 0); !errors.Is(err, ashlar.Timeout) {
 		t.Errorf("%v", err)
 	}
-	ctx, cancel = context.WithCancel(t.Context())
-	time.AfterFunc(20*time.Millisecond, cancel)
+	ctx, cancelWrite := context.WithCancel(t.Context())
+	defer cancelWrite()
+	cancelOnArrival := func(m wire.Message) error {
+		if _, ok := m.(*wire.Write); ok {
+			cancelWrite()
+		}
+		return nil
+	}
+	f.nodes[0].fail.Store(&cancelOnArrival)
+	f.nodes[0].mute.Store(true)
+	f.nodes[0].silent.Store(false)
 	if err := s.WriteAt(ctx, o, p, 0, 0); !errors.Is(err, ashlar.Canceled) || !errors.Is(err, ErrAbandoned) {
 		t.Errorf("%v", err)
 	}
 	if !s.Unsure() {
 		t.Error("the session would be closed without a fence, although a write may still arrive")
 	}
-	f.nodes[0].silent.Store(false)
+	f.nodes[0].mute.Store(false)
 	if err := s.WriteAt(t.Context(), o, p, 0, 0); err != nil {
 		t.Fatal(err)
 	}

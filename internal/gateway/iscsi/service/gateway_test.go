@@ -410,11 +410,11 @@ func TestWhatIsConfiguredIsServedAndChangesWhileItIs(t *testing.T) {
 	if r := do(t, c, 1, 96, nil, 0x12, 1, 0x83, 0, 96, 0); !bytes.Contains(r.In, []byte{8, 0x50, 0, 0, 0, 0, 0xac, 0xac, 0xed}) {
 		t.Errorf("it does not have the identity it was given: %x", r.In)
 	}
-	w.mu.Lock()
-	if w.owned[w.images["default/b"]] != nil || w.owned[d] == nil {
-		t.Errorf("owned: %v", w.owned)
-	}
-	w.mu.Unlock()
+	poll(t, "only the remaining image has an owner", func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		return w.owned[w.images["default/b"]] == nil && w.owned[d] != nil
+	})
 	w.change(t, func(all *admin.Targets) error { all.Remove(all.List[0]); return nil })
 	poll(t, "the session ends with its target", func() bool { _, err := c.Ping(nil); return err != nil })
 }
