@@ -490,6 +490,7 @@ func TestWhatIsDirtyTakesLessThanTwiceItsSizeInMemory(t *testing.T) {
 	const size, at = 270 << 10, 45 << 10
 	var before, after runtime.MemStats
 	runtime.GC()
+	runtime.GC() // the second collection frees the buffers that earlier tests left in pools
 	runtime.ReadMemStats(&before)
 	b := make([]byte, at)
 	files := make([]*file.Handle, file.DirtyMax/size)
@@ -501,8 +502,8 @@ func TestWhatIsDirtyTakesLessThanTwiceItsSizeInMemory(t *testing.T) {
 	}
 	runtime.GC()
 	runtime.ReadMemStats(&after)
-	if took := after.HeapAlloc - before.HeapAlloc; took > 2*file.DirtyMax {
-		t.Errorf("%d MiB for %d that are dirty", took>>20, file.DirtyMax>>20)
+	if after.HeapAlloc > before.HeapAlloc+2*file.DirtyMax {
+		t.Errorf("%d MiB for %d that are dirty", (after.HeapAlloc-before.HeapAlloc)>>20, file.DirtyMax>>20)
 	}
 	close(gate)
 	for _, h := range files {
