@@ -202,13 +202,11 @@ func (r *reconciliation) beginHistory() error {
 		term = max(term, n.Term)
 		for _, d := range n.Disks {
 			term, index, cluster.History = max(term, d.Position.Term), max(index, d.Position.Index), max(cluster.History, d.History)
-			if d.Position.Term != 0 {
-				ruledOut, _, err := contradicts(tx, d.Position)
-				if err != nil {
-					return err
-				}
-				r.behind = r.behind || ruledOut
+			foreign, err := isForeign(tx, d.Position, r.oldIndex)
+			if err != nil {
+				return err
 			}
+			r.behind = r.behind || foreign
 		}
 	}
 	cluster.History++
