@@ -142,7 +142,7 @@ func (c *Conn) checkMastersKnowBuckets(ctx context.Context, bucket string, first
 type RemoveBucketOptions struct {
 	// KeepFiles leaves the files in the directory. A bucket with object lock must be empty anyway.
 	KeepFiles bool
-	// Purge permanently deletes the old versions, and the objects whose keys are not valid paths.
+	// Purge deletes the old versions, and the objects whose keys are not valid paths.
 	// It fails with [ashlar.NotOwner] at the first locked version.
 	Purge bool
 	// Progress, unless it is nil, is called after each step of a removal that takes several.

@@ -47,6 +47,7 @@ func TestWorkflowsOnACluster(t *testing.T) {
 		{"gateway configuration", cluster.testGatewayConfiguration},
 		{"keys", cluster.testKeys},
 		{"buckets", cluster.testBuckets},
+		{"objects in the trash", cluster.testObjectsInTheTrash},
 		{"explain and scrub", cluster.testExplainAndScrub},
 		{"transfer the leadership", cluster.testTransferLeader},
 		{"remove a node", cluster.testRemoveNode},

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -32,7 +33,8 @@ type TrashEntry struct {
 type TrashFilter struct {
 	// Volume is the name of the volume.
 	Volume string
-	// Path selects the entries at or below a path. Empty selects the whole volume.
+	// Path selects the entries at or below a path. Empty selects the whole volume. In a bucket,
+	// "//", "." and ".." are part of an object's key and have no special meaning.
 	Path string
 	// Since and Until bound the time of deletion. A zero time is no bound.
 	Since, Until time.Time
@@ -40,10 +42,40 @@ type TrashFilter struct {
 	ID uint64
 }
 
-func (f *TrashFilter) path() string { return path.Clean("/" + f.Path) }
+// path returns Path with a leading slash.
+func (f *TrashFilter) path() string { return "/" + strings.TrimPrefix(f.Path, "/") }
+
+// isAt reports whether an entry has the filter's own path, with or without a trailing slash.
+func (f *TrashFilter) isAt(e *wire.TrashEntry) bool {
+	return e.Path == f.path() || e.Path+"/" == f.path()
+}
 
 // String returns VOLUME:/PATH.
 func (f TrashFilter) String() string { return f.Volume + ":" + f.path() }
+
+// resolveTrashFilter returns the ID of a filter's volume, and cleans the filter's path. It leaves the path
+// of an S3 object as it is: the keys a//b and ../b name other objects than a/b and b.
+func (c *Conn) resolveTrashFilter(ctx context.Context, f *TrashFilter) (ashlar.VolumeID, error) {
+	v, err := c.Volume(ctx, f.Volume)
+	if err != nil {
+		return 0, err
+	}
+	id, clean := ashlar.VolumeID(v.ID), path.Clean(f.path())
+	if f.path() == clean || f.path() == clean+"/" && clean != "/" {
+		return id, nil
+	}
+	buckets, err := c.Buckets(ctx)
+	if err != nil || slices.ContainsFunc(buckets, func(b BucketInfo) bool {
+		return b.Volume == f.Volume && strings.HasPrefix(f.path(), strings.TrimSuffix(b.Path, "/")+"/")
+	}) {
+		return id, err
+	}
+	for _, err := range c.trashEntries(ctx, id, TrashFilter{Path: f.Path}) { // an object of a removed bucket
+		return id, err
+	}
+	f.Path = clean
+	return id, nil
+}
 
 // TrashProgress receives the number of entries that a job has handled so far.
 type TrashProgress func(done, total uint64)
@@ -106,6 +138,10 @@ func (c *Conn) trashEntries(ctx context.Context, id ashlar.VolumeID, f TrashFilt
 				return
 			}
 			for n := range page.Entries {
+				// The leader ignores a trailing slash, so it also lists the key a/ for the key a//.
+				if strings.HasSuffix(m.Path, "//") && !strings.HasPrefix(page.Entries[n].Path, m.Path) {
+					continue
+				}
 				if !yield(&page.Entries[n], nil) {
 					return
 				}
@@ -119,16 +155,16 @@ func (c *Conn) trashEntries(ctx context.Context, id ashlar.VolumeID, f TrashFilt
 
 // Trash lists entries in the trash of a volume, newest first. A limit of 0 lists all of them.
 func (c *Conn) Trash(ctx context.Context, f TrashFilter, limit int) ([]TrashEntry, error) {
-	v, err := c.Volume(ctx, f.Volume)
+	volume, err := c.resolveTrashFilter(ctx, &f)
 	if err != nil {
 		return nil, err
 	}
 	list := []TrashEntry{}
-	for e, err := range c.trashEntries(ctx, ashlar.VolumeID(v.ID), f) {
+	for e, err := range c.trashEntries(ctx, volume, f) {
 		if err != nil {
 			return nil, err
 		}
-		if f.ID != 0 && (e.ID != f.ID || e.Path != f.path()) {
+		if f.ID != 0 && (e.ID != f.ID || !f.isAt(e)) {
 			continue
 		}
 		list = append(list, TrashEntry{
@@ -161,20 +197,21 @@ type trashJob struct {
 	entries []*wire.TrashEntry
 }
 
-func (c *Conn) selectTrash(ctx context.Context, f TrashFilter) (*trashJob, error) {
-	v, err := c.Volume(ctx, f.Volume)
+// selectTrash resolves a filter and lists its entries.
+func (c *Conn) selectTrash(ctx context.Context, f *TrashFilter) (*trashJob, error) {
+	volume, err := c.resolveTrashFilter(ctx, f)
 	if err != nil {
 		return nil, err
 	}
-	job := &trashJob{volume: ashlar.VolumeID(v.ID), subject: f.String()}
-	for e, err := range c.trashEntries(ctx, job.volume, f) {
+	job := &trashJob{volume: volume, subject: f.String()}
+	for e, err := range c.trashEntries(ctx, job.volume, *f) {
 		if err != nil {
 			return nil, err
 		}
 		job.entries = append(job.entries, e)
 	}
 	if f.ID != 0 {
-		job.entries = newestTree(job.entries, f)
+		job.entries = newestTree(job.entries, *f)
 	}
 	return job, nil
 }
@@ -213,7 +250,7 @@ func (c *Conn) runTrashJob(ctx context.Context, job *trashJob, request func(wire
 // atomically, so a second call continues an interrupted restore. It fails with [ashlar.NotExist] if no
 // entry matches.
 func (c *Conn) RestoreTrash(ctx context.Context, f TrashFilter, o RestoreOptions) (done TrashRestore, err error) {
-	job, err := c.selectTrash(ctx, f)
+	job, err := c.selectTrash(ctx, &f)
 	if err != nil {
 		return done, err
 	}
@@ -256,8 +293,7 @@ func (r *TrashRestore) add(e *wire.TrashEntry, result wire.TrashResult) {
 
 // newestTree returns the newest entry with the path and ID of a filter, followed by the entries that were below that very directory.
 func newestTree(entries []*wire.TrashEntry, f TrashFilter) []*wire.TrashEntry {
-	top := f.path()
-	first := slices.IndexFunc(entries, func(e *wire.TrashEntry) bool { return e.Path == top && (f.ID == 0 || e.ID == f.ID) })
+	first := slices.IndexFunc(entries, func(e *wire.TrashEntry) bool { return f.isAt(e) && (f.ID == 0 || e.ID == f.ID) })
 	if first < 0 {
 		return nil
 	}
@@ -274,7 +310,7 @@ func newestTree(entries []*wire.TrashEntry, f TrashFilter) []*wire.TrashEntry {
 
 // EmptyTrash permanently deletes the selected entries, and returns their number. progress may be nil.
 func (c *Conn) EmptyTrash(ctx context.Context, f TrashFilter, progress TrashProgress) (uint64, error) {
-	job, err := c.selectTrash(ctx, f)
+	job, err := c.selectTrash(ctx, &f)
 	if err != nil {
 		return 0, err
 	}
@@ -284,7 +320,7 @@ func (c *Conn) EmptyTrash(ctx context.Context, f TrashFilter, progress TrashProg
 // EmptyTrashAndLinks is [Conn.EmptyTrash]. It also returns the paths of the entries outside the filter
 // that were deleted too. If all hard links of a file are in the trash, they end with the link that was deleted last.
 func (c *Conn) EmptyTrashAndLinks(ctx context.Context, f TrashFilter, progress TrashProgress) (deleted uint64, links []string, err error) {
-	job, err := c.selectTrash(ctx, f)
+	job, err := c.selectTrash(ctx, &f)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -148,8 +148,9 @@ removed too.
 
 Some data exists only in S3, and not as files in the directory: old versions,
 delete markers, and objects whose keys are not valid paths, such as a//b. If the
-bucket has such data, the command fails. With --force, it deletes that data
-permanently, and still keeps the files.
+bucket has such data, the command fails. With --force, it deletes that data,
+and still keeps the files. The volume's trash keeps the deleted data until its
+retention ends.
 
 To remove a bucket that has object lock, delete its objects first. Even --force
 cannot delete a locked version. The command fails when it reaches one.
@@ -164,7 +165,7 @@ for the old bucket have no access to the new one.
 			return g.admin(func(a *admin.Conn) error { return runBucketRemove(c.Context(), g, a, names[0], force) })
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "permanently delete old versions, and objects whose keys are not valid paths")
+	c.Flags().BoolVar(&force, "force", false, "delete old versions, and objects whose keys are not valid paths")
 	return c
 }
 
@@ -210,7 +211,7 @@ func removeBucket(ctx context.Context, g *global, a *admin.Conn, b *admin.Bucket
 	case errors.Is(err, ashlar.NotEmpty):
 		return hintf(failf(ashlar.NotEmpty, "cannot remove bucket %s: some of its data exists only in S3 and would be lost "+
 			"(old versions and delete markers: %d; objects whose keys are not valid file paths: %d)", b.Name, b.Versions, b.Unmapped),
-			"copy the data that you need over S3, then add --force to delete it permanently")
+			"copy the data that you need over S3, then add --force to delete it")
 	case errors.Is(err, ashlar.NotOwner):
 		return hintf(failf(ashlar.NotOwner, "cannot remove bucket %s: it has a version that is under retention or legal hold", b.Name),
 			"wait until the retention has ended or remove the legal hold, then run the command again")
