@@ -49,7 +49,7 @@ func (r *run) backup(ctx context.Context, s State) error {
 		}
 	}
 	// The store comes first, so that no snapshot is taken while it is unreachable.
-	backups, lost, err := repo.ListWithDamage(ctx)
+	backups, lost, err := repo.ListAndCheck(ctx, source)
 	if err = cmp.Or(err, errSource); err != nil {
 		return err
 	}
@@ -60,8 +60,10 @@ func (r *run) backup(ctx context.Context, s State) error {
 		return err
 	}
 	noteLost := func(s *State) { s.setDamage(summarize(slices.Concat(s.Damage, lost))) }
+	warning := s.damageWarning(lost)
 	noteLost(&s)
 	pending := r.choosePending(&s, snapshots, backups)
+	pending.Warning = warning
 	if err := r.update(ctx, func(s *State) {
 		noteLost(s)
 		s.Pending, s.Foreign = pending, foreign
@@ -76,6 +78,9 @@ func (r *run) backup(ctx context.Context, s State) error {
 		done = backups[i]
 	} else if done, warnings, err = r.write(ctx, src, source, snapshots, pending); err != nil {
 		return err
+	}
+	if warning != "" && !slices.Contains(warnings, warning) {
+		warnings = slices.Concat([]string{warning}, warnings)
 	}
 	if err := r.update(ctx, func(s *State) {
 		s.Last, s.SourceID, s.Warnings = entryOf(done), done.Source, warnings[:min(len(warnings), warningsMax)]

@@ -159,3 +159,21 @@ func TestTheBackupOfAReplacedSourceIsNotForeign(t *testing.T) {
 		}
 	}
 }
+
+func TestKnownDamageIsAWarningOnlyUntilTheBackupThatFoundItIsComplete(t *testing.T) {
+	found := []repository.Damage{{Backup: "1", Object: "j/1/a.segment", Problem: "the object is missing"}}
+	var s State
+	warning := s.damageWarning(found)
+	if !strings.Contains(warning, "j/1/a.segment") {
+		t.Errorf("the first attempt warns %q", warning)
+	}
+	s.setDamage(found)
+	s.Pending = &Pending{Warning: warning}
+	if got := s.damageWarning(found); got != warning {
+		t.Errorf("a retry warns %q", got)
+	}
+	s.Pending = nil
+	if got := s.damageWarning(found); got != "" {
+		t.Errorf("the next backup warns %q", got)
+	}
+}

@@ -39,7 +39,7 @@ type State struct {
 	Foreign string `json:"foreign_backup,omitempty"`
 	// Pending is the backup that has been started and is not complete.
 	Pending *Pending `json:"pending,omitempty"`
-	// Warnings name data that the last backup does not contain.
+	// Warnings name data that the last backup does not contain, and damage that it found in earlier backups.
 	Warnings []string `json:"warnings,omitempty"`
 	// Kept and Stored are the number and the total size of the backups in the store.
 	Kept   int    `json:"kept"`
@@ -88,6 +88,8 @@ type Pending struct {
 	Full     bool   `json:"full,omitempty"`
 	// Requests are those that were made before the snapshot, and that the backup therefore satisfies.
 	Requests Requests `json:"requests"`
+	// Warning describes damage that the backup has found in earlier backups. It is stored so that a retry reports it too.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Entry describes a complete backup.

@@ -2,9 +2,11 @@ package job
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/backup/repository"
 )
 
@@ -22,6 +24,23 @@ func summarize(damage []repository.Damage) []repository.Damage {
 func (s *State) setDamage(damage []repository.Damage) {
 	isNew := slices.ContainsFunc(damage, func(d repository.Damage) bool { return !s.isDamaged(d.Backup) })
 	s.Damage, s.NeedsFull = damage, len(damage) > 0 && (s.NeedsFull || isNew)
+}
+
+// damageWarning describes the damage in found that the state does not list yet. If there is none, it
+// returns the warning of the unfinished backup, or "".
+func (s *State) damageWarning(found []repository.Damage) string {
+	fresh := slices.DeleteFunc(summarize(slices.Concat(s.Damage, found)), func(d repository.Damage) bool { return s.isDamaged(d.Backup) })
+	if len(fresh) == 0 {
+		if s.Pending != nil {
+			return s.Pending.Warning
+		}
+		return ""
+	}
+	warning := ashlar.Printable(fresh[0].Error()) + "; that backup and the later backups of its chain cannot be restored, so check the store"
+	if len(fresh) > 1 {
+		warning += fmt.Sprintf(" (%d backups are newly damaged)", len(fresh))
+	}
+	return warning
 }
 
 // verify compares all objects of the job with their checksums. It needs no private key.

@@ -296,11 +296,33 @@ func (r *Repository) ListWithDamage(ctx context.Context) ([]Backup, []Damage, er
 	if err != nil {
 		return nil, nil, err
 	}
+	backups, damage := c.list()
+	return backups, damage, nil
+}
+
+// ListAndCheck is like [Repository.ListWithDamage], and also reports each backup of a source that has a
+// missing segment or a segment of the wrong size. It reads no segments.
+func (r *Repository) ListAndCheck(ctx context.Context, source string) ([]Backup, []Damage, error) {
+	c, err := r.load(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	backups, damage := c.list()
+	for _, m := range c.ordered {
+		if d, ok := errors.AsType[*Damage](c.missing(m)); ok && m.Backup.Source == source {
+			damage = append(damage, *d)
+		}
+	}
+	return backups, damage, nil
+}
+
+// list returns the complete backups, oldest first, and the damage of the backups without a readable manifest.
+func (c *catalog) list() ([]Backup, []Damage) {
 	backups := make([]Backup, len(c.ordered))
 	for i, m := range c.ordered {
 		backups[i] = m.Backup
 	}
-	return backups, slices.DeleteFunc(c.damage, func(d Damage) bool { return c.manifests[d.Backup] != nil }), nil
+	return backups, slices.DeleteFunc(slices.Clone(c.damage), func(d Damage) bool { return c.manifests[d.Backup] != nil })
 }
 
 // Newest returns the ID of the newest backup, or "" if there is none. If a damaged manifest may belong to
