@@ -57,8 +57,14 @@ func (c Config) Clean() (Config, error) {
 	return c, nil
 }
 
+// BucketAndPrefix splits the location of an S3 store. The prefix may be empty.
+func (c Config) BucketAndPrefix() (bucket, prefix string) {
+	bucket, prefix, _ = strings.Cut(strings.TrimRight(c.Location[len(s3Scheme):], "/"), "/")
+	return bucket, prefix
+}
+
 func (c Config) cleanS3() (Config, error) {
-	bucket, prefix, _ := strings.Cut(strings.TrimRight(c.Location[len(s3Scheme):], "/"), "/")
+	bucket, prefix := c.BucketAndPrefix()
 	if bucket == "" || bucket[0] == '.' || strings.ContainsFunc(bucket, notInName) {
 		return c, cmderr.Usagef("invalid bucket name: write the store as s3://BUCKET or s3://BUCKET/PREFIX, and give the server with --endpoint")
 	}
