@@ -57,6 +57,14 @@ var emptyAllowed = map[string]string{
 	"why":                   "if-lost",
 }
 
+// volumePathFlags has, by command, the flag that takes a path in a volume. A file name may contain a line break,
+// so these flags refuse one only at the end of the value, where a script from Windows leaves it.
+var volumePathFlags = map[string]string{
+	"backup restore":   "path",
+	"snapshot restore": "to",
+	"trash restore":    "to",
+}
+
 var (
 	errEmptyValue = errors.New("the value is empty (is a shell variable unset?): give a value, or omit the flag")
 	errEmptyItem  = errors.New("the list has an empty item (is a shell variable unset?)")
@@ -68,7 +76,7 @@ var (
 func checkFlagValues(c *cobra.Command) {
 	_, name, _ := strings.Cut(c.CommandPath(), " ")
 	wrap := func(f *pflag.Flag) {
-		v := textValue{f.Value, slices.Contains(strings.Fields(emptyAllowed[name]), f.Name)}
+		v := textValue{f.Value, slices.Contains(strings.Fields(emptyAllowed[name]), f.Name), volumePathFlags[name] == f.Name}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			f.Value = listValue{v, list}
 			f.DefValue = strings.Trim(f.DefValue, "[]") // pflag hides the default "[]" only for its own types
@@ -92,10 +100,11 @@ func checkFlagValues(c *cobra.Command) {
 
 func isBlank(s string) bool { return strings.TrimSpace(s) == "" }
 
-// textValue is a flag value that is one line of text.
+// textValue is a flag value that is one line of text, or a path in a volume.
 type textValue struct {
 	pflag.Value
 	mayBeEmpty bool
+	isPath     bool
 }
 
 // Set implements pflag.Value.
@@ -103,7 +112,7 @@ func (v textValue) Set(s string) error {
 	switch {
 	case isBlank(s) && !v.mayBeEmpty:
 		return errEmptyValue
-	case strings.ContainsAny(s, "\r\n"):
+	case strings.TrimRight(s, "\r\n") != s, strings.ContainsAny(s, "\r\n") && !v.isPath:
 		return errLineBreak
 	}
 	return v.Value.Set(s)

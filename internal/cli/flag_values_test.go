@@ -52,7 +52,11 @@ func TestNoFlagDropsWhatFollowsALineBreak(t *testing.T) {
 	for _, value := range []string{"first\nlast", "first\r\nlast\r\n", "\nfirst\rlast"} {
 		eachFlag(func(command string, f *pflag.Flag) {
 			err := f.Value.Set(value)
-			if f.Value.Type() != "stringSlice" {
+			if volumePathFlags[command] == f.Name && strings.HasSuffix(value, "last") {
+				if err != nil || f.Value.String() != value {
+					t.Errorf("%s --%s reads %q as %q: %v", command, f.Name, value, f.Value, err)
+				}
+			} else if f.Value.Type() != "stringSlice" {
 				if err == nil {
 					t.Errorf("%s --%s accepts %q", command, f.Name, value)
 				}
@@ -60,6 +64,25 @@ func TestNoFlagDropsWhatFollowsALineBreak(t *testing.T) {
 				t.Errorf("%s --%s reads %q as %q: %v", command, f.Name, value, got, err)
 			}
 		})
+	}
+}
+
+func TestAPathFlagRefusesALineBreakOnlyAtTheEnd(t *testing.T) {
+	var accepting []string
+	eachFlag(func(command string, f *pflag.Flag) {
+		if f.Value.Type() != "string" || f.Value.Set("/two\nlines") != nil {
+			return
+		}
+		accepting = append(accepting, command+" --"+f.Name)
+		for _, value := range []string{"/file\r", "/file\r\n", "/file\n", "/two\nlines\r"} {
+			if f.Value.Set(value) == nil {
+				t.Errorf("%s --%s accepts %q", command, f.Name, value)
+			}
+		}
+	})
+	slices.Sort(accepting)
+	if want := []string{"backup restore --path", "snapshot restore --to", "trash restore --to"}; !slices.Equal(accepting, want) {
+		t.Errorf("%q accept a line break, want %q", accepting, want)
 	}
 }
 
