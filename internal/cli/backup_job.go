@@ -15,12 +15,16 @@ import (
 	"github.com/ashlarfs/ashlar/admin"
 	"github.com/ashlarfs/ashlar/client"
 	"github.com/ashlarfs/ashlar/internal/backup/job"
+	"github.com/ashlarfs/ashlar/internal/backup/store"
 	"github.com/ashlarfs/ashlar/internal/config"
 	"github.com/ashlarfs/ashlar/internal/monitor/alert"
 )
 
 // storeCheckTimeout is how long "backup add" waits for a node to check the store. It outlasts the retries of a request.
 const storeCheckTimeout = 40 * time.Second
+
+// keyCheckTimeout is how long "backup set" waits for the S3 server to accept new credentials.
+const keyCheckTimeout = 10 * time.Second
 
 var backupJobExits = "\n\n" + exits(exitOK, exitFailed, exitUsage, exitNotFound, exitUnavailable)
 
@@ -222,6 +226,7 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 			return usagef("the secret key is empty")
 		}
 	}
+	var keyErr error
 	edit := func(s *job.Settings) (err error) {
 		n := 0
 		for flag, apply := range map[string]func(){
@@ -244,13 +249,22 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 		} else if n == 0 && secret == "" {
 			err = usagef("no setting is given; see `ashlar backup set --help`")
 		}
+		if err == nil && secret != "" && s.IsS3() {
+			if keyErr = tryStoreKey(c.Context(), s, secret); store.IsWrongKey(keyErr) {
+				return fmt.Errorf("cannot change backup job %s: %w", name, keyErr)
+			}
+		}
 		return err
 	}
 	return g.admin(func(a *admin.Conn) error {
 		j, err := job.Set(c.Context(), a, name, edit, secret)
 		if err != nil {
 			return err
-		} else if g.json {
+		}
+		if keyErr != nil { // the job's nodes may have access that this machine lacks
+			fmt.Fprintf(g.Err, "warning: cannot check the new credentials from this machine: %v; to test them, run `ashlar backup run %s`\n", keyErr, name)
+		}
+		if g.json {
 			return printJSON(g.Out, j.Settings)
 		}
 		g.sayf("changed backup job %s", name)
@@ -259,6 +273,18 @@ func (o *jobOptions) set(c *cobra.Command, g *global, name string) (err error) {
 		}
 		return nil
 	})
+}
+
+// tryStoreKey sends one listing request to a job's S3 store from this machine.
+func tryStoreKey(ctx context.Context, s *job.Settings, secret string) error {
+	bucket, err := store.Open(s.Config, secret)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, keyCheckTimeout)
+	defer cancel()
+	_, err = bucket.List(ctx, s.Name+"/key-check") // no object has this prefix, so the response is small
+	return err
 }
 
 func newBackupRemoveCmd(g *global) *cobra.Command {

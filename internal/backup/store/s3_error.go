@@ -68,6 +68,13 @@ func (e *serverError) advice() string {
 // Is matches fs.ErrNotExist only for a missing object. A missing bucket or a wrong endpoint is another error.
 func (e *serverError) Is(target error) bool { return target == fs.ErrNotExist && e.Code == "NoSuchKey" }
 
+// IsWrongKey reports whether an S3 server has rejected the access key or the secret key itself.
+// A denied permission does not count, because it can depend on the client's address.
+func IsWrongKey(err error) bool {
+	e, ok := errors.AsType[*serverError](err)
+	return ok && (e.Code == "InvalidAccessKeyId" || e.Code == "SignatureDoesNotMatch")
+}
+
 // statusOf returns the HTTP status of an error response, or 0.
 func statusOf(err error) int {
 	if e, ok := errors.AsType[*serverError](err); ok {
