@@ -30,6 +30,8 @@ type offer struct {
 	noFile bool                      // it would take VOLUME:/PATH, and tell who is no admin of any file
 	silent bool                      // the masters make no event of it, so the console does
 	check  func(args []string) error // refuses arguments that only a terminal accepts
+
+	undoable bool // see console.Command.Undoable
 }
 
 const bearerToken = "bearer token, if the server requires one"
@@ -201,7 +203,7 @@ var offers = map[string]offer{
 	"snapshot delete":          {grant: destroys, flags: "force"},
 	"snapshot list":            {grant: shows, flags: "space"},
 	"snapshot restore":         {grant: destroys, flags: "to overwrite", silent: true},
-	"snapshot rollback":        {grant: destroys, flags: "save-as force"},
+	"snapshot rollback":        {grant: destroys, flags: "save-as force", undoable: true},
 	"snapshot schedule add":    {grant: changes, flags: "every keep at time-zone replace"},
 	"snapshot schedule list":   {grant: shows},
 	"snapshot schedule remove": {grant: destroys, flags: "delete-snapshots"},

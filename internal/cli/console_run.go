@@ -31,7 +31,7 @@ func describeOffers() map[string]*console.Command {
 		long, _, _ := strings.Cut(c.Long, "\n\n"+exits())
 		d := &console.Command{
 			Name: name, Short: c.Short, Long: long, Example: strings.ReplaceAll(strings.TrimSpace(c.Example), "\n  ", "\n"),
-			Role: o.role, Effect: o.effect, Secret: o.secret,
+			Role: o.role, Effect: o.effect, Undoable: o.undoable, Secret: o.secret,
 		}
 		usage, _, _ := strings.Cut(strings.TrimPrefix(c.Use, c.Name()), " --")
 		for word := range strings.FieldsSeq(cmp.Or(o.args, usage)) {

@@ -332,3 +332,11 @@ func BenchmarkConsole(b *testing.B) {
 		})
 	}
 }
+
+func TestTheConsoleCallsOnlyAVolumeRollbackUndoable(t *testing.T) {
+	for name, c := range offered() {
+		if c.Undoable != (name == "snapshot rollback") {
+			t.Errorf("%s: Undoable is %v", name, c.Undoable)
+		}
+	}
+}

@@ -31,7 +31,7 @@ type Effect int
 const (
 	Reads Effect = iota
 	Changes
-	Destroys // it cannot be undone
+	Destroys // it needs a confirmation, and cannot be undone unless Command.Undoable is set
 )
 
 // Command describes one command.
@@ -41,6 +41,7 @@ type Command struct {
 	Example     string
 	Role        access.Role // the least that may run it
 	Effect      Effect
+	Undoable    bool // the effect is Destroys, but the command first saves the data that it replaces
 	Args, Flags []Field
 	Secret      string // what it reads from its input, such as "password"; "" if nothing
 	ShownBy     string // the command that shows what it changes; "" if none does

@@ -141,6 +141,14 @@ type form struct {
 // Destroys tells whether the form has to be confirmed.
 func (f *form) Destroys() bool { return f.Effect == Destroys }
 
+// Consequence completes the sentence that the user confirms, which begins with "this".
+func (f *form) Consequence() string {
+	if f.Undoable {
+		return "replaces the current data"
+	}
+	return "cannot be undone"
+}
+
 // Help returns the paragraphs of the command's help.
 func (f *form) Help() (out []part) {
 	for p := range strings.SplitSeq(f.Long, "\n\n") {
@@ -262,7 +270,7 @@ func (v *visit) run(f *form) (id string, err error) {
 		return "", f.missing
 	}
 	if f.Destroys() && !f.sure {
-		return "", errors.New("nothing was done: tick the box to confirm that this action cannot be undone")
+		return "", errors.New("nothing was done: tick the box to confirm that this action " + f.Consequence())
 	}
 	if f.Effect != Reads {
 		if err := v.confirm(f.Command); err != nil {
