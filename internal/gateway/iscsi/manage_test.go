@@ -81,7 +81,8 @@ func abortBeforeData(t *testing.T, c *iscsitest.Conn, function byte) {
 	if err := c.Send(p); err != nil {
 		t.Fatal(err)
 	}
-	synctest.Wait() // until the function waits for the data; otherwise the write may finish first
+	// Without this wait, the write may finish before the function aborts it.
+	synctest.Wait()
 	if a, err := c.Ping(nil); err != nil || a.Opcode() != pdu.NopIn { // not answered before the data
 		t.Fatalf("%v, %v", a, err)
 	}
