@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 // asked are the commands whose JSON is part of a list.
@@ -69,7 +71,7 @@ func List(ctx context.Context, binary, dir string) (string, error) {
 // List describes all that a cluster has, a line for each thing: files of its volumes, contents
 // of images, reservations, objects, what keys may do, and what commands answer, which begins with "ashlar".
 func (c *Cluster) List(ctx context.Context) (string, error) {
-	if _, err := c.Run(ctx, "status", "--wait"); err != nil {
+	if _, err := c.Run(ctx, "status", "--wait", "--timeout", harness.HangTimeout.String()); err != nil {
 		return "", err
 	}
 	lines, err := Tree(c.MountDir)

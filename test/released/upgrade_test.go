@@ -102,6 +102,9 @@ func (c *Cluster) underLoad(t *testing.T, f func()) {
 	if err := <-ended; err != nil || rounds < 2 {
 		t.Fatalf("after %d rounds the program failed: %v", rounds, err)
 	}
+	if t.Failed() {
+		t.FailNow() // a node may be down, and later steps would wait for it
+	}
 	t.Logf("the program made %d rounds", rounds)
 }
 
@@ -173,14 +176,16 @@ func (c *Cluster) restart(ctx context.Context, name string) error {
 	return err
 }
 
-// running tells whether a process is there and has not ended.
+// running reports whether a process has a live thread. Its first thread can end before the others,
+// which then still hold its sockets and locks.
 func running(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return false
 	}
 	_, rest, _ := strings.Cut(string(b), ") ")
-	return !strings.HasPrefix(rest, "Z") && !strings.HasPrefix(rest, "X")
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	return !strings.HasPrefix(rest, "Z") && !strings.HasPrefix(rest, "X") || len(threads) > 1
 }
 
 // replace writes a file anew, durably, and reads it back.
