@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -14,8 +15,16 @@ import (
 
 // snapshot takes a snapshot of the volume.
 func (w *world) snapshot(name string) *wire.VolumeSnapshot {
-	m := &wire.CreateSnapshot{Volume: namespace.VolumeOfInode(&w.meta, w.root), Name: name}
-	need := &namespace.NeedSnapshot{CreateSnapshot: *m}
+	return w.withSnapshot(&wire.CreateSnapshot{Volume: namespace.VolumeOfInode(&w.meta, w.root), Name: name})
+}
+
+// withSnapshot performs an operation that takes a snapshot, and returns that snapshot.
+func (w *world) withSnapshot(m wire.Message) *wire.VolumeSnapshot {
+	_, err := w.try(m, true)
+	need, ok := errors.AsType[*namespace.NeedSnapshot](err)
+	if !ok {
+		w.Fatalf("%T takes no snapshot: %v", m, err)
+	}
 	w.ok(namespace.PrepareSnapshot(&w.meta, backedUp-1, need))
 	s, err := namespace.BeginSnapshot(&w.meta, backedUp-1, need)
 	w.ok(err)
@@ -233,5 +242,29 @@ func TestAnOlderMasterCannotReadItsUptimeWhileASnapshotExists(t *testing.T) {
 	}
 	if n, _, err := key.LoadNumber(&w.meta, key.Uptime()); n != 7 || err != nil {
 		t.Errorf("after the last snapshot, an older master reads %d, %v", n, err)
+	}
+}
+
+func TestAnUnfinishedRollbackDoesNotDeleteRecoveredFiles(t *testing.T) {
+	w := newWorld(t)
+	volume := namespace.VolumeOfInode(&w.meta, w.root)
+	w.withSnapshot(&wire.RollbackSnapshot{Volume: volume, ID: w.snapshot("monday").ID})
+	w.chunk(1, w.backUp(), 0, 10, 0, backedUp+1)
+	w.reconcile(map[string]uint64{ashlar.ChangeRecovered: 1})
+	env := &namespace.Env{Now: 3 * backedUp, Opens: metatest.Opens{}, Placer: metatest.Groups(1)}
+	for step := namespace.RollbackMore; step != namespace.RollbackEnded; {
+		var err error
+		step, err = namespace.ContinueRollback(&w.meta, env, volume, 100)
+		w.ok(err)
+	}
+	volumes, err := namespace.Volumes(&w.meta)
+	w.ok(err)
+	for _, v := range volumes {
+		if v.Name == "recovered-1" {
+			w.root = v.Root
+		}
+	}
+	if e := w.lookup("found", "files", "dir", "name"); e.Object.Layer != w.firstNew {
+		t.Errorf("the recovered file has layer %d, want %d", e.Object.Layer, w.firstNew)
 	}
 }

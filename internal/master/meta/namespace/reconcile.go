@@ -167,12 +167,13 @@ func (o *op) addUnique(dir *Inode, vol *Volume, base string, t ashlar.FileType, 
 }
 
 // recoveryVolume returns a volume in a pool, and creates it if necessary. It prefers the given name.
+// It avoids a volume whose rollback is unfinished, because the rollback would delete the new files.
 func recoveryVolume(tx key.Tx, now int64, name string, pool uint32, poolName string) (*Volume, error) {
 	o := offlineOp(tx, now)
 	for n := 1; ; n++ {
 		if o.checkVolumeName(name) == nil { // the hidden volumes of images have no valid names
-			_, vol, ok, err := o.volumeNamed(name)
-			if err != nil || ok && vol.Pool == pool {
+			id, vol, ok, err := o.volumeNamed(name)
+			if err != nil || ok && vol.Pool == pool && !o.snapshotsOf(id).rollingBack {
 				return vol, err
 			}
 			if !ok {
