@@ -149,8 +149,8 @@ removed too.
 Some data exists only in S3, and not as files in the directory: old versions,
 delete markers, and objects whose keys are not valid paths, such as a//b. If the
 bucket has such data, the command fails. With --force, it deletes that data,
-and still keeps the files. The volume's trash keeps the deleted data until its
-retention ends.
+and still keeps the files. The deletion is permanent if the volume's trash is
+off. Otherwise the data goes to the trash.
 
 To remove a bucket that has object lock, delete its objects first. Even --force
 cannot delete a locked version. The command fails when it reaches one.
