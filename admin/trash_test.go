@@ -27,7 +27,7 @@ func (c cluster) testObjectsInTheTrash(t *testing.T) {
 	secret, err := conn.CreateS3Key(ctx, &key, "")
 	c.Check(err)
 	s3 := &s3test.Client{Endpoint: access.Endpoint, AccessKey: key.AccessKey, Secret: secret}
-	for _, name := range []string{"one/a/b", "one/a//b", "one/../two", "one/c//d", "one/e//f", "two/kept"} {
+	for _, name := range []string{"one/a/b", "one/a//b", "one/../two", "one/c//d", "one/e//f", "one/g//", "one/g//h", "two/kept"} {
 		bucket, object, _ := strings.Cut(name, "/")
 		harness.EventuallySucceeds(t, "the gateway knows the key and the bucket", func() error {
 			_, err := s3.Bucket(bucket).Put(ctx, object, []byte(name))
@@ -53,7 +53,7 @@ func (c cluster) testObjectsInTheTrash(t *testing.T) {
 	}
 
 	for range 2 { // the second time, the trash has no such entry
-		for _, path := range []string{"/one/a//b", "/one/../two"} {
+		for _, path := range []string{"/one/a//b", "/one/../two", "/one/g//"} {
 			_, err := conn.EmptyTrash(ctx, at(path), nil)
 			c.Check(err)
 		}
@@ -71,8 +71,14 @@ func (c cluster) testObjectsInTheTrash(t *testing.T) {
 	}
 
 	c.Check(conn.RemoveBucket(ctx, &one.Bucket, admin.RemoveBucketOptions{KeepFiles: true, Purge: true}))
+	entries, err := conn.Trash(ctx, at("/one/e//f"), 0)
+	c.Check(err)
 	_, err = conn.RestoreTrash(ctx, at("/one/e//f"), admin.RestoreOptions{To: "/file"})
 	c.Check(err)
+	// With the ID of an entry that has left the trash, the cleaned path selects nothing.
+	_, err = conn.EmptyTrash(ctx, admin.TrashFilter{Volume: "objects", Path: "/one/../two", ID: entries[0].ID}, nil)
+	c.Check(err)
+	wantFiles("/two", "/two/kept")
 	if got := c.Ashlar("fs", "cat", "objects:/file"); got != "one/e//f" {
 		t.Errorf("the object of the removed bucket is restored as %q", got)
 	}
