@@ -1,4 +1,4 @@
-// Package sockettest has addresses for the servers of tests.
+// Package sockettest provides loopback addresses and an in-memory network for tests.
 package sockettest
 
 import (
