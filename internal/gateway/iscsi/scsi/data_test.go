@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -294,31 +295,77 @@ func TestFewerBytesThanBlocks(t *testing.T) {
 	}
 }
 
+// changingCommands returns a valid instance of each command that changes the medium. The list
+// follows SBC-3 and SPC-4, so that a wrong flag in the table of operations cannot shorten it.
+// Each command changes block 0, which must contain old.
+func changingCommands(u *Unit, old []byte) map[string]func(*Nexus) reply {
+	command := func(cdb string, out []byte) func(*Nexus) reply {
+		return func(n *Nexus) reply { return do(n, cdb, out...) }
+	}
+	ones, zeros, unmap := bytes.Repeat([]byte{0xff}, 512), make([]byte, 512), unmapList([2]uint64{0, 8})
+	return map[string]func(*Nexus) reply{
+		"WRITE(6)":              command("0a 00 00 00 01 00", ones),
+		"WRITE(10)":             command(cdb10(0x2a, 0, 0, 1), ones),
+		"WRITE(12)":             command("aa 00 00000000 00000001 00 00", ones),
+		"WRITE(16)":             command(cdb16(0x8a, 0, 0, 1), ones),
+		"WRITE AND VERIFY(10)":  command(cdb10(0x2e, 0, 0, 1), ones),
+		"WRITE AND VERIFY(12)":  command("ae 00 00000000 00000001 00 00", ones),
+		"WRITE AND VERIFY(16)":  command(cdb16(0x8e, 0, 0, 1), ones),
+		"WRITE SAME(10)":        command(cdb10(0x41, 0, 0, 8), ones),
+		"WRITE SAME(10), UNMAP": command(cdb10(0x41, 0x08, 0, 8), zeros),
+		"WRITE SAME(16)":        command(cdb16(0x93, 0, 0, 8), ones),
+		"WRITE SAME(16), UNMAP": command(cdb16(0x93, 0x08, 0, 8), zeros),
+		"WRITE SAME(16), NDOB":  command(cdb16(0x93, 0x09, 0, 8), nil),
+		"ORWRITE(16)":           command(cdb16(0x8b, 0, 0, 1), ones),
+		"COMPARE AND WRITE":     command(cdb16(0x89, 0, 0, 1), slices.Concat(old, ones)),
+		"UNMAP":                 command(unmapCDB(unmap), unmap),
+		"EXTENDED COPY": func(n *Nexus) reply {
+			return extendedCopy(n, copyList(1, []*Unit{u}, segmentOf{blocks: 1, source: 9}))
+		},
+	}
+}
+
 func TestReadOnlyUnitsNeverChange(t *testing.T) {
-	for _, c := range []struct {
+	for name, c := range map[string]struct {
 		cfg  Config
 		code string
-	}{{Config{Thin: true, ReadOnly: true}, "27/00"}, {Config{Thin: true, Mode: ModeWriteProtect}, "27/02"}} {
-		f := setup(t, c.cfg, 512)
-		n := f.nexus("a", 1)
-		f.dev.Before = func(_ context.Context, op string) error {
-			if op != "read" && op != "sync" {
-				t.Errorf("there was a %s", op)
-			}
-			return nil
-		}
-		for _, o := range operations {
-			if o.flags&changes != 0 {
-				cdb := append([]byte(o.usage[:1]), make([]byte, len(o.usage)-1)...)
-				r := send(n, &Command{LUN: lun1, CDB: cdb, Out: make([]byte, 512)})
-				if r.String() != c.code {
-					t.Errorf("%s ended with %v, want %s", o.name, r, c.code)
+	}{
+		"read-only":       {Config{Thin: true, ReadOnly: true}, "27/00"},
+		"write-protected": {Config{Thin: true, Mode: ModeWriteProtect}, "27/02"},
+		"writable":        {Config{Thin: true}, "good"}, // shows that each command does change data
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := setup(t, c.cfg, 512)
+			n := f.nexus("a", 1)
+			protected, old := c.code != "good", pattern(16, 512, 1)
+			for command, run := range changingCommands(f.unit, old[:512]) {
+				f.dev.Before = nil
+				if err := f.dev.WriteAt(t.Context(), old, 0, false); err != nil {
+					t.Fatal(err)
+				}
+				f.dev.Before = func(_ context.Context, op string) error {
+					if protected && op != "read" && op != "sync" {
+						t.Errorf("%s caused a %s on the device", command, op)
+					}
+					return nil
+				}
+				if r := run(n); r.String() != c.code {
+					t.Errorf("%s ended with %v, want %s", command, r, c.code)
+				}
+				if same := bytes.Equal(want(t, do(n, cdb10(0x28, 0, 0, 16)), "good").In, old); same != protected {
+					t.Errorf("wrong data after %s: unchanged is %v, want %v", command, same, protected)
 				}
 			}
-		}
-		if r := want(t, do(n, "1a 00 3f 00 ff 00"), "good"); r.In[2]&0x80 == 0 {
-			t.Error("MODE SENSE does not say WP (SBC-3 §6.5.1)")
-		}
-		want(t, do(n, cdb10(0x28, 0, 0, 1)), "good")
+			if protected { // a command is refused even if its length is zero
+				for _, op := range unhex("0a 2a 2e 41 42 89 8a 8b 8e 93 aa ae") {
+					if r := do(n, cdb16(op, 0, 0, 0), old[:512]...); r.String() != c.code {
+						t.Errorf("the empty command %#x ended with %v, want %s", op, r, c.code)
+					}
+				}
+			}
+			if wp := want(t, do(n, "1a 00 3f 00 ff 00"), "good").In[2]&0x80 != 0; wp != protected {
+				t.Errorf("MODE SENSE reports WP %v, want %v (SBC-3 §6.5.1)", wp, protected)
+			}
+		})
 	}
 }
