@@ -16,41 +16,42 @@ import (
 
 // The masters of these tests run no backup jobs, so a backup is taken only when the test says so.
 func TestAdviceForOverdueAndCorruptBackupJobsLeadsToAHealthyCluster(t *testing.T) {
-	t.Parallel()
-	c := newRoles(t, 3, func(cfg *Config) { cfg.Lease, cfg.Dead = 10*time.Second, 20*time.Second })
-	a, conn, backups := c.administrator(), c.adminConn(), new(store.Memory)
-	public, err := backupjob.CreateKeyFile(t.TempDir() + "/key")
-	c.ok(err)
-	addOld := func(name string, nodes ...string) {
-		value, err := json.Marshal(backupjob.Job{
-			Settings: backupjob.Settings{Name: name, Volume: "vol", Nodes: nodes, PublicKeys: []string{public}, Every: 3600, Keep: 3600},
-			ID:       name, Created: time.Now().Add(-2 * time.Hour),
-		})
+	inBubble(t, func(t *testing.T) {
+		c := newRoles(t, 3, func(cfg *Config) { cfg.Lease, cfg.Dead = 10*time.Second, 20*time.Second })
+		a, conn, backups := c.administrator(), c.adminConn(), new(store.Memory)
+		public, err := backupjob.CreateKeyFile(t.TempDir() + "/key")
 		c.ok(err)
-		c.ok(conn.PutDocuments(c.ctx(), ashlar.Document{Name: "backup/" + name, Value: value}))
-	}
-	runOn := func(node, name string) {
-		c.ok(c.withClient(func(cl *client.Client) error {
-			open := func(context.Context, *backupjob.Job) (store.Store, error) { return backups, nil }
-			return backupjob.Worker{Client: cl, Node: node, Now: time.Now, OpenStore: open}.Backup(c.ctx(), name)
-		}))
-	}
+		addOld := func(name string, nodes ...string) {
+			value, err := json.Marshal(backupjob.Job{
+				Settings: backupjob.Settings{Name: name, Volume: "vol", Nodes: nodes, PublicKeys: []string{public}, Every: 3600, Keep: 3600},
+				ID:       name, Created: time.Now().Add(-2 * time.Hour),
+			})
+			c.ok(err)
+			c.ok(conn.PutDocuments(c.ctx(), ashlar.Document{Name: "backup/" + name, Value: value}))
+		}
+		runOn := func(node, name string) {
+			c.ok(c.withClient(func(cl *client.Client) error {
+				open := func(context.Context, *backupjob.Job) (store.Store, error) { return backups, nil }
+				return backupjob.Worker{Client: cl, Node: node, Now: time.Now, OpenStore: open}.Backup(c.ctx(), name)
+			}))
+		}
 
-	addOld("pinned", "n2")
-	runOn("n1", "pinned")
-	a.Problem(wire.RiskBackupJobOverdue, "start node n2, or move the job to another node")
-	runOn("n2", "pinned")
-	a.Healthy()
+		addOld("pinned", "n2")
+		runOn("n1", "pinned")
+		a.Problem(wire.RiskBackupJobOverdue, "start node n2, or move the job to another node")
+		runOn("n2", "pinned")
+		a.Healthy()
 
-	addOld("any")
-	a.Follow(a.Problem(wire.RiskBackupJobOverdue, "and start the backup").Next)
-	runOn("n1", "any")
-	a.Healthy()
+		addOld("any")
+		a.Follow(a.Problem(wire.RiskBackupJobOverdue, "and start the backup").Next)
+		runOn("n1", "any")
+		a.Healthy()
 
-	record, err := state.Find(c.ctx(), conn, "backup/any")
-	c.ok(err)
-	record.Value = []byte("{")
-	c.ok(conn.PutDocuments(c.ctx(), record))
-	a.Follow(a.Problem(wire.RiskBackupJobFailed, "is corrupt.*\n.*which keeps its backups").Next)
-	a.Healthy()
+		record, err := state.Find(c.ctx(), conn, "backup/any")
+		c.ok(err)
+		record.Value = []byte("{")
+		c.ok(conn.PutDocuments(c.ctx(), record))
+		a.Follow(a.Problem(wire.RiskBackupJobFailed, "is corrupt.*\n.*which keeps its backups").Next)
+		a.Healthy()
+	})
 }

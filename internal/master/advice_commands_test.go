@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -15,6 +16,11 @@ import (
 	"github.com/ashlarfs/ashlar/client"
 	backupjob "github.com/ashlarfs/ashlar/internal/backup/job"
 	"github.com/ashlarfs/ashlar/internal/monitor/health"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/transport/adminconn"
+	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
+	"github.com/ashlarfs/ashlar/internal/transport/trust"
+	"github.com/ashlarfs/ashlar/internal/wire"
 	"github.com/ashlarfs/ashlar/test/harness/advice"
 )
 
@@ -38,18 +44,34 @@ func (c *cluster) administrator() *advice.Administrator {
 }
 
 func (c *cluster) adminConn() *admin.Conn {
-	c.t.Helper()
-	conn, err := admin.ConnectConfig(admin.Config{Cluster: testCluster, Masters: c.addrs(), Secret: testSecret, Timeout: time.Minute})
-	if err != nil {
-		c.t.Fatal(err)
+	cl := c.clientRPC("admin")
+	route := adminRoute{
+		Route:   adminconn.Shared(adminconn.Caller{}, cl, masterconn.NewLeader(cl, c.addrs(), clock.Real, testLogger("admin"))),
+		session: sync.OnceValue(func() *masterconn.Conn { return c.dial("admin") }),
 	}
-	c.t.Cleanup(conn.Close)
-	return conn
+	return (*admin.Conn)(adminconn.New(route, adminconn.Options{Timeout: time.Minute, Secret: testSecret, Ring: trust.NewRing(testSecret, nil)}))
+}
+
+// adminRoute is like adminconn.Dedicated, but uses the cluster's network.
+type adminRoute struct {
+	adminconn.Route
+	session func() *masterconn.Conn
+}
+
+func (r adminRoute) Do(ctx context.Context, req, reply wire.Message) error {
+	if !wire.Changes(req) {
+		return r.Call(ctx, req, reply)
+	}
+	return r.session().Do(ctx, ashlar.Cred{Checked: true}, req, reply)
+}
+
+func (r adminRoute) WithSession(_ context.Context, fn func(*masterconn.Conn) error) error {
+	return fn(r.session())
 }
 
 // withClient calls f with a new client session.
 func (c *cluster) withClient(f func(*client.Client) error) error {
-	cl, err := client.DialConfig(c.ctx(), client.Config{Cluster: testCluster, Masters: c.addrs(), Secret: testSecret, Cred: &root})
+	cl, err := client.DialConfig(c.ctx(), client.Config{Cluster: testCluster, Masters: c.addrs(), Secret: testSecret, Cred: &root, Dial: c.net.Dial})
 	if err != nil {
 		return err
 	}

@@ -11,54 +11,57 @@ import (
 )
 
 func TestAdviceToWaitForARepairLeadsToAHealthyCluster(t *testing.T) {
-	t.Parallel()
-	c, servers := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
-	a, s1 := c.administrator(), servers[0]
-	s1.snapshot(func() { s1.autoAck = false }) // The replicas on s2 stay incomplete.
-	servers[1].stop()
-	c.fakeServerAt("s2", servers[1].addr, 2, 2)
-	a.Problem(wire.RiskGroupsOneCopy, "\nrepair is in progress;")
-	s1.snapshot(func() { s1.toCopy = 1 << 30 })
-	a.Problem(wire.RiskGroupsOneCopy, `\nrepair is in progress: about \d+ MiB to copy`)
-	a.Problem(wire.RiskGroupsOneCopy, "MiB to copy, done in about")
-	s1.snapshot(func() { s1.autoAck = true })
-	s1.ack(c.ctx())
-	a.Healthy(wire.RiskMastersCount)
+	inBubble(t, func(t *testing.T) {
+		c, servers := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
+		a, s1 := c.administrator(), servers[0]
+		s1.snapshot(func() { s1.autoAck = false }) // The replicas on s2 stay incomplete.
+		servers[1].stop()
+		c.fakeServerAt("s2", servers[1].addr, 2, 2)
+		a.Problem(wire.RiskGroupsOneCopy, "\nrepair is in progress;")
+		s1.snapshot(func() { s1.toCopy = 1 << 30 })
+		a.Problem(wire.RiskGroupsOneCopy, `\nrepair is in progress: about \d+ MiB to copy`)
+		a.Problem(wire.RiskGroupsOneCopy, "MiB to copy, done in about")
+		s1.snapshot(func() { s1.autoAck = true })
+		s1.ack(c.ctx())
+		a.Healthy(wire.RiskMastersCount)
+	})
 }
 
 func TestAdviceForAFailedLeaderLeadsToAHealthyCluster(t *testing.T) {
-	t.Parallel()
-	c := newRoles(t, 3, func(cfg *Config) { cfg.ConsensusTick = 200 * time.Millisecond }) // the leader must stay
-	leader := c.leaderFirst()[0]
-	c.running[leader].firewall.rejects.Store(true) // It fails for clients first, so that the problem lasts.
-	a := c.administrator()
-	a.Problem(wire.RiskNoLeader, "if the leader has failed, another is elected within seconds")
-	c.down(leader)
-	a.Problem(wire.RiskMasterDown, "master "+leader+" .*\nstart the node")
-	c.up(leader)
-	a.Healthy()
+	inBubble(t, func(t *testing.T) {
+		c := newRoles(t, 3, func(cfg *Config) { cfg.ConsensusTick = 200 * time.Millisecond }) // the leader must stay
+		leader := c.leaderFirst()[0]
+		c.running[leader].firewall.rejects.Store(true) // It fails for clients first, so that the problem lasts.
+		a := c.administrator()
+		a.Problem(wire.RiskNoLeader, "if the leader has failed, another is elected within seconds")
+		c.down(leader)
+		a.Problem(wire.RiskMasterDown, "master "+leader+" .*\nstart the node")
+		c.up(leader)
+		a.Healthy()
+	})
 }
 
 func TestAdviceToStartTheMasterWithTheCurrentMetadataLeadsToAHealthyCluster(t *testing.T) {
-	t.Parallel()
-	c := newRoles(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
-	disk := c.diskNode("d1", 1)
-	c.diskNode("d2", 2)
-	names := c.leaderFirst()
-	current, restored, absent := names[0], names[1], names[2]
-	c.down(absent, restored)
-	restore := c.backup(restored)
-	c.up(restored)
-	c.mkdir("acknowledged")
-	c.ok(disk.exchange(c.ctx()))
-	c.down(current, restored)
-	restore()
-	c.up(restored, absent)
-	a := c.administrator()
-	a.Problem(wire.RiskMastersBehind, "\nstart a master that has the current metadata")
-	c.up(current)
-	c.wantDirs("acknowledged")
-	a.Healthy(wire.RiskMasterRepaired)
+	inBubble(t, func(t *testing.T) {
+		c := newRoles(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
+		disk := c.diskNode("d1", 1)
+		c.diskNode("d2", 2)
+		names := c.leaderFirst()
+		current, restored, absent := names[0], names[1], names[2]
+		c.down(absent, restored)
+		restore := c.backup(restored)
+		c.up(restored)
+		c.mkdir("acknowledged")
+		c.ok(disk.exchange(c.ctx()))
+		c.down(current, restored)
+		restore()
+		c.up(restored, absent)
+		a := c.administrator()
+		a.Problem(wire.RiskMastersBehind, "\nstart a master that has the current metadata")
+		c.up(current)
+		c.wantDirs("acknowledged")
+		a.Healthy(wire.RiskMasterRepaired)
+	})
 }
 
 // behindOldLeader returns an administrator whose status passes through a function, which makes it that
@@ -74,32 +77,34 @@ func (c *cluster) behindOldLeader(old func(*wire.Status)) *advice.Administrator 
 }
 
 func TestAdviceFromALeaderWithoutKindsLeadsToAHealthyCluster(t *testing.T) {
-	t.Parallel()
-	c, _ := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
-	a := c.behindOldLeader(func(st *wire.Status) {
-		for i, p := range st.Problems {
-			if p.Kind == wire.RiskRepairPaused {
-				st.Problems[i] = wire.Risk{Severity: p.Severity, What: p.What, Next: p.Next}
+	inBubble(t, func(t *testing.T) {
+		c, _ := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
+		a := c.behindOldLeader(func(st *wire.Status) {
+			for i, p := range st.Problems {
+				if p.Kind == wire.RiskRepairPaused {
+					st.Problems[i] = wire.Risk{Severity: p.Severity, What: p.What, Next: p.Next}
+				}
 			}
-		}
+		})
+		c.setPool(wire.SetPool{Pause: true})
+		a.Follow(a.Problem(wire.RiskOther, "is paused").Next)
+		a.Healthy(wire.RiskMastersCount)
 	})
-	c.setPool(wire.SetPool{Pause: true})
-	a.Follow(a.Problem(wire.RiskOther, "is paused").Next)
-	a.Healthy(wire.RiskMastersCount)
 }
 
 // The master counts as an old one until it is restarted, which stands for its upgrade.
 func TestAdviceForTimestampsInTheFutureLeadsToAHealthyCluster(t *testing.T) {
-	t.Parallel()
-	c, _ := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
-	before := c.status()
-	a := c.behindOldLeader(func(st *wire.Status) {
-		if st.Term == before.Term {
-			st.Problems = append(st.Problems, wire.Risk{Severity: warning, Kind: wire.RiskTimeAhead})
-		}
+	inBubble(t, func(t *testing.T) {
+		c, _ := newPool(t, wire.SetPool{Replicas: 2}, 2, 1)
+		before := c.status()
+		a := c.behindOldLeader(func(st *wire.Status) {
+			if st.Term == before.Term {
+				st.Problems = append(st.Problems, wire.Risk{Severity: warning, Kind: wire.RiskTimeAhead})
+			}
+		})
+		a.Problem(wire.RiskTimeAhead, "then upgrade the masters")
+		c.stop(before.Leader)
+		c.start(c.peer(before.Leader))
+		a.Healthy(wire.RiskMastersCount)
 	})
-	a.Problem(wire.RiskTimeAhead, "then upgrade the masters")
-	c.stop(before.Leader)
-	c.start(c.peer(before.Leader))
-	a.Healthy(wire.RiskMastersCount)
 }

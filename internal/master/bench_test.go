@@ -1,19 +1,38 @@
 package master
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"sync/atomic"
 	"testing"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
+// newBenchmarkCluster is newCluster with a real disk and real sockets.
+func newBenchmarkCluster(b *testing.B, n int, tune func(*Config)) *cluster {
+	return newClusterOn(b, loopback{b}, vfs.OS, b.TempDir(), n, tune)
+}
+
+type loopback struct{ b *testing.B }
+
+func (l loopback) Addr() string { return sockettest.Addr(l.b) }
+
+func (loopback) Listen(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+
+func (loopback) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
+}
+
 // BenchmarkCreates makes files from 64 goroutines over 8 sessions against
 // three masters on the real disk, all in this process.
 func BenchmarkCreates(b *testing.B) {
-	c := newCluster(b, 3, func(cfg *Config) {
+	c := newBenchmarkCluster(b, 3, func(cfg *Config) {
 		cfg.Lease, cfg.Dead, cfg.ConsensusTick = LeaseDefault, DeadDefault, 0
 	})
 	c.startAll()

@@ -8,13 +8,18 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/clock/clocktest"
 	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -26,15 +31,34 @@ var (
 	root        = ashlar.Cred{}
 )
 
-// cluster is masters in this process, over TCP on loopback.
+func TestMain(m *testing.M) {
+	clock.Real = clocktest.Bubble // every component defaults to this clock
+	m.Run()
+}
+
+// inBubble runs a test in virtual time. The test must not be parallel: package rpc keeps channels
+// in a global sync.Pool, and only the bubble that created a channel may use it.
+func inBubble(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	t.Cleanup(func() { // two collections empty every sync.Pool
+		runtime.GC()
+		runtime.GC()
+	})
+	synctest.Test(t, test)
+}
+
+// cluster is masters in this process.
 type cluster struct {
 	t     testing.TB
+	fs    vfs.FS
 	dir   string
 	peers []Peer
 	nodes map[string]*testMaster
 	tune  func(*Config)
 	net   network
 	racks map[string]string // of fake chunkservers, by name
+
+	observer *rpc.Client // shared by status queries, because a TLS handshake costs more than a query
 }
 
 // testMaster is one process's worth: server, client and master.
@@ -46,11 +70,20 @@ type testMaster struct {
 	served chan error
 }
 
-func newCluster(t testing.TB, n int, tune func(*Config)) *cluster {
-	c := &cluster{t: t, dir: t.TempDir(), nodes: map[string]*testMaster{}, tune: tune}
-	c.net.init(c)
+// newCluster returns n stopped masters with an in-memory disk and network. Call it in a bubble.
+func newCluster(t *testing.T, n int, tune func(*Config)) *cluster {
+	synctest.Wait() // panics outside a bubble
+	return newClusterOn(t, new(sockettest.Network), vfs.NewMem(), "/masters", n, tune)
+}
+
+func newClusterOn(t testing.TB, s sockets, fsys vfs.FS, dir string, n int, tune func(*Config)) *cluster {
+	c := &cluster{
+		t: t, fs: fsys, dir: dir, nodes: map[string]*testMaster{}, tune: tune,
+		net: network{sockets: s, off: map[string]bool{}, names: map[string]string{}, conns: map[net.Conn][2]string{}},
+	}
+	c.observer = c.clientRPC("observer")
 	for i := range n {
-		c.peers = append(c.peers, Peer{Name: fmt.Sprintf("m%d", i+1), Addr: sockettest.Addr(t)})
+		c.peers = append(c.peers, Peer{Name: fmt.Sprintf("m%d", i+1), Addr: c.net.Addr()})
 	}
 	t.Cleanup(func() {
 		for name := range c.nodes {
@@ -101,7 +134,7 @@ func (c *cluster) start(p Peer) *testMaster {
 		served: make(chan error, 1),
 	}
 	cfg := Config{
-		Name: p.Name, Addr: p.Addr, Cluster: testCluster, Secret: testSecret, Dir: filepath.Join(c.dir, p.Name),
+		Name: p.Name, Addr: p.Addr, Cluster: testCluster, Secret: testSecret, FS: c.fs, Dir: filepath.Join(c.dir, p.Name),
 		Masters: slices.Clone(c.peers), Server: n.server, RPC: n.client, Logger: testLogger(p.Name),
 		Lease: 600 * time.Millisecond, Dead: 800 * time.Millisecond, Renew: 100 * time.Millisecond,
 		ConsensusTick: 20 * time.Millisecond, Replicas: 1, Trash: TrashConfig{Retention: -1},
@@ -114,7 +147,7 @@ func (c *cluster) start(p Peer) *testMaster {
 		c.t.Fatal(err)
 	}
 	n.master = m
-	ln, err := net.Listen("tcp", p.Addr)
+	ln, err := c.net.Listen(p.Addr)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -139,6 +172,14 @@ func (n *testMaster) end(t testing.TB) {
 	<-n.served
 }
 
+// wipe removes the directory of a stopped master.
+func (c *cluster) wipe(name string) {
+	c.t.Helper()
+	if err := c.fs.RemoveAll(filepath.Join(c.dir, name)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
 // stop stops a master in order.
 func (c *cluster) stop(name string) {
 	c.t.Helper()
@@ -152,23 +193,25 @@ func (c *cluster) stop(name string) {
 	<-n.served
 }
 
+// sockets is a sockettest.Network, or real TCP in a benchmark.
+type sockets interface {
+	Addr() string
+	Listen(addr string) (net.Listener, error)
+	Dial(ctx context.Context, addr string) (net.Conn, error)
+}
+
 // network can cut masters off from each other; clients reach all of them.
 type network struct {
-	c     *cluster
+	sockets
 	mu    sync.Mutex
 	off   map[string]bool   // by name
 	names map[string]string // by address
 	conns map[net.Conn][2]string
 }
 
-func (n *network) init(c *cluster) {
-	n.c, n.off, n.names, n.conns = c, map[string]bool{}, map[string]string{}, map[net.Conn][2]string{}
-}
-
 func (n *network) dialer(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
-		var d net.Dialer
-		conn, err := d.DialContext(ctx, "tcp", addr)
+		conn, err := n.Dial(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
@@ -213,22 +256,27 @@ func (c *cluster) ctx() context.Context {
 	return ctx
 }
 
-// eventually polls until ok; the deadline is for broken code only.
+// eventually polls until ok, for up to a minute. In a test, it calls ok only when all other
+// goroutines are blocked. The interval grows, so that a long wait costs little CPU time.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	tick := time.Tick(5 * time.Millisecond)
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-tick {
+	for began := time.Now(); time.Since(began) < time.Minute; {
+		if _, benchmark := t.(*testing.B); !benchmark {
+			synctest.Wait()
+		}
 		if ok() {
 			return
 		}
+		<-time.After(5*time.Millisecond + min(time.Since(began)/10, 100*time.Millisecond))
 	}
 	t.Fatalf("not in time: %s", what)
 }
 
+// leader waits for a master that serves. If there is one, it returns at once, even under load.
 func (c *cluster) leader() *testMaster {
 	c.t.Helper()
 	var out *testMaster
-	eventually(c.t, "a leader", func() bool {
+	found := func() bool {
 		for _, n := range c.nodes {
 			if n.master.Leads() && n.master.node.Load().LeaseValid() && n.master.initialised.Load() {
 				out = n
@@ -236,7 +284,10 @@ func (c *cluster) leader() *testMaster {
 			}
 		}
 		return false
-	})
+	}
+	if !found() {
+		eventually(c.t, "a leader", found)
+	}
 	return out
 }
 
@@ -251,14 +302,21 @@ func (c *cluster) addrs() []string {
 func (c *cluster) clientRPC(name string) *rpc.Client {
 	cl := rpc.NewClient(rpc.Identity{
 		Cluster: testCluster, Role: wire.RoleClient, Name: name, Incarnation: 7, Secret: testSecret,
-	}, rpc.ClientOptions{})
+	}, rpc.ClientOptions{Dial: c.net.Dial})
 	c.t.Cleanup(cl.Close)
 	return cl
 }
 
 func (c *cluster) dial(name string) *masterconn.Conn {
 	c.t.Helper()
-	conn, err := masterconn.Dial(c.ctx(), masterconn.Config{RPC: c.clientRPC(name), Masters: c.addrs(), Name: name, Logger: testLogger(name)})
+	return c.dialConfig(masterconn.Config{RPC: c.clientRPC(name), Name: name})
+}
+
+// dialConfig opens a session with the cluster's masters, and closes it at the end of the test.
+func (c *cluster) dialConfig(cfg masterconn.Config) *masterconn.Conn {
+	c.t.Helper()
+	cfg.Masters, cfg.Logger = c.addrs(), testLogger(cfg.Name)
+	conn, err := masterconn.Dial(c.ctx(), cfg)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -285,19 +343,20 @@ func (c *cluster) makeVolume(conn *masterconn.Conn) ashlar.Inode {
 }
 
 func TestThreeMastersElectServeAndSurviveTheLossOfTheirLeader(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.startAll()
-	conn := c.dial("client")
-	dir := c.makeVolume(conn)
-	var made, found wire.Entry
-	c.do(conn, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}, &made)
-	c.do(conn, &wire.Lookup{Parent: dir, Name: "d"}, &found)
-	if made.Attr.Inode != found.Attr.Inode {
-		t.Fatalf("made %d, found %d", made.Attr.Inode, found.Attr.Inode)
-	}
-	c.kill(c.leader().name)
-	c.do(conn, &wire.Make{Parent: dir, Name: "after", Type: ashlar.TypeDir, Mode: 0o755}, &made)
-	c.do(conn, &wire.Lookup{Parent: dir, Name: "d"}, &found)
-	c.do(conn, &wire.Lookup{Parent: dir, Name: "after"}, &found)
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		conn := c.dial("client")
+		dir := c.makeVolume(conn)
+		var made, found wire.Entry
+		c.do(conn, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}, &made)
+		c.do(conn, &wire.Lookup{Parent: dir, Name: "d"}, &found)
+		if made.Attr.Inode != found.Attr.Inode {
+			t.Fatalf("made %d, found %d", made.Attr.Inode, found.Attr.Inode)
+		}
+		c.kill(c.leader().name)
+		c.do(conn, &wire.Make{Parent: dir, Name: "after", Type: ashlar.TypeDir, Mode: 0o755}, &made)
+		c.do(conn, &wire.Lookup{Parent: dir, Name: "d"}, &found)
+		c.do(conn, &wire.Lookup{Parent: dir, Name: "after"}, &found)
+	})
 }

@@ -16,36 +16,38 @@ import (
 const year = 365 * 24 * time.Hour
 
 func TestTheClusterTimeIsTheTimeOfMostMasters(t *testing.T) {
-	for _, c := range []struct {
-		own    time.Duration
-		others []time.Duration
-		want   time.Duration
-	}{
-		{year, nil, year},
-		{year, []time.Duration{0, 0}, 0},
-		{-year, []time.Duration{0, 0}, 0},
-		{0, []time.Duration{year, 0}, 0},
-		{0, []time.Duration{year, year}, year},
-		{30 * time.Second, []time.Duration{0, 0}, 30 * time.Second},
-		// Without a majority, the time continues.
-		{year, []time.Duration{0}, 0},
-		{-year, []time.Duration{0}, 0},
-		{0, []time.Duration{-year}, 0},
-		{year, []time.Duration{-year, 0}, 0},
-	} {
-		clk := clock.NewShifted(clock.Real)
-		wall, now := clk.Wall(), clk.Now()
-		cluster := clusterClock{reference: clockSample{wall: wall, at: now}}
-		var fresh []*clockSample
-		for i, off := range c.others {
-			fresh = append(fresh, &clockSample{fmt.Sprint(i), wall + int64(off), now})
+	inBubble(t, func(t *testing.T) {
+		for _, c := range []struct {
+			own    time.Duration
+			others []time.Duration
+			want   time.Duration
+		}{
+			{year, nil, year},
+			{year, []time.Duration{0, 0}, 0},
+			{-year, []time.Duration{0, 0}, 0},
+			{0, []time.Duration{year, 0}, 0},
+			{0, []time.Duration{year, year}, year},
+			{30 * time.Second, []time.Duration{0, 0}, 30 * time.Second},
+			// Without a majority, the time continues.
+			{year, []time.Duration{0}, 0},
+			{-year, []time.Duration{0}, 0},
+			{0, []time.Duration{-year}, 0},
+			{year, []time.Duration{-year, 0}, 0},
+		} {
+			clk := clock.NewShifted(clock.Real)
+			wall, now := clk.Wall(), clk.Now()
+			cluster := clusterClock{reference: clockSample{wall: wall, at: now}}
+			var fresh []*clockSample
+			for i, off := range c.others {
+				fresh = append(fresh, &clockSample{fmt.Sprint(i), wall + int64(off), now})
+			}
+			cluster.update(fresh, now)
+			clk.Shift(c.own)
+			if got := time.Duration(cluster.read(clk) - wall); (got - c.want).Abs() > 10*time.Second {
+				t.Errorf("%+v: the cluster time is off by %v", c, got)
+			}
 		}
-		cluster.update(fresh, now)
-		clk.Shift(c.own)
-		if got := time.Duration(cluster.read(clk) - wall); (got - c.want).Abs() > 10*time.Second {
-			t.Errorf("%+v: the cluster time is off by %v", c, got)
-		}
-	}
+	})
 }
 
 // shiftedCluster starts three masters whose clocks can be set.
@@ -71,58 +73,60 @@ func (c *cluster) mkdir(conn *masterconn.Conn, parent ashlar.Inode, name string)
 }
 
 func TestALeaderWithAWrongClockIsOutvotedAndNamed(t *testing.T) {
-	t.Parallel()
-	c, clocks := shiftedCluster(t)
-	conn, leader := c.dial("desk:1"), c.leader()
-	clocks[leader.name].Shift(year)
-	dir := c.mkdir(conn, c.makeVolume(conn), "d")
-	event := eventsOf(c.asker(), wire.EventVolume)[0]
-	for what, at := range map[string]int64{"mtime": dir.Mtime, "event": event.Time, "operation time": leader.master.lead.Load().opTime()} {
-		if !clocksAgree(at, clock.Real.Wall()) {
-			t.Errorf("the %s is %v", what, time.Unix(0, at))
+	inBubble(t, func(t *testing.T) {
+		c, clocks := shiftedCluster(t)
+		conn, leader := c.dial("desk:1"), c.leader()
+		clocks[leader.name].Shift(year)
+		dir := c.mkdir(conn, c.makeVolume(conn), "d")
+		event := eventsOf(c.asker(), wire.EventVolume)[0]
+		for what, at := range map[string]int64{"mtime": dir.Mtime, "event": event.Time, "operation time": leader.master.lead.Load().opTime()} {
+			if !clocksAgree(at, clock.Real.Wall()) {
+				t.Errorf("the %s is %v", what, time.Unix(0, at))
+			}
 		}
-	}
-	a := &advice.Administrator{T: t, Status: func() (*ashlar.Status, error) { return c.status(), nil }}
-	c.fakeServer("s1", 1, 1)
-	a.Problem(wire.RiskClockSkew, "node "+leader.name+" is 8760h0m.s ahead of the cluster time")
-	clocks[leader.name].Shift(0)
-	a.Healthy(wire.RiskPoolOneReplica)
+		a := &advice.Administrator{T: t, Status: func() (*ashlar.Status, error) { return c.status(), nil }}
+		c.fakeServer("s1", 1, 1)
+		a.Problem(wire.RiskClockSkew, "node "+leader.name+" is 8760h0m.s ahead of the cluster time")
+		clocks[leader.name].Shift(0)
+		a.Healthy(wire.RiskPoolOneReplica)
+	})
 }
 
 // I-7
 func TestTimestampsAreRightAgainAfterAllClocksWereAhead(t *testing.T) {
-	t.Parallel()
-	c, clocks := shiftedCluster(t)
-	conn := c.dial("desk:1")
-	root := c.makeVolume(conn)
-	shift := func(d time.Duration) {
-		for _, clk := range clocks {
-			clk.Shift(d)
-		}
-		eventually(t, "the masters follow their clocks", func() bool {
-			for _, n := range c.nodes {
-				if !clocksAgree(n.master.clusterTime(), clock.Real.Wall()+int64(d)) {
-					return false
-				}
+	inBubble(t, func(t *testing.T) {
+		c, clocks := shiftedCluster(t)
+		conn := c.dial("desk:1")
+		root := c.makeVolume(conn)
+		shift := func(d time.Duration) {
+			for _, clk := range clocks {
+				clk.Shift(d)
 			}
-			return true
-		})
-	}
-	shift(year)
-	c.mkdir(conn, root, "during")
-	shift(0)
-	first := c.leader()
-	before := first.master.lead.Load().opTime()
-	c.stop(first.name)
-	after := c.mkdir(conn, root, "after")
-	var parent wire.Entry
-	c.do(conn, &wire.GetAttr{Inode: root}, &parent)
-	for _, at := range []int64{after.Mtime, after.Ctime, parent.Attr.Mtime, parent.Attr.Ctime} {
-		if !clocksAgree(at, clock.Real.Wall()) {
-			t.Errorf("a time is %v: %+v in %+v", time.Unix(0, at), after, parent.Attr)
+			eventually(t, "the masters follow their clocks", func() bool {
+				for _, n := range c.nodes {
+					if !clocksAgree(n.master.clusterTime(), clock.Real.Wall()+int64(d)) {
+						return false
+					}
+				}
+				return true
+			})
 		}
-	}
-	if now := c.leader().master.lead.Load().opTime(); now < before {
-		t.Errorf("the operation time went back by %v", time.Duration(before-now))
-	}
+		shift(year)
+		c.mkdir(conn, root, "during")
+		shift(0)
+		first := c.leader()
+		before := first.master.lead.Load().opTime()
+		c.stop(first.name)
+		after := c.mkdir(conn, root, "after")
+		var parent wire.Entry
+		c.do(conn, &wire.GetAttr{Inode: root}, &parent)
+		for _, at := range []int64{after.Mtime, after.Ctime, parent.Attr.Mtime, parent.Attr.Ctime} {
+			if !clocksAgree(at, clock.Real.Wall()) {
+				t.Errorf("a time is %v: %+v in %+v", time.Unix(0, at), after, parent.Attr)
+			}
+		}
+		if now := c.leader().master.lead.Load().opTime(); now < before {
+			t.Errorf("the operation time went back by %v", time.Duration(before-now))
+		}
+	})
 }

@@ -41,58 +41,60 @@ func (c *cluster) delegatedFile() (h *hosted, dir, ino ashlar.Inode) {
 }
 
 func TestADelegationOutlivesItsLeaderAndHoldsUpOnlyItsFile(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.startAll()
-	h, dir, ino := c.delegatedFile()
-	c.kill(c.leader().master.cfg.Name)
-	c.leader()
-	other := c.dial("mount")
-	ctx, removed := c.ctx(), make(chan error, 1)
-	go func() { removed <- other.Do(ctx, root, &wire.Remove{Parent: dir, Name: "f"}, nil) }()
-	want := wire.Delegation{Tenant: h.turn.ID, Key: delegationKey}
-	eventually(t, "it is recalled", func() bool { return slices.Contains(h.recalls(false).List, want) })
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		h, dir, ino := c.delegatedFile()
+		c.kill(c.leader().master.cfg.Name)
+		c.leader()
+		other := c.dial("mount")
+		ctx, removed := c.ctx(), make(chan error, 1)
+		go func() { removed <- other.Do(ctx, root, &wire.Remove{Parent: dir, Name: "f"}, nil) }()
+		want := wire.Delegation{Tenant: h.turn.ID, Key: delegationKey}
+		eventually(t, "it is recalled", func() bool { return slices.Contains(h.recalls(false).List, want) })
 
-	for range 1100 { // more than a session may be ahead of its oldest operation
-		if err := other.Do(ctx, root, &wire.Remove{Parent: dir, Name: "absent"}, nil); !errors.Is(err, ashlar.NotExist) {
-			t.Fatal(err)
+		for range 1100 { // more than a session may be ahead of its oldest operation
+			if err := other.Do(ctx, root, &wire.Remove{Parent: dir, Name: "absent"}, nil); !errors.Is(err, ashlar.NotExist) {
+				t.Fatal(err)
+			}
 		}
-	}
-	lease := &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}
-	if err := h.conn.Do(h.ctx, root, lease, nil); !wire.IsDelegated(err) || len(removed) > 0 {
-		t.Fatalf("the file was removed, or its own gateway may write it: %v", err)
-	}
-	h.do(putNotes(wire.Note{Key: delegationKey}), nil)
-	if err := <-removed; err != nil {
-		t.Error(err)
-	}
+		lease := &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}
+		if err := h.conn.Do(h.ctx, root, lease, nil); !wire.IsDelegated(err) || len(removed) > 0 {
+			t.Fatalf("the file was removed, or its own gateway may write it: %v", err)
+		}
+		h.do(putNotes(wire.Note{Key: delegationKey}), nil)
+		if err := <-removed; err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestAnOlderGatewayStopsDelegationsAndDoesNotInheritThemSilently(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	c.startAll()
-	h, dir, _ := c.delegatedFile()
-	old := c.dial("nfs old")
-	eventually(t, "all are recalled", func() bool { return h.recalls(false).Off })
-	var g wire.Entry
-	c.do(old, &wire.Make{Parent: dir, Name: "g", Type: ashlar.TypeFile}, &g)
-	if err := h.delegate(g.Attr.Inode); !errors.Is(err, ashlar.Busy) {
-		t.Errorf("a delegation beside an older gateway: %v", err)
-	}
-
-	knows := func(ctx context.Context, conn *masterconn.Conn) bool {
-		var notes wire.Notes
-		if err := conn.Do(ctx, root, &wire.GetNotes{}, &notes); err != nil {
-			t.Fatal(err)
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		h, dir, _ := c.delegatedFile()
+		old := c.dial("nfs old")
+		eventually(t, "all are recalled", func() bool { return h.recalls(false).Off })
+		var g wire.Entry
+		c.do(old, &wire.Make{Parent: dir, Name: "g", Type: ashlar.TypeFile}, &g)
+		if err := h.delegate(g.Attr.Inode); !errors.Is(err, ashlar.Busy) {
+			t.Errorf("a delegation beside an older gateway: %v", err)
 		}
-		return notes.List[0].Key == 0
-	}
-	if !knows(h.ctx, h.conn) {
-		t.Fatal("the client has no identity")
-	}
-	h.do(&wire.LeaveTenant{}, nil)
-	if next := c.take(old, "reader", false); knows(next.ctx, old) {
-		t.Error("the older gateway recognizes a client that holds a delegation")
-	}
+
+		knows := func(ctx context.Context, conn *masterconn.Conn) bool {
+			var notes wire.Notes
+			if err := conn.Do(ctx, root, &wire.GetNotes{}, &notes); err != nil {
+				t.Fatal(err)
+			}
+			return notes.List[0].Key == 0
+		}
+		if !knows(h.ctx, h.conn) {
+			t.Fatal("the client has no identity")
+		}
+		h.do(&wire.LeaveTenant{}, nil)
+		if next := c.take(old, "reader", false); knows(next.ctx, old) {
+			t.Error("the older gateway recognizes a client that holds a delegation")
+		}
+	})
 }

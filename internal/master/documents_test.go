@@ -15,42 +15,43 @@ func put(name string, version uint64) *wire.PutDocuments {
 
 // A watcher is told of changes under its prefix only, whoever leads.
 func TestDocumentsAreWatchedOverAChangeOfLeader(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.startAll()
-	a, b := c.dial("a"), c.dial("b")
-	var first, now wire.DocumentsReply
-	c.do(a, put("lun/1", 0), &first)
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		a, b := c.dial("a"), c.dial("b")
+		var first, now wire.DocumentsReply
+		c.do(a, put("lun/1", 0), &first)
 
-	watch := func(conn *masterconn.Conn, revision uint64) <-chan error {
-		ctx, done := c.ctx(), make(chan error, 1)
-		go func() {
-			var r wire.DocumentsReply
-			err := conn.Do(ctx, root, &wire.WatchDocuments{Prefix: "lun/", Revision: revision}, &r)
-			if err == nil && r.Revision <= revision {
-				err = fmt.Errorf("told of revision %d after %d", r.Revision, revision)
-			}
-			done <- err
-		}()
-		return done
-	}
-	waiting := watch(b, first.Revision)
-	c.do(a, put("target/1", 0), &now)
-	pending(t, "a change of something else", waiting)
-	c.do(a, put("lun/1", first.Revision), &now)
-	ended(t, "a change", waiting)
-	ended(t, "a change before it was asked", watch(b, first.Revision))
+		watch := func(conn *masterconn.Conn, revision uint64) <-chan error {
+			ctx, done := c.ctx(), make(chan error, 1)
+			go func() {
+				var r wire.DocumentsReply
+				err := conn.Do(ctx, root, &wire.WatchDocuments{Prefix: "lun/", Revision: revision}, &r)
+				if err == nil && r.Revision <= revision {
+					err = fmt.Errorf("told of revision %d after %d", r.Revision, revision)
+				}
+				done <- err
+			}()
+			return done
+		}
+		waiting := watch(b, first.Revision)
+		c.do(a, put("target/1", 0), &now)
+		pending(t, "a change of something else", waiting)
+		c.do(a, put("lun/1", first.Revision), &now)
+		ended(t, "a change", waiting)
+		ended(t, "a change before it was asked", watch(b, first.Revision))
 
-	waiting = watch(b, now.Revision)
-	c.kill(c.leader().name)
-	c.leader()
-	pending(t, "another leader", waiting)
-	c.do(a, &wire.PutDocuments{Documents: []wire.Document{{Name: "lun/1", Version: now.Revision, Delete: true}}}, &now)
-	ended(t, "a deletion under the next leader", waiting)
+		waiting = watch(b, now.Revision)
+		c.kill(c.leader().name)
+		c.leader()
+		pending(t, "another leader", waiting)
+		c.do(a, &wire.PutDocuments{Documents: []wire.Document{{Name: "lun/1", Version: now.Revision, Delete: true}}}, &now)
+		ended(t, "a deletion under the next leader", waiting)
 
-	if err := a.Do(c.ctx(), root, put("target/1", 0), &now); ashlar.KindOf(err) != ashlar.Exist {
-		t.Errorf("made twice: %v", err)
-	}
+		if err := a.Do(c.ctx(), root, put("target/1", 0), &now); ashlar.KindOf(err) != ashlar.Exist {
+			t.Errorf("made twice: %v", err)
+		}
+	})
 }
 
 func TestWhoComesBackLateIsToldThatSomethingChanged(t *testing.T) {

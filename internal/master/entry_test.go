@@ -36,37 +36,38 @@ func TestABatchSurvivesItsEncoding(t *testing.T) {
 
 // I-3: a batch changes nothing in any place but its own.
 func TestABatchIsAppliedOnlyInItsPlace(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	c.startAll()
-	m := c.leader().master
-	store, err := kv.Open(kv.Options{Dir: "alone", InMemory: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer store.Close()
-	other := &Master{ctx: m.ctx, store: store, log: m.log, moved: make(chan struct{})}
-	data := appendBatch(nil, sampleBatch())
-	entries := []consensus.Entry{{Index: 8, Term: 3, Data: data}}
-	if err := (*machine)(other).Apply(entries); err != nil {
-		t.Fatal(err)
-	}
-	if _, ok, _ := store.Get([]byte("a")); ok || store.Applied() != 8 {
-		t.Fatalf("applied in place 8: %v, applied %d", ok, store.Applied())
-	}
-	if err := (*machine)(other).Apply([]consensus.Entry{{Index: 9, Term: 4, Data: data}, {Index: 10, Term: 4}}); err != nil {
-		t.Fatal(err)
-	}
-	if _, ok, _ := store.Get([]byte("a")); ok {
-		t.Fatal("applied in another term")
-	}
-	data = appendBatch(nil, &batch{Term: 4, Index: 11, Time: 80, Ops: sampleBatch().Ops})
-	if err := (*machine)(other).Apply([]consensus.Entry{{Index: 11, Term: 4, Data: data}}); err != nil {
-		t.Fatal(err)
-	}
-	if v, ok, _ := store.Get([]byte("a")); !ok || string(v) != "1" {
-		t.Fatalf("in its place: %q, %v", v, ok)
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		m := c.leader().master
+		store, err := kv.Open(kv.Options{Dir: "alone", InMemory: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer store.Close()
+		other := &Master{ctx: m.ctx, store: store, log: m.log, moved: make(chan struct{})}
+		data := appendBatch(nil, sampleBatch())
+		entries := []consensus.Entry{{Index: 8, Term: 3, Data: data}}
+		if err := (*machine)(other).Apply(entries); err != nil {
+			t.Fatal(err)
+		}
+		if _, ok, _ := store.Get([]byte("a")); ok || store.Applied() != 8 {
+			t.Fatalf("applied in place 8: %v, applied %d", ok, store.Applied())
+		}
+		if err := (*machine)(other).Apply([]consensus.Entry{{Index: 9, Term: 4, Data: data}, {Index: 10, Term: 4}}); err != nil {
+			t.Fatal(err)
+		}
+		if _, ok, _ := store.Get([]byte("a")); ok {
+			t.Fatal("applied in another term")
+		}
+		data = appendBatch(nil, &batch{Term: 4, Index: 11, Time: 80, Ops: sampleBatch().Ops})
+		if err := (*machine)(other).Apply([]consensus.Entry{{Index: 11, Term: 4, Data: data}}); err != nil {
+			t.Fatal(err)
+		}
+		if v, ok, _ := store.Get([]byte("a")); !ok || string(v) != "1" {
+			t.Fatalf("in its place: %q, %v", v, ok)
+		}
+	})
 }
 
 func FuzzBatch(f *testing.F) {

@@ -50,7 +50,7 @@ func (c *cluster) well() {
 }
 
 func (c *cluster) explain(q *wire.Explain) (*wire.Explanation, error) {
-	l := masterconn.NewLeader(c.clientRPC("why"), c.addrs(), clock.Real, testLogger("why"))
+	l := masterconn.NewLeader(c.observer, c.addrs(), clock.Real, testLogger("why"))
 	var r wire.ExplainReply
 	if err := l.Call(c.ctx(), q, &r); err != nil {
 		return nil, err
@@ -64,174 +64,181 @@ func (f *fakeServer) report(fn func(*wire.DiskInfo)) {
 }
 
 func TestStatusSaysWhatIsWrongAndWhenItIsOver(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
-	c.startAll()
-	s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
-	c.well()
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
+		c.startAll()
+		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
+		c.well()
 
-	s2.report(func(d *wire.DiskInfo) { d.Free = 0 })
-	c.says(degraded, "disk 2 (/disk on s2) is full", "ashlar why disk 2")
-	if s := c.status(); s.Disks[1].State != diskFull {
-		t.Errorf("a full disk is %q", s.Disks[1].State)
-	}
-	s2.report(func(d *wire.DiskInfo) { d.Free = d.Total / 2 })
-	c.well()
-
-	s2.report(func(d *wire.DiskInfo) { d.Damaged = 3 })
-	c.says(degraded, "disk 2 (/disk on s2) has 3 damaged blocks", "ashlar why disk 2")
-	s2.report(func(d *wire.DiskInfo) { d.Repaired = 3 })
-	c.well()
-
-	// What no copy has whole says nothing of the disk that it was copied to: it is not
-	// emptied for it.
-	s2.report(func(d *wire.DiskInfo) { d.Damaged, d.Inherited = 103, 100 })
-	c.says(degraded, "disk 2 (/disk on s2) has 100 blocks with no intact replica: reads of this data fail", "delete the affected files")
-	s2.report(func(d *wire.DiskInfo) { d.Repaired = 101 })
-	c.says(degraded, "has 2 blocks with no intact replica", "")
-	if d := c.status().Disks[1]; d.State != healthy {
-		t.Errorf("the disk is %s: %s", d.State, d.Drained)
-	}
-	s2.report(func(d *wire.DiskInfo) { d.Repaired = 103 })
-	c.well()
-
-	// Both are lost: nobody is the last to have written, so both are waited for.
-	s1.stop()
-	s2.stop()
-	c.says(unavailable, "placement groups have no reachable replica", "these groups are waiting for node s")
-	s := c.status()
-	if s.Health != unavailable || s.Total != 0 {
-		t.Errorf("health %q, %d bytes in reach", s.Health, s.Total)
-	}
-	for _, d := range s.Disks {
-		if d.State != diskOffline || d.Total == 0 || d.Age <= 0 {
-			t.Errorf("a disk out of reach: %+v; want its last figures and their age", d)
+		s2.report(func(d *wire.DiskInfo) { d.Free = 0 })
+		c.says(degraded, "disk 2 (/disk on s2) is full", "ashlar why disk 2")
+		if s := c.status(); s.Disks[1].State != diskFull {
+			t.Errorf("a full disk is %q", s.Disks[1].State)
 		}
-	}
-	e, err := c.explain(&wire.Explain{Node: "s2"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(e.Groups) != 16 || e.Nodes[len(e.Nodes)-1].State != nodeDown || len(e.Groups[0].Moves) == 0 {
-		t.Errorf("why node s2: %+v", e)
-	}
-	c.fakeServer("s1", 2, 1)
-	c.fakeServer("s2", 2, 2)
-	c.well()
+		s2.report(func(d *wire.DiskInfo) { d.Free = d.Total / 2 })
+		c.well()
+
+		s2.report(func(d *wire.DiskInfo) { d.Damaged = 3 })
+		c.says(degraded, "disk 2 (/disk on s2) has 3 damaged blocks", "ashlar why disk 2")
+		s2.report(func(d *wire.DiskInfo) { d.Repaired = 3 })
+		c.well()
+
+		// What no copy has whole says nothing of the disk that it was copied to: it is not
+		// emptied for it.
+		s2.report(func(d *wire.DiskInfo) { d.Damaged, d.Inherited = 103, 100 })
+		c.says(degraded, "disk 2 (/disk on s2) has 100 blocks with no intact replica: reads of this data fail", "delete the affected files")
+		s2.report(func(d *wire.DiskInfo) { d.Repaired = 101 })
+		c.says(degraded, "has 2 blocks with no intact replica", "")
+		if d := c.status().Disks[1]; d.State != healthy {
+			t.Errorf("the disk is %s: %s", d.State, d.Drained)
+		}
+		s2.report(func(d *wire.DiskInfo) { d.Repaired = 103 })
+		c.well()
+
+		// Both are lost: nobody is the last to have written, so both are waited for.
+		s1.stop()
+		s2.stop()
+		c.says(unavailable, "placement groups have no reachable replica", "these groups are waiting for node s")
+		s := c.status()
+		if s.Health != unavailable || s.Total != 0 {
+			t.Errorf("health %q, %d bytes in reach", s.Health, s.Total)
+		}
+		for _, d := range s.Disks {
+			if d.State != diskOffline || d.Total == 0 || d.Age <= 0 {
+				t.Errorf("a disk out of reach: %+v; want its last figures and their age", d)
+			}
+		}
+		e, err := c.explain(&wire.Explain{Node: "s2"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(e.Groups) != 16 || e.Nodes[len(e.Nodes)-1].State != nodeDown || len(e.Groups[0].Moves) == 0 {
+			t.Errorf("why node s2: %+v", e)
+		}
+		c.fakeServer("s1", 2, 1)
+		c.fakeServer("s2", 2, 2)
+		c.well()
+	})
 }
 
 // Two nodes do not reach each other, and both reach the masters.
 func TestStatusTellsOfNodesThatDoNotReachEachOther(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
-	c.startAll()
-	s1 := c.fakeServer("s1", 1, 1)
-	c.fakeServer("s2", 1, 2)
-	c.well()
-	s1.deaf.Store(true)
-	s1.ack(c.ctx())
-	c.says(warning, "node s2 is up, but is unreachable from s1", "check the network, firewalls and MTU")
-	c.says(atRisk, "placement groups have one replica left", "repair starts when the nodes can reach each other")
-	s1.deaf.Store(false)
-	s1.ack(c.ctx())
-	c.well()
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
+		c.startAll()
+		s1 := c.fakeServer("s1", 1, 1)
+		c.fakeServer("s2", 1, 2)
+		c.well()
+		s1.deaf.Store(true)
+		s1.ack(c.ctx())
+		c.says(warning, "node s2 is up, but is unreachable from s1", "check the network, firewalls and MTU")
+		c.says(atRisk, "placement groups have one replica left", "repair starts when the nodes can reach each other")
+		s1.deaf.Store(false)
+		s1.ack(c.ctx())
+		c.well()
+	})
 }
 
 // A master that can not write its log ends, and all fill up at the same pace.
 func TestStatusTellsOfDataDirectoriesWithoutRoom(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
-	c.startAll()
-	c.fakeServer("s1", 1, 1)
-	s2 := c.fakeServer("s2", 1, 2)
-	s2.snapshot(func() { s2.room = 100 << 20 })
-	c.says(warning, "node s2 has only 100 MiB free for its data directory", "free some space")
-	s2.snapshot(func() { s2.room = 1 << 30 })
-	eventually(t, "nothing is said of it", func() bool {
-		return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "data directory") })
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
+		c.startAll()
+		c.fakeServer("s1", 1, 1)
+		s2 := c.fakeServer("s2", 1, 2)
+		s2.snapshot(func() { s2.room = 100 << 20 })
+		c.says(warning, "node s2 has only 100 MiB free for its data directory", "free some space")
+		s2.snapshot(func() { s2.room = 1 << 30 })
+		eventually(t, "nothing is said of it", func() bool {
+			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "data directory") })
+		})
 	})
 }
 
 // A clock that is wrong harms no data, but times of new files are wrong with it, and only
 // status shows why.
 func TestStatusTellsOfClocks(t *testing.T) {
-	t.Parallel()
-	wall := &wallClock{Clock: clock.Real}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Clock = 2, wall })
-	c.startAll()
-	c.fakeServer("s1", 1, 1)
-	s2 := c.fakeServer("s2", 1, 2)
-	c.well()
-	s2.snapshot(func() { s2.ahead = -time.Hour })
-	c.says(warning, "the clock of node s2 is 1h0m0s behind the cluster time", "data is safe")
-	s2.snapshot(func() { s2.ahead = 0 })
-	eventually(t, "it is right again", func() bool {
-		return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "clock") })
-	})
-	wall.off.Store(int64(time.Hour))
-	c.says(warning, "the clock of node s1 is 1h0m0s behind the cluster time", "timedatectl")
-	wall.off.Store(0)
-	eventually(t, "no warning is left", func() bool {
-		return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "clock") })
+	inBubble(t, func(t *testing.T) {
+		wall := &wallClock{Clock: clock.Real}
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Clock = 2, wall })
+		c.startAll()
+		c.fakeServer("s1", 1, 1)
+		s2 := c.fakeServer("s2", 1, 2)
+		c.well()
+		s2.snapshot(func() { s2.ahead = -time.Hour })
+		c.says(warning, "the clock of node s2 is 1h0m0s behind the cluster time", "data is safe")
+		s2.snapshot(func() { s2.ahead = 0 })
+		eventually(t, "it is right again", func() bool {
+			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "clock") })
+		})
+		wall.off.Store(int64(time.Hour))
+		c.says(warning, "the clock of node s1 is 1h0m0s behind the cluster time", "timedatectl")
+		wall.off.Store(0)
+		eventually(t, "no warning is left", func() bool {
+			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return strings.Contains(p.What, "clock") })
+		})
 	})
 }
 
 func TestADiskThatFailedOrIsNotAttachedIsNamed(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
-	c.startAll()
-	s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
-	c.well()
-	s2.report(func(d *wire.DiskInfo) { d.Error = wire.StalledPrefix + "no answer" })
-	c.says(warning, "disk 2 (/disk on s2) stalled: no answer", "the disk returns to service when it responds again")
-	if d := c.status().Disks[1]; d.State != diskStalled {
-		t.Errorf("a disk that stalls is called %q", d.State)
-	}
-	s2.report(func(d *wire.DiskInfo) { d.Error = "smoke" })
-	c.says(warning, "disk 2 (/disk on s2) failed: smoke", "ashlar disk drain 2 --wait")
-	c.says(atRisk, "16 of 16 placement groups have one replica left", "for an example: ashlar why pg 1")
-	s1.stop()
-	c.says(warning, "node s1 has been down for", "ashlar why node s1")
-	c.fakeServer("s1", 2, 3) // another disk was put in
-	c.says(warning, "disk 1 (/disk on s1) is offline, although its node is up", "ashlar why disk 1")
-	if s := c.status(); s.Disks[0].State != diskOffline {
-		t.Errorf("a disk that is not there is %+v", s.Disks[0])
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
+		c.startAll()
+		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
+		c.well()
+		s2.report(func(d *wire.DiskInfo) { d.Error = wire.StalledPrefix + "no answer" })
+		c.says(warning, "disk 2 (/disk on s2) stalled: no answer", "the disk returns to service when it responds again")
+		if d := c.status().Disks[1]; d.State != diskStalled {
+			t.Errorf("a disk that stalls is called %q", d.State)
+		}
+		s2.report(func(d *wire.DiskInfo) { d.Error = "smoke" })
+		c.says(warning, "disk 2 (/disk on s2) failed: smoke", "ashlar disk drain 2 --wait")
+		c.says(atRisk, "16 of 16 placement groups have one replica left", "for an example: ashlar why pg 1")
+		s1.stop()
+		c.says(warning, "node s1 has been down for", "ashlar why node s1")
+		c.fakeServer("s1", 2, 3) // another disk was put in
+		c.says(warning, "disk 1 (/disk on s1) is offline, although its node is up", "ashlar why disk 1")
+		if s := c.status(); s.Disks[0].State != diskOffline {
+			t.Errorf("a disk that is not there is %+v", s.Disks[0])
+		}
+	})
 }
 
 func TestANodeNotHeardOfIsNotCalledUp(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, 2*time.Second })
-	c.startAll()
-	c.fakeServer("s1", 1, 1)
-	s2 := c.fakeServer("s2", 1, 2)
-	c.well()
-	s2.cancel() // it renews no more, and its connection stands
-	c.says(degraded, "node s2 has not reported for", "the node is marked down if it does not report for")
-	c.says(warning, "node s2 has been down for", "ashlar why node s2")
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, 2*time.Second })
+		c.startAll()
+		c.fakeServer("s1", 1, 1)
+		s2 := c.fakeServer("s2", 1, 2)
+		c.well()
+		s2.cancel() // it renews no more, and its connection stands
+		c.says(degraded, "node s2 has not reported for", "the node is marked down if it does not report for")
+		c.says(warning, "node s2 has been down for", "ashlar why node s2")
+	})
 }
 
 func TestExplanationsArePagedAndRefuseWhatIsNotThere(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
-	c.startAll()
-	c.fakeServer("s1", 1, 1)
-	c.fakeServer("s2", 1, 2)
-	c.well()
-	e, err := c.explain(&wire.Explain{After: 10, LostNodes: []string{"s1", c.leader().name}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(e.Groups) != 6 || e.Groups[0].ID != 11 || e.More {
-		t.Errorf("after 10: %d groups from %d, more %v", len(e.Groups), e.Groups[0].ID, e.More)
-	}
-	l := e.Lost
-	if l.Groups != 16 || l.AtRisk != 16 || l.Homeless != 16 || l.Voters != 3 || l.Left != 2 || !l.Majority || l.HasLeader {
-		t.Errorf("the loss of s1 and of the leader: %+v", l)
-	}
-	for _, q := range []*wire.Explain{{Disk: 9}, {Node: "s9"}, {Groups: []ashlar.PGID{99}}, {LostNodes: []string{"s9"}}, {LostDisks: []ashlar.DiskID{9}}} {
-		if _, err := c.explain(q); !errors.Is(err, ashlar.NotExist) || !strings.Contains(err.Error(), "1") {
-			t.Errorf("%+v: %v", q, err)
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas = 2 })
+		c.startAll()
+		c.fakeServer("s1", 1, 1)
+		c.fakeServer("s2", 1, 2)
+		c.well()
+		e, err := c.explain(&wire.Explain{After: 10, LostNodes: []string{"s1", c.leader().name}})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		if len(e.Groups) != 6 || e.Groups[0].ID != 11 || e.More {
+			t.Errorf("after 10: %d groups from %d, more %v", len(e.Groups), e.Groups[0].ID, e.More)
+		}
+		l := e.Lost
+		if l.Groups != 16 || l.AtRisk != 16 || l.Homeless != 16 || l.Voters != 3 || l.Left != 2 || !l.Majority || l.HasLeader {
+			t.Errorf("the loss of s1 and of the leader: %+v", l)
+		}
+		for _, q := range []*wire.Explain{{Disk: 9}, {Node: "s9"}, {Groups: []ashlar.PGID{99}}, {LostNodes: []string{"s9"}}, {LostDisks: []ashlar.DiskID{9}}} {
+			if _, err := c.explain(q); !errors.Is(err, ashlar.NotExist) || !strings.Contains(err.Error(), "1") {
+				t.Errorf("%+v: %v", q, err)
+			}
+		}
+	})
 }

@@ -2,7 +2,6 @@ package master
 
 import (
 	"context"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
-	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -54,7 +52,7 @@ type fakeServer struct {
 
 func (c *cluster) fakeServer(name string, inc ashlar.Incarnation, disks ...byte) *fakeServer {
 	c.t.Helper()
-	return c.fakeServerAt(name, sockettest.Addr(c.t), inc, disks...)
+	return c.fakeServerAt(name, c.net.Addr(), inc, disks...)
 }
 
 // fakeServerAt is fakeServer where an earlier incarnation listened.
@@ -63,14 +61,14 @@ func (c *cluster) fakeServerAt(name, addr string, inc ashlar.Incarnation, disks 
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: name, Incarnation: inc, Secret: testSecret}
 	f := &fakeServer{
 		t: c.t, name: name, addr: addr, inc: inc, autoAck: true, room: 1 << 39,
-		server: rpc.NewServer(id, rpc.ServerOptions{}), client: rpc.NewClient(id, rpc.ClientOptions{}),
+		server: rpc.NewServer(id, rpc.ServerOptions{}), client: rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial}),
 		groups: map[ashlar.PGID]ashlar.Group{}, optional: map[wire.Kind]rpc.Handler{},
 	}
 	f.leader = masterconn.NewLeader(f.client, c.addrs(), clock.Real, testLogger(name))
 	for _, d := range disks {
 		f.disks = append(f.disks, wire.DiskInfo{UUID: wire.UUID{d}, Path: "/disk", Total: 100 << 30, Free: 90 << 30, Owner: uint64(inc)})
 	}
-	f.serve()
+	f.serve(&c.net)
 	ctx := c.ctx()
 	req := &wire.Register{Name: name, UUID: wire.UUID{name[0], name[1]}, Addr: f.addr, Rack: c.racks[name], Incarnation: inc, Process: inc, Disks: f.disks}
 	if err := f.leader.Call(ctx, req, &f.reg); err != nil {
@@ -85,17 +83,15 @@ func (c *cluster) fakeServerAt(name, addr string, inc ashlar.Incarnation, disks 
 	return f
 }
 
-func (f *fakeServer) serve() {
-	on := func(m wire.Message, h func(m wire.Message)) {
-		f.server.Handle(m.Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			h(r.Msg)
-			return &wire.Empty{}, nil
-		})
-	}
-	on(&wire.Cut{}, func(m wire.Message) { f.cuts = append(f.cuts, *m.(*wire.Cut)) })
-	on(&wire.DeleteLayers{}, func(m wire.Message) { f.deleted = append(f.deleted, *m.(*wire.DeleteLayers)) })
+func (f *fakeServer) serve(s sockets) {
+	f.handle((&wire.Cut{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+		f.snapshot(func() { f.cuts = append(f.cuts, *r.Msg.(*wire.Cut)) })
+		return &wire.Empty{}, nil
+	})
+	f.server.Handle((&wire.DeleteLayers{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+		f.snapshot(func() { f.deleted = append(f.deleted, *r.Msg.(*wire.DeleteLayers)) })
+		return &wire.Empty{}, nil
+	})
 	f.server.Handle((&wire.Merge{}).Kind(), func(_ context.Context, r *rpc.Request) (wire.Message, error) {
 		f.snapshot(func() { f.merged = append(f.merged, *r.Msg.(*wire.Merge)) })
 		return &wire.MergeReply{Done: true}, nil
@@ -116,7 +112,7 @@ func (f *fakeServer) serve() {
 		return &wire.Empty{}, ctx.Err()
 	})
 	f.serveSeals()
-	for _, m := range []wire.Message{&wire.GetDiskPositions{}, &wire.CheckReplica{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}} {
+	for _, m := range []wire.Message{&wire.Cut{}, &wire.GetDiskPositions{}, &wire.CheckReplica{}, &wire.SnapshotBegin{}, &wire.SnapshotData{}, &wire.SnapshotEnd{}} {
 		f.server.Handle(m.Kind(), func(ctx context.Context, r *rpc.Request) (wire.Message, error) {
 			var h rpc.Handler
 			f.snapshot(func() { h = f.optional[m.Kind()] })
@@ -126,14 +122,14 @@ func (f *fakeServer) serve() {
 			return h(ctx, r)
 		})
 	}
-	ln, err := net.Listen("tcp", f.addr)
+	ln, err := s.Listen(f.addr)
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	f.wg.Go(func() { _ = f.server.Serve(ln) })
 }
 
-// handle sets the handler of a request that is unsupported by default. Unlike
+// handle sets the handler of wire.Cut, or of a request that is unsupported by default. Unlike
 // rpc.Server.Handle, it may be called while the server runs.
 func (f *fakeServer) handle(k wire.Kind, h rpc.Handler) {
 	f.snapshot(func() { f.optional[k] = h })
@@ -251,7 +247,7 @@ func (f *fakeServer) stop() {
 // status asks the leader.
 func (c *cluster) status() *wire.Status {
 	c.t.Helper()
-	l := masterconn.NewLeader(c.clientRPC("status"), c.addrs(), clock.Real, testLogger("status"))
+	l := masterconn.NewLeader(c.observer, c.addrs(), clock.Real, testLogger("status"))
 	var r wire.StatusReply
 	if err := l.Call(c.ctx(), &wire.GetStatus{}, &r); err != nil {
 		c.t.Fatal(err)

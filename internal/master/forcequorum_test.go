@@ -5,37 +5,37 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs/errfs"
 )
 
 func TestAForcedQuorumReportsTheStepThatItIsAt(t *testing.T) {
-	t.Parallel()
-	reported := make(chan struct{})
-	c := newRoles(t, 3, func(cfg *Config) {
-		cfg.FS = errfs.Wrap(vfs.OS, func(op errfs.Op) error {
-			if strings.Contains(op.Path, stagingDir+"/scratch") { // the step before lasts until it is reported
-				select {
-				case <-reported:
-				case <-t.Context().Done():
+	inBubble(t, func(t *testing.T) {
+		reported := make(chan struct{})
+		c := newRoles(t, 3, func(cfg *Config) {
+			cfg.FS = errfs.Wrap(cfg.FS, func(op errfs.Op) error {
+				if strings.Contains(op.Path, stagingDir+"/scratch") { // the step before lasts until it is reported
+					select {
+					case <-reported:
+					case <-t.Context().Done():
+					}
 				}
-			}
-			return nil
+				return nil
+			})
 		})
-	})
-	c.down(c.names()...)
-	c.up("m1")
-	release := sync.OnceFunc(func() { close(reported) })
-	_, err := c.adminConn().ForceQuorumWithProgress(c.ctx(), "m1", func(step string, _, _ uint64) {
-		if step == "asking the chunkservers" {
-			release()
+		c.down(c.names()...)
+		c.up("m1")
+		release := sync.OnceFunc(func() { close(reported) })
+		_, err := c.adminConn().ForceQuorumWithProgress(c.ctx(), "m1", func(step string, _, _ uint64) {
+			if step == "asking the chunkservers" {
+				release()
+			}
+		})
+		c.ok(err)
+		select {
+		case <-reported:
+		default:
+			t.Error("no step of the reconciliation was reported")
 		}
+		c.wantDirs("first")
 	})
-	c.ok(err)
-	select {
-	case <-reported:
-	default:
-		t.Error("no step of the reconciliation was reported")
-	}
-	c.wantDirs("first")
 }

@@ -13,7 +13,7 @@ import (
 // many at a time, against three masters on the real disk, all in this process: what a
 // change costs the masters, whoever waits for it.
 func BenchmarkJournal(b *testing.B) {
-	c := newCluster(b, 3, func(cfg *Config) {
+	c := newBenchmarkCluster(b, 3, func(cfg *Config) {
 		cfg.Lease, cfg.Dead, cfg.ConsensusTick = LeaseDefault, DeadDefault, 0
 	})
 	c.startAll()

@@ -41,95 +41,98 @@ func (c *cluster) sweepLapsed() {
 
 // T-4.
 func TestALapsedTenantGoesWhenAnotherWantsWhatItHolds(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.startAll()
-	host, mount := c.dial("host"), c.dial("mount")
-	dir := c.makeVolume(host)
-	rival := c.take(mount, "rival", false)
-	wants := []func(ashlar.Inode) bool{
-		func(ino ashlar.Inode) bool { return c.set(mount, whole(ino, wire.Shared)) },
-		func(ino ashlar.Inode) bool {
-			var r wire.LockReply
-			c.do(mount, &wire.WaitLock{ID: 1, Lock: whole(ino, wire.Shared)}, &r)
-			return r.Granted
-		},
-		func(ino ashlar.Inode) bool {
-			var r wire.TestLockReply
-			c.do(mount, &wire.TestLock{Lock: whole(ino, wire.Shared)}, &r)
-			return !r.Found
-		},
-		func(ino ashlar.Inode) bool {
-			var denied wire.TenantAnswer
-			c.do(mount, &wire.TestShare{Inode: ino, Access: wire.ShareWrite}, &denied)
-			return !denied.Yes
-		},
-		func(ino ashlar.Inode) bool {
-			return mount.Do(rival.ctx, root, putNotes(opening(1, ino, 0)), nil) == nil
-		},
-	}
-	var files []ashlar.Inode
-	var tenants []*hosted
-	for n := range len(wants) + 1 {
-		var e wire.Entry
-		name := string(rune('a' + n))
-		c.do(host, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeFile}, &e)
-		files, tenants = append(files, e.Attr.Inode), append(tenants, c.lapsed(host, name, e.Attr.Inode))
-	}
-	c.kill(c.leader().name)
-	for n, want := range wants {
-		if !want(files[n]) || tenants[n].comesBack() {
-			t.Errorf("request %d was refused, or the lapsed tenant is still there", n)
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		host, mount := c.dial("host"), c.dial("mount")
+		dir := c.makeVolume(host)
+		rival := c.take(mount, "rival", false)
+		wants := []func(ashlar.Inode) bool{
+			func(ino ashlar.Inode) bool { return c.set(mount, whole(ino, wire.Shared)) },
+			func(ino ashlar.Inode) bool {
+				var r wire.LockReply
+				c.do(mount, &wire.WaitLock{ID: 1, Lock: whole(ino, wire.Shared)}, &r)
+				return r.Granted
+			},
+			func(ino ashlar.Inode) bool {
+				var r wire.TestLockReply
+				c.do(mount, &wire.TestLock{Lock: whole(ino, wire.Shared)}, &r)
+				return !r.Found
+			},
+			func(ino ashlar.Inode) bool {
+				var denied wire.TenantAnswer
+				c.do(mount, &wire.TestShare{Inode: ino, Access: wire.ShareWrite}, &denied)
+				return !denied.Yes
+			},
+			func(ino ashlar.Inode) bool {
+				return mount.Do(rival.ctx, root, putNotes(opening(1, ino, 0)), nil) == nil
+			},
 		}
-	}
-	c.sweepLapsed()
-	if unwanted := len(wants); !tenants[unwanted].comesBack() || c.set(mount, whole(files[unwanted], wire.Shared)) {
-		t.Error("a tenant lost a lock that nobody wanted while it had lapsed")
-	}
+		var files []ashlar.Inode
+		var tenants []*hosted
+		for n := range len(wants) + 1 {
+			var e wire.Entry
+			name := string(rune('a' + n))
+			c.do(host, &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeFile}, &e)
+			files, tenants = append(files, e.Attr.Inode), append(tenants, c.lapsed(host, name, e.Attr.Inode))
+		}
+		c.kill(c.leader().name)
+		for n, want := range wants {
+			if !want(files[n]) || tenants[n].comesBack() {
+				t.Errorf("request %d was refused, or the lapsed tenant is still there", n)
+			}
+		}
+		c.sweepLapsed()
+		if unwanted := len(wants); !tenants[unwanted].comesBack() || c.set(mount, whole(files[unwanted], wire.Shared)) {
+			t.Error("a tenant lost a lock that nobody wanted while it had lapsed")
+		}
+	})
 }
 
 func TestARequestThatAlreadyWaitsGetsTheLockOfATenantThatLapses(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	c.startAll()
-	conn := c.dial("host")
-	ino := c.makeVolume(conn)
-	x := c.take(conn, "silent", false)
-	x.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
-	waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
-	x.do(&wire.LapseTenant{Lapsed: true}, nil)
-	c.sweepLapsed()
-	ended(t, "the waiter", waiting)
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		conn := c.dial("host")
+		ino := c.makeVolume(conn)
+		x := c.take(conn, "silent", false)
+		x.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
+		waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
+		x.do(&wire.LapseTenant{Lapsed: true}, nil)
+		c.sweepLapsed()
+		ended(t, "the waiter", waiting)
+	})
 }
 
 func TestOldAndInvalidLapsesAreSwept(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	c.startAll()
-	conn := c.dial("host")
-	ino := c.makeVolume(conn)
-	old, retaken := c.take(conn, "old", false), c.take(conn, "retaken", false)
-	earlier := retaken.turn
-	retaken = c.take(conn, "retaken", false)
-	retaken.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
-	l := c.leader().master.lead.Load()
-	if err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
-		t, now := meta.Tenants(tx), l.timestamp()
-		return "lapses", errors.Join(t.Lapse(old.turn, now-int64(lapseTime)-1), t.Lapse(earlier, now)) // as a leader before 0.8.0 leaves it
-	}); err != nil {
-		t.Fatal(err)
-	}
-	if c.set(conn, whole(ino, wire.Shared)) {
-		t.Fatal("the lapse of an earlier turn cost a tenant its lock")
-	}
-	c.sweepLapsed()
-	var left bool
-	if err := l.onSnapshot(func(tx meta.Tx) error { _, left = tx.Get(key.Lapse(earlier.ID)); return nil }); err != nil || left {
-		t.Errorf("the invalid lapse is still there: %v", err)
-	}
-	if old.comesBack() || !retaken.comesBack() {
-		t.Error("the sweep removed the wrong tenant")
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		conn := c.dial("host")
+		ino := c.makeVolume(conn)
+		old, retaken := c.take(conn, "old", false), c.take(conn, "retaken", false)
+		earlier := retaken.turn
+		retaken = c.take(conn, "retaken", false)
+		retaken.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
+		l := c.leader().master.lead.Load()
+		if err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) {
+			t, now := meta.Tenants(tx), l.timestamp()
+			return "lapses", errors.Join(t.Lapse(old.turn, now-int64(lapseTime)-1), t.Lapse(earlier, now)) // as a leader before 0.8.0 leaves it
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if c.set(conn, whole(ino, wire.Shared)) {
+			t.Fatal("the lapse of an earlier turn cost a tenant its lock")
+		}
+		c.sweepLapsed()
+		var left bool
+		if err := l.onSnapshot(func(tx meta.Tx) error { _, left = tx.Get(key.Lapse(earlier.ID)); return nil }); err != nil || left {
+			t.Errorf("the invalid lapse is still there: %v", err)
+		}
+		if old.comesBack() || !retaken.comesBack() {
+			t.Error("the sweep removed the wrong tenant")
+		}
+	})
 }
 
 func TestTheMachineWithTheMostLapsedStateLosesItFirst(t *testing.T) {

@@ -17,39 +17,40 @@ import (
 )
 
 func TestUpgradedMastersCreateManyGroupsAndListThemInPages(t *testing.T) {
-	t.Parallel()
-	const nodes, disks, groups = 5, 26, 5 * 26 * placement.GroupsPerLargeDisk / 2
-	c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, time.Hour })
-	c.startAll()
-	for n := range byte(nodes) {
-		var ids []byte
-		for d := range byte(disks) {
-			ids = append(ids, 1+n*disks+d)
-		}
-		f := c.fakeServer("s"+string('1'+n), 1, ids...)
-		f.snapshot(func() {
-			for i := range f.disks {
-				f.disks[i].Total, f.disks[i].Free = 20e12, 20e12
+	inBubble(t, func(t *testing.T) {
+		const nodes, disks, groups = 5, 26, 5 * 26 * placement.GroupsPerLargeDisk / 2
+		c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, time.Hour })
+		c.startAll()
+		for n := range byte(nodes) {
+			var ids []byte
+			for d := range byte(disks) {
+				ids = append(ids, 1+n*disks+d)
 			}
+			f := c.fakeServer("s"+string('1'+n), 1, ids...)
+			f.snapshot(func() {
+				for i := range f.disks {
+					f.disks[i].Total, f.disks[i].Free = 20e12, 20e12
+				}
+			})
+		}
+		leader := masterconn.NewLeader(c.observer, c.addrs(), clock.Real, testLogger("status"))
+		conn := adminconn.New(leaderRoute{Leader: leader}, adminconn.Options{})
+		eventually(t, "all groups are created", func() bool {
+			st, err := conn.Summary(c.ctx())
+			return err == nil && len(st.Groups) == 0 && st.Pools[0].Groups == groups
 		})
-	}
-	leader := masterconn.NewLeader(c.clientRPC("status"), c.addrs(), clock.Real, testLogger("status"))
-	conn := adminconn.New(leaderRoute{Leader: leader}, adminconn.Options{})
-	eventually(t, "all groups are created", func() bool {
-		st, err := conn.Summary(c.ctx())
-		return err == nil && len(st.Groups) == 0 && st.Pools[0].Groups == groups
+		paged, err := conn.Status(c.ctx())
+		if err != nil {
+			t.Fatal(err)
+		}
+		whole := c.status() // as earlier releases ask
+		if len(paged.Groups) != groups || len(whole.Groups) != groups || paged.Groups[groups-1].ID != whole.Groups[groups-1].ID {
+			t.Errorf("the pages have %d groups, and the whole status %d", len(paged.Groups), len(whole.Groups))
+		}
+		if err := leader.Call(c.ctx(), &wire.GetGroups{}, &wire.GroupsReply{}); ashlar.KindOf(err) != ashlar.TooBig {
+			t.Errorf("asking for all groups at once: %v", err)
+		}
 	})
-	paged, err := conn.Status(c.ctx())
-	if err != nil {
-		t.Fatal(err)
-	}
-	whole := c.status() // as earlier releases ask
-	if len(paged.Groups) != groups || len(whole.Groups) != groups || paged.Groups[groups-1].ID != whole.Groups[groups-1].ID {
-		t.Errorf("the pages have %d groups, and the whole status %d", len(paged.Groups), len(whole.Groups))
-	}
-	if err := leader.Call(c.ctx(), &wire.GetGroups{}, &wire.GroupsReply{}); ashlar.KindOf(err) != ashlar.TooBig {
-		t.Errorf("asking for all groups at once: %v", err)
-	}
 }
 
 // leaderRoute sends reads to the leader.

@@ -27,13 +27,9 @@ func (c *cluster) holder(name string) *holder {
 	c.t.Helper()
 	h := &holder{c: c, held: map[ashlar.Inode]ashlar.LeaseMode{}, recalled: map[ashlar.Inode]ashlar.LeaseMode{}}
 	cl := c.clientRPC(name)
-	conn, err := masterconn.Dial(c.ctx(), masterconn.Config{
-		RPC: cl, Masters: c.addrs(), Name: name, Logger: testLogger(name), Leases: h.leases, OnRecall: h.recall,
+	conn := c.dialConfig(masterconn.Config{
+		RPC: cl, Name: name, Leases: h.leases, OnRecall: h.recall,
 	})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { cl.Close() })
 	h.Conn, h.rpc = conn, cl
 	return h
 }
@@ -118,19 +114,20 @@ func leased(t *testing.T) (c *cluster, h *holder, other *masterconn.Conn, dir as
 // What a holder may have written is with the leader before others are told of
 // the file, and the holder may go on reading.
 func TestALookAtAFileWaitsForItsWriter(t *testing.T) {
-	t.Parallel()
-	c, h, other, dir, file := leased(t)
-	var seen wire.Entry
-	looking := c.begin(other, &wire.Lookup{Parent: dir, Name: "f"}, &seen)
-	eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
-	pending(t, "the look-up", looking)
-	c.do(h.Conn, &wire.Commit{Inode: file.Attr.Inode, Layer: file.Object.Layer, Gen: file.Object.Gen, Size: 77}, &wire.Entry{})
-	h.give(file.Attr.Inode, ashlar.LeaseShared, true)
-	ended(t, "the look-up", looking)
-	if seen.Attr.Size != 77 {
-		t.Errorf("size %d, want what was committed", seen.Attr.Size)
-	}
-	c.do(other, &wire.GetAttr{Inode: file.Attr.Inode}, &seen) // shared leases stand in nobody's way
+	inBubble(t, func(t *testing.T) {
+		c, h, other, dir, file := leased(t)
+		var seen wire.Entry
+		looking := c.begin(other, &wire.Lookup{Parent: dir, Name: "f"}, &seen)
+		eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
+		pending(t, "the look-up", looking)
+		c.do(h.Conn, &wire.Commit{Inode: file.Attr.Inode, Layer: file.Object.Layer, Gen: file.Object.Gen, Size: 77}, &wire.Entry{})
+		h.give(file.Attr.Inode, ashlar.LeaseShared, true)
+		ended(t, "the look-up", looking)
+		if seen.Attr.Size != 77 {
+			t.Errorf("size %d, want what was committed", seen.Attr.Size)
+		}
+		c.do(other, &wire.GetAttr{Inode: file.Attr.Inode}, &seen) // shared leases stand in nobody's way
+	})
 }
 
 // asked returns what is recalled now.
@@ -146,35 +143,37 @@ func (h *holder) asked() map[ashlar.Inode]ashlar.LeaseMode {
 
 // A name is in nobody's cache when it is changed, nor is what it led to.
 func TestAChangeWaitsForWhoMayHaveItCached(t *testing.T) {
-	t.Parallel()
-	c, h, other, dir, _ := leased(t)
-	d := h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755})
-	if h.held[dir] != ashlar.LeaseShared {
-		t.Fatal("no lease on the directory of a name that was made")
-	}
-	h.ask(ashlar.LeaseShared, &wire.Make{Parent: d.Attr.Inode, Name: "own", Type: ashlar.TypeDir, Mode: 0o755}) // it does not wait for itself
-	var gone wire.Entry
-	removing := c.begin(other, &wire.Rename{OldParent: dir, OldName: "d", NewParent: dir, NewName: "e"}, &gone)
-	h.give(dir, ashlar.LeaseNone, false)
-	pending(t, "before all is returned", removing)
-	h.give(d.Attr.Inode, ashlar.LeaseNone, false)
-	ended(t, "the rename", removing)
+	inBubble(t, func(t *testing.T) {
+		c, h, other, dir, _ := leased(t)
+		d := h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755})
+		if h.held[dir] != ashlar.LeaseShared {
+			t.Fatal("no lease on the directory of a name that was made")
+		}
+		h.ask(ashlar.LeaseShared, &wire.Make{Parent: d.Attr.Inode, Name: "own", Type: ashlar.TypeDir, Mode: 0o755}) // it does not wait for itself
+		var gone wire.Entry
+		removing := c.begin(other, &wire.Rename{OldParent: dir, OldName: "d", NewParent: dir, NewName: "e"}, &gone)
+		h.give(dir, ashlar.LeaseNone, false)
+		pending(t, "before all is returned", removing)
+		h.give(d.Attr.Inode, ashlar.LeaseNone, false)
+		ended(t, "the rename", removing)
+	})
 }
 
 // I-7: a lost session's lease goes when it is fenced.
 func TestALostSessionsLeaseGoesOnceItIsFenced(t *testing.T) {
-	t.Parallel()
-	c, h, other, dir, file := leased(t)
-	var e wire.Entry
-	changing := c.begin(other, &wire.SetAttr{Inode: file.Attr.Inode, Valid: wire.SetMode, Mode: 0o600}, &e)
-	eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
-	began := time.Now()
-	h.vanish()
-	ended(t, "the change", changing)
-	if waited := time.Since(began); waited < c.leader().master.cfg.Lease/2 {
-		t.Errorf("changed %v after the holder fell silent: its lease still held", waited)
-	}
-	c.do(other, &wire.Lookup{Parent: dir, Name: "f"}, &e)
+	inBubble(t, func(t *testing.T) {
+		c, h, other, dir, file := leased(t)
+		var e wire.Entry
+		changing := c.begin(other, &wire.SetAttr{Inode: file.Attr.Inode, Valid: wire.SetMode, Mode: 0o600}, &e)
+		eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
+		began := time.Now()
+		h.vanish()
+		ended(t, "the change", changing)
+		if waited := time.Since(began); waited < c.leader().master.cfg.Lease/2 {
+			t.Errorf("changed %v after the holder fell silent: its lease still held", waited)
+		}
+		c.do(other, &wire.Lookup{Parent: dir, Name: "f"}, &e)
+	})
 }
 
 // vanish lets the holder fall silent, as a killed process does.
@@ -183,64 +182,68 @@ func (h *holder) vanish() { h.rpc.Close() }
 // A new leader does nothing that an unknown lease might stand against before
 // every session has said what it holds; and what was said is recalled.
 func TestLeasesOutliveALeaderChange(t *testing.T) {
-	t.Parallel()
-	c, h, other, _, file := leased(t)
-	c.kill(c.leader().name)
-	var e wire.Entry
-	changing := c.begin(other, &wire.SetAttr{Inode: file.Attr.Inode, Valid: wire.SetMode, Mode: 0o600}, &e)
-	h.give(file.Attr.Inode, ashlar.LeaseNone, false)
-	ended(t, "the change", changing)
-	if h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: ashlar.LeaseExclusive}).Attr.Mode != 0o600 {
-		t.Error("the lease came without the change")
-	}
+	inBubble(t, func(t *testing.T) {
+		c, h, other, _, file := leased(t)
+		c.kill(c.leader().name)
+		var e wire.Entry
+		changing := c.begin(other, &wire.SetAttr{Inode: file.Attr.Inode, Valid: wire.SetMode, Mode: 0o600}, &e)
+		h.give(file.Attr.Inode, ashlar.LeaseNone, false)
+		ended(t, "the change", changing)
+		if h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: ashlar.LeaseExclusive}).Attr.Mode != 0o600 {
+			t.Error("the lease came without the change")
+		}
+	})
 }
 
 // A lease that is asked for waits for others', and for changes under way.
 func TestALeaseIsWaitedFor(t *testing.T) {
-	t.Parallel()
-	c, h, _, _, file := leased(t)
-	second := c.holder("second")
-	var e wire.Entry
-	asking := c.begin(second.Conn, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: ashlar.LeaseExclusive}, &e)
-	h.give(file.Attr.Inode, ashlar.LeaseNone, false)
-	ended(t, "the lease", asking)
-	if e.Lease != ashlar.LeaseExclusive {
-		t.Errorf("a lease that is %v", e.Lease)
-	}
+	inBubble(t, func(t *testing.T) {
+		c, h, _, _, file := leased(t)
+		second := c.holder("second")
+		var e wire.Entry
+		asking := c.begin(second.Conn, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: ashlar.LeaseExclusive}, &e)
+		h.give(file.Attr.Inode, ashlar.LeaseNone, false)
+		ended(t, "the lease", asking)
+		if e.Lease != ashlar.LeaseExclusive {
+			t.Errorf("a lease that is %v", e.Lease)
+		}
+	})
 }
 
 // Who has a file open that has lost its name may get leases on it, although the
 // leader may not know that it is open.
 func TestALeaseOnAFileWithoutANameIsGiven(t *testing.T) {
-	t.Parallel()
-	c, h, _, dir, file := leased(t)
-	c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
-	second := c.holder("second")
-	looking := c.begin(second.Conn, &wire.Lookup{Parent: dir, Name: "f"}, new(wire.Entry))
-	h.give(file.Attr.Inode, ashlar.LeaseShared, false)
-	ended(t, "the look", looking)
-	var e wire.Entry
-	removing := c.begin(h.Conn, &wire.Remove{Parent: dir, Name: "f"}, &e)
-	second.give(file.Attr.Inode, ashlar.LeaseNone, false)
-	second.give(dir, ashlar.LeaseNone, false)
-	ended(t, "the removal", removing)
-	h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: ashlar.LeaseExclusive})
+	inBubble(t, func(t *testing.T) {
+		c, h, _, dir, file := leased(t)
+		c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
+		second := c.holder("second")
+		looking := c.begin(second.Conn, &wire.Lookup{Parent: dir, Name: "f"}, new(wire.Entry))
+		h.give(file.Attr.Inode, ashlar.LeaseShared, false)
+		ended(t, "the look", looking)
+		var e wire.Entry
+		removing := c.begin(h.Conn, &wire.Remove{Parent: dir, Name: "f"}, &e)
+		second.give(file.Attr.Inode, ashlar.LeaseNone, false)
+		second.give(dir, ashlar.LeaseNone, false)
+		ended(t, "the removal", removing)
+		h.ask(ashlar.LeaseExclusive, &wire.AcquireLease{Inode: file.Attr.Inode, Mode: ashlar.LeaseExclusive})
+	})
 }
 
 // A file without a name stays for who may have it open under a lease.
 func TestAFileStaysForItsLeaseholder(t *testing.T) {
-	t.Parallel()
-	c, h, other, dir, file := leased(t)
-	c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
-	var e wire.Entry
-	removing := c.begin(other, &wire.Remove{Parent: dir, Name: "f"}, &e)
-	h.give(dir, ashlar.LeaseNone, false)
-	h.give(file.Attr.Inode, ashlar.LeaseNone, true) // it is open there again, which nobody knew
-	ended(t, "the removal", removing)
-	c.do(h.Conn, &wire.GetAttr{Inode: file.Attr.Inode}, &e)
-	c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
-	eventually(t, "it is gone", func() bool {
-		return ashlar.KindOf(other.Do(c.ctx(), root, &wire.GetAttr{Inode: file.Attr.Inode}, &e)) == ashlar.Stale
+	inBubble(t, func(t *testing.T) {
+		c, h, other, dir, file := leased(t)
+		c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
+		var e wire.Entry
+		removing := c.begin(other, &wire.Remove{Parent: dir, Name: "f"}, &e)
+		h.give(dir, ashlar.LeaseNone, false)
+		h.give(file.Attr.Inode, ashlar.LeaseNone, true) // it is open there again, which nobody knew
+		ended(t, "the removal", removing)
+		c.do(h.Conn, &wire.GetAttr{Inode: file.Attr.Inode}, &e)
+		c.do(h.Conn, &wire.Release{Inodes: []ashlar.Inode{file.Attr.Inode}}, nil)
+		eventually(t, "it is gone", func() bool {
+			return ashlar.KindOf(other.Do(c.ctx(), root, &wire.GetAttr{Inode: file.Attr.Inode}, &e)) == ashlar.Stale
+		})
 	})
 }
 
@@ -248,23 +251,24 @@ func TestAFileStaysForItsLeaseholder(t *testing.T) {
 // newer connection may be held and open again since: what was sent through the
 // older one comes too late, wherever in this leader it was held up.
 func TestWhatWasReturnedThroughAnOldConnectionStays(t *testing.T) {
-	t.Parallel()
-	c, h, _, _, file := leased(t)
-	l := c.leader().master.lead.Load()
-	l.sessMu.Lock()
-	old := l.sessions[h.Session()].generation - 1
-	l.sessMu.Unlock()
-	ino := file.Attr.Inode
-	late := &wire.Operation{Session: h.Session(), Generation: old, Body: &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: ino}}}}
-	if _, err := l.returnLeases(late); ashlar.KindOf(err) != ashlar.NoSession {
-		t.Errorf("a late return: %v", err)
-	}
-	if _, err := l.release(late, &wire.Release{Inodes: []ashlar.Inode{ino}}); ashlar.KindOf(err) != ashlar.NoSession {
-		t.Errorf("a late release: %v", err)
-	}
-	if !l.leases.Holds(ino) || !l.opens.OpenElsewhere(ino, 0) {
-		t.Error("the lease is returned, or the file closed")
-	}
+	inBubble(t, func(t *testing.T) {
+		c, h, _, _, file := leased(t)
+		l := c.leader().master.lead.Load()
+		l.sessMu.Lock()
+		old := l.sessions[h.Session()].generation - 1
+		l.sessMu.Unlock()
+		ino := file.Attr.Inode
+		late := &wire.Operation{Session: h.Session(), Generation: old, Body: &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: ino}}}}
+		if _, err := l.returnLeases(late); ashlar.KindOf(err) != ashlar.NoSession {
+			t.Errorf("a late return: %v", err)
+		}
+		if _, err := l.release(late, &wire.Release{Inodes: []ashlar.Inode{ino}}); ashlar.KindOf(err) != ashlar.NoSession {
+			t.Errorf("a late release: %v", err)
+		}
+		if !l.leases.Holds(ino) || !l.opens.OpenElsewhere(ino, 0) {
+			t.Error("the lease is returned, or the file closed")
+		}
+	})
 }
 
 // raise has a lease made exclusive.
@@ -282,115 +286,119 @@ func (h *holder) raise(ino ashlar.Inode) {
 
 // A file may be made, opened and unlinked before the leader hears of any of that.
 func TestAFileThatWasUnlinkedWhileOpenComesWithItsJournal(t *testing.T) {
-	t.Parallel()
-	c, h, _, dir, _ := leased(t)
-	var numbers wire.ReserveInodesReply
-	c.do(h.Conn, &wire.ReserveInodes{Inode: dir, N: 100}, &numbers)
-	h.raise(dir)
-	for _, closed := range []ashlar.Inode{0, numbers.First + 2} {
-		ino := max(numbers.First, closed)
-		var r wire.JournalReply
-		c.do(h.Conn, &wire.Journal{List: []wire.Journaled{
-			{At: time.Now().UnixNano(), Inode: ino, Body: &wire.Make{Parent: dir, Name: "x", Type: ashlar.TypeFile, Mode: 0o644, Exclusive: true}},
-			{At: time.Now().UnixNano(), Inode: ino, Closed: closed, Body: &wire.Remove{Parent: dir, Name: "x"}},
-		}}, &r)
-		err := h.Do(c.ctx(), root, &wire.GetAttr{Inode: ino}, new(wire.Entry))
-		if gone := ashlar.KindOf(err) == ashlar.Stale; gone != (closed != 0) || r.Results[1].Gone != gone {
-			t.Errorf("closed: %v, and then: %v, %+v", closed != 0, err, r.Results)
+	inBubble(t, func(t *testing.T) {
+		c, h, _, dir, _ := leased(t)
+		var numbers wire.ReserveInodesReply
+		c.do(h.Conn, &wire.ReserveInodes{Inode: dir, N: 100}, &numbers)
+		h.raise(dir)
+		for _, closed := range []ashlar.Inode{0, numbers.First + 2} {
+			ino := max(numbers.First, closed)
+			var r wire.JournalReply
+			c.do(h.Conn, &wire.Journal{List: []wire.Journaled{
+				{At: time.Now().UnixNano(), Inode: ino, Body: &wire.Make{Parent: dir, Name: "x", Type: ashlar.TypeFile, Mode: 0o644, Exclusive: true}},
+				{At: time.Now().UnixNano(), Inode: ino, Closed: closed, Body: &wire.Remove{Parent: dir, Name: "x"}},
+			}}, &r)
+			err := h.Do(c.ctx(), root, &wire.GetAttr{Inode: ino}, new(wire.Entry))
+			if gone := ashlar.KindOf(err) == ashlar.Stale; gone != (closed != 0) || r.Results[1].Gone != gone {
+				t.Errorf("closed: %v, and then: %v, %+v", closed != 0, err, r.Results)
+			}
 		}
-	}
+	})
 }
 
 // Names that a client has changed under its lease on their directory are known to
 // the leader before it answers anybody about them, that there is none included.
 func TestALookAtADirectoryWaitsForWhoChangesIt(t *testing.T) {
-	t.Parallel()
-	c, h, other, dir, _ := leased(t)
-	var numbers wire.ReserveInodesReply
-	c.do(h.Conn, &wire.ReserveInodes{Inode: dir, N: 100}, &numbers)
-	for name, ask := range map[string]wire.Message{
-		"looked up": &wire.Lookup{Parent: dir, Name: "looked up"}, "counted": &wire.GetAttr{Inode: dir},
-		"removed": &wire.Remove{Parent: dir, Name: "removed", Dir: true},
-	} {
-		if h.held[dir] == ashlar.LeaseNone {
-			h.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: dir})
+	inBubble(t, func(t *testing.T) {
+		c, h, other, dir, _ := leased(t)
+		var numbers wire.ReserveInodesReply
+		c.do(h.Conn, &wire.ReserveInodes{Inode: dir, N: 100}, &numbers)
+		for name, ask := range map[string]wire.Message{
+			"looked up": &wire.Lookup{Parent: dir, Name: "looked up"}, "counted": &wire.GetAttr{Inode: dir},
+			"removed": &wire.Remove{Parent: dir, Name: "removed", Dir: true},
+		} {
+			if h.held[dir] == ashlar.LeaseNone {
+				h.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: dir})
+			}
+			h.raise(dir)
+			asking := c.begin(other, ask, new(wire.Entry))
+			eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
+			pending(t, "the answer", asking)
+			var r wire.JournalReply
+			c.do(h.Conn, &wire.Journal{List: []wire.Journaled{{
+				At: time.Now().UnixNano(), Inode: numbers.First,
+				Body: &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeDir, Mode: 0o755, Exclusive: true},
+			}}}, &r)
+			if r.Results[0].What != ashlar.Other {
+				t.Fatal("the change is refused:", r.Results[0].What)
+			}
+			if wire.Changes(ask) {
+				h.give(dir, ashlar.LeaseNone, false)
+				h.give(numbers.First, ashlar.LeaseNone, false) // who has made it has it leased
+			} else {
+				h.give(dir, ashlar.LeaseShared, false)
+			}
+			if _, shown := ask.(*wire.Lookup); shown {
+				h.give(numbers.First, ashlar.LeaseShared, false)
+			}
+			ended(t, "the answer", asking)
+			numbers.First += 2
 		}
-		h.raise(dir)
-		asking := c.begin(other, ask, new(wire.Entry))
-		eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
-		pending(t, "the answer", asking)
-		var r wire.JournalReply
-		c.do(h.Conn, &wire.Journal{List: []wire.Journaled{{
-			At: time.Now().UnixNano(), Inode: numbers.First,
-			Body: &wire.Make{Parent: dir, Name: name, Type: ashlar.TypeDir, Mode: 0o755, Exclusive: true},
-		}}}, &r)
-		if r.Results[0].What != ashlar.Other {
-			t.Fatal("the change is refused:", r.Results[0].What)
-		}
-		if wire.Changes(ask) {
-			h.give(dir, ashlar.LeaseNone, false)
-			h.give(numbers.First, ashlar.LeaseNone, false) // who has made it has it leased
-		} else {
-			h.give(dir, ashlar.LeaseShared, false)
-		}
-		if _, shown := ask.(*wire.Lookup); shown {
-			h.give(numbers.First, ashlar.LeaseShared, false)
-		}
-		ended(t, "the answer", asking)
-		numbers.First += 2
-	}
+	})
 }
 
 // The leader must not refuse a directory as not empty whose last name a client has just removed.
 func TestARefusalOfAFullDirectoryWaitsForWhoChangesIt(t *testing.T) {
-	t.Parallel()
-	c, h, other, dir, _ := leased(t)
-	mkdir := func(parent ashlar.Inode, name string) ashlar.Inode {
-		return h.ask(ashlar.LeaseShared, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
-	}
-	for _, how := range []string{"rmdir", "rename"} {
-		parent := mkdir(dir, how)
-		full, empty := mkdir(parent, "full"), mkdir(parent, "empty")
-		last := mkdir(full, "last")
-		c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: parent}, {Inode: empty}}}, nil)
-		m := wire.Message(&wire.Remove{Parent: parent, Name: "full", Dir: true})
-		if how == "rename" {
-			m = &wire.Rename{OldParent: parent, OldName: "empty", NewParent: parent, NewName: "full"}
+	inBubble(t, func(t *testing.T) {
+		c, h, other, dir, _ := leased(t)
+		mkdir := func(parent ashlar.Inode, name string) ashlar.Inode {
+			return h.ask(ashlar.LeaseShared, &wire.Make{Parent: parent, Name: name, Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
 		}
-		h.raise(full)
-		ctx, done := c.ctx(), make(chan error, 1)
-		go func() { done <- other.Do(ctx, root, m, new(wire.Entry)) }()
-		eventually(t, "the lease is recalled", func() bool { return len(h.asked())+len(done) > 0 })
-		pending(t, "the answer", done)
-		c.do(h.Conn, &wire.Remove{Parent: full, Name: "last", Dir: true}, new(wire.Entry))
-		c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: last}}}, nil)
-		h.give(full, ashlar.LeaseShared, false)
-		h.give(full, ashlar.LeaseNone, false) // for the change, which can now be made
-		if err := <-done; err != nil {
-			t.Errorf("%s of the emptied directory: %v", how, err)
+		for _, how := range []string{"rmdir", "rename"} {
+			parent := mkdir(dir, how)
+			full, empty := mkdir(parent, "full"), mkdir(parent, "empty")
+			last := mkdir(full, "last")
+			c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: parent}, {Inode: empty}}}, nil)
+			m := wire.Message(&wire.Remove{Parent: parent, Name: "full", Dir: true})
+			if how == "rename" {
+				m = &wire.Rename{OldParent: parent, OldName: "empty", NewParent: parent, NewName: "full"}
+			}
+			h.raise(full)
+			ctx, done := c.ctx(), make(chan error, 1)
+			go func() { done <- other.Do(ctx, root, m, new(wire.Entry)) }()
+			eventually(t, "the lease is recalled", func() bool { return len(h.asked())+len(done) > 0 })
+			pending(t, "the answer", done)
+			c.do(h.Conn, &wire.Remove{Parent: full, Name: "last", Dir: true}, new(wire.Entry))
+			c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: last}}}, nil)
+			h.give(full, ashlar.LeaseShared, false)
+			h.give(full, ashlar.LeaseNone, false) // for the change, which can now be made
+			if err := <-done; err != nil {
+				t.Errorf("%s of the emptied directory: %v", how, err)
+			}
 		}
-	}
+	})
 }
 
 // Its times and links are told with the name of a directory, too, by whoever asks for
 // that: a name that is looked up, listed, or renamed to itself.
 func TestWhatLeadsToADirectoryWaitsForWhoChangesIt(t *testing.T) {
-	t.Parallel()
-	c, h, other, dir, _ := leased(t)
-	dir = h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "parent", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
-	d := h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
-	c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: dir}}}, nil)
-	for _, ask := range []struct{ m, reply wire.Message }{
-		{&wire.Lookup{Parent: dir, Name: "d"}, new(wire.Entry)},
-		{&wire.Readdir{Inode: dir, Plus: true}, new(wire.ReaddirReply)},
-		{&wire.Rename{OldParent: dir, OldName: "d", NewParent: dir, NewName: "d"}, new(wire.Entry)},
-	} {
-		h.raise(d)
-		ctx, done := c.ctx(), make(chan error, 1)
-		go func() { done <- other.Do(ctx, root, ask.m, ask.reply) }()
-		eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
-		pending(t, "the answer", done)
-		h.give(d, ashlar.LeaseShared, false)
-		ended(t, "the answer", done)
-	}
+	inBubble(t, func(t *testing.T) {
+		c, h, other, dir, _ := leased(t)
+		dir = h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "parent", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
+		d := h.ask(ashlar.LeaseShared, &wire.Make{Parent: dir, Name: "d", Type: ashlar.TypeDir, Mode: 0o755}).Attr.Inode
+		c.do(h.Conn, &wire.ReturnLeases{Leases: []wire.HeldLease{{Inode: dir}}}, nil)
+		for _, ask := range []struct{ m, reply wire.Message }{
+			{&wire.Lookup{Parent: dir, Name: "d"}, new(wire.Entry)},
+			{&wire.Readdir{Inode: dir, Plus: true}, new(wire.ReaddirReply)},
+			{&wire.Rename{OldParent: dir, OldName: "d", NewParent: dir, NewName: "d"}, new(wire.Entry)},
+		} {
+			h.raise(d)
+			ctx, done := c.ctx(), make(chan error, 1)
+			go func() { done <- other.Do(ctx, root, ask.m, ask.reply) }()
+			eventually(t, "the lease is recalled", func() bool { return len(h.asked()) > 0 })
+			pending(t, "the answer", done)
+			h.give(d, ashlar.LeaseShared, false)
+			ended(t, "the answer", done)
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ashlarfs/ashlar"
@@ -14,7 +15,8 @@ import (
 
 // sampleHeap starts to sample allocations. It returns a function that estimates
 // the live heap without Pebble's memtables and block cache. Those have their own
-// limits, and a memtable doubles for good whenever a flush is late.
+// limits, and a memtable doubles for good whenever a flush is late. The estimate
+// also omits the in-memory disk.
 func sampleHeap(t *testing.T) (inUse func() uint64) {
 	const rate = 4096 // the mean number of bytes between two samples
 	old := runtime.MemProfileRate
@@ -30,7 +32,7 @@ func sampleHeap(t *testing.T) (inUse func() uint64) {
 		}
 		var total float64
 		for _, r := range records[:n] {
-			if r.InUseObjects() == 0 || allocatedIn(r.Stack(), "/pebble/v2/internal/manual.") {
+			if r.InUseObjects() == 0 || allocatedIn(r.Stack(), "/pebble/v2/internal/manual.") || allocatedIn(r.Stack(), "/sys/vfs.") {
 				continue
 			}
 			size := float64(r.InUseBytes() / r.InUseObjects())
@@ -54,65 +56,69 @@ func allocatedIn(stack []uintptr, pkg string) bool {
 // A master keeps nothing in memory for files that were created and removed.
 // Its heap grows until the log is truncated, and then returns to its old size.
 func TestMemoryDoesNotGrowWithWhatWasDone(t *testing.T) {
-	const (
-		files  = 1024    // at once
-		rounds = 8       // for one minimum; the log is truncated several times in them
-		more   = 2 << 20 // allows for log entries and the buffers of a compaction
-	)
-	inUse := sampleHeap(t)
-	c := newCluster(t, 1, func(cfg *Config) { cfg.SnapshotThresholdBytes = 256 << 10 })
-	c.startAll()
-	server := c.fakeServer("s1", 1, 1)
-	conn := c.dial("client")
-	root := c.makeVolume(conn)
-	c.makeFile(conn, root, "first")
-	do := func(body, reply wire.Message) {
-		t.Helper()
-		if err := conn.Do(t.Context(), ashlar.Cred{}, body, reply); err != nil {
-			t.Fatal(err)
-		}
-	}
-	journal := func(body func(k int) (ashlar.Inode, wire.Message)) {
-		t.Helper()
-		for done := 0; done < files; done += wire.JournalMax {
-			m, r := &wire.Journal{}, new(wire.JournalReply)
-			for k := done; k < min(files, done+wire.JournalMax); k++ {
-				ino, change := body(k)
-				m.List = append(m.List, wire.Journaled{At: time.Now().UnixNano(), Inode: ino, Body: change})
+	inBubble(t, func(t *testing.T) {
+		const (
+			files  = 1024    // at once
+			rounds = 8       // for one minimum; the log is truncated several times in them
+			more   = 2 << 20 // allows for log entries and the buffers of a compaction
+		)
+		inUse := sampleHeap(t)
+		c := newCluster(t, 1, func(cfg *Config) { cfg.SnapshotThresholdBytes = 256 << 10 })
+		c.startAll()
+		server := c.fakeServer("s1", 1, 1)
+		conn := c.dial("client")
+		root := c.makeVolume(conn)
+		c.makeFile(conn, root, "first")
+		do := func(body, reply wire.Message) {
+			t.Helper()
+			if err := conn.Do(t.Context(), ashlar.Cred{}, body, reply); err != nil {
+				t.Fatal(err)
 			}
-			do(m, r)
-			for k := range r.Results {
-				if r.Results[k].What != ashlar.Other {
-					t.Fatalf("%+v: %v", m.List[k], r.Results[k].What)
+		}
+		journal := func(body func(k int) (ashlar.Inode, wire.Message)) {
+			t.Helper()
+			for done := 0; done < files; done += wire.JournalMax {
+				m, r := &wire.Journal{}, new(wire.JournalReply)
+				for k := done; k < min(files, done+wire.JournalMax); k++ {
+					ino, change := body(k)
+					m.List = append(m.List, wire.Journaled{At: time.Now().UnixNano(), Inode: ino, Body: change})
+				}
+				do(m, r)
+				for k := range r.Results {
+					if r.Results[k].What != ashlar.Other {
+						t.Fatalf("%+v: %v", m.List[k], r.Results[k].What)
+					}
 				}
 			}
 		}
-	}
-	least := func() uint64 {
-		out := uint64(math.MaxUint64)
-		for range rounds {
-			var r wire.ReserveInodesReply
-			do(&wire.ReserveInodes{Inode: root, N: 2 * files}, &r)
-			inode := func(k int) ashlar.Inode { return r.First + 2*ashlar.Inode(k) }
-			name := func(k int) string { return fmt.Sprintf("f%06d", k) }
-			journal(func(k int) (ashlar.Inode, wire.Message) {
-				return inode(k), &wire.Make{Parent: root, Name: name(k), Type: ashlar.TypeFile, Mode: 0o644, Exclusive: true}
-			})
-			journal(func(k int) (ashlar.Inode, wire.Message) {
-				return inode(k), &wire.Remove{Parent: root, Name: name(k)}
-			})
-			server.mu.Lock()
-			server.deleted = nil // it notes what it was asked for
-			server.mu.Unlock()
-			out = min(out, inUse())
+		least := func() uint64 {
+			out := uint64(math.MaxUint64)
+			for range rounds {
+				var r wire.ReserveInodesReply
+				do(&wire.ReserveInodes{Inode: root, N: 2 * files}, &r)
+				inode := func(k int) ashlar.Inode { return r.First + 2*ashlar.Inode(k) }
+				name := func(k int) string { return fmt.Sprintf("f%06d", k) }
+				journal(func(k int) (ashlar.Inode, wire.Message) {
+					return inode(k), &wire.Make{Parent: root, Name: name(k), Type: ashlar.TypeFile, Mode: 0o644, Exclusive: true}
+				})
+				journal(func(k int) (ashlar.Inode, wire.Message) {
+					return inode(k), &wire.Remove{Parent: root, Name: name(k)}
+				})
+				server.mu.Lock()
+				server.deleted = nil // it notes what it was asked for
+				server.mu.Unlock()
+				<-time.After(time.Second) // for background work
+				synctest.Wait()
+				out = min(out, inUse())
+			}
+			return out
 		}
-		return out
-	}
-	least() // caches and pools are filled
-	was := least()
-	now := least()
-	t.Logf("%d KiB, %d KiB after %d more changes", was>>10, now>>10, 2*files*rounds)
-	if now > was+more {
-		t.Errorf("%d bytes are in use, %d were before %d files were made and removed", now, was, files*rounds)
-	}
+		least() // caches and pools are filled
+		was := least()
+		now := least()
+		t.Logf("%d KiB, %d KiB after %d more changes", was>>10, now>>10, 2*files*rounds)
+		if now > was+more {
+			t.Errorf("%d bytes are in use, %d were before %d files were made and removed", now, was, files*rounds)
+		}
+	})
 }

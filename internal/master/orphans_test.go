@@ -38,29 +38,31 @@ func (c *cluster) orphansLeft() int {
 }
 
 func TestOrphansOfALostSessionStayUntilTheirClientClosesThem(t *testing.T) {
-	t.Parallel()
-	c, orphans := pausedWithOrphans(t, time.Hour)
-	c.kill("m1")
-	c.start(c.peers[0])
-	back := c.dial("back")
-	eventually(t, "every session has said hello", c.leader().master.lead.Load().opens.complete)
-	if n := c.orphansLeft(); n != len(orphans) {
-		t.Fatalf("%d of %d orphans are left", n, len(orphans))
-	}
-	for _, ino := range orphans {
-		c.do(back, &wire.Open{Inode: ino}, &wire.Entry{})
-	}
-	if n := c.orphansLeft(); n != len(orphans) {
-		t.Fatalf("%d of %d open orphans are left", n, len(orphans))
-	}
-	c.do(back, &wire.Release{Inodes: orphans}, nil)
-	if n := c.orphansLeft(); n != 0 {
-		t.Errorf("%d orphans are left after their close", n)
-	}
+	inBubble(t, func(t *testing.T) {
+		c, orphans := pausedWithOrphans(t, time.Hour)
+		c.kill("m1")
+		c.start(c.peers[0])
+		back := c.dial("back")
+		eventually(t, "every session has said hello", c.leader().master.lead.Load().opens.complete)
+		if n := c.orphansLeft(); n != len(orphans) {
+			t.Fatalf("%d of %d orphans are left", n, len(orphans))
+		}
+		for _, ino := range orphans {
+			c.do(back, &wire.Open{Inode: ino}, &wire.Entry{})
+		}
+		if n := c.orphansLeft(); n != len(orphans) {
+			t.Fatalf("%d of %d open orphans are left", n, len(orphans))
+		}
+		c.do(back, &wire.Release{Inodes: orphans}, nil)
+		if n := c.orphansLeft(); n != 0 {
+			t.Errorf("%d orphans are left after their close", n)
+		}
+	})
 }
 
 func TestOrphansOfALostSessionAreRemovedAfterTheGraceTime(t *testing.T) {
-	t.Parallel()
-	c, _ := pausedWithOrphans(t, 100*time.Millisecond)
-	eventually(t, "the orphans are removed", func() bool { return c.orphansLeft() == 0 })
+	inBubble(t, func(t *testing.T) {
+		c, _ := pausedWithOrphans(t, 100*time.Millisecond)
+		eventually(t, "the orphans are removed", func() bool { return c.orphansLeft() == 0 })
+	})
 }

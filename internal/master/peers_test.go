@@ -1,12 +1,10 @@
 package master
 
 import (
-	"os"
 	"slices"
 	"sync/atomic"
 	"testing"
 
-	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
@@ -36,68 +34,71 @@ func (c *roles) awaitVoters(names ...string) {
 
 // The masters that were added later know only the first master's new address, and that knows no other.
 func TestMastersFindEachOtherAtNewAddresses(t *testing.T) {
-	t.Parallel()
-	c := newRoles(t, 1, nil)
-	c.tune = func(cfg *Config) { cfg.Masters = cfg.Masters[:1] }
-	for _, name := range []string{"m2", "m3"} {
-		c.peers = append(c.peers, Peer{name, sockettest.Addr(t)})
-		c.ask(&wire.AddMaster{Name: name, Addr: c.peer(name).Addr})
-		c.up(name)
-	}
-	c.awaitVoters(c.names()...)
-	c.mkdir("before")
-	c.down(c.names()...)
-	for i := range c.peers {
-		c.peers[i].Addr = sockettest.Addr(t)
-	}
-	c.up(c.names()...)
-	c.awaitVoters(c.names()...)
-	c.wantDirs("before")
+	inBubble(t, func(t *testing.T) {
+		c := newRoles(t, 1, nil)
+		c.tune = func(cfg *Config) { cfg.Masters = cfg.Masters[:1] }
+		for _, name := range []string{"m2", "m3"} {
+			c.peers = append(c.peers, Peer{name, c.net.Addr()})
+			c.ask(&wire.AddMaster{Name: name, Addr: c.peer(name).Addr})
+			c.up(name)
+		}
+		c.awaitVoters(c.names()...)
+		c.mkdir("before")
+		c.down(c.names()...)
+		for i := range c.peers {
+			c.peers[i].Addr = c.net.Addr()
+		}
+		c.up(c.names()...)
+		c.awaitVoters(c.names()...)
+		c.wantDirs("before")
+	})
 }
 
 func TestAMasterThatWasRemovedWhileDownSetsItsFilesAsideAndRejoins(t *testing.T) {
-	t.Parallel()
-	c := newRoles(t, 3, nil)
-	c.down("m3")
-	c.ask(&wire.RemoveMaster{Name: "m3"})
-	c.up("m3")
-	c.awaitProblem("m3", wire.RiskMasterWaiting, "ashlar node add m3 "+c.peer("m3").Addr)
-	if _, err := os.Stat(c.path("m3", replacedDir, LogDir)); err != nil {
-		t.Error(err)
-	}
-	c.ask(&wire.AddMaster{Name: "m3", Addr: c.peer("m3").Addr})
-	c.awaitVoters(c.names()...)
+	inBubble(t, func(t *testing.T) {
+		c := newRoles(t, 3, nil)
+		c.down("m3")
+		c.ask(&wire.RemoveMaster{Name: "m3"})
+		c.up("m3")
+		c.awaitProblem("m3", wire.RiskMasterWaiting, "ashlar node add m3 "+c.peer("m3").Addr)
+		if _, err := c.fs.Stat(c.path("m3", replacedDir, LogDir)); err != nil {
+			t.Error(err)
+		}
+		c.ask(&wire.AddMaster{Name: "m3", Addr: c.peer("m3").Addr})
+		c.awaitVoters(c.names()...)
+	})
 }
 
 func TestAnEmptyMasterAtAnotherAddressDoesNotTakeOverAMember(t *testing.T) {
-	t.Parallel()
-	c := newRoles(t, 3, nil)
-	c.down("m3")
-	c.ok(os.RemoveAll(c.path("m3")))
-	c.peers[2].Addr = sockettest.Addr(t)
-	c.up("m3")
-	c.awaitProblem("m3", wire.RiskMasterWaiting, "ashlar node remove m3 --role master")
-	c.ask(&wire.RemoveMaster{Name: "m3"})
-	c.ask(&wire.AddMaster{Name: "m3", Addr: c.peer("m3").Addr})
-	c.awaitVoters(c.names()...)
+	inBubble(t, func(t *testing.T) {
+		c := newRoles(t, 3, nil)
+		c.down("m3")
+		c.wipe("m3")
+		c.peers[2].Addr = c.net.Addr()
+		c.up("m3")
+		c.awaitProblem("m3", wire.RiskMasterWaiting, "ashlar node remove m3 --role master")
+		c.ask(&wire.RemoveMaster{Name: "m3"})
+		c.ask(&wire.AddMaster{Name: "m3", Addr: c.peer("m3").Addr})
+		c.awaitVoters(c.names()...)
+	})
 }
 
 func TestAnIdleSessionLearnsOfNewMasters(t *testing.T) {
-	t.Parallel()
-	c := newRoles(t, 1, nil)
-	var known atomic.Pointer[[]string]
-	conn, err := masterconn.Dial(c.ctx(), masterconn.Config{
-		RPC: c.clientRPC("idle"), Masters: c.addrs(), Name: "idle", OnMasters: func(masters []string) { known.Store(&masters) },
-	})
-	c.ok(err)
-	defer func() { c.ok(conn.Close(c.ctx(), false)) }()
-	if known.Load() == nil {
-		t.Fatal("Dial returned before it had reported the masters")
-	}
-	addr := sockettest.Addr(t)
-	c.ask(&wire.AddMaster{Name: "m2", Addr: addr})
-	eventually(t, "the session knows m2", func() bool {
-		return slices.Contains(*known.Load(), "m2="+addr) && slices.Contains(conn.Leader().Masters(), addr)
+	inBubble(t, func(t *testing.T) {
+		c := newRoles(t, 1, nil)
+		var known atomic.Pointer[[]string]
+		conn := c.dialConfig(masterconn.Config{
+			RPC: c.clientRPC("idle"), Name: "idle", OnMasters: func(masters []string) { known.Store(&masters) },
+		})
+		defer func() { c.ok(conn.Close(c.ctx(), false)) }()
+		if known.Load() == nil {
+			t.Fatal("Dial returned before it had reported the masters")
+		}
+		addr := c.net.Addr()
+		c.ask(&wire.AddMaster{Name: "m2", Addr: addr})
+		eventually(t, "the session knows m2", func() bool {
+			return slices.Contains(*known.Load(), "m2="+addr) && slices.Contains(conn.Leader().Masters(), addr)
+		})
 	})
 }
 

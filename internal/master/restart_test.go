@@ -43,83 +43,84 @@ func inSync(f *fakeServer) (n int) {
 // is on the other, which must not leave the in-sync sets for the sake of one
 // that merely was not missed yet. I-5
 func TestTheLastCopyStaysWhenAllWereKilledAndOneIsLost(t *testing.T) {
-	t.Parallel()
-	c, addrs := killedTogether(t, 800*time.Millisecond)
-	s1 := c.fakeServerAt("s1", addrs[0], 2, 1)
-	eventually(t, "it serves every group", func() bool { return inSync(s1) == 16 })
+	inBubble(t, func(t *testing.T) {
+		c, addrs := killedTogether(t, 800*time.Millisecond)
+		s1 := c.fakeServerAt("s1", addrs[0], 2, 1)
+		eventually(t, "it serves every group", func() bool { return inSync(s1) == 16 })
+	})
 }
 
 func TestNodesThatWereKilledTogetherDoNotWaitForEachOther(t *testing.T) {
-	t.Parallel()
-	c, addrs := killedTogether(t, time.Hour)
-	done := make(chan *fakeServer, 2)
-	go func() { done <- c.fakeServerAt("s1", addrs[0], 2, 1) }()
-	go func() { done <- c.fakeServerAt("s2", addrs[1], 2, 2) }()
-	<-done
-	<-done
-	eventually(t, "all is redundant again", func() bool { return c.status().Redundant })
+	inBubble(t, func(t *testing.T) {
+		c, addrs := killedTogether(t, time.Hour)
+		done := make(chan *fakeServer, 2)
+		go func() { done <- c.fakeServerAt("s1", addrs[0], 2, 1) }()
+		go func() { done <- c.fakeServerAt("s2", addrs[1], 2, 2) }()
+		<-done
+		<-done
+		eventually(t, "all is redundant again", func() bool { return c.status().Redundant })
+	})
 }
 
 // A member beside which another serves leaves the in-sync set at its restart,
 // as ever, and does not wait.
 func TestARestartBesideALiveMemberIsNotDelayed(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, time.Hour })
-	c.startAll()
-	s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
-	s2.autoAck = false
-	eventually(t, "all is redundant", func() bool { s := c.status(); return s.Redundant && len(s.Groups) == 16 })
-	s1.stop()
-	s1 = c.fakeServerAt("s1", s1.addr, 2, 1)
-	if n := inSync(s1); n != 0 {
-		t.Fatalf("in-sync in %d groups at once", n)
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas, cfg.Dead = 2, time.Hour })
+		c.startAll()
+		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
+		s2.autoAck = false
+		eventually(t, "all is redundant", func() bool { s := c.status(); return s.Redundant && len(s.Groups) == 16 })
+		s1.stop()
+		s1 = c.fakeServerAt("s1", s1.addr, 2, 1)
+		if n := inSync(s1); n != 0 {
+			t.Fatalf("in-sync in %d groups at once", n)
+		}
+	})
 }
 
 // What was served by processes that ended together, as a gateway's images, goes to the next at
 // once, too: their successors have their directories.
 func TestSessionsOfProcessesThatWereKilledTogetherAreLostAtOnce(t *testing.T) {
-	t.Parallel()
-	c, addrs := killedTogether(t, time.Hour)
-	lost := make(chan struct{})
-	conn, err := masterconn.Dial(c.ctx(), masterconn.Config{
-		RPC: c.clientRPC("gateway"), Masters: c.addrs(), Name: "gateway", Process: 1, OnLost: sync.OnceFunc(func() { close(lost) }),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close(c.ctx(), false) }()
-	done := make(chan *fakeServer, 2)
-	go func() { done <- c.fakeServerAt("s1", addrs[0], 2, 1) }()
-	go func() { done <- c.fakeServerAt("s2", addrs[1], 2, 2) }()
-	<-done
-	<-done
-	eventually(t, "it is lost", func() bool {
-		select {
-		case <-lost:
-			return true
-		default:
-			return false
-		}
+	inBubble(t, func(t *testing.T) {
+		c, addrs := killedTogether(t, time.Hour)
+		lost := make(chan struct{})
+		c.dialConfig(masterconn.Config{
+			RPC: c.clientRPC("gateway"), Name: "gateway", Process: 1, OnLost: sync.OnceFunc(func() { close(lost) }),
+		})
+		done := make(chan *fakeServer, 2)
+		go func() { done <- c.fakeServerAt("s1", addrs[0], 2, 1) }()
+		go func() { done <- c.fakeServerAt("s2", addrs[1], 2, 2) }()
+		<-done
+		<-done
+		eventually(t, "it is lost", func() bool {
+			select {
+			case <-lost:
+				return true
+			default:
+				return false
+			}
+		})
 	})
 }
 
 // A disk is numbered anew while its node goes on. When it is put back to what it had been
 // in between it is told which number it had reached.
 func TestTheMastersHearOfADisksNumberWhileItsNodeGoesOn(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
-	c.startAll()
-	s1 := c.fakeServer("s1", 1, 1)
-	last := wire.Life{N: 5, Nonce: 3}
-	s1.report(func(d *wire.DiskInfo) { d.Life = last })
-	eventually(t, "its number is known", func() bool {
-		v, err := c.leader().master.lead.Load().current()
-		return err == nil && v.Disks[1].Life == last
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
+		c.startAll()
+		s1 := c.fakeServer("s1", 1, 1)
+		last := wire.Life{N: 5, Nonce: 3}
+		s1.report(func(d *wire.DiskInfo) { d.Life = last })
+		eventually(t, "its number is known", func() bool {
+			v, err := c.leader().master.lead.Load().current()
+			return err == nil && v.Disks[1].Life == last
+		})
+		s1.stop()
+		s1 = c.fakeServerAt("s1", s1.addr, 2, 1)
+		if got := s1.reg.Lives; len(got) != 1 || got[0] != last {
+			t.Errorf("it is told %+v, want %+v", got, last)
+		}
 	})
-	s1.stop()
-	s1 = c.fakeServerAt("s1", s1.addr, 2, 1)
-	if got := s1.reg.Lives; len(got) != 1 || got[0] != last {
-		t.Errorf("it is told %+v, want %+v", got, last)
-	}
 }

@@ -2,9 +2,10 @@ package master
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ashlarfs/ashlar"
+	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -22,7 +24,6 @@ import (
 type roles struct {
 	*cluster
 	running map[string]*runningRole
-	asker   *rpc.Client
 	conn    *masterconn.Conn
 	root    ashlar.Inode
 }
@@ -52,7 +53,6 @@ func (f *firewall) Accept() (net.Conn, error) {
 // newStoppedRoles returns a cluster of n masters that have never run.
 func newStoppedRoles(t *testing.T, n int, tune func(*Config)) *roles {
 	c := &roles{cluster: newCluster(t, n, tune), running: map[string]*runningRole{}}
-	c.asker = c.clientRPC("asker")
 	t.Cleanup(func() { c.down(c.names()...) })
 	return c
 }
@@ -85,9 +85,9 @@ func (c *roles) up(names ...string) {
 	for _, name := range names {
 		p := c.peer(name)
 		id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: name, Incarnation: 1, Secret: testSecret}
-		server, client := rpc.NewServer(id, rpc.ServerOptions{}), rpc.NewClient(id, rpc.ClientOptions{})
+		server, client := rpc.NewServer(id, rpc.ServerOptions{}), rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
 		cfg := Config{
-			Name: name, Addr: p.Addr, Cluster: testCluster, Secret: testSecret, Dir: c.path(name),
+			Name: name, Addr: p.Addr, Cluster: testCluster, Secret: testSecret, FS: c.fs, Dir: c.path(name),
 			Masters: slices.Clone(c.peers), Server: server, RPC: client, Logger: testLogger(name),
 			Lease: 600 * time.Millisecond, Dead: 800 * time.Millisecond, Renew: 100 * time.Millisecond,
 			ConsensusTick: 20 * time.Millisecond, Replicas: 1,
@@ -97,7 +97,7 @@ func (c *roles) up(names ...string) {
 		}
 		r, err := Start(cfg)
 		c.ok(err)
-		ln, err := net.Listen("tcp", p.Addr)
+		ln, err := c.net.Listen(p.Addr)
 		c.ok(err)
 		served, wall := make(chan error, 1), &firewall{Listener: ln}
 		go func() { served <- server.Serve(wall) }()
@@ -135,26 +135,50 @@ func (c *roles) path(name string, elem ...string) string {
 // file returns the last file of a master's directory that matches a pattern.
 func (c *roles) file(name, pattern string) string {
 	c.t.Helper()
-	found, err := filepath.Glob(c.path(name, pattern))
-	if err != nil || len(found) == 0 {
-		c.t.Fatalf("%s has no %s: %v", name, pattern, err)
+	for _, file := range slices.Backward(c.tree(c.path(name))) {
+		matches, err := filepath.Match(c.path(name, pattern), file)
+		if c.ok(err); matches {
+			return file
+		}
 	}
-	return found[len(found)-1]
+	c.t.Fatalf("%s has no %s", name, pattern)
+	return ""
+}
+
+// tree returns a path and all paths below it, parents first.
+func (c *roles) tree(path string) []string {
+	paths := []string{path}
+	names, _ := c.fs.List(path) // fails for a regular file
+	for _, name := range names {
+		paths = append(paths, c.tree(filepath.Join(path, name))...)
+	}
+	return paths
 }
 
 // backup copies the directory of a stopped master and returns a function that restores it.
 func (c *roles) backup(name string) (restore func()) {
-	copied := filepath.Join(c.t.TempDir(), name)
-	c.ok(os.CopyFS(copied, os.DirFS(c.path(name))))
+	paths, saved := c.tree(c.path(name)), c.fs.(*vfs.Mem).KillClone()
 	return func() {
-		c.ok(os.RemoveAll(c.path(name)))
-		c.ok(os.Rename(copied, c.path(name)))
+		c.wipe(name)
+		for _, path := range paths {
+			info, err := saved.Stat(path)
+			if c.ok(err); info.IsDir() {
+				c.ok(c.fs.MkdirAll(path))
+				continue
+			}
+			from, err := saved.Open(path)
+			c.ok(err)
+			to, err := c.fs.Create(path)
+			c.ok(err)
+			_, err = io.Copy(io.NewOffsetWriter(to, 0), io.NewSectionReader(from, 0, info.Size()))
+			c.ok(errors.Join(err, from.Close(), to.Close()))
+		}
 	}
 }
 
 func (c *roles) flipBit(file string, off int64) {
 	c.t.Helper()
-	f, err := os.OpenFile(file, os.O_RDWR, 0)
+	f, err := c.fs.Open(file)
 	c.ok(err)
 	defer f.Close()
 	b := []byte{0}
@@ -194,7 +218,7 @@ func (c *roles) leaderFirst() []string {
 
 func (c *roles) state(name string) *wire.MasterState {
 	st := new(wire.MasterState)
-	_ = c.asker.Call(c.ctx(), c.peer(name).Addr, &wire.GetMasterState{}, st) // a stopped master has the zero state
+	_ = c.observer.Call(c.ctx(), c.peer(name).Addr, &wire.GetMasterState{}, st) // a stopped master has the zero state
 	return st
 }
 

@@ -37,71 +37,72 @@ func lastLosses(q *wire.SealGroups, loss ashlar.Epoch) *wire.SealGroupsReply {
 }
 
 func TestASealSyncsEveryReplicaOrSaysWhyItCannot(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
-	c.startAll()
-	s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
-	eventually(t, "all is redundant", func() bool { s := c.status(); return s.Redundant && len(s.Groups) == 16 })
-	l := c.leader().master.lead.Load()
-	v, err := l.current()
-	if err != nil {
-		t.Fatal(err)
-	}
-	seal := func() error {
-		s, err := l.beginSeal(v.Groups[0].Pool)
-		if err != nil {
-			return err
-		}
-		return s.finish(c.ctx(), 1, 1)
-	}
-	both := func(m wire.Message, h rpc.Handler) {
-		s1.handle(m.Kind(), h)
-		s2.handle(m.Kind(), h)
-	}
-	fails := func(kind ashlar.Kind, text string) {
-		t.Helper()
-		if err := seal(); !errors.Is(err, kind) || !strings.Contains(err.Error(), text) {
-			t.Errorf("the seal returns %v, want %v with %q", err, kind, text)
-		}
-	}
-
-	var mu sync.Mutex
-	synced, largest := map[wire.GroupOnDisk]bool{}, 0
-	both(&wire.SyncReplicas{}, func(_ context.Context, r *rpc.Request) (wire.Message, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		list := r.Msg.(*wire.SyncReplicas).Replicas
-		largest = max(largest, len(list))
-		for _, x := range list {
-			synced[x] = true
-		}
-		return &wire.Empty{}, nil
-	})
-	err = seal()
-	mu.Lock()
-	if err != nil || len(synced) != 32 || largest != 16 {
-		t.Errorf("the seal synced %d replicas, at most %d in a request: %v", len(synced), largest, err)
-	}
-	mu.Unlock()
-
-	both(&wire.SealGroups{}, func(_ context.Context, r *rpc.Request) (wire.Message, error) {
-		return lastLosses(r.Msg.(*wire.SealGroups), 1000), nil
-	})
-	fails(ashlar.NotReady, "may have lost unsynced writes")
-	both(&wire.SealGroups{}, nil)
-
-	s2.handle((&wire.SyncReplicas{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return nil, ashlar.Unsupported })
-	fails(ashlar.Unsupported, "node s2 runs a release before 0.10.0")
-
-	s2.stop()
-	if err := seal(); err != nil {
-		t.Errorf("the seal fails with one node down: %v", err)
-	}
-
-	s1.stop()
-	eventually(t, "both nodes are down", func() bool {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Replicas = 2 })
+		c.startAll()
+		s1, s2 := c.fakeServer("s1", 1, 1), c.fakeServer("s2", 1, 2)
+		eventually(t, "all is redundant", func() bool { s := c.status(); return s.Redundant && len(s.Groups) == 16 })
+		l := c.leader().master.lead.Load()
 		v, err := l.current()
-		return err == nil && !v.Serves(1) && !v.Serves(2)
+		if err != nil {
+			t.Fatal(err)
+		}
+		seal := func() error {
+			s, err := l.beginSeal(v.Groups[0].Pool)
+			if err != nil {
+				return err
+			}
+			return s.finish(c.ctx(), 1, 1)
+		}
+		both := func(m wire.Message, h rpc.Handler) {
+			s1.handle(m.Kind(), h)
+			s2.handle(m.Kind(), h)
+		}
+		fails := func(kind ashlar.Kind, text string) {
+			t.Helper()
+			if err := seal(); !errors.Is(err, kind) || !strings.Contains(err.Error(), text) {
+				t.Errorf("the seal returns %v, want %v with %q", err, kind, text)
+			}
+		}
+
+		var mu sync.Mutex
+		synced, largest := map[wire.GroupOnDisk]bool{}, 0
+		both(&wire.SyncReplicas{}, func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+			mu.Lock()
+			defer mu.Unlock()
+			list := r.Msg.(*wire.SyncReplicas).Replicas
+			largest = max(largest, len(list))
+			for _, x := range list {
+				synced[x] = true
+			}
+			return &wire.Empty{}, nil
+		})
+		err = seal()
+		mu.Lock()
+		if err != nil || len(synced) != 32 || largest != 16 {
+			t.Errorf("the seal synced %d replicas, at most %d in a request: %v", len(synced), largest, err)
+		}
+		mu.Unlock()
+
+		both(&wire.SealGroups{}, func(_ context.Context, r *rpc.Request) (wire.Message, error) {
+			return lastLosses(r.Msg.(*wire.SealGroups), 1000), nil
+		})
+		fails(ashlar.NotReady, "may have lost unsynced writes")
+		both(&wire.SealGroups{}, nil)
+
+		s2.handle((&wire.SyncReplicas{}).Kind(), func(context.Context, *rpc.Request) (wire.Message, error) { return nil, ashlar.Unsupported })
+		fails(ashlar.Unsupported, "node s2 runs a release before 0.10.0")
+
+		s2.stop()
+		if err := seal(); err != nil {
+			t.Errorf("the seal fails with one node down: %v", err)
+		}
+
+		s1.stop()
+		eventually(t, "both nodes are down", func() bool {
+			v, err := l.current()
+			return err == nil && !v.Serves(1) && !v.Serves(2)
+		})
+		fails(ashlar.IO, "no in-sync replica in service")
 	})
-	fails(ashlar.IO, "no in-sync replica in service")
 }

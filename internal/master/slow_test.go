@@ -37,34 +37,35 @@ func (f *fakeServer) reportLinks(slow func(peer string) bool) {
 }
 
 func TestANodeWithASlowLinkStopsBeingPrimaryUnderEveryLeader(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas, cfg.Lease, cfg.Dead = 2, time.Minute, 2*time.Minute })
-	c.startAll()
-	for i, name := range []string{"s1", "s2", "s3"} {
-		c.fakeServer(name, 1, byte(i+1)).reportSlowLink("s2")
-	}
-	a := c.administrator()
-	a.Problem(wire.RiskLinkSlow, "node s2 has a slow network link: a round trip takes 40.0 ms, compared with 1.0 ms .*\n.*: ashlar node drain s2$")
-	eventually(t, "s2 is the primary of no group", func() bool {
-		return !slices.ContainsFunc(c.status().Groups, func(g wire.GroupStatus) bool {
-			return slices.ContainsFunc(g.Members, func(m wire.MemberStatus) bool { return m.Primary && m.Node == "s2" })
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(cfg *Config) { cfg.Replicas, cfg.Lease, cfg.Dead = 2, time.Minute, 2*time.Minute })
+		c.startAll()
+		for i, name := range []string{"s1", "s2", "s3"} {
+			c.fakeServer(name, 1, byte(i+1)).reportSlowLink("s2")
+		}
+		a := c.administrator()
+		a.Problem(wire.RiskLinkSlow, "node s2 has a slow network link: a round trip takes 40.0 ms, compared with 1.0 ms .*\n.*: ashlar node drain s2$")
+		eventually(t, "s2 is the primary of no group", func() bool {
+			return !slices.ContainsFunc(c.status().Groups, func(g wire.GroupStatus) bool {
+				return slices.ContainsFunc(g.Members, func(m wire.MemberStatus) bool { return m.Primary && m.Node == "s2" })
+			})
 		})
-	})
 
-	c.stop(c.leader().name)
-	l, err := c.leader().master.leader()
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the new leader has compared the reports", func() bool { return l.slow.latest.Load() != nil })
-	if got := l.slow.current().findings; len(got) != 1 || got[0].Node != "s2" {
-		t.Fatalf("the new leader begins with the findings %+v", got)
-	}
+		c.stop(c.leader().name)
+		l, err := c.leader().master.leader()
+		if err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the new leader has compared the reports", func() bool { return l.slow.latest.Load() != nil })
+		if got := l.slow.current().findings; len(got) != 1 || got[0].Node != "s2" {
+			t.Fatalf("the new leader begins with the findings %+v", got)
+		}
 
-	c.do(c.dial("admin"), &wire.SetNode{Name: "s2", Drain: true}, nil)
-	eventually(t, "the drained node is no longer reported as slow", func() bool {
-		return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return p.Kind == wire.RiskLinkSlow })
+		c.do(c.dial("admin"), &wire.SetNode{Name: "s2", Drain: true}, nil)
+		eventually(t, "the drained node is no longer reported as slow", func() bool {
+			return !slices.ContainsFunc(c.status().Problems, func(p wire.Risk) bool { return p.Kind == wire.RiskLinkSlow })
+		})
+		c.start(c.peers[slices.IndexFunc(c.peers, func(p Peer) bool { return c.nodes[p.Name] == nil })])
+		a.Healthy(wire.RiskDiskDrained)
 	})
-	c.start(c.peers[slices.IndexFunc(c.peers, func(p Peer) bool { return c.nodes[p.Name] == nil })])
-	a.Healthy(wire.RiskDiskDrained)
 }

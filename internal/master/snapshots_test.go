@@ -30,60 +30,62 @@ func (h *holder) makeWritten(dir ashlar.Inode, name string) *wire.Entry {
 
 // I-14: a snapshot has what a writer had buffered, and the writer's next lease is on another layer.
 func TestASnapshotWaitsForWritersAndThenFreezesTheirFiles(t *testing.T) {
-	t.Parallel()
-	c, admin, v := snapshotCluster(t)
-	writer, reader := c.holder("writer"), c.holder("reader")
-	f := writer.makeWritten(v.Root, "f")
-	ino := f.Attr.Inode
-	var s wire.VolumeSnapshot
-	taking := c.begin(admin, &wire.CreateSnapshot{Volume: v.ID}, &s)
-	writer.awaitRecall(ino)
-	c.do(writer.Conn, &wire.Commit{Inode: ino, Layer: f.Object.Layer, Gen: f.Object.Gen, Size: 77}, &wire.Entry{})
-	pending(t, "the snapshot", taking)
-	writer.give(ino, ashlar.LeaseShared, true)
-	ended(t, "the snapshot", taking)
+	inBubble(t, func(t *testing.T) {
+		c, admin, v := snapshotCluster(t)
+		writer, reader := c.holder("writer"), c.holder("reader")
+		f := writer.makeWritten(v.Root, "f")
+		ino := f.Attr.Inode
+		var s wire.VolumeSnapshot
+		taking := c.begin(admin, &wire.CreateSnapshot{Volume: v.ID}, &s)
+		writer.awaitRecall(ino)
+		c.do(writer.Conn, &wire.Commit{Inode: ino, Layer: f.Object.Layer, Gen: f.Object.Gen, Size: 77}, &wire.Entry{})
+		pending(t, "the snapshot", taking)
+		writer.give(ino, ashlar.LeaseShared, true)
+		ended(t, "the snapshot", taking)
 
-	past := reader.ask(ashlar.LeaseShared, &wire.Lookup{Parent: s.Root, Name: "f"})
-	if past.Attr.Size != 77 || past.Object.Layer != f.Object.Layer {
-		t.Fatalf("the snapshot has %d bytes in layer %d", past.Attr.Size, past.Object.Layer)
-	}
-	writer.ask(ashlar.LeaseShared, &wire.Open{Inode: ino, Write: true})
-	var raised wire.RaiseLeasesReply
-	if c.do(writer.Conn, &wire.RaiseLeases{Inodes: []ashlar.Inode{ino}}, &raised); len(raised.Inodes) > 0 {
-		t.Fatal("a client of an earlier release may write to the snapshot's layer")
-	}
+		past := reader.ask(ashlar.LeaseShared, &wire.Lookup{Parent: s.Root, Name: "f"})
+		if past.Attr.Size != 77 || past.Object.Layer != f.Object.Layer {
+			t.Fatalf("the snapshot has %d bytes in layer %d", past.Attr.Size, past.Object.Layer)
+		}
+		writer.ask(ashlar.LeaseShared, &wire.Open{Inode: ino, Write: true})
+		var raised wire.RaiseLeasesReply
+		if c.do(writer.Conn, &wire.RaiseLeases{Inodes: []ashlar.Inode{ino}}, &raised); len(raised.Inodes) > 0 {
+			t.Fatal("a client of an earlier release may write to the snapshot's layer")
+		}
 
-	var live wire.Entry
-	acquiring := c.begin(writer.Conn, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}, &live)
-	reader.awaitRecall(past.Attr.Inode) // it has cached the layer
-	reader.give(past.Attr.Inode, ashlar.LeaseNone, false)
-	ended(t, "the lease request", acquiring)
-	past = reader.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: past.Attr.Inode})
-	if live.Lease != ashlar.LeaseExclusive || live.Object.Layer == f.Object.Layer || past.Object.Layer != live.Object.Layer+1 {
-		t.Fatalf("lease %v on layer %d; the snapshot has layer %d", live.Lease, live.Object.Layer, past.Object.Layer)
-	}
+		var live wire.Entry
+		acquiring := c.begin(writer.Conn, &wire.AcquireLease{Inode: ino, Mode: ashlar.LeaseExclusive}, &live)
+		reader.awaitRecall(past.Attr.Inode) // it has cached the layer
+		reader.give(past.Attr.Inode, ashlar.LeaseNone, false)
+		ended(t, "the lease request", acquiring)
+		past = reader.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: past.Attr.Inode})
+		if live.Lease != ashlar.LeaseExclusive || live.Object.Layer == f.Object.Layer || past.Object.Layer != live.Object.Layer+1 {
+			t.Fatalf("lease %v on layer %d; the snapshot has layer %d", live.Lease, live.Object.Layer, past.Object.Layer)
+		}
+	})
 }
 
 // A client with a lease would read deleted data as zeros.
 func TestADeletedSnapshotIsFreedAfterItsLeasesAreReturned(t *testing.T) {
-	t.Parallel()
-	c, admin, v := snapshotCluster(t)
-	c.makeFile(admin, v.Root, "f")
-	var s wire.VolumeSnapshot
-	c.do(admin, &wire.CreateSnapshot{Volume: v.ID, Temporary: true}, &s)
-	reader := c.holder("reader")
-	reader.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: s.Root})
-	c.do(admin, &wire.DeleteSnapshot{Volume: v.ID, ID: s.ID}, &wire.Empty{})
-	reader.awaitRecall(s.Root)
-	var list wire.SnapshotList
-	if c.do(admin, &wire.ListSnapshots{Volume: v.ID}, &list); list.Deleting != 1 || len(list.List) != 0 {
-		t.Fatalf("%+v", list)
-	}
-	reader.give(s.Root, ashlar.LeaseNone, false)
-	c.awaitNoSnapshots(v.ID)
-	if err := admin.Do(c.ctx(), ashlar.Cred{}, &wire.GetAttr{Inode: s.Root}, &wire.Entry{}); !errors.Is(err, ashlar.Stale) {
-		t.Fatal(err)
-	}
+	inBubble(t, func(t *testing.T) {
+		c, admin, v := snapshotCluster(t)
+		c.makeFile(admin, v.Root, "f")
+		var s wire.VolumeSnapshot
+		c.do(admin, &wire.CreateSnapshot{Volume: v.ID, Temporary: true}, &s)
+		reader := c.holder("reader")
+		reader.ask(ashlar.LeaseShared, &wire.GetAttr{Inode: s.Root})
+		c.do(admin, &wire.DeleteSnapshot{Volume: v.ID, ID: s.ID}, &wire.Empty{})
+		reader.awaitRecall(s.Root)
+		var list wire.SnapshotList
+		if c.do(admin, &wire.ListSnapshots{Volume: v.ID}, &list); list.Deleting != 1 || len(list.List) != 0 {
+			t.Fatalf("%+v", list)
+		}
+		reader.give(s.Root, ashlar.LeaseNone, false)
+		c.awaitNoSnapshots(v.ID)
+		if err := admin.Do(c.ctx(), ashlar.Cred{}, &wire.GetAttr{Inode: s.Root}, &wire.Entry{}); !errors.Is(err, ashlar.Stale) {
+			t.Fatal(err)
+		}
+	})
 }
 
 func (c *cluster) awaitNoSnapshots(volume ashlar.VolumeID) {
@@ -95,17 +97,18 @@ func (c *cluster) awaitNoSnapshots(volume ashlar.VolumeID) {
 }
 
 func TestTemporaryAndUnfinishedSnapshotsAreDeleted(t *testing.T) {
-	t.Parallel()
-	c, _, v := snapshotCluster(t)
-	copier := c.dial("copier")
-	c.do(copier, &wire.CreateSnapshot{Volume: v.ID, Temporary: true}, &wire.VolumeSnapshot{})
-	l := c.leader().master.lead.Load()
-	id, _, err := l.beginSnapshot(c.ctx(), &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}, Pool: 1})
-	if id == 0 || err != nil {
-		t.Fatal(id, err)
-	}
-	if err := copier.Close(c.ctx(), true); err != nil {
-		t.Fatal(err)
-	}
-	c.awaitNoSnapshots(v.ID)
+	inBubble(t, func(t *testing.T) {
+		c, _, v := snapshotCluster(t)
+		copier := c.dial("copier")
+		c.do(copier, &wire.CreateSnapshot{Volume: v.ID, Temporary: true}, &wire.VolumeSnapshot{})
+		l := c.leader().master.lead.Load()
+		id, _, err := l.beginSnapshot(c.ctx(), &namespace.NeedSnapshot{CreateSnapshot: wire.CreateSnapshot{Volume: v.ID}, Pool: 1})
+		if id == 0 || err != nil {
+			t.Fatal(id, err)
+		}
+		if err := copier.Close(c.ctx(), true); err != nil {
+			t.Fatal(err)
+		}
+		c.awaitNoSnapshots(v.ID)
+	})
 }

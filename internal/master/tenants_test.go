@@ -61,108 +61,111 @@ func (c *cluster) free(conn *masterconn.Conn, id ashlar.SessionID) <-chan error 
 
 // I-7, T-1.
 func TestATenantPassesOnOnceItsHostIsFenced(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.startAll()
-	server := c.fakeServer("s1", 1, 1)
-	server.snapshot(func() { server.autoAck = false })
-	conn := c.dial("next")
-	ino := c.makeVolume(conn)
-	var first *hosted
-	lost := c.abandoned("lost", func(gone *masterconn.Conn) {
-		first = c.take(gone, "one", false)
-		first.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
-	})
-	free := c.free(conn, first.turn.ID)
-	eventually(t, "the chunkserver is told of the fence", func() (ok bool) {
-		server.snapshot(func() {
-			ok = slices.ContainsFunc(server.watched.Fences, func(f wire.Fence) bool { return f.Session == lost })
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		server := c.fakeServer("s1", 1, 1)
+		server.snapshot(func() { server.autoAck = false })
+		conn := c.dial("next")
+		ino := c.makeVolume(conn)
+		var first *hosted
+		lost := c.abandoned("lost", func(gone *masterconn.Conn) {
+			first = c.take(gone, "one", false)
+			first.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
 		})
-		return ok
+		free := c.free(conn, first.turn.ID)
+		eventually(t, "the chunkserver is told of the fence", func() (ok bool) {
+			server.snapshot(func() {
+				ok = slices.ContainsFunc(server.watched.Fences, func(f wire.Fence) bool { return f.Session == lost })
+			})
+			return ok
+		})
+		c.busy(conn, "one")
+		server.ack(c.ctx())
+		ended(t, "after the fence", free)
+		c.kill(c.leader().name)
+		next := c.take(conn, "one", false)
+		if c.set(conn, whole(ino, wire.Shared)) {
+			t.Fatal("the lock went with the host, or is the next one's")
+		}
+		waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
+		next.do(&wire.SetLock{Lock: whole(ino, wire.Unlocked)}, &wire.LockReply{})
+		ended(t, "the waiter", waiting)
 	})
-	c.busy(conn, "one")
-	server.ack(c.ctx())
-	ended(t, "after the fence", free)
-	c.kill(c.leader().name)
-	next := c.take(conn, "one", false)
-	if c.set(conn, whole(ino, wire.Shared)) {
-		t.Fatal("the lock went with the host, or is the next one's")
-	}
-	waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
-	next.do(&wire.SetLock{Lock: whole(ino, wire.Unlocked)}, &wire.LockReply{})
-	ended(t, "the waiter", waiting)
 }
 
 // T-1, T-3.
 func TestAHostIsAskedForItsTenant(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	c.startAll()
-	a, b := c.dial("a"), c.dial("b")
-	dir := c.makeVolume(a)
-	first := c.take(a, "one", false)
-	c.busy(b, "one")
-	free := c.free(b, first.turn.ID)
-	var wanted wire.Wanted
-	if c.do(a, &wire.WatchTenants{}, &wanted); !slices.Equal(wanted.Turns, []wire.Turn{first.turn}) {
-		t.Fatalf("wanted are %v", wanted.Turns)
-	}
-	if err := a.Do(first.ctx, root, putNotes(opening(1, dir, 0), opening(2, dir, wire.ShareWrite)), nil); !errors.Is(err, ashlar.Busy) {
-		t.Fatalf("opens that exclude each other: %v", err)
-	}
-	first.do(&wire.LeaveTenant{Notes: wire.Notes{List: []wire.Note{{Key: 7, Value: []byte("last")}}}}, nil)
-	ended(t, "after it was left", free)
-	var notes wire.Notes
-	if c.take(a, "one", false).do(&wire.GetNotes{}, &notes); len(notes.List) != 1 || string(notes.List[0].Value) != "last" {
-		t.Errorf("its notes are %+v", notes.List)
-	}
-	if err := a.Do(first.ctx, root, &wire.Make{Parent: dir, Name: "late", Type: ashlar.TypeDir}, &wire.Entry{}); !errors.Is(err, ashlar.Fenced) {
-		t.Errorf("a change of an earlier turn: %v", err)
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		a, b := c.dial("a"), c.dial("b")
+		dir := c.makeVolume(a)
+		first := c.take(a, "one", false)
+		c.busy(b, "one")
+		free := c.free(b, first.turn.ID)
+		var wanted wire.Wanted
+		if c.do(a, &wire.WatchTenants{}, &wanted); !slices.Equal(wanted.Turns, []wire.Turn{first.turn}) {
+			t.Fatalf("wanted are %v", wanted.Turns)
+		}
+		if err := a.Do(first.ctx, root, putNotes(opening(1, dir, 0), opening(2, dir, wire.ShareWrite)), nil); !errors.Is(err, ashlar.Busy) {
+			t.Fatalf("opens that exclude each other: %v", err)
+		}
+		first.do(&wire.LeaveTenant{Notes: wire.Notes{List: []wire.Note{{Key: 7, Value: []byte("last")}}}}, nil)
+		ended(t, "after it was left", free)
+		var notes wire.Notes
+		if c.take(a, "one", false).do(&wire.GetNotes{}, &notes); len(notes.List) != 1 || string(notes.List[0].Value) != "last" {
+			t.Errorf("its notes are %+v", notes.List)
+		}
+		if err := a.Do(first.ctx, root, &wire.Make{Parent: dir, Name: "late", Type: ashlar.TypeDir}, &wire.Entry{}); !errors.Is(err, ashlar.Fenced) {
+			t.Errorf("a change of an earlier turn: %v", err)
+		}
+	})
 }
 
 func TestTenantsThatNobodyTakesGo(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	c.startAll()
-	conn := c.dial("host")
-	dir := c.makeVolume(conn)
-	var f wire.Entry
-	c.do(conn, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile}, &f)
-	ino := f.Attr.Inode
-	there := func() bool { return conn.Do(c.ctx(), root, &wire.GetAttr{Inode: ino}, &f) == nil }
-	c.take(conn, "hosted", false)
-	silent, kept, empty := c.take(conn, "silent", false), c.take(conn, "kept", true), c.take(conn, "empty", true)
-	for key := range uint64(wire.NotesMax + 1) {
-		silent.do(putNotes(opening(key, ino, wire.ShareRead)), nil)
-	}
-	silent.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
-	kept.do(&wire.SetLock{Lock: whole(dir, wire.Exclusive)}, &wire.LockReply{})
-	for _, x := range []*hosted{silent, kept, empty} {
-		x.do(&wire.LeaveTenant{}, nil)
-	}
-	c.do(conn, &wire.Remove{Parent: dir, Name: "f"}, &wire.Entry{})
-	waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		conn := c.dial("host")
+		dir := c.makeVolume(conn)
+		var f wire.Entry
+		c.do(conn, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile}, &f)
+		ino := f.Attr.Inode
+		there := func() bool { return conn.Do(c.ctx(), root, &wire.GetAttr{Inode: ino}, &f) == nil }
+		c.take(conn, "hosted", false)
+		silent, kept, empty := c.take(conn, "silent", false), c.take(conn, "kept", true), c.take(conn, "empty", true)
+		for key := range uint64(wire.NotesMax + 1) {
+			silent.do(putNotes(opening(key, ino, wire.ShareRead)), nil)
+		}
+		silent.do(&wire.SetLock{Lock: whole(ino, wire.Exclusive)}, &wire.LockReply{})
+		kept.do(&wire.SetLock{Lock: whole(dir, wire.Exclusive)}, &wire.LockReply{})
+		for _, x := range []*hosted{silent, kept, empty} {
+			x.do(&wire.LeaveTenant{}, nil)
+		}
+		c.do(conn, &wire.Remove{Parent: dir, Name: "f"}, &wire.Entry{})
+		waiting := c.waits(conn, 1, whole(ino, wire.Exclusive))
 
-	l := c.leader().master.lead.Load()
-	var u unhosted
-	look := func() {
-		u.looked = l.m.clk.Now().Add(-sweepEvery)
-		l.expireTenants(&u)
-		l.reapOrphans()
-	}
-	look()
-	if look(); !there() || f.Attr.Flags&ashlar.Denied == 0 {
-		t.Fatal("what a tenant has open is gone, or denies nothing")
-	}
-	for turn, since := range u.since {
-		u.since[turn] = since.Add(-TenantTime)
-	}
-	look()
-	ended(t, "the waiter", waiting)
-	var left wire.TenantList
-	c.do(conn, &wire.ListTenants{Count: true}, &left)
-	if x := left.List; there() || len(x) != 2 || x[0].HostName != "host" || x[1].Name != "kept" || x[1].Locked != 1 {
-		t.Errorf("the file is there, or left are %+v", x)
-	}
+		l := c.leader().master.lead.Load()
+		var u unhosted
+		look := func() {
+			u.looked = l.m.clk.Now().Add(-sweepEvery)
+			l.expireTenants(&u)
+			l.reapOrphans()
+		}
+		look()
+		if look(); !there() || f.Attr.Flags&ashlar.Denied == 0 {
+			t.Fatal("what a tenant has open is gone, or denies nothing")
+		}
+		for turn, since := range u.since {
+			u.since[turn] = since.Add(-TenantTime)
+		}
+		look()
+		ended(t, "the waiter", waiting)
+		var left wire.TenantList
+		c.do(conn, &wire.ListTenants{Count: true}, &left)
+		if x := left.List; there() || len(x) != 2 || x[0].HostName != "host" || x[1].Name != "kept" || x[1].Locked != 1 {
+			t.Errorf("the file is there, or left are %+v", x)
+		}
+	})
 }

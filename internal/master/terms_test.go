@@ -16,19 +16,20 @@ func (s *lockTerms) Fields(c *wire.Codec) {
 }
 
 func TestLocksStayReclaimableAcrossARestart(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	run := func() (span lockTerms) {
-		c.startAll()
-		n := c.leader()
-		eventually(t, "the term is recorded", func() bool {
-			_, err := key.Load(&plain{store: n.master.store}, key.LockTerms(), &span)
-			return err == nil && span.last == n.master.lead.Load().term
-		})
-		c.stop(n.name)
-		return span
-	}
-	if before, after := run(), run(); after.first != before.first || after.last <= before.last {
-		t.Errorf("the span of terms was %v and is %v, want it extended", before, after)
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		run := func() (span lockTerms) {
+			c.startAll()
+			n := c.leader()
+			eventually(t, "the term is recorded", func() bool {
+				_, err := key.Load(&plain{store: n.master.store}, key.LockTerms(), &span)
+				return err == nil && span.last == n.master.lead.Load().term
+			})
+			c.stop(n.name)
+			return span
+		}
+		if before, after := run(), run(); after.first != before.first || after.last <= before.last {
+			t.Errorf("the span of terms was %v and is %v, want it extended", before, after)
+		}
+	})
 }

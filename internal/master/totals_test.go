@@ -30,20 +30,22 @@ func TestHeadroomIsCountedSeldomAndComesBack(t *testing.T) {
 }
 
 func TestTheLocksOfAllSessionsOfAKeyCountTogether(t *testing.T) {
-	l := &lead{m: &Master{clk: clock.Real}, sessions: map[ashlar.SessionID]*clientSession{1: {key: 7}, 2: {key: 7}, 3: {key: 8}}}
-	tx := new(metatest.Mem)
-	for n := range uint64(keyLocksMax) {
-		key.StoreMark(tx, key.Locker(ashlar.SessionID(1+n%2), ashlar.InPartition[ashlar.Inode](key.VolumePartition, n)))
-	}
-	lock := func(id wire.KeyID, as wire.LockType) error {
-		return l.charge(tx, &wire.Holder{ID: id}, &wire.Operation{Body: &wire.SetLock{Lock: wire.Lock{Type: as}}})
-	}
-	if err := lock(7, wire.Shared); !errors.Is(err, ashlar.NoLocks) {
-		t.Errorf("one more: %v", err)
-	}
-	if err := errors.Join(lock(7, wire.Unlocked), lock(8, wire.Shared)); err != nil {
-		t.Errorf("one less, and one of another key: %v", err)
-	}
+	inBubble(t, func(t *testing.T) {
+		l := &lead{m: &Master{clk: clock.Real}, sessions: map[ashlar.SessionID]*clientSession{1: {key: 7}, 2: {key: 7}, 3: {key: 8}}}
+		tx := new(metatest.Mem)
+		for n := range uint64(keyLocksMax) {
+			key.StoreMark(tx, key.Locker(ashlar.SessionID(1+n%2), ashlar.InPartition[ashlar.Inode](key.VolumePartition, n)))
+		}
+		lock := func(id wire.KeyID, as wire.LockType) error {
+			return l.charge(tx, &wire.Holder{ID: id}, &wire.Operation{Body: &wire.SetLock{Lock: wire.Lock{Type: as}}})
+		}
+		if err := lock(7, wire.Shared); !errors.Is(err, ashlar.NoLocks) {
+			t.Errorf("one more: %v", err)
+		}
+		if err := errors.Join(lock(7, wire.Unlocked), lock(8, wire.Shared)); err != nil {
+			t.Errorf("one less, and one of another key: %v", err)
+		}
+	})
 }
 
 func TestLostSessionsCountTowardsAKeyUntilTheyAreSwept(t *testing.T) {

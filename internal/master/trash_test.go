@@ -57,53 +57,56 @@ func (c *trashCluster) wantEvent(cause string) {
 }
 
 func TestTheTrashCountsAsFreeSpaceAndGivesWayToAFillingPool(t *testing.T) {
-	t.Parallel()
-	c := newTrashCluster(t, TrashConfig{})
-	c.server.setFree(30 << 30)
-	c.deleteFiles(4, 10<<30)
-	eventually(t, "df includes the trash", func() bool {
-		var df wire.StatFSReply
-		c.do(c.conn, &wire.StatFS{Inode: c.volume.Root}, &df)
-		return df.Free == 70<<30
+	inBubble(t, func(t *testing.T) {
+		c := newTrashCluster(t, TrashConfig{})
+		c.server.setFree(30 << 30)
+		c.deleteFiles(4, 10<<30)
+		eventually(t, "df includes the trash", func() bool {
+			var df wire.StatFSReply
+			c.do(c.conn, &wire.StatFS{Inode: c.volume.Root}, &df)
+			return df.Free == 70<<30
+		})
+		c.server.setFree(10 << 30)
+		eventually(t, "the oldest file is purged", func() bool { return !slices.Contains(c.paths(), "/0") })
+		c.wantEvent("pool default is short of space")
+		c.server.setFree(0)
+		eventually(t, "the trash of a full pool is empty", func() bool { return len(c.paths()) == 0 })
 	})
-	c.server.setFree(10 << 30)
-	eventually(t, "the oldest file is purged", func() bool { return !slices.Contains(c.paths(), "/0") })
-	c.wantEvent("pool default is short of space")
-	c.server.setFree(0)
-	eventually(t, "the trash of a full pool is empty", func() bool { return len(c.paths()) == 0 })
 }
 
 func TestTheOldestEntriesGiveWayBeyondTheLimit(t *testing.T) {
-	t.Parallel()
-	c := newTrashCluster(t, TrashConfig{Entries: 2})
-	c.deleteFiles(5, 0)
-	eventually(t, "the newest entries remain", func() bool { return slices.Equal(c.paths(), []string{"/4", "/3"}) })
-	c.wantEvent("limited to 2 entries")
+	inBubble(t, func(t *testing.T) {
+		c := newTrashCluster(t, TrashConfig{Entries: 2})
+		c.deleteFiles(5, 0)
+		eventually(t, "the newest entries remain", func() bool { return slices.Equal(c.paths(), []string{"/4", "/3"}) })
+		c.wantEvent("limited to 2 entries")
+	})
 }
 
 func TestRetentionEndsByTheTrashClockAlone(t *testing.T) {
-	t.Parallel()
-	c := newTrashCluster(t, TrashConfig{})
-	l := c.leader().master.lead.Load()
-	change := func(f func(meta.Tx) error) {
-		if err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) { return "", f(tx) }); err != nil {
-			t.Fatal(err)
+	inBubble(t, func(t *testing.T) {
+		c := newTrashCluster(t, TrashConfig{})
+		l := c.leader().master.lead.Load()
+		change := func(f func(meta.Tx) error) {
+			if err := l.change(c.ctx(), func(tx meta.Tx, _ int64) (string, error) { return "", f(tx) }); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	// To the leader, a deletion in 1970 looks like a jump of its clock.
-	c.do(c.conn, &wire.Make{Parent: c.volume.Root, Name: "f", Type: ashlar.TypeFile}, &wire.Entry{})
-	change(func(tx meta.Tx) error {
-		call := &namespace.Call{Cred: &root, Body: &wire.Remove{Parent: c.volume.Root, Name: "f"}}
-		_, _, _, err := namespace.Evaluate(tx, &namespace.Env{Now: 1, Opens: l.leasing.OpenFiles()}, call)
-		return err
+		// To the leader, a deletion in 1970 looks like a jump of its clock.
+		c.do(c.conn, &wire.Make{Parent: c.volume.Root, Name: "f", Type: ashlar.TypeFile}, &wire.Entry{})
+		change(func(tx meta.Tx) error {
+			call := &namespace.Call{Cred: &root, Body: &wire.Remove{Parent: c.volume.Root, Name: "f"}}
+			_, _, _, err := namespace.Evaluate(tx, &namespace.Env{Now: 1, Opens: l.leasing.OpenFiles()}, call)
+			return err
+		})
+		k := &trashKeeper{l: l, counted: l.m.clk.Now(), pools: map[uint32]*shortage{}}
+		if _, err := k.look(); err != nil || len(c.paths()) != 1 {
+			t.Fatalf("the trash has %v: %v", c.paths(), err)
+		}
+		change(func(tx meta.Tx) error {
+			namespace.SetTrashClock(tx, int64(TrashRetentionDefault+time.Hour))
+			return nil
+		})
+		eventually(t, "the entry expires", func() bool { return len(c.paths()) == 0 })
 	})
-	k := &trashKeeper{l: l, counted: l.m.clk.Now(), pools: map[uint32]*shortage{}}
-	if _, err := k.look(); err != nil || len(c.paths()) != 1 {
-		t.Fatalf("the trash has %v: %v", c.paths(), err)
-	}
-	change(func(tx meta.Tx) error {
-		namespace.SetTrashClock(tx, int64(TrashRetentionDefault+time.Hour))
-		return nil
-	})
-	eventually(t, "the entry expires", func() bool { return len(c.paths()) == 0 })
 }

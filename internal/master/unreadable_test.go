@@ -17,18 +17,19 @@ func (unreadable) Get([]byte) ([]byte, bool, error) {
 
 // What the leader can not read is no answer: another has it.
 func TestALeaderThatCanNotReadHandsLeadershipOn(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.startAll()
-	conn := c.dial("client")
-	dir := c.makeVolume(conn)
-	before := c.leader().master
-	e := &before.lead.Load().evaluator
-	e.mu.Lock()
-	e.tx.store = unreadable{e.tx.store}
-	e.mu.Unlock()
-	c.do(conn, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile, Mode: 0o644}, &wire.Entry{})
-	if c.leader().master == before {
-		t.Error("it leads still")
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		conn := c.dial("client")
+		dir := c.makeVolume(conn)
+		before := c.leader().master
+		e := &before.lead.Load().evaluator
+		e.mu.Lock()
+		e.tx.store = unreadable{e.tx.store}
+		e.mu.Unlock()
+		c.do(conn, &wire.Make{Parent: dir, Name: "f", Type: ashlar.TypeFile, Mode: 0o644}, &wire.Entry{})
+		if c.leader().master == before {
+			t.Error("it leads still")
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
+	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 	"github.com/ashlarfs/ashlar/internal/transport/masterconn"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -20,6 +21,7 @@ func patient(cfg *Config) { cfg.Dead = time.Hour }
 // witnessed is a chunkserver that keeps witness connections as a process does.
 type witnessed struct {
 	*fakeServer
+	net    sockets
 	client *rpc.Client
 	w      *masterconn.Witnesses
 
@@ -30,7 +32,7 @@ type witnessed struct {
 
 func (c *cluster) witnessed(name string, inc ashlar.Incarnation, disk byte) *witnessed {
 	c.t.Helper()
-	s := &witnessed{fakeServer: c.fakeServer(name, inc, disk)}
+	s := &witnessed{fakeServer: c.fakeServer(name, inc, disk), net: &c.net}
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: name, Incarnation: inc, Secret: testSecret}
 	s.client = rpc.NewClient(id, rpc.ClientOptions{Dial: s.dial})
 	l := masterconn.NewLeader(s.client, c.addrs(), clock.Real, testLogger(name))
@@ -54,7 +56,7 @@ func (s *witnessed) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if s.off {
 		return nil, net.ErrClosed
 	}
-	c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	c, err := s.net.Dial(ctx, addr)
 	if err == nil {
 		s.conns = append(s.conns, c)
 	}
@@ -67,10 +69,9 @@ func (s *witnessed) reset(t *testing.T) {
 	defer s.mu.Unlock()
 	s.off = true
 	for _, c := range s.conns {
-		if err := c.(*net.TCPConn).SetLinger(0); err != nil {
+		if err := sockettest.Reset(c); err != nil {
 			t.Error(err)
 		}
-		_ = c.Close()
 	}
 }
 
@@ -106,46 +107,42 @@ func (c *cluster) up(node ashlar.NodeID) bool {
 }
 
 func TestAProcessWhoseEndIsProvenIsLostAtOnce(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, patient)
-	c.startAll()
-	c.leader()
-	a, b := c.witnessed("aa", 101, 1), c.witnessed("bb", 102, 2)
-	lost := map[ashlar.Incarnation]chan struct{}{101: make(chan struct{}), 102: make(chan struct{})}
-	for process, ch := range lost { // a gateway's session is in the process of its node
-		conn, err := masterconn.Dial(c.ctx(), masterconn.Config{
-			RPC: c.clientRPC("gateway"), Masters: c.addrs(), Name: "gateway", Process: process, Logger: testLogger("gateway"),
-			OnLost: sync.OnceFunc(func() { close(ch) }), // its next session is lost, too
-		})
-		if err != nil {
-			t.Fatal(err)
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, patient)
+		c.startAll()
+		c.leader()
+		a, b := c.witnessed("aa", 101, 1), c.witnessed("bb", 102, 2)
+		lost := map[ashlar.Incarnation]chan struct{}{101: make(chan struct{}), 102: make(chan struct{})}
+		for process, ch := range lost { // a gateway's session is in the process of its node
+			c.dialConfig(masterconn.Config{
+				RPC: c.clientRPC("gateway"), Name: "gateway", Process: process,
+				OnLost: sync.OnceFunc(func() { close(ch) }), // its next session is lost, too
+			})
 		}
-		defer func() { _ = conn.Close(c.ctx(), false) }()
-	}
-	a.die()
-	eventually(t, "the session of its gateway is lost", func() bool {
+		a.die()
+		eventually(t, "the session of its gateway is lost", func() bool {
+			select {
+			case <-lost[101]:
+				return true
+			default:
+				return false
+			}
+		})
 		select {
-		case <-lost[101]:
-			return true
+		case <-lost[102]:
+			t.Error("another's session went with it")
 		default:
-			return false
+		}
+		eventually(c.t, "its node is down", func() bool { return !c.up(a.reg.Node) })
+		if !c.up(b.reg.Node) {
+			t.Error("another went with it")
 		}
 	})
-	select {
-	case <-lost[102]:
-		t.Error("another's session went with it")
-	default:
-	}
-	eventually(c.t, "its node is down", func() bool { return !c.up(a.reg.Node) })
-	if !c.up(b.reg.Node) {
-		t.Error("another went with it")
-	}
 }
 
 // What a live process can show too is no proof (I-6): each of these is done to
 // one, and then another really ends.
 func TestWhatALiveProcessCanShowIsNoProofOfItsDeath(t *testing.T) {
-	t.Parallel()
 	for name, do := range map[string]func(t *testing.T, s *witnessed){
 		"a reset connection, and nobody listening": func(t *testing.T, s *witnessed) {
 			s.reset(t)
@@ -155,122 +152,128 @@ func TestWhatALiveProcessCanShowIsNoProofOfItsDeath(t *testing.T) {
 		"nobody listening":                   func(_ *testing.T, s *witnessed) { s.server.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, 1, patient)
-			c.startAll()
-			c.leader()
-			s, control := c.witnessed("aa", 101, 1), c.witnessed("bb", 102, 2)
-			do(t, s)
-			w := c.nodes["m1"].master.witnesses
-			eventually(c.t, "it is looked into", func() bool {
-				return (w.standing(101) == 0 || name == "nobody listening") && !w.undecided()
+			inBubble(t, func(t *testing.T) {
+				c := newCluster(t, 1, patient)
+				c.startAll()
+				c.leader()
+				s, control := c.witnessed("aa", 101, 1), c.witnessed("bb", 102, 2)
+				do(t, s)
+				w := c.nodes["m1"].master.witnesses
+				eventually(c.t, "it is looked into", func() bool {
+					return (w.standing(101) == 0 || name == "nobody listening") && !w.undecided()
+				})
+				control.die()
+				eventually(c.t, "the other is down", func() bool { return !c.up(control.reg.Node) })
+				if !c.up(s.reg.Node) {
+					t.Fatal("it was taken for dead")
+				}
 			})
-			control.die()
-			eventually(c.t, "the other is down", func() bool { return !c.up(control.reg.Node) })
-			if !c.up(s.reg.Node) {
-				t.Fatal("it was taken for dead")
-			}
 		})
 	}
 }
 
 func TestAConnectionThroughSomethingElseIsNoWitness(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, patient)
-	c.startAll()
-	c.leader()
-	s, control := c.fakeServer("aa", 101, 1), c.witnessed("bb", 102, 2)
-	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "aa", Incarnation: 101, Secret: testSecret}
-	client := rpc.NewClient(id, rpc.ClientOptions{})
-	defer client.Close()
-	conn, err := client.Stand(c.ctx(), c.peers[0].Addr, func(net.Addr) wire.Message {
-		return &wire.Witness{Addr: s.addr, From: "192.0.2.1:77"} // what the process sees of it
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, patient)
+		c.startAll()
+		c.leader()
+		s, control := c.fakeServer("aa", 101, 1), c.witnessed("bb", 102, 2)
+		id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "aa", Incarnation: 101, Secret: testSecret}
+		client := rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
+		defer client.Close()
+		conn, err := client.Stand(c.ctx(), c.peers[0].Addr, func(net.Addr) wire.Message {
+			return &wire.Witness{Addr: s.addr, From: "192.0.2.1:77"} // what the process sees of it
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.server.Close()
+		conn.Close()
+		control.die()
+		eventually(c.t, "the other is down", func() bool { return !c.up(control.reg.Node) })
+		if !c.up(s.reg.Node) {
+			t.Fatal("a proxy's connection was taken for the process's")
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.server.Close()
-	conn.Close()
-	control.die()
-	eventually(c.t, "the other is down", func() bool { return !c.up(control.reg.Node) })
-	if !c.up(s.reg.Node) {
-		t.Fatal("a proxy's connection was taken for the process's")
-	}
 }
 
 func TestProofOfDeathCanBeSwitchedOff(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Dead, cfg.NoWitness = time.Hour, true })
-	c.startAll()
-	c.leader()
-	s := c.fakeServer("aa", 101, 1)
-	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "aa", Incarnation: 101, Secret: testSecret}
-	client := rpc.NewClient(id, rpc.ClientOptions{})
-	defer client.Close()
-	conn, err := client.Stand(c.ctx(), c.peers[0].Addr, func(local net.Addr) wire.Message {
-		return &wire.Witness{Addr: s.addr, From: local.String()}
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Dead, cfg.NoWitness = time.Hour, true })
+		c.startAll()
+		c.leader()
+		s := c.fakeServer("aa", 101, 1)
+		id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: "aa", Incarnation: 101, Secret: testSecret}
+		client := rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
+		defer client.Close()
+		conn, err := client.Stand(c.ctx(), c.peers[0].Addr, func(local net.Addr) wire.Message {
+			return &wire.Witness{Addr: s.addr, From: local.String()}
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c.nodes["m1"].master.witnesses.standing(101) != 0 {
+			t.Fatal("it is watched nevertheless")
+		}
+		conn.Close()
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if c.nodes["m1"].master.witnesses.standing(101) != 0 {
-		t.Fatal("it is watched nevertheless")
-	}
-	conn.Close()
 }
 
 func TestWhereDataIsEncryptedTheNetworkProvesNoDeath(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, patient)
-	c.startAll()
-	c.leader()
-	s, m := c.witnessed("aa", 101, 1), c.nodes["m1"].master
-	next := *m.cfg.Ring.Trust()
-	next.Version, next.EncryptData = next.Version+100, true
-	m.cfg.Ring.SetTrust(&next)
-	s.die()
-	eventually(t, "its end is seen", func() bool { return m.witnesses.standing(101) == 0 && !m.witnesses.undecided() })
-	if m.witnesses.isDead(101) {
-		t.Error("it was taken for proof")
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, patient)
+		c.startAll()
+		c.leader()
+		s, m := c.witnessed("aa", 101, 1), c.nodes["m1"].master
+		next := *m.cfg.Ring.Trust()
+		next.Version, next.EncryptData = next.Version+100, true
+		m.cfg.Ring.SetTrust(&next)
+		s.die()
+		eventually(t, "its end is seen", func() bool { return m.witnesses.standing(101) == 0 && !m.witnesses.undecided() })
+		if m.witnesses.isDead(101) {
+			t.Error("it was taken for proof")
+		}
+	})
 }
 
 func TestALeaderWhoseEndIsProvenIsFollowedAtOnce(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, func(cfg *Config) { cfg.ElectionTicks, cfg.Dead = 1000, time.Hour }) // 20 seconds
-	c.startAll()
-	c.leader()
-	lead := c.leader().name
-	n := c.nodes[lead]
-	ws := c.processOf(n, 900)
-	eventually(c.t, "the others have its witness", func() bool {
-		for name, o := range c.nodes {
-			if name != lead && o.master.witnesses.standing(900) == 0 {
-				return false
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(cfg *Config) { cfg.ElectionTicks, cfg.Dead = 1000, time.Hour }) // 20 seconds
+		c.startAll()
+		c.leader()
+		lead := c.leader().name
+		n := c.nodes[lead]
+		ws := c.processOf(n, 900)
+		eventually(c.t, "the others have its witness", func() bool {
+			for name, o := range c.nodes {
+				if name != lead && o.master.witnesses.standing(900) == 0 {
+					return false
+				}
 			}
-		}
-		return true
-	})
-	eventually(c.t, "the others follow it", func() bool {
-		for _, o := range c.nodes {
-			if addr, _ := o.master.leaderAddr(); addr != c.peer(lead).Addr {
-				return false
+			return true
+		})
+		eventually(c.t, "the others follow it", func() bool {
+			for _, o := range c.nodes {
+				if addr, _ := o.master.leaderAddr(); addr != c.peer(lead).Addr {
+					return false
+				}
 			}
+			return true
+		})
+		before := time.Now()
+		c.kill(lead)
+		ws.Close()
+		c.leader()
+		if took := time.Since(before); took > 10*time.Second {
+			t.Fatalf("took %v", took)
 		}
-		return true
 	})
-	before := time.Now()
-	c.kill(lead)
-	ws.Close()
-	c.leader()
-	if took := time.Since(before); took > 10*time.Second {
-		t.Fatalf("took %v", took)
-	}
 }
 
 // processOf keeps witness connections for the process that a master is.
 func (c *cluster) processOf(n *testMaster, inc ashlar.Incarnation) *masterconn.Witnesses {
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: n.name, Incarnation: inc, Secret: testSecret}
-	client := rpc.NewClient(id, rpc.ClientOptions{})
+	client := rpc.NewClient(id, rpc.ClientOptions{Dial: c.net.Dial})
 	l := masterconn.NewLeader(client, c.addrs(), clock.Real, testLogger(n.name))
 	w := masterconn.KeepWitnesses(masterconn.WitnessConfig{
 		RPC: client, Leader: l, Addr: c.peer(n.name).Addr, Member: n.master.Member,

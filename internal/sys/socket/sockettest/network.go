@@ -250,3 +250,9 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	return c.update("set", func() { c.writeBy = t })
 }
+
+// Reset aborts a connection of a Network. The peer gets ECONNRESET instead of io.EOF.
+func Reset(nc net.Conn) error {
+	c := nc.(*conn)
+	return c.update("close", func() { c.closed, c.peer.reset = true, true })
+}
