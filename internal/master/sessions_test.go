@@ -1,6 +1,7 @@
 package master
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -272,50 +273,84 @@ func TestAClientMayNotSpeakAsANode(t *testing.T) {
 	})
 }
 
-// A session that is unknown, speaks through an old connection, or has not said
-// hello is not served.
+// I-3: the leader serves a session only through its newest connection, and only after its hello.
+// It does not serve a session that is unknown, closed or lost.
 func TestOnlyTheNewestConnectionOfALiveSessionIsServed(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
+		c := newCluster(t, 1, patient)
 		c.startAll()
-		c.leader()
-		client, addr := c.clientRPC("raw"), c.peers[0].Addr
-		var open wire.SessionOpenReply
-		eventually(t, "a session", func() bool {
-			return client.Call(c.ctx(), addr, &wire.SessionOpen{Name: "raw", Incarnation: 5, Nonce: 6}, &open) == nil
-		})
-		var again wire.SessionOpenReply
-		if err := client.Call(c.ctx(), addr, &wire.SessionOpen{Name: "raw", Incarnation: 5, Nonce: 6}, &again); err != nil || again.Session != open.Session {
-			t.Fatalf("a retry opened %d after %d: %v", again.Session, open.Session, err)
-		}
-		find := func(s ashlar.SessionID, generation uint64) ashlar.Kind {
-			o := &wire.Operation{Session: s, Generation: generation, Body: &wire.FindVolume{Name: "none"}}
-			return ashlar.KindOf(client.Call(c.ctx(), addr, o, &wire.VolumeReply{}))
-		}
-		hello := &wire.SessionHello{Session: open.Session, Incarnation: 5, Generation: 3}
-		if err := client.Call(c.ctx(), addr, hello, &wire.SessionRenewReply{}); err != nil {
-			t.Fatal(err)
-		}
-		for _, x := range []struct {
-			session    ashlar.SessionID
-			generation uint64
-			want       ashlar.Kind
-		}{
-			{open.Session, 3, ashlar.NotExist}, {open.Session, 2, ashlar.NoSession}, {open.Session + 99, 3, ashlar.NoSession},
-		} {
-			if got := find(x.session, x.generation); got != x.want {
-				t.Errorf("session %d generation %d: %v, want %v", x.session, x.generation, got, x.want)
+		server := c.fakeServer("s1", 1, 1)
+		server.snapshot(func() { server.autoAck = false }) // the leader keeps a lost session until it is fenced
+		dir, client := c.makeVolume(c.dial("admin")), c.clientRPC("raw")
+		call := func(req, reply wire.Message, want error) {
+			t.Helper()
+			synctest.Wait() // only an idle leader takes the fast path
+			if err := client.Call(c.ctx(), c.peers[0].Addr, req, reply); !errors.Is(err, want) {
+				t.Fatalf("%T %+v: got error %v, want %v", req, req, err, want)
 			}
 		}
-		if err := client.Call(c.ctx(), addr, &wire.SessionRenew{Session: open.Session, Incarnation: 4}, &wire.SessionRenewReply{}); ashlar.KindOf(err) != ashlar.NoSession {
-			t.Errorf("renewed by another incarnation: %v", err)
+		open := func(nonce uint64) ashlar.SessionID {
+			var r wire.SessionOpenReply
+			call(&wire.SessionOpen{Name: "raw", Incarnation: 5, Nonce: nonce}, &r, nil)
+			return r.Session
 		}
-		if err := client.Call(c.ctx(), addr, &wire.SessionClose{Session: open.Session}, &wire.Empty{}); err != nil {
-			t.Fatal(err)
+		hello := func(id ashlar.SessionID, inc ashlar.Incarnation, generation uint64, want error) {
+			t.Helper()
+			call(&wire.SessionHello{Session: id, Incarnation: inc, Generation: generation}, &wire.SessionRenewReply{}, want)
 		}
-		if got := find(open.Session, 3); got != ashlar.NoSession {
-			t.Errorf("closed: %v", got)
+		renew := func(id ashlar.SessionID, inc ashlar.Incarnation, want error) (r wire.SessionRenewReply) {
+			t.Helper()
+			call(&wire.SessionRenew{Session: id, Incarnation: inc}, &r, want)
+			return r
 		}
+		const served = ashlar.NotExist // every operation names a missing object
+		var seq uint64
+		operate := func(id ashlar.SessionID, generation uint64, want error) {
+			t.Helper()
+			for _, body := range []wire.Message{ // the normal path, and each branch of quickOperation
+				&wire.FindVolume{Name: "none"}, &wire.Lookup{Parent: dir, Name: "none"},
+				&wire.GetObject{BucketRef: testBucket, Key: "none"}, &wire.Remove{Parent: dir, Name: "none"},
+			} {
+				seq++
+				call(&wire.Operation{Session: id, Generation: generation, Seq: seq, Body: body}, nil, want)
+			}
+		}
+		refused := func(id ashlar.SessionID) {
+			t.Helper()
+			hello(id, 5, 9, ashlar.NoSession)
+			renew(id, 5, ashlar.NoSession)
+			operate(id, 9, ashlar.NoSession)
+		}
+
+		id, lost := open(6), open(7)
+		if again := open(6); again != id {
+			t.Fatalf("a retry opened session %d after %d", again, id)
+		}
+		hello(id, 5, 3, nil)
+		hello(id, 5, 3, nil) // a retry
+		hello(id, 5, 2, ashlar.Stale)
+		hello(id, 4, 4, ashlar.NoSession)
+		renew(id, 4, ashlar.NoSession)
+		operate(id, 3, served)
+		operate(id, 2, ashlar.NoSession)
+		refused(id + 99)
+		operate(lost, 0, served)
+		call(&wire.SessionClose{Session: lost, Unsure: true}, nil, nil)
+		refused(lost)
+
+		c.kill("m1")
+		c.start(c.peers[0])
+		c.leader()
+		refused(lost)
+		if !renew(id, 5, nil).NeedHello {
+			t.Error("the new leader does not ask for a hello")
+		}
+		operate(id, 3, ashlar.NotReady)
+		hello(id, 5, 4, nil)
+		operate(id, 4, served)
+		operate(id, 3, ashlar.NoSession)
+		call(&wire.SessionClose{Session: id}, nil, nil)
+		refused(id)
 	})
 }
 
