@@ -101,7 +101,7 @@ func (r *run) act(f Fault) error {
 func (r *run) request(m wire.Message) bool {
 	err := r.administer(m)
 	r.c.trace.add("request %T%+v: %v", m, m, err)
-	return err == nil
+	return !exActionAbandoned.applies(err != nil)
 }
 
 // insist repeats a change that must succeed. The error done means that it has succeeded before.
@@ -205,6 +205,7 @@ func (r *run) drained(disks []wire.DiskStatus) bool {
 
 // retire drains disks of a machine, takes them out, and removes them from the cluster.
 func (r *run) retire(m *Machine, paths ...string) error {
+	exActionsAwaitQuiet.count()
 	if err := r.awaitQuiet(); err != nil { // The masters know all disks then.
 		return err
 	}
@@ -217,7 +218,7 @@ func (r *run) retire(m *Machine, paths ...string) error {
 	for _, d := range disks {
 		accepted = accepted && r.request(&wire.SetDisk{Disk: ashlar.DiskID(d.ID), Drain: true})
 	}
-	if !accepted || !r.drained(disks) {
+	if !accepted || exActionAbandoned.applies(!r.drained(disks)) {
 		for _, d := range disks {
 			err = errors.Join(err, r.insist(&wire.SetDisk{Disk: ashlar.DiskID(d.ID), Undrain: true}, ashlar.NotExist))
 		}
@@ -247,7 +248,7 @@ func (r *run) forgetIfDiskless(m *Machine) error {
 
 // spareDisk returns a machine's last disk, or nil if the cluster cannot do without it there.
 func (m *Machine) spareDisk() *Disk {
-	if !m.roles.chunkserver || len(m.disks) == 2 && m.c.conf.Chunkservers <= nodesMin {
+	if !m.roles.chunkserver || exRedundancyKept.applies(len(m.disks) == 2 && m.c.conf.Chunkservers <= nodesMin) {
 		return nil
 	}
 	return m.disks[len(m.disks)-1]
@@ -261,7 +262,7 @@ func (r *run) removeDisk(_ Fault, m *Machine) error {
 }
 
 func (r *run) removeNode(_ Fault, m *Machine) error {
-	if !m.roles.chunkserver || r.c.conf.Chunkservers <= nodesMin {
+	if !m.roles.chunkserver || exRedundancyKept.applies(r.c.conf.Chunkservers <= nodesMin) {
 		return nil
 	}
 	var paths []string
@@ -276,6 +277,7 @@ func (r *run) moveDisk(f Fault, from *Machine) error {
 	if to == nil || to == from || d == nil {
 		return nil
 	}
+	exActionsAwaitQuiet.count()
 	if err := r.awaitQuiet(); err != nil {
 		return err
 	}
@@ -309,7 +311,7 @@ func (r *run) addMaster(_ Fault, m *Machine) error {
 }
 
 func (r *run) removeMaster(_ Fault, m *Machine) error {
-	if !m.roles.master || r.c.conf.Masters <= nodesMin {
+	if !m.roles.master || exRedundancyKept.applies(r.c.conf.Masters <= nodesMin) {
 		return nil
 	}
 	if err := r.insist(&wire.RemoveMaster{Name: m.name}, ashlar.NotExist); err != nil {
@@ -342,7 +344,8 @@ func (r *run) setPool(f Fault, _ *Machine) error {
 		r.request(m)
 		return nil
 	}
-	if m.Replicas == 1 {
+	exWriteMinUndone.applies(m.WriteMin > 1)
+	if exRedundancyKept.applies(m.Replicas == 1) {
 		if err := r.awaitQuiet(); err != nil {
 			return err
 		}
@@ -361,6 +364,7 @@ func (r *run) restorePool() error {
 	if !r.c.conf.has(withActions) {
 		return nil
 	}
+	exRedundancyKept.count()
 	m := &wire.SetPool{Name: placement.DefaultPool, Update: true, Replicas: uint8(r.c.conf.Replicas), Domain: ashlar.DomainNode, Resume: true}
 	return r.insist(m, ashlar.Exist)
 }

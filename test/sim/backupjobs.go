@@ -78,6 +78,7 @@ func (w *worker) runBackupJob() {
 		failure := backupjob.Worker{Client: c, Node: j.Nodes[0], Now: time.Now, OpenStore: open}.Backup(ctx, backupJobName)
 		return errors.Join(failure, w.checkBackups(ctx, c))
 	})
+	tolerate(err)
 	w.c.trace.add("client %d runs the backup job, and fails: %v", w.id, err != nil) // the error may contain random names
 }
 

@@ -57,6 +57,7 @@ func (r *run) restoreBackup() error {
 	if !r.c.conf.has(withBackups) {
 		return nil
 	}
+	exIdleClusterOnly.count()
 	before := map[*item][][]byte{}
 	err := r.eachItem(func(ctx context.Context, w *worker, it *item) (err error) {
 		before[it], err = w.readItem(ctx, it)
@@ -80,6 +81,7 @@ func (r *run) restoreBackup() error {
 		if err = r.restoreOne(backups[i].ID); err == nil || i == 0 || !errors.Is(err, errCopiesUnusable) && !errors.Is(err, errDiskDestroyed) {
 			break
 		}
+		exRestoreNewerBackup.count()
 	}
 	// The backup may have pool settings under which the cluster does not repair itself.
 	if err = errors.Join(err, r.restorePool(), r.awaitRedundancy("the restore"), eventually(repairTimeout, r.mastersCurrent), r.awaitMerges()); err != nil {
@@ -107,9 +109,11 @@ func (r *run) findableBackups() (backups []ashlar.MetadataBackup, err error) {
 		return nil, err
 	}
 	// In a long run, the leader may prune the oldest backups after it has listed them.
-	backups = backups[:min(len(backups), backupsKept-backupsPruned)]
+	if exRestoreNewerBackup.applies(len(backups) > backupsKept-backupsPruned) {
+		backups = backups[:backupsKept-backupsPruned]
+	}
 	return slices.DeleteFunc(backups, func(b ashlar.MetadataBackup) bool {
-		return !slices.ContainsFunc(b.Copies, func(c ashlar.MetadataCopy) bool { return known[c.Node] })
+		return exRestoreFindableBackup.applies(!slices.ContainsFunc(b.Copies, func(c ashlar.MetadataCopy) bool { return known[c.Node] }))
 	}), nil
 }
 
@@ -159,7 +163,9 @@ func (r *run) checkRestored(before map[*item][][]byte) error {
 		q.From += uint64(len(page.Files))
 	}
 	return r.eachItem(func(_ context.Context, w *worker, it *item) error {
-		it.dir = 0
+		if exRestoreIgnoresNames.applies(it.dir != 0) {
+			it.dir = 0
+		}
 		same, err := w.hasBlocks(it.inode, it.offsets, before[it])
 		if gone := errors.Is(err, ashlar.Stale); !gone && !emptied[it.inode] {
 			if err == nil && !same {
@@ -172,16 +178,17 @@ func (r *run) checkRestored(before map[*item][][]byte) error {
 		}
 		it.removed = true
 		for _, ino := range recovered {
-			if same, err := w.hasBlocks(ino, it.offsets, before[it]); same || err != nil {
+			if same, err := w.hasBlocks(ino, it.offsets, before[it]); exRestoreLostFound.applies(same) || err != nil {
 				return err
 			}
 		}
-		if same, err := w.removedSourceHas(it, before[it]); same || err != nil {
+		if same, err := w.removedSourceHas(it, before[it]); exRestoreLosesClone.applies(same) || err != nil {
 			return err
 		}
 		if slices.ContainsFunc(before[it], func(b []byte) bool { return !bytes.Equal(b, zeros[:len(b)]) }) {
 			return fmt.Errorf("the data of %s is nowhere after the restore", it.name)
 		}
+		exRestoreLosesZeros.count()
 		return nil
 	})
 }
@@ -219,5 +226,6 @@ func (w *worker) hasBlocks(ino ashlar.Inode, offsets []uint64, blocks [][]byte) 
 			return false, nil
 		}
 	}
+	exRestoreIgnoresSize.applies(err == nil && size != offsets[len(offsets)-1]+history.BlockSize)
 	return err == nil, err
 }

@@ -46,7 +46,7 @@ func (m *Machine) prepareCatalogs(conf *chunkserver.Config) error {
 		return nil // the disk is full, and the catalogs stay on their own disks
 	}
 	// Without its catalog, a disk cannot notice that chunks were damaged too.
-	if rng.IntN(2) == 0 || slices.ContainsFunc([]string{rot, zero, misdirect, stale, vanish, decay}, run.has) {
+	if rng.IntN(2) == 0 || exCatalogSpared.applies(slices.ContainsFunc([]string{rot, zero, misdirect, stale, vanish, decay}, run.has)) {
 		return nil
 	}
 	var names []string
@@ -81,7 +81,7 @@ func checkCatalogOf(d *chunkstore.Disk, g ashlar.PGID) error {
 	for _, k := range keys {
 		digest += chunkstore.NameDigest(k)
 	}
-	if t, known := d.Totals(g); known && (t.Chunks != uint64(len(keys)) || t.Digest != digest) {
+	if t, known := d.Totals(g); !exCatalogIncomplete.applies(!known) && (t.Chunks != uint64(len(keys)) || t.Digest != digest) {
 		return fmt.Errorf("it has the totals %+v, but %d chunks with the digest %d", t, len(keys), digest)
 	}
 	changed := map[ashlar.Epoch][]chunkstore.Change{}
@@ -90,7 +90,7 @@ func checkCatalogOf(d *chunkstore.Disk, g ashlar.PGID) error {
 		if err != nil {
 			return err
 		}
-		if !ok || info.Damaged || info.ChangedEpoch == 0 {
+		if exCatalogIncomplete.applies(!ok || info.Damaged || info.ChangedEpoch == 0) {
 			continue
 		}
 		since := info.ChangedEpoch - 1
@@ -98,7 +98,7 @@ func checkCatalogOf(d *chunkstore.Disk, g ashlar.PGID) error {
 			list, known, err := d.Changes(g, since, chunkstore.Change{}, math.MaxInt32)
 			if err != nil {
 				return err
-			} else if !known {
+			} else if exCatalogIncomplete.applies(!known) {
 				continue
 			}
 			changed[since] = list

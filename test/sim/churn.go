@@ -45,7 +45,7 @@ func (w *worker) churn() {
 	var files []*churnedFile
 	for range churnFiles {
 		f := &churnedFile{name: fmt.Sprintf("churned%d", w.value())}
-		if f.h, _, f.err = v.fs.Create(ctx, cred, &wire.Make{Parent: w.c.archive, Name: f.name, Mode: 0o666, Exclusive: true}, file.Write); f.err != nil {
+		if f.h, _, f.err = v.fs.Create(ctx, cred, &wire.Make{Parent: w.c.archive, Name: f.name, Mode: 0o666, Exclusive: true}, file.Write); tolerate(f.err) {
 			break
 		}
 		for i := range 1 + w.rng.IntN(churnChunks) {
@@ -68,11 +68,12 @@ func (w *worker) churn() {
 		f.write(ctx, w.rng.IntN(2*churnChunks), blockOf(w.value()))
 		err := errors.Join(f.err, f.h.Close(ctx))
 		w.c.trace.add("client %d changes %s: %v", w.id, f.name, err)
-		if err != nil || w.c.outageSince(began) {
+		if tolerate(err) || exSyncAcrossOutage.applies(w.c.outageSince(began)) {
 			continue
 		}
 		// A restore of the metadata cannot know of a hole at the end of a file.
 		for !slices.ContainsFunc(f.blocks[len(f.blocks)-1], func(b byte) bool { return b != 0 }) {
+			exRestoreTrailingHole.count()
 			f.blocks = f.blocks[:len(f.blocks)-1]
 		}
 		it := &item{name: f.name, dir: w.c.archive, inode: f.h.Inode(), blocks: f.blocks, frozen: true}

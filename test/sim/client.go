@@ -122,15 +122,15 @@ func (k *client) close() error {
 	if k.files != nil {
 		// A write that timed out is discarded if its session was lost and another host then
 		// wrote the file. The unmount reports that, and the history has it as unanswered.
-		if err = k.files.client.Close(ctx); errors.Is(err, cache.ErrSessionLost) && k.c.conf.has("files") {
+		if err = k.files.client.Close(ctx); exExpiredWrites.applies(errors.Is(err, cache.ErrSessionLost) && k.c.conf.has("files")) {
 			err = nil
 		}
 		// The last in-sync replica cannot vouch for unsynced writes after a power loss or a disk
 		// error. The histories check what was really lost.
-		if errors.Is(err, object.ErrUnsyncedLost) && (k.c.outageSince(0) || k.c.conf.has(onDisk)) {
+		if errors.Is(err, object.ErrUnsyncedLost) && (exOutageReported.applies(k.c.outageSince(0)) || exErrorsAfterDiskFault.applies(k.c.conf.has(onDisk))) {
 			err = nil
 		}
-		if errors.Is(err, ashlar.NoSpace) && k.c.conf.has(onDisk) { // an unsynced write met a full disk
+		if exOutOfSpace.applies(errors.Is(err, ashlar.NoSpace) && k.c.conf.has(onDisk)) { // an unsynced write met a full disk
 			err = nil
 		}
 	}
@@ -217,7 +217,7 @@ func (w *worker) think() bool {
 	for end := time.Now().Add(slowThink); w.c.slow && !isClosed(w.stop) && time.Now().Before(end); {
 		w.linger(slowThink / 10)
 	}
-	for w.c.idle() && !isClosed(w.stop) {
+	for exScrubPausesClients.applies(w.c.idle() && !isClosed(w.stop)) {
 		w.linger(slowThink)
 	}
 	return !isClosed(w.stop)
@@ -296,6 +296,7 @@ func (w *worker) answer(o *history.Op, err error) {
 	if ok && (err == nil || o.Kind != history.BlockWrite && o.Kind != history.BlockSync) {
 		o.Errno = word
 	} else {
+		tolerate(err)
 		o.Return, o.GaveUp = history.Never, o.Return
 	}
 	w.c.trace.add("answer %s %v", o, err)
@@ -342,7 +343,7 @@ func (w *worker) sync(ctx context.Context, ref *object.Ref) {
 
 // answerRead notes a read that has just ended.
 func (w *worker) answerRead(o *history.Op, b []byte, err error) {
-	if err != nil {
+	if tolerate(err) {
 		w.c.trace.add("answer %s %v", o, err)
 		return
 	}
@@ -431,5 +432,6 @@ func (x *torn) judge(ops []history.Op, dark bool) error {
 	case len(x.values)-unanswered > 1:
 		return fmt.Errorf("%w: more than one of these writes was synced", x.err)
 	}
+	exTornWrite.count()
 	return nil
 }

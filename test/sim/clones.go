@@ -22,7 +22,7 @@ func (w *worker) clone() {
 	call, name := w.now(), fmt.Sprintf("clone%d", w.value())
 	a, err := fs.Clone(ctx, ashlar.Cred{Checked: true}, &wire.Clone{Source: source.inode, Parent: w.c.archive, Name: name})
 	w.c.trace.add("client %d clones %s to %s: %v", w.id, source.name, name, err)
-	if err == nil {
+	if !tolerate(err) {
 		w.useSnapshot(ctx, w.c.expectSnapshot(source, w.c.archive, name, a.Inode, call))
 	}
 }
@@ -33,7 +33,7 @@ func (w *worker) useSnapshot(ctx context.Context, it *item) {
 	if n == 0 {
 		return
 	}
-	if _, err := w.readItem(ctx, it); err == nil && n > 2 {
+	if _, err := w.readItem(ctx, it); !tolerate(err) && n > 2 {
 		w.removeItem(ctx, it)
 	}
 }

@@ -37,6 +37,14 @@ const operatorDelay = 8 * time.Second
 // masterDir is the master's part of the machine's data directory.
 func (m *Machine) masterDir() string { return m.disks[0].path + "/master" }
 
+// isolation returns the exemption that keeps a fault that destroys data apart from other faults.
+func (f Fault) isolation() *exemption {
+	if f.Disk == 0 || f.Kind == lose || f.Kind == rollback {
+		return exOneLossAtATime
+	}
+	return exDamageAlone
+}
+
 // destroy carries out a fault that destroys data, and returns when the data is repaired.
 func (r *run) destroy(f Fault, m *Machine) (err error) {
 	if f.Disk == 0 && !m.roles.master || f.Disk > 0 && f.Disk >= len(m.disks) {
@@ -100,7 +108,7 @@ func (r *run) noteOldChunks() (err error) {
 
 // decay damages old chunks, during any other faults. A scrub runs before the next damage.
 func (r *run) decay(f Fault) (err error) {
-	if m := r.resolve(&f); m != nil && f.Disk > 0 && f.Disk < len(m.disks) && !r.unscrubbed {
+	if m := r.resolve(&f); m != nil && f.Disk > 0 && f.Disk < len(m.disks) && !exDamageDropped.applies(r.unscrubbed) {
 		r.unscrubbed = true
 		_, err = r.damageDisk(f, m, nil)
 	}
@@ -111,6 +119,7 @@ func (r *run) decay(f Fault) (err error) {
 func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) (unusable bool, err error) {
 	d := m.disks[f.Disk]
 	d.damaged = true
+	exDamageNarrowed.applies(f.Kind != lose && f.Kind != vanish)
 	switch whole := f.Kind == lose || f.Kind == rollback; {
 	case whole && f.Disk == 0:
 		return false, d.restoreTree(m.masterDir(), earlier)
@@ -123,6 +132,7 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) (unusable bool, 
 	dir, keep := d.path+"/chunks", func(string) bool { return true }
 	switch {
 	case f.Arg == anyTime:
+		exDecayOnlyOldChunks.count()
 		keep = func(name string) bool { return r.oldChunks[path.Base(name)] }
 	case f.Disk == 0:
 		dir = m.masterDir()
@@ -144,7 +154,9 @@ func (r *run) damageDisk(f Fault, m *Machine, earlier *vfs.Mem) (unusable bool, 
 	}
 	where, err := d.Damage(f.Kind, names, earlier)
 	// A repair writes to the chunk. If that replica then loses power, it cannot prove that it is complete.
-	maps.DeleteFunc(r.oldChunks, func(name string, _ bool) bool { return strings.Contains(where, name) })
+	maps.DeleteFunc(r.oldChunks, func(name string, _ bool) bool {
+		return exDecaySparesRepaired.applies(strings.Contains(where, name))
+	})
 	r.c.trace.add("damage on %s: %s %s", m.name, f.Kind, where)
 	r.c.damages = append(r.c.damages, fmt.Sprintf("at %v on %s: %s %.500s", r.c.trace.Now(), m.name, f.Kind, where))
 	return unusable, err
@@ -160,7 +172,7 @@ func (m *Machine) replaceDisk(d *Disk) error {
 // repairDisk does what an administrator does after damage: scrub, and replace a disk that has
 // become unusable. Damaged chunks never make a disk unusable.
 func (r *run) repairDisk(m *Machine, d *Disk, unusable bool) error {
-	if unusable {
+	if exRestartAfterDamage.applies(unusable) {
 		r.restartInTurn([]*Machine{m}, 0) // only a start reads those files
 		time.Sleep(operatorDelay)
 		if err := eventually(repairTimeout, func() error { return r.replaceBroken(m, d) }); err != nil {
@@ -168,7 +180,7 @@ func (r *run) repairDisk(m *Machine, d *Disk, unusable bool) error {
 		}
 	}
 	if newRand(r.c.conf.Seed, r.c.trace.Now().String()).IntN(2) == 0 {
-		_ = r.readItems() // wrong data is noted, and reads may fail while the node starts
+		tolerate(r.readItems()) // wrong data is noted, and reads may fail while the node starts
 	}
 	if err := eventually(repairTimeout, r.redundant); err != nil {
 		return err
@@ -200,7 +212,7 @@ func (r *run) replaceBroken(m *Machine, d *Disk) error {
 	if len(broken) == 0 {
 		return nil
 	}
-	if !replaced {
+	if exDamagedDiskReplaced.applies(!replaced) {
 		m.kill()
 		if err := m.replaceDisk(d); err != nil {
 			return err
@@ -216,6 +228,7 @@ func (r *run) replaceBroken(m *Machine, d *Disk) error {
 // change meanwhile, so it counts only for the other groups. The epoch is no sign of that, because
 // busy groups renew it.
 func (r *run) scrubUntilClean() error {
+	exScrubAfterDamage.count()
 	scrubbed := map[uint32]bool{}
 	replicas := func() (map[uint32]string, error) {
 		out := map[uint32]string{}
@@ -230,7 +243,7 @@ func (r *run) scrubUntilClean() error {
 		return out, err
 	}
 	within := repairTimeout
-	if r.c.conf.HardDisk != nil {
+	if exScrubExtraTime.applies(r.c.conf.HardDisk != nil) {
 		within *= 5 // one pass takes minutes beside the clients
 		// While the clients work, a pass that skips no chunk can take longer than a run may last.
 		defer r.c.idleAfter(repairTimeout)()
@@ -246,7 +259,7 @@ func (r *run) scrubUntilClean() error {
 		}
 		after, err := replicas()
 		for id, now := range after {
-			if scrubbed[id] = scrubbed[id] || before[id] == now; !scrubbed[id] {
+			if scrubbed[id] = scrubbed[id] || before[id] == now; exScrubRepeated.applies(!scrubbed[id]) {
 				err = errors.New("groups changed their replicas during the scrub")
 			}
 		}

@@ -100,6 +100,7 @@ func (r *run) worstDomain(f Fault, all []domain) (worst domain, err error) {
 }
 
 func (r *run) disaster(f Fault, _ *Machine) error {
+	exDisasterAwaitsQuiet.count()
 	if err := r.awaitQuiet(); err != nil {
 		return err
 	}
@@ -110,6 +111,7 @@ func (r *run) disaster(f Fault, _ *Machine) error {
 		}
 		return promised(st)
 	}); err != nil {
+		exDisasterSkipped.count()
 		r.c.trace.add("no disaster: %v", err)
 		return nil
 	}

@@ -4,7 +4,7 @@
 // same run, event for event.
 //
 //	scripts/sim.sh -seed 7            one run
-//	scripts/sim.sh -seed 1 -runs 100  seeds 1 to 100
+//	scripts/sim.sh -from 1 -runs 100  seeds 1 to 100
 //	make sim SEED=1 RUNS=100
 //
 // # How it is made to repeat
@@ -50,6 +50,8 @@
 //
 // One oracle knows every file, image and snapshot (oracle.go). A snapshot never changes. At the
 // end each replica alone has the right data, and no healthy disk is drained.
+//
+// exemptions.go lists the faults that are avoided and the checks that are relaxed.
 //
 // Lock order: Network.mu and Disk.mu are leaves. Nobody waits while holding
 // one.

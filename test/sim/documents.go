@@ -52,11 +52,11 @@ func (w *worker) useDocument() {
 	defer cancel()
 	switch w.rng.IntN(6) {
 	case 0:
-		if w.files.syncNames() == nil {
+		if !tolerate(w.files.syncNames()) {
 			w.doc.kept = slices.Clone(w.doc.now)
 		}
 	case 1, 2:
-		_ = w.readDocument(ctx, w.doc) // who can not reach the cluster reads nothing
+		tolerate(w.readDocument(ctx, w.doc)) // who can not reach the cluster reads nothing
 	default:
 		w.replaceDocument(ctx)
 	}
@@ -69,21 +69,21 @@ func (w *worker) replaceDocument(ctx context.Context) {
 	began := w.now()
 	m := &wire.Make{Parent: d.dir, Name: fmt.Sprintf("new%d", v), Mode: 0o666, Exclusive: true}
 	h, _, err := fs.Create(ctx, cred, m, file.Write)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	p := make([]byte, history.BlockSize)
 	history.Fill(p, v)
 	err = h.WriteAt(ctx, p, 0)
-	if cerr := shut(h); err != nil || cerr != nil {
+	if cerr := shut(h); tolerate(err) || tolerate(cerr) {
 		return
 	}
 	d.kept = append(d.kept, v)
 	_, _, err = fs.Rename(ctx, cred, &wire.Rename{OldParent: d.dir, OldName: m.Name, NewParent: d.dir, NewName: d.name})
-	if w.c.outageSince(began) {
+	if exSyncAcrossOutage.applies(w.c.outageSince(began)) {
 		d.exposed = append(d.exposed, v)
 	}
-	if err != nil {
+	if tolerate(err) {
 		d.now = append(d.now, v)
 	} else {
 		d.now = []uint64{v}

@@ -77,7 +77,7 @@ var drawers = map[string]struct {
 
 // draw makes the schedule of a configuration.
 func draw(conf Config) Schedule {
-	if conf.has(withLone) {
+	if exLonePowerLoss.applies(conf.has(withLone)) {
 		return ofMachine(conf.dice(withLone), power)
 	}
 	out := slices.Concat(lostPaths(conf, faultsFor), lostHeads(conf, faultsFor), lostS3Gateways(conf))
@@ -90,7 +90,7 @@ func draw(conf Config) Schedule {
 		}
 	}
 	if conf.has(withActions) {
-		out = slices.DeleteFunc(out, func(f Fault) bool { return f.destroys() || f.final() })
+		out = slices.DeleteFunc(out, func(f Fault) bool { return exActionsWithoutDamage.applies(f.destroys() || f.final()) })
 		out = append(out, drawActions(conf.dice(withActions))...)
 	}
 	slices.SortStableFunc(out, func(a, b Fault) int { return cmp.Compare(a.At, b.At) })
@@ -102,10 +102,10 @@ func draw(conf Config) Schedule {
 		// Damage of a master can stay unnoticed, so a second one could be a second failure.
 		if f.Disk == 0 {
 			masters++
-			return masters > 1
+			return exOneDamagedMaster.applies(masters > 1)
 		}
 		damages++
-		return damages > damagesMax
+		return exDamageDropped.applies(damages > damagesMax)
 	})
 }
 

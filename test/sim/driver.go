@@ -57,6 +57,7 @@ func (r *run) injectAll() error {
 			err = repaired()
 		}
 		if err == nil && f.destroys() && f.Arg != anyTime {
+			f.isolation().count()
 			err = r.awaitRedundancy(f.String())
 		}
 		if err != nil {
@@ -176,6 +177,7 @@ func (r *run) finalFaults() error {
 		if !f.final() {
 			continue
 		}
+		exIdleClusterOnly.count()
 		if err := errors.Join(r.awaitRedundancy(f.String()), r.awaitMerges()); err != nil {
 			return err
 		}
@@ -191,6 +193,7 @@ func (r *run) finalFaults() error {
 		case f.Kind == absent:
 			err = r.withoutOne(f, m)
 		default:
+			f.isolation().count()
 			err = r.destroy(f, m)
 		}
 		if err != nil {

@@ -114,7 +114,7 @@ func (k *mounter) run(schedule Schedule) {
 		return k.c.serverNamed(f.Who) != nil && (time.Since(k.c.origin)-f.At).Abs() < leisure
 	}
 	start := func(w *worker, job nfswork.Job) {
-		n := &nfswork.Worker{Mount: k.mount, Notes: nfsNotes{w}, Rand: w.rng, NewID: w.value}
+		n := &nfswork.Worker{Mount: k.mount, Notes: nfsNotes{w}, Rand: w.rng, NewID: w.value, OutOfSpace: k.c.tolerateNoSpace}
 		k.jobs = append(k.jobs, n)
 		w.repeat(func(*worker) {
 			if !slices.ContainsFunc(schedule, near) {
@@ -137,6 +137,13 @@ func (k *mounter) run(schedule Schedule) {
 			w := k.newWorker(len(k.workers))
 			start(w, job(w))
 		}
+	}
+}
+
+// tolerateNoSpace counts an NFS call that has reported a lack of space.
+func (c *Cluster) tolerateNoSpace() {
+	if !exOutOfSpace.applies(c.disksFailed) {
+		exRequestError.count()
 	}
 }
 
@@ -175,6 +182,8 @@ func (n nfsNotes) Begin(o *history.Op) { o.Client, o.Process, o.Call = n.id, n.p
 
 // Record implements nfswork.Notes.
 func (n nfsNotes) Record(o *history.Op) {
+	exNFSWriteResent.applies(o.Kind == history.BlockWrite && o.Again)
+	exRequestError.applies(o.Kind == history.Lookup && o.Unknown()) // a stale handle
 	n.c.trace.add("answer %s", o)
 	n.c.unanswered.add(o)
 	n.rec.Add(*o)

@@ -23,7 +23,7 @@ func (w *worker) lockFiles() {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	h, err := w.open(ctx, w.c.shared[f].inode, file.Read|file.Write)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	defer leave(h) // which gives up what is left
@@ -40,7 +40,7 @@ func (w *worker) lockByte(h *file.Handle, f int, at uint64) bool {
 	defer cancel()
 	conn := w.files.conn
 	in, ended, err := conn.WaitSession(ctx)
-	if err != nil {
+	if tolerate(err) {
 		return false
 	}
 	l := wire.Lock{Class: wire.LockPOSIX, Type: wire.Exclusive, Owner: w.value(), Start: at, End: at}
@@ -57,7 +57,7 @@ func (w *worker) lockByte(h *file.Handle, f int, at uint64) bool {
 	}
 	w.c.trace.add("client %d locks %s in %v: %v %v", w.id, key, mode, granted, err)
 	held := &held{name: w.name, conn: conn, mode: mode, since: w.c.trace.Now(), ended: ended}
-	if err != nil || !granted || conn.Session() != in || !held.sure() {
+	if tolerate(err) || !granted || conn.Session() != in || !held.sure() {
 		return err == nil
 	}
 	w.take(key, held)
@@ -68,7 +68,7 @@ func (w *worker) lockByte(h *file.Handle, f int, at uint64) bool {
 	w.c.holders.gone(key, held)
 	l.Type = wire.Unlocked
 	_, err = h.SetLock(ctx, l)
-	return err == nil
+	return !tolerate(err)
 }
 
 // checkRecovery checks a lock whose session in may have expired. If the client has it back in the
@@ -81,7 +81,7 @@ func (w *worker) checkRecovery(h *file.Handle, key string, l *held, in ashlar.Se
 		<-time.After(lockHoldMax / locksInRow)
 	}
 	now, ended, err := conn.WaitSession(ctx)
-	if err != nil || now == in {
+	if tolerate(err) || now == in {
 		return
 	}
 	err = h.CheckLocks(ctx)

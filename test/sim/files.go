@@ -129,7 +129,7 @@ func (w *worker) open(ctx context.Context, ino ashlar.Inode, flags file.Flags) (
 }
 
 // leave closes a file; what was lost of it has been told to whoever synced it.
-func leave(h *file.Handle) { _ = shut(h) }
+func leave(h *file.Handle) { tolerate(shut(h)) }
 
 // shut closes a file.
 func shut(h *file.Handle) error {
@@ -147,7 +147,7 @@ func (w *worker) op(kind history.Kind, f *item, b int) history.Op {
 func (w *worker) readShared(ctx context.Context, f, b int) error {
 	o := w.op(history.BlockRead, w.c.shared[f], b)
 	h, err := w.open(ctx, w.c.shared[f].inode, file.Read)
-	if err != nil {
+	if tolerate(err) {
 		return err
 	}
 	defer leave(h)
@@ -158,7 +158,7 @@ func (w *worker) readShared(ctx context.Context, f, b int) error {
 		w.wrong("%s: a file that is never cut has %d bytes of the block", o.Key, n)
 	}
 	// A write whose fsync or close has timed out stays buffered, and may yet be lost with the session.
-	if v, _ := history.Value(p); err == nil && buffered && slices.Contains(w.unconfirmed, v) {
+	if v, _ := history.Value(p); err == nil && buffered && exUnacknowledgedWrite.applies(slices.Contains(w.unconfirmed, v)) {
 		return nil
 	}
 	w.answerRead(&o, p, err)
@@ -183,7 +183,7 @@ func (w *worker) writeBlock(f *item, b int) {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	h, err := w.open(ctx, f.inode, file.Read|file.Write)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	session := w.files.conn.Session()
@@ -199,16 +199,16 @@ func (w *worker) writeBlock(f *item, b int) {
 	}
 	if synced {
 		err = w.syncLater(h)
-		o.Sync = err == nil && !w.c.outageSince(o.Call)
+		o.Sync = err == nil && !exSyncAcrossOutage.applies(w.c.outageSince(o.Call))
 		w.linger(openMax)
 	}
 	if cerr := shut(h); err == nil && !synced {
 		err = cerr
 	}
-	if err != nil {
+	if tolerate(err) {
 		o.Return, o.GaveUp = history.Never, w.now()
 		w.unconfirmed = append(w.unconfirmed, o.Value)
-	} else if session == 0 || w.files.conn.Session() != session {
+	} else if exExpiredOrder.applies(session == 0 || w.files.conn.Session() != session) {
 		o.Return = w.now()
 	}
 	w.c.trace.add("answer %s %v", &o, err)
@@ -229,7 +229,7 @@ func (w *worker) append() {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	h, err := w.open(ctx, j.ino, file.Write|file.Append)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	defer leave(h)
@@ -243,7 +243,7 @@ func (w *worker) append() {
 	if r.off = off; err == nil {
 		err = w.syncLater(h)
 	}
-	r.synced = err == nil && !w.c.outageSince(began)
+	r.synced = !tolerate(err) && !exSyncAcrossOutage.applies(w.c.outageSince(began))
 	w.c.trace.add("client %d appends %d at %d: %v", w.id, r.value, r.off, err)
 	if r.synced {
 		j.saw(off + recordSize)
@@ -261,13 +261,13 @@ func (w *worker) look() {
 	own := fs.Pending(j.ino)
 	a, err := fs.GetAttr(ctx, ashlar.Cred{Checked: true}, j.ino)
 	w.c.trace.add("client %d sees %d bytes: %v", w.id, a.Size, err)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	if a.Size < end {
 		w.wrong("client %d sees %d bytes of a file that had %d", w.id, a.Size, end)
 	}
-	if !own && !fs.Pending(j.ino) { // what it has buffered itself may be lost with its session
+	if !exUnacknowledgedWrite.applies(own || fs.Pending(j.ino)) { // what it has buffered itself may be lost with its session
 		j.saw(a.Size)
 	}
 }
@@ -338,7 +338,7 @@ func (j *journal) judge(p []byte) error {
 		lost := slices.ContainsFunc(j.records, func(r *record) bool { return !r.synced && r.off == off })
 		_, twice := there[v]
 		known := slices.ContainsFunc(j.records, func(r *record) bool { return r.value == v })
-		if v == 0 && !lost || v != 0 && (twice || !known) {
+		if v == 0 && !exUnacknowledgedWrite.applies(lost) || v != 0 && (twice || !known) {
 			return fmt.Errorf("journal at %d: record %d, twice %v, appended %v", off, v, twice, known)
 		}
 		there[v] = off

@@ -57,6 +57,7 @@ func (w *worker) useIdleImage() {
 		w.touchImage(image, process)
 		return nil
 	})
+	tolerate(err)
 	w.c.trace.add("client %d leaves the idle image: %v", w.id, err)
 }
 
@@ -108,5 +109,6 @@ func (w *worker) backUpImage(keep bool) {
 		it.removed = true
 		return k.DeleteImageSnapshot(ctx, name)
 	})
+	tolerate(err)
 	w.c.trace.add("client %d backs up %s: %v", w.id, name, err)
 }

@@ -83,6 +83,7 @@ func (w *worker) useImageGroup() {
 		}
 		return w.checkImageGroup(ctx, k, tag, first)
 	})
+	tolerate(err)
 	w.c.trace.add("client %d leaves the group of images: %v", w.id, err)
 	w.linger(backupPause)
 }
@@ -99,12 +100,11 @@ func (w *worker) checkImageGroup(ctx context.Context, k *sdk.Client, tag string,
 		if err := errors.Join(snapshot.ReadAt(ctx, b, 0), snapshot.Close(ctx)); err != nil {
 			return err
 		}
-		if values[i], err = history.Value(b); err != nil {
+		if values[i], err = history.Value(b); exTornWrite.applies(err != nil) {
 			return err // a power loss may tear a write that was never acknowledged
 		}
 	}
-	mayLoseData := w.c.conf.has(withLoss) || w.c.conf.has(withBackups)
-	if !mayLoseData && (values[1] < first || values[0] != values[1] && values[0] != values[1]+1) {
+	if values[1] < first || values[0] != values[1] && values[0] != values[1]+1 {
 		w.wrong("the snapshots %s have the counters %d, which is no state since %d was written to both images", tag, values, first)
 	}
 	w.c.trace.add("the snapshots %s have the counters %d", tag, values)

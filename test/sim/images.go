@@ -56,7 +56,7 @@ func (w *worker) takeImage(ctx context.Context) {
 		return
 	}
 	in, ended, err := w.conn.WaitSession(ctx)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	n := wire.SetName{Name: imageLock, Holder: w.value(), Mode: wire.EX}
@@ -78,7 +78,7 @@ func (w *worker) takeImage(ctx context.Context) {
 		return e.Object, e.Attr.Size, err
 	}
 	o, size, err := lookup(ctx)
-	if err != nil {
+	if tolerate(err) {
 		w.c.holders.gone(a.key, i.held)
 		return // the lock is owed
 	}
@@ -99,7 +99,7 @@ func (w *worker) takeImage(ctx context.Context) {
 
 // giveImage gives the image up when nothing is written to it any more.
 func (w *worker) giveImage(ctx context.Context) {
-	if err := w.image.dev.Close(ctx); err != nil {
+	if err := w.image.dev.Close(ctx); tolerate(err) {
 		return // it stays this client's
 	}
 	w.c.holders.gone(imageLock, w.image.held)
@@ -141,7 +141,7 @@ func (w *worker) snapshotImage(ctx context.Context) {
 	call, m := w.now(), &wire.Clone{Source: w.c.image.ref.Owner, Parent: w.c.archive, Name: fmt.Sprintf("snapshot%d", n)}
 	err := w.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &e)
 	w.c.trace.add("snapshot %d of the image: %v", n, err)
-	if err == nil {
+	if !tolerate(err) {
 		w.useSnapshot(ctx, w.c.expectSnapshot(w.c.image.item, m.Parent, m.Name, e.Attr.Inode, call))
 	}
 }

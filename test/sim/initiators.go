@@ -118,6 +118,7 @@ func (i *initiator) do(cmd *iscsitest.Command) (*iscsitest.Result, error) {
 			return r, nil
 		}
 	}
+	tolerate(err)
 	i.lose()
 	return nil, err
 }

@@ -99,6 +99,7 @@ func (r *run) begin(f Fault) (end func()) {
 		r.shareRack(f)
 	case setting:
 		if m != nil {
+			exClockOnlyAhead.count()
 			r.c.clockJumped = true
 			m.clock.wall.Add(int64(f.For) * 100)
 			return func() { m.clock.wall.Add(-int64(f.For) * 100) }
@@ -116,6 +117,8 @@ func (r *run) powerless(ms ...*Machine) func() {
 	}
 	lone := r.c.conf.has(withLone)
 	if !lone {
+		exSinglePowerLoss.applies(len(ms) == 1)
+		exTotalPowerLoss.applies(len(ms) > 1)
 		r.c.lastOutage = o.Call
 	}
 	for _, m := range ms {
@@ -226,6 +229,7 @@ func (r *run) onDisk(m *Machine, f Fault) func() {
 	return func() {
 		d.SetTrouble(Trouble{})
 		if f.Arg != "stall" && f.Arg != "flip" && f.Arg != stuck && m.roles.chunkserver {
+			exRestartAfterDiskFault.count()
 			m.kill()
 			m.start()
 		}
@@ -239,7 +243,7 @@ func (r *run) askAdmin(m wire.Message) {
 	r.ends.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), repairTimeout)
 		defer cancel()
-		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, nil); err != nil {
+		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, m, nil); exActionAbandoned.applies(err != nil) {
 			r.c.trace.add("change %T: %v", m, err)
 		}
 	})

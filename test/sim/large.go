@@ -85,7 +85,7 @@ func (w *worker) growObject() {
 	}
 	items, err := grow(ctx, name)
 	w.c.trace.add("client %d grows %s: %v", w.id, name, err)
-	if err == nil && !w.c.outageSince(began) {
+	if !tolerate(err) && !exSyncAcrossOutage.applies(w.c.outageSince(began)) {
 		for _, it := range items {
 			w.c.expect(it)
 		}
@@ -95,7 +95,7 @@ func (w *worker) growObject() {
 // openLarge opens a new file. Half of them are S3 objects, unless the run checks the list of buckets.
 func (w *worker) openLarge(ctx context.Context, fs *file.FS, name string) (*file.Handle, error) {
 	cred := ashlar.Cred{Checked: true}
-	if w.c.conf.has(withS3) || w.rng.IntN(2) == 0 {
+	if exLargeWithoutS3.applies(w.c.conf.has(withS3)) || w.rng.IntN(2) == 0 {
 		h, _, err := fs.Create(ctx, cred, &wire.Make{Parent: w.c.archive, Name: name, Mode: 0o666, Exclusive: true}, file.Write)
 		return h, err
 	}

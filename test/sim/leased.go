@@ -79,7 +79,7 @@ func (w *worker) useNames() {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
 	_, ended, err := w.contended.conn.WaitSession(ctx)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	if w.names == nil {
@@ -99,7 +99,7 @@ func (w *worker) useNames() {
 	w.c.trace.add("client %d synced %d operations on names, lost %v: %v", w.id, len(w.loose), lost, err)
 	for i := range w.loose {
 		o := &w.loose[i]
-		if lost && !forget(o) {
+		if exExpiredNames.applies(lost) && !forget(o) {
 			continue
 		}
 		w.c.unanswered.add(o)

@@ -111,6 +111,7 @@ type death struct {
 func (k *client) kill() {
 	k.c.trace.add("kill %s", k.name)
 	k.dead = true
+	exKilledClient.count()
 	hold(k.node, true)
 	k.c.net.Kill(k.name)
 	now := int64(k.c.trace.Now())

@@ -63,6 +63,7 @@ func (x *holders) granted(name string, h *held) error {
 		case o.sure():
 			return fmt.Errorf("lock %s: granted to %s in %v at %v, while %s holds it in %v since %v", name, h.name, h.mode, h.since, o.name, o.mode, o.since)
 		default:
+			exExpiredLock.count()
 			o.displaced = true
 		}
 	}
@@ -137,7 +138,7 @@ func (a *asked) send(ctx context.Context, w *worker, m wire.Message) (granted bo
 		granted = r.Granted
 	}
 	w.c.trace.add("%T of %s in %v: %v %v", m, a.key, a.mode, granted, err)
-	return granted && err == nil, err
+	return !tolerate(err) && granted, err
 }
 
 // locks takes a lock, holds it for a while, and gives it up.
@@ -148,7 +149,7 @@ func (w *worker) locks() {
 		return
 	}
 	in, ended, err := w.conn.WaitSession(ctx)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	a := w.ask(in)

@@ -30,6 +30,7 @@ func (r *run) loseGroups() error {
 	if !r.c.conf.has(withLoss) {
 		return nil
 	}
+	exIdleClusterOnly.count()
 	replicas := 1 + newRand(r.c.conf.Seed, withLoss+" values").IntN(2)
 	if err := errors.Join(r.awaitRedundancy(withLoss), r.awaitMerges(), r.makeFragile(replicas)); err != nil {
 		return err
@@ -218,14 +219,16 @@ func (r *run) checkFragile(loss *ashlar.Loss, contents map[string][]byte) error 
 	partial := loss != nil && slices.ContainsFunc(loss.Groups, func(g ashlar.LostGroup) bool { return g.Partial })
 	check := func(v *sdk.Volume, name string, want []byte) error {
 		got, err := v.ReadFile(name)
-		switch f := listed[fragile+":/"+name]; {
+		f := listed[fragile+":/"+name]
+		exAcceptedLoss.applies(f.Lost+f.Outdated > 0)
+		switch {
 		case f.Lost > 0 && err == nil:
 			return fmt.Errorf("%s was given up, but a read returns %d bytes", name, len(got))
 		case f.Lost == 0 && err != nil:
 			return fmt.Errorf("%s was not given up: %w", name, err)
 		case f.Lost+f.Outdated == 0 && !bytes.Equal(got, want):
 			return fmt.Errorf("%s is not in the list, but has other contents", name)
-		case f.Outdated > 0 && !partial && !bytes.Equal(got, want) && !bytes.Equal(got, blockOf(1)):
+		case f.Outdated > 0 && !bytes.Equal(got, want) && !bytes.Equal(got, blockOf(1)) && !exPartialReplicaContent.applies(partial):
 			return fmt.Errorf("%s has neither its first nor its last contents", name)
 		}
 		if err := v.WriteFile(name, want, 0o666); err != nil {

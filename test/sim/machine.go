@@ -71,7 +71,7 @@ func (m *Machine) start() {
 	go func() {
 		defer close(p.ready)
 		p.err = p.start()
-		if p.err != nil {
+		if exNodeFailure.applies(p.err != nil) {
 			m.c.trace.add("start of %s failed: %v", m.name, p.err)
 		}
 	}()
@@ -166,6 +166,7 @@ func (m *Machine) kill() {
 func (m *Machine) crash() {
 	p := m.proc
 	m.crashes++
+	exNodeFailure.count()
 	old := setNode(0)
 	go func() {
 		m.c.trace.add("crash %s", m.name)

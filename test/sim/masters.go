@@ -65,7 +65,7 @@ func (r *run) masterHealthy(addr string) error {
 // was running is also restarted, because only a start reads its log and its identity files. Unnoticed damage would
 // make the next fault a double failure.
 func (r *run) repairMaster(m *Machine, wasRunning bool) error {
-	if time.Sleep(noticeTime); wasRunning {
+	if time.Sleep(noticeTime); exRestartAfterDamage.applies(wasRunning) {
 		r.restartInTurn([]*Machine{m}, 0)
 		time.Sleep(noticeTime)
 	}
@@ -104,6 +104,7 @@ func (r *run) restoreMasters(ms []*Machine, images []*vfs.Mem) (err error) {
 // more than a single failure, so the cluster may refuse to serve. It must not destroy
 // anything: the masters get their own directories back, and the remaining checks need all data.
 func (r *run) withWrongMasters(ms []*Machine, images []*vfs.Mem, check func() error) error {
+	exMastersPutBack.count()
 	own, err := backUpMasters(ms)
 	if err = errors.Join(err, r.restoreMasters(ms, images)); err != nil {
 		return err
@@ -122,6 +123,7 @@ func (r *run) restoreAllMasters(f Fault) error {
 	if err = errors.Join(err, r.storeFiles(filesAfterBackup)); err != nil {
 		return err
 	}
+	exOldMasterImages.count()
 	time.Sleep(backupAge)
 	return r.withWrongMasters(r.c.masters(), backup, func() (wrong error) {
 		startAll(r.c.machines)
@@ -165,6 +167,7 @@ func (r *run) emptyMostMasters(f Fault) error {
 	// A master without chunk disks cannot know that there was a cluster, so those that
 	// are emptied are the last: they are also chunkservers.
 	ms := r.c.masters()[r.c.conf.Masters/2:]
+	exRefoundOnlyChunkservers.count()
 	return r.withWrongMasters(ms, make([]*vfs.Mem, len(ms)), func() (wrong error) {
 		startAll(ms)
 		time.Sleep(f.For)

@@ -42,7 +42,7 @@ func (k *client) dial(ctx context.Context, purpose string) (*sdk.Client, error) 
 func disconnect(k *sdk.Client) {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
-	_ = k.Close(ctx) // otherwise the session expires
+	tolerate(k.Close(ctx)) // otherwise the session expires
 }
 
 // mount mounts the volume on the client's host.
@@ -68,7 +68,9 @@ func (k *client) mountVolume(ctx context.Context, name, purpose string) (*view, 
 // mount reports. It returns nil if the cluster cannot be reached.
 func (w *worker) ownMount(ctx context.Context) *view {
 	if w.view == nil {
-		w.view, _ = w.mount(ctx, fmt.Sprint(w.id)) // the caller tries again
+		var err error
+		w.view, err = w.mount(ctx, fmt.Sprint(w.id))
+		tolerate(err) // the caller tries again
 	}
 	return w.view
 }
@@ -141,7 +143,7 @@ func (w *worker) copyAndUnmount() {
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
 	defer cancel()
 	v, err := w.mount(ctx, "copy")
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	began := w.now()
@@ -152,7 +154,7 @@ func (w *worker) copyAndUnmount() {
 	}
 	err = errors.Join(err, v.client.Close(ctx))
 	w.c.trace.add("client %d unmounts: %v", w.id, err)
-	if err == nil && !w.c.outageSince(began) {
+	if !tolerate(err) && !exSyncAcrossOutage.applies(w.c.outageSince(began)) {
 		for _, it := range written {
 			w.c.expect(it)
 		}

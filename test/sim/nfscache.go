@@ -54,7 +54,7 @@ func (k *mounter) revalidate(w *worker) nfswork.Job {
 		}
 		old, ok := cache[name]
 		cache[name] = now
-		if ok && old.change == now.change && !slices.Equal(old.values, now.values) && !k.c.outageSince(0) {
+		if ok && old.change == now.change && !slices.Equal(old.values, now.values) && !exChecksEndAtOutage.applies(k.c.outageSince(0)) {
 			return fmt.Errorf("%s held the values %v at %d and now holds %v, with the same change attribute", name, old.values, old.read, now.values)
 		}
 		return nil

@@ -70,7 +70,7 @@ func (k *mounter) readDelegated(w *worker) nfswork.Job {
 			if err != nil {
 				return fmt.Errorf("read %s: %w", f.name, err)
 			}
-			if !k.c.outageSince(0) { // a power loss can undo an unsynced write that a cache still shows
+			if !exChecksEndAtOutage.applies(k.c.outageSince(0)) { // a power loss can undo an unsynced write that a cache still shows
 				n.Notes.Read(&o, block)
 			}
 		}

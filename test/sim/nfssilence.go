@@ -24,7 +24,7 @@ func (r *run) startSilence() error {
 	defer cancel()
 	w := k.newWorker(workersMax - 1)
 	k.workers = nil // it does not stop with the other workers
-	rival := &nfswork.Worker{Mount: k.mount, Notes: nfsNotes{w}, Rand: w.rng, NewID: w.value}
+	rival := &nfswork.Worker{Mount: k.mount, Notes: nfsNotes{w}, Rand: w.rng, NewID: w.value, OutOfSpace: k.c.tolerateNoSpace}
 	s, err := rival.FallSilent(ctx, k.config())
 	if err != nil {
 		return fmt.Errorf("%s: %w", k.name, err)

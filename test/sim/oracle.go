@@ -100,6 +100,7 @@ func (w *worker) readItem(ctx context.Context, it *item) ([][]byte, error) {
 	if it.frozen && !it.removed && size < it.offsets[len(it.offsets)-1]+history.BlockSize {
 		w.wrong("%s has only %d bytes at %v", it.name, size, w.c.trace.Now())
 	}
+	exSizeNotExact.applies(it.frozen && size > it.offsets[len(it.offsets)-1]+history.BlockSize)
 	var blocks [][]byte
 	for i, off := range it.offsets {
 		b, call := make([]byte, history.BlockSize), w.now()
@@ -140,7 +141,7 @@ func (w *worker) audit() {
 	it := frozen[w.rng.IntN(len(frozen))] // the files of the setup are never removed
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
-	if _, err := w.readItem(ctx, it); err == nil && it.taken != 0 && it.dir != 0 && w.rng.IntN(removeOneIn) == 0 {
+	if _, err := w.readItem(ctx, it); !tolerate(err) && it.taken != 0 && it.dir != 0 && w.rng.IntN(removeOneIn) == 0 {
 		w.removeItem(ctx, it)
 	}
 }
@@ -148,6 +149,7 @@ func (w *worker) audit() {
 func (w *worker) removeItem(ctx context.Context, it *item) {
 	it.removed = true
 	err := w.conn.Do(ctx, ashlar.Cred{Checked: true}, &wire.Remove{Parent: it.dir, Name: it.name}, &wire.Entry{})
+	tolerate(err)
 	w.c.trace.add("client %d removes %s: %v", w.id, it.name, err)
 }
 
@@ -157,7 +159,7 @@ func (r *run) eachItem(visit func(context.Context, *worker, *item) error) error 
 	defer setNode(setNode(r.admin.node))
 	w := &worker{client: r.admin, rng: r.admin.rng}
 	for _, it := range r.c.items {
-		if it.removed || !it.frozen && !r.idle {
+		if it.removed || exAccessWithoutLease.applies(!it.frozen && !r.idle) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), readTimeout)

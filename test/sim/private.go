@@ -38,11 +38,14 @@ func (w *worker) usePrivate() {
 	expired := unlink && shortGrace && (session == 0 || v.conn.Session() != session)
 	switch {
 	case w.c.outageSince(began):
+		exOutageReported.applies(err != nil)
+		exSyncAcrossOutage.applies(err == nil)
 	case want == nil && errors.Is(err, ashlar.OutcomeUnknown): // the create was with the masters when the session ended
-	case errors.Is(err, errFrozenMeanwhile):
+		exRequestError.count()
+	case exSnapshotDropsAppends.applies(errors.Is(err, errFrozenMeanwhile)):
 	case err == nil && !bytes.Equal(got, want):
 		w.wrong("%s has %d bytes at %v that differ from the %d written, and no call reported an error", name, len(got), w.c.trace.Now(), len(want))
-	case err != nil && !w.c.disksFailed && !expired:
+	case err != nil && !exExpiredOrphan.applies(expired) && !exErrorsAfterDiskFault.applies(w.c.disksFailed):
 		w.wrong("%s, which only client %d uses, at %v: %w", name, w.id, w.c.trace.Now(), err)
 	}
 	_, _ = v.fs.Remove(ctx, ashlar.Cred{Checked: true}, dir, name, false) // it may stay

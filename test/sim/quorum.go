@@ -31,6 +31,7 @@ func (r *run) forceQuorum(f Fault, survivor *Machine) error {
 		return err
 	}
 	r.admin.pause(true)
+	exSurvivorMissesLittle.count()
 	survivor.kill()
 	err := r.command(f.For, func(_ context.Context, _ *sdk.Client, v *sdk.Volume) error {
 		_, err := readHole(v, "without-survivor")

@@ -46,7 +46,7 @@ func (w *worker) moveAcrossQuotas() {
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
 	defer cancel()
 	entries, err := w.listTree(ctx, w.c.quotaTop)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	from, to := entries[w.rng.IntN(len(entries))], entries[w.rng.IntN(len(entries))]
@@ -57,6 +57,7 @@ func (w *worker) moveAcrossQuotas() {
 	if err = w.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &wire.Entry{}); errors.Is(err, ashlar.CrossVolume) || errors.Is(err, ashlar.Quota) {
 		w.wrong("cannot move %s into %s: %v", from.Name, to.Name, err)
 	}
+	tolerate(err)
 	w.c.trace.add("client %d moves %s into %s: %v", w.id, from.Name, to.Name, err)
 }
 

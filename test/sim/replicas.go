@@ -70,7 +70,7 @@ func (r *run) checkDisk(m *Machine, dir string, groups map[ashlar.PGID]bool, blo
 	}
 	for _, b := range blocks {
 		// A replica that was dropped while the cluster stopped has no record of its group.
-		if _, ok := d.Group(b.key.Group); !ok || !groups[b.key.Group] {
+		if _, ok := d.Group(b.key.Group); !groups[b.key.Group] || exReplicaMoved.applies(!ok) {
 			continue
 		}
 		r.c.replicaReads++
@@ -84,8 +84,8 @@ func (r *run) checkDisk(m *Machine, dir string, groups map[ashlar.PGID]bool, blo
 		}
 	}
 	// A primary that has lost the record of a deletion must fetch the data from a replica that missed it (I-11).
-	if !r.c.catalogDamaged {
-		err = errors.Join(err, checkStacks(d, groups))
+	if left := checkStacks(d, groups); left != nil && !exLeftoverLayers.applies(r.c.catalogDamaged) {
+		err = errors.Join(err, left)
 	}
 	return errors.Join(err, checkCatalog(d, groups), d.Close())
 }

@@ -105,6 +105,7 @@ func (i *initiator) order(action byte, key, other uint64) (number uint64, err er
 	case r.Status == statusConflict:
 		i.c.reserved.refuse(number)
 	}
+	exRequestError.applies(r.Status != statusConflict)
 	return 0, fmt.Errorf("%w: status %d, sense %x", errNotDone, r.Status, r.Sense)
 }
 
@@ -142,6 +143,7 @@ func (i *initiator) readReservation() (holder uint64, err error) {
 	case err != nil:
 		return 0, err
 	case r.Status != statusGood:
+		exRequestError.count()
 		return 0, errNotDone
 	case len(r.In) < 16:
 		return 0, nil

@@ -272,7 +272,7 @@ func (r *run) scrub() error {
 			if rep.Running {
 				return errors.New("still running")
 			}
-			if rep.Skipped > 0 && rep.Damaged == 0 {
+			if exScrubRepeated.applies(rep.Skipped > 0 && rep.Damaged == 0) {
 				return errors.Join(fmt.Errorf("chunks were not compared: %+v", rep), ask(true))
 			}
 			return nil
@@ -281,6 +281,7 @@ func (r *run) scrub() error {
 		before := rep
 		err := eventually(repairTimeout, finished)
 		for err != nil && rep.Running && rep.Passes == before.Passes && rep.Chunks > before.Chunks {
+			exScrubExtraTime.count()
 			before = rep
 			err = eventually(repairTimeout, finished)
 		}

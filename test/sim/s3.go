@@ -133,11 +133,24 @@ func (s *s3State) configure(ctx context.Context, k *sdk.Client, _ *sdk.Volume) (
 	return err
 }
 
+// s3Exemptions has the row for each exemption of the S3 workload.
+var s3Exemptions = [s3work.Exemptions]*exemption{
+	s3work.RequestFailed:      exS3RequestFailed,
+	s3work.MountFailed:        exRequestError,
+	s3work.ClockSkew:          exS3ClockSkew,
+	s3work.SyncAcrossOutage:   exSyncAcrossOutage,
+	s3work.ETagAfterOutage:    exChecksEndAtOutage,
+	s3work.ETagOfMount:        exMountETagChanges,
+	s3work.RetentionAfterJump: exClockSkipsS3Checks,
+}
+
+func countS3Exemption(e s3work.Exemption) { s3Exemptions[e].count() }
+
 // onS3 returns the worker's part in the S3 workload.
 func (w *worker) onS3() *s3work.Worker {
 	if w.s3 == nil {
 		n := &s3Notes{nfsNotes: nfsNotes{w}}
-		w.s3 = &s3work.Worker{Workload: w.c.s3.work, ID: w.id, Notes: n, Rand: w.rng, NewID: w.value, Dial: n.dial}
+		w.s3 = &s3work.Worker{Workload: w.c.s3.work, ID: w.id, Notes: n, Rand: w.rng, NewID: w.value, Dial: n.dial, Exempted: countS3Exemption}
 	}
 	return w.s3
 }
@@ -199,7 +212,7 @@ func (r *run) endS3() error {
 	if err := r.asS3Client(repairTimeout, (*s3work.Worker).ReadAll); err != nil {
 		return fmt.Errorf("S3 at the end: %w", err)
 	}
-	if r.c.clockJumped { // a leader whose clock is ahead keeps abandoned files for that much longer
+	if exClockSkipsS3Checks.applies(r.c.clockJumped) { // a leader whose clock is ahead keeps abandoned files for that much longer
 		return nil
 	}
 	return r.asS3Client(leakTime, r.checkUsage)

@@ -42,10 +42,12 @@ func (r *run) setup() error {
 	if r.c.conf.has(decay) {
 		// The first scrub of a chunk updates its header, which sets a dirty mark like any write.
 		if err == nil {
+			exDecayAfterScrub.count()
 			err = r.scrub()
 		}
 		// A chunk keeps its dirty mark for a while. After a power loss, a replica with that mark is no
 		// source for a repair, so damage of the other replica would be a second failure.
+		exDecayAfterMarksExpire.count()
 		time.Sleep(2 * chunkstore.WriteBackAge)
 	}
 	return err
@@ -65,6 +67,7 @@ func (r *run) makeVolume(ctx context.Context) error {
 	if r.c.conf.has(decay) {
 		// A new chunk gives a dirty mark to all chunks with nearby inode numbers. Keep later files away
 		// from the old ones.
+		exDecayInodeGap.count()
 		gap := &wire.ReserveInodes{Inode: r.c.archive, N: wire.ReserveInodesMax}
 		if err := r.admin.conn.Do(ctx, ashlar.Cred{Checked: true}, gap, new(wire.ReserveInodesReply)); err != nil {
 			return fmt.Errorf("skip inode numbers: %w", err)

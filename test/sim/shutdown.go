@@ -22,7 +22,9 @@ func (r *run) terminate(m *Machine) {
 		old := setNode(p.node)
 		go func() {
 			if <-p.ready; p.err == nil {
-				r.c.trace.add("stopped %s: %v %v", m.name, p.stopGateway(), p.stop())
+				gatewayErr, err := p.stopGateway(), p.stop()
+				exUncleanStop.applies(gatewayErr != nil || err != nil)
+				r.c.trace.add("stopped %s: %v %v", m.name, gatewayErr, err)
 			}
 			p.stopped = true
 		}()
@@ -32,6 +34,7 @@ func (r *run) terminate(m *Machine) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	if m.proc == p {
+		exUncleanStop.applies(!p.stopped)
 		m.kill()
 	}
 }

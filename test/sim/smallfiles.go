@@ -31,7 +31,7 @@ func (w *worker) saveSmallFiles() {
 	}
 	cred := ashlar.Cred{Checked: true}
 	dir, err := v.fs.Make(ctx, cred, &wire.Make{Parent: w.c.archive, Name: fmt.Sprintf("share%d", w.value()), Type: ashlar.TypeDir, Mode: 0o777, Exclusive: true})
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	var saved []*item
@@ -39,7 +39,7 @@ func (w *worker) saveSmallFiles() {
 		it := &item{name: fmt.Sprintf("small%d", w.value()), dir: dir.Inode, offsets: []uint64{0}, blocks: [][]byte{blockOf(w.value())}, frozen: true}
 		err := w.saveSmallFile(ctx, v.fs, it, saved)
 		w.c.trace.add("client %d saves %s: %v", w.id, it.name, err)
-		if err != nil {
+		if tolerate(err) {
 			break
 		}
 		saved = append(saved, w.c.expect(it))

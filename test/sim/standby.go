@@ -75,7 +75,7 @@ func (w *worker) serve() {
 	call := w.now()
 	value, err := readState(ctx, v.fs, s.dir)
 	w.c.trace.add("client %d reads state %d: %v", w.id, value, err)
-	if err == nil && !w.c.outageSince(0) && !s.allows(value, call) {
+	if !tolerate(err) && !exChecksEndAtOutage.applies(w.c.outageSince(0)) && !s.allows(value, call) {
 		w.wrong("client %d reads state %d at %v, after a later change was synced", w.id, value, w.c.trace.Now())
 	}
 	if s.active == w {
@@ -131,7 +131,7 @@ func (w *worker) changeState(ctx context.Context, v *view, s *standbyService) {
 		}
 	}
 	w.c.trace.add("client %d changes state in way %d to %d: %v", w.id, how, value, err)
-	if err != nil && !errors.Is(err, ashlar.NotExist) {
+	if !errors.Is(err, ashlar.NotExist) && tolerate(err) {
 		return
 	}
 	for _, c := range changes {
@@ -146,7 +146,7 @@ func (w *worker) changeState(ctx context.Context, v *view, s *standbyService) {
 		}
 		return
 	}
-	if v.fs.SyncNames(ctx) == nil && v.conn.Session() == session {
+	if !tolerate(v.fs.SyncNames(ctx)) && !exExpiredNames.applies(v.conn.Session() != session) {
 		last := changes[len(changes)-1]
 		last.synced = w.now()
 		if how == 1 {

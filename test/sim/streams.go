@@ -50,6 +50,7 @@ func (w *worker) sendSnapshots() {
 			return s.transfer(ctx, c)
 		})
 		cancel()
+		tolerate(err)
 		w.c.trace.add("client %d sends %s@%s, and has sent %s: %v", w.id, s.source, s.pending, s.sent, err)
 	}
 }

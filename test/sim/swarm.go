@@ -111,7 +111,7 @@ func Shape(seed uint64, force Force) (Config, error) {
 	if conf.has(withNFS) {
 		conf.Mounters = serverAddresses + 1
 	}
-	if conf.has(decay) {
+	if exDecayWithoutRebuild.applies(conf.has(decay)) {
 		conf.RepairAfter = time.Hour // to give up the only undamaged replica would be a second failure
 	}
 	if conf.has(withLimits) || conf.has("idle-image") {

@@ -45,6 +45,7 @@ func (w *worker) deleteAndRestore() {
 	do := func(m, reply wire.Message) bool {
 		if err == nil {
 			err = w.conn.Do(ctx, ashlar.Cred{Checked: true}, m, reply)
+			tolerate(err)
 		}
 		return err == nil
 	}
@@ -62,10 +63,10 @@ func (w *worker) deleteAndRestore() {
 	for do(list, &page) && len(page.Entries) == 0 && page.Next != 0 {
 		list.Before = page.Next
 	}
-	if err != nil || len(page.Entries) == 0 { // the trash has given way
+	if err != nil || exTrashEntryMissing.applies(len(page.Entries) == 0) { // the trash has given way
 		return
 	}
-	if !do(&wire.RestoreTrash{TrashBatch: wire.TrashBatch{Volume: list.Volume, IDs: []uint64{page.Entries[0].ID}}}, &reply) || reply.Results[0] != wire.TrashDone {
+	if !do(&wire.RestoreTrash{TrashBatch: wire.TrashBatch{Volume: list.Volume, IDs: []uint64{page.Entries[0].ID}}}, &reply) || exTrashEntryMissing.applies(reply.Results[0] != wire.TrashDone) {
 		return
 	}
 	if do(&wire.Lookup{Parent: dir.Attr.Inode, Name: "file"}, &back) {

@@ -93,7 +93,7 @@ func (w *worker) snapshotTree() {
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
 	defer cancel()
 	entries, err := w.listTree(ctx, w.c.home.top)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	name := fmt.Sprintf("tree%d", w.value())
@@ -116,6 +116,7 @@ func (w *worker) snapshotTree() {
 		}
 		return v.RemoveAll(name)
 	})
+	tolerate(err)
 	w.c.trace.add("client %d snapshots the tree as %s: %v", w.id, name, err)
 }
 
@@ -126,6 +127,7 @@ func (w *worker) renameOne(ctx context.Context, e treeEntry, entries []treeEntry
 		m.NewParent = entries[w.rng.IntN(len(entries))].dir
 	}
 	err := w.conn.Do(ctx, ashlar.Cred{Checked: true}, m, &wire.Entry{})
+	tolerate(err)
 	w.c.trace.add("client %d renames %s to %s: %v", w.id, m.OldName, m.NewName, err)
 }
 

@@ -69,7 +69,7 @@ func (w *worker) useVolumeSnapshots() {
 	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
 	defer cancel()
 	c, v, err := w.openVolume(ctx, volumeName)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	defer disconnect(c)
@@ -87,6 +87,7 @@ func (w *worker) useVolumeSnapshot(v *sdk.Volume) {
 	kept := w.c.snapshots.kept(volumeName)
 	if len(kept) == 0 || len(kept) <= volumeSnapshotsKept && w.rng.IntN(2) == 0 {
 		err := w.snapshotVolume(ctx, v)
+		tolerate(err)
 		w.c.trace.add("client %d snapshots the volume: %v", w.id, err)
 		return
 	}
@@ -98,6 +99,7 @@ func (w *worker) useVolumeSnapshot(v *sdk.Volume) {
 	if err == nil && (len(kept) > volumeSnapshotsKept || w.rng.IntN(3) == 0) {
 		err = s.delete(v)
 	}
+	tolerate(err)
 	w.c.trace.add("client %d rereads volume snapshot %d, deleted %v: %v", w.id, s.ID, s.deleted, err)
 }
 
@@ -170,7 +172,7 @@ func writtenWithoutLease(name string) bool {
 
 // followRandomPath reads each directory on the way from the root of a snapshot to a random file.
 func (w *worker) followRandomPath(v *sdk.Volume, s *volumeSnapshot) error {
-	for name := "."; !writtenWithoutLease(name); {
+	for name := "."; !exAccessWithoutLease.applies(writtenWithoutLease(name)); {
 		state, err := w.readInSnapshot(v, s, name)
 		if err != nil || len(state.entries) == 0 {
 			return err

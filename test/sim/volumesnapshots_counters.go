@@ -60,7 +60,9 @@ func (w *worker) raiseCounters() {
 		return
 	}
 	began, session, name := w.now(), v.conn.Session(), fmt.Sprint(w.value())
-	intact := func() bool { return session != 0 && v.conn.Session() == session && !w.c.outageSince(began) }
+	intact := func() bool {
+		return !exExpiredOrder.applies(session == 0 || v.conn.Session() != session) && !exSyncAcrossOutage.applies(w.c.outageSince(began))
+	}
 	dir, err := v.fs.Make(ctx, ashlar.Cred{Checked: true}, &wire.Make{Parent: w.c.snapshots.countersDir, Name: name, Type: ashlar.TypeDir, Mode: 0o777, Exclusive: true})
 	var counters []*counter
 	for _, kind := range []string{overwritten, appended, replaced, renamed} {
@@ -73,6 +75,7 @@ func (w *worker) raiseCounters() {
 	for _, c := range counters {
 		err = errors.Join(err, c.close(ctx))
 	}
+	tolerate(err)
 	w.c.trace.add("client %d leaves the counters in %s: %v", w.id, name, err)
 }
 
@@ -164,7 +167,7 @@ func (c *counter) valueIn(files fileStates) (highest int) {
 		}
 	}
 	for record := range slices.Chunk(files[c.name()].data, recordSize) {
-		if value, err := history.Value(record); err == nil { // only a power loss tears a record, and it may lose the step
+		if value, err := history.Value(record); !exTornWrite.applies(err != nil) { // only a power loss tears a record, and it may lose the step
 			highest = max(highest, int(value))
 		}
 	}

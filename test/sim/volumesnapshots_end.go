@@ -53,6 +53,7 @@ func (r *run) endVolumeSnapshots() error {
 	if err != nil {
 		return err
 	}
+	exRestoreWithoutSnapshots.applies(r.c.conf.has(withBackups))
 	return r.deleteVolumeSnapshots()
 }
 

@@ -44,21 +44,21 @@ func (w *worker) rollBackVolume() {
 	defer cancel()
 	name, began := fmt.Sprint("rolled", w.value()), w.now()
 	policy := ashlar.Policy{ChunkSize: ashlar.ChunkSizeMin, StripeWidth: 4, StripeUnit: ashlar.ChunkSizeMin}
-	if w.conn.Do(ctx, ashlar.Cred{Checked: true}, &wire.SetVolume{Name: name, Mode: 0o777, Policy: policy}, &wire.VolumeReply{}) != nil {
+	if tolerate(w.conn.Do(ctx, ashlar.Cred{Checked: true}, &wire.SetVolume{Name: name, Mode: 0o777, Policy: policy}, &wire.VolumeReply{})) {
 		return
 	}
 	first, v, err := w.openVolume(ctx, name)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	defer disconnect(first)
 	second, other, err := w.openVolume(ctx, name)
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	defer disconnect(second)
 	mounted, err := w.mountVolume(ctx, name, fmt.Sprint(w.id))
-	if err != nil {
+	if tolerate(err) {
 		return
 	}
 	defer disconnect(mounted.client)
@@ -67,7 +67,8 @@ func (w *worker) rollBackVolume() {
 	}
 	opened := sessions()
 	r := &rolledVolume{worker: w, v: v, other: other, mount: mounted.fs, intact: func() bool {
-		return !slices.Contains(opened, 0) && slices.Equal(opened, sessions()) && !w.c.outageSince(began) && !w.c.disksFailed && ctx.Err() == nil
+		return !exExpiredOrder.applies(slices.Contains(opened, 0) || !slices.Equal(opened, sessions())) &&
+			!exSyncAcrossOutage.applies(w.c.outageSince(began)) && !exErrorsAfterDiskFault.applies(w.c.disksFailed) && !tolerate(ctx.Err())
 	}}
 	for err = r.fill(); err == nil && r.intact() && w.think(); w.linger(rollbackPause) {
 		err = r.round(ctx)
@@ -76,7 +77,7 @@ func (w *worker) rollBackVolume() {
 		err = errors.Join(err, f.Close())
 	}
 	w.c.trace.add("client %d leaves volume %s: %v", w.id, name, err)
-	if err != nil && r.intact() && !errors.Is(err, errNoSnapshot) {
+	if err != nil && r.intact() && !exRequestError.applies(errors.Is(err, errNoSnapshot)) {
 		w.wrong("volume %s, which only client %d uses, at %v: %w", name, w.id, w.c.trace.Now(), err)
 	}
 }

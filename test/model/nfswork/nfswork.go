@@ -97,6 +97,8 @@ type Worker struct {
 	Notes Notes
 	Rand  *rand.Rand
 	NewID func() uint64 // a value that nobody else gives, of 32 bits
+	// OutOfSpace, if set, is called for each tolerated error that reports a lack of space.
+	OutOfSpace func()
 
 	// Outlived counts the locks and denying opens that it held from one session to another.
 	Outlived int
@@ -120,6 +122,8 @@ func (w *Worker) Do(job Job) {
 func (w *Worker) judge(err error) {
 	if err != nil && !errors.Is(err, nfstest.ErrNoSpc) {
 		w.Notes.Wrong(err)
+	} else if err != nil && w.OutOfSpace != nil {
+		w.OutOfSpace()
 	}
 }
 

@@ -50,17 +50,18 @@ func (w *Worker) readFile(ctx context.Context, m Mount, key string) {
 	a, err := m.FS.Lookup(ctx, root, m.Objects, key)
 	if errors.Is(err, ashlar.NotExist) {
 		w.recordRead(key, 0, call, w.Notes.Now())
+		return
 	}
-	if err != nil {
+	if w.exempt(MountFailed, err != nil) {
 		return
 	}
 	h, err := m.FS.Open(ctx, root, a.Inode, file.Read)
-	if err != nil {
+	if w.exempt(MountFailed, err != nil) {
 		return // the file may have been replaced since the lookup
 	}
 	b := make([]byte, a.Size+word)
 	n, err := h.ReadAt(ctx, b, 0)
-	if errors.Join(err, h.Close(ctx)) != nil {
+	if w.exempt(MountFailed, errors.Join(err, h.Close(ctx)) != nil) {
 		return
 	}
 	value, err := Identify(b[:n])
@@ -79,7 +80,7 @@ func (w *Worker) writeFile(ctx context.Context, m Mount, dir ashlar.Inode, value
 		return "", err
 	}
 	err = errors.Join(h.WriteAt(ctx, content(value), 0), h.Sync(ctx, false), h.Close(ctx), m.syncNames())
-	if err == nil && w.Notes.PowerLostSince(began) {
+	if err == nil && w.exempt(SyncAcrossOutage, w.Notes.PowerLostSince(began)) {
 		err = errors.New("the power failed while the file was written")
 	}
 	return name, err
@@ -89,12 +90,12 @@ func (w *Worker) writeFile(ctx context.Context, m Mount, dir ashlar.Inode, value
 func (w *Worker) replaceFile(ctx context.Context, m Mount, key string) {
 	o := history.Op{Kind: history.ObjectPut, Key: key, Value: w.newValue()}
 	name, err := w.writeFile(ctx, m, m.Objects, o.Value)
-	if err != nil {
+	if w.exempt(MountFailed, err != nil) {
 		return
 	}
 	w.Notes.Begin(&o)
 	_, _, err = m.FS.Rename(ctx, root, &wire.Rename{OldParent: m.Objects, OldName: name, NewParent: m.Objects, NewName: key})
-	w.endChange(&o, errors.Join(err, m.syncNames()) == nil)
+	w.endChange(&o, !w.exempt(MountFailed, errors.Join(err, m.syncNames()) != nil))
 }
 
 // removeFile unlinks a key. Like a DELETE, it succeeds if the key does not exist.
@@ -102,18 +103,18 @@ func (w *Worker) removeFile(ctx context.Context, m Mount, key string) {
 	o := history.Op{Kind: history.ObjectPut, Key: key}
 	w.Notes.Begin(&o)
 	_, err := m.FS.Remove(ctx, root, m.Objects, key, false)
-	w.endChange(&o, m.syncNames() == nil && (err == nil || errors.Is(err, ashlar.NotExist)))
+	w.endChange(&o, !w.exempt(MountFailed, m.syncNames() != nil || err != nil && !errors.Is(err, ashlar.NotExist)))
 }
 
 // tamper tries to change a locked version. Every attempt must fail.
 func (w *Worker) tamper(ctx context.Context, m Mount) {
 	dirName, name := path.Dir(sealedKey), path.Base(sealedKey)
 	dir, err := m.FS.Lookup(ctx, root, m.Versions, dirName)
-	if err != nil {
+	if w.exempt(MountFailed, err != nil) {
 		return
 	}
 	a, err := m.FS.Lookup(ctx, root, dir.Inode, name)
-	if err != nil {
+	if w.exempt(MountFailed, err != nil) {
 		return
 	}
 	rename := func(parent ashlar.Inode, from, to string) error {

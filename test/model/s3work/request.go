@@ -94,12 +94,13 @@ func (w *Worker) retry(q request, answers ...int) (r *response, err error) {
 }
 
 // transientCodes are the errors below status 500 that a fault may cause.
-var transientCodes = []string{"RequestTimeTooSkewed", "RequestTimeout", "ConditionalRequestConflict", "OperationAborted"}
+var transientCodes = []string{"RequestTimeout", "ConditionalRequestConflict", "OperationAborted"}
 
 // send sends a request once. It returns an error unless the status is one of the answers, and
 // fails the test if no fault explains that. If a body is cut short, it returns both results.
 func (w *Worker) send(q request, answers ...int) (*response, error) {
 	r, err := w.exchange(q)
+	w.exempt(RequestFailed, err != nil)
 	if err != nil || r.status >= http.StatusInternalServerError || w.Rand.IntN(switchOneIn) == 0 {
 		w.Disconnect()
 	}
@@ -114,10 +115,11 @@ func (w *Worker) send(q request, answers ...int) (*response, error) {
 		_ = xml.Unmarshal(r.body, &failure) // most responses are no errors
 	}
 	switch {
-	case r.status >= http.StatusInternalServerError && r.status != http.StatusNotImplemented:
-	case r.status == http.StatusOK && failure.Code != "": // a slow copy or completion sends its status early
-	case slices.Contains(transientCodes, failure.Code):
-	case q.method == http.MethodHead && r.status == http.StatusForbidden: // a skewed clock, without a body that says so
+	case w.exempt(RequestFailed, r.status >= http.StatusInternalServerError && r.status != http.StatusNotImplemented):
+	case w.exempt(RequestFailed, r.status == http.StatusOK && failure.Code != ""): // a slow copy or completion sends its status early
+	case w.exempt(RequestFailed, slices.Contains(transientCodes, failure.Code)):
+	case w.exempt(ClockSkew, failure.Code == "RequestTimeTooSkewed"):
+	case w.exempt(ClockSkew, q.method == http.MethodHead && r.status == http.StatusForbidden): // a skewed clock, without a body that says so
 	case slices.Contains(answers, r.status) && failure.Code != "NoSuchBucket":
 		return r, err
 	default:

@@ -74,6 +74,8 @@ type Worker struct {
 	NewID func() uint64 // returns a unique number below 1<<40
 	// Dial connects to a gateway. A worker that only uses a mount does not need it.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// Exempted, if set, is called whenever an exemption applies.
+	Exempted func(Exemption)
 
 	link    link
 	gateway int

@@ -85,11 +85,11 @@ func (w *Worker) putVersion(key string, period time.Duration) error {
 		}
 	}
 	r, err := w.send(q, statuses...)
-	if err != nil || r.status != http.StatusOK {
+	if err != nil || w.exempt(ClockSkew, r.status != http.StatusOK) {
 		return err
 	}
 	v.id, v.lockedUntil = r.header.Get("X-Amz-Version-Id"), until.Add(-period/10)
-	if period < forever && w.Notes.ClockJumped() { // the masters measured the period from a wrong time
+	if period < forever && w.exempt(RetentionAfterJump, w.Notes.ClockJumped()) { // the masters measured the period from a wrong time
 		v.lockedUntil = time.Time{}
 	}
 	w.mu.Lock()

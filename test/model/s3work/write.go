@@ -71,7 +71,7 @@ func (w *Worker) attempt(change history.Op, q request) {
 func (w *Worker) interpret(o *history.Op, r *response) {
 	o.Differs = r.status == http.StatusNotFound || r.status == http.StatusPreconditionFailed
 	switch {
-	case o.Differs && o.Old != 0 && len(w.etags[o.Key]) < 2*md5.Size:
+	case w.exempt(ETagOfMount, o.Differs && o.Old != 0 && len(w.etags[o.Key]) < 2*md5.Size):
 		o.Old = math.MaxUint64 // the ETag of a file from a mount may change although its content does not
 	case !o.Differs && o.Value != 0:
 		w.saw(o.Key, r.etag(), o.Value)
