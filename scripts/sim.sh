@@ -4,6 +4,8 @@
 #   scripts/sim.sh                     seeds for a minute
 #   scripts/sim.sh -from 1 -runs 1000  a thousand seeds
 #   scripts/sim.sh -for 5m             for five minutes
+#   scripts/sim.sh -for 5m -totals F   also count the runs since each rare event in the file F
+#   scripts/sim.sh -at COMMIT ...      build that commit, and run it with the other arguments
 #   scripts/sim.sh -same               10 seeds twice: every run repeats
 #   scripts/sim.sh -seed 7 [-log F] [-events F] [-schedule F]
 #                                      one run, with its logs, events, faults
@@ -14,13 +16,45 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+at='' args=()
+while [ $# -gt 0 ]; do
+	case $1 in
+	-at) at=${2:?-at needs a commit} && shift ;;
+	-at=*) at=${1#*=} ;;
+	# With -at the run has another working directory.
+	-log | -events | -schedule | -dir | -totals) args+=("$1" "$(realpath -m -- "${2:?$1 needs a path}")") && shift ;;
+	-log=?* | -events=?* | -schedule=?* | -dir=?* | -totals=?*) args+=("${1%%=*}" "$(realpath -m -- "${1#*=}")") ;;
+	*) args+=("$1") ;;
+	esac
+	shift
+done
+set -- "${args[@]}"
+
+if [ -n "$at" ]; then
+	commit=$(git rev-parse --quiet --verify "$at^{commit}") || { echo "sim.sh: cannot find the commit $at" >&2; exit 2; }
+	clone=$(mktemp -d)
+	trap 'rm -rf "$clone"' EXIT
+	git clone --quiet --shared --no-checkout . "$clone"
+	git -C "$clone" checkout --quiet --detach "$commit"
+	"$clone/scripts/sim.sh" "$@"
+	exit
+fi
+
+commit=$(git rev-parse --short=12 HEAD 2>/dev/null) || commit=unknown
+[ -z "$(git --no-optional-locks status --porcelain 2>&1)" ] || commit+=-dirty
+
 out=bin/sim # copies of the runtime are in a folder that go ./... leaves out
 mkdir -p "$out"
+exec 9>"$out/lock" # one build at a time
+flock 9
 overlay=$(CGO_ENABLED=0 go run -trimpath ./test/sim/runtime -o "$out/_runtime")
 # With cgo a thread has things in the heap that only the thread leads to, and this runtime
 # keeps those where the garbage collector does not look. With -trimpath a seed gives the same
 # run in every clone.
-CGO_ENABLED=0 go test -c -trimpath -tags simruntime -overlay "$overlay" -o "$out/sim.test" ./test/sim
+CGO_ENABLED=0 go test -c -vet=off -trimpath -tags simruntime -overlay "$overlay" -o "$out/sim.test" ./test/sim
+# The next build may replace the file, so run the binary through a descriptor.
+exec 8<"$out/sim.test" 9>&-
+sim=/proc/self/fd/8
 
 case " $* " in
 *" -seed "*) # as test/sim runs it among others, down to the number of arguments
@@ -31,11 +65,11 @@ case " $* " in
 		o[$name]=$2
 		shift 2
 	done
-	exec env -i GOMAXPROCS=1 GODEBUG=profstackdepth=0 "$out/sim.test" '-test.run=^TestOneSeed$' \
+	exec env -i GOMAXPROCS=1 GODEBUG=profstackdepth=0 "$sim" '-test.run=^TestOneSeed$' \
 		"-seed=${o[seed]}" "-dir=${o[dir]}" "-schedule=${o[schedule]}" "-log=${o[log]}" "-events=${o[events]}" \
-		"-with=${o[with]}" "-without=${o[without]}"
+		"-with=${o[with]}" "-without=${o[without]}" "-commit=$commit"
 	;;
-*" -scale "*) exec "$out/sim.test" -test.v -test.timeout 0 -test.run '^TestScenariosOnHardDisksMeetTheirTargets$' "$@" ;;
-*" -same "*) exec "$out/sim.test" -test.v -test.timeout 0 -test.run '^TestTheSameSeedIsTheSameRun$' ;;
-*) exec "$out/sim.test" -test.v -test.timeout 0 -test.run '^TestSeeds$' "$@" ;;
+*" -scale "*) exec -a sim.test "$sim" "-commit=$commit" -test.v -test.timeout 0 -test.run '^TestScenariosOnHardDisksMeetTheirTargets$' "$@" ;;
+*" -same "*) exec -a sim.test "$sim" "-commit=$commit" -test.v -test.timeout 0 -test.run '^TestTheSameSeedIsTheSameRun$' ;;
+*) exec -a sim.test "$sim" "-commit=$commit" -test.v -test.timeout 0 -test.run '^TestSeeds$' "$@" ;;
 esac

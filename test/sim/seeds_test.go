@@ -25,6 +25,7 @@ var (
 	timeFlag    = flag.Duration("for", time.Minute, "how long to go on without -runs")
 	shortenFlag = flag.Bool("shorten", true, "look for fewer faults with which a seed still fails")
 	jobsFlag    = flag.Int("jobs", 2, "runs at a time")
+	totalsFlag  = flag.String("totals", "", "JSON file that counts the runs since each rare event, across searches")
 )
 
 // TestMain switches the collector off, which does not know the memory that
@@ -49,14 +50,15 @@ const childTimeout = 15 * time.Minute
 func child(seed uint64, dir, schedule string) (string, error) {
 	return runChild(childTimeout, "-test.run=^TestOneSeed$", fmt.Sprintf("-seed=%d", seed),
 		"-dir="+filepath.Join(dir, fmt.Sprint(seed)), "-schedule="+schedule, "-log=", "-events=",
-		"-with="+*withFlag, "-without="+*withoutFlag)
+		"-with="+*withFlag, "-without="+*withoutFlag, "-commit="+*commitFlag)
 }
 
 // runChild runs this test binary in the environment that a deterministic run needs.
 func runChild(timeout time.Duration, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	c := exec.CommandContext(ctx, os.Args[0], args...)
+	c := exec.CommandContext(ctx, "/proc/self/exe", args...) // another build may have replaced the file
+	c.Args[0] = os.Args[0]
 	c.Env = []string{"GOMAXPROCS=1", "GODEBUG=profstackdepth=0"}
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGQUIT) } // prints the stacks
 	c.WaitDelay = time.Minute
@@ -67,33 +69,6 @@ func runChild(timeout time.Duration, args ...string) (string, error) {
 	return string(out), err
 }
 
-// surely is in how many runs each of these comes to pass at least once, by the word that
-// stands for it in the last line of a run.
-var surely = map[string]struct {
-	in   int
-	what string
-}{
-	"locks":     {20, "a lock was granted"},
-	"replicas":  {1, "each replica was read alone"},
-	"afresh":    {30, "names were read under a leader that was new to the client"},
-	"takeovers": {30, "a gateway took an image over"},
-	"late":      {250, "a gateway woke with a write that its initiator had sent again by another path"},
-	"kept":      {150, "a reservation outlived a takeover and kept another's write away"},
-	"resent":    {70, "a client of NFS sent a call again by another connection"},
-	"rewritten": {70, "an NFS client resent uncommitted writes"},
-	"outlived":  {70, "a lock of a client of NFS outlived its session"},
-	"cached":    {120, "an NFS client read a delegated file from its cache"},
-	"recalled":  {120, "a delegation was recalled"},
-	"objects":   {30, "an object was changed"},
-	"fenced":    {70, "the session of an S3 gateway ended after a client had given up a change"},
-	"abandoned": {70, "an S3 gateway read a change after its client had hung up"},
-	"snapshots": {30, "the counters in a volume snapshot were checked"},
-	"rollbacks": {70, "a volume was rolled back"},
-	"disasters": {30, "a failure domain was destroyed while the status said ok"},
-}
-
-var countWords = regexp.MustCompile(` ([a-z]+) ([1-9]\d*)\b`)
-
 var hashLine = regexp.MustCompile(`hash [0-9a-f]{16} events \d+ ops \d+ answered \d+ `)
 
 // I-1 to I-8 and I-10: whole clusters under faults.
@@ -101,7 +76,7 @@ func TestSeeds(t *testing.T) {
 	dir := resultsDir(t)
 	end := time.Now().Add(*timeFlag)
 	var mu sync.Mutex
-	next, done, seen := *fromFlag, 0, map[string]int{}
+	next, outputs, failed := *fromFlag, map[uint64]string{}, map[uint64]bool{}
 	take := func() (uint64, bool) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -117,49 +92,60 @@ func TestSeeds(t *testing.T) {
 			for seed, ok := take(); ok; seed, ok = take() {
 				out, err := child(seed, dir, "")
 				mu.Lock()
-				for _, w := range countWords.FindAllStringSubmatch(lastLine(out), -1) {
-					seen[w[1]]++
-				}
-				if done++; done%100 == 0 {
-					fmt.Printf("%d runs, seeds %d to %d\n", done, *fromFlag, next-1)
+				if outputs[seed], failed[seed] = out, err != nil; len(outputs)%100 == 0 {
+					fmt.Printf("%d runs, seeds %d to %d\n", len(outputs), *fromFlag, next-1)
 				}
 				mu.Unlock()
 				if err != nil {
-					t.Errorf("seed %d: %v\n%s\nagain: %s\n%s", seed, err, tail(out), command(seed), shorten(seed, dir, out))
+					t.Errorf("seed %d: %v; again: %s\n%s", seed, err, command(seed, ""), tail(out))
+					if *shortenFlag {
+						t.Log(shorten(seed, dir, out))
+					}
+				}
+				if seed == *fromFlag {
+					checkRepeats(t, seed, dir, out)
 				}
 			}
 		})
 	}
 	wg.Wait()
-	fmt.Printf("%d runs, seeds %d to %d\n", done, *fromFlag, next-1)
-	if done == 0 {
-		t.Error("no run fitted in the time")
+	if len(outputs) == 0 {
+		t.Fatal("no run fitted in the time")
 	}
-	for _, word := range sortedKeys(surely) {
-		s := surely[word]
-		fmt.Printf("in %d %s\n", seen[word], s.what)
-		if done >= s.in && seen[word] == 0 && *withFlag+*withoutFlag == "" {
-			t.Errorf("in none of %d runs %s: the workload is not what it should be", done, s.what)
+	var all, passed []counts
+	for _, seed := range sortedKeys(outputs) {
+		c := parseCounts(outputs[seed])
+		if all = append(all, c); !failed[seed] {
+			passed = append(passed, c)
+		}
+	}
+	t.Logf("report: simulated seeds %d to %d at commit %s, the first one twice", *fromFlag, next-1, *commitFlag)
+	for _, line := range summarize(all) {
+		t.Log("report: " + line)
+	}
+	if *withFlag+*withoutFlag == "" { // forced features change how often the events occur
+		if err := checkRareEvents(passed, *totalsFlag); err != nil {
+			t.Error(err)
 		}
 	}
 }
 
-// command returns the command that runs a seed alone.
-func command(seed uint64) string {
-	s := fmt.Sprintf("scripts/sim.sh -seed %d", seed)
-	if *withFlag != "" {
-		s += " -with " + *withFlag
+// command returns the command that runs a seed alone, with a schedule from a file if it has a name.
+func command(seed uint64, schedule string) string {
+	commit, dirty := strings.CutSuffix(*commitFlag, "-dirty")
+	s := fmt.Sprintf("scripts/sim.sh -at %s -seed %d", commit, seed)
+	if dirty {
+		s = fmt.Sprintf("scripts/sim.sh -seed %d", seed)
 	}
-	if *withoutFlag != "" {
-		s += " -without " + *withoutFlag
+	for _, option := range [][2]string{{"with", *withFlag}, {"without", *withoutFlag}, {"schedule", schedule}} {
+		if option[1] != "" {
+			s += fmt.Sprintf(" -%s %s", option[0], option[1])
+		}
+	}
+	if dirty {
+		s += " # at commit " + commit + " with uncommitted changes"
 	}
 	return s
-}
-
-// lastLine returns what a run came to.
-func lastLine(out string) string {
-	line, _, _ := strings.Cut(out[max(0, strings.Index(out, ": hash ")):], "\n")
-	return line
 }
 
 // resultsDir is where histories that are wrong are explained; it stays if
@@ -181,7 +167,7 @@ func resultsDir(t *testing.T) string {
 }
 
 func tail(out string) string {
-	const most = 4 << 10
+	const most = 8 << 10
 	if len(out) > most {
 		return out[:most/2] + "\n...\n" + out[len(out)-most/2:]
 	}
@@ -191,9 +177,6 @@ func tail(out string) string {
 // shorten looks for fewer faults with which a seed still fails: it leaves out
 // one after the other, from the last. It returns what is left.
 func shorten(seed uint64, dir, out string) string {
-	if !*shortenFlag {
-		return ""
-	}
 	_, text, ok := strings.Cut(out, "schedule:\n")
 	if !ok {
 		return "it did not come to its end; the schedule is the seed's"
@@ -221,7 +204,7 @@ func shorten(seed uint64, dir, out string) string {
 	}
 	var b strings.Builder
 	_ = schedule.Write(&b) // a Builder takes everything
-	return fmt.Sprintf("it fails with these faults alone: %s -schedule %s\n%s", command(seed), name, b.String())
+	return fmt.Sprintf("it fails with these faults alone: %s\n%s", command(seed, name), b.String())
 }
 
 func writeSchedule(name string, s Schedule) error {
@@ -241,25 +224,21 @@ func TestTheSameSeedIsTheSameRun(t *testing.T) {
 	for job := range *jobsFlag {
 		wg.Go(func() {
 			for seed := *fromFlag + uint64(job); seed < *fromFlag+10; seed += uint64(*jobsFlag) {
-				twice(t, seed, dir)
+				first, _ := child(seed, dir, "") // TestSeeds reports failures
+				checkRepeats(t, seed, dir, first)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// twice runs a seed two times and compares the hashes of all events. Whether
-// it fails is TestSeeds' business.
-func twice(t *testing.T, seed uint64, dir string) {
-	var lines [2]string
-	for i := range lines {
-		out, _ := child(seed, dir, "")
-		if lines[i] = hashLine.FindString(out); lines[i] == "" {
-			t.Errorf("seed %d: no hash in\n%s", seed, tail(out))
-			return
-		}
-	}
-	if lines[0] != lines[1] {
-		t.Errorf("seed %d: two runs: %s and %s", seed, lines[0], lines[1])
+// checkRepeats runs a seed again, and compares the hash of all events with that in the first run's output.
+func checkRepeats(t *testing.T, seed uint64, dir, first string) {
+	second, err := child(seed, dir, "")
+	switch a, b := hashLine.FindString(first), hashLine.FindString(second); {
+	case b == "":
+		t.Errorf("seed %d: the second run did not finish: %v; again: %s\n%s", seed, err, command(seed, ""), tail(second))
+	case a != b:
+		t.Errorf("seed %d does not repeat: %q and %q; again: %s", seed, a, b, command(seed, ""))
 	}
 }

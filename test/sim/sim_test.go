@@ -18,6 +18,7 @@ import (
 
 var (
 	seedFlag     = flag.Uint64("seed", 0, "run this seed alone, in this process")
+	commitFlag   = flag.String("commit", "unknown", "the commit to name in a failure; scripts/sim.sh sets it")
 	scheduleFlag = flag.String("schedule", "", "faults from this file, instead of the seed's")
 	withFlag     = flag.String("with", "", "features and faults that every run has, separated by commas")
 	withoutFlag  = flag.String("without", "", "features and faults that no run has; all: those that -with does not name")
@@ -36,8 +37,10 @@ func TestOneSeed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	schedule := draw(conf)
-	if *scheduleFlag != "" {
+	var schedule Schedule
+	if *scheduleFlag == "" {
+		schedule = draw(conf)
+	} else {
 		f, ferr := os.ReadFile(*scheduleFlag)
 		if ferr != nil {
 			t.Fatal(ferr)
@@ -75,12 +78,13 @@ func end(conf Config, schedule Schedule, res *Result, err error) {
 		conf.Seed, res.Hash, res.Events, res.Ops, res.Answered, res.Locks, res.Replicas, res.Afresh,
 		res.Paths.Takeovers, res.Paths.Late, res.Paths.Kept, res.NFS.Retransmitted, res.NFS.Rewritten, res.NFS.Outlived, res.NFS.CacheHits, res.NFS.Recalled,
 		res.S3.Changes, res.S3.Fenced, res.S3.Abandoned, res.Lost, res.Snapshots, res.Rollbacks, res.Took, res.Repaired)
+	fmt.Print(exemptionLines())
 	if err == nil {
 		fmt.Printf("\twith %s\n", strings.Join(conf.Swarm, ","))
 		os.Exit(0)
 	}
 	conf.Log, conf.Events = nil, nil
-	fmt.Printf("seed %d: FAILED\n\t%s\n\t%+v\nschedule:\n", conf.Seed, strings.ReplaceAll(err.Error(), "\n", "\n\t"), conf)
+	fmt.Printf("seed %d: FAILED\n\tagain: %s\n\t%s\n\t%+v\nschedule:\n", conf.Seed, command(conf.Seed, *scheduleFlag), strings.ReplaceAll(err.Error(), "\n", "\n\t"), conf)
 	_ = schedule.Write(os.Stdout)
 	os.Exit(1)
 }
