@@ -25,11 +25,9 @@ func auditedPair(t *testing.T, data []byte) *testbed {
 
 // Nobody reads or scrubs the chunks, and their files are still open. I-11
 func TestDeletedChunkFilesAreRestoredWithoutAScrub(t *testing.T) {
-	t.Parallel()
 	for i, who := range []string{"the primary", "another member"} {
 		for _, deleted := range []string{"disk/chunks", "disk/chunks/00000001/00/0000000000000005.00000001"} {
-			t.Run(who+" "+deleted, func(t *testing.T) {
-				t.Parallel()
+			runInBubble(t, who+" "+deleted, func(t *testing.T) {
 				want := pattern(64<<10, 1)
 				c := auditedPair(t, want)
 				n := c.nodes[i]
@@ -52,14 +50,15 @@ func TestDeletedChunkFilesAreRestoredWithoutAScrub(t *testing.T) {
 }
 
 func TestAnIdleDiskThatWasEmptiedFails(t *testing.T) {
-	t.Parallel()
-	want := pattern(4096, 1)
-	c := auditedPair(t, want)
-	n := c.nodes[1]
-	if err := errors.Join(n.fs.RemoveAll("disk"), n.fs.MkdirAll("disk")); err != nil {
-		t.Fatal(err)
-	}
-	c.eventually("the disk has failed", func() bool { return n.cs.disks[0].failed() != nil && c.inSync(1) == 1 })
-	c.mustRead(1, 5, 0, 0, want)
-	n.kill() // a clean stop would report the disk
+	inBubble(t, func(t *testing.T) {
+		want := pattern(4096, 1)
+		c := auditedPair(t, want)
+		n := c.nodes[1]
+		if err := errors.Join(n.fs.RemoveAll("disk"), n.fs.MkdirAll("disk")); err != nil {
+			t.Fatal(err)
+		}
+		c.eventually("the disk has failed", func() bool { return n.cs.disks[0].failed() != nil && c.inSync(1) == 1 })
+		c.mustRead(1, 5, 0, 0, want)
+		n.kill() // a clean stop would report the disk
+	})
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func benchmarkWrite(b *testing.B, size int) {
-	c := newTestbed(b, 2)
+	c := newTestbedIn(b, loopback(b), 2, func(*node) {})
 	c.makeGroup(1, 0, 1)
 	data := pattern(size, 1)
 	c.mustWrite(1, 5, 0, 0, data)
@@ -32,7 +32,7 @@ func BenchmarkWrite4KiB(b *testing.B) { benchmarkWrite(b, 4<<10) }
 func BenchmarkWrite1MiB(b *testing.B) { benchmarkWrite(b, 1<<20) }
 
 func BenchmarkRead4KiB(b *testing.B) {
-	c := newTestbed(b, 2)
+	c := newTestbedIn(b, loopback(b), 2, func(*node) {})
 	c.makeGroup(1, 0, 1)
 	c.mustWrite(1, 5, 0, 0, pattern(1<<20, 1))
 	g := c.groupNow(1)

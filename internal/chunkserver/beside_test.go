@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,10 +21,15 @@ import (
 )
 
 // onFiles starts nodes whose disks are directories, so that others can read their files.
+// These tests cannot run in a bubble: the reader shares memory with the server, and checks the
+// lease against the kernel's clock.
 func onFiles(t *testing.T, n int, tune func(*node)) *testbed {
 	t.Helper()
-	return newTestbedWith(t, n, func(nd *node) {
-		nd.shown, nd.dir = vfs.OS, t.TempDir()+"/"
+	t.Cleanup(emptyPools)
+	dir, env := t.TempDir(), simulated()
+	env.clk = clock.Real
+	return newTestbedIn(t, env, n, func(nd *node) {
+		nd.shown, nd.dir = vfs.OS, dir+"/"+nd.name+"/"
 		tune(nd)
 	})
 }
@@ -72,8 +78,12 @@ func (x *guest) read() []byte {
 
 func (x *guest) wants(t *testing.T, want []byte) {
 	t.Helper()
-	if got := x.read(); !bytes.Equal(got, want) {
-		t.Fatalf("read %.8q of %d bytes, want %.8q", got, len(got), want)
+	got := x.read()
+	if got == nil {
+		t.Fatal("the direct read was refused")
+	}
+	if !bytes.Equal(got, want) {
+		t.Fatalf("wrong data: read %.8q of %d bytes, want %.8q", got, len(got), want)
 	}
 }
 
@@ -209,8 +219,9 @@ func TestAnObjectStoreReadsBesideThePrimary(t *testing.T) {
 		binary.LittleEndian.PutUint64(block, k)
 		return writer.WriteAt(t.Context(), ref, block, 4096, 0)
 	}
+	p := make([]byte, 8192)
 	read := func(ctx context.Context) (uint64, error) {
-		p := make([]byte, 8192)
+		clear(p)
 		err := reader.ReadAt(ctx, ref, p, 100)
 		return binary.LittleEndian.Uint64(p[4096-100:]), err
 	}
@@ -257,6 +268,7 @@ func TestAnObjectStoreReadsBesideThePrimary(t *testing.T) {
 			}
 			return
 		default:
+			runtime.Gosched() // a direct read never blocks, and would starve the writer
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"os"
 	"runtime/pprof"
 	"sync"
@@ -16,7 +15,6 @@ import (
 	"github.com/ashlarfs/ashlar"
 	"github.com/ashlarfs/ashlar/internal/sys/checksum"
 	"github.com/ashlarfs/ashlar/internal/sys/clock"
-	"github.com/ashlarfs/ashlar/internal/sys/socket/sockettest"
 	"github.com/ashlarfs/ashlar/internal/sys/vfs"
 	"github.com/ashlarfs/ashlar/internal/transport/rpc"
 	"github.com/ashlarfs/ashlar/internal/wire"
@@ -346,14 +344,15 @@ type node struct {
 	// intercept sees each request first, and answers it by an error; nil for none.
 	intercept func(wire.Message) error
 
-	shown vfs.FS      // what it sees of fs, nil for all
-	clk   clock.Clock // nil for the machine's
+	shown vfs.FS // what it sees of fs, nil for all
+	clk   clock.Clock
 	disks []DiskConfig
 	dir   string // where it has its directories, with a slash
 }
 
-// testbed is a cluster of chunkservers over TCP, and a client of them.
+// testbed is a cluster of chunkservers, and a client of them.
 type testbed struct {
+	environment
 	tb     testing.TB
 	leader *fakeLeader
 	nodes  []*node
@@ -363,34 +362,32 @@ type testbed struct {
 	mu     sync.Mutex
 }
 
+// newTestbed starts n nodes. The caller must be in a bubble.
 func newTestbed(tb testing.TB, n int) *testbed { return newTestbedWith(tb, n, func(*node) {}) }
 
 // newTestbedWith changes each node before it is started.
 func newTestbedWith(tb testing.TB, n int, tune func(*node)) *testbed {
-	c := &testbed{tb: tb, leader: newFakeLeader(), sid: 7}
-	for i := range n {
-		nd := &node{c: c, name: fmt.Sprintf("n%d", i+1), fs: vfs.NewMem(), boot: "boot 1"}
-		c.nodes = append(c.nodes, nd)
-		tune(nd)
-		nd.start()
-	}
-	c.client = c.newClient(c.sid)
-	c.eventually("registered", func() bool {
-		for _, nd := range c.nodes {
-			if nd.cs.life.Load() == nil {
-				return false
-			}
-		}
-		return true
-	})
+	return newTestbedIn(tb, simulated(), n, tune)
+}
+
+func newTestbedIn(tb testing.TB, env environment, n int, tune func(*node)) *testbed {
+	c := &testbed{environment: env, tb: tb, leader: newFakeLeader(), sid: 7}
 	tb.Cleanup(func() {
-		c.client.Close()
 		for _, nd := range c.nodes {
 			if nd.cs != nil {
 				nd.stop()
 			}
 		}
 	})
+	for i := range n {
+		nd := &node{c: c, name: fmt.Sprintf("n%d", i+1), fs: vfs.NewMem(), boot: "boot 1", clk: c.clk}
+		c.nodes = append(c.nodes, nd)
+		tune(nd)
+		nd.start()
+		// One at a time, so that nodes and disks are numbered in order.
+		c.eventually("registered", func() bool { return nd.cs.life.Load() != nil })
+	}
+	c.client = c.newClient(c.sid)
 	return c
 }
 
@@ -399,11 +396,20 @@ func (c *testbed) newClient(sid ashlar.SessionID) *rpc.Client { return c.newClie
 // newClientThrough makes a client whose connections a relay can hold.
 func (c *testbed) newClientThrough(sid ashlar.SessionID, out *relay) *rpc.Client {
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleClient, Name: "client", Incarnation: 1, Secret: testSecret}
-	cli := rpc.NewClient(id, rpc.ClientOptions{Dial: out.dialer()})
+	cli := rpc.NewClient(id, rpc.ClientOptions{Dial: out.dialer(c.dial), Clock: c.clk})
+	c.tb.Cleanup(cli.Close)
 	ticket := rpc.SignTicket(testSecret, &wire.Ticket{Cluster: testCluster, History: 1, Session: sid, Incarnation: 1, Expires: time.Now().Add(time.Hour).UnixNano()})
 	cli.OnConnect(func(_ context.Context, _ string, call func(req, reply wire.Message) error) error {
 		return call(&wire.Attach{Ticket: ticket}, nil)
 	})
+	return cli
+}
+
+// newGateway returns a client that calls the servers in local directly.
+func (c *testbed) newGateway(local *rpc.Local) *rpc.Client {
+	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleClient, Name: "gateway", Incarnation: 1, Secret: testSecret}
+	cli := rpc.NewClient(id, rpc.ClientOptions{Local: local, Dial: c.dial, Clock: c.clk})
+	c.tb.Cleanup(cli.Close)
 	return cli
 }
 
@@ -416,10 +422,9 @@ func (n *node) logger() *slog.Logger {
 
 func (n *node) start() {
 	id := rpc.Identity{Cluster: testCluster, Role: wire.RoleNode, Name: n.name, Incarnation: ashlar.Incarnation(rand.Uint64() | 1), Secret: testSecret}
-	n.srv = rpc.NewServer(id, rpc.ServerOptions{Local: n.local, Logger: n.logger()})
-	n.cli = rpc.NewClient(id, rpc.ClientOptions{Dial: n.out.dialer()})
-	// The port stays reserved after a kill, so that no node of a parallel test gets it.
-	ln, err := net.Listen("tcp", sockettest.Addr(n.c.tb))
+	n.srv = rpc.NewServer(id, rpc.ServerOptions{Local: n.local, Clock: n.c.clk, Logger: n.logger()})
+	n.cli = rpc.NewClient(id, rpc.ClientOptions{Dial: n.out.dialer(n.c.dial), Clock: n.c.clk})
+	ln, err := n.c.listen()
 	if err != nil {
 		n.c.tb.Fatal(err)
 	}
@@ -615,7 +620,7 @@ func (c *testbed) read(id ashlar.PGID, layer ashlar.LayerID, chunk, off, n uint3
 			return nil
 		}
 		if i := checksum.Verify(rep.Sums, 0, rep.Data); i >= 0 {
-			return fmt.Errorf("block %d does not match its checksum", i)
+			return fmt.Errorf("wrong data: block %d does not match its checksum", i)
 		}
 		data = rep.Data
 		return nil
@@ -630,7 +635,7 @@ func (c *testbed) mustRead(id ashlar.PGID, layer ashlar.LayerID, chunk, off uint
 		c.tb.Fatalf("read: %v", err)
 	}
 	if string(got) != string(want) {
-		c.tb.Fatalf("read layer %d chunk %d at %d: not what was written", layer, chunk, off)
+		c.tb.Fatalf("wrong data in layer %d, chunk %d at %d", layer, chunk, off)
 	}
 }
 

@@ -42,32 +42,32 @@ func (n *node) spoilFiles(t *testing.T, zeroed bool) {
 // A process is killed, and its disk has lost the headers of chunks when the next one begins: that
 // can not tell them from chunks whose first write was cut short, and is sent them.
 func TestChunksWithoutAHeaderAreSentToWhoWasKilled(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	want := pattern(64<<10, 1)
-	c.mustWrite(1, 5, 0, 0, want)
-	c.mustWrite(1, 5, 1, 0, want)
-	c.change(1, func(*ashlar.Group) {}) // nothing was written in its last epoch
-	c.mustRead(1, 5, 0, 0, want)
-	n := c.nodes[1]
-	n.kill()
-	c.dead(1)
-	n.spoilFiles(t, true)
-	n.start()
-	c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
-	c.lead(1)
-	c.mustRead(1, 5, 0, 0, want)
-	c.mustRead(1, 5, 1, 0, want)
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		want := pattern(64<<10, 1)
+		c.mustWrite(1, 5, 0, 0, want)
+		c.mustWrite(1, 5, 1, 0, want)
+		c.change(1, func(*ashlar.Group) {}) // nothing was written in its last epoch
+		c.mustRead(1, 5, 0, 0, want)
+		n := c.nodes[1]
+		n.kill()
+		c.dead(1)
+		n.spoilFiles(t, true)
+		n.start()
+		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
+		c.lead(1)
+		c.mustRead(1, 5, 0, 0, want)
+		c.mustRead(1, 5, 1, 0, want)
+	})
 }
 
 // The disk of the last member has lost the header of a new chunk when its process begins, after
 // the one before was killed, or its machine lost power. That there was one shows: the chunk is not
 // taken for one whose first write was cut short, which reads as zeros.
 func TestTheLastCopyOfAChunkThatLostItsHeaderIsNoHole(t *testing.T) {
-	t.Parallel()
 	for _, boot := range []string{"boot 1", "boot 2"} {
-		t.Run(boot, func(t *testing.T) {
+		runInBubble(t, boot, func(t *testing.T) {
 			c := newTestbed(t, 1)
 			c.makeGroup(1, 0)
 			c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
@@ -98,9 +98,8 @@ func (c *testbed) lead(i int) {
 // A chunk whose header one member can not read is whole on the others: none may refuse it,
 // or throw a good copy out.
 func TestADamagedHeaderOfAChunkIsMended(t *testing.T) {
-	t.Parallel()
 	for name, zeroed := range map[string]bool{"bit": false, "page": true} {
-		t.Run(name, func(t *testing.T) {
+		runInBubble(t, name, func(t *testing.T) {
 			c := newTestbed(t, 3)
 			c.makeGroup(1, 0, 1, 2)
 			want := pattern(64<<10, 1)
@@ -152,105 +151,107 @@ func TestADamagedHeaderOfAChunkIsMended(t *testing.T) {
 // afterwards, by a fault of the disk that goes away: on the last member, what it
 // holds was perhaps synced, and there is no other copy.
 func TestAChunkWhoseHeaderCanNotBeReadForAWhileIsKept(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 1)
-	c.makeGroup(1, 0)
-	n := c.nodes[0]
-	synced := pattern(64<<10, 1)
-	for i := range uint32(2) {
-		c.mustWrite(1, 5, i, 0, synced)
-	}
-	g := c.groupNow(1)
-	if err := c.once(1, &wire.Sync{Address: c.address(&g, 5, 0)}, nil); err != nil {
-		t.Fatal(err)
-	}
-	c.mustWrite(1, 5, 0, 128<<10, pattern(4096, 2)) // its mark is durable, this is not
-	n.kill()
-	n.fs, n.boot = n.fs.CrashClone(nil), "boot 2"
-	flip := func() {
-		f, err := n.fs.Open(chunkFiles(t, n.fs, "disk/chunks")[0])
-		if err != nil {
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 1)
+		c.makeGroup(1, 0)
+		n := c.nodes[0]
+		synced := pattern(64<<10, 1)
+		for i := range uint32(2) {
+			c.mustWrite(1, 5, i, 0, synced)
+		}
+		g := c.groupNow(1)
+		if err := c.once(1, &wire.Sync{Address: c.address(&g, 5, 0)}, nil); err != nil {
 			t.Fatal(err)
 		}
-		defer f.Close()
-		b := make([]byte, 1)
-		if _, err := f.ReadAt(b, 81); err != nil {
-			t.Fatal(err)
+		c.mustWrite(1, 5, 0, 128<<10, pattern(4096, 2)) // its mark is durable, this is not
+		n.kill()
+		n.fs, n.boot = n.fs.CrashClone(nil), "boot 2"
+		flip := func() {
+			f, err := n.fs.Open(chunkFiles(t, n.fs, "disk/chunks")[0])
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.Close()
+			b := make([]byte, 1)
+			if _, err := f.ReadAt(b, 81); err != nil {
+				t.Fatal(err)
+			}
+			b[0] ^= 0x10
+			if _, err := f.WriteAt(b, 81); err != nil {
+				t.Fatal(err)
+			}
 		}
-		b[0] ^= 0x10
-		if _, err := f.WriteAt(b, 81); err != nil {
-			t.Fatal(err)
+		flip()
+		n.start()
+		c.mustRead(1, 5, 1, 0, synced) // the other chunk is served
+		if _, err := c.read(1, 5, 0, 0, 4096); !errors.Is(err, ashlar.Corrupt) {
+			t.Fatalf("a chunk without a readable header is read: %v", err)
 		}
-	}
-	flip()
-	n.start()
-	c.mustRead(1, 5, 1, 0, synced) // the other chunk is served
-	if _, err := c.read(1, 5, 0, 0, 4096); !errors.Is(err, ashlar.Corrupt) {
-		t.Fatalf("a chunk without a readable header is read: %v", err)
-	}
-	n.kill()
-	flip()
-	n.start()
-	c.mustRead(1, 5, 0, 0, synced)
+		n.kill()
+		flip()
+		n.start()
+		c.mustRead(1, 5, 0, 0, synced)
+	})
 }
 
 // A disk whose identity can not be read at the start is left out; the node
 // registers without it, and with it once it can be.
 func TestADiskThatDoesNotOpenIsLeftOutAndTriedAgain(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	want := pattern(64<<10, 1)
-	c.mustWrite(1, 5, 0, 0, want)
-	n := c.nodes[1]
-	n.kill()
-	if err := n.fs.Remove("disk/disk.mirror"); err != nil { // or it would replace the damaged file
-		t.Fatal(err)
-	}
-	flip := func() {
-		f, err := n.fs.Open("disk/disk")
-		if err != nil {
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		want := pattern(64<<10, 1)
+		c.mustWrite(1, 5, 0, 0, want)
+		n := c.nodes[1]
+		n.kill()
+		if err := n.fs.Remove("disk/disk.mirror"); err != nil { // or it would replace the damaged file
 			t.Fatal(err)
 		}
-		defer f.Close()
-		b := make([]byte, 1)
-		if _, err := f.ReadAt(b, 0); err != nil {
+		flip := func() {
+			f, err := n.fs.Open("disk/disk")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.Close()
+			b := make([]byte, 1)
+			if _, err := f.ReadAt(b, 0); err != nil {
+				t.Fatal(err)
+			}
+			b[0] ^= 1
+			if _, err := f.WriteAt(b, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		flip()
+		n.start()
+		c.eventually("registered without its disk", func() bool {
+			l := n.cs.life.Load()
+			return l != nil && len(l.present) == 0
+		})
+		c.dead(1)
+		// Unmounted meanwhile it is not taken for a new disk.
+		if err := n.fs.Rename("disk/disk", "away"); err != nil {
 			t.Fatal(err)
 		}
-		b[0] ^= 1
-		if _, err := f.WriteAt(b, 0); err != nil {
+		c.eventually("tried again", func() bool {
+			s := n.cs
+			s.openMu.Lock()
+			defer s.openMu.Unlock()
+			return strings.Contains(s.disks[0].broken.Error(), "it previously contained disk")
+		})
+		if _, err := n.fs.Open("disk/disk"); err == nil {
+			t.Fatal("a disk was made where none is mounted")
+		}
+		if err := n.fs.Rename("away", "disk/disk"); err != nil {
 			t.Fatal(err)
 		}
-	}
-	flip()
-	n.start()
-	c.eventually("registered without its disk", func() bool {
-		l := n.cs.life.Load()
-		return l != nil && len(l.present) == 0
+		flip()
+		c.eventually("in-sync again", func() bool {
+			l := n.cs.life.Load()
+			return l != nil && len(l.present) == 1 && c.inSync(1) == 2
+		})
+		if d, _ := c.scrub(t); d != 0 {
+			t.Errorf("%d blocks differ", d)
+		}
 	})
-	c.dead(1)
-	// Unmounted meanwhile it is not taken for a new disk.
-	if err := n.fs.Rename("disk/disk", "away"); err != nil {
-		t.Fatal(err)
-	}
-	c.eventually("tried again", func() bool {
-		s := n.cs
-		s.openMu.Lock()
-		defer s.openMu.Unlock()
-		return strings.Contains(s.disks[0].broken.Error(), "it previously contained disk")
-	})
-	if _, err := n.fs.Open("disk/disk"); err == nil {
-		t.Fatal("a disk was made where none is mounted")
-	}
-	if err := n.fs.Rename("away", "disk/disk"); err != nil {
-		t.Fatal(err)
-	}
-	flip()
-	c.eventually("in-sync again", func() bool {
-		l := n.cs.life.Load()
-		return l != nil && len(l.present) == 1 && c.inSync(1) == 2
-	})
-	if d, _ := c.scrub(t); d != 0 {
-		t.Errorf("%d blocks differ", d)
-	}
 }

@@ -20,93 +20,95 @@ import (
 // A node that starts before its disk is mounted leaves it out: an empty
 // directory in which it had one is not made a new disk, until it is told so.
 func TestAMountPointWhoseDiskIsMissingIsNotMadeANewDisk(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	c.mustWrite(1, 5, 0, 0, pattern(5000, 1))
-	n := c.nodes[1]
-	uuid := func() string { return chunkstore.FormatUUID(n.cs.disks[0].store.UUID()) }
-	old := uuid()
-	leftOut := func() bool {
-		l := n.cs.life.Load()
-		return l != nil && len(l.present) == 0
-	}
-	n.stop()
-	if err := n.fs.Rename("disk", "away"); err != nil {
-		t.Fatal(err)
-	}
-	n.start()
-	c.eventually("registered without its disk", leftOut)
-	if err := n.cs.disks[0].failed(); err == nil || !strings.Contains(err.Error(), old) || !strings.Contains(err.Error(), "node/disks") {
-		t.Errorf("why: %v", err)
-	}
-	if _, err := n.fs.Stat("disk"); err == nil {
-		t.Fatal("a disk was made where none is mounted")
-	}
-	if err := n.fs.Rename("away", "disk"); err != nil {
-		t.Fatal(err)
-	}
-	c.eventually("mounted, and open again", func() bool {
-		l := n.cs.life.Load()
-		return l != nil && len(l.present) == 1
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(5000, 1))
+		n := c.nodes[1]
+		uuid := func() string { return chunkstore.FormatUUID(n.cs.disks[0].store.UUID()) }
+		old := uuid()
+		leftOut := func() bool {
+			l := n.cs.life.Load()
+			return l != nil && len(l.present) == 0
+		}
+		n.stop()
+		if err := n.fs.Rename("disk", "away"); err != nil {
+			t.Fatal(err)
+		}
+		n.start()
+		c.eventually("registered without its disk", leftOut)
+		if err := n.cs.disks[0].failed(); err == nil || !strings.Contains(err.Error(), old) || !strings.Contains(err.Error(), "node/disks") {
+			t.Errorf("why: %v", err)
+		}
+		if _, err := n.fs.Stat("disk"); err == nil {
+			t.Fatal("a disk was made where none is mounted")
+		}
+		if err := n.fs.Rename("away", "disk"); err != nil {
+			t.Fatal(err)
+		}
+		c.eventually("mounted, and open again", func() bool {
+			l := n.cs.life.Load()
+			return l != nil && len(l.present) == 1
+		})
+		if got := uuid(); got != old {
+			t.Errorf("disk %s, want %s", got, old)
+		}
+		n.stop()
+		if err := n.fs.Rename("disk", "away"); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.fs.Remove("node/disks"); err != nil {
+			t.Fatal(err)
+		}
+		n.start()
+		if got := uuid(); got == old {
+			t.Error("it is the old disk")
+		}
 	})
-	if got := uuid(); got != old {
-		t.Errorf("disk %s, want %s", got, old)
-	}
-	n.stop()
-	if err := n.fs.Rename("disk", "away"); err != nil {
-		t.Fatal(err)
-	}
-	if err := n.fs.Remove("node/disks"); err != nil {
-		t.Fatal(err)
-	}
-	n.start()
-	if got := uuid(); got == old {
-		t.Error("it is the old disk")
-	}
 }
 
 // A disk that failed a sync may lack what the kernel had taken and then gave up, though
 // its machine went on. Its node is started again: it is sent that, and not believed. I-8
 func TestADiskThatFailedIsSentWhatItHadNotSynced(t *testing.T) {
-	t.Parallel()
-	var broken atomic.Bool
-	c := newTestbedWith(t, 2, func(n *node) {
-		if n.name == "n2" {
-			n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
-				if broken.Load() && op.Kind&errfs.Sync != 0 && strings.HasPrefix(op.Path, "disk/") {
-					return syscall.EIO
-				}
-				return nil
-			})
+	inBubble(t, func(t *testing.T) {
+		var broken atomic.Bool
+		c := newTestbedWith(t, 2, func(n *node) {
+			if n.name == "n2" {
+				n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+					if broken.Load() && op.Kind&errfs.Sync != 0 && strings.HasPrefix(op.Path, "disk/") {
+						return syscall.EIO
+					}
+					return nil
+				})
+			}
+		})
+		c.makeGroup(1, 0, 1)
+		sync := func() {
+			if err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
+				return c.client.Call(ctx, addr, &wire.Sync{Address: c.address(g, 5, 0)}, nil)
+			}); err != nil {
+				t.Fatal(err)
+			}
 		}
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+		sync()
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
+		n := c.nodes[1]
+		broken.Store(true)
+		sync()
+		c.eventually("the disk is lost", func() bool { return n.cs.disks[0].failed() != nil })
+		n.kill()
+		n.fs.FailWriteback()
+		if err := n.fs.SyncAll("disk"); err == nil { // another program is told, and nobody after it
+			t.Fatal("nothing was to be written")
+		}
+		n.fs.DropCaches()
+		n.shown = nil
+		n.start()
+		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
+		c.lead(1)
+		c.mustRead(1, 5, 0, 0, pattern(4096, 2))
 	})
-	c.makeGroup(1, 0, 1)
-	sync := func() {
-		if err := c.hard(1, func(ctx context.Context, g *ashlar.Group, addr string, _ bool) error {
-			return c.client.Call(ctx, addr, &wire.Sync{Address: c.address(g, 5, 0)}, nil)
-		}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-	sync()
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
-	n := c.nodes[1]
-	broken.Store(true)
-	sync()
-	c.eventually("the disk is lost", func() bool { return n.cs.disks[0].failed() != nil })
-	n.kill()
-	n.fs.FailWriteback()
-	if err := n.fs.SyncAll("disk"); err == nil { // another program is told, and nobody after it
-		t.Fatal("nothing was to be written")
-	}
-	n.fs.DropCaches()
-	n.shown = nil
-	n.start()
-	c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
-	c.lead(1)
-	c.mustRead(1, 5, 0, 0, pattern(4096, 2))
 }
 
 func TestTheListOfDisksIsReadAsItWasWritten(t *testing.T) {
@@ -159,56 +161,59 @@ func FuzzKnownDisks(f *testing.F) {
 // ext4 is made read-only when its journal fails: no lock file can be opened there any more,
 // though nobody has the disk. The node goes on with its other disks, its master included.
 func TestADiskThatWasMadeReadOnlyIsLeftOut(t *testing.T) {
-	t.Parallel()
-	c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "failed"}} })
-	n := c.nodes[0]
-	n.stop()
-	n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
-		if op.Kind&(errfs.Mutation|errfs.Lock) != 0 && strings.HasPrefix(op.Path, "failed") {
-			return syscall.EROFS
-		}
-		return nil
-	})
-	n.start()
-	c.eventually("registered with the other disk", func() bool {
-		l := n.cs.life.Load()
-		return l != nil && len(l.present) == 1
+	inBubble(t, func(t *testing.T) {
+		c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "failed"}} })
+		n := c.nodes[0]
+		n.stop()
+		n.shown = errfs.Wrap(n.fs, func(op errfs.Op) error {
+			if op.Kind&(errfs.Mutation|errfs.Lock) != 0 && strings.HasPrefix(op.Path, "failed") {
+				return syscall.EROFS
+			}
+			return nil
+		})
+		n.start()
+		c.eventually("registered with the other disk", func() bool {
+			l := n.cs.life.Load()
+			return l != nil && len(l.present) == 1
+		})
 	})
 }
 
 func TestDamageInTheDataDirectoryDoesNotStopAChunkserver(t *testing.T) {
-	t.Parallel()
-	for _, name := range []string{"node/chunkserver", "node/disks"} {
-		c := newTestbed(t, 1)
-		n := c.nodes[0]
-		n.stop()
-		if err := vfs.ReplaceFile(n.fs, name, make([]byte, identitySize)); err != nil {
-			t.Fatal(err)
+	inBubble(t, func(t *testing.T) {
+		for _, name := range []string{"node/chunkserver", "node/disks"} {
+			c := newTestbed(t, 1)
+			n := c.nodes[0]
+			n.stop()
+			if err := vfs.ReplaceFile(n.fs, name, make([]byte, identitySize)); err != nil {
+				t.Fatal(err)
+			}
+			n.start()
+			if err := n.cs.disks[0].failed(); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			if k, err := openKnown(n.fs, "node", nil); err != nil || k.damage != nil || len(k.disks) != 1 {
+				t.Errorf("%s: the list of disks is %+v, %v", name, k, err)
+			}
 		}
-		n.start()
-		if err := n.cs.disks[0].failed(); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-		if k, err := openKnown(n.fs, "node", nil); err != nil || k.damage != nil || len(k.disks) != 1 {
-			t.Errorf("%s: the list of disks is %+v, %v", name, k, err)
-		}
-	}
+	})
 }
 
 // The damaged line may be that of a disk which is not mounted.
 func TestNoDiskIsFormattedWhileTheListOfDisksIsDamaged(t *testing.T) {
-	t.Parallel()
-	c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "second"}} })
-	n := c.nodes[0]
-	n.stop()
-	if err := errors.Join(n.fs.Rename("second", "away"), vfs.ReplaceFile(n.fs, "node/disks", make([]byte, 512))); err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		n.start()
+	inBubble(t, func(t *testing.T) {
+		c := newTestbedWith(t, 1, func(n *node) { n.disks = []DiskConfig{{Path: "disk"}, {Path: "second"}} })
+		n := c.nodes[0]
 		n.stop()
-		if _, err := n.fs.Stat("second"); err == nil {
-			t.Fatal("a disk was made where none is mounted")
+		if err := errors.Join(n.fs.Rename("second", "away"), vfs.ReplaceFile(n.fs, "node/disks", make([]byte, 512))); err != nil {
+			t.Fatal(err)
 		}
-	}
+		for range 2 {
+			n.start()
+			n.stop()
+			if _, err := n.fs.Stat("second"); err == nil {
+				t.Fatal("a disk was made where none is mounted")
+			}
+		}
+	})
 }

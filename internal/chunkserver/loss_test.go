@@ -12,7 +12,6 @@ import (
 // A client outlives a failure between its write and its sync. The sync fails, once, exactly if
 // no replica is sure to have kept the write.
 func TestASyncReportsWritesThatAPowerLossUndid(t *testing.T) {
-	t.Parallel()
 	for _, tt := range []struct {
 		name           string
 		nodes          int // that fail
@@ -24,7 +23,7 @@ func TestASyncReportsWritesThatAPowerLossUndid(t *testing.T) {
 		{"one loses power", 1, true, true, false},
 		{"all are killed", 2, false, true, false},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runInBubble(t, tt.name, func(t *testing.T) {
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)
 			store := object.New(masters{c, 51}, c.newClient(51), object.Options{})

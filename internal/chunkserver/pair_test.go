@@ -16,15 +16,14 @@ import (
 // BenchmarkPair is a gateway that writes to two nodes, of which the first is in its process.
 func BenchmarkPair(b *testing.B) {
 	local := rpc.NewLocal()
-	c := newTestbedWith(b, 2, func(n *node) {
+	c := newTestbedIn(b, loopback(b), 2, func(n *node) {
 		if n.name == "n1" {
 			n.local = local
 		}
 	})
 	c.makeGroup(1, 0, 1)
 	c.makeGroup(2, 1, 0)
-	cli := rpc.NewClient(rpc.Identity{Cluster: testCluster, Role: wire.RoleClient, Name: "gateway", Incarnation: 1, Secret: testSecret}, rpc.ClientOptions{Local: local})
-	b.Cleanup(cli.Close)
+	cli := c.newGateway(local)
 	s := object.New(masters{c, 50}, cli, object.Options{})
 	defer s.Close()
 	for pg, where := range []string{"inside", "outside"} {

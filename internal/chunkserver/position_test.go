@@ -37,52 +37,54 @@ func (h *history) check(q *wire.CheckPositions, reply *wire.PositionReply) error
 }
 
 func TestAChunkserverObeysNoMastersThatAreBehindItsDisks(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 1)
-	n, h := c.nodes[0], &c.leader.history
-	recorded := func() uint64 {
-		have, _ := n.cs.positions()
-		return have.Disks[0].Position.Index
-	}
-	h.index.Store(10)
-	c.eventually("the position is recorded", func() bool { return recorded() == 10 })
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 1)
+		n, h := c.nodes[0], &c.leader.history
+		recorded := func() uint64 {
+			have, _ := n.cs.positions()
+			return have.Disks[0].Position.Index
+		}
+		h.index.Store(10)
+		c.eventually("the position is recorded", func() bool { return recorded() == 10 })
 
-	var seen uint64 // when data would be destroyed
-	destroy := n.cs.afterPosition(func(context.Context, *rpc.Request) (wire.Message, error) {
-		seen = recorded()
-		return &wire.Empty{}, nil
+		var seen uint64 // when data would be destroyed
+		destroy := n.cs.afterPosition(func(context.Context, *rpc.Request) (wire.Message, error) {
+			seen = recorded()
+			return &wire.Empty{}, nil
+		})
+		h.index.Store(20)
+		if _, err := destroy(t.Context(), nil); err != nil || seen != 20 {
+			t.Fatalf("a deletion ran at position %d: %v", seen, err)
+		}
+
+		n.stop()
+		h.index.Store(19)
+		n.start()
+		c.eventually("the leader refuses twice", func() bool { return h.refusals.Load() > 1 })
+		if n.cs.life.Load() != nil || recorded() != 20 {
+			t.Fatalf("it registered, or position %d replaced the newer one", recorded())
+		}
+		if _, err := n.cs.afterPosition(nil)(t.Context(), nil); err == nil {
+			t.Fatal("restored masters deleted data")
+		}
 	})
-	h.index.Store(20)
-	if _, err := destroy(t.Context(), nil); err != nil || seen != 20 {
-		t.Fatalf("a deletion ran at position %d: %v", seen, err)
-	}
-
-	n.stop()
-	h.index.Store(19)
-	n.start()
-	c.eventually("the leader refuses twice", func() bool { return h.refusals.Load() > 1 })
-	if n.cs.life.Load() != nil || recorded() != 20 {
-		t.Fatalf("it registered, or position %d replaced the newer one", recorded())
-	}
-	if _, err := n.cs.afterPosition(nil)(t.Context(), nil); err == nil {
-		t.Fatal("restored masters deleted data")
-	}
 }
 
 func TestADiskGetsItsFirstPositionBeforeItServes(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 1)
-	n, h := c.nodes[0], &c.leader.history
-	n.stop()
-	started, served := make(chan *Server, 1), make(chan bool, 1)
-	onCheck := func() { served <- (<-started).life.Load() != nil }
-	h.onCheck.Store(&onCheck)
-	h.index.Store(10)
-	n.start()
-	started <- n.cs
-	if <-served {
-		t.Error("it served before it asked for a position")
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 1)
+		n, h := c.nodes[0], &c.leader.history
+		n.stop()
+		started, served := make(chan *Server, 1), make(chan bool, 1)
+		onCheck := func() { served <- (<-started).life.Load() != nil }
+		h.onCheck.Store(&onCheck)
+		h.index.Store(10)
+		n.start()
+		started <- n.cs
+		if <-served {
+			t.Error("it served before it asked for a position")
+		}
+	})
 }
 
 func TestTheFirstPositionIsSyncedEvenIfTheFileExists(t *testing.T) {

@@ -12,59 +12,59 @@ import (
 // Each registration of a disk has a higher number than the last, be it by one process or by
 // the next. A disk that is put back to what it had been comes with one that was used.
 func TestADiskThatWasPutBackComesWithAUsedNumber(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 1)
-	n, f := c.nodes[0], c.leader
-	registered := func(times int) wire.Life {
-		t.Helper()
-		var lives []wire.Life
-		c.eventually("registered", func() bool {
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			lives = slices.Clone(f.lives)
-			return len(lives) == times
-		})
-		return lives[times-1]
-	}
-	want := func(times int, number uint32) wire.Life {
-		t.Helper()
-		l := registered(times)
-		if l.N != number {
-			t.Errorf("registration %d has number %d, want %d", times, l.N, number)
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 1)
+		n, f := c.nodes[0], c.leader
+		registered := func(times int) wire.Life {
+			t.Helper()
+			var lives []wire.Life
+			c.eventually("registered", func() bool {
+				f.mu.Lock()
+				defer f.mu.Unlock()
+				lives = slices.Clone(f.lives)
+				return len(lives) == times
+			})
+			return lives[times-1]
 		}
-		return l
-	}
-	want(1, 1)
-	c.eventually("it serves", func() bool { return n.cs.life.Load() != nil })
-	f.mu.Lock()
-	f.byName[n.name].session = 0 // is lost
-	f.bump()
-	f.mu.Unlock()
-	want(2, 2)
-	c.eventually("it serves", func() bool { return n.cs.life.Load() != nil })
-	n.stop()
-	image := n.fs.CrashClone(nil)
-	n.start()
-	last := want(3, 3)
-	n.stop()
-	n.fs = image
-	n.start()
-	if got := want(4, 3); got == last {
-		t.Error("it is taken for the registration before")
-	}
-	c.eventually("it serves", func() bool { return n.cs.life.Load() != nil })
-	n.stop()
-	n.start()
-	want(5, 4) // it went on from there
+		want := func(times int, number uint32) wire.Life {
+			t.Helper()
+			l := registered(times)
+			if l.N != number {
+				t.Errorf("registration %d has number %d, want %d", times, l.N, number)
+			}
+			return l
+		}
+		want(1, 1)
+		c.eventually("it serves", func() bool { return n.cs.life.Load() != nil })
+		f.mu.Lock()
+		f.byName[n.name].session = 0 // is lost
+		f.bump()
+		f.mu.Unlock()
+		want(2, 2)
+		c.eventually("it serves", func() bool { return n.cs.life.Load() != nil })
+		n.stop()
+		image := n.fs.CrashClone(nil)
+		n.start()
+		last := want(3, 3)
+		n.stop()
+		n.fs = image
+		n.start()
+		if got := want(4, 3); got == last {
+			t.Error("it is taken for the registration before")
+		}
+		c.eventually("it serves", func() bool { return n.cs.life.Load() != nil })
+		n.stop()
+		n.start()
+		want(5, 4) // it went on from there
+	})
 }
 
 // A disk is put back to what it had been in the middle of an epoch, and another member has
 // what was written later in that: all of it is sent, not what changed in later epochs. I-5
 // Be it that its node was started again in between, or only that time went by.
 func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
-	t.Parallel()
 	for _, started := range []bool{true, false} {
-		t.Run(fmt.Sprintf("started in between %v", started), func(t *testing.T) {
+		runInBubble(t, fmt.Sprintf("started in between %v", started), func(t *testing.T) {
 			c := newTestbedWith(t, 2, func(n *node) {
 				if !started {
 					n.aging = 20 * time.Millisecond
@@ -103,18 +103,19 @@ func TestADiskThatWasPutBackIsSentEverything(t *testing.T) {
 // The last in-sync member takes a write that no other member has. A snapshot of its disk from
 // before that must be recognized, however new it is.
 func TestTheNumberOfADiskRisesWhenItIsWrittenAlone(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-	d := c.nodes[0].cs.disks[0]
-	c.nodes[1].stop()
-	c.dead(1)
-	then := d.store.Life().N
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
-	c.eventually("the masters know a higher number", func() bool {
-		c.leader.mu.Lock()
-		defer c.leader.mu.Unlock()
-		return c.leader.last[d.number()].N > then
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+		d := c.nodes[0].cs.disks[0]
+		c.nodes[1].stop()
+		c.dead(1)
+		then := d.store.Life().N
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
+		c.eventually("the masters know a higher number", func() bool {
+			c.leader.mu.Lock()
+			defer c.leader.mu.Unlock()
+			return c.leader.last[d.number()].N > then
+		})
 	})
 }

@@ -25,12 +25,12 @@ type heldConn struct {
 }
 
 // dialer is what makes connections through the relay; a nil one is none.
-func (r *relay) dialer() func(context.Context, string) (net.Conn, error) {
+func (r *relay) dialer(dial dialFunc) dialFunc {
 	if r == nil {
-		return nil
+		return dial
 	}
 	return func(ctx context.Context, addr string) (net.Conn, error) {
-		c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+		c, err := dial(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
@@ -70,7 +70,7 @@ func (r *relay) release() {
 		c.held = nil
 		if c.closed {
 			_ = c.Conn.SetReadDeadline(time.Now().Add(5 * time.Second))
-			_ = c.Conn.(*net.TCPConn).CloseWrite()
+			_ = c.Conn.(interface{ CloseWrite() error }).CloseWrite()
 			_, _ = io.Copy(io.Discard, c.Conn)
 			_ = c.Conn.Close()
 		}

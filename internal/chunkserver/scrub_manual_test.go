@@ -84,85 +84,91 @@ func (c *interruptedScrub) wantComplete(t *testing.T, rep wire.ScrubReply, verif
 }
 
 func TestAManualScrubContinuesOnTheNewPrimary(t *testing.T) {
-	t.Parallel()
-	c := newInterruptedScrub(t)
-	c.wantComplete(t, c.run(t, func() { c.first(1, 1) }, accept), 1, 2, 3)
+	inBubble(t, func(t *testing.T) {
+		c := newInterruptedScrub(t)
+		c.wantComplete(t, c.run(t, func() { c.first(1, 1) }, accept), 1, 2, 3)
+	})
 }
 
 func TestAManualScrubContinuesAfterItsReplicaWasDrained(t *testing.T) {
-	t.Parallel()
-	c := newInterruptedScrub(t)
-	drain := func() { c.change(1, func(g *ashlar.Group) { g.Members = g.Members[1:] }) }
-	c.wantComplete(t, c.run(t, drain, accept), 2, 3)
+	inBubble(t, func(t *testing.T) {
+		c := newInterruptedScrub(t)
+		drain := func() { c.change(1, func(g *ashlar.Group) { g.Members = g.Members[1:] }) }
+		c.wantComplete(t, c.run(t, drain, accept), 2, 3)
+	})
 }
 
 func TestAManualScrubReturnsToAGroupThatWasUnavailable(t *testing.T) {
-	t.Parallel()
-	c := newInterruptedScrub(t)
-	var available atomic.Bool
-	renew := func() { c.change(1, func(*ashlar.Group) {}) }
-	rep := c.run(t, renew, func(m wire.Message) error {
-		switch m := m.(type) {
-		case *wire.ChunkSums:
-			if m.Group == 2 {
-				available.Store(true)
+	inBubble(t, func(t *testing.T) {
+		c := newInterruptedScrub(t)
+		var available atomic.Bool
+		renew := func() { c.change(1, func(*ashlar.Group) {}) }
+		rep := c.run(t, renew, func(m wire.Message) error {
+			switch m := m.(type) {
+			case *wire.ChunkSums:
+				if m.Group == 2 {
+					available.Store(true)
+				}
+			case *wire.Adopt:
+				if !available.Load() && m.Group.ID == 1 {
+					return ashlar.NotReady
+				}
 			}
-		case *wire.Adopt:
-			if !available.Load() && m.Group.ID == 1 {
-				return ashlar.NotReady
-			}
-		}
-		return nil
+			return nil
+		})
+		c.wantComplete(t, rep, 1, 2, 3)
 	})
-	c.wantComplete(t, rep, 1, 2, 3)
 }
 
 func TestAManualScrubCountsTheChunksThatAnOlderPrimaryCannotScrub(t *testing.T) {
-	t.Parallel()
-	c := newInterruptedScrub(t)
-	rep := c.run(t, func() { c.first(1, 1) }, func(m wire.Message) error {
-		if _, ok := m.(*wire.ContinueScrub); ok {
-			return ashlar.Unsupported
+	inBubble(t, func(t *testing.T) {
+		c := newInterruptedScrub(t)
+		rep := c.run(t, func() { c.first(1, 1) }, func(m wire.Message) error {
+			if _, ok := m.(*wire.ContinueScrub); ok {
+				return ashlar.Unsupported
+			}
+			return nil
+		})
+		if rep.Chunks != scrubbedChunks+scrubParallel || rep.Skipped != scrubbedChunks-scrubParallel {
+			t.Errorf("the scrub ended with %+v, want all but the first step of group 1 skipped", rep)
 		}
-		return nil
-	})
-	if rep.Chunks != scrubbedChunks+scrubParallel || rep.Skipped != scrubbedChunks-scrubParallel {
-		t.Errorf("the scrub ended with %+v, want all but the first step of group 1 skipped", rep)
-	}
-	c.leader.locked(func() {
-		if r := c.leader.scrubReports; len(r) != 1 || r[0].Group != 2 {
-			t.Errorf("the reports are %+v, want only one of group 2", r)
-		}
+		c.leader.locked(func() {
+			if r := c.leader.scrubReports; len(r) != 1 || r[0].Group != 2 {
+				t.Errorf("the reports are %+v, want only one of group 2", r)
+			}
+		})
 	})
 }
 
 func TestAManualScrubSkipsNothingOfADeletedGroup(t *testing.T) {
-	t.Parallel()
-	c := newInterruptedScrub(t)
-	remove := func() {
-		c.leader.locked(func() {
-			delete(c.leader.groups, 1)
-			c.leader.bump()
-		})
-	}
-	if rep := c.run(t, remove, accept); rep.Chunks != scrubbedChunks+scrubParallel || rep.Skipped != 0 {
-		t.Errorf("the scrub ended with %+v", rep)
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newInterruptedScrub(t)
+		remove := func() {
+			c.leader.locked(func() {
+				delete(c.leader.groups, 1)
+				c.leader.bump()
+			})
+		}
+		if rep := c.run(t, remove, accept); rep.Chunks != scrubbedChunks+scrubParallel || rep.Skipped != 0 {
+			t.Errorf("the scrub ended with %+v", rep)
+		}
+	})
 }
 
 func TestAManualScrubIncludesAGroupThatWasJustHandedOver(t *testing.T) {
-	t.Parallel()
-	c := newInterruptedScrub(t)
-	if err := c.fromLeader(1, &wire.Yield{Group: 1, Epoch: c.groupNow(1).Epoch, Term: 1}); err != nil {
-		t.Fatal(err)
-	}
-	c.first(1, 1)
-	seat := c.nodes[0].cs.life.Load().primary(1)
-	c.eventually("the role is handed over", func() bool { return !seat.isPrimary() })
-	seat.mu.Lock()
-	if seat.yielded != 0 {
-		seat.yielded = seat.yielded.Add(time.Minute) // a slow test must not miss the overlap
-	}
-	seat.mu.Unlock()
-	c.wantComplete(t, c.scrubOn(t, c.nodes[0]), 1, 2, 3)
+	inBubble(t, func(t *testing.T) {
+		c := newInterruptedScrub(t)
+		if err := c.fromLeader(1, &wire.Yield{Group: 1, Epoch: c.groupNow(1).Epoch, Term: 1}); err != nil {
+			t.Fatal(err)
+		}
+		c.first(1, 1)
+		seat := c.nodes[0].cs.life.Load().primary(1)
+		c.eventually("the role is handed over", func() bool { return !seat.isPrimary() })
+		seat.mu.Lock()
+		if seat.yielded != 0 {
+			seat.yielded = seat.yielded.Add(time.Minute) // a slow test must not miss the overlap
+		}
+		seat.mu.Unlock()
+		c.wantComplete(t, c.scrubOn(t, c.nodes[0]), 1, 2, 3)
+	})
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/ashlarfs/ashlar/internal/wire"
 )
 
-// hasty is a clock on which the periods that a disk is watched by are short.
+// hasty is a clock on which the periods that a disk is watched by are short. A stall is then
+// detected before periodic work can wait for a mutex of the stalled disk, which would stop the
+// bubble's clock.
 type hasty struct{ clock.Clock }
 
 const hastyPeriod = 40 * time.Millisecond
@@ -57,7 +59,7 @@ func sticky(n *node) *stuckFS {
 		}
 		return nil
 	})
-	n.shown, n.clk = s, hasty{clock.Real}
+	n.shown, n.clk = s, hasty{n.clk}
 	return s
 }
 
@@ -88,9 +90,8 @@ func (s *stuckFS) holds() int {
 // Whichever member's disk stalls, writes go on without it, what it was writing lands
 // on nobody's later write, and it is in-sync again when it answers.
 func TestADiskThatStallsIsLeftOutUntilItAnswers(t *testing.T) {
-	t.Parallel()
 	for victim, name := range []string{"the primary's", "a member's"} {
-		t.Run(name, func(t *testing.T) {
+		runInBubble(t, name, func(t *testing.T) {
 			var s *stuckFS
 			c := newTestbedWith(t, 2, func(n *node) {
 				if n.name == fmt.Sprintf("n%d", victim+1) {
@@ -129,102 +130,105 @@ func TestADiskThatStallsIsLeftOutUntilItAnswers(t *testing.T) {
 // What a lost session had is not kept from others until a disk answers on which a write
 // of it hangs.
 func TestAFenceWaitsForNoDiskThatStalls(t *testing.T) {
-	t.Parallel()
-	var s *stuckFS
-	c := newTestbedWith(t, 2, func(n *node) {
-		if n.name == "n1" {
-			s = sticky(n)
+	inBubble(t, func(t *testing.T) {
+		var s *stuckFS
+		c := newTestbedWith(t, 2, func(n *node) {
+			if n.name == "n1" {
+				s = sticky(n)
+			}
+		})
+		t.Cleanup(s.answer)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(4<<10, 1))
+		s.stall("disk", nil)
+		late := make(chan error, 1)
+		go func() { late <- c.write(1, 5, 0, 0, pattern(4<<10, 2)) }()
+		c.eventually("held up", func() bool { return s.holds() > 0 })
+		c.fence(c.sid)
+		if err := <-late; err == nil {
+			t.Error("a write of a lost session was acknowledged")
 		}
+		s.answer()
+		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
 	})
-	t.Cleanup(s.answer)
-	c.makeGroup(1, 0, 1)
-	c.mustWrite(1, 5, 0, 0, pattern(4<<10, 1))
-	s.stall("disk", nil)
-	late := make(chan error, 1)
-	go func() { late <- c.write(1, 5, 0, 0, pattern(4<<10, 2)) }()
-	c.eventually("held up", func() bool { return s.holds() > 0 })
-	c.fence(c.sid)
-	if err := <-late; err == nil {
-		t.Error("a write of a lost session was acknowledged")
-	}
-	s.answer()
-	c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
 }
 
 // A sync that fails in the end is what a failed disk looks like: nobody knows what it
 // lost (I-8).
 func TestADiskThatFailsAfterItStalledStaysOut(t *testing.T) {
-	t.Parallel()
-	var s *stuckFS
-	c := newTestbedWith(t, 2, func(n *node) {
-		if n.name == "n2" {
-			s = sticky(n)
+	inBubble(t, func(t *testing.T) {
+		var s *stuckFS
+		c := newTestbedWith(t, 2, func(n *node) {
+			if n.name == "n2" {
+				s = sticky(n)
+			}
+		})
+		t.Cleanup(s.answer)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(4<<10, 1))
+		s.stall("disk", syscall.EIO)
+		d := c.nodes[1].cs.disks[0]
+		held := make(chan error, 1)
+		go func() { held <- d.store.SyncGroup(1) }()
+		c.eventually("given up", func() bool { return d.failed() != nil })
+		if text := d.info().Error; !strings.HasPrefix(text, wire.StalledPrefix) {
+			t.Errorf("a disk that stalls says %q", text)
 		}
+		s.answer()
+		if err := <-held; err == nil {
+			t.Error("a failed sync was believed")
+		}
+		c.eventually("failed", func() bool { return !strings.HasPrefix(d.info().Error, wire.StalledPrefix) })
+		if text := d.info().Error; !strings.Contains(text, syscall.EIO.Error()) {
+			t.Errorf("a disk that failed says %q", text)
+		}
+		c.mustWrite(1, 5, 0, 0, pattern(4<<10, 2))
+		if c.nodes[1].cs.disks[0] != d || c.inSync(1) != 1 {
+			t.Error("it was taken back")
+		}
+		c.nodes[1].kill() // it would not be closed without that error
+		c.nodes[1].start()
 	})
-	t.Cleanup(s.answer)
-	c.makeGroup(1, 0, 1)
-	c.mustWrite(1, 5, 0, 0, pattern(4<<10, 1))
-	s.stall("disk", syscall.EIO)
-	d := c.nodes[1].cs.disks[0]
-	held := make(chan error, 1)
-	go func() { held <- d.store.SyncGroup(1) }()
-	c.eventually("given up", func() bool { return d.failed() != nil })
-	if text := d.info().Error; !strings.HasPrefix(text, wire.StalledPrefix) {
-		t.Errorf("a disk that stalls says %q", text)
-	}
-	s.answer()
-	if err := <-held; err == nil {
-		t.Error("a failed sync was believed")
-	}
-	c.eventually("failed", func() bool { return !strings.HasPrefix(d.info().Error, wire.StalledPrefix) })
-	if text := d.info().Error; !strings.Contains(text, syscall.EIO.Error()) {
-		t.Errorf("a disk that failed says %q", text)
-	}
-	c.mustWrite(1, 5, 0, 0, pattern(4<<10, 2))
-	if c.nodes[1].cs.disks[0] != d || c.inSync(1) != 1 {
-		t.Error("it was taken back")
-	}
-	c.nodes[1].kill() // it would not be closed without that error
-	c.nodes[1].start()
 }
 
 // A node whose session is lost while one of its disks stalls serves with the others,
 // and a stop of it closes them.
 func TestADiskThatStallsHoldsUpNoOther(t *testing.T) {
-	t.Parallel()
-	var s *stuckFS
-	c := newTestbedWith(t, 2, func(n *node) {
-		if n.name == "n1" {
-			s = sticky(n)
-			n.disks = []DiskConfig{{Path: "disk"}, {Path: "other"}}
-		}
-	})
-	t.Cleanup(s.answer)
-	c.makeGroup(1, 0) // on the disk that goes on
-	c.makeGroup(2, 0)
-	c.change(2, func(g *ashlar.Group) { g.Members[0].Disk = c.leader.byName["n1"].disks[1] })
-	c.mustWrite(1, 5, 0, 0, pattern(4<<10, 1))
-	c.mustWrite(2, 5, 0, 0, pattern(4<<10, 1))
-	s.stall("other", nil)
-	late := make(chan error, 1)
-	go func() { late <- c.write(2, 5, 0, 0, pattern(4<<10, 2)) }()
-	c.eventually("held up", func() bool { return s.holds() > 0 })
-	c.leader.mu.Lock()
-	before := c.leader.byName["n1"].session
-	c.leader.byName["n1"].session = 0 // it is lost
-	c.leader.mu.Unlock()
-	c.eventually("registered again", func() bool {
+	inBubble(t, func(t *testing.T) {
+		var s *stuckFS
+		c := newTestbedWith(t, 2, func(n *node) {
+			if n.name == "n1" {
+				s = sticky(n)
+				n.disks = []DiskConfig{{Path: "disk"}, {Path: "other"}}
+			}
+		})
+		t.Cleanup(s.answer)
+		c.makeGroup(1, 0) // on the disk that goes on
+		c.makeGroup(2, 0)
+		c.change(2, func(g *ashlar.Group) { g.Members[0].Disk = c.leader.byName["n1"].disks[1] })
+		c.mustWrite(1, 5, 0, 0, pattern(4<<10, 1))
+		c.mustWrite(2, 5, 0, 0, pattern(4<<10, 1))
+		s.stall("other", nil)
+		late := make(chan error, 1)
+		go func() { late <- c.write(2, 5, 0, 0, pattern(4<<10, 2)) }()
+		c.eventually("held up", func() bool { return s.holds() > 0 })
 		c.leader.mu.Lock()
-		defer c.leader.mu.Unlock()
-		return c.leader.byName["n1"].session > before
+		before := c.leader.byName["n1"].session
+		c.leader.byName["n1"].session = 0 // it is lost
+		c.leader.mu.Unlock()
+		c.eventually("registered again", func() bool {
+			c.leader.mu.Lock()
+			defer c.leader.mu.Unlock()
+			return c.leader.byName["n1"].session > before
+		})
+		c.mustWrite(1, 5, 0, 0, pattern(4<<10, 3))
+		c.mustRead(1, 5, 0, 0, pattern(4<<10, 3))
+		s.answer()
+		if err := <-late; err != nil {
+			t.Errorf("the write that waited for the last copy: %v", err)
+		}
+		c.mustRead(2, 5, 0, 0, pattern(4<<10, 2))
 	})
-	c.mustWrite(1, 5, 0, 0, pattern(4<<10, 3))
-	c.mustRead(1, 5, 0, 0, pattern(4<<10, 3))
-	s.answer()
-	if err := <-late; err != nil {
-		t.Errorf("the write that waited for the last copy: %v", err)
-	}
-	c.mustRead(2, 5, 0, 0, pattern(4<<10, 2))
 }
 
 func TestASlowDiskIsNotTakenForOneThatStalls(t *testing.T) {

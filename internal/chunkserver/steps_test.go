@@ -27,7 +27,7 @@ func (c *removalClock) Now() clock.Time {
 // newSlowRemovals returns a group whose layer 5 has more chunks than one step removes, and whose layer 6 has one.
 func newSlowRemovals(t *testing.T) (c *testbed, chunks uint32) {
 	c = newTestbedWith(t, 2, func(n *node) {
-		clk := &removalClock{Clock: clock.Real}
+		clk := &removalClock{Clock: n.clk}
 		n.clk, n.shown = clk, errfs.Wrap(n.fs, func(op errfs.Op) error {
 			if op.Kind == errfs.Remove && strings.Contains(op.Path, "/chunks/") {
 				clk.removed.Add(1)
@@ -64,29 +64,31 @@ func (c *testbed) finishSteps(t *testing.T, m wire.Message, left int) {
 }
 
 func TestADeletionOnSlowDisksRunsInSteps(t *testing.T) {
-	t.Parallel()
-	c, chunks := newSlowRemovals(t)
-	m := &wire.DeleteLayers{Group: 1, Epoch: c.groupNow(1).Epoch, Layers: []ashlar.LayerID{5}, Term: 1}
-	wantKind(t, c.fromLeader(1, m), ashlar.Busy)
-	c.mustRead(1, 6, 0, 0, pattern(4096, 2))
-	_, err := c.read(1, 5, chunks-1, 0, 4096)
-	wantKind(t, err, ashlar.WrongGeneration)
-	c.finishSteps(t, m, 1)
+	inBubble(t, func(t *testing.T) {
+		c, chunks := newSlowRemovals(t)
+		m := &wire.DeleteLayers{Group: 1, Epoch: c.groupNow(1).Epoch, Layers: []ashlar.LayerID{5}, Term: 1}
+		wantKind(t, c.fromLeader(1, m), ashlar.Busy)
+		c.mustRead(1, 6, 0, 0, pattern(4096, 2))
+		_, err := c.read(1, 5, chunks-1, 0, 4096)
+		wantKind(t, err, ashlar.WrongGeneration)
+		c.finishSteps(t, m, 1)
+	})
 }
 
 // I-10
 func TestBetweenTheStepsOfATruncationOnlyTheRemainingDataIsServed(t *testing.T) {
-	t.Parallel()
-	c, chunks := newSlowRemovals(t)
-	m := &wire.Cut{Group: 1, Epoch: c.groupNow(1).Epoch, Layer: 5, Gen: 2, Truncate: true, From: 1, Term: 1}
-	wantKind(t, c.fromLeader(1, m), ashlar.Busy)
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 3))
-	for _, chunk := range []uint32{1, chunks - 1} {
-		_, err := c.read(1, 5, chunk, 0, 4096)
-		wantKind(t, err, ashlar.WrongGeneration)
-		wantKind(t, c.write(1, 5, chunk, 0, pattern(4096, 3)), ashlar.WrongGeneration)
-	}
-	c.finishSteps(t, m, 2)
+	inBubble(t, func(t *testing.T) {
+		c, chunks := newSlowRemovals(t)
+		m := &wire.Cut{Group: 1, Epoch: c.groupNow(1).Epoch, Layer: 5, Gen: 2, Truncate: true, From: 1, Term: 1}
+		wantKind(t, c.fromLeader(1, m), ashlar.Busy)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 3))
+		for _, chunk := range []uint32{1, chunks - 1} {
+			_, err := c.read(1, 5, chunk, 0, 4096)
+			wantKind(t, err, ashlar.WrongGeneration)
+			wantKind(t, c.write(1, 5, chunk, 0, pattern(4096, 3)), ashlar.WrongGeneration)
+		}
+		c.finishSteps(t, m, 2)
+	})
 }
 
 // impatientClock skips the wait between the first probe of a member and memberSlow.
@@ -108,17 +110,15 @@ func (c *impatientClock) AfterFunc(d time.Duration, f func()) func() bool {
 }
 
 func TestAReplicaIsDroppedInALongSyncOnlyIfItMakesNoProgress(t *testing.T) {
-	t.Parallel()
 	for name, x := range map[string]struct{ synced, inSync int }{"progress": {1, 2}, "no progress": {0, 1}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		runInBubble(t, name, func(t *testing.T) {
 			var syncs atomic.Int64
 			held := make(chan struct{})
 			release := sync.OnceFunc(func() { close(held) })
 			defer release()
 			c := newTestbedWith(t, 2, func(n *node) {
 				if n.name == "n1" {
-					clk := &impatientClock{Clock: clock.Real, waitsAgain: release}
+					clk := &impatientClock{Clock: n.clk, waitsAgain: release}
 					if x.synced == 0 {
 						clk.waitsAgain = func() {}
 					}

@@ -43,10 +43,9 @@ func (n *node) tear(rng *rand.Rand, layer uint64, chunk uint32, lo, hi int64) {
 // chunks are torn. What was synced is there; a block is as before or as after;
 // members are equal before anything is served (I-8, I-5).
 func TestTornChunksAreReconciledBeforeTheyAreServed(t *testing.T) {
-	t.Parallel()
 	for seed := range uint64(8) {
 		all := seed%2 == 0
-		t.Run(fmt.Sprintf("seed %d, all members %v", seed, all), func(t *testing.T) {
+		runInBubble(t, fmt.Sprintf("seed %d, all members %v", seed, all), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 5))
 			c := newTestbed(t, 3)
 			c.makeGroup(1, 0, 1, 2)
@@ -97,47 +96,47 @@ func TestTornChunksAreReconciledBeforeTheyAreServed(t *testing.T) {
 // the in-sync set for it. Blocks that are torn there are whole on another, which
 // had the same writes: those are served, and nothing is taken as it was read.
 func TestWhatIsTornOnTheLastMemberComesFromOneThatReturns(t *testing.T) {
-	t.Parallel()
-	for seed := range uint64(6) {
-		rng := rand.New(rand.NewPCG(seed, 6))
-		c := newTestbed(t, 2)
-		c.makeGroup(1, 0, 1)
-		const chunks = 4
-		for i := range uint32(chunks) {
-			c.mustWrite(1, 5, i, 0, pattern(64<<10, byte(i)))
+	inBubble(t, func(t *testing.T) {
+		for seed := range uint64(6) {
+			rng := rand.New(rand.NewPCG(seed, 6))
+			c := newTestbed(t, 2)
+			c.makeGroup(1, 0, 1)
+			const chunks = 4
+			for i := range uint32(chunks) {
+				c.mustWrite(1, 5, i, 0, pattern(64<<10, byte(i)))
+			}
+			c.mustSync(5)
+			for i := range uint32(chunks) {
+				c.mustWrite(1, 5, i, 4096, pattern(8192, byte(100+i)))
+			}
+			for _, n := range c.nodes {
+				n.kill()
+				n.boot = "boot 2" // all that was written survived, but for
+			}
+			last := c.nodes[1]
+			for i := range uint32(chunks) {
+				last.tear(rng, 5, i, 4096, 12288)
+			}
+			c.nodes[0].start()
+			last.start()
+			c.served(t, chunks, true)
+			if n := c.accepted(); n > 0 {
+				t.Errorf("seed %d: %d blocks were taken as read that another member had", seed, n)
+			}
+			c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
+			if d, _ := c.scrub(t); d != 0 {
+				t.Errorf("%d blocks differ after recovery", d)
+			}
+			c.equalMembers(t, chunks)
 		}
-		c.mustSync(5)
-		for i := range uint32(chunks) {
-			c.mustWrite(1, 5, i, 4096, pattern(8192, byte(100+i)))
-		}
-		for _, n := range c.nodes {
-			n.kill()
-			n.boot = "boot 2" // all that was written survived, but for
-		}
-		last := c.nodes[1]
-		for i := range uint32(chunks) {
-			last.tear(rng, 5, i, 4096, 12288)
-		}
-		c.nodes[0].start()
-		last.start()
-		c.served(t, chunks, true)
-		if n := c.accepted(); n > 0 {
-			t.Errorf("seed %d: %d blocks were taken as read that another member had", seed, n)
-		}
-		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
-		if d, _ := c.scrub(t); d != 0 {
-			t.Errorf("%d blocks differ after recovery", d)
-		}
-		c.equalMembers(t, chunks)
-	}
+	})
 }
 
 // A member receives a write, misses its sync and loses power. Its older block must not replace
 // the primary's, which a later write to the same block has left torn. I-8.
 func TestAMemberThatMissedASyncDoesNotRepairATornBlock(t *testing.T) {
-	t.Parallel()
 	for name, old := range map[string][]byte{"new chunk": nil, "overwritten block": pattern(4096, 1)} {
-		t.Run(name, func(t *testing.T) {
+		runInBubble(t, name, func(t *testing.T) {
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)
 			if old != nil {
@@ -166,45 +165,47 @@ func TestAMemberThatMissedASyncDoesNotRepairATornBlock(t *testing.T) {
 
 // Such a member still repairs a block if it has the checksum that the primary recorded.
 func TestADamagedBlockOfASuspectChunkIsFoundByItsChecksum(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	want := pattern(4096, 1)
-	c.mustWrite(1, 5, 0, 0, want)
-	c.mustSync(5)
-	c.mustWrite(1, 5, 0, 4096, pattern(4096, 2))
-	c.awaitCommits()
-	last, away := c.nodes[0], c.nodes[1]
-	away.kill()
-	c.dead(1)
-	c.mustRead(1, 5, 0, 0, want)
-	last.kill()
-	last.overwrite(t, 64<<10, pattern(sectorBytes, 3))
-	away.boot, last.boot = "boot 2", "boot 2"
-	away.start()
-	last.start()
-	c.mustRead(1, 5, 0, 0, want)
-}
-
-// Damage that a power loss brought back would be accepted as a torn write.
-func TestARepairSurvivesAPowerLoss(t *testing.T) {
-	t.Parallel()
-	for victim := range 2 {
+	inBubble(t, func(t *testing.T) {
 		c := newTestbed(t, 2)
 		c.makeGroup(1, 0, 1)
 		want := pattern(4096, 1)
 		c.mustWrite(1, 5, 0, 0, want)
 		c.mustSync(5)
-		n := c.nodes[victim]
-		n.overwrite(t, 64<<10, pattern(sectorBytes, 2))
-		if damaged, repaired := c.scrub(t); damaged != 1 || repaired != 1 {
-			t.Fatalf("member %d: %d blocks damaged, %d repaired", victim, damaged, repaired)
+		c.mustWrite(1, 5, 0, 4096, pattern(4096, 2))
+		c.awaitCommits()
+		last, away := c.nodes[0], c.nodes[1]
+		away.kill()
+		c.dead(1)
+		c.mustRead(1, 5, 0, 0, want)
+		last.kill()
+		last.overwrite(t, 64<<10, pattern(sectorBytes, 3))
+		away.boot, last.boot = "boot 2", "boot 2"
+		away.start()
+		last.start()
+		c.mustRead(1, 5, 0, 0, want)
+	})
+}
+
+// Damage that a power loss brought back would be accepted as a torn write.
+func TestARepairSurvivesAPowerLoss(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		for victim := range 2 {
+			c := newTestbed(t, 2)
+			c.makeGroup(1, 0, 1)
+			want := pattern(4096, 1)
+			c.mustWrite(1, 5, 0, 0, want)
+			c.mustSync(5)
+			n := c.nodes[victim]
+			n.overwrite(t, 64<<10, pattern(sectorBytes, 2))
+			if damaged, repaired := c.scrub(t); damaged != 1 || repaired != 1 {
+				t.Fatalf("member %d: %d blocks damaged, %d repaired", victim, damaged, repaired)
+			}
+			after := n.fs.CrashClone(nil)
+			if !bytes.Contains(wholeFile(t, after, chunkFiles(t, after, "disk/chunks")[0]), want) {
+				t.Errorf("member %d: the repair is not durable", victim)
+			}
 		}
-		after := n.fs.CrashClone(nil)
-		if !bytes.Contains(wholeFile(t, after, chunkFiles(t, after, "disk/chunks")[0]), want) {
-			t.Errorf("member %d: the repair is not durable", victim)
-		}
-	}
+	})
 }
 
 func (c *testbed) mustSync(layer ashlar.LayerID) {
@@ -221,32 +222,33 @@ func (c *testbed) mustSync(layer ashlar.LayerID) {
 // power and with it what was not synced there. Whatever of that is served is
 // what both have in the end, although nothing was written since they were equal.
 func TestWhatTheLastMemberLostGoesFromTheOthersToo(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	const chunks = 3
-	for i := range uint32(chunks) {
-		c.mustWrite(1, 5, i, 0, pattern(64<<10, byte(i)))
-	}
-	c.mustSync(5)
-	c.mustWrite(1, 5, 0, 4096, pattern(8192, 100))  // over what is there
-	c.mustWrite(1, 5, 1, 128<<10, pattern(4096, 1)) // where nothing is
-	c.mustWrite(1, 5, 9, 0, pattern(4096, 2))       // a chunk of its own
-	c.nodes[1].stop()
-	c.dead(1)
-	first := c.nodes[0]
-	first.kill()
-	first.fs, first.boot = first.fs.CrashClone(nil), "boot 2"
-	first.start()
-	c.nodes[1].start()
-	c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
-	for i := range uint32(chunks) {
-		c.mustRead(1, 5, i, 0, pattern(64<<10, byte(i)))
-	}
-	if d, _ := c.scrub(t); d != 0 {
-		t.Errorf("%d blocks differ after recovery", d)
-	}
-	c.equalMembers(t, 10)
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		const chunks = 3
+		for i := range uint32(chunks) {
+			c.mustWrite(1, 5, i, 0, pattern(64<<10, byte(i)))
+		}
+		c.mustSync(5)
+		c.mustWrite(1, 5, 0, 4096, pattern(8192, 100))  // over what is there
+		c.mustWrite(1, 5, 1, 128<<10, pattern(4096, 1)) // where nothing is
+		c.mustWrite(1, 5, 9, 0, pattern(4096, 2))       // a chunk of its own
+		c.nodes[1].stop()
+		c.dead(1)
+		first := c.nodes[0]
+		first.kill()
+		first.fs, first.boot = first.fs.CrashClone(nil), "boot 2"
+		first.start()
+		c.nodes[1].start()
+		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
+		for i := range uint32(chunks) {
+			c.mustRead(1, 5, i, 0, pattern(64<<10, byte(i)))
+		}
+		if d, _ := c.scrub(t); d != 0 {
+			t.Errorf("%d blocks differ after recovery", d)
+		}
+		c.equalMembers(t, 10)
+	})
 }
 
 // served reads everything as soon as the group answers. With a member that kept
@@ -267,7 +269,7 @@ func (c *testbed) served(t *testing.T, chunks uint32, mayForget bool) {
 				continue
 			}
 			if !bytes.Equal(b, after[at:at+4096]) && (!mayForget || !bytes.Equal(b, before[at:at+4096])) {
-				t.Errorf("chunk %d, block at %d: neither old nor new", i, at)
+				t.Errorf("wrong data in chunk %d, block at %d: neither old nor new", i, at)
 			}
 		}
 	}
@@ -304,27 +306,28 @@ func (c *testbed) equalMembers(t *testing.T, chunks uint32) {
 // has the file and nothing in it. It cannot tell whether that write was synced, so it takes
 // the data that reached the other disk. I-5, I-11
 func TestAChunkThatWasLostAtBirthComesFromAnotherMember(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
-	for _, n := range c.nodes {
-		n.kill()
-		n.boot = "boot 2"
-	}
-	f, err := c.nodes[0].fs.Open(chunkFiles(t, c.nodes[0].fs, "disk/chunks")[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.WriteAt(make([]byte, 128<<10), 0); err != nil {
-		t.Fatal(err)
-	}
-	_ = f.Close()
-	c.nodes[1].start() // the last one is the one that is believed
-	c.eventually("registered", func() bool { return c.nodes[1].cs.life.Load() != nil })
-	c.nodes[0].start()
-	c.eventually("in-sync", func() bool { return c.nodes[0].cs.life.Load() != nil && c.inSync(1) == 2 })
-	c.mustWrite(1, 5, 0, 8192, pattern(4096, 2))
-	c.wantEqual(t)
-	c.mustRead(1, 5, 0, 0, pattern(64<<10, 1)[:8192])
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(64<<10, 1))
+		for _, n := range c.nodes {
+			n.kill()
+			n.boot = "boot 2"
+		}
+		f, err := c.nodes[0].fs.Open(chunkFiles(t, c.nodes[0].fs, "disk/chunks")[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := f.WriteAt(make([]byte, 128<<10), 0); err != nil {
+			t.Fatal(err)
+		}
+		_ = f.Close()
+		c.nodes[1].start() // the last one is the one that is believed
+		c.eventually("registered", func() bool { return c.nodes[1].cs.life.Load() != nil })
+		c.nodes[0].start()
+		c.eventually("in-sync", func() bool { return c.nodes[0].cs.life.Load() != nil && c.inSync(1) == 2 })
+		c.mustWrite(1, 5, 0, 8192, pattern(4096, 2))
+		c.wantEqual(t)
+		c.mustRead(1, 5, 0, 0, pattern(64<<10, 1)[:8192])
+	})
 }

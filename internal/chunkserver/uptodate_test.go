@@ -63,20 +63,20 @@ func (c *testbed) awaitCommits() {
 }
 
 func TestAnIdleGroupReportsNoChange(t *testing.T) {
-	t.Parallel()
-	for i := range 2 {
-		c := oneStopped(t, i)
-		c.nodes[i].start()
-		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
-		c.mustWrite(1, 5, 0, 0, pattern(4096, 2)) // every member gets it
-		if n := c.changesReported(); n != 0 {
-			t.Errorf("node %d was stopped: %d changes reported, though it missed none", i, n)
+	inBubble(t, func(t *testing.T) {
+		for i := range 2 {
+			c := oneStopped(t, i)
+			c.nodes[i].start()
+			c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
+			c.mustWrite(1, 5, 0, 0, pattern(4096, 2)) // every member gets it
+			if n := c.changesReported(); n != 0 {
+				t.Errorf("node %d was stopped: %d changes reported, though it missed none", i, n)
+			}
 		}
-	}
+	})
 }
 
 func TestNoChangeCompletesBeforeTheMastersKnow(t *testing.T) {
-	t.Parallel()
 	order := func(m func(e ashlar.Epoch) wire.Message, reply wire.Message) func(*testbed) error {
 		return func(c *testbed) error {
 			g := c.groupNow(1)
@@ -98,7 +98,7 @@ func TestNoChangeCompletesBeforeTheMastersKnow(t *testing.T) {
 			return &wire.Merge{Group: 1, Epoch: e, Layer: 5, Into: 10, Term: 1}
 		}, &wire.MergeReply{}),
 	} {
-		t.Run(name, func(t *testing.T) {
+		runInBubble(t, name, func(t *testing.T) {
 			c := oneStopped(t, 1)
 			c.leader.locked(func() { c.leader.refuse = true })
 			done := make(chan error, 1)
@@ -123,14 +123,15 @@ func TestNoChangeCompletesBeforeTheMastersKnow(t *testing.T) {
 // A leader of an earlier release cannot log the report. The primary registers again, which
 // raises the epoch, and only then acknowledges the write.
 func TestAPromiseEndsWithTheLifeUnderAnOlderLeader(t *testing.T) {
-	t.Parallel()
-	c := oneStopped(t, 1)
-	before := c.groupNow(1)
-	c.leader.locked(func() { c.leader.released = true })
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
-	if now := c.groupNow(1); now.Epoch == before.Epoch {
-		t.Fatal("the write was acknowledged in the epoch in which the other member counts as up to date")
-	}
+	inBubble(t, func(t *testing.T) {
+		c := oneStopped(t, 1)
+		before := c.groupNow(1)
+		c.leader.locked(func() { c.leader.released = true })
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 2))
+		if now := c.groupNow(1); now.Epoch == before.Epoch {
+			t.Fatal("the write was acknowledged in the epoch in which the other member counts as up to date")
+		}
+	})
 }
 
 // checkReplica asks the second node whether its replica is up to date.
@@ -144,26 +145,26 @@ func (c *testbed) checkReplica() error {
 
 // A gateway syncs its images when it stops, so a shutdown has syncs that some members miss.
 func TestAReplicaThatMissedOnlyASyncSyncsAndIsUpToDate(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-	c.awaitCommits()
-	c.dead(1) // but it runs, with the write in its page cache
-	c.mustSync(5)
-	if n := c.changesReported(); n != 0 {
-		t.Errorf("%d changes reported", n)
-	}
-	if err := c.checkReplica(); err != nil {
-		t.Fatal(err)
-	}
-	if files := chunkFiles(t, c.nodes[1].fs.CrashClone(nil), "disk/chunks"); len(files) != 1 {
-		t.Errorf("a power loss after the confirmation leaves %v", files)
-	}
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+		c.awaitCommits()
+		c.dead(1) // but it runs, with the write in its page cache
+		c.mustSync(5)
+		if n := c.changesReported(); n != 0 {
+			t.Errorf("%d changes reported", n)
+		}
+		if err := c.checkReplica(); err != nil {
+			t.Fatal(err)
+		}
+		if files := chunkFiles(t, c.nodes[1].fs.CrashClone(nil), "disk/chunks"); len(files) != 1 {
+			t.Errorf("a power loss after the confirmation leaves %v", files)
+		}
+	})
 }
 
 func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
-	t.Parallel()
 	for name, tc := range map[string]struct {
 		leave func(*testbed, *node)
 		want  error
@@ -183,7 +184,7 @@ func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
 			n.kill()
 		}, ashlar.Stale},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runInBubble(t, name, func(t *testing.T) {
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)
 			c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
@@ -201,22 +202,23 @@ func TestOnlyACleanReplicaConfirmsThatItIsUpToDate(t *testing.T) {
 // One member has made a step of a merge and the other has not. The catch-up deletes the chunk
 // under its old name before it copies it, so the member is not up to date meanwhile.
 func TestACatchupReportsBeforeItModifiesAReplica(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-	c.freeze(5, 10, 11)
-	c.awaitCommits()
-	g := c.groupNow(1)
-	c.toMember(1, 0, &wire.Merge{Disk: g.Members[0].Disk, Group: 1, Epoch: g.Epoch, Layer: 5, Into: 10, Step: wire.MergeTake, Until: 1})
-	c.leader.locked(func() { c.leader.refuse = true })
-	member := c.nodes[1]
-	member.stop()
-	member.start()
-	c.eventually("reported twice", func() bool { return c.changesReported() >= 2 || c.inSync(1) == 2 && c.groupNow(1).Epoch > g.Epoch })
-	if files := chunkFiles(t, member.fs, "disk/chunks"); len(files) != 1 || !strings.HasSuffix(files[0], "5.00000000") {
-		t.Fatalf("before the masters logged the report the member has %v", files)
-	}
-	c.leader.locked(func() { c.leader.refuse = false })
-	c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+		c.freeze(5, 10, 11)
+		c.awaitCommits()
+		g := c.groupNow(1)
+		c.toMember(1, 0, &wire.Merge{Disk: g.Members[0].Disk, Group: 1, Epoch: g.Epoch, Layer: 5, Into: 10, Step: wire.MergeTake, Until: 1})
+		c.leader.locked(func() { c.leader.refuse = true })
+		member := c.nodes[1]
+		member.stop()
+		member.start()
+		c.eventually("reported twice", func() bool { return c.changesReported() >= 2 || c.inSync(1) == 2 && c.groupNow(1).Epoch > g.Epoch })
+		if files := chunkFiles(t, member.fs, "disk/chunks"); len(files) != 1 || !strings.HasSuffix(files[0], "5.00000000") {
+			t.Fatalf("before the masters logged the report the member has %v", files)
+		}
+		c.leader.locked(func() { c.leader.refuse = false })
+		c.eventually("in-sync again", func() bool { return c.inSync(1) == 2 })
+	})
 }

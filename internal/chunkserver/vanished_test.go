@@ -39,9 +39,8 @@ func (n *node) unlink(t *testing.T) {
 // Files of chunks vanish from a disk: rm(1), fsck(8). What they held is read from the
 // other member, and made anew, whoever finds it first: a reader, a writer, a scrub.
 func TestAChunkWhoseFileIsGoneComesFromAnotherMember(t *testing.T) {
-	t.Parallel()
 	for i, who := range []string{"the primary", "another member"} {
-		t.Run(who, func(t *testing.T) {
+		runInBubble(t, who, func(t *testing.T) {
 			c := newTestbed(t, 2)
 			c.makeGroup(1, 0, 1)
 			want := pattern(64<<10, 1)
@@ -81,60 +80,63 @@ func TestAChunkWhoseFileIsGoneComesFromAnotherMember(t *testing.T) {
 // Of a chunk whose file is gone on the last in-sync member, the one that returns keeps
 // what it has: it is not told that there was never any.
 func TestAMemberThatReturnsKeepsWhatIsGoneElsewhere(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-	away := c.nodes[1]
-	away.kill()
-	c.dead(1)
-	c.nodes[0].unlink(t)
-	if _, err := c.read(1, 5, 0, 0, 4096); ashlar.KindOf(err) != ashlar.Corrupt {
-		t.Fatalf("what nobody has now is read: %v", err)
-	}
-	away.start()
-	c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
-	c.wantAlone(1, pattern(4096, 1))
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+		away := c.nodes[1]
+		away.kill()
+		c.dead(1)
+		c.nodes[0].unlink(t)
+		if _, err := c.read(1, 5, 0, 0, 4096); ashlar.KindOf(err) != ashlar.Corrupt {
+			t.Fatalf("what nobody has now is read: %v", err)
+		}
+		away.start()
+		c.eventually("in sync again", func() bool { return c.inSync(1) == 2 })
+		c.wantAlone(1, pattern(4096, 1))
+	})
 }
 
 func TestAScrubDoesNotBlameADiskForAnInterruptedDeletion(t *testing.T) {
-	t.Parallel()
-	p := newCountedPair(t)
-	p.put(5, 0)
-	p.put(6, 1)
-	p.lead(0)
-	if damaged, repaired := p.scrub(t); damaged != 2 || repaired != 2 {
-		t.Errorf("%d blocks differed and %d were repaired, want 2", damaged, repaired)
-	}
-	for i, n := range p.nodes {
-		if damaged := n.cs.disks[0].info().Damaged; damaged > 0 {
-			t.Errorf("disk %d counts %d damaged blocks", i, damaged)
+	inBubble(t, func(t *testing.T) {
+		p := newCountedPair(t)
+		p.put(5, 0)
+		p.put(6, 1)
+		p.lead(0)
+		if damaged, repaired := p.scrub(t); damaged != 2 || repaired != 2 {
+			t.Errorf("%d blocks differed and %d were repaired, want 2", damaged, repaired)
 		}
-	}
+		for i, n := range p.nodes {
+			if damaged := n.cs.disks[0].info().Damaged; damaged > 0 {
+				t.Errorf("disk %d counts %d damaged blocks", i, damaged)
+			}
+		}
+	})
 }
 
 // A power loss leaves the file of a new chunk without a header. Its layer is then frozen, and the
 // file is removed from the primary's disk.
 func TestTheLossOfAFileThatNeverHeldDataIsNoDamage(t *testing.T) {
-	t.Parallel()
-	c := newTestbed(t, 2)
-	c.makeGroup(1, 0, 1)
-	c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
-	c.awaitCommits()
-	for _, n := range c.nodes {
-		n.kill()
-		n.boot = "boot 2"
-		if err := vfs.ReplaceFile(n.fs, strings.TrimSuffix(chunkFiles(t, n.fs, "disk/chunks")[0], "0")+"1", nil); err != nil {
-			t.Fatal(err)
+	inBubble(t, func(t *testing.T) {
+		c := newTestbed(t, 2)
+		c.makeGroup(1, 0, 1)
+		c.mustWrite(1, 5, 0, 0, pattern(4096, 1))
+		c.awaitCommits()
+		for _, n := range c.nodes {
+			n.kill()
+			n.boot = "boot 2"
+			if err := vfs.ReplaceFile(n.fs, strings.TrimSuffix(chunkFiles(t, n.fs, "disk/chunks")[0], "0")+"1", nil); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	for _, n := range c.nodes {
-		n.start()
-		c.eventually("registered", func() bool { return n.cs.life.Load() != nil })
-	}
-	c.eventually("in-sync", func() bool { return c.inSync(1) == 2 })
-	c.lead(0)
-	c.freeze(5, 10)
-	c.nodes[0].unlink(t)
-	c.mustRead(1, 10, 1, 0, make([]byte, 4096))
+		for _, n := range c.nodes {
+			n.start()
+			c.eventually("registered", func() bool { return n.cs.life.Load() != nil })
+		}
+		c.eventually("in-sync", func() bool { return c.inSync(1) == 2 })
+		c.lead(0)
+		c.freeze(5, 10)
+		c.nodes[0].unlink(t)
+		c.mustRead(1, 10, 1, 0, make([]byte, 4096))
+	})
 }
