@@ -249,6 +249,13 @@ func (m *madeUp) Run(ctx context.Context, call console.Call, out *console.Output
 	return err
 }
 
+// Offers returns the choices that need only the status. The others fail at once, instead of waiting for a master.
+func (m *madeUp) Offers(ctx context.Context, call console.Call) map[string]console.Offer {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	return m.consoleCommands.Offers(ctx, call)
+}
+
 // open signs in to a new console, and returns what fetches its pages.
 func (m *madeUp) open(t testing.TB) func(path string) string {
 	gate := access.NewGate(&documenttest.Memory{}, func(wire.KeyID) bool { return false })
