@@ -147,7 +147,9 @@ func TestAScheduleThatIsBrokenOffAnywhereTakesOneWholeSnapshot(t *testing.T) {
 		for _, how := range []string{"before", "after", "paused"} {
 			n := 0
 			for hit := true; hit && !t.Failed(); {
-				n++
+				if n++; testing.Short() {
+					n += n / 10 // a fixed sample of the later requests
+				}
 				withSchedule(t, s, func(_ *testing.T, x *scheduling) { hit = x.breakOff(how, n) })
 			}
 			if n < 10 {

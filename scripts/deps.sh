@@ -4,15 +4,14 @@
 # CTDB (whose services are masked if they are new here), clients of NBD, libiscsi's tools and QEMU's for iSCSI, the file systems that
 # test/harness/device makes, and git and make where they are missing. It does nothing, at once, when all of it is there.
 #
-#   scripts/deps.sh          what make test-full needs
+#   scripts/deps.sh          what CI and most stages need
 #   scripts/deps.sh guests   also what test/integration/guests needs: an emulator, and what
 #                            scripts/guest.sh builds its machine with
 #   scripts/deps.sh applications  also the programs that test/integration/applications runs, of which
 #                            none is started
-#   scripts/deps.sh postgresql  also PostgreSQL, which test/integration/applications starts from snapshots
 #   scripts/deps.sh tutorials  also PostgreSQL and the AWS CLI, which test/integration/tutorials runs
-#   scripts/deps.sh domain   also winbind and a domain controller, for make smb-long
-#   scripts/deps.sh packages  also what make packages tries packages with
+#   scripts/deps.sh domain   also winbind and a domain controller, for the stage smb-long
+#   scripts/deps.sh packages  also the tools of the stage packages
 #   scripts/deps.sh peers    also what make bench, bench-iscsi and bench-nfs compare with
 #                            (MooseFS 3, GlusterFS, tgt, NFS-Ganesha); on a machine with systemd, stop and
 #                            mask their services afterwards: the benchmark runs
@@ -20,7 +19,7 @@
 #   scripts/deps.sh s3       also the S3 clients that test/integration/s3 runs. With micromamba, it installs
 #                            current versions from conda-forge in ~/.cache/ashlar, or in ASHLAR_CACHE. Otherwise
 #                            it installs Debian's versions, which lack OpenTofu and DuckDB.
-#   scripts/deps.sh s3-peers  also MinIO and SeaweedFS for make bench-s3 and make backup-peers. This needs micromamba.
+#   scripts/deps.sh s3-peers  also MinIO and SeaweedFS for the stages bench-s3 and backup-peers. This needs micromamba.
 set -euo pipefail
 
 # conda NAME PACKAGE... installs conda-forge packages in the directory NAME of the cache. It fails without micromamba.
@@ -57,11 +56,7 @@ applications)
 	command -v cc >/dev/null || need+=(gcc libc6-dev)
 	command -v ccache >/dev/null || need+=(ccache)
 	command -v npm >/dev/null || need+=(npm)
-	command -v curl >/dev/null || need+=(curl)
 	command -v nginx >/dev/null || need+=(libpcre2-8-0) unpack+=(nginx:usr/sbin/nginx)
-	;;
-postgresql)
-	compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need+=(postgresql)
 	;;
 tutorials)
 	compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || need+=(postgresql)
@@ -99,7 +94,6 @@ s3)
 		command -v s3cmd >/dev/null || need+=(s3cmd)
 		command -v restic >/dev/null || need+=(restic)
 	fi
-	command -v curl >/dev/null || need+=(curl)
 	;;
 s3-peers)
 	conda s3-peers minio-server seaweedfs ||
@@ -107,7 +101,7 @@ s3-peers)
 	command -v strace >/dev/null || need+=(strace)
 	;;
 *)
-	echo "deps: unknown package set $1. Use guests, applications, postgresql, tutorials, domain, packages, peers, s3 or s3-peers" >&2
+	echo "deps: unknown package set $1. Use guests, applications, tutorials, domain, packages, peers, s3 or s3-peers" >&2
 	exit 2
 	;;
 esac
@@ -126,6 +120,7 @@ command -v mkfs.xfs >/dev/null || need+=(xfsprogs)
 command -v mkfs.btrfs >/dev/null || need+=(btrfs-progs)
 command -v prometheus >/dev/null || unpack+=(prometheus:usr/bin/prometheus)
 command -v promtool >/dev/null || unpack+=("$(apt-cache show promtool 2>/dev/null | grep -q ^Package && echo promtool || echo prometheus):usr/bin/promtool") # later releases split it off
+command -v curl >/dev/null || need+=(curl)
 command -v git >/dev/null || need+=(git)
 command -v sqlite3 >/dev/null || need+=(sqlite3)
 command -v rsync >/dev/null || need+=(rsync)

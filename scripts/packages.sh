@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
 # Tests the output of make dist: installation on three empty machines, an upgrade from 0.1.0, the
-# container image, and go install. It needs root.
+# container image, and go install. Run it as root with `make test-full STAGE=packages`.
 #
 # The machines have the release of Debian or Ubuntu that runs here. That and the first release
 # of Ashlar are kept in ASHLAR_CACHE, otherwise ~/.cache/ashlar.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-scripts/deps.sh packages
 
 cache=${ASHLAR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/ashlar}
 release=$(. /etc/os-release && echo "$VERSION_CODENAME")

@@ -11,7 +11,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 45
     env:
       ASHLAR_HISTORY: required
     steps:
@@ -25,9 +25,14 @@ jobs:
       # As root: the end-to-end tests mount volumes and keep owners of files.
       - run: sudo --preserve-env=PATH,HOME,GOPATH,GOCACHE,ASHLAR_HISTORY .ci/run
 
-  packages:
+  stages:
+    name: ${{ matrix.stage }}
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [packages, race, vulnerabilities]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -35,28 +40,9 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: go.mod
-      - run: sudo --preserve-env=PATH,HOME,GOPATH,GOCACHE make packages
-      - uses: actions/upload-artifact@v4
+      - run: sudo --preserve-env=PATH,HOME,GOPATH,GOCACHE make test-full STAGE=${{ matrix.stage }}
+      - if: matrix.stage == 'packages'
+        uses: actions/upload-artifact@v4
         with:
           name: packages
           path: dist
-
-  race:
-    runs-on: ubuntu-latest
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: go.mod
-      - run: make race
-
-  vulnerabilities:
-    runs-on: ubuntu-latest
-    timeout-minutes: 10
-    steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: go.mod
-      - run: make vulnerabilities

@@ -1,14 +1,14 @@
 // Command chaos lets a cluster of real processes suffer while client processes
 // work on it, and checks afterwards that nothing was lost and nothing lied.
-// `make chaos` runs it for twenty minutes.
+// `make test-long STAGE=chaos` runs it.
 //
 //	chaos -bin bin/ashlar -for 20m             rounds of faults, seeds in order
 //	chaos -bin bin/ashlar -short -rounds 100   many short ones, a line each
 //	chaos -bin bin/ashlar -seed 7 -rounds 1    one round
 //	chaos -bin bin/ashlar -schedule FILE       the faults in a file, once
-//	chaos -bin bin/ashlar -iscsi               initiators at three gateways (make chaos-iscsi)
-//	chaos -bin bin/ashlar -nfs                 clients of NFS at addresses that move (make chaos-nfs)
-//	chaos -bin bin/ashlar -disks -clusters 4   disks that fail, under several clusters (make chaos-disks)
+//	chaos -bin bin/ashlar -iscsi               initiators at three gateways (stage chaos-iscsi)
+//	chaos -bin bin/ashlar -nfs                 clients of NFS at addresses that move (stage chaos-nfs)
+//	chaos -bin bin/ashlar -disks -clusters 4   disks that fail, under several clusters (stage chaos-disks)
 //
 // Three nodes, each master, chunkserver and gateway in one process, run in network
 // namespaces of their own on a bridge; clients and a mount are beside it, and

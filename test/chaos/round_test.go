@@ -33,7 +33,7 @@ func TestFailingDisksLoseNothing(t *testing.T) {
 }
 
 // I-9: initiators share an image through three gateways, and the one that has it is
-// lost in each way there is. `make chaos-iscsi` draws faults.
+// lost in each way there is. `make test-long STAGE=chaos-iscsi` draws faults.
 func TestAnImageIsLinearizableThroughAllGateways(t *testing.T) {
 	for line := range strings.Lines(oneRound(t, "-iscsi", "-schedule", "testdata/gateways")) {
 		if strings.Contains(line, " owner ") && strings.Contains(line, "nothing happens") {
@@ -43,7 +43,7 @@ func TestAnImageIsLinearizableThroughAllGateways(t *testing.T) {
 }
 
 // Clients of NFS share files, names and locks with a mount and other clients while their address moves in
-// each way there is. `make chaos-nfs` draws faults.
+// each way there is. `make test-long STAGE=chaos-nfs` draws faults.
 func TestNFSIsLinearizableWhileItsAddressMoves(t *testing.T) {
 	out := oneRound(t, "-nfs", "-schedule", "testdata/heads")
 	if !regexp.MustCompile(`(?m)over: \S+ move n\d \S+$`).MatchString(out) {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/ashlarfs/ashlar/test/harness/cache"
 )
 
 // Requirements that are not programs.
@@ -69,15 +71,11 @@ func Require(t testing.TB, requirements ...string) {
 // FindTool returns the path of a program that scripts/deps.sh installs in the cache for a package
 // set, such as "s3-clients". If the cache lacks the program, FindTool searches /usr/bin and PATH.
 func FindTool(set, program string) (string, error) {
-	cache := os.Getenv("ASHLAR_CACHE")
-	if cache == "" {
-		dir, err := os.UserCacheDir()
-		if err != nil {
-			return "", err
-		}
-		cache = filepath.Join(dir, "ashlar")
+	cached, err := cache.Dir()
+	if err != nil {
+		return "", err
 	}
-	for _, dir := range []string{filepath.Join(cache, set, "bin"), "/usr/bin"} {
+	for _, dir := range []string{filepath.Join(cached, set, "bin"), "/usr/bin"} {
 		if path, err := exec.LookPath(filepath.Join(dir, program)); err == nil {
 			return path, nil
 		}

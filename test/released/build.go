@@ -16,6 +16,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/ashlarfs/ashlar/test/harness/cache"
 )
 
 // First is the first released commit.
@@ -24,7 +26,7 @@ const First = "e0b5218"
 // Binary returns the ashlar of a commit. It is built once for all runs, and kept in
 // ASHLAR_CACHE, otherwise ~/.cache/ashlar.
 func Binary(ctx context.Context, commit string) (string, error) {
-	kept, err := cache()
+	kept, err := cache.Dir()
 	if err != nil {
 		return "", err
 	}
@@ -52,19 +54,6 @@ func Binary(ctx context.Context, commit string) (string, error) {
 		return "", err
 	}
 	return file, os.Rename(file+".tmp", file)
-}
-
-// cache is the directory of what tests keep between runs, as in scripts/guest.sh.
-func cache() (string, error) {
-	dir := os.Getenv("ASHLAR_CACHE")
-	if dir == "" {
-		home, err := os.UserCacheDir()
-		if err != nil {
-			return "", err
-		}
-		dir = filepath.Join(home, "ashlar")
-	}
-	return dir, os.MkdirAll(dir, 0o755)
 }
 
 // Source writes the files of a commit to dir.

@@ -21,11 +21,19 @@ type event struct {
 	Elapsed float64
 }
 
+// actionLeak is the action of an event that the supervisor prints for a leaked process.
+const actionLeak = "leak"
+
 // testID names a test, or a package if test is empty.
 type testID struct{ pkg, test string }
 
 func (id testID) String() string {
 	return strings.TrimSpace(strings.TrimPrefix(id.pkg, "github.com/ashlarfs/ashlar/") + " " + id.test)
+}
+
+// includes reports whether other is the same test, or one of its subtests. A package includes its tests.
+func (id testID) includes(other testID) bool {
+	return id.pkg == other.pkg && (id.test == "" || strings.HasPrefix(other.test+"/", id.test+"/"))
 }
 
 // slowTest is the duration in seconds from which a test that passes is shown as progress.
@@ -54,7 +62,7 @@ func (l *eventLog) Write(p []byte) (int, error) {
 		l.partial = rest
 		var e event
 		if json.Unmarshal(line, &e) != nil || e.Action == "" {
-			fmt.Fprintf(l.out, "%s\n", line) // a message of the go command
+			fmt.Fprintf(l.out, "%s\n", line) // from the go command, or from a stage that is a program
 			continue
 		}
 		l.handle(e)
@@ -66,7 +74,12 @@ func (l *eventLog) handle(e event) {
 	switch e.Action {
 	case "build-output":
 		fmt.Fprint(l.out, e.Output)
+	case actionLeak:
+		l.result.failed = append(l.result.failed, failure{id: testID{pkg: "stage " + l.result.stage.name}, reason: "leaked the process " + e.Output})
 	case "output":
+		if l.result.stage.fullSize {
+			fmt.Fprint(l.out, e.Output)
+		}
 		l.pending[id] = append(l.pending[id], e.Output...)
 	case "pass", "skip", "fail":
 		if e.Test == "" {
@@ -82,24 +95,42 @@ func (l *eventLog) testEnded(id testID, e event) {
 	delete(l.pending, id)
 	switch e.Action {
 	case "pass":
-		l.result.passed++
+		l.result.passed = append(l.result.passed, id)
 		if e.Elapsed >= slowTest && !strings.Contains(e.Test, "/") {
 			fmt.Fprintf(l.out, "--- PASS: %s (%.2fs)\n", e.Test, e.Elapsed)
 		}
 		for _, m := range messages(output) {
 			if text, ok := strings.CutPrefix(m, "warning: "); ok {
-				l.result.warnings = append(l.result.warnings, note{id, text})
+				l.result.remarks = append(l.result.remarks, fmt.Sprintf("warning: %s: %s", id, text))
+			} else if text, ok := strings.CutPrefix(m, "report: "); ok {
+				l.result.remarks = append(l.result.remarks, l.result.stage.name+": "+text)
 			}
 		}
 	case "skip":
 		reason := "no reason given"
-		if m := messages(output); len(m) > 0 {
-			reason = m[len(m)-1]
+		for _, m := range messages(output) {
+			if !strings.HasPrefix(m, "WORK=") { // A command script prints its log after the reason.
+				reason = m
+			}
 		}
-		l.result.skipped = append(l.result.skipped, note{id, reason})
+		l.result.skipped = append(l.result.skipped, skip{id, reason})
 	case "fail":
 		fmt.Fprint(l.out, output)
-		l.result.failed = append(l.result.failed, note{id, strings.Join(messages(output), "\n")})
+		l.addFailure(failure{id: id, output: output})
+	}
+}
+
+// addFailure records a failure. A test or package also fails if one of its subtests does. Its output
+// and reason then become part of that subtest's failure.
+func (l *eventLog) addFailure(f failure) {
+	merged := false
+	for i := range l.result.failed {
+		if sub := &l.result.failed[i]; f.id.includes(sub.id) {
+			sub.output, sub.reason, merged = sub.output+f.output, cmp.Or(sub.reason, f.reason), true
+		}
+	}
+	if !merged {
+		l.result.failed = append(l.result.failed, f)
 	}
 }
 
@@ -108,10 +139,12 @@ func (l *eventLog) packageEnded(id testID, e event) {
 	case "pass":
 		fmt.Fprintf(l.out, "ok  \t%s\t%.3fs\n", e.Package, e.Elapsed)
 	case "fail":
-		l.printUnfinished(id.pkg)
-		if !slices.ContainsFunc(l.result.failed, func(n note) bool { return n.id.pkg == id.pkg }) {
-			l.result.failed = append(l.result.failed, note{id, "the package failed outside its tests; see its output above"})
+		f := failure{id: id, output: string(l.pending[id])}
+		if !strings.Contains("\n"+f.output, "\nFAIL\n") { // The testing package prints this line after the last test.
+			f.reason = "the package did not build, crashed, or failed outside its tests"
 		}
+		l.printUnfinished(id.pkg)
+		l.addFailure(f)
 	}
 	maps.DeleteFunc(l.pending, func(other testID, _ []byte) bool { return other.pkg == id.pkg })
 }
@@ -125,7 +158,7 @@ func (l *eventLog) printUnfinished(pkg string) {
 		}
 		fmt.Fprint(l.out, string(l.pending[id]))
 		if id.test != "" {
-			l.result.failed = append(l.result.failed, note{id, "did not finish"})
+			l.addFailure(failure{id: id, reason: "did not finish"})
 		}
 		delete(l.pending, id)
 	}
@@ -139,13 +172,13 @@ func (l *eventLog) flush() {
 	fmt.Fprint(l.out, string(l.partial))
 }
 
-// messageRE matches the first line of a message from t.Log, t.Error or t.Skip.
-var messageRE = regexp.MustCompile(`(?m)^ +\w+\.go:\d+: (.*)$`)
+// messageRE matches the first line of a message from t.Log, t.Error or t.Skip, with its position.
+var messageRE = regexp.MustCompile(`(?m)^ +(\w+\.go):(\d+): (.*)$`)
 
 func messages(output string) []string {
 	var found []string
 	for _, m := range messageRE.FindAllStringSubmatch(output, -1) {
-		found = append(found, m[1])
+		found = append(found, m[3])
 	}
 	return found
 }

@@ -1,135 +1,162 @@
-// Command runner runs the stages of `make test` and `make test-full`, and prints a summary with
-// every failure and every skipped test.
+// Command runner runs the stages of `make test`, `make test-full`, `make test-long` and
+// `make stress`. It ends with a summary of all failed, flaky and skipped tests.
 //
-//	go run ./test/runner [-full] [-jobs N] [STAGE or AREA...]
-//	go run ./test/runner -list
+//	go run ./test/runner [FLAG...] [STAGE, AREA or TIER...] [-- FLAG OF THE STAGE...]
 //
-// Run it at the top of the repository. A stage that exceeds its time budget gets a warning. Only a
-// hang fails by the clock, and go test then prints the stacks of all goroutines.
+// Run it at the top of the repository. docs/internals/testing.md describes its rules.
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 )
 
+var (
+	tierFlag   = flag.String("tier", tierQuick, "the stages to run if none is named: quick, ci or full")
+	longFlag   = flag.Bool("long", false, "run the stages at their full size, and print all their output")
+	forFlag    = flag.Duration("for", 0, "start only the stages that fit in this time: failed stages first, then those that ran longest ago")
+	cloneFlag  = flag.Bool("clone", false, "test a clean clone of HEAD instead of the working tree")
+	jobsFlag   = flag.Int("jobs", 2, "number of stages that run at the same time")
+	listFlag   = flag.Bool("list", false, "list the stages and their last results")
+	namesFlag  = flag.Bool("names", false, "print the names of the selected stages")
+	stressFlag = flag.Bool("stress", false, "repeat new and changed tests under CPU load, for the time of -for")
+	baseFlag   = flag.String("base", "", "the commit that -stress compares with (default: the upstream branch, or else HEAD)")
+)
+
+// errFailed means that the summary has reported a failure.
+var errFailed = errors.New("tests failed")
+
 func main() {
-	full := flag.Bool("full", false, "run the stages of make test-full, and install the packages that they need")
-	jobs := flag.Int("jobs", 2, "number of stages that run at the same time")
-	list := flag.Bool("list", false, "list the stages")
-	flag.Parse()
-	if *list {
-		listStages(os.Stdout)
-		return
+	superviseIfAsked()
+	own, extra := os.Args[1:], []string(nil)
+	if i := slices.Index(own, "--"); i >= 0 {
+		own, extra = own[:i], own[i+1:]
 	}
-	if *jobs < 1 {
-		exit(2, fmt.Errorf("-jobs is %d; it must be at least 1", *jobs))
-	}
-	tier := quickStages
-	if *full {
-		tier = fullStages
-	}
-	selected, err := selectStages(tier, flag.Args())
-	if err != nil {
-		exit(2, err)
-	}
-	if *full && os.Geteuid() != 0 {
-		exit(2, fmt.Errorf("make test-full needs root, to mount volumes and create network namespaces; make test does not"))
-	}
+	_ = flag.CommandLine.Parse(own) // It exits on an error.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	began := time.Now()
-	if err := prepare(ctx, selected); err != nil {
-		exit(1, err)
-	}
-	if !summarize(os.Stdout, runStages(ctx, selected, *jobs), time.Since(began)) {
+	err := run(ctx, flag.Args(), extra)
+	stop()
+	if errors.Is(err, errFailed) {
 		os.Exit(1)
+	} else if err != nil {
+		fmt.Fprintln(os.Stderr, "runner:", err)
+		os.Exit(2)
 	}
 }
 
-func exit(status int, err error) {
-	fmt.Fprintln(os.Stderr, "runner:", err)
-	os.Exit(status)
-}
-
-// prepare runs the setup commands of the stages, and builds the binary that all of them test.
-func prepare(ctx context.Context, stages []stage) error {
-	var commands []string
-	for _, s := range stages {
-		for _, c := range s.setup {
-			if !slices.Contains(commands, c) {
-				commands = append(commands, c)
-			}
-		}
+func run(ctx context.Context, names, extra []string) error {
+	if *jobsFlag < 1 || *forFlag < 0 {
+		return errors.New("-jobs and -for must be positive")
 	}
-	binary, err := filepath.Abs("bin/test/ashlar")
+	if len(names) == 0 {
+		names = []string{*tierFlag}
+	}
+	selected, err := selectStages(allStages(), names)
 	if err != nil {
 		return err
 	}
-	if err := os.Setenv("ASHLAR_BIN", binary); err != nil {
+	if len(extra) > 0 && len(selected) > 1 {
+		return errors.New("cannot pass ARGS to several stages: select one with STAGE")
+	}
+	for i, s := range selected {
+		selected[i] = s.sized(*longFlag, extra)
+	}
+	h, err := openHistory()
+	if err != nil {
 		return err
 	}
-	for _, c := range append(commands, `go build -o "$ASHLAR_BIN" ./cmd/ashlar`) {
-		fmt.Println("===", c)
-		cmd := exec.CommandContext(ctx, "sh", "-c", c)
-		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("%s: %w", c, err)
+	switch {
+	case *listFlag:
+		listStages(os.Stdout, allStages(), h)
+		return nil
+	case *namesFlag:
+		for _, s := range selected {
+			fmt.Println(s.name)
 		}
+		return nil
+	case os.Geteuid() != 0 && slices.ContainsFunc(selected, func(s stage) bool { return s.setup != nil }):
+		return errors.New("these stages need root, to install packages, mount volumes and create network namespaces; make test does not")
+	case *cloneFlag:
+		return runInClone(ctx, slices.DeleteFunc(slices.Clone(os.Args[1:]), func(a string) bool { return a == "-clone" }))
+	}
+	return test(ctx, selected, h)
+}
+
+// test runs the stages, or the stress test, and prints the summary.
+func test(ctx context.Context, stages []stage, h *history) error {
+	began := time.Now()
+	remove, err := buildBinary(ctx)
+	if err != nil {
+		return err
+	}
+	defer remove()
+	var results []*result
+	if *stressFlag {
+		if results, err = stress(ctx, *baseFlag, cmp.Or(*forFlag, stressTime), os.Stdout); len(results) == 0 {
+			return err
+		}
+	} else {
+		s := scheduler{jobs: int64(*jobsFlag), history: h, out: os.Stdout}
+		if *forFlag > 0 {
+			s.deadline = began.Add(*forFlag)
+			h.sortByUrgency(stages)
+		}
+		if results = s.run(ctx, stages); len(results) == 0 && ctx.Err() == nil {
+			return fmt.Errorf("no stage fits in %s: `make stages` lists their budgets", *forFlag)
+		}
+	}
+	h.printEarlierFlaky(os.Stdout, began)
+	if !summarize(os.Stdout, results, time.Since(began), ctx.Err() != nil) {
+		return errFailed
 	}
 	return nil
 }
 
-// runStages starts the stages in order, at most jobs at a time.
-func runStages(ctx context.Context, stages []stage, jobs int) []*result {
-	results := make([]*result, len(stages))
-	var running errgroup.Group
-	running.SetLimit(jobs)
-	for i, s := range stages {
-		if s.exclusive {
-			_ = running.Wait() // errors are in the results
-			results[i] = runStage(ctx, s, os.Stdout)
-			continue
-		}
-		running.Go(func() error {
-			results[i] = runStage(ctx, s, os.Stdout)
-			return nil
-		})
+// buildBinary builds the binary that all stages test, and names it in ASHLAR_BIN. Each run has its
+// own binary, so that a second run cannot replace it.
+func buildBinary(ctx context.Context) (remove func(), err error) {
+	dir, err := os.MkdirTemp("", "ashlar-bin-")
+	if err != nil {
+		return nil, err
 	}
-	_ = running.Wait()
-	return results
+	remove = func() { os.RemoveAll(dir) }
+	err = errors.Join(os.Chmod(dir, 0o755), os.Setenv("ASHLAR_BIN", dir+"/ashlar"))
+	if err == nil {
+		err = shell(ctx, `go build -o "$ASHLAR_BIN" ./cmd/ashlar`, os.Stdout)
+	}
+	if err != nil {
+		remove()
+		return nil, err
+	}
+	return remove, nil
 }
 
-// runStage runs one stage and prints its progress and the output of its failed tests.
-func runStage(ctx context.Context, s stage, out io.Writer) *result {
-	r := &result{stage: s}
-	if s.unavailable != nil {
-		if r.skipReason = s.unavailable(); r.skipReason != "" {
-			return r
-		}
+// runInClone runs the runner of HEAD in a temporary clone. After a failure the clone is kept,
+// because a fuzz target saves its failing input there.
+func runInClone(ctx context.Context, args []string) error {
+	dir, err := os.MkdirTemp("", "ashlar-clone-")
+	if err != nil {
+		return err
 	}
-	fmt.Fprintf(out, "=== stage %s started\n", s.name)
-	began := time.Now()
-	args := s.commandLine()
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = time.Minute // for processes that a test left with its output open
-	events := newEventLog(r, out)
-	cmd.Stdout, cmd.Stderr = events, events
-	r.err = cmd.Run()
-	events.flush()
-	r.elapsed = time.Since(began)
-	fmt.Fprintf(out, "=== stage %s: %s in %s\n", s.name, r.verdict(), r.elapsed.Round(time.Second))
-	return r
+	if _, err := git("clone", "--quiet", ".", dir); err != nil {
+		return errors.Join(err, os.RemoveAll(dir))
+	}
+	fmt.Println("=== testing a clean clone of HEAD in", dir)
+	cmd := command(ctx, os.Stdout, append([]string{"sh", "-c", `chmod 755 . && go build -o bin/runner ./test/runner && exec bin/runner "$@"`, "sh"}, args...)...)
+	cmd.Dir = dir
+	err = cmd.Run()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 && ctx.Err() == nil {
+		fmt.Println("The clone is kept in", dir)
+		return errFailed
+	}
+	return errors.Join(err, os.RemoveAll(dir))
 }

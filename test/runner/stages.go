@@ -2,39 +2,23 @@ package main
 
 import (
 	"fmt"
-	"io"
-	"maps"
 	"os"
-	"slices"
-	"strings"
-	"text/tabwriter"
 	"time"
 )
 
-// A stage is one run of go test.
-type stage struct {
-	name    string
-	subject string
-	budget  time.Duration // the expected time on two idle cores
-
-	packages []string // arguments of go test
-	run      string   // its -run pattern
-	simulate []string // arguments of scripts/sim.sh, instead of packages
-
-	areas       map[string]string // the -run pattern for each area that selects this stage; empty for all its tests
-	setup       []string          // shell commands that install what the stage needs
-	exclusive   bool              // no other stage runs at the same time
-	unavailable func() string     // returns why this machine cannot run the stage
-}
-
-// hangTimeout is the time after which a package counts as hung. It is several times the longest
-// budget, so that a busy machine does not reach it.
-const hangTimeout = 30 * time.Minute
+const (
+	integration = "-tags=integration"
+	chaos       = "go run ./test/chaos -bin=$ASHLAR_BIN"
+	// fewerCollections saves CPU time in the compiler, the linker, and tests with small heaps.
+	fewerCollections = "GOGC=400"
+)
 
 var (
 	systemPackages = []string{"scripts/deps.sh"}
-	s3Clients      = []string{"scripts/deps.sh s3"}
+	peerSystems    = []string{"scripts/deps.sh peers"}
+	s3Peers        = []string{"scripts/deps.sh s3-peers"}
 	guestImage     = []string{"scripts/deps.sh guests", "scripts/guest.sh"}
+	newerGuest     = []string{"scripts/deps.sh guests", "scripts/guest.sh", "scripts/guest.sh newer"}
 	newerSamba     = []string{"scripts/deps.sh", "scripts/samba.sh"}
 )
 
@@ -44,117 +28,275 @@ const mountedTests = "^Test(FilesSurviveWhateverIsKilled|CoherenceOutlivesLeader
 // quickStages are the stages of `make test`.
 var quickStages = []stage{
 	{
-		name: "unit", subject: "all packages, the command scripts and the repository's rules", budget: 7 * time.Minute,
-		packages: []string{"-parallel=4", "./..."}, // most tests wait
+		name: "unit", subject: "all packages, the command scripts and the repository's rules", budget: 9 * time.Minute,
+		packages: "./internal/cli ./...", flags: "-short -parallel=4", env: fewerCollections, // The scripts start first, because they mostly wait.
+	},
+	{
+		name: "sim", subject: "8 simulated clusters under faults, one of them twice", budget: 5 * time.Minute,
+		flags: "-from=1 -runs=8 -shorten=false",
 	},
 	{
 		name: "mounted", subject: "a mounted volume while nodes are killed", budget: 3 * time.Minute,
-		packages: integration("./test/integration/e2e"), run: mountedTests, unavailable: cannotMount,
-	},
-	{
-		name: "sim", subject: "30 simulated clusters under faults", budget: 5 * time.Minute,
-		simulate: []string{"-from", "1", "-runs", "30"},
+		packages: "./test/integration/e2e", flags: integration + " -run=" + mountedTests, unavailable: cannotMount,
 	},
 }
 
-// fullStages are the stages of `make test-full`. Stages that mostly wait alternate with stages that
-// keep a processor busy.
+// ciStages are the stages that .ci/run adds to those of `make test`.
+var ciStages = []stage{
+	{
+		name: "released", subject: "stored clusters, commands and Go packages of released commits", budget: 5 * time.Minute,
+		packages: "./test/released", flags: integration, setup: systemPackages,
+	},
+	{
+		name: "protocols", subject: "writes through FUSE, NFS, SMB, S3, iSCSI and NBD while the leader is killed", budget: 3 * time.Minute,
+		packages: "./test/integration/protocols", flags: integration, setup: systemPackages,
+	},
+}
+
+// fullStages are the first stages of `make test-full`. Stages that mostly wait alternate with stages
+// that keep a processor busy.
 var fullStages = []stage{
 	{
 		name: "e2e", subject: "mounts, images and gateways while nodes are killed", budget: 8 * time.Minute,
-		packages: integration("./test/integration/e2e"), setup: systemPackages,
+		packages: "./test/integration/e2e", flags: integration + " -skip=" + mountedTests, setup: systemPackages,
 		areas: map[string]string{"files": "", "iscsi": "Gateway|Target", "nfs": "NFS|Export"},
 	},
 	{
 		name: "initiator", subject: "the conformance suite of libiscsi against two gateways", budget: 4 * time.Minute,
-		packages: integration("-parallel=4", "./test/integration/initiator"), setup: systemPackages,
+		packages: "./test/integration/initiator", flags: integration + " -parallel=4", setup: systemPackages,
 		areas: map[string]string{"iscsi": ""},
 	},
 	{
-		name: "peers", subject: "the tests and command scripts that use libiscsi, QEMU, libnbd and Samba", budget: 3 * time.Minute,
-		packages: []string{"./internal/cli", "./internal/gateway/iscsi", "./internal/gateway/nbd", "./internal/gateway/smb/smbconf", "./internal/sys/diskimage"},
-		setup:    systemPackages, areas: map[string]string{"iscsi": "", "smb": ""},
-	},
-	{
-		name: "released", subject: "stored clusters, commands and Go packages of released commits", budget: 5 * time.Minute,
-		packages: integration("./test/released"), setup: systemPackages,
-	},
-	{
 		name: "trust", subject: "keys, tokens and encryption", budget: 3 * time.Minute,
-		packages: integration("./test/integration/trust"), setup: systemPackages,
+		packages: "./test/integration/trust", flags: integration, setup: systemPackages,
 	},
 	{
 		name: "damage", subject: "damage to each structure of each kind of file on one node", budget: 3 * time.Minute,
-		packages: integration("./test/damage"),
+		packages: "./test/damage", flags: integration, long: "-all", noRepeat: true,
 	},
 	{
 		name: "console", subject: "the console in Chromium, metrics and alerts", budget: 4 * time.Minute,
-		packages: integration("./test/integration/console"), setup: systemPackages,
+		packages: "./test/integration/console", flags: integration, setup: systemPackages,
 	},
 	{
 		name: "posix", subject: "every file system call, compared with the local file system", budget: 2 * time.Minute,
-		packages: integration("./test/integration/posix"), setup: systemPackages, areas: map[string]string{"files": ""},
+		packages: "./test/integration/posix", flags: integration, longEnv: "ASHLAR_POSIX_ENTRIES=1000000",
+		setup: systemPackages, noRepeat: true, areas: map[string]string{"files": ""},
 	},
 	{
-		name: "applications", subject: "git, SQLite, rsync and others on a mount while nodes are killed", budget: 2 * time.Minute,
-		packages: integration("-parallel=4", "./test/integration/applications"), setup: []string{"scripts/deps.sh postgresql"},
-		areas: map[string]string{"files": ""},
+		name: "applications", subject: "git, SQLite and others while nodes are killed, and PostgreSQL from snapshots", budget: 2 * time.Minute,
+		packages: "./test/integration/applications", flags: integration + " -parallel=4", longEnv: "ASHLAR_APPLICATIONS=all",
+		setup: []string{"scripts/deps.sh applications"}, noRepeat: true, areas: map[string]string{"files": ""},
 	},
 	{
 		name: "operations", subject: "administrators' procedures and the advice of status, on separate machines", budget: 8 * time.Minute,
-		packages: integration("-parallel=3", "./test/integration/operations"), setup: systemPackages,
+		packages: "./test/integration/operations", flags: integration + " -parallel=3", longEnv: "ASHLAR_TRASH_LONG=1", setup: systemPackages,
+	},
+	{
+		name: "exhaustive", subject: "all cases of the package tests of which make test runs a sample", budget: 6 * time.Minute,
+		packages: "./...", flags: "-parallel=4 -skip=^TestStories", env: fewerCollections,
 	},
 	{
 		name: "portable", subject: "the client's code for macOS and Windows, on Linux", budget: time.Minute,
-		packages: []string{"-tags=portable", "./internal/sys/vfs", "./internal/sys/socket", "./internal/transport/...", "./internal/config"},
+		packages: "./internal/sys/vfs ./internal/sys/socket ./internal/transport/... ./internal/config", flags: "-tags=portable",
 	},
 	{
 		name: "scale", subject: "the memory and checkpoints of a large metadata store", budget: 2 * time.Minute,
-		packages: integration("./test/bench/scale"),
+		packages: "./test/bench/scale", flags: integration,
 	},
 	{
-		name: "determinism", subject: "each of 10 simulation seeds gives the same run twice", budget: 2 * time.Minute,
-		simulate: []string{"-same"},
-	},
-	{
-		name: "address", subject: "floating addresses on hosts that are network namespaces", budget: 3 * time.Minute,
-		packages: integration("./test/integration/address"), setup: systemPackages, exclusive: true,
+		name: "determinism", subject: "each of 10 simulation seeds gives the same run twice", budget: 4 * time.Minute,
+		flags: "-same",
 	},
 	{
 		name: "hard-disks", subject: "the cost of long jobs, rebuilds and rebalancing on modelled hard disks", budget: 2 * time.Minute,
-		simulate: []string{"-scale", "small"}, exclusive: true, // another simulation would rebuild the same binary
+		short: "-scale small", long: "-scale large -jobs 1",
+	},
+	{
+		name: "vulnerabilities", subject: "known vulnerabilities of the dependencies", budget: 2 * time.Minute,
+		program: "scripts/vulnerabilities.sh",
+	},
+	{
+		name: "packages", subject: "the deb and rpm packages, the container image and go install on empty machines", budget: 8 * time.Minute,
+		program: "scripts/packages.sh", setup: []string{"scripts/deps.sh packages", "make dist"},
+	},
+	{
+		name: "race", subject: "the package tests under the race detector", budget: 15 * time.Minute,
+		packages: "./...", flags: "-race -parallel=4", short: "-short -skip=^TestStories", env: "CGO_ENABLED=1 " + fewerCollections, exclusive: true,
+	},
+	{
+		name: "address", subject: "floating addresses on hosts that are network namespaces", budget: 3 * time.Minute,
+		packages: "./test/integration/address", flags: integration, setup: systemPackages, exclusive: true,
 	},
 	{
 		name: "smb", subject: "Samba and CTDB on three gateways, and an update of Samba", budget: 4 * time.Minute,
-		packages: integration("-short", "-skip=NodeNumbers", "./test/integration/smb"), setup: newerSamba, exclusive: true,
+		packages: "./test/integration/smb", flags: integration + " -short -skip=NodeNumbers", setup: newerSamba, exclusive: true,
 	},
 	{
 		name: "smb-debian13", subject: "the Samba of Debian 13 on three gateways", budget: 3 * time.Minute,
-		packages: integration("-short", "-skip=SambaIsUpdated", "./test/integration/smb", "-samba=debian13"), setup: newerSamba, exclusive: true,
-		areas: map[string]string{"smb": ""},
+		packages: "./test/integration/smb", flags: integration + " -samba=debian13",
+		short: "-short -skip=SambaIsUpdated", long: "-parallel=6 -skip=Speed|HundredThousand|Smbtorture",
+		setup: append([]string{"scripts/deps.sh domain"}, newerSamba...), exclusive: true, areas: map[string]string{"smb": ""},
 	},
 	{
 		name: "s3", subject: "real S3 clients while gateways are killed, and objects as files", budget: 4 * time.Minute,
-		packages: integration("./test/integration/s3"), setup: s3Clients, exclusive: true,
+		packages: "./test/integration/s3", flags: integration, setup: []string{"scripts/deps.sh s3"}, exclusive: true,
 	},
 	{
-		name: "faults", subject: "real processes under faults of processes, networks, disks and clocks", budget: 5 * time.Minute,
-		packages: integration("-p=1", "./test/chaos", "./test/bench/stall", "./test/harness/device"), setup: systemPackages, exclusive: true,
-		areas: map[string]string{"iscsi": "ThroughAllGateways", "nfs": "NFS"},
+		name: "faults", subject: "real processes under fixed faults of processes, networks, disks and clocks", budget: 5 * time.Minute,
+		packages: "./test/chaos ./test/bench/stall ./test/harness/device", flags: integration + " -p=1", setup: systemPackages,
+		exclusive: true, noRepeat: true, areas: map[string]string{"iscsi": "ThroughAllGateways", "nfs": "NFS"},
 	},
 	{
 		name: "guests", subject: "Linux as an iSCSI initiator and NFS client, in virtual machines", budget: 12 * time.Minute,
-		packages: integration("./test/integration/guests"), setup: guestImage, exclusive: true,
+		packages: "./test/integration/guests", flags: integration, setup: guestImage, exclusive: true,
 		areas: map[string]string{"iscsi": "Initiator|Multipath|SCSI", "nfs": "NFS|Kernel|Libnfs"},
 	},
 	{
 		name: "tutorials", subject: "the commands of the tutorials, on three empty hosts and a client", budget: 4 * time.Minute,
-		packages: integration("./test/integration/tutorials"), setup: append([]string{"scripts/deps.sh tutorials"}, guestImage...), exclusive: true,
+		packages: "./test/integration/tutorials", flags: integration, setup: append([]string{"scripts/deps.sh tutorials"}, guestImage...), exclusive: true,
 		areas: map[string]string{"files": "PostgreSQL", "iscsi": "ISCSI", "nfs": "NFS", "s3": "S3", "smb": "SMB"},
 	},
 }
 
-func integration(args ...string) []string { return append([]string{"-tags=integration"}, args...) }
+// longStages are the suites whose full size takes up to several hours.
+var longStages = []stage{
+	{
+		name: "new-seeds", subject: "simulated clusters with seeds that have not run before", budget: 5 * time.Minute,
+		// A seed takes several seconds, so the next run starts after the last seed of this run.
+		flags: fmt.Sprintf("-from=%d -totals=$ASHLAR_CACHE/results/simulation.json", time.Now().Unix()),
+		short: "-for=4m -shorten=false", long: "-for=2h",
+	},
+	{
+		name: "soak", subject: "all kinds of file operations through two mounts, without a leak", budget: 2 * time.Minute,
+		program: "go run ./test/soak -bin=$ASHLAR_BIN", short: "-for=1m", long: "-for=1h", setup: systemPackages,
+	},
+	{
+		name: "crash", subject: "a power loss before every step of the chunk store, the log and the metadata store", budget: 3 * time.Minute,
+		packages: "./internal/chunkserver/chunkstore ./internal/master/kv ./internal/master/consensus/... ./internal/master ./internal/chunkserver",
+		flags:    "-run=NeverBegunTwice|OldOrNew|Power|Torn", env: "ASHLAR_CRASH_SEEDS=10", longEnv: "ASHLAR_CRASH_SEEDS=50", noRepeat: true,
+	},
+	{
+		name: "backup-peers", subject: "backups to Ashlar's S3 and to SeaweedFS, restored into a new cluster", budget: 2 * time.Minute,
+		packages: "./test/integration/s3", flags: integration + " -run=TestBackupsIn -peers", setup: s3Peers,
+	},
+	{
+		name: "backup-scale", subject: "an incremental backup among many files, and streams of random snapshots", budget: 2 * time.Minute,
+		packages: "./test/integration/e2e", flags: integration + " -run=IncrementalBackupCosts|EveryReceived", setup: systemPackages,
+		short: "-backup-files=5000 -stream-rounds=10", long: "-backup-files=1000000 -stream-rounds=100", noRepeat: true,
+	},
+	{
+		name: "fuzz", subject: "every fuzz target", budget: 15 * time.Minute,
+		program: "scripts/fuzz.sh", short: "1000x", long: "1m",
+	},
+	{
+		name: "placement-sites", subject: "placement at 144 and 1,000 disks, with random growth and losses", budget: 3 * time.Minute,
+		packages: "./internal/master/meta/placement", flags: "-run=LargeSites|RebalancingEnds", short: "-site-seeds=1", long: "-site-seeds=8",
+	},
+	{
+		name: "catalog-scale", subject: "the time and memory to open the catalog of a large disk", budget: time.Minute,
+		packages: "./internal/chunkserver/chunkstore", flags: "-run=LargeDiskOpens", short: "-rows=2000000", long: "-rows=50000000",
+	},
+	{
+		name: "master-join", subject: "a master joins under load, with a slow checkpoint", budget: time.Minute,
+		packages: "./internal/master/consensus", flags: "-run=TestAMemberJoinsUnderLoad", long: "-full-join",
+	},
+	{
+		name: "chaos", subject: "real processes under random faults", budget: 2 * time.Minute,
+		program: chaos, short: "-short -rounds=2", long: "-for=40m", setup: systemPackages, exclusive: true,
+	},
+	{
+		name: "chaos-disks", subject: "nodes on ext4, XFS and btrfs disks that fail, hang and lose power", budget: 3 * time.Minute,
+		program: chaos, flags: "-disks -short", short: "-rounds=1", long: "-clusters=4 -for=40m", setup: systemPackages, exclusive: true,
+	},
+	{
+		name: "chaos-iscsi", subject: "random faults while initiators use one image through three gateways", budget: 2 * time.Minute,
+		program: chaos, flags: "-iscsi", short: "-short -rounds=2", long: "-for=40m", setup: systemPackages, exclusive: true,
+		areas: map[string]string{"iscsi": ""},
+	},
+	{
+		name: "chaos-nfs", subject: "random faults while NFS clients use floating addresses", budget: 2 * time.Minute,
+		program: chaos, flags: "-nfs", short: "-short -rounds=2", long: "-silent -for=40m", setup: systemPackages, exclusive: true,
+		areas: map[string]string{"nfs": ""},
+	},
+	{
+		name: "guests-long", subject: "virtual machines with cluster file systems, systemd and NFS over TLS, under every fault", budget: 5 * time.Minute,
+		packages: "./test/integration/guests", flags: integration, env: "ASHLAR_GUESTS_LONG=1", setup: newerGuest, exclusive: true,
+		short: "-run=ShareOCFS2|SystemdHasANode|UsesTLS", long: "-run=Two|FloatingPortal|Systemd|ProgramsOverNFS|Newer",
+	},
+	{
+		name: "guests-nfs3", subject: "system calls and programs over NFS 3, in virtual machines", budget: 3 * time.Minute,
+		packages: "./test/integration/guests", flags: integration + " -vers=3", setup: guestImage, exclusive: true,
+		short: "-run=CallsOverNFS", long: "-run=OverNFS", longEnv: "ASHLAR_GUESTS_LONG=1", areas: map[string]string{"nfs": ""},
+	},
+	{
+		name: "nfstest", subject: "NetApp's NFS test suite, from a virtual machine", budget: 3 * time.Minute,
+		packages: "./test/integration/guests", flags: integration, env: "ASHLAR_GUESTS_LONG=1", setup: newerGuest, exclusive: true,
+		short: "-run=TestNFStest/(posix-by-4.2|fcmp)", long: "-run=TestNFStest", areas: map[string]string{"nfs": ""},
+	},
+	{
+		name: "smb-long", subject: "SMB gateway failures, Active Directory and smbtorture", budget: 5 * time.Minute,
+		packages: "./test/integration/smb", flags: integration + " -parallel=6", setup: append([]string{"scripts/deps.sh domain"}, newerSamba...), exclusive: true,
+		short: "-run=ACopy/power|ACopy/drained|Domain|PreviousVersions", long: "-skip=Speed|HundredThousand", areas: map[string]string{"smb": ""},
+	},
+	{
+		name: "smb-backports", subject: "the Samba of Debian 13's backports on three gateways", budget: 3 * time.Minute,
+		packages: "./test/integration/smb", flags: integration + " -samba=backports",
+		short: "-short -run=AllHeads", long: "-parallel=6 -skip=Speed|HundredThousand|Smbtorture",
+		setup: []string{"scripts/deps.sh domain", "scripts/samba.sh backports"}, exclusive: true, areas: map[string]string{"smb": ""},
+	},
+}
+
+// benchmarkStages measure performance at their full size. Their short forms show only that they work.
+// A stage whose name starts with "bench" has the flag -before.
+var benchmarkStages = []stage{
+	{
+		name: "bench", subject: "a mount, compared with MooseFS, GlusterFS and the previous commit", budget: 3 * time.Minute,
+		program: "go run ./test/bench/files -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
+		short: "-before=none -reps=1 -size=33554432 -files=200 -small=200 -tree=50 -time=200ms",
+	},
+	{
+		name: "bench-iscsi", subject: "iSCSI, compared with tgt", budget: 3 * time.Minute,
+		program: "go run ./test/bench/iscsi -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
+		short: "-before=none -reps=1 -size=67108864 -time=200ms -takeovers=1",
+	},
+	{
+		name: "bench-nfs", subject: "NFS, compared with Ganesha and knfsd", budget: 2 * time.Minute,
+		program: "go run ./test/bench/nfs -bin=$ASHLAR_BIN", setup: peerSystems, exclusive: true,
+		short: "-before=none -reps=1 -mib=16 -files=128 -clients=20 -holds=10",
+	},
+	{
+		name: "bench-s3", subject: "S3, compared with MinIO, SeaweedFS and a mount", budget: 2 * time.Minute,
+		program: "go run ./test/bench/s3 -bin=$ASHLAR_BIN", setup: s3Peers, exclusive: true,
+		short: "-before=none -reps=1 -phases=large,small -mib=64 -small=200",
+	},
+	{
+		name: "bench-smb", subject: "SMB, compared with Samba on a local disk, and its failover times", budget: 2 * time.Minute,
+		packages: "./test/integration/smb", flags: integration, setup: systemPackages, exclusive: true,
+		short: "-run=SpeedOfSmall -before=none -reps=1 -files=50", long: "-run=Speed|HundredThousand|ACopy/power|ACopy/moved|ACopy/drained",
+	},
+	{
+		name: "knfsd-speed", subject: "NFS, compared with knfsd in a virtual machine", budget: 5 * time.Minute,
+		program: "go test ./test/integration/guests", flags: integration + " -v -run=^$ -bench=Knfsd -benchtime=1x", setup: guestImage, exclusive: true,
+	},
+	{
+		name: "scale-speed", subject: "metadata operations with 10 million inodes and 64 clients", budget: 2 * time.Minute,
+		program: "go run ./test/bench/scale -bin=$ASHLAR_BIN", exclusive: true,
+		short: "-run=restart,snapshot,commit,serial,creates,nodes -files=20000 -creates=5000 -commits=200 -rounds=1",
+	},
+	{
+		name: "scale-metadata", subject: "a master on a generated store of 100 million inodes", budget: 2 * time.Minute,
+		program: "go run ./test/bench/scale -run=inodes", short: "-inodes=500000", long: "-inodes=100000000", exclusive: true,
+	},
+	{
+		name: "stall", subject: "failover times on a mount when a node is killed, paused or unreachable", budget: 4 * time.Minute,
+		program: "go run ./test/bench/stall -bin=$ASHLAR_BIN", short: "-runs=1 -away=5s -fill=64", setup: systemPackages, exclusive: true,
+	},
+	{
+		name: "stall-nfs", subject: "failover times for a Linux NFS client that holds a lock", budget: 3 * time.Minute,
+		packages: "./test/integration/guests", flags: integration + " -run=StallsOfNFS", short: "-short -moves=8", long: "-moves=200", setup: guestImage, exclusive: true,
+	},
+}
 
 // cannotMount returns why the tests cannot mount a volume here, or "" if they can.
 func cannotMount() string {
@@ -165,60 +307,4 @@ func cannotMount() string {
 		return "needs root, to mount a volume and set the owners of files"
 	}
 	return ""
-}
-
-// commandLine returns a command that runs the stage and prints the events of go test -json.
-func (s stage) commandLine() []string {
-	if s.simulate != nil {
-		return append([]string{"go", "tool", "test2json", "-p", "test/sim", "scripts/sim.sh"}, s.simulate...)
-	}
-	// `make check` runs go vet.
-	return append([]string{"go", "test", "-json", "-count=1", "-vet=off", "-timeout=" + hangTimeout.String(), "-run=" + s.run}, s.packages...)
-}
-
-// selectStages returns the stages that have one of the names or belong to an area with one of
-// them. Without names it returns all stages.
-func selectStages(tier []stage, names []string) ([]stage, error) {
-	if len(names) == 0 {
-		return tier, nil
-	}
-	known := map[string]bool{}
-	var selected []stage
-	for _, s := range tier {
-		known[s.name] = true
-		var patterns []string
-		for area, pattern := range s.areas {
-			if known[area] = true; slices.Contains(names, area) {
-				patterns = append(patterns, pattern)
-			}
-		}
-		switch {
-		case slices.Contains(names, s.name) || slices.Contains(patterns, ""):
-			selected = append(selected, s)
-		case len(patterns) > 0:
-			slices.Sort(patterns)
-			s.run = strings.Join(patterns, "|")
-			selected = append(selected, s)
-		}
-	}
-	for _, name := range names {
-		if !known[name] {
-			return nil, fmt.Errorf("unknown stage or area %q; choose from %s", name, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
-		}
-	}
-	return selected, nil
-}
-
-func listStages(out io.Writer) {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	for _, tier := range []struct {
-		command string
-		stages  []stage
-	}{{"make test STAGE=", quickStages}, {"make test-full AREA=", fullStages}} {
-		fmt.Fprintf(w, "%s\tareas\tbudget\ttests\n", tier.command)
-		for _, s := range tier.stages {
-			fmt.Fprintf(w, "  %s\t%s\t%s\t%s\n", s.name, strings.Join(slices.Sorted(maps.Keys(s.areas)), " "), s.budget, s.subject)
-		}
-	}
-	w.Flush()
 }

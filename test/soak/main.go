@@ -1,6 +1,6 @@
 // Command soak lets processes do whatever file systems can do, on one tree
 // through two mounts at once, for half an hour, and looks afterwards whether
-// anything is left over or wrong. `make soak` runs it.
+// anything is left over or wrong. `make test-long STAGE=soak` runs it.
 //
 //	soak -bin bin/ashlar -for 30m
 //	soak -bin bin/ashlar -for 1m -seed 7 -workers 2

@@ -106,7 +106,7 @@ func TestPagingAGroupCostsWhatThePagesHold(t *testing.T) {
 	}
 }
 
-// "make catalog-scale" runs this test. A second process opens the disk, so that its memory is its own.
+// "make test-long STAGE=catalog-scale" runs this test. A second process opens the disk, so that its memory is its own.
 func TestALargeDiskOpensQuicklyInLittleMemory(t *testing.T) {
 	const groups, timeMax, memoryMax = 64, 10 * time.Second, 256 << 20
 	if *scaleRows == 0 || runtime.GOOS != "linux" {

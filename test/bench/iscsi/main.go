@@ -1,5 +1,5 @@
 // Command iscsi puts the same load on LUNs of Ashlar and of tgt, in turn, in
-// one run, and prints tables of medians and ratios. `make bench-iscsi` runs it;
+// one run, and prints tables of medians and ratios. `make test-long STAGE=bench-iscsi` runs it;
 // docs/reference/performance.md says what the figures mean. It fails on a regression from the previous
 // commit. With -bars it also fails if a target is missed.
 //

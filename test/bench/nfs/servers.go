@@ -144,7 +144,7 @@ func startServers(ctx context.Context, o *options) (all []*server, stop func(), 
 			flags = []string{"-o", "dirsync"}
 		case knfsd:
 			if err := syscall.Mount("nfsd", "/proc/fs/nfsd", "nfsd", 0, ""); err != nil {
-				fmt.Println("knfsd is left out: the kernel has not loaded nfsd; `make bench-nfs-guest` measures it in an emulated machine")
+				fmt.Println("knfsd is left out: the kernel has not loaded nfsd; `make test-long STAGE=knfsd-speed` measures it in an emulated machine")
 				continue
 			}
 			start, flags = s.startKnfsd, []string{"-o", "dirsync"} // it does not sync directories of FUSE

@@ -1,6 +1,6 @@
 // Command s3 runs one load generator against Ashlar's S3 gateway, MinIO and SeaweedFS in turn, and
 // prints a table of medians and ratios. It also compares a cluster with two replicas with a mount of
-// the same cluster, and reports which servers sync a PUT. `make bench-s3` runs it, and
+// the same cluster, and reports which servers sync a PUT. `make test-long STAGE=bench-s3` runs it, and
 // docs/reference/performance.md explains the figures. It fails on a regression from the previous
 // commit. With -bars it also fails if a target is missed.
 //

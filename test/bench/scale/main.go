@@ -1,5 +1,5 @@
 // Command scale measures a large or busy cluster and prints each figure with its target. With -bars
-// it fails if a target is missed. `make scale` runs all of it. The tests of this package run two of
+// it fails if a target is missed. `make test-long STAGE=scale-speed` runs all of it. The tests of this package run two of
 // the measurements with fewer inodes.
 //
 //	inodes      10 million inodes in a process capped at 1 GiB

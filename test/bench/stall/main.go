@@ -1,6 +1,6 @@
 // Command stall measures how long applications on a mounted volume wait when a node fails, and
 // prints each figure with its target. It fails if an application sees an error or the masters judge
-// a process wrongly. With -bars it also fails if a target is missed. `make stall` runs all cases.
+// a process wrongly. With -bars it also fails if a target is missed. `make test-long STAGE=stall` runs all cases.
 //
 //	kill-chunkserver    kill -9 of a node that does not lead
 //	kill-leader         kill -9 of the node that leads

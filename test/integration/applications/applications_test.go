@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// all is whether every program is run, or those that `make test` runs.
+// all is whether every program is run, or those that `make test-full` runs.
 var all = os.Getenv("ASHLAR_APPLICATIONS") == "all"
 
-// programs is what there is to run. With always every `make test` runs it.
+// programs is what there is to run. With always every `make test-full` runs it.
 var programs = []struct {
 	name   string
 	always bool

@@ -141,7 +141,7 @@ func TestANewerKernelUsesKerberos(t *testing.T) {
 
 func newer(t *testing.T) Options {
 	if !long {
-		t.Skip("make guests-long")
+		t.Skip("make test-long STAGE=guests-long runs this test")
 	}
 	return Options{Newer: true}
 }

@@ -12,7 +12,7 @@ import (
 // An initiator with one path, and Debian's settings, gets no error while its portal goes from gateway to gateway.
 func TestAnInitiatorFollowsAFloatingPortal(t *testing.T) {
 	if !long {
-		t.Skip("make guests-long runs it")
+		t.Skip("make test-long STAGE=guests-long runs this test")
 	}
 	heads := address.StartHeads(t, bridge)
 	heads.Ashlar("image", "create", "default/disk", "--size", "64MiB")

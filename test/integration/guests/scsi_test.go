@@ -76,7 +76,7 @@ func TestLinuxSpeaksSCSI(t *testing.T) {
 // TestLinuxSpeaksSCSIToTwoGateways does the same with an image behind two gateways.
 func TestLinuxSpeaksSCSIToTwoGateways(t *testing.T) {
 	if !long {
-		t.Skip("TestLinuxSpeaksSCSI is shorter; this one: make guests-long")
+		t.Skip("make test-long STAGE=guests-long runs this test")
 	}
 	c := newCluster(t, 2)
 	c.target(targetName, 64*mib, "default/disk")

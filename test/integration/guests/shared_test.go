@@ -21,7 +21,7 @@ const (
 func twoHosts(t *testing.T, image string) (c *cluster, hosts [2]*Guest, disk string) {
 	t.Helper()
 	if !long {
-		t.Skip("takes minutes: make guests-long")
+		t.Skip("make test-long STAGE=guests-long runs this test")
 	}
 	c = newCluster(t, 2)
 	c.target(targetName, 256*mib, "default/"+image)

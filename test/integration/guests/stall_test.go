@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ashlarfs/ashlar/test/harness"
 )
 
 var (
@@ -21,10 +23,10 @@ var (
 // handOverEvery is over how many moves one guest holds the lock.
 const handOverEvery = 7
 
-// How long a client that holds a lock and writes waits when its address moves: make stall-nfs.
+// How long a client that holds a lock and writes waits when its address moves: make test-long STAGE=stall-nfs.
 func TestStallsOfNFS(t *testing.T) {
 	if *stallMoves == 0 {
-		t.Skip("takes minutes on a machine that does nothing else: make stall-nfs")
+		t.Skip("takes minutes on a machine that does nothing else: make test-long STAGE=stall-nfs")
 	}
 	pattern, err := regexp.Compile(*stallSorts)
 	sorts := slices.DeleteFunc(slices.Clone(moves), func(m move) bool { return err != nil || !pattern.MatchString(m.how) })
@@ -57,7 +59,9 @@ func TestStallsOfNFS(t *testing.T) {
 		}
 		median, worst := all[len(all)/2], all[len(all)-1]
 		fmt.Fprintf(&table, "%-22s %5d %7.2f %5.1f %7.2f %5.1f\n", m.how, len(all), median.Seconds(), m.median.Seconds(), worst.Seconds(), m.worst.Seconds())
-		if median > m.median || worst > m.worst {
+		if testing.Short() { // The machine may be busy, and one move has no median.
+			harness.WarnIfSlow(t, m.how, worst, m.worst)
+		} else if median > m.median || worst > m.worst {
 			t.Errorf("%s: a bar is missed", m.how)
 		}
 	}

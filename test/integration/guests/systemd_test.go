@@ -73,7 +73,7 @@ func TestSystemdHasANodeAndAMount(t *testing.T) {
 // firstNode starts a cluster of one node, with the volume main, for a guest to join.
 func firstNode(t *testing.T) *cluster {
 	if !long {
-		t.Skip("takes a minute: make guests-long")
+		t.Skip("make test-long STAGE=guests-long runs this test")
 	}
 	c := &cluster{Fixture: harness.NewFixture(t)}
 	c.Ashlar("install", "--name", "n1", "--masters", "n1="+Host+":9500", "--replicas", "2",

@@ -34,7 +34,7 @@ func dist(t *testing.T) string {
 	t.Helper()
 	dir := os.Getenv(distEnv)
 	if dir == "" {
-		t.Skip("make packages runs this")
+		t.Skip("make test-full STAGE=packages runs this")
 	}
 	return dir
 }

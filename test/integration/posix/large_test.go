@@ -22,7 +22,7 @@ import (
 )
 
 // largeEntries is how many names the large directory has unless
-// ASHLAR_POSIX_ENTRIES says otherwise; make entries has a million.
+// ASHLAR_POSIX_ENTRIES says otherwise; make test-long STAGE=posix has a million.
 const largeEntries = 5000
 
 // What a process may take, in KiB: a mount keeps what it knows under leases, up to a

@@ -36,7 +36,7 @@ func TestBackupsInALockedBucketOfAnotherClusterOutliveTheirCluster(t *testing.T)
 
 func TestBackupsInSeaweedFSOutliveTheirCluster(t *testing.T) {
 	if !*peers {
-		t.Skip("make backup-peers runs this test")
+		t.Skip("make test-long STAGE=backup-peers runs this test")
 	}
 	s3 := startSeaweedFS(t)
 	testBackups(t, store.Config{Location: "s3://vault", Endpoint: s3.Endpoint, AccessKey: s3.AccessKey}, s3.Secret)

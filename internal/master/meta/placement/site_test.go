@@ -236,7 +236,7 @@ func TestPoolsOnOverlappingDisksComeToRest(t *testing.T) {
 
 func TestLargeSitesUnderRandomGrowthAndLosses(t *testing.T) {
 	if *siteSeeds == 0 {
-		t.Skip("takes minutes: make placement-sites")
+		t.Skip("takes minutes: make test-long STAGE=placement-sites")
 	}
 	for seed := range *siteSeeds {
 		for _, site := range [][2]int{{12, 12}, {100, 10}} {

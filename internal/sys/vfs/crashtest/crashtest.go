@@ -20,7 +20,7 @@ import (
 )
 
 // Seeds is how many seeds a suite runs: few, or what ASHLAR_CRASH_SEEDS says
-// (make crash).
+// (make test-long STAGE=crash).
 func Seeds(t testing.TB, few uint64) uint64 {
 	s := os.Getenv("ASHLAR_CRASH_SEEDS")
 	if s == "" {
@@ -32,6 +32,12 @@ func Seeds(t testing.TB, few uint64) uint64 {
 	}
 	return n
 }
+
+// With go test -short, only a fixed sample of the later steps of a long workload is checked.
+const (
+	sampleAfter = 40
+	sampleEvery = 7
+)
 
 // FS is a disk that loses power at every step.
 type FS struct {
@@ -78,6 +84,9 @@ func (f *FS) before(op errfs.Op) error {
 	}
 	f.kinds |= op.Kind
 	f.steps++
+	if testing.Short() && f.steps > sampleAfter && f.steps%sampleEvery != 0 {
+		return nil
+	}
 	at := fmt.Sprintf("seed %d step %d, before %v of %s", f.seed, f.steps, op.Kind, op.Path)
 	if f.kill {
 		f.check(f.mem.KillClone(), "killed at "+at)
