@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -36,6 +37,9 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	if *seedFlag == 0 && *scenarioFlag == "" {
 		seedRuntime(1, false)
+		// This runtime never takes a processor away from a system call, so each wait for a child
+		// occupies one. The goroutines that read the children's output need another.
+		runtime.GOMAXPROCS(*jobsFlag + 1)
 	}
 	os.Exit(m.Run())
 }
