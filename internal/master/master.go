@@ -287,7 +287,7 @@ func (c *Config) storeOptions() kv.Options {
 
 // consensusConfig is the part of a member's configuration that describes its files.
 func (c *Config) consensusConfig() consensus.Config {
-	return consensus.Config{Cluster: c.Cluster, Dir: path.Join(c.Dir, LogDir), FS: c.FS, Clock: c.Clock}
+	return consensus.Config{Cluster: c.Cluster, Dir: path.Join(c.Dir, LogDir), FS: c.FS, Clock: c.Clock, SegmentBytes: c.SegmentBytes}
 }
 
 func (m *Master) checkInitialised() error {
